@@ -21,10 +21,22 @@ func (a *app) accessCommand() command {
 		use: "access", short: "Manage users, service accounts, roles and tokens (RBAC)",
 		example: "  witnessctl access list\n  witnessctl access grant anna fencer --cluster demo --reason 'on call'",
 		sub: []command{
-			{use: "list", run: show(a, "/v1/access", writeAccess), short: "List all principals (users and service accounts) and their roles"},
-			{use: "whoami", run: show(a, "/v1/access/me", writeWho), short: "Show which user or service account you are authenticated as"},
 			{
-				use: "grant NAME ROLE", args: cobra.ExactArgs(2), changes: asksReason, flags: a.grant, short: "Grant a role to a new or existing user or service account",
+				use:   "list",
+				run:   showPath(a, "/v1/access", writeAccess),
+				short: "List all principals (users and service accounts) and their roles",
+			},
+			{
+				use:   "whoami",
+				run:   showPath(a, "/v1/access/me", writeCaller),
+				short: "Show which user or service account you are authenticated as",
+			},
+			{
+				use:     "grant NAME ROLE",
+				args:    cobra.ExactArgs(2),
+				changes: reasonCheckedLater,
+				flags:   a.grantRole,
+				short:   "Grant a role to a new or existing user or service account",
 				long: `Grants a role to a principal, which is a user or a service account. The roles are
 viewer, operator, approver, fencer, admin, etcd-reader and cluster:NAME. The role
 cluster:NAME is for the clients of one cluster, such as Patroni. A role applies
@@ -43,23 +55,43 @@ access control and prints the admin's token. From then on, requests must be auth
 					"  witnessctl access grant patroni-pg1 cluster:demo --member pg1 --reason 'Patroni on db1'",
 			},
 			{
-				use: "revoke NAME ROLE", args: cobra.ExactArgs(2), changes: asksReason, flags: a.revoke, short: "Revoke a role from a principal (use the same scope flags as in the grant)",
+				use:     "revoke NAME ROLE",
+				args:    cobra.ExactArgs(2),
+				changes: reasonCheckedLater,
+				flags:   a.revokeRole,
+				short:   "Revoke a role from a principal (use the same scope flags as in the grant)",
 				example: "  witnessctl access revoke bob fencer --site north --reason 'moved to another team'",
 			},
 			{
-				use: "disable NAME", args: cobra.ExactArgs(1), changes: asksReason, run: a.disable(true), short: "Disable a principal and all its tokens immediately",
+				use:     "disable NAME",
+				args:    cobra.ExactArgs(1),
+				changes: reasonCheckedLater,
+				run:     a.setPrincipalDisabled(true),
+				short:   "Disable a principal and all its tokens immediately",
 				example: "  witnessctl access disable bob --reason 'lost laptop'",
 			},
 			{
-				use: "enable NAME", args: cobra.ExactArgs(1), changes: asksReason, run: a.disable(false), short: "Enable a disabled principal",
+				use:     "enable NAME",
+				args:    cobra.ExactArgs(1),
+				changes: reasonCheckedLater,
+				run:     a.setPrincipalDisabled(false),
+				short:   "Enable a disabled principal",
 				example: "  witnessctl access enable bob --reason 'laptop was found'",
 			},
 			{
-				use: "remove NAME", args: cobra.ExactArgs(1), changes: needsReason, run: a.drop("principals"), short: "Delete a user or service account and all its tokens",
+				use:     "remove NAME",
+				args:    cobra.ExactArgs(1),
+				changes: reasonRequired,
+				run:     a.deleteAccessObject("principals"),
+				short:   "Delete a user or service account and all its tokens",
 				example: "  witnessctl access remove bob --reason 'left the company'",
 			},
 			{
-				use: "review [NAME...]", args: cobra.ArbitraryArgs, changes: recorded, flags: a.review, short: "Review who has access, and find unused or expiring credentials",
+				use:     "review [NAME...]",
+				args:    cobra.ArbitraryArgs,
+				changes: reasonOptional,
+				flags:   a.reviewAccess,
+				short:   "Review who has access, and find unused or expiring credentials",
 				long: `Lists each principal with its roles and its last activity (to the hour). The review
 points out unused principals and tokens, tokens that expire soon or never, and
 unrestricted admin roles.
@@ -71,10 +103,15 @@ that are defined in each witness's local files.
 
 With --certify, the audit log records that you have reviewed and approved the access
 of these principals.`,
-				example: "  witnessctl access review --unused 2160h\n  witnessctl access review --markdown > review.md\n  witnessctl access review anna bob --certify --reason 'yearly review'",
+				example: "  witnessctl access review --unused 2160h\n  witnessctl access review --markdown > " +
+					"review.md\n  witnessctl access review anna bob --certify --reason 'yearly review'",
 			},
 			{
-				use: "enforce CLUSTER", args: cobra.ExactArgs(1), changes: needsReason, run: a.closeCluster, short: "Require authentication from the clients of a cluster",
+				use:     "enforce CLUSTER",
+				args:    cobra.ExactArgs(1),
+				changes: reasonRequired,
+				run:     a.enforceAccessControl,
+				short:   "Require authentication from the clients of a cluster",
 				long: `If a cluster existed before access control was enabled, its clients (such as Patroni and
 fence agents) can still use the witnesses without credentials. This command makes the
 witnesses require credentials from them. Give the clients credentials first, because a
@@ -87,12 +124,15 @@ Patroni primary without credentials loses its leader key.`,
 	}
 }
 
-func (a *app) access(ctx context.Context) (*api.AccessBody, error) {
-	return fetch[api.AccessBody](ctx, a, "/v1/access")
+// fetchAccess returns all principals (users and service accounts) with their roles and tokens.
+func (a *app) fetchAccess(ctx context.Context) (*api.AccessBody, error) {
+	return fetchJSON[api.AccessBody](ctx, a, "/v1/access")
 }
 
+// writeAccess prints the table of principals, and warns of clusters that still accept
+// unauthenticated clients.
 func writeAccess(w io.Writer, body *api.AccessBody) {
-	readOnlyNote(w, &body.Meta)
+	writeReadOnlyNote(w, &body.Meta)
 	if body.AccessControlDisabled {
 		fmt.Fprintln(w, "Access control is disabled because no principal (user or service account) exists. "+
 			"Any client on an unencrypted port has full access.")
@@ -101,17 +141,21 @@ func writeAccess(w io.Writer, body *api.AccessBody) {
 	t := &table{head: []string{"Principal", "Kind", "Roles", "Tokens", "Last used"}}
 	for i := range body.Principals {
 		p := &body.Principals[i]
-		t.add(p.Name, kindOf(p), grants(p.Roles), fmt.Sprint(len(p.Tokens)), usedAt(p.LastUsed))
+		tokenCount := fmt.Sprint(len(p.Tokens))
+		t.add(p.Name, formatPrincipalKind(p), formatGrants(p.Roles), tokenCount, formatLastUsed(p.LastUsed))
 	}
 	t.write(w)
-	fmt.Fprintf(w, "%s available\n", count(body.BreakGlassCodes, "break-glass code"))
+	fmt.Fprintf(w, "%s available\n", formatCount(body.BreakGlassCodes, "break-glass code"))
 	if len(body.UnenforcedClusters) > 0 {
 		fmt.Fprintf(w, "Access control is not enforced for the clients of: %s. They can connect without credentials. "+
-			"Give them credentials, and then run `witnessctl access enforce CLUSTER`.\n", strings.Join(body.UnenforcedClusters, ", "))
+			"Give them credentials, and then run `witnessctl access enforce CLUSTER`.\n",
+			strings.Join(body.UnenforcedClusters, ", "))
 	}
 }
 
-func kindOf(p *api.PrincipalView) string {
+// formatPrincipalKind returns the kind of a principal for a table cell, with its owner and whether
+// it is disabled.
+func formatPrincipalKind(p *api.PrincipalView) string {
 	out := p.Kind
 	if p.Owner != "" {
 		out += " (owner: " + p.Owner + ")"
@@ -122,107 +166,133 @@ func kindOf(p *api.PrincipalView) string {
 	return out
 }
 
-func grants(list []api.Grant) string {
-	return dash(strings.Join(each(list, api.Grant.String), "; "))
+func formatGrants(list []api.Grant) string {
+	return orDash(strings.Join(mapSlice(list, api.Grant.String), "; "))
 }
 
-func usedAt(t time.Time) string {
+// formatLastUsed formats the time at which a principal or a token was last used.
+func formatLastUsed(t time.Time) string {
 	if t.IsZero() {
 		return "never"
 	}
 	return t.Local().Format("2006-01-02 15h MST") // Only the hour is recorded.
 }
 
-func writeWho(w io.Writer, body *api.CallerBody) {
+func writeCaller(w io.Writer, body *api.CallerBody) {
 	if body.Caller.AccessControlDisabled {
-		fmt.Fprintln(w, "You have full access. Access control is disabled because no principal (user or service account) exists.")
+		fmt.Fprintln(w,
+			"You have full access. Access control is disabled because no principal (user or service account) exists.")
 		return
 	}
 	fmt.Fprintf(w, "%s (%s)\n", body.Caller.Name, body.Caller.Kind)
 }
 
-// edit changes a principal as it is now. Somebody else's change in between is a
-// conflict, and nothing is lost.
-func (a *app) edit(ctx context.Context, name string, create bool, change func(*api.PrincipalRequest) error) error {
+// editPrincipal reads the named principal, applies change to it, and stores the result. If create
+// is set, a missing principal is created.
+//
+// The request includes the version that was read, so a concurrent change by another user causes a
+// conflict instead of being overwritten.
+func (a *app) editPrincipal(
+	ctx context.Context, name string, create bool, change func(*api.PrincipalRequest) error,
+) error {
 	if strings.TrimSpace(a.reason) == "" {
 		return errors.New("--reason is required. The reason is recorded in the audit log")
 	}
-	body, err := a.access(ctx)
+	body, err := a.fetchAccess(ctx)
 	if err != nil {
 		return err
 	}
-	i := slices.IndexFunc(body.Principals, func(p api.PrincipalView) bool { return p.Name == name })
-	order := api.PrincipalRequest{Roles: []api.Grant{}, By: a.by, Reason: a.reason}
+	i := slices.IndexFunc(body.Principals, func(principal api.PrincipalView) bool { return principal.Name == name })
+	request := api.PrincipalRequest{Roles: []api.Grant{}, By: a.by, Reason: a.reason}
 	if i >= 0 {
-		p := &body.Principals[i]
-		order.Kind, order.Owner, order.Roles, order.Disabled, order.BaseVersion = p.Kind, p.Owner, p.Roles, p.Disabled, p.Version
-		order.Certificates, order.Logins = p.Certificates, p.Logins
+		principal := &body.Principals[i]
+		request.Kind = principal.Kind
+		request.Owner = principal.Owner
+		request.Roles = principal.Roles
+		request.Disabled = principal.Disabled
+		request.BaseVersion = principal.Version
+		request.Certificates = principal.Certificates
+		request.Logins = principal.Logins
 	} else if !create {
 		return fmt.Errorf("principal %q does not exist. List the principals with `witnessctl access list`", name)
 	}
-	if err := change(&order); err != nil {
+	if err := change(&request); err != nil {
 		return err
 	}
-	return do(ctx, a, put(path("access", "principals", name), order), func(w io.Writer, out *api.TokenBody) {
-		fmt.Fprintf(w, "%s: %s\n", name, grants(order.Roles))
-		if out.Token != "" {
-			fmt.Fprintf(w, "Access control is now enabled. This token is shown only once. Set it as QUORATE_TOKEN:\n%s\n", out.Token)
-		}
-	})
+	return sendAndPrint(ctx, a, putCall(apiPath("access", "principals", name), request),
+		func(w io.Writer, out *api.TokenBody) {
+			fmt.Fprintf(w, "%s: %s\n", name, formatGrants(request.Roles))
+			if out.Token != "" {
+				fmt.Fprintf(w,
+					"Access control is now enabled. This token is shown only once. Set it as QUORATE_TOKEN:\n%s\n",
+					out.Token)
+			}
+		})
 }
 
-func (a *app) grant(c *cobra.Command) action {
-	var g api.Grant
+// grantRole defines the flags of `access grant` and returns its action, which adds a role to a
+// principal and creates the principal if it is new.
+func (a *app) grantRole(c *cobra.Command) action {
+	var grant api.Grant
 	var kind, owner string
 	var certificates, logins []string
 	var shared bool
-	scopeFlags(c, &g)
+	addScopeFlags(c, &grant)
 	c.Flags().StringVar(&kind, "kind", "", "kind of principal: user or service-account "+
-		"(default: user). The default is service-account if you give --as or --owner, or grant cluster:NAME or etcd-reader")
-	c.Flags().BoolVar(&shared, "shared", false, "with the role cluster:NAME, let the principal act as any member of the cluster. "+
-		"Without this flag, a user or service account named after a member can act only as that member")
+		"(default: user). The default is service-account if you give --as or --owner, "+
+		"or grant cluster:NAME or etcd-reader")
+	c.Flags().BoolVar(&shared, "shared", false,
+		"with the role cluster:NAME, let the principal act as any member of the cluster. "+
+			"Without this flag, a user or service account named after a member can act only as that member")
 	c.MarkFlagsMutuallyExclusive("member", "shared")
-	c.Flags().StringVar(&owner, "owner", "", "user who is responsible for this service account (this user cannot approve the account's requests)")
-	c.Flags().StringSliceVar(&certificates, "certificate", nil, "common name of a certificate from your own CA, if it differs from the principal's name")
-	c.Flags().StringSliceVar(&logins, "login", nil, "SSO identity of the user: a verified email address, or sub:SUBJECT for an OIDC subject")
+	c.Flags().StringVar(&owner, "owner", "",
+		"user who is responsible for this service account (this user cannot approve the account's requests)")
+	c.Flags().StringSliceVar(&certificates, "certificate", nil,
+		"common name of a certificate from your own CA, if it differs from the principal's name")
+	c.Flags().StringSliceVar(&logins, "login", nil,
+		"SSO identity of the user: a verified email address, or sub:SUBJECT for an OIDC subject")
 	return func(ctx context.Context, args []string) error {
-		g.Role = args[1]
-		if g.Member == "" && !shared {
+		grant.Role = args[1]
+		if grant.Member == "" && !shared {
 			var err error
-			if g.Member, err = a.memberNamed(ctx, g, args[0]); err != nil {
+			if grant.Member, err = a.findMemberForPrincipal(ctx, grant, args[0]); err != nil {
 				return err
 			}
 		}
-		return a.edit(ctx, args[0], true, func(o *api.PrincipalRequest) error {
-			_, ofCluster := access.Grant(g).RoleCluster()
-			forPrograms := ofCluster || g.Role == access.RoleEtcdReader
+		return a.editPrincipal(ctx, args[0], true, func(request *api.PrincipalRequest) error {
+			_, isClusterRole := access.Grant(grant).RoleCluster()
+			isServiceRole := isClusterRole || grant.Role == access.RoleEtcdReader
+			impliesServiceAccount := isServiceRole || grant.As != "" || owner != ""
 			switch {
 			case kind != "":
-				o.Kind = kind
-			case o.Kind == "" && (forPrograms || g.As != "" || owner != ""):
-				o.Kind = access.KindServiceAccount
-			case o.Kind == "":
-				o.Kind = access.KindUser
+				request.Kind = kind
+			case request.Kind == "" && impliesServiceAccount:
+				request.Kind = access.KindServiceAccount
+			case request.Kind == "":
+				request.Kind = access.KindUser
 			}
 			if owner != "" {
-				o.Owner = owner
+				request.Owner = owner
 			}
-			o.Certificates, o.Logins = join(o.Certificates, certificates), join(o.Logins, logins)
-			if !slices.Contains(o.Roles, g) {
-				o.Roles = append(o.Roles, g)
+			request.Certificates = appendMissing(request.Certificates, certificates)
+			request.Logins = appendMissing(request.Logins, logins)
+			if !slices.Contains(request.Roles, grant) {
+				request.Roles = append(request.Roles, grant)
 			}
 			return nil
 		})
 	}
 }
 
-// memberNamed returns the member of a grant's cluster that has the name of a principal, or "".
-func (a *app) memberNamed(ctx context.Context, g api.Grant, principal string) (string, error) {
+// findMemberForPrincipal returns the principal's name if g grants the role cluster:NAME and that
+// cluster has a member of the same name. Otherwise it returns "". The caller limits the grant to
+// that member, so that one host cannot impersonate another.
+func (a *app) findMemberForPrincipal(ctx context.Context, g api.Grant, principal string) (string, error) {
 	name, ofCluster := access.Grant(g).RoleCluster()
 	if !ofCluster {
 		return "", nil
 	}
-	current, err := a.config(ctx)
+	current, err := a.fetchConfig(ctx)
 	if err != nil {
 		return "", err
 	}
@@ -232,7 +302,8 @@ func (a *app) memberNamed(ctx context.Context, g api.Grant, principal string) (s
 	return "", nil
 }
 
-func join(have, more []string) []string {
+// appendMissing appends the names in more that have does not contain yet.
+func appendMissing(have, more []string) []string {
 	for _, name := range more {
 		if !slices.Contains(have, name) {
 			have = append(have, name)
@@ -241,46 +312,62 @@ func join(have, more []string) []string {
 	return have
 }
 
-func scopeFlags(c *cobra.Command, g *api.Grant) {
+// addScopeFlags defines the flags that limit the scope of the grant g.
+func addScopeFlags(c *cobra.Command, g *api.Grant) {
 	c.Flags().StringVar(&g.Cluster, "cluster", "", "limit the role to this cluster and its hosts")
 	c.Flags().StringVar(&g.Site, "site", "", "limit the role to this site")
 	c.Flags().StringVar(&g.Tier, "tier", "", "limit the role to the clusters of this tier")
-	c.Flags().StringVar(&g.As, "as", "", "allow only fencing requests that name this host as their sender (see fence off --requester)")
+	c.Flags().StringVar(&g.As, "as", "",
+		"allow only fencing requests that name this host as their sender (see fence off --requester)")
 	c.Flags().StringVar(&g.Member, "member", "", "limit the role cluster:NAME to this member")
 }
 
-func (a *app) revoke(c *cobra.Command) action {
+// revokeRole defines the flags of `access revoke` and returns its action, which removes the grant
+// that has exactly the given role and scope.
+func (a *app) revokeRole(c *cobra.Command) action {
 	var g api.Grant
-	scopeFlags(c, &g)
+	addScopeFlags(c, &g)
 	return func(ctx context.Context, args []string) error {
 		g.Role = args[1]
-		return a.edit(ctx, args[0], false, func(o *api.PrincipalRequest) error {
-			i := slices.Index(o.Roles, g)
+		return a.editPrincipal(ctx, args[0], false, func(request *api.PrincipalRequest) error {
+			i := slices.Index(request.Roles, g)
 			if i < 0 {
-				return fmt.Errorf("%s does not have the role %s. Its roles are: %s", args[0], g, grants(o.Roles))
+				return fmt.Errorf("%s does not have the role %s. Its roles are: %s",
+					args[0], g, formatGrants(request.Roles))
 			}
-			o.Roles = slices.Delete(o.Roles, i, i+1)
+			request.Roles = slices.Delete(request.Roles, i, i+1)
 			return nil
 		})
 	}
 }
 
-func (a *app) disable(disabled bool) action {
+// setPrincipalDisabled returns the action of `access disable` (if disabled is true) or `access
+// enable`.
+func (a *app) setPrincipalDisabled(disabled bool) action {
 	return func(ctx context.Context, args []string) error {
-		return a.edit(ctx, args[0], false, func(o *api.PrincipalRequest) error {
-			o.Disabled = disabled
+		return a.editPrincipal(ctx, args[0], false, func(request *api.PrincipalRequest) error {
+			request.Disabled = disabled
 			return nil
 		})
 	}
 }
 
-// drop ends a principal or a token.
-func (a *app) drop(what string) action {
+// deleteAccessObject returns an action that deletes a principal or a token. collection is
+// "principals" or "tokens".
+func (a *app) deleteAccessObject(collection string) action {
 	return func(ctx context.Context, args []string) error {
-		return do(ctx, a, call{method: http.MethodDelete, path: path("access", what, args[0]), query: query("by", a.by, "reason", a.reason)}, writeAccess)
+		return sendAndPrint(ctx, a,
+			apiCall{
+				method: http.MethodDelete,
+				path:   apiPath("access", collection, args[0]),
+				query:  buildQuery("by", a.by, "reason", a.reason),
+			}, writeAccess)
 	}
 }
 
-func (a *app) closeCluster(ctx context.Context, args []string) error {
-	return do(ctx, a, post(path("access", "enforce", args[0]), api.ReasonRequest{By: a.by, Reason: a.reason}), writeAccess)
+// enforceAccessControl runs `access enforce`, after which the clients of a cluster must
+// authenticate.
+func (a *app) enforceAccessControl(ctx context.Context, args []string) error {
+	return sendAndPrint(ctx, a,
+		postCall(apiPath("access", "enforce", args[0]), api.ReasonRequest{By: a.by, Reason: a.reason}), writeAccess)
 }

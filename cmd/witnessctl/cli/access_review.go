@@ -21,8 +21,9 @@ import (
 	"github.com/quorate/quorate/witness/drift"
 )
 
-// review is what a reviewer has to know of one principal, or of another way in.
-type review struct {
+// reviewRow is one row of an access review. It describes a principal (a user or a service account),
+// or another way to gain access, such as a backup key.
+type reviewRow struct {
 	Principal  string   `json:"principal"`
 	Kind       string   `json:"kind"`
 	Roles      string   `json:"roles"`
@@ -31,24 +32,31 @@ type review struct {
 	Notes      []string `json:"notes"`
 }
 
-func (a *app) review(c *cobra.Command) action {
+// reviewAccess defines the flags of `access review` and returns its action, which lists who has
+// access. With --certify, the action also records the review in the audit log.
+func (a *app) reviewAccess(c *cobra.Command) action {
 	var unused, expiring time.Duration
 	var certify, markdown bool
-	c.Flags().DurationVar(&unused, "unused", 90*24*time.Hour, "report principals and tokens that have been unused for this long")
+	c.Flags().DurationVar(&unused, "unused", 90*24*time.Hour,
+		"report principals and tokens that have been unused for this long")
 	c.Flags().DurationVar(&expiring, "expiring", 30*24*time.Hour, "report tokens that expire within this time")
-	c.Flags().BoolVar(&certify, "certify", false, "record in the audit log that you have reviewed and approved these principals (needs --reason)")
+	c.Flags().BoolVar(&certify, "certify", false,
+		"record in the audit log that you have reviewed and approved these principals (needs --reason)")
 	c.Flags().BoolVar(&markdown, "markdown", false, "print the table as Markdown")
 	return func(ctx context.Context, args []string) error {
 		if certify && strings.TrimSpace(a.reason) == "" {
 			return errNoReason
 		}
-		list, names, err := a.reviews(ctx, args, unused, expiring)
+		list, names, err := a.buildReviewRows(ctx, args, unused, expiring)
 		if err != nil {
 			return err
 		}
 		if certify {
-			order := api.AccessReviewRequest{Principals: names, ReasonRequest: api.ReasonRequest{By: a.by, Reason: a.reason}}
-			if err := a.send(ctx, post("/v1/access/review", order), nil); err != nil {
+			request := api.AccessReviewRequest{
+				Principals:    names,
+				ReasonRequest: api.ReasonRequest{By: a.by, Reason: a.reason},
+			}
+			if err := a.send(ctx, postCall("/v1/access/review", request), nil); err != nil {
 				return err
 			}
 		}
@@ -59,19 +67,26 @@ func (a *app) review(c *cobra.Command) action {
 		return a.print(list, func(out io.Writer) {
 			t := &table{head: []string{"Principal", "Kind", "Roles", "Last used", "Last review", "Findings"}}
 			for _, r := range list {
-				t.add(r.Principal, r.Kind, r.Roles, r.LastUsed, r.LastReview, dash(strings.Join(r.Notes, "; ")))
+				t.add(r.Principal, r.Kind, r.Roles, r.LastUsed, r.LastReview, orDash(strings.Join(r.Notes, "; ")))
 			}
 			t.write(out)
 			if certify {
-				fmt.Fprintf(out, "Recorded your review of %s in the audit log.\n", count(len(names), "principal"))
+				fmt.Fprintf(out, "Recorded your review of %s in the audit log.\n", formatCount(len(names), "principal"))
 			}
 		})
 	}
 }
 
-// reviews returns the rows about some principals, or about all rights; and the principals among them.
-func (a *app) reviews(ctx context.Context, only []string, unused, expiring time.Duration) (list []review, names []string, err error) {
-	body, err := a.access(ctx)
+// buildReviewRows returns one row for each principal in only. If only is empty, it returns rows for
+// all principals and for every other way to gain access. names lists the principals that have a
+// row.
+//
+// A credential is reported if it has been idle for longer than unused, or if it expires within
+// expiring.
+func (a *app) buildReviewRows(
+	ctx context.Context, only []string, unused, expiring time.Duration,
+) (list []reviewRow, names []string, err error) {
+	body, err := a.fetchAccess(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -79,155 +94,196 @@ func (a *app) reviews(ctx context.Context, only []string, unused, expiring time.
 	if err := a.get(ctx, "/v1/certificates", nil, &certs); err != nil {
 		return nil, nil, err
 	}
-	certs.Certificates = slices.DeleteFunc(certs.Certificates, func(c *api.Certificate) bool { return !c.NotAfter.After(body.Now) })
+	certs.Certificates = slices.DeleteFunc(certs.Certificates, func(c *api.Certificate) bool {
+		return !c.NotAfter.After(body.Now)
+	})
 	for _, p := range body.Principals {
 		if len(only) > 0 && !slices.Contains(only, p.Name) {
 			continue
 		}
-		r := inspect(&p, body.Now, unused, expiring)
+		r := reviewPrincipal(&p, body.Now, unused, expiring)
 		for _, c := range certs.Certificates {
 			if c.Kind == pki.KindPrincipal && c.Name == p.Name {
-				r.Notes = append(r.Notes, certificateNote(c, certs.OwnerStatus[c.Serial]))
+				r.Notes = append(r.Notes, formatCertificateNote(c, certs.OwnerStatus[c.Serial]))
 			}
 		}
-		list, names = append(list, r), append(names, p.Name)
+		list = append(list, r)
+		names = append(names, p.Name)
 	}
 	switch {
 	case len(only) > len(list):
-		return nil, nil, errors.New("at least one of the given principals does not exist. List the principals with `witnessctl access list`")
+		return nil, nil, errors.New("at least one of the given principals does not exist. " +
+			"List the principals with `witnessctl access list`")
 	case len(only) > 0:
 		return list, names, nil
 	}
-	others, err := a.otherRights(ctx, body, &certs)
+	others, err := a.reviewNonPrincipalAccess(ctx, body, &certs)
 	return append(list, others...), names, err
 }
 
-// inspect lists what a reviewer should check about a principal.
-func inspect(p *api.PrincipalView, now time.Time, unused, expiring time.Duration) review {
-	r := review{Principal: p.Name, Kind: kindOf(p), Roles: grants(p.Roles), LastUsed: usedAt(p.LastUsed), LastReview: "never", Notes: []string{}}
-	if !p.Reviewed.IsZero() {
-		r.LastReview = when(p.Reviewed)[:10] + " by " + p.Reviewer
+// reviewPrincipal returns the row of a principal, with notes on what a reviewer should check: lack
+// of use, broad roles, a missing owner, and tokens that are idle or about to expire.
+func reviewPrincipal(principal *api.PrincipalView, now time.Time, unused, expiring time.Duration) reviewRow {
+	row := reviewRow{
+		Principal:  principal.Name,
+		Kind:       formatPrincipalKind(principal),
+		Roles:      formatGrants(principal.Roles),
+		LastUsed:   formatLastUsed(principal.LastUsed),
+		LastReview: "never",
+		Notes:      []string{},
 	}
-	idle := func(used, made time.Time) bool { return now.Sub(used) > unused && now.Sub(made) > unused }
-	if idle(p.LastUsed, p.Created) {
-		r.Notes = append(r.Notes, "not used for "+days(unused))
+	if !principal.Reviewed.IsZero() {
+		row.LastReview = formatTime(principal.Reviewed)[:10] + " by " + principal.Reviewer
 	}
-	for _, g := range p.Roles {
+	isIdle := func(used, created time.Time) bool { return now.Sub(used) > unused && now.Sub(created) > unused }
+	if isIdle(principal.LastUsed, principal.Created) {
+		row.Notes = append(row.Notes, "not used for "+formatDays(unused))
+	}
+	for _, g := range principal.Roles {
 		if g.String() == "admin" {
-			r.Notes = append(r.Notes, "has unrestricted admin access")
+			row.Notes = append(row.Notes, "has unrestricted admin access")
 		}
 		if name, ofCluster := access.Grant(g).RoleCluster(); ofCluster && g.Member == "" {
-			r.Notes = append(r.Notes, "can act as any member of "+name+" (limit it with --member)")
+			row.Notes = append(row.Notes, "can act as any member of "+name+" (limit it with --member)")
 		}
 	}
-	if p.Kind == access.KindServiceAccount && p.Owner == "" {
-		r.Notes = append(r.Notes, "has no owner (name a responsible user with `witnessctl access grant --owner`)")
+	if principal.Kind == access.KindServiceAccount && principal.Owner == "" {
+		row.Notes = append(row.Notes, "has no owner (name a responsible user with `witnessctl access grant --owner`)")
 	}
-	if others := slices.Concat(p.Certificates, p.Logins); len(others) > 0 {
-		r.Notes = append(r.Notes, "can also authenticate as "+strings.Join(others, ", "))
+	if others := slices.Concat(principal.Certificates, principal.Logins); len(others) > 0 {
+		row.Notes = append(row.Notes, "can also authenticate as "+strings.Join(others, ", "))
 	}
-	for _, t := range p.Tokens {
+	for _, token := range principal.Tokens {
 		switch {
-		case t.Expires.IsZero():
-			r.Notes = append(r.Notes, "token "+t.ID+" never expires")
-		case !t.Expires.After(now):
-			r.Notes = append(r.Notes, "token "+t.ID+" has expired")
-		case t.Expires.Sub(now) < expiring:
-			r.Notes = append(r.Notes, "token "+t.ID+" expires on "+when(t.Expires)[:10])
+		case token.Expires.IsZero():
+			row.Notes = append(row.Notes, "token "+token.ID+" never expires")
+		case !token.Expires.After(now):
+			row.Notes = append(row.Notes, "token "+token.ID+" has expired")
+		case token.Expires.Sub(now) < expiring:
+			row.Notes = append(row.Notes, "token "+token.ID+" expires on "+formatTime(token.Expires)[:10])
 		}
-		if idle(t.LastUsed, t.Created) {
-			r.Notes = append(r.Notes, "token "+t.ID+" was not used for "+days(unused))
-		} else if t.LastUsed.IsZero() {
-			r.Notes = append(r.Notes, "token "+t.ID+" was never used")
+		if isIdle(token.LastUsed, token.Created) {
+			row.Notes = append(row.Notes, "token "+token.ID+" was not used for "+formatDays(unused))
+		} else if token.LastUsed.IsZero() {
+			row.Notes = append(row.Notes, "token "+token.ID+" was never used")
 		}
 	}
-	return r
+	return row
 }
 
-func days(d time.Duration) string { return count(int(d/(24*time.Hour)), "day") }
+func formatDays(d time.Duration) string { return formatCount(int(d/(24*time.Hour)), "day") }
 
-func writeMarkdown(w io.Writer, list []review) {
+// writeMarkdown prints the rows of a review as a Markdown table.
+func writeMarkdown(w io.Writer, list []reviewRow) {
 	fmt.Fprint(w, "| Principal | Kind | Roles | Last used | Last review | Findings |\n|---|---|---|---|---|---|\n")
 	for _, r := range list {
-		for _, text := range []string{r.Principal, r.Kind, r.Roles, r.LastUsed, r.LastReview, strings.Join(r.Notes, "; ")} {
+		for _, text := range []string{
+			r.Principal, r.Kind, r.Roles, r.LastUsed, r.LastReview, strings.Join(r.Notes, "; "),
+		} {
 			fmt.Fprintf(w, "| %s ", escape.Markdown(text))
 		}
 		fmt.Fprintln(w, "|")
 	}
 }
 
-// right is a row of a review for what opens a door and is no principal.
-func right(name, kind, opens, used string, notes ...string) review {
-	return review{Principal: name, Kind: kind, Roles: opens, LastUsed: used, LastReview: "-", Notes: append([]string{}, notes...)}
+// newNonPrincipalRow returns a review row for a way to gain access that is not a principal. roles
+// describes the access that it gives.
+func newNonPrincipalRow(name, kind, roles, used string, notes ...string) reviewRow {
+	return reviewRow{
+		Principal:  name,
+		Kind:       kind,
+		Roles:      roles,
+		LastUsed:   used,
+		LastReview: "-",
+		Notes:      append([]string{}, notes...),
+	}
 }
 
-// certificateNote words a certificate for a review.
-func certificateNote(c *api.Certificate, standing string) string {
-	note := fmt.Sprintf("certificate %.8s valid until %s", c.Serial, when(c.NotAfter)[:10])
-	if standing != witness.CertificateConnected && standing != "" {
-		note += " (owner status: " + standing + ")"
+// formatCertificateNote describes a certificate for a review. It includes the status of the
+// certificate's owner unless the owner is connected or the status is unknown.
+func formatCertificateNote(c *api.Certificate, ownerStatus string) string {
+	note := fmt.Sprintf("certificate %.8s valid until %s", c.Serial, formatTime(c.NotAfter)[:10])
+	if ownerStatus != witness.CertificateConnected && ownerStatus != "" {
+		note += " (owner status: " + ownerStatus + ")"
 	}
 	return note
 }
 
-// otherRights returns all ways in beside the principals.
-func (a *app) otherRights(ctx context.Context, ac *api.AccessBody, certs *api.CertsBody) ([]review, error) {
-	var out []review
+// reviewNonPrincipalAccess returns a row for each way to gain access other than a principal:
+// witness invitations, certificates without a principal, unauthenticated access, break-glass codes,
+// backup keys, and credentials in the local files of the witnesses.
+func (a *app) reviewNonPrincipalAccess(
+	ctx context.Context, accessState *api.AccessBody, certs *api.CertsBody,
+) ([]reviewRow, error) {
+	var out []reviewRow
 	for _, e := range certs.PendingWitnesses {
-		out = append(out, right(cmp.Or(e.Name, "(any name)"), e.Credential, "witness", "never", fmt.Sprintf("lets a machine join as a witness until %s (issued by %s)", when(e.ExpiresAt), dash(e.By))))
+		note := fmt.Sprintf("lets a machine join as a witness until %s (issued by %s)",
+			formatTime(e.ExpiresAt), orDash(e.By))
+		out = append(out, newNonPrincipalRow(cmp.Or(e.Name, "(any name)"), e.Credential, "witness", "never", note))
 	}
 	for _, c := range certs.Certificates {
-		note := certificateNote(c, certs.OwnerStatus[c.Serial])
+		note := formatCertificateNote(c, certs.OwnerStatus[c.Serial])
+		isOwner := func(p api.PrincipalView) bool { return p.Name == c.Name }
 		switch {
 		case c.Kind == pki.KindQdevice:
-			out = append(out, right(c.Name, "certificate", "quorum device", "-", note))
-		case c.Kind == pki.KindPrincipal && !slices.ContainsFunc(ac.Principals, func(p api.PrincipalView) bool { return p.Name == c.Name }):
-			out = append(out, right(c.Name, "certificate", "-", "-", note, "no principal has this name, but the certificate would give access if such a principal were created"))
+			out = append(out, newNonPrincipalRow(c.Name, "certificate", "quorum device", "-", note))
+		case c.Kind == pki.KindPrincipal && !slices.ContainsFunc(accessState.Principals, isOwner):
+			out = append(out, newNonPrincipalRow(c.Name, "certificate", "-", "-", note,
+				"no principal has this name, but the certificate would give access if such a principal were created"))
 		}
 	}
-	if ac.AccessControlDisabled {
-		out = append(out, right(access.AnonymousName, "any client", access.RoleAdmin, "-", "has access through unencrypted ports until the first user or service account is created"))
+	if accessState.AccessControlDisabled {
+		out = append(out, newNonPrincipalRow(access.AnonymousName, "any client", access.RoleAdmin, "-",
+			"has access through unencrypted ports until the first user or service account is created"))
 	}
-	for _, name := range ac.UnenforcedClusters {
-		out = append(out, right(access.AnonymousName, "any client", "cluster:"+name, "-", "allowed on unencrypted ports until access control is enforced for this cluster"))
+	for _, name := range accessState.UnenforcedClusters {
+		out = append(out, newNonPrincipalRow(access.AnonymousName, "any client", "cluster:"+name, "-",
+			"allowed on unencrypted ports until access control is enforced for this cluster"))
 	}
-	if ac.BreakGlassCodes > 0 {
-		out = append(out, right(access.BreakGlassName, count(ac.BreakGlassCodes, "code"), access.RoleAdmin, "never"))
+	if accessState.BreakGlassCodes > 0 {
+		out = append(out, newNonPrincipalRow(access.BreakGlassName, formatCount(accessState.BreakGlassCodes, "code"),
+			access.RoleAdmin, "never"))
 	}
-	declared, err := a.config(ctx)
+	current, err := a.fetchConfig(ctx)
 	if err != nil {
 		return nil, err
 	}
-	for _, key := range declared.Config.Backup.Recipients {
-		out = append(out, right(key, "backup key", "decrypts backups", "-", "this key gives access to all secrets, because backups contain them"))
+	for _, key := range current.Config.Backup.Recipients {
+		out = append(out, newNonPrincipalRow(key, "backup key", "decrypts backups", "-",
+			"this key gives access to all secrets, because backups contain them"))
 	}
-	local, err := a.localRights(ctx)
+	local, err := a.reviewLocalCredentials(ctx)
 	return append(out, local...), err
 }
 
-// localRights returns what the witnesses grant by their own files, which may differ.
-func (a *app) localRights(ctx context.Context) ([]review, error) {
+// reviewLocalCredentials returns a row for each credential that is defined in the local files of a
+// witness. These files can differ between witnesses, so each row names the witnesses that have the
+// credential. An unreachable witness gets a row too, because its credentials are unknown.
+func (a *app) reviewLocalCredentials(ctx context.Context) ([]reviewRow, error) {
 	var body adminapi.DriftBody
 	err := a.get(ctx, "/v1/drift", nil, &body)
-	if codeOf(err) == api.CodeNotFound {
-		return nil, nil // an API without a witness around it has no files
+	if apiErrorCode(err) == api.CodeNotFound {
+		return nil, nil // A standalone witness does not serve /v1/drift.
 	}
 	var all []drift.LocalCredential
-	at := map[drift.LocalCredential][]string{}
-	for _, self := range body.Reports {
-		for _, r := range self.LocalCredentials {
-			if at[r] = append(at[r], self.Node); len(at[r]) == 1 {
+	definedOn := map[drift.LocalCredential][]string{}
+	for _, report := range body.Reports {
+		for _, r := range report.LocalCredentials {
+			if definedOn[r] = append(definedOn[r], report.Node); len(definedOn[r]) == 1 {
 				all = append(all, r)
 			}
 		}
 	}
-	var out []review
+	var out []reviewRow
 	for _, r := range all {
-		out = append(out, right(r.Name, r.Kind, r.Grants, "-", "defined in the local files of "+strings.Join(at[r], ", ")))
+		out = append(out, newNonPrincipalRow(r.Name, r.Kind, r.Grants, "-",
+			"defined in the local files of "+strings.Join(definedOn[r], ", ")))
 	}
 	for _, f := range body.Findings {
 		if f.ID == drift.IDUnreachable {
-			out = append(out, right("(unknown)", "-", "-", "-", strings.Join(f.Witnesses, ", ")+" is unreachable, so the keys and users in its local files are missing from this review"))
+			out = append(out, newNonPrincipalRow("(unknown)", "-", "-", "-",
+				strings.Join(f.Witnesses, ", ")+" is unreachable, so the keys and users in its local files are "+
+					"missing from this review"))
 		}
 	}
 	return out, err

@@ -26,36 +26,46 @@ import (
 	"github.com/quorate/quorate/witness/manifest"
 )
 
-// adoptOptions is what `witnessctl cluster adopt` is told.
+// adoptOptions holds the flags and arguments of `witnessctl cluster adopt`. To adopt a cluster is
+// to put a cluster that is already running under the control of the witnesses.
 type adoptOptions struct {
-	sources   []string          // of Patroni: files and folders, or the URL of a REST API
-	bmcs      map[string]string // URL with a user, by host
-	sites     map[string]string // by host
-	addresses map[string]string // IP address, by host
+	sources   []string          // sources has Patroni's files and directories, or the URL of its REST API.
+	bmcs      map[string]string // bmcs maps a host to the URL of its BMC, which includes the user.
+	sites     map[string]string // sites maps a host to its site.
+	addresses map[string]string // addresses maps a host to its IP address.
 	namespace string
-	dry       bool
+	dryRun    bool
 
-	siteFailover string // of Patroni
-	fencing      string // of Patroni and of pairs
-
-	patroniAPI patroniAPIOptions
+	siteFailover string // siteFailover applies only to Patroni.
+	fencing      string // fencing applies to Patroni, and to MariaDB and Redis pairs.
+	patroniAPI   patroniAPIOptions
 
 	corosync, algorithm string
 
 	pair pairOptions
 }
 
-func (a *app) adopt(c *cobra.Command) action {
+// adoptCluster defines the flags of `cluster adopt` and returns its action. Depending on the flags,
+// the action adopts a corosync cluster, a MariaDB or Redis pair, or a Patroni cluster.
+func (a *app) adoptCluster(c *cobra.Command) action {
 	o := &adoptOptions{}
-	c.Flags().StringToStringVar(&o.bmcs, "bmc", nil, "BMC of a host: HOST=https://USER@ADDRESS for Redfish, or HOST=ipmi://USER@ADDRESS (prompts if missing)")
-	c.Flags().StringToStringVar(&o.sites, "site", nil, "site of a host, as HOST=SITE (prompts on a terminal if missing)")
-	c.Flags().StringVar(&o.siteFailover, "site-failover", "", "Patroni: how to fail over after a site failure: sync, watchdog, lease-expiry or manual")
-	c.Flags().StringVar(&o.fencing, "fencing", "", "fencing mode: required (default), or self for hosts without a BMC (not with --corosync)")
-	c.Flags().StringVar(&o.namespace, "namespace", "", "Patroni: the namespace setting from patroni.yml, which the REST API does not report (default: service)")
-	c.Flags().BoolVar(&o.dry, "dry-run", false, "print the configuration and the planned changes, and change nothing")
+	c.Flags().StringToStringVar(&o.bmcs, "bmc", nil,
+		"BMC of a host: HOST=https://USER@ADDRESS for Redfish, or HOST=ipmi://USER@ADDRESS (prompts if missing)")
+	c.Flags().StringToStringVar(&o.sites, "site", nil,
+		"site of a host, as HOST=SITE (prompts on a terminal if missing)")
+	c.Flags().StringVar(&o.siteFailover, "site-failover", "",
+		"Patroni: how to fail over after a site failure: sync, watchdog, lease-expiry or manual")
+	c.Flags().StringVar(&o.fencing, "fencing", "",
+		"fencing mode: required (default), or self for hosts without a BMC (not with --corosync)")
+	c.Flags().StringVar(&o.namespace, "namespace", "",
+		"Patroni: the namespace setting from patroni.yml, which the REST API does not report (default: service)")
+	c.Flags().BoolVar(&o.dryRun, "dry-run", false,
+		"print the configuration and the planned changes, and change nothing")
 	c.Flags().StringVar(&o.corosync, "corosync", "", "path to the corosync.conf of a node, or - for standard input")
-	c.Flags().StringVar(&o.algorithm, "algorithm", "ffsplit", "quorum device algorithm: ffsplit, or lms to survive the failure of more than half of the nodes")
-	c.Flags().StringToStringVar(&o.addresses, "host-address", nil, "Patroni: IP address of a host, as HOST=IP (default: resolve the host name)")
+	c.Flags().StringVar(&o.algorithm, "algorithm", "ffsplit",
+		"quorum device algorithm: ffsplit, or lms to survive the failure of more than half of the nodes")
+	c.Flags().StringToStringVar(&o.addresses, "host-address", nil,
+		"Patroni: IP address of a host, as HOST=IP (default: resolve the host name)")
 	o.patroniAPI.addFlags(c)
 	o.pair.addFlags(c)
 	c.Args = func(c *cobra.Command, args []string) error {
@@ -76,8 +86,14 @@ func (a *app) adopt(c *cobra.Command) action {
 	}
 }
 
-// takeIn declares a cluster with its BMCs, and tests those. It returns the addresses of the witnesses, for its hosts.
-func (a *app) takeIn(ctx context.Context, found *adopt.Cluster, bmcs map[string]string, optional bool) ([]string, error) {
+// registerCluster adds a discovered cluster to the configuration of the witnesses. It first asks
+// for missing sites and BMCs, and afterward tests the BMCs. If bmcsOptional is set, a host may be
+// left without a BMC.
+//
+// It returns the IP addresses of the witnesses, which the cluster's hosts need.
+func (a *app) registerCluster(
+	ctx context.Context, found *adopt.Cluster, bmcs map[string]string, bmcsOptional bool,
+) ([]string, error) {
 	if err := a.requireCA(ctx); err != nil {
 		return nil, err
 	}
@@ -85,7 +101,7 @@ func (a *app) takeIn(ctx context.Context, found *adopt.Cluster, bmcs map[string]
 		return nil, err
 	}
 	if found.Config.Clusters[0].Fencing != cluster.FencingSelf {
-		if err := a.askBMCs(ctx, found, bmcs, optional); err != nil {
+		if err := a.askBMCs(ctx, found, bmcs, bmcsOptional); err != nil {
 			return nil, err
 		}
 	}
@@ -93,7 +109,7 @@ func (a *app) takeIn(ctx context.Context, found *adopt.Cluster, bmcs map[string]
 	if err != nil {
 		return nil, err
 	}
-	if err := a.declare(ctx, found); err != nil {
+	if err := a.mergeIntoConfig(ctx, found); err != nil {
 		return nil, err
 	}
 	return addresses, a.testBMCs(ctx, found)
@@ -107,16 +123,18 @@ func (a *app) requireCA(ctx context.Context) error {
 	}
 	return errors.New("nothing was changed, because the witnesses have no certificate authority (CA). " +
 		"The cluster needs a certificate, so you must set it up manually. Add --dry-run to print the configuration, " +
-		"and apply that with `witnessctl apply`. Then issue the certificate with your own CA (docs/guides/certificates.md)")
+		"and apply that with `witnessctl apply`. " +
+		"Then issue the certificate with your own CA (docs/guides/certificates.md)")
 }
 
-// witnessAddresses are the IP addresses of all witnesses.
+// witnessAddresses returns the IP addresses of all witnesses.
 func (a *app) witnessAddresses(ctx context.Context) ([]string, error) {
 	addresses, _, err := a.locateWitnesses(ctx)
 	return addresses, err
 }
 
-// locateWitnesses returns the IP addresses of the witnesses, and the site of each one that has a site.
+// locateWitnesses returns the IP addresses of the witnesses. sites maps each address to the site of
+// its witness, if the witness has a site.
 func (a *app) locateWitnesses(ctx context.Context) (addresses []string, sites map[string]string, err error) {
 	var body adminapi.WitnessesBody
 	if err := a.get(ctx, "/v1/witnesses", nil, &body); err != nil {
@@ -126,7 +144,8 @@ func (a *app) locateWitnesses(ctx context.Context) (addresses []string, sites ma
 	for _, m := range body.Witnesses {
 		u, err := url.Parse(m.API)
 		if err != nil || u.Hostname() == "" {
-			return nil, nil, fmt.Errorf("cannot adopt the cluster, because the address of witness %s is unknown. The witness may be down. "+
+			return nil, nil, fmt.Errorf("cannot adopt the cluster, because the address of witness %s is unknown. "+
+				"The witness may be down. "+
 				"Try again when that witness is running", m.Name)
 		}
 		found, err := net.DefaultResolver.LookupHost(ctx, u.Hostname())
@@ -143,54 +162,67 @@ func (a *app) locateWitnesses(ctx context.Context) (addresses []string, sites ma
 	return addresses, sites, nil
 }
 
-// declare adds what was found to the configuration, and takes nothing away. Hosts that
-// are there keep their fence devices, and a cluster its policies.
-func (a *app) declare(ctx context.Context, found *adopt.Cluster) error {
-	now, err := a.config(ctx)
+// mergeIntoConfig adds a discovered cluster, with its sites, hosts and devices, to the
+// configuration of the witnesses. It removes nothing: an existing host keeps its fence devices, and
+// an existing cluster keeps its policy. It changes nothing if a name already belongs to a different
+// host or cluster.
+func (a *app) mergeIntoConfig(ctx context.Context, found *adopt.Cluster) error {
+	current, err := a.fetchConfig(ctx)
 	if err != nil {
 		return err
 	}
-	fresh := witness.Config{Sites: newSites(found.Config.Sites, now.Config.Sites), Devices: found.Config.Devices}
-	var faults []error
+	additions := witness.Config{
+		Sites:   unconfiguredSites(found.Config.Sites, current.Config.Sites),
+		Devices: found.Config.Devices,
+	}
+	var errs []error
 	for _, h := range found.Config.Hosts {
-		i := slices.IndexFunc(now.Config.Hosts, func(x host.Host) bool { return x.Name == h.Name })
+		i := slices.IndexFunc(current.Config.Hosts, func(x host.Host) bool { return x.Name == h.Name })
 		switch {
 		case i < 0:
-			fresh.Hosts = append(fresh.Hosts, h)
-		case !slices.ContainsFunc(h.Addresses, func(ip string) bool { return slices.Contains(now.Config.Hosts[i].Addresses, ip) }):
-			faults = append(faults, fmt.Errorf("a different host named %s is already configured, with the addresses %v. Host names must be unique", h.Name, now.Config.Hosts[i].Addresses))
+			additions.Hosts = append(additions.Hosts, h)
+		case !slices.ContainsFunc(h.Addresses, func(ip string) bool {
+			return slices.Contains(current.Config.Hosts[i].Addresses, ip)
+		}):
+			errs = append(errs, fmt.Errorf("a different host named %s is already configured, with the addresses %v. "+
+				"Host names must be unique", h.Name, current.Config.Hosts[i].Addresses))
 		default:
-			merged := now.Config.Hosts[i]
+			merged := current.Config.Hosts[i]
 			merged.Site = cmp.Or(h.Site, merged.Site)
 			if len(merged.Fence) == 0 {
 				merged.Fence = h.Fence
 			}
-			fresh.Hosts = append(fresh.Hosts, merged)
+			additions.Hosts = append(additions.Hosts, merged)
 		}
 	}
 	for _, c := range found.Config.Clusters {
-		i := slices.IndexFunc(now.Config.Clusters, func(x cluster.ClusterSpec) bool { return x.Name == c.Name })
+		i := slices.IndexFunc(current.Config.Clusters, func(x cluster.ClusterSpec) bool { return x.Name == c.Name })
 		switch {
 		case i < 0:
-			fresh.Clusters = append(fresh.Clusters, c)
-		case now.Config.Clusters[i].Kind != c.Kind:
-			faults = append(faults, fmt.Errorf("a cluster named %s is already configured, with the different kind %s. "+
-				"Cluster names must be unique", c.Name, now.Config.Clusters[i].Kind))
-		case !sameHosts(&now.Config.Clusters[i], &c):
-			faults = append(faults, fmt.Errorf("a cluster named %s is already configured with other members. Cluster names must be unique", c.Name))
+			additions.Clusters = append(additions.Clusters, c)
+		case current.Config.Clusters[i].Kind != c.Kind:
+			errs = append(errs, fmt.Errorf("a cluster named %s is already configured, with the different kind %s. "+
+				"Cluster names must be unique", c.Name, current.Config.Clusters[i].Kind))
+		case !haveSameHosts(&current.Config.Clusters[i], &c):
+			errs = append(errs, fmt.Errorf("a cluster named %s is already configured with other members. "+
+				"Cluster names must be unique", c.Name))
 		}
 	}
-	if err := errors.Join(faults...); err != nil {
+	if err := errors.Join(errs...); err != nil {
 		return err
 	}
-	_, err = a.patch(ctx, &fresh, now.Version, query("by", a.by, "file", "adopted"))
+	_, err = a.patchConfig(ctx, &additions, current.Version, buildQuery("by", a.by, "file", "adopted"))
 	return err
 }
 
-func sameHosts(a, b *cluster.ClusterSpec) bool {
-	return slices.EqualFunc(a.Members, b.Members, func(x, y cluster.MemberSpec) bool { return x.Host == y.Host && x.NodeID == y.NodeID })
+// haveSameHosts reports whether two clusters have the same hosts and node IDs, in the same order.
+func haveSameHosts(a, b *cluster.ClusterSpec) bool {
+	isSame := func(x, y cluster.MemberSpec) bool { return x.Host == y.Host && x.NodeID == y.NodeID }
+	return slices.EqualFunc(a.Members, b.Members, isSame)
 }
 
+// writeAdopted prints the configuration of a discovered cluster as YAML, with its notes as
+// comments.
 func writeAdopted(w io.Writer, found *adopt.Cluster) {
 	for _, note := range found.Notes {
 		fmt.Fprintf(w, "# %s\n", escape.Line(note))
@@ -200,12 +232,16 @@ func writeAdopted(w io.Writer, found *adopt.Cluster) {
 	}
 }
 
-// askBMCs gives each host its BMC: what --bmc does not say is asked. Hosts of a cluster that
-// has fence agents of its own may be left without one.
+// askBMCs configures a BMC (baseboard management controller) as the fence device of each host that
+// has none. given has the addresses from --bmc, and the operator is prompted for the others.
+//
+// If optional is set, the operator may skip a host. That is for clusters that have their own fence
+// agents.
 func (a *app) askBMCs(ctx context.Context, found *adopt.Cluster, given map[string]string, optional bool) error {
 	for name := range given {
 		if !slices.ContainsFunc(found.Config.Hosts, func(h host.Host) bool { return h.Name == name }) {
-			return fmt.Errorf("--bmc names the host %s, but the cluster has no such host. Use --dry-run to list its hosts", name)
+			return fmt.Errorf("--bmc names the host %s, but the cluster has no such host. "+
+				"Use --dry-run to list its hosts", name)
 		}
 	}
 	for i := range found.Config.Hosts {
@@ -216,46 +252,91 @@ func (a *app) askBMCs(ctx context.Context, found *adopt.Cluster, given map[strin
 		address := given[h.Name]
 		if address == "" {
 			var err error
-			if address, err = a.line(fmt.Sprintf("BMC of %s (%s), as https://USER@ADDRESS or ipmi://USER@ADDRESS%s: ", h.Name, strings.Join(h.Addresses, ", "), map[bool]string{true: " (leave empty to skip)"}[optional]), false); optional && address == "" {
+			address, err = a.promptBMCAddress(h, optional)
+			if optional && address == "" {
 				continue
-			} else if err != nil || address == "" {
-				return fmt.Errorf("%s has no fence device. Use --bmc %[1]s=https://USER@ADDRESS, or --fencing self if the "+
+			}
+			if err != nil || address == "" {
+				return fmt.Errorf("%s has no fence device. "+
+					"Use --bmc %[1]s=https://USER@ADDRESS, or --fencing self if the "+
 					"hosts have no BMC. For other devices, see docs/guides/fence-devices.md", h.Name)
 			}
 		}
-		u, err := url.Parse(address)
-		if err != nil || u.Host == "" || u.User.Username() == "" || u.Scheme != "https" && u.Scheme != "ipmi" {
-			return fmt.Errorf("the BMC address of %s is invalid. Use https://USER@ADDRESS for Redfish, or ipmi://USER@ADDRESS", h.Name)
-		}
-		if _, open := u.User.Password(); open {
-			return fmt.Errorf("the BMC address of %s must not contain a password. Other users could see it in the process list. "+
-				"Remove the password from the address, and enter it at the prompt", h.Name)
-		}
-		password, err := a.line(fmt.Sprintf("Password for %s at %s: ", u.User.Username(), u.Host), true)
+		device, err := a.newBMCDevice(ctx, h.Name, address)
 		if err != nil {
 			return err
 		}
-		d := host.Device{Name: "bmc-" + h.Name, Driver: "ipmi", Settings: map[string]string{"address": u.Host, "user": u.User.Username(), "password": password}}
-		if u.Scheme == "https" {
-			pin, err := fingerprint(ctx, u)
-			if err != nil {
-				return fmt.Errorf("cannot reach the BMC of %s from this machine: %w", h.Name, err)
-			}
-			fmt.Fprintf(a.err, "Pinned the TLS certificate of %s (SHA-256 %s). The witnesses will accept only this certificate from the BMC.\n", u.Host, pin)
-			d.Driver, d.Settings = "redfish", map[string]string{"url": "https://" + u.Host, "user": u.User.Username(), "password": password, "cert_sha256": pin}
-		}
-		found.Config.Devices = append(found.Config.Devices, d)
-		h.Fence = []host.FenceStep{{Level: 1, Device: d.Name}}
+		found.Config.Devices = append(found.Config.Devices, device)
+		h.Fence = []host.FenceStep{{Level: 1, Device: device.Name}}
 	}
 	return nil
 }
 
-// fingerprint returns the SHA-256 of the certificate that a BMC shows.
-func fingerprint(ctx context.Context, u *url.URL) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, attemptTime)
+// promptBMCAddress asks the operator for the URL of a host's BMC.
+func (a *app) promptBMCAddress(h *host.Host, optional bool) (string, error) {
+	hint := ""
+	if optional {
+		hint = " (leave empty to skip)"
+	}
+	question := fmt.Sprintf("BMC of %s (%s), as https://USER@ADDRESS or ipmi://USER@ADDRESS%s: ",
+		h.Name, strings.Join(h.Addresses, ", "), hint)
+	return a.promptLine(question, false)
+}
+
+// newBMCDevice returns the fence device for the BMC at address, and prompts for its password. An
+// https URL selects Redfish and pins the BMC's current TLS certificate. An ipmi URL selects IPMI.
+func (a *app) newBMCDevice(ctx context.Context, hostName, address string) (host.Device, error) {
+	u, err := url.Parse(address)
+	if err != nil || !isValidBMCURL(u) {
+		return host.Device{}, fmt.Errorf("the BMC address of %s is invalid. "+
+			"Use https://USER@ADDRESS for Redfish, or ipmi://USER@ADDRESS", hostName)
+	}
+	if _, hasPassword := u.User.Password(); hasPassword {
+		return host.Device{}, fmt.Errorf("the BMC address of %s must not contain a password. "+
+			"Other users could see it in the process list. "+
+			"Remove the password from the address, and enter it at the prompt", hostName)
+	}
+	password, err := a.promptLine(fmt.Sprintf("Password for %s at %s: ", u.User.Username(), u.Host), true)
+	if err != nil {
+		return host.Device{}, err
+	}
+	device := host.Device{
+		Name:     "bmc-" + hostName,
+		Driver:   "ipmi",
+		Settings: map[string]string{"address": u.Host, "user": u.User.Username(), "password": password},
+	}
+	if u.Scheme == "https" {
+		pin, err := fetchCertFingerprint(ctx, u)
+		if err != nil {
+			return host.Device{}, fmt.Errorf("cannot reach the BMC of %s from this machine: %w", hostName, err)
+		}
+		fmt.Fprintf(a.err, "Pinned the TLS certificate of %s (SHA-256 %s). "+
+			"The witnesses will accept only this certificate from the BMC.\n", u.Host, pin)
+		device.Driver = "redfish"
+		device.Settings = map[string]string{
+			"url":         "https://" + u.Host,
+			"user":        u.User.Username(),
+			"password":    password,
+			"cert_sha256": pin,
+		}
+	}
+	return device, nil
+}
+
+// isValidBMCURL reports whether u has a host, a user and a supported scheme.
+func isValidBMCURL(u *url.URL) bool {
+	isSupported := u.Scheme == "https" || u.Scheme == "ipmi"
+	return u.Host != "" && u.User.Username() != "" && isSupported
+}
+
+// fetchCertFingerprint connects to a BMC and returns the SHA-256 hash of its TLS certificate in
+// hexadecimal.
+func fetchCertFingerprint(ctx context.Context, u *url.URL) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
 
-	dialer := tls.Dialer{Config: &tls.Config{InsecureSkipVerify: true}} // nothing is sent: the certificate is what we want to know
+	// Verification is skipped because no data is sent. The connection only fetches the certificate.
+	dialer := tls.Dialer{Config: &tls.Config{InsecureSkipVerify: true}}
 	c, err := dialer.DialContext(ctx, "tcp", net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "443")))
 	if err != nil {
 		return "", err
@@ -265,26 +346,30 @@ func fingerprint(ctx context.Context, u *url.URL) (string, error) {
 	return hex.EncodeToString(sum[:]), nil
 }
 
-// testBMCs has the witnesses log in at each BMC.
+// testBMCs asks the witnesses to log in to the fence devices of each host, without powering
+// anything off. It returns an error if no witness can use the devices of some host.
 func (a *app) testBMCs(ctx context.Context, found *adopt.Cluster) error {
-	var faults []error
+	var errs []error
 	for _, h := range found.Config.Hosts {
 		if len(h.Fence) == 0 {
 			continue
 		}
-		tests := a.testFence(ctx, h.Name)
-		if slices.ContainsFunc(tests, func(t fenceTest) bool { return t.ready() }) {
+		tests := a.runFenceTests(ctx, h.Name)
+		if slices.ContainsFunc(tests, func(t fenceTestResult) bool { return t.hasReadyLevel() }) {
 			continue
 		}
-		why := tests[0].Error
+		cause := tests[0].Error
 		for _, d := range tests[0].Test.Devices {
-			why += strings.Join(d.Errors, "; ")
+			cause += strings.Join(d.Errors, "; ")
 		}
-		faults = append(faults, fmt.Errorf("the witnesses cannot use the BMC of %s for fencing: %s", h.Name, why))
+		errs = append(errs, fmt.Errorf("the witnesses cannot use the BMC of %s for fencing: %s", h.Name, cause))
 	}
-	if len(faults) > 0 {
-		return &exitError{code: ExitUnconfirmed, err: fmt.Errorf("%w\nThe adoption is incomplete, and the cluster's hosts do not use the witnesses yet. "+
-			"Fix the BMC access and run the command again", errors.Join(faults...))}
+	if len(errs) > 0 {
+		return &exitError{
+			code: ExitUnconfirmed,
+			err: fmt.Errorf("%w\nThe adoption is incomplete, and the cluster's hosts do not use the witnesses yet. "+
+				"Fix the BMC access and run the command again", errors.Join(errs...)),
+		}
 	}
 	return nil
 }

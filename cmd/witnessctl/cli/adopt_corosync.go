@@ -15,21 +15,22 @@ import (
 	"github.com/quorate/quorate/witness/cluster/adopt"
 )
 
-// deviceHost is the name by which the nodes of a corosync cluster find all witnesses.
-const deviceHost = "witness"
+// quorumDeviceHost is the host name under which the nodes of a corosync cluster reach all
+// witnesses.
+const quorumDeviceHost = "witness"
 
-// adoptedCorosync is what `cluster adopt --corosync` has done.
-type adoptedCorosync struct {
+// corosyncAdoptionReport is the output of `cluster adopt --corosync`.
+type corosyncAdoptionReport struct {
 	Cluster string   `json:"cluster"`
 	Nodes   []string `json:"nodes"`
-	Script  string   `json:"script"` // file that every node runs once
+	Script  string   `json:"script"` // Script is the file that every node must run once.
 	Notes   []string `json:"notes,omitempty"`
 
-	Unfenced []string `json:"unfenced,omitempty"` // nodes whose BMC was not said
+	Unfenced []string `json:"unfenced,omitempty"` // Unfenced lists the nodes for which no BMC was given.
 }
 
-// adoptCorosync declares a corosync cluster, signs its certificate, and writes the
-// script that makes the witnesses its quorum device.
+// adoptCorosync adds a corosync cluster to the configuration, issues its certificate, and writes
+// the script that makes the witnesses its quorum device.
 func (a *app) adoptCorosync(ctx context.Context, o *adoptOptions) error {
 	if o.algorithm != "ffsplit" && o.algorithm != "lms" {
 		return fmt.Errorf("invalid --algorithm %q. Use ffsplit or lms. "+
@@ -49,31 +50,34 @@ func (a *app) adoptCorosync(ctx context.Context, o *adoptOptions) error {
 	if err := applySites(&found.Cluster, o.sites); err != nil {
 		return err
 	}
-	if o.dry {
+	if o.dryRun {
 		return a.print(found.Cluster, func(w io.Writer) {
 			writeAdopted(w, &found.Cluster)
-			text, _ := found.WithQuorumDevice(deviceHost, o.algorithm)
-			fmt.Fprintf(w, "# The new corosync.conf would be:\n#   %s\n", strings.ReplaceAll(strings.TrimSpace(text), "\n", "\n#   "))
+			text, _ := found.WithQuorumDevice(quorumDeviceHost, o.algorithm)
+			fmt.Fprintf(w, "# The new corosync.conf would be:\n#   %s\n",
+				strings.ReplaceAll(strings.TrimSpace(text), "\n", "\n#   "))
 		})
 	}
-	if o.corosync == "-" { // standard input is used up; who sits there can still be asked
+	if o.corosync == "-" {
+		// Standard input was used for corosync.conf, so prompts read from the terminal if there is
+		// one.
 		a.stdin = strings.NewReader("")
 		if tty, err := os.Open("/dev/tty"); err == nil {
 			defer tty.Close()
 			a.stdin = tty
 		}
 	}
-	device := adopt.QuorumDevice{Host: deviceHost, Algorithm: o.algorithm}
-	if device.Addresses, err = a.takeIn(ctx, &found.Cluster, o.bmcs, true); err != nil {
+	device := adopt.QuorumDevice{Host: quorumDeviceHost, Algorithm: o.algorithm}
+	if device.Addresses, err = a.registerCluster(ctx, &found.Cluster, o.bmcs, true); err != nil {
 		return err
 	}
 	if _, device.Sites, err = a.locateWitnesses(ctx); err != nil {
 		return err
 	}
-	if err := a.certify(ctx, found.Name, &device); err != nil {
+	if err := a.issueQdeviceCertificate(ctx, found.Name, &device); err != nil {
 		return err
 	}
-	out := adoptedCorosync{Cluster: found.Name, Script: found.Name + ".sh", Notes: found.Notes}
+	out := corosyncAdoptionReport{Cluster: found.Name, Script: found.Name + ".sh", Notes: found.Notes}
 	for _, h := range found.Config.Hosts {
 		out.Nodes = append(out.Nodes, h.Name)
 		if len(h.Fence) == 0 {
@@ -83,11 +87,13 @@ func (a *app) adoptCorosync(ctx context.Context, o *adoptOptions) error {
 	if err := pki.ReplaceFile(out.Script, found.NodeScript(device), 0o600); err != nil {
 		return err
 	}
-	return a.print(out, func(w io.Writer) { out.next(w) })
+	return a.print(out, func(w io.Writer) { out.writeNextSteps(w) })
 }
 
-func (o *adoptedCorosync) next(w io.Writer) {
-	fmt.Fprintf(w, "%s is configured on the witnesses. Run %s as root on every node, in any order:\n\n", o.Cluster, o.Script)
+// writeNextSteps prints what the operator must do on the nodes to complete the adoption.
+func (o *corosyncAdoptionReport) writeNextSteps(w io.Writer) {
+	fmt.Fprintf(w, "%s is configured on the witnesses. Run %s as root on every node, in any order:\n\n",
+		o.Cluster, o.Script)
 	for _, n := range o.Nodes {
 		fmt.Fprintf(w, "  ssh root@%s sh < %s\n", n, o.Script)
 	}
@@ -105,17 +111,18 @@ func (o *adoptedCorosync) next(w io.Writer) {
 	}
 }
 
-// certify has the witnesses sign a certificate for a new key of the cluster.
-func (a *app) certify(ctx context.Context, cluster string, d *adopt.QuorumDevice) error {
-	key, body, err := a.signed(ctx, api.CertRequest{Kind: pki.KindQdevice, Name: cluster, By: a.by})
+// issueQdeviceCertificate generates a key for a corosync cluster and has the witnesses sign it. It
+// stores the CA certificate and the client's PKCS #12 bundle in device.
+func (a *app) issueQdeviceCertificate(ctx context.Context, cluster string, device *adopt.QuorumDevice) error {
+	key, body, err := a.requestCertificate(ctx, api.CertRequest{Kind: pki.KindQdevice, Name: cluster, By: a.by})
 	if err != nil {
 		return err
 	}
-	cert, _, err := certificates(body.Cert, body.CA)
+	cert, _, err := parseCertAndCA(body.Cert, body.CA)
 	if err != nil {
 		return err
 	}
-	d.CACert = []byte(body.CA)
-	d.ClientPKCS12, err = pkcs12.Modern.Encode(key, cert, nil, "")
+	device.CACert = []byte(body.CA)
+	device.ClientPKCS12, err = pkcs12.Modern.Encode(key, cert, nil, "")
 	return err
 }

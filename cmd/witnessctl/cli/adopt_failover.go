@@ -23,22 +23,25 @@ const siteFailoverChoices = `  sync          Turn on Patroni's synchronous_mode 
                 are two primaries (split-brain).
   manual        Stay down until an operator confirms that the primary is off.`
 
-const noEvidence = `%s would stay down after a site failure.
+// noEvidenceMessage explains why a cluster needs a choice of site failover. Its format argument is
+// the name of the cluster.
+const noEvidenceMessage = `%s would stay down after a site failure.
 The cluster has no synchronous_mode and no watchdog.
 A site failure also makes the BMCs at that site unreachable. The witnesses then need other
 evidence that the old primary cannot commit. The choices are:
 
 ` + siteFailoverChoices + "\n"
 
-// siteFailoverOutcomes says what each choice leads to once the script has run on every host.
+// siteFailoverOutcomes describes the effect of each choice after the script has run on every host.
 var siteFailoverOutcomes = map[adopt.SiteFailover]string{
 	adopt.FailoverSync:        "automatic, based on synchronous replication",
 	adopt.FailoverWatchdog:    "automatic, based on the watchdog, which the script verifies on each host",
 	adopt.FailoverLeaseExpiry: "automatic, on the ASSUMPTION that a primary steps down when its lease expires",
-	adopt.FailoverManual:      "manual: an operator must verify that the old primary is off and run `witnessctl fence confirm-off HOST`",
+	adopt.FailoverManual: "manual: an operator must verify that the old primary is off and run `witnessctl " +
+		"fence confirm-off HOST`",
 }
 
-// checkPatroniFlags rejects flags that cannot work, before anything is read or asked.
+// checkPatroniFlags rejects invalid flags before any file is read or any prompt is shown.
 func (o *adoptOptions) checkPatroniFlags() error {
 	choice := adopt.SiteFailover(o.siteFailover)
 	if choice != "" && !slices.Contains(adopt.SiteFailovers, choice) {
@@ -47,6 +50,7 @@ func (o *adoptOptions) checkPatroniFlags() error {
 	return o.checkFencingFlags()
 }
 
+// checkFencingFlags rejects an unknown --fencing mode, and --bmc in combination with self-fencing.
 func (o *adoptOptions) checkFencingFlags() error {
 	switch {
 	case !slices.Contains([]string{"", cluster.FencingRequired, cluster.FencingSelf}, o.fencing):
@@ -57,9 +61,13 @@ func (o *adoptOptions) checkFencingFlags() error {
 	return nil
 }
 
-// decideSiteFailover sets found.SiteFailover. The flag comes first, then the choice of an earlier
-// run, then the evidence that the cluster already has. Otherwise an operator has to choose: neither
-// an assumption nor a manual failover may become a silent default. configured is nil for a new cluster.
+// decideSiteFailover sets found.SiteFailover, which determines how the witnesses know that the old
+// primary has stopped when its whole site fails.
+//
+// The flag takes precedence, then the choice of an earlier run, and then the evidence that the
+// cluster already has (synchronous replication or a watchdog). Otherwise the operator must choose,
+// because neither an assumption nor a manual failover may become a silent default. configured is
+// nil for a new cluster.
 func (a *app) decideSiteFailover(o *adoptOptions, found *adopt.Cluster, configured *cluster.ClusterSpec) error {
 	choice := adopt.SiteFailover(o.siteFailover)
 	if choice == "" && configured != nil {
@@ -68,7 +76,7 @@ func (a *app) decideSiteFailover(o *adoptOptions, found *adopt.Cluster, configur
 	if choice == "" && found.SiteFailover == "" {
 		name := found.Config.Clusters[0].Name
 		if !isTerminal(a.stdin) {
-			return fmt.Errorf(noEvidence+"\nNothing was changed. Choose with --site-failover", name)
+			return fmt.Errorf(noEvidenceMessage+"\nNothing was changed. Choose with --site-failover", name)
 		}
 		var err error
 		if choice, err = a.promptSiteFailover(name); err != nil {
@@ -79,11 +87,12 @@ func (a *app) decideSiteFailover(o *adoptOptions, found *adopt.Cluster, configur
 	return nil
 }
 
-// promptSiteFailover explains the choices and asks until one is typed. There is no default.
+// promptSiteFailover explains the choices and prompts until the operator types a valid one. There
+// is no default.
 func (a *app) promptSiteFailover(name string) (adopt.SiteFailover, error) {
-	a.say(noEvidence, name)
+	a.printProgress(noEvidenceMessage, name)
 	for {
-		answer, err := a.line("Site failover (sync, watchdog, lease-expiry, manual): ", false)
+		answer, err := a.promptLine("Site failover (sync, watchdog, lease-expiry, manual): ", false)
 		if err != nil {
 			return "", err
 		}
@@ -96,7 +105,7 @@ func (a *app) promptSiteFailover(name string) (adopt.SiteFailover, error) {
 // updatePolicy applies the choices of this run to a cluster that was configured before. All other
 // settings of that cluster are kept.
 func (a *app) updatePolicy(ctx context.Context, found *adopt.Cluster) error {
-	current, err := a.config(ctx)
+	current, err := a.fetchConfig(ctx)
 	if err != nil {
 		return err
 	}
@@ -110,10 +119,13 @@ func (a *app) updatePolicy(ctx context.Context, found *adopt.Cluster) error {
 		spec.Fencing = adopted.Fencing
 	}
 	if spec.FastFailover == cluster.FastFailoverOff || spec.FastFailover == cluster.FastFailoverObserve {
-		found.Notes = append(found.Notes, fmt.Sprintf("%s keeps its existing setting `fast_failover: %s`, so a failover waits "+
-			"for the primary's lease to expire. For a faster failover, set `fast_failover: on` with `witnessctl apply`", spec.Name, spec.FastFailover))
+		found.Notes = append(found.Notes,
+			fmt.Sprintf("%s keeps its existing setting `fast_failover: %s`, so a failover waits "+
+				"for the primary's lease to expire. "+
+				"For a faster failover, set `fast_failover: on` with `witnessctl apply`",
+				spec.Name, spec.FastFailover))
 	}
 	change := &witness.Config{Clusters: []cluster.ClusterSpec{*spec}}
-	_, err = a.patch(ctx, change, current.Version, query("by", a.by, "file", "adopted"))
+	_, err = a.patchConfig(ctx, change, current.Version, buildQuery("by", a.by, "file", "adopted"))
 	return err
 }

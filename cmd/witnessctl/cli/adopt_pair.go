@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -58,30 +57,37 @@ func (o *pairOptions) addFlags(c *cobra.Command) {
 	f.StringSliceVar(&o.redis, "redis", nil, "the two hosts of a Redis pair, as [USER@]HOST (USER needs sudo)")
 	f.StringSliceVar(&o.valkey, "valkey", nil, "the two hosts of a Valkey pair, as [USER@]HOST (USER needs sudo)")
 	f.StringVar(&o.name, "name", "", "MariaDB, Redis, Valkey: name of the new cluster")
-	f.StringVar(&o.unit, "unit", "", "MariaDB, Redis, Valkey: the server's systemd unit, if it differs from the packaged unit")
+	f.StringVar(&o.unit, "unit", "",
+		"MariaDB, Redis, Valkey: the server's systemd unit, if it differs from the packaged unit")
 	f.StringVar(&o.ssh, "ssh", "ssh", "MariaDB, Redis, Valkey: ssh command for reaching the hosts, with its options")
 	f.StringVar(&o.login, "login", "", "MariaDB, Redis, Valkey: database user for the agent (prompts for the password)")
-	f.StringVar(&o.sentinelLogin, "sentinel-login", "", "Redis, Valkey: user for logging in to the Sentinels (prompts for the password)")
-	f.StringVar(&o.replication, "replication", "", "MariaDB, Redis, Valkey: replication mode, sync or async (default: the current mode)")
+	f.StringVar(&o.sentinelLogin, "sentinel-login", "",
+		"Redis, Valkey: user for logging in to the Sentinels (prompts for the password)")
+	f.StringVar(&o.replication, "replication", "",
+		"MariaDB, Redis, Valkey: replication mode, sync or async (default: the current mode)")
 	f.StringSliceVar(&o.replicaClients, "replica-clients", nil,
 		"MariaDB: the addresses and networks that may connect to the replica")
 	f.BoolVar(&o.yes, "yes", false, "MariaDB, Redis, Valkey: accept the changes and the warnings without a prompt")
 	f.BoolVar(&o.rollback, "rollback", false, "MariaDB, Redis, Valkey: undo an adoption that was interrupted")
-	f.DurationVar(&o.timeout, "timeout", 2*time.Minute, "MariaDB, Redis, Valkey: how long to wait for each agent before rolling back")
+	f.DurationVar(&o.timeout, "timeout", 2*time.Minute,
+		"MariaDB, Redis, Valkey: how long to wait for each agent before rolling back")
 	c.MarkFlagsMutuallyExclusive("corosync", "mariadb", "redis", "valkey")
 	c.MarkFlagsMutuallyExclusive("dry-run", "rollback")
 }
 
-func (o *pairOptions) destinations() []string { return slices.Concat(o.mariadb, o.redis, o.valkey) }
+func (o *pairOptions) sshDestinations() []string { return slices.Concat(o.mariadb, o.redis, o.valkey) }
 
-func (o *pairOptions) isSelected() bool { return len(o.destinations()) > 0 }
+func (o *pairOptions) isSelected() bool { return len(o.sshDestinations()) > 0 }
 
+// checkPairFlags rejects flags that are missing or invalid for a MariaDB or Redis pair. A host that
+// starts with "-" is rejected, because ssh would read it as an option.
 func (o *adoptOptions) checkPairFlags() error {
 	p := &o.pair
 	isOption := func(destination string) bool { return destination == "" || strings.HasPrefix(destination, "-") }
 	switch {
-	case len(p.destinations()) != 2 || slices.ContainsFunc(p.destinations(), isOption):
-		return errors.New("exactly two hosts are required. Give the primary and its replica in any order, for example db1,db2")
+	case len(p.sshDestinations()) != 2 || slices.ContainsFunc(p.sshDestinations(), isOption):
+		return errors.New("exactly two hosts are required. " +
+			"Give the primary and its replica in any order, for example db1,db2")
 	case p.name == "":
 		return errors.New("--name is required. It sets the name of the cluster on the witnesses")
 	case strings.TrimSpace(p.ssh) == "":
@@ -89,15 +95,20 @@ func (o *adoptOptions) checkPairFlags() error {
 	case !slices.Contains([]string{"", "sync", "async"}, p.replication):
 		return fmt.Errorf("invalid --replication %q. Use sync or async", p.replication)
 	case len(p.replicaClients) > 0 && len(p.mariadb) == 0:
-		return errors.New("--replica-clients is for MariaDB only. A Redis replica accepts connections from all clients. Remove the flag")
+		return errors.New("--replica-clients is for MariaDB only. " +
+			"A Redis replica accepts connections from all clients. Remove the flag")
 	case o.siteFailover != "":
-		return errors.New("--site-failover is for Patroni only. MariaDB and Redis pairs rely on a watchdog to fail over after a site failure. " +
+		return errors.New("--site-failover is for Patroni only. " +
+			"MariaDB and Redis pairs rely on a watchdog to fail over after a site failure. " +
 			"Remove the flag")
 	}
-	return cmp.Or(pki.CheckName("--name", p.name), o.checkFencingFlags())
+	if err := pki.CheckName("--name", p.name); err != nil {
+		return err
+	}
+	return o.checkFencingFlags()
 }
 
-// The results of the adoption of a pair.
+// These constants are the values of pairReport.Result.
 const (
 	pairPlanned        = "planned"
 	pairRefused        = "refused"
@@ -130,19 +141,23 @@ type pairHostReport struct {
 	pairproto.Findings
 }
 
-// pairAdoption is one run of `cluster adopt` for a pair.
+// pairAdoption is one run of `cluster adopt` for a pair, which is a running MariaDB or Redis
+// primary and its replica.
 type pairAdoption struct {
 	app     *app
 	options *adoptOptions
 
-	hosts            [2]*pairHost // in the order of the command line
+	hosts            [2]*pairHost // hosts is in the order of the command line.
 	primary, replica *pairHost
 	report           pairReport
 
 	found  *adopt.Cluster
-	before witness.Config // The configuration of the witnesses before the adoption.
+	before witness.Config // before is the configuration of the witnesses before the adoption.
 }
 
+// adoptPair puts a running primary and its replica under the control of the witnesses. It checks
+// both hosts, shows the plan, asks for confirmation, and executes the plan. If the execution fails,
+// it rolls the changes back.
 func (a *app) adoptPair(ctx context.Context, o *adoptOptions) error {
 	if err := o.checkPairFlags(); err != nil {
 		return err
@@ -154,16 +169,16 @@ func (a *app) adoptPair(ctx context.Context, o *adoptOptions) error {
 	if o.pair.rollback {
 		return p.rollBackInterrupted(ctx)
 	}
-	if err := p.plan(ctx); err != nil {
+	if err := p.planAdoption(ctx); err != nil {
 		return err
 	}
 	if problems := p.report.countProblems(); problems > 0 {
 		p.report.Result = pairRefused
 		refusal := fmt.Errorf("%s cannot be adopted yet, and nothing was changed. Fix the %s above, and run the "+
-			"command again", o.pair.name, count(problems, "problem"))
+			"command again", o.pair.name, formatCount(problems, "problem"))
 		return errors.Join(a.print(p.report, p.report.writePlan), &exitError{ExitRefused, refusal})
 	}
-	if o.dry {
+	if o.dryRun {
 		p.report.Config = &p.found.Config
 		return a.print(p.report, func(w io.Writer) {
 			p.report.writePlan(w)
@@ -172,16 +187,18 @@ func (a *app) adoptPair(ctx context.Context, o *adoptOptions) error {
 			fmt.Fprintln(w, "\nThis was a dry run. Nothing was changed.")
 		})
 	}
-	if err := p.confirm(); err != nil {
+	if err := p.confirmPlan(); err != nil {
 		return err
 	}
-	if err := p.execute(ctx); err != nil {
-		return p.fail(ctx, err)
+	if err := p.executePlan(ctx); err != nil {
+		return p.rollBackAfterFailure(ctx, err)
 	}
 	p.report.Result = pairAdopted
 	return a.print(p.report, p.writeSuccess)
 }
 
+// newPairAdoption prompts for the passwords of the given logins and prepares the request for each
+// host. It contacts no host yet.
 func (a *app) newPairAdoption(o *adoptOptions) (*pairAdoption, error) {
 	request := pairproto.Request{Engine: pairproto.Redis, Cluster: o.pair.name, Unit: o.pair.unit}
 	request.RequireWatchdog = o.fencing == cluster.FencingSelf
@@ -197,31 +214,33 @@ func (a *app) newPairAdoption(o *adoptOptions) (*pairAdoption, error) {
 		return nil, err
 	}
 	p := &pairAdoption{app: a, options: o, report: pairReport{Cluster: o.pair.name, Result: pairPlanned}}
-	for i, destination := range o.pair.destinations() {
+	for i, destination := range o.pair.sshDestinations() {
 		p.hosts[i] = newPairHost(o.pair.ssh, destination, request)
 		p.report.Hosts = append(p.report.Hosts, &p.hosts[i].report)
 	}
 	return p, nil
 }
 
-func (a *app) askLogin(user, of string) (pairproto.Login, error) {
+// askLogin prompts for the password of a user of a service, such as "database". It returns an empty
+// login if no user is given.
+func (a *app) askLogin(user, service string) (pairproto.Login, error) {
 	if user == "" {
 		return pairproto.Login{}, nil
 	}
-	password, err := a.line(fmt.Sprintf("Password of the %s user %s: ", of, user), true)
+	password, err := a.promptLine(fmt.Sprintf("Password of the %s user %s: ", service, user), true)
 	return pairproto.Login{User: user, Password: password}, err
 }
 
-// plan checks the witnesses and both hosts, and changes nothing. It records problems in the report,
-// so that an operator sees all of them at once.
-func (p *pairAdoption) plan(ctx context.Context) error {
+// planAdoption checks the witnesses and both hosts, and changes nothing. It records problems in the
+// report, so that an operator sees all of them at once.
+func (p *pairAdoption) planAdoption(ctx context.Context) error {
 	if err := p.checkWitnesses(ctx); err != nil {
 		return err
 	}
 	var servers [2]*pairproto.Server
 	for i, h := range p.hosts {
-		p.app.say("Checking %s.", h.report.Name)
-		if err := h.discover(ctx); err != nil {
+		p.app.printProgress("Checking %s.", h.report.Name)
+		if err := h.discoverServer(ctx); err != nil {
 			return err
 		}
 		servers[i] = h.server
@@ -249,23 +268,27 @@ func (p *pairAdoption) plan(ctx context.Context) error {
 	return applySites(p.found, p.options.sites)
 }
 
-// checkWitnesses requires a name that has never had a primary. An agent leaves a running primary
-// alone only before the first epoch, and would demote it otherwise.
+// checkWitnesses records a problem unless the cluster name is unused and has never had a primary.
+// It also requires that the witnesses have a CA.
+//
+// The epoch of a cluster counts its promotions. An agent leaves a running primary alone only before
+// the first epoch, and would demote it otherwise.
 func (p *pairAdoption) checkWitnesses(ctx context.Context) error {
 	name := p.report.Cluster
-	current, err := p.app.config(ctx)
+	current, err := p.app.fetchConfig(ctx)
 	if err != nil {
 		return err
 	}
 	p.before = current.Config
 	if p.before.Cluster(name) != nil {
-		p.report.Problemf("The cluster %s already exists on the witnesses. If this is a different cluster, choose another --name. "+
+		p.report.Problemf("The cluster %s already exists on the witnesses. "+
+			"If this is a different cluster, choose another --name. "+
 			"If an earlier adoption of this cluster was interrupted, add --rollback to undo it.", name)
 		return nil
 	}
 	var history api.ClusterHistory
-	err = p.app.get(ctx, path("clusters", name, "history"), nil, &history)
-	if err != nil && codeOf(err) != api.CodeNotFound {
+	err = p.app.get(ctx, apiPath("clusters", name, "history"), nil, &history)
+	if err != nil && apiErrorCode(err) != api.CodeNotFound {
 		return err
 	}
 	if history.Removed != nil && history.Removed.Epoch > 0 {
@@ -276,8 +299,11 @@ func (p *pairAdoption) checkWitnesses(ctx context.Context) error {
 	return p.app.requireCA(ctx)
 }
 
-// planHosts asks the replica first. The replica's route to its source gives the replica's address,
-// and the primary's route back gives the primary's own address rather than a virtual IP.
+// planHosts selects the replication mode, and runs the plan step on both hosts to learn their
+// addresses and the changes that they need.
+//
+// The replica goes first. Its route to its replication source gives the replica's address, and the
+// primary's route back gives the primary's own address rather than a virtual IP.
 func (p *pairAdoption) planHosts(ctx context.Context) error {
 	p.report.Replication = p.options.pair.replication
 	if p.report.Replication == "" {
@@ -290,8 +316,8 @@ func (p *pairAdoption) planHosts(ctx context.Context) error {
 	p.replica.report.Role = api.RoleReplica
 	for _, h := range []*pairHost{p.replica, p.primary} {
 		h.request.Synchronous = p.report.Replication == "sync"
-		p.introduce()
-		response, err := h.call(ctx, pairproto.StepPlan)
+		p.updatePeerDescriptions()
+		response, err := h.callAgent(ctx, pairproto.StepPlan)
 		if err != nil {
 			return err
 		}
@@ -299,22 +325,24 @@ func (p *pairAdoption) planHosts(ctx context.Context) error {
 		h.report.Address = response.Address
 		h.server.Address = response.Address
 	}
-	p.introduce()
+	p.updatePeerDescriptions()
 	return nil
 }
 
-// introduce puts the latest description of both servers into the requests.
-func (p *pairAdoption) introduce() {
+// updatePeerDescriptions copies the latest description of both servers into the request of each
+// host.
+func (p *pairAdoption) updatePeerDescriptions() {
 	for i, h := range p.hosts {
 		h.request.Self = *h.server
 		h.request.Peer = *p.hosts[1-i].server
 	}
 }
 
+// pairPrincipal returns the name under which the agent of a member authenticates.
 func pairPrincipal(cluster, member string) string { return "agent-" + cluster + "-" + member }
 
-// confirm shows the plan on the error output and requires the operator's consent.
-func (p *pairAdoption) confirm() error {
+// confirmPlan shows the plan on the error output and requires the operator's consent.
+func (p *pairAdoption) confirmPlan() error {
 	progress := *p.app
 	progress.out = p.app.err
 	progress.format = formatTable
@@ -324,14 +352,15 @@ func (p *pairAdoption) confirm() error {
 	if !isTerminal(p.app.stdin) {
 		return errors.New("nothing was changed. Read the changes and the warnings above, and confirm them with --yes")
 	}
-	answer, err := p.app.line("Type the name of the cluster to accept these changes and warnings: ", false)
+	answer, err := p.app.promptLine("Type the name of the cluster to accept these changes and warnings: ", false)
 	if err != nil || strings.TrimSpace(answer) != p.report.Cluster {
 		return errors.New("the adoption was not confirmed, and nothing was changed")
 	}
 	return nil
 }
 
-// countProblems counts a problem of both hosts once, as it is printed.
+// countProblems returns the number of problems. A problem that both hosts have counts once, because
+// it is printed once.
 func (r *pairReport) countProblems() int {
 	var all pairproto.Findings
 	for _, h := range r.Hosts {
@@ -340,10 +369,11 @@ func (r *pairReport) countProblems() int {
 	return len(r.Problems) + len(all.Problems)
 }
 
+// writePlan prints the hosts, the planned changes, the warnings and the problems.
 func (r *pairReport) writePlan(w io.Writer) {
 	t := &table{head: []string{"Host", "Role", "Address", "Server"}}
 	for _, h := range r.Hosts {
-		t.add(h.Name, dash(h.Role), dash(h.Address), dash(h.Version))
+		t.add(h.Name, orDash(h.Role), orDash(h.Address), orDash(h.Version))
 	}
 	t.write(w)
 	if r.Replication != "" {
@@ -376,13 +406,15 @@ func (r *pairReport) writeFindings(w io.Writer, title string, pick func(*pairpro
 	}
 }
 
+// writeSuccess prints the result of a successful adoption and the next steps.
 func (p *pairAdoption) writeSuccess(w io.Writer) {
 	r := &p.report
 	fmt.Fprintf(w, "Adopted %s. %s is the primary, and %s replicates from it.\n",
 		r.Cluster, p.primary.report.Name, p.replica.report.Name)
 	fmt.Fprintf(w, "Status: %s (%s)\n", r.Health.Status, r.Health.Reason)
 	if p.options.fencing != cluster.FencingSelf {
-		fmt.Fprintln(w, "Next, test the BMCs in a maintenance window. The cluster is not protected until this test passes:")
+		fmt.Fprintln(w,
+			"Next, test the BMCs in a maintenance window. The cluster is not protected until this test passes:")
 		fmt.Fprintf(w, "  witnessctl cluster test-fencing %s\n", r.Cluster)
 	}
 	for _, note := range p.found.Notes {

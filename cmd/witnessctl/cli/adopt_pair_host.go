@@ -18,17 +18,20 @@ import (
 
 // pairHost is a database host on which witnessctl runs the steps of an adoption through ssh.
 type pairHost struct {
-	command []string // Runs `witness-agent adopt` on the host.
-	name    string   // From the command line. It is empty if an IP address was given.
+	command []string // command runs `witness-agent adopt` on the host.
+	name    string   // name is the short host name from the command line, or empty for an IP address.
 	request pairproto.Request
 
-	server *pairproto.Server // It is nil until a supported server has been found.
+	server *pairproto.Server // server is nil until a supported server has been found.
 	report pairHostReport
 
-	// These are set before their step runs, because a step that fails may have had an effect.
+	// These fields tell a rollback what to undo. Each is set before its step runs, because a step
+	// that fails may still have had an effect.
 	isPrepared, isAgentStarted bool
 }
 
+// newPairHost returns the host for an ssh destination of the form [USER@]HOST. The default user is
+// root, and any other user runs the agent with sudo.
 func newPairHost(ssh, destination string, request pairproto.Request) *pairHost {
 	user, host, hasUser := strings.Cut(destination, "@")
 	if !hasUser {
@@ -43,8 +46,9 @@ func newPairHost(ssh, destination string, request pairproto.Request) *pairHost {
 	return h
 }
 
-// call runs one step. Passwords and keys travel on standard input, never on a command line.
-func (h *pairHost) call(ctx context.Context, step pairproto.Step) (*pairproto.Response, error) {
+// callAgent runs one adoption step on the host through ssh and returns the agent's response.
+// Passwords and keys travel on standard input, never on a command line.
+func (h *pairHost) callAgent(ctx context.Context, step pairproto.Step) (*pairproto.Response, error) {
 	input, err := json.Marshal(h.request)
 	if err != nil {
 		return nil, err
@@ -56,7 +60,8 @@ func (h *pairHost) call(ctx context.Context, step pairproto.Step) (*pairproto.Re
 	cmd.WaitDelay = time.Second // The master process of a shared ssh connection keeps the pipes open.
 	output, err := cmd.Output()
 	if err != nil && !errors.Is(err, exec.ErrWaitDelay) {
-		return nil, fmt.Errorf("cannot run witness-agent on %s. Check that you can log in with ssh, and that the package "+
+		return nil, fmt.Errorf("cannot run witness-agent on %s. "+
+			"Check that you can log in with ssh, and that the package "+
 			"quorate-agent is installed on that host.\n  Failed command: %s\n  Result: %w\n  Error output: %s",
 			h.report.Name, strings.Join(cmd.Args, " "),
 			cmp.Or(ctx.Err(), err), escape.Line(strings.TrimSpace(stderr.String())))
@@ -69,19 +74,27 @@ func (h *pairHost) call(ctx context.Context, step pairproto.Step) (*pairproto.Re
 			"Check that witness-agent and witnessctl have the same version. Cause: %w", h.report.Name, err)
 	}
 	if response.Error != "" {
-		return nil, fmt.Errorf("the adoption step `%s` failed on %s: %s", step, h.report.Name, escape.Lines(response.Error))
+		return nil, fmt.Errorf("the adoption step `%s` failed on %s: %s",
+			step, h.report.Name, escape.Lines(response.Error))
 	}
 	return &response, nil
 }
 
-func (h *pairHost) discover(ctx context.Context) error {
-	response, err := h.call(ctx, pairproto.StepDiscover)
+// discoverServer asks the host which database server it runs, and records the answer. The host name
+// from the command line takes precedence over the name that the host reports.
+func (h *pairHost) discoverServer(ctx context.Context) error {
+	response, err := h.callAgent(ctx, pairproto.StepDiscover)
 	if err != nil {
 		return err
 	}
 	h.report.Add(response.Findings)
-	if h.server = response.Server; h.server != nil {
-		h.server.Name = cmp.Or(h.name, shortName(h.server.Name))
+	h.server = response.Server
+	if h.server != nil {
+		if h.name != "" {
+			h.server.Name = h.name
+		} else {
+			h.server.Name = shortName(h.server.Name)
+		}
 		h.report.Name = h.server.Name
 		h.report.Version = h.server.Version
 	}

@@ -22,41 +22,44 @@ import (
 // rollbackTimeout is long enough for a replica to restart.
 const rollbackTimeout = 20 * time.Minute
 
-// fail rolls back after an error, and returns an error that says what state the pair is in.
-func (p *pairAdoption) fail(ctx context.Context, cause error) error {
-	p.app.say("The adoption failed. Cause: %s\nRolling back.", escape.Lines(cause.Error()))
+// rollBackAfterFailure rolls back an adoption that failed with cause. It returns an error that
+// describes the state of the pair and has the exit code of cause.
+func (p *pairAdoption) rollBackAfterFailure(ctx context.Context, cause error) error {
+	p.app.printProgress("The adoption failed. Cause: %s\nRolling back.", escape.Lines(cause.Error()))
 	code := ExitError
 	if exit, ok := errors.AsType[*exitError](cause); ok {
 		code = exit.code
 	} else {
-		code = cmp.Or(exitCodes[codeOf(cause)], code)
+		code = cmp.Or(exitCodes[apiErrorCode(cause)], code)
 	}
 	p.report.Error = cause.Error()
 	p.report.Result = pairRolledBack
 	outcome := fmt.Errorf("%s was not adopted, and the changes were rolled back. The cause is above", p.report.Cluster)
 	if err := p.rollBack(ctx); err != nil {
 		p.report.Result = pairRollbackFailed
-		outcome = p.incompleteRollback(err)
+		outcome = p.incompleteRollbackError(err)
 	}
 	return errors.Join(p.app.print(p.report, func(io.Writer) {}), &exitError{code, outcome})
 }
 
-// incompleteRollback does not wrap its cause, because an API error would replace the exit code.
-func (p *pairAdoption) incompleteRollback(cause error) error {
+// incompleteRollbackError returns the error for a rollback that failed. It does not wrap cause,
+// because a wrapped API error would replace the exit code.
+func (p *pairAdoption) incompleteRollbackError(cause error) error {
 	return fmt.Errorf("the rollback of %s is incomplete, and the pair may have no automatic failover.\n  %s\n"+
 		"To continue the rollback, run the same command with --rollback", p.report.Cluster, cause.Error())
 }
 
-// rollBackInterrupted undoes an adoption from the state that the hosts have saved.
+// rollBackInterrupted runs `cluster adopt --rollback`. It undoes an interrupted adoption from the
+// state that the hosts have saved.
 func (p *pairAdoption) rollBackInterrupted(ctx context.Context) error {
-	current, err := p.app.config(ctx)
+	current, err := p.app.fetchConfig(ctx)
 	if err != nil {
 		return err
 	}
 	p.before = current.Config
 	p.primary, p.replica = p.hosts[0], p.hosts[1]
 	for i, h := range p.hosts {
-		response, err := h.call(ctx, pairproto.StepDiscover)
+		response, err := h.callAgent(ctx, pairproto.StepDiscover)
 		if err != nil {
 			return err
 		}
@@ -76,7 +79,7 @@ func (p *pairAdoption) rollBackInterrupted(ctx context.Context) error {
 		return err
 	}
 	if err := p.rollBack(ctx); err != nil {
-		return p.incompleteRollback(err)
+		return p.incompleteRollbackError(err)
 	}
 	p.report.Result = pairRolledBack
 	return p.app.print(p.report, func(w io.Writer) {
@@ -84,15 +87,17 @@ func (p *pairAdoption) rollBackInterrupted(ctx context.Context) error {
 	})
 }
 
-// checkUnfinished keeps --rollback away from a cluster that is in use. The agent of such a cluster
-// runs on a host that has no saved state, so a rollback could not stop it.
+// checkUnfinished returns an error unless there is an interrupted adoption to roll back. It keeps
+// --rollback from removing a cluster that is in use. The agent of such a cluster runs on a host
+// that has no saved state, so a rollback could not stop it.
 func (p *pairAdoption) checkUnfinished(ctx context.Context) error {
 	name := p.report.Cluster
 	if p.before.Cluster(name) == nil {
 		if p.primary.isPrepared || p.replica.isPrepared {
 			return nil
 		}
-		return fmt.Errorf("there is no interrupted adoption of %s on these hosts, so there is nothing to roll back", name)
+		return fmt.Errorf("there is no interrupted adoption of %s on these hosts, so there is nothing to roll back",
+			name)
 	}
 	view, err := p.queryCluster(ctx)
 	if err != nil {
@@ -111,7 +116,8 @@ func (p *pairAdoption) checkUnfinished(ctx context.Context) error {
 	return nil
 }
 
-// rollBack also runs after the command was interrupted.
+// rollBack restores the hosts that were changed, and then the configuration of the witnesses. It
+// ignores the cancellation of ctx, so that it also runs after the command was interrupted.
 func (p *pairAdoption) rollBack(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), rollbackTimeout)
 	defer cancel()
@@ -147,6 +153,9 @@ func (p *pairAdoption) preventFailover(ctx context.Context) error {
 	return nil
 }
 
+// checkNoFailover returns an error unless the witnesses confirm that no server other than the
+// original primary has ever been primary. The epoch counts promotions: it is 0 before the first
+// primary, and 1 for the first primary.
 func (p *pairAdoption) checkNoFailover(ctx context.Context) error {
 	view, err := p.queryCluster(ctx)
 	if err != nil {
@@ -158,12 +167,13 @@ func (p *pairAdoption) checkNoFailover(ctx context.Context) error {
 		return nil
 	}
 	return fmt.Errorf("the rollback stopped, because the cluster has failed over since the adoption began. "+
-		"Continuing could lose writes. The agents keep running. Check the cluster with `witnessctl cluster show %s`", view.Name)
+		"Continuing could lose writes. The agents keep running. Check the cluster with `witnessctl cluster show %s`",
+		view.Name)
 }
 
 // restoreWitnesses removes the cluster, its principals, and the other objects that this run added.
 func (p *pairAdoption) restoreWitnesses(ctx context.Context) error {
-	current, err := p.app.config(ctx)
+	current, err := p.app.fetchConfig(ctx)
 	if err != nil {
 		return err
 	}
@@ -172,8 +182,8 @@ func (p *pairAdoption) restoreWitnesses(ctx context.Context) error {
 	if spec == nil {
 		return nil
 	}
-	p.app.say("Removing %s from the witnesses.", name)
-	access, err := p.app.access(ctx)
+	p.app.printProgress("Removing %s from the witnesses.", name)
+	access, err := p.app.fetchAccess(ctx)
 	if err != nil {
 		return err
 	}
@@ -182,8 +192,8 @@ func (p *pairAdoption) restoreWitnesses(ctx context.Context) error {
 		if !slices.ContainsFunc(access.Principals, func(v api.PrincipalView) bool { return v.Name == principal }) {
 			continue
 		}
-		remove := call{method: http.MethodDelete, path: path("access", "principals", principal)}
-		remove.query = query("by", p.app.by, "reason", "rollback of the adoption of "+name)
+		remove := apiCall{method: http.MethodDelete, path: apiPath("access", "principals", principal)}
+		remove.query = buildQuery("by", p.app.by, "reason", "rollback of the adoption of "+name)
 		if err := p.app.send(ctx, remove, nil); err != nil {
 			return err
 		}
@@ -191,16 +201,17 @@ func (p *pairAdoption) restoreWitnesses(ctx context.Context) error {
 	added, changed := p.listAdditions(&current.Config)
 	if len(changed) > 0 {
 		restored := &witness.Config{Hosts: changed}
-		if _, err := p.app.patch(ctx, restored, current.Version, query("by", p.app.by, "confirm", name)); err != nil {
+		params := buildQuery("by", p.app.by, "confirm", name)
+		if _, err := p.app.patchConfig(ctx, restored, current.Version, params); err != nil {
 			return err
 		}
 	}
-	names := query("name", strings.Join(added, ","), "by", p.app.by, "confirm", name)
-	return p.app.send(ctx, call{method: http.MethodDelete, path: "/v1/config", query: names}, nil)
+	names := buildQuery("name", strings.Join(added, ","), "by", p.app.by, "confirm", name)
+	return p.app.send(ctx, apiCall{method: http.MethodDelete, path: "/v1/config", query: names}, nil)
 }
 
-// listAdditions returns the objects that this run has added, as KIND/NAME, and the earlier form of
-// the hosts that it has changed.
+// listAdditions returns the objects that this run has added, as KIND/NAME, and the previous
+// configuration of the hosts that it has changed.
 func (p *pairAdoption) listAdditions(current *witness.Config) (added []string, changed []host.Host) {
 	added = []string{"cluster/" + p.report.Cluster}
 	if p.found == nil {
@@ -220,7 +231,7 @@ func (p *pairAdoption) listAdditions(current *witness.Config) (added []string, c
 			added = append(added, "device/"+d.Name)
 		}
 	}
-	for _, s := range newSites(p.found.Config.Sites, p.before.Sites) {
+	for _, s := range unconfiguredSites(p.found.Config.Sites, p.before.Sites) {
 		added = append(added, "site/"+s.Name)
 	}
 	return added, changed

@@ -19,11 +19,14 @@ import (
 
 const pairPollInterval = 250 * time.Millisecond
 
-// execute carries out the plan. Everything that can be checked without an agent is checked before
-// the primary's agent starts, because from then on the primary depends on the witnesses.
-func (p *pairAdoption) execute(ctx context.Context) error {
-	p.app.say("Configuring %s on the witnesses.", p.report.Cluster)
-	if _, err := p.app.takeIn(ctx, p.found, p.options.bmcs, false); err != nil {
+// executePlan configures the witnesses and both hosts, and then starts the agents, the replica's
+// first.
+//
+// Everything that can be checked without an agent is checked before the primary's agent starts,
+// because from then on the primary depends on the witnesses.
+func (p *pairAdoption) executePlan(ctx context.Context) error {
+	p.app.printProgress("Configuring %s on the witnesses.", p.report.Cluster)
+	if _, err := p.app.registerCluster(ctx, p.found, p.options.bmcs, false); err != nil {
 		return err
 	}
 	if err := p.issueCredentials(ctx); err != nil {
@@ -52,31 +55,33 @@ func (p *pairAdoption) execute(ctx context.Context) error {
 	if err := p.startAgent(ctx, p.primary, p.checkAdopted); err != nil {
 		return err
 	}
-	p.finish(ctx)
+	p.deleteRollbackState(ctx)
 	return nil
 }
 
-// finish deletes the state that the hosts have saved for a rollback. A failure is not a reason to
-// undo an adoption that works.
-func (p *pairAdoption) finish(ctx context.Context) {
+// deleteRollbackState deletes the state that the hosts have saved for a rollback. A failure is not
+// a reason to undo an adoption that works.
+func (p *pairAdoption) deleteRollbackState(ctx context.Context) {
 	for _, h := range p.hosts {
-		if _, err := h.call(ctx, pairproto.StepFinish); err != nil {
-			p.app.say("Warning: the adoption succeeded, but the rollback data on %s could not be deleted. Cause: %s",
+		if _, err := h.callAgent(ctx, pairproto.StepFinish); err != nil {
+			p.app.printProgress("Warning: the adoption succeeded, but the rollback data on %s could not be deleted. "+
+				"Cause: %s",
 				h.report.Name, err)
 		}
 	}
 }
 
-// runStep fails if the step finds a problem. It prints the warnings that the plan did not have.
+// runStep runs one adoption step on a host, and returns an error if the step finds a problem. It
+// prints activity as a progress message, and any warnings that the plan did not include.
 func (p *pairAdoption) runStep(ctx context.Context, h *pairHost, step pairproto.Step, activity string) error {
-	p.app.say("%s %s.", activity, h.report.Name)
-	response, err := h.call(ctx, step)
+	p.app.printProgress("%s %s.", activity, h.report.Name)
+	response, err := h.callAgent(ctx, step)
 	if err != nil {
 		return err
 	}
 	for _, warning := range response.Warnings {
 		if !slices.Contains(h.report.Warnings, warning) {
-			fmt.Fprintf(shown(p.app.err), "Warning for host %s: %s\n", h.report.Name, warning)
+			fmt.Fprintf(newEscapingWriter(p.app.err), "Warning for host %s: %s\n", h.report.Name, warning)
 		}
 	}
 	h.report.Add(pairproto.Findings{Problems: response.Problems, Warnings: response.Warnings})
@@ -87,16 +92,17 @@ func (p *pairAdoption) runStep(ctx context.Context, h *pairHost, step pairproto.
 	return errors.Join(problems...)
 }
 
-// issueCredentials gives each host a certificate that is valid only for its own member.
+// issueCredentials puts a certificate and a new shared replication password into the request of
+// each host. Each certificate is valid only for the host's own member.
 func (p *pairAdoption) issueCredentials(ctx context.Context) error {
 	// The suffix satisfies password policies that require every class of characters.
 	replicationPassword := rand.Text() + "qr-47"
 	for _, h := range p.hosts {
 		principal := pairPrincipal(p.report.Cluster, h.report.Name)
-		if err := p.app.openKeys(ctx, principal, p.report.Cluster, h.report.Name); err != nil {
+		if err := p.app.ensureMemberPrincipal(ctx, principal, p.report.Cluster, h.report.Name); err != nil {
 			return err
 		}
-		key, answer, err := p.app.signed(ctx, api.CertRequest{Name: principal, By: p.app.by})
+		key, answer, err := p.app.requestCertificate(ctx, api.CertRequest{Name: principal, By: p.app.by})
 		if err != nil {
 			return err
 		}
@@ -112,9 +118,11 @@ func (p *pairAdoption) issueCredentials(ctx context.Context) error {
 	return nil
 }
 
+// queryCluster returns the current state of the cluster. The read is consistent, so it requires a
+// quorum.
 func (p *pairAdoption) queryCluster(ctx context.Context) (*adminapi.ClusterView, error) {
 	var body adminapi.ClusterOverview
-	err := p.app.get(ctx, path("clusters", p.report.Cluster, "overview"), query("consistent", "1"), &body)
+	err := p.app.get(ctx, apiPath("clusters", p.report.Cluster, "overview"), buildQuery("consistent", "1"), &body)
 	return &body.Cluster, err
 }
 
@@ -135,7 +143,8 @@ func (p *pairAdoption) startAgent(ctx context.Context, h *pairHost, check func(*
 		}
 		if time.Now().After(deadline) {
 			return fmt.Errorf("timed out after %s waiting for the agent on %s. "+
-				"Check `journalctl -u witness-agent` on both hosts. The last check failed: %w", timeout, h.report.Name, err)
+				"Check `journalctl -u witness-agent` on both hosts. The last check failed: %w",
+				timeout, h.report.Name, err)
 		}
 		if !retry.Sleep(ctx, pairPollInterval) {
 			return errors.New("the command was interrupted")
@@ -143,7 +152,9 @@ func (p *pairAdoption) startAgent(ctx context.Context, h *pairHost, check func(*
 	}
 }
 
-func memberView(view *adminapi.ClusterView, name string) api.MemberView {
+// findMemberView returns the named member of a cluster, or a member with the role "absent" if the
+// cluster has no such member.
+func findMemberView(view *adminapi.ClusterView, name string) api.MemberView {
 	for _, m := range view.Members {
 		if m.Name == name {
 			return m
@@ -152,8 +163,10 @@ func memberView(view *adminapi.ClusterView, name string) api.MemberView {
 	return api.MemberView{Name: name, Role: api.RoleAbsent}
 }
 
+// checkReplicaReports returns an error until the replica's agent has reported a replication
+// position to the witnesses.
 func (p *pairAdoption) checkReplicaReports(view *adminapi.ClusterView) error {
-	replica := memberView(view, p.replica.report.Name)
+	replica := findMemberView(view, p.replica.report.Name)
 	if replica.Role == api.RoleAbsent || len(replica.Position) == 0 {
 		return fmt.Errorf("%s has not reported its replication position. Current state: %s",
 			replica.Name, cmp.Or(replica.IneligibleReason, view.Health.Reason))
@@ -161,15 +174,18 @@ func (p *pairAdoption) checkReplicaReports(view *adminapi.ClusterView) error {
 	return nil
 }
 
-// checkAdopted requires that the original primary has the first lease, and that the replica could
-// take over. The witnesses accept a replica only after it has followed the primary in this epoch.
+// checkAdopted returns an error unless the original primary holds the cluster's first lease (epoch
+// 1) and the replica could take over. The witnesses accept a replica only after it has followed the
+// primary in this epoch. On success, checkAdopted records the health status in the report.
 func (p *pairAdoption) checkAdopted(view *adminapi.ClusterView) error {
-	primary, replica := p.primary.report.Name, memberView(view, p.replica.report.Name)
+	primary, replica := p.primary.report.Name, findMemberView(view, p.replica.report.Name)
 	switch {
 	case view.Primary != primary || view.Epoch != 1:
-		return fmt.Errorf("the witnesses have not recognized %s as the cluster's first primary. Current state: %s", primary, view.Health.Reason)
+		return fmt.Errorf("the witnesses have not recognized %s as the cluster's first primary. Current state: %s",
+			primary, view.Health.Reason)
 	case !replica.Ready:
-		return fmt.Errorf("replica %s could not take over if the primary failed: %s", replica.Name, cmp.Or(replica.IneligibleReason, view.Health.Reason))
+		return fmt.Errorf("replica %s could not take over if the primary failed: %s",
+			replica.Name, cmp.Or(replica.IneligibleReason, view.Health.Reason))
 	case !isSteady(view.Health):
 		return fmt.Errorf("the cluster's health status is %s: %s", view.Health.Status, view.Health.Reason)
 	case p.report.Replication == "sync" && view.Mode != api.ModeSync:
@@ -179,7 +195,7 @@ func (p *pairAdoption) checkAdopted(view *adminapi.ClusterView) error {
 	return nil
 }
 
-// isSteady reports whether the primary serves, and a failover lacks nothing but fencing.
+// isSteady reports whether the primary is serving, and an automatic failover lacks at most fencing.
 func isSteady(h health.Health) bool {
 	return h.Status == health.Protected || h.Status == health.Partial
 }

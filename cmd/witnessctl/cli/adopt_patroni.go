@@ -17,13 +17,13 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
-// adoptedPatroni is what `cluster adopt` has done.
-type adoptedPatroni struct {
+// patroniAdoptionReport is the output of `cluster adopt` for a Patroni cluster.
+type patroniAdoptionReport struct {
 	Cluster      string             `json:"cluster"`
 	Members      []string           `json:"members"`
 	Fencing      string             `json:"fencing"`
 	SiteFailover adopt.SiteFailover `json:"site_failover"`
-	Script       string             `json:"script"` // file that every host runs once
+	Script       string             `json:"script"` // Script is the file that every host must run once.
 	Notes        []string           `json:"notes,omitempty"`
 }
 
@@ -37,7 +37,7 @@ func (a *app) adoptPatroni(ctx context.Context, o *adoptOptions) error {
 	if err := o.checkPatroniFlags(); err != nil {
 		return err
 	}
-	found, err := o.read(ctx)
+	found, err := o.readPatroniCluster(ctx)
 	if err != nil {
 		return err
 	}
@@ -46,7 +46,7 @@ func (a *app) adoptPatroni(ctx context.Context, o *adoptOptions) error {
 	}
 	spec := &found.Config.Clusters[0]
 	spec.Fencing = o.fencing
-	if o.dry {
+	if o.dryRun {
 		return a.previewPatroni(found, o)
 	}
 	if found.IsCitus {
@@ -61,9 +61,9 @@ func (a *app) adoptPatroni(ctx context.Context, o *adoptOptions) error {
 	if err != nil {
 		return err
 	}
-	out := adoptedPatroni{
+	out := patroniAdoptionReport{
 		Cluster:      spec.Name,
-		Members:      each(spec.Members, func(m cluster.MemberSpec) string { return m.Name }),
+		Members:      mapSlice(spec.Members, func(m cluster.MemberSpec) string { return m.Name }),
 		Fencing:      cmp.Or(spec.Fencing, cluster.FencingRequired),
 		SiteFailover: found.SiteFailover,
 		Script:       spec.Name + ".py",
@@ -72,9 +72,10 @@ func (a *app) adoptPatroni(ctx context.Context, o *adoptOptions) error {
 	if err := a.writePatroniScript(ctx, found, addresses, out.Script); err != nil {
 		return err
 	}
-	return a.print(out, func(w io.Writer) { out.write(w, found.Config.Hosts) })
+	return a.print(out, func(w io.Writer) { out.writeNextSteps(w, found.Config.Hosts) })
 }
 
+// previewPatroni prints the configuration that an adoption would add, for --dry-run.
 func (a *app) previewPatroni(found *adopt.Cluster, o *adoptOptions) error {
 	found.SetSiteFailover(adopt.SiteFailover(o.siteFailover))
 	if found.IsCitus {
@@ -87,10 +88,10 @@ func (a *app) previewPatroni(found *adopt.Cluster, o *adoptOptions) error {
 	return a.print(found, func(w io.Writer) { writeAdopted(w, found) })
 }
 
-// configurePatroni asks for what is missing and configures the cluster. It returns the addresses
-// of the witnesses.
+// configurePatroni prompts for missing settings and adds the cluster to the configuration of the
+// witnesses. It returns the addresses of the witnesses.
 func (a *app) configurePatroni(ctx context.Context, found *adopt.Cluster, o *adoptOptions) ([]string, error) {
-	current, err := a.config(ctx)
+	current, err := a.fetchConfig(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -111,14 +112,15 @@ func (a *app) configurePatroni(ctx context.Context, found *adopt.Cluster, o *ado
 		return nil, fmt.Errorf("%s is configured with `fencing: self`. Add --fencing required to use BMCs", spec.Name)
 	}
 	keepFenceDevices(found, current.Config.Hosts, o.bmcs)
-	addresses, err := a.takeIn(ctx, found, o.bmcs, false)
+	addresses, err := a.registerCluster(ctx, found, o.bmcs, false)
 	if err != nil {
 		return nil, err
 	}
 	hosts := found.Config.Hosts
 	if hosts[0].Site != "" && !slices.ContainsFunc(hosts, func(h host.Host) bool { return h.Site != hosts[0].Site }) {
-		found.Notes = append(found.Notes, fmt.Sprintf("%s cannot survive the loss of site %s, because all its hosts are there",
-			spec.Name, hosts[0].Site))
+		found.Notes = append(found.Notes,
+			fmt.Sprintf("%s cannot survive the loss of site %s, because all its hosts are there",
+				spec.Name, hosts[0].Site))
 	}
 	if configured == nil {
 		return addresses, nil
@@ -136,6 +138,7 @@ func keepFenceDevices(found *adopt.Cluster, configured []host.Host, bmcs map[str
 	}
 }
 
+// patroniPrincipal returns the name under which the Patroni of a member authenticates.
 func patroniPrincipal(cluster, member string) string { return "patroni-" + cluster + "-" + member }
 
 // writePatroniScript issues a certificate for each member and writes the script that contains them.
@@ -145,10 +148,10 @@ func (a *app) writePatroniScript(ctx context.Context, found *adopt.Cluster, addr
 	store := &adopt.PatroniStore{Addresses: addresses, Credentials: map[string]pairproto.Credential{}}
 	for _, m := range spec.Members {
 		principal := patroniPrincipal(spec.Name, m.Name)
-		if err := a.openKeys(ctx, principal, spec.Name, m.Name); err != nil {
+		if err := a.ensureMemberPrincipal(ctx, principal, spec.Name, m.Name); err != nil {
 			return err
 		}
-		key, answer, err := a.signed(ctx, api.CertRequest{Name: principal, By: a.by})
+		key, answer, err := a.requestCertificate(ctx, api.CertRequest{Name: principal, By: a.by})
 		if err != nil {
 			return err
 		}
@@ -166,8 +169,10 @@ func (a *app) writePatroniScript(ctx context.Context, found *adopt.Cluster, addr
 	return pki.ReplaceFile(file, script, 0o600)
 }
 
-func (o *adoptedPatroni) write(w io.Writer, hosts []host.Host) {
-	fmt.Fprintf(w, "%s is configured on the witnesses. The database hosts are unchanged until you run the script.\n", o.Cluster)
+// writeNextSteps prints the steps with which the operator moves Patroni to the witnesses.
+func (o *patroniAdoptionReport) writeNextSteps(w io.Writer, hosts []host.Host) {
+	fmt.Fprintf(w, "%s is configured on the witnesses. The database hosts are unchanged until you run the script.\n",
+		o.Cluster)
 	fmt.Fprintf(w, "Site failover will be %s.\n\n", siteFailoverOutcomes[o.SiteFailover])
 	fmt.Fprintln(w, "This paragraph applies only if Patroni is running with another DCS, such as etcd.")
 	fmt.Fprintln(w, "Programs that read the old DCS stop working when Patroni moves to the witnesses.")
@@ -175,7 +180,8 @@ func (o *adoptedPatroni) write(w io.Writer, hosts []host.Host) {
 	fmt.Fprintln(w, "reads the old DCS, the script refuses to run.")
 	fmt.Fprintln(w, "On other hosts, first stop all programs that read the old DCS, such as confd on a load balancer.")
 	fmt.Fprintln(w)
-	fmt.Fprintln(w, "1. For a new cluster, skip this step. If Patroni is running, check each host and pause the cluster:")
+	fmt.Fprintln(w,
+		"1. For a new cluster, skip this step. If Patroni is running, check each host and pause the cluster:")
 	fmt.Fprintf(w, "     ssh root@HOST python3 - --check < %s\n", o.Script)
 	fmt.Fprintln(w, "     ssh root@HOST patronictl -c /etc/patroni/config.yml pause --wait")
 	fmt.Fprintln(w, "2. Run the script on each host, the primary first:")
@@ -188,7 +194,8 @@ func (o *adoptedPatroni) write(w io.Writer, hosts []host.Host) {
 	fmt.Fprintln(w, "     ssh root@HOST patronictl -c /etc/patroni/config.yml resume --wait")
 	fmt.Fprintf(w, "4. Delete %s, which contains the private keys of all members.\n", o.Script)
 	if o.Fencing != cluster.FencingSelf {
-		fmt.Fprintln(w, "5. Test the BMCs in a maintenance window. The cluster is not protected until this test passes:")
+		fmt.Fprintln(w,
+			"5. Test the BMCs in a maintenance window. The cluster is not protected until this test passes:")
 		fmt.Fprintf(w, "     witnessctl cluster test-fencing %s\n", o.Cluster)
 	}
 	for _, note := range o.Notes {
@@ -196,14 +203,21 @@ func (o *adoptedPatroni) write(w io.Writer, hosts []host.Host) {
 	}
 }
 
-// openKeys gives a program the role of one member of a cluster. Where nobody is declared it needs none.
-func (a *app) openKeys(ctx context.Context, principal, cluster, member string) error {
-	body, err := a.access(ctx)
+// ensureMemberPrincipal creates a service account that may act as one member of a cluster. It does
+// nothing if access control is disabled, or if the principal already has that role. An existing
+// principal that is disabled or lacks the role causes an error and is not changed.
+func (a *app) ensureMemberPrincipal(ctx context.Context, principal, cluster, member string) error {
+	body, err := a.fetchAccess(ctx)
 	if err != nil || body.AccessControlDisabled {
 		return err
 	}
 	role := api.Grant{Role: "cluster:" + cluster, Member: member}
-	order := api.PrincipalRequest{Kind: access.KindServiceAccount, Roles: []api.Grant{role}, By: a.by, Reason: "member of " + cluster}
+	request := api.PrincipalRequest{
+		Kind:   access.KindServiceAccount,
+		Roles:  []api.Grant{role},
+		By:     a.by,
+		Reason: "member of " + cluster,
+	}
 	for i := range body.Principals {
 		if p := &body.Principals[i]; p.Name == principal {
 			if slices.Contains(p.Roles, role) && !p.Disabled {
@@ -217,5 +231,5 @@ func (a *app) openKeys(ctx context.Context, principal, cluster, member string) e
 				"Check it with `witnessctl access list`", principal, role)
 		}
 	}
-	return a.send(ctx, put(path("access", "principals", principal), order), nil)
+	return a.send(ctx, putCall(apiPath("access", "principals", principal), request), nil)
 }

@@ -36,7 +36,8 @@ func (o *patroniAPIOptions) addFlags(c *cobra.Command) {
 	c.Flags().StringVar(&o.key, "patroni-key", "", "private key file of --patroni-cert")
 }
 
-func (o *patroniAPIOptions) client() (*http.Client, error) {
+// newHTTPClient returns an HTTP client for Patroni's REST API that uses the configured TLS files.
+func (o *patroniAPIOptions) newHTTPClient() (*http.Client, error) {
 	config := &tls.Config{}
 	if o.ca != "" {
 		pem, err := os.ReadFile(o.ca)
@@ -56,11 +57,11 @@ func (o *patroniAPIOptions) client() (*http.Client, error) {
 		config.Certificates = []tls.Certificate{cert}
 	}
 	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: config, DisableKeepAlives: true}
-	return &http.Client{Timeout: attemptTime, Transport: transport}, nil
+	return &http.Client{Timeout: attemptTimeout, Transport: transport}, nil
 }
 
-// read returns the Patroni cluster that the arguments describe.
-func (o *adoptOptions) read(ctx context.Context) (*adopt.Cluster, error) {
+// readPatroniCluster returns the Patroni cluster that the arguments describe.
+func (o *adoptOptions) readPatroniCluster(ctx context.Context) (*adopt.Cluster, error) {
 	if len(o.sources) == 1 && strings.Contains(o.sources[0], "://") {
 		return o.readAPI(ctx, o.sources[0])
 	}
@@ -114,7 +115,7 @@ func (o *adoptOptions) readAPI(ctx context.Context, address string) (*adopt.Clus
 		return nil, err
 	}
 	base.Path = strings.TrimSuffix(base.Path, "/patroni") // Patroni publishes its URL with this path.
-	client, err := o.patroniAPI.client()
+	client, err := o.patroniAPI.newHTTPClient()
 	if err != nil {
 		return nil, err
 	}
@@ -153,7 +154,8 @@ func resolveHosts(ctx context.Context, found *adopt.Cluster, given map[string]st
 	var errs []error
 	for _, name := range slices.Sorted(maps.Keys(given)) {
 		if found.Host(name) == nil {
-			errs = append(errs, fmt.Errorf("--host-address: the cluster has no host %s. Use --dry-run to list its hosts", name))
+			errs = append(errs,
+				fmt.Errorf("--host-address: the cluster has no host %s. Use --dry-run to list its hosts", name))
 		}
 		if _, err := netip.ParseAddr(given[name]); err != nil {
 			errs = append(errs, fmt.Errorf("--host-address: %q is not an IP address", given[name]))
@@ -181,7 +183,7 @@ func lookupHost(ctx context.Context, name string) ([]string, error) {
 	if _, err := netip.ParseAddr(name); err == nil {
 		return []string{name}, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, attemptTime)
+	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
 	ips, err := net.DefaultResolver.LookupNetIP(ctx, "ip", name)
 	if err != nil {

@@ -16,13 +16,15 @@ const (
 	shopBMCs  = ` --bmc s1=ipmi://fence@10.0.1.121,s2=ipmi://fence@10.0.2.121 < one\ntwo\n`
 )
 
-// writeShop writes the files of a Patroni cluster of two members, each with an extra part.
+// writeShop writes the configuration files of a Patroni cluster with two members, and appends extra
+// YAML to each.
 func writeShop(t *testing.T, extra1, extra2 string) {
 	const member = "scope: shop\nname: s%[1]d\npostgresql: {connect_address: '10.4.%[1]d.21:5432'}\n%[2]s\n"
 	must.WriteFile(t, "s1.yml", fmt.Sprintf(member, 1, extra1))
 	must.WriteFile(t, "s2.yml", fmt.Sprintf(member, 2, extra2))
 }
 
+// Adoption needs synchronous mode, a watchdog on every host, or an explicit --site-failover.
 func TestAdoptPatroniNeedsEvidenceOrAChoice(t *testing.T) {
 	const (
 		sync     = "bootstrap: {dcs: {synchronous_mode: 'on'}}"
@@ -30,7 +32,7 @@ func TestAdoptPatroniNeedsEvidenceOrAChoice(t *testing.T) {
 	)
 	for name, c := range map[string]struct {
 		extra1, extra2, flags string
-		want                  adopt.SiteFailover // "" if adopt must refuse
+		want                  adopt.SiteFailover // want is "" if adopt must refuse.
 		enablesSync           bool
 	}{
 		"nothing":              {},
@@ -42,10 +44,10 @@ func TestAdoptPatroniNeedsEvidenceOrAChoice(t *testing.T) {
 		"sync is chosen":       {flags: "--site-failover sync", want: adopt.FailoverSync, enablesSync: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newAdoptWalker(t)
+			w := newAdoptFixture(t)
 			writeShop(t, c.extra1, c.extra2)
 			before := w.mem.State().Index
-			out := w.command(adoptShop + "-o json " + c.flags + shopBMCs)
+			out := w.runCommand(adoptShop + "-o json " + c.flags + shopBMCs)
 			if c.want == "" {
 				explains := strings.Contains(out, "split-brain") && strings.Contains(out, "--site-failover\n[exit 1]")
 				if _, err := os.Stat("shop.py"); !explains || err == nil || w.mem.State().Index != before {
@@ -60,13 +62,14 @@ func TestAdoptPatroniNeedsEvidenceOrAChoice(t *testing.T) {
 			must.Equal(t, spec.FastFailover, cluster.FastFailoverOn, "fast")
 			must.Equal(t, spec.OnUnconfirmedFencing, "", "on_unconfirmed_fencing")
 			script := string(must.ReadFile(t, "shop.py"))
-			must.Equal(t, strings.Contains(script, `\"enable_sync\":true`), c.enablesSync, "the script enables synchronous_mode")
+			must.Equal(t, strings.Contains(script, `\"enable_sync\":true`), c.enablesSync,
+				"the script enables synchronous_mode")
 		})
 	}
 }
 
 func TestAdoptWithoutCAChangesNothing(t *testing.T) {
-	w := newWalker(t)
+	w := newRemediationFixture(t)
 	t.Chdir(t.TempDir())
 	writeShop(t, "", "")
 	must.WriteFile(t, "corosync.conf", corosyncConf)
@@ -75,14 +78,14 @@ func TestAdoptWithoutCAChangesNothing(t *testing.T) {
 		adoptShop + "--site-failover sync" + shopBMCs,
 		`cluster adopt --corosync corosync.conf < \n\n`,
 	} {
-		must.Contain(t, w.command(command), "the witnesses have no certificate authority")
+		must.Contain(t, w.runCommand(command), "the witnesses have no certificate authority")
 		must.Equal(t, w.mem.State().Index, before, "as the index after", command)
 	}
 }
 
-// A second run changes the choice only if it is asked to, and needs no BMC password.
+// A second run changes the site failover only if the flag is given, and needs no BMC password.
 func TestAdoptPatroniChangesTheChoice(t *testing.T) {
-	w := newAdoptWalker(t)
+	w := newAdoptFixture(t)
 	writeShop(t, "", "")
 	for _, step := range []struct {
 		flags, says string
@@ -93,7 +96,7 @@ func TestAdoptPatroniChangesTheChoice(t *testing.T) {
 		{"", "ASSUMPTION", adopt.FailoverLeaseExpiry},
 		{"--site-failover watchdog", "cluster test-fencing shop", ""},
 	} {
-		out := w.command(adoptShop + step.flags)
+		out := w.runCommand(adoptShop + step.flags)
 		spec := w.mem.State().Config.Cluster("shop")
 		if !strings.Contains(out, step.says) || adopt.ConfiguredFailover(spec) != step.want {
 			t.Fatalf("%s: the policy is %+v:\n%s", step.flags, spec, out)
@@ -102,7 +105,7 @@ func TestAdoptPatroniChangesTheChoice(t *testing.T) {
 }
 
 func TestAdoptPatroniWithoutBMCs(t *testing.T) {
-	w := newAdoptWalker(t)
+	w := newAdoptFixture(t)
 	writeShop(t, "", "")
 	for flags, want := range map[string]string{
 		"--site-failover sync":                           "--fencing self if the hosts have no BMC",
@@ -110,11 +113,11 @@ func TestAdoptPatroniWithoutBMCs(t *testing.T) {
 		"--site-failover sync --fencing self" + shopBMCs: "Remove --bmc or --fencing",
 		"--site-failover always":                         "Use sync, watchdog",
 	} {
-		if out := w.command(adoptShop + flags); !strings.Contains(out, want) || !strings.Contains(out, "[exit 1]") {
+		if out := w.runCommand(adoptShop + flags); !strings.Contains(out, want) || !strings.Contains(out, "[exit 1]") {
 			t.Errorf("%s: %s", flags, out)
 		}
 	}
-	out := w.command(adoptShop + "--site-failover sync --fencing self")
+	out := w.runCommand(adoptShop + "--site-failover sync --fencing self")
 	spec := w.mem.State().Config.Cluster("shop")
 	if spec == nil || spec.Fencing != cluster.FencingSelf || strings.Contains(out, "test-fencing") {
 		t.Errorf("the policy is %+v:\n%s", spec, out)
@@ -131,20 +134,20 @@ func TestPromptSiteFailoverHasNoDefault(t *testing.T) {
 }
 
 func TestAdoptPatroniResolvesHostNames(t *testing.T) {
-	w := newAdoptWalker(t)
+	w := newAdoptFixture(t)
 	must.WriteFile(t, "s1.yml", "scope: shop\nname: s1\npostgresql: {connect_address: 'localhost:5432'}\n")
-	must.Contain(t, w.command("cluster adopt s1.yml --dry-run"), "Add --host-address localhost=IP")
-	must.Contain(t, w.command("cluster adopt s1.yml --dry-run --host-address localhost=10.4.1.21"), "- 10.4.1.21")
-	out := w.command("cluster adopt s1.yml --dry-run --host-address localhost=db1,db2=10.4.2.21")
+	must.Contain(t, w.runCommand("cluster adopt s1.yml --dry-run"), "Add --host-address localhost=IP")
+	must.Contain(t, w.runCommand("cluster adopt s1.yml --dry-run --host-address localhost=10.4.1.21"), "- 10.4.1.21")
+	out := w.runCommand("cluster adopt s1.yml --dry-run --host-address localhost=db1,db2=10.4.2.21")
 	must.Contain(t, out, `"db1" is not an IP address`)
 	must.Contain(t, out, "the cluster has no host db2")
 }
 
 func TestAdoptPatroniRefusesCitus(t *testing.T) {
-	w := newAdoptWalker(t)
+	w := newAdoptFixture(t)
 	writeShop(t, "citus: {group: 1, database: citus}", "citus: {group: 1, database: citus}")
 	before := w.mem.State().Index
-	must.Contain(t, w.command(adoptShop+"--dry-run"), "namespace: service/shop")
-	must.Contain(t, w.command(adoptShop+"--site-failover sync"+shopBMCs), "cannot move a Citus cluster")
+	must.Contain(t, w.runCommand(adoptShop+"--dry-run"), "namespace: service/shop")
+	must.Contain(t, w.runCommand(adoptShop+"--site-failover sync"+shopBMCs), "cannot move a Citus cluster")
 	must.Equal(t, w.mem.State().Index, before, "as the index after a refusal")
 }

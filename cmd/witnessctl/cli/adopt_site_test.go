@@ -13,10 +13,11 @@ import (
 	"github.com/quorate/quorate/witness/httpapi"
 )
 
-// newAdoptWalker returns witnesses that can adopt a cluster, in an empty working directory.
-func newAdoptWalker(t *testing.T) *walker {
-	w := newWalker(t)
-	w.found()
+// newAdoptFixture returns a fixture whose witnesses have a CA and API addresses, and changes to an
+// empty working directory.
+func newAdoptFixture(t *testing.T) *remediationFixture {
+	w := newRemediationFixture(t)
+	w.installCA()
 	w.mem.UpdateNodeInfo(func(n *httpapi.NodeInfo) {
 		for i := range n.Witnesses {
 			n.Witnesses[i].API = fmt.Sprintf("https://10.1.0.%d:8080", i+1)
@@ -27,20 +28,20 @@ func newAdoptWalker(t *testing.T) *walker {
 }
 
 func TestAdoptRecordsSites(t *testing.T) {
-	w := newAdoptWalker(t)
+	w := newAdoptFixture(t)
 	must.WriteFile(t, "corosync.conf", corosyncConf)
 	siteOf := func(name string) string {
 		return (&adopt.Cluster{Config: *w.mem.State().Config}).Host(name).Site
 	}
 	const command = "cluster adopt --corosync corosync.conf "
-	if out := w.command(command + "--site n9=east"); !strings.Contains(out, "no such host") {
+	if out := w.runCommand(command + "--site n9=east"); !strings.Contains(out, "no such host") {
 		t.Errorf("a site for an unknown host: %s", out)
 	}
-	out := w.command(command + `--site n1=east < \n\n`)
+	out := w.runCommand(command + `--site n1=east < \n\n`)
 	if siteOf("n1") != "east" || !strings.Contains(out, "n2 has no site") {
 		t.Errorf("n1 is at %q: %s", siteOf("n1"), out)
 	}
-	out = w.command(command + `--site n2=west < \n\n`)
+	out = w.runCommand(command + `--site n2=west < \n\n`)
 	if got := siteOf("n1") + " " + siteOf("n2"); got != "east west" || strings.Contains(out, "has no site") {
 		t.Errorf("after the second run the sites are %q: %s", got, out)
 	}

@@ -14,6 +14,8 @@ import (
 	"github.com/quorate/quorate/witness/httpapi"
 )
 
+// TestAskBMCs checks that a BMC can come from a flag or a prompt, and that invalid addresses are
+// rejected.
 func TestAskBMCs(t *testing.T) {
 	for _, c := range []struct {
 		bmc, typed, want string
@@ -26,7 +28,9 @@ func TestAskBMCs(t *testing.T) {
 		{"ipmi://fence:secret@10.0.1.121", "", "must not contain a password"},
 	} {
 		a := &app{stdin: strings.NewReader(c.typed), err: io.Discard}
-		found := &adopt.Cluster{Config: witness.Config{Hosts: []host.Host{{Name: "pg1", Addresses: []string{"10.0.1.21"}}}}}
+		found := &adopt.Cluster{
+			Config: witness.Config{Hosts: []host.Host{{Name: "pg1", Addresses: []string{"10.0.1.21"}}}},
+		}
 		given := map[string]string{}
 		if c.bmc != "" {
 			given["pg1"] = c.bmc
@@ -43,12 +47,16 @@ func TestAskBMCs(t *testing.T) {
 			continue
 		}
 		d, h := found.Config.Devices[0], found.Config.Hosts[0]
-		if d.Driver != "ipmi" || d.Settings["address"] != "10.0.1.121" || d.Settings["user"] != "fence" || d.Settings["password"] != "secret" || len(h.Fence) != 1 || h.Fence[0].Device != d.Name {
+		hasSettings := d.Settings["address"] == "10.0.1.121" && d.Settings["user"] == "fence" &&
+			d.Settings["password"] == "secret"
+		isAssigned := len(h.Fence) == 1 && h.Fence[0].Device == d.Name
+		if d.Driver != "ipmi" || !hasSettings || !isAssigned {
 			t.Errorf("%q: %+v %+v", c.bmc, d, h)
 		}
 	}
 	a := &app{err: io.Discard}
-	if err := a.askBMCs(t.Context(), &adopt.Cluster{}, map[string]string{"pg9": "ipmi://a@b"}, true); err == nil || !strings.Contains(err.Error(), "no such host") {
+	err := a.askBMCs(t.Context(), &adopt.Cluster{}, map[string]string{"pg9": "ipmi://a@b"}, true)
+	if err == nil || !strings.Contains(err.Error(), "no such host") {
 		t.Errorf("a BMC of nobody: %v", err)
 	}
 }
@@ -75,11 +83,11 @@ quorum {
 }
 `
 
-// TestAdoptCorosync: a dry run changes nothing; then the BMC that was typed is declared, what
-// was there stays, and the node without one is named.
+// TestAdoptCorosync checks that a dry run changes nothing. A real run adds the BMC that was typed,
+// keeps the existing configuration, and names the node that has no BMC.
 func TestAdoptCorosync(t *testing.T) {
-	w := newWalker(t)
-	w.found()
+	w := newRemediationFixture(t)
+	w.installCA()
 	w.mem.UpdateNodeInfo(func(n *httpapi.NodeInfo) {
 		for i := range n.Witnesses {
 			n.Witnesses[i].API = fmt.Sprintf("https://10.1.0.%d:8080", i+1)
@@ -88,24 +96,27 @@ func TestAdoptCorosync(t *testing.T) {
 	t.Chdir(t.TempDir())
 	must.WriteFile(t, "corosync.conf", corosyncConf)
 	before := w.mem.State().Index
-	dry := w.command("cluster adopt --corosync corosync.conf --dry-run")
+	dry := w.runCommand("cluster adopt --corosync corosync.conf --dry-run")
 	for _, want := range []string{"kind: corosync", "#     device {", "#         host: witness"} {
 		if !strings.Contains(dry, want) {
 			t.Errorf("the dry run does not say %q:\n%s", want, dry)
 		}
 	}
-	if files, _ := os.ReadDir("."); w.mem.State().Index != before || len(files) != 1 || strings.Contains(dry, "two_node") {
+	if files, _ := os.ReadDir("."); w.mem.State().Index != before || len(files) != 1 ||
+		strings.Contains(dry, "two_node") {
 		t.Errorf("the dry run did something, or keeps two_node: %v\n%s", files, dry)
 	}
-	out := w.command(`cluster adopt --corosync corosync.conf < ipmi://fence@10.0.1.121\nsecret\n\n`)
+	out := w.runCommand(`cluster adopt --corosync corosync.conf < ipmi://fence@10.0.1.121\nsecret\n\n`)
 	cfg := w.mem.State().Config
-	if len(cfg.Clusters) != 2 || len(cfg.Hosts) != 5 || len(cfg.Devices) != 4 || len(cfg.Hosts[3].Fence) != 1 || len(cfg.Hosts[4].Fence) != 0 {
+	hasAllObjects := len(cfg.Clusters) == 2 && len(cfg.Hosts) == 5 && len(cfg.Devices) == 4
+	if !hasAllObjects || len(cfg.Hosts[3].Fence) != 1 || len(cfg.Hosts[4].Fence) != 0 {
 		t.Fatalf("%+v\n%s", cfg, out)
 	}
-	if !strings.Contains(out, "cannot fence n2, because no BMC") || !strings.Contains(out, "ssh root@n1 sh < files.sh") {
+	if !strings.Contains(out, "cannot fence n2, because no BMC") ||
+		!strings.Contains(out, "ssh root@n1 sh < files.sh") {
 		t.Error(out)
 	}
-	again := w.command(`cluster adopt --corosync corosync.conf --bmc n2=ipmi://fence@10.0.1.122 < \nother\n`)
+	again := w.runCommand(`cluster adopt --corosync corosync.conf --bmc n2=ipmi://fence@10.0.1.122 < \nother\n`)
 	if cfg = w.mem.State().Config; len(cfg.Hosts[3].Fence) != 1 || len(cfg.Hosts[4].Fence) != 1 {
 		t.Errorf("the second time: %+v\n%s", cfg.Hosts, again)
 	}

@@ -17,7 +17,9 @@ import (
 
 func (a *app) baselineCommand() command {
 	return command{
-		use: "baselines [NAME]", args: cobra.MaximumNArgs(1), short: "Compare latency and lag with their usual values, and help choose a lease TTL",
+		use:   "baselines [NAME]",
+		args:  cobra.MaximumNArgs(1),
+		short: "Compare latency and lag with their usual values, and help choose a lease TTL",
 		long: `Shows the latest value of each measurement next to its usual value (the baseline). The
 values come from the witness that you contact. Give the NAME of a cluster, check, host or
 witness to see only its measurements.
@@ -31,16 +33,32 @@ causes an unnecessary failover. For several TTL values, the output shows how oft
 have happened, based on the data of all witnesses.`,
 		example: "  witnessctl check baselines\n  witnessctl check baselines shop",
 		run: func(ctx context.Context, args []string) error {
-			return do(ctx, a, get("/v1/baselines", query("name", strings.Join(args, ""))), writeBaselines)
+			params := buildQuery("name", strings.Join(args, ""))
+			return sendAndPrint(ctx, a, getCall("/v1/baselines", params), writeBaselines)
 		},
 	}
 }
 
+// writeBaselines prints the latest value of each measurement next to its usual value (its
+// baseline), followed by the analysis of lease TTLs for each cluster.
 func writeBaselines(w io.Writer, body *adminapi.BaselinesBody) {
 	t := &table{head: []string{"Metric", "Subject", "Latest", "Median", "Threshold", "Week"}}
-	for _, p := range body.Series {
-		value := func(v float64) string { return textutil.Either(v == 0, "-", baseline.FormatValue(p.Unit, v)) }
-		t.add(p.Metric, p.Name, value(p.Latest)+textutil.Either(p.Abnormal, ", abnormal", ""), value(p.Median), textutil.Either(p.Threshold == 0, "learning", value(p.Threshold)), sparkline(p.Week))
+	for _, series := range body.Series {
+		formatValue := func(v float64) string {
+			if v == 0 {
+				return "-"
+			}
+			return baseline.FormatValue(series.Unit, v)
+		}
+		latest := formatValue(series.Latest)
+		if series.Abnormal {
+			latest += ", abnormal"
+		}
+		threshold := "learning"
+		if series.Threshold != 0 {
+			threshold = formatValue(series.Threshold)
+		}
+		t.add(series.Metric, series.Name, latest, formatValue(series.Median), threshold, drawSparkline(series.Week))
 	}
 	if len(body.Series) == 0 {
 		fmt.Fprintf(w, "Witness %s has no matching measurements yet. It takes a sample every minute.\n", body.Node)
@@ -48,39 +66,66 @@ func writeBaselines(w io.Writer, body *adminapi.BaselinesBody) {
 		t.write(w)
 	}
 	if body.Omitted > 0 {
-		fmt.Fprintf(w, "%d more measurements are not shown. Give the name of a cluster, check, host or witness to narrow the list.\n", body.Omitted)
+		fmt.Fprintf(w, "%d more measurements are not shown. "+
+			"Give the name of a cluster, check, host or witness to narrow the list.\n", body.Omitted)
 	}
-	for _, one := range body.TTLAnalyses {
-		writeTimeouts(w, one)
+	for _, analysis := range body.TTLAnalyses {
+		writeTTLAnalysis(w, analysis)
 	}
 	if len(body.TTLAnalyses) > 0 && len(body.UnreachableWitnesses) > 0 {
-		fmt.Fprintf(w, "\nThe lease statistics are incomplete, because there was no response from %s.\n", strings.Join(body.UnreachableWitnesses, " and "))
+		fmt.Fprintf(w, "\nThe lease statistics are incomplete, because there was no response from %s.\n",
+			strings.Join(body.UnreachableWitnesses, " and "))
 	}
 }
 
-func writeTimeouts(w io.Writer, t baseline.TTLAnalysis) {
+// writeTTLAnalysis prints the longest observed delay of a cluster's lease renewals. For each
+// candidate TTL, it prints how many unnecessary failovers the observed delays would have caused.
+func writeTTLAnalysis(w io.Writer, analysis baseline.TTLAnalysis) {
 	const day = 24 * 60 * 60
-	if t.Observed == 0 {
-		fmt.Fprintf(w, "\n%s: no lease renewal has been observed yet\n", t.Cluster)
+	if analysis.Observed == 0 {
+		fmt.Fprintf(w, "\n%s: no lease renewal has been observed yet\n", analysis.Cluster)
 		return
 	}
-	observed := textutil.Either(t.Observed < 2*day, since(t.Observed), fmt.Sprintf("%d days", int(t.Observed/day)))
-	fmt.Fprintf(w, "\n%s: the longest delay of a lease renewal was %.1f s%s\n", t.Cluster, t.LongestDelay, textutil.Either(t.Observed < 14*day, " (less than 14 days of data, which is too little to justify a shorter TTL)", ""))
-	for _, c := range t.Candidates {
-		count := textutil.Either(c.Failovers == 0, "no unnecessary failover", textutil.Either(c.IsLowerBound, "at least ", "")+textutil.FormatCount(c.Failovers, "unnecessary failover"))
+	observed := fmt.Sprintf("%d days", int(analysis.Observed/day))
+	if analysis.Observed < 2*day {
+		observed = formatSeconds(analysis.Observed)
+	}
+	caveat := ""
+	if analysis.Observed < 14*day {
+		caveat = " (less than 14 days of data, which is too little to justify a shorter TTL)"
+	}
+	fmt.Fprintf(w, "\n%s: the longest delay of a lease renewal was %.1f s%s\n",
+		analysis.Cluster, analysis.LongestDelay, caveat)
+	for _, c := range analysis.Candidates {
+		failovers := textutil.FormatCount(c.Failovers, "unnecessary failover")
+		switch {
+		case c.Failovers == 0:
+			failovers = "no unnecessary failover"
+		case c.IsLowerBound:
+			failovers = "at least " + failovers
+		}
+		currentMark := ""
+		if c.IsCurrent {
+			currentMark = " (current setting)"
+		}
 		fmt.Fprintf(w, "  lease TTL of %2g s, renewed every %.3g s%s: this TTL would have caused %s in %s\n",
-			c.TTL, c.RenewInterval, textutil.Either(c.IsCurrent, " (current setting)", ""), count, observed)
+			c.TTL, c.RenewInterval, currentMark, failovers, observed)
 	}
 }
 
-// sparkline draws a week. Its scale has a factor of 4 at least, so that noise stays flat.
-func sparkline(week []float64) string {
-	bars, low, high := []rune("▁▂▃▄▅▆▇█"), math.Inf(1), 0.0
+// drawSparkline draws the hourly values of a week as a bar chart. Each bar shows the maximum of six
+// hours, and a dot means no data. The scale is logarithmic and spans at least a factor of 4, so
+// that noise looks flat.
+func drawSparkline(week []float64) string {
+	bars := []rune("▁▂▃▄▅▆▇█")
+	low, high := math.Inf(1), 0.0
 	var parts []float64
 	for hours := range slices.Chunk(week, 6) {
 		v := slices.Max(hours)
-		if parts = append(parts, v); v > 0 {
-			low, high = min(low, v), max(high, v)
+		parts = append(parts, v)
+		if v > 0 {
+			low = min(low, v)
+			high = max(high, v)
 		}
 	}
 	var out strings.Builder
@@ -88,7 +133,8 @@ func sparkline(week []float64) string {
 		if v <= 0 {
 			out.WriteRune('·')
 		} else {
-			out.WriteRune(bars[int(math.Round(7*math.Log(v/low)/math.Log(max(high/low, 4))))])
+			height := 7 * math.Log(v/low) / math.Log(max(high/low, 4))
+			out.WriteRune(bars[int(math.Round(height))])
 		}
 	}
 	return out.String()

@@ -10,23 +10,25 @@ import (
 	"strings"
 	"time"
 
-	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/alert"
 	"github.com/quorate/quorate/witness/api"
 )
 
-// receiverTestTime is longer than a witness needs to give up on a receiver.
-const receiverTestTime = 20 * time.Second
+// receiverTestTimeout is longer than a witness needs to give up on a receiver.
+const receiverTestTimeout = 20 * time.Second
 
-func (a *app) receivers(ctx context.Context) ([]string, error) {
-	body, err := fetch[adminapi.ConfigBody](ctx, a, "/v1/config")
-	return each(body.Config.Receivers, func(r alert.Receiver) string { return r.Name }), err
+// receiverNames returns the names of all configured alert receivers.
+func (a *app) receiverNames(ctx context.Context) ([]string, error) {
+	body, err := fetchJSON[adminapi.ConfigBody](ctx, a, "/v1/config")
+	return mapSlice(body.Config.Receivers, func(r alert.Receiver) string { return r.Name }), err
 }
 
+// testReceivers runs `alert test`. Every witness sends a test notification to the named receivers,
+// or to all receivers if names is empty. It returns an error if any delivery fails.
 func (a *app) testReceivers(ctx context.Context, names []string) (err error) {
 	if len(names) == 0 {
-		if names, err = a.receivers(ctx); err != nil {
+		if names, err = a.receiverNames(ctx); err != nil {
 			return err
 		}
 	}
@@ -34,13 +36,19 @@ func (a *app) testReceivers(ctx context.Context, names []string) (err error) {
 		return errors.New("no alert receiver is configured. To add one, see docs/guides/alerts.md")
 	}
 	var failed []string
-	tests, t := make([]api.ReceiverTestBody, len(names)), &table{head: []string{"Receiver", "Witness", "Result"}}
+	tests := make([]api.ReceiverTestBody, len(names))
+	t := &table{head: []string{"Receiver", "Witness", "Result"}}
 	for i, name := range names {
-		if err := a.send(ctx, call{method: http.MethodPost, path: path("receivers", name, "test"), wait: receiverTestTime}, &tests[i]); err != nil {
+		request := apiCall{method: http.MethodPost, path: apiPath("receivers", name, "test"), wait: receiverTestTimeout}
+		if err := a.send(ctx, request, &tests[i]); err != nil {
 			return err
 		}
 		for _, m := range tests[i].Messages {
-			t.add(name, m.Witness, textutil.Either(m.Accepted, "accepted", strings.ReplaceAll(m.Error, "\n", "; ")))
+			result := "accepted"
+			if !m.Accepted {
+				result = strings.ReplaceAll(m.Error, "\n", "; ")
+			}
+			t.add(name, m.Witness, result)
 			if !m.Accepted {
 				failed = append(failed, name)
 			}
@@ -49,5 +57,6 @@ func (a *app) testReceivers(ctx context.Context, names []string) (err error) {
 	if err := a.print(tests, func(w io.Writer) { t.write(w) }); err != nil || len(failed) == 0 {
 		return err
 	}
-	return fmt.Errorf("at least one witness cannot deliver notifications to %s. Check the receiver's settings and the network path", strings.Join(slices.Compact(failed), ", "))
+	return fmt.Errorf("at least one witness cannot deliver notifications to %s. "+
+		"Check the receiver's settings and the network path", strings.Join(slices.Compact(failed), ", "))
 }

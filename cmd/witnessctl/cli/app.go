@@ -20,12 +20,13 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-// app is what all commands share.
+// app holds the state that all commands share: the standard streams, the global flags and the
+// client's credentials.
 type app struct {
-	stdin   io.Reader
-	answers *bufio.Reader // of stdin
-	out     io.Writer
-	err     io.Writer
+	stdin       io.Reader
+	stdinReader *bufio.Reader // stdinReader buffers stdin for all prompts.
+	out         io.Writer
+	err         io.Writer
 
 	servers    []string
 	format     string
@@ -34,12 +35,13 @@ type app struct {
 	identity           identityFlags
 	client             *clientConfig
 	tls                *tls.Config
-	by, reason, ticket string           // as they were typed
-	who                *api.Attribution // nil = the command changes nothing
+	by, reason, ticket string           // These fields hold the flags as they were typed.
+	attribution        *api.Attribution // attribution is nil for a command that changes nothing.
 }
 
 const defaultServer = "http://127.0.0.1:8080"
 
+// newRoot builds the command tree of witnessctl with its global flags.
 func newRoot(a *app) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "witnessctl",
@@ -60,24 +62,26 @@ from ~/.config/quorate/client.yaml, or from the file in QUORATE_CONFIG.
 		SilenceErrors:     true,
 		CompletionOptions: cobra.CompletionOptions{DisableDefaultCmd: true},
 		PersistentPreRunE: func(c *cobra.Command, _ []string) error {
-			if err := a.identify(c.Flags().Changed("server")); err != nil {
+			if err := a.loadIdentity(c.Flags().Changed("server")); err != nil {
 				return err
 			}
-			a.signs(c)
-			return a.check()
+			a.recordAttribution(c)
+			return a.checkGlobalFlags()
 		},
 	}
 	server := cmp.Or(os.Getenv("QUORATE_SERVER"), defaultServer)
 	flags := root.PersistentFlags()
-	flags.StringSliceVar(&a.servers, "server", strings.Split(server, ","), "URLs of the witnesses, tried in order (environment: QUORATE_SERVER)")
+	flags.StringSliceVar(&a.servers, "server", strings.Split(server, ","),
+		"URLs of the witnesses, tried in order (environment: QUORATE_SERVER)")
 	flags.StringVarP(&a.format, "output", "o", formatTable, "output format: table, json or yaml")
-	flags.BoolVar(&a.consistent, "consistent", false, "read up-to-date data, which requires a quorum (by default, one witness answers from its own copy, which may lag)")
-	a.identity.flags(flags)
-	root.SetFlagErrorFunc(flagFault)
-	for _, group := range commands(a) {
+	flags.BoolVar(&a.consistent, "consistent", false, "read up-to-date data, which requires a quorum (by default, "+
+		"one witness answers from its own copy, which may lag)")
+	a.identity.addFlags(flags)
+	root.SetFlagErrorFunc(addFlagHelpHint)
+	for _, group := range commandGroups(a) {
 		root.AddGroup(&cobra.Group{ID: group.id, Title: group.title})
-		for _, row := range group.commands {
-			c := row.build(a, root.Use)
+		for _, def := range group.commands {
+			c := def.buildCobraCommand(a, root.Use)
 			c.GroupID = group.id
 			root.AddCommand(c)
 		}
@@ -87,20 +91,24 @@ from ~/.config/quorate/client.yaml, or from the file in QUORATE_CONFIG.
 	help, _, _ := root.Find([]string{"help"})
 	help.Short = "Show the help for a command"
 	help.Example = "  witnessctl help fence off"
-	_ = root.RegisterFlagCompletionFunc("output", cobra.FixedCompletions([]string{formatTable, formatJSON, formatYAML}, cobra.ShellCompDirectiveNoFileComp))
+	_ = root.RegisterFlagCompletionFunc("output",
+		cobra.FixedCompletions([]string{formatTable, formatJSON, formatYAML}, cobra.ShellCompDirectiveNoFileComp))
 	return root
 }
 
-// check completes the global flags.
-func (a *app) check() error {
+// checkGlobalFlags validates --output and normalizes the addresses in --server. An address without
+// a scheme gets https:// if a CA is configured, and http:// otherwise.
+func (a *app) checkGlobalFlags() error {
 	if !slices.Contains([]string{formatTable, formatJSON, formatYAML}, a.format) {
 		return fmt.Errorf("--output must be table, json or yaml, not %q", a.format)
 	}
 	for i, s := range a.servers {
 		s = strings.TrimRight(strings.TrimSpace(s), "/")
 		if s != "" && !strings.Contains(s, "://") {
-			if s = "http://" + s; a.identity.ca != "" {
-				s = "https://" + strings.TrimPrefix(s, "http://")
+			if a.identity.ca != "" {
+				s = "https://" + s
+			} else {
+				s = "http://" + s
 			}
 		}
 		a.servers[i] = s
@@ -114,12 +122,18 @@ func (a *app) check() error {
 
 func completionCommand() command {
 	return command{
-		use: "completion bash|zsh|fish|powershell", args: cobra.MatchAll(cobra.ExactArgs(1), cobra.OnlyValidArgs), flags: completion, short: "Print a shell completion script",
-		example: "  source <(witnessctl completion bash)\n  witnessctl completion fish > ~/.config/fish/completions/witnessctl.fish",
+		use:   "completion bash|zsh|fish|powershell",
+		args:  cobra.MatchAll(cobra.ExactArgs(1), cobra.OnlyValidArgs),
+		flags: printCompletion,
+		short: "Print a shell completion script",
+		example: "  source <(witnessctl completion bash)\n" +
+			"  witnessctl completion fish > ~/.config/fish/completions/witnessctl.fish",
 	}
 }
 
-func completion(c *cobra.Command) action {
+// printCompletion returns the action of `completion`, which prints the completion script for a
+// shell.
+func printCompletion(c *cobra.Command) action {
 	c.ValidArgs = []string{"bash", "zsh", "fish", "powershell"}
 	return func(_ context.Context, args []string) error {
 		root, w := c.Root(), c.OutOrStdout()
@@ -135,16 +149,18 @@ func completion(c *cobra.Command) action {
 	}
 }
 
-// readLine returns the next line of the input. There is one reader for all answers: it reads ahead.
+// readLine returns the next line of standard input. All prompts share one buffered reader, because
+// a second reader would miss the input that the first one has read ahead.
 func (a *app) readLine() (string, error) {
-	if a.answers == nil {
-		a.answers = bufio.NewReader(a.stdin)
+	if a.stdinReader == nil {
+		a.stdinReader = bufio.NewReader(a.stdin)
 	}
-	return a.answers.ReadString('\n')
+	return a.stdinReader.ReadString('\n')
 }
 
-// line asks for one line; without a terminal it is the next of standard input.
-func (a *app) line(question string, secret bool) (string, error) {
+// promptLine prints a question on the error output and returns the next line of standard input
+// without its line ending. On a terminal, a secret answer is not echoed.
+func (a *app) promptLine(question string, secret bool) (string, error) {
 	fmt.Fprint(a.err, question)
 	if f, ok := a.stdin.(*os.File); ok && secret && term.IsTerminal(int(f.Fd())) {
 		raw, err := term.ReadPassword(int(f.Fd()))
@@ -158,44 +174,60 @@ func (a *app) line(question string, secret bool) (string, error) {
 	return text, nil
 }
 
-// confirm asks a question on the terminal; anything but yes is no.
-func (a *app) confirm(question string) bool {
+// confirmYesNo asks a yes-or-no question. Any answer other than "y" or "yes" means no.
+func (a *app) confirmYesNo(question string) bool {
 	fmt.Fprintf(a.out, "%s [y/N] ", question)
 	answer, _ := a.readLine()
 	answer = strings.ToLower(strings.TrimSpace(answer))
 	return answer == "y" || answer == "yes"
 }
 
-// say tells of progress where it does not get into the output.
-func (a *app) say(format string, args ...any) { fmt.Fprintf(a.err, format+"\n", args...) }
+// printProgress prints a progress message on the error output, so that it does not mix with the
+// result.
+func (a *app) printProgress(format string, args ...any) { fmt.Fprintf(a.err, format+"\n", args...) }
 
-// signs takes from the flags in whose name a command is. Whoever is known to the
-// witnesses is named only if they say so: user and host of this machine add nothing.
-func (a *app) signs(c *cobra.Command) {
+// recordAttribution stores who runs the command c and why, for the audit log. It does nothing for a
+// command that changes nothing, which has no --ticket flag.
+//
+// A caller with a token or a certificate is already known to the witnesses. The default of --by
+// (user@host) adds nothing then, so --by is sent only if it was given explicitly.
+func (a *app) recordAttribution(c *cobra.Command) {
 	if c.Flags().Lookup("ticket") == nil {
 		return
 	}
-	if known := a.identity.token != "" || a.identity.cert != ""; known && !c.Flags().Changed("by") {
+	if hasCredentials := a.identity.token != "" || a.identity.cert != ""; hasCredentials && !c.Flags().Changed("by") {
 		a.by = ""
 	}
-	line := func(text string) string { return strings.Join(strings.Fields(text), " ") }
-	a.who = &api.Attribution{By: line(a.by), Reason: line(a.reason), Ticket: line(a.ticket)}
+	collapseSpaces := func(text string) string { return strings.Join(strings.Fields(text), " ") }
+	a.attribution = &api.Attribution{
+		By:     collapseSpaces(a.by),
+		Reason: collapseSpaces(a.reason),
+		Ticket: collapseSpaces(a.ticket),
+	}
 }
 
-// attribute puts it into a request. A command that cannot say in whose name it is would be
-// a fault of ours, which a test finds; nobody's failover waits for that.
-func (a *app) attribute(header http.Header) {
-	if a.who == nil {
+// setAttributionHeaders adds the author, the reason and the ticket of the command to the headers of
+// a request.
+//
+// A missing attribution is not an error here. It would be a bug in witnessctl that a test detects,
+// and it must not delay a failover.
+func (a *app) setAttributionHeaders(header http.Header) {
+	if a.attribution == nil {
 		return
 	}
-	for name, value := range map[string]string{api.HeaderBy: a.who.By, api.HeaderReason: a.who.Reason, api.HeaderTicket: a.who.Ticket} {
+	for name, value := range map[string]string{
+		api.HeaderBy:     a.attribution.By,
+		api.HeaderReason: a.attribution.Reason,
+		api.HeaderTicket: a.attribution.Ticket,
+	} {
 		if value != "" {
 			header.Set(name, value)
 		}
 	}
 }
 
-// defaultBy returns user@host, or "" when neither is known.
+// defaultBy returns the default of --by, which is user@host. It returns only the user if the host
+// name is unknown, and "" if the user is unknown.
 func defaultBy() string {
 	name := os.Getenv("USER")
 	if name == "" {

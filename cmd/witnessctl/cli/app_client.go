@@ -16,62 +16,81 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/client"
 	"github.com/quorate/quorate/witness/manifest"
 )
 
-// attemptTime bounds one attempt at one witness, beside what it is told to wait; briefTime one of a brief call.
-const attemptTime, briefTime = 20 * time.Second, 3 * time.Second
+const (
+	// attemptTimeout limits one request to one witness, not counting the time that the witness is
+	// asked to wait.
+	attemptTimeout = 20 * time.Second
+	// failFastTimeout replaces attemptTimeout for a call that has failFast set.
+	failFastTimeout = 3 * time.Second
+)
 
-// call is one request to the API.
-type call struct {
+// apiCall describes one request to the HTTP API of the witnesses.
+type apiCall struct {
 	method string
 	path   string
 	query  url.Values
-	json   any // the body, or:
-	body   []byte
-	kind   string        // content type of the body
-	wait   time.Duration // how long the witness is told to wait
-	key    string        // its idempotency key
-	again  bool          // doing it twice does no harm
-	state  bool          // it reads the state, so --consistent holds for it
-	brief  bool          // it is one of many: a silent witness is soon given up, and the one that answers is asked first from then on
-
-	harmless bool // The call is not a GET, but it changes nothing that an operator would have to check.
+	// json, if not nil, is encoded as JSON and replaces body.
+	jsonBody any
+	body     []byte
+	// contentType is the media type of body.
+	contentType string
+	// wait is how long the witness may take to respond, in addition to the normal timeout.
+	wait           time.Duration
+	idempotencyKey string
+	// isRepeatable is set if executing the call twice does no harm.
+	isRepeatable bool
+	// readsState is set if the call reads the replicated state, so that --consistent applies to it.
+	readsState bool
+	// failFast is for calls that are made frequently. An unresponsive witness is given up early,
+	// and the witness that responds is tried first from then on.
+	failFast bool
+	// isHarmless is set if the call is not a GET, but changes nothing that an operator would have
+	// to check.
+	isHarmless bool
 }
 
 // changesState reports whether the call changes anything when a witness executes it.
-func (c call) changesState() bool {
-	if c.method == http.MethodGet || c.harmless || c.query.Has("dry_run") {
+func (c apiCall) changesState() bool {
+	if c.method == http.MethodGet || c.isHarmless || c.query.Has("dry_run") {
 		return false
 	}
 	var body struct {
 		DryRun bool `json:"dry_run"`
 	}
-	raw, err := json.Marshal(c.json)
+	raw, err := json.Marshal(c.jsonBody)
 	return err != nil || json.Unmarshal(raw, &body) != nil || !body.DryRun
 }
 
-// get reads the state at a path.
-func get(path string, query url.Values) call {
-	return call{method: http.MethodGet, path: path, query: query, again: true, state: true}
+// getCall returns a call that reads the replicated state at a path.
+func getCall(path string, query url.Values) apiCall {
+	return apiCall{method: http.MethodGet, path: path, query: query, isRepeatable: true, readsState: true}
 }
 
-func post(path string, in any) call { return call{method: http.MethodPost, path: path, json: in} }
+// postCall returns a call that posts in as JSON. The call is not repeatable.
+func postCall(path string, in any) apiCall {
+	return apiCall{method: http.MethodPost, path: path, jsonBody: in}
+}
 
-// put replaces what is at a path. Its base keeps it from being done twice.
-func put(path string, in any) call { return call{method: http.MethodPut, path: path, json: in} }
+// putCall returns a call that replaces the object at a path. The base version in the body keeps the
+// change from being applied twice.
+func putCall(path string, in any) apiCall {
+	return apiCall{method: http.MethodPut, path: path, jsonBody: in}
+}
 
-// repeatable lets a call go to the next witness although the first one may have got it.
-func (c call) repeatable() call {
-	c.again = true
+// asRepeatable returns a copy of the call that may be sent to the next witness even if the previous
+// witness may have received it.
+func (c apiCall) asRepeatable() apiCall {
+	c.isRepeatable = true
 	return c
 }
 
-// query takes names and values in turn, and leaves out what is empty.
-func query(pairs ...string) url.Values {
+// buildQuery builds query parameters from alternating names and values. It omits empty values.
+func buildQuery(pairs ...string) url.Values {
 	q := url.Values{}
 	for pair := range slices.Chunk(pairs, 2) {
 		if pair[1] != "" {
@@ -81,8 +100,9 @@ func query(pairs ...string) url.Values {
 	return q
 }
 
-// do makes a call and prints its answer: by write for people, else as it came.
-func do[T any](ctx context.Context, a *app, c call, write func(io.Writer, *T)) error {
+// sendAndPrint sends a call and prints the response. write renders the table format. The JSON and
+// YAML formats show the response itself.
+func sendAndPrint[T any](ctx context.Context, a *app, c apiCall, write func(io.Writer, *T)) error {
 	var body T
 	if err := a.send(ctx, c, &body); err != nil {
 		return err
@@ -90,89 +110,109 @@ func do[T any](ctx context.Context, a *app, c call, write func(io.Writer, *T)) e
 	return a.print(&body, func(w io.Writer) { write(w, &body) })
 }
 
-// fetch returns what is at a path; after an error that is empty, not nil.
-func fetch[T any](ctx context.Context, a *app, path string) (*T, error) {
+// fetchJSON reads the object at a path. The result is never nil, even if there is an error.
+func fetchJSON[T any](ctx context.Context, a *app, path string) (*T, error) {
 	var body T
 	return &body, a.get(ctx, path, nil, &body)
 }
 
+// get reads the object at a path and decodes it into out.
 func (a *app) get(ctx context.Context, path string, query url.Values, out any) error {
-	return a.send(ctx, get(path, query), out)
+	return a.send(ctx, getCall(path, query), out)
 }
 
-// only returns a client that asks one witness.
-func (a *app) only(server string) *app {
-	there := *a
-	there.servers = []string{server}
-	return &there
+// withServer returns a copy of the app that sends its requests to one witness only.
+func (a *app) withServer(server string) *app {
+	single := *a
+	single.servers = []string{server}
+	return &single
 }
 
-// send tries the witnesses in turn. A witness that is down, or has no quorum,
-// leads to the next one; so does an answer to a read from a witness that is cut
-// off, which is kept in case no other one is better. If a change was sent and
-// got no response, the error reports that the outcome is unknown.
-func (a *app) send(ctx context.Context, c call, out any) error {
+// send tries a call on each witness in turn, and decodes the first usable response into out.
+//
+// It moves on to the next witness if a witness is down or has no quorum. A witness without a quorum
+// may still answer a read from outdated data. Such a response is used only if no other witness
+// gives a better one.
+//
+// A call that got no response but may have reached a witness is sent again only if it is
+// repeatable, so that a change is not executed twice. If a change was sent and got no response,
+// the error reports that the outcome is unknown.
+func (a *app) send(ctx context.Context, c apiCall, out any) error {
 	var failures []error
-	var noQuorum, old *api.Error
+	var noQuorum, staleErr *api.Error
 	var wasSent bool
-	var oldRaw []byte
+	var staleBody []byte
 	for i, server := range a.servers {
-		raw, err := a.attempt(ctx, server, c)
+		raw, err := a.sendToServer(ctx, server, c)
 		var apiErr *api.Error
 		switch {
 		case err == nil:
-			if c.method == http.MethodGet && readOnly(raw) {
-				oldRaw = raw
+			if c.method == http.MethodGet && isReadOnlyResponse(raw) {
+				staleBody = raw
 				continue
 			}
-			if c.brief {
+			if c.failFast {
 				a.servers = slices.Concat(a.servers[i:], a.servers[:i])
 			}
-			return a.decode(raw, out)
+			return a.decodeForOutput(raw, out)
 		case errors.As(err, &apiErr) && apiErr.Code == api.CodeNoQuorum:
 			noQuorum = apiErr
 			continue
 		case errors.As(err, &apiErr):
-			if apiErr.ReadOnly && (c.method == http.MethodGet || apiErr.Code == api.CodeForbidden) { // what it does not know, others may
-				old = apiErr
+			// A witness without a quorum may lack an object or a permission that the others know.
+			mayBeOutdated := c.method == http.MethodGet || apiErr.Code == api.CodeForbidden
+			if apiErr.ReadOnly && mayBeOutdated {
+				staleErr = apiErr
 				continue
 			}
 			return apiErr
 		}
-		failures = append(failures, fmt.Errorf("the request to %s failed: %w", server, reason(err)))
-		wasSent = wasSent || !neverSent(err)
-		if ctx.Err() != nil || !c.again && !neverSent(err) {
+		failures = append(failures, fmt.Errorf("the request to %s failed: %w", server, unwrapURLError(err)))
+		wasSent = wasSent || !isUndelivered(err)
+		isUnsafeToRepeat := !c.isRepeatable && !isUndelivered(err)
+		if ctx.Err() != nil || isUnsafeToRepeat {
 			break
 		}
 	}
+	// A no-quorum error with an unknown effect is better than the generic error below, because it
+	// includes the idempotency key.
+	hasBetterError := noQuorum != nil && noQuorum.Effect == api.EffectUnknown
 	switch {
-	case oldRaw != nil:
-		return a.decode(oldRaw, out)
-	case wasSent && c.changesState() && (noQuorum == nil || noQuorum.Effect != api.EffectUnknown):
-		// A no-quorum error with an unknown effect is better, because it includes the idempotency key.
+	case staleBody != nil:
+		return a.decodeForOutput(staleBody, out)
+	case wasSent && c.changesState() && !hasBetterError:
 		return withFailures("the outcome is unknown, because the request was sent but no response arrived\n"+
-			"The request may have been executed. Check `witnessctl events` and the current state before you run the command again.", failures)
-	case old != nil:
-		return old
+			"The request may have been executed. "+
+			"Check `witnessctl events` and the current state before you run the command again.",
+			failures)
+	case staleErr != nil:
+		return staleErr
 	case noQuorum != nil:
 		return noQuorum
 	}
-	return nobodyAnswers(failures)
+	return unreachableError(failures)
 }
 
-func nobodyAnswers(failures []error) error {
+// unreachableError returns the error for a request that failed on every witness without an API
+// response. failures has one error for each witness that was tried.
+func unreachableError(failures []error) error {
 	if len(failures) == 1 { // Other witnesses may be running, so the message names none of them.
-		return fmt.Errorf("no witness is reachable at this address. Check --server, and check that the witness is running. Cause: %w", failures[0])
+		return fmt.Errorf("no witness is reachable at this address. "+
+			"Check --server, and check that the witness is running. Cause: %w", failures[0])
 	}
 	return withFailures("no witness is reachable. Check --server, and check that the witnesses are running", failures)
 }
 
 // withFailures returns an error that lists each failure on its own line below a summary.
 func withFailures(summary string, failures []error) error {
-	return fmt.Errorf(summary+strings.Repeat("\n  %w", len(failures)), each(failures, func(err error) any { return err })...)
+	format := summary + strings.Repeat("\n  %w", len(failures))
+	args := mapSlice(failures, func(err error) any { return err })
+	return fmt.Errorf(format, args...)
 }
 
-func decode(raw []byte, out any) error {
+// decodeResponse stores a response body in out. A nil out discards the body, a *[]byte receives it
+// unchanged, and anything else is decoded as JSON.
+func decodeResponse(raw []byte, out any) error {
 	switch out := out.(type) {
 	case nil:
 		return nil
@@ -181,13 +221,14 @@ func decode(raw []byte, out any) error {
 		return nil
 	}
 	if err := json.Unmarshal(raw, out); err != nil {
-		return fmt.Errorf("the response is not from a Quorate witness. Check the address and port in --server. Cause: %w", err)
+		return fmt.Errorf("the response is not from a Quorate witness. Check the address and port in --server. "+
+			"Cause: %w", err)
 	}
 	return nil
 }
 
-// readOnly says whether an answer comes from a witness without quorum.
-func readOnly(raw []byte) bool {
+// isReadOnlyResponse reports whether a response comes from a witness that has no quorum.
+func isReadOnlyResponse(raw []byte) bool {
 	var m api.Meta
 	return json.Unmarshal(raw, &m) == nil && m.ReadOnly
 }
@@ -197,30 +238,40 @@ type undeliveredError struct{ error }
 
 func (e undeliveredError) Unwrap() error { return e.error }
 
-// neverSent reports whether a failed request to a single witness certainly had no effect.
-func neverSent(err error) bool { return errors.As(err, new(undeliveredError)) }
+// isUndelivered reports whether a failed request to a single witness certainly had no effect.
+func isUndelivered(err error) bool { return errors.As(err, new(undeliveredError)) }
 
-// isTLSAlert reports whether the server rejected the connection. With TLS 1.3, a client learns that its
-// certificate was rejected only after it has written the request.
+// isTLSAlert reports whether the server rejected the connection. With TLS 1.3, a client learns that
+// its certificate was rejected only after it has written the request.
 func isTLSAlert(err error) bool {
 	op, ok := errors.AsType[*net.OpError](err)
 	return ok && op.Op == "remote error"
 }
 
-// reason takes the method and the URL out of an error of net/http.
-func reason(err error) error {
+// unwrapURLError strips the method and the URL that net/http adds to an error, and returns the
+// cause.
+func unwrapURLError(err error) error {
 	if u, ok := errors.AsType[*url.Error](err); ok {
 		return u.Err
 	}
 	return err
 }
 
-func (a *app) attempt(ctx context.Context, server string, c call) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, textutil.Either(c.brief, briefTime, attemptTime)+c.wait)
+// sendToServer sends a call to one witness and returns the body of a successful response. If the
+// request certainly did not reach the witness, the error is an undeliveredError, so that the caller
+// can safely try another witness.
+func (a *app) sendToServer(ctx context.Context, server string, c apiCall) ([]byte, error) {
+	timeout := attemptTimeout
+	if c.failFast {
+		timeout = failFastTimeout
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout+c.wait)
 	defer cancel()
 	var connected atomic.Bool
-	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected.Store(true) }})
-	res, err := a.request(ctx, server, c)
+	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
+		GotConn: func(httptrace.GotConnInfo) { connected.Store(true) },
+	})
+	res, err := a.sendHTTPRequest(ctx, server, c)
 	if err != nil {
 		if !connected.Load() || isTLSAlert(err) {
 			err = undeliveredError{err}
@@ -230,7 +281,7 @@ func (a *app) attempt(ctx context.Context, server string, c call) ([]byte, error
 	defer res.Body.Close()
 	if err := client.CheckResponse(res); err != nil {
 		// A proxy may return a 5xx status after it has forwarded the request, but not a 4xx status.
-		if codeOf(err) == "" && res.StatusCode/100 == 4 {
+		if apiErrorCode(err) == "" && res.StatusCode/100 == 4 {
 			err = undeliveredError{err}
 		}
 		return nil, err
@@ -238,18 +289,20 @@ func (a *app) attempt(ctx context.Context, server string, c call) ([]byte, error
 	return io.ReadAll(io.LimitReader(res.Body, 2*manifest.MaxBytes))
 }
 
-// request sends one request and returns the answer, whatever it says.
-func (a *app) request(ctx context.Context, server string, c call) (*http.Response, error) {
-	if c.json != nil {
-		raw, err := json.Marshal(c.json)
+// sendHTTPRequest sends a call to one witness and returns the HTTP response, whatever its status.
+// The caller must close the body.
+func (a *app) sendHTTPRequest(ctx context.Context, server string, c apiCall) (*http.Response, error) {
+	if c.jsonBody != nil {
+		raw, err := json.Marshal(c.jsonBody)
 		if err != nil {
 			return nil, err
 		}
-		c.body, c.kind = raw, "application/json"
+		c.body = raw
+		c.contentType = "application/json"
 	}
-	if c.state && a.consistent {
+	if c.readsState && a.consistent {
 		given := c.query
-		c.query = query("consistent", "1")
+		c.query = buildQuery("consistent", "1")
 		maps.Copy(c.query, given)
 	}
 	target := c.path
@@ -257,13 +310,13 @@ func (a *app) request(ctx context.Context, server string, c call) (*http.Respons
 		target += "?" + c.query.Encode()
 	}
 	req := client.Request{Method: c.method, Path: target, Body: c.body, Header: http.Header{}}
-	if c.kind != "" {
-		req.Header.Set("Content-Type", c.kind)
+	if c.contentType != "" {
+		req.Header.Set("Content-Type", c.contentType)
 	}
-	if c.key != "" {
-		req.Header.Set(api.HeaderIdempotencyKey, c.key)
+	if c.idempotencyKey != "" {
+		req.Header.Set(api.HeaderIdempotencyKey, c.idempotencyKey)
 	}
-	a.attribute(req.Header)
+	a.setAttributionHeaders(req.Header)
 	options := client.Options{TLS: a.tls, Proxy: http.ProxyFromEnvironment}
 	witness, err := client.New([]string{server}, client.Identity{Token: a.identity.token}, options)
 	if err != nil {
@@ -272,7 +325,7 @@ func (a *app) request(ctx context.Context, server string, c call) (*http.Respons
 	return witness.Send(ctx, server, req)
 }
 
-// path joins escaped parts to a path of the API.
-func path(parts ...string) string {
-	return "/v1/" + strings.Join(each(parts, url.PathEscape), "/")
+// apiPath returns the API path that consists of /v1 and the URL-escaped parts.
+func apiPath(parts ...string) string {
+	return "/v1/" + strings.Join(mapSlice(parts, url.PathEscape), "/")
 }

@@ -11,6 +11,8 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
+// A change that may have reached a witness must be reported as unknown, and any other failure as
+// unreachable.
 func TestSendReportsAnUnknownOutcome(t *testing.T) {
 	serve := func(handler http.HandlerFunc) string {
 		server := httptest.NewServer(handler)
@@ -28,12 +30,12 @@ func TestSendReportsAnUnknownOutcome(t *testing.T) {
 	noQuorum := respond(http.StatusServiceUnavailable, `{"code":"no-quorum","message":"no leader"}`)
 	badTLS := strings.Replace(reset, "http:", "https:", 1)
 	const down = "http://127.0.0.1:1"
-	change := post("/v1/secrets/rotate", nil)
+	change := postCall("/v1/secrets/rotate", nil)
 
 	const unknown, unreachable = "the outcome is unknown", "no witness is reachable"
 	for _, tc := range []struct {
 		name    string
-		call    call
+		call    apiCall
 		servers []string
 		want    string
 	}{
@@ -42,19 +44,30 @@ func TestSendReportsAnUnknownOutcome(t *testing.T) {
 		{"proxy timeout", change, []string{respond(http.StatusGatewayTimeout, "")}, unknown},
 		{"after a witness that is down", change, []string{down, reset}, unknown},
 		{"after a witness without quorum", change, []string{noQuorum, reset}, unknown},
-		{"repeatable change", change.repeatable(), []string{reset, noQuorum, down}, unknown},
+		{"repeatable change", change.asRepeatable(), []string{reset, noQuorum, down}, unknown},
 		{"connection refused", change, []string{down}, unreachable},
 		{"failed TLS handshake", change, []string{badTLS}, unreachable},
 		{"next witness after a failed TLS handshake", change, []string{badTLS, noQuorum}, "no leader"},
 		{"other web server", change, []string{respond(http.StatusNotFound, "")}, unreachable},
-		{"read", get("/v1/status", nil), []string{reset}, unreachable},
-		{"dry run", post("/v1/fences", api.FenceRequest{DryRun: true}).repeatable(), []string{reset}, unreachable},
-		{"dry run in the query", call{method: http.MethodPut, path: "/v1/config", query: query("dry_run", "1")}, []string{reset}, unreachable},
+		{"read", getCall("/v1/status", nil), []string{reset}, unreachable},
+		{
+			"dry run",
+			postCall("/v1/fences", api.FenceRequest{DryRun: true}).asRepeatable(),
+			[]string{reset},
+			unreachable,
+		},
+		{
+			"dry run in the query",
+			apiCall{method: http.MethodPut, path: "/v1/config", query: buildQuery("dry_run", "1")},
+			[]string{reset},
+			unreachable,
+		},
 	} {
 		err := (&app{servers: tc.servers}).send(t.Context(), tc.call, nil)
 		if err == nil || !strings.HasPrefix(err.Error(), tc.want) {
 			t.Errorf("%s: want %q, got: %v", tc.name, tc.want, err)
-		} else if tc.want == unknown && (exitCode(err) != ExitError || !strings.Contains(err.Error(), "`witnessctl events`")) {
+		} else if tc.want == unknown &&
+			(exitCode(err) != ExitError || !strings.Contains(err.Error(), "`witnessctl events`")) {
 			t.Errorf("%s: exit code %d: %v", tc.name, exitCode(err), err)
 		}
 	}
@@ -65,7 +78,8 @@ func TestSendReportsAnUnknownOutcome(t *testing.T) {
 		giveUp()
 		<-r.Context().Done()
 	})
-	if err := (&app{servers: []string{silent}}).send(ctx, change, nil); err == nil || !strings.HasPrefix(err.Error(), unknown) {
+	if err := (&app{servers: []string{silent}}).send(ctx, change, nil); err == nil ||
+		!strings.HasPrefix(err.Error(), unknown) {
 		t.Errorf("no response: want %q, got: %v", unknown, err)
 	}
 }

@@ -13,102 +13,126 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// command is one row: what is typed, its help, and what does it. It has run or flags, or only rows below it.
+// command is the declarative definition of one command. A command has either run or flags, or it
+// only groups subcommands.
 type command struct {
-	use         string // the verb and its arguments
+	// use is the name of the command, followed by its arguments.
+	use         string
 	short, long string
-	example     string // lines that begin with two blanks; default: the command by itself
-	aliases     []string
+	// example has lines that start with two spaces. The default is the command without arguments.
+	example string
+	aliases []string
 
-	args     cobra.PositionalArgs                    // default: none
-	complete func(context.Context) ([]string, error) // names for the first argument
-	changes  effect
+	// args validates the arguments. The default accepts none.
+	args cobra.PositionalArgs
+	// complete returns the shell completions of the first argument.
+	complete func(context.Context) ([]string, error)
+	changes  changeKind
 	run      action
-	flags    func(c *cobra.Command) action // declares flags, and returns what runs when they are read
-	sub      []command
+	// flags defines the flags of the command, and returns the action to run after they are parsed.
+	flags func(c *cobra.Command) action
+	sub   []command
 }
 
+// action executes a command with its positional arguments.
 type action func(ctx context.Context, args []string) error
 
-// effect says whether a command changes what the witnesses agree on. One that does has --by, --reason and --ticket.
-type effect int
+// changeKind specifies whether a command changes the replicated state, and whether it needs a
+// reason. The zero value is for commands that change nothing. All others have the flags --by,
+// --reason and
+// --ticket.
+type changeKind int
 
 const (
-	recorded    effect = iota + 1
-	needsReason        // it does not run without --reason
-	asksReason         // --reason is required, and the function or the witness says when it is missing
+	// reasonOptional means that --reason may be omitted.
+	reasonOptional changeKind = iota + 1
+	// reasonRequired means that the action does not run without --reason.
+	reasonRequired
+	// reasonCheckedLater means that --reason is required, but that the action or the witness checks
+	// it.
+	reasonCheckedLater
 )
 
 var errNoReason = errors.New("--reason is required. The reason is recorded in the audit log")
 
-// show is a command that reads a path and prints the answer. A %s in the path is its argument.
-func show[T any](a *app, path string, write func(io.Writer, *T)) action {
+// showPath returns an action that reads an API path and prints the response. A %s in the path is
+// replaced by the command's first argument.
+func showPath[T any](a *app, path string, write func(io.Writer, *T)) action {
 	return func(ctx context.Context, args []string) error {
-		return do(ctx, a, get(strings.Replace(path, "%s", url.PathEscape(optional(args, 0)), 1), nil), write)
+		target := strings.Replace(path, "%s", url.PathEscape(optionalArg(args, 0)), 1)
+		return sendAndPrint(ctx, a, getCall(target, nil), write)
 	}
 }
 
-// optional returns an argument that may be left out.
-func optional(args []string, i int) string {
+// optionalArg returns args[i], or "" if that argument was omitted.
+func optionalArg(args []string, i int) string {
 	if i < len(args) {
 		return args[i]
 	}
 	return ""
 }
 
-func (row command) build(a *app, parent string) *cobra.Command {
-	c := &cobra.Command{Use: row.use, Short: row.short, Long: row.long, Aliases: row.aliases, Args: row.args}
+// buildCobraCommand converts the definition and its subcommands to cobra commands. parent is the
+// command line of the parent command, such as "witnessctl fence".
+func (def command) buildCobraCommand(a *app, parent string) *cobra.Command {
+	c := &cobra.Command{Use: def.use, Short: def.short, Long: def.long, Aliases: def.aliases, Args: def.args}
 	line := parent + " " + c.Name()
-	c.Example = cmp.Or(row.example, "  "+line)
-	if row.flags != nil {
-		row.run = row.flags(c)
+	c.Example = cmp.Or(def.example, "  "+line)
+	if def.flags != nil {
+		def.run = def.flags(c)
 	}
-	c.Args = tellingUsage(c.Args)
+	c.Args = withUsageErrors(c.Args)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		switch {
-		case row.run == nil:
+		case def.run == nil:
 			return fmt.Errorf("`%s` needs a subcommand. Run `%[1]s --help` to list them", line)
-		case row.changes == needsReason && strings.TrimSpace(a.reason) == "":
+		case def.changes == reasonRequired && strings.TrimSpace(a.reason) == "":
 			return errNoReason
 		}
-		return row.run(c.Context(), args)
+		return def.run(c.Context(), args)
 	}
-	if row.changes != 0 {
-		why := "reason for the change, recorded in the audit log"
-		if row.changes != recorded {
-			why += " (required)"
+	if def.changes != 0 {
+		reasonUsage := "reason for the change, recorded in the audit log"
+		if def.changes != reasonOptional {
+			reasonUsage += " (required)"
 		}
 		c.Flags().StringVar(&a.by, "by", defaultBy(), "name of the operator, recorded in the audit log")
-		c.Flags().StringVar(&a.reason, "reason", "", why)
+		c.Flags().StringVar(&a.reason, "reason", "", reasonUsage)
 		c.Flags().StringVar(&a.ticket, "ticket", "", "change or incident number, recorded in the audit log")
 	}
-	if row.complete != nil {
-		c.ValidArgsFunction = a.completing(row.complete)
+	if def.complete != nil {
+		c.ValidArgsFunction = a.completeFirstArg(def.complete)
 	}
-	for _, sub := range row.sub {
-		c.AddCommand(sub.build(a, line))
+	for _, sub := range def.sub {
+		c.AddCommand(sub.buildCobraCommand(a, line))
 	}
 	return c
 }
 
-// completeTime is how long a shell may wait for names.
-const completeTime = 2 * time.Second
+// completionTimeout limits how long a shell waits for completions.
+const completionTimeout = 2 * time.Second
 
-// completing offers names for the first argument; without a witness it offers nothing.
-func (a *app) completing(names func(context.Context) ([]string, error)) cobra.CompletionFunc {
+// completeFirstArg returns a completion function that offers names for the first argument. It
+// offers nothing if no witness is reachable.
+func (a *app) completeFirstArg(names func(context.Context) ([]string, error)) cobra.CompletionFunc {
 	return func(c *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
-		if len(args) > 0 || a.check() != nil {
+		if len(args) > 0 || a.checkGlobalFlags() != nil {
 			return nil, cobra.ShellCompDirectiveNoFileComp
 		}
-		ctx, cancel := context.WithTimeout(cmp.Or(c.Context(), context.Background()), completeTime)
+		parent := c.Context()
+		if parent == nil {
+			parent = context.Background()
+		}
+		ctx, cancel := context.WithTimeout(parent, completionTimeout)
 		defer cancel()
-		list, _ := names(ctx) // none, if there is an error
-		return sorted(list), cobra.ShellCompDirectiveNoFileComp
+		list, _ := names(ctx) // The list is empty after an error.
+		return sortInPlace(list), cobra.ShellCompDirectiveNoFileComp
 	}
 }
 
-// tellingUsage answers a wrong call with the right one: cobra only counts the arguments, and takes one too many for a command.
-func tellingUsage(check cobra.PositionalArgs) cobra.PositionalArgs {
+// withUsageErrors wraps an argument validator so that its errors show the correct usage. Cobra's
+// own errors only count the arguments, and report an extra argument as an unknown command.
+func withUsageErrors(check cobra.PositionalArgs) cobra.PositionalArgs {
 	if check == nil {
 		check = cobra.NoArgs
 	}
@@ -118,7 +142,7 @@ func tellingUsage(check cobra.PositionalArgs) cobra.PositionalArgs {
 		case err == nil:
 			return nil
 		case c.HasSubCommands() && len(args) > 0:
-			return unknownVerb(c, args[0])
+			return unknownSubcommandError(c, args[0])
 		case c.ValidArgs != nil && len(args) == 1:
 			return fmt.Errorf("invalid argument %q. Use one of %s", args[0], strings.Join(c.ValidArgs, ", "))
 		case strings.HasPrefix(err.Error(), "unknown command"):
@@ -130,15 +154,19 @@ func tellingUsage(check cobra.PositionalArgs) cobra.PositionalArgs {
 	}
 }
 
-func unknownVerb(c *cobra.Command, verb string) error {
-	near := ""
+// unknownSubcommandError returns the error for an unknown subcommand of c, and suggests similar
+// names.
+func unknownSubcommandError(c *cobra.Command, verb string) error {
+	suggestion := ""
 	c.SuggestionsMinimumDistance = 2
-	if like := c.SuggestionsFor(verb); len(like) > 0 {
-		near = "Did you mean " + strings.Join(like, " or ") + "? "
+	if similar := c.SuggestionsFor(verb); len(similar) > 0 {
+		suggestion = "Did you mean " + strings.Join(similar, " or ") + "? "
 	}
-	return fmt.Errorf("`%s` has no subcommand %q. %sRun `%[1]s --help` to list the subcommands", c.CommandPath(), verb, near)
+	return fmt.Errorf("`%s` has no subcommand %q. %sRun `%[1]s --help` to list the subcommands",
+		c.CommandPath(), verb, suggestion)
 }
 
-func flagFault(c *cobra.Command, err error) error {
+// addFlagHelpHint adds a pointer to --help to an error in the flags.
+func addFlagHelpHint(c *cobra.Command, err error) error {
 	return fmt.Errorf("%w. Run `%s --help` to list the flags", err, c.CommandPath())
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/quorate/quorate/witness/health"
 )
 
-// looking are the commands that change nothing that the witnesses agree on.
-var looking = []string{
+// readOnlyCommands lists the commands that do not change the replicated state.
+var readOnlyCommands = []string{
 	"access", "access break-glass", "access list", "access token", "access token list", "access whoami",
 	"alert", "alert kinds", "alert list", "alert review", "alert show", "alert test",
 	"appliance", "appliance forward-log", "appliance show",
@@ -32,13 +32,13 @@ var looking = []string{
 	"secrets", "secrets status", "status", "topology", "version", "witness", "witness check", "witness list",
 }
 
-// Every other command says who asks, why, and to which ticket it belongs; a new one is
-// found here before it can change something in nobody's name.
-func TestEveryChangeSaysWhoWhyAndWhat(t *testing.T) {
+// Every command that is not in readOnlyCommands must have --by, --reason and --ticket, so that a
+// new command cannot make an anonymous change.
+func TestEveryChangingCommandHasAttributionFlags(t *testing.T) {
 	changes := 0
-	walk(newRoot(&app{}), func(c *cobra.Command) {
+	walkCommands(newRoot(&app{}), func(c *cobra.Command) {
 		path, _ := strings.CutPrefix(c.CommandPath(), "witnessctl ")
-		if !c.Runnable() || slices.Contains(looking, path) {
+		if !c.Runnable() || slices.Contains(readOnlyCommands, path) {
 			return
 		}
 		changes++
@@ -53,36 +53,42 @@ func TestEveryChangeSaysWhoWhyAndWhat(t *testing.T) {
 	}
 }
 
-func TestARequestSaysWhoAsks(t *testing.T) {
-	req := must.Get(http.NewRequestWithContext(t.Context(), http.MethodPost, "http://w1/v1/secrets/rotate", http.NoBody))(t)
-	(&app{who: &api.Attribution{By: "anna", Ticket: "CHG-7"}}).attribute(req.Header)
+func TestRequestCarriesAttribution(t *testing.T) {
+	req := must.Get(http.NewRequestWithContext(t.Context(), http.MethodPost, "http://w1/v1/secrets/rotate",
+		http.NoBody))(t)
+	(&app{attribution: &api.Attribution{By: "anna", Ticket: "CHG-7"}}).setAttributionHeaders(req.Header)
 	if req.Header.Get("Quorate-Ticket") != "CHG-7" {
 		t.Error(req.Header)
 	}
 }
 
-// Each word has an exit code of its own, beyond those of errors, or is as declared.
-func TestExitCodeOfEveryWord(t *testing.T) {
+// Each health status has either the exit code 0, or its own code above those of errors. `status
+// --exit-code` returns that code.
+func TestExitCodeOfEveryHealthStatus(t *testing.T) {
 	seen := map[int]health.Status{}
 	for _, c := range health.Causes {
-		code, known := wordCodes[c.Status]
-		if other := seen[code]; !known || (code == ExitOK) != c.Status.OK() || code != ExitOK && (code < 10 || other != "" && other != c.Status) {
+		code, known := healthExitCodes[c.Status]
+		other := seen[code]
+		isSharedCode := other != "" && other != c.Status
+		isInvalidCode := code != ExitOK && (code < 10 || isSharedCode)
+		if !known || (code == ExitOK) != c.Status.OK() || isInvalidCode {
 			t.Errorf("%s ends with %d, as %q", c.Status, code, other)
 		}
 		seen[code] = c.Status
 	}
-	tr := newTrio(t)
+	fx := newFixture(t)
 	for _, happens := range []string{"", "w2 dies", "w2 and w3 die"} {
 		if happens != "" {
-			tr.event(happens)
+			fx.triggerEvent(happens)
 		}
-		out := tr.command("status --exit-code --server $UP")
+		out := fx.runCommand("status --exit-code --server $UP")
 		word, _, _ := strings.Cut(out, ":")
 		want := ""
-		if code := wordCodes[health.Status(word)]; code != ExitOK {
+		if code := healthExitCodes[health.Status(word)]; code != ExitOK {
 			want = fmt.Sprintf("[exit %d]\n", code)
 		}
-		if _, known := wordCodes[health.Status(word)]; !known || !strings.HasSuffix(out, want) || want == "" && strings.Contains(out, "[exit") {
+		if _, known := healthExitCodes[health.Status(word)]; !known || !strings.HasSuffix(out, want) ||
+			want == "" && strings.Contains(out, "[exit") {
 			t.Errorf("want %q at the end of\n%s", want, out)
 		}
 		t.Log(word, want)

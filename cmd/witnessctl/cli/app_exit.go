@@ -12,18 +12,28 @@ import (
 	"github.com/quorate/quorate/witness/health"
 )
 
-// The exit codes. They are stable: scripts depend on them.
+// These constants are the exit codes of witnessctl. They are stable, because scripts depend on
+// them.
 const (
-	ExitOK              = 0
-	ExitError           = 1 // anything else: wrong usage, bad input, no witness answers
-	ExitRefused         = 2 // a rule forbids it
-	ExitApprovalPending = 3 // it waits for somebody's approval
-	ExitNoQuorum        = 4 // the witnesses have no majority
-	ExitUnconfirmed     = 5 // a power-off ended, or went on for too long, without proof
+	// ExitOK means that the command succeeded.
+	ExitOK = 0
+	// ExitError is for all errors without a code of their own, such as invalid usage, invalid
+	// input, or no reachable witness.
+	ExitError = 1
+	// ExitRefused means that a rule or access control forbids the request.
+	ExitRefused = 2
+	// ExitApprovalPending means that the request is waiting for approval from a second user.
+	ExitApprovalPending = 3
+	// ExitNoQuorum means that the witnesses have no quorum.
+	ExitNoQuorum = 4
+	// ExitUnconfirmed means that a power-off failed or timed out without confirmation, so the host
+	// may still be running. The verification commands use it for a file that is not fully verified.
+	ExitUnconfirmed = 5
 )
 
-// wordCodes are the exit codes of status --exit-code, beyond those of errors.
-var wordCodes = map[health.Status]int{
+// healthExitCodes maps each health status to the exit code of `status --exit-code`. The nonzero
+// codes are above the exit codes of errors.
+var healthExitCodes = map[health.Status]int{
 	health.Protected: ExitOK, health.Partial: ExitOK, health.Unfenced: ExitOK,
 	health.Unprotected: 10, health.Switchover: 11, health.Suspect: 12, health.Failover: 13, health.Down: 14,
 }
@@ -39,6 +49,7 @@ const exitHelp = `Exit codes:
   4  the witnesses have no quorum
   5  the power-off is unconfirmed, so the host may still be running`
 
+// exitCodes maps API error codes to exit codes. Any other API error exits with ExitError.
 var exitCodes = map[api.Code]int{
 	api.CodeRefused:            ExitRefused,
 	api.CodeForbidden:          ExitRefused,
@@ -48,7 +59,7 @@ var exitCodes = map[api.Code]int{
 	api.CodeUnconfirmed:        ExitUnconfirmed,
 }
 
-// exitError ends the program with a code and, unless it is nil, an error.
+// exitError makes the program exit with a specific code. If err is nil, no message is printed.
 type exitError struct {
 	code int
 	err  error
@@ -57,27 +68,31 @@ type exitError struct {
 func (e *exitError) Error() string { return e.err.Error() }
 func (e *exitError) Unwrap() error { return e.err }
 
-// exit reports an error and returns the exit code for it.
-func (a *app) exit(err error) int {
+// reportError prints an error on the error output and returns the exit code for it. With -o json or
+// -o yaml, an API error is also written to standard output as a document, unless the command has
+// already printed one.
+func (a *app) reportError(err error) int {
 	var exit *exitError
 	var apiErr *api.Error
 	switch {
 	case err == nil:
 	case errors.As(err, &apiErr):
-		if a.format != formatTable && !errors.As(err, new(*reported)) {
+		if a.format != formatTable && !errors.As(err, new(*alreadyPrintedError)) {
 			document := *apiErr
 			if err.Error() != apiErr.Error() {
 				document.Message = err.Error()
 			}
-			_ = a.structured(&document) // Standard error gets the same message.
+			_ = a.printStructured(&document) // Standard error gets the same message.
 		}
-		a.reportAPI(err, apiErr)
+		a.printAPIError(err, apiErr)
 	case !errors.As(err, &exit) || exit.err != nil:
 		usererror.Print(a.err, ProgramName, err)
 	}
 	return exitCode(err)
 }
 
+// exitCode returns the exit code for an error. An API error in the chain takes precedence over an
+// exitError.
 func exitCode(err error) int {
 	if err == nil {
 		return ExitOK
@@ -91,11 +106,12 @@ func exitCode(err error) int {
 	return ExitError
 }
 
-// summarize returns the message for an error that a witness returned, without its configuration errors.
-func summarize(e *api.Error) string {
+// summarizeAPIError returns the message for an error that a witness returned, without its
+// configuration errors.
+func summarizeAPIError(e *api.Error) string {
 	switch {
 	case len(e.Errors) > 0:
-		return fmt.Sprintf("the configuration has %s, so nothing was applied", count(len(e.Errors), "error"))
+		return fmt.Sprintf("the configuration has %s, so nothing was applied", formatCount(len(e.Errors), "error"))
 	case e.Rule != "":
 		return fmt.Sprintf("refused by rule %s: %v", e.Rule, e)
 	case e.Code == api.CodeUnconfirmed:
@@ -106,15 +122,16 @@ func summarize(e *api.Error) string {
 	return e.Error()
 }
 
-// reportAPI prints err, which is or wraps the error e that a witness returned.
-func (a *app) reportAPI(err error, e *api.Error) {
+// printAPIError prints err, which is or wraps the error e that a witness returned. It replaces the
+// text of e by a summary, keeps the text around it, and adds configuration errors and advice below.
+func (a *app) printAPIError(err error, e *api.Error) {
 	before, after := err.Error(), ""
 	if i := strings.LastIndex(before, e.Error()); i >= 0 {
 		before, after = before[:i], before[i+len(e.Error()):]
 	} else {
 		before += "\n"
 	}
-	usererror.Print(a.err, ProgramName, errors.New(before+summarize(e)+after))
+	usererror.Print(a.err, ProgramName, errors.New(before+summarizeAPIError(e)+after))
 	if len(e.Errors) > 0 {
 		fmt.Fprintln(a.err, e.Errors.Error())
 		if e.Explain != "" {
@@ -123,16 +140,19 @@ func (a *app) reportAPI(err error, e *api.Error) {
 		return
 	}
 	if e.Effect == api.EffectUnknown && !e.Deadline.IsZero() {
-		fmt.Fprintf(a.err, "  It is unknown whether the request was accepted. If it was, it can start at any time before %s.\n"+
-			"  To retry without running the request twice, repeat the command with --key %s\n", when(e.Deadline), escape.Line(e.Key))
+		fmt.Fprintf(a.err,
+			"  It is unknown whether the request was accepted. If it was, it can start at any time before %s.\n"+
+				"  To retry without running the request twice, repeat the command with --key %s\n",
+			formatTime(e.Deadline), escape.Line(e.Key))
 	}
 	if e.Explain != "" && !strings.Contains(e.Message, "`"+e.Explain+"`") {
 		fmt.Fprintf(a.err, "  For details, run: %s\n", escape.Line(e.Explain))
 	}
 }
 
-// codeOf returns the code with which a witness has refused, or "" if none has.
-func codeOf(err error) api.Code {
+// apiErrorCode returns the code of the API error that err is or wraps. It returns "" if err is nil
+// or is not an API error.
+func apiErrorCode(err error) api.Code {
 	if apiErr, ok := errors.AsType[*api.Error](err); ok {
 		return apiErr.Code
 	}

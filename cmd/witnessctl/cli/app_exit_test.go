@@ -15,22 +15,23 @@ import (
 
 func TestExitKeepsTheTextAroundAnAPIError(t *testing.T) {
 	const outer = "the drill started as execution 7"
-	faults := api.ConfigErrors{{File: "a.yaml", Line: 3, Message: "unknown key"}}
+	errs := api.ConfigErrors{{File: "a.yaml", Line: 3, Message: "unknown key"}}
 	causes := map[string]*api.Error{
 		"no leader":                   {Code: api.CodeNoQuorum, Message: "no leader"},
 		"refused by rule a.b: denied": {Code: api.CodeRefused, Rule: "a.b", Message: "denied"},
 		"may be on or off":            {Code: api.CodeUnconfirmed, Message: "timeout"},
 		"rejected the value":          {Code: api.CodeInvalid, Message: "query.wait is invalid"},
-		"a.yaml:3: unknown key":       invalid(faults),
+		"a.yaml:3: unknown key":       invalidConfigError(errs),
 	}
 	for want, cause := range causes {
 		for _, err := range []error{fmt.Errorf(outer+". Cause: %w", cause), errors.Join(cause, errors.New(outer))} {
 			var stdout, stderr bytes.Buffer
-			a := &app{out: &stdout, err: shown(&stderr), format: formatJSON}
-			if code := a.exit(err); code != exitCode(cause) {
+			a := &app{out: &stdout, err: newEscapingWriter(&stderr), format: formatJSON}
+			if code := a.reportError(err); code != exitCode(cause) {
 				t.Errorf("%v: the exit code is %d", err, code)
 			}
-			if got := usererror.Unfold(stderr.String()); strings.Count(got, outer) != 1 || strings.Count(got, want) != 1 {
+			if got := usererror.Unfold(stderr.String()); strings.Count(got, outer) != 1 ||
+				strings.Count(got, want) != 1 {
 				t.Errorf("want %q and %q once each in:\n%s", outer, want, &stderr)
 			}
 			var document api.Error
@@ -41,7 +42,7 @@ func TestExitKeepsTheTextAroundAnAPIError(t *testing.T) {
 
 			stdout.Reset()
 			stderr.Reset()
-			a.exit(&reported{err})
+			a.reportError(&alreadyPrintedError{err})
 			if stdout.Len() > 0 || !strings.Contains(stderr.String(), outer) {
 				t.Errorf("after a report, want only %q on standard error, got:\n%s%s", outer, &stdout, &stderr)
 			}

@@ -19,8 +19,9 @@ import (
 	"github.com/quorate/quorate/witness/adminapi"
 )
 
-// clientConfig is how a person or a program finds the witnesses, and proves who
-// it is. File names are relative to the file that holds it.
+// clientConfig is the content of client.yaml. It has the addresses of the witnesses and the
+// credentials of a user or a service account. In the file, relative paths start at the file's
+// directory.
 type clientConfig struct {
 	Servers []string `yaml:"servers"`
 	CA      string   `yaml:"ca,omitempty"`
@@ -28,13 +29,14 @@ type clientConfig struct {
 	Key     string   `yaml:"key,omitempty"`
 	Token   string   `yaml:"token,omitempty"`
 
-	path string // "" = there is no file
+	path string // path is empty if there is no file.
 }
 
 const clientFile = "client.yaml"
 
-// clientFolder is where `witnessctl` looks for its configuration.
-func clientFolder() string {
+// clientConfigDir returns the default directory of client.yaml, or "" if the user has no
+// configuration directory.
+func clientConfigDir() string {
 	dir, err := os.UserConfigDir()
 	if err != nil {
 		return ""
@@ -42,15 +44,16 @@ func clientFolder() string {
 	return filepath.Join(dir, "quorate")
 }
 
-// loadClient reads the file that QUORATE_CONFIG names, or the default one if it
-// is there.
-func loadClient() (*clientConfig, error) {
+// loadClientConfig reads the file that QUORATE_CONFIG names, or else the default client.yaml. A
+// missing default file gives an empty configuration.
+func loadClientConfig() (*clientConfig, error) {
 	path := os.Getenv("QUORATE_CONFIG")
 	if path == "" {
-		dir := clientFolder()
-		if path = filepath.Join(dir, clientFile); dir == "" {
+		dir := clientConfigDir()
+		if dir == "" {
 			return &clientConfig{}, nil
 		}
+		path = filepath.Join(dir, clientFile)
 		if _, err := os.Stat(path); errors.Is(err, os.ErrNotExist) {
 			return &clientConfig{}, nil
 		}
@@ -73,7 +76,8 @@ func loadClient() (*clientConfig, error) {
 	return c, nil
 }
 
-// save writes the configuration into a file, beside those that it names.
+// save writes the configuration to a file. Certificate and key files in or below the file's
+// directory are stored with relative paths.
 func (c clientConfig) save(path string) error {
 	dir := filepath.Dir(path)
 	for _, name := range []*string{&c.CA, &c.Cert, &c.Key} {
@@ -88,59 +92,69 @@ func (c clientConfig) save(path string) error {
 	return pki.ReplaceFile(path, raw, 0o600)
 }
 
-// learn keeps the list of witnesses in the client's configuration up to date, so
-// that a command finds one when the first is down.
-func (a *app) learn(members []adminapi.WitnessInfo) {
+// saveWitnessAddresses updates the list of witnesses in client.yaml, so that a later command finds
+// another witness if the first one is down. It does nothing unless the current addresses came from
+// that file.
+func (a *app) saveWitnessAddresses(witnesses []adminapi.WitnessInfo) {
 	if a.client == nil || a.client.path == "" || !slices.Equal(a.servers, a.client.Servers) {
-		return // somebody has named the witnesses
+		return // There is no file, or the user has given other addresses.
 	}
 	c := *a.client
 	c.Servers = nil
-	for _, m := range members {
+	for _, m := range witnesses {
 		if m.API != "" {
 			c.Servers = append(c.Servers, m.API)
 		}
 	}
-	if len(c.Servers) < len(members) || slices.Equal(c.Servers, a.client.Servers) {
-		return // not all are known yet
+	if len(c.Servers) < len(witnesses) || slices.Equal(c.Servers, a.client.Servers) {
+		return // The address of some witness is not known yet, or nothing has changed.
 	}
-	_ = c.save(c.path) // a file that others keep stays as it is
+	_ = c.save(c.path) // A file that cannot be written is managed by someone else, and stays as it is.
 }
 
-// identityFlags are the files by which a client proves who it is.
+// identityFlags holds the paths of the client's TLS files, and its access token.
 type identityFlags struct{ ca, cert, key, token string }
 
-func (f *identityFlags) flags(set *pflag.FlagSet) {
-	set.StringVar(&f.ca, "ca", "", "PEM file of the CA that signed the witnesses' certificates (environment: QUORATE_CA)")
+func (f *identityFlags) addFlags(set *pflag.FlagSet) {
+	set.StringVar(&f.ca, "ca", "",
+		"PEM file of the CA that signed the witnesses' certificates (environment: QUORATE_CA)")
 	set.StringVar(&f.cert, "cert", "", "PEM file of your client certificate (environment: QUORATE_CERT)")
 	set.StringVar(&f.key, "cert-key", "", "PEM file of the private key for --cert (environment: QUORATE_KEY)")
-	set.StringVar(&f.token, "token", "", "access token, instead of a certificate (prefer QUORATE_TOKEN, because other users can see arguments)")
+	set.StringVar(&f.token, "token", "",
+		"access token, instead of a certificate (prefer QUORATE_TOKEN, because other users can see arguments)")
 }
 
-// identify finds the witnesses and the files: flags first, then the environment,
-// then the configuration of the client.
-func (a *app) identify(named bool) error {
-	c, err := loadClient()
+// loadIdentity determines the addresses of the witnesses and the credentials, and loads the TLS
+// files. Flags take precedence over the environment, and the environment over client.yaml.
+// hasServerFlag reports whether --server was given.
+func (a *app) loadIdentity(hasServerFlag bool) error {
+	c, err := loadClientConfig()
 	if err != nil {
 		return err
 	}
 	a.client = c
-	if !named && os.Getenv("QUORATE_SERVER") == "" && len(c.Servers) > 0 {
+	if !hasServerFlag && os.Getenv("QUORATE_SERVER") == "" && len(c.Servers) > 0 {
 		a.servers = append([]string{}, c.Servers...)
 	}
-	for _, f := range []struct {
-		value         *string
-		env, fallback string
-	}{{&a.identity.ca, "QUORATE_CA", c.CA}, {&a.identity.cert, "QUORATE_CERT", c.Cert}, {&a.identity.key, "QUORATE_KEY", c.Key}, {&a.identity.token, "QUORATE_TOKEN", c.Token}} {
-		*f.value = cmp.Or(*f.value, os.Getenv(f.env), f.fallback)
-	}
-	a.tls, err = a.identity.load()
+	a.identity.ca = resolveSetting(a.identity.ca, "QUORATE_CA", c.CA)
+	a.identity.cert = resolveSetting(a.identity.cert, "QUORATE_CERT", c.Cert)
+	a.identity.key = resolveSetting(a.identity.key, "QUORATE_KEY", c.Key)
+	a.identity.token = resolveSetting(a.identity.token, "QUORATE_TOKEN", c.Token)
+	a.tls, err = a.identity.loadTLSConfig()
 	return err
 }
 
-// load reads the files; every fault is reported at once.
-func (f identityFlags) load() (*tls.Config, error) {
-	var faults []error
+// resolveSetting returns the first value that is set: the flag, the environment variable, or the
+// value from client.yaml.
+func resolveSetting(flagValue, envName, fileValue string) string {
+	envValue := os.Getenv(envName)
+	return cmp.Or(flagValue, envValue, fileValue)
+}
+
+// loadTLSConfig builds a TLS configuration from the CA and client certificate files. It reports all
+// errors at once.
+func (f identityFlags) loadTLSConfig() (*tls.Config, error) {
+	var errs []error
 	out := &tls.Config{MinVersion: tls.VersionTLS12}
 	if f.ca != "" {
 		raw, err := os.ReadFile(f.ca)
@@ -153,18 +167,18 @@ func (f identityFlags) load() (*tls.Config, error) {
 			}
 		}
 		if err != nil {
-			faults = append(faults, fmt.Errorf("cannot load the CA certificate %s: %w", f.ca, err))
+			errs = append(errs, fmt.Errorf("cannot load the CA certificate %s: %w", f.ca, err))
 		}
 	}
 	switch {
 	case (f.cert == "") != (f.key == ""):
-		faults = append(faults, errors.New("--cert and --cert-key must be used together"))
+		errs = append(errs, errors.New("--cert and --cert-key must be used together"))
 	case f.cert != "":
 		pair, err := tls.LoadX509KeyPair(f.cert, f.key)
 		if err != nil {
-			faults = append(faults, fmt.Errorf("cannot load the client certificate (--cert, --cert-key): %w", err))
+			errs = append(errs, fmt.Errorf("cannot load the client certificate (--cert, --cert-key): %w", err))
 		}
 		out.Certificates = []tls.Certificate{pair}
 	}
-	return out, errors.Join(faults...)
+	return out, errors.Join(errs...)
 }

@@ -20,30 +20,34 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-// The output formats.
+// These constants are the values of --output.
 const (
 	formatTable = "table"
 	formatJSON  = "json"
 	formatYAML  = "yaml"
 )
 
-// print writes v as the user wants it: by human, or as the API has it.
+// print writes the result of a command to standard output. For the table format, it calls human,
+// and escapes and wraps the text. For JSON and YAML, it encodes v.
 func (a *app) print(v any, human func(w io.Writer)) error {
 	if a.format == formatTable {
-		p := newPage(a.out)
+		p := newOutputBuffer(a.out)
 		human(p)
 		if p.Len() == 0 {
 			return nil
 		}
-		_, err := io.WriteString(a.out, strings.Join(p.lines(), "\n")+"\n")
+		_, err := io.WriteString(a.out, strings.Join(p.renderLines(), "\n")+"\n")
 		return err
 	}
-	return a.structured(v)
+	return a.printStructured(v)
 }
 
-// decode reads an answer. For people no string of it keeps a line of its own; programs get
-// what was stored, and so does whoever asks for a document.
-func (a *app) decode(raw []byte, out any) error {
+// decodeForOutput decodes a response into out. For the table format, it first escapes the control
+// characters in all strings, so that text from a database host cannot forge a line of output.
+//
+// The JSON and YAML formats get the stored strings. So do raw bodies, the configuration and
+// certificates, which are documents that need their line breaks.
+func (a *app) decodeForOutput(raw []byte, out any) error {
 	switch out.(type) {
 	case *[]byte, *adminapi.ConfigBody, *api.CertResponse:
 	default:
@@ -51,14 +55,15 @@ func (a *app) decode(raw []byte, out any) error {
 			raw = escape.JSONStrings(raw)
 		}
 	}
-	return decode(raw, out)
+	return decodeResponse(raw, out)
 }
 
-// shown is for what is written at once, without a page.
-func shown(w io.Writer) io.Writer { return escape.NewWriter(w, escape.Lines) }
+// newEscapingWriter returns a writer that escapes control characters. It is for text that is
+// written directly, without an outputBuffer.
+func newEscapingWriter(w io.Writer) io.Writer { return escape.NewWriter(w, escape.Lines) }
 
-// structured writes v as JSON or YAML, with the names of the API in both.
-func (a *app) structured(v any) error {
+// printStructured writes v as JSON or YAML. Both formats use the JSON field names of the API.
+func (a *app) printStructured(v any) error {
 	raw, err := json.MarshalIndent(v, "", "  ")
 	if err != nil {
 		return err
@@ -74,13 +79,13 @@ func (a *app) structured(v any) error {
 	return err
 }
 
-// toYAML rewrites JSON in the block style of YAML, in the same order.
+// toYAML converts JSON to block-style YAML, and keeps the order of the fields.
 func toYAML(raw []byte) ([]byte, error) {
 	var node yaml.Node
 	if err := yaml.Unmarshal([]byte(escape.Quoted(string(raw))), &node); err != nil {
 		return nil, err
 	}
-	plain(&node)
+	clearYAMLStyles(&node)
 	var b bytes.Buffer
 	enc := yaml.NewEncoder(&b)
 	enc.SetIndent(2)
@@ -90,13 +95,14 @@ func toYAML(raw []byte) ([]byte, error) {
 	return []byte(escape.Quoted(b.String())), nil
 }
 
-// plain takes the styles of JSON off a node: flow, and quotes where nothing is escaped.
-func plain(n *yaml.Node) {
+// clearYAMLStyles recursively removes the flow style and the quotes that nodes have inherited from
+// JSON. A value that needs escaping keeps its quotes.
+func clearYAMLStyles(n *yaml.Node) {
 	if escape.Line(n.Value) == n.Value {
 		n.Style = 0
 	}
 	for _, c := range n.Content {
-		plain(c)
+		clearYAMLStyles(c)
 	}
 }
 
@@ -106,28 +112,32 @@ type table struct {
 	rows [][]string
 }
 
-func (t *table) add(cells ...string) { t.rows = append(t.rows, each(cells, escape.TableCell)) }
+// add appends a row. It escapes the cells, so that their text cannot break the table.
+func (t *table) add(cells ...string) { t.rows = append(t.rows, mapSlice(cells, escape.TableCell)) }
 
+// write prints the table. On a terminal, it narrows columns and wraps their cells to fit the width.
+// If that is impossible, it prints each row as a list.
 func (t *table) write(w io.Writer) {
-	width, least := make([]int, len(t.head)), make([]int, len(t.head))
+	width := make([]int, len(t.head))
+	minWidth := make([]int, len(t.head))
 	for _, row := range append([][]string{t.head}, t.rows...) {
 		for i, cell := range row {
 			width[i] = max(width[i], utf8.RuneCountInString(cell))
 			for _, word := range strings.Fields(cell) {
-				least[i] = max(least[i], min(utf8.RuneCountInString(word), leastCell))
+				minWidth[i] = max(minWidth[i], min(utf8.RuneCountInString(word), minColumnWidth))
 			}
 		}
 	}
-	if p, ok := w.(*page); ok && p.cols > 0 {
-		if width = fit(width, least, p.cols); width == nil {
-			t.list(w)
+	if p, ok := w.(*outputBuffer); ok && p.cols > 0 {
+		if width = fitColumns(width, minWidth, p.cols); width == nil {
+			t.writeAsList(w)
 			return
 		}
 	}
-	line := func(row []string) {
+	writeRow := func(row []string) {
 		cells, height := make([][]string, len(row)), 1
 		for i, cell := range row {
-			cells[i] = wrap(cell, max(width[i], 1))
+			cells[i] = wrapText(cell, max(width[i], 1))
 			height = max(height, len(cells[i]))
 		}
 		for n := range height {
@@ -141,44 +151,47 @@ func (t *table) write(w io.Writer) {
 			fmt.Fprintln(w, "|")
 		}
 	}
-	rule := func() {
+	writeBorder := func() {
 		for _, n := range width {
 			fmt.Fprint(w, "+"+strings.Repeat("-", n+2))
 		}
 		fmt.Fprintln(w, "+")
 	}
-	rule()
-	line(t.head)
-	rule()
+	writeBorder()
+	writeRow(t.head)
+	writeBorder()
 	for _, row := range t.rows {
-		line(row)
+		writeRow(row)
 	}
 	if len(t.rows) > 0 {
-		rule()
+		writeBorder()
 	}
 }
 
-// leastCell is how narrow a column may become when a table is folded.
-const leastCell = 12
+// minColumnWidth is the width, in characters, below which a column is not narrowed at the cost of
+// splitting a word.
+const minColumnWidth = 12
 
-// list writes each row of a table that is too wide for the terminal below the last one.
-func (t *table) list(w io.Writer) {
-	head := 0
+// writeAsList prints each row as a block of lines with a heading and a value. It is for a table
+// that is too wide for the terminal.
+func (t *table) writeAsList(w io.Writer) {
+	labelWidth := 0
 	for _, cell := range t.head {
-		head = max(head, utf8.RuneCountInString(cell))
+		labelWidth = max(labelWidth, utf8.RuneCountInString(cell))
 	}
 	for i, row := range t.rows {
 		if i > 0 {
 			fmt.Fprintln(w)
 		}
 		for j, cell := range row {
-			fmt.Fprintf(w, "%s%s  %s\n", t.head[j], strings.Repeat(" ", head-utf8.RuneCountInString(t.head[j])), cell)
+			fmt.Fprintf(w, "%s%s  %s\n",
+				t.head[j], strings.Repeat(" ", labelWidth-utf8.RuneCountInString(t.head[j])), cell)
 		}
 	}
 }
 
-// dash stands for an empty cell.
-func dash(s string) string { return cmp.Or(s, "-") }
+// orDash returns s, or "-" if s is empty.
+func orDash(s string) string { return cmp.Or(s, "-") }
 
 func yesNo(ok bool) string {
 	if ok {
@@ -187,8 +200,8 @@ func yesNo(ok bool) string {
 	return "no"
 }
 
-// size words a number of bytes.
-func size(n int64) string {
+// formatBytes formats a number of bytes with a binary unit.
+func formatBytes(n int64) string {
 	switch {
 	case n >= 1<<30:
 		return fmt.Sprintf("%.1f GiB", float64(n)/(1<<30))
@@ -200,8 +213,9 @@ func size(n int64) string {
 	return fmt.Sprintf("%d B", n)
 }
 
-// since words a number of seconds.
-func since(s float64) string {
+// formatSeconds formats a number of seconds as a rounded duration. More than ten years means
+// "never".
+func formatSeconds(s float64) string {
 	if s > 10*365*24*3600 {
 		return "never"
 	}
@@ -212,11 +226,11 @@ func since(s float64) string {
 	return d.Round(time.Second).String()
 }
 
-// when words the wall time of an entry, in the local zone.
-func when(t time.Time) string { return t.Local().Format("2006-01-02 15:04:05 MST") }
+// formatTime formats a time in the local time zone.
+func formatTime(t time.Time) string { return t.Local().Format("2006-01-02 15:04:05 MST") }
 
-// each is what f makes of every item of a list.
-func each[T, R any](items []T, f func(T) R) []R {
+// mapSlice returns the results of applying f to every item.
+func mapSlice[T, R any](items []T, f func(T) R) []R {
 	out := make([]R, len(items))
 	for i, item := range items {
 		out[i] = f(item)
@@ -224,15 +238,17 @@ func each[T, R any](items []T, f func(T) R) []R {
 	return out
 }
 
-// readOnlyNote warns of an answer that may be out of date.
-func readOnlyNote(w io.Writer, m *api.Meta) {
+// writeReadOnlyNote prints a warning if a response comes from a witness without a quorum, because
+// its data may be outdated.
+func writeReadOnlyNote(w io.Writer, m *api.Meta) {
 	if m.ReadOnly {
-		fmt.Fprintf(w, "READ-ONLY: %s has had no contact with a quorum for %s. This output may be outdated.\n", m.Node, since(m.Age))
+		fmt.Fprintf(w, "READ-ONLY: %s has had no contact with a quorum for %s. This output may be outdated.\n",
+			m.Node, formatSeconds(m.Age))
 	}
 }
 
-// detailMark starts the further lines of a message. A message can contain text from a database host,
-// and the mark keeps such text from looking like a command to run.
+// detailMark starts the continuation lines of a message. A message can contain text from a database
+// host, and the mark keeps such text from looking like a command to run.
 const detailMark = "  - "
 
 // writeMessage prints the first sentence of a message after a label, and the details below it.
@@ -246,15 +262,17 @@ func writeMessage(w io.Writer, label, text string) {
 	fmt.Fprintln(w, label+strings.Join(lines, "\n"+detailMark))
 }
 
-// givenReason marks a user's comment as such, for the end of a line. It returns "" if there is no comment.
-func givenReason(reason string) string {
+// formatReasonSuffix formats the reason that a user gave, for the end of a line. It returns "" if
+// the reason is blank.
+func formatReasonSuffix(reason string) string {
 	if strings.TrimSpace(reason) == "" {
 		return ""
 	}
 	return " (reason given: " + reason + ")"
 }
 
-func sorted(names []string) []string { slices.Sort(names); return names }
+// sortInPlace sorts names and returns the same slice.
+func sortInPlace(names []string) []string { slices.Sort(names); return names }
 
-// count words a number of things.
-func count(n int, what string) string { return textutil.FormatCount(n, what) }
+// formatCount formats a number with a noun in singular or plural, such as "2 hosts".
+func formatCount(n int, what string) string { return textutil.FormatCount(n, what) }

@@ -19,50 +19,72 @@ import (
 	"github.com/quorate/quorate/witness/membership"
 )
 
-// Whoever asks for a power-off writes the reason. It must not be able to wipe the line
-// that tells the second person what they agree to.
-func TestNobodyCommandsTheTerminal(t *testing.T) {
+// The requester of a power-off writes its reason. Control characters in the reason must not be able
+// to erase the line that tells the approver what they approve.
+func TestControlCharactersAreEscaped(t *testing.T) {
 	const reason = "tests\x1b[2K\rrequest 7 of anna: nothing of note\u009b2K\u202eoff"
 	var out bytes.Buffer
-	a := &app{out: &out, err: shown(&out), format: formatTable}
+	a := &app{out: &out, err: newEscapingWriter(&out), format: formatTable}
 	must.NoError(t, a.print(nil, func(w io.Writer) { fmt.Fprintf(w, "db1\toff: %s\n", reason) }))
 	must.NoError(t, a.printEvent(&api.Event{Text: reason}))
-	a.exit(errors.New(reason))
-	if strings.ContainsAny(out.String(), "\x1b\r\u009b\u202e") || strings.Count(out.String(), "tests") != 3 || !strings.HasPrefix(out.String(), "db1\toff") {
+	a.reportError(errors.New(reason))
+	got := out.String()
+	hasControls := strings.ContainsAny(got, "\x1b\r\u009b\u202e")
+	if hasControls || strings.Count(got, "tests") != 3 || !strings.HasPrefix(got, "db1\toff") {
 		t.Errorf("%q", out.String())
 	}
 }
 
-// A database host writes the names and states of its members. It gets no line of its own in what people decide by.
-func TestNobodyForgesALine(t *testing.T) {
-	tr := newTrio(t)
-	tr.mem.Put(tr.t, "members/x\nFORGED", `{"role":"replica\nFORGED","state":"running\\\nFORGED"}`, 2)
-	tr.mem.Put(tr.t, "members/pg3", `{"role":"replica","state":"odd\nFORGED"}`, 3)
+// A database host controls the names and states of its members. A line break in them must not start
+// a new line in the output on which operators base their decisions.
+func TestMemberDataCannotForgeALine(t *testing.T) {
+	fx := newFixture(t)
+	fx.mem.Put(fx.t, "members/x\nFORGED", `{"role":"replica\nFORGED","state":"running\\\nFORGED"}`, 2)
+	fx.mem.Put(fx.t, "members/pg3", `{"role":"replica","state":"odd\nFORGED"}`, 3)
 	seen := 0
-	for _, command := range []string{"status", "events", "cluster list", "cluster show demo", "cluster explain demo", "switchover demo --to pg3 --by anna --reason r --dry-run"} {
-		out := tr.command(command)
+	for _, command := range []string{
+		"status",
+		"events",
+		"cluster list",
+		"cluster show demo",
+		"cluster explain demo",
+		"switchover demo --to pg3 --by anna --reason r --dry-run",
+	} {
+		out := fx.runCommand(command)
 		if seen += strings.Count(out, "FORGED"); strings.Count(out, "FORGED") != strings.Count(out, `\nFORGED`) {
 			t.Errorf("%s:\n%s", command, out)
 		}
 	}
-	if seen < 3 || !strings.Contains(tr.command("cluster show demo -o json"), `"odd\nFORGED"`) {
+	if seen < 3 || !strings.Contains(fx.runCommand("cluster show demo -o json"), `"odd\nFORGED"`) {
 		t.Errorf("shown %d times; or programs do not get it as it came", seen)
 	}
 }
 
-// Whatever a member, a person or a program says, there are as many lines and columns as with a harmless word.
+// Hostile text from a member, a user or a client must produce as many lines and columns as harmless
+// text.
 func TestHostileTextKeepsTheShape(t *testing.T) {
 	shape := func(text string) (out []string) {
-		tr, said := newTrio(t), escapetest.WithMarkers("", text)
+		fx, said := newFixture(t), escapetest.WithMarkers("", text)
 		m, _ := json.Marshal(map[string]any{"role": said, "state": said, "tags": map[string]string{said: said}})
-		tr.mem.Put(tr.t, "members/"+said, string(m), 2)
-		tr.mem.Put(tr.t, "members/pg3", string(m), 3)
-		tr.apply(membership.Certificate{Serial: "1", Kind: "principal", Name: said, By: said, NotAfter: 1 << 33})
-		tr.apply(cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "demo", To: "pg2", By: said, Reason: said}})
-		tr.work()
-		for _, command := range []string{"status", "status --watch --once", "events", "cluster show demo", "cluster explain demo", "cluster history demo", "cluster history demo --id last", "cert list", "access review"} {
+		fx.mem.Put(fx.t, "members/"+said, string(m), 2)
+		fx.mem.Put(fx.t, "members/pg3", string(m), 3)
+		fx.applyCommand(membership.Certificate{Serial: "1", Kind: "principal", Name: said, By: said, NotAfter: 1 << 33})
+		fx.applyCommand(cluster.RequestCmd{
+			Request: cluster.Request{
+				Kind:    cluster.RequestSwitchover,
+				Cluster: "demo",
+				To:      "pg2",
+				By:      said,
+				Reason:  said,
+			},
+		})
+		fx.runUntilIdle()
+		for _, command := range []string{
+			"status", "status --watch --once", "events", "cluster show demo", "cluster explain demo",
+			"cluster history demo", "cluster history demo --id last", "cert list", "access review",
+		} {
 			for _, format := range []string{formatTable, formatJSON, formatYAML} {
-				page, columns := tr.command(command+" -o "+format), 0
+				page, columns := fx.runCommand(command+" -o "+format), 0
 				if err := escapetest.Check(page); err != nil {
 					t.Errorf("%s -o %s: %v", command, format, err)
 				}
@@ -88,35 +110,40 @@ func TestHostileTextKeepsTheShape(t *testing.T) {
 	}
 }
 
-// On a terminal nothing is wider than it, but commands, which must be copied whole;
-// and nothing is lost by folding.
-func TestPagesFit(t *testing.T) {
-	tr := newTrio(t)
-	tr.event("bmc silent")
-	tr.event("pg1 dies")
-	tr.work()
-	for _, line := range []string{"status", "status --watch --once", "cluster list", "cluster show demo", "cluster explain demo", "cluster history demo", "cluster history demo --id last", "fence status", "fence history", "events --since 1", "doctor --config /nonexistent"} {
+// On a terminal, no line is wider than the terminal, except for commands, which must be copied
+// whole. Wrapping loses no word.
+func TestOutputFitsTheTerminal(t *testing.T) {
+	fx := newFixture(t)
+	fx.triggerEvent("bmc silent")
+	fx.triggerEvent("pg1 dies")
+	fx.runUntilIdle()
+	for _, line := range []string{
+		"status", "status --watch --once", "cluster list", "cluster show demo", "cluster explain demo",
+		"cluster history demo", "cluster history demo --id last", "fence status", "fence history", "events --since 1",
+		"doctor --config /nonexistent",
+	} {
 		t.Run(line, func(t *testing.T) {
-			keys, tty := pty(t)
+			keys, tty := openPTY(t)
 
-			plain := tr.command("--server $UP " + line)
+			plain := fx.runCommand("--server $UP " + line)
 			words := map[bool]string{}
 			for _, cols := range []int{0, 80} {
-				p := &page{cols: cols}
+				p := &outputBuffer{cols: cols}
 				p.WriteString(plain)
-				words[cols == 0] = strings.Join(strings.Fields(strings.Join(p.lines(), " ")), " ")
+				words[cols == 0] = strings.Join(strings.Fields(strings.Join(p.renderLines(), " ")), " ")
 			}
 			if words[true] != words[false] {
 				t.Errorf("folding loses words:\n%s\n%s", words[true], words[false])
 			}
 			if isTerminal(tty) {
-				out := new(watcher)
+				out := new(outputRecorder)
 				go func() { _, _ = io.Copy(out, keys) }()
-				Run(t.Context(), append(strings.Fields(line), "--server", tr.urls["UP"]), tty, tty, out)
+				Run(t.Context(), append(strings.Fields(line), "--server", fx.urls["UP"]), tty, tty, out)
 				_, _ = tty.WriteString("THE END\n")
-				out.until(t, "THE END")
-				for l := range strings.Lines(ansi.ReplaceAllString(out.String(), "")) {
-					if l = strings.TrimRight(l, "\r\n"); utf8.RuneCountInString(l) > 80 && !prompted.MatchString(l) {
+				out.waitFor(t, "THE END")
+				for l := range strings.Lines(ansiEscapePattern.ReplaceAllString(out.String(), "")) {
+					if l = strings.TrimRight(l, "\r\n"); utf8.RuneCountInString(l) > 80 &&
+						!commandLinePattern.MatchString(l) {
 						t.Errorf("%d columns: %s", utf8.RuneCountInString(l), l)
 					}
 				}
@@ -125,27 +152,27 @@ func TestPagesFit(t *testing.T) {
 	}
 }
 
-func TestColours(t *testing.T) {
+func TestColors(t *testing.T) {
 	for _, c := range []struct {
 		term, no string
 		want     bool
 	}{{"xterm", "", true}, {"xterm", "1", false}, {"dumb", "", false}, {"", "", false}} {
 		t.Setenv("TERM", c.term)
 		t.Setenv("NO_COLOR", c.no)
-		if coloured() != c.want {
+		if isColorEnabled() != c.want {
 			t.Errorf("TERM=%q NO_COLOR=%q: colours %t", c.term, c.no, !c.want)
 		}
 	}
 	for line, want := range map[string]string{
-		"down: demo: nobody":            red + "down" + plainT + ": demo: nobody",
-		"| demo | pg1 | protected |":    "| demo | pg1 | " + green + "protected" + plainT + " |",
-		"      $ witnessctl fence on x": "      $ " + bold + "witnessctl fence on x" + plainT,
+		"down: demo: nobody":            red + "down" + resetStyle + ": demo: nobody",
+		"| demo | pg1 | protected |":    "| demo | pg1 | " + green + "protected" + resetStyle + " |",
+		"      $ witnessctl fence on x": "      $ " + bold + "witnessctl fence on x" + resetStyle,
 		"the network is down":           "the network is down",
 	} {
-		if got := paint(line); got != want {
+		if got := colorizeLine(line); got != want {
 			t.Errorf("%q is painted %q", line, got)
 		}
 	}
 }
 
-var ansi = regexp.MustCompile(`\x1b\[[0-9;?]*[a-zA-Z]`)
+var ansiEscapePattern = regexp.MustCompile(`\x1b\[[0-9;?]*[a-zA-Z]`)

@@ -7,9 +7,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// singleKeys lets each key press be read at once, without echo, until restore
-// is called. Interrupts still work.
-func singleKeys(f io.Reader) (restore func(), err error) {
+// enableSingleKeyInput makes each key press on the terminal f readable immediately and without
+// echo, until restore is called. Ctrl-C still interrupts the program.
+func enableSingleKeyInput(f io.Reader) (restore func(), err error) {
 	file, ok := f.(*os.File)
 	if !ok {
 		return nil, os.ErrInvalid
@@ -21,7 +21,8 @@ func singleKeys(f io.Reader) (restore func(), err error) {
 	}
 	raw := *old
 	raw.Lflag &^= unix.ICANON | unix.ECHO
-	raw.Cc[unix.VMIN], raw.Cc[unix.VTIME] = 1, 0
+	raw.Cc[unix.VMIN] = 1
+	raw.Cc[unix.VTIME] = 0
 	if err := unix.IoctlSetTermios(fd, unix.TCSETS, &raw); err != nil {
 		return nil, err
 	}

@@ -12,9 +12,9 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// pty opens a pseudo terminal: what is written to keys arrives at tty, and what
-// is written to tty can be read from keys.
-func pty(t *testing.T) (keys, tty *os.File) {
+// openPTY opens a pseudoterminal. Input that is written to keys arrives at tty, and output that is
+// written to tty can be read from keys.
+func openPTY(t *testing.T) (keys, tty *os.File) {
 	t.Helper()
 	keys = must.Get(os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0))(t)
 	must.NoError(t, unix.IoctlSetPointerInt(int(keys.Fd()), unix.TIOCSPTLCK, 0))
@@ -25,22 +25,22 @@ func pty(t *testing.T) (keys, tty *os.File) {
 }
 
 func TestWatchOnAScreenEndsAtQ(t *testing.T) {
-	tr := newTrio(t)
-	keys, tty := pty(t)
-	screen := new(watcher)
+	fx := newFixture(t)
+	keys, tty := openPTY(t)
+	screen := new(outputRecorder)
 	go func() { _, _ = io.Copy(screen, keys) }()
 	before := must.Get(unix.IoctlGetTermios(int(tty.Fd()), unix.TCGETS))(t)
 	done := make(chan int, 1)
 	go func() {
-		done <- Run(t.Context(), []string{"status", "--watch", "--server", tr.urls["UP"]}, tty, tty, tty)
+		done <- Run(t.Context(), []string{"status", "--watch", "--server", fx.urls["UP"]}, tty, tty, tty)
 	}()
-	screen.until(t, enterScreen)
-	screen.until(t, "demo: pg1 is primary")
+	screen.waitFor(t, enterScreen)
+	screen.waitFor(t, "demo: pg1 is primary")
 	must.Get(io.WriteString(keys, "q"))(t)
 	if code := <-done; code != 0 {
 		t.Errorf("exit code %d", code)
 	}
-	screen.until(t, leaveScreen)
+	screen.waitFor(t, leaveScreen)
 	after := must.Get(unix.IoctlGetTermios(int(tty.Fd()), unix.TCGETS))(t)
 	if *before != *after {
 		t.Errorf("the terminal was %+v and is %+v", before, after)
@@ -58,23 +58,23 @@ func TestFailoverAsksForTheName(t *testing.T) {
 		{"another primary by now", "demo\n", "switchover demo --to pg2 --reason test", ExitRefused},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			tr := newTrio(t)
-			tr.markDeviceTested()
-			keys, tty := pty(t)
-			out := new(watcher)
+			fx := newFixture(t)
+			fx.markDeviceTested()
+			keys, tty := openPTY(t)
+			out := new(outputRecorder)
 			got := make(chan int, 1)
 			go func() {
 				got <- Run(t.Context(), []string{"failover", "demo", "--force", "--reason", "test"}, tty, out, out)
 			}()
-			out.until(t, "Type the name of the cluster to continue: ")
+			out.waitFor(t, "Type the name of the cluster to continue: ")
 			if c.meanwhile != "" {
-				t.Log(tr.command(c.meanwhile))
+				t.Log(fx.runCommand(c.meanwhile))
 			}
-			t.Cleanup(tr.mem.RunOnChange(tr.work))
-			tr.promoteWhenReleased()
+			t.Cleanup(fx.mem.RunOnChange(fx.runUntilIdle))
+			fx.promoteWhenReleased()
 			must.Get(io.WriteString(keys, c.typed))(t)
 			must.Equal(t, <-got, c.code, out.String())
-			must.Equal(t, len(tr.mem.State().Host("db1").PowerOffTimes) > 0, c.code == ExitOK, "db1 was powered off")
+			must.Equal(t, len(fx.mem.State().Host("db1").PowerOffTimes) > 0, c.code == ExitOK, "db1 was powered off")
 		})
 	}
 }
@@ -82,20 +82,22 @@ func TestFailoverAsksForTheName(t *testing.T) {
 func TestFenceOffAsksForTheName(t *testing.T) {
 	for typed, code := range map[string]int{"db3\n": ExitOK, "db1\n": ExitError, "\n": ExitError, "yes\n": ExitError} {
 		t.Run(strings.TrimSpace(typed), func(t *testing.T) {
-			tr := newTrio(t)
-			keys, tty := pty(t)
-			out := new(watcher)
+			fx := newFixture(t)
+			keys, tty := openPTY(t)
+			out := new(outputRecorder)
 			got := make(chan int, 1)
-			t.Cleanup(tr.mem.RunOnChange(tr.work))
+			t.Cleanup(fx.mem.RunOnChange(fx.runUntilIdle))
 			go func() {
-				got <- Run(t.Context(), []string{"fence", "off", "db3", "--by", "anna", "--reason", "smoke", "--server", tr.urls["UP"]}, tty, out, out)
+				got <- Run(t.Context(),
+					[]string{"fence", "off", "db3", "--by", "anna", "--reason", "smoke", "--server", fx.urls["UP"]},
+					tty, out, out)
 			}()
-			out.until(t, "The host runs member pg3 of cluster demo.\nType the name of the host to continue: ")
+			out.waitFor(t, "The host runs member pg3 of cluster demo.\nType the name of the host to continue: ")
 			must.Get(io.WriteString(keys, typed))(t)
 			if c := <-got; c != code {
 				t.Errorf("exit code %d, want %d: %s", c, code, out.String())
 			}
-			if fenced := tr.mem.State().Host("db3").Fenced; fenced != (code == ExitOK) {
+			if fenced := fx.mem.State().Host("db3").Fenced; fenced != (code == ExitOK) {
 				t.Errorf("db3 fenced: %v", fenced)
 			}
 		})

@@ -4,5 +4,6 @@ package cli
 
 import "io"
 
-// singleKeys does nothing here: keys arrive with the next line.
-func singleKeys(io.Reader) (restore func(), err error) { return func() {}, nil }
+// enableSingleKeyInput does nothing on systems other than Linux, so key presses arrive only after
+// Enter.
+func enableSingleKeyInput(io.Reader) (restore func(), err error) { return func() {}, nil }

@@ -28,15 +28,21 @@ func (a *app) clusterCommand() command {
 		example: "  witnessctl cluster list\n  witnessctl cluster explain demo",
 		sub: []command{
 			{
-				use: "list", run: show(a, "/v1/clusters", writeClusterList), short: "List all clusters with their primary, members and health status",
+				use:   "list",
+				run:   showPath(a, "/v1/clusters", writeClusterList),
+				short: "List all clusters with their primary, members and health status",
 				long: `List all clusters. The health status is one of:
-` + wordsHelp + `
+` + healthStatusHelp + `
 
 "witnessctl cluster show" gives the reason for a status and the next steps.`,
 				example: "  witnessctl cluster list\n  witnessctl cluster list -o json | jq '.clusters[].primary'",
 			},
 			{
-				use: "show CLUSTER", args: cobra.ExactArgs(1), complete: a.clusterNames, run: show(a, "/v1/clusters/%s/overview", writeCluster), short: "Show a cluster's members, policy, fence devices and failover forecast",
+				use:      "show CLUSTER",
+				args:     cobra.ExactArgs(1),
+				complete: a.clusterNames,
+				run:      showPath(a, "/v1/clusters/%s/overview", writeCluster),
+				short:    "Show a cluster's members, policy, fence devices and failover forecast",
 				long: `Show the details of one cluster. The output ends with a forecast of how the cluster would
 fail over in three scenarios: the primary's host fails, that host and its BMC fail together,
 or the primary's site fails. For each scenario, the forecast shows:
@@ -49,36 +55,55 @@ rules. With -o json, the predictions are in the field forecast.scenarios.`,
 				example: "  witnessctl cluster show demo\n  witnessctl cluster show demo -o json | jq .forecast",
 			},
 			{
-				use: "lag CLUSTER", args: cobra.ExactArgs(1), complete: a.clusterNames, run: show(a, "/v1/clusters/%s/lag", writeLag), short: "Show the replication lag of a cluster's replicas over the last hour",
-				example: "  witnessctl cluster lag demo",
+				use:      "lag CLUSTER",
+				args:     cobra.ExactArgs(1),
+				complete: a.clusterNames,
+				run:      showPath(a, "/v1/clusters/%s/lag", writeLag),
+				short:    "Show the replication lag of a cluster's replicas over the last hour",
+				example:  "  witnessctl cluster lag demo",
 			},
 			{
-				use: "explain CLUSTER", args: cobra.ExactArgs(1), complete: a.clusterNames, run: show(a, "/v1/clusters/%s/explain", writeExplanation), short: "Explain why a cluster is or is not failing over",
+				use:      "explain CLUSTER",
+				args:     cobra.ExactArgs(1),
+				complete: a.clusterNames,
+				run:      showPath(a, "/v1/clusters/%s/explain", writeExplanation),
+				short:    "Explain why a cluster is or is not failing over",
 				long: `Print the current decision of the witnesses about a cluster, followed by every rule that
 was evaluated, with its ID, result and inputs. You can also run it for a healthy cluster.`,
 				example: "  witnessctl cluster explain demo",
 			},
 			{
-				use: "history [CLUSTER]", args: cobra.MaximumNArgs(1), complete: a.clusterNames, flags: a.history, short: "List past failovers and switchovers, or show the timeline of one of them",
+				use:      "history [CLUSTER]",
+				args:     cobra.MaximumNArgs(1),
+				complete: a.clusterNames,
+				flags:    a.showHistory,
+				short:    "List past failovers and switchovers, or show the timeline of one of them",
 				long: `List the failovers, switchovers and interruptions of a cluster, or the latest ones of
 all clusters. The Outage column shows how long clients could not write, as observed by
 the witnesses. A dash means that the outage was not measured.
 
 With --id, show the phases of one failover or switchover, the rules that decided it,
 and the related events.`,
-				example: "  witnessctl cluster history\n  witnessctl cluster history demo\n  witnessctl cluster history demo --id last",
+				example: "  witnessctl cluster history\n  witnessctl cluster history demo\n" +
+					"  witnessctl cluster history demo --id last",
 			},
 			{
-				use: "prepare CLUSTER", args: cobra.ExactArgs(1), complete: a.clusterNames, changes: asksReason, flags: a.prepare, short: "Lower the DNS TTL of a cluster's names before a planned switchover",
+				use:      "prepare CLUSTER",
+				args:     cobra.ExactArgs(1),
+				complete: a.clusterNames,
+				changes:  reasonCheckedLater,
+				flags:    a.prepareDNS,
+				short:    "Lower the DNS TTL of a cluster's names before a planned switchover",
 				long: `Lower the TTL of the cluster's primary and replica DNS names, so that resolvers follow a
 planned switchover quickly. Wait for the old TTL to pass before you switch over. The
 normal TTL returns after the time given with --for, or when you use --clear.
 
 ` + exitHelp,
-				example: "  witnessctl cluster prepare demo --for 30m --reason 'switchover tonight'\n  witnessctl cluster prepare demo --clear --reason 'switchover finished'",
+				example: "  witnessctl cluster prepare demo --for 30m --reason 'switchover tonight'\n" +
+					"  witnessctl cluster prepare demo --clear --reason 'switchover finished'",
 			},
 			{
-				use: "adopt [FILE...|URL]", changes: recorded, flags: a.adopt,
+				use: "adopt [FILE...|URL]", changes: reasonOptional, flags: a.adoptCluster,
 				short: "Adopt a running Patroni, corosync, MariaDB or Redis cluster",
 				long: `adopt reads the configuration of a Patroni cluster: one file or directory for each
 member, or the REST API of any member. Use the REST API if PATRONI_* variables set
@@ -106,54 +131,67 @@ witnesses the quorum device, and removes settings that conflict with a quorum de
 as two_node.
 
 ` + adoptPairHelp + exitHelp,
-				example: "  witnessctl cluster adopt http://10.0.1.21:8008\n  witnessctl cluster adopt pg1.yml pg2.yml --bmc pg1=https://fence@10.0.1.121 --bmc pg2=https://fence@10.0.2.121\n" +
-					"  witnessctl cluster adopt pg1.yml pg2.yml --site pg1=north,pg2=south --site-failover sync --fencing self\n" +
+				example: "  witnessctl cluster adopt http://10.0.1.21:8008\n" +
+					"  witnessctl cluster adopt pg1.yml pg2.yml --bmc pg1=https://fence@10.0.1.121 --bmc " +
+					"pg2=https://fence@10.0.2.121\n" +
+					"  witnessctl cluster adopt pg1.yml pg2.yml --site pg1=north,pg2=south --site-failover sync " +
+					"--fencing self\n" +
 					"  witnessctl cluster adopt --corosync /etc/corosync/corosync.conf\n" + adoptPairExamples,
 			},
 			a.pauseCommand(),
 			a.resumeCommand(),
 			a.testFencingCommand(),
 			{
-				use: "remove CLUSTER", args: cobra.ExactArgs(1), complete: a.clusterNames, changes: recorded, flags: a.removeCluster, short: "Remove a cluster, and the hosts and fence devices that only it uses",
+				use:      "remove CLUSTER",
+				args:     cobra.ExactArgs(1),
+				complete: a.clusterNames,
+				changes:  reasonOptional,
+				flags:    a.removeCluster,
+				short:    "Remove a cluster, and the hosts and fence devices that only it uses",
 				long: `Remove a cluster from the configuration. Its hosts and their fence devices are removed too,
 unless another cluster uses them. The failover history is kept, so "witnessctl cluster history"
 still works. If you configure the cluster again, its epoch (the number that increases
 with every promotion) continues from the last value.
 
 ` + confirmHelp + "\n" + exitHelp,
-				example: "  witnessctl cluster remove demo --dry-run\n  witnessctl cluster remove demo --yes demo --reason 'moved to the cloud'",
+				example: "  witnessctl cluster remove demo --dry-run\n" +
+					"  witnessctl cluster remove demo --yes demo --reason 'moved to the cloud'",
 			},
 		},
 	}
 }
 
 func writeClusterList(w io.Writer, list *adminapi.ClusterList) {
-	readOnlyNote(w, &list.Meta)
+	writeReadOnlyNote(w, &list.Meta)
 	writeClusters(w, list.Clusters)
 }
 
+// writeClusters prints a table with one row for each cluster. The last column has the predicted
+// outcome of a failover in three failure scenarios.
 func writeClusters(w io.Writer, clusters []adminapi.ClusterView) {
 	t := &table{head: []string{"Cluster", "Primary", "Epoch", "Health", "Members", "Host / BMC / site failure"}}
 	for i := range clusters {
 		c := &clusters[i]
-		members := each(c.Members, func(m api.MemberView) string { return brief(c, m) })
-		t.add(c.Name, dash(c.Primary), fmt.Sprint(c.Epoch), string(c.Health.Status), strings.Join(members, ", "),
-			outlookLabel(c.Health.Scenarios))
+		members := mapSlice(c.Members, func(m api.MemberView) string { return summarizeMember(c, m) })
+		t.add(c.Name, orDash(c.Primary), fmt.Sprint(c.Epoch), string(c.Health.Status), strings.Join(members, ", "),
+			scenarioOutcomesLabel(c.Health.Scenarios))
 	}
 	t.write(w)
 }
 
-// formatLag formats the lag of a member. The lag in a lease cluster has no unit, because its driver
-// defines the position. MariaDB, for example, counts transactions.
+// formatLag formats the lag of a member. For Patroni, the lag is in bytes. In a cluster that runs
+// under witness-agent, the lag has no unit, because the driver defines the position. MariaDB, for
+// example, counts transactions.
 func formatLag(c *adminapi.ClusterView, lag int64) string {
 	if witness.Traits(&c.Policy).AgentSessions {
 		return fmt.Sprint(lag)
 	}
-	return size(lag)
+	return formatBytes(lag)
 }
 
-// brief returns the name of a member with its role and its lag, or with the reason why it is not ready.
-func brief(c *adminapi.ClusterView, m api.MemberView) string {
+// summarizeMember returns the name of a member with its role and its lag, or with the reason why it
+// is not ready.
+func summarizeMember(c *adminapi.ClusterView, m api.MemberView) string {
 	switch {
 	case m.Fenced:
 		return m.Name + " fenced"
@@ -169,30 +207,67 @@ func brief(c *adminapi.ClusterView, m api.MemberView) string {
 	return m.Name + " replica"
 }
 
+// writeCluster prints the output of `cluster show`: the health status, the members, the policy, the
+// fence devices, the DNS names and the failover forecast of one cluster.
 func writeCluster(w io.Writer, body *adminapi.ClusterOverview) {
-	readOnlyNote(w, &body.Meta)
+	writeReadOnlyNote(w, &body.Meta)
 	c := &body.Cluster
 	writeHealth(w, &c.Health)
+	writeClusterMembers(w, c)
+	writePrimaryAndPolicy(w, c)
+	if body.Lease != nil {
+		state := ""
+		if c.PendingFence != nil {
+			state = ", expired or revoked"
+		}
+		fmt.Fprintf(w, "lease       %d s%s\n", body.Lease.TTL, state)
+	}
+	for _, p := range body.FencePaths {
+		device := "no fence device"
+		if p.Device != "" {
+			device = fmt.Sprintf("%s (%s), %s: %s", p.Device, p.Driver, p.Status, p.Text)
+		}
+		fmt.Fprintf(w, "fence       %s: %s\n", p.Host, device)
+	}
+	writeClusterDNS(w, body)
+	if r := c.LastRelease; r != nil {
+		fmt.Fprintf(w, "old primary %s, was the primary in epoch %d (%s)\n", r.Member, r.Epoch, r.Text)
+	}
+	if c.Transition != nil {
+		fmt.Fprintf(w, "in progress %s %d (see `witnessctl cluster history %s --id %d`)\n",
+			c.Transition.Kind, c.Transition.ID, c.Name, c.Transition.ID)
+	}
+	// During a failover or an outage, the forecast would only repeat the health status.
+	outcome := body.Forecast.Outcome
+	if outcome != forecast.InProgress && outcome != forecast.AlreadyDown {
+		writeClusterForecast(w, c.Name, &body.Forecast, c.Health.NextSteps)
+	}
+}
+
+// writeClusterMembers prints the table of a cluster's members, followed by their warnings. The
+// fifth column has the PostgreSQL timeline (TL), or the replication position under witness-agent.
+func writeClusterMembers(w io.Writer, c *adminapi.ClusterView) {
 	t := &table{head: []string{"Member", "Host", "Role", "State", "TL", "Lag", "Ready"}}
-	leased := witness.Traits(&c.Policy).AgentSessions
-	if leased {
+	if witness.Traits(&c.Policy).AgentSessions {
 		t.head[4] = "Position"
 	}
 	for i := range c.Members {
 		m := &c.Members[i]
-		lag, tl, ready := "-", "-", yesNo(m.Ready)
+		lag := "-"
 		if m.Lag != nil {
 			lag = formatLag(c, *m.Lag)
 		}
+		position := "-"
 		if m.Timeline > 0 {
-			tl = fmt.Sprint(m.Timeline)
+			position = fmt.Sprint(m.Timeline)
 		} else if len(m.Position) > 0 {
-			tl = m.Position.String()
+			position = m.Position.String()
 		}
+		ready := yesNo(m.Ready)
 		if m.IneligibleReason != "" {
 			ready += ": " + m.IneligibleReason
 		}
-		t.add(m.Name, dash(m.Host), m.Role, dash(m.State), tl, lag, ready)
+		t.add(m.Name, orDash(m.Host), m.Role, orDash(m.State), position, lag, ready)
 	}
 	t.write(w)
 	for _, m := range c.Members {
@@ -200,68 +275,82 @@ func writeCluster(w io.Writer, body *adminapi.ClusterOverview) {
 			fmt.Fprintf(w, "warning     %s: %s\n", m.Name, warning)
 		}
 	}
-	holder := "none"
+}
+
+// writePrimaryAndPolicy prints the primary of a cluster, its epoch (the number of promotions), and
+// the settings that govern a failover. A setting that is not set is shown with its default.
+func writePrimaryAndPolicy(w io.Writer, c *adminapi.ClusterView) {
+	primary := "none"
 	if c.Primary != "" {
-		holder = fmt.Sprintf("%s on %s for %s", c.Primary, dash(c.PrimaryHost), since(c.PrimaryFor))
+		primary = fmt.Sprintf("%s on %s for %s", c.Primary, orDash(c.PrimaryHost), formatSeconds(c.PrimaryFor))
 	}
-	p := c.Policy
-	fmt.Fprintf(w, "primary     %s, epoch %d\n", holder, c.Epoch)
-	if leased {
-		fmt.Fprintf(w, "policy      fencing %s, ttl %s%s\n", cmp.Or(p.Fencing, "required"), lease.TTL(&p), textutil.Either(p.ColocationGroup == "", "", ", colocation_group "+p.ColocationGroup))
+	fmt.Fprintf(w, "primary     %s, epoch %d\n", primary, c.Epoch)
+
+	policy := c.Policy
+	fencing := cmp.Or(policy.Fencing, "required")
+	if witness.Traits(&c.Policy).AgentSessions {
+		group := ""
+		if policy.ColocationGroup != "" {
+			group = ", colocation_group " + policy.ColocationGroup
+		}
+		fmt.Fprintf(w, "policy      fencing %s, ttl %s%s\n", fencing, lease.TTL(&policy), group)
 	} else {
-		fmt.Fprintf(w, "policy      fencing %s, fast_failover %s, on_unconfirmed_fencing %s\n", cmp.Or(p.Fencing, "required"), cmp.Or(p.FastFailover, "on"), cmp.Or(p.OnUnconfirmedFencing, "block"))
+		fastFailover := cmp.Or(policy.FastFailover, "on")
+		onUnconfirmed := cmp.Or(policy.OnUnconfirmedFencing, "block")
+		fmt.Fprintf(w, "policy      fencing %s, fast_failover %s, on_unconfirmed_fencing %s\n",
+			fencing, fastFailover, onUnconfirmed)
 	}
 	if c.Mode != "" {
-		fmt.Fprintf(w, "writes      %s\n", textutil.Either(c.Mode == api.ModeSync, "synchronous: a replica receives each write before it is acknowledged", "not synchronous: replicas may lack acknowledged writes, so they cannot be promoted"))
+		writes := "not synchronous: replicas may lack acknowledged writes, so they cannot be promoted"
+		if c.Mode == api.ModeSync {
+			writes = "synchronous: a replica receives each write before it is acknowledged"
+		}
+		fmt.Fprintf(w, "writes      %s\n", writes)
 	}
 	if f := c.Failsafe; f != nil && f.Available {
 		fmt.Fprintf(w, "failsafe    available: %s\n", f.Reason)
 	} else if f != nil {
 		fmt.Fprintf(w, "failsafe    unavailable: %s\n", f.Reason)
 	}
-	if witness.AllKinds.Of(&p).ProtectsLeaderKey(&p) {
-		grades := each(p.EffectiveEvidence(), func(g host.Evidence) string { return string(g) })
-		fmt.Fprintf(w, "evidence    %s (a failover accepts any of these as proof that the old primary has stopped)\napproval    %s\n", strings.Join(grades, ", "), cmp.Or(p.Approval, "none"))
+	if witness.AllKinds.Of(&policy).ProtectsLeaderKey(&policy) {
+		evidence := mapSlice(policy.EffectiveEvidence(), func(e host.Evidence) string { return string(e) })
+		fmt.Fprintf(w, "evidence    %s (a failover accepts any of these as proof that the old primary has stopped)\n"+
+			"approval    %s\n", strings.Join(evidence, ", "), cmp.Or(policy.Approval, "none"))
 	}
-	if l := body.Lease; l != nil {
-		fmt.Fprintf(w, "lease       %d s%s\n", l.TTL, textutil.Either(c.PendingFence == nil, "", ", expired or revoked"))
-	}
-	for _, p := range body.FencePaths {
-		fmt.Fprintf(w, "fence       %s: %s\n", p.Host, textutil.Either(p.Device == "", "no fence device", fmt.Sprintf("%s (%s), %s: %s", p.Device, p.Driver, p.Status, p.Text)))
-	}
+}
+
+// writeClusterDNS prints the DNS names of a cluster, and whether their TTL is lowered for a planned
+// change.
+func writeClusterDNS(w io.Writer, body *adminapi.ClusterOverview) {
 	for _, n := range body.DNSNames {
-		answer := textutil.Either(len(n.Values) == 0, "(no records)", fmt.Sprintf("%s %s, ttl %d s", n.Type, strings.Join(n.Values, " "), n.TTL))
+		answer := "(no records)"
+		if len(n.Values) > 0 {
+			answer = fmt.Sprintf("%s %s, ttl %d s", n.Type, strings.Join(n.Values, " "), n.TTL)
+		}
 		fmt.Fprintf(w, "dns         %s %s%s\n", n.Name, answer, textutil.ReasonSuffix(n.Text))
 	}
-	if p := c.PreparedChange; p != nil {
+	if p := body.Cluster.PreparedChange; p != nil {
 		until := "until it is cleared"
 		if p.SecondsLeft > 0 {
-			until = "for another " + since(p.SecondsLeft)
+			until = "for another " + formatSeconds(p.SecondsLeft)
 		}
-		fmt.Fprintf(w, "dns ttl     lowered %s, by %s%s\n", until, p.By, givenReason(p.Reason))
-	}
-	if r := c.LastRelease; r != nil {
-		fmt.Fprintf(w, "old primary %s, was the primary in epoch %d (%s)\n", r.Member, r.Epoch, r.Text)
-	}
-	if c.Transition != nil {
-		fmt.Fprintf(w, "in progress %s %d (see `witnessctl cluster history %s --id %d`)\n", c.Transition.Kind, c.Transition.ID, c.Name, c.Transition.ID)
-	}
-	if f := &body.Forecast; f.Outcome != forecast.InProgress && f.Outcome != forecast.AlreadyDown { // or it would repeat the first line
-		writeClusterForecast(w, c.Name, f, c.Health.NextSteps)
+		fmt.Fprintf(w, "dns ttl     lowered %s, by %s%s\n", until, p.By, formatReasonSuffix(p.Reason))
 	}
 }
 
-// clusterNames are for the completion of a shell.
+// clusterNames returns the names of all clusters, for shell completion.
 func (a *app) clusterNames(ctx context.Context) ([]string, error) {
-	list, err := fetch[adminapi.ClusterList](ctx, a, "/v1/clusters")
-	return each(list.Clusters, func(c adminapi.ClusterView) string { return c.Name }), err
+	list, err := fetchJSON[adminapi.ClusterList](ctx, a, "/v1/clusters")
+	return mapSlice(list.Clusters, func(c adminapi.ClusterView) string { return c.Name }), err
 }
 
+// removeCluster defines the flags of `cluster remove` and returns its action, which removes a
+// cluster together with the hosts and fence devices that nothing else uses.
 func (a *app) removeCluster(c *cobra.Command) action {
-	var ch change
-	ch.flags(c)
+	var options changeOptions
+	options.addFlags(c)
 	return func(ctx context.Context, args []string) error {
-		body, err := a.config(ctx)
+		body, err := a.fetchConfig(ctx)
 		if err != nil {
 			return err
 		}
@@ -269,20 +358,22 @@ func (a *app) removeCluster(c *cobra.Command) action {
 		if spec == nil {
 			return fmt.Errorf("cluster %q does not exist. Run `witnessctl cluster list` to list the clusters", args[0])
 		}
-		return a.remove(ctx, onlyOf(&body.Config, spec), ch)
+		return a.removeObjects(ctx, listExclusiveObjects(&body.Config, spec), options)
 	}
 }
 
-// onlyOf returns a cluster with the hosts and devices that nothing else has, as KIND/NAME.
-func onlyOf(cfg *witness.Config, spec *cluster.ClusterSpec) []string {
+// listExclusiveObjects returns the objects to remove with a cluster, as KIND/NAME. These are the
+// cluster, its hosts unless they are targets of a DNS pool, and the fence devices that only those
+// hosts use. A device that powers a witness is kept.
+func listExclusiveObjects(cfg *witness.Config, spec *cluster.ClusterSpec) []string {
 	out := []string{"cluster/" + spec.Name}
-	gone := map[string]bool{}
+	isRemoved := map[string]bool{}
 	for _, m := range spec.Members {
-		answered := slices.ContainsFunc(cfg.Pools, func(p pool.PoolSpec) bool {
+		isPoolTarget := slices.ContainsFunc(cfg.Pools, func(p pool.PoolSpec) bool {
 			return slices.ContainsFunc(p.Targets, func(t pool.TargetSpec) bool { return t.Host == m.Host })
 		})
-		if !answered {
-			gone[m.Host] = true
+		if !isPoolTarget {
+			isRemoved[m.Host] = true
 			out = append(out, "host/"+m.Host)
 		}
 	}
@@ -294,28 +385,37 @@ func onlyOf(cfg *witness.Config, spec *cluster.ClusterSpec) []string {
 	}
 	for _, h := range cfg.Hosts {
 		for _, f := range h.Fence {
-			needed[f.Device] = needed[f.Device] || !gone[h.Name]
+			needed[f.Device] = needed[f.Device] || !isRemoved[h.Name]
 		}
 	}
 	for _, d := range cfg.Devices {
-		if stays, known := needed[d.Name]; known && !stays {
+		if isNeeded, known := needed[d.Name]; known && !isNeeded {
 			out = append(out, "device/"+d.Name)
 		}
 	}
 	return out
 }
 
-func (a *app) prepare(c *cobra.Command) action {
-	span := forFlag(c)
+// prepareDNS defines the flags of `cluster prepare` and returns its action, which lowers the DNS
+// TTL of a cluster's names before a planned switchover. With --clear, it restores the TTL.
+func (a *app) prepareDNS(c *cobra.Command) action {
+	duration := addForFlag(c)
 	var undo bool
 	c.Flags().BoolVar(&undo, "clear", false, "restore the normal DNS TTL now")
 	return func(ctx context.Context, args []string) error {
-		order := api.DNSPrepareRequest{State: entry.OverridePrepare, By: a.by, Reason: a.reason, Duration: positive(*span)}
+		override := api.DNSPrepareRequest{
+			State:    entry.OverridePrepare,
+			By:       a.by,
+			Reason:   a.reason,
+			Duration: formatOptionalDuration(*duration),
+		}
 		text := "the DNS TTL of %s is lowered for a planned change"
 		if undo {
-			order.State, text = entry.OverrideClear, "the DNS TTL of %s is no longer lowered"
+			override.State = entry.OverrideClear
+			text = "the DNS TTL of %s is no longer lowered"
 		}
-		return do(ctx, a, post(path("clusters", args[0], "prepare"), order).repeatable(), func(w io.Writer, done *api.OverrideResponse) {
+		request := postCall(apiPath("clusters", args[0], "prepare"), override).asRepeatable()
+		return sendAndPrint(ctx, a, request, func(w io.Writer, done *api.OverrideResponse) {
 			fmt.Fprintf(w, text+" (Raft log entry %d)\n", args[0], done.ID)
 		})
 	}

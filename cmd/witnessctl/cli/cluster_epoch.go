@@ -17,30 +17,45 @@ import (
 	"github.com/quorate/quorate/witness/epoch"
 )
 
-// epochFlags say where a machine keeps what it knows of epochs.
-type epochFlags struct{ member, file, keys, seen string }
+// epochFlags holds the flags of the `epoch` commands: the name of the member, and the paths of the
+// token, the witnesses' public keys and the state file.
+//
+// The epoch of a cluster increases with every promotion. An epoch token is a statement, signed by a
+// witness, that a member is the primary in an epoch.
+type epochFlags struct{ member, file, keys, stateFile string }
 
-func (f *epochFlags) flags(c *cobra.Command) {
+// addFlags defines the flags for a command that runs on a cluster member.
+func (f *epochFlags) addFlags(c *cobra.Command) {
 	c.Flags().StringVar(&f.member, "member", "", "name of the cluster member on this machine (required)")
 	c.Flags().StringVar(&f.file, "file", "", "path of the token file (default: /run/quorate/CLUSTER.token)")
 	_ = c.MarkFlagRequired("member")
-	f.memory(c)
+	f.addVerificationFlags(c)
 }
 
-func (f *epochFlags) memory(c *cobra.Command) {
-	c.Flags().StringVar(&f.keys, "keys", "/etc/quorate/keys.json", "`FILE` with the witnesses' public keys, as printed by 'witnessctl audit keys -o json'")
-	c.Flags().StringVar(&f.seen, "state-file", "/var/lib/quorate/epochs.json", "file in which this machine stores the highest epoch (promotion number) that it has seen for each cluster")
+// addVerificationFlags defines the flags that every verification of a token needs.
+func (f *epochFlags) addVerificationFlags(c *cobra.Command) {
+	c.Flags().StringVar(&f.keys, "keys", "/etc/quorate/keys.json",
+		"`FILE` with the witnesses' public keys, as printed by 'witnessctl audit keys -o json'")
+	c.Flags().StringVar(&f.stateFile, "state-file", "/var/lib/quorate/epochs.json",
+		"file in which this machine stores the highest epoch (promotion number) that it has seen for each cluster")
 }
 
-func (f *epochFlags) path(cluster string) string {
+// tokenPath returns the path of the token file for a cluster.
+func (f *epochFlags) tokenPath(cluster string) string {
 	return cmp.Or(f.file, "/run/quorate/"+url.PathEscape(cluster)+".token")
 }
 
-// check checks a token, and that no higher epoch has been seen.
-func (f *epochFlags) check(cluster string, verify func([]epoch.Key, epoch.Expected) (*epoch.Token, error)) (*epoch.Token, error) {
+// verifyAndAdvance verifies a token with the witnesses' public keys, and records its epoch in the
+// state file. It rejects a token whose epoch is lower than one that this machine has seen, so that
+// a former primary cannot act after a failover. A forged, stale or mismatched token exits with
+// ExitRefused.
+func (f *epochFlags) verifyAndAdvance(
+	cluster string, verify func([]epoch.Key, epoch.Expected) (*epoch.Token, error),
+) (*epoch.Token, error) {
 	raw, err := os.ReadFile(f.keys)
 	if err != nil {
-		return nil, fmt.Errorf("cannot read the public keys of the witnesses. Create the file with `witnessctl audit keys -o json`. Cause: %w", err)
+		return nil, fmt.Errorf("cannot read the public keys of the witnesses. "+
+			"Create the file with `witnessctl audit keys -o json`. Cause: %w", err)
 	}
 	keys, err := epoch.ParseKeys(raw)
 	if err != nil {
@@ -48,7 +63,7 @@ func (f *epochFlags) check(cluster string, verify func([]epoch.Key, epoch.Expect
 	}
 	t, err := verify(keys, epoch.Expected{Cluster: cluster, Primary: f.member})
 	if err == nil {
-		err = epoch.HighWaterFile(f.seen).Advance(cluster, t.Epoch)
+		err = epoch.HighWaterFile(f.stateFile).Advance(cluster, t.Epoch)
 	}
 	if errors.Is(err, epoch.ErrForged) || errors.Is(err, epoch.ErrStale) || errors.Is(err, epoch.ErrMismatch) {
 		return nil, &exitError{ExitRefused, err}
@@ -62,16 +77,23 @@ func (a *app) epochCommand() command {
 		example: "  witnessctl epoch get demo --member pg1\n  witnessctl epoch verify demo --member pg1",
 		sub: []command{
 			{
-				use: "get CLUSTER", args: cobra.ExactArgs(1), flags: a.getEpoch, short: "Fetch a signed token that shows that this member is the primary",
+				use:   "get CLUSTER",
+				args:  cobra.ExactArgs(1),
+				flags: a.getEpoch,
+				short: "Fetch a signed token that shows that this member is the primary",
 				long: `Request a signed token that names this member as the current primary, verify the token,
 and write it to a file. A primary whose lease has expired, or whose host is being
 fenced, gets no token. The token is valid only on this machine. It expires after a few
 seconds, or when the machine reboots.`,
-				example: "  witnessctl epoch get demo --member pg1\n  witnessctl epoch get demo --member pg1 --wait 30s --file /run/demo.token",
+				example: "  witnessctl epoch get demo --member pg1\n" +
+					"  witnessctl epoch get demo --member pg1 --wait 30s --file /run/demo.token",
 			},
 			a.verifyEpochCommand(),
 			{
-				use: "admit CLUSTER TOKEN", args: cobra.ExactArgs(2), flags: a.admitEpoch, short: "Check a sender's signed token offline, to reject writes from a former primary",
+				use:   "admit CLUSTER TOKEN",
+				args:  cobra.ExactArgs(2),
+				flags: a.admitEpoch,
+				short: "Check a sender's signed token offline, to reject writes from a former primary",
 				long: `Run this command on the machine that receives the writes, such as a backup server. The
 writer sends a token that contains its epoch, a number that increases with every
 promotion. The command accepts a token for this cluster that has a witness's signature,
@@ -93,7 +115,10 @@ Exit codes of this command:
 
 func (a *app) verifyEpochCommand() command {
 	return command{
-		use: "verify CLUSTER", args: cobra.ExactArgs(1), flags: a.verifyEpoch, short: "Verify offline, with a signed token, that this machine is the primary",
+		use:   "verify CLUSTER",
+		args:  cobra.ExactArgs(1),
+		flags: a.verifyEpoch,
+		short: "Verify offline, with a signed token, that this machine is the primary",
 		long: `Verify the token from "witnessctl epoch get". Run the command before an action that only
 the primary may take, such as mounting a volume. The command checks these conditions:
   - The token must name this cluster and member, and have a witness's signature.
@@ -104,66 +129,76 @@ Exit codes of this command:
   0  the member is the primary
   1  the files cannot be read
   2  the token is outdated, forged, or for another cluster or member`,
-		example: "  witnessctl epoch verify demo --member pg1\n  witnessctl epoch verify demo --member pg1 --file /run/demo.token -o json",
+		example: "  witnessctl epoch verify demo --member pg1\n" +
+			"  witnessctl epoch verify demo --member pg1 --file /run/demo.token -o json",
 	}
 }
 
+// getEpoch defines the flags of `epoch get` and returns its action, which fetches a token, verifies
+// it, and saves it to the token file.
 func (a *app) getEpoch(c *cobra.Command) action {
 	var f epochFlags
 	var wait time.Duration
-	f.flags(c)
+	f.addFlags(c)
 	c.Flags().DurationVar(&wait, "wait", 0, "how long to retry while the member is not the primary")
 	return func(ctx context.Context, args []string) error {
 		r, err := a.fetchToken(ctx, args[0], f.member, wait)
 		if err != nil {
 			return err
 		}
-		t, err := f.check(args[0], r.Check)
+		t, err := f.verifyAndAdvance(args[0], r.Check)
 		if err != nil {
 			return err
 		}
-		if err := r.Save(f.path(args[0])); err != nil {
+		if err := r.Save(f.tokenPath(args[0])); err != nil {
 			return err
 		}
 		return a.printToken(t)
 	}
 }
 
-// askPause is between two questions whether a member holds by now.
-const askPause = 500 * time.Millisecond
+// tokenRetryInterval is the time between two requests for a token.
+const tokenRetryInterval = 500 * time.Millisecond
 
+// fetchToken requests a token that names member as the primary. While the member is not the primary
+// or the witnesses have no quorum, it retries for up to wait.
 func (a *app) fetchToken(ctx context.Context, cluster, member string, wait time.Duration) (*epoch.Receipt, error) {
 	until := time.Now().Add(wait)
 	for {
-		r, err := epoch.NewReceipt() // before the question, or the token could be older than it seems
+		// The receipt is created before the request. Otherwise the token could be older than it
+		// seems.
+		receipt, err := epoch.NewReceipt()
 		if err != nil {
 			return nil, err
 		}
 		var body api.EpochTokenBody
-		err = a.get(ctx, path("clusters", cluster, "token"), url.Values{"member": {member}, "nonce": {r.Nonce}}, &body)
+		err = a.get(ctx, apiPath("clusters", cluster, "token"),
+			url.Values{"member": {member}, "nonce": {receipt.Nonce}}, &body)
 		if err == nil {
-			r.Token = body.Token
-			return r, nil
+			receipt.Token = body.Token
+			return receipt, nil
 		}
-		again := codeOf(err) == api.CodeRefused || codeOf(err) == api.CodeNoQuorum
-		if !again || time.Now().Add(askPause).After(until) {
+		shouldRetry := apiErrorCode(err) == api.CodeRefused || apiErrorCode(err) == api.CodeNoQuorum
+		if !shouldRetry || time.Now().Add(tokenRetryInterval).After(until) {
 			return nil, err
 		}
-		if !retry.Sleep(ctx, askPause) {
+		if !retry.Sleep(ctx, tokenRetryInterval) {
 			return nil, ctx.Err()
 		}
 	}
 }
 
+// verifyEpoch defines the flags of `epoch verify` and returns its action, which verifies the saved
+// token without contacting a witness.
 func (a *app) verifyEpoch(c *cobra.Command) action {
 	var f epochFlags
-	f.flags(c)
+	f.addFlags(c)
 	return func(_ context.Context, args []string) error {
-		r, err := epoch.LoadReceipt(f.path(args[0]))
+		r, err := epoch.LoadReceipt(f.tokenPath(args[0]))
 		if err != nil {
 			return err
 		}
-		t, err := f.check(args[0], r.Check)
+		t, err := f.verifyAndAdvance(args[0], r.Check)
 		if err != nil {
 			return err
 		}
@@ -171,24 +206,28 @@ func (a *app) verifyEpoch(c *cobra.Command) action {
 	}
 }
 
+// admitEpoch defines the flags of `epoch admit` and returns its action, which verifies a token that
+// a writer on another machine has presented. It contacts no witness.
 func (a *app) admitEpoch(c *cobra.Command) action {
 	var f epochFlags
-	f.memory(c)
+	f.addVerificationFlags(c)
 	return func(_ context.Context, args []string) error {
-		t, err := f.check(args[0], func(keys []epoch.Key, want epoch.Expected) (*epoch.Token, error) {
+		t, err := f.verifyAndAdvance(args[0], func(keys []epoch.Key, want epoch.Expected) (*epoch.Token, error) {
 			return epoch.Verify(args[1], keys, want)
 		})
 		if err != nil {
 			return err
 		}
 		return a.print(t, func(w io.Writer) {
-			fmt.Fprintf(w, "%s is admitted as the primary of %s. Its token has epoch %d, and this machine has seen no later promotion\n", t.Primary, t.Cluster, t.Epoch)
+			fmt.Fprintf(w, "%s is admitted as the primary of %s. "+
+				"Its token has epoch %d, and this machine has seen no later promotion\n", t.Primary, t.Cluster, t.Epoch)
 		})
 	}
 }
 
 func (a *app) printToken(t *epoch.Token) error {
 	return a.print(t, func(w io.Writer) {
-		fmt.Fprintf(w, "%s on %s is the primary of %s in epoch %d (signed by %s)\n", t.Primary, t.Host, t.Cluster, t.Epoch, t.Witness)
+		fmt.Fprintf(w, "%s on %s is the primary of %s in epoch %d (signed by %s)\n",
+			t.Primary, t.Host, t.Cluster, t.Epoch, t.Witness)
 	})
 }

@@ -11,7 +11,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
@@ -19,6 +18,8 @@ import (
 	"github.com/quorate/quorate/witness/doctor"
 )
 
+// writeExplanation prints the current decision of the witnesses about a cluster, the rules that led
+// to it, and the next actions.
 func writeExplanation(w io.Writer, ex *api.Explanation) {
 	writeMessage(w, "", ex.Summary)
 	for _, text := range ex.Ineligible {
@@ -34,70 +35,87 @@ func writeExplanation(w io.Writer, ex *api.Explanation) {
 	}
 }
 
+// writeFindings prints a table with the result of each rule. An asterisk marks the decisive rule.
 func writeFindings(w io.Writer, findings []api.Finding, decisive string) {
 	t := &table{head: []string{"Rule", "Result", "Inputs", "Details"}}
 	for _, f := range findings {
-		t.add(f.Rule+textutil.Either(f.Rule == decisive, " *", ""), f.Verdict, dash(f.Inputs), f.Text)
+		rule := f.Rule
+		if rule == decisive {
+			rule += " *"
+		}
+		t.add(rule, f.Verdict, orDash(f.Inputs), f.Text)
 	}
 	t.write(w)
 }
 
-func (a *app) history(c *cobra.Command) action {
-	var which string
-	c.Flags().StringVar(&which, "id", "", "ID of the failover or switchover to show, or \"last\"")
+// showHistory defines the flags of `cluster history` and returns its action, which lists the
+// transitions (failovers and switchovers) of one or all clusters. With --id, it shows one
+// transition in detail.
+func (a *app) showHistory(c *cobra.Command) action {
+	var selector string
+	c.Flags().StringVar(&selector, "id", "", "ID of the failover or switchover to show, or \"last\"")
 	return func(ctx context.Context, args []string) error {
 		switch {
-		case len(args) == 0 && which != "":
-			return errors.New("--id requires a cluster name. Usage: witnessctl cluster history CLUSTER --id " + which)
+		case len(args) == 0 && selector != "":
+			return errors.New("--id requires a cluster name. Usage: witnessctl cluster history CLUSTER --id " +
+				selector)
 		case len(args) == 0:
-			return do(ctx, a, get("/v1/runs", nil), writeRuns)
+			return sendAndPrint(ctx, a, getCall("/v1/runs", nil), writeTransitions)
 		}
-		var h api.ClusterHistory
-		if err := a.get(ctx, path("clusters", args[0], "history"), nil, &h); err != nil {
+		var history api.ClusterHistory
+		if err := a.get(ctx, apiPath("clusters", args[0], "history"), nil, &history); err != nil {
 			return err
 		}
-		if which == "" {
-			return a.print(h, func(w io.Writer) { writeHistory(w, &h) })
+		if selector == "" {
+			return a.print(history, func(w io.Writer) { writeHistory(w, &history) })
 		}
-		run, err := findRun(&h, which)
+		run, err := findTransition(&history, selector)
 		if err != nil {
 			return err
 		}
-		body, err := fetch[adminapi.TransitionBody](ctx, a, path("clusters", args[0], "runs", fmt.Sprint(run.ID)))
+		body, err := fetchJSON[adminapi.TransitionBody](ctx, a,
+			apiPath("clusters", args[0], "runs", fmt.Sprint(run.ID)))
 		if err != nil {
 			return err
 		}
-		return a.print(body.Transition, func(w io.Writer) { writeStory(w, h.Cluster, &body.Transition) })
+		return a.print(body.Transition, func(w io.Writer) {
+			writeTransitionDetail(w, history.Cluster, &body.Transition)
+		})
 	}
 }
 
-func writeStory(w io.Writer, name string, run *timeline.TransitionDetail) {
+// writeTransitionDetail prints the timeline of one failover or switchover, the rules that changed
+// in each phase, and the related events.
+func writeTransitionDetail(w io.Writer, name string, transition *timeline.TransitionDetail) {
 	seen := map[string]bool{}
-	for i := range run.Phases {
-		run.Phases[i].Text = withoutRepeatedError(run.Phases[i].Text, seen)
+	for i := range transition.Phases {
+		transition.Phases[i].Text = withoutRepeatedError(transition.Phases[i].Text, seen)
 	}
-	_ = timeline.Write(w, run.Transition, name) // w is a buffer
+	_ = timeline.Write(w, transition.Transition, name) // A write to the output buffer cannot fail.
 	shown := map[string]api.Finding{}
-	for _, p := range run.Phases {
+	for _, p := range transition.Phases {
 		changed := slices.DeleteFunc(slices.Clone(p.Findings), func(f api.Finding) bool { return shown[f.Rule] == f })
 		if len(changed) == 0 {
 			continue
 		}
-		fmt.Fprintf(w, "safety rules checked in the phase %s (deciding rule: %s)%s:\n", p.Name, p.Rule,
-			textutil.Either(len(changed) < len(p.Findings), ", without the unchanged rules", ""))
+		note := ""
+		if len(changed) < len(p.Findings) {
+			note = ", without the unchanged rules"
+		}
+		fmt.Fprintf(w, "safety rules checked in the phase %s (deciding rule: %s)%s:\n", p.Name, p.Rule, note)
 		writeFindings(w, changed, p.Rule)
 		for _, f := range changed {
 			shown[f.Rule] = f
 		}
 	}
-	for _, ev := range run.Events {
+	for _, ev := range transition.Events {
 		ev.Text = withoutRepeatedError(ev.Text, seen)
-		fmt.Fprintln(w, eventLine(ev))
+		fmt.Fprintln(w, formatEvent(ev))
 	}
 }
 
-// withoutRepeatedError removes the sentences of a fencing error that are in seen, and adds the others to it.
-// Every retry of a power-off reports the same advice.
+// withoutRepeatedError removes the sentences of a fencing error that are in seen, and adds the
+// others to it. Every retry of a power-off reports the same advice.
 func withoutRepeatedError(text string, seen map[string]bool) string {
 	for _, result := range []string{" is unconfirmed", " was refused"} {
 		head, cause, found := strings.Cut(text, result+": ")
@@ -119,62 +137,75 @@ func withoutRepeatedError(text string, seen map[string]bool) string {
 	return text
 }
 
-func writeRuns(w io.Writer, list *api.TransitionList) {
-	readOnlyNote(w, &list.Meta)
+// writeTransitions prints the latest failovers and switchovers of all clusters.
+func writeTransitions(w io.Writer, list *api.TransitionList) {
+	writeReadOnlyNote(w, &list.Meta)
 	if len(list.Transitions) == 0 {
 		fmt.Fprintln(w, "no cluster has had a failover or a switchover")
 		return
 	}
 	t := &table{head: []string{"Cluster", "ID", "Kind", "From", "To", "State", "Started", "Duration"}}
 	for _, r := range list.Transitions {
-		t.add(r.Cluster, fmt.Sprint(r.ID), r.Kind, dash(r.From), dash(r.To), r.Outcome, when(r.Time), fmt.Sprintf("%.1f s", r.Seconds))
+		duration := fmt.Sprintf("%.1f s", r.Seconds)
+		started := formatTime(r.Time)
+		t.add(r.Cluster, fmt.Sprint(r.ID), r.Kind, orDash(r.From), orDash(r.To), r.Outcome, started, duration)
 	}
 	t.write(w)
 }
 
-func findRun(h *api.ClusterHistory, which string) (*api.Transition, error) {
+// findTransition returns the failover or switchover that selector names. The selector is a numeric
+// ID or "last".
+func findTransition(h *api.ClusterHistory, selector string) (*api.Transition, error) {
 	if len(h.Transitions) == 0 {
 		return nil, fmt.Errorf("%s has had no failover and no switchover", h.Cluster)
 	}
-	if which == "last" {
+	if selector == "last" {
 		return h.Transitions[len(h.Transitions)-1], nil
 	}
-	id, err := strconv.ParseUint(which, 10, 64)
+	id, err := strconv.ParseUint(selector, 10, 64)
 	if err != nil {
-		return nil, fmt.Errorf("--id must be the number of a failover or switchover, or \"last\", not %q", which)
+		return nil, fmt.Errorf("--id must be the number of a failover or switchover, or \"last\", not %q", selector)
 	}
 	for i := range h.Transitions {
 		if r := h.Transitions[i]; r.ID == id {
 			return r, nil
 		}
 	}
-	return nil, fmt.Errorf("%s has no failover or switchover with the ID %s. Run `witnessctl cluster history %s` to list them", h.Cluster, which, h.Cluster)
+	return nil, fmt.Errorf("%s has no failover or switchover with the ID %s. "+
+		"Run `witnessctl cluster history %s` to list them", h.Cluster, selector, h.Cluster)
 }
 
-func writeHistory(w io.Writer, h *api.ClusterHistory) {
-	readOnlyNote(w, &h.Meta)
-	if r := h.Removed; r != nil {
-		fmt.Fprintf(w, "%s was removed from the configuration on %s, in epoch %d, by %s\n", h.Cluster, when(r.Time), r.Epoch, dash(r.By))
+// writeHistory prints a table of the failovers and switchovers of one cluster.
+func writeHistory(w io.Writer, history *api.ClusterHistory) {
+	writeReadOnlyNote(w, &history.Meta)
+	if r := history.Removed; r != nil {
+		fmt.Fprintf(w, "%s was removed from the configuration on %s, in epoch %d, by %s\n",
+			history.Cluster, formatTime(r.Time), r.Epoch, orDash(r.By))
 	}
-	if len(h.Transitions) == 0 {
-		fmt.Fprintf(w, "%s has had no failover and no switchover\n", h.Cluster)
+	if len(history.Transitions) == 0 {
+		fmt.Fprintf(w, "%s has had no failover and no switchover\n", history.Cluster)
 		return
 	}
-	unseen := false
+	hasUnmeasuredOutage := false
 	t := &table{head: []string{"ID", "Kind", "From", "To", "Epoch", "State", "Started", "Outage", "By", "Reason"}}
-	for _, r := range h.Transitions {
+	for _, r := range history.Transitions {
 		epoch, began := fmt.Sprint(r.Epoch), "-"
 		if r.NewEpoch != 0 {
 			epoch += " → " + fmt.Sprint(r.NewEpoch)
 		}
 		if len(r.Phases) > 0 {
-			began = when(r.Phases[0].Time)
+			began = formatTime(r.Phases[0].Time)
 		}
-		unseen = unseen || r.State == cluster.TransitionCompleted && timeline.FormatOutage(r) == "-"
-		t.add(fmt.Sprint(r.ID), r.Kind, dash(r.From), dash(r.To), epoch, r.State, began, timeline.FormatOutage(r), dash(r.By), dash(strings.TrimSpace(r.Reason+" "+r.Ticket)))
+		outage := timeline.FormatOutage(r)
+		if r.State == cluster.TransitionCompleted && outage == "-" {
+			hasUnmeasuredOutage = true
+		}
+		reasonAndTicket := orDash(strings.TrimSpace(r.Reason + " " + r.Ticket))
+		from, to := orDash(r.From), orDash(r.To)
+		t.add(fmt.Sprint(r.ID), r.Kind, from, to, epoch, r.State, began, outage, orDash(r.By), reasonAndTicket)
 	}
 	t.write(w)
-	if unseen {
+	if hasUnmeasuredOutage {
 		fmt.Fprintln(w, "A dash under Outage means that the write outage was not measured.")
 	}
 }

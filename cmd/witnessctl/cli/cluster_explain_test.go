@@ -11,15 +11,15 @@ import (
 )
 
 func TestHistoryPrintsARepeatedErrorOnce(t *testing.T) {
-	story := &timeline.TransitionDetail{Transition: &api.Transition{}}
+	transition := &timeline.TransitionDetail{Transition: &api.Transition{}}
 	rules := []api.Finding{{Rule: "fence.device", Text: "db1 has a fence device"}}
 	for i := range 3 {
 		cause := fmt.Sprintf(" is unconfirmed: Error %d. Check the BMC.", i/2)
-		story.Phases = append(story.Phases, api.Phase{Text: "the attempt" + cause, Findings: rules})
-		story.Events = append(story.Events, &api.Event{Text: "the power-off" + cause})
+		transition.Phases = append(transition.Phases, api.Phase{Text: "the attempt" + cause, Findings: rules})
+		transition.Events = append(transition.Events, &api.Event{Text: "the power-off" + cause})
 	}
 	var out strings.Builder
-	writeStory(&out, "demo", story)
+	writeTransitionDetail(&out, "demo", transition)
 	for _, text := range []string{"Error 0", "Error 1", "Check the BMC", "db1 has a fence device"} {
 		must.Equal(t, strings.Count(out.String(), text), 1, text)
 	}

@@ -25,8 +25,8 @@ import (
 
 func (a *app) failoverCommand() command {
 	return command{
-		use: "failover CLUSTER", args: cobra.ExactArgs(1), complete: a.clusterNames, changes: asksReason,
-		flags: a.failover, short: "Fence the primary of a cluster and wait until a replica is promoted",
+		use: "failover CLUSTER", args: cobra.ExactArgs(1), complete: a.clusterNames, changes: reasonCheckedLater,
+		flags: a.runFailover, short: "Fence the primary of a cluster and wait until a replica is promoted",
 		long: `Power off the host of the primary, and wait until a replica is promoted. Writes that no
 replica has received are lost. The command shows the host and the expected data loss,
 and asks for confirmation. For a planned change, use "witnessctl switchover" instead.
@@ -66,9 +66,10 @@ Exit codes:
 }
 
 const (
-	// primaryRule refuses to power off a primary whose lease is valid.
-	primaryRule  = "fence.primary"
-	failoverPoll = 250 * time.Millisecond
+	// primaryRule is the safety rule that refuses to power off a primary whose lease is valid. A
+	// manual failover overrides it.
+	primaryRule          = "fence.primary"
+	failoverPollInterval = 250 * time.Millisecond
 )
 
 // failoverResults names the result of a failover for each exit code. Scripts depend on the names.
@@ -79,77 +80,90 @@ var failoverResults = map[int]string{
 
 // failoverReport is the output of `witnessctl failover`.
 type failoverReport struct {
-	Cluster         string       `json:"cluster"`
-	Result          string       `json:"result"` // It is one of failoverResults, "blocked" or "dry-run".
-	Error           string       `json:"error,omitempty"`
-	PreviousPrimary string       `json:"previous_primary,omitempty"`
-	Host            string       `json:"host,omitempty"` // The command fences this host, if any.
-	Candidates      []string     `json:"candidates,omitempty"`
-	DataLoss        string       `json:"expected_data_loss,omitempty"`
-	Request         uint64       `json:"request,omitempty"`
-	Primary         string       `json:"primary,omitempty"` // It is set only after an observed promotion.
-	Epoch           uint64       `json:"epoch"`
-	NextSteps       []api.Remedy `json:"next_steps,omitempty"`
+	Cluster         string   `json:"cluster"`
+	Result          string   `json:"result"` // Result is one of failoverResults, "blocked" or "dry-run".
+	Error           string   `json:"error,omitempty"`
+	PreviousPrimary string   `json:"previous_primary,omitempty"`
+	Host            string   `json:"host,omitempty"` // Host is the host that the command fences, if any.
+	Candidates      []string `json:"candidates,omitempty"`
+	DataLoss        string   `json:"expected_data_loss,omitempty"`
+	Request         uint64   `json:"request,omitempty"`
+	// Primary is set only after an observed promotion.
+	Primary   string       `json:"primary,omitempty"`
+	Epoch     uint64       `json:"epoch"`
+	NextSteps []api.Remedy `json:"next_steps,omitempty"`
 }
 
-// failoverRun is one run of `witnessctl failover`.
+// failoverRun is one run of `witnessctl failover`, which fences (powers off) the host of a primary
+// and waits until a replica is promoted. The epoch of a cluster increases with every promotion, so
+// the run compares epochs to detect a change of the primary.
 type failoverRun struct {
 	app                *app
-	order              ordering
+	options            requestOptions
 	force, yes, dryRun bool
 	report             failoverReport
-	// leaseDeadline is set while the power-off is unconfirmed. A primary that still has its lease at that
-	// time is considered to be running.
+	// leaseDeadline is set while the power-off is unconfirmed. A primary that still has its lease
+	// at that time is considered to be running.
 	leaseDeadline time.Time
 }
 
-func (a *app) failover(c *cobra.Command) action {
+// runFailover defines the flags of `witnessctl failover` and returns its action.
+func (a *app) runFailover(c *cobra.Command) action {
 	f := &failoverRun{app: a}
 	c.Flags().BoolVar(&f.force, "force", false, "fail over even if the primary is healthy")
 	c.Flags().BoolVar(&f.yes, "yes", false, "do not ask for confirmation")
 	c.Flags().BoolVar(&f.dryRun, "dry-run", false, "show what would happen, and change nothing")
-	c.Flags().DurationVar(&f.order.timeout, "timeout", 5*time.Minute,
+	c.Flags().DurationVar(&f.options.timeout, "timeout", 5*time.Minute,
 		"how long to wait for the power-off, and then for the promotion")
-	f.order.keyFlag(c)
+	f.options.addKeyFlag(c)
 	return func(ctx context.Context, args []string) error {
 		a.consistent = true // A witness without a quorum may name a former primary.
 		f.report.Cluster = args[0]
-		view, err := f.overview(ctx)
+		view, err := f.fetchOverview(ctx)
 		if err != nil {
 			return err
 		}
-		return f.finish(f.run(ctx, view))
+		return f.printReport(f.run(ctx, view))
 	}
 }
 
-func (f *failoverRun) overview(ctx context.Context) (*adminapi.ClusterOverview, error) {
-	return fetch[adminapi.ClusterOverview](ctx, f.app, path("clusters", f.report.Cluster, "overview"))
+func (f *failoverRun) fetchOverview(ctx context.Context) (*adminapi.ClusterOverview, error) {
+	return fetchJSON[adminapi.ClusterOverview](ctx, f.app, apiPath("clusters", f.report.Cluster, "overview"))
 }
 
-// progress writes a part of the dialog. With -o json it goes to the error output, so that the report
-// is the only document on standard output.
-func (f *failoverRun) progress(write func(io.Writer)) {
-	dialog := app{format: formatTable, out: textutil.Either(f.app.format == formatTable, f.app.out, f.app.err)}
+// writeProgress writes progress messages. With -o json or -o yaml they go to the error output, so
+// that the report is the only document on standard output.
+func (f *failoverRun) writeProgress(write func(io.Writer)) {
+	dialog := app{format: formatTable, out: f.app.out}
+	if f.app.format != formatTable {
+		dialog.out = f.app.err
+	}
 	_ = dialog.print(nil, write) // A closed output must not interrupt a failover.
 }
 
+// run performs the failover. It fences the primary if one is active, and then waits for a
+// promotion. If a failover is already in progress, it only waits. It refuses a corosync cluster,
+// and a cluster that is down and needs an operator.
 func (f *failoverRun) run(ctx context.Context, view *adminapi.ClusterOverview) error {
 	c := &view.Cluster
-	f.report.PreviousPrimary, f.report.Epoch = cmp.Or(c.Primary, c.LastPrimary), c.Epoch
+	f.report.PreviousPrimary = cmp.Or(c.Primary, c.LastPrimary)
+	f.report.Epoch = c.Epoch
 	hasOnePrimary := witness.Traits(&c.Policy).SinglePrimary
 	if hasOnePrimary && !hasActivePrimary(c) && c.Health.Status != health.Failover {
-		return f.blocked(c)
+		return f.blockedError(c)
 	}
-	f.progress(func(w io.Writer) { writeMessage(w, healthLabel(&c.Health), c.Health.Reason) })
+	f.writeProgress(func(w io.Writer) { writeMessage(w, healthLabel(&c.Health), c.Health.Reason) })
 	switch {
 	case !hasOnePrimary:
 		f.report.NextSteps = append(slices.Clone(c.Health.NextSteps), api.Remedy{
-			Text:    "to preview a failover that powers off the active node and moves its resources to TARGET (a member or a site):",
+			Text: "to preview a failover that powers off the active node and moves its resources to TARGET (a " +
+				"member or a site):",
 			Command: "witnessctl plan run " + c.Name + " --failover --to TARGET --dry-run",
 		})
-		return failoverRefusal("cannot fail over %s. It is a corosync cluster, so Pacemaker decides where its resources run", c.Name)
+		return failoverRefusal("cannot fail over %s. It is a corosync cluster, "+
+			"so Pacemaker decides where its resources run", c.Name)
 	case hasActivePrimary(c):
-		if err := f.fence(ctx, view); err != nil || f.dryRun {
+		if err := f.fencePrimary(ctx, view); err != nil || f.dryRun {
 			return err
 		}
 	case f.dryRun:
@@ -163,55 +177,79 @@ func hasActivePrimary(c *adminapi.ClusterView) bool {
 	return c.Primary != "" && c.PendingFence == nil && c.Health.Status != health.Failover
 }
 
-// isPrimaryFailing reports whether the primary itself is unresponsive or unhealthy. A cluster can also
-// be suspect for other reasons, such as an unreachable replica.
+// isPrimaryFailing reports whether the primary itself is unresponsive or unhealthy. A cluster can
+// also be suspect for other reasons, such as an unreachable replica.
 func isPrimaryFailing(c *adminapi.ClusterView) bool {
 	isUnhealthy := func(m api.MemberView) bool { return m.Name == c.Primary && !m.Ready }
 	return c.Health.Cause == health.CausePrimaryUnresponsive || slices.ContainsFunc(c.Members, isUnhealthy)
 }
 
+// failoverRefusal returns an error with the exit code ExitRefused.
 func failoverRefusal(format string, args ...any) error {
 	return &exitError{ExitRefused, fmt.Errorf(format, args...)}
 }
 
-// blocked returns the error for a failover that cannot continue without an operator.
-func (f *failoverRun) blocked(c *adminapi.ClusterView) error {
+// blockedError records in the report that the failover cannot continue without an operator, and
+// returns the error for that.
+func (f *failoverRun) blockedError(c *adminapi.ClusterView) error {
 	f.report.NextSteps = append(slices.Clone(c.Health.NextSteps), explainStep(c.Name))
 	f.report.Result = "blocked"
-	code := textutil.Either(c.Health.Cause == health.CauseFencingUnconfirmed, ExitUnconfirmed, ExitRefused)
-	return &exitError{code, fmt.Errorf("cannot fail over %s without an operator's action. Current state: %s", c.Name, c.Health.Reason)}
+	code := ExitRefused
+	if c.Health.Cause == health.CauseFencingUnconfirmed {
+		code = ExitUnconfirmed
+	}
+	return &exitError{
+		code,
+		fmt.Errorf("cannot fail over %s without an operator's action. Current state: %s", c.Name, c.Health.Reason),
+	}
 }
 
+// explainStep returns the advice to run `cluster explain` for a cluster.
 func explainStep(name string) api.Remedy {
 	return api.Remedy{Text: "to see the state and the safety rules:", Command: "witnessctl cluster explain " + name}
 }
 
-// failoverObstacle returns why an active primary must not be fenced, or nil, and the steps to take instead.
-// The witnesses check the primary and its replicas again, under [cluster.RuleFailoverTarget].
-func failoverObstacle(view *adminapi.ClusterOverview, force bool) ([]api.Remedy, error) {
+// checkFailoverAllowed returns an error if the active primary must not be fenced, together with the
+// steps to take instead.
+//
+// A primary is powered off only if its fence device works and a replica would be promoted, because
+// the cluster would otherwise be left without a primary. A primary that is not failing also needs
+// force. The witnesses check the primary and its replicas again, under
+// [cluster.RuleFailoverTarget].
+func checkFailoverAllowed(view *adminapi.ClusterOverview, force bool) ([]api.Remedy, error) {
 	c := &view.Cluster
 	switchover := []api.Remedy{{
 		Text:    "to move the primary gracefully, without a power-off:",
 		Command: "witnessctl switchover " + c.Name + " --reason 'planned switchover'",
 	}}
-	// A user who may not see the host gets no paths. The witnesses then judge the fence devices alone.
-	paths := slices.DeleteFunc(slices.Clone(view.FencePaths), func(p api.FencePathView) bool { return p.Host != c.PrimaryHost })
+	// A user who may not see the host gets no fence paths. In that case only the witnesses check
+	// the fence devices.
+	paths := slices.DeleteFunc(slices.Clone(view.FencePaths), func(p api.FencePathView) bool {
+		return p.Host != c.PrimaryHost
+	})
 	isUsable := func(p api.FencePathView) bool { return p.Status == "tested" || p.Status == "untested" }
 	canFence := len(paths) == 0 || slices.ContainsFunc(paths, isUsable)
 	switch {
 	case c.Maintenance != nil || c.Health.Cause == health.CausePaused:
-		return c.Health.NextSteps, failoverRefusal("cannot fail over %s in maintenance mode. No replica would be promoted", c.Name)
+		return c.Health.NextSteps, failoverRefusal("cannot fail over %s in maintenance mode. "+
+			"No replica would be promoted", c.Name)
 	case c.Health.Status == health.Switchover:
-		return nil, failoverRefusal("cannot fail over %s during a switchover. Wait until the switchover has ended", c.Name)
+		return nil, failoverRefusal("cannot fail over %s during a switchover. Wait until the switchover has ended",
+			c.Name)
 	case !witness.AllKinds.Of(&c.Policy).UsesFenceDevices(&c.Policy):
-		return switchover, failoverRefusal("cannot fail over %s with this command, which powers off the primary's host. "+
+		return switchover, failoverRefusal("cannot fail over %s with this command, "+
+			"which powers off the primary's host. "+
 			"The cluster has `fencing: %s`, so the witnesses do not power off its hosts. "+
 			"If the primary fails, a failover can start only after the primary has lost its lease",
 			c.Name, c.Policy.Fencing)
 	case !canFence:
-		check := api.Remedy{Text: "to see the fence devices and their errors:", Command: "witnessctl fence status " + c.PrimaryHost}
+		check := api.Remedy{
+			Text:    "to see the fence devices and their errors:",
+			Command: "witnessctl fence status " + c.PrimaryHost,
+		}
 		return append(switchover, check),
-			failoverRefusal("cannot fail over %s. The primary's host %s has no working fence device", c.Name, c.PrimaryHost)
+			failoverRefusal("cannot fail over %s. The primary's host %s has no working fence device",
+				c.Name, c.PrimaryHost)
 	case view.Forecast.Outcome != forecast.Failover:
 		return append(slices.Clone(c.Health.NextSteps), explainStep(c.Name)),
 			failoverRefusal("cannot fail over %s, because no replica would be promoted. %s",
@@ -227,53 +265,66 @@ func failoverObstacle(view *adminapi.ClusterOverview, force bool) ([]api.Remedy,
 	return nil, nil
 }
 
-// fence shows the consequences, asks for confirmation, and powers off the host of the primary.
-func (f *failoverRun) fence(ctx context.Context, view *adminapi.ClusterOverview) error {
-	a, c := f.app, &view.Cluster
-	request := api.FenceRequest{Op: "off", Host: c.PrimaryHost, By: a.by, Reason: a.reason, Override: []string{primaryRule}}
-	request.Failover = &api.FailoverTarget{Cluster: c.Name, Epoch: c.Epoch}
-	if err := f.check(ctx, view, request); err != nil {
+// fencePrimary shows the consequences, asks for confirmation, and powers off the host of the
+// primary. The request names the current epoch, so the witnesses refuse it if the primary has
+// changed.
+//
+// It also returns nil for an unconfirmed power-off that may have worked. leaseDeadline is set in
+// that case.
+func (f *failoverRun) fencePrimary(ctx context.Context, view *adminapi.ClusterOverview) error {
+	a, current := f.app, &view.Cluster
+	request := api.FenceRequest{
+		Op:       "off",
+		Host:     current.PrimaryHost,
+		By:       a.by,
+		Reason:   a.reason,
+		Override: []string{primaryRule},
+	}
+	request.Failover = &api.FailoverTarget{Cluster: current.Name, Epoch: current.Epoch}
+	if err := f.checkPowerOffAllowed(ctx, view, request); err != nil {
 		return err
 	}
-	f.report.Host, f.report.Candidates = c.PrimaryHost, view.Forecast.Candidates
+	f.report.Host = current.PrimaryHost
+	f.report.Candidates = view.Forecast.Candidates
 	if scenarios := view.Forecast.Scenarios; len(scenarios) > 0 {
 		f.report.DataLoss = scenarios[0].LossText
 	}
-	f.progress(func(w io.Writer) { f.writePlan(w, view) })
+	f.writeProgress(func(w io.Writer) { f.writePlan(w, view) })
 	switch {
 	case f.dryRun:
 		return nil
 	case strings.TrimSpace(a.reason) == "":
 		return errNoReason
 	case !f.yes:
-		if err := f.confirm(ctx, c, request); err != nil {
+		if err := f.confirmAndRecheck(ctx, current, request); err != nil {
 			return err
 		}
 	}
 
-	f.progress(func(w io.Writer) { fmt.Fprintf(w, "Fencing %s.\n", request.Host) })
-	request.IdempotencyKey = f.order.idempotencyKey()
+	f.writeProgress(func(w io.Writer) { fmt.Fprintf(w, "Fencing %s.\n", request.Host) })
+	request.IdempotencyKey = f.options.idempotencyKey()
 	var body adminapi.RequestStatusBody
-	err := a.send(ctx, post("/v1/fences", request).repeatable(), &body)
+	err := a.send(ctx, postCall("/v1/fences", request).asRepeatable(), &body)
 	if ended, ok := errors.AsType[*api.Error](err); ok && ended.Code == api.CodeUnconfirmed {
-		// The power-off failed before the witness responded. The error lacks the outcome, so follow fetches it.
+		// The power-off failed before the witness responded. The error lacks the outcome, so the
+		// request is marked as pending, which makes awaitRequest fetch it.
 		body.Request = &api.Request{ID: ended.Request, Status: api.StatusPending}
 	} else if err != nil {
 		return err
 	}
 	f.report.Request = body.Request.ID
-	if err := a.follow(ctx, f.order.timeout, &body); err != nil {
+	if err := a.awaitRequest(ctx, f.options.timeout, &body); err != nil {
 		return err
 	}
 	if mayHavePoweredOff(&body) && view.Lease != nil {
 		f.expectLeaseExpiry(body.Request, time.Duration(view.Lease.TTL)*time.Second)
 		return nil
 	}
-	if err := verdict(&body, f.order.timeout); err != nil {
-		f.report.NextSteps = []api.Remedy{explainStep(c.Name)}
+	if err := requestOutcomeError(&body, f.options.timeout); err != nil {
+		f.report.NextSteps = []api.Remedy{explainStep(current.Name)}
 		return err
 	}
-	f.progress(func(w io.Writer) { fmt.Fprintf(w, "%s is confirmed off.\n", request.Host) })
+	f.writeProgress(func(w io.Writer) { fmt.Fprintf(w, "%s is confirmed off.\n", request.Host) })
 	return nil
 }
 
@@ -283,35 +334,44 @@ func mayHavePoweredOff(body *adminapi.RequestStatusBody) bool {
 	return isUnknown && body.Request.Status == cluster.StatusFailed
 }
 
-// expectLeaseExpiry continues after an unconfirmed power-off. If the host is off, its lease expires, and
-// the witnesses then fence it again and fail over without a further request.
+// expectLeaseExpiry continues after an unconfirmed power-off. If the host is off, its lease
+// expires, and the witnesses then fence it again and fail over without a further request.
 func (f *failoverRun) expectLeaseExpiry(request *api.Request, ttl time.Duration) {
 	f.leaseDeadline = time.Now().Add(2 * ttl) // A new Raft leader restarts the TTL, so allow for one election.
-	f.progress(func(w io.Writer) {
-		writeMessage(w, "", fmt.Sprintf("The power-off of %s is not confirmed yet. Cause: %s", request.Host, request.Message))
+	f.writeProgress(func(w io.Writer) {
+		writeMessage(w, "",
+			fmt.Sprintf("The power-off of %s is not confirmed yet. Cause: %s", request.Host, request.Message))
 		fmt.Fprintf(w, "If %s is off, the failover continues when the lease of %s expires (TTL %s).\n",
 			request.Host, f.report.PreviousPrimary, textutil.FormatAge(ttl))
 	})
 }
 
-// unconfirmed returns the error for a power-off that was never confirmed.
-func (f *failoverRun) unconfirmed(detail string) error {
+// unconfirmedError adds a next step to the report, and returns the error for a power-off that was
+// never confirmed.
+func (f *failoverRun) unconfirmedError(detail string) error {
 	r := &f.report
-	check := api.Remedy{Text: "to see the fence devices and their errors:", Command: "witnessctl fence status " + r.Host}
+	check := api.Remedy{
+		Text:    "to see the fence devices and their errors:",
+		Command: "witnessctl fence status " + r.Host,
+	}
 	r.NextSteps = append(r.NextSteps, check)
 	return &exitError{ExitUnconfirmed, fmt.Errorf("the power-off of %s is unconfirmed, and %s has not failed over. %s",
 		r.Host, r.Cluster, detail)}
 }
 
-// check returns an error if the command or the witnesses would refuse the power-off.
-func (f *failoverRun) check(ctx context.Context, view *adminapi.ClusterOverview, request api.FenceRequest) error {
+// checkPowerOffAllowed returns an error if the command or the witnesses would refuse the power-off.
+// It sends the request as a dry run, which changes nothing.
+func (f *failoverRun) checkPowerOffAllowed(
+	ctx context.Context, view *adminapi.ClusterOverview, request api.FenceRequest,
+) error {
 	var err error
-	if f.report.NextSteps, err = failoverObstacle(view, f.force); err != nil {
+	if f.report.NextSteps, err = checkFailoverAllowed(view, f.force); err != nil {
 		return err
 	}
-	request.DryRun, request.Reason = true, cmp.Or(strings.TrimSpace(request.Reason), "dry run")
+	request.DryRun = true
+	request.Reason = cmp.Or(strings.TrimSpace(request.Reason), "dry run")
 	var body adminapi.RequestStatusBody
-	if err := f.app.send(ctx, post("/v1/fences", request).repeatable(), &body); err != nil {
+	if err := f.app.send(ctx, postCall("/v1/fences", request).asRepeatable(), &body); err != nil {
 		return err
 	}
 	if body.Preview == nil {
@@ -324,61 +384,71 @@ func (f *failoverRun) check(ctx context.Context, view *adminapi.ClusterOverview,
 	return nil
 }
 
+// writePlan prints the host that will be powered off, the candidates for promotion and the expected
+// data loss. It warns if the fence device is untested.
 func (f *failoverRun) writePlan(w io.Writer, view *adminapi.ClusterOverview) {
 	r := &f.report
-	fmt.Fprintf(w, "Power off:           %s, which runs the primary %s, without a shutdown\n", r.Host, r.PreviousPrimary)
+	fmt.Fprintf(w, "Power off:           %s, which runs the primary %s, without a shutdown\n",
+		r.Host, r.PreviousPrimary)
 	fmt.Fprintf(w, "New primary:         %s\n", strings.Join(r.Candidates, " or "))
 	fmt.Fprintf(w, "Expected data loss:  %s\n", cmp.Or(r.DataLoss, "unknown"))
-	if devices, isTested := firstLevel(view.FencePaths, r.Host); len(devices) > 0 && !isTested {
+	if devices, isTested := firstLevelDevices(view.FencePaths, r.Host); len(devices) > 0 && !isTested {
 		ttl := ""
 		if view.Lease != nil {
 			ttl = " (TTL " + textutil.FormatAge(time.Duration(view.Lease.TTL)*time.Second) + ")"
 		}
 		fmt.Fprintf(w, "warning: the fence device of %s is untested, so it may control another machine\n", r.Host)
-		fmt.Fprintf(w, "warning: because the device is untested, the failover may wait until the lease of %s has expired%s\n", r.PreviousPrimary, ttl)
+		fmt.Fprintf(w,
+			"warning: because the device is untested, the failover may wait until the lease of %s has expired%s\n",
+			r.PreviousPrimary, ttl)
 	}
 }
 
-// confirm asks for the name of the cluster. It then repeats the checks, because the prompt may have
-// been open for a long time.
-func (f *failoverRun) confirm(ctx context.Context, before *adminapi.ClusterView, request api.FenceRequest) error {
+// confirmAndRecheck asks for the name of the cluster. It then repeats the checks, because the
+// prompt may have been open for a long time.
+func (f *failoverRun) confirmAndRecheck(
+	ctx context.Context, before *adminapi.ClusterView, request api.FenceRequest,
+) error {
 	if !isTerminal(f.app.stdin) {
-		return fmt.Errorf("a failover powers off %s and needs confirmation. There is no terminal, so pass --yes", request.Host)
+		return fmt.Errorf("a failover powers off %s and needs confirmation. There is no terminal, so pass --yes",
+			request.Host)
 	}
-	answer, err := f.app.line("Type the name of the cluster to continue: ", false)
+	answer, err := f.app.promptLine("Type the name of the cluster to continue: ", false)
 	if err != nil || strings.TrimSpace(answer) != before.Name {
 		return errors.New("the failover was not confirmed, so nothing was changed")
 	}
-	view, err := f.overview(ctx)
+	view, err := f.fetchOverview(ctx)
 	if err != nil {
 		return err
 	}
 	if now := &view.Cluster; now.Epoch != before.Epoch || !hasActivePrimary(now) {
-		return failoverRefusal("%s was not fenced, because the state of %s changed before you confirmed. Run the command again",
+		return failoverRefusal("%s was not fenced, because the state of %s changed before you confirmed. "+
+			"Run the command again",
 			request.Host, before.Name)
 	}
-	return f.check(ctx, view, request)
+	return f.checkPowerOffAllowed(ctx, view, request)
 }
 
-// awaitPromotion returns nil only after it has seen a working primary other than the previous one.
+// awaitPromotion polls the cluster until the failover has ended or the timeout has passed. It
+// returns nil only after it has seen a working primary other than the previous one.
 func (f *failoverRun) awaitPromotion(ctx context.Context) error {
 	r := &f.report
-	f.progress(func(w io.Writer) { fmt.Fprintln(w, "Waiting for a replica to be promoted.") })
-	deadline := time.Now().Add(f.order.timeout)
+	f.writeProgress(func(w io.Writer) { fmt.Fprintln(w, "Waiting for a replica to be promoted.") })
+	deadline := time.Now().Add(f.options.timeout)
 	var last health.Health
 	for {
-		view, err := f.overview(ctx)
+		view, err := f.fetchOverview(ctx)
 		if err == nil { // An error may be caused by a Raft election, so the loop continues.
 			c := &view.Cluster
-			if isOver, err := f.outcome(c); isOver {
+			if isOver, err := f.checkOutcome(c); isOver {
 				return err
 			}
 			if last.Cause != "" && last.Cause != c.Health.Cause {
-				f.progress(func(w io.Writer) { writeMessage(w, healthLabel(&c.Health), c.Health.Reason) })
+				f.writeProgress(func(w io.Writer) { writeMessage(w, healthLabel(&c.Health), c.Health.Reason) })
 			}
 			last = c.Health
 		}
-		if time.Now().Before(deadline) && retry.Sleep(ctx, failoverPoll) {
+		if time.Now().Before(deadline) && retry.Sleep(ctx, failoverPollInterval) {
 			continue
 		}
 		r.NextSteps = append(slices.Clone(last.NextSteps), explainStep(r.Cluster))
@@ -386,16 +456,18 @@ func (f *failoverRun) awaitPromotion(ctx context.Context) error {
 			return err
 		}
 		if !f.leaseDeadline.IsZero() {
-			return f.unconfirmed("The command stopped waiting, but the failover can still complete. Last state: " +
+			return f.unconfirmedError("The command stopped waiting, but the failover can still complete. Last state: " +
 				cmp.Or(last.Reason, "unknown"))
 		}
-		return fmt.Errorf("the command stopped waiting before %s had a new primary. The failover was not canceled. Last state: %s",
+		return fmt.Errorf("the command stopped waiting before %s had a new primary. The failover was not canceled. "+
+			"Last state: %s",
 			r.Cluster, cmp.Or(last.Reason, "unknown"))
 	}
 }
 
-// outcome reports whether the failover has ended, and returns an error unless it has succeeded.
-func (f *failoverRun) outcome(c *adminapi.ClusterView) (isOver bool, err error) {
+// checkOutcome reports whether the failover has ended. If it has, err is nil only if a different
+// member is the primary and is ready. In that case the new primary is recorded in the report.
+func (f *failoverRun) checkOutcome(c *adminapi.ClusterView) (isOver bool, err error) {
 	r := &f.report
 	isReady := slices.ContainsFunc(c.Members, func(m api.MemberView) bool { return m.Promoted && m.Ready })
 	if c.Primary != r.PreviousPrimary || c.Epoch != r.Epoch {
@@ -403,12 +475,12 @@ func (f *failoverRun) outcome(c *adminapi.ClusterView) (isOver bool, err error) 
 	}
 	switch {
 	case c.PendingFence != nil && c.Health.Status != health.Failover:
-		return true, f.blocked(c)
+		return true, f.blockedError(c)
 	case hasActivePrimary(c) && !f.leaseDeadline.IsZero():
 		if time.Now().Before(f.leaseDeadline) {
 			return false, nil
 		}
-		return true, f.unconfirmed(fmt.Sprintf("The primary %s still has its lease, so %s is probably running. "+
+		return true, f.unconfirmedError(fmt.Sprintf("The primary %s still has its lease, so %s is probably running. "+
 			"Check that the fence device works and controls this host", c.Primary, r.Host))
 	case !hasActivePrimary(c) || !isReady:
 		return false, nil
@@ -417,7 +489,8 @@ func (f *failoverRun) outcome(c *adminapi.ClusterView) (isOver bool, err error) 
 	case c.Primary == r.PreviousPrimary:
 		return true, fmt.Errorf("%s did not fail over. %s has become the primary again", c.Name, c.Primary)
 	}
-	r.Primary, r.Epoch = c.Primary, c.Epoch
+	r.Primary = c.Primary
+	r.Epoch = c.Epoch
 	if r.Host != "" {
 		r.NextSteps = []api.Remedy{{
 			Text:    "to power on the host of the old primary again:",
@@ -427,8 +500,8 @@ func (f *failoverRun) outcome(c *adminapi.ClusterView) (isOver bool, err error) 
 	return true, nil
 }
 
-// finish prints the report and returns the error with which the program exits.
-func (f *failoverRun) finish(err error) error {
+// printReport prints the report and returns the error with which the program exits.
+func (f *failoverRun) printReport(err error) error {
 	r := &f.report
 	switch {
 	case err != nil:
@@ -437,8 +510,8 @@ func (f *failoverRun) finish(err error) error {
 		r.Result = "dry-run"
 	}
 	r.Result = cmp.Or(r.Result, failoverResults[exitCode(err)])
-	if codeOf(err) != "" {
-		err = &reported{err} // The report is the only document on standard output.
+	if apiErrorCode(err) != "" {
+		err = &alreadyPrintedError{err} // The report is the only document on standard output.
 	}
 	printErr := f.app.print(r, func(w io.Writer) {
 		switch {
@@ -455,7 +528,7 @@ func (f *failoverRun) finish(err error) error {
 	if err == nil {
 		return printErr
 	}
-	code := f.app.exit(err) // The next steps belong below the error.
+	code := f.app.reportError(err) // The next steps belong below the error.
 	doctor.WriteRemedies(f.app.err, r.NextSteps)
 	return &exitError{code: code}
 }

@@ -17,21 +17,22 @@ import (
 const forcedFailover = "failover demo --force --yes --reason test"
 
 // promoteWhenReleased lets pg2 take the leader key as soon as it is free, as Patroni would.
-func (tr *trio) promoteWhenReleased() {
-	tr.t.Cleanup(tr.mem.RunOnChange(func() {
-		if tr.mem.State().Cluster("demo").Primary == "" {
-			tr.event("pg2 takes over")
-			tr.mem.Put(tr.t, "members/pg2", `{"role":"master","state":"running","xlog_location":5000000}`, 2)
+func (fx *fixture) promoteWhenReleased() {
+	fx.t.Cleanup(fx.mem.RunOnChange(func() {
+		if fx.mem.State().Cluster("demo").Primary == "" {
+			fx.triggerEvent("pg2 takes over")
+			fx.mem.Put(fx.t, "members/pg2", `{"role":"master","state":"running","xlog_location":5000000}`, 2)
 		}
 	}))
 }
 
 // markDeviceTested records that the BMC of the primary was seen to power off its host.
-func (tr *trio) markDeviceTested() {
+func (fx *fixture) markDeviceTested() {
 	seen := host.Observation{Kind: host.SignalPower, Host: "db1", Device: "bmc1", FollowsHost: true}
-	tr.apply(host.Observe{Witness: "w1", Items: []host.Observation{seen}})
+	fx.applyCommand(host.Observe{Witness: "w1", Items: []host.Observation{seen}})
 }
 
+// wantParts fails the test unless out contains every part.
 func wantParts(t *testing.T, out string, parts ...string) {
 	t.Helper()
 	for _, part := range parts {
@@ -93,7 +94,12 @@ func TestFailoverChangesNothing(t *testing.T) {
 			"unconfirmed power-off",
 			[]string{"bmc silent", "pg1 dies", "a minute passes", "a minute passes"},
 			forcedFailover,
-			[]string{"cannot fail over demo without an operator", "failover is blocked", "$ witnessctl fence confirm-off db1", "[exit 5]"},
+			[]string{
+				"cannot fail over demo without an operator",
+				"failover is blocked",
+				"$ witnessctl fence confirm-off db1",
+				"[exit 5]",
+			},
 		},
 		{
 			"blocked by a rule",
@@ -103,54 +109,54 @@ func TestFailoverChangesNothing(t *testing.T) {
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			w := newWalker(t)
-			w.event("power-on is manual")
+			w := newRemediationFixture(t)
+			w.triggerEvent("power-on is manual")
 			for _, event := range c.events {
-				w.do(event)
+				w.performStep(event)
 			}
-			w.event("leader asleep") // From here on, only the command could change the state.
+			w.triggerEvent("leader asleep") // From here on, only the command could change the state.
 			before := w.mem.State().Index
-			wantParts(t, w.command(c.command), c.want...)
+			wantParts(t, w.runCommand(c.command), c.want...)
 			must.Equal(t, w.mem.State().Index, before, "the Raft log index")
 		})
 	}
 }
 
 func TestFailoverRespectsTheFencingPolicy(t *testing.T) {
-	tr := newTrio(t)
+	fx := newFixture(t)
 	view := must.Get((&failoverRun{
-		app: &app{servers: []string{tr.urls["UP"]}}, report: failoverReport{Cluster: "demo"},
-	}).overview(t.Context()))(t)
+		app: &app{servers: []string{fx.urls["UP"]}}, report: failoverReport{Cluster: "demo"},
+	}).fetchOverview(t.Context()))(t)
 	for policy, isAllowed := range map[string]bool{
 		cluster.FencingRequired: true, cluster.FencingSelf: false, cluster.FencingNone: false,
 	} {
 		view.Cluster.Policy.Fencing = policy
-		if _, err := failoverObstacle(view, true); (err == nil) != isAllowed {
+		if _, err := checkFailoverAllowed(view, true); (err == nil) != isAllowed {
 			t.Errorf("fencing: %s: %v", policy, err)
 		}
 	}
 }
 
 func TestFailoverNeedsForceIfOnlyAReplicaIsSuspect(t *testing.T) {
-	tr := newTrio(t)
+	fx := newFixture(t)
 	view := must.Get((&failoverRun{
-		app: &app{servers: []string{tr.urls["UP"]}}, report: failoverReport{Cluster: "demo"},
-	}).overview(t.Context()))(t)
+		app: &app{servers: []string{fx.urls["UP"]}}, report: failoverReport{Cluster: "demo"},
+	}).fetchOverview(t.Context()))(t)
 	view.Cluster.Health.Status = "suspect"
 	view.Cluster.Health.Reason = "pg2 is unreachable"
-	_, err := failoverObstacle(view, false)
+	_, err := checkFailoverAllowed(view, false)
 	if err == nil {
 		t.Fatal("a working primary would be powered off without --force")
 	}
 	must.Contain(t, err.Error(), "has not failed", "pg2 is unreachable")
-	must.Get(failoverObstacle(view, true))(t)
+	must.Get(checkFailoverAllowed(view, true))(t)
 }
 
 func TestFailoverOfAHealthyPrimary(t *testing.T) {
-	tr := newTrio(t)
-	tr.markDeviceTested()
-	tr.promoteWhenReleased()
-	out := tr.command(forcedFailover + " -o json")
+	fx := newFixture(t)
+	fx.markDeviceTested()
+	fx.promoteWhenReleased()
+	out := fx.runCommand(forcedFailover + " -o json")
 	document, _, _ := strings.Cut(out, "\n! ")
 	var r failoverReport
 	must.NoError(t, json.Unmarshal([]byte(document), &r))
@@ -159,7 +165,7 @@ func TestFailoverOfAHealthyPrimary(t *testing.T) {
 	}
 	must.Equal(t, r.Host, "db1")
 	must.Equal(t, r.Primary, "pg2")
-	must.Equal(t, len(tr.mem.State().Host("db1").PowerOffTimes), 1, "power-offs of db1")
+	must.Equal(t, len(fx.mem.State().Host("db1").PowerOffTimes), 1, "power-offs of db1")
 	must.Equal(t, strings.Contains(out, "untested"), false, out)
 }
 
@@ -170,23 +176,27 @@ func TestFailoverWithAnUntestedDeviceWaitsForTheLease(t *testing.T) {
 		want   string
 	}{
 		"promoted": {[]string{"pg1 dies"}, ExitOK, "Failover completed: pg2 is the primary of demo (epoch 2)."},
-		"blocked":  {[]string{"patroni is paused", "pg1 dies"}, ExitRefused, "cannot fail over demo without an operator"},
+		"blocked": {
+			[]string{"patroni is paused", "pg1 dies"},
+			ExitRefused,
+			"cannot fail over demo without an operator",
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newWalker(t)
-			t.Cleanup(w.mem.RunOnChange(w.work))
+			w := newRemediationFixture(t)
+			t.Cleanup(w.mem.RunOnChange(w.runUntilIdle))
 			w.promoteWhenReleased()
-			out := new(watcher)
+			out := new(outputRecorder)
 			code := make(chan int, 1)
 			go func() { code <- Run(t.Context(), strings.Fields(forcedFailover), strings.NewReader(""), out, out) }()
-			out.until(t, "Waiting for a replica to be promoted.")
+			out.waitFor(t, "Waiting for a replica to be promoted.")
 			select {
 			case <-code:
 				t.Fatalf("the command ended while the lease was valid:\n%s", out)
-			case <-time.After(3 * failoverPoll):
+			case <-time.After(3 * failoverPollInterval):
 			}
 			for _, event := range c.events {
-				w.happen(event)
+				w.simulateEvent(event)
 			}
 			must.Equal(t, <-code, c.code, out)
 			before, after, _ := strings.Cut(out.String(), "Fencing db1.")
@@ -197,72 +207,75 @@ func TestFailoverWithAnUntestedDeviceWaitsForTheLease(t *testing.T) {
 	}
 }
 
-// An untested device may have powered off another machine, and the primary then keeps renewing its lease.
+// An untested device may have powered off another machine, and the primary then keeps renewing its
+// lease.
 func TestFailoverEndsIfThePrimaryKeepsItsLease(t *testing.T) {
-	tr := newTrio(t)
+	fx := newFixture(t)
 	f := &failoverRun{
-		app:           &app{servers: []string{tr.urls["UP"]}},
+		app:           &app{servers: []string{fx.urls["UP"]}},
 		report:        failoverReport{Cluster: "demo", PreviousPrimary: "pg1", Host: "db1", Epoch: 1},
 		leaseDeadline: time.Now().Add(-time.Second),
 	}
-	isOver, err := f.outcome(&must.Get(f.overview(t.Context()))(t).Cluster)
+	isOver, err := f.checkOutcome(&must.Get(f.fetchOverview(t.Context()))(t).Cluster)
 	must.Equal(t, isOver, true)
 	must.Equal(t, exitCode(err), ExitUnconfirmed)
 	must.Contain(t, err.Error(), "pg1 still has its lease")
 }
 
 func TestFailoverOfASuspectPrimaryNeedsNoForce(t *testing.T) {
-	w := newWalker(t)
-	w.mem.Put(t, "members/pg1", `{"role":"master","state":"crashed","xlog_location":5000000}`, w.lease("pg1"))
+	w := newRemediationFixture(t)
+	w.mem.Put(t, "members/pg1", `{"role":"master","state":"crashed","xlog_location":5000000}`, w.memberLease("pg1"))
 	w.markDeviceTested()
 	w.promoteWhenReleased()
-	wantParts(t, w.command("failover demo --yes --reason test"),
+	wantParts(t, w.runCommand("failover demo --yes --reason test"),
 		"suspect: demo:", "db1 is confirmed off.", "Failover completed: pg2 is the primary of demo (epoch 2).")
 }
 
-// Patroni takes the leader key first, and promotes PostgreSQL afterwards. That promotion can fail.
+// Patroni takes the leader key first, and promotes PostgreSQL afterward. That promotion can fail,
+// so the key alone does not complete a failover.
 func TestTheLeaderKeyAloneIsNoSuccess(t *testing.T) {
-	tr := newTrio(t)
-	tr.markDeviceTested()
-	t.Cleanup(tr.mem.RunOnChange(func() {
-		if tr.mem.State().Cluster("demo").Primary == "" {
-			tr.event("pg2 takes over")
+	fx := newFixture(t)
+	fx.markDeviceTested()
+	t.Cleanup(fx.mem.RunOnChange(func() {
+		if fx.mem.State().Cluster("demo").Primary == "" {
+			fx.triggerEvent("pg2 takes over")
 		}
 	}))
-	wantParts(t, tr.command(forcedFailover+" --timeout 2s"), "stopped waiting before demo had a new primary", "[exit 1]")
-	must.Equal(t, tr.mem.State().Cluster("demo").Primary, "pg2")
+	wantParts(t, fx.runCommand(forcedFailover+" --timeout 2s"), "stopped waiting before demo had a new primary",
+		"[exit 1]")
+	must.Equal(t, fx.mem.State().Cluster("demo").Primary, "pg2")
 }
 
 func TestFailoverWithoutAPromotionIsNoSuccess(t *testing.T) {
-	tr := newTrio(t)
-	tr.markDeviceTested()
-	wantParts(t, tr.command(forcedFailover+" --timeout 2s"),
+	fx := newFixture(t)
+	fx.markDeviceTested()
+	wantParts(t, fx.runCommand(forcedFailover+" --timeout 2s"),
 		"db1 is confirmed off.", "stopped waiting before demo had a new primary", "[exit 1]")
 }
 
 func TestFailoverWithAnUnconfirmedPowerOff(t *testing.T) {
-	tr := newTrio(t)
-	tr.event("bmc silent")
-	wantParts(t, tr.command(forcedFailover+" --timeout 2s"),
+	fx := newFixture(t)
+	fx.triggerEvent("bmc silent")
+	wantParts(t, fx.runCommand(forcedFailover+" --timeout 2s"),
 		"the BMC does not answer", "the power-off of db1 is unconfirmed", "[exit 5]")
-	if tr.mem.State().Host("db1").Fenced {
+	if fx.mem.State().Host("db1").Fenced {
 		t.Error("db1 counts as fenced")
 	}
 }
 
 func TestFailoverWaitsForApproval(t *testing.T) {
-	tr := newTrio(t)
-	tr.mem.Configure(t, func(cfg *witness.Config) { cfg.Clusters[0].Approval = cluster.ApprovalTwoPerson })
-	wantParts(t, tr.command(forcedFailover+" --by anna"), "witnessctl fence approve", "[exit 3]")
-	must.Equal(t, len(tr.mem.State().Host("db1").PowerOffTimes), 0, "power-offs of db1")
+	fx := newFixture(t)
+	fx.mem.Configure(t, func(cfg *witness.Config) { cfg.Clusters[0].Approval = cluster.ApprovalTwoPerson })
+	wantParts(t, fx.runCommand(forcedFailover+" --by anna"), "witnessctl fence approve", "[exit 3]")
+	must.Equal(t, len(fx.mem.State().Host("db1").PowerOffTimes), 0, "power-offs of db1")
 }
 
 func TestFailoverInProgressIsOnlyAwaited(t *testing.T) {
-	tr := newTrio(t)
-	tr.event("pg1 dies")
-	tr.work()
-	wantParts(t, tr.command("failover demo --dry-run"), "already in progress")
-	out := tr.command("failover demo --timeout 1s")
+	fx := newFixture(t)
+	fx.triggerEvent("pg1 dies")
+	fx.runUntilIdle()
+	wantParts(t, fx.runCommand("failover demo --dry-run"), "already in progress")
+	out := fx.runCommand("failover demo --timeout 1s")
 	if wantParts(t, out, "Waiting for a replica", "[exit 1]"); strings.Contains(out, "Fencing db1.") {
 		t.Error(out)
 	}

@@ -13,7 +13,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate/quorate/internal/retry"
-	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
@@ -26,7 +25,7 @@ func (a *app) testFencingCommand() command {
 		short:    "Test the fence device of each host by power-cycling the host",
 		args:     cobra.ExactArgs(1),
 		complete: a.clusterNames,
-		changes:  recorded,
+		changes:  reasonOptional,
 		flags:    a.testFencing,
 		long: `Verify that each fence device powers off the right host. The command cuts the power of
 one replica at a time, powers the replica on, and waits until it has rejoined. The command
@@ -46,19 +45,19 @@ If that limit is reached, the command waits.
 	}
 }
 
-// The results of the fencing test of one host.
+// These constants are the results of the fencing test of one host.
 const (
-	fencingPending = "not tested"
-	fencingPassed  = "passed"
-	fencingEarlier = "already tested"
-	fencingFailed  = "failed"
+	fencingPending       = "not tested"
+	fencingPassed        = "passed"
+	fencingAlreadyTested = "already tested"
+	fencingFailed        = "failed"
 )
 
 // fencingReport is the output of `cluster test-fencing`.
 type fencingReport struct {
 	Cluster string        `json:"cluster"`
-	Primary string        `json:"primary"` // when the test began
-	Hosts   []fencingHost `json:"hosts"`   // in the order of the test
+	Primary string        `json:"primary"` // Primary is the primary at the start of the test.
+	Hosts   []fencingHost `json:"hosts"`   // Hosts is in the order of the test.
 }
 
 type fencingHost struct {
@@ -68,9 +67,10 @@ type fencingHost struct {
 	Result  string   `json:"result"`
 }
 
-// fencingTest is one run of `cluster test-fencing`.
+// fencingTest is one run of `cluster test-fencing`. The test power-cycles one host at a time, to
+// verify that each fence device controls the right machine.
 type fencingTest struct {
-	app     *app // writes to the error output, so that only the report is on standard output
+	app     *app // app writes to the error output, so that only the report is on standard output.
 	cluster string
 
 	timeout    time.Duration
@@ -78,12 +78,15 @@ type fencingTest struct {
 	switchBack bool
 }
 
+// testFencing defines the flags of `cluster test-fencing` and returns its action, which plans the
+// test, asks for confirmation, runs the test, and prints the report.
 func (a *app) testFencing(c *cobra.Command) action {
 	test := &fencingTest{}
 	yes := c.Flags().Bool("yes", false, "do not ask for confirmation")
 	dryRun := c.Flags().Bool("dry-run", false, "list the hosts in the order of the test, and change nothing")
 	c.Flags().DurationVar(&test.timeout, "timeout", 20*time.Minute, "how long to wait for each step, such as a boot")
-	c.Flags().BoolVar(&test.switchBack, "switch-back", true, "switch over to the original primary again after its host has been tested")
+	c.Flags().BoolVar(&test.switchBack, "switch-back", true,
+		"switch over to the original primary again after its host has been tested")
 	c.Flags().StringSliceVar(&test.override, "override", nil,
 		"safety limits to ignore, so that the test does not wait for them: fence.blast-radius (how many hosts "+
 			"of a cluster may be powered off within fence_window), fence.rate (how often a host may be powered off)")
@@ -99,24 +102,25 @@ func (a *app) testFencing(c *cobra.Command) action {
 		}
 		test.app = &progress
 		test.cluster = args[0]
-		report, err := test.plan(ctx)
+		report, err := test.planTest(ctx)
 		if err != nil {
 			return err
 		}
-		if !*dryRun && len(report.pending()) > 0 {
+		if !*dryRun && len(report.pendingHosts()) > 0 {
 			if err := a.confirmFencingTest(report, *yes); err != nil {
 				return err
 			}
 			err = test.run(ctx, report)
 		}
-		if codeOf(err) != "" {
-			err = &reported{err} // The report is the only document on standard output.
+		if apiErrorCode(err) != "" {
+			err = &alreadyPrintedError{err} // The report is the only document on standard output.
 		}
 		return errors.Join(err, a.print(report, report.write))
 	}
 }
 
-func (r *fencingReport) pending() []string {
+// pendingHosts returns the hosts that still have to be tested.
+func (r *fencingReport) pendingHosts() []string {
 	var hosts []string
 	for _, h := range r.Hosts {
 		if h.Result == fencingPending {
@@ -134,35 +138,41 @@ func (r *fencingReport) write(w io.Writer) {
 	t.write(w)
 }
 
+// confirmFencingTest returns an error unless --yes was given or the operator types the name of the
+// cluster.
 func (a *app) confirmFencingTest(report *fencingReport, yes bool) error {
 	if yes {
 		return nil
 	}
 	impact := fmt.Sprintf("this test powers off %s, one host at a time, and interrupts writes to %s",
-		strings.Join(report.pending(), ", "), report.Cluster)
+		strings.Join(report.pendingHosts(), ", "), report.Cluster)
 	if !isTerminal(a.stdin) {
 		return fmt.Errorf("%s. There is no terminal to ask for confirmation, so add --yes", impact)
 	}
-	answer, err := a.line("Warning: "+impact+".\nType the name of the cluster to continue: ", false)
+	answer, err := a.promptLine("Warning: "+impact+".\nType the name of the cluster to continue: ", false)
 	if err != nil || strings.TrimSpace(answer) != report.Cluster {
 		return errors.New("the fencing test was not confirmed, so nothing was changed")
 	}
 	return nil
 }
 
-func (t *fencingTest) overview(ctx context.Context) (*adminapi.ClusterOverview, error) {
+// fetchOverview returns the current state of the cluster. The read is consistent, so it requires a
+// quorum.
+func (t *fencingTest) fetchOverview(ctx context.Context) (*adminapi.ClusterOverview, error) {
 	var body adminapi.ClusterOverview
-	return &body, t.app.get(ctx, path("clusters", t.cluster, "overview"), query("consistent", "1"), &body)
+	return &body, t.app.get(ctx, apiPath("clusters", t.cluster, "overview"), buildQuery("consistent", "1"), &body)
 }
 
-// plan lists the hosts that have a fence device, the primary's host last.
-func (t *fencingTest) plan(ctx context.Context) (*fencingReport, error) {
-	view, err := t.overview(ctx)
+// planTest returns a report that lists the hosts that have a fence device, with the primary's host
+// last. Hosts whose devices are already tested are marked as such.
+func (t *fencingTest) planTest(ctx context.Context) (*fencingReport, error) {
+	view, err := t.fetchOverview(ctx)
 	if err != nil {
 		return nil, err
 	}
 	if !witness.Traits(&view.Cluster.Policy).SinglePrimary {
-		return nil, fmt.Errorf("cannot test %s automatically, because Pacemaker moves its resources. Put one node at a time in standby "+
+		return nil, fmt.Errorf("cannot test %s automatically, because Pacemaker moves its resources. "+
+			"Put one node at a time in standby "+
 			"and run `witnessctl fence reboot HOST`", t.cluster)
 	}
 	report := &fencingReport{Cluster: t.cluster, Primary: view.Cluster.Primary}
@@ -170,8 +180,8 @@ func (t *fencingTest) plan(ctx context.Context) (*fencingReport, error) {
 	for _, m := range view.Cluster.Members {
 		h := fencingHost{Host: m.Host, Member: m.Name, Result: fencingPending}
 		var isTested bool
-		if h.Devices, isTested = firstLevel(view.FencePaths, m.Host); isTested {
-			h.Result = fencingEarlier
+		if h.Devices, isTested = firstLevelDevices(view.FencePaths, m.Host); isTested {
+			h.Result = fencingAlreadyTested
 		}
 		switch {
 		case len(h.Devices) == 0:
@@ -187,9 +197,10 @@ func (t *fencingTest) plan(ctx context.Context) (*fencingReport, error) {
 	return report, nil
 }
 
-// firstLevel returns the devices that a power-off of a host tries first, and whether all of them
-// are tested. paths is sorted by level.
-func firstLevel(paths []api.FencePathView, host string) (devices []string, isTested bool) {
+// firstLevelDevices returns the devices that a power-off of a host tries first, and whether all of
+// them are tested. It skips passive devices, which cannot switch the power. paths must be sorted by
+// fencing level.
+func firstLevelDevices(paths []api.FencePathView, host string) (devices []string, isTested bool) {
 	level := 0
 	isTested = true
 	for _, p := range paths {
@@ -207,9 +218,10 @@ func firstLevel(paths []api.FencePathView, host string) (devices []string, isTes
 	return devices, isTested
 }
 
-// run stops at the first failure, so that at most one host is down.
+// run tests each pending host. It switches over before it tests the primary's host, and switches
+// back at the end if requested. It stops at the first failure, so that at most one host is down.
 func (t *fencingTest) run(ctx context.Context, report *fencingReport) error {
-	var moved string
+	var originalPrimary string
 	for i := range report.Hosts {
 		h := &report.Hosts[i]
 		if h.Result != fencingPending {
@@ -223,66 +235,78 @@ func (t *fencingTest) run(ctx context.Context, report *fencingReport) error {
 			if err := t.switchOver(ctx, ""); err != nil {
 				return err
 			}
-			moved = h.Member
+			originalPrimary = h.Member
 		}
 		if err := t.testHost(ctx, h); err != nil {
 			return err
 		}
 	}
-	if moved == "" || !t.switchBack {
+	if originalPrimary == "" || !t.switchBack {
 		return nil
 	}
-	return t.switchOver(ctx, moved)
+	return t.switchOver(ctx, originalPrimary)
 }
 
+// testHost power-cycles one host, checks that its fence devices now count as tested, and waits
+// until its member has rejoined. It records the result in h.
 func (t *fencingTest) testHost(ctx context.Context, h *fencingHost) error {
-	order := api.FenceRequest{Op: "reboot", Host: h.Host, By: t.app.by, Reason: t.app.reason, Override: t.override}
-	if err := t.awaitRateLimit(ctx, order); err != nil {
+	request := api.FenceRequest{Op: "reboot", Host: h.Host, By: t.app.by, Reason: t.app.reason, Override: t.override}
+	if err := t.awaitRateLimit(ctx, request); err != nil {
 		return err
 	}
-	// This check comes after the wait: with --override, no rule keeps a second host from going down.
+	// This check comes after the wait: with --override, no rule keeps a second host from going
+	// down.
 	before, err := t.awaitAllRunning(ctx)
 	if err != nil {
 		return err
 	}
-	t.app.say("Power-cycling %s with the %s %s.", h.Host, textutil.Either(len(h.Devices) == 1, "fence device", "fence devices"), strings.Join(h.Devices, ", "))
-	how := &ordering{wait: true, timeout: t.timeout}
-	order.IdempotencyKey = how.idempotencyKey()
-	if err := t.app.order(ctx, how, "/v1/fences", order); err != nil {
+	noun := "fence devices"
+	if len(h.Devices) == 1 {
+		noun = "fence device"
+	}
+	t.app.printProgress("Power-cycling %s with the %s %s.", h.Host, noun, strings.Join(h.Devices, ", "))
+	options := &requestOptions{wait: true, timeout: t.timeout}
+	request.IdempotencyKey = options.idempotencyKey()
+	if err := t.app.submitRequest(ctx, options, "/v1/fences", request); err != nil {
 		if apiErr, ok := errors.AsType[*api.Error](err); ok && exitCodes[apiErr.Code] == ExitUnconfirmed {
 			h.Result = fencingFailed
-			t.app.say("The test of %s failed. Its fence device may have powered off another machine, so check the other hosts.", h.Host)
+			t.app.printProgress("The test of %s failed. "+
+				"Its fence device may have powered off another machine, so check the other hosts.", h.Host)
 		}
 		return err
 	}
-	after, err := t.overview(ctx)
+	after, err := t.fetchOverview(ctx)
 	if err != nil {
 		return err
 	}
-	if _, isTested := firstLevel(after.FencePaths, h.Host); !isTested {
+	if _, isTested := firstLevelDevices(after.FencePaths, h.Host); !isTested {
 		h.Result = fencingFailed
-		return &exitError{ExitUnconfirmed, fmt.Errorf("the fence device %s is still untested. No witness saw %s go down during the power-off. "+
-			"Run `witnessctl fence test %[2]s`, and check that the witnesses can reach the host",
-			strings.Join(h.Devices, ", "), h.Host)}
+		return &exitError{
+			ExitUnconfirmed,
+			fmt.Errorf("the fence device %s is still untested. No witness saw %s go down during the power-off. "+
+				"Run `witnessctl fence test %[2]s`, and check that the witnesses can reach the host",
+				strings.Join(h.Devices, ", "), h.Host),
+		}
 	}
 	h.Result = fencingPassed
 	return t.awaitRejoin(ctx, h, before.Lease)
 }
 
+// isRateLimit reports whether a safety rule limits the number of power-offs in a period.
 func isRateLimit(rule string) bool { return rule == "fence.blast-radius" || rule == "fence.rate" }
 
-// awaitRateLimit waits while a limit that ends with time would refuse the power-off.
-func (t *fencingTest) awaitRateLimit(ctx context.Context, order api.FenceRequest) error {
-	order.DryRun = true
-	return t.await(ctx, "the limit on power-offs to allow a test", func() (string, error) {
+// awaitRateLimit repeats the power-off as a dry run until no rate limit would refuse it.
+func (t *fencingTest) awaitRateLimit(ctx context.Context, request api.FenceRequest) error {
+	request.DryRun = true
+	return t.awaitCondition(ctx, "the limit on power-offs to allow a test", func() (obstacle, error) {
 		var body adminapi.RequestStatusBody
-		if err := t.app.send(ctx, post("/v1/fences", order).repeatable(), &body); err != nil {
-			return "", err
+		if err := t.app.send(ctx, postCall("/v1/fences", request).asRepeatable(), &body); err != nil {
+			return noObstacle, err
 		}
 		if body.Preview != nil && isRateLimit(body.Preview.DecisiveRule) {
-			return body.Preview.Summary, nil
+			return obstacle(body.Preview.Summary), nil
 		}
-		return "", nil
+		return noObstacle, nil
 	})
 }
 
@@ -295,10 +319,10 @@ func (t *fencingTest) awaitRejoin(ctx context.Context, h *fencingHost, lease *ap
 		// A change of the Raft leader can extend a lease by one more ttl.
 		staleUntil = staleUntil.Add(2 * time.Duration(lease.TTL) * time.Second)
 	}
-	return t.await(ctx, h.Member+" to rejoin", func() (string, error) {
-		view, err := t.overview(ctx)
+	return t.awaitCondition(ctx, h.Member+" to rejoin", func() (obstacle, error) {
+		view, err := t.fetchOverview(ctx)
 		if err != nil {
-			return "", err
+			return noObstacle, err
 		}
 		isBack := slices.ContainsFunc(view.Cluster.Members, func(m api.MemberView) bool {
 			return m.Name == h.Member && isRunning(&m)
@@ -307,12 +331,13 @@ func (t *fencingTest) awaitRejoin(ctx context.Context, h *fencingHost, lease *ap
 			staleUntil = time.Time{}
 		}
 		if !isBack || time.Now().Before(staleUntil) {
-			return h.Host + " has not reported since its power-off", nil
+			return obstacle(h.Host + " has not reported since its power-off"), nil
 		}
-		return "", nil
+		return noObstacle, nil
 	})
 }
 
+// isRunning reports whether a member is present, is not fenced, and reports a healthy state.
 func isRunning(m *api.MemberView) bool {
 	if m.Fenced || m.Role == api.RoleAbsent {
 		return false
@@ -321,20 +346,22 @@ func isRunning(m *api.MemberView) bool {
 	return m.Ready || (&cluster.Member{State: m.State}).Healthy()
 }
 
+// awaitAllRunning waits until the cluster has a primary that is not about to be fenced and all
+// members are running. It returns the last state that it has read.
 func (t *fencingTest) awaitAllRunning(ctx context.Context) (view *adminapi.ClusterOverview, err error) {
-	err = t.await(ctx, "all members to be running", func() (string, error) {
-		if view, err = t.overview(ctx); err != nil {
-			return "", err
+	err = t.awaitCondition(ctx, "all members to be running", func() (obstacle, error) {
+		if view, err = t.fetchOverview(ctx); err != nil {
+			return noObstacle, err
 		}
 		if view.Cluster.Primary == "" || view.Cluster.PendingFence != nil {
-			return t.cluster + " has no running primary", nil
+			return obstacle(t.cluster + " has no running primary"), nil
 		}
 		for _, m := range view.Cluster.Members {
 			if !isRunning(&m) {
-				return m.Name + " is not running", nil
+				return obstacle(m.Name + " is not running"), nil
 			}
 		}
-		return "", nil
+		return noObstacle, nil
 	})
 	return view, err
 }
@@ -342,46 +369,54 @@ func (t *fencingTest) awaitAllRunning(ctx context.Context) (view *adminapi.Clust
 // switchOver runs the cluster's own switchover plan as soon as a standby can take over. An empty
 // member means the best standby.
 func (t *fencingTest) switchOver(ctx context.Context, member string) error {
-	target := path("plans", t.cluster, "executions")
-	options := &starting{ordering: &ordering{wait: true, timeout: t.timeout}, yes: true}
+	target := apiPath("plans", t.cluster, "executions")
+	options := &startOptions{requestOptions: &requestOptions{wait: true, timeout: t.timeout}, yes: true}
 	options.To = member
 	preview := api.StartExecutionRequest{To: member, By: t.app.by, Reason: t.app.reason, DryRun: true}
-	err := t.await(ctx, "the switchover to become possible", func() (string, error) {
+	err := t.awaitCondition(ctx, "the switchover to become possible", func() (obstacle, error) {
 		var body api.ExecutionBody
-		if err := t.app.send(ctx, post(target, preview).repeatable(), &body); err != nil {
+		if err := t.app.send(ctx, postCall(target, preview).asRepeatable(), &body); err != nil {
 			if apiErr, ok := errors.AsType[*api.Error](err); ok && apiErr.Code == api.CodeRefused {
-				return apiErr.Message, nil
+				return obstacle(apiErr.Message), nil
 			}
-			return "", err
+			return noObstacle, err
 		}
-		if refusal := objection(&body); refusal != nil {
-			return refusal.Message, nil
+		if refusal := dryRunRefusal(&body); refusal != nil {
+			return obstacle(refusal.Message), nil
 		}
-		return "", nil
+		return noObstacle, nil
 	})
 	if err != nil {
 		return err
 	}
-	t.app.say("Switching %s over to %s.", t.cluster, cmp.Or(member, "a replica"))
+	t.app.printProgress("Switching %s over to %s.", t.cluster, cmp.Or(member, "a replica"))
 	quiet := *t.app
 	quiet.out = io.Discard
-	return quiet.start(ctx, options, target)
+	return quiet.startExecution(ctx, options, target)
 }
 
-// await polls until check reports no obstacle. It prints the first obstacle.
-func (t *fencingTest) await(ctx context.Context, what string, check func() (obstacle string, err error)) error {
+// obstacle describes a temporary state that keeps the fencing test from continuing. The test waits
+// for an obstacle to go away, but stops at an error.
+type obstacle string
+
+// noObstacle means that the test can continue.
+const noObstacle obstacle = ""
+
+// awaitCondition polls until check returns noObstacle or an error, or until the timeout has passed.
+// It prints the first obstacle. goal completes the phrase "waiting for".
+func (t *fencingTest) awaitCondition(ctx context.Context, goal string, check func() (obstacle, error)) error {
 	deadline := time.Now().Add(t.timeout)
 	for isFirst := true; ; isFirst = false {
-		obstacle, err := check()
-		if err != nil || obstacle == "" {
+		current, err := check()
+		if err != nil || current == noObstacle {
 			return err
 		}
 		if isFirst {
-			t.app.say("Waiting for %s: %s.", what, obstacle)
+			t.app.printProgress("Waiting for %s: %s.", goal, current)
 		}
 		if time.Now().After(deadline) || !retry.Sleep(ctx, min(time.Second, t.timeout)) {
 			return fmt.Errorf("the fencing test stopped while waiting for %s: %s. Run the command again to resume",
-				what, obstacle)
+				goal, current)
 		}
 	}
 }

@@ -6,41 +6,58 @@ import (
 	"math"
 	"time"
 
-	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/api"
 )
 
+// lagColumns is the maximum number of bars in a lag chart.
 const lagColumns = 60
 
-// writeLag draws all standbys on one scale. A column has the highest of its points, a dot none.
+// writeLag draws the replication lag of each replica over time as a bar chart. All charts use the
+// same scale. Each bar shows the highest lag in its period, and a dot means no data.
 func writeLag(w io.Writer, body *api.LagBody) {
-	readOnlyNote(w, &body.Meta)
-	from, to, top := int64(math.MaxInt64), int64(0), int64(1)
+	writeReadOnlyNote(w, &body.Meta)
+	// from and to are the times of the first and the last point, in Unix milliseconds.
+	from, to := int64(math.MaxInt64), int64(0)
+	maxLag := int64(1)
 	for _, s := range body.Series {
 		for _, p := range s.Points {
-			from, to, top = min(from, p.Time.UnixMilli()), max(to, p.Time.UnixMilli()), max(top, p.Lag)
+			from = min(from, p.Time.UnixMilli())
+			to = max(to, p.Time.UnixMilli())
+			maxLag = max(maxLag, p.Lag)
 		}
 	}
 	if to == 0 {
-		fmt.Fprintf(w, "no lag data is available. No replica has reported its position since witness %s was started\n", body.Node)
+		fmt.Fprintf(w, "no lag data is available. No replica has reported its position since witness %s was started\n",
+			body.Node)
 		return
 	}
-	amount := func(n int64) string { return textutil.Either(body.Unit == "bytes", size(n), fmt.Sprint(n)) }
+	formatAmount := func(n int64) string {
+		if body.Unit == "bytes" {
+			return formatBytes(n)
+		}
+		return fmt.Sprint(n)
+	}
+	// width is the period of one bar in milliseconds. It is a multiple of the sampling step.
 	width := max(body.Step, 1) * 1000
 	width *= (to-from)/width/lagColumns + 1
 	t := &table{head: []string{"Member", "Lag", "Last", "Highest"}}
 	for _, s := range body.Series {
-		line, last, highest := make([]rune, (to-from)/width+1), int64(0), int64(0)
-		for i := range line {
-			line[i] = '·' // which sorts before the bars
+		chart := make([]rune, (to-from)/width+1)
+		for i := range chart {
+			chart[i] = '·' // The dot sorts before all bars, so max replaces it below.
 		}
+		var last, highest int64
 		for _, p := range s.Points {
-			at := (p.Time.UnixMilli() - from) / width
-			line[at], last, highest = max(line[at], '▁'+rune(math.Ceil(7*float64(p.Lag)/float64(top)))), p.Lag, max(highest, p.Lag)
+			column := (p.Time.UnixMilli() - from) / width
+			bar := '▁' + rune(math.Ceil(7*float64(p.Lag)/float64(maxLag)))
+			chart[column] = max(chart[column], bar)
+			last = p.Lag
+			highest = max(highest, p.Lag)
 		}
-		t.add(s.Member, string(line), amount(last), amount(highest))
+		t.add(s.Member, string(chart), formatAmount(last), formatAmount(highest))
 	}
 	t.write(w)
+	barPeriod := time.Duration(width) * time.Millisecond
 	fmt.Fprintf(w, "from %s to %s, %s per bar, as measured by witness %s\n",
-		when(time.UnixMilli(from)), when(time.UnixMilli(to)), time.Duration(width)*time.Millisecond, body.Node)
+		formatTime(time.UnixMilli(from)), formatTime(time.UnixMilli(to)), barPeriod, body.Node)
 }

@@ -14,11 +14,11 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-const maintenancePoll = 200 * time.Millisecond
+const maintenancePollInterval = 200 * time.Millisecond
 
 func (a *app) pauseCommand() command {
 	return command{
-		use: "pause CLUSTER", args: cobra.ExactArgs(1), complete: a.clusterNames, changes: asksReason,
+		use: "pause CLUSTER", args: cobra.ExactArgs(1), complete: a.clusterNames, changes: reasonCheckedLater,
 		flags: a.setMaintenance("pause"), short: "Put a cluster that runs under witness-agent into maintenance mode",
 		long: `Stop automatic failover of a lease cluster (a cluster that runs under witness-agent), like
 "patronictl pause". You can then stop, restart and reconfigure the servers. During the
@@ -38,7 +38,7 @@ The command returns when every running agent has confirmed maintenance mode.
 
 func (a *app) resumeCommand() command {
 	return command{
-		use: "resume CLUSTER", args: cobra.ExactArgs(1), complete: a.clusterNames, changes: asksReason,
+		use: "resume CLUSTER", args: cobra.ExactArgs(1), complete: a.clusterNames, changes: reasonCheckedLater,
 		flags: a.setMaintenance("resume"), short: "End the maintenance mode of a cluster that runs under witness-agent",
 		long: `Allow automatic failover again. On each host, the agent starts the database server if it
 is stopped. If the primary does not return within one lease TTL, a replica is promoted.
@@ -48,13 +48,16 @@ is stopped. If the primary does not return within one lease TTL, a replica is pr
 	}
 }
 
+// setMaintenance returns the flag definition and the action of `cluster pause` or `cluster resume`.
+// verb is "pause" or "resume". The action changes the mode and waits until the agents have
+// confirmed it.
 func (a *app) setMaintenance(verb string) func(*cobra.Command) action {
 	return func(c *cobra.Command) action {
 		timeout := c.Flags().Duration("timeout", 30*time.Second, "how long to wait for the agents to confirm")
 		return func(ctx context.Context, args []string) error {
 			var response api.MaintenanceResponse
-			request := post(path("clusters", args[0], verb), api.MaintenanceRequest{By: a.by, Reason: a.reason})
-			if err := a.send(ctx, request.repeatable(), &response); err != nil {
+			request := postCall(apiPath("clusters", args[0], verb), api.MaintenanceRequest{By: a.by, Reason: a.reason})
+			if err := a.send(ctx, request.asRepeatable(), &response); err != nil {
 				return err
 			}
 			if err := a.waitForAgents(ctx, &response, *timeout); err != nil {
@@ -62,21 +65,24 @@ func (a *app) setMaintenance(verb string) func(*cobra.Command) action {
 			}
 			return a.print(&response, func(w io.Writer) {
 				if response.Maintenance {
-					fmt.Fprintf(w, "%s is in maintenance mode. It does not fail over until you run `witnessctl cluster resume %[1]s`.\n", args[0])
+					fmt.Fprintf(w, "%s is in maintenance mode. "+
+						"It does not fail over until you run `witnessctl cluster resume %[1]s`.\n", args[0])
 				} else {
-					fmt.Fprintf(w, "%s is no longer in maintenance mode. Check its health with `witnessctl cluster show %[1]s`.\n", args[0])
+					fmt.Fprintf(w, "%s is no longer in maintenance mode. "+
+						"Check its health with `witnessctl cluster show %[1]s`.\n", args[0])
 				}
 			})
 		}
 	}
 }
 
-// waitForAgents returns when every member with a session has reported the new mode.
+// waitForAgents polls the cluster until every member whose agent is connected has reported the new
+// maintenance mode. It returns an error after the timeout.
 func (a *app) waitForAgents(ctx context.Context, change *api.MaintenanceResponse, timeout time.Duration) error {
 	deadline := time.Now().Add(timeout)
 	for attempt := 0; ; attempt++ {
 		var body struct{ Cluster adminapi.ClusterView }
-		if err := a.get(ctx, path("clusters", change.Cluster), query("consistent", "true"), &body); err != nil {
+		if err := a.get(ctx, apiPath("clusters", change.Cluster), buildQuery("consistent", "true"), &body); err != nil {
 			return err
 		}
 		var waiting []string
@@ -90,9 +96,9 @@ func (a *app) waitForAgents(ctx context.Context, change *api.MaintenanceResponse
 		}
 		names := strings.Join(waiting, ", ")
 		if attempt == 0 {
-			a.say("waiting for the agents of %s to confirm", names)
+			a.printProgress("waiting for the agents of %s to confirm", names)
 		}
-		if time.Now().After(deadline) || !retry.Sleep(ctx, maintenancePoll) {
+		if time.Now().After(deadline) || !retry.Sleep(ctx, maintenancePollInterval) {
 			return fmt.Errorf("the maintenance mode of %s was changed, but the agents have not all confirmed it. "+
 				"Check that witness-agent is running on %s, and repeat the command", change.Cluster, names)
 		}

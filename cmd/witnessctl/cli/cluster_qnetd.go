@@ -18,7 +18,9 @@ func (a *app) qnetdCommand() command {
 		example: "  witnessctl qnetd status",
 		sub: []command{
 			{
-				use: "status", flags: a.qnetdStatus, short: "Show the quorum device and its clients, like corosync-qnetd-tool",
+				use:   "status",
+				flags: a.showQnetdStatus,
+				short: "Show the quorum device and its clients, like corosync-qnetd-tool",
 				long: `Print the state of the quorum device in the format of corosync-qnetd-tool. The first part
 corresponds to "corosync-qnetd-tool -s -v" and describes the witness that you contact. The
 second part corresponds to "corosync-qnetd-tool -l -v" and lists the clients of all
@@ -29,37 +31,45 @@ witnesses. The Decision line of each cluster shows which nodes get the quorum de
 	}
 }
 
-func (a *app) qnetdStatus(c *cobra.Command) action {
-	cluster := c.Flags().StringP("cluster", "c", "", "show only this cluster, given by its name in Quorate or in corosync.conf")
-	verbose := c.Flags().BoolP("verbose", "v", false, "show more details, such as which witness each node is connected to")
+// showQnetdStatus defines the flags of `qnetd status` and returns its action.
+func (a *app) showQnetdStatus(c *cobra.Command) action {
+	cluster := c.Flags().StringP("cluster", "c", "",
+		"show only this cluster, given by its name in Quorate or in corosync.conf")
+	verbose := c.Flags().BoolP("verbose", "v", false,
+		"show more details, such as which witness each node is connected to")
 	return func(ctx context.Context, _ []string) error {
-		return do(ctx, a, get("/v1/qnetd", query("cluster", *cluster)), func(w io.Writer, body *api.QnetdBody) { writeQnetd(w, body, *verbose) })
+		request := getCall("/v1/qnetd", buildQuery("cluster", *cluster))
+		return sendAndPrint(ctx, a, request, func(w io.Writer, body *api.QnetdBody) { writeQnetd(w, body, *verbose) })
 	}
 }
 
-func writeQnetd(w io.Writer, b *api.QnetdBody, verbose bool) {
-	readOnlyNote(w, &b.Meta)
-	tls := map[string]string{"required": "Required", "on": "Supported", "off": "Unsupported"}[b.Info.TLS]
-	if b.Info.CertRequired {
+// writeQnetd prints the state of the corosync quorum device and its clusters in the format of
+// corosync-qnetd-tool.
+func writeQnetd(w io.Writer, body *api.QnetdBody, verbose bool) {
+	writeReadOnlyNote(w, &body.Meta)
+	tls := map[string]string{"required": "Required", "on": "Supported", "off": "Unsupported"}[body.Info.TLS]
+	if body.Info.CertRequired {
 		tls += " (client certificate required)"
 	}
-	addr := b.Info.Address
+	addr := body.Info.Address
 	if _, port, ok := strings.Cut(addr, "[::]:"); ok {
 		addr = "*:" + port
 	}
-	fmt.Fprintf(w, "QNetd address:\t\t\t%s\n", dash(addr))
+	fmt.Fprintf(w, "QNetd address:\t\t\t%s\n", orDash(addr))
 	fmt.Fprintf(w, "TLS:\t\t\t\t%s\n", tls)
-	fmt.Fprintf(w, "Connected clients:\t\t%d\n", b.Clients)
-	fmt.Fprintf(w, "Connected clusters:\t\t%d\n", b.ActiveClusters)
-	fmt.Fprintf(w, "Maximum send/receive size:\t%d/%d bytes\n", b.MaxSize, b.MaxSize)
+	fmt.Fprintf(w, "Connected clients:\t\t%d\n", body.Clients)
+	fmt.Fprintf(w, "Connected clusters:\t\t%d\n", body.ActiveClusters)
+	fmt.Fprintf(w, "Maximum send/receive size:\t%d/%d bytes\n", body.MaxSize, body.MaxSize)
 	if verbose {
-		fmt.Fprintf(w, "Clients of %s:\t\t\t%d\n", b.Node, b.Info.Clients)
+		fmt.Fprintf(w, "Clients of %s:\t\t\t%d\n", body.Node, body.Info.Clients)
 	}
-	for i := range b.Clusters {
-		writeQnetdCluster(w, &b.Clusters[i], verbose)
+	for i := range body.Clusters {
+		writeQnetdCluster(w, &body.Clusters[i], verbose)
 	}
 }
 
+// writeQnetdCluster prints one cluster and its nodes as `corosync-qnetd-tool -l -v` does, followed
+// by the decision on the vote.
 func writeQnetdCluster(w io.Writer, c *api.QnetdCluster, verbose bool) {
 	fmt.Fprintf(w, "Cluster %q:\n", c.Name)
 	if len(c.Nodes) > 0 {
@@ -71,34 +81,35 @@ func writeQnetdCluster(w io.Writer, c *api.QnetdCluster, verbose bool) {
 		fmt.Fprintf(w, "    Tie-breaker:\t%s\n", c.TieBreaker)
 	}
 	for i := range c.Nodes {
-		n := &c.Nodes[i]
-		fmt.Fprintf(w, "    Node ID %d:\n", n.Node)
-		line := func(name, format string, args ...any) {
-			tabs := (32 - 8 - len(name) - 1 + 7) / 8 // the values stand in column 32
+		node := &c.Nodes[i]
+		fmt.Fprintf(w, "    Node ID %d:\n", node.Node)
+		writeField := func(name, format string, args ...any) {
+			tabs := (32 - 8 - len(name) - 1 + 7) / 8 // The values start in column 32.
 			fmt.Fprintf(w, "        %s:%s%s\n", name, strings.Repeat("\t", max(1, tabs)), fmt.Sprintf(format, args...))
 		}
-		line("Client address", "%s", n.Address)
-		line("HB interval", "%dms", n.Heartbeat.Std().Milliseconds())
-		line("Configured node list", "%s", idList(n.ConfigNodes))
-		if n.ConfigVersion > 0 {
-			line("Configuration version", "%d", n.ConfigVersion)
+		writeField("Client address", "%s", node.Address)
+		writeField("HB interval", "%dms", node.Heartbeat.Std().Milliseconds())
+		writeField("Configured node list", "%s", formatNodeIDs(node.ConfigNodes))
+		if node.ConfigVersion > 0 {
+			writeField("Configuration version", "%d", node.ConfigVersion)
 		}
-		line("Ring ID", "%s", n.Ring)
-		line("Membership node list", "%s", idList(n.Members))
-		line("Heuristics", "%s (membership: %s, regular: %s)", n.Heuristics, n.MembershipHeuristics, n.RegularHeuristics)
+		writeField("Ring ID", "%s", node.Ring)
+		writeField("Membership node list", "%s", formatNodeIDs(node.Members))
+		writeField("Heuristics", "%s (membership: %s, regular: %s)",
+			node.Heuristics, node.MembershipHeuristics, node.RegularHeuristics)
 		switch {
-		case n.CertificateVerified:
-			line("TLS active", "Yes (client certificate verified)")
+		case node.CertificateVerified:
+			writeField("TLS active", "Yes (client certificate verified)")
 		default:
-			line("TLS active", "%s", map[bool]string{true: "Yes", false: "No"}[n.TLS])
+			writeField("TLS active", "%s", qnetdYesNo(node.TLS))
 		}
-		line("Vote", "%s (%s)", n.Vote, n.LastVote)
+		writeField("Vote", "%s (%s)", node.Vote, node.LastVote)
 		if verbose {
-			line("Member", "%s", n.Member)
-			line("Witness", "%s", n.Witness)
-			line("Connected for", "%.0fs", n.Age)
-			line("Quorate", "%s", map[bool]string{true: "Yes", false: "No"}[n.Quorate])
-			line("Timeouts", "%.1fs (client), %.1fs (witness)", n.NodeTimeout, n.WitnessTimeout)
+			writeField("Member", "%s", node.Member)
+			writeField("Witness", "%s", node.Witness)
+			writeField("Connected for", "%.0fs", node.Age)
+			writeField("Quorate", "%s", qnetdYesNo(node.Quorate))
+			writeField("Timeouts", "%.1fs (client), %.1fs (witness)", node.NodeTimeout, node.WitnessTimeout)
 		}
 	}
 	if verbose {
@@ -111,6 +122,15 @@ func writeQnetdCluster(w io.Writer, c *api.QnetdCluster, verbose bool) {
 	}
 }
 
-func idList(ids []uint32) string {
-	return cmp.Or(strings.Join(each(ids, func(id uint32) string { return fmt.Sprint(id) }), ", "), "(none)")
+// qnetdYesNo formats a boolean as corosync-qnetd-tool does.
+func qnetdYesNo(value bool) string {
+	if value {
+		return "Yes"
+	}
+	return "No"
+}
+
+// formatNodeIDs formats corosync node IDs as a comma-separated list.
+func formatNodeIDs(ids []uint32) string {
+	return cmp.Or(strings.Join(mapSlice(ids, func(id uint32) string { return fmt.Sprint(id) }), ", "), "(none)")
 }

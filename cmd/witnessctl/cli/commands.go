@@ -2,7 +2,8 @@ package cli
 
 import "github.com/spf13/cobra"
 
-// The help lists commands in the order of their definition, so that the everyday commands come first.
+// init makes the help list commands in the order of their definition, so that the everyday commands
+// come first.
 func init() { cobra.EnableCommandSorting = false }
 
 // commandGroup is a section of the top-level help.
@@ -11,12 +12,12 @@ type commandGroup struct {
 	commands  []command
 }
 
-// commands returns the top-level commands.
-func commands(a *app) []commandGroup {
+// commandGroups returns the top-level commands in the groups in which the help lists them.
+func commandGroups(a *app) []commandGroup {
 	return []commandGroup{
 		{"everyday", "Everyday commands:", []command{
 			a.statusCommand(), a.clusterCommand(), a.switchoverCommand(), a.failoverCommand(), a.fenceCommand(),
-			a.eventsCommand(), a.alertCommand(), a.doctorCommand(), a.wordsCommand(),
+			a.eventsCommand(), a.alertCommand(), a.doctorCommand(), a.explainCommand(),
 		}},
 		{"setup", "Setup and configuration:", []command{
 			a.initCommand(), a.joinCommand(), a.applyCommand(), a.configCommand(), a.dnsCommand(),
@@ -24,8 +25,12 @@ func commands(a *app) []commandGroup {
 		{"recovery", "Disaster recovery:", []command{
 			a.planCommand(), a.executionCommand(), a.drillCommand(), a.reportCommand(),
 		}},
-		{"monitoring", "Monitoring:", []command{a.checkCommand(), a.mapCommand(), a.qnetdCommand()}},
-		{"witnesses", "Witness administration:", []command{a.memberCommand(), a.backupCommand(), a.applianceCommand()}},
+		{"monitoring", "Monitoring:", []command{a.checkCommand(), a.topologyCommand(), a.qnetdCommand()}},
+		{
+			"witnesses",
+			"Witness administration:",
+			[]command{a.witnessCommand(), a.backupCommand(), a.applianceCommand()},
+		},
 		{"security", "Security:", []command{
 			a.accessCommand(), a.certCommand(), a.secretsCommand(), a.auditCommand(), a.epochCommand(),
 		}},

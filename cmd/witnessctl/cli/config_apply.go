@@ -24,29 +24,36 @@ import (
 	"github.com/quorate/quorate/witness/manifest"
 )
 
-// timePerMiB is what a small and busy witness is given to read and check a configuration.
+// timePerMiB is the additional time that a small, busy witness gets to read and validate each MiB
+// of a configuration.
 const timePerMiB = 10 * time.Second
 
-// change says how a configuration is changed.
-type change struct {
-	yes   []string
-	base  uint64
-	dry   bool
-	given *cobra.Command // the command itself
+// changeOptions holds the flags of a command that changes the configuration.
+type changeOptions struct {
+	// confirmed names the clusters and DNS zones for which a disruptive change is confirmed.
+	confirmed []string
+	// base, if not 0, is the configuration version that must still be current.
+	baseVersion uint64
+	dryRun      bool
+	// cmd is the running command, from which formatApplyCommand rebuilds the command line.
+	cmd *cobra.Command
 }
 
-func (ch *change) flags(c *cobra.Command) {
-	ch.given = c
-	c.Flags().StringSliceVar(&ch.yes, "yes", nil, "confirm a disruptive change by naming each affected cluster or DNS zone")
-	c.Flags().Uint64Var(&ch.base, "base-version", 0, "apply only if the configuration is still at this version, as printed by --dry-run")
-	c.Flags().BoolVar(&ch.dry, "dry-run", false, "show each change and its effect, and change nothing")
+func (ch *changeOptions) addFlags(c *cobra.Command) {
+	ch.cmd = c
+	c.Flags().StringSliceVar(&ch.confirmed, "yes", nil,
+		"confirm a disruptive change by naming each affected cluster or DNS zone")
+	c.Flags().Uint64Var(&ch.baseVersion, "base-version", 0,
+		"apply only if the configuration is still at this version, as printed by --dry-run")
+	c.Flags().BoolVar(&ch.dryRun, "dry-run", false, "show each change and its effect, and change nothing")
 }
 
-// carriedOut is the command that does what a dry run has shown, and nothing else: another
-// version of the configuration in between is refused.
-func (ch *change) carriedOut(plan *adminapi.ConfigApplyResponse) string {
-	words := append(strings.Fields(ch.given.CommandPath()), ch.given.Flags().Args()...)
-	ch.given.Flags().Visit(func(f *pflag.Flag) {
+// formatApplyCommand returns a shell command that applies exactly what a dry run has shown. It
+// repeats the current command line without --dry-run, confirms the disruptive changes, and adds
+// --base-version. The command is therefore refused if the configuration changes in between.
+func (ch *changeOptions) formatApplyCommand(plan *adminapi.ConfigApplyResponse) string {
+	words := append(strings.Fields(ch.cmd.CommandPath()), ch.cmd.Flags().Args()...)
+	ch.cmd.Flags().Visit(func(f *pflag.Flag) {
 		values := []string{f.Value.String()}
 		if list, ok := f.Value.(pflag.SliceValue); ok {
 			values = list.GetSlice()
@@ -56,7 +63,7 @@ func (ch *change) carriedOut(plan *adminapi.ConfigApplyResponse) string {
 			case f.Name == "dry-run" || f.Name == "yes" || f.Name == "base-version":
 			case f.Value.Type() == "bool" && v == "true":
 				words = append(words, "--"+f.Name)
-			case f.Value.Type() == "bool": // false, as if it was not given
+			case f.Value.Type() == "bool": // A false flag is omitted.
 			case f.Shorthand != "":
 				words = append(words, "-"+f.Shorthand, v)
 			default:
@@ -87,7 +94,10 @@ command is refused if the configuration has changed since the dry run.
 
 func (a *app) applyCommand() command {
 	return command{
-		use: "apply -f FILE", changes: recorded, flags: a.apply, short: "Create or update configuration from YAML files",
+		use:     "apply -f FILE",
+		changes: reasonOptional,
+		flags:   a.applyConfig,
+		short:   "Create or update configuration from YAML files",
 		long: `Apply the configuration in the given files and directories. Each item in the files, such
 as a host or a cluster, completely replaces the existing item of the same name. Items that
 are not in the files are kept, unless you pass --prune.
@@ -105,20 +115,23 @@ is kept, provided that the rest of the entry is unchanged.
 	}
 }
 
-func (a *app) apply(c *cobra.Command) action {
+// applyConfig defines the flags of `witnessctl apply` and returns its action, which reads the
+// files, validates them and sends them to the witnesses. With --prune, the files replace the whole
+// configuration.
+func (a *app) applyConfig(c *cobra.Command) action {
 	var files []string
-	var ch change
+	var options changeOptions
 	var prune bool
-	fileFlag(c, &files)
-	ch.flags(c)
+	addFileFlag(c, &files)
+	options.addFlags(c)
 	c.Flags().BoolVar(&prune, "prune", false, "remove all items that are not in the files")
 	c.SuggestFor = []string{"diff"}
 	return func(ctx context.Context, _ []string) error {
-		d, err := a.declaration(files)
+		source, err := a.readManifest(files)
 		if err != nil {
 			return err
 		}
-		raw, err := rendered(d)
+		raw, err := validateAndRender(source)
 		if err != nil {
 			return err
 		}
@@ -126,75 +139,92 @@ func (a *app) apply(c *cobra.Command) action {
 		if prune {
 			method = http.MethodPut
 		}
-		return a.change(ctx, call{method: method, body: raw, kind: "application/yaml"}, ch, !slices.Contains(files, stdinName), d)
+		// Standard input cannot supply both the configuration and the answer to a prompt.
+		canPrompt := !slices.Contains(files, stdinName)
+		return a.changeConfig(ctx, apiCall{method: method, body: raw, contentType: "application/yaml"}, options,
+			canPrompt, source)
 	}
 }
 
-// change asks for a change of the configuration, and for the names of what loses by it. ask says
-// whether somebody can be asked; d has the places of what was sent, if it came from files.
-func (a *app) change(ctx context.Context, c call, ch change, ask bool, d *manifest.Manifest) error {
-	c.path, c.again = "/v1/config", true
-	c.wait = api.ConfigOutcomeTimeout + time.Duration(len(c.body)>>20)*timePerMiB
-	names := c.query
+// changeConfig sends a configuration change to the witnesses and prints the result.
+//
+// The witnesses refuse a disruptive change until each affected cluster or zone is confirmed by
+// name. If canPrompt is set, the function then shows the change, prompts for the names, and sends
+// the change again. source, if not nil, maps errors to positions in the files.
+func (a *app) changeConfig(
+	ctx context.Context, request apiCall, options changeOptions, canPrompt bool, source *manifest.Manifest,
+) error {
+	request.path = "/v1/config"
+	request.isRepeatable = true
+	request.wait = api.ConfigOutcomeTimeout + time.Duration(len(request.body)>>20)*timePerMiB
+	params := request.query
 	send := func(dry bool) (*adminapi.ConfigApplyResponse, error) {
-		q := query("by", a.by, "confirm", strings.Join(ch.yes, ","))
-		maps.Copy(q, names)
-		if ch.base != 0 {
-			q.Set("base", strconv.FormatUint(ch.base, 10))
+		q := buildQuery("by", a.by, "confirm", strings.Join(options.confirmed, ","))
+		maps.Copy(q, params)
+		if options.baseVersion != 0 {
+			q.Set("base", strconv.FormatUint(options.baseVersion, 10))
 		}
 		if dry {
 			q.Set("dry_run", "1")
 		}
-		c.query = q
-		var done adminapi.ConfigApplyResponse
-		err := a.send(ctx, c, &done)
-		return &done, inFiles(err, d, c.body)
+		request.query = q
+		var result adminapi.ConfigApplyResponse
+		err := a.send(ctx, request, &result)
+		return &result, locateErrorsInFiles(err, source, request.body)
 	}
-	done, err := send(ch.dry)
-	told := false
+	result, err := send(options.dryRun)
+	changesShown := false
 	var refused *api.Error
-	if errors.As(err, &refused) && refused.Rule == api.RuleConfigConfirm && ask && a.format == formatTable {
-		plan, perr := send(true)
-		if perr != nil {
-			return perr
+	needsConfirmation := errors.As(err, &refused) && refused.Rule == api.RuleConfigConfirm
+	if needsConfirmation && canPrompt && a.format == formatTable {
+		plan, planErr := send(true)
+		if planErr != nil {
+			return planErr
 		}
-		writePlan(shown(a.out), plan)
-		told = true
-		for _, name := range host.UnconfirmedLosses(plan.Losses, ch.yes) {
-			if !a.askFor(name) {
-				return fmt.Errorf("the change was not confirmed, so nothing was applied. To confirm without a prompt, pass --yes %s", name)
+		writeConfigChanges(newEscapingWriter(a.out), plan)
+		changesShown = true
+		for _, name := range host.UnconfirmedLosses(plan.Losses, options.confirmed) {
+			if !a.confirmByName(name) {
+				return fmt.Errorf("the change was not confirmed, so nothing was applied. "+
+					"To confirm without a prompt, pass --yes %s", name)
 			}
-			ch.yes = append(ch.yes, name)
+			options.confirmed = append(options.confirmed, name)
 		}
-		ch.base = cmp.Or(ch.base, plan.Version) // what was shown is what is done
-		done, err = send(false)
+		// Pinning the version ensures that only the change that was shown is applied.
+		options.baseVersion = cmp.Or(options.baseVersion, plan.Version)
+		result, err = send(false)
 	}
 	if err != nil {
 		return err
 	}
-	return a.print(done, func(w io.Writer) {
-		switch {
-		case ch.dry:
-			writePlan(w, done)
-			fmt.Fprintf(w, "dry run: %s, nothing was applied\n", count(len(done.Changes), "change"))
-			if len(done.Changes) > 0 {
-				fmt.Fprintf(w, "to apply exactly these changes, run:\n  %s\n", ch.carriedOut(done))
-			}
-		case done.Applied:
-			for _, c := range done.Changes {
-				if !told {
-					fmt.Fprintln(w, c)
-				}
-			}
-			fmt.Fprintf(w, "applied: %s, configuration version %d\n", count(len(done.Changes), "change"), done.Version)
-		default:
-			fmt.Fprintf(w, "no changes: the configuration is still at version %d\n", done.Version)
-		}
-	})
+	return a.print(result, func(w io.Writer) { options.writeResult(w, result, changesShown) })
 }
 
-// askFor asks somebody to type a name.
-func (a *app) askFor(name string) bool {
+// writeResult prints the outcome of a configuration change or of its dry run. The list of applied
+// changes is omitted if it has already been shown for confirmation.
+func (ch *changeOptions) writeResult(w io.Writer, result *adminapi.ConfigApplyResponse, changesShown bool) {
+	switch {
+	case ch.dryRun:
+		writeConfigChanges(w, result)
+		fmt.Fprintf(w, "dry run: %s, nothing was applied\n", formatCount(len(result.Changes), "change"))
+		if len(result.Changes) > 0 {
+			fmt.Fprintf(w, "to apply exactly these changes, run:\n  %s\n", ch.formatApplyCommand(result))
+		}
+	case result.Applied:
+		if !changesShown {
+			for _, c := range result.Changes {
+				fmt.Fprintln(w, c)
+			}
+		}
+		fmt.Fprintf(w, "applied: %s, configuration version %d\n",
+			formatCount(len(result.Changes), "change"), result.Version)
+	default:
+		fmt.Fprintf(w, "no changes: the configuration is still at version %d\n", result.Version)
+	}
+}
+
+// confirmByName prompts the operator to type a name, and reports whether the answer matches.
+func (a *app) confirmByName(name string) bool {
 	fmt.Fprintf(a.out, "Type %s to continue: ", name)
 	answer, _ := a.readLine()
 	if strings.TrimSpace(answer) == name {
@@ -204,8 +234,9 @@ func (a *app) askFor(name string) bool {
 	return false
 }
 
-// writePlan shows each change with what it means, and what runs and loses something by it.
-func writePlan(w io.Writer, plan *adminapi.ConfigApplyResponse) {
+// writeConfigChanges prints each configuration change with its effect. It then lists what running
+// clusters and zones would lose, such as fencing or DNS names.
+func writeConfigChanges(w io.Writer, plan *adminapi.ConfigApplyResponse) {
 	for i, c := range plan.Changes {
 		fmt.Fprintln(w, c)
 		if i+1 == len(plan.Changes) || plan.Changes[i+1].Effect != c.Effect {
@@ -222,26 +253,30 @@ func writePlan(w io.Writer, plan *adminapi.ConfigApplyResponse) {
 	}
 }
 
-// inFiles gives faults that a witness found in what it was sent their places in the files.
-func inFiles(err error, d *manifest.Manifest, sent []byte) error {
+// locateErrorsInFiles returns err. If err has configuration errors that a witness found in the
+// document sent, it first maps them to the files and lines of source. source may be nil.
+func locateErrorsInFiles(err error, source *manifest.Manifest, sent []byte) error {
 	var apiErr *api.Error
-	if d != nil && errors.As(err, &apiErr) && len(apiErr.Errors) > 0 {
-		apiErr.Errors = d.LocateErrors(apiErr.Errors, sent)
+	if source != nil && errors.As(err, &apiErr) && len(apiErr.Errors) > 0 {
+		apiErr.Errors = source.LocateErrors(apiErr.Errors, sent)
 		apiErr.Message = "nothing was applied: " + apiErr.Errors.Error()
 	}
 	return err
 }
 
-// rendered is what files declare, as a witness takes it.
-func rendered(d *manifest.Manifest) ([]byte, error) {
-	if faults := d.ValidateStandalone(offline()); len(faults) > 0 {
-		return nil, invalid(faults)
+// validateAndRender runs the checks that do not depend on the rest of the configuration, and
+// renders the files as one YAML document for a witness.
+func validateAndRender(source *manifest.Manifest) ([]byte, error) {
+	if errs := source.ValidateStandalone(offlineChecks()); len(errs) > 0 {
+		return nil, invalidConfigError(errs)
 	}
-	return manifest.Render(d.Config)
+	return manifest.Render(source.Config)
 }
 
-func invalid(faults api.ConfigErrors) *api.Error {
-	return &api.Error{Code: api.CodeInvalid, Message: faults.Error(), Errors: faults}
+// invalidConfigError wraps configuration errors in the API error that a witness would return for
+// them.
+func invalidConfigError(errs api.ConfigErrors) *api.Error {
+	return &api.Error{Code: api.CodeInvalid, Message: errs.Error(), Errors: errs}
 }
 
 func (a *app) configCommand() command {
@@ -256,20 +291,26 @@ func (a *app) configCommand() command {
 			a.validateCommand(),
 			schemaCommand(),
 			{
-				use: "remove KIND/NAME...", args: cobra.MinimumNArgs(1), changes: recorded, flags: a.removeConfig, short: "Remove items from the configuration by name",
+				use:     "remove KIND/NAME...",
+				args:    cobra.MinimumNArgs(1),
+				changes: reasonOptional,
+				flags:   a.removeConfig,
+				short:   "Remove items from the configuration by name",
 				long: `Remove items from the configuration. Name each item as KIND/NAME, where KIND is one of:
 ` + strings.Join(manifest.ObjectKinds(), ", ") + `.
 If other items refer to an item, you must remove them in the same command.
 
 ` + confirmHelp + "\n" + exitHelp,
-				example: "  witnessctl config remove host/db4 device/bmc4\n  witnessctl config remove zone/db.example.org --yes db.example.org",
+				example: "  witnessctl config remove host/db4 device/bmc4\n" +
+					"  witnessctl config remove zone/db.example.org --yes db.example.org",
 			},
 		},
 	}
 }
 
+// printConfig runs `config show`, which prints the current configuration as YAML.
 func (a *app) printConfig(ctx context.Context, _ []string) error {
-	body, err := a.config(ctx)
+	body, err := a.fetchConfig(ctx)
 	if err != nil {
 		return err
 	}
@@ -280,30 +321,45 @@ func (a *app) printConfig(ctx context.Context, _ []string) error {
 	return a.print(body, func(w io.Writer) { fmt.Fprintf(w, "# version %d\n%s", body.Version, raw) })
 }
 
-func (a *app) config(ctx context.Context) (*adminapi.ConfigBody, error) {
-	return fetch[adminapi.ConfigBody](ctx, a, "/v1/config")
+// fetchConfig returns the current configuration and its version.
+func (a *app) fetchConfig(ctx context.Context) (*adminapi.ConfigBody, error) {
+	return fetchJSON[adminapi.ConfigBody](ctx, a, "/v1/config")
 }
 
-// patch declares some things, unless the configuration has changed since the version base.
-func (a *app) patch(ctx context.Context, cfg *witness.Config, base uint64, q url.Values) (version uint64, err error) {
+// patchConfig creates or replaces the objects in cfg, and returns the new configuration version.
+// The witnesses refuse the change if the configuration is no longer at the version base.
+func (a *app) patchConfig(
+	ctx context.Context, cfg *witness.Config, base uint64, q url.Values,
+) (version uint64, err error) {
 	raw, err := manifest.Render(cfg)
 	if err != nil {
 		return 0, err
 	}
 	q.Set("base", strconv.FormatUint(base, 10))
 	var done adminapi.ConfigApplyResponse
-	err = a.send(ctx, call{method: http.MethodPatch, path: "/v1/config", query: q, body: raw, kind: "application/yaml", again: true}, &done)
+	err = a.send(ctx,
+		apiCall{
+			method:       http.MethodPatch,
+			path:         "/v1/config",
+			query:        q,
+			body:         raw,
+			contentType:  "application/yaml",
+			isRepeatable: true,
+		}, &done)
 	return done.Version, err
 }
 
+// removeConfig defines the flags of `config remove` and returns its action.
 func (a *app) removeConfig(c *cobra.Command) action {
-	var ch change
-	ch.flags(c)
+	var options changeOptions
+	options.addFlags(c)
 	return func(ctx context.Context, args []string) error {
-		return a.remove(ctx, args, ch)
+		return a.removeObjects(ctx, args, options)
 	}
 }
 
-func (a *app) remove(ctx context.Context, names []string, ch change) error {
-	return a.change(ctx, call{method: http.MethodDelete, query: url.Values{"name": {strings.Join(names, ",")}}}, ch, true, nil)
+// removeObjects removes objects from the configuration. Each name has the form KIND/NAME.
+func (a *app) removeObjects(ctx context.Context, names []string, options changeOptions) error {
+	return a.changeConfig(ctx,
+		apiCall{method: http.MethodDelete, query: url.Values{"name": {strings.Join(names, ",")}}}, options, true, nil)
 }

@@ -9,7 +9,8 @@ import (
 	"github.com/quorate/quorate/docs/reference/schema"
 )
 
-// ClientFile is the content of client.yaml. It is exported for the generator of the configuration reference.
+// ClientFile is the content of client.yaml. It is exported for the generator of the configuration
+// reference.
 type ClientFile = clientConfig
 
 func schemaCommand() command {
@@ -27,14 +28,17 @@ To use the schema with yaml-language-server, save it next to the configuration f
 and add this comment as the first line of that file:
 
   # yaml-language-server: $schema=quorate.schema.json`,
-		example: "  witnessctl config schema > quorate.schema.json\n  witnessctl config schema agent > agent.schema.json",
+		example: "  witnessctl config schema > quorate.schema.json\n" +
+			"  witnessctl config schema agent > agent.schema.json",
 	}
 }
 
+// printSchema returns the action of `config schema`, which prints the JSON Schema of one kind of
+// configuration file.
 func printSchema(c *cobra.Command) action {
 	c.ValidArgs = schema.Formats
 	return func(_ context.Context, args []string) error {
-		raw, err := schema.Read(cmp.Or(optional(args, 0), schema.Formats[0]))
+		raw, err := schema.Read(cmp.Or(optionalArg(args, 0), schema.Formats[0]))
 		if err != nil {
 			return err
 		}

@@ -24,15 +24,18 @@ import (
 	"github.com/quorate/quorate/witness/zone/view"
 )
 
+// stdinName is the file name that stands for standard input.
 const stdinName = "-"
 
-// fileFlag is the -f of the commands that take a configuration.
-func fileFlag(c *cobra.Command, files *[]string) {
-	c.Flags().StringArrayVarP(files, "file", "f", nil, "YAML or JSON file, directory of such files, or - for standard input (can be repeated)")
+// addFileFlag defines the required -f flag of the commands that read configuration files.
+func addFileFlag(c *cobra.Command, files *[]string) {
+	c.Flags().StringArrayVarP(files, "file", "f", nil,
+		"YAML or JSON file, directory of such files, or - for standard input (can be repeated)")
 	_ = c.MarkFlagRequired("file")
 }
 
-// readFile returns the content of a file and the name to show for it.
+// readFile returns the content of a file, and the name to show for it in messages. The file "-" is
+// standard input.
 func (a *app) readFile(file string) (raw []byte, name string, err error) {
 	if file == stdinName {
 		raw, err = io.ReadAll(io.LimitReader(a.stdin, manifest.MaxBytes+1))
@@ -42,21 +45,22 @@ func (a *app) readFile(file string) (raw []byte, name string, err error) {
 	return raw, file, err
 }
 
-// shownName is a file as people call it.
-func shownName(file string) string {
+// displayFileName returns the name of a file for messages, which is "stdin" for standard input.
+func displayFileName(file string) string {
 	if file == stdinName {
 		return "stdin"
 	}
 	return file
 }
 
-// declaration reads files and folders that are taken together.
-func (a *app) declaration(files []string) (*manifest.Manifest, error) {
+// readManifest reads the given files, and the configuration files in the given directories, as one
+// configuration.
+func (a *app) readManifest(files []string) (*manifest.Manifest, error) {
 	var sources []manifest.Source
 	for _, file := range files {
 		found := []string{file}
 		if info, err := os.Stat(file); file != stdinName && err == nil && info.IsDir() {
-			if found, err = inFolder(file); err != nil {
+			if found, err = listConfigFiles(file); err != nil {
 				return nil, err
 			}
 		}
@@ -71,11 +75,12 @@ func (a *app) declaration(files []string) (*manifest.Manifest, error) {
 	return manifest.Read(sources...), nil
 }
 
-// inFolder returns the configuration files in a folder and those below it, in order.
-func inFolder(folder string) ([]string, error) {
+// listConfigFiles returns the YAML and JSON files in a directory and its subdirectories, in lexical
+// order. It skips hidden files and directories, and returns an error if it finds no file.
+func listConfigFiles(dir string) ([]string, error) {
 	var found []string
-	err := filepath.WalkDir(folder, func(path string, d fs.DirEntry, err error) error {
-		hidden := path != folder && strings.HasPrefix(d.Name(), ".")
+	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
+		hidden := path != dir && strings.HasPrefix(d.Name(), ".")
 		switch {
 		case err != nil:
 			return err
@@ -87,17 +92,19 @@ func inFolder(folder string) ([]string, error) {
 		return nil
 	})
 	if err == nil && len(found) == 0 {
-		err = fmt.Errorf("the directory %s contains no .yaml, .yml or .json file", folder)
+		err = fmt.Errorf("the directory %s contains no .yaml, .yml or .json file", dir)
 	}
 	return found, err
 }
 
-// offline are the checks that need no witness.
-func offline() manifest.Checks { return drivers.ManifestChecks(drivers.ValidateOffline) }
+// offlineChecks returns the checks of a configuration that need no witness.
+func offlineChecks() manifest.Checks { return drivers.ManifestChecks(drivers.ValidateOffline) }
 
 func (a *app) validateCommand() command {
 	return command{
-		use: "validate -f FILE", flags: a.validate, short: "Check configuration files for errors without applying them",
+		use:   "validate -f FILE",
+		flags: a.validateConfig,
+		short: "Check configuration files for errors without applying them",
 		long: `Check the syntax of configuration files, the settings of fence devices and DNS providers,
 and the DNS records. All errors are printed as file:line: message. By default, no witness
 is contacted, and the files must contain the whole configuration.
@@ -110,77 +117,105 @@ receivers without sending a message. To send a test message, use "witnessctl ale
 
 The command warns if a single failure would make it impossible to fence a host. It also
 warns about DNS records that point to a nonexistent name. Warnings do not prevent an apply.`,
-		example: "  witnessctl config validate -f quorate.yaml\n  witnessctl config validate -f common.yaml -f clusters/ --online",
+		example: "  witnessctl config validate -f quorate.yaml\n" +
+			"  witnessctl config validate -f common.yaml -f clusters/ --online",
 	}
 }
 
-func (a *app) validate(c *cobra.Command) action {
+// validateConfig defines the flags of `config validate` and returns its action, which checks
+// configuration files locally, or with --online on a witness.
+func (a *app) validateConfig(c *cobra.Command) action {
 	var files []string
 	var online bool
-	fileFlag(c, &files)
-	c.Flags().BoolVar(&online, "online", false, "also check against the current configuration, and test fence devices, receivers and health checks")
+	addFileFlag(c, &files)
+	c.Flags().BoolVar(&online, "online", false,
+		"also check against the current configuration, and test fence devices, receivers and health checks")
 	return func(ctx context.Context, _ []string) error {
-		d, err := a.declaration(files)
+		source, err := a.readManifest(files)
 		if err != nil {
 			return err
 		}
-		checked := adminapi.ConfigCheckResponse{Valid: true, Errors: api.ConfigErrors{}, Changes: []manifest.Change{}, Losses: []host.Loss{}}
-		left := "Use --online to also check it against the current configuration and the running clusters."
+		checked := adminapi.ConfigCheckResponse{
+			Valid:   true,
+			Errors:  api.ConfigErrors{},
+			Changes: []manifest.Change{},
+			Losses:  []host.Loss{},
+		}
+		conclusion := "Use --online to also check it against the current configuration and the running clusters."
 		if online {
-			left = "The witnesses would accept this configuration."
-			err = a.ask(ctx, d, &checked)
+			conclusion = "The witnesses would accept this configuration."
+			err = a.validateOnline(ctx, source, &checked)
 		} else {
-			err = alone(d)
-			checked.Warnings = d.Warnings(&witness.Config{}, (*witness.Config).Warnings, view.Warnings)
+			err = validateOffline(source)
+			checked.Warnings = source.Warnings(&witness.Config{}, (*witness.Config).Warnings, view.Warnings)
 		}
 		if err != nil {
 			return err
 		}
 		return a.print(checked, func(w io.Writer) {
-			fmt.Fprintf(w, "%s is valid. %s\n", strings.Join(each(files, shownName), ", "), left)
+			fmt.Fprintf(w, "%s is valid. %s\n", strings.Join(mapSlice(files, displayFileName), ", "), conclusion)
 			for _, f := range checked.Warnings {
 				fmt.Fprintf(w, "warning: %s\n", f)
 			}
 			for _, name := range host.UnconfirmedLosses(checked.Losses, nil) {
-				fmt.Fprintf(w, "warning: this change is disruptive for %s, which is in use. To see the effects, run `witnessctl apply --dry-run`\n", name)
+				fmt.Fprintf(w, "warning: this change is disruptive for %s, which is in use. "+
+					"To see the effects, run `witnessctl apply --dry-run`\n", name)
 			}
 		})
 	}
 }
 
-// alone looks at files as the whole configuration.
-func alone(d *manifest.Manifest) error {
-	_, faults := d.Validate(nil, offline())
-	if len(faults) == 0 {
+// validateOffline validates the files as a complete configuration, without contacting a witness.
+func validateOffline(source *manifest.Manifest) error {
+	_, errs := source.Validate(nil, offlineChecks())
+	if len(errs) == 0 {
 		return nil
 	}
-	err := invalid(faults)
-	if slices.ContainsFunc(faults, func(f api.ConfigError) bool { return f.Missing != "" }) {
-		err.Explain = "The files refer to items that they do not define. If other files define these items, pass all files together. " +
+	err := invalidConfigError(errs)
+	if slices.ContainsFunc(errs, func(f api.ConfigError) bool { return f.Missing != "" }) {
+		err.Explain = "The files refer to items that they do not define. " +
+			"If other files define these items, pass all files together. " +
 			"If the items are already configured on the witnesses, add --online."
 	}
 	return err
 }
 
-// devicesTime is longer than a witness needs to ask all devices, receivers and checks, or to give up on them.
-const devicesTime = 40 * time.Second
+// onlineValidationTimeout is longer than a witness needs to query all fence devices, receivers and
+// health checks, or to give up on them.
+const onlineValidationTimeout = 40 * time.Second
 
-// ask lets a witness look at files beside what is declared there.
-func (a *app) ask(ctx context.Context, d *manifest.Manifest, checked *adminapi.ConfigCheckResponse) error {
-	raw, err := rendered(d)
+// validateOnline has a witness validate the files against the current configuration, the fence
+// devices and the alert receivers. It stores the result in checked, with errors and warnings mapped
+// to positions in the files.
+func (a *app) validateOnline(
+	ctx context.Context, source *manifest.Manifest, checked *adminapi.ConfigCheckResponse,
+) error {
+	raw, err := validateAndRender(source)
 	if err != nil {
 		return err
 	}
-	look := call{
-		method: http.MethodPost, path: "/v1/config/validate", query: url.Values{"devices": {"true"}, "receivers": {"true"}}, body: raw, kind: "application/yaml",
-		wait: devicesTime, again: true, harmless: true,
+	request := apiCall{
+		method:       http.MethodPost,
+		path:         "/v1/config/validate",
+		query:        url.Values{"devices": {"true"}, "receivers": {"true"}},
+		body:         raw,
+		contentType:  "application/yaml",
+		wait:         onlineValidationTimeout,
+		isRepeatable: true,
+		isHarmless:   true,
 	}
-	if err := a.send(ctx, look, checked); err != nil {
-		return inFiles(err, d, raw)
+	if err := a.send(ctx, request, checked); err != nil {
+		return locateErrorsInFiles(err, source, raw)
 	}
-	checked.Errors, checked.Warnings = d.LocateErrors(checked.Errors, raw), d.LocateErrors(checked.Warnings, raw)
+	checked.Errors = source.LocateErrors(checked.Errors, raw)
+	checked.Warnings = source.LocateErrors(checked.Warnings, raw)
 	if !checked.Valid {
-		return &api.Error{Meta: checked.Meta, Code: api.CodeInvalid, Message: checked.Errors.Error(), Errors: checked.Errors}
+		return &api.Error{
+			Meta:    checked.Meta,
+			Code:    api.CodeInvalid,
+			Message: checked.Errors.Error(),
+			Errors:  checked.Errors,
+		}
 	}
 	return nil
 }

@@ -21,11 +21,18 @@ func (a *app) dnsCommand() command {
 		example: "  witnessctl dns show db.example.org",
 		sub: []command{
 			{
-				use: "show [ZONE]", args: cobra.MaximumNArgs(1), run: a.showZone, short: "Print a zone as it is currently served, or list all zones",
+				use:     "show [ZONE]",
+				args:    cobra.MaximumNArgs(1),
+				run:     a.showZone,
+				short:   "Print a zone as it is currently served, or list all zones",
 				example: "  witnessctl dns show\n  witnessctl dns show db.example.org",
 			},
 			{
-				use: "import FILE --zone ZONE", args: cobra.ExactArgs(1), changes: recorded, flags: a.importRecords, short: "Import static records from a zone file",
+				use:     "import FILE --zone ZONE",
+				args:    cobra.ExactArgs(1),
+				changes: reasonOptional,
+				flags:   a.importRecords,
+				short:   "Import static records from a zone file",
 				long: `Replaces the static records of a configured zone with the records in a zone file, such
 as one from BIND, NSD or Knot. The command shows the changes and asks for confirmation.
 
@@ -37,21 +44,32 @@ named-compilezone first. If the file has errors, the command lists them with the
 numbers, and imports nothing.
 
 ` + exitHelp,
-				example: "  witnessctl dns import /etc/bind/db.example.org --zone db.example.org --dry-run\n  witnessctl dns import db.zone --zone db.example.org --yes --reason 'moved from BIND'",
+				example: "  witnessctl dns import /etc/bind/db.example.org --zone db.example.org --dry-run\n" +
+					"  witnessctl dns import db.zone --zone db.example.org --yes --reason 'moved from BIND'",
 			},
 			{
-				use: "export ZONE", args: cobra.ExactArgs(1), run: a.exportRecords, short: "Print the static records of a zone as a zone file",
+				use:   "export ZONE",
+				args:  cobra.ExactArgs(1),
+				run:   a.exportRecords,
+				short: "Print the static records of a zone as a zone file",
 				long: "Prints the configured static records of a zone in RFC 1035 format, which\n" +
 					"`witnessctl dns import` accepts. To include generated records, such as the names\n" +
 					"of clusters, use `witnessctl dns show`.",
 				example: "  witnessctl dns export db.example.org > db.example.org.zone",
 			},
 			{
-				use: "pool [POOL]", args: cobra.MaximumNArgs(1), run: a.showPools, short: "Show the servers behind each health-checked DNS name (pool)",
+				use:     "pool [POOL]",
+				args:    cobra.MaximumNArgs(1),
+				run:     a.showPools,
+				short:   "Show the servers behind each health-checked DNS name (pool)",
 				example: "  witnessctl dns pool\n  witnessctl dns pool web",
 			},
 			{
-				use: "override POOL [TARGET] up|down|primary|prepare|hold|release|clear", args: cobra.RangeArgs(2, 3), changes: asksReason, flags: a.overridePool, short: "Override the health checks of a pool or one of its targets",
+				use:     "override POOL [TARGET] up|down|primary|prepare|hold|release|clear",
+				args:    cobra.RangeArgs(2, 3),
+				changes: reasonCheckedLater,
+				flags:   a.overridePool,
+				short:   "Override the health checks of a pool or one of its targets",
 				long: `An override takes precedence over health checks until it expires or is cleared.
 
   up, down  Treat the target as healthy or as down.
@@ -77,15 +95,22 @@ confirmed off.
 					"  witnessctl dns override web clear --reason 'back to normal'",
 			},
 			{
-				use: "trace NAME [TYPE]", args: cobra.RangeArgs(1, 2), flags: a.trace, short: "Explain the current DNS response for a name",
+				use:   "trace NAME [TYPE]",
+				args:  cobra.RangeArgs(1, 2),
+				flags: a.traceName,
+				short: "Explain the current DNS response for a name",
 				long: `Shows the DNS response that a witness returns now. For each name in the response, it shows
 the source (such as a cluster, a pool or a static record) and the reason for the current
 value. All witnesses that are up to date return the same response. To compare witnesses,
 select another witness with --server.`,
-				example: "  witnessctl dns trace primary.pg.db.example.org\n  witnessctl dns trace www.example.org AAAA --client 10.1.2.3",
+				example: "  witnessctl dns trace primary.pg.db.example.org\n" +
+					"  witnessctl dns trace www.example.org AAAA --client 10.1.2.3",
 			},
 			{
-				use: "test NAME [--resolver ADDRESS,…] [--local]", args: cobra.ExactArgs(1), flags: a.testResolvers, short: "Test whether DNS resolvers or this machine see a new address after a failover",
+				use:   "test NAME [--resolver ADDRESS,…] [--local]",
+				args:  cobra.ExactArgs(1),
+				flags: a.testResolvers,
+				short: "Test whether DNS resolvers or this machine see a new address after a failover",
 				long: `Queries each resolver repeatedly for twice the TTL of the name. A resolver that raises
 the TTL, or serves a record after its TTL has expired, keeps clients on the old address
 after a failover. If the name points to a cluster's primary, the test also reports resolvers
@@ -98,10 +123,14 @@ On a client or a proxy, the list can include intentional connections to a replic
 root to see which process owns each connection.
 
 The command exits with 1 unless all tests pass.`,
-				example: "  witnessctl dns test primary.pg.db.example.org --resolver 10.0.0.53,9.9.9.9\n  witnessctl dns test primary.pg.db.example.org --local",
+				example: "  witnessctl dns test primary.pg.db.example.org --resolver 10.0.0.53,9.9.9.9\n" +
+					"  witnessctl dns test primary.pg.db.example.org --local",
 			},
 			{
-				use: "propagation [NAME]", args: cobra.MaximumNArgs(1), run: a.propagation, short: "Show when resolvers fetched the new DNS response after a change",
+				use:   "propagation [NAME]",
+				args:  cobra.MaximumNArgs(1),
+				run:   a.showPropagation,
+				short: "Show when resolvers fetched the new DNS response after a change",
 				long: "Lists the resolvers that queried a DNS name within ten minutes after its records changed.\n" +
 					"The data comes from each witness in --server.\n\n" +
 					"A resolver is marked as late if it took longer than the TTL to fetch the new records.\n" +
@@ -110,51 +139,64 @@ The command exits with 1 unless all tests pass.`,
 					"of late resolvers in each network.",
 				example: "  witnessctl dns propagation\n  witnessctl dns propagation primary.pg.db.example.org -o json",
 			},
-			{use: "external", run: show(a, "/v1/external-records", writeExternal), short: "List the records that the witnesses maintain at external DNS providers"},
+			{
+				use:   "external",
+				run:   showPath(a, "/v1/external-records", writeExternalRecords),
+				short: "List the records that the witnesses maintain at external DNS providers",
+			},
 			a.dnsKeyCommand(),
 		},
 	}
 }
 
+// showZone runs `dns show`. It prints the named zone as a zone file, or lists all zones if there is
+// no argument.
 func (a *app) showZone(ctx context.Context, args []string) error {
 	if len(args) == 0 {
-		return do(ctx, a, get("/v1/dns", nil), writeZones)
+		return sendAndPrint(ctx, a, getCall("/v1/dns", nil), writeZones)
 	}
 	var raw []byte
-	if err := a.send(ctx, call{method: http.MethodGet, path: path("dns", args[0]), again: true}, &raw); err != nil {
+	request := apiCall{method: http.MethodGet, path: apiPath("dns", args[0]), isRepeatable: true}
+	if err := a.send(ctx, request, &raw); err != nil {
 		return err
 	}
 	return a.print(map[string]string{"zone": args[0], "text": string(raw)}, func(w io.Writer) { _, _ = w.Write(raw) })
 }
 
 func writeZones(w io.Writer, body *adminapi.ZonesBody) {
-	readOnlyNote(w, &body.Meta)
+	writeReadOnlyNote(w, &body.Meta)
 	t := &table{head: []string{"Zone", "TTL", "Name servers"}}
 	for _, z := range body.Zones {
-		servers := each(z.NS, func(ns zone.NameServer) string { return ns.Name + " " + ns.Address })
+		servers := mapSlice(z.NS, func(ns zone.NameServer) string { return ns.Name + " " + ns.Address })
 		t.add(z.Name, fmt.Sprintf("%d s", cmp.Or(z.TTL, 5)), strings.Join(servers, ", "))
 	}
 	t.write(w)
 }
 
-func writeExternal(w io.Writer, body *adminapi.ExternalRecordsBody) {
-	readOnlyNote(w, &body.Meta)
+// writeExternalRecords prints the DNS records that the witnesses maintain at external providers.
+func writeExternalRecords(w io.Writer, body *adminapi.ExternalRecordsBody) {
+	writeReadOnlyNote(w, &body.Meta)
 	t := &table{head: []string{"Name", "Record", "Provider", "Cluster or pool", "Addresses", "In sync", "Reason"}}
 	for _, f := range body.Records {
-		t.add(f.Name, f.Record+"."+f.Zone, f.Provider, f.Cluster+f.Pool, dash(strings.Join(f.Values, ", ")), yesNo(f.Done), dash(f.Reason))
+		addresses := orDash(strings.Join(f.Values, ", "))
+		t.add(f.Name, f.Record+"."+f.Zone, f.Provider, f.Cluster+f.Pool, addresses, yesNo(f.Done), orDash(f.Reason))
 	}
 	t.write(w)
 }
 
-func (a *app) trace(c *cobra.Command) action {
+// traceName defines the flags of `dns trace` and returns its action, which explains the current DNS
+// response for a name.
+func (a *app) traceName(c *cobra.Command) action {
 	client := c.Flags().String("client", "", "show the DNS response that a client with this IP address would get")
 	return func(ctx context.Context, args []string) error {
-		return do(ctx, a, get("/v1/trace", query("name", args[0], "type", optional(args, 1), "client", *client)), writeTrace)
+		params := buildQuery("name", args[0], "type", optionalArg(args, 1), "client", *client)
+		return sendAndPrint(ctx, a, getCall("/v1/trace", params), writeTrace)
 	}
 }
 
+// writeTrace prints a DNS response, and the source of each name in it.
 func writeTrace(w io.Writer, t *api.DNSTrace) {
-	readOnlyNote(w, &t.Meta)
+	writeReadOnlyNote(w, &t.Meta)
 	fmt.Fprintf(w, "%s: %s (from witness %s, as of Raft log entry %d)\n", t.Question, t.Rcode, t.Node, t.DNSIndex)
 	for _, rr := range append(t.Answer, t.Authority...) {
 		fmt.Fprintln(w, "  "+rr)

@@ -18,21 +18,24 @@ import (
 	"github.com/quorate/quorate/witness/zone/view"
 )
 
-// declared reads the configuration and finds a zone in it.
-func (a *app) declared(ctx context.Context, zone string) (*witness.Config, *zone.ZoneSpec, uint64, error) {
-	body, err := a.config(ctx)
+// fetchZone returns the current configuration, the named DNS zone in it, and the configuration
+// version. The zone points into the configuration.
+func (a *app) fetchZone(ctx context.Context, zone string) (*witness.Config, *zone.ZoneSpec, uint64, error) {
+	body, err := a.fetchConfig(ctx)
 	if err != nil {
 		return nil, nil, 0, err
 	}
 	z := view.FindZone(&body.Config, zone)
 	if z == nil {
-		return nil, nil, 0, fmt.Errorf("zone %s is not configured. Add it to the configuration, with the witnesses as its name servers, and try again", zone)
+		return nil, nil, 0, fmt.Errorf("zone %s is not configured. "+
+			"Add it to the configuration, with the witnesses as its name servers, and try again", zone)
 	}
 	return &body.Config, z, body.Version, nil
 }
 
+// exportRecords runs `dns export`, which prints the static records of a zone as a zone file.
 func (a *app) exportRecords(ctx context.Context, args []string) error {
-	_, z, version, err := a.declared(ctx, args[0])
+	_, z, version, err := a.fetchZone(ctx, args[0])
 	if err != nil {
 		return err
 	}
@@ -42,6 +45,7 @@ func (a *app) exportRecords(ctx context.Context, args []string) error {
 	})
 }
 
+// importRecords defines the flags of `dns import` and returns its action.
 func (a *app) importRecords(c *cobra.Command) action {
 	var zone string
 	var yes, dry bool
@@ -58,8 +62,8 @@ func (a *app) importRecords(c *cobra.Command) action {
 	}
 }
 
-// imported is what an import found and did.
-type imported struct {
+// importReport is the output of `dns import`.
+type importReport struct {
 	Zone    string            `json:"zone"`
 	Skipped []string          `json:"skipped"`
 	Changes []manifest.Change `json:"changes"`
@@ -67,68 +71,76 @@ type imported struct {
 	Version uint64            `json:"version"`
 }
 
+// importZone replaces the static records of a configured zone with the records in a zone file. It
+// shows the changes first, and asks for confirmation unless yes is set.
 func (a *app) importZone(ctx context.Context, file, zoneName, by string, yes, dry bool) error {
 	raw, name, err := a.readFile(file)
 	if err != nil {
 		return err
 	}
-	cfg, z, version, err := a.declared(ctx, zoneName)
+	cfg, spec, version, err := a.fetchZone(ctx, zoneName)
 	if err != nil {
 		return err
 	}
-	records, notes, faults := view.Import(z, string(raw))
-	if len(faults) > 0 {
-		return zoneFaults(name, faults)
+	records, notes, errs := view.Import(spec, string(raw))
+	if len(errs) > 0 {
+		return zoneFileError(name, errs)
 	}
-	done := imported{Zone: z.Name, Skipped: []string{}, Version: version}
+	result := importReport{Zone: spec.Name, Skipped: []string{}, Version: version}
 	for _, n := range notes {
-		done.Skipped = append(done.Skipped, fmt.Sprintf("%s:%d: %s", name, n.Line, n.Msg))
+		result.Skipped = append(result.Skipped, fmt.Sprintf("%s:%d: %s", name, n.Line, n.Msg))
 	}
-	z.Records = view.Export(z) // so that only what says something else differs
+	// The old records are normalized first, so that the diff shows only real changes.
+	spec.Records = view.Export(spec)
 	old := *cfg
 	old.Zones = append([]zone.ZoneSpec(nil), cfg.Zones...)
-	z.Records = records
-	if clashes := view.Validate(cfg); len(clashes) > 0 { // known before anybody is asked
+	spec.Records = records
+	// Conflicts are reported before the operator is asked to confirm.
+	if conflicts := view.Validate(cfg); len(conflicts) > 0 {
 		text := []string{"nothing was imported, because these records conflict with the configuration:"}
-		for _, f := range clashes {
+		for _, f := range conflicts {
 			text = append(text, "  "+f.Msg)
 		}
 		return errors.New(strings.Join(text, "\n"))
 	}
-	done.Changes = append([]manifest.Change{}, manifest.Diff(&old, cfg)...)
-	human := a.format == formatTable
-	if human {
-		for _, line := range done.Skipped {
+	result.Changes = append([]manifest.Change{}, manifest.Diff(&old, cfg)...)
+	isTableFormat := a.format == formatTable
+	if isTableFormat {
+		for _, line := range result.Skipped {
 			fmt.Fprintln(a.out, escape.Line(line))
 		}
-		for _, ch := range done.Changes {
+		for _, ch := range result.Changes {
 			fmt.Fprintln(a.out, escape.Line(ch.String()))
 		}
 	}
+	changeCount := formatCount(len(result.Changes), "change")
 	switch {
-	case len(done.Changes) == 0 || dry:
-		return a.print(done, func(w io.Writer) {
-			fmt.Fprintf(w, "%s found. Nothing was applied.\n", count(len(done.Changes), "change"))
+	case len(result.Changes) == 0 || dry:
+		return a.print(result, func(w io.Writer) {
+			fmt.Fprintf(w, "%s found. Nothing was applied.\n", changeCount)
 		})
-	case !yes && (!human || file == stdinName):
+	case !yes && (!isTableFormat || file == stdinName):
 		return errors.New("cannot ask for confirmation. Add --yes to apply the changes, or --dry-run to preview them")
-	case !yes && !a.confirm(fmt.Sprintf("Apply %s to zone %s?", count(len(done.Changes), "change"), z.Name)):
+	case !yes && !a.confirmYesNo(fmt.Sprintf("Apply %s to zone %s?", changeCount, spec.Name)):
 		return errors.New("the import was not confirmed, and nothing was applied")
 	}
-	agreed := query("by", by, "confirm", strings.TrimSuffix(z.Name, ".")) // to what the zone loses
-	if done.Version, err = a.patch(ctx, &witness.Config{Zones: []zone.ZoneSpec{*z}}, version, agreed); err != nil {
+	// Naming the zone confirms the removal of any of its DNS names.
+	params := buildQuery("by", by, "confirm", strings.TrimSuffix(spec.Name, "."))
+	update := &witness.Config{Zones: []zone.ZoneSpec{*spec}}
+	if result.Version, err = a.patchConfig(ctx, update, version, params); err != nil {
 		return err
 	}
-	done.Applied = true
-	return a.print(done, func(w io.Writer) {
-		fmt.Fprintf(w, "Applied %s. The configuration is now at version %d.\n", count(len(done.Changes), "change"), done.Version)
+	result.Applied = true
+	return a.print(result, func(w io.Writer) {
+		fmt.Fprintf(w, "Applied %s. The configuration is now at version %d.\n", changeCount, result.Version)
 	})
 }
 
-func zoneFaults(file string, found []dnsfailover.RecordError) error {
-	var faults api.ConfigErrors
+// zoneFileError converts the errors in a zone file to configuration errors with file and line.
+func zoneFileError(file string, found []dnsfailover.RecordError) error {
+	var errs api.ConfigErrors
 	for _, f := range found {
-		faults = append(faults, api.ConfigError{File: file, Line: f.Line, Message: f.Msg})
+		errs = append(errs, api.ConfigError{File: file, Line: f.Line, Message: f.Msg})
 	}
-	return invalid(faults)
+	return invalidConfigError(errs)
 }

@@ -14,15 +14,25 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-// dnsKeyCommand is about keys that the witnesses keep, sealed in their log; generate and ds work on files and ask no witness.
+// dnsKeyCommand defines `dns key`. Its subcommands manage the DNSSEC keys that the witnesses store
+// encrypted in the Raft log. The exceptions are `generate` and `ds`, which work on files and
+// contact no witness.
 func (a *app) dnsKeyCommand() command {
 	return command{
 		use: "key", short: "Manage DNSSEC keys",
 		example: "  witnessctl dns key generate db.example.org --out db.example.org.key",
 		sub: []command{
-			{use: "list", run: show(a, "/v1/zone-keys", writeZoneKeys), short: "List the DNSSEC keys that the witnesses store, and their rollover status"},
 			{
-				use: "add ZONE", args: cobra.ExactArgs(1), changes: recorded, flags: a.addZoneKey, short: "Enable DNSSEC for a zone, or start a key rollover",
+				use:   "list",
+				run:   showPath(a, "/v1/zone-keys", writeZoneKeys),
+				short: "List the DNSSEC keys that the witnesses store, and their rollover status",
+			},
+			{
+				use:     "add ZONE",
+				args:    cobra.ExactArgs(1),
+				changes: reasonOptional,
+				flags:   a.addZoneKey,
+				short:   "Enable DNSSEC for a zone, or start a key rollover",
 				long: "Generates a key and stores it encrypted in the Raft log. The private key is never\n" +
 					"shown. The first key signs the zone immediately. Adding a second key starts a\n" +
 					"rollover, during which both keys sign.\n\n" +
@@ -38,7 +48,11 @@ func (a *app) dnsKeyCommand() command {
 				example: "  witnessctl dns key add db.example.org\n  witnessctl dns key add db.example.org --zsk",
 			},
 			{
-				use: "ds-published ZONE", args: cobra.ExactArgs(1), changes: recorded, flags: a.afterDS(api.ZoneKeyRequest{DSPublished: true}, "the old DS record's TTL or your zone's longest TTL, whichever is longer"),
+				use:     "ds-published ZONE",
+				args:    cobra.ExactArgs(1),
+				changes: reasonOptional,
+				flags: a.confirmDSChange(api.ZoneKeyRequest{DSPublished: true},
+					"the old DS record's TTL or your zone's longest TTL, whichever is longer"),
 				short: "Confirm that the parent zone has the DS record of the new DNSSEC key",
 				long: `The witnesses normally detect the new DS record by querying the parent zone, initially
 every five minutes. Use this command if they cannot query the parent zone. The witnesses remove
@@ -46,28 +60,44 @@ the previous DNSSEC key after its DS record has expired from caches.`,
 				example: "  witnessctl dns key ds-published db.example.org --ds-ttl 24h",
 			},
 			{
-				use: "remove ZONE", args: cobra.ExactArgs(1), changes: recorded, run: a.zoneKey(api.ZoneKeyRequest{Disable: "start"}), short: "Disable DNSSEC for a zone without causing validation failures",
+				use:     "remove ZONE",
+				args:    cobra.ExactArgs(1),
+				changes: reasonOptional,
+				run:     a.sendZoneKeyRequest(api.ZoneKeyRequest{Disable: "start"}),
+				short:   "Disable DNSSEC for a zone without causing validation failures",
 				long: "Publishes CDS and CDNSKEY records that ask the parent zone to delete the zone's DS\n" +
 					"records. If the parent does not read those records, delete the DS records yourself.\n" +
 					"The witnesses query the parent's name servers to detect the deletion. They sign the zone\n" +
 					"until the DS records have expired from caches, and for at least one day. Until then,\n" +
 					"you can undo this with `witnessctl dns key cancel-removal`.\n\n" +
-					"If the zone has already been removed from the configuration, the command deletes its\nkeys immediately.",
+					"If the zone has already been removed from the configuration, the command deletes its\n" +
+					"keys immediately.",
 				example: "  witnessctl dns key remove db.example.org",
 			},
 			{
-				use: "cancel-removal ZONE", args: cobra.ExactArgs(1), changes: recorded, run: a.zoneKey(api.ZoneKeyRequest{Disable: "cancel"}), short: "Cancel the removal of DNSSEC from a zone",
+				use:     "cancel-removal ZONE",
+				args:    cobra.ExactArgs(1),
+				changes: reasonOptional,
+				run:     a.sendZoneKeyRequest(api.ZoneKeyRequest{Disable: "cancel"}),
+				short:   "Cancel the removal of DNSSEC from a zone",
 				example: "  witnessctl dns key cancel-removal db.example.org",
 			},
 			{
-				use: "ds-withdrawn ZONE", args: cobra.ExactArgs(1), changes: recorded, flags: a.afterDS(api.ZoneKeyRequest{Disable: "ds-withdrawn"}, "TTL that the DS record had in the parent zone"),
+				use:     "ds-withdrawn ZONE",
+				args:    cobra.ExactArgs(1),
+				changes: reasonOptional,
+				flags: a.confirmDSChange(api.ZoneKeyRequest{Disable: "ds-withdrawn"},
+					"TTL that the DS record had in the parent zone"),
 				short: "Confirm that the parent zone has deleted the DS record, so that signing can end",
 				long: "Use this command after `witnessctl dns key remove` if the witnesses cannot query the\n" +
 					"parent zone. The witnesses stop signing the zone after its DS records\nhave expired from caches.",
 				example: "  witnessctl dns key ds-withdrawn db.example.org --ds-ttl 24h",
 			},
 			{
-				use: "generate ZONE --out FILE", args: cobra.ExactArgs(1), flags: a.newKeyFile, short: "Generate a DNSSEC key file and print its DS record",
+				use:   "generate ZONE --out FILE",
+				args:  cobra.ExactArgs(1),
+				flags: a.createKeyFile,
+				short: "Generate a DNSSEC key file and print its DS record",
 				long: `Writes a DNSSEC private key of algorithm 13 (ECDSA P-256 with SHA-256) to a file.
 Copy the file to every witness, add it to dns.keys in each witnessd.yaml, and restart
 the witnesses one at a time. Only then add the DS record to the parent zone.
@@ -78,30 +108,38 @@ also needs a key signing key (KSK). Set "ksk: true" on the KSK's entry in the dn
 				example: "  witnessctl dns key generate db.example.org --out db.example.org.key",
 			},
 			{
-				use: "ds ZONE FILE", args: cobra.ExactArgs(2), run: a.dsOfFile, short: "Print the DS record of a key file",
+				use:     "ds ZONE FILE",
+				args:    cobra.ExactArgs(2),
+				run:     a.printKeyFileDS,
+				short:   "Print the DS record of a key file",
 				example: "  witnessctl dns key ds db.example.org db.example.org.key",
 			},
 		},
 	}
 }
 
-func (a *app) newKeyFile(c *cobra.Command) action {
+// createKeyFile defines the flags of `dns key generate` and returns its action, which writes a new
+// DNSSEC private key to a file and prints its DS record.
+func (a *app) createKeyFile(c *cobra.Command) action {
 	out := c.Flags().String("out", "", "path of the new key file (must not exist)")
-	zsk := c.Flags().Bool("zsk", false, "generate a zone signing key (ZSK), which needs a separate key signing key (KSK)")
+	zsk := c.Flags().Bool("zsk", false,
+		"generate a zone signing key (ZSK), which needs a separate key signing key (KSK)")
 	_ = c.MarkFlagRequired("out")
 	return func(_ context.Context, args []string) error {
 		key, err := dnsfailover.NewSigningKey(args[0], !*zsk)
 		if err != nil {
 			return err
 		}
-		if err := pki.CreateFile(*out, []byte(key.Private), 0o600); err != nil { // never over a key that is in use
+		// CreateFile fails if the file exists, so a key that is in use is never overwritten.
+		if err := pki.CreateFile(*out, []byte(key.Private), 0o600); err != nil {
 			return fmt.Errorf("cannot write the key file: %w", err)
 		}
 		return printDS(a, args[0], key)
 	}
 }
 
-func (a *app) dsOfFile(_ context.Context, args []string) error {
+// printKeyFileDS runs `dns key ds`, which prints the DS record for the key in a file.
+func (a *app) printKeyFileDS(_ context.Context, args []string) error {
 	text, err := os.ReadFile(args[1])
 	if err != nil {
 		return err
@@ -109,6 +147,8 @@ func (a *app) dsOfFile(_ context.Context, args []string) error {
 	return printDS(a, args[0], dnsfailover.SigningKey{Private: string(text), SEP: true})
 }
 
+// printDS prints the DS record of a key, which belongs in the parent zone. A zone signing key (one
+// without the SEP flag) has no DS record.
 func printDS(a *app, zone string, key dnsfailover.SigningKey) error {
 	record := ""
 	if key.SEP {
@@ -124,43 +164,54 @@ func printDS(a *app, zone string, key dnsfailover.SigningKey) error {
 	})
 }
 
-// zoneKey gives an order about the keys of the zone that is named.
-func (a *app) zoneKey(o api.ZoneKeyRequest) action {
+// sendZoneKeyRequest returns an action that sends the request for the zone in its first argument,
+// and prints the resulting keys.
+func (a *app) sendZoneKeyRequest(request api.ZoneKeyRequest) action {
 	return func(ctx context.Context, args []string) error {
-		o.By = a.by
-		return do(ctx, a, post(path("zone-keys", args[0]), o), writeZoneKeys)
+		request.By = a.by
+		return sendAndPrint(ctx, a, postCall(apiPath("zone-keys", args[0]), request), writeZoneKeys)
 	}
 }
 
+// addZoneKey defines the flags of `dns key add` and returns its action, which has the witnesses
+// generate a new key for a zone.
 func (a *app) addZoneKey(c *cobra.Command) action {
-	zsk := c.Flags().Bool("zsk", false, "add a zone signing key (ZSK), and keep the existing key as the key signing key")
+	zsk := c.Flags().Bool("zsk", false,
+		"add a zone signing key (ZSK), and keep the existing key as the key signing key")
 	return func(ctx context.Context, args []string) error {
-		return a.zoneKey(api.ZoneKeyRequest{ZSK: *zsk})(ctx, args)
+		return a.sendZoneKeyRequest(api.ZoneKeyRequest{ZSK: *zsk})(ctx, args)
 	}
 }
 
-// afterDS is an order that tells of a change in the parent zone, and for how long resolvers may not know of it.
-func (a *app) afterDS(o api.ZoneKeyRequest, usage string) func(*cobra.Command) action {
+// confirmDSChange returns the flag definition and the action of a command that confirms a change of
+// the DS record in the parent zone. Its flag --ds-ttl tells the witnesses how long resolvers may
+// still have the old record in their caches.
+func (a *app) confirmDSChange(request api.ZoneKeyRequest, usage string) func(*cobra.Command) action {
 	return func(c *cobra.Command) action {
 		ttl := c.Flags().Duration("ds-ttl", 24*time.Hour, usage)
 		return func(ctx context.Context, args []string) error {
-			o.DSTTL = ttl.String()
-			return a.zoneKey(o)(ctx, args)
+			request.DSTTL = ttl.String()
+			return a.sendZoneKeyRequest(request)(ctx, args)
 		}
 	}
 }
 
+// writeZoneKeys prints the DNSSEC keys with their rollover stage, and the DS records that must be
+// added to the parent zone.
 func writeZoneKeys(w io.Writer, body *api.ZoneKeysBody) {
-	readOnlyNote(w, &body.Meta)
+	writeReadOnlyNote(w, &body.Meta)
 	t := &table{head: []string{"Zone", "Key", "Signs", "Stage", "Next step"}}
 	for _, k := range body.Keys {
 		next := map[string]string{
-			"incoming": "ready in " + since(k.SecondsLeft), "ready": "add the DS record to the parent zone",
-			"active": "-", "leaving": "removed in " + since(k.SecondsLeft), "ending": "delete the DS record from the parent zone",
-			"idle": "removed in " + since(k.SecondsLeft) + ", unless the zone is configured again",
+			"incoming": "ready in " + formatSeconds(k.SecondsLeft),
+			"ready":    "add the DS record to the parent zone",
+			"active":   "-",
+			"leaving":  "removed in " + formatSeconds(k.SecondsLeft),
+			"ending":   "delete the DS record from the parent zone",
+			"idle":     "removed in " + formatSeconds(k.SecondsLeft) + ", unless the zone is configured again",
 		}[k.Stage]
 		if k.Signs == "records" && k.Stage == "incoming" {
-			next = "starts signing in " + since(k.SecondsLeft)
+			next = "starts signing in " + formatSeconds(k.SecondsLeft)
 		}
 		t.add(k.Zone, k.ID, k.Signs, k.Stage, next)
 	}
@@ -169,9 +220,10 @@ func writeZoneKeys(w io.Writer, body *api.ZoneKeysBody) {
 		switch {
 		case k.DS != "" && k.Stage == "ready":
 			fmt.Fprintln(w, "Add this DS record to the parent zone:", k.DS)
-		case k.DS != "" && k.Stage == "incoming": // too early, it would make resolvers take the zone for forged
+		case k.DS != "" && k.Stage == "incoming":
+			// If the DS record were added too early, resolvers would treat the zone as forged.
 			fmt.Fprintf(w, "Wait %s, because resolvers could reject the zone if the DS record is added too early. "+
-				"Then add this DS record to the parent zone: %s\n", since(k.SecondsLeft), k.DS)
+				"Then add this DS record to the parent zone: %s\n", formatSeconds(k.SecondsLeft), k.DS)
 		}
 	}
 }

@@ -15,6 +15,8 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
+// showPools runs `dns pool`, which prints one pool or all pools. A pool is a DNS name whose records
+// follow health checks.
 func (a *app) showPools(ctx context.Context, args []string) error {
 	var body api.PoolsBody
 	if err := a.get(ctx, "/v1/pools", nil, &body); err != nil {
@@ -29,8 +31,10 @@ func (a *app) showPools(ctx context.Context, args []string) error {
 	return a.print(body, func(w io.Writer) { writePools(w, &body) })
 }
 
+// writePools prints the health of each pool's targets as seen by each witness, followed by the
+// active overrides.
 func writePools(w io.Writer, body *api.PoolsBody) {
-	readOnlyNote(w, &body.Meta)
+	writeReadOnlyNote(w, &body.Meta)
 	t := &table{head: []string{"Pool", "Target", "Health", "Duration", "In DNS", "Checks by witness"}}
 	for _, p := range body.Pools {
 		for _, target := range p.Targets {
@@ -43,16 +47,18 @@ func writePools(w io.Writer, body *api.PoolsBody) {
 			}
 			var seen []string
 			for _, s := range target.Results {
-				word := "up"
+				status := "up"
 				switch {
 				case slices.Contains(body.UnreachableWitnesses, s.Witness):
-					word = "unreachable"
+					status = "unreachable"
 				case s.Down:
-					word = "down"
+					status = "down"
 				}
-				seen = append(seen, s.Witness+" "+word)
+				seen = append(seen, s.Witness+" "+status)
 			}
-			t.add(p.Name, target.Name, health, since(body.Now.Sub(cmp.Or(target.Since, body.Now)).Seconds()), yesNo(slices.Contains(p.Served, target.Name)), dash(strings.Join(seen, ", ")))
+			duration := formatSeconds(body.Now.Sub(cmp.Or(target.Since, body.Now)).Seconds())
+			isInDNS := slices.Contains(p.Served, target.Name)
+			t.add(p.Name, target.Name, health, duration, yesNo(isInDNS), orDash(strings.Join(seen, ", ")))
 		}
 	}
 	t.write(w)
@@ -63,53 +69,73 @@ func writePools(w io.Writer, body *api.PoolsBody) {
 		for _, f := range p.Overrides {
 			until := "until it is cleared"
 			if !f.Expires.IsZero() {
-				until = "for another " + since(f.Expires.Sub(body.Now).Seconds())
+				until = "for another " + formatSeconds(f.Expires.Sub(body.Now).Seconds())
 			}
 			fmt.Fprintf(w, "pool %s: override \"%s\" applies %s, set by %s%s\n",
-				p.Name, strings.TrimSpace(f.State+" "+f.Target), until, f.By, givenReason(f.Reason))
+				p.Name, strings.TrimSpace(f.State+" "+f.Target), until, f.By, formatReasonSuffix(f.Reason))
 		}
 	}
 }
 
-var poolOrders = []string{entry.OverrideUp, entry.OverrideDown, entry.OverridePrimary, entry.OverridePrepare, entry.OverrideHold, entry.OverrideRelease, entry.OverrideClear}
+// poolOverrideStates lists the valid last arguments of `dns override`.
+var poolOverrideStates = []string{
+	entry.OverrideUp, entry.OverrideDown, entry.OverridePrimary, entry.OverridePrepare, entry.OverrideHold,
+	entry.OverrideRelease, entry.OverrideClear,
+}
 
+// overridePool defines the flags of `dns override` and returns its action, which overrides the
+// health checks of a pool or of one of its targets.
 func (a *app) overridePool(c *cobra.Command) action {
-	span := forFlag(c)
-	var anyway, dry bool
-	c.Flags().BoolVar(&anyway, "force", false, "proceed even if the pool would have fewer healthy targets than its min_up setting")
+	duration := addForFlag(c)
+	var force, dry bool
+	c.Flags().BoolVar(&force, "force", false,
+		"proceed even if the pool would have fewer healthy targets than its min_up setting")
 	c.Flags().BoolVar(&dry, "dry-run", false, "show the resulting DNS response without changing anything")
 	return func(ctx context.Context, args []string) error {
 		state := args[len(args)-1]
-		if !slices.Contains(poolOrders, state) {
-			return fmt.Errorf("%q is not a valid override. Use one of: %s", state, strings.Join(poolOrders, ", "))
+		if !slices.Contains(poolOverrideStates, state) {
+			return fmt.Errorf("%q is not a valid override. Use one of: %s",
+				state, strings.Join(poolOverrideStates, ", "))
 		}
 
 		if strings.TrimSpace(a.reason) == "" {
 			return errNoReason
 		}
-		order := api.PoolOverrideRequest{State: state, Duration: positive(*span), By: a.by, Reason: a.reason, Force: anyway, DryRun: dry}
-		if len(args) == 3 {
-			order.Target = args[1]
+		override := api.PoolOverrideRequest{
+			State:    state,
+			Duration: formatOptionalDuration(*duration),
+			By:       a.by,
+			Reason:   a.reason,
+			Force:    force,
+			DryRun:   dry,
 		}
-		return do(ctx, a, post(path("pools", args[0]), order).repeatable(), func(w io.Writer, done *api.OverrideResponse) {
+		if len(args) == 3 {
+			override.Target = args[1]
+		}
+		request := postCall(apiPath("pools", args[0]), override).asRepeatable()
+		return sendAndPrint(ctx, a, request, func(w io.Writer, done *api.OverrideResponse) {
 			if dry {
-				fmt.Fprintf(w, "Dry run, nothing was changed. The result for pool %s would be: %s\n", args[0], done.DryRunSummary)
+				fmt.Fprintf(w, "Dry run, nothing was changed. The result for pool %s would be: %s\n",
+					args[0], done.DryRunSummary)
 				return
 			}
 			fmt.Fprintf(w, "Applied the override %q to pool %s (Raft log entry %d).\n",
-				strings.TrimSpace(order.State+" "+order.Target), args[0], done.ID)
+				strings.TrimSpace(override.State+" "+override.Target), args[0], done.ID)
 		})
 	}
 }
 
-func forFlag(c *cobra.Command) *time.Duration {
-	span := c.Flags().Duration("for", 0, "how long the change stays in effect (default: until you clear it)")
-	_ = c.RegisterFlagCompletionFunc("for", cobra.FixedCompletions([]string{"10m", "1h"}, cobra.ShellCompDirectiveNoFileComp))
-	return span
+// addForFlag defines the flag --for, which limits the duration of an override.
+func addForFlag(c *cobra.Command) *time.Duration {
+	duration := c.Flags().Duration("for", 0, "how long the change stays in effect (default: until you clear it)")
+	_ = c.RegisterFlagCompletionFunc("for",
+		cobra.FixedCompletions([]string{"10m", "1h"}, cobra.ShellCompDirectiveNoFileComp))
+	return duration
 }
 
-// positive writes a time for the API, where none is no limit.
-func positive(d time.Duration) string {
+// formatOptionalDuration formats a duration for the API. It returns "" unless d is positive, which
+// leaves the field unset.
+func formatOptionalDuration(d time.Duration) string {
 	if d <= 0 {
 		return ""
 	}

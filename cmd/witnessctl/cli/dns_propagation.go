@@ -16,88 +16,110 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-// spreading is a change of an answer as all witnesses saw it.
-type spreading struct {
-	Name      string      `json:"name"`
-	Index     uint64      `json:"index"`
-	Time      time.Time   `json:"time"`
-	TTL       uint32      `json:"ttl"`
-	Resolvers []fetchedBy `json:"resolvers"`
-	Late      []lateIn    `json:"late"` // the networks with late resolvers, most of them first
+// propagationReport describes one change of a DNS response, and when resolvers fetched the new
+// response from any witness.
+type propagationReport struct {
+	Name      string          `json:"name"`
+	Index     uint64          `json:"index"`
+	Time      time.Time       `json:"time"`
+	TTL       uint32          `json:"ttl"`
+	Resolvers []resolverFetch `json:"resolvers"`
+	// Late lists the networks that have late resolvers, starting with the network that has the
+	// most.
+	Late []lateNetwork `json:"late"`
 }
 
-// lateIn is how many resolvers of a client network (/24, /56) were late.
-type lateIn struct {
+// lateNetwork counts the late resolvers in one client network (an IPv4 /24 or an IPv6 /56).
+type lateNetwork struct {
 	Network netip.Prefix `json:"network"`
 	Late    int          `json:"late"`
 	Total   int          `json:"of"`
 }
 
-type fetchedBy struct {
+// resolverFetch records when a resolver fetched a changed response. A resolver is late if the
+// previous TTL had expired more than a second earlier.
+type resolverFetch struct {
 	api.ResolverFetch
-	Witness string `json:"from"` // the witness that was asked
+	Witness string `json:"from"` // Witness is the witness that the resolver queried.
 	Late    bool   `json:"late"`
 }
 
-func (a *app) propagation(ctx context.Context, args []string) error {
+// showPropagation runs `dns propagation`. It queries every witness, because each knows only the
+// resolvers that it has served, and prints the merged result. It fails only if no witness responds.
+func (a *app) showPropagation(ctx context.Context, args []string) error {
 	var bodies []api.DNSPropagationsBody
-	var faults []error
+	var errs []error
 	var failed []string
 	for _, server := range a.servers {
 		var body api.DNSPropagationsBody
-		if err := a.only(server).send(ctx, call{method: http.MethodGet, path: "/v1/propagation", again: true}, &body); err != nil {
-			faults, failed = append(faults, err), append(failed, server)
+		request := apiCall{method: http.MethodGet, path: "/v1/propagation", isRepeatable: true}
+		if err := a.withServer(server).send(ctx, request, &body); err != nil {
+			errs = append(errs, err)
+			failed = append(failed, server)
 			continue
 		}
 		bodies = append(bodies, body)
 	}
 	if len(bodies) == 0 {
-		return errors.Join(faults...)
+		return errors.Join(errs...)
 	}
-	for i, err := range faults {
-		// The outer error would say that no witness is reachable, although another witness has responded.
+	for i, err := range errs {
+		// The outer error would say that no witness is reachable, although another witness has
+		// responded.
 		cause := cmp.Or(errors.Unwrap(err), err)
 		cause = cmp.Or(errors.Unwrap(cause), cause) // The next error would repeat the address.
-		fmt.Fprintf(a.err, "warning: the results of the witness at %s are missing, because the query failed: %v\n", failed[i], cause)
+		fmt.Fprintf(a.err, "warning: the results of the witness at %s are missing, because the query failed: %v\n",
+			failed[i], cause)
 	}
-	changes := merge(bodies, args)
-	return a.print(changes, func(w io.Writer) { writeSpreading(w, changes) })
+	changes := mergePropagations(bodies, args)
+	return a.print(changes, func(w io.Writer) { writePropagations(w, changes) })
 }
 
-// merge puts what the witnesses saw of the same change together, newest first.
-func merge(bodies []api.DNSPropagationsBody, only []string) []*spreading {
-	out := []*spreading{}
+// mergePropagations combines the observations of all witnesses for each DNS change, and returns the
+// newest change first. If only is not empty, only the changes of the name only[0] are included.
+func mergePropagations(bodies []api.DNSPropagationsBody, only []string) []*propagationReport {
+	out := []*propagationReport{}
 	for _, body := range bodies {
 		for _, ch := range body.Changes {
 			if len(only) > 0 && !strings.EqualFold(strings.TrimSuffix(only[0], "."), strings.TrimSuffix(ch.Name, ".")) {
 				continue
 			}
-			at := slices.IndexFunc(out, func(s *spreading) bool { return s.Name == ch.Name && s.Index == ch.Index })
+			isSameChange := func(s *propagationReport) bool { return s.Name == ch.Name && s.Index == ch.Index }
+			at := slices.IndexFunc(out, isSameChange)
 			if at < 0 {
 				at = len(out)
-				out = append(out, &spreading{Name: ch.Name, Index: ch.Index, Time: ch.Time, TTL: ch.TTL, Resolvers: []fetchedBy{}})
+				out = append(out, &propagationReport{
+					Name:      ch.Name,
+					Index:     ch.Index,
+					Time:      ch.Time,
+					TTL:       ch.TTL,
+					Resolvers: []resolverFetch{},
+				})
 			}
 			for _, f := range ch.Resolvers {
-				out[at].Resolvers = append(out[at].Resolvers, fetchedBy{f, body.Node, f.After > float64(ch.TTL)+1})
+				isLate := f.After > float64(ch.TTL)+1
+				out[at].Resolvers = append(out[at].Resolvers, resolverFetch{f, body.Node, isLate})
 			}
 		}
 	}
-	slices.SortStableFunc(out, func(a, b *spreading) int { return int(b.Index) - int(a.Index) })
+	slices.SortStableFunc(out, func(a, b *propagationReport) int { return int(b.Index) - int(a.Index) })
 	for _, s := range out {
-		slices.SortFunc(s.Resolvers, func(a, b fetchedBy) int { return cmp.Compare(a.After, b.After) })
-		known := map[string]bool{} // a resolver asks now this witness, now that: the first time counts
-		s.Resolvers = slices.DeleteFunc(s.Resolvers, func(f fetchedBy) bool {
+		slices.SortFunc(s.Resolvers, func(a, b resolverFetch) int { return cmp.Compare(a.After, b.After) })
+		known := map[string]bool{} // A resolver may query several witnesses. Only its earliest fetch counts.
+		s.Resolvers = slices.DeleteFunc(s.Resolvers, func(f resolverFetch) bool {
 			again := known[f.Resolver]
 			known[f.Resolver] = true
 			return again
 		})
-		s.Late = lateNetworks(s.Resolvers)
+		s.Late = countLateByNetwork(s.Resolvers)
 	}
 	return out
 }
 
-func lateNetworks(resolvers []fetchedBy) []lateIn {
-	seen := map[netip.Prefix]lateIn{}
+// countLateByNetwork groups resolvers by network, and returns the networks that have late
+// resolvers. The network with the most late resolvers comes first.
+func countLateByNetwork(resolvers []resolverFetch) []lateNetwork {
+	seen := map[netip.Prefix]lateNetwork{}
 	for _, f := range resolvers {
 		addr, err := netip.ParseAddr(f.Resolver)
 		if err != nil {
@@ -109,20 +131,26 @@ func lateNetworks(resolvers []fetchedBy) []lateIn {
 		}
 		network, _ := addr.Prefix(bits)
 		n := seen[network]
-		n.Network, n.Total = network, n.Total+1
+		n.Network = network
+		n.Total++
 		if f.Late {
 			n.Late++
 		}
 		seen[network] = n
 	}
-	out := slices.DeleteFunc(slices.Collect(maps.Values(seen)), func(n lateIn) bool { return n.Late == 0 })
-	slices.SortFunc(out, func(a, b lateIn) int {
-		return cmp.Or(b.Late-a.Late, a.Network.Addr().Compare(b.Network.Addr()))
+	out := slices.DeleteFunc(slices.Collect(maps.Values(seen)), func(n lateNetwork) bool { return n.Late == 0 })
+	slices.SortFunc(out, func(a, b lateNetwork) int {
+		if a.Late != b.Late {
+			return b.Late - a.Late
+		}
+		return a.Network.Addr().Compare(b.Network.Addr())
 	})
 	return out
 }
 
-func writeSpreading(w io.Writer, changes []*spreading) {
+// writePropagations prints each DNS change with the resolvers that fetched it, and marks the late
+// ones.
+func writePropagations(w io.Writer, changes []*propagationReport) {
 	if len(changes) == 0 {
 		fmt.Fprintln(w, "No DNS response has changed recently.")
 		return
@@ -134,16 +162,20 @@ func writeSpreading(w io.Writer, changes []*spreading) {
 				late++
 			}
 		}
-		fmt.Fprintf(w, "%s  %s changed (Raft log entry %d, previous TTL %d s): fetched by %s, %d of them after the previous TTL had expired (late)\n", when(s.Time), s.Name, s.Index, s.TTL, count(len(s.Resolvers), "resolver"), late)
+		resolverCount := formatCount(len(s.Resolvers), "resolver")
+		fmt.Fprintf(w, "%s  %s changed (Raft log entry %d, previous TTL %d s): fetched by %s, "+
+			"%d of them after the previous TTL had expired (late)\n",
+			formatTime(s.Time), s.Name, s.Index, s.TTL, resolverCount, late)
 		for _, n := range s.Late {
-			fmt.Fprintf(w, "  late in network %s: %d of %s\n", n.Network, n.Late, count(n.Total, "resolver"))
+			fmt.Fprintf(w, "  late in network %s: %d of %s\n", n.Network, n.Late, formatCount(n.Total, "resolver"))
 		}
 		for _, f := range s.Resolvers {
 			mark := ""
 			if f.Late {
 				mark = " (late)"
 			}
-			fmt.Fprintf(w, "  after %5.1f s, resolver %s fetched the response from witness %s%s\n", f.After, f.Resolver, f.Witness, mark)
+			fmt.Fprintf(w, "  after %5.1f s, resolver %s fetched the response from witness %s%s\n",
+				f.After, f.Resolver, f.Witness, mark)
 		}
 	}
 }

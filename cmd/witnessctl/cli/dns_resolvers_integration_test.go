@@ -18,12 +18,13 @@ import (
 	"github.com/quorate/quorate/test/ports"
 )
 
-// TestResolversOfAllKinds judges unbound in four settings: as it comes, with prefetch, with a
-// floor for TTLs, and serving what has expired.
+// TestResolversOfAllKinds tests Unbound in four configurations: the default, with prefetching, with
+// a minimum TTL, and with serving of expired records.
 func TestResolversOfAllKinds(t *testing.T) {
 	source := new(dnsfailover.StaticSource)
 	source.Set(must.Get(dnsfailover.Build(1, []dnsfailover.ZoneSpec{{
-		Name: "ttl.test", NS: []dnsfailover.NameServer{{Name: "ns", Addrs: []netip.Addr{netip.MustParseAddr("127.0.0.1")}}},
+		Name:    "ttl.test",
+		NS:      []dnsfailover.NameServer{{Name: "ns", Addrs: []netip.Addr{netip.MustParseAddr("127.0.0.1")}}},
 		Records: []dnsfailover.RRset{{Name: "www", Type: dns.TypeA, TTL: 5, Values: []string{"192.0.2.1"}}},
 	}}, nil))(t))
 	server := must.Get(dnsfailover.NewServer(dnsfailover.Config{Addrs: []string{"127.0.0.1:0"}, Source: source}))(t)
@@ -31,14 +32,18 @@ func TestResolversOfAllKinds(t *testing.T) {
 	<-server.Ready()
 	var wg sync.WaitGroup
 	for settings, want := range map[string]string{
-		"":                   "honors",
-		"prefetch: yes":      "honors",
-		"cache-min-ttl: 30":  "raises the TTL",
-		"serve-expired: yes": "raises the TTL", // what has expired is answered at once, with 30 s, though the upstream is well
+		"":                  "honors",
+		"prefetch: yes":     "honors",
+		"cache-min-ttl: 30": "raises the TTL",
+		// Unbound returns an expired record immediately, with a TTL of 30 s, even though the
+		// upstream server is healthy.
+		"serve-expired: yes": "raises the TTL",
 	} {
-		resolver := unbound(t, server.Addrs()[0], settings)
+		resolver := startUnbound(t, server.Addrs()[0], settings)
 		wg.Go(func() {
-			if r := testResolver(t.Context(), ownAnswer{name: "www.ttl.test", ttl: 5, ask: dns.TypeA}, resolver, 13*time.Second); !strings.Contains(r.Result, want) {
+			answer := authoritativeAnswer{name: "www.ttl.test", ttl: 5, queryType: dns.TypeA}
+			r := testResolver(t.Context(), answer, resolver, 13*time.Second)
+			if !strings.Contains(r.Result, want) {
 				t.Errorf("%q: %s, want %s", settings, r.Result, want)
 			}
 		})
@@ -46,7 +51,9 @@ func TestResolversOfAllKinds(t *testing.T) {
 	wg.Wait()
 }
 
-func unbound(t *testing.T, upstream netip.AddrPort, settings string) string {
+// startUnbound starts an Unbound resolver with extra settings, waits until it resolves the test
+// name, and returns its address.
+func startUnbound(t *testing.T, upstream netip.AddrPort, settings string) string {
 	t.Helper()
 	port := ports.Port(t)
 	addr := fmt.Sprint("127.0.0.1:", port)

@@ -10,17 +10,20 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-// A resolver has the new answer when it has asked any witness. Those that keep the old one too long are often
-// of one network.
+// A resolver has the new response as soon as it has queried any witness. Late resolvers are counted
+// by network, because they often share one.
 func TestPropagationOverAllWitnesses(t *testing.T) {
 	saw := func(node string, after ...any) api.DNSPropagationsBody {
 		change := api.DNSPropagation{Name: "www.a.test.", Index: 7, TTL: 5}
 		for i := 0; i < len(after); i += 2 {
-			change.Resolvers = append(change.Resolvers, api.ResolverFetch{Resolver: after[i].(string), After: after[i+1].(float64)})
+			change.Resolvers = append(change.Resolvers, api.ResolverFetch{
+				Resolver: after[i].(string),
+				After:    after[i+1].(float64),
+			})
 		}
 		return api.DNSPropagationsBody{Meta: api.Meta{Node: node}, Changes: []api.DNSPropagation{change}}
 	}
-	got := merge([]api.DNSPropagationsBody{
+	got := mergePropagations([]api.DNSPropagationsBody{
 		saw("w1", "192.0.2.1", 41.0, "192.0.2.2", 3.0, "192.0.2.3", 60.0, "2001:db8:0:1::1", 30.0, "10.0.0.1", 1.0),
 		saw("w2", "192.0.2.1", 2.0, "192.0.2.2", 90.0, "192.0.2.4", 50.0),
 	}, nil)
@@ -41,33 +44,42 @@ func TestPropagationOverAllWitnesses(t *testing.T) {
 	}
 }
 
-// Resolvers as they are: the TTL that each gives, every half second.
-func TestJudgeTTL(t *testing.T) {
+// Each case simulates the TTL that one kind of resolver returns, sampled every half second.
+func TestEvaluateTTLSamples(t *testing.T) {
 	for _, tt := range []struct {
 		name string
 		ttl  func(at time.Duration) int // seconds
 		want string
 	}{
 		{"counts down and fetches anew", func(at time.Duration) int { return 5 - int(at/time.Second)%5 }, "honors"},
-		{"began in the middle", func(at time.Duration) int { return 5 - int((at+2*time.Second)/time.Second)%5 }, "honors"},
+		{
+			"began in the middle",
+			func(at time.Duration) int { return 5 - int((at+2*time.Second)/time.Second)%5 },
+			"honors",
+		},
 		{"keeps nothing", func(time.Duration) int { return 5 }, "honors"},
 		{"counts to zero", func(at time.Duration) int { return 5 - int(at/time.Second)%6 }, "honors"},
 		{"a floor of a minute", func(at time.Duration) int { return 60 - int(at/time.Second) }, "raises the TTL"},
-		{"serves what is stale", func(at time.Duration) int { return max(1, 5-int(at/time.Second)) }, "after its TTL has expired"},
+		{
+			"serves what is stale",
+			func(at time.Duration) int { return max(1, 5-int(at/time.Second)) },
+			"after its TTL has expired",
+		},
 	} {
 		var samples []ttlSample
 		for at := time.Duration(0); at < 13*time.Second; at += 500 * time.Millisecond {
 			samples = append(samples, ttlSample{at, uint32(tt.ttl(at))})
 		}
-		if ok, says := judgeTTL(samples, 5); !strings.Contains(says, tt.want) || ok != (tt.want == "honors") {
+		if ok, says := evaluateTTLSamples(samples, 5); !strings.Contains(says, tt.want) || ok != (tt.want == "honors") {
 			t.Errorf("%s: %v, %s", tt.name, ok, says)
 		}
 	}
 }
 
-// Lines of ss 6.1: a client, a server on a socket for both families, a connection to the primary, and one to another port.
-func TestConnectionsIn(t *testing.T) {
-	got := connectionsIn(`0      0      10.0.0.5:40000 10.0.0.1:3306 users:(("haproxy",pid=7,fd=9))
+// The input is in the format of ss 6.1. It has a client, a server on a dual-stack socket, a
+// connection to the primary, and a connection to another port.
+func TestParseConnections(t *testing.T) {
+	got := parseConnections(`0      0      10.0.0.5:40000 10.0.0.1:3306 users:(("haproxy",pid=7,fd=9))
 0      0      [::ffff:10.0.0.1]:3306 [::ffff:10.0.0.6]:40001 users:(("mariadbd",pid=8,fd=9))
 0      0      10.0.0.1:40002 10.0.0.2:3306
 0      0      10.0.0.1:22 10.0.0.6:40003

@@ -12,6 +12,7 @@ import (
 
 func TestDocumentedCommandsExist(t *testing.T) { docs.CheckCommands(t, newRoot(&app{})) }
 
+// validateExample runs `config validate` on a file, and returns its output as an error if it fails.
 func validateExample(t *testing.T, file string) error {
 	var out strings.Builder
 	if Run(t.Context(), []string{"config", "validate", "-f", file}, strings.NewReader(""), &out, &out) != 0 {
@@ -24,7 +25,8 @@ func TestExampleFilesAreValid(t *testing.T) {
 	docs.CheckExamples(t, "quorate", func(file string) error { return validateExample(t, file) })
 }
 
-// A complete configuration in a page must be valid even if it has no file in examples/.
+// A complete configuration in a documentation page must be valid even if it has no file in
+// examples/.
 func TestConfigurationsInPagesAreValid(t *testing.T) {
 	for _, page := range docs.Pages(t, docs.Repository(t)) {
 		_, blocks := docs.Split(page)
@@ -34,7 +36,8 @@ func TestConfigurationsInPagesAreValid(t *testing.T) {
 			if !isComplete || block.Example != "" {
 				continue
 			}
-			if err := validateExample(t, must.WriteFile(t, filepath.Join(t.TempDir(), "quorate.yaml"), block.Content)); err != nil {
+			if err := validateExample(t, must.WriteFile(t, filepath.Join(t.TempDir(), "quorate.yaml"),
+				block.Content)); err != nil {
 				t.Errorf("%s:%d: %v", page.Path, block.Line, err)
 			}
 		}

@@ -26,22 +26,26 @@ import (
 
 func (a *app) eventsCommand() command {
 	return command{
-		use: "events", flags: a.events, short: "Show recent events, or follow new ones",
+		use: "events", flags: a.showEvents, short: "Show recent events, or follow new ones",
 		example: "  witnessctl events\n  witnessctl events --follow\n  witnessctl events --since 1200 -o json",
 	}
 }
 
-func (a *app) events(c *cobra.Command) action {
+// showEvents defines the flags of `witnessctl events` and returns its action, which prints recent
+// events or follows new ones.
+func (a *app) showEvents(c *cobra.Command) action {
 	var follow bool
 	var from int64
 	c.Flags().BoolVar(&follow, "follow", false, "print new events until interrupted (with -o json, one event per line)")
-	c.Flags().Int64Var(&from, "since", -50, "show the events after this event number (a negative value, such as -20, shows the latest 20 events)")
+	c.Flags().Int64Var(&from, "since", -50,
+		"show the events after this event number (a negative value, such as -20, shows the latest 20 events)")
 	return func(ctx context.Context, _ []string) error {
 		if follow {
 			return a.followEvents(ctx, from)
 		}
-		return do(ctx, a, get("/v1/events", query("since", strconv.FormatInt(from, 10))), func(w io.Writer, body *adminapi.EventsBody) {
-			readOnlyNote(w, &body.Meta)
+		request := getCall("/v1/events", buildQuery("since", strconv.FormatInt(from, 10)))
+		return sendAndPrint(ctx, a, request, func(w io.Writer, body *adminapi.EventsBody) {
+			writeReadOnlyNote(w, &body.Meta)
 			if body.Gap {
 				fmt.Fprintln(w, "(earlier events are no longer stored)")
 			}
@@ -52,37 +56,42 @@ func (a *app) events(c *cobra.Command) action {
 
 func writeEvents(w io.Writer, events []*api.Event) {
 	for _, ev := range events {
-		fmt.Fprintln(w, eventLine(ev))
+		fmt.Fprintln(w, formatEvent(ev))
 	}
 }
 
-func eventLine(ev *api.Event) string {
+// formatEvent formats an event as one line. The severity is shown unless it is "info".
+func formatEvent(ev *api.Event) string {
 	level := ""
 	if ev.Severity != entry.SeverityInfo {
 		level = strings.ToUpper(ev.Severity) + " "
 	}
-	return fmt.Sprintf("%6d  %s  %s%s: %s%s", ev.Seq, when(ev.Time), level, ev.Kind, ev.Text, told(ev))
+	return fmt.Sprintf("%6d  %s  %s%s: %s%s",
+		ev.Seq, formatTime(ev.Time), level, ev.Kind, ev.Text, formatAttributionSuffix(ev))
 }
 
-// followEvents shows events until ctx ends. When a witness goes away the next
-// one continues where it stopped.
+// followEvents prints the events after the number from, until ctx ends. If a witness fails, it
+// continues at the next witness after the last printed event. It gives up after three rounds of
+// failures without an event.
 func (a *app) followEvents(ctx context.Context, from int64) error {
 	server, failures := 0, 0
 	for {
 		err := a.streamEvents(ctx, a.servers[server%len(a.servers)], from, func(ev *api.Event) error {
-			from, failures = int64(ev.Seq), 0
+			from = int64(ev.Seq)
+			failures = 0
 			return a.printEvent(ev)
 		})
 
 		switch {
 		case ctx.Err() != nil:
 			return nil
-		case codeOf(err) != "", errors.Is(err, errOutput):
+		case apiErrorCode(err) != "", errors.Is(err, errOutputClosed):
 			return err
 		}
 		server++
-		if failures++; failures > 3*len(a.servers) {
-			return fmt.Errorf("cannot follow events, because no witness is reachable: %w", reason(err))
+		failures++
+		if failures > 3*len(a.servers) {
+			return fmt.Errorf("cannot follow events, because no witness is reachable: %w", unwrapURLError(err))
 		}
 		if !retry.Sleep(ctx, 500*time.Millisecond) {
 			return nil
@@ -90,13 +99,15 @@ func (a *app) followEvents(ctx context.Context, from int64) error {
 	}
 }
 
-// errOutput says that nobody reads the output any more.
-var errOutput = errors.New("standard output is closed")
+// errOutputClosed means that standard output cannot be written, so following events is pointless.
+var errOutputClosed = errors.New("standard output is closed")
 
+// printEvent prints one event of a stream: as a line of text, as one line of JSON, or as a YAML
+// document.
 func (a *app) printEvent(ev *api.Event) error {
 	if a.format == formatTable {
-		if _, err := fmt.Fprintln(a.out, escape.Line(eventLine(ev))); err != nil {
-			return errOutput
+		if _, err := fmt.Fprintln(a.out, escape.Line(formatEvent(ev))); err != nil {
+			return errOutputClosed
 		}
 		return nil
 	}
@@ -111,19 +122,24 @@ func (a *app) printEvent(ev *api.Event) error {
 		raw = append([]byte("---\n"), raw[:len(raw)-1]...)
 	}
 	if _, err := fmt.Fprintf(a.out, "%s\n", escape.Quoted(string(raw))); err != nil {
-		return errOutput
+		return errOutputClosed
 	}
 	return nil
 }
 
-// streamEvents reads the event stream of one witness. It returns an error when
-// the stream ends; silence for three heartbeats is an end, too.
-func (a *app) streamEvents(parent context.Context, server string, from int64, show func(*api.Event) error) error {
+// streamEvents reads the server-sent events of one witness, and calls handle for each event. It
+// always returns an error when the stream ends. A silence of 45 s, which is three heartbeats, also
+// ends the stream.
+func (a *app) streamEvents(parent context.Context, server string, from int64, handle func(*api.Event) error) error {
 	ctx, cancel := context.WithCancelCause(parent)
 	defer cancel(nil)
 	silence := time.AfterFunc(45*time.Second, func() { cancel(errors.New("the witness stopped sending data")) })
 	defer silence.Stop()
-	res, err := a.request(ctx, server, call{method: http.MethodGet, path: "/v1/events/stream", query: url.Values{"since": {strconv.FormatInt(from, 10)}}})
+	res, err := a.sendHTTPRequest(ctx, server, apiCall{
+		method: http.MethodGet,
+		path:   "/v1/events/stream",
+		query:  url.Values{"since": {strconv.FormatInt(from, 10)}},
+	})
 	if err != nil {
 		return err
 	}
@@ -140,18 +156,19 @@ func (a *app) streamEvents(parent context.Context, server string, from int64, sh
 			continue
 		}
 		var ev api.Event
-		if err := a.decode([]byte(data), &ev); err != nil {
+		if err := a.decodeForOutput([]byte(data), &ev); err != nil {
 			return err
 		}
-		if err := show(&ev); err != nil {
+		if err := handle(&ev); err != nil {
 			return err
 		}
 	}
 	return cmp.Or(lines.Err(), io.ErrUnexpectedEOF)
 }
 
-// told is what the text of an event leaves out of who gave the command behind it.
-func told(ev *api.Event) string {
+// formatAttributionSuffix returns the author, the reason and the ticket of the command that caused
+// an event, for the end of its line. It omits the parts that the event's text already contains.
+func formatAttributionSuffix(ev *api.Event) string {
 	if ev.Attribution == nil {
 		return ""
 	}
@@ -160,7 +177,7 @@ func told(ev *api.Event) string {
 		out += ", by " + by
 	}
 	if why := ev.Attribution.Reason; why != "" && !strings.Contains(ev.Text, why) {
-		out += givenReason(why)
+		out += formatReasonSuffix(why)
 	}
 	if t := ev.Attribution.Ticket; t != "" && !strings.Contains(ev.Text, t) {
 		out += " [" + t + "]"

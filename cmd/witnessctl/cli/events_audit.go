@@ -26,17 +26,25 @@ func (a *app) auditCommand() command {
 		use: "audit", short: "Export the audit log and verify its signatures",
 		example: "  witnessctl audit export > history.jsonl\n  witnessctl audit verify history.jsonl --keys keys.json",
 		sub: []command{
-			{use: "status", run: show(a, "/v1/audit", writeAudit), short: "Show how much of the audit log is archived and signed"},
+			{
+				use:   "status",
+				run:   showPath(a, "/v1/audit", writeAudit),
+				short: "Show how much of the audit log is archived and signed",
+			},
 			{
 				use: "export", flags: a.exportAudit, short: "Write the audit log to standard output",
 				long: `Write the audit log of one witness in JSON Lines format. The output includes the
 signatures and public keys for verifying the events. The flags --since and --until accept a
 date, a time or a duration. With --format cef, the output is suitable for a SIEM system, but
 "audit verify" cannot check it.`,
-				example: "  witnessctl audit export > history.jsonl\n  witnessctl audit export --since 2026-11-01 --until 2026-12-01 > november.jsonl\n  witnessctl audit export --since 24h --format cef",
+				example: "  witnessctl audit export > history.jsonl\n  witnessctl audit export --since 2026-11-01 " +
+					"--until 2026-12-01 > november.jsonl\n  witnessctl audit export --since 24h --format cef",
 			},
 			{
-				use: "verify FILE", args: cobra.ExactArgs(1), flags: a.verifyAudit, short: "Verify an exported audit log or a report without contacting a witness",
+				use:   "verify FILE",
+				args:  cobra.ExactArgs(1),
+				flags: a.verifyAudit,
+				short: "Verify an exported audit log or a report without contacting a witness",
 				long: `Verify a file from ` + "`audit export`" + `. The command reports the first event that was
 changed, removed, reordered or forged, and lists the witnesses that signed the events.
 
@@ -52,10 +60,13 @@ Exit codes of this command:
   1  the file or the keys cannot be read
   2  an event was changed, removed, reordered or forged
   5  no tampering was found, but a part is missing or not verified`,
-				example: "  witnessctl audit verify history.jsonl\n  witnessctl audit verify history.jsonl --keys keys.json -o json",
+				example: "  witnessctl audit verify history.jsonl\n" +
+					"  witnessctl audit verify history.jsonl --keys keys.json -o json",
 			},
 			{
-				use: "keys", run: show(a, "/v1/audit/keys", writeAuditKeys), short: "List the current and former public signing keys of the witnesses",
+				use:   "keys",
+				run:   showPath(a, "/v1/audit/keys", writeAuditKeys),
+				short: "List the current and former public signing keys of the witnesses",
 				long: `List the public keys with which the witnesses sign the audit log. Store the JSON output in
 a safe place, and update it after you add or replace a witness. With that copy, you can
 verify earlier signatures even if all witnesses are later compromised.`,
@@ -65,9 +76,11 @@ verify earlier signatures even if all witnesses are later compromised.`,
 	}
 }
 
+// writeAudit prints how much of the audit log is archived, signed by each witness, and sent to each
+// collector.
 func writeAudit(w io.Writer, body *api.AuditBody) {
-	readOnlyNote(w, &body.Meta)
-	fmt.Fprintf(w, "the latest event is %d, with hash %s\n", body.LastSeq, dash(body.HeadHash))
+	writeReadOnlyNote(w, &body.Meta)
+	fmt.Fprintf(w, "the latest event is %d, with hash %s\n", body.LastSeq, orDash(body.HeadHash))
 	if body.ArchivedSeq == 0 {
 		fmt.Fprintf(w, "witness %s has archived no events\n", body.Node)
 	} else {
@@ -77,9 +90,9 @@ func writeAudit(w io.Writer, body *api.AuditBody) {
 	for _, p := range body.Signers {
 		at := "-"
 		if !p.Time.IsZero() {
-			at = when(p.Time)
+			at = formatTime(p.Time)
 		}
-		t.add(p.Witness, fmt.Sprint(p.Seq), at, dash(p.Key))
+		t.add(p.Witness, fmt.Sprint(p.Seq), at, orDash(p.Key))
 	}
 	t.write(w)
 	for _, f := range body.Collectors {
@@ -91,9 +104,12 @@ func writeAudit(w io.Writer, body *api.AuditBody) {
 	}
 }
 
+// exportAudit defines the flags of `audit export` and returns its action, which writes the audit
+// log to standard output.
 func (a *app) exportAudit(c *cobra.Command) action {
 	var since, until, format string
-	c.Flags().StringVar(&since, "since", "", "start of the period: a date (2026-11-01), a time (2026-11-01T08:30:00Z) or an age (24h)")
+	c.Flags().StringVar(&since, "since", "",
+		"start of the period: a date (2026-11-01), a time (2026-11-01T08:30:00Z) or an age (24h)")
 	c.Flags().StringVar(&until, "until", "", "end of the period, in the same formats as --since")
 	c.Flags().StringVar(&format, "format", "jsonl", "export format: jsonl or cef")
 	return func(ctx context.Context, _ []string) error {
@@ -102,19 +118,22 @@ func (a *app) exportAudit(c *cobra.Command) action {
 			if text == "" {
 				continue
 			}
-			t, err := moment(text, time.Now())
+			t, err := parseTimeOrAge(text, time.Now())
 			if err != nil {
 				return fmt.Errorf("--%s: %w", name, err)
 			}
 			query.Set(name, t.UTC().Format(time.RFC3339Nano))
 		}
-		return a.download(ctx, "/v1/audit/export", query)
+		return a.downloadToOutput(ctx, "/v1/audit/export", query)
 	}
 }
 
-// moment reads a date, a time or an age.
-func moment(text string, now time.Time) (time.Time, error) {
-	for _, layout := range []string{time.RFC3339, "2006-01-02T15:04:05", "2006-01-02 15:04:05", "2006-01-02 15:04", time.DateOnly} {
+// parseTimeOrAge parses a date or a time, which is in the local time zone unless it has an offset.
+// It also accepts an age such as "24h", which it subtracts from now.
+func parseTimeOrAge(text string, now time.Time) (time.Time, error) {
+	for _, layout := range []string{
+		time.RFC3339, "2006-01-02T15:04:05", "2006-01-02 15:04:05", "2006-01-02 15:04", time.DateOnly,
+	} {
 		if t, err := time.ParseInLocation(layout, text, time.Local); err == nil {
 			return t, nil
 		}
@@ -122,42 +141,46 @@ func moment(text string, now time.Time) (time.Time, error) {
 	if age, err := time.ParseDuration(text); err == nil && age >= 0 {
 		return now.Add(-age), nil
 	}
-	return time.Time{}, fmt.Errorf("%q is not a valid time. Use a date (2026-11-01), a time (2026-11-01T08:30:00Z) or an age (24h)", text)
+	return time.Time{}, fmt.Errorf("%q is not a valid time. "+
+		"Use a date (2026-11-01), a time (2026-11-01T08:30:00Z) or an age (24h)", text)
 }
 
-// download copies an answer of any size to the output. Once a part of it is
-// there, no other witness is asked.
-func (a *app) download(ctx context.Context, path string, query url.Values) error {
+// downloadToOutput copies a response of any size to standard output. It tries the witnesses in
+// turn, but not after a part of the response has been written.
+func (a *app) downloadToOutput(ctx context.Context, path string, query url.Values) error {
 	var failures []error
-	var answered error
+	var responseErr error
 	for _, server := range a.servers {
-		res, err := a.request(ctx, server, call{method: http.MethodGet, path: path, query: query})
+		res, err := a.sendHTTPRequest(ctx, server, apiCall{method: http.MethodGet, path: path, query: query})
 		if err != nil {
-			failures = append(failures, fmt.Errorf("the request to %s failed: %w", server, reason(err)))
+			failures = append(failures, fmt.Errorf("the request to %s failed: %w", server, unwrapURLError(err)))
 			continue
 		}
 		defer res.Body.Close()
 		if err := client.CheckResponse(res); err != nil {
-			answered = err // the archive of another witness may do
+			responseErr = err // The archive of another witness may have the data.
 			continue
 		}
 		out := a.out
-		if isTerminal(out) { // a file gets the very bytes that are signed
-			out = shown(out)
+		// Only a terminal gets escaped text. A file must get exactly the bytes that are signed.
+		if isTerminal(out) {
+			out = newEscapingWriter(out)
 		}
 		if _, err := io.Copy(out, res.Body); err != nil {
 			return fmt.Errorf("the download is incomplete. Run the command again. Cause: %w", err)
 		}
 		return nil
 	}
-	if answered != nil {
-		return answered
+	if responseErr != nil {
+		return responseErr
 	}
-	return nobodyAnswers(failures)
+	return unreachableError(failures)
 }
 
+// writeAuditKeys prints the current and former public keys with which the witnesses sign the audit
+// log.
 func writeAuditKeys(w io.Writer, body *api.AuditKeysBody) {
-	readOnlyNote(w, &body.Meta)
+	writeReadOnlyNote(w, &body.Meta)
 	t := &table{head: []string{"Witness", "Key", "In use", "Ed25519"}}
 	for _, k := range body.Keys {
 		t.add(k.Witness, k.ID, yesNo(k.Until == 0), k.Public)
@@ -165,8 +188,8 @@ func writeAuditKeys(w io.Writer, body *api.AuditKeysBody) {
 	t.write(w)
 }
 
-// readKeys reads what `audit keys -o json` printed.
-func readKeys(path string) ([]archive.Key, error) {
+// readAuditKeys reads and validates a file with the output of `audit keys -o json`.
+func readAuditKeys(path string) ([]archive.Key, error) {
 	raw, err := os.ReadFile(path)
 	if err != nil {
 		return nil, err
@@ -185,14 +208,18 @@ func readKeys(path string) ([]archive.Key, error) {
 	return body.Keys, nil
 }
 
+// verifyAudit defines the flags of `audit verify` and returns its action, which verifies an
+// exported audit log or a signed report offline. Tampering exits with ExitRefused, and an
+// incomplete verification with ExitUnconfirmed.
 func (a *app) verifyAudit(c *cobra.Command) action {
 	var keyFile string
-	c.Flags().StringVar(&keyFile, "keys", "", "`FILE` with trusted public keys, as printed by 'witnessctl audit keys -o json'")
+	c.Flags().StringVar(&keyFile, "keys", "",
+		"`FILE` with trusted public keys, as printed by 'witnessctl audit keys -o json'")
 	return func(_ context.Context, args []string) error {
 		var keys []archive.Key
 		if keyFile != "" {
 			var err error
-			if keys, err = readKeys(keyFile); err != nil {
+			if keys, err = readAuditKeys(keyFile); err != nil {
 				return err
 			}
 		}
@@ -206,40 +233,55 @@ func (a *app) verifyAudit(c *cobra.Command) action {
 			in = f
 		}
 		file := bufio.NewReader(in)
-		if start, _ := file.Peek(report.SniffLen); report.LooksLikeReport(start) { // of a short file, what there is
+		// For a short file, Peek returns the available bytes with an error that can be ignored.
+		if start, _ := file.Peek(report.SniffLen); report.LooksLikeReport(start) {
 			return a.verifyReport(file, keys)
 		}
 		r, err := archive.Verify(file, keys)
 		if err != nil {
 			return err
 		}
-		if err := a.print(r, func(w io.Writer) { writeProof(w, r) }); err != nil {
+		if err := a.print(r, func(w io.Writer) { writeVerification(w, r) }); err != nil {
 			return err
 		}
 		switch {
 		case r.FirstError != nil:
-			return &exitError{ExitRefused, fmt.Errorf("verification failed at line %d: %s", r.FirstError.Line, r.FirstError.Reason)}
+			return &exitError{
+				ExitRefused,
+				fmt.Errorf("verification failed at line %d: %s", r.FirstError.Line, r.FirstError.Reason),
+			}
 		case len(r.Gaps) > 0:
 			return &exitError{ExitUnconfirmed, errors.New("no tampering was found, but some events are missing")}
 		case !r.IsComplete():
-			return &exitError{ExitUnconfirmed, errors.New("no tampering was found, but the file is not fully covered by trusted signatures")}
+			return &exitError{
+				ExitUnconfirmed,
+				errors.New("no tampering was found, but the file is not fully covered by trusted signatures"),
+			}
 		case !r.Trusted:
-			return &exitError{ExitUnconfirmed, errors.New("the file is consistent, but its origin is not verified. A forged file could contain its own keys. " +
-				"Pass trusted keys with --keys (save them with `witnessctl audit keys -o json`)")}
+			return &exitError{
+				ExitUnconfirmed,
+				errors.New("the file is consistent, but its origin is not verified. " +
+					"A forged file could contain its own keys. " +
+					"Pass trusted keys with --keys (save them with `witnessctl audit keys -o json`)"),
+			}
 		}
 		return nil
 	}
 }
 
-func writeProof(w io.Writer, r *archive.Report) {
+// writeVerification prints the result of verifying an exported audit log: the range of events, the
+// gaps and the signatures.
+func writeVerification(w io.Writer, r *archive.Report) {
 	if r.LastSeq >= r.FirstSeq && r.ClusterID != "" {
-		fmt.Fprintf(w, "events %d to %d of witness cluster %s, archived by %s\n", r.FirstSeq, r.LastSeq, r.ClusterID, r.Witness)
+		fmt.Fprintf(w, "events %d to %d of witness cluster %s, archived by %s\n",
+			r.FirstSeq, r.LastSeq, r.ClusterID, r.Witness)
 	}
 	for _, g := range r.Gaps {
 		fmt.Fprintf(w, "events %d to %d are missing: %s\n", g.From, g.To, g.Reason)
 	}
 	for _, p := range r.Signatures {
-		fmt.Fprintf(w, "%s has signed the events up to %d (key %s, %s)\n", p.Witness, p.Seq, p.KeyID, when(time.UnixMilli(p.Wall)))
+		fmt.Fprintf(w, "%s has signed the events up to %d (key %s, %s)\n",
+			p.Witness, p.Seq, p.KeyID, formatTime(time.UnixMilli(p.Wall)))
 	}
 	for _, id := range r.UnknownKeys {
 		fmt.Fprintf(w, "the file also has a signature by the untrusted key %s\n", id)

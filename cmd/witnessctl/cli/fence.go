@@ -21,11 +21,20 @@ func (a *app) fenceCommand() command {
 		example: "  witnessctl fence status\n  witnessctl fence off db3 --reason 'smoke'",
 		sub: []command{
 			{
-				use: "status [HOST]", args: cobra.MaximumNArgs(1), complete: a.hostNames, run: a.fenceStatus, short: "Show the fencing state, fence devices and reachability of each host",
-				example: "  witnessctl fence status\n  witnessctl fence status db1 -o json",
+				use:      "status [HOST]",
+				args:     cobra.MaximumNArgs(1),
+				complete: a.hostNames,
+				run:      a.showFenceStatus,
+				short:    "Show the fencing state, fence devices and reachability of each host",
+				example:  "  witnessctl fence status\n  witnessctl fence status db1 -o json",
 			},
 			{
-				use: "off HOST", args: cobra.ExactArgs(1), complete: a.hostNames, changes: needsReason, flags: a.power("off"), short: "Power off a host and wait until it is confirmed off",
+				use:      "off HOST",
+				args:     cobra.ExactArgs(1),
+				complete: a.hostNames,
+				changes:  reasonRequired,
+				flags:    a.requestPowerAction("off"),
+				short:    "Power off a host and wait until it is confirmed off",
 				long: `Cut the power of a host immediately, without a shutdown, and confirm that it is off.
 
 Safety rules refuse the request if the host runs an active primary, if more than half of
@@ -34,10 +43,17 @@ error names the rule. If the cluster requires approval from a second user, the e
 is 3, and the request continues after ` + "`fence approve`" + `.
 
 ` + exitHelp,
-				example: "  witnessctl fence off db3 --by anna --reason 'smoke in rack 7'\n  witnessctl fence off db3 --reason 'monitoring' --yes --timeout 1m\n  witnessctl fence off db3 --reason test --dry-run",
+				example: "  witnessctl fence off db3 --by anna --reason 'smoke in rack 7'\n" +
+					"  witnessctl fence off db3 --reason 'monitoring' --yes --timeout 1m\n" +
+					"  witnessctl fence off db3 --reason test --dry-run",
 			},
 			{
-				use: "on HOST", args: cobra.ExactArgs(1), complete: a.hostNames, changes: needsReason, flags: a.power("on"), short: "Power on a host and wait until it is confirmed on",
+				use:      "on HOST",
+				args:     cobra.ExactArgs(1),
+				complete: a.hostNames,
+				changes:  reasonRequired,
+				flags:    a.requestPowerAction("on"),
+				short:    "Power on a host and wait until it is confirmed on",
 				long: `Power on a host. The request is refused while a failover is waiting for confirmation that
 this host is off.
 
@@ -45,7 +61,12 @@ this host is off.
 				example: "  witnessctl fence on db3 --by anna --reason 'new power supply'",
 			},
 			{
-				use: "reboot HOST", args: cobra.ExactArgs(1), complete: a.hostNames, changes: needsReason, flags: a.power("reboot"), short: "Power off a host, confirm that it is off, and power it on again",
+				use:      "reboot HOST",
+				args:     cobra.ExactArgs(1),
+				complete: a.hostNames,
+				changes:  reasonRequired,
+				flags:    a.requestPowerAction("reboot"),
+				short:    "Power off a host, confirm that it is off, and power it on again",
 				long: `Power off a host, confirm that it is off, and power it on again. The reset function of the
 fence device is never used, because a reset cannot be verified. The command is refused in
 the same cases as "witnessctl fence off", for example if the host runs an active primary.
@@ -56,7 +77,12 @@ still exits with 0. Exit code 0 therefore does not prove that the host is on aga
 				example: "  witnessctl fence reboot db3 --by anna --reason 'unresponsive since noon'",
 			},
 			{
-				use: "confirm-off HOST", args: cobra.ExactArgs(1), complete: a.hostNames, changes: needsReason, flags: a.confirmOff, short: "Confirm manually that a host is off, so that a blocked failover continues",
+				use:      "confirm-off HOST",
+				args:     cobra.ExactArgs(1),
+				complete: a.hostNames,
+				changes:  reasonRequired,
+				flags:    a.confirmOff,
+				short:    "Confirm manually that a host is off, so that a blocked failover continues",
 				long: `Record that you have verified that a host is off. A failover that is waiting for the host
 to be fenced then continues. The command is refused while the host is still connected to
 the witnesses.
@@ -67,7 +93,11 @@ Check the host first. If it is still running, your confirmation can cause split-
 				example: "  witnessctl fence confirm-off db1 --by 'Ann Lee' --reason 'pulled both power cords'",
 			},
 			{
-				use: "approve REQUEST", args: cobra.ExactArgs(1), changes: needsReason, flags: a.approve, short: "Approve another user's pending request",
+				use:     "approve REQUEST",
+				args:    cobra.ExactArgs(1),
+				changes: reasonRequired,
+				flags:   a.approveRequest,
+				short:   "Approve another user's pending request",
 				long: `Approve a pending request, such as a power-off. You cannot approve your own request. Before
 the request starts, the witnesses check again that it is safe, for example that the host has
 not become the primary. A request that is not approved within approval_timeout is refused.
@@ -76,12 +106,21 @@ not become the primary. A request that is not approved within approval_timeout i
 				example: "  witnessctl fence approve 4711 --by 'Ben Ott' --reason 'I see the smoke too'",
 			},
 			{
-				use: "deny REQUEST", args: cobra.ExactArgs(1), changes: needsReason, run: a.end("deny"), short: "Deny another user's pending request",
-				long:    "Deny a request that is waiting for approval. To withdraw your own request, use \"fence cancel\".\n\n" + exitHelp,
+				use:     "deny REQUEST",
+				args:    cobra.ExactArgs(1),
+				changes: reasonRequired,
+				run:     a.closeRequest("deny"),
+				short:   "Deny another user's pending request",
+				long: "Deny a request that is waiting for approval. " +
+					"To withdraw your own request, use \"fence cancel\".\n\n" + exitHelp,
 				example: "  witnessctl fence deny 4711 --by 'Ben Ott' --reason 'wrong rack'",
 			},
 			{
-				use: "cancel REQUEST", args: cobra.ExactArgs(1), changes: needsReason, run: a.end("cancel"), short: "Cancel a request that has not been sent to a fence device yet",
+				use:     "cancel REQUEST",
+				args:    cobra.ExactArgs(1),
+				changes: reasonRequired,
+				run:     a.closeRequest("cancel"),
+				short:   "Cancel a request that has not been sent to a fence device yet",
 				long: `Cancel a fencing request that is still waiting for an approval, for another action to finish,
 or for an unreachable fence device. You can also cancel a switchover that has
 not started. The exit code is 0 only if the request was canceled before it changed anything.
@@ -90,11 +129,19 @@ not started. The exit code is 0 only if the request was canceled before it chang
 				example: "  witnessctl fence cancel 4711 --reason 'wrong host'",
 			},
 			{
-				use: "history [HOST]", args: cobra.MaximumNArgs(1), complete: a.hostNames, flags: a.fenceHistory, short: "List past power actions with their requester, reason and result",
-				example: "  witnessctl fence history\n  witnessctl fence history db1 -o json",
+				use:      "history [HOST]",
+				args:     cobra.MaximumNArgs(1),
+				complete: a.hostNames,
+				flags:    a.showFenceHistory,
+				short:    "List past power actions with their requester, reason and result",
+				example:  "  witnessctl fence history\n  witnessctl fence history db1 -o json",
 			},
 			{
-				use: "test HOST", args: cobra.ExactArgs(1), complete: a.hostNames, run: a.testHost, short: "Check that the witnesses can fence a host, without powering it off",
+				use:      "test HOST",
+				args:     cobra.ExactArgs(1),
+				complete: a.hostNames,
+				run:      a.testHostFencing,
+				short:    "Check that the witnesses can fence a host, without powering it off",
 				long: `Run every step of a power-off except the power command. The test connects to each fence
 device, logs in, verifies the machine's identity, reads the power state, and checks the
 user's privileges. It runs on every witness in --server, because each witness has its
@@ -104,15 +151,17 @@ The witnesses also run this test every few minutes. "fence status" shows the res
 The exit code is 5 if the test shows that no witness would be able to power off the host.
 
 ` + exitHelp,
-				example: "  witnessctl fence test db1\n  witnessctl --server https://10.0.1.11:8080,https://10.0.2.11:8080,https://10.0.3.11:8080 fence test db1",
+				example: "  witnessctl fence test db1\n  witnessctl --server " +
+					"https://10.0.1.11:8080,https://10.0.2.11:8080,https://10.0.3.11:8080 fence test db1",
 			},
 		},
 	}
 }
 
-// fences returns all hosts with their actions, or the one that is named.
-func (a *app) fences(ctx context.Context, only ...string) (*adminapi.FencesBody, error) {
-	body, err := fetch[adminapi.FencesBody](ctx, a, "/v1/fences")
+// fetchFences returns the fencing state and the actions of all hosts, or only of the host only[0].
+// It returns an error if that host does not exist.
+func (a *app) fetchFences(ctx context.Context, only ...string) (*adminapi.FencesBody, error) {
+	body, err := fetchJSON[adminapi.FencesBody](ctx, a, "/v1/fences")
 	if err != nil || len(only) == 0 {
 		return body, err
 	}
@@ -124,93 +173,118 @@ func (a *app) fences(ctx context.Context, only ...string) (*adminapi.FencesBody,
 	return body, nil
 }
 
-// hostNames are for the completion of a shell.
+// hostNames returns the names of all hosts, for shell completion.
 func (a *app) hostNames(ctx context.Context) ([]string, error) {
-	body, err := a.fences(ctx)
-	return each(body.Hosts, func(h adminapi.HostView) string { return h.Name }), err
+	body, err := a.fetchFences(ctx)
+	return mapSlice(body.Hosts, func(h adminapi.HostView) string { return h.Name }), err
 }
 
-func (a *app) fenceStatus(ctx context.Context, args []string) error {
-	body, err := a.fences(ctx, args...)
+func (a *app) showFenceStatus(ctx context.Context, args []string) error {
+	body, err := a.fetchFences(ctx, args...)
 	if err != nil {
 		return err
 	}
 	return a.print(body, func(w io.Writer) { writeFences(w, body) })
 }
 
-func writeFences(w io.Writer, b *adminapi.FencesBody) {
-	readOnlyNote(w, &b.Meta)
-	t := &table{head: []string{"Host", "Site", "Member", "Fenced", "Devices", "Can be fenced by", "Fencing time", "Unreachable from"}}
-	for i := range b.Hosts {
-		h := &b.Hosts[i]
-		runs, fenced := "-", "no"
+// writeFences prints the output of `fence status`: a table of the hosts, any problems with their
+// fence devices, and a table of the power actions.
+func writeFences(w io.Writer, body *adminapi.FencesBody) {
+	writeReadOnlyNote(w, &body.Meta)
+	t := &table{
+		head: []string{
+			"Host", "Site", "Member", "Fenced", "Devices", "Can be fenced by", "Fencing time", "Unreachable from",
+		},
+	}
+	for i := range body.Hosts {
+		h := &body.Hosts[i]
+		member, fenced := "-", "no"
 		if h.Member != "" {
-			runs = h.Cluster + "/" + h.Member
+			member = h.Cluster + "/" + h.Member
 		}
 		switch {
 		case h.PendingAction != nil:
 			fenced = h.PendingAction.Kind + " in progress"
 		case h.Fenced:
-			fenced = fmt.Sprintf("%s for %s", h.FencedEvidence, since(h.FencedFor))
+			fenced = fmt.Sprintf("%s for %s", h.FencedEvidence, formatSeconds(h.FencedFor))
 		}
-		var devices, silent []string
+		var devices, unreachable []string
 		for _, d := range h.Devices {
 			devices = append(devices, fmt.Sprintf("%d: %s (%s)", d.Level, d.Device, d.Driver))
 		}
 		for _, s := range h.Signals {
 			if s.Down {
-				silent = append(silent, s.Witness+" ("+s.Kind+")")
+				unreachable = append(unreachable, s.Witness+" ("+s.Kind+")")
 			}
 		}
-		t.add(h.Name, dash(h.Site), runs, fenced, dash(strings.Join(devices, ", ")), fencers(h), took(h.PowerOffSeconds), dash(strings.Join(silent, ", ")))
+		deviceList := orDash(strings.Join(devices, ", "))
+		unreachableFrom := orDash(strings.Join(unreachable, ", "))
+		fencingTime := formatMeasuredSeconds(h.PowerOffSeconds)
+		t.add(h.Name, orDash(h.Site), member, fenced, deviceList, formatFencers(h), fencingTime, unreachableFrom)
 	}
 	t.write(w)
-	writePaths(w, b)
-	if len(b.Actions) == 0 {
+	writeFencingProblems(w, body)
+	if len(body.Actions) == 0 {
 		return
 	}
 	t = &table{head: []string{"Action", "Kind", "Host", "Outcome", "Evidence", "By", "Duration", "Reason"}}
-	for _, act := range b.Actions {
-		took := "-"
+	for _, act := range body.Actions {
+		duration := "-"
 		if !act.EndedAt.IsZero() {
-			took = since(act.EndedAt.Sub(act.PlannedAt).Seconds())
+			duration = formatSeconds(act.EndedAt.Sub(act.PlannedAt).Seconds())
 		}
-		t.add(act.ID, act.Kind, act.Host, string(act.Outcome), proofOf(act), dash(act.ExecutedBy), took, dash(act.Reason))
+		evidence := formatEvidence(act)
+		executor := orDash(act.ExecutedBy)
+		t.add(act.ID, act.Kind, act.Host, string(act.Outcome), evidence, executor, duration, orDash(act.Reason))
 	}
 	t.write(w)
 }
 
+// writeFenceHistory prints past power actions with the users who requested and approved them. An
+// action without a request was decided by the witnesses.
 func writeFenceHistory(w io.Writer, body *api.FenceHistoryBody) {
-	readOnlyNote(w, &body.Meta)
-	t := &table{head: []string{"Action", "Kind", "Host", "Outcome", "Evidence", "Requested by", "Approved by", "Rule", "Reason"}}
+	writeReadOnlyNote(w, &body.Meta)
+	t := &table{
+		head: []string{
+			"Action", "Kind", "Host", "Outcome", "Evidence", "Requested by", "Approved by", "Rule", "Reason",
+		},
+	}
 	for _, rec := range body.Records {
-		act, asked, approved := rec.Action, "the witnesses", "-"
+		act := rec.Action
+		requester, approvers := "the witnesses", "-"
 		if rec.Request != nil {
-			asked = rec.Request.By
-			approved = dash(strings.Join(each(rec.Request.Approvals, func(ap api.Approval) string { return ap.By }), ", "))
+			requester = rec.Request.By
+			approvers = orDash(strings.Join(
+				mapSlice(rec.Request.Approvals, func(ap api.Approval) string { return ap.By }), ", ",
+			))
 		}
-		t.add(act.ID, act.Kind, act.Host, string(act.Outcome), proofOf(act), asked, approved, dash(act.Rule), dash(act.DecisionReason))
+		evidence := formatEvidence(act)
+		rule, reason := orDash(act.Rule), orDash(act.DecisionReason)
+		t.add(act.ID, act.Kind, act.Host, string(act.Outcome), evidence, requester, approvers, rule, reason)
 	}
 	t.write(w)
 }
 
-func (a *app) fenceHistory(c *cobra.Command) action {
+// showFenceHistory defines the flags of `fence history` and returns its action.
+func (a *app) showFenceHistory(c *cobra.Command) action {
 	limit := c.Flags().Int("limit", 50, "maximum number of actions to list (up to 1000)")
 	return func(ctx context.Context, args []string) error {
-		return do(ctx, a, get("/v1/fences/history", query("limit", strconv.Itoa(*limit), "host", optional(args, 0))), writeFenceHistory)
+		params := buildQuery("limit", strconv.Itoa(*limit), "host", optionalArg(args, 0))
+		return sendAndPrint(ctx, a, getCall("/v1/fences/history", params), writeFenceHistory)
 	}
 }
 
-// proofOf is the grade of what proved a power-off; a power-on proves nothing, and neither does one that failed.
-func proofOf(act *api.Action) string {
+// formatEvidence returns the kind of evidence that confirmed a power-off. It returns a dash for a
+// power-on and for a failed power-off, which have no such evidence.
+func formatEvidence(act *api.Action) string {
 	if act.EvidenceKind == api.EvidenceUnknown {
 		return "-"
 	}
-	return dash(string(act.EvidenceKind))
+	return orDash(string(act.EvidenceKind))
 }
 
-// fencers says who could power a host off now.
-func fencers(h *adminapi.HostView) string {
+// formatFencers lists the witnesses that could power off a host now, for a table cell.
+func formatFencers(h *adminapi.HostView) string {
 	switch {
 	case len(h.Fencers) > 0:
 		return strings.Join(h.Fencers, ", ")
@@ -220,60 +294,72 @@ func fencers(h *adminapi.HostView) string {
 	return "unknown"
 }
 
-func took(seconds float64) string {
+// formatMeasuredSeconds formats a measured duration, or returns a dash if there is no measurement.
+func formatMeasuredSeconds(seconds float64) string {
 	if seconds == 0 {
 		return "-"
 	}
-	return since(seconds)
+	return formatSeconds(seconds)
 }
 
-// writePaths names what keeps witnesses from powering hosts off, and what a
-// single failure would take away.
-func writePaths(w io.Writer, b *adminapi.FencesBody) {
+// writeFencingProblems prints what keeps witnesses from powering hosts off: devices that they
+// cannot use, and devices that may control another machine. It also prints warnings about single
+// points of failure, and the untested devices.
+func writeFencingProblems(w io.Writer, b *adminapi.FencesBody) {
 	for i := range b.Hosts {
 		h := &b.Hosts[i]
-		var lost findings
+		var unusable groupedMessages
 		for _, p := range h.Paths {
 			if !p.Ready && p.Detail != host.PathPassive {
-				lost.add(p.Witness, fmt.Sprintf("cannot use %s to fence %s: %s", p.Device, h.Name, dash(p.Detail)))
+				unusable.add(p.Witness,
+					fmt.Sprintf("cannot use %s to fence %s: %s", p.Device, h.Name, orDash(p.Detail)))
 			}
 		}
-		lost.write(w, "! %s %s\n")
+		unusable.write(w, "! %s %s\n")
 		for _, t := range h.Trust {
 			if t.WrongReason != "" {
-				fmt.Fprintf(w, "! the fence device %s of %s may control another machine. Evidence: %s\n", t.Device, h.Name, t.WrongReason)
+				fmt.Fprintf(w, "! the fence device %s of %s may control another machine. Evidence: %s\n",
+					t.Device, h.Name, t.WrongReason)
 			}
 		}
 		for _, text := range h.Warnings {
 			fmt.Fprintf(w, "? %s\n", text)
 		}
 	}
-	if never := neverFollowed(b); len(never) > 0 {
+	if untested := listUntestedDevices(b); len(untested) > 0 {
 		fmt.Fprintf(w, "? untested fence devices: %s\n"+
-			"    An untested device may be wired to the wrong machine, so a failover waits for the primary's lease to expire.\n"+
+			"    An untested device may be wired to the wrong machine, "+
+			"so a failover waits for the primary's lease to expire.\n"+
 			"    In a maintenance window, run `witnessctl cluster test-fencing CLUSTER`.\n"+
 			"    For Pacemaker, test one standby node at a time with `witnessctl fence reboot HOST`.\n",
-			strings.Join(never, ", "))
+			strings.Join(untested, ", "))
 	}
 }
 
-// neverFollowed lists the devices that could be those of another machine that runs, too.
-func neverFollowed(b *adminapi.FencesBody) []string {
+// listUntestedDevices lists the fence devices that have never been seen to power off their host,
+// and so could be wired to another running machine. It skips passive devices (manual or watchdog),
+// and devices that are already reported as wrong. A long list is truncated.
+func listUntestedDevices(b *adminapi.FencesBody) []string {
 	var out []string
 	for i := range b.Hosts {
 		h := &b.Hosts[i]
 		for _, d := range h.Devices {
-			passive := slices.ContainsFunc(h.Paths, func(p api.FencePath) bool { return p.Device == d.Device && p.Detail == host.PathPassive })
-			known := slices.ContainsFunc(h.Trust, func(t api.DeviceTrust) bool { return t.Device == d.Device && (t.FollowsHost || t.WrongReason != "") })
+			passive := slices.ContainsFunc(h.Paths, func(p api.FencePath) bool {
+				return p.Device == d.Device && p.Detail == host.PathPassive
+			})
+			known := slices.ContainsFunc(h.Trust, func(t api.DeviceTrust) bool {
+				return t.Device == d.Device && (t.FollowsHost || t.WrongReason != "")
+			})
 			if !passive && !known {
 				out = append(out, d.Device+" ("+h.Name+")")
 			}
 		}
 	}
-	if len(out) > maxNever {
-		out = append(out[:maxNever], fmt.Sprintf("and %d more", len(out)-maxNever))
+	if len(out) > maxUntestedListed {
+		out = append(out[:maxUntestedListed], fmt.Sprintf("and %d more", len(out)-maxUntestedListed))
 	}
 	return out
 }
 
-const maxNever = 8
+// maxUntestedListed is the maximum number of untested devices that are listed by name.
+const maxUntestedListed = 8

@@ -15,16 +15,17 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-// fenceTest is what one witness answers to a test.
-type fenceTest struct {
+// fenceTestResult is the result of one witness's test of a host's fence devices.
+type fenceTestResult struct {
 	api.Meta
 	Server string        `json:"server"`
 	Test   api.FenceTest `json:"test"`
 	Error  string        `json:"error,omitempty"`
 }
 
-// ready says whether some level has all of its devices ready.
-func (f *fenceTest) ready() bool {
+// hasReadyLevel reports whether all devices of at least one fencing level are ready. A level is a
+// group of devices that must all switch off to power off the host.
+func (f *fenceTestResult) hasReadyLevel() bool {
 	failed := map[int]bool{}
 	for _, d := range f.Test.Devices {
 		failed[d.Level] = failed[d.Level] || !d.Ready
@@ -32,18 +33,23 @@ func (f *fenceTest) ready() bool {
 	return slices.Contains(slices.Collect(maps.Values(failed)), false)
 }
 
-// fenceTestTime is longer than a witness needs to give up on every device.
-const fenceTestTime = 20 * time.Second
+// fenceTestTimeout is longer than a witness needs to give up on every device.
+const fenceTestTimeout = 20 * time.Second
 
-// testFence asks every witness to test the fence devices of a host.
-func (a *app) testFence(ctx context.Context, host string) []fenceTest {
-	tests := make([]fenceTest, len(a.servers))
+// runFenceTests asks every witness in parallel to test the fence devices of a host, without
+// switching the power. It returns one result for each witness.
+func (a *app) runFenceTests(ctx context.Context, host string) []fenceTestResult {
+	tests := make([]fenceTestResult, len(a.servers))
 	var all sync.WaitGroup
 	for i, server := range a.servers {
 		all.Go(func() {
 			tests[i].Server = server
-			err := a.only(server).send(ctx, call{
-				method: http.MethodPost, path: path("hosts", host, "fence-test"), wait: fenceTestTime, again: true, harmless: true,
+			err := a.withServer(server).send(ctx, apiCall{
+				method:       http.MethodPost,
+				path:         apiPath("hosts", host, "fence-test"),
+				wait:         fenceTestTimeout,
+				isRepeatable: true,
+				isHarmless:   true,
 			}, &tests[i])
 			if err != nil {
 				tests[i].Error = err.Error()
@@ -54,8 +60,11 @@ func (a *app) testFence(ctx context.Context, host string) []fenceTest {
 	return tests
 }
 
-func (a *app) testHost(ctx context.Context, args []string) error {
-	host, tests := args[0], a.testFence(ctx, args[0])
+// testHostFencing runs `fence test`. It prints the results of all witnesses, and exits with
+// ExitUnconfirmed if none of them could power off the host.
+func (a *app) testHostFencing(ctx context.Context, args []string) error {
+	host := args[0]
+	tests := a.runFenceTests(ctx, host)
 	var failed []string
 	for i := range tests {
 		if tests[i].Error != "" {
@@ -65,69 +74,82 @@ func (a *app) testHost(ctx context.Context, args []string) error {
 	if len(failed) == len(tests) {
 		return errors.New("cannot test the fence devices of " + host + "\n" + strings.Join(failed, "\n"))
 	}
-	if err := a.print(tests, func(w io.Writer) { writeTests(w, tests) }); err != nil {
+	if err := a.print(tests, func(w io.Writer) { writeFenceTests(w, tests) }); err != nil {
 		return err
 	}
-	if !slices.ContainsFunc(tests, func(t fenceTest) bool { return t.Error == "" && t.ready() }) {
-		return &exitError{code: ExitUnconfirmed, err: fmt.Errorf("none of the queried witnesses can power off %s. Fix the fence device errors above, and run the test again", host)}
+	if !slices.ContainsFunc(tests, func(t fenceTestResult) bool { return t.Error == "" && t.hasReadyLevel() }) {
+		return &exitError{
+			code: ExitUnconfirmed,
+			err: fmt.Errorf("none of the queried witnesses can power off %s. "+
+				"Fix the fence device errors above, and run the test again", host),
+		}
 	}
 	return nil
 }
 
-func writeTests(w io.Writer, tests []fenceTest) {
+// writeFenceTests prints a table of the devices that each witness has tested, followed by the
+// identities, errors and warnings of the devices. A text that several witnesses report is printed
+// once.
+func writeFenceTests(w io.Writer, tests []fenceTestResult) {
 	t := &table{head: []string{"Witness", "Level", "Device", "Ready", "Power", "Tested", "Duration"}}
 	for i := range tests {
 		for _, d := range tests[i].Test.Devices {
-			t.add(tests[i].Node, fmt.Sprint(d.Level), d.Device, yesNo(d.Ready), dash(d.State), yesNo(d.FollowsHost), since(d.Duration))
+			duration := formatSeconds(d.Duration)
+			tested := yesNo(d.FollowsHost)
+			t.add(tests[i].Node, fmt.Sprint(d.Level), d.Device, yesNo(d.Ready), orDash(d.State), tested, duration)
 		}
 	}
 	t.write(w)
-	told := map[string]bool{}
+	printed := map[string]bool{}
 	for i := range tests {
 		for _, d := range tests[i].Test.Devices {
-			if line := fmt.Sprintf("= fence device %s is %s\n", d.Device, d.Identity); d.Identity != "" && !told[line] {
-				told[line] = true
+			line := fmt.Sprintf("= fence device %s is %s\n", d.Device, d.Identity)
+			if d.Identity != "" && !printed[line] {
+				printed[line] = true
 				fmt.Fprint(w, line)
 			}
 		}
 	}
-	var faults, warnings findings
+	var errs, warnings groupedMessages
 	for i := range tests {
 		if tests[i].Error != "" {
 			fmt.Fprintf(w, "! no test result from %s: %s\n", tests[i].Server, tests[i].Error)
 		}
 		for _, d := range tests[i].Test.Devices {
 			for _, text := range d.Errors {
-				faults.add(tests[i].Node, "fence device "+d.Device+" failed: "+text)
+				errs.add(tests[i].Node, "fence device "+d.Device+" failed: "+text)
 			}
 			for _, text := range d.Warnings {
 				warnings.add(tests[i].Node, "fence device "+d.Device+" got a warning: "+text)
 			}
 		}
 	}
-	faults.write(w, "! in the test run by %s, %s\n")
+	errs.write(w, "! in the test run by %s, %s\n")
 	warnings.write(w, "? in the test run by %s, %s\n")
 }
 
-// findings has each text once, with all the witnesses that say it.
-type findings struct {
-	texts []string
-	by    map[string][]string
+// groupedMessages collects distinct texts in the order of their first appearance, each with the
+// witnesses that reported it.
+type groupedMessages struct {
+	texts     []string
+	witnesses map[string][]string
 }
 
-func (s *findings) add(who, text string) {
-	if s.by == nil {
-		s.by = map[string][]string{}
+// add records that a witness has reported a text.
+func (s *groupedMessages) add(witnessName, text string) {
+	if s.witnesses == nil {
+		s.witnesses = map[string][]string{}
 	}
-	if s.by[text] == nil {
+	if s.witnesses[text] == nil {
 		s.texts = append(s.texts, text)
 	}
-	s.by[text] = append(s.by[text], who)
+	s.witnesses[text] = append(s.witnesses[text], witnessName)
 }
 
-// write prints a line for each text; the format takes the witnesses and the text.
-func (s *findings) write(w io.Writer, format string) {
+// write prints one line for each text. The arguments of format are the list of witnesses and the
+// text.
+func (s *groupedMessages) write(w io.Writer, format string) {
 	for _, text := range s.texts {
-		fmt.Fprintf(w, format, strings.Join(s.by[text], ", "), text)
+		fmt.Fprintf(w, format, strings.Join(s.witnesses[text], ", "), text)
 	}
 }

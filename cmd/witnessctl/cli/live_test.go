@@ -17,26 +17,26 @@ import (
 	"github.com/quorate/quorate/witness/httpapi"
 )
 
-// watcher collects output and lets a test wait for a piece of it.
-type watcher struct {
+// outputRecorder collects output concurrently, and lets a test wait for a part of it.
+type outputRecorder struct {
 	mu   sync.Mutex
 	text bytes.Buffer
 }
 
-func (w *watcher) Write(p []byte) (int, error) {
+func (w *outputRecorder) Write(p []byte) (int, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.text.Write(p)
 }
 
-func (w *watcher) String() string {
+func (w *outputRecorder) String() string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.text.String()
 }
 
-// until waits for a piece of output.
-func (w *watcher) until(t *testing.T, piece string) {
+// waitFor waits for up to a minute until the output contains piece.
+func (w *outputRecorder) waitFor(t *testing.T, piece string) {
 	t.Helper()
 	for end := time.Now().Add(time.Minute); !strings.Contains(w.String(), piece); time.Sleep(5 * time.Millisecond) {
 		if time.Now().After(end) {
@@ -45,8 +45,9 @@ func (w *watcher) until(t *testing.T, piece string) {
 	}
 }
 
-// background runs a command until stop, which returns its exit code.
-func background(t *testing.T, out io.Writer, args ...string) (stop func() int) {
+// runInBackground starts a command. The returned function interrupts the command and returns its
+// exit code.
+func runInBackground(t *testing.T, out io.Writer, args ...string) (stop func() int) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan int, 1)
@@ -64,14 +65,14 @@ func background(t *testing.T, out io.Writer, args ...string) (stop func() int) {
 }
 
 func TestWatchPrintsEachChangeOnce(t *testing.T) {
-	tr := newTrio(t)
-	out := new(watcher)
-	stop := background(t, out, "status", "--watch", "--interval", "100ms", "--server", tr.urls["UP"])
-	out.until(t, "partial: demo: pg1 is primary")
-	tr.event("w2 dies")
-	out.until(t, "2 of 3 witnesses are up")
-	tr.event("pg1 dies")
-	out.until(t, "lease-lost")
+	fx := newFixture(t)
+	out := new(outputRecorder)
+	stop := runInBackground(t, out, "status", "--watch", "--interval", "100ms", "--server", fx.urls["UP"])
+	out.waitFor(t, "partial: demo: pg1 is primary")
+	fx.triggerEvent("w2 dies")
+	out.waitFor(t, "2 of 3 witnesses are up")
+	fx.triggerEvent("pg1 dies")
+	out.waitFor(t, "lease-lost")
 	if code := stop(); code != 0 {
 		t.Errorf("exit code %d", code)
 	}
@@ -80,17 +81,18 @@ func TestWatchPrintsEachChangeOnce(t *testing.T) {
 	}
 }
 
-// The stream goes on at the next witness where the first one left it.
+// The event stream continues at the next witness, without repeating an event.
 func TestEventsFollowSurvivesAWitness(t *testing.T) {
-	tr := newTrio(t)
-	first := httptest.NewServer(httpapi.New(httpapi.Options{Backend: tr.mem}))
-	out := new(watcher)
-	stop := background(t, out, "events", "--follow", "--since", "0", "-o", "json", "--server", first.URL+","+tr.urls["UP"])
-	out.until(t, `"kind":"promoted"`)
+	fx := newFixture(t)
+	first := httptest.NewServer(httpapi.New(httpapi.Options{Backend: fx.mem}))
+	out := new(outputRecorder)
+	stop := runInBackground(t, out, "events", "--follow", "--since", "0", "-o", "json", "--server",
+		first.URL+","+fx.urls["UP"])
+	out.waitFor(t, `"kind":"promoted"`)
 	first.CloseClientConnections()
 	first.Close()
-	tr.event("pg1 dies")
-	out.until(t, `"kind":"lease-lost"`)
+	fx.triggerEvent("pg1 dies")
+	out.waitFor(t, `"kind":"lease-lost"`)
 	if code := stop(); code != 0 {
 		t.Errorf("exit code %d", code)
 	}
@@ -100,29 +102,30 @@ func TestEventsFollowSurvivesAWitness(t *testing.T) {
 }
 
 func TestEventsFollowGivesUp(t *testing.T) {
-	tr := newTrio(t)
-	if code, _, errs := run(t, "events", "--follow", "--server", tr.urls["DOWN"]); code != ExitError {
+	fx := newFixture(t)
+	if code, _, errs := runCLI(t, "events", "--follow", "--server", fx.urls["DOWN"]); code != ExitError {
 		t.Errorf("exit code %d: %s", code, errs)
 	}
 }
 
-// A request outlives the witness that took it.
-func TestOrderSurvivesAWitness(t *testing.T) {
-	tr := newTrio(t)
-	first := httptest.NewServer(httpapi.New(httpapi.Options{Backend: tr.mem}))
-	out := new(watcher)
-	changed := tr.mem.Changed()
+// A request completes exactly once, even if the witness that accepted it fails.
+func TestRequestSurvivesAWitnessFailure(t *testing.T) {
+	fx := newFixture(t)
+	first := httptest.NewServer(httpapi.New(httpapi.Options{Backend: fx.mem}))
+	out := new(outputRecorder)
+	changed := fx.mem.Changed()
 	ended := make(chan int, 1)
 	go func() {
 		ended <- Run(context.Background(), []string{
-			"fence", "off", "db3", "--yes", "--by", "anna", "--reason", "smoke", "--server", first.URL + "," + tr.urls["UP"],
+			"fence", "off", "db3", "--yes", "--by", "anna", "--reason", "smoke", "--server",
+			first.URL + "," + fx.urls["UP"],
 		}, strings.NewReader(""), out, out)
 	}()
-	<-changed                  // the request is in the log
-	_ = first.Listener.Close() // Close alone would wait for whoever is being served
+	<-changed                  // The request is now in the Raft log.
+	_ = first.Listener.Close() // Close alone would wait for the running request.
 	first.CloseClientConnections()
 	defer first.Close()
-	tr.work()
+	fx.runUntilIdle()
 	select {
 	case code := <-ended:
 		if code != 0 || !strings.Contains(out.String(), "done:") {
@@ -131,35 +134,36 @@ func TestOrderSurvivesAWitness(t *testing.T) {
 	case <-time.After(time.Minute):
 		t.Fatal("the command does not end")
 	}
-	if n := len(maps.Collect(tr.mem.State().Requests())); n != 1 {
+	if n := len(maps.Collect(fx.mem.State().Requests())); n != 1 {
 		t.Errorf("%d requests were made", n)
 	}
 }
 
-func TestFrame(t *testing.T) {
+func TestFitToScreen(t *testing.T) {
 	many, command := strings.Fields("a b c d e f g h i j k l"), strings.Repeat("$", 50)
-	must.Equal(t, strings.Join(frame([][]string{{"head"}, {command}}, many, 20, 6), " "), "head "+command+" k l")
-	must.Equal(t, strings.Join(frame([][]string{{"head"}, many, many}, many, 20, 7), " "), "head a b … and 10 lines a b … and 10 lines")
-	must.Equal(t, len(frame([][]string{many, many, many}, many, 20, 2)), 2)
+	must.Equal(t, strings.Join(fitToScreen([][]string{{"head"}, {command}}, many, 20, 6), " "), "head "+command+" k l")
+	must.Equal(t, strings.Join(fitToScreen([][]string{{"head"}, many, many}, many, 20, 7), " "),
+		"head a b … and 10 lines a b … and 10 lines")
+	must.Equal(t, len(fitToScreen([][]string{many, many, many}, many, 20, 2)), 2)
 }
 
 func TestWatchGoesOnAtAnotherWitness(t *testing.T) {
-	tr := newTrio(t)
-	first := httptest.NewServer(httpapi.New(httpapi.Options{Backend: tr.mem}))
-	out := new(watcher)
-	stop := background(t, out, "status", "--watch", "--interval", "1h", "--server", first.URL+","+tr.urls["UP"])
-	out.until(t, "partial: demo: pg1 is primary")
+	fx := newFixture(t)
+	first := httptest.NewServer(httpapi.New(httpapi.Options{Backend: fx.mem}))
+	out := new(outputRecorder)
+	stop := runInBackground(t, out, "status", "--watch", "--interval", "1h", "--server", first.URL+","+fx.urls["UP"])
+	out.waitFor(t, "partial: demo: pg1 is primary")
 	_ = first.Listener.Close()
 	first.CloseClientConnections()
 	defer first.Close()
-	tr.event("pg1 dies")
-	out.until(t, "failover: demo") // by the waiting read: the interval is not over
+	fx.triggerEvent("pg1 dies")
+	out.waitFor(t, "failover: demo") // The long poll delivers this change, because the interval has not passed.
 	must.Equal(t, stop(), 0)
 	must.Equal(t, strings.Contains(out.String(), "witnessctl:"), false, out.String())
 }
 
 func TestACheckIsNotFiledUnderWitnesses(t *testing.T) {
 	var out strings.Builder
-	writeAttention(&out, new(apiconv.Condition(alert.NewCondition(alert.CheckFailing, "web", "check web fails"))))
+	writeCondition(&out, new(apiconv.Condition(alert.NewCondition(alert.CheckFailing, "web", "check web fails"))))
 	must.Equal(t, out.String(), "? checks: check web fails\n")
 }

@@ -1,10 +1,11 @@
-// Package cli is the program witnessctl: it asks and commands the witnesses of
-// Quorate. It is a package because witnessd is also witnessctl when it is called so:
-// the appliance then carries the code that both have in common once.
+// Package cli implements witnessctl, the command-line client of the Quorate witnesses. It is a
+// library package because witnessd also acts as witnessctl when it is invoked under that name, so
+// the appliance contains their common code only once.
 //
-// It makes no decisions, and uses only the HTTP API of the witnesses. Start with commands.go, which lists
-// the commands of each feature. The files app*.go have the shared parts: the definition of a command, the
-// client, the output formats and the exit codes. The name of every other file starts with its feature.
+// The package makes no failover decisions, and uses only the HTTP API of the witnesses. Start with
+// commands.go, which lists the commands of each feature. The files app*.go have the shared parts:
+// the definition of a command, the client, the output formats and the exit codes. The name of every
+// other file starts with its feature.
 package cli
 
 import (
@@ -15,12 +16,13 @@ import (
 	"syscall"
 )
 
-// ProgramName is what the program is called.
+// ProgramName is the name of the program, which starts its error messages.
 const ProgramName = "witnessctl"
 
 var version = "dev"
 
-// Main runs the program and does not return.
+// Main runs witnessctl with the arguments of the process and exits. v is the version to report.
+// SIGINT and SIGTERM cancel the running command.
 func Main(v string) {
 	version = v
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
@@ -29,13 +31,14 @@ func Main(v string) {
 	os.Exit(code)
 }
 
-// Run runs one command line and returns its exit code; see the Exit constants.
+// Run runs one command line and returns its exit code, such as [ExitOK]. args does not include the
+// name of the program. Errors are printed to stderr.
 func Run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
-	a := &app{stdin: stdin, out: stdout, err: shown(stderr)}
+	a := &app{stdin: stdin, out: stdout, err: newEscapingWriter(stderr)}
 	root := newRoot(a)
 	root.SetArgs(args)
 	root.SetIn(stdin)
 	root.SetOut(stdout)
 	root.SetErr(stderr)
-	return a.exit(root.ExecuteContext(ctx))
+	return a.reportError(root.ExecuteContext(ctx))
 }

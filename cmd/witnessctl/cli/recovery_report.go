@@ -19,16 +19,24 @@ import (
 
 func (a *app) reportCommand() command {
 	return command{
-		use: "report [ID]", args: cobra.MaximumNArgs(1), flags: a.writeReport, short: "Print the signed report of one recovery plan run, or of all drills in a year",
+		use:   "report [ID]",
+		args:  cobra.MaximumNArgs(1),
+		flags: a.writeReport,
+		short: "Print the signed report of one recovery plan run, or of all drills in a year",
 		long: `Writes the report to standard output as one HTML file, or as JSON with -o json.
 With --year, the report covers all drills of a year (default: the current year).
 
 At least two witnesses sign each report. To check the signatures offline, run
 ` + "`witnessctl audit verify FILE`" + `.`,
-		example: "  witnessctl report 812 > drill.html\n  witnessctl report 812 -o json > drill.json\n  witnessctl report --year 2027 > drills-2027.html",
+		example: "  witnessctl report 812 > drill.html\n  witnessctl report 812 -o json > drill.json\n" +
+			"  witnessctl report --year 2027 > drills-2027.html",
 		sub: []command{
 			{
-				use: "note ID KIND TEXT", args: cobra.ExactArgs(3), changes: recorded, flags: a.addNote, short: "Add a note to a report",
+				use:     "note ID KIND TEXT",
+				args:    cobra.ExactArgs(3),
+				changes: reasonOptional,
+				flags:   a.addNote,
+				short:   "Add a note to a report",
 				long: `Adds a note to a report, with its author and time. KIND is scenario, assumption,
 third-party, observation, action or done. A note of kind "action" is a follow-up task, to
 which you assign an owner (--owner) and a due date (--due). A note of kind "done" records
@@ -36,23 +44,33 @@ the outcome of such a task.
 
 You cannot add an RTO or RPO objective to a report afterward. Configure the objectives
 before you run the drill or plan.`,
-				example: "  witnessctl report note 812 action 'raise the timeout of the pooler' --owner bob --due 2027-03-31",
+				example: "  witnessctl report note 812 action 'raise the timeout of the pooler' --owner bob --due " +
+					"2027-03-31",
 			},
 			{
-				use: "accept ID", args: cobra.ExactArgs(1), changes: needsReason, short: "Accept the result of a drill or plan run, and clear the warning about it",
+				use:     "accept ID",
+				args:    cobra.ExactArgs(1),
+				changes: reasonRequired,
+				short:   "Accept the result of a drill or plan run, and clear the warning about it",
 				example: "  witnessctl report accept 812 --reason 'reviewed by the board'",
 				run: func(ctx context.Context, args []string) error {
-					return a.note(ctx, args[0], api.ReportNoteRequest{Kind: drill.NoteAccepted, Text: a.reason})
+					return a.sendReportNote(ctx, args[0], api.ReportNoteRequest{
+						Kind: drill.NoteAccepted,
+						Text: a.reason,
+					})
 				},
 			},
 		},
 	}
 }
 
+// writeReport defines the flags of `witnessctl report` and returns its action, which downloads the
+// signed report of one execution, or of all drills in a year.
 func (a *app) writeReport(c *cobra.Command) action {
-	year := c.Flags().Bool("year", false, "report on all drills of a year (the argument is then the year, not an execution ID)")
+	year := c.Flags().Bool("year", false,
+		"report on all drills of a year (the argument is then the year, not an execution ID)")
 	return func(ctx context.Context, args []string) error {
-		id, format := optional(args, 0), "html"
+		id, format := optionalArg(args, 0), "html"
 		if a.format == "json" {
 			format = "json"
 		}
@@ -63,29 +81,44 @@ func (a *app) writeReport(c *cobra.Command) action {
 		case err != nil:
 			return errors.New("an execution ID or --year is required. Find the ID with `witnessctl execution list`")
 		case a.format == "yaml":
-			return errors.New("reports are not available as YAML, because conversion would invalidate the signatures. " +
+			return errors.New("reports are not available as YAML, " +
+				"because conversion would invalidate the signatures. " +
 				"Use -o json, or omit -o for HTML")
 		case *year:
-			return a.download(ctx, path("annual-reports", id), query("format", format))
+			return a.downloadToOutput(ctx, apiPath("annual-reports", id), buildQuery("format", format))
 		}
-		return a.download(ctx, path("reports", id), query("format", format))
+		return a.downloadToOutput(ctx, apiPath("reports", id), buildQuery("format", format))
 	}
 }
 
+// addNote defines the flags of `report note` and returns its action.
 func (a *app) addNote(c *cobra.Command) action {
-	owner, due := c.Flags().String("owner", "", "user who is responsible for the action"), c.Flags().String("due", "", "due date of the action, such as 2027-03-31")
+	owner := c.Flags().String("owner", "", "user who is responsible for the action")
+	due := c.Flags().String("due", "", "due date of the action, such as 2027-03-31")
 	return func(ctx context.Context, args []string) error {
-		return a.note(ctx, args[0], api.ReportNoteRequest{Kind: args[1], Text: args[2], Owner: *owner, Due: *due})
+		return a.sendReportNote(ctx, args[0], api.ReportNoteRequest{
+			Kind:  args[1],
+			Text:  args[2],
+			Owner: *owner,
+			Due:   *due,
+		})
 	}
 }
 
-func (a *app) note(ctx context.Context, id string, n api.ReportNoteRequest) error {
-	n.By, n.Reason = a.by, a.reason
-	return do(ctx, a, post(path("reports", id, "notes"), n), func(w io.Writer, done *api.CommitResponse) {
-		fmt.Fprintf(w, "Recorded in report %s (Raft log entry %d). Download the report again to include it.\n", id, done.ID)
-	})
+// sendReportNote adds a note to the report with the given ID.
+func (a *app) sendReportNote(ctx context.Context, id string, request api.ReportNoteRequest) error {
+	request.By = a.by
+	request.Reason = a.reason
+	return sendAndPrint(ctx, a, postCall(apiPath("reports", id, "notes"), request),
+		func(w io.Writer, done *api.CommitResponse) {
+			fmt.Fprintf(w, "Recorded in report %s (Raft log entry %d). Download the report again to include it.\n",
+				id, done.ID)
+		})
 }
 
+// verifyReport checks the signatures of a report against the trusted keys, without contacting a
+// witness. A modified report exits with ExitRefused. A report that lacks trusted signatures from
+// two witnesses exits with ExitUnconfirmed.
 func (a *app) verifyReport(in io.Reader, keys []archive.Key) error {
 	file, err := io.ReadAll(io.LimitReader(in, 64<<20))
 	if err != nil {
@@ -95,33 +128,41 @@ func (a *app) verifyReport(in io.Reader, keys []archive.Key) error {
 	for _, k := range keys {
 		trusted[k.PublicKey] = report.TrustedKey{Witness: k.Witness, RetiredIndex: k.UntilIndex}
 	}
-	p, err := report.Verify(file, trusted)
+	result, err := report.Verify(file, trusted)
 	if err == nil {
-		err = a.print(p, func(w io.Writer) {
-			if p.Error == "" {
-				fmt.Fprintf(w, "%s (witness cluster %s, as of event %d at %s)\n", p.Title, p.WitnessCluster, p.Head.Seq, when(time.UnixMilli(p.Head.Wall)))
+		err = a.print(result, func(w io.Writer) {
+			if result.Error == "" {
+				fmt.Fprintf(w, "%s (witness cluster %s, as of event %d at %s)\n", result.Title, result.WitnessCluster,
+					result.Head.Seq, formatTime(time.UnixMilli(result.Head.Wall)))
 			}
-			for _, id := range p.UnknownKeys {
+			for _, id := range result.UnknownKeys {
 				fmt.Fprintf(w, "The report is signed with key %s, which is not trusted or was already retired.\n", id)
 			}
-			if p.IsValid() {
-				fmt.Fprintf(w, "Verified: the report is signed by %s and has not been modified.\n", strings.Join(p.SignedBy, ", "))
+			if result.IsValid() {
+				fmt.Fprintf(w, "Verified: the report is signed by %s and has not been modified.\n",
+					strings.Join(result.SignedBy, ", "))
 			}
 		})
 	}
 	switch {
-	case err != nil || p.IsValid():
+	case err != nil || result.IsValid():
 		return err
-	case p.Error != "":
-		return &exitError{ExitRefused, errors.New(p.Error)}
+	case result.Error != "":
+		return &exitError{ExitRefused, errors.New(result.Error)}
 	case keys == nil:
 		return &exitError{ExitUnconfirmed, errors.New("the report is consistent, but its origin is not verified. " +
 			"A forged report could contain its own keys. Give the trusted keys with --keys")}
-	case len(p.UnknownKeys) > 0:
-		return &exitError{ExitUnconfirmed, errors.New("cannot verify the report, because it is signed with a key that is not trusted. " +
-			"This can happen after a witness was replaced. " +
-			"In that case, save the keys again with `witnessctl audit keys -o json`, or download the report again")}
+	case len(result.UnknownKeys) > 0:
+		return &exitError{
+			ExitUnconfirmed,
+			errors.New("cannot verify the report, because it is signed with a key that is not trusted. " +
+				"This can happen after a witness was replaced. " +
+				"In that case, save the keys again with `witnessctl audit keys -o json`, or download the report again"),
+		}
 	}
-	return &exitError{ExitUnconfirmed, fmt.Errorf("cannot verify the report. Trusted signatures from 2 witnesses are required, "+
-		"but the report has only %d. No modification was found", len(p.SignedBy))}
+	return &exitError{
+		ExitUnconfirmed,
+		fmt.Errorf("cannot verify the report. Trusted signatures from 2 witnesses are required, "+
+			"but the report has only %d. No modification was found", len(result.SignedBy)),
+	}
 }

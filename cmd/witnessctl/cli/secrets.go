@@ -15,9 +15,16 @@ func (a *app) secretsCommand() command {
 		use: "secrets", short: "Manage the encryption of stored secrets, such as BMC passwords",
 		example: "  witnessctl secrets status\n  witnessctl secrets rotate --reason 'w3 was stolen'",
 		sub: []command{
-			{use: "status", run: show(a, "/v1/secrets", writeSecrets), short: "Show the current encryption key version, and which witnesses can decrypt secrets"},
 			{
-				use: "rotate", changes: needsReason, run: a.rotateSecrets, short: "Rotate the encryption key (data key) and re-encrypt all secrets",
+				use:   "status",
+				run:   showPath(a, "/v1/secrets", writeSecrets),
+				short: "Show the current encryption key version, and which witnesses can decrypt secrets",
+			},
+			{
+				use:     "rotate",
+				changes: reasonRequired,
+				run:     a.rotateSecrets,
+				short:   "Rotate the encryption key (data key) and re-encrypt all secrets",
 				long: `Create a new key for encrypting stored secrets, such as fence device passwords. Only the
 current voting witnesses receive the key. All secrets are re-encrypted with it within seconds.
 Rotate the key after you remove a witness, so that the removed witness
@@ -31,12 +38,17 @@ the passwords of the fence devices.`,
 	}
 }
 
+// rotateSecrets runs `secrets rotate`, which replaces the key that encrypts the stored secrets.
 func (a *app) rotateSecrets(ctx context.Context, _ []string) error {
-	return do(ctx, a, post("/v1/secrets/rotate", api.ReasonRequest{By: a.by, Reason: a.reason}), writeSecrets)
+	return sendAndPrint(ctx, a, postCall("/v1/secrets/rotate", api.ReasonRequest{By: a.by, Reason: a.reason}),
+		writeSecrets)
 }
 
+// writeSecrets prints which witnesses have the current data key, and how many secrets it encrypts.
 func writeSecrets(w io.Writer, body *api.SecretsBody) {
-	readOnlyNote(w, &body.Meta)
-	fmt.Fprintf(w, "data key %d, which encrypts the stored secrets, is available to %s\n", body.Version, cmp.Or(strings.Join(body.Witnesses, ", "), "no witness"))
-	fmt.Fprintf(w, "%s encrypted with this key, %d with an older key, %d unencrypted\n", count(body.Encrypted, "secret"), body.EncryptedWithOldKey, body.Unencrypted)
+	writeReadOnlyNote(w, &body.Meta)
+	fmt.Fprintf(w, "data key %d, which encrypts the stored secrets, is available to %s\n",
+		body.Version, cmp.Or(strings.Join(body.Witnesses, ", "), "no witness"))
+	fmt.Fprintf(w, "%s encrypted with this key, %d with an older key, %d unencrypted\n",
+		formatCount(body.Encrypted, "secret"), body.EncryptedWithOldKey, body.Unencrypted)
 }

@@ -24,7 +24,7 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-// The ports of a witness.
+// These constants are the ports that a new witness is configured to use.
 const (
 	peerPort   = "7400"
 	gossipPort = "7401"
@@ -34,159 +34,204 @@ const (
 	qnetdPort  = "5403"
 )
 
-// newWitness is what `init` and `join` write for one witness.
-type newWitness struct {
+// witnessSetup describes one witness that `init` or `join` sets up.
+type witnessSetup struct {
 	Name    string `json:"name"`
 	Address string `json:"address"`
 	Dir     string `json:"dir"`
 
-	site, cluster, data string
-	peers               map[string]string // name → address of the first witnesses; nil = it joins
-	service             bool              // systemd starts it
+	site, cluster, dataDir string
+	// peers maps the names of the initial witnesses to their addresses. It is nil for a witness
+	// that joins an existing witness cluster.
+	peers      map[string]string
+	useSystemd bool // useSystemd is set if systemd starts the witness.
 }
 
-// The files that a set-up writes into the folder of a witness.
+// These constants are the entries that the setup creates in the configuration directory of a
+// witness.
 const (
-	daemonFile     = "witnessd.yaml"
-	identityFolder = "identity"
+	daemonFile      = "witnessd.yaml"
+	identityDirName = "identity"
 )
 
-func (w *newWitness) identity() string { return filepath.Join(w.Dir, identityFolder) }
+// identityDir returns the directory of the witness's certificates and keys.
+func (w *witnessSetup) identityDir() string { return filepath.Join(w.Dir, identityDirName) }
 
-// free refuses to write over another witness.
-func (w *newWitness) free() error {
-	var faults []error
-	for _, name := range []string{filepath.Join(w.Dir, daemonFile), filepath.Join(w.identity(), pki.NodeCertFile)} {
+// checkCanSetUp returns an error if the directory already belongs to a witness, so that no witness
+// is overwritten. It also checks that the witness could listen at its address.
+func (w *witnessSetup) checkCanSetUp() error {
+	var errs []error
+	for _, name := range []string{filepath.Join(w.Dir, daemonFile), filepath.Join(w.identityDir(), pki.NodeCertFile)} {
 		raw, err := os.ReadFile(name)
-		if err != nil || filepath.Base(name) == daemonFile && !bytes.Contains(append([]byte("\n"), raw...), []byte("\nname:")) {
-			continue // it is not there, or the example of a package
+		if err != nil {
+			continue
 		}
-		faults = append(faults, fmt.Errorf("%s already exists, so this machine is already a witness. "+
-			"Choose another directory with --dir, or, if the existing witness is no longer used, move that file away", name))
+		// The package installs an example witnessd.yaml, which has no name and may be overwritten.
+		hasName := bytes.Contains(append([]byte("\n"), raw...), []byte("\nname:"))
+		if filepath.Base(name) == daemonFile && !hasName {
+			continue
+		}
+		errs = append(errs, fmt.Errorf("%s already exists, so this machine is already a witness. "+
+			"Choose another directory with --dir, or, if the existing witness is no longer used, move that file away",
+			name))
 	}
-	return errors.Join(append(faults, w.local())...)
+	return errors.Join(append(errs, w.checkAddressIsLocal())...)
 }
 
-// makeFolders makes the folder of the witness and that of its identity, which
-// belongs to whoever has the log: the service.
-func (w *newWitness) makeFolders() error {
-	if w.service {
+// createDirs installs the systemd service if necessary, and creates the configuration directory
+// and the private identity directory. The identity directory gets the owner of the data directory,
+// which is the user of the service.
+func (w *witnessSetup) createDirs() error {
+	if w.useSystemd {
 		if err := installService(); err != nil {
 			return err
 		}
 	}
-	return errors.Join(os.MkdirAll(w.Dir, 0o755), pki.MakePrivateDir(w.identity(), w.data))
+	return errors.Join(os.MkdirAll(w.Dir, 0o755), pki.MakePrivateDir(w.identityDir(), w.dataDir))
 }
 
-// writeIdentity writes what a witness is known by. The certificate comes last: with it the folder is taken.
-func (w *newWitness) writeIdentity(ca *x509.Certificate, own keyPair, gossip string) error {
-	if gossip != "" {
-		if err := pki.ReplaceFile(filepath.Join(w.identity(), pki.GossipKeyFile), []byte(gossip+"\n"), 0o600); err != nil {
+// writeIdentity writes the gossip key, if there is one, and the TLS files of the witness. The
+// certificate is written last, because its presence marks the directory as in use.
+func (w *witnessSetup) writeIdentity(ca *x509.Certificate, own keyPair, gossipKey string) error {
+	if gossipKey != "" {
+		gossipFile := filepath.Join(w.identityDir(), pki.GossipKeyFile)
+		if err := pki.ReplaceFile(gossipFile, []byte(gossipKey+"\n"), 0o600); err != nil {
 			return err
 		}
 	}
-	return pki.WriteIdentity(pki.NodeFiles(w.identity()), ca, own.cert, own.key)
+	return pki.WriteIdentity(pki.NodeFiles(w.identityDir()), ca, own.cert, own.key)
 }
 
-// url is where its API will be.
-func (w *newWitness) url() string { return "https://" + net.JoinHostPort(w.Address, httpPort) }
+// apiURL returns the URL at which the witness will serve its HTTP API.
+func (w *witnessSetup) apiURL() string { return "https://" + net.JoinHostPort(w.Address, httpPort) }
 
-// writeConfig writes the configuration of witnessd.
-func (w *newWitness) writeConfig() error {
+// writeConfig writes witnessd.yaml. Gossip is enabled only if the address is an IP address and a
+// gossip key exists.
+func (w *witnessSetup) writeConfig() error {
 	var b strings.Builder
-	say := func(format string, args ...any) { fmt.Fprintf(&b, format+"\n", args...) }
-	say("# Generated by witnessctl. For all settings, see docs/reference/configuration.md.")
-	say("name: %s                          # The name cannot be changed later.", w.Name)
-	say("cluster: %s", w.cluster)
+	writeLine := func(format string, args ...any) { fmt.Fprintf(&b, format+"\n", args...) }
+	writeLine("# Generated by witnessctl. For all settings, see docs/reference/configuration.md.")
+	writeLine("name: %s                          # The name cannot be changed later.", w.Name)
+	writeLine("cluster: %s", w.cluster)
 	if w.site != "" {
-		say("site: %s", w.site)
+		writeLine("site: %s", w.site)
 	}
-	say("data_dir: %s", w.data)
+	writeLine("data_dir: %s", w.dataDir)
 	if w.peers == nil {
-		say("join: true")
+		writeLine("join: true")
 	} else {
 		var list []string
 		for _, name := range slices.Sorted(maps.Keys(w.peers)) {
 			list = append(list, fmt.Sprintf("%s: %q", name, net.JoinHostPort(w.peers[name], peerPort)))
 		}
-		say("peers: {%s}", strings.Join(list, ", "))
+		writeLine("peers: {%s}", strings.Join(list, ", "))
 	}
-	at, gossip := func(port string) string { return net.JoinHostPort(w.Address, port) }, ""
-	if net.ParseIP(w.Address) == nil { // a name may be that of a router in front
-		at = func(port string) string { return "0.0.0.0:" + port }
-	} else if _, err := os.Stat(filepath.Join(w.identity(), pki.GossipKeyFile)); err == nil {
-		gossip = fmt.Sprintf(", gossip: %q", at(gossipPort))
+	listenAddress := func(port string) string { return net.JoinHostPort(w.Address, port) }
+	gossip := ""
+	if net.ParseIP(w.Address) == nil {
+		// A host name may belong to a router in front of this machine, so the witness listens on
+		// all addresses.
+		listenAddress = func(port string) string { return "0.0.0.0:" + port }
+	} else if _, err := os.Stat(filepath.Join(w.identityDir(), pki.GossipKeyFile)); err == nil {
+		gossip = fmt.Sprintf(", gossip: %q", listenAddress(gossipPort))
 	}
 	advertise := func(port string) string { return fmt.Sprintf("%q", "https://"+net.JoinHostPort(w.Address, port)) }
-	say("peer: {listen: %q, advertise: %q%s}", at(peerPort), net.JoinHostPort(w.Address, peerPort), gossip)
-	say("http: {listen: %q, advertise: %s}", at(httpPort), advertise(httpPort))
-	say("etcd: {listen: %q, advertise: %s}", at(etcdPort), advertise(etcdPort))
-	say("dns: {listen: %q}", at(dnsPort))
-	say("qnetd: {listen: %q}", at(qnetdPort))
+	writeLine("peer: {listen: %q, advertise: %q%s}",
+		listenAddress(peerPort), net.JoinHostPort(w.Address, peerPort), gossip)
+	writeLine("http: {listen: %q, advertise: %s}", listenAddress(httpPort), advertise(httpPort))
+	writeLine("etcd: {listen: %q, advertise: %s}", listenAddress(etcdPort), advertise(etcdPort))
+	writeLine("dns: {listen: %q}", listenAddress(dnsPort))
+	writeLine("qnetd: {listen: %q}", listenAddress(qnetdPort))
 	return pki.ReplaceFile(filepath.Join(w.Dir, daemonFile), []byte(b.String()), 0o644)
 }
 
-// FirstWitness is the first witness of a cluster that has its identity from elsewhere: from a backup.
+// FirstWitness describes the first witness of a witness cluster that is restored from a backup,
+// which supplies its certificates. Dir is the configuration directory, and DataDir is the data
+// directory.
 type FirstWitness struct{ Name, Address, Site, Cluster, Dir, DataDir string }
 
-// WriteConfig writes the configuration that `init` would, and returns the name of its file.
+// WriteConfig creates Dir, writes the witnessd.yaml that `witnessctl init` would write, and returns
+// the path of that file. It returns an error if a name is invalid or the file cannot be written.
 func (f *FirstWitness) WriteConfig() (string, error) {
-	if err := errors.Join(pki.CheckName("witness name", f.Name), pki.CheckName("cluster", f.Cluster), os.MkdirAll(f.Dir, 0o755)); err != nil {
+	nameErr := pki.CheckName("witness name", f.Name)
+	clusterErr := pki.CheckName("cluster", f.Cluster)
+	dirErr := os.MkdirAll(f.Dir, 0o755)
+	if err := errors.Join(nameErr, clusterErr, dirErr); err != nil {
 		return "", err
 	}
-	w := &newWitness{Name: f.Name, Address: f.Address, Dir: f.Dir, site: f.Site, cluster: f.Cluster, data: f.DataDir, peers: map[string]string{f.Name: f.Address}}
+	w := &witnessSetup{
+		Name:    f.Name,
+		Address: f.Address,
+		Dir:     f.Dir,
+		site:    f.Site,
+		cluster: f.Cluster,
+		dataDir: f.DataDir,
+		peers:   map[string]string{f.Name: f.Address},
+	}
 	return filepath.Join(f.Dir, daemonFile), w.writeConfig()
 }
 
 const serviceName = "witnessd.service"
 
-// setup is what `init` and `join` are both told.
-type setup struct {
-	newWitness
+// setupOptions holds the flags that `init` and `join` share.
+type setupOptions struct {
+	witnessSetup
 	noStart bool
 	wait    time.Duration
 }
 
-func (s *setup) flags(a *app, c *cobra.Command) {
-	// Of a machine that is set up anew the client's files may be gone, and nobody is asked with them.
-	c.PersistentPreRunE = func(*cobra.Command, []string) error { return a.check() }
+func (s *setupOptions) addFlags(a *app, c *cobra.Command) {
+	// This replaces the root's hook, so that the client's credentials are not loaded. They are not
+	// needed, and their files may be gone on a machine that is set up again.
+	c.PersistentPreRunE = func(*cobra.Command, []string) error { return a.checkGlobalFlags() }
 	f := c.Flags()
-	f.StringVar(&s.Name, "name", "", "permanent name of the witness, such as w1 (must never have been used by another witness)")
-	f.StringVar(&s.Address, "address", "", "IP address or host name at which other witnesses and clients reach this witness")
+	f.StringVar(&s.Name, "name", "",
+		"permanent name of the witness, such as w1 (must never have been used by another witness)")
+	f.StringVar(&s.Address, "address", "",
+		"IP address or host name at which other witnesses and clients reach this witness")
 	f.StringVar(&s.site, "site", "", "site where this witness runs")
 	f.StringVar(&s.Dir, "dir", "/etc/quorate", "configuration directory")
-	f.StringVar(&s.data, "data", "/var/lib/quorate", "data directory on the witness's machine")
+	f.StringVar(&s.dataDir, "data", "/var/lib/quorate", "data directory on the witness's machine")
 	f.BoolVar(&s.noStart, "no-start", false, "write the files without starting witnessd")
-	f.DurationVar(&s.wait, "wait", 2*time.Minute, "how long to wait for the witness to become ready after systemd has started it")
+	f.DurationVar(&s.wait, "wait", 2*time.Minute,
+		"how long to wait for the witness to become ready after systemd has started it")
 }
 
-// starts says whether systemd starts the witness.
-func (s *setup) starts() bool { return !s.noStart && runsService(s.Dir) }
+// shouldStartService reports whether the command starts the witness with systemd.
+func (s *setupOptions) shouldStartService() bool { return !s.noStart && canRunAsService(s.Dir) }
 
-// begin starts a witness and waits until check finds it at work. It asks as the
-// client whose configuration is in a file.
-func (a *app) begin(ctx context.Context, w *newWitness, limit time.Duration, client *clientConfig, what string, check func(context.Context) error) error {
-	if err := a.become(client); err != nil {
+// startWitnessAndWait starts a witness with systemd, and polls until check succeeds or the timeout
+// passes. From here on, the app sends its requests with the given client configuration. goal
+// completes the progress message "Waiting until it".
+func (a *app) startWitnessAndWait(
+	ctx context.Context,
+	w *witnessSetup,
+	timeout time.Duration,
+	client *clientConfig,
+	goal string,
+	check func(context.Context) error,
+) error {
+	if err := a.useClientConfig(client); err != nil {
 		return err
 	}
-	a.say("Starting %s with systemd.", serviceName)
+	a.printProgress("Starting %s with systemd.", serviceName)
 	if err := startService(ctx); err != nil {
 		return err
 	}
-	a.say("%s is running. Waiting until it %s.", w.Name, what)
+	a.printProgress("%s is running. Waiting until it %s.", w.Name, goal)
 	began := time.Now()
-	told := began
+	lastReport := began
 	for {
 		err := check(ctx)
 		if err == nil {
 			return nil
 		}
-		if now := time.Now(); now.Sub(began) > limit {
+		if now := time.Now(); now.Sub(began) > timeout {
 			return fmt.Errorf("%s is running, but is not ready after %s. It may still become ready. "+
-				"Run `witnessctl doctor` for a diagnosis. Last error: %w", w.Name, limit, err)
-		} else if now.Sub(told) > 10*time.Second {
-			told = now
-			a.say("  still waiting after %s: %v", now.Sub(began).Round(time.Second), err)
+				"Run `witnessctl doctor` for a diagnosis. Last error: %w", w.Name, timeout, err)
+		} else if now.Sub(lastReport) > 10*time.Second {
+			lastReport = now
+			a.printProgress("  still waiting after %s: %v", now.Sub(began).Round(time.Second), err)
 		}
 		if !retry.Sleep(ctx, 500*time.Millisecond) {
 			return ctx.Err()
@@ -194,33 +239,38 @@ func (a *app) begin(ctx context.Context, w *newWitness, limit time.Duration, cli
 	}
 }
 
-// become makes this program the client of a configuration that it has just written.
-func (a *app) become(c *clientConfig) error {
-	a.client, a.servers = c, slices.Clone(c.Servers)
+// useClientConfig makes the app use the addresses and the credentials of a client configuration
+// that it has just written.
+func (a *app) useClientConfig(c *clientConfig) error {
+	a.client = c
+	a.servers = slices.Clone(c.Servers)
 	a.identity = identityFlags{ca: c.CA, cert: c.Cert, key: c.Key}
-	a.who = &api.Attribution{} // the certificate says it
+	a.attribution = &api.Attribution{} // The certificate identifies the author.
 	var err error
-	a.tls, err = a.identity.load()
+	a.tls, err = a.identity.loadTLSConfig()
 	return err
 }
 
-// invitations waits until the first witness leads and has the authority, and then
-// lets two more in.
-func (a *app) invitations(out *[]string) func(context.Context) error {
+// newInvitationsCheck returns a readiness check for the first witness. The check succeeds when it
+// has collected two invitation tokens in tokens. A witness can issue them only after it has become
+// the Raft leader and has stored the CA.
+func (a *app) newInvitationsCheck(tokens *[]string) func(context.Context) error {
 	return func(ctx context.Context) error {
-		for len(*out) < 2 {
+		for len(*tokens) < 2 {
 			var got api.InviteResponse
-			if err := a.send(ctx, post("/v1/invites", api.InviteRequest{By: defaultBy()}), &got); err != nil {
+			if err := a.send(ctx, postCall("/v1/invites", api.InviteRequest{By: defaultBy()}), &got); err != nil {
 				return err
 			}
-			*out = append(*out, got.Token)
+			*tokens = append(*tokens, got.Token)
 		}
 		return nil
 	}
 }
 
-// votes finds out whether a witness has a vote.
-func (a *app) votes(name string, body *adminapi.WitnessesBody) func(context.Context) error {
+// newVoterCheck returns a readiness check that succeeds when the named witness is a voter.
+// Otherwise its error explains what the witness is waiting for. The check stores the latest list of
+// witnesses in body.
+func (a *app) newVoterCheck(name string, body *adminapi.WitnessesBody) func(context.Context) error {
 	return func(ctx context.Context) error {
 		*body = adminapi.WitnessesBody{}
 		if err := a.get(ctx, "/v1/witnesses", nil, body); err != nil {
@@ -229,10 +279,13 @@ func (a *app) votes(name string, body *adminapi.WitnessesBody) func(context.Cont
 		i := slices.IndexFunc(body.Witnesses, func(m adminapi.WitnessInfo) bool { return m.Name == name })
 		switch {
 		case i < 0:
-			return errors.New("the other witnesses have not added this witness yet. They must be able to reach its TCP port " + peerPort)
+			return errors.New("the other witnesses have not added this witness yet. " +
+				"They must be able to reach its TCP port " + peerPort)
 		case !body.Witnesses[i].Voter:
-			if down := slices.IndexFunc(body.Witnesses, func(m adminapi.WitnessInfo) bool { return m.Voter && !m.IsHealthy() }); down >= 0 {
-				return fmt.Errorf("this witness cannot become a voter while %s is down. Bring %[1]s back, or run `witnessctl witness remove %[1]s`", body.Witnesses[down].Name)
+			isVoterDown := func(m adminapi.WitnessInfo) bool { return m.Voter && !m.IsHealthy() }
+			if down := slices.IndexFunc(body.Witnesses, isVoterDown); down >= 0 {
+				return fmt.Errorf("this witness cannot become a voter while %s is down. "+
+					"Bring %[1]s back, or run `witnessctl witness remove %[1]s`", body.Witnesses[down].Name)
 			}
 			return errors.New("this witness is not a voter yet, because it is still copying the Raft log")
 		}
@@ -240,13 +293,20 @@ func (a *app) votes(name string, body *adminapi.WitnessesBody) func(context.Cont
 	}
 }
 
-// leaveClient lets witnessctl work on the machine of a new witness, as the witness
-// itself, which may read and change nothing. It returns "" if there is a
-// configuration already, or no home for one.
-func (w *newWitness) leaveClient(servers []string) (*clientConfig, string, error) {
-	files := pki.NodeFiles(w.identity())
-	c := &clientConfig{CA: files.CA, Cert: files.Cert, Key: files.Key, Servers: append(slices.Clone(servers), w.url())}
-	dir := clientFolder()
+// writeClientConfig writes a client.yaml with which witnessctl on this machine authenticates as the
+// new witness. That identity is for reading, not for administration.
+//
+// It returns the configuration and the path of the file. The path is "" if nothing was written,
+// because the file already exists or the user has no configuration directory.
+func (w *witnessSetup) writeClientConfig(servers []string) (*clientConfig, string, error) {
+	files := pki.NodeFiles(w.identityDir())
+	c := &clientConfig{
+		CA:      files.CA,
+		Cert:    files.Cert,
+		Key:     files.Key,
+		Servers: append(slices.Clone(servers), w.apiURL()),
+	}
+	dir := clientConfigDir()
 	path := filepath.Join(dir, clientFile)
 	if _, err := os.Stat(path); dir == "" || err == nil {
 		return c, "", nil
@@ -257,45 +317,51 @@ func (w *newWitness) leaveClient(servers []string) (*clientConfig, string, error
 	return c, path, c.save(path)
 }
 
-// local refuses an address at which the witness could not listen.
-func (w *newWitness) local() error {
+// checkAddressIsLocal returns an error if the witness's IP address is not assigned to this machine,
+// because the witness could not listen at it. The check is skipped for a host name, and if the
+// witness is not started here.
+func (w *witnessSetup) checkAddressIsLocal() error {
 	ip := net.ParseIP(w.Address)
-	if ip == nil || !w.service {
+	if ip == nil || !w.useSystemd {
 		return nil
 	}
 	list, err := net.InterfaceAddrs()
 	if err != nil {
 		return err
 	}
-	var here []string
+	var localAddresses []string
 	for _, a := range list {
-		n, is := a.(*net.IPNet)
+		n, isIPNet := a.(*net.IPNet)
 		switch {
-		case is && n.IP.Equal(ip):
+		case isIPNet && n.IP.Equal(ip):
 			return nil
-		case is && n.IP.IsGlobalUnicast():
-			here = append(here, n.IP.String())
+		case isIPNet && n.IP.IsGlobalUnicast():
+			localAddresses = append(localAddresses, n.IP.String())
 		}
 	}
-	return fmt.Errorf("--address %s is not an address of this machine. Its addresses are: %s", w.Address, strings.Join(here, ", "))
+	return fmt.Errorf("--address %s is not an address of this machine. Its addresses are: %s",
+		w.Address, strings.Join(localAddresses, ", "))
 }
 
-// nextName counts the name of a witness up: w1, w2, w3.
-func nextName(first string, by int) string {
+// suggestWitnessName adds increment to the number at the end of a witness name, so that w1 becomes
+// w2. It returns the placeholder "NAME" if the name does not end in a number.
+func suggestWitnessName(first string, increment int) string {
 	stem := strings.TrimRight(first, "0123456789")
 	n, err := strconv.Atoi(first[len(stem):])
 	if err != nil {
 		return "NAME"
 	}
-	return stem + strconv.Itoa(n+by)
+	return stem + strconv.Itoa(n+increment)
 }
 
-// printInvitations prints the two commands that are left.
+// printInvitations prints one join command for each invitation token.
 func printInvitations(out io.Writer, first string, tokens []string) {
 	fmt.Fprintf(out, "\nTo add two more witnesses, run one of these commands on each machine within an hour.\n"+
 		"Replace ADDRESS and SITE with that machine's address and site.\n\n")
 	for i, token := range tokens {
-		fmt.Fprintf(out, "  witnessctl join %s --name %s --address ADDRESS --site SITE\n", token, nextName(first, i+1))
+		fmt.Fprintf(out, "  witnessctl join %s --name %s --address ADDRESS --site SITE\n",
+			token, suggestWitnessName(first, i+1))
 	}
-	fmt.Fprintf(out, "\nEach token can be used once. Treat it like a password, because it lets any machine join as a witness.\n")
+	fmt.Fprintf(out,
+		"\nEach token can be used once. Treat it like a password, because it lets any machine join as a witness.\n")
 }

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"crypto"
 	"crypto/tls"
@@ -26,16 +25,21 @@ import (
 	"github.com/quorate/quorate/witness/membership/enroll"
 )
 
-// joined is what `witnessctl join` has made.
-type joined struct {
-	*newWitness
-	Client    string   `json:"client,omitempty"`    // the configuration that it has left for witnessctl
-	Witnesses []string `json:"witnesses,omitempty"` // the witnesses, if this one votes already
+// joinReport is the output of `witnessctl join`.
+type joinReport struct {
+	*witnessSetup
+	// Client is the path of the client.yaml that was written, if any.
+	Client string `json:"client,omitempty"`
+	// Witnesses lists all witnesses if the new one is already a voter.
+	Witnesses []string `json:"witnesses,omitempty"`
 }
 
 func (a *app) joinCommand() command {
 	return command{
-		use: "join TOKEN --name NAME --address ADDRESS", args: cobra.ExactArgs(1), flags: a.join, short: "Set up this machine as an additional witness and start it",
+		use:   "join TOKEN --name NAME --address ADDRESS",
+		args:  cobra.ExactArgs(1),
+		flags: a.runJoin,
+		short: "Set up this machine as an additional witness and start it",
 		long: `Uses an invitation token to get a certificate from the witness cluster, and writes the
 configuration of the new witness. The private key is generated on this machine and never
 leaves it. No secret is sent until the server has proven that it belongs to the witness
@@ -58,63 +62,74 @@ used or from another witness cluster. The witness's name or address may also be 
 	}
 }
 
-func (a *app) join(c *cobra.Command) action {
-	s := &setup{}
-	s.flags(a, c)
-	w := &s.newWitness
+// runJoin defines the flags of `witnessctl join` and returns its action, which sets this machine up
+// as an additional witness. With systemd, the action also starts the witness and waits until it is
+// a voter.
+func (a *app) runJoin(c *cobra.Command) action {
+	s := &setupOptions{}
+	s.addFlags(a, c)
+	w := &s.witnessSetup
 	return func(ctx context.Context, args []string) error {
-		w.service = s.starts()
-		servers, err := w.join(ctx, args[0])
+		w.useSystemd = s.shouldStartService()
+		servers, err := w.joinCluster(ctx, args[0])
 		if err != nil {
 			return err
 		}
-		made := joined{newWitness: w}
-		client, path, err := w.leaveClient(servers)
-		if made.Client = path; err != nil {
-			a.say("warning: the witness is set up, but witnessctl could not be configured on this machine: %v", err) // the witness is set up all the same
+		report := joinReport{witnessSetup: w}
+		client, path, err := w.writeClientConfig(servers)
+		report.Client = path
+		if err != nil {
+			a.printProgress(
+				"warning: the witness is set up, but witnessctl could not be configured on this machine: %v", err,
+			)
 		}
-		if w.service {
+		if w.useSystemd {
 			var body adminapi.WitnessesBody
-			if err := a.begin(ctx, w, s.wait, client, "is a voter", a.votes(w.Name, &body)); err != nil {
+			isVoter := a.newVoterCheck(w.Name, &body)
+			if err := a.startWitnessAndWait(ctx, w, s.wait, client, "is a voter", isVoter); err != nil {
 				return err
 			}
-			made.Witnesses = each(body.Witnesses, func(m adminapi.WitnessInfo) string { return m.Name })
+			report.Witnesses = mapSlice(body.Witnesses, func(m adminapi.WitnessInfo) string { return m.Name })
 		}
-		return a.print(made, func(out io.Writer) { made.next(out) })
+		return a.print(report, func(out io.Writer) { report.writeNextSteps(out) })
 	}
 }
 
-// next tells what there is now, and what to do.
-func (j *joined) next(out io.Writer) {
-	if j.service {
-		fmt.Fprintf(out, "Witness %s is now a voter in witness cluster %s. The witnesses are %s.\n", j.Name, j.cluster, strings.Join(j.Witnesses, ", "))
+// writeNextSteps prints the state of the new witness and what the operator must do next.
+func (j *joinReport) writeNextSteps(out io.Writer) {
+	if j.useSystemd {
+		fmt.Fprintf(out, "Witness %s is now a voter in witness cluster %s. The witnesses are %s.\n",
+			j.Name, j.cluster, strings.Join(j.Witnesses, ", "))
 	} else {
-		fmt.Fprintf(out, "Witness %s is set up in %s for witness cluster %s. Start it with:\n\n  witnessd --config %s\n\n"+
-			"The other witnesses then add it automatically. Check the progress with `witnessctl status`.\n",
+		fmt.Fprintf(out,
+			"Witness %s is set up in %s for witness cluster %s. Start it with:\n\n  witnessd --config %s\n\n"+
+				"The other witnesses then add it automatically. Check the progress with `witnessctl status`.\n",
 			j.Name, j.Dir, j.cluster, filepath.Join(j.Dir, daemonFile))
 	}
 	if j.Client != "" {
-		fmt.Fprintf(out, "witnessctl on this machine authenticates as the witness (%s). That allows read access, and removing this witness.\n"+
+		fmt.Fprintf(out, "witnessctl on this machine authenticates as the witness (%s). "+
+			"That allows read access, and removing this witness.\n"+
 			"For other changes, use your own certificate or token.\n", j.Client)
 	}
 }
 
-// join gets an identity with a token, and writes it with the configuration. It
-// returns the URLs of the witnesses.
-func (w *newWitness) join(ctx context.Context, text string) ([]string, error) {
-	token, err := pki.ParseJoinToken(text)
+// joinCluster exchanges an invitation token for a certificate, and writes the certificate and
+// witnessd.yaml. It returns the URLs of the existing witnesses.
+func (w *witnessSetup) joinCluster(ctx context.Context, tokenText string) ([]string, error) {
+	token, err := pki.ParseJoinToken(tokenText)
 	if err != nil {
 		err = &exitError{ExitRefused, err}
 	} else {
 		err = token.CheckClock(time.Now())
 	}
 	if w.Name == "" || w.Address == "" {
-		err = errors.Join(err, errors.New("--name and --address are required. They set the name and the address of this witness"))
+		err = errors.Join(err,
+			errors.New("--name and --address are required. They set the name and the address of this witness"))
 	}
-	if err = errors.Join(err, w.free()); err != nil {
+	if err = errors.Join(err, w.checkCanSetUp()); err != nil {
 		return nil, err
 	}
-	key, err := w.newKey()
+	key, err := w.loadOrCreateKey()
 	if err != nil {
 		return nil, err
 	}
@@ -122,27 +137,34 @@ func (w *newWitness) join(ctx context.Context, text string) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	got, err := askToJoin(ctx, token, enroll.JoinRequest{
-		Secret: token.SecretText(), Name: w.Name, Address: w.Address, Peer: net.JoinHostPort(w.Address, peerPort), CSR: string(request),
+	got, err := requestJoin(ctx, token, enroll.JoinRequest{
+		Secret:  token.SecretText(),
+		Name:    w.Name,
+		Address: w.Address,
+		Peer:    net.JoinHostPort(w.Address, peerPort),
+		CSR:     string(request),
 	})
 	if err != nil {
 		return nil, err
 	}
 	w.cluster = got.Cluster
-	cert, ca, err := certificates(got.Cert, got.CA)
+	cert, ca, err := parseCertAndCA(got.Cert, got.CA)
 	if err != nil {
 		return nil, err
 	}
 	if err := w.writeIdentity(ca, keyPair{cert, key}, got.GossipKey); err != nil {
 		return nil, err
 	}
-	return got.Servers, w.writeConfig() // last: with it the machine is a witness
+	// The configuration is written last, because it marks the machine as a witness. A witness that
+	// has a configuration but no certificate could never start.
+	return got.Servers, w.writeConfig()
 }
 
-// newKey returns the key of this witness. It is written down before it is used:
-// if the answer gets lost, the same key may ask again.
-func (w *newWitness) newKey() (crypto.Signer, error) {
-	path := pki.NodeFiles(w.identity()).Key
+// loadOrCreateKey returns the private key of this witness, and generates it if necessary. A new key
+// is saved before it is used, so that the request can be repeated with the same key if the response
+// is lost.
+func (w *witnessSetup) loadOrCreateKey() (crypto.Signer, error) {
+	path := pki.NodeFiles(w.identityDir()).Key
 	if raw, err := os.ReadFile(path); err == nil {
 		return pki.ParseKey(raw)
 	}
@@ -154,38 +176,45 @@ func (w *newWitness) newKey() (crypto.Signer, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := w.makeFolders(); err != nil {
+	if err := w.createDirs(); err != nil {
 		return nil, err
 	}
 	return key, pki.ReplaceFile(path, text, 0o600)
 }
 
-// askToJoin asks the witnesses that a token names, one after the other.
-func askToJoin(ctx context.Context, token *pki.JoinToken, order enroll.JoinRequest) (*enroll.JoinResponse, error) {
-	raw, err := json.Marshal(order)
+// requestJoin sends the join request to each witness in the token until one accepts or refuses it.
+//
+// The request contains the token's secret, so it is sent only over TLS, and only to a server whose
+// CA has the fingerprint in the token. The exit code is ExitRefused if a retry cannot help.
+func requestJoin(ctx context.Context, token *pki.JoinToken, request enroll.JoinRequest) (*enroll.JoinResponse, error) {
+	raw, err := json.Marshal(request)
 	if err != nil {
 		return nil, err
 	}
 	var failures []error
-	code, others := ExitError, 0
+	code, untrusted := ExitError, 0
 	for _, server := range token.Servers {
 		var ca *x509.Certificate
 		pinned := pki.PinnedTLSConfig(token.CAFingerprint, func(c *x509.Certificate) { ca = c })
 		if !strings.HasPrefix(server, "https://") {
-			failures = append(failures, fmt.Errorf("%s was skipped, because it does not use HTTPS. The token must not be sent without TLS", server))
-			others++
+			failures = append(failures, fmt.Errorf("%s was skipped, because it does not use HTTPS. "+
+				"The token must not be sent without TLS", server))
+			untrusted++
 			continue
 		}
 		got, err := sendJoin(ctx, pinned, server, raw)
 		var refused *api.Error
 		switch {
 		case err == nil && got.CA != string(pki.EncodeCert(ca.Raw)):
-			return nil, &exitError{ExitRefused, fmt.Errorf("cannot join through %s, because that server cannot be trusted. "+
-				"The CA certificate in its response is not the CA that signed its TLS certificate", server)}
+			return nil, &exitError{
+				ExitRefused,
+				fmt.Errorf("cannot join through %s, because that server cannot be trusted. "+
+					"The CA certificate in its response is not the CA that signed its TLS certificate", server),
+			}
 		case err == nil:
 			return got, nil
 		case errors.Is(err, pki.ErrCAMismatch):
-			others++
+			untrusted++
 		case !errors.As(err, &refused):
 		case refused.Code == api.CodeRefused:
 			return nil, refused
@@ -194,20 +223,27 @@ func askToJoin(ctx context.Context, token *pki.JoinToken, order enroll.JoinReque
 		case refused.Code == api.CodeNoQuorum:
 			code = ExitNoQuorum
 		}
-		failures = append(failures, fmt.Errorf("the request to %s failed: %w", server, reason(err)))
+		failures = append(failures, fmt.Errorf("the request to %s failed: %w", server, unwrapURLError(err)))
 	}
-	if others > len(token.Servers)/2 { // a single stranger may have got the address of a witness that is down
+	// A single mismatch is not final, because another machine may have taken over the address of a
+	// witness that is down.
+	if untrusted > len(token.Servers)/2 {
 		code = ExitRefused
 	}
-	return nil, &exitError{code, errors.New("cannot join, because no witness accepted the request:\n  " + errors.Join(failures...).Error())}
+	return nil, &exitError{
+		code,
+		errors.New("cannot join, because no witness accepted the request:\n  " + errors.Join(failures...).Error()),
+	}
 }
 
+// sendJoin posts a join request to one witness, with a TLS configuration that is pinned to the CA
+// in the token.
 func sendJoin(ctx context.Context, pinned *tls.Config, server string, body []byte) (*enroll.JoinResponse, error) {
 	witness, err := client.New([]string{server}, client.Identity{}, client.Options{TLS: pinned})
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, attemptTime)
+	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
 	res, err := witness.Send(ctx, server, client.Request{Method: http.MethodPost, Path: "/v1/join", Body: body})
 	if err != nil {
@@ -217,7 +253,11 @@ func sendJoin(ctx context.Context, pinned *tls.Config, server string, body []byt
 	if err := client.CheckResponse(res); err != nil {
 		return nil, err
 	}
-	raw, err := io.ReadAll(io.LimitReader(res.Body, 1<<20))
+	raw, readErr := io.ReadAll(io.LimitReader(res.Body, 1<<20))
 	out := new(enroll.JoinResponse)
-	return out, cmp.Or(err, decode(raw, out))
+	decodeErr := decodeResponse(raw, out)
+	if readErr != nil {
+		return out, readErr
+	}
+	return out, decodeErr
 }

@@ -16,19 +16,19 @@ import (
 )
 
 const (
-	serviceFolder = "/etc/quorate" // where the unit looks for its configuration
-	unitFile      = "/etc/systemd/system/" + serviceName
+	serviceConfigDir = "/etc/quorate" // The systemd unit reads its configuration from this directory.
+	unitFile         = "/etc/systemd/system/" + serviceName
 )
 
-// runsService says whether systemd runs here and can start a witness whose
-// configuration is in a folder.
-func runsService(dir string) bool {
-	_, err := os.Stat("/run/systemd/system") // sd_booted(3)
-	return err == nil && filepath.Clean(dir) == serviceFolder
+// canRunAsService reports whether systemd is running and can start a witness whose configuration is
+// in dir. The unit supports only the default directory.
+func canRunAsService(dir string) bool {
+	_, err := os.Stat("/run/systemd/system") // This is the check of sd_booted(3).
+	return err == nil && filepath.Clean(dir) == serviceConfigDir
 }
 
-// installService does what the package would have done, if it is not installed: it
-// makes the unit, the user of the service and its folders.
+// installService installs the systemd unit and creates the service's user and directories, as the
+// package would. It does nothing if the unit already exists.
 func installService() error {
 	if exec.Command("systemctl", "cat", serviceName).Run() == nil {
 		return nil
@@ -37,7 +37,8 @@ func installService() error {
 	if err != nil {
 		return err
 	}
-	if err := pki.ReplaceFile(unitFile, []byte(strings.Replace(files.SystemdUnit, "/usr/bin/witnessd", program, 1)), 0o644); err != nil {
+	unit := strings.Replace(files.SystemdUnit, "/usr/bin/witnessd", program, 1)
+	if err := pki.ReplaceFile(unitFile, []byte(unit), 0o644); err != nil {
 		return err
 	}
 	script := exec.Command("sh", "-s", "configure")
@@ -48,10 +49,11 @@ func installService() error {
 	return nil
 }
 
-// hidden are folders that the service cannot see.
-var hidden = []string{"/home", "/root", "/tmp", "/var/tmp", "/run/user"}
+// dirsHiddenFromService lists the directories that the systemd service cannot access.
+var dirsHiddenFromService = []string{"/home", "/root", "/tmp", "/var/tmp", "/run/user"}
 
-// findDaemon returns the witnessd that lies beside this program, or in PATH.
+// findDaemon returns the path of the witnessd next to this program, or else of the one in PATH. It
+// returns an error if the service could not access that path.
 func findDaemon() (string, error) {
 	own, err := os.Executable()
 	if err != nil {
@@ -60,29 +62,33 @@ func findDaemon() (string, error) {
 	program := filepath.Join(filepath.Dir(own), "witnessd")
 	if _, err := os.Stat(program); err != nil {
 		if program, err = exec.LookPath("witnessd"); err != nil {
-			return "", errors.New("cannot find witnessd in PATH or next to witnessctl. Install the package, or copy both programs to /usr/local/bin. " +
+			return "", errors.New("cannot find witnessd in PATH or next to witnessctl. " +
+				"Install the package, or copy both programs to /usr/local/bin. " +
 				"To start witnessd yourself, add --no-start")
 		}
 	}
-	if slices.ContainsFunc(hidden, func(dir string) bool { return strings.HasPrefix(program, dir+"/") }) {
+	if slices.ContainsFunc(dirsHiddenFromService, func(dir string) bool {
+		return strings.HasPrefix(program, dir+"/")
+	}) {
 		return "", fmt.Errorf("the systemd service cannot access %s. Copy witnessd and witnessctl to /usr/local/bin. "+
 			"To start witnessd yourself, add --no-start", program)
 	}
 	return program, nil
 }
 
-// startService starts the witness now and at every start of the machine. It returns
-// when all ports are open.
+// startService enables and starts the witness's systemd unit. It returns when all ports are open.
+// If the start fails, the error includes the last lines of the journal.
 func startService(ctx context.Context) error {
 	out, err := exec.CommandContext(ctx, "systemctl", "enable", "--now", serviceName).CombinedOutput()
 	if err == nil {
 		return nil
 	}
-	said, jerr := exec.CommandContext(ctx, "journalctl", "--unit", serviceName, "--lines", "8", "--output", "cat", "--no-pager").Output()
-	if jerr != nil {
-		said = out
+	logLines, journalErr := exec.CommandContext(ctx, "journalctl", "--unit", serviceName, "--lines", "8", "--output",
+		"cat", "--no-pager").Output()
+	if journalErr != nil {
+		logLines = out
 	}
 	return fmt.Errorf("the witness is set up, but failed to start (%w). Its last log lines are:\n  %s\n"+
 		"Fix the problem, and then run `systemctl restart witnessd`",
-		err, strings.ReplaceAll(strings.TrimSpace(string(said)), "\n", "\n  "))
+		err, strings.ReplaceAll(strings.TrimSpace(string(logLines)), "\n", "\n  "))
 }

@@ -11,7 +11,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate/quorate/internal/connlimit"
-	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/alert"
 	"github.com/quorate/quorate/witness/api"
@@ -21,9 +20,11 @@ import (
 
 func (a *app) statusCommand() command {
 	return command{
-		use: "status", flags: a.status, short: "Show the health of the witnesses and clusters, and any required action",
+		use:   "status",
+		flags: a.showStatus,
+		short: "Show the health of the witnesses and clusters, and any required action",
 		long: `The first line shows the worst health status among the witnesses and the clusters:
-` + wordsHelp + `
+` + healthStatusHelp + `
 
 The output then lists the problems that need an operator, and the witnesses. For each of
 the ten least protected clusters, it forecasts whether failover would be automatic, how
@@ -44,12 +45,16 @@ partial and unfenced. Without these flags, the exit code is 0 whenever a witness
 	}
 }
 
-func (a *app) status(c *cobra.Command) action {
-	var byWord, strict bool
-	c.Flags().BoolVar(&strict, "strict", false, "like --exit-code, but also exit with code 15 for the health statuses 'partial' and 'unfenced'")
-	c.Flags().BoolVar(&byWord, "exit-code", false, "report the health status in the exit code")
+// showStatus defines the flags of `witnessctl status` and returns its action, which prints the
+// health of the witnesses and clusters. With --exit-code or --strict, the exit code reflects the
+// health status.
+func (a *app) showStatus(c *cobra.Command) action {
+	var useExitCode, strict bool
+	c.Flags().BoolVar(&strict, "strict", false,
+		"like --exit-code, but also exit with code 15 for the health statuses 'partial' and 'unfenced'")
+	c.Flags().BoolVar(&useExitCode, "exit-code", false, "report the health status in the exit code")
 	isWatching := c.Flags().BoolP("watch", "w", false, "show a live overview")
-	watch := a.watch(c)
+	watch := a.watchStatus(c)
 	c.MarkFlagsMutuallyExclusive("watch", "exit-code")
 	c.MarkFlagsMutuallyExclusive("watch", "strict")
 	return func(ctx context.Context, args []string) error {
@@ -63,35 +68,35 @@ func (a *app) status(c *cobra.Command) action {
 		if err := a.get(ctx, "/v1/status", nil, &s); err != nil {
 			return err
 		}
-		a.learn(s.Witnesses)
+		a.saveWitnessAddresses(s.Witnesses)
 		if err := a.print(s, func(w io.Writer) { writeStatus(w, &s) }); err != nil {
 			return err
 		}
-		switch word := s.Health.Status; {
-		case strict && word.OK() && word != health.Protected:
+		switch status := s.Health.Status; {
+		case strict && status.OK() && status != health.Protected:
 			return &exitError{code: exitNotProtected}
-		case strict || byWord:
-			return exitByWord(word)
+		case strict || useExitCode:
+			return healthExitError(status)
 		}
 		return nil
 	}
 }
 
-// exitByWord ends the program with the code of a word; one of a later version, which
-// this one does not know, is no good news.
-func exitByWord(word health.Status) error {
-	code, known := wordCodes[word]
+// healthExitError returns an error with the exit code of a health status, or nil if that code is 0.
+// An unknown status from a later version is an error, because it must not be mistaken for success.
+func healthExitError(status health.Status) error {
+	code, known := healthExitCodes[status]
 	switch {
 	case !known:
-		return fmt.Errorf("this version of witnessctl does not know the health status %q. Upgrade witnessctl", word)
+		return fmt.Errorf("this version of witnessctl does not know the health status %q. Upgrade witnessctl", status)
 	case code == ExitOK:
 		return nil
 	}
 	return &exitError{code: code}
 }
 
-// wordsHelp says what the words of a health mean.
-const wordsHelp = `  protected     failover is automatic and safe if the primary's host, its BMC or its site fails
+// healthStatusHelp explains each health status, for the help texts.
+const healthStatusHelp = `  protected     failover is automatic and safe if the primary's host, its BMC or its site fails
   partial       failover is automatic if the host fails, but manual or unverified in another failure scenario
   unfenced      fencing is disabled (fencing: none), so failover relies on lease expiry alone
   unprotected   the cluster is running, but the next failure would need an operator
@@ -106,6 +111,8 @@ func writeHealth(w io.Writer, h *health.Health) {
 	doctor.WriteRemedies(w, h.NextSteps)
 }
 
+// healthLabel returns the prefix of a health message: the status, and the name of the cluster
+// unless the message starts with it.
 func healthLabel(h *health.Health) string {
 	if h.Cluster == "" || strings.HasPrefix(h.Reason, h.Cluster+" is ") {
 		return string(h.Status) + ": "
@@ -113,8 +120,10 @@ func healthLabel(h *health.Health) string {
 	return string(h.Status) + ": " + h.Cluster + ": "
 }
 
+// writeStatus prints the output of `witnessctl status`: the problems first, and then the witnesses,
+// the failover forecasts and a summary of the clusters.
 func writeStatus(w io.Writer, s *adminapi.StatusBody) {
-	writeNeeds(w, s)
+	writeStatusSummary(w, s)
 	t := &table{head: []string{"Witness", "Role", "Alive", "Vote", "Peer", "API"}}
 	for _, m := range s.Witnesses {
 		role := "follower"
@@ -124,49 +133,58 @@ func writeStatus(w io.Writer, s *adminapi.StatusBody) {
 		case m.Name == s.Node:
 			role = s.Role
 		}
-		t.add(m.Name, role, aliveWord(&m), yesNo(m.Voter), dash(m.Peer), dash(m.API))
+		t.add(m.Name, role, formatLiveness(&m), yesNo(m.Voter), orDash(m.Peer), orDash(m.API))
 	}
 	t.write(w)
 	if len(s.Quotas) > 0 {
 		u := slices.MaxFunc(s.Quotas, func(x, y connlimit.Usage) int { return cmp.Compare(x.Ratio(), y.Ratio()) })
-		fmt.Fprintf(w, "highest quota usage on %s: %s on the %s port (%.0f%%)\n", s.Node, u.Resource, u.Port, 100*u.Ratio())
+		fmt.Fprintf(w, "highest quota usage on %s: %s on the %s port (%.0f%%)\n",
+			s.Node, u.Resource, u.Port, 100*u.Ratio())
 	}
 	if s.Machine != "" {
 		fmt.Fprintf(w, "hardware of %s: %s\n", s.Node, s.Machine)
 	}
 	writeScenarios(w, s.Forecasts)
-	if running := s.StatusCounts[string(health.Protected)] + s.StatusCounts[string(health.Partial)] + s.StatusCounts[string(health.Unfenced)] +
-		s.StatusCounts[string(health.Unprotected)]; running > len(s.Forecasts) {
-		fmt.Fprintf(w, "%d more clusters are not shown. Run `witnessctl cluster list` to see all of them\n", running-len(s.Forecasts))
+	running := 0
+	for _, status := range []health.Status{health.Protected, health.Partial, health.Unfenced, health.Unprotected} {
+		running += s.StatusCounts[string(status)]
 	}
-	fmt.Fprintf(w, "clusters: %s\n", wordCounts(s.StatusCounts))
-	fmt.Fprintf(w, "reported by %s: Raft index %d, term %d, configuration version %d, state hash %s\n", s.Node, s.Index, s.Term, s.ConfigVersion, s.Digest)
+	if running > len(s.Forecasts) {
+		fmt.Fprintf(w, "%d more clusters are not shown. Run `witnessctl cluster list` to see all of them\n",
+			running-len(s.Forecasts))
+	}
+	fmt.Fprintf(w, "clusters: %s\n", formatStatusCounts(s.StatusCounts))
+	fmt.Fprintf(w, "reported by %s: Raft index %d, term %d, configuration version %d, state hash %s\n",
+		s.Node, s.Index, s.Term, s.ConfigVersion, s.Digest)
 }
 
-// wordCounts says how many clusters have which word.
-func wordCounts(of map[string]int) string {
+// formatStatusCounts formats the number of clusters in each health status, such as "1 down, 3
+// protected".
+func formatStatusCounts(byStatus map[string]int) string {
 	var counts []string
-	for word, n := range of {
-		counts = append(counts, fmt.Sprintf("%d %s", n, word))
+	for status, n := range byStatus {
+		counts = append(counts, fmt.Sprintf("%d %s", n, status))
 	}
-	return cmp.Or(strings.Join(sorted(counts), ", "), "none")
+	return cmp.Or(strings.Join(sortInPlace(counts), ", "), "none")
 }
 
-// aliveWord says whether a witness does its part, or what keeps it from that.
-func aliveWord(m *adminapi.WitnessInfo) string {
+// formatLiveness returns "yes" or "no" for whether a witness is alive, or the cause if the witness
+// is impaired.
+func formatLiveness(m *adminapi.WitnessInfo) string {
 	if m.Impaired != nil {
 		return m.Impaired.Cause
 	}
 	return yesNo(m.Alive)
 }
 
-// writeNeeds begins with what needs a person, and how that ends.
-func writeNeeds(w io.Writer, s *adminapi.StatusBody) {
+// writeStatusSummary prints the start of the status: the overall health, the conditions that need
+// an operator, and the power actions in progress.
+func writeStatusSummary(w io.Writer, s *adminapi.StatusBody) {
 	writeHealth(w, &s.Health)
-	readOnlyNote(w, &s.Meta)
+	writeReadOnlyNote(w, &s.Meta)
 	for i := range s.Conditions {
-		if at := &s.Conditions[i]; !headline(&s.Health, at) {
-			writeAttention(w, at)
+		if condition := &s.Conditions[i]; !isInHeadline(&s.Health, condition) {
+			writeCondition(w, condition)
 		}
 	}
 	for _, p := range s.PendingActions {
@@ -174,49 +192,66 @@ func writeNeeds(w io.Writer, s *adminapi.StatusBody) {
 	}
 }
 
-// headline says whether the headline has told of something already.
-func headline(h *health.Health, at *api.Condition) bool {
-	if at.Kind == alert.Partial {
-		return at.Cluster == h.Cluster && h.Status == health.Partial
+// isInHeadline reports whether the first line of the status, which shows h, already describes the
+// condition.
+func isInHeadline(h *health.Health, condition *api.Condition) bool {
+	if condition.Kind == alert.Partial {
+		return condition.Cluster == h.Cluster && h.Status == health.Partial
 	}
-	return at.Severe && at.Cluster == h.Cluster && at.Witness == "" && strings.HasPrefix(at.Text, string(h.Status)+": ")
+	isSameCluster := condition.Cluster == h.Cluster && condition.Witness == ""
+	return condition.Severe && isSameCluster && strings.HasPrefix(condition.Text, string(h.Status)+": ")
 }
 
-// writeAttention prints what needs a person: "!" if it is grave, "?" if it can wait.
-func writeAttention(w io.Writer, at *api.Condition) {
+// writeCondition prints a condition that needs an operator, with its remedies. The mark is "!" for
+// a severe condition, and "?" for one that can wait.
+func writeCondition(w io.Writer, condition *api.Condition) {
 	mark := "?"
-	if at.Severe {
+	if condition.Severe {
 		mark = "!"
 	}
-	ofCheck := at.Kind == alert.CheckFailing || at.Kind == alert.TLSExpiring
-	subject := cmp.Or(at.Cluster, at.Host, at.Witness, at.DNS, at.Site, textutil.Either(ofCheck, "checks", "witnesses"))
-	writeMessage(w, mark+" "+subject+": ", at.Text)
-	if !at.Since.IsZero() && at.Severity != alert.Info {
-		fmt.Fprintf(w, "    (%s since %s; %s)\n", at.Severity, when(at.Since),
-			textutil.Either(at.SuppressedBy == "", "if ignored: "+at.IfIgnored, "notifications are suppressed: "+at.SuppressedBy))
+	defaultSubject := "witnesses"
+	if condition.Kind == alert.CheckFailing || condition.Kind == alert.TLSExpiring {
+		defaultSubject = "checks"
 	}
-	doctor.WriteRemedies(w, at.NextSteps)
+	subject := cmp.Or(condition.Cluster, condition.Host, condition.Witness, condition.DNS, condition.Site,
+		defaultSubject)
+	writeMessage(w, mark+" "+subject+": ", condition.Text)
+	if !condition.Since.IsZero() && condition.Severity != alert.Info {
+		note := "if ignored: " + condition.IfIgnored
+		if condition.SuppressedBy != "" {
+			note = "notifications are suppressed: " + condition.SuppressedBy
+		}
+		fmt.Fprintf(w, "    (%s since %s; %s)\n", condition.Severity, formatTime(condition.Since), note)
+	}
+	doctor.WriteRemedies(w, condition.NextSteps)
 }
 
-// wordsCommand explains what status and the lists say, without asking anybody.
-func (a *app) wordsCommand() command {
+// explainCommand defines `witnessctl explain`, which explains the terms in the output without
+// contacting a witness.
+func (a *app) explainCommand() command {
 	return command{
-		use: "explain [STATUS|CAUSE|ALERT-KIND]", args: cobra.MaximumNArgs(1), run: a.explainWord, short: "Explain a health status, the cause of a status, or a kind of alert",
+		use:   "explain [STATUS|CAUSE|ALERT-KIND]",
+		args:  cobra.MaximumNArgs(1),
+		run:   a.explainTerm,
+		short: "Explain a health status, the cause of a status, or a kind of alert",
 		long: `Explain the health statuses that "witnessctl status" and "witnessctl cluster list" show:
-` + wordsHelp + `
+` + healthStatusHelp + `
 
 If you name a health status, the command lists its possible causes and how to resolve
 them. You can also give the ID of one cause, as shown in the "cause" field of "witnessctl
 status -o json". If you name a kind of alert, the command prints the runbook for that
 alert. To see why a specific cluster is or is not failing over, use "witnessctl cluster
 explain".`,
-		example: "  witnessctl explain unprotected\n  witnessctl explain device-unreachable\n  witnessctl explain site-down",
+		example: "  witnessctl explain unprotected\n  witnessctl explain device-unreachable\n" +
+			"  witnessctl explain site-down",
 	}
 }
 
-func (a *app) explainWord(_ context.Context, args []string) error {
+// explainTerm explains the health status, the cause or the kind of alert in its argument. Without
+// an argument, it lists all health statuses.
+func (a *app) explainTerm(_ context.Context, args []string) error {
 	if len(args) == 0 {
-		return a.print(health.Causes, func(w io.Writer) { fmt.Fprintln(w, wordsHelp) })
+		return a.print(health.Causes, func(w io.Writer) { fmt.Fprintln(w, healthStatusHelp) })
 	}
 	var found []health.CauseInfo
 	var known []string

@@ -23,20 +23,21 @@ func writeScenarios(w io.Writer, clusters []adminapi.ClusterScenarios) {
 	for _, c := range clusters {
 		for i := range c.Scenarios {
 			s := &c.Scenarios[i]
-			t.add(c.Cluster, failureLabel(s), s.Outcome, evidenceLabel(s), timeLabel(s), dash(s.LossText))
+			t.add(c.Cluster, failureLabel(s), s.Outcome, evidenceLabel(s), timeLabel(s), orDash(s.LossText))
 		}
 	}
 	t.write(w)
 }
 
-// outlookLabel puts the outcomes of the three scenarios into one table cell.
-func outlookLabel(o health.ScenarioOutcomes) string {
+// scenarioOutcomesLabel puts the outcomes of the three scenarios into one table cell.
+func scenarioOutcomesLabel(o health.ScenarioOutcomes) string {
 	if o == (health.ScenarioOutcomes{}) {
 		return "-"
 	}
 	return fmt.Sprintf("%s / %s / %s", o.Host, o.HostAndBMC, o.Site)
 }
 
+// failureLabel names the component that fails in a scenario.
 func failureLabel(s *forecast.Scenario) string {
 	switch {
 	case s.ID == cluster.ScenarioHostAndBMC:
@@ -47,6 +48,8 @@ func failureLabel(s *forecast.Scenario) string {
 	return s.ID
 }
 
+// evidenceLabel names the evidence that would show in a scenario that the old primary has stopped.
+// It marks evidence that is assumed or that comes from an untested fence device.
 func evidenceLabel(s *forecast.Scenario) string {
 	switch {
 	case s.Assumption && s.Evidence != host.EvidenceAssumed:
@@ -54,9 +57,10 @@ func evidenceLabel(s *forecast.Scenario) string {
 	case s.Untested:
 		return string(s.Evidence) + " (untested device)"
 	}
-	return dash(string(s.Evidence))
+	return orDash(string(s.Evidence))
 }
 
+// timeLabel returns the expected duration of the failover in a scenario.
 func timeLabel(s *forecast.Scenario) string {
 	switch s.Outcome {
 	case forecast.Automatic:
@@ -68,17 +72,19 @@ func timeLabel(s *forecast.Scenario) string {
 }
 
 // writeClusterForecast prints the scenarios of one cluster, each followed by the steps that would
-// improve it. A step is printed once, and not at all if it is among shown.
-func writeClusterForecast(w io.Writer, name string, f *forecast.Forecast, shown []api.Remedy) {
+// improve it. Each step is printed only once, and not at all if it is in alreadyShown.
+func writeClusterForecast(w io.Writer, name string, f *forecast.Forecast, alreadyShown []api.Remedy) {
 	writeScenarios(w, []adminapi.ClusterScenarios{{Cluster: name, Scenarios: f.Scenarios}})
-	shown = slices.Clone(shown)
+	alreadyShown = slices.Clone(alreadyShown)
 	for i, s := range f.Scenarios {
 		if i == 0 || s.Summary != f.Scenarios[i-1].Summary {
 			fmt.Fprintln(w, s.Summary)
 		}
-		steps := slices.DeleteFunc(slices.Clone(s.NextSteps), func(step api.Remedy) bool { return slices.Contains(shown, step) })
+		steps := slices.DeleteFunc(slices.Clone(s.NextSteps), func(step api.Remedy) bool {
+			return slices.Contains(alreadyShown, step)
+		})
 		doctor.WriteRemedies(w, steps)
-		shown = append(shown, steps...)
+		alreadyShown = append(alreadyShown, steps...)
 	}
 	for _, warning := range f.Warnings {
 		fmt.Fprintln(w, "warning:", warning)

@@ -19,87 +19,99 @@ import (
 // watchFlags are the flags of `witnessctl status` that apply only with --watch.
 var watchFlags = []string{"interval", "once", "name", "status", "limit"}
 
-func (a *app) watch(c *cobra.Command) action {
+// watchStatus defines the flags of `status --watch` and returns its action. The action uses the
+// full screen on a terminal, and otherwise prints the overview after each change.
+func (a *app) watchStatus(c *cobra.Command) action {
 	var once bool
-	var name, word string
+	var name, statuses string
 	var limit int
-	w := &onlooker{app: a}
-	c.Flags().DurationVar(&w.interval, "interval", time.Second, "with --watch: refresh at this interval, even if nothing has changed")
+	w := &statusWatcher{app: a}
+	c.Flags().DurationVar(&w.interval, "interval", time.Second,
+		"with --watch: refresh at this interval, even if nothing has changed")
 	c.Flags().BoolVar(&once, "once", false, "with --watch: print the overview once, and exit")
 	c.Flags().StringVar(&name, "name", "", "with --watch: show only clusters whose name contains this text")
-	c.Flags().StringVar(&word, "status", "", "with --watch: show only clusters with these health statuses, such as down,failover")
+	c.Flags().StringVar(&statuses, "status", "",
+		"with --watch: show only clusters with these health statuses, such as down,failover")
 	c.Flags().IntVar(&limit, "limit", 50, "with --watch: maximum number of clusters to show")
 	return func(ctx context.Context, _ []string) error {
 		if w.interval < 100*time.Millisecond {
 			return fmt.Errorf("--interval must be at least 100ms, not %s", w.interval)
 		}
-		w.filter = []string{"q", name, "status", word, "limit", fmt.Sprint(limit)}
+		w.filter = []string{"q", name, "status", statuses, "limit", fmt.Sprint(limit)}
 		switch {
 		case once:
-			if err := w.look(ctx); err != nil {
+			if err := w.refreshSnapshot(ctx); err != nil {
 				return err
 			}
-			return a.print(w.picture, w.write)
+			return a.print(w.statusSnapshot, w.write)
 		case a.format != formatTable || !isTerminal(a.out):
-			return w.plain(ctx)
+			return w.printOnChange(ctx)
 		}
-		return w.screen(ctx)
+		return w.runFullScreen(ctx)
 	}
 }
 
-// onlooker keeps a picture up to date.
-type onlooker struct {
+// statusWatcher keeps a snapshot of the status up to date for `status --watch`.
+type statusWatcher struct {
 	app      *app
 	interval time.Duration
-	filter   []string // names and values of the query
-	picture
+	filter   []string // filter has the names and values of query parameters, alternating.
+	statusSnapshot
 }
 
-// look waits for a change, or for the interval; the first time for neither.
-func (w *onlooker) look(ctx context.Context) error {
+// refreshSnapshot replaces the snapshot with a new one. The witness delays its response until the
+// state changes or the interval passes, except on the first call. Events are fetched only after a
+// change.
+func (w *statusWatcher) refreshSnapshot(ctx context.Context) error {
 	read := func(path string, query url.Values, wait time.Duration, out any) error {
-		c := get(path, query)
-		c.wait, c.brief = wait, true
+		c := getCall(path, query)
+		c.wait = wait
+		c.failFast = true
 		return w.app.send(ctx, c, out)
 	}
-	next, wait := picture{Events: w.Events}, min(w.interval, time.Minute)
-	if err := read("/v1/overview", query(append(w.filter, "index", fmt.Sprint(w.Index), "wait", wait.String())...), wait, &next.Overview); err != nil {
+	next := statusSnapshot{Events: w.Events}
+	wait := min(w.interval, time.Minute)
+	params := buildQuery(append(w.filter, "index", fmt.Sprint(w.Index), "wait", wait.String())...)
+	if err := read("/v1/overview", params, wait, &next.Overview); err != nil {
 		return err
 	}
 	if next.Index != w.Index {
 		next.Events.Events = nil
-		if err := read("/v1/events", query("since", "-20"), 0, &next.Events); err != nil {
+		if err := read("/v1/events", buildQuery("since", "-20"), 0, &next.Events); err != nil {
 			return err
 		}
 	}
-	w.picture = next
+	w.statusSnapshot = next
 	return nil
 }
 
-// follow shows what each look brings, at most twice a second, until ctx ends or show has had enough. Only a wrong call ends it with an error.
-func (w *onlooker) follow(ctx context.Context, show func(error) bool) error {
+// pollUntilDone refreshes the snapshot and calls render with the error of each refresh. It does so
+// at most twice per second, unless the interval is shorter, until ctx ends or render returns false.
+// It returns an error only if the witness rejects the request as invalid.
+func (w *statusWatcher) pollUntilDone(ctx context.Context, render func(error) bool) error {
 	for {
 		began := time.Now()
-		err := w.look(ctx)
+		err := w.refreshSnapshot(ctx)
 		if ctx.Err() != nil {
 			return nil
 		}
-		if codeOf(err) == api.CodeInvalid {
+		if apiErrorCode(err) == api.CodeInvalid {
 			return err
 		}
 		if err != nil {
-			w.Index = 0 // whoever answers first does so at once
+			w.Index = 0 // With index 0, the next witness that is reachable responds immediately.
 		}
-		if !show(err) || !retry.Sleep(ctx, min(w.interval, 500*time.Millisecond)-time.Since(began)) {
+		if !render(err) || !retry.Sleep(ctx, min(w.interval, 500*time.Millisecond)-time.Since(began)) {
 			return nil
 		}
 	}
 }
 
-// plain prints what it sees whenever it changes.
-func (w *onlooker) plain(ctx context.Context) error {
+// printOnChange prints the snapshot whenever it changes, and an error whenever it differs from the
+// previous one. It is for output that is not a full-screen display.
+func (w *statusWatcher) printOnChange(ctx context.Context) error {
 	last := ""
-	return w.follow(ctx, func(err error) bool {
+	return w.pollUntilDone(ctx, func(err error) bool {
 		before := last
 		if err != nil {
 			if last = err.Error(); last != before {
@@ -107,32 +119,36 @@ func (w *onlooker) plain(ctx context.Context) error {
 			}
 			return true
 		}
-		last = w.same()
-		return last == before || w.app.print(w.picture, w.write) == nil // else nobody reads it any more
+		last = w.comparisonKey()
+		// A failed write means that the output is closed, which ends the watch.
+		return last == before || w.app.print(w.statusSnapshot, w.write) == nil
 	})
 }
 
 const (
-	enterScreen = "\x1b[?1049h\x1b[?25l" // other screen, no cursor
+	enterScreen = "\x1b[?1049h\x1b[?25l" // This switches to the alternate screen and hides the cursor.
 	leaveScreen = "\x1b[?25h\x1b[?1049l"
-	home        = "\x1b[H"
+	cursorHome  = "\x1b[H"
 	clearLine   = "\x1b[K"
 	clearBelow  = "\x1b[J"
 )
 
-// screen draws on the whole terminal until q or the end of ctx.
-func (w *onlooker) screen(ctx context.Context) error {
+// runFullScreen redraws the snapshot on the whole terminal until the operator presses q or ctx
+// ends.
+func (w *statusWatcher) runFullScreen(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	in, out := w.app.stdin, w.app.out
-	if restore, err := singleKeys(in); err == nil {
+	if restore, err := enableSingleKeyInput(in); err == nil {
 		defer restore()
-		// The reader of keys ends with the program: a read of a terminal
-		// cannot be interrupted.
+		// This goroutine may run until the program exits, because a read from a terminal cannot be
+		// interrupted.
 		go func() {
 			key := make([]byte, 1)
 			for {
-				if n, err := in.Read(key); err != nil || n == 1 && (key[0] == 'q' || key[0] == 'Q' || key[0] == 3) {
+				n, err := in.Read(key)
+				isQuitKey := key[0] == 'q' || key[0] == 'Q' || key[0] == 3 // 3 is Ctrl-C.
+				if err != nil || (n == 1 && isQuitKey) {
 					cancel()
 					return
 				}
@@ -141,52 +157,61 @@ func (w *onlooker) screen(ctx context.Context) error {
 	}
 	fmt.Fprint(out, enterScreen)
 	defer fmt.Fprint(out, leaveScreen)
-	return w.follow(ctx, func(err error) bool {
+	return w.pollUntilDone(ctx, func(err error) bool {
 		cols, rows := screenSize(out)
 		draw := func(write func(io.Writer)) []string {
-			p := &page{cols: cols}
-			if write(p); p.Len() == 0 {
+			p := &outputBuffer{cols: cols}
+			write(p)
+			if p.Len() == 0 {
 				return nil
 			}
-			return p.lines()
+			return p.renderLines()
 		}
-		parts, log, clock := each(w.parts(), draw), draw(w.writeEvents), time.Now().Format("15:04:05 MST")
+		sections := mapSlice(w.sectionWriters(), draw)
+		eventLines := draw(w.writeEvents)
+		clock := time.Now().Format("15:04:05 MST")
 		if err != nil {
-			parts, log = [][]string{draw(func(p io.Writer) { usererror.Print(p, ProgramName, err) })}, nil
+			sections = [][]string{draw(func(p io.Writer) { usererror.Print(p, ProgramName, err) })}
+			eventLines = nil
 		}
-		lines := frame(parts, log, cols, rows-1)
-		if coloured() {
-			lines = each(lines, paint)
+		lines := fitToScreen(sections, eventLines, cols, rows-1)
+		if isColorEnabled() {
+			lines = mapSlice(lines, colorizeLine)
 		}
-		// A line is cleared first: afterwards, a full one would lose its last character.
-		_, err = fmt.Fprint(out, home+clearLine+strings.Join(append(lines, clock+"  press q to quit"), "\r\n"+clearLine)+clearBelow)
+		// Each line is cleared before it is written. Clearing it afterward would erase the last
+		// character of a full-width line.
+		_, err = fmt.Fprint(out,
+			cursorHome+clearLine+strings.Join(append(lines, clock+"  press q to quit"), "\r\n"+clearLine)+clearBelow)
 		return err == nil
 	})
 }
 
-// frame fits parts into so many rows. The longest gives way first, and what room is left has the newest events.
-func frame(parts [][]string, log []string, cols, rows int) []string {
+// fitToScreen returns the lines that fit on a screen of the given size. It shortens the longest
+// sections first, and fills the remaining rows with the newest events.
+func fitToScreen(sections [][]string, eventLines []string, cols, rows int) []string {
 	height := func(lines []string) (n int) {
-		for _, line := range lines { // a command is not folded: the terminal does that
+		// Commands are not wrapped by this program, so one line can take several rows of the
+		// terminal.
+		for _, line := range lines {
 			n += max(1, (utf8.RuneCountInString(line)+cols-1)/cols)
 		}
 		return n
 	}
 	var lines []string
-	for most := max(rows, 1); most > 0; most-- {
+	for maxLines := max(rows, 1); maxLines > 0; maxLines-- {
 		lines = nil
-		for _, part := range parts {
-			if len(part) > most {
-				part = append(part[:most-1:most-1], "… and "+count(len(part)-most+1, "line"))
+		for _, section := range sections {
+			if len(section) > maxLines {
+				section = append(section[:maxLines-1:maxLines-1], "… and "+formatCount(len(section)-maxLines+1, "line"))
 			}
-			lines = append(lines, part...)
+			lines = append(lines, section...)
 		}
 		if height(lines) <= rows {
 			break
 		}
 	}
-	for len(log) > 0 && height(lines)+height(log) > rows {
-		log = log[1:]
+	for len(eventLines) > 0 && height(lines)+height(eventLines) > rows {
+		eventLines = eventLines[1:]
 	}
-	return append(lines[:min(len(lines), max(rows, 1))], log...)
+	return append(lines[:min(len(lines), max(rows, 1))], eventLines...)
 }

@@ -21,15 +21,16 @@ import (
 	"github.com/quorate/quorate/witness/httpapi"
 )
 
-// TestTranscripts runs testdata/*.txt again and compares. In them
+// TestTranscripts replays each testdata/*.txt and compares the result with the file. A transcript
+// has these kinds of lines:
 //
-//	## …           is a comment
-//	$ witnessctl … is a command; $UP, $ALONE and $DOWN have a
-//	               quorum, have none, or do not answer; < TEXT is its input
-//	@ …            makes something happen to the witnesses; see event below
+//   - "## …" is a comment.
+//   - "$ witnessctl …" is a command. $UP is a witness with a quorum, $ALONE is one without, and
+//     $DOWN does not respond. "< TEXT" is the command's input.
+//   - "@ …" triggers an event in the fixture (see triggerEvent).
 //
-// and all other lines are what the command printed, errors after "!", and its
-// exit code unless that is 0. Regenerate with -update.
+// All other lines are the output of the command. Its error output is marked with "!", and a nonzero
+// exit code follows. Regenerate the files with -update.
 func TestTranscripts(t *testing.T) {
 	files, err := filepath.Glob("testdata/*.txt")
 	if err != nil || len(files) < 5 {
@@ -37,33 +38,35 @@ func TestTranscripts(t *testing.T) {
 	}
 	for _, file := range files {
 		t.Run(strings.TrimSuffix(filepath.Base(file), ".txt"), func(t *testing.T) {
-			golden.Equal(t, file, replay(t, string(must.ReadFile(t, file))))
+			golden.Equal(t, file, replayTranscript(t, string(must.ReadFile(t, file))))
 		})
 	}
 }
 
-var volatile = regexp.MustCompile(`(state |, state hash |"digest": "|digest: "?)[0-9a-f]{16}`)
+var stateHashPattern = regexp.MustCompile(`(state |, state hash |"digest": "|digest: "?)[0-9a-f]{16}`)
 
 // retryAdvice matches a deadline and a random idempotency key.
 var retryAdvice = regexp.MustCompile(`before [\d :-]+ UTC(\.\n.* with --key) \w+`)
 
-// minted matches tokens and codes, which are other ones each time.
-var minted = regexp.MustCompile(`(q[tg]_)([a-z2-7]{10})_[a-z2-7]{52}`)
+// secretPattern matches tokens and break-glass codes, which differ in each run.
+var secretPattern = regexp.MustCompile(`(q[tg]_)([a-z2-7]{10})_[a-z2-7]{52}`)
 
-// hide replaces secrets, and the ids that were seen in them, by names.
-func (tr *trio) hide(text string) string {
-	for _, m := range minted.FindAllStringSubmatch(text, -1) {
-		tr.ids = append(tr.ids, m[2])
+// maskSecrets removes the secret part of tokens and codes, and replaces their IDs by stable names.
+func (fx *fixture) maskSecrets(text string) string {
+	for _, m := range secretPattern.FindAllStringSubmatch(text, -1) {
+		fx.secretIDs = append(fx.secretIDs, m[2])
 	}
-	text = minted.ReplaceAllString(text, "${1}${2}_…")
-	for i, id := range tr.ids {
+	text = secretPattern.ReplaceAllString(text, "${1}${2}_…")
+	for i, id := range fx.secretIDs {
 		text = strings.ReplaceAll(text, id, fmt.Sprintf("secret%04d", i+1))
 	}
 	return text
 }
 
-func replay(t *testing.T, script string) string {
-	tr := newTrio(t)
+// replayTranscript runs the commands and events of a transcript against a new fixture, and returns
+// the resulting transcript.
+func replayTranscript(t *testing.T, script string) string {
+	fx := newFixture(t)
 	var out strings.Builder
 	for line := range strings.Lines(script) {
 		line = strings.TrimRight(line, "\n")
@@ -72,37 +75,40 @@ func replay(t *testing.T, script string) string {
 			fmt.Fprintln(&out, line)
 		case strings.HasPrefix(line, "@ "):
 			fmt.Fprintln(&out, line)
-			tr.event(line[2:])
-			tr.work()
+			fx.triggerEvent(line[2:])
+			fx.runUntilIdle()
 		case strings.HasPrefix(line, "$ witnessctl"):
 			if out.Len() > 0 && !strings.HasSuffix(out.String(), "\n\n") {
 				fmt.Fprintln(&out)
 			}
 			fmt.Fprintln(&out, line)
-			out.WriteString(tr.command(strings.TrimPrefix(line, "$ witnessctl")))
+			out.WriteString(fx.runCommand(strings.TrimPrefix(line, "$ witnessctl")))
 		}
 	}
 	return out.String()
 }
 
-func (tr *trio) command(line string) string {
+// runCommand runs one command line in transcript syntax, while the simulated leader reacts to
+// changes. It returns the output in transcript form, with placeholders for the values that differ
+// between runs.
+func (fx *fixture) runCommand(line string) string {
 	line, input, _ := strings.Cut(line, " < ")
 	args := splitWords(line)
 	for i := range args {
-		for name, url := range tr.urls {
+		for name, url := range fx.urls {
 			args[i] = strings.ReplaceAll(args[i], "$"+name, url)
 		}
-		for j, id := range tr.ids {
+		for j, id := range fx.secretIDs {
 			args[i] = strings.ReplaceAll(args[i], fmt.Sprintf("secret%04d", j+1), id)
 		}
 	}
 	var stdout, stderr, out bytes.Buffer
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	stop := tr.mem.RunOnChange(tr.work)
+	stop := fx.mem.RunOnChange(fx.runUntilIdle)
 	code := Run(ctx, args, strings.NewReader(strings.ReplaceAll(input, `\n`, "\n")), &stdout, &stderr)
 	stop()
-	checkFirstLines(tr.t, args, stdout.String(), stderr.String())
+	checkFirstLines(fx.t, args, stdout.String(), stderr.String())
 	out.Write(stdout.Bytes())
 	for line := range strings.Lines(stderr.String()) {
 		out.WriteString("! " + line)
@@ -110,17 +116,18 @@ func (tr *trio) command(line string) string {
 	if code != 0 {
 		fmt.Fprintf(&out, "[exit %d]\n", code)
 	}
-	text := tr.hide(volatile.ReplaceAllString(out.String(), "${1}…"))
+	text := fx.maskSecrets(stateHashPattern.ReplaceAllString(out.String(), "${1}…"))
 	text = retryAdvice.ReplaceAllString(text, "before TIME${1} KEY")
-	for name, url := range tr.urls {
+	for name, url := range fx.urls {
 		text = strings.ReplaceAll(text, url, "$"+name)
 		text = strings.ReplaceAll(text, strings.TrimPrefix(url, "http://"), "$"+name)
 	}
 	return text
 }
 
-// checkFirstLines fails if the first line of an error, or of the output of `witnessctl status`, is too long.
-// An error starts with the name of the program, and can come after a warning or a progress message.
+// checkFirstLines fails if the first line of an error, or of the output of `witnessctl status`, is
+// too long. An error starts with the name of the program, and can come after a warning or a
+// progress message.
 func checkFirstLines(t testing.TB, args []string, stdout, stderr string) {
 	t.Helper()
 	const limit = 100
@@ -142,7 +149,7 @@ func checkFirstLines(t testing.TB, args []string, stdout, stderr string) {
 	}
 }
 
-// splitWords splits a line at blanks; single quotes hold words together.
+// splitWords splits a line at white space. Single quotes keep words together.
 func splitWords(line string) []string {
 	var out []string
 	for i, part := range strings.Split(line, "'") {
@@ -155,62 +162,98 @@ func splitWords(line string) []string {
 	return out
 }
 
-// event makes something happen.
-func (tr *trio) event(what string) {
-	tr.t.Helper()
-	tr.mu.Lock()
-	defer tr.mu.Unlock()
+// triggerEvent changes the fixture as the named transcript event describes.
+func (fx *fixture) triggerEvent(what string) {
+	fx.t.Helper()
+	fx.mu.Lock()
+	defer fx.mu.Unlock()
 	switch what {
 	case "power-on is manual":
-		tr.mem.Configure(tr.t, func(c *witness.Config) { c.Clusters[0].PowerOn = cluster.PowerOnManual })
+		fx.mem.Configure(fx.t, func(c *witness.Config) { c.Clusters[0].PowerOn = cluster.PowerOnManual })
 	case "bmc silent":
-		tr.silent = true
+		fx.isBMCUnreachable = true
 	case "bmc answers":
-		tr.silent = false
+		fx.isBMCUnreachable = false
 	case "leader asleep":
-		tr.asleep = true
+		fx.isLeaderPaused = true
 	case "patroni disobeys":
-		tr.patroni = false
+		fx.patroniObeys = false
 	case "pg1 dies":
-		tr.apply(cluster.LeaseExpire{IDs: []int64{1}, Term: 3})
+		fx.applyCommand(cluster.LeaseExpire{IDs: []int64{1}, Term: 3})
 	case "pg2 takes over":
-		tr.mem.Promote(tr.t, "pg2", 2)
+		fx.mem.Promote(fx.t, "pg2", 2)
 	case "a minute passes":
-		tr.mem.Advance(time.Minute)
+		fx.mem.Advance(time.Minute)
 	case "w2 and w3 die":
-		tr.mem.UpdateNodeInfo(func(n *httpapi.NodeInfo) { n.Witnesses[1].Alive, n.Witnesses[2].Alive = false, false })
+		fx.mem.UpdateNodeInfo(func(n *httpapi.NodeInfo) { n.Witnesses[1].Alive, n.Witnesses[2].Alive = false, false })
 	case "policy two-person":
-		tr.mem.Configure(tr.t, func(cfg *witness.Config) { cfg.Clusters[0].Approval = cluster.ApprovalTwoPerson })
+		fx.mem.Configure(fx.t, func(cfg *witness.Config) { cfg.Clusters[0].Approval = cluster.ApprovalTwoPerson })
 	case "w1 loses bmc1":
-		tr.apply(host.Observe{Witness: "w2", Items: []host.Observation{{Host: "db1", Kind: host.SignalFence, Device: "bmc1"}}})
-		tr.apply(host.Observe{Witness: "w1", Items: []host.Observation{{Host: "db1", Kind: host.SignalFence, Device: "bmc1", Down: true, Detail: "401: the password was changed"}}})
+		fx.applyCommand(host.Observe{
+			Witness: "w2",
+			Items:   []host.Observation{{Host: "db1", Kind: host.SignalFence, Device: "bmc1"}},
+		})
+		fx.applyCommand(host.Observe{
+			Witness: "w1",
+			Items: []host.Observation{
+				{
+					Host:   "db1",
+					Kind:   host.SignalFence,
+					Device: "bmc1",
+					Down:   true,
+					Detail: "401: the password was changed",
+				},
+			},
+		})
 	case "w2 loses bmc1":
-		tr.apply(host.Observe{Witness: "w2", Items: []host.Observation{{Host: "db1", Kind: host.SignalFence, Device: "bmc1", Down: true, Detail: "no route"}}})
+		fx.applyCommand(host.Observe{
+			Witness: "w2",
+			Items: []host.Observation{
+				{Host: "db1", Kind: host.SignalFence, Device: "bmc1", Down: true, Detail: "no route"},
+			},
+		})
 	case "two hours pass":
-		tr.mem.Advance(2 * time.Hour)
-		for _, step := range tr.mem.State().DueZoneKeySteps(tr.mem.View().Now) {
-			tr.apply(step)
+		fx.mem.Advance(2 * time.Hour)
+		for _, step := range fx.mem.State().DueZoneKeySteps(fx.mem.View().Now) {
+			fx.applyCommand(step)
 		}
 	case "north falls", "north rises", "both fall":
 		for _, w := range []string{"w1", "w2", "w3"} {
-			tr.apply(host.Observe{Witness: w, Items: []host.Observation{
-				{Kind: host.SignalCheck, Pool: "web", Target: "north", Down: what != "north rises", Detail: "connection refused"},
+			fx.applyCommand(host.Observe{Witness: w, Items: []host.Observation{
+				{
+					Kind:   host.SignalCheck,
+					Pool:   "web",
+					Target: "north",
+					Down:   what != "north rises",
+					Detail: "connection refused",
+				},
 				{Kind: host.SignalCheck, Pool: "web", Target: "south", Down: what == "both fall", Detail: "answers"},
 			}})
 		}
 	case "demo is told to be down":
-		tr.mem.Configure(tr.t, func(cfg *witness.Config) {
+		fx.mem.Configure(fx.t, func(cfg *witness.Config) {
 			cfg.Receivers = []alert.Receiver{{Name: "pager", Driver: "ntfy"}, {Name: "mail", Driver: "email"}}
 		})
 		c := alert.NewCondition(alert.ClusterDown, "demo", "down: db1 could not be proven off")
-		c.Cluster, c.Severity, c.IfIgnored, c.NextSteps = "demo", alert.Critical, "it stays down", []api.Remedy{{Command: "witnessctl fence confirm-off db1"}}
-		tr.apply(alert.Revision{NotificationType: alert.NotificationRaised, Receivers: []string{"pager", "mail"}, Assessment: alert.Assessment{
-			RootCause: c.Subject, Severity: c.Severity, Since: tr.mem.State().Wall, Conditions: []alert.Condition{c}, Clusters: []string{"demo"},
-		}})
-		tr.apply(alert.Delivered{Alert: tr.mem.State().Index, Notification: 1, Receiver: "pager", Via: "w1"})
+		c.Cluster = "demo"
+		c.Severity = alert.Critical
+		c.IfIgnored = "it stays down"
+		c.NextSteps = []api.Remedy{{Command: "witnessctl fence confirm-off db1"}}
+		fx.applyCommand(alert.Revision{
+			NotificationType: alert.NotificationRaised,
+			Receivers:        []string{"pager", "mail"},
+			Assessment: alert.Assessment{
+				RootCause:  c.Subject,
+				Severity:   c.Severity,
+				Since:      fx.mem.State().Wall,
+				Conditions: []alert.Condition{c},
+				Clusters:   []string{"demo"},
+			},
+		})
+		fx.applyCommand(alert.Delivered{Alert: fx.mem.State().Index, Notification: 1, Receiver: "pager", Via: "w1"})
 	case "w2 dies":
-		tr.mem.UpdateNodeInfo(func(n *httpapi.NodeInfo) { n.Witnesses[1].Alive = false })
+		fx.mem.UpdateNodeInfo(func(n *httpapi.NodeInfo) { n.Witnesses[1].Alive = false })
 	default:
-		tr.t.Fatalf("no such event: %q", what)
+		fx.t.Fatalf("no such event: %q", what)
 	}
 }

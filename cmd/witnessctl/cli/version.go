@@ -33,6 +33,8 @@ type witnessVersion struct {
 	Version   string `json:"version,omitempty"`
 }
 
+// showVersions defines the flags of `witnessctl version` and returns its action. The client's
+// version is printed even if no witness responds.
 func (a *app) showVersions(c *cobra.Command) action {
 	clientOnly := c.Flags().Bool("client", false, "show only the version of witnessctl, without contacting a witness")
 	return func(ctx context.Context, _ []string) error {
@@ -41,8 +43,8 @@ func (a *app) showVersions(c *cobra.Command) action {
 		if !*clientOnly {
 			report.Witnesses, err = a.witnessVersions(ctx)
 		}
-		if codeOf(err) != "" {
-			err = &reported{err} // The report is the only document on standard output.
+		if apiErrorCode(err) != "" {
+			err = &alreadyPrintedError{err} // The report is the only document on standard output.
 		}
 		if printErr := a.print(report, report.write); printErr != nil {
 			return printErr
@@ -51,14 +53,16 @@ func (a *app) showVersions(c *cobra.Command) action {
 	}
 }
 
+// witnessVersions returns the version of each witness, as reported by the first witness that
+// responds. An unreachable witness has no version.
 func (a *app) witnessVersions(ctx context.Context) ([]witnessVersion, error) {
 	var status adminapi.StatusBody
-	request := get("/v1/status", nil)
-	request.brief = true
+	request := getCall("/v1/status", nil)
+	request.failFast = true
 	if err := a.send(ctx, request, &status); err != nil {
 		return nil, err
 	}
-	return each(status.Witnesses, func(m adminapi.WitnessInfo) witnessVersion {
+	return mapSlice(status.Witnesses, func(m adminapi.WitnessInfo) witnessVersion {
 		switch {
 		case m.Name == status.Node:
 			return witnessVersion{Name: m.Name, Reachable: true, Version: status.Version}
@@ -76,7 +80,7 @@ func (r *versionReport) write(w io.Writer) {
 	}
 	t := &table{head: []string{"Witness", "Reachable", "Version"}}
 	for _, v := range r.Witnesses {
-		t.add(v.Name, yesNo(v.Reachable), dash(v.Version))
+		t.add(v.Name, yesNo(v.Reachable), orDash(v.Version))
 	}
 	t.write(w)
 }

@@ -20,8 +20,9 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-// returnTime is how long a machine may take to answer again with its old settings.
-const returnTime = 3 * time.Minute
+// rollbackGracePeriod is how long an appliance may take after a rollback to respond again with its
+// old settings.
+const rollbackGracePeriod = 3 * time.Minute
 
 func (a *app) applianceCommand() command {
 	return command{
@@ -29,11 +30,18 @@ func (a *app) applianceCommand() command {
 		example: "  witnessctl appliance show w2\n  witnessctl appliance set w2 ntp=10.0.2.1",
 		sub: []command{
 			{
-				use: "show NAME", args: cobra.ExactArgs(1), run: a.showAppliance, short: "Show an appliance's settings, both configured and automatically detected",
+				use:     "show NAME",
+				args:    cobra.ExactArgs(1),
+				run:     a.showAppliance,
+				short:   "Show an appliance's settings, both configured and automatically detected",
 				example: "  witnessctl appliance show w2",
 			},
 			{
-				use: "set NAME SETTING=VALUE...", args: cobra.MinimumNArgs(2), changes: recorded, flags: a.changeAppliance, short: "Change the settings of an appliance, with automatic rollback",
+				use:     "set NAME SETTING=VALUE...",
+				args:    cobra.MinimumNArgs(2),
+				changes: reasonOptional,
+				flags:   a.changeAppliance,
+				short:   "Change the settings of an appliance, with automatic rollback",
 				long: `The settings are address, gateway, dns, ntp, interface, bond, vlan, syslog and
 unhealthy_timeout (see docs/guides/appliance.md). Settings that you omit are unchanged.
 An empty value, as in ntp=, restores the default. If a setting has several values,
@@ -52,38 +60,43 @@ Patroni, so change the address there yourself.
 ` + "`witnessctl doctor`" + ` reminds you to do so.
 
 The exit code is 2 if the change was refused, and 1 if it was rolled back.`,
-				example: "  witnessctl appliance set w2 ntp=10.0.2.1,10.0.1.1 syslog='udp 10.0.1.5'\n  witnessctl appliance set w2 address=10.0.2.21/24",
+				example: "  witnessctl appliance set w2 ntp=10.0.2.1,10.0.1.1 syslog='udp 10.0.1.5'\n" +
+					"  witnessctl appliance set w2 address=10.0.2.21/24",
 			},
 			a.upgradeCommand(),
-			a.consoleCommand(),
+			a.forwardLogCommand(),
 		},
 	}
 }
 
-// at returns a client of one witness.
-func (a *app) at(ctx context.Context, name string) (*app, error) {
+// connectToWitness looks up the API address of the named witness, and returns an app that sends its
+// requests only to that witness.
+func (a *app) connectToWitness(ctx context.Context, name string) (*app, error) {
 	var body adminapi.WitnessesBody
 	if err := a.get(ctx, "/v1/witnesses", nil, &body); err != nil {
 		return nil, err
 	}
-	a.learn(body.Witnesses)
+	a.saveWitnessAddresses(body.Witnesses)
 	i := slices.IndexFunc(body.Witnesses, func(m adminapi.WitnessInfo) bool { return m.Name == name })
 	if i < 0 {
 		return nil, fmt.Errorf("witness %q does not exist. List the witnesses with `witnessctl witness list`", name)
 	}
 	if body.Witnesses[i].API == "" {
-		return nil, fmt.Errorf("the API address of %s is unknown. The other witnesses have not reached %[1]s since their last start. "+
+		return nil, fmt.Errorf("the API address of %s is unknown. "+
+			"The other witnesses have not reached %[1]s since their last start. "+
 			"Use --server to give the address of %[1]s", name)
 	}
-	return a.only(body.Witnesses[i].API), nil
+	return a.withServer(body.Witnesses[i].API), nil
 }
 
+// showAppliance runs `appliance show`, which prints the configured and the automatically detected
+// settings of an appliance, and its last change.
 func (a *app) showAppliance(ctx context.Context, args []string) error {
-	there, err := a.at(ctx, args[0])
+	appliance, err := a.connectToWitness(ctx, args[0])
 	if err != nil {
 		return err
 	}
-	return do(ctx, there, get("/v1/appliance", nil), func(w io.Writer, body *adminapi.ApplianceBody) {
+	return sendAndPrint(ctx, appliance, getCall("/v1/appliance", nil), func(w io.Writer, body *adminapi.ApplianceBody) {
 		for _, name := range settings.Names {
 			if text := body.Configured[name]; text != "" {
 				fmt.Fprintf(w, "%-10s %s\n", name, text)
@@ -92,107 +105,133 @@ func (a *app) showAppliance(ctx context.Context, args []string) error {
 			}
 		}
 		if body.Trial != nil {
-			fmt.Fprintf(w, "\nLast change (by %s): %s\n", body.Trial.By, trialText(args[0], body.Trial))
+			fmt.Fprintf(w, "\nLast change (by %s): %s\n", body.Trial.By, describeTrial(args[0], body.Trial))
 		}
 	})
 }
 
-func trialText(name string, t *hw.Trial) string {
+// describeTrial describes the state of a trial, which is a change of settings that the appliance
+// rolls back unless it is confirmed. A nil trial means that nothing had to change.
+func describeTrial(name string, t *hw.Trial) string {
 	if t == nil {
 		return name + " already has these settings"
 	}
 	if t.State == hw.TrialRolledBack {
 		return fmt.Sprintf("%s rolled back the change %s: %s", name, t.Change, t.Reason)
 	}
-	return name + map[string]string{hw.TrialPlanned: " would apply ", hw.TrialPending: " is testing ", hw.TrialConfirmed: " is healthy and has kept "}[t.State] + t.Change
+	verbs := map[string]string{
+		hw.TrialPlanned:   " would apply ",
+		hw.TrialPending:   " is testing ",
+		hw.TrialConfirmed: " is healthy and has kept ",
+	}
+	return name + verbs[t.State] + t.Change
 }
 
+// changeAppliance defines the flags of `appliance set` and returns its action, which parses the
+// SETTING=VALUE arguments and applies them.
 func (a *app) changeAppliance(c *cobra.Command) action {
-	order := api.SettingsRequest{Settings: map[string]string{}}
+	request := api.SettingsRequest{Settings: map[string]string{}}
 	var limit time.Duration
-	c.Flags().DurationVar(&limit, "timeout", 3*time.Minute, "roll the change back if the witness is not confirmed healthy within this time")
-	c.Flags().BoolVar(&order.Force, "force", false, "proceed even if another witness is down, at the risk of losing the quorum temporarily")
-	c.Flags().BoolVar(&order.DryRun, "dry-run", false, "validate the settings and show the changes without applying them")
+	c.Flags().DurationVar(&limit, "timeout", 3*time.Minute,
+		"roll the change back if the witness is not confirmed healthy within this time")
+	c.Flags().BoolVar(&request.Force, "force", false,
+		"proceed even if another witness is down, at the risk of losing the quorum temporarily")
+	c.Flags().BoolVar(&request.DryRun, "dry-run", false,
+		"validate the settings and show the changes without applying them")
 	return func(ctx context.Context, args []string) error {
-		var faults []error
+		var errs []error
 		for _, arg := range args[1:] {
 			name, text, ok := strings.Cut(arg, "=")
-			if _, twice := order.Settings[name]; !ok {
-				faults = append(faults, fmt.Errorf("%q is not in the form SETTING=VALUE, such as ntp=10.0.2.1", arg))
+			if _, twice := request.Settings[name]; !ok {
+				errs = append(errs, fmt.Errorf("%q is not in the form SETTING=VALUE, such as ntp=10.0.2.1", arg))
 			} else if twice {
-				faults = append(faults, fmt.Errorf("the setting %s is repeated. Give each setting once, and "+
+				errs = append(errs, fmt.Errorf("the setting %s is repeated. Give each setting once, and "+
 					"separate several values with commas, as in ntp=10.0.2.1,10.0.1.1", name))
 			}
-			order.Settings[name] = text
+			request.Settings[name] = text
 		}
 		if limit < 30*time.Second || limit > 30*time.Minute {
-			faults = append(faults, fmt.Errorf("--timeout must be between 30s and 30m, but is %s", limit))
+			errs = append(errs, fmt.Errorf("--timeout must be between 30s and 30m, but is %s", limit))
 		}
-		if order.ConfirmTimeout = limit.Seconds(); len(faults) > 0 {
-			return errors.Join(faults...)
+		request.ConfirmTimeout = limit.Seconds()
+		if len(errs) > 0 {
+			return errors.Join(errs...)
 		}
-		return a.setAppliance(ctx, args[0], order)
+		return a.setAppliance(ctx, args[0], request)
 	}
 }
 
-func (a *app) setAppliance(ctx context.Context, name string, order api.SettingsRequest) error {
+// setAppliance starts a trial of new settings on the named appliance, and waits until the appliance
+// has kept them or rolled them back. If the appliance has a new address, client.yaml is updated.
+func (a *app) setAppliance(ctx context.Context, name string, request api.SettingsRequest) error {
 	var body adminapi.SettingsTrialBody
-	there, err := a.at(ctx, name)
+	appliance, err := a.connectToWitness(ctx, name)
 	if err == nil {
-		err = there.send(ctx, post("/v1/appliance", order), &body)
+		err = appliance.send(ctx, postCall("/v1/appliance", request), &body)
 	}
-	if t := body.Trial; err == nil && t != nil && t.State == hw.TrialPending {
-		a.say("%s. The change is rolled back in %s unless the witness is confirmed healthy by then.", trialText(name, t), since(t.Timeout))
-		body, err = there.confirmTrial(ctx, t, order.Force)
+	if trial := body.Trial; err == nil && trial != nil && trial.State == hw.TrialPending {
+		a.printProgress("%s. The change is rolled back in %s unless the witness is confirmed healthy by then.",
+			describeTrial(name, trial), formatSeconds(trial.Timeout))
+		body, err = appliance.confirmTrial(ctx, trial, request.Force)
 	}
 	if err != nil {
 		return err
 	}
-	t := body.Trial
-	if t != nil && t.State == hw.TrialRolledBack {
-		return errors.Join(a.print(body, func(io.Writer) {}), errors.New(trialText(name, t)))
+	trial := body.Trial
+	if trial != nil && trial.State == hw.TrialRolledBack {
+		return errors.Join(a.print(body, func(io.Writer) {}), errors.New(describeTrial(name, trial)))
 	}
-	moved := t != nil && t.State == hw.TrialConfirmed && t.Address != ""
-	if members := new(adminapi.WitnessesBody); moved && there.get(ctx, "/v1/witnesses", nil, members) == nil {
-		a.learn(members.Witnesses)
+	moved := trial != nil && trial.State == hw.TrialConfirmed && trial.Address != ""
+	if members := new(adminapi.WitnessesBody); moved && appliance.get(ctx, "/v1/witnesses", nil, members) == nil {
+		a.saveWitnessAddresses(members.Witnesses)
 	}
 	return a.print(body, func(w io.Writer) {
-		if fmt.Fprintln(w, trialText(name, t)); moved {
-			fmt.Fprintf(w, "The witness has the new address %s.\nNext, update it in the Patroni and corosync configurations and in the parent DNS zones.\n", t.Address)
+		fmt.Fprintln(w, describeTrial(name, trial))
+		if moved {
+			fmt.Fprintf(w, "The witness has the new address %s.\n"+
+				"Next, update it in the Patroni and corosync configurations and in the parent DNS zones.\n",
+				trial.Address)
 		}
 	})
 }
 
-// confirmTrial asks the witness, at its new address and its old one, until it has kept a change or gone back.
-func (a *app) confirmTrial(ctx context.Context, t *hw.Trial, force bool) (adminapi.SettingsTrialBody, error) {
-	if u, err := url.Parse(a.servers[0]); err == nil && t.Address != "" {
-		u.Host = net.JoinHostPort(t.Address, u.Port())
+// confirmTrial asks the appliance every second to confirm a trial, until the appliance has kept the
+// change or rolled it back. If the trial changes the address, it tries the new address first and
+// then the old one.
+func (a *app) confirmTrial(ctx context.Context, trial *hw.Trial, force bool) (adminapi.SettingsTrialBody, error) {
+	if u, err := url.Parse(a.servers[0]); err == nil && trial.Address != "" {
+		u.Host = net.JoinHostPort(trial.Address, u.Port())
 		a.servers = []string{u.String(), a.servers[0]}
 	}
-	ctx, cancel := context.WithTimeout(ctx, time.Duration(t.Timeout)*time.Second+returnTime)
+	ctx, cancel := context.WithTimeout(ctx, time.Duration(trial.Timeout)*time.Second+rollbackGracePeriod)
 	defer cancel()
-	for began, said := time.Now(), ""; ; {
+	began := time.Now()
+	lastPrinted := ""
+	for {
 		if !retry.Sleep(ctx, time.Second) {
-			return adminapi.SettingsTrialBody{}, fmt.Errorf("the witness was not confirmed healthy, so the appliance rolls the change back. "+
+			return adminapi.SettingsTrialBody{}, fmt.Errorf("the witness was not confirmed healthy, "+
+				"so the appliance rolls the change back. "+
 				"For details, check `witnessctl events` and the appliance's console. Cause: %w", ctx.Err())
 		}
 		var body adminapi.SettingsTrialBody
 		var apiErr *api.Error
-		why := "the appliance is unreachable"
-		switch err := a.send(ctx, post("/v1/appliance/confirm", api.ConfirmSettingsRequest{ID: t.ID, Force: force}).repeatable(), &body); {
+		waitReason := "the appliance is unreachable"
+		switch err := a.send(ctx,
+			postCall("/v1/appliance/confirm", api.ConfirmSettingsRequest{ID: trial.ID, Force: force}).asRepeatable(),
+			&body); {
 		case errors.As(err, &apiErr) && apiErr.Code == api.CodeRefused:
 			return body, err
 		case apiErr != nil:
-			why = apiErr.Error()
+			waitReason = apiErr.Error()
 		case body.Trial == nil:
 		case body.Trial.State != hw.TrialPending:
 			return body, nil
 		default:
-			why = body.Trial.Reason
+			waitReason = body.Trial.Reason
 		}
-		if why != said {
-			said = why
-			a.say("  still waiting after %s: %s", time.Since(began).Round(time.Second), why)
+		if waitReason != lastPrinted {
+			lastPrinted = waitReason
+			a.printProgress("  still waiting after %s: %s", time.Since(began).Round(time.Second), waitReason)
 		}
 	}
 }

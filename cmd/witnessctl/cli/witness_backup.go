@@ -25,7 +25,8 @@ import (
 func (a *app) backupCommand() command {
 	return command{
 		use: "backup", short: "Create and verify backups of the witness cluster's state",
-		example: "  witnessctl backup key create --out backup.key\n  witnessctl backup create\n  witnessctl backup verify quorate-20261217T050000Z.backup --key backup.key",
+		example: "  witnessctl backup key create --out backup.key\n  witnessctl backup create\n" +
+			"  witnessctl backup verify quorate-20261217T050000Z.backup --key backup.key",
 		sub: []command{
 			{
 				use: "create [--out FILE]", flags: a.createBackup, short: "Create a backup and save it to a file",
@@ -36,15 +37,23 @@ also writes a daily backup to its own disk.`,
 				example: "  witnessctl backup create --out /mnt/safe/quorate.backup",
 			},
 			{
-				use: "status", run: show(a, "/v1/backup", writeBackups), short: "Show the status of a witness's local backups",
+				use:     "status",
+				run:     showPath(a, "/v1/backup", writeBackups),
+				short:   "Show the status of a witness's local backups",
 				example: "  witnessctl backup status --server https://10.0.1.11:8080",
 			},
 			{
-				use: "show FILE", args: cobra.ExactArgs(1), run: a.showBackup, short: "Show the metadata of a backup file (needs no key)",
+				use:     "show FILE",
+				args:    cobra.ExactArgs(1),
+				run:     a.showBackup,
+				short:   "Show the metadata of a backup file (needs no key)",
 				example: "  witnessctl backup show quorate-20261217T050000Z.backup",
 			},
 			{
-				use: "verify FILE --key FILE", args: cobra.ExactArgs(1), flags: a.verifyBackup, short: "Verify a backup by restoring it in memory",
+				use:   "verify FILE --key FILE",
+				args:  cobra.ExactArgs(1),
+				flags: a.verifyBackup,
+				short: "Verify a backup by restoring it in memory",
 				long: `Decrypts a backup, restores the state in memory, and compares its hash with the hash
 that the witness recorded. The command also checks the signature and decrypts every
 secret. If you pass your witnesses' public keys with --keys, the command also verifies
@@ -58,7 +67,9 @@ Run this on another machine every few months, to be sure that you can restore.`,
 				example: "  witnessctl backup key create --out backup.key",
 				sub: []command{
 					{
-						use: "create --out FILE", flags: a.newBackupKey, short: "Create a key for encrypting backups, and print the settings that enable it",
+						use:   "create --out FILE",
+						flags: a.createBackupKey,
+						short: "Create a key for encrypting backups, and print the settings that enable it",
 						long: `Creates a key pair in the age format. Backups cannot be decrypted without the private
 key file, so store it in two safe places away from the witnesses. Add the public key to
 backup.recipients, which can list several keys.`,
@@ -70,16 +81,20 @@ backup.recipients, which can list several keys.`,
 	}
 }
 
-func (a *app) newBackupKey(c *cobra.Command) action {
+// createBackupKey defines the flags of `backup key create` and returns its action, which writes a
+// new private key to a file and prints the public key.
+func (a *app) createBackupKey(c *cobra.Command) action {
 	var out string
 	c.Flags().StringVar(&out, "out", "", "path of the new key file (must not exist)")
 	_ = c.MarkFlagRequired("out")
 	return func(_ context.Context, _ []string) error {
-		private, public, err := backup.GenerateKey("Quorate backup key, created " + time.Now().UTC().Format(time.DateOnly))
+		today := time.Now().UTC().Format(time.DateOnly)
+		private, public, err := backup.GenerateKey("Quorate backup key, created " + today)
 		if err != nil {
 			return err
 		}
-		if err := pki.CreateFile(out, []byte(private), 0o600); err != nil { // never over a key that is in use
+		// CreateFile fails if the file exists, so a key that is in use is never overwritten.
+		if err := pki.CreateFile(out, []byte(private), 0o600); err != nil {
 			return fmt.Errorf("cannot write the key file: %w", err)
 		}
 		return a.print(map[string]string{"public": public, "file": out}, func(w io.Writer) {
@@ -89,12 +104,15 @@ func (a *app) newBackupKey(c *cobra.Command) action {
 	}
 }
 
+// createBackup defines the flags of `backup create` and returns its action, which downloads an
+// encrypted backup from a witness and saves it to a file.
 func (a *app) createBackup(c *cobra.Command) action {
 	var out string
 	c.Flags().StringVar(&out, "out", "", "file to write (default: CLUSTER-TIME.backup)")
 	return func(ctx context.Context, _ []string) error {
 		var raw []byte
-		if err := a.send(ctx, call{method: http.MethodPost, path: "/v1/backup", again: true, harmless: true}, &raw); err != nil {
+		request := apiCall{method: http.MethodPost, path: "/v1/backup", isRepeatable: true, isHarmless: true}
+		if err := a.send(ctx, request, &raw); err != nil {
 			return err
 		}
 		b, err := backup.Read(bytes.NewReader(raw))
@@ -109,6 +127,7 @@ func (a *app) createBackup(c *cobra.Command) action {
 	}
 }
 
+// writeBackups prints the status of the backups that one witness keeps on its own disk.
 func writeBackups(w io.Writer, body *api.BackupBody) {
 	if body.Recipients == 0 {
 		fmt.Fprintln(w, "Backups are disabled, because `backup.recipients` lists no encryption key. "+
@@ -117,11 +136,12 @@ func writeBackups(w io.Writer, body *api.BackupBody) {
 	}
 	last := "No backup has been made yet."
 	if !body.Last.IsZero() {
-		last = "The latest backup contains all changes up to " + when(body.Last) + "."
+		last = "The latest backup contains all changes up to " + formatTime(body.Last) + "."
 	}
 	fmt.Fprintf(w, "%s keeps its backups in %[3]s (copies: %[2]d). %[4]s\n", body.Node, body.Copies, body.Dir, last)
 	if body.Overdue {
-		fmt.Fprintln(w, "! A backup is overdue, because none has succeeded within the time set in `backup.alert_after`.")
+		fmt.Fprintln(w,
+			"! A backup is overdue, because none has succeeded within the time set in `backup.alert_after`.")
 	}
 	if body.Error != "" {
 		fmt.Fprintln(w, "! The last backup attempt failed:", body.Error)
@@ -136,11 +156,15 @@ func (a *app) showBackup(_ context.Context, args []string) error {
 	return a.printBackup(b, args[0])
 }
 
+// printBackup prints the unencrypted metadata of a backup. It does not verify the signature.
 func (a *app) printBackup(b *backup.Backup, file string) error {
 	return a.print(b.Manifest, func(w io.Writer) {
-		fmt.Fprintf(w, "%s: %s, as of %s, created by %s (%s)\n", file, size(int64(b.Size)), when(time.UnixMilli(b.Wall)), b.Witness, b.Version)
+		taken := formatTime(time.UnixMilli(b.Wall))
+		fmt.Fprintf(w, "%s: %s, as of %s, created by %s (%s)\n",
+			file, formatBytes(int64(b.Size)), taken, b.Witness, b.Version)
 		fmt.Fprintf(w, "witness cluster %s (ID %s), Raft log index %d\n", b.Cluster, b.ClusterID, b.Index)
-		fmt.Fprintf(w, "incarnation %d (increases with each restore or recovery of the witness cluster)\n", b.Incarnation+1)
+		fmt.Fprintf(w, "incarnation %d (increases with each restore or recovery of the witness cluster)\n",
+			b.Incarnation+1)
 		fmt.Fprintf(w, "feature level %d (determines which Quorate versions can restore this backup)\n", b.FeatureLevel)
 		fmt.Fprintf(w, "state hash %s\n", b.StateHash)
 		signed := "NOT SIGNED, because the witness had not published a signing key yet"
@@ -151,11 +175,11 @@ func (a *app) printBackup(b *backup.Backup, file string) error {
 	})
 }
 
-// backupCheck is what verify found.
+// backupCheck is the output of `backup verify`.
 type backupCheck struct {
 	StateHash string `json:"state_hash"`
 	Signed    bool   `json:"signed"`
-	Trusted   bool   `json:"trusted"` // by a key from --keys
+	Trusted   bool   `json:"trusted"` // Trusted is set if a key from --keys has signed the backup.
 	Clusters  int    `json:"clusters"`
 	Hosts     int    `json:"hosts"`
 	Keys      int    `json:"keys"`
@@ -163,11 +187,15 @@ type backupCheck struct {
 	Secrets   int    `json:"secrets"`
 }
 
+// verifyBackup defines the flags of `backup verify` and returns its action. The action decrypts a
+// backup, restores it in memory, and checks that all secrets and the CA key can be decrypted.
 func (a *app) verifyBackup(c *cobra.Command) action {
 	var key, keys, extract string
 	c.Flags().StringVar(&key, "key", "", "file with the private backup key")
-	c.Flags().StringVar(&keys, "keys", "", "`FILE` with the public keys of the witnesses, from 'witnessctl audit keys -o json'")
-	c.Flags().StringVar(&extract, "extract", "", "extract the files in the backup, such as DNSSEC key files, into this directory")
+	c.Flags().StringVar(&keys, "keys", "",
+		"`FILE` with the public keys of the witnesses, from 'witnessctl audit keys -o json'")
+	c.Flags().StringVar(&extract, "extract", "",
+		"extract the files in the backup, such as DNSSEC key files, into this directory")
 	_ = c.MarkFlagRequired("key")
 	return func(_ context.Context, args []string) error {
 		b, content, err := backup.DecryptFile(args[0], key, keys)
@@ -175,7 +203,14 @@ func (a *app) verifyBackup(c *cobra.Command) action {
 			return err
 		}
 		s := content.State
-		out := backupCheck{Trusted: keys != "", StateHash: b.StateHash, Signed: b.Signature != nil, Clusters: len(s.Config.Clusters), Hosts: len(s.Config.Hosts), Keys: s.KV.Len()}
+		out := backupCheck{
+			Trusted:   keys != "",
+			StateHash: b.StateHash,
+			Signed:    b.Signature != nil,
+			Clusters:  len(s.Config.Clusters),
+			Hosts:     len(s.Config.Hosts),
+			Keys:      s.KV.Len(),
+		}
 		for range s.Events(0) {
 			out.Events++
 		}
@@ -192,23 +227,34 @@ func (a *app) verifyBackup(c *cobra.Command) action {
 			return err
 		}
 		return a.print(out, func(w io.Writer) {
-			fmt.Fprintf(w, "The backup is valid (state hash %s).\nIt contains %s, %s, %s, %s and %s. All secrets can be decrypted.\n", out.StateHash,
-				count(out.Clusters, "cluster"), count(out.Hosts, "host"), count(out.Keys, "key"), count(out.Events, "event"), count(out.Secrets, "secret"))
+			clusters := formatCount(out.Clusters, "cluster")
+			hosts := formatCount(out.Hosts, "host")
+			storedKeys := formatCount(out.Keys, "key")
+			events := formatCount(out.Events, "event")
+			secrets := formatCount(out.Secrets, "secret")
+			fmt.Fprintf(w, "The backup is valid (state hash %s).\n"+
+				"It contains %s, %s, %s, %s and %s. All secrets can be decrypted.\n", out.StateHash,
+				clusters, hosts, storedKeys, events, secrets)
 			if !out.Trusted {
-				fmt.Fprintln(w, "The origin of the backup was not verified. Anyone who has the public backup key could have created it.\n"+
-					"To verify that a witness signed the backup, save the output of `witnessctl audit keys -o json` and pass that file to --keys.")
+				fmt.Fprintln(w, "The origin of the backup was not verified. "+
+					"Anyone who has the public backup key could have created it.\n"+
+					"To verify that a witness signed the backup, "+
+					"save the output of `witnessctl audit keys -o json` and pass that file to --keys.")
 			}
 		})
 	}
 }
 
+// extractFiles writes the files from a backup into dir, or does nothing if dir is empty. It rejects
+// a name that points outside dir.
 func extractFiles(dir string, files map[string][]byte) error {
 	if dir == "" {
 		return nil
 	}
 	for name, raw := range files {
 		if !filepath.IsLocal(name) {
-			return fmt.Errorf("cannot extract %q from the backup, because its path is outside the target directory", name)
+			return fmt.Errorf("cannot extract %q from the backup, because its path is outside the target directory",
+				name)
 		}
 		path := filepath.Join(dir, name)
 		if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {

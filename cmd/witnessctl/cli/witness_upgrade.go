@@ -23,23 +23,27 @@ import (
 )
 
 const (
-	upgradeEvery = 2 * time.Second
-	installTime  = 3 * time.Minute // for the machine to write and check the file
-	leaveTime    = 2 * time.Minute // in which the old version has surely ended
+	upgradePollInterval = 2 * time.Second
+	// installTimeout is how long an appliance may take to write and verify the update.
+	installTimeout = 3 * time.Minute
+	// shutdownGracePeriod is the time after the installation by which the old version has certainly
+	// stopped.
+	shutdownGracePeriod = 2 * time.Minute
 )
 
-// upgrade is one run of `witnessctl appliance upgrade`.
-type upgrade struct {
+// rollingUpgrade is one run of `witnessctl appliance upgrade`. It upgrades one witness at a time,
+// and continues only while the witness cluster is fully healthy, so that the quorum is never lost.
+type rollingUpgrade struct {
 	*app
-	raw      []byte
-	version  string
-	limit    time.Duration // for one witness to vote again
-	patience time.Duration // with what passes, such as an election
-	every    time.Duration // between two looks
+	image          []byte
+	version        string
+	witnessTimeout time.Duration // witnessTimeout is how long one witness may take to vote again.
+	retryTimeout   time.Duration // retryTimeout is how long transient errors, such as an election, are retried.
+	pollInterval   time.Duration // pollInterval is the time between two status queries.
 }
 
-// upgraded is what became of one witness.
-type upgraded struct {
+// upgradeResult records the upgrade of one witness.
+type upgradeResult struct {
 	Name            string `json:"name"`
 	Version         string `json:"version"`
 	PreviousVersion string `json:"previous_version"`
@@ -47,7 +51,11 @@ type upgraded struct {
 
 func (a *app) upgradeCommand() command {
 	return command{
-		use: "upgrade --image FILE [NAME]...", args: cobra.ArbitraryArgs, changes: recorded, flags: a.upgradeAll, short: "Perform a rolling upgrade of witness appliances",
+		use:     "upgrade --image FILE [NAME]...",
+		args:    cobra.ArbitraryArgs,
+		changes: reasonOptional,
+		flags:   a.upgradeAll,
+		short:   "Perform a rolling upgrade of witness appliances",
 		long: `Sends a signed update to one witness at a time, and to the Raft leader last. After each
 witness, the command waits until that witness runs the new version and is back in the
 quorum. It also waits until the witness cluster can tolerate a failure again.
@@ -57,23 +65,28 @@ not become healthy with the new version rolls back automatically, and the upgrad
 
 If the witnesses are electing a Raft leader or are briefly unreachable, the command waits.
 If the command is interrupted, run it again. Witnesses that already run the new version are skipped.`,
-		example: "  witnessctl appliance upgrade --image quorate-amd64.update\n  witnessctl appliance upgrade --image quorate-amd64.update w2",
+		example: "  witnessctl appliance upgrade --image quorate-amd64.update\n" +
+			"  witnessctl appliance upgrade --image quorate-amd64.update w2",
 	}
 }
 
+// upgradeAll defines the flags of `appliance upgrade` and returns its action, which reads the
+// update file, upgrades the witnesses, and prints those that were upgraded, even after an error.
 func (a *app) upgradeAll(c *cobra.Command) action {
 	var file string
-	u := &upgrade{app: a, every: upgradeEvery}
+	u := &rollingUpgrade{app: a, pollInterval: upgradePollInterval}
 	c.Flags().StringVar(&file, "image", "", "signed update file, as built by 'make image'")
-	c.Flags().DurationVar(&u.limit, "timeout", 40*time.Minute, "time limit for upgrading one witness; allow for up to three attempts to start the new version")
-	c.Flags().DurationVar(&u.patience, "wait", 5*time.Minute, "how long to wait until the witness cluster has a Raft leader and a witness can restart safely")
+	c.Flags().DurationVar(&u.witnessTimeout, "timeout", 40*time.Minute,
+		"time limit for upgrading one witness; allow for up to three attempts to start the new version")
+	c.Flags().DurationVar(&u.retryTimeout, "wait", 5*time.Minute,
+		"how long to wait until the witness cluster has a Raft leader and a witness can restart safely")
 	_ = c.MarkFlagRequired("image")
 	return func(ctx context.Context, names []string) error {
 		var err error
-		if u.raw, err = os.ReadFile(file); err != nil {
+		if u.image, err = os.ReadFile(file); err != nil {
 			return err
 		}
-		r, err := release.ReadRelease(bytes.NewReader(u.raw))
+		r, err := release.ReadRelease(bytes.NewReader(u.image))
 		if err != nil {
 			return fmt.Errorf("cannot use the update file %s: %w", file, err)
 		}
@@ -87,173 +100,209 @@ func (a *app) upgradeAll(c *cobra.Command) action {
 	}
 }
 
-// run upgrades the named witnesses, or all.
-func (u *upgrade) run(ctx context.Context, names []string) ([]upgraded, error) {
-	done := []upgraded{}
-	if _, err := u.look(ctx); unanswered(err) { // a wrong address is not worth waiting for
+// run upgrades the named witnesses one at a time, or all witnesses if names is empty. It returns
+// the witnesses that it has upgraded.
+func (u *rollingUpgrade) run(ctx context.Context, names []string) ([]upgradeResult, error) {
+	done := []upgradeResult{}
+	// If no witness responds at the start, the address is probably wrong, so there is no point in
+	// waiting.
+	if _, err := u.fetchStatus(ctx); isNonAPIError(err) {
 		return done, err
 	}
 	for {
 		var m *adminapi.WitnessInfo
-		err := u.persist(ctx, func() (err error) {
-			m, err = u.deliver(ctx, names, done)
+		err := u.retryTransient(ctx, func() (err error) {
+			m, err = u.installOnNextWitness(ctx, names, done)
 			return err
 		})
 		if err != nil || m == nil {
 			return done, err
 		}
-		if err := u.wait(ctx, m.Name); err != nil {
+		if err := u.awaitUpgraded(ctx, m.Name); err != nil {
 			return done, err
 		}
-		done = append(done, upgraded{m.Name, u.version, m.Version})
+		done = append(done, upgradeResult{m.Name, u.version, m.Version})
 	}
 }
 
-func (u *upgrade) runs(m adminapi.WitnessInfo) bool {
+func (u *rollingUpgrade) runsNewVersion(m adminapi.WitnessInfo) bool {
 	return release.NormalizeVersion(m.Version) == u.version
 }
 
-func (u *upgrade) look(ctx context.Context) (*adminapi.StatusBody, error) {
-	s, err := fetch[adminapi.StatusBody](ctx, u.app, "/v1/status")
+// fetchStatus returns the current status of the witnesses, and updates their addresses in
+// client.yaml.
+func (u *rollingUpgrade) fetchStatus(ctx context.Context) (*adminapi.StatusBody, error) {
+	s, err := fetchJSON[adminapi.StatusBody](ctx, u.app, "/v1/status")
 	if err == nil {
-		u.learn(s.Witnesses)
+		u.saveWitnessAddresses(s.Witnesses)
 	}
 	return s, err
 }
 
-// wait waits until a witness runs the new version and votes, and until another one
-// could be spared.
-func (u *upgrade) wait(ctx context.Context, name string) error {
-	ctx, cancel := context.WithTimeout(ctx, u.limit)
+// awaitUpgraded waits until the named witness runs the new version and votes, and the witness
+// cluster can tolerate a failure again.
+func (u *rollingUpgrade) awaitUpgraded(ctx context.Context, name string) error {
+	ctx, cancel := context.WithTimeout(ctx, u.witnessTimeout)
 	defer cancel()
 	for began := time.Now(); ; {
-		if s, err := u.look(ctx); err == nil {
-			if done, err := u.outcome(s, name, time.Since(began)); done || err != nil {
+		if s, err := u.fetchStatus(ctx); err == nil {
+			if done, err := u.checkUpgraded(s, name, time.Since(began)); done || err != nil {
 				return err
 			}
 		}
-		if !retry.Sleep(ctx, u.every) {
+		if !retry.Sleep(ctx, u.pollInterval) {
 			return fmt.Errorf("the upgrade has stopped after waiting %s for witness %s. The upgrade continues only "+
 				"when that witness votes with version %s and the witness cluster is fully healthy. "+
 				"Check `witnessctl status` and the witness's console. The remaining witnesses were not upgraded",
-				u.limit, name, u.version)
+				u.witnessTimeout, name, u.version)
 		}
 	}
 }
 
-// outcome reads in a status what became of a witness that has started the new version so
-// long ago.
-func (u *upgrade) outcome(s *adminapi.StatusBody, name string, ago time.Duration) (done bool, err error) {
-	i := slices.IndexFunc(s.Witnesses, func(m adminapi.WitnessInfo) bool { return m.Name == name })
-	if i < 0 || !s.Witnesses[i].IsHealthy() {
+// checkUpgraded reports whether the upgrade of the named witness is complete. elapsed is the time
+// since the installation. It returns an error if the witness is healthy but runs another version
+// long after the old one must have stopped, which means that the upgrade failed or was rolled back.
+func (u *rollingUpgrade) checkUpgraded(
+	status *adminapi.StatusBody, name string, elapsed time.Duration,
+) (done bool, err error) {
+	i := slices.IndexFunc(status.Witnesses, func(m adminapi.WitnessInfo) bool { return m.Name == name })
+	if i < 0 || !status.Witnesses[i].IsHealthy() {
 		return false, nil
 	}
-	if m := s.Witnesses[i]; !u.runs(m) {
-		if ago < leaveTime {
+	if m := status.Witnesses[i]; !u.runsNewVersion(m) {
+		if elapsed < shutdownGracePeriod {
 			return false, nil
 		}
-		return false, fmt.Errorf("witness %s runs version %s instead of %s. The installation failed or was rolled back. "+
-			"Check the witness's console for the cause. The remaining witnesses were not upgraded", name, m.Version, u.version)
+		return false, fmt.Errorf("witness %s runs version %s instead of %s. "+
+			"The installation failed or was rolled back. "+
+			"Check the witness's console for the cause. The remaining witnesses were not upgraded",
+			name, m.Version, u.version)
 	}
-	return s.Witnesses[i].Voter && (len(s.Witnesses) == 1 && s.Leader != "" || s.WitnessHealth.Status == health.Protected), nil
+	// A single witness can never tolerate a failure, so it only has to be the leader again.
+	isSoleLeader := len(status.Witnesses) == 1 && status.Leader != ""
+	canTolerateFailure := status.WitnessHealth.Status == health.Protected
+	return status.Witnesses[i].Voter && (isSoleLeader || canTolerateFailure), nil
 }
 
-// unanswered says that no witness has said no.
-func unanswered(err error) bool { return err != nil && codeOf(err) == "" }
+// isNonAPIError reports whether err is an error that no witness has returned, such as a network
+// failure.
+func isNonAPIError(err error) bool { return err != nil && apiErrorCode(err) == "" }
 
-// final is what no waiting mends, although no witness has said so.
-type final struct{ error }
+// permanentError marks an error that did not come from a witness, but that a retry cannot fix.
+type permanentError struct{ error }
 
-// passing says whether an error may be gone after an election or a restart.
-func passing(err error) bool {
+// isTransient reports whether an error may disappear after an election or a restart.
+func isTransient(err error) bool {
 	if apiErr, ok := errors.AsType[*api.Error](err); ok {
 		return apiErr.Code == api.CodeNoQuorum || apiErr.ReadOnly && apiErr.Code != api.CodeRefused
 	}
-	return err != nil && !errors.As(err, new(final))
+	return err != nil && !errors.As(err, new(permanentError))
 }
 
-// persist repeats a step as long as what hinders it may pass, and says what that is.
-func (u *upgrade) persist(ctx context.Context, step func() error) error {
+// retryTransient repeats step while its error is transient, for up to retryTimeout. It prints the
+// error whenever it changes.
+func (u *rollingUpgrade) retryTransient(ctx context.Context, step func() error) error {
 	err := step()
-	for began, said := time.Now(), ""; passing(err); err = step() {
-		if time.Since(began) >= u.patience {
+	for began, lastPrinted := time.Now(), ""; isTransient(err); err = step() {
+		if time.Since(began) >= u.retryTimeout {
 			return fmt.Errorf("the upgrade stopped after waiting for %s. When `witnessctl status` shows healthy "+
-				"witnesses, run the command again to continue. Last error: %w", u.patience, err)
+				"witnesses, run the command again to continue. Last error: %w", u.retryTimeout, err)
 		}
-		if said != err.Error() {
-			said = err.Error()
-			fmt.Fprintf(u.err, "Waiting: %s\n", said)
+		if lastPrinted != err.Error() {
+			lastPrinted = err.Error()
+			fmt.Fprintf(u.err, "Waiting: %s\n", lastPrinted)
 		}
-		if !retry.Sleep(ctx, u.every) {
+		if !retry.Sleep(ctx, u.pollInterval) {
 			return ctx.Err()
 		}
 	}
 	return err
 }
 
-// next returns the witness whose turn it is, or nil if all is done. It goes by what the
-// witnesses say now: the leader may be another one, and a run before this one may have begun.
-func (u *upgrade) next(ctx context.Context, names []string, done []upgraded) (*adminapi.WitnessInfo, error) {
-	s, err := u.look(ctx)
+// selectNextWitness returns the witness to upgrade next, or nil if all are upgraded. The Raft
+// leader comes last. It returns an error while a restart would be unsafe.
+//
+// The choice depends only on the current status, because the leader may have changed and an earlier
+// run may have upgraded some witnesses.
+func (u *rollingUpgrade) selectNextWitness(
+	ctx context.Context, names []string, done []upgradeResult,
+) (*adminapi.WitnessInfo, error) {
+	status, err := u.fetchStatus(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if s.Leader == "" || s.ReadOnly {
+	if status.Leader == "" || status.ReadOnly {
 		return nil, errors.New("the witnesses have no Raft leader")
 	}
 	for _, name := range names {
-		if !slices.ContainsFunc(s.Witnesses, func(m adminapi.WitnessInfo) bool { return m.Name == name }) {
-			return nil, final{fmt.Errorf("witness %q does not exist", name)}
+		if !slices.ContainsFunc(status.Witnesses, func(m adminapi.WitnessInfo) bool { return m.Name == name }) {
+			return nil, permanentError{fmt.Errorf("witness %q does not exist", name)}
 		}
 	}
-	var turn *adminapi.WitnessInfo
-	for _, m := range s.Witnesses {
+	var candidate *adminapi.WitnessInfo
+	for _, m := range status.Witnesses {
 		switch {
 		case len(names) > 0 && !slices.Contains(names, m.Name):
 		case !m.Alive || m.API == "":
 			return nil, fmt.Errorf("witness %s is unreachable", m.Name)
-		case u.runs(m):
-		case slices.ContainsFunc(done, func(d upgraded) bool { return d.Name == m.Name }):
-			return nil, fmt.Errorf("%s was upgraded to %s, but has rolled back to %s. Check its console for the cause", m.Name, u.version, m.Version)
-		case turn == nil || turn.Name == s.Leader:
-			turn = &m
+		case u.runsNewVersion(m):
+		case slices.ContainsFunc(done, func(d upgradeResult) bool { return d.Name == m.Name }):
+			return nil, fmt.Errorf("%s was upgraded to %s, but has rolled back to %s. Check its console for the cause",
+				m.Name, u.version, m.Version)
+		case candidate == nil || candidate.Name == status.Leader:
+			candidate = &m
 		}
 	}
-	if turn != nil && len(s.Witnesses) > 1 && s.WitnessHealth.Status != health.Protected {
-		return nil, fmt.Errorf("cannot upgrade %s now, because the witness cluster is not fully healthy: %s", turn.Name, s.WitnessHealth.Reason)
+	if candidate != nil && len(status.Witnesses) > 1 && status.WitnessHealth.Status != health.Protected {
+		return nil, fmt.Errorf("cannot upgrade %s now, because the witness cluster is not fully healthy: %s",
+			candidate.Name, status.WitnessHealth.Reason)
 	}
-	return turn, nil
+	return candidate, nil
 }
 
-// deliver has the next witness start the new version, and returns it.
-func (u *upgrade) deliver(ctx context.Context, names []string, done []upgraded) (*adminapi.WitnessInfo, error) {
-	m, err := u.next(ctx, names, done)
-	if m == nil {
+// installOnNextWitness uploads the update to the next witness, tells that witness to install it,
+// and returns the witness. It returns nil if no witness is left to upgrade.
+func (u *rollingUpgrade) installOnNextWitness(
+	ctx context.Context, names []string, done []upgradeResult,
+) (*adminapi.WitnessInfo, error) {
+	target, err := u.selectNextWitness(ctx, names, done)
+	if target == nil {
 		return nil, err
 	}
-	there := u.only(m.API)
-	for at := 0; at < len(u.raw); at += api.UpdateChunkSize {
-		err := there.send(ctx, call{
-			method: http.MethodPut, path: "/v1/update", query: url.Values{"offset": {strconv.Itoa(at)}},
-			body: u.raw[at:min(at+api.UpdateChunkSize, len(u.raw))], kind: "application/octet-stream", wait: time.Minute, harmless: true,
+	appliance := u.withServer(target.API)
+	for offset := 0; offset < len(u.image); offset += api.UpdateChunkSize {
+		err := appliance.send(ctx, apiCall{
+			method:      http.MethodPut,
+			path:        "/v1/update",
+			query:       url.Values{"offset": {strconv.Itoa(offset)}},
+			body:        u.image[offset:min(offset+api.UpdateChunkSize, len(u.image))],
+			contentType: "application/octet-stream",
+			wait:        time.Minute,
+			isHarmless:  true,
 		}, nil)
 		if err != nil {
-			return nil, fmt.Errorf("cannot upload the update to witness %s: %w", m.Name, err)
+			return nil, fmt.Errorf("cannot upload the update to witness %s: %w", target.Name, err)
 		}
 	}
-	// On a slow line that took minutes, in which another witness may have gone.
-	if still, err := u.next(ctx, names, done); still == nil {
+	// The upload can take minutes on a slow link, and another witness may have failed in that time.
+	// The checks are therefore repeated before the restart.
+	if current, err := u.selectNextWitness(ctx, names, done); current == nil {
 		return nil, err
-	} else if still.Name != m.Name {
-		return nil, fmt.Errorf("the state of the witnesses changed during the upload, so %s must be upgraded before %s", still.Name, m.Name)
+	} else if current.Name != target.Name {
+		return nil, fmt.Errorf("the state of the witnesses changed during the upload, so %s must be upgraded before %s",
+			current.Name, target.Name)
 	}
-	switch err := there.send(ctx, call{method: http.MethodPost, path: "/v1/update", wait: installTime}, nil); {
+	switch err := appliance.send(ctx, apiCall{method: http.MethodPost, path: "/v1/update", wait: installTimeout},
+		nil); {
 	case err == nil:
-		fmt.Fprintf(u.err, "%s has installed version %s and is starting it.\n", m.Name, u.version)
-	case unanswered(err) && !neverSent(err): // it may be about to go, so nobody else must
-		fmt.Fprintf(u.err, "%s has not confirmed the installation of version %s. Waiting for it.\n", m.Name, u.version)
+		fmt.Fprintf(u.err, "%s has installed version %s and is starting it.\n", target.Name, u.version)
+	case isNonAPIError(err) && !isUndelivered(err):
+		// The witness may have received the request and be about to restart. It is treated as
+		// installing, so that no other witness is restarted at the same time.
+		fmt.Fprintf(u.err, "%s has not confirmed the installation of version %s. Waiting for it.\n",
+			target.Name, u.version)
 	default:
-		return nil, fmt.Errorf("cannot install the update on witness %s: %w", m.Name, err)
+		return nil, fmt.Errorf("cannot install the update on witness %s: %w", target.Name, err)
 	}
-	return m, nil
+	return target, nil
 }

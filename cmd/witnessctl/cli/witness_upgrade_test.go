@@ -2,7 +2,6 @@ package cli
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"io"
 	"net/http"
@@ -21,27 +20,32 @@ import (
 	"github.com/quorate/quorate/witness/httpapi"
 )
 
-// fleet is three witnesses behind the real API, whose machines take a version at once.
-type fleet struct {
-	*upgrade
+// upgradeFixture is three witnesses behind the real HTTP API, whose appliances install a new
+// version instantly.
+type upgradeFixture struct {
+	*rollingUpgrade
 	*memapi.Backend
 
-	mu        sync.Mutex // one request at a time
+	mu        sync.Mutex // mu serializes the requests.
 	installed []string
-	away      int // so many more looks find w2 away and no leader; then w2 leads
+	// electionPolls is the number of further status queries that find w2 down and no leader. After
+	// them, w2 is the leader.
+	electionPolls int
 }
 
-type fleetMachine struct {
-	*fleet
+// fakeAppliance is the appliance of the witness with index i. It collects the uploaded update in
+// file.
+type fakeAppliance struct {
+	*upgradeFixture
 	i    int
 	file []byte
 	api  *httpapi.API
 }
 
-// machines outlast their fleets: an API takes long to build.
-var machines [3]fleetMachine
+// appliances are reused across fixtures, because an API takes long to build.
+var appliances [3]fakeAppliance
 
-func (m *fleetMachine) WriteChunk(offset int64, piece []byte) error {
+func (m *fakeAppliance) WriteChunk(offset int64, piece []byte) error {
 	if offset != 0 && offset != int64(len(m.file)) {
 		return &entry.Error{Code: entry.CodeConflict, Msg: "begin it anew"}
 	}
@@ -49,8 +53,8 @@ func (m *fleetMachine) WriteChunk(offset int64, piece []byte) error {
 	return nil
 }
 
-func (m *fleetMachine) Install(context.Context, string) (string, error) {
-	if m.away > 0 || !bytes.Equal(m.file, m.raw) {
+func (m *fakeAppliance) Install(context.Context, string) (string, error) {
+	if m.electionPolls > 0 || !bytes.Equal(m.file, m.image) {
 		return "", &entry.Error{Code: entry.CodeRefused, Msg: "not whole, or while another one is away"}
 	}
 	m.UpdateNodeInfo(func(n *httpapi.NodeInfo) {
@@ -60,35 +64,54 @@ func (m *fleetMachine) Install(context.Context, string) (string, error) {
 	return "0.3.0", nil
 }
 
-func (f *fleet) elect(looks int) {
-	f.away = looks
+// setElectionPolls makes w2 down and the witnesses leaderless for the given number of status
+// queries. With 0, w2 is up and is the leader.
+func (f *upgradeFixture) setElectionPolls(polls int) {
+	f.electionPolls = polls
 	f.UpdateNodeInfo(func(n *httpapi.NodeInfo) {
-		if n.Leader, n.HasQuorum, n.Witnesses[1].Alive = "", looks == 0, looks == 0; looks == 0 {
+		n.Leader = ""
+		n.HasQuorum = polls == 0
+		n.Witnesses[1].Alive = polls == 0
+		if polls == 0 {
 			n.Leader = "w2"
 		}
 	})
 }
 
-// newFleet has an election after the request with that number, whose answer may be lost.
-func newFleet(t *testing.T, at int, lost bool) *fleet {
-	f := &fleet{Backend: memapi.New(httpapi.NodeInfo{Name: "w1", Leader: "w1", HasQuorum: true})}
-	f.upgrade = &upgrade{app: &app{err: io.Discard}, raw: make([]byte, api.UpdateChunkSize+1), version: "0.3.0", limit: time.Minute, patience: time.Minute}
+// newUpgradeFixture returns a fixture in which an election starts at the request with the number
+// electionAt. If loseResponse is set, the response to that request is lost.
+func newUpgradeFixture(t *testing.T, electionAt int, loseResponse bool) *upgradeFixture {
+	f := &upgradeFixture{Backend: memapi.New(httpapi.NodeInfo{Name: "w1", Leader: "w1", HasQuorum: true})}
+	f.rollingUpgrade = &rollingUpgrade{
+		app:            &app{err: io.Discard},
+		image:          make([]byte, api.UpdateChunkSize+1),
+		version:        "0.3.0",
+		witnessTimeout: time.Minute,
+		retryTimeout:   time.Minute,
+	}
 	for i, name := range []string{"w1", "w2", "w3"} {
-		m := &machines[i]
-		m.fleet, m.i, m.file = f, i, nil
-		api := cmp.Or(m.api, httpapi.New(httpapi.Options{Backend: m, Updater: m}))
-		m.api = api
+		m := &appliances[i]
+		m.upgradeFixture = f
+		m.i = i
+		m.file = nil
+		if m.api == nil {
+			m.api = httpapi.New(httpapi.Options{Backend: m, Updater: m})
+		}
+		api := m.api
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			f.mu.Lock()
 			defer f.mu.Unlock()
-			if at--; at == 0 && r.Method == http.MethodGet { // after a look nobody could know
-				f.elect(9)
-			} else if at == 0 {
-				defer f.elect(9)
-			} else if f.away > 0 && r.Method == http.MethodGet {
-				f.elect(f.away - 1)
+			electionAt--
+			if electionAt == 0 && r.Method == http.MethodGet {
+				// The election starts before a status query, because no client could know of one
+				// that starts right after it.
+				f.setElectionPolls(9)
+			} else if electionAt == 0 {
+				defer f.setElectionPolls(9)
+			} else if f.electionPolls > 0 && r.Method == http.MethodGet {
+				f.setElectionPolls(f.electionPolls - 1)
 			}
-			if at == 0 && lost {
+			if electionAt == 0 && loseResponse {
 				api.ServeHTTP(httptest.NewRecorder(), r)
 				panic(http.ErrAbortHandler)
 			}
@@ -97,50 +120,62 @@ func newFleet(t *testing.T, at int, lost bool) *fleet {
 		t.Cleanup(server.Close)
 		f.servers = append(f.servers, server.URL)
 		f.UpdateNodeInfo(func(n *httpapi.NodeInfo) {
-			n.Witnesses = append(n.Witnesses, adminapi.WitnessInfo{Name: name, API: server.URL, Version: "v0.2.0", Alive: true, Voter: true})
+			n.Witnesses = append(n.Witnesses, adminapi.WitnessInfo{
+				Name:    name,
+				API:     server.URL,
+				Version: "v0.2.0",
+				Alive:   true,
+				Voter:   true,
+			})
 		})
 	}
 	return f
 }
 
-// TestUpgradeThroughAnElection has one at each step of an upgrade.
+// TestUpgradeThroughAnElection checks that an upgrade succeeds with an election at each of its
+// requests.
 func TestUpgradeThroughAnElection(t *testing.T) {
 	for at := 1; at <= 20; at++ {
 		for _, lost := range []bool{false, true} {
-			f := newFleet(t, at, lost)
+			f := newUpgradeFixture(t, at, lost)
 			done, err := f.run(t.Context(), nil)
-			if err != nil || len(done) != 3 || len(f.installed) != 3 || at <= 4 && f.installed[2] != "w2" {
+			isComplete := err == nil && len(done) == 3 && len(f.installed) == 3
+			if !isComplete || (at <= 4 && f.installed[2] != "w2") {
 				t.Errorf("at request %d, answer lost %t: installed on %v: %v", at, lost, f.installed, err)
 			}
 		}
 	}
 }
 
-// TestUpgradeAgain: the run before was ended while w2 started its new version.
+// TestUpgradeAgain resumes an upgrade that was interrupted while w2 was starting its new version.
 func TestUpgradeAgain(t *testing.T) {
-	f := newFleet(t, 0, false)
+	f := newUpgradeFixture(t, 0, false)
 	f.UpdateNodeInfo(func(n *httpapi.NodeInfo) { n.Witnesses[1].Version = "v0.3.0" })
-	f.elect(1000)
-	f.patience = 0
+	f.setElectionPolls(1000)
+	f.retryTimeout = 0
 	for _, names := range [][]string{nil, {"w2"}} {
-		if _, err := f.run(t.Context(), names); err == nil || !strings.Contains(err.Error(), "run the command again to continue") || len(f.installed) > 0 {
+		_, err := f.run(t.Context(), names)
+		if err == nil || !strings.Contains(err.Error(), "run the command again to continue") || len(f.installed) > 0 {
 			t.Errorf("%v while w2 stays away: installed on %v: %v", names, f.installed, err)
 		}
 	}
-	f.elect(9)
-	f.patience = time.Minute
+	f.setElectionPolls(9)
+	f.retryTimeout = time.Minute
 	if _, err := f.run(t.Context(), nil); err != nil || !slices.Equal(f.installed, []string{"w1", "w3"}) {
 		t.Errorf("installed on %v: %v", f.installed, err)
 	}
 }
 
-// TestUpgradeGoneBack: whoever upgrades hears at once that a machine has gone back to its
-// old version, and not after the longest time that an upgrade may take.
-func TestUpgradeGoneBack(t *testing.T) {
-	u := &upgrade{version: "0.3.0"}
+// TestUpgradeDetectsRollback checks that a rollback to the old version is reported at once, and not
+// only after the timeout of the upgrade.
+func TestUpgradeDetectsRollback(t *testing.T) {
+	u := &rollingUpgrade{version: "0.3.0"}
 	status := func(version string, alive bool, protection health.Status) *adminapi.StatusBody {
 		s := &adminapi.StatusBody{WitnessHealth: health.Health{Status: protection}}
-		s.Witnesses = []adminapi.WitnessInfo{{Name: "w1", Version: "v0.2.0", Alive: true, Voter: true}, {Name: "w2", Version: version, Alive: alive, Voter: true}}
+		s.Witnesses = []adminapi.WitnessInfo{
+			{Name: "w1", Version: "v0.2.0", Alive: true, Voter: true},
+			{Name: "w2", Version: version, Alive: alive, Voter: true},
+		}
 		return s
 	}
 	for _, c := range []struct {
@@ -156,7 +191,7 @@ func TestUpgradeGoneBack(t *testing.T) {
 		{"it votes", status("v0.3.0", true, health.Protected), 5 * time.Minute, true, false},
 		{"it has gone back", status("v0.2.0", true, health.Protected), 5 * time.Minute, false, true},
 	} {
-		if done, err := u.outcome(c.s, "w2", c.ago); done != c.done || (err != nil) != c.back {
+		if done, err := u.checkUpgraded(c.s, "w2", c.ago); done != c.done || (err != nil) != c.back {
 			t.Errorf("%s: %t, %v", c.name, done, err)
 		}
 	}

@@ -11,9 +11,11 @@ import (
 	"github.com/quorate/quorate/witness/adminapi"
 )
 
-func (a *app) mapCommand() command {
+func (a *app) topologyCommand() command {
 	return command{
-		use: "topology", flags: a.showMap, short: "Show single points of failure, and draw the sites and dependencies",
+		use:   "topology",
+		flags: a.showTopology,
+		short: "Show single points of failure, and draw the sites and dependencies",
 		long: `List each component whose failure alone would stop the witnesses, a cluster, or the
 fencing of a host. The result is based only on what is in the configuration. With --svg,
 also write a diagram of the sites, witnesses, hosts, power, networks and dependencies.`,
@@ -21,12 +23,16 @@ also write a diagram of the sites, witnesses, hosts, power, networks and depende
 	}
 }
 
-func (a *app) showMap(c *cobra.Command) action {
-	name := c.Flags().String("cluster", "", "show only this cluster, its dependencies, and the clusters that depend on it")
-	site, file := c.Flags().String("site", "", "show only clusters with a member at this site"), c.Flags().String("svg", "", "write the diagram to this SVG file")
+// showTopology defines the flags of `witnessctl topology` and returns its action, which lists the
+// single points of failure and can write a diagram as SVG.
+func (a *app) showTopology(c *cobra.Command) action {
+	name := c.Flags().String("cluster", "",
+		"show only this cluster, its dependencies, and the clusters that depend on it")
+	site := c.Flags().String("site", "", "show only clusters with a member at this site")
+	file := c.Flags().String("svg", "", "write the diagram to this SVG file")
 	return func(ctx context.Context, _ []string) error {
 		var body adminapi.TopologyBody
-		if err := a.get(ctx, "/v1/topology", query("cluster", *name, "site", *site), &body); err != nil {
+		if err := a.get(ctx, "/v1/topology", buildQuery("cluster", *name, "site", *site), &body); err != nil {
 			return err
 		}
 		if *file != "" {
@@ -44,10 +50,12 @@ func (a *app) showMap(c *cobra.Command) action {
 				t.write(w)
 			}
 			if more := body.SinglePointsTotal - len(body.SinglePoints); more > 0 {
-				fmt.Fprintf(w, "%d more single points of failure are not shown. Use --cluster or --site to narrow the list\n", more)
+				fmt.Fprintf(w,
+					"%d more single points of failure are not shown. Use --cluster or --site to narrow the list\n",
+					more)
 			}
 			writeScenarios(w, body.Forecasts)
-			readOnlyNote(w, &body.Meta)
+			writeReadOnlyNote(w, &body.Meta)
 		})
 	}
 }

@@ -10,26 +10,35 @@ import (
 	"github.com/quorate/quorate/witness/adminapi"
 )
 
-func (a *app) checkMembers(ctx context.Context, _ []string) error {
+// checkPlacement runs `witness check`, which lists the single points of failure that several
+// witnesses share. It exits with ExitRefused if one failure could break the quorum.
+func (a *app) checkPlacement(ctx context.Context, _ []string) error {
 	var body adminapi.PlacementCheckBody
 	if err := a.get(ctx, "/v1/witnesses/check", nil, &body); err != nil {
 		return err
 	}
-	if err := a.print(body, func(w io.Writer) { writeMemberCheck(w, &body) }); err != nil {
+	if err := a.print(body, func(w io.Writer) { writePlacementCheck(w, &body) }); err != nil {
 		return err
 	}
 	for _, r := range body.Risks {
 		if r.Fatal {
-			return &exitError{ExitRefused, fmt.Errorf("a single failure could break the quorum and stop all failovers. See the risks marked with \"!!\"")}
+			return &exitError{
+				ExitRefused,
+				fmt.Errorf("a single failure could break the quorum and stop all failovers. " +
+					"See the risks marked with \"!!\""),
+			}
 		}
 	}
 	return nil
 }
 
-func writeMemberCheck(w io.Writer, body *adminapi.PlacementCheckBody) {
-	readOnlyNote(w, &body.Meta)
+// writePlacementCheck prints the state of the quorum, the round-trip times between the witnesses,
+// and the shared risks.
+func writePlacementCheck(w io.Writer, body *adminapi.PlacementCheckBody) {
+	writeReadOnlyNote(w, &body.Meta)
 	s := body.Quorum
-	fmt.Fprintf(w, "%d of %d voters are reachable. The quorum is %d, so %d more can fail.\n", s.Alive, s.Voters, s.Majority, max(s.FailureTolerance, 0))
+	fmt.Fprintf(w, "%d of %d voters are reachable. The quorum is %d, so %d more can fail.\n",
+		s.Alive, s.Voters, s.Majority, max(s.FailureTolerance, 0))
 	names := slices.Sorted(maps.Keys(body.RoundTrips))
 	t := &table{head: append([]string{"Round trip from"}, names...)}
 	for _, from := range names {

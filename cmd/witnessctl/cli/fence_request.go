@@ -1,0 +1,321 @@
+package cli
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quorate/quorate/internal/retry"
+	"github.com/quorate/quorate/witness/adminapi"
+	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/cluster"
+)
+
+// requestPowerAction returns the flag definition and the action of `fence off`, `fence on` or
+// `fence reboot`. op is "off", "on" or "reboot". An operation that cuts the power asks for
+// confirmation first.
+func (a *app) requestPowerAction(op string) func(*cobra.Command) action {
+	return func(c *cobra.Command) action {
+		options := addRequestFlags(c, 3*time.Minute)
+		request := api.FenceRequest{Op: op}
+		c.Flags().BoolVar(&request.DryRun, "dry-run", false, "show the result of each safety rule, and change nothing")
+		c.Flags().StringVar(&request.Requester, "requester", "",
+			"cluster node (host or member) on whose behalf you make the request. "+
+				"The request is refused unless this node runs the primary, "+
+				"or has the quorum vote in a corosync cluster")
+		startTimeout := c.Flags().Duration("start-timeout", 0,
+			"cancel the request if it has not started within this time (default 30s)")
+		var yes bool
+		cutsPower := op != "on"
+		if cutsPower {
+			c.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
+		}
+		return func(ctx context.Context, args []string) error {
+			if cutsPower && !yes && !request.DryRun {
+				if err := a.confirmPowerOff(ctx, args[0]); err != nil {
+					return err
+				}
+			}
+			request.Host = args[0]
+			request.By = a.by
+			request.Reason = a.reason
+			request.IdempotencyKey = options.idempotencyKey()
+			request.Override = options.override
+			request.Timeout = formatOptionalDuration(*startTimeout)
+			return a.submitRequest(ctx, options, "/v1/fences", request)
+		}
+	}
+}
+
+// writePreview prints the result of each safety rule in a dry run.
+func writePreview(w io.Writer, body *adminapi.RequestStatusBody) {
+	fmt.Fprintf(w, "dry run: %s\n", body.DryRunSummary)
+	t := &table{head: []string{"Rule", "Result", "Details"}}
+	for _, f := range body.Preview.Findings {
+		t.add(f.Rule, f.Verdict, f.Text)
+	}
+	t.write(w)
+}
+
+// respondToRequest approves, denies or cancels the pending request with the given number. verb is
+// "approve", "deny" or "cancel".
+func (a *app) respondToRequest(ctx context.Context, request, verb string) (*adminapi.RequestStatusBody, error) {
+	if _, err := strconv.ParseUint(request, 10, 64); err != nil {
+		return nil, errors.New("REQUEST must be a request number. Run `witnessctl events` to find the number")
+	}
+	var body adminapi.RequestStatusBody
+	return &body, a.send(ctx,
+		postCall(apiPath("requests", request, verb), api.ApprovalRequest{By: a.by, Reason: a.reason}), &body)
+}
+
+// approveRequest defines the flags of `fence approve` and returns its action, which approves a
+// request and by default waits for its result.
+func (a *app) approveRequest(c *cobra.Command) action {
+	var o requestOptions
+	o.addWaitFlags(c, 3*time.Minute)
+	return func(ctx context.Context, args []string) error {
+		body, err := a.respondToRequest(ctx, args[0], "approve")
+		switch {
+		case err != nil:
+			return err
+		case o.wait || body.Request.Status == cluster.StatusDone:
+			return a.awaitAndReportRequest(ctx, o.timeout, body)
+		}
+		return a.print(body, func(w io.Writer) {
+			fmt.Fprintf(w, "request %d was approved. Follow its progress with `witnessctl events --follow`\n",
+				body.Request.ID)
+		})
+	}
+}
+
+// closeRequest returns the action of `fence deny` or `fence cancel`, which ends a pending request.
+// verb is "deny" or "cancel".
+func (a *app) closeRequest(verb string) action {
+	return func(ctx context.Context, args []string) error {
+		body, err := a.respondToRequest(ctx, args[0], verb)
+		if err != nil {
+			return err
+		}
+		return a.print(body, func(w io.Writer) {
+			fmt.Fprintf(w, "request %d: %s\n", body.Request.ID, body.Request.Message)
+		})
+	}
+}
+
+// confirmPowerOff describes the effect of a power-off, and returns an error unless the operator
+// types the name of the host.
+func (a *app) confirmPowerOff(ctx context.Context, host string) error {
+	if !isTerminal(a.stdin) {
+		return fmt.Errorf("this command cuts the power of %s immediately. "+
+			"There is no terminal to ask for confirmation, so add --yes", host)
+	}
+	body, err := a.fetchFences(ctx, host)
+	if err != nil {
+		return err
+	}
+	usage := "The host runs no cluster member"
+	if h := body.Hosts[0]; h.Member != "" {
+		usage = fmt.Sprintf("The host runs member %s of cluster %s", h.Member, h.Cluster)
+	}
+	fmt.Fprintf(a.err,
+		"This cuts the power of %s immediately, without a shutdown. %s.\nType the name of the host to continue: ",
+		host, usage)
+	line, err := a.readLine()
+	if err != nil && line == "" {
+		return fmt.Errorf("the power-off was not confirmed, so nothing was changed. Cannot read the answer: %w", err)
+	}
+	if got := strings.TrimSpace(line); got != host {
+		return fmt.Errorf("the host name does not match, so nothing was changed. You typed %q instead of %q", got, host)
+	}
+	return nil
+}
+
+// confirmOff defines the flags of `fence confirm-off` and returns its action. The action records an
+// operator's statement that a host is off, which lets a blocked failover continue.
+func (a *app) confirmOff(c *cobra.Command) action {
+	o := &requestOptions{wait: true, timeout: time.Minute}
+	o.addKeyFlag(c)
+	return func(ctx context.Context, args []string) error {
+		return a.submitRequest(ctx, o, apiPath("hosts", args[0], "confirm-off"), map[string]string{
+			"by":     a.by,
+			"reason": a.reason,
+			"key":    o.idempotencyKey(),
+		})
+	}
+}
+
+// longPollTimeout is the longest time that a witness is asked to hold one poll open while it waits
+// for a change.
+const longPollTimeout = 20 * time.Second
+
+// requestOptions holds the flags that control how a request is sent and how long the command waits
+// for its result.
+type requestOptions struct {
+	// key is the idempotency key, or empty for a random one.
+	key string
+	// override has the IDs of the safety rules to override.
+	override []string
+	wait     bool
+	timeout  time.Duration
+}
+
+// addRequestFlags defines --key, --wait, --timeout and --override. timeout is the default of
+// --timeout.
+func addRequestFlags(c *cobra.Command, timeout time.Duration) *requestOptions {
+	o := &requestOptions{}
+	o.addKeyFlag(c)
+	o.addWaitFlags(c, timeout)
+	c.Flags().StringSliceVar(&o.override, "override", nil,
+		"IDs of the safety rules to override, as named in a refusal (recorded in the audit log)")
+	return o
+}
+
+func (o *requestOptions) addKeyFlag(c *cobra.Command) {
+	c.Flags().StringVar(&o.key, "key", "",
+		"idempotency key: a command that is repeated with the same key runs only once (default: a random key)")
+}
+
+func (o *requestOptions) addWaitFlags(c *cobra.Command, timeout time.Duration) {
+	c.Flags().BoolVar(&o.wait, "wait", true, "wait until the operation has finished")
+	c.Flags().DurationVar(&o.timeout, "timeout", timeout, "how long to wait for the result")
+}
+
+// idempotencyKey returns the key from --key, or a new random key on each call. The witnesses
+// execute requests with the same key only once.
+func (o *requestOptions) idempotencyKey() string {
+	if o.key != "" {
+		return o.key
+	}
+	return rand.Text()
+}
+
+// submitRequest posts a request, such as a power-off, and waits for its result unless it is a dry
+// run or
+// --wait is off.
+//
+// The request must contain an idempotency key. The key makes it safe to send the request to another
+// witness if the first one does not respond.
+func (a *app) submitRequest(ctx context.Context, options *requestOptions, target string, request any) error {
+	var body adminapi.RequestStatusBody
+	if err := a.send(ctx, postCall(target, request).asRepeatable(), &body); err != nil {
+		return err
+	}
+	if body.Preview != nil {
+		return a.print(body, func(out io.Writer) { writePreview(out, &body) })
+	}
+	if !options.wait && body.Request.Status != cluster.StatusAwaitingApproval {
+		return a.print(body, func(out io.Writer) {
+			fmt.Fprintf(out, "request %d was accepted. Follow it with `witnessctl events --follow`\n", body.Request.ID)
+		})
+	}
+	return a.awaitAndReportRequest(ctx, options.timeout, &body)
+}
+
+// awaitAndReportRequest waits for a request, prints its result, and returns the error that
+// determines the exit code.
+func (a *app) awaitAndReportRequest(
+	ctx context.Context, timeout time.Duration, body *adminapi.RequestStatusBody,
+) error {
+	if err := a.awaitRequest(ctx, timeout, body); err != nil {
+		return err
+	}
+	if err := a.print(body, func(out io.Writer) {
+		if body.Request.Status == cluster.StatusDone {
+			fmt.Fprintf(out, "done: %s\n", body.Request.Message)
+		}
+	}); err != nil {
+		return err
+	}
+	return requestOutcomeError(body, timeout)
+}
+
+// awaitRequest polls a request and updates body until the request has ended or needs an approval.
+// It also returns nil after the timeout, so the caller must check the status. If a witness fails,
+// the next one is polled.
+func (a *app) awaitRequest(ctx context.Context, timeout time.Duration, body *adminapi.RequestStatusBody) error {
+	until := time.Now().Add(timeout)
+	id := body.Request.ID
+	for body.Request.IsOpen() && body.Request.Status != cluster.StatusAwaitingApproval {
+		left := time.Until(until)
+		if left <= 0 {
+			return nil
+		}
+		wait := min(left, longPollTimeout)
+		var next adminapi.RequestStatusBody
+		err := a.send(ctx, apiCall{
+			method: http.MethodGet, path: apiPath("requests", fmt.Sprint(id)), isRepeatable: true, wait: wait,
+			query: url.Values{"wait": {wait.Round(time.Millisecond).String()}, "consistent": {"1"}},
+		}, &next)
+		switch {
+		case err == nil:
+			*body = next
+		case ctx.Err() != nil:
+			return fmt.Errorf("the command was interrupted, but request %d continues. "+
+				"Cancel it with `witnessctl fence cancel %[1]d` if it has not started, "+
+				"or follow it with `witnessctl events --follow`", id)
+		default:
+			// The Raft leader may be changing, so the poll is repeated soon.
+			retry.Sleep(ctx, min(left, time.Second))
+		}
+	}
+	return nil
+}
+
+// requestOutcomeError returns nil if a request is done, and otherwise an error with the exit code
+// for its status. A power action that has failed or is still running counts as unconfirmed, because
+// the state of the host is unknown.
+func requestOutcomeError(body *adminapi.RequestStatusBody, timeout time.Duration) error {
+	r := body.Request
+	failure := &api.Error{
+		Meta:           body.Meta,
+		RequestOutcome: body.RequestOutcome,
+		Rule:           r.Rule,
+		Message:        r.Message,
+		Request:        r.ID,
+		Explain:        body.Explain,
+	}
+	switch {
+	case r.Status == cluster.StatusDone:
+		return nil
+	case r.Status == cluster.StatusAwaitingApproval:
+		return &exitError{
+			ExitApprovalPending,
+			fmt.Errorf("request %d is waiting for approval, and nothing has been changed yet. "+
+				"A second user must run `witnessctl fence approve %d --by NAME --reason TEXT`", r.ID, r.ID),
+		}
+	case r.Status == cluster.StatusRefused:
+		failure.Code = api.CodeRefused
+	case r.Status == cluster.StatusFailed && r.Kind == cluster.RequestSwitchover:
+		failure.Code = api.CodeConflict
+	case r.Status == cluster.StatusFailed:
+		failure.Code = api.CodeUnconfirmed
+	default:
+		code := ExitError
+		if r.Kind != cluster.RequestSwitchover {
+			code = ExitUnconfirmed
+		}
+		return &exitError{
+			code,
+			fmt.Errorf("the %s of %s%s is still %s after %s. "+
+				"This command stopped waiting, but the request was not canceled. "+
+				"Follow the request with `witnessctl events --follow`", r.Kind, r.Host, r.Cluster, r.Status, timeout),
+		}
+	}
+	return &alreadyPrintedError{failure}
+}
+
+// alreadyPrintedError wraps an error whose JSON or YAML document is already on standard output. It
+// keeps a second document from being printed when the program exits.
+type alreadyPrintedError struct{ err error }
+
+func (r *alreadyPrintedError) Error() string { return r.err.Error() }
+func (r *alreadyPrintedError) Unwrap() error { return r.err }
