@@ -1,4 +1,4 @@
-// Command witnessctl asks and commands the witnesses of Quorate.
+// Command witnessctl is the command-line client for the Quorate witnesses.
 package main
 
 import "github.com/quorate/quorate/cmd/witnessctl/cli"
