@@ -13,7 +13,8 @@ func TestDocumentedCommandsExist(t *testing.T) { docs.CheckCommands(t, New("dev"
 
 func TestExampleFilesAreValid(t *testing.T) {
 	docs.CheckExamples(t, "witnessd", func(file string) error {
-		// This differs from LoadConfig only in not requiring the certificate that `witnessctl init` creates.
+		// This differs from LoadConfig only in not requiring the certificate that `witnessctl init`
+		// creates.
 		_, err := daemon.LoadRestoreConfig(file)
 		return err
 	})

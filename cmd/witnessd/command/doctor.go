@@ -10,8 +10,12 @@ import (
 	"github.com/quorate/quorate/witness/doctor"
 )
 
-func doctorCommand() *cobra.Command {
-	path, format := "", "text"
+// newDoctorCommand returns `witnessd doctor`, which checks this witness and its machine. An invalid
+// configuration is reported as a finding. If a check fails, the command returns
+// doctor.ErrProblemsFound after it has printed the report.
+func newDoctorCommand() *cobra.Command {
+	path := ""
+	format := "text"
 	c := &cobra.Command{
 		Use: "doctor", Short: "Check this witness and its machine for problems",
 		Long: `Check the configuration, disk, ports and clock of this witness, and its connections to
@@ -28,22 +32,23 @@ and 0 if there is only advice.
 				return fmt.Errorf("--output must be text or json, not %q", format)
 			}
 			cfg, err := daemon.LoadConfig(path)
-			m := &doctor.Machine{ConfigErr: err}
+			machine := &doctor.Machine{ConfigErr: err}
 			if err == nil {
+				// As root, the checks run again with the permissions of the data directory's owner.
 				if done, err := doctor.RerunAsOwner(c.Context(), cfg.DataDir, path, format, c.OutOrStdout()); done {
 					return err
 				}
-				m = cfg.DescribeMachine(c.Context())
+				machine = cfg.DescribeMachine(c.Context())
 			}
-			r := m.RunChecks(c.Context())
+			report := machine.RunChecks(c.Context())
 			if format == "json" {
-				if err := r.WriteJSON(c.OutOrStdout()); err != nil {
+				if err := report.WriteJSON(c.OutOrStdout()); err != nil {
 					return err
 				}
 			} else {
-				r.WriteText(escape.NewWriter(c.OutOrStdout(), escape.Lines))
+				report.WriteText(escape.NewWriter(c.OutOrStdout(), escape.Lines))
 			}
-			if r.FailureCount() > 0 {
+			if report.FailureCount() > 0 {
 				return doctor.ErrProblemsFound
 			}
 			return nil

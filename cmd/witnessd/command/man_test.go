@@ -1,7 +1,6 @@
 package command
 
 import (
-	"cmp"
 	"flag"
 	"os"
 	"path/filepath"
@@ -13,11 +12,14 @@ import (
 
 var manDir = flag.String("man", "", "write the manual pages to this folder")
 
-// TestManPages makes the manual pages; `make release` keeps them.
+// TestManPages generates the manual pages. `make release` passes -man to keep them.
 func TestManPages(t *testing.T) {
 	t.Setenv("QUORATE_SERVER", "")
 	t.Setenv("USER", "")
-	dir := cmp.Or(*manDir, t.TempDir())
+	dir := t.TempDir()
+	if *manDir != "" {
+		dir = *manDir
+	}
 	must.NoError(t, image.WriteManPages(New("dev"), "8", dir))
 	page, err := os.ReadFile(filepath.Join(dir, "witnessd.8"))
 	if err != nil || len(page) < 500 {

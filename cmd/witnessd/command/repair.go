@@ -20,7 +20,9 @@ type repairResult struct {
 	Message string `json:"message"`
 }
 
-// asRepairCommand completes a command that leaves a request in the data directory of a witness.
+// asRepairCommand adds the --config and --output flags to c, and makes c load the configuration,
+// call repair and print the resulting message. repair leaves a request in the data directory of the
+// witness. Its message is printed only if it returns no error.
 func asRepairCommand(c *cobra.Command, repair func(*daemon.Config) (message string, err error)) *cobra.Command {
 	path := c.Flags().StringP("config", "c", "/etc/quorate/witnessd.yaml", "path of the witness configuration file")
 	format := c.Flags().StringP("output", "o", "text", "output format: text or json")
@@ -46,7 +48,9 @@ func asRepairCommand(c *cobra.Command, repair func(*daemon.Config) (message stri
 	return c
 }
 
-func confirmMoveCommand() *cobra.Command {
+// newConfirmMoveCommand returns `witnessd confirm-move`, with which an operator confirms that the
+// witness on this machine is not a copy of one that still runs elsewhere.
+func newConfirmMoveCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "confirm-move",
 		Short: "Confirm that this witness has moved to this machine",
@@ -56,12 +60,20 @@ run the witness from now on. You do not need to stop the witness first.
 
 The witness votes again after the other witnesses have recorded the move. From then on
 they refuse the original and every other copy.`,
-		Example: "  witnessd confirm-move\n  witnessd confirm-move --config /etc/quorate/witnessd.yaml --by anna -o json",
+		Example: "  witnessd confirm-move\n" +
+			"  witnessd confirm-move --config /etc/quorate/witnessd.yaml --by anna -o json",
 	}
-	by := c.Flags().String("by", "", "name of the operator, for the audit log (default: the current user)")
-	force := c.Flags().Bool("force", false, "confirm the move even if the witness has not detected a new machine; takes effect when the witness next starts")
+	operatorName := c.Flags().String("by", "", "name of the operator, for the audit log (default: the current user)")
+	force := c.Flags().Bool("force", false, "confirm the move even if the witness has not detected a new machine; "+
+		"takes effect when the witness next starts")
 	return asRepairCommand(c, func(cfg *daemon.Config) (string, error) {
-		operator := cmp.Or(*by, os.Getenv("SUDO_USER"), os.Getenv("USER"))
+		operator := *operatorName
+		if operator == "" {
+			operator = os.Getenv("SUDO_USER")
+		}
+		if operator == "" {
+			operator = os.Getenv("USER")
+		}
 		if account, err := user.Current(); err == nil {
 			operator = cmp.Or(operator, account.Username)
 		}
@@ -71,7 +83,9 @@ they refuse the original and every other copy.`,
 	})
 }
 
-func skipEntryCommand() *cobra.Command {
+// newSkipEntryCommand returns `witnessd skip-entry`, which records or cancels this witness's
+// request to skip a Raft log entry that crashes the witnesses.
+func newSkipEntryCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "skip-entry --index INDEX --term TERM",
 		Short: "Skip a Raft log entry that crashes every witness",
@@ -89,9 +103,12 @@ ever applied it, so their states stay identical and no client has seen its resul
 	c.Flags().Uint64Var(&request.Index, "index", 0, "Raft index of the entry")
 	c.Flags().Uint64Var(&request.Term, "term", 0, "Raft term of the entry")
 	c.Flags().StringSliceVar(&request.LostWitnesses, "i-have-lost", nil,
-		"skip the entry without these permanently lost witnesses; safe only if they never ran a different Quorate version than the others")
-	cancel := c.Flags().Bool("cancel", false, "cancel the request to skip an entry, if the witnesses have not agreed on it yet")
-	force := c.Flags().Bool("force", false, "required if this witness has not crashed; the witness stops serving until the entry is skipped")
+		"skip the entry without these permanently lost witnesses; safe only if they never ran a different Quorate "+
+			"version than the others")
+	cancel := c.Flags().Bool("cancel", false,
+		"cancel the request to skip an entry, if the witnesses have not agreed on it yet")
+	force := c.Flags().Bool("force", false,
+		"required if this witness has not crashed; the witness stops serving until the entry is skipped")
 	c.MarkFlagsMutuallyExclusive("cancel", "index")
 	return asRepairCommand(c, func(cfg *daemon.Config) (string, error) {
 		if *cancel {
@@ -100,9 +117,11 @@ ever applied it, so their states stay identical and no client has seen its resul
 		if request.Index == 0 || request.Term == 0 {
 			return "", errors.New("nothing was changed. Set --index and --term to the values in the crash message")
 		}
-		if crashed, err := consensus.HasCrashed(cfg.DataDir); err != nil {
+		crashed, err := consensus.HasCrashed(cfg.DataDir)
+		if err != nil {
 			return "", err
-		} else if !crashed && !*force {
+		}
+		if !crashed && !*force {
 			return "", fmt.Errorf("nothing was changed, because %s has not crashed at a log entry. If other witnesses "+
 				"have crashed at entry %d, add --force. This witness then stops voting and serving clients until "+
 				"the entry is skipped", cfg.Name, request.Index)

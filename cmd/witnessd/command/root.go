@@ -11,7 +11,8 @@ import (
 	"github.com/quorate/quorate/witness/recovery/calendar"
 )
 
-// New returns the root command of witnessd.
+// New returns the root command of witnessd, which runs a witness, with all its subcommands. The
+// --version flag prints version, and the version of the time zone data.
 func New(version string) *cobra.Command {
 	var path string
 	tzVersion, tzOrigin := calendar.ZoneData()
@@ -38,7 +39,7 @@ clients to the new primary through DNS.`,
 		},
 	}
 	root.Flags().StringVarP(&path, "config", "c", "", "path of the witness configuration file")
-	root.AddCommand(restoreCommand(), recoverCommand(), doctorCommand(), setupCommand())
-	root.AddCommand(confirmMoveCommand(), skipEntryCommand())
+	root.AddCommand(newRestoreCommand(), newRecoverCommand(), newDoctorCommand(), newSetupCommand())
+	root.AddCommand(newConfirmMoveCommand(), newSkipEntryCommand())
 	return root
 }

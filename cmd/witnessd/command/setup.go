@@ -19,9 +19,10 @@ import (
 	"github.com/quorate/quorate/witness/membership/appliance"
 )
 
-// setupCommand serves the set-up page of an appliance. Its first process is small and
-// speaks no TLS; this program can all that already.
-func setupCommand() *cobra.Command {
+// newSetupCommand returns the hidden command `witnessd setup`, which serves the setup page of an
+// appliance. The page is part of witnessd because the appliance's init process is small and has no
+// TLS support. Init also runs the subcommands `restore` and `recover`.
+func newSetupCommand() *cobra.Command {
 	var listen string
 	c := &cobra.Command{
 		Use: "setup", Short: "Serve the setup page of a new appliance",
@@ -29,62 +30,75 @@ func setupCommand() *cobra.Command {
 The init process of the appliance starts this command. It works only on an appliance.`,
 		Example: "  witnessd setup", Args: cobra.NoArgs, Hidden: true,
 		RunE: func(c *cobra.Command, _ []string) error {
-			l, err := net.Listen("tcp", listen)
+			listener, err := net.Listen("tcp", listen)
 			if err != nil {
 				return err
 			}
-			return (&setup.Server{Machine: appliance.InitClient{Socket: settings.SetupSocket}, Bootstrap: foundHere, RestoreDir: settings.RestoreDir}).Serve(c.Context(), l)
+			server := &setup.Server{
+				Machine:    appliance.InitClient{Socket: settings.SetupSocket},
+				Bootstrap:  bootstrapWitnessCluster,
+				RestoreDir: settings.RestoreDir,
+			}
+			return server.Serve(c.Context(), listener)
 		},
 	}
 	c.Flags().StringVar(&listen, "listen", ":443", "address to listen on")
-	c.AddCommand(withoutShell(restoreHereCommand(), "the file restore/"+settings.ClockFile), withoutShell(recoverCommand(), "`clock:` in recover.yaml"))
+	restoreCommand := adaptToAppliance(newApplianceRestoreCommand(), "the file restore/"+settings.ClockFile)
+	recoverCommand := adaptToAppliance(newRecoverCommand(), "`clock:` in recover.yaml")
+	c.AddCommand(restoreCommand, recoverCommand)
 	return c
 }
 
-// foundHere has `witnessctl init` make a cluster, leaves the folder of the witness to
-// the first process, and returns that of its owner packed.
-func foundHere(ctx context.Context, s *settings.Settings, address string) ([]byte, error) {
-	owner := settings.BootstrapDir + ".owner"
-	for _, dir := range []string{settings.BootstrapDir, owner} {
+// bootstrapWitnessCluster runs `witnessctl init` to create a new witness cluster with this
+// appliance as its first witness. It leaves the witness's files in settings.BootstrapDir, for the
+// init process to install. It returns the operator's client files as a ZIP archive, and removes
+// them from the appliance.
+func bootstrapWitnessCluster(ctx context.Context, s *settings.Settings, address string) ([]byte, error) {
+	clientDir := settings.BootstrapDir + ".owner"
+	for _, dir := range []string{settings.BootstrapDir, clientDir} {
 		if err := os.RemoveAll(dir); err != nil {
 			return nil, err
 		}
 	}
-	args := []string{"init", "--name", s.Name, "--address", address, "--dir", settings.BootstrapDir, "--client", owner, "--no-start"}
+	args := []string{
+		"init", "--name", s.Name, "--address", address, "--dir", settings.BootstrapDir, "--client", clientDir,
+		"--no-start",
+	}
 	if s.Site != "" {
 		args = append(args, "--site", s.Site)
 	}
-	var said bytes.Buffer
-	if code := cli.Run(ctx, args, strings.NewReader(""), &said, &said); code != cli.ExitOK {
-		return nil, errors.Join(errors.New(said.String()), os.RemoveAll(owner))
+	var output bytes.Buffer
+	if code := cli.Run(ctx, args, strings.NewReader(""), &output, &output); code != cli.ExitOK {
+		return nil, errors.Join(errors.New(output.String()), os.RemoveAll(clientDir))
 	}
-	packed, err := pack(owner)
-	return packed, errors.Join(err, os.RemoveAll(owner))
+	archive, err := zipDirectory(clientDir)
+	return archive, errors.Join(err, os.RemoveAll(clientDir))
 }
 
-// pack returns the files of a folder as a ZIP file, which every computer opens.
-func pack(dir string) ([]byte, error) {
+// zipDirectory returns the files in dir as a ZIP archive, a format that every operating system can
+// open. dir must not contain subdirectories.
+func zipDirectory(dir string) ([]byte, error) {
 	files, err := os.ReadDir(dir)
 	if err != nil {
 		return nil, err
 	}
-	var b bytes.Buffer
-	w := zip.NewWriter(&b)
+	var buf bytes.Buffer
+	w := zip.NewWriter(&buf)
 	for _, f := range files {
 		raw, err := os.ReadFile(filepath.Join(dir, f.Name()))
 		if err != nil {
 			return nil, err
 		}
-		head := &zip.FileHeader{Name: f.Name(), Method: zip.Deflate, Modified: time.Now()}
-		head.SetMode(0o600)
-		to, err := w.CreateHeader(head)
+		header := &zip.FileHeader{Name: f.Name(), Method: zip.Deflate, Modified: time.Now()}
+		header.SetMode(0o600)
+		entry, err := w.CreateHeader(header)
 		if err != nil {
 			return nil, err
 		}
-		if _, err := to.Write(raw); err != nil {
+		if _, err := entry.Write(raw); err != nil {
 			return nil, err
 		}
 	}
 	err = w.Close()
-	return b.Bytes(), err
+	return buf.Bytes(), err
 }

@@ -17,70 +17,84 @@ import (
 	"github.com/quorate/quorate/witness/daemon"
 )
 
-// restoreHereCommand is `restore` for a machine that has no configuration yet.
-func restoreHereCommand() *cobra.Command {
+// newApplianceRestoreCommand returns `witnessd setup restore`. Unlike `witnessd restore`, it works
+// on a machine that has no configuration yet.
+func newApplianceRestoreCommand() *cobra.Command {
 	var first cli.FirstWitness
-	var from string
+	var backupDir string
 	c := &cobra.Command{
-		Use: "restore --name NAME --address ADDRESS", Short: "Create the configuration and Raft log of an appliance from a backup",
-		Example: "  witnessd setup restore --name w4 --address 10.0.1.11", Args: cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error { return restoreHere(c.OutOrStdout(), first, from) },
+		Use:     "restore --name NAME --address ADDRESS",
+		Short:   "Create the configuration and Raft log of an appliance from a backup",
+		Example: "  witnessd setup restore --name w4 --address 10.0.1.11",
+		Args:    cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			return restoreAppliance(c.OutOrStdout(), first, backupDir)
+		},
 	}
 	c.Flags().StringVar(&first.Name, "name", "", "name of the witness")
 	c.Flags().StringVar(&first.Address, "address", "", "IP address of the witness")
 	c.Flags().StringVar(&first.Site, "site", "", "site of the witness")
 	c.Flags().StringVar(&first.Dir, "dir", settings.BootstrapDir, "new directory for the witness configuration")
 	c.Flags().StringVar(&first.DataDir, "data", "/var/lib/quorate", "data directory for the Raft log")
-	c.Flags().StringVar(&from, "from", settings.RestoreDir, "directory that contains the backup and its key")
+	c.Flags().StringVar(&backupDir, "from", settings.RestoreDir, "directory that contains the backup and its key")
 	return c
 }
 
-func restoreHere(w io.Writer, first cli.FirstWitness, from string) error {
-	keys := filepath.Join(from, settings.WitnessKeysFile)
-	if _, err := os.Stat(keys); errors.Is(err, os.ErrNotExist) {
-		keys = ""
+// restoreAppliance restores the backup in backupDir as the first witness of a new witness cluster,
+// and writes the configuration of that witness. The backup must contain the CA, because the
+// appliance has to issue its own certificate. The file with the trusted witness keys is optional.
+func restoreAppliance(w io.Writer, first cli.FirstWitness, backupDir string) error {
+	witnessKeysPath := filepath.Join(backupDir, settings.WitnessKeysFile)
+	if _, err := os.Stat(witnessKeysPath); errors.Is(err, os.ErrNotExist) {
+		witnessKeysPath = ""
 	}
-	b, c, err := backup.DecryptFile(filepath.Join(from, settings.BackupFile), filepath.Join(from, settings.BackupKeyFile), keys)
+	header, content, err := backup.DecryptFile(filepath.Join(backupDir, settings.BackupFile),
+		filepath.Join(backupDir, settings.BackupKeyFile), witnessKeysPath)
 	if err != nil {
 		return err
 	}
-	if c.State.CA() == nil {
+	if content.State.CA() == nil {
 		return errors.New("cannot restore on an appliance because the backup contains no CA. " +
 			"The appliance needs the CA to issue its own certificate. " +
 			"Use `witnessd restore` on a machine with shell access")
 	}
-	first.Cluster = b.Cluster
-	file, err := first.WriteConfig()
+	first.Cluster = header.Cluster
+	configPath, err := first.WriteConfig()
 	if err != nil {
 		return err
 	}
-	cfg, err := daemon.LoadRestoreConfig(file)
+	cfg, err := daemon.LoadRestoreConfig(configPath)
 	if err != nil {
 		return err
 	}
-	if err := daemon.Restore(w, cfg, b, c, "the operator who set up "+first.Name, time.Now()); err != nil {
+	if err := daemon.Restore(w, cfg, header, content, "the operator who set up "+first.Name, time.Now()); err != nil {
 		return err
 	}
-	if len(c.Files) > 0 {
+	if len(content.Files) > 0 {
 		fmt.Fprintln(w, "This appliance does not use the DNSSEC key files in the backup. The old witnesses signed "+
 			"DNS zones with those keys, so check the DS records in the parent zones. See docs/guides/backup.md.")
 	}
-	_, err = first.WriteConfig() // now with the hints between witnesses, whose key has come
+	// Write the configuration again. It now enables gossip between the witnesses, because the
+	// restore has provided the key for that.
+	_, err = first.WriteConfig()
 	return err
 }
 
-// withoutShell lets a command speak to the owner of an appliance, who starts nothing himself,
-// and gives the time in a file.
-func withoutShell(c *cobra.Command, clock string) *cobra.Command {
-	run, words := c.RunE, strings.NewReplacer("--clock", clock, "Start witnessd on this machine. ", "")
+// adaptToAppliance rewrites the output and the errors of c for the operator of an appliance, which
+// has no shell. It replaces mentions of --clock with clockSource, the place where that operator
+// provides the time, and removes the instruction to start witnessd. The output is buffered, and is
+// discarded if the command fails.
+func adaptToAppliance(c *cobra.Command, clockSource string) *cobra.Command {
+	run := c.RunE
+	replacer := strings.NewReplacer("--clock", clockSource, "Start witnessd on this machine. ", "")
 	c.RunE = func(c *cobra.Command, args []string) error {
-		var said strings.Builder
+		var output strings.Builder
 		out := c.OutOrStdout()
-		c.SetOut(&said)
+		c.SetOut(&output)
 		if err := run(c, args); err != nil {
-			return errors.New(words.Replace(err.Error()))
+			return errors.New(replacer.Replace(err.Error()))
 		}
-		_, err := words.WriteString(out, said.String())
+		_, err := replacer.WriteString(out, output.String())
 		return err
 	}
 	return c
