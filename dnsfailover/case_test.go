@@ -11,7 +11,7 @@ import (
 	"github.com/miekg/dns"
 )
 
-// bench is the configuration that the table tests ask.
+// benchZones returns the zone configuration that most tests query.
 func benchZones() []ZoneSpec {
 	addr := netip.MustParseAddr
 	return []ZoneSpec{{
@@ -56,6 +56,7 @@ const subDS = "12345 13 2 49FD46E6C4B45C55D4AC49FD46E6C4B45C55D4AC49FD46E6C4B45C
 
 var longName = strings.Repeat(strings.Repeat("x", 60)+".", 3) + "example.test."
 
+// bigValues returns TXT values that are too large for a UDP reply.
 func bigValues() []string {
 	var values []string
 	for i := range 20 {
@@ -64,35 +65,39 @@ func bigValues() []string {
 	return values
 }
 
-func target(name, ip string) Target {
+func newTarget(name, ip string) Target {
 	return Target{Name: name, Addrs: []netip.Addr{netip.MustParseAddr(ip)}}
 }
 
+// benchCluster returns the cluster that most tests query. It has a primary, two replicas and one
+// idle member.
 func benchCluster() ClusterView {
-	primary := target("pg1", "10.0.0.1")
+	primary := newTarget("pg1", "10.0.0.1")
 	return ClusterView{
 		Name: "pg", Zone: "example.test", Epoch: 7, Primary: &primary, TTL: 5,
-		Replicas: []Target{target("pg2", "10.0.0.2"), target("pg3", "2001:db8::3")},
-		Members:  []Target{primary, target("pg2", "10.0.0.2"), target("pg3", "2001:db8::3"), target("pg4", "10.0.0.4")},
+		Replicas: []Target{newTarget("pg2", "10.0.0.2"), newTarget("pg3", "2001:db8::3")},
+		Members: []Target{
+			primary, newTarget("pg2", "10.0.0.2"), newTarget("pg3", "2001:db8::3"), newTarget("pg4", "10.0.0.4"),
+		},
 	}
 }
 
 const soa7 = "example.test. 7 IN SOA ns1.example.test. ops.example.test. 42 15 5 3600 7"
 
-// testCase is a question and the exact reply to it: records as text, the order
+// testCase is a question and the exact reply to it. Records are given as text, and their order
 // within a section does not matter.
 type testCase struct {
-	name, question string // question: "name type"
+	name, question string // question has the form "name type".
 	age            time.Duration
 	rcode          int
 	noAA           bool
 	answer         []string
 	ns             []string
 	extra          []string
-	ede            int // RFC 8914 code, 0 for none
+	ede            int // ede is the RFC 8914 code, or 0 for none.
 }
 
-func (c testCase) query(t testing.TB) *dns.Msg {
+func (c testCase) buildQuery(t testing.TB) *dns.Msg {
 	t.Helper()
 	name, typ, ok := strings.Cut(c.question, " ")
 	qtype, known := dns.StringToType[typ]
@@ -107,7 +112,9 @@ func (c testCase) query(t testing.TB) *dns.Msg {
 	return m
 }
 
-func (c testCase) check(t testing.TB, reply *dns.Msg) {
+// checkReply compares the response code, AA bit, sections and extended error of reply with the test
+// case.
+func (c testCase) checkReply(t testing.TB, reply *dns.Msg) {
 	t.Helper()
 	if got, want := dns.RcodeToString[reply.Rcode], dns.RcodeToString[c.rcode]; got != want {
 		t.Errorf("%s: rcode %s, want %s", c.question, got, want)
@@ -137,6 +144,7 @@ func (c testCase) check(t testing.TB, reply *dns.Msg) {
 	}
 }
 
+// checkSection compares the records of one section with the wanted records, in any order.
 func checkSection(t testing.TB, what string, got []dns.RR, want []string) {
 	t.Helper()
 	text := func(rr dns.RR) string { return strings.Join(strings.Fields(rr.String()), " ") }
@@ -165,15 +173,27 @@ var staticCases = []testCase{
 	},
 	{
 		name: "apex ns with glue of our own names only", question: "example.test. NS",
-		answer: []string{"example.test. 3600 NS ns1.example.test.", "example.test. 3600 NS ns2.example.test.", "example.test. 3600 NS ns.other.test."},
-		extra:  []string{"ns1.example.test. 3600 A 192.0.2.1", "ns1.example.test. 3600 AAAA 2001:db8::1", "ns2.example.test. 3600 A 192.0.2.2"},
+		answer: []string{
+			"example.test. 3600 NS ns1.example.test.",
+			"example.test. 3600 NS ns2.example.test.",
+			"example.test. 3600 NS ns.other.test.",
+		},
+		extra: []string{
+			"ns1.example.test. 3600 A 192.0.2.1",
+			"ns1.example.test. 3600 AAAA 2001:db8::1",
+			"ns2.example.test. 3600 A 192.0.2.2",
+		},
 	},
 	{
 		name: "mx with additional", question: "example.test. MX",
 		answer: []string{"example.test. 60 MX 10 mail.example.test.", "example.test. 60 MX 20 mx.other.test."},
 		extra:  []string{"mail.example.test. 60 A 192.0.2.25"},
 	},
-	{name: "name server address", question: "ns1.example.test. AAAA", answer: []string{"ns1.example.test. 3600 AAAA 2001:db8::1"}},
+	{
+		name:     "name server address",
+		question: "ns1.example.test. AAAA",
+		answer:   []string{"ns1.example.test. 3600 AAAA 2001:db8::1"},
+	},
 	{name: "apex nodata", question: "example.test. A", ns: []string{soa7}},
 	{name: "nodata", question: "mail.example.test. AAAA", ns: []string{soa7}},
 	{name: "unknown type nodata", question: "mail.example.test. TYPE4711", ns: []string{soa7}},
@@ -183,30 +203,68 @@ var staticCases = []testCase{
 	{name: "nxdomain any", question: "no.example.test. ANY", rcode: dns.RcodeNameError, ns: []string{soa7}},
 	{name: "empty non-terminal", question: "deep.example.test. A", ns: []string{soa7}},
 	{name: "empty non-terminal 2", question: "b.deep.example.test. ANY", ns: []string{soa7}},
-	{name: "below empty non-terminals", question: "a.b.deep.example.test. A", answer: []string{"a.b.deep.example.test. 60 A 192.0.2.9"}},
-	{name: "beside an empty non-terminal", question: "c.deep.example.test. A", rcode: dns.RcodeNameError, ns: []string{soa7}},
+	{
+		name:     "below empty non-terminals",
+		question: "a.b.deep.example.test. A",
+		answer:   []string{"a.b.deep.example.test. 60 A 192.0.2.9"},
+	},
+	{
+		name:     "beside an empty non-terminal",
+		question: "c.deep.example.test. A",
+		rcode:    dns.RcodeNameError,
+		ns:       []string{soa7},
+	},
 	{
 		name: "cname followed", question: "www.example.test. A",
 		answer: []string{"www.example.test. 60 CNAME web.example.test.", "web.example.test. 30 A 192.0.2.80"},
 	},
-	{name: "cname asked for", question: "www.example.test. CNAME", answer: []string{"www.example.test. 60 CNAME web.example.test."}},
+	{
+		name:     "cname asked for",
+		question: "www.example.test. CNAME",
+		answer:   []string{"www.example.test. 60 CNAME web.example.test."},
+	},
 	{
 		name: "cname to nodata", question: "www.example.test. AAAA",
 		answer: []string{"www.example.test. 60 CNAME web.example.test."}, ns: []string{soa7},
 	},
-	{name: "cname to elsewhere", question: "out.example.test. A", answer: []string{"out.example.test. 60 CNAME host.other.test."}},
+	{
+		name:     "cname to elsewhere",
+		question: "out.example.test. A",
+		answer:   []string{"out.example.test. 60 CNAME host.other.test."},
+	},
 	{
 		name: "cname to nothing", question: "dangling.example.test. A", rcode: dns.RcodeNameError,
 		answer: []string{"dangling.example.test. 60 CNAME missing.example.test."}, ns: []string{soa7},
 	},
 	{name: "wildcard", question: "x.wild.example.test. A", answer: []string{"x.wild.example.test. 60 A 192.0.2.77"}},
-	{name: "wildcard, two labels", question: "y.x.wild.example.test. A", answer: []string{"y.x.wild.example.test. 60 A 192.0.2.77"}},
+	{
+		name:     "wildcard, two labels",
+		question: "y.x.wild.example.test. A",
+		answer:   []string{"y.x.wild.example.test. 60 A 192.0.2.77"},
+	},
 	{name: "wildcard nodata", question: "x.wild.example.test. TXT", ns: []string{soa7}},
 	{name: "wildcard does not cover an existing name", question: "known.wild.example.test. A", ns: []string{soa7}},
-	{name: "wildcard does not reach below an existing name", question: "x.known.wild.example.test. A", rcode: dns.RcodeNameError, ns: []string{soa7}},
-	{name: "wildcard itself", question: "*.wild.example.test. A", answer: []string{"*.wild.example.test. 60 A 192.0.2.77"}},
-	{name: "unknown type", question: "odd.example.test. TYPE65400", answer: []string{`odd.example.test. 60 IN TYPE65400 \# 3 010203`}},
-	{name: "any is one set", question: "mail.example.test. ANY", answer: []string{"mail.example.test. 60 A 192.0.2.25"}},
+	{
+		name:     "wildcard does not reach below an existing name",
+		question: "x.known.wild.example.test. A",
+		rcode:    dns.RcodeNameError,
+		ns:       []string{soa7},
+	},
+	{
+		name:     "wildcard itself",
+		question: "*.wild.example.test. A",
+		answer:   []string{"*.wild.example.test. 60 A 192.0.2.77"},
+	},
+	{
+		name:     "unknown type",
+		question: "odd.example.test. TYPE65400",
+		answer:   []string{`odd.example.test. 60 IN TYPE65400 \# 3 010203`},
+	},
+	{
+		name:     "any is one set",
+		question: "mail.example.test. ANY",
+		answer:   []string{"mail.example.test. 60 A 192.0.2.25"},
+	},
 	{name: "case comes back", question: "MaIl.ExAmPlE.tEsT. A", answer: []string{"MaIl.ExAmPlE.tEsT. 60 A 192.0.2.25"}},
 	{name: "out of zone", question: "other.test. A", rcode: dns.RcodeRefused, noAA: true, ede: 20},
 	{name: "parent of the zone", question: "test. SOA", rcode: dns.RcodeRefused, noAA: true, ede: 20},
@@ -220,54 +278,108 @@ var staticCases = []testCase{
 	},
 }
 
-// The referral to sub.example.test.
+// These records are the referral to sub.example.test.
 var (
 	subNS   = []string{"sub.example.test. 60 NS ns.sub.example.test.", "sub.example.test. 60 NS ns.other.test."}
 	subGlue = []string{"ns.sub.example.test. 60 A 192.0.2.53"}
 )
 
-// exitCases are names that the zone gives away.
-var exitCases = []testCase{
+// redirectCases query names that are delegated or lie below a DNAME.
+var redirectCases = []testCase{
 	{name: "delegation", question: "www.sub.example.test. A", noAA: true, ns: subNS, extra: subGlue},
 	{name: "delegation itself", question: "sub.example.test. NS", noAA: true, ns: subNS, extra: subGlue},
 	{name: "glue is no answer", question: "ns.sub.example.test. A", noAA: true, ns: subNS, extra: subGlue},
-	{name: "ds is the parent's", question: "sub.example.test. DS", answer: []string{"sub.example.test. 60 DS " + subDS}},
+	{
+		name:     "ds is the parent's",
+		question: "sub.example.test. DS",
+		answer:   []string{"sub.example.test. 60 DS " + subDS},
+	},
 	{name: "no ds", question: "far.wild.example.test. DS", ns: []string{soa7}},
-	{name: "delegation beside a wildcard", question: "x.far.wild.example.test. A", noAA: true, ns: []string{"far.wild.example.test. 60 NS ns.other.test."}},
-	{name: "alias into a delegation", question: "insub.example.test. A", answer: []string{"insub.example.test. 60 CNAME www.sub.example.test."}, ns: subNS, extra: subGlue},
+	{
+		name:     "delegation beside a wildcard",
+		question: "x.far.wild.example.test. A",
+		noAA:     true,
+		ns:       []string{"far.wild.example.test. 60 NS ns.other.test."},
+	},
+	{
+		name:     "alias into a delegation",
+		question: "insub.example.test. A",
+		answer:   []string{"insub.example.test. 60 CNAME www.sub.example.test."},
+		ns:       subNS,
+		extra:    subGlue,
+	},
 	{
 		name: "dname", question: "a.b.old.example.test. A",
-		answer: []string{"old.example.test. 60 DNAME deep.example.test.", "a.b.old.example.test. 60 CNAME a.b.deep.example.test.", "a.b.deep.example.test. 60 A 192.0.2.9"},
+		answer: []string{
+			"old.example.test. 60 DNAME deep.example.test.",
+			"a.b.old.example.test. 60 CNAME a.b.deep.example.test.",
+			"a.b.deep.example.test. 60 A 192.0.2.9",
+		},
 	},
 	{
 		name: "dname to nothing", question: "x.old.example.test. A", rcode: dns.RcodeNameError, ns: []string{soa7},
-		answer: []string{"old.example.test. 60 DNAME deep.example.test.", "x.old.example.test. 60 CNAME x.deep.example.test."},
+		answer: []string{
+			"old.example.test. 60 DNAME deep.example.test.",
+			"x.old.example.test. 60 CNAME x.deep.example.test.",
+		},
 	},
 	{
 		name: "dname, cname asked for", question: "a.b.old.example.test. CNAME",
-		answer: []string{"old.example.test. 60 DNAME deep.example.test.", "a.b.old.example.test. 60 CNAME a.b.deep.example.test."},
+		answer: []string{
+			"old.example.test. 60 DNAME deep.example.test.",
+			"a.b.old.example.test. 60 CNAME a.b.deep.example.test.",
+		},
 	},
 	{
 		name: "dname elsewhere", question: "www.elsewhere.example.test. A",
-		answer: []string{"elsewhere.example.test. 60 DNAME other.test.", "www.elsewhere.example.test. 60 CNAME www.other.test."},
+		answer: []string{
+			"elsewhere.example.test. 60 DNAME other.test.",
+			"www.elsewhere.example.test. 60 CNAME www.other.test.",
+		},
 	},
-	{name: "the dname's own name", question: "old.example.test. TXT", answer: []string{`old.example.test. 60 TXT "moved"`}},
-	{name: "the dname's own name, nodata", question: "old.example.test. A", ns: []string{soa7}},
-	{name: "dname asked for", question: "old.example.test. DNAME", answer: []string{"old.example.test. 60 DNAME deep.example.test."}},
 	{
-		name: "dname, the name gets too long", question: longLabel + ".stretch.example.test. A", rcode: dns.RcodeYXDomain,
-		answer: []string{"stretch.example.test. 60 DNAME " + longName},
+		name:     "the dname's own name",
+		question: "old.example.test. TXT",
+		answer:   []string{`old.example.test. 60 TXT "moved"`},
+	},
+	{name: "the dname's own name, nodata", question: "old.example.test. A", ns: []string{soa7}},
+	{
+		name:     "dname asked for",
+		question: "old.example.test. DNAME",
+		answer:   []string{"old.example.test. 60 DNAME deep.example.test."},
+	},
+	{
+		name:     "dname, the name gets too long",
+		question: longLabel + ".stretch.example.test. A",
+		rcode:    dns.RcodeYXDomain,
+		answer:   []string{"stretch.example.test. 60 DNAME " + longName},
 	},
 }
 
 var longLabel = strings.Repeat("y", 63)
 
 var managedCases = []testCase{
-	{name: "primary", question: "primary.pg.example.test. A", answer: []string{"primary.pg.example.test. 5 A 10.0.0.1"}},
+	{
+		name:     "primary",
+		question: "primary.pg.example.test. A",
+		answer:   []string{"primary.pg.example.test. 5 A 10.0.0.1"},
+	},
 	{name: "primary has no IPv6", question: "primary.pg.example.test. AAAA", ns: []string{soa7}},
-	{name: "epoch", question: "primary.pg.example.test. TXT", answer: []string{`primary.pg.example.test. 5 TXT "epoch=7 primary=pg1"`}},
-	{name: "replicas", question: "replica.pg.example.test. A", answer: []string{"replica.pg.example.test. 5 A 10.0.0.2"}},
-	{name: "replicas IPv6", question: "replica.pg.example.test. AAAA", answer: []string{"replica.pg.example.test. 5 AAAA 2001:db8::3"}},
+	{
+		name:     "epoch",
+		question: "primary.pg.example.test. TXT",
+		answer:   []string{`primary.pg.example.test. 5 TXT "epoch=7 primary=pg1"`},
+	},
+	{
+		name:     "replicas",
+		question: "replica.pg.example.test. A",
+		answer:   []string{"replica.pg.example.test. 5 A 10.0.0.2"},
+	},
+	{
+		name:     "replicas IPv6",
+		question: "replica.pg.example.test. AAAA",
+		answer:   []string{"replica.pg.example.test. 5 AAAA 2001:db8::3"},
+	},
 	{name: "member", question: "pg4.pg.example.test. A", answer: []string{"pg4.pg.example.test. 5 A 10.0.0.4"}},
 	{name: "cluster is an empty non-terminal", question: "pg.example.test. A", ns: []string{soa7}},
 	{name: "no such member", question: "pg9.pg.example.test. A", rcode: dns.RcodeNameError, ns: []string{soa7}},
@@ -292,29 +404,80 @@ var managedCases = []testCase{
 		name: "a short loss of contact is noted", question: "primary.pg.example.test. A", age: 5 * time.Second,
 		answer: []string{"primary.pg.example.test. 5 A 10.0.0.1"}, ede: 3,
 	},
-	{name: "stale", question: "primary.pg.example.test. A", age: 11 * time.Second, rcode: dns.RcodeServerFailure, noAA: true, ede: 22},
-	{name: "stale, other type", question: "primary.pg.example.test. AAAA", age: 11 * time.Second, rcode: dns.RcodeServerFailure, noAA: true, ede: 22},
-	{name: "stale, type without a set", question: "primary.pg.example.test. MX", age: 11 * time.Second, rcode: dns.RcodeServerFailure, noAA: true, ede: 22},
-	{name: "stale, any", question: "primary.pg.example.test. ANY", age: 11 * time.Second, rcode: dns.RcodeServerFailure, noAA: true, ede: 22},
-	{name: "stale, behind an alias", question: "db.example.test. A", age: 11 * time.Second, rcode: dns.RcodeServerFailure, noAA: true, ede: 22},
-	{name: "stale: what does not exist is unknown", question: "pg9.pg.example.test. A", age: 11 * time.Second, rcode: dns.RcodeServerFailure, noAA: true, ede: 22},
-	{name: "never in contact", question: "replica.pg.example.test. A", age: 1<<63 - 1, rcode: dns.RcodeServerFailure, noAA: true, ede: 22},
+	{
+		name:     "stale",
+		question: "primary.pg.example.test. A",
+		age:      11 * time.Second,
+		rcode:    dns.RcodeServerFailure,
+		noAA:     true,
+		ede:      22,
+	},
+	{
+		name:     "stale, other type",
+		question: "primary.pg.example.test. AAAA",
+		age:      11 * time.Second,
+		rcode:    dns.RcodeServerFailure,
+		noAA:     true,
+		ede:      22,
+	},
+	{
+		name:     "stale, type without a set",
+		question: "primary.pg.example.test. MX",
+		age:      11 * time.Second,
+		rcode:    dns.RcodeServerFailure,
+		noAA:     true,
+		ede:      22,
+	},
+	{
+		name:     "stale, any",
+		question: "primary.pg.example.test. ANY",
+		age:      11 * time.Second,
+		rcode:    dns.RcodeServerFailure,
+		noAA:     true,
+		ede:      22,
+	},
+	{
+		name:     "stale, behind an alias",
+		question: "db.example.test. A",
+		age:      11 * time.Second,
+		rcode:    dns.RcodeServerFailure,
+		noAA:     true,
+		ede:      22,
+	},
+	{
+		name:     "stale: what does not exist is unknown",
+		question: "pg9.pg.example.test. A",
+		age:      11 * time.Second,
+		rcode:    dns.RcodeServerFailure,
+		noAA:     true,
+		ede:      22,
+	},
+	{
+		name:     "never in contact",
+		question: "replica.pg.example.test. A",
+		age:      1<<63 - 1,
+		rcode:    dns.RcodeServerFailure,
+		noAA:     true,
+		ede:      22,
+	},
 }
 
-func (z *zoneIndex) records() []dns.RR { return slices.Collect(z.transferred()) }
+func (z *zoneIndex) collectRecords() []dns.RR { return slices.Collect(z.transferRecords()) }
 
-func (z *zoneIndex) names() map[string]*node {
+// nodesByName compiles and returns all nodes of the zone.
+func (z *zoneIndex) nodesByName() map[string]*node {
 	out := map[string]*node{}
-	for n := range z.all() {
-		out[n.name] = z.node(n.name)
+	for n := range z.allNodes() {
+		out[n.name] = z.nodeByName(n.name)
 	}
 	return out
 }
 
-func (ix *index) names() map[string]*node {
+// nodesByName returns the nodes of all zones, except for those that a more specific zone hides.
+func (ix *index) nodesByName() map[string]*node {
 	out := map[string]*node{}
 	for _, z := range ix.zones {
-		for name, n := range z.names() {
+		for name, n := range z.nodesByName() {
 			if ix.zoneOf(name) == z {
 				out[name] = n
 			}

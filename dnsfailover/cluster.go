@@ -11,7 +11,8 @@ import (
 	"github.com/miekg/dns"
 )
 
-// The labels below a cluster's name that are roles: no member may use them.
+// These are the values of RRset.Role. The first two are also labels below a cluster's name, so no
+// member may use them as its name.
 const (
 	rolePrimary = "primary"
 	roleReplica = "replica"
@@ -24,8 +25,8 @@ const (
 	defaultPort    = 5432
 )
 
-// targets yields every target that the view of a cluster mentions.
-func (c *ClusterView) targets() iter.Seq[*Target] {
+// allTargets yields every target that the cluster's view mentions. A host can occur more than once.
+func (c *ClusterView) allTargets() iter.Seq[*Target] {
 	return func(yield func(*Target) bool) {
 		for _, t := range []*Target{c.Primary, c.LastPrimary} {
 			if t != nil && !yield(t) {
@@ -42,65 +43,82 @@ func (c *ClusterView) targets() iter.Seq[*Target] {
 	}
 }
 
-// clusterBuild makes the records of one cluster.
-type clusterBuild struct {
-	c      *ClusterView
+// clusterBuilder builds the DNS records of one cluster. A target is fenced if its host is powered
+// off, or is about to be. No record may name a fenced target, because clients would be sent to a
+// former primary or a dead host.
+type clusterBuilder struct {
+	view   *ClusterView
 	zone   *Zone
-	origin string          // <cluster>.<zone>
-	banned addrSet         // addresses of fenced targets of all clusters
-	fenced map[string]bool // by target name: one that is fenced anywhere is fenced
-	named  map[string]bool // targets that have a name of their own
-	faults []error
+	origin string  // origin is <cluster>.<zone>.
+	banned addrSet // banned holds the addresses of fenced targets of all clusters.
+	// fenced holds the names of the targets that any list of the view marks as fenced.
+	fenced  map[string]bool
+	hasName map[string]bool // hasName holds the targets that have a DNS name of their own.
+	errs    []error
 }
 
-func (b *clusterBuild) build() []RRset {
+// buildSets returns all record sets of the cluster: those of the members, of the primary role and
+// of the replica role. The primary's name also gets a TXT record with the epoch, which counts
+// promotions. Configuration errors are collected in b.errs.
+func (b *clusterBuilder) buildSets() []RRset {
 	b.fenced = make(map[string]bool)
-	for t := range b.c.targets() {
+	for t := range b.view.allTargets() {
 		if t.Fenced {
-			b.fenced[fold(t.Name)] = true
+			b.fenced[foldCase(t.Name)] = true
 		}
 	}
-	primaryPolicy := b.policy(rolePrimary, b.c.PrimaryPolicy)
-	replicaPolicy := b.policy(roleReplica, b.c.ReplicaPolicy)
-	sets := b.members(primaryPolicy)
-	of := len(sets)
+	primaryPolicy := b.sanitizePolicy(rolePrimary, b.view.PrimaryPolicy)
+	replicaPolicy := b.sanitizePolicy(roleReplica, b.view.ReplicaPolicy)
+	sets := b.memberSets(primaryPolicy)
+	roleStart := len(sets)
 
-	primary := b.alive(append(listOf(b.c.Primary), b.c.Primaries...))
-	txt := fmt.Sprintf("epoch=%d primary=", b.c.Epoch)
+	primary := b.unfencedTargets(append(listOf(b.view.Primary), b.view.Primaries...))
+	txt := fmt.Sprintf("epoch=%d primary=", b.view.Epoch)
 	for i, t := range primary {
 		if i > 0 {
 			txt += ","
 		}
 		txt += t.Name
 	}
-	sets = append(sets, b.role(rolePrimary, primary, b.alive(listOf(b.c.LastPrimary)), primaryPolicy)...)
-	holder := b.set(rolePrimary+"."+b.origin, dns.TypeTXT, rolePrimary, primaryPolicy)
-	holder.Values = []string{quoted(txt)}
-	sets = append(sets, holder)
-	sets = b.further(sets, rolePrimary, primary, b.alive(listOf(b.c.LastPrimary)), primaryPolicy)
-	sets = b.vacant(sets, of, rolePrimary, primaryPolicy)
-	of = len(sets)
+	lastPrimary := b.unfencedTargets(listOf(b.view.LastPrimary))
+	sets = append(sets, b.roleSets(rolePrimary, primary, lastPrimary, primaryPolicy)...)
+	epochTXT := b.newSet(rolePrimary+"."+b.origin, dns.TypeTXT, rolePrimary, primaryPolicy)
+	epochTXT.Values = []string{quoteText(txt)}
+	sets = append(sets, epochTXT)
+	sets = b.addExtraRecords(sets, rolePrimary, primary, lastPrimary, primaryPolicy)
+	sets = b.aliasVacantRole(sets, roleStart, rolePrimary, primaryPolicy)
+	roleStart = len(sets)
 
-	replicas, last := b.alive(b.c.Replicas), b.alive(b.c.LastReplicas)
-	if b.c.Primary != nil { // the holder may still be listed as what it was
-		holds := func(t Target) bool { return fold(t.Name) == fold(b.c.Primary.Name) }
-		replicas, last = slices.DeleteFunc(replicas, holds), slices.DeleteFunc(last, holds)
+	replicas, last := b.unfencedTargets(b.view.Replicas), b.unfencedTargets(b.view.LastReplicas)
+	if b.view.Primary != nil { // A new primary may still be listed as a replica.
+		isPrimary := func(t Target) bool { return foldCase(t.Name) == foldCase(b.view.Primary.Name) }
+		replicas, last = slices.DeleteFunc(replicas, isPrimary), slices.DeleteFunc(last, isPrimary)
 	}
-	sets = append(sets, b.role(roleReplica, replicas, last, replicaPolicy)...)
-	sets = b.further(sets, roleReplica, replicas, last, replicaPolicy)
-	return b.vacant(sets, of, roleReplica, replicaPolicy)
+	sets = append(sets, b.roleSets(roleReplica, replicas, last, replicaPolicy)...)
+	sets = b.addExtraRecords(sets, roleReplica, replicas, last, replicaPolicy)
+	return b.aliasVacantRole(sets, roleStart, roleReplica, replicaPolicy)
 }
 
-// vacant makes the name of a role that nobody has an alias of a name without addresses. It means the same as an empty
-// answer, but has a TTL that everybody reads: c-ares before 1.35, which PgBouncer uses, keeps an answer without any
-// record for an hour, and asks nobody in that time. The sets of the role begin at from.
-func (b *clusterBuild) vacant(sets []RRset, from int, role string, p RolePolicy) []RRset {
+// aliasVacantRole turns the name of a role without addresses into a CNAME for
+// none.<role>.<cluster>, and moves the name's sets there. The role's sets start at position from.
+// It changes nothing if the role has addresses, if a policy requires another answer, or if the
+// alias target is in use.
+//
+// The CNAME means the same as an empty answer, but it has a TTL that every client reads. Before
+// version 1.35, c-ares (which PgBouncer uses) caches an answer without records for an hour, and
+// sends no query during that time.
+func (b *clusterBuilder) aliasVacantRole(sets []RRset, from int, role string, policy RolePolicy) []RRset {
 	owner := role + "." + b.origin
 	target := "none." + owner
-	if p.WhenStale == PolicyFixed || slices.ContainsFunc(sets[from:], func(rs RRset) bool {
-		address := rs.Type == dns.TypeA || rs.Type == dns.TypeAAAA
-		return rs.Name == target || rs.Name == owner && address && (len(rs.Values) > 0 || rs.WhenEmpty != PolicyNoData)
-	}) {
+	preventsAlias := func(rs RRset) bool {
+		if rs.Name == target {
+			return true
+		}
+		isAddressSet := rs.Type == dns.TypeA || rs.Type == dns.TypeAAAA
+		answersNoData := len(rs.Values) == 0 && rs.WhenEmpty == PolicyNoData
+		return rs.Name == owner && isAddressSet && !answersNoData
+	}
+	if policy.WhenStale == PolicyFixed || slices.ContainsFunc(sets[from:], preventsAlias) {
 		return sets
 	}
 	for i := from; i < len(sets); i++ {
@@ -108,98 +126,111 @@ func (b *clusterBuild) vacant(sets []RRset, from int, role string, p RolePolicy)
 			sets[i].Name = target
 		}
 	}
-	alias := b.set(owner, dns.TypeCNAME, role, p)
+	alias := b.newSet(owner, dns.TypeCNAME, role, policy)
 	alias.Values = []string{target}
 	return append(sets, alias)
 }
 
-// policy returns p without what cannot be followed.
-func (b *clusterBuild) policy(role string, p RolePolicy) RolePolicy {
-	for i, value := range []*Policy{&p.WhenEmpty, &p.WhenStale} {
+// sanitizePolicy returns policy with each unusable setting reset to its default, and records an
+// error for each. A setting is unusable if its value is unknown, or if it is fixed and there is no
+// fallback address.
+func (b *clusterBuilder) sanitizePolicy(role string, policy RolePolicy) RolePolicy {
+	for i, value := range []*Policy{&policy.WhenEmpty, &policy.WhenStale} {
 		field := [...]string{"when_empty", "when_stale"}[i]
-		if !value.known() {
-			b.faults = append(b.faults, fmt.Errorf("cluster %q: `%s` has the unknown value %q. The DNS name of the %s uses the default policy instead", b.c.Name, field, *value, role))
+		if !value.isKnown() {
+			b.errs = append(b.errs, fmt.Errorf("cluster %q: `%s` has the unknown value %q. "+
+				"The DNS name of the %s uses the default policy instead", b.view.Name, field, *value, role))
 			*value = ""
 		}
-		if *value == PolicyFixed && len(p.Fallback) == 0 {
-			b.faults = append(b.faults, fmt.Errorf("cluster %q: `%s` is `fixed`, but no fixed address is set. "+
-				"The DNS name of the %s uses the default policy instead", b.c.Name, field, role))
+		if *value == PolicyFixed && len(policy.Fallback) == 0 {
+			b.errs = append(b.errs, fmt.Errorf("cluster %q: `%s` is `fixed`, but no fixed address is set. "+
+				"The DNS name of the %s uses the default policy instead", b.view.Name, field, role))
 			*value = ""
 		}
 	}
-	return p
+	return policy
 }
 
-// members makes one name for each member, and for a holder or replica that is not
-// listed as one. A fenced member keeps its name, without addresses.
-func (b *clusterBuild) members(primary RolePolicy) []RRset {
-	sets := make([]RRset, 0, 2*len(b.c.Members)+9) // with room for the roles
-	b.named = make(map[string]bool)
+// memberSets returns the address sets of each member's own name, including a primary or replica
+// that is not listed as a member. A fenced member keeps its name, but without addresses. The names
+// use the TTL and the staleness settings of the primary's policy.
+func (b *clusterBuilder) memberSets(primary RolePolicy) []RRset {
+	sets := make([]RRset, 0, 2*len(b.view.Members)+9) // The extra capacity is for the sets of the roles.
+	b.hasName = make(map[string]bool)
 	policy := RolePolicy{TTL: primary.TTL, WhenStale: primary.WhenStale, MaxStale: primary.MaxStale}
 	if policy.WhenStale == PolicyFixed {
-		policy.WhenStale = PolicyServFail // a fallback is no address of this member
+		policy.WhenStale = PolicyServFail // A fallback address does not belong to this member.
 	}
-	for t := range b.c.targets() {
-		label := fold(t.Name)
-		if b.named[label] {
+	for t := range b.view.allTargets() {
+		label := foldCase(t.Name)
+		if b.hasName[label] {
 			continue
 		}
 		owner := label + "." + b.origin
-		err := cmp.Or(checkLabel(label), checkName(owner, false))
+		err := checkLabel(label)
+		if err == nil {
+			err = checkName(owner, false)
+		}
 		if label == rolePrimary || label == roleReplica || strings.HasPrefix(label, "_") {
 			err = fmt.Errorf("the name %q is reserved for the DNS names that Quorate generates", label)
 		}
 		if err != nil {
-			b.faults = append(b.faults, fmt.Errorf("cluster %q: member %q gets no DNS name: %w", b.c.Name, t.Name, err))
+			b.errs = append(b.errs, fmt.Errorf("cluster %q: member %q gets no DNS name: %w", b.view.Name, t.Name, err))
 			continue
 		}
-		b.named[label] = true
-		sets = append(sets, b.addresses(owner, roleMember, b.alive([]Target{*t}), policy)...)
+		b.hasName[label] = true
+		sets = append(sets, b.addressSets(owner, roleMember, b.unfencedTargets([]Target{*t}), policy)...)
 	}
 	return sets
 }
 
-// role makes the address and SRV records of one role.
-func (b *clusterBuild) role(role string, now, last []Target, p RolePolicy) []RRset {
-	homeless := func(t Target) bool { return len(t.Addrs) == 0 }
-	now, last = slices.DeleteFunc(slices.Clone(now), homeless), slices.DeleteFunc(slices.Clone(last), homeless)
-	if len(now) == 0 && p.WhenEmpty == PolicyLastGood {
-		now = last
+// roleSets returns the A, AAAA and SRV sets of one role. The sets name the current targets that
+// have an address. If there are none and the policy is last-good, they name the last targets
+// instead.
+func (b *clusterBuilder) roleSets(role string, current, last []Target, policy RolePolicy) []RRset {
+	hasNoAddress := func(t Target) bool { return len(t.Addrs) == 0 }
+	current = slices.DeleteFunc(slices.Clone(current), hasNoAddress)
+	last = slices.DeleteFunc(slices.Clone(last), hasNoAddress)
+	if len(current) == 0 && policy.WhenEmpty == PolicyLastGood {
+		current = last
 	}
 	owner := role + "." + b.origin
-	if b.c.NoService {
-		return b.addresses(owner, role, now, p)
+	if b.view.NoService {
+		return b.addressSets(owner, role, current, policy)
 	}
-	srv := b.set(fqdn(cmp.Or(b.c.Service, defaultService))+owner, dns.TypeSRV, role, p)
+	srv := b.newSet(fqdn(cmp.Or(b.view.Service, defaultService))+owner, dns.TypeSRV, role, policy)
 	if err := checkName(srv.Name, false); err != nil {
-		b.faults = append(b.faults, fmt.Errorf("cluster %q: cannot publish the SRV record for the %s name: %w", b.c.Name, role, err))
-		return b.addresses(owner, role, now, p)
+		b.errs = append(b.errs,
+			fmt.Errorf("cluster %q: cannot publish the SRV record for the %s name: %w", b.view.Name, role, err))
+		return b.addressSets(owner, role, current, policy)
 	}
-	port := cmp.Or(b.c.Port, defaultPort)
-	weight := 1 // RFC 2782 gives 0 for a lone server, but HAProxy takes it for one that is drained
+	port := cmp.Or(b.view.Port, defaultPort)
+	// RFC 2782 suggests 0 for a single server, but HAProxy treats a server with weight 0 as
+	// drained.
+	weight := 1
 	fixed := fmt.Sprintf("0 %d %d %s", weight, port, owner)
-	if p.WhenStale == PolicyFixed {
+	if policy.WhenStale == PolicyFixed {
 		srv.Fallback = []string{fixed}
 	}
-	if len(now) == 0 && p.WhenEmpty == PolicyFixed {
+	if len(current) == 0 && policy.WhenEmpty == PolicyFixed {
 		srv.Values = []string{fixed}
 	}
-	for _, t := range now {
+	for _, t := range current {
 		host := owner
-		if label := fold(t.Name); b.named[label] {
+		if label := foldCase(t.Name); b.hasName[label] {
 			host = label + "." + b.origin
 		}
 		srv.Values = appendNew(srv.Values, fmt.Sprintf("0 %d %d %s", weight, cmp.Or(t.Port, port), host))
 	}
-	return append(b.addresses(owner, role, now, p), srv)
+	return append(b.addressSets(owner, role, current, policy), srv)
 }
 
-// addresses makes the A and the AAAA set of a managed name. Both always exist, so
-// that each carries the policies.
-func (b *clusterBuild) addresses(owner, role string, targets []Target, p RolePolicy) []RRset {
-	sets := []RRset{b.set(owner, dns.TypeA, role, p), b.set(owner, dns.TypeAAAA, role, p)}
+// addressSets returns the A set and the AAAA set of a name, with the addresses of targets. Both
+// sets always exist, even if empty, so that each carries the policies.
+func (b *clusterBuilder) addressSets(owner, role string, targets []Target, policy RolePolicy) []RRset {
+	sets := []RRset{b.newSet(owner, dns.TypeA, role, policy), b.newSet(owner, dns.TypeAAAA, role, policy)}
 	a, aaaa := &sets[0], &sets[1]
-	for _, addr := range p.Fallback {
+	for _, addr := range policy.Fallback {
 		addToFamily(&a.Fallback, &aaaa.Fallback, addr)
 	}
 	for _, t := range targets {
@@ -208,31 +239,34 @@ func (b *clusterBuild) addresses(owner, role string, targets []Target, p RolePol
 		}
 	}
 	if len(a.Values)+len(aaaa.Values) > 0 {
-		// A target without an address of one family is not a missing target.
+		// A target that lacks an address of one family does not count as a missing target.
 		a.WhenEmpty, aaaa.WhenEmpty = PolicyNoData, PolicyNoData
-	} else if p.WhenEmpty == PolicyFixed {
+	} else if policy.WhenEmpty == PolicyFixed {
 		a.Values, aaaa.Values = a.Fallback, aaaa.Fallback
 	}
 	return sets
 }
 
+// addToFamily appends addr as text to v4 or v6, depending on its family, unless it is already
+// there.
 func addToFamily(v4, v6 *[]string, addr netip.Addr) {
 	list := v6
-	if family(addr) == dns.TypeA {
+	if addressType(addr) == dns.TypeA {
 		list = v4
 	}
-	*list = appendNew(*list, plain(addr).String())
+	*list = appendNew(*list, normalizeAddr(addr).String())
 }
 
-// set returns an empty managed set.
-func (b *clusterBuild) set(owner string, typ uint16, role string, p RolePolicy) RRset {
+// newSet returns an empty managed set (one that follows the cluster's state), with the defaults of
+// the policy filled in.
+func (b *clusterBuilder) newSet(owner string, typ uint16, role string, policy RolePolicy) RRset {
 	rs := RRset{
-		Name: owner, Type: typ, TTL: cmp.Or(p.TTL, b.c.TTL, b.zone.TTL), Managed: true,
-		Epoch: b.c.Epoch, Cluster: b.c.Name, Role: role,
-		WhenEmpty: p.WhenEmpty, MaxStale: p.MaxStale, WhenStale: cmp.Or(p.WhenStale, PolicyServFail),
+		Name: owner, Type: typ, TTL: cmp.Or(policy.TTL, b.view.TTL, b.zone.TTL), Managed: true,
+		Epoch: b.view.Epoch, Cluster: b.view.Name, Role: role,
+		WhenEmpty: policy.WhenEmpty, MaxStale: policy.MaxStale, WhenStale: cmp.Or(policy.WhenStale, PolicyServFail),
 	}
 	if rs.WhenEmpty == "" || rs.WhenEmpty == PolicyLastGood {
-		rs.WhenEmpty = PolicyNoData // last-good has been looked up by now
+		rs.WhenEmpty = PolicyNoData // The caller substitutes the last good targets itself.
 	}
 	if rs.MaxStale <= 0 {
 		rs.MaxStale = DefaultMaxStale
@@ -240,15 +274,16 @@ func (b *clusterBuild) set(owner string, typ uint16, role string, p RolePolicy) 
 	return rs
 }
 
-// alive returns the targets that are not fenced, in the order given. A host that
-// another cluster calls fenced is recognised by its addresses.
-func (b *clusterBuild) alive(targets []Target) []Target {
+// unfencedTargets returns the targets that are not fenced, in the given order and without their
+// banned addresses. A target whose addresses are all banned is omitted, which covers a host that
+// another cluster has fenced.
+func (b *clusterBuilder) unfencedTargets(targets []Target) []Target {
 	var out []Target
 	for _, t := range targets {
-		if b.fenced[fold(t.Name)] {
+		if b.fenced[foldCase(t.Name)] {
 			continue
 		}
-		addrs := slices.DeleteFunc(slices.Clone(t.Addrs), func(a netip.Addr) bool { return b.banned[plain(a)] })
+		addrs := slices.DeleteFunc(slices.Clone(t.Addrs), func(a netip.Addr) bool { return b.banned[normalizeAddr(a)] })
 		if len(addrs) == 0 && len(t.Addrs) > 0 {
 			continue
 		}
@@ -258,6 +293,7 @@ func (b *clusterBuild) alive(targets []Target) []Target {
 	return out
 }
 
+// listOf returns a slice that contains *t, or nil if t is nil.
 func listOf(t *Target) []Target {
 	if t == nil {
 		return nil
@@ -265,14 +301,14 @@ func listOf(t *Target) []Target {
 	return []Target{*t}
 }
 
-// fold makes names that DNS takes for equal equal (RFC 4343).
-func fold(name string) string {
+// foldCase lowercases a name, because DNS compares names without regard to case (RFC 4343).
+func foldCase(name string) string {
 	return strings.ToLower(name)
 }
 
-// quoted writes text as one character-string of presentation rdata, RFC 1035
-// section 5.1.
-func quoted(text string) string {
+// quoteText formats the first 255 bytes of text as one quoted character-string of a zone file (RFC
+// 1035 section 5.1).
+func quoteText(text string) string {
 	var b strings.Builder
 	b.WriteByte('"')
 	for i := range min(len(text), 255) {

@@ -11,160 +11,202 @@ import (
 	"github.com/miekg/dns"
 )
 
-// compile makes the index of v. It always returns an index that can be served;
-// the error, if any, joins the faults that it found and what became of them.
+// compile builds the lookup index of view v. It always returns an index that can be served. The
+// error joins all errors that it found, each with its consequence.
 //
-// It takes over from old what has not changed, which saves work and changes no answer; old may be nil.
+// Unchanged parts are reused from old, which saves work and changes no answer. The old index may be
+// nil.
 func compile(v *View, old *index) (*index, error) {
 	if old == nil {
 		old = &index{}
 	}
-	ix := &index{view: v, id: new(identity), zones: make(map[string]*zoneIndex, len(v.Zones))}
-	var faults []error
+	ix := &index{view: v, id: new(indexID), zones: make(map[string]*zoneIndex, len(v.Zones))}
+	var errs []error
 	for i := range v.Zones {
 		z, err := compileZone(&v.Zones[i], old.zones[fqdn(v.Zones[i].Name)])
-		faults = append(faults, err)
+		errs = append(errs, err)
 		if z == nil {
 			continue
 		}
 		if ix.zones[z.apex] != nil {
-			faults = append(faults, fmt.Errorf("zone %s appears twice in the DNS data. Only the first definition is served", z.apex))
+			errs = append(errs,
+				fmt.Errorf("zone %s appears twice in the DNS data. Only the first definition is served", z.apex))
 			continue
 		}
 		ix.zones[z.apex] = z
-		if at, known := slices.BinarySearchFunc(ix.sizes, len(z.apex), func(s apexSize, size int) int { return size - s.size }); known {
-			ix.sizes[at].only = nil
-		} else {
-			ix.sizes = slices.Insert(ix.sizes, at, apexSize{len(z.apex), z})
-		}
+		ix.addApexSize(z)
 	}
-	return ix, errors.Join(faults...)
+	return ix, errors.Join(errs...)
 }
 
+// addApexSize records the length of z's apex in ix.sizes, which is sorted longest first.
+func (ix *index) addApexSize(z *zoneIndex) {
+	longestFirst := func(s apexSize, size int) int { return size - s.size }
+	at, found := slices.BinarySearchFunc(ix.sizes, len(z.apex), longestFirst)
+	if found {
+		ix.sizes[at].only = nil // Several zones have this length.
+	} else {
+		ix.sizes = slices.Insert(ix.sizes, at, apexSize{len(z.apex), z})
+	}
+}
+
+// compileZone builds the index of one zone, which consists of a base (all names outside clusters)
+// and one clusterIndex per cluster. Unchanged parts are reused from old, which may be nil.
+//
+// The index is nil if the zone cannot be served. If both an index and an error are returned, only
+// some records are invalid.
 func compileZone(spec *Zone, old *zoneIndex) (*zoneIndex, error) {
 	z := &zoneIndex{apex: fqdn(spec.Name), spec: spec}
 	if err := checkName(z.apex, false); err != nil {
 		return nil, fmt.Errorf("zone %q is not served: %w", spec.Name, err)
 	}
 	var err error
-	if old != nil && signsAlike(old.spec, spec) {
+	if old != nil && signIdentically(old.spec, spec) {
 		z.signer = old.signer
 	} else if z.signer, err = newZoneSigner(spec); err != nil {
 		return nil, fmt.Errorf("zone %s is not served because it cannot be signed with DNSSEC: %w", z.apex, err)
 	}
 	z.signed = z.signer != nil
 	if old != nil && old.signer != z.signer {
+		// Nothing that another signer has signed can be reused.
 		old = nil
 	}
-	framed := old != nil && slices.EqualFunc(old.spec.clusters, spec.clusters, sameFrame)
-	if framed && reflect.DeepEqual(old.spec.trunk(), spec.trunk()) {
+	sameSummaries := old != nil && slices.EqualFunc(old.spec.clusters, spec.clusters, haveSameSummary)
+	if sameSummaries && reflect.DeepEqual(old.spec.baseInputs(), spec.baseInputs()) {
 		*z = *old
 		z.spec = spec
-	} else if err := z.compileTrunk(old); err != nil {
+	} else if err := z.compileBase(old); err != nil {
 		return nil, err
 	}
-	z.graft(old, framed && (z.sameTrunk(old) || slices.Equal(old.owners, z.owners)))
-	if err := z.stamp(); err != nil {
+	sameSuccessors := sameSummaries && (z.sharesBase(old) || slices.Equal(old.nsecOwners, z.nsecOwners))
+	z.attachClusters(old, sameSuccessors)
+	if err := z.applySerial(); err != nil {
 		return nil, err
 	}
-	return z, z.fault
+	return z, z.err
 }
 
-// trunk returns what the names outside of clusters are made of, but for serial and keys.
-func (z *Zone) trunk() Zone {
+// baseInputs returns a Zone with only the fields from which the names outside clusters are built,
+// except for the serial and the keys.
+func (z *Zone) baseInputs() Zone {
 	return Zone{NS: z.NS, Admin: z.Admin, TTL: z.TTL, NegativeTTL: z.NegativeTTL, NSTTL: z.NSTTL, Records: z.Records}
 }
 
-// sameFrame says whether two clusters are the same for all names but their own.
-func sameFrame(a, b *cluster) bool {
-	return a == b || a.first == b.first && a.maxStale == b.maxStale && a.broken == nil && b.broken == nil
+// haveSameSummary reports whether replacing cluster a by b leaves all names outside the cluster
+// unchanged. Those names depend only on the cluster's first owner name, its staleness limit and its
+// parse errors.
+func haveSameSummary(a, b *cluster) bool {
+	if a == b {
+		return true
+	}
+	bothValid := a.parseErr == nil && b.parseErr == nil
+	return bothValid && a.firstOwner == b.firstOwner && a.maxStale == b.maxStale
 }
 
-func (z *zoneIndex) sameTrunk(old *zoneIndex) bool { return z.nodes[z.apex] == old.nodes[z.apex] }
+// sharesBase reports whether z has reused old's nodes for the names outside clusters.
+func (z *zoneIndex) sharesBase(old *zoneIndex) bool { return z.nodes[z.apex] == old.nodes[z.apex] }
 
-// compileTrunk makes the names outside of clusters. With an error the zone cannot be served.
-func (z *zoneIndex) compileTrunk(old *zoneIndex) error {
+// compileBase builds the nodes of all names outside clusters, and signs them if the zone is signed.
+// It returns an error if the zone cannot be served. Errors in individual records are stored in
+// z.err.
+func (z *zoneIndex) compileBase(old *zoneIndex) error {
 	z.nodes, z.hash = make(map[string]*node), maphash.String(limitSeed, z.apex)
-	var faults []error
+	var errs []error
 	for _, rs := range apexSets(z.spec) {
-		faults = append(faults, z.add(rs))
+		errs = append(errs, z.addSet(rs))
 	}
-	if z.nodes[z.apex].find(dns.TypeSOA).broken {
-		return fmt.Errorf("zone %s is not served: %w", z.apex, errors.Join(faults...))
+	if z.nodes[z.apex].findSet(dns.TypeSOA).broken {
+		return fmt.Errorf("zone %s is not served: %w", z.apex, errors.Join(errs...))
 	}
 	for i := range z.spec.Records {
-		faults = append(faults, z.add(&z.spec.Records[i]))
+		errs = append(errs, z.addSet(&z.spec.Records[i]))
 	}
 	for _, c := range z.spec.clusters {
 		z.maxStale = min(cmp.Or(z.maxStale, c.maxStale), c.maxStale)
-		if c.broken != nil {
-			faults = append(faults, c.broken)
+		if c.parseErr != nil {
+			errs = append(errs, c.parseErr)
 		}
 	}
 	for name, n := range z.nodes {
-		n.beyond = z.exit(name) != nil
+		n.isRedirected = z.findRedirect(name) != nil
 	}
-	z.fault = errors.Join(faults...)
+	z.err = errors.Join(errs...)
 	if !z.signed {
 		return nil
 	}
-	return z.signTrunk(old)
+	return z.signBase(old)
 }
 
-// graft gives each cluster its branch. chained says that each is followed by the same name as in old.
-func (z *zoneIndex) graft(old *zoneIndex, chained bool) {
-	z.branches = make([]*branch, len(z.spec.clusters))
+// attachClusters gives each cluster its clusterIndex, and reuses as much as possible from old.
+// sameSuccessors means that each cluster is followed by the same name in the NSEC chain as in old.
+func (z *zoneIndex) attachClusters(old *zoneIndex, sameSuccessors bool) {
+	z.clusterIndexes = make([]*clusterIndex, len(z.spec.clusters))
 	for i, c := range z.spec.clusters {
-		if chained && old.spec.clusters[i] == c {
-			z.branches[i] = old.branches[i]
+		if sameSuccessors && old.spec.clusters[i] == c {
+			z.clusterIndexes[i] = old.clusterIndexes[i]
 			continue
 		}
-		b := &branch{cluster: c}
+		b := &clusterIndex{cluster: c}
 		if z.signed {
-			b.after = z.successor(c.first)
+			b.nextOwner = z.nextOwnerAfter(c.firstOwner)
 		}
-		switch before := old.branchOf(c, i); {
-		case before == nil:
-		case before.cluster == c && before.after == b.after:
-			b = before
-		case b.like(before): // of another Editor: the old cluster is not kept beside its equal
-			b.table.Store(before.table.Load())
-			b.tape.Store(before.tape.Load())
+		switch previous := old.findCluster(c, i); {
+		case previous == nil:
+		case previous.cluster == c && previous.nextOwner == b.nextOwner:
+			b = previous
+			// The equal cluster comes from another ViewBuilder. Only the caches are taken over, so
+			// that the old cluster does not stay in memory next to its copy.
+		case b.hasSameRecords(previous):
+			b.table.Store(previous.table.Load())
+			b.cachedSigs.Store(previous.cachedSigs.Load())
 		case z.signed:
-			b.before = cmp.Or(before.table.Load(), before.before)
+			b.previous = cmp.Or(previous.table.Load(), previous.previous)
 		}
-		z.branches[i] = b
+		z.clusterIndexes[i] = b
 	}
 }
 
-// like says whether two branches have the same records, but for signatures. Either may be nil.
-func (b *branch) like(other *branch) bool {
-	return b != nil && other != nil && b.after == other.after && reflect.DeepEqual(b.cluster, other.cluster)
+// hasSameRecords reports whether two cluster indexes have the same records, apart from signatures.
+// It returns false if either is nil.
+func (b *clusterIndex) hasSameRecords(other *clusterIndex) bool {
+	if b == nil || other == nil {
+		return false
+	}
+	return b.nextOwner == other.nextOwner && reflect.DeepEqual(b.cluster, other.cluster)
 }
 
-// stamp makes what has the serial in it: the apex, and the record of negative answers.
-func (z *zoneIndex) stamp() error {
+// applySerial builds the parts of the index that contain the SOA serial: the apex node, and the SOA
+// record for negative answers. It copies the apex node, because the base may be shared with an
+// index that has an older serial.
+func (z *zoneIndex) applySerial() error {
 	apex := z.nodes[z.apex]
-	z.top = &node{name: apex.name, traits: apex.traits, sets: slices.Clone(apex.sets), strict: apex.strict}
-	soa := apex.find(dns.TypeSOA)
+	z.apexNode = &node{
+		name:      apex.name,
+		nodeFlags: apex.nodeFlags,
+		sets:      slices.Clone(apex.sets),
+		strictest: apex.strictest,
+	}
+	soa := apex.findSet(dns.TypeSOA)
 	if record := *soa.rrs[0].(*dns.SOA); record.Serial != z.spec.Serial {
 		at := slices.Index(apex.sets, soa)
 		record.Serial = z.spec.Serial
 		soa = staticSet(&record)
-		z.top.sets[at] = soa
+		z.apexNode.sets[at] = soa
 		if z.signed {
 			if err := z.signer.signSet(soa, nil); err != nil {
 				return err
 			}
 		}
 	}
-	negative := copies(slices.Concat(soa.rrs, soa.sigs))
+	negative := copyRecords(slices.Concat(soa.rrs, soa.sigs))
 	for _, rr := range negative {
 		rr.Header().Ttl = z.spec.denialTTL()
 	}
-	z.negSOA, z.negSigs, z.negative = negative[0], negative[1:], packNegative(negative[0])
+	z.negSOA = negative[0]
+	z.negSigs = negative[1:]
+	z.packedNegSOA = packNegative(negative[0])
 	return nil
 }
 
-// denialTTL is that of negative answers: RFC 2308 section 3.
+// denialTTL returns the TTL of negative answers in seconds (RFC 2308 section 3).
 func (z *Zone) denialTTL() uint32 { return min(z.TTL, z.NegativeTTL) }

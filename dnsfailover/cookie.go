@@ -11,63 +11,65 @@ import (
 	"github.com/miekg/dns"
 )
 
-// Sizes of DNS cookies: RFC 7873 section 4, and RFC 9018 section 4 for the
-// server's part (version, reserved, timestamp, hash).
+// These are the sizes of DNS cookies in bytes (RFC 7873 section 4). The server cookie consists of a
+// version, reserved bytes, a timestamp and a hash (RFC 9018 section 4).
 const (
-	clientCookie    = 8
-	serverCookie    = 16
-	minServerCookie = 8
-	maxServerCookie = 32
+	clientCookieSize    = 8
+	serverCookieSize    = 16
+	minServerCookieSize = 8
+	maxServerCookieSize = 32
 )
 
-// Times of RFC 9018 section 4.3, in seconds.
+// These limits are in seconds, and come from RFC 9018 section 4.3.
 const (
-	cookieLife  = 3600 // a server cookie counts for an hour
-	cookieAhead = 300  // and may be that far in the future
+	cookieLifetime = 3600 // A server cookie is valid for an hour.
+	cookieMaxSkew  = 300  // Its timestamp may be this far in the future.
 )
 
-// secretLife is how long one secret makes new cookies; those that the one before
-// made stay valid for their life. RFC 7873 section 7.1 asks for at most 36 days.
-const secretLife = 24 * time.Hour
+// secretLifetime is how long one secret is used for new cookies. Cookies of the previous secret
+// stay valid until they expire. RFC 7873 section 7.1 allows at most 36 days.
+const secretLifetime = 24 * time.Hour
 
-// cookies makes and checks server cookies. A client that returns a valid one has
-// received a reply at its address: it is not forged.
-type cookies struct {
-	secrets atomic.Pointer[[2][2]uint64] // the present one and the one before
+// cookieSigner creates and verifies server cookies. A client that returns a valid cookie has
+// received a reply at its address, so the address is not spoofed.
+type cookieSigner struct {
+	secrets atomic.Pointer[[2][2]uint64] // secrets holds the current and the previous secret.
 }
 
-func newCookies() *cookies {
-	c := &cookies{}
+func newCookies() *cookieSigner {
+	c := &cookieSigner{}
 	c.secrets.Store(&[2][2]uint64{newSecret(), newSecret()})
 	return c
 }
 
+// newSecret returns a random 128-bit SipHash key.
 func newSecret() (s [2]uint64) {
 	var raw [16]byte
-	_, _ = rand.Read(raw[:]) // never fails: crypto/rand
+	_, _ = rand.Read(raw[:]) // crypto/rand.Read never fails.
 	s[0], s[1] = binary.LittleEndian.Uint64(raw[:8]), binary.LittleEndian.Uint64(raw[8:])
 	return s
 }
 
-// roll begins a new secret.
-func (c *cookies) roll() {
+// rotateSecret starts to use a new secret, and keeps the previous one for verification.
+func (c *cookieSigner) rotateSecret() {
 	c.secrets.Store(&[2][2]uint64{newSecret(), c.secrets.Load()[0]})
 }
 
-// goodCookie says whether the data of a COOKIE option has a length that RFC 7873
-// section 5.2.2 allows; anything else is a format error.
-func goodCookie(data []byte) bool {
-	server := len(data) - clientCookie
-	return server == 0 || server >= minServerCookie && server <= maxServerCookie
+// hasValidCookieLength reports whether the data of a COOKIE option has a length that RFC 7873
+// section 5.2.2 allows. Any other length is a format error.
+func hasValidCookieLength(data []byte) bool {
+	server := len(data) - clientCookieSize
+	return server == 0 || server >= minServerCookieSize && server <= maxServerCookieSize
 }
 
-// valid says whether data carries a server cookie of ours for this client.
-func (c *cookies) valid(data []byte, client netip.Addr, now uint32) bool {
-	if len(data) != clientCookie+serverCookie || data[8] != 1 {
+// isValid reports whether the option data contains an unexpired version 1 server cookie that this
+// server issued to client. The time now is in Unix seconds.
+func (c *cookieSigner) isValid(data []byte, client netip.Addr, now uint32) bool {
+	if len(data) != clientCookieSize+serverCookieSize || data[8] != 1 {
 		return false
 	}
-	if age := int32(now - binary.BigEndian.Uint32(data[12:])); age > cookieLife || age < -cookieAhead {
-		return false // RFC 1982 arithmetic
+	if age := int32(now - binary.BigEndian.Uint32(data[12:])); age > cookieLifetime || age < -cookieMaxSkew {
+		return false // The age is computed with serial number arithmetic (RFC 1982).
 	}
 	want := binary.LittleEndian.Uint64(data[16:])
 	for _, secret := range c.secrets.Load() {
@@ -78,16 +80,18 @@ func (c *cookies) valid(data []byte, client netip.Addr, now uint32) bool {
 	return false
 }
 
-// fill writes client and server cookie for a client into dst, which holds 24 bytes.
-func (c *cookies) fill(dst, data []byte, client netip.Addr, now uint32) {
-	copy(dst, data[:clientCookie])
-	dst[8], dst[9], dst[10], dst[11] = 1, 0, 0, 0
+// writeCookie writes the client cookie from data, followed by a new server cookie for client, into
+// dst. The buffer dst must hold 24 bytes.
+func (c *cookieSigner) writeCookie(dst, data []byte, client netip.Addr, now uint32) {
+	copy(dst, data[:clientCookieSize])
+	dst[8] = 1       // Version
+	clear(dst[9:12]) // Reserved
 	binary.BigEndian.PutUint32(dst[12:], now)
 	binary.LittleEndian.PutUint64(dst[16:], cookieHash(c.secrets.Load()[0], dst[:16], client))
 }
 
-// cookieHash is SipHash-2-4 over client cookie, version, reserved, timestamp and
-// the client's address: RFC 9018 section 4.4.
+// cookieHash returns the SipHash-2-4 of head (client cookie, version, reserved bytes and timestamp)
+// and the client's address, as RFC 9018 section 4.4 specifies.
 func cookieHash(secret [2]uint64, head []byte, client netip.Addr) uint64 {
 	var buf [32]byte
 	n := copy(buf[:], head[:16])
@@ -101,8 +105,8 @@ func cookieHash(secret [2]uint64, head []byte, client netip.Addr) uint64 {
 	return siphash.Hash(secret[0], secret[1], buf[:n])
 }
 
-// optionOf returns the first option with a code.
-func optionOf(opt *dns.OPT, code uint16) (dns.EDNS0, bool) {
+// findOption returns the first EDNS option with the given code, and whether there is one.
+func findOption(opt *dns.OPT, code uint16) (dns.EDNS0, bool) {
 	for _, o := range opt.Option {
 		if o.Option() == code {
 			return o, true

@@ -1,20 +1,20 @@
-// Package dnsfailover is the authoritative DNS server of a witness. Its answers
-// are a view of the replicated state: nothing is decided here, and nothing is
-// stored here.
+// Package dnsfailover is the authoritative DNS server of a witness. Its answers are derived from a
+// [View], which is an immutable snapshot of the replicated state. The package makes no decisions
+// and stores nothing.
 //
-// The way of an answer:
+// An answer is produced in these stages:
 //
-//	Build     state, as small plain structs  →  *View     pure, the same on every node
+//	Build     state, as small plain structs  →  *View     pure, the same on every witness
 //	compile   *View                          →  *index    pure, once per view
 //	resolve   *index, age, question          →  answer    pure, no locks
 //	respond   query bytes                    →  reply bytes (header rules, EDNS, truncation)
 //	Server    sockets, metrics, swapping the index when the [Source] changes
 //
-// An [Editor] and compile take over from the view before what has not changed, and the names
-// of a cluster are compiled when they are first asked for: neither shows in an answer.
+// A [ViewBuilder] and compile reuse the unchanged parts of the previous view, and the names of a
+// cluster are compiled when they are first queried. Neither optimization affects an answer.
 //
-// One query reads the index pointer once, so that an answer never mixes two
-// views.
+// Each query reads the index pointer once, so that an answer never mixes two views.
 //
-// The package imports nothing else of Quorate: the witness hands it a [Source].
+// The package imports only shared utilities from the rest of Quorate. The witness provides the data
+// through a [Source].
 package dnsfailover

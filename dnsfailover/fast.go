@@ -8,70 +8,81 @@ import (
 	"github.com/miekg/dns"
 )
 
-// The fast path answers the queries that nearly all clients send: one question of
-// class IN for a name without odd characters, and at most one OPT record with no
-// option but a cookie. It copies ready-made bytes, allocates nothing, and leaves
-// everything else, and every doubt, to responder.respond. For the same packet
-// both give the same answer: FuzzFastPath compares them.
+// The fast path answers the queries that nearly all clients send: one question of class IN for a
+// name without special characters, and at most one OPT record with no option other than a cookie.
+// It copies prebuilt bytes and allocates nothing. All other queries, including every doubtful case,
+// go to the slow path in responder.respond. Both paths give the same answer to the same packet,
+// which FuzzFastPath checks.
 
-// fastQuery is a query that the fast path has understood.
+// fastQuery is a query that the fast path has parsed.
 type fastQuery struct {
-	bits     uint16
-	qtype    uint16
-	end      int // of the question
-	edns     bool
-	do       bool
-	size     uint16 // that the client announces
-	cookie   []byte // data of its COOKIE option
+	flags       uint16
+	qtype       uint16
+	questionEnd int // questionEnd is the offset of the first byte after the question.
+	edns        bool
+	dnssecOK    bool
+	udpSize     uint16 // udpSize is the payload size that the client announces.
+	cookie      []byte // cookie is the data of the COOKIE option, or nil.
+	// name[:nameLen] is the queried name in lowercase, with a final dot.
 	name     [256]byte
 	nameLen  int
 	nameHash uint64
 }
 
 const (
-	bitAA    = 1 << 10
-	bitTC    = 1 << 9
-	bitAD    = 1 << 5
-	bitCD    = 1 << 4
-	bitDO    = 1 << 15
-	optSize  = 11
-	optFixed = 4 // code and length of an option
+	bitAA            = 1 << 10
+	bitTC            = 1 << 9
+	bitAD            = 1 << 5
+	bitCD            = 1 << 4
+	bitDO            = 1 << 15
+	optSize          = 11
+	optionHeaderSize = 4 // This is the size of an option's code and length.
 )
 
-// parse reads a query, and returns false for one that is not for the fast path.
+// parse reads msg into q. It returns false if the fast path cannot handle the query.
 func (q *fastQuery) parse(msg []byte) bool {
 	if len(msg) < headerSize+5 {
 		return false
 	}
-	q.bits = binary.BigEndian.Uint16(msg[2:])
-	if q.bits&^(bitRD|bitAD|bitCD) != 0 || // not a plain query
-		binary.BigEndian.Uint16(msg[4:]) != 1 || binary.BigEndian.Uint32(msg[6:]) != 0 {
+	q.flags = binary.BigEndian.Uint16(msg[2:])
+	isPlainQuery := q.flags&^(bitRD|bitAD|bitCD) == 0
+	if !isPlainQuery {
 		return false
 	}
-	if !q.parseName(msg) || q.end+4 > len(msg) {
+	// There must be one question, and no answer or authority records.
+	if binary.BigEndian.Uint16(msg[4:]) != 1 || binary.BigEndian.Uint32(msg[6:]) != 0 {
 		return false
 	}
-	q.qtype = binary.BigEndian.Uint16(msg[q.end:])
-	if binary.BigEndian.Uint16(msg[q.end+2:]) != dns.ClassINET || meta(q.qtype) {
+	if !q.parseName(msg) || q.questionEnd+4 > len(msg) {
 		return false
 	}
-	q.end += 4
-	q.edns, q.do, q.cookie = false, false, nil
-	switch binary.BigEndian.Uint16(msg[10:]) {
+	q.qtype = binary.BigEndian.Uint16(msg[q.questionEnd:])
+	if binary.BigEndian.Uint16(msg[q.questionEnd+2:]) != dns.ClassINET || isMetaType(q.qtype) {
+		return false
+	}
+	q.questionEnd += 4
+	q.edns = false
+	q.dnssecOK = false
+	q.cookie = nil
+	switch additionalCount := binary.BigEndian.Uint16(msg[10:]); additionalCount {
 	case 0:
-		return q.end == len(msg)
+		return q.questionEnd == len(msg)
 	case 1:
-		return q.parseOPT(msg[q.end:])
+		return q.parseOPT(msg[q.questionEnd:])
 	}
 	return false
 }
 
-// meta says whether a type asks for something else than the data of that type.
-func meta(typ uint16) bool {
-	return typ == 0 || typ == dns.TypeOPT || typ >= 128 && typ <= 255
+// isMetaType reports whether typ is not a type of stored data. According to RFC 6895 section 3.1,
+// these are 0, OPT, and the range 128 to 255, which includes ANY and AXFR.
+func isMetaType(typ uint16) bool {
+	isInMetaRange := typ >= 128 && typ <= 255
+	return typ == 0 || typ == dns.TypeOPT || isInMetaRange
 }
 
-// parseName reads the name in the question as canonical text.
+// parseName reads the name in the question into q as canonical text, hashes it for the rate limit,
+// and sets q.questionEnd to the offset after the name. It returns false if the name is malformed,
+// compressed, the root, or contains a character that plainByte rejects.
 func (q *fastQuery) parseName(msg []byte) bool {
 	off, n := headerSize, 0
 	hash := uint64(14695981039346656037) // FNV-1a
@@ -102,14 +113,16 @@ func (q *fastQuery) parseName(msg []byte) bool {
 		off += size
 	}
 	if n == 0 {
-		return false // the root
+		return false // The name is the root.
 	}
-	q.nameLen, q.nameHash, q.end = n, hash, off
+	q.nameLen = n
+	q.nameHash = hash
+	q.questionEnd = off
 	return true
 }
 
-// plainByte maps letters to lower case, keeps what needs no escape in text, and
-// maps everything else to 0.
+// plainByte maps letters to lowercase, and digits, '-' and '_' to themselves. It maps all other
+// bytes to 0.
 var plainByte = func() (t [256]byte) {
 	for c := range 256 {
 		b := byte(c)
@@ -123,14 +136,19 @@ var plainByte = func() (t [256]byte) {
 	return t
 }()
 
-// parseOPT reads the only additional record, which must be a plain OPT.
+// parseOPT reads the query's only additional record into q. It returns false unless the record is
+// an OPT record of version 0 that has either no option or one cookie of valid length.
 func (q *fastQuery) parseOPT(rr []byte) bool {
-	if len(rr) < optSize || rr[0] != 0 || binary.BigEndian.Uint16(rr[1:]) != dns.TypeOPT || rr[5] != 0 || rr[6] != 0 {
-		return false // an extended rcode or another version
+	if len(rr) < optSize || rr[0] != 0 || binary.BigEndian.Uint16(rr[1:]) != dns.TypeOPT {
+		return false
+	}
+	extendedRcode, version := rr[5], rr[6]
+	if extendedRcode != 0 || version != 0 {
+		return false
 	}
 	q.edns = true
-	q.size = binary.BigEndian.Uint16(rr[3:])
-	q.do = binary.BigEndian.Uint16(rr[7:])&bitDO != 0
+	q.udpSize = binary.BigEndian.Uint16(rr[3:])
+	q.dnssecOK = binary.BigEndian.Uint16(rr[7:])&bitDO != 0
 	data := rr[optSize:]
 	if int(binary.BigEndian.Uint16(rr[9:])) != len(data) {
 		return false
@@ -138,140 +156,184 @@ func (q *fastQuery) parseOPT(rr []byte) bool {
 	if len(data) == 0 {
 		return true
 	}
-	if len(data) < optFixed || binary.BigEndian.Uint16(data) != dns.EDNS0COOKIE ||
-		int(binary.BigEndian.Uint16(data[2:])) != len(data)-optFixed {
+	if len(data) < optionHeaderSize || binary.BigEndian.Uint16(data) != dns.EDNS0COOKIE ||
+		int(binary.BigEndian.Uint16(data[2:])) != len(data)-optionHeaderSize {
 		return false
 	}
-	q.cookie = data[optFixed:]
-	return goodCookie(q.cookie)
+	q.cookie = data[optionHeaderSize:]
+	return hasValidCookieLength(q.cookie)
 }
 
-// fastReply is how the fast path answered.
+// fastReply describes how the fast path answered.
 type fastReply struct {
-	n        int // bytes of the reply; 0: none is sent
+	size     int // size is the length of the reply in bytes, or 0 if none is sent.
 	nxdomain bool
-	limited  verdict
+	limited  limitVerdict
 }
 
-// answerFast writes the reply to msg into out, which holds ednsSize bytes. It
-// returns false if the slow path has to answer. It must only be used while the
-// node is in touch with a quorum.
-func (s *Server) answerFast(ix *index, q *fastQuery, msg, out []byte, client netip.Addr, now clock) (fastReply, bool) {
+// answerFast parses msg into q, and writes the reply into out, which must hold ednsSize bytes. It
+// returns false if the slow path has to answer instead. The reply is either a prebuilt answer or an
+// unsigned negative answer, and it is subject to the response rate limit.
+//
+// The caller must use answerFast only while this witness has contact with a quorum, because
+// prebuilt answers ignore the policies for stale data. The function must not allocate once an
+// answer is cached.
+func (s *Server) answerFast(
+	ix *index, q *fastQuery, msg, out []byte, client netip.Addr, now batchTime,
+) (fastReply, bool) {
 	if !q.parse(msg) {
 		return fastReply{}, false
 	}
-	limit := dns.MinMsgSize
-	tail := 0
-	if q.edns {
-		limit = min(max(int(q.size), dns.MinMsgSize), ednsSize)
-		tail = optSize
-		if q.cookie != nil {
-			tail += optFixed + clientCookie + serverCookie
-		}
-	}
+	sizeLimit, optLen := q.replyLimits()
 	name := q.name[:q.nameLen]
-	home := locate(ix, name)
-	if home == nil {
+	zone := findZone(ix, name)
+	if zone == nil {
 		return fastReply{}, false
 	}
-	n := nodeIn(home, name)
-	z, what := (*zoneIndex)(nil), q.nameHash
+	n := findNode(zone, name)
+	wantsSignatures := q.dnssecOK && zone.signed
+
+	// Write the records, which follow the question.
 	var r fastReply
-	var counts prebuilt
-	var behind *spread
-	end := q.end
+	var counts prebuiltReply
+	var aliasTracker *changeTracker
+	isNegative := false
+	limitSubject := q.nameHash
+	end := q.questionEnd
 	switch {
 	case n == nil:
-		if z = home; q.do && z.signed || !z.missing(name) {
-			return r, false // a signed denial depends on the name
-		}
-		r.nxdomain, what = true, z.hash
-	case n.beyond:
-		return r, false
-	case n.find(q.qtype) != nil || n.alias && (q.qtype == dns.TypeA || q.qtype == dns.TypeAAAA) || q.do && home.signed && !n.alias:
-		typ := q.qtype
-		if n.find(typ) == nil && !n.alias {
-			typ = absentType // the denial is the same for all types that are not there
-		}
-		ready := ix.prebuiltFor(n.name, n, typ, q.do && home.signed)
-		if ready == nil || end+len(ready.body)+tail > limit {
+		// A signed denial depends on the name, so it cannot be prebuilt.
+		if wantsSignatures || !zone.isCertainlyAbsent(name) {
 			return r, false
 		}
-		counts, behind = *ready, ready.behind
-		end += copy(out[end:], ready.body)
-	case n.alias:
+		isNegative = true
+		r.nxdomain = true
+		limitSubject = zone.hash // All missing names of a zone share one rate limit.
+	case n.isRedirected:
+		return r, false
+	case n.usesPrebuiltReply(q.qtype, wantsSignatures):
+		typ := q.qtype
+		if n.findSet(typ) == nil && !n.hasCNAME {
+			typ = absentType // The denial is the same for all absent types.
+		}
+		prebuilt := ix.prebuiltFor(n.name, n, typ, wantsSignatures)
+		if prebuilt == nil || end+len(prebuilt.body)+optLen > sizeLimit {
+			return r, false
+		}
+		counts = *prebuilt
+		aliasTracker = prebuilt.aliasTracker
+		end += copy(out[end:], prebuilt.body)
+	case n.hasCNAME:
 		return r, false
 	default:
-		z = home
+		isNegative = true
 	}
-	if z != nil { // a negative answer: the SOA's owner points into the question
-		if z.negative == nil || end+2+len(z.negative)+tail > limit {
+	if isNegative {
+		if zone.packedNegSOA == nil || end+2+len(zone.packedNegSOA)+optLen > sizeLimit {
 			return r, false
 		}
 		counts.ns = 1
-		binary.BigEndian.PutUint16(out[end:], 0xC000|uint16(headerSize+q.nameLen-len(z.apex)))
-		end += 2 + copy(out[end+2:], z.negative)
+		// The owner of the SOA record is a compression pointer to the apex within the question.
+		binary.BigEndian.PutUint16(out[end:], 0xC000|uint16(headerSize+q.nameLen-len(zone.apex)))
+		end += 2 + copy(out[end+2:], zone.packedNegSOA)
 	}
-	known := q.cookie != nil && s.cookies.valid(q.cookie, client, now.seconds)
-	if s.limiter.rate > 0 && !known {
-		r.limited = s.limiter.judge(limitKey(client, what), now.millis)
+
+	// Apply the rate limit, unless a valid cookie shows that the client's address is not spoofed.
+	hasValidCookie := q.cookie != nil && s.cookies.isValid(q.cookie, client, now.seconds)
+	if s.limiter.rate > 0 && !hasValidCookie {
+		r.limited = s.limiter.takeToken(limitKey(client, limitSubject), now.millis)
 	}
-	bits := uint16(bitQR | bitAA | q.bits&bitRD)
+	flags := uint16(bitQR | bitAA | q.flags&bitRD)
 	switch r.limited {
-	case drop:
+	case verdictDrop:
 		return r, true
-	case truncate:
-		end, counts, bits = q.end, prebuilt{}, bits&^bitAA|bitTC
+	case verdictTruncate:
+		end = q.questionEnd
+		counts = prebuiltReply{}
+		flags = flags&^bitAA | bitTC
 	}
-	if r.nxdomain && r.limited == pass {
-		bits |= dns.RcodeNameError
+	if r.nxdomain && r.limited == verdictPass {
+		flags |= dns.RcodeNameError
 	}
+
 	if n != nil {
-		cmp.Or(n.watch.Load(), behind).saw(client)
+		// If the name or its alias target changed recently, note that this client has fetched it.
+		cmp.Or(n.tracker.Load(), aliasTracker).recordFetch(client)
 	}
-	copy(out, msg[:q.end]) // ID and question
+
+	// Copy the ID and the question, then add the OPT record and complete the header.
+	copy(out, msg[:q.questionEnd])
 	if q.edns {
 		end = s.putOPT(out, end, q, client, now)
 		counts.ar++
 	}
-	binary.BigEndian.PutUint16(out[2:], bits)
+	binary.BigEndian.PutUint16(out[2:], flags)
 	binary.BigEndian.PutUint16(out[6:], counts.an)
 	binary.BigEndian.PutUint16(out[8:], counts.ns)
 	binary.BigEndian.PutUint16(out[10:], counts.ar)
-	r.n = end
+	r.size = end
 	return r, true
 }
 
-// putOPT writes our OPT record at end and returns the new end.
-func (s *Server) putOPT(out []byte, end int, q *fastQuery, client netip.Addr, now clock) int {
+// replyLimits returns the maximum size of the reply to q, and the size of the reply's OPT record,
+// both in bytes.
+func (q *fastQuery) replyLimits() (sizeLimit, optLen int) {
+	if !q.edns {
+		return dns.MinMsgSize, 0
+	}
+	optLen = optSize
+	if q.cookie != nil {
+		optLen += optionHeaderSize + clientCookieSize + serverCookieSize
+	}
+	return min(max(int(q.udpSize), dns.MinMsgSize), ednsSize), optLen
+}
+
+// usesPrebuiltReply reports whether the fast path answers a query of type qtype for n with a
+// prebuilt reply. It does so for a type that n has, for an address query to an alias, and for the
+// signed denial of a type at a name that is not an alias.
+func (n *node) usesPrebuiltReply(qtype uint16, wantsSignatures bool) bool {
+	if n.findSet(qtype) != nil {
+		return true
+	}
+	if n.hasCNAME {
+		return qtype == dns.TypeA || qtype == dns.TypeAAAA
+	}
+	return wantsSignatures
+}
+
+// putOPT writes the reply's OPT record into out at offset end, and returns the offset after it. If
+// the query has a cookie, the record contains a new server cookie.
+func (s *Server) putOPT(out []byte, end int, q *fastQuery, client netip.Addr, now batchTime) int {
 	rr := out[end : end+optSize]
 	rr[0] = 0
 	binary.BigEndian.PutUint16(rr[1:], dns.TypeOPT)
 	binary.BigEndian.PutUint16(rr[3:], ednsSize)
 	binary.BigEndian.PutUint32(rr[5:], 0)
-	if q.do {
+	if q.dnssecOK {
 		binary.BigEndian.PutUint16(rr[7:], bitDO)
 	}
 	binary.BigEndian.PutUint16(rr[9:], 0)
 	end += optSize
 	if q.cookie != nil {
-		binary.BigEndian.PutUint16(rr[9:], optFixed+clientCookie+serverCookie)
+		binary.BigEndian.PutUint16(rr[9:], optionHeaderSize+clientCookieSize+serverCookieSize)
 		binary.BigEndian.PutUint16(out[end:], dns.EDNS0COOKIE)
-		binary.BigEndian.PutUint16(out[end+2:], clientCookie+serverCookie)
-		s.cookies.fill(out[end+optFixed:], q.cookie, client, now.seconds)
-		end += optFixed + clientCookie + serverCookie
+		binary.BigEndian.PutUint16(out[end+2:], clientCookieSize+serverCookieSize)
+		s.cookies.writeCookie(out[end+optionHeaderSize:], q.cookie, client, now.seconds)
+		end += optionHeaderSize + clientCookieSize + serverCookieSize
 	}
 	return end
 }
 
-// missing says of a name without a node that it certainly does not exist: no wildcard, delegation or DNAME answers for it.
-func (z *zoneIndex) missing(name []byte) bool {
+// isCertainlyAbsent reports whether a name that has no node is certainly NXDOMAIN. That is the case
+// if no wildcard, delegation or DNAME at its closest existing ancestor can answer for it.
+func (z *zoneIndex) isCertainlyAbsent(name []byte) bool {
 	for i, c := range name {
 		if c != '.' {
 			continue
 		}
-		if encloser := nodeIn(z, name[i+1:]); encloser != nil { // the apex at the latest
-			return !encloser.wildcard && !encloser.beyond && !encloser.dname
+		// The search ends at the apex at the latest.
+		if encloser := findNode(z, name[i+1:]); encloser != nil {
+			return !encloser.hasWildcard && !encloser.isRedirected && !encloser.hasDNAME
 		}
 	}
 	return false

@@ -15,12 +15,12 @@ import (
 
 var testClient = netip.MustParseAddr("192.0.2.1")
 
-// canonical makes two replies comparable: names in upper case letters that a
-// compression pointer gave the query's case, and the order of compression, do not
-// count; everything else does.
-func canonical(t testing.TB, raw []byte) *dns.Msg {
+// normalizeReply parses a reply into a form in which two replies can be compared. It removes only
+// the differences that name compression causes, which are the letter case of names and the data
+// lengths.
+func normalizeReply(t testing.TB, raw []byte) *dns.Msg {
 	t.Helper()
-	m := unpack(t, raw)
+	m := mustUnpack(t, raw)
 	for _, section := range [][]dns.RR{m.Answer, m.Ns, m.Extra} {
 		for i, rr := range section {
 			lower, err := dns.NewRR(strings.ToLower(rr.String()))
@@ -35,10 +35,11 @@ func canonical(t testing.TB, raw []byte) *dns.Msg {
 	return m
 }
 
-// compareFast requires the fast path to answer as the slow path, or not at all.
+// compareFast checks that the fast path either gives the same answer as the slow path or declines.
+// It reports whether the fast path answered.
 func compareFast(t testing.TB, s *Server, packet []byte) (fast bool) {
 	t.Helper()
-	now := clock{seconds: 1000, millis: 5}
+	now := batchTime{seconds: 1000, millis: 5}
 	query := bytes.Clone(packet)
 	var q fastQuery
 	out := make([]byte, ednsSize)
@@ -49,16 +50,18 @@ func compareFast(t testing.TB, s *Server, packet []byte) (fast bool) {
 	if !ok {
 		return false
 	}
-	slow, res := s.handle(packet, transportUDP, testClient, now)
+	slow, res := s.answerSlow(packet, transportUDP, testClient, now)
 	if !bytes.Equal(slow[:headerSize], out[:headerSize]) {
 		t.Fatalf("headers differ: fast %x, slow %x, query %x", out[:headerSize], slow[:headerSize], packet)
 	}
-	if fast := unpack(t, out[:r.n]); !bytes.Equal(out[:r.n], slow) && !reflect.DeepEqual(fast, unpack(t, slow)) { // most are equal as they are, and canonical is dear
-		if got, want := canonical(t, out[:r.n]), canonical(t, slow); !reflect.DeepEqual(got, want) {
+	// Most replies are already equal, and normalizeReply is expensive.
+	parsed := mustUnpack(t, out[:r.size])
+	if !bytes.Equal(out[:r.size], slow) && !reflect.DeepEqual(parsed, mustUnpack(t, slow)) {
+		if got, want := normalizeReply(t, out[:r.size]), normalizeReply(t, slow); !reflect.DeepEqual(got, want) {
 			t.Fatalf("query %x\nfast %v\nslow %v", packet, got, want)
 		}
 	}
-	end := q.end
+	end := q.questionEnd
 	if !bytes.Equal(out[headerSize:end], packet[headerSize:end]) {
 		t.Fatal("the question came back changed")
 	}
@@ -68,7 +71,8 @@ func compareFast(t testing.TB, s *Server, packet []byte) (fast bool) {
 	return true
 }
 
-// queryFor packs one question, with what the variant says.
+// queryFor encodes a query. The bits of variant select its features: 1 sets RD, 2 adds EDNS, 4 sets
+// DO, 8 adds a cookie, 16 and 32 select the UDP size, and 64 sets CD and AD.
 func queryFor(t testing.TB, name string, typ uint16, variant int) []byte {
 	t.Helper()
 	m := new(dns.Msg).SetQuestion(name, typ)
@@ -82,20 +86,23 @@ func queryFor(t testing.TB, name string, typ uint16, variant int) []byte {
 	if variant&64 != 0 {
 		m.CheckingDisabled, m.AuthenticatedData = true, true
 	}
-	return pack(t, m)
+	return mustPack(t, m)
 }
 
-// Every name of the zones and names beside and below them, every type, every
-// variant: the two paths agree, and the fast one really is used.
+// Both paths agree for every type and variant, on the names of the zones and on names next to and
+// below them. The fast path is actually used for common queries.
 func TestFastPathAgrees(t *testing.T) {
 	s, _ := fastServer(t, 0)
 	ix := s.current.Load().ix
-	names := []string{"nowhere.invalid.", ".", "test.", "nx.example.test.", "a.b.c.nx.example.test.", "x.wild.example.test.", `odd\.dot.example.test.`}
-	for name := range ix.names() {
+	names := []string{
+		"nowhere.invalid.", ".", "test.", "nx.example.test.", "a.b.c.nx.example.test.", "x.wild.example.test.",
+		`odd\.dot.example.test.`,
+	}
+	for name := range ix.nodesByName() {
 		names = append(names, name, "below."+name, strings.ToUpper(name))
 	}
 	types := []uint16{0, dns.TypeANY, dns.TypeAXFR, dns.TypeOPT, dns.TypeRRSIG, 65280, 128}
-	types = append(types, tallyTypes[:]...)
+	types = append(types, countedTypes[:]...)
 	took, all := 0, 0
 	for _, name := range names {
 		for _, typ := range types {
@@ -141,15 +148,15 @@ func FuzzFastPath(f *testing.F) {
 	f.Fuzz(func(t *testing.T, packet []byte) { compareFast(t, s, packet) })
 }
 
-// Random changes to good queries, so that the fast path's own checks are met in
-// every test run and not only by the fuzzer.
+// Both paths agree on randomly damaged queries. This exercises the fast path's validation in every
+// test run, and not only under the fuzzer.
 func TestFastPathAgreesOnDamagedQueries(t *testing.T) {
 	s, _ := fastServer(t, 0)
 	rnd := rand.New(rand.NewPCG(1, 2))
 	took := 0
 	for range 60_000 {
 		packet := queryFor(t, []string{"primary.pg.example.test.", "nx.example.test.", "example.test."}[rnd.IntN(3)],
-			tallyTypes[rnd.IntN(len(tallyTypes))], rnd.IntN(128))
+			countedTypes[rnd.IntN(len(countedTypes))], rnd.IntN(128))
 		for range rnd.IntN(3) {
 			packet[rnd.IntN(len(packet))] = byte(rnd.IntN(256))
 		}
@@ -186,33 +193,33 @@ func TestFastPathAllocatesNothing(t *testing.T) {
 	}
 }
 
-// Out of touch with the quorum, ready-made bytes are not used.
+// Without quorum contact, prebuilt answers are not used.
 func TestStaleNodeTakesTheSlowPath(t *testing.T) {
 	s, source := fastServer(t, 0)
 	ask, packet := overUDP(s), queryFor(t, "primary.pg.example.test.", dns.TypeA, 2|32)
-	if m := unpack(t, ask(packet, testClient)); m.Rcode != dns.RcodeSuccess || len(m.Answer) == 0 {
+	if m := mustUnpack(t, ask(packet, testClient)); m.Rcode != dns.RcodeSuccess || len(m.Answer) == 0 {
 		t.Fatalf("in touch: %v", m)
 	}
 	source.SetQuorumContactAge(time.Hour)
-	if m := unpack(t, ask(packet, testClient)); m.Rcode != dns.RcodeServerFailure {
+	if m := mustUnpack(t, ask(packet, testClient)); m.Rcode != dns.RcodeServerFailure {
 		t.Errorf("out of touch: %v", m)
 	}
 }
 
-// A limited client gets empty replies with TC or nothing; one with a cookie, and
-// everybody over TCP, is answered.
+// A client above the rate limit gets empty truncated replies or none. A client with a valid cookie
+// is always answered.
 func TestRateLimit(t *testing.T) {
 	s, _ := fastServer(t, 10)
 	w := s.newUDPWorker()
 	out := make([]byte, ednsSize)
-	w.begin()
+	w.beginBatch()
 	w.now.millis = 1
 	ask := func(packet []byte) string {
-		n := w.answer(packet, out, netip.AddrPortFrom(testClient, 1))
+		n := w.answerDatagram(packet, out, netip.AddrPortFrom(testClient, 1))
 		if n == 0 {
 			return "dropped"
 		}
-		m := unpack(t, out[:n])
+		m := mustUnpack(t, out[:n])
 		switch {
 		case m.Truncated && len(m.Answer)+len(m.Ns) == 0:
 			return "truncated"
@@ -237,16 +244,16 @@ func TestRateLimit(t *testing.T) {
 	}
 	m := new(dns.Msg).SetQuestion("primary.pg.example.test.", dns.TypeA)
 	m.SetEdns0(1232, false)
-	full := make([]byte, clientCookie+serverCookie)
-	s.cookies.fill(full, []byte("12345678"), testClient, w.now.seconds)
+	full := make([]byte, clientCookieSize+serverCookieSize)
+	s.cookies.writeCookie(full, []byte("12345678"), testClient, w.now.seconds)
 	m.IsEdns0().Option = []dns.EDNS0{&dns.EDNS0_COOKIE{Code: dns.EDNS0COOKIE, Cookie: fmt.Sprintf("%x", full)}}
-	raw := pack(t, m)
+	raw := mustPack(t, m)
 	for range 30 {
 		if got := ask(raw); got != "answered" {
 			t.Fatalf("with a valid cookie: %s", got)
 		}
 	}
-	s.tallies.flush()
+	s.counters.flush()
 }
 
 func BenchmarkFastPath(b *testing.B) {
@@ -259,9 +266,9 @@ func BenchmarkFastPath(b *testing.B) {
 		"nxdomain": queryFor(b, "nx.example.test.", dns.TypeA, 2|32),
 	} {
 		b.Run(name, func(b *testing.B) {
-			w.begin()
+			w.beginBatch()
 			for b.Loop() {
-				w.answer(packet, out, netip.AddrPortFrom(testClient, 1))
+				w.answerDatagram(packet, out, netip.AddrPortFrom(testClient, 1))
 			}
 		})
 	}

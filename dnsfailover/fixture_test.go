@@ -12,7 +12,7 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// buildAt makes the view of a log index, of what has no faults.
+// buildAt builds the view at a Raft log index, and fails the test on any error.
 func buildAt(t testing.TB, index uint64, zones []ZoneSpec, clusters []ClusterView, pools ...PoolView) *View {
 	t.Helper()
 	return must.Get(Build(index, zones, clusters, pools...))(t)
@@ -33,29 +33,29 @@ func mustIndex(t testing.TB, zones []ZoneSpec, clusters ...ClusterView) *index {
 	return mustCompile(t, mustBuild(t, zones, clusters...))
 }
 
-// wantFaults wants all of the faults in one error.
-func wantFaults(t *testing.T, err error, faults ...string) {
+// wantErrors checks that the message of err contains each of the given texts.
+func wantErrors(t *testing.T, err error, errs ...string) {
 	t.Helper()
 	if err == nil {
 		t.Fatal("no fault found")
 	}
-	for _, want := range faults {
+	for _, want := range errs {
 		if !strings.Contains(err.Error(), want) {
 			t.Errorf("no fault %q in:\n%v", want, err)
 		}
 	}
 }
 
-func in(name string, typ uint16) dns.Question {
+func newQuestion(name string, typ uint16) dns.Question {
 	return dns.Question{Name: name, Qtype: typ, Qclass: dns.ClassINET}
 }
 
-func pack(t testing.TB, m *dns.Msg) []byte {
+func mustPack(t testing.TB, m *dns.Msg) []byte {
 	t.Helper()
 	return must.Get(m.Pack())(t)
 }
 
-func unpack(t testing.TB, raw []byte) *dns.Msg {
+func mustUnpack(t testing.TB, raw []byte) *dns.Msg {
 	t.Helper()
 	m := new(dns.Msg)
 	if err := m.Unpack(raw); err != nil {
@@ -64,11 +64,11 @@ func unpack(t testing.TB, raw []byte) *dns.Msg {
 	return m
 }
 
-// run puts a case through the packet path, without sockets.
+// run sends the case's query through the slow path, without sockets, and checks the reply.
 func (c testCase) run(t *testing.T, ix *index) {
 	t.Helper()
-	out, _ := responder{}.respond(ix, c.age, pack(t, c.query(t)), transportTCP)
-	c.check(t, unpack(t, out))
+	out, _ := responder{}.respond(ix, c.age, mustPack(t, c.buildQuery(t)), transportTCP)
+	c.checkReply(t, mustUnpack(t, out))
 }
 
 func sourceOf(view *View) *StaticSource {
@@ -81,7 +81,8 @@ func benchSource(t testing.TB) *StaticSource {
 	return sourceOf(mustBuild(t, benchZones(), benchCluster()))
 }
 
-// newServer does not listen yet; it would on a port of loopback, unless the configuration has addresses.
+// newServer returns a server that does not listen yet. Its address defaults to a free loopback
+// port.
 func newServer(t testing.TB, cfg Config) *Server {
 	t.Helper()
 	if cfg.Addrs == nil {
@@ -90,34 +91,37 @@ func newServer(t testing.TB, cfg Config) *Server {
 	return must.Get(NewServer(cfg))(t)
 }
 
-// fastServer is a server that has published the zones of the other tests.
+// fastServer returns a server that has published the standard test zones, with the given rate
+// limit. It does not listen.
 func fastServer(t testing.TB, rate uint32) (*Server, *StaticSource) {
 	t.Helper()
 	source := sourceOf(buildAt(t, 42, benchZones(), []ClusterView{benchCluster()}, benchPools()...))
 	s := newServer(t, Config{Source: source, ID: "w1", RateLimit: rate})
-	s.publish(source.View())
+	s.publishView(source.View())
 	return s, source
 }
 
-// overUDP asks a server as its readers of datagrams do. The reply is empty if it is dropped, and valid until the next one.
+// overUDP returns a function that queries s as a UDP reader does. The reply is empty if it was
+// dropped, and is valid only until the next call.
 func overUDP(s *Server) func(packet []byte, from netip.Addr) []byte {
 	w, out := s.newUDPWorker(), make([]byte, ednsSize)
 	return func(packet []byte, from netip.Addr) []byte {
-		w.begin()
-		return out[:w.answer(packet, out, netip.AddrPortFrom(from, 5353))]
+		w.beginBatch()
+		return out[:w.answerDatagram(packet, out, netip.AddrPortFrom(from, 5353))]
 	}
 }
 
-// patience bounds waits on a busy machine; nothing waits that long when it works.
-const patience = 30 * time.Second
+// testTimeout limits waits on a busy machine. A passing test never waits that long.
+const testTimeout = 30 * time.Second
 
-// start runs a server until the test ends and returns its addresses.
-func start(t *testing.T, cfg Config) []netip.AddrPort {
+// startServer runs a server until the test ends, and returns its addresses.
+func startServer(t *testing.T, cfg Config) []netip.AddrPort {
 	t.Helper()
-	return serve(t, cfg).Addrs()
+	return runServer(t, cfg).Addrs()
 }
 
-func serve(t *testing.T, cfg Config) *Server {
+// runServer runs a server until the test ends, and returns it once it listens.
+func runServer(t *testing.T, cfg Config) *Server {
 	t.Helper()
 	server := newServer(t, cfg)
 	done := make(chan error, 1)
@@ -128,7 +132,7 @@ func serve(t *testing.T, cfg Config) *Server {
 			if err != nil {
 				t.Errorf("Run: %v", err)
 			}
-		case <-time.After(patience):
+		case <-time.After(testTimeout):
 			t.Error("Run did not end")
 		}
 	})
@@ -137,30 +141,31 @@ func serve(t *testing.T, cfg Config) *Server {
 	case err := <-done:
 		done <- err
 		t.Fatalf("Run ended: %v", err)
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		t.Fatal("server is not ready")
 	}
 	return server
 }
 
-// exchange asks a server that runs.
-func exchange(t *testing.T, network string, m *dns.Msg, addr string) *dns.Msg {
+// mustExchange sends m to a running server, and returns the reply.
+func mustExchange(t *testing.T, network string, m *dns.Msg, addr string) *dns.Msg {
 	t.Helper()
-	reply, _, err := (&dns.Client{Net: network, Timeout: patience}).Exchange(m, addr)
+	reply, _, err := (&dns.Client{Net: network, Timeout: testTimeout}).Exchange(m, addr)
 	must.NoError(t, err)
 	return reply
 }
 
+// eventually polls ok until it returns true, and fails the test after testTimeout.
 func eventually(t *testing.T, what string, ok func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(patience); !ok(); time.Sleep(5 * time.Millisecond) {
+	for deadline := time.Now().Add(testTimeout); !ok(); time.Sleep(5 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatalf("never happened: %s", what)
 		}
 	}
 }
 
-func addrs(texts ...string) []netip.Addr {
+func parseAddrs(texts ...string) []netip.Addr {
 	var out []netip.Addr
 	for _, s := range texts {
 		out = append(out, netip.MustParseAddr(s))
@@ -168,7 +173,7 @@ func addrs(texts ...string) []netip.Addr {
 	return out
 }
 
-// copiesOf returns the cluster of the other tests n times, named by a prefix and a number.
+// copiesOf returns n copies of the standard test cluster, each named by prefix and a number.
 func copiesOf(prefix string, n int) []ClusterView {
 	clusters := make([]ClusterView, n)
 	for i := range clusters {

@@ -9,36 +9,37 @@ import (
 	"github.com/miekg/dns"
 )
 
-// history is how a zone came to what it is, for incremental transfers (RFC 1995).
-// It is kept in memory: after a restart, secondaries take the zone as a whole once.
+// history holds the recent changes of a zone, for incremental transfers (IXFR, RFC 1995). It is
+// kept only in memory, so secondaries transfer the whole zone once after a restart.
 type history struct {
-	steps []step // oldest first
-	size  int    // records in all of them
+	diffs []zoneDiff // diffs are ordered from oldest to newest.
+	size  int        // size is the number of records in all diffs.
 }
 
-// step is one change of a zone.
-type step struct {
+// zoneDiff is the change of a zone from one serial to the next.
+type zoneDiff struct {
 	from, to       *dns.SOA
 	removed, added []dns.RR
 }
 
-// How much history is kept for a zone.
+// These constants limit the history of one zone.
 const (
-	maxSteps   = 200
-	maxChanged = 20_000 // records
-	// maxResigned is for how many clusters new signatures are a step. It is as long as the zone, and the view waits for it.
-	maxResigned = 10
+	maxDiffs          = 200
+	maxChangedRecords = 20_000
+	// maxResignedClusters is the largest number of clusters for which re-signing the zone is
+	// recorded as a diff. Such a diff is as large as the zone, and it delays the new view.
+	maxResignedClusters = 10
 )
 
-// transferred yields all records of a zone that a secondary gets, SOA first: what a
-// node in touch with the quorum answers.
-func (z *zoneIndex) transferred() iter.Seq[dns.RR] {
+// transferRecords yields all records of the zone for a zone transfer, starting with the SOA record.
+// They are the records that a witness with quorum contact answers.
+func (z *zoneIndex) transferRecords() iter.Seq[dns.RR] {
 	return func(yield func(dns.RR) bool) {
-		rrs := z.top.find(dns.TypeSOA).appendTo(nil)
-		for n := range z.all() {
+		rrs := z.apexNode.findSet(dns.TypeSOA).appendTransferred(nil)
+		for n := range z.allNodes() {
 			for _, s := range n.sets {
 				if s.typ != dns.TypeSOA {
-					rrs = s.appendTo(rrs)
+					rrs = s.appendTransferred(rrs)
 				}
 			}
 			for _, rr := range rrs {
@@ -51,8 +52,9 @@ func (z *zoneIndex) transferred() iter.Seq[dns.RR] {
 	}
 }
 
-// appendTo appends what a secondary gets of a set.
-func (s *set) appendTo(out []dns.RR) []dns.RR {
+// appendTransferred appends the records and signatures that a secondary gets for s. A broken set
+// contributes nothing, and an empty set with the fixed policy contributes its fallback.
+func (s *recordSet) appendTransferred(out []dns.RR) []dns.RR {
 	switch {
 	case s.broken:
 		return out
@@ -62,59 +64,70 @@ func (s *set) appendTo(out []dns.RR) []dns.RR {
 	return append(append(out, s.rrs...), s.sigs...)
 }
 
-func (z *zoneIndex) soa() *dns.SOA { return z.top.find(dns.TypeSOA).rrs[0].(*dns.SOA) }
+func (z *zoneIndex) soaRecord() *dns.SOA { return z.apexNode.findSet(dns.TypeSOA).rrs[0].(*dns.SOA) }
 
-func identical(a, b []dns.RR) bool { return reflect.DeepEqual(a, b) }
+// areIdentical reports whether a and b have exactly the same records in the same order, including
+// their TTLs.
+func areIdentical(a, b []dns.RR) bool { return reflect.DeepEqual(a, b) }
 
-// delta returns the difference between two versions of a zone, but for the SOA record, from the parts that they do
-// not share. ok is false if it is more than a history keeps.
-func delta(from, to *zoneIndex) (removed, added []dns.RR, ok bool) {
-	if from.signer != to.signer && len(to.branches) > maxResigned {
+// diffZones returns the records that differ between two versions of a zone, except for the SOA
+// record. It compares only the parts that the versions do not share. The result ok is false if the
+// difference is too large for the history.
+func diffZones(from, to *zoneIndex) (removed, added []dns.RR, ok bool) {
+	if from.signer != to.signer && len(to.clusterIndexes) > maxResignedClusters {
 		return nil, nil, false
 	}
-	removed, added = difference(from.trunkRecords(to), to.trunkRecords(from))
-	for _, pair := range to.replaced(from) {
-		if from.signer == to.signer && pair[0].like(pair[1]) {
+	removed, added = diffRecords(from.baseRecords(to), to.baseRecords(from))
+	for _, pair := range to.changedClusters(from) {
+		if from.signer == to.signer && pair[0].hasSameRecords(pair[1]) {
 			continue
 		}
-		old, next := from.drafts(pair[0]), to.drafts(pair[1])
+		old, next := from.unsignedSets(pair[0]), to.unsignedSets(pair[1])
 		for key, s := range old {
-			if o := next[key]; o != nil && from.signer == to.signer && identical(s.appendTo(nil), o.appendTo(nil)) {
-				delete(old, key) // and neither has to be signed
+			newSet := next[key]
+			if newSet == nil || from.signer != to.signer {
+				continue
+			}
+			if areIdentical(s.appendTransferred(nil), newSet.appendTransferred(nil)) {
+				delete(old, key) // The set is unchanged, so neither version has to be signed.
 				delete(next, key)
 			}
 		}
-		gone, come := difference(from.signedRecords(old), to.signedRecords(next))
-		if removed, added = append(removed, gone...), append(added, come...); len(removed)+len(added) > maxChanged {
+		newlyRemoved, newlyAdded := diffRecords(from.signedRecords(old), to.signedRecords(next))
+		removed = append(removed, newlyRemoved...)
+		added = append(added, newlyAdded...)
+		if len(removed)+len(added) > maxChangedRecords {
 			return nil, nil, false
 		}
 	}
 	return removed, added, true
 }
 
-// trunkRecords returns those outside of clusters that another version may lack, but for the SOA record.
-func (z *zoneIndex) trunkRecords(other *zoneIndex) []dns.RR {
-	out := slices.Clone(z.top.find(dns.TypeSOA).sigs)
-	if z.sameTrunk(other) {
+// baseRecords returns the records outside clusters that the other version of the zone may lack,
+// except for the SOA record. If both versions share these names, only the SOA signatures remain.
+func (z *zoneIndex) baseRecords(other *zoneIndex) []dns.RR {
+	out := slices.Clone(z.apexNode.findSet(dns.TypeSOA).sigs)
+	if z.sharesBase(other) {
 		return out
 	}
 	for _, n := range z.nodes {
 		for _, s := range n.sets {
 			if s.typ != dns.TypeSOA {
-				out = s.appendTo(out)
+				out = s.appendTransferred(out)
 			}
 		}
 	}
 	return out
 }
 
-// drafts returns the sets of a branch, which may be nil, without signatures.
-func (z *zoneIndex) drafts(b *branch) map[setKey]*set {
+// unsignedSets returns newly built sets for the cluster b, without signatures. It returns nil if b
+// is nil.
+func (z *zoneIndex) unsignedSets(b *clusterIndex) map[setKey]*recordSet {
 	if b == nil {
 		return nil
 	}
-	out := map[setKey]*set{}
-	for _, n := range b.draft(z, "") {
+	out := map[setKey]*recordSet{}
+	for _, n := range b.buildUnsigned(z, "") {
 		for _, s := range n.sets {
 			out[setKey{n.name, s.typ}] = s
 		}
@@ -122,41 +135,45 @@ func (z *zoneIndex) drafts(b *branch) map[setKey]*set {
 	return out
 }
 
-func (z *zoneIndex) signedRecords(drafts map[setKey]*set) (out []dns.RR) {
+// signedRecords signs the given sets if the zone is signed, and returns their records for a
+// transfer. It omits a set that cannot be signed.
+func (z *zoneIndex) signedRecords(drafts map[setKey]*recordSet) (out []dns.RR) {
 	for _, s := range drafts {
 		if !z.signed || z.signer.signSet(s, nil) == nil {
-			out = s.appendTo(out)
+			out = s.appendTransferred(out)
 		}
 	}
 	return out
 }
 
-// then returns the history of a zone that changes from one state to another.
-func (h *history) then(from, to *zoneIndex) *history {
+// withChange returns a copy of h that also contains the change between two versions of the zone.
+// The oldest diffs are dropped to stay within the limits. If the change itself is too large, the
+// result is an empty history. The receiver may be nil.
+func (h *history) withChange(from, to *zoneIndex) *history {
 	next := &history{}
 	if h != nil {
 		*next = *h
 	}
-	if from.soa().Serial == to.soa().Serial {
+	if from.soaRecord().Serial == to.soaRecord().Serial {
 		return next
 	}
-	st := step{from: from.soa(), to: to.soa()}
+	diff := zoneDiff{from: from.soaRecord(), to: to.soaRecord()}
 	var ok bool
-	if st.removed, st.added, ok = delta(from, to); !ok {
+	if diff.removed, diff.added, ok = diffZones(from, to); !ok {
 		return &history{}
 	}
-	next.steps = append(slices.Clone(next.steps), st)
-	next.size += len(st.removed) + len(st.added)
-	for len(next.steps) > maxSteps || next.size > maxChanged {
-		next.size -= len(next.steps[0].removed) + len(next.steps[0].added)
-		next.steps = next.steps[1:]
+	next.diffs = append(slices.Clone(next.diffs), diff)
+	next.size += len(diff.removed) + len(diff.added)
+	for len(next.diffs) > maxDiffs || next.size > maxChangedRecords {
+		next.size -= len(next.diffs[0].removed) + len(next.diffs[0].added)
+		next.diffs = next.diffs[1:]
 	}
 	return next
 }
 
-// difference returns what has to go and what has to come. A record whose TTL
-// changes does both.
-func difference(old, new []dns.RR) (removed, added []dns.RR) {
+// diffRecords returns the records that only old has, and those that only new has. A record whose
+// TTL changes is both removed and added.
+func diffRecords(old, new []dns.RR) (removed, added []dns.RR) {
 	type record struct {
 		rr   dns.RR
 		text string
@@ -169,30 +186,30 @@ func difference(old, new []dns.RR) (removed, added []dns.RR) {
 		slices.SortFunc(out, func(a, b record) int { return cmp.Compare(a.text, b.text) })
 		return out
 	}
-	for was, will := byText(old), byText(new); len(was)+len(will) > 0; {
+	for oldSorted, newSorted := byText(old), byText(new); len(oldSorted)+len(newSorted) > 0; {
 		switch {
-		case len(will) == 0 || len(was) > 0 && was[0].text < will[0].text:
-			removed, was = append(removed, was[0].rr), was[1:]
-		case len(was) == 0 || will[0].text < was[0].text:
-			added, will = append(added, will[0].rr), will[1:]
+		case len(newSorted) == 0 || len(oldSorted) > 0 && oldSorted[0].text < newSorted[0].text:
+			removed, oldSorted = append(removed, oldSorted[0].rr), oldSorted[1:]
+		case len(oldSorted) == 0 || newSorted[0].text < oldSorted[0].text:
+			added, newSorted = append(added, newSorted[0].rr), newSorted[1:]
 		default:
-			was, will = was[1:], will[1:]
+			oldSorted, newSorted = oldSorted[1:], newSorted[1:]
 		}
 	}
 	return removed, added
 }
 
-// since returns the changes from a serial on, as RFC 1995 section 4 orders them;
-// ok is false if the history does not reach that far.
-func (h *history) since(serial uint32) (rrs []dns.RR, ok bool) {
+// changesSince returns the changes after serial, in the order of RFC 1995 section 4. The result ok
+// is false if the history does not contain that serial. The receiver may be nil.
+func (h *history) changesSince(serial uint32) (rrs []dns.RR, ok bool) {
 	if h == nil {
 		return nil, false
 	}
-	begin := slices.IndexFunc(h.steps, func(s step) bool { return s.from.Serial == serial })
+	begin := slices.IndexFunc(h.diffs, func(s zoneDiff) bool { return s.from.Serial == serial })
 	if begin < 0 {
 		return nil, false
 	}
-	for _, s := range h.steps[begin:] {
+	for _, s := range h.diffs[begin:] {
 		rrs = append(rrs, s.from)
 		rrs = append(rrs, s.removed...)
 		rrs = append(rrs, s.to)

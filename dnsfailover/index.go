@@ -12,80 +12,95 @@ import (
 	"github.com/miekg/dns"
 )
 
-// index is a View made ready for look-ups. It is immutable: the records in it
-// are shared by all answers and must be copied before they are changed.
+// index is a View (a snapshot of the DNS data) compiled for lookups. It is immutable. Its records
+// are shared by all answers, and must be copied before they are modified.
 type index struct {
 	view  *View
-	zones map[string]*zoneIndex // by canonical apex name
-	sizes []apexSize            // that the names of zones have, descending
-	id    *identity
+	zones map[string]*zoneIndex // zones is keyed by the canonical apex name.
+	sizes []apexSize            // sizes holds the distinct lengths of the apex names, longest first.
+	id    *indexID
 }
 
+// apexSize is one length that the apex name of at least one zone has.
 type apexSize struct {
 	size int
-	only *zoneIndex // if no other has that size: comparing is faster than hashing
+	// only is the zone if no other zone has this length, because comparing is faster than hashing.
+	only *zoneIndex
 }
 
-// identity tells indexes apart by its address, without keeping them in memory.
-type identity byte
+// indexID identifies an index by its address, without keeping the index in memory.
+type indexID byte
 
-// zoneIndex is a trunk, which is compiled as a whole when something in it changes, and a branch for each cluster.
+// zoneIndex is the index of one zone. It has a base, which holds all names outside clusters and is
+// recompiled as a whole after any change, and a clusterIndex for each cluster.
 type zoneIndex struct {
-	spec     *Zone
-	apex     string
-	negSOA   dns.RR           // the SOA record with the TTL of a negative answer
-	nodes    map[string]*node // of the trunk; names are looked up by node, as the apex here has an old serial
-	top      *node            // the apex
-	branches []*branch        // as spec.clusters
-	fault    error
-	signer   *zoneSigner
-	// maxStale is the shortest MaxStale of the managed sets, 0 without any: after
-	// it this node cannot know which names exist.
-	maxStale time.Duration
-	negative []byte // negSOA on the wire, without its owner
-	signed   bool
-	owners   []string // of NSEC records in the trunk, in canonical order
-	negSigs  []dns.RR // of negSOA
-	hash     uint64   // of the apex, for the rate limit
-	partial  bool     // some names are delegated, or led elsewhere by a DNAME
+	spec   *Zone
+	apex   string
+	negSOA dns.RR // negSOA is the SOA record with the TTL of a negative answer.
+	// nodes holds the base. Look names up with nodeByName, because the apex in this map may have an
+	// old serial.
+	nodes          map[string]*node
+	apexNode       *node           // apexNode is the apex with the current serial.
+	clusterIndexes []*clusterIndex // clusterIndexes is parallel to spec.clusters.
+	// err joins the errors of invalid records.
+	err    error
+	signer *zoneSigner
+	// maxStale is the shortest MaxStale of the managed sets, or 0 if there are none. After that
+	// long without quorum contact, this witness cannot know which names exist.
+	maxStale     time.Duration
+	packedNegSOA []byte // packedNegSOA is negSOA in wire format, without its owner name.
+	signed       bool
+	nsecOwners   []string // nsecOwners are the owners of the NSEC records in the base, in canonical order.
+	negSigs      []dns.RR // negSigs are the signatures of negSOA.
+	hash         uint64   // hash is the hash of the apex, for the rate limit.
+	hasRedirects bool     // hasRedirects is true if the zone has a delegation or a DNAME.
 }
 
-// node is one existing name: an empty non-terminal has no sets.
+// node is one existing name. An empty non-terminal has no sets.
 type node struct {
 	name string
-	traits
-	ready prebuiltSets
-	sets  []*set // ascending by type
-	// strict is the managed set with the shortest MaxStale, nil without any.
-	strict *set
-	watch  atomic.Pointer[spread] // of a change lately; nil for most names
+	nodeFlags
+	cachedReplies prebuiltCache
+	sets          []*recordSet // sets is sorted by type.
+	// strictest is the managed set with the shortest MaxStale, or nil if there is none.
+	strictest *recordSet
+	// tracker records the fetches of a recent change. It is nil for most names.
+	tracker atomic.Pointer[changeTracker]
 }
 
-type traits struct {
-	alias    bool // it has a CNAME
-	wildcard bool // there is a name * below it
-	cut      bool // it is delegated: it has NS records and is not the apex
-	dname    bool // what lies below it is elsewhere
-	beyond   bool // it does not belong to the zone as others do: see zoneIndex.exit
+// nodeFlags are the properties of a name that a lookup needs to test quickly.
+type nodeFlags struct {
+	hasCNAME    bool
+	hasWildcard bool // hasWildcard is true if the name * exists directly below this name.
+	isZoneCut   bool // isZoneCut is true if the name is delegated: it has NS records and is not the apex.
+	hasDNAME    bool // hasDNAME is true if the names below this name are redirected.
+	// isRedirected is true if a delegation or a DNAME applies to the name. See
+	// zoneIndex.findRedirect.
+	isRedirected bool
 }
 
-type set struct {
+// recordSet is a compiled RRset: the parsed records of one name and type, with their signatures.
+type recordSet struct {
 	typ uint16
-	// broken: a value did not parse. The set is answered with SERVFAIL, because
-	// what remains of it might be misleading.
+	// broken is true if a value could not be parsed or signed. The set is then answered with
+	// SERVFAIL, because its remaining records might be misleading.
 	broken    bool
 	rrs, sigs []dns.RR
-	*rules
+	*answerRules
 }
 
-// rules say when a set is answered by something else than its records. Sets share those without records of their own.
-type rules struct {
-	terms
+// answerRules determine when a set is answered with something other than its records. Sets can
+// share rules that contain no records.
+type answerRules struct {
+	setPolicy
 	fallback, fallbackSigs []dns.RR
-	variants               []variant // what clients get instead of rrs
+	// variants are the records that particular clients get instead of the set's records.
+	variants []variant
 }
 
-type terms struct {
+// setPolicy holds the policies of a managed set, which is a set that follows the state of a cluster
+// or a pool. See RRset for the fields.
+type setPolicy struct {
 	managed   bool
 	cluster   string
 	whenEmpty Policy
@@ -93,21 +108,26 @@ type terms struct {
 	whenStale Policy
 }
 
-func (r *rules) bare() bool { return len(r.fallback)+len(r.variants) == 0 }
+// hasNoRecords reports whether the rules have neither a fallback nor variants, so that sets can
+// share them.
+func (r *answerRules) hasNoRecords() bool { return len(r.fallback)+len(r.variants) == 0 }
 
-var noRules rules
+// noRules is shared by generated sets that have no policy.
+var noRules answerRules
 
-// staticSet makes a set of one record or more.
-func staticSet(rrs ...dns.RR) *set {
-	return &set{typ: rrs[0].Header().Rrtype, rrs: rrs, rules: &noRules}
+// staticSet returns a set without policies. It requires at least one record.
+func staticSet(rrs ...dns.RR) *recordSet {
+	return &recordSet{typ: rrs[0].Header().Rrtype, rrs: rrs, answerRules: &noRules}
 }
 
-func (n *node) insert(s *set) {
+// insertSet adds s to the node, and keeps the sets sorted by type.
+func (n *node) insertSet(s *recordSet) {
 	n.sets = append(n.sets, s)
-	slices.SortFunc(n.sets, func(a, b *set) int { return int(a.typ) - int(b.typ) })
+	slices.SortFunc(n.sets, func(a, b *recordSet) int { return int(a.typ) - int(b.typ) })
 }
 
-func (n *node) find(typ uint16) *set {
+// findSet returns the node's set of the given type, or nil.
+func (n *node) findSet(typ uint16) *recordSet {
 	for _, s := range n.sets {
 		if s.typ == typ {
 			return s
@@ -116,9 +136,12 @@ func (n *node) find(typ uint16) *set {
 	return nil
 }
 
-// REFRESH, RETRY and EXPIRE in seconds, for secondaries. RFC 1912 section 2.2 has ranges for zones that people
-// change. One with names that follow a state is old after seconds: a secondary that missed every NOTIFY finds the
-// change by itself, and one that is cut off for good goes silent instead of naming a host that is off for two weeks.
+// These are the REFRESH, RETRY and EXPIRE values of the SOA record, in seconds, which secondaries
+// use. RFC 1912 section 2.2 recommends ranges for zones that are edited by hand.
+//
+// A zone with managed names is outdated within seconds, so its timers are short. A secondary that
+// missed every NOTIFY then finds the change by polling. A secondary that stays cut off stops
+// answering, instead of naming a powered-off host for two weeks.
 const (
 	staticTimers  = "1200 180 1209600"
 	managedTimers = "15 5 3600"
@@ -145,7 +168,7 @@ func apexSets(z *Zone) []*RRset {
 	for _, n := range z.NS {
 		name := fqdn(n.Name)
 		ns.Values = append(ns.Values, name)
-		if !within(name, apex) || z.above(name) != nil {
+		if !isWithin(name, apex) || z.enclosingCluster(name) != nil {
 			continue
 		}
 		a := &RRset{Name: name, Type: dns.TypeA, TTL: z.NSTTL}
@@ -162,18 +185,22 @@ func apexSets(z *Zone) []*RRset {
 	return sets
 }
 
-// add puts one set into the zone and makes its name and all names between it and
-// the apex exist.
-func (z *zoneIndex) add(rs *RRset) error {
+// addSet parses rs and adds it to the zone. It creates the node of its name, and the nodes between
+// that name and the apex. It returns an error if the set is outside the zone or is a duplicate, and
+// does not add it then. It also returns an error if a value is invalid, and marks the set as broken
+// then.
+func (z *zoneIndex) addSet(rs *RRset) error {
 	name := fqdn(rs.Name)
-	if !within(name, z.apex) {
-		return fmt.Errorf("zone %s: record %s %s is outside the zone and is not served", z.apex, name, typeName(rs.Type))
+	if !isWithin(name, z.apex) {
+		return fmt.Errorf("zone %s: record %s %s is outside the zone and is not served",
+			z.apex, name, typeName(rs.Type))
 	}
-	n := z.ensure(name)
-	if n.find(rs.Type) != nil {
-		return fmt.Errorf("zone %s: %s %s appears twice in the DNS data. Only the first definition is served", z.apex, name, typeName(rs.Type))
+	n := z.ensureNode(name)
+	if n.findSet(rs.Type) != nil {
+		return fmt.Errorf("zone %s: %s %s appears twice in the DNS data. Only the first definition is served",
+			z.apex, name, typeName(rs.Type))
 	}
-	s := &set{typ: rs.Type, rules: &rules{terms: terms{
+	s := &recordSet{typ: rs.Type, answerRules: &answerRules{setPolicy: setPolicy{
 		managed: rs.Managed, cluster: rs.Cluster,
 		whenEmpty: rs.WhenEmpty, maxStale: rs.MaxStale, whenStale: rs.WhenStale,
 	}}}
@@ -186,8 +213,8 @@ func (z *zoneIndex) add(rs *RRset) error {
 	}
 	s.fallback, fallbackErr = parseValues(z.apex, name, rs.Type, rs.TTL, rs.Fallback)
 	for _, v := range rs.Variants {
-		rrs, fault := parseValues(z.apex, name, rs.Type, rs.TTL, v.Values)
-		err = errors.Join(err, fault)
+		rrs, variantErr := parseValues(z.apex, name, rs.Type, rs.TTL, v.Values)
+		err = errors.Join(err, variantErr)
 		if len(rrs) > 0 {
 			s.variants = append(s.variants, variant{network: v.Network, target: v.Target, weight: v.Weight, rrs: rrs})
 		}
@@ -195,31 +222,38 @@ func (z *zoneIndex) add(rs *RRset) error {
 	err = errors.Join(err, fallbackErr)
 	s.broken = err != nil
 	if len(rs.Values) == 0 && !rs.Managed {
-		return nil // the name exists, the type does not
+		return nil // The name exists, but the type does not.
 	}
-	if len(n.sets) > 0 && n.sets[0].terms == s.terms && n.sets[0].bare() && s.bare() {
-		s.rules = n.sets[0].rules
+	if len(n.sets) > 0 {
+		// Sharing equal rules with the node's first set saves memory.
+		first := n.sets[0]
+		if first.setPolicy == s.setPolicy && first.hasNoRecords() && s.hasNoRecords() {
+			s.answerRules = first.answerRules
+		}
 	}
-	n.insert(s)
-	n.alias = n.alias || rs.Type == dns.TypeCNAME
-	n.cut = n.cut || rs.Type == dns.TypeNS && name != z.apex
-	n.dname = n.dname || rs.Type == dns.TypeDNAME
-	z.partial = z.partial || n.cut || n.dname
+	n.insertSet(s)
+	n.hasCNAME = n.hasCNAME || rs.Type == dns.TypeCNAME
+	n.isZoneCut = n.isZoneCut || rs.Type == dns.TypeNS && name != z.apex
+	n.hasDNAME = n.hasDNAME || rs.Type == dns.TypeDNAME
+	z.hasRedirects = z.hasRedirects || n.isZoneCut || n.hasDNAME
 	if s.managed {
-		if n.strict == nil || s.maxStale < n.strict.maxStale {
-			n.strict = s
+		if n.strictest == nil || s.maxStale < n.strictest.maxStale {
+			n.strictest = s
 		}
 		if z.maxStale == 0 || s.maxStale < z.maxStale {
 			z.maxStale = s.maxStale
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("zone %s: the record %s %s is invalid. Queries for it return SERVFAIL. Cause: %w", z.apex, name, typeName(rs.Type), err)
+		return fmt.Errorf("zone %s: the record %s %s is invalid. Queries for it return SERVFAIL. Cause: %w",
+			z.apex, name, typeName(rs.Type), err)
 	}
 	return nil
 }
 
-func (z *zoneIndex) ensure(name string) *node {
+// ensureNode returns the node of name. It creates that node and its missing ancestors up to the
+// apex if necessary.
+func (z *zoneIndex) ensureNode(name string) *node {
 	n := z.nodes[name]
 	if n != nil {
 		return n
@@ -227,32 +261,34 @@ func (z *zoneIndex) ensure(name string) *node {
 	n = &node{name: name}
 	z.nodes[name] = n
 	if name != z.apex {
-		above := z.ensure(parent(name))
-		above.wildcard = above.wildcard || strings.HasPrefix(name, "*.")
+		above := z.ensureNode(parentName(name))
+		above.hasWildcard = above.hasWildcard || strings.HasPrefix(name, "*.")
 	}
 	return n
 }
 
+// parseValues parses the values of one set into records. It skips duplicates and invalid values,
+// and returns the errors of the latter joined.
 func parseValues(zone, name string, typ uint16, ttl uint32, values []string) ([]dns.RR, error) {
 	var rrs []dns.RR
-	var faults []error
+	var errs []error
 	for _, v := range values {
 		rr, err := parseValue(zone, name, typ, ttl, v)
 		if err != nil {
-			faults = append(faults, err)
+			errs = append(errs, err)
 			continue
 		}
 		if slices.ContainsFunc(rrs, func(o dns.RR) bool { return dns.IsDuplicate(o, rr) }) {
-			continue // RFC 2181 section 5: a set has no duplicates
+			continue // A set has no duplicates (RFC 2181 section 5).
 		}
 		rrs = append(rrs, rr)
 	}
-	return rrs, errors.Join(faults...)
+	return rrs, errors.Join(errs...)
 }
 
-// parseValue makes a record from presentation rdata; names in it without a final
-// dot are relative to zone. Types that this build does not know are written as
-// RFC 3597 says: \# length hex.
+// parseValue parses record data in zone file format into a record. Names in the value without a
+// final dot are relative to zone. Types that this build does not know must use the generic form of
+// RFC 3597: \# length hex.
 func parseValue(zone, name string, typ uint16, ttl uint32, value string) (dns.RR, error) {
 	header := dns.RR_Header{Name: name, Rrtype: typ, Class: dns.ClassINET, Ttl: ttl}
 	switch typ {
@@ -279,13 +315,14 @@ func parseValue(zone, name string, typ uint16, ttl uint32, value string) (dns.RR
 	zp := dns.NewZoneParser(strings.NewReader(line), zone, "")
 	rr, ok := zp.Next()
 	if err := zp.Err(); err != nil {
-		msg, _, _ := strings.Cut(err.Error(), " at line: ") // that of this one value
+		// The position refers only to this one value, so it is dropped.
+		msg, _, _ := strings.Cut(err.Error(), " at line: ")
 		return nil, fmt.Errorf("value %q cannot be parsed: %s", value, strings.TrimPrefix(msg, "dns: "))
 	}
 	if !ok || rr.Header().Rrtype != typ {
 		return nil, fmt.Errorf("value %q is not valid data for a %s record", value, typeName(typ))
 	}
-	if err := packable(rr); err != nil {
+	if err := checkPackable(rr); err != nil {
 		return nil, fmt.Errorf("value %q cannot be encoded in a DNS response: %w", value, err)
 	}
 	return rr, nil

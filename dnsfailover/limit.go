@@ -6,22 +6,29 @@ import (
 	"sync/atomic"
 )
 
-// limiter bounds how many replies per second one network gets about one name over
-// UDP, so that forged queries make no useful amplifier (response rate limiting,
-// as in BIND, Knot and NSD). Clients with a valid cookie and TCP are exempt. Its
-// memory is fixed: networks that share a slot take turns, in the clients' favour.
+// limiter limits how many UDP replies per second one network gets for one name, so that spoofed
+// queries cannot use the server as an amplifier. This is response rate limiting, as in BIND, Knot
+// and NSD. TCP clients and clients with a valid cookie are exempt.
+//
+// Memory use is fixed. Networks that share a slot reset each other's token bucket, which errs in
+// favor of the clients.
 type limiter struct {
-	rate  uint32 // replies per second; 0 turns the limiter off
+	rate  uint32 // rate is in replies per second. Zero disables the limiter.
 	slots []atomic.Uint64
-	slip  atomic.Uint32
+	// slip counts the limited replies.
+	slip atomic.Uint32
 }
 
 const (
 	limiterSlots = 1 << 16
-	slipEvery    = 2 // every second limited reply is an empty one with TC: TCP still works
-	maxTokens    = 1<<16 - 1
+	// Every second limited reply is sent empty with the TC bit, so that real clients can retry over
+	// TCP.
+	slipEvery = 2
+	maxTokens = 1<<16 - 1
 )
 
+// newLimiter returns a limiter for rate replies per second. A disabled limiter (rate 0) has no
+// slots.
 func newLimiter(rate uint32) *limiter {
 	l := &limiter{rate: rate}
 	if rate > 0 {
@@ -30,22 +37,25 @@ func newLimiter(rate uint32) *limiter {
 	return l
 }
 
-// limitSeed makes the keys of this process its own.
+// limitSeed makes the hashed keys specific to this process.
 var limitSeed = maphash.MakeSeed()
 
-type verdict uint8
+// limitVerdict is the limiter's decision: send the reply, send an empty truncated reply, or send
+// nothing.
+type limitVerdict uint8
 
 const (
-	pass verdict = iota
-	truncate
-	drop
+	verdictPass limitVerdict = iota
+	verdictTruncate
+	verdictDrop
 )
 
-// judge takes one token for the key. now is in milliseconds and may wrap.
+// takeToken takes one token from the key's bucket, and returns what to do with the reply. The time
+// now is in milliseconds and may wrap around. The limiter must be enabled.
 //
-// A slot holds, from the top: 16 bits of the key, 32 bits of the time of its last
-// refill, 16 bits of tokens.
-func (l *limiter) judge(key uint64, now uint32) verdict {
+// A slot is updated without locks. From the most significant bit, it holds 16 bits of the key, 32
+// bits for the time of the last refill, and 16 bits for the tokens.
+func (l *limiter) takeToken(key uint64, now uint32) limitVerdict {
 	slot := &l.slots[key%limiterSlots]
 	tag := key >> 48
 	full := uint64(min(l.rate, maxTokens))
@@ -54,8 +64,10 @@ func (l *limiter) judge(key uint64, now uint32) verdict {
 		tokens, last := old&maxTokens, uint32(old>>16)
 		if old>>48 != tag || old == 0 {
 			tokens, last = full, now
-		} else if more := uint64(now-last) * uint64(l.rate) / 1000; more > 0 {
-			tokens, last = min(tokens+more, full), last+uint32(more*1000/uint64(l.rate)) // the rest of a token is not lost
+		} else if refill := uint64(now-last) * uint64(l.rate) / 1000; refill > 0 {
+			tokens = min(tokens+refill, full)
+			// Advance only by the time for whole tokens, so that a fraction of a token is not lost.
+			last += uint32(refill * 1000 / uint64(l.rate))
 		}
 		limited := tokens == 0
 		if !limited {
@@ -66,33 +78,34 @@ func (l *limiter) judge(key uint64, now uint32) verdict {
 		}
 		switch {
 		case !limited:
-			return pass
+			return verdictPass
 		case l.slip.Add(1)%slipEvery == 0:
-			return truncate
+			return verdictTruncate
 		}
-		return drop
+		return verdictDrop
 	}
 }
 
-// limitKey folds a client's network (/24, /56) and what is asked into one number.
-func limitKey(client netip.Addr, what uint64) uint64 {
-	h := what
+// limitKey hashes the client's network (/24 for IPv4, /56 for IPv6) and subject into one key. The
+// subject identifies what was queried, such as the hash of a name.
+func limitKey(client netip.Addr, subject uint64) uint64 {
+	h := subject
 	if client.Is4() {
 		a := client.As4()
-		h = mix(h ^ uint64(a[0])<<16 ^ uint64(a[1])<<8 ^ uint64(a[2]))
+		h = mixBits(h ^ uint64(a[0])<<16 ^ uint64(a[1])<<8 ^ uint64(a[2]))
 	} else {
 		a := client.As16()
 		for i := range 7 {
 			h = h<<8 | h>>56
 			h ^= uint64(a[i])
 		}
-		h = mix(h)
+		h = mixBits(h)
 	}
 	return h
 }
 
-// mix is the finalizer of MurmurHash3: every bit of x moves half of the result's.
-func mix(x uint64) uint64 {
+// mixBits is the finalizer of MurmurHash3. Each bit of x affects about half of the result's bits.
+func mixBits(x uint64) uint64 {
 	x ^= x >> 33
 	x *= 0xff51afd7ed558ccd
 	x ^= x >> 33

@@ -11,9 +11,9 @@ func TestLimiter(t *testing.T) {
 	count := func(key uint64, n int, now uint32) (passed, cut, dropped int) {
 		seen := map[any]int{}
 		for range n {
-			seen[l.judge(key, now)]++
+			seen[l.takeToken(key, now)]++
 		}
-		return seen[pass], seen[truncate], seen[drop]
+		return seen[verdictPass], seen[verdictTruncate], seen[verdictDrop]
 	}
 	if passed, cut, dropped := count(a, 300, 5); passed != 100 || cut != 100 || dropped != 100 {
 		t.Errorf("at once: %d passed, %d truncated, %d dropped", passed, cut, dropped)
@@ -41,21 +41,22 @@ func TestLimiter(t *testing.T) {
 	}
 }
 
-// Slow gains must not be lost to rounding: one query every 15 ms against 100/s.
+// Rounding must not lose tokens that accumulate slowly. The test sends one query every 15 ms
+// against a limit of 100 per second.
 func TestLimiterCountsSlowQueries(t *testing.T) {
 	l, key := newLimiter(100), uint64(1)<<60
 	for i := range 5000 {
-		if l.judge(key, uint32(i*15)) != pass {
+		if l.takeToken(key, uint32(i*15)) != verdictPass {
 			t.Fatalf("query %d was limited", i)
 		}
 	}
 	passed := 0
 	for i := range 5000 {
-		if l.judge(key, uint32(75_000+i*4)) == pass {
+		if l.takeToken(key, uint32(75_000+i*4)) == verdictPass {
 			passed++
 		}
 	}
-	if passed < 1900 || passed > 2200 { // 20 s at 100/s, and a second's worth
+	if passed < 1900 || passed > 2200 { // Expect 20 s at 100 per second, plus one second of burst.
 		t.Errorf("%d of 5000 passed in 20 s at 100/s", passed)
 	}
 }

@@ -15,10 +15,10 @@ import (
 	"github.com/quorate/quorate/internal/retry"
 )
 
-// socketPair is one address over both transports.
+// socketPair holds the UDP and TCP sockets of one address.
 type socketPair struct {
 	addr netip.AddrPort
-	udp  []*net.UDPConn // one for each reader
+	udp  []*net.UDPConn // udp has one socket for each reader.
 	tcp  *net.TCPListener
 }
 
@@ -31,10 +31,11 @@ func (p socketPair) close() {
 	}
 }
 
-// listenAll opens all sockets, or none.
+// listenAll opens the sockets of all configured addresses, and records their actual addresses in s.
+// The result secure holds the listeners for DNS over TLS. After an error, no socket stays open.
 func (s *Server) listenAll() (pairs []socketPair, secure []*net.TCPListener, err error) {
 	for _, a := range s.cfg.Addrs {
-		pair, err := listen(a, s.readers())
+		pair, err := listenPair(a, s.readerCount())
 		if err != nil {
 			closeAll(pairs, nil)
 			return nil, nil, err
@@ -63,14 +64,14 @@ func closeAll(pairs []socketPair, secure []*net.TCPListener) {
 	}
 }
 
-// listen binds addr for TCP, and for UDP with a socket for each of readers. With
-// port 0 both get the same free port.
-func listen(addr string, readers int) (socketPair, error) {
+// listenPair binds addr for TCP, and for UDP with one socket per reader. If the port is 0, both
+// transports get the same free port.
+func listenPair(addr string, readers int) (socketPair, error) {
 	want, err := netip.ParseAddrPort(addr)
 	if err != nil {
 		return socketPair{}, fmt.Errorf("invalid DNS listen address %q: %w", addr, err)
 	}
-	const tries = 20 // a port that is free for UDP may be taken for TCP
+	const tries = 20 // A port that is free for one transport may be in use for the other.
 	for try := 1; ; try++ {
 		p, err := listenOnce(want, readers)
 		if err == nil {
@@ -82,6 +83,8 @@ func listen(addr string, readers int) (socketPair, error) {
 	}
 }
 
+// listenOnce makes one attempt to bind the TCP listener and the UDP sockets of an address. After an
+// error, it closes the sockets that it has opened.
 func listenOnce(want netip.AddrPort, readers int) (p socketPair, err error) {
 	defer func() {
 		if err != nil {
@@ -89,8 +92,8 @@ func listenOnce(want netip.AddrPort, readers int) (p socketPair, err error) {
 			p = socketPair{}
 		}
 	}()
-	// TCP first: its socket is not shared, so an address that is taken is noticed.
-	p.tcp, err = net.ListenTCP(network("tcp", want), net.TCPAddrFromAddrPort(want))
+	// TCP is bound first. Its socket is not shared, so this detects an address that is in use.
+	p.tcp, err = net.ListenTCP(networkFor("tcp", want), net.TCPAddrFromAddrPort(want))
 	if err != nil {
 		return p, err
 	}
@@ -110,54 +113,57 @@ func listenOnce(want netip.AddrPort, readers int) (p socketPair, err error) {
 	return p, nil
 }
 
+// listenTLS binds a TCP listener for DNS over TLS. The caller adds the TLS layer.
 func listenTLS(addr string) (*net.TCPListener, error) {
 	want, err := netip.ParseAddrPort(addr)
 	if err != nil {
 		return nil, fmt.Errorf("invalid DNS over TLS listen address %q: %w", addr, err)
 	}
-	l, err := net.ListenTCP(network("tcp", want), net.TCPAddrFromAddrPort(want))
+	l, err := net.ListenTCP(networkFor("tcp", want), net.TCPAddrFromAddrPort(want))
 	if err != nil {
 		return nil, fmt.Errorf("the DNS over TLS server cannot listen on %s: %w%s", addr, err, listenHint(err))
 	}
 	return l, nil
 }
 
-// network keeps 0.0.0.0 to IPv4; [::] stays dual stack.
-func network(base string, addr netip.AddrPort) string {
+// networkFor returns the network name for binding addr, given the base "tcp" or "udp". It restricts
+// 0.0.0.0 to IPv4, while [::] stays dual-stack.
+func networkFor(base string, addr netip.AddrPort) string {
 	if addr.Addr().Is4() {
 		return base + "4"
 	}
 	return base
 }
 
-// reportDestination makes the socket say which of the host's addresses a query
-// was sent to, so that the reply comes from that address: clients drop replies
-// from another one.
+// reportDestination makes the socket report the local address to which each query was sent, so that
+// the reply can come from that address. Clients drop replies from any other address.
 func reportDestination(c *net.UDPConn) error {
 	err4 := ipv4.NewPacketConn(c).SetControlMessage(ipv4.FlagDst|ipv4.FlagInterface, true)
 	err6 := ipv6.NewPacketConn(c).SetControlMessage(ipv6.FlagDst|ipv6.FlagInterface, true)
-	if err4 != nil && err6 != nil { // a socket of one family refuses the other's
+	if err4 != nil && err6 != nil { // A socket of one address family rejects the other family's option.
 		return fmt.Errorf("cannot enable destination address reporting on the UDP socket: %w", errors.Join(err4, err6))
 	}
 	return nil
 }
 
+// listenHint returns advice to append to the message of a bind error, or "" if there is none.
 func listenHint(err error) string {
 	switch {
 	case errors.Is(err, syscall.EACCES):
 		return ". Ports below 1024 require the capability CAP_NET_BIND_SERVICE"
 	case errors.Is(err, syscall.EADDRINUSE):
-		return ". The address is used by another program. Find it with `ss -lnup` and stop it, or choose another address"
+		return ". The address is used by another program. " +
+			"Find it with `ss -lnup` and stop it, or choose another address"
 	case errors.Is(err, syscall.EADDRNOTAVAIL):
 		return ". No network interface has this address. Correct the address, or wait until the network is up"
 	}
 	return ""
 }
 
-// retry reports whether to go on after a socket error: always, slowly, until ctx
-// ends, because a server that gave up on a passing shortage of files or memory
-// would be gone for good.
-func (s *Server) retry(ctx context.Context, op string, err error) bool {
+// waitToRetry logs a socket error, pauses, and reports whether the caller should retry. It returns
+// false only if ctx is done or the socket is closed. A server that gave up after a temporary
+// shortage of file descriptors or memory would stay down permanently.
+func (s *Server) waitToRetry(ctx context.Context, op string, err error) bool {
 	if ctx.Err() != nil || errors.Is(err, net.ErrClosed) {
 		return false
 	}

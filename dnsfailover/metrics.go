@@ -7,20 +7,26 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
+// metrics holds the Prometheus metrics of the DNS server.
 type metrics struct {
-	queries  *prometheus.CounterVec
-	dropped  *prometheus.CounterVec
-	limited  *prometheus.CounterVec
-	notifies *prometheus.CounterVec
-	behind   *prometheus.GaugeVec
-	fast     prometheus.Counter
-	refused  prometheus.Counter
-	faults   prometheus.Gauge
-	index    prometheus.Gauge
-	tcpConns prometheus.Gauge
+	queries       *prometheus.CounterVec
+	dropped       *prometheus.CounterVec
+	limited       *prometheus.CounterVec
+	notifies      *prometheus.CounterVec
+	secondaryLag  *prometheus.GaugeVec
+	fast          prometheus.Counter
+	refused       prometheus.Counter
+	viewHasErrors prometheus.Gauge
+	index         prometheus.Gauge
+	tcpConns      prometheus.Gauge
 }
 
-func newMetrics(reg prometheus.Registerer, viewAge, contactAge func() time.Duration) (*metrics, *tallies, error) {
+// newMetrics creates the server's metrics and registers them with reg. It also returns the
+// collector that adds the fast path's counters to them. The two functions are called on each
+// scrape.
+func newMetrics(
+	reg prometheus.Registerer, viewAge, contactAge func() time.Duration,
+) (*metrics, *counterCollector, error) {
 	opts := func(name, help string) prometheus.Opts {
 		return prometheus.Opts{Namespace: "quorate", Subsystem: "dns", Name: name, Help: help}
 	}
@@ -29,21 +35,27 @@ func newMetrics(reg prometheus.Registerer, viewAge, contactAge func() time.Durat
 	}
 	m := &metrics{
 		queries: prometheus.NewCounterVec(prometheus.CounterOpts(opts("queries_total",
-			"Number of DNS queries answered, by type, response code and transport.")), []string{"type", "rcode", "transport"}),
+			"Number of DNS queries answered, by type, response code and transport.")),
+			[]string{"type", "rcode", "transport"}),
 		dropped: prometheus.NewCounterVec(prometheus.CounterOpts(opts("dropped_total",
-			"Number of DNS packets dropped without a response, by reason and transport.")), []string{"reason", "transport"}),
+			"Number of DNS packets dropped without a response, by reason and transport.")),
+			[]string{"reason", "transport"}),
 		limited: prometheus.NewCounterVec(prometheus.CounterOpts(opts("rate_limited_total",
-			"Number of UDP responses that the rate limit dropped, or truncated to make the client retry over TCP.")), []string{"action"}),
+			"Number of UDP responses that the rate limit dropped, or truncated to make the client retry over TCP.")),
+			[]string{"action"}),
 		notifies: prometheus.NewCounterVec(prometheus.CounterOpts(opts("notifies_total",
 			"Number of NOTIFY messages to secondary name servers, by outcome.")), []string{"outcome"}),
-		behind: prometheus.NewGaugeVec(prometheus.GaugeOpts(opts("secondary_lag_seconds",
-			"How long the secondary DNS server has been out of date, measured at the last NOTIFY. 0 if it is up to date.")), []string{"secondary"}),
+		secondaryLag: prometheus.NewGaugeVec(prometheus.GaugeOpts(opts("secondary_lag_seconds",
+			"How long the secondary DNS server has been out of date, measured at the last NOTIFY. "+
+				"0 if it is up to date.")),
+			[]string{"secondary"}),
 		fast: prometheus.NewCounter(prometheus.CounterOpts(opts("fast_path_queries_total",
 			"Number of DNS queries answered with a precomputed response."))),
 		refused: prometheus.NewCounter(prometheus.CounterOpts(opts("tcp_rejected_total",
 			"Number of TCP connections to the DNS server that were rejected because too many were open."))),
-		faults: gauge("view_has_errors", "1 if the DNS data being served has errors. The log of the witness lists them."),
-		index:  gauge("view_index", "Raft log index of the DNS data being served."),
+		viewHasErrors: gauge("view_has_errors",
+			"1 if the DNS data being served has errors. The log of the witness lists them."),
+		index: gauge("view_index", "Raft log index of the DNS data being served."),
 		tcpConns: gauge("tcp_connections",
 			"Number of open TCP connections to the DNS server."),
 	}
@@ -55,8 +67,11 @@ func newMetrics(reg prometheus.Registerer, viewAge, contactAge func() time.Durat
 			"Time since this witness last confirmed contact with a quorum.")),
 			func() float64 { return contactAge().Seconds() }),
 	}
-	t := &tallies{m: m} // stands for m.queries and m.limited, and comes before m.fast
-	for _, c := range append(ages, t, m.fast, m.notifies, m.behind, m.dropped, m.refused, m.faults, m.index, m.tcpConns) {
+	// This collector exports m.queries and m.limited. It updates m.fast, so it is registered before
+	// m.fast.
+	t := &counterCollector{m: m}
+	for _, c := range append(ages, t, m.fast, m.notifies, m.secondaryLag, m.dropped, m.refused, m.viewHasErrors,
+		m.index, m.tcpConns) {
 		if err := reg.Register(c); err != nil {
 			return nil, nil, err
 		}
@@ -64,7 +79,8 @@ func newMetrics(reg prometheus.Registerer, viewAge, contactAge func() time.Durat
 	return m, t, nil
 }
 
-func (m *metrics) count(r result, via transport) {
+// countResult counts one packet of the slow path as either answered or dropped.
+func (m *metrics) countResult(r queryResult, via transport) {
 	if r.dropped != "" {
 		m.dropped.WithLabelValues(r.dropped, string(via)).Inc()
 		return

@@ -9,33 +9,40 @@ import (
 	"github.com/miekg/dns"
 )
 
-// fqdn returns name lower case and with a final dot. A name has one spelling then: what RFC 1035 section 5.1 can write
-// in several ways is \DDD, so that a dot always parts labels.
+// fqdn returns the canonical spelling of name, which is in lowercase and has a final dot. A
+// character that RFC 1035 section 5.1 can write in several ways becomes \DDD, so that a dot always
+// separates labels.
 func fqdn(name string) string {
 	if strings.ContainsAny(name, `\@`) {
-		name = respelt(name)
+		name = normalizeEscapes(name)
 	}
 	return dns.CanonicalName(name)
 }
 
-// CanonicalName returns the one spelling that a name has in an [RRset].
+// CanonicalName returns the spelling that name has in an [RRset]: in lowercase, with a final dot
+// and with normalized escapes.
 func CanonicalName(name string) string { return fqdn(name) }
 
-// respelt writes each escaped character of a name in its one way.
-func respelt(name string) string {
+// normalizeEscapes gives each character of name a single spelling. Special characters, unprintable
+// characters and escaped dots become \DDD, and all other characters are unescaped.
+func normalizeEscapes(name string) string {
 	var b strings.Builder
 	for i := 0; i < len(name); i++ {
 		c, escaped := name[i], false
 		if c == '\\' && i+1 < len(name) {
 			escaped = true
-			if i++; i+2 < len(name) && isDigit(name[i]) && isDigit(name[i+1]) && isDigit(name[i+2]) {
+			i++
+			if startsWithThreeDigits(name[i:]) {
 				c = (name[i]-'0')*100 + (name[i+1]-'0')*10 + name[i+2] - '0'
 				i += 2
 			} else {
 				c = name[i]
 			}
 		}
-		if c <= ' ' || c > '~' || strings.IndexByte(`"();@\`, c) >= 0 || c == '.' && escaped {
+		isUnprintable := c <= ' ' || c > '~'
+		isSpecial := strings.IndexByte(`"();@\`, c) >= 0
+		isEscapedDot := c == '.' && escaped
+		if isUnprintable || isSpecial || isEscapedDot {
 			fmt.Fprintf(&b, `\%03d`, c)
 		} else {
 			b.WriteByte(c)
@@ -44,11 +51,25 @@ func respelt(name string) string {
 	return b.String()
 }
 
+// startsWithThreeDigits reports whether text starts with the digits of a \DDD escape.
+func startsWithThreeDigits(text string) bool {
+	if len(text) < 3 {
+		return false
+	}
+	return isDigit(text[0]) && isDigit(text[1]) && isDigit(text[2])
+}
+
+func isLetter(c byte) bool {
+	isLower := c >= 'a' && c <= 'z'
+	isUpper := c >= 'A' && c <= 'Z'
+	return isLower || isUpper
+}
+
 func isDigit(c byte) bool { return c >= '0' && c <= '9' }
 
-// absolute returns the owner name of a record in zone: "@" and "" are the apex,
-// a name without a final dot is relative to zone.
-func absolute(name, zone string) string {
+// absoluteName returns the canonical owner name of a record in zone. Both "@" and "" stand for the
+// apex, and a name without a final dot is relative to zone.
+func absoluteName(name, zone string) string {
 	switch {
 	case name == "@" || name == "":
 		return zone
@@ -58,13 +79,13 @@ func absolute(name, zone string) string {
 	return fqdn(name + "." + zone)
 }
 
-// within reports whether name is zone or lies below it. Both are canonical.
-func within(name, zone string) bool {
+// isWithin reports whether name equals zone or lies below it. Both names must be canonical.
+func isWithin(name, zone string) bool {
 	return name == zone || strings.HasSuffix(name, "."+zone)
 }
 
-// checkLabel reports why label cannot name a host, a cluster or a zone: those have letters, digits, hyphens and
-// underscores only, whatever DNS would allow.
+// checkLabel returns an error if label cannot name a host, a cluster or a zone. Such labels may
+// contain only letters, digits, hyphens and underscores, although DNS allows more.
 func checkLabel(label string) error {
 	if label == "" {
 		return errors.New("empty label (a label is the part of a DNS name between two dots)")
@@ -77,16 +98,16 @@ func checkLabel(label string) error {
 	}
 	for i := range len(label) {
 		c := label[i]
-		ok := c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9' || c == '-' || c == '_'
-		if !ok {
+		isAlphanumeric := isLetter(c) || isDigit(c)
+		if !isAlphanumeric && c != '-' && c != '_' {
 			return fmt.Errorf("label %q contains the invalid character %q. Use letters, digits, '-' and '_'", label, c)
 		}
 	}
 	return nil
 }
 
-// checkName reports why a fully qualified name cannot be published. A leftmost
-// label of * is allowed only with wildcard.
+// checkName returns an error if a fully qualified name is the root, is too long, or has a label
+// that checkLabel rejects. A leftmost label of * is allowed only if wildcard is true.
 func checkName(name string, wildcard bool) error {
 	trimmed := strings.TrimSuffix(name, ".")
 	if trimmed == "" {
@@ -106,7 +127,8 @@ func checkName(name string, wildcard bool) error {
 	return nil
 }
 
-// checkOwner reports why no record can stand at a fully qualified name. A label may have any character, RFC 2181 section 11.
+// checkOwner returns an error if a fully qualified name cannot own a record. It is more lenient
+// than checkName, because a label may contain any character (RFC 2181 section 11).
 func checkOwner(name string) error {
 	if name == "." {
 		return errors.New("the DNS root (.) is not allowed as a name")
@@ -126,8 +148,9 @@ func checkOwner(name string) error {
 	return nil
 }
 
-// parent returns the name above name, which must be canonical and not the root.
-func parent(name string) string {
+// parentName returns name without its first label. The name must be canonical and must not be the
+// root.
+func parentName(name string) string {
 	_, rest, _ := strings.Cut(name, ".")
 	return cmp.Or(rest, ".")
 }

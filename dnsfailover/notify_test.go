@@ -13,37 +13,45 @@ import (
 	"github.com/miekg/dns"
 )
 
-// absent is a secondary behind a network that is away for a while. It takes a zone one second after it was told, if it can.
-type absent struct {
-	began         time.Time
-	away          time.Duration
-	serial, asked atomic.Uint32 // The test reads them while the notifier runs.
-	told          uint32
-	toldAt        time.Time
-	deaf          bool // it takes NOTIFY, and cannot reach the witnesses
+// fakeSecondary simulates a secondary that is unreachable at first. It has the new serial one
+// second after a NOTIFY, unless it cannot transfer.
+type fakeSecondary struct {
+	began            time.Time
+	unreachableFor   time.Duration
+	serial, messages atomic.Uint32 // The test reads them while the notifier runs.
+	notifiedSerial   uint32
+	notifiedAt       time.Time
+	cannotTransfer   bool // cannotTransfer means that it accepts NOTIFY, but cannot reach the witnesses.
 }
 
-func (a *absent) ask(ctx context.Context, m *dns.Msg) (*dns.Msg, error) {
-	a.asked.Add(1)
-	if time.Since(a.began) < a.away {
+// handleMessage answers a NOTIFY or an SOA query, or times out while the secondary is unreachable.
+func (a *fakeSecondary) handleMessage(ctx context.Context, m *dns.Msg) (*dns.Msg, error) {
+	a.messages.Add(1)
+	if time.Since(a.began) < a.unreachableFor {
 		time.Sleep(notifyTimeout)
 		return nil, errors.New("i/o timeout")
 	}
-	if !a.deaf && !a.toldAt.IsZero() && time.Since(a.toldAt) >= time.Second {
-		a.serial.Store(a.told)
+	if !a.cannotTransfer && !a.notifiedAt.IsZero() && time.Since(a.notifiedAt) >= time.Second {
+		a.serial.Store(a.notifiedSerial)
 	}
 	reply := new(dns.Msg).SetReply(m)
 	if m.Opcode == dns.OpcodeNotify {
-		if serial := m.Answer[0].(*dns.SOA).Serial; serial != a.told {
-			a.told, a.toldAt = serial, time.Now()
+		if serial := m.Answer[0].(*dns.SOA).Serial; serial != a.notifiedSerial {
+			a.notifiedSerial, a.notifiedAt = serial, time.Now()
 		}
 		return reply, nil
 	}
-	reply.Answer = []dns.RR{&dns.SOA{Hdr: dns.RR_Header{Name: m.Question[0].Name, Rrtype: dns.TypeSOA, Class: dns.ClassINET}, Serial: a.serial.Load()}}
+	reply.Answer = []dns.RR{
+		&dns.SOA{
+			Hdr:    dns.RR_Header{Name: m.Question[0].Name, Rrtype: dns.TypeSOA, Class: dns.ClassINET},
+			Serial: a.serial.Load(),
+		},
+	}
 	return reply, nil
 }
 
-// A secondary that was out of reach during a change has it soon after it is back, however long that took; and the pauses grow.
+// A secondary that was unreachable during a change gets it soon after it is back, however long the
+// outage was. The delays between attempts grow.
 func TestNotifyUntilTheSecondaryHasTheZone(t *testing.T) {
 	ix := mustCompile(t, randomView(t, 7, rand.New(rand.NewPCG(5, 6))))
 	for _, tt := range []struct {
@@ -57,34 +65,39 @@ func TestNotifyUntilTheSecondaryHasTheZone(t *testing.T) {
 		{0, 0, 400, true},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			a := &absent{began: time.Now(), away: tt.away, deaf: tt.deaf}
+			a := &fakeSecondary{began: time.Now(), unreachableFor: tt.away, cannotTransfer: tt.deaf}
 			var lag atomic.Int64
-			behind := func() time.Duration { return time.Duration(lag.Load()) }
+			currentLag := func() time.Duration { return time.Duration(lag.Load()) }
 			n := &notifier{
-				log: slog.New(slog.DiscardHandler), wake: make(chan struct{}, 1), latest: func() *published { return &published{ix: ix} },
-				sent: func(string) {}, behind: func(d time.Duration) { lag.Store(int64(d)) }, ask: a.ask,
+				log:          slog.New(slog.DiscardHandler),
+				wake:         make(chan struct{}, 1),
+				latest:       func() *publishedIndex { return &publishedIndex{ix: ix} },
+				countOutcome: func(string) {},
+				reportLag:    func(d time.Duration) { lag.Store(int64(d)) },
+				send:         a.handleMessage,
 			}
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
 			go n.run(ctx)
-			n.changed()
+			n.wakeUp()
 			if tt.deaf {
 				time.Sleep(time.Hour)
-				if behind() < 50*time.Minute {
-					t.Errorf("it lacks the zone for an hour, and we say %s", behind())
+				if currentLag() < 50*time.Minute {
+					t.Errorf("it lacks the zone for an hour, and we say %s", currentLag())
 				}
 			} else {
 				time.Sleep(tt.within)
-				if a.serial.Load() != 7 || behind() != 0 {
-					t.Errorf("away for %s: %s after the change it has serial %d, and is %s behind", tt.away, tt.within, a.serial.Load(), behind())
+				if a.serial.Load() != 7 || currentLag() != 0 {
+					t.Errorf("away for %s: %s after the change it has serial %d, and is %s behind",
+						tt.away, tt.within, a.serial.Load(), currentLag())
 				}
 			}
-			if a.asked.Load() > tt.asked {
-				t.Errorf("away for %s: %d messages", tt.away, a.asked.Load())
+			if a.messages.Load() > tt.asked {
+				t.Errorf("away for %s: %d messages", tt.away, a.messages.Load())
 			}
-			before := a.asked.Load()
-			if time.Sleep(24 * time.Hour); !tt.deaf && a.asked.Load() != before {
-				t.Errorf("%d messages after it has the zone", a.asked.Load()-before)
+			before := a.messages.Load()
+			if time.Sleep(24 * time.Hour); !tt.deaf && a.messages.Load() != before {
+				t.Errorf("%d messages after it has the zone", a.messages.Load()-before)
 			}
 		})
 	}

@@ -8,70 +8,75 @@ import (
 	"github.com/miekg/dns"
 )
 
-// signTrunk signs the names outside of clusters and links them by NSEC records (RFC 4034 section 4). old has
-// the same signer, or is nil.
-func (z *zoneIndex) signTrunk(old *zoneIndex) error {
+// signBase adds the key sets to the apex, links the base names (those outside clusters) with NSEC
+// records (RFC 4034 section 4), and signs them. Signatures are reused from old, which must have the
+// same signer or be nil.
+func (z *zoneIndex) signBase(old *zoneIndex) error {
 	for _, s := range z.signer.keySets(z.spec.NSTTL) {
-		z.nodes[z.apex].insert(s)
+		z.nodes[z.apex].insertSet(s)
 	}
 	for name, n := range z.nodes {
-		if !z.foreign(n) && len(n.sets) > 0 {
-			z.owners = append(z.owners, name)
+		if !z.isOccluded(n) && len(n.sets) > 0 {
+			z.nsecOwners = append(z.nsecOwners, name)
 		}
 	}
-	slices.SortFunc(z.owners, compareNames)
-	var faults []error
-	for _, name := range z.owners {
+	slices.SortFunc(z.nsecOwners, compareNames)
+	var errs []error
+	for _, name := range z.nsecOwners {
 		var before *node
 		if old != nil {
 			before = old.nodes[name]
 		}
-		z.link(z.nodes[name], z.successor(name))
-		faults = append(faults, z.sign(z.nodes[name], before))
+		z.addNSEC(z.nodes[name], z.nextOwnerAfter(name))
+		errs = append(errs, z.signNode(z.nodes[name], before))
 	}
-	return errors.Join(faults...)
+	return errors.Join(errs...)
 }
 
-// link gives a name that has sets its NSEC record.
-func (z *zoneIndex) link(n *node, next string) {
-	if len(n.types()) == 0 {
-		n.insert(withdrawn(n, z.spec.denialTTL()))
+// addNSEC adds an NSEC record to a node that has sets. The record lists the node's types, and names
+// next as the following owner. A node whose sets are all empty first gets a placeholder record.
+func (z *zoneIndex) addNSEC(n *node, next string) {
+	if len(n.servedTypes()) == 0 {
+		n.insertSet(placeholderSet(n, z.spec.denialTTL()))
 	}
-	types := append(n.types(), dns.TypeRRSIG, dns.TypeNSEC)
+	types := append(n.servedTypes(), dns.TypeRRSIG, dns.TypeNSEC)
 	slices.Sort(types)
-	n.insert(staticSet(&dns.NSEC{
+	n.insertSet(staticSet(&dns.NSEC{
 		Hdr:        dns.RR_Header{Name: n.name, Rrtype: dns.TypeNSEC, Class: dns.ClassINET, Ttl: z.spec.denialTTL()},
 		NextDomain: next, TypeBitMap: types,
 	}))
 }
 
-// sign signs the sets of a name. before is what it was under the same signer, or nil.
-func (z *zoneIndex) sign(n, before *node) error {
-	var faults []error
+// signNode signs the sets of n for which the zone is authoritative. Signatures are reused from
+// before, which is the previous version of the node under the same signer, or nil.
+func (z *zoneIndex) signNode(n, before *node) error {
+	var errs []error
 	for _, s := range n.sets {
-		var was *set
+		var was *recordSet
 		if before != nil {
-			was = before.find(s.typ)
+			was = before.findSet(s.typ)
 		}
-		if z.owns(n, s.typ) {
-			faults = append(faults, z.signer.signSet(s, was))
+		if z.isAuthoritative(n, s.typ) {
+			errs = append(errs, z.signer.signSet(s, was))
 		}
 	}
-	return errors.Join(faults...)
+	return errors.Join(errs...)
 }
 
-// withdrawn stands for the records of a managed name that are all withdrawn: without any there would be no NSEC
-// record that can deny the others (RFC 4035 section 2.3). It is none of these.
-func withdrawn(n *node, ttl uint32) *set {
+// placeholderSet returns a dummy record for a name whose records are all withdrawn, for example
+// because its host is fenced. A name without records cannot have the NSEC record that denies the
+// withdrawn types (RFC 4035 section 2.3). The type is TXT, or HINFO if TXT is itself withdrawn.
+func placeholderSet(n *node, ttl uint32) *recordSet {
 	header := dns.RR_Header{Name: n.name, Rrtype: dns.TypeTXT, Class: dns.ClassINET, Ttl: ttl}
-	if n.find(dns.TypeTXT) == nil {
+	if n.findSet(dns.TypeTXT) == nil {
 		return staticSet(&dns.TXT{Hdr: header, Txt: []string{"withdrawn"}})
 	}
 	header.Rrtype = dns.TypeHINFO
 	return staticSet(&dns.HINFO{Hdr: header, Cpu: "withdrawn"})
 }
 
-func copies(rrs []dns.RR) []dns.RR {
+// copyRecords returns deep copies of rrs.
+func copyRecords(rrs []dns.RR) []dns.RR {
 	out := make([]dns.RR, len(rrs))
 	for i, rr := range rrs {
 		out[i] = dns.Copy(rr)
@@ -79,12 +84,12 @@ func copies(rrs []dns.RR) []dns.RR {
 	return out
 }
 
-// types returns what a node in touch with the quorum answers for this name.
-func (n *node) types() []uint16 {
+// servedTypes returns the types for which a witness with quorum contact has records at this name.
+func (n *node) servedTypes() []uint16 {
 	var out []uint16
 	for _, s := range n.sets {
-		if n.cut && s.typ != dns.TypeNS && s.typ != dns.TypeDS {
-			continue // glue: RFC 4034 section 4.1.2
+		if n.isZoneCut && s.typ != dns.TypeNS && s.typ != dns.TypeDS {
+			continue // Glue is not listed (RFC 4034 section 4.1.2).
 		}
 		if len(s.rrs) > 0 || s.whenEmpty == PolicyFixed && len(s.fallback) > 0 {
 			out = append(out, s.typ)
@@ -93,34 +98,41 @@ func (n *node) types() []uint16 {
 	return out
 }
 
-// upTo counts the owners in the trunk, and the first names of clusters, that are at or before a name.
-func (z *zoneIndex) upTo(name string) (owners, clusters int) {
-	return sort.Search(len(z.owners), func(i int) bool { return compareNames(z.owners[i], name) > 0 }),
-		sort.Search(len(z.spec.clusters), func(i int) bool { return compareNames(z.spec.clusters[i].first, name) > 0 })
+// countUpTo returns how many NSEC owners outside clusters, and how many first names of clusters,
+// are at or before name in canonical order.
+func (z *zoneIndex) countUpTo(name string) (owners, clusters int) {
+	return sort.Search(len(z.nsecOwners), func(i int) bool { return compareNames(z.nsecOwners[i], name) > 0 }),
+		sort.Search(len(z.spec.clusters), func(i int) bool {
+			return compareNames(z.spec.clusters[i].firstOwner, name) > 0
+		})
 }
 
-// successor returns the next owner in the trunk or first name of a cluster; after the last, the apex.
-func (z *zoneIndex) successor(name string) string {
-	i, j := z.upTo(name)
-	if all := z.spec.clusters; j < len(all) && (i == len(z.owners) || compareNames(all[j].first, z.owners[i]) < 0) {
-		return all[j].first
+// nextOwnerAfter returns the first name after name that is either an NSEC owner outside clusters or
+// the first name of a cluster. After the last name, it wraps around to the apex.
+func (z *zoneIndex) nextOwnerAfter(name string) string {
+	i, j := z.countUpTo(name)
+	all := z.spec.clusters
+	if j < len(all) && (i == len(z.nsecOwners) || compareNames(all[j].firstOwner, z.nsecOwners[i]) < 0) {
+		return all[j].firstOwner
 	}
-	return z.owners[i%len(z.owners)]
+	return z.nsecOwners[i%len(z.nsecOwners)]
 }
 
-// denial returns the NSEC record at or before a name of the zone, with its signature.
-func (z *zoneIndex) denial(name string) []dns.RR {
-	i, j := z.upTo(name)
-	owner := z.owners[i-1] // the apex comes before all
-	if j > 0 && compareNames(z.spec.clusters[j-1].first, owner) > 0 {
-		t, origin := z.branches[j-1].leaves(), z.spec.clusters[j-1].origin()
+// coveringNSEC returns the last NSEC record at or before a name of the zone, with its signatures.
+// That record proves that the name, or a type at the name, does not exist.
+func (z *zoneIndex) coveringNSEC(name string) []dns.RR {
+	i, j := z.countUpTo(name)
+	owner := z.nsecOwners[i-1] // The apex precedes every name, so i is at least 1.
+	// The closest preceding owner is in a cluster, so search that cluster's names backward.
+	if j > 0 && compareNames(z.spec.clusters[j-1].firstOwner, owner) > 0 {
+		t, origin := z.clusterIndexes[j-1].loadTable(), z.spec.clusters[j-1].domainName()
 		for k := len(t) - 1; k >= 0; k-- {
 			l := t[k].name.Value()
-			if owner = l.prefix + origin; l.owner && compareNames(owner, name) <= 0 {
+			if owner = l.prefix + origin; l.hasRecords && compareNames(owner, name) <= 0 {
 				break
 			}
 		}
 	}
-	s := z.node(owner).find(dns.TypeNSEC)
+	s := z.nodeByName(owner).findSet(dns.TypeNSEC)
 	return append(slices.Clone(s.rrs), s.sigs...)
 }

@@ -10,15 +10,15 @@ import (
 	"github.com/miekg/dns"
 )
 
-// wire builds a query packet by hand: the header fields are what the tests are
-// about, and a library would correct them.
-type wire struct {
+// rawQuery builds a query packet by hand, because the tests are about header fields that a library
+// would correct.
+type rawQuery struct {
 	bits           uint16
 	qd, an, ns, ar uint16
 	question, rest []byte
 }
 
-func (w wire) packet() []byte {
+func (w rawQuery) toBytes() []byte {
 	out := binary.BigEndian.AppendUint16(nil, 0xBEEF)
 	for _, v := range []uint16{w.bits, w.qd, w.an, w.ns, w.ar} {
 		out = binary.BigEndian.AppendUint16(out, v)
@@ -26,7 +26,7 @@ func (w wire) packet() []byte {
 	return append(append(out, w.question...), w.rest...)
 }
 
-func question(name string, typ, class uint16) []byte {
+func packQuestion(name string, typ, class uint16) []byte {
 	buf := make([]byte, 300)
 	n, err := dns.PackDomainName(name, buf, 0, nil, false)
 	if err != nil {
@@ -36,7 +36,7 @@ func question(name string, typ, class uint16) []byte {
 	return binary.BigEndian.AppendUint16(out, class)
 }
 
-// optRecord is an OPT record: size, extended rcode and version, flags, options.
+// optRecord encodes an OPT record with the given UDP size, version, flags and options.
 func optRecord(size uint16, version byte, flags uint16, options []byte) []byte {
 	out := []byte{0, 0, byte(dns.TypeOPT), byte(size >> 8), byte(size), 0, version, byte(flags >> 8), byte(flags)}
 	out = binary.BigEndian.AppendUint16(out, uint16(len(options)))
@@ -45,7 +45,7 @@ func optRecord(size uint16, version byte, flags uint16, options []byte) []byte {
 
 func TestHeaderRules(t *testing.T) {
 	ix := mustIndex(t, benchZones(), benchCluster())
-	mail := question("mail.example.test.", dns.TypeA, dns.ClassINET)
+	mail := packQuestion("mail.example.test.", dns.TypeA, dns.ClassINET)
 	opt := optRecord(4096, 0, 0, nil)
 	named := append([]byte{1, 'x'}, opt...)
 	header := func(bits uint16) []byte {
@@ -54,28 +54,36 @@ func TestHeaderRules(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
 		packet []byte
-		want   []byte // the whole header-only reply, nil for none
+		want   []byte // want is the start of the header-only reply, or nil for no reply.
 	}{
 		{"empty", nil, nil},
-		{"short", wire{qd: 1}.packet()[:11], nil},
-		{"a response", wire{bits: bitQR, qd: 1, question: mail}.packet(), nil},
-		{"a response with an unknown opcode", wire{bits: bitQR | 9<<shiftOpc, qd: 1, question: mail}.packet(), nil},
-		{"header only", wire{qd: 1}.packet(), header(0x8001)},
-		{"header only, RD", wire{bits: bitRD, qd: 1}.packet(), header(0x8101)},
-		{"no question", wire{}.packet(), header(0x8001)},
-		{"two questions", wire{qd: 2, question: append(bytes.Clone(mail), mail...)}.packet(), header(0x8001)},
-		{"half a question", wire{qd: 1, question: mail[:7]}.packet(), header(0x8001)},
-		{"question without class", wire{qd: 1, question: mail[:len(mail)-2]}.packet(), header(0x8001)},
-		{"label too long", wire{qd: 1, question: []byte{0x41, 'a', 0, 0, 1, 0, 1}}.packet(), header(0x8001)},
-		{"pointer to itself", wire{qd: 1, question: []byte{0xC0, 0x0C, 0, 1, 0, 1}}.packet(), header(0x8001)},
-		{"additional record missing", wire{qd: 1, ar: 1, question: mail}.packet(), header(0x8001)},
-		{"additional record cut", wire{qd: 1, ar: 1, question: mail, rest: opt[:8]}.packet(), header(0x8001)},
-		{"two OPTs", wire{qd: 1, ar: 2, question: mail, rest: append(bytes.Clone(opt), opt...)}.packet(), header(0x8001)},
-		{"OPT with a name", wire{qd: 1, ar: 1, question: mail, rest: named}.packet(), header(0x8001)},
-		{"IQUERY", wire{bits: 1<<shiftOpc | bitRD | 0x30, qd: 1, question: mail}.packet(), header(0x8804)},
-		{"NOTIFY", wire{bits: 4<<shiftOpc | 1<<10, qd: 1, question: mail}.packet(), header(0xA004)},
-		{"UPDATE", wire{bits: 5 << shiftOpc, qd: 1, question: mail}.packet(), header(0xA804)},
-		{"opcode 15, garbage", wire{bits: 15 << shiftOpc, qd: 9, question: []byte{0xFF}}.packet(), header(0xF804)},
+		{"short", rawQuery{qd: 1}.toBytes()[:11], nil},
+		{"a response", rawQuery{bits: bitQR, qd: 1, question: mail}.toBytes(), nil},
+		{
+			"a response with an unknown opcode",
+			rawQuery{bits: bitQR | 9<<shiftOpc, qd: 1, question: mail}.toBytes(),
+			nil,
+		},
+		{"header only", rawQuery{qd: 1}.toBytes(), header(0x8001)},
+		{"header only, RD", rawQuery{bits: bitRD, qd: 1}.toBytes(), header(0x8101)},
+		{"no question", rawQuery{}.toBytes(), header(0x8001)},
+		{"two questions", rawQuery{qd: 2, question: append(bytes.Clone(mail), mail...)}.toBytes(), header(0x8001)},
+		{"half a question", rawQuery{qd: 1, question: mail[:7]}.toBytes(), header(0x8001)},
+		{"question without class", rawQuery{qd: 1, question: mail[:len(mail)-2]}.toBytes(), header(0x8001)},
+		{"label too long", rawQuery{qd: 1, question: []byte{0x41, 'a', 0, 0, 1, 0, 1}}.toBytes(), header(0x8001)},
+		{"pointer to itself", rawQuery{qd: 1, question: []byte{0xC0, 0x0C, 0, 1, 0, 1}}.toBytes(), header(0x8001)},
+		{"additional record missing", rawQuery{qd: 1, ar: 1, question: mail}.toBytes(), header(0x8001)},
+		{"additional record cut", rawQuery{qd: 1, ar: 1, question: mail, rest: opt[:8]}.toBytes(), header(0x8001)},
+		{
+			"two OPTs",
+			rawQuery{qd: 1, ar: 2, question: mail, rest: append(bytes.Clone(opt), opt...)}.toBytes(),
+			header(0x8001),
+		},
+		{"OPT with a name", rawQuery{qd: 1, ar: 1, question: mail, rest: named}.toBytes(), header(0x8001)},
+		{"IQUERY", rawQuery{bits: 1<<shiftOpc | bitRD | 0x30, qd: 1, question: mail}.toBytes(), header(0x8804)},
+		{"NOTIFY", rawQuery{bits: 4<<shiftOpc | 1<<10, qd: 1, question: mail}.toBytes(), header(0xA004)},
+		{"UPDATE", rawQuery{bits: 5 << shiftOpc, qd: 1, question: mail}.toBytes(), header(0xA804)},
+		{"opcode 15, garbage", rawQuery{bits: 15 << shiftOpc, qd: 9, question: []byte{0xFF}}.toBytes(), header(0xF804)},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			for _, via := range []transport{transportUDP, transportTCP} {
@@ -92,24 +100,24 @@ func TestHeaderRules(t *testing.T) {
 	}
 }
 
-// replyTo asks and parses.
+// replyTo answers packet on the slow path, and returns the reply both parsed and encoded.
 func replyTo(t *testing.T, ix *index, packet []byte, via transport) (*dns.Msg, []byte) {
 	t.Helper()
 	out, _ := responder{id: "w1", version: "test"}.respond(ix, 0, packet, via)
-	return unpack(t, out), out
+	return mustUnpack(t, out), out
 }
 
-// asking is a query with an OPT record, or none.
-func asking(question, opt []byte) []byte {
-	return wire{qd: 1, ar: uint16(min(len(opt), 1)), question: question, rest: opt}.packet()
+// queryWithOPT encodes a query with the given OPT record, or without one if opt is empty.
+func queryWithOPT(question, opt []byte) []byte {
+	return rawQuery{qd: 1, ar: uint16(min(len(opt), 1)), question: question, rest: opt}.toBytes()
 }
 
 func TestFlagsAreCopiedOrCleared(t *testing.T) {
 	ix := mustIndex(t, benchZones())
-	q := question("MAIL.example.TEST.", dns.TypeA, dns.ClassINET)
+	q := packQuestion("MAIL.example.TEST.", dns.TypeA, dns.ClassINET)
 	for _, rd := range []uint16{0, bitRD} {
-		// AA, TC, RA, Z, AD, CD and an rcode in the query mean nothing.
-		_, out := replyTo(t, ix, wire{bits: 0x06FF | rd, qd: 1, question: q}.packet(), transportUDP)
+		// The flags AA, TC, RA, Z, AD and CD, and a response code, are ignored in a query.
+		_, out := replyTo(t, ix, rawQuery{bits: 0x06FF | rd, qd: 1, question: q}.toBytes(), transportUDP)
 		if got, want := binary.BigEndian.Uint16(out[2:]), 0x8400|rd; got != want {
 			t.Errorf("flags %#04x, want %#04x", got, want)
 		}
@@ -124,8 +132,8 @@ func TestFlagsAreCopiedOrCleared(t *testing.T) {
 
 func TestEDNS(t *testing.T) {
 	ix := mustIndex(t, benchZones())
-	q := question("mail.example.test.", dns.TypeA, dns.ClassINET)
-	unknown := []byte{0xFD, 0xE9, 0, 3, 1, 2, 3} // option 65001, local use
+	q := packQuestion("mail.example.test.", dns.TypeA, dns.ClassINET)
+	unknown := []byte{0xFD, 0xE9, 0, 3, 1, 2, 3} // This is option 65001, which is for local use.
 	for _, tt := range []struct {
 		name  string
 		opt   []byte
@@ -141,7 +149,7 @@ func TestEDNS(t *testing.T) {
 		{"version 1", optRecord(1232, 1, 0x8000, unknown), dns.RcodeBadVers, 0x8000},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			m, _ := replyTo(t, ix, asking(q, tt.opt), transportUDP)
+			m, _ := replyTo(t, ix, queryWithOPT(q, tt.opt), transportUDP)
 			opt := m.IsEdns0()
 			if (opt != nil) != (tt.opt != nil) {
 				t.Fatalf("OPT in reply: %v", opt)
@@ -182,7 +190,8 @@ func TestClasses(t *testing.T) {
 		{"version.bind.", dns.TypeTXT, dns.ClassCHAOS, dns.RcodeSuccess, "test"},
 		{"version.bind.", dns.TypeA, dns.ClassCHAOS, dns.RcodeRefused, ""},
 	} {
-		m, _ := replyTo(t, ix, wire{qd: 1, question: question(tt.name, tt.typ, tt.class)}.packet(), transportUDP)
+		m, _ := replyTo(t, ix, rawQuery{qd: 1, question: packQuestion(tt.name, tt.typ, tt.class)}.toBytes(),
+			transportUDP)
 		text := ""
 		if len(m.Answer) == 1 {
 			text = m.Answer[0].(*dns.TXT).Txt[0]
@@ -191,7 +200,8 @@ func TestClasses(t *testing.T) {
 			t.Errorf("%s class %d: rcode %s, text %q", tt.name, tt.class, dns.RcodeToString[m.Rcode], text)
 		}
 	}
-	out, _ := responder{}.respond(ix, 0, wire{qd: 1, question: question("id.server.", dns.TypeTXT, dns.ClassCHAOS)}.packet(), transportUDP)
+	out, _ := responder{}.respond(ix, 0,
+		rawQuery{qd: 1, question: packQuestion("id.server.", dns.TypeTXT, dns.ClassCHAOS)}.toBytes(), transportUDP)
 	if got := out[3] & 0xF; got != dns.RcodeRefused {
 		t.Errorf("a server without a name answers id.server with rcode %d", got)
 	}
@@ -202,12 +212,13 @@ func TestTruncation(t *testing.T) {
 	many.Replicas = nil
 	for i := range 24 {
 		name := "replica-" + string(rune('a'+i))
-		many.Replicas = append(many.Replicas, target(name, "10.1.0."+string(rune('1'+i%9))), target(name+"x", "2001:db8::"+string(rune('1'+i%9))))
+		digit := string(rune('1' + i%9))
+		many.Replicas = append(many.Replicas, newTarget(name, "10.1.0."+digit), newTarget(name+"x", "2001:db8::"+digit))
 	}
 	ix := mustIndex(t, benchZones(), many)
-	big := question("big.example.test.", dns.TypeTXT, dns.ClassINET)
-	srv := question("_postgresql._tcp.replica.pg.example.test.", dns.TypeSRV, dns.ClassINET)
-	ns := question("example.test.", dns.TypeMX, dns.ClassINET)
+	big := packQuestion("big.example.test.", dns.TypeTXT, dns.ClassINET)
+	srv := packQuestion("_postgresql._tcp.replica.pg.example.test.", dns.TypeSRV, dns.ClassINET)
+	ns := packQuestion("example.test.", dns.TypeMX, dns.ClassINET)
 	for _, tt := range []struct {
 		name      string
 		q         []byte
@@ -227,7 +238,7 @@ func TestTruncation(t *testing.T) {
 		{"srv by TCP", srv, nil, transportTCP, 65535, false, 48},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			m, out := replyTo(t, ix, asking(tt.q, tt.opt), tt.via)
+			m, out := replyTo(t, ix, queryWithOPT(tt.q, tt.opt), tt.via)
 			if len(out) > tt.limit || m.Truncated != tt.truncated || len(m.Answer) != tt.answers {
 				t.Errorf("%d bytes (limit %d), TC %v, %d answers", len(out), tt.limit, m.Truncated, len(m.Answer))
 			}
@@ -238,53 +249,56 @@ func TestTruncation(t *testing.T) {
 	}
 }
 
-// TestAdditionalGoesFirst has an answer that fits only without its additional
-// addresses: it is whole, and not marked as truncated.
+// An answer that fits only without its additional addresses is sent without them, and is not marked
+// as truncated.
 func TestAdditionalGoesFirst(t *testing.T) {
 	c := benchCluster()
 	c.Replicas = nil
 	for i := range 12 {
-		c.Replicas = append(c.Replicas, target("r"+string(rune('a'+i)), "10.1.0."+string(rune('1'+i%9))))
+		c.Replicas = append(c.Replicas, newTarget("r"+string(rune('a'+i)), "10.1.0."+string(rune('1'+i%9))))
 	}
 	ix := mustIndex(t, benchZones(), c)
-	q := wire{qd: 1, question: question("_postgresql._tcp.replica.pg.example.test.", dns.TypeSRV, dns.ClassINET)}
-	whole, full := replyTo(t, ix, q.packet(), transportTCP)
+	q := rawQuery{
+		qd:       1,
+		question: packQuestion("_postgresql._tcp.replica.pg.example.test.", dns.TypeSRV, dns.ClassINET),
+	}
+	whole, full := replyTo(t, ix, q.toBytes(), transportTCP)
 	if len(whole.Extra) != 12 {
 		t.Fatalf("%d additional records by TCP", len(whole.Extra))
 	}
 	q.ar, q.rest = 1, optRecord(uint16(len(full)-100), 0, 0, nil)
-	m, _ := replyTo(t, ix, q.packet(), transportUDP)
+	m, _ := replyTo(t, ix, q.toBytes(), transportUDP)
 	if m.Truncated || len(m.Answer) != 12 || len(m.Extra) != 1 {
 		t.Errorf("TC %v, %d answers, %d additional", m.Truncated, len(m.Answer), len(m.Extra))
 	}
 }
 
-// FuzzPacket sends packets through all that a datagram passes, except the socket.
+// FuzzPacket sends arbitrary packets through the slow path, without sockets.
 func FuzzPacket(f *testing.F) {
-	mail := question("mail.example.test.", dns.TypeA, dns.ClassINET)
-	for _, w := range []wire{
+	mail := packQuestion("mail.example.test.", dns.TypeA, dns.ClassINET)
+	for _, w := range []rawQuery{
 		{bits: bitRD, qd: 1, question: mail},
 		{qd: 1, ar: 1, question: mail, rest: optRecord(1232, 0, 0x8000, nil)},
 		{qd: 1, ar: 1, question: mail, rest: optRecord(1232, 1, 0, nil)},
-		{qd: 1, question: question("PRIMARY.pg.example.test.", dns.TypeANY, dns.ClassINET)},
-		{qd: 1, question: question("x.wild.example.test.", dns.TypeA, dns.ClassINET)},
-		{qd: 1, question: question("big.example.test.", dns.TypeTXT, dns.ClassINET)},
-		{qd: 1, question: question("id.server.", dns.TypeTXT, dns.ClassCHAOS)},
+		{qd: 1, question: packQuestion("PRIMARY.pg.example.test.", dns.TypeANY, dns.ClassINET)},
+		{qd: 1, question: packQuestion("x.wild.example.test.", dns.TypeA, dns.ClassINET)},
+		{qd: 1, question: packQuestion("big.example.test.", dns.TypeTXT, dns.ClassINET)},
+		{qd: 1, question: packQuestion("id.server.", dns.TypeTXT, dns.ClassCHAOS)},
 		{bits: bitQR, qd: 1, question: mail},
 		{bits: 5 << shiftOpc, qd: 1, question: mail},
 		{qd: 1, question: []byte{0xC0, 0x0C, 0, 1, 0, 1}},
 	} {
-		f.Add(w.packet())
+		f.Add(w.toBytes())
 	}
 	source := benchSource(f)
 	server := newServer(f, Config{Source: source, ID: "w1"})
-	server.publish(source.View())
+	server.publishView(source.View())
 	f.Fuzz(func(t *testing.T, packet []byte) {
 		query := bytes.Clone(packet)
 		for _, age := range []time.Duration{0, time.Hour} {
 			source.SetQuorumContactAge(age)
 			for _, via := range []transport{transportUDP, transportTCP} {
-				reply, _ := server.handle(packet, via, netip.Addr{}, clock{})
+				reply, _ := server.answerSlow(packet, via, netip.Addr{}, batchTime{})
 				checkReply(t, query, reply, via)
 			}
 		}
@@ -294,7 +308,7 @@ func FuzzPacket(f *testing.F) {
 	})
 }
 
-// checkReply compares a reply with what miekg/dns makes of the query.
+// checkReply checks that reply is a valid response to query, as miekg/dns parses the two.
 func checkReply(t *testing.T, query, reply []byte, via transport) {
 	t.Helper()
 	if len(query) < headerSize || query[2]&0x80 != 0 {

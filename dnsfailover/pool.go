@@ -13,63 +13,68 @@ import (
 	"github.com/miekg/dns"
 )
 
-// RoutingPolicy says how the answers of a pool differ by client.
+// RoutingPolicy selects how the answers of a pool differ by client.
 type RoutingPolicy string
 
-// The choices.
+// These are the routing policies.
 const (
-	RoutingUniform  RoutingPolicy = ""         // they do not
-	RoutingWeighted RoutingPolicy = "weighted" // each client network gets one target
-	RoutingNetwork  RoutingPolicy = "network"  // by the networks of the targets
+	RoutingUniform  RoutingPolicy = ""         // All clients get the same answer.
+	RoutingWeighted RoutingPolicy = "weighted" // Each client network gets one target, chosen by weight.
+	RoutingNetwork  RoutingPolicy = "network"  // Clients get the targets that list their network.
 )
 
-// DefaultPoolMaxStale is how long the names of a pool are answered without a quorum: there
-// is no writer that has to be alone.
+// DefaultPoolMaxStale is how long a pool's names are answered without quorum contact. It is long
+// because a pool, unlike a cluster, has no single writer to protect.
 const DefaultPoolMaxStale = time.Hour
 
-// PoolView is what the state says of one pool of targets.
+// PoolView is the part of one pool's replicated state that DNS publishes. A pool is a name that
+// resolves to those of its targets that pass their health checks.
 type PoolView struct {
 	Name          string
 	Zone          string
-	Record        string // name in the zone
-	Index         uint64 // of the entry that chose the targets
+	Record        string // Record is the pool's name in the zone.
+	Index         uint64 // Index is the Raft log index of the entry that chose the targets.
 	RoutingPolicy RoutingPolicy
-	// Targets are answered. Without any the policy applies: Last are those for last-good,
-	// and All those for all; All also says which types exist.
+	// Targets are the targets in the answer. If there are none, Policy applies: last-good answers
+	// LastTargets, and all answers AllTargets. AllTargets also determines which record types exist.
 	Targets, LastTargets, AllTargets []PoolTarget
 	Policy                           RolePolicy
 }
 
 // PoolTarget is one target of a pool.
 type PoolTarget struct {
-	Name     string
-	Addrs    []netip.Addr
-	Fenced   bool
-	Weight   uint32 // default 1
+	Name  string
+	Addrs []netip.Addr
+	// Fenced means that the host is powered off, or is about to be. It is in no answer.
+	Fenced bool
+	Weight uint32 // Weight is for RoutingWeighted. The default is 1.
+	// Networks are the client networks that get this target under RoutingNetwork.
 	Networks []netip.Prefix
-	// Records are further records: "MX" or, below the name of the pool, "_http._tcp SRV", with
-	// one value in each line.
+	// Records are extra records. A key is a type, such as "MX", or a name below the pool's name and
+	// a type, such as "_http._tcp SRV". The text for a key has one value per line.
 	Records map[string]string
 }
 
-// Variant is what some clients get instead of the values of a set.
+// Variant holds the values that some clients get instead of a set's values.
 type Variant struct {
-	Network netip.Prefix // of RoutingNetwork
-	Target  string       // of RoutingWeighted
-	Weight  uint32       // of Target
+	Network netip.Prefix // Network is the client network, for RoutingNetwork.
+	Target  string       // Target is the target's name, for RoutingWeighted.
+	Weight  uint32       // Weight is the weight of Target.
 	Values  []string
 }
 
-// poolBuild makes the records of one pool.
-type poolBuild struct {
-	p       *PoolView
-	zone    *Zone
-	owner   string
-	further map[string]further // by target
+// poolBuilder builds the DNS records of one pool.
+type poolBuilder struct {
+	view *PoolView
+	zone *Zone
+	// owner is the pool's fully qualified name.
+	owner string
+	extra map[string]extraRecords // extra is keyed by target name.
 }
 
-// CheckPools reports every fault in the records of pools whose targets are all healthy, pool by pool. zone
-// is the one that they are named in, with its static records; its own faults are those of CheckZone.
+// CheckPools returns the errors in the records of each pool, in the order of pools, as if all
+// targets were healthy. The zone is the one that contains the pools, including its static records.
+// Errors of the zone itself are reported by [CheckZone].
 func CheckPools(zone ZoneSpec, pools []PoolView) [][]error {
 	out := make([][]error, len(pools))
 	z, _ := buildZone(1, &zone)
@@ -80,25 +85,27 @@ func CheckPools(zone ZoneSpec, pools []PoolView) [][]error {
 	for i, p := range pools {
 		p.Targets = p.AllTargets
 		sets, err := poolSets(z, &p)
-		clear(static.gone) // each pool hears of all records in its way
-		if err = errors.Join(err, static.claim(p.Name, sets)); err != nil {
+		clear(static.displaced) // Each pool reports all static records that conflict with it.
+		if err = errors.Join(err, static.displaceConflicts(p.Name, sets)); err != nil {
 			for line := range strings.SplitSeq(err.Error(), "\n") {
 				out[i] = append(out[i], errors.New(line))
 			}
 		}
 		for _, t := range p.AllTargets {
-			out[i] = append(out[i], checkData(z.Name, absolute(p.Record, z.Name), "pool "+p.Name+", target "+t.Name, t.Records)...)
+			out[i] = append(out[i],
+				checkExtraValues(z.Name, absoluteName(p.Record, z.Name), "pool "+p.Name+", target "+t.Name,
+					t.Records)...)
 		}
 	}
 	return out
 }
 
-// Names returns every name that the pool has records of, its own first.
+// Names returns every name at which the pool has records, starting with the pool's own name.
 func (p *PoolView) Names() []string {
-	out := []string{absolute(p.Record, fqdn(p.Zone))}
+	out := []string{absoluteName(p.Record, fqdn(p.Zone))}
 	for _, t := range p.AllTargets {
 		for _, declared := range slices.Sorted(maps.Keys(t.Records)) {
-			if key, err := dataKey(out[0], declared); err == nil && !slices.Contains(out, key.name) {
+			if key, err := parseExtraKey(out[0], declared); err == nil && !slices.Contains(out, key.name) {
 				out = append(out, key.name)
 			}
 		}
@@ -106,21 +113,24 @@ func (p *PoolView) Names() []string {
 	return out
 }
 
-// poolSets makes the records of a pool.
+// poolSets builds the record sets of a pool. It omits invalid sets and reports them in the error,
+// so it can return both sets and an error.
 func poolSets(zone *Zone, p *PoolView) ([]RRset, error) {
-	b := poolBuild{p: p, zone: zone, owner: absolute(p.Record, zone.Name), further: map[string]further{}}
+	b := poolBuilder{view: p, zone: zone, owner: absoluteName(p.Record, zone.Name), extra: map[string]extraRecords{}}
 	if err := checkName(b.owner, true); err != nil {
 		return nil, fmt.Errorf("pool %q is not published: %w", p.Name, err)
 	}
-	if !within(b.owner, zone.Name) {
-		return nil, fmt.Errorf("pool %q is not published because its name %s is outside zone %s", p.Name, b.owner, zone.Name)
+	if !isWithin(b.owner, zone.Name) {
+		return nil, fmt.Errorf("pool %q is not published because its name %s is outside zone %s",
+			p.Name, b.owner, zone.Name)
 	}
-	keys, err := b.keys()
+	keys, err := b.collectKeys()
 	var sets []RRset
 	for _, key := range keys {
-		rs := b.set(key)
-		if fault := checkType(zone, &rs); fault != nil {
-			err = errors.Join(err, fmt.Errorf("pool %s cannot have the record %s %s: %w", p.Name, rs.Name, typeName(rs.Type), fault))
+		rs := b.buildSet(key)
+		if typeErr := checkType(zone, &rs); typeErr != nil {
+			err = errors.Join(err,
+				fmt.Errorf("pool %s cannot have the record %s %s: %w", p.Name, rs.Name, typeName(rs.Type), typeErr))
 			continue
 		}
 		sets = append(sets, rs)
@@ -128,103 +138,121 @@ func poolSets(zone *Zone, p *PoolView) ([]RRset, error) {
 	return sets, err
 }
 
-// keys reads what is declared for the targets, and returns the sets that one of them has records for.
-func (b *poolBuild) keys() ([]setKey, error) {
-	var all []further
-	var faults []error
-	located := false
-	for _, targets := range [][]PoolTarget{b.p.AllTargets, b.p.Targets} {
+// collectKeys parses the extra records of all targets into b.extra. It returns the name and type of
+// every set for which any target has records, including the address sets.
+func (b *poolBuilder) collectKeys() ([]setKey, error) {
+	var all []extraRecords
+	var errs []error
+	hasAddresses := false
+	for _, targets := range [][]PoolTarget{b.view.AllTargets, b.view.Targets} {
 		for i := range targets {
 			t := &targets[i]
-			located = located || len(t.Addrs) > 0
-			if len(t.Records) == 0 || b.further[t.Name] != nil {
+			hasAddresses = hasAddresses || len(t.Addrs) > 0
+			if len(t.Records) == 0 || b.extra[t.Name] != nil {
 				continue
 			}
-			f, err := readData(b.owner, t.Records)
+			f, err := parseExtraRecords(b.owner, t.Records)
 			if err != nil {
-				faults = append(faults, named("pool "+b.p.Name+", target "+t.Name, err))
+				errs = append(errs, prefixErrorLines("pool "+b.view.Name+", target "+t.Name, err))
 			}
-			b.further[t.Name] = f
+			b.extra[t.Name] = f
 			all = append(all, f)
 		}
 	}
-	if located {
+	if hasAddresses {
 		all = append(all, addressKeys(b.owner))
 	}
-	keys, err := beside(keysOf(all...))
+	keys, err := dropConflictingCNAMEs(sortedSetKeys(all...))
 	if err != nil {
-		faults = append(faults, named("pool "+b.p.Name, err))
+		errs = append(errs, prefixErrorLines("pool "+b.view.Name, err))
 	}
-	return keys, errors.Join(faults...)
+	return keys, errors.Join(errs...)
 }
 
-// values returns what targets have for a set.
-func (b *poolBuild) values(key setKey, targets []PoolTarget) []string {
+// valuesFor returns the distinct values that the unfenced targets have for the set key. For a CNAME
+// it returns only the first value.
+func (b *poolBuilder) valuesFor(key setKey, targets []PoolTarget) []string {
 	var out []string
 	for _, t := range targets {
 		if t.Fenced {
 			continue
 		}
-		out = appendNew(out, b.further[t.Name][key]...)
+		out = appendNew(out, b.extra[t.Name][key]...)
 		for _, addr := range t.Addrs {
-			if key.name == b.owner && key.typ == family(addr) {
-				out = appendNew(out, plain(addr).String())
+			if key.name == b.owner && key.typ == addressType(addr) {
+				out = appendNew(out, normalizeAddr(addr).String())
 			}
 		}
 	}
-	return only(key, out)
+	return limitToOneCNAME(key, out)
 }
 
-// family is the type of the records that have an address.
-func family(addr netip.Addr) uint16 {
-	if plain(addr).Is4() {
+// addressType returns the record type for addr, which is A or AAAA.
+func addressType(addr netip.Addr) uint16 {
+	if normalizeAddr(addr).Is4() {
 		return dns.TypeA
 	}
 	return dns.TypeAAAA
 }
 
-func (b *poolBuild) set(key setKey) RRset {
-	p := &b.p.Policy
+// buildSet builds the pool's set for one name and type. If the pool has no current targets, the
+// WhenEmpty policy selects the targets or the fallback. The routing policy adds the per-client
+// variants.
+func (b *poolBuilder) buildSet(key setKey) RRset {
+	policy := &b.view.Policy
 	rs := RRset{
-		Name: key.name, Type: key.typ, TTL: cmp.Or(p.TTL, b.zone.TTL), Managed: true, Epoch: b.p.Index, Cluster: b.p.Name, Role: rolePool,
-		WhenEmpty: PolicyNoData, WhenStale: cmp.Or(p.WhenStale, PolicyServFail), MaxStale: cmp.Or(p.MaxStale, DefaultPoolMaxStale),
+		Name:      key.name,
+		Type:      key.typ,
+		TTL:       cmp.Or(policy.TTL, b.zone.TTL),
+		Managed:   true,
+		Epoch:     b.view.Index,
+		Cluster:   b.view.Name,
+		Role:      rolePool,
+		WhenEmpty: PolicyNoData,
+		WhenStale: cmp.Or(policy.WhenStale, PolicyServFail),
+		MaxStale:  cmp.Or(policy.MaxStale, DefaultPoolMaxStale),
 	}
-	for _, addr := range p.Fallback {
-		if key.typ == family(addr) {
-			rs.Fallback = append(rs.Fallback, plain(addr).String())
+	for _, addr := range policy.Fallback {
+		if key.typ == addressType(addr) {
+			rs.Fallback = append(rs.Fallback, normalizeAddr(addr).String())
 		}
 	}
-	targets := b.p.Targets
+	targets := b.view.Targets
 	if len(targets) == 0 {
-		switch p.WhenEmpty {
+		switch policy.WhenEmpty {
 		case PolicyLastGood:
-			targets = b.p.LastTargets
+			targets = b.view.LastTargets
 		case PolicyAll:
-			targets = b.p.AllTargets
+			targets = b.view.AllTargets
 		case PolicyServFail, PolicyFixed:
-			rs.WhenEmpty = p.WhenEmpty
+			rs.WhenEmpty = policy.WhenEmpty
 		}
 	}
-	rs.Values = b.values(key, targets)
+	rs.Values = b.valuesFor(key, targets)
 	if len(rs.Values) > 0 {
 		rs.WhenEmpty = PolicyNoData
 	}
-	switch b.p.RoutingPolicy {
+	switch b.view.RoutingPolicy {
 	case RoutingWeighted:
 		for i := range targets {
-			if values := b.values(key, targets[i:i+1]); len(values) > 0 && len(targets) > 1 {
-				rs.Variants = append(rs.Variants, Variant{Target: targets[i].Name, Weight: cmp.Or(targets[i].Weight, 1), Values: values})
+			if values := b.valuesFor(key, targets[i:i+1]); len(values) > 0 && len(targets) > 1 {
+				rs.Variants = append(rs.Variants, Variant{
+					Target: targets[i].Name,
+					Weight: cmp.Or(targets[i].Weight, 1),
+					Values: values,
+				})
 			}
 		}
 	case RoutingNetwork:
-		b.networks(&rs, key, targets)
+		b.addNetworkVariants(&rs, key, targets)
 	}
 	return rs
 }
 
-// networks gives each network the values of its targets, and everybody else those of the
-// targets without networks, or of all if there are none.
-func (b *poolBuild) networks(rs *RRset, key setKey, targets []PoolTarget) {
+// addNetworkVariants adds one variant to rs for each client network, with the values of the targets
+// that list the network. All other clients get the values of the targets without networks, or of
+// all targets if the former have no values.
+func (b *poolBuilder) addNetworkVariants(rs *RRset, key setKey, targets []PoolTarget) {
 	var rest []PoolTarget
 	members := map[netip.Prefix][]PoolTarget{}
 	for _, t := range targets {
@@ -235,15 +263,15 @@ func (b *poolBuild) networks(rs *RRset, key setKey, targets []PoolTarget) {
 			members[n.Masked()] = append(members[n.Masked()], t)
 		}
 	}
-	for n, of := range members {
-		if values := b.values(key, of); len(values) > 0 {
+	for n, networkTargets := range members {
+		if values := b.valuesFor(key, networkTargets); len(values) > 0 {
 			rs.Variants = append(rs.Variants, Variant{Network: n, Values: values})
 		}
 	}
 	slices.SortFunc(rs.Variants, func(x, y Variant) int {
 		return cmp.Or(x.Network.Addr().Compare(y.Network.Addr()), x.Network.Bits()-y.Network.Bits())
 	})
-	if values := b.values(key, rest); len(values) > 0 {
+	if values := b.valuesFor(key, rest); len(values) > 0 {
 		rs.Values = values
 	}
 }

@@ -7,65 +7,80 @@ import (
 	"github.com/miekg/dns"
 )
 
-// prebuilt is the part of a reply behind the question, ready to be copied. Names
-// in it point to the question, which always stands at the same place, so that the
-// reply keeps the case in which the question was asked.
-type prebuilt struct {
-	body       []byte
-	an, ns, ar uint16
-	behind     *spread // of the name that an alias leads to
+// prebuiltReply is the encoded part of a reply that follows the question, ready for the fast path
+// to copy. Its names are compressed against the question, which is always at the same offset, so
+// the reply keeps the letter case of the query.
+type prebuiltReply struct {
+	body []byte
+	// These count the answer, authority and additional records.
+	an, ns, ar   uint16
+	aliasTracker *changeTracker // aliasTracker tracks a recent change of the alias target, or is nil.
 }
 
-// prebuiltSet is what a node has been asked for so far. It is made on demand, so
-// that publishing a view costs nothing for names that nobody asks for.
-type prebuiltSet struct {
-	typ   uint16
-	do    bool
-	reply *prebuilt // nil: the slow path answers
-	// of is the one index for which a reply holds that tells of more than the node, which outlives it; nil for others.
-	of *identity
+// prebuiltEntry is a node's cached reply for one type and DNSSEC OK bit. Entries are built on
+// demand, so that publishing a view costs nothing for names that are never queried.
+type prebuiltEntry struct {
+	typ      uint16
+	dnssecOK bool
+	reply    *prebuiltReply // reply is nil if the slow path has to answer.
+	// onlyFor is the only index for which the reply is valid, or nil if the reply depends on the
+	// node alone. A node can outlive its index, so a reply with data from other nodes must not be
+	// reused by a later index.
+	onlyFor *indexID
 }
 
-type prebuiltSets = atomic.Pointer[[]prebuiltSet]
+// prebuiltCache holds the cached replies of one node. The slice is replaced, never modified.
+type prebuiltCache = atomic.Pointer[[]prebuiltEntry]
 
-// absentType is a type that no name has: RFC 6895 reserves it.
+// absentType is a type that no name has, because RFC 6895 reserves it.
 const absentType = 65535
 
-// prebuiltFor returns the reply of a node to one type, ready made; nil if the slow
-// path has to answer. It holds while this node is in touch with a quorum.
-func (ix *index) prebuiltFor(name string, n *node, typ uint16, do bool) *prebuilt {
+// prebuiltFor returns the prebuilt reply of node n to a query for name and typ, or nil if the slow
+// path has to answer. It builds and caches the reply on first use, without locks. The reply is
+// valid only while this witness has contact with a quorum.
+func (ix *index) prebuiltFor(name string, n *node, typ uint16, dnssecOK bool) *prebuiltReply {
 	for {
-		known := n.ready.Load()
+		known := n.cachedReplies.Load()
 		if known != nil {
 			for i := range *known {
-				if k := &(*known)[i]; k.typ == typ && k.do == do && (k.of == nil || k.of == ix.id) {
-					return k.reply
+				entry := &(*known)[i]
+				isValidForIndex := entry.onlyFor == nil || entry.onlyFor == ix.id
+				if entry.typ == typ && entry.dnssecOK == dnssecOK && isValidForIndex {
+					return entry.reply
 				}
 			}
 		}
-		var next []prebuiltSet
+		var next []prebuiltEntry
 		if known != nil {
-			next = slices.DeleteFunc(slices.Clone(*known), func(k prebuiltSet) bool { return k.typ == typ && k.do == do })
+			// Drop any entry for the same query that belongs to another index.
+			next = slices.DeleteFunc(slices.Clone(*known), func(entry prebuiltEntry) bool {
+				return entry.typ == typ && entry.dnssecOK == dnssecOK
+			})
 		}
-		made := prebuiltSet{typ, do, ix.pack(name, typ, do), ix.id}
+		made := prebuiltEntry{typ, dnssecOK, ix.buildReply(name, typ, dnssecOK), ix.id}
 		if made.reply != nil {
-			made.reply.behind = ix.watchBehind(n)
-			if !n.alias && made.reply.ns == 0 && (typ == dns.TypeA || typ == dns.TypeAAAA || typ == dns.TypeTXT) {
-				made.of = nil
+			made.reply.aliasTracker = ix.aliasTargetTracker(n)
+			// A direct, positive answer of these types contains no data from other nodes.
+			isSelfContainedType := typ == dns.TypeA || typ == dns.TypeAAAA || typ == dns.TypeTXT
+			if !n.hasCNAME && made.reply.ns == 0 && isSelfContainedType {
+				made.onlyFor = nil
 			}
 		}
 		next = append(next, made)
-		if n.ready.CompareAndSwap(known, &next) {
+		if n.cachedReplies.CompareAndSwap(known, &next) {
 			return next[len(next)-1].reply
 		}
 	}
 }
 
-// pack makes the reply to a question, as the slow path does.
-func (ix *index) pack(name string, typ uint16, do bool) *prebuilt {
+// buildReply resolves a question as the slow path does, and encodes the reply for caching. It
+// returns nil if the reply depends on the client, is not a plain authoritative success, or does not
+// fit into a UDP packet.
+func (ix *index) buildReply(name string, typ uint16, dnssecOK bool) *prebuiltReply {
 	q := dns.Question{Name: name, Qtype: typ, Qclass: dns.ClassINET}
-	a := resolve(ix, 0, q, do)
-	if a.personal || a.rcode != dns.RcodeSuccess || a.ede != nil || !a.authoritative {
+	a := resolve(ix, 0, q, dnssecOK)
+	isPlainSuccess := a.rcode == dns.RcodeSuccess && a.ede == nil && a.authoritative
+	if a.perClient || !isPlainSuccess {
 		return nil
 	}
 	msg := dns.Msg{Compress: true, Question: []dns.Question{q}, Answer: a.answer, Ns: a.authority, Extra: a.additional}
@@ -73,13 +88,14 @@ func (ix *index) pack(name string, typ uint16, do bool) *prebuilt {
 	if err != nil || len(out) > ednsSize {
 		return nil
 	}
-	return &prebuilt{
+	return &prebuiltReply{
 		body: slices.Clone(out[headerSize+len(name)+1+4:]),
 		an:   uint16(len(a.answer)), ns: uint16(len(a.authority)), ar: uint16(len(a.additional)),
 	}
 }
 
-// packNegative returns the SOA record of a negative answer without its owner.
+// packNegative returns the wire format of a negative answer's SOA record without its owner name, or
+// nil if the record cannot be encoded.
 func packNegative(soa dns.RR) []byte {
 	buf := make([]byte, dns.Len(soa)+64)
 	end, err := dns.PackRR(soa, buf, 0, nil, false)

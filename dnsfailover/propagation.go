@@ -12,138 +12,157 @@ import (
 	"github.com/miekg/dns"
 )
 
-// How much is kept of how changes spread.
+// These constants limit the tracking of how changed answers propagate to resolvers.
 const (
-	watchTime     = 10 * time.Minute // after a change
-	maxSpreads    = 50               // changes
-	maxSpreadSeen = 1000             // resolvers of one change
+	trackingPeriod      = 10 * time.Minute // A change is tracked for this long.
+	maxTrackedChanges   = 50
+	maxTrackedResolvers = 1000 // This limit applies to each change.
 )
 
-// Propagation is one change of an answer, and who has fetched the new one from this server.
+// Propagation describes one change of an answer, and lists the resolvers that have fetched the new
+// answer from this server.
 type Propagation struct {
-	Name             string
-	Index            uint64 // log index of the view that brought it
-	At               time.Time
-	PreviousTTL      uint32 // of the answer before: how long resolvers may keep it
-	Resolvers        []ResolverFetch
-	OmittedResolvers int // resolvers that there was no room for
+	Name        string
+	Index       uint64 // Index is the Raft log index of the view that made the change.
+	At          time.Time
+	PreviousTTL uint32 // PreviousTTL is how long resolvers may cache the old answer, in seconds.
+	Resolvers   []ResolverFetch
+	// OmittedResolvers counts the queries from further resolvers after the list was full.
+	OmittedResolvers int
 }
 
-// ResolverFetch is the first question of a resolver after a change.
+// ResolverFetch is a resolver's first query after a change.
 type ResolverFetch struct {
 	Resolver netip.Addr
-	Delay    time.Duration
+	// Delay is the time from the change to the query.
+	Delay time.Duration
 }
 
-// spread collects the fetches of one change. Only the names whose answer has changed lately
-// have one, so that all others cost a look at a pointer.
-type spread struct {
+// changeTracker collects the fetches of one change. Only names whose answer has changed recently
+// have a tracker, so queries for all other names cost only one pointer load.
+type changeTracker struct {
 	Propagation
 	mu   sync.Mutex
 	seen map[netip.Addr]time.Duration
 }
 
-// saw notes that a resolver has asked. A reader never waits here for another one: a resolver
-// that is missed asks again. w may be nil.
-func (w *spread) saw(client netip.Addr) {
+// recordFetch records the first query of client since the change. It never waits for the lock,
+// because it runs on the query path, and a resolver that is missed will query again. The receiver
+// may be nil.
+func (w *changeTracker) recordFetch(client netip.Addr) {
 	if w == nil || !w.mu.TryLock() {
 		return
 	}
 	defer w.mu.Unlock()
-	client = plain(client)
+	client = normalizeAddr(client)
 	if _, known := w.seen[client]; known {
 		return
 	}
 	after := time.Since(w.At)
 	switch {
-	case after > watchTime:
-	case len(w.seen) >= maxSpreadSeen:
+	case after > trackingPeriod:
+	case len(w.seen) >= maxTrackedResolvers:
 		w.OmittedResolvers++
 	default:
 		w.seen[client] = after
 	}
 }
 
-// spreads returns the changes that are watched.
-type spreads struct {
+// changeTrackers holds the trackers of the most recent changes.
+type changeTrackers struct {
 	mu   sync.Mutex
-	list []*spread // oldest first
+	list []*changeTracker // list is ordered from oldest to newest.
 }
 
-// Propagation returns the latest changes of answers that follow the state, newest first.
+// Propagation returns the most recent changes to the answers of cluster and pool names, newest
+// first.
 func (s *Server) Propagation() []Propagation {
-	s.spreads.mu.Lock()
-	list := slices.Clone(s.spreads.list)
-	s.spreads.mu.Unlock()
+	s.trackers.mu.Lock()
+	list := slices.Clone(s.trackers.list)
+	s.trackers.mu.Unlock()
 	out := make([]Propagation, 0, len(list))
-	for _, w := range slices.Backward(list) {
-		w.mu.Lock()
-		sp := w.Propagation
-		for client, after := range w.seen {
-			sp.Resolvers = append(sp.Resolvers, ResolverFetch{client, after})
+	for _, tracker := range slices.Backward(list) {
+		tracker.mu.Lock()
+		propagation := tracker.Propagation
+		for client, after := range tracker.seen {
+			propagation.Resolvers = append(propagation.Resolvers, ResolverFetch{client, after})
 		}
-		w.mu.Unlock()
-		slices.SortFunc(sp.Resolvers, func(a, b ResolverFetch) int { return int(a.Delay - b.Delay) })
-		out = append(out, sp)
+		tracker.mu.Unlock()
+		slices.SortFunc(propagation.Resolvers, func(a, b ResolverFetch) int { return int(a.Delay - b.Delay) })
+		out = append(out, propagation)
 	}
 	return out
 }
 
-// watch finds the names whose answers differ from the index before, and keeps looking at those
-// that changed a short while ago.
-func (s *Server) watch(old, next *index) {
+// trackChanges starts a tracker for each managed (cluster or pool) name whose addresses or alias
+// differ between the old and the next index. It attaches the newest unexpired tracker of each name
+// to the name's node in next, and detaches trackers that have expired or exceed maxTrackedChanges.
+func (s *Server) trackChanges(old, next *index) {
 	now := time.Now()
-	var fresh []*spread
-	for before, n := range next.changed(old, func() bool { return s.watching.Allow("") }) {
+	var fresh []*changeTracker
+	for before, n := range next.changedNodes(old, func() bool { return s.trackingLimiter.Allow("") }) {
 		if ttl, same := sameAnswers(before, n); !same {
-			fresh = append(fresh, &spread{Propagation: Propagation{Name: n.name, Index: next.view.Index, At: now, PreviousTTL: ttl}, seen: map[netip.Addr]time.Duration{}})
+			fresh = append(fresh, &changeTracker{
+				Propagation: Propagation{Name: n.name, Index: next.view.Index, At: now, PreviousTTL: ttl},
+				seen:        map[netip.Addr]time.Duration{},
+			})
 		}
-		if len(fresh) == maxSpreads {
+		if len(fresh) == maxTrackedChanges {
 			break
 		}
 	}
-	s.spreads.mu.Lock()
-	defer s.spreads.mu.Unlock()
-	list := append(s.spreads.list, fresh...)
-	dropped := max(0, len(list)-maxSpreads)
-	for i, w := range list {
-		switch n := next.node(w.Name); {
+	s.trackers.mu.Lock()
+	defer s.trackers.mu.Unlock()
+	list := append(s.trackers.list, fresh...)
+	dropped := max(0, len(list)-maxTrackedChanges)
+	for i, tracker := range list {
+		switch n := next.nodeByName(tracker.Name); {
 		case n == nil:
-		case i < dropped || now.Sub(w.At) >= watchTime:
-			n.watch.CompareAndSwap(w, nil)
-		case !slices.ContainsFunc(list[i+1:], func(later *spread) bool { return later.Name == w.Name }):
-			n.watch.Store(w)
+		case i < dropped || now.Sub(tracker.At) >= trackingPeriod:
+			n.tracker.CompareAndSwap(tracker, nil)
+		case !slices.ContainsFunc(list[i+1:], func(later *changeTracker) bool { return later.Name == tracker.Name }):
+			n.tracker.Store(tracker)
 		}
 	}
-	s.spreads.list = list[dropped:]
+	s.trackers.list = list[dropped:]
 }
 
-// changed yields the managed names that an earlier index has too and that may differ: as they were, and as they are.
-// may is asked before the names of a cluster are made for that.
-func (ix *index) changed(old *index, may func() bool) iter.Seq2[*node, *node] {
+// changedNodes yields the old and the new node of each managed name that exists in both indexes and
+// may have changed. Comparing a cluster requires compiling its names, so the cluster is skipped
+// unless allowCompile returns true.
+func (ix *index) changedNodes(old *index, allowCompile func() bool) iter.Seq2[*node, *node] {
 	return func(yield func(before, n *node) bool) {
 		for apex, z := range ix.zones {
-			each := func(before, nodes map[string]*node) bool {
+			yieldManaged := func(before, nodes map[string]*node) bool {
 				for name, n := range nodes {
-					if n.strict != nil && before[name] != nil && ix.zoneOf(name) == z && !yield(before[name], n) {
+					// Skip static names, new names, and names that a more specific zone hides.
+					if n.strictest == nil || before[name] == nil || ix.zoneOf(name) != z {
+						continue
+					}
+					if !yield(before[name], n) {
 						return false
 					}
 				}
 				return true
 			}
-			was := old.zones[apex]
-			if was == nil {
+			oldZone := old.zones[apex]
+			if oldZone == nil {
 				continue
 			}
-			if !z.sameTrunk(was) && !each(was.nodes, z.nodes) {
+			if !z.sharesBase(oldZone) && !yieldManaged(oldZone.nodes, z.nodes) {
 				return
 			}
-			for _, pair := range z.replaced(was) {
-				if pair[0] == nil || pair[1] == nil || reflect.DeepEqual(pair[0].cluster, pair[1].cluster) || !may() {
+			for _, pair := range z.changedClusters(oldZone) {
+				previous, current := pair[0], pair[1]
+				if previous == nil || current == nil {
 					continue
 				}
-				before, _ := pair[0].cluster.nodes("")
-				if nodes, _ := pair[1].cluster.nodes(""); !each(before, nodes) {
+				if reflect.DeepEqual(previous.cluster, current.cluster) || !allowCompile() {
+					continue
+				}
+				before, _ := previous.cluster.buildNodes("")
+				nodes, _ := current.cluster.buildNodes("")
+				if !yieldManaged(before, nodes) {
 					return
 				}
 			}
@@ -151,29 +170,31 @@ func (ix *index) changed(old *index, may func() bool) iter.Seq2[*node, *node] {
 	}
 }
 
-// watchBehind returns the change that an alias leads to, or nil: who asks for the alias fetches that.
-func (ix *index) watchBehind(n *node) *spread {
+// aliasTargetTracker follows the CNAME chain from n, and returns the first tracker on it, or nil if
+// there is none. A resolver that queries the alias also fetches the changed target.
+func (ix *index) aliasTargetTracker(n *node) *changeTracker {
 	for range maxChain {
-		s := n.find(dns.TypeCNAME)
+		s := n.findSet(dns.TypeCNAME)
 		if s == nil || len(s.rrs) == 0 {
 			return nil
 		}
-		n = ix.node(fqdn(s.rrs[0].(*dns.CNAME).Target))
-		if n == nil || n.watch.Load() != nil {
+		n = ix.nodeByName(fqdn(s.rrs[0].(*dns.CNAME).Target))
+		if n == nil || n.tracker.Load() != nil {
 			break
 		}
 	}
 	if n == nil {
 		return nil
 	}
-	return n.watch.Load()
+	return n.tracker.Load()
 }
 
-// sameAnswers compares the address records of a name. ttl is that of the old ones.
+// sameAnswers reports whether the old node a and the new node b have the same A, AAAA and CNAME
+// records. It also returns the TTL of the old records.
 func sameAnswers(a, b *node) (ttl uint32, same bool) {
 	same = true
 	for _, typ := range []uint16{dns.TypeA, dns.TypeAAAA, dns.TypeCNAME} {
-		x, y := a.find(typ), b.find(typ)
+		x, y := a.findSet(typ), b.findSet(typ)
 		if x != nil && len(x.rrs) > 0 {
 			ttl = x.rrs[0].Header().Ttl
 		}
@@ -186,15 +207,18 @@ func sameAnswers(a, b *node) (ttl uint32, same bool) {
 	return ttl, same
 }
 
-// asked notes a question that took the slow path.
-func (ix *index) asked(query []byte, client netip.Addr) {
+// recordSlowFetch records a query of the slow path in the tracker of the queried name, or else of
+// its alias target, if either has changed recently. The receiver may be nil.
+func (ix *index) recordSlowFetch(query []byte, client netip.Addr) {
 	var q fastQuery
 	if ix == nil || len(query) < headerSize+5 || !q.parseName(query) {
 		return
 	}
-	if z := locate(ix, q.name[:q.nameLen]); z != nil {
-		if n := nodeIn(z, q.name[:q.nameLen]); n != nil {
-			cmp.Or(n.watch.Load(), ix.watchBehind(n)).saw(client)
+	if z := findZone(ix, q.name[:q.nameLen]); z != nil {
+		if n := findNode(z, q.name[:q.nameLen]); n != nil {
+			// Following the alias also compiles its target, so it is done in either case.
+			tracker, aliasTracker := n.tracker.Load(), ix.aliasTargetTracker(n)
+			cmp.Or(tracker, aliasTracker).recordFetch(client)
 		}
 	}
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/miekg/dns"
 )
 
-// A failover: who asks for the name, or for an alias of it, is noted once; other names and
-// other changes are not.
+// After a failover, each resolver that queries the changed name, or an alias of it, is recorded
+// once. Queries for other names are not recorded, and neither are views without a change.
 func TestPropagation(t *testing.T) {
 	s, source := fastServer(t, 0)
 	udp := overUDP(s)
@@ -23,10 +23,10 @@ func TestPropagation(t *testing.T) {
 	publish := func(index uint64, primary string) {
 		t.Helper()
 		c := benchCluster()
-		c.Primary = new(target("pg1", primary))
+		c.Primary = new(newTarget("pg1", primary))
 		view := buildAt(t, index, benchZones(), []ClusterView{c}, benchPools()...)
 		source.Set(view)
-		s.publish(view)
+		s.publishView(view)
 	}
 	ask("primary.pg.example.test.", "192.0.2.1", 0)
 	publish(43, "10.0.0.1")
@@ -37,8 +37,8 @@ func TestPropagation(t *testing.T) {
 	ask("primary.pg.example.test.", "192.0.2.2", 2|32)
 	ask("primary.pg.example.test.", "192.0.2.2", 2|32)
 	publish(45, "10.0.0.9")
-	ask("db.example.test.", "192.0.2.3", 2|32)                // an alias
-	ask("PRIMARY.pg.example.test.", "::ffff:192.0.2.4", 2|64) // 512 bytes or odd bits: perhaps the slow path
+	ask("db.example.test.", "192.0.2.3", 2|32)                // This name is an alias.
+	ask("PRIMARY.pg.example.test.", "::ffff:192.0.2.4", 2|64) // This variant may take the slow path.
 	ask("mail.example.test.", "192.0.2.5", 2|32)
 	for _, sp := range s.Propagation() {
 		if sp.Name != "primary.pg.example.test." {
@@ -48,7 +48,8 @@ func TestPropagation(t *testing.T) {
 		for _, f := range sp.Resolvers {
 			seen = append(seen, f.Resolver.String())
 		}
-		if got := strings.Join(seen, " "); got != "192.0.2.2 192.0.2.3 192.0.2.4" || sp.Index != 44 || sp.PreviousTTL != 5 {
+		if got := strings.Join(seen, " "); got != "192.0.2.2 192.0.2.3 192.0.2.4" || sp.Index != 44 ||
+			sp.PreviousTTL != 5 {
 			t.Errorf("%+v", sp)
 		}
 		return
@@ -56,13 +57,14 @@ func TestPropagation(t *testing.T) {
 	t.Errorf("the change is not there: %+v", s.Propagation())
 }
 
-// A role that nobody has is an alias, which resolvers keep as they keep an address.
+// A vacant role is a CNAME, which resolvers cache like an address. Changes to and from it therefore
+// report a TTL.
 func TestPropagationHasTheTTLAroundAVacancy(t *testing.T) {
 	s, _ := fastServer(t, 0)
-	for i, primary := range []*Target{nil, new(target("pg1", "10.0.0.9"))} {
+	for i, primary := range []*Target{nil, new(newTarget("pg1", "10.0.0.9"))} {
 		c := benchCluster()
 		c.Primary = primary
-		s.publish(buildAt(t, 43+uint64(i), benchZones(), []ClusterView{c}))
+		s.publishView(buildAt(t, 43+uint64(i), benchZones(), []ClusterView{c}))
 	}
 	var ttls []uint32
 	for _, sp := range s.Propagation() {
@@ -75,25 +77,28 @@ func TestPropagationHasTheTTLAroundAVacancy(t *testing.T) {
 	}
 }
 
-// What is kept is bounded, whoever asks.
+// The numbers of tracked changes and resolvers are limited.
 func TestPropagationIsBounded(t *testing.T) {
 	s, _ := fastServer(t, 0)
-	for i := range uint64(3 * maxSpreads) {
+	for i := range uint64(3 * maxTrackedChanges) {
 		c := benchCluster()
-		c.Primary = new(target("pg1", fmt.Sprintf("10.0.1.%d", i%200)))
+		c.Primary = new(newTarget("pg1", fmt.Sprintf("10.0.1.%d", i%200)))
 		view := buildAt(t, 100+i, benchZones(), []ClusterView{c})
-		s.publish(view)
+		s.publishView(view)
 	}
-	n := s.current.Load().ix.names()["primary.pg.example.test."]
-	for i := range 2 * maxSpreadSeen {
-		n.watch.Load().saw(netip.AddrFrom4([4]byte{10, 9, byte(i >> 8), byte(i)}))
+	n := s.current.Load().ix.nodesByName()["primary.pg.example.test."]
+	for i := range 2 * maxTrackedResolvers {
+		n.tracker.Load().recordFetch(netip.AddrFrom4([4]byte{10, 9, byte(i >> 8), byte(i)}))
 	}
 	got := s.Propagation()
-	if len(got) != maxSpreads {
+	if len(got) != maxTrackedChanges {
 		t.Errorf("%d changes are kept", len(got))
 	}
 	for _, sp := range got {
-		if sp.Index == n.watch.Load().Index && sp.Name == n.watch.Load().Name && (len(sp.Resolvers) != maxSpreadSeen || sp.OmittedResolvers != maxSpreadSeen) {
+		tracker := n.tracker.Load()
+		isLatest := sp.Index == tracker.Index && sp.Name == tracker.Name
+		isAtLimit := len(sp.Resolvers) == maxTrackedResolvers && sp.OmittedResolvers == maxTrackedResolvers
+		if isLatest && !isAtLimit {
 			t.Errorf("%d resolvers are kept, %d counted", len(sp.Resolvers), sp.OmittedResolvers)
 		}
 	}

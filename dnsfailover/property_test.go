@@ -1,7 +1,6 @@
 package dnsfailover
 
 import (
-	"cmp"
 	"flag"
 	"fmt"
 	"maps"
@@ -17,61 +16,77 @@ import (
 
 var seedFlag = flag.Uint64("seed", 0, "seed of the random tests; 0 takes a new one")
 
-// gen makes random states from few hosts and addresses, so that they collide.
-type gen struct{ *rand.Rand }
+// generator creates random states from a few hosts and addresses, so that they often collide.
+type generator struct{ *rand.Rand }
 
-func newGen(t *testing.T) gen {
-	seed := cmp.Or(*seedFlag, rand.Uint64())
+// newGenerator returns a generator with the seed from the -seed flag, or with a new seed, which it
+// logs.
+func newGenerator(t *testing.T) generator {
+	seed := *seedFlag
+	if seed == 0 {
+		seed = rand.Uint64()
+	}
 	t.Logf("replay with -seed %d", seed)
-	return gen{rand.New(rand.NewPCG(seed, 0))}
+	return generator{rand.New(rand.NewPCG(seed, 0))}
 }
 
-func (g gen) addr() netip.Addr {
+func (g generator) randomAddr() netip.Addr {
 	if g.IntN(3) == 0 {
 		return netip.AddrFrom16([16]byte{0x20, 1, 0xd, 0xb8, 15: byte(g.IntN(8))})
 	}
 	return netip.AddrFrom4([4]byte{10, 0, 0, byte(g.IntN(12))})
 }
 
-func (g gen) addrs() (out []netip.Addr) {
+func (g generator) randomAddrs() (out []netip.Addr) {
 	for range g.IntN(3) {
-		out = append(out, g.addr())
+		out = append(out, g.randomAddr())
 	}
 	return out
 }
 
-func (g gen) target() Target {
+func (g generator) randomTarget() Target {
 	name := fmt.Sprintf("h%d", g.IntN(5))
-	return Target{Name: name, Addrs: g.addrs(), Fenced: g.IntN(4) == 0, Port: uint16(g.IntN(3)), Records: map[string]string{"MX": "1 " + name}}
+	return Target{
+		Name:    name,
+		Addrs:   g.randomAddrs(),
+		Fenced:  g.IntN(4) == 0,
+		Port:    uint16(g.IntN(3)),
+		Records: map[string]string{"MX": "1 " + name},
+	}
 }
 
-func (g gen) targets() (out []Target) {
+func (g generator) randomTargets() (out []Target) {
 	for range g.IntN(4) {
-		out = append(out, g.target())
+		out = append(out, g.randomTarget())
 	}
 	return out
 }
 
-func (g gen) maybe() *Target {
+// optionalTarget returns a random target, or nil in one of three cases.
+func (g generator) optionalTarget() *Target {
 	if g.IntN(3) == 0 {
 		return nil
 	}
-	return new(g.target())
+	return new(g.randomTarget())
 }
 
-func (g gen) policy() RolePolicy {
+func (g generator) randomPolicy() RolePolicy {
 	all := []Policy{"", PolicyNoData, PolicyServFail, PolicyLastGood, PolicyFixed}
 	return RolePolicy{
 		WhenEmpty: all[g.IntN(len(all))], WhenStale: all[g.IntN(len(all))],
-		MaxStale: time.Duration(g.IntN(3)) * time.Minute, Fallback: g.addrs(),
+		MaxStale: time.Duration(g.IntN(3)) * time.Minute, Fallback: g.randomAddrs(),
 	}
 }
 
-func (g gen) state() ([]ZoneSpec, []ClusterView) {
-	zone := ZoneSpec{Name: "example.test", NS: []NameServer{{Name: "ns1", Addrs: g.addrs()}, {Name: "ns.other.test."}}}
+// randomState returns one zone with random static records, and one to three random clusters.
+func (g generator) randomState() ([]ZoneSpec, []ClusterView) {
+	zone := ZoneSpec{
+		Name: "example.test",
+		NS:   []NameServer{{Name: "ns1", Addrs: g.randomAddrs()}, {Name: "ns.other.test."}},
+	}
 	for i := range 6 {
 		rs := RRset{Name: fmt.Sprintf("s%d", i), Type: dns.TypeA}
-		if addr := g.addr(); addr.Is4() {
+		if addr := g.randomAddr(); addr.Is4() {
 			rs.Values = []string{addr.String()}
 		} else {
 			rs.Type, rs.Values = dns.TypeHTTPS, []string{fmt.Sprintf(`1 . ipv6hint="%s"`, addr)}
@@ -82,34 +97,44 @@ func (g gen) state() ([]ZoneSpec, []ClusterView) {
 	var clusters []ClusterView
 	for i := range 1 + g.IntN(3) {
 		clusters = append(clusters, ClusterView{
-			Name: fmt.Sprintf("c%d", i), Zone: "example.test", Epoch: g.Uint64N(9),
-			Primary: g.maybe(), LastPrimary: g.maybe(), Replicas: g.targets(), LastReplicas: g.targets(),
-			Members: g.targets(), PrimaryPolicy: g.policy(), ReplicaPolicy: g.policy(),
+			Name:          fmt.Sprintf("c%d", i),
+			Zone:          "example.test",
+			Epoch:         g.Uint64N(9),
+			Primary:       g.optionalTarget(),
+			LastPrimary:   g.optionalTarget(),
+			Replicas:      g.randomTargets(),
+			LastReplicas:  g.randomTargets(),
+			Members:       g.randomTargets(),
+			PrimaryPolicy: g.randomPolicy(),
+			ReplicaPolicy: g.randomPolicy(),
 		})
 	}
 	return []ZoneSpec{zone}, clusters
 }
 
-// TestNoAnswerNamesAFencedTarget asks every name of random states for every type,
-// in contact and out of contact.
+// No answer names a fenced target. The test queries every name of random states for many types,
+// with and without quorum contact.
 func TestNoAnswerNamesAFencedTarget(t *testing.T) {
-	g := newGen(t)
+	g := newGenerator(t)
 	fencedStates, addresses := 0, 0
 	for range 300 {
-		zones, clusters := g.state()
-		view, _ := Build(1, zones, clusters) // faults are part of what is tested
+		zones, clusters := g.randomState()
+		view, _ := Build(1, zones, clusters) // Invalid configurations are part of the test.
 		ix := mustCompile(t, view)
 		check := newFenceCheck(clusters)
 		if len(check.addrs) > 0 {
 			fencedStates++
 		}
-		names := slices.AppendSeq([]string{"nothing.at.all.example.test."}, maps.Keys(ix.zones["example.test."].names()))
+		names := slices.AppendSeq([]string{"nothing.at.all.example.test."},
+			maps.Keys(ix.zones["example.test."].nodesByName()))
 		slices.Sort(names)
 		for _, name := range names {
-			for _, typ := range []uint16{dns.TypeA, dns.TypeAAAA, dns.TypeTXT, dns.TypeSRV, dns.TypeHTTPS, dns.TypeNS, dns.TypeANY, dns.TypeMX} {
+			for _, typ := range []uint16{
+				dns.TypeA, dns.TypeAAAA, dns.TypeTXT, dns.TypeSRV, dns.TypeHTTPS, dns.TypeNS, dns.TypeANY, dns.TypeMX,
+			} {
 				for _, age := range []time.Duration{0, 5 * time.Second, time.Hour} {
-					a := resolve(ix, age, in(name, typ), false)
-					addresses += check.answer(t, name, typ, a)
+					a := resolve(ix, age, newQuestion(name, typ), false)
+					addresses += check.checkAnswer(t, name, typ, a)
 					if name != names[0] && a.rcode == dns.RcodeNameError {
 						t.Errorf("%s %s: NXDOMAIN for a name that exists", name, typeName(typ))
 					}
@@ -124,14 +149,16 @@ func TestNoAnswerNamesAFencedTarget(t *testing.T) {
 		}
 	}
 	if fencedStates < 100 || addresses < 1000 {
-		t.Errorf("the test saw %d states with a fenced target and %d addresses: too few to mean anything", fencedStates, addresses)
+		t.Errorf("the test saw %d states with a fenced target and %d addresses: too few to mean anything",
+			fencedStates, addresses)
 	}
 }
 
-// fenceCheck knows, apart from the code under test, what must not be named.
+// fenceCheck holds the addresses and names that no answer may contain. It is computed independently
+// of the code under test.
 type fenceCheck struct {
 	addrs map[netip.Addr]bool
-	names map[string]bool // host names below the zone
+	names map[string]bool // names holds the fully qualified names of fenced hosts.
 }
 
 func newFenceCheck(clusters []ClusterView) fenceCheck {
@@ -160,8 +187,9 @@ func newFenceCheck(clusters []ClusterView) fenceCheck {
 	return c
 }
 
-// answer checks one answer and returns how many addresses were in it.
-func (c fenceCheck) answer(t *testing.T, name string, typ uint16, a answer) (addresses int) {
+// checkAnswer checks that one answer names no fenced host, and returns the number of addresses in
+// the answer.
+func (c fenceCheck) checkAnswer(t *testing.T, name string, typ uint16, a answer) (addresses int) {
 	t.Helper()
 	for _, rr := range slices.Concat(a.answer, a.additional) {
 		var addr netip.Addr
@@ -177,17 +205,17 @@ func (c fenceCheck) answer(t *testing.T, name string, typ uint16, a answer) (add
 				t.Errorf("%s %s names the fenced host %s", name, typeName(typ), rr.Target)
 			}
 			continue
-		case *dns.MX: // the data of a member has its name
+		case *dns.MX: // The generated MX record of a member contains the member's name.
 			host, _, _ := strings.Cut(rr.Mx, ".")
 			if _, cluster, _ := strings.Cut(rr.Hdr.Name, "."); c.names[host+"."+cluster] {
 				t.Errorf("%s %s has the data of the fenced host %s", name, typeName(typ), host)
 			}
 			continue
 		case *dns.TXT:
-			_, holder, _ := strings.Cut(rr.Txt[0], "primary=")
+			_, primaryTarget, _ := strings.Cut(rr.Txt[0], "primary=")
 			_, cluster, _ := strings.Cut(rr.Hdr.Name, "primary.")
-			if c.names[holder+"."+cluster] {
-				t.Errorf("%s %s names the fenced holder %s", name, typeName(typ), holder)
+			if c.names[primaryTarget+"."+cluster] {
+				t.Errorf("%s %s names the fenced holder %s", name, typeName(typ), primaryTarget)
 			}
 			continue
 		default:

@@ -11,90 +11,98 @@ import (
 	"github.com/miekg/dns"
 )
 
-// DefaultStaticTTL is the TTL in seconds of a static record that names none, in a text
-// without $TTL: such records change by hand, so resolvers may keep them for a while.
+// DefaultStaticTTL is the TTL in seconds of a static record that specifies none, in a text without
+// $TTL. Such records are changed by hand, so resolvers may cache them for a while.
 const DefaultStaticTTL = 300
 
-// RecordError is one thing about the text of a zone's records.
+// RecordError is an error or a note about one line in the text of a zone's records.
 type RecordError struct {
-	Line int // from 1
+	Line int // Line is counted from 1.
 	Msg  string
 }
 
-// ParseRecords reads static records as RFC 1035 section 5 writes them: any type, those
-// without a name by RFC 3597; names without a final dot are relative to the zone or to
-// $ORIGIN; $TTL as in RFC 2308. $INCLUDE and $GENERATE are refused: what is served stands
-// in the text. zone gives the name and the name servers.
+// ParseRecords parses static records in the zone file format of RFC 1035 section 5. It accepts any
+// type, and types without a mnemonic in the form of RFC 3597. Names without a final dot are
+// relative to the zone or to $ORIGIN, and $TTL works as in RFC 2308. $INCLUDE and $GENERATE are
+// rejected, so that the text shows everything that is served. The zone argument provides the zone's
+// name and name servers.
 //
-// It returns the sets, ready for [ZoneSpec].Records, and every fault in the order of the
-// lines; a text with faults should not be served.
+// It returns the sets, ready for [ZoneSpec].Records, and all errors in line order. A text with
+// errors should not be served.
 func ParseRecords(zone ZoneSpec, text string) ([]RRset, []RecordError) {
 	r := newRecordReader(zone)
-	r.read(text)
-	return r.finish()
+	r.readText(text)
+	return r.validateSets()
 }
 
-// recordReader reads the records of one zone, one after the other, and goes on after each
-// fault.
+// recordReader parses the records of one zone in order, and continues after each error.
 type recordReader struct {
-	zone   *Zone
-	origin string
-	ttl    uint32
-	owner  string // of the record before
-	sets   []RRset
-	lines  []int // of the first record of each set
-	at     map[setKey]int
-	faults []RecordError
-	// foreign says why a record of a file from elsewhere is left out; "" keeps it.
-	foreign func(rr dns.RR) string
-	notes   []RecordError
+	zone      *Zone
+	origin    string
+	ttl       uint32
+	lastOwner string // lastOwner is the name of the previous record.
+	sets      []RRset
+	lines     []int // lines holds the line number of each set's first record.
+	// setIndex holds each set's position in sets.
+	setIndex map[setKey]int
+	errs     []RecordError
+	// checkImport is set when importing another server's zone file. If it returns an error, the
+	// record is skipped, and the reason is added to notes.
+	checkImport func(rr dns.RR) error
+	notes       []RecordError
 }
 
+// newRecordReader returns a reader for the zone in spec. If the zone is invalid, the reader has one
+// error and ignores all text.
 func newRecordReader(spec ZoneSpec) *recordReader {
 	spec.Records, spec.Keys = nil, nil
-	r := &recordReader{ttl: DefaultStaticTTL, at: map[setKey]int{}}
-	zone, faults := buildZone(1, &spec)
+	r := &recordReader{ttl: DefaultStaticTTL, setIndex: map[setKey]int{}}
+	zone, errs := buildZone(1, &spec)
 	if zone == nil {
-		r.fault(1, "%v", errors.Join(faults...))
+		r.addError(1, "%v", errors.Join(errs...))
 		return r
 	}
 	r.zone, r.origin = zone, zone.Name
 	return r
 }
 
-func (r *recordReader) fault(line int, format string, args ...any) {
-	r.faults = append(r.faults, RecordError{line, fmt.Sprintf(format, args...)})
+func (r *recordReader) addError(line int, format string, args ...any) {
+	r.errs = append(r.errs, RecordError{line, fmt.Sprintf(format, args...)})
 }
 
-func (r *recordReader) read(text string) {
+// readText parses all directives and records in text, and collects the sets and errors in r.
+func (r *recordReader) readText(text string) {
 	if r.zone == nil {
 		return
 	}
-	for _, e := range r.entries(text) {
-		if strings.HasPrefix(e.text, "$") {
-			r.directive(e)
+	for _, entry := range r.splitLines(text) {
+		if strings.HasPrefix(entry.text, "$") {
+			r.readDirective(entry)
 		} else {
-			r.record(e)
+			r.readRecord(entry)
 		}
 	}
 }
 
-// entry is one record or directive on one line: without comments, line breaks and
-// parentheses.
-type entry struct {
+// logicalLine is one record or directive, without comments, line breaks and parentheses. Its line
+// is the number of the line on which it starts.
+type logicalLine struct {
 	line int
 	text string
 }
 
-// entries splits a text as RFC 1035 section 5.1 says.
-func (r *recordReader) entries(text string) []entry {
-	var out []entry
+// splitLines splits text into logical lines according to RFC 1035 section 5.1. It removes comments,
+// and joins the lines within parentheses. It records an error for unbalanced quotes or parentheses.
+func (r *recordReader) splitLines(text string) []logicalLine {
+	var out []logicalLine
 	var b strings.Builder
-	line, first, depth := 1, 1, 0
-	quoted, escaped, comment := false, false, false
+	line := 1  // This is the current line.
+	first := 1 // The current logical line starts on this line.
+	depth := 0 // This many parentheses are open.
+	var quoted, escaped, comment bool
 	flush := func() {
 		if t := strings.TrimRight(b.String(), " \t"); t != "" {
-			out = append(out, entry{first, t})
+			out = append(out, logicalLine{first, t})
 		}
 		b.Reset()
 		first = line
@@ -103,10 +111,12 @@ func (r *recordReader) entries(text string) []entry {
 		switch {
 		case c == '\n':
 			if quoted {
-				r.fault(line, "missing closing quote on this line")
+				r.addError(line, "missing closing quote on this line")
 			}
 			line++
-			quoted, escaped, comment = false, false, false
+			quoted = false
+			escaped = false
+			comment = false
 			if depth == 0 {
 				flush()
 			} else {
@@ -116,7 +126,7 @@ func (r *recordReader) entries(text string) []entry {
 		case escaped:
 			escaped = false
 			if c == ' ' || c == '\t' {
-				fmt.Fprintf(&b, "%03d", c) // or a name would end there
+				fmt.Fprintf(&b, "%03d", c) // A literal blank would end a name.
 			} else {
 				b.WriteByte(c)
 			}
@@ -134,7 +144,7 @@ func (r *recordReader) entries(text string) []entry {
 			depth++
 			b.WriteByte(' ')
 		case c == ')' && depth == 0:
-			r.fault(line, "closing parenthesis without an opening parenthesis")
+			r.addError(line, "closing parenthesis without an opening parenthesis")
 		case c == ')':
 			depth--
 			b.WriteByte(' ')
@@ -143,43 +153,47 @@ func (r *recordReader) entries(text string) []entry {
 		}
 	}
 	if depth > 0 {
-		r.fault(first, "the parenthesis opened in this record is never closed")
+		r.addError(first, "the parenthesis opened in this record is never closed")
 	} else if quoted {
-		r.fault(line, "missing closing quote on this line")
+		r.addError(line, "missing closing quote on this line")
 	}
 	flush()
 	return out
 }
 
-func (r *recordReader) directive(e entry) {
-	fields := fieldsOf(e.text)
-	switch word := strings.ToUpper(fields[0]); {
-	case word == "$INCLUDE":
-		r.fault(e.line, "$INCLUDE is not supported. Paste the included records here")
-	case word == "$GENERATE":
-		r.fault(e.line, "$GENERATE is not supported. Expand the records with `named-compilezone` and paste them here")
-	case word != "$ORIGIN" && word != "$TTL":
-		r.fault(e.line, "unknown directive %s. Only $ORIGIN and $TTL are supported", fields[0])
+// readDirective applies a $TTL or $ORIGIN directive, and records an error for any other directive.
+func (r *recordReader) readDirective(entry logicalLine) {
+	fields := fieldsOf(entry.text)
+	switch directive := strings.ToUpper(fields[0]); {
+	case directive == "$INCLUDE":
+		r.addError(entry.line, "$INCLUDE is not supported. Paste the included records here")
+	case directive == "$GENERATE":
+		r.addError(entry.line,
+			"$GENERATE is not supported. Expand the records with `named-compilezone` and paste them here")
+	case directive != "$ORIGIN" && directive != "$TTL":
+		r.addError(entry.line, "unknown directive %s. Only $ORIGIN and $TTL are supported", fields[0])
 	case len(fields) != 2:
-		r.fault(e.line, "%s requires exactly one value", word)
-	case word == "$TTL":
+		r.addError(entry.line, "%s requires exactly one value", directive)
+	case directive == "$TTL":
 		ttl, ok := parseTTL(fields[1])
 		if !ok {
-			r.fault(e.line, "%q is not a valid TTL. Use seconds, or a number with the unit s, m, h, d or w", fields[1])
+			r.addError(entry.line, "%q is not a valid TTL. Use seconds, or a number with the unit s, m, h, d or w",
+				fields[1])
 			return
 		}
 		r.ttl = ttl
 	default:
-		origin := absolute(fields[1], r.origin)
+		origin := absoluteName(fields[1], r.origin)
 		if err := checkOwner(origin); err != nil && origin != "." {
-			r.fault(e.line, "$ORIGIN: %v", err)
+			r.addError(entry.line, "$ORIGIN: %v", err)
 			return
 		}
 		r.origin = origin
 	}
 }
 
-// parseTTL reads 3600, 1h or 1h30m, as name servers do.
+// parseTTL parses a TTL such as 3600, 1h or 1h30m into seconds, as other name servers do. It
+// returns false if the text is malformed, or if the TTL is 2^31 or more.
 func parseTTL(text string) (uint32, bool) {
 	units := map[byte]uint64{'S': 1, 'M': 60, 'H': 3600, 'D': 86400, 'W': 604800}
 	var total, n uint64
@@ -191,7 +205,9 @@ func parseTTL(text string) (uint32, bool) {
 		case unit == 0 || !digits:
 			return 0, false
 		default:
-			total, n, digits = total+n*unit, 0, false
+			total += n * unit
+			n = 0
+			digits = false
 		}
 		if n > 1<<32 || total > 1<<32 {
 			return 0, false
@@ -201,57 +217,63 @@ func parseTTL(text string) (uint32, bool) {
 	return uint32(total), text != "" && total < 1<<31
 }
 
-// record reads one record and puts it into its set.
-func (r *recordReader) record(e entry) {
-	text := e.text
+// readRecord parses one record and adds it to its set, or records an error. A line that starts with
+// a blank inherits the name of the previous record.
+func (r *recordReader) readRecord(entry logicalLine) {
+	text := entry.text
 	if text[0] == ' ' || text[0] == '\t' {
-		if r.owner == "" {
-			r.fault(e.line, "this record has no name, and there is no previous record to inherit a name from")
+		if r.lastOwner == "" {
+			r.addError(entry.line, "this record has no name, and there is no previous record to inherit a name from")
 			return
 		}
-		text = r.owner + " " + text
+		text = r.lastOwner + " " + text
 	} else {
-		r.owner = absolute(fieldsOf(text)[0], r.origin) // even if the rest is of no use
+		// Later records inherit the name even if this record is invalid.
+		r.lastOwner = absoluteName(fieldsOf(text)[0], r.origin)
 	}
-	rr, err := r.parse(text)
+	rr, err := r.parseRecord(text)
 	if err != nil {
-		if slices.ContainsFunc(r.faults, func(f RecordError) bool { return f.Line == e.line }) {
-			return // it follows from what was said of this line
+		if slices.ContainsFunc(r.errs, func(f RecordError) bool { return f.Line == entry.line }) {
+			return // This error follows from the one already reported for the line.
 		}
-		r.fault(e.line, "%v", err)
+		r.addError(entry.line, "%v", err)
 		return
 	}
 	name := fqdn(rr.Header().Name)
 	rr.Header().Name = name
-	if r.foreign != nil {
-		if why := r.foreign(rr); why != "" {
-			r.notes = append(r.notes, RecordError{e.line, fmt.Sprintf("%s %s is skipped because %s", name, typeName(rr.Header().Rrtype), why)})
+	if r.checkImport != nil {
+		if reason := r.checkImport(rr); reason != nil {
+			note := fmt.Sprintf("%s %s is skipped because %s", name, typeName(rr.Header().Rrtype), reason)
+			r.notes = append(r.notes, RecordError{entry.line, note})
 			return
 		}
 	}
 	key := setKey{name, rr.Header().Rrtype}
-	i, ok := r.at[key]
+	i, ok := r.setIndex[key]
 	if !ok {
 		i = len(r.sets)
-		r.at[key] = i
+		r.setIndex[key] = i
 		r.sets = append(r.sets, RRset{Name: name, Type: key.typ, TTL: rr.Header().Ttl})
-		r.lines = append(r.lines, e.line)
+		r.lines = append(r.lines, entry.line)
 	}
 	rs := &r.sets[i]
 	if slices.ContainsFunc(rs.rrs, func(o dns.RR) bool { return dns.IsDuplicate(o, rr) }) {
-		return // RFC 2181 section 5: a set has no duplicates
+		return // A set has no duplicates (RFC 2181 section 5).
 	}
-	rs.Values, rs.rrs = append(rs.Values, rdata(rr)), append(rs.rrs, rr)
-	rs.TTL = min(rs.TTL, rr.Header().Ttl) // one TTL for a set: RFC 2181 section 5.2
+	rs.Values, rs.rrs = append(rs.Values, formatRdata(rr)), append(rs.rrs, rr)
+	rs.TTL = min(rs.TTL, rr.Header().Ttl) // A set has a single TTL (RFC 2181 section 5.2).
 }
 
-func (r *recordReader) parse(text string) (dns.RR, error) {
+// parseRecord parses one logical line with the current origin and default TTL. It returns an error
+// unless the record is of class IN, has data, and can be encoded.
+func (r *recordReader) parseRecord(text string) (dns.RR, error) {
 	zp := dns.NewZoneParser(strings.NewReader(text+"\n"), r.origin, "")
 	zp.SetDefaultTTL(r.ttl)
 	rr, ok := zp.Next()
 	if err := zp.Err(); err != nil {
-		msg, _, _ := strings.Cut(err.Error(), " at line: ") // that of this one record
-		return nil, errors.New(worded(strings.TrimPrefix(msg, "dns: ")))
+		// The position refers only to this one record, so it is dropped.
+		msg, _, _ := strings.Cut(err.Error(), " at line: ")
+		return nil, errors.New(rewordParseError(strings.TrimPrefix(msg, "dns: ")))
 	}
 	if !ok {
 		return nil, errors.New("invalid record. Use the format NAME [TTL] TYPE DATA")
@@ -259,23 +281,24 @@ func (r *recordReader) parse(text string) (dns.RR, error) {
 	if class := rr.Header().Class; class != dns.ClassINET {
 		return nil, fmt.Errorf("class %s is not supported. Only class IN is served", dns.Class(class))
 	}
-	if hollow(rr, text) {
+	if lacksData(rr, text) {
 		return nil, fmt.Errorf("the %s record has no data", typeName(rr.Header().Rrtype))
 	}
-	return rr, packable(rr)
+	return rr, checkPackable(rr)
 }
 
-// packable reports why a record that parses does not fit on the wire: miekg/dns checks
-// some of it late.
-func packable(rr dns.RR) error {
+// checkPackable returns an error if a parsed record cannot be encoded. miekg/dns makes some of its
+// checks only when it packs a record.
+func checkPackable(rr dns.RR) error {
 	if _, err := dns.PackRR(rr, make([]byte, 2*dns.Len(rr)+64), 0, nil, false); err != nil {
 		return errors.New(strings.TrimPrefix(err.Error(), "dns: "))
 	}
 	return nil
 }
 
-// hollow says whether a record has no data: miekg/dns takes it for one of an update.
-func hollow(rr dns.RR, text string) bool {
+// lacksData reports whether the record's text ends after the type. miekg/dns accepts such a record,
+// because dynamic updates use records without data.
+func lacksData(rr dns.RR, text string) bool {
 	fields := fieldsOf(text)
 	create := dns.TypeToRR[rr.Header().Rrtype]
 	if create == nil || !strings.EqualFold(fields[len(fields)-1], typeName(rr.Header().Rrtype)) {
@@ -286,30 +309,33 @@ func hollow(rr dns.RR, text string) bool {
 	return reflect.DeepEqual(zero, rr)
 }
 
-// rdata returns the data of a record as text.
-func rdata(rr dns.RR) string {
-	return strings.SplitN(rr.String(), "\t", 5)[4] // name, TTL, class, type
+// formatRdata returns the data of a record as text.
+func formatRdata(rr dns.RR) string {
+	return strings.SplitN(rr.String(), "\t", 5)[4] // The first four fields are name, TTL, class and type.
 }
 
-// finish checks the sets with all others known.
-func (r *recordReader) finish() ([]RRset, []RecordError) {
+// validateSets checks each set, on its own and against the others, after all records have been
+// read. It gives all records of a set the same TTL, and returns the sets and all errors in line
+// order.
+func (r *recordReader) validateSets() ([]RRset, []RecordError) {
 	types := newTypesByName(r.sets)
 	for i := range r.sets {
 		rs := &r.sets[i]
 		for _, rr := range rs.rrs {
 			rr.Header().Ttl = rs.TTL
 		}
-		if fault := errors.Join(checkStatic(r.zone, rs), types.misplaced(r.zone.Name, rs)); fault != nil {
-			for line := range strings.SplitSeq(fault.Error(), "\n") {
-				r.fault(r.lines[i], "%s %s: %s", rs.Name, typeName(rs.Type), line)
+		if err := errors.Join(checkStatic(r.zone, rs), types.checkPlacement(r.zone.Name, rs)); err != nil {
+			for line := range strings.SplitSeq(err.Error(), "\n") {
+				r.addError(r.lines[i], "%s %s: %s", rs.Name, typeName(rs.Type), line)
 			}
 		}
 	}
-	slices.SortStableFunc(r.faults, func(a, b RecordError) int { return cmp.Compare(a.Line, b.Line) })
-	return r.sets, r.faults
+	slices.SortStableFunc(r.errs, func(a, b RecordError) int { return cmp.Compare(a.Line, b.Line) })
+	return r.sets, r.errs
 }
 
-// fieldsOf splits at blanks as RFC 1035 knows them, and not at those of Unicode.
+// fieldsOf splits text at spaces and tabs. Unlike strings.Fields, it ignores other Unicode white
+// space, as RFC 1035 does.
 func fieldsOf(text string) []string {
 	return strings.FieldsFunc(text, func(r rune) bool { return r == ' ' || r == '\t' })
 }

@@ -9,14 +9,15 @@ import (
 )
 
 const (
-	// staleNotice is the contact age from which answers from managed sets carry
-	// EDE 3 (stale answer): well above a leader's heartbeat, well below MaxStale.
-	staleNotice = 2 * time.Second
-	// maxChain bounds the CNAMEs followed for one question, so that a loop ends.
+	// staleThreshold is the time without quorum contact after which answers from managed sets
+	// (those of clusters and pools) carry extended error 3, "stale answer". It is well above the
+	// leader's heartbeat interval, and well below MaxStale.
+	staleThreshold = 2 * time.Second
+	// maxChain limits the CNAMEs that are followed for one question, so that a loop ends.
 	maxChain = 8
 )
 
-// extendedError is an RFC 8914 extended error; nil stands for none.
+// extendedError is an extended DNS error (RFC 8914).
 type extendedError struct {
 	code uint16
 	text string
@@ -30,24 +31,30 @@ type answer struct {
 	answer        []dns.RR
 	authority     []dns.RR
 	additional    []dns.RR
-	glue          bool  // without the additional records the answer is of no use: RFC 9471
-	silent        bool  // not to be sent in a datagram: see PolicyDrop
-	personal      bool  // other clients may get another answer
-	scope         uint8 // bits of the client's address that it depends on: RFC 7871
-	ede           *extendedError
+	// needsGlue is true if the answer is useless without its additional records (RFC 9471).
+	needsGlue   bool
+	dropOverUDP bool  // dropOverUDP is true if no UDP reply may be sent. See PolicyDrop.
+	perClient   bool  // perClient is true if other clients may get a different answer.
+	scope       uint8 // scope is how many bits of the client's address the answer depends on (RFC 7871).
+	ede         *extendedError
 }
 
-// resolve answers one question of class IN from one index. age is how long ago
-// this node had quorum contact; do asks for DNSSEC records (RFC 3225). It is a pure
-// function: the same index, age and question give the same answer.
-func resolve(ix *index, age time.Duration, q dns.Question, do bool) answer {
-	return resolveFor(ix, age, q, do, netip.Addr{})
+// resolve answers one question of class IN from one index. The argument age is the time since this
+// witness last had contact with a quorum, and dnssecOK requests DNSSEC records (RFC 3225). The
+// function is pure: the same index, age and question give the same answer.
+func resolve(ix *index, age time.Duration, q dns.Question, dnssecOK bool) answer {
+	return resolveFor(ix, age, q, dnssecOK, netip.Addr{})
 }
 
-// resolveFor is resolve for a client: its address, or the network for which a resolver asks.
-func resolveFor(ix *index, age time.Duration, q dns.Question, do bool, client netip.Addr) answer {
+// resolveFor is like resolve, but chooses per-client answers for client, which is the source
+// address or the subnet that a resolver sent. It follows aliases as long as they stay within the
+// served zones.
+func resolveFor(ix *index, age time.Duration, q dns.Question, dnssecOK bool, client netip.Addr) answer {
 	if ix == nil {
-		return answer{rcode: dns.RcodeServerFailure, ede: &extendedError{dns.ExtendedErrorCodeNotReady, "zone data not loaded yet"}}
+		return answer{
+			rcode: dns.RcodeServerFailure,
+			ede:   &extendedError{dns.ExtendedErrorCodeNotReady, "zone data not loaded yet"},
+		}
 	}
 	name := fqdn(q.Name)
 	z := ix.zoneOf(name)
@@ -55,68 +62,77 @@ func resolveFor(ix *index, age time.Duration, q dns.Question, do bool, client ne
 		return answer{rcode: dns.RcodeRefused, ede: &extendedError{dns.ExtendedErrorCodeNotAuthoritative, ""}}
 	}
 	if q.Qtype == dns.TypeAXFR || q.Qtype == dns.TypeIXFR {
-		return answer{rcode: dns.RcodeRefused, ede: &extendedError{dns.ExtendedErrorCodeProhibited, "zone transfer not allowed"}}
+		return answer{
+			rcode: dns.RcodeRefused,
+			ede:   &extendedError{dns.ExtendedErrorCodeProhibited, "zone transfer not allowed"},
+		}
 	}
-	r := resolution{ix: ix, age: age, do: do, client: client}
+	r := resolution{ix: ix, age: age, dnssecOK: dnssecOK, client: client}
 	r.out.authoritative = true
-	owner := q.Name // as asked: the reply keeps the query's case
+	owner := q.Name // The reply keeps the letter case of the query.
 	for range maxChain {
-		next := r.step(z, owner, name, q.Qtype)
+		next := r.resolveName(z, owner, name, q.Qtype)
 		if next == "" {
 			break
 		}
 		owner, name = next, fqdn(next)
 		if z = ix.zoneOf(name); z == nil {
-			break // the target is somebody else's: the resolver goes on there
+			break // The target is in no served zone, so the resolver follows it.
 		}
 	}
 	return r.out
 }
 
+// resolution holds the inputs of one query, and accumulates its answer in out.
 type resolution struct {
-	ix     *index
-	age    time.Duration
-	do     bool
-	client netip.Addr
-	out    answer
+	ix       *index
+	age      time.Duration
+	dnssecOK bool
+	client   netip.Addr
+	out      answer
 }
 
-// step answers for one name, and returns the target to go on with if that name is
-// an alias, or "".
-func (r *resolution) step(z *zoneIndex, owner, name string, qtype uint16) (next string) {
-	if n := z.exit(name); n != nil && !(n.cut && n.name == name && qtype == dns.TypeDS) {
-		if n.cut {
-			r.refer(z, n)
+// resolveName adds the answer for one name to r.out. The argument name is canonical, and owner is
+// the same name as it should appear in the reply. If the name is an alias, resolveName returns the
+// target to resolve next. Otherwise it returns "".
+func (r *resolution) resolveName(z *zoneIndex, owner, name string, qtype uint16) (next string) {
+	if n := z.findRedirect(name); n != nil {
+		// The DS records of a delegation belong to the parent zone, so they are answered here.
+		isDSAtZoneCut := n.isZoneCut && n.name == name && qtype == dns.TypeDS
+		if !n.isZoneCut {
+			return r.applyDNAME(z, n, owner, name, qtype)
+		}
+		if !isDSAtZoneCut {
+			r.addReferral(z, n)
 			return ""
 		}
-		return r.substitute(z, n, owner, name, qtype)
 	}
-	n, ok := z.lookup(name)
+	n, ok := z.matchName(name)
 	if !ok {
-		r.nxdomain(z, name)
+		r.answerNXDomain(z, name)
 		return ""
 	}
-	s := n.find(qtype)
+	s := n.findSet(qtype)
 	switch {
 	case qtype == dns.TypeANY:
-		s = n.any() // RFC 8482 section 4.1: one set is enough
+		s = n.setForANY() // One set is enough (RFC 8482 section 4.1).
 	case s == nil && qtype != dns.TypeCNAME:
-		s = n.find(dns.TypeCNAME)
+		s = n.findSet(dns.TypeCNAME)
 	}
-	rrs, sigs, ok := r.judge(n, s)
+	rrs, sigs, ok := r.selectRecords(n, s)
 	if !ok {
-		r.fail()
+		r.answerServFail()
 		return ""
 	}
 	if len(rrs) == 0 {
-		r.negative(z, name)
+		r.addNegative(z, name)
 		return ""
 	}
-	r.out.answer = append(r.out.answer, owned(rrs, owner, name)...)
-	if r.do && z.signed {
-		r.out.answer = append(r.out.answer, owned(sigs, owner, name)...)
-		if z.node(name) == nil { // from a wildcard: the name itself must be shown not to exist
-			r.out.authority = append(r.out.authority, z.denial(name)...)
+	r.out.answer = append(r.out.answer, withOwner(rrs, owner, name)...)
+	if r.dnssecOK && z.signed {
+		r.out.answer = append(r.out.answer, withOwner(sigs, owner, name)...)
+		if z.nodeByName(name) == nil { // A wildcard answer must prove that the name itself does not exist.
+			r.out.authority = append(r.out.authority, z.coveringNSEC(name)...)
 		}
 	}
 	if cname, ok := rrs[0].(*dns.CNAME); ok && qtype != dns.TypeCNAME && qtype != dns.TypeANY {
@@ -126,26 +142,26 @@ func (r *resolution) step(z *zoneIndex, owner, name string, qtype uint16) (next 
 	return ""
 }
 
-// lookup returns the node that answers for name: the name's own, or that of the
-// wildcard below its closest encloser (RFC 4592).
-func (z *zoneIndex) lookup(name string) (*node, bool) {
-	if n := z.node(name); n != nil {
+// matchName returns the node that answers for name, and whether there is one. This is the name's
+// own node, or else the wildcard below its closest existing ancestor (RFC 4592).
+func (z *zoneIndex) matchName(name string) (*node, bool) {
+	if n := z.nodeByName(name); n != nil {
 		return n, true
 	}
 	for off, end := dns.NextLabel(name, 0); !end; off, end = dns.NextLabel(name, off) {
 		encloser := name[off:]
-		if z.node(encloser) == nil {
+		if z.nodeByName(encloser) == nil {
 			continue
 		}
-		n := z.node("*." + encloser)
+		n := z.nodeByName("*." + encloser)
 		return n, n != nil
 	}
 	return nil, false
 }
 
-// any picks the set that answers a query for ANY: the first that has records,
-// else the first.
-func (n *node) any() *set {
+// setForANY returns the set that answers a query for ANY. This is the first set that has records,
+// or else the first set. It returns nil if the node has no sets.
+func (n *node) setForANY() *recordSet {
 	for _, s := range n.sets {
 		if len(s.rrs) > 0 {
 			return s
@@ -157,104 +173,123 @@ func (n *node) any() *set {
 	return nil
 }
 
-// judge returns the records that may be answered now from s, a set of n or nil.
-// With ok false the answer is SERVFAIL. It notes an extended error in r.out.
-func (r *resolution) judge(n *node, s *set) (rrs, sigs []dns.RR, ok bool) {
-	guard := n.strict
-	if s != nil {
-		guard = nil
-		if s.managed {
-			guard = s
+// selectRecords returns the records and signatures to answer from set, which is a set of n, or nil
+// if n lacks the type. If ok is false, the answer must be SERVFAIL. Any extended error is stored in
+// r.out.
+//
+// A witness without quorum contact may have missed a failover. After maxStale, a managed set is
+// therefore answered according to its whenStale policy, so that clients are not sent to a former
+// primary. The absence of a type follows the policy of the node's strictest set. An empty set
+// follows its whenEmpty policy.
+func (r *resolution) selectRecords(n *node, set *recordSet) (rrs, sigs []dns.RR, ok bool) {
+	governing := n.strictest
+	if set != nil {
+		governing = nil
+		if set.managed {
+			governing = set
 		}
-		rrs, sigs = s.rrs, s.sigs
-		if s.broken {
-			r.note(dns.ExtendedErrorCodeInvalidData, "invalid record data")
+		rrs, sigs = set.rrs, set.sigs
+		if set.broken {
+			r.setExtendedError(dns.ExtendedErrorCodeInvalidData, "invalid record data")
 			return nil, nil, false
 		}
 	}
-	if guard != nil && r.age > guard.maxStale && guard.whenStale != PolicyLastGood {
-		r.note(dns.ExtendedErrorCodeNoReachableAuthority, r.noQuorum())
+	if governing != nil && r.age > governing.maxStale && governing.whenStale != PolicyLastGood {
+		r.setExtendedError(dns.ExtendedErrorCodeNoReachableAuthority, r.noQuorumText())
 		switch {
-		case guard.whenStale == PolicyFixed && s != nil:
-			return s.fallback, s.fallbackSigs, true
-		case guard.whenStale == PolicyFixed, guard.whenStale == PolicyNoData:
+		case governing.whenStale == PolicyFixed && set != nil:
+			return set.fallback, set.fallbackSigs, true
+		case governing.whenStale == PolicyFixed, governing.whenStale == PolicyNoData:
 			return nil, nil, true
 		}
-		r.out.silent = guard.whenStale == PolicyDrop
+		r.out.dropOverUDP = governing.whenStale == PolicyDrop
 		return nil, nil, false
 	}
-	if guard != nil && r.age > staleNotice {
-		r.note(dns.ExtendedErrorCodeStaleAnswer, r.noQuorum())
+	if governing != nil && r.age > staleThreshold {
+		r.setExtendedError(dns.ExtendedErrorCodeStaleAnswer, r.noQuorumText())
 	}
-	if s != nil && len(rrs) == 0 {
-		switch s.whenEmpty {
+	if set != nil && len(rrs) == 0 {
+		switch set.whenEmpty {
 		case PolicyServFail:
-			r.note(dns.ExtendedErrorCodeOther, "no target available for "+s.cluster)
+			r.setExtendedError(dns.ExtendedErrorCodeOther, "no target available for "+set.cluster)
 			return nil, nil, false
 		case PolicyFixed:
-			return s.fallback, s.fallbackSigs, true
+			return set.fallback, set.fallbackSigs, true
 		}
 	}
-	if s != nil && len(s.variants) > 0 {
+	if set != nil && len(set.variants) > 0 {
 		var scope uint8
-		rrs, sigs, scope = s.pick(r.client)
-		r.out.personal, r.out.scope = true, max(r.out.scope, scope)
+		rrs, sigs, scope = set.pickForClient(r.client)
+		r.out.perClient, r.out.scope = true, max(r.out.scope, scope)
 	}
 	return rrs, sigs, true
 }
 
-// negative answers that a name has no such record, or none at all.
-func (r *resolution) negative(z *zoneIndex, name string) {
+// addNegative adds the authority records of a negative answer, for a name that lacks the type or
+// does not exist. These are the SOA record and, if DNSSEC is requested, the NSEC proofs.
+func (r *resolution) addNegative(z *zoneIndex, name string) {
 	r.out.authority = append(r.out.authority, z.negSOA)
-	if !r.do || !z.signed {
+	if !r.dnssecOK || !z.signed {
 		return
 	}
-	proof := z.denial(name)
+	proof := z.coveringNSEC(name)
 	r.out.authority = append(append(r.out.authority, z.negSigs...), proof...)
-	if z.node(name) == nil { // a wildcard lacks the type, or there is none: RFC 4035 section 3.1.3
-		if wild := z.denial("*." + z.encloser(name)); wild[0] != proof[0] {
+	// Also prove that there is no wildcard, or that it lacks the type (RFC 4035 section 3.1.3).
+	if z.nodeByName(name) == nil {
+		if wild := z.coveringNSEC("*." + z.closestEncloser(name)); wild[0] != proof[0] {
 			r.out.authority = append(r.out.authority, wild...)
 		}
 	}
 }
 
-// encloser returns the closest name above name that exists.
-func (z *zoneIndex) encloser(name string) string {
-	for name = parent(name); z.node(name) == nil && name != z.apex; {
-		name = parent(name)
+// closestEncloser returns the closest existing name above name.
+func (z *zoneIndex) closestEncloser(name string) string {
+	for name = parentName(name); z.nodeByName(name) == nil && name != z.apex; {
+		name = parentName(name)
 	}
 	return name
 }
 
-// nxdomain answers that the name does not exist. A stale node of a zone with
-// managed names cannot know that: the name may have been made since.
-func (r *resolution) nxdomain(z *zoneIndex, name string) {
+// answerNXDomain answers that the name does not exist. It answers SERVFAIL instead if the zone has
+// managed names and the witness has been without quorum contact for too long, because the name may
+// have been created in the meantime.
+func (r *resolution) answerNXDomain(z *zoneIndex, name string) {
 	if z.maxStale > 0 && r.age > z.maxStale {
-		r.note(dns.ExtendedErrorCodeNoReachableAuthority, r.noQuorum())
-		r.fail()
+		r.setExtendedError(dns.ExtendedErrorCodeNoReachableAuthority, r.noQuorumText())
+		r.answerServFail()
 		return
 	}
-	r.out.rcode = dns.RcodeNameError // of the last name in a chain, RFC 6604
-	r.negative(z, name)
+	r.out.rcode = dns.RcodeNameError // The code refers to the last name of an alias chain (RFC 6604).
+	r.addNegative(z, name)
 }
 
-func (r *resolution) fail() {
-	r.out = answer{rcode: dns.RcodeServerFailure, ede: r.out.ede, personal: r.out.personal, silent: r.out.silent}
+// answerServFail replaces the answer with SERVFAIL. It discards all records, and keeps the extended
+// error and the delivery flags.
+func (r *resolution) answerServFail() {
+	r.out = answer{
+		rcode:       dns.RcodeServerFailure,
+		ede:         r.out.ede,
+		perClient:   r.out.perClient,
+		dropOverUDP: r.out.dropOverUDP,
+	}
 }
 
-func (r *resolution) note(code uint16, text string) {
+func (r *resolution) setExtendedError(code uint16, text string) {
 	r.out.ede = &extendedError{code, text}
 }
 
-func (r *resolution) noQuorum() string {
+// noQuorumText returns the text of the extended error for lost quorum contact. It omits a duration
+// of a day or more, which includes the case that there never was contact.
+func (r *resolution) noQuorumText() string {
 	if r.age >= 24*time.Hour {
 		return "no quorum"
 	}
 	return fmt.Sprintf("no quorum for %ds", r.age/time.Second)
 }
 
-// addAdditional adds the addresses of the hosts that rrs name, as far as they are
-// ours and may be answered now.
+// addAdditional adds the addresses of the hosts named by the NS, MX or SRV records in rrs to the
+// additional section. It includes only hosts in the served zones whose addresses may be answered
+// now.
 func (r *resolution) addAdditional(rrs []dns.RR) {
 	seen := make(map[string]bool)
 	for _, rr := range rrs {
@@ -275,35 +310,37 @@ func (r *resolution) addAdditional(rrs []dns.RR) {
 			continue
 		}
 		seen[name] = true
-		n, ok := z.lookup(name)
+		n, ok := z.matchName(name)
 		if !ok {
 			continue
 		}
 		for _, typ := range []uint16{dns.TypeA, dns.TypeAAAA} {
-			s := n.find(typ)
+			s := n.findSet(typ)
 			if s == nil {
 				continue
 			}
-			// A set that would be SERVFAIL is left out; its note is not this answer's.
+			// A set that would be SERVFAIL is omitted. The separate resolution keeps its extended
+			// error out of this answer.
 			probe := resolution{ix: r.ix, age: r.age, client: r.client}
-			if found, sigs, ok := probe.judge(n, s); ok {
-				r.out.personal, r.out.scope = r.out.personal || probe.out.personal, max(r.out.scope, probe.out.scope)
-				r.out.additional = append(r.out.additional, owned(found, host, name)...)
-				if r.do && z.signed {
-					r.out.additional = append(r.out.additional, owned(sigs, host, name)...)
+			if found, sigs, ok := probe.selectRecords(n, s); ok {
+				r.out.perClient = r.out.perClient || probe.out.perClient
+				r.out.scope = max(r.out.scope, probe.out.scope)
+				r.out.additional = append(r.out.additional, withOwner(found, host, name)...)
+				if r.dnssecOK && z.signed {
+					r.out.additional = append(r.out.additional, withOwner(sigs, host, name)...)
 				}
 			}
 		}
 	}
 }
 
-// owned returns rrs with owner as their name. The shared records are returned as
-// they are when that changes nothing.
-func owned(rrs []dns.RR, owner, name string) []dns.RR {
+// withOwner returns rrs with owner as their name, where name is the canonical form of owner. The
+// records are shared by all answers, so they are copied unless they already have that name.
+func withOwner(rrs []dns.RR, owner, name string) []dns.RR {
 	if len(rrs) == 0 || (owner == name && rrs[0].Header().Name == name) {
 		return rrs
 	}
-	out := copies(rrs)
+	out := copyRecords(rrs)
 	for _, rr := range out {
 		rr.Header().Name = owner
 	}

@@ -12,34 +12,38 @@ import (
 
 func TestResolve(t *testing.T) {
 	ix := mustIndex(t, benchZones(), benchCluster())
-	for _, c := range slices.Concat(staticCases, exitCases, managedCases) {
+	for _, c := range slices.Concat(staticCases, redirectCases, managedCases) {
 		t.Run(c.name, func(t *testing.T) { c.run(t, ix) })
 	}
 }
 
-// A loop of aliases ends. So does a DNAME that leads to itself, and it is named once.
+// Resolution ends for a CNAME loop and for a DNAME that points to itself. The DNAME appears only
+// once in the answer.
 func TestResolveLoopsEnd(t *testing.T) {
 	ix := mustIndex(t, benchZones())
 	for name, want := range map[string]int{"loop1.example.test.": maxChain, "x.circle.example.test.": 1 + maxChain} {
-		if a := resolve(ix, 0, in(name, dns.TypeA), false); a.rcode != dns.RcodeSuccess || len(a.answer) != want {
+		if a := resolve(ix, 0, newQuestion(name, dns.TypeA), false); a.rcode != dns.RcodeSuccess ||
+			len(a.answer) != want {
 			t.Errorf("%s: rcode %d with %d records, want 0 with %d", name, a.rcode, len(a.answer), want)
 		}
 	}
 }
 
-// Glue that does not fit makes a referral truncated: without it the resolver is stuck.
-func TestReferralWithoutRoomForGlueIsTruncated(t *testing.T) {
+// A referral whose glue does not fit is marked as truncated, because the resolver cannot continue
+// without the glue.
+func TestReferralIsTruncatedIfGlueDoesNotFit(t *testing.T) {
 	zones := benchZones()
 	delegation := RRset{Name: "many", Type: dns.TypeNS}
 	for i := range 12 {
 		host := fmt.Sprintf("ns%d.%s.many", i, strings.Repeat("x", 12))
 		delegation.Values = append(delegation.Values, host)
-		zones[0].Records = append(zones[0].Records, RRset{Name: host, Type: dns.TypeA, Values: []string{fmt.Sprintf("192.0.2.%d", i)}},
+		zones[0].Records = append(zones[0].Records,
+			RRset{Name: host, Type: dns.TypeA, Values: []string{fmt.Sprintf("192.0.2.%d", i)}},
 			RRset{Name: host, Type: dns.TypeAAAA, Values: []string{fmt.Sprintf("2001:db8::%d", i)}})
 	}
 	zones[0].Records = append(zones[0].Records, delegation)
 	ix := mustIndex(t, zones)
-	query := pack(t, new(dns.Msg).SetQuestion("www.many.example.test.", dns.TypeA))
+	query := mustPack(t, new(dns.Msg).SetQuestion("www.many.example.test.", dns.TypeA))
 	for via, cut := range map[transport]bool{transportUDP: true, transportTCP: false} {
 		out, _ := responder{}.respond(ix, 0, query, via)
 		m := new(dns.Msg)
@@ -53,15 +57,14 @@ func TestResolveBeforeTheFirstView(t *testing.T) {
 	testCase{question: "example.test. SOA", rcode: dns.RcodeServerFailure, noAA: true, ede: 14}.run(t, nil)
 }
 
-// TestAnswersShareNothing asks everything, with the case changed too: no answer
-// may leave its mark on the records that all answers share.
+// No query, in either letter case, modifies the records that all answers share.
 func TestAnswersShareNothing(t *testing.T) {
 	ix := mustIndex(t, benchZones(), benchCluster())
 	before := allRecords(ix)
-	for _, c := range slices.Concat(staticCases, exitCases, managedCases) {
+	for _, c := range slices.Concat(staticCases, redirectCases, managedCases) {
 		for _, c.question = range []string{c.question, strings.ToUpper(c.question)} {
-			out, _ := responder{}.respond(ix, c.age, pack(t, c.query(t)), transportTCP)
-			unpack(t, out)
+			out, _ := responder{}.respond(ix, c.age, mustPack(t, c.buildQuery(t)), transportTCP)
+			mustUnpack(t, out)
 		}
 	}
 	if after := allRecords(ix); !slices.Equal(before, after) {
@@ -69,11 +72,13 @@ func TestAnswersShareNothing(t *testing.T) {
 	}
 }
 
+// allRecords returns the index's records, including fallbacks and negative SOA records, as sorted
+// text.
 func allRecords(ix *index) []string {
 	var out []string
 	for _, z := range ix.zones {
 		out = append(out, z.negSOA.String())
-		for _, n := range z.names() {
+		for _, n := range z.nodesByName() {
 			for _, s := range n.sets {
 				for _, rr := range slices.Concat(s.rrs, s.fallback) {
 					out = append(out, rr.String())
@@ -85,7 +90,7 @@ func allRecords(ix *index) []string {
 	return out
 }
 
-// policyCase is a state of one cluster and what is answered about it.
+// policyCase is a state of one cluster, with the answers that are expected for it.
 type policyCase struct {
 	name    string
 	primary *Target
@@ -108,46 +113,80 @@ func (p policyCase) run(t *testing.T) {
 }
 
 const (
-	primaryName  = "primary.pg.example.test. "
-	primarySRV   = "_postgresql._tcp.primary.pg.example.test. "
-	goodRecord   = "primary.pg.example.test. 5 A 10.0.0.1"
-	fixedRecord  = "primary.pg.example.test. 5 A 10.9.9.9"
-	noHolderText = `primary.pg.example.test. 5 TXT "epoch=7 primary="`
+	primaryName   = "primary.pg.example.test. "
+	primarySRV    = "_postgresql._tcp.primary.pg.example.test. "
+	goodRecord    = "primary.pg.example.test. 5 A 10.0.0.1"
+	fixedRecord   = "primary.pg.example.test. 5 A 10.9.9.9"
+	noPrimaryText = `primary.pg.example.test. 5 TXT "epoch=7 primary="`
 )
 
-func servfail(q string, ede int) testCase {
+func wantServFail(q string, ede int) testCase {
 	return testCase{question: q, rcode: dns.RcodeServerFailure, noAA: true, ede: ede}
 }
 
-func answered(q, record string, ede int) testCase {
+func wantAnswer(q, record string, ede int) testCase {
 	return testCase{question: q, answer: []string{record}, ede: ede}
 }
 
-func nodata(q string, ede int) testCase {
+func wantNoData(q string, ede int) testCase {
 	return testCase{question: q, ns: []string{soa7}, ede: ede}
 }
 
-// nobody is what an address query for a role without a member gets: an alias with a TTL, and then nothing.
-func nobody() testCase {
-	return testCase{question: primaryName + "A", answer: []string{"primary.pg.example.test. 5 CNAME none.primary.pg.example.test."}, ns: []string{soa7}}
+// wantVacantRole returns the expected reply to an address query for a role without a member: a
+// CNAME with a TTL, and no address.
+func wantVacantRole() testCase {
+	return testCase{
+		question: primaryName + "A",
+		answer:   []string{"primary.pg.example.test. 5 CNAME none.primary.pg.example.test."},
+		ns:       []string{soa7},
+	}
 }
 
 func TestPoliciesWhenEmpty(t *testing.T) {
-	pg1 := new(target("pg1", "10.0.0.1"))
+	pg1 := new(newTarget("pg1", "10.0.0.1"))
 	fenced := &Target{Name: "pg1", Addrs: pg1.Addrs, Fenced: true}
 	fail, lastGood := RolePolicy{WhenEmpty: PolicyServFail}, RolePolicy{WhenEmpty: PolicyLastGood}
-	fixed := RolePolicy{WhenEmpty: PolicyFixed, Fallback: addrs("10.9.9.9")}
-	good, noHolder := answered(primaryName+"A", goodRecord, 0), answered(primaryName+"TXT", noHolderText, 0)
-	fixedSRV := testCase{question: primarySRV + "SRV", answer: []string{primarySRV + "5 SRV 0 1 5432 primary.pg.example.test."}, extra: []string{fixedRecord}}
+	fixed := RolePolicy{WhenEmpty: PolicyFixed, Fallback: parseAddrs("10.9.9.9")}
+	good, noPrimary := wantAnswer(primaryName+"A", goodRecord, 0), wantAnswer(primaryName+"TXT", noPrimaryText, 0)
+	fixedSRV := testCase{
+		question: primarySRV + "SRV",
+		answer:   []string{primarySRV + "5 SRV 0 1 5432 primary.pg.example.test."},
+		extra:    []string{fixedRecord},
+	}
 	for _, tt := range []policyCase{
-		{name: "empty: default", want: []testCase{nobody(), nodata(primarySRV+"SRV", 0)}},
-		{name: "empty: nodata", policy: RolePolicy{WhenEmpty: PolicyNoData}, want: []testCase{nobody()}},
-		{name: "empty: servfail", policy: fail, want: []testCase{servfail(primaryName+"A", 0), servfail(primaryName+"AAAA", 0), servfail(primarySRV+"SRV", 0), noHolder}},
-		{name: "servfail needs a missing target, not a missing family", primary: pg1, policy: fail, want: []testCase{nodata(primaryName+"AAAA", 0)}},
-		{name: "empty: last good", last: pg1, policy: lastGood, want: []testCase{good, noHolder}},
-		{name: "empty: last good, nothing known", policy: lastGood, want: []testCase{nobody()}},
-		{name: "empty: last good is fenced", last: fenced, policy: lastGood, want: []testCase{nobody(), nodata("pg1.pg.example.test. A", 0)}},
-		{name: "empty: fixed", policy: fixed, want: []testCase{answered(primaryName+"A", fixedRecord, 0), nodata(primaryName+"AAAA", 0), fixedSRV}},
+		{name: "empty: default", want: []testCase{wantVacantRole(), wantNoData(primarySRV+"SRV", 0)}},
+		{name: "empty: nodata", policy: RolePolicy{WhenEmpty: PolicyNoData}, want: []testCase{wantVacantRole()}},
+		{
+			name:   "empty: servfail",
+			policy: fail,
+			want: []testCase{
+				wantServFail(primaryName+"A", 0), wantServFail(primaryName+"AAAA", 0),
+				wantServFail(primarySRV+"SRV", 0), noPrimary,
+			},
+		},
+		{
+			name:    "servfail needs a missing target, not a missing family",
+			primary: pg1,
+			policy:  fail,
+			want:    []testCase{wantNoData(primaryName+"AAAA", 0)},
+		},
+		{name: "empty: last good", last: pg1, policy: lastGood, want: []testCase{good, noPrimary}},
+		{name: "empty: last good, nothing known", policy: lastGood, want: []testCase{wantVacantRole()}},
+		{
+			name:   "empty: last good is fenced",
+			last:   fenced,
+			policy: lastGood,
+			want:   []testCase{wantVacantRole(), wantNoData("pg1.pg.example.test. A", 0)},
+		},
+		{
+			name:   "empty: fixed",
+			policy: fixed,
+			want: []testCase{
+				wantAnswer(primaryName+"A", fixedRecord, 0),
+				wantNoData(primaryName+"AAAA", 0),
+				fixedSRV,
+			},
+		},
 		{name: "fixed is not added to a target", primary: pg1, policy: fixed, want: []testCase{good}},
 	} {
 		t.Run(tt.name, tt.run)
@@ -156,17 +195,31 @@ func TestPoliciesWhenEmpty(t *testing.T) {
 
 func TestPoliciesWhenStale(t *testing.T) {
 	const stale = 11 * time.Second
-	fixed := RolePolicy{WhenStale: PolicyFixed, Fallback: addrs("10.9.9.9")}
-	noted := []testCase{answered(primaryName+"A", goodRecord, 3)}
+	fixed := RolePolicy{WhenStale: PolicyFixed, Fallback: parseAddrs("10.9.9.9")}
+	noted := []testCase{wantAnswer(primaryName+"A", goodRecord, 3)}
 	for _, tt := range []policyCase{
-		{name: "stale: default", age: stale, want: []testCase{servfail(primaryName+"A", 22)}},
-		{name: "stale: nodata", age: stale, policy: RolePolicy{WhenStale: PolicyNoData}, want: []testCase{nodata(primaryName+"A", 22), nodata(primarySRV+"SRV", 22)}},
+		{name: "stale: default", age: stale, want: []testCase{wantServFail(primaryName+"A", 22)}},
+		{
+			name:   "stale: nodata",
+			age:    stale,
+			policy: RolePolicy{WhenStale: PolicyNoData},
+			want:   []testCase{wantNoData(primaryName+"A", 22), wantNoData(primarySRV+"SRV", 22)},
+		},
 		{name: "stale: last good", age: stale, policy: RolePolicy{WhenStale: PolicyLastGood}, want: noted},
-		{name: "stale: fixed", age: stale, policy: fixed, want: []testCase{answered(primaryName+"A", fixedRecord, 22), nodata(primaryName+"AAAA", 22), nodata(primaryName+"TXT", 22)}},
+		{
+			name:   "stale: fixed",
+			age:    stale,
+			policy: fixed,
+			want: []testCase{
+				wantAnswer(primaryName+"A", fixedRecord, 22),
+				wantNoData(primaryName+"AAAA", 22),
+				wantNoData(primaryName+"TXT", 22),
+			},
+		},
 		{name: "max stale is the record's", age: stale, policy: RolePolicy{MaxStale: time.Minute}, want: noted},
 		{name: "exactly max stale is not stale", age: DefaultMaxStale, want: noted},
 	} {
-		tt.primary = new(target("pg1", "10.0.0.1"))
+		tt.primary = new(newTarget("pg1", "10.0.0.1"))
 		t.Run(tt.name, tt.run)
 	}
 }
@@ -184,8 +237,9 @@ func TestBrokenSetIsServFail(t *testing.T) {
 	testCase{question: "good.example.test. A", answer: []string{"good.example.test. 9 A 192.0.2.1"}}.run(t, ix)
 }
 
-// Silence is for datagrams about managed names, and only without a quorum; TCP tells why.
-func TestSilentWhenStale(t *testing.T) {
+// PolicyDrop drops only UDP queries for managed names, and only without quorum contact. Over TCP,
+// the answer is SERVFAIL.
+func TestDropWhenStale(t *testing.T) {
 	c := benchCluster()
 	c.PrimaryPolicy.WhenStale = PolicyDrop
 	ix := mustIndex(t, benchZones(), c)
@@ -193,14 +247,15 @@ func TestSilentWhenStale(t *testing.T) {
 		name string
 		age  time.Duration
 		via  transport
-		want result
+		want queryResult
 	}{
-		{"primary.pg.example.test.", 0, transportUDP, result{qtype: "A"}},
-		{"primary.pg.example.test.", time.Hour, transportUDP, result{dropped: "no-quorum"}},
-		{"primary.pg.example.test.", time.Hour, transportTCP, result{qtype: "A", rcode: dns.RcodeServerFailure}},
-		{"example.test.", time.Hour, transportUDP, result{qtype: "A"}},
+		{"primary.pg.example.test.", 0, transportUDP, queryResult{qtype: "A"}},
+		{"primary.pg.example.test.", time.Hour, transportUDP, queryResult{dropped: "no-quorum"}},
+		{"primary.pg.example.test.", time.Hour, transportTCP, queryResult{qtype: "A", rcode: dns.RcodeServerFailure}},
+		{"example.test.", time.Hour, transportUDP, queryResult{qtype: "A"}},
 	} {
-		if reply, got := (responder{}).respond(ix, tt.age, queryFor(t, tt.name, dns.TypeA, 0), tt.via); got != tt.want || (reply == nil) != (got.dropped != "") {
+		reply, got := responder{}.respond(ix, tt.age, queryFor(t, tt.name, dns.TypeA, 0), tt.via)
+		if got != tt.want || (reply == nil) != (got.dropped != "") {
 			t.Errorf("%+v: %+v", tt, got)
 		}
 	}

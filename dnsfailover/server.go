@@ -1,7 +1,6 @@
 package dnsfailover
 
 import (
-	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -20,95 +19,103 @@ import (
 	"github.com/quorate/quorate/internal/panics"
 )
 
-// Config is what a Server needs. Addrs and Source are required.
+// Config configures a Server. Addrs and Source are required.
 type Config struct {
-	Addrs      []string // host:port, each served over UDP and TCP; port 0 takes a free one
+	// Addrs are ip:port addresses, each served over UDP and TCP. Port 0 selects a free port.
+	Addrs      []string
 	Source     Source
-	Log        *slog.Logger          // default: discard
-	Registerer prometheus.Registerer // default: a registry of its own
+	Log        *slog.Logger          // Log defaults to a logger that discards everything.
+	Registerer prometheus.Registerer // Registerer defaults to a private registry.
 
-	// ID and Version answer CH TXT id.server and version.server (RFC 4892); an
-	// empty one is refused.
+	// ID and Version are the answers to the CH TXT queries id.server and version.server (RFC 4892).
+	// If one is empty, its query is refused.
 	ID, Version string
-	// TLSAddrs are served over TLS (RFC 7858) with the certificate of TLS.
+	// TLSAddrs are served over TLS (RFC 7858), with the certificate in the TLS field.
 	TLSAddrs []string
 	TLS      *tls.Config
-	// MaxTCPConns is how many TCP connections may be open at once, beside those of secondaries; default 512.
-	// An older one makes room for one more (RFC 7766, section 6.2.3).
+	// MaxTCPConns is how many TCP connections may be open at once, not counting those of
+	// secondaries. The default is 512. At the limit, a new connection evicts an older one (RFC 7766
+	// section 6.2.3).
 	MaxTCPConns int
-	// TCPIdleTimeout is how long a TCP connection may wait for the rest of a query, or
-	// for the next one; default 10 s.
+	// TCPIdleTimeout is how long the server waits on a TCP connection for the next query, or for
+	// the rest of one. The default is 10 s.
 	TCPIdleTimeout time.Duration
-	// RateLimit is how many replies per second one network (/24, /56) gets about
-	// one name over UDP without a valid cookie; 0 means no limit.
+	// RateLimit is how many UDP replies per second one network (/24 or /56) gets for one name
+	// without a valid cookie. Zero means no limit.
 	RateLimit uint32
-	// Transfer says who may take whole zones.
+	// Transfer configures which clients may transfer zones.
 	Transfer TransferConfig
-	// Updates says who may write records.
+	// Updates configures which clients may write records.
 	Updates UpdateConfig
-	// OnDenied is told of refused updates and transfers, and of wrong signatures; who is the name of a key, or "".
+	// OnDenied is called for refused updates and transfers, and for invalid signatures. The
+	// argument who is the name of a TSIG key, or "", and from is the client's address.
 	OnDenied func(who, reason, from string)
-	// PortableUDP reads datagrams one at a time with Go's own means, as on systems
-	// other than Linux.
+	// PortableUDP reads one datagram at a time through the net package, as on systems other than
+	// Linux, instead of using batched system calls.
 	PortableUDP bool
 }
 
 // Server answers DNS queries from the newest view of its Source.
 type Server struct {
-	cfg       Config
-	responder responder
-	metrics   *metrics
-	tallies   *tallies
-	cookies   *cookies
-	limiter   *limiter
-	keys      keyring
-	writers   keyring // of Config.Updates
-	spreads   spreads
-	updates   chan struct{} // slots of those under way
-	notifiers []*notifier
-	began     time.Time
-	current   atomic.Pointer[published]
-	ready     chan struct{}
-	running   atomic.Bool
-	addrs     []netip.AddrPort // written before ready is closed
-	tlsAddrs  []netip.AddrPort // likewise
-	lobby     connlimit.Limiter
-	pace      connlimit.RateLimiter // of updates and transfers
-	watching  connlimit.RateLimiter // of changed clusters: of a storm only maxSpreads would be kept
-	warnings  connlimit.RateLimiter // lines in the log about updates
+	cfg            Config
+	responder      responder
+	metrics        *metrics
+	counters       *counterCollector
+	cookies        *cookieSigner
+	limiter        *limiter
+	transferKeys   keyring
+	updateKeys     keyring // updateKeys holds the keys of Config.Updates.
+	trackers       changeTrackers
+	updateSlots    chan struct{} // updateSlots holds one token for each UDP update in progress.
+	notifiers      []*notifier
+	began          time.Time
+	current        atomic.Pointer[publishedIndex]
+	ready          chan struct{}
+	running        atomic.Bool
+	addrs          []netip.AddrPort // addrs and tlsAddrs are written before ready is closed.
+	tlsAddrs       []netip.AddrPort
+	connLimiter    connlimit.Limiter
+	requestLimiter connlimit.RateLimiter // requestLimiter limits updates and transfers.
+	// trackingLimiter limits how many changed clusters are compared for propagation tracking. Of a
+	// flood of changes, only maxTrackedChanges would be kept anyway.
+	trackingLimiter connlimit.RateLimiter
+	warningLimiter  connlimit.RateLimiter // warningLimiter limits log messages about failed updates.
 }
 
-// published is an index and when it was put in place.
-type published struct {
+// publishedIndex is the index that is being served, with the time of its publication.
+type publishedIndex struct {
 	ix        *index
 	at        time.Time
-	histories map[string]*history // by apex; only if zones are transferred
+	histories map[string]*history // histories is keyed by apex. It is nil unless transfers are enabled.
 }
 
-// NewServer checks cfg and registers the metrics. It starts nothing.
+// NewServer validates cfg, applies its defaults, and registers the metrics. The error lists all
+// invalid settings. The server does not listen until Run is called.
 func NewServer(cfg Config) (*Server, error) {
-	var faults []error
+	var errs []error
 	if cfg.Source == nil {
-		faults = append(faults, errors.New("no source of zone data is configured"))
+		errs = append(errs, errors.New("no source of zone data is configured"))
 	}
 	if len(cfg.Addrs) == 0 {
-		faults = append(faults, errors.New("no listen address is configured"))
+		errs = append(errs, errors.New("no listen address is configured"))
 	}
 	if len(cfg.TLSAddrs) > 0 && cfg.TLS == nil {
-		faults = append(faults, errors.New("DNS over TLS requires a certificate"))
+		errs = append(errs, errors.New("DNS over TLS requires a certificate"))
 	}
 	for _, a := range slices.Concat(cfg.Addrs, cfg.TLSAddrs) {
 		if _, err := netip.ParseAddrPort(a); err != nil {
-			faults = append(faults, fmt.Errorf("address %q is not of the form ip:port: %w", a, err))
+			errs = append(errs, fmt.Errorf("address %q is not of the form ip:port: %w", a, err))
 		}
 	}
-	keys, keysErr := cfg.Transfer.keyring()
+	keys, keysErr := cfg.Transfer.buildKeyring()
 	writers, writersErr := newKeyring(cfg.Updates.Keys)
-	err := errors.Join(append(faults, keysErr, writersErr)...)
+	err := errors.Join(append(errs, keysErr, writersErr)...)
 	if err != nil {
 		return nil, fmt.Errorf("invalid DNS server configuration: %w", err)
 	}
-	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
+	if cfg.Log == nil {
+		cfg.Log = slog.New(slog.DiscardHandler)
+	}
 	if cfg.Registerer == nil {
 		cfg.Registerer = prometheus.NewRegistry()
 	}
@@ -123,20 +130,36 @@ func NewServer(cfg Config) (*Server, error) {
 	}
 	cookies := newCookies()
 	s := &Server{
-		cfg: cfg, responder: responder{id: cfg.ID, version: cfg.Version, cookies: cookies},
-		cookies: cookies, keys: keys, writers: writers, updates: make(chan struct{}, maxUpdates), limiter: newLimiter(cfg.RateLimit), began: time.Now(),
-		watching: connlimit.RateLimiter{Rate: 2, Burst: maxSpreads}, pace: connlimit.RateLimiter{Rate: updateRate}, warnings: connlimit.RateLimiter{Rate: 0.1, Burst: 10},
-		ready: make(chan struct{}), lobby: connlimit.Limiter{MaxUnauthenticated: cfg.MaxTCPConns, MaxAuthenticated: cfg.MaxTCPConns},
+		cfg:             cfg,
+		responder:       responder{id: cfg.ID, version: cfg.Version, cookies: cookies},
+		cookies:         cookies,
+		transferKeys:    keys,
+		updateKeys:      writers,
+		updateSlots:     make(chan struct{}, maxUpdates),
+		limiter:         newLimiter(cfg.RateLimit),
+		began:           time.Now(),
+		trackingLimiter: connlimit.RateLimiter{Rate: 2, Burst: maxTrackedChanges},
+		requestLimiter:  connlimit.RateLimiter{Rate: updateRate},
+		warningLimiter:  connlimit.RateLimiter{Rate: 0.1, Burst: 10},
+		ready:           make(chan struct{}),
+		connLimiter:     connlimit.Limiter{MaxUnauthenticated: cfg.MaxTCPConns, MaxAuthenticated: cfg.MaxTCPConns},
 	}
-	s.metrics, s.tallies, err = newMetrics(cfg.Registerer, s.viewAge, cfg.Source.QuorumContactAge)
+	s.metrics, s.counters, err = newMetrics(cfg.Registerer, s.viewAge, cfg.Source.QuorumContactAge)
 	if err != nil {
 		return nil, fmt.Errorf("cannot register the DNS server metrics: %w", err)
 	}
 	for _, to := range cfg.Transfer.Notify {
 		s.notifiers = append(s.notifiers, &notifier{
-			to: to, from: sourceFor(to.Addr.Addr(), cfg.Addrs), key: keys[fqdn(to.Key)], log: cfg.Log, wake: make(chan struct{}, 1), latest: s.current.Load,
-			sent:   func(outcome string) { s.metrics.notifies.WithLabelValues(outcome).Inc() },
-			behind: func(d time.Duration) { s.metrics.behind.WithLabelValues(to.Addr.String()).Set(d.Seconds()) },
+			to:           to,
+			from:         sourceFor(to.Addr.Addr(), cfg.Addrs),
+			key:          keys[fqdn(to.Key)],
+			log:          cfg.Log,
+			wake:         make(chan struct{}, 1),
+			latest:       s.current.Load,
+			countOutcome: func(outcome string) { s.metrics.notifies.WithLabelValues(outcome).Inc() },
+			reportLag: func(d time.Duration) {
+				s.metrics.secondaryLag.WithLabelValues(to.Addr.String()).Set(d.Seconds())
+			},
 		})
 	}
 	return s, nil
@@ -153,25 +176,26 @@ func (s *Server) TLSAddrs() []netip.AddrPort { return s.tlsAddrs }
 // Config.Addrs, with the real ports. It is valid once Ready is closed.
 func (s *Server) Addrs() []netip.AddrPort { return s.addrs }
 
-// Run serves until ctx ends and then returns nil. It may be called once. An error
-// means that an address cannot be listened on.
+// Run serves until ctx is done, and then returns nil. It may be called only once. It returns an
+// error if it cannot listen on an address.
 func (s *Server) Run(ctx context.Context) error {
 	if s.running.Swap(true) {
 		return errors.New("this DNS server has already been started")
 	}
-	_ = panics.Catch(func() { s.publish(s.cfg.Source.View()) }) // After a panic, follow tries again.
+	// After a panic, followSource tries again.
+	_ = panics.Catch(func() { s.publishView(s.cfg.Source.View()) })
 	pairs, secure, err := s.listenAll()
 	if err != nil {
 		return err
 	}
 	group, ctx := panics.NewSupervisor(ctx)
-	group.Go(func() error { s.follow(ctx); return nil })
+	group.Go(func() error { s.followSource(ctx); return nil })
 	for _, n := range s.notifiers {
 		group.Go(func() error { n.run(ctx); return nil })
 	}
 	for _, p := range pairs {
-		// A reader answers what it has read before it reads again: answering never
-		// blocks, and no goroutine per packet is needed.
+		// A reader answers each packet before it reads again. Answering never blocks, so no
+		// goroutine per packet is needed.
 		serve := s.serveUDP
 		if s.cfg.PortableUDP {
 			serve = s.serveUDPPortable
@@ -192,45 +216,47 @@ func (s *Server) Run(ctx context.Context) error {
 	close(s.ready)
 	s.cfg.Log.Info("DNS server is listening", "addrs", s.addrs, "tls", s.tlsAddrs)
 	err = group.Wait()
-	for range cap(s.updates) {
-		s.updates <- struct{}{} // when the updates that are under way have ended
+	for range cap(s.updateSlots) {
+		s.updateSlots <- struct{}{} // Taking every slot waits for the updates in progress.
 	}
 	return err
 }
 
-// readers returns how many UDP sockets share one address.
-func (s *Server) readers() int {
+// readerCount returns how many UDP sockets, each with its own reader, share one address.
+func (s *Server) readerCount() int {
 	if !shareable {
 		return 1
 	}
 	return min(runtime.GOMAXPROCS(0), 4)
 }
 
-// follow publishes each new view of the source, and rolls the cookies' secret.
-func (s *Server) follow(ctx context.Context) {
-	roll := time.NewTicker(secretLife)
-	defer roll.Stop()
-	var work duty
+// followSource publishes each new view of the source until ctx is done. It pauses after each view
+// to limit CPU use. It also rotates the cookie secret.
+func (s *Server) followSource(ctx context.Context) {
+	rotation := time.NewTicker(secretLifetime)
+	defer rotation.Stop()
+	var duty dutyCycle
 	for {
-		changed := s.cfg.Source.Changed() // before View, so that no change is missed
+		changed := s.cfg.Source.Changed() // Changed is called before View, so that no change is missed.
 		began, before := time.Now(), s.current.Load()
-		s.publish(s.cfg.Source.View())
+		s.publishView(s.cfg.Source.View())
 		if s.current.Load() != before {
-			time.Sleep(max(work.rest(began), viewGap))
+			time.Sleep(max(duty.pauseAfter(began), minViewInterval))
 		}
 		select {
 		case <-changed:
-		case <-roll.C:
-			s.cookies.roll()
+		case <-rotation.C:
+			s.cookies.rotateSecret()
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-// publish makes v the view that queries are answered from. An older view than the
-// present one is ignored: a delayed writer must not bring back an old answer.
-func (s *Server) publish(v *View) {
+// publishView compiles v, makes it the view from which queries are answered, and wakes the
+// notifiers. It ignores a view that is older than the current one, because a delayed writer must
+// not bring back an outdated answer, such as a former primary.
+func (s *Server) publishView(v *View) {
 	old := s.current.Load()
 	if v == nil || old != nil && old.ix.view == v {
 		return
@@ -245,36 +271,39 @@ func (s *Server) publish(v *View) {
 		before = old.ix
 	}
 	ix, err := compile(v, before)
-	s.metrics.faults.Set(0)
+	s.metrics.viewHasErrors.Set(0)
 	if err != nil {
-		s.metrics.faults.Set(1)
-		s.cfg.Log.Error("some DNS names are not served or return SERVFAIL because of errors. Correct the zone configuration",
+		s.metrics.viewHasErrors.Set(1)
+		s.cfg.Log.Error("some DNS names are not served or return SERVFAIL because of errors. "+
+			"Correct the zone configuration",
 			"index", v.Index, "err", err)
 	}
 	if old != nil {
-		s.watch(old.ix, ix)
+		s.trackChanges(old.ix, ix)
 	}
-	s.current.Store(&published{ix: ix, at: time.Now(), histories: s.histories(old, ix)})
+	s.current.Store(&publishedIndex{ix: ix, at: time.Now(), histories: s.extendHistories(old, ix)})
 	s.metrics.index.Set(float64(v.Index))
 	for _, n := range s.notifiers {
-		n.changed()
+		n.wakeUp()
 	}
 }
 
-// histories continues what is known of how each zone has changed.
-func (s *Server) histories(old *published, ix *index) map[string]*history {
-	if !s.cfg.Transfer.on() || old == nil {
+// extendHistories returns the change history of each zone for incremental transfers, extended by
+// the change from old to ix. It returns nil if transfers are disabled, or if there is no old index.
+func (s *Server) extendHistories(old *publishedIndex, ix *index) map[string]*history {
+	if !s.cfg.Transfer.isEnabled() || old == nil {
 		return nil
 	}
 	next := make(map[string]*history, len(ix.zones))
 	for apex, z := range ix.zones {
 		if before := old.ix.zones[apex]; before != nil {
-			next[apex] = old.histories[apex].then(before, z)
+			next[apex] = old.histories[apex].withChange(before, z)
 		}
 	}
 	return next
 }
 
+// viewAge returns the time since the current view was published, or 0 if there is no view yet.
 func (s *Server) viewAge() time.Duration {
 	p := s.current.Load()
 	if p == nil {
@@ -283,68 +312,77 @@ func (s *Server) viewAge() time.Duration {
 	return time.Since(p.at)
 }
 
-// handle answers one packet on the slow path; nil means no reply. The index is
-// loaded once, so that the answer is of one view.
-func (s *Server) handle(query []byte, via transport, client netip.Addr, now clock) ([]byte, result) {
+// answerSlow answers one packet on the slow path, which supports all queries. It verifies any TSIG
+// signature, signs the reply accordingly, and updates the metrics. A nil reply means that nothing
+// is sent. The index is loaded once, so that the answer comes from a single view.
+func (s *Server) answerSlow(query []byte, via transport, client netip.Addr, now batchTime) ([]byte, queryResult) {
 	var ix *index
 	if p := s.current.Load(); p != nil {
 		ix = p.ix
 	}
 	r := s.responder
 	r.client, r.now = client, now.seconds
-	sig, writer := s.keys.signatureOf(query), false
-	if sig != nil && sig.fault == dns.RcodeBadKey && len(s.writers) > 0 { // who may write may ask, but not take zones
-		sig, writer = s.writers.signatureOf(query), true
+	sig, isUpdateKey := s.transferKeys.verifyTSIG(query), false
+	// An update key may sign queries, but may not transfer zones.
+	if sig != nil && sig.errCode == dns.RcodeBadKey && len(s.updateKeys) > 0 {
+		sig, isUpdateKey = s.updateKeys.verifyTSIG(query), true
 	}
 	var reply []byte
-	var res result
-	if sig != nil && sig.fault != 0 {
+	var res queryResult
+	if sig != nil && sig.errCode != 0 {
 		s.cfg.OnDenied("", "invalid TSIG signature", client.String())
-		reply, res = sig.refuse(query)
+		reply, res = sig.buildRefusal(query)
 	} else {
-		r.reserve, r.transfers = sig.room(), !writer && s.cfg.Transfer.may(client, sig)
+		r.reservedBytes = sig.maxSize()
+		r.mayTransfer = !isUpdateKey && s.cfg.Transfer.allowsClient(client, sig)
 		reply, res = r.respond(ix, s.cfg.Source.QuorumContactAge(), query, via)
 		if sig != nil && reply != nil {
 			var err error
 			if reply, err = sig.signBytes(reply); err != nil {
 				reply, res = headerOnly(query, dns.RcodeServerFailure, 0)
 			}
-			res.proven = true // as a cookie does: its address is not forged
+			res.verified = true // Like a cookie, a valid signature exempts the client from the rate limit.
 		}
 	}
-	s.metrics.count(res, via)
-	ix.asked(query, client)
+	s.metrics.countResult(res, via)
+	ix.recordSlowFetch(query, client)
 	return reply, res
 }
 
-// answerTCP answers one message of a connection, behind the same barrier as for
-// datagrams: see udpWorker. It returns false if the connection is of no use.
+// answerTCP answers one message from a TCP or TLS connection, which may be an update, a zone
+// transfer or a query. It returns false if the connection should be closed. It recovers from a
+// panic, because a DNS packet must not be able to stop the witness.
 func (s *Server) answerTCP(query []byte, client netip.AddrPort, via transport, write func([]byte) error) (ok bool) {
 	defer func() {
-		if fault := recover(); fault != nil {
-			s.panicked(fault, via, client, query)
+		if recovered := recover(); recovered != nil {
+			s.reportPanic(recovered, via, client, query)
 			ok = false
 		}
 	}()
 	if s.cfg.Updates.Write != nil && isUpdate(query) {
-		reply := s.update(query, client.Addr(), via)
+		reply := s.answerUpdate(query, client.Addr(), via)
 		return reply != nil && write(reply) == nil
 	}
-	if req := transferQuery(query); req != nil {
-		return s.transfer(req, query, client, via, write) == nil
+	if req := parseTransferQuery(query); req != nil {
+		return s.serveTransfer(req, query, client, via, write) == nil
 	}
-	reply, _ := s.handle(query, via, client.Addr(), s.clock())
+	reply, _ := s.answerSlow(query, via, client.Addr(), s.readClock())
 	return reply != nil && write(reply) == nil
 }
 
-// admit takes an update or a transfer from the budget of a key, or of an address. A datagram is not held back: it would keep
-// one of the few slots from other keys.
-func (s *Server) admit(key string, client netip.Addr, via transport) bool {
+// admitRequest reports whether an update or a transfer is within the rate limit of its key, or of
+// the client's address if key is empty. Over TCP it waits up to one second. Over UDP it does not
+// wait, because the request would occupy one of the few update slots that other keys need.
+func (s *Server) admitRequest(key string, client netip.Addr, via transport) bool {
 	wait := time.Second
 	if via == transportUDP {
 		wait = 0
 	}
-	ok := s.pace.Wait(cmp.Or(key, client.String()), wait)
+	requester := key
+	if requester == "" {
+		requester = client.String()
+	}
+	ok := s.requestLimiter.Wait(requester, wait)
 	if !ok {
 		s.cfg.OnDenied(key, "too many requests", client.String())
 	}

@@ -19,7 +19,7 @@ const (
 	tcpWriteBuffer  = 8192
 )
 
-// serveTCP accepts connections until ctx ends and then waits for them. Over TLS the
+// serveTCP accepts connections until ctx is done, and then waits for them to close. Over TLS, the
 // handshake is part of reading the first query, and shares its deadline.
 func (s *Server) serveTCP(ctx context.Context, l net.Listener, via transport) error {
 	var conns panics.Jobs
@@ -28,17 +28,18 @@ func (s *Server) serveTCP(ctx context.Context, l net.Listener, via transport) er
 		for {
 			conn, err := l.Accept()
 			if err != nil {
-				if !s.retry(ctx, "accept", err) {
+				if !s.waitToRetry(ctx, "accept", err) {
 					return nil
 				}
 				continue
 			}
-			guest := s.lobby.Admit(conn.RemoteAddr(), func() {
+			admitted := s.connLimiter.Admit(conn.RemoteAddr(), func() {
 				s.metrics.refused.Inc()
-				panics.Go(func() { _ = conn.Close() }) // over TLS it may wait to say goodbye
+				// Closing a TLS connection can block while it sends an alert.
+				panics.Go(func() { _ = conn.Close() })
 			})
 			conns.Go(func() {
-				defer guest.Release()
+				defer admitted.Release()
 				s.metrics.tcpConns.Inc()
 				defer s.metrics.tcpConns.Dec()
 				s.serveConn(ctx, conn, via)
@@ -47,8 +48,8 @@ func (s *Server) serveTCP(ctx context.Context, l net.Listener, via transport) er
 	})
 }
 
-// serveConn answers the queries of one connection in order. Queries may be sent
-// ahead (RFC 7766 section 6.2.1.1): their replies are written together.
+// serveConn answers the queries of one connection in order. A client may pipeline queries (RFC 7766
+// section 6.2.1.1), and their replies are then written together.
 func (s *Server) serveConn(ctx context.Context, conn net.Conn, via transport) {
 	defer conn.Close()
 	stop := context.AfterFunc(ctx, func() { conn.Close() })
@@ -58,14 +59,15 @@ func (s *Server) serveConn(ctx context.Context, conn net.Conn, via transport) {
 	out := bufio.NewWriterSize(conn, tcpWriteBuffer)
 	var query []byte
 	for {
-		// One deadline for a whole query: a byte now and then does not hold a slot.
+		// One deadline covers the whole query, so that a client cannot hold a connection by
+		// trickling bytes.
 		if conn.SetReadDeadline(time.Now().Add(s.cfg.TCPIdleTimeout)) != nil {
 			return
 		}
 		var err error
 		query, err = readMessage(in, query)
 		if err != nil {
-			return // the client has finished, or is too slow
+			return // The client has finished, or is too slow.
 		}
 		write := func(reply []byte) error {
 			if err := conn.SetWriteDeadline(time.Now().Add(tcpWriteTimeout)); err != nil {
@@ -74,7 +76,7 @@ func (s *Server) serveConn(ctx context.Context, conn net.Conn, via transport) {
 			return writeMessage(out, reply)
 		}
 		if !s.answerTCP(query, client, via, write) {
-			return // no DNS client, or one that is gone
+			return // The peer is not a DNS client, or it has disconnected.
 		}
 		if !messageBuffered(in) && out.Flush() != nil {
 			return
@@ -82,18 +84,19 @@ func (s *Server) serveConn(ctx context.Context, conn net.Conn, via transport) {
 	}
 }
 
-// addrPort returns the address of a TCP peer without its zone and mapping.
+// addrPort returns the address of a TCP peer, without an IPv6 zone or IPv4 mapping. It returns the
+// zero value for other kinds of address.
 func addrPort(a net.Addr) netip.AddrPort {
 	tcp, ok := a.(*net.TCPAddr)
 	if !ok {
 		return netip.AddrPort{}
 	}
 	p := tcp.AddrPort()
-	return netip.AddrPortFrom(plain(p.Addr()), p.Port())
+	return netip.AddrPortFrom(normalizeAddr(p.Addr()), p.Port())
 }
 
-// readMessage reads one message with its length in front into buf, growing it as
-// needed, RFC 1035 section 4.2.2.
+// readMessage reads one length-prefixed message (RFC 1035 section 4.2.2) and returns it. It reuses
+// buf if that is large enough.
 func readMessage(in *bufio.Reader, buf []byte) ([]byte, error) {
 	var prefix [2]byte
 	if _, err := io.ReadFull(in, prefix[:]); err != nil {
@@ -108,6 +111,7 @@ func readMessage(in *bufio.Reader, buf []byte) ([]byte, error) {
 	return buf, err
 }
 
+// writeMessage writes msg with its two-byte length prefix. It does not flush out.
 func writeMessage(out *bufio.Writer, msg []byte) error {
 	var prefix [2]byte
 	binary.BigEndian.PutUint16(prefix[:], uint16(len(msg)))
@@ -118,8 +122,8 @@ func writeMessage(out *bufio.Writer, msg []byte) error {
 	return err
 }
 
-// messageBuffered reports whether the next message is here as a whole. Half of one
-// is no reason to keep replies back: the client may be waiting for them.
+// messageBuffered reports whether the next message is completely buffered. A partial message is no
+// reason to delay replies, because the client may be waiting for them.
 func messageBuffered(in *bufio.Reader) bool {
 	if in.Buffered() < 2 {
 		return false
@@ -128,5 +132,6 @@ func messageBuffered(in *bufio.Reader) bool {
 	return err == nil && in.Buffered() >= 2+int(binary.BigEndian.Uint16(prefix))
 }
 
-// QuotaUsage says how many places for TCP are taken.
-func (s *Server) QuotaUsage() []connlimit.Usage { return s.lobby.Usage()[:2] }
+// QuotaUsage returns the usage of the TCP connection limits for unauthenticated and for
+// authenticated clients.
+func (s *Server) QuotaUsage() []connlimit.Usage { return s.connLimiter.Usage()[:2] }

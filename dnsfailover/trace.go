@@ -11,7 +11,7 @@ import (
 	"github.com/miekg/dns"
 )
 
-// Trace tells how an answer comes about.
+// Trace explains how the answer to a question is derived.
 type Trace struct {
 	Index         uint64      `json:"index" doc:"Raft log index of the last change to any DNS response"`
 	Question      string      `json:"question"`
@@ -22,49 +22,54 @@ type Trace struct {
 	Steps         []TraceStep `json:"steps" doc:"one step for each name that was looked up, including CNAME targets"`
 }
 
-// TraceStep is what one name on the way to an answer is.
+// TraceStep explains one name that was looked up for an answer.
 type TraceStep struct {
 	Name   string `json:"name"`
 	Zone   string `json:"zone,omitempty"`
 	Source string `json:"how"`
-	// Of names that follow the state:
+	// The next five fields are set only for the names of clusters and pools.
 	Cluster       string `json:"cluster,omitempty" doc:"database cluster or pool that determines the value of the record"`
 	Role          string `json:"role,omitempty"`
 	Epoch         uint64 `json:"epoch,omitempty" doc:"epoch (promotion counter) of the cluster. For a pool, the Raft log index at which its targets were chosen"`
 	Reason        string `json:"why,omitempty" doc:"decision that led to the current value of the record"`
 	DecisionIndex uint64 `json:"entry,omitempty" doc:"Raft log index of the decision"`
-	// Static is the set that a static answer was made from; nil for others.
+	// Static is the configured set from which the answer was made, or nil if the answer is not
+	// static.
 	Static *RRset `json:"-"`
 }
 
-// Trace explains the answer to a question, as a node would give it that had contact with a
-// quorum some time ago, to one client. It returns an error for a type that there is not. It reads
-// the whole view; a server has done so: see [Server.Trace].
+// Trace explains the answer that client would get from a witness whose last quorum contact was age
+// ago. It returns an error for an unknown type or an invalid name. It compiles the whole view on
+// each call, which [Server.Trace] avoids.
 func (v *View) Trace(name, typ string, age time.Duration, client netip.Addr) (*Trace, error) {
-	return v.unsigned().trace(name, typ, age, client)
+	return v.compileUnsigned().traceQuery(name, typ, age, client)
 }
 
-// unsigned is the index of a view without signatures: they take their time, and what they say is no news.
-func (v *View) unsigned() *index {
-	plain := View{Index: v.Index, Zones: append([]Zone(nil), v.Zones...)}
-	for i := range plain.Zones {
-		plain.Zones[i].Keys = nil
+// compileUnsigned compiles the view without DNSSEC, for callers that only inspect its names.
+// Signing would be slow, and would add no information.
+func (v *View) compileUnsigned() *index {
+	unsigned := View{Index: v.Index, Zones: append([]Zone(nil), v.Zones...)}
+	for i := range unsigned.Zones {
+		unsigned.Zones[i].Keys = nil
 	}
-	ix, _ := compile(&plain, nil) // faults are reported when a view is published
+	ix, _ := compile(&unsigned, nil) // Errors are reported when the view is published.
 	return ix
 }
 
-// Trace explains the answer that the server gives now to one client. It returns an error for a type that
-// there is not, and as long as the server has no view.
+// Trace explains the answer that the server currently gives to client. It returns an error for an
+// unknown type or an invalid name, or if the server has no view yet.
 func (s *Server) Trace(name, typ string, client netip.Addr) (*Trace, error) {
 	p := s.current.Load()
 	if p == nil {
 		return nil, errors.New("the DNS server has not loaded its zone data yet")
 	}
-	return p.ix.trace(name, typ, s.cfg.Source.QuorumContactAge(), client)
+	return p.ix.traceQuery(name, typ, s.cfg.Source.QuorumContactAge(), client)
 }
 
-func (ix *index) trace(name, typ string, age time.Duration, client netip.Addr) (*Trace, error) {
+// traceQuery resolves a question, and returns the answer with one step for the queried name and one
+// for each CNAME target. The type is a mnemonic or TYPEnnn, and age is the time since the last
+// quorum contact.
+func (ix *index) traceQuery(name, typ string, age time.Duration, client netip.Addr) (*Trace, error) {
 	qtype, known := dns.StringToType[strings.ToUpper(typ)]
 	if !known {
 		if _, err := fmt.Sscanf(strings.ToUpper(typ), "TYPE%d", &qtype); err != nil {
@@ -76,23 +81,30 @@ func (ix *index) trace(name, typ string, age time.Duration, client netip.Addr) (
 	}
 	q := dns.Question{Name: dns.Fqdn(name), Qtype: qtype, Qclass: dns.ClassINET}
 	a := resolveFor(ix, age, q, false, client)
-	t := &Trace{Index: ix.view.Index, Question: q.Name + " " + typeName(qtype), Rcode: dns.RcodeToString[a.rcode], Answer: lines(a.answer), Authority: lines(a.authority)}
+	t := &Trace{
+		Index:     ix.view.Index,
+		Question:  q.Name + " " + typeName(qtype),
+		Rcode:     dns.RcodeToString[a.rcode],
+		Answer:    formatLines(a.answer),
+		Authority: formatLines(a.authority),
+	}
 	if a.ede != nil {
 		t.ExtendedError = fmt.Sprintf("%d (%s) %s", a.ede.code, dns.ExtendedErrorCodeToString[a.ede.code], a.ede.text)
 	}
-	if a.silent {
+	if a.dropOverUDP {
 		t.ExtendedError += " (no response is sent over UDP)"
 	}
-	t.Steps = append(t.Steps, ix.step(q.Name, qtype))
+	t.Steps = append(t.Steps, ix.traceName(q.Name, qtype))
 	for _, rr := range a.answer {
 		if alias, ok := rr.(*dns.CNAME); ok && qtype != dns.TypeCNAME {
-			t.Steps = append(t.Steps, ix.step(alias.Target, qtype))
+			t.Steps = append(t.Steps, ix.traceName(alias.Target, qtype))
 		}
 	}
 	return t, nil
 }
 
-func lines(rrs []dns.RR) []string {
+// formatLines returns each record as one line of text without tabs. The result is never nil.
+func formatLines(rrs []dns.RR) []string {
 	out := []string{}
 	for _, rr := range rrs {
 		out = append(out, strings.ReplaceAll(rr.String(), "\t", " "))
@@ -100,65 +112,73 @@ func lines(rrs []dns.RR) []string {
 	return out
 }
 
-// step says what a name is, and where its records of a type come from.
-func (ix *index) step(owner string, qtype uint16) TraceStep {
+// traceName explains where the records of type qtype at owner come from, or why there are none.
+func (ix *index) traceName(owner string, qtype uint16) TraceStep {
 	name := fqdn(owner)
 	z := ix.zoneOf(name)
 	if z == nil {
 		return TraceStep{Name: owner, Source: "not in any zone that the witnesses serve"}
 	}
-	st := TraceStep{Name: owner, Zone: z.apex}
-	if exit := z.exit(name); exit != nil && !(exit.cut && exit.name == name && qtype == dns.TypeDS) {
-		st.Source = exit.name + " is delegated to other name servers"
-		if !exit.cut {
-			st.Source = exit.name + " has a DNAME record, so the lookup continues below its target"
+	step := TraceStep{Name: owner, Zone: z.apex}
+	if redirect := z.findRedirect(name); redirect != nil {
+		// The DS records of a delegation belong to the parent zone, so they are traced below.
+		isDSAtZoneCut := redirect.isZoneCut && redirect.name == name && qtype == dns.TypeDS
+		if !redirect.isZoneCut {
+			step.Source = redirect.name + " has a DNAME record, so the lookup continues below its target"
+			return step
 		}
-		return st
+		if !isDSAtZoneCut {
+			step.Source = redirect.name + " is delegated to other name servers"
+			return step
+		}
 	}
-	n, ok := z.lookup(name)
+	n, ok := z.matchName(name)
 	if !ok {
-		st.Source = "the name does not exist"
-		return st
+		step.Source = "the name does not exist"
+		return step
 	}
-	from := ""
+	wildcardNote := ""
 	if n.name != name {
-		from = "matches the wildcard " + n.name + ", "
+		wildcardNote = "matches the wildcard " + n.name + ", "
 	}
-	s := n.find(qtype)
+	s := n.findSet(qtype)
 	if qtype == dns.TypeANY {
-		s = n.any()
+		s = n.setForANY()
 	}
 	if s == nil {
-		s = n.find(dns.TypeCNAME)
+		s = n.findSet(dns.TypeCNAME)
 	}
-	rs := z.declared(n.name, s)
+	rs := z.findSourceSet(n.name, s)
 	switch {
 	case s == nil:
-		st.Source = from + "the name exists but has no record of this type"
+		step.Source = wildcardNote + "the name exists but has no record of this type"
 	case rs == nil && !slices.Contains([]uint16{dns.TypeSOA, dns.TypeNS, dns.TypeA, dns.TypeAAAA}, s.typ):
-		st.Source = from + "generated for DNSSEC"
+		step.Source = wildcardNote + "generated for DNSSEC"
 	case rs == nil:
-		st.Source = from + "generated from the zone configuration"
+		step.Source = wildcardNote + "generated from the zone configuration"
 	case !rs.Managed:
-		st.Source, st.Static = from+"a static record from the configuration", rs
+		step.Source, step.Static = wildcardNote+"a static record from the configuration", rs
 	default:
-		st.Source = fmt.Sprintf("%stracks the %s of cluster %s", from, rs.Role, rs.Cluster)
+		step.Source = fmt.Sprintf("%stracks the %s of cluster %s", wildcardNote, rs.Role, rs.Cluster)
 		switch rs.Role {
 		case rolePool:
-			st.Source = from + "tracks pool " + rs.Cluster
+			step.Source = wildcardNote + "tracks pool " + rs.Cluster
 		case roleMember:
-			st.Source = from + "tracks a member of cluster " + rs.Cluster
+			step.Source = wildcardNote + "tracks a member of cluster " + rs.Cluster
 		}
-		st.Cluster, st.Role, st.Epoch = rs.Cluster, rs.Role, rs.Epoch
+		step.Cluster = rs.Cluster
+		step.Role = rs.Role
+		step.Epoch = rs.Epoch
 	}
-	return st
+	return step
 }
 
-// declared returns the set of the view that an indexed one was made from.
-func (z *zoneIndex) declared(name string, s *set) *RRset {
+// findSourceSet returns the view's RRset from which the compiled set s at name was made. It returns
+// nil if s is nil, or if s was generated from the zone configuration or for DNSSEC.
+func (z *zoneIndex) findSourceSet(name string, s *recordSet) *RRset {
 	sets := z.spec.Records
-	if c := z.spec.above(name); c != nil {
-		sets, _ = c.sets()
+	if c := z.spec.enclosingCluster(name); c != nil {
+		sets, _ = c.buildSets()
 	}
 	for i := range sets {
 		if rs := &sets[i]; s != nil && rs.Type == s.typ && fqdn(rs.Name) == name {

@@ -14,7 +14,7 @@ func TestTrace(t *testing.T) {
 	for _, tt := range []struct {
 		name, typ string
 		age       time.Duration
-		want      string // rcode, then how each name is explained
+		want      string // want is the response code, followed by the explanation of each name.
 	}{
 		{"db.example.test", "a", 0, "NOERROR|a static record|tracks the primary of cluster pg"},
 		{"primary.pg.example.test.", "A", time.Minute, "SERVFAIL|tracks the primary of cluster pg"},
@@ -52,7 +52,8 @@ func TestTrace(t *testing.T) {
 	}
 }
 
-// A server explains its answers from the view that it serves, without reading all zones again for each question.
+// A server traces answers from the index that it serves, without compiling all zones again for each
+// question.
 func TestServerTrace(t *testing.T) {
 	zones := benchZones()
 	zones[0].Keys, zones[0].SignedAt = testKeys(t), time.Now()
@@ -62,17 +63,25 @@ func TestServerTrace(t *testing.T) {
 		t.Error("a server without a view explains an answer")
 	}
 	view := mustBuild(t, zones, copiesOf("pg", 100)...)
-	server.publish(view)
-	for _, tt := range [][2]string{{"primary.pg7.example.test", "A"}, {"mail.example.test", "A"}, {"nx.example.test", "A"}, {"example.test", "SOA"}} {
+	server.publishView(view)
+	for _, tt := range [][2]string{
+		{"primary.pg7.example.test", "A"},
+		{"mail.example.test", "A"},
+		{"nx.example.test", "A"},
+		{"example.test", "SOA"},
+	} {
 		want := must.Get(view.Trace(tt[0], tt[1], 0, testClient))(t)
 		if got, err := server.Trace(tt[0], tt[1], testClient); err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("%v: %+v, %v; want %+v", tt, got, err, want)
 		}
 	}
-	if got, err := server.Trace("example.test", "DNSKEY", testClient); err != nil || got.Steps[0].Source != "generated for DNSSEC" {
+	if got, err := server.Trace("example.test", "DNSKEY", testClient); err != nil ||
+		got.Steps[0].Source != "generated for DNSSEC" {
 		t.Errorf("%+v, %v", got, err)
 	}
-	if n := testing.AllocsPerRun(10, func() { _, _ = server.Trace("primary.pg7.example.test", "A", testClient) }); n > 200 {
+	if n := testing.AllocsPerRun(10, func() {
+		_, _ = server.Trace("primary.pg7.example.test", "A", testClient)
+	}); n > 200 {
 		t.Errorf("%.0f allocations for one question", n)
 	}
 }

@@ -22,10 +22,12 @@ const transferSecret = "c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0"
 
 var transferKey = TSIGKey{Name: "xfr.example.test", Secret: transferSecret}
 
-// anywhere lets every client transfer.
-var anywhere = TransferConfig{Allow: []netip.Prefix{netip.MustParsePrefix("0.0.0.0/0"), netip.MustParsePrefix("::/0")}}
+// allowAllTransfers lets every client transfer zones.
+var allowAllTransfers = TransferConfig{
+	Allow: []netip.Prefix{netip.MustParsePrefix("0.0.0.0/0"), netip.MustParsePrefix("::/0")},
+}
 
-// randomView is the zone of the tests with some records more, drawn by rnd.
+// randomView returns the standard test zone with additional random records.
 func randomView(t testing.TB, index uint64, rnd *rand.Rand) *View {
 	zones := benchZones()
 	for i := range 20 {
@@ -41,14 +43,15 @@ func randomView(t testing.TB, index uint64, rnd *rand.Rand) *View {
 	return buildAt(t, index, zones, []ClusterView{benchCluster()})
 }
 
-// fetch takes a zone, whole or from a serial on.
-func fetch(t testing.TB, addr netip.AddrPort, serial uint32, incremental bool, key *TSIGKey) ([]dns.RR, error) {
+// transferZone transfers the test zone with AXFR, or with IXFR from serial if incremental is true.
+// It signs the request if key is not nil.
+func transferZone(t testing.TB, addr netip.AddrPort, serial uint32, incremental bool, key *TSIGKey) ([]dns.RR, error) {
 	t.Helper()
 	m := new(dns.Msg).SetAxfr("example.test.")
 	if incremental {
 		m = new(dns.Msg).SetIxfr("example.test.", serial, "ns1.example.test.", "hostmaster.example.test.")
 	}
-	tr := &dns.Transfer{DialTimeout: patience, ReadTimeout: patience, WriteTimeout: patience}
+	tr := &dns.Transfer{DialTimeout: testTimeout, ReadTimeout: testTimeout, WriteTimeout: testTimeout}
 	if key != nil {
 		tr.TsigSecret = map[string]string{fqdn(key.Name): key.Secret}
 		m.SetTsig(fqdn(key.Name), dns.HmacSHA256, 300, time.Now().Unix())
@@ -67,7 +70,7 @@ func fetch(t testing.TB, addr netip.AddrPort, serial uint32, incremental bool, k
 	return rrs, nil
 }
 
-func texts(rrs []dns.RR) []string {
+func sortedTexts(rrs []dns.RR) []string {
 	var out []string
 	for _, rr := range rrs {
 		out = append(out, rr.String())
@@ -76,14 +79,14 @@ func texts(rrs []dns.RR) []string {
 	return out
 }
 
-// patch applies an incremental transfer to a zone, as a secondary does.
-func patch(t testing.TB, zone map[string]bool, rrs []dns.RR) {
+// applyTransfer applies a transfer to zone, which is a set of records as text, as a secondary does.
+func applyTransfer(t testing.TB, zone map[string]bool, rrs []dns.RR) {
 	t.Helper()
 	if len(rrs) == 1 {
-		return // up to date
+		return // The zone is up to date.
 	}
 	last := rrs[0].(*dns.SOA).Serial
-	if _, ok := rrs[1].(*dns.SOA); !ok { // the zone as a whole
+	if _, ok := rrs[1].(*dns.SOA); !ok { // This is a full transfer.
 		clear(zone)
 		for _, rr := range rrs[1:] {
 			zone[rr.String()] = true
@@ -115,28 +118,28 @@ func patch(t testing.TB, zone map[string]bool, rrs []dns.RR) {
 func TestIncrementalTransferEqualsTheZone(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(3, 4))
 	source := sourceOf(randomView(t, 1, rnd))
-	addr := start(t, Config{Source: source, Transfer: anywhere})[0]
+	addr := startServer(t, Config{Source: source, Transfer: allowAllTransfers})[0]
 	zone := map[string]bool{}
-	whole := must.Get(fetch(t, addr, 0, false, nil))(t)
-	patch(t, zone, whole)
+	whole := must.Get(transferZone(t, addr, 0, false, nil))(t)
+	applyTransfer(t, zone, whole)
 	serial, incremental := uint32(1), 0
 	for index := uint64(2); index < 120; index++ {
 		source.Set(randomView(t, index, rnd))
 		if rnd.IntN(4) == 0 {
-			continue // the secondary misses some
+			continue // The secondary misses some changes.
 		}
 		eventually(t, "the change is published", func() bool {
-			rrs, err := fetch(t, addr, uint32(index), true, nil)
+			rrs, err := transferZone(t, addr, uint32(index), true, nil)
 			return err == nil && len(rrs) == 1 && rrs[0].(*dns.SOA).Serial == uint32(index)
 		})
-		rrs := must.Get(fetch(t, addr, serial, true, nil))(t)
+		rrs := must.Get(transferZone(t, addr, serial, true, nil))(t)
 		if _, ok := rrs[1].(*dns.SOA); ok {
 			incremental++
 		}
-		patch(t, zone, rrs)
+		applyTransfer(t, zone, rrs)
 		serial = uint32(index)
-		whole := must.Get(fetch(t, addr, 0, false, nil))(t)
-		want := texts(whole[1:])
+		whole := must.Get(transferZone(t, addr, 0, false, nil))(t)
+		want := sortedTexts(whole[1:])
 		got := slices.Sorted(maps.Keys(zone))
 		if !slices.Equal(got, want) {
 			t.Fatalf("index %d: after IXFR\n%s\nAXFR\n%s", index, strings.Join(got, "\n"), strings.Join(want, "\n"))
@@ -158,23 +161,34 @@ func TestTransferAccess(t *testing.T) {
 		age      time.Duration
 		ok       bool
 	}{
-		"nobody by default":        {},
-		"a network":                {transfer: TransferConfig{Allow: local}, ok: true},
-		"another network":          {transfer: TransferConfig{Allow: far}},
-		"a key":                    {transfer: TransferConfig{Keys: []TSIGKey{transferKey}}, key: &transferKey, ok: true},
-		"no key":                   {transfer: TransferConfig{Keys: []TSIGKey{transferKey}}},
-		"network but no key":       {transfer: TransferConfig{Keys: []TSIGKey{transferKey}, Allow: local}},
-		"key from another network": {transfer: TransferConfig{Keys: []TSIGKey{transferKey}, Allow: far}, key: &transferKey},
-		"key and network":          {transfer: TransferConfig{Keys: []TSIGKey{transferKey}, Allow: local}, key: &transferKey, ok: true},
-		"the wrong secret":         {transfer: TransferConfig{Keys: []TSIGKey{transferKey}}, key: &wrong},
-		"an unknown key":           {transfer: TransferConfig{Keys: []TSIGKey{transferKey}}, key: &other},
-		"a node out of touch":      {transfer: TransferConfig{Allow: local}, age: 3 * time.Second},
+		"nobody by default": {},
+		"a network":         {transfer: TransferConfig{Allow: local}, ok: true},
+		"another network":   {transfer: TransferConfig{Allow: far}},
+		"a key": {
+			transfer: TransferConfig{Keys: []TSIGKey{transferKey}},
+			key:      &transferKey,
+			ok:       true,
+		},
+		"no key":             {transfer: TransferConfig{Keys: []TSIGKey{transferKey}}},
+		"network but no key": {transfer: TransferConfig{Keys: []TSIGKey{transferKey}, Allow: local}},
+		"key from another network": {
+			transfer: TransferConfig{Keys: []TSIGKey{transferKey}, Allow: far},
+			key:      &transferKey,
+		},
+		"key and network": {
+			transfer: TransferConfig{Keys: []TSIGKey{transferKey}, Allow: local},
+			key:      &transferKey,
+			ok:       true,
+		},
+		"the wrong secret":    {transfer: TransferConfig{Keys: []TSIGKey{transferKey}}, key: &wrong},
+		"an unknown key":      {transfer: TransferConfig{Keys: []TSIGKey{transferKey}}, key: &other},
+		"a node out of touch": {transfer: TransferConfig{Allow: local}, age: 3 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
 			source := benchSource(t)
 			source.SetQuorumContactAge(tt.age)
-			addr := start(t, Config{Source: source, Transfer: tt.transfer})[0]
-			rrs, err := fetch(t, addr, 0, false, tt.key)
+			addr := startServer(t, Config{Source: source, Transfer: tt.transfer})[0]
+			rrs, err := transferZone(t, addr, 0, false, tt.key)
 			if (err == nil) != tt.ok {
 				t.Errorf("%d records, error %v", len(rrs), err)
 			}
@@ -189,23 +203,31 @@ func TestTransferAccess(t *testing.T) {
 func TestLargeTransfer(t *testing.T) {
 	zones := benchZones()
 	for i := range 3000 {
-		zones[0].Records = append(zones[0].Records, RRset{Name: fmt.Sprintf("n%d", i), Type: dns.TypeTXT, Values: []string{quoted(strings.Repeat("x", 100))}})
+		zones[0].Records = append(zones[0].Records, RRset{
+			Name:   fmt.Sprintf("n%d", i),
+			Type:   dns.TypeTXT,
+			Values: []string{quoteText(strings.Repeat("x", 100))},
+		})
 	}
 	source := sourceOf(mustBuild(t, zones, benchCluster()))
-	addr := start(t, Config{Source: source, Transfer: TransferConfig{Keys: []TSIGKey{transferKey}}})[0]
-	rrs, err := fetch(t, addr, 0, false, &transferKey)
+	addr := startServer(t, Config{Source: source, Transfer: TransferConfig{Keys: []TSIGKey{transferKey}}})[0]
+	rrs, err := transferZone(t, addr, 0, false, &transferKey)
 	if err != nil || len(rrs) < 3000 {
 		t.Fatalf("%d records, %v", len(rrs), err)
 	}
 }
 
-// Ordinary queries may be signed too: secondaries sign their SOA queries.
+// Ordinary queries may be signed too, because secondaries sign their SOA queries.
 func TestSignedQueries(t *testing.T) {
-	addr := start(t, Config{Source: benchSource(t), Transfer: TransferConfig{Keys: []TSIGKey{transferKey}}})[0]
+	addr := startServer(t, Config{Source: benchSource(t), Transfer: TransferConfig{Keys: []TSIGKey{transferKey}}})[0]
 	ask := func(network string, key TSIGKey, when int64) (*dns.Msg, error) {
 		m := new(dns.Msg).SetQuestion("example.test.", dns.TypeSOA)
 		m.SetTsig(fqdn(key.Name), dns.HmacSHA256, 300, when)
-		client := &dns.Client{Net: network, Timeout: patience, TsigSecret: map[string]string{fqdn(key.Name): key.Secret}}
+		client := &dns.Client{
+			Net:        network,
+			Timeout:    testTimeout,
+			TsigSecret: map[string]string{fqdn(key.Name): key.Secret},
+		}
 		reply, _, err := client.Exchange(m, addr.String())
 		return reply, err
 	}
@@ -215,16 +237,21 @@ func TestSignedQueries(t *testing.T) {
 			t.Errorf("%s: %v, %v", network, reply, err)
 		}
 		reply, _ = ask(network, TSIGKey{Name: "other.test", Secret: transferSecret}, time.Now().Unix())
-		if reply == nil || reply.Rcode != dns.RcodeNotAuth || reply.IsTsig() == nil || reply.IsTsig().Error != dns.RcodeBadKey {
+		if reply == nil || reply.Rcode != dns.RcodeNotAuth || reply.IsTsig() == nil ||
+			reply.IsTsig().Error != dns.RcodeBadKey {
 			t.Errorf("%s, unknown key: %v", network, reply)
 		}
-		reply, _ = ask(network, TSIGKey{Name: transferKey.Name, Secret: "d3Jvbmd3cm9uZ3dyb25nd3JvbmchIQ=="}, time.Now().Unix())
-		if reply == nil || reply.Rcode != dns.RcodeNotAuth || reply.IsTsig().Error != dns.RcodeBadSig || reply.IsTsig().MACSize != 0 ||
-			time.Since(time.Unix(int64(reply.IsTsig().TimeSigned), 0)).Abs() > time.Minute { // or nsupdate takes it for a wrong clock
+		reply, _ = ask(network, TSIGKey{Name: transferKey.Name, Secret: "d3Jvbmd3cm9uZ3dyb25nd3JvbmchIQ=="},
+			time.Now().Unix())
+		isRefused := reply != nil && reply.Rcode == dns.RcodeNotAuth
+		isUnsignedBadSig := isRefused && reply.IsTsig().Error == dns.RcodeBadSig && reply.IsTsig().MACSize == 0
+		// The reply must have the current time, or nsupdate reports a wrong clock.
+		if !isUnsignedBadSig || time.Since(time.Unix(int64(reply.IsTsig().TimeSigned), 0)).Abs() > time.Minute {
 			t.Errorf("%s, bad signature: %v", network, reply)
 		}
 		reply, _ = ask(network, transferKey, time.Now().Unix()-1000)
-		if reply == nil || reply.Rcode != dns.RcodeNotAuth || reply.IsTsig().Error != dns.RcodeBadTime || reply.IsTsig().OtherLen != 6 {
+		if reply == nil || reply.Rcode != dns.RcodeNotAuth || reply.IsTsig().Error != dns.RcodeBadTime ||
+			reply.IsTsig().OtherLen != 6 {
 			t.Errorf("%s, bad time: %v", network, reply)
 		}
 	}
@@ -241,10 +268,12 @@ func TestTransferConfigFaults(t *testing.T) {
 		},
 		Notify: []Secondary{{}, {Addr: netip.MustParseAddrPort("192.0.2.1:53"), Key: "nobody"}},
 	}})
-	wantFaults(t, err, "short.", "md5.", "twice. is configured twice", "bad name", "secondary 1 has no address", `key "nobody"`)
+	wantErrors(t, err, "short.", "md5.", "twice. is configured twice", "bad name", "secondary 1 has no address",
+		`key "nobody"`)
 }
 
-// secondaryOf serves a handler over UDP, with the key for transfers.
+// secondaryOf starts a UDP name server with the given handler and the transfer key, and returns its
+// address.
 func secondaryOf(t *testing.T, handler dns.HandlerFunc) netip.AddrPort {
 	ready, ended := make(chan struct{}), make(chan error, 1)
 	s := &dns.Server{
@@ -257,28 +286,37 @@ func secondaryOf(t *testing.T, handler dns.HandlerFunc) netip.AddrPort {
 	return netip.MustParseAddrPort(s.PacketConn.LocalAddr().String())
 }
 
-// wantNotified sends one signed NOTIFY, and wants an outcome.
+// wantNotified sends one signed NOTIFY to secondary, and checks the outcome.
 func wantNotified(t *testing.T, secondary netip.AddrPort, want string) {
 	t.Helper()
 	outcome := ""
 	n := &notifier{
-		to: Secondary{Addr: secondary}, key: TSIGKey{Name: fqdn(transferKey.Name), Algorithm: dns.HmacSHA256, Secret: transferSecret},
-		log: slog.New(slog.DiscardHandler), wake: make(chan struct{}, 1), sent: func(o string) { outcome = o },
+		to:           Secondary{Addr: secondary},
+		key:          TSIGKey{Name: fqdn(transferKey.Name), Algorithm: dns.HmacSHA256, Secret: transferSecret},
+		log:          slog.New(slog.DiscardHandler),
+		wake:         make(chan struct{}, 1),
+		countOutcome: func(o string) { outcome = o },
 	}
-	n.ask = n.exchange
-	if n.tell(t.Context(), &errand{zone: mustIndex(t, benchZones()).zones["example.test."]}); outcome != want {
+	n.send = n.exchangeUDP
+	if n.sendNotify(t.Context(), &notifyState{zone: mustIndex(t, benchZones()).zones["example.test."]}); outcome !=
+		want {
 		t.Fatalf("the NOTIFY is %s, want %s", outcome, want)
 	}
 }
 
-// A secondary is told of a change, again if it does not answer, and of the newest
-// change only.
+// A secondary is notified of a change, is notified again if it does not answer, and ends up with
+// the newest serial.
 func TestNotify(t *testing.T) {
 	var serial, asked atomic.Uint32
 	secondary := secondaryOf(t, func(w dns.ResponseWriter, m *dns.Msg) {
-		if m.Opcode == dns.OpcodeQuery { // has it taken the zone?
+		if m.Opcode == dns.OpcodeQuery { // The notifier polls the secondary's serial.
 			reply := new(dns.Msg).SetReply(m)
-			reply.Answer = []dns.RR{&dns.SOA{Hdr: dns.RR_Header{Name: m.Question[0].Name, Rrtype: dns.TypeSOA, Class: dns.ClassINET}, Serial: serial.Load()}}
+			reply.Answer = []dns.RR{
+				&dns.SOA{
+					Hdr:    dns.RR_Header{Name: m.Question[0].Name, Rrtype: dns.TypeSOA, Class: dns.ClassINET},
+					Serial: serial.Load(),
+				},
+			}
 			_ = w.WriteMsg(reply)
 			return
 		}
@@ -286,7 +324,7 @@ func TestNotify(t *testing.T) {
 			t.Errorf("not a signed NOTIFY: %v, %v", m, w.TsigStatus())
 		}
 		if asked.Add(1) == 1 {
-			return // the first one is lost
+			return // The first NOTIFY is lost.
 		}
 		serial.Store(m.Answer[0].(*dns.SOA).Serial)
 		reply := new(dns.Msg).SetReply(m)
@@ -296,7 +334,7 @@ func TestNotify(t *testing.T) {
 	source := new(StaticSource)
 	rnd := rand.New(rand.NewPCG(5, 6))
 	source.Set(randomView(t, 1, rnd))
-	start(t, Config{Source: source, Transfer: TransferConfig{
+	startServer(t, Config{Source: source, Transfer: TransferConfig{
 		Keys:   []TSIGKey{transferKey},
 		Notify: []Secondary{{Addr: secondary, Key: transferKey.Name}},
 	}})
@@ -307,7 +345,8 @@ func TestNotify(t *testing.T) {
 	eventually(t, "the secondary knows serial 20", func() bool { return serial.Load() == 20 })
 }
 
-// The answer to a signed NOTIFY is recognised, or each would be repeated and hold up the next.
+// The reply to a signed NOTIFY is recognized. Otherwise each NOTIFY would be repeated, and would
+// delay the next one.
 func TestNotifyIsAcknowledged(t *testing.T) {
 	secondary := secondaryOf(t, func(w dns.ResponseWriter, m *dns.Msg) {
 		reply := new(dns.Msg).SetReply(m)
@@ -317,8 +356,8 @@ func TestNotifyIsAcknowledged(t *testing.T) {
 	wantNotified(t, secondary, "acknowledged")
 }
 
-// Secondaries take a NOTIFY from the addresses that they know as masters only, which are
-// those that the server listens on; a machine with several would send from another one.
+// NOTIFY comes from the address that the server listens on. Secondaries accept it only from their
+// configured masters, and a host with several addresses might otherwise use another one.
 func TestNotifyComesFromTheAddressOfTheServer(t *testing.T) {
 	var from atomic.Value
 	secondary := secondaryOf(t, func(w dns.ResponseWriter, m *dns.Msg) {
@@ -326,7 +365,7 @@ func TestNotifyComesFromTheAddressOfTheServer(t *testing.T) {
 		_ = w.WriteMsg(new(dns.Msg).SetReply(m))
 	})
 	source := sourceOf(randomView(t, 1, rand.New(rand.NewPCG(5, 6))))
-	start(t, Config{Addrs: []string{"127.0.0.2:0"}, Source: source, Transfer: TransferConfig{
+	startServer(t, Config{Addrs: []string{"127.0.0.2:0"}, Source: source, Transfer: TransferConfig{
 		Allow:  []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")},
 		Notify: []Secondary{{Addr: secondary}},
 	}})
@@ -336,13 +375,17 @@ func TestNotifyComesFromTheAddressOfTheServer(t *testing.T) {
 	}
 }
 
-// A secondary that does not know the key or the address says so: it is not silent.
+// A secondary that rejects the key or the address counts as refusing, not as unanswered.
 func TestNotifyIsRefused(t *testing.T) {
-	secondary := secondaryOf(t, func(w dns.ResponseWriter, m *dns.Msg) { // as Knot does
+	secondary := secondaryOf(t, func(w dns.ResponseWriter, m *dns.Msg) { // This is how Knot replies.
 		reply := new(dns.Msg).SetRcode(m, dns.RcodeNotAuth)
 		reply.Extra = []dns.RR{&dns.TSIG{
-			Hdr: dns.RR_Header{Name: fqdn(transferKey.Name), Rrtype: dns.TypeTSIG, Class: dns.ClassANY}, Algorithm: dns.HmacSHA256,
-			TimeSigned: uint64(time.Now().Unix()), Fudge: 300, OrigId: m.Id, Error: dns.RcodeBadKey,
+			Hdr:        dns.RR_Header{Name: fqdn(transferKey.Name), Rrtype: dns.TypeTSIG, Class: dns.ClassANY},
+			Algorithm:  dns.HmacSHA256,
+			TimeSigned: uint64(time.Now().Unix()),
+			Fudge:      300,
+			OrigId:     m.Id,
+			Error:      dns.RcodeBadKey,
 		}}
 		raw, err := reply.Pack()
 		if err != nil {

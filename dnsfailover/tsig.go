@@ -10,24 +10,26 @@ import (
 	"github.com/miekg/dns"
 )
 
-// TSIGKey is a secret that a secondary and this server share, RFC 8945.
-// The names of the fields are settings in the configuration of a witness.
+// TSIGKey is a secret that this server shares with a secondary or an update client (RFC 8945). The
+// field names are also the names of settings in a witness's configuration.
 type TSIGKey struct {
-	Name      string // a domain name
-	Algorithm string // hmac-sha256 (default), -sha224, -sha384, -sha512
-	Secret    string // base64
+	Name      string // Name is a domain name.
+	Algorithm string // Algorithm is hmac-sha256 (the default), hmac-sha224, hmac-sha384 or hmac-sha512.
+	Secret    string // Secret is at least 16 bytes, encoded in base64.
 }
 
-// tsigAlgorithms are those that are accepted. RFC 8945 section 6 still asks for
-// HMAC-SHA1 in implementations; nobody needs it for new keys.
+// tsigAlgorithms are the accepted algorithms. RFC 8945 section 6 still requires implementations to
+// support HMAC-SHA1, but new keys do not need it.
 var tsigAlgorithms = []string{dns.HmacSHA224, dns.HmacSHA256, dns.HmacSHA384, dns.HmacSHA512}
 
 // keyring holds keys by canonical name.
 type keyring map[string]TSIGKey
 
+// newKeyring normalizes and validates keys. It returns a keyring with all of them, including
+// invalid ones, and their errors joined.
 func newKeyring(keys []TSIGKey) (keyring, error) {
 	ring := keyring{}
-	var faults []error
+	var errs []error
 	for _, k := range keys {
 		k.Name, k.Algorithm = fqdn(k.Name), fqdn(k.Algorithm)
 		if k.Algorithm == "." {
@@ -36,82 +38,94 @@ func newKeyring(keys []TSIGKey) (keyring, error) {
 		secret, err := base64.StdEncoding.DecodeString(k.Secret)
 		switch {
 		case checkName(k.Name, false) != nil:
-			faults = append(faults, fmt.Errorf("TSIG key %q has an invalid name: %w", k.Name, checkName(k.Name, false)))
+			errs = append(errs, fmt.Errorf("TSIG key %q has an invalid name: %w", k.Name, checkName(k.Name, false)))
 		case !slices.Contains(tsigAlgorithms, k.Algorithm):
-			faults = append(faults, fmt.Errorf("TSIG key %s: algorithm %q is not one of hmac-sha224, hmac-sha256, hmac-sha384, hmac-sha512", k.Name, k.Algorithm))
+			errs = append(errs, fmt.Errorf(
+				"TSIG key %s: algorithm %q is not one of hmac-sha224, hmac-sha256, hmac-sha384, hmac-sha512",
+				k.Name, k.Algorithm,
+			))
 		case err != nil || len(secret) < 16:
-			faults = append(faults, fmt.Errorf("TSIG key %s: the secret must be at least 16 bytes, encoded in base64. Generate one with `tsig-keygen` or `keymgr -t`", k.Name))
+			errs = append(errs, fmt.Errorf("TSIG key %s: the secret must be at least 16 bytes, encoded in base64. "+
+				"Generate one with `tsig-keygen` or `keymgr -t`", k.Name))
 		case ring[k.Name].Name != "":
-			faults = append(faults, fmt.Errorf("TSIG key %s is configured twice", k.Name))
+			errs = append(errs, fmt.Errorf("TSIG key %s is configured twice", k.Name))
 		}
 		ring[k.Name] = k
 	}
-	return ring, errors.Join(faults...)
+	return ring, errors.Join(errs...)
 }
 
-// signature is the TSIG of one query, and what its replies are signed with.
-type signature struct {
-	key   TSIGKey
-	mac   string // of the query, then of the reply before
-	fault uint16 // TSIG error; 0 for a good one
+// tsigSession holds the result of verifying one query's TSIG signature, and the state for signing
+// the replies to it.
+type tsigSession struct {
+	key     TSIGKey
+	mac     string // mac is the MAC of the query, and later that of the previous reply.
+	errCode uint16 // errCode is the TSIG error, or 0 if the signature is valid.
+	// first is true until the first reply has been signed.
 	first bool
 	query *dns.TSIG
 }
 
-// signatureOf checks the TSIG of a query; nil if it has none.
-func (ring keyring) signatureOf(msg []byte) *signature {
+// verifyTSIG verifies the TSIG signature of a message against the keyring. It returns nil if the
+// message is unsigned or malformed. Otherwise the caller must check errCode, which reports an
+// unknown key, a wrong time or a wrong signature.
+func (ring keyring) verifyTSIG(msg []byte) *tsigSession {
 	if len(msg) < headerSize || msg[10] == 0 && msg[11] == 0 {
 		return nil
 	}
 	var m dns.Msg
 	if m.Unpack(msg) != nil {
-		return nil // and will be answered with FORMERR
+		return nil // The message will be answered with FORMERR.
 	}
 	t := m.IsTsig()
 	if t == nil {
 		return nil
 	}
-	sig := &signature{query: t, mac: t.MAC, first: true}
+	sig := &tsigSession{query: t, mac: t.MAC, first: true}
 	key, known := ring[fqdn(t.Hdr.Name)]
 	if !known || fqdn(t.Algorithm) != key.Algorithm {
-		sig.fault = dns.RcodeBadKey
+		sig.errCode = dns.RcodeBadKey
 		return sig
 	}
 	sig.key = key
 	switch err := dns.TsigVerify(slices.Clone(msg), key.Secret, "", false); {
 	case errors.Is(err, dns.ErrTime):
-		sig.fault = dns.RcodeBadTime
+		sig.errCode = dns.RcodeBadTime
 	case err != nil:
-		sig.fault = dns.RcodeBadSig
+		sig.errCode = dns.RcodeBadSig
 	}
 	return sig
 }
 
-// room is what the signature of a reply needs at most, RFC 8945 section 4.2: two
-// names, the fixed fields, the largest MAC, and the time of BADTIME.
-func (sig *signature) room() int {
+// maxSize returns the maximum size in bytes of a reply's TSIG record (RFC 8945 section 4.2), or 0
+// if sig is nil. The sum consists of two names, the fixed fields, the largest MAC, and the time in
+// a BADTIME reply.
+func (sig *tsigSession) maxSize() int {
 	if sig == nil {
 		return 0
 	}
 	return len(sig.query.Hdr.Name) + len(sig.query.Algorithm) + 2 + 26 + 64 + 6
 }
 
-// sign packs a reply with the record; without one if sig is nil. The replies of one transfer form a chain.
-func (sig *signature) sign(reply *dns.Msg) ([]byte, error) {
+// packSigned appends a TSIG record to reply and encodes it. If sig is nil, it encodes the reply
+// without one. Each signature covers the previous MAC, so the replies of one transfer form a chain.
+func (sig *tsigSession) packSigned(reply *dns.Msg) ([]byte, error) {
 	if sig == nil {
 		return reply.Pack()
 	}
 	t := &dns.TSIG{
 		Hdr:       dns.RR_Header{Name: sig.query.Hdr.Name, Rrtype: dns.TypeTSIG, Class: dns.ClassANY},
 		Algorithm: sig.query.Algorithm, TimeSigned: uint64(time.Now().Unix()), Fudge: 300,
-		OrigId: reply.Id, Error: sig.fault,
+		OrigId: reply.Id, Error: sig.errCode,
 	}
-	if sig.fault == dns.RcodeBadTime { // RFC 8945 section 5.2.3
+	if sig.errCode == dns.RcodeBadTime { // The reply reports the server's time (RFC 8945 section 5.2.3).
 		t.OtherLen, t.OtherData = 6, fmt.Sprintf("%012x", t.TimeSigned)
 		t.TimeSigned = sig.query.TimeSigned
 	}
 	reply.Extra = append(reply.Extra, t)
-	if sig.fault == dns.RcodeBadKey || sig.fault == dns.RcodeBadSig { // unsigned, RFC 8945 section 5.3.2; miekg/dns leaves out the time
+	// These error replies are unsigned (RFC 8945 section 5.3.2). They are packed directly, because
+	// miekg/dns would omit the time.
+	if sig.errCode == dns.RcodeBadKey || sig.errCode == dns.RcodeBadSig {
 		return reply.Pack()
 	}
 	out, mac, err := dns.TsigGenerate(reply, sig.key.Secret, sig.mac, !sig.first)
@@ -119,31 +133,36 @@ func (sig *signature) sign(reply *dns.Msg) ([]byte, error) {
 	return out, err
 }
 
-// refuse answers a query whose signature is not good: NOTAUTH, RFC 8945 section 5.2.
-func (sig *signature) refuse(msg []byte) ([]byte, result) {
+// buildRefusal returns the NOTAUTH reply to a message with an invalid signature (RFC 8945 section
+// 5.2).
+func (sig *tsigSession) buildRefusal(msg []byte) ([]byte, queryResult) {
 	var m dns.Msg
 	if m.Unpack(msg) != nil {
 		return headerOnly(msg, dns.RcodeFormatError, 0)
 	}
 	reply := new(dns.Msg)
-	reply.Id, reply.Response, reply.Opcode, reply.Rcode, reply.Question = m.Id, true, m.Opcode, dns.RcodeNotAuth, m.Question
-	res := result{qtype: "none", rcode: dns.RcodeNotAuth}
+	reply.Id = m.Id
+	reply.Response = true
+	reply.Opcode = m.Opcode
+	reply.Rcode = dns.RcodeNotAuth
+	reply.Question = m.Question
+	res := queryResult{qtype: "none", rcode: dns.RcodeNotAuth}
 	if len(m.Question) == 1 {
 		res.qtype = queryType(m.Question[0].Qtype)
 	}
-	out, err := sig.sign(reply)
+	out, err := sig.packSigned(reply)
 	if err != nil {
 		return headerOnly(msg, dns.RcodeServerFailure, 0)
 	}
 	return out, res
 }
 
-// signBytes signs a reply that is packed already.
-func (sig *signature) signBytes(packed []byte) ([]byte, error) {
+// signBytes returns a signed version of a reply that is already encoded.
+func (sig *tsigSession) signBytes(packed []byte) ([]byte, error) {
 	var m dns.Msg
 	if err := m.Unpack(packed); err != nil {
 		return nil, err
 	}
 	m.Compress = true
-	return sig.sign(&m)
+	return sig.packSigned(&m)
 }

@@ -14,8 +14,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// udpBatch is how many datagrams one system call takes in, or sends out; more did
-// not help in measurements.
+// udpBatch is how many datagrams one system call receives or sends. Larger batches did not help in
+// measurements.
 const udpBatch = 32
 
 // mmsghdr is struct mmsghdr of recvmmsg(2).
@@ -28,24 +28,27 @@ type mmsghdr struct {
 // udpBuffers are the buffers of one reader. A query keeps its slot from recvmmsg
 // to sendmmsg, with the raw address and the control data that came with it.
 type udpBuffers struct {
-	in, out   [udpBatch]mmsghdr
-	inVec     [udpBatch]unix.Iovec
-	outVec    [udpBatch]unix.Iovec
-	names     [udpBatch]unix.RawSockaddrInet6
-	control   [udpBatch][controlSize]byte
-	query     [udpBatch][querySize + cacheLine]byte // so that the slots' beginnings do not share lines of the cache
+	in, out [udpBatch]mmsghdr
+	inVec   [udpBatch]unix.Iovec
+	outVec  [udpBatch]unix.Iovec
+	names   [udpBatch]unix.RawSockaddrInet6
+	control [udpBatch][controlSize]byte
+	// The padding keeps the starts of the slots from competing for the same cache lines.
+	query     [udpBatch][querySize + cacheLine]byte
 	reply     [udpBatch][ednsSize]byte
-	withAddrs bool // control data tells which address a query was sent to
+	withAddrs bool // withAddrs is true if control data reports the address that each query was sent to.
 }
 
 const (
-	// querySize is enough for a question with the longest name and many options;
-	// what is longer is cut off and answered with a format error.
+	// querySize is enough for a question with the longest name and many options. A longer datagram
+	// is cut off, and answered with a format error.
 	querySize   = 4096
 	cacheLine   = 64
-	controlSize = 128 // the address may be told twice, once for each family
+	controlSize = 128 // The address may be reported twice, once for each family.
 )
 
+// newUDPBuffers allocates the buffers of one reader, and points the message headers at them. The
+// argument withAddrs must be true for a socket on a wildcard address.
 func newUDPBuffers(withAddrs bool) *udpBuffers {
 	b := &udpBuffers{withAddrs: withAddrs}
 	for i := range udpBatch {
@@ -58,12 +61,13 @@ func newUDPBuffers(withAddrs bool) *udpBuffers {
 	return b
 }
 
-// receive fills the slots, and returns how many are filled.
+// receiveBatch reads up to udpBatch datagrams into the slots without blocking, and returns their
+// number.
 //
-// The system calls of this file never wait, so Go's scheduler is not told of them: telling
-// it wakes its monitor thread each time, which cost a fifth of a busy server's processor
-// time, and a third of a quiet one's.
-func (b *udpBuffers) receive(fd uintptr) (int, syscall.Errno) {
+// The system calls in this file never block, so they bypass the Go scheduler (RawSyscall6).
+// Notifying the scheduler wakes its monitor thread each time, which cost a fifth of the CPU time of
+// a busy server, and a third of that of a quiet one.
+func (b *udpBuffers) receiveBatch(fd uintptr) (int, syscall.Errno) {
 	for i := range udpBatch {
 		b.in[i].hdr.Namelen = unix.SizeofSockaddrInet6
 		if b.withAddrs {
@@ -71,12 +75,14 @@ func (b *udpBuffers) receive(fd uintptr) (int, syscall.Errno) {
 			b.in[i].hdr.SetControllen(controlSize)
 		}
 	}
-	n, _, errno := syscall.RawSyscall6(unix.SYS_RECVMMSG, fd, uintptr(unsafe.Pointer(&b.in[0])), udpBatch, unix.MSG_DONTWAIT, 0, 0)
+	n, _, errno := syscall.RawSyscall6(unix.SYS_RECVMMSG, fd, uintptr(unsafe.Pointer(&b.in[0])), udpBatch,
+		unix.MSG_DONTWAIT, 0, 0)
 	return int(n), errno
 }
 
-// address prepares slot to of the replies to go where query from came from.
-func (b *udpBuffers) address(to, from, size int) {
+// prepareReply sets up outgoing slot to, so that it sends the reply of size bytes for incoming slot
+// from. The reply goes to the sender of the query, from the address that the query was sent to.
+func (b *udpBuffers) prepareReply(to, from, size int) {
 	src, dst := &b.in[from].hdr, &b.out[to].hdr
 	dst.Name, dst.Namelen = src.Name, src.Namelen
 	b.outVec[to].Len = uint64(size)
@@ -87,8 +93,9 @@ func (b *udpBuffers) address(to, from, size int) {
 	}
 }
 
-// unbindInterface lets the kernel choose the interface of a reply, but not its
-// source address: routing may be asymmetric. Link-local addresses need theirs.
+// unbindInterface clears the interface index in the packet info control messages, and keeps the
+// address. The kernel then chooses the reply's outgoing interface, because routing may be
+// asymmetric. IPv6 link-local addresses keep their interface, which they require.
 func unbindInterface(control []byte) {
 	for len(control) >= unix.CmsgLen(0) {
 		h := (*unix.Cmsghdr)(unsafe.Pointer(&control[0]))
@@ -112,8 +119,8 @@ func unbindInterface(control []byte) {
 	}
 }
 
-// client returns the address of the sender of a query.
-func (b *udpBuffers) client(i int) netip.AddrPort {
+// clientAddr returns the source address of the query in slot i.
+func (b *udpBuffers) clientAddr(i int) netip.AddrPort {
 	raw := &b.names[i]
 	port := binary.BigEndian.Uint16((*[2]byte)(unsafe.Pointer(&raw.Port))[:])
 	if raw.Family == unix.AF_INET {
@@ -123,10 +130,11 @@ func (b *udpBuffers) client(i int) netip.AddrPort {
 	return netip.AddrPortFrom(netip.AddrFrom16(raw.Addr).Unmap(), port)
 }
 
-// sender returns what sends a later reply to where query i came from, out of the address that it was
-// sent to. A client that is gone asks again.
-func (b *udpBuffers) sender(c *net.UDPConn, i int) func(reply []byte) {
-	client, control := b.client(i), []byte(nil)
+// deferredSender returns a function that sends a reply to the query in slot i, even after the slot
+// has been reused. The reply comes from the address that the query was sent to. Send errors are
+// ignored, because the client retries.
+func (b *udpBuffers) deferredSender(c *net.UDPConn, i int) func(reply []byte) {
+	client, control := b.clientAddr(i), []byte(nil)
 	if b.withAddrs {
 		control = bytes.Clone(b.control[i][:b.in[i].hdr.Controllen])
 		unbindInterface(control)
@@ -134,15 +142,19 @@ func (b *udpBuffers) sender(c *net.UDPConn, i int) func(reply []byte) {
 	return func(reply []byte) { _, _, _ = c.WriteMsgUDPAddrPort(reply, control, client) }
 }
 
-// send sends the first n replies and returns how many could not be sent.
-func (b *udpBuffers) send(fd uintptr, n int) (lost int) {
+// sendBatch sends the first n replies, and returns how many could not be sent.
+func (b *udpBuffers) sendBatch(fd uintptr, n int) (lost int) {
 	for at := 0; at < n; {
-		sent, _, errno := syscall.RawSyscall6(unix.SYS_SENDMMSG, fd, uintptr(unsafe.Pointer(&b.out[at])), uintptr(n-at), unix.MSG_DONTWAIT, 0, 0)
+		remaining := uintptr(n - at)
+		sent, _, errno := syscall.RawSyscall6(unix.SYS_SENDMMSG, fd, uintptr(unsafe.Pointer(&b.out[at])), remaining,
+			unix.MSG_DONTWAIT, 0, 0)
 		switch {
 		case errno == 0:
 			at += int(sent)
 		case errno == unix.EINTR:
-		default: // of the first one: its address is forged, or there is no room
+			// The error concerns the first remaining reply: its address is spoofed, or the send
+			// buffer is full.
+		default:
 			at++
 			lost++
 		}
@@ -150,8 +162,8 @@ func (b *udpBuffers) send(fd uintptr, n int) (lost int) {
 	return lost
 }
 
-// serveUDP answers datagrams until ctx ends, as many at a time as have arrived.
-// The goroutine is parked by Go's poller while there is nothing to read.
+// serveUDP answers datagrams in batches until ctx is done. The Go network poller parks the
+// goroutine while there is nothing to read.
 func (s *Server) serveUDP(ctx context.Context, c *net.UDPConn) error {
 	raw, err := c.SyscallConn()
 	if err != nil {
@@ -163,7 +175,7 @@ func (s *Server) serveUDP(ctx context.Context, c *net.UDPConn) error {
 		var failed syscall.Errno
 		err := raw.Read(func(fd uintptr) bool {
 			for {
-				n, errno := b.receive(fd)
+				n, errno := b.receiveBatch(fd)
 				switch errno {
 				case 0:
 				case unix.EINTR:
@@ -176,52 +188,55 @@ func (s *Server) serveUDP(ctx context.Context, c *net.UDPConn) error {
 				}
 				s.answerBatch(b, w, c, fd, n)
 				if n == 1 {
-					return false // a quiet time: what arrives from now on wakes the poller
+					return false // Traffic is low, so wait for the poller.
 				}
 				if ctx.Err() != nil {
-					return true // not false: the poller may know of more to read, and would ask for another batch
+					// With false, the poller might know of more data and call this function again.
+					return true
 				}
-				// Under load more has come meanwhile, and to ask is cheaper than to be woken.
+				// Under load, more datagrams have arrived by now, and reading again is cheaper than
+				// being woken.
 			}
 		})
 		if err == nil && failed == 0 {
 			continue
 		}
 		if failed == unix.ECONNREFUSED || failed == unix.EHOSTUNREACH || failed == unix.ENETUNREACH {
-			continue // an earlier reply met nobody
+			continue // An earlier reply could not be delivered.
 		}
 		if err == nil {
 			err = failed
 		}
-		if !s.retry(ctx, "read", err) {
+		if !s.waitToRetry(ctx, "read", err) {
 			return nil
 		}
 	}
 	return nil
 }
 
-// answerBatch answers the first n slots.
+// answerBatch answers the queries in the first n slots, and sends their replies together. Dynamic
+// updates are answered asynchronously.
 func (s *Server) answerBatch(b *udpBuffers, w *udpWorker, c *net.UDPConn, fd uintptr, n int) {
-	w.begin()
+	w.beginBatch()
 	replies := 0
 	for i := range n {
-		if query := b.query[i][:b.in[i].len]; s.takesUpdate(query) {
-			s.later(bytes.Clone(query), b.client(i), b.sender(c, i))
-		} else if size := w.answer(query, b.reply[i][:], b.client(i)); size > 0 {
-			b.address(replies, i, size)
+		if query := b.query[i][:b.in[i].len]; s.shouldHandleUpdate(query) {
+			s.answerUpdateAsync(bytes.Clone(query), b.clientAddr(i), b.deferredSender(c, i))
+		} else if size := w.answerDatagram(query, b.reply[i][:], b.clientAddr(i)); size > 0 {
+			b.prepareReply(replies, i, size)
 			replies++
 		}
 	}
-	if lost := b.send(fd, replies); lost > 0 {
+	if lost := b.sendBatch(fd, replies); lost > 0 {
 		s.metrics.dropped.WithLabelValues("send", string(transportUDP)).Add(float64(lost))
 	}
 }
 
-// shareable says whether several sockets can share one address.
+// shareable reports whether several UDP sockets can share one address on this platform.
 const shareable = true
 
-// listenUDP binds one socket; shared ones let others bind the same address, and the
-// kernel spreads the clients over them (SO_REUSEPORT, socket(7)).
+// listenUDP binds one UDP socket. If shared is true, other sockets can bind the same address, and
+// the kernel distributes the clients among them (SO_REUSEPORT in socket(7)).
 func listenUDP(addr netip.AddrPort, shared bool) (*net.UDPConn, error) {
 	var lc net.ListenConfig
 	if shared {
@@ -235,7 +250,7 @@ func listenUDP(addr netip.AddrPort, shared bool) (*net.UDPConn, error) {
 			return err
 		}
 	}
-	c, err := lc.ListenPacket(context.Background(), network("udp", addr), addr.String())
+	c, err := lc.ListenPacket(context.Background(), networkFor("udp", addr), addr.String())
 	if err != nil {
 		return nil, err
 	}

@@ -14,36 +14,38 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// endingSource ends the server when the first batch is answered.
-type endingSource struct {
+// stoppingSource stops the server when the first batch is answered.
+type stoppingSource struct {
 	StaticSource
 	end   func()
-	calls int // one for a batch, and one for each query
+	calls int // calls increases once per batch, and once per query.
 }
 
-func (s *endingSource) QuorumContactAge() time.Duration {
+func (s *stoppingSource) QuorumContactAge() time.Duration {
 	if s.calls++; s.calls == 1 {
 		s.end()
 	}
 	return 0
 }
 
-// A reader ends though there is always more to read: who floods a witness cannot keep it from stopping.
+// A reader stops even if there is always more to read, so that a flood of queries cannot keep a
+// witness from shutting down.
 func TestReaderEndsUnderLoad(t *testing.T) {
 	c := must.Get(listenUDP(netip.MustParseAddrPort("127.0.0.1:0"), false))(t)
 	ctx, cancel := context.WithCancel(t.Context())
-	source := &endingSource{end: func() {
+	source := &stoppingSource{end: func() {
 		cancel()
-		go c.Close() // waits for the reader
+		go c.Close() // Close waits for the reader.
 	}}
 	s := newServer(t, Config{Source: source})
 	client := must.Get(net.Dial("udp", c.LocalAddr().String()))(t)
 	defer client.Close()
-	query := pack(t, new(dns.Msg).SetQuestion("example.test.", dns.TypeA))
+	query := mustPack(t, new(dns.Msg).SetQuestion("example.test.", dns.TypeA))
 	for range 4 * udpBatch {
 		must.Get(client.Write(query))(t)
 	}
 	if err := s.serveUDP(ctx, c); err != nil || source.calls > 1+udpBatch {
-		t.Errorf("%d queries were answered, and the end was in the first batch of %d; %v", source.calls-1, udpBatch, err)
+		t.Errorf("%d queries were answered, and the end was in the first batch of %d; %v",
+			source.calls-1, udpBatch, err)
 	}
 }

@@ -12,63 +12,74 @@ import (
 	"github.com/miekg/dns"
 )
 
-// UpdateConfig says who may write records by RFC 2136. The zero value refuses everybody.
+// UpdateConfig configures which clients may write records with dynamic updates (RFC 2136). The zero
+// value refuses all updates.
 type UpdateConfig struct {
-	// Keys sign updates (RFC 8945); without a signature nobody writes.
+	// Keys are the TSIG keys (RFC 8945) that may sign updates. Unsigned updates are always refused.
 	Keys []TSIGKey
-	// Write makes a change and returns the log index from which on it is answered. It
-	// returns ErrZoneChanged if Change.BaseIndex is not the present view any more, ErrRefused if
-	// somebody else has the say over a record, and any other error if the change is not
-	// made for now.
+	// Write applies an update, and returns the Raft log index from which the change is served. It
+	// returns ErrZoneChanged if Update.BaseIndex is no longer the current view, and ErrRefused if
+	// the update may not change a record. Any other error means that the update cannot be applied
+	// at the moment.
 	Write func(ctx context.Context, c Update) (index uint64, err error)
-	// OnRefused is told of an update with a right signature that was not made; nil = nobody.
+	// OnRefused is called for a correctly signed update that was refused. It may be nil.
 	OnRefused func(key, zone, client, why string)
 }
 
-// Update is what somebody wants to write into a zone. Its prerequisites are met in the view
-// at Base.
+// Update is a client's request to change the records of a zone. Its prerequisites are met in the
+// view at BaseIndex.
 type Update struct {
 	Zone      string
 	BaseIndex uint64
-	KeyName   string   // name of the key
-	Records   []dns.RR // of the update section, RFC 2136 section 2.5
+	KeyName   string   // KeyName is the name of the TSIG key that signed the update.
+	Records   []dns.RR // Records is the update section (RFC 2136 section 2.5).
 }
 
-// The answers of Updates.Write.
+// UpdateConfig.Write returns these errors.
 var (
 	ErrZoneChanged = errors.New("the zone changed while the update was being processed")
 	ErrRefused     = errors.New("refused")
 )
 
 const (
-	updateTime  = 5 * time.Second // for all of an update
-	updateTries = 20
-	maxUpdates  = 32 // at a time
+	updateTimeout = 5 * time.Second // This timeout covers all attempts of one update.
+	updateTries   = 20
+	maxUpdates    = 32 // This many UDP updates may be in progress at once.
 )
 
-// isUpdate says whether a message is a dynamic update, and not a reply to one.
+// isUpdate reports whether msg is a dynamic update request, and not a reply to one.
 func isUpdate(msg []byte) bool {
-	return len(msg) >= headerSize && msg[2]&0x80 == 0 && binary.BigEndian.Uint16(msg[2:])>>shiftOpc&maskOpcode == dns.OpcodeUpdate
+	if len(msg) < headerSize {
+		return false
+	}
+	isRequest := msg[2]&0x80 == 0
+	opcode := binary.BigEndian.Uint16(msg[2:]) >> shiftOpc & maskOpcode
+	return isRequest && opcode == dns.OpcodeUpdate
 }
 
-// update answers a dynamic update. It waits for the log.
-func (s *Server) update(msg []byte, client netip.Addr, via transport) []byte {
-	count := func(rcode int) { s.metrics.count(result{qtype: "update", rcode: rcode}, via) }
+// answerUpdate authenticates and applies a dynamic update. It returns the encoded reply, or nil if
+// that cannot be encoded. Only updates with a valid TSIG signature are applied, subject to the
+// key's rate limit. The call blocks until the Raft log has the change.
+func (s *Server) answerUpdate(msg []byte, client netip.Addr, via transport) []byte {
+	count := func(rcode int) { s.metrics.countResult(queryResult{qtype: "update", rcode: rcode}, via) }
 	req := new(dns.Msg)
 	if req.Unpack(msg) != nil || len(req.Question) != 1 || req.Question[0].Qtype != dns.TypeSOA {
 		count(dns.RcodeFormatError)
 		out, _ := headerOnly(msg, dns.RcodeFormatError, dns.OpcodeUpdate<<shiftOpc)
 		return out
 	}
-	sig := s.writers.signatureOf(msg)
-	if sig != nil && sig.fault != 0 {
+	sig := s.updateKeys.verifyTSIG(msg)
+	if sig != nil && sig.errCode != 0 {
 		s.cfg.OnDenied("", "invalid TSIG signature", client.String())
 		count(dns.RcodeNotAuth)
-		out, _ := sig.refuse(msg)
+		out, _ := sig.buildRefusal(msg)
 		return out
 	}
 	reply := new(dns.Msg)
-	reply.Id, reply.Response, reply.Opcode, reply.Question = req.Id, true, dns.OpcodeUpdate, req.Question
+	reply.Id = req.Id
+	reply.Response = true
+	reply.Opcode = dns.OpcodeUpdate
+	reply.Question = req.Question
 	if sig == nil {
 		s.cfg.OnDenied("", "update refused", client.String())
 		reply.Rcode = dns.RcodeRefused
@@ -79,69 +90,79 @@ func (s *Server) update(msg []byte, client netip.Addr, via transport) []byte {
 		}
 		return out
 	}
-	var why error
-	reply.Rcode = dns.RcodeServerFailure // after which a client tries again
-	if s.admit(sig.key.Name, client, via) {
-		reply.Rcode, why = s.write(req, sig.key.Name)
+	var reason error
+	reply.Rcode = dns.RcodeServerFailure // A rate-limited client gets SERVFAIL, which makes it retry.
+	if s.admitRequest(sig.key.Name, client, via) {
+		reply.Rcode, reason = s.commitUpdate(req, sig.key.Name)
 	}
 	if reply.Rcode == dns.RcodeRefused {
 		s.cfg.OnDenied(sig.key.Name, "update refused", client.String())
 	}
-	if why != nil && s.cfg.Updates.OnRefused != nil && reply.Rcode == dns.RcodeRefused {
-		s.cfg.Updates.OnRefused(sig.key.Name, req.Question[0].Name, client.String(), why.Error())
+	if reason != nil && s.cfg.Updates.OnRefused != nil && reply.Rcode == dns.RcodeRefused {
+		s.cfg.Updates.OnRefused(sig.key.Name, req.Question[0].Name, client.String(), reason.Error())
 	}
-	if why != nil && s.warnings.Allow(sig.key.Name) {
-		s.cfg.Log.Warn("dynamic DNS update was not applied", "zone", req.Question[0].Name, "key", sig.key.Name, "client", client, "rcode", dns.RcodeToString[reply.Rcode], "err", why)
+	if reason != nil && s.warningLimiter.Allow(sig.key.Name) {
+		s.cfg.Log.Warn("dynamic DNS update was not applied", "zone", req.Question[0].Name, "key", sig.key.Name,
+			"client", client, "rcode", dns.RcodeToString[reply.Rcode], "err", reason)
 	}
 	count(reply.Rcode)
-	out, err := sig.sign(reply)
+	out, err := sig.packSigned(reply)
 	if err != nil {
 		return nil
 	}
 	return out
 }
 
-// write checks the prerequisites and makes the change, until no other change comes between.
-func (s *Server) write(req *dns.Msg, by string) (rcode int, why error) {
-	ctx, cancel := context.WithTimeout(context.Background(), updateTime)
+// commitUpdate checks the update's prerequisites against the current view, and writes the change.
+// If the zone changes in between, it retries with the newer view. It returns the response code and,
+// for a failure, the reason. A witness without quorum contact writes nothing, because its view may
+// be outdated.
+func (s *Server) commitUpdate(req *dns.Msg, keyName string) (rcode int, reason error) {
+	ctx, cancel := context.WithTimeout(context.Background(), updateTimeout)
 	defer cancel()
 	zone := fqdn(req.Question[0].Name)
 	for range updateTries {
-		p := s.current.Load()
-		if p == nil || s.cfg.Source.QuorumContactAge() > staleNotice {
+		current := s.current.Load()
+		if current == nil || s.cfg.Source.QuorumContactAge() > staleThreshold {
 			return dns.RcodeServerFailure, errors.New("this witness has no contact with a quorum")
 		}
-		z := p.ix.zones[zone]
+		z := current.ix.zones[zone]
 		if z == nil {
 			return dns.RcodeNotAuth, fmt.Errorf("zone %s does not exist", zone)
 		}
-		if rcode := z.prerequisites(req.Answer); rcode != dns.RcodeSuccess {
-			return rcode, nil // an answer, not a failure
+		if rcode := z.checkPrerequisites(req.Answer); rcode != dns.RcodeSuccess {
+			return rcode, nil // An unmet prerequisite is a normal answer, not a failure.
 		}
-		if rcode := z.prescan(req.Ns); rcode != dns.RcodeSuccess {
+		if rcode := z.prescanUpdate(req.Ns); rcode != dns.RcodeSuccess {
 			return rcode, errors.New("the request contains a record change that is not valid according to RFC 2136")
 		}
-		index, err := s.cfg.Updates.Write(ctx, Update{Zone: zone, BaseIndex: p.ix.view.Index, KeyName: by, Records: req.Ns})
+		index, err := s.cfg.Updates.Write(ctx, Update{
+			Zone:      zone,
+			BaseIndex: current.ix.view.Index,
+			KeyName:   keyName,
+			Records:   req.Ns,
+		})
 		switch {
 		case errors.Is(err, ErrZoneChanged):
-			s.await(ctx, p.ix.view.Index+1)
+			s.waitForIndex(ctx, current.ix.view.Index+1)
 			continue
 		case errors.Is(err, ErrRefused):
 			return dns.RcodeRefused, err
 		case err != nil:
 			return dns.RcodeServerFailure, err
 		}
-		s.await(ctx, index) // who writes and then asks here shall see it
+		s.waitForIndex(ctx, index) // A client that queries this server next must see its change.
 		return dns.RcodeSuccess, nil
 	}
 	return dns.RcodeServerFailure, ErrZoneChanged
 }
 
-// await waits until answers come from a view at index or later, or until ctx ends. Only follow
-// publishes views, so that an old one can never take the place of a newer one.
-func (s *Server) await(ctx context.Context, index uint64) {
-	look := time.NewTicker(2 * time.Millisecond)
-	defer look.Stop()
+// waitForIndex waits until the served view is at index or later, or until ctx is done. It polls
+// instead of publishing a view itself. Only followSource publishes, so that an old view can never
+// replace a newer one.
+func (s *Server) waitForIndex(ctx context.Context, index uint64) {
+	ticker := time.NewTicker(2 * time.Millisecond)
+	defer ticker.Stop()
 	for {
 		if p := s.current.Load(); p != nil && p.ix.view.Index >= index {
 			return
@@ -149,52 +170,56 @@ func (s *Server) await(ctx context.Context, index uint64) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-look.C:
+		case <-ticker.C:
 		}
 	}
 }
 
-// prerequisites checks the conditions of an update, RFC 2136 section 3.2.
-func (z *zoneIndex) prerequisites(rrs []dns.RR) int {
+// checkPrerequisites checks the prerequisite section of an update (RFC 2136 section 3.2), and
+// returns the response code. Class IN requires a set with exactly the given records. Class ANY
+// requires that the set exists, and class NONE that it does not. With type ANY, those two classes
+// apply to the whole name.
+func (z *zoneIndex) checkPrerequisites(rrs []dns.RR) int {
 	want := map[setKey][]dns.RR{}
 	for _, rr := range rrs {
-		h := rr.Header()
-		name := fqdn(h.Name)
-		if h.Ttl != 0 {
+		header := rr.Header()
+		name := fqdn(header.Name)
+		if header.Ttl != 0 {
 			return dns.RcodeFormatError
 		}
-		if !within(name, z.apex) {
+		if !isWithin(name, z.apex) {
 			return dns.RcodeNotZone
 		}
-		used, has := z.present(name, h.Rrtype)
+		used, existing := z.existingRecords(name, header.Rrtype)
 		switch {
-		case h.Class == dns.ClassINET:
-			want[setKey{name, h.Rrtype}] = append(want[setKey{name, h.Rrtype}], rr)
-		case h.Rdlength != 0 || h.Class != dns.ClassANY && h.Class != dns.ClassNONE:
+		case header.Class == dns.ClassINET:
+			want[setKey{name, header.Rrtype}] = append(want[setKey{name, header.Rrtype}], rr)
+		case header.Rdlength != 0 || header.Class != dns.ClassANY && header.Class != dns.ClassNONE:
 			return dns.RcodeFormatError
-		case h.Rrtype == dns.TypeANY && h.Class == dns.ClassANY && !used:
+		case header.Rrtype == dns.TypeANY && header.Class == dns.ClassANY && !used:
 			return dns.RcodeNameError
-		case h.Rrtype == dns.TypeANY && h.Class == dns.ClassNONE && used:
+		case header.Rrtype == dns.TypeANY && header.Class == dns.ClassNONE && used:
 			return dns.RcodeYXDomain
-		case h.Rrtype == dns.TypeANY:
-		case h.Class == dns.ClassANY && len(has) == 0:
+		case header.Rrtype == dns.TypeANY:
+		case header.Class == dns.ClassANY && len(existing) == 0:
 			return dns.RcodeNXRrset
-		case h.Class == dns.ClassNONE && len(has) > 0:
+		case header.Class == dns.ClassNONE && len(existing) > 0:
 			return dns.RcodeYXRrset
 		}
 	}
 	for key, rrs := range want {
-		_, has := z.present(key.name, key.typ)
-		if !sameRecords(has, rrs) {
+		_, existing := z.existingRecords(key.name, key.typ)
+		if !sameRecords(existing, rrs) {
 			return dns.RcodeNXRrset
 		}
 	}
 	return dns.RcodeSuccess
 }
 
-// present returns whether a name has records, and those of one type.
-func (z *zoneIndex) present(name string, typ uint16) (used bool, rrs []dns.RR) {
-	n := z.node(name)
+// existingRecords returns whether name has any records, and its records of type typ. The fallback
+// of an empty set with the fixed policy counts as its records.
+func (z *zoneIndex) existingRecords(name string, typ uint16) (used bool, rrs []dns.RR) {
+	n := z.nodeByName(name)
 	if n == nil {
 		return false, nil
 	}
@@ -211,6 +236,7 @@ func (z *zoneIndex) present(name string, typ uint16) (used bool, rrs []dns.RR) {
 	return used, rrs
 }
 
+// sameRecords reports whether a and b contain the same records, ignoring order, class and TTL.
 func sameRecords(a, b []dns.RR) bool {
 	lacks := func(rrs, others []dns.RR) bool {
 		return slices.ContainsFunc(others, func(rr dns.RR) bool { return !containsData(rrs, rr) })
@@ -218,8 +244,8 @@ func sameRecords(a, b []dns.RR) bool {
 	return !lacks(a, b) && !lacks(b, a)
 }
 
-// containsData looks for a record with the same owner, type and data; class and TTL of an
-// update say something else.
+// containsData reports whether rrs has a record with the same owner, type and data as rr. It
+// ignores class and TTL, because they have a different meaning in an update.
 func containsData(rrs []dns.RR, rr dns.RR) bool {
 	return slices.ContainsFunc(rrs, func(o dns.RR) bool {
 		x, y := dns.Copy(o), dns.Copy(rr)
@@ -228,18 +254,32 @@ func containsData(rrs []dns.RR, rr dns.RR) bool {
 	})
 }
 
-// prescan refuses an update as a whole if a part of it makes no sense, RFC 2136 section 3.4.1.
-func (z *zoneIndex) prescan(rrs []dns.RR) int {
+// isWellFormedChange reports whether a record of the update section is a valid addition or
+// deletion. The class selects the operation (RFC 2136 section 2.5).
+func isWellFormedChange(header *dns.RR_Header) bool {
+	isDataType := !isMetaType(header.Rrtype)
+	switch header.Class {
+	case dns.ClassINET: // Add a record.
+		return isDataType && header.Rdlength > 0
+	case dns.ClassANY: // Delete one set, or all sets of a name.
+		isDeletableType := isDataType || header.Rrtype == dns.TypeANY
+		return header.Ttl == 0 && header.Rdlength == 0 && isDeletableType
+	case dns.ClassNONE: // Delete one record.
+		return header.Ttl == 0 && isDataType
+	}
+	return false
+}
+
+// prescanUpdate validates the update section before anything is applied (RFC 2136 section 3.4.1),
+// and returns the response code. One malformed record, or one outside the zone, rejects the whole
+// update.
+func (z *zoneIndex) prescanUpdate(rrs []dns.RR) int {
 	for _, rr := range rrs {
-		h := rr.Header()
-		odd := h.Rrtype == 0 || h.Rrtype == dns.TypeOPT || h.Rrtype >= 128 && h.Rrtype <= 255
-		switch {
-		case !within(fqdn(h.Name), z.apex):
+		header := rr.Header()
+		if !isWithin(fqdn(header.Name), z.apex) {
 			return dns.RcodeNotZone
-		case h.Class == dns.ClassINET && !odd && h.Rdlength > 0:
-		case h.Class == dns.ClassANY && h.Ttl == 0 && h.Rdlength == 0 && (!odd || h.Rrtype == dns.TypeANY):
-		case h.Class == dns.ClassNONE && h.Ttl == 0 && !odd:
-		default:
+		}
+		if !isWellFormedChange(header) {
 			return dns.RcodeFormatError
 		}
 	}

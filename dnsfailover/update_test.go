@@ -13,16 +13,16 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// updated packs an update and reads it again, as it comes from the wire: what makes a record
-// one of an update is only there then.
-func updated(t *testing.T, fill func(m *dns.Msg)) *dns.Msg {
+// buildUpdate builds an update with fill, encodes it, and parses it again. Some fields that
+// identify the operation of a record are set only in a message from the wire.
+func buildUpdate(t *testing.T, fill func(m *dns.Msg)) *dns.Msg {
 	t.Helper()
 	m := new(dns.Msg).SetUpdate("example.test.")
 	fill(m)
-	return unpack(t, pack(t, m))
+	return mustUnpack(t, mustPack(t, m))
 }
 
-func records(t *testing.T, texts ...string) (out []dns.RR) {
+func parseRRs(t *testing.T, texts ...string) (out []dns.RR) {
 	t.Helper()
 	for _, text := range texts {
 		out = append(out, must.Get(dns.NewRR(text))(t))
@@ -38,66 +38,147 @@ func TestPrerequisites(t *testing.T) {
 		want int
 	}{
 		{"none", func(*dns.Msg) {}, dns.RcodeSuccess},
-		{"name in use", func(m *dns.Msg) { m.NameUsed(records(t, "mail.example.test. A 0.0.0.0")) }, dns.RcodeSuccess},
-		{"name not in use", func(m *dns.Msg) { m.NameUsed(records(t, "nx.example.test. A 0.0.0.0")) }, dns.RcodeNameError},
-		{"an empty non-terminal is not in use", func(m *dns.Msg) { m.NameUsed(records(t, "deep.example.test. A 0.0.0.0")) }, dns.RcodeNameError},
-		{"name wanted free", func(m *dns.Msg) { m.NameNotUsed(records(t, "nx.example.test. A 0.0.0.0")) }, dns.RcodeSuccess},
-		{"name is taken", func(m *dns.Msg) { m.NameNotUsed(records(t, "MAIL.example.test. A 0.0.0.0")) }, dns.RcodeYXDomain},
-		{"set exists", func(m *dns.Msg) { m.RRsetUsed(records(t, "mail.example.test. A 0.0.0.0")) }, dns.RcodeSuccess},
-		{"set does not", func(m *dns.Msg) { m.RRsetUsed(records(t, "mail.example.test. MX 1 x.")) }, dns.RcodeNXRrset},
-		{"set wanted absent", func(m *dns.Msg) { m.RRsetNotUsed(records(t, "mail.example.test. MX 1 x.")) }, dns.RcodeSuccess},
-		{"set is there", func(m *dns.Msg) { m.RRsetNotUsed(records(t, "mail.example.test. A 0.0.0.0")) }, dns.RcodeYXRrset},
-		{"values", func(m *dns.Msg) { m.Used(records(t, "mail.example.test. 0 A 192.0.2.25")) }, dns.RcodeSuccess},
-		{"other values", func(m *dns.Msg) { m.Used(records(t, "mail.example.test. 0 A 192.0.2.26")) }, dns.RcodeNXRrset},
-		{"one value of two", func(m *dns.Msg) { m.Used(records(t, "example.test. 0 MX 10 mail.example.test.")) }, dns.RcodeNXRrset},
-		{"of a cluster", func(m *dns.Msg) { m.Used(records(t, "primary.pg.example.test. 0 A 10.0.0.1")) }, dns.RcodeSuccess},
-		{"another zone", func(m *dns.Msg) { m.NameUsed(records(t, "x.other.test. A 0.0.0.0")) }, dns.RcodeNotZone},
-		{"a TTL", func(m *dns.Msg) { m.Answer = records(t, "mail.example.test. 5 A 192.0.2.25") }, dns.RcodeFormatError},
+		{"name in use", func(m *dns.Msg) { m.NameUsed(parseRRs(t, "mail.example.test. A 0.0.0.0")) }, dns.RcodeSuccess},
+		{
+			"name not in use",
+			func(m *dns.Msg) { m.NameUsed(parseRRs(t, "nx.example.test. A 0.0.0.0")) },
+			dns.RcodeNameError,
+		},
+		{
+			"an empty non-terminal is not in use",
+			func(m *dns.Msg) { m.NameUsed(parseRRs(t, "deep.example.test. A 0.0.0.0")) },
+			dns.RcodeNameError,
+		},
+		{
+			"name wanted free",
+			func(m *dns.Msg) { m.NameNotUsed(parseRRs(t, "nx.example.test. A 0.0.0.0")) },
+			dns.RcodeSuccess,
+		},
+		{
+			"name is taken",
+			func(m *dns.Msg) { m.NameNotUsed(parseRRs(t, "MAIL.example.test. A 0.0.0.0")) },
+			dns.RcodeYXDomain,
+		},
+		{"set exists", func(m *dns.Msg) { m.RRsetUsed(parseRRs(t, "mail.example.test. A 0.0.0.0")) }, dns.RcodeSuccess},
+		{"set does not", func(m *dns.Msg) { m.RRsetUsed(parseRRs(t, "mail.example.test. MX 1 x.")) }, dns.RcodeNXRrset},
+		{
+			"set wanted absent",
+			func(m *dns.Msg) { m.RRsetNotUsed(parseRRs(t, "mail.example.test. MX 1 x.")) },
+			dns.RcodeSuccess,
+		},
+		{
+			"set is there",
+			func(m *dns.Msg) { m.RRsetNotUsed(parseRRs(t, "mail.example.test. A 0.0.0.0")) },
+			dns.RcodeYXRrset,
+		},
+		{"values", func(m *dns.Msg) { m.Used(parseRRs(t, "mail.example.test. 0 A 192.0.2.25")) }, dns.RcodeSuccess},
+		{
+			"other values",
+			func(m *dns.Msg) { m.Used(parseRRs(t, "mail.example.test. 0 A 192.0.2.26")) },
+			dns.RcodeNXRrset,
+		},
+		{
+			"one value of two",
+			func(m *dns.Msg) { m.Used(parseRRs(t, "example.test. 0 MX 10 mail.example.test.")) },
+			dns.RcodeNXRrset,
+		},
+		{
+			"of a cluster",
+			func(m *dns.Msg) { m.Used(parseRRs(t, "primary.pg.example.test. 0 A 10.0.0.1")) },
+			dns.RcodeSuccess,
+		},
+		{"another zone", func(m *dns.Msg) { m.NameUsed(parseRRs(t, "x.other.test. A 0.0.0.0")) }, dns.RcodeNotZone},
+		{
+			"a TTL",
+			func(m *dns.Msg) { m.Answer = parseRRs(t, "mail.example.test. 5 A 192.0.2.25") },
+			dns.RcodeFormatError,
+		},
 	} {
-		if got := z.prerequisites(updated(t, tt.fill).Answer); got != tt.want {
+		if got := z.checkPrerequisites(buildUpdate(t, tt.fill).Answer); got != tt.want {
 			t.Errorf("%s: %s, want %s", tt.name, dns.RcodeToString[got], dns.RcodeToString[tt.want])
 		}
 	}
 }
 
-func TestRewrite(t *testing.T) {
-	declared, faults := ParseRecords(recordZone(), "www A 192.0.2.1\nal CNAME www")
+func TestApplyUpdate(t *testing.T) {
+	declared, errs := ParseRecords(recordZone(), "www A 192.0.2.1\nal CNAME www")
 	written, more := ParseRecords(recordZone(), "_acme.www 60 TXT \"one\"\nh 60 A 192.0.2.7\nh 60 A 192.0.2.8")
-	if len(faults)+len(more) > 0 {
-		t.Fatal(faults, more)
+	if len(errs)+len(more) > 0 {
+		t.Fatal(errs, more)
 	}
 	before := FormatRecords("a.test", written)
 	for _, tt := range []struct {
 		name string
 		fill func(m *dns.Msg)
-		want string // the records, or the error after "!"
+		want string // want lists the records, or is "!" followed by the error.
 	}{
-		{"add to a set, with its TTL", func(m *dns.Msg) { m.Insert(records(t, "_acme.www.a.test. 30 TXT two")) }, `_acme.www 30 TXT "one"|_acme.www 30 TXT "two"|h 60 A 192.0.2.7|h 60 A 192.0.2.8`},
-		{"what is there", func(m *dns.Msg) { m.Insert(records(t, "H.a.test. 60 A 192.0.2.7", "www.a.test. 60 A 192.0.2.1")) }, before},
-		{"beside a declared one", func(m *dns.Msg) { m.Insert(records(t, "www.a.test. 60 A 192.0.2.2")) }, `_acme.www 60 TXT "one"|h 60 A 192.0.2.7|h 60 A 192.0.2.8|www 60 A 192.0.2.2`},
-		{"cname rules are kept silently", func(m *dns.Msg) { m.Insert(records(t, "h.a.test. 60 CNAME x.", "al.a.test. 60 A 192.0.2.1")) }, before},
-		{"a record", func(m *dns.Msg) { m.Remove(records(t, "h.a.test. A 192.0.2.7", "h.a.test. A 192.0.2.9")) }, `_acme.www 60 TXT "one"|h 60 A 192.0.2.8`},
-		{"a set", func(m *dns.Msg) { m.RemoveRRset(records(t, "h.a.test. A 0.0.0.0")) }, `_acme.www 60 TXT "one"`},
-		{"a name", func(m *dns.Msg) { m.RemoveName(records(t, "h.a.test. A 0.0.0.0", "nx.a.test. A 0.0.0.0")) }, `_acme.www 60 TXT "one"`},
+		{
+			"add to a set, with its TTL",
+			func(m *dns.Msg) { m.Insert(parseRRs(t, "_acme.www.a.test. 30 TXT two")) },
+			`_acme.www 30 TXT "one"|_acme.www 30 TXT "two"|h 60 A 192.0.2.7|h 60 A 192.0.2.8`,
+		},
+		{
+			"what is there",
+			func(m *dns.Msg) { m.Insert(parseRRs(t, "H.a.test. 60 A 192.0.2.7", "www.a.test. 60 A 192.0.2.1")) },
+			before,
+		},
+		{
+			"beside a declared one",
+			func(m *dns.Msg) { m.Insert(parseRRs(t, "www.a.test. 60 A 192.0.2.2")) },
+			`_acme.www 60 TXT "one"|h 60 A 192.0.2.7|h 60 A 192.0.2.8|www 60 A 192.0.2.2`,
+		},
+		{
+			"cname rules are kept silently",
+			func(m *dns.Msg) { m.Insert(parseRRs(t, "h.a.test. 60 CNAME x.", "al.a.test. 60 A 192.0.2.1")) },
+			before,
+		},
+		{
+			"a record",
+			func(m *dns.Msg) { m.Remove(parseRRs(t, "h.a.test. A 192.0.2.7", "h.a.test. A 192.0.2.9")) },
+			`_acme.www 60 TXT "one"|h 60 A 192.0.2.8`,
+		},
+		{"a set", func(m *dns.Msg) { m.RemoveRRset(parseRRs(t, "h.a.test. A 0.0.0.0")) }, `_acme.www 60 TXT "one"`},
+		{
+			"a name",
+			func(m *dns.Msg) { m.RemoveName(parseRRs(t, "h.a.test. A 0.0.0.0", "nx.a.test. A 0.0.0.0")) },
+			`_acme.www 60 TXT "one"`,
+		},
 		{"in their order", func(m *dns.Msg) {
-			m.RemoveName(records(t, "h.a.test. A 0.0.0.0"))
-			m.Insert(records(t, "h.a.test. 5 CNAME x.", "h.a.test. 5 CNAME y."))
+			m.RemoveName(parseRRs(t, "h.a.test. A 0.0.0.0"))
+			m.Insert(parseRRs(t, "h.a.test. 5 CNAME x.", "h.a.test. 5 CNAME y."))
 		}, `_acme.www 60 TXT "one"|h 5 CNAME y.`},
-		{"declared", func(m *dns.Msg) { m.RemoveName(records(t, "www.a.test. A 0.0.0.0")) }, "!defined in the configuration"},
-		{"declared, one value", func(m *dns.Msg) { m.Remove(records(t, "www.a.test. A 192.0.2.1")) }, "!defined in the configuration"},
-		{"SOA and NS stay", func(m *dns.Msg) { m.RemoveRRset(records(t, "a.test. NS x.", "a.test. SOA a. b. 1 2 3 4 5")) }, before},
-		{"new NS", func(m *dns.Msg) { m.Insert(records(t, "a.test. 5 NS x.")) }, "!generated from the zone configuration"},
+		{
+			"declared",
+			func(m *dns.Msg) { m.RemoveName(parseRRs(t, "www.a.test. A 0.0.0.0")) },
+			"!defined in the configuration",
+		},
+		{
+			"declared, one value",
+			func(m *dns.Msg) { m.Remove(parseRRs(t, "www.a.test. A 192.0.2.1")) },
+			"!defined in the configuration",
+		},
+		{
+			"SOA and NS stay",
+			func(m *dns.Msg) { m.RemoveRRset(parseRRs(t, "a.test. NS x.", "a.test. SOA a. b. 1 2 3 4 5")) },
+			before,
+		},
+		{
+			"new NS",
+			func(m *dns.Msg) { m.Insert(parseRRs(t, "a.test. 5 NS x.")) },
+			"!generated from the zone configuration",
+		},
 	} {
-		next, _, err := ApplyUpdate("a.test", declared, written, updated(t, tt.fill).Ns)
+		next, _, err := ApplyUpdate("a.test", declared, written, buildUpdate(t, tt.fill).Ns)
 		if msg, bad := strings.CutPrefix(tt.want, "!"); bad {
 			if !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), msg) {
 				t.Errorf("%s: %v", tt.name, err)
 			}
 			continue
 		}
-		again, faults := ParseRecords(recordZone(), strings.ReplaceAll(tt.want, "|", "\n"))
-		if got, want := FormatRecords("a.test", next), FormatRecords("a.test", again); err != nil || len(faults) > 0 || got != want {
-			t.Errorf("%s: %v %v\n%swant\n%s", tt.name, err, faults, got, want)
+		again, errs := ParseRecords(recordZone(), strings.ReplaceAll(tt.want, "|", "\n"))
+		if got, want := FormatRecords("a.test", next), FormatRecords("a.test", again); err != nil || len(errs) > 0 ||
+			got != want {
+			t.Errorf("%s: %v %v\n%swant\n%s", tt.name, err, errs, got, want)
 		}
 	}
 	if got := FormatRecords("a.test", written); got != before {
@@ -105,29 +186,30 @@ func TestRewrite(t *testing.T) {
 	}
 }
 
-func TestEachKeyHasABudgetOfUpdates(t *testing.T) {
+func TestUpdatesAreRateLimitedPerKey(t *testing.T) {
 	written, denied := map[string]int{}, 0
 	s := newServer(t, Config{Source: benchSource(t), OnDenied: func(_, _, _ string) { denied++ }, Updates: UpdateConfig{
 		Keys:  []TSIGKey{{Name: "wild.", Secret: transferSecret}, {Name: "calm.", Secret: transferSecret}},
 		Write: func(_ context.Context, c Update) (uint64, error) { written[c.KeyName]++; return 0, nil },
 	}})
-	s.pace.Rate, s.pace.Burst = 0.001, 2
-	s.publish(s.cfg.Source.View())
+	s.requestLimiter.Rate, s.requestLimiter.Burst = 0.001, 2
+	s.publishView(s.cfg.Source.View())
 	for _, key := range []string{"wild.", "wild.", "wild.", "calm."} {
-		msg, _, _ := dns.TsigGenerate(new(dns.Msg).SetUpdate("example.test.").SetTsig(key, dns.HmacSHA256, 300, time.Now().Unix()), transferSecret, "", false)
-		s.update(msg, netip.IPv6Loopback(), transportTCP)
+		update := new(dns.Msg).SetUpdate("example.test.").SetTsig(key, dns.HmacSHA256, 300, time.Now().Unix())
+		msg, _, _ := dns.TsigGenerate(update, transferSecret, "", false)
+		s.answerUpdate(msg, netip.IPv6Loopback(), transportTCP)
 	}
 	if written["wild."] != 2 || written["calm."] != 1 || denied != 1 {
 		t.Errorf("%v are written, %d refused", written, denied)
 	}
 }
 
-// The answer to an update, which waits for the log, comes from the address that was asked: clients
-// drop it from another one.
+// The asynchronous reply to an update comes from the address that was queried, because clients drop
+// replies from other addresses.
 func TestUpdateIsAnsweredFromTheAddressThatWasAsked(t *testing.T) {
 	for _, portable := range []bool{false, true} {
 		source := sourceOf(mustBuild(t, benchZones()))
-		at := start(t, Config{
+		at := startServer(t, Config{
 			Addrs: []string{"0.0.0.0:0"}, Source: source, PortableUDP: portable,
 			Updates: UpdateConfig{Write: func(context.Context, Update) (uint64, error) { return 0, nil }},
 		})[0]
@@ -135,7 +217,7 @@ func TestUpdateIsAnsweredFromTheAddressThatWasAsked(t *testing.T) {
 		asked := netip.AddrPortFrom(netip.MustParseAddr("127.0.0.2"), at.Port()).String()
 		var reply *dns.Msg
 		var err error
-		for range 10 { // datagrams may be lost
+		for range 10 { // Datagrams may be lost.
 			if reply, _, err = client.Exchange(new(dns.Msg).SetUpdate("example.test."), asked); err == nil {
 				break
 			}

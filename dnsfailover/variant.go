@@ -8,7 +8,8 @@ import (
 	"github.com/miekg/dns"
 )
 
-// variant is a Variant ready to be answered.
+// variant is a compiled Variant: the records that some clients of a pool get instead of the set's
+// records.
 type variant struct {
 	network   netip.Prefix
 	target    string
@@ -16,22 +17,24 @@ type variant struct {
 	rrs, sigs []dns.RR
 }
 
-// The size of a network that gets one weighted answer: what resolvers send of a client's
-// address at most (RFC 7871 section 11.1).
+// These are the prefix lengths of a client network that gets one weighted answer. They are the most
+// that resolvers send of a client's address (RFC 7871 section 11.1).
 const (
-	shareBits4 = 24
-	shareBits6 = 56
+	weightedPrefixBits4 = 24
+	weightedPrefixBits6 = 56
 )
 
-// pick returns the records of a set for one client, and how many bits of the client's
-// address they depend on.
-func (s *set) pick(client netip.Addr) (rrs, sigs []dns.RR, scope uint8) {
-	client = plain(client)
+// pickForClient returns the records and signatures for one client from a set that has variants. It
+// chooses by weight, or else by the longest network that contains the client, and falls back to the
+// set's own records. The result scope is how many bits of the client's address the choice depends
+// on.
+func (s *recordSet) pickForClient(client netip.Addr) (rrs, sigs []dns.RR, scope uint8) {
+	client = normalizeAddr(client)
 	if !client.IsValid() {
 		return s.rrs, s.sigs, 0
 	}
 	if s.variants[0].weight > 0 {
-		v, bits := s.share(client)
+		v, bits := s.pickWeighted(client)
 		return v.rrs, v.sigs, bits
 	}
 	rrs, sigs = s.rrs, s.sigs
@@ -41,17 +44,20 @@ func (s *set) pick(client netip.Addr) (rrs, sigs []dns.RR, scope uint8) {
 		if v.network.Addr().Is4() != client.Is4() {
 			continue
 		}
-		scope = max(scope, apart(v.network, client))
+		scope = max(scope, distinguishingBits(v.network, client))
 		if v.network.Contains(client) && v.network.Bits() > best {
-			best, rrs, sigs = v.network.Bits(), v.rrs, v.sigs
+			best = v.network.Bits()
+			rrs = v.rrs
+			sigs = v.sigs
 		}
 	}
 	return rrs, sigs, scope
 }
 
-// apart returns how many bits of an address tell whether it lies in a network: all of the
-// network's if it does, those up to the first that differs if not.
-func apart(n netip.Prefix, client netip.Addr) uint8 {
+// distinguishingBits returns how many leading bits of client determine whether it lies in network
+// n. That is the whole prefix length if it does, and otherwise the bits up to and including the
+// first that differs.
+func distinguishingBits(n netip.Prefix, client netip.Addr) uint8 {
 	x, y := n.Addr().AsSlice(), client.AsSlice()
 	for bit := range n.Bits() {
 		if (x[bit/8]^y[bit/8])&(0x80>>(bit%8)) != 0 {
@@ -61,13 +67,16 @@ func apart(n netip.Prefix, client netip.Addr) uint8 {
 	return uint8(n.Bits())
 }
 
-// share gives each network one target, in proportion to the weights: weighted rendezvous
-// hashing. When a target goes, only its own clients move, and all witnesses say the same. Names
-// alone are hashed, so that a client has one target for all types, whatever their TTL.
-func (s *set) share(client netip.Addr) (*variant, uint8) {
-	bits := shareBits4
+// pickWeighted returns the variant for the client's network, and the prefix length of that network.
+// It uses weighted rendezvous hashing, so networks are distributed in proportion to the weights,
+// and all witnesses agree. When a target disappears, only its own clients move.
+//
+// Only the network and the names of the pool and the target are hashed, so a client gets the same
+// target for all record types and TTLs.
+func (s *recordSet) pickWeighted(client netip.Addr) (*variant, uint8) {
+	bits := weightedPrefixBits4
 	if client.Is6() {
-		bits = shareBits6
+		bits = weightedPrefixBits6
 	}
 	network, err := client.Prefix(bits)
 	if err != nil {
@@ -79,10 +88,11 @@ func (s *set) share(client netip.Addr) (*variant, uint8) {
 		h := fnv.New64a()
 		_, _ = h.Write(network.Addr().AsSlice())
 		_, _ = h.Write([]byte(s.cluster + " " + v.target))
-		x := h.Sum64() // FNV mixes its last bytes badly: the finalizer of MurmurHash3
+		x := h.Sum64() // FNV mixes its last bytes poorly, so the finalizer of MurmurHash3 follows.
 		x = (x ^ x>>33) * 0xff51afd7ed558ccd
 		x = (x ^ x>>33) * 0xc4ceb9fe1a85ec53
 		x ^= x >> 33
+		// u is uniformly distributed in the open interval (0, 1).
 		u := (float64(x>>11) + 0.5) / (1 << 53)
 		if score := -math.Log(u) / float64(v.weight); score < least {
 			best, least = v, score

@@ -9,29 +9,30 @@ import (
 	"github.com/miekg/dns"
 )
 
-// Defaults for values that are left zero.
+// These defaults apply to settings that are zero. The TTLs are in seconds.
 const (
-	DefaultTTL         = 5                // seconds; records and SOA
-	DefaultNegativeTTL = 5                // seconds; SOA MINIMUM, RFC 2308
-	DefaultNSTTL       = 3600             // seconds; apex NS and the name servers' addresses
-	DefaultMaxStale    = 10 * time.Second // managed names
+	DefaultTTL         = 5                // DefaultTTL applies to records and to the SOA.
+	DefaultNegativeTTL = 5                // DefaultNegativeTTL is the SOA MINIMUM (RFC 2308).
+	DefaultNSTTL       = 3600             // DefaultNSTTL applies to the apex NS and name server addresses.
+	DefaultMaxStale    = 10 * time.Second // DefaultMaxStale applies to managed names.
 )
 
-// Policy says what to answer for a managed name when there is nothing good to
-// answer: no target is left, or the node has had no quorum contact for too long.
+// Policy selects the answer for a managed name (one that follows a cluster or a pool) when no
+// target is left, or when the witness has had no quorum contact for too long.
 type Policy string
 
-// The policies. The empty Policy means the default of the field that holds it.
+// These are the policies. The empty Policy selects the default of the field that holds it.
 const (
-	// PolicyNoData answers that the name exists and has no such record. Resolvers
-	// drop what they have cached: it is the only answer that withdraws a target.
+	// PolicyNoData answers that the name exists but has no such record. It is the only answer that
+	// withdraws a target, because it makes resolvers drop what they have cached.
 	PolicyNoData Policy = "nodata"
-	// PolicyServFail answers SERVFAIL: resolvers ask another name server.
+	// PolicyServFail answers SERVFAIL, which makes resolvers ask another name server.
 	PolicyServFail Policy = "servfail"
-	// PolicyDrop, for a node without quorum only, leaves a datagram unanswered, as a dead server would: forwarders
-	// hand a SERVFAIL on instead of asking the next server. Over TCP it is SERVFAIL, with the reason.
+	// PolicyDrop sends no reply over UDP, like a dead server. It is useful because forwarders pass
+	// a SERVFAIL on instead of asking the next server. Over TCP, the answer is SERVFAIL with the
+	// reason. It applies only to a witness without quorum contact.
 	PolicyDrop Policy = "drop"
-	// PolicyLastGood answers what was last true. A fenced target is left out even so.
+	// PolicyLastGood answers the last known values. A fenced (powered off) target is still omitted.
 	PolicyLastGood Policy = "last-good"
 	// PolicyFixed answers the fallback values of the record.
 	PolicyFixed Policy = "fixed"
@@ -39,12 +40,14 @@ const (
 	PolicyAll Policy = "all"
 )
 
-func (p Policy) known() bool {
+// isKnown reports whether p is valid for a cluster's role. That excludes PolicyAll, which only
+// pools support.
+func (p Policy) isKnown() bool {
 	return slices.Contains([]Policy{"", PolicyNoData, PolicyServFail, PolicyDrop, PolicyLastGood, PolicyFixed}, p)
 }
 
-// View is one immutable picture of what to answer, made from the state at one
-// log index. Nobody may change a View once a Source has returned it.
+// View is an immutable snapshot of the DNS data, built from the state at one Raft log index. It
+// must not be modified after a Source has returned it.
 type View struct {
 	Index uint64
 	Zones []Zone
@@ -52,17 +55,20 @@ type View struct {
 
 // Zone is one zone of a View. Names are fully qualified and lower case.
 type Zone struct {
-	Name        string
-	Serial      uint32 // SOA serial: from the log, the same on every node
+	Name string
+	// Serial is the SOA serial. It comes from the Raft log, so it is the same on every witness.
+	Serial      uint32
 	NS          []NameServer
-	Admin       string       // SOA RNAME, as a domain name
-	TTL         uint32       // seconds; of the SOA record
-	NegativeTTL uint32       // seconds; SOA MINIMUM
-	NSTTL       uint32       // seconds; of NS records and of the name servers' addresses
-	Records     []RRset      // static ones and those of pools; Sets has those of clusters too
-	Keys        []SigningKey // DNSSEC; none: the zone is not signed
-	SignedAt    time.Time    // signatures are valid from about then on; from the log, as Serial
-	roster
+	Admin       string // Admin is the SOA RNAME, as a domain name.
+	TTL         uint32 // TTL is the TTL of the SOA record, in seconds.
+	NegativeTTL uint32 // NegativeTTL is the SOA MINIMUM, in seconds.
+	NSTTL       uint32 // NSTTL is the TTL of NS records and name server addresses, in seconds.
+	// Records are the static sets and those of pools. RRsets also yields those of clusters.
+	Records []RRset
+	Keys    []SigningKey // Keys are the DNSSEC keys. A zone without keys is not signed.
+	// SignedAt is about when the signatures become valid. Like Serial, it comes from the Raft log.
+	SignedAt time.Time
+	clusterList
 }
 
 // NameServer is one name server of a zone. Addrs are published only when Name
@@ -72,46 +78,49 @@ type NameServer struct {
 	Addrs []netip.Addr
 }
 
-// RRset is all records of one name and type, static or computed from state.
+// RRset holds all records of one name and type. It is either static or computed from the state.
 type RRset struct {
-	Name   string // fully qualified in a View; relative to the zone, or "@", is allowed in a ZoneSpec
-	Type   uint16 // RFC 1035 TYPE number
-	TTL    uint32 // seconds
+	// Name is fully qualified in a View. In a ZoneSpec, it may also be relative to the zone, or
+	// "@".
+	Name   string
+	Type   uint16 // Type is the TYPE number of RFC 1035.
+	TTL    uint32 // TTL is in seconds.
 	Values []string
-	// rrs are the records of Values, if they have been read and checked already.
+	// rrs holds the parsed Values, if they have already been parsed and validated.
 	rrs []dns.RR
-	// Managed marks a set that follows the state of a cluster. The remaining
-	// fields have a meaning only for managed sets.
+	// Managed marks a set that follows the state of a cluster or a pool. The remaining fields apply
+	// only to managed sets.
 	Managed  bool
 	Epoch    uint64
 	Cluster  string
 	Role     string
-	Fallback []string // values for PolicyFixed
+	Fallback []string // Fallback holds the values for PolicyFixed.
 	Variants []Variant
-	// WhenEmpty applies when Values is empty: nodata (default), servfail, fixed.
+	// WhenEmpty applies when Values is empty. It is nodata (the default), servfail or fixed.
 	WhenEmpty Policy
-	// MaxStale is how long after the last quorum contact the values may still be
-	// answered; 0 means DefaultMaxStale.
+	// MaxStale is how long after the last quorum contact the values may still be answered. Zero
+	// selects DefaultMaxStale.
 	MaxStale time.Duration
-	// WhenStale applies after MaxStale: servfail (default), drop, nodata, last-good, fixed.
+	// WhenStale applies after MaxStale. It is servfail (the default), drop, nodata, last-good or
+	// fixed.
 	WhenStale Policy
 }
 
-// Source is where the server gets its views.
+// Source provides the server's views, and the age of its quorum contact.
 type Source interface {
-	// View returns the newest view, or nil while none is known; the server then
-	// answers SERVFAIL. It never blocks.
+	// View returns the newest view. It returns nil while there is none, and the server then answers
+	// SERVFAIL. It never blocks.
 	View() *View
-	// Changed returns a channel that is closed when a view newer than the newest
-	// one at the time of the call exists.
+	// Changed returns a channel that is closed as soon as there is a newer view than at the time of
+	// the call.
 	Changed() <-chan struct{}
-	// QuorumContactAge returns how long ago this node last had confirmed contact with a
-	// quorum; a very large value if it never had. It is called for each query.
+	// QuorumContactAge returns the time since this witness last confirmed contact with a quorum, or
+	// a very large value if it never has. It is called for each query.
 	QuorumContactAge() (age time.Duration)
 }
 
-// StaticSource is a Source whose view and contact age are set by hand: for
-// tests, demonstrations and zones without a cluster. The zero value has no view.
+// StaticSource is a Source whose view and contact age are set by the caller. It is for tests,
+// demonstrations and zones without a cluster. The zero value has no view.
 type StaticSource struct {
 	mu      sync.Mutex
 	view    *View
@@ -132,7 +141,7 @@ func (s *StaticSource) Set(v *View) {
 	}
 }
 
-// SetQuorumContactAge sets the age that Contact returns.
+// SetQuorumContactAge sets the age that QuorumContactAge returns.
 func (s *StaticSource) SetQuorumContactAge(age time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -9,19 +9,19 @@ import (
 	"github.com/miekg/dns"
 )
 
-// addrSet has addresses in their plain spelling.
+// addrSet is a set of addresses in the form that normalizeAddr returns.
 type addrSet map[netip.Addr]bool
 
 func (s addrSet) add(addrs []netip.Addr) {
 	for _, addr := range addrs {
-		s[plain(addr)] = true
+		s[normalizeAddr(addr)] = true
 	}
 }
 
-func (s addrSet) has(addr netip.Addr) bool { return s[plain(addr)] }
+func (s addrSet) has(addr netip.Addr) bool { return s[normalizeAddr(addr)] }
 
-// among returns those of addrs that are in the set; nil if none is.
-func (s addrSet) among(addrs []netip.Addr) addrSet {
+// intersectWith returns the set of those addrs that are in s, or nil if there are none.
+func (s addrSet) intersectWith(addrs []netip.Addr) addrSet {
 	if !slices.ContainsFunc(addrs, s.has) {
 		return nil
 	}
@@ -30,8 +30,8 @@ func (s addrSet) among(addrs []netip.Addr) addrSet {
 	return out
 }
 
-// differs returns the addresses that only one of two sets has.
-func (s addrSet) differs(other addrSet) (out []netip.Addr) {
+// symmetricDifference returns the addresses that are in exactly one of the two sets.
+func (s addrSet) symmetricDifference(other addrSet) (out []netip.Addr) {
 	for _, pair := range [][2]addrSet{{s, other}, {other, s}} {
 		for addr := range pair[0] {
 			if !pair[1][addr] {
@@ -42,18 +42,19 @@ func (s addrSet) differs(other addrSet) (out []netip.Addr) {
 	return out
 }
 
-// addrBits is a Bloom filter of one word: lists whose bits are apart in one of its halves have no address in common.
-func addrBits(addrs []netip.Addr) (bits uint64) {
+// addrFilter returns a 64-bit Bloom filter of addrs, in which each address sets one bit in each
+// half. Two lists have no address in common if their filters share no bit in one of the halves.
+func addrFilter(addrs []netip.Addr) (bits uint64) {
 	for _, addr := range addrs {
-		sum := crc32.ChecksumIEEE(plain(addr).AsSlice())
+		sum := crc32.ChecksumIEEE(normalizeAddr(addr).AsSlice())
 		bits |= 1<<(sum%32) | 1<<(32+sum>>27)
 	}
 	return bits
 }
 
-// fencedAddrs returns every address of every target that the cluster calls fenced.
+// fencedAddrs returns the addresses of the cluster's fenced targets, sorted and without duplicates.
 func (c *ClusterView) fencedAddrs() (out []netip.Addr) {
-	for t := range c.targets() {
+	for t := range c.allTargets() {
 		if t.Fenced {
 			out = append(out, t.Addrs...)
 		}
@@ -62,9 +63,11 @@ func (c *ClusterView) fencedAddrs() (out []netip.Addr) {
 	return slices.Compact(out)
 }
 
-// withhold removes fenced addresses from a zone that is not in use yet, whatever put them
-// there: a fallback, a static record, a name server, a host under a second name.
-func (z *Zone) withhold(fenced addrSet) {
+// withholdAddrs removes the addresses of fenced (powered off) hosts from the zone, whatever their
+// source: a fallback, a static record, a name server, or a second name of the host. This ensures
+// that DNS never sends a client to a fenced host. It modifies the zone, which must not be in use
+// yet.
+func (z *Zone) withholdAddrs(fenced addrSet) {
 	if len(fenced) == 0 {
 		return
 	}
@@ -82,12 +85,15 @@ func (z *Zone) withhold(fenced addrSet) {
 		}
 		rs.Variants = slices.DeleteFunc(rs.Variants, func(v Variant) bool { return len(v.Values) == 0 })
 		if len(rs.Values) == 0 && len(rs.Variants) > 0 {
-			rs.Values = rs.Variants[0].Values // a type that some get exists for all: or its absence could not be proven
+			// A type that some clients get must exist for all, because DNSSEC could not prove its
+			// absence.
+			rs.Values = rs.Variants[0].Values
 		}
 	}
 }
 
-// addZone adds all that withhold could take from a zone. It returns false if a value cannot be read.
+// addZone adds every address that withholdAddrs could remove from z. It returns false if a value
+// cannot be parsed.
 func (s addrSet) addZone(z *Zone) bool {
 	ok := true
 	for _, ns := range z.NS {
@@ -108,32 +114,41 @@ func (s addrSet) addZone(z *Zone) bool {
 	return ok
 }
 
-func hasAddrs(typ uint16) bool {
-	return typ == dns.TypeA || typ == dns.TypeAAAA || typ == dns.TypeSVCB || typ == dns.TypeHTTPS
+// canHoldAddrs reports whether records of this type can contain IP addresses, directly or as hints.
+func canHoldAddrs(typ uint16) bool {
+	switch typ {
+	case dns.TypeA, dns.TypeAAAA, dns.TypeSVCB, dns.TypeHTTPS:
+		return true
+	}
+	return false
 }
 
+// withoutAddrs returns those values, which have the type of rs, that certainly contain no fenced
+// address.
 func withoutAddrs(zone string, rs *RRset, values []string, fenced addrSet) []string {
-	if !hasAddrs(rs.Type) {
+	if !canHoldAddrs(rs.Type) {
 		return values
 	}
 	var kept []string
 	for _, v := range values {
-		if !namesAny(zone, rs, v, fenced) {
+		if !mayContainFenced(zone, rs, v, fenced) {
 			kept = append(kept, v)
 		}
 	}
 	return kept
 }
 
-// namesAny reports whether one value holds a fenced address.
-func namesAny(zone string, rs *RRset, value string, fenced addrSet) bool {
+// mayContainFenced reports whether a value contains a fenced address, or cannot be parsed.
+func mayContainFenced(zone string, rs *RRset, value string, fenced addrSet) bool {
 	addrs, err := addrsIn(zone, setKey{rs.Name, rs.Type}, value)
-	return err != nil || slices.ContainsFunc(addrs, fenced.has) // what cannot be read cannot be cleared
+	// An unparsable value cannot be shown to be safe.
+	return err != nil || slices.ContainsFunc(addrs, fenced.has)
 }
 
-// addrsIn returns the addresses in one value.
+// addrsIn returns the addresses in one value: the address of an A or AAAA record, or the address
+// hints of an SVCB or HTTPS record. It returns an error if such a value cannot be parsed.
 func addrsIn(zone string, key setKey, value string) (addrs []netip.Addr, err error) {
-	if !hasAddrs(key.typ) {
+	if !canHoldAddrs(key.typ) {
 		return nil, nil
 	}
 	if addr, err := netip.ParseAddr(value); err == nil {
@@ -167,7 +182,8 @@ func addrsIn(zone string, key setKey, value string) (addrs []netip.Addr, err err
 	return addrs, nil
 }
 
-// plain strips what makes two spellings of one address differ.
-func plain(addr netip.Addr) netip.Addr {
+// normalizeAddr removes the IPv4-in-IPv6 mapping and the IPv6 zone, so that two spellings of one
+// address compare equal.
+func normalizeAddr(addr netip.Addr) netip.Addr {
 	return addr.Unmap().WithZone("")
 }

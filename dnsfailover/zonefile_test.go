@@ -10,7 +10,7 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// TestWriteZoneRoundTrip reads the text back and compares it with what is served.
+// The exported zone file, when parsed again, contains exactly the records that are served.
 func TestWriteZoneRoundTrip(t *testing.T) {
 	c := benchCluster()
 	c.Members[0].Fenced = true
@@ -18,7 +18,7 @@ func TestWriteZoneRoundTrip(t *testing.T) {
 	var text strings.Builder
 	must.NoError(t, view.WriteZone(&text, "Example.TEST"))
 	want := make(map[string]bool)
-	for _, n := range mustCompile(t, view).zones["example.test."].names() {
+	for _, n := range mustCompile(t, view).zones["example.test."].nodesByName() {
 		for _, s := range n.sets {
 			for _, rr := range s.rrs {
 				want[rr.String()] = true
@@ -60,8 +60,11 @@ func TestWriteZoneUnknown(t *testing.T) {
 }
 
 func TestCompareNames(t *testing.T) {
-	// The example of RFC 4034 section 6.1.
-	ordered := []string{"example.", "a.example.", "yljkjljk.a.example.", "z.a.example.", "zabc.a.example.", "z.example.", "*.z.example."}
+	// These names are from the example in RFC 4034 section 6.1.
+	ordered := []string{
+		"example.", "a.example.", "yljkjljk.a.example.", "z.a.example.", "zabc.a.example.", "z.example.",
+		"*.z.example.",
+	}
 	for i := range ordered {
 		for j := range ordered {
 			got := compareNames(ordered[i], ordered[j])

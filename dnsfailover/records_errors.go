@@ -6,14 +6,18 @@ import (
 	"strings"
 )
 
-// misplacedPart matches how miekg/dns complains about a part of a record: type, part, what is there.
-var misplacedPart = regexp.MustCompile(`^bad (\S+) (.+): "(.*)"$`)
+// badFieldPattern matches the message of miekg/dns for an invalid field of a record. Its groups are
+// the record type, the field and the text that was found.
+var badFieldPattern = regexp.MustCompile(`^bad (\S+) (.+): "(.*)"$`)
 
-// worded says what the parser complains about in words for who has written the record: it has
-// no typed errors. What is not known here stays as it is.
-func worded(msg string) string {
-	if m := misplacedPart.FindStringSubmatch(msg); m != nil {
-		typ, part, got := m[1], m[2], m[3]
+// rewordParseError rewrites an error message of the miekg/dns zone parser for the author of the
+// record. It matches on the text, because the parser has no typed errors. An unknown message is
+// returned unchanged.
+func rewordParseError(msg string) string {
+	if m := badFieldPattern.FindStringSubmatch(msg); m != nil {
+		typ := m[1]
+		part := m[2]
+		got := m[3]
 		switch {
 		case typ == "owner" && part == "name":
 			return fmt.Sprintf("%q is not a valid domain name", got)
