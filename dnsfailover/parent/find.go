@@ -10,24 +10,28 @@ import (
 	"github.com/miekg/dns"
 )
 
-// find looks up every address of every name server of the parent zone.
-func (a *Client) find(ctx context.Context, zone string) ([]server, error) {
+// findParentServers looks up every address of every name server of the parent of zone. It returns
+// an error if a name server has no address, or if there are more than maxServers names or
+// addresses.
+func (a *Client) findParentServers(ctx context.Context, zone string) ([]server, error) {
 	resolvers, err := a.Resolvers()
 	if err != nil || len(resolvers) == 0 {
-		return nil, errors.Join(errors.New("this machine has no DNS resolver. List the name servers of the parent zone in `parent_servers` of the zone"), err)
+		return nil, errors.Join(errors.New("this machine has no DNS resolver. "+
+			"List the name servers of the parent zone in `parent_servers` of the zone"), err)
 	}
-	names, err := a.nameServers(ctx, resolvers, zone)
+	names, err := a.lookUpParentNS(ctx, resolvers, zone)
 	if err != nil {
 		return nil, err
 	}
 	if len(names) > maxServers {
-		return nil, fmt.Errorf("the parent zone has %d name servers, but the witnesses query at most %d. List the servers in `parent_servers` of the zone", len(names), maxServers)
+		return nil, fmt.Errorf("the parent zone has %d name servers, but the witnesses query at most %d. "+
+			"List the servers in `parent_servers` of the zone", len(names), maxServers)
 	}
 	var out []server
 	for _, name := range names {
-		known := len(out)
+		countBefore := len(out)
 		for _, typ := range []uint16{dns.TypeA, dns.TypeAAAA} {
-			reply, err := a.resolve(ctx, resolvers, name, typ)
+			reply, err := a.queryResolvers(ctx, resolvers, name, typ)
 			if err != nil {
 				return nil, err
 			}
@@ -40,31 +44,33 @@ func (a *Client) find(ctx context.Context, zone string) ([]server, error) {
 				}
 			}
 		}
-		if len(out) == known {
+		if len(out) == countBefore {
 			return nil, fmt.Errorf("name server %s has no address", name)
 		}
 	}
 	if len(out) > maxServers {
-		return nil, fmt.Errorf("the name servers of the parent zone have %d addresses. The witnesses query at most %d. "+
+		return nil, fmt.Errorf("the name servers of the parent zone have %d addresses. "+
+			"The witnesses query at most %d. "+
 			"List the servers in `parent_servers` of the zone", len(out), maxServers)
 	}
 	return out, nil
 }
 
-// nameServers returns those of the closest zone above another one: not every name is a zone.
-func (a *Client) nameServers(ctx context.Context, resolvers []string, zone string) ([]string, error) {
-	for above := zone; above != "."; {
-		next, end := dns.NextLabel(above, 0)
-		if above = above[next:]; end || above == "" {
-			above = "."
+// lookUpParentNS returns the sorted name servers of the closest zone above zone. It removes one
+// label at a time until it finds NS records, because not every name is the apex of a zone.
+func (a *Client) lookUpParentNS(ctx context.Context, resolvers []string, zone string) ([]string, error) {
+	for ancestor := zone; ancestor != "."; {
+		next, end := dns.NextLabel(ancestor, 0)
+		if ancestor = ancestor[next:]; end || ancestor == "" {
+			ancestor = "."
 		}
-		reply, err := a.resolve(ctx, resolvers, above, dns.TypeNS)
+		reply, err := a.queryResolvers(ctx, resolvers, ancestor, dns.TypeNS)
 		if err != nil {
 			return nil, err
 		}
 		var out []string
 		for _, rr := range reply.Answer {
-			if ns, ok := rr.(*dns.NS); ok && dns.CanonicalName(ns.Hdr.Name) == above {
+			if ns, ok := rr.(*dns.NS); ok && dns.CanonicalName(ns.Hdr.Name) == ancestor {
 				out = append(out, dns.CanonicalName(ns.Ns))
 			}
 		}
@@ -76,9 +82,10 @@ func (a *Client) nameServers(ctx context.Context, resolvers []string, zone strin
 	return nil, errors.New("the resolvers found no parent zone")
 }
 
-// resolve returns the answer of the first resolver that has one.
-func (a *Client) resolve(ctx context.Context, resolvers []string, name string, typ uint16) (*dns.Msg, error) {
-	var faults []error
+// queryResolvers sends a recursive query to each resolver in turn, and returns the first reply with
+// the code NOERROR or NXDOMAIN. If there is no such reply, it returns the errors of all resolvers.
+func (a *Client) queryResolvers(ctx context.Context, resolvers []string, name string, typ uint16) (*dns.Msg, error) {
+	var errs []error
 	for _, address := range resolvers {
 		reply, err := a.exchange(ctx, address, name, typ, true)
 		if err == nil && (reply.Rcode == dns.RcodeSuccess || reply.Rcode == dns.RcodeNameError) {
@@ -87,7 +94,8 @@ func (a *Client) resolve(ctx context.Context, resolvers []string, name string, t
 		if err == nil {
 			err = fmt.Errorf("the resolver returned %s", dns.RcodeToString[reply.Rcode])
 		}
-		faults = append(faults, fmt.Errorf("resolver %s cannot look up %s %s: %w", address, name, dns.TypeToString[typ], err))
+		errs = append(errs,
+			fmt.Errorf("resolver %s cannot look up %s %s: %w", address, name, dns.TypeToString[typ], err))
 	}
-	return nil, errors.Join(faults...)
+	return nil, errors.Join(errs...)
 }

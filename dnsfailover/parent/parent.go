@@ -1,8 +1,9 @@
-// Package parent asks the parent of a zone whether it names a new key, or none any more.
+// Package parent checks whether a parent zone has published or removed the DS records of a child
+// zone.
 //
-// A key may only go when the DS record of its successor stands in the parent zone, at every one
-// of its name servers (RFC 7583 section 3.3.2). The answers are looked at as they are, without
-// DNSSEC: they are compared to a key that is known.
+// A DNSSEC key may be retired only after every name server of the parent zone serves the DS record
+// of its successor (RFC 7583 section 3.3.2). The replies are not validated with DNSSEC. They are
+// compared with a key that is already known.
 package parent
 
 import (
@@ -21,27 +22,29 @@ import (
 	"github.com/quorate/quorate/internal/panics"
 )
 
-// Client finds name servers and asks them, over TCP.
+// Client finds the name servers of a parent zone and queries them over TCP.
 type Client struct {
-	// Resolvers returns the ip:port of resolvers that find the name servers of a parent zone.
+	// Resolvers returns the ip:port addresses of the recursive resolvers that are used to find the
+	// name servers of a parent zone.
 	Resolvers func() ([]string, error)
-	Dial      func(ctx context.Context, network, address string) (net.Conn, error)
+	// Dial opens a connection, like net.Dialer.DialContext.
+	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 }
 
-// Response is what all name servers of a parent zone say.
+// Response summarizes the replies of all name servers of a parent zone.
 type Response struct {
-	Servers []string      // each that was asked
-	TTL     time.Duration // the longest that a DS record was seen with, whatever it names
-	HasDS   bool          // at least one of them has a DS record, whatever it names
+	Servers []string      // Servers lists the queried servers by name.
+	TTL     time.Duration // TTL is the longest TTL of a DS record, for any key.
+	HasDS   bool          // HasDS is true if any server has a DS record, for any key.
 }
 
 const (
-	askTime = 5 * time.Second // for one question
-	// maxServers bounds what a parent zone can make us ask.
+	queryTimeout = 5 * time.Second // This limit applies to each query.
+	// maxServers limits the number of queries that a parent zone can cause.
 	maxServers = 64
 )
 
-// SystemResolvers returns the resolvers of this machine.
+// SystemResolvers returns the ip:port addresses of the resolvers in /etc/resolv.conf.
 func SystemResolvers() ([]string, error) {
 	conf, err := dns.ClientConfigFromFile("/etc/resolv.conf")
 	if err != nil {
@@ -54,47 +57,52 @@ func SystemResolvers() ([]string, error) {
 	return out, nil
 }
 
-// CheckDSPublished returns nil if every name server of the parent of a zone has a DS record that ours
-// accepts, and else why it does not know that. servers are their addresses, ip or ip:port; without
-// any they are looked up.
-func (a *Client) CheckDSPublished(ctx context.Context, zone string, servers []string, ours func(*dns.DS) bool) (Response, error) {
-	return a.all(ctx, zone, servers, func(reply *dns.Msg, records []*dns.DS) error {
+// CheckDSPublished returns a nil error if every name server of the parent of zone has a DS record
+// that matchesKey accepts. Otherwise the error describes each server that did not confirm this.
+// servers holds the addresses of the parent's name servers, as ip or ip:port. If servers is empty,
+// the addresses are looked up.
+func (a *Client) CheckDSPublished(
+	ctx context.Context, zone string, servers []string, matchesKey func(*dns.DS) bool,
+) (Response, error) {
+	return a.checkAllServers(ctx, zone, servers, func(reply *dns.Msg, records []*dns.DS) error {
 		switch {
 		case reply.Rcode != dns.RcodeSuccess:
 			return fmt.Errorf("the server returned %s", dns.RcodeToString[reply.Rcode])
 		case len(records) == 0:
 			return errors.New("the server has no DS record for the zone")
-		case !slices.ContainsFunc(records, ours):
-			return fmt.Errorf("the server has DS records only for other keys: %s", tags(records))
+		case !slices.ContainsFunc(records, matchesKey):
+			return fmt.Errorf("the server has DS records only for other keys: %s", formatKeyTags(records))
 		}
 		return nil
 	})
 }
 
-// CheckDSRemoved returns nil if every name server of the parent of a zone says that there is no DS record for
-// it, and else why it does not know that.
+// CheckDSRemoved returns a nil error if every name server of the parent of zone reports that zone
+// has no DS record. Otherwise the error describes each server that did not confirm this. servers
+// has the same meaning as in [Client.CheckDSPublished].
 func (a *Client) CheckDSRemoved(ctx context.Context, zone string, servers []string) (Response, error) {
-	return a.all(ctx, zone, servers, func(reply *dns.Msg, records []*dns.DS) error {
+	return a.checkAllServers(ctx, zone, servers, func(reply *dns.Msg, records []*dns.DS) error {
 		switch {
 		case len(records) > 0:
-			return fmt.Errorf("the server still has DS records: %s", tags(records))
+			return fmt.Errorf("the server still has DS records: %s", formatKeyTags(records))
 		case reply.Rcode != dns.RcodeSuccess && reply.Rcode != dns.RcodeNameError:
 			return fmt.Errorf("the server returned %s", dns.RcodeToString[reply.Rcode])
 		}
-		// A server of the zone itself has no DS record either. Who denies one for the parent zone shows
-		// the SOA record of that (RFC 2308 section 3).
-		above := func(rr dns.RR) bool {
-			name := dns.CanonicalName(rr.Header().Name)
-			return rr.Header().Rrtype == dns.TypeSOA && name != dns.CanonicalName(zone) && dns.IsSubDomain(name, dns.CanonicalName(zone))
+		// A name server of the child zone has no DS record either, so its denial proves nothing. A
+		// denial from the parent zone contains the SOA record of the parent (RFC 2308 section 3).
+		isParentSOA := func(rr dns.RR) bool {
+			owner := dns.CanonicalName(rr.Header().Name)
+			child := dns.CanonicalName(zone)
+			return rr.Header().Rrtype == dns.TypeSOA && owner != child && dns.IsSubDomain(owner, child)
 		}
-		if !slices.ContainsFunc(reply.Ns, above) {
+		if !slices.ContainsFunc(reply.Ns, isParentSOA) {
 			return errors.New("the server is not authoritative for the parent zone")
 		}
 		return nil
 	})
 }
 
-func tags(records []*dns.DS) string {
+func formatKeyTags(records []*dns.DS) string {
 	out := make([]string, len(records))
 	for i, ds := range records {
 		out[i] = fmt.Sprint(ds.KeyTag)
@@ -102,65 +110,81 @@ func tags(records []*dns.DS) string {
 	return strings.Join(out, ", ")
 }
 
-// verdict says why the reply of a server is not what is waited for; nil = it is.
-type verdict func(reply *dns.Msg, records []*dns.DS) error
+// replyCheck returns an error if the reply of a server, which contains the given DS records, is not
+// the expected one.
+type replyCheck func(reply *dns.Msg, records []*dns.DS) error
 
-// all asks every name server of the parent of a zone.
-func (a *Client) all(ctx context.Context, zone string, servers []string, judged verdict) (Response, error) {
+// checkAllServers queries all name servers of the parent of zone concurrently for the DS records of
+// zone, and applies check to each reply. If servers is empty, it looks the name servers up first.
+func (a *Client) checkAllServers(
+	ctx context.Context, zone string, servers []string, check replyCheck,
+) (Response, error) {
 	zone = dns.CanonicalName(zone)
-	asked := make([]server, len(servers))
+	targets := make([]server, len(servers))
 	for i, address := range servers {
 		if _, err := netip.ParseAddr(address); err == nil {
 			address = net.JoinHostPort(address, "53")
 		}
-		asked[i] = server{name: address, address: address}
+		targets[i] = server{name: address, address: address}
 	}
 	if len(servers) == 0 {
 		var err error
-		if asked, err = a.find(ctx, zone); err != nil {
+		if targets, err = a.findParentServers(ctx, zone); err != nil {
 			return Response{}, fmt.Errorf("cannot find the name servers of the parent zone of %s: %w", zone, err)
 		}
 	}
 	var wg panics.Group
-	for i := range asked {
-		wg.Go(func() { asked[i].ask(ctx, a, zone, judged) })
+	for i := range targets {
+		wg.Go(func() { targets[i].queryDS(ctx, a, zone, check) })
 	}
 	wg.Wait()
-	return judge(asked)
+	return summarizeResults(targets)
 }
 
-// server is one address of a name server, and what it says.
+// server holds one address of a name server and the result of the DS query to that address.
 type server struct {
 	name, address string
-	ttl           uint32
-	named         bool
-	err           error // nil = it says what is waited for
+	// ttl is the longest TTL of the DS records, in seconds.
+	ttl   uint32
+	hasDS bool
+	err   error // err is nil if the reply was the expected one.
 }
 
-func judge(asked []server) (Response, error) {
+// summarizeResults combines the results of the queried addresses into a Response, and joins their
+// errors.
+func summarizeResults(targets []server) (Response, error) {
 	var out Response
-	var faults []error
-	for _, s := range asked {
-		out.TTL, out.HasDS = max(out.TTL, time.Duration(s.ttl)*time.Second), out.HasDS || s.named
-		// Many machines have no IPv6: a server whose other address says yes is not asked by this one.
-		if noWay(s.err) && slices.ContainsFunc(asked, func(o server) bool { return o.name == s.name && o.err == nil }) {
+	var errs []error
+	for _, s := range targets {
+		out.TTL = max(out.TTL, time.Duration(s.ttl)*time.Second)
+		out.HasDS = out.HasDS || s.hasDS
+		// Many machines have no IPv6. An address without a route is therefore ignored if the same
+		// name server gave the expected reply at another address.
+		confirmsSameServer := func(other server) bool { return other.name == s.name && other.err == nil }
+		if isNoRouteError(s.err) && slices.ContainsFunc(targets, confirmsSameServer) {
 			continue
 		}
 		if s.err != nil {
-			faults = append(faults, fmt.Errorf("parent name server %s (%s): %w", s.name, s.address, s.err))
+			errs = append(errs, fmt.Errorf("parent name server %s (%s): %w", s.name, s.address, s.err))
 		}
 		out.Servers = append(out.Servers, s.name)
 	}
 	out.Servers = slices.Compact(out.Servers)
-	return out, errors.Join(faults...)
+	return out, errors.Join(errs...)
 }
 
-func noWay(err error) bool {
-	return errors.Is(err, syscall.ENETUNREACH) || errors.Is(err, syscall.EAFNOSUPPORT) || errors.Is(err, syscall.EADDRNOTAVAIL)
+// isNoRouteError reports whether err means that this machine has no route to an address, or cannot
+// use its address family.
+func isNoRouteError(err error) bool {
+	return errors.Is(err, syscall.ENETUNREACH) ||
+		errors.Is(err, syscall.EAFNOSUPPORT) ||
+		errors.Is(err, syscall.EADDRNOTAVAIL)
 }
 
-func (s *server) ask(ctx context.Context, a *Client, zone string, judged verdict) {
-	reply, err := a.exchange(ctx, s.address, zone, dns.TypeDS, false)
+// queryDS queries the server for the DS records of zone, applies check to the reply, and stores the
+// result in s. An answer or a denial counts only if it is authoritative.
+func (s *server) queryDS(ctx context.Context, client *Client, zone string, check replyCheck) {
+	reply, err := client.exchange(ctx, s.address, zone, dns.TypeDS, false)
 	switch {
 	case err != nil:
 		s.err = err
@@ -176,12 +200,13 @@ func (s *server) ask(ctx context.Context, a *Client, zone string, judged verdict
 			records = append(records, ds)
 		}
 	}
-	s.named, s.err = len(records) > 0, judged(reply, records)
+	s.hasDS = len(records) > 0
+	s.err = check(reply, records)
 }
 
-// exchange asks over TCP, which is harder to forge than UDP.
+// exchange sends one query and returns the reply. It uses TCP, which is harder to forge than UDP.
 func (a *Client) exchange(ctx context.Context, address, name string, typ uint16, recurse bool) (*dns.Msg, error) {
-	ctx, cancel := context.WithTimeout(ctx, askTime)
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	conn, err := a.Dial(ctx, "tcp", address)
 	if err != nil {
@@ -190,6 +215,7 @@ func (a *Client) exchange(ctx context.Context, address, name string, typ uint16,
 	defer func() { _ = conn.Close() }()
 	m := new(dns.Msg).SetQuestion(name, typ)
 	m.RecursionDesired = recurse
-	reply, _, err := (&dns.Client{Net: "tcp", Timeout: askTime}).ExchangeWithConnContext(ctx, m, &dns.Conn{Conn: conn})
+	reply, _, err := (&dns.Client{Net: "tcp", Timeout: queryTimeout}).ExchangeWithConnContext(ctx, m,
+		&dns.Conn{Conn: conn})
 	return reply, err
 }
