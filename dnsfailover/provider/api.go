@@ -2,7 +2,6 @@ package provider
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -13,89 +12,106 @@ import (
 	"time"
 )
 
-// api is the HTTP API of a provider.
+// api is a client for the HTTP API of a DNS provider.
 type api struct {
-	name   string // for errors
-	base   string // URL before the path
+	name   string // name identifies the provider in error messages.
+	base   string // Request paths are appended to this URL.
 	client *http.Client
-	secret string
-	sign   func(r *http.Request, body []byte) error // adds the credentials
-	// explain takes what went wrong out of the body of an answer. busy marks an answer that
-	// only means "later".
-	explain func(body []byte) (text string, busy bool)
+	// secret is redacted from error messages.
+	secret       string
+	authenticate func(r *http.Request, body []byte) error // It adds the credentials to r.
+	// parseError extracts the error message from the body of an error response. busy is true if the
+	// response only means that the client should retry later.
+	parseError func(body []byte) (text string, busy bool)
 }
 
-// errMissing is ErrRefused because what the request is about is not there.
-var errMissing = fmt.Errorf("%w (not found)", ErrRefused)
+// errNotFound is an ErrRefused that means that the target of the request does not exist.
+var errNotFound = fmt.Errorf("%w (not found)", ErrRefused)
 
 const (
-	maxAnswer = 8 << 20
-	// busyTime is how long a provider is left alone that does not say how long.
-	busyTime = 30 * time.Second
-	maxBusy  = time.Hour
+	maxResponseBytes = 8 << 20
+	// defaultRetryAfter is the delay before a retry if a busy provider sends no valid Retry-After
+	// header.
+	defaultRetryAfter = 30 * time.Second
+	maxRetryAfter     = time.Hour
 )
 
-// call sends a request and returns the body of a good answer.
-func (a *api) call(ctx context.Context, method, path string, body []byte) ([]byte, error) {
+// sendRequest sends an authenticated request, and returns the body of the response if its status is
+// 2xx. For any other status it returns the error from classifyErrorResponse.
+func (a *api) sendRequest(ctx context.Context, method, path string, body []byte) ([]byte, error) {
 	r, err := http.NewRequestWithContext(ctx, method, a.base+path, bytes.NewReader(body))
 	if err != nil {
-		return nil, a.failed("%v", err)
+		return nil, a.errorf("%v", err)
 	}
 	r.Header.Set("User-Agent", "quorate")
-	if err := a.sign(r, body); err != nil {
-		return nil, a.failed("%v", err)
+	if err := a.authenticate(r, body); err != nil {
+		return nil, a.errorf("%v", err)
 	}
-	answer, err := a.client.Do(r)
+	response, err := a.client.Do(r)
 	if err != nil {
-		return nil, a.failed("%v", err)
+		return nil, a.errorf("%v", err)
 	}
-	defer func() { _ = answer.Body.Close() }()
-	raw, err := io.ReadAll(io.LimitReader(answer.Body, maxAnswer))
+	defer func() { _ = response.Body.Close() }()
+	raw, err := io.ReadAll(io.LimitReader(response.Body, maxResponseBytes))
 	if err != nil {
-		return nil, a.failed("%v", err)
+		return nil, a.errorf("%v", err)
 	}
-	if answer.StatusCode/100 == 2 {
+	if response.StatusCode/100 == 2 {
 		return raw, nil
 	}
-	return nil, a.judge(answer, raw)
+	return nil, a.classifyErrorResponse(response, raw)
 }
 
-// failed makes an error that may stand in the log for ever: without the secret, and not too long.
-func (a *api) failed(format string, args ...any) error {
-	return fmt.Errorf("%s: %.300s", a.name, a.masked(fmt.Sprintf(format, args...)))
+// errorf formats an error that is safe to keep in the log permanently. It adds the name of the
+// provider, redacts the secret, and truncates the message to 300 characters.
+func (a *api) errorf(format string, args ...any) error {
+	return fmt.Errorf("%s: %.300s", a.name, a.redactSecret(fmt.Sprintf(format, args...)))
 }
 
-// masked takes the secret out of a text: some repeat what they were sent.
-func (a *api) masked(text string) string {
+// redactSecret replaces the secret in text with asterisks, because some providers echo the request
+// in their response.
+func (a *api) redactSecret(text string) string {
 	if a.secret == "" {
 		return text
 	}
 	return strings.ReplaceAll(text, a.secret, "********")
 }
 
-// judge makes an error of an answer that is no good one.
-func (a *api) judge(answer *http.Response, raw []byte) error {
-	text, busy := a.explain(raw)
-	text = strings.TrimSpace(answer.Status + " " + cmp.Or(text, strings.Join(strings.Fields(string(raw)), " ")))
-	switch code := answer.StatusCode; {
-	case busy || code == http.StatusTooManyRequests || code == http.StatusServiceUnavailable:
-		after := busyTime
-		if seconds, err := strconv.Atoi(answer.Header.Get("Retry-After")); err == nil && seconds >= 0 {
-			after = min(time.Duration(min(seconds, 1e6))*time.Second, maxBusy)
-		}
-		return &BusyError{RetryAfter: after, Text: a.failed("the provider is busy or rate-limiting requests, retrying in %s. Its response was: %s", after, text).Error()}
-	case code == http.StatusUnauthorized || code == http.StatusForbidden:
-		return a.failed("the provider rejected the credentials, or they lack permission for this request: %s", text)
-	case code == http.StatusNotFound:
-		return fmt.Errorf("%w by %w", errMissing, a.failed("%s", text))
-	case code/100 == 4:
-		return fmt.Errorf("%w by %w", ErrRefused, a.failed("%s", text))
+// classifyErrorResponse converts a response whose status is not 2xx into an error. It returns a
+// *BusyError if the provider is busy or limits the request rate. For other 4xx statuses, except
+// rejected credentials, the error wraps ErrRefused, which tells the caller that nothing was
+// changed.
+func (a *api) classifyErrorResponse(response *http.Response, raw []byte) error {
+	text, busy := a.parseError(raw)
+	if text == "" {
+		// The body is not in the provider's error format, so it is shown on a single line.
+		text = strings.Join(strings.Fields(string(raw)), " ")
 	}
-	return a.failed("the request failed with HTTP status %s", text)
+	text = strings.TrimSpace(response.Status + " " + text)
+	switch code := response.StatusCode; {
+	case busy || code == http.StatusTooManyRequests || code == http.StatusServiceUnavailable:
+		after := defaultRetryAfter
+		if seconds, err := strconv.Atoi(response.Header.Get("Retry-After")); err == nil && seconds >= 0 {
+			after = min(time.Duration(min(seconds, 1e6))*time.Second, maxRetryAfter)
+		}
+		return &BusyError{
+			RetryAfter: after,
+			Text: a.errorf("the provider is busy or rate-limiting requests, retrying in %s. Its response was: %s",
+				after, text).Error(),
+		}
+	case code == http.StatusUnauthorized || code == http.StatusForbidden:
+		return a.errorf("the provider rejected the credentials, or they lack permission for this request: %s", text)
+	case code == http.StatusNotFound:
+		return fmt.Errorf("%w by %w", errNotFound, a.errorf("%s", text))
+	case code/100 == 4:
+		return fmt.Errorf("%w by %w", ErrRefused, a.errorf("%s", text))
+	}
+	return a.errorf("the request failed with HTTP status %s", text)
 }
 
-// tokenIn signs a request in JSON by a header.
-func tokenIn(header, value string) func(*http.Request, []byte) error {
+// newHeaderAuthenticator returns a function for api.authenticate that sets the given credential
+// header and the JSON content type.
+func newHeaderAuthenticator(header, value string) func(*http.Request, []byte) error {
 	return func(r *http.Request, _ []byte) error {
 		r.Header.Set(header, value)
 		r.Header.Set("Content-Type", "application/json")
@@ -103,8 +119,9 @@ func tokenIn(header, value string) func(*http.Request, []byte) error {
 	}
 }
 
-// exchange is call with JSON in both directions; out may be nil.
-func (a *api) exchange(ctx context.Context, method, path string, in, out any) error {
+// exchangeJSON sends in as the JSON body of a request, and decodes the JSON response into out. Both
+// in and out may be nil.
+func (a *api) exchangeJSON(ctx context.Context, method, path string, in, out any) error {
 	var body []byte
 	if in != nil {
 		var err error
@@ -112,38 +129,42 @@ func (a *api) exchange(ctx context.Context, method, path string, in, out any) er
 			return err
 		}
 	}
-	raw, err := a.call(ctx, method, path, body)
+	raw, err := a.sendRequest(ctx, method, path, body)
 	if err != nil || out == nil {
 		return err
 	}
 	if err := json.Unmarshal(raw, out); err != nil {
-		return a.failed("cannot parse the response: %v", err)
+		return a.errorf("cannot parse the response: %v", err)
 	}
 	return nil
 }
 
-// bearer returns an API in JSON that takes the setting token, which is what, as a bearer token. explain is as in api.
-func (o *options) bearer(name, address, what string, explain func([]byte) (string, bool)) *api {
-	token := o.need("token", what)
-	a := o.api(name, o.may("url", address), token)
-	a.sign, a.explain = tokenIn("Authorization", "Bearer "+token), explain
+// newBearerAPI returns a client for a JSON API that takes the required setting "token" as a bearer
+// token. address is the default for the setting "url". tokenDescription tells the user which token
+// to supply if the setting is missing.
+func (o *options) newBearerAPI(name, address, tokenDescription string, parseError func([]byte) (string, bool)) *api {
+	token := o.takeRequired("token", tokenDescription)
+	a := o.newAPI(name, o.takeOptional("url", address), token)
+	a.authenticate = newHeaderAuthenticator("Authorization", "Bearer "+token)
+	a.parseError = parseError
 	return a
 }
 
-// textAt explains an answer in JSON by the texts at some paths, such as error.message.
-func textAt(paths ...string) func([]byte) (string, bool) {
+// newJSONErrorParser returns a function for api.parseError that joins the strings at the given
+// dotted paths, such as error.message, of a JSON body. The function never reports a busy provider.
+func newJSONErrorParser(paths ...string) func([]byte) (string, bool) {
 	return func(body []byte) (string, bool) {
-		var words []string
+		var texts []string
 		for _, path := range paths {
 			var value any
-			_ = json.Unmarshal(body, &value) // what is no JSON is shown as it is
+			_ = json.Unmarshal(body, &value) // The caller shows the raw body if it is not JSON.
 			for key := range strings.SplitSeq(path, ".") {
 				object, _ := value.(map[string]any)
 				value = object[key]
 			}
 			text, _ := value.(string)
-			words = append(words, text)
+			texts = append(texts, text)
 		}
-		return strings.TrimSpace(strings.Join(words, " ")), false
+		return strings.TrimSpace(strings.Join(texts, " ")), false
 	}
 }

@@ -13,28 +13,32 @@ import (
 	"github.com/libdns/libdns"
 )
 
-// cloudflare speaks the API of https://developers.cloudflare.com/api/resources/dns/.
+// cloudflare is the Provider for the Cloudflare API,
+// https://developers.cloudflare.com/api/resources/dns/.
 //
-// A change is one batch, which is one transaction there: records are taken away by their id, so
-// that it fails as a whole when another writer has replaced one of them.
+// Each change is sent as one batch, which Cloudflare executes as one transaction. The batch deletes
+// records by their ID, so it fails as a whole if another writer has replaced one of them.
 type cloudflare struct {
 	*api
-	zones   zoneIDs
+	zones zoneIDCache
+	// proxied is true if address records are written with Cloudflare's proxy turned on.
 	proxied bool
 }
 
 const (
-	cloudflareTTL  = time.Minute // the least of all plans but Enterprise
-	cloudflareAuto = 1           // the TTL of proxied records
-	maxPages       = 1000
+	cloudflareTTL     = time.Minute // This is the minimum of all plans except Enterprise.
+	cloudflareAutoTTL = 1           // Proxied records have this TTL, meaning "automatic".
+	// maxPages limits paginated listings.
+	maxPages = 1000
 )
 
 func openCloudflare(o *options) Provider {
-	p := &cloudflare{zones: zoneIDs{set: o.may("zone_id", ""), known: map[string]string{}}}
-	p.api = o.bearer("Cloudflare", "https://api.cloudflare.com/client/v4", "an API token with permission to edit the DNS records of the zone", explainCloudflare)
+	p := &cloudflare{zones: zoneIDCache{configured: o.takeOptional("zone_id", ""), byZone: map[string]string{}}}
+	p.api = o.newBearerAPI("Cloudflare", "https://api.cloudflare.com/client/v4",
+		"an API token with permission to edit the DNS records of the zone", parseCloudflareError)
 	var err error
-	if p.proxied, err = strconv.ParseBool(o.may("proxied", "false")); err != nil {
-		o.fault("proxied: must be true or false")
+	if p.proxied, err = strconv.ParseBool(o.takeOptional("proxied", "false")); err != nil {
+		o.addError("proxied: must be true or false")
 	}
 	return p
 }
@@ -48,7 +52,7 @@ type (
 		TTL     int    `json:"ttl,omitempty"`
 		Proxied bool   `json:"proxied,omitempty"`
 	}
-	cloudflareAnswer[T any] struct {
+	cloudflareResponse[T any] struct {
 		Result T `json:"result"`
 		Info   struct {
 			Pages int `json:"total_pages"`
@@ -56,16 +60,18 @@ type (
 	}
 )
 
-func explainCloudflare(body []byte) (string, bool) {
-	var answer struct {
+// parseCloudflareError returns the messages and codes in an error response, and adds a hint if the
+// TTL was rejected (code 9021). It never reports a busy provider.
+func parseCloudflareError(body []byte) (string, bool) {
+	var response struct {
 		Errors []struct {
 			Code    int    `json:"code"`
 			Message string `json:"message"`
 		} `json:"errors"`
 	}
-	_ = json.Unmarshal(body, &answer) // what is no JSON has no errors either, and is shown as it is
+	_ = json.Unmarshal(body, &response) // The caller shows the raw body if it is not JSON.
 	var out []string
-	for _, e := range answer.Errors {
+	for _, e := range response.Errors {
 		out = append(out, fmt.Sprintf("%s (%d)", e.Message, e.Code))
 		if e.Code == 9021 {
 			out = append(out, "Cloudflare requires a TTL of at least 60 s, or 30 s in Enterprise zones")
@@ -74,41 +80,45 @@ func explainCloudflare(body []byte) (string, bool) {
 	return strings.Join(out, "; "), false
 }
 
-func (p *cloudflare) find(ctx context.Context, name string) (string, error) {
-	var answer cloudflareAnswer[[]struct {
+// findZone returns the ID of the only zone with the given name that the API token can access.
+func (p *cloudflare) findZone(ctx context.Context, name string) (string, error) {
+	var response cloudflareResponse[[]struct {
 		ID   string `json:"id"`
 		Name string `json:"name"`
 	}]
-	if err := p.exchange(ctx, "GET", "/zones?name="+url.QueryEscape(name), nil, &answer); err != nil {
+	if err := p.exchangeJSON(ctx, "GET", "/zones?name="+url.QueryEscape(name), nil, &response); err != nil {
 		return "", err
 	}
-	if len(answer.Result) != 1 || answer.Result[0].Name != name {
-		return "", p.failed("the API token can access %d zones named %s instead of exactly one. "+
-			"Grant it the permissions Zone Read and DNS Write for the zone, or set `zone_id`", len(answer.Result), name)
+	if len(response.Result) != 1 || response.Result[0].Name != name {
+		return "", p.errorf("the API token can access %d zones named %s instead of exactly one. "+
+			"Grant it the permissions Zone Read and DNS Write for the zone, or set `zone_id`",
+			len(response.Result), name)
 	}
-	return answer.Result[0].ID, nil
+	return response.Result[0].ID, nil
 }
 
-// GetRecords implements Provider.
+// GetRecords implements Provider. Each address and TXT record carries its cloudflareRecord as
+// provider data, because ReplaceRecords needs the record ID.
 func (p *cloudflare) GetRecords(ctx context.Context, zone string, names ...string) ([]libdns.Record, error) {
-	id, err := p.zones.id(ctx, zone, p.find)
+	id, err := p.zones.lookUpID(ctx, zone, p.findZone)
 	if err != nil {
 		return nil, err
 	}
 	var out []libdns.Record
 	for _, name := range names {
 		for page := 1; ; page++ {
-			query := url.Values{"name": {absolute(name, zone)}, "per_page": {"100"}, "page": {strconv.Itoa(page)}}
-			var answer cloudflareAnswer[[]cloudflareRecord]
-			if err := p.exchange(ctx, "GET", "/zones/"+id+"/dns_records?"+query.Encode(), nil, &answer); err != nil {
+			query := url.Values{"name": {absoluteName(name, zone)}, "per_page": {"100"}, "page": {strconv.Itoa(page)}}
+			var response cloudflareResponse[[]cloudflareRecord]
+			path := "/zones/" + id + "/dns_records?" + query.Encode()
+			if err := p.exchangeJSON(ctx, "GET", path, nil, &response); err != nil {
 				return nil, err
 			}
-			for _, r := range answer.Result {
-				if relative(r.Name, zone) == name && wanted(r.Type) {
-					out = append(out, record(name, r.Type, r.Content, r.TTL, r))
+			for _, r := range response.Result {
+				if relativeName(r.Name, zone) == name && isManagedType(r.Type) {
+					out = append(out, parseRecord(name, r.Type, r.Content, r.TTL, r))
 				}
 			}
-			if page >= min(answer.Info.Pages, maxPages) {
+			if page >= min(response.Info.Pages, maxPages) {
 				break
 			}
 		}
@@ -116,9 +126,11 @@ func (p *cloudflare) GetRecords(ctx context.Context, zone string, names ...strin
 	return out, nil
 }
 
-// ReplaceRecords implements Provider.
+// ReplaceRecords implements Provider. It deletes old and creates next in one batch. It refuses to
+// replace a proxied record unless the setting "proxied" is true, because that would expose the
+// addresses.
 func (p *cloudflare) ReplaceRecords(ctx context.Context, zone string, old, next []libdns.Record) error {
-	id, err := p.zones.id(ctx, zone, p.find)
+	id, err := p.zones.lookUpID(ctx, zone, p.findZone)
 	if err != nil {
 		return err
 	}
@@ -127,29 +139,37 @@ func (p *cloudflare) ReplaceRecords(ctx context.Context, zone string, old, next 
 		Posts   []cloudflareRecord `json:"posts,omitempty"`
 	}
 	for _, r := range old {
-		known, ok := dataOf(r).(cloudflareRecord)
+		known, ok := getProviderData(r).(cloudflareRecord)
 		if !ok {
-			return p.failed("cannot replace record %s because its Cloudflare record ID is unknown", r.RR().Name)
+			return p.errorf("cannot replace record %s because its Cloudflare record ID is unknown", r.RR().Name)
 		}
 		if known.Proxied && !p.proxied {
-			return p.failed("%s is proxied by Cloudflare. Replacing it with a DNS-only record would expose its addresses. "+
-				"Set `proxied` to true for this provider, or turn off the proxy for the record in Cloudflare", known.Name)
+			return p.errorf("%s is proxied by Cloudflare. "+
+				"Replacing it with a DNS-only record would expose its addresses. "+
+				"Set `proxied` to true for this provider, or turn off the proxy for the record in Cloudflare",
+				known.Name)
 		}
 		batch.Deletes = append(batch.Deletes, cloudflareRecord{ID: known.ID})
 	}
 	for _, r := range next {
 		rr := r.RR()
-		post := cloudflareRecord{Type: rr.Type, Name: absolute(rr.Name, zone), Content: quoted(rr.Type, rr.Data), TTL: ttlOr(rr.TTL, cloudflareTTL)}
+		post := cloudflareRecord{
+			Type:    rr.Type,
+			Name:    absoluteName(rr.Name, zone),
+			Content: quoteIfTXT(rr.Type, rr.Data),
+			TTL:     ttlSeconds(rr.TTL, cloudflareTTL),
+		}
 		if p.proxied && slices.Contains([]string{"A", "AAAA"}, rr.Type) {
-			post.Proxied, post.TTL = true, cloudflareAuto
+			post.Proxied = true
+			post.TTL = cloudflareAutoTTL
 		}
 		batch.Posts = append(batch.Posts, post)
 	}
-	return p.exchange(ctx, "POST", "/zones/"+id+"/dns_records/batch", batch, nil)
+	return p.exchangeJSON(ctx, "POST", "/zones/"+id+"/dns_records/batch", batch, nil)
 }
 
-// dataOf returns what Find has put to a record.
-func dataOf(r libdns.Record) any {
+// getProviderData returns the provider data that GetRecords attached to a record, or nil.
+func getProviderData(r libdns.Record) any {
 	switch r := r.(type) {
 	case libdns.TXT:
 		return r.ProviderData

@@ -20,76 +20,94 @@ import (
 // Dial opens a connection, as net.Dialer.DialContext does.
 type Dial func(ctx context.Context, network, address string) (net.Conn, error)
 
-// drivers are all that there are.
+// drivers holds all supported DNS providers by driver name.
 var drivers = map[string]struct {
-	open func(*options) Provider
-	look time.Duration // see RecheckDelay
+	open         func(*options) Provider
+	recheckDelay time.Duration // See RecheckDelay.
 }{
 	"cloudflare": {open: openCloudflare},
-	"powerdns":   {open: openPowerDNS, look: time.Minute},
-	"rfc2136":    {open: openUpdates},
+	"powerdns":   {open: openPowerDNS, recheckDelay: time.Minute},
+	"rfc2136":    {open: openRFC2136},
 	"route53":    {open: openRoute53},
 }
 
-// RecheckDelay returns how long after a Write there should be another one of the same, for providers
-// that know no conditions: a writer that slept may have put back what was before. 0 = never.
-func RecheckDelay(driver string) time.Duration { return drivers[driver].look }
+// RecheckDelay returns how long after a [Target.Write] the caller should repeat the same write, or
+// 0 if that is not necessary. Providers without conditional writes need the repetition, because a
+// writer that was paused may have restored older records in the meantime.
+func RecheckDelay(driver string) time.Duration { return drivers[driver].recheckDelay }
 
-// Open makes a provider of its settings, and touches nothing. The error has every fault.
+// Open creates a provider from the name of its driver and its settings, without contacting the
+// provider. The error lists every invalid, missing or unknown setting.
 func Open(driver string, settings map[string]string, dial Dial) (Provider, error) {
 	found, known := drivers[driver]
 	if !known {
-		return nil, fmt.Errorf("unknown DNS provider driver %q. This witness supports %s", driver, strings.Join(slices.Sorted(maps.Keys(drivers)), ", "))
+		supported := strings.Join(slices.Sorted(maps.Keys(drivers)), ", ")
+		return nil, fmt.Errorf("unknown DNS provider driver %q. This witness supports %s", driver, supported)
 	}
 	o := &options{dial: dial, settings: maps.Clone(settings)}
 	p := found.open(o)
 	for _, name := range slices.Sorted(maps.Keys(o.settings)) {
-		o.fault("%s: unknown setting", name)
+		o.addError("%s: unknown setting", name)
 	}
-	return p, errors.Join(o.faults...)
+	return p, errors.Join(o.errs...)
 }
 
-// options are the settings of one provider. What was read is taken out.
+// options holds the settings of one provider while its driver reads them, and collects validation
+// errors. Reading a setting removes it, so the settings that remain are unknown to the driver.
 type options struct {
 	settings map[string]string
 	dial     Dial
-	faults   []error
+	errs     []error
 }
 
-func (o *options) fault(format string, args ...any) {
-	o.faults = append(o.faults, fmt.Errorf(format, args...))
+func (o *options) addError(format string, args ...any) {
+	o.errs = append(o.errs, fmt.Errorf(format, args...))
 }
 
-// need returns a setting that has to be there.
-func (o *options) need(name, what string) string {
-	value := o.may(name, "")
+// takeRequired removes a setting and returns its value. If the setting is missing or empty, it
+// records an error that contains description.
+func (o *options) takeRequired(name, description string) string {
+	value := o.takeOptional(name, "")
 	if value == "" {
-		o.fault("%s is missing. Set it to %s", name, what)
+		o.addError("%s is missing. Set it to %s", name, description)
 	}
 	return value
 }
 
-func (o *options) may(name, otherwise string) string {
+// takeOptional removes a setting and returns its value, or fallback if the setting is missing or
+// empty.
+func (o *options) takeOptional(name, fallback string) string {
 	value := o.settings[name]
 	delete(o.settings, name)
-	return cmp.Or(value, otherwise)
+	return cmp.Or(value, fallback)
 }
 
-// api returns what speaks to an API over HTTP. secret never gets into an error.
-func (o *options) api(name, address, secret string) *api {
+// newAPI returns a client for the HTTP API at address, which redacts secret from its errors. If the
+// setting "ca" is present, the client trusts only those certificates. An invalid address or CA is
+// recorded as a validation error.
+func (o *options) newAPI(name, address, secret string) *api {
 	config := &tls.Config{MinVersion: tls.VersionTLS12}
-	if pem := o.may("ca", ""); pem != "" {
+	if pem := o.takeOptional("ca", ""); pem != "" {
 		config.RootCAs = x509.NewCertPool()
 		if !config.RootCAs.AppendCertsFromPEM([]byte(pem)) {
-			o.fault("ca: no certificate found. Set it to the contents of a PEM file")
+			o.addError("ca: no certificate found. Set it to the contents of a PEM file")
 		}
 	}
-	switch u, err := url.Parse(address); {
+	switch {
 	case strings.Contains(address, "@"):
-		o.fault("url: must not contain a user name or password, because Quorate stores the URL unencrypted")
-	case err != nil || u.Host == "" || u.Scheme != "https" && u.Scheme != "http":
-		o.fault("url: %q is not a valid URL. Use a form such as https://dns.example:8081", address)
+		o.addError("url: must not contain a user name or password, because Quorate stores the URL unencrypted")
+	case !isHTTPURL(address):
+		o.addError("url: %q is not a valid URL. Use a form such as https://dns.example:8081", address)
 	}
 	client := httpclient.New(httpclient.Options{Dial: o.dial, TLS: config, KeepAlive: true})
 	return &api{name: name, base: strings.TrimSuffix(address, "/"), secret: secret, client: client}
+}
+
+// isHTTPURL reports whether address is a valid http or https URL with a host.
+func isHTTPURL(address string) bool {
+	u, err := url.Parse(address)
+	if err != nil || u.Host == "" {
+		return false
+	}
+	return u.Scheme == "https" || u.Scheme == "http"
 }

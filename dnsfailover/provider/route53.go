@@ -21,26 +21,28 @@ import (
 type route53 struct {
 	*api
 	sdk   *r53.Client
-	zones zoneIDs
+	zones zoneIDCache
 }
 
 const route53PageSize = 100
 
 func openRoute53(o *options) Provider {
 	credentials := aws.Credentials{
-		AccessKeyID:     o.need("access_key", "an AWS access key ID"),
-		SecretAccessKey: o.need("secret", "the AWS secret access key"),
+		AccessKeyID:     o.takeRequired("access_key", "an AWS access key ID"),
+		SecretAccessKey: o.takeRequired("secret", "the AWS secret access key"),
 	}
 	const defaultURL = "https://route53.amazonaws.com"
-	p := &route53{zones: zoneIDs{set: o.may("zone_id", ""), known: map[string]string{}}}
-	p.api = o.api("Route 53", o.may("url", defaultURL), credentials.SecretAccessKey)
-	p.explain = explainRoute53
+	p := &route53{zones: zoneIDCache{configured: o.takeOptional("zone_id", ""), byZone: map[string]string{}}}
+	p.api = o.newAPI("Route 53", o.takeOptional("url", defaultURL), credentials.SecretAccessKey)
+	p.parseError = parseRoute53Error
 	// These options are complete, so the SDK reads no AWS_ variables and no profile files.
 	options := r53.Options{
-		Region:      o.may("region", "us-east-1"),
-		Credentials: aws.CredentialsProviderFunc(func(context.Context) (aws.Credentials, error) { return credentials, nil }),
-		HTTPClient:  route53HTTP{p.api},
-		Retryer:     aws.NopRetryer{}, // The caller retries, after it has checked that it is still the leader.
+		Region: o.takeOptional("region", "us-east-1"),
+		Credentials: aws.CredentialsProviderFunc(func(context.Context) (aws.Credentials, error) {
+			return credentials, nil
+		}),
+		HTTPClient: route53HTTP{p.api},
+		Retryer:    aws.NopRetryer{}, // The caller retries, after it has checked that it is still the leader.
 	}
 	if p.base != defaultURL { // Otherwise the SDK chooses the endpoint for the region's partition.
 		options.BaseEndpoint = &p.base
@@ -49,7 +51,7 @@ func openRoute53(o *options) Provider {
 	return p
 }
 
-// route53HTTP sends the requests of the SDK. It classifies error responses in the same way as for
+// route53HTTP is the HTTP client of the SDK. It classifies error responses in the same way as for
 // the other providers, including those that come from a proxy and are not XML.
 type route53HTTP struct{ api *api }
 
@@ -61,23 +63,27 @@ func (h route53HTTP) Do(r *http.Request) (*http.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	response.Body = http.MaxBytesReader(nil, response.Body, maxAnswer)
+	response.Body = http.MaxBytesReader(nil, response.Body, maxResponseBytes)
 	if response.StatusCode/100 == 2 {
 		return response, nil
 	}
 	defer func() { _ = response.Body.Close() }()
 	body, _ := io.ReadAll(response.Body) // The status is enough if the body is incomplete.
-	return nil, responseError{h.api.judge(response, body)}
+	return nil, responseError{h.api.classifyErrorResponse(response, body)}
 }
 
-func (p *route53) translate(err error) error {
+// translateError converts an error of the SDK. It unwraps an error response that route53HTTP has
+// already classified, and redacts and truncates any other error.
+func (p *route53) translateError(err error) error {
 	if response, ok := errors.AsType[responseError](err); ok {
 		return response.error
 	}
-	return p.failed("%v", err)
+	return p.errorf("%v", err)
 }
 
-func explainRoute53(body []byte) (string, bool) {
+// parseRoute53Error returns the message in an XML error response, and whether the response means
+// that the client should retry later.
+func parseRoute53Error(body []byte) (string, bool) {
 	var response struct { // It is either an ErrorResponse or an InvalidChangeBatch.
 		Code     string   `xml:"Error>Code"`
 		Text     string   `xml:"Error>Message"`
@@ -85,7 +91,8 @@ func explainRoute53(body []byte) (string, bool) {
 	}
 	_ = xml.Unmarshal(body, &response) // The caller shows a body that is not XML unchanged.
 	busy := slices.Contains([]string{"Throttling", "ThrottlingException", "PriorRequestNotComplete"}, response.Code)
-	return strings.TrimSpace(strings.Join(append([]string{response.Code, response.Text}, response.Messages...), " ")), busy
+	return strings.TrimSpace(strings.Join(append([]string{response.Code, response.Text}, response.Messages...),
+		" ")), busy
 }
 
 // findZone returns the ID of the only public hosted zone with a name.
@@ -94,7 +101,7 @@ func (p *route53) findZone(ctx context.Context, name string) (string, error) {
 		DNSName: aws.String(name + "."), MaxItems: aws.Int32(route53PageSize),
 	})
 	if err != nil {
-		return "", p.translate(err)
+		return "", p.translateError(err)
 	}
 	var ids []string
 	for _, zone := range list.HostedZones { // The list continues with the names that sort after it.
@@ -104,7 +111,7 @@ func (p *route53) findZone(ctx context.Context, name string) (string, error) {
 		}
 	}
 	if len(ids) != 1 {
-		return "", p.failed("this AWS account has %d public hosted zones named %s instead of exactly one (IDs: %v). "+
+		return "", p.errorf("this AWS account has %d public hosted zones named %s instead of exactly one (IDs: %v). "+
 			"Set `zone_id` to the ID of the hosted zone", len(ids), name, ids)
 	}
 	return ids[0], nil
@@ -118,7 +125,7 @@ func (p *route53) listSets(ctx context.Context, zoneID, name string) (sets []typ
 	for range maxPages {
 		page, err := p.sdk.ListResourceRecordSets(ctx, query)
 		if err != nil {
-			return nil, p.translate(err)
+			return nil, p.translateError(err)
 		}
 		for _, set := range page.ResourceRecordSets {
 			if aws.ToString(set.Name) == name {
@@ -131,67 +138,74 @@ func (p *route53) listSets(ctx context.Context, zoneID, name string) (sets []typ
 		query.StartRecordType = page.NextRecordType
 		query.StartRecordIdentifier = page.NextRecordIdentifier
 	}
-	return nil, p.failed("%s has more than %d pages of record sets", name, maxPages)
+	return nil, p.errorf("%s has more than %d pages of record sets", name, maxPages)
 }
 
 // GetRecords implements Provider.
 func (p *route53) GetRecords(ctx context.Context, zone string, names ...string) ([]libdns.Record, error) {
-	id, err := p.zones.id(ctx, zone, p.findZone)
+	id, err := p.zones.lookUpID(ctx, zone, p.findZone)
 	if err != nil {
 		return nil, err
 	}
 	var out []libdns.Record
 	for _, name := range names {
-		sets, err := p.listSets(ctx, id, absolute(name, zone)+".")
+		sets, err := p.listSets(ctx, id, absoluteName(name, zone)+".")
 		if err != nil {
 			return nil, err
 		}
 		for _, set := range sets {
-			if !wanted(string(set.Type)) {
+			if !isManagedType(string(set.Type)) {
 				continue
 			}
 			if set.SetIdentifier != nil || set.AliasTarget != nil {
-				return nil, p.failed("cannot replace %s %s because it has a routing policy or is an alias. Delete the record in Route 53",
+				return nil, p.errorf("cannot replace %s %s because it has a routing policy or is an alias. "+
+					"Delete the record in Route 53",
 					*set.Name, set.Type)
 			}
 			for _, r := range set.ResourceRecords {
-				out = append(out, record(name, string(set.Type), aws.ToString(r.Value), int(aws.ToInt64(set.TTL)), nil))
+				ttl := int(aws.ToInt64(set.TTL))
+				out = append(out, parseRecord(name, string(set.Type), aws.ToString(r.Value), ttl, nil))
 			}
 		}
 	}
 	return out, nil
 }
 
-// ReplaceRecords implements Provider.
+// ReplaceRecords implements Provider. It deletes old and creates next in one change batch, which
+// fails as a whole if another writer has changed the old records.
 func (p *route53) ReplaceRecords(ctx context.Context, zone string, old, next []libdns.Record) error {
-	id, err := p.zones.id(ctx, zone, p.findZone)
+	id, err := p.zones.lookUpID(ctx, zone, p.findZone)
 	if err != nil {
 		return err
 	}
 	changes := slices.Concat(
 		route53Changes(types.ChangeActionDelete, zone, old, 0), // A deletion must state the current TTL.
-		route53Changes(types.ChangeActionCreate, zone, next, usualTTL),
+		route53Changes(types.ChangeActionCreate, zone, next, defaultTTL),
 	)
 	_, err = p.sdk.ChangeResourceRecordSets(ctx, &r53.ChangeResourceRecordSetsInput{
 		HostedZoneId: &id, ChangeBatch: &types.ChangeBatch{Changes: changes},
 	})
 	if err != nil {
-		return p.translate(err)
+		return p.translateError(err)
 	}
 	return nil
 }
 
+// route53Changes returns one change with the given action for each record set in records. A set
+// whose TTL is 0 gets fallbackTTL.
 func route53Changes(
-	action types.ChangeAction, zone string, records []libdns.Record, defaultTTL time.Duration,
+	action types.ChangeAction, zone string, records []libdns.Record, fallbackTTL time.Duration,
 ) (changes []types.Change) {
-	for _, s := range setsOf(records) {
+	for _, s := range groupIntoRRsets(records) {
 		set := &types.ResourceRecordSet{
-			Name: aws.String(absolute(s.name, zone) + "."),
+			Name: aws.String(absoluteName(s.name, zone) + "."),
 			Type: types.RRType(s.typ),
-			TTL:  aws.Int64(int64(ttlOr(s.ttl, defaultTTL))),
+			TTL:  aws.Int64(int64(ttlSeconds(s.ttl, fallbackTTL))),
 		}
 		for _, value := range s.values {
-			set.ResourceRecords = append(set.ResourceRecords, types.ResourceRecord{Value: aws.String(quoted(s.typ, value))})
+			set.ResourceRecords = append(set.ResourceRecords, types.ResourceRecord{
+				Value: aws.String(quoteIfTXT(s.typ, value)),
+			})
 		}
 		changes = append(changes, types.Change{Action: action, ResourceRecordSet: set})
 	}

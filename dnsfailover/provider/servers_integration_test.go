@@ -32,27 +32,44 @@ webserver-port=%s
 	p := mustOpen(t, "powerdns", map[string]string{"url": "http://127.0.0.1:" + api, "token": secret})
 	pdns := p.(*powerDNS)
 	lab.Wait(t, time.Minute, "PowerDNS", func(context.Context) error {
-		return pdns.exchange(t.Context(), "POST", "/api/v1/servers/localhost/zones", map[string]any{"name": "corp.example.", "kind": "Native", "nameservers": []string{"ns.corp.example."}}, nil)
+		return pdns.exchangeJSON(t.Context(), "POST", "/api/v1/servers/localhost/zones",
+			map[string]any{"name": "corp.example.", "kind": "Native", "nameservers": []string{"ns.corp.example."}}, nil)
 	})
-	must.NoError(t, pdns.exchange(t.Context(), "PATCH", pdns.path("corp.example"), powerZone{[]powerSet{
-		{Name: "db.corp.example.", Type: "A", TTL: 300, Change: "REPLACE", Records: []powerRecord{{Content: "203.0.113.1"}}},
-		{Name: "db.corp.example.", Type: "MX", TTL: 300, Change: "REPLACE", Records: []powerRecord{{Content: "10 mail.corp.example."}}},
+	must.NoError(t, pdns.exchangeJSON(t.Context(), "PATCH", pdns.zonePath("corp.example"), powerDNSZone{[]powerDNSRRset{
+		{
+			Name:    "db.corp.example.",
+			Type:    "A",
+			TTL:     300,
+			Change:  "REPLACE",
+			Records: []powerDNSRecord{{Content: "203.0.113.1"}},
+		},
+		{
+			Name:    "db.corp.example.",
+			Type:    "MX",
+			TTL:     300,
+			Change:  "REPLACE",
+			Records: []powerDNSRecord{{Content: "10 mail.corp.example."}},
+		},
 	}}, nil))
-	conform(t, p, false, found(t, p))
+	runConformanceTest(t, p, false, newAddressLister(t, p))
 	wrong := mustOpen(t, "powerdns", map[string]string{"url": "http://127.0.0.1:" + api, "token": "wrong"})
-	if _, err := wrong.GetRecords(t.Context(), "corp.example", "db"); err == nil || !strings.Contains(err.Error(), http.StatusText(http.StatusUnauthorized)) {
+	_, err := wrong.GetRecords(t.Context(), "corp.example", "db")
+	if err == nil || !strings.Contains(err.Error(), http.StatusText(http.StatusUnauthorized)) {
 		t.Errorf("with a wrong key: %v", err)
 	}
-	if _, err := p.GetRecords(t.Context(), "other.example", "db"); err == nil || !strings.Contains(err.Error(), "PowerDNS: ") {
+	if _, err := p.GetRecords(t.Context(), "other.example", "db"); err == nil ||
+		!strings.Contains(err.Error(), "PowerDNS: ") {
 		t.Errorf("a zone that is not there: %v", err)
 	}
-	// What its DNS side answers is what the API said.
-	if out, err := exec.Command("dig", "+short", "+time=5", "@127.0.0.1", "-p", strconv.Itoa(port), "db.corp.example", "A").Output(); err != nil || !slices.Equal(strings.Fields(string(out)), found(t, p)()) {
+	// The DNS answers of the server must match the records in its API.
+	dig := exec.Command("dig", "+short", "+time=5", "@127.0.0.1", "-p", strconv.Itoa(port), "db.corp.example", "A")
+	out, err := dig.Output()
+	if err != nil || !slices.Equal(strings.Fields(string(out)), newAddressLister(t, p)()) {
 		t.Errorf("dig: %s %v", out, err)
 	}
 }
 
-// TestKnot writes to a real Knot by RFC 2136.
+// TestKnot writes to a real Knot server with dynamic updates (RFC 2136).
 func TestKnot(t *testing.T) {
 	port := ports.Port(t)
 	lab.StartKnot(t, port, fmt.Sprintf(`key:
@@ -71,9 +88,17 @@ zone:
     journal-content: all
     zonefile-load: difference-no-serial
 `, secret), lab.Files{
-		"zone": "corp.example. 60 SOA ns hostmaster 1 60 60 600 60\ncorp.example. 60 NS ns\nns 60 A 127.0.0.1\ndb 60 A 203.0.113.1\ndb 60 MX 10 mail\n",
+		"zone": "corp.example. 60 SOA ns hostmaster 1 60 60 600 60\ncorp.example. 60 NS ns\nns 60 A 127.0.0.1\n" +
+			"db 60 A 203.0.113.1\ndb 60 MX 10 mail\n",
 	})
-	p := mustOpen(t, "rfc2136", map[string]string{"server": fmt.Sprint("127.0.0.1:", port), "key": "k", "secret": secret})
-	lab.Wait(t, time.Minute, "Knot", func(context.Context) error { _, err := p.GetRecords(t.Context(), "corp.example", "db"); return err })
-	conform(t, p, true, found(t, p))
+	p := mustOpen(t, "rfc2136", map[string]string{
+		"server": fmt.Sprint("127.0.0.1:", port),
+		"key":    "k",
+		"secret": secret,
+	})
+	lab.Wait(t, time.Minute, "Knot", func(context.Context) error {
+		_, err := p.GetRecords(t.Context(), "corp.example", "db")
+		return err
+	})
+	runConformanceTest(t, p, true, newAddressLister(t, p))
 }

@@ -8,10 +8,13 @@ import (
 	"github.com/miekg/dns"
 )
 
-// What is wrong with a key has to be told: "bad authentication" is said of all of it.
-func TestUpdateSaysWhatIsWrongWithTheKey(t *testing.T) {
+// TestUpdateExplainsTSIGErrors checks that each TSIG error gets its own message. The DNS client
+// reports "bad authentication" for all of them.
+func TestUpdateExplainsTSIGErrors(t *testing.T) {
 	for code, want := range map[uint16]string{
-		dns.RcodeBadKey: "does not know the TSIG key k.test.", dns.RcodeBadSig: "a different secret", dns.RcodeBadTime: "the clocks of the name server",
+		dns.RcodeBadKey:  "does not know the TSIG key k.test.",
+		dns.RcodeBadSig:  "a different secret",
+		dns.RcodeBadTime: "the clocks of the name server",
 	} {
 		server := &dns.Server{Addr: "127.0.0.1:0", Net: "tcp"}
 		ready, ended := make(chan struct{}), make(chan error, 1)
@@ -19,14 +22,22 @@ func TestUpdateSaysWhatIsWrongWithTheKey(t *testing.T) {
 		server.Handler = dns.HandlerFunc(func(w dns.ResponseWriter, m *dns.Msg) {
 			reply := new(dns.Msg).SetRcode(m, dns.RcodeNotAuth)
 			reply.Extra = []dns.RR{&dns.TSIG{
-				Hdr: dns.RR_Header{Name: "k.test.", Rrtype: dns.TypeTSIG, Class: dns.ClassANY}, Algorithm: dns.HmacSHA256,
-				TimeSigned: uint64(time.Now().Unix()), Fudge: 300, OrigId: m.Id, Error: code,
+				Hdr:        dns.RR_Header{Name: "k.test.", Rrtype: dns.TypeTSIG, Class: dns.ClassANY},
+				Algorithm:  dns.HmacSHA256,
+				TimeSigned: uint64(time.Now().Unix()),
+				Fudge:      300,
+				OrigId:     m.Id,
+				Error:      code,
 			}}
 			_ = w.WriteMsg(reply)
 		})
 		go func() { ended <- server.ListenAndServe() }()
 		<-ready
-		p := mustOpen(t, "rfc2136", map[string]string{"server": server.Listener.Addr().String(), "key": "k.test", "secret": "c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0"})
+		p := mustOpen(t, "rfc2136", map[string]string{
+			"server": server.Listener.Addr().String(),
+			"key":    "k.test",
+			"secret": "c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0",
+		})
 		if _, err := p.GetRecords(t.Context(), "corp.test", "db"); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", dns.RcodeToString[int(code)], err)
 		}
