@@ -1,5 +1,6 @@
-// Package schema embeds the JSON Schemas of the configuration files for `witnessctl config schema`. It is in
-// this directory because Go cannot embed files from another one. The tests in test/configref generate the schemas.
+// Package schema embeds the JSON Schemas of the configuration files for `witnessctl config schema`.
+// It is in this directory because Go cannot embed files from another one. The tests in
+// test/configref generate the schemas.
 package schema
 
 import "embed"
