@@ -20,7 +20,8 @@ func main() {
 	servers := flag.String("server", os.Getenv("QUORATE_SERVER"), "comma-separated URLs of the witnesses")
 	ca := flag.String("ca", "", "PEM file with the CA of the witnesses")
 	host := flag.String("host", "", "host to power off")
-	requester := flag.String("requester", "", "host that requests the power-off, if a service account sends the request for that host")
+	requester := flag.String("requester", "",
+		"host that requests the power-off, if a service account sends the request for that host")
 	flag.Parse()
 	if *servers == "" || *host == "" {
 		log.Fatal("-server and -host are required")
