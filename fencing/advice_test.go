@@ -18,13 +18,19 @@ func TestAdviceFitsTheFailure(t *testing.T) {
 		readErr func(since time.Duration) error
 		want    string
 	}{
-		"no answer at all":         {func(time.Duration) error { return noRoute }, unreachable},
-		"silent after the command": {func(since time.Duration) error { return failIf(since >= 0, noRoute) }, unreachable},
-		"wrong password":           {func(time.Duration) error { return fmt.Errorf("%w: 401", fencing.ErrPermanent) }, settings},
-		"command without effect":   {func(time.Duration) error { return nil }, check},
+		"no answer at all": {func(time.Duration) error { return noRoute }, unreachable},
+		"silent after the command": {
+			func(since time.Duration) error { return failIf(since >= 0, noRoute) },
+			unreachable,
+		},
+		"wrong password": {
+			func(time.Duration) error { return fmt.Errorf("%w: 401", fencing.ErrPermanent) },
+			settings,
+		},
+		"command without effect": {func(time.Duration) error { return nil }, check},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := fence(t, fencing.Level{&machine{state: always(fencing.PowerOn), readErr: c.readErr}})
+			r := powerOff(t, fencing.Level{&scriptedDevice{state: constantState(fencing.PowerOn), readErr: c.readErr}})
 			for _, advice := range []string{unreachable, settings, check} {
 				if strings.Contains(r.Reason, advice) != (advice == c.want) {
 					t.Errorf("want only the advice %q: %s", c.want, r.Reason)

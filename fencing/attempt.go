@@ -10,258 +10,318 @@ import (
 	"github.com/quorate/quorate/internal/retry"
 )
 
-// Limits of one attempt.
+// These constants limit one attempt.
 const (
-	contactTries = 3  // a BMC that refuses connections may be restarting; one that stays away must not hold up the next level
-	maxCommands  = 10 // spread by Retry and Resend; a BMC that just switched off may refuse to switch on for seconds
-	maxHushed    = 2  // commands that made the device silent instead of being answered; off after the last one only has to last
+	// contactTries is how often the first contact is tried. A BMC that refuses connections may be
+	// restarting, but one that stays unreachable must not delay the next fencing level.
+	contactTries = 3
+	// maxCommands is the most commands that one attempt sends, spaced by RetryInterval and
+	// ResendInterval. A BMC that has just powered off may refuse to power on for several seconds.
+	maxCommands = 10
+	// maxStalls is how many unanswered commands may each leave the device unresponsive. After that,
+	// a device that reads Off gets no further command, and Off must last for Timing.Linger instead.
+	maxStalls = 2
 )
 
-// attempt brings one device to one state and proves it.
+// attempt brings one device to one power state and confirms that state by reading it back. The
+// rules that decide when the readings confirm the state are in confirm.go.
 type attempt struct {
-	dev   Device
-	t     Timing
-	want  PowerState
-	limit time.Duration // for the whole attempt, without Linger
-	log   *DeviceEvidence
-	begin func() error // Host.BeforeCommand; nil once it has agreed
+	dev      Device
+	timing   Timing
+	want     PowerState
+	limit    time.Duration // limit bounds the whole attempt, not counting Timing.Linger.
+	evidence *DeviceEvidence
+	// beforeCommand is Host.BeforeCommand. It is set to nil once it has succeeded.
+	beforeCommand func() error
+	// history contains the caller's earlier observations. It is valid while every reading is Off.
+	history History
 
-	history History // valid as long as every reading is Off
+	// These fields describe the readings.
+	evidenceKind  EvidenceKind // evidenceKind comes from the reading that confirmed the state.
+	lastReading   Reading      // lastReading is the latest reading that the device answered.
+	lastReadAt    time.Time    // lastReadAt is when the latest reading was requested.
+	lastContactAt time.Time    // lastContactAt is the time of the latest response of any kind.
+	sawOn         bool         // sawOn is true after an On reading, so a later Off is a change.
+	unresponsive  bool         // unresponsive is true if the latest reading was not answered.
 
-	proves   EvidenceKind // of the reading that completed the proof
-	last     Reading      // the latest one
-	wasOn    bool         // one of them said On: what is off now has gone off since
-	silent   bool         // the latest reading was not answered
-	sent     bool         // a command went out that may have been carried out
-	commands int          // commands given
-	unsent   int          // commands that could not be given
-	hushed   int          // commands after which the device did not answer a reading
-	hush     int          // the latest of them
-	answered time.Time    // when the first command was answered, however it was
-	next     time.Time    // not before this is the command repeated
-	ordered  time.Time    // when the latest command was answered, however it was
-	taken    bool         // the device took one of them, or was so already, and has not forgotten it since
-	effect   effect       // of the commands so far
-	counts   time.Time    // when the command was answered after which the state has to last
-	contact  time.Time    // the latest answer of any kind
-	asked    time.Time    // when the latest reading was asked for
-	row      int          // consecutive readings of want, the latest one included
-	first    time.Time    // when the first of them was asked for
-	since    time.Time    // when the first of them was answered: it was so from here until asked
+	// streak is the number of consecutive readings of the wanted state, up to the latest reading.
+	// The first of them was requested at streakRequestedAt and answered at streakAnsweredAt. The
+	// state is known to have held from streakAnsweredAt until lastReadAt.
+	streak            int
+	streakRequestedAt time.Time
+	streakAnsweredAt  time.Time
+
+	// These fields describe the commands.
+	commandSent    bool      // commandSent is true if a command may have been executed.
+	commandCount   int       // commandCount is the number of commands that were sent.
+	unsentCount    int       // unsentCount is the number of commands that failed with ErrNotSent.
+	firstCommandAt time.Time // firstCommandAt is when the first command returned, with any result.
+	lastCommandAt  time.Time // lastCommandAt is when the latest command returned, with any result.
+	nextCommandAt  time.Time // nextCommandAt is the earliest time to repeat the command.
+
+	// accepted is true if the device has accepted a command or answered ErrAlreadyInState, and
+	// there is no sign that it has forgotten the command since.
+	accepted bool
+	// effect determines whether an Off reading counts after the commands so far.
+	effect commandEffect
+	// lingerFrom is the time of the command that set effect to effectMustLast.
+	lingerFrom time.Time
+
+	// stallCount is the number of unanswered commands after which the device also failed to answer
+	// a reading. lastCheckedCommand is the number of the latest command that was counted in
+	// stallCount or that got an answer, so that no command is counted twice.
+	stallCount         int
+	lastCheckedCommand int
 }
 
-// run returns nil once the state is proven. Its error says why it is not.
+// run contacts the device and brings it to the wanted state. It returns nil once readings confirm
+// that state, and otherwise an error that explains why they did not. The attempt ends after
+// a.limit, or Timing.Linger later if the Off state has to last.
 func (a *attempt) run(ctx context.Context) error {
-	long, stop := context.WithDeadlineCause(ctx, a.end().Add(a.t.Linger), a.tooLong(a.limit+a.t.Linger))
+	lingerDeadline := a.deadline().Add(a.timing.Linger)
+	lingerCtx, stop := context.WithDeadlineCause(ctx, lingerDeadline, a.timeoutError(a.limit+a.timing.Linger))
 	defer stop()
-	ctx, cancel := context.WithDeadlineCause(long, a.end(), a.tooLong(a.limit))
+	ctx, cancel := context.WithDeadlineCause(lingerCtx, a.deadline(), a.timeoutError(a.limit))
 	defer cancel()
-	r, err := a.firstContact(ctx)
+	r, err := a.makeFirstContact(ctx)
 	if err != nil {
 		return err
 	}
 	a.adoptHistory(r)
-	if p, ok := a.dev.(TimingOverrider); ok { // it may have shown that it needs less
-		a.t.Linger = min(a.t.Linger, cmp.Or(p.TimingOverrides().Linger, a.t.Linger))
+	// The first response may have shown the driver that a shorter Linger is enough.
+	if overrider, ok := a.dev.(TimingOverrider); ok {
+		a.timing.Linger = min(a.timing.Linger, cmp.Or(overrider.TimingOverrides().Linger, a.timing.Linger))
 	}
-	return a.prove(ctx, long, r)
+	return a.driveUntilConfirmed(ctx, lingerCtx, r)
 }
 
-// again looks at a state that was proven before once more, and brings it about anew if it has changed.
-func (a *attempt) again(ctx context.Context, until time.Time) error {
-	ctx, cancel := context.WithDeadlineCause(ctx, until, a.tooLong(until.Sub(a.log.Started)))
+// reconfirm reads a state that was confirmed earlier once more, and restores and confirms it again
+// if it has changed. It gives up at the time until.
+func (a *attempt) reconfirm(ctx context.Context, until time.Time) error {
+	ctx, cancel := context.WithDeadlineCause(ctx, until, a.timeoutError(until.Sub(a.evidence.Started)))
 	defer cancel()
 	r, err := a.read(ctx)
 	if err != nil {
 		return err
 	}
-	return a.prove(ctx, ctx, r)
+	return a.driveUntilConfirmed(ctx, ctx, r)
 }
 
-// end is when the attempt is over, unless a state has to last.
-func (a *attempt) end() time.Time { return a.log.Started.Add(a.limit) }
+// deadline returns when the attempt ends, not counting the extra time for an Off state that has to
+// last for Timing.Linger.
+func (a *attempt) deadline() time.Time { return a.evidence.Started.Add(a.limit) }
 
-func (a *attempt) tooLong(limit time.Duration) error {
+func (a *attempt) timeoutError(limit time.Duration) error {
 	return fmt.Errorf("the device did not confirm power-%s within %v", a.want, limit)
 }
 
-// prove takes reading after reading, from r on, until the state is proven. Once it has to last, the long context holds.
-func (a *attempt) prove(ctx, long context.Context, r Reading) error {
+// driveUntilConfirmed reads the device repeatedly, starting from the given reading, and sends
+// commands as needed until the wanted state is confirmed. It gives up when ctx ends. Once it only
+// waits for an Off state to last, it uses lingerCtx, which has a later deadline.
+func (a *attempt) driveUntilConfirmed(ctx, lingerCtx context.Context, reading Reading) error {
 	for {
-		a.count(r)
-		if a.proven() {
-			a.proves = r.OffEvidence
+		a.countReading(reading)
+		if a.isConfirmed() {
+			a.evidenceKind = reading.OffEvidence
 			return nil
 		}
-		wait := a.t.ConfirmDelay
+		wait := a.timing.ConfirmDelay
 		var err error
-		if r.State != a.want || !a.taken && !a.unheard() {
-			if wait, err = a.command(ctx); err != nil {
+		// A device that already shows the wanted state still gets a command until it accepts one,
+		// unless it never answers commands in time.
+		awaitsAcceptance := !a.accepted && !a.answersTooSlowly()
+		if reading.State != a.want || awaitsAcceptance {
+			if wait, err = a.sendCommandIfDue(ctx); err != nil {
 				return err
 			}
 		}
-		if a.effect == lasting && a.row > 0 {
-			ctx = long
+		if a.effect == effectMustLast && a.streak > 0 {
+			ctx = lingerCtx
 		}
-		if a.effect != none && a.row > 0 { // in between it is only seen whether the device answers
-			wait = min(a.t.SlowPollInterval, a.remains(time.Now()))
+		// Only time is missing now. The readings until then check that the device still responds.
+		if a.effect != effectNone && a.streak > 0 {
+			wait = min(a.timing.SlowPollInterval, a.timeUntilConfirmed(time.Now()))
 		}
-		if !retry.Sleep(ctx, a.pause(wait)) {
-			return a.gaveUp(context.Cause(ctx))
+		if !retry.Sleep(ctx, a.delayBeforeNextRead(wait)) {
+			return a.failureError(context.Cause(ctx))
 		}
-		if r, err = a.read(ctx); err != nil {
+		if reading, err = a.read(ctx); err != nil {
 			return err
 		}
 	}
 }
 
-// noContact is why a device that says nothing is given up.
-func noContact(t Timing) error {
+// noContactError returns the error for a device that does not respond to the first contact.
+func noContactError(t Timing) error {
 	return fmt.Errorf("the device did not respond within %v of the first contact attempt", t.ContactTimeout)
 }
 
-// firstContact has one budget for connecting, logging in and the first reading together.
-func (a *attempt) firstContact(ctx context.Context) (Reading, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, a.t.ContactTimeout, noContact(a.t))
+// makeFirstContact returns the first reading of the device. Connecting, logging in and reading
+// share one Timing.ContactTimeout, within which the call is tried up to contactTries times.
+func (a *attempt) makeFirstContact(ctx context.Context) (Reading, error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, a.timing.ContactTimeout, noContactError(a.timing))
 	defer cancel()
 	for try := 1; ; try++ {
-		a.asked = time.Now()
+		a.lastReadAt = time.Now()
 		r, err := a.dev.Read(ctx)
-		a.contact = time.Now()
-		a.silent = err != nil
+		a.lastContactAt = time.Now()
+		a.unresponsive = err != nil
 		if err == nil {
-			r = r.sober()
-			a.last = r
-			a.log.step("first contact", nil)
-			a.log.reading(r)
+			r = r.reconciledWithParts()
+			a.lastReading = r
+			a.evidence.recordStep("first contact", nil)
+			a.evidence.recordReading(r)
 			return r, nil
 		}
-		a.log.step("first contact", err)
+		a.evidence.recordStep("first contact", err)
 		a.discardHistory()
 		if errors.Is(err, ErrPermanent) || try == contactTries || ctx.Err() != nil {
 			return r, withCause(ctx, err)
 		}
-		if !retry.Sleep(ctx, a.t.RetryInterval) {
+		if !retry.Sleep(ctx, a.timing.RetryInterval) {
 			return r, context.Cause(ctx)
 		}
 	}
 }
 
-// read takes one reading. No answer is an unknown reading, until the device has been silent for too long.
+// read takes one reading and records it. A failed call gives a PowerUnknown reading and no error,
+// so that the attempt continues. read returns an error only for a permanent failure, when ctx has
+// ended, or when the device has not responded for Timing.ContactTimeout.
 func (a *attempt) read(ctx context.Context) (Reading, error) {
-	budget := min(a.t.CallTimeout, a.t.ContactTimeout-time.Since(a.contact))
-	call, cancel := context.WithTimeout(ctx, max(budget, a.t.FastPollInterval))
+	budget := min(a.timing.CallTimeout, a.timing.ContactTimeout-time.Since(a.lastContactAt))
+	call, cancel := context.WithTimeout(ctx, max(budget, a.timing.FastPollInterval))
 	defer cancel()
-	a.asked = time.Now()
+	a.lastReadAt = time.Now()
 	r, err := a.dev.Read(call)
 	if err == nil {
-		r = r.sober()
-		a.contact, a.last, a.silent = time.Now(), r, false
-		a.log.reading(r)
+		r = r.reconciledWithParts()
+		a.lastContactAt = time.Now()
+		a.lastReading = r
+		a.unresponsive = false
+		a.evidence.recordReading(r)
 		return r, nil
 	}
-	a.log.step("read", err)
-	a.silent = true
+	a.evidence.recordStep("read", err)
+	a.unresponsive = true
 	if errors.Is(err, ErrPermanent) {
 		return r, err
 	}
 	if ctx.Err() != nil {
-		return r, a.gaveUp(context.Cause(ctx))
+		return r, a.failureError(context.Cause(ctx))
 	}
-	if silence := time.Since(a.contact); silence >= a.t.ContactTimeout {
-		return r, fmt.Errorf("the device stopped responding for at least %v: %w", a.t.ContactTimeout, err)
+	if silence := time.Since(a.lastContactAt); silence >= a.timing.ContactTimeout {
+		return r, fmt.Errorf("the device stopped responding for at least %v: %w", a.timing.ContactTimeout, err)
 	}
 	return Reading{State: PowerUnknown}, nil
 }
 
-// pause is what is left of an interval between readings, which counts from one question to the next: what the answer took
-// is part of it. Half of it is left to the device in any case, and all of it before a reading that confirms another one.
-func (a *attempt) pause(interval time.Duration) time.Duration {
-	if a.row > 0 {
+// delayBeforeNextRead returns how long to sleep so that readings are requested once per interval.
+// The time that the last response took counts toward the interval, but the device always gets a
+// pause of at least half of it. A reading that is to confirm the previous one waits for the whole
+// interval.
+func (a *attempt) delayBeforeNextRead(interval time.Duration) time.Duration {
+	if a.streak > 0 {
 		return interval
 	}
-	return max(interval/2, interval-time.Since(a.asked))
+	return max(interval/2, interval-time.Since(a.lastReadAt))
 }
 
-// command sends the command if it is due, and says how long to wait before the next reading. A device that does not answer
-// is read until it does: the command before may have been carried out, and one more keeps a slow device from answering.
-func (a *attempt) command(ctx context.Context) (time.Duration, error) {
-	if begin := a.begin; begin != nil {
-		asked := time.Now()
-		if err := begin(); err != nil {
+// sendCommandIfDue sends the power command if it is due, and returns how long to wait before the
+// next reading. It calls Host.BeforeCommand before the first command.
+//
+// An unresponsive device gets no command until it answers a reading. The previous command may have
+// been executed, and another one would keep a slow device from responding.
+func (a *attempt) sendCommandIfDue(ctx context.Context) (time.Duration, error) {
+	if a.beforeCommand != nil {
+		calledAt := time.Now()
+		if err := a.beforeCommand(); err != nil {
 			return 0, err
 		}
-		a.begin, a.contact = nil, time.Now()
-		if time.Since(asked) > a.t.FastPollInterval { // a proof rests on the reading just before the command
+		a.beforeCommand = nil
+		a.lastContactAt = time.Now()
+		// The confirmation relies on the reading just before the command. If the hook was slow,
+		// take a new reading first.
+		if time.Since(calledAt) > a.timing.FastPollInterval {
 			return 0, nil
 		}
 	}
-	if a.commands < maxCommands && !a.silent && !time.Now().Before(a.next) {
-		return 0, a.send(ctx)
+	if a.commandCount < maxCommands && !a.unresponsive && !time.Now().Before(a.nextCommandAt) {
+		return 0, a.sendCommand(ctx)
 	}
-	if !a.answered.IsZero() && time.Since(a.answered) > a.t.FastPollDuration {
-		return a.t.SlowPollInterval, nil
+	if !a.firstCommandAt.IsZero() && time.Since(a.firstCommandAt) > a.timing.FastPollDuration {
+		return a.timing.SlowPollInterval, nil
 	}
-	return a.t.FastPollInterval, nil
+	return a.timing.FastPollInterval, nil
 }
 
-// send gives the command. Whatever the answer is, the state that is read afterwards decides: BMCs answer with an error
-// when the machine is off already, and with success when they do nothing.
-func (a *attempt) send(ctx context.Context) error {
-	if overdue(ctx) {
-		return a.gaveUp(errPaused)
+// sendCommand sends the power command once and schedules the next repetition. It returns an error
+// only if the failure is permanent or the deadline has passed.
+//
+// The response never decides the outcome, and only later readings do. BMCs respond with an error
+// when the machine is already off, and with success when they do nothing.
+func (a *attempt) sendCommand(ctx context.Context) error {
+	if isPastDeadline(ctx) {
+		return a.failureError(errSuspended)
 	}
-	call, cancel := context.WithTimeout(ctx, a.t.CallTimeout)
+	call, cancel := context.WithTimeout(ctx, a.timing.CallTimeout)
 	defer cancel()
-	order := a.dev.Off
+	switchPower := a.dev.Off
 	if a.want == PowerOn {
-		order = a.dev.On
+		switchPower = a.dev.On
 	}
-	err := order(call)
+	err := switchPower(call)
 	if errors.Is(err, ErrNotSent) {
-		a.unsent++
-		a.log.step("prepare the command", err)
-		a.next = time.Now().Add(a.t.RetryInterval * time.Duration(a.unsent))
+		a.unsentCount++
+		a.evidence.recordStep("prepare the command", err)
+		a.nextCommandAt = time.Now().Add(a.timing.RetryInterval * time.Duration(a.unsentCount))
 		return nil
 	}
-	a.commands++
-	a.log.step("command "+string(a.want), err)
+	a.commandCount++
+	a.evidence.recordStep("command "+string(a.want), err)
 	if errors.Is(err, ErrPermanent) {
 		return err
 	}
-	a.took(err)
+	a.recordCommandResult(err)
 	if err == nil {
 		a.trySkipLinger(ctx)
 	}
-	now := a.ordered
-	a.contact = now
-	a.sent = a.sent || !errors.Is(err, ErrAlreadyInState) // it may have gone through: allow a full silence from here
-	if a.answered.IsZero() {
-		a.answered = now
+	now := a.lastCommandAt
+	// The command may have been executed, so the device gets a full ContactTimeout from now.
+	a.lastContactAt = now
+	a.commandSent = a.commandSent || !errors.Is(err, ErrAlreadyInState)
+	if a.firstCommandAt.IsZero() {
+		a.firstCommandAt = now
 	}
-	a.next = now.Add(a.t.ResendInterval)
+	a.nextCommandAt = now.Add(a.timing.ResendInterval)
 	if err != nil {
-		a.next = now.Add(a.t.RetryInterval * time.Duration(a.commands))
+		a.nextCommandAt = now.Add(a.timing.RetryInterval * time.Duration(a.commandCount))
 	}
 	return nil
 }
 
-func (a *attempt) firstSeen() {
-	a.log.deviceTime = 0
-	if !a.answered.IsZero() {
-		a.log.deviceTime = time.Since(a.answered)
+// recordDeviceTime records how long the device took from the first command to the wanted state,
+// which was just read. The time is zero if no command was sent.
+func (a *attempt) recordDeviceTime() {
+	a.evidence.deviceTime = 0
+	if !a.firstCommandAt.IsZero() {
+		a.evidence.deviceTime = time.Since(a.firstCommandAt)
 	}
-	a.log.DeviceTimeSeconds = seconds(a.log.deviceTime)
+	a.evidence.DeviceTimeSeconds = toSeconds(a.evidence.deviceTime)
 }
 
-func (a *attempt) gaveUp(cause error) error {
-	if a.want == PowerOff && a.last.State == PowerOff && a.effect == none {
-		cause = fmt.Errorf("%w. The device reports off, but the host may not stay off, because the device accepted no power-off command", cause)
+// failureError returns the error of an attempt that gives up. It adds the last reading and the
+// number of commands to cause, and explains an Off reading that does not count.
+func (a *attempt) failureError(cause error) error {
+	if a.want == PowerOff && a.lastReading.State == PowerOff && a.effect == effectNone {
+		cause = fmt.Errorf("%w. The device reports off, but the host may not stay off, "+
+			"because the device accepted no power-off command", cause)
 	}
-	return fmt.Errorf("%w (last state %s, which the device reported as %q, after %d command(s))", cause, a.last.State, clip(a.last.Raw, maxRaw), a.commands)
+	return fmt.Errorf("%w (last state %s, which the device reported as %q, after %d command(s))",
+		cause, a.lastReading.State, clipText(a.lastReading.Raw, maxRaw), a.commandCount)
 }
 
-// withCause puts the reason why ctx ended, where it has, before the error that this produced, unless that says it already.
+// withCause prefixes err with the reason why ctx has ended. It returns err unchanged if ctx has not
+// ended or if err already contains that reason.
 func withCause(ctx context.Context, err error) error {
 	if cause := context.Cause(ctx); cause != nil && !errors.Is(err, cause) {
 		return fmt.Errorf("%w (%w)", cause, err)
@@ -269,12 +329,13 @@ func withCause(ctx context.Context, err error) error {
 	return err
 }
 
-// errPaused is the end of an operation that was stopped longer than it had time.
-var errPaused = errors.New("no command was sent, because the operation timed out while the witness was suspended")
+// errSuspended ends an operation whose process was suspended until after its deadline.
+var errSuspended = errors.New("no command was sent, because the operation timed out while the witness was suspended")
 
-// overdue says whether the time of an operation is over, although nothing has ended it yet. A process that was stopped
-// wakes up with all of its timers due at once; a command that it sent then could come after a later one of its successor.
-func overdue(ctx context.Context) bool {
+// isPastDeadline reports whether the deadline of ctx has passed, even if ctx is not canceled yet. A
+// process that was suspended wakes up with all of its timers due at once. A command that it sent
+// then could arrive after, and undo, a newer command from the process that took over.
+func isPastDeadline(ctx context.Context) bool {
 	deadline, ok := ctx.Deadline()
 	return ok && !time.Now().Before(deadline)
 }

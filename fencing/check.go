@@ -8,25 +8,27 @@ import (
 	"github.com/quorate/quorate/internal/panics"
 )
 
-// HostState is what all devices of a host say at one moment. It is for display and for monitoring; it takes one reading
-// of each device, so it is no proof of off.
+// HostState is the power state that all devices of a host report at one moment. It is meant for
+// display and monitoring. It rests on a single reading of each device, so it does not confirm that
+// the host is off.
 type HostState struct {
 	State   PowerState    `json:"state"`
 	Devices []DeviceState `json:"devices"`
 }
 
-// DeviceState is one device's share of it.
+// DeviceState is the part of a [HostState] that one device reported.
 type DeviceState struct {
 	Device    string     `json:"device"`
 	Level     int        `json:"level"`
 	Reading   Reading    `json:"reading"`
 	Readiness *Readiness `json:"readiness,omitempty"`
-	Error     string     `json:"error,omitempty"`     // no answer: why
-	Permanent bool       `json:"permanent,omitempty"` // as ErrPermanent: to ask again would be for nothing
+	Error     string     `json:"error,omitempty"` // Error explains why the device did not answer.
+	// Permanent is true if the error is an [ErrPermanent], so a retry would not help.
+	Permanent bool `json:"permanent,omitempty"`
 }
 
-// Check asks every device of the host whether it could fence now, all at the same time, and closes them. It changes
-// nothing. A device that fails it is still used by Off.
+// Check asks all devices of a host concurrently whether they could fence it now, and closes them.
+// It changes no power state. [Off] still uses a device that fails the check.
 func Check(ctx context.Context, host Host, t Timing) HostState {
 	t = t.withDefaults()
 	var devices []DeviceState
@@ -39,34 +41,42 @@ func Check(ctx context.Context, host Host, t Timing) HostState {
 	n := 0
 	for _, level := range host.Levels {
 		for _, dev := range level {
-			s := &devices[n]
+			state := &devices[n]
 			n++
-			wg.Go(func() {
-				own := timingFor(dev, t)
-				call, cancel := context.WithTimeoutCause(ctx, own.ContactTimeout, noContact(own))
-				defer cancel()
-				var ready Readiness
-				err := panics.Try(func() (err error) {
-					ready, err = dev.Check(call)
-					return err
-				})
-				s.Readiness, s.Reading = &ready, ready.Reading.sober()
-				if err != nil {
-					s.Reading.State = PowerUnknown
-					s.Error, s.Permanent = clip(errorText(withCause(call, err)), maxText), errors.Is(err, ErrPermanent)
-				}
-				closing, stop := context.WithTimeout(context.WithoutCancel(ctx), t.CloseTimeout)
-				defer stop()
-				_ = dev.Close(closing) // as in operation.close
-			})
+			wg.Go(func() { checkDevice(ctx, dev, t, state) })
 		}
 	}
 	wg.Wait()
-	return HostState{State: combine(devices), Devices: devices}
+	return HostState{State: combineDeviceStates(devices), Devices: devices}
 }
 
-// combine says off only if a whole level reads Off and no device sees the machine itself running.
-func combine(devices []DeviceState) PowerState {
+// checkDevice stores the readiness and the power state of one device in state, and closes the
+// device. If the driver fails or panics, the power state is unknown.
+func checkDevice(ctx context.Context, dev Device, t Timing, state *DeviceState) {
+	deviceTiming := timingFor(dev, t)
+	call, cancel := context.WithTimeoutCause(ctx, deviceTiming.ContactTimeout, noContactError(deviceTiming))
+	defer cancel()
+	var ready Readiness
+	err := panics.Try(func() (err error) {
+		ready, err = dev.Check(call)
+		return err
+	})
+	state.Readiness = &ready
+	state.Reading = ready.Reading.reconciledWithParts()
+	if err != nil {
+		state.Reading.State = PowerUnknown
+		state.Error = clipText(errorText(withCause(call, err)), maxText)
+		state.Permanent = errors.Is(err, ErrPermanent)
+	}
+	closing, stop := context.WithTimeout(context.WithoutCancel(ctx), t.CloseTimeout)
+	defer stop()
+	_ = dev.Close(closing) // A session that stays open times out on the device.
+}
+
+// combineDeviceStates returns the power state of a host from the readings of its devices. The host
+// is off only if every device of one level reads Off, and no device that observes the machine
+// itself, such as a BMC, reads On.
+func combineDeviceStates(devices []DeviceState) PowerState {
 	levelOff := map[int]bool{}
 	on, off := false, false
 	for _, d := range devices {
@@ -84,26 +94,29 @@ func combine(devices []DeviceState) PowerState {
 	}
 	switch {
 	case on && off:
-		return PowerUnknown // they contradict each other
+		return PowerUnknown // The devices contradict each other.
 	case on:
 		return PowerOn
 	case off:
 		return PowerOff
 	default:
-		return feeds(devices)
+		return inferStateFromFeeds(devices)
 	}
 }
 
-// feeds judges a host of which no device sees the machine itself. A feed that is on says nothing about a machine whose
-// BMC is silent.
-func feeds(devices []DeviceState) PowerState {
+// inferStateFromFeeds returns the power state of a host for which no level reads Off and no device
+// sees the machine itself running. A power feed that is on then counts as On. If any device failed
+// to answer, the state is unknown, because a live feed says nothing about a machine whose BMC does
+// not respond.
+func inferStateFromFeeds(devices []DeviceState) PowerState {
 	for _, d := range devices {
 		if d.Error != "" {
 			return PowerUnknown
 		}
 	}
+	isOn := func(p PartReading) bool { return p.State == PowerOn }
 	for _, d := range devices {
-		if d.Reading.State == PowerOn || slices.ContainsFunc(d.Reading.Parts, func(p PartReading) bool { return p.State == PowerOn }) {
+		if d.Reading.State == PowerOn || slices.ContainsFunc(d.Reading.Parts, isOn) {
 			return PowerOn
 		}
 	}

@@ -10,11 +10,13 @@ import (
 	"time"
 )
 
-// PowerState is what a device says about its power path, reduced to what may be decided on.
+// PowerState is the state that a device reports for its power path, reduced to the values on which
+// decisions may be based.
 type PowerState string
 
-// Only a device's exact word for off becomes PowerOff. Values on the way (PoweringOff, PoweringOn, Paused, an outlet's
-// pending state) are PowerTransition; null, absent, unparseable and unheard-of values are PowerUnknown.
+// A driver returns PowerOff only for the device's exact value for off. Intermediate values
+// (PoweringOff, PoweringOn, Paused, an outlet's pending state) are PowerTransition. Null, absent,
+// unparsable and unrecognized values are PowerUnknown.
 const (
 	PowerOn         PowerState = "on"
 	PowerOff        PowerState = "off"
@@ -22,70 +24,94 @@ const (
 	PowerUnknown    PowerState = "unknown"
 )
 
-// EvidenceKind says what kind of proof stands behind "off", strongest first.
+// EvidenceKind describes how it is known that a host is off.
 type EvidenceKind string
 
-// The grades. This package gives EvidenceObservedOff, EvidenceFeedsOff and EvidenceUnknown; the other two come from a watchdog's
-// time and from a named operator, and exist here so that every proof is recorded in one shape.
+// These are the kinds of evidence, strongest first. This package produces EvidenceObservedOff,
+// EvidenceFeedsOff and EvidenceUnknown. The other two come from a watchdog's timeout and from an
+// operator, and are defined here so that all evidence is recorded in one format.
 const (
-	EvidenceObservedOff         EvidenceKind = "observed-off"          // the machine's own power state was read Off
-	EvidenceFeedsOff            EvidenceKind = "feeds-off"             // every feed of the machine was read Off
-	EvidenceSelfFenced          EvidenceKind = "self-fenced"           // assumed by time: the machine's watchdog must have fired
-	EvidenceConfirmedByOperator EvidenceKind = "confirmed-by-operator" // a named person says so
-	EvidenceUnknown             EvidenceKind = "unknown"               // nothing is proven
+	// EvidenceObservedOff means that the machine's own power state was read as Off.
+	EvidenceObservedOff EvidenceKind = "observed-off"
+	// EvidenceFeedsOff means that every power feed of the machine was read as Off.
+	EvidenceFeedsOff EvidenceKind = "feeds-off"
+	// EvidenceSelfFenced means that so much time has passed that the machine's watchdog must have
+	// fired.
+	EvidenceSelfFenced EvidenceKind = "self-fenced"
+	// EvidenceConfirmedByOperator means that a named operator has confirmed that the machine is
+	// off.
+	EvidenceConfirmedByOperator EvidenceKind = "confirmed-by-operator"
+	// EvidenceUnknown means that the machine is not confirmed off.
+	EvidenceUnknown EvidenceKind = "unknown"
 )
 
-// Reading is one answer of a device.
+// Reading is one response of a device to a query of its power state.
 type Reading struct {
 	State PowerState `json:"state"`
-	Raw   string     `json:"raw,omitempty"` // the device's own word, for the evidence
-	At    time.Time  `json:"at"`            // wall clock of the reader; for people, never compared
-	// Device, Identity and Proves are the same for every reading of a device: evidence keeps them once.
-	Device      string       `json:"device,omitempty"`
-	Identity    string       `json:"identity,omitempty"` // what the device answered for: system, UUID, serial number
-	OffEvidence EvidenceKind `json:"proves,omitempty"`   // what an Off reading of this device proves
-	// Parts are what was read of each outlet, for a device that switches several at once; empty for one that is a whole.
-	// The device is off only if every part is: a State that says more than its parts is not believed.
+	// Raw is the state as the device itself named it. It is kept for the evidence.
+	Raw string `json:"raw,omitempty"`
+	// At is the reader's wall-clock time. It is for display and is never compared.
+	At time.Time `json:"at"`
+	// Device names the device. Device, Identity and OffEvidence are the same for every reading of a
+	// device, so [DeviceEvidence] stores them only once.
+	Device string `json:"device,omitempty"`
+	// Identity identifies the machine for which the device answered, such as a system name, a UUID
+	// or a serial number.
+	Identity string `json:"identity,omitempty"`
+	// OffEvidence is the kind of evidence that an Off reading of this device gives.
+	OffEvidence EvidenceKind `json:"proves,omitempty"`
+	// Parts has the state of each outlet of a device that switches several at once, and is empty
+	// for other devices. Such a device is off only if every part is. If State disagrees with the
+	// parts, the parts count.
 	Parts []PartReading `json:"parts,omitempty"`
 	// BootTime is when the device itself last started, by its own clock. It is zero if unknown.
 	// A driver that knows it sets it in Check, and in an Off reading that follows no On reading.
 	BootTime time.Time `json:"boot_time,omitzero"`
 }
 
-// PartReading is one outlet among those of a device.
+// PartReading is the state of one outlet of a device that switches several.
 type PartReading struct {
-	Name  string     `json:"name"` // such as "outlet 3"
+	Name  string     `json:"name"` // Name is a label such as "outlet 3".
 	State PowerState `json:"state"`
 	Raw   string     `json:"raw,omitempty"`
 }
 
-// What a machine takes at least is more than what an open contact lets through, and than the noise of a meter.
+// A meter value above these limits means that the machine has power. The limits are above the
+// leakage of an open contact and the noise of a meter, and below the least that a machine draws.
 const (
 	MeterNoiseWatts   = 5
 	MeterNoiseAmperes = 0.05
 )
 
-// CheckAgainstMeter takes back an off that the outlet's own meter speaks against, as its contacts may be stuck. A meter that is built in the
-// wrong way round counts backwards. Zero proves nothing: one was seen to stay there for 45 s while the load ran.
+// CheckAgainstMeter returns p, but changes Off to PowerUnknown if the outlet's own meter shows a
+// load, because the contacts may be stuck. The sign of the values is ignored, because a meter that
+// is installed the wrong way around counts backward. A value of zero confirms nothing: one meter
+// was seen to stay at zero for 45 s while the load was running.
 func (p PartReading) CheckAgainstMeter(watts, amperes float64) PartReading {
+	if p.State != PowerOff {
+		return p
+	}
 	switch {
-	case p.State != PowerOff:
 	case math.Abs(watts) > MeterNoiseWatts:
-		p.State, p.Raw = PowerUnknown, fmt.Sprintf("%s, but drawing %g W", p.Raw, watts)
+		p.State = PowerUnknown
+		p.Raw = fmt.Sprintf("%s, but drawing %g W", p.Raw, watts)
 	case math.Abs(amperes) > MeterNoiseAmperes:
-		p.State, p.Raw = PowerUnknown, fmt.Sprintf("%s, but drawing %g A", p.Raw, amperes)
+		p.State = PowerUnknown
+		p.Raw = fmt.Sprintf("%s, but drawing %g A", p.Raw, amperes)
 	}
 	return p
 }
 
-// CombinedState is the state of a device of which every part was read: on or off only if all of them are.
+// CombinedState returns the state of a device from the readings of all its parts. The device is on
+// or off only if every part is. It is unknown if any part is unknown or there are no parts, and in
+// transition for any other mix.
 func CombinedState(parts []PartReading) PowerState {
 	if len(parts) == 0 {
 		return PowerUnknown
 	}
-	state := known(parts[0].State)
+	state := normalizeState(parts[0].State)
 	for _, p := range parts[1:] {
-		switch next := known(p.State); {
+		switch next := normalizeState(p.State); {
 		case next == state:
 		case next == PowerUnknown || state == PowerUnknown:
 			state = PowerUnknown
@@ -96,89 +122,115 @@ func CombinedState(parts []PartReading) PowerState {
 	return state
 }
 
-// sober takes back a state that the reading's own parts do not bear out.
-func (r Reading) sober() Reading {
-	if together := CombinedState(r.Parts); len(r.Parts) > 0 && r.State != together {
-		r.State = together
+// reconciledWithParts returns the reading with the State that its parts support. This keeps a
+// driver from reporting Off while one of its outlets is on. A reading without parts is unchanged.
+func (r Reading) reconciledWithParts() Reading {
+	if len(r.Parts) > 0 {
+		r.State = CombinedState(r.Parts)
 	}
 	return r
 }
 
-// ErrPermanent marks a fault that no retry cures: wrong credentials, missing privilege, wrong machine, no way to switch
-// off. The sequence goes to the next level at once, and does not hammer a BMC that might lock the account.
-// An Off or On that returns it has certainly not been carried out.
+// ErrPermanent marks a failure that no retry can fix, such as wrong credentials, a missing
+// privilege, the wrong machine, or a device that cannot power off. The sequence continues with the
+// next level at once, and does not keep calling a BMC that might lock the account. A call of Off or
+// On that returns it has certainly not been executed.
 var ErrPermanent = errors.New("permanent error")
 
-// errorText returns the text of err for an operator. It omits the marker of [ErrPermanent], which is meant for code.
+// errorText returns the text of err for an operator. It omits the marker of [ErrPermanent], which
+// is meant for code.
 func errorText(err error) string {
 	return strings.ReplaceAll(err.Error(), ErrPermanent.Error()+": ", "")
 }
 
-// ErrAlreadyInState marks the answer of a device that did not take a command because it believes to be in that state already: a BMC
-// does so after a power-off, and while it is still starting and knows nothing of the machine that runs. So "off" proves
-// something only when it lasts (Timing.Linger). A device of several outlets returns it only if no outlet has another error.
+// ErrAlreadyInState marks the response of a device that refused a command because it believes that
+// it is already in the requested state. A BMC responds like this after a power-off, but also while
+// it is starting and does not yet know that the machine is running. An Off reading therefore counts
+// only if it lasts for Timing.Linger. A device with several outlets returns this error only if no
+// outlet has another error.
 var ErrAlreadyInState = errors.New("the device reports that it is already in the requested state")
 
-// ErrNoResponse marks a command that went out and met silence, not a refusal: some PDUs carry it out and answer later than
-// anybody waits. If the device read "on" before, an "off" proves something when it lasts (Timing.Linger).
+// ErrNoResponse marks a command that was sent and got no response, as opposed to a refusal. Some
+// PDUs execute the command and respond only after every timeout. If the device read On before, an
+// Off reading counts once it has lasted for Timing.Linger.
 var ErrNoResponse = errors.New("the device did not respond")
 
-// ErrNotSent marks a command that a driver could not give yet, because the device did not say what it takes to: it has
-// certainly not been carried out, and is tried again.
+// ErrNotSent marks a command that a driver could not send yet, because the device did not provide
+// the information needed to send it. The command has certainly not been executed, and is tried
+// again.
 var ErrNotSent = errors.New("no command was sent")
 
-// WrapNotSent marks an error that came before the command. One that is final, or says that the device is so already, stays as it is.
+// WrapNotSent wraps an error that occurred before a command was sent in [ErrNotSent]. It returns
+// nil for nil, and leaves [ErrPermanent], [ErrAlreadyInState] and ErrNotSent unchanged.
 func WrapNotSent(err error) error {
-	if err == nil || errors.Is(err, ErrPermanent) || errors.Is(err, ErrAlreadyInState) || errors.Is(err, ErrNotSent) {
+	if err == nil {
+		return nil
+	}
+	if errors.Is(err, ErrPermanent) || errors.Is(err, ErrAlreadyInState) || errors.Is(err, ErrNotSent) {
 		return err
 	}
 	return fmt.Errorf("%w: %w", ErrNotSent, err)
 }
 
-// Device is one power path of one host. It is opened without any I/O, connects at its first call, and belongs to one
-// operation at a time: it need not be safe for concurrent use. Every method returns soon after its context ends.
+// Device is one power path of one host, such as a BMC or a PDU outlet. A device is opened without
+// any I/O and connects at its first call. It belongs to one operation at a time, so it need not be
+// safe for concurrent use. Every method must return soon after its context ends.
 type Device interface {
 	// Name identifies the device in evidence; it never contains a secret.
 	Name() string
-	// Read asks for the power state. An answer that is no state (empty body, unknown word, server error) is a
-	// reading with PowerUnknown and no error. An error means no answer; ErrPermanent as above.
+	// Read queries the power state. A response that contains no state (an empty body, an unknown
+	// value, a server error) gives a reading with PowerUnknown and no error. An error means that
+	// the device did not respond, or is an [ErrPermanent].
 	Read(ctx context.Context) (Reading, error)
-	// Off commands an immediate, forced power-off, and returns once the command was answered. It must be idempotent, as it
-	// is sent to a device that reads Off as well. Nil: the device took the command. ErrAlreadyInState: it refused, as it believes
-	// to be off. ErrPermanent and ErrNotSent as above. Any other error: nobody knows, and it is sent again.
-	// No answer proves off, only Read does; but what is read proves nothing before a command was taken or answered by ErrAlreadyInState.
+	// Off commands an immediate, forced power-off, and returns once the device has responded. It
+	// must be idempotent, because it is also sent to a device that reads Off.
+	//
+	// Nil means that the device accepted the command. [ErrAlreadyInState] means that the device
+	// refused it because it believes that it is off. [ErrPermanent] and [ErrNotSent] mean that the
+	// command was not executed. After any other error the result is unknown, and the command is
+	// sent again.
+	//
+	// Only Read confirms a power-off, never the result of Off. As a rule, a reading counts only
+	// after a command was accepted or answered with ErrAlreadyInState.
 	Off(ctx context.Context) error
-	// On commands power-on. Same rules as Off.
+	// On commands a power-on. The rules of Off apply.
 	On(ctx context.Context) error
-	// Check does all that Off would do except for sending the command. It changes nothing on the device.
+	// Check does everything that Off would do, except for sending the command. It changes nothing
+	// on the device.
 	Check(ctx context.Context) (Readiness, error)
 	// Close logs out and drops connections. The device connects again if it is used afterwards.
 	Close(ctx context.Context) error
 }
 
-// Readiness tells whether a device could fence now, found out before it is needed.
+// Readiness describes whether a device could fence now. It lets operators find problems before the
+// device is needed.
 type Readiness struct {
-	Reading  Reading  `json:"reading"`
-	Errors   []string `json:"errors,omitempty"`   // each makes Off impossible; says what to do
-	Warnings []string `json:"warnings,omitempty"` // each deserves attention; Off would still be tried
-	HostName string   `json:"hostname,omitempty"` // as the machine has told its BMC, if the settings do not name it
+	Reading Reading `json:"reading"`
+	// Errors lists the problems that make Off impossible, each with its fix.
+	Errors []string `json:"errors,omitempty"`
+	// Warnings lists the problems that deserve attention. Off is still tried.
+	Warnings []string `json:"warnings,omitempty"`
+	// HostName is the name that the machine has reported to its BMC, if the settings do not
+	// identify the machine.
+	HostName string `json:"hostname,omitempty"`
 }
 
-// NewReadiness begins with what Read has returned: no answer is a fault.
+// NewReadiness returns a Readiness for the results of Device.Read. It records a non-nil err in
+// Errors, and also returns err.
 func NewReadiness(reading Reading, err error) (Readiness, error) {
 	r := Readiness{Reading: reading}
 	r.AddError(err)
 	return r, err
 }
 
-// AddError notes err, unless it is nil.
+// AddError appends the text of err to Errors, unless err is nil.
 func (r *Readiness) AddError(err error) {
 	if err != nil {
 		r.Errors = append(r.Errors, errorText(err))
 	}
 }
 
-// AddWarning notes a warning.
+// AddWarning appends a formatted message to Warnings.
 func (r *Readiness) AddWarning(format string, args ...any) {
 	r.Warnings = append(r.Warnings, fmt.Sprintf(format, args...))
 }
@@ -186,36 +238,39 @@ func (r *Readiness) AddWarning(format string, args ...any) {
 // Ready reports whether Off would be expected to work.
 func (r Readiness) Ready() bool { return len(r.Errors) == 0 }
 
-// Level is the set of devices that must all be off for the host to be off: one BMC, or every outlet that feeds it.
+// Level is the set of devices that must all be off for the host to be off: one BMC, or every outlet
+// that feeds it.
 type Level []Device
 
-// Host is what gets fenced. Its levels are tried in order, the first that proves off ends the operation.
+// Host is a machine to fence. Its levels are tried in order, and the first level that confirms the
+// power-off ends the operation.
 type Host struct {
 	Name   string
 	Levels []Level
-	// BeforeCommand is called by each device after its first answer and before its first command, which is not given if it
-	// returns an error. Nil agrees.
+	// BeforeCommand is called for each device after its first response and before its first
+	// command. If it returns an error, the command is not sent. It may be nil.
 	BeforeCommand func() error
 	// Histories has one entry for each device, in the order of Levels. It may be nil.
 	Histories []History
 }
 
-// Limits on a host: they bound the work and the size of the evidence.
+// These limits on a [Host] bound the work and the size of the evidence.
 const (
 	MaxLevels  = 9
-	MaxDevices = 16 // in all levels together
-	MaxParts   = 8  // of one device
+	MaxDevices = 16 // MaxDevices counts all levels together.
+	MaxParts   = 8  // MaxParts applies to each device.
 )
 
-// PassiveDevice is a Device that switches nothing and proves nothing by itself: a person, or a watchdog in the machine. It says in
-// an operation's reason what has to happen instead, and stands in the last level. On leaves it out.
+// PassiveDevice is a [Device] that switches nothing and confirms nothing by itself, such as an
+// operator or a watchdog in the machine. It belongs in the last level, and its error tells the
+// operator what has to happen instead. [On] skips it.
 type PassiveDevice interface {
 	Device
 	Passive()
 }
 
-// active is the level without its passive devices.
-func (l Level) active() Level {
+// activeDevices returns a copy of the level without its passive devices.
+func (l Level) activeDevices() Level {
 	return slices.DeleteFunc(slices.Clone(l), func(d Device) bool {
 		_, passive := d.(PassiveDevice)
 		return passive

@@ -17,7 +17,7 @@ func TestClip(t *testing.T) {
 		"0123456789":     "0123456789",
 		"\u2028\u2028 x": "\u2028…",
 	} {
-		if got := clip(in, 10); got != want {
+		if got := clipText(in, 10); got != want {
 			t.Errorf("clip(%q) = %q, want %q", in, got, want)
 		}
 	}
@@ -29,7 +29,7 @@ func FuzzClip(f *testing.F) {
 		if limit < 10 || limit > 2000 {
 			return
 		}
-		got := clip(s, limit)
+		got := clipText(s, limit)
 		data, err := json.Marshal(got)
 		if err != nil || len(data)-2 > limit || !utf8.ValidString(got) {
 			t.Errorf("clip(%q, %d) = %q: %d bytes, %v", s, limit, got, len(data)-2, err)

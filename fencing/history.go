@@ -30,50 +30,56 @@ type History struct {
 
 	// BootTime is the Reading.BootTime of a recent On reading. Linger is skipped if the device
 	// reports the same boot time now, reports Off before and after a command that it accepts, and
-	// HostUnreachable returns true. Set BootTime only if the device is known to control this host, and
-	// if it is harmless when the host boots again.
+	// HostUnreachable returns true. Set BootTime only if the device is known to control this host,
+	// and if it is harmless when the host boots again.
 	BootTime time.Time
 
-	// HostUnreachable reports whether the host has shown no sign of life since the operation started.
-	// It may block briefly.
+	// HostUnreachable reports whether the host has shown no sign of life since the operation
+	// started. It may block briefly.
 	HostUnreachable func(context.Context) bool
 }
 
-// adoptHistory keeps the parts of the history that the first reading supports.
+// adoptHistory drops the caller's series of Off readings unless the attempt's first reading
+// continues it, which requires an Off reading within MaxReadingGap.
 func (a *attempt) adoptHistory(first Reading) {
 	if first.State != PowerOff || time.Since(a.history.OffUntil) > MaxReadingGap {
 		a.history.OffSince = time.Time{}
 	}
 }
 
-// discardHistory follows every reading that is not Off, and every reading that failed.
+// discardHistory forgets the caller's observations, so that the full Timing.Linger applies. It is
+// called after every reading that is not Off, and after every reading that failed.
 func (a *attempt) discardHistory() {
 	a.history = History{}
-	a.log.SkippedLinger = false
+	a.evidence.SkippedLinger = false
 }
 
-// trySkipLinger follows a command that the device accepted. A refusal (ErrAlreadyInState) is not enough:
-// only an accepted command cuts the power of a host about which the BMC is wrong.
+// trySkipLinger waives the wait for Timing.Linger if the host was already off, the device has not
+// restarted since it last read On, and the host is unreachable too (see History.BootTime).
+//
+// It is called only after a command that the device accepted. A refusal (ErrAlreadyInState) is not
+// enough, because only an accepted command cuts the power of a host about which the BMC is wrong.
 func (a *attempt) trySkipLinger(ctx context.Context) {
-	h := a.history
-	if a.effect != lasting || h.BootTime.IsZero() || h.HostUnreachable == nil {
+	history := a.history
+	if a.effect != effectMustLast || history.BootTime.IsZero() || history.HostUnreachable == nil {
 		return
 	}
-	sameBoot := a.last.BootTime.Sub(h.BootTime).Abs() <= bootTimeTolerance
-	if a.last.State == PowerOff && sameBoot && h.HostUnreachable(ctx) {
-		a.log.SkippedLinger = true
-		a.log.step("trusting the off state without waiting, because the host is unreachable too. The device passed a power-off test and has not restarted since", nil)
+	sameBoot := a.lastReading.BootTime.Sub(history.BootTime).Abs() <= bootTimeTolerance
+	if a.lastReading.State == PowerOff && sameBoot && history.HostUnreachable(ctx) {
+		a.evidence.SkippedLinger = true
+		a.evidence.recordStep("trusting the off state without waiting, because the host is unreachable too. "+
+			"The device passed a power-off test and has not restarted since", nil)
 	}
 }
 
-// Watch reads a device once every Timing.SlowPollInterval and sends no command. After each reading it
-// reports the current series of consecutive Off readings, or zero times if there is none. Watch
+// Watch reads a device once every Timing.SlowPollInterval and sends no command. After each reading
+// it reports the current series of consecutive Off readings, or zero times if there is none. Watch
 // closes the device and returns when ctx ends or the device fails with ErrPermanent.
 func Watch(ctx context.Context, dev Device, t Timing, report func(offSince, offUntil time.Time)) {
 	t = timingFor(dev, t.withDefaults())
-	op := &operation{t: t}
+	op := &operation{timing: t}
 	defer op.closing.Wait()
-	defer op.close(ctx, dev)
+	defer op.closeDevice(ctx, dev)
 	var since, until time.Time
 	for {
 		asked := time.Now()
@@ -84,7 +90,7 @@ func Watch(ctx context.Context, dev Device, t Timing, report func(offSince, offU
 			return // An interrupted reading says nothing about the device.
 		}
 		switch {
-		case err != nil || r.sober().State != PowerOff:
+		case err != nil || r.reconciledWithParts().State != PowerOff:
 			since, until = time.Time{}, time.Time{}
 		case time.Since(until) > MaxReadingGap:
 			since, until = time.Now(), asked

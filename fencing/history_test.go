@@ -21,21 +21,24 @@ func TestEarlierOffReadings(t *testing.T) {
 		state     func(time.Duration) fencing.PowerState
 		shortened bool
 	}{
-		"continued":   {time.Second, always(fencing.PowerOff), true},
-		"after a gap": {fencing.MaxReadingGap + time.Second, always(fencing.PowerOff), false},
+		"continued":   {time.Second, constantState(fencing.PowerOff), true},
+		"after a gap": {fencing.MaxReadingGap + time.Second, constantState(fencing.PowerOff), false},
 		"interrupted": {time.Second, poweringOn, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				m := &machine{state: c.state}
-				h := host(fencing.Level{m})
-				h.Histories = []fencing.History{{OffSince: time.Now().Add(-time.Minute), OffUntil: time.Now().Add(-c.gap)}}
+				m := &scriptedDevice{state: c.state}
+				h := newHost(fencing.Level{m})
+				h.Histories = []fencing.History{
+					{OffSince: time.Now().Add(-time.Minute), OffUntil: time.Now().Add(-c.gap)},
+				}
 				r := fencing.Off(t.Context(), h, fencing.Timing{})
-				if r.Outcome != fencing.Confirmed || (took(r) < 20*time.Second) != c.shortened {
-					t.Errorf("%s after %v: %s", r.Outcome, took(r), r.Reason)
+				if r.Outcome != fencing.Confirmed || (elapsedTime(r) < 20*time.Second) != c.shortened {
+					t.Errorf("%s after %v: %s", r.Outcome, elapsedTime(r), r.Reason)
 				}
 				if len(m.commands) == 0 || m.reads[len(m.reads)-1] <= m.commands[len(m.commands)-1] {
-					t.Errorf("want a command and then a reading, got commands at %v and readings at %v", m.commands, m.reads)
+					t.Errorf("want a command and then a reading, got commands at %v and readings at %v",
+						m.commands, m.reads)
 				}
 			})
 		})

@@ -6,14 +6,16 @@ import (
 	"time"
 )
 
-// NewTransport carries the requests to one device, by [Dialer]; call is the limit for one of them.
-func NewTransport(config *tls.Config, dial, call time.Duration) *http.Transport {
+// NewTransport returns an HTTP transport for the requests to one device. It connects through
+// [NewDialer] with dialTimeout. callTimeout limits the TLS handshake and the wait for response
+// headers.
+func NewTransport(config *tls.Config, dialTimeout, callTimeout time.Duration) *http.Transport {
 	return &http.Transport{
-		Proxy:                 nil, // never: a device is reached directly, or not at all
-		DialContext:           NewDialer(dial).DialContext,
+		Proxy:                 nil, // A device is always reached directly, never through a proxy.
+		DialContext:           NewDialer(dialTimeout).DialContext,
 		TLSClientConfig:       config,
-		TLSHandshakeTimeout:   call,
-		ResponseHeaderTimeout: call,
-		MaxConnsPerHost:       1, // many BMCs serve one connection well and two badly
+		TLSHandshakeTimeout:   callTimeout,
+		ResponseHeaderTimeout: callTimeout,
+		MaxConnsPerHost:       1, // Many BMCs handle one connection well and two badly.
 	}
 }

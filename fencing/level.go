@@ -8,111 +8,143 @@ import (
 	"github.com/quorate/quorate/internal/panics"
 )
 
-// run is one device's part in a level.
-type run struct {
+// deviceRun is the attempt on one device of a fencing level, together with its result.
+type deviceRun struct {
 	attempt
 	err error
 }
 
-// together lets the devices of a level wait for each other.
-type together struct {
-	mu   sync.Mutex
-	open int           // devices that have not proven their state, or not any more
-	all  chan struct{} // closed once there was none
-	once sync.Once
+// levelBarrier lets the devices of a fencing level wait until all of them are confirmed off.
+type levelBarrier struct {
+	mu      sync.Mutex
+	pending int           // pending counts the devices that are not confirmed off, or no longer are.
+	allOff  chan struct{} // allOff is closed when pending first reaches zero.
+	once    sync.Once
 }
 
-func (t *together) add(n int) {
+// addPending adds n, which may be negative, to the number of devices that are not confirmed off. It
+// releases the waiting devices when that number reaches zero.
+func (t *levelBarrier) addPending(n int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.open += n; t.open == 0 {
-		t.once.Do(func() { close(t.all) })
+	t.pending += n
+	if t.pending == 0 {
+		t.once.Do(func() { close(t.allOff) })
 	}
 }
 
-// level drives all devices of a level at the same time. The first that fails to switch off stops the others, so that
-// the next level starts at once.
-func (op *operation) level(ctx context.Context, n int, devices Level, want PowerState) []*run {
+// runLevel brings all devices of a fencing level to the wanted state concurrently, records their
+// evidence, closes them, and returns the result for each device. number counts from 1.
+//
+// A power-off succeeds only if all devices were off at the same moment, because a host with two
+// feeds keeps running if they go off one after the other. The first device that fails to power off
+// cancels the others, so that the next level starts at once.
+func (op *operation) runLevel(ctx context.Context, number int, devices Level, want PowerState) []*deviceRun {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	runs := make([]*run, len(devices))
-	var until time.Time // the end of the last attempt
-	for i, dev := range devices {
-		log := &DeviceEvidence{
-			Device: clip(dev.Name(), maxText), Level: n, Kind: EvidenceUnknown,
-			Steps: []Step{}, Readings: []Reading{}, Started: time.Now(),
-		}
-		t := timingFor(dev, op.t)
-		limit := t.OffAttemptTimeout
-		if want == PowerOn {
-			limit = t.OnAttemptTimeout
-		}
-		runs[i] = &run{attempt: attempt{dev: dev, t: t, want: want, limit: limit, log: log, begin: op.begin}}
-		if want == PowerOff && len(op.histories) > 0 {
-			runs[i].history, op.histories = op.histories[0], op.histories[1:]
-		}
-		if end := runs[i].end().Add(t.Linger); end.After(until) {
-			until = end
-		}
-	}
+	runs, until := op.newRuns(number, devices, want)
 	var wg panics.Group
-	start := func(r *run, work func(context.Context) error) {
+	start := func(run *deviceRun, work func(context.Context) error) {
 		wg.Go(func() {
-			r.err = panics.Try(func() error { return work(ctx) }) // The next level is still tried.
-			r.log.Finished = time.Now()
-			if r.err != nil && want == PowerOff {
+			// A panic in a driver becomes an error, so that the next level is still tried.
+			run.err = panics.Try(func() error { return work(ctx) })
+			run.evidence.Finished = time.Now()
+			if run.err != nil && want == PowerOff {
 				cancel(errLevelFailed)
 			}
 		})
 	}
-	others := &together{open: len(runs), all: make(chan struct{})}
-	for _, r := range runs {
-		start(r, func(ctx context.Context) error {
-			err := r.run(ctx)
+	barrier := &levelBarrier{pending: len(runs), allOff: make(chan struct{})}
+	for _, run := range runs {
+		start(run, func(ctx context.Context) error {
+			err := run.run(ctx)
 			if err == nil && want == PowerOff {
-				err = r.watch(ctx, others, until)
+				err = run.keepOffUntilLevelOff(ctx, barrier, until)
 			}
 			return err
 		})
 	}
 	wg.Wait()
-	for late := apart(runs); want == PowerOff && len(late) > 0; late = apart(runs) {
-		for _, r := range late {
-			start(r, func(ctx context.Context) error { return r.again(ctx, until) })
+	if want == PowerOff {
+		// Read devices again until the readings of all devices overlap in time.
+		for stale := staleRuns(runs); len(stale) > 0; stale = staleRuns(runs) {
+			for _, run := range stale {
+				start(run, func(ctx context.Context) error { return run.reconfirm(ctx, until) })
+			}
+			wg.Wait()
 		}
-		wg.Wait()
 	}
-	for _, r := range runs {
-		op.record(r)
-		op.close(ctx, r.dev)
+	for _, run := range runs {
+		op.recordRun(run)
+		op.closeDevice(ctx, run.dev)
 	}
 	return runs
 }
 
-// watch looks at a device that is off until the others are off as well, and switches it off again if it has changed: a PDU that
-// restarts may give power again, and a single look afterwards would not tell.
-func (a *attempt) watch(ctx context.Context, others *together, until time.Time) error {
-	ctx, cancel := context.WithDeadlineCause(ctx, until, a.tooLong(until.Sub(a.log.Started)))
+// newRuns prepares one attempt for each device of a fencing level. For a power-off, each attempt
+// takes the next entry of op.histories. until is the latest deadline among the attempts, including
+// Timing.Linger.
+func (op *operation) newRuns(number int, devices Level, want PowerState) (runs []*deviceRun, until time.Time) {
+	runs = make([]*deviceRun, len(devices))
+	for i, dev := range devices {
+		evidence := &DeviceEvidence{
+			Device: clipText(dev.Name(), maxText), Level: number, Kind: EvidenceUnknown,
+			Steps: []Step{}, Readings: []Reading{}, Started: time.Now(),
+		}
+		timing := timingFor(dev, op.timing)
+		limit := timing.OffAttemptTimeout
+		if want == PowerOn {
+			limit = timing.OnAttemptTimeout
+		}
+		runs[i] = &deviceRun{
+			attempt: attempt{
+				dev:           dev,
+				timing:        timing,
+				want:          want,
+				limit:         limit,
+				evidence:      evidence,
+				beforeCommand: op.beforeCommand,
+			},
+		}
+		if want == PowerOff && len(op.histories) > 0 {
+			runs[i].history = op.histories[0]
+			op.histories = op.histories[1:]
+		}
+		if end := runs[i].deadline().Add(timing.Linger); end.After(until) {
+			until = end
+		}
+	}
+	return runs, until
+}
+
+// keepOffUntilLevelOff keeps reading a device that is confirmed off until the other devices of its
+// level are off too, and powers it off again if its state changes. A PDU that restarts may restore
+// power, and a single reading at the end would not reveal that. The function gives up at the time
+// until.
+func (a *attempt) keepOffUntilLevelOff(ctx context.Context, barrier *levelBarrier, until time.Time) error {
+	ctx, cancel := context.WithDeadlineCause(ctx, until, a.timeoutError(until.Sub(a.evidence.Started)))
 	defer cancel()
 	for {
-		others.add(-1)
-		r, changed, err := a.changed(ctx, others.all)
+		barrier.addPending(-1)
+		r, changed, err := a.waitForChange(ctx, barrier.allOff)
 		if err != nil || !changed {
 			return err
 		}
-		others.add(1)
-		if err := a.prove(ctx, ctx, r); err != nil {
+		barrier.addPending(1)
+		if err := a.driveUntilConfirmed(ctx, ctx, r); err != nil {
 			return err
 		}
 	}
 }
 
-// changed looks until the others are off as well, or one of them has failed, and returns the first reading that does not say off.
-func (a *attempt) changed(ctx context.Context, all <-chan struct{}) (r Reading, changed bool, err error) {
+// waitForChange reads the device once per Timing.SlowPollInterval, and returns the first reading
+// that fails or is not Off, with changed set to true. It returns with changed set to false when
+// allOff is closed, or when ctx ends, as it does after another device has failed.
+func (a *attempt) waitForChange(ctx context.Context, allOff <-chan struct{}) (r Reading, changed bool, err error) {
 	for {
-		timer := time.NewTimer(a.t.SlowPollInterval)
+		timer := time.NewTimer(a.timing.SlowPollInterval)
 		select {
-		case <-all:
+		case <-allOff:
 			timer.Stop()
 			return r, false, nil
 		case <-ctx.Done():
@@ -127,27 +159,31 @@ func (a *attempt) changed(ctx context.Context, all <-chan struct{}) (r Reading, 
 		case err != nil || r.State != a.want:
 			return r, true, err
 		}
-		a.row++
+		a.streak++
 	}
 }
 
-// apart returns the runs of a proven level that were last looked at before the slowest of them was off. A PDU that has
-// restarted meanwhile, or a person, may have switched its outlet on again: the host would never have been without power.
-func apart(runs []*run) []*run {
-	var all time.Time // from here on all of them were off, unless one has changed since it was read
+// staleRuns returns the runs whose device was last read before the slowest device of the level was
+// off. It returns nil if any run has failed.
+//
+// Those devices must be read again. A PDU restart or an operator may have switched an outlet back
+// on in the meantime, and the host would then never have been without power.
+func staleRuns(runs []*deviceRun) []*deviceRun {
+	// From this time on all devices were off, unless one has changed since its last reading.
+	var allOffAt time.Time
 	for _, r := range runs {
 		if r.err != nil {
 			return nil
 		}
-		if r.since.After(all) {
-			all = r.since
+		if r.streakAnsweredAt.After(allOffAt) {
+			allOffAt = r.streakAnsweredAt
 		}
 	}
-	var late []*run
+	var stale []*deviceRun
 	for _, r := range runs {
-		if r.asked.Before(all) {
-			late = append(late, r)
+		if r.lastReadAt.Before(allOffAt) {
+			stale = append(stale, r)
 		}
 	}
-	return late
+	return stale
 }

@@ -10,99 +10,111 @@ import (
 	"github.com/quorate/quorate/internal/panics"
 )
 
-// offReadings is how many consecutive Off readings prove it: power states lag and flicker.
+// offReadings is the number of consecutive Off readings that confirm a power-off. One is not
+// enough, because reported power states lag and flicker.
 const offReadings = 2
 
 var errLevelFailed = errors.New("canceled because another device of the same fencing level failed")
 
-// Off powers the host off and proves it. The order goes out whatever the devices say first: a host that is found off is
-// confirmed only if it stays so for Timing.Linger after the order, unless its [History] shortens that.
-// Off may be called again, by this process or another one, as often as one likes. It closes the devices that it used.
+// Off powers the host off and confirms it by reading the state back. It tries the fencing levels in
+// order until one confirms the power-off, and closes the devices that it used.
+//
+// The command is sent even to a device that already reads Off. Such a host is confirmed off only if
+// it stays off for Timing.Linger after the command, unless its [History] shortens that wait. Off
+// may be called again any number of times, by this process or by another one.
 func Off(ctx context.Context, host Host, t Timing) Result {
 	op := newOperation(host, t)
-	ctx, cancel := op.deadline(ctx)
+	ctx, cancel := op.withDeadline(ctx)
 	defer cancel()
 	if err := host.validate(); err != nil {
-		return op.finish(Refused, EvidenceUnknown, 0, err.Error())
+		return op.buildResult(Refused, EvidenceUnknown, 0, err.Error())
 	}
 	for i, level := range host.Levels {
 		if ctx.Err() != nil {
 			break
 		}
-		runs := op.level(ctx, i+1, level, PowerOff)
-		if grade, ok := op.proven(runs); ok {
-			return op.finish(Confirmed, grade, i+1, fmt.Sprintf(
-				"%s is confirmed off. Fencing level %d (%s) reported off %s.", host.Name, i+1, names(level), howOften(runs)))
+		runs := op.runLevel(ctx, i+1, level, PowerOff)
+		if kind, ok := op.confirmLevel(runs); ok {
+			return op.buildResult(Confirmed, kind, i+1, fmt.Sprintf(
+				"%s is confirmed off. Fencing level %d (%s) reported off %s.",
+				host.Name, i+1, joinDeviceNames(level), describeConfirmation(runs)))
 		}
 	}
-	if !op.sent {
-		return op.finish(Refused, EvidenceUnknown, 0, fmt.Sprintf(
+	if !op.commandSent {
+		return op.buildResult(Refused, EvidenceUnknown, 0, fmt.Sprintf(
 			"%s was not powered off and may still be running, because no device accepted the command. %s.%s",
-			host.Name, op.failures(), op.advice()))
+			host.Name, op.describeFailures(), op.operatorAdvice()))
 	}
-	return op.finish(Unknown, EvidenceUnknown, 0, fmt.Sprintf(
-		"%s may still be running. %s.%s", host.Name, op.failures(), op.advice()))
+	return op.buildResult(Unknown, EvidenceUnknown, 0, fmt.Sprintf(
+		"%s may still be running. %s.%s", host.Name, op.describeFailures(), op.operatorAdvice()))
 }
 
-// operation collects what all levels of one operation did.
+// operation collects the results of all fencing levels during one call of Off or On.
 type operation struct {
-	t        Timing
-	begin    func() error
-	sent     bool     // some device may have carried out a command
-	failed   []string // why devices proved nothing, in the operator's words
-	evidence Evidence
-	closing  panics.Jobs
+	timing        Timing
+	beforeCommand func() error
+	commandSent   bool // commandSent is true if some device may have executed a command.
+	// failureReasons has a sentence for the operator about each device that confirmed nothing.
+	failureReasons []string
+	evidence       Evidence
+	closing        panics.Jobs
 
-	histories []History // of the devices that were not tried yet
+	histories []History // histories belongs to the devices that were not tried yet.
 
-	unreachable   bool // a device did not answer, or stopped answering
-	misconfigured bool // a device failed with ErrPermanent
+	unreachable   bool // unreachable is true if a device did not respond or stopped responding.
+	misconfigured bool // misconfigured is true if a device failed with ErrPermanent.
 }
 
 func newOperation(host Host, t Timing) *operation {
 	return &operation{
-		t:         t.withDefaults(),
-		begin:     host.BeforeCommand,
-		histories: host.Histories,
-		evidence:  Evidence{Host: clip(host.Name, maxText), Started: time.Now(), Devices: []DeviceEvidence{}},
+		timing:        t.withDefaults(),
+		beforeCommand: host.BeforeCommand,
+		histories:     host.Histories,
+		evidence:      Evidence{Host: clipText(host.Name, maxText), Started: time.Now(), Devices: []DeviceEvidence{}},
 	}
 }
 
-func (op *operation) deadline(ctx context.Context) (context.Context, context.CancelFunc) {
-	return context.WithTimeoutCause(ctx, op.t.OperationTimeout,
-		fmt.Errorf("the power operation timed out after %v", op.t.OperationTimeout))
+// withDeadline returns a context that ends after Timing.OperationTimeout.
+func (op *operation) withDeadline(ctx context.Context) (context.Context, context.CancelFunc) {
+	return context.WithTimeoutCause(ctx, op.timing.OperationTimeout,
+		fmt.Errorf("the power operation timed out after %v", op.timing.OperationTimeout))
 }
 
-func (op *operation) record(r *run) {
-	op.sent = op.sent || r.sent
-	r.log.since = r.first
+// recordRun adds the evidence of a finished attempt on one device to the operation, and notes the
+// reason if the attempt failed.
+func (op *operation) recordRun(r *deviceRun) {
+	op.commandSent = op.commandSent || r.commandSent
+	r.evidence.confirmedSince = r.streakRequestedAt
 	if r.err != nil {
-		r.log.Error = clip(errorText(r.err), maxText)
-		if r.log.Canceled = errors.Is(r.err, errLevelFailed); !r.log.Canceled { // the device that failed first is the one to name
-			op.failed = append(op.failed, fmt.Sprintf("Device %s (fencing level %d) failed: %s", r.log.Device, r.log.Level, r.log.Error))
+		r.evidence.Error = clipText(errorText(r.err), maxText)
+		r.evidence.Canceled = errors.Is(r.err, errLevelFailed)
+		// The operator is told only about the device that failed, not about those that it canceled.
+		if !r.evidence.Canceled {
+			op.failureReasons = append(op.failureReasons, fmt.Sprintf("Device %s (fencing level %d) failed: %s",
+				r.evidence.Device, r.evidence.Level, r.evidence.Error))
 			op.classifyFailure(r)
 		}
 	} else {
-		r.log.Kind = r.proves
+		r.evidence.Kind = r.evidenceKind
 	}
-	op.evidence.Devices = append(op.evidence.Devices, *r.log)
+	op.evidence.Devices = append(op.evidence.Devices, *r.evidence)
 }
 
 // classifyFailure records the kind of failure, which decides the advice to the operator.
-func (op *operation) classifyFailure(r *run) {
+func (op *operation) classifyFailure(r *deviceRun) {
 	_, passive := r.dev.(PassiveDevice)
 	switch {
-	case passive: // Its error already says what to do.
+	case passive: // The error of a passive device already tells the operator what to do.
 	case errors.Is(r.err, ErrPermanent):
 		op.misconfigured = true
-	case r.silent:
+	case r.unresponsive:
 		op.unreachable = true
 	}
 }
 
-// advice returns the next step after a power-off that was not confirmed. An unreachable device is
-// normal during a site failure, so it is no reason to change the configuration.
-func (op *operation) advice() string {
+// operatorAdvice returns the next step after a power-off that was not confirmed. An unreachable
+// device is normal during a site failure, so it is no reason to change the configuration.
+func (op *operation) operatorAdvice() string {
 	advice := ""
 	if op.unreachable {
 		advice += " A fence device is unreachable, so its site may be down or cut off from the network."
@@ -116,41 +128,46 @@ func (op *operation) advice() string {
 	return advice
 }
 
-// close logs out on every way out, also when the operation was cancelled, and without holding up the next level.
-func (op *operation) close(ctx context.Context, dev Device) {
+// closeDevice logs out of a device in the background, so that the next level is not delayed. It
+// does so even if the operation was canceled.
+func (op *operation) closeDevice(ctx context.Context, dev Device) {
 	op.closing.Go(func() {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), op.t.CloseTimeout)
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), op.timing.CloseTimeout)
 		defer cancel()
-		_ = dev.Close(ctx) // a session that stays behind times out on the BMC; it changes nothing about the proof
+		_ = dev.Close(ctx) // A session that stays open times out on the BMC, and does not affect the result.
 	})
 }
 
-// proven gives the weakest grade of a level in which every device proved its state.
-func (op *operation) proven(runs []*run) (EvidenceKind, bool) {
-	grade := EvidenceObservedOff
+// confirmLevel reports whether every device of a level has confirmed the power-off, and returns the
+// weakest kind of evidence among them. A device whose driver does not state what its Off reading
+// means does not count, and is added to op.failureReasons.
+func (op *operation) confirmLevel(runs []*deviceRun) (EvidenceKind, bool) {
+	kind := EvidenceObservedOff
 	for _, r := range runs {
 		switch {
 		case r.err != nil:
 			return EvidenceUnknown, false
-		case r.proves == EvidenceObservedOff:
-		case r.proves == EvidenceFeedsOff:
-			grade = EvidenceFeedsOff
+		case r.evidenceKind == EvidenceObservedOff:
+		case r.evidenceKind == EvidenceFeedsOff:
+			kind = EvidenceFeedsOff
 		default:
-			op.failed = append(op.failed, fmt.Sprintf("Device %s (fencing level %d) reports off, which does not count as fencing. "+
-				"Its driver did not say whether the host or an outlet is off", r.log.Device, r.log.Level))
+			op.failureReasons = append(op.failureReasons,
+				fmt.Sprintf("Device %s (fencing level %d) reports off, which does not count as fencing. "+
+					"Its driver did not say whether the host or an outlet is off", r.evidence.Device, r.evidence.Level))
 			return EvidenceUnknown, false
 		}
 	}
-	return grade, len(runs) > 0
+	return kind, len(runs) > 0
 }
 
-// howOften says what was read of a proven level.
-func howOften(runs []*run) string {
+// describeConfirmation returns the phrase that describes how a level's readings confirmed the
+// power-off: either how many there were in a row, or for how long Off has lasted.
+func describeConfirmation(runs []*deviceRun) string {
 	var linger time.Duration
 	watched := false
 	for _, r := range runs {
-		if r.effect == lasting && !r.log.SkippedLinger {
-			linger = max(linger, r.t.Linger)
+		if r.effect == effectMustLast && !r.evidence.SkippedLinger {
+			linger = max(linger, r.timing.Linger)
 			watched = watched || !r.history.OffSince.IsZero()
 		}
 	}
@@ -163,16 +180,19 @@ func howOften(runs []*run) string {
 	return fmt.Sprintf("for %v after the command", linger)
 }
 
-func (op *operation) finish(outcome Outcome, grade EvidenceKind, level int, reason string) Result {
+// buildResult waits until all devices are closed, completes the evidence with its times, and
+// returns the Result. level is the fencing level that confirmed the outcome, or 0.
+func (op *operation) buildResult(outcome Outcome, kind EvidenceKind, level int, reason string) Result {
 	op.closing.Wait()
 	e := &op.evidence
-	e.Kind, e.Level = grade, level
+	e.Kind = kind
+	e.Level = level
 	var deviceTime time.Duration
 	for _, d := range e.Devices {
 		if d.Level == level {
 			deviceTime = max(deviceTime, d.deviceTime)
-			if d.since.After(e.ConfirmedSince) {
-				e.ConfirmedSince = d.since
+			if d.confirmedSince.After(e.ConfirmedSince) {
+				e.ConfirmedSince = d.confirmedSince
 			}
 		}
 		if d.Finished.After(e.Finished) {
@@ -182,41 +202,46 @@ func (op *operation) finish(outcome Outcome, grade EvidenceKind, level int, reas
 	if e.Finished.IsZero() {
 		e.Finished = time.Now()
 	}
-	e.DeviceTimeSeconds = seconds(deviceTime)
-	e.OverheadSeconds = seconds(e.Finished.Sub(e.Started) - deviceTime)
-	return Result{Outcome: outcome, Reason: clip(reason, maxReason), Evidence: *e}
+	e.DeviceTimeSeconds = toSeconds(deviceTime)
+	e.OverheadSeconds = toSeconds(e.Finished.Sub(e.Started) - deviceTime)
+	return Result{Outcome: outcome, Reason: clipText(reason, maxReason), Evidence: *e}
 }
 
-// failures lists why each device proved nothing.
-func (op *operation) failures() string {
-	if len(op.failed) == 0 {
+// describeFailures returns the reasons why the devices confirmed nothing, as text for the operator.
+func (op *operation) describeFailures() string {
+	if len(op.failureReasons) == 0 {
 		return "The operation ended before any device was tried"
 	}
-	return strings.Join(op.failed, ". ")
+	return strings.Join(op.failureReasons, ". ")
 }
 
+// validate returns an error if the host has no fencing level, an empty level, or more levels or
+// devices than the limits allow.
 func (h Host) validate() error {
 	if len(h.Levels) == 0 {
-		return fmt.Errorf("cannot fence %s because it has no fence device. Configure at least one fence device for the host", h.Name)
+		return fmt.Errorf("cannot fence %s because it has no fence device. "+
+			"Configure at least one fence device for the host", h.Name)
 	}
 	devices := 0
 	for i, level := range h.Levels {
 		if len(level) == 0 {
-			return fmt.Errorf("fencing level %d of %s has no devices. Add a device to the level, or remove the level", i+1, h.Name)
+			return fmt.Errorf("fencing level %d of %s has no devices. Add a device to the level, or remove the level",
+				i+1, h.Name)
 		}
 		devices += len(level)
 	}
 	if len(h.Levels) > MaxLevels || devices > MaxDevices {
-		return fmt.Errorf("%s has too many fencing levels or devices (%d levels, %d devices). The limits are %d levels and %d devices",
+		return fmt.Errorf("%s has too many fencing levels or devices (%d levels, %d devices). "+
+			"The limits are %d levels and %d devices",
 			h.Name, len(h.Levels), devices, MaxLevels, MaxDevices)
 	}
 	return nil
 }
 
-func names(level Level) string {
+func joinDeviceNames(level Level) string {
 	list := make([]string, len(level))
 	for i, d := range level {
 		list[i] = d.Name()
 	}
-	return clip(strings.Join(list, ", "), maxText)
+	return clipText(strings.Join(list, ", "), maxText)
 }

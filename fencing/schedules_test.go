@@ -20,14 +20,18 @@ var (
 	firstSeed = flag.Uint64("first-seed", 1, "the first schedule of TestSchedules")
 )
 
-// TestSchedules plays machines with a BMC and one or two feeds whose devices
-// are slow, dead, deaf, wrong, flickering, overloaded or half switched, and
-// change their mind on the way; devices that restart, forget orders, and say
-// off for a while; states that were there before, or are refreshed now and then
-// only; reboots by others; executors that are killed, and two at a time.
-// Nothing is ever called off that is on, or goes on again by what could have
-// been seen; nothing that never took a command is called anything but refused;
-// every attempt ends within its time.
+// TestSchedules runs seeded random schedules against machines with a BMC and one or two feeds. The
+// devices may be slow, unreachable, unresponsive to commands, wrong, flickering, overloaded or half
+// switched, and change their behavior over time. They may restart, forget commands, report Off for
+// a while, or refresh their state only periodically. The machine may already be off or be rebooted
+// by someone else. The process that fences may be killed, or two may run at once.
+//
+// The test checks three properties:
+//
+//   - A machine that is confirmed off is off and stays off, unless no reading could have revealed
+//     the cause.
+//   - The outcome is Refused only if no device executed a command.
+//   - Every attempt ends within its time limit.
 func TestSchedules(t *testing.T) {
 	first, last := *firstSeed, *firstSeed+uint64(*schedules)-1
 	if *seed != 0 {
@@ -35,95 +39,115 @@ func TestSchedules(t *testing.T) {
 	}
 	var sum outcomes
 	for n := first; n <= last && !t.Failed(); n++ {
-		synctest.Test(t, func(t *testing.T) { play(t, n, &sum) })
+		synctest.Test(t, func(t *testing.T) { playSchedule(t, n, &sum) })
 		if t.Failed() {
 			t.Logf("replay: go test ./fencing -run TestSchedules -args -seed %d", n)
 		}
 	}
 	t.Logf("seeds %d to %d: %+v", first, last, sum)
-	if *seed == 0 && *schedules >= 1000 && (sum.Confirmed == 0 || sum.Refused == 0 || sum.Unknown == 0 || sum.Level2 == 0 || sum.Killed == 0 || sum.NotOn == 0 || sum.Lasting == 0) {
+	counts := []int{sum.Confirmed, sum.Refused, sum.Unknown, sum.Level2, sum.Killed, sum.NotOn, sum.Lasting}
+	if *seed == 0 && *schedules >= 1000 && slices.Contains(counts, 0) {
 		t.Errorf("the schedules do not reach everything: %+v", sum)
 	}
 }
 
+// outcomes counts the situations that the schedules reached, to check their coverage.
 type outcomes struct{ Confirmed, Refused, Unknown, Level2, Killed, NotOn, Lasting, Hidden int }
 
-// schedule is one machine and what will happen to it and its devices.
+// schedule is one simulated machine, with everything that will happen to it and its devices.
 type schedule struct {
-	rng         *rand.Rand
-	m           *server
-	levels      [][]*unit
-	taken, ons  int
-	description string
+	rng                       *rand.Rand
+	server                    *simServer
+	levels                    [][]*simHardware
+	totalCommands, onCommands int
+	description               string
 }
 
+// newSchedule builds a random machine and its fencing levels from the seed n.
 func newSchedule(n uint64) *schedule {
-	s := &schedule{rng: rand.New(rand.NewPCG(n, 0xfe)), m: &server{began: time.Now(), system: &supply{on: true}}}
+	s := &schedule{
+		rng:    rand.New(rand.NewPCG(n, 0xfe)),
+		server: &simServer{began: time.Now(), system: &powerSupply{on: true}},
+	}
 	if s.rng.IntN(20) == 0 {
-		s.m.system.on = false // off already
+		s.server.system.on = false // The machine is already off.
 	}
 	for range 1 + s.rng.IntN(2) {
-		s.m.feeds = append(s.m.feeds, &supply{on: s.rng.IntN(20) > 0})
+		s.server.feeds = append(s.server.feeds, &powerSupply{on: s.rng.IntN(20) > 0})
 	}
-	bmc := []*unit{s.unit([]*supply{s.m.system}, true)}
-	pdus := []*unit{s.unit(s.m.feeds, false)} // both outlets on one PDU, in one command
-	if len(s.m.feeds) == 2 && s.rng.IntN(2) == 0 {
-		pdus = []*unit{s.unit(s.m.feeds[:1], false), s.unit(s.m.feeds[1:], false)}
+	bmc := []*simHardware{s.newHardware([]*powerSupply{s.server.system}, true)}
+	// One PDU switches all outlets in one command.
+	pdus := []*simHardware{s.newHardware(s.server.feeds, false)}
+	if len(s.server.feeds) == 2 && s.rng.IntN(2) == 0 {
+		pdus = []*simHardware{s.newHardware(s.server.feeds[:1], false), s.newHardware(s.server.feeds[1:], false)}
 	}
 	switch s.rng.IntN(4) {
 	case 0:
-		s.levels = [][]*unit{bmc}
+		s.levels = [][]*simHardware{bmc}
 	case 1:
-		s.levels = [][]*unit{pdus}
+		s.levels = [][]*simHardware{pdus}
 	default:
-		s.levels = [][]*unit{bmc, pdus}
+		s.levels = [][]*simHardware{bmc, pdus}
 	}
 	return s
 }
 
-// unit makes up a device, and what will happen to it in the first 40 seconds.
-func (s *schedule) unit(supplies []*supply, bmc bool) *unit {
-	some := func(limit time.Duration) time.Duration {
+// newHardware creates a random BMC or PDU for the supplies, with its behavior phases, reboots and
+// restarts. It also appends them to the description that a failure prints.
+func (s *schedule) newHardware(supplies []*powerSupply, bmc bool) *simHardware {
+	randomDuration := func(limit time.Duration) time.Duration {
 		return time.Duration(s.rng.Int64N(limit.Milliseconds())+1) * time.Millisecond
 	}
-	u := &unit{supplies: supplies, bmc: bmc, whenOff: answer(s.rng.IntN(int(answers))), obeys: s.rng.IntN(2) == 0}
+	u := &simHardware{
+		supplies: supplies,
+		bmc:      bmc,
+		whenOff:  offResponse(s.rng.IntN(int(responseCount))),
+		obeys:    s.rng.IntN(2) == 0,
+	}
 	if s.rng.IntN(4) == 0 {
-		u.refresh = some(5 * time.Second)
+		u.refresh = randomDuration(5 * time.Second)
 	}
 	at := time.Duration(0)
 	for range 1 + s.rng.IntN(3) {
-		at += some(40 * time.Second)
-		m := mood(s.rng.IntN(int(moods)))
+		at += randomDuration(40 * time.Second)
+		m := behavior(s.rng.IntN(int(behaviorCount)))
 		if s.rng.IntN(3) == 0 {
-			m = works
+			m = behaviorNormal
 		}
 		u.phases = append(u.phases, phase{at, m})
 	}
-	var comes []incident
-	when := func() time.Time { // before the power-off begins, or while it lasts
-		return s.m.began.Add(some(50*time.Second) - 10*time.Second)
+	var incidents []incident
+	randomTime := func() time.Time { // An incident happens before the power-off begins, or during it.
+		return s.server.began.Add(randomDuration(50*time.Second) - 10*time.Second)
 	}
 	if s.rng.IntN(4) == 0 {
-		comes = append(comes, incident{at: when(), reboot: true, back: some(15 * time.Second), stubborn: s.rng.IntN(2) == 0})
+		incidents = append(incidents, incident{
+			at:              randomTime(),
+			reboot:          true,
+			onAfter:         randomDuration(15 * time.Second),
+			ignoresCommands: s.rng.IntN(2) == 0,
+		})
 	}
 	if s.rng.IntN(4) == 0 {
-		r := restart{at: when(), silent: 2*time.Second + some(8*time.Second)}
+		r := restart{at: randomTime(), silent: 2*time.Second + randomDuration(8*time.Second)}
 		i := incident{at: r.at}
 		if bmc {
-			r.blind = some(18 * time.Second)
+			r.blind = randomDuration(18 * time.Second)
 		} else if s.rng.IntN(2) == 0 {
-			i.back = r.silent + some(5*time.Second) // a PDU gives power again when it has started
+			i.onAfter = r.silent + randomDuration(5*time.Second) // A PDU restores power after it has started.
 		}
-		comes, u.restarts = append(comes, i), append(u.restarts, r)
+		incidents, u.restarts = append(incidents, i), append(u.restarts, r)
 	}
-	slices.SortFunc(comes, func(a, b incident) int { return a.at.Compare(b.at) })
-	u.comes = comes
+	slices.SortFunc(incidents, func(a, b incident) int { return a.at.Compare(b.at) })
+	u.incidents = incidents
 	for _, p := range supplies {
-		p.comes = slices.Clone(comes)
+		p.incidents = slices.Clone(incidents)
 	}
-	s.description += fmt.Sprintf("%d supplies, BMC %t, when off %d, obeys %t, refresh %v, phases %v", len(supplies), bmc, u.whenOff, u.obeys, u.refresh, u.phases)
-	for _, i := range comes {
-		s.description += fmt.Sprintf(", at %v reboot %t, back after %v, stubborn %t", i.at.Sub(s.m.began), i.reboot, i.back, i.stubborn)
+	s.description += fmt.Sprintf("%d supplies, BMC %t, when off %d, obeys %t, refresh %v, phases %v",
+		len(supplies), bmc, u.whenOff, u.obeys, u.refresh, u.phases)
+	for _, i := range incidents {
+		s.description += fmt.Sprintf(", at %v reboot %t, back after %v, stubborn %t",
+			i.at.Sub(s.server.began), i.reboot, i.onAfter, i.ignoresCommands)
 	}
 	for _, r := range u.restarts {
 		s.description += fmt.Sprintf(", silent %v, blind %v", r.silent, r.blind)
@@ -132,16 +156,23 @@ func (s *schedule) unit(supplies []*supply, bmc bool) *unit {
 	return u
 }
 
-// host opens the devices, as each operation does anew.
-func (s *schedule) host() (fencing.Host, *int) {
+// openHost opens new devices for one operation. It also returns a counter of the commands that
+// these devices execute.
+func (s *schedule) openHost() (fencing.Host, *int) {
 	own := new(int)
 	h := fencing.Host{Name: "db1"}
 	for i, level := range s.levels {
 		var devices fencing.Level
 		for k, u := range level {
-			devices = append(devices, &gadget{
-				unit: u, m: s.m, rng: rand.New(rand.NewPCG(s.rng.Uint64(), 1)), name: fmt.Sprint("device ", i+1, k+1), taken: &s.taken, own: own, ons: &s.ons,
-				delay: time.Duration(s.rng.IntN(3000)) * time.Millisecond,
+			devices = append(devices, &simDevice{
+				simHardware:       u,
+				server:            s.server,
+				rng:               rand.New(rand.NewPCG(s.rng.Uint64(), 1)),
+				name:              fmt.Sprint("device ", i+1, k+1),
+				totalCommands:     &s.totalCommands,
+				operationCommands: own,
+				onCommands:        &s.onCommands,
+				delay:             time.Duration(s.rng.IntN(3000)) * time.Millisecond,
 			})
 		}
 		h.Levels = append(h.Levels, devices)
@@ -149,14 +180,15 @@ func (s *schedule) host() (fencing.Host, *int) {
 	return h, own
 }
 
-// hidden says whether all that is on again in a level is so by an incident that nobody could have seen.
-func (s *schedule) hidden(level fencing.Level) bool {
-	s.m.mu.Lock()
-	defer s.m.mu.Unlock()
+// isUndetectable reports whether every supply of a level that is on again has an incident that no
+// reading could have revealed.
+func (s *schedule) isUndetectable(level fencing.Level) bool {
+	s.server.mu.Lock()
+	defer s.server.mu.Unlock()
 	for _, dev := range level {
-		g := dev.(*gadget)
+		g := dev.(*simDevice)
 		for _, p := range g.supplies {
-			if p.isOn() && !slices.ContainsFunc(g.comes, g.hidden) {
+			if p.isOn() && !slices.ContainsFunc(g.incidents, g.isUndetectable) {
 				return false
 			}
 		}
@@ -164,7 +196,10 @@ func (s *schedule) hidden(level fencing.Level) bool {
 	return true
 }
 
-func play(t *testing.T, n uint64, sum *outcomes) {
+// playSchedule runs the schedule with the seed n and adds its outcome to sum. It powers the machine
+// off, sometimes with a second, interrupted power-off before or alongside. After a confirmation it
+// checks that the machine stays off, and powers it on again.
+func playSchedule(t *testing.T, n uint64, sum *outcomes) {
 	s := newSchedule(n)
 	fail := func(format string, args ...any) {
 		t.Helper()
@@ -173,14 +208,14 @@ func play(t *testing.T, n uint64, sum *outcomes) {
 	ctx := context.Background()
 	off := func(ctx context.Context, host fencing.Host, taken *int, sum *outcomes) fencing.Result {
 		res := fencing.Off(ctx, host, fencing.Timing{})
-		judge(fail, s, host, res, sum, *taken)
+		checkOffResult(fail, s, host, res, sum, *taken)
 		return res
 	}
-	if s.rng.IntN(4) == 0 { // the first executor is killed on the way, or only looks so and goes on
+	if s.rng.IntN(4) == 0 { // The first process is killed midway, or only appears dead and keeps running.
 		sum.Killed++
 		kctx, kill := context.WithTimeout(ctx, time.Duration(s.rng.IntN(12_000))*time.Millisecond)
 		defer kill()
-		other, taken := s.host()
+		other, taken := s.openHost()
 		if s.rng.IntN(2) == 0 {
 			off(kctx, other, taken, &outcomes{})
 		} else {
@@ -192,26 +227,27 @@ func play(t *testing.T, n uint64, sum *outcomes) {
 			}()
 		}
 	}
-	host, taken := s.host()
+	host, taken := s.openHost()
 	res := off(ctx, host, taken, sum)
 	if res.Outcome != fencing.Confirmed || t.Failed() {
 		return
 	}
-	// The second step of a reboot, after the proof is in the log, and after all that others may do.
+	// The power-on is the second step of a reboot. It follows after the confirmation is in the log
+	// and after all incidents have happened.
 	time.Sleep(time.Minute + time.Duration(s.rng.IntN(2000))*time.Millisecond)
-	if s.ons > 0 {
+	if s.onCommands > 0 {
 		fail("something was switched on before anybody asked for it")
 	}
 	if s.isOn(res) {
-		if !s.hidden(host.Levels[res.Evidence.Level-1]) {
-			fail("it is on again by itself: %s%s", res.Reason, s.story(res))
+		if !s.isUndetectable(host.Levels[res.Evidence.Level-1]) {
+			fail("it is on again by itself: %s%s", res.Reason, s.describeRun(res))
 		}
 		sum.Hidden++
 	}
-	host, _ = s.host()
+	host, _ = s.openHost()
 	on := fencing.On(ctx, host, fencing.Timing{})
-	limits(fail, &on, 60*time.Second)
-	if on.Outcome == fencing.Confirmed && !s.m.powered() {
+	checkTimeLimits(fail, &on, 60*time.Second)
+	if on.Outcome == fencing.Confirmed && !s.server.hasPower() {
 		fail("on is confirmed, and no feed is on")
 	}
 	if on.Outcome != fencing.Confirmed {
@@ -219,18 +255,20 @@ func play(t *testing.T, n uint64, sum *outcomes) {
 	}
 }
 
-// isOn says whether what is called off is on.
+// isOn reports whether the thing that the result's evidence calls off, either the feeds or the
+// machine, is really on.
 func (s *schedule) isOn(res fencing.Result) bool {
 	if res.Evidence.Kind == fencing.EvidenceFeedsOff {
-		return s.m.powered()
+		return s.server.hasPower()
 	}
-	return s.m.running()
+	return s.server.isRunning()
 }
 
-// story is what was done and read, and what really happened to the level that proved it, in seconds since the beginning.
-func (s *schedule) story(res fencing.Result) string {
+// describeRun lists the steps and readings of an operation, and the real changes of the level that
+// confirmed it, in seconds since the start of the schedule.
+func (s *schedule) describeRun(res fencing.Result) string {
 	var b strings.Builder
-	since := func(t time.Time) float64 { return t.Sub(s.m.began).Seconds() }
+	since := func(t time.Time) float64 { return t.Sub(s.server.began).Seconds() }
 	for _, d := range res.Evidence.Devices {
 		fmt.Fprintf(&b, "\n%s:", d.Device)
 		for _, step := range d.Steps {
@@ -243,7 +281,7 @@ func (s *schedule) story(res fencing.Result) string {
 	for _, u := range s.levels[res.Evidence.Level-1] {
 		for _, p := range u.supplies {
 			b.WriteString("\nreally:")
-			for _, c := range p.happened {
+			for _, c := range p.changes {
 				fmt.Fprintf(&b, " %.3f on %t;", since(c.at), c.on)
 			}
 		}
@@ -251,13 +289,18 @@ func (s *schedule) story(res fencing.Result) string {
 	return b.String()
 }
 
-func judge(fail func(string, ...any), s *schedule, host fencing.Host, res fencing.Result, sum *outcomes, taken int) {
-	limits(fail, &res, 46*time.Second)
+// checkOffResult compares the result of a power-off with the true state of the machine, and counts
+// it in sum. taken is the number of commands that the devices executed for this operation.
+func checkOffResult(
+	fail func(string, ...any), s *schedule, host fencing.Host, res fencing.Result, sum *outcomes, taken int,
+) {
+	checkTimeLimits(fail, &res, 46*time.Second)
 	switch res.Outcome {
 	case fencing.Confirmed:
 		sum.Confirmed++
-		if s.isOn(res) && !s.hidden(host.Levels[res.Evidence.Level-1]) {
-			fail("false success: off is confirmed as %s, and it is on: %s%s", res.Evidence.Kind, res.Reason, s.story(res))
+		if s.isOn(res) && !s.isUndetectable(host.Levels[res.Evidence.Level-1]) {
+			fail("false success: off is confirmed as %s, and it is on: %s%s",
+				res.Evidence.Kind, res.Reason, s.describeRun(res))
 		}
 		if strings.Contains(res.Reason, "after the command") && !strings.Contains(res.Reason, "before and after") {
 			sum.Lasting++
@@ -287,8 +330,9 @@ func judge(fail func(string, ...any), s *schedule, host fencing.Host, res fencin
 	}
 }
 
-// limits: every attempt, and the whole, ended within its time.
-func limits(fail func(string, ...any), res *fencing.Result, attempt time.Duration) {
+// checkTimeLimits checks that the operation and each of its attempts ended within their time
+// limits.
+func checkTimeLimits(fail func(string, ...any), res *fencing.Result, attempt time.Duration) {
 	e := &res.Evidence
 	if took := e.Finished.Sub(e.Started); took > 60*time.Second {
 		fail("the operation took %s", took)

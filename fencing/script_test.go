@@ -12,51 +12,54 @@ import (
 	"github.com/quorate/quorate/fencing"
 )
 
-// machine is a device whose behaviour a test writes down: what it reads as a function of the time since the first
-// command. It is used in synctest bubbles, where real sockets cannot be; the real wire is tested in fencing/redfish.
-type machine struct {
-	name   string
-	proves fencing.EvidenceKind
-	// state is asked with -1 before the first command. Nil: off from the command on.
+// scriptedDevice is a device whose readings a test defines as functions of the time since the first
+// command. It is used in synctest bubbles, which cannot use real sockets. The real protocol is
+// tested in fencing/redfish.
+type scriptedDevice struct {
+	name         string
+	evidenceKind fencing.EvidenceKind
+	// state is called with -1 before the first command. If it is nil, the device is off from the
+	// first command on.
 	state   func(sinceCommand time.Duration) fencing.PowerState
-	readErr func(sinceCommand time.Duration) error // nil: none
-	offErr  func(n int) error                      // for the n-th command, from 1
-	stall   bool                                   // every call waits for its context
+	readErr func(sinceCommand time.Duration) error // readErr may be nil.
+	offErr  func(n int) error                      // offErr returns the result of the n-th command, counted from 1.
+	stall   bool                                   // stall makes every reading wait until its context ends.
 	parts   func(sinceCommand time.Duration) []fencing.PartReading
 	started time.Time
 
 	mu       sync.Mutex
-	commands []time.Duration // since started
+	commands []time.Duration // commands and reads hold times since started.
 	reads    []time.Duration
 	closed   int
-	closeErr error // of the context that Close got
+	closeErr error // closeErr is the error of the context that Close received.
 }
 
-func (m *machine) Name() string { return m.name }
+func (m *scriptedDevice) Name() string { return m.name }
 
-func (m *machine) begin() {
+func (m *scriptedDevice) markStarted() {
 	if m.started.IsZero() {
 		m.started = time.Now()
 	}
 }
 
-func (m *machine) since() time.Duration {
+// sinceFirstCommand returns the time since the first command, or -1 if there was none.
+func (m *scriptedDevice) sinceFirstCommand() time.Duration {
 	if len(m.commands) == 0 {
 		return -1
 	}
 	return time.Since(m.started) - m.commands[0]
 }
 
-func (m *machine) Read(ctx context.Context) (fencing.Reading, error) {
+func (m *scriptedDevice) Read(ctx context.Context) (fencing.Reading, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.begin()
+	m.markStarted()
 	m.reads = append(m.reads, time.Since(m.started))
 	if m.stall {
 		<-ctx.Done()
 		return fencing.Reading{}, ctx.Err()
 	}
-	since := m.since()
+	since := m.sinceFirstCommand()
 	if m.readErr != nil {
 		if err := m.readErr(since); err != nil {
 			return fencing.Reading{}, err
@@ -66,21 +69,28 @@ func (m *machine) Read(ctx context.Context) (fencing.Reading, error) {
 	if m.state != nil {
 		state = m.state(since)
 	}
-	proves := cmp.Or(m.proves, fencing.EvidenceObservedOff)
-	r := fencing.Reading{State: state, Raw: string(state), At: time.Now(), OffEvidence: proves, Identity: "serial " + m.name}
+	proves := cmp.Or(m.evidenceKind, fencing.EvidenceObservedOff)
+	r := fencing.Reading{
+		State:       state,
+		Raw:         string(state),
+		At:          time.Now(),
+		OffEvidence: proves,
+		Identity:    "serial " + m.name,
+	}
 	if m.parts != nil {
 		r.Parts = m.parts(since)
 	}
 	return r, nil
 }
 
-func (m *machine) Off(context.Context) error { return m.command() }
-func (m *machine) On(context.Context) error  { return m.command() }
+func (m *scriptedDevice) Off(context.Context) error { return m.receiveCommand() }
+func (m *scriptedDevice) On(context.Context) error  { return m.receiveCommand() }
 
-func (m *machine) command() error {
+// receiveCommand records the time of a power command and returns its scripted result.
+func (m *scriptedDevice) receiveCommand() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.begin()
+	m.markStarted()
 	m.commands = append(m.commands, time.Since(m.started))
 	if m.offErr != nil {
 		return m.offErr(len(m.commands))
@@ -88,11 +98,11 @@ func (m *machine) command() error {
 	return nil
 }
 
-func (m *machine) Check(ctx context.Context) (fencing.Readiness, error) {
+func (m *scriptedDevice) Check(ctx context.Context) (fencing.Readiness, error) {
 	return fencing.NewReadiness(m.Read(ctx))
 }
 
-func (m *machine) Close(ctx context.Context) error {
+func (m *scriptedDevice) Close(ctx context.Context) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.closed++
@@ -100,29 +110,30 @@ func (m *machine) Close(ctx context.Context) error {
 	return nil
 }
 
-func permanent(text string) error { return fmt.Errorf("%w: %s", fencing.ErrPermanent, text) }
+func permanentError(text string) error { return fmt.Errorf("%w: %s", fencing.ErrPermanent, text) }
 
-func host(levels ...fencing.Level) fencing.Host { return fencing.Host{Name: "db1", Levels: levels} }
+func newHost(levels ...fencing.Level) fencing.Host { return fencing.Host{Name: "db1", Levels: levels} }
 
-// fence switches a host off in virtual time, with the default timing.
-func fence(t *testing.T, levels ...fencing.Level) (r fencing.Result) {
-	synctest.Test(t, func(t *testing.T) { r = fencing.Off(t.Context(), host(levels...), fencing.Timing{}) })
+// powerOff powers a host off in virtual time, with the default timing.
+func powerOff(t *testing.T, levels ...fencing.Level) (r fencing.Result) {
+	synctest.Test(t, func(t *testing.T) { r = fencing.Off(t.Context(), newHost(levels...), fencing.Timing{}) })
 	return r
 }
 
-// powerOn is the opposite of fence.
+// powerOn powers a host on in virtual time, with the default timing.
 func powerOn(t *testing.T, levels ...fencing.Level) (r fencing.Result) {
-	synctest.Test(t, func(t *testing.T) { r = fencing.On(t.Context(), host(levels...), fencing.Timing{}) })
+	synctest.Test(t, func(t *testing.T) { r = fencing.On(t.Context(), newHost(levels...), fencing.Timing{}) })
 	return r
 }
 
-func always(state fencing.PowerState) func(time.Duration) fencing.PowerState {
+// constantState returns a state function that always returns state.
+func constantState(state fencing.PowerState) func(time.Duration) fencing.PowerState {
 	return func(time.Duration) fencing.PowerState { return state }
 }
 
-func took(r fencing.Result) time.Duration { return r.Evidence.Finished.Sub(r.Evidence.Started) }
+func elapsedTime(r fencing.Result) time.Duration { return r.Evidence.Finished.Sub(r.Evidence.Started) }
 
-func offIf(off bool) fencing.PowerState { return state(!off) }
+func offIf(off bool) fencing.PowerState { return powerState(!off) }
 
 func failIf(fails bool, err error) error {
 	if fails {

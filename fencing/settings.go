@@ -6,13 +6,16 @@ import (
 	"github.com/quorate/quorate/internal/options"
 )
 
-// Open is how every driver reads its settings: into the fields, which point into config, of which build then makes the
-// device. The error has the faults of both steps.
-func Open[C any, D Device](driver string, settings map[string]string, config *C, build func(C) (D, error), fields options.Fields) (Device, error) {
-	faults := options.Errors{Driver: driver}
-	faults.Parse(settings, fields)
+// Open creates a device from a driver's settings. It parses the settings into fields, which must
+// point into config, and then calls build with that config. It calls build even if parsing failed,
+// so that the returned error lists the problems of both steps.
+func Open[C any, D Device](
+	driver string, settings map[string]string, config *C, build func(C) (D, error), fields options.Fields,
+) (Device, error) {
+	parseErrors := options.Errors{Driver: driver}
+	parseErrors.Parse(settings, fields)
 	device, err := build(*config)
-	if err = errors.Join(faults.Err(), err); err != nil {
+	if err = errors.Join(parseErrors.Err(), err); err != nil {
 		return nil, err
 	}
 	return device, nil

@@ -7,25 +7,44 @@ import (
 
 // Timing holds every deadline and interval of an operation. A field that is zero takes its default.
 type Timing struct {
-	OperationTimeout  time.Duration // whole operation, all levels; default 60 s
-	OffAttemptTimeout time.Duration // one device, from first contact to proof of off; default 20 s
-	OnAttemptTimeout  time.Duration // one device, from first contact to On; default 60 s, as a BMC may have to boot first
-	ContactTimeout    time.Duration // longest time without any answer before a device is given up, also at first; default 4.9 s: the next level starts within 5 s
-	CallTimeout       time.Duration // one call to a device; default 5 s
-	CloseTimeout      time.Duration // logging out; default 1 s
+	// OperationTimeout limits the whole operation, with all levels. The default is 60 s.
+	OperationTimeout time.Duration
+	// OffAttemptTimeout limits one device, from the first contact until Off is confirmed. The
+	// default is 20 s.
+	OffAttemptTimeout time.Duration
+	// OnAttemptTimeout limits one device, from the first contact until it reads On. The default is
+	// 60 s, because a BMC may have to boot first.
+	OnAttemptTimeout time.Duration
+	// ContactTimeout is the longest time without any response before a device is given up,
+	// including at the first contact. The default is 4.9 s, so that the next level starts within 5
+	// s.
+	ContactTimeout time.Duration
+	CallTimeout    time.Duration // CallTimeout limits one call to a device. The default is 5 s.
+	CloseTimeout   time.Duration // CloseTimeout limits the logout from a device. The default is 1 s.
 
-	FastPollInterval time.Duration // interval of readings in the first FastPollDuration after the command; default 50 ms
-	FastPollDuration time.Duration // default 5 s
-	SlowPollInterval time.Duration // interval afterwards; default 1 s
-	// ConfirmDelay is the time between the first Off reading and the one that confirms it; default 50 ms. A device that refreshes
-	// what it tells needs more than one refresh: two readings of one refresh are one. Those in between count as signs of life.
+	// FastPollInterval is the time between readings just after the command. The default is 50 ms.
+	FastPollInterval time.Duration
+	// FastPollDuration is how long after the command FastPollInterval applies. The default is 5 s.
+	FastPollDuration time.Duration
+	// SlowPollInterval is the time between readings after FastPollDuration. The default is 1 s.
+	SlowPollInterval time.Duration
+	// ConfirmDelay is the time between the first Off reading and the one that confirms it. The
+	// default is 50 ms. For a device that refreshes its reported state periodically, it must exceed
+	// the refresh interval, because two readings within one refresh show the same sample. Readings
+	// in between only show that the device still responds.
 	ConfirmDelay time.Duration
-	// Linger is how long Off has to last, after the command, where it was read before: it may be the off phase of somebody's
-	// reboot, or what a BMC says while it starts; default 20 s. An attempt that needs it may take so much longer.
+	// Linger is how long Off must last after the command if the device already read Off before it.
+	// Such an Off may be the off phase of a reboot by someone else, or what a BMC reports while it
+	// starts. An attempt that needs this wait may exceed its timeout by as much. The default is 20
+	// s.
 	Linger time.Duration
 
-	ResendInterval time.Duration // command again if it was accepted and has had no effect; default 5 s
-	RetryInterval  time.Duration // command or connect again after an error; default 500 ms
+	// ResendInterval is the time after which an accepted command without effect is repeated. The
+	// default is 5 s.
+	ResendInterval time.Duration
+	// RetryInterval is the time after which a failed command or connection is tried again. The
+	// default is 500 ms.
+	RetryInterval time.Duration
 }
 
 func (t Timing) withDefaults() Timing {
@@ -46,22 +65,27 @@ func (t Timing) withDefaults() Timing {
 	}
 }
 
-// TimingOverrider is a Device that needs other times than those of the operation: a program that takes a second to start, a cloud
-// that takes a minute to stop a machine, a device that refreshes its states every few seconds. Its fields that are not zero
-// hold for this device alone; the operation as a whole keeps its limit. Patience is asked again after the first answer: a
-// device that has shown then that its off phases can be told from off may have a shorter Linger.
+// TimingOverrider is a [Device] that needs other times than those of the operation. Examples are a
+// program that takes a second to start, a cloud that takes a minute to stop a machine, and a device
+// that refreshes its states only every few seconds.
+//
+// The nonzero fields that TimingOverrides returns apply to this device alone, and the operation
+// keeps its OperationTimeout. The method is called again after the device's first response. A
+// device that has shown by then that it can tell the off phase of a reboot from a lasting Off may
+// return a shorter Linger.
 type TimingOverrider interface {
 	Device
 	TimingOverrides() Timing
 }
 
-// timingFor is t with the device's own times in it.
+// timingFor returns t with the nonzero overrides of a [TimingOverrider] applied, except for
+// OperationTimeout. For any other device it returns t unchanged.
 func timingFor(dev Device, t Timing) Timing {
-	p, ok := dev.(TimingOverrider)
+	overrider, ok := dev.(TimingOverrider)
 	if !ok {
 		return t
 	}
-	own := p.TimingOverrides()
+	own := overrider.TimingOverrides()
 	return Timing{
 		OperationTimeout:  t.OperationTimeout,
 		OffAttemptTimeout: cmp.Or(own.OffAttemptTimeout, t.OffAttemptTimeout),

@@ -5,25 +5,27 @@ import (
 	"fmt"
 )
 
-// NewUnusableDevice stands in for a device that could not be opened, so that a fault in one device's settings fails its own
-// level and not the whole host: other levels are still tried. Every call returns err with ErrPermanent.
+// NewUnusableDevice returns a placeholder for a device that could not be opened. Every call except
+// Name and Close returns err wrapped in [ErrPermanent]. An error in one device's settings thus
+// fails only its own level, and the host's other levels are still tried.
 func NewUnusableDevice(name string, err error) Device {
-	return unusable{name: name, err: fmt.Errorf("%w: %w", ErrPermanent, err)}
+	return unusableDevice{name: name, err: fmt.Errorf("%w: %w", ErrPermanent, err)}
 }
 
-type unusable struct {
+// unusableDevice is the placeholder that [NewUnusableDevice] returns.
+type unusableDevice struct {
 	name string
 	err  error
 }
 
-var _ Device = unusable{}
+var _ Device = unusableDevice{}
 
-func (u unusable) Name() string                          { return u.name }
-func (u unusable) Read(context.Context) (Reading, error) { return Reading{}, u.err }
-func (u unusable) Off(context.Context) error             { return u.err }
-func (u unusable) On(context.Context) error              { return u.err }
-func (u unusable) Close(context.Context) error           { return nil }
+func (u unusableDevice) Name() string                          { return u.name }
+func (u unusableDevice) Read(context.Context) (Reading, error) { return Reading{}, u.err }
+func (u unusableDevice) Off(context.Context) error             { return u.err }
+func (u unusableDevice) On(context.Context) error              { return u.err }
+func (u unusableDevice) Close(context.Context) error           { return nil }
 
-func (u unusable) Check(context.Context) (Readiness, error) {
+func (u unusableDevice) Check(context.Context) (Readiness, error) {
 	return Readiness{Errors: []string{errorText(u.err)}}, u.err
 }

@@ -39,7 +39,8 @@ func TestCheckAddress(t *testing.T) {
 		"224.0.0.1:161":                            false,
 		"https://metadata@169.254.169.254":         false,
 	} {
-		if err := fencing.CheckAddress(text); (err == nil) != ok || err != nil && !errors.Is(err, fencing.ErrPermanent) {
+		if err := fencing.CheckAddress(text); (err == nil) != ok ||
+			err != nil && !errors.Is(err, fencing.ErrPermanent) {
 			t.Errorf("%q: %v", text, err)
 		}
 	}
@@ -51,9 +52,9 @@ func TestCheckAddress(t *testing.T) {
 	}
 }
 
-// No driver reaches a device on this machine by a name that means it at the
-// moment of the connection: nothing arrives at the port.
-func TestNoDriverIsLedAstray(t *testing.T) {
+// No driver connects to a name that resolves to this machine at the moment of the connection.
+// Nothing may arrive at the local ports.
+func TestNoDriverConnectsToALocalName(t *testing.T) {
 	l := must.Get(net.Listen("tcp", "127.0.0.1:0"))(t)
 	defer l.Close()
 	came := make(chan string, 100)
@@ -81,23 +82,46 @@ func TestNoDriverIsLedAstray(t *testing.T) {
 	_, tcp, _ := net.SplitHostPort(l.Addr().String())
 	_, udp, _ := net.SplitHostPort(u.LocalAddr().String())
 	pin := strings.Repeat("ab", 32)
-	agents := t.TempDir() // an agent of our own, so that none has to be installed here
-	must.NoError(t, os.WriteFile(filepath.Join(agents, "fence_ipmilan"), []byte("#!/bin/sh\n: >"+agents+"/ran\n"), 0o700))
+	agents := t.TempDir() // The test brings its own fence agent, so that none has to be installed.
+	must.NoError(t,
+		os.WriteFile(filepath.Join(agents, "fence_ipmilan"), []byte("#!/bin/sh\n: >"+agents+"/ran\n"), 0o700))
 	for name, open := range map[string]func() (fencing.Device, error){
 		"redfish": func() (fencing.Device, error) {
-			return redfish.Open(map[string]string{"url": "https://localhost:" + tcp, "user": "a", "password": "b", "cert_sha256": pin})
+			return redfish.Open(map[string]string{
+				"url":         "https://localhost:" + tcp,
+				"user":        "a",
+				"password":    "b",
+				"cert_sha256": pin,
+			})
 		},
 		"relay": func() (fencing.Device, error) {
-			return relay.Open(map[string]string{"url": "https://localhost:" + tcp, "model": "shelly-gen2", "output": "0", "identity": "x", "password": "b", "cert_sha256": pin})
+			return relay.Open(map[string]string{
+				"url":         "https://localhost:" + tcp,
+				"model":       "shelly-gen2",
+				"output":      "0",
+				"identity":    "x",
+				"password":    "b",
+				"cert_sha256": pin,
+			})
 		},
 		"ipmi": func() (fencing.Device, error) {
 			return ipmi.Open(map[string]string{"address": "localhost:" + udp, "user": "a", "password": "b"})
 		},
 		"pdu": func() (fencing.Device, error) {
-			return pdu.Open(map[string]string{"address": "localhost:" + udp, "model": "apc-rpdu2", "outlets": "1", "version": "2c", "community": "x"})
+			return pdu.Open(map[string]string{
+				"address":   "localhost:" + udp,
+				"model":     "apc-rpdu2",
+				"outlets":   "1",
+				"version":   "2c",
+				"community": "x",
+			})
 		},
 		"agent": func() (fencing.Device, error) {
-			return agent.New(agent.Config{Agent: "fence_ipmilan", Options: map[string]string{"ip": "localhost"}, Dir: agents})
+			return agent.New(agent.Config{
+				Agent:   "fence_ipmilan",
+				Options: map[string]string{"ip": "localhost"},
+				Dir:     agents,
+			})
 		},
 	} {
 		dev, err := open()
@@ -126,7 +150,7 @@ func TestNoDriverIsLedAstray(t *testing.T) {
 	}
 }
 
-// Checks of services may look at this machine, and never at what gives out secrets.
+// Health checks may connect to this machine, but never to a cloud metadata service.
 func TestChecksReadNoSecrets(t *testing.T) {
 	for address, ok := range map[string]bool{
 		"127.0.0.1:80": true, "10.0.0.1:80": true, "169.254.169.254:80": false, "[::ffff:169.254.169.254]:80": false,
