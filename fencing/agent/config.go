@@ -13,45 +13,67 @@ import (
 	"github.com/quorate/quorate/internal/options"
 )
 
-// DefaultDir is where Debian and Pacemaker keep fence agents. Nothing else is run.
+// DefaultDir is the directory in which Debian and Pacemaker keep fence agents. Device settings
+// cannot select a program in any other directory.
 const DefaultDir = "/usr/sbin"
 
-// optionPrefix marks settings that go to the agent.
+// optionPrefix marks the settings that are passed to the fence agent as its own options.
 const optionPrefix = "option."
 
-// Config describes one machine as one agent knows it.
+// Config describes how a fence agent controls the power of one host.
 type Config struct {
-	Name    string            // in evidence; default: the agent and its plugs
-	Agent   string            // fence_…
-	Plugs   []string          // outlets or machines at the device; several: all must be off. None for a device that is the machine
-	Options map[string]string // the agent's own, such as ip and password
+	// Name identifies the device in evidence. The default is the agent's name followed by the
+	// plugs.
+	Name  string
+	Agent string // Agent is the file name of the fence agent, such as fence_ipmilan.
+	// Plugs lists the host's outlets, or its name on a device that controls several machines. All
+	// plugs must be off for the host to count as off. Plugs is empty if the device controls only
+	// this host.
+	Plugs   []string
+	Options map[string]string // Options holds the fence agent's own options, such as ip and password.
 
-	// OffEvidence is what "off" means: GradeObservedOff for the machine, GradeFeedsOff for outlets. Default: what is known of the agent.
+	// OffEvidence states what an "off" status shows: [fencing.EvidenceObservedOff] if the agent
+	// reads the host's power state, or [fencing.EvidenceFeedsOff] if it reads outlets. The default
+	// depends on the agent.
 	OffEvidence fencing.EvidenceKind
-	Parallel    *bool // several plugs at the same time; default: only for agents over SNMP, since many devices take one login
+	// Parallel runs the agent for all plugs at the same time. By default only SNMP agents run in
+	// parallel, because many devices accept only one login at a time.
+	Parallel *bool
 
-	StatusTimeout  time.Duration // one run that asks for the state; default 10 s
-	CallTimeout    time.Duration // one run that switches; default 30 s
-	AttemptTimeout time.Duration // from the first run to the proof; default 45 s
+	// StatusTimeout limits one run of the agent that queries the state. The default is 10 s.
+	StatusTimeout time.Duration
+	// CallTimeout limits one run of the agent that switches the power. The default is 30 s.
+	CallTimeout time.Duration
+	// AttemptTimeout limits the time from the first run until the power-off is confirmed. The
+	// default is 45 s.
+	AttemptTimeout time.Duration
 
-	Dir string // of the agents; default Directory. It cannot be set in configuration
+	// Dir is the directory that contains the agent. The default is [DefaultDir]. Device settings
+	// cannot change it.
+	Dir string
 }
 
-// Open makes a device from textual settings. It does no I/O. Its error reports every fault at once; README.md lists the
-// settings.
+// Open creates a device from textual settings, which README.md lists. It does no I/O. The returned
+// error reports all invalid settings at once.
 func Open(settings map[string]string) (fencing.Device, error) {
 	c := Config{Options: map[string]string{}}
 	fields := options.Fields{
-		"name": &c.Name, "agent": &c.Agent, "evidence": (*string)(&c.OffEvidence), "parallel": options.ParseInto(&c.Parallel, parseBool),
-		"plug":           func(value string) error { c.Plugs = options.SplitList(value); return nil },
-		"status_timeout": &c.StatusTimeout, "call_timeout": &c.CallTimeout, "attempt_timeout": &c.AttemptTimeout,
+		"name":            &c.Name,
+		"agent":           &c.Agent,
+		"evidence":        (*string)(&c.OffEvidence),
+		"parallel":        options.ParseInto(&c.Parallel, parseBool),
+		"plug":            func(value string) error { c.Plugs = options.SplitList(value); return nil },
+		"status_timeout":  &c.StatusTimeout,
+		"call_timeout":    &c.CallTimeout,
+		"attempt_timeout": &c.AttemptTimeout,
 	}
 	for key := range settings {
 		if option, ok := strings.CutPrefix(key, optionPrefix); ok {
 			fields[key] = func(value string) error { c.Options[option] = value; return nil }
 		} else if fields[key] == nil {
 			fields[key] = func(string) error {
-				return fmt.Errorf("unknown setting. To pass an option to the fence agent, write %s%s", optionPrefix, key)
+				return fmt.Errorf("unknown setting. To pass an option to the fence agent, write %s%s",
+					optionPrefix, key)
 			}
 		}
 	}
@@ -65,40 +87,52 @@ func parseBool(value string) (*bool, error) {
 	return new(value == "true"), nil
 }
 
-var agentName = regexp.MustCompile(`^fence_[a-z0-9_]{1,40}$`)
+var agentNamePattern = regexp.MustCompile(`^fence_[a-z0-9_]{1,40}$`)
 
-// New makes a device. It does no I/O. Its error reports every fault at once.
+// New validates the configuration, applies the defaults and creates a device. It does no I/O. The
+// returned error reports all invalid settings at once.
 func New(c Config) (*Device, error) {
-	t := traitOf(c.Agent)
-	faults := options.Errors{Driver: "agent"}
-	if !agentName.MatchString(c.Agent) {
-		faults.Add("agent: %q is not a valid fence agent name. Use a name such as fence_ipmilan", c.Agent)
+	profile := lookupProfile(c.Agent)
+	problems := options.Errors{Driver: "agent"}
+	if !agentNamePattern.MatchString(c.Agent) {
+		problems.Add("agent: %q is not a valid fence agent name. Use a name such as fence_ipmilan", c.Agent)
 	}
-	if t.useless != "" {
-		faults.Add("agent: %s is not supported because %s", c.Agent, t.useless)
+	if profile.unsupportedReason != "" {
+		problems.Add("agent: %s is not supported because %s", c.Agent, profile.unsupportedReason)
 	}
 	if len(c.Plugs) > fencing.MaxParts {
-		faults.Add("plug: %d plugs are listed, but the limit is %d. Configure a second fence device for the remaining plugs", len(c.Plugs), fencing.MaxParts)
+		problems.Add("plug: %d plugs are listed, but the limit is %d. "+
+			"Configure a second fence device for the remaining plugs", len(c.Plugs), fencing.MaxParts)
 	}
-	t.checkOptions(&faults, c.Options)
+	profile.checkOptions(&problems, c.Options)
 	for i, plug := range c.Plugs {
 		if slices.Contains(c.Plugs[:i], plug) {
-			faults.Add("plug: %q is listed twice", plug)
+			problems.Add("plug: %q is listed twice", plug)
 		} else if plug == "" || strings.ContainsAny(plug, "\r\n\x00=,") {
-			faults.Add("plug: %q is invalid. A plug must be one non-empty line without '=' or ','", plug)
+			problems.Add("plug: %q is invalid. A plug must be one non-empty line without '=' or ','", plug)
 		}
 	}
-	c.OffEvidence = cmp.Or(c.OffEvidence, t.proves)
-	if t.useless == "" && c.OffEvidence != fencing.EvidenceObservedOff && c.OffEvidence != fencing.EvidenceFeedsOff {
-		faults.Add("evidence: %q is invalid. Use %s if the agent reads the power state of the host, or %s if it reads outlets", c.OffEvidence, fencing.EvidenceObservedOff, fencing.EvidenceFeedsOff)
+	c.OffEvidence = cmp.Or(c.OffEvidence, profile.evidence)
+	isValidEvidence := c.OffEvidence == fencing.EvidenceObservedOff || c.OffEvidence == fencing.EvidenceFeedsOff
+	if profile.unsupportedReason == "" && !isValidEvidence {
+		problems.Add("evidence: %q is invalid. "+
+			"Use %s if the agent reads the power state of the host, or %s if it reads outlets",
+			c.OffEvidence, fencing.EvidenceObservedOff, fencing.EvidenceFeedsOff)
 	}
-	if err := faults.Err(); err != nil {
+	if err := problems.Err(); err != nil {
 		return nil, err
 	}
-	c.Name = cmp.Or(c.Name, strings.TrimSpace(c.Agent+" "+strings.Join(c.Plugs, ",")))
-	c.Parallel = cmp.Or(c.Parallel, &t.parallel)
+	if c.Name == "" {
+		c.Name = strings.TrimSpace(c.Agent + " " + strings.Join(c.Plugs, ","))
+	}
+	c.Parallel = cmp.Or(c.Parallel, &profile.parallel)
 	c.StatusTimeout = cmp.Or(c.StatusTimeout, 10*time.Second)
 	c.CallTimeout = cmp.Or(c.CallTimeout, 30*time.Second)
 	c.AttemptTimeout = cmp.Or(c.AttemptTimeout, 45*time.Second)
-	return &Device{config: c, trait: t, path: filepath.Join(cmp.Or(c.Dir, DefaultDir), c.Agent), mask: newMask(c.Options)}, nil
+	return &Device{
+		config:  c,
+		profile: profile,
+		path:    filepath.Join(cmp.Or(c.Dir, DefaultDir), c.Agent),
+		masker:  newSecretMasker(c.Options),
+	}, nil
 }

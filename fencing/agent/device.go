@@ -18,12 +18,13 @@ import (
 	"github.com/quorate/quorate/internal/panics"
 )
 
-// Device is one machine as one agent knows it. It keeps nothing open between calls.
+// Device controls the power of one host by running a fence agent, an external program. It keeps
+// nothing open between calls.
 type Device struct {
-	config Config
-	trait  trait
-	path   string
-	mask   mask
+	config  Config
+	profile agentProfile
+	path    string
+	masker  secretMasker
 }
 
 var _ fencing.TimingOverrider = (*Device)(nil)
@@ -31,19 +32,25 @@ var _ fencing.TimingOverrider = (*Device)(nil)
 // Name identifies the device in evidence.
 func (d *Device) Name() string { return d.config.Name }
 
-// Patience: an agent needs a second to start, and one that switches waits for the device itself.
+// TimingOverrides adapts the fencing timeouts to a fence agent, which needs about a second to start
+// and waits for the device when it switches. If the plugs are queried one after another, the status
+// timeout is multiplied by their number.
 func (d *Device) TimingOverrides() fencing.Timing {
 	status := d.config.StatusTimeout
 	if !*d.config.Parallel {
 		status *= time.Duration(max(1, len(d.config.Plugs)))
 	}
 	return fencing.Timing{
-		OffAttemptTimeout: d.config.AttemptTimeout, ContactTimeout: status, CallTimeout: max(d.config.CallTimeout, status), FastPollInterval: 500 * time.Millisecond,
+		OffAttemptTimeout: d.config.AttemptTimeout,
+		ContactTimeout:    status,
+		CallTimeout:       max(d.config.CallTimeout, status),
+		FastPollInterval:  500 * time.Millisecond,
 	}
 }
 
-// installed makes sure that the agent is there, and that nobody but its owner can have changed it.
-func (d *Device) installed() error {
+// checkExecutable returns an error unless the fence agent is installed as an executable file that
+// is not world-writable. Otherwise any local user could replace the program that the witness runs.
+func (d *Device) checkExecutable() error {
 	info, err := os.Stat(d.path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -54,40 +61,47 @@ func (d *Device) installed() error {
 	case !info.Mode().IsRegular() || info.Mode().Perm()&0o111 == 0:
 		return fmt.Errorf("%w: the fence agent %s is not an executable file", fencing.ErrPermanent, d.path)
 	case info.Mode().Perm()&0o002 != 0:
-		return fmt.Errorf("%w: refusing to run the fence agent %s because it is world-writable. Fix the permissions with `chmod o-w`", fencing.ErrPermanent, d.path)
+		return fmt.Errorf("%w: refusing to run the fence agent %s because it is world-writable. "+
+			"Fix the permissions with `chmod o-w`", fencing.ErrPermanent, d.path)
 	}
 	return nil
 }
 
-// call runs the agent once and returns the end of what it says, without secrets.
-func (d *Device) call(ctx context.Context, action, plug string, limit time.Duration) (int, string, error) {
-	code, output, err := d.run(ctx, action, plug, limit)
-	return code, d.mask.hide(lastWords(output)), err
+// runAndSummarize runs the fence agent once. It returns the exit code and the last lines of the
+// output, with secrets masked.
+func (d *Device) runAndSummarize(ctx context.Context, action, plug string, timeout time.Duration) (int, string, error) {
+	code, output, err := d.runAction(ctx, action, plug, timeout)
+	return code, d.masker.maskSecrets(summarizeOutput(output)), err
 }
 
-// run runs the agent once. Its options go by standard input: arguments can be read by every user of the machine.
-func (d *Device) run(ctx context.Context, action, plug string, limit time.Duration) (int, string, error) {
-	for _, name := range []string{"ip", "ipaddr"} { // the older name is not known everywhere
+// runAction runs the fence agent once for at most timeout, and returns its exit code and its
+// unmasked output. It first checks that the device's address is allowed and that the agent is safe
+// to run. The options are passed on standard input, because every local user can read the arguments
+// of a process.
+func (d *Device) runAction(ctx context.Context, action, plug string, timeout time.Duration) (int, string, error) {
+	// Some agents know only one of the two names. The older name is ipaddr.
+	for _, name := range []string{"ip", "ipaddr"} {
 		if address := d.config.Options[name]; address != "" {
 			if err := fencing.ResolveAndCheckAddress(ctx, address); err != nil {
 				return 0, "", err
 			}
 		}
 	}
-	if err := d.installed(); err != nil {
+	if err := d.checkExecutable(); err != nil {
 		return 0, "", err
 	}
 	var input strings.Builder
 	fmt.Fprintf(&input, "action=%s\n", action)
 	if plug != "" {
-		fmt.Fprintf(&input, "plug=%s\nport=%s\n", plug, plug) // port is the older name; the newer one is not known everywhere
+		// Some agents know only the older option name "port", so both names are sent.
+		fmt.Fprintf(&input, "plug=%s\nport=%s\n", plug, plug)
 	}
 	for _, name := range slices.Sorted(maps.Keys(d.config.Options)) {
 		fmt.Fprintf(&input, "%s=%s\n", name, d.config.Options[name])
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("%s timed out after %v", d.config.Agent, limit))
+	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("%s timed out after %v", d.config.Agent, timeout))
 	defer cancel()
-	return execute(ctx, d.path, input.String(), proxyEnvironment(d.config.Agent)...)
+	return runProgram(ctx, d.path, input.String(), proxyEnvironment(d.config.Agent)...)
 }
 
 // proxyEnvironment returns the proxy variables for the agent of a public cloud. Other agents reach
@@ -100,8 +114,9 @@ func proxyEnvironment(agent string) []string {
 	return nil
 }
 
-// each runs f for every plug, or once without one.
-func (d *Device) each(f func(i int, plug string)) {
+// forEachPlug calls f for every plug, concurrently if Config.Parallel is set, and waits for all
+// calls. If the device has no plugs, f is called once with an empty plug.
+func (d *Device) forEachPlug(f func(i int, plug string)) {
 	plugs := d.config.Plugs
 	if len(plugs) == 0 {
 		plugs = []string{""}
@@ -117,89 +132,109 @@ func (d *Device) each(f func(i int, plug string)) {
 	wg.Wait()
 }
 
-// Read asks for the state of every plug, each by a run of its own: agents that are asked about several answer for one.
+// Read returns the combined power state of all plugs. It runs the fence agent once per plug,
+// because an agent that is given several plugs reports the state of only one.
 func (d *Device) Read(ctx context.Context) (fencing.Reading, error) {
 	n := max(1, len(d.config.Plugs))
 	parts, errs := make([]fencing.PartReading, n), make([]error, n)
-	d.each(func(i int, plug string) {
-		parts[i], errs[i] = d.status(ctx, plug)
+	d.forEachPlug(func(i int, plug string) {
+		parts[i], errs[i] = d.readPlugState(ctx, plug)
 	})
 	reading := fencing.Reading{
 		State: fencing.PowerUnknown, At: time.Now(), Device: d.config.Name, OffEvidence: d.config.OffEvidence,
-		Identity: fmt.Sprintf("%s risk=%s", d.path, d.trait.risk),
+		Identity: fmt.Sprintf("%s risk=%s", d.path, d.profile.risk),
 	}
 	if err := errors.Join(errs...); err != nil {
 		return reading, err
 	}
-	if err := d.doubtAbsent(ctx, parts); err != nil {
+	if err := d.distrustUnlistedPlugs(ctx, parts); err != nil {
 		return reading, err
 	}
 	if len(d.config.Plugs) == 0 {
 		reading.State, reading.Raw = parts[0].State, parts[0].Raw
 		return reading, nil
 	}
-	reading.State, reading.Parts, reading.Raw = fencing.CombinedState(parts), parts, string(fencing.CombinedState(parts))
+	reading.State = fencing.CombinedState(parts)
+	reading.Parts = parts
+	reading.Raw = string(reading.State)
 	return reading, nil
 }
 
-// status is the state of one plug. The codes are those of FenceAgentAPI.md: 0 on, 2 off, 1 not reached.
-func (d *Device) status(ctx context.Context, plug string) (fencing.PartReading, error) {
-	code, says, err := d.call(ctx, "status", plug, d.config.StatusTimeout)
-	part := fencing.PartReading{Name: plug, State: fencing.PowerUnknown, Raw: fmt.Sprintf("exit %d: %s", code, says)}
+// readPlugState runs the status action for one plug. FenceAgentAPI.md defines the exit codes: 0
+// means on, 2 means off, and 1 means that the device is unreachable. Any other code, or output that
+// casts doubt on the code, gives PowerUnknown, so that a broken agent cannot confirm a power-off.
+func (d *Device) readPlugState(ctx context.Context, plug string) (fencing.PartReading, error) {
+	code, summary, err := d.runAndSummarize(ctx, "status", plug, d.config.StatusTimeout)
+	part := fencing.PartReading{Name: plug, State: fencing.PowerUnknown, Raw: fmt.Sprintf("exit %d: %s", code, summary)}
+	exitsOnButPrintsOff := code == 0 && printsStatus(summary, "off")
+	exitsOffButPrintsOn := code == 2 && printsStatus(summary, "on")
 	switch {
 	case err != nil:
-		return part, fmt.Errorf("%s failed: %w (output: %q)", d.what("status", plug), err, says)
-	case code == 0 && contradicts(says, "off"), code == 2 && contradicts(says, "on"):
-		return part, nil // its words say the opposite of its code: believe neither
-	case code == 2 && says != "" && !offWord.MatchString(says):
-		return part, nil // shells and Python leave with 2 as well when a script is broken
+		return part, fmt.Errorf("%s failed: %w (output: %q)", d.describeAction("status", plug), err, summary)
+	case exitsOnButPrintsOff || exitsOffButPrintsOn:
+		return part, nil // Neither the output nor the exit code can be trusted.
+	case code == 2 && summary != "" && !offPattern.MatchString(summary):
+		return part, nil // Shells and Python also exit with 2 when a script is broken.
 	case code == 0:
 		part.State = fencing.PowerOn
 	case code == 2:
 		part.State = fencing.PowerOff
 	case code == 1:
-		return part, fmt.Errorf("%s failed with exit code 1, which means that the fence agent cannot reach the device: %s", d.what("status", plug), says)
+		return part, fmt.Errorf(
+			"%s failed with exit code 1, which means that the fence agent cannot reach the device: %s",
+			d.describeAction("status", plug), summary,
+		)
 	}
 	return part, nil
 }
 
-// doubtAbsent takes back "off" for plugs that the device does not list. From SNMP version 2c on a missing value is an answer, and
-// some agents take every answer but "on" for off: an outlet that does not exist, and any outlet of a device of another kind.
-func (d *Device) doubtAbsent(ctx context.Context, parts []fencing.PartReading) error {
+// distrustUnlistedPlugs changes the state of a part from off to unknown if the agent's list action
+// does not show its plug. It applies only to agents whose profile has needsListCheck.
+//
+// Since SNMP version 2c, a query for a missing value gets a regular response, and some agents treat
+// every response except "on" as off. They would report "off" for an outlet that does not exist, and
+// for every outlet of a different kind of device, while the host keeps running.
+func (d *Device) distrustUnlistedPlugs(ctx context.Context, parts []fencing.PartReading) error {
 	isOff := func(p fencing.PartReading) bool { return p.State == fencing.PowerOff }
-	if !d.trait.lists || !slices.ContainsFunc(parts, isOff) {
+	if !d.profile.needsListCheck || !slices.ContainsFunc(parts, isOff) {
 		return nil
 	}
-	code, output, err := d.run(ctx, "list", "", d.config.StatusTimeout)
+	code, output, err := d.runAction(ctx, "list", "", d.config.StatusTimeout)
 	if err == nil && code != 0 {
 		err = fmt.Errorf("exit code %d", code)
 	}
 	if err != nil {
-		return fmt.Errorf("%s failed: %w (output: %q)", d.what("list", ""), err, d.mask.hide(lastWords(output)))
+		summary := d.masker.maskSecrets(summarizeOutput(output))
+		return fmt.Errorf("%s failed: %w (output: %q)", d.describeAction("list", ""), err, summary)
 	}
-	there := map[string]bool{}
-	for line := range strings.Lines(output) { // NUMBER,NAME
+	listed := map[string]bool{}
+	for line := range strings.Lines(output) { // Each line has the form NUMBER,NAME.
 		number, name, _ := strings.Cut(strings.TrimSpace(line), ",")
-		there[number], there[name] = true, true
+		listed[number] = true
+		listed[name] = true
 	}
 	for i, part := range parts {
-		if isOff(part) && (part.Name == "" || !there[part.Name]) {
+		if isOff(part) && (part.Name == "" || !listed[part.Name]) {
 			parts[i].State = fencing.PowerUnknown
-			parts[i].Raw += fmt.Sprintf(", but %s does not list plug %q. Check the settings `plug` and `agent`", d.config.Agent, part.Name)
+			parts[i].Raw += fmt.Sprintf(", but %s does not list plug %q. Check the settings `plug` and `agent`",
+				d.config.Agent, part.Name)
 		}
 	}
 	return nil
 }
 
-// offWord is what an agent says that is not silent about an outlet or a machine that is off ("Status: OFF").
-var offWord = regexp.MustCompile(`(?i)\boff\b`)
+// offPattern matches the output of an agent that reports an outlet or a machine as off, such as
+// "Status: OFF".
+var offPattern = regexp.MustCompile(`(?i)\boff\b`)
 
-// contradicts reports whether an agent of fence-agents prints this state ("Status: ON").
-func contradicts(says, state string) bool {
-	return strings.Contains(strings.ToLower(says), "status: "+state)
+// printsStatus reports whether the output names the given lowercase state in the format of the
+// fence-agents package, such as "Status: ON".
+func printsStatus(summary, state string) bool {
+	return strings.Contains(strings.ToLower(summary), "status: "+state)
 }
 
-func (d *Device) what(action, plug string) string {
+// describeAction names an action, the agent and the plug for use in error messages.
+func (d *Device) describeAction(action, plug string) string {
 	what := fmt.Sprintf("the %s action of %s", action, d.config.Agent)
 	if plug != "" {
 		what += " for plug " + plug
@@ -207,30 +242,38 @@ func (d *Device) what(action, plug string) string {
 	return what
 }
 
-// alreadyWord is what the agents of fence-agents say ("Success: Already OFF", exit 0) when their own look at the device has kept
-// them from sending anything.
-var alreadyWord = regexp.MustCompile(`(?i)\balready (on|off)\b`)
+// alreadyInStatePattern matches the output of an agent that sent no command because it found the
+// device already in the requested state. The fence-agents package then prints "Success: Already
+// OFF" and exits with 0.
+var alreadyInStatePattern = regexp.MustCompile(`(?i)\balready (on|off)\b`)
 
-// Off runs the agent's off for every plug. It never uses reboot: some agents cycle then, which cannot be verified.
+// Off runs the agent's off action for every plug. It never uses the reboot action, because some
+// agents then cycle the power, which cannot be verified.
 func (d *Device) Off(ctx context.Context) error { return d.switchAll(ctx, "off") }
 
-// On runs the agent's on for every plug.
+// On runs the agent's on action for every plug.
 func (d *Device) On(ctx context.Context) error { return d.switchAll(ctx, "on") }
 
+// switchAll runs the action "on" or "off" for every plug, even if it fails for some of them, and
+// returns the joined errors. If no plug failed but the agent skipped one as already in that state,
+// switchAll returns [fencing.ErrAlreadyInState].
 func (d *Device) switchAll(ctx context.Context, action string) error {
-	if err := d.installed(); err != nil {
+	if err := d.checkExecutable(); err != nil {
 		return err
 	}
-	errs, already := make([]error, max(1, len(d.config.Plugs))), make([]error, max(1, len(d.config.Plugs)))
-	d.each(func(i int, plug string) {
-		code, says, err := d.call(ctx, action, plug, d.config.CallTimeout)
+	plugCount := max(1, len(d.config.Plugs))
+	errs := make([]error, plugCount)
+	already := make([]error, plugCount)
+	d.forEachPlug(func(i int, plug string) {
+		code, summary, err := d.runAndSummarize(ctx, action, plug, d.config.CallTimeout)
 		switch {
 		case err != nil:
-			errs[i] = fmt.Errorf("%s failed: %w (output: %q)", d.what(action, plug), err, says)
+			errs[i] = fmt.Errorf("%s failed: %w (output: %q)", d.describeAction(action, plug), err, summary)
 		case code != 0:
-			errs[i] = fmt.Errorf("%s failed with exit code %d: %s", d.what(action, plug), code, says)
-		case alreadyWord.MatchString(says):
-			already[i] = fmt.Errorf("%w (%s printed %q)", fencing.ErrAlreadyInState, d.what(action, plug), says)
+			errs[i] = fmt.Errorf("%s failed with exit code %d: %s", d.describeAction(action, plug), code, summary)
+		case alreadyInStatePattern.MatchString(summary):
+			already[i] = fmt.Errorf("%w (%s printed %q)",
+				fencing.ErrAlreadyInState, d.describeAction(action, plug), summary)
 		}
 	})
 	if err := errors.Join(errs...); err != nil {
@@ -239,7 +282,8 @@ func (d *Device) switchAll(ctx context.Context, action string) error {
 	return errors.Join(already...)
 }
 
-// Check reads the state, and compares the options with those that the agent lists.
+// Check reads the power state without changing it. It warns about the known risks of the agent,
+// about a missing required option, and about configured options that the agent does not support.
 func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 	reading, err := d.Read(ctx)
 	ready, err := fencing.NewReadiness(reading, err)
@@ -247,35 +291,41 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 		return ready, err
 	}
 	if reading.State == fencing.PowerUnknown {
-		ready.Errors = append(ready.Errors, fmt.Sprintf("the fence agent did not report a valid power state: %s", reading.Raw))
+		ready.Errors = append(ready.Errors,
+			fmt.Sprintf("the fence agent did not report a valid power state: %s", reading.Raw))
 	}
-	if d.trait.risk != low {
-		ready.AddWarning("%s may report a power-off that did not happen (risk: %s). %s", d.config.Agent, d.trait.risk, d.trait.why)
+	if d.profile.risk != riskLow {
+		ready.AddWarning("%s may report a power-off that did not happen (risk: %s). %s",
+			d.config.Agent, d.profile.risk, d.profile.riskReason)
 	}
-	if demand := d.trait.demand; demand != "" && d.config.Options[demand] == "" {
-		ready.AddWarning("%s%s is not set, so the fence agent may power off the wrong machine. Set this option in the device settings", optionPrefix, demand)
+	if required := d.profile.requiredOption; required != "" && d.config.Options[required] == "" {
+		ready.AddWarning("%s%s is not set, so the fence agent may power off the wrong machine. "+
+			"Set this option in the device settings", optionPrefix, required)
 	}
-	names, err := d.options(ctx)
+	names, err := d.listSupportedOptions(ctx)
 	if err != nil {
 		ready.AddWarning("cannot check the options of the fence agent for spelling errors: %v", err)
 		return ready, nil
 	}
 	for _, option := range slices.Sorted(maps.Keys(d.config.Options)) {
 		if !slices.Contains(names, option) {
-			ready.AddWarning("%s does not have the option %s and ignores it. Check the spelling in the device settings", d.config.Agent, option)
+			ready.AddWarning("%s does not have the option %s and ignores it. Check the spelling in the device settings",
+				d.config.Agent, option)
 		}
 	}
 	return ready, nil
 }
 
-// options are the names that the agent's metadata list.
-func (d *Device) options(ctx context.Context) ([]string, error) {
-	if err := d.installed(); err != nil {
+// listSupportedOptions runs the agent's metadata action and returns the option names in its XML
+// output.
+func (d *Device) listSupportedOptions(ctx context.Context) ([]string, error) {
+	if err := d.checkExecutable(); err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, d.config.StatusTimeout, fmt.Errorf("the metadata action timed out after %v", d.config.StatusTimeout))
+	ctx, cancel := context.WithTimeoutCause(ctx, d.config.StatusTimeout,
+		fmt.Errorf("the metadata action timed out after %v", d.config.StatusTimeout))
 	defer cancel()
-	code, output, err := execute(ctx, d.path, "action=metadata\n")
+	code, output, err := runProgram(ctx, d.path, "action=metadata\n")
 	if err != nil {
 		return nil, fmt.Errorf("the metadata action failed: %w", err)
 	}
@@ -297,5 +347,5 @@ func (d *Device) options(ctx context.Context) ([]string, error) {
 	return names, nil
 }
 
-// Close has nothing to do: each run of the agent logs out itself.
+// Close does nothing, because the fence agent logs out at the end of each run.
 func (d *Device) Close(context.Context) error { return nil }

@@ -1,5 +1,7 @@
-// Package agent switches a machine off by running one of the fence agents (fence_*) that are installed on the witness, and
-// reads back with further runs that it is off. README.md tells operators about it.
+// Package agent powers a host off by running one of the fence agents (fence_*) that are installed
+// on the witness. Further runs of the agent confirm that the host is off. README.md is the guide
+// for operators.
 //
-// The interface is that of ClusterLabs' FenceAgentAPI.md: key=value lines on standard input, and an exit code.
+// The interface is defined in FenceAgentAPI.md from ClusterLabs: the agent reads key=value lines
+// from standard input and reports the result in its exit code.
 package agent

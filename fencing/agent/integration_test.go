@@ -18,25 +18,32 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// These tests run Debian's own agents (package fence-agents). Run them with go test -tags integration ./fencing/agent.
+// These tests run the real agents from the Debian package fence-agents. Run them with "go test
+// -tags integration ./fencing/agent".
 
 func startBMC(t *testing.T, faults ...simulated.Fault) (*simulated.BMC, agent.Config) {
 	t.Helper()
 	bmc := simulated.Start(t, simulated.Config{Password: password}, faults...)
 	host, port, err := net.SplitHostPort(strings.TrimPrefix(bmc.URL(), "https://"))
 	must.NoError(t, err)
-	return bmc, agent.Config{Agent: "fence_redfish", StatusTimeout: time.Minute, CallTimeout: time.Minute, AttemptTimeout: 2 * time.Minute, Options: map[string]string{
-		"ip": host, "ipport": port, "username": "admin", "password": password, "ssl_insecure": "1",
-		"systems_uri": "/redfish/v1/Systems/1", "power_timeout": "3",
-	}}
+	return bmc, agent.Config{
+		Agent:          "fence_redfish",
+		StatusTimeout:  time.Minute,
+		CallTimeout:    time.Minute,
+		AttemptTimeout: 2 * time.Minute,
+		Options: map[string]string{
+			"ip": host, "ipport": port, "username": "admin", "password": password, "ssl_insecure": "1",
+			"systems_uri": "/redfish/v1/Systems/1", "power_timeout": "3",
+		},
+	}
 }
 
-// TestFenceRedfish: off and on through the agent, as the simulated machine sees it.
+// TestFenceRedfish checks that fence_redfish powers a simulated machine off and on.
 func TestFenceRedfish(t *testing.T) {
 	t.Parallel()
 	bmc, c := startBMC(t)
 	tm := fencing.Timing{OperationTimeout: 5 * time.Minute, OnAttemptTimeout: 2 * time.Minute}
-	if r := fencetest.PowerCycle(t, fencetest.NewHost(open(t, c)), tm); bmc.Power("1") != simulated.On {
+	if r := fencetest.PowerCycle(t, fencetest.NewHost(openDevice(t, c)), tm); bmc.Power("1") != simulated.On {
 		t.Fatalf("%+v", r)
 	}
 	var order []string
@@ -46,13 +53,13 @@ func TestFenceRedfish(t *testing.T) {
 	if got := strings.Join(order, " "); got != "ForceOff On" {
 		t.Errorf("commands %q", got)
 	}
-	ready, err := open(t, c).Check(t.Context())
+	ready, err := openDevice(t, c).Check(t.Context())
 	if err != nil || !ready.Ready() {
 		t.Errorf("%+v, %v", ready, err)
 	}
 }
 
-// TestFenceRedfishFaults: what the agent makes of a faulty BMC never becomes a proof.
+// TestFenceRedfishFaults checks that a faulty BMC behind fence_redfish never confirms a power-off.
 func TestFenceRedfishFaults(t *testing.T) {
 	t.Parallel()
 	for fault, outcome := range map[simulated.Fault]fencing.Outcome{
@@ -60,11 +67,11 @@ func TestFenceRedfishFaults(t *testing.T) {
 		simulated.StuckPoweringOff: fencing.Unknown,
 	} {
 		t.Run(string(fault), func(t *testing.T) {
-			t.Parallel() // they wait
+			t.Parallel() // The cases mostly wait for timeouts.
 			bmc, c := startBMC(t, fault)
 			c.StatusTimeout, c.AttemptTimeout = 12*time.Second, 20*time.Second
 			started := time.Now()
-			r := fencetest.Fence(t, fencing.Timing{OperationTimeout: time.Minute}, open(t, c))
+			r := fencetest.Fence(t, fencing.Timing{OperationTimeout: time.Minute}, openDevice(t, c))
 			if r.Outcome != outcome || bmc.Power("1") != simulated.On {
 				t.Errorf("%s, the machine is %s: %s", r.Outcome, bmc.Power("1"), r.Reason)
 			}
@@ -73,22 +80,26 @@ func TestFenceRedfishFaults(t *testing.T) {
 	}
 }
 
-// TestFenceDummy: the simplest agent there is.
+// TestFenceDummy checks the driver with fence_dummy, which keeps the power state in a file.
 func TestFenceDummy(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "status")
 	must.WriteFile(t, file, "on")
 	c := agent.Config{
-		Agent: "fence_dummy", Options: map[string]string{"status_file": file}, StatusTimeout: time.Minute, CallTimeout: time.Minute, AttemptTimeout: 2 * time.Minute,
+		Agent:          "fence_dummy",
+		Options:        map[string]string{"status_file": file},
+		StatusTimeout:  time.Minute,
+		CallTimeout:    time.Minute,
+		AttemptTimeout: 2 * time.Minute,
 	}
-	r := fencetest.Fence(t, fencing.Timing{OperationTimeout: 5 * time.Minute}, open(t, c))
+	r := fencetest.Fence(t, fencing.Timing{OperationTimeout: 5 * time.Minute}, openDevice(t, c))
 	if data, err := os.ReadFile(file); r.Outcome != fencing.Confirmed || string(data) != "off" {
 		t.Fatalf("%s, the file says %q (%v): %s", r.Outcome, data, err, r.Reason)
 	}
-	if err := open(t, c).Off(t.Context()); !errors.Is(err, fencing.ErrAlreadyInState) {
+	if err := openDevice(t, c).Off(t.Context()); !errors.Is(err, fencing.ErrAlreadyInState) {
 		t.Errorf("off again: %v; want that the agent sends nothing to what is off already", err)
 	}
-	ready, err := open(t, c).Check(t.Context())
+	ready, err := openDevice(t, c).Check(t.Context())
 	if err != nil || !strings.Contains(strings.Join(ready.Warnings, " "), "did not happen (risk: high)") {
 		t.Errorf("%+v, %v", ready, err)
 	}

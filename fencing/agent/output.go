@@ -9,16 +9,19 @@ import (
 	"sync"
 )
 
-// maxOutput bounds what is kept of an agent's output: the end, where it says what went wrong.
+// maxOutput is the number of bytes of an agent's output that are kept. The end is kept, because
+// errors are printed last.
 const maxOutput = 64 << 10
 
-// tail keeps the end of what is written to it.
-type tail struct {
+// tailBuffer is a writer that keeps the last maxOutput bytes. It is safe for concurrent use.
+type tailBuffer struct {
 	mu   sync.Mutex
 	data []byte
 }
 
-func (t *tail) Write(p []byte) (int, error) {
+// Write appends p and never fails. Old data is discarded only at twice the limit, so that it is not
+// copied on every call.
+func (t *tailBuffer) Write(p []byte) (int, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.data = append(t.data, p...)
@@ -28,38 +31,44 @@ func (t *tail) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-func (t *tail) String() string {
+// String returns at most the last maxOutput bytes that were written.
+func (t *tailBuffer) String() string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return string(t.data[max(0, len(t.data)-maxOutput):])
 }
 
-// mask hides secrets, also in the forms that an HTTP library prints them in.
-type mask struct{ replacer *strings.Replacer }
+// secretMasker replaces secrets in an agent's output with asterisks.
+type secretMasker struct{ replacer *strings.Replacer }
 
-func newMask(options map[string]string) mask {
-	var hide []string
+// newSecretMasker returns a masker for the values of all secret options. It also masks the forms in
+// which an HTTP library may print them: URL-escaped, in Base64, and as basic authentication
+// credentials.
+func newSecretMasker(options map[string]string) secretMasker {
+	var secrets []string
 	user := options["username"] + options["login"]
 	for _, name := range slices.Sorted(maps.Keys(options)) {
 		value := options[name]
-		if !secret(name) || value == "" {
+		if !isSecretOption(name) || value == "" {
 			continue
 		}
-		hide = append(hide, value, url.QueryEscape(value), url.PathEscape(value), base64.StdEncoding.EncodeToString([]byte(value)),
-			base64.StdEncoding.EncodeToString([]byte(user+":"+value)))
+		encoded := base64.StdEncoding.EncodeToString([]byte(value))
+		basicAuth := base64.StdEncoding.EncodeToString([]byte(user + ":" + value))
+		secrets = append(secrets, value, url.QueryEscape(value), url.PathEscape(value), encoded, basicAuth)
 	}
-	slices.SortFunc(hide, func(a, b string) int { return len(b) - len(a) }) // the longer one first, where one holds another
-	pairs := make([]string, 0, 2*len(hide))
-	for _, value := range hide {
+	// Longer secrets must be replaced first, because one secret may contain another.
+	slices.SortFunc(secrets, func(a, b string) int { return len(b) - len(a) })
+	pairs := make([]string, 0, 2*len(secrets))
+	for _, value := range secrets {
 		pairs = append(pairs, value, "********")
 	}
-	return mask{strings.NewReplacer(pairs...)}
+	return secretMasker{strings.NewReplacer(pairs...)}
 }
 
-func (m mask) hide(text string) string { return m.replacer.Replace(text) }
+func (m secretMasker) maskSecrets(text string) string { return m.replacer.Replace(text) }
 
-// lastWords is the end of an agent's output on one line.
-func lastWords(output string) string {
+// summarizeOutput joins the last three non-blank lines of an agent's output into one line.
+func summarizeOutput(output string) string {
 	lines := strings.FieldsFunc(output, func(r rune) bool { return r == '\n' || r == '\r' })
 	lines = slices.DeleteFunc(lines, func(l string) bool { return strings.TrimSpace(l) == "" })
 	if len(lines) > 3 {

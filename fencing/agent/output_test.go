@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// FuzzMask: whatever an agent prints around a secret, the secret is not in what is kept.
+// FuzzMask checks that a secret is masked regardless of the text that an agent prints around it.
 func FuzzMask(f *testing.F) {
 	f.Add("login with ", "s3cret", " failed\n")
 	f.Add("http://x/?p=", "a b&c/=", "")
@@ -14,8 +14,8 @@ func FuzzMask(f *testing.F) {
 		if len(secret) < 4 || strings.ContainsAny(secret, "*\r\n\x00") || strings.Trim(secret, " \t") != secret {
 			t.Skip("nothing that the settings allow, or nothing that can be told from its mask")
 		}
-		m := newMask(map[string]string{"password": secret, "ip": "10.0.0.1"})
-		if got := m.hide(lastWords(before + secret + after)); strings.Contains(got, secret) {
+		m := newSecretMasker(map[string]string{"password": secret, "ip": "10.0.0.1"})
+		if got := m.maskSecrets(summarizeOutput(before + secret + after)); strings.Contains(got, secret) {
 			t.Errorf("%q is in %q", secret, got)
 		}
 	})
@@ -23,7 +23,7 @@ func FuzzMask(f *testing.F) {
 
 func TestTail(t *testing.T) {
 	t.Parallel()
-	var out tail
+	var out tailBuffer
 	for range 100_000 {
 		if n, err := out.Write([]byte("0123456789")); n != 10 || err != nil {
 			t.Fatal(n, err)
@@ -33,7 +33,7 @@ func TestTail(t *testing.T) {
 	if got := out.String(); len(got) != maxOutput || !strings.HasSuffix(got, "the end") || cap(out.data) > 4*maxOutput {
 		t.Errorf("%d bytes in %d", len(got), cap(out.data))
 	}
-	if got := lastWords("a\nb\n\nc\r\nd\n"); got != "b / c / d" {
+	if got := summarizeOutput("a\nb\n\nc\r\nd\n"); got != "b / c / d" {
 		t.Error(got)
 	}
 }

@@ -12,19 +12,26 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// killWait is how long the output of a killed agent is waited for: a process that left its group may keep the pipe open.
+// killWait limits the wait for the output of a killed agent. A child process that has left the
+// process group may keep the pipe open.
 const killWait = 500 * time.Millisecond
 
-// execute runs a program with input on its standard input and nothing in its arguments, where everybody could read it. At
-// the end of ctx, and when it exits, its whole process group is killed. The error is nil if it ran to an exit code.
-func execute(ctx context.Context, path, input string, env ...string) (code int, output string, err error) {
+// runProgram runs a program with input on its standard input and returns its exit code and the end
+// of its combined output. The program gets no arguments, because every local user could read them.
+// Its whole process group is killed when ctx ends or the program exits. The error is nil if the
+// program exited with any exit code before ctx ended.
+func runProgram(ctx context.Context, path, input string, env ...string) (code int, output string, err error) {
 	if ctx.Err() != nil {
 		return 0, "", context.Cause(ctx)
 	}
-	var out tail
+	var out tailBuffer
 	cmd := exec.Command(path)
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(input), &out, &out
-	cmd.Env = []string{"PATH=/usr/sbin:/usr/bin:/sbin:/bin", "LANG=C", "HOME=/"} // not ours: it may hold secrets, and PCMK_ variables
+	cmd.Stdin = strings.NewReader(input)
+	cmd.Stdout = &out
+	cmd.Stderr = &out
+	// The witness's own environment is not inherited, because it may contain secrets and PCMK_
+	// variables.
+	cmd.Env = []string{"PATH=/usr/sbin:/usr/bin:/sbin:/bin", "LANG=C", "HOME=/"}
 	cmd.Env = append(cmd.Env, env...)
 	cmd.Dir = "/"
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
@@ -32,7 +39,8 @@ func execute(ctx context.Context, path, input string, env ...string) (code int, 
 	if err := cmd.Start(); err != nil {
 		return 0, "", err
 	}
-	// The process is not reaped before its group is killed, so its number cannot have become another's.
+	// WNOWAIT waits for the exit without reaping the process. Its ID therefore cannot be reused by
+	// another process before the group is killed.
 	group := cmd.Process.Pid
 	stop := context.AfterFunc(ctx, func() { _ = unix.Kill(-group, unix.SIGKILL) })
 	for {
@@ -41,7 +49,7 @@ func execute(ctx context.Context, path, input string, env ...string) (code int, 
 		}
 	}
 	stop()
-	_ = unix.Kill(-group, unix.SIGKILL) // what it left behind
+	_ = unix.Kill(-group, unix.SIGKILL) // Kill any child processes that the program left behind.
 	err = cmd.Wait()
 	var exit *exec.ExitError
 	switch {

@@ -1,0 +1,220 @@
+package agent
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/internal/options"
+)
+
+// riskLevel rates the risk that a fence agent reports a power-off that did not happen, despite the
+// checks in this package.
+type riskLevel string
+
+const (
+	// riskLow means that the agent reads the device on every call, and no false success is known.
+	riskLow riskLevel = "low"
+	// riskMedium means that the agent is known to be wrong in cases that the settings can avoid.
+	riskMedium riskLevel = "medium"
+	// riskHigh means that the agent's status may come from a source other than the device.
+	riskHigh       riskLevel = "high"
+	riskUnassessed riskLevel = "unassessed" // riskUnassessed means that the agent has not been reviewed.
+)
+
+// agentProfile records the known behavior of a fence agent. The sources are fence-agents 4.12.1 as
+// shipped by Debian, and upstream commit 0804740.
+type agentProfile struct {
+	// evidence is the default for Config.OffEvidence.
+	evidence   fencing.EvidenceKind
+	risk       riskLevel
+	riskReason string // riskReason explains a risk other than riskLow to the operator.
+	// requiredOption names an option without which the agent may switch the wrong machine.
+	requiredOption string
+	// parallel is set for connectionless devices, on which several plugs can safely be handled at
+	// once.
+	parallel bool
+	// needsListCheck is set if the agent reports a nonexistent plug as off, which was observed in a
+	// test run. An "off" status then counts only if the agent's list action shows the plug.
+	needsListCheck bool
+	// restrictedOptions may only have the value "onoff". Other values make a power-off
+	// unverifiable.
+	restrictedOptions []string
+	// unsupportedReason is set if the agent cannot confirm a power-off at all, and explains why.
+	unsupportedReason string
+}
+
+var (
+	outletProfile = agentProfile{evidence: fencing.EvidenceFeedsOff, risk: riskLow}
+	snmpProfile   = agentProfile{
+		evidence: fencing.EvidenceFeedsOff, risk: riskMedium, parallel: true, needsListCheck: true,
+		riskReason: "When it is given several plugs, this agent switches only the first but reports success for all. " +
+			"Quorate therefore runs the agent once per plug",
+	}
+	bladeProfile = agentProfile{
+		evidence: fencing.EvidenceObservedOff, risk: riskMedium, parallel: true, needsListCheck: true,
+		riskReason: "This agent reports \"off\" for every response except \"on\", even if the blade does not exist. " +
+			"Quorate therefore also checks that the enclosure lists the blade",
+	}
+	machineProfile = agentProfile{evidence: fencing.EvidenceObservedOff, risk: riskLow}
+	ipmiProfile    = agentProfile{
+		evidence: fencing.EvidenceObservedOff, risk: riskMedium, restrictedOptions: []string{"method"},
+		riskReason: "This agent cannot verify a power cycle, so Quorate does not allow its option method=cycle",
+	}
+	cloudProfile = agentProfile{
+		evidence: fencing.EvidenceObservedOff, risk: riskMedium,
+		riskReason: "This agent relies on the cloud API, and stopping an instance can take minutes. " +
+			"Increase `attempt_timeout` to allow for that",
+	}
+	fabricProfile = agentProfile{unsupportedReason: "it only cuts off access to storage and leaves the host running"}
+)
+
+// knownAgents holds the profiles of the assessed agents. Other agents can be used, with a warning.
+var knownAgents = map[string]agentProfile{
+	"fence_redfish": {
+		evidence: fencing.EvidenceObservedOff, risk: riskMedium, requiredOption: "systems_uri",
+		riskReason: "If the BMC manages several systems, this agent picks the last one in the list. " +
+			"If the BMC does not respond, " +
+			"the agent hangs until Quorate kills it. Use the redfish driver instead",
+	},
+	"fence_apc_snmp":       snmpProfile,
+	"fence_eaton_snmp":     snmpProfile,
+	"fence_tripplite_snmp": snmpProfile,
+	"fence_ipdu":           snmpProfile,
+	"fence_emerson":        snmpProfile,
+	"fence_ibmblade":       bladeProfile,
+	"fence_intelmodular":   bladeProfile,
+	"fence_apc":            outletProfile,
+	"fence_wti":            outletProfile,
+	"fence_raritan":        outletProfile,
+	"fence_raritan_px3":    outletProfile,
+	"fence_netio":          outletProfile,
+	"fence_cyberpower_ssh": outletProfile,
+	"fence_eps":            outletProfile,
+	"fence_lindypdu":       outletProfile,
+	"fence_powerman":       outletProfile,
+	"fence_ipmilan":        ipmiProfile,
+	"fence_ipmilanplus":    ipmiProfile,
+	"fence_idrac":          ipmiProfile,
+	"fence_ilo3":           ipmiProfile,
+	"fence_ilo4":           ipmiProfile,
+	"fence_ilo5":           ipmiProfile,
+	"fence_imm":            ipmiProfile,
+	"fence_ilo":            machineProfile,
+	"fence_ilo_ssh":        machineProfile,
+	"fence_drac5":          machineProfile,
+	"fence_cisco_ucs":      machineProfile,
+	"fence_hpblade":        machineProfile,
+	"fence_virsh":          machineProfile,
+	"fence_pve":            machineProfile,
+	"fence_vmware_rest":    machineProfile,
+	"fence_vmware_soap":    machineProfile,
+	"fence_xenapi":         machineProfile,
+	"fence_rhevm":          machineProfile,
+	"fence_lpar":           machineProfile,
+	"fence_zvmip":          machineProfile,
+	"fence_bladecenter":    machineProfile,
+	"fence_aws":            cloudProfile,
+	"fence_azure_arm":      cloudProfile,
+	"fence_gce":            cloudProfile,
+	"fence_openstack":      cloudProfile,
+	"fence_ibm_vpc":        cloudProfile,
+	"fence_aliyun":         cloudProfile,
+	"fence_dummy": {
+		evidence: fencing.EvidenceObservedOff, risk: riskHigh,
+		riskReason: "This agent only writes \"off\" to a file and reads it back. Use it only for testing",
+	},
+	"fence_scsi":      fabricProfile,
+	"fence_mpath":     fabricProfile,
+	"fence_brocade":   fabricProfile,
+	"fence_ifmib":     fabricProfile,
+	"fence_cisco_mds": fabricProfile,
+	"fence_sanbox2":   fabricProfile,
+	"fence_evacuate":  {unsupportedReason: "it moves virtual machines and does not power anything off"},
+	"fence_compute":   {unsupportedReason: "it moves virtual machines and does not power anything off"},
+	"fence_heuristics_ping": {
+		unsupportedReason: "it only decides which node may fence and does not power anything off",
+	},
+	"fence_kdump": {unsupportedReason: "it only waits for a crash dump and does not power anything off"},
+	"fence_ack_manual": {
+		unsupportedReason: "it does not power anything off. " +
+			"Use the driver `manual`, and confirm each power-off with `witnessctl fence confirm-off`",
+	},
+	"fence_sbd": {
+		unsupportedReason: "it only writes a request to a shared disk. For self-fencing, use the driver `watchdog`",
+	},
+	"fence_watchdog": {
+		unsupportedReason: "it does not power anything off. For self-fencing, use the driver `watchdog`",
+	},
+}
+
+// lookupProfile returns the profile of the named agent, or a default profile with riskUnassessed if
+// the agent is unknown.
+func lookupProfile(name string) agentProfile {
+	if t, ok := knownAgents[name]; ok {
+		return t
+	}
+	return agentProfile{
+		evidence: fencing.EvidenceObservedOff,
+		risk:     riskUnassessed,
+		riskReason: "This agent has not been assessed for Quorate. " +
+			"Power the host off and on manually, and check that the agent reports each state correctly",
+	}
+}
+
+// reservedOptions maps each option that the settings must not contain to the explanation for the
+// operator. This package either sets the option itself, or the option would break a guarantee, for
+// example by delaying fencing, logging the password or running a script.
+var reservedOptions = map[string]string{
+	"action":                  "Quorate sets this option itself",
+	"option":                  "Quorate sets this option itself",
+	"plug":                    "Use the setting `plug` instead",
+	"port":                    "Use the setting `plug` instead",
+	"nodename":                "Quorate sets this option itself",
+	"delay":                   "Fencing must not be delayed after the witnesses have decided to fence",
+	"debug":                   "The debug file would contain the password",
+	"debug_file":              "The debug file would contain the password",
+	"verbose":                 "The output would contain the password",
+	"verbose_level":           "The output would contain the password",
+	"password_script":         "Device settings are not allowed to run programs",
+	"passwd_script":           "Device settings are not allowed to run programs",
+	"snmp_priv_passwd_script": "Device settings are not allowed to run programs",
+	"help":                    "The fence agent would only print text and exit",
+	"version":                 "The fence agent would only print text and exit",
+	"quiet":                   "Quorate needs the output of the fence agent to record the result of a power-off",
+}
+
+// checkOptions adds an error to problems for each option that is reserved, would make the power-off
+// unverifiable, or would corrupt the name=value lines that the agent reads.
+func (t agentProfile) checkOptions(problems *options.Errors, options map[string]string) {
+	for _, name := range slices.Sorted(maps.Keys(options)) {
+		value := options[name]
+		if reason := reservedOptions[name]; reason != "" {
+			problems.Add("option.%s is not allowed. %s", name, reason)
+		}
+		if slices.Contains(t.restrictedOptions, name) && value != "onoff" {
+			problems.Add("option.%s=%s is not allowed because Quorate could not confirm the power-off. "+
+				"Remove the option", name, value)
+		}
+		if strings.ContainsAny(value, "\r\n\x00") {
+			problems.Add("option.%s must be a single line. "+
+				"The fence agent would read further lines as additional options", name)
+		}
+		if name == "" || strings.ContainsAny(name, " \t=#\r\n\x00") {
+			problems.Add("option.%q is not a valid option name", name)
+		}
+	}
+}
+
+// isSecretOption reports whether the name of an option suggests that its value is a secret, which
+// must be masked in the agent's output.
+func isSecretOption(name string) bool {
+	name = strings.ToLower(name)
+	for _, word := range []string{"pass", "secret", "token", "key", "community", "priv", "credential"} {
+		if strings.Contains(name, word) {
+			return true
+		}
+	}
+	return false
+}
