@@ -1,3 +1,3 @@
-// Package gpio powers a machine off through a relay on the board of a witness, and
-// reads back that it is off. README.md describes the driver.
+// Package gpio powers a host off through a relay that is wired to the GPIO lines of a witness, and
+// confirms that the power is off. README.md describes the driver.
 package gpio

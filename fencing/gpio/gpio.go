@@ -1,7 +1,6 @@
 package gpio
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,38 +11,49 @@ import (
 	"github.com/quorate/quorate/internal/options"
 )
 
-// Lines are the GPIO lines of this machine. hw.GPIOLines in this module is one such.
+// Lines gives access to the GPIO lines of the local machine. hw.GPIOLines implements it.
 type Lines interface {
-	// Read returns the level of a line, and whether this machine drives it.
+	// Read returns the level of a line, and whether the local machine drives the line as an output.
 	Read(chip string, line int) (high, driven bool, err error)
-	// Drive makes a line an output of this level, and keeps it so after it returns.
+	// Drive makes a line an output with the given level. The line keeps that level after Drive
+	// returns.
 	Drive(chip string, line int, high bool) error
 }
 
-// Config is one relay, and what tells that it has switched.
+// Config describes one relay and the sense line that shows whether the relay has switched.
 type Config struct {
-	Name     string // in evidence; default: witness, chip and line
-	Witness  string // on whose board the relay is
-	Chip     string // label or name of the GPIO chip
-	Line     int    // that drives the relay
-	OffLevel bool   // level of the line that takes the power away; default high
+	// Name identifies the device in evidence. The default consists of the witness, chip and line.
+	Name     string
+	Witness  string // Witness is the name of the witness that the relay is wired to.
+	Chip     string // Chip is the label or name of the GPIO chip.
+	Line     int    // Line is the number of the line that drives the relay.
+	OffLevel bool   // OffLevel is the level of Line that cuts the power. The default is high (true).
 
-	SenseLine     int  // line that tells whether there is power behind the relay: what we wrote to the other one proves nothing
-	SenseOffLevel bool // its level without power; default low
+	// SenseLine is the number of the input line that detects power on the load side of the relay.
+	// It is required because the level written to Line does not show that the relay has switched.
+	SenseLine     int
+	SenseOffLevel bool // SenseOffLevel is the level of SenseLine without power. The default is low (false).
 }
 
-// Open makes a device from textual settings, on the witness that is named here. It does no I/O. Its error reports every
-// fault at once; README.md lists the settings.
-func Open(settings map[string]string, here string, lines Lines) (fencing.Device, error) {
+// Open creates a device from textual settings, which README.md lists. localWitness is the name of
+// the calling witness, and lines are its GPIO lines. Open does no I/O. The returned error reports
+// all invalid settings at once.
+func Open(settings map[string]string, localWitness string, lines Lines) (fencing.Device, error) {
 	c := Config{Line: -1, OffLevel: true, SenseLine: -1}
 	build := func(c Config) (*Device, error) {
-		c.Name = cmp.Or(c.Name, fmt.Sprintf("%s %s:%d", c.Witness, c.Chip, c.Line))
-		return &Device{config: c, here: here, lines: lines}, c.validate(settings)
+		if c.Name == "" {
+			c.Name = fmt.Sprintf("%s %s:%d", c.Witness, c.Chip, c.Line)
+		}
+		return &Device{config: c, localWitness: localWitness, lines: lines}, c.validate(settings)
 	}
 	return fencing.Open("gpio", settings, &c, build, options.Fields{
-		"name": &c.Name, "witness": &c.Witness, "chip": &c.Chip,
-		"line": options.ParseInto(&c.Line, parseLine), "off_level": options.ParseInto(&c.OffLevel, parseLevel),
-		"sense_line": options.ParseInto(&c.SenseLine, parseLine), "sense_off_level": options.ParseInto(&c.SenseOffLevel, parseLevel),
+		"name":            &c.Name,
+		"witness":         &c.Witness,
+		"chip":            &c.Chip,
+		"line":            options.ParseInto(&c.Line, parseLine),
+		"off_level":       options.ParseInto(&c.OffLevel, parseLevel),
+		"sense_line":      options.ParseInto(&c.SenseLine, parseLine),
+		"sense_off_level": options.ParseInto(&c.SenseOffLevel, parseLevel),
 	})
 }
 
@@ -64,31 +74,34 @@ func parseLevel(value string) (high bool, err error) {
 	return value == "high", err
 }
 
+// validate returns an error that lists all missing required settings. It also rejects a sense line
+// that equals the relay line, which would only read back the command.
 func (c Config) validate(settings map[string]string) error {
-	faults := options.Errors{Driver: "gpio"}
+	problems := options.Errors{Driver: "gpio"}
 	if c.Witness == "" {
-		faults.Add("witness: this setting is required. Set it to the witness that the relay is wired to")
+		problems.Add("witness: this setting is required. Set it to the witness that the relay is wired to")
 	}
 	if c.Chip == "" {
-		faults.Add("chip: this setting is required. Set it to the label of the GPIO chip, as shown by `gpiodetect`")
+		problems.Add("chip: this setting is required. Set it to the label of the GPIO chip, as shown by `gpiodetect`")
 	}
 	if settings["line"] == "" {
-		faults.Add("line: this setting is required. Set it to the GPIO line that drives the relay")
+		problems.Add("line: this setting is required. Set it to the GPIO line that drives the relay")
 	}
 	if settings["sense_line"] == "" {
-		faults.Add("sense_line: this setting is required to confirm a power-off. " +
+		problems.Add("sense_line: this setting is required to confirm a power-off. " +
 			"Set it to the GPIO line that detects power on the load side of the relay")
 	} else if c.Line == c.SenseLine {
-		faults.Add("sense_line: must differ from `line`. One GPIO line drives the relay, and another must detect whether power is present")
+		problems.Add("sense_line: must differ from `line`. " +
+			"One GPIO line drives the relay, and another must detect whether power is present")
 	}
-	return faults.Err()
+	return problems.Err()
 }
 
-// Device is the power of one machine behind one relay.
+// Device controls the power of one host through one relay.
 type Device struct {
-	config Config
-	here   string // the witness that runs this
-	lines  Lines
+	config       Config
+	localWitness string // localWitness is the name of the witness on which this code runs.
+	lines        Lines
 }
 
 var _ fencing.Device = (*Device)(nil)
@@ -96,30 +109,33 @@ var _ fencing.Device = (*Device)(nil)
 // Name identifies the device in evidence.
 func (d *Device) Name() string { return d.config.Name }
 
-// elsewhere refuses to touch the lines of another board.
-func (d *Device) elsewhere() error {
-	if d.here == d.config.Witness {
+// checkLocalWitness returns a permanent error unless the relay is wired to the local witness. On
+// any other witness, the same line numbers do not lead to this relay and must not be touched.
+func (d *Device) checkLocalWitness() error {
+	if d.localWitness == d.config.Witness {
 		return nil
 	}
-	return fmt.Errorf("%w: the relay is wired to witness %s, so witness %s cannot control it. No command was sent", fencing.ErrPermanent, d.config.Witness, d.here)
+	return fmt.Errorf("%w: the relay is wired to witness %s, so witness %s cannot control it. No command was sent",
+		fencing.ErrPermanent, d.config.Witness, d.localWitness)
 }
 
-// Read tells what the relay was told, and whether there is power behind it. Both must say off.
+// Read reports two parts: the level that drives the relay, and whether the sense line detects
+// power. The host reads as off only if both parts are off.
 func (d *Device) Read(ctx context.Context) (fencing.Reading, error) {
 	reading := fencing.Reading{
 		State: fencing.PowerUnknown, Device: d.config.Name, OffEvidence: fencing.EvidenceFeedsOff,
 		Identity: fmt.Sprintf("witness %s %s line %d", d.config.Witness, d.config.Chip, d.config.Line),
 	}
-	if err := errors.Join(ctx.Err(), d.elsewhere()); err != nil {
+	if err := errors.Join(ctx.Err(), d.checkLocalWitness()); err != nil {
 		return reading, err
 	}
 	high, driven, err := d.lines.Read(d.config.Chip, d.config.Line)
 	if err != nil {
 		return reading, err
 	}
-	relay := fencing.PartReading{Name: "relay", State: fencing.PowerOn, Raw: word(high)}
+	relay := fencing.PartReading{Name: "relay", State: fencing.PowerOn, Raw: formatLevel(high)}
 	switch {
-	case !driven: // an input may float to any level, and moves no relay
+	case !driven: // An input line may float to any level and does not switch the relay.
 		relay.Raw = "not driven"
 	case high == d.config.OffLevel:
 		relay.State = fencing.PowerOff
@@ -128,7 +144,7 @@ func (d *Device) Read(ctx context.Context) (fencing.Reading, error) {
 	if err != nil {
 		return reading, err
 	}
-	sense := fencing.PartReading{Name: "sense", State: fencing.PowerOn, Raw: word(high)}
+	sense := fencing.PartReading{Name: "sense", State: fencing.PowerOn, Raw: formatLevel(high)}
 	switch {
 	case driven:
 		sense.State, sense.Raw = fencing.PowerUnknown, "configured as an output"
@@ -136,42 +152,47 @@ func (d *Device) Read(ctx context.Context) (fencing.Reading, error) {
 		sense.State = fencing.PowerOff
 	}
 	reading.Parts = []fencing.PartReading{relay, sense}
-	reading.At, reading.State = time.Now(), fencing.CombinedState(reading.Parts)
+	reading.At = time.Now()
+	reading.State = fencing.CombinedState(reading.Parts)
 	reading.Raw = string(reading.State)
 	return reading, nil
 }
 
-func word(high bool) string {
+func formatLevel(high bool) string {
 	if high {
 		return "high"
 	}
 	return "low"
 }
 
-// Off takes the power away.
-func (d *Device) Off(ctx context.Context) error { return d.drive(ctx, d.config.OffLevel) }
+// Off switches the relay to cut the power.
+func (d *Device) Off(ctx context.Context) error { return d.driveRelay(ctx, d.config.OffLevel) }
 
-// On gives it back.
-func (d *Device) On(ctx context.Context) error { return d.drive(ctx, !d.config.OffLevel) }
+// On switches the relay to restore the power.
+func (d *Device) On(ctx context.Context) error { return d.driveRelay(ctx, !d.config.OffLevel) }
 
-func (d *Device) drive(ctx context.Context, high bool) error {
-	if err := errors.Join(ctx.Err(), d.elsewhere()); err != nil {
+// driveRelay sets the level of the relay line, unless ctx has ended or the relay belongs to another
+// witness.
+func (d *Device) driveRelay(ctx context.Context, high bool) error {
+	if err := errors.Join(ctx.Err(), d.checkLocalWitness()); err != nil {
 		return err
 	}
 	return d.lines.Drive(d.config.Chip, d.config.Line, high)
 }
 
-// Check reads both lines.
+// Check reads both lines, and reports a readiness error if the sense line is configured as an
+// output.
 func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 	reading, err := d.Read(ctx)
 	ready := fencing.Readiness{Reading: reading}
 	for _, p := range reading.Parts {
 		if p.Name == "sense" && p.State == fencing.PowerUnknown {
-			ready.Errors = append(ready.Errors, "the sense line cannot detect power because it is configured as an output. Set `sense_line` to a GPIO input")
+			ready.Errors = append(ready.Errors, "the sense line cannot detect power because it is configured as an "+
+				"output. Set `sense_line` to a GPIO input")
 		}
 	}
 	return ready, err
 }
 
-// Close lets the relay as it is: whoever holds the lines keeps them.
+// Close does nothing. The relay keeps its state, because the owner of the [Lines] keeps them open.
 func (d *Device) Close(context.Context) error { return nil }

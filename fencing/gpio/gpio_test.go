@@ -10,24 +10,26 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// wired is a board with a relay on line 17 and an optocoupler on line 27.
-type wired struct {
-	high, driven map[int]bool
-	welded       bool // the contact stays closed
-	dead         bool // the chip takes commands and does nothing
+// fakeBoard simulates a board with a relay on line 17 and an optocoupler on line 27.
+type fakeBoard struct {
+	high, driven    map[int]bool
+	welded          bool // welded keeps the relay contact closed.
+	ignoresCommands bool // ignoresCommands makes Drive succeed without any effect.
 }
 
-func newWired() *wired { return &wired{high: map[int]bool{27: true}, driven: map[int]bool{}} }
+func newFakeBoard() *fakeBoard {
+	return &fakeBoard{high: map[int]bool{27: true}, driven: map[int]bool{}}
+}
 
-func (w *wired) Read(chip string, line int) (high, driven bool, err error) {
+func (w *fakeBoard) Read(chip string, line int) (high, driven bool, err error) {
 	if chip != "pinctrl-bcm2711" {
 		return false, false, errors.New("no such chip")
 	}
 	return w.high[line], w.driven[line], nil
 }
 
-func (w *wired) Drive(_ string, line int, high bool) error {
-	if w.dead {
+func (w *fakeBoard) Drive(_ string, line int, high bool) error {
+	if w.ignoresCommands {
 		return nil
 	}
 	w.high[line], w.driven[line] = high, true
@@ -37,37 +39,47 @@ func (w *wired) Drive(_ string, line int, high bool) error {
 	return nil
 }
 
-func settings(change ...string) map[string]string {
+// newSettings returns valid settings, changed by the given key and value pairs. An empty value
+// deletes the key.
+func newSettings(overrides ...string) map[string]string {
 	s := map[string]string{"witness": "w3", "chip": "pinctrl-bcm2711", "line": "17", "sense_line": "27"}
-	for i := 0; i < len(change); i += 2 {
-		if s[change[i]] = change[i+1]; change[i+1] == "" {
-			delete(s, change[i])
+	for i := 0; i < len(overrides); i += 2 {
+		if s[overrides[i]] = overrides[i+1]; overrides[i+1] == "" {
+			delete(s, overrides[i])
 		}
 	}
 	return s
 }
 
+// TestOff checks that a power-off is confirmed only with a working relay and sense line on the
+// local witness.
 func TestOff(t *testing.T) {
 	for _, c := range []struct {
 		name   string
-		board  func(*wired)
+		board  func(*fakeBoard)
 		change []string
 		here   string
 		proven bool
 	}{
-		{"well", func(*wired) {}, nil, "w3", true},
-		{"at another witness", func(*wired) {}, nil, "w1", false},
-		{"welded", func(w *wired) { w.welded = true }, nil, "w3", false},
-		{"dead", func(w *wired) { w.dead = true }, nil, "w3", false},
-		{"an input that floats high", func(w *wired) { w.dead, w.high[17], w.high[27] = true, true, false }, nil, "w3", false},
-		{"the sense line is an output", func(w *wired) { w.driven[27] = true }, nil, "w3", false},
-		{"no such chip", func(*wired) {}, []string{"chip", "pinctrl-rp1"}, "w3", false},
+		{"well", func(*fakeBoard) {}, nil, "w3", true},
+		{"at another witness", func(*fakeBoard) {}, nil, "w1", false},
+		{"welded", func(w *fakeBoard) { w.welded = true }, nil, "w3", false},
+		{"dead", func(w *fakeBoard) { w.ignoresCommands = true }, nil, "w3", false},
+		{
+			"an input that floats high",
+			func(w *fakeBoard) { w.ignoresCommands, w.high[17], w.high[27] = true, true, false },
+			nil,
+			"w3",
+			false,
+		},
+		{"the sense line is an output", func(w *fakeBoard) { w.driven[27] = true }, nil, "w3", false},
+		{"no such chip", func(*fakeBoard) {}, []string{"chip", "pinctrl-rp1"}, "w3", false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				board := newWired()
+				board := newFakeBoard()
 				c.board(board)
-				dev := must.Get(Open(settings(c.change...), c.here, board))(t)
+				dev := must.Get(Open(newSettings(c.change...), c.here, board))(t)
 				res := fencetest.Fence(t, fencing.Timing{}, dev)
 				if got := res.Outcome == fencing.Confirmed; got != c.proven {
 					t.Errorf("proven: %t: %+v", got, res)
@@ -85,22 +97,25 @@ func TestOff(t *testing.T) {
 	}
 }
 
+// TestCheck checks that a sense line that is configured as an output is reported as an error.
 func TestCheck(t *testing.T) {
-	for driven, faults := range map[bool]int{false: 0, true: 1} {
-		board := newWired()
+	for driven, wantErrors := range map[bool]int{false: 0, true: 1} {
+		board := newFakeBoard()
 		board.driven[27] = driven
-		dev := must.Get(Open(settings(), "w3", board))(t)
-		if r, err := dev.Check(t.Context()); err != nil || len(r.Errors) != faults {
+		dev := must.Get(Open(newSettings(), "w3", board))(t)
+		if r, err := dev.Check(t.Context()); err != nil || len(r.Errors) != wantErrors {
 			t.Errorf("sense line driven: %t: %+v, %v", driven, r, err)
 		}
 	}
 }
 
-func TestEveryFaultAtOnce(t *testing.T) {
-	open := func(s map[string]string) (fencing.Device, error) { return Open(s, "w3", newWired()) }
+func TestAllSettingErrorsAreReported(t *testing.T) {
+	open := func(s map[string]string) (fencing.Device, error) { return Open(s, "w3", newFakeBoard()) }
 	fencetest.ExpectInvalidSettings(t, open, map[string]string{"off_level": "up", "sense_line": "-3", "relay": "1"}, "",
-		"off_level: must be high or low, not \"up\"", "sense_line: -3", "relay: no such setting", "gpio: witness:", "gpio: chip:", "gpio: line:")
+		"off_level: must be high or low, not \"up\"", "sense_line: -3", "relay: no such setting", "gpio: witness:",
+		"gpio: chip:", "gpio: line:")
 	for _, sense := range []string{"17", ""} {
-		fencetest.ExpectInvalidSettings(t, open, settings("sense_line", sense), "") // the relay would sense itself
+		// The sense line is required and must differ from the relay line.
+		fencetest.ExpectInvalidSettings(t, open, newSettings("sense_line", sense), "")
 	}
 }
