@@ -25,58 +25,67 @@ const password = fencetest.PasswordPrefix + "-of-BMC"
 
 var guid = [16]byte{0x33, 0x22, 0x11, 0, 0x55, 0x44, 0x77, 0x66, 0x88, 0x99, 0xaa, 0xbb, 0xcc, 0xdd, 0xee, 0xff}
 
-// machine is a BMC (go-ipmi's server) behind a network that can do harm.
-type machine struct {
+// fakeBMC simulates a machine's BMC with go-ipmi's server, behind a relay that can tamper with
+// datagrams.
+type fakeBMC struct {
 	address string
 
-	mu       sync.Mutex
-	on       bool
-	deaf     bool // accepts power commands and does nothing
-	delay    time.Duration
-	controls []byte // chassis control commands that arrived
-	status   func() ([]byte, types.CompletionCode)
-	control  types.CompletionCode
+	mu              sync.Mutex
+	on              bool
+	ignoresCommands bool // ignoresCommands makes the BMC accept power commands without any effect.
+	delay           time.Duration
+	controls        []byte // controls records the Chassis Control commands that arrived.
+	statusOverride  func() ([]byte, types.CompletionCode)
+	controlCode     types.CompletionCode
 
-	wire func(toConsole bool, p []byte) [][]byte // what becomes of a datagram; nil: it arrives
+	// tamper returns the datagrams to deliver in place of p. If it is nil, p is delivered
+	// unchanged.
+	tamper func(toConsole bool, p []byte) [][]byte
 }
 
-type options struct {
+type bmcOptions struct {
 	privilege bmc.PrivilegeLevel
 	suites    []types.CipherSuiteID
 	sessions  int
 }
 
-func startBMC(t *testing.T, o options) *machine {
+// startBMC starts a fake BMC for a running machine, and stops it when the test ends.
+func startBMC(t *testing.T, opts bmcOptions) *fakeBMC {
 	t.Helper()
-	m := &machine{on: true}
-	var more []bmc.Option
-	if o.suites != nil {
-		more = append(more, bmc.WithCipherSuites(o.suites))
+	m := &fakeBMC{on: true}
+	var extraOptions []bmc.Option
+	if opts.suites != nil {
+		extraOptions = append(extraOptions, bmc.WithCipherSuites(opts.suites))
 	}
-	b := bmc.New(bmc.DeviceInfo{DeviceID: 1, IPMIVersion: 0x20}, guid, mock.New(), more...)
-	if o.sessions > 0 {
-		b.Sessions = bmc.NewSessionStoreWithOptions(b.Clock(), bmc.WithMaxSessions(o.sessions))
+	b := bmc.New(bmc.DeviceInfo{DeviceID: 1, IPMIVersion: 0x20}, guid, mock.New(), extraOptions...)
+	if opts.sessions > 0 {
+		b.Sessions = bmc.NewSessionStoreWithOptions(b.Clock(), bmc.WithMaxSessions(opts.sessions))
 	}
 	user := must.Get(b.Users.Add(2, "fence"))(t)
 	user.SetPassword([]byte(password))
 	user.Enabled = true
-	user.ChannelAccess[1] = bmc.UserChannelAccess{MaxPrivilege: cmp.Or(o.privilege, bmc.PrivilegeLevelOperator), Enabled: true}
+	user.ChannelAccess[1] = bmc.UserChannelAccess{
+		MaxPrivilege: cmp.Or(opts.privilege, bmc.PrivilegeLevelOperator),
+		Enabled:      true,
+	}
 
 	registry := handlers.NewRegistry()
 	handlers.RegisterAllHandlers(registry)
-	registry.RegisterFunc(types.CommandGetChassisStatus, func(context.Context, *handlers.HandlerContext, []byte) ([]byte, types.CompletionCode, error) {
-		data, code := m.answerStatus()
-		return data, code, nil
-	})
-	registry.RegisterFunc(types.CommandChassisControl, func(_ context.Context, _ *handlers.HandlerContext, req []byte) ([]byte, types.CompletionCode, error) {
-		return nil, m.answerControl(req), nil
-	})
+	registry.RegisterFunc(types.CommandGetChassisStatus,
+		func(context.Context, *handlers.HandlerContext, []byte) ([]byte, types.CompletionCode, error) {
+			data, code := m.handleStatus()
+			return data, code, nil
+		})
+	registry.RegisterFunc(types.CommandChassisControl,
+		func(_ context.Context, _ *handlers.HandlerContext, req []byte) ([]byte, types.CompletionCode, error) {
+			return nil, m.handleControl(req), nil
+		})
 	inner := must.Get(net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)}))(t)
 	ctx, cancel := context.WithCancel(context.Background())
 	srv := server.NewServer(b, udp.Wrap(inner), server.WithHandlerRegistry(registry))
 	var wg sync.WaitGroup
 	wg.Go(func() { _ = srv.Serve(ctx) })
-	stop := m.relay(t, &wg, inner.LocalAddr().(*net.UDPAddr))
+	stop := m.startRelay(t, &wg, inner.LocalAddr().(*net.UDPAddr))
 	t.Cleanup(func() {
 		cancel()
 		_ = srv.Close()
@@ -86,17 +95,18 @@ func startBMC(t *testing.T, o options) *machine {
 	return m
 }
 
-func (m *machine) answerStatus() ([]byte, types.CompletionCode) {
+func (m *fakeBMC) handleStatus() ([]byte, types.CompletionCode) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.status != nil {
-		return m.status()
+	if m.statusOverride != nil {
+		return m.statusOverride()
 	}
-	return m.truth()
+	return m.actualStatus()
 }
 
-// truth is the status of a BMC without a fault. It needs m.mu.
-func (m *machine) truth() ([]byte, types.CompletionCode) {
+// actualStatus returns the chassis status that a healthy BMC would report. The caller must hold
+// m.mu.
+func (m *fakeBMC) actualStatus() ([]byte, types.CompletionCode) {
 	var power byte
 	if m.on {
 		power = 1
@@ -104,34 +114,38 @@ func (m *machine) truth() ([]byte, types.CompletionCode) {
 	return []byte{power, 0, 0}, types.CodeOK
 }
 
-func (m *machine) answerControl(req []byte) types.CompletionCode {
+// handleControl records a Chassis Control command and, unless a fault is configured, switches the
+// power after m.delay.
+func (m *fakeBMC) handleControl(req []byte) types.CompletionCode {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.controls = append(m.controls, req[0]&0xf)
-	if m.control != types.CodeOK {
-		return m.control
+	if m.controlCode != types.CodeOK {
+		return m.controlCode
 	}
-	if !m.deaf {
+	if !m.ignoresCommands {
 		on := req[0]&0xf == 1
-		time.AfterFunc(m.delay, func() { m.set(func() { m.on = on }) })
+		time.AfterFunc(m.delay, func() { m.update(func() { m.on = on }) })
 	}
 	return types.CodeOK
 }
 
-func (m *machine) set(change func()) {
+// update runs change with m.mu held.
+func (m *fakeBMC) update(change func()) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	change()
 }
 
-func (m *machine) running() bool {
+func (m *fakeBMC) isRunning() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.on
 }
 
-// relay forwards between one console after another and the BMC, and lets wire tamper with every datagram.
-func (m *machine) relay(t *testing.T, wg *sync.WaitGroup, to *net.UDPAddr) (stop func()) {
+// startRelay forwards datagrams between the most recent client (the console) and the BMC, and
+// passes each one through m.tamper.
+func (m *fakeBMC) startRelay(t *testing.T, wg *sync.WaitGroup, to *net.UDPAddr) (stop func()) {
 	t.Helper()
 	outer := must.Get(net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)}))(t)
 	m.address = outer.LocalAddr().String()
@@ -145,11 +159,11 @@ func (m *machine) relay(t *testing.T, wg *sync.WaitGroup, to *net.UDPAddr) (stop
 				return
 			}
 			m.mu.Lock()
-			wire := m.wire
+			tamper := m.tamper
 			m.mu.Unlock()
 			packets := [][]byte{append([]byte(nil), buf[:n]...)}
-			if wire != nil {
-				packets = wire(toConsole, packets[0])
+			if tamper != nil {
+				packets = tamper(toConsole, packets[0])
 			}
 			if !toConsole {
 				console.Store(addr)
@@ -171,8 +185,8 @@ func (m *machine) relay(t *testing.T, wg *sync.WaitGroup, to *net.UDPAddr) (stop
 	}
 }
 
-func config(m *machine) ipmi.Config {
+func newConfig(m *fakeBMC) ipmi.Config {
 	return ipmi.Config{Name: "bmc", Address: m.address, Username: "fence", Password: password}
 }
 
-func open(t testing.TB, c ipmi.Config) *ipmi.Device { return fencetest.Open(t, ipmi.New, c) }
+func openDevice(t testing.TB, c ipmi.Config) *ipmi.Device { return fencetest.Open(t, ipmi.New, c) }

@@ -16,41 +16,47 @@ import (
 	"github.com/quorate/quorate/internal/options"
 )
 
-// Limits of IPMI 2.0: RAKP message 1 has 16 bytes for the name (13.20), a password has up to 20 (22.30).
+// These limits come from IPMI 2.0. RAKP message 1 has 16 bytes for the user name (section 13.20),
+// and a password has up to 20 bytes (section 22.30).
 const (
-	maxUser     = 16
-	maxPassword = 20
+	maxUserBytes     = 16
+	maxPasswordBytes = 20
 )
 
 // Config describes the BMC of one machine.
 type Config struct {
-	Name     string // in evidence; default: Address
-	Address  string // host[:port]; the port is 623 by default
+	Name     string // Name identifies the device in evidence. The default is Address.
+	Address  string // Address has the form host[:port]. The default port is 623.
 	Username string
 	Password string
-	// GUID of the machine (Get System GUID). Byte orders differ between vendors: it matches in any of the three in use.
+	// GUID optionally pins the identity of the machine, as returned by Get System GUID. Vendors use
+	// three different byte orders, and any of them matches.
 	GUID string
-	// CipherSuites to try, in order: 17 (SHA-256) and 3 (SHA-1) authenticate and encrypt every message. Others are refused.
+	// CipherSuites lists the cipher suites to try, in order. Only 17 (SHA-256) and 3 (SHA-1) are
+	// allowed, because they authenticate and encrypt every message. The default is 17, then 3.
 	CipherSuites []int
-	// Privilege to ask for: operator (default) is what Chassis Control needs; administrator for BMCs that want more.
+	// Privilege is the privilege level to request. The default, "operator", is sufficient for
+	// Chassis Control. Use "administrator" for BMCs that require more.
 	Privilege string
 
-	CallTimeout    time.Duration // one request with its repetition; default 5 s
-	ResendInterval time.Duration // a request without an answer is repeated once after this; default 1.5 s
+	CallTimeout time.Duration // CallTimeout limits one request, including its resend. The default is 5 s.
+	// ResendInterval is the time after which an unanswered request is sent once more. The default
+	// is 1.5 s.
+	ResendInterval time.Duration
 }
 
-// Open makes a device from textual settings. It does no I/O. Its error reports every fault at once; README.md lists the
-// settings.
+// Open creates a device from textual settings, which README.md lists. It does no I/O. The returned
+// error reports all invalid settings at once.
 func Open(settings map[string]string) (fencing.Device, error) {
 	var c Config
 	return fencing.Open("ipmi", settings, &c, New, options.Fields{
 		"name": &c.Name, "address": &c.Address, "user": &c.Username, "password": &c.Password, "guid": &c.GUID,
-		"privilege": &c.Privilege, "cipher_suites": options.ParseInto(&c.CipherSuites, parseSuites),
+		"privilege": &c.Privilege, "cipher_suites": options.ParseInto(&c.CipherSuites, parseCipherSuites),
 		"call_timeout": &c.CallTimeout, "resend_interval": &c.ResendInterval,
 	})
 }
 
-func parseSuites(value string) ([]int, error) {
+func parseCipherSuites(value string) ([]int, error) {
 	suites, err := options.ParseInts(value)
 	if err != nil {
 		err = fmt.Errorf("%w. Use a list such as 17,3", err)
@@ -58,42 +64,46 @@ func parseSuites(value string) ([]int, error) {
 	return suites, err
 }
 
-// New makes a device. It does no I/O. Its error reports every fault at once.
+// New validates the configuration, applies the defaults and creates a device. It does no I/O. The
+// returned error reports all invalid settings at once.
 func New(c Config) (*Device, error) {
-	faults := options.Errors{Driver: "ipmi"}
+	problems := options.Errors{Driver: "ipmi"}
 
-	address, err := withPort(c.Address)
+	address, err := normalizeAddress(c.Address)
 	if err != nil {
-		faults.Add("address: %w", err)
+		problems.Add("address: %w", err)
 	}
 	if c.Username == "" || c.Password == "" {
-		faults.Add("the settings `user` and `password` are required")
+		problems.Add("the settings `user` and `password` are required")
 	}
-	if len(c.Username) > maxUser {
-		faults.Add("user: IPMI allows at most %d bytes", maxUser)
+	if len(c.Username) > maxUserBytes {
+		problems.Add("user: IPMI allows at most %d bytes", maxUserBytes)
 	}
-	if len(c.Password) > maxPassword {
-		faults.Add("password: IPMI allows at most %d bytes", maxPassword)
+	if len(c.Password) > maxPasswordBytes {
+		problems.Add("password: IPMI allows at most %d bytes", maxPasswordBytes)
 	}
 	guid, err := parseGUID(c.GUID)
 	if err != nil {
-		faults.Add("guid: %w", err)
+		problems.Add("guid: %w", err)
 	}
 	if len(c.CipherSuites) == 0 {
 		c.CipherSuites = []int{17, 3}
 	}
 	for _, suite := range c.CipherSuites {
-		if _, ok := suites[suite]; !ok {
-			faults.Add("cipher_suites: cipher suite %d is not allowed. Use 17 or 3, which authenticate and encrypt every message", suite)
+		if _, ok := allowedSuites[suite]; !ok {
+			problems.Add("cipher_suites: cipher suite %d is not allowed. "+
+				"Use 17 or 3, which authenticate and encrypt every message", suite)
 		}
 	}
 	privilege, ok := map[string]types.PrivilegeLevel{
-		"": types.PrivilegeLevelOperator, "operator": types.PrivilegeLevelOperator, "administrator": types.PrivilegeLevelAdministrator,
+		"":              types.PrivilegeLevelOperator,
+		"operator":      types.PrivilegeLevelOperator,
+		"administrator": types.PrivilegeLevelAdministrator,
 	}[c.Privilege]
 	if !ok {
-		faults.Add("privilege: must be operator or administrator, not %q", c.Privilege)
+		problems.Add("privilege: must be operator or administrator, not %q", c.Privilege)
 	}
-	if err := faults.Err(); err != nil {
+	if err := problems.Err(); err != nil {
 		return nil, err
 	}
 	c.Name = cmp.Or(c.Name, c.Address)
@@ -102,18 +112,24 @@ func New(c Config) (*Device, error) {
 	return &Device{config: c, address: address, guid: guid, privilege: privilege}, nil
 }
 
-func withPort(address string) (string, error) {
+// normalizeAddress validates a host[:port] address and returns it as host:port, with the IPMI port
+// 623 as the default.
+func normalizeAddress(address string) (string, error) {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {
 		host, port = strings.Trim(address, "[]"), "623"
 	}
-	if n, err := strconv.Atoi(port); host == "" || err != nil || n < 1 || n > 65535 || strings.ContainsAny(host, "/@ ") {
+	portNumber, err := strconv.Atoi(port)
+	isValidPort := err == nil && portNumber >= 1 && portNumber <= 65535
+	isValidHost := host != "" && !strings.ContainsAny(host, "/@ ")
+	if !isValidHost || !isValidPort {
 		return "", fmt.Errorf("%q is not of the form host[:port]", address)
 	}
 	return net.JoinHostPort(host, port), nil
 }
 
-// parseGUID reads 32 hexadecimal digits with or without dashes; nil if there are none.
+// parseGUID decodes 32 hexadecimal digits, with or without dashes. It returns nil for an empty
+// string.
 func parseGUID(s string) ([]byte, error) {
 	if s == "" {
 		return nil, nil

@@ -16,17 +16,20 @@ import (
 	"github.com/quorate/quorate/fencing"
 )
 
-// Device is the BMC of one machine. It connects at its first call. It is not safe for concurrent use.
+// Device controls the power of one machine through its BMC. It connects on the first call. It is
+// not safe for concurrent use.
 type Device struct {
 	config    Config
-	address   string // with port
-	guid      []byte // nil: not checked
+	address   string // address has the form host:port.
+	guid      []byte // guid is the expected GUID of the machine, or nil to skip the check.
 	privilege types.PrivilegeLevel
 
-	session *session // nil: not logged in
-	tag     byte     // of the last request of a login
-	sound   bool     // the machine was on, and its power control had no fault
-	renewed bool     // a session that had lost its privilege was begun anew
+	session *session // session is nil while the device is not logged in.
+	lastTag byte     // lastTag is the message tag of the most recent login request.
+	// wasOnWithoutFault is true if the most recent On reading showed no power control fault.
+	wasOnWithoutFault bool
+	// sessionRenewed is true once a session that lost its privilege level has been replaced.
+	sessionRenewed bool
 }
 
 var _ fencing.Device = (*Device)(nil)
@@ -34,76 +37,100 @@ var _ fencing.Device = (*Device)(nil)
 // Name identifies the device in evidence.
 func (d *Device) Name() string { return d.config.Name }
 
-// Read asks for the chassis power state.
+// Read queries the chassis power state.
 func (d *Device) Read(ctx context.Context) (fencing.Reading, error) {
-	r, _, err := d.read(ctx)
+	r, _, err := d.readChassisStatus(ctx)
 	return r, err
 }
 
-func (d *Device) read(ctx context.Context) (fencing.Reading, *chassis.GetChassisStatusResponse, error) {
-	reading := fencing.Reading{State: fencing.PowerUnknown, Device: d.config.Name, OffEvidence: fencing.EvidenceObservedOff}
-	if err := d.open(ctx); err != nil {
+// readChassisStatus logs in if necessary and converts the chassis status to a reading. It also
+// returns the BMC's response, which is nil if the BMC reported no status. A BMC that rejects the
+// query temporarily gives PowerUnknown without an error.
+func (d *Device) readChassisStatus(ctx context.Context) (fencing.Reading, *chassis.GetChassisStatusResponse, error) {
+	reading := fencing.Reading{
+		State:       fencing.PowerUnknown,
+		Device:      d.config.Name,
+		OffEvidence: fencing.EvidenceObservedOff,
+	}
+	if err := d.connectAndVerifyGUID(ctx); err != nil {
 		return reading, nil, err
 	}
-	status, err := answer(ctx, d, func(ctx context.Context) (*chassis.GetChassisStatusResponse, error) {
+	status, err := callWithResend(ctx, d, func(ctx context.Context) (*chassis.GetChassisStatusResponse, error) {
 		return d.session.client.GetChassisStatus(ctx)
 	})
-	reading.At, reading.Identity = time.Now(), d.identity()
-	var odd *types.ResponseError
+	reading.At = time.Now()
+	reading.Identity = d.describeIdentity()
+	var responseErr *types.ResponseError
 	switch {
-	case errors.As(err, &odd): // it lives, but does not say: busy, starting, or an answer that is too short
-		if forgotten := d.refused(ctx, err); forgotten != nil {
-			return reading, nil, forgotten
+	// The BMC responded without a state: it is busy or starting, or its response is too short.
+	case errors.As(err, &responseErr):
+		if rejection := d.handleRejection(ctx, err); rejection != nil {
+			return reading, nil, rejection
 		}
 		reading.Raw = err.Error()
 		return reading, nil, nil
 	case err != nil:
-		d.lost(ctx)
+		d.dropSession(ctx)
 		return reading, nil, fmt.Errorf("cannot read the chassis status: %w", err)
 	case status.PowerIsOn:
 		reading.State, reading.Raw = fencing.PowerOn, "on"
-		d.sound = !status.PowerControlFault
-	case status.PowerControlFault && d.sound: // a fault from before may be that of a machine that does not start
+		d.wasOnWithoutFault = !status.PowerControlFault
+	case status.PowerControlFault && d.wasOnWithoutFault:
+		// A new fault means that the power-off failed, so the state stays unknown. An older fault
+		// is tolerated, because it may come from a machine that fails to start.
 		reading.Raw = "off, but the BMC reports that the power-off failed"
 	default:
 		reading.State, reading.Raw = fencing.PowerOff, "off"
 	}
-	d.session.worked = true
-	if notes := notes(status); notes != "" {
+	d.session.hasReadState = true
+	if notes := describePowerFaults(status); notes != "" {
 		reading.Raw += " (" + notes + ")"
 	}
 	return reading, status, nil
 }
 
-// notes are the faults in the power state (IPMI 2.0, table 28-3): the machine may be off for another reason than us.
-func notes(s *chassis.GetChassisStatusResponse) string {
-	var notes []string
-	for note, set := range map[string]bool{
-		"power control fault": s.PowerControlFault, "power fault": s.PowerFault, "interlock": s.InterLock, "overload": s.PowerOverload,
+// describePowerFaults lists the fault flags of the power state (IPMI 2.0, table 28-3), separated by
+// commas. They show that the machine may be off for a reason other than fencing.
+func describePowerFaults(status *chassis.GetChassisStatusResponse) string {
+	var faults []string
+	for fault, set := range map[string]bool{
+		"power control fault": status.PowerControlFault,
+		"power fault":         status.PowerFault,
+		"interlock":           status.InterLock,
+		"overload":            status.PowerOverload,
 	} {
 		if set {
-			notes = append(notes, note)
+			faults = append(faults, fault)
 		}
 	}
-	slices.Sort(notes)
-	return strings.Join(notes, ", ")
+	slices.Sort(faults)
+	return strings.Join(faults, ", ")
 }
 
-// open logs in and makes sure that this is the machine. Every call starts here.
-func (d *Device) open(ctx context.Context) error {
+// connectAndVerifyGUID logs in if necessary. If a GUID is configured, it returns a permanent error
+// unless the BMC reports that GUID. Every reading and command starts with this check, so that a
+// swapped board or cable cannot cause the wrong machine to be fenced.
+func (d *Device) connectAndVerifyGUID(ctx context.Context) error {
 	if err := d.connect(ctx); err != nil {
 		return err
 	}
-	if d.guid == nil || slices.ContainsFunc(orders(d.session.guid), func(guid []byte) bool { return bytes.Equal(guid, d.guid) }) {
+	if d.guid == nil {
 		return nil
 	}
-	return fmt.Errorf("%w: the device points to the wrong machine. The BMC at %s has GUID %s, but %s is configured. No command was sent",
-		fencing.ErrPermanent, d.address, format(d.session.guid[:]), format(d.guid))
+	for _, reported := range guidByteOrders(d.session.guid) {
+		if bytes.Equal(reported, d.guid) {
+			return nil
+		}
+	}
+	return fmt.Errorf("%w: the device points to the wrong machine. The BMC at %s has GUID %s, but %s is configured. "+
+		"No command was sent",
+		fencing.ErrPermanent, d.address, formatGUID(d.session.guid[:]), formatGUID(d.guid))
 }
 
-// orders are the three byte orders in which vendors store a GUID: as printed (RFC 4122), first three fields swapped
-// (SMBIOS, DSP0134 7.2.1), all reversed (IPMI 2.0, 20.8).
-func orders(guid [16]byte) [][]byte {
+// guidByteOrders returns a GUID in the three byte orders that vendors use: as printed (RFC 4122),
+// with the bytes of the first three fields swapped (SMBIOS, DSP0134 section 7.2.1), and fully
+// reversed (IPMI 2.0, section 20.8).
+func guidByteOrders(guid [16]byte) [][]byte {
 	plain := guid[:]
 	smbios := []byte{plain[3], plain[2], plain[1], plain[0], plain[5], plain[4], plain[7], plain[6]}
 	reversed := bytes.Clone(plain)
@@ -111,78 +138,96 @@ func orders(guid [16]byte) [][]byte {
 	return [][]byte{plain, append(smbios, plain[8:]...), reversed}
 }
 
-func format(guid []byte) string {
+// formatGUID formats 16 bytes as hexadecimal digits in groups of 8-4-4-4-12.
+func formatGUID(guid []byte) string {
 	h := hex.EncodeToString(guid)
 	return strings.Join([]string{h[:8], h[8:12], h[12:16], h[16:20], h[20:]}, "-")
 }
 
-func (d *Device) identity() string {
-	return fmt.Sprintf("ipmi://%s guid=%s suite=%d", d.address, format(d.session.guid[:]), d.session.suite)
+// describeIdentity returns the address, GUID and cipher suite of the open session for the evidence.
+func (d *Device) describeIdentity() string {
+	return fmt.Sprintf("ipmi://%s guid=%s suite=%d", d.address, formatGUID(d.session.guid[:]), d.session.suite)
 }
 
-// Off sends Chassis Control "power down", which is immediate. It never sends a soft shutdown, a cycle or a reset.
+// Off sends the Chassis Control command "power down", which takes effect immediately. It never
+// sends a soft shutdown, a power cycle or a reset.
 func (d *Device) Off(ctx context.Context) error {
-	return d.control(ctx, chassis.ChassisControlPowerDown, "power down")
+	return d.sendChassisControl(ctx, chassis.ChassisControlPowerDown, "power down")
 }
 
-// On sends Chassis Control "power up".
+// On sends the Chassis Control command "power up".
 func (d *Device) On(ctx context.Context) error {
-	return d.control(ctx, chassis.ChassisControlPowerUp, "power up")
+	return d.sendChassisControl(ctx, chassis.ChassisControlPowerUp, "power up")
 }
 
-func (d *Device) control(ctx context.Context, what chassis.ChassisControl, name string) error {
-	if err := d.open(ctx); err != nil {
+// sendChassisControl sends a power command, which name describes in errors. The error tells the
+// caller whether the command may have been executed. If the BMC rejects a resent command, it may
+// have executed the first one, so that error is never marked as permanent or as already in state.
+func (d *Device) sendChassisControl(ctx context.Context, command chassis.ChassisControl, name string) error {
+	if err := d.connectAndVerifyGUID(ctx); err != nil {
 		return fencing.WrapNotSent(err)
 	}
-	sent := 0
-	_, err := answer(ctx, d, func(ctx context.Context) (*chassis.ChassisControlResponse, error) {
-		sent++
-		return d.session.client.ChassisControl(ctx, what)
+	sendCount := 0
+	_, err := callWithResend(ctx, d, func(ctx context.Context) (*chassis.ChassisControlResponse, error) {
+		sendCount++
+		return d.session.client.ChassisControl(ctx, command)
 	})
-	code, refused := completion(err)
-	if refused && sent > 1 {
-		return fmt.Errorf("the BMC may have executed the %s command, although it rejected a repeated attempt: %w", name, err)
-	} else if code == types.CodeNotSupported { // "in present state" (IPMI 2.0, table 5-2): BMCs say so of a machine that is off
+	code, refused := completionCodeOf(err)
+	if refused && sendCount > 1 {
+		return fmt.Errorf("the BMC may have executed the %s command, although it rejected a repeated attempt: %w",
+			name, err)
+	}
+	// This code means "not supported in present state" (IPMI 2.0, table 5-2). BMCs return it for a
+	// machine that is already off.
+	if code == types.CodeNotSupported {
 		return fmt.Errorf("%w. It rejected the %s command: %w", fencing.ErrAlreadyInState, name, err)
-	} else if refused {
-		if forgotten := d.refused(ctx, err); forgotten != nil {
-			err = forgotten
+	}
+	if refused {
+		if rejection := d.handleRejection(ctx, err); rejection != nil {
+			err = rejection
 		}
 		return fmt.Errorf("the BMC rejected the %s command: %w", name, err)
 	}
 	if err != nil {
-		d.lost(ctx)
+		d.dropSession(ctx)
 		return fmt.Errorf("the BMC did not respond to the %s command: %w", name, err)
 	}
 	return nil
 }
 
-// refused returns why the BMC will never do this, or nil if it may later. A session that was good enough before may have lost
-// its privilege: it is forgotten, and a new one gets the chance, once.
-func (d *Device) refused(ctx context.Context, err error) error {
-	final := d.permanently(err)
-	if code, _ := completion(err); code == types.CodeInsufficientPrivilege && d.session.worked && !d.renewed {
-		_ = d.Close(ctx) // if it fails, the session ends by itself
-		d.renewed = true
+// handleRejection processes a request that the BMC rejected with err. It returns a permanent error
+// if no retry can succeed, and nil if the rejection may be temporary.
+//
+// A session that worked before may have lost its privilege level. The first time this happens,
+// handleRejection closes the session and returns a retryable error, so that the next call logs in
+// again.
+func (d *Device) handleRejection(ctx context.Context, err error) error {
+	classified := d.classifyError(err)
+	code, _ := completionCodeOf(err)
+	if code == types.CodeInsufficientPrivilege && d.session.hasReadState && !d.sessionRenewed {
+		_ = d.Close(ctx) // If the logout fails, the session times out on the BMC.
+		d.sessionRenewed = true
 		return fmt.Errorf("the IPMI session lost its privilege level, so the witness will log in again: %w", err)
 	}
-	if errors.Is(final, fencing.ErrPermanent) {
-		return final
+	if errors.Is(classified, fencing.ErrPermanent) {
+		return classified
 	}
 	return nil
 }
 
-// lost forgets a session that does not answer: the BMC may have restarted, and would ignore it for ever. A BMC that is
-// only slow keeps the old one for up to a minute.
-func (d *Device) lost(ctx context.Context) {
-	ended, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	cancel() // no log-out: it would not be answered either
-	_ = d.Close(ended)
+// dropSession discards a session in which the BMC no longer responds. The BMC may have restarted,
+// and would then ignore the session forever. A BMC that is only slow keeps the old session for up
+// to a minute.
+func (d *Device) dropSession(ctx context.Context) {
+	canceled, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	cancel() // A canceled context skips the logout, which would get no response either.
+	_ = d.Close(canceled)
 }
 
-// Check logs in with the privilege that switching off needs, and reads the state.
+// Check logs in with the privilege level that a power-off needs, reads the power state, and warns
+// about risky settings of the device and the BMC.
 func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
-	reading, status, err := d.read(ctx)
+	reading, status, err := d.readChassisStatus(ctx)
 	ready, err := fencing.NewReadiness(reading, err)
 	if err != nil {
 		return ready, err
@@ -192,20 +237,22 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 	}
 	if d.guid == nil {
 		ready.AddWarning("the identity of the machine is not pinned in the device settings. "+
-			"Set `guid` to %q so that a swapped board or cable cannot cause the wrong machine to be fenced", format(d.session.guid[:]))
+			"Set `guid` to %q so that a swapped board or cable cannot cause the wrong machine to be fenced",
+			formatGUID(d.session.guid[:]))
 	}
 	if d.session.suite == 3 {
 		ready.AddWarning("the session uses cipher suite 3, which relies on SHA-1. Enable cipher suite 17 on the BMC")
 	}
 	if d.privilege == types.PrivilegeLevelAdministrator {
-		ready.AddWarning("the IPMI login requests the administrator privilege. The operator privilege is normally enough for fencing, " +
+		ready.AddWarning("the IPMI login requests the administrator privilege. " +
+			"The operator privilege is normally enough for fencing, " +
 			"so consider setting `privilege` to operator")
 	}
 	if status != nil && status.PowerRestorePolicy == chassis.PowerRestorePolicyAlwaysOn {
 		ready.AddWarning("a fenced host boots automatically as soon as its outlets are powered on again. " +
 			"The cause is the BMC's power restore policy, which is always-on")
 	}
-	if n := d.session.guard.droppedSoFar(); n > 0 {
+	if n := d.session.conn.droppedCount(); n > 0 {
 		ready.AddWarning("%d IPMI responses from %s were ignored. They failed authentication or matched no request, "+
 			"so they may have been delayed or forged", n, d.address)
 	}

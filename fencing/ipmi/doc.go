@@ -1,6 +1,7 @@
-// Package ipmi switches a machine off through its BMC by IPMI 2.0 over LAN (RMCP+), and reads back that it is off. README.md
-// tells operators about it.
+// Package ipmi powers a machine off through its BMC with IPMI 2.0 over LAN (RMCP+), and confirms
+// that it is off. README.md is the guide for operators.
 //
-// github.com/bougou/go-ipmi builds and parses the messages. What it takes for granted is checked here, in guard: v0.9.1
-// compares no authentication code of an answer, and leaves it to its caller to judge whose it is and whether it is well formed.
+// The library github.com/bougou/go-ipmi builds and parses the messages. Version 0.9.1 does not
+// verify the authentication code of a response, its origin or its format, so verifyingConn performs
+// these checks.
 package ipmi

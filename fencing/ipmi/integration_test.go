@@ -24,25 +24,27 @@ import (
 	"github.com/quorate/quorate/test/ports"
 )
 
-// These tests run against ipmi_sim (Debian package openipmi), a BMC that is not ours, and let ipmitool look at it
-// independently. The machine's power is a file, which the simulator's chassis control program keeps. Run them with
-// go test -tags integration ./fencing/ipmi.
+// These tests run against ipmi_sim, an independent BMC simulator from the Debian package openipmi,
+// and verify the results with ipmitool. The simulator's chassis control program stores the power
+// state in a file. Run the tests with "go test -tags integration ./fencing/ipmi".
 
 // simulator is a running ipmi_sim.
 type simulator struct {
 	port  string
-	power string // file: 0 or 1
+	power string // power is the path of the file that contains the power state, 0 or 1.
 }
 
+// startSimulator starts ipmi_sim with the machine powered on, and waits until it responds.
 func startSimulator(t *testing.T) *simulator {
 	t.Helper()
 	dir := t.TempDir()
 	port := strconv.Itoa(ports.Port(t))
 	s := &simulator{port: port, power: filepath.Join(dir, "power")}
 
-	// The protocol of the program: get power → "power:1"; set power 0.
+	// The chassis control program responds to "get power" with a line such as "power:1", and
+	// accepts commands such as "set power 0".
 	program := filepath.Join(dir, "chassis")
-	write(t, program, 0o755, `#!/bin/sh
+	writeFile(t, program, 0o755, `#!/bin/sh
 device=$1 what=$2
 shift 2
 while [ $# -gt 0 ]; do
@@ -53,8 +55,8 @@ while [ $# -gt 0 ]; do
 	esac
 done
 `)
-	write(t, s.power, 0o644, "1\n")
-	write(t, filepath.Join(dir, "lan.conf"), 0o644, fmt.Sprintf(`name "lab"
+	writeFile(t, s.power, 0o644, "1\n")
+	writeFile(t, filepath.Join(dir, "lan.conf"), 0o644, fmt.Sprintf(`name "lab"
 set_working_mc 0x20
   startlan 1
     addr 127.0.0.1 %s
@@ -69,11 +71,13 @@ set_working_mc 0x20
   user 1 false "" "test" user 10 none md2 md5 straight
   user 2 true "fence" "%s" operator 10 none md2 md5 straight
 `, port, program, password))
-	write(t, filepath.Join(dir, "cmd"), 0o644, "mc_setbmc 0x20\nmc_add 0x20 0 no-device-sdrs 0x23 9 8 0x9f 0x1291 0xf02\nmc_enable 0x20\n")
+	writeFile(t, filepath.Join(dir, "cmd"), 0o644,
+		"mc_setbmc 0x20\nmc_add 0x20 0 no-device-sdrs 0x23 9 8 0x9f 0x1291 0xf02\nmc_enable 0x20\n")
 	state := filepath.Join(dir, "state")
 	must.NoError(t, os.Mkdir(state, 0o755))
 	out := must.Get(os.Create(filepath.Join(dir, "out")))(t)
-	cmd := exec.Command("ipmi_sim", "-c", filepath.Join(dir, "lan.conf"), "-f", filepath.Join(dir, "cmd"), "-s", state, "-n")
+	cmd := exec.Command("ipmi_sim", "-c", filepath.Join(dir, "lan.conf"), "-f", filepath.Join(dir, "cmd"), "-s", state,
+		"-n")
 	cmd.Stdout, cmd.Stderr, cmd.Dir = out, out, dir
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	must.NoError(t, cmd.Start())
@@ -85,102 +89,115 @@ set_working_mc 0x20
 			t.Logf("ipmi_sim: %s", log)
 		}
 	})
-	lab.WaitValue(t, time.Minute, "ipmi_sim", func(context.Context) (string, error) { return s.ipmitool(t, "chassis", "power", "status") })
+	lab.WaitValue(t, time.Minute, "ipmi_sim", func(context.Context) (string, error) {
+		return s.runIPMITool(t, "chassis", "power", "status")
+	})
 	return s
 }
 
-func write(t *testing.T, path string, mode os.FileMode, text string) {
+func writeFile(t *testing.T, path string, mode os.FileMode, text string) {
 	t.Helper()
 	must.NoError(t, os.WriteFile(path, []byte(text), mode))
 }
 
-// ipmitool asks independently of our driver. The password goes by the environment.
-func (s *simulator) ipmitool(t *testing.T, args ...string) (string, error) {
+// runIPMITool runs ipmitool against the simulator, independently of the driver, and returns its
+// output. The password is passed in the environment.
+func (s *simulator) runIPMITool(t *testing.T, args ...string) (string, error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	args = append([]string{"-I", "lanplus", "-C", "3", "-H", "127.0.0.1", "-p", s.port, "-U", "fence", "-E", "-L", "OPERATOR", "-R", "1"}, args...)
+	args = append([]string{
+		"-I", "lanplus", "-C", "3", "-H", "127.0.0.1", "-p", s.port, "-U", "fence", "-E", "-L", "OPERATOR", "-R", "1",
+	}, args...)
 	cmd := exec.CommandContext(ctx, "ipmitool", args...)
 	cmd.Env = append(os.Environ(), "IPMI_PASSWORD="+password)
-	var faults strings.Builder
-	cmd.Stderr = &faults // it warns there about what the simulator lacks
+	var stderr strings.Builder
+	cmd.Stderr = &stderr // Warnings about features that the simulator lacks go to standard error.
 	out, err := cmd.Output()
 	if err != nil {
-		return "", fmt.Errorf("%w: %s%s", err, out, faults.String())
+		return "", fmt.Errorf("%w: %s%s", err, out, stderr.String())
 	}
 	return strings.TrimSpace(string(out)), nil
 }
 
-// really is what the machine does: the file, and ipmitool's view of it.
-func (s *simulator) really(t *testing.T) string {
+// actualPower returns "on" or "off" from the power file, and checks that ipmitool reports the same
+// state.
+func (s *simulator) actualPower(t *testing.T) string {
 	t.Helper()
 	raw := must.ReadFile(t, s.power)
 	file := map[string]string{"0": "off", "1": "on"}[strings.TrimSpace(string(raw))]
-	said, err := s.ipmitool(t, "chassis", "power", "status")
-	if err != nil || said != "Chassis Power is "+file {
-		t.Errorf("the file says %q, ipmitool says %q (%v)", file, said, err)
+	reported, err := s.runIPMITool(t, "chassis", "power", "status")
+	if err != nil || reported != "Chassis Power is "+file {
+		t.Errorf("the file says %q, ipmitool says %q (%v)", file, reported, err)
 	}
 	return file
 }
 
-func (s *simulator) config() ipmi.Config {
+func (s *simulator) deviceConfig() ipmi.Config {
 	return ipmi.Config{Name: "sim", Address: "127.0.0.1:" + s.port, Username: "fence", Password: password}
 }
 
-// taken is an order to switch off that the BMC took.
-func taken(s fencing.Step) bool { return s.Action == fencing.StepOff && s.Error == "" }
+// isAcceptedOffCommand reports whether a step is a power-off command that the BMC accepted.
+func isAcceptedOffCommand(s fencing.Step) bool { return s.Action == fencing.StepOff && s.Error == "" }
 
-// TestSimulator: off, already off, on, as ipmitool and the machine see it.
+// TestSimulator checks a power-off, a repeated power-off and a power-on against the machine's
+// actual state.
 func TestSimulator(t *testing.T) {
 	t.Parallel()
 	s := startSimulator(t)
-	r := fencetest.Fence(t, fencetest.LongTiming, open(t, s.config()))
-	if r.Outcome != fencing.Confirmed || s.really(t) != "off" {
+	r := fencetest.Fence(t, fencetest.LongTiming, openDevice(t, s.deviceConfig()))
+	if r.Outcome != fencing.Confirmed || s.actualPower(t) != "off" {
 		t.Fatalf("%s: %s", r.Outcome, r.Reason)
 	}
-	t.Logf("off: device %v s, overhead %v s, %s", r.Evidence.DeviceTimeSeconds, r.Evidence.OverheadSeconds, r.Evidence.Devices[0].Identity)
-	again := fencetest.Fence(t, fencetest.LongTiming, open(t, s.config()))
-	if again.Outcome != fencing.Confirmed || !slices.ContainsFunc(again.Evidence.Devices[0].Steps, taken) {
+	t.Logf("off: device %v s, overhead %v s, %s",
+		r.Evidence.DeviceTimeSeconds, r.Evidence.OverheadSeconds, r.Evidence.Devices[0].Identity)
+	again := fencetest.Fence(t, fencetest.LongTiming, openDevice(t, s.deviceConfig()))
+	if again.Outcome != fencing.Confirmed ||
+		!slices.ContainsFunc(again.Evidence.Devices[0].Steps, isAcceptedOffCommand) {
 		t.Errorf("already off: %s, %+v", again.Outcome, again.Evidence.Devices[0].Steps)
 	}
-	on := fencing.On(t.Context(), fencetest.NewHost(open(t, s.config())), fencetest.LongTiming)
-	if on.Outcome != fencing.Confirmed || s.really(t) != "on" {
+	on := fencing.On(t.Context(), fencetest.NewHost(openDevice(t, s.deviceConfig())), fencetest.LongTiming)
+	if on.Outcome != fencing.Confirmed || s.actualPower(t) != "on" {
 		t.Errorf("%s: %s", on.Outcome, on.Reason)
 	}
 }
 
-// TestSimulatorRefuses: a wrong password, and a BMC that is not there.
+// TestSimulatorRefuses checks that a wrong password and an unreachable BMC leave the machine
+// running.
 func TestSimulatorRefuses(t *testing.T) {
 	t.Parallel()
 	s := startSimulator(t)
-	wrong, gone := s.config(), s.config()
+	wrong, gone := s.deviceConfig(), s.deviceConfig()
 	wrong.Password, gone.Address = "wrong", "127.0.0.1:1"
 	for name, c := range map[string]ipmi.Config{"wrong password": wrong, "no BMC": gone} {
-		r := fencetest.Fence(t, fencetest.LongTiming, open(t, c))
-		if r.Outcome != fencing.Refused || s.really(t) != "on" {
+		r := fencetest.Fence(t, fencetest.LongTiming, openDevice(t, c))
+		if r.Outcome != fencing.Refused || s.actualPower(t) != "on" {
 			t.Errorf("%s: %s: %s", name, r.Outcome, r.Reason)
 		}
 	}
 }
 
-// TestSimulatorGUID: ipmitool's GUID, as it prints it, pins the machine.
+// TestSimulatorGUID checks that the GUID, as ipmitool prints it, pins the identity of the machine.
 func TestSimulatorGUID(t *testing.T) {
 	t.Parallel()
 	s := startSimulator(t)
-	out := must.Get(s.ipmitool(t, "mc", "guid"))(t)
+	out := must.Get(s.runIPMITool(t, "mc", "guid"))(t)
 	_, guid, _ := strings.Cut(strings.SplitN(out, "\n", 2)[0], ":")
-	right, wrong := s.config(), s.config()
+	right, wrong := s.deviceConfig(), s.deviceConfig()
 	right.GUID, wrong.GUID = strings.TrimSpace(guid), strings.Repeat("ab", 16)
-	if r := fencetest.Fence(t, fencetest.LongTiming, open(t, wrong)); r.Outcome != fencing.Refused || s.really(t) != "on" {
+	if r := fencetest.Fence(t, fencetest.LongTiming, openDevice(t, wrong)); r.Outcome != fencing.Refused ||
+		s.actualPower(t) != "on" {
 		t.Errorf("wrong GUID: %s: %s", r.Outcome, r.Reason)
 	}
-	if r := fencetest.Fence(t, fencetest.LongTiming, open(t, right)); r.Outcome != fencing.Confirmed || s.really(t) != "off" {
+	if r := fencetest.Fence(t, fencetest.LongTiming, openDevice(t, right)); r.Outcome != fencing.Confirmed ||
+		s.actualPower(t) != "off" {
 		t.Errorf("GUID %q: %s: %s", right.GUID, r.Outcome, r.Reason)
 	}
 }
 
-// TestSimulatorAndAgent: Debian's fence_ipmilan, which runs ipmitool, and our driver read and switch the same machine, and
-// agree. It prints what each needs; it asserts no time.
+// TestSimulatorAndAgent checks that the driver and Debian's fence_ipmilan, which runs ipmitool,
+// agree on the state of a machine that both of them switch. It logs how long each takes, but does
+// not assert the times.
 func TestSimulatorAndAgent(t *testing.T) {
 	t.Parallel()
 	s := startSimulator(t)
@@ -197,22 +214,22 @@ func TestSimulatorAndAgent(t *testing.T) {
 		}
 		return string(out), cmd.ProcessState.ExitCode()
 	}
-	c := s.config()
+	c := s.deviceConfig()
 	c.CipherSuites = []int{3}
 	started := time.Now()
-	r := fencetest.Fence(t, fencetest.LongTiming, open(t, c))
+	r := fencetest.Fence(t, fencetest.LongTiming, openDevice(t, c))
 	ours := time.Since(started)
-	if out, code := agent("status"); r.Outcome != fencing.Confirmed || code != 2 || s.really(t) != "off" {
+	if out, code := agent("status"); r.Outcome != fencing.Confirmed || code != 2 || s.actualPower(t) != "off" {
 		t.Errorf("ours %s, fence_ipmilan status: exit %d %s", r.Outcome, code, out)
 	}
-	if out, code := agent("on"); code != 0 || s.really(t) != "on" {
+	if out, code := agent("on"); code != 0 || s.actualPower(t) != "on" {
 		t.Errorf("on: exit %d %s", code, out)
 	}
-	d := open(t, c)
+	d := openDevice(t, c)
 	fencetest.ExpectPowerState(t, d, fencing.PowerOn)
 	_ = d.Close(t.Context())
 	started = time.Now()
-	if out, code := agent("off"); code != 0 || s.really(t) != "off" {
+	if out, code := agent("off"); code != 0 || s.actualPower(t) != "off" {
 		t.Errorf("off: exit %d %s", code, out)
 	}
 	t.Logf("off: ours %v, fence_ipmilan %v", ours, time.Since(started))

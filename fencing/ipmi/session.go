@@ -15,154 +15,204 @@ import (
 	"github.com/quorate/quorate/fencing"
 )
 
-// errIgnored: the BMC does not answer to this cipher suite, or not at all.
-var errIgnored = errors.New("the BMC did not respond to this cipher suite")
+// errSuiteIgnored means that the BMC did not respond to a login with one cipher suite. The BMC
+// either lacks that suite or is unreachable.
+var errSuiteIgnored = errors.New("the BMC did not respond to this cipher suite")
 
-// maxLogins bounds the logins that one call tries with one cipher suite.
-const maxLogins = 3
+// maxLoginAttempts limits the logins that one call tries with each cipher suite.
+const maxLoginAttempts = 3
 
 // session is an open RMCP+ session.
 type session struct {
-	client *client.Client
-	guard  *guard
-	suite  int
-	guid   [16]byte // of the managed system, authenticated by RAKP message 2
-	worked bool     // a state was read with it
+	client       *client.Client
+	conn         *verifyingConn
+	suite        int
+	guid         [16]byte // guid identifies the managed system. RAKP message 2 authenticates it.
+	hasReadState bool     // hasReadState is true once a power state was read in this session.
 }
 
-// dialer hands the guarded connection to the library, whatever it asks for (golang.org/x/net/proxy.Dialer).
-type dialer struct{ conn net.Conn }
+// fixedConnDialer makes the IPMI library use an existing connection, regardless of the address that
+// it dials. It implements golang.org/x/net/proxy.Dialer.
+type fixedConnDialer struct{ conn net.Conn }
 
-func (d dialer) Dial(string, string) (net.Conn, error) { return d.conn, nil }
+func (d fixedConnDialer) Dial(string, string) (net.Conn, error) { return d.conn, nil }
 
-// connect logs in, unless that is done already.
+// connect logs in unless a session is already open. It tries the configured cipher suites in order,
+// but moves on to the next one only if the BMC rejected or ignored the suite.
 func (d *Device) connect(ctx context.Context) error {
 	if d.session != nil {
 		return nil
 	}
-	var faults []error
-	for i, number := range d.config.CipherSuites {
-		patient := i == len(d.config.CipherSuites)-1
-		s, err := d.login(ctx, number, patient)
-		for try := 1; err != nil && !errors.Is(err, errIgnored) && try < maxLogins && ctx.Err() == nil; try++ {
-			// A BMC that mixes up two requests sends what looks just like a wrong password, so that gets a second chance too.
-			if judged(err) && (try > 1 || !errors.Is(err, client.ErrRAKPAuthentication)) {
-				break
-			}
-			s, err = d.login(ctx, number, patient)
-		}
+	var errs []error
+	for i, suiteID := range d.config.CipherSuites {
+		isLastSuite := i == len(d.config.CipherSuites)-1
+		s, err := d.loginWithRetries(ctx, suiteID, isLastSuite)
 		if err == nil {
 			d.session = s
 			return nil
 		}
-		faults = append(faults, fmt.Errorf("the attempt with cipher suite %d failed: %w", number, err))
-		if !suiteRefused(err) && !errors.Is(err, errIgnored) {
+		errs = append(errs, fmt.Errorf("the attempt with cipher suite %d failed: %w", suiteID, err))
+		if !isSuiteRejected(err) && !errors.Is(err, errSuiteIgnored) {
 			break
 		}
 	}
-	err := errors.Join(faults...)
-	if suiteRefused(faults[len(faults)-1]) {
-		err = fmt.Errorf("%w: the BMC supports none of the cipher suites %v. Enable cipher suite 17 or 3 on the BMC", fencing.ErrPermanent, d.config.CipherSuites)
+	err := errors.Join(errs...)
+	if isSuiteRejected(errs[len(errs)-1]) {
+		err = fmt.Errorf("%w: the BMC supports none of the cipher suites %v. Enable cipher suite 17 or 3 on the BMC",
+			fencing.ErrPermanent, d.config.CipherSuites)
 	}
-	return fmt.Errorf("cannot log in to the BMC at %s: %w", d.address, d.permanently(err))
+	return fmt.Errorf("cannot log in to the BMC at %s: %w", d.address, d.classifyError(err))
 }
 
-// login goes the steps of IPMI 2.0, 13.15, itself: the library's Connect takes any algorithm that the BMC answers with,
-// also none, and leaves a goroutine behind.
-// patient is false while there is another suite to try: some BMCs, and ipmi_sim, do not refuse one that they lack but stay
-// silent.
-func (d *Device) login(ctx context.Context, number int, patient bool) (s *session, err error) {
-	conn, err := dial(ctx, d.address)
+// loginWithRetries logs in with one cipher suite, in up to maxLoginAttempts attempts.
+func (d *Device) loginWithRetries(ctx context.Context, suiteID int, isLastSuite bool) (*session, error) {
+	sess, err := d.login(ctx, suiteID, isLastSuite)
+	for attempts := 1; attempts < maxLoginAttempts; attempts++ {
+		if err == nil || ctx.Err() != nil || !shouldRetryLogin(err, attempts) {
+			break
+		}
+		sess, err = d.login(ctx, suiteID, isLastSuite)
+	}
+	return sess, err
+}
+
+// shouldRetryLogin reports whether a login that failed with err after the given number of attempts
+// should be repeated with the same cipher suite.
+func shouldRetryLogin(err error, attempts int) bool {
+	if errors.Is(err, errSuiteIgnored) {
+		return false
+	}
+	if !isDefiniteFailure(err) {
+		return true
+	}
+	// If a BMC mixes up two requests, its response looks like a wrong password. An authentication
+	// failure in the first attempt is therefore retried too.
+	return attempts == 1 && errors.Is(err, client.ErrRAKPAuthentication)
+}
+
+// login opens a session with one cipher suite by performing the handshake of IPMI 2.0, section
+// 13.15. It does not use the library's Connect, which accepts any algorithms that the BMC responds
+// with, including none, and leaks a goroutine.
+//
+// Some BMCs, and ipmi_sim, do not respond to a cipher suite that they lack. Unless isLastSuite is
+// set, login therefore waits only briefly for the first response and then returns errSuiteIgnored.
+func (d *Device) login(ctx context.Context, suiteID int, isLastSuite bool) (sess *session, err error) {
+	conn, err := dialUDP(ctx, d.address)
 	if err != nil {
 		return nil, err
 	}
-	g := &guard{Conn: conn, user: d.config.Username, password: d.config.Password, suite: suites[number], tag: d.tag}
-	s = &session{suite: number, guard: g}
+	verifier := &verifyingConn{
+		Conn:     conn,
+		user:     d.config.Username,
+		password: d.config.Password,
+		suite:    allowedSuites[suiteID],
+		tag:      d.lastTag,
+	}
+	sess = &session{suite: suiteID, conn: verifier}
 	defer func() {
-		d.tag = g.tag // the next login goes on from there
+		d.lastTag = verifier.tag // The next login continues with the following tag.
 		if err != nil {
 			_ = conn.Close()
 		}
 	}()
-	if s.client, err = client.NewClient("guarded", 0, d.config.Username, d.config.Password); err != nil {
+	if sess.client, err = client.NewClient("guarded", 0, d.config.Username, d.config.Password); err != nil {
 		return nil, err
 	}
-	s.client.WithCipherSuiteID(types.CipherSuiteID(number)).WithMaxPrivilegeLevel(d.privilege).
-		WithTimeout(d.config.CallTimeout).WithRetry(0).WithUDPProxy(dialer{s.guard})
+	sess.client.WithCipherSuiteID(types.CipherSuiteID(suiteID)).WithMaxPrivilegeLevel(d.privilege).
+		WithTimeout(d.config.CallTimeout).WithRetry(0).WithUDPProxy(fixedConnDialer{sess.conn})
 
-	open := func(ctx context.Context) (*rmcpplus.OpenSessionResponse, error) { return s.client.OpenSession(ctx) }
+	open := func(ctx context.Context) (*rmcpplus.OpenSessionResponse, error) { return sess.client.OpenSession(ctx) }
 	var opened *rmcpplus.OpenSessionResponse
-	if patient {
-		opened, err = answer(ctx, d, open)
+	if isLastSuite {
+		opened, err = callWithResend(ctx, d, open)
 	} else {
-		call, cancel := context.WithTimeout(ctx, d.config.ResendInterval)
+		callCtx, cancel := context.WithTimeout(ctx, d.config.ResendInterval)
 		defer cancel()
-		if opened, err = open(call); err != nil && !judged(err) {
-			err = fmt.Errorf("%w (%w)", errIgnored, err)
+		if opened, err = open(callCtx); err != nil && !isDefiniteFailure(err) {
+			err = fmt.Errorf("%w (%w)", errSuiteIgnored, err)
 		}
 	}
 	if err != nil {
 		return nil, fmt.Errorf("cannot open a session: %w", err)
 	}
-	if got := (suite{types.AuthAlg(opened.AuthAlg), types.IntegrityAlg(opened.IntegrityAlg), types.CryptAlg(opened.CryptAlg)}); got != s.guard.suite {
-		return nil, fmt.Errorf("%w: the BMC responded with algorithms that do not match cipher suite %d. This may be a man-in-the-middle attack", fencing.ErrPermanent, number)
+	negotiated := cipherSuite{
+		auth:      types.AuthAlg(opened.AuthAlg),
+		integrity: types.IntegrityAlg(opened.IntegrityAlg),
+		crypt:     types.CryptAlg(opened.CryptAlg),
 	}
-	challenge, err := answer(ctx, d, func(ctx context.Context) (*rmcpplus.RAKPMessage2, error) { return s.client.RAKPMessage1(ctx) })
+	if negotiated != sess.conn.suite {
+		return nil, fmt.Errorf("%w: the BMC responded with algorithms that do not match cipher suite %d. "+
+			"This may be a man-in-the-middle attack", fencing.ErrPermanent, suiteID)
+	}
+	challenge, err := callWithResend(ctx, d, func(ctx context.Context) (*rmcpplus.RAKPMessage2, error) {
+		return sess.client.RAKPMessage1(ctx)
+	})
 	if err != nil {
 		return nil, fmt.Errorf("authentication did not complete: %w", err)
 	}
-	s.guid = challenge.ManagedSystemGUID
+	sess.guid = challenge.ManagedSystemGUID
 	request := rmcpplus.RAKPMessage1{RequestedMaximumPrivilegeLevel: d.privilege, NameOnlyLookup: true}
-	if err := s.guard.derive(request.Role()); err != nil {
+	if err := sess.conn.deriveSessionKeys(request.Role()); err != nil {
 		return nil, err
 	}
-	// Sent once: a BMC that got it twice would answer the second one with an error. Without an answer the login starts anew.
-	call, cancel := context.WithTimeout(ctx, d.config.ResendInterval)
+	// RAKP message 3 is sent only once, because a BMC responds to a duplicate with an error. If
+	// there is no response, the whole login is repeated.
+	callCtx, cancel := context.WithTimeout(ctx, d.config.ResendInterval)
 	defer cancel()
-	if _, err = s.client.RAKPMessage3(call); err != nil {
+	if _, err = sess.client.RAKPMessage3(callCtx); err != nil {
 		return nil, fmt.Errorf("authentication did not complete: %w", err)
 	}
-	if _, err = answer(ctx, d, func(ctx context.Context) (*app.SetSessionPrivilegeLevelResponse, error) {
-		return s.client.SetSessionPrivilegeLevel(ctx, d.privilege)
+	if _, err = callWithResend(ctx, d, func(ctx context.Context) (*app.SetSessionPrivilegeLevelResponse, error) {
+		return sess.client.SetSessionPrivilegeLevel(ctx, d.privilege)
 	}); err != nil {
 		return nil, fmt.Errorf("cannot obtain the privilege level %s: %w", d.privilege, err)
 	}
-	return s, nil
+	return sess, nil
 }
 
-// answer asks, and asks once more after Resend. The second request is a new one: an answer that comes late belongs to a
-// request that nobody waits for, and is dropped.
-func answer[T any](ctx context.Context, d *Device, ask func(context.Context) (T, error)) (T, error) {
+// callWithResend calls send, and calls it once more if no response arrives within ResendInterval.
+// Both calls together take at most CallTimeout. The second call is a new request, so a late
+// response to the first one is dropped.
+func callWithResend[T any](ctx context.Context, d *Device, send func(context.Context) (T, error)) (T, error) {
 	ctx, cancel := context.WithTimeout(ctx, d.config.CallTimeout)
 	defer cancel()
-	first, stop := context.WithTimeout(ctx, d.config.ResendInterval)
+	firstCtx, stop := context.WithTimeout(ctx, d.config.ResendInterval)
 	defer stop()
-	result, err := ask(first)
-	if err == nil || judged(err) || ctx.Err() != nil {
+	result, err := send(firstCtx)
+	if err == nil || isDefiniteFailure(err) || ctx.Err() != nil {
 		return result, err
 	}
-	return ask(ctx)
+	return send(ctx)
 }
 
-// judged reports whether err is the BMC's own answer, or the judgement on one; else there was no answer.
-func judged(err error) bool {
-	_, refused := completion(err)
-	return refused || statusOf(err) != types.RmcpStatusCodeNoErrors || errors.Is(err, client.ErrRAKPAuthentication) || errors.Is(err, fencing.ErrPermanent)
+// isDefiniteFailure reports whether err is a rejection by the BMC, or the result of checking one of
+// its responses. Any other error means that no response arrived.
+func isDefiniteFailure(err error) bool {
+	if _, refused := completionCodeOf(err); refused {
+		return true
+	}
+	if rmcpStatusOf(err) != types.RmcpStatusCodeNoErrors {
+		return true
+	}
+	return errors.Is(err, client.ErrRAKPAuthentication) || errors.Is(err, fencing.ErrPermanent)
 }
 
-// suiteRefused reports whether the BMC knows the cipher suite not.
-func suiteRefused(err error) bool {
-	switch statusOf(err) {
-	case types.RmcpStatusCodeInvalidAuthAlg, types.RmcpStatusCodeInvalidIntegrityAlg, types.RmcpStatusCodeNoMatchingAuthPayload,
-		types.RmcpStatusCodeNoMatchingIntegrityPayload, types.RmcpStatusCodeInvalidConfidentAlg, types.RmcpStatusCodeNoCipherSuiteMatch:
+// isSuiteRejected reports whether err means that the BMC does not support the requested cipher
+// suite.
+func isSuiteRejected(err error) bool {
+	switch rmcpStatusOf(err) {
+	case types.RmcpStatusCodeInvalidAuthAlg, types.RmcpStatusCodeInvalidIntegrityAlg,
+		types.RmcpStatusCodeNoMatchingAuthPayload,
+		types.RmcpStatusCodeNoMatchingIntegrityPayload, types.RmcpStatusCodeInvalidConfidentAlg,
+		types.RmcpStatusCodeNoCipherSuiteMatch:
 		return true
 	default:
 		return false
 	}
 }
 
-// statusOf is the RMCP+ status in err; RmcpStatusCodeNoErrors if there is none.
-func statusOf(err error) types.RmcpStatusCode {
+// rmcpStatusOf returns the RMCP+ status code in err, or RmcpStatusCodeNoErrors if there is none.
+func rmcpStatusOf(err error) types.RmcpStatusCode {
 	var status *types.RmcpStatusError
 	if errors.As(err, &status) {
 		return status.StatusCode()
@@ -170,8 +220,9 @@ func statusOf(err error) types.RmcpStatusCode {
 	return types.RmcpStatusCodeNoErrors
 }
 
-// completion is the completion code with which the BMC refused a command.
-func completion(err error) (types.CompletionCode, bool) {
+// completionCodeOf returns the completion code with which the BMC rejected a command. The second
+// result is false if err is not such a rejection.
+func completionCodeOf(err error) (types.CompletionCode, bool) {
 	var refused *types.ResponseError
 	if errors.As(err, &refused) {
 		return refused.CompletionCode(), true
@@ -179,28 +230,42 @@ func completion(err error) (types.CompletionCode, bool) {
 	return 0, false
 }
 
-// permanently marks an error that no retry cures.
-func (d *Device) permanently(err error) error {
+// classifyError adds advice for the operator to known IPMI errors, and wraps those that no retry
+// can fix in [fencing.ErrPermanent]. It returns other errors unchanged.
+func (d *Device) classifyError(err error) error {
 	user := d.config.Username
 	if errors.Is(err, client.ErrRAKPAuthentication) {
-		return fmt.Errorf("%w: the BMC rejected the user name %q or its password. Check both, and whether the account is locked. Cause: %w", fencing.ErrPermanent, user, err)
+		return fmt.Errorf("%w: the BMC rejected the user name %q or its password. "+
+			"Check both, and whether the account is locked. Cause: %w", fencing.ErrPermanent, user, err)
 	}
-	switch statusOf(err) {
+	switch rmcpStatusOf(err) {
 	case types.RmcpStatusCodeUnauthorizedName, types.RmcpStatusCodeInvalidNameLength:
-		return fmt.Errorf("%w: the BMC has no user %q with access to IPMI over LAN. Create the user, or enable it for the LAN channel. Cause: %w", fencing.ErrPermanent, user, err)
+		return fmt.Errorf("%w: the BMC has no user %q with access to IPMI over LAN. "+
+			"Create the user, or enable it for the LAN channel. Cause: %w", fencing.ErrPermanent, user, err)
 	case types.RmcpStatusCodeInvalidRole, types.RmcpStatusCodeUnauthorizedRoleOfPriLevel:
-		return fmt.Errorf("%w: BMC user %q is not allowed the privilege level %s. Raise the user's privilege limit on the BMC's LAN channel. Cause: %w", fencing.ErrPermanent, user, d.privilege, err)
+		return fmt.Errorf("%w: BMC user %q is not allowed the privilege level %s. "+
+			"Raise the user's privilege limit on the BMC's LAN channel. Cause: %w",
+			fencing.ErrPermanent, user, d.privilege, err)
 	case types.RmcpStatusCodeInvalidIntegrityCheckValue:
 		return fmt.Errorf("%w: the BMC rejected the password of user %q: %w", fencing.ErrPermanent, user, err)
 	case types.RmcpStatusCodeNoResToCreateSess, types.RmcpStatusCodeNoResToCreateSessAtRole:
-		return fmt.Errorf("the BMC has no free session for another IPMI login. Idle sessions normally expire after one minute. Cause: %w", err)
+		return fmt.Errorf("the BMC has no free session for another IPMI login. "+
+			"Idle sessions normally expire after one minute. Cause: %w", err)
 	}
-	code, refused := completion(err)
-	switch {
-	case refused && (code == types.CodeInsufficientPrivilege || code == 0x80 || code == 0x81): // 22.18: level not available, exceeds limit
-		return fmt.Errorf("%w: BMC user %q lacks the privilege level %s. Raise the user's privilege limit on the BMC's LAN channel. Cause: %w", fencing.ErrPermanent, user, d.privilege, err)
-	case refused && (code == types.CodeInvalidCommand || code == types.CodeSubFnDisabled || code == types.CodeIllegalCommand):
-		return fmt.Errorf("%w: the BMC does not support this command. Use another fence device for this host. Cause: %w", fencing.ErrPermanent, err)
+	code, refused := completionCodeOf(err)
+	if !refused {
+		return err
+	}
+	switch code {
+	// In IPMI 2.0, section 22.18, 0x80 means that the privilege level is not available, and 0x81
+	// means that it exceeds the limit.
+	case types.CodeInsufficientPrivilege, 0x80, 0x81:
+		return fmt.Errorf("%w: BMC user %q lacks the privilege level %s. "+
+			"Raise the user's privilege limit on the BMC's LAN channel. Cause: %w",
+			fencing.ErrPermanent, user, d.privilege, err)
+	case types.CodeInvalidCommand, types.CodeSubFnDisabled, types.CodeIllegalCommand:
+		return fmt.Errorf("%w: the BMC does not support this command. Use another fence device for this host. "+
+			"Cause: %w", fencing.ErrPermanent, err)
 	default:
 		return err
 	}
@@ -213,11 +278,12 @@ func (d *Device) Close(ctx context.Context) error {
 	if s == nil {
 		return nil
 	}
-	stop := context.AfterFunc(ctx, func() { _ = s.guard.SetDeadline(time.Now()) })
+	stop := context.AfterFunc(ctx, func() { _ = s.conn.SetDeadline(time.Now()) })
 	defer stop()
 	if err := s.client.Close(ctx); err != nil {
-		_ = s.guard.Close()
-		return fmt.Errorf("cannot log out of the BMC at %s, so the session stays open until it times out: %w", d.address, err)
+		_ = s.conn.Close()
+		return fmt.Errorf("cannot log out of the BMC at %s, so the session stays open until it times out: %w",
+			d.address, err)
 	}
 	return nil
 }
