@@ -1,3 +1,4 @@
-// Package manual is a device that only a named person can confirm: it switches nothing and reads nothing, but says where the
-// machine is and what to do. README.md tells operators about it.
+// Package manual provides a fence device for hosts whose power-off only a named operator can
+// confirm. The device switches and reads nothing, but reports where the host is and what to do.
+// README.md is the guide for operators.
 package manual

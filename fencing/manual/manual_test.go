@@ -9,9 +9,13 @@ import (
 	"github.com/quorate/quorate/fencing/manual"
 )
 
-// TestNeverProves: off is refused with what to do, and nothing is unlocked.
-func TestNeverProves(t *testing.T) {
-	d := fencetest.Open(t, manual.New, manual.Config{Instructions: "rack 4, outlets 3 and 5: pull both", Contact: "on-call 4711"})
+// TestNeverConfirmsPowerOff checks that a power-off is refused with the instructions, and that
+// Check only warns.
+func TestNeverConfirmsPowerOff(t *testing.T) {
+	d := fencetest.Open(t, manual.New, manual.Config{
+		Instructions: "rack 4, outlets 3 and 5: pull both",
+		Contact:      "on-call 4711",
+	})
 	r := fencetest.ExpectOutcome(t, fencing.Timing{}, fencing.Refused, "", d)
 	for _, want := range []string{"rack 4", "4711", "witnessctl fence confirm-off"} {
 		if !strings.Contains(r.Reason, want) {
@@ -19,13 +23,15 @@ func TestNeverProves(t *testing.T) {
 		}
 	}
 	c := fencing.Check(t.Context(), fencetest.NewHost(d), fencing.Timing{})
-	if ready := c.Devices[0].Readiness; c.State != fencing.PowerUnknown || ready == nil || !ready.Ready() || len(ready.Warnings) != 1 {
+	if ready := c.Devices[0].Readiness; c.State != fencing.PowerUnknown || ready == nil || !ready.Ready() ||
+		len(ready.Warnings) != 1 {
 		t.Errorf("%+v", c)
 	}
 }
 
 func TestSettings(t *testing.T) {
-	fencetest.ExpectInvalidSettings(t, manual.Open, map[string]string{"contact": "a\nb", "colour": "red"}, "manual: ", "instructions", "contact", "colour")
+	fencetest.ExpectInvalidSettings(t, manual.Open, map[string]string{"contact": "a\nb", "colour": "red"}, "manual: ",
+		"instructions", "contact", "colour")
 	fencetest.ExpectInvalidSettings(t, manual.Open, map[string]string{"instructions": strings.Repeat("x", 161)}, "")
 	if d, err := manual.Open(map[string]string{"instructions": "pull it"}); err != nil || d.Name() != "manual" {
 		t.Error(d, err)
