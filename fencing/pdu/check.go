@@ -10,26 +10,28 @@ import (
 	"github.com/quorate/quorate/fencing"
 )
 
-// Check identifies the PDU, reads every outlet, and asks what its owner calls them. Whether the user or community may write
-// shows only when it does.
+// Check identifies the PDU, reads every outlet, adds the outlets' labels to the reported identity,
+// and warns about risky settings. It cannot verify that the SNMP user or community has write
+// access, because only a write shows that.
 func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
-	r, err := d.Read(ctx)
-	ready, err := fencing.NewReadiness(r, err)
+	reading, err := d.Read(ctx)
+	ready, err := fencing.NewReadiness(reading, err)
 	if err != nil {
 		return ready, err
 	}
-	ctx, cancel := d.limit(ctx)
+	ctx, cancel := d.withCallTimeout(ctx)
 	defer cancel()
-	if err := d.mayWrite(ctx); err != nil {
+	if err := d.checkSafeToWrite(ctx); err != nil {
 		ready.AddError(err)
 	}
-	for _, p := range r.Parts {
-		if p.State != fencing.PowerOn && p.State != fencing.PowerOff {
-			ready.AddWarning("%s reports the state %s. The outlet may be locked, faulty, or waiting for a delayed command", p.Name, p.Raw)
+	for _, part := range reading.Parts {
+		if part.State != fencing.PowerOn && part.State != fencing.PowerOff {
+			ready.AddWarning("%s reports the state %s. "+
+				"The outlet may be locked, faulty, or waiting for a delayed command", part.Name, part.Raw)
 		}
 	}
-	ready.Reading.Identity += d.labels(ctx)
-	if d.countsFromZero(ctx) {
+	ready.Reading.Identity += d.describeOutletLabels(ctx)
+	if d.hasOutletZero(ctx) {
 		ready.AddWarning("check that outlet %s is the right outlet. In SNMP, this PDU numbers its outlets from 0. "+
 			"If the printed labels start at 1, configure the printed number minus 1", d.outlets[0].name)
 	}
@@ -39,45 +41,50 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 			d.config.Version, d.config.Address)
 	}
 	if d.config.SysName == "" {
-		ready.AddWarning("the identity of the PDU is not pinned. Set `sysname` so that an address mix-up cannot switch the wrong PDU")
+		ready.AddWarning("the identity of the PDU is not pinned. " +
+			"Set `sysname` so that an address mix-up cannot switch the wrong PDU")
 	}
 	return ready, nil
 }
 
-// labels are the outlets' own names, by which a person knows a wrong one.
-func (d *Device) labels(ctx context.Context) string {
-	if d.model.label == "" {
+// describeOutletLabels returns the labels that the configured outlets have on the PDU, as a suffix
+// for the identity. The labels help an operator to notice a wrong outlet. The result is empty if
+// there are none.
+func (d *Device) describeOutletLabels(ctx context.Context) string {
+	if d.model.labelColumn == "" {
 		return ""
 	}
 	var oids []string
 	for _, o := range d.outlets {
-		oids = append(oids, d.model.oid(d.model.label, o))
+		oids = append(oids, d.model.expandOID(d.model.labelColumn, o))
 	}
-	values, err := d.peek(ctx, oids)
+	values, err := d.getOptional(ctx, oids)
 	if err != nil {
-		return "" // it has answered all that it is needed for
+		return "" // The labels are optional, and the PDU has already answered all essential queries.
 	}
 	var list strings.Builder
 	for i, v := range values {
-		if name := strings.TrimSpace(text(v)); name != "" {
+		if name := strings.TrimSpace(stringValue(v)); name != "" {
 			fmt.Fprintf(&list, ", outlet %s is named %q", d.outlets[i].name, name)
 		}
 	}
 	return list.String()
 }
 
-// countsFromZero looks for an outlet before the first.
-func (d *Device) countsFromZero(ctx context.Context) bool {
+// hasOutletZero reports whether the PDU numbers its outlets from 0, by reading outlet 0 of the unit
+// of the first configured outlet. It returns false without a query if that outlet is already 0, or
+// if the model finds outlets by table row.
+func (d *Device) hasOutletZero(ctx context.Context) bool {
 	o := d.outlets[0]
 	last := len(o.index) - 1
-	if o.index[last] == 0 || d.model.byRow() {
+	if o.index[last] == 0 || d.model.usesRowLookup() {
 		return false
 	}
 	o.index = append(o.index[:last:last], 0)
-	values, err := d.peek(ctx, []string{d.model.oid(d.model.status, o)})
+	values, err := d.getOptional(ctx, []string{d.model.expandOID(d.model.status, o)})
 	if err != nil || values[0].Type != gosnmp.Integer {
 		return false
 	}
-	state, _ := d.model.states.judge(gosnmp.ToBigInt(values[0].Value).Int64())
+	state, _ := d.model.states.decodeStatus(gosnmp.ToBigInt(values[0].Value).Int64())
 	return state == fencing.PowerOn || state == fencing.PowerOff
 }

@@ -12,79 +12,92 @@ import (
 	"github.com/quorate/quorate/fencing"
 )
 
-// Off switches all outlets off, at once and in one request. It never sends a delayed or a cycle command.
-func (d *Device) Off(ctx context.Context) error { return d.command(ctx, fencing.PowerOff) }
+// Off switches all configured outlets off immediately, in one request if the PDU accepts that. It
+// never sends a delayed command or a power cycle.
+func (d *Device) Off(ctx context.Context) error { return d.switchOutlets(ctx, fencing.PowerOff) }
 
-// On switches all outlets on.
-func (d *Device) On(ctx context.Context) error { return d.command(ctx, fencing.PowerOn) }
+// On switches all configured outlets on.
+func (d *Device) On(ctx context.Context) error { return d.switchOutlets(ctx, fencing.PowerOn) }
 
-func (d *Device) command(ctx context.Context, want fencing.PowerState) error {
-	ctx, cancel := d.limit(ctx)
+// switchOutlets commands all configured outlets into the wanted state with one SNMP Set request. If
+// the PDU rejects that request with a non-permanent error, switchOutlets sends one request per
+// outlet, and keeps doing so until the device is closed.
+func (d *Device) switchOutlets(ctx context.Context, want fencing.PowerState) error {
+	ctx, cancel := d.withCallTimeout(ctx)
 	defer cancel()
-	if err := d.prepare(ctx); err != nil {
+	if err := d.prepareToSwitch(ctx); err != nil {
 		return fencing.WrapNotSent(err)
 	}
-	c := d.model.off
+	cmd := d.model.off
 	if want == fencing.PowerOn {
-		c = d.model.on
+		cmd = d.model.on
 	}
-	d.refused, d.wanted = nil, want
-	if !d.single {
-		err := d.set(ctx, want, c, d.outlets)
-		var r *refusal
-		if !errors.As(err, &r) || len(d.outlets) == 1 || r.final() {
-			return d.partly(err)
+	d.deferredErr = nil
+	d.wantedState = want
+	if !d.oneOutletPerSet {
+		err := d.sendSet(ctx, want, cmd, d.outlets)
+		var rejection *rejectionError
+		if !errors.As(err, &rejection) || len(d.outlets) == 1 || rejection.isPermanent() {
+			return d.deferPermanentError(err)
 		}
-		d.single = true // some agents take one outlet in a request only
+		d.oneOutletPerSet = true // Some SNMP agents accept only one outlet per request.
 	}
-	var faults []error
+	var errs []error
 	for _, o := range d.outlets {
-		if d.session == nil { // given up after the one before
+		if d.session == nil { // The previous request found the session to be stale and closed it.
 			break
 		}
-		faults = append(faults, d.set(ctx, want, c, []outlet{o}))
+		errs = append(errs, d.sendSet(ctx, want, cmd, []outlet{o}))
 	}
-	return d.partly(errors.Join(faults...))
+	return d.deferPermanentError(errors.Join(errs...))
 }
 
-// prepare makes sure that the outlets are there, and may be switched.
-func (d *Device) prepare(ctx context.Context) error {
-	if err := d.open(ctx); err != nil {
+// prepareToSwitch connects, reads the outlets unless they have already been read, and checks that a
+// command is safe to send. It writes nothing to the PDU.
+func (d *Device) prepareToSwitch(ctx context.Context) error {
+	if err := d.connectAndIdentify(ctx); err != nil {
 		return err
 	}
-	if !d.seen {
-		if _, err := d.readAll(ctx); err != nil {
+	if !d.outletsRead {
+		if _, err := d.readOutlets(ctx); err != nil {
 			return err
 		}
-		if !d.seen {
-			return d.named(errors.New("cannot read the state of the outlets"))
+		if !d.outletsRead {
+			return d.wrapError(errors.New("cannot read the state of the outlets"))
 		}
 	}
-	return d.mayWrite(ctx)
+	return d.checkSafeToWrite(ctx)
 }
 
-// mayWrite keeps commands from places that may be something else, and from carrying out what others have prepared.
-func (d *Device) mayWrite(ctx context.Context) error {
-	if i := slices.Index(d.shown, false); i >= 0 && d.model.readsBack() {
-		return d.named(fmt.Errorf("no command was sent because the state of outlet %s cannot be read. "+
+// checkSafeToWrite returns an error if a command could have an unintended effect. There are two
+// cases:
+//
+//   - The model reads the state from the object that it writes, and an outlet has not yet read as
+//     on or off. The object might not be an outlet, and reading the written value back would
+//     falsely confirm the power-off.
+//   - The PDU executes all marked actions with the next command, and an outlet has such an action.
+//     The command would then switch that outlet too.
+func (d *Device) checkSafeToWrite(ctx context.Context) error {
+	if i := slices.Index(d.hadValidState, false); i >= 0 && d.model.statusIsCommandOID() {
+		return d.wrapError(fmt.Errorf("no command was sent because the state of outlet %s cannot be read. "+
 			"The SNMP object that holds this state on model %s returned neither on nor off. "+
 			"Check the setting `model`",
 			d.outlets[i].name, d.model.name))
 	}
-	if !d.model.marks {
+	if !d.model.runsMarkedActions {
 		return nil
 	}
-	all, err := d.survey(ctx, d.model, maxSurvey)
+	all, err := d.listOutlets(ctx, d.model, maxListedOutlets)
 	if err != nil {
-		return d.failed(err)
+		return d.handleRequestError(err)
 	}
 	for _, o := range all {
-		values, err := d.peek(ctx, []string{d.model.oid(d.model.off.oid, o)})
+		values, err := d.getOptional(ctx, []string{d.model.expandOID(d.model.off.oid, o)})
 		if err != nil {
 			return err
 		}
-		if n, ok := integer(values[0]); ok && n >= 1 && n <= marked {
-			return d.named(fmt.Errorf("no command was sent because outlet %d has a pending action (value %d). "+
+		if n, ok := integerValue(values[0]); ok && n >= 1 && n <= maxMarkValue {
+			return d.wrapError(fmt.Errorf("no command was sent because outlet %d has a pending action (value %d). "+
 				"This PDU runs all pending actions with the next command. Run or cancel the action on the PDU first",
 				o.row, n))
 		}
@@ -92,80 +105,95 @@ func (d *Device) mayWrite(ctx context.Context) error {
 	return nil
 }
 
-// marked is the last of the values by which an outlet of WTI is marked, to be switched by the next command that is not one.
-const marked = 4
+// maxMarkValue is the highest command value that only marks an action on a WTI outlet. The PDU
+// executes marked actions with the next command that is not a mark.
+const maxMarkValue = 4
 
-// partly keeps the promise that a permanent error means that nothing was carried out: a Set of several outlets is all or
-// nothing (RFC 3416, section 4.2.5), but not every agent keeps to it. The next reading that is not as wanted brings the
-// error up.
-func (d *Device) partly(err error) error {
+// deferPermanentError keeps the guarantee that a permanent error from a command means that nothing
+// was switched. A Set of several outlets should be atomic (RFC 3416, section 4.2.5), but some SNMP
+// agents execute a part of it. With several outlets, a permanent error is therefore returned as an
+// ordinary one and stored. Read returns the stored error if the outlets are not in the wanted
+// state.
+func (d *Device) deferPermanentError(err error) error {
 	if !errors.Is(err, fencing.ErrPermanent) || len(d.outlets) == 1 {
 		return err
 	}
-	d.refused = err
-	return withoutMark(err)
+	d.deferredErr = err
+	return stripPermanent(err)
 }
 
-// withoutMark is the same error, not marked as permanent.
-func withoutMark(err error) error {
+// stripPermanent returns an error with the text of err that neither wraps nor mentions
+// [fencing.ErrPermanent].
+func stripPermanent(err error) error {
 	return errors.New(strings.ReplaceAll(err.Error(), fencing.ErrPermanent.Error()+": ", ""))
 }
 
-// set writes one value to the command column of some outlets.
-func (d *Device) set(ctx context.Context, want fencing.PowerState, c command, outlets []outlet) error {
+// sendSet writes the command's value for the given outlets in one SNMP Set request. If the PDU
+// rejects the request, the error wraps a *rejectionError. If there is no usable response, it wraps
+// [fencing.ErrNoResponse].
+func (d *Device) sendSet(ctx context.Context, want fencing.PowerState, cmd command, outlets []outlet) error {
 	var oids []string
 	for _, o := range outlets {
-		oids = append(oids, d.model.oid(c.oid, o))
+		oids = append(oids, d.model.expandOID(cmd.oid, o))
 	}
-	a, err := d.session.set(ctx, oids, c.value)
+	resp, err := d.session.set(ctx, oids, cmd.value)
 	switch {
-	case errors.Is(err, errStale):
-		return d.failed(err)
-	case errors.Is(err, fencing.ErrPermanent): // a report, for which nobody vouches: what it says may be untrue
-		d.refused = d.named(err)
-		return withoutMark(d.refused)
+	case errors.Is(err, errStaleSession):
+		return d.handleRequestError(err)
+	case errors.Is(err, fencing.ErrPermanent):
+		// This error comes from an SNMP report, which is not authenticated and may be false. The
+		// command may have been executed, so the permanent error is left for Read to return.
+		d.deferredErr = d.wrapError(err)
+		return stripPermanent(d.deferredErr)
 	case err != nil:
-		return d.named(fmt.Errorf("%w to the %s command for outlet %s, but may have executed it: %w",
-			fencing.ErrNoResponse, want, join(outlets), err))
+		return d.wrapError(fmt.Errorf("%w to the %s command for outlet %s, but may have executed it: %w",
+			fencing.ErrNoResponse, want, joinOutletNames(outlets), err))
 	}
-	if a.status == gosnmp.NoError {
+	if resp.status == gosnmp.NoError {
 		return nil
 	}
-	r := &refusal{status: a.status, what: string(want), outlets: join(outlets)}
-	if a.index >= 0 && a.index < len(outlets) {
-		r.outlets = outlets[a.index].name
+	rejection := &rejectionError{status: resp.status, action: string(want), outlets: joinOutletNames(outlets)}
+	if resp.errorIndex >= 0 && resp.errorIndex < len(outlets) {
+		rejection.outlets = outlets[resp.errorIndex].name
 	}
-	if r.final() {
-		return d.named(fmt.Errorf("%w: %w", fencing.ErrPermanent, r))
+	if rejection.isPermanent() {
+		return d.wrapError(fmt.Errorf("%w: %w", fencing.ErrPermanent, rejection))
 	}
-	return d.named(r)
+	return d.wrapError(rejection)
 }
 
-// refusal is an answer with an error status.
-type refusal struct {
-	status        gosnmp.SNMPError
-	what, outlets string
+// rejectionError describes a Set request that the PDU answered with an error status.
+type rejectionError struct {
+	status          gosnmp.SNMPError
+	action, outlets string
 }
 
-// The statuses that no retry changes (RFC 3416, section 4.2.5; version 1: RFC 1157, section 4.1.5).
+// These SNMP error statuses do not change on a retry (RFC 3416, section 4.2.5, and for version 1
+// RFC 1157, section 4.1.5).
 var (
-	noRight   = []gosnmp.SNMPError{gosnmp.NoAccess, gosnmp.NotWritable, gosnmp.ReadOnly, gosnmp.AuthorizationError, gosnmp.NoSuchName}
-	wrongKind = []gosnmp.SNMPError{
-		gosnmp.BadValue, gosnmp.WrongType, gosnmp.WrongLength, gosnmp.WrongEncoding, gosnmp.WrongValue, gosnmp.NoCreation, gosnmp.InconsistentName,
+	accessDeniedStatuses = []gosnmp.SNMPError{
+		gosnmp.NoAccess, gosnmp.NotWritable, gosnmp.ReadOnly, gosnmp.AuthorizationError, gosnmp.NoSuchName,
+	}
+	unsupportedStatuses = []gosnmp.SNMPError{
+		gosnmp.BadValue, gosnmp.WrongType, gosnmp.WrongLength, gosnmp.WrongEncoding, gosnmp.WrongValue,
+		gosnmp.NoCreation, gosnmp.InconsistentName,
 	}
 )
 
-func (r *refusal) final() bool {
-	return slices.Contains(noRight, r.status) || slices.Contains(wrongKind, r.status)
+// isPermanent reports whether repeating the request would be rejected again, because access is
+// denied or the command is unsupported.
+func (r *rejectionError) isPermanent() bool {
+	return slices.Contains(accessDeniedStatuses, r.status) || slices.Contains(unsupportedStatuses, r.status)
 }
 
-func (r *refusal) Error() string {
-	why := ""
+// Error describes the rejection and adds its likely cause for permanent statuses.
+func (r *rejectionError) Error() string {
+	advice := ""
 	switch {
-	case slices.Contains(noRight, r.status):
-		why = ". The SNMP user or community is read-only, or the outlet is locked or not switchable"
-	case slices.Contains(wrongKind, r.status):
-		why = ". The PDU does not support this command at this OID. Check the setting `model`"
+	case slices.Contains(accessDeniedStatuses, r.status):
+		advice = ". The SNMP user or community is read-only, or the outlet is locked or not switchable"
+	case slices.Contains(unsupportedStatuses, r.status):
+		advice = ". The PDU does not support this command at this OID. Check the setting `model`"
 	}
-	return fmt.Sprintf("the PDU rejected the %s command for outlet %s (%s)%s", r.what, r.outlets, r.status, why)
+	return fmt.Sprintf("the PDU rejected the %s command for outlet %s (%s)%s", r.action, r.outlets, r.status, advice)
 }

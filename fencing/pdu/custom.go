@@ -5,28 +5,32 @@ import (
 	"strings"
 )
 
-// custom makes a row of the operator's own. Where the table knows a column it also knows which values are delayed, or switch
-// the wrong way: a description that says something else is refused.
-func (f *faultList) custom(c *CustomModel) *model {
+// buildCustomModel converts an operator's description of a PDU to a model, and records an error for
+// each invalid setting. A description that uses the command column of a built-in model must agree
+// with that model, because other values may be delayed commands or may switch the wrong way.
+func (v *configValidator) buildCustomModel(c *CustomModel) *model {
 	if c.OnOID == "" {
 		c.OnOID = c.OffOID
 	}
-	number := func(key string, v *int) int {
-		if v == nil {
-			f.Add("%s: this setting is required with `model: custom`", key)
+	requireValue := func(key string, value *int) int {
+		if value == nil {
+			v.Add("%s: this setting is required with `model: custom`", key)
 			return 0
 		}
-		return *v
+		return *value
 	}
-	m := &model{
-		name: customModel, title: "described in the settings", index: plain,
-		off:    command{value: number("off_value", c.OffValue)},
-		on:     command{value: number("on_value", c.OnValue)},
-		states: states{off: int64(number("status_off", c.StatusOff)), on: int64(number("status_on", c.StatusOn))},
+	custom := &model{
+		name: customModel, title: "described in the settings", index: outletIndex,
+		off: command{value: requireValue("off_value", c.OffValue)},
+		on:  command{value: requireValue("on_value", c.OnValue)},
+		states: statusValues{
+			off: int64(requireValue("status_off", c.StatusOff)),
+			on:  int64(requireValue("status_on", c.StatusOn)),
+		},
 	}
 	if c.OnlyIfOID != "" || c.OnlyIfValue != nil {
-		m.beside = []beside{pending("", int64(number("only_if_value", c.OnlyIfValue)))}
-		m.beside[0].says = "but only_if_oid does not match only_if_value"
+		custom.auxColumns = []auxColumn{pendingColumn("", int64(requireValue("only_if_value", c.OnlyIfValue)))}
+		custom.auxColumns[0].description = "but only_if_oid does not match only_if_value"
 	}
 	type setting struct {
 		key, value string
@@ -34,43 +38,44 @@ func (f *faultList) custom(c *CustomModel) *model {
 	}
 	oids := []setting{
 		{"object_id", c.ObjectID, nil},
-		{"off_oid", c.OffOID, &m.off.oid},
-		{"on_oid", c.OnOID, &m.on.oid},
-		{"status_oid", c.StatusOID, &m.status},
+		{"off_oid", c.OffOID, &custom.off.oid},
+		{"on_oid", c.OnOID, &custom.on.oid},
+		{"status_oid", c.StatusOID, &custom.status},
 	}
-	if m.beside != nil {
-		oids = append(oids, setting{"only_if_oid", c.OnlyIfOID, &m.beside[0].oid})
+	if custom.auxColumns != nil {
+		oids = append(oids, setting{"only_if_oid", c.OnlyIfOID, &custom.auxColumns[0].oid})
 	}
-	for _, o := range oids {
-		oid, ok := parseOID(o.value)
+	for _, field := range oids {
+		oid, ok := parseOID(field.value)
 		if !ok {
-			f.Add("%s: %q is not an OID below %s", o.key, o.value, strings.Trim(enterprises, "."))
+			v.Add("%s: %q is not an OID below %s", field.key, field.value, strings.Trim(enterprisesPrefix, "."))
 			continue
 		}
-		below := strings.TrimPrefix(oid, enterprises)
-		if o.to == nil {
-			m.objectIDs = []string{below}
+		relative := strings.TrimPrefix(oid, enterprisesPrefix)
+		if field.to == nil {
+			custom.objectIDs = []string{relative}
 		} else {
-			*o.to = below + ".{outlet}"
+			*field.to = relative + ".{outlet}"
 		}
 	}
-	if m.states.off == m.states.on {
-		f.Add("`status_off` and `status_on` must differ, but both are %d", m.states.off)
+	if custom.states.off == custom.states.on {
+		v.Add("`status_off` and `status_on` must differ, but both are %d", custom.states.off)
 	}
-	if m.off == m.on {
-		f.Add("`off_value` and `on_value` must differ when they use the same OID, but both are %d", m.off.value)
+	if custom.off == custom.on {
+		v.Add("`off_value` and `on_value` must differ when they use the same OID, but both are %d", custom.off.value)
 	}
-	if known := m.contradicts(); known != "" {
-		f.Add("off_oid, on_oid: these OIDs belong to the built-in model %s. Your custom values or status OID "+
+	if known, conflicts := custom.findConflictingModel(); conflicts {
+		v.Add("off_oid, on_oid: these OIDs belong to the built-in model %s. Your custom values or status OID "+
 			"contradict that model. Use the built-in model instead of `model: custom`", known)
 	}
-	return m
+	return custom
 }
 
-// parseOID accepts an OID below enterprises, with or without the leading dot.
+// parseOID validates a numeric OID below the enterprises subtree, with or without a leading dot,
+// and returns it with the dot.
 func parseOID(text string) (string, bool) {
 	oid := "." + strings.TrimPrefix(strings.TrimSpace(text), ".")
-	rest, below := strings.CutPrefix(oid, enterprises)
+	rest, below := strings.CutPrefix(oid, enterprisesPrefix)
 	if !below || rest == "" {
 		return "", false
 	}
@@ -82,32 +87,41 @@ func parseOID(text string) (string, bool) {
 	return oid, true
 }
 
-// contradicts names the model of the table that has its commands where this one has, if they do not mean the same.
-func (m *model) contradicts() string {
-	o := outlet{index: []uint32{7}, row: 7} // any
-	off, on, status := m.oid(m.off.oid, o), m.oid(m.on.oid, o), m.oid(m.status, o)
-	there := ""
-	for _, known := range models {
-		for _, id := range known.objectIDs {
-			known := known.at(enterprises + id)
-			if !known.writes(off) && !known.writes(on) {
+// findConflictingModel returns the name of a built-in model that uses the same command column as
+// the custom model m. It reports no conflict if there is no such model, or if one of them agrees
+// with m completely.
+func (m *model) findConflictingModel() (name string, conflicts bool) {
+	sample := outlet{index: []uint32{7}, row: 7} // Any outlet number would do.
+	offOID := m.expandOID(m.off.oid, sample)
+	onOID := m.expandOID(m.on.oid, sample)
+	statusOID := m.expandOID(m.status, sample)
+	for _, builtin := range models {
+		for _, id := range builtin.objectIDs {
+			known := builtin.forObjectID(enterprisesPrefix + id)
+			if !known.isCommandOID(offOID) && !known.isCommandOID(onOID) {
 				continue
 			}
-			there = known.name
-			at, ok := known.outletAt(status)
-			if ok && known.oid(known.off.oid, at) == off && known.oid(known.on.oid, at) == on && known.off.value == m.off.value &&
-				known.on.value == m.on.value && known.states.off == m.states.off && known.states.on == m.states.on {
-				return ""
+			name = known.name
+			conflicts = true
+			knownOutlet, isStatusOID := known.outletForStatusOID(statusOID)
+			if !isStatusOID {
+				continue
+			}
+			sameOff := known.expandOID(known.off.oid, knownOutlet) == offOID && known.off.value == m.off.value
+			sameOn := known.expandOID(known.on.oid, knownOutlet) == onOID && known.on.value == m.on.value
+			sameStates := known.states.off == m.states.off && known.states.on == m.states.on
+			if sameOff && sameOn && sameStates {
+				return "", false
 			}
 		}
 	}
-	return there
+	return name, conflicts
 }
 
-// writes reports whether an object is in a column of commands.
-func (m *model) writes(oid string) bool {
+// isCommandOID reports whether oid lies in the model's column for the off or the on command.
+func (m *model) isCommandOID(oid string) bool {
 	for _, template := range []string{m.off.oid, m.on.oid} {
-		if fixed, _, _ := strings.Cut(template, ".{"); strings.HasPrefix(oid, enterprises+fixed+".") {
+		if fixed, _, _ := strings.Cut(template, ".{"); strings.HasPrefix(oid, enterprisesPrefix+fixed+".") {
 			return true
 		}
 	}

@@ -14,71 +14,86 @@ import (
 	"github.com/quorate/quorate/fencing"
 )
 
-// Of the system group (RFC 3418).
+// These OIDs belong to the SNMP system group (RFC 3418).
 const (
 	sysObjectID = ".1.3.6.1.2.1.1.2.0"
 	sysUpTime   = ".1.3.6.1.2.1.1.3.0"
 	sysName     = ".1.3.6.1.2.1.1.5.0"
 )
 
-// Device is the outlets of one host on one PDU. It connects at its first call. It is not safe for concurrent use.
+// Device controls the outlets of one host on one PDU. It connects on the first call. It is not safe
+// for concurrent use.
 type Device struct {
-	config  Config
-	host    string
-	port    uint16
-	forms   []*model // of the configured name
-	outlets []outlet
+	config   Config
+	host     string
+	port     uint16
+	variants []*model // variants lists the firmware variants of the configured model.
+	outlets  []outlet
 
-	session *session        // nil: not connected
-	wire    func() net.Conn // instead of a socket, in tests without a clock; nil: none
-	found
+	session  *session        // session is nil while the device is not connected.
+	testConn func() net.Conn // testConn, if set, replaces the socket in tests that use virtual time.
+	discoveredState
 }
 
-// found is what a connection has shown.
-type found struct {
-	identity string // empty: the PDU has not yet shown what it is
+// discoveredState holds everything that the device has learned since it connected. Close resets it.
+type discoveredState struct {
+	// identity describes the PDU in evidence. It is empty until the PDU has been identified.
+	identity string
 	objectID string
-	fits     []*model // the forms of the configured model that its sysObjectID allows
-	model    *model   // the one that it has
-	columns  []column
-	seen     bool               // every outlet has been read
-	shown    []bool             // for each outlet: it was on or off in the model's own words before anything was written
-	single   bool               // the PDU takes one outlet in a Set
-	refused  error              // permanent, of a Set of which a part may have been carried out
-	wanted   fencing.PowerState // by that Set
-	uptime   uptime
+	// candidates lists the variants of the configured model that match the PDU's sysObjectID.
+	candidates  []*model
+	model       *model // model is the variant that the PDU has.
+	columns     []column
+	outletsRead bool // outletsRead is true once all configured outlets have been read.
+	// hadValidState records for each outlet whether its status has ever been the model's value for
+	// on or off.
+	hadValidState   []bool
+	oneOutletPerSet bool // oneOutletPerSet is true if the PDU rejected a Set request for several outlets.
+	// deferredErr is the permanent error of a Set request that may have been executed in part. Read
+	// returns it if the outlets are not in wantedState.
+	deferredErr error
+	wantedState fencing.PowerState // wantedState is the state that the latest command requested.
+	uptime      restartDetector
 }
 
 var _ fencing.TimingOverrider = (*Device)(nil)
 
-// briefly is how long off has to last where the PDU tells that a command waits, and that it has restarted: for as long as its
-// columns may differ in age.
-const briefly = 5 * time.Second
+// shortLinger is how long an Off reading must last on a PDU that reports pending commands and its
+// own restarts. It only has to cover the difference in age between the PDU's columns.
+const shortLinger = 5 * time.Second
 
-// TimingOverrides is longer than an outlet of this PDU stays off when somebody reboots it, where the settings say so.
+// TimingOverrides sets Linger, the time for which an Off reading must last, so that the off phase
+// of an outlet reboot is not mistaken for a power-off. A configured value takes precedence.
+// Otherwise Linger is shortLinger if the PDU reports such reboots, and zero (no override) if it
+// does not.
 func (d *Device) TimingOverrides() fencing.Timing {
 	linger := d.config.Linger
-	if linger == 0 && d.tells() {
-		linger = briefly
+	if linger == 0 && d.reportsPendingAndRestarts() {
+		linger = shortLinger
 	}
 	return fencing.Timing{Linger: linger}
 }
 
-// tells reports whether the PDU has shown that it tells of waiting commands and of its own restarts. That of another unit
-// behind the same port does not show in the time since the last one.
-func (d *Device) tells() bool {
-	return d.seen && !d.uptime.mute &&
-		slices.ContainsFunc(d.columns, func(c column) bool { return c.beside != nil && c.beside.waits() }) &&
-		!slices.ContainsFunc(d.outlets, func(o outlet) bool { return len(o.index) > 1 && o.index[0] != 1 })
+// reportsPendingAndRestarts reports whether the PDU has shown that it reports both pending commands
+// and its own restarts. It is false if an outlet belongs to a unit other than unit 1, because
+// sysUpTime does not show the restart of another unit behind the same network port.
+func (d *Device) reportsPendingAndRestarts() bool {
+	if !d.outletsRead || d.uptime.unsupported {
+		return false
+	}
+	isPendingColumn := func(c column) bool { return c.aux != nil && c.aux.reportsPending() }
+	isOnOtherUnit := func(o outlet) bool { return len(o.index) > 1 && o.index[0] != 1 }
+	return slices.ContainsFunc(d.columns, isPendingColumn) && !slices.ContainsFunc(d.outlets, isOnOtherUnit)
 }
 
 // Name identifies the device in evidence.
 func (d *Device) Name() string { return d.config.Name }
 
-// open connects and finds out what is at the address. Every call starts here.
-func (d *Device) open(ctx context.Context) error {
+// connectAndIdentify opens a session and verifies the PDU's model and name, unless that has already
+// been done. Every reading and command starts with it, so that nothing is sent to the wrong PDU.
+func (d *Device) connectAndIdentify(ctx context.Context) error {
 	if d.session == nil {
-		s, err := d.dial(ctx)
+		s, err := d.dialSession(ctx)
 		if err != nil {
 			return err
 		}
@@ -87,57 +102,75 @@ func (d *Device) open(ctx context.Context) error {
 	if d.identity != "" {
 		return nil
 	}
-	a, err := d.session.get(ctx, []string{sysObjectID, sysName})
+	resp, err := d.session.get(ctx, []string{sysObjectID, sysName})
 	if err != nil {
-		return d.failed(err)
+		return d.handleRequestError(err)
 	}
-	if a.status != gosnmp.NoError {
-		return d.named(fmt.Errorf("%w: cannot identify the PDU (%s). Allow the SNMP user or community to read the SNMP system group",
-			fencing.ErrPermanent, a.status))
+	if resp.status != gosnmp.NoError {
+		return d.wrapError(fmt.Errorf("%w: cannot identify the PDU (%s). "+
+			"Allow the SNMP user or community to read the SNMP system group",
+			fencing.ErrPermanent, resp.status))
 	}
-	return d.identify(ctx, a.values[0], text(a.values[1]))
+	return d.verifyIdentity(ctx, resp.values[0], stringValue(resp.values[1]))
 }
 
-// named puts the PDU before what happened.
-func (d *Device) named(err error) error { return fmt.Errorf("PDU at %s: %w", d.config.Address, err) }
-
-// failed gives up a session that the PDU no longer knows, so that the next call begins anew, and identifies the PDU again.
-func (d *Device) failed(err error) error {
-	if errors.Is(err, errStale) {
-		_ = d.session.close() // of a socket without a connection
-		d.session, d.identity = nil, ""
-	}
-	return d.named(err)
+// wrapError prefixes err with the address of the PDU.
+func (d *Device) wrapError(err error) error {
+	return fmt.Errorf("PDU at %s: %w", d.config.Address, err)
 }
 
-func text(v gosnmp.SnmpPDU) string {
+// handleRequestError prefixes err with the address of the PDU. If the PDU no longer recognizes the
+// session, it also closes the session, so that the next call connects and identifies the PDU again.
+func (d *Device) handleRequestError(err error) error {
+	if errors.Is(err, errStaleSession) {
+		_ = d.session.close() // The socket is connectionless, so an error does not matter.
+		d.session = nil
+		d.identity = ""
+	}
+	return d.wrapError(err)
+}
+
+// stringValue returns the value of an SNMP octet string, or "" for a value of another type.
+func stringValue(v gosnmp.SnmpPDU) string {
 	b, _ := v.Value.([]byte)
 	return string(b)
 }
 
-// Read asks for the state of every outlet, in one request.
+// Read queries the state of all configured outlets in one request. If the latest command left a
+// deferred permanent error and the outlets are not in the wanted state, Read returns that error
+// with the reading.
 func (d *Device) Read(ctx context.Context) (fencing.Reading, error) {
-	ctx, cancel := d.limit(ctx)
+	ctx, cancel := d.withCallTimeout(ctx)
 	defer cancel()
-	unknown := fencing.Reading{State: fencing.PowerUnknown, At: time.Now(), Device: d.config.Name, OffEvidence: fencing.EvidenceFeedsOff, Identity: d.identity}
-	if err := d.open(ctx); err != nil {
+	unknown := fencing.Reading{
+		State:       fencing.PowerUnknown,
+		At:          time.Now(),
+		Device:      d.config.Name,
+		OffEvidence: fencing.EvidenceFeedsOff,
+		Identity:    d.identity,
+	}
+	if err := d.connectAndIdentify(ctx); err != nil {
 		return unknown, err
 	}
 	unknown.Identity = d.identity
-	parts, err := d.readAll(ctx)
+	parts, err := d.readOutlets(ctx)
 	if err != nil {
 		return unknown, err
 	}
-	r := unknown
-	r.At, r.Parts, r.State = time.Now(), parts, fencing.CombinedState(parts)
-	r.Raw = raw(parts)
-	if d.refused != nil && r.State != d.wanted {
-		return r, d.refused
+	reading := unknown
+	reading.At = time.Now()
+	reading.Parts = parts
+	reading.State = fencing.CombinedState(parts)
+	reading.Raw = describeParts(parts)
+	if d.deferredErr != nil && reading.State != d.wantedState {
+		return reading, d.deferredErr
 	}
-	return r, nil
+	return reading, nil
 }
 
-func raw(parts []fencing.PartReading) string {
+// describeParts returns the raw state of a single outlet, or a list such as "3=off(2) 5=on(1)" for
+// several.
+func describeParts(parts []fencing.PartReading) string {
 	if len(parts) == 1 {
 		return parts[0].Raw
 	}
@@ -148,14 +181,16 @@ func raw(parts []fencing.PartReading) string {
 	return strings.Join(list, " ")
 }
 
-func (d *Device) limit(ctx context.Context) (context.Context, context.CancelFunc) {
+// withCallTimeout returns a context that ends after Config.CallTimeout.
+func (d *Device) withCallTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeoutCause(ctx, d.config.CallTimeout, fmt.Errorf("timed out after %v", d.config.CallTimeout))
 }
 
-// Close drops the connection; SNMP has no session to log out of.
+// Close closes the socket and forgets what was learned about the PDU. SNMP needs no logout.
 func (d *Device) Close(context.Context) error {
 	s := d.session
-	d.session, d.found = nil, found{}
+	d.session = nil
+	d.discoveredState = discoveredState{}
 	if s == nil {
 		return nil
 	}

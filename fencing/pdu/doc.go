@@ -1,5 +1,7 @@
-// Package pdu fences a machine by switching off the outlets that feed it, over SNMP. README.md describes the settings.
+// Package pdu fences a host by switching off its outlets on a power distribution unit (PDU) over
+// SNMP. README.md describes the settings.
 //
-// gosnmp carries the requests. Which object of which vendor is written and read, and what its numbers mean, is one table
-// (models.go); what counts as off is decided here.
+// The library gosnmp sends the requests. The table of models (models.go) defines which objects are
+// written and read for each vendor, and what their values mean. read.go decides whether an outlet
+// counts as off.
 package pdu

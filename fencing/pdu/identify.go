@@ -12,112 +12,132 @@ import (
 	"github.com/quorate/quorate/fencing"
 )
 
-// identify refuses every PDU that is not of the configured model: the same numbers mean other things there.
-func (d *Device) identify(ctx context.Context, id gosnmp.SnmpPDU, name string) error {
-	objectID, ok := objectID(id)
+// verifyIdentity checks the PDU's sysObjectID and sysName against the configuration, detects its
+// firmware variant, and stores the results in d. It rejects a PDU of any other model, because the
+// same values may mean different things there.
+func (d *Device) verifyIdentity(ctx context.Context, id gosnmp.SnmpPDU, name string) error {
+	objectID, ok := parseSysObjectID(id)
 	if !ok {
-		return d.named(errors.New("cannot identify the PDU because it reports no sysObjectID"))
+		return d.wrapError(errors.New("cannot identify the PDU because it reports no sysObjectID"))
 	}
-	fits := slices.DeleteFunc(identify(objectID), func(m *model) bool { return m.name != d.forms[0].name })
-	if own := d.forms[0]; own.name == customModel && own.matches(objectID) > 0 {
-		fits = d.forms
+	candidates := slices.DeleteFunc(bestMatchingModels(objectID), func(variant *model) bool {
+		return variant.name != d.variants[0].name
+	})
+	if configured := d.variants[0]; configured.name == customModel && configured.matchScore(objectID) > 0 {
+		candidates = d.variants
 	}
-	if len(fits) == 0 {
-		return d.wrongModel(ctx, objectID)
+	if len(candidates) == 0 {
+		return d.wrongModelError(ctx, objectID)
 	}
 	if d.config.SysName != "" && name != d.config.SysName {
-		return d.named(fmt.Errorf("%w: the address belongs to the wrong PDU. Its sysName is %q, but %q is configured. No command was sent", fencing.ErrPermanent, name, d.config.SysName))
+		return d.wrapError(fmt.Errorf("%w: the address belongs to the wrong PDU. "+
+			"Its sysName is %q, but %q is configured. No command was sent",
+			fencing.ErrPermanent, name, d.config.SysName))
 	}
-	m, err := d.form(ctx, fits)
+	variant, err := d.detectVariant(ctx, candidates)
 	if err != nil {
 		return err
 	}
-	d.model, d.fits, d.objectID, d.columns, d.seen = m, fits, objectID, m.columnsToRead(), false
-	d.identity = fmt.Sprintf("snmp%s://%s:%d %s sysObjectID=%s sysName=%s", d.config.Version, d.host, d.port, m.name, objectID, name)
-	if engine := d.session.engine(); engine != "" {
+	d.model = variant
+	d.candidates = candidates
+	d.objectID = objectID
+	d.columns = variant.columnsToRead()
+	d.outletsRead = false
+	d.identity = fmt.Sprintf("snmp%s://%s:%d %s sysObjectID=%s sysName=%s",
+		d.config.Version, d.host, d.port, variant.name, objectID, name)
+	if engine := d.session.engineID(); engine != "" {
 		d.identity += " engine=" + engine
 	}
 	return nil
 }
 
-// objectID reads a sysObjectID; some PDUs tell it as a text.
-func objectID(v gosnmp.SnmpPDU) (string, bool) {
+// parseSysObjectID returns a sysObjectID with a leading dot. It also accepts a string value, which
+// some PDUs report instead of an OID.
+func parseSysObjectID(v gosnmp.SnmpPDU) (string, bool) {
 	if id, ok := v.Value.(string); ok && v.Type == gosnmp.ObjectIdentifier {
 		return "." + strings.TrimPrefix(id, "."), true
 	}
 	if v.Type == gosnmp.OctetString {
-		return parseOID(text(v))
+		return parseOID(stringValue(v))
 	}
 	return "", false
 }
 
-// form finds out which of the forms of a product line the PDU has.
-func (d *Device) form(ctx context.Context, fits []*model) (*model, error) {
-	if len(fits) == 1 {
-		return fits[0], nil
+// detectVariant determines which of a model's firmware variants the PDU has. A variant matches if
+// the first outlet's status object exists and all of its variant checks pass. If the outlet exists
+// but no single variant matches, the error is permanent, because a wrong guess could read a running
+// outlet as off.
+func (d *Device) detectVariant(ctx context.Context, candidates []*model) (*model, error) {
+	if len(candidates) == 1 {
+		return candidates[0], nil
 	}
 	first := d.outlets[0]
-	var there, sure []*model
-	var saw []string
-	for _, m := range fits {
-		oids := []string{m.oid(m.status, first)}
-		for _, s := range m.signs {
-			oids = append(oids, m.oid(s.oid, first))
+	var present, matching []*model
+	var observed []string
+	for _, variant := range candidates {
+		oids := []string{variant.expandOID(variant.status, first)}
+		for _, check := range variant.variantChecks {
+			oids = append(oids, variant.expandOID(check.oid, first))
 		}
-		values, err := d.peek(ctx, oids)
+		values, err := d.getOptional(ctx, oids)
 		if err != nil {
 			return nil, err
 		}
-		if missing(values[0]) {
+		if isMissingValue(values[0]) {
 			continue
 		}
-		there, saw = append(there, m), nil
-		all := true
-		for i, s := range m.signs {
+		present = append(present, variant)
+		observed = nil
+		allMatch := true
+		for i, check := range variant.variantChecks {
 			v := values[i+1]
-			all = all && s.fits(v)
-			saw = append(saw, fmt.Sprintf("%s %s", s.what, told(v)))
+			allMatch = allMatch && check.matches(v)
+			observed = append(observed, fmt.Sprintf("%s %s", check.description, formatValue(v)))
 		}
-		if all {
-			sure = append(sure, m)
+		if allMatch {
+			matching = append(matching, variant)
 		}
 	}
 	switch {
-	case len(there) == 0:
-		return fits[0], nil // there is no such outlet, which the first reading finds
-	case len(sure) == 1:
-		return sure[0], nil
+	case len(present) == 0:
+		return candidates[0], nil // The outlet exists in no variant, which the first reading will report.
+	case len(matching) == 1:
+		return matching[0], nil
 	default:
-		return nil, d.named(fmt.Errorf("%w: cannot determine the firmware variant of this %s PDU. Its responses conflict (%s). No command was sent",
-			fencing.ErrPermanent, d.forms[0].name, strings.Join(saw, ", ")))
+		return nil, d.wrapError(fmt.Errorf("%w: cannot determine the firmware variant of this %s PDU. "+
+			"Its responses conflict (%s). No command was sent",
+			fencing.ErrPermanent, d.variants[0].name, strings.Join(observed, ", ")))
 	}
 }
 
-// told is a value for people.
-func told(v gosnmp.SnmpPDU) string {
+// formatValue formats an SNMP value for an error message.
+func formatValue(v gosnmp.SnmpPDU) string {
 	if v.Type == gosnmp.OctetString {
-		return fmt.Sprintf("%q", text(v))
+		return fmt.Sprintf("%q", stringValue(v))
 	}
-	if n, ok := integer(v); ok {
+	if n, ok := integerValue(v); ok {
 		return fmt.Sprintf("%v %d", v.Type, n)
 	}
 	return v.Type.String()
 }
 
-// peek reads single objects, which need not be there.
-func (d *Device) peek(ctx context.Context, oids []string) ([]gosnmp.SnmpPDU, error) {
-	a, err := d.session.get(ctx, oids)
+// getOptional reads objects that may not exist, and returns one value per OID. An object for which
+// the PDU returns an error status has the type NoSuchInstance.
+func (d *Device) getOptional(ctx context.Context, oids []string) ([]gosnmp.SnmpPDU, error) {
+	resp, err := d.session.get(ctx, oids)
 	switch {
 	case err != nil:
-		return nil, d.failed(err)
-	case a.status == gosnmp.NoError:
-		return a.values, nil
+		return nil, d.handleRequestError(err)
+	case resp.status == gosnmp.NoError:
+		return resp.values, nil
 	case len(oids) == 1:
 		return []gosnmp.SnmpPDU{{Name: oids[0], Type: gosnmp.NoSuchInstance}}, nil
 	}
-	var values []gosnmp.SnmpPDU // version 1 answers for the whole request
+	// SNMP version 1 fails the whole request if one object is missing, so each one is read
+	// separately.
+	var values []gosnmp.SnmpPDU
 	for _, oid := range oids {
-		one, err := d.peek(ctx, []string{oid})
+		one, err := d.getOptional(ctx, []string{oid})
 		if err != nil {
 			return nil, err
 		}
@@ -126,29 +146,42 @@ func (d *Device) peek(ctx context.Context, oids []string) ([]gosnmp.SnmpPDU, err
 	return values, nil
 }
 
-// wrongModel says what the PDU is instead.
-func (d *Device) wrongModel(ctx context.Context, objectID string) error {
-	if advice := d.instead(ctx, identify(objectID)); advice != "" {
-		return d.named(fmt.Errorf("%w: the wrong model (%s) is configured. The PDU (sysObjectID %s) is %s. No command was sent",
-			fencing.ErrPermanent, d.forms[0].name, objectID, advice))
+// wrongModelError returns the permanent error for a PDU that is not of the configured model. The
+// error suggests the built-in models that match the sysObjectID, if there are any.
+func (d *Device) wrongModelError(ctx context.Context, objectID string) error {
+	if advice := d.suggestModels(ctx, bestMatchingModels(objectID)); advice != "" {
+		return d.wrapError(fmt.Errorf("%w: the wrong model (%s) is configured. The PDU (sysObjectID %s) is %s. "+
+			"No command was sent",
+			fencing.ErrPermanent, d.variants[0].name, objectID, advice))
 	}
-	return d.named(fmt.Errorf("%w: wrong model. The PDU is neither model %[3]s nor any other built-in model (sysObjectID %[2]s). "+
+	return d.wrapError(fmt.Errorf("%w: wrong model. The PDU is neither model %[3]s nor any other built-in model "+
+		"(sysObjectID %[2]s). "+
 		"Check the address, or describe the PDU with `model: custom`. No command was sent",
-		fencing.ErrPermanent, objectID, d.forms[0].name))
+		fencing.ErrPermanent, objectID, d.variants[0].name))
 }
 
-// instead names the models that would fit: those of which the PDU has outlets, or all of them if it shows none.
-func (d *Device) instead(ctx context.Context, candidates []*model) string {
-	others := slices.DeleteFunc(candidates, func(m *model) bool { return m.name == d.forms[0].name })
-	there := slices.DeleteFunc(slices.Clone(others), func(m *model) bool { return len(others) > 1 && !d.shows(ctx, m) })
-	if len(there) == 0 {
-		there = others
+// suggestModels returns advice that names the candidates other than the configured model, or "" if
+// there are none. Among several candidates, it names only those whose outlets the PDU has, unless
+// the PDU has none of them. It modifies candidates.
+func (d *Device) suggestModels(ctx context.Context, candidates []*model) string {
+	others := slices.DeleteFunc(candidates, func(m *model) bool { return m.name == d.variants[0].name })
+	var present []*model
+	if len(others) > 1 {
+		for _, m := range others {
+			if d.hasOutletsOfModel(ctx, m) {
+				present = append(present, m)
+			}
+		}
+	}
+	if len(present) == 0 {
+		present = others
 	}
 	var names, titles []string
-	for _, m := range there {
+	for _, m := range present {
 		if !slices.Contains(names, m.name) {
 			title, _, _ := strings.Cut(m.title, ";")
-			names, titles = append(names, m.name), append(titles, title)
+			names = append(names, m.name)
+			titles = append(titles, title)
 		}
 	}
 	if len(names) == 0 {
@@ -157,28 +190,33 @@ func (d *Device) instead(ctx context.Context, candidates []*model) string {
 	return strings.Join(titles, " or ") + ", so set model " + strings.Join(names, " or ")
 }
 
-// noOutlet says which outlets there are.
-func (d *Device) noOutlet(ctx context.Context, o outlet) error {
-	for _, m := range d.fits {
-		list, err := d.survey(ctx, m, maxSurvey)
+// missingOutletError returns the permanent error for a configured outlet that the PDU does not
+// have. The error lists the existing outlets. If the configured model finds none, it suggests
+// another model.
+func (d *Device) missingOutletError(ctx context.Context, o outlet) error {
+	for _, m := range d.candidates {
+		list, err := d.listOutlets(ctx, m, maxListedOutlets)
 		if err != nil {
-			return d.named(fmt.Errorf("%w: the PDU has no outlet %s. Correct the setting `outlets`. The available outlets could not be listed: %v", fencing.ErrPermanent, o.name, err))
+			return d.wrapError(fmt.Errorf("%w: the PDU has no outlet %s. Correct the setting `outlets`. "+
+				"The available outlets could not be listed: %v", fencing.ErrPermanent, o.name, err))
 		}
 		if len(list) > 0 {
-			return d.named(fmt.Errorf("%w: the PDU has no outlet %s. Its outlets are %s. Correct the setting `outlets` (model %s uses the format %s)",
-				fencing.ErrPermanent, o.name, m.ranges(list), m.name, m.form()))
+			return d.wrapError(fmt.Errorf("%w: the PDU has no outlet %s. Its outlets are %s. "+
+				"Correct the setting `outlets` (model %s uses the format %s)",
+				fencing.ErrPermanent, o.name, m.formatOutletRanges(list), m.name, m.indexFormat()))
 		}
 	}
 	var others []*model
 	for _, m := range models {
-		if m.matches(d.objectID) > 0 && d.shows(ctx, m.at(d.objectID)) {
+		if m.matchScore(d.objectID) > 0 && d.hasOutletsOfModel(ctx, m.forObjectID(d.objectID)) {
 			others = append(others, m)
 		}
 	}
-	if advice := d.instead(ctx, others); advice != "" {
-		return d.named(fmt.Errorf("%w: the wrong model (%s) is configured, so no outlets were found. The PDU is %s. No command was sent", fencing.ErrPermanent, d.model.name, advice))
+	if advice := d.suggestModels(ctx, others); advice != "" {
+		return d.wrapError(fmt.Errorf("%w: the wrong model (%s) is configured, so no outlets were found. "+
+			"The PDU is %s. No command was sent", fencing.ErrPermanent, d.model.name, advice))
 	}
-	return d.named(fmt.Errorf("%w: cannot find outlet %s. The PDU reports no outlets at the OIDs of model %s. "+
+	return d.wrapError(fmt.Errorf("%w: cannot find outlet %s. The PDU reports no outlets at the OIDs of model %s. "+
 		"Check the settings `model` and `outlets`, and that the SNMP user may read the outlets",
 		fencing.ErrPermanent, o.name, d.model.name))
 }

@@ -1,7 +1,6 @@
 package pdu
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -12,150 +11,193 @@ import (
 	"github.com/quorate/quorate/fencing"
 )
 
-// enterprises is the root below which every OID of the table lies (SMI Network Management Private Enterprise Codes).
-const enterprises = ".1.3.6.1.4.1."
+// enterprisesPrefix is the OID of the private enterprises subtree (SMI Network Management Private
+// Enterprise Codes). The OIDs in a model are relative to it.
+const enterprisesPrefix = ".1.3.6.1.4.1."
 
-// model is one row of the table: how the outlets of a product line are switched and read. Rows that share a name are the
-// forms of one product line, whose firmwares have their objects at different places; the PDU shows which one it is.
+// model describes how the outlets of a product line are switched and read. Models that share a name
+// are firmware variants of one product line, with their objects at different OIDs. The driver
+// detects the variant from the PDU's responses.
+//
+// OIDs are given as templates, with placeholders such as {outlet} for the outlet's index.
 type model struct {
-	name  string // value of the setting model
-	title string // maker and product line
-	// objectIDs are the values of sysObjectID, below enterprises: each with everything below it, or, after "=", exactly. A
-	// template that begins with {id} continues the one that fits.
+	name  string // name is the value of the setting "model".
+	title string // title names the vendor and the product line.
+	// objectIDs lists the matching values of sysObjectID. Each value also matches everything below
+	// it, unless it starts with "=". In a template, a leading {id} stands for the value that
+	// matches the PDU.
 	objectIDs []string
-	index     []component // of an outlet; the last ones may be given alone
-	off, on   command
-	status    string // OID template of the column that tells the state
-	states    states
-	beside    []beside // read together with the state
-	// number and unit are the templates of the columns in which a row tells whose it is. Where several PDUs share one network
-	// port, their outlets are the rows of one table, and {row} is found by these; elsewhere a row without an outlet is known by
-	// them.
-	number, unit string
-	label        string // the outlet's own name, which its owner has given it
-	signs        []sign // all of them hold for this form; none: its outlets answer
-	marks        bool   // every command also carries out what others have marked in its column
+	// index lists the components of an outlet's index. Leading components with a default may be
+	// omitted.
+	index      []indexComponent
+	off, on    command
+	status     string // status is the OID template of the column that holds the outlet's state.
+	states     statusValues
+	auxColumns []auxColumn // auxColumns are read together with the state.
+	// numberColumn and unitColumn are the templates of the columns in which a table row reports its
+	// outlet number and unit. If several PDUs share one network port and one table, these columns
+	// are used to find the {row} of an outlet. Otherwise they identify rows that have no outlet.
+	numberColumn, unitColumn string
+	// labelColumn is the template of the column with the outlet's user-assigned name.
+	labelColumn string
+	// variantChecks must all pass for this variant. Without any, it is sufficient that the outlet's
+	// status exists.
+	variantChecks []variantCheck
+	// runsMarkedActions is set if every command also executes the actions that other users have
+	// marked in the command column.
+	runsMarkedActions bool
 }
 
-// component is one number of an outlet's index. It may be left out if it has a default.
-type component struct{ name, fallback string }
+// indexComponent is one number of an outlet's index. The settings may omit a component that has a
+// default value.
+type indexComponent struct{ name, defaultValue string }
 
-// The numbering schemes.
+// These are the common numbering schemes for outlets.
 var (
-	plain     = []component{{name: "outlet"}}
-	unitOne   = []component{{"unit", "1"}, {name: "outlet"}}
-	unitZero  = []component{{"unit", "0"}, {name: "outlet"}}
-	deviceOne = []component{{"device", "1"}, {name: "outlet"}}
+	outletIndex        = []indexComponent{{name: "outlet"}}
+	unitFromOneIndex   = []indexComponent{{"unit", "1"}, {name: "outlet"}}
+	unitFromZeroIndex  = []indexComponent{{"unit", "0"}, {name: "outlet"}}
+	deviceFromOneIndex = []indexComponent{{"device", "1"}, {name: "outlet"}}
 )
 
-// command is what is written to switch. All values of the table are immediate: those that are delayed, cycle or lock are
-// never written.
+// command is the object and value that are written to switch an outlet. All built-in commands take
+// effect immediately. Values that delay, cycle or lock are never written.
 type command struct {
-	oid   string // template
-	value int    // INTEGER
+	oid   string // oid is an OID template.
+	value int    // value is written as an SNMP INTEGER.
 }
 
-// states is the enumeration of the status column, which often is not that of the command column.
-type states struct {
+// statusValues is the enumeration of the status column, which often differs from that of the
+// command column.
+type statusValues struct {
 	off, on int64
-	moving  []word // on the way, or off and going on by itself
-	others  []word // known, and neither on nor off for certain: locked, tripped, in error
-	absent  []word // there is no such outlet, or it cannot be switched
+	// transitional values mean that the outlet is switching, or is off but will come back on.
+	transitional []namedValue
+	// others are known values that are not certainly on or off, such as locked, tripped or error.
+	others []namedValue
+	absent []namedValue // absent values mean that the outlet does not exist or cannot be switched.
 }
 
-// word is what a number means.
-type word struct {
+// namedValue is a value of an SNMP enumeration and its name.
+type namedValue struct {
 	value int64
 	text  string
 }
 
-func find(words []word, v int64) string {
-	i := slices.IndexFunc(words, func(w word) bool { return w.value == v })
+// lookupName returns the name of the value v, or "" if names does not contain v.
+func lookupName(names []namedValue, v int64) string {
+	i := slices.IndexFunc(names, func(w namedValue) bool { return w.value == v })
 	if i < 0 {
 		return ""
 	}
-	return words[i].text
+	return names[i].text
 }
 
-// beside is a column that is read together with the state: an outlet that is off beside any other value than these may go
-// on by itself, or may never have gone off.
-type beside struct {
-	oid   string // template
-	fine  []int64
-	most  int64              // instead of fine: everything up to it is
-	says  string             // what every other value means; %d is the value
-	state fencing.PowerState // what the outlet is then
+// auxColumn is an auxiliary column that is read together with an outlet's state. An outlet counts
+// as off only if the column has an allowed value. Otherwise the outlet may come back on, or may
+// never have lost power.
+type auxColumn struct {
+	oid           string // oid is an OID template.
+	allowedValues []int64
+	maxValue      int64              // maxValue, if positive, replaces allowedValues and allows every value up to it.
+	description   string             // description explains any other value. It may contain %d for the value.
+	state         fencing.PowerState // state is reported instead of off for any other value.
 }
 
-func (b *beside) speaksAgainst(v int64) bool {
-	if b.most > 0 {
-		return v > b.most
+// contradictsOff reports whether the value v in this column means that the outlet must not count as
+// off.
+func (c *auxColumn) contradictsOff(v int64) bool {
+	if c.maxValue > 0 {
+		return v > c.maxValue
 	}
-	return !slices.Contains(b.fine, v)
+	return !slices.Contains(c.allowedValues, v)
 }
 
-// waits reports whether the column tells of commands that wait.
-func (b *beside) waits() bool { return b.state == fencing.PowerTransition }
+// reportsPending reports whether the column shows pending commands.
+func (c *auxColumn) reportsPending() bool { return c.state == fencing.PowerTransition }
 
-// pending is the column that tells whether an outlet which is off will go on by itself, since a command waits or somebody's
-// reboot runs; it stays off beside the values in idle.
-func pending(oid string, idle ...int64) beside {
-	return beside{oid: oid, fine: idle, says: "pending", state: fencing.PowerTransition}
+// pendingColumn describes a column that shows whether an outlet that is off will come back on,
+// because a command is pending or a reboot is in progress. The outlet counts as off only if the
+// column has one of the idle values.
+func pendingColumn(oid string, idle ...int64) auxColumn {
+	return auxColumn{oid: oid, allowedValues: idle, description: "pending", state: fencing.PowerTransition}
 }
 
-// relay is the column that tells whether the relay obeys.
-func relay(oid string, fine int64) beside {
-	return beside{oid: oid, fine: []int64{fine}, says: "but its relay failed", state: fencing.PowerUnknown}
+// relayColumn describes a column that shows whether the relay works. The outlet counts as off only
+// if the column has the healthy value.
+func relayColumn(oid string, healthy int64) auxColumn {
+	return auxColumn{
+		oid:           oid,
+		allowedValues: []int64{healthy},
+		description:   "but its relay failed",
+		state:         fencing.PowerUnknown,
+	}
 }
 
-// power is the column of an outlet's own meter, in watts; negative where it has none. A meter that lags makes off wait for it,
-// even while it shows just what it did before the order: so does one behind contacts that are stuck, and nothing tells them apart sooner.
-func power(oid string) beside {
-	return beside{oid: oid, most: fencing.MeterNoiseWatts, says: "but drawing %d W", state: fencing.PowerUnknown}
+// meterColumn describes the column of an outlet's power meter, in watts. The value is negative if
+// the outlet has no meter. The outlet counts as off only once the meter shows no more than noise. A
+// lagging meter delays the confirmation even if its value has not changed since the command,
+// because stuck contacts look the same.
+func meterColumn(oid string) auxColumn {
+	return auxColumn{
+		oid:         oid,
+		maxValue:    fencing.MeterNoiseWatts,
+		description: "but drawing %d W",
+		state:       fencing.PowerUnknown,
+	}
 }
 
-// sign tells the forms of a product line apart.
-type sign struct {
-	oid  string // template
-	what string // for people
-	fits func(gosnmp.SnmpPDU) bool
+// variantCheck tests one SNMP object to distinguish the firmware variants of a product line.
+type variantCheck struct {
+	oid         string // oid is an OID template.
+	description string // description names the object in error messages.
+	matches     func(gosnmp.SnmpPDU) bool
 }
 
-// judge reads one value of the status column. Exactly off is off; a number that the table does not know is unknown.
-func (s states) judge(v int64) (fencing.PowerState, string) {
+// decodeStatus converts a value of the status column to a power state and a text such as "off(2)".
+// Only the exact off value counts as off, and an unlisted value is unknown.
+func (s statusValues) decodeStatus(v int64) (fencing.PowerState, string) {
 	text, state := "unknown", fencing.PowerUnknown
 	switch {
 	case v == s.off:
 		text, state = "off", fencing.PowerOff
 	case v == s.on:
 		text, state = "on", fencing.PowerOn
-	case find(s.moving, v) != "":
-		text, state = find(s.moving, v), fencing.PowerTransition
-	default:
-		text = cmp.Or(find(s.others, v), find(s.absent, v), text)
+	case lookupName(s.transitional, v) != "":
+		text, state = lookupName(s.transitional, v), fencing.PowerTransition
+	case lookupName(s.others, v) != "":
+		text = lookupName(s.others, v)
+	case lookupName(s.absent, v) != "":
+		text = lookupName(s.absent, v)
 	}
 	return state, fmt.Sprintf("%s(%d)", text, v)
 }
 
-// outlet is one outlet in the configuration's words and in the table's.
+// outlet identifies one outlet by its name in the settings and by its SNMP index.
 type outlet struct {
 	name  string
 	index []uint32
-	row   uint32 // in a table over all units; until it is looked for, that of the first unit
+	// row is the outlet's row in a table that covers several units. Until the row has been looked
+	// up, it is the outlet number, which is correct for the first unit.
+	row uint32
 }
 
-// parseOutlet reads an index such as 3, or 1.1.3 where outlets are numbered within units.
+// parseOutlet parses an outlet such as "3", or "1.1.3" if outlets are numbered within units.
+// Omitted leading components get their default values.
 func (m *model) parseOutlet(text string) (outlet, error) {
 	parts := strings.Split(strings.TrimSpace(text), ".")
-	missing := len(m.index) - len(parts)
-	if missing < 0 || m.index[max(missing-1, 0)].fallback == "" && missing > 0 {
-		return outlet{}, fmt.Errorf("%q is not of the form %s, which model %s uses for outlets", text, m.form(), m.name)
+	omitted := len(m.index) - len(parts)
+	hasTooManyParts := omitted < 0
+	omitsRequiredPart := omitted > 0 && m.index[omitted-1].defaultValue == ""
+	if hasTooManyParts || omitsRequiredPart {
+		return outlet{}, fmt.Errorf("%q is not of the form %s, which model %s uses for outlets",
+			text, m.indexFormat(), m.name)
 	}
 	o := outlet{name: strings.TrimSpace(text)}
 	for i, c := range m.index {
-		number := c.fallback
-		if i >= missing {
-			number = parts[i-missing]
+		number := c.defaultValue
+		if i >= omitted {
+			number = parts[i-omitted]
 		}
 		v, err := strconv.ParseUint(number, 10, 16)
 		if err != nil {
@@ -167,14 +209,15 @@ func (m *model) parseOutlet(text string) (outlet, error) {
 	return o, nil
 }
 
-// form is how outlets are numbered, for people: [unit.]outlet.
-func (m *model) form() string {
+// indexFormat describes the model's numbering scheme for messages, for example "[unit.]outlet".
+// Brackets mark optional components.
+func (m *model) indexFormat() string {
 	var b strings.Builder
 	for i, c := range m.index {
 		switch {
 		case i == len(m.index)-1:
 			b.WriteString(c.name)
-		case c.fallback != "":
+		case c.defaultValue != "":
 			b.WriteString("[" + c.name + ".]")
 		default:
 			b.WriteString(c.name + ".")
@@ -183,96 +226,107 @@ func (m *model) form() string {
 	return b.String()
 }
 
-// slot is a label of a template that an outlet's number is filled into: {outlet}; {outlet+1}, which counts one further; or
-// {outlet+1!10}, which counts one further and leaves 10 out.
-func (m *model) slot(label string, o outlet) (uint32, bool) {
+// expandPlaceholder returns the number that one label of an OID template stands for, or false if
+// the label is not a placeholder. There are these forms:
+//
+//   - {outlet} is the named index component, and {row} is the outlet's table row.
+//   - {outlet+1} adds one.
+//   - {outlet+1!10} adds one and skips the number 10, so results from 10 on increase by one more.
+func (m *model) expandPlaceholder(label string, o outlet) (uint32, bool) {
 	name, found := strings.CutPrefix(label, "{")
 	if !found {
 		return 0, false
 	}
-	name, left, _ := strings.Cut(strings.TrimSuffix(name, "}"), "!")
-	name, next := strings.CutSuffix(name, "+1")
-	v := o.row
-	if name != "row" { // a test makes sure that every template names components of its row
-		v = o.index[slices.IndexFunc(m.index, func(c component) bool { return c.name == name })]
+	name, skipText, _ := strings.Cut(strings.TrimSuffix(name, "}"), "!")
+	name, addOne := strings.CutSuffix(name, "+1")
+	value := o.row
+	// TestModelTableIsValid ensures that every placeholder names an index component of its model.
+	if name != "row" {
+		value = o.index[slices.IndexFunc(m.index, func(c indexComponent) bool { return c.name == name })]
 	}
-	if next {
-		v++
+	if addOne {
+		value++
 	}
-	if out, err := strconv.ParseUint(left, 10, 32); err == nil && uint64(v) >= out {
-		v++
+	if skipped, err := strconv.ParseUint(skipText, 10, 32); err == nil && uint64(value) >= skipped {
+		value++
 	}
-	return v, true
+	return value, true
 }
 
-// oid fills an outlet's index into a template such as 534.6.6.7.6.6.1.2.{unit}.{outlet}.
-func (m *model) oid(template string, o outlet) string {
+// expandOID returns the absolute OID for an outlet from a template such as
+// 534.6.6.7.6.6.1.2.{unit}.{outlet}.
+func (m *model) expandOID(template string, o outlet) string {
 	labels := strings.Split(template, ".")
 	for i, label := range labels {
-		if v, ok := m.slot(label, o); ok {
+		if v, ok := m.expandPlaceholder(label, o); ok {
 			labels[i] = strconv.FormatUint(uint64(v), 10)
 		}
 	}
-	return enterprises + strings.Join(labels, ".")
+	return enterprisesPrefix + strings.Join(labels, ".")
 }
 
-// accounts returns how many labels of a sysObjectID one of a row's accounts for; 0: it is another product.
-func accounts(want, objectID string) int {
-	want, exactly := strings.CutPrefix(want, "=")
-	if !strings.HasPrefix(want, ".") {
-		want = enterprises + want
+// objectIDMatchScore rates how specifically one pattern from model.objectIDs matches a sysObjectID.
+// The score grows with the number of labels in the pattern, and is 0 if the pattern does not match.
+func objectIDMatchScore(pattern, objectID string) int {
+	pattern, exactly := strings.CutPrefix(pattern, "=")
+	if !strings.HasPrefix(pattern, ".") {
+		pattern = enterprisesPrefix + pattern
 	}
-	if objectID == want || !exactly && strings.HasPrefix(objectID, want+".") {
-		return strings.Count(want, ".") + 1
+	if objectID == pattern || !exactly && strings.HasPrefix(objectID, pattern+".") {
+		return strings.Count(pattern, ".") + 1
 	}
 	return 0
 }
 
-// matches returns how many labels of a sysObjectID a row accounts for; 0: it is another product.
-func (m *model) matches(objectID string) int {
+// matchScore returns the highest score of the model's patterns for a sysObjectID, or 0 if the
+// sysObjectID belongs to another product.
+func (m *model) matchScore(objectID string) int {
 	best := 0
-	for _, want := range m.objectIDs {
-		best = max(best, accounts(want, objectID))
+	for _, pattern := range m.objectIDs {
+		best = max(best, objectIDMatchScore(pattern, objectID))
 	}
 	return best
 }
 
-// at is the row for one device, whose sysObjectID is part of its templates.
-func (m *model) at(objectID string) *model {
+// forObjectID returns a copy of the model in which {id} is replaced by the pattern that best
+// matches the sysObjectID. A model without {id} is returned unchanged.
+func (m *model) forObjectID(objectID string) *model {
 	if !strings.HasPrefix(m.status, "{id}") {
 		return m
 	}
-	here := *m
-	for _, want := range m.objectIDs {
-		if accounts(want, objectID) == m.matches(objectID) {
-			for _, template := range []*string{&here.off.oid, &here.on.oid, &here.status, &here.label} {
-				*template = strings.Replace(*template, "{id}", want, 1)
+	bound := *m
+	for _, pattern := range m.objectIDs {
+		if objectIDMatchScore(pattern, objectID) == m.matchScore(objectID) {
+			for _, template := range []*string{&bound.off.oid, &bound.on.oid, &bound.status, &bound.labelColumn} {
+				*template = strings.Replace(*template, "{id}", pattern, 1)
 			}
 			break
 		}
 	}
-	return &here
+	return &bound
 }
 
-// identify returns the rows that fit a sysObjectID best: none, one, or several that share it.
-func identify(objectID string) []*model {
+// bestMatchingModels returns the built-in models that match a sysObjectID most specifically. There
+// may be none, or several that share the sysObjectID.
+func bestMatchingModels(objectID string) []*model {
 	best := 0
 	var found []*model
 	for _, m := range models {
-		n := m.matches(objectID)
+		score := m.matchScore(objectID)
 		switch {
-		case n == 0 || n < best:
-		case n > best:
-			best, found = n, []*model{m.at(objectID)}
+		case score == 0 || score < best:
+		case score > best:
+			best, found = score, []*model{m.forObjectID(objectID)}
 		default:
-			found = append(found, m.at(objectID))
+			found = append(found, m.forObjectID(objectID))
 		}
 	}
 	return found
 }
 
-// forms returns the rows of a name.
-func forms(name string) []*model {
+// variantsOf returns the built-in models with the given name, which are the firmware variants of
+// one product line.
+func variantsOf(name string) []*model {
 	var list []*model
 	for _, m := range models {
 		if m.name == name {
@@ -282,6 +336,6 @@ func forms(name string) []*model {
 	return list
 }
 
-// readsBack reports whether the state is read from where the command was written to: what was written there is read there
-// again, whatever the place means.
-func (m *model) readsBack() bool { return m.status == m.off.oid || m.status == m.on.oid }
+// statusIsCommandOID reports whether the state is read from the object that a command writes. A
+// written value is then read back even if the object does not control an outlet.
+func (m *model) statusIsCommandOID() bool { return m.status == m.off.oid || m.status == m.on.oid }

@@ -1,15 +1,18 @@
 package pdu
 
-// models is the table, by maker in files of their own. OIDs are below enterprises. Each row names a MIB of the vendor or a
-// program that drives the device; where two of them contradict each other the vendor's MIB is followed, and the row says so.
-// Rows "recorded" were compared with what a real device answered.
-var models = rows(apc, aten, cyberpower, eaton, hpe, ibm, raritan, serverTechnology, trippLite, vertiv, otherMakers)
+// models is the table of built-in models, which are defined in one file per vendor. Each entry
+// names its source, a vendor MIB or a program that controls the device. If the sources disagree,
+// the entry follows the vendor's MIB and notes the conflict. Entries that mention a recording were
+// compared with the responses of a real device.
+var models = concatModels(apcModels, atenModels, cyberPowerModels, eatonModels, hpeModels, ibmModels, raritanModels,
+	serverTechnologyModels, trippLiteModels, vertivModels, otherVendorModels)
 
-func rows(makers ...[]model) []*model {
+// concatModels joins the vendors' lists into one list of pointers to their entries.
+func concatModels(vendors ...[]model) []*model {
 	var list []*model
-	for _, maker := range makers {
-		for i := range maker {
-			list = append(list, &maker[i])
+	for _, vendor := range vendors {
+		for i := range vendor {
+			list = append(list, &vendor[i])
 		}
 	}
 	return list

@@ -11,12 +11,13 @@ import (
 	"github.com/quorate/quorate/fencing"
 )
 
-// TestOnlyOffIsOff goes through every number that a status column could hold: one of them is off, one is on.
+// TestOnlyOffIsOff checks that every model decodes exactly one status value as off and exactly one
+// as on.
 func TestOnlyOffIsOff(t *testing.T) {
 	for _, m := range models {
 		off, on := 0, 0
 		for v := int64(-300); v <= 300; v++ {
-			state, word := m.states.judge(v)
+			state, word := m.states.decodeStatus(v)
 			switch state {
 			case fencing.PowerOff:
 				off++
@@ -26,7 +27,7 @@ func TestOnlyOffIsOff(t *testing.T) {
 			if !strings.HasSuffix(word, fmt.Sprintf("(%d)", v)) {
 				t.Errorf("%s: %d is told as %q", m.name, v, word)
 			}
-			if state == fencing.PowerUnknown && find(m.states.moving, v) != "" {
+			if state == fencing.PowerUnknown && lookupName(m.states.transitional, v) != "" {
 				t.Errorf("%s: %d is on the way, but read as unknown", m.name, v)
 			}
 		}
@@ -36,23 +37,24 @@ func TestOnlyOffIsOff(t *testing.T) {
 	}
 }
 
-// TestRowsAreSound: what every row must have. What its numbers do is played by TestEveryProduct.
-func TestRowsAreSound(t *testing.T) {
+// TestModelTableIsValid checks that every model is complete and has well-formed templates.
+// TestEveryProduct checks the effect of its values.
+func TestModelTableIsValid(t *testing.T) {
 	placeholder := regexp.MustCompile(`\{([a-z]+)(\+1)?(![0-9]+)?\}`)
 	plainOID := regexp.MustCompile(`^[0-9]+(\.[0-9]+)*$`)
 	for i, m := range models {
 		if m.name == "" || m.title == "" || len(m.objectIDs) == 0 || m.name == customModel {
 			t.Errorf("row %d (%s) lacks something, or its name is taken", i, m.name)
 		}
-		if first := forms(m.name)[0]; !slices.Equal(first.index, m.index) {
-			t.Errorf("%s: its forms number outlets %s and %s", m.name, first.form(), m.form())
+		if first := variantsOf(m.name)[0]; !slices.Equal(first.index, m.index) {
+			t.Errorf("%s: its forms number outlets %s and %s", m.name, first.indexFormat(), m.indexFormat())
 		}
 		templates := []string{m.off.oid, m.on.oid, m.status}
 		for _, c := range m.columnsToRead() {
 			templates = append(templates, c.template)
 		}
-		if m.label != "" {
-			templates = append(templates, m.label)
+		if m.labelColumn != "" {
+			templates = append(templates, m.labelColumn)
 		}
 		for _, template := range templates {
 			if !plainOID.MatchString(placeholder.ReplaceAllString(template, "0")) {
@@ -65,11 +67,11 @@ func TestRowsAreSound(t *testing.T) {
 			for _, c := range m.index {
 				want = append(want, c.name)
 			}
-			if m.byRow() {
+			if m.usesRowLookup() {
 				want = []string{"row"}
 			}
 			if !slices.Equal(used, want) {
-				t.Errorf("%s: %q uses %v, outlets are numbered %s", m.name, template, used, m.form())
+				t.Errorf("%s: %q uses %v, outlets are numbered %s", m.name, template, used, m.indexFormat())
 			}
 		}
 		if m.off == m.on {
@@ -83,6 +85,7 @@ func TestRowsAreSound(t *testing.T) {
 	}
 }
 
+// modelNames joins the names of the models with "or", or returns "none" for an empty list.
 func modelNames(list []*model) string {
 	var text []string
 	for _, m := range list {
@@ -91,32 +94,33 @@ func modelNames(list []*model) string {
 	return cmp.Or(strings.Join(slices.Compact(text), " or "), "none")
 }
 
+// TestIdentify checks which models match each sysObjectID.
 func TestIdentify(t *testing.T) {
 	for id, want := range map[string]string{
 		"318.1.3.4.5":       "apc-rpdu",
 		"318.1.3.4.5.1":     "apc-rpdu",
-		"318.1.3.4.55":      "apc-masterswitch", // what no other row takes
-		"318.1.3.27":        "none",             // an APC UPS
+		"318.1.3.4.55":      "apc-masterswitch", // No more specific model matches.
+		"318.1.3.27":        "none",             // This is an APC UPS.
 		"534.6.6.7.1":       "eaton-epdu",
 		"534.6.6.70":        "none",
 		"13742.6":           "raritan-px2",
 		"13742.4":           "raritan-px1",
-		"318.1.3.4.8":       "apc-masterswitch", // AP7900B
+		"318.1.3.4.8":       "apc-masterswitch", // This is an AP7900B.
 		"850.1":             "tripplite or tripplite-12",
 		"850.1.1.1":         "tripplite-lx or tripplite-lx-ups or tripplite-lx-ats",
 		"3808":              "cyberpower-epdu or cyberpower-epdu2 or cyberpower-ats",
-		"13742.3":           "none", // a KVM switch
-		"10456.9":           "none", // a switch of Planet
+		"13742.3":           "none", // This is a KVM switch.
+		"10456.9":           "none", // This is a Planet network switch.
 		"28507.58":          "gude-snmp",
-		"3808.1.1.1":        "none", // a CyberPower UPS
-		"8072.3.2.10":       "none", // net-snmp
+		"3808.1.1.1":        "none", // This is a CyberPower UPS.
+		"8072.3.2.10":       "none", // This is net-snmp.
 		"9999999999.1.1.1.": "none",
 	} {
-		if got := modelNames(identify(enterprises + id)); got != want {
+		if got := modelNames(bestMatchingModels(enterprisesPrefix + id)); got != want {
 			t.Errorf("%s is %s, want %s", id, got, want)
 		}
 	}
-	if got := modelNames(identify(".1.3.6.1.2.1.1")); got != "none" {
+	if got := modelNames(bestMatchingModels(".1.3.6.1.2.1.1")); got != "none" {
 		t.Errorf("an OID outside of enterprises is %s", got)
 	}
 }
@@ -140,7 +144,7 @@ func TestParseOutlet(t *testing.T) {
 		{"apc-rpdu", "99999", ""},
 		{"apc-rpdu", "3.", ""},
 	} {
-		o, err := forms(c.model)[0].parseOutlet(c.text)
+		o, err := variantsOf(c.model)[0].parseOutlet(c.text)
 		got := ""
 		if err == nil {
 			got = fmt.Sprint(o.index)

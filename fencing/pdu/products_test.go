@@ -18,8 +18,9 @@ import (
 
 func TestMain(m *testing.M) { fencetest.Main(m, 16) }
 
-// serve lets an agent answer on a loopback port.
-func serve(t *testing.T, a *snmppdu.Agent) string {
+// serveAgent runs a simulated SNMP agent on a loopback port until the test ends, and returns its
+// address.
+func serveAgent(t *testing.T, a *snmppdu.Agent) string {
 	t.Helper()
 	l := must.Get(net.ListenPacket("udp", "127.0.0.1:0"))(t)
 	var done sync.WaitGroup
@@ -35,29 +36,51 @@ func serve(t *testing.T, a *snmppdu.Agent) string {
 	return l.LocalAddr().String()
 }
 
-func product(t *testing.T, name string) *snmppdu.PDU {
+func newSimulatedPDU(t *testing.T, name string) *snmppdu.PDU {
 	t.Helper()
 	return must.Get(snmppdu.New(name))(t)
 }
 
-func openDevice(t *testing.T, address, model, outlets string, more ...string) *Device {
+// openDevice creates a device that uses SNMP version 2c. overrides holds further settings as key
+// and value pairs.
+func openDevice(t *testing.T, address, model, outlets string, overrides ...string) *Device {
 	t.Helper()
-	settings := map[string]string{"address": address, "model": model, "outlets": outlets, "version": "2c", "community": "private"}
-	for i := 0; i < len(more); i += 2 {
-		settings[more[i]] = more[i+1]
+	settings := map[string]string{
+		"address":   address,
+		"model":     model,
+		"outlets":   outlets,
+		"version":   "2c",
+		"community": "private",
+	}
+	for i := 0; i < len(overrides); i += 2 {
+		settings[overrides[i]] = overrides[i+1]
 	}
 	d := fencetest.Open(t, Open, settings)
 	return d.(*Device)
 }
 
-// roomy has time for a busy machine. Off has to last longer than the reboots of these tests.
-var roomy = fencing.Timing{OperationTimeout: 5 * time.Minute, OffAttemptTimeout: time.Minute, ContactTimeout: time.Minute, CallTimeout: time.Minute, Linger: time.Second}
+// longTiming allows for a loaded machine. Its Linger is longer than the outlet reboots in these
+// tests.
+var longTiming = fencing.Timing{
+	OperationTimeout:  5 * time.Minute,
+	OffAttemptTimeout: time.Minute,
+	ContactTimeout:    time.Minute,
+	CallTimeout:       time.Minute,
+	Linger:            time.Second,
+}
 
-// brief is for what cannot succeed.
-var brief = fencing.Timing{OffAttemptTimeout: time.Second, ContactTimeout: time.Minute, CallTimeout: time.Minute, Linger: 100 * time.Millisecond, RetryInterval: 50 * time.Millisecond}
+// shortTiming is for operations that are expected to fail.
+var shortTiming = fencing.Timing{
+	OffAttemptTimeout: time.Second,
+	ContactTimeout:    time.Minute,
+	CallTimeout:       time.Minute,
+	Linger:            100 * time.Millisecond,
+	RetryInterval:     50 * time.Millisecond,
+}
 
-// lawful fails if anything was written that no driver may ever write.
-func lawful(t *testing.T, p *snmppdu.PDU) {
+// expectNoForbiddenWrites fails the test if the simulated PDU received a value that a driver must
+// never write.
+func expectNoForbiddenWrites(t *testing.T, p *snmppdu.PDU) {
 	t.Helper()
 	for _, s := range p.SetRequests() {
 		if s.ForbiddenReason != "" {
@@ -66,33 +89,40 @@ func lawful(t *testing.T, p *snmppdu.PDU) {
 	}
 }
 
-func products() []string { return slices.Sorted(maps.Keys(snmppdu.Profiles())) }
+func productNames() []string { return slices.Sorted(maps.Keys(snmppdu.Profiles())) }
 
-// TestEveryProduct plays every product as its MIB describes it: the outlet that is declared goes off and on, and no other.
+// TestEveryProduct checks, for every simulated product, that the configured outlet is switched off
+// and on and that no other outlet changes. Every built-in model must have a simulated product.
 func TestEveryProduct(t *testing.T) {
 	tested := map[string]bool{}
-	for i, name := range products() {
-		version := []string{"1", "2c"}[i%2] // version 1 has no words for what is missing
+	for i, name := range productNames() {
+		// Both versions are tested, because version 1 has no values for missing objects.
+		version := []string{"1", "2c"}[i%2]
 		tested[snmppdu.Profiles()[name].Model] = true
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			p := product(t, name)
-			address, all := serve(t, &snmppdu.Agent{PDU: p}), p.PoweredOutlets()
+			p := newSimulatedPDU(t, name)
+			address, all := serveAgent(t, &snmppdu.Agent{PDU: p}), p.PoweredOutlets()
 			names := p.Profile.OutletNames()
 			for i, outlet := range names {
-				if i > 0 && (i < 7 || i > 10) && i < len(names)-1 { // the first, the last, and those where a number gets a digit more
+				// Test only the first and last outlets, and those around the change to two-digit
+				// numbers.
+				if i > 0 && (i < 7 || i > 10) && i < len(names)-1 {
 					continue
 				}
 				d := openDevice(t, address, p.Profile.Model, outlet, "version", version)
-				fencetest.ExpectOutcome(t, roomy, fencing.Confirmed, "", d)
-				if got := slices.DeleteFunc(slices.Clone(all), func(o string) bool { return o == outlet }); !slices.Equal(p.PoweredOutlets(), got) {
+				fencetest.ExpectOutcome(t, longTiming, fencing.Confirmed, "", d)
+				if got := slices.DeleteFunc(slices.Clone(all), func(o string) bool {
+					return o == outlet
+				}); !slices.Equal(p.PoweredOutlets(), got) {
 					t.Fatalf("outlet %s was to be off alone; on are %v", outlet, p.PoweredOutlets())
 				}
-				if on := fencing.On(t.Context(), fencetest.NewHost(d), roomy); on.Outcome != fencing.Confirmed || !slices.Equal(p.PoweredOutlets(), all) {
+				on := fencing.On(t.Context(), fencetest.NewHost(d), longTiming)
+				if on.Outcome != fencing.Confirmed || !slices.Equal(p.PoweredOutlets(), all) {
 					t.Fatalf("outlet %s: %s: %s; on are %v", outlet, on.Outcome, on.Reason, p.PoweredOutlets())
 				}
 			}
-			lawful(t, p)
+			expectNoForbiddenWrites(t, p)
 		})
 	}
 	for _, m := range models {
@@ -102,22 +132,24 @@ func TestEveryProduct(t *testing.T) {
 	}
 }
 
-// TestMissingOutlet: the one after the last does not exist, whatever the PDU reads there. The answer says which ones do.
+// TestMissingOutlet checks that the outlet after the last one is refused, whatever value the PDU
+// reports for it, and that the error lists the existing outlets.
 func TestMissingOutlet(t *testing.T) {
-	for _, name := range products() {
+	for _, name := range productNames() {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			p := product(t, name)
+			p := newSimulatedPDU(t, name)
 			last := p.Profile.Outlets[len(p.Profile.Outlets)-1].Name
 			at := strings.LastIndex(last, ".") + 1
 			number := must.Get(strconv.Atoi(last[at:]))(t)
 			outlet := last[:at] + strconv.Itoa(number+1)
-			address := serve(t, &snmppdu.Agent{PDU: p})
+			address := serveAgent(t, &snmppdu.Agent{PDU: p})
 			for _, version := range []string{"1", "2c"} {
-				r := fencetest.Fence(t, roomy, openDevice(t, address, p.Profile.Model, outlet, "version", version))
+				r := fencetest.Fence(t, longTiming, openDevice(t, address, p.Profile.Model, outlet, "version", version))
 				_, has, found := strings.Cut(r.Reason, "no outlet "+outlet+". Its outlets are ")
 				has = strings.Split(has, ". ")[0]
-				to := has[strings.LastIndex(has, " ")+1:] // a unit that has a default is left out
+				// The message omits a unit that has its default value.
+				to := has[strings.LastIndex(has, " ")+1:]
 				if r.Outcome != fencing.Refused || !found || to == "" || !strings.HasSuffix("."+last, "."+to) {
 					t.Errorf("version %s: %s: %s", version, r.Outcome, r.Reason)
 				}
@@ -129,64 +161,70 @@ func TestMissingOutlet(t *testing.T) {
 	}
 }
 
-// TestSomebodysReboot: an outlet in the off phase of a reboot goes on by itself, whatever is ordered meanwhile. Products that
-// tell so are never read off; with the others, off has to last.
-func TestSomebodysReboot(t *testing.T) {
-	for _, name := range products() {
+// TestExternalReboot checks that the off phase of a reboot that another user started is not
+// mistaken for a power-off. The outlet comes back on regardless of commands in the meantime.
+// Products that report the reboot must not read as off, and for the others the Off reading must
+// last.
+func TestExternalReboot(t *testing.T) {
+	for _, name := range productNames() {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			p := product(t, name)
+			p := newSimulatedPDU(t, name)
 			outlet := p.Profile.Outlets[2].Name
-			address := serve(t, &snmppdu.Agent{PDU: p})
-			tells := p.Profile.Status.Rebooting != 0 || slices.ContainsFunc(p.Profile.ExtraColumns, func(b snmppdu.ExtraColumn) bool { return b.Pending != 0 })
+			address := serveAgent(t, &snmppdu.Agent{PDU: p})
+			isPendingColumn := func(c snmppdu.ExtraColumn) bool { return c.Pending != 0 }
+			reportsReboot := p.Profile.Status.Rebooting != 0 ||
+				slices.ContainsFunc(p.Profile.ExtraColumns, isPendingColumn)
 			p.RebootOutlet(outlet, time.Hour)
 			d := openDevice(t, address, p.Profile.Model, outlet)
 			r, err := d.Read(t.Context())
-			if err != nil || (r.State == fencing.PowerOff) == tells {
+			if err != nil || (r.State == fencing.PowerOff) == reportsReboot {
 				t.Errorf("in the off phase it is %s %q, %v", r.State, r.Raw, err)
 			}
 			p.RebootOutlet(outlet, 200*time.Millisecond)
-			res := fencetest.Fence(t, roomy, d)
+			res := fencetest.Fence(t, longTiming, d)
 			if res.Outcome != fencing.Confirmed || slices.Contains(p.PoweredOutlets(), outlet) {
 				t.Errorf("%s, on are %v: %s", res.Outcome, p.PoweredOutlets(), res.Reason)
 			}
-			lawful(t, p)
+			expectNoForbiddenWrites(t, p)
 		})
 	}
 }
 
-// TestFailedRelay: a relay whose contacts do not open leaves the outlet on. Product lines that tell it, or measure what still
-// goes through the outlet, are not read off.
+// TestFailedRelay checks that an outlet with welded contacts is not confirmed off by products that
+// report relay failures or have a power meter.
 func TestFailedRelay(t *testing.T) {
-	told := 0
-	for _, name := range products() {
-		p := product(t, name)
-		says := " 181 W"
+	detectable := 0
+	for _, name := range productNames() {
+		p := newSimulatedPDU(t, name)
+		wantReason := " 181 W"
 		if slices.ContainsFunc(p.Profile.ExtraColumns, func(b snmppdu.ExtraColumn) bool { return b.Failed != 0 }) {
-			says = "relay failed"
+			wantReason = "relay failed"
 		} else if p.Profile.WattsColumn == "" {
 			continue
 		}
-		told++
+		detectable++
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			p.Configure(snmppdu.Settings{Faults: []snmppdu.Fault{snmppdu.RelaysWelded}})
 			outlet := p.Profile.Outlets[0].Name
-			fencetest.ExpectOutcome(t, brief, fencing.Unknown, says, openDevice(t, serve(t, &snmppdu.Agent{PDU: p}), p.Profile.Model, outlet))
+			fencetest.ExpectOutcome(t, shortTiming, fencing.Unknown, wantReason,
+				openDevice(t, serveAgent(t, &snmppdu.Agent{PDU: p}), p.Profile.Model, outlet))
 		})
 	}
-	if told < 18 {
-		t.Errorf("only %d product lines tell it", told)
+	if detectable < 18 {
+		t.Errorf("only %d product lines tell it", detectable)
 	}
 }
 
-// TestWrongModel puts every model on every product. Nothing is ever written, and what would fit is named.
+// TestWrongModel configures every wrong model for every product. It checks that nothing is written
+// and that the error names the right model.
 func TestWrongModel(t *testing.T) {
-	for _, name := range products() {
+	for _, name := range productNames() {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			p := product(t, name)
-			address := serve(t, &snmppdu.Agent{PDU: p})
+			p := newSimulatedPDU(t, name)
+			address := serveAgent(t, &snmppdu.Agent{PDU: p})
 			tried := map[string]bool{p.Profile.Model: true}
 			for _, m := range models {
 				if tried[m.name] {
@@ -195,8 +233,14 @@ func TestWrongModel(t *testing.T) {
 				tried[m.name] = true
 				d := openDevice(t, address, m.name, strings.Repeat("1.", len(m.index)-1)+"1")
 				r, err := d.Read(t.Context())
-				if err == nil || r.State == fencing.PowerOff || !strings.Contains(err.Error(), "set model "+p.Profile.Model+" ") &&
-					!strings.Contains(err.Error(), "set model "+p.Profile.Model+",") && !strings.Contains(err.Error(), "set model "+p.Profile.Model+".") {
+				suggestsModel := false
+				if err != nil {
+					advice := "set model " + p.Profile.Model
+					text := err.Error()
+					suggestsModel = strings.Contains(text, advice+" ") || strings.Contains(text, advice+",") ||
+						strings.Contains(text, advice+".")
+				}
+				if !suggestsModel || r.State == fencing.PowerOff {
 					t.Errorf("%s: %s %q: %v", m.name, r.State, r.Raw, err)
 				}
 				if err := d.Off(t.Context()); err == nil {

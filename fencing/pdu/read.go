@@ -13,198 +13,239 @@ import (
 	"github.com/quorate/quorate/fencing"
 )
 
-// column is one column that is read of every outlet: its state, something beside it, or whose row it is.
+// column is an SNMP table column that is read for every outlet. It holds the state, an auxiliary
+// value that may contradict "off" (aux is set), or a part of the index of the outlet to which the
+// row belongs.
 type column struct {
 	template string
-	beside   *beside
-	is       int // component of the index that it tells; -1: none
+	aux      *auxColumn
+	// indexPosition is the position of the index component that the column reports, or -1 for none.
+	indexPosition int
 }
 
+// columnsToRead returns the columns that one reading queries. The status column is always first.
 func (m *model) columnsToRead() []column {
-	list := []column{{template: m.status, is: -1}}
-	for i := range m.beside {
-		list = append(list, column{template: m.beside[i].oid, beside: &m.beside[i], is: -1})
+	list := []column{{template: m.status, indexPosition: -1}}
+	for i := range m.auxColumns {
+		list = append(list, column{template: m.auxColumns[i].oid, aux: &m.auxColumns[i], indexPosition: -1})
 	}
-	if m.number != "" {
-		list = append(list, column{template: m.number, is: len(m.index) - 1})
+	if m.numberColumn != "" {
+		list = append(list, column{template: m.numberColumn, indexPosition: len(m.index) - 1})
 	}
-	if m.unit != "" {
-		list = append(list, column{template: m.unit, is: 0})
+	if m.unitColumn != "" {
+		list = append(list, column{template: m.unitColumn, indexPosition: 0})
 	}
 	return list
 }
 
-// absentError is about an outlet that is not where it should be.
-type absentError struct{ at int }
+// missingRowError means that a configured outlet was not found at its expected OID. outletPosition
+// is its position in Device.outlets.
+type missingRowError struct{ outletPosition int }
 
-func (absentError) Error() string { return "the outlet does not exist" }
+func (missingRowError) Error() string { return "the outlet does not exist" }
 
-// readAll asks for everything about every outlet in one request. Before the first answer it finds out what the PDU has.
-func (d *Device) readAll(ctx context.Context) ([]fencing.PartReading, error) {
-	for looked := false; ; looked = true {
-		parts, err := d.readOnce(ctx)
-		var absent absentError
+// readOutlets returns the state of every configured outlet. If an outlet is not in its expected row
+// of a table that covers several units, readOutlets looks the rows up again, once. An outlet that
+// is still missing gives a permanent error.
+func (d *Device) readOutlets(ctx context.Context) ([]fencing.PartReading, error) {
+	for relocated := false; ; relocated = true {
+		parts, err := d.queryOutlets(ctx)
+		var absent missingRowError
 		if !errors.As(err, &absent) {
 			return parts, err
 		}
-		if !d.model.byRow() || looked {
-			return nil, d.noOutlet(ctx, d.outlets[absent.at])
+		if !d.model.usesRowLookup() || relocated {
+			return nil, d.missingOutletError(ctx, d.outlets[absent.outletPosition])
 		}
-		if err := d.locate(ctx); err != nil {
+		if err := d.locateRows(ctx); err != nil {
 			return nil, err
 		}
 	}
 }
 
-// locate finds the rows of the outlets in a table over all units that share the network port.
-func (d *Device) locate(ctx context.Context) error {
-	list, err := d.survey(ctx, d.model, maxSurvey)
+// locateRows finds and stores the row of each configured outlet in a table that covers all units
+// behind the network port.
+func (d *Device) locateRows(ctx context.Context) error {
+	list, err := d.listOutlets(ctx, d.model, maxListedOutlets)
 	if err != nil {
-		return d.failed(err)
+		return d.handleRequestError(err)
 	}
 	for i := range d.outlets {
 		o := &d.outlets[i]
 		at := slices.IndexFunc(list, func(other outlet) bool { return slices.Equal(other.index, o.index) })
 		if at < 0 {
-			return d.noOutlet(ctx, *o)
+			return d.missingOutletError(ctx, *o)
 		}
 		o.row = list[at].row
 	}
 	return nil
 }
 
-func (d *Device) readOnce(ctx context.Context) ([]fencing.PartReading, error) {
+// queryOutlets reads all columns of all configured outlets, and the PDU's uptime, in one request.
+// If the PDU lacks the uptime or an auxiliary column, queryOutlets repeats the request without it.
+// An unexpected error status gives unknown states and no error.
+func (d *Device) queryOutlets(ctx context.Context) ([]fencing.PartReading, error) {
 	var oids []string
 	for _, c := range d.columns {
 		for _, o := range d.outlets {
-			oids = append(oids, d.model.oid(c.template, o))
+			oids = append(oids, d.model.expandOID(c.template, o))
 		}
 	}
-	objects := len(oids)
-	if !d.uptime.mute {
+	outletOIDCount := len(oids)
+	if !d.uptime.unsupported {
 		oids = append(oids, sysUpTime)
 	}
-	a, err := d.session.get(ctx, oids)
+	resp, err := d.session.get(ctx, oids)
 	if err != nil {
-		return nil, d.failed(err)
+		return nil, d.handleRequestError(err)
 	}
-	at := a.index / len(d.outlets) // the column
+	failedColumn := resp.errorIndex / len(d.outlets)
+	isOutletError := resp.errorIndex >= 0 && resp.errorIndex < outletOIDCount
 	switch {
-	case a.status == gosnmp.NoError:
-		if objects < len(a.values) {
-			d.uptime.look(a.values[objects])
+	case resp.status == gosnmp.NoError:
+		if outletOIDCount < len(resp.values) {
+			d.uptime.recordUptime(resp.values[outletOIDCount])
 		}
-		return d.judge(a.values[:objects])
-	case a.status == gosnmp.NoSuchName && a.index == objects: // version 1 answers so for the whole request
-		d.uptime.mute = true
-		return d.readOnce(ctx)
-	case a.status == gosnmp.NoSuchName && !d.seen && a.index >= 0 && a.index < objects:
-		if d.columns[at].beside == nil {
-			return nil, absentError{a.index % len(d.outlets)}
+		return d.decodeOutlets(resp.values[:outletOIDCount])
+	case resp.status == gosnmp.NoSuchName && resp.errorIndex == outletOIDCount:
+		// The PDU has no sysUpTime. SNMP version 1 fails the whole request for one missing object.
+		d.uptime.unsupported = true
+		return d.queryOutlets(ctx)
+	case resp.status == gosnmp.NoSuchName && !d.outletsRead && isOutletError:
+		if d.columns[failedColumn].aux == nil {
+			return nil, missingRowError{resp.errorIndex % len(d.outlets)}
 		}
-		d.columns = slices.Delete(d.columns, at, at+1)
-		return d.readOnce(ctx)
-	case a.status == gosnmp.AuthorizationError || a.status == gosnmp.NoAccess:
-		return nil, d.named(fmt.Errorf("%w: the SNMP user or community is not allowed to read the outlet states (%s)", fencing.ErrPermanent, a.status))
+		d.columns = slices.Delete(d.columns, failedColumn, failedColumn+1)
+		return d.queryOutlets(ctx)
+	case resp.status == gosnmp.AuthorizationError || resp.status == gosnmp.NoAccess:
+		return nil, d.wrapError(fmt.Errorf(
+			"%w: the SNMP user or community is not allowed to read the outlet states (%s)",
+			fencing.ErrPermanent, resp.status,
+		))
 	default:
-		return d.unread(a.status.String()), nil
+		return d.unknownParts(resp.status.String()), nil
 	}
 }
 
-func (d *Device) unread(why string) []fencing.PartReading {
+// unknownParts returns an unknown state with the given reason for every configured outlet.
+func (d *Device) unknownParts(reason string) []fencing.PartReading {
 	parts := make([]fencing.PartReading, len(d.outlets))
 	for i, o := range d.outlets {
-		parts[i] = fencing.PartReading{Name: "outlet " + o.name, State: fencing.PowerUnknown, Raw: why}
+		parts[i] = fencing.PartReading{Name: "outlet " + o.name, State: fencing.PowerUnknown, Raw: reason}
 	}
 	return parts
 }
 
-// judge makes parts of the values of all columns, of which each has one for every outlet.
-func (d *Device) judge(values []gosnmp.SnmpPDU) ([]fencing.PartReading, error) {
-	n := len(d.outlets)
-	if !d.seen {
-		d.columns, values = present(d.columns, values, n)
+// decodeOutlets converts the values of a response to one reading per outlet. The values are ordered
+// by column, and within a column by outlet. It also records in d that the outlets have been read,
+// and which of them had a valid on or off status.
+func (d *Device) decodeOutlets(values []gosnmp.SnmpPDU) ([]fencing.PartReading, error) {
+	outletCount := len(d.outlets)
+	if !d.outletsRead {
+		d.columns, values = dropUnsupportedColumns(d.columns, values, outletCount)
 	}
-	parts := d.unread("")
-	shown := make([]bool, n)
+	parts := d.unknownParts("")
+	hasValidState := make([]bool, outletCount)
 	for i := range parts {
 		row := make([]gosnmp.SnmpPDU, len(d.columns))
 		for j := range row {
-			row[j] = values[j*n+i]
+			row[j] = values[j*outletCount+i]
 		}
-		state, raw, err := d.judgeOutlet(i, row)
+		state, raw, err := d.decodeOutlet(i, row)
 		if err != nil {
 			return nil, err
 		}
-		parts[i].State, parts[i].Raw = state, raw
-		number, ok := integer(row[0])
-		shown[i] = ok && (number == d.model.states.off || number == d.model.states.on)
+		parts[i].State = state
+		parts[i].Raw = raw
+		number, ok := integerValue(row[0])
+		hasValidState[i] = ok && (number == d.model.states.off || number == d.model.states.on)
 	}
-	d.seen = true
-	if d.shown == nil {
-		d.shown = make([]bool, n)
+	d.outletsRead = true
+	if d.hadValidState == nil {
+		d.hadValidState = make([]bool, outletCount)
 	}
-	for i := range shown {
-		d.shown[i] = d.shown[i] || shown[i]
+	for i := range hasValidState {
+		d.hadValidState[i] = d.hadValidState[i] || hasValidState[i]
 	}
-	d.uptime.doubt(parts)
+	d.uptime.distrustOffAfterRestart(parts)
 	return parts, nil
 }
 
-// present leaves out what an older firmware does not tell beside the state.
-func present(columns []column, values []gosnmp.SnmpPDU, n int) ([]column, []gosnmp.SnmpPDU) {
-	var keep []column
-	var kept []gosnmp.SnmpPDU
+// dropUnsupportedColumns removes the auxiliary columns that are missing for all outlets, as with
+// older firmware, together with their values.
+func dropUnsupportedColumns(columns []column, values []gosnmp.SnmpPDU, outletCount int) ([]column, []gosnmp.SnmpPDU) {
+	isPresent := func(v gosnmp.SnmpPDU) bool { return !isMissingValue(v) }
+	var keptColumns []column
+	var keptValues []gosnmp.SnmpPDU
 	for j, c := range columns {
-		mine := values[j*n : j*n+n]
-		if c.beside == nil || slices.ContainsFunc(mine, func(v gosnmp.SnmpPDU) bool { return !missing(v) }) {
-			keep, kept = append(keep, c), append(kept, mine...)
+		columnValues := values[j*outletCount : j*outletCount+outletCount]
+		if c.aux == nil || slices.ContainsFunc(columnValues, isPresent) {
+			keptColumns = append(keptColumns, c)
+			keptValues = append(keptValues, columnValues...)
 		}
 	}
-	return keep, kept
+	return keptColumns, keptValues
 }
 
-// judgeOutlet judges one outlet by its row. An error is an absentError.
-func (d *Device) judgeOutlet(i int, row []gosnmp.SnmpPDU) (fencing.PowerState, string, error) {
-	number, ok := integer(row[0])
-	switch {
-	case !ok && missing(row[0]) && (!d.seen || d.model.byRow()):
-		return "", "", absentError{i}
-	case !ok:
+// decodeOutlet returns the state and its description for d.outlets[i], given one value per column.
+// The only possible error is a missingRowError.
+//
+// An outlet is off only if its status is the off value, the row belongs to that outlet, and no
+// auxiliary column contradicts the status. Otherwise a host could count as fenced although it has
+// power or is about to regain it.
+func (d *Device) decodeOutlet(i int, row []gosnmp.SnmpPDU) (fencing.PowerState, string, error) {
+	number, ok := integerValue(row[0])
+	if !ok {
+		// A missing status means a wrong OID in the first reading, or a row that has moved.
+		mayBeWrongRow := !d.outletsRead || d.model.usesRowLookup()
+		if isMissingValue(row[0]) && mayBeWrongRow {
+			return "", "", missingRowError{i}
+		}
 		return fencing.PowerUnknown, row[0].Type.String(), nil
 	}
-	for j, c := range d.columns {
-		if c.is < 0 {
+	for j, col := range d.columns {
+		if col.indexPosition < 0 {
 			continue
 		}
-		if whose, ok := integer(row[j]); !ok || whose != int64(d.outlets[i].index[c.is]) { // another outlet's row, or nobody's
-			return "", "", absentError{i}
+		reported, ok := integerValue(row[j])
+		expected := int64(d.outlets[i].index[col.indexPosition])
+		if !ok || reported != expected { // The row belongs to another outlet, or to none.
+			return "", "", missingRowError{i}
 		}
 	}
-	if !d.seen && find(d.model.states.absent, number) != "" {
-		return "", "", absentError{i}
+	if !d.outletsRead && lookupName(d.model.states.absent, number) != "" {
+		return "", "", missingRowError{i}
 	}
-	state, raw := d.model.states.judge(number)
-	for j, c := range d.columns {
-		if c.beside == nil || state != fencing.PowerOff {
+	state, raw := d.model.states.decodeStatus(number)
+	for j, col := range d.columns {
+		if col.aux == nil || state != fencing.PowerOff {
 			continue
 		}
-		switch number, ok := integer(row[j]); {
-		case !ok && c.beside.most == 0:
-			return fencing.PowerUnknown, raw + " " + c.beside.says + "?", nil
-		case ok && c.beside.speaksAgainst(number):
-			return c.beside.state, raw + " " + strings.Replace(c.beside.says, "%d", strconv.FormatInt(number, 10), 1), nil
+		switch number, ok := integerValue(row[j]); {
+		// An unreadable auxiliary column makes the state unknown, unless the column is a meter.
+		case !ok && col.aux.maxValue == 0:
+			return fencing.PowerUnknown, raw + " " + col.aux.description + "?", nil
+		case ok && col.aux.contradictsOff(number):
+			return col.aux.state, raw + " " +
+				strings.Replace(col.aux.description, "%d", strconv.FormatInt(number, 10), 1), nil
 		}
 	}
 	return state, raw, nil
 }
 
-func missing(v gosnmp.SnmpPDU) bool {
-	return v.Type == gosnmp.NoSuchInstance || v.Type == gosnmp.NoSuchObject || v.Type == gosnmp.EndOfMibView || v.Type == gosnmp.Null
+// isMissingValue reports whether an SNMP value stands for an object that does not exist.
+func isMissingValue(v gosnmp.SnmpPDU) bool {
+	switch v.Type {
+	case gosnmp.NoSuchInstance, gosnmp.NoSuchObject, gosnmp.EndOfMibView, gosnmp.Null:
+		return true
+	default:
+		return false
+	}
 }
 
-// integer reads a number. Vendors use INTEGER and the unsigned types for enumerations; anything else is none.
-func integer(v gosnmp.SnmpPDU) (int64, bool) {
+// integerValue returns an SNMP value as a number. Vendors use INTEGER and the unsigned types for
+// enumerations. For any other type, the second result is false.
+func integerValue(v gosnmp.SnmpPDU) (int64, bool) {
 	switch v.Type {
 	case gosnmp.Integer, gosnmp.Gauge32, gosnmp.Uinteger32:
 		n := gosnmp.ToBigInt(v.Value)
@@ -214,39 +255,47 @@ func integer(v gosnmp.SnmpPDU) (int64, bool) {
 	}
 }
 
-// settled is how long after a restart a PDU's "off" proves nothing, in hundredths of a second: it may not have asked its
-// relays yet, or switches its outlets on one after the other.
-const settled = 20 * 100
+// restartSettleTicks is the time after a restart, in hundredths of a second, during which a PDU's
+// "off" is not trusted. The PDU may not have queried its relays yet, or may be switching its
+// outlets on one after another.
+const restartSettleTicks = 20 * 100
 
-// uptime notices a PDU that restarts while it is being used, or has just done so.
-type uptime struct {
-	mute      bool  // it does not tell
-	last      int64 // hundredths of a second; 0: not told yet
-	restarted bool
+// restartDetector uses sysUpTime to detect a PDU that restarts during an operation or has just
+// restarted.
+type restartDetector struct {
+	unsupported bool  // unsupported is true if the PDU does not report its uptime.
+	lastUptime  int64 // lastUptime is in hundredths of a second, or 0 before the first report.
+	restarted   bool
 }
 
-func (u *uptime) look(v gosnmp.SnmpPDU) {
+// recordUptime processes a value of sysUpTime. A restart is assumed if the uptime has decreased or
+// is reported for the first time, and is assumed only while the uptime is below restartSettleTicks.
+func (r *restartDetector) recordUptime(v gosnmp.SnmpPDU) {
 	if v.Type != gosnmp.TimeTicks {
-		u.mute = true
+		r.unsupported = true
 		return
 	}
 	now := gosnmp.ToBigInt(v.Value).Int64()
-	u.restarted = (u.restarted || now < u.last || u.last == 0) && now < settled
-	u.last = now
+	mayHaveRestarted := r.restarted || now < r.lastUptime || r.lastUptime == 0
+	r.restarted = mayHaveRestarted && now < restartSettleTicks
+	r.lastUptime = now
 }
 
-// doubt takes "off" back that is said soon after a restart. An outlet that is on again shows that the PDU has asked.
-func (u *uptime) doubt(parts []fencing.PartReading) {
-	if !u.restarted {
+// distrustOffAfterRestart changes the state of outlets from off to in transition shortly after a
+// restart of the PDU, when "off" may be false. The distrust ends early if the outlets read as on,
+// which shows that the PDU has queried its relays.
+func (r *restartDetector) distrustOffAfterRestart(parts []fencing.PartReading) {
+	if !r.restarted {
 		return
 	}
 	if fencing.CombinedState(parts) == fencing.PowerOn {
-		u.restarted = false
+		r.restarted = false
 		return
 	}
 	for i, p := range parts {
 		if p.State == fencing.PowerOff {
-			parts[i].State, parts[i].Raw = fencing.PowerTransition, p.Raw+" (PDU restarted)"
+			parts[i].State = fencing.PowerTransition
+			parts[i].Raw = p.Raw + " (PDU restarted)"
 		}
 	}
 }

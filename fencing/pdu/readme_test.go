@@ -12,7 +12,8 @@ import (
 
 var updateDocs = flag.Bool("update-docs", false, "rewrite the table of models in README.md")
 
-// TestDocumentation keeps the table of models in README.md. Regenerate it with -update-docs.
+// TestDocumentation checks that the table of models in README.md is current. Regenerate the table
+// with -update-docs.
 func TestDocumentation(t *testing.T) {
 	const begin, end = "<!-- models -->\n", "<!-- end of models -->\n"
 	data := must.ReadFile(t, "README.md")
@@ -27,10 +28,12 @@ func TestDocumentation(t *testing.T) {
 		return
 	}
 	if want != string(data) {
-		t.Error("the table of models in README.md is not what the driver has; regenerate it: go test ./fencing/pdu -run TestDocumentation -update-docs")
+		t.Error("the table of models in README.md is not what the driver has; regenerate it: go test ./fencing/pdu " +
+			"-run TestDocumentation -update-docs")
 	}
 }
 
+// modelTable renders the built-in models as a Markdown table, with one row per model name.
 func modelTable() string {
 	var b strings.Builder
 	b.WriteString("| `model` | Product line | Outlet numbers | Reports a reboot in progress |\n|---|---|---|---|\n")
@@ -38,18 +41,19 @@ func modelTable() string {
 	slices.SortStableFunc(list, func(a, b *model) int { return strings.Compare(a.name, b.name) })
 	last := ""
 	for _, m := range list {
-		if m.name == last { // another form
+		if m.name == last { // Skip further variants of the same model.
 			continue
 		}
 		last = m.name
-		numbered := "`" + m.form() + "`"
+		numbered := "`" + m.indexFormat() + "`"
 		for _, c := range m.index {
-			if c.fallback != "" {
-				numbered += ", " + c.name + " " + c.fallback + " by default"
+			if c.defaultValue != "" {
+				numbered += ", " + c.name + " " + c.defaultValue + " by default"
 			}
 		}
 		shows := "no"
-		if len(m.states.moving) > 0 || slices.ContainsFunc(m.beside, func(b beside) bool { return b.says == "pending" }) {
+		if len(m.states.transitional) > 0 ||
+			slices.ContainsFunc(m.auxColumns, func(b auxColumn) bool { return b.description == "pending" }) {
 			shows = "yes"
 		}
 		fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", m.name, m.title, numbered, shows)

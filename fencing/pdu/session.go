@@ -15,35 +15,41 @@ import (
 	"github.com/quorate/quorate/fencing"
 )
 
-// retries of a reading within one call. A Set is sent once, and given three times as long, at least setTimeout: what is read
-// afterwards proves little if nobody knows whether the PDU took it, and a second one keeps a slow PDU from answering.
+// A query is retried up to readRetries times within one call. A Set request is sent only once, and
+// waits three times as long as a query, but at least minSetTimeout. Later readings show little
+// unless the PDU is known to have accepted the Set, and a second Set would keep a slow PDU from
+// responding.
 const (
-	retries    = 4
-	setTimeout = 3 * time.Second
+	readRetries   = 4
+	minSetTimeout = 3 * time.Second
 )
 
-// session is one GoSNMP, which is not safe for concurrent use, with the deadlines that it lacks: a request ends when its
-// context does, also by cancellation.
+// session wraps a GoSNMP client and adds cancellation, which gosnmp lacks: a request ends when its
+// context does. A session is not safe for concurrent use.
 type session struct {
 	snmp *gosnmp.GoSNMP
-	conn *conn
+	conn *cancelableConn
 }
 
-func (d *Device) dial(ctx context.Context) (*session, error) {
+// dialSession opens a UDP socket to the PDU and configures the SNMP client with the device's
+// credentials. Version 3 always uses authentication and privacy.
+func (d *Device) dialSession(ctx context.Context) (*session, error) {
 	c := d.config
 	snmp := &gosnmp.GoSNMP{
-		Target: d.host, Port: d.port, Transport: "udp", Version: versions[c.Version], Community: c.Community,
-		Timeout: c.Timeout, Retries: retries, MaxOids: gosnmp.MaxOids, Context: ctx,
+		Target: d.host, Port: d.port, Transport: "udp", Version: snmpVersions[c.Version], Community: c.Community,
+		Timeout: c.Timeout, Retries: readRetries, MaxOids: gosnmp.MaxOids, Context: ctx,
 		Control: func(network, address string, raw syscall.RawConn) error {
 			return fencing.DialControl(ctx, network, address, raw)
 		},
 	}
 	if snmp.Version == gosnmp.Version3 {
-		snmp.SecurityModel, snmp.MsgFlags, snmp.ContextName = gosnmp.UserSecurityModel, gosnmp.AuthPriv, c.Context
+		snmp.SecurityModel = gosnmp.UserSecurityModel
+		snmp.MsgFlags = gosnmp.AuthPriv
+		snmp.ContextName = c.Context
 		snmp.SecurityParameters = &gosnmp.UsmSecurityParameters{
 			UserName:               c.Username,
-			AuthenticationProtocol: authKinds[c.AuthProtocol], AuthenticationPassphrase: c.AuthPassword,
-			PrivacyProtocol: privKinds[c.PrivProtocol], PrivacyPassphrase: c.PrivPassword,
+			AuthenticationProtocol: authProtocols[c.AuthProtocol], AuthenticationPassphrase: c.AuthPassword,
+			PrivacyProtocol: privProtocols[c.PrivProtocol], PrivacyPassphrase: c.PrivPassword,
 		}
 	}
 	if err := snmp.Connect(); err != nil {
@@ -52,170 +58,201 @@ func (d *Device) dial(ctx context.Context) (*session, error) {
 		}
 		return nil, fmt.Errorf("cannot reach the PDU at %s: %w", c.Address, err)
 	}
-	if d.wire != nil {
-		_ = snmp.Conn.Close() // nothing went through it
-		snmp.Conn = d.wire()
+	if d.testConn != nil {
+		_ = snmp.Conn.Close() // Nothing has been sent through the real socket.
+		snmp.Conn = d.testConn()
 	}
-	s := &session{snmp: snmp, conn: &conn{Conn: snmp.Conn}}
+	s := &session{snmp: snmp, conn: &cancelableConn{Conn: snmp.Conn}}
 	snmp.Conn = s.conn
 	return s, nil
 }
 
 func (s *session) close() error { return s.conn.Conn.Close() }
 
-// engine is the identity of the SNMP engine that authenticates the answers; empty before version 3.
-func (s *session) engine() string {
+// engineID returns the hexadecimal ID of the SNMP engine that authenticates the responses. It is
+// empty for versions 1 and 2c.
+func (s *session) engineID() string {
 	if usm, ok := s.snmp.SecurityParameters.(*gosnmp.UsmSecurityParameters); ok {
 		return fmt.Sprintf("%x", usm.AuthoritativeEngineID)
 	}
 	return ""
 }
 
-func (s *session) get(ctx context.Context, oids []string) (answer, error) {
-	s.snmp.Retries = retries
-	return s.ask(ctx, oids, func() (*gosnmp.SnmpPacket, error) { return s.snmp.Get(oids) })
+// get reads the given objects with one SNMP Get request, which is retried if there is no response.
+func (s *session) get(ctx context.Context, oids []string) (response, error) {
+	s.snmp.Retries = readRetries
+	return s.requestObjects(ctx, oids, func() (*gosnmp.SnmpPacket, error) { return s.snmp.Get(oids) })
 }
 
-func (s *session) set(ctx context.Context, oids []string, value int) (answer, error) {
+// set writes the same integer to the given objects with one SNMP Set request. The request has a
+// longer timeout and is not retried.
+func (s *session) set(ctx context.Context, oids []string, value int) (response, error) {
 	timeout := s.snmp.Timeout
 	defer func() { s.snmp.Timeout = timeout }()
-	s.snmp.Timeout, s.snmp.Retries = max(3*timeout, setTimeout), 0
+	s.snmp.Timeout = max(3*timeout, minSetTimeout)
+	s.snmp.Retries = 0
 	binds := make([]gosnmp.SnmpPDU, len(oids))
 	for i, oid := range oids {
 		binds[i] = gosnmp.SnmpPDU{Name: oid, Type: gosnmp.Integer, Value: value}
 	}
-	return s.ask(ctx, oids, func() (*gosnmp.SnmpPacket, error) { return s.snmp.Set(binds) })
+	return s.requestObjects(ctx, oids, func() (*gosnmp.SnmpPacket, error) { return s.snmp.Set(binds) })
 }
 
-// answer is what the PDU answered.
-type answer struct {
+// response holds the error status and the values of an SNMP response.
+type response struct {
 	status gosnmp.SNMPError
-	index  int // of the variable that status is about, from 0; -1: none
-	values []gosnmp.SnmpPDU
+	// errorIndex is the zero-based position of the variable that status refers to, or -1 for none.
+	errorIndex int
+	values     []gosnmp.SnmpPDU
 }
 
-// ask sends a request about objects, and makes sure that the answer is about them.
-func (s *session) ask(ctx context.Context, oids []string, request func() (*gosnmp.SnmpPacket, error)) (answer, error) {
-	a, err := s.send(ctx, request)
-	if err != nil || a.status != gosnmp.NoError {
-		return a, err
+// requestObjects sends a request and verifies that a successful response contains exactly the
+// requested OIDs, in order. Otherwise the state of one outlet could be mistaken for that of
+// another.
+func (s *session) requestObjects(
+	ctx context.Context, oids []string, request func() (*gosnmp.SnmpPacket, error),
+) (response, error) {
+	resp, err := s.sendRequest(ctx, request)
+	if err != nil || resp.status != gosnmp.NoError {
+		return resp, err
 	}
-	if len(a.values) != len(oids) {
-		return answer{}, fmt.Errorf("the SNMP response has %d values, but %d were requested", len(a.values), len(oids))
+	if len(resp.values) != len(oids) {
+		return response{}, fmt.Errorf("the SNMP response has %d values, but %d were requested",
+			len(resp.values), len(oids))
 	}
-	for i, v := range a.values {
+	for i, v := range resp.values {
 		if v.Name != oids[i] {
-			return answer{}, fmt.Errorf("the SNMP response is for OID %s, but %s was requested", v.Name, oids[i])
+			return response{}, fmt.Errorf("the SNMP response is for OID %s, but %s was requested", v.Name, oids[i])
 		}
 	}
-	return a, nil
+	return resp, nil
 }
 
-// send sends a request. Its error means that there was no usable answer; ErrPermanent that there will be none.
-func (s *session) send(ctx context.Context, request func() (*gosnmp.SnmpPacket, error)) (answer, error) {
+// sendRequest calls request under ctx and returns the PDU's response. An error means that there was
+// no usable response. It wraps [fencing.ErrPermanent] if the PDU rejects the credentials, and is
+// errStaleSession if a new session is needed.
+func (s *session) sendRequest(ctx context.Context, request func() (*gosnmp.SnmpPacket, error)) (response, error) {
 	s.snmp.Context = ctx
-	defer s.conn.begin(ctx)()
+	endCall := s.conn.beginCall(ctx)
+	defer endCall()
 	packet, err := request()
-	report, stale := s.conn.report()
+	reportErr := s.conn.reportError()
+	if reportErr != nil && (err != nil || packet.PDUType == gosnmp.Report) {
+		if errors.Is(reportErr, errStaleSession) {
+			return response{}, errStaleSession
+		}
+		return response{}, fmt.Errorf("%w: %s", fencing.ErrPermanent, reportErr.Error())
+	}
 	switch {
-	case stale && (err != nil || packet.PDUType == gosnmp.Report):
-		return answer{}, errStale
-	case report != "" && (err != nil || packet.PDUType == gosnmp.Report):
-		return answer{}, fmt.Errorf("%w: %s", fencing.ErrPermanent, report)
 	case ctx.Err() != nil:
-		return answer{}, fmt.Errorf("the SNMP request got no response (%w)", context.Cause(ctx))
+		return response{}, fmt.Errorf("the SNMP request got no response (%w)", context.Cause(ctx))
 	case errors.Is(err, gosnmp.ErrMaxRetriesExceeded), errors.Is(err, context.DeadlineExceeded):
 		tries := s.snmp.Retries + 1
-		if s.snmp.ExponentialTimeout { // the second one has twice the time
+		if s.snmp.ExponentialTimeout { // The second attempt waits twice as long.
 			tries++
 		}
-		return answer{}, fmt.Errorf("the SNMP request got no response within %v", s.snmp.Timeout*time.Duration(tries))
+		return response{}, fmt.Errorf("the SNMP request got no response within %v", s.snmp.Timeout*time.Duration(tries))
 	case errors.Is(err, syscall.ECONNREFUSED):
-		return answer{}, errors.New("the SNMP port is closed. Enable SNMP on the PDU, or correct the address")
+		return response{}, errors.New("the SNMP port is closed. Enable SNMP on the PDU, or correct the address")
 	case err != nil:
-		return answer{}, err
-	case packet.PDUType != gosnmp.GetResponse || packet.RequestID == 0: // gosnmp takes a zero for the answer to anything
-		return answer{}, fmt.Errorf("the received SNMP packet (type %v, ID %d) is not a response to the request", packet.PDUType, packet.RequestID)
+		return response{}, err
+	case packet.PDUType != gosnmp.GetResponse || packet.RequestID == 0:
+		// ID 0 is rejected here because gosnmp accepts it as the response to any request.
+		return response{}, fmt.Errorf("the received SNMP packet (type %v, ID %d) is not a response to the request",
+			packet.PDUType, packet.RequestID)
 	}
-	return answer{status: packet.Error, index: int(packet.ErrorIndex) - 1, values: packet.Variables}, nil
+	return response{status: packet.Error, errorIndex: int(packet.ErrorIndex) - 1, values: packet.Variables}, nil
 }
 
-// conn makes gosnmp's reads end with the context of the call that is running, and keeps the latest packet: gosnmp discards
-// the reports by which a PDU says that it rejects a user, since they cannot be authenticated.
-type conn struct {
+// cancelableConn interrupts the reads of gosnmp when the context of the current call ends. It also
+// keeps the last packet received, because gosnmp discards the unauthenticated reports with which a
+// PDU rejects a user.
+type cancelableConn struct {
 	net.Conn
-	mu      sync.Mutex
-	running *int // identity of the call
-	ended   bool
-	latest  []byte
+	mu          sync.Mutex
+	currentCall *int // currentCall is a unique token for the running call, or nil between calls.
+	canceled    bool
+	lastPacket  []byte
 }
 
-// begin starts a call; the function that it returns ends it.
-func (c *conn) begin(ctx context.Context) func() {
+// beginCall starts a call whose I/O is interrupted when ctx ends, and forgets the last packet. The
+// caller must invoke the returned function when the call is over. The token keeps a late
+// cancellation from interrupting the next call.
+func (c *cancelableConn) beginCall(ctx context.Context) func() {
 	call := new(int)
 	c.mu.Lock()
-	c.running, c.ended, c.latest = call, false, nil
+	c.currentCall = call
+	c.canceled = false
+	c.lastPacket = nil
 	c.mu.Unlock()
 	stop := context.AfterFunc(ctx, func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		if c.running == call {
-			c.ended = true
-			_ = c.Conn.SetDeadline(time.Unix(1, 0)) // of a closed connection only
+		if c.currentCall == call {
+			c.canceled = true
+			_ = c.Conn.SetDeadline(time.Unix(1, 0)) // This fails only if the connection is closed.
 		}
 	})
 	return func() {
 		stop()
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		c.running = nil
+		c.currentCall = nil
 	}
 }
 
-func (c *conn) SetDeadline(t time.Time) error {
+// SetDeadline sets the deadline, but keeps it in the past once the call is canceled, so that gosnmp
+// cannot extend it.
+func (c *cancelableConn) SetDeadline(t time.Time) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.ended {
+	if c.canceled {
 		t = time.Unix(1, 0)
 	}
 	return c.Conn.SetDeadline(t)
 }
 
-func (c *conn) Read(p []byte) (int, error) {
+// Read reads a packet and keeps a copy for reportError.
+func (c *cancelableConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.latest = append(c.latest[:0], p[:n]...)
+	c.lastPacket = append(c.lastPacket[:0], p[:n]...)
 	return n, err
 }
 
-// usmStats is 1.3.6.1.6.3.15.1.1 in BER; the next byte is the counter, the one after it 0 (RFC 3414, section 5).
-var usmStats = []byte{0x06, 0x0a, 0x2b, 0x06, 0x01, 0x06, 0x03, 0x0f, 0x01, 0x01}
+// usmStatsPrefix is the OID 1.3.6.1.6.3.15.1.1 in BER encoding. In a report, it is followed by one
+// byte that identifies the error counter, and by 0 (RFC 3414, section 5).
+var usmStatsPrefix = []byte{0x06, 0x0a, 0x2b, 0x06, 0x01, 0x06, 0x03, 0x0f, 0x01, 0x01}
 
-// errStale: the PDU has restarted with another engine id, or with its time lost. A new session finds out which.
-var errStale = errors.New("the PDU appears to have restarted because its SNMP engine ID or engine time changed")
+// errStaleSession means that the PDU has restarted with another engine ID or has lost its engine
+// time. A new session discovers the current values.
+var errStaleSession = errors.New("the PDU appears to have restarted because its SNMP engine ID or engine time changed")
 
-// report is the reason for which the latest packet rejects the user, in the operator's words; empty if it does not. stale
-// is for a PDU that does not know its own engine any more. Nobody vouches for a report, so it only ever makes a call fail.
-func (c *conn) report() (why string, stale bool) {
+// reportError returns the error that an SNMPv3 report in the last packet describes, or nil if there
+// is no such report. The error is errStaleSession if the PDU no longer accepts the engine ID or
+// time, and otherwise explains why the user was rejected. Reports are not authenticated, so they
+// are only ever used to make a call fail.
+func (c *cancelableConn) reportError() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	i := bytes.Index(c.latest, usmStats)
-	if i < 0 || i+len(usmStats) >= len(c.latest) {
-		return "", false
+	i := bytes.Index(c.lastPacket, usmStatsPrefix)
+	if i < 0 || i+len(usmStatsPrefix) >= len(c.lastPacket) {
+		return nil
 	}
-	switch c.latest[i+len(usmStats)] {
+	switch c.lastPacket[i+len(usmStatsPrefix)] {
 	case 1:
-		return "the PDU does not allow this user to log in with authentication and privacy. Set the user's SNMPv3 security level to authPriv", false
-	case 2, 4: // notInTimeWindows, unknownEngineIDs: what gosnmp could not take care of itself
-		return "", true
+		return errors.New("the PDU does not allow this user to log in with authentication and privacy. " +
+			"Set the user's SNMPv3 security level to authPriv")
+	case 2, 4: // These are notInTimeWindows and unknownEngineIDs, from which gosnmp failed to recover.
+		return errStaleSession
 	case 3:
-		return "the PDU does not know the configured SNMP user. Check the setting `user`", false
+		return errors.New("the PDU does not know the configured SNMP user. Check the setting `user`")
 	case 5:
-		return "the PDU rejects the login. Check the settings `auth_password` and `auth_protocol`", false
+		return errors.New("the PDU rejects the login. Check the settings `auth_password` and `auth_protocol`")
 	case 6:
-		return "the PDU cannot decrypt the request. Check the settings `priv_password` and `priv_protocol`", false
+		return errors.New("the PDU cannot decrypt the request. Check the settings `priv_password` and `priv_protocol`")
 	default:
-		return "", false
+		return nil
 	}
 }
