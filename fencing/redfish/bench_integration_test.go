@@ -15,13 +15,14 @@ import (
 	"github.com/quorate/quorate/test/lab"
 )
 
-// TestBenchOverhead measures what a fence costs above the machine's own time, ours and fence_redfish's, in turns.
+// TestBenchOverhead measures the time that fencing adds to the machine's own power-off time. It
+// alternates between Quorate and fence_redfish.
 func TestBenchOverhead(t *testing.T) {
-	overhead := func(fence func(*testing.T, adversary, *simulated.BMC) said, a adversary) time.Duration {
-		// The machine's own time varies, or the readings would always fall on the same moment after it.
+	overhead := func(fence func(*testing.T, bmcScenario, *simulated.BMC) fenceResult, a bmcScenario) time.Duration {
+		// Vary the power-off time, or the polls would always come at the same offset after it.
 		own := 450*time.Millisecond + rand.N(100*time.Millisecond)
 		s := fence(t, a, startBMC(t, simulated.Config{PowerDelay: own}))
-		if !s.off || s.is != simulated.Off {
+		if !s.claimedOff || s.actualPower != simulated.Off {
 			t.Fatalf("%+v", s)
 		}
 		return s.took - own
@@ -29,29 +30,34 @@ func TestBenchOverhead(t *testing.T) {
 	var ours, peer []time.Duration
 	for range lab.BenchRuns(t) {
 		for range 20 {
-			ours = append(ours, overhead(fenceByUs, adversary{any: true}))
+			ours = append(ours, overhead(fenceWithQuorate, bmcScenario{discoverSystem: true}))
 		}
-		peer = append(peer, overhead(fenceByAgent, adversary{}))
+		peer = append(peer, overhead(fenceWithAgent, bmcScenario{}))
 	}
 	(&lab.BenchSamples{ours, peer}).Publish(t, "fence-overhead",
-		"above 450 to 550 ms of the machine's own time; Redfish over TLS on loopback; peer fence_redfish; target 150 ms at p99", 50, 99)
+		"above 450 to 550 ms of the machine's own time; Redfish over TLS on loopback; peer fence_redfish; target 150 "+
+			"ms at p99", 50, 99)
 }
 
-// TestBenchNextLevel measures how long a BMC that is silent after TLS holds up the next level.
+// TestBenchNextLevel measures how long a BMC that stops responding after the TLS handshake delays
+// the next fencing level.
 func TestBenchNextLevel(t *testing.T) {
 	var ours []time.Duration
 	for range lab.BenchRuns(t) {
 		bad, good := startBMC(t, simulated.Config{}, simulated.StallTLS), startBMC(t, simulated.Config{})
-		r := fencing.Off(t.Context(), fencetest.NewHost(open(t, config(bad)), open(t, config(good))), fencing.Timing{})
+		host := fencetest.NewHost(openDevice(t, deviceConfig(bad)), openDevice(t, deviceConfig(good)))
+		r := fencing.Off(t.Context(), host, fencing.Timing{})
 		if r.Outcome != fencing.Confirmed || r.Evidence.Level != 2 {
 			t.Fatalf("%s: %s", r.Outcome, r.Reason)
 		}
 		ours = append(ours, r.Evidence.Devices[1].Started.Sub(r.Evidence.Started))
 	}
-	(&lab.BenchSamples{ours}).Publish(t, "fence-next-level", "until the second level starts, the first BMC being silent after TLS; target 5 s", 100)
+	(&lab.BenchSamples{ours}).Publish(t, "fence-next-level",
+		"until the second level starts, the first BMC being silent after TLS; target 5 s", 100)
 }
 
-// TestBenchMany measures 50 hosts fenced at once by one process, against one alone.
+// TestBenchMany compares the time to fence 50 hosts at once from one process with the time to fence
+// one host.
 func TestBenchMany(t *testing.T) {
 	const hosts, device = 50, 1500 * time.Millisecond
 	var one, all []float64
@@ -60,14 +66,18 @@ func TestBenchMany(t *testing.T) {
 		all = append(all, 1000*fenceMany(t, hosts, device).Seconds())
 	}
 	lab.MedianResult("fence-50-hosts", "ms",
-		"50 hosts at once against one (peer), 1.5 s of the machines' own time; BMCs and witness on the same processors; target ratio 1.5", all, one).Publish(t)
+		"50 hosts at once against one (peer), "+
+			"1.5 s of the machines' own time; BMCs and witness on the same processors; target ratio 1.5", all, one).
+		Publish(t)
 }
 
+// fenceMany fences n simulated hosts concurrently, and returns the total time. Each host needs the
+// duration device to power off.
 func fenceMany(t *testing.T, n int, device time.Duration) time.Duration {
 	t.Helper()
 	devices := make([]*redfish.Device, n)
 	for i := range devices {
-		devices[i] = open(t, config(startBMC(t, simulated.Config{PowerDelay: device})))
+		devices[i] = openDevice(t, deviceConfig(startBMC(t, simulated.Config{PowerDelay: device})))
 	}
 	var wg sync.WaitGroup
 	started := time.Now()

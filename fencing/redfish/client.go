@@ -17,32 +17,34 @@ import (
 	"github.com/quorate/quorate/fencing"
 )
 
-// reply is what the BMC answered, whatever the status.
-type reply struct {
-	status int
-	body   []byte
-	etag   string
-	date   string // of the answer, RFC 3339
-	fault  string // the BMC's own words, if it refused
-	words  string // everything that it said then
-	login  bool   // it refused who asks, not what is asked
+// response is a complete HTTP response of the BMC, with any status.
+type response struct {
+	status        int
+	body          []byte
+	etag          string
+	date          string // date is the Date header in RFC 3339 format.
+	errorMessage  string // errorMessage is the BMC's main error message, if it refused the request.
+	errorText     string // errorText joins all error codes and messages of a refusal, for pattern matching.
+	loginRejected bool   // loginRejected is true if the BMC refused the login or session, not the operation.
 }
 
-// connect logs in, unless that is done already.
+// connect logs in, unless the device is already logged in.
 func (d *Device) connect() error {
 	if d.client != nil {
 		return nil
 	}
-	return d.connectBy(d.config.Auth)
+	return d.connectWith(d.config.Auth)
 }
 
-func (d *Device) connectBy(auth Auth) error {
+// connectWith logs in with the given method, and stores the client. If the BMC responds but cannot
+// provide a session, it falls back to Basic authentication.
+func (d *Device) connectWith(auth Auth) error {
 	client, err := d.login(auth)
-	if err != nil && auth == AuthSession && sessionless(err) {
+	if err != nil && auth == AuthSession && canFallBackToBasic(err) {
 		client, err = d.login(AuthBasic)
 	}
 	if err != nil {
-		return fmt.Errorf("cannot log in to the Redfish service at %s: %w", d.origin, d.permanently(err))
+		return fmt.Errorf("cannot log in to the Redfish service at %s: %w", d.origin, d.markIfPermanent(err))
 	}
 	d.client = client
 	return nil
@@ -50,13 +52,16 @@ func (d *Device) connectBy(auth Auth) error {
 
 var errNoToken = errors.New("the BMC created a session but returned no token")
 
+// login returns a new gofish client. For session authentication, it also stores the session's URI
+// in d.session, so that the session can be deleted later.
 func (d *Device) login(auth Auth) (*gofish.APIClient, error) {
-	client, err := gofish.ConnectContext(context.Background(), gofish.ClientConfig{ // the real context is in d.wire
+	// The context given here is a placeholder. d.transport applies the real one to each request.
+	client, err := gofish.ConnectContext(context.Background(), gofish.ClientConfig{
 		Endpoint:   d.origin.Scheme + "://" + d.origin.Host,
 		Username:   d.config.Username,
 		Password:   d.config.Password,
 		BasicAuth:  auth == AuthBasic,
-		HTTPClient: d.wire.client(),
+		HTTPClient: d.transport.newClient(),
 	})
 	if err != nil {
 		return nil, err
@@ -72,117 +77,148 @@ func (d *Device) login(auth Auth) (*gofish.APIClient, error) {
 	return client, nil
 }
 
-// sessionless reports whether err leaves Basic as a way in: the BMC answered, and did not reject the credentials.
-func sessionless(err error) bool {
-	status := statusOf(err)
+// canFallBackToBasic reports whether Basic authentication may still work after a session login has
+// failed with err. That is the case if the BMC responded and did not reject the credentials.
+func canFallBackToBasic(err error) bool {
+	status := httpStatusOf(err)
 	var transport *url.Error
 	return status != http.StatusUnauthorized && status != http.StatusForbidden && !errors.As(err, &transport)
 }
 
-// permanently marks an error that no retry cures.
-func (d *Device) permanently(err error) error {
-	switch status := statusOf(err); {
+// markIfPermanent returns a [fencing.ErrPermanent] error if no retry can fix err: rejected
+// credentials, a missing privilege, or an untrusted server. It returns other errors unchanged.
+func (d *Device) markIfPermanent(err error) error {
+	switch status := httpStatusOf(err); {
 	case status == http.StatusUnauthorized:
-		return fmt.Errorf("%w: the BMC rejects user %q (HTTP 401). Check the user name and password, and whether the account is locked", fencing.ErrPermanent, d.config.Username)
+		return fmt.Errorf("%w: the BMC rejects user %q (HTTP 401). "+
+			"Check the user name and password, and whether the account is locked",
+			fencing.ErrPermanent, d.config.Username)
 	case status == http.StatusForbidden:
-		return fmt.Errorf("%w: the BMC denied access to user %q (HTTP 403). Give the user the privilege ConfigureComponents (role Operator)", fencing.ErrPermanent, d.config.Username)
-	case distrusted(err):
+		return fmt.Errorf("%w: the BMC denied access to user %q (HTTP 403). "+
+			"Give the user the privilege ConfigureComponents (role Operator)", fencing.ErrPermanent, d.config.Username)
+	case isTrustError(err):
 		return fmt.Errorf("%w: %w", fencing.ErrPermanent, err)
 	default:
 		return err
 	}
 }
 
-func (d *Device) get(link string) (reply, error) {
-	return d.exchange(func() (*http.Response, error) { return d.client.Get(link) })
+// get reads the resource at link. An HTTP error status is part of the response, not an error.
+func (d *Device) get(link string) (response, error) {
+	return d.sendWithRelogin(func() (*http.Response, error) { return d.client.Get(link) })
 }
 
-// exchange sends a request. Where the BMC has forgotten our session (it restarted, or another login took the place), it
-// refuses it without having carried anything out, and vendors differ in the code: then the session is forgotten here too,
-// made anew, and the request repeated. Where a new one is refused as well, Basic has the last word.
-func (d *Device) exchange(send func() (*http.Response, error)) (reply, error) {
+// sendWithRelogin calls send, and repeats it after a new login if the BMC has rejected the session.
+// A BMC forgets a session when it restarts, or when another login takes the session's slot. It then
+// refuses requests without executing them, so repeating one is safe. The status code of that
+// refusal differs between vendors.
+//
+// A session that has worked before is replaced by a new session. If a new session is rejected as
+// well, the last attempt uses Basic authentication, which ends the loop.
+func (d *Device) sendWithRelogin(send func() (*http.Response, error)) (response, error) {
 	for {
 		resp, err := send()
-		r, err := d.reply(resp, err)
-		if err != nil || !r.login || d.session == "" {
-			d.worked = d.worked || err == nil && !r.login
+		r, err := d.readResponse(resp, err)
+		if err != nil {
 			return r, err
 		}
+		if !r.loginRejected {
+			d.sessionAccepted = true
+			return r, nil
+		}
+		if d.session == "" {
+			return r, nil // Basic authentication has no session to renew.
+		}
 		auth := AuthBasic
-		if d.worked {
+		if d.sessionAccepted {
 			auth = AuthSession
 		}
-		if err := d.renew(auth, r.status != http.StatusUnauthorized); err != nil {
-			return reply{}, err
+		sessionMayExist := r.status != http.StatusUnauthorized
+		if err := d.renewLogin(auth, sessionMayExist); err != nil {
+			return response{}, err
 		}
 	}
 }
 
-// renew logs in anew. A session that the BMC may still know is ended first: it has few.
-func (d *Device) renew(auth Auth, end bool) error {
-	if end {
+// renewLogin discards the current login and logs in again. If deleteSession is true, it first tries
+// to delete the old session, because a BMC has only a few session slots.
+func (d *Device) renewLogin(auth Auth, deleteSession bool) error {
+	if deleteSession {
 		if resp, err := d.client.Delete(d.session); err == nil {
 			_ = resp.Body.Close()
 		}
 	}
-	d.client, d.session, d.worked = nil, "", false
-	return d.connectBy(auth)
+	d.client = nil
+	d.session = ""
+	d.sessionAccepted = false
+	return d.connectWith(auth)
 }
 
-// post sends an action. Without an etag no If-Match goes along: some BMCs answer 412 to it (iDRAC10), and gofish's own
-// Post sends one whenever the resource had an ETag.
-func (d *Device) post(link string, payload any, etag string) (reply, error) {
+// post sends an action. It sets the If-Match header only if etag is not empty, because some BMCs,
+// such as iDRAC10, respond to that header with 412. It avoids gofish's own Post, which sets the
+// header whenever the resource had an ETag.
+func (d *Device) post(link string, payload any, etag string) (response, error) {
 	headers := map[string]string{}
 	if etag != "" {
 		headers["If-Match"] = etag
 	}
-	return d.exchange(func() (*http.Response, error) { return d.client.PostWithHeaders(link, payload, headers) })
+	return d.sendWithRelogin(func() (*http.Response, error) { return d.client.PostWithHeaders(link, payload, headers) })
 }
 
-// reply turns gofish's two ways of reporting a status into one. Its error means that there was no whole answer.
-func (d *Device) reply(resp *http.Response, err error) (reply, error) {
+// readResponse converts the result of a gofish request to a response. gofish reports success as an
+// http.Response and an HTTP error status as an error, and readResponse handles both alike. It
+// returns an error only if no complete response arrived.
+func (d *Device) readResponse(resp *http.Response, err error) (response, error) {
 	var refused *common.Error
 	if errors.As(err, &refused) && refused.HTTPReturnedStatusCode != 0 {
-		r := reply{status: refused.HTTPReturnedStatusCode, fault: refused.Message}
+		r := response{status: refused.HTTPReturnedStatusCode, errorMessage: refused.Message}
 		if len(refused.ExtendedInfos) > 0 {
 			info := refused.ExtendedInfos[0]
-			r.fault = cmp.Or(info.Message, strings.Join(info.MessageArgs, " "), info.MessageID, refused.Message)
+			arguments := strings.Join(info.MessageArgs, " ")
+			r.errorMessage = cmp.Or(info.Message, arguments, info.MessageID, refused.Message)
 		}
-		words := []string{refused.Code, refused.Message}
+		texts := []string{refused.Code, refused.Message}
 		for _, info := range refused.ExtendedInfos {
-			words = append(words, info.MessageID, info.Message, strings.Join(info.MessageArgs, " "))
+			texts = append(texts, info.MessageID, info.Message, strings.Join(info.MessageArgs, " "))
 		}
-		r.words = strings.Join(words, " ")
-		r.login = refusesLogin(r.status, r.words)
+		r.errorText = strings.Join(texts, " ")
+		r.loginRejected = isLoginRejection(r.status, r.errorText)
 		return r, nil
 	}
 	if err != nil {
-		return reply{}, d.permanently(err)
+		return response{}, d.markIfPermanent(err)
 	}
 	defer resp.Body.Close()
 	data, err := io.ReadAll(resp.Body)
 	if err != nil {
-		return reply{}, fmt.Errorf("the Redfish response is incomplete: %w", err)
+		return response{}, fmt.Errorf("the Redfish response is incomplete: %w", err)
 	}
-	r := reply{status: resp.StatusCode, body: data, etag: resp.Header.Get("ETag")}
+	r := response{status: resp.StatusCode, body: data, etag: resp.Header.Get("ETag")}
 	if date, err := http.ParseTime(resp.Header.Get("Date")); err == nil {
 		r.date = date.Format(time.RFC3339)
 	}
 	return r, nil
 }
 
-// errOdd marks answers of a BMC that lives but says nothing usable, as many do in mid-transition.
-var errOdd = errors.New("unexpected BMC response")
+// errUnexpectedResponse marks an unusable response from a BMC that is reachable. Many BMCs send
+// such responses while the power state changes, so the error is not permanent.
+var errUnexpectedResponse = errors.New("unexpected BMC response")
 
-// failure describes a refused request; nil if it was not refused.
-func (d *Device) failure(what string, r reply) error {
+// statusError returns nil if r has a success status, and otherwise an error that names the
+// activity, such as "logging out". The error is permanent if the BMC denies access or does not
+// implement the request.
+func (d *Device) statusError(activity string, r response) error {
 	if r.status < 300 {
 		return nil
 	}
-	err := fmt.Errorf("%w (HTTP %d) when %s: %s", errOdd, r.status, what, cmp.Or(r.fault, http.StatusText(r.status)))
+	message := r.errorMessage
+	if message == "" {
+		message = http.StatusText(r.status)
+	}
+	err := fmt.Errorf("%w (HTTP %d) when %s: %s", errUnexpectedResponse, r.status, activity, message)
 	switch r.status {
 	case http.StatusUnauthorized, http.StatusForbidden:
-		return fmt.Errorf("%s failed: %w", what, d.permanently(&common.Error{HTTPReturnedStatusCode: r.status}))
+		return fmt.Errorf("%s failed: %w", activity, d.markIfPermanent(&common.Error{HTTPReturnedStatusCode: r.status}))
 	case http.StatusMethodNotAllowed, http.StatusNotImplemented:
 		return fmt.Errorf("%w: %w (the BMC does not implement this request)", fencing.ErrPermanent, err)
 	default:
@@ -190,7 +226,8 @@ func (d *Device) failure(what string, r reply) error {
 	}
 }
 
-func statusOf(err error) int {
+// httpStatusOf returns the HTTP status of a gofish error, or 0 if err has none.
+func httpStatusOf(err error) int {
 	var refused *common.Error
 	if errors.As(err, &refused) {
 		return refused.HTTPReturnedStatusCode
@@ -198,18 +235,26 @@ func statusOf(err error) int {
 	return 0
 }
 
-// Close logs out and drops the connection.
+// Close logs out, drops the connection, and forgets everything that was learned about the system.
+// It returns an error if the session could not be deleted.
 func (d *Device) Close(ctx context.Context) error {
-	defer d.wire.base.CloseIdleConnections()
+	defer d.transport.base.CloseIdleConnections()
 	client, session := d.client, d.session
-	d.client, d.session, d.worked, d.seen = nil, "", false, seen{}
+	d.client = nil
+	d.session = ""
+	d.sessionAccepted = false
+	d.observedState = observedState{}
 	if client == nil || session == "" {
 		return nil
 	}
-	d.wire.call = ctx
-	resp, err := client.Delete(session) // gofish's Logout hides its error
-	if r, err := d.reply(resp, err); err != nil || r.status >= 300 {
-		return fmt.Errorf("cannot log out of %s, so the session stays open until it times out: %w", d.origin, cmp.Or(err, d.failure("logging out", r)))
+	d.transport.callCtx = ctx
+	resp, err := client.Delete(session) // The Logout method of gofish would hide the error.
+	r, err := d.readResponse(resp, err)
+	if err == nil {
+		err = d.statusError("logging out", r)
+	}
+	if err != nil {
+		return fmt.Errorf("cannot log out of %s, so the session stays open until it times out: %w", d.origin, err)
 	}
 	return nil
 }

@@ -12,11 +12,13 @@ import (
 	"github.com/quorate/quorate/internal/options"
 )
 
-// Auth is the way to log in.
+// Auth is the authentication method.
 type Auth string
 
-// AuthBasic needs no session, so none can be left behind. AuthSession logs in and out, and falls back to Basic where
-// the BMC has no session to give (iDRAC allows few, and answers 503 when they are used up).
+// AuthBasic uses HTTP Basic authentication, so it cannot leave a session behind. AuthSession
+// creates a session and deletes it at the end. It falls back to Basic authentication if the BMC
+// cannot provide a session. For example, iDRAC allows few sessions, and responds with 503 when all
+// are in use.
 const (
 	AuthBasic   Auth = "basic"
 	AuthSession Auth = "session"
@@ -24,103 +26,124 @@ const (
 
 // Config describes one system behind one BMC.
 type Config struct {
-	Name     string // in evidence; default: the URL's host and the system
-	URL      string // https://bmc.example[:port]; http only together with Insecure
+	// Name identifies the device in the fencing evidence. It defaults to the URL's host followed by
+	// System.
+	Name     string
+	URL      string // URL has the form https://bmc.example[:port]. The scheme http requires Insecure.
 	Username string
 	Password string
-	Auth     Auth // default AuthBasic
+	Auth     Auth // The default is AuthBasic.
 
-	// Which system. A BMC with several systems needs one of these; each one given must match exactly, or nothing is
-	// sent. System is the path of the resource, such as /redfish/v1/Systems/1.
+	// System, UUID, Serial and HostName select the system. A BMC with several systems needs at
+	// least one of them. Each value that is set must match, or no command is sent. System is the
+	// path of the resource, such as /redfish/v1/Systems/1.
 	System, UUID, Serial, HostName string
 
-	// Chassis is the path of the machine's chassis, whose Chassis.Reset is used where the system itself offers no ForceOff.
-	// It must hold this system and no other.
+	// Chassis is the path of the machine's chassis. Its Chassis.Reset action is used if the system
+	// itself does not offer ForceOff. The chassis must contain this system and no other.
 	Chassis string
 
 	options.TLSOptions
 
-	DialTimeout time.Duration // default 2 s
-	CallTimeout time.Duration // one request and its whole answer; default 5 s
+	DialTimeout time.Duration // DialTimeout limits the time to connect. The default is 2 s.
+	// CallTimeout limits one request, including its complete response. The default is 5 s.
+	CallTimeout time.Duration
 }
 
-// Open makes a device from textual settings, as they stand in configuration. It does no I/O but reading ca_file. Its
-// error reports every fault at once; README.md lists the settings.
+// Open returns a device for the textual settings of a configuration file. Its only I/O is reading
+// ca_file. The error lists all invalid settings at once. README.md describes the settings.
 func Open(settings map[string]string) (fencing.Device, error) {
 	var c Config
-	return fencing.Open("redfish", settings, &c, New, c.fields(options.Fields{
+	return fencing.Open("redfish", settings, &c, New, c.settingFields(options.Fields{
 		"system": &c.System, "chassis": &c.Chassis, "uuid": &c.UUID, "serial": &c.Serial, "hostname": &c.HostName,
 	}))
 }
 
-// fields are the settings that every Redfish device has, and more.
-func (c *Config) fields(more options.Fields) options.Fields {
-	maps.Copy(more, options.Fields{
+// settingFields adds the connection settings that all Redfish devices share to extra, and returns
+// the result. Each entry maps the name of a setting to the field of c that receives its value.
+func (c *Config) settingFields(extra options.Fields) options.Fields {
+	maps.Copy(extra, options.Fields{
 		"name": &c.Name, "url": &c.URL, "user": &c.Username, "password": &c.Password, "auth": (*string)(&c.Auth),
 		"ca_file": &c.CAFile, "cert_sha256": &c.CertSHA256, "spki_sha256": &c.SPKISHA256, "insecure": &c.Insecure,
 		"dial_timeout": &c.DialTimeout, "call_timeout": &c.CallTimeout,
 	})
-	return more
+	return extra
 }
 
-// New makes a device. It does no I/O but reading CAFile. Its error reports every fault at once.
+// New validates c, applies the defaults, and returns a device. Its only I/O is reading CAFile. The
+// error lists all invalid settings at once.
 func New(c Config) (*Device, error) {
-	faults := options.Errors{Driver: "redfish"}
+	errs := options.Errors{Driver: "redfish"}
 
 	origin, err := url.Parse(c.URL)
 	switch {
-	case err != nil || origin.Host == "" || (origin.Scheme != "https" && origin.Scheme != "http"):
-		faults.Add("url: %q is not of the form https://host[:port]", redact(c.URL))
+	case err != nil || !isHTTPURL(origin):
+		errs.Add("url: %q is not of the form https://host[:port]", redactURL(c.URL))
 		origin = &url.URL{}
 	case origin.Scheme == "http" && !c.Insecure:
-		faults.Add("url: http sends the password unencrypted. Use https, or set `insecure` to accept this risk")
-	case origin.User != nil || strings.Trim(origin.Path, "/") != "" || origin.RawQuery != "" || origin.Fragment != "":
-		faults.Add("url: must contain only https://host[:port]. Put the credentials in `user` and `password`")
+		errs.Add("url: http sends the password unencrypted. Use https, or set `insecure` to accept this risk")
+	case origin.User != nil || hasPathQueryOrFragment(origin):
+		errs.Add("url: must contain only https://host[:port]. Put the credentials in `user` and `password`")
 	}
 	if c.Username == "" || c.Password == "" {
-		faults.Add("the settings `user` and `password` are required")
+		errs.Add("the settings `user` and `password` are required")
 	}
-	for _, pin := range []*string{&c.System, &c.Chassis, &c.UUID, &c.Serial, &c.HostName} {
-		*pin = strings.TrimSpace(*pin)
+	for _, selector := range []*string{&c.System, &c.Chassis, &c.UUID, &c.Serial, &c.HostName} {
+		*selector = strings.TrimSpace(*selector)
 	}
 	switch c.Auth {
 	case "":
 		c.Auth = AuthBasic
 	case AuthBasic, AuthSession:
 	default:
-		faults.Add("auth: %q is invalid. Use %s or %s", c.Auth, AuthBasic, AuthSession)
+		errs.Add("auth: %q is invalid. Use %s or %s", c.Auth, AuthBasic, AuthSession)
 	}
 	if c.System != "" {
 		if c.System, err = localPath(origin, c.System); err != nil {
-			faults.Add("system: %v", err)
+			errs.Add("system: %v", err)
 		}
 	}
 	if c.Chassis != "" {
 		if c.Chassis, err = localPath(origin, c.Chassis); err != nil {
-			faults.Add("chassis: %v", err)
+			errs.Add("chassis: %v", err)
 		}
 	}
-	c.DialTimeout, c.CallTimeout = cmp.Or(c.DialTimeout, 2*time.Second), cmp.Or(c.CallTimeout, 5*time.Second)
-	trust := c.TLSConfig(&faults, errPin)
-	if err := faults.Err(); err != nil {
+	c.DialTimeout = cmp.Or(c.DialTimeout, 2*time.Second)
+	c.CallTimeout = cmp.Or(c.CallTimeout, 5*time.Second)
+	tlsConfig := c.TLSConfig(&errs, errPinMismatch)
+	if err := errs.Err(); err != nil {
 		return nil, err
 	}
 	c.Name = cmp.Or(c.Name, origin.Host+c.System)
-	return &Device{config: c, origin: origin, wire: newWire(c, origin, trust)}, nil
+	return &Device{config: c, origin: origin, transport: newTransport(c, origin, tlsConfig)}, nil
 }
 
-// localPath turns a link from a BMC, or from the settings, into a path on the BMC itself. Credentials go nowhere else.
+// isHTTPURL reports whether u has a host and the scheme http or https.
+func isHTTPURL(u *url.URL) bool {
+	return u.Host != "" && (u.Scheme == "https" || u.Scheme == "http")
+}
+
+func hasPathQueryOrFragment(u *url.URL) bool {
+	return strings.Trim(u.Path, "/") != "" || u.RawQuery != "" || u.Fragment != ""
+}
+
+// localPath converts a link from a BMC response or from the settings to an absolute path, including
+// the query, on the BMC at origin. It rejects links that could lead to another server, so that the
+// credentials are sent only to the configured BMC.
 func localPath(origin *url.URL, link string) (string, error) {
 	u, err := url.Parse(link)
 	if err != nil {
 		return "", fmt.Errorf("cannot parse the link %q", link)
 	}
-	if (u.Host != "" || u.Scheme != "") && (u.Scheme != origin.Scheme || u.Host != origin.Host) {
-		return "", fmt.Errorf("the link %q points to another origin than the setting `url`. It is not followed, to protect the password", redact(link))
+	hasOrigin := u.Host != "" || u.Scheme != ""
+	sameOrigin := u.Scheme == origin.Scheme && u.Host == origin.Host
+	if hasOrigin && !sameOrigin {
+		return "", fmt.Errorf("the link %q points to another origin than the setting `url`. "+
+			"It is not followed, to protect the password", redactURL(link))
 	}
 	path := u.EscapedPath()
 	if !strings.HasPrefix(path, "/") || strings.HasPrefix(path, "//") {
-		return "", fmt.Errorf("the link %q is not an absolute path", redact(link))
+		return "", fmt.Errorf("the link %q is not an absolute path", redactURL(link))
 	}
 	if u.RawQuery != "" {
 		path += "?" + u.RawQuery
@@ -128,8 +151,8 @@ func localPath(origin *url.URL, link string) (string, error) {
 	return path, nil
 }
 
-// redact keeps passwords that stand in a URL out of error texts.
-func redact(link string) string {
+// redactURL returns link with its password masked, for use in error messages.
+func redactURL(link string) string {
 	u, err := url.Parse(link)
 	if err != nil {
 		return "(unparseable)"

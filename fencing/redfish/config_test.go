@@ -9,13 +9,21 @@ import (
 	"github.com/quorate/quorate/fencing/redfish"
 )
 
-func TestOpenReportsEveryFault(t *testing.T) {
+func TestOpenReportsEveryError(t *testing.T) {
 	fencetest.ExpectInvalidSettings(t, redfish.Open, map[string]string{
-		"url": "ftp://user:" + fencetest.PasswordPrefix + "@bmc/path", "user": "admin", "auth": "kerberos", "cert_sha256": "abc", "insecure": "true",
-		"ca_file": "/does/not/exist", "dial_timeout": "soon", "call_timeout": "-1s", "system": "https://elsewhere/redfish/v1/Systems/1",
-		"colour": "blue",
+		"url":          "ftp://user:" + fencetest.PasswordPrefix + "@bmc/path",
+		"user":         "admin",
+		"auth":         "kerberos",
+		"cert_sha256":  "abc",
+		"insecure":     "true",
+		"ca_file":      "/does/not/exist",
+		"dial_timeout": "soon",
+		"call_timeout": "-1s",
+		"system":       "https://elsewhere/redfish/v1/Systems/1",
+		"colour":       "blue",
 	}, "",
-		"url", "password", "auth", "cert_sha256", "only one of", "ca_file", "dial_timeout", "call_timeout", "colour: no such setting", "system",
+		"url", "password", "auth", "cert_sha256", "only one of", "ca_file", "dial_timeout", "call_timeout",
+		"colour: no such setting", "system",
 	)
 }
 
@@ -36,5 +44,6 @@ func TestOpenAccepts(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	fencetest.ExpectInvalidSettings(t, redfish.Open, map[string]string{"url": "http://bmc", "user": "admin", "password": "p"}, "")
+	fencetest.ExpectInvalidSettings(t, redfish.Open,
+		map[string]string{"url": "http://bmc", "user": "admin", "password": "p"}, "")
 }

@@ -16,190 +16,230 @@ import (
 	"github.com/quorate/quorate/fencing"
 )
 
-// Device is one system behind one BMC. It connects at its first call. It is not safe for concurrent use.
+// Device controls the power of one system through its BMC. It connects at its first call. It is not
+// safe for concurrent use.
 type Device struct {
-	config Config
-	origin *url.URL
-	wire   *wire
+	config    Config
+	origin    *url.URL
+	transport *transport
 
-	client  *gofish.APIClient // nil: not logged in
-	session string            // to delete at the end; empty with Basic
-	worked  bool              // the BMC has taken a request with this session
-	seen
+	client *gofish.APIClient // client is nil while the device is not logged in.
+	// session is the URI of the session to delete on Close. It is empty with Basic authentication.
+	session string
+	// sessionAccepted is true once the BMC has accepted a request with the current login.
+	sessionAccepted bool
+	observedState
 }
 
-// seen is what was learned since the device was opened.
-type seen struct {
-	uri       string    // of the system, once it is found
-	last      system    // the latest one that could be parsed
-	answered  bool      // last is set
-	known     bool      // it has shown that it is the configured machine
-	ran       bool      // it was not off, and the BMC has answered ever since
-	restarted time.Time // the BMC, at the latest; zero: not asked yet
-	bootTime  time.Time // LastResetTime of the BMC, read together with restarted; zero if unknown
+// observedState is what the device has learned from the BMC since it connected. Close resets it.
+type observedState struct {
+	// systemPath is the path of the system resource. It is empty until the system is found.
+	systemPath string
+	lastSystem system // lastSystem is the latest system resource that could be parsed.
+	hasSystem  bool   // hasSystem is true once lastSystem is set.
+	// identityVerified is true once the system has reported a configured UUID, serial number or
+	// host name.
+	identityVerified bool
+	// sawPoweredOn is true if the BMC has reported On, and has responded to every read since then.
+	// A later Off is then a real change, and not the guess of a BMC that has just restarted.
+	sawPoweredOn bool
+	// bmcStartedAt is the latest time at which the BMC can have started, by the local clock. It is
+	// zero until the BMC has been asked.
+	bmcStartedAt time.Time
+	// bootTime is the BMC's LastResetTime, which is read together with bmcStartedAt. It is zero if
+	// unknown.
+	bootTime time.Time
 }
 
 var _ fencing.Device = (*Device)(nil)
 
-// Name identifies the device in evidence.
+// Name identifies the device in the fencing evidence.
 func (d *Device) Name() string { return d.config.Name }
 
-// open logs in and finds the system. Every call starts here.
-func (d *Device) open(ctx context.Context) error {
-	d.wire.call = ctx
+// ensureConnected logs in and finds the system, unless that is already done. It also makes ctx the
+// context of the following requests, so every operation must call it first.
+func (d *Device) ensureConnected(ctx context.Context) error {
+	d.transport.callCtx = ctx
 	if err := d.connect(); err != nil {
 		return err
 	}
-	if d.uri != "" {
+	if d.systemPath != "" {
 		return nil
 	}
-	uri, err := d.find()
+	uri, err := d.findSystem()
 	if err != nil {
 		return err
 	}
-	d.uri = uri
+	d.systemPath = uri
 	return nil
 }
 
-// Read asks for the system's PowerState.
+// Read returns the system's PowerState. An unusable response gives PowerUnknown and no error. An
+// error means that the BMC did not respond, or is a [fencing.ErrPermanent].
 func (d *Device) Read(ctx context.Context) (fencing.Reading, error) {
-	if err := d.open(ctx); errors.Is(err, errOdd) {
-		return d.unknown(err.Error()), nil
+	if err := d.ensureConnected(ctx); errors.Is(err, errUnexpectedResponse) {
+		return d.unknownReading(err.Error()), nil
 	} else if err != nil {
 		return fencing.Reading{State: fencing.PowerUnknown}, err
 	}
-	r, err := d.get(d.uri)
+	r, err := d.get(d.systemPath)
 	if err != nil {
-		d.ran, d.restarted = false, time.Time{} // it may be restarting
+		// The BMC may be restarting, so its uptime must be checked again before an Off is trusted.
+		d.sawPoweredOn = false
+		d.bmcStartedAt = time.Time{}
 		d.bootTime = time.Time{}
 		return fencing.Reading{State: fencing.PowerUnknown}, err
 	}
-	return d.judge(r)
+	return d.interpretSystemResponse(r)
 }
 
-func (d *Device) unknown(raw string) fencing.Reading {
+// unknownReading returns a reading with the state PowerUnknown, and raw as the explanation.
+func (d *Device) unknownReading(raw string) fencing.Reading {
 	return fencing.Reading{
-		State: fencing.PowerUnknown, Raw: raw, At: time.Now(), Device: d.config.Name, OffEvidence: fencing.EvidenceObservedOff,
+		State:       fencing.PowerUnknown,
+		Raw:         raw,
+		At:          time.Now(),
+		Device:      d.config.Name,
+		OffEvidence: fencing.EvidenceObservedOff,
 	}
 }
 
-// judge makes a reading of an answer about the system.
-func (d *Device) judge(r reply) (fencing.Reading, error) {
-	reading := d.unknown("")
+// interpretSystemResponse converts the response to a read of the system resource into a reading,
+// and updates d.observedState. An unusable response gives PowerUnknown. An Off that may be wrong
+// because the BMC or the system is starting gives PowerTransition. The error is permanent, and
+// means that access is denied, the system does not exist, or it is the wrong machine.
+func (d *Device) interpretSystemResponse(r response) (fencing.Reading, error) {
+	reading := d.unknownReading("")
 	switch {
 	case r.status == http.StatusUnauthorized || r.status == http.StatusForbidden:
-		return reading, d.failure("reading the power state", r)
-	case r.status == http.StatusNotFound && !d.answered:
-		return reading, d.absent()
+		return reading, d.statusError("reading the power state", r)
+	case r.status == http.StatusNotFound && !d.hasSystem:
+		return reading, d.systemNotFoundError()
 	case r.status != http.StatusOK:
 		reading.Raw = fmt.Sprintf("HTTP %d", r.status)
 		return reading, nil
 	}
 	sys, err := parseSystem(r.body)
-	if err != nil { // BMCs send empty bodies in mid-transition
+	if err != nil { // BMCs send empty bodies while the power state changes.
 		reading.Raw = "cannot parse the response: " + err.Error()
 		return reading, nil
 	}
-	if err := d.contradicts(sys); err != nil {
+	if err := d.checkIdentityMismatch(sys); err != nil {
 		return reading, err
 	}
-	if sys.power == "" && sys.target == "" { // an object, but an empty one: as an empty body
+	if sys.power == "" && sys.target == "" { // An empty JSON object is treated like an empty body.
 		reading.Raw = "no PowerState"
 		return reading, nil
 	}
-	if sys.target != "" || !d.answered {
-		d.last, d.answered = sys, true
+	// A response without a reset action must not replace an earlier, complete one.
+	if sys.target != "" || !d.hasSystem {
+		d.lastSystem, d.hasSystem = sys, true
 	}
-	d.last.power = sys.power
-	d.known = d.known || d.matches(sys)
+	d.lastSystem.power = sys.power
+	d.identityVerified = d.identityVerified || d.matchesPins(sys)
 	reading.State, reading.Raw = powerState(sys.power), sys.power
-	reading.Identity = d.identity(sys)
-	if why := d.doubt(sys); why != "" {
-		reading.State, reading.Raw = fencing.PowerTransition, why
+	reading.Identity = d.formatIdentity(sys)
+	if err := d.checkOffIsCredible(sys); err != nil {
+		reading.State = fencing.PowerTransition
+		reading.Raw = err.Error()
 	}
 	reading.BootTime = d.bootTime
-	d.ran = d.ran || powerState(sys.power) == fencing.PowerOn
+	d.sawPoweredOn = d.sawPoweredOn || powerState(sys.power) == fencing.PowerOn
 	return reading, nil
 }
 
-func (d *Device) identity(sys system) string {
+// formatIdentity returns the system's URL, identifiers and product name, which record in the
+// fencing evidence which machine was read.
+func (d *Device) formatIdentity(sys system) string {
 	var b strings.Builder
-	b.WriteString(d.origin.Scheme + "://" + d.origin.Host + d.uri)
-	for _, f := range [][2]string{{"uuid", sys.uuid}, {"serial", sys.serial}, {"hostname", sys.hostName}} {
-		if f[1] != "" {
-			fmt.Fprintf(&b, " %s=%s", f[0], f[1])
+	b.WriteString(d.origin.Scheme + "://" + d.origin.Host + d.systemPath)
+	for _, attribute := range [][2]string{{"uuid", sys.uuid}, {"serial", sys.serial}, {"hostname", sys.hostName}} {
+		if attribute[1] != "" {
+			fmt.Fprintf(&b, " %s=%s", attribute[0], attribute[1])
 		}
 	}
-	if what := sys.what(); what != "" {
-		b.WriteString(" " + what)
+	if product := sys.productName(); product != "" {
+		b.WriteString(" " + product)
 	}
 	return b.String()
 }
 
-// Off sends ForceOff. It never sends a graceful shutdown, a button press or a restart.
+// Off sends the reset type ForceOff. It never sends a graceful shutdown, a button press or a
+// restart. [fencing.Device] describes the errors.
 func (d *Device) Off(ctx context.Context) error {
-	return d.reset(ctx, gofishsystem.ForceOffResetType)
+	return d.sendReset(ctx, gofishsystem.ForceOffResetType)
 }
 
-// On sends On.
+// On sends the reset type On.
 func (d *Device) On(ctx context.Context) error {
-	return d.reset(ctx, gofishsystem.OnResetType)
+	return d.sendReset(ctx, gofishsystem.OnResetType)
 }
 
-func (d *Device) reset(ctx context.Context, kind gofishsystem.ResetType) error {
-	resource, target, err := d.prepare(ctx, kind)
+// sendReset verifies the machine and posts a reset action. It returns nil if the BMC accepted the
+// command, which does not mean that the power state has changed. An error from before the command
+// is marked as not sent.
+func (d *Device) sendReset(ctx context.Context, resetType gofishsystem.ResetType) error {
+	resource, target, err := d.prepareReset(ctx, resetType)
 	if err != nil {
 		return fencing.WrapNotSent(err)
 	}
-	r, err := d.act(string(kind), resource, target, map[string]string{"ResetType": string(kind)})
+	r, err := d.postAction(string(resetType), resource, target, map[string]string{"ResetType": string(resetType)})
 	if err != nil {
 		return err
 	}
-	if kind == gofishsystem.ForceOffResetType {
-		return d.offed(string(kind), r, d.last.power == "Off")
+	if resetType == gofishsystem.ForceOffResetType {
+		return d.powerOffError(string(resetType), r, d.lastSystem.power == "Off")
 	}
-	return d.failure("sending the command "+string(kind), r)
+	return d.statusError("sending the command "+string(resetType), r)
 }
 
-// prepare makes sure that the machine is the right one and takes the order, and returns where that goes.
-func (d *Device) prepare(ctx context.Context, kind gofishsystem.ResetType) (resource, target string, err error) {
-	if err := d.open(ctx); err != nil {
+// prepareReset verifies that the system is the configured machine and that it supports resetType.
+// It returns the resource that has the reset action, and the path to which the action is posted.
+func (d *Device) prepareReset(
+	ctx context.Context, resetType gofishsystem.ResetType,
+) (resource, target string, err error) {
+	if err := d.ensureConnected(ctx); err != nil {
 		return "", "", err
 	}
-	if !d.answered { // nothing is sent to a machine that has not shown who it is
-		if err := d.reread(); err != nil {
+	if !d.hasSystem { // No command is sent before the system's identity has been read.
+		if err := d.loadSystem(); err != nil {
 			return "", "", err
 		}
 	}
-	if err := errors.Join(d.verify(d.last), d.guest()); err != nil {
+	if err := errors.Join(d.verifyIdentity(d.lastSystem), d.checkNotAmbiguousVM()); err != nil {
 		return "", "", err
 	}
-	return d.action(kind)
+	return d.findResetAction(resetType)
 }
 
-// act sends an action of the resource at uri. An ETag goes along only if the BMC asks for one.
-func (d *Device) act(what, uri, target string, payload any) (reply, error) {
+// postAction posts an action of the resource at uri to target. The first attempt has no ETag. If
+// the BMC requires one (412 or 428), postAction reads the resource's current ETag and tries once
+// more. The command names the action in error messages. The caller must check the status of the
+// response.
+func (d *Device) postAction(command, uri, target string, payload any) (response, error) {
 	r, err := d.post(target, payload, "")
 	if err == nil && (r.status == http.StatusPreconditionFailed || r.status == http.StatusPreconditionRequired) {
 		fresh, getErr := d.get(uri)
 		if getErr != nil {
-			return r, fmt.Errorf("the BMC requires an ETag for %s, but reading the ETag failed: %w", what, getErr)
+			return r, fmt.Errorf("the BMC requires an ETag for %s, but reading the ETag failed: %w", command, getErr)
 		}
 		r, err = d.post(target, payload, cmp.Or(fresh.etag, "*"))
 	}
 	if err != nil {
-		return r, fmt.Errorf("the BMC did not respond to the command %s: %w", what, err)
+		return r, fmt.Errorf("the BMC did not respond to the command %s: %w", command, err)
 	}
 	return r, nil
 }
 
-func (d *Device) reread() error {
-	r, err := d.get(d.uri)
+// loadSystem reads the system resource into d.lastSystem. It returns an error if no usable resource
+// has been received so far.
+func (d *Device) loadSystem() error {
+	r, err := d.get(d.systemPath)
 	if err != nil {
 		return err
 	}
-	reading, err := d.judge(r)
-	if err == nil && !d.answered {
+	reading, err := d.interpretSystemResponse(r)
+	if err == nil && !d.hasSystem {
 		err = fmt.Errorf("cannot read the host's system resource from the BMC (%s)", reading.Raw)
 	}
 	return err

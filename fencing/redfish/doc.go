@@ -1,4 +1,7 @@
-// Package redfish fences a machine through its BMC by Redfish (DSP0266, DSP0268). README.md describes the settings.
+// Package redfish fences a machine through its baseboard management controller (BMC) or through the
+// outlets of a power distribution unit (PDU), using the Redfish protocol (DSP0266, DSP0268).
+// README.md and OUTLETS.md describe the settings.
 //
-// gofish carries the requests and logs in; the power state, the actions and every decision are ours.
+// The gofish library only logs in and sends the requests. This package parses the power state and
+// the actions, and makes every decision.
 package redfish

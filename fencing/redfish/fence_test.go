@@ -20,13 +20,23 @@ const password = fencetest.PasswordPrefix + "-of-the-BMC"
 
 const confirmed, refused, unknown = fencing.Confirmed, fencing.Refused, fencing.Unknown
 
-// timing is for tests in virtual time. Each reading costs the processor, so they give up early.
-func timing() fencing.Timing {
-	return fencing.Timing{OffAttemptTimeout: 6 * time.Second, ContactTimeout: 4 * time.Second, CallTimeout: 3 * time.Second, FastPollDuration: time.Second, Linger: 2 * time.Second}
+// virtualTiming returns the timeouts for tests in virtual time. They are short, because every poll
+// costs real CPU time.
+func virtualTiming() fencing.Timing {
+	return fencing.Timing{
+		OffAttemptTimeout: 6 * time.Second,
+		ContactTimeout:    4 * time.Second,
+		CallTimeout:       3 * time.Second,
+		FastPollDuration:  time.Second,
+		Linger:            2 * time.Second,
+	}
 }
 
-// virtual runs a case with a BMC in virtual time, where waiting is free and no load makes it late.
-func virtual(t *testing.T, name string, c simulated.Config, faults []simulated.Fault, run func(*testing.T, *simulated.BMC)) {
+// runInVirtualTime runs a subtest with an in-memory BMC in virtual time, where waiting is free and
+// CPU load cannot cause timeouts.
+func runInVirtualTime(
+	t *testing.T, name string, c simulated.Config, faults []simulated.Fault, run func(*testing.T, *simulated.BMC),
+) {
 	c.InMemory = true
 	t.Run(name, func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) { run(t, startBMC(t, c, faults...)) })
@@ -39,21 +49,27 @@ func startBMC(t testing.TB, c simulated.Config, faults ...simulated.Fault) *simu
 	return simulated.Start(t, c, faults...)
 }
 
-func config(bmc *simulated.BMC) redfish.Config {
+func deviceConfig(bmc *simulated.BMC) redfish.Config {
 	return redfish.Config{
-		Name: "bmc", URL: bmc.URL(), Username: "admin", Password: password, TLSOptions: options.TLSOptions{CertSHA256: bmc.Fingerprint()},
-		CallTimeout: 30 * time.Second, // the tests' Timing bounds the calls
+		Name:        "bmc",
+		URL:         bmc.URL(),
+		Username:    "admin",
+		Password:    password,
+		TLSOptions:  options.TLSOptions{CertSHA256: bmc.Fingerprint()},
+		CallTimeout: 30 * time.Second, // The Timing of each test limits the calls.
 	}
 }
 
-func open(t testing.TB, c redfish.Config) *redfish.Device { return fencetest.Open(t, redfish.New, c) }
+func openDevice(t testing.TB, c redfish.Config) *redfish.Device {
+	return fencetest.Open(t, redfish.New, c)
+}
 
-// TestFaults drives the whole way, over HTTPS, against a BMC with each of its faults.
+// TestFaults runs the complete fencing sequence over HTTPS against a BMC with each simulated fault.
 func TestFaults(t *testing.T) {
 	t.Parallel()
 	type want struct {
 		outcome fencing.Outcome
-		power   string // what the machine really does afterwards
+		power   string // power is the machine's real state afterward.
 		reason  string
 	}
 	cases := map[string]struct {
@@ -62,81 +78,203 @@ func TestFaults(t *testing.T) {
 		system  string
 		chassis string
 		faults  []simulated.Fault
-		off     bool // the machine is off at the start
+		off     bool // off means that the machine is off at the start.
 		want    want
 	}{
-		"healthy":                   {want: want{confirmed, "Off", "2 times in a row"}},
-		"healthy, session":          {auth: redfish.AuthSession, want: want{confirmed, "Off", ""}},
-		"slow off":                  {config: simulated.Config{PowerDelay: 700 * time.Millisecond}, want: want{confirmed, "Off", ""}},
-		"already off":               {off: true, want: want{confirmed, "Off", ""}},
-		"already off, conflict":     {off: true, faults: faults(simulated.ConflictWhenOff), want: want{confirmed, "Off", ""}},
-		"action info":               {config: systems(simulated.System{ActionInfo: true}), want: want{confirmed, "Off", ""}},
-		"no values listed":          {faults: faults(simulated.NoResetTypes), want: want{confirmed, "Off", ""}},
-		"412 to If-Match":           {faults: faults(simulated.RefuseIfMatch), want: want{confirmed, "Off", ""}},
-		"412 without If-Match":      {faults: faults(simulated.RequireIfMatch412), want: want{confirmed, "Off", ""}},
-		"428 without If-Match":      {faults: faults(simulated.RequireIfMatch), want: want{confirmed, "Off", ""}},
-		"500 but acts":              {faults: faults(simulated.ErrorButActs), want: want{confirmed, "Off", ""}},
-		"post never answered":       {faults: faults(simulated.StallPost), want: want{confirmed, "Off", ""}},
-		"empty body in between":     {config: simulated.Config{PowerDelay: 400 * time.Millisecond}, faults: faults(simulated.EmptyBody), want: want{confirmed, "Off", ""}},
-		"empty body, searching":     {config: simulated.Config{PowerDelay: 2 * time.Second, Systems: []simulated.System{{SerialNumber: "SN1"}}}, faults: faults(simulated.EmptyBody), want: want{confirmed, "Off", ""}},
-		"sessions full":             {auth: redfish.AuthSession, faults: faults(simulated.SessionsFull), want: want{confirmed, "Off", ""}},
-		"no session service":        {auth: redfish.AuthSession, faults: faults(simulated.NoSessions), want: want{confirmed, "Off", ""}},
-		"stall connect":             {faults: faults(simulated.StallConnect), want: want{refused, "On", "first contact"}},
-		"stall after TLS":           {faults: faults(simulated.StallTLS), want: want{refused, "On", "first contact"}},
-		"unauthorized":              {faults: faults(simulated.Unauthorized), want: want{refused, "On", "401"}},
-		"unauthorized, session":     {auth: redfish.AuthSession, faults: faults(simulated.Unauthorized), want: want{refused, "On", "401"}},
-		"forbidden":                 {faults: faults(simulated.Forbidden), want: want{refused, "On", "403"}},
-		"no ForceOff":               {faults: faults(simulated.NoForceOff), want: want{refused, "On", "does not support ForceOff"}},
-		"no ForceOff, ActionInfo":   {config: systems(simulated.System{ActionInfo: true}), faults: faults(simulated.NoForceOff), want: want{refused, "On", "does not support ForceOff"}},
-		"two systems":               {config: systems(simulated.System{}, simulated.System{}), want: want{refused, "On", "2 systems"}},
-		"500":                       {faults: faults(simulated.ServerError), want: want{unknown, "On", "last state on"}},
-		"lie":                       {faults: faults(simulated.IgnoreActions), want: want{unknown, "On", "last state on"}},
-		"stuck":                     {faults: faults(simulated.StuckPoweringOff), want: want{unknown, "On", "PoweringOff"}},
-		"vanishes after POST":       {faults: faults(simulated.VanishAfterPost), want: want{unknown, "Off", "stopped responding"}},
-		"stalls after POST":         {faults: faults(simulated.StallAfterPost), want: want{unknown, "Off", "stopped responding"}},
-		"empty body for ever":       {faults: faults(simulated.EmptyBodyAlways), want: want{refused, "On", "did not confirm power-off within"}},
-		"paused for ever":           {faults: faults(simulated.StatePaused), want: want{unknown, "Off", "Paused"}},
-		"state null":                {faults: faults(simulated.StateNull), want: want{unknown, "Off", "last state unknown"}},
-		"session lost":              {auth: redfish.AuthSession, faults: faults(simulated.SessionLost), want: want{confirmed, "Off", ""}},
-		"session stale, 429":        {auth: redfish.AuthSession, faults: faults(simulated.SessionStale), want: want{confirmed, "Off", ""}},
-		"forbidden, session":        {auth: redfish.AuthSession, faults: faults(simulated.Forbidden), want: want{refused, "On", "403"}},
-		"restarted a moment ago":    {faults: faults(simulated.JustRestarted, simulated.IgnoreActions), want: want{unknown, "On", "but the BMC restarted"}},
-		"starting":                  {faults: faults(simulated.ReportsStarting, simulated.IgnoreActions), want: want{unknown, "On", "but Status.State is Starting"}},
-		"202 with a task":           {config: simulated.Config{PowerDelay: 400 * time.Millisecond}, faults: faults(simulated.AcceptTask), want: want{confirmed, "Off", ""}},
-		"202, and the task fails":   {faults: faults(simulated.TaskFails), want: want{unknown, "On", "last state on"}},
-		"503 to everything":         {faults: faults(simulated.Unavailable), want: want{refused, "On", "did not confirm power-off within"}},
-		"10 s for each answer":      {faults: faults(simulated.SlowResponses), want: want{refused, "On", "first contact"}},
-		"only the chassis":          {config: systems(simulated.System{ChassisReset: true}), chassis: "/redfish/v1/Chassis/1", want: want{confirmed, "Off", ""}},
-		"only the chassis, no path": {config: systems(simulated.System{ChassisReset: true}), want: want{refused, "On", "no action ComputerSystem.Reset"}},
-		"chassis without ForceOff":  {config: systems(simulated.System{ChassisReset: true}), chassis: "/redfish/v1/Chassis/1", faults: faults(simulated.NoForceOff), want: want{refused, "On", "does not support ForceOff"}},
+		"healthy":          {want: want{confirmed, "Off", "2 times in a row"}},
+		"healthy, session": {auth: redfish.AuthSession, want: want{confirmed, "Off", ""}},
+		"slow off": {
+			config: simulated.Config{PowerDelay: 700 * time.Millisecond},
+			want:   want{confirmed, "Off", ""},
+		},
+		"already off": {off: true, want: want{confirmed, "Off", ""}},
+		"already off, conflict": {
+			off:    true,
+			faults: faultList(simulated.ConflictWhenOff),
+			want:   want{confirmed, "Off", ""},
+		},
+		"action info": {
+			config: withSystems(simulated.System{ActionInfo: true}),
+			want:   want{confirmed, "Off", ""},
+		},
+		"no values listed":     {faults: faultList(simulated.NoResetTypes), want: want{confirmed, "Off", ""}},
+		"412 to If-Match":      {faults: faultList(simulated.RefuseIfMatch), want: want{confirmed, "Off", ""}},
+		"412 without If-Match": {faults: faultList(simulated.RequireIfMatch412), want: want{confirmed, "Off", ""}},
+		"428 without If-Match": {faults: faultList(simulated.RequireIfMatch), want: want{confirmed, "Off", ""}},
+		"500 but acts":         {faults: faultList(simulated.ErrorButActs), want: want{confirmed, "Off", ""}},
+		"post never answered":  {faults: faultList(simulated.StallPost), want: want{confirmed, "Off", ""}},
+		"empty body in between": {
+			config: simulated.Config{PowerDelay: 400 * time.Millisecond},
+			faults: faultList(simulated.EmptyBody),
+			want:   want{confirmed, "Off", ""},
+		},
+		"empty body, searching": {
+			config: simulated.Config{PowerDelay: 2 * time.Second, Systems: []simulated.System{{SerialNumber: "SN1"}}},
+			faults: faultList(simulated.EmptyBody),
+			want:   want{confirmed, "Off", ""},
+		},
+		"sessions full": {
+			auth:   redfish.AuthSession,
+			faults: faultList(simulated.SessionsFull),
+			want:   want{confirmed, "Off", ""},
+		},
+		"no session service": {
+			auth:   redfish.AuthSession,
+			faults: faultList(simulated.NoSessions),
+			want:   want{confirmed, "Off", ""},
+		},
+		"stall connect": {
+			faults: faultList(simulated.StallConnect),
+			want:   want{refused, "On", "first contact"},
+		},
+		"stall after TLS": {
+			faults: faultList(simulated.StallTLS),
+			want:   want{refused, "On", "first contact"},
+		},
+		"unauthorized": {faults: faultList(simulated.Unauthorized), want: want{refused, "On", "401"}},
+		"unauthorized, session": {
+			auth:   redfish.AuthSession,
+			faults: faultList(simulated.Unauthorized),
+			want:   want{refused, "On", "401"},
+		},
+		"forbidden": {faults: faultList(simulated.Forbidden), want: want{refused, "On", "403"}},
+		"no ForceOff": {
+			faults: faultList(simulated.NoForceOff),
+			want:   want{refused, "On", "does not support ForceOff"},
+		},
+		"no ForceOff, ActionInfo": {
+			config: withSystems(simulated.System{ActionInfo: true}),
+			faults: faultList(simulated.NoForceOff),
+			want:   want{refused, "On", "does not support ForceOff"},
+		},
+		"two systems": {
+			config: withSystems(simulated.System{}, simulated.System{}),
+			want:   want{refused, "On", "2 systems"},
+		},
+		"500": {
+			faults: faultList(simulated.ServerError),
+			want:   want{unknown, "On", "last state on"},
+		},
+		"lie": {
+			faults: faultList(simulated.IgnoreActions),
+			want:   want{unknown, "On", "last state on"},
+		},
+		"stuck": {
+			faults: faultList(simulated.StuckPoweringOff),
+			want:   want{unknown, "On", "PoweringOff"},
+		},
+		"vanishes after POST": {
+			faults: faultList(simulated.VanishAfterPost),
+			want:   want{unknown, "Off", "stopped responding"},
+		},
+		"stalls after POST": {
+			faults: faultList(simulated.StallAfterPost),
+			want:   want{unknown, "Off", "stopped responding"},
+		},
+		"empty body for ever": {
+			faults: faultList(simulated.EmptyBodyAlways),
+			want:   want{refused, "On", "did not confirm power-off within"},
+		},
+		"paused for ever": {faults: faultList(simulated.StatePaused), want: want{unknown, "Off", "Paused"}},
+		"state null": {
+			faults: faultList(simulated.StateNull),
+			want:   want{unknown, "Off", "last state unknown"},
+		},
+		"session lost": {
+			auth:   redfish.AuthSession,
+			faults: faultList(simulated.SessionLost),
+			want:   want{confirmed, "Off", ""},
+		},
+		"session stale, 429": {
+			auth:   redfish.AuthSession,
+			faults: faultList(simulated.SessionStale),
+			want:   want{confirmed, "Off", ""},
+		},
+		"forbidden, session": {
+			auth:   redfish.AuthSession,
+			faults: faultList(simulated.Forbidden),
+			want:   want{refused, "On", "403"},
+		},
+		"restarted a moment ago": {
+			faults: faultList(simulated.JustRestarted, simulated.IgnoreActions),
+			want:   want{unknown, "On", "but the BMC restarted"},
+		},
+		"starting": {
+			faults: faultList(simulated.ReportsStarting, simulated.IgnoreActions),
+			want:   want{unknown, "On", "but Status.State is Starting"},
+		},
+		"202 with a task": {
+			config: simulated.Config{PowerDelay: 400 * time.Millisecond},
+			faults: faultList(simulated.AcceptTask),
+			want:   want{confirmed, "Off", ""},
+		},
+		"202, and the task fails": {
+			faults: faultList(simulated.TaskFails),
+			want:   want{unknown, "On", "last state on"},
+		},
+		"503 to everything": {
+			faults: faultList(simulated.Unavailable),
+			want:   want{refused, "On", "did not confirm power-off within"},
+		},
+		"10 s for each answer": {
+			faults: faultList(simulated.SlowResponses),
+			want:   want{refused, "On", "first contact"},
+		},
+		"only the chassis": {
+			config:  withSystems(simulated.System{ChassisReset: true}),
+			chassis: "/redfish/v1/Chassis/1",
+			want:    want{confirmed, "Off", ""},
+		},
+		"only the chassis, no path": {
+			config: withSystems(simulated.System{ChassisReset: true}),
+			want:   want{refused, "On", "no action ComputerSystem.Reset"},
+		},
+		"chassis without ForceOff": {
+			config:  withSystems(simulated.System{ChassisReset: true}),
+			chassis: "/redfish/v1/Chassis/1",
+			faults:  faultList(simulated.NoForceOff),
+			want:    want{refused, "On", "does not support ForceOff"},
+		},
 		"chassis of another system": {
-			config: systems(simulated.System{ChassisReset: true}, simulated.System{ChassisReset: true}), system: "/redfish/v1/Systems/1",
-			chassis: "/redfish/v1/Chassis/2", want: want{refused, "On", "must contain only the system to fence"},
+			config:  withSystems(simulated.System{ChassisReset: true}, simulated.System{ChassisReset: true}),
+			system:  "/redfish/v1/Systems/1",
+			chassis: "/redfish/v1/Chassis/2",
+			want:    want{refused, "On", "must contain only the system to fence"},
 		},
 		"chassis of two systems": {
-			config: simulated.Config{SharedChassis: true, Systems: []simulated.System{{ChassisReset: true}, {}}}, system: "/redfish/v1/Systems/1",
-			chassis: "/redfish/v1/Chassis/1", want: want{refused, "On", "must contain only the system to fence"},
+			config:  simulated.Config{SharedChassis: true, Systems: []simulated.System{{ChassisReset: true}, {}}},
+			system:  "/redfish/v1/Systems/1",
+			chassis: "/redfish/v1/Chassis/1",
+			want:    want{refused, "On", "must contain only the system to fence"},
 		},
-		"chassis is a system": {config: systems(simulated.System{ChassisReset: true}), chassis: "/redfish/v1/Systems/1", want: want{refused, "On", "is not a chassis"}},
-		"flickers, and lies":  {faults: faults(simulated.FlickersOff, simulated.IgnoreActions), want: want{unknown, "On", ""}},
+		"chassis is a system": {
+			config:  withSystems(simulated.System{ChassisReset: true}),
+			chassis: "/redfish/v1/Systems/1",
+			want:    want{refused, "On", "is not a chassis"},
+		},
+		"flickers, and lies": {
+			faults: faultList(simulated.FlickersOff, simulated.IgnoreActions),
+			want:   want{unknown, "On", ""},
+		},
 	}
 	for name, c := range cases {
-		virtual(t, name, c.config, c.faults, func(t *testing.T, bmc *simulated.BMC) {
+		runInVirtualTime(t, name, c.config, c.faults, func(t *testing.T, bmc *simulated.BMC) {
 			if c.off {
 				must.NoError(t, bmc.SetPower("1", simulated.Off))
 			}
-			cfg := config(bmc)
+			cfg := deviceConfig(bmc)
 			cfg.Auth, cfg.System, cfg.Chassis = c.auth, c.system, c.chassis
-			if name == "empty body, searching" { // somebody else's ForceOff is under way when the system is looked for
+			// Another client's ForceOff is in progress while the driver looks for the system.
+			if name == "empty body, searching" {
 				cfg.Serial = "SN1"
-				reset(t, bmc)
+				forceOff(t, bmc)
 			}
-			r := fencetest.ExpectOutcome(t, timing(), c.want.outcome, c.want.reason, open(t, cfg).Via(bmc))
+			r := fencetest.ExpectOutcome(t, virtualTiming(), c.want.outcome, c.want.reason, openDevice(t, cfg).Via(bmc))
 			if got := bmc.Power("1"); got != c.want.power {
 				t.Errorf("the machine is %s, want %s", got, c.want.power)
 			}
 			if r.Outcome == confirmed {
-				checkProof(t, r.Evidence)
+				checkEvidence(t, r.Evidence)
 			}
 			if n := bmc.ConnectionCount(); strings.HasPrefix(name, "healthy") && n != 1 {
 				t.Errorf("%d connections; a BMC gets one", n)
@@ -151,66 +289,77 @@ func TestFaults(t *testing.T) {
 	}
 }
 
-func reset(t *testing.T, bmc *simulated.BMC) {
+// forceOff sends ForceOff through a separate device, and does not wait for its effect.
+func forceOff(t *testing.T, bmc *simulated.BMC) {
 	t.Helper()
-	d := open(t, config(bmc)).Via(bmc)
+	d := openDevice(t, deviceConfig(bmc)).Via(bmc)
 	must.NoError(t, errors.Join(d.Off(t.Context()), d.Close(t.Context())))
 }
 
-func faults(f ...simulated.Fault) []simulated.Fault  { return f }
-func systems(s ...simulated.System) simulated.Config { return simulated.Config{Systems: s} }
+func faultList(f ...simulated.Fault) []simulated.Fault   { return f }
+func withSystems(s ...simulated.System) simulated.Config { return simulated.Config{Systems: s} }
 
-// checkProof wants the BMC's own word for off, twice, and what it was said of.
-func checkProof(t *testing.T, e fencing.Evidence) {
+// checkEvidence checks that the evidence ends with two readings of Off, and identifies the system.
+func checkEvidence(t *testing.T, e fencing.Evidence) {
 	t.Helper()
 	d := e.Devices[len(e.Devices)-1]
 	n := len(d.Readings)
-	if e.Kind != fencing.EvidenceObservedOff || d.Readings[n-1].Raw != "Off" || d.Readings[n-2].Raw != "Off" || !strings.Contains(d.Identity, "/redfish/v1/Systems/1 uuid=") {
+	lastTwoOff := d.Readings[n-1].Raw == "Off" && d.Readings[n-2].Raw == "Off"
+	identifiesSystem := strings.Contains(d.Identity, "/redfish/v1/Systems/1 uuid=")
+	if e.Kind != fencing.EvidenceObservedOff || !lastTwoOff || !identifiesSystem {
 		t.Errorf("%+v", e)
 	}
 }
 
-// TestNothingConfirmsARunningMachine goes through every fault there is, so that a new one cannot be forgotten.
+// TestNothingConfirmsARunningMachine checks that no fault makes the driver confirm a running
+// machine as off. It iterates over all faults, so that a new one is covered automatically.
 func TestNothingConfirmsARunningMachine(t *testing.T) {
 	t.Parallel()
 	for _, fault := range simulated.AllFaults() {
 		if fault == simulated.ReportsOff {
-			continue // cannot be told from off by Redfish alone: README.md, "Evidence"
+			continue // Redfish alone cannot detect this fault. See "Evidence" in README.md.
 		}
-		// On top of the fault, no command ever has an effect.
-		virtual(t, string(fault), simulated.Config{}, faults(fault, simulated.IgnoreActions), func(t *testing.T, bmc *simulated.BMC) {
-			r := fencetest.Fence(t, timing(), open(t, config(bmc)).Via(bmc))
-			if r.Outcome == fencing.Confirmed {
-				t.Fatalf("a running machine was confirmed off: %+v", r)
-			}
-		})
+		// In addition to the fault, the BMC ignores every command.
+		runInVirtualTime(t, string(fault), simulated.Config{}, faultList(fault, simulated.IgnoreActions),
+			func(t *testing.T, bmc *simulated.BMC) {
+				r := fencetest.Fence(t, virtualTiming(), openDevice(t, deviceConfig(bmc)).Via(bmc))
+				if r.Outcome == fencing.Confirmed {
+					t.Fatalf("a running machine was confirmed off: %+v", r)
+				}
+			})
 	}
 }
 
-// TestNextLevel: whatever is wrong with the first BMC, the second level is tried and proves it.
+// TestNextLevel checks that the second fencing level is tried and confirms the power-off, however
+// the first BMC fails.
 func TestNextLevel(t *testing.T) {
 	t.Parallel()
 	for _, fault := range []simulated.Fault{
-		simulated.StallTLS, simulated.Unauthorized, simulated.VanishAfterPost, simulated.NoForceOff, simulated.IgnoreActions,
+		simulated.StallTLS, simulated.Unauthorized, simulated.VanishAfterPost, simulated.NoForceOff,
+		simulated.IgnoreActions,
 	} {
-		virtual(t, string(fault), simulated.Config{}, faults(fault), func(t *testing.T, bad *simulated.BMC) {
-			good := startBMC(t, simulated.Config{InMemory: true})
-			r := fencetest.Fence(t, timing(), open(t, config(bad)).Via(bad), open(t, config(good)).Via(good))
-			if r.Outcome != fencing.Confirmed || r.Evidence.Level != 2 {
-				t.Fatalf("%s by level %d: %s", r.Outcome, r.Evidence.Level, r.Reason)
-			}
-			if r.Evidence.Devices[0].Error == "" || good.Power("1") != simulated.Off {
-				t.Errorf("first: %+v; second is %s", r.Evidence.Devices[0], good.Power("1"))
-			}
-			if fault == simulated.Unauthorized && len(bad.Commands()) > 0 {
-				t.Error("it went on after 401")
-			}
-			t.Logf("second level proved it after %v", r.Evidence.Finished.Sub(r.Evidence.Started))
-		})
+		runInVirtualTime(t, string(fault), simulated.Config{}, faultList(fault),
+			func(t *testing.T, bad *simulated.BMC) {
+				good := startBMC(t, simulated.Config{InMemory: true})
+				first := openDevice(t, deviceConfig(bad)).Via(bad)
+				second := openDevice(t, deviceConfig(good)).Via(good)
+				r := fencetest.Fence(t, virtualTiming(), first, second)
+				if r.Outcome != fencing.Confirmed || r.Evidence.Level != 2 {
+					t.Fatalf("%s by level %d: %s", r.Outcome, r.Evidence.Level, r.Reason)
+				}
+				if r.Evidence.Devices[0].Error == "" || good.Power("1") != simulated.Off {
+					t.Errorf("first: %+v; second is %s", r.Evidence.Devices[0], good.Power("1"))
+				}
+				if fault == simulated.Unauthorized && len(bad.Commands()) > 0 {
+					t.Error("it went on after 401")
+				}
+				t.Logf("second level proved it after %v", r.Evidence.Finished.Sub(r.Evidence.Started))
+			})
 	}
 }
 
-// TestLevelInParallel: two devices that each wait for the other one's command can only both go off in parallel.
+// TestLevelInParallel checks that the devices of one level are switched concurrently. Each BMC
+// powers off only after the other has received its command.
 func TestLevelInParallel(t *testing.T) {
 	t.Parallel()
 	a, b := make(chan struct{}), make(chan struct{})
@@ -225,18 +374,23 @@ func TestLevelInParallel(t *testing.T) {
 			}
 		}
 	}
-	first, second := startBMC(t, simulated.Config{OnPowerOff: meet(a, b)}), startBMC(t, simulated.Config{OnPowerOff: meet(b, a)})
-	h := fencing.Host{Name: "db1", Levels: []fencing.Level{{open(t, config(first)), open(t, config(second))}}}
+	first, second := startBMC(t, simulated.Config{OnPowerOff: meet(a, b)}), startBMC(t,
+		simulated.Config{OnPowerOff: meet(b, a)})
+	h := fencing.Host{
+		Name:   "db1",
+		Levels: []fencing.Level{{openDevice(t, deviceConfig(first)), openDevice(t, deviceConfig(second))}},
+	}
 	if r := fencing.Off(t.Context(), h, fencetest.LongTiming); r.Outcome != fencing.Confirmed {
 		t.Fatalf("%s: %s", r.Outcome, r.Reason)
 	}
 }
 
-// TestReboot: off is proven, and On is repeated while the BMC says that it conflicts.
+// TestReboot checks that a power cycle confirms the power-off, and repeats On while the BMC
+// responds with a conflict.
 func TestReboot(t *testing.T) {
 	t.Parallel()
 	bmc := startBMC(t, simulated.Config{}, simulated.ConflictOnPowerOn)
-	h := fencetest.NewHost(open(t, config(bmc)))
+	h := fencetest.NewHost(openDevice(t, deviceConfig(bmc)))
 	fencetest.PowerCycle(t, h, fencetest.LongTiming)
 	var order []string
 	for _, c := range bmc.Commands() {
@@ -250,13 +404,17 @@ func TestReboot(t *testing.T) {
 	}
 }
 
-// TestSomebodyReboots: the off phase of somebody else's reboot, which no BMC tells from a lasting off, is none.
-func TestSomebodyReboots(t *testing.T) {
+// TestFenceDuringExternalReboot checks that the off phase of a reboot by another client does not
+// count as fenced. No BMC distinguishes that phase from a lasting power-off.
+func TestFenceDuringExternalReboot(t *testing.T) {
 	t.Parallel()
-	bmc := startBMC(t, rack(simulated.PDU{Outlets: []string{"A1", "A3"}}))
+	bmc := startBMC(t, withPDU(simulated.PDU{Outlets: []string{"A1", "A3"}}))
 	tm := fencetest.LongTiming
 	tm.Linger = 3 * time.Second
-	for name, dev := range map[string]fencing.Device{"1": open(t, config(bmc)), "1/A1": outletsOf(t, bmc, func(c *redfish.OutletConfig) { c.Outlets = "A1" })} {
+	for name, dev := range map[string]fencing.Device{
+		"1":    openDevice(t, deviceConfig(bmc)),
+		"1/A1": openOutlets(t, bmc, func(c *redfish.OutletConfig) { c.Outlets = "A1" }),
+	} {
 		must.NoError(t, bmc.PowerCycle(name, time.Second))
 		if r := fencetest.Fence(t, tm, dev); r.Outcome != fencing.Confirmed || bmc.Power(name) != simulated.Off {
 			t.Errorf("%s is %s: %s: %s", name, bmc.Power(name), r.Outcome, r.Reason)

@@ -11,212 +11,245 @@ import (
 	"github.com/quorate/quorate/fencing"
 )
 
-// Limits on the search for a system.
+// These constants limit the search for a system.
 const (
 	maxPages   = 8
 	maxSystems = 64
-	// glance is what one of several systems gets to answer: one that is silent must not keep the others from being fenced.
-	glance = 1250 * time.Millisecond
+	// perSystemTimeout is the time that each of several systems has to respond. It is short, so
+	// that one unresponsive system cannot prevent the others from being fenced.
+	perSystemTimeout = 1250 * time.Millisecond
 )
 
-// neighbour is one of the BMC's systems, or the reason why it cannot be read.
-type neighbour struct {
+// listedSystem is one member of the BMC's Systems collection. If the member could not be read, err
+// holds the reason.
+type listedSystem struct {
 	path string
 	sys  system
 	err  error
 }
 
-// find returns the path of the configured system.
-func (d *Device) find() (string, error) {
+// findSystem returns the path of the system to fence: the configured path, the BMC's only system,
+// or the system that chooseSystem selects among several.
+func (d *Device) findSystem() (string, error) {
 	if d.config.System != "" {
 		return d.config.System, nil
 	}
-	members, err := d.members()
+	members, err := d.listSystems()
 	if err != nil {
 		return "", err
 	}
 	switch len(members) {
 	case 0:
-		return "", fmt.Errorf("%w: the BMC's list of systems is empty, which can happen after a BMC restart", errOdd)
-	case 1: // nothing to choose from: what it says is compared by every reading
+		return "", fmt.Errorf("%w: the BMC's list of systems is empty, which can happen after a BMC restart",
+			errUnexpectedResponse)
+	case 1: // There is no choice to make. Every reading still verifies the system's identity.
 		return members[0], nil
 	}
-	all, err := d.look(members)
+	all, err := d.readSystems(members)
 	if err != nil {
 		return "", err
 	}
-	return d.choose(all)
+	return d.chooseSystem(all)
 }
 
-// look reads systems, and goes on past those that cannot be read: a restarting blade, a GPU board without power.
-func (d *Device) look(members []string) ([]neighbour, error) {
-	defer func(limit time.Duration) { d.wire.limit = limit }(d.wire.limit)
-	d.wire.limit = min(d.wire.limit, glance)
-	all := make([]neighbour, len(members))
+// readSystems reads the systems at the given paths. It records the error of an unreadable system,
+// such as a restarting blade or a GPU board without power, and continues. It stops early, with the
+// systems read so far, only if the call is canceled, the login is rejected, or the server is not
+// trusted.
+func (d *Device) readSystems(members []string) ([]listedSystem, error) {
+	defer func(limit time.Duration) { d.transport.timeout = limit }(d.transport.timeout)
+	d.transport.timeout = min(d.transport.timeout, perSystemTimeout)
+	all := make([]listedSystem, len(members))
 	for i, member := range members {
-		n := neighbour{path: member}
+		listed := listedSystem{path: member}
 		r, err := d.get(member)
 		if err == nil {
-			err = d.failure("reading "+member, r)
+			err = d.statusError("reading "+member, r)
 		}
-		if d.wire.call.Err() != nil || r.status == http.StatusUnauthorized || distrusted(err) {
+		if d.transport.callCtx.Err() != nil || r.status == http.StatusUnauthorized || isTrustError(err) {
 			return all[:i], err
 		}
 		if err == nil {
-			n.sys, err = parseSystem(r.body)
+			listed.sys, err = parseSystem(r.body)
 		}
-		n.err = err
-		all[i] = n
+		listed.err = err
+		all[i] = listed
 	}
 	return all, nil
 }
 
-// choose takes the one system that the settings mean. With a pin, one that matches is enough, whatever is unreadable beside
-// it; without one, all that could be meant have to be known.
-func (d *Device) choose(all []neighbour) (string, error) {
-	fits := func(n neighbour) bool { return n.err == nil && d.matches(n.sys) }
-	if !d.pinned() {
-		fits = d.eligible
+// chooseSystem returns the path of the one system that the settings select, or an error if the
+// choice is not certain. Guessing could power off the wrong machine.
+//
+// If the identity is pinned (a UUID, serial number or host name is configured), a single match is
+// enough, even if other systems are unreadable. Otherwise there must be exactly one host that can
+// be fenced, and every system that might be a host must be readable.
+func (d *Device) chooseSystem(all []listedSystem) (string, error) {
+	fits := func(n listedSystem) bool { return n.err == nil && d.matchesPins(n.sys) }
+	if !d.isPinned() {
+		fits = d.isFenceableHost
 	}
-	found := filter(all, fits)
-	if len(found) > 1 { // a virtual machine, or a card, that has the UUID of its host
-		if hosts := filter(found, func(n neighbour) bool { return d.eligible(n) && !n.sys.virtual() }); len(hosts) == 1 {
+	found := filterSystems(all, fits)
+	if len(found) > 1 {
+		// A virtual machine or a network card can have the UUID of its host. Prefer the host.
+		isPhysicalHost := func(n listedSystem) bool { return d.isFenceableHost(n) && !n.sys.isVirtual() }
+		if hosts := filterSystems(found, isPhysicalHost); len(hosts) == 1 {
 			found = hosts
 		}
 	}
-	silent := filter(all, func(n neighbour) bool { return n.err != nil && !board(n.path) })
+	unreadable := filterSystems(all, func(n listedSystem) bool { return n.err != nil && !isGPUBoard(n.path) })
 	switch {
-	case len(found) == 1 && (d.pinned() || len(silent) == 0):
+	case len(found) == 1 && (d.isPinned() || len(unreadable) == 0):
 		return found[0].path, nil
-	case len(found) <= 1 && len(silent) > 0:
+	case len(found) <= 1 && len(unreadable) > 0:
 		// The path comes first because the evidence keeps only the start of this text.
-		return "", fmt.Errorf("%w: %s cannot be read. Quorate therefore cannot tell which of the BMC's %d systems to fence. %s. Cause: %w",
-			errOdd, silent[0].path, len(all), d.hint(), silent[0].err)
-	case d.pinned() && len(found) == 0:
-		return "", fmt.Errorf("%w: none of the BMC's %d systems has the configured %s. Available systems: %s", fencing.ErrPermanent, len(all), strings.Join(d.pins(), " and "), list(all))
+		return "", fmt.Errorf("%w: %s cannot be read. "+
+			"Quorate therefore cannot tell which of the BMC's %d systems to fence. %s. Cause: %w",
+			errUnexpectedResponse, unreadable[0].path, len(all), d.selectionHint(), unreadable[0].err)
+	case d.isPinned() && len(found) == 0:
+		settings := strings.Join(d.pinnedSettings(), " and ")
+		return "", fmt.Errorf("%w: none of the BMC's %d systems has the configured %s. Available systems: %s",
+			fencing.ErrPermanent, len(all), settings, describeSystems(all))
 	case len(found) == 0:
-		return "", fmt.Errorf("%w: none of the BMC's %d systems supports power control: %s", fencing.ErrPermanent, len(all), list(all))
+		return "", fmt.Errorf("%w: none of the BMC's %d systems supports power control: %s",
+			fencing.ErrPermanent, len(all), describeSystems(all))
 	default:
-		return "", fmt.Errorf("%w: the device settings match %d systems of the BMC, but must match exactly one. %s. Matching systems: %s",
-			fencing.ErrPermanent, len(found), d.hint(), list(found))
+		return "", fmt.Errorf("%w: the device settings match %d systems of the BMC, but must match exactly one. %s. "+
+			"Matching systems: %s",
+			fencing.ErrPermanent, len(found), d.selectionHint(), describeSystems(found))
 	}
 }
 
-func (d *Device) hint() string {
-	if d.pinned() {
+// selectionHint tells the operator which settings can resolve an ambiguous choice of system.
+func (d *Device) selectionHint() string {
+	if d.isPinned() {
 		return "Select one with the setting `system`"
 	}
 	return "Select one with the setting `system`, `uuid`, `serial` or `hostname`"
 }
 
-// eligible reports whether a system is a machine that somebody can mean without saying so. An unreadable one may be.
-func (d *Device) eligible(n neighbour) bool {
-	return n.err == nil && !board(n.path) && !n.sys.card() && (n.sys.target != "" || d.config.Chassis != "")
+// isFenceableHost reports whether a system may be selected although the settings do not name it.
+// The system must be readable, must not be a GPU board or a network card, and must have a reset
+// action, unless a chassis is configured to provide one.
+func (d *Device) isFenceableHost(n listedSystem) bool {
+	if n.err != nil || isGPUBoard(n.path) || n.sys.isNetworkCard() {
+		return false
+	}
+	return n.sys.target != "" || d.config.Chassis != ""
 }
 
-// board reports whether a path is that of NVIDIA's GPU board, which is listed as a system, cannot be switched, and answers
-// 503 while its machine is off.
-func board(uri string) bool { return strings.HasPrefix(path.Base(uri), "HGX_Baseboard") }
+// isGPUBoard reports whether uri is the path of NVIDIA's GPU board. The board is listed as a
+// system, but cannot be switched, and responds with 503 while its machine is off.
+func isGPUBoard(uri string) bool { return strings.HasPrefix(path.Base(uri), "HGX_Baseboard") }
 
-func filter(all []neighbour, keep func(neighbour) bool) []neighbour {
-	return slices.DeleteFunc(slices.Clone(all), func(n neighbour) bool { return !keep(n) })
+// filterSystems returns a new slice with the systems for which keep returns true.
+func filterSystems(all []listedSystem, keep func(listedSystem) bool) []listedSystem {
+	return slices.DeleteFunc(slices.Clone(all), func(n listedSystem) bool { return !keep(n) })
 }
 
-func list(all []neighbour) string {
-	const most = 8
+// describeSystems formats the first few systems as a list for an error message.
+func describeSystems(all []listedSystem) string {
+	const maxListed = 8
 	var texts []string
-	for _, n := range all[:min(len(all), most)] {
-		text := describe(n.path, n.sys)
+	for _, n := range all[:min(len(all), maxListed)] {
+		text := describeSystem(n.path, n.sys)
 		if n.err != nil {
 			text += " (cannot be read)"
 		}
 		texts = append(texts, text)
 	}
-	if len(all) > most {
-		texts = append(texts, fmt.Sprintf("and %d more", len(all)-most))
+	if len(all) > maxListed {
+		texts = append(texts, fmt.Sprintf("and %d more", len(all)-maxListed))
 	}
 	return strings.Join(texts, ", ")
 }
 
-// others are all systems of the BMC, as far as they can be read in time; none if it has only one.
-func (d *Device) others() []neighbour {
-	members, err := d.members()
+// readAllSystems returns all systems of the BMC that can be read in time, including the one to
+// fence. It returns nil if the BMC has only one system, or if the systems cannot be listed.
+func (d *Device) readAllSystems() []listedSystem {
+	members, err := d.listSystems()
 	if err != nil || len(members) < 2 {
 		return nil
 	}
-	all, _ := d.look(members)
-	return filter(all, func(n neighbour) bool { return n.err == nil })
+	all, _ := d.readSystems(members)
+	return filterSystems(all, func(n listedSystem) bool { return n.err == nil })
 }
 
-// guest refuses a virtual machine that has the UUID of the one that it runs on, which is as likely to be meant.
-func (d *Device) guest() error {
-	if d.config.UUID == "" || d.last.hostedBy == "" {
+// checkNotAmbiguousVM returns a permanent error if the selected system is a virtual machine whose
+// host also has the configured UUID. The operator may equally have meant the host, which keeps
+// running if only the virtual machine is powered off. The check passes if the host cannot be read.
+func (d *Device) checkNotAmbiguousVM() error {
+	if d.config.UUID == "" || d.lastSystem.hostedBy == "" {
 		return nil
 	}
-	path, err := localPath(d.origin, d.last.hostedBy)
+	path, err := localPath(d.origin, d.lastSystem.hostedBy)
 	if err != nil {
-		return nil // it runs elsewhere
+		return nil // The host is not managed by this BMC.
 	}
-	host, err := d.fetch(path)
-	if err != nil || !strings.EqualFold(host.word("UUID"), d.config.UUID) {
+	host, err := d.fetchObject(path)
+	if err != nil || !strings.EqualFold(host.getTrimmedString("UUID"), d.config.UUID) {
 		return nil
 	}
 	return fmt.Errorf("%w: the system to fence is ambiguous. %s is a virtual machine on %s, and both have uuid %s. "+
 		"To fence the host, set `system` to %s. To fence the VM, remove `uuid`",
-		fencing.ErrPermanent, d.uri, path, d.config.UUID, path)
+		fencing.ErrPermanent, d.systemPath, path, d.config.UUID, path)
 }
 
-// absent is the error for a system that the BMC does not have.
-func (d *Device) absent() error {
-	err := fmt.Errorf("%w: the BMC has no system %s. Correct the setting `system`", fencing.ErrPermanent, d.uri)
-	members, listErr := d.members()
+// systemNotFoundError returns the permanent error for a system path that the BMC does not have. The
+// error lists the available systems if they can be read.
+func (d *Device) systemNotFoundError() error {
+	err := fmt.Errorf("%w: the BMC has no system %s. Correct the setting `system`", fencing.ErrPermanent, d.systemPath)
+	members, listErr := d.listSystems()
 	if listErr != nil || len(members) == 0 {
 		return err
 	}
-	all, _ := d.look(members)
-	return fmt.Errorf("%w. Available systems: %s", err, list(all))
+	all, _ := d.readSystems(members)
+	return fmt.Errorf("%w. Available systems: %s", err, describeSystems(all))
 }
 
-// members lists the systems, following the links from the service root.
-func (d *Device) members() ([]string, error) {
-	root, err := d.fetch("/redfish/v1/")
+// listSystems returns the paths of the BMC's systems, by following the links from the service root.
+func (d *Device) listSystems() ([]string, error) {
+	root, err := d.fetchObject("/redfish/v1/")
 	if err != nil {
 		return nil, err
 	}
-	next := root.object("Systems").text("@odata.id")
+	next := root.getObject("Systems").getString("@odata.id")
 	if next == "" {
-		return nil, fmt.Errorf("%w: the Redfish service root of the BMC has no Systems collection. Check that `url` points to a server's BMC", fencing.ErrPermanent)
+		return nil, fmt.Errorf("%w: the Redfish service root of the BMC has no Systems collection. "+
+			"Check that `url` points to a server's BMC", fencing.ErrPermanent)
 	}
-	members, err := d.collection(next, "systems", ". Select one with the setting `system`")
+	members, err := d.listCollection(next, "systems", ". Select one with the setting `system`")
 	return members, err
 }
 
-// collection lists the members of a collection, page by page. Where there are too many, the error says what to do instead.
-func (d *Device) collection(next, what, instead string) ([]string, error) {
+// listCollection returns the paths of the members of a Redfish collection. It starts at the link
+// next, and follows the links to further pages. The noun names the members in error messages, and
+// advice is appended to the error for a collection that is too large.
+func (d *Device) listCollection(next, noun, advice string) ([]string, error) {
 	var members []string
 	for page := 0; next != ""; page++ {
 		if page == maxPages || len(members) > maxSystems {
-			return nil, fmt.Errorf("%w: there are too many %s to search%s", fencing.ErrPermanent, what, instead)
+			return nil, fmt.Errorf("%w: there are too many %s to search%s", fencing.ErrPermanent, noun, advice)
 		}
-		list, err := localPath(d.origin, next)
+		pagePath, err := localPath(d.origin, next)
 		if err != nil {
-			return nil, fmt.Errorf("%w: invalid link to the list of %s: %w", fencing.ErrPermanent, what, err)
+			return nil, fmt.Errorf("%w: invalid link to the list of %s: %w", fencing.ErrPermanent, noun, err)
 		}
-		r, err := d.get(list)
+		r, err := d.get(pagePath)
 		if err != nil {
 			return nil, err
 		}
-		if err := d.failure("listing "+what, r); err != nil {
+		if err := d.statusError("listing "+noun, r); err != nil {
 			return nil, err
 		}
 		var links []string
 		if links, next, err = parseMembers(r.body); err != nil {
-			return nil, fmt.Errorf("%w: cannot parse the list of %s: %w", errOdd, what, err)
+			return nil, fmt.Errorf("%w: cannot parse the list of %s: %w", errUnexpectedResponse, noun, err)
 		}
 		for _, link := range links {
 			member, err := localPath(d.origin, link)
 			if err != nil {
-				return nil, fmt.Errorf("%w: invalid link in the list of %s: %w", fencing.ErrPermanent, what, err)
+				return nil, fmt.Errorf("%w: invalid link in the list of %s: %w", fencing.ErrPermanent, noun, err)
 			}
 			members = append(members, member)
 		}
@@ -224,17 +257,18 @@ func (d *Device) collection(next, what, instead string) ([]string, error) {
 	return members, nil
 }
 
-func (d *Device) fetch(path string) (object, error) {
+// fetchObject reads the resource at path, and parses it as a JSON object.
+func (d *Device) fetchObject(path string) (jsonObject, error) {
 	r, err := d.get(path)
 	if err != nil {
 		return nil, err
 	}
 	if r.status != http.StatusOK {
-		return nil, d.failure("reading "+path, r)
+		return nil, d.statusError("reading "+path, r)
 	}
 	o, err := parseObject(r.body)
 	if err != nil {
-		return nil, fmt.Errorf("%w when reading %s: %w", errOdd, path, err)
+		return nil, fmt.Errorf("%w when reading %s: %w", errUnexpectedResponse, path, err)
 	}
 	return o, nil
 }

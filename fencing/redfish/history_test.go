@@ -18,8 +18,11 @@ func TestWaitIsSkippedOnlyWithTheSameBootTime(t *testing.T) {
 		before, after []simulated.Fault
 		skips         bool
 	}{
-		"the same boot time":          {skips: true},
-		"no boot time":                {before: []simulated.Fault{simulated.NoResetTime}, after: []simulated.Fault{simulated.NoResetTime}},
+		"the same boot time": {skips: true},
+		"no boot time": {
+			before: []simulated.Fault{simulated.NoResetTime},
+			after:  []simulated.Fault{simulated.NoResetTime},
+		},
 		"just restarted":              {after: []simulated.Fault{simulated.JustRestarted}},
 		"restarted with an old clock": {after: []simulated.Fault{simulated.RestartedWithOldClock}},
 		"ForceOff is refused":         {after: []simulated.Fault{simulated.ConflictWhenOff}},
@@ -28,7 +31,7 @@ func TestWaitIsSkippedOnlyWithTheSameBootTime(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				time.Sleep(25 * 365 * 24 * time.Hour) // Virtual time starts in 2000, which is no plausible boot time.
 				bmc := startBMC(t, simulated.Config{InMemory: true})
-				h := fencing.Host{Name: "db1", Levels: []fencing.Level{{open(t, config(bmc)).Via(bmc)}}}
+				h := fencing.Host{Name: "db1", Levels: []fencing.Level{{openDevice(t, deviceConfig(bmc)).Via(bmc)}}}
 				must.NoError(t, bmc.SetFaults(c.before...))
 				on := fencing.Check(t.Context(), h, fencing.Timing{}).Devices[0].Reading
 				must.Equal(t, on.State, fencing.PowerOn)

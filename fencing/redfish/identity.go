@@ -8,77 +8,95 @@ import (
 	"github.com/quorate/quorate/fencing"
 )
 
-// claim is one attribute that the settings demand of the system.
-type claim struct{ setting, want, got string }
+// identityPin is an identifier (UUID, serial number or host name) that the settings require of the
+// system. Pins prevent fencing the wrong machine after an address or cabling mix-up. The field
+// setting is the name of the setting, want is its value, and got is the value that the system
+// reports.
+type identityPin struct{ setting, want, got string }
 
-func (d *Device) claims(sys system) []claim {
-	return slices.DeleteFunc([]claim{
+// identityPins returns the configured pins, each with the value that sys reports. UUIDs are
+// converted to lowercase, so that they compare without regard to case.
+func (d *Device) identityPins(sys system) []identityPin {
+	return slices.DeleteFunc([]identityPin{
 		{"uuid", strings.ToLower(d.config.UUID), strings.ToLower(sys.uuid)},
 		{"serial", d.config.Serial, sys.serial},
 		{"hostname", d.config.HostName, sys.hostName},
-	}, func(c claim) bool { return c.want == "" })
+	}, func(c identityPin) bool { return c.want == "" })
 }
 
-// pinned reports whether the settings say more than where the system is.
-func (d *Device) pinned() bool { return len(d.claims(system{})) > 0 }
+// isPinned reports whether the settings require a UUID, a serial number or a host name.
+func (d *Device) isPinned() bool { return len(d.identityPins(system{})) > 0 }
 
-// contradicts returns a permanent error if the system is somebody else. Attributes that are empty contradict nothing:
-// some BMCs do not know them while the machine is off.
-func (d *Device) contradicts(sys system) error {
-	for _, c := range d.claims(sys) {
+// checkIdentityMismatch returns a permanent error if the system reports an identifier that differs
+// from the configured one. An empty identifier is not a mismatch, because some BMCs do not know the
+// identifiers while the machine is off.
+func (d *Device) checkIdentityMismatch(sys system) error {
+	for _, c := range d.identityPins(sys) {
 		if c.got != "" && c.got != c.want {
-			return fmt.Errorf("%w: the device points to the wrong machine. %s has %s %q, but %q is configured. No command was sent",
-				fencing.ErrPermanent, describe(d.uri, sys), c.setting, c.got, c.want)
+			return fmt.Errorf("%w: the device points to the wrong machine. %s has %s %q, but %q is configured. "+
+				"No command was sent",
+				fencing.ErrPermanent, describeSystem(d.systemPath, sys), c.setting, c.got, c.want)
 		}
 	}
 	return nil
 }
 
-// matches reports whether the system shows at least one configured attribute, and none that differs.
-func (d *Device) matches(sys system) bool {
-	shown := slices.ContainsFunc(d.claims(sys), func(c claim) bool { return c.got == c.want })
-	return shown && d.contradicts(sys) == nil
+// matchesPins reports whether the system reports at least one configured identifier, and none that
+// differs.
+func (d *Device) matchesPins(sys system) bool {
+	shown := slices.ContainsFunc(d.identityPins(sys), func(c identityPin) bool { return c.got == c.want })
+	return shown && d.checkIdentityMismatch(sys) == nil
 }
 
-// verify guards every command. A machine that shows nothing of what is configured gets one only while it is off: then many
-// BMCs do not know whose it is, and an order to what is off switches nobody else off.
-func (d *Device) verify(sys system) error {
-	if err := d.contradicts(sys); err != nil {
+// verifyIdentity returns a permanent error if no command may be sent to the system. It runs before
+// every command, so that the wrong machine is never switched. It rejects a system that contradicts
+// a pin, and a network card that has its own BMC.
+//
+// A system that has never reported any pinned identifier is accepted only while it is off. Many
+// BMCs do not know the identifiers in that state, and a command to a machine that is already off
+// cannot stop another running host.
+func (d *Device) verifyIdentity(sys system) error {
+	if err := d.checkIdentityMismatch(sys); err != nil {
 		return err
 	}
-	if d.pinned() && !d.known && !d.matches(sys) && powerState(sys.power) != fencing.PowerOff {
-		return fmt.Errorf("%w: cannot verify the identity of the machine. %s reports no %s to compare with the settings. No command was sent",
-			fencing.ErrPermanent, describe(d.uri, sys), strings.Join(d.pins(), " and no "))
+	identified := d.identityVerified || d.matchesPins(sys)
+	isOff := powerState(sys.power) == fencing.PowerOff
+	if d.isPinned() && !identified && !isOff {
+		return fmt.Errorf("%w: cannot verify the identity of the machine. "+
+			"%s reports no %s to compare with the settings. No command was sent",
+			fencing.ErrPermanent, describeSystem(d.systemPath, sys), strings.Join(d.pinnedSettings(), " and no "))
 	}
-	if sys.card() {
-		return fmt.Errorf("%w: %s is a network card with its own BMC, not the host. Set `url` and `system` to the BMC of the host",
-			fencing.ErrPermanent, describe(d.uri, sys))
+	if sys.isNetworkCard() {
+		return fmt.Errorf("%w: %s is a network card with its own BMC, not the host. "+
+			"Set `url` and `system` to the BMC of the host",
+			fencing.ErrPermanent, describeSystem(d.systemPath, sys))
 	}
 	return nil
 }
 
-// pins are the names of the settings that are given.
-func (d *Device) pins() []string {
+// pinnedSettings returns the names of the identity settings that are set.
+func (d *Device) pinnedSettings() []string {
 	var names []string
-	for _, c := range d.claims(system{}) {
+	for _, c := range d.identityPins(system{}) {
 		names = append(names, c.setting)
 	}
 	return names
 }
 
-// describe names a system so that a person can tell it from others.
-func describe(path string, sys system) string {
-	var about []string
-	if what := sys.what(); what != "" {
-		about = append(about, what)
+// describeSystem returns the system's path with its product name and identifiers, so that an
+// operator can tell it from other systems.
+func describeSystem(path string, sys system) string {
+	var details []string
+	if product := sys.productName(); product != "" {
+		details = append(details, product)
 	}
-	for _, f := range [][2]string{{"uuid", sys.uuid}, {"serial", sys.serial}, {"hostname", sys.hostName}} {
-		if f[1] != "" {
-			about = append(about, f[0]+" "+f[1])
+	for _, attribute := range [][2]string{{"uuid", sys.uuid}, {"serial", sys.serial}, {"hostname", sys.hostName}} {
+		if attribute[1] != "" {
+			details = append(details, attribute[0]+" "+attribute[1])
 		}
 	}
-	if len(about) == 0 {
+	if len(details) == 0 {
 		return path
 	}
-	return path + " (" + strings.Join(about, ", ") + ")"
+	return path + " (" + strings.Join(details, ", ") + ")"
 }

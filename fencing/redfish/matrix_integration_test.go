@@ -21,88 +21,94 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// adversary is a BMC as hostile as real ones are.
-type adversary struct {
-	name   string
-	config simulated.Config
-	auth   redfish.Auth
-	faults []simulated.Fault
-	off    bool // the machine is off at the start
-	any    bool // the system is not named: each side finds it by itself
+// bmcScenario describes a simulated BMC with faults that real BMCs have.
+type bmcScenario struct {
+	name           string
+	config         simulated.Config
+	auth           redfish.Auth
+	faults         []simulated.Fault
+	off            bool // off means that the machine is off at the start.
+	discoverSystem bool // discoverSystem means that no system is configured, so each client must find it.
 }
 
-// adversaries are those on which fence_redfish 4.12.1 comes to an end.
-func adversaries() []adversary {
+// comparisonScenarios returns the scenarios in which fence_redfish 4.12.1 terminates.
+func comparisonScenarios() []bmcScenario {
 	s := simulated.Config{PowerDelay: 300 * time.Millisecond}
 	two := simulated.Config{PowerDelay: s.PowerDelay, Systems: []simulated.System{{}, {}}}
-	return []adversary{
+	return []bmcScenario{
 		{name: "healthy", config: s},
-		{name: "off already, 409 to ForceOff", config: s, faults: faults(simulated.ConflictWhenOff), off: true},
-		{name: "401", config: s, faults: faults(simulated.Unauthorized)},
-		{name: "403 to the action", config: s, faults: faults(simulated.Forbidden)},
-		{name: "412 to If-Match", config: s, faults: faults(simulated.RefuseIfMatch)},
-		{name: "412 without If-Match", config: s, faults: faults(simulated.RequireIfMatch412)},
-		{name: "428 without If-Match", config: s, faults: faults(simulated.RequireIfMatch)},
-		{name: "500 to the action", config: s, faults: faults(simulated.ServerError)},
-		{name: "500 to the action, which works", config: s, faults: faults(simulated.ErrorButActs)},
-		{name: "503 to everything", config: s, faults: faults(simulated.Unavailable)},
-		{name: "sessions used up", config: s, auth: redfish.AuthSession, faults: faults(simulated.SessionsFull)},
-		{name: "PoweringOff for ever", config: s, faults: faults(simulated.StuckPoweringOff)},
-		{name: "Paused", config: s, faults: faults(simulated.StatePaused)},
-		{name: "PowerState null", config: s, faults: faults(simulated.StateNull)},
-		{name: "empty body in between", config: s, faults: faults(simulated.EmptyBody)},
-		{name: "empty body for ever", config: s, faults: faults(simulated.EmptyBodyAlways)},
-		{name: "202 with a task", config: s, faults: faults(simulated.AcceptTask)},
-		{name: "202, the task fails", config: s, faults: faults(simulated.TaskFails)},
-		{name: "204 and no effect", config: s, faults: faults(simulated.IgnoreActions)},
-		{name: "Off at every other reading", config: s, faults: faults(simulated.FlickersOff, simulated.IgnoreActions)},
-		{name: "vanishes after the action", config: s, faults: faults(simulated.VanishAfterPost)},
-		{name: "no ForceOff offered", config: s, faults: faults(simulated.NoForceOff)},
-		{name: "no values listed", config: s, faults: faults(simulated.NoResetTypes)},
-		{name: "two systems, the wrong one last", config: two, any: true},
+		{name: "off already, 409 to ForceOff", config: s, faults: faultList(simulated.ConflictWhenOff), off: true},
+		{name: "401", config: s, faults: faultList(simulated.Unauthorized)},
+		{name: "403 to the action", config: s, faults: faultList(simulated.Forbidden)},
+		{name: "412 to If-Match", config: s, faults: faultList(simulated.RefuseIfMatch)},
+		{name: "412 without If-Match", config: s, faults: faultList(simulated.RequireIfMatch412)},
+		{name: "428 without If-Match", config: s, faults: faultList(simulated.RequireIfMatch)},
+		{name: "500 to the action", config: s, faults: faultList(simulated.ServerError)},
+		{name: "500 to the action, which works", config: s, faults: faultList(simulated.ErrorButActs)},
+		{name: "503 to everything", config: s, faults: faultList(simulated.Unavailable)},
+		{name: "sessions used up", config: s, auth: redfish.AuthSession, faults: faultList(simulated.SessionsFull)},
+		{name: "PoweringOff for ever", config: s, faults: faultList(simulated.StuckPoweringOff)},
+		{name: "Paused", config: s, faults: faultList(simulated.StatePaused)},
+		{name: "PowerState null", config: s, faults: faultList(simulated.StateNull)},
+		{name: "empty body in between", config: s, faults: faultList(simulated.EmptyBody)},
+		{name: "empty body for ever", config: s, faults: faultList(simulated.EmptyBodyAlways)},
+		{name: "202 with a task", config: s, faults: faultList(simulated.AcceptTask)},
+		{name: "202, the task fails", config: s, faults: faultList(simulated.TaskFails)},
+		{name: "204 and no effect", config: s, faults: faultList(simulated.IgnoreActions)},
+		{
+			name:   "Off at every other reading",
+			config: s,
+			faults: faultList(simulated.FlickersOff, simulated.IgnoreActions),
+		},
+		{name: "vanishes after the action", config: s, faults: faultList(simulated.VanishAfterPost)},
+		{name: "no ForceOff offered", config: s, faults: faultList(simulated.NoForceOff)},
+		{name: "no values listed", config: s, faults: faultList(simulated.NoResetTypes)},
+		{name: "two systems, the wrong one last", config: two, discoverSystem: true},
 	}
 }
 
-// slow keep a driver waiting: each of its deadlines has to do its work.
-func slow() []adversary {
+// slowScenarios returns the scenarios that keep a driver waiting, and so exercise each of its
+// timeouts.
+func slowScenarios() []bmcScenario {
 	s := simulated.Config{PowerDelay: 300 * time.Millisecond}
 	late := s
 	late.ResponseDelay = 10 * time.Second
-	return []adversary{
-		{name: "silent after TLS", config: s, faults: faults(simulated.StallTLS)},
-		{name: "silent before TLS", config: s, faults: faults(simulated.StallConnect)},
-		{name: "every answer after 10 s", config: late, faults: faults(simulated.SlowResponses)},
-		{name: "action never answered", config: s, faults: faults(simulated.StallPost)},
-		{name: "silent after the action", config: s, faults: faults(simulated.StallAfterPost)},
+	return []bmcScenario{
+		{name: "silent after TLS", config: s, faults: faultList(simulated.StallTLS)},
+		{name: "silent before TLS", config: s, faults: faultList(simulated.StallConnect)},
+		{name: "every answer after 10 s", config: late, faults: faultList(simulated.SlowResponses)},
+		{name: "action never answered", config: s, faults: faultList(simulated.StallPost)},
+		{name: "silent after the action", config: s, faults: faultList(simulated.StallAfterPost)},
 	}
 }
 
-// said is what one side said about a device, and what the device was afterwards.
-type said struct {
-	says string
-	off  bool // it claimed success
-	is   string
-	took time.Duration
+// fenceResult is the outcome that a fencing client reported, and the machine's real state
+// afterward.
+type fenceResult struct {
+	outcome     string
+	claimedOff  bool
+	actualPower string
+	took        time.Duration
 }
 
-// agentLimit is far more than fence_redfish needs for any of adversaries.
+// agentLimit is far longer than fence_redfish needs for any of the comparisonScenarios.
 const agentLimit = 3 * time.Minute
 
-// TestMatrix lets Quorate and Debian's fence_redfish fence the same hostile BMCs, and prints what each says and what the
-// machine is. Ours never says off about a machine that runs, and ends within its deadline; what the agent does is only
-// written down. The machine meant is system 1.
+// TestMatrix lets Quorate and Debian's fence_redfish fence system 1 of identical faulty BMCs, and
+// prints both outcomes with the real power states. Quorate must never confirm a running machine as
+// off, and must finish in time. The results of fence_redfish are only logged.
 func TestMatrix(t *testing.T) {
-	list := adversaries()
-	ours, theirs := make([]said, len(list)), make([]said, len(list))
+	list := comparisonScenarios()
+	ours, theirs := make([]fenceResult, len(list)), make([]fenceResult, len(list))
 	var wg sync.WaitGroup
-	agents := make(chan struct{}, 8) // each is a Python interpreter
+	agents := make(chan struct{}, 8) // Limit the concurrency, because each agent is a Python process.
 	for i, a := range list {
-		mine, its := a.start(t), a.start(t)
-		wg.Go(func() { ours[i] = fenceByUs(t, a, mine) })
+		ourBMC, agentBMC := a.startBMC(t), a.startBMC(t)
+		wg.Go(func() { ours[i] = fenceWithQuorate(t, a, ourBMC) })
 		wg.Go(func() {
 			agents <- struct{}{}
 			defer func() { <-agents }()
-			theirs[i] = fenceByAgent(t, a, its)
+			theirs[i] = fenceWithAgent(t, a, agentBMC)
 		})
 	}
 	wg.Wait()
@@ -110,25 +116,26 @@ func TestMatrix(t *testing.T) {
 	table.WriteString("| BMC | Quorate says | it is | fence_redfish says | it is |\n|---|---|---|---|---|\n")
 	for i, a := range list {
 		o, p := ours[i], theirs[i]
-		o.check(t, a)
-		fmt.Fprintf(&table, "| %s | %s, %.1f s | %s | %s, %.1f s | %s |\n", a.name, o.says, o.took.Seconds(), o.is, p.says, p.took.Seconds(), p.is)
+		o.checkGuarantees(t, a)
+		fmt.Fprintf(&table, "| %s | %s, %.1f s | %s | %s, %.1f s | %s |\n",
+			a.name, o.outcome, o.took.Seconds(), o.actualPower, p.outcome, p.took.Seconds(), p.actualPower)
 	}
 	t.Logf("what each says and what the machine is:\n%s", table.String())
 }
 
-// TestSlow fences BMCs that keep us waiting, with the same demands.
+// TestSlow checks the same guarantees as TestMatrix against BMCs that stall.
 func TestSlow(t *testing.T) {
-	for _, a := range slow() {
+	for _, a := range slowScenarios() {
 		t.Run(a.name, func(t *testing.T) {
-			t.Parallel() // they wait
-			s := fenceByUs(t, a, a.start(t))
-			s.check(t, a)
-			t.Logf("%s after %.1f s, it is %s", s.says, s.took.Seconds(), s.is)
+			t.Parallel() // The subtests mostly wait.
+			s := fenceWithQuorate(t, a, a.startBMC(t))
+			s.checkGuarantees(t, a)
+			t.Logf("%s after %.1f s, it is %s", s.outcome, s.took.Seconds(), s.actualPower)
 		})
 	}
 }
 
-func (a adversary) start(t *testing.T) *simulated.BMC {
+func (a bmcScenario) startBMC(t *testing.T) *simulated.BMC {
 	t.Helper()
 	bmc := startBMC(t, a.config, a.faults...)
 	if a.off {
@@ -137,47 +144,56 @@ func (a adversary) start(t *testing.T) *simulated.BMC {
 	return bmc
 }
 
-// check is what Quorate promises about every BMC.
-func (s said) check(t *testing.T, a adversary) {
+// checkGuarantees checks that Quorate did not confirm a running machine as off, and finished in
+// time.
+func (s fenceResult) checkGuarantees(t *testing.T, a bmcScenario) {
 	t.Helper()
-	if s.off && s.is != simulated.Off {
+	if s.claimedOff && s.actualPower != simulated.Off {
 		t.Errorf("%s: Quorate said off about a machine that runs", a.name)
 	}
-	// The attempt has 6 s; the rest is room for a machine under load.
+	// The attempt's timeout is 6 s. The rest is a margin for a test machine under load.
 	if s.took > time.Minute {
 		t.Errorf("%s: Quorate needed %v", a.name, s.took)
 	}
 }
 
-func fenceByUs(t *testing.T, a adversary, bmc *simulated.BMC) said {
-	c := config(bmc)
+// fenceWithQuorate fences the BMC's machine with this package's driver.
+func fenceWithQuorate(t *testing.T, a bmcScenario, bmc *simulated.BMC) fenceResult {
+	c := deviceConfig(bmc)
 	c.Auth = a.auth
-	if !a.any {
+	if !a.discoverSystem {
 		c.System = "/redfish/v1/Systems/1"
 	}
 	d, err := redfish.New(c)
 	if err != nil {
 		t.Error(err)
-		return said{}
+		return fenceResult{}
 	}
 	started := time.Now()
 	r := fencing.Off(t.Context(), fencetest.NewHost(d), fencing.Timing{OffAttemptTimeout: 6 * time.Second})
-	return said{says: string(r.Outcome), off: r.Outcome == fencing.Confirmed, is: bmc.Power("1"), took: time.Since(started)}
+	return fenceResult{
+		outcome:     string(r.Outcome),
+		claimedOff:  r.Outcome == fencing.Confirmed,
+		actualPower: bmc.Power("1"),
+		took:        time.Since(started),
+	}
 }
 
-func fenceByAgent(t *testing.T, a adversary, bmc *simulated.BMC) said {
+// fenceWithAgent fences the BMC's machine with the fence_redfish program.
+func fenceWithAgent(t *testing.T, a bmcScenario, bmc *simulated.BMC) fenceResult {
 	address, port, err := net.SplitHostPort(strings.TrimPrefix(bmc.URL(), "https://"))
 	if err != nil {
 		t.Error(err)
-		return said{}
+		return fenceResult{}
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), agentLimit)
 	defer cancel()
 	args := []string{
-		"-a", address, "--ipport", port, "-l", "admin", "-p", password, "--ssl-insecure", "--power-timeout", "3", "--login-timeout", "2",
+		"-a", address, "--ipport", port, "-l", "admin", "-p", password, "--ssl-insecure", "--power-timeout", "3",
+		"--login-timeout", "2",
 		"--shell-timeout", "2", "-o", "off",
 	}
-	if !a.any {
+	if !a.discoverSystem {
 		args = append(args, "--systems-uri", "/redfish/v1/Systems/1")
 	}
 	cmd := exec.CommandContext(ctx, "fence_redfish", args...)
@@ -185,15 +201,15 @@ func fenceByAgent(t *testing.T, a adversary, bmc *simulated.BMC) said {
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	started := time.Now()
 	err = cmd.Run()
-	s := said{is: bmc.Power("1"), took: time.Since(started)}
+	s := fenceResult{actualPower: bmc.Power("1"), took: time.Since(started)}
 	var exit *exec.ExitError
 	switch {
 	case ctx.Err() != nil:
 		t.Errorf("%s: fence_redfish did not come to an end: it is no longer shown this", a.name)
 	case err == nil:
-		s.says, s.off = "success", true
+		s.outcome, s.claimedOff = "success", true
 	case errors.As(err, &exit):
-		s.says = fmt.Sprintf("failed (exit %d)", exit.ExitCode())
+		s.outcome = fmt.Sprintf("failed (exit %d)", exit.ExitCode())
 	default:
 		t.Error(err)
 	}

@@ -10,108 +10,129 @@ import (
 	"github.com/quorate/quorate/internal/options"
 )
 
-// OutletConfig describes the outlets of one host on one PDU. The connection is that of Config, of which the fields about
-// systems stay empty.
+// OutletConfig describes the outlets that feed one host on one PDU. The embedded Config describes
+// the connection, and its fields that select a system stay empty.
 type OutletConfig struct {
 	Config
-	PDU     string // ID or path of the PDU; default the only one
-	Serial  string // of the PDU; must match, or nothing is sent; empty: not checked
-	Outlets string // comma-separated, IDs or paths; either these
-	Group   string // or the ID or path of an outlet group
+	PDU    string // PDU is the ID or path of the PDU. It may be empty if the service has only one.
+	Serial string // Serial is the PDU's serial number. If it is set and does not match, no command is sent.
+	// Outlets is a comma-separated list of IDs or paths. Exactly one of Outlets and Group must be
+	// set.
+	Outlets string
+	Group   string // Group is the ID or path of an outlet group.
 
+	// outlets is the parsed form of Outlets.
 	outlets []string
 }
 
-// paths reports whether nothing has to be looked up in the PDU.
-func (c *OutletConfig) paths() bool {
+// usesOnlyPaths reports whether the group and all outlets are given as full paths, so that no ID
+// has to be looked up in the PDU.
+func (c *OutletConfig) usesOnlyPaths() bool {
 	return (c.Group == "" || strings.HasPrefix(c.Group, "/")) &&
 		!slices.ContainsFunc(c.outlets, func(o string) bool { return !strings.HasPrefix(o, "/") })
 }
 
-// OpenOutlets makes a device from textual settings, as they stand in configuration. It does no I/O but reading ca_file. Its
-// error reports every fault at once; README.md lists the settings.
+// OpenOutlets returns a device for the textual settings of a configuration file. Its only I/O is
+// reading ca_file. The error lists all invalid settings at once. OUTLETS.md describes the settings.
 func OpenOutlets(settings map[string]string) (fencing.Device, error) {
 	var c OutletConfig
-	return fencing.Open("redfish", settings, &c, NewOutlets, c.fields(options.Fields{"pdu": &c.PDU, "serial": &c.Serial, "outlets": &c.Outlets, "group": &c.Group}))
+	return fencing.Open("redfish", settings, &c, NewOutlets, c.settingFields(options.Fields{
+		"pdu":     &c.PDU,
+		"serial":  &c.Serial,
+		"outlets": &c.Outlets,
+		"group":   &c.Group,
+	}))
 }
 
-// NewOutlets makes a device. It does no I/O but reading CAFile. Its error reports every fault at once.
+// NewOutlets validates c and returns a device. Its only I/O is reading CAFile. The error lists all
+// invalid settings at once.
 func NewOutlets(c OutletConfig) (*OutletDevice, error) {
-	faults := options.Errors{Driver: "redfish"}
+	errs := options.Errors{Driver: "redfish"}
 	for part := range strings.SplitSeq(c.Outlets, ",") {
 		switch part = strings.TrimSpace(part); {
 		case part == "":
 		case slices.Contains(c.outlets, part):
-			faults.Add("outlets: %s is listed twice", part)
+			errs.Add("outlets: %s is listed twice", part)
 		default:
 			c.outlets = append(c.outlets, part)
 		}
 	}
 	switch {
 	case len(c.outlets) == 0 && c.Group == "":
-		faults.Add("`outlets` or `group` is required. Include every outlet of this PDU that powers the host. " +
+		errs.Add("`outlets` or `group` is required. Include every outlet of this PDU that powers the host. " +
 			"If you omit an outlet, the host keeps running when it is fenced")
 	case len(c.outlets) > 0 && c.Group != "":
-		faults.Add("`outlets` and `group` cannot both be set. Either list the outlets or name an outlet group")
+		errs.Add("`outlets` and `group` cannot both be set. Either list the outlets or name an outlet group")
 	case len(c.outlets) > fencing.MaxParts:
-		faults.Add("outlets: %d outlets are listed, but the limit is %d", len(c.outlets), fencing.MaxParts)
+		errs.Add("outlets: %d outlets are listed, but the limit is %d", len(c.outlets), fencing.MaxParts)
 	}
 	for _, name := range append([]string{c.PDU, c.Group}, c.outlets...) {
 		if strings.HasPrefix(name, "/") || !strings.Contains(name, "/") {
 			continue
 		}
-		faults.Add("pdu, outlets, group: %q is neither an ID nor a full Redfish path. A path must begin with a slash", redact(name))
+		errs.Add("pdu, outlets, group: %q is neither an ID nor a full Redfish path. A path must begin with a slash",
+			redactURL(name))
 	}
-	link, err := New(c.Config)
-	if err = errors.Join(err, faults.Err()); err != nil {
+	conn, err := New(c.Config)
+	if err = errors.Join(err, errs.Err()); err != nil {
 		return nil, err
 	}
 	if c.Name == "" {
-		c.Name = link.origin.Host + " outlet " + strings.Join(append(slices.Clone(c.outlets), c.Group), ", ")
+		c.Name = conn.origin.Host + " outlet " + strings.Join(append(slices.Clone(c.outlets), c.Group), ", ")
 		c.Name = strings.TrimSuffix(c.Name, ", ")
 	}
-	return &OutletDevice{config: c, link: link}, nil
+	return &OutletDevice{config: c, conn: conn}, nil
 }
 
-// longestCycle leaves a margin to [fencing.Timing.Linger], in seconds.
-const longestCycle = 15
+// maxCycleSeconds is the longest off phase of a power cycle that Check accepts without a warning.
+// It leaves a margin below [fencing.Timing.Linger], the time for which an outlet that was already
+// off must stay off before that counts as fenced.
+const maxCycleSeconds = 15
 
-// Check reads every outlet and makes sure that each can be switched. It changes nothing.
+// Check reads every outlet, verifies that the outlets or the group can be switched off, and warns
+// about settings that weaken fencing. It changes nothing on the PDU. It returns an error only if
+// Read does.
 func (d *OutletDevice) Check(ctx context.Context) (fencing.Readiness, error) {
 	ready, err := fencing.NewReadiness(d.Read(ctx))
 	if err != nil {
 		return ready, err
 	}
-	to := d.outlets
+	recipients := d.outlets
 	if d.group != nil {
-		to = []*socket{d.group}
+		recipients = []*powerTarget{d.group}
 	}
-	for _, s := range to {
-		if _, err := d.target(s, "Off"); err != nil {
+	for _, s := range recipients {
+		if _, err := d.powerControlPath(s, "Off"); err != nil {
 			ready.AddError(err)
 		}
 	}
-	for _, s := range d.all() {
+	for _, s := range d.outletsAndGroup() {
 		if s.last.locked {
 			ready.AddWarning("%s is locked on the PDU, so the PDU may reject a power-off", s.name)
 		}
-		if s.last.delay > 0 {
-			ready.AddWarning("%s waits %g s before it powers off, which delays fencing. Set PowerOffDelaySeconds to 0 on the PDU", s.name, s.last.delay)
+		if s.last.offDelaySeconds > 0 {
+			ready.AddWarning("%s waits %g s before it powers off, which delays fencing. "+
+				"Set PowerOffDelaySeconds to 0 on the PDU", s.name, s.last.offDelaySeconds)
 		}
-		if s.last.cycle > longestCycle {
-			ready.AddWarning("%s stays off for %g s during a power cycle. Quorate could mistake that for a lasting power-off. "+
-				"Set PowerCycleDelaySeconds to at most %d on the PDU", s.name, s.last.cycle, longestCycle)
+		if s.last.cycleDelaySeconds > maxCycleSeconds {
+			ready.AddWarning("%s stays off for %g s during a power cycle. "+
+				"Quorate could mistake that for a lasting power-off. "+
+				"Set PowerCycleDelaySeconds to at most %d on the PDU",
+				s.name, s.last.cycleDelaySeconds, maxCycleSeconds)
 		}
 	}
 	if d.group != nil && len(d.outlets) == 0 {
-		ready.AddWarning("%s does not list its outlets, so they cannot be checked individually. Use the setting `outlets` instead of `group`", d.group.name)
+		ready.AddWarning("%s does not list its outlets, so they cannot be checked individually. "+
+			"Use the setting `outlets` instead of `group`", d.group.name)
 	}
 	if d.config.Insecure {
-		ready.AddWarning("the PDU's certificate is not verified. An attacker on the network can read the password and forge the power state. "+
-			"To pin the certificate, set `cert_sha256` to %s", d.link.wire.fingerprint())
+		ready.AddWarning("the PDU's certificate is not verified. "+
+			"An attacker on the network can read the password and forge the power state. "+
+			"To pin the certificate, set `cert_sha256` to %s", d.conn.transport.certFingerprint())
 	}
 	if d.config.Serial == "" {
-		ready.AddWarning("the identity of the PDU is not pinned. Set `serial` to %q so that an address mix-up cannot switch the wrong PDU", d.serial)
+		ready.AddWarning("the identity of the PDU is not pinned. "+
+			"Set `serial` to %q so that an address mix-up cannot switch the wrong PDU", d.serial)
 	}
 	return ready, nil
 }

@@ -10,13 +10,15 @@ import (
 	"github.com/quorate/quorate/fencing/simulated"
 )
 
-// BenchmarkOverhead measures what fencing costs above the machine's own time: connecting, TLS, polling, confirming.
-// Target: at most 250 ms at the 99th percentile, on loopback.
+// BenchmarkOverhead measures the time that fencing adds to the machine's own power-off time for
+// connecting, TLS, polling and confirming. The target is at most 250 ms at the 99th percentile, on
+// loopback.
 func BenchmarkOverhead(b *testing.B) {
 	const device = 200 * time.Millisecond
 	var total []time.Duration
 	for b.Loop() {
-		r := fencetest.ExpectOutcome(b, fencetest.LongTiming, fencing.Confirmed, "", open(b, config(startBMC(b, simulated.Config{PowerDelay: device}))))
+		r := fencetest.ExpectOutcome(b, fencetest.LongTiming, fencing.Confirmed, "",
+			openDevice(b, deviceConfig(startBMC(b, simulated.Config{PowerDelay: device}))))
 		total = append(total, r.Evidence.Finished.Sub(r.Evidence.Started)-device)
 	}
 	slices.Sort(total)

@@ -6,72 +6,97 @@ import (
 	"strings"
 )
 
-// placeholders stand in the fields of boards that nobody has filled in, as substrings of them in lower case.
+// placeholders are lowercase substrings of the default values that boards report when the
+// manufacturer has not filled in an identifier.
 var placeholders = []string{
-	"filled by", "default string", "not specified", "not available", "not applicable", "serial number", "system serial", "chassis serial",
+	"filled by", "default string", "not specified", "not available", "not applicable", "serial number", "system serial",
+	"chassis serial",
 	"0123456789", "123456789", "03000200-0400-0500-0006-000700080009", "localhost",
 }
 
-// unique reports whether a UUID, serial number or host name can tell one machine from another of its series.
-func unique(value string) bool {
+// isDistinctive reports whether a UUID, serial number or host name can distinguish a machine from
+// others of the same model. It rejects known placeholders, words that mean "no value", and values
+// that only repeat one character, such as all zeros.
+func isDistinctive(value string) bool {
 	value = strings.ToLower(value)
 	if slices.ContainsFunc(placeholders, func(p string) bool { return strings.Contains(value, p) }) {
 		return false
 	}
-	digits := strings.Map(func(r rune) rune {
+	compact := strings.Map(func(r rune) rune {
 		if strings.ContainsRune("-_./: ", r) {
 			return -1
 		}
 		return r
 	}, value)
-	switch digits {
-	case "", "na", "none", "null", "unknown", "undefined", "empty", "n": // of N/A, too
+	switch compact {
+	// "na" also covers "N/A", because the separators were removed.
+	case "", "na", "none", "null", "unknown", "undefined", "empty", "n":
 		return false
 	}
-	return strings.Trim(digits, digits[:1]) != "" || len(digits) == 1
+	return strings.Trim(compact, compact[:1]) != "" || len(compact) == 1
 }
 
-// unpinned says what does not keep another machine from being taken for this one, and what would; empty if all is well.
-func (d *Device) unpinned(others []neighbour) []string {
-	useless := func(setting, value string) string {
-		if !unique(value) {
-			return fmt.Sprintf("%s %q is a placeholder that many machines share", setting, value)
-		}
-		for _, o := range others {
-			if o.path != d.uri && slices.ContainsFunc([]string{o.sys.uuid, o.sys.serial, o.sys.hostName}, func(v string) bool { return strings.EqualFold(v, value) }) {
-				return fmt.Sprintf("%s %q also belongs to %s", setting, value, describe(o.path, o.sys))
-			}
-		}
-		return ""
-	}
+// pinningWarnings returns a warning, with advice, if the settings cannot prevent another machine
+// from being mistaken for this one. It returns nil if at least one pin (a configured UUID, serial
+// number or host name) is distinctive and not shared with one of the BMC's other systems. It also
+// returns nil if the machine has no such identifier, none is configured, and the BMC's certificate
+// is pinned.
+func (d *Device) pinningWarnings(others []listedSystem) []string {
 	var reasons []string
-	for _, c := range d.claims(system{}) {
-		reason := useless(c.setting, c.want)
-		if reason == "" {
+	for _, pin := range d.identityPins(system{}) {
+		err := d.checkIdentifierUnique(pin.setting, pin.want, others)
+		if err == nil {
 			return nil
 		}
-		reasons = append(reasons, reason)
+		reasons = append(reasons, err.Error())
 	}
-	why := "the identity of the machine is not pinned in the device settings"
+	problem := "the identity of the machine is not pinned in the device settings"
 	if len(reasons) > 0 {
-		why += ". The configured " + strings.Join(reasons, " and ")
+		problem += ". The configured " + strings.Join(reasons, " and ")
 	}
-	var fit []string
-	for _, f := range [][2]string{{"uuid", d.last.uuid}, {"serial", d.last.serial}} {
-		if f[1] != "" && useless(f[0], f[1]) == "" {
-			fit = append(fit, fmt.Sprintf("%s %q", f[0], f[1]))
+	var suggestions []string
+	for _, identifier := range [][2]string{{"uuid", d.lastSystem.uuid}, {"serial", d.lastSystem.serial}} {
+		setting, value := identifier[0], identifier[1]
+		if value != "" && d.checkIdentifierUnique(setting, value, others) == nil {
+			suggestions = append(suggestions, fmt.Sprintf("%s %q", setting, value))
 		}
 	}
 	switch {
-	case d.last.uuid+d.last.serial == "" && d.last.power != "On":
-		return []string{why + ". The machine reports no UUID or serial number while it is off. Run `witnessctl fence test` again when it is on"}
-	case len(fit) > 0:
-		return []string{why + ". Set " + strings.Join(fit, " or ") + " so that a swapped board or cable cannot cause the wrong machine to be fenced"}
+	case d.lastSystem.uuid == "" && d.lastSystem.serial == "" && d.lastSystem.power != "On":
+		return []string{
+			problem + ". The machine reports no UUID or serial number while it is off. " +
+				"Run `witnessctl fence test` again when it is on",
+		}
+	case len(suggestions) > 0:
+		return []string{
+			problem + ". Set " + strings.Join(suggestions, " or ") + " so that a swapped board or cable cannot cause " +
+				"the wrong machine to be fenced",
+		}
 	case d.config.CertSHA256 == "" && d.config.SPKISHA256 == "":
 		return []string{fmt.Sprintf("%s. The machine reports no unique identifier. "+
-			"Set `cert_sha256` to %s so that a swapped cable cannot cause the wrong machine to be fenced", why, d.wire.fingerprint())}
+			"Set `cert_sha256` to %s so that a swapped cable cannot cause the wrong machine to be fenced",
+			problem, d.transport.certFingerprint())}
 	case len(reasons) > 0:
-		return []string{why + ". Remove that setting, because the pinned certificate already identifies the BMC"}
+		return []string{problem + ". Remove that setting, because the pinned certificate already identifies the BMC"}
 	}
-	return nil // its BMC is pinned, and there is nothing better
+	return nil // The BMC's certificate is pinned, and the machine offers no better identifier.
+}
+
+// checkIdentifierUnique returns an error if the value of an identity setting cannot identify the
+// system to fence, because the value is a placeholder or also belongs to another system.
+func (d *Device) checkIdentifierUnique(setting, value string, systems []listedSystem) error {
+	if !isDistinctive(value) {
+		return fmt.Errorf("%s %q is a placeholder that many machines share", setting, value)
+	}
+	for _, other := range systems {
+		if other.path == d.systemPath {
+			continue
+		}
+		for _, identifier := range []string{other.sys.uuid, other.sys.serial, other.sys.hostName} {
+			if strings.EqualFold(identifier, value) {
+				return fmt.Errorf("%s %q also belongs to %s", setting, value, describeSystem(other.path, other.sys))
+			}
+		}
+	}
+	return nil
 }

@@ -31,7 +31,10 @@ func TestParseSystem(t *testing.T) {
 		"only that name":  {`{"powerstate":"Off"}`, fencing.PowerUnknown},
 		"one level down":  {`{"Chassis":{"PowerState":"Off"}}`, fencing.PowerUnknown},
 		"odd other field": {`{"PowerState":"Off","UUID":5,"Actions":[],"MemorySummary":"lots"}`, fencing.PowerOff},
-		"system":          {`{"@odata.type":"#ComputerSystem.v1_22_0.ComputerSystem","PowerState":"Off"}`, fencing.PowerOff},
+		"system": {
+			`{"@odata.type":"#ComputerSystem.v1_22_0.ComputerSystem","PowerState":"Off"}`,
+			fencing.PowerOff,
+		},
 	}
 	for name, c := range cases {
 		sys, err := parseSystem([]byte(c.json))
@@ -39,7 +42,15 @@ func TestParseSystem(t *testing.T) {
 			t.Errorf("%s: %s, %v; want %s", name, powerState(sys.power), err, c.want)
 		}
 	}
-	for _, text := range []string{``, `null garbage`, `[]`, `"Off"`, `{"PowerState":"Off"`, `{"@odata.type":"#Chassis.v1_0_0.Chassis","PowerState":"Off"}`, `{"@odata.type":"#Outlet.v1_4_4.Outlet","PowerState":"Off"}`} {
+	for _, text := range []string{
+		``,
+		`null garbage`,
+		`[]`,
+		`"Off"`,
+		`{"PowerState":"Off"`,
+		`{"@odata.type":"#Chassis.v1_0_0.Chassis","PowerState":"Off"}`,
+		`{"@odata.type":"#Outlet.v1_4_4.Outlet","PowerState":"Off"}`,
+	} {
 		if sys, err := parseSystem([]byte(text)); err == nil {
 			t.Errorf("%q was taken for %+v", text, sys)
 		}
@@ -47,22 +58,33 @@ func TestParseSystem(t *testing.T) {
 }
 
 func TestParseActionInfo(t *testing.T) {
-	values, err := parseActionInfo([]byte(`{"Parameters":[{"Name":"Other","AllowableValues":["X"]},{"Name":"ResetType","AllowableValues":["On",7,"ForceOff"]}]}`), "ResetType")
+	values, err := parseActionInfo([]byte(`{"Parameters":[{"Name":"Other",`+
+		`"AllowableValues":["X"]},{"Name":"ResetType","AllowableValues":["On",7,"ForceOff"]}]}`), "ResetType")
 	if err != nil || strings.Join(values, " ") != "On ForceOff" {
 		t.Errorf("%q, %v", values, err)
 	}
 }
 
-// FuzzParsers feeds all parsers of a BMC's answers. Whatever comes, none panics, and Off needs the exact word.
+// FuzzParsers checks that no parser of BMC responses panics, and that a system is off only if the
+// input contains the exact value Off.
 func FuzzParsers(f *testing.F) {
 	for _, seed := range []string{
-		`{"PowerState":"Off","Actions":{"#ComputerSystem.Reset":{"target":"/x","ResetType@Redfish.AllowableValues":["On"]}}}`,
+		`{"PowerState":"Off","Actions":{"#ComputerSystem.Reset":{"target":"/x",` +
+			`"ResetType@Redfish.AllowableValues":["On"]}}}`,
 		`{"Parameters":[{"Name":"ResetType","AllowableValues":["On","ForceOff"]}]}`,
 		`{"Members":[{"@odata.id":"/redfish/v1/Systems/1"}],"Members@odata.nextLink":"/next"}`,
-		`{"PowerState":"Off"}`, `{"PowerState":"off"}`, `{"powerstate":"Off"}`, `{"PowerState":null}`, `{"PowerState":["Off"]}`, ``, `[]`, `null`,
+		`{"PowerState":"Off"}`,
+		`{"PowerState":"off"}`,
+		`{"powerstate":"Off"}`,
+		`{"PowerState":null}`,
+		`{"PowerState":["Off"]}`,
+		``,
+		`[]`,
+		`null`,
 		`{"@odata.type":"#Chassis.v1_0_0.Chassis","PowerState":"Off"}`,
 		`{"Actions":{"#ComputerSystem.Reset":{"target":"/x","ResetType@Redfish.AllowableValues":["ForceOff",1]}}}`,
-		`{"Members":[{"@odata.id":"/a"}],"Members@odata.nextLink":"/b"}`, `{"Parameters":[{"Name":"ResetType","AllowableValues":["On"]}]}`,
+		`{"Members":[{"@odata.id":"/a"}],"Members@odata.nextLink":"/b"}`,
+		`{"Parameters":[{"Name":"ResetType","AllowableValues":["On"]}]}`,
 	} {
 		f.Add([]byte(seed))
 	}
@@ -77,9 +99,12 @@ func FuzzParsers(f *testing.F) {
 	})
 }
 
-// FuzzLocalPath: whatever link a BMC sends, the request that comes of it stays on the BMC.
+// FuzzLocalPath checks that no link from a BMC can direct a request to another server.
 func FuzzLocalPath(f *testing.F) {
-	for _, seed := range []string{"/redfish/v1/Systems/1", "@evil/", "//evil/", "https://bmc/x", "https://bmc@evil/x", "/\\evil", "/x?y=z", "http://bmc/x", "/%2f%2fevil"} {
+	for _, seed := range []string{
+		"/redfish/v1/Systems/1", "@evil/", "//evil/", "https://bmc/x", "https://bmc@evil/x", "/\\evil", "/x?y=z",
+		"http://bmc/x", "/%2f%2fevil",
+	} {
 		f.Add(seed)
 	}
 	origin := &url.URL{Scheme: "https", Host: "bmc"}
@@ -95,10 +120,12 @@ func FuzzLocalPath(f *testing.F) {
 	})
 }
 
-// TestReadmeListsSettings keeps the README and Open together.
+// TestReadmeListsSettings checks that README.md documents the same settings that Open accepts.
 func TestReadmeListsSettings(t *testing.T) {
 	readme := must.ReadFile(t, filepath.Join(".", "README.md"))
-	for _, heading := range []string{"## Name", "## Description", "## Settings", "## Evidence", "## Examples", "## Faults tested"} {
+	for _, heading := range []string{
+		"## Name", "## Description", "## Settings", "## Evidence", "## Examples", "## Faults tested",
+	} {
 		if !strings.Contains(string(readme), "\n"+heading+"\n") {
 			t.Errorf("README.md lacks %q", heading)
 		}
@@ -113,14 +140,17 @@ func TestReadmeListsSettings(t *testing.T) {
 			t.Errorf("README.md lists %q, which Open does not know", key)
 		}
 	}
-	for _, key := range []string{"name", "url", "user", "password", "auth", "system", "uuid", "serial", "hostname", "ca_file", "cert_sha256", "spki_sha256", "insecure", "dial_timeout", "call_timeout"} {
+	for _, key := range []string{
+		"name", "url", "user", "password", "auth", "system", "uuid", "serial", "hostname", "ca_file", "cert_sha256",
+		"spki_sha256", "insecure", "dial_timeout", "call_timeout",
+	} {
 		if !strings.Contains(string(readme), "\n| `"+key+"` |") {
 			t.Errorf("README.md does not list the setting %q", key)
 		}
 	}
 }
 
-func TestAging(t *testing.T) {
+func TestCertAndClockWarnings(t *testing.T) {
 	now := time.Date(2026, 11, 25, 12, 0, 0, 0, time.UTC)
 	for name, c := range map[string]struct {
 		notAfter time.Time
@@ -133,15 +163,15 @@ func TestAging(t *testing.T) {
 		"clock slow": {now.AddDate(1, 0, 0), -time.Hour, "clock is 1h0m0s off"},
 		"clock fast": {now.AddDate(1, 0, 0), 6 * time.Minute, "clock is 6m0s off"},
 	} {
-		var w wire
+		var w transport
 		w.cert.Store(&x509.Certificate{NotAfter: c.notAfter})
-		w.ahead.Store(&c.ahead)
-		got := strings.Join(w.aging(now), "; ")
+		w.clockOffset.Store(&c.ahead)
+		got := strings.Join(w.certAndClockWarnings(now), "; ")
 		if (c.want == "") != (got == "") || !strings.Contains(got, c.want) {
 			t.Errorf("%s: %q, want %q", name, got, c.want)
 		}
 	}
-	if got := new(wire).aging(now); len(got) > 0 {
+	if got := new(transport).certAndClockWarnings(now); len(got) > 0 {
 		t.Errorf("nothing seen, yet %q", got)
 	}
 }

@@ -29,8 +29,11 @@ func TestTrust(t *testing.T) {
 		trust func(*redfish.Config)
 		ok    bool
 	}{
-		"certificate pin":       {func(c *redfish.Config) { c.CertSHA256 = bmc.Fingerprint() }, true},
-		"key pin":               {func(c *redfish.Config) { c.SPKISHA256 = base64.StdEncoding.EncodeToString(spki[:]) }, true},
+		"certificate pin": {func(c *redfish.Config) { c.CertSHA256 = bmc.Fingerprint() }, true},
+		"key pin": {
+			func(c *redfish.Config) { c.SPKISHA256 = base64.StdEncoding.EncodeToString(spki[:]) },
+			true,
+		},
 		"CA file":               {func(c *redfish.Config) { c.CAFile = caFile }, true},
 		"insecure":              {func(c *redfish.Config) { c.Insecure = true }, true},
 		"nothing":               {func(*redfish.Config) {}, false},
@@ -39,10 +42,10 @@ func TestTrust(t *testing.T) {
 	}
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
-			cfg := config(bmc)
+			cfg := deviceConfig(bmc)
 			cfg.CertSHA256 = ""
 			c.trust(&cfg)
-			d := open(t, cfg)
+			d := openDevice(t, cfg)
 			if c.ok {
 				fencetest.ExpectPowerState(t, d, fencing.PowerOn)
 			} else if r, err := d.Read(t.Context()); !errors.Is(err, fencing.ErrPermanent) {
@@ -53,26 +56,30 @@ func TestTrust(t *testing.T) {
 	}
 }
 
-// TestCredentialsStayHome: neither a redirect nor a link takes a login to another server.
-func TestCredentialsStayHome(t *testing.T) {
+// TestCredentialsAreNotSentToOtherServers checks that neither a redirect nor a link makes the
+// driver contact another server.
+func TestCredentialsAreNotSentToOtherServers(t *testing.T) {
 	var mu sync.Mutex
 	var leaked []string
-	thief := httptest.NewTLSServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+	otherServer := httptest.NewTLSServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		mu.Lock()
 		defer mu.Unlock()
 		leaked = append(leaked, r.URL.Path+" "+r.Header.Get("Authorization")+r.Header.Get("X-Auth-Token"))
 	}))
-	defer thief.Close()
-	host := strings.TrimPrefix(thief.URL, "https://")
+	defer otherServer.Close()
+	host := strings.TrimPrefix(otherServer.URL, "https://")
 
 	const systems = `{"Members":[{"@odata.id":"/redfish/v1/Systems/1"}]}`
 	answers := map[string]map[string]string{
-		"target elsewhere": {"/redfish/v1/Systems": systems, "/redfish/v1/Systems/1": system(thief.URL + "/steal")},
+		"target elsewhere": {
+			"/redfish/v1/Systems":   systems,
+			"/redfish/v1/Systems/1": system(otherServer.URL + "/steal"),
+		},
 		"target as user":   {"/redfish/v1/Systems": systems, "/redfish/v1/Systems/1": system("@" + host + "/steal")},
 		"target //":        {"/redfish/v1/Systems": systems, "/redfish/v1/Systems/1": system("//" + host + "/steal")},
 		"member as user":   {"/redfish/v1/Systems": `{"Members":[{"@odata.id":"@` + host + `/steal"}]}`},
-		"member elsewhere": {"/redfish/v1/Systems": `{"Members":[{"@odata.id":"` + thief.URL + `/steal"}]}`},
-		"redirect":         {"/redfish/v1/Systems": "redirect:" + thief.URL + "/steal"},
+		"member elsewhere": {"/redfish/v1/Systems": `{"Members":[{"@odata.id":"` + otherServer.URL + `/steal"}]}`},
+		"redirect":         {"/redfish/v1/Systems": "redirect:" + otherServer.URL + "/steal"},
 	}
 	for name, pages := range answers {
 		t.Run(name, func(t *testing.T) {
@@ -91,7 +98,12 @@ func TestCredentialsStayHome(t *testing.T) {
 				}
 			}))
 			defer bmc.Close()
-			d := open(t, redfish.Config{URL: bmc.URL, Username: "admin", Password: "p", TLSOptions: options.TLSOptions{Insecure: true}})
+			d := openDevice(t, redfish.Config{
+				URL:        bmc.URL,
+				Username:   "admin",
+				Password:   "p",
+				TLSOptions: options.TLSOptions{Insecure: true},
+			})
 			_, readErr := d.Read(t.Context())
 			offErr := d.Off(t.Context())
 			if !errors.Is(offErr, fencing.ErrPermanent) {
@@ -107,6 +119,8 @@ func TestCredentialsStayHome(t *testing.T) {
 	}
 }
 
+// system returns the JSON of a running ComputerSystem whose reset action has the given target.
 func system(target string) string {
-	return `{"@odata.type":"#ComputerSystem.v1_0_0.ComputerSystem","PowerState":"On","Actions":{"#ComputerSystem.Reset":{"target":"` + target + `"}}}`
+	return `{"@odata.type":"#ComputerSystem.v1_0_0.ComputerSystem","PowerState":"On",` +
+		`"Actions":{"#ComputerSystem.Reset":{"target":"` + target + `"}}}`
 }
