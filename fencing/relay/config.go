@@ -13,77 +13,107 @@ import (
 	"github.com/quorate/quorate/internal/options"
 )
 
-// Config describes the outlets of one machine at one device.
+// Config describes the outputs of one relay device that feed one machine.
 type Config struct {
-	Name     string // in evidence; default: the URL's host and the outputs
-	Model    string // shelly-gen1, shelly-gen2, tasmota, netio or gude
-	URL      string // https://relay.example[:port]; http only together with Insecure
-	Username string // default admin
-	Password string // none: the device asks for none
-	Outputs  []int  // all must be off
-	Identity string // MAC address or serial number that the device must have; checked before anything is sent
+	// Name identifies the device in the fencing evidence. It defaults to the URL's host and the
+	// outputs.
+	Name     string
+	Model    string // Model is shelly-gen1, shelly-gen2, tasmota, netio or gude.
+	URL      string // URL has the form https://relay.example[:port]. The scheme http requires Insecure.
+	Username string // The default is admin.
+	Password string // Password is empty if the device requires no login.
+	Outputs  []int  // Outputs must all be off for the machine to count as off.
+	// Identity is the MAC address or serial number that the device must have. It is checked before
+	// any command is sent.
+	Identity string
 
-	options.TLSOptions // Insecure allows http as well
+	options.TLSOptions // Insecure also allows http.
 
-	DialTimeout time.Duration // default 2 s
-	CallTimeout time.Duration // one request and its whole answer; default 5 s
+	DialTimeout time.Duration // DialTimeout limits the time to connect. The default is 2 s.
+	// CallTimeout limits one request, including its complete response. The default is 5 s.
+	CallTimeout time.Duration
 }
 
-// Open makes a device from textual settings. It does no I/O but reading ca_file. Its error reports every fault at once;
-// README.md lists the settings.
+// Open returns a device for the textual settings of a configuration file. Its only I/O is reading
+// ca_file. The error lists all invalid settings at once. README.md describes the settings.
 func Open(settings map[string]string) (fencing.Device, error) {
 	var c Config
 	return fencing.Open("relay", settings, &c, New, options.Fields{
-		"name": &c.Name, "model": &c.Model, "url": &c.URL, "user": &c.Username, "password": &c.Password, "identity": &c.Identity,
-		"output":  options.ParseInto(&c.Outputs, options.ParseInts),
-		"ca_file": &c.CAFile, "cert_sha256": &c.CertSHA256, "insecure": &c.Insecure,
-		"dial_timeout": &c.DialTimeout, "call_timeout": &c.CallTimeout,
+		"name":         &c.Name,
+		"model":        &c.Model,
+		"url":          &c.URL,
+		"user":         &c.Username,
+		"password":     &c.Password,
+		"identity":     &c.Identity,
+		"output":       options.ParseInto(&c.Outputs, options.ParseInts),
+		"ca_file":      &c.CAFile,
+		"cert_sha256":  &c.CertSHA256,
+		"insecure":     &c.Insecure,
+		"dial_timeout": &c.DialTimeout,
+		"call_timeout": &c.CallTimeout,
 	})
 }
 
-// New makes a device. It does no I/O but reading CAFile. Its error reports every fault at once.
+// New validates c, applies the defaults, and returns a device. Its only I/O is reading CAFile. The
+// error lists all invalid settings at once.
 func New(c Config) (*Device, error) {
-	faults := options.Errors{Driver: "relay"}
+	errs := options.Errors{Driver: "relay"}
 
-	p, ok := protocols[c.Model]
-	if !ok {
-		faults.Add("model: %q is unknown. Use one of %s", c.Model, strings.Join(slices.Sorted(maps.Keys(protocols)), ", "))
+	proto, modelKnown := protocols[c.Model]
+	if !modelKnown {
+		models := slices.Sorted(maps.Keys(protocols))
+		errs.Add("model: %q is unknown. Use one of %s", c.Model, strings.Join(models, ", "))
 	}
 	origin, err := url.Parse(c.URL)
 	switch {
-	case err != nil || origin.Host == "" || (origin.Scheme != "https" && origin.Scheme != "http"):
-		faults.Add("url: must be of the form https://host[:port]") // it may hold a password, so it is not repeated
+	case err != nil || !isHTTPURL(origin):
+		// The message omits the URL, which may contain a password.
+		errs.Add("url: must be of the form https://host[:port]")
 		origin = &url.URL{}
 	case origin.Scheme == "http" && !c.Insecure:
-		faults.Add("url: with http, an attacker on the network can switch the outlet and forge its state. Use https, or set `insecure` to accept this risk")
-	case origin.User != nil || strings.Trim(origin.Path, "/") != "" || origin.RawQuery != "" || origin.Fragment != "":
-		faults.Add("url: must contain only http[s]://host[:port]. Put the credentials in `user` and `password`")
+		errs.Add("url: with http, an attacker on the network can switch the outlet and forge its state. " +
+			"Use https, or set `insecure` to accept this risk")
+	case origin.User != nil || hasPathQueryOrFragment(origin):
+		errs.Add("url: must contain only http[s]://host[:port]. Put the credentials in `user` and `password`")
 	}
 	if len(c.Outputs) == 0 || len(c.Outputs) > fencing.MaxParts {
-		faults.Add("output: list 1 to %d outputs, separated by commas", fencing.MaxParts)
+		errs.Add("output: list 1 to %d outputs, separated by commas", fencing.MaxParts)
 	}
 	for i, n := range c.Outputs {
-		if ok && (n < p.first || n > p.last) {
-			faults.Add("output: model %s has outputs %d to %d, so output %d does not exist", c.Model, p.first, p.last, n)
+		if modelKnown && (n < proto.firstOutput || n > proto.lastOutput) {
+			errs.Add("output: model %s has outputs %d to %d, so output %d does not exist",
+				c.Model, proto.firstOutput, proto.lastOutput, n)
 		}
 		if slices.Contains(c.Outputs[:i], n) {
-			faults.Add("output: %d is listed twice", n)
+			errs.Add("output: %d is listed twice", n)
 		}
 	}
-	if c.Identity != "" && ok && p.identity == nil {
-		faults.Add("identity: model %s does not report a MAC address or serial number to compare with. Remove this setting", c.Model)
+	if c.Identity != "" && modelKnown && proto.identityPath == nil {
+		errs.Add("identity: model %s does not report a MAC address or serial number to compare with. "+
+			"Remove this setting", c.Model)
 	}
 	if c.Username != "" && c.Password == "" {
-		faults.Add("password: required when `user` is set")
+		errs.Add("password: required when `user` is set")
 	}
-	trust := c.TLSConfig(&faults, errPin)
-	if err := faults.Err(); err != nil {
+	tlsConfig := c.TLSConfig(&errs, errPinMismatch)
+	if err := errs.Err(); err != nil {
 		return nil, err
 	}
 	if c.Name == "" {
-		c.Name = fmt.Sprintf("%s %s", origin.Host, strings.Trim(strings.ReplaceAll(fmt.Sprint(c.Outputs), " ", ","), "[]"))
+		outputs := strings.Trim(fmt.Sprint(c.Outputs), "[]")
+		c.Name = fmt.Sprintf("%s %s", origin.Host, strings.ReplaceAll(outputs, " ", ","))
 	}
 	c.Username = cmp.Or(c.Username, "admin")
-	c.DialTimeout, c.CallTimeout = cmp.Or(c.DialTimeout, 2*time.Second), cmp.Or(c.CallTimeout, 5*time.Second)
-	return &Device{config: c, protocol: p, origin: origin, wire: newWire(c, p, trust)}, nil
+	c.DialTimeout = cmp.Or(c.DialTimeout, 2*time.Second)
+	c.CallTimeout = cmp.Or(c.CallTimeout, 5*time.Second)
+	return &Device{config: c, protocol: proto, origin: origin, transport: newTransport(c, proto, tlsConfig)}, nil
+}
+
+// isHTTPURL reports whether u has a host and the scheme http or https.
+func isHTTPURL(u *url.URL) bool {
+	return u.Host != "" && (u.Scheme == "https" || u.Scheme == "http")
+}
+
+func hasPathQueryOrFragment(u *url.URL) bool {
+	return strings.Trim(u.Path, "/") != "" || u.RawQuery != "" || u.Fragment != ""
 }

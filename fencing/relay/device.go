@@ -13,89 +13,114 @@ import (
 	"github.com/quorate/quorate/fencing"
 )
 
-// Device is the outlets of one machine at one relay. It is not safe for concurrent use.
+// Device switches the outputs of one relay that feed one machine. It is not safe for concurrent
+// use.
 type Device struct {
-	config   Config
-	protocol protocol
-	origin   *url.URL
-	wire     *wire
+	config    Config
+	protocol  protocol
+	origin    *url.URL
+	transport *transport
 
-	identity string // as the device gave it; empty: not asked yet
+	// identity is the relay's verified identity. It is empty until verifyIdentity has read it.
+	identity string
 }
 
 var _ fencing.Device = (*Device)(nil)
 
-// Name identifies the device in evidence.
+// Name identifies the device in the fencing evidence.
 func (d *Device) Name() string { return d.config.Name }
 
-// recognise asks the device who it is, and refuses any other than the configured one. Every call starts here.
-func (d *Device) recognise(ctx context.Context) error {
+// verifyIdentity asks the relay for its MAC address or serial number, and returns a permanent error
+// if that differs from the configured one. Every operation calls it first, so that an address
+// mix-up cannot switch the wrong machine. It does nothing if no identity is configured, or if the
+// identity has been verified since the last Close.
+func (d *Device) verifyIdentity(ctx context.Context) error {
 	if d.identity != "" || d.config.Identity == "" {
 		return nil
 	}
-	status, body, err := d.send(ctx, d.protocol.identify.filled(d.protocol.first, ""))
+	status, body, err := d.sendWithRetry(ctx, d.protocol.identify.withValues(d.protocol.firstOutput, ""))
 	if err != nil {
 		return err
 	}
-	if err := d.refused(status, body); err != nil {
+	if err := d.permanentError(status, body); err != nil {
 		return err
 	}
-	got := d.protocol.identityIn(body)
+	got := d.protocol.parseIdentity(body)
 	switch {
 	case got == "":
 		return fmt.Errorf("relay %s did not report its identity (HTTP %d). Quorate sends no command until it can "+
-			"compare the MAC address or serial number with the setting `identity`. Check the settings `url` and `model`", d.origin.Host, status)
-	case got != plain(d.config.Identity):
-		return fmt.Errorf("%w: the setting `url` points to the wrong device. Relay %s has the MAC address or serial number %q, but %q is configured. No command was sent", fencing.ErrPermanent, d.origin.Host, got, d.config.Identity)
+			"compare the MAC address or serial number with the setting `identity`. "+
+			"Check the settings `url` and `model`",
+			d.origin.Host, status)
+	case got != normalizeIdentity(d.config.Identity):
+		return fmt.Errorf("%w: the setting `url` points to the wrong device. "+
+			"Relay %s has the MAC address or serial number %q, but %q is configured. No command was sent",
+			fencing.ErrPermanent, d.origin.Host, got, d.config.Identity)
 	}
 	d.identity = got
 	return nil
 }
 
-// refused makes a permanent error of an answer that no retry changes.
-func (d *Device) refused(status int, body []byte) error {
-	if d.protocol.auth == "query" && strings.Contains(string(field(body, "WARNING")), "password") {
-		status = http.StatusUnauthorized // Tasmota says so in the answer, with status 200
+// permanentError returns a [fencing.ErrPermanent] error if the response shows a rejected login or a
+// missing API endpoint, which no retry can fix. It returns nil for every other response, including
+// other HTTP errors.
+func (d *Device) permanentError(status int, body []byte) error {
+	if d.protocol.auth == "query" && strings.Contains(string(objectField(body, "WARNING")), "password") {
+		status = http.StatusUnauthorized // Tasmota reports a rejected login in the body, with status 200.
 	}
 	switch status {
 	case http.StatusUnauthorized, http.StatusForbidden:
-		return fmt.Errorf("%w: the relay at %s rejects the login of user %q (HTTP %d). Check the user name and password, and that the HTTP API is enabled",
+		return fmt.Errorf("%w: the relay at %s rejects the login of user %q (HTTP %d). "+
+			"Check the user name and password, and that the HTTP API is enabled",
 			fencing.ErrPermanent, d.origin.Host, d.config.Username, status)
 	case http.StatusNotFound, http.StatusMethodNotAllowed:
-		return fmt.Errorf("%w: the relay at %s does not have the expected API endpoint (HTTP %d). Check that the model is %s and that the output exists", fencing.ErrPermanent, d.origin.Host, status, d.config.Model)
+		return fmt.Errorf("%w: the relay at %s does not have the expected API endpoint (HTTP %d). "+
+			"Check that the model is %s and that the output exists",
+			fencing.ErrPermanent, d.origin.Host, status, d.config.Model)
 	}
 	return nil
 }
 
-// Read asks for the state of every output.
+// Read returns the combined state of all configured outputs. An output counts as off only if the
+// relay reports it as off, and its meter, timers and error flags do not contradict that. An error
+// means that the relay did not respond, could not be identified, or refused permanently.
 func (d *Device) Read(ctx context.Context) (fencing.Reading, error) {
-	reading := fencing.Reading{State: fencing.PowerUnknown, Device: d.config.Name, OffEvidence: fencing.EvidenceFeedsOff}
-	if err := d.recognise(ctx); err != nil {
+	reading := fencing.Reading{
+		State:       fencing.PowerUnknown,
+		Device:      d.config.Name,
+		OffEvidence: fencing.EvidenceFeedsOff,
+	}
+	if err := d.verifyIdentity(ctx); err != nil {
 		return reading, err
 	}
 	for _, output := range d.config.Outputs {
-		status, body, err := d.send(ctx, d.protocol.status.filled(output, ""))
+		status, body, err := d.sendWithRetry(ctx, d.protocol.status.withValues(output, ""))
 		if err != nil {
 			return reading, err
 		}
-		if err := d.refused(status, body); err != nil {
+		if err := d.permanentError(status, body); err != nil {
 			return reading, err
 		}
-		part := fencing.PartReading{Name: fmt.Sprintf("output %d", output), State: fencing.PowerUnknown, Raw: fmt.Sprintf("HTTP %d", status)}
+		part := fencing.PartReading{
+			Name:  fmt.Sprintf("output %d", output),
+			State: fencing.PowerUnknown,
+			Raw:   fmt.Sprintf("HTTP %d", status),
+		}
 		if status == http.StatusOK {
-			part = d.protocol.judge(body, output)
-			var more []byte
+			part = d.protocol.parseState(body, output)
+			var extra []byte
 			if part.State == fencing.PowerOff {
-				if more, err = d.ask(ctx, d.protocol.more, output); err != nil {
+				if extra, err = d.queryMerged(ctx, d.protocol.extraRequests, output); err != nil {
 					return reading, err
 				}
 			}
-			part = d.protocol.evidence(body, more, output).weigh(part)
+			part = d.protocol.parseTelemetry(body, extra, output).crossCheck(part)
 		}
 		reading.Parts = append(reading.Parts, part)
 	}
-	reading.At, reading.State = time.Now(), fencing.CombinedState(reading.Parts)
-	reading.Raw = raw(reading.Parts)
+	reading.At = time.Now()
+	reading.State = fencing.CombinedState(reading.Parts)
+	reading.Raw = joinRawStates(reading.Parts)
 	reading.Identity = fmt.Sprintf("%s %s://%s", d.config.Model, d.origin.Scheme, d.origin.Host)
 	if d.identity != "" {
 		reading.Identity += " id=" + d.identity
@@ -103,8 +128,9 @@ func (d *Device) Read(ctx context.Context) (fencing.Reading, error) {
 	return reading, nil
 }
 
-// raw is what the device said, of each output if there are several.
-func raw(parts []fencing.PartReading) string {
+// joinRawStates returns the states as the relay reported them. If there are several outputs, each
+// state is prefixed with the output's number.
+func joinRawStates(parts []fencing.PartReading) string {
 	if len(parts) == 1 {
 		return parts[0].Raw
 	}
@@ -115,52 +141,67 @@ func raw(parts []fencing.PartReading) string {
 	return strings.Join(list, " ")
 }
 
-// ask joins the answers to some requests to one object.
-func (d *Device) ask(ctx context.Context, requests []request, output int) ([]byte, error) {
+// queryMerged sends the requests for one output, and merges the members of their JSON responses
+// into one JSON object.
+func (d *Device) queryMerged(ctx context.Context, requests []request, output int) ([]byte, error) {
 	joined := map[string]json.RawMessage{}
 	for _, r := range requests {
-		status, body, err := d.send(ctx, r.filled(output, ""))
+		status, body, err := d.sendWithRetry(ctx, r.withValues(output, ""))
 		if err == nil {
-			err = d.refused(status, body)
+			err = d.permanentError(status, body)
 		}
 		if err != nil {
 			return nil, err
 		}
-		read(body, &joined) // a command that it does not know says nothing
+		decodeLeniently(body, &joined) // A command that the relay does not know contributes nothing useful.
 	}
 	return json.Marshal(joined)
 }
 
-// Off switches every output off, and none is kept waiting by another that fails.
+// Off switches every configured output off. The failure of one output does not keep the others from
+// being switched, unless the first output fails permanently.
 func (d *Device) Off(ctx context.Context) error { return d.switchAll(ctx, d.protocol.setOff) }
 
-// On switches every output on.
+// On switches every configured output on.
 func (d *Device) On(ctx context.Context) error { return d.switchAll(ctx, d.protocol.setOn) }
 
+// switchAll sends the set command with the protocol's value for on or off to each output. It
+// returns a permanent error only if no output can have been switched.
 func (d *Device) switchAll(ctx context.Context, value string) error {
-	if err := d.recognise(ctx); err != nil {
+	if err := d.verifyIdentity(ctx); err != nil {
 		return fencing.WrapNotSent(err)
 	}
 	var failed error
 	for i, output := range d.config.Outputs {
-		status, body, err := d.send(ctx, d.protocol.set.filled(output, value))
-		if err == nil {
-			if err = d.refused(status, body); err == nil && (status != http.StatusOK || d.protocol.lookup(body, d.protocol.taken, output) == nil) {
-				err = fmt.Errorf("relay %s did not acknowledge the command (HTTP %d)", d.origin.Host, status)
-			}
-		}
+		err := d.switchOutput(ctx, output, value)
 		switch {
 		case err == nil:
 		case i == 0 && errors.Is(err, fencing.ErrPermanent):
-			return err // nothing was switched, and the others would be refused as well
-		default: // not marked as permanent: another output may have been switched
+			return err // Nothing was switched, and the other outputs would be refused as well.
+		default: // Drop any permanent marker, because another output may have been switched.
 			failed = errors.Join(failed, fmt.Errorf("cannot switch output %d: %s", output, err.Error()))
 		}
 	}
 	return failed
 }
 
-// Check does all but switching.
+// switchOutput sends the set command for one output, and returns nil if the relay acknowledged it.
+func (d *Device) switchOutput(ctx context.Context, output int, value string) error {
+	status, body, err := d.sendWithRetry(ctx, d.protocol.set.withValues(output, value))
+	if err != nil {
+		return err
+	}
+	if err := d.permanentError(status, body); err != nil {
+		return err
+	}
+	if status != http.StatusOK || d.protocol.lookupOutput(body, d.protocol.ackPath, output) == nil {
+		return fmt.Errorf("relay %s did not acknowledge the command (HTTP %d)", d.origin.Host, status)
+	}
+	return nil
+}
+
+// Check reports whether the device could fence now, without switching anything. It reads every
+// output, and warns about settings that weaken fencing. It returns an error only if Read does.
 func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 	reading, err := d.Read(ctx)
 	ready, err := fencing.NewReadiness(reading, err)
@@ -169,18 +210,19 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 	}
 	for _, part := range reading.Parts {
 		if part.State == fencing.PowerUnknown {
-			ready.Errors = append(ready.Errors, fmt.Sprintf("cannot read the state of relay %s (%s). %s", part.Name, part.Raw, d.present(ctx)))
+			ready.Errors = append(ready.Errors, fmt.Sprintf("cannot read the state of relay %s (%s). %s",
+				part.Name, part.Raw, d.describeAvailableOutputs(ctx)))
 		}
 	}
 	for _, output := range d.config.Outputs {
-		if d.protocol.advise == nil {
+		if d.protocol.checkSettings == nil {
 			break
 		}
-		answers, err := d.ask(ctx, d.protocol.settings, output)
+		responses, err := d.queryMerged(ctx, d.protocol.settingsRequests, output)
 		if err != nil {
 			ready.AddWarning("cannot read the settings of the relay: %v", err)
-		} else if advice := d.protocol.advise(answers, output); advice != "" {
-			ready.AddWarning("%s", advice)
+		} else if problem := d.protocol.checkSettings(responses, output); problem != nil {
+			ready.AddWarning("%s", problem)
 		}
 	}
 	if d.config.Insecure {
@@ -189,40 +231,44 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 			"Keep the relay on an isolated network")
 	}
 	if d.config.Password == "" {
-		ready.AddWarning("the relay accepts commands without a login. Set a password on the relay and in the device settings")
+		ready.AddWarning("the relay accepts commands without a login. " +
+			"Set a password on the relay and in the device settings")
 	}
-	if d.config.Identity == "" && d.protocol.identity != nil {
-		ready.AddWarning("the identity of the relay is not pinned. Set `identity` to its MAC address or serial number " +
+	if d.config.Identity == "" && d.protocol.identityPath != nil {
+		ready.AddWarning("the identity of the relay is not pinned. " +
+			"Set `identity` to its MAC address or serial number " +
 			"so that an address mix-up cannot cause the wrong machine to be fenced")
 	}
-	if d.protocol.lacking != "" {
-		ready.AddWarning("support for model %s is experimental. %s", d.config.Model, d.protocol.lacking)
+	if d.protocol.experimentalNote != "" {
+		ready.AddWarning("support for model %s is experimental. %s", d.config.Model, d.protocol.experimentalNote)
 	}
 	return ready, nil
 }
 
-// present says which outputs there are.
-func (d *Device) present(ctx context.Context) string {
-	n := d.protocol.first
-	for ; n <= d.protocol.last; n++ {
-		status, body, err := d.send(ctx, d.protocol.status.filled(n, ""))
-		if err != nil || status != http.StatusOK || d.protocol.lookup(body, d.protocol.state, n) == nil {
+// describeAvailableOutputs returns a hint for an operator who may have configured a wrong output.
+// It queries the outputs in order until one has no state, and names the range that exists.
+func (d *Device) describeAvailableOutputs(ctx context.Context) string {
+	n := d.protocol.firstOutput
+	for ; n <= d.protocol.lastOutput; n++ {
+		status, body, err := d.sendWithRetry(ctx, d.protocol.status.withValues(n, ""))
+		if err != nil || status != http.StatusOK || d.protocol.lookupOutput(body, d.protocol.statePath, n) == nil {
 			break
 		}
 	}
-	switch n -= d.protocol.first; n {
+	switch count := n - d.protocol.firstOutput; count {
 	case 0:
 		return fmt.Sprintf("Check that the device model is %s", d.config.Model)
 	case 1:
-		return fmt.Sprintf("The relay has only output %d", d.protocol.first)
+		return fmt.Sprintf("The relay has only output %d", d.protocol.firstOutput)
 	default:
-		return fmt.Sprintf("The outputs of the relay are %d to %d", d.protocol.first, d.protocol.first+n-1)
+		return fmt.Sprintf("The outputs of the relay are %d to %d",
+			d.protocol.firstOutput, d.protocol.firstOutput+count-1)
 	}
 }
 
-// Close drops the connection.
+// Close drops the connection. The relay's identity is verified again at the next call.
 func (d *Device) Close(context.Context) error {
 	d.identity = ""
-	d.wire.base.CloseIdleConnections()
+	d.transport.base.CloseIdleConnections()
 	return nil
 }
