@@ -19,7 +19,7 @@ import (
 	"time"
 )
 
-// PowerState values that a system reports (DSP0268).
+// These are the PowerState values that a system reports (DSP0268).
 const (
 	On          = "On"
 	Off         = "Off"
@@ -27,88 +27,97 @@ const (
 	PoweringOff = "PoweringOff"
 )
 
-// System is one machine behind the BMC.
+// System describes one machine behind the BMC.
 type System struct {
-	ID           string // last part of its path; default "1"
-	UUID         string // default: made up
+	// ID is the last element of the path. It defaults to the system's position, starting at "1".
+	ID           string
+	UUID         string // The default is a random UUID.
 	SerialNumber string
 	HostName     string
-	Power        string // at the start; default On
-	// AllowableValues of ResetType; default On and ForceOff. With ActionInfo they are listed there and not inline.
+	Power        string // Power is the initial state, On or Off. The default is On.
+	// AllowableValues are the supported reset types. The default is On and ForceOff. If ActionInfo
+	// is true, they are listed in an ActionInfo resource instead of the system resource.
 	AllowableValues []string
 	ActionInfo      bool
-	ChassisReset    bool // the system itself has no reset action; its chassis has
+	ChassisReset    bool // ChassisReset moves the reset action from the system to its chassis.
 
-	// Says are properties that it reports otherwise, or not at all where the value is nil; SaysOff holds while it is off.
+	// Says overrides properties of the system resource, and a nil value removes the property.
+	// SaysOff does the same, but only while the system is off.
 	Says, SaysOff map[string]any
-	Needs         string // ID of a system: while that one is off, this one answers 503
-	Silent        bool   // reading it is never answered
+	// Needs is the ID of another system. While that system is off, reads of this one return 503.
+	Needs  string
+	Silent bool // Silent makes reads of this system hang.
 }
 
-// Config describes a BMC. All but Systems has a default.
+// Config describes a simulated BMC. The zero value is a BMC with one running system.
 type Config struct {
-	Listen      string // default 127.0.0.1:0
-	InMemory    bool   // no socket: it is reached by Dial, as a test in virtual time needs it
-	User        string // default admin
-	Password    string // default password
-	Role        string // of the user: Administrator, Operator or ReadOnly; default Operator
+	Listen      string // Listen is the TCP address. The default is 127.0.0.1:0.
+	InMemory    bool   // InMemory replaces the socket with [BMC.Dial], which tests in virtual time need.
+	User        string // The default is "admin".
+	Password    string // The default is "password".
+	Role        string // Role is the user's role: Administrator, Operator (the default) or ReadOnly.
 	Systems     []System
 	PDUs        []PDU
-	Certificate *tls.Certificate // default: self-signed, made by New
+	Certificate *tls.Certificate // By default, New creates a self-signed certificate.
 
-	SharedChassis bool          // all systems are in chassis 1, as blades are
-	ResponseDelay time.Duration // of the fault SlowResponses; default 10 s
+	SharedChassis bool          // SharedChassis puts all systems into the first system's chassis, like blades.
+	ResponseDelay time.Duration // ResponseDelay is the delay of the fault SlowResponses. The default is 10 s.
 
-	// PowerDelay is the machine's own time between a command and its effect.
+	// PowerDelay is the time between a command and its effect on the machine.
 	PowerDelay time.Duration
-	// OnPowerOff and OnPowerOn run when a system goes off or on, before the state is reported. Where one fails, the system stays
-	// as it was. Their context ends with Run.
+	// OnPowerOff and OnPowerOn are called when a system powers off or on, before the new state is
+	// reported. If a hook returns an error, the system keeps its previous state. The context is
+	// canceled when Run ends.
 	OnPowerOff, OnPowerOn func(ctx context.Context, system string) error
 
-	Logger *slog.Logger // default: silent
+	Logger *slog.Logger // By default, nothing is logged.
 }
 
-// BMC is a running simulation. All methods are safe for concurrent use.
+// BMC is a simulated baseboard management controller. All methods are safe for concurrent use.
 type BMC struct {
 	config   Config
 	cert     tls.Certificate
 	listener net.Listener
-	bootTime time.Time // its LastResetTime
+	bootTime time.Time // bootTime is reported as LastResetTime.
 
-	mu       sync.Mutex
-	changed  chan struct{} // closed and replaced whenever faults change
-	faults   map[Fault]bool
-	gone     bool // vanished: no connection is served any more
-	silent   bool // stalled after an action: nothing is answered any more
-	delay    time.Duration
-	systems  []*machine
-	outlets  []*machine
-	sessions map[string]string // ID to token
-	serial   int               // of sessions
-	forgot   bool              // SessionLost has happened
-	commands []Command
+	mu                sync.Mutex
+	faultsChanged     chan struct{} // faultsChanged is closed and replaced whenever the faults change.
+	faults            map[Fault]bool
+	vanishedAfterPost bool // vanishedAfterPost means that every connection is dropped.
+	stalledAfterPost  bool // stalledAfterPost means that no request gets a response.
+	powerDelay        time.Duration
+	systems           []*machine
+	outlets           []*machine
+	sessions          map[string]string // sessions maps session IDs to tokens.
+	lastSessionID     int
+	sessionsDropped   bool // sessionsDropped is true once SessionLost or SessionStale has taken effect.
+	commands          []Command
 
-	connections int             // accepted so far
-	run         context.Context // of Run; nil before
-	stopped     bool            // Run is ending
-	work        sync.WaitGroup  // transitions under way
+	connections int             // connections counts the accepted connections.
+	runCtx      context.Context // runCtx is the context of Run. It is nil before Run starts.
+	stopped     bool            // stopped is true once Run is shutting down.
+	transitions sync.WaitGroup  // transitions tracks the power changes in progress.
 }
 
-// New makes a BMC and binds its address, so that URL is known. It starts nothing: call Run, or Close.
+// New creates a BMC and binds its address, so that URL is known at once. It does not start serving.
+// The caller must call Run, or Close to release the address.
 func New(c Config) (*BMC, error) {
 	c.Listen = cmp.Or(c.Listen, "127.0.0.1:0")
-	c.User, c.Password = cmp.Or(c.User, "admin"), cmp.Or(c.Password, "password")
+	c.User = cmp.Or(c.User, "admin")
+	c.Password = cmp.Or(c.Password, "password")
 	c.Role = cmp.Or(c.Role, "Operator")
 	c.ResponseDelay = cmp.Or(c.ResponseDelay, 10*time.Second)
 	c.Systems = slices.Clone(c.Systems)
-	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
+	if c.Logger == nil {
+		c.Logger = slog.New(slog.DiscardHandler)
+	}
 	if len(c.Systems) == 0 {
 		c.Systems = []System{{}}
 	}
 	b := &BMC{
-		config: c, delay: c.PowerDelay,
-		bootTime: time.Now().Add(-24 * time.Hour),
-		changed:  make(chan struct{}), faults: map[Fault]bool{}, sessions: map[string]string{},
+		config: c, powerDelay: c.PowerDelay,
+		bootTime:      time.Now().Add(-24 * time.Hour),
+		faultsChanged: make(chan struct{}), faults: map[Fault]bool{}, sessions: map[string]string{},
 	}
 	if err := errors.Join(b.addSystems(), b.addPDUs()); err != nil {
 		return nil, err
@@ -116,47 +125,55 @@ func New(c Config) (*BMC, error) {
 	var err error
 	if c.Certificate != nil {
 		b.cert = *c.Certificate
-	} else if b.cert, err = selfSigned(); err != nil {
+	} else if b.cert, err = newSelfSignedCert(); err != nil {
 		return nil, fmt.Errorf("simulated BMC: cannot create a certificate: %w", err)
 	}
 	if c.InMemory {
-		b.listener = &pipes{conns: make(chan net.Conn), closed: make(chan struct{})}
+		b.listener = &pipeListener{conns: make(chan net.Conn), closed: make(chan struct{})}
 	} else if b.listener, err = net.Listen("tcp", c.Listen); err != nil {
 		return nil, fmt.Errorf("simulated BMC: %w", err)
 	}
 	return b, nil
 }
 
+// addSystems creates a machine for each configured system, with the defaults applied. It rejects
+// duplicate IDs and invalid initial states.
 func (b *BMC) addSystems() error {
 	for i, s := range b.config.Systems {
-		s.ID = cmp.Or(s.ID, fmt.Sprint(i+1))
+		if s.ID == "" {
+			s.ID = fmt.Sprint(i + 1)
+		}
 		s.Power = cmp.Or(s.Power, On)
-		s.UUID = cmp.Or(s.UUID, randomUUID())
+		if s.UUID == "" {
+			s.UUID = randomUUID()
+		}
 		if s.AllowableValues == nil {
 			s.AllowableValues = []string{On, "ForceOff"}
 		}
-		if b.find(s.ID) != nil || (s.Power != On && s.Power != Off) {
-			return fmt.Errorf("simulated BMC: system %q is defined twice, or its initial state is neither On nor Off", s.ID)
+		if b.findMachine(s.ID) != nil || (s.Power != On && s.Power != Off) {
+			return fmt.Errorf("simulated BMC: system %q is defined twice, or its initial state is neither On nor Off",
+				s.ID)
 		}
 		b.systems = append(b.systems, &machine{System: s, on: s.Power == On, reported: s.Power})
 	}
 	return nil
 }
 
-// Run serves until ctx ends. Then it drops every connection, as a BMC without power does, and waits for hooks.
+// Run serves until ctx is canceled. It then drops every connection, like a BMC that loses power,
+// and waits for running hooks. Run can be called only once.
 func (b *BMC) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	b.mu.Lock()
-	if b.run != nil {
+	if b.runCtx != nil {
 		b.mu.Unlock()
 		return errors.New("simulated BMC: Run was called twice")
 	}
-	b.run = ctx
+	b.runCtx = ctx
 	b.mu.Unlock()
 
 	server := &http.Server{
-		Handler:           b.handler(),
+		Handler:           b.newHandler(),
 		TLSConfig:         &tls.Config{Certificates: []tls.Certificate{b.cert}, MinVersion: tls.VersionTLS12},
 		ReadHeaderTimeout: time.Minute,
 		ErrorLog:          slog.NewLogLogger(b.config.Logger.Handler(), slog.LevelDebug),
@@ -165,46 +182,49 @@ func (b *BMC) Run(ctx context.Context) error {
 	go func() {
 		defer close(stopped)
 		<-ctx.Done()
-		_ = server.Close() // only to unblock ServeTLS below
+		_ = server.Close() // This only unblocks ServeTLS below.
 	}()
-	err := server.ServeTLS(&gate{Listener: b.listener, bmc: b}, "", "")
+	err := server.ServeTLS(&faultListener{Listener: b.listener, bmc: b}, "", "")
 	cancel()
 	<-stopped
 	b.mu.Lock()
-	b.stopped = true // from here on nothing is added to work
+	b.stopped = true // No transition starts after this point.
 	b.mu.Unlock()
-	b.work.Wait()
+	b.transitions.Wait()
 	if errors.Is(err, http.ErrServerClosed) || errors.Is(err, net.ErrClosed) {
 		return nil
 	}
 	return fmt.Errorf("simulated BMC: %w", err)
 }
 
-// Close releases the address of a BMC that is not running. A running one is stopped by the context of Run.
+// Close releases the address of a BMC that is not running. A running one is stopped by the context
+// of Run.
 func (b *BMC) Close() error { return b.listener.Close() }
 
-// URL is where it serves: https://address:port.
+// URL returns the BMC's base URL, in the form https://address:port.
 func (b *BMC) URL() string { return "https://" + b.listener.Addr().String() }
 
-// Fingerprint is the SHA-256 of its certificate in hex.
+// Fingerprint returns the SHA-256 hash of the BMC's certificate in hexadecimal.
 func (b *BMC) Fingerprint() string {
 	sum := sha256.Sum256(b.cert.Certificate[0])
 	return hex.EncodeToString(sum[:])
 }
 
-// CertificatePEM is its certificate, to be trusted as a CA file.
+// CertificatePEM returns the BMC's certificate in PEM format, for use as a CA file.
 func (b *BMC) CertificatePEM() []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: b.cert.Certificate[0]})
 }
 
-// Certificate is its certificate, parsed.
+// Certificate returns the BMC's parsed certificate.
 func (b *BMC) Certificate() (*x509.Certificate, error) {
 	return x509.ParseCertificate(b.cert.Certificate[0])
 }
 
+// randomUUID returns a random version 4 UUID.
 func randomUUID() string {
 	var u [16]byte
-	_, _ = rand.Read(u[:]) // never fails (crypto/rand)
-	u[6], u[8] = u[6]&0x0f|0x40, u[8]&0x3f|0x80
+	_, _ = rand.Read(u[:])  // crypto/rand never fails.
+	u[6] = u[6]&0x0f | 0x40 // Set the version.
+	u[8] = u[8]&0x3f | 0x80 // Set the variant.
 	return fmt.Sprintf("%x-%x-%x-%x-%x", u[:4], u[4:6], u[6:8], u[8:10], u[10:])
 }

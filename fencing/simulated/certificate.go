@@ -11,15 +11,16 @@ import (
 	"time"
 )
 
-// selfSigned makes a certificate such as a BMC has from the factory: nobody vouches for it.
-func selfSigned() (tls.Certificate, error) {
+// newSelfSignedCert creates a self-signed certificate for localhost, like the factory certificate
+// of a real BMC.
+func newSelfSignedCert() (tls.Certificate, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return tls.Certificate{}, err
 	}
 	template := x509.Certificate{
 		Subject:               pkix.Name{CommonName: "simulated BMC"},
-		NotBefore:             time.Now().Add(-24 * time.Hour), // the reader's clock may be behind
+		NotBefore:             time.Now().Add(-24 * time.Hour), // The client's clock may be behind.
 		NotAfter:              time.Now().AddDate(10, 0, 0),
 		KeyUsage:              x509.KeyUsageDigitalSignature | x509.KeyUsageCertSign,
 		ExtKeyUsage:           []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},

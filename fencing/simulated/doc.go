@@ -1,6 +1,9 @@
-// Package simulated is a BMC that serves Redfish over HTTPS and really switches something: the embedder's hooks run when
-// a ForceOff or an On takes effect. It has the faults that real BMCs have, settable while it runs.
+// Package simulated provides a simulated baseboard management controller (BMC) that serves Redfish
+// over HTTPS. It can switch something real, because it calls the embedding program's hooks when a
+// ForceOff or On command takes effect. It reproduces the faults of real BMCs, which can be set
+// while it runs.
 //
-// It is for the demo, the tests and the documentation, and is judged by foreign code: Debian's fence_redfish drives it in
-// the integration test. It imports nothing of this module.
+// The demo, the tests and the documentation use the package. Independent code validates the
+// simulation: the integration test drives it with Debian's fence_redfish. The package shares no
+// code with the Redfish driver.
 package simulated

@@ -16,46 +16,77 @@ import (
 // Fault is a way in which the BMC misbehaves.
 type Fault string
 
-// The faults. Several may be set at once.
+// These are the faults of a BMC and its systems. Several can be active at once. In the
+// descriptions, an action is a power command.
 const (
-	StallConnect      Fault = "stall-connect"        // accepts connections and says nothing, not even TLS
-	StallTLS          Fault = "stall-tls"            // completes TLS and never answers
-	StallPost         Fault = "stall-post"           // carries an action out and never answers it; reads are answered
-	StallAfterPost    Fault = "stall-after-post"     // carries an action out, answers it, and then nothing any more
-	VanishAfterPost   Fault = "vanish-after-post"    // carries an action out, answers it, and then refuses every connection
-	Unauthorized      Fault = "unauthorized"         // 401 to everything that needs a login
-	Forbidden         Fault = "forbidden"            // 403 to actions
-	ConflictWhenOff   Fault = "conflict-when-off"    // 409 to ForceOff when off (iDRAC)
-	BadRequestWhenOff Fault = "bad-request-when-off" // 400 to ForceOff when off (iLO)
-	RefuseIfMatch     Fault = "refuse-if-match"      // 412 to actions with If-Match (iDRAC10)
-	RequireIfMatch    Fault = "require-if-match"     // 428 to actions without the current ETag in If-Match
-	RequireIfMatch412 Fault = "want-if-match-412"    // the same, but with 412
-	ServerError       Fault = "server-error"         // 500 to actions, not carried out
-	ErrorButActs      Fault = "error-but-acts"       // 500 to actions, carried out all the same
-	IgnoreActions     Fault = "lie"                  // 204 to actions, not carried out
-	StuckPoweringOff  Fault = "stuck-powering-off"   // goes to PoweringOff and stays there
-	StatePaused       Fault = "state-paused"         // PowerState is Paused
-	StateNull         Fault = "state-null"           // PowerState is null
-	EmptyBody         Fault = "empty-body"           // 200 without a body to reads in mid-transition
-	EmptyBodyAlways   Fault = "empty-body-always"    // 200 without a body to every read of a system
-	NoForceOff        Fault = "no-force-off"         // lists reset types without ForceOff, and refuses it
-	NoResetTypes      Fault = "no-values"            // lists no reset types at all
-	ReportsOff        Fault = "reports-off"          // says Off while the machine runs
-	FlickersOff       Fault = "flickers-off"         // says Off at every other read while the machine runs
-	SessionsFull      Fault = "sessions-full"        // 503 to a login by session
-	NoSessions        Fault = "no-sessions"          // the service root links to no sessions
-	ConflictOnPowerOn Fault = "conflict-on-on"       // 409 to the first two On after an off (iDRAC10)
-	SessionLost       Fault = "session-lost"         // forgets every session at the first action, and answers 401 to its token
-	AcceptTask        Fault = "accept-task"          // 202 with a task to actions, carried out
-	TaskFails         Fault = "task-fails"           // 202 with a task to actions, not carried out
-	Unavailable       Fault = "unavailable"          // 503 to everything that needs a login
-	SlowResponses     Fault = "slow-answers"         // answers everything, but only after Config.ResponseDelay
-	JustRestarted     Fault = "just-restarted"       // says Off while the machine runs, and by its LastResetTime that it has just restarted
-	ReportsStarting   Fault = "says-starting"        // says Off while the machine runs, and that it is Starting
-	RedirectSlash     Fault = "redirect-slash"       // 308 to every path without a slash at its end, to its own address (iLO)
-	RedirectPort      Fault = "redirect-port"        // 308 to another port
-	NoAccounts        Fault = "no-accounts"          // 200 with an empty list where its accounts should be
-	SessionStale      Fault = "session-stale"        // as session-lost, but answers 429 to the old token for ever
+	// StallConnect accepts connections, but never starts the TLS handshake.
+	StallConnect Fault = "stall-connect"
+	StallTLS     Fault = "stall-tls" // StallTLS completes the TLS handshake, but never responds.
+	// StallPost executes an action, but never responds to it. Reads still work.
+	StallPost Fault = "stall-post"
+	// StallAfterPost executes and acknowledges an action, and then stops responding.
+	StallAfterPost Fault = "stall-after-post"
+	// VanishAfterPost executes and acknowledges an action, and then drops every connection.
+	VanishAfterPost Fault = "vanish-after-post"
+	// Unauthorized responds with 401 to every request that needs a login.
+	Unauthorized Fault = "unauthorized"
+	Forbidden    Fault = "forbidden" // Forbidden responds with 403 to actions.
+	// ConflictWhenOff responds with 409 to ForceOff if the system is off, like iDRAC.
+	ConflictWhenOff Fault = "conflict-when-off"
+	// BadRequestWhenOff responds with 400 to ForceOff if the system is off, like iLO.
+	BadRequestWhenOff Fault = "bad-request-when-off"
+	// RefuseIfMatch responds with 412 to actions that have an If-Match header, like iDRAC10.
+	RefuseIfMatch Fault = "refuse-if-match"
+	// RequireIfMatch responds with 428 to actions without the current ETag in If-Match.
+	RequireIfMatch Fault = "require-if-match"
+	// RequireIfMatch412 is like RequireIfMatch, but responds with 412.
+	RequireIfMatch412 Fault = "want-if-match-412"
+	// ServerError responds with 500 to actions, and does not execute them.
+	ServerError Fault = "server-error"
+	// ErrorButActs responds with 500 to actions, but executes them.
+	ErrorButActs  Fault = "error-but-acts"
+	IgnoreActions Fault = "lie" // IgnoreActions responds with 204 to actions, but does not execute them.
+	// StuckPoweringOff makes a system stay in the state PoweringOff.
+	StuckPoweringOff Fault = "stuck-powering-off"
+	StatePaused      Fault = "state-paused" // StatePaused reports the PowerState Paused.
+	StateNull        Fault = "state-null"   // StateNull reports the PowerState null.
+	// EmptyBody responds with 200 and no body to reads while the power state changes.
+	EmptyBody Fault = "empty-body"
+	// EmptyBodyAlways responds with 200 and no body to every read of a system.
+	EmptyBodyAlways Fault = "empty-body-always"
+	// NoForceOff omits ForceOff from the listed reset types, and refuses it.
+	NoForceOff   Fault = "no-force-off"
+	NoResetTypes Fault = "no-values"   // NoResetTypes lists no reset types at all.
+	ReportsOff   Fault = "reports-off" // ReportsOff reports Off while the machine is running.
+	// FlickersOff reports Off on every second read while the machine is running.
+	FlickersOff  Fault = "flickers-off"
+	SessionsFull Fault = "sessions-full" // SessionsFull responds with 503 to a session login.
+	NoSessions   Fault = "no-sessions"   // NoSessions omits the links to sessions from the service root.
+	// ConflictOnPowerOn responds with 409 to the first two On commands after a power-off, like
+	// iDRAC10.
+	ConflictOnPowerOn Fault = "conflict-on-on"
+	// SessionLost drops all sessions at the first action, and responds with 401 to their tokens.
+	SessionLost Fault = "session-lost"
+	// AcceptTask responds to actions with 202 and a task, and executes them.
+	AcceptTask Fault = "accept-task"
+	// TaskFails responds to actions with 202 and a task, but does not execute them.
+	TaskFails Fault = "task-fails"
+	// Unavailable responds with 503 to every request that needs a login.
+	Unavailable   Fault = "unavailable"
+	SlowResponses Fault = "slow-answers" // SlowResponses delays every response by Config.ResponseDelay.
+	// JustRestarted reports Off while the machine is running, and a LastResetTime that shows that
+	// the BMC has just restarted.
+	JustRestarted Fault = "just-restarted"
+	// ReportsStarting reports Off and the status Starting while the machine is running.
+	ReportsStarting Fault = "says-starting"
+	// RedirectSlash responds with 308 to every path without a trailing slash, like iLO. The
+	// redirect adds the slash, and names the BMC by its IP address.
+	RedirectSlash Fault = "redirect-slash"
+	RedirectPort  Fault = "redirect-port" // RedirectPort responds with a 308 redirect to another port.
+	// NoAccounts responds with 200 and an empty list instead of the account resources.
+	NoAccounts Fault = "no-accounts"
+	// SessionStale is like SessionLost, but always responds with 429 to the old tokens.
+	SessionStale Fault = "session-stale"
 
 	// NoResetTime omits LastResetTime from the manager, as many real BMCs do.
 	NoResetTime Fault = "no-reset-time"
@@ -64,18 +95,24 @@ const (
 	RestartedWithOldClock Fault = "restarted-with-old-clock"
 )
 
-// AllFaults are all that exist, those of systems in the order of the list above.
+// AllFaults returns every fault: those of systems in the order of their declaration, followed by
+// those of PDUs.
 func AllFaults() []Fault {
 	return append([]Fault{
 		StallConnect, StallTLS, StallPost, StallAfterPost, VanishAfterPost, Unauthorized, Forbidden, ConflictWhenOff,
-		BadRequestWhenOff, RefuseIfMatch, RequireIfMatch, RequireIfMatch412, ServerError, ErrorButActs, IgnoreActions, StuckPoweringOff, StatePaused,
-		StateNull, EmptyBody, EmptyBodyAlways, NoForceOff, NoResetTypes, ReportsOff, FlickersOff, SessionsFull, NoSessions, ConflictOnPowerOn,
-		SessionLost, AcceptTask, TaskFails, Unavailable, SlowResponses, JustRestarted, ReportsStarting, RedirectSlash, RedirectPort, NoAccounts, SessionStale,
+		BadRequestWhenOff, RefuseIfMatch, RequireIfMatch, RequireIfMatch412, ServerError, ErrorButActs, IgnoreActions,
+		StuckPoweringOff, StatePaused,
+		StateNull, EmptyBody, EmptyBodyAlways, NoForceOff, NoResetTypes, ReportsOff, FlickersOff, SessionsFull,
+		NoSessions, ConflictOnPowerOn,
+		SessionLost, AcceptTask, TaskFails, Unavailable, SlowResponses, JustRestarted, ReportsStarting, RedirectSlash,
+		RedirectPort, NoAccounts, SessionStale,
 		NoResetTime, RestartedWithOldClock,
 	}, pduFaults()...)
 }
 
-// SetFaults replaces the set of faults; without arguments the BMC is healthy again, and reachable if it had vanished.
+// SetFaults replaces the active faults, and makes a BMC that has vanished or stalled reachable
+// again. Without arguments, it makes the BMC healthy. If a fault is unknown, it returns an error
+// and changes nothing.
 func (b *BMC) SetFaults(faults ...Fault) error {
 	for _, f := range faults {
 		if !slices.Contains(AllFaults(), f) {
@@ -88,8 +125,9 @@ func (b *BMC) SetFaults(faults ...Fault) error {
 	for _, f := range faults {
 		b.faults[f] = true
 	}
-	b.gone, b.silent = false, false
-	b.broadcast()
+	b.vanishedAfterPost = false
+	b.stalledAfterPost = false
+	b.notifyFaultsChanged()
 	return nil
 }
 
@@ -100,34 +138,47 @@ func (b *BMC) ActiveFaults() []Fault {
 	return slices.Sorted(maps.Keys(b.faults))
 }
 
-// SetPowerDelay changes the time that a machine takes to go off or on.
+// SetPowerDelay changes the time that a machine takes to power off or on.
 func (b *BMC) SetPowerDelay(d time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.delay = d
+	b.powerDelay = d
 }
 
-// ConnectionCount is how many were accepted so far.
+// ConnectionCount returns the number of connections accepted so far.
 func (b *BMC) ConnectionCount() int {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.connections
 }
 
-// broadcast wakes everything that waits for faults to change. It needs b.mu.
-func (b *BMC) broadcast() {
-	close(b.changed)
-	b.changed = make(chan struct{})
+// notifyFaultsChanged wakes every goroutine that waits for the faults to change. The caller must
+// hold b.mu.
+func (b *BMC) notifyFaultsChanged() {
+	close(b.faultsChanged)
+	b.faultsChanged = make(chan struct{})
 }
 
-func (b *BMC) has(f Fault) bool { return b.is(func() bool { return b.faults[f] }) }
-func (b *BMC) vanished() bool   { return b.is(func() bool { return b.gone }) }
+// hasFault reports whether f is active. The caller must not hold b.mu.
+func (b *BMC) hasFault(f Fault) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.faults[f]
+}
 
-// hold blocks while stalled says so, until faults change or done is closed.
-func (b *BMC) hold(done <-chan struct{}, stalled func() bool) {
+// hasVanished reports whether VanishAfterPost has taken effect. The caller must not hold b.mu.
+func (b *BMC) hasVanished() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.vanishedAfterPost
+}
+
+// waitWhileStalled blocks until stalled returns false or done is closed. It calls stalled with b.mu
+// held, at the start and whenever the faults change.
+func (b *BMC) waitWhileStalled(done <-chan struct{}, stalled func() bool) {
 	for {
 		b.mu.Lock()
-		wait, changed := stalled(), b.changed
+		wait, changed := stalled(), b.faultsChanged
 		b.mu.Unlock()
 		if !wait {
 			return
@@ -140,34 +191,27 @@ func (b *BMC) hold(done <-chan struct{}, stalled func() bool) {
 	}
 }
 
-// stalls puts the stalling faults before the handler.
-func (b *BMC) stalls(next http.Handler) http.Handler {
+// withStallFaults wraps a handler with the faults that delay, stall or drop every request.
+func (b *BMC) withStallFaults(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		b.hold(r.Context().Done(), func() bool { return b.faults[StallTLS] || b.silent })
-		if b.has(SlowResponses) {
+		b.waitWhileStalled(r.Context().Done(), func() bool { return b.faults[StallTLS] || b.stalledAfterPost })
+		if b.hasFault(SlowResponses) {
 			retry.Sleep(r.Context(), b.config.ResponseDelay)
 		}
-		if b.vanished() || r.Context().Err() != nil {
-			panic(http.ErrAbortHandler) // drops a connection that was open already
+		if b.hasVanished() || r.Context().Err() != nil {
+			panic(http.ErrAbortHandler) // This drops a connection that was already open.
 		}
 		next.ServeHTTP(w, r)
 	})
 }
 
-// is asks a condition that needs b.mu.
-func (b *BMC) is(condition func() bool) bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return condition()
-}
-
-// gate is the listener of a BMC that may stall before TLS, or vanish.
-type gate struct {
+// faultListener counts the accepted connections, and wraps each in a faultConn.
+type faultListener struct {
 	net.Listener
 	bmc *BMC
 }
 
-func (g *gate) Accept() (net.Conn, error) {
+func (g *faultListener) Accept() (net.Conn, error) {
 	c, err := g.Listener.Accept()
 	if err != nil {
 		return nil, err
@@ -175,25 +219,27 @@ func (g *gate) Accept() (net.Conn, error) {
 	g.bmc.mu.Lock()
 	g.bmc.connections++
 	g.bmc.mu.Unlock()
-	return &conn{Conn: c, bmc: g.bmc, closed: make(chan struct{})}, nil
+	return &faultConn{Conn: c, bmc: g.bmc, closed: make(chan struct{})}, nil
 }
 
-type conn struct {
+// faultConn is a connection that simulates faults below TLS. Its reads block while StallConnect is
+// active, and return io.EOF once the BMC has vanished.
+type faultConn struct {
 	net.Conn
 	bmc    *BMC
 	once   sync.Once
 	closed chan struct{}
 }
 
-func (c *conn) Read(p []byte) (int, error) {
-	c.bmc.hold(c.closed, func() bool { return c.bmc.faults[StallConnect] })
-	if c.bmc.vanished() {
+func (c *faultConn) Read(p []byte) (int, error) {
+	c.bmc.waitWhileStalled(c.closed, func() bool { return c.bmc.faults[StallConnect] })
+	if c.bmc.hasVanished() {
 		return 0, io.EOF
 	}
 	return c.Conn.Read(p)
 }
 
-func (c *conn) Close() error {
+func (c *faultConn) Close() error {
 	c.once.Do(func() { close(c.closed) })
 	return c.Conn.Close()
 }

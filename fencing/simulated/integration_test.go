@@ -18,11 +18,11 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// These tests let foreign code judge the simulation: Debian's fence_redfish (package fence-agents). Run them with
-// go test -tags integration ./fencing/simulated.
+// These tests validate the simulation with independent code: Debian's fence_redfish, from the
+// package fence-agents. Run them with "go test -tags integration ./fencing/simulated".
 
-// agent runs fence_redfish and returns its exit code and output.
-func agent(t *testing.T, bmc *simulated.BMC, args ...string) (int, string) {
+// runAgent runs fence_redfish and returns its exit code and output.
+func runAgent(t *testing.T, bmc *simulated.BMC, args ...string) (int, string) {
 	t.Helper()
 	host, port, err := net.SplitHostPort(strings.TrimPrefix(bmc.URL(), "https://"))
 	must.NoError(t, err)
@@ -42,12 +42,13 @@ func agent(t *testing.T, bmc *simulated.BMC, args ...string) (int, string) {
 	}
 }
 
-// TestAgentDrivesSimulation: the agent finds the system by itself and switches it as it would a real one.
+// TestAgentDrivesSimulation checks that fence_redfish discovers the simulated system and switches
+// it like a real one.
 func TestAgentDrivesSimulation(t *testing.T) {
 	bmc := simulated.Start(t, simulated.Config{PowerDelay: 300 * time.Millisecond})
 	steps := []struct {
 		action string
-		code   int // of the agent: status 0 on, 2 off
+		code   int // code is the agent's exit code. For status, 0 means on and 2 means off.
 		says   string
 		power  string
 	}{
@@ -60,9 +61,10 @@ func TestAgentDrivesSimulation(t *testing.T) {
 		{"monitor", 0, "", simulated.On},
 	}
 	for _, s := range steps {
-		code, out := agent(t, bmc, "-o", s.action)
-		// The agent takes everything but Off for on, so it is done at PoweringOn already.
-		for end := time.Now().Add(time.Minute); s.power == simulated.On && bmc.Power("1") != s.power && time.Now().Before(end); {
+		code, out := runAgent(t, bmc, "-o", s.action)
+		// The agent treats every state except Off as on, so it already returns at PoweringOn.
+		for end := time.Now().Add(time.Minute); s.power == simulated.On && bmc.Power("1") != s.power &&
+			time.Now().Before(end); {
 			time.Sleep(time.Millisecond)
 		}
 		if code != s.code || !strings.Contains(out, s.says) || bmc.Power("1") != s.power {
@@ -71,8 +73,9 @@ func TestAgentDrivesSimulation(t *testing.T) {
 	}
 }
 
-// TestAgentAndDriverAgree: with each fault, fence_redfish and our driver come to the same verdict, except where the agent
-// is known to be worse, which is left out: it takes the last of several systems.
+// TestAgentAndDriverAgree checks that fence_redfish and Quorate's driver reach the same outcome
+// with each fault. It omits a BMC with several systems, where the agent is known to choose the last
+// one.
 func TestAgentAndDriverAgree(t *testing.T) {
 	for _, faults := range [][]simulated.Fault{
 		{},
@@ -90,11 +93,18 @@ func TestAgentAndDriverAgree(t *testing.T) {
 		t.Run(string(append(faults, "healthy")[0]), func(t *testing.T) {
 			theirs, ours := simulated.Start(t, simulated.Config{}), simulated.Start(t, simulated.Config{})
 			must.NoError(t, errors.Join(theirs.SetFaults(faults...), ours.SetFaults(faults...)))
-			code, out := agent(t, theirs, "--systems-uri", "/redfish/v1/Systems/1", "--power-timeout", "3", "-o", "off")
+			code, out := runAgent(t, theirs, "--systems-uri", "/redfish/v1/Systems/1", "--power-timeout", "3", "-o",
+				"off")
 			device := must.Get(redfish.New(redfish.Config{
-				URL: ours.URL(), Username: "admin", Password: "password", TLSOptions: options.TLSOptions{CertSHA256: ours.Fingerprint()}, System: "/redfish/v1/Systems/1",
+				URL:        ours.URL(),
+				Username:   "admin",
+				Password:   "password",
+				TLSOptions: options.TLSOptions{CertSHA256: ours.Fingerprint()},
+				System:     "/redfish/v1/Systems/1",
 			}))(t)
-			r := fencing.Off(t.Context(), fencing.Host{Name: "db1", Levels: []fencing.Level{{device}}}, fencing.Timing{OffAttemptTimeout: 5 * time.Second})
+			r := fencing.Off(t.Context(), fencing.Host{Name: "db1", Levels: []fencing.Level{{device}}}, fencing.Timing{
+				OffAttemptTimeout: 5 * time.Second,
+			})
 			if (code == 0) != (r.Outcome == fencing.Confirmed) {
 				t.Errorf("the agent: exit %d, %s\nours: %s, %s", code, out, r.Outcome, r.Reason)
 			}
@@ -102,15 +112,23 @@ func TestAgentAndDriverAgree(t *testing.T) {
 	}
 }
 
-// TestAgentTimes prints what both need above the machine's own time. It asserts nothing: it is a measurement.
+// TestAgentTimes logs the time that each client adds to the machine's own power-off time. It is a
+// measurement, and asserts nothing.
 func TestAgentTimes(t *testing.T) {
 	const delay = 1500 * time.Millisecond
-	theirs, ours := simulated.Start(t, simulated.Config{PowerDelay: delay}), simulated.Start(t, simulated.Config{PowerDelay: delay})
+	theirs, ours := simulated.Start(t, simulated.Config{PowerDelay: delay}), simulated.Start(t,
+		simulated.Config{PowerDelay: delay})
 	started := time.Now()
-	agent(t, theirs, "--systems-uri", "/redfish/v1/Systems/1", "-o", "off")
+	runAgent(t, theirs, "--systems-uri", "/redfish/v1/Systems/1", "-o", "off")
 	agentTime := time.Since(started) - delay
-	device := must.Get(redfish.New(redfish.Config{URL: ours.URL(), Username: "admin", Password: "password", TLSOptions: options.TLSOptions{CertSHA256: ours.Fingerprint()}}))(t)
+	device := must.Get(redfish.New(redfish.Config{
+		URL:        ours.URL(),
+		Username:   "admin",
+		Password:   "password",
+		TLSOptions: options.TLSOptions{CertSHA256: ours.Fingerprint()},
+	}))(t)
 	started = time.Now()
 	r := fencing.Off(t.Context(), fencing.Host{Name: "db1", Levels: []fencing.Level{{device}}}, fencing.Timing{})
-	t.Logf("overhead with a device of %v: fence_redfish %v, ours %v (%s)", delay, agentTime, time.Since(started)-delay, r.Outcome)
+	t.Logf("overhead with a device of %v: fence_redfish %v, ours %v (%s)",
+		delay, agentTime, time.Since(started)-delay, r.Outcome)
 }

@@ -9,10 +9,17 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// TestGofishDrivesPDU lets gofish, which is not ours, find the PDU and switch an outlet and a group by its own types.
+// TestGofishDrivesPDU checks that the independent gofish library can find the PDU, and switch an
+// outlet and a group with its own types.
 func TestGofishDrivesPDU(t *testing.T) {
 	bmc := Start(t, Config{PDUs: []PDU{{Groups: map[string][]string{"db1": {"A2", "A3"}}}}})
-	client := must.Get(gofish.Connect(gofish.ClientConfig{Endpoint: bmc.URL(), Username: "admin", Password: "password", BasicAuth: true, Insecure: true}))(t)
+	client := must.Get(gofish.Connect(gofish.ClientConfig{
+		Endpoint:  bmc.URL(),
+		Username:  "admin",
+		Password:  "password",
+		BasicAuth: true,
+		Insecure:  true,
+	}))(t)
 	equipment := must.Get(client.Service.PowerEquipment())(t)
 	pdus, err := equipment.RackPDUs()
 	if err != nil || len(pdus) != 1 {
@@ -39,6 +46,6 @@ func TestGofishDrivesPDU(t *testing.T) {
 	groups[0].DisableEtagMatch(true)
 	must.NoError(t, groups[0].PowerControl(redfish.OffPowerState))
 	for outlet, want := range map[string]string{"1/A1": "Off", "1/A2": "Off", "1/A3": "Off", "1/A4": "On"} {
-		await(t, outlet+" "+want, func() any { return outlet + " " + bmc.Power(outlet) })
+		waitForState(t, outlet+" "+want, func() any { return outlet + " " + bmc.Power(outlet) })
 	}
 }

@@ -16,8 +16,9 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// ask sends a request with the right login; it returns status 0 if there was no answer.
-func ask(t *testing.T, bmc *BMC, method, path, body string) (int, map[string]any, http.Header) {
+// sendRequest sends a request with the default credentials, and returns the status, JSON body and
+// headers. The status is 0 if there was no response.
+func sendRequest(t *testing.T, bmc *BMC, method, path, body string) (int, map[string]any, http.Header) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
@@ -38,13 +39,15 @@ func ask(t *testing.T, bmc *BMC, method, path, body string) (int, map[string]any
 
 const forceOff = `{"ResetType":"ForceOff"}`
 
-func reset(t *testing.T, bmc *BMC, body string) int {
+// postReset posts body to the reset action of system 1, and returns the HTTP status.
+func postReset(t *testing.T, bmc *BMC, body string) int {
 	t.Helper()
-	status, _, _ := ask(t, bmc, http.MethodPost, root+"/Systems/1/Actions/ComputerSystem.Reset", body)
+	status, _, _ := sendRequest(t, bmc, http.MethodPost, serviceRoot+"/Systems/1/Actions/ComputerSystem.Reset", body)
 	return status
 }
 
-func await(t *testing.T, want string, state func() any) {
+// waitForState polls state until it returns want, and fails the test after 30 s.
+func waitForState(t *testing.T, want string, state func() any) {
 	t.Helper()
 	for end := time.Now().Add(30 * time.Second); state() != want; time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
@@ -53,19 +56,23 @@ func await(t *testing.T, want string, state func() any) {
 	}
 }
 
-// reported is what the BMC says of its system.
-func reported(t *testing.T, bmc *BMC) func() any {
+// reportedStateFunc returns a function that reads the PowerState of system 1 over HTTP.
+func reportedStateFunc(t *testing.T, bmc *BMC) func() any {
 	return func() any {
-		_, o, _ := ask(t, bmc, http.MethodGet, root+"/Systems/1", "")
+		_, o, _ := sendRequest(t, bmc, http.MethodGet, serviceRoot+"/Systems/1", "")
 		return o["PowerState"]
 	}
 }
 
-// TestLinks walks every link from the root: each leads to a resource that says the same path of itself.
+// TestLinks follows every link from the service root, and checks that each leads to a resource
+// whose @odata.id is that link.
 func TestLinks(t *testing.T) {
-	bmc := Start(t, Config{Systems: []System{{}, {ID: "blade", ActionInfo: true}}, PDUs: []PDU{{Groups: map[string][]string{"db1": {"A1", "A2"}}}}})
+	bmc := Start(t, Config{
+		Systems: []System{{}, {ID: "blade", ActionInfo: true}},
+		PDUs:    []PDU{{Groups: map[string][]string{"db1": {"A1", "A2"}}}},
+	})
 	seen := map[string]bool{}
-	queue := []string{root + "/"}
+	queue := []string{serviceRoot + "/"}
 	for len(queue) > 0 {
 		path := queue[0]
 		queue = queue[1:]
@@ -73,31 +80,40 @@ func TestLinks(t *testing.T) {
 			continue
 		}
 		seen[path] = true
-		status, o, _ := ask(t, bmc, http.MethodGet, path, "")
+		status, o, _ := sendRequest(t, bmc, http.MethodGet, path, "")
 		if status != http.StatusOK || o["@odata.id"] != path || o["@odata.type"] == nil {
 			t.Errorf("%s: %d, %v", path, status, o)
 		}
-		queue = append(queue, links(o)...)
+		queue = append(queue, collectLinks(o)...)
 	}
-	for _, want := range []string{"/Systems/blade/ResetActionInfo", "/Chassis/1", "/Managers/BMC", "/AccountService/Roles/Operator", "/SessionService/Sessions", "/PowerEquipment/RackPDUs/1/Outlets/A4", "/PowerEquipment/RackPDUs/1/OutletGroups/db1"} {
-		if !seen[root+want] {
+	for _, want := range []string{
+		"/Systems/blade/ResetActionInfo",
+		"/Chassis/1",
+		"/Managers/BMC",
+		"/AccountService/Roles/Operator",
+		"/SessionService/Sessions",
+		"/PowerEquipment/RackPDUs/1/Outlets/A4",
+		"/PowerEquipment/RackPDUs/1/OutletGroups/db1",
+	} {
+		if !seen[serviceRoot+want] {
 			t.Errorf("%s cannot be reached from the root; reached: %v", want, seen)
 		}
 	}
 }
 
-func links(v any) (found []string) {
+// collectLinks returns all Redfish links in a decoded JSON value, at any depth.
+func collectLinks(v any) (found []string) {
 	switch v := v.(type) {
 	case map[string]any:
 		for key, child := range v {
 			if s, ok := child.(string); ok && (key == "@odata.id" || key == "@Redfish.ActionInfo") {
 				found = append(found, s)
 			}
-			found = append(found, links(child)...)
+			found = append(found, collectLinks(child)...)
 		}
 	case []any:
 		for _, child := range v {
-			found = append(found, links(child)...)
+			found = append(found, collectLinks(child)...)
 		}
 	}
 	return found
@@ -117,33 +133,33 @@ func TestHooks(t *testing.T) {
 		}
 	}
 	bmc := Start(t, Config{OnPowerOff: hook("off"), OnPowerOn: hook("on")})
-	if status := reset(t, bmc, forceOff); status != http.StatusNoContent {
+	if status := postReset(t, bmc, forceOff); status != http.StatusNoContent {
 		t.Fatal(status)
 	}
 	if got := <-calls; got != "off 1" {
 		t.Fatal(got)
 	}
-	await(t, On, reported(t, bmc))
+	waitForState(t, On, reportedStateFunc(t, bmc))
 	if bmc.Power("1") != On {
 		t.Error("a system whose hook failed is off")
 	}
-	reset(t, bmc, forceOff)
+	postReset(t, bmc, forceOff)
 	<-calls
-	await(t, Off, reported(t, bmc))
-	reset(t, bmc, `{"ResetType":"On"}`)
+	waitForState(t, Off, reportedStateFunc(t, bmc))
+	postReset(t, bmc, `{"ResetType":"On"}`)
 	if got := <-calls; got != "on 1" {
 		t.Error(got)
 	}
-	await(t, On, reported(t, bmc))
+	waitForState(t, On, reportedStateFunc(t, bmc))
 }
 
-// TestLaterCommandWins: an On during a slow off is what remains.
+// TestLaterCommandWins checks that an On command supersedes a slow power-off in progress.
 func TestLaterCommandWins(t *testing.T) {
 	bmc := Start(t, Config{PowerDelay: time.Hour})
-	reset(t, bmc, forceOff)
+	postReset(t, bmc, forceOff)
 	bmc.SetPowerDelay(0)
-	reset(t, bmc, `{"ResetType":"On"}`)
-	await(t, On, reported(t, bmc))
+	postReset(t, bmc, `{"ResetType":"On"}`)
+	waitForState(t, On, reportedStateFunc(t, bmc))
 	if bmc.Power("1") != On {
 		t.Error(bmc.Power("1"))
 	}
@@ -151,26 +167,31 @@ func TestLaterCommandWins(t *testing.T) {
 
 func TestLogin(t *testing.T) {
 	bmc := Start(t, Config{Password: "other"})
-	for path, want := range map[string]int{root: 200, "/redfish": 200, root + "/Systems/1": 401, root + "/Nothing": 404} {
-		if status, _, _ := ask(t, bmc, http.MethodGet, path, ""); status != want {
+	for path, want := range map[string]int{
+		serviceRoot:                200,
+		"/redfish":                 200,
+		serviceRoot + "/Systems/1": 401,
+		serviceRoot + "/Nothing":   404,
+	} {
+		if status, _, _ := sendRequest(t, bmc, http.MethodGet, path, ""); status != want {
 			t.Errorf("%s: %d, want %d", path, status, want)
 		}
 	}
-	if status := reset(t, bmc, forceOff); status != http.StatusUnauthorized || bmc.Power("1") != On {
+	if status := postReset(t, bmc, forceOff); status != http.StatusUnauthorized || bmc.Power("1") != On {
 		t.Errorf("%d, %s", status, bmc.Power("1"))
 	}
 }
 
 func TestVanishAndComeBack(t *testing.T) {
 	bmc := Start(t, Config{}, VanishAfterPost)
-	if status := reset(t, bmc, forceOff); status != http.StatusNoContent {
+	if status := postReset(t, bmc, forceOff); status != http.StatusNoContent {
 		t.Errorf("the command was answered %d", status)
 	}
-	if status, _, _ := ask(t, bmc, http.MethodGet, root, ""); status != 0 {
+	if status, _, _ := sendRequest(t, bmc, http.MethodGet, serviceRoot, ""); status != 0 {
 		t.Errorf("a vanished BMC answers %d", status)
 	}
 	must.NoError(t, bmc.SetFaults())
-	if status, _, _ := ask(t, bmc, http.MethodGet, root, ""); status != 200 {
+	if status, _, _ := sendRequest(t, bmc, http.MethodGet, serviceRoot, ""); status != 200 {
 		t.Errorf("it does not come back: %d", status)
 	}
 }
@@ -183,18 +204,23 @@ func TestControl(t *testing.T) {
 		control.ServeHTTP(w, httptest.NewRequest(method, path, bytes.NewBufferString(body)))
 		return w.Code, w.Body.String()
 	}
-	if code, text := do("POST", "/control/fault", `{"faults":["lie","state-null"],"delay":"1.5s"}`); code != 200 || !strings.Contains(text, `"delay":"1.5s","faults":["lie","state-null"]`) {
+	code, text := do("POST", "/control/fault", `{"faults":["lie","state-null"],"delay":"1.5s"}`)
+	if code != 200 || !strings.Contains(text, `"delay":"1.5s","faults":["lie","state-null"]`) {
 		t.Errorf("%d %s", code, text)
 	}
 	if code, text := do("GET", "/control/fault", ""); code != 200 || !strings.Contains(text, "stall-connect") {
 		t.Errorf("%d %s", code, text)
 	}
-	if code, text := do("POST", "/control/power", `{"system":"1","power":"Off"}`); code != 200 || !strings.Contains(text, `"1":"Off"`) {
+	if code, text := do("POST", "/control/power", `{"system":"1","power":"Off"}`); code != 200 ||
+		!strings.Contains(text, `"1":"Off"`) {
 		t.Errorf("%d %s", code, text)
 	}
 	for path, body := range map[string]string{
-		"/control/fault": `{"faults":["rust"]}`, "/control/fault?": `{"delay":"soon"}`, "/control/fault??": `{"fault":"lie"}`,
-		"/control/power": `{"system":"9","power":"Off"}`, "/control/power?": `{"system":"1","power":"off"}`,
+		"/control/fault":   `{"faults":["rust"]}`,
+		"/control/fault?":  `{"delay":"soon"}`,
+		"/control/fault??": `{"fault":"lie"}`,
+		"/control/power":   `{"system":"9","power":"Off"}`,
+		"/control/power?":  `{"system":"1","power":"off"}`,
 	} {
 		if code, text := do("POST", path, body); code != http.StatusBadRequest {
 			t.Errorf("%s %s: %d %s", path, body, code, text)
@@ -217,7 +243,7 @@ func TestConfigIsChecked(t *testing.T) {
 	}
 }
 
-// TestRunWaitsForHooks: nothing runs on after Run has returned.
+// TestRunWaitsForHooks checks that no hook is still running after Run has returned.
 func TestRunWaitsForHooks(t *testing.T) {
 	begun, ended := make(chan struct{}), false
 	bmc := must.Get(New(Config{OnPowerOff: func(ctx context.Context, _ string) error {
@@ -229,7 +255,7 @@ func TestRunWaitsForHooks(t *testing.T) {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() { done <- bmc.Run(ctx) }()
-	reset(t, bmc, forceOff)
+	postReset(t, bmc, forceOff)
 	<-begun
 	cancel()
 	if err := <-done; err != nil || !ended {

@@ -6,7 +6,8 @@ import (
 	"sync"
 )
 
-// TB is what Start needs of testing.TB, which the demo is not to be linked with.
+// TB is the part of testing.TB that Start needs. It keeps the testing package from being linked
+// into the demo.
 type TB interface {
 	Helper()
 	Fatal(...any)
@@ -15,7 +16,7 @@ type TB interface {
 	Context() context.Context
 }
 
-// Start runs a BMC with some faults until a test ends.
+// Start runs a BMC with the given faults until the test ends.
 func Start(t TB, c Config, faults ...Fault) *BMC {
 	t.Helper()
 	bmc, err := New(c)
@@ -35,26 +36,27 @@ func Start(t TB, c Config, faults ...Fault) *BMC {
 	return bmc
 }
 
-// Dial connects to a BMC that is InMemory, whatever the address.
+// Dial connects to a BMC that was created with Config.InMemory, and panics for any other. It
+// ignores its arguments, which match those of http.Transport.DialContext.
 func (b *BMC) Dial(context.Context, string, string) (net.Conn, error) {
-	l := b.listener.(*pipes)
-	near, far := net.Pipe()
+	l := b.listener.(*pipeListener)
+	clientEnd, serverEnd := net.Pipe()
 	select {
-	case l.conns <- far:
-		return near, nil
+	case l.conns <- serverEnd:
+		return clientEnd, nil
 	case <-l.closed:
 		return nil, net.ErrClosed
 	}
 }
 
-// pipes is a listener without a socket.
-type pipes struct {
+// pipeListener is a net.Listener for the in-memory connections that Dial creates.
+type pipeListener struct {
 	conns  chan net.Conn
 	closed chan struct{}
 	once   sync.Once
 }
 
-func (l *pipes) Accept() (net.Conn, error) {
+func (l *pipeListener) Accept() (net.Conn, error) {
 	select {
 	case c := <-l.conns:
 		return c, nil
@@ -63,9 +65,9 @@ func (l *pipes) Accept() (net.Conn, error) {
 	}
 }
 
-func (l *pipes) Close() error {
+func (l *pipeListener) Close() error {
 	l.once.Do(func() { close(l.closed) })
 	return nil
 }
 
-func (l *pipes) Addr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 8443} }
+func (l *pipeListener) Addr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 8443} }
