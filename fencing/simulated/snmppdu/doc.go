@@ -1,7 +1,9 @@
-// Package snmppdu simulates power distribution units that speak SNMP: what they serve, what a command does, what each outlet
-// really does, and how they fail. It answers by itself (Serve), or behind Debian's snmpd, an SNMP agent that is not ours
-// (Handler).
+// Package snmppdu simulates power distribution units (PDUs) that are controlled through SNMP. It
+// models their objects, the effect of commands, the real state of each outlet, and their faults. A
+// simulated PDU either serves SNMP directly ([Agent]), or runs behind Debian's snmpd, an
+// independent SNMP agent ([Handler]).
 //
-// The products are written from the vendors' MIBs and from recordings of real devices, and share nothing with fencing/pdu: a
-// wrong number there would otherwise agree with itself.
+// The product profiles are written from the vendors' MIBs and from recordings of real devices. They
+// share nothing with the driver in fencing/pdu, because a wrong number in shared code would pass
+// every test.
 package snmppdu

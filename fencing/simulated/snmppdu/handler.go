@@ -16,81 +16,86 @@ const (
 	settingsFile = "settings.json"
 )
 
-// Handler answers snmpd's pass_persist protocol (snmpd.conf(5)). The PDU's state is in a file, and its settings are read from
-// another one.
+// Handler serves a simulated PDU through snmpd's pass_persist protocol (snmpd.conf(5)). It stores
+// the PDU's state in one file, and reads the PDU's settings from another.
 type Handler struct {
-	pdu    *PDU
-	folder string
+	pdu *PDU
+	dir string
 }
 
-// NewHandler serves the outlets of a profile, whose state it keeps in folder.
-func NewHandler(profile, folder string) (*Handler, error) {
+// NewHandler returns a handler for the named profile. It keeps the PDU's state in dir, and resumes
+// from the state file there if one exists.
+func NewHandler(profile, dir string) (*Handler, error) {
 	pdu, err := New(profile)
 	if err != nil {
 		return nil, err
 	}
-	h := &Handler{pdu: pdu, folder: folder}
-	if err := readJSON(filepath.Join(folder, stateFile), &pdu.state); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	h := &Handler{pdu: pdu, dir: dir}
+	if err := readJSON(filepath.Join(dir, stateFile), &pdu.state); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	return h, h.save()
+	return h, h.saveState()
 }
 
-func (h *Handler) save() error {
+func (h *Handler) saveState() error {
 	h.pdu.mu.Lock()
 	defer h.pdu.mu.Unlock()
-	return writeJSON(filepath.Join(h.folder, stateFile), h.pdu.state)
+	return writeJSON(filepath.Join(h.dir, stateFile), h.pdu.state)
 }
 
-// Serve answers until in ends.
+// Serve reads pass_persist requests from in and writes the responses to out, until in ends. It
+// saves the state after every write to the PDU.
 func (h *Handler) Serve(in io.Reader, out io.Writer) error {
 	lines := bufio.NewScanner(in)
-	next := func() string {
+	nextLine := func() string {
 		lines.Scan()
 		return strings.TrimSpace(lines.Text())
 	}
 	for lines.Scan() {
-		var s Settings
-		if readJSON(filepath.Join(h.folder, settingsFile), &s) == nil { // what the test has set meanwhile
-			h.pdu.Configure(s)
+		var settings Settings
+		// The test may have changed the settings since the last request.
+		if readJSON(filepath.Join(h.dir, settingsFile), &settings) == nil {
+			h.pdu.Configure(settings)
 		}
-		var answer string
+		var response string
 		switch strings.ToLower(strings.TrimSpace(lines.Text())) {
-		case "": // snmpd ends the value of a set with a line too many
+		case "": // After the value of a set request, snmpd sends an extra empty line.
 			continue
 		case "ping":
-			answer = "PONG"
+			response = "PONG"
 		case "get":
-			answer = h.get(next(), false)
+			response = h.get(nextLine(), false)
 		case "getnext":
-			answer = h.get(next(), true)
+			response = h.get(nextLine(), true)
 		case "set":
-			oid := next()
-			kind, value, _ := strings.Cut(next(), " ")
+			oid := nextLine()
+			kind, value, _ := strings.Cut(nextLine(), " ")
 			n, err := strconv.Atoi(strings.Trim(value, `" `))
 			if err != nil {
 				kind = "no number"
 			}
 			var slow time.Duration
-			answer, slow = h.pdu.set(parse(oid), kind, n)
-			if err := h.save(); err != nil {
+			response, slow = h.pdu.set(parseOID(oid), kind, n)
+			if err := h.saveState(); err != nil {
 				return err
 			}
 			time.Sleep(slow)
 		default:
-			answer = "NONE"
+			response = "NONE"
 		}
-		if _, err := io.WriteString(out, answer+"\n"); err != nil {
+		if _, err := io.WriteString(out, response+"\n"); err != nil {
 			return err
 		}
 	}
 	return lines.Err()
 }
 
-func (h *Handler) get(oid string, after bool) string {
-	at, kind, value := h.pdu.get(parse(oid), after)
+// get returns the pass_persist response for the object at oid, or for the following object if next
+// is true.
+func (h *Handler) get(oid string, next bool) string {
+	at, kind, value := h.pdu.get(parseOID(oid), next)
 	if at == nil {
 		return "NONE"
 	}
-	return format(at) + "\n" + kind + "\n" + value
+	return formatOID(at) + "\n" + kind + "\n" + value
 }

@@ -10,22 +10,26 @@ import (
 	"time"
 )
 
-const oddNumber = 99
+// undefinedStatus is the status value that the fault UnknownStatus reports.
+const undefinedStatus = 99
 
-// PDU holds the outlets of a product. It is safe for concurrent use.
+// PDU is a simulated power distribution unit with the outlets of one product. It is safe for
+// concurrent use.
 type PDU struct {
 	Profile Profile
 
-	mu       sync.Mutex
-	sockets  []OutletSpec
-	objects  []object
-	state    State
-	settings Settings
-	started  time.Time // zero: long ago
-	blind    time.Time // until then it says off
+	mu          sync.Mutex
+	outletSpecs []OutletSpec
+	objects     []mibObject
+	state       State
+	settings    Settings
+	// started is when the PDU finishes its latest restart. Zero means that it started long ago.
+	started time.Time
+	// reportsOffUntil is the time until which every outlet reads as off after a restart.
+	reportsOffUntil time.Time
 }
 
-// New makes a PDU of one of the Profiles.
+// New returns a PDU for the named entry of [Profiles], or an error if the name is unknown.
 func New(profile string) (*PDU, error) {
 	p, ok := Profiles()[profile]
 	if !ok {
@@ -34,54 +38,67 @@ func New(profile string) (*PDU, error) {
 	return NewFromProfile(p), nil
 }
 
-// NewFromProfile makes a PDU of which every outlet is on.
+// NewFromProfile returns a PDU whose outlets are all on.
 func NewFromProfile(p Profile) *PDU {
-	pdu := &PDU{Profile: p, sockets: p.Outlets, objects: p.objects(p.Outlets), state: State{Outlets: map[string]*Outlet{}}}
+	pdu := &PDU{
+		Profile:     p,
+		outletSpecs: p.Outlets,
+		objects:     p.buildObjects(p.Outlets),
+		state:       State{Outlets: map[string]*Outlet{}},
+	}
 	for _, s := range p.Outlets {
 		pdu.state.Outlets[s.Name] = &Outlet{On: true}
 	}
 	return pdu
 }
 
-// Configure changes how it behaves.
+// Configure replaces the PDU's delays and faults.
 func (p *PDU) Configure(s Settings) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.settings = s
 }
 
-// SwitchOff is somebody else's, and lasts: an outlet that nobody uses.
+// SwitchOff switches an outlet off without a command from the driver, and leaves it off. It
+// simulates an unused outlet.
 func (p *PDU) SwitchOff(outlet string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.state.Outlets[outlet].On = false
 }
 
-// RebootOutlet is somebody else's: the outlet is off now, and goes on after a while, whatever is ordered meanwhile.
+// RebootOutlet simulates a power cycle by another client. The outlet is off at once, and switches
+// on after the delay, regardless of the commands that arrive in between.
 func (p *PDU) RebootOutlet(outlet string, after time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	o := p.state.Outlets[outlet]
-	o.On, o.RebootEndsAt = false, time.Now().Add(after)
+	o.On = false
+	o.RebootEndsAt = time.Now().Add(after)
 }
 
-// Restart makes the PDU forget what is under way. It answers nothing for a while, and then says off of every outlet until it has
-// asked its relays. Those outlets that it switches itself are without power until it gives it again; the others stay as they are.
-func (p *PDU) Restart(silent, blind, back time.Duration, switches ...string) {
+// Restart simulates a restart of the PDU, which cancels all pending switches. The PDU does not
+// respond for downtime. It then reports every outlet as off for falseOffFor, until it has queried
+// its relays. Those of cycledOutlets that are on lose power at once, and get it back after
+// powerOnAfter. The other outlets keep their state.
+func (p *PDU) Restart(downtime, falseOffFor, powerOnAfter time.Duration, cycledOutlets ...string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.state.settle(time.Now(), p.has(RelaysWelded))
-	p.started = time.Now().Add(silent)
-	p.blind = p.started.Add(blind)
+	p.state.applyDueChanges(time.Now(), p.hasFault(RelaysWelded))
+	p.started = time.Now().Add(downtime)
+	p.reportsOffUntil = p.started.Add(falseOffFor)
 	for name, o := range p.state.Outlets {
-		o.SwitchAt, o.RebootEndsAt = time.Time{}, time.Time{}
-		if o.On && slices.Contains(switches, name) {
-			o.On, o.RebootEndsAt = false, time.Now().Add(back)
+		o.SwitchAt = time.Time{}
+		o.RebootEndsAt = time.Time{}
+		if o.On && slices.Contains(cycledOutlets, name) {
+			o.On = false
+			o.RebootEndsAt = time.Now().Add(powerOnAfter)
 		}
 	}
 }
 
-// uptime is how long it has run; false: it does not yet.
+// uptime returns how long the PDU has been running, and false if it is still restarting. A PDU that
+// was never restarted reports 2^30 SNMP time ticks of 10 ms.
 func (p *PDU) uptime() (time.Duration, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -91,29 +108,32 @@ func (p *PDU) uptime() (time.Duration, bool) {
 	return time.Since(p.started), !time.Now().Before(p.started)
 }
 
-// MarkOutlet prepares an outlet to be switched by the next command (Profile.TwoPhaseCommands); 0 takes it back.
+// MarkOutlet marks an outlet to be switched by the next command to any outlet (see
+// Profile.TwoPhaseCommands). The value 1 marks it for on, other values mark it for off, and 0
+// removes the mark.
 func (p *PDU) MarkOutlet(outlet string, value int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.state.Outlets[outlet].Mark = value
 }
 
-// RemoveUnit takes a unit out of the chain. The rows of those behind it move up.
+// RemoveUnit removes a unit from a chain of PDUs. The table rows of the following units move up.
 func (p *PDU) RemoveUnit(unit int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.sockets = slices.DeleteFunc(slices.Clone(p.sockets), func(s OutletSpec) bool { return s.Unit == unit })
-	for i := range p.sockets {
-		p.sockets[i].Row = strconv.Itoa(i + 1)
+	p.outletSpecs = slices.DeleteFunc(slices.Clone(p.outletSpecs), func(s OutletSpec) bool { return s.Unit == unit })
+	for i := range p.outletSpecs {
+		p.outletSpecs[i].Row = strconv.Itoa(i + 1)
 	}
-	p.objects = p.Profile.objects(p.sockets)
+	p.objects = p.Profile.buildObjects(p.outletSpecs)
 }
 
-// PoweredOutlets says which outlets are on once all that is under way has happened.
+// PoweredOutlets returns the sorted names of the outlets that really have power. It first applies
+// all pending switches, even those that are not yet due.
 func (p *PDU) PoweredOutlets() []string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.state.settle(time.Now().Add(24*time.Hour), p.has(RelaysWelded))
+	p.state.applyDueChanges(time.Now().Add(24*time.Hour), p.hasFault(RelaysWelded))
 	var list []string
 	for _, name := range slices.Sorted(maps.Keys(p.state.Outlets)) {
 		if p.state.Outlets[name].On {
@@ -123,21 +143,26 @@ func (p *PDU) PoweredOutlets() []string {
 	return list
 }
 
-// SetRequests are all writes that arrived.
+// SetRequests returns a copy of all writes that the PDU has received.
 func (p *PDU) SetRequests() []SetRequest {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return slices.Clone(p.state.Sets)
 }
 
-func (p *PDU) has(f Fault) bool { return slices.Contains(p.settings.Faults, f) }
+// hasFault reports whether f is active. The caller must hold p.mu.
+func (p *PDU) hasFault(f Fault) bool { return slices.Contains(p.settings.Faults, f) }
 
-func (p *PDU) find(oid []int, after bool) *object {
-	i, found := slices.BinarySearchFunc(p.objects, oid, func(o object, oid []int) int { return slices.Compare(o.oid, oid) })
+// findObject returns the object at oid, or the first object after oid if next is true. It returns
+// nil if there is none.
+func (p *PDU) findObject(oid []int, next bool) *mibObject {
+	i, found := slices.BinarySearchFunc(p.objects, oid, func(o mibObject, oid []int) int {
+		return slices.Compare(o.oid, oid)
+	})
 	switch {
-	case after && found:
+	case next && found:
 		i++
-	case !after && !found:
+	case !next && !found:
 		return nil
 	}
 	if i >= len(p.objects) {
@@ -146,157 +171,211 @@ func (p *PDU) find(oid []int, after bool) *object {
 	return &p.objects[i]
 }
 
-// get reads an object, or the one that follows; nil if there is none.
-func (p *PDU) get(oid []int, after bool) (at []int, kind, value string) {
+// get returns the OID, the SNMP type and the value of the object at oid, or of the following object
+// if next is true. The returned OID is nil if there is no such object.
+func (p *PDU) get(oid []int, next bool) (at []int, kind, value string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.state.settle(time.Now(), p.has(RelaysWelded))
-	o := p.find(oid, after)
-	switch {
-	case o == nil || p.has(OutletDisappears) && o.outlet == p.settings.FaultyOutlet && len(p.state.Sets) > 0:
+	p.state.applyDueChanges(time.Now(), p.hasFault(RelaysWelded))
+	o := p.findObject(oid, next)
+	if o == nil {
 		return nil, "", ""
-	case o.more != nil:
-		return o.oid, o.more.Type, o.more.Value
+	}
+	switch {
+	case p.hasFault(OutletDisappears) && o.outlet == p.settings.FaultyOutlet && len(p.state.Sets) > 0:
+		return nil, "", ""
+	case o.standalone != nil:
+		return o.oid, o.standalone.Type, o.standalone.Value
 	case o.kind == "name":
 		return o.oid, "STRING", "Outlet " + o.outlet
 	default:
-		return o.oid, "INTEGER", strconv.Itoa(p.value(o))
+		return o.oid, "INTEGER", strconv.Itoa(p.integerValue(o))
 	}
 }
 
-func pick(yes bool, a, b int) int {
-	if yes {
-		return a
-	}
-	return b
-}
-
-// value is what a number reads as now.
-func (p *PDU) value(o *object) int {
-	outlet, s := p.state.Outlets[o.outlet], p.Profile.Status
-	on, moving, back := outlet.On && !outlet.ReportsOff, !outlet.SwitchAt.IsZero(), !outlet.RebootEndsAt.IsZero()
-	blind := time.Now().Before(p.blind)
-	if blind {
-		on, moving, back = false, false, false
+// integerValue returns the current value of a numeric object of an outlet. The caller must hold
+// p.mu.
+func (p *PDU) integerValue(o *mibObject) int {
+	outlet := p.state.Outlets[o.outlet]
+	// Shortly after a restart, the PDU has not queried its relays, and reports every outlet as off.
+	relaysKnown := !time.Now().Before(p.reportsOffUntil)
+	view := outletView{
+		on:         relaysKnown && outlet.On && !outlet.ReportsOff,
+		switching:  relaysKnown && !outlet.SwitchAt.IsZero(),
+		rebooting:  relaysKnown && !outlet.RebootEndsAt.IsZero(),
+		relayStuck: outlet.ReportsOff,
 	}
 	switch {
 	case o.kind == "watts":
-		return pick(outlet.On && !blind, 181, 0)
-	case o.kind == "number" || o.kind == "unit":
-		socket := p.sockets[slices.IndexFunc(p.sockets, func(s OutletSpec) bool { return s.Name == o.outlet })]
-		return pick(o.kind == "unit", socket.Unit, socket.Number)
-	case o.beside != nil:
-		switch b := o.beside; {
-		case outlet.ReportsOff && b.Failed != 0:
-			return b.Failed
-		case b.Pending != 0 && (back || p.has(ReportsPending) || moving && p.has(StuckPending)):
-			return b.Pending
-		default:
-			return pick(on, b.On, b.Off)
+		if outlet.On && relaysKnown {
+			return 181
 		}
-	case o.kind == "off" || o.kind == "on": // what remains of the delay; -1: nothing waits
+		return 0
+	case o.kind == "number" || o.kind == "unit":
+		spec := p.outletSpecs[slices.IndexFunc(p.outletSpecs, func(s OutletSpec) bool { return s.Name == o.outlet })]
+		if o.kind == "unit" {
+			return spec.Unit
+		}
+		return spec.Number
+	case o.extraColumn != nil:
+		return p.extraColumnValue(o.extraColumn, view)
+	case o.kind == "off" || o.kind == "on":
+		// These columns read as the remaining delay of a command, and -1 means that none is
+		// pending.
 		return -1
 	case o.kind == "command" && p.Profile.TwoPhaseCommands:
 		return outlet.Mark
 	case o.kind == "command":
-		return pick(on, p.Profile.On.Value, p.Profile.Off.Value)
-	case p.has(OutletReportsLocked) && o.outlet == p.settings.FaultyOutlet && s.Locked != 0 && len(p.state.Sets) > 0:
-		return s.Locked
-	case p.has(UnknownStatus) && len(p.state.Sets) > 0:
-		return oddNumber
-	case back && s.Rebooting != 0:
-		return s.Rebooting
-	case moving && s.Transitioning != 0:
-		return s.Transitioning
+		if view.on {
+			return p.Profile.On.Value
+		}
+		return p.Profile.Off.Value
 	default:
-		return pick(on, s.On, s.Off)
+		return p.statusValue(o.outlet, view)
 	}
 }
 
-// The answers to a Set, in the words of snmpd's pass_persist.
+// outletView is the state of an outlet as the PDU sees it, which may differ from the real state.
+type outletView struct {
+	on         bool
+	switching  bool // A command has not taken effect yet.
+	rebooting  bool // The outlet is in the off phase of a power cycle.
+	relayStuck bool // The relay did not open after an off command.
+}
+
+// extraColumnValue returns the value of an additional status column for an outlet. The caller must
+// hold p.mu.
+func (p *PDU) extraColumnValue(column *ExtraColumn, view outletView) int {
+	stuckPending := view.switching && p.hasFault(StuckPending)
+	pending := view.rebooting || p.hasFault(ReportsPending) || stuckPending
+	switch {
+	case view.relayStuck && column.Failed != 0:
+		return column.Failed
+	case pending && column.Pending != 0:
+		return column.Pending
+	case view.on:
+		return column.On
+	default:
+		return column.Off
+	}
+}
+
+// statusValue returns the value of the status column for the named outlet. It reports a special
+// state only if the product has a value for that state. The caller must hold p.mu.
+func (p *PDU) statusValue(outlet string, view outletView) int {
+	status := p.Profile.Status
+	receivedSet := len(p.state.Sets) > 0
+	locked := p.hasFault(OutletReportsLocked) && outlet == p.settings.FaultyOutlet && receivedSet
+	switch {
+	case locked && status.Locked != 0:
+		return status.Locked
+	case p.hasFault(UnknownStatus) && receivedSet:
+		return undefinedStatus
+	case view.rebooting && status.Rebooting != 0:
+		return status.Rebooting
+	case view.switching && status.Transitioning != 0:
+		return status.Transitioning
+	case view.on:
+		return status.On
+	default:
+		return status.Off
+	}
+}
+
+// These are the results of a Set request, as snmpd's pass_persist protocol spells them.
 const (
-	done         = "DONE"
-	notWritable  = "not-writable"
-	wrongType    = "wrong-type"
-	wrongValue   = "wrong-value"
-	inconsistent = "inconsistent-value"
+	resultDone         = "DONE"
+	resultNotWritable  = "not-writable"
+	resultWrongType    = "wrong-type"
+	resultWrongValue   = "wrong-value"
+	resultInconsistent = "inconsistent-value"
 )
 
-// set writes an object, and returns how long the answer takes.
-func (p *PDU) set(oid []int, kind string, n int) (answer string, slow time.Duration) {
+// set writes a value of the SNMP type kind to the object at oid, and records the request. It
+// returns one of the result constants, and the time for which the caller must delay the response.
+func (p *PDU) set(oid []int, kind string, value int) (result string, responseDelay time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.state.settle(time.Now(), p.has(RelaysWelded))
-	write := SetRequest{OID: format(oid), Value: strconv.Itoa(n), At: time.Now()}
-	o := p.find(oid, false)
+	p.state.applyDueChanges(time.Now(), p.hasFault(RelaysWelded))
+	record := SetRequest{OID: formatOID(oid), Value: strconv.Itoa(value), At: time.Now()}
+	o := p.findObject(oid, false)
 	switch {
 	case o == nil:
-		answer, write.ForbiddenReason = notWritable, "there is no such object"
+		result, record.ForbiddenReason = resultNotWritable, "there is no such object"
 	case !strings.EqualFold(kind, "integer"):
-		answer, write.ForbiddenReason = wrongType, "it is of type "+kind
-	case o.more != nil:
-		answer, write.ForbiddenReason = notWritable, "it is not an outlet's command"
-		if o.more.Writable {
-			o.more.Value, answer = strconv.Itoa(n), done
+		result, record.ForbiddenReason = resultWrongType, "it is of type "+kind
+	case o.standalone != nil:
+		result, record.ForbiddenReason = resultNotWritable, "it is not an outlet's command"
+		if o.standalone.Writable {
+			o.standalone.Value, result = strconv.Itoa(value), resultDone
 		}
 	default:
-		write.Outlet = o.outlet
-		answer, write.ForbiddenReason = p.carryOut(o, n)
+		record.Outlet = o.outlet
+		result, record.ForbiddenReason = p.applyCommand(o, value)
 	}
-	write.Refused = answer != done
-	p.state.Sets = append(p.state.Sets, write)
-	if p.has(SlowSet) {
-		slow = p.settings.SlowSetDelay
+	record.Refused = result != resultDone
+	p.state.Sets = append(p.state.Sets, record)
+	if p.hasFault(SlowSet) {
+		responseDelay = p.settings.SlowSetDelay
 	}
-	return answer, slow
+	return result, responseDelay
 }
 
-func (p *PDU) carryOut(o *object, n int) (answer, wrong string) {
-	outlet, bad := p.state.Outlets[o.outlet], o.outlet == p.settings.FaultyOutlet
-	on, ok := p.meaning(o, n)
+// applyCommand handles a write to an object of an outlet, and returns one of the result constants.
+// An executed command also switches all marked outlets (see Profile.TwoPhaseCommands). If a correct
+// driver would never have sent the write, forbiddenReason explains why. The caller must hold p.mu.
+func (p *PDU) applyCommand(o *mibObject, value int) (result, forbiddenReason string) {
+	outlet, isFaulty := p.state.Outlets[o.outlet], o.outlet == p.settings.FaultyOutlet
+	on, ok := p.decodeCommand(o, value)
 	switch {
 	case !slices.Contains([]string{"off", "on", "command", "both"}, o.kind):
-		return notWritable, "it is read-only"
-	case p.has(OutletNotWritable) && bad:
-		return notWritable, ""
+		return resultNotWritable, "it is read-only"
+	case p.hasFault(OutletNotWritable) && isFaulty:
+		return resultNotWritable, ""
 	case !ok:
-		return wrongValue, "it is no immediate command"
-	case p.has(Busy):
-		return inconsistent, ""
-	case p.has(IgnoreSet), p.has(IgnoreSetOnFaultyOutlet) && bad, p.has(OutletReportsLocked) && bad:
-		return done, ""
+		return resultWrongValue, "it is no immediate command"
+	case p.hasFault(Busy):
+		return resultInconsistent, ""
+	case p.hasFault(IgnoreSet):
+		return resultDone, ""
+	case isFaulty && (p.hasFault(IgnoreSetOnFaultyOutlet) || p.hasFault(OutletReportsLocked)):
+		return resultDone, ""
 	}
 	outlet.Mark = 0
-	p.order(outlet, on)
+	p.scheduleSwitch(outlet, on)
 	for _, other := range p.state.Outlets {
 		if other.Mark != 0 {
-			p.order(other, other.Mark == 1)
-			other.Mark, wrong = 0, "it carries out what others have marked"
+			p.scheduleSwitch(other, other.Mark == 1)
+			other.Mark, forbiddenReason = 0, "it carries out what others have marked"
 		}
 	}
-	return done, wrong
+	return resultDone, forbiddenReason
 }
 
-func (p *PDU) order(outlet *Outlet, on bool) {
+// scheduleSwitch makes an outlet switch on or off after the configured delay. It does nothing if
+// the outlet already reports that state and no switch is pending. The caller must hold p.mu.
+func (p *PDU) scheduleSwitch(outlet *Outlet, on bool) {
 	if (outlet.On && !outlet.ReportsOff) == on && outlet.SwitchAt.IsZero() {
 		return
 	}
-	outlet.WantOn, outlet.SwitchAt = on, time.Now().Add(p.settings.SwitchDelay)
-	if p.has(StuckPending) {
+	outlet.WantOn = on
+	outlet.SwitchAt = time.Now().Add(p.settings.SwitchDelay)
+	if p.hasFault(StuckPending) {
 		outlet.SwitchAt = time.Now().Add(time.Hour)
 	}
-	p.state.settle(time.Now(), p.has(RelaysWelded))
+	p.state.applyDueChanges(time.Now(), p.hasFault(RelaysWelded))
 }
 
-// meaning of a value that was written: on or off; false if it is none of the immediate commands.
-func (p *PDU) meaning(o *object, n int) (on, ok bool) {
-	off, switchOn := p.Profile.Off.Value, p.Profile.On.Value
+// decodeCommand reports whether writing value to o means on or off. The result ok is false if the
+// value is neither of the product's commands to switch immediately.
+func (p *PDU) decodeCommand(o *mibObject, value int) (on, ok bool) {
+	offValue, onValue := p.Profile.Off.Value, p.Profile.On.Value
 	switch o.kind {
 	case "off":
-		return false, n == off
+		return false, value == offValue
 	case "on":
-		return true, n == switchOn
+		return true, value == onValue
 	default:
-		return n == switchOn, n == switchOn || n == off
+		return value == onValue, value == onValue || value == offValue
 	}
 }

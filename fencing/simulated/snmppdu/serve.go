@@ -11,27 +11,32 @@ import (
 	"github.com/gosnmp/gosnmp"
 )
 
-// Agent answers for a PDU in versions 1 and 2c, as a test or a lab wants it. Version 3 has Debian's snmpd, with a Handler.
+// Agent serves a simulated PDU through SNMP versions 1 and 2c, for tests and test environments. For
+// version 3, run a [Handler] behind Debian's snmpd.
 type Agent struct {
 	PDU       *PDU
-	Community string // default private
-	SysName   string // default pdu-a
-	// ModifyResponse may change an answer before it is sent; nil: there is none. The PDU has carried the request out, unless Instead did.
-	ModifyResponse func(request, answer *gosnmp.SnmpPacket) *gosnmp.SnmpPacket
-	// SetHandler answers a Set in place of the PDU.
-	SetHandler func(request, answer *gosnmp.SnmpPacket) *gosnmp.SnmpPacket
-	// Started is when it was switched on, for its sysUpTime; default: long ago.
+	Community string // The default is "private".
+	SysName   string // The default is "pdu-a".
+	// ModifyResponse, if set, returns the response to send, or nil to send none. The PDU has
+	// already executed the request. ModifyResponse is not called for requests that SetHandler
+	// handles.
+	ModifyResponse func(request, response *gosnmp.SnmpPacket) *gosnmp.SnmpPacket
+	// SetHandler, if set, handles Set requests instead of the PDU. It returns the response to send,
+	// or nil to send none.
+	SetHandler func(request, response *gosnmp.SnmpPacket) *gosnmp.SnmpPacket
+	// Started is the start time from which sysUpTime is computed. If it is zero, the PDU's own
+	// uptime is used.
 	Started time.Time
 }
 
-// Serve answers until l is closed.
-func (a *Agent) Serve(l net.PacketConn) error {
+// Serve responds to SNMP requests until conn is closed, and then returns nil.
+func (a *Agent) Serve(conn net.PacketConn) error {
 	if a.Community == "" {
 		a.Community = "private"
 	}
 	buf := make([]byte, 1<<13)
 	for {
-		n, from, err := l.ReadFrom(buf)
+		n, from, err := conn.ReadFrom(buf)
 		if err != nil {
 			if errors.Is(err, net.ErrClosed) {
 				return nil
@@ -40,88 +45,106 @@ func (a *Agent) Serve(l net.PacketConn) error {
 		}
 		codec := &gosnmp.GoSNMP{Version: gosnmp.Version2c, Community: a.Community}
 		request, err := codec.SnmpDecodePacket(buf[:n])
-		if _, runs := a.PDU.uptime(); err != nil || request.Community != a.Community || !runs {
-			continue // as real ones do
+		_, isRunning := a.PDU.uptime()
+		if err != nil || request.Community != a.Community || !isRunning {
+			continue // Real PDUs also drop these requests silently.
 		}
-		answer := a.answer(request)
-		if answer == nil {
+		response := a.handleRequest(request)
+		if response == nil {
 			continue
 		}
-		raw, err := answer.MarshalMsg()
+		raw, err := response.MarshalMsg()
 		if err != nil {
 			return err
 		}
-		if _, err := l.WriteTo(raw, from); err != nil && !errors.Is(err, net.ErrClosed) {
+		if _, err := conn.WriteTo(raw, from); err != nil && !errors.Is(err, net.ErrClosed) {
 			return err
 		}
 	}
 }
 
-func (a *Agent) answer(request *gosnmp.SnmpPacket) *gosnmp.SnmpPacket {
-	out := &gosnmp.SnmpPacket{
-		Version: request.Version, Community: request.Community, PDUType: gosnmp.GetResponse, RequestID: request.RequestID,
+// handleRequest executes a Set, GetBulk, Get or GetNext request. It returns the response, or nil if
+// none is to be sent.
+func (a *Agent) handleRequest(request *gosnmp.SnmpPacket) *gosnmp.SnmpPacket {
+	response := &gosnmp.SnmpPacket{
+		Version:   request.Version,
+		Community: request.Community,
+		PDUType:   gosnmp.GetResponse,
+		RequestID: request.RequestID,
 		Variables: slices.Clone(request.Variables),
 	}
 	switch {
 	case request.PDUType == gosnmp.SetRequest && a.SetHandler != nil:
-		return a.SetHandler(request, out)
+		return a.SetHandler(request, response)
 	case request.PDUType == gosnmp.SetRequest:
-		a.ApplySet(request, out)
+		a.ApplySet(request, response)
 	case request.PDUType == gosnmp.GetBulkRequest:
-		out.Variables = nil
-		for at := request.Variables[0].Name; len(out.Variables) < int(request.MaxRepetitions); {
-			v := a.value(at, true)
-			out.Variables = append(out.Variables, v)
+		response.Variables = nil
+		for at := request.Variables[0].Name; len(response.Variables) < int(request.MaxRepetitions); {
+			v := a.readVariable(at, true)
+			response.Variables = append(response.Variables, v)
 			if at = v.Name; v.Type == gosnmp.EndOfMibView {
 				break
 			}
 		}
 	default:
 		for i, v := range request.Variables {
-			out.Variables[i] = a.value(v.Name, request.PDUType == gosnmp.GetNextRequest)
-			missing := out.Variables[i].Type == gosnmp.NoSuchInstance || out.Variables[i].Type == gosnmp.EndOfMibView
+			response.Variables[i] = a.readVariable(v.Name, request.PDUType == gosnmp.GetNextRequest)
+			valueType := response.Variables[i].Type
+			missing := valueType == gosnmp.NoSuchInstance || valueType == gosnmp.EndOfMibView
 			if missing && request.Version == gosnmp.Version1 {
-				out.Variables, out.Error, out.ErrorIndex = request.Variables, gosnmp.NoSuchName, uint8(i+1)
+				// Version 1 cannot mark a single variable as missing, so the whole request fails.
+				response.Variables = request.Variables
+				response.Error = gosnmp.NoSuchName
+				response.ErrorIndex = uint8(i + 1)
 				break
 			}
 		}
 	}
 	if a.ModifyResponse != nil {
-		return a.ModifyResponse(request, out)
+		return a.ModifyResponse(request, response)
 	}
-	return out
+	return response
 }
 
-var refusals = map[string]gosnmp.SNMPError{
-	notWritable: gosnmp.NotWritable, wrongType: gosnmp.WrongType, wrongValue: gosnmp.WrongValue, inconsistent: gosnmp.InconsistentValue,
+// snmpErrors maps the PDU's refusals of a write to SNMP error statuses.
+var snmpErrors = map[string]gosnmp.SNMPError{
+	resultNotWritable:  gosnmp.NotWritable,
+	resultWrongType:    gosnmp.WrongType,
+	resultWrongValue:   gosnmp.WrongValue,
+	resultInconsistent: gosnmp.InconsistentValue,
 }
 
-// ApplySet carries a Set out, variable by variable until one is refused.
-func (a *Agent) ApplySet(request, answer *gosnmp.SnmpPacket) {
+// ApplySet writes the variables of a Set request to the PDU in order. It stops at the first
+// refusal, and records that error in response.
+func (a *Agent) ApplySet(request, response *gosnmp.SnmpPacket) {
 	for i, v := range request.Variables {
 		kind := "INTEGER"
 		if v.Type != gosnmp.Integer {
 			kind = v.Type.String()
 		}
 		n := int(gosnmp.ToBigInt(v.Value).Int64())
-		said, slow := a.PDU.set(parse(v.Name), kind, n)
-		time.Sleep(slow)
-		if status, refused := refusals[said]; refused {
-			answer.Error, answer.ErrorIndex = status, uint8(i+1)
+		result, responseDelay := a.PDU.set(parseOID(v.Name), kind, n)
+		time.Sleep(responseDelay)
+		if status, refused := snmpErrors[result]; refused {
+			response.Error, response.ErrorIndex = status, uint8(i+1)
 			return
 		}
 	}
 }
 
-// The system group (RFC 3418).
+// These OIDs belong to the system group (RFC 3418).
 const (
 	sysObjectID = ".1.3.6.1.2.1.1.2.0"
 	sysUpTime   = ".1.3.6.1.2.1.1.3.0"
 	sysName     = ".1.3.6.1.2.1.1.5.0"
 )
 
-func (a *Agent) value(oid string, after bool) gosnmp.SnmpPDU {
-	if !after {
+// readVariable returns the variable at oid, or the following one if next is true. A missing
+// variable has the type NoSuchInstance, or EndOfMibView if next is true. The system group can be
+// read only by its exact OIDs.
+func (a *Agent) readVariable(oid string, next bool) gosnmp.SnmpPDU {
+	if !next {
 		switch oid {
 		case sysObjectID:
 			id := a.PDU.Profile.ObjectID
@@ -133,21 +156,21 @@ func (a *Agent) value(oid string, after bool) gosnmp.SnmpPDU {
 			}
 			return gosnmp.SnmpPDU{Name: oid, Type: gosnmp.ObjectIdentifier, Value: id}
 		case sysUpTime:
-			runs, _ := a.PDU.uptime()
+			uptime, _ := a.PDU.uptime()
 			if !a.Started.IsZero() {
-				runs = time.Since(a.Started)
+				uptime = time.Since(a.Started)
 			}
-			ticks := uint32(runs / (10 * time.Millisecond))
+			ticks := uint32(uptime / (10 * time.Millisecond))
 			return gosnmp.SnmpPDU{Name: oid, Type: gosnmp.TimeTicks, Value: ticks}
 		case sysName:
 			return gosnmp.SnmpPDU{Name: oid, Type: gosnmp.OctetString, Value: cmp.Or(a.SysName, "pdu-a")}
 		}
 	}
-	at, kind, value := a.PDU.get(parse(oid), after)
-	v := gosnmp.SnmpPDU{Name: format(at)}
-	number, _ := strconv.Atoi(value) // of a STRING it is not used
+	at, kind, value := a.PDU.get(parseOID(oid), next)
+	v := gosnmp.SnmpPDU{Name: formatOID(at)}
+	number, _ := strconv.Atoi(value) // The number is unused for a STRING.
 	switch {
-	case at == nil && after:
+	case at == nil && next:
 		return gosnmp.SnmpPDU{Name: oid, Type: gosnmp.EndOfMibView}
 	case at == nil:
 		return gosnmp.SnmpPDU{Name: oid, Type: gosnmp.NoSuchInstance}
