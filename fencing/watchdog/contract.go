@@ -8,107 +8,144 @@ import (
 	"github.com/quorate/quorate/internal/options"
 )
 
-// Kind of the watchdog in the machine.
+// Kind is the type of watchdog that a host uses.
 type Kind string
 
-// A hardware watchdog resets the machine whatever its kernel does. A software watchdog (Linux softdog) is the kernel, and
-// bites neither when the kernel hangs with interrupts off nor when the machine is paused and goes on later.
+// A hardware watchdog resets the host regardless of the state of its kernel. A software watchdog
+// (Linux softdog) is part of the kernel, so it does not fire if the kernel hangs with interrupts
+// disabled, or if the host is paused and later resumed.
 const (
 	Hardware Kind = "hardware"
 	Software Kind = "software"
 )
 
-// Contract is what a machine that fences itself promises:
+// Contract describes the behavior that a self-fencing host guarantees:
 //
-//  1. It arms its watchdog with Timeout before it holds anything, and stops holding if it cannot.
-//  2. It feeds the watchdog only within Feed of a renewal that the witnesses have acknowledged. The time counts from when the
-//     renewal was sent, not from when the answer came, by a clock that goes on while the machine is suspended
-//     (CLOCK_BOOTTIME).
-//  3. It does not disarm the watchdog (no magic close) while it holds anything, and asks for nothing to be held again before
-//     it has been reset or has released what it held.
+//   - The host arms its watchdog with Timeout before it acquires a lease, and gives up its leases
+//     if it cannot arm the watchdog.
+//   - The host feeds the watchdog only within FeedInterval of a lease renewal that the witnesses
+//     have acknowledged. The interval starts when the renewal was sent, not when the response
+//     arrived, and is measured with a clock that keeps running during suspend (CLOCK_BOOTTIME).
+//   - The host does not disarm the watchdog (no "magic close") while it holds a lease. It does not
+//     request a lease again until it has been reset or has released its leases.
 //
-// So at the latest Feed + Timeout after it has sent its last acknowledged renewal, it has been reset.
+// The host is therefore reset at most FeedInterval + Timeout after it sent its last acknowledged
+// renewal.
 type Contract struct {
-	Kind         Kind
-	Timeout      time.Duration // of the watchdog, as read back from the driver: hardware rounds
-	FeedInterval time.Duration // after a renewal's sending, for which the watchdog may still be fed
-	Margin       time.Duration // for clocks that run at different rates, and for the reset itself; default: half of Timeout
-	Nowayout     bool          // the kernel cannot disarm the watchdog any more, even if the daemon crashes and its file is closed
+	Kind Kind
+	// Timeout is the watchdog timeout as read back from the driver, because hardware rounds the
+	// requested value.
+	Timeout time.Duration
+	// FeedInterval is how long after sending a renewal the host may still feed the watchdog.
+	FeedInterval time.Duration
+	// Margin allows for clock drift and for the reset itself. Zero selects the default, which is
+	// half of Timeout or the required minimum, whichever is longer.
+	Margin time.Duration
+	// Nowayout is true if the watchdog cannot be disarmed, even if the daemon crashes and its file
+	// is closed.
+	Nowayout bool
 }
 
-// Limits. A watchdog below a second resets healthy machines; beyond ten minutes nobody waits.
+// These constants limit a contract. A timeout below one second resets healthy hosts, and a timeout
+// above ten minutes is too long to wait for.
 const (
 	minTimeout = time.Second
 	maxTimeout = 10 * time.Minute
 	minMargin  = time.Second
-	maxDrift   = 200 // parts per million at which two clocks may run apart (two crystals at 100 each)
+	// maxDriftPPM is the largest rate difference between two clocks, in parts per million. It
+	// assumes two crystals with an error of 100 ppm each.
+	maxDriftPPM = 200
 )
 
-// Validate reports every fault at once.
+// Validate returns an error that lists every invalid field, or nil if the contract is valid.
 func (c Contract) Validate() error {
-	faults := options.Errors{Driver: "watchdog"}
+	errs := options.Errors{Driver: "watchdog"}
 	if c.Kind != Hardware && c.Kind != Software {
-		faults.Add("kind: %q is invalid. Use %s or %s", c.Kind, Hardware, Software)
+		errs.Add("kind: %q is invalid. Use %s or %s", c.Kind, Hardware, Software)
 	}
 	if c.Timeout < minTimeout || c.Timeout > maxTimeout {
-		faults.Add("timeout: %v is not between %v and %v", c.Timeout, minTimeout, maxTimeout)
+		errs.Add("timeout: %v is not between %v and %v", c.Timeout, minTimeout, maxTimeout)
 	}
 	if c.FeedInterval < 0 || c.FeedInterval > maxTimeout {
-		faults.Add("feed_interval: %v is not between 0 and %v", c.FeedInterval, maxTimeout)
+		errs.Add("feed_interval: %v is not between 0 and %v", c.FeedInterval, maxTimeout)
 	}
-	if least := c.leastMargin(); c.Margin != 0 && c.Margin < least {
-		faults.Add("margin: %v is too short. At least %v is required to allow for clock drift and for the watchdog to reset the host", c.Margin, least)
+	if required := c.requiredMargin(); c.Margin != 0 && c.Margin < required {
+		errs.Add("margin: %v is too short. "+
+			"At least %v is required to allow for clock drift and for the watchdog to reset the host",
+			c.Margin, required)
 	}
-	return faults.Err()
+	return errs.Err()
 }
 
-// leastMargin: what clocks can run apart over the whole time, and a second for the reset.
-func (c Contract) leastMargin() time.Duration {
-	return minMargin + (c.FeedInterval+c.Timeout)*maxDrift/1e6
+// requiredMargin returns the shortest safe Margin: one second for the reset itself, plus the
+// largest clock drift over FeedInterval + Timeout.
+func (c Contract) requiredMargin() time.Duration {
+	return minMargin + (c.FeedInterval+c.Timeout)*maxDriftPPM/1e6
 }
 
-// ResetDelay is how long a machine must have been unheard of, counted from its last acknowledged renewal, before it must have
-// been reset. With the default margin it is never less than twice the watchdog's time, as SBD's msgwait (sbd(8)).
+// ResetDelay returns the time after the last acknowledged renewal by which the host has certainly
+// been reset. The delay is never less than twice the watchdog timeout, like SBD's msgwait (sbd(8)).
 func (c Contract) ResetDelay() time.Duration {
 	margin := c.Margin
 	if margin == 0 {
-		margin = max(c.Timeout/2, c.leastMargin())
+		margin = max(c.Timeout/2, c.requiredMargin())
 	}
 	return max(c.FeedInterval+c.Timeout+margin, 2*c.Timeout)
 }
 
-// HostStatus is what is known of a machine that is said to have fenced itself. Its times are of one clock, the log's.
+// HostStatus is what the witnesses know about a host that may have fenced itself. Now and
+// LastRenewal both use the clock of the Raft log.
 type HostStatus struct {
-	Now              time.Duration
-	LastRenewal      time.Duration // the last renewal that any witness may have acknowledged
-	RenewalsRejected bool          // from Acknowledged on renewals are refused, by the log: no later one can be acknowledged
-	Armed            bool          // the machine said at its last renewal that its watchdog is armed, with this contract
-	Maintenance      bool          // a mode in which the machine does not arm the watchdog, or feeds it without witnesses
-	OtherLevelsTried bool          // every way to switch it off from outside was tried, and none has proven anything
+	Now time.Duration
+	// LastRenewal is the time of the last renewal that any witness may have acknowledged.
+	LastRenewal time.Duration
+	// RenewalsRejected is true if the Raft log rejects all renewals after LastRenewal, so that no
+	// later renewal can be acknowledged.
+	RenewalsRejected bool
+	// Armed is true if the host reported in its last renewal that its watchdog is armed under this
+	// contract.
+	Armed bool
+	// Maintenance is true in a mode in which the host does not arm the watchdog, or feeds it
+	// without contacting the witnesses.
+	Maintenance bool
+	// OtherLevelsTried is true if every way to power the host off from outside was tried, and none
+	// confirmed a power-off.
+	OtherLevelsTried bool
 }
 
-// IsSelfFenced reports whether the machine must have fenced itself; else why not, and how long is left where only time is lacking.
-func (c Contract) IsSelfFenced(s HostStatus) (bool, time.Duration, error) {
+// IsSelfFenced reports whether the watchdog has certainly reset the host. If not, the error gives
+// the reason. If the only reason is that ResetDelay has not passed yet, the duration is the
+// remaining wait.
+//
+// A false positive would allow a promotion while the old primary still runs, so every precondition
+// of the contract must be known to hold.
+func (c Contract) IsSelfFenced(status HostStatus) (bool, time.Duration, error) {
 	if err := c.Validate(); err != nil {
 		return false, 0, err
 	}
 	switch {
-	case !s.Armed:
+	case !status.Armed:
 		return false, 0, errors.New("cannot assume self-fencing because the host never reported an armed watchdog")
-	case s.Maintenance:
-		return false, 0, errors.New("cannot assume self-fencing in maintenance mode. In this mode, the watchdog may not reset a host that has lost its lease")
-	case !s.RenewalsRejected:
-		return false, 0, errors.New("cannot assume self-fencing because the witnesses still accept lease renewals from the host")
-	case !s.OtherLevelsTried:
+	case status.Maintenance:
+		return false, 0, errors.New("cannot assume self-fencing in maintenance mode. " +
+			"In this mode, the watchdog may not reset a host that has lost its lease")
+	case !status.RenewalsRejected:
+		return false, 0, errors.New(
+			"cannot assume self-fencing because the witnesses still accept lease renewals from the host",
+		)
+	case !status.OtherLevelsTried:
 		return false, 0, errors.New("cannot assume self-fencing until the other fencing levels have been tried")
 	case c.Kind == Software && !c.Nowayout:
-		return false, 0, errors.New("cannot assume self-fencing because the software watchdog can be disarmed. Load softdog with nowayout=1")
-	case s.Now < s.LastRenewal:
-		return false, 0, errors.New("cannot assume self-fencing because the clock is inconsistent. The last lease renewal appears to be in the future")
+		return false, 0, errors.New("cannot assume self-fencing because the software watchdog can be disarmed. " +
+			"Load softdog with nowayout=1")
+	case status.Now < status.LastRenewal:
+		return false, 0, errors.New("cannot assume self-fencing because the clock is inconsistent. " +
+			"The last lease renewal appears to be in the future")
 	}
-	left := c.ResetDelay() - (s.Now - s.LastRenewal)
+	left := c.ResetDelay() - (status.Now - status.LastRenewal)
 	if left > 0 {
-		return false, left, fmt.Errorf("cannot assume self-fencing yet. The watchdog may need another %v to reset the host", left)
+		return false, left, fmt.Errorf("cannot assume self-fencing yet. "+
+			"The watchdog may need another %v to reset the host", left)
 	}
 	return true, 0, nil
 }

@@ -1,7 +1,8 @@
-// Package watchdog holds the contract of a machine that fences itself: what it promises, and from which length of silence on
-// it must have been reset. It is evidence by time only, the last resort, and graded as such. README.md tells operators about
-// it.
+// Package watchdog defines the contract of a host that fences itself: what the host guarantees, and
+// how long after its last lease renewal it has certainly been reset. This evidence rests on elapsed
+// time alone, so it is the last resort and has its own evidence kind. README.md explains it to
+// operators.
 //
-// Nothing here keeps time. The silence is measured on the clock of the log, by whoever decides; a driver has no clock that a
-// new leader would share.
+// The package keeps no time. The caller that decides measures the elapsed time with the clock of
+// the Raft log, because a new Raft leader would not share the clock of a driver.
 package watchdog
