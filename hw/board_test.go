@@ -13,10 +13,11 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// board makes the folders of a machine from testdata: "path = content" is a file,
-// "path -> target" a link. They are lists because colons, of which sysfs is full,
-// may not stand in the file names of a Go module.
-func board(t *testing.T, name string) Root {
+// loadBoard creates the directory tree of a machine from a list in testdata, or an empty tree if
+// name is "". A line "path = content" is a file, and "path -> target" is a symbolic link. The trees
+// are stored as lists because sysfs names often contain colons, which a Go module does not allow in
+// file names.
+func loadBoard(t *testing.T, name string) Root {
 	t.Helper()
 	root := Root(t.TempDir())
 	if name == "" {
@@ -28,16 +29,18 @@ func board(t *testing.T, name string) Root {
 			continue
 		}
 		if link, target, _ := strings.Cut(path, " -> "); file {
-			put(t, root, path, content+"\n")
+			writeRootFile(t, root, path, content+"\n")
 		} else {
-			must.NoError(t, errors.Join(os.MkdirAll(filepath.Dir(root.path(link)), 0o755), os.Symlink(target, root.path(link))))
+			dirErr := os.MkdirAll(filepath.Dir(root.path(link)), 0o755)
+			linkErr := os.Symlink(target, root.path(link))
+			must.NoError(t, errors.Join(dirErr, linkErr))
 		}
 	}
 	return root
 }
 
-// put writes a file of a machine, and makes its folders.
-func put(t *testing.T, r Root, path, content string) {
+// writeRootFile writes a file below the root, and creates its parent directories.
+func writeRootFile(t *testing.T, r Root, path, content string) {
 	t.Helper()
 	must.NoError(t, os.MkdirAll(filepath.Dir(r.path(path)), 0o755))
 	must.WriteFile(t, r.path(path), content)
@@ -59,14 +62,36 @@ func TestBoards(t *testing.T) {
 			disk: Disk{Name: "mmcblk0", Model: "SC32G", Kind: "sd-card", Bytes: 62333952 * 512, Written: 523272 * 512},
 		},
 		"cm5": {
-			board: Board{Model: "Raspberry Pi Compute Module 5 Rev 1.0"}, heat: "cpu-thermal", rtc: true, button: "event0",
-			power: Power{Measured: true}, dog: "Broadcom BCM2835 Watchdog timer",
-			disk: Disk{Name: "mmcblk0", Model: "BJTD4R", Kind: "emmc", Bytes: 61071360 * 512, Written: 16 * 512, WearPercent: 100, SpareLow: true},
+			board:  Board{Model: "Raspberry Pi Compute Module 5 Rev 1.0"},
+			heat:   "cpu-thermal",
+			rtc:    true,
+			button: "event0",
+			power:  Power{Measured: true},
+			dog:    "Broadcom BCM2835 Watchdog timer",
+			disk: Disk{
+				Name:        "mmcblk0",
+				Model:       "BJTD4R",
+				Kind:        "emmc",
+				Bytes:       61071360 * 512,
+				Written:     16 * 512,
+				WearPercent: 100,
+				SpareLow:    true,
+			},
 		},
 		"pc": {
-			board: Board{Model: "Dell Inc. Wyse 3040 Thin Client"}, heat: "x86_pkg_temp", rtc: true, button: "event2", dog: "iTCO_wdt",
-			power: Power{Throttled: true},
-			disk:  Disk{Name: "nvme0n1", Model: "WDC PC SN520 SDAPNUW-256G", Kind: "nvme", Bytes: 500118192 * 512, Written: 1000 * 512},
+			board:  Board{Model: "Dell Inc. Wyse 3040 Thin Client"},
+			heat:   "x86_pkg_temp",
+			rtc:    true,
+			button: "event2",
+			dog:    "iTCO_wdt",
+			power:  Power{Throttled: true},
+			disk: Disk{
+				Name:    "nvme0n1",
+				Model:   "WDC PC SN520 SDAPNUW-256G",
+				Kind:    "nvme",
+				Bytes:   500118192 * 512,
+				Written: 1000 * 512,
+			},
 		},
 		"vm": {
 			board: Board{Model: "QEMU Standard PC (Q35 + ICH9, 2009)", Virtual: true}, rtc: true, dog: "i6300ESB timer",
@@ -75,7 +100,7 @@ func TestBoards(t *testing.T) {
 		"": {},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := board(t, name)
+			r := loadBoard(t, name)
 			if got := r.Board(); got != want.board {
 				t.Errorf("board %+v", got)
 			}
@@ -92,12 +117,12 @@ func TestBoards(t *testing.T) {
 			if disk := cmp.Or(r.Disk(179, 2), &Disk{}); *disk != want.disk {
 				t.Errorf("disk %+v", *disk)
 			}
-			dog := ""
+			armed := ""
 			if all := r.Watchdogs(); len(all) > 0 {
-				dog = all[0].Identity
+				armed = all[0].Identity
 			}
-			if dog != want.dog {
-				t.Errorf("watchdog %q", dog)
+			if armed != want.dog {
+				t.Errorf("watchdog %q", armed)
 			}
 			if got := r.RTC() != ""; got != want.rtc {
 				t.Errorf("battery clock: %t", got)
@@ -109,7 +134,8 @@ func TestBoards(t *testing.T) {
 	}
 }
 
-// A kernel without the hwmon driver has the older attribute only.
+// TestThrottled checks the older attribute get_throttled, which is the only source on a kernel
+// without the hwmon driver.
 func TestThrottled(t *testing.T) {
 	for bits, want := range map[string]Power{
 		"0":     {Measured: true},
@@ -119,7 +145,7 @@ func TestThrottled(t *testing.T) {
 		"what?": {},
 	} {
 		r := Root(t.TempDir())
-		put(t, r, "sys/devices/platform/soc/soc:firmware/get_throttled", bits+"\n")
+		writeRootFile(t, r, "sys/devices/platform/soc/soc:firmware/get_throttled", bits+"\n")
 		if got := r.Power(); got != want {
 			t.Errorf("%s: %+v", bits, got)
 		}

@@ -2,8 +2,8 @@ package hw
 
 import "time"
 
-// Clock is the wall clock of the machine. No decision of the witnesses depends on
-// it, but certificates, signatures and records do.
+// Clock describes the wall clock of the machine. No decision of the witnesses depends on the wall
+// clock, but certificates, signatures and records do.
 type Clock struct {
 	RTC      string  `json:"rtc,omitempty" doc:"name of the battery-backed hardware clock. If absent, the time is wrong after boot until it is synchronized"`
 	Synced   bool    `json:"synced" doc:"true if the kernel reports that the clock is synchronized"`
@@ -12,39 +12,44 @@ type Clock struct {
 	LastStep float64 `json:"jumped,omitempty" doc:"size of the last clock jump, in seconds"`
 }
 
-// RTC returns the name of the machine's battery clock, or "".
+// RTC returns the name of the machine's battery-backed real-time clock, or "" if it has none.
 func (r Root) RTC() string {
-	for _, dir := range r.list("sys/class/rtc/rtc*") {
-		if name := r.text(dir, "name"); name != "" {
+	for _, dir := range r.listPaths("sys/class/rtc/rtc*") {
+		if name := r.readText(dir, "name"); name != "" {
 			return name
 		}
 	}
 	return ""
 }
 
-// stepLimit is what counts as a jump: NTP corrects less by slewing, ntpd(8).
-const stepLimit = 128 * time.Millisecond
+// stepThreshold is the clock change above which a step (a jump) is counted. NTP corrects smaller
+// offsets by slewing; see ntpd(8).
+const stepThreshold = 128 * time.Millisecond
 
-// ClockStepDetector finds jumps of the wall clock by holding it against one that cannot jump.
+// ClockStepDetector detects steps (jumps) of the wall clock by comparing it with a monotonic clock.
 type ClockStepDetector struct {
+	// Count is the number of steps detected.
 	Count int
-	Last  time.Duration
+	// Last is the size of the last step, which is negative for a step backward.
+	Last time.Duration
 
-	wall   time.Time
-	steady time.Duration
+	wall      time.Time
+	monotonic time.Duration
 }
 
-// Observe is called now and then with the wall clock, and with the time since any
-// moment by a clock that cannot jump. NTP slews a clock by 500 ppm at most, which
-// between two calls is no jump.
-func (s *ClockStepDetector) Observe(wall time.Time, steady time.Duration) {
-	wall = wall.Round(0) // without its monotonic part
+// Observe compares both clocks with their values at the previous call, and counts a step if they
+// have diverged. Call it periodically with the wall clock time, and with the monotonic time since
+// any fixed moment. NTP slews a clock by at most 500 ppm (1/2000), so that much drift is not
+// counted.
+func (s *ClockStepDetector) Observe(wall time.Time, monotonic time.Duration) {
+	wall = wall.Round(0) // Round(0) strips the monotonic clock reading.
 	if !s.wall.IsZero() {
-		past := steady - s.steady
-		if jump := wall.Sub(s.wall) - past; jump.Abs() > stepLimit+past/2000 {
+		elapsed := monotonic - s.monotonic
+		if jump := wall.Sub(s.wall) - elapsed; jump.Abs() > stepThreshold+elapsed/2000 {
 			s.Count++
 			s.Last = jump
 		}
 	}
-	s.wall, s.steady = wall, steady
+	s.wall = wall
+	s.monotonic = monotonic
 }

@@ -6,8 +6,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// kernelClock asks the kernel how it keeps the clock, adjtimex(2).
-func kernelClock() (synced bool, offset time.Duration) {
+// readKernelClock returns whether the kernel considers the clock synchronized, and the offset that
+// it is still correcting; see adjtimex(2). It returns false and 0 if the system call fails.
+func readKernelClock() (synced bool, offset time.Duration) {
 	t := unix.Timex{}
 	state, err := unix.Adjtimex(&t)
 	if err != nil {

@@ -1,7 +1,6 @@
 package hw
 
 import (
-	"cmp"
 	"fmt"
 	"path/filepath"
 	"strconv"
@@ -9,7 +8,7 @@ import (
 	"time"
 )
 
-// Disk is the device that holds a directory.
+// Disk describes the block device that holds a directory.
 type Disk struct {
 	Name     string `json:"name" doc:"kernel name of the device"`
 	Model    string `json:"model,omitempty"`
@@ -18,7 +17,8 @@ type Disk struct {
 	Written  int64  `json:"written" doc:"bytes written to the disk by all processes since boot"`
 	Free     int64  `json:"free" doc:"free bytes available to the witness, or -1 if unknown"`
 	ReadOnly bool   `json:"read_only,omitempty" doc:"true if the data directory is read-only"`
-	// WearPercent is told by eMMC only, in steps of a tenth. 100 means at its end.
+	// WearPercent is reported only by eMMC devices, in steps of 10. The value 100 means end of
+	// life.
 	WearPercent int  `json:"worn,omitempty" doc:"upper estimate of the used life of the disk, in percent, or 0 if not reported"`
 	SpareLow    bool `json:"spare_low,omitempty" doc:"true if the disk has used most of its spare blocks"`
 
@@ -26,36 +26,44 @@ type Disk struct {
 	MinLifetimeYears float64 `json:"years,omitempty" doc:"estimated minimum lifetime in years at the current write rate, capped at 100. Reported only for flash storage"`
 }
 
-const sector = 512 // of the statistics, whatever the disk has; Documentation/block/stat.rst
+// sectorSize is the unit of the kernel's block statistics in bytes, regardless of the disk's own
+// sector size; see Documentation/block/stat.rst.
+const sectorSize = 512
 
-// Disk returns the disk that a device number stands for, or nil if there is none
-// behind it, as with a file system in memory. A partition counts as its disk.
+// Disk returns the disk with the given device number, or nil if there is none, as for a file system
+// in memory. For a partition it returns the whole disk. It does not set Free or ReadOnly.
 func (r Root) Disk(major, minor uint32) *Disk {
 	link := r.path("sys/dev/block", fmt.Sprintf("%d:%d", major, minor))
-	real, err := filepath.EvalSymlinks(link)
+	resolved, err := filepath.EvalSymlinks(link)
 	if err != nil {
 		return nil
 	}
-	dir, err := filepath.Rel(r.real(), real)
+	dir, err := filepath.Rel(r.resolveSymlinks(), resolved)
 	if err != nil {
 		return nil
 	}
-	if r.text(dir, "partition") != "" {
+	if r.readText(dir, "partition") != "" {
 		dir = filepath.Dir(dir)
 	}
 	d := &Disk{Name: filepath.Base(dir), Kind: "other"}
-	if sectors, ok := r.number(dir, "size"); ok {
-		d.Bytes = sectors * sector
+	if sectors, ok := r.readInt(dir, "size"); ok {
+		d.Bytes = sectors * sectorSize
 	}
-	if fields := strings.Fields(r.text(dir, "stat")); len(fields) > 6 {
+	if fields := strings.Fields(r.readText(dir, "stat")); len(fields) > 6 {
+		// The seventh field is the number of sectors written.
 		n, _ := strconv.ParseInt(fields[6], 10, 64)
-		d.Written = n * sector
+		d.Written = n * sectorSize
 	}
-	d.Model = strings.TrimSpace(r.text(dir, "device/model") + r.text(dir, "device/name"))
+	d.Model = strings.TrimSpace(r.readText(dir, "device/model") + r.readText(dir, "device/name"))
 	switch {
 	case strings.HasPrefix(d.Name, "mmcblk"):
-		d.Kind = cmp.Or(map[string]string{"SD": "sd-card", "MMC": "emmc"}[r.text(dir, "device/type")], "other")
-		d.wear(r, dir)
+		switch r.readText(dir, "device/type") {
+		case "SD":
+			d.Kind = "sd-card"
+		case "MMC":
+			d.Kind = "emmc"
+		}
+		d.readEMMCWear(r, dir)
 	case strings.HasPrefix(d.Name, "nvme"):
 		d.Kind = "nvme"
 	case strings.HasPrefix(d.Name, "vd"), strings.HasPrefix(d.Name, "xvd"):
@@ -66,37 +74,42 @@ func (r Root) Disk(major, minor uint32) *Disk {
 	return d
 }
 
-// real is the root without symbolic links, as EvalSymlinks returns what is below it.
-func (r Root) real() string {
-	if real, err := filepath.EvalSymlinks(string(r)); err == nil {
-		return real
+// resolveSymlinks returns the path of the root with symbolic links resolved, so that it is a prefix
+// of the paths that EvalSymlinks returns for files below it. On error it returns the path
+// unchanged.
+func (r Root) resolveSymlinks() string {
+	if resolved, err := filepath.EvalSymlinks(string(r)); err == nil {
+		return resolved
 	}
 	return string(r)
 }
 
-// wear reads what eMMC says of itself, JESD84-B51, 7.4.26 and 7.4.27: life_time
-// holds 0x01 (up to 10 % used) to 0x0B (past its end) for two kinds of memory, and
-// pre_eol_info 0x02 or 0x03 when 80 or 90 % of the spare blocks are gone. SD cards
-// have neither.
-func (d *Disk) wear(r Root, dir string) {
-	for _, word := range strings.Fields(r.text(dir, "device/life_time")) {
-		if n, err := strconv.ParseInt(word, 0, 32); err == nil && n > 0 && n <= pastEnd {
+// readEMMCWear sets WearPercent and SpareLow from the health data of an eMMC device (JESD84-B51,
+// sections 7.4.26 and 7.4.27). The attribute life_time holds a value from 0x01 (up to 10% used) to
+// 0x0B (lifetime exceeded) for each of two kinds of memory. The attribute pre_eol_info is 0x02 or
+// 0x03 when 80% or 90% of the spare blocks are used. SD cards have neither attribute.
+func (d *Disk) readEMMCWear(r Root, dir string) {
+	for _, word := range strings.Fields(r.readText(dir, "device/life_time")) {
+		if n, err := strconv.ParseInt(word, 0, 32); err == nil && n > 0 && n <= lifeTimeExceeded {
 			d.WearPercent = max(d.WearPercent, min(int(n)*10, 100))
 		}
 	}
-	eol, _ := r.number(dir, "device/pre_eol_info")
+	eol, _ := r.readInt(dir, "device/pre_eol_info")
 	d.SpareLow = eol >= 2
 }
 
-const pastEnd = 0x0b // larger values mean that the device does not tell
+// lifeTimeExceeded is the highest valid value of life_time. Larger values mean that the device does
+// not report its wear.
+const lifeTimeExceeded = 0x0b
 
-// IsFlash reports whether the disk wears out from being written.
+// IsFlash reports whether the disk is an SD card or an eMMC device, which wear out from being
+// written.
 func (d *Disk) IsFlash() bool { return d.Kind == "sd-card" || d.Kind == "emmc" }
 
-// overwrites is how often a card can be written from end to end, reckoned on the
-// safe side: the cells of cheap cards stand several hundred cycles, and small
-// synced writes cost them several times what is written. Makers state neither.
-const overwrites = 100
+// assumedWriteCycles is a conservative estimate of how often a card can be overwritten completely.
+// The cells of cheap cards endure several hundred cycles, and small synced writes cause several
+// times the wear of their size. Manufacturers specify neither figure.
+const assumedWriteCycles = 100
 
 const (
 	day      = 24 * time.Hour
@@ -104,18 +117,20 @@ const (
 	maxYears = 100
 )
 
-// EstimateLifetime fills in WrittenPerDay and MinLifetimeYears from what was written in a time.
-func (d *Disk) EstimateLifetime(written int64, in time.Duration) {
-	if in <= 0 || written < 0 {
+// EstimateLifetime sets WrittenPerDay from the number of bytes that were written during period. For
+// flash storage of known size, it also sets MinLifetimeYears to the time until the remaining write
+// capacity is used up at that rate.
+func (d *Disk) EstimateLifetime(written int64, period time.Duration) {
+	if period <= 0 || written < 0 {
 		return
 	}
-	d.WrittenPerDay = int64(float64(written) / in.Seconds() * day.Seconds())
+	d.WrittenPerDay = int64(float64(written) / period.Seconds() * day.Seconds())
 	if !d.IsFlash() || d.Bytes == 0 {
 		return
 	}
-	left := float64(d.Bytes) * overwrites * float64(100-d.WearPercent) / 100
+	writableBytes := float64(d.Bytes) * assumedWriteCycles * float64(100-d.WearPercent) / 100
 	d.MinLifetimeYears = maxYears
 	if d.WrittenPerDay > 0 {
-		d.MinLifetimeYears = min(maxYears, left/float64(d.WrittenPerDay)/(year.Hours()/day.Hours()))
+		d.MinLifetimeYears = min(maxYears, writableBytes/float64(d.WrittenPerDay)/(year.Hours()/day.Hours()))
 	}
 }

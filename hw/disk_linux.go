@@ -7,8 +7,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// diskOf returns the disk under a directory of this machine, or nil.
-func (r Root) diskOf(dir string) *Disk {
+// findDisk returns the disk that holds dir, with its free space and read-only state, or nil if
+// there is none. dir is a path on the real machine, and is not relative to r.
+func (r Root) findDisk(dir string) *Disk {
 	var info unix.Stat_t
 	if err := unix.Stat(dir, &info); err != nil {
 		return nil
@@ -22,24 +23,27 @@ func (r Root) diskOf(dir string) *Disk {
 	var fs unix.Statfs_t
 	if err := unix.Statfs(dir, &fs); err == nil {
 		d.Free = int64(fs.Bavail) * int64(fs.Bsize)
-		d.ReadOnly = fs.Flags&unix.ST_RDONLY != 0 || r.gaveUp(unix.Major(dev), unix.Minor(dev))
+		d.ReadOnly = fs.Flags&unix.ST_RDONLY != 0 || r.isEmergencyReadOnly(unix.Major(dev), unix.Minor(dev))
 	}
 	return d
 }
 
-// gaveUp says whether ext4 refuses writes after an error: since Linux 6.15 it tells
-// so among the options of the mount only. Nothing here waits for the disk.
-func (r Root) gaveUp(major, minor uint32) bool {
-	for line := range strings.Lines(r.text("proc/self/mountinfo")) {
+// isEmergencyReadOnly reports whether ext4 rejects writes to the device after an error. Since Linux
+// 6.15, this state appears only as the mount option emergency_ro. The check never waits for the
+// disk.
+func (r Root) isEmergencyReadOnly(major, minor uint32) bool {
+	for line := range strings.Lines(r.readText("proc/self/mountinfo")) {
 		fields := strings.Fields(line)
-		if len(fields) > 2 && fields[2] == fmt.Sprintf("%d:%d", major, minor) && strings.Contains(fields[len(fields)-1], "emergency_ro") {
+		isDevice := len(fields) > 2 && fields[2] == fmt.Sprintf("%d:%d", major, minor)
+		if isDevice && strings.Contains(fields[len(fields)-1], "emergency_ro") {
 			return true
 		}
 	}
 	return false
 }
 
-// DiskSpace returns the bytes that are free on the disk of a folder, and all that it has.
+// DiskSpace returns the available and the total bytes of the file system that holds dir. ok is
+// false if they cannot be read.
 func DiskSpace(dir string) (free, all uint64, ok bool) {
 	var s unix.Statfs_t
 	if unix.Statfs(dir, &s) != nil {
@@ -48,10 +52,13 @@ func DiskSpace(dir string) (free, all uint64, ok bool) {
 	return s.Bavail * uint64(s.Bsize), s.Blocks * uint64(s.Bsize), true
 }
 
-// ResourceLimits returns how many files this process may open, and the bytes of memory of its machine.
+// ResourceLimits returns the number of files that this process may open, and the total memory of
+// the machine in bytes.
 func ResourceLimits() (files, memory uint64) {
 	var limit unix.Rlimit
 	var info unix.Sysinfo_t
-	_, _ = unix.Getrlimit(unix.RLIMIT_NOFILE, &limit), unix.Sysinfo(&info) // they fail for bad pointers only
+	// Both calls fail only for invalid pointers.
+	_ = unix.Getrlimit(unix.RLIMIT_NOFILE, &limit)
+	_ = unix.Sysinfo(&info)
 	return limit.Cur, uint64(info.Totalram) * uint64(info.Unit)
 }

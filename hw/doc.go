@@ -1,11 +1,11 @@
-// Package hw knows the machine under a witness: its watchdog, its lamp, its
-// button, its disk, its clock, and whether it is too hot or starves for power.
+// Package hw accesses the hardware that a witness runs on: the watchdog, LEDs, buttons, disk,
+// clock, temperature sensors and power supply.
 //
-// Everything is optional. Hardware that is not there, or that this package has
-// never heard of, is "not present" and never an error: a witness votes on any
-// machine. Every reader takes the directory that holds sys, proc and dev as a
-// [Root], so that tests look at copies of real boards.
+// All hardware is optional. Hardware that is missing or unknown to this package is reported as not
+// present and never as an error, because a witness must be able to vote on any machine. Every
+// reader takes the directory that holds sys, proc and dev as a [Root], so that tests can use copies
+// of real boards.
 //
-// The package imports nothing of this module; a daemon, an init program or a
-// tool can use it alone.
+// The package does not depend on the witness packages, so a daemon, an init program or a tool can
+// use it alone.
 package hw

@@ -8,15 +8,15 @@ import (
 // ErrNoGPIOLine means that the machine has no such GPIO chip or line.
 var ErrNoGPIOLine = errors.New("no such GPIO line")
 
-// GPIOLines are GPIO lines by the character device of their chip,
-// Documentation/userspace-api/gpio/chardev.rst. A line that was used once is held
-// until the program ends: many drivers let a line go back to an input when its file
-// is closed, and the relay on it would fall back.
+// GPIOLines accesses GPIO lines through the character device of their chip; see
+// Documentation/userspace-api/gpio/chardev.rst. A line stays requested from its first use until the
+// program exits. Many drivers turn a line back into an input when its file is closed, which would
+// release a relay that is connected to it.
 type GPIOLines struct {
 	root Root
 
-	mu   sync.Mutex
-	held map[lineID]line
+	mu        sync.Mutex
+	requested map[lineID]requestedLine
 }
 
 type lineID struct {
@@ -24,49 +24,54 @@ type lineID struct {
 	offset int
 }
 
-// line is the part that only Linux has.
-type line interface {
+// requestedLine is a GPIO line that this process controls. Only Linux has an implementation.
+type requestedLine interface {
 	read() (high, driven bool, err error)
 	drive(high bool) error
 }
 
 // GPIOLines returns the GPIO lines of the machine. It opens nothing.
-func (r Root) GPIOLines() *GPIOLines { return &GPIOLines{root: r, held: map[lineID]line{}} }
+func (r Root) GPIOLines() *GPIOLines {
+	return &GPIOLines{root: r, requested: map[lineID]requestedLine{}}
+}
 
-// Read returns the level of a line, and whether this machine drives it; if not, the
-// line only listens. chip is the label of a GPIO chip, such as
-// pinctrl-bcm2711, or its name, such as gpiochip0; the label is better, since names
-// change with the kernel. It changes nothing.
+// Read returns the level of a line, and whether the line is an output that this machine drives. It
+// does not change the line. chip is the label of a GPIO chip, such as pinctrl-bcm2711, or its name,
+// such as gpiochip0. Prefer the label, because names change between kernel versions. The error
+// wraps [ErrNoGPIOLine] if the chip or the line does not exist.
 func (l *GPIOLines) Read(chip string, offset int) (high, driven bool, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	one, err := l.hold(chip, offset)
+	requested, err := l.acquireLine(chip, offset)
 	if err != nil {
 		return false, false, err
 	}
-	return one.read()
+	return requested.read()
 }
 
-// Drive makes a line an output of this level, and keeps it so while the program runs.
+// Drive makes a line an output with the given level, and keeps that level while the program runs.
+// chip has the same meaning as in [GPIOLines.Read].
 func (l *GPIOLines) Drive(chip string, offset int, high bool) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	one, err := l.hold(chip, offset)
+	requested, err := l.acquireLine(chip, offset)
 	if err != nil {
 		return err
 	}
-	return one.drive(high)
+	return requested.drive(high)
 }
 
-func (l *GPIOLines) hold(chip string, offset int) (line, error) {
+// acquireLine returns a line, and requests it from the kernel on first use. The caller must hold
+// l.mu.
+func (l *GPIOLines) acquireLine(chip string, offset int) (requestedLine, error) {
 	id := lineID{chip, offset}
-	if one, ok := l.held[id]; ok {
-		return one, nil
+	if requested, ok := l.requested[id]; ok {
+		return requested, nil
 	}
-	one, err := l.root.request(chip, offset)
+	requested, err := l.root.requestLine(chip, offset)
 	if err != nil {
 		return nil, err
 	}
-	l.held[id] = one
-	return one, nil
+	l.requested[id] = requested
+	return requested, nil
 }

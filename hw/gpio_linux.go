@@ -8,7 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// gpioLine is a GPIO line that this process has requested. It stays requested until the process exits.
+// gpioLine is a GPIO line that this process has requested. It stays requested until the process
+// exits.
 type gpioLine struct {
 	chip *gpiocdev.Chip
 	line *gpiocdev.Line
@@ -17,7 +18,7 @@ type gpioLine struct {
 // openChip finds a GPIO chip by its label or its device name.
 func (r Root) openChip(want string) (*gpiocdev.Chip, error) {
 	var last error
-	for _, path := range r.list("dev/gpiochip*") {
+	for _, path := range r.listPaths("dev/gpiochip*") {
 		chip, err := gpiocdev.NewChip(r.path(path), gpiocdev.WithConsumer("quorate"))
 		if err != nil {
 			last = fmt.Errorf("cannot open the GPIO chip %s: %w", path, err)
@@ -33,8 +34,9 @@ func (r Root) openChip(want string) (*gpiocdev.Chip, error) {
 	return nil, errors.Join(fmt.Errorf("%w: this machine has no GPIO chip %q", ErrNoGPIOLine, want), last)
 }
 
-// request takes a line without changing its direction or its level, because either could switch a relay.
-func (r Root) request(name string, offset int) (line, error) {
+// requestLine requests a line of the named chip without changing its direction or its level,
+// because either change could switch a relay.
+func (r Root) requestLine(name string, offset int) (requestedLine, error) {
 	chip, err := r.openChip(name)
 	if err != nil {
 		return nil, err
@@ -53,6 +55,7 @@ func (r Root) request(name string, offset int) (line, error) {
 	return nil, fmt.Errorf("cannot request GPIO line %d of chip %s: %w", offset, name, err)
 }
 
+// read returns the level of the line, and whether the line is an output.
 func (l *gpioLine) read() (high, driven bool, err error) {
 	info, err := l.chip.LineInfo(l.line.Offset()) // Unlike Line.Info, this is never cached.
 	if err != nil {

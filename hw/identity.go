@@ -25,15 +25,15 @@ func (r Root) Identity() map[string][]string {
 		identity[name] = append(identity[name], fmt.Sprintf("%x", sum[:12]))
 		slices.Sort(identity[name])
 	}
-	add("DMI UUID", r.text(IdentityFiles[0]))
-	add("board serial number", r.text(IdentityFiles[1]))
-	add("device tree serial number", r.text("sys/firmware/devicetree/base/serial-number"))
-	add("machine ID", r.text("etc/machine-id"))
+	add("DMI UUID", r.readText(IdentityFiles[0]))
+	add("board serial number", r.readText(IdentityFiles[1]))
+	add("device tree serial number", r.readText("sys/firmware/devicetree/base/serial-number"))
+	add("machine ID", r.readText("etc/machine-id"))
 	// Only interfaces with a device and a permanent address count. The addresses of bridges, bonds
 	// and container interfaces can change at every start.
-	for _, device := range r.list("sys/class/net/*/device") {
-		if dir := path.Dir(device); r.text(dir, "addr_assign_type") == "0" {
-			add("MAC address", r.text(dir, "address"))
+	for _, device := range r.listPaths("sys/class/net/*/device") {
+		if dir := path.Dir(device); r.readText(dir, "addr_assign_type") == "0" {
+			add("MAC address", r.readText(dir, "address"))
 		}
 	}
 	return identity

@@ -10,15 +10,15 @@ import (
 func TestIdentityIgnoresAddressesThatCanChange(t *testing.T) {
 	root := Root(t.TempDir())
 	addInterface := func(name, address, assignType string, hasDevice bool) {
-		put(t, root, "sys/class/net/"+name+"/address", address)
-		put(t, root, "sys/class/net/"+name+"/addr_assign_type", assignType)
+		writeRootFile(t, root, "sys/class/net/"+name+"/address", address)
+		writeRootFile(t, root, "sys/class/net/"+name+"/addr_assign_type", assignType)
 		if hasDevice {
-			put(t, root, "sys/class/net/"+name+"/device/vendor", "0x1af4")
+			writeRootFile(t, root, "sys/class/net/"+name+"/device/vendor", "0x1af4")
 		}
 	}
-	put(t, root, "etc/machine-id", "0123\n")
-	put(t, root, "sys/class/dmi/id/product_uuid", "4567\n")
-	put(t, root, "sys/firmware/devicetree/base/serial-number", "89ab\x00")
+	writeRootFile(t, root, "etc/machine-id", "0123\n")
+	writeRootFile(t, root, "sys/class/dmi/id/product_uuid", "4567\n")
+	writeRootFile(t, root, "sys/firmware/devicetree/base/serial-number", "89ab\x00")
 	addInterface("eth0", "52:54:00:00:00:01", "0", true)
 	before := root.Identity()
 	if len(before) != 4 {

@@ -16,19 +16,26 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// These tests are the first process of a virtual machine, which TestKernel in
-// qemu_test.go starts: a watchdog may restart that one.
+// These tests run as the init process of a virtual machine, which a watchdog can safely reboot.
+// TestKernel in qemu_test.go starts that machine.
 
+// mark starts the console lines that these tests print for TestKernel.
 const mark = "quorate-kernel:"
 
-// TestMain makes a machine out of a bare kernel, runs the tests, and lets the
-// watchdog bite. The second start ends it.
+// TestMain mounts the kernel's file systems, loads the modules and runs the tests. It then arms the
+// watchdog and hangs, so that the watchdog reboots the machine. On the second boot, it powers the
+// machine off.
 func TestMain(m *testing.M) {
 	if os.Getpid() != 1 {
 		fmt.Println("these tests run as the first process of a machine only")
 		os.Exit(1)
 	}
-	for _, fs := range []struct{ kind, at string }{{"devtmpfs", "/dev"}, {"proc", "/proc"}, {"sysfs", "/sys"}, {"tmpfs", "/tmp"}} {
+	for _, fs := range []struct{ kind, at string }{
+		{"devtmpfs", "/dev"},
+		{"proc", "/proc"},
+		{"sysfs", "/sys"},
+		{"tmpfs", "/tmp"},
+	} {
 		_ = os.Mkdir(fs.at, 0o755)
 		if err := unix.Mount(fs.kind, fs.at, fs.kind, 0, ""); err != nil && !errors.Is(err, unix.EBUSY) {
 			fmt.Println(mark, "mount", fs.at, err)
@@ -48,11 +55,11 @@ func TestMain(m *testing.M) {
 		fmt.Println(mark, "the watchdog has restarted the machine")
 		_ = unix.Reboot(unix.LINUX_REBOOT_CMD_POWER_OFF)
 	}
-	fmt.Println(mark, "tests end with", m.Command())
+	fmt.Println(mark, "tests end with", m.Run())
 	if _, err := Root("/").ArmWatchdog(2 * time.Second); err != nil {
 		fmt.Println(mark, "arm:", err)
 	}
-	for { // hangs
+	for { // Hang until the watchdog fires.
 		time.Sleep(time.Hour)
 	}
 }
@@ -60,7 +67,8 @@ func TestMain(m *testing.M) {
 func TestWatchdog(t *testing.T) {
 	r := Root("/")
 	all := r.Watchdogs()
-	if len(all) != 2 || all[0].Soft || !all[1].Soft || all[0].Active {
+	hasHardwareThenSoftware := len(all) == 2 && !all[0].Soft && all[1].Soft
+	if !hasHardwareThenSoftware || all[0].Active {
 		t.Fatalf("%+v", all)
 	}
 	for _, c := range []struct {
@@ -74,10 +82,10 @@ func TestWatchdog(t *testing.T) {
 		if _, err := r.ArmWatchdog(time.Minute); !errors.Is(err, ErrWatchdogInUse) {
 			t.Errorf("armed twice: %v", err)
 		}
-		if m := NewMonitor(r, "/").Observe(time.Now()); !m.HasActiveWatchdog {
+		if m := NewMonitor(r, "/").Poll(time.Now()); !m.HasActiveWatchdog {
 			t.Error("the report does not see that it counts")
 		}
-		if c.got == 3 { // stay alive for longer than that
+		if c.got == 3 { // Feeding must keep the machine running for longer than the timeout.
 			for range 12 {
 				time.Sleep(500 * time.Millisecond)
 				must.NoError(t, dog.Feed())
@@ -90,7 +98,7 @@ func TestWatchdog(t *testing.T) {
 			t.Error("it goes on counting after an orderly end")
 		}
 	}
-	time.Sleep(4 * time.Second) // nobody feeds it, and nothing happens
+	time.Sleep(4 * time.Second) // The disarmed watchdog must not fire, although it is not fed.
 }
 
 func TestLines(t *testing.T) {
@@ -129,7 +137,9 @@ func TestButton(t *testing.T) {
 	if len(buttons) != 1 {
 		t.Fatalf("%v", buttons)
 	}
-	power, err := Root("/").WaitForButton(ctx, buttons[0], time.Minute, func(down bool) { t.Errorf("another key than that for the power: %t", down) })
+	power, err := Root("/").WaitForButton(ctx, buttons[0], time.Minute, func(down bool) {
+		t.Errorf("another key than that for the power: %t", down)
+	})
 	if err != nil || !power {
 		t.Errorf("power %t, %v", power, err)
 	}

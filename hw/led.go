@@ -11,30 +11,32 @@ import (
 	"time"
 )
 
-// LEDState is what a lamp shows of a witness.
+// LEDState is a state of the witness that the status LED can show.
 type LEDState string
 
-// The states, as docs/guides/appliance.md explains them to a technician.
+// These are the LED states. docs/guides/appliance.md explains them to technicians.
 const (
-	LEDStarting   LEDState = "starting"
-	LEDVoting     LEDState = "voting"    // it follows a leader
-	LEDLeading    LEDState = "leading"   // it decides
-	LEDNoQuorum   LEDState = "no quorum" // nothing is decided here
-	LEDFencing    LEDState = "fencing"   // a machine is being powered off
-	LEDFailed     LEDState = "failed"    // this witness cannot do its part
-	LEDButtonHeld LEDState = "held"      // the button is: after some seconds, the machine forgets who it is
+	LEDStarting LEDState = "starting"
+	LEDVoting   LEDState = "voting"    // The witness follows a leader.
+	LEDLeading  LEDState = "leading"   // The witness is the leader.
+	LEDNoQuorum LEDState = "no quorum" // The witness has no quorum, so it makes no decisions.
+	LEDFencing  LEDState = "fencing"   // A host is being powered off.
+	LEDFailed   LEDState = "failed"    // The witness is not working.
+	// The button is held down. After a few seconds, the machine erases its identity.
+	LEDButtonHeld LEDState = "held"
 )
 
-// Where another process has the lamp, it sets NotifyStateEnv for the witness, which then says
-// its state with NotifyStatePrefix, as sd_notify(3) has it.
+// If another process controls the LED, that process sets the environment variable NotifyStateEnv
+// for the witness. The witness then reports its state through sd_notify(3), in messages that start
+// with NotifyStatePrefix.
 const (
 	NotifyStateEnv    = "QUORATE_TELL_STATE"
 	NotifyStatePrefix = "X_QUORATE_STATE="
 )
 
-// blinks says how long the lamp is on and off. The kernel blinks by itself: that
-// costs no wake-up of the program. Without off it is steady.
-var blinks = map[LEDState]struct{ on, off time.Duration }{
+// blinkPatterns specifies how long the LED is on and off in each state. An off time of 0 means
+// steady light. The kernel does the blinking, so the program does not have to wake up for it.
+var blinkPatterns = map[LEDState]struct{ on, off time.Duration }{
 	LEDStarting:   {500 * time.Millisecond, 500 * time.Millisecond},
 	LEDVoting:     {on: time.Second},
 	LEDLeading:    {1900 * time.Millisecond, 100 * time.Millisecond},
@@ -44,73 +46,83 @@ var blinks = map[LEDState]struct{ on, off time.Duration }{
 	LEDButtonHeld: {250 * time.Millisecond, 250 * time.Millisecond},
 }
 
-// LED is a lamp on the board, Documentation/leds/leds-class.rst.
+// LED is an LED on the board; see Documentation/leds/leds-class.rst.
 type LED struct {
-	Name   string
-	root   Root
-	before string // trigger that it had
-	shows  LEDState
+	Name            string
+	root            Root
+	originalTrigger string // Close restores this kernel trigger.
+	// state is the state that the LED currently shows.
+	state LEDState
 }
 
-// AutoLED lets the board choose.
+// AutoLED is the name that makes [Root.LED] select the status LED of the board.
 const AutoLED = "auto"
 
-// ErrNoLED means that the board has no such lamp.
+// ErrNoLED means that the board has no such LED.
 var ErrNoLED = errors.New("no such LED")
 
-// LEDs returns the names of all lamps.
+// LEDs returns the names of all LEDs.
 func (r Root) LEDs() []string {
 	var out []string
-	for _, dir := range r.list("sys/class/leds/*") {
+	for _, dir := range r.listPaths("sys/class/leds/*") {
 		out = append(out, filepath.Base(dir))
 	}
 	return out
 }
 
-// LED returns a lamp by name. With AutoLED it is the green one of a Raspberry Pi, or
-// one that its board calls a status lamp; never that of a key or of a network port.
+// LED returns the LED with the given name, or an error that wraps [ErrNoLED]. For [AutoLED], it
+// returns the first status LED, and never the LED of a keyboard or a network port.
 func (r Root) LED(name string) (*LED, error) {
-	for _, have := range r.LEDs() {
-		status := have == "ACT" || have == "led0" || strings.HasSuffix(have, ":status") || strings.HasSuffix(have, ":heartbeat")
-		if name != have && (name != AutoLED || !status) {
+	for _, candidate := range r.LEDs() {
+		isAutoMatch := name == AutoLED && isStatusLED(candidate)
+		if name != candidate && !isAutoMatch {
 			continue
 		}
-		l := &LED{Name: have, root: r, before: "none"}
-		if _, after, ok := strings.Cut(r.text("sys/class/leds", have, "trigger"), "["); ok {
-			l.before, _, _ = strings.Cut(after, "]")
+		l := &LED{Name: candidate, root: r, originalTrigger: "none"}
+		// The file lists all triggers, with the active one in brackets.
+		if _, after, ok := strings.Cut(r.readText("sys/class/leds", candidate, "trigger"), "["); ok {
+			l.originalTrigger, _, _ = strings.Cut(after, "]")
 		}
 		return l, nil
 	}
 	return nil, fmt.Errorf("%w: %q (available LEDs: %s)", ErrNoLED, name, cmp.Or(strings.Join(r.LEDs(), ", "), "none"))
 }
 
-// Show lets the lamp tell a state. The same state again costs nothing.
+// isStatusLED reports whether name is the green activity LED of a Raspberry Pi, or an LED that its
+// board labels as a status or heartbeat LED.
+func isStatusLED(name string) bool {
+	isPiActivityLED := name == "ACT" || name == "led0"
+	return isPiActivityLED || strings.HasSuffix(name, ":status") || strings.HasSuffix(name, ":heartbeat")
+}
+
+// Show sets the blink pattern for a state. It does nothing if the LED already shows that state.
 func (l *LED) Show(s LEDState) error {
-	if s == l.shows {
+	if s == l.state {
 		return nil
 	}
-	blink, ok := blinks[s]
+	blink, ok := blinkPatterns[s]
 	if !ok {
 		return fmt.Errorf("no LED pattern is defined for the state %q", s)
 	}
 	var err error
 	if blink.off == 0 {
-		full := cmp.Or(l.root.text("sys/class/leds", l.Name, "max_brightness"), "1")
+		full := cmp.Or(l.root.readText("sys/class/leds", l.Name, "max_brightness"), "1")
 		err = errors.Join(l.write("trigger", "none"), l.write("brightness", full))
 	} else {
-		err = errors.Join(l.write("trigger", "timer"), // makes the other two
+		err = errors.Join(l.write("trigger", "timer"), // The timer trigger creates the two delay attributes.
 			l.write("delay_on", strconv.FormatInt(blink.on.Milliseconds(), 10)),
 			l.write("delay_off", strconv.FormatInt(blink.off.Milliseconds(), 10)))
 	}
 	if err == nil {
-		l.shows = s
+		l.state = s
 	}
 	return err
 }
 
-// Close gives the lamp back to whatever it showed before.
-func (l *LED) Close() error { return l.write("trigger", l.before) }
+// Close restores the trigger that the LED had when it was opened.
+func (l *LED) Close() error { return l.write("trigger", l.originalTrigger) }
 
+// write sets a sysfs attribute of the LED.
 func (l *LED) write(attribute, value string) error {
 	f, err := os.OpenFile(l.root.path("sys/class/leds", l.Name, attribute), os.O_WRONLY|os.O_TRUNC, 0)
 	if err != nil {

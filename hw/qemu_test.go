@@ -19,31 +19,32 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// TestKernel runs kernel_test.go on a real kernel with a real watchdog, GPIO chip and
-// button: those that QEMU has on its ARM board. No processor of that kind is needed.
+// TestKernel runs kernel_test.go on a real kernel, with the watchdog, GPIO chip and button of
+// QEMU's ARM board. The host does not need an ARM CPU.
 func TestKernel(t *testing.T) {
 	dir := t.TempDir()
-	kernel := os.Getenv("QUORATE_ARM64_KERNEL") // an unpacked package, to spare the download
+	kernel := os.Getenv("QUORATE_ARM64_KERNEL") // An unpacked kernel package avoids the download.
 	if kernel == "" {
 		kernel = filepath.Join(dir, "package")
-		run(t, nil, "testdata/kernel.sh", kernel)
+		runCommand(t, nil, "testdata/kernel.sh", kernel)
 	}
 	initial := filepath.Join(dir, "init")
-	run(t, []string{"GOARCH=arm64", "GOOS=linux", "CGO_ENABLED=0"}, "go", "test", "-c", "-tags", "kernel", "-o", initial, ".")
+	runCommand(t, []string{"GOARCH=arm64", "GOOS=linux", "CGO_ENABLED=0"}, "go", "test", "-c", "-tags", "kernel", "-o",
+		initial, ".")
 
 	archive := &cpio{}
-	archive.add(t, "init", initial)
-	archive.add(t, "modules", "")
-	// The lesser watchdog comes first, so that its number is the lower one.
+	archive.addEntry(t, "init", initial)
+	archive.addEntry(t, "modules", "")
+	// The software watchdog is loaded first, so that it gets the lower device number.
 	for i, name := range []string{"softdog", "i6300esb", "evdev", "gpio_keys"} {
 		found, _ := filepath.Glob(filepath.Join(kernel, "lib/modules/*/kernel/drivers/*", name+".ko"))
 		deeper, _ := filepath.Glob(filepath.Join(kernel, "lib/modules/*/kernel/drivers/*/*", name+".ko"))
 		if found = append(found, deeper...); len(found) != 1 {
 			t.Fatalf("module %s: %v", name, found)
 		}
-		archive.add(t, fmt.Sprintf("modules/%d-%s.ko", i, name), found[0])
+		archive.addEntry(t, fmt.Sprintf("modules/%d-%s.ko", i, name), found[0])
 	}
-	archive.add(t, "TRAILER!!!", "")
+	archive.addEntry(t, "TRAILER!!!", "")
 	initrd := filepath.Join(dir, "initrd")
 	must.NoError(t, os.WriteFile(initrd, archive.Bytes(), 0o600))
 	images, _ := filepath.Glob(filepath.Join(kernel, "boot/vmlinuz-*"))
@@ -54,8 +55,10 @@ func TestKernel(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 8*time.Minute)
 	defer cancel()
 	monitor := filepath.Join(dir, "monitor")
-	c := exec.CommandContext(ctx, "qemu-system-aarch64", "-M", "virt", "-cpu", "cortex-a57", "-m", "256", "-display", "none", "-nic", "none",
-		"-serial", "stdio", "-monitor", "unix:"+monitor+",server=on,wait=off", "-device", "i6300esb", "-action", "watchdog=reset",
+	c := exec.CommandContext(ctx, "qemu-system-aarch64", "-M", "virt", "-cpu", "cortex-a57", "-m", "256", "-display",
+		"none", "-nic", "none",
+		"-serial", "stdio", "-monitor", "unix:"+monitor+",server=on,wait=off", "-device", "i6300esb", "-action",
+		"watchdog=reset",
 		"-kernel", images[0], "-initrd", initrd, "-append", "console=ttyAMA0 panic=-1 quiet -- -test.v")
 	out := must.Get(c.StdoutPipe())(t)
 	c.Stderr = os.Stderr
@@ -71,8 +74,9 @@ func TestKernel(t *testing.T) {
 		if strings.HasSuffix(line, "press the button") {
 			pressing = true
 			presses.Go(func() {
-				for ; stop.Err() == nil; time.Sleep(time.Second) { // nobody hears the first if it comes too early
-					press(t, monitor)
+				// Repeat the press, because an early one is lost.
+				for ; stop.Err() == nil; time.Sleep(time.Second) {
+					pressPowerButton(t, monitor)
 				}
 			})
 		} else if pressing {
@@ -92,7 +96,7 @@ func TestKernel(t *testing.T) {
 	}
 }
 
-func run(t *testing.T, env []string, name string, args ...string) {
+func runCommand(t *testing.T, env []string, name string, args ...string) {
 	t.Helper()
 	c := exec.CommandContext(t.Context(), name, args...)
 	c.Env = append(os.Environ(), env...)
@@ -101,8 +105,9 @@ func run(t *testing.T, env []string, name string, args ...string) {
 	}
 }
 
-// press presses the machine's power button, which hangs on a GPIO line.
-func press(t *testing.T, monitor string) {
+// pressPowerButton uses the QEMU monitor to press the machine's power button, which is connected to
+// a GPIO line.
+func pressPowerButton(t *testing.T, monitor string) {
 	t.Helper()
 	conn, err := net.Dial("unix", monitor)
 	if err != nil {
@@ -114,14 +119,14 @@ func press(t *testing.T, monitor string) {
 		t.Error(err)
 	}
 	_ = conn.SetReadDeadline(time.Now().Add(time.Second))
-	_, _ = conn.Read(make([]byte, 4096)) // it reads the command before it greets
+	_, _ = conn.Read(make([]byte, 4096)) // The monitor reads the command before it sends its greeting.
 }
 
-// cpio is an initial file system, Documentation/driver-api/early-userspace/buffer-format.rst.
+// cpio builds an initramfs archive; see Documentation/driver-api/early-userspace/buffer-format.rst.
 type cpio struct{ bytes.Buffer }
 
-// add copies a file into the archive; without one the entry is a folder.
-func (c *cpio) add(t *testing.T, name, from string) {
+// addEntry copies the file from into the archive. If from is "", it adds a directory.
+func (c *cpio) addEntry(t *testing.T, name, from string) {
 	t.Helper()
 	mode, content := 0o040755, []byte(nil)
 	if from != "" {
@@ -132,7 +137,8 @@ func (c *cpio) add(t *testing.T, name, from string) {
 			c.WriteByte(0)
 		}
 	}
-	fmt.Fprintf(c, "070701%08X%08X%08X%08X%08X%08X%08X%08X%08X%08X%08X%08X%08X", c.Len()+1, mode, 0, 0, 1, 0, len(content), 0, 0, 0, 0, len(name)+1, 0)
+	fmt.Fprintf(c, "070701%08X%08X%08X%08X%08X%08X%08X%08X%08X%08X%08X%08X%08X", c.Len()+1, mode, 0, 0, 1, 0,
+		len(content), 0, 0, 0, 0, len(name)+1, 0)
 	c.WriteString(name + "\x00")
 	pad()
 	c.Write(content)

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// Report is all that is known of a machine.
+// Report describes the hardware of a machine and its problems.
 type Report struct {
 	Board             Board             `json:"board"`
 	HasActiveWatchdog bool              `json:"protected" doc:"true if a watchdog reboots the machine when it hangs"`
@@ -25,7 +25,7 @@ type Report struct {
 	Problems          []HardwareProblem `json:"problems" doc:"hardware problems, with severe problems first"`
 }
 
-// HardwareProblem is something about the machine that a person should know.
+// HardwareProblem is a problem with the machine that an operator should know about.
 type HardwareProblem struct {
 	Severe   bool   `json:"severe" doc:"true if the problem stops the witness from working, or will do so soon"`
 	Text     string `json:"text"`
@@ -33,99 +33,190 @@ type HardwareProblem struct {
 	Command  string `json:"command,omitempty" doc:"command to run on this machine for the next step"`
 }
 
-// Monitor keeps what can only be known by looking more than once.
+// Monitor produces hardware reports. It keeps the state for values that need several polls, such as
+// clock steps and the write rate of the disk.
 type Monitor struct {
 	root Root
 	dir  string
-	// WatchdogRequired says that somebody asked for a watchdog. That there is none is a
-	// trouble only then.
+	// WatchdogRequired is true if the configuration requests a watchdog. Only then is a missing
+	// watchdog reported as a problem.
 	WatchdogRequired bool
 	LastShutdown     ShutdownKind
 
-	began time.Time
-	mu    sync.Mutex
-	steps ClockStepDetector
-	since time.Time // first look
-	from  int64     // bytes that had been written then
-	low   bool      // the voltage has been too low since then
+	createdAt          time.Time
+	mu                 sync.Mutex
+	steps              ClockStepDetector
+	firstPollAt        time.Time
+	writtenAtFirstPoll int64 // This is Disk.Written at the first poll, in bytes.
+	voltageWasLow      bool  // It stays true once a poll has found a low voltage.
 }
 
-// settled is how long the rate of writing is measured before it is shown.
-const settled = 10 * time.Minute
+// writeRateWarmup is how long the write rate is measured before it is reported.
+const writeRateWarmup = 10 * time.Minute
 
-// NewMonitor watches a machine and the disk of a directory.
+// NewMonitor returns a Monitor for the machine at root, and for the disk that holds dir.
 func NewMonitor(root Root, dir string) *Monitor {
-	return &Monitor{root: root, dir: dir, began: time.Now()}
+	return &Monitor{root: root, dir: dir, createdAt: time.Now()}
 }
 
-// Poll is called about once a minute, with time.Now().
+// Poll reads the hardware and returns a report. Call it about once a minute. now must come from
+// time.Now, because its monotonic reading is used to detect clock steps.
 func (m *Monitor) Poll(now time.Time) Report {
 	r := Report{
-		Board: m.root.Board(), Watchdogs: append([]Watchdog{}, m.root.Watchdogs()...), LastShutdown: m.LastShutdown,
-		Restarts: m.root.Restarts(), Temperatures: append([]Temperature{}, m.root.Temperatures()...), Power: m.root.Power(), Disk: m.root.diskOf(m.dir),
-		LEDs: append([]string{}, m.root.LEDs()...), Button: strings.Join(m.root.Buttons(), " "), SecureBoot: m.root.SecureBoot(),
+		Board:        m.root.Board(),
+		Watchdogs:    append([]Watchdog{}, m.root.Watchdogs()...),
+		LastShutdown: m.LastShutdown,
+		Restarts:     m.root.Restarts(),
+		Temperatures: append([]Temperature{}, m.root.Temperatures()...),
+		Power:        m.root.Power(),
+		Disk:         m.root.findDisk(m.dir),
+		LEDs:         append([]string{}, m.root.LEDs()...),
+		Button:       strings.Join(m.root.Buttons(), " "),
+		SecureBoot:   m.root.SecureBoot(),
 	}
 	r.HasActiveWatchdog = slices.ContainsFunc(r.Watchdogs, func(w Watchdog) bool { return w.Active })
-	synced, offset := kernelClock()
+	synced, offset := readKernelClock()
 
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.steps.Observe(now, now.Sub(m.began))
-	r.Clock = Clock{RTC: m.root.RTC(), Synced: synced, Offset: offset.Seconds(), Steps: m.steps.Count, LastStep: m.steps.Last.Seconds()}
-	m.low = m.low || r.Power.WasLow
-	r.Power.WasLow = m.low
-	if m.since.IsZero() {
-		m.since = now
+	m.steps.Observe(now, now.Sub(m.createdAt))
+	r.Clock = Clock{
+		RTC:      m.root.RTC(),
+		Synced:   synced,
+		Offset:   offset.Seconds(),
+		Steps:    m.steps.Count,
+		LastStep: m.steps.Last.Seconds(),
+	}
+	m.voltageWasLow = m.voltageWasLow || r.Power.WasLow
+	r.Power.WasLow = m.voltageWasLow
+	if m.firstPollAt.IsZero() {
+		m.firstPollAt = now
 		if r.Disk != nil {
-			m.from = r.Disk.Written
+			m.writtenAtFirstPoll = r.Disk.Written
 		}
 	}
-	if past := now.Sub(m.since); r.Disk != nil && past >= settled {
-		r.Disk.EstimateLifetime(r.Disk.Written-m.from, past)
+	if elapsed := now.Sub(m.firstPollAt); r.Disk != nil && elapsed >= writeRateWarmup {
+		r.Disk.EstimateLifetime(r.Disk.Written-m.writtenAtFirstPoll, elapsed)
 	}
-	r.Problems = r.troubles(m.WatchdogRequired, m.root.Problems()...)
+	r.Problems = r.findProblems(m.WatchdogRequired, m.root.Problems()...)
 	return r
 }
 
-// MinFreeBytes is how many bytes a witness must have free on its disk: snapshots and log of a
-// large cluster take some 100 MB.
+// MinFreeBytes is the free disk space that a witness requires. The snapshots and the Raft log of a
+// large cluster take on the order of 100 MB.
 const MinFreeBytes = 200 << 20
 
-// shortLife is when a card should be replaced by one that lasts.
-const shortLife = 2 // years
+// shortLifetimeYears is the estimated lifetime below which a flash disk should be replaced with a
+// more durable one.
+const shortLifetimeYears = 2
 
-func (r *Report) troubles(wanted bool, known ...HardwareProblem) []HardwareProblem {
+// findProblems returns the known problems and those that follow from the report, with severe
+// problems first. The result is never nil.
+func (r *Report) findProblems(watchdogRequired bool, known ...HardwareProblem) []HardwareProblem {
 	out := append([]HardwareProblem{}, known...)
-	// Behind a dollar stands the command that belongs to it.
-	add := func(when, grave bool, do, format string, args ...any) {
-		if when {
-			text, run, _ := strings.Cut(do, " $ ")
-			out = append(out, HardwareProblem{grave, fmt.Sprintf(format, args...), text, run})
+	if r.Restarts > 0 {
+		out = append(out, HardwareProblem{
+			Text: fmt.Sprintf("the appliance rebooted because the witness was unhealthy (%d in a row). "+
+				"The appliance waits longer before each further reboot", r.Restarts),
+			NextStep: "check the earlier console output on the syslog server, if `syslog` is set. " +
+				"If the reboots continue, install another version " +
+				"or replace the machine",
+		})
+	}
+	if r.Disk != nil {
+		out = append(out, findDiskProblems(r.Disk)...)
+	}
+	if watchdogRequired && !r.HasActiveWatchdog {
+		out = append(out, HardwareProblem{
+			Severe:   true,
+			Text:     "no watchdog is armed, so the machine will not restart if it hangs",
+			NextStep: "load the machine's watchdog driver or the softdog kernel module, and restart the witness",
+		})
+	}
+	out = append(out, findPowerProblems(r.Power)...)
+	for _, temperature := range r.Temperatures {
+		if temperature.Hot {
+			out = append(out, HardwareProblem{
+				Severe: true,
+				Text: fmt.Sprintf("the machine is too hot: sensor %s reads %.0f °C",
+					temperature.Sensor, temperature.Celsius),
+				NextStep: "improve the cooling of the machine",
+			})
 		}
 	}
-	add(r.Restarts > 0, false, "check the earlier console output on the syslog server, if `syslog` is set. If the reboots continue, install another version "+
-		"or replace the machine",
-		"the appliance rebooted because the witness was unhealthy (%d in a row). The appliance waits longer before each further reboot", r.Restarts)
-	if d := r.Disk; d != nil {
-		add(d.ReadOnly, true, "check the kernel log for disk errors. If the disk has failed, replace the disk and add the witness again: "+
-			"$ dmesg --level=err,warn", "the data directory is read-only, so the witness cannot vote and serves only reads")
-		add(d.Free >= 0 && d.Free < MinFreeBytes && !d.ReadOnly, true, "free up disk space, starting with the largest directories: $ du -xh / | sort -h | tail -20",
-			"only %d MB are free for the data directory, and the witness stops voting when the disk is full", d.Free>>20)
-		add(d.WearPercent >= 90 || d.SpareLow, true, "replace the disk. Use `witnessctl witness replace`, so that a new witness takes over before this witness is removed", "disk %s is worn out (%d%% of its rated life used)", d.Name, d.WearPercent)
-		add(d.MinLifetimeYears > 0 && d.MinLifetimeYears < shortLife, false, "find out what writes to the disk, or move the data directory to a disk with higher endurance", "flash disk %s may last only %.1f years at %d MB of writes per day", d.Name, d.MinLifetimeYears, d.WrittenPerDay/1e6)
-	}
-	add(wanted && !r.HasActiveWatchdog, true, "load the machine's watchdog driver or the softdog kernel module, and restart the witness", "no watchdog is armed, so the machine will not restart if it hangs")
-	add(r.Power.Low, true, "use the power supply that the manufacturer recommends, and a short cable", "the supply voltage is too low, which can corrupt SD cards and crash the machine")
-	add(r.Power.WasLow && !r.Power.Low, false, "use the power supply that the manufacturer recommends, and a short cable", "the supply voltage was too low at least once since the machine booted")
-	add(r.Power.Throttled, false, "improve the cooling, or use a stronger power supply", "the CPU is throttled because of overheating or insufficient power")
-	for _, h := range r.Temperatures {
-		add(h.Hot, true, "improve the cooling of the machine", "the machine is too hot: sensor %s reads %.0f °C", h.Sensor, h.Celsius)
-	}
-	slices.SortStableFunc(out, func(a, b HardwareProblem) int { return rank(!a.Severe) - rank(!b.Severe) })
+	slices.SortStableFunc(out, func(a, b HardwareProblem) int { return boolToInt(!a.Severe) - boolToInt(!b.Severe) })
 	return out
 }
 
-// Summary words a report in one line, for a status.
+// findDiskProblems returns the problems of the disk that holds the data directory.
+func findDiskProblems(disk *Disk) []HardwareProblem {
+	var out []HardwareProblem
+	if disk.ReadOnly {
+		out = append(out, HardwareProblem{
+			Severe: true,
+			Text:   "the data directory is read-only, so the witness cannot vote and serves only reads",
+			NextStep: "check the kernel log for disk errors. " +
+				"If the disk has failed, replace the disk and add the witness again:",
+			Command: "dmesg --level=err,warn",
+		})
+	}
+	isNearlyFull := disk.Free >= 0 && disk.Free < MinFreeBytes // Free is -1 if it is unknown.
+	if isNearlyFull && !disk.ReadOnly {
+		out = append(out, HardwareProblem{
+			Severe: true,
+			Text: fmt.Sprintf(
+				"only %d MB are free for the data directory, and the witness stops voting when the disk is full",
+				disk.Free>>20,
+			),
+			NextStep: "free up disk space, starting with the largest directories:",
+			Command:  "du -xh / | sort -h | tail -20",
+		})
+	}
+	if disk.WearPercent >= 90 || disk.SpareLow {
+		out = append(out, HardwareProblem{
+			Severe: true,
+			Text:   fmt.Sprintf("disk %s is worn out (%d%% of its rated life used)", disk.Name, disk.WearPercent),
+			NextStep: "replace the disk. Use `witnessctl witness replace`, " +
+				"so that a new witness takes over before this witness is removed",
+		})
+	}
+	if disk.MinLifetimeYears > 0 && disk.MinLifetimeYears < shortLifetimeYears {
+		out = append(out, HardwareProblem{
+			Text: fmt.Sprintf("flash disk %s may last only %.1f years at %d MB of writes per day",
+				disk.Name, disk.MinLifetimeYears, disk.WrittenPerDay/1e6),
+			NextStep: "find out what writes to the disk, or move the data directory to a disk with higher endurance",
+		})
+	}
+	return out
+}
+
+// findPowerProblems returns the problems with the supply voltage and with CPU throttling.
+func findPowerProblems(power Power) []HardwareProblem {
+	var out []HardwareProblem
+	if power.Low {
+		out = append(out, HardwareProblem{
+			Severe:   true,
+			Text:     "the supply voltage is too low, which can corrupt SD cards and crash the machine",
+			NextStep: "use the power supply that the manufacturer recommends, and a short cable",
+		})
+	}
+	if power.WasLow && !power.Low {
+		out = append(out, HardwareProblem{
+			Text:     "the supply voltage was too low at least once since the machine booted",
+			NextStep: "use the power supply that the manufacturer recommends, and a short cable",
+		})
+	}
+	if power.Throttled {
+		out = append(out, HardwareProblem{
+			Text:     "the CPU is throttled because of overheating or insufficient power",
+			NextStep: "improve the cooling, or use a stronger power supply",
+		})
+	}
+	return out
+}
+
+// Summary formats the model, the watchdog, the highest temperature and the disk as one line for
+// status output.
 func (r *Report) Summary() string {
 	parts := []string{r.Board.Model}
 	switch {

@@ -11,7 +11,7 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-func TestForecast(t *testing.T) {
+func TestEstimateLifetime(t *testing.T) {
 	for _, c := range []struct {
 		disk    Disk
 		written int64
@@ -19,7 +19,8 @@ func TestForecast(t *testing.T) {
 		perDay  int64
 		years   float64
 	}{
-		{Disk{Kind: "sd-card", Bytes: 32e9}, 1e6, time.Hour, 24e6, 100}, // 365 years
+		// The estimate of 365 years is capped.
+		{Disk{Kind: "sd-card", Bytes: 32e9}, 1e6, time.Hour, 24e6, 100},
 		{Disk{Kind: "sd-card", Bytes: 8e9}, 1e9, day, 1e9, 800.0 / 365},
 		{Disk{Kind: "emmc", Bytes: 8e9, WearPercent: 50}, 1e9, day, 1e9, 400.0 / 365},
 		{Disk{Kind: "sd-card", Bytes: 32e9}, 0, time.Hour, 0, 100},
@@ -28,12 +29,13 @@ func TestForecast(t *testing.T) {
 		d := c.disk
 		d.EstimateLifetime(c.written, c.in)
 		if d.WrittenPerDay != c.perDay || d.MinLifetimeYears < c.years*0.999 || d.MinLifetimeYears > c.years*1.001 {
-			t.Errorf("%+v with %d in %s: %d a day, %f years", c.disk, c.written, c.in, d.WrittenPerDay, d.MinLifetimeYears)
+			t.Errorf("%+v with %d in %s: %d a day, %f years",
+				c.disk, c.written, c.in, d.WrittenPerDay, d.MinLifetimeYears)
 		}
 	}
 }
 
-func TestSteps(t *testing.T) {
+func TestClockStepDetector(t *testing.T) {
 	s := ClockStepDetector{}
 	start := time.Date(2026, 12, 17, 0, 0, 0, 0, time.UTC)
 	for _, c := range []struct {
@@ -42,8 +44,9 @@ func TestSteps(t *testing.T) {
 	}{
 		{0, 0, 0},
 		{time.Minute, time.Minute, 0},
-		{2*time.Minute + 30*time.Millisecond, 2 * time.Minute, 0}, // slewed
-		{time.Hour, 3 * time.Minute, 1},                           // the first answer of NTP on a board without a battery
+		{2*time.Minute + 30*time.Millisecond, 2 * time.Minute, 0}, // The clock is slewed.
+		// A board without a battery gets its first NTP response.
+		{time.Hour, 3 * time.Minute, 1},
 		{time.Hour + time.Minute, 4 * time.Minute, 1},
 		{time.Minute, 5 * time.Minute, 2},
 	} {
@@ -57,8 +60,8 @@ func TestSteps(t *testing.T) {
 	}
 }
 
-func TestTroubles(t *testing.T) {
-	m := NewMonitor(board(t, "pi4"), t.TempDir())
+func TestProblems(t *testing.T) {
+	m := NewMonitor(loadBoard(t, "pi4"), t.TempDir())
 	m.WatchdogRequired = true
 	r := m.Poll(time.Now())
 	if r.Disk != nil {
@@ -74,13 +77,16 @@ func TestTroubles(t *testing.T) {
 	r.Disk = &Disk{Name: "mmcblk0", Kind: "sd-card", ReadOnly: true, WrittenPerDay: 5e9, MinLifetimeYears: 1.5}
 	r.Watchdogs, r.HasActiveWatchdog, r.Restarts = nil, false, 3
 	var got []string
-	for _, tr := range r.troubles(true) {
+	for _, tr := range r.findProblems(true) {
 		if tr.NextStep == "" {
 			t.Errorf("%+v", tr)
 		}
 		got = append(got, tr.Text)
 	}
-	for _, want := range []string{"is read-only", "no watchdog is armed", "unhealthy (3 in a row)", "voltage is too low", "too hot: sensor cpu-thermal reads 82", "only 1.5 years at 5000 MB"} {
+	for _, want := range []string{
+		"is read-only", "no watchdog is armed", "unhealthy (3 in a row)", "voltage is too low",
+		"too hot: sensor cpu-thermal reads 82", "only 1.5 years at 5000 MB",
+	} {
 		if !strings.Contains(strings.Join(got, "\n"), want) {
 			t.Errorf("%q is missing in %q", want, got)
 		}
@@ -92,42 +98,47 @@ func TestTroubles(t *testing.T) {
 		t.Errorf("%q", r.Summary())
 	}
 	r.Disk = &Disk{Name: "vda", Free: 150 << 20}
-	if tr := r.troubles(false); !tr[0].Severe || !strings.Contains(tr[0].Text, "only 150 MB are free") || !strings.HasPrefix(tr[0].Command, "du ") || strings.Contains(tr[0].NextStep, "$") {
-		t.Errorf("a disk that is nearly full: %+v", tr)
+	problems := r.findProblems(false)
+	first := problems[0]
+	reportsFullDisk := first.Severe && strings.Contains(first.Text, "only 150 MB are free")
+	hasSeparateCommand := strings.HasPrefix(first.Command, "du ") && !strings.Contains(first.NextStep, "$")
+	if !reportsFullDisk || !hasSeparateCommand {
+		t.Errorf("a disk that is nearly full: %+v", problems)
 	}
 	if quiet := NewMonitor(Root(t.TempDir()), t.TempDir()).Poll(time.Now()); len(quiet.Problems) != 0 {
 		t.Errorf("a machine without anything has troubles: %+v", quiet.Problems)
 	}
 }
 
-// The real machine under the test: whatever it is, nothing fails.
+// TestThisMachine checks that polling works on whichever real machine runs the test.
 func TestThisMachine(t *testing.T) {
 	dir := must.Get(os.Getwd())(t)
 	m := NewMonitor("/", dir)
 	m.Poll(time.Now())
-	r := m.Poll(time.Now().Add(settled))
+	r := m.Poll(time.Now().Add(writeRateWarmup))
 	t.Logf("%s: %+v", r.Summary(), r)
 	if r.Disk != nil && (r.Disk.Bytes <= 0 || r.Disk.ReadOnly) {
 		t.Errorf("disk %+v", r.Disk)
 	}
 }
 
-func TestRunning(t *testing.T) {
+func TestMarkRunning(t *testing.T) {
 	r, dir := Root(t.TempDir()), t.TempDir()
 	for _, step := range []struct {
 		boot, watchdog string
 		want           ShutdownKind
-		orderly        bool // and then it ends so
+		orderly        bool // The run then ends with an orderly shutdown.
 	}{
 		{"one", "0", ShutdownOrderly, false},
 		{"one", "0", ShutdownKilled, false},
 		{"two", "0", ShutdownAbrupt, false},
 		{"three", "32", ShutdownWatchdog, true},
-		{"three", "32", ShutdownOrderly, true}, // restarted by hand: the watchdog still speaks of the start
+		// After a manual restart, the watchdog still reports the last reboot.
+		{"three", "32", ShutdownOrderly, true},
 		{"four", "0", ShutdownOrderly, true},
 	} {
-		put(t, r, "proc/sys/kernel/random/boot_id", step.boot+"\n")
-		put(t, r, "sys/class/watchdog/watchdog0/bootstatus", step.watchdog+"\n")
+		writeRootFile(t, r, "proc/sys/kernel/random/boot_id", step.boot+"\n")
+		writeRootFile(t, r, "sys/class/watchdog/watchdog0/bootstatus", step.watchdog+"\n")
 		got, end, err := r.MarkRunning(dir)
 		if err != nil || got != step.want {
 			t.Fatalf("%+v: %q, %v", step, got, err)

@@ -10,30 +10,35 @@ import (
 	"github.com/quorate/quorate/internal/atomicfile"
 )
 
-// ShutdownKind says how the program, and the machine under it, came to their last end.
+// ShutdownKind describes how the previous run of the program ended.
 type ShutdownKind string
 
-// The endings.
+// These are the kinds of shutdown.
 const (
-	ShutdownOrderly  ShutdownKind = "orderly"
-	ShutdownKilled   ShutdownKind = "killed"   // the program ended without a word; the machine went on
-	ShutdownWatchdog ShutdownKind = "watchdog" // a watchdog says that it has restarted the machine
-	ShutdownAbrupt   ShutdownKind = "abrupt"   // the machine stopped without notice: power, a crash, or a watchdog that does not tell
+	ShutdownOrderly ShutdownKind = "orderly"
+	// The program exited without cleaning up, and the machine kept running.
+	ShutdownKilled   ShutdownKind = "killed"
+	ShutdownWatchdog ShutdownKind = "watchdog" // A watchdog reports that it rebooted the machine.
+	// The machine lost power, crashed, or was reset by a watchdog that does not report it.
+	ShutdownAbrupt ShutdownKind = "abrupt"
 )
 
-// MarkRunning notes in a directory that the program runs, until end is called. It
-// returns how the last run ended: some watchdogs do not say that they have fired,
-// and a power cut cannot. It writes once at the start and once at the end.
+// MarkRunning writes the current boot ID to a marker file in dir, and returns a function end that
+// removes the file at an orderly shutdown. These are its only two writes. end is never nil.
+//
+// It also returns how the previous run ended, which it derives from the file that the run left
+// behind. The file is necessary because a power loss leaves no other trace, and some watchdogs do
+// not report that they have fired.
 func (r Root) MarkRunning(dir string) (last ShutdownKind, end func() error, err error) {
 	path := filepath.Join(dir, "running")
-	boot := r.text("proc/sys/kernel/random/boot_id")
-	before, err := os.ReadFile(path)
+	bootID := r.readText("proc/sys/kernel/random/boot_id")
+	recordedBootID, err := os.ReadFile(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		last = ShutdownOrderly
 	case err != nil:
 		return "", func() error { return nil }, err
-	case strings.TrimSpace(string(before)) == boot:
+	case strings.TrimSpace(string(recordedBootID)) == bootID:
 		last = ShutdownKilled
 	default:
 		last = ShutdownAbrupt
@@ -43,21 +48,21 @@ func (r Root) MarkRunning(dir string) (last ShutdownKind, end func() error, err 
 			last = ShutdownWatchdog
 		}
 	}
-	if last == ShutdownKilled { // the note is there
+	if last == ShutdownKilled { // The file already contains the current boot ID.
 		return last, func() error { return os.Remove(path) }, nil
 	}
-	if err := atomicfile.Write(path, []byte(boot+"\n"), 0o600); err != nil {
+	if err := atomicfile.Write(path, []byte(bootID+"\n"), 0o600); err != nil {
 		return last, func() error { return nil }, err
 	}
 	return last, func() error { return os.Remove(path) }, nil
 }
 
-// RestartsFile is where the first process of an appliance says how often in a row it was
-// started again because the witness was not well, below the [Root].
+// RestartsFile is the file, relative to the [Root], in which the init process of an appliance
+// stores the number of consecutive reboots that an unhealthy witness has caused.
 const RestartsFile = "run/quorate-restarts"
 
-// Restarts returns that number; 0 on any other machine.
+// Restarts returns the number in [RestartsFile], or 0 on a machine that is not an appliance.
 func (r Root) Restarts() int {
-	n, _ := r.number(RestartsFile)
+	n, _ := r.readInt(RestartsFile)
 	return int(n)
 }

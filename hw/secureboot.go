@@ -2,28 +2,30 @@ package hw
 
 import "os"
 
-// SecureBoot says what the firmware lets start.
+// SecureBoot is the UEFI Secure Boot state of the firmware.
 type SecureBoot string
 
-// What a firmware says of UEFI Secure Boot. One without it says nothing.
+// These are the Secure Boot states. The state is empty if the firmware does not support Secure
+// Boot.
 const (
-	SecureBootOn    SecureBoot = "on"
-	SecureBootOff   SecureBoot = "off"
-	SecureBootSetup SecureBoot = "setup" // off: it waits for the keys of an owner
+	SecureBootOn  SecureBoot = "on"
+	SecureBootOff SecureBoot = "off"
+	// Secure Boot is off, and the firmware waits for keys to be enrolled.
+	SecureBootSetup SecureBoot = "setup"
 )
 
-// Variables of UEFI, specification 2.10, sections 3.3 and 32.4.1: four bytes of
-// attributes come before each value.
+// These constants locate UEFI variables (UEFI specification 2.10, sections 3.3 and 32.4.1). Each
+// file name ends in a vendor GUID, and four bytes of attributes precede each value.
 const (
-	efiVariables = "sys/firmware/efi/efivars"
-	efiGlobal    = "-8be4df61-93ca-11d2-aa0d-00e098032b8c"
-	efiSecurity  = "-d719b2cb-3d3a-4596-a3bc-dad00e67656f"
-	efiAttribute = 4
+	efiVariables      = "sys/firmware/efi/efivars"
+	efiGlobal         = "-8be4df61-93ca-11d2-aa0d-00e098032b8c"
+	efiSecurity       = "-d719b2cb-3d3a-4596-a3bc-dad00e67656f"
+	efiAttributesSize = 4
 )
 
-// SecureBoot reads the firmware's own word.
+// SecureBoot returns the Secure Boot state that the firmware reports, or "" if it reports none.
 func (r Root) SecureBoot() SecureBoot {
-	on, setup := r.efiVariable("SecureBoot"+efiGlobal), r.efiVariable("SetupMode"+efiGlobal)
+	on, setup := r.readEFIVariable("SecureBoot"+efiGlobal), r.readEFIVariable("SetupMode"+efiGlobal)
 	switch {
 	case len(on) == 0:
 		return ""
@@ -35,14 +37,16 @@ func (r Root) SecureBoot() SecureBoot {
 	return SecureBootOff
 }
 
-// SecureBootDB returns the list of what the firmware starts under Secure Boot: its variable
-// db, or nil.
-func (r Root) SecureBootDB() []byte { return r.efiVariable("db" + efiSecurity) }
+// SecureBootDB returns the UEFI variable db, which lists what the firmware may boot under Secure
+// Boot. It returns nil if the variable cannot be read.
+func (r Root) SecureBootDB() []byte { return r.readEFIVariable("db" + efiSecurity) }
 
-func (r Root) efiVariable(name string) []byte {
+// readEFIVariable returns the value of a UEFI variable without its attributes, or nil if it cannot
+// be read.
+func (r Root) readEFIVariable(name string) []byte {
 	raw, err := os.ReadFile(r.path(efiVariables, name))
-	if err != nil || len(raw) < efiAttribute {
+	if err != nil || len(raw) < efiAttributesSize {
 		return nil
 	}
-	return raw[efiAttribute:]
+	return raw[efiAttributesSize:]
 }

@@ -16,7 +16,8 @@ func TestSecureBoot(t *testing.T) {
 	}
 	must.NoError(t, os.MkdirAll(filepath.Join(dir, efiVariables), 0o700))
 	set := func(name string, value ...byte) {
-		must.NoError(t, os.WriteFile(filepath.Join(dir, efiVariables, name), append([]byte{6, 0, 0, 0}, value...), 0o600))
+		must.NoError(t,
+			os.WriteFile(filepath.Join(dir, efiVariables, name), append([]byte{6, 0, 0, 0}, value...), 0o600))
 	}
 	for _, c := range []struct {
 		on, setup byte

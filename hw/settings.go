@@ -5,14 +5,14 @@ import (
 	"strings"
 )
 
-// Settings are those of an appliance, by the names of docs/reference/configuration.md.
+// Settings holds the settings of an appliance, under the names in docs/reference/configuration.md.
 type Settings struct {
 	Configured map[string]string `json:"settings" doc:"explicitly configured settings. Lists are separated by commas"`
 	Discovered map[string]string `json:"found" doc:"values obtained automatically, such as by DHCP, for settings that are not configured"`
 	Trial      *Trial            `json:"trial,omitempty" doc:"most recent settings change since boot"`
 }
 
-// Trial is a change of settings, which is undone unless it is confirmed in time.
+// Trial is a settings change that is rolled back unless it is confirmed in time.
 type Trial struct {
 	ID      string  `json:"id" doc:"ID used to confirm the change"`
 	State   string  `json:"state" enum:"planned,tried,kept,returned"`
@@ -24,33 +24,35 @@ type Trial struct {
 	Reason  string  `json:"reason,omitempty" doc:"why the change is not confirmed yet, or why it was rolled back"`
 }
 
-// The states of a Trial.
+// These are the states of a Trial.
 const (
-	TrialPlanned    = "planned" // a dry run
+	TrialPlanned    = "planned" // The change is a dry run.
 	TrialPending    = "tried"
 	TrialConfirmed  = "kept"
 	TrialRolledBack = "returned"
 )
 
-// SettingsChange asks an appliance to try settings.
+// SettingsChange is a request to an appliance to start a [Trial] with new settings.
 type SettingsChange struct {
-	Named  map[string]string // "" brings a default back
+	Named  map[string]string // Named holds the new values by name; "" restores a default.
 	By     string
-	Limit  float64 // seconds
+	Limit  float64 // Limit is the time allowed for the confirmation, in seconds.
 	DryRun bool
 }
 
-// ProblemsFile has what the first process of an appliance knows to be wrong now: see [Trouble.FormatLine].
+// ProblemsFile is the file, relative to the [Root], in which the init process of an appliance lists
+// its current problems. See [HardwareProblem.FormatLine] for the format.
 const ProblemsFile = "run/quorate-troubles"
 
-// FormatLine is a trouble in ProblemsFile.
+// FormatLine formats the problem as a line of [ProblemsFile]. The line does not include Command.
 func (t HardwareProblem) FormatLine() string {
 	return fmt.Sprintf("%t %q %q\n", t.Severe, t.Text, t.NextStep)
 }
 
-// Problems reads ProblemsFile; other machines have none.
+// Problems returns the problems in [ProblemsFile], and skips invalid lines. Only appliances have
+// that file.
 func (r Root) Problems() (out []HardwareProblem) {
-	for line := range strings.Lines(r.text(ProblemsFile)) {
+	for line := range strings.Lines(r.readText(ProblemsFile)) {
 		var t HardwareProblem
 		if _, err := fmt.Sscanf(line, "%t %q %q", &t.Severe, &t.Text, &t.NextStep); err == nil {
 			out = append(out, t)

@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// Watchdog is a timer beside the processor that restarts the machine unless it is
-// fed, Documentation/watchdog/watchdog-api.rst.
+// Watchdog describes a timer that reboots the machine unless it is fed (reset) regularly; see
+// Documentation/watchdog/watchdog-api.rst.
 type Watchdog struct {
 	Name         string `json:"name"`
 	Identity     string `json:"identity,omitempty"`
@@ -20,89 +20,100 @@ type Watchdog struct {
 	CausedReboot bool   `json:"reset,omitempty" doc:"true if the watchdog reports that it caused the last reboot. Not all watchdogs report this"`
 }
 
-// ErrNoWatchdog means that nothing restarts this machine if it hangs.
+// ErrNoWatchdog means that no watchdog could be armed, so nothing reboots this machine if it hangs.
 var ErrNoWatchdog = errors.New("this machine has no watchdog")
 
 // ErrWatchdogInUse means that another program has armed the watchdog, and feeds it.
 var ErrWatchdogInUse = errors.New("the watchdog is in use by another program")
 
-// softdog is how the kernel's own timer calls itself.
-const softdog = "Software Watchdog"
+// softdogIdentity is the identity of the kernel's software watchdog.
+const softdogIdentity = "Software Watchdog"
 
-// cardReset is WDIOF_CARDRESET: the last start was the watchdog's doing.
-const cardReset = 0x20
+// bootStatusCardReset is WDIOF_CARDRESET, which means that the watchdog caused the last reboot.
+const bootStatusCardReset = 0x20
 
-// Watchdogs returns the watchdogs of the machine, those of hardware first. Their
-// numbers say nothing: they depend on the order in which drivers were loaded.
+// Watchdogs returns the watchdogs of the machine, with hardware watchdogs first. Their device
+// numbers are meaningless, because they depend on the order in which the drivers were loaded.
 func (r Root) Watchdogs() []Watchdog {
 	const class = "sys/class/watchdog"
 	var out []Watchdog
-	for _, dir := range r.list(class + "/watchdog*") {
-		w := Watchdog{Name: filepath.Base(dir), Identity: r.text(dir, "identity"), Active: r.text(dir, "state") == "active"}
-		w.Soft = strings.HasPrefix(w.Identity, softdog)
-		if n, ok := r.number(dir, "timeout"); ok {
+	for _, dir := range r.listPaths(class + "/watchdog*") {
+		w := Watchdog{
+			Name:     filepath.Base(dir),
+			Identity: r.readText(dir, "identity"),
+			Active:   r.readText(dir, "state") == "active",
+		}
+		w.Soft = strings.HasPrefix(w.Identity, softdogIdentity)
+		if n, ok := r.readInt(dir, "timeout"); ok {
 			w.Timeout = int(n)
 		}
-		if n, ok := r.number(dir, "bootstatus"); ok {
-			w.CausedReboot = n&cardReset != 0
+		if n, ok := r.readInt(dir, "bootstatus"); ok {
+			w.CausedReboot = n&bootStatusCardReset != 0
 		}
 		out = append(out, w)
 	}
-	slices.SortStableFunc(out, func(a, b Watchdog) int { return rank(a.Soft) - rank(b.Soft) })
+	slices.SortStableFunc(out, func(a, b Watchdog) int { return boolToInt(a.Soft) - boolToInt(b.Soft) })
 	return out
 }
 
-func rank(last bool) int {
-	if last {
+// boolToInt returns 1 for true and 0 for false, for use as a sort key.
+func boolToInt(value bool) int {
+	if value {
 		return 1
 	}
 	return 0
 }
 
-// ArmedWatchdog is a watchdog that this program has armed. From then on the machine is
-// restarted whenever Feed is not called for the length of Timeout.
+// ArmedWatchdog is a watchdog that this program has armed. It reboots the machine if Feed is not
+// called for Timeout seconds.
 type ArmedWatchdog struct {
 	Watchdog
-	dev device
+	dev watchdogDevice
 }
 
-// device is the part that only Linux has.
-type device interface {
+// watchdogDevice is an open watchdog device. Only Linux has an implementation.
+type watchdogDevice interface {
 	feed() error
 	disarm() error
 }
 
-// ArmWatchdog opens the best watchdog of the machine and sets its timeout. The device may
-// know other lengths than the one that is wanted: Timeout is what it has read back.
-// The error is ErrNoWatchdog if there is none. If another program feeds the best one
-// it is ErrWatchdogInUse: a lesser one beside it would add nothing.
+// ArmWatchdog arms the first usable watchdog, preferring hardware to software, and sets its
+// timeout. The device may not support the timeout want, so the field Timeout holds the value that
+// was read back.
+//
+// The error wraps [ErrNoWatchdog] if no watchdog can be armed. It wraps [ErrWatchdogInUse] if
+// another program feeds the preferred watchdog, because arming a weaker one as well would add no
+// protection.
 func (r Root) ArmWatchdog(want time.Duration) (*ArmedWatchdog, error) {
-	var faults []error
+	var errs []error
 	for _, w := range r.Watchdogs() {
-		dog, err := r.arm(w, want)
+		armed, err := r.openWatchdog(w, want)
 		if err == nil {
-			return dog, nil
+			return armed, nil
 		}
 		if errors.Is(err, ErrWatchdogInUse) {
 			return nil, err
 		}
-		faults = append(faults, err)
+		errs = append(errs, err)
 	}
-	return nil, errors.Join(append([]error{ErrNoWatchdog}, faults...)...)
+	return nil, errors.Join(append([]error{ErrNoWatchdog}, errs...)...)
 }
 
-// ArmNamedWatchdog is Arm for one watchdog, by its name in /dev, such as watchdog0.
+// ArmNamedWatchdog is like [Root.ArmWatchdog], but arms only the watchdog with the given name in
+// /dev, such as watchdog0.
 func (r Root) ArmNamedWatchdog(name string, want time.Duration) (*ArmedWatchdog, error) {
-	dog, err := r.arm(Watchdog{Name: name, Identity: cmp.Or(r.text("sys/class/watchdog", name, "identity"), name)}, want)
+	armed, err := r.openWatchdog(
+		Watchdog{Name: name, Identity: cmp.Or(r.readText("sys/class/watchdog", name, "identity"), name)}, want,
+	)
 	if err == nil {
-		dog.Soft = strings.HasPrefix(dog.Identity, softdog)
+		armed.Soft = strings.HasPrefix(armed.Identity, softdogIdentity)
 	}
-	return dog, err
+	return armed, err
 }
 
-// Feed gives the machine another Timeout.
+// Feed restarts the countdown of the watchdog.
 func (d *ArmedWatchdog) Feed() error { return d.dev.feed() }
 
-// Close disarms the watchdog. A driver that was told never to stop (nowayout)
-// restarts the machine nevertheless.
+// Close disarms the watchdog. A driver that is configured never to stop (nowayout) reboots the
+// machine anyway.
 func (d *ArmedWatchdog) Close() error { return d.dev.disarm() }

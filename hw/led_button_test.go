@@ -18,15 +18,17 @@ import (
 )
 
 func TestLED(t *testing.T) {
-	r := board(t, "pi4")
-	lamp := must.Get(r.LED(AutoLED))(t)
+	r := loadBoard(t, "pi4")
+	led := must.Get(r.LED(AutoLED))(t)
 	shown := map[string]LEDState{}
-	for state := range blinks {
-		must.NoError(t, lamp.Show(state))
+	for state := range blinkPatterns {
+		must.NoError(t, led.Show(state))
 		dir := "sys/class/leds/ACT"
-		pattern := strings.Join([]string{r.text(dir, "trigger"), r.text(dir, "delay_on"), r.text(dir, "delay_off")}, " ")
+		pattern := strings.Join(
+			[]string{r.readText(dir, "trigger"), r.readText(dir, "delay_on"), r.readText(dir, "delay_off")}, " ",
+		)
 		if strings.HasPrefix(pattern, "none") {
-			pattern = "steady " + r.text(dir, "brightness")
+			pattern = "steady " + r.readText(dir, "brightness")
 		}
 		if other, taken := shown[pattern]; taken {
 			t.Errorf("%s and %s look alike: %s", state, other, pattern)
@@ -36,17 +38,18 @@ func TestLED(t *testing.T) {
 	if shown["steady 255"] != LEDVoting {
 		t.Errorf("%v", shown)
 	}
-	if err := lamp.Close(); err != nil || r.text("sys/class/leds/ACT/trigger") != "mmc0" {
-		t.Errorf("the lamp is left with %q, %v", r.text("sys/class/leds/ACT/trigger"), err)
+	if err := led.Close(); err != nil || r.readText("sys/class/leds/ACT/trigger") != "mmc0" {
+		t.Errorf("the lamp is left with %q, %v", r.readText("sys/class/leds/ACT/trigger"), err)
 	}
-	// The lamp of a key is not for us, unless somebody names it.
-	if _, err := board(t, "pc").LED(AutoLED); !errors.Is(err, ErrNoLED) || !strings.Contains(err.Error(), "input1::capslock") {
+	// A keyboard LED must not be selected automatically.
+	if _, err := loadBoard(t, "pc").LED(AutoLED); !errors.Is(err, ErrNoLED) ||
+		!strings.Contains(err.Error(), "input1::capslock") {
 		t.Error(err)
 	}
 }
 
 func TestButton(t *testing.T) {
-	r := board(t, "cm5")
+	r := loadBoard(t, "cm5")
 	must.NoError(t, os.MkdirAll(r.path("dev/input"), 0o755))
 	must.NoError(t, unix.Mkfifo(r.path("dev/input/event0"), 0o600))
 	f := must.Get(os.OpenFile(r.path("dev/input/event0"), os.O_RDWR, 0))(t)
@@ -61,10 +64,10 @@ func TestButton(t *testing.T) {
 		must.Get(f.Write(event))(t)
 	}
 	const long = 50 * time.Millisecond
-	send(1, 0) // let go before we listened
+	send(1, 0) // This is the release of a key that was pressed before the wait began.
 	send(1, 1)
-	send(0, 0) // every report ends with such an event
-	send(1, 2) // held, but not for long enough
+	send(0, 0) // Every input report ends with such an event.
+	send(1, 2) // The key is held, but not for long enough.
 	send(1, 0)
 	var seen []bool
 	began := time.Now()
@@ -79,7 +82,9 @@ func TestButton(t *testing.T) {
 			send(1, 0)
 		}
 	})
-	if err != nil || power || !slices.Equal(seen, []bool{true, false, true, false}) || time.Since(began) < long {
+	sawTwoPresses := slices.Equal(seen, []bool{true, false, true, false})
+	returnedAfterHold := sawTwoPresses && time.Since(began) >= long
+	if err != nil || power || !returnedAfterHold {
 		t.Errorf("after %s: %v, %v", time.Since(began), seen, err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
@@ -87,7 +92,8 @@ func TestButton(t *testing.T) {
 	if _, err := hold(ctx, func(bool) {}); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("nobody presses: %v", err)
 	}
-	for _, code = range []uint16{0, 116} { // a bent pin, or a cable that leans on it
+	// A stuck button, caused by a bent pin or a cable, must have no effect.
+	for _, code = range []uint16{0, 116} {
 		send(1, 1)
 		ctx, cancel := context.WithTimeout(t.Context(), 4*long)
 		defer cancel()
@@ -98,13 +104,15 @@ func TestButton(t *testing.T) {
 	send(1, 0)
 	send(1, 1)
 	send(1, 0)
-	if power, err := hold(t.Context(), func(down bool) { t.Errorf("the power button counts as another one: %t", down) }); err != nil || !power {
+	if power, err := hold(t.Context(), func(down bool) {
+		t.Errorf("the power button counts as another one: %t", down)
+	}); err != nil || !power {
 		t.Errorf("the power button: %t, %v", power, err)
 	}
 }
 
-// TestNamedButton finds a key on a GPIO line by its driver: an overlay of a Raspberry Pi
-// calls it button@11.
+// TestNamedButton checks that a key on a GPIO line is recognized by its driver. An overlay of a
+// Raspberry Pi names such a key button@11.
 func TestNamedButton(t *testing.T) {
 	r := Root(t.TempDir())
 	device := r.path("sys/class/input/event3/device/device")
