@@ -12,76 +12,82 @@ import (
 	"github.com/quorate/quorate/internal/panics"
 )
 
-// NotifySystemd tells systemd how this witness does, sd_notify(3), until ctx ends. It feeds the watchdog only while
-// the witness is healthy: one that hangs is killed and started again. Without systemd it does nothing.
+// NotifySystemd reports readiness, health and shutdown to systemd through sd_notify(3) until ctx
+// ends. It feeds systemd's watchdog only while healthy returns nil, so systemd kills and restarts a
+// process that hangs. Without systemd, it only waits for ctx to end. It always returns nil.
 func NotifySystemd(ctx context.Context, healthy func(context.Context) error, log *slog.Logger) error {
-	interval, err := daemon.SdWatchdogEnabled(false)
+	watchdogTimeout, err := daemon.SdWatchdogEnabled(false)
 	if err != nil {
-		log.Warn("systemd may restart this witness because it sends no watchdog keep-alives. The environment variable WATCHDOG_USEC or WATCHDOG_PID is invalid", "err", err)
+		log.Warn("systemd may restart this witness because it sends no watchdog keep-alives. "+
+			"The environment variable WATCHDOG_USEC or WATCHDOG_PID is invalid", "err", err)
 	}
-	every := interval / 2 // 0 = nobody waits for a sign of life
+	checkInterval := watchdogTimeout / 2 // The interval is 0 if systemd expects no keep-alives.
 	notify := func(state string) {
 		if _, err := daemon.SdNotify(false, state); err != nil {
 			log.Warn("cannot notify systemd", "state", state, "err", err)
 		}
 	}
-	if every > 0 {
-		// The first check also builds the HTTP routes, which can take longer than the watchdog timeout on
-		// a slow machine. The watchdog starts with READY=1, so this check runs before it, under the longer
-		// start timeout. A fault that it finds is reported by the next check.
+	if checkInterval > 0 {
+		// The first check also builds the HTTP routes, which can take longer than the watchdog
+		// timeout on a slow machine. The watchdog starts with READY=1, so this check runs before
+		// it, under the longer start timeout. The next check reports any error.
 		_ = healthy(ctx)
 	}
 	notify(daemon.SdNotifyReady)
 	defer notify(daemon.SdNotifyStopping)
-	if every == 0 {
+	if checkInterval == 0 {
 		<-ctx.Done()
 		return nil
 	}
-	tick := time.NewTicker(every)
+	tick := time.NewTicker(checkInterval)
 	defer tick.Stop()
-	unwell := false
+	unhealthy := false
 	for {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
 			return nil
 		}
-		ask, cancel := context.WithTimeout(ctx, every)
-		err := healthy(ask)
+		checkCtx, cancel := context.WithTimeout(ctx, checkInterval)
+		err := healthy(checkCtx)
 		cancel()
 		switch {
-		case err == nil && unwell:
-			unwell = false
+		case err == nil && unhealthy:
+			unhealthy = false
 			notify("STATUS=healthy again\n" + daemon.SdNotifyWatchdog)
 		case err == nil:
 			notify(daemon.SdNotifyWatchdog)
 		case ctx.Err() == nil:
-			unwell = true
+			unhealthy = true
 			log.Error("the witness is unhealthy. systemd restarts it unless it recovers", "err", err)
 			notify("STATUS=" + err.Error())
 		}
 	}
 }
 
-// oneAtATime lets those who feed a watchdog wait for each other: the node refuses a
-// question while another is open, since that is how it notices that one hangs.
-func oneAtATime(ask func(context.Context) error) func(context.Context) error {
-	turn := make(chan struct{}, 1)
+// serializeChecks wraps check so that concurrent callers, which feed different watchdogs, wait for
+// each other. The consensus node rejects a health check while another one is running, because that
+// is how it detects a check that hangs.
+func serializeChecks(check func(context.Context) error) func(context.Context) error {
+	semaphore := make(chan struct{}, 1)
 	return func(ctx context.Context) error {
 		select {
-		case turn <- struct{}{}:
-			defer func() { <-turn }()
-			return ask(ctx)
+		case semaphore <- struct{}{}:
+			defer func() { <-semaphore }()
+			return check(ctx)
 		case <-ctx.Done():
 			return fmt.Errorf("an earlier health check of this witness has not finished: %w", ctx.Err())
 		}
 	}
 }
 
-// NewHealthCheck returns the question whether a witness decides, writes and answers.
-func NewHealthCheck(node func(context.Context) error, api http.Handler) func(context.Context) error {
-	return oneAtATime(func(ctx context.Context) error {
-		if err := node(ctx); err != nil {
+// NewHealthCheck returns a health check for the witness. The check calls checkNode, which tests
+// that the witness can decide and write. It then sends GET /healthz to api in memory, and fails if
+// api returns a 5xx status or does not respond before the context ends. Concurrent checks run one
+// at a time.
+func NewHealthCheck(checkNode func(context.Context) error, api http.Handler) func(context.Context) error {
+	return serializeChecks(func(ctx context.Context) error {
+		if err := checkNode(ctx); err != nil {
 			return err
 		}
 		req, err := http.NewRequestWithContext(ctx, http.MethodGet, "/healthz", http.NoBody)
@@ -90,7 +96,7 @@ func NewHealthCheck(node func(context.Context) error, api http.Handler) func(con
 		}
 		answered := make(chan int, 1)
 		panics.Go(func() {
-			w := &answer{head: http.Header{}}
+			w := &statusRecorder{header: http.Header{}}
 			api.ServeHTTP(w, req)
 			answered <- w.status
 		})
@@ -106,14 +112,14 @@ func NewHealthCheck(node func(context.Context) error, api http.Handler) func(con
 	})
 }
 
-// answer keeps the status of an answer and drops the rest.
-type answer struct {
-	head   http.Header
+// statusRecorder is an http.ResponseWriter that records the status and discards the body.
+type statusRecorder struct {
+	header http.Header
 	status int
 }
 
-func (a *answer) Header() http.Header { return a.head }
+func (a *statusRecorder) Header() http.Header { return a.header }
 
-func (a *answer) Write(p []byte) (int, error) { return len(p), nil }
+func (a *statusRecorder) Write(p []byte) (int, error) { return len(p), nil }
 
-func (a *answer) WriteHeader(status int) { a.status = status }
+func (a *statusRecorder) WriteHeader(status int) { a.status = status }

@@ -13,9 +13,9 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// TestSystemdIsTold: ready at the start, signs of life while the witness is
-// healthy and no other, and the end.
-func TestSystemdIsTold(t *testing.T) {
+// TestNotifySystemd checks that systemd receives READY at the start, keep-alives only while the
+// witness is healthy, and STOPPING at the end.
+func TestNotifySystemd(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "notify")
 	socket := must.Get(net.ListenUnixgram("unixgram", &net.UnixAddr{Name: path, Net: "unixgram"}))(t)
 	defer socket.Close()
@@ -31,7 +31,7 @@ func TestSystemdIsTold(t *testing.T) {
 	}
 
 	var broken atomic.Bool
-	var since atomic.Int32 // questions since it broke
+	var since atomic.Int32 // This counts the failed health checks.
 	healthy := func(context.Context) error {
 		if broken.Load() {
 			since.Add(1)
@@ -39,7 +39,9 @@ func TestSystemdIsTold(t *testing.T) {
 		}
 		return nil
 	}
-	stop := must.Run(t, func(ctx context.Context) error { return NotifySystemd(ctx, healthy, slog.New(slog.DiscardHandler)) })
+	stop := must.Run(t, func(ctx context.Context) error {
+		return NotifySystemd(ctx, healthy, slog.New(slog.DiscardHandler))
+	})
 	for _, want := range []string{"READY=1", "WATCHDOG=1", "WATCHDOG=1"} {
 		if got := next(); got != want {
 			t.Fatalf("%q, want %q", got, want)
@@ -49,7 +51,7 @@ func TestSystemdIsTold(t *testing.T) {
 	for since.Load() == 0 {
 		next()
 	}
-	for since.Load() < 5 { // at most one sign of life was on its way
+	for since.Load() < 5 { // At most one keep-alive was still in flight.
 		next()
 	}
 	for range 3 {
@@ -65,8 +67,8 @@ func TestSystemdIsTold(t *testing.T) {
 	}
 }
 
-// The supervisor's watchdog starts with READY=1. A witness that reported it before its slow first health
-// check had finished was killed and restarted repeatedly on a loaded machine.
+// The supervisor's watchdog starts with READY=1. A witness that reported it before its slow first
+// health check had finished was killed and restarted repeatedly on a loaded machine.
 func TestReadyIsSentAfterTheFirstHealthCheck(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "notify")
 	socket := must.Get(net.ListenUnixgram("unixgram", &net.UnixAddr{Name: path, Net: "unixgram"}))(t)
@@ -81,14 +83,16 @@ func TestReadyIsSentAfterTheFirstHealthCheck(t *testing.T) {
 			return nil
 		}
 		select {
-		case <-time.After(200 * time.Millisecond): // Ten times the watchdog timeout.
+		case <-time.After(200 * time.Millisecond): // This delay is ten times the watchdog timeout.
 			started.Store(true)
 			return nil
 		case <-ctx.Done():
 			return ctx.Err()
 		}
 	}
-	stop := must.Run(t, func(ctx context.Context) error { return NotifySystemd(ctx, healthy, slog.New(slog.DiscardHandler)) })
+	stop := must.Run(t, func(ctx context.Context) error {
+		return NotifySystemd(ctx, healthy, slog.New(slog.DiscardHandler))
+	})
 	defer stop()
 
 	must.NoError(t, socket.SetReadDeadline(time.Now().Add(time.Minute)))

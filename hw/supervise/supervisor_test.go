@@ -17,26 +17,29 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// TestTellsItsState: where another process has the lamp, the witness tells it what to
-// show, and does not touch it.
-func TestTellsItsState(t *testing.T) {
+// TestReportsStateToInit checks that, if another process controls the LED, the witness reports each
+// state change to that process and leaves the LED unchanged.
+func TestReportsStateToInit(t *testing.T) {
 	root, trigger := t.TempDir(), "sys/class/leds/ACT/trigger"
 	must.NoError(t, os.CopyFS(root, fstest.MapFS{trigger: {Data: []byte("none [mmc0] timer")}}))
-	signs := must.Get(net.ListenUnixgram("unixgram", &net.UnixAddr{Name: filepath.Join(t.TempDir(), "notify"), Net: "unixgram"}))(t)
-	defer signs.Close()
-	t.Setenv("NOTIFY_SOCKET", signs.LocalAddr().String())
+	socket := must.Get(net.ListenUnixgram("unixgram", &net.UnixAddr{
+		Name: filepath.Join(t.TempDir(), "notify"),
+		Net:  "unixgram",
+	}))(t)
+	defer socket.Close()
+	t.Setenv("NOTIFY_SOCKET", socket.LocalAddr().String())
 	if OnAppliance() {
 		t.Error("this machine takes itself for an appliance")
 	}
 	t.Setenv(hw.NotifyStateEnv, "1")
 	m := Open(Config{LED: hw.AutoLED, Root: hw.Root(root)}, t.TempDir(), slog.New(slog.DiscardHandler))
-	m.show(hw.LEDLeading)
-	m.show(hw.LEDLeading)
-	m.show(hw.LEDNoQuorum)
+	m.showState(hw.LEDLeading)
+	m.showState(hw.LEDLeading)
+	m.showState(hw.LEDNoQuorum)
 	m.Close(true)
 	buf := make([]byte, 100)
 	for _, want := range []hw.LEDState{hw.LEDStarting, hw.LEDLeading, hw.LEDNoQuorum} {
-		n, err := signs.Read(buf)
+		n, err := socket.Read(buf)
 		if got := string(buf[:n]); err != nil || got != hw.NotifyStatePrefix+string(want) {
 			t.Errorf("told %q, %v; want %s", got, err, want)
 		}
@@ -46,9 +49,9 @@ func TestTellsItsState(t *testing.T) {
 	}
 }
 
-// TestOneLateAnswer: on a machine with much to do the first question came right into the
-// first vote, and its lamp said for two seconds that the witness cannot do its part.
-func TestOneLateAnswer(t *testing.T) {
+// TestOneFailedCheckIsTolerated is a regression test. On a busy machine, the first health check
+// coincided with the first vote, and the LED showed a failure for two seconds.
+func TestOneFailedCheckIsTolerated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := &Supervisor{log: slog.New(slog.DiscardHandler)}
 		answers := []error{errors.New("late"), nil, errors.New("late"), errors.New("late"), nil}
@@ -56,13 +59,13 @@ func TestOneLateAnswer(t *testing.T) {
 			err, answers = answers[0], answers[1:]
 			return err
 		}
-		m.healthy.Store(&ask)
+		m.healthCheck.Store(&ask)
 		ctx, stop := context.WithCancel(t.Context())
-		go m.guard(ctx)
+		go m.feedWhileHealthy(ctx)
 		time.Sleep(time.Second)
 		for i, want := range []bool{false, false, false, true, false} {
-			time.Sleep(shortestWatchdog / 3)
-			if got := m.fails(); got != want {
+			time.Sleep(minWatchdogTimeout / 3)
+			if got := m.isFailing(); got != want {
 				t.Errorf("answer %d: the lamp says failed: %t", i+1, got)
 			}
 		}
@@ -71,11 +74,11 @@ func TestOneLateAnswer(t *testing.T) {
 	})
 }
 
-// TestOneAtATime: two who feed watchdogs never meet in the node, which would take the
-// second question for a sign that the first one hangs.
-func TestOneAtATime(t *testing.T) {
+// TestSerializeChecks checks that health checks never overlap. The node would take an overlap as a
+// sign that the earlier check hangs.
+func TestSerializeChecks(t *testing.T) {
 	open := make(chan struct{}, 1)
-	ask := oneAtATime(func(context.Context) error {
+	ask := serializeChecks(func(context.Context) error {
 		select {
 		case open <- struct{}{}:
 			defer func() { <-open }()
