@@ -14,41 +14,49 @@ import (
 	"github.com/quorate/quorate/image/update"
 )
 
-// Appliance is a witness that is a whole machine: a kernel of Debian, and the
-// programs as everything that it runs.
+// Appliance describes a bootable system that consists of a Debian kernel and the given programs,
+// and nothing else.
 type Appliance struct {
 	Arch             string // amd64 or arm64
-	Version          string // of version.sh
+	Version          string // Version is the output of version.sh.
 	Created          time.Time
-	DebianDir        string // folder with the unpacked packages, see debian.sh
-	Programs         []File // /init is the first
-	KernelArgs       string // more for the kernel's command line
-	CompressionLevel int    // of zstd, 1 to 22
+	DebianDir        string // DebianDir holds the packages that debian.sh unpacked.
+	Programs         []File // The kernel starts /init first.
+	KernelArgs       string // KernelArgs is appended to the kernel command line.
+	CompressionLevel int    // CompressionLevel is the zstd level, from 1 to 22.
 
-	SecureBoot *SecureBootKeys // nil: any machine starts it, one with Secure Boot does not
+	SecureBoot *SecureBootKeys // If nil, the image is unsigned and does not boot under Secure Boot.
 }
 
-// machines are what differs between the architectures.
-var machines = map[string]struct{ stub, loader, boot, options string }{
+// architectures holds the values that differ between CPU architectures: the file names of systemd's
+// EFI stub and boot loader, the path from which the firmware boots, and the console arguments of
+// the kernel.
+var architectures = map[string]struct{ stub, loader, boot, options string }{
 	"amd64": {"linuxx64.efi.stub", "systemd-bootx64.efi", "/EFI/BOOT/BOOTX64.EFI", "console=tty0 console=ttyS0,115200"},
-	"arm64": {"linuxaa64.efi.stub", "systemd-bootaa64.efi", "/EFI/BOOT/BOOTAA64.EFI", "console=tty0 console=ttyAMA0,115200"},
+	"arm64": {
+		"linuxaa64.efi.stub", "systemd-bootaa64.efi", "/EFI/BOOT/BOOTAA64.EFI", "console=tty0 console=ttyAMA0,115200",
+	},
 }
 
-// A machine that panics starts again after ten seconds. The kernel's own chatter
-// stays off the console, where it would take seconds on a serial line. The root is
-// ramfs: tmpfs would have half of the memory, too little on a machine of 256 MiB. The
-// kernel's ciphers, which only check the signatures of drivers here, are not tested at
-// each start: that took a second.
-const kernelOptions = "rdinit=/init rootfstype=ramfs panic=10 oops=panic loglevel=5 printk.devkmsg=on cryptomgr.notests initcall_blacklist=" + unneeded
+// kernelOptions is the kernel command line of every appliance. The reasons for the options are:
+//
+//   - After a kernel panic, the machine reboots in ten seconds.
+//   - Routine kernel messages stay off the console, where they would take seconds on a serial line.
+//   - The root file system is ramfs. A tmpfs would be limited to half of the memory, which is too
+//     little on a machine with 256 MiB.
+//   - The self-tests of the kernel's ciphers are skipped, because they took one second at each
+//     boot. Here the ciphers only verify the signatures of drivers.
+const kernelOptions = "rdinit=/init rootfstype=ramfs panic=10 oops=panic loglevel=5 printk.devkmsg=on " +
+	"cryptomgr.notests initcall_blacklist=" + skippedInitcalls
 
-// unneeded are steps of the kernel's start without which it does the same. Thousands of
-// files for tracing took memory and time, and nobody is there to read them. The test of a
-// way to derive keys made the kernel wait until everything was unpacked, with processors
-// idle. A kernel that does not know one of these names goes on.
-const unneeded = "tracer_init_tracefs,ftrace_check_for_weak_functions,crypto_kdf108_init"
+// skippedInitcalls lists kernel initialization steps that the appliance does not need. The
+// thousands of tracing files cost memory and time, and nothing reads them. The self-test of a key
+// derivation function made the kernel wait, with idle CPUs, until the initramfs was unpacked. A
+// kernel ignores names that it does not know.
+const skippedInitcalls = "tracer_init_tracefs,ftrace_check_for_weak_functions,crypto_kdf108_init"
 
-// drivers are what the image has for the disks, networks, watchdogs and file systems
-// of common machines. Those that need firmware from outside Debian are not here.
+// drivers lists the kernel modules for the disks, network interfaces, watchdogs and file systems of
+// common machines. It omits drivers that need firmware from outside Debian.
 var drivers = strings.Fields(`
 	crc32c_generic ext4 vfat nls_cp437 nls_ascii efivarfs isofs
 	nf_tables nft_ct bonding 8021q
@@ -59,13 +67,15 @@ var drivers = strings.Fields(`
 	i6300esb lpc_ich iTCO_wdt sp5100_tco softdog
 	leds_gpio ledtrig_timer gpio_keys button evdev`)
 
-// boards are the drivers of small machines with arm64.
-var boards = strings.Fields(`
+// arm64BoardDrivers lists the additional kernel modules for small arm64 machines.
+var arm64BoardDrivers = strings.Fields(`
 	sdhci_iproc bcm2835_wdt bcm2835_rng genet lan78xx smsc95xx sbsa_gwdt dwmac_generic stmmac_platform dw_mmc_pltfm xhci_plat_hcd`)
 
-// UKI returns the one file that is a version of the appliance.
+// UKI builds the unified kernel image, which is the single EFI file that holds one version of the
+// appliance: the kernel, its command line, and the initramfs with the drivers and programs. The
+// file is signed if a.SecureBoot is set.
 func (a *Appliance) UKI() ([]byte, error) {
-	m, ok := machines[a.Arch]
+	arch, ok := architectures[a.Arch]
 	if !ok {
 		return nil, fmt.Errorf("image: unsupported appliance architecture %s. Use amd64 or arm64", a.Arch)
 	}
@@ -76,70 +86,81 @@ func (a *Appliance) UKI() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	kernel, kerr := os.ReadFile(kernels[0])
-	stub, serr := os.ReadFile(a.loader(m.stub))
+	kernel, kernelErr := os.ReadFile(kernels[0])
+	stub, stubErr := os.ReadFile(a.systemdBootPath(arch.stub))
 	release := strings.TrimPrefix(filepath.Base(kernels[0]), "vmlinuz-")
 	wanted := drivers
 	if a.Arch == "arm64" {
-		wanted = slices.Concat(drivers, boards)
+		wanted = slices.Concat(drivers, arm64BoardDrivers)
 	}
-	modules, _, merr := CollectModules(filepath.Join(a.DebianDir, "lib/modules", release), wanted)
-	if err := errors.Join(kerr, serr, merr); err != nil {
+	modules, _, modulesErr := CollectModules(filepath.Join(a.DebianDir, "lib/modules", release), wanted)
+	if err := errors.Join(kernelErr, stubErr, modulesErr); err != nil {
 		return nil, err
 	}
-	packed, err := a.root(modules)
+	initramfs, err := a.buildInitramfs(modules)
 	if err != nil {
 		return nil, err
 	}
-	options := strings.TrimSpace(m.options + " " + kernelOptions + " " + a.KernelArgs)
-	// The boot loader takes the newest version by this text, not by the file's name.
-	osRelease := fmt.Sprintf("ID=quorate\nNAME=Quorate\nPRETTY_NAME=\"Quorate %s\"\nVERSION_ID=%s\nIMAGE_VERSION=%s\n", a.Version, a.number(), a.number())
+	options := strings.TrimSpace(arch.options + " " + kernelOptions + " " + a.KernelArgs)
+	// The boot loader selects the newest version by this text, and not by the file name.
+	osRelease := fmt.Sprintf("ID=quorate\nNAME=Quorate\nPRETTY_NAME=\"Quorate %s\"\nVERSION_ID=%s\nIMAGE_VERSION=%s\n",
+		a.Version, a.versionNumber(), a.versionNumber())
 	uki, err := UKI(stub, []Section{
 		{".osrel", []byte(osRelease)},
 		{".cmdline", append([]byte(options), 0)},
 		{".uname", []byte(release)},
-		{".initrd", packed},
+		{".initrd", initramfs},
 		{".linux", kernel},
 	})
 	if err != nil {
 		return nil, err
 	}
-	return a.SecureBoot.sign(uki)
+	return a.SecureBoot.signEFI(uki)
 }
 
-func (a *Appliance) loader(name string) string {
+// systemdBootPath returns the path of an EFI file of systemd-boot in the unpacked Debian packages.
+func (a *Appliance) systemdBootPath(name string) string {
 	return filepath.Join(a.DebianDir, "usr/lib/systemd/boot/efi", name)
 }
 
-func (a *Appliance) number() string { return update.NormalizeVersion(a.Version) }
+// versionNumber returns the version in the normalized form that file names and updates use.
+func (a *Appliance) versionNumber() string { return update.NormalizeVersion(a.Version) }
 
-// Disk returns the disk that starts a unified kernel image. More files may go
-// beside it, such as the settings of one machine.
+// Disk returns the description of a disk that boots the unified kernel image uki with systemd-boot.
+// The files in more, such as the settings of one machine, are added to the boot partition.
 func (a *Appliance) Disk(uki []byte, more ...File) (*Disk, error) {
-	m := machines[a.Arch]
-	loader, err := os.ReadFile(a.loader(m.loader))
+	arch := architectures[a.Arch]
+	loader, err := os.ReadFile(a.systemdBootPath(arch.loader))
 	if err == nil {
-		loader, err = a.SecureBoot.sign(loader)
+		loader, err = a.SecureBoot.signEFI(loader)
 	}
 	if err != nil {
 		return nil, err
 	}
 	files := []File{
-		{Path: m.boot, Data: loader},
-		{Path: "/loader/loader.conf", Data: []byte("timeout 0\neditor no\n" + a.SecureBoot.options())},
-		{Path: "/EFI/Linux/quorate-" + a.number() + ".efi", Data: uki},
+		{Path: arch.boot, Data: loader},
+		{Path: "/loader/loader.conf", Data: []byte("timeout 0\neditor no\n" + a.SecureBoot.loaderOptions())},
+		{Path: "/EFI/Linux/quorate-" + a.versionNumber() + ".efi", Data: uki},
 	}
-	return &Disk{Created: a.Created, Seed: a.Version + a.Arch, BootFiles: slices.Concat(files, a.SecureBoot.files(), more)}, nil
+	return &Disk{
+		Created:   a.Created,
+		Seed:      a.Version + a.Arch,
+		BootFiles: slices.Concat(files, a.SecureBoot.enrollmentFiles(), more),
+	}, nil
 }
 
-// zstd compresses. The kernel needs as much memory as the window has, 32 MiB, to
-// unpack it: on a small machine that counts.
-func zstd(data []byte, level int) ([]byte, error) {
-	cmd := exec.Command("zstd", "-q", "-c", "--ultra", fmt.Sprint("-", level), "--long=25", "--single-thread", "--no-check")
-	var out, complaint bytes.Buffer
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = bytes.NewReader(data), &out, &complaint
+// compressZstd compresses data with the zstd program. The window is 32 MiB. The kernel needs that
+// much memory to decompress the data, which matters on a small machine.
+func compressZstd(data []byte, level int) ([]byte, error) {
+	cmd := exec.Command("zstd", "-q", "-c", "--ultra", fmt.Sprint("-", level), "--long=25", "--single-thread",
+		"--no-check")
+	var out, stderr bytes.Buffer
+	cmd.Stdin = bytes.NewReader(data)
+	cmd.Stdout = &out
+	cmd.Stderr = &stderr
 	if err := cmd.Run(); err != nil {
-		return nil, fmt.Errorf("cannot compress the image with zstd (Debian package zstd): %w. Output: %s", err, complaint.String())
+		return nil, fmt.Errorf("cannot compress the image with zstd (Debian package zstd): %w. Output: %s",
+			err, stderr.String())
 	}
 	return out.Bytes(), nil
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// program is a 64-bit EFI program with one section, and symbols behind it.
-func program() []byte {
+// newEFIProgram returns a 64-bit EFI program with one section, followed by symbols.
+func newEFIProgram() []byte {
 	b := make([]byte, 1024+512, 1024+512+64)
 	le := binary.LittleEndian
 	copy(b, "MZ")
@@ -25,7 +25,7 @@ func program() []byte {
 	opt := b[64+24:]
 	le.PutUint16(opt, 0x20b)
 	le.PutUint32(opt[32:], 4096) // alignment in memory
-	le.PutUint32(opt[36:], 512)  // and in the file
+	le.PutUint32(opt[36:], 512)  // alignment in the file
 	le.PutUint32(opt[60:], 1024) // size of the headers
 	le.PutUint32(opt[108:], 16)
 	section := opt[240:]
@@ -37,10 +37,14 @@ func program() []byte {
 	return append(b, "symbols"...)
 }
 
-// TestUKI reads the sections back, and checks that none is over another one.
+// TestUKI reads the sections back, and checks that they are aligned and do not overlap.
 func TestUKI(t *testing.T) {
-	parts := []Section{{".osrel", []byte("ID=quorate")}, {".initrd", bytes.Repeat([]byte{7}, 5000)}, {".linux", []byte("kernel")}}
-	raw := must.Get(UKI(program(), parts))(t)
+	parts := []Section{
+		{".osrel", []byte("ID=quorate")},
+		{".initrd", bytes.Repeat([]byte{7}, 5000)},
+		{".linux", []byte("kernel")},
+	}
+	raw := must.Get(UKI(newEFIProgram(), parts))(t)
 	f := must.Get(pe.NewFile(bytes.NewReader(raw)))(t)
 	free := uint32(4096)
 	for i, s := range f.Sections {
@@ -56,7 +60,7 @@ func TestUKI(t *testing.T) {
 	if size := f.OptionalHeader.(*pe.OptionalHeader64).SizeOfImage; len(f.Sections) != 4 || size < free {
 		t.Errorf("%d sections, size %#x, used %#x", len(f.Sections), size, free)
 	}
-	if _, err := UKI(program(), make([]Section, 30)); err == nil {
+	if _, err := UKI(newEFIProgram(), make([]Section, 30)); err == nil {
 		t.Error("30 sections fit into a header of one KB")
 	}
 }
@@ -95,15 +99,18 @@ func TestInitramfs(t *testing.T) {
 	}
 }
 
-// area is a disk in memory.
-type area []byte
+// memoryDisk is a disk in memory.
+type memoryDisk []byte
 
-func (a area) WriteAt(p []byte, at int64) (int, error) { return copy(a[at:], p), nil }
+func (a memoryDisk) WriteAt(p []byte, at int64) (int, error) { return copy(a[at:], p), nil }
 
 func TestPartitionTable(t *testing.T) {
 	const sectors = 2048
-	disk := make(area, sectors*SectorSize)
-	parts := []Partition{{TypeESP, GUIDFromName("a"), "quorate-boot", 64, 127}, {TypeLinux, GUIDFromName("b"), "quorate-data", 128, 1023}}
+	disk := make(memoryDisk, sectors*SectorSize)
+	parts := []Partition{
+		{TypeESP, GUIDFromName("a"), "quorate-boot", 64, 127},
+		{TypeLinux, GUIDFromName("b"), "quorate-data", 128, 1023},
+	}
 	must.NoError(t, WriteGPT(disk, sectors, GUIDFromName("disk"), parts))
 	le := binary.LittleEndian
 	for at, other := range map[uint64]uint64{1: sectors - 1, sectors - 1: 1} {
@@ -111,8 +118,9 @@ func TestPartitionTable(t *testing.T) {
 		sum := le.Uint32(h[16:])
 		le.PutUint32(h[16:], 0)
 		table := disk[le.Uint64(h[72:])*SectorSize:][:128*128]
-		if string(h[:8]) != "EFI PART" || crc32.ChecksumIEEE(h) != sum || crc32.ChecksumIEEE(table) != le.Uint32(h[88:]) ||
-			le.Uint64(h[24:]) != at || le.Uint64(h[32:]) != other {
+		hasValidChecksums := crc32.ChecksumIEEE(h) == sum && crc32.ChecksumIEEE(table) == le.Uint32(h[88:])
+		hasValidLocations := le.Uint64(h[24:]) == at && le.Uint64(h[32:]) == other
+		if string(h[:8]) != "EFI PART" || !hasValidChecksums || !hasValidLocations {
 			t.Errorf("the header in sector %d is damaged", at)
 		}
 		if le.Uint64(table[128+32:]) != 128 || !bytes.Contains(table, []byte("q\x00u\x00o\x00")) {
@@ -128,8 +136,9 @@ func TestPartitionTable(t *testing.T) {
 	}
 }
 
-// object is an ELF file with nothing but a section .modinfo, and types for debuggers.
-func object(info string) []byte {
+// newModuleELF returns an ELF file that contains only a .modinfo section with the given text, and
+// type information for debuggers.
+func newModuleELF(info string) []byte {
 	names := "\x00.modinfo\x00.shstrtab\x00.BTF\x00"
 	b := make([]byte, 64+4*64)
 	le := binary.LittleEndian
@@ -155,21 +164,27 @@ func object(info string) []byte {
 	return b
 }
 
-// TestModules takes a driver with what it needs, and no other.
+// TestModules checks that CollectModules returns the requested drivers and their dependencies, and
+// no others.
 func TestModules(t *testing.T) {
 	dir := t.TempDir()
 	for name, info := range map[string]string{
-		"virtio-net": "alias=virtio:d00000001v*\x00depends=net_failover\x00", "net_failover": "depends=failover\x00", "failover": "depends=\x00",
-		"ext4": "softdep=pre: crc32c\x00depends=jbd2,built_in\x00alias=fs-ext4\x00", "jbd2": "depends=\x00", "other": "depends=\x00",
+		"virtio-net":   "alias=virtio:d00000001v*\x00depends=net_failover\x00",
+		"net_failover": "depends=failover\x00",
+		"failover":     "depends=\x00",
+		"ext4":         "softdep=pre: crc32c\x00depends=jbd2,built_in\x00alias=fs-ext4\x00",
+		"jbd2":         "depends=\x00",
+		"other":        "depends=\x00",
 	} {
-		must.WriteFile(t, filepath.Join(dir, name+".ko"), object(info))
+		must.WriteFile(t, filepath.Join(dir, name+".ko"), newModuleELF(info))
 	}
 	files, missing, err := CollectModules(dir, []string{"ext4", "virtio_net", "nvme"})
 	if err != nil || !reflect.DeepEqual(missing, []string{"nvme"}) {
 		t.Fatalf("missing = %v, %v", missing, err)
 	}
 	index := string(files[len(files)-1].Data)
-	want := "module ext4 jbd2\nmodule failover\nmodule jbd2\nmodule net_failover failover\nmodule virtio_net net_failover\nalias virtio:d00000001v* virtio_net\n"
+	want := "module ext4 jbd2\nmodule failover\nmodule jbd2\nmodule net_failover failover\n" +
+		"module virtio_net net_failover\nalias virtio:d00000001v* virtio_net\n"
 	if index != want || len(files) != 6 || strings.Contains(index, "other") {
 		t.Errorf("%d files, index:\n%s", len(files), index)
 	}

@@ -10,51 +10,56 @@ import (
 	"time"
 )
 
-// fat is a file system FAT32 with some files.
-type fat struct {
+// fatFilesystem describes a FAT32 file system and its files.
+type fatFilesystem struct {
 	label   string
-	size    int64 // 33 MB at least: what has fewer clusters is no FAT32
+	size    int64 // size is in bytes. The minimum cluster count of FAT32 requires 33 MB.
 	created time.Time
 	files   []File
 }
 
-// write makes the file system in a file, with mkfs.vfat, mmd and mcopy.
-func (f *fat) write(file string) error {
-	if err := sparse(file, f.size); err != nil {
+// write creates the file system in file, using mkfs.vfat, mmd and mcopy.
+func (f *fatFilesystem) write(file string) error {
+	if err := createSparseFile(file, f.size); err != nil {
 		return err
 	}
-	epoch := []string{fmt.Sprintf("SOURCE_DATE_EPOCH=%d", f.created.Unix())}
-	if err := run(epoch, "/usr/sbin/mkfs.vfat", "--invariant", "-F", "32", "-s", "1", "-n", f.label, file); err != nil {
-		return fmt.Errorf("cannot create the FAT file system. Check that the packages dosfstools and mtools are installed. Cause: %w", err)
+	env := []string{fmt.Sprintf("SOURCE_DATE_EPOCH=%d", f.created.Unix())}
+	args := []string{"--invariant", "-F", "32", "-s", "1", "-n", f.label, file}
+	if err := runCommand(env, "/usr/sbin/mkfs.vfat", args...); err != nil {
+		return fmt.Errorf("cannot create the FAT file system. "+
+			"Check that the packages dosfstools and mtools are installed. Cause: %w", err)
 	}
-	work, err := os.MkdirTemp("", "quorate-fat-")
+	workDir, err := os.MkdirTemp("", "quorate-fat-")
 	if err != nil {
 		return err
 	}
-	made := map[string]bool{".": true}
-	for i, one := range f.files {
-		if err := f.add(epoch, file, filepath.Join(work, fmt.Sprint("file", i)), one, made); err != nil {
-			return errors.Join(err, os.RemoveAll(work))
+	createdDirs := map[string]bool{".": true}
+	for i, entry := range f.files {
+		if err := f.addFile(env, file, filepath.Join(workDir, fmt.Sprint("file", i)), entry, createdDirs); err != nil {
+			return errors.Join(err, os.RemoveAll(workDir))
 		}
 	}
-	return os.RemoveAll(work)
+	return os.RemoveAll(workDir)
 }
 
-// add copies one file in, by way of source, after the folders that it is in.
-func (f *fat) add(epoch []string, file, source string, one File, made map[string]bool) error {
-	name := strings.TrimPrefix(one.Path, "/")
+// addFile copies entry into the file system image in file. It first creates the parent directories
+// that are not yet in createdDirs. The data is staged in tempFile, from which mcopy reads it.
+func (f *fatFilesystem) addFile(env []string, file, tempFile string, entry File, createdDirs map[string]bool) error {
+	name := strings.TrimPrefix(entry.Path, "/")
 	var dirs []string
-	for dir := path.Dir(name); !made[dir]; dir = path.Dir(dir) {
-		made[dir] = true
+	for dir := path.Dir(name); !createdDirs[dir]; dir = path.Dir(dir) {
+		createdDirs[dir] = true
 		dirs = append([]string{"::" + dir}, dirs...)
 	}
 	for _, dir := range dirs {
-		if err := run(epoch, "mmd", "-i", file, dir); err != nil {
+		if err := runCommand(env, "mmd", "-i", file, dir); err != nil {
 			return err
 		}
 	}
-	if err := errors.Join(os.WriteFile(source, one.Data, 0o600), os.Chtimes(source, f.created, f.created)); err != nil {
+	writeErr := os.WriteFile(tempFile, entry.Data, 0o600)
+	timesErr := os.Chtimes(tempFile, f.created, f.created)
+	if err := errors.Join(writeErr, timesErr); err != nil {
 		return err
 	}
-	return run(epoch, "mcopy", "-m", "-i", file, source, "::"+name)
+	return runCommand(env, "mcopy", "-m", "-i", file, tempFile, "::"+name)
 }

@@ -10,27 +10,27 @@ import (
 	"unicode/utf16"
 )
 
-// GUID is in the byte order of the disk: the first three groups of its text are
-// little-endian.
+// GUID is a globally unique identifier in on-disk byte order, in which the first three groups of
+// its text form are little-endian.
 type GUID [16]byte
 
-// Types of partitions, UEFI specification 2.10, table 5.7, and the Discoverable
-// Partitions Specification.
+// These partition types come from table 5.7 of the UEFI specification 2.10, and from the
+// Discoverable Partitions Specification.
 var (
 	TypeESP   = GUID{0x28, 0x73, 0x2a, 0xc1, 0x1f, 0xf8, 0xd2, 0x11, 0xba, 0x4b, 0x00, 0xa0, 0xc9, 0x3e, 0xc9, 0x3b}
 	TypeLinux = GUID{0xaf, 0x3d, 0xc6, 0x0f, 0x83, 0x84, 0x72, 0x47, 0x8e, 0x79, 0x3d, 0x69, 0xd8, 0x47, 0x7d, 0xe4}
 )
 
-// GUIDFromName makes a GUID of a text: the same one each time.
+// GUIDFromName derives a GUID from a text. The same text always gives the same GUID.
 func GUIDFromName(text string) GUID {
 	sum := sha256.Sum256([]byte(text))
 	g := GUID(sum[:16])
-	g[7] = g[7]&0x0f | 0x80 // version 8, RFC 9562: made in a way of our own
+	g[7] = g[7]&0x0f | 0x80 // UUID version 8 of RFC 9562 denotes a custom algorithm.
 	g[8] = g[8]&0x3f | 0x80
 	return g
 }
 
-// String returns the usual text, such as c12a7328-f81f-11d2-ba4b-00a0c93ec93b.
+// String returns the standard text form, such as c12a7328-f81f-11d2-ba4b-00a0c93ec93b.
 func (g GUID) String() string {
 	le := binary.LittleEndian
 	return fmt.Sprintf("%08x-%04x-%04x-%x-%x", le.Uint32(g[:]), le.Uint16(g[4:]), le.Uint16(g[6:]), g[8:10], g[10:])
@@ -40,10 +40,10 @@ func (g GUID) String() string {
 type Partition struct {
 	Type, ID                GUID
 	Name                    string
-	FirstSector, LastSector uint64 // sectors, both included
+	FirstSector, LastSector uint64 // Both sectors belong to the partition.
 }
 
-// Sizes of a disk and its table, UEFI specification 2.10, section 5.3.
+// These sizes of a sector and of a GPT follow section 5.3 of the UEFI specification 2.10.
 const (
 	SectorSize   = 512
 	tableEntries = 128
@@ -51,8 +51,9 @@ const (
 	tableSectors = tableEntries * entrySize / SectorSize
 )
 
-// WriteGPT writes a protective MBR and both copies of a partition table to a disk
-// of so many sectors.
+// WriteGPT writes a protective MBR and both copies of a GUID partition table to a disk with the
+// given number of sectors. It returns an error if the partitions are not in ascending order,
+// overlap, or lie outside the usable sectors.
 func WriteGPT(disk io.WriterAt, sectors uint64, id GUID, parts []Partition) error {
 	var entries [tableEntries * entrySize]byte
 	le := binary.LittleEndian
@@ -62,27 +63,29 @@ func WriteGPT(disk io.WriterAt, sectors uint64, id GUID, parts []Partition) erro
 			return fmt.Errorf("image: partition %s starts before the end of what precedes it on the disk", p.Name)
 		}
 		if p.LastSector < p.FirstSector || p.LastSector >= sectors-1-tableSectors {
-			return fmt.Errorf("image: sectors %d to %d of partition %s are not a valid range on this disk", p.FirstSector, p.LastSector, p.Name)
+			return fmt.Errorf("image: sectors %d to %d of partition %s are not a valid range on this disk",
+				p.FirstSector, p.LastSector, p.Name)
 		}
 		next = p.LastSector + 1
-		e := entries[i*entrySize:]
-		copy(e, p.Type[:])
-		copy(e[16:], p.ID[:])
-		le.PutUint64(e[32:], p.FirstSector)
-		le.PutUint64(e[40:], p.LastSector)
+		entry := entries[i*entrySize:]
+		copy(entry, p.Type[:])
+		copy(entry[16:], p.ID[:])
+		le.PutUint64(entry[32:], p.FirstSector)
+		le.PutUint64(entry[40:], p.LastSector)
 		for j, r := range utf16.Encode([]rune(p.Name)) {
-			le.PutUint16(e[56+2*j:], r)
+			le.PutUint16(entry[56+2*j:], r)
 		}
 	}
-	header := func(at, other, table uint64) []byte {
+	// The header function builds the primary or the backup GPT header, including both checksums.
+	header := func(ownSector, otherHeaderSector, tableSector uint64) []byte {
 		h := make([]byte, SectorSize)
 		copy(h, "EFI PART\x00\x00\x01\x00\x5c\x00\x00\x00") // revision 1.0, 92 bytes
-		le.PutUint64(h[24:], at)
-		le.PutUint64(h[32:], other)
+		le.PutUint64(h[24:], ownSector)
+		le.PutUint64(h[32:], otherHeaderSector)
 		le.PutUint64(h[40:], 2+tableSectors)
 		le.PutUint64(h[48:], sectors-2-tableSectors)
 		copy(h[56:], id[:])
-		le.PutUint64(h[72:], table)
+		le.PutUint64(h[72:], tableSector)
 		le.PutUint32(h[80:], tableEntries)
 		le.PutUint32(h[84:], entrySize)
 		le.PutUint32(h[88:], crc32.ChecksumIEEE(entries[:]))

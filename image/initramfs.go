@@ -17,16 +17,17 @@ const (
 	modeLink = 0o120000
 )
 
-// Initramfs is a root file system in memory, in the "newc" format of cpio: see
-// Documentation/driver-api/early-userspace/buffer-format.rst of the kernel.
+// Initramfs is a root file system in memory, in the "newc" format of cpio. See
+// Documentation/driver-api/early-userspace/buffer-format.rst in the kernel.
 type Initramfs struct {
 	Files []File
-	Dirs  []string          // absolute; the parents of files are made anyway
-	Links map[string]string // absolute path → target
+	Dirs  []string          // Dirs holds absolute paths. Parents are created automatically.
+	Links map[string]string // Links maps the absolute path of each symlink to its target.
 }
 
-// Bytes returns the archive. The same input gives the same bytes: owners are
-// root, times are zero, names are in order.
+// Bytes returns the cpio archive. The archive is reproducible, because all owners are root, all
+// times are zero, and the entries are sorted by name. It returns an error for a duplicate file, or
+// for a path that is not absolute and normalized.
 func (r *Initramfs) Bytes() ([]byte, error) {
 	type entry struct {
 		mode int64
@@ -71,33 +72,41 @@ func (r *Initramfs) Bytes() ([]byte, error) {
 	return b.Bytes(), nil
 }
 
-// root returns everything that the machine runs besides its kernel, as an initramfs.
-func (a *Appliance) root(modules []File) ([]byte, error) {
+// buildInitramfs returns the zstd-compressed root file system of the appliance, which contains the
+// given kernel modules and the programs.
+func (a *Appliance) buildInitramfs(modules []File) ([]byte, error) {
 	archive, err := (&Initramfs{
 		Files: append(modules, a.Programs...),
 		Dirs:  []string{"/proc", "/sys", "/dev", "/run", "/tmp", "/boot", "/data", "/var/lib"},
 		Links: map[string]string{
-			"/etc/quorate": "/data/quorate", "/var/lib/quorate": "/data/witness", "/etc/resolv.conf": "/run/resolv.conf", "/bin/witnessctl": "witnessd",
-			"/sbin/poweroff": "/init", "/sbin/reboot": "/init", // the kernel runs them
+			"/etc/quorate":     "/data/quorate",
+			"/var/lib/quorate": "/data/witness",
+			"/etc/resolv.conf": "/run/resolv.conf",
+			"/bin/witnessctl":  "witnessd",
+			"/sbin/poweroff":   "/init",
+			"/sbin/reboot":     "/init", // The kernel runs these two programs.
 		},
 	}).Bytes()
 	if err != nil {
 		return nil, err
 	}
-	return zstd(archive, a.CompressionLevel)
+	return compressZstd(archive, a.CompressionLevel)
 }
 
+// writeCPIO appends one entry in the "newc" format to b.
 func writeCPIO(b *bytes.Buffer, inode int, name string, mode int64, data []byte) {
 	links := 1
 	if mode&modeType == modeDir {
 		links = 2
 	}
-	// magic, inode, mode, uid, gid, links, time, size, four device numbers, length of the name, checksum
+	// The fields are magic, inode, mode, uid, gid, links, time, size, four device numbers, name
+	// length and checksum.
 	fmt.Fprintf(b, "070701%08x%08x%08x%08x%08x%08x%08x%08x%08x%08x%08x%08x%08x%s\x00",
 		inode, mode, 0, 0, links, 0, len(data), 0, 0, 0, 0, len(name)+1, 0, name)
-	fill(b)
+	padCPIO(b)
 	b.Write(data)
-	fill(b)
+	padCPIO(b)
 }
 
-func fill(b *bytes.Buffer) { b.Write(make([]byte, (4-b.Len()%4)%4)) }
+// padCPIO pads b with zeros to a multiple of four bytes.
+func padCPIO(b *bytes.Buffer) { b.Write(make([]byte, (4-b.Len()%4)%4)) }

@@ -2,8 +2,8 @@ package image
 
 import "testing"
 
-func TestOldPartitionTable(t *testing.T) {
-	disk := make(area, SectorSize)
+func TestWriteMBR(t *testing.T) {
+	disk := make(memoryDisk, SectorSize)
 	good := []Partition{{FirstSector: 8, LastSector: 15}, {FirstSector: 16, LastSector: 31}}
 	if err := WriteMBR(disk, 7, []byte{mbrFAT, mbrLinux}, good); err != nil || disk[510] != 0x55 {
 		t.Error(err)

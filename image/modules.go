@@ -13,14 +13,15 @@ import (
 	"strings"
 )
 
-// ModuleIndex is the file in which the initramfs says what its kernel modules need
-// and which devices they drive. Its lines are "module NAME NEEDS…" and
-// "alias PATTERN NAME".
+// ModuleIndex is the file in the initramfs that lists the dependencies of the kernel modules and
+// the devices that they support. Its lines have the forms "module NAME DEPENDENCY..." and "alias
+// PATTERN NAME".
 const ModuleIndex = "/lib/modules/index"
 
-// CollectModules takes kernel modules with all that they need out of the tree of a
-// kernel package, and adds their index. A module that the kernel has built in, or
-// that it does not know on this architecture, is left out: missing names those.
+// CollectModules reads the named kernel modules and all their dependencies from tree, the module
+// directory of a kernel package. It returns them as files for the initramfs, followed by the
+// [ModuleIndex]. A named module that is built into the kernel, or that does not exist on this
+// architecture, is skipped and listed in missing.
 func CollectModules(tree string, names []string) (files []File, missing []string, err error) {
 	paths := map[string]string{}
 	err = filepath.WalkDir(tree, func(p string, _ fs.DirEntry, err error) error {
@@ -35,20 +36,20 @@ func CollectModules(tree string, names []string) (files []File, missing []string
 	if err != nil {
 		return nil, nil, err
 	}
-	taken := map[string]*kernelModule{}
-	var take func(name string) error
-	take = func(name string) error {
+	collected := map[string]*kernelModule{}
+	var collect func(name string) error
+	collect = func(name string) error {
 		file, ok := paths[name]
-		if _, done := taken[name]; done || !ok {
+		if _, done := collected[name]; done || !ok {
 			return nil
 		}
 		m, err := readModule(file)
 		if err != nil {
 			return err
 		}
-		taken[name] = m
-		for _, n := range m.needs {
-			if err := take(n); err != nil {
+		collected[name] = m
+		for _, n := range m.dependencies {
+			if err := collect(n); err != nil {
 				return err
 			}
 		}
@@ -58,14 +59,14 @@ func CollectModules(tree string, names []string) (files []File, missing []string
 		if name = moduleName(name); paths[name] == "" {
 			missing = append(missing, name)
 		}
-		if err := take(name); err != nil {
+		if err := collect(name); err != nil {
 			return nil, nil, err
 		}
 	}
 	var index strings.Builder
-	for _, name := range slices.Sorted(maps.Keys(taken)) {
-		m := taken[name]
-		needs := slices.DeleteFunc(m.needs, func(n string) bool { return taken[n] == nil })
+	for _, name := range slices.Sorted(maps.Keys(collected)) {
+		m := collected[name]
+		needs := slices.DeleteFunc(m.dependencies, func(n string) bool { return collected[n] == nil })
 		fmt.Fprintln(&index, strings.Join(append([]string{"module", name}, needs...), " "))
 		for _, a := range m.aliases {
 			fmt.Fprintln(&index, "alias", a, name)
@@ -76,13 +77,16 @@ func CollectModules(tree string, names []string) (files []File, missing []string
 }
 
 type kernelModule struct {
-	data           []byte
-	needs, aliases []string
+	data                  []byte
+	dependencies, aliases []string
 }
 
+// moduleName normalizes the name of a module, in which "-" and "_" are interchangeable.
 func moduleName(name string) string { return strings.ReplaceAll(name, "-", "_") }
 
-// readModule reads a module and its section .modinfo, which depmod(8) reads too.
+// readModule reads a kernel module, and parses its dependencies and device aliases from the ELF
+// section .modinfo, as depmod(8) does. Soft dependencies count only if they are loaded before the
+// module.
 func readModule(file string) (*kernelModule, error) {
 	data, err := os.ReadFile(file)
 	if err != nil {
@@ -105,10 +109,10 @@ func readModule(file string) (*kernelModule, error) {
 		key, value, _ := strings.Cut(entry, "=")
 		switch key {
 		case "depends":
-			m.need(strings.Split(value, ","))
+			m.addDependencies(strings.Split(value, ","))
 		case "softdep":
 			before, _, _ := strings.Cut(value, "post:")
-			m.need(strings.Fields(strings.TrimPrefix(before, "pre:")))
+			m.addDependencies(strings.Fields(strings.TrimPrefix(before, "pre:")))
 		case "alias":
 			if strings.Contains(value, ":") && !strings.Contains(value, " ") {
 				m.aliases = append(m.aliases, value)
@@ -118,10 +122,11 @@ func readModule(file string) (*kernelModule, error) {
 	return m, nil
 }
 
-func (m *kernelModule) need(names []string) {
+// addDependencies adds the names that are not empty to the dependencies of the module.
+func (m *kernelModule) addDependencies(names []string) {
 	for _, n := range names {
 		if n != "" {
-			m.needs = append(m.needs, moduleName(n))
+			m.dependencies = append(m.dependencies, moduleName(n))
 		}
 	}
 }

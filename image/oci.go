@@ -1,5 +1,6 @@
-// Package image builds what a witness is shipped in. It imports nothing of the
-// project: it packs the files that it is given, bit for bit the same each time.
+// Package image builds the container images and appliance images in which a witness is distributed.
+// It does not depend on the witness packages. It only packs the files that it is given, and the
+// result is reproducible bit for bit.
 package image
 
 import (
@@ -31,11 +32,12 @@ type File struct {
 	Data []byte
 }
 
-// OCI describes an image from scratch: one layer, no shell, no package manager.
+// OCI describes a container image that is built from scratch. It has one layer, and no shell or
+// package manager.
 type OCI struct {
-	Arch       string // Go's name: amd64, arm64, arm
-	Variant    string // of arm: v7
-	Name       string // of the reference, such as quorate:v0.1.0
+	Arch       string // Arch is a GOARCH value: amd64, arm64 or arm.
+	Variant    string // Variant is the variant of arm, such as v7.
+	Name       string // Name is the image reference, such as quorate:v0.1.0.
 	Created    time.Time
 	Files      []File
 	Entrypoint []string
@@ -44,7 +46,8 @@ type OCI struct {
 	Volumes    []string // absolute paths
 }
 
-// WriteTo writes the image as a tar file in the OCI image layout. The same input gives the same bytes.
+// WriteTo writes the image as a tar file in the OCI image layout. The same input gives the same
+// bytes.
 func (o *OCI) WriteTo(w io.Writer) (int64, error) {
 	image, err := o.build()
 	if err != nil {
@@ -60,15 +63,16 @@ func (o *OCI) WriteTo(w io.Writer) (int64, error) {
 	if _, err := ocilayout.Write(dir, index); err != nil {
 		return 0, err
 	}
-	archive, err := o.archive(os.DirFS(dir))
+	archive, err := o.archiveDir(os.DirFS(dir))
 	if err != nil {
 		return 0, err
 	}
 	return archive.WriteTo(w)
 }
 
+// build assembles the image from its single layer and its configuration.
 func (o *OCI) build() (v1.Image, error) {
-	files, err := o.layer()
+	files, err := o.buildLayer()
 	if err != nil {
 		return nil, err
 	}
@@ -86,7 +90,12 @@ func (o *OCI) build() (v1.Image, error) {
 		Architecture: o.Arch,
 		Variant:      o.Variant,
 		RootFS:       v1.RootFS{Type: "layers"},
-		Config:       v1.Config{Entrypoint: o.Entrypoint, Cmd: o.Cmd, ExposedPorts: setOf(o.Ports), Volumes: setOf(o.Volumes)},
+		Config: v1.Config{
+			Entrypoint:   o.Entrypoint,
+			Cmd:          o.Cmd,
+			ExposedPorts: setOf(o.Ports),
+			Volumes:      setOf(o.Volumes),
+		},
 	})
 	if err != nil {
 		return nil, err
@@ -102,28 +111,30 @@ func setOf(names []string) map[string]struct{} {
 	return set
 }
 
-// layer is the root file system as an uncompressed tar.
-func (o *OCI) layer() ([]byte, error) {
+// buildLayer returns the root file system as an uncompressed tar file. It contains the files,
+// sorted by path, and the directories of the volumes.
+func (o *OCI) buildLayer() ([]byte, error) {
 	files := slices.SortedFunc(slices.Values(o.Files), func(a, b File) int { return strings.Compare(a.Path, b.Path) })
 	var buf bytes.Buffer
 	tw := tar.NewWriter(&buf)
-	made := map[string]bool{"/": true}
+	createdDirs := map[string]bool{"/": true}
 	for i, f := range files {
 		if !path.IsAbs(f.Path) || path.Clean(f.Path) != f.Path {
-			return nil, fmt.Errorf("image: cannot add %q to the container image. The path must be absolute and normalized", f.Path)
+			return nil, fmt.Errorf("image: cannot add %q to the container image. "+
+				"The path must be absolute and normalized", f.Path)
 		}
 		if i > 0 && files[i-1].Path == f.Path {
 			return nil, fmt.Errorf("image: cannot add %q to the container image twice", f.Path)
 		}
-		if err := o.dirs(tw, path.Dir(f.Path), made); err != nil {
+		if err := o.writeDirs(tw, path.Dir(f.Path), createdDirs); err != nil {
 			return nil, err
 		}
-		if err := o.entry(tw, strings.TrimPrefix(f.Path, "/"), tar.TypeReg, f.Mode, f.Data); err != nil {
+		if err := o.writeEntry(tw, strings.TrimPrefix(f.Path, "/"), tar.TypeReg, f.Mode, f.Data); err != nil {
 			return nil, err
 		}
 	}
 	for _, v := range o.Volumes {
-		if err := o.dirs(tw, v, made); err != nil {
+		if err := o.writeDirs(tw, v, createdDirs); err != nil {
 			return nil, err
 		}
 	}
@@ -133,19 +144,25 @@ func (o *OCI) layer() ([]byte, error) {
 	return buf.Bytes(), nil
 }
 
-func (o *OCI) dirs(tw *tar.Writer, dir string, made map[string]bool) error {
-	if made[dir] {
+// writeDirs writes tar entries for dir and its parents, parents first. It skips those in
+// createdDirs, and adds the others to that set.
+func (o *OCI) writeDirs(tw *tar.Writer, dir string, createdDirs map[string]bool) error {
+	if createdDirs[dir] {
 		return nil
 	}
-	if err := o.dirs(tw, path.Dir(dir), made); err != nil {
+	if err := o.writeDirs(tw, path.Dir(dir), createdDirs); err != nil {
 		return err
 	}
-	made[dir] = true
-	return o.entry(tw, strings.TrimPrefix(dir, "/")+"/", tar.TypeDir, 0o755, nil)
+	createdDirs[dir] = true
+	return o.writeEntry(tw, strings.TrimPrefix(dir, "/")+"/", tar.TypeDir, 0o755, nil)
 }
 
-func (o *OCI) entry(tw *tar.Writer, name string, kind byte, mode int64, data []byte) error {
-	err := tw.WriteHeader(&tar.Header{Typeflag: kind, Name: name, Mode: mode, Size: int64(len(data)), ModTime: o.Created.UTC().Truncate(time.Second)})
+// writeEntry writes one tar entry. Its modification time is the creation time of the image, which
+// keeps the archive reproducible.
+func (o *OCI) writeEntry(tw *tar.Writer, name string, kind byte, mode int64, data []byte) error {
+	modTime := o.Created.UTC().Truncate(time.Second)
+	header := &tar.Header{Typeflag: kind, Name: name, Mode: mode, Size: int64(len(data)), ModTime: modTime}
+	err := tw.WriteHeader(header)
 	if err != nil {
 		return err
 	}
@@ -153,8 +170,8 @@ func (o *OCI) entry(tw *tar.Writer, name string, kind byte, mode int64, data []b
 	return err
 }
 
-// archive returns the files of a directory as a tar file with fixed times, owners and modes.
-func (o *OCI) archive(dir fs.FS) (*bytes.Buffer, error) {
+// archiveDir returns the files of a directory as a tar file with fixed times, owners and modes.
+func (o *OCI) archiveDir(dir fs.FS) (*bytes.Buffer, error) {
 	var out bytes.Buffer
 	tw := tar.NewWriter(&out)
 	err := fs.WalkDir(dir, ".", func(name string, entry fs.DirEntry, err error) error {
@@ -165,7 +182,7 @@ func (o *OCI) archive(dir fs.FS) (*bytes.Buffer, error) {
 		if err != nil {
 			return err
 		}
-		return o.entry(tw, name, tar.TypeReg, 0o644, data)
+		return o.writeEntry(tw, name, tar.TypeReg, 0o644, data)
 	})
 	return &out, errors.Join(err, tw.Close())
 }

@@ -15,15 +15,18 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-func sample() *OCI {
+func newSampleOCI() *OCI {
 	return &OCI{
 		Arch: "arm64", Name: "quorate:test", Created: time.Unix(1_700_000_000, 0),
-		Files:      []File{{"/bin/witnessd", 0o755, []byte("binary")}, {"/etc/quorate/example.yaml", 0o644, []byte("name: w1\n")}},
+		Files: []File{
+			{"/bin/witnessd", 0o755, []byte("binary")},
+			{"/etc/quorate/example.yaml", 0o644, []byte("name: w1\n")},
+		},
 		Entrypoint: []string{"/bin/witnessd"}, Ports: []string{"2379/tcp"}, Volumes: []string{"/var/lib/quorate"},
 	}
 }
 
-func write(t *testing.T, o *OCI) []byte {
+func writeOCI(t *testing.T, o *OCI) []byte {
 	t.Helper()
 	var buf bytes.Buffer
 	n := must.Get(o.WriteTo(&buf))(t)
@@ -50,10 +53,10 @@ func untar(t *testing.T, r io.Reader) map[string][]byte {
 // TestLayout follows the references from the index to the files, as a runtime
 // does, and checks every digest on the way.
 func TestLayout(t *testing.T) {
-	tree := untar(t, bytes.NewReader(write(t, sample())))
+	tree := untar(t, bytes.NewReader(writeOCI(t, newSampleOCI())))
 	blob := func(d descriptor) []byte {
 		raw, ok := tree["blobs/sha256/"+d.Digest[len("sha256:"):]]
-		if !ok || digest(raw) != d.Digest || len(raw) != d.Size {
+		if !ok || computeDigest(raw) != d.Digest || len(raw) != d.Size {
 			t.Fatalf("blob %+v is missing or damaged", d)
 		}
 		return raw
@@ -77,8 +80,8 @@ func TestLayout(t *testing.T) {
 	parse(blob(manifest.Config), &config)
 	zr := must.Get(gzip.NewReader(bytes.NewReader(blob(manifest.Layers[0]))))(t)
 	layer := must.Get(io.ReadAll(zr))(t)
-	if config.Architecture != "arm64" || config.OS != "linux" || config.Rootfs.DiffIDs[0] != digest(layer) {
-		t.Errorf("config = %+v, layer is %s", config, digest(layer))
+	if config.Architecture != "arm64" || config.OS != "linux" || config.Rootfs.DiffIDs[0] != computeDigest(layer) {
+		t.Errorf("config = %+v, layer is %s", config, computeDigest(layer))
 	}
 	files := untar(t, bytes.NewReader(layer))
 	if string(files["bin/witnessd"]) != "binary" {
@@ -92,16 +95,16 @@ func TestLayout(t *testing.T) {
 }
 
 func TestReproducible(t *testing.T) {
-	turned := sample()
-	turned.Files[0], turned.Files[1] = turned.Files[1], turned.Files[0]
-	if !bytes.Equal(write(t, sample()), write(t, turned)) {
+	reordered := newSampleOCI()
+	reordered.Files[0], reordered.Files[1] = reordered.Files[1], reordered.Files[0]
+	if !bytes.Equal(writeOCI(t, newSampleOCI()), writeOCI(t, reordered)) {
 		t.Error("the order of the files changes the image")
 	}
 }
 
 func TestBadPaths(t *testing.T) {
 	for _, p := range []string{"relative", "/a/../b", "/bin/witnessd"} {
-		o := sample()
+		o := newSampleOCI()
 		o.Files = append(o.Files, File{Path: p})
 		if _, err := o.WriteTo(io.Discard); err == nil {
 			t.Errorf("path %q is taken", p)
@@ -117,7 +120,7 @@ type descriptor struct {
 	Annotations map[string]string `json:"annotations,omitempty"`
 }
 
-func digest(data []byte) string {
+func computeDigest(data []byte) string {
 	sum := sha256.Sum256(data)
 	return "sha256:" + hex.EncodeToString(sum[:])
 }

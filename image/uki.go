@@ -8,46 +8,48 @@ import (
 	"fmt"
 )
 
-// Section is one part of a unified kernel image. The stub of systemd knows
-// .osrel, .cmdline, .uname, .initrd and .linux, see systemd-stub(7).
+// Section is one part of a unified kernel image. systemd's stub understands .osrel, .cmdline,
+// .uname, .initrd and .linux; see systemd-stub(7).
 type Section struct {
-	Name string // at most eight bytes
+	Name string // Name has at most eight bytes.
 	Data []byte
 }
 
-// Sizes and places in a PE file, Microsoft's PE format, "COFF File Header" and
-// "Optional Header": the same for 32+ bits on every architecture.
+// These sizes and offsets come from the sections "COFF File Header" and "Optional Header" of
+// Microsoft's PE format. They are the same for PE32+ on every architecture.
 const (
 	sectionHeaderSize = 40
 	coffSize          = 20
-	atSizeOfImage     = 56
-	atCheckSum        = 64
-	readable          = 0x40000040 // initialized data that may be read
+	sizeOfImageOffset = 56
+	checksumOffset    = 64
+	readableDataFlags = 0x40000040 // initialized, readable data
 )
 
-// UKI joins the stub of systemd with the parts of a system into one EFI program.
-// The same input gives the same bytes.
+// UKI builds a unified kernel image. It appends the sections to systemd's EFI stub, which must be a
+// 64-bit PE file, and updates the PE headers. The same input gives the same bytes.
 func UKI(stub []byte, sections []Section) ([]byte, error) {
-	f, err := pe.NewFile(bytes.NewReader(stub))
+	stubFile, err := pe.NewFile(bytes.NewReader(stub))
 	if err != nil {
 		return nil, fmt.Errorf("image: the boot stub is not an EFI program: %w", err)
 	}
-	opt, ok := f.OptionalHeader.(*pe.OptionalHeader64)
-	if !ok || len(f.Sections) == 0 {
+	opt, ok := stubFile.OptionalHeader.(*pe.OptionalHeader64)
+	if !ok || len(stubFile.Sections) == 0 {
 		return nil, errors.New("image: the boot stub is not a 64-bit EFI program")
 	}
 	le := binary.LittleEndian
+	// The value at 0x3c locates the four-byte PE signature, which the COFF header follows.
 	coff := int(le.Uint32(stub[0x3c:])) + 4
-	table := coff + coffSize + int(f.SizeOfOptionalHeader) + len(f.Sections)*sectionHeaderSize
-	var end, memory uint32 // of the file without its symbols, and in memory
-	for _, s := range f.Sections {
-		end, memory = max(end, s.Offset+s.Size), max(memory, s.VirtualAddress+s.VirtualSize)
+	tableEnd := coff + coffSize + int(stubFile.SizeOfOptionalHeader) + len(stubFile.Sections)*sectionHeaderSize
+	var fileEnd, memoryEnd uint32 // These are the ends of the stub's sections, in the file and in memory.
+	for _, s := range stubFile.Sections {
+		fileEnd = max(fileEnd, s.Offset+s.Size)
+		memoryEnd = max(memoryEnd, s.VirtualAddress+s.VirtualSize)
 	}
-	if table+len(sections)*sectionHeaderSize > int(opt.SizeOfHeaders) {
+	if tableEnd+len(sections)*sectionHeaderSize > int(opt.SizeOfHeaders) {
 		return nil, fmt.Errorf("image: the header of the boot stub has no space for %d more sections", len(sections))
 	}
-	out := pad(bytes.Clone(stub[:end]), opt.FileAlignment)
-	memory = align(memory, opt.SectionAlignment)
+	out := padToMultiple(bytes.Clone(stub[:fileEnd]), opt.FileAlignment)
+	memoryEnd = alignUp(memoryEnd, opt.SectionAlignment)
 	for i, s := range sections {
 		if len(s.Name) > 8 {
 			return nil, fmt.Errorf("image: the name of kernel image section %q is longer than 8 bytes", s.Name)
@@ -55,27 +57,34 @@ func UKI(stub []byte, sections []Section) ([]byte, error) {
 		if len(s.Data) == 0 {
 			return nil, fmt.Errorf("image: kernel image section %q is empty", s.Name)
 		}
-		h := make([]byte, sectionHeaderSize)
-		copy(h, s.Name)
+		header := make([]byte, sectionHeaderSize)
+		copy(header, s.Name)
 		size := uint32(len(s.Data))
-		le.PutUint32(h[8:], size)
-		le.PutUint32(h[12:], memory)
-		le.PutUint32(h[16:], align(size, opt.FileAlignment))
-		le.PutUint32(h[20:], uint32(len(out)))
-		le.PutUint32(h[36:], readable)
-		copy(out[table+i*sectionHeaderSize:], h)
-		out = pad(append(out, s.Data...), opt.FileAlignment)
-		memory = align(memory+size, opt.SectionAlignment)
+		// VirtualSize
+		le.PutUint32(header[8:], size)
+		// VirtualAddress
+		le.PutUint32(header[12:], memoryEnd)
+		// SizeOfRawData
+		le.PutUint32(header[16:], alignUp(size, opt.FileAlignment))
+		// PointerToRawData
+		le.PutUint32(header[20:], uint32(len(out)))
+		// Characteristics
+		le.PutUint32(header[36:], readableDataFlags)
+		copy(out[tableEnd+i*sectionHeaderSize:], header)
+		out = padToMultiple(append(out, s.Data...), opt.FileAlignment)
+		memoryEnd = alignUp(memoryEnd+size, opt.SectionAlignment)
 	}
-	le.PutUint16(out[coff+2:], uint16(len(f.Sections)+len(sections)))
-	le.PutUint64(out[coff+8:], 0) // the symbols are cut off
-	le.PutUint32(out[coff+coffSize+atSizeOfImage:], memory)
-	le.PutUint32(out[coff+coffSize+atCheckSum:], 0)
+	le.PutUint16(out[coff+2:], uint16(len(stubFile.Sections)+len(sections)))
+	le.PutUint64(out[coff+8:], 0) // The symbol table was cut off, so clear its offset and count.
+	le.PutUint32(out[coff+coffSize+sizeOfImageOffset:], memoryEnd)
+	le.PutUint32(out[coff+coffSize+checksumOffset:], 0)
 	return out, nil
 }
 
-func align(n, to uint32) uint32 { return (n + to - 1) / to * to }
+// alignUp rounds n up to a multiple of to.
+func alignUp(n, to uint32) uint32 { return (n + to - 1) / to * to }
 
-func pad(b []byte, to uint32) []byte {
-	return append(b, make([]byte, int(align(uint32(len(b)), to))-len(b))...)
+// padToMultiple appends zeros to b until its length is a multiple of to.
+func padToMultiple(b []byte, to uint32) []byte {
+	return append(b, make([]byte, int(alignUp(uint32(len(b)), to))-len(b))...)
 }

@@ -14,21 +14,23 @@ import (
 	"text/template"
 )
 
-// formats are the options of qemu-img(1) for the disk in each kind of file. VHDX knows no
-// compression; with small blocks it holds little that is empty.
-var formats = map[string][]string{
+// convertOptions holds the qemu-img(1) options for each output format. VHDX does not support
+// compression, so it uses small blocks to store little empty space.
+var convertOptions = map[string][]string{
 	"qcow2": {"-O", "qcow2", "-c"},
 	"vhdx":  {"-O", "vhdx", "-o", "subformat=dynamic,block_size=1M"},
 	"ova":   {"-O", "vmdk", "-o", "subformat=streamOptimized"},
 }
 
 //go:embed quorate.ovf
-var envelope string
+var ovfTemplate string
 
-// CheckConvert says why [Appliance.Convert] would fail, before there is a disk.
+// CheckConvert returns an error if the format is not supported or qemu-img is not installed. It
+// lets the caller detect that [Appliance.Convert] would fail before a disk is built.
 func (a *Appliance) CheckConvert(format string) error {
-	if formats[format] == nil {
-		return fmt.Errorf("image: unknown format %q. Use qcow2 for Proxmox and libvirt, ova for VMware, or vhdx for Hyper-V", format)
+	if convertOptions[format] == nil {
+		return fmt.Errorf("image: unknown format %q. "+
+			"Use qcow2 for Proxmox and libvirt, ova for VMware, or vhdx for Hyper-V", format)
 	}
 	if format == "ova" && a.Arch != "amd64" {
 		return fmt.Errorf("image: the ova format supports only amd64. Use qcow2 or vhdx for %s", a.Arch)
@@ -39,31 +41,33 @@ func (a *Appliance) CheckConvert(format string) error {
 	return nil
 }
 
-// Convert makes a file for a hypervisor of a raw disk: qcow2, ova or vhdx.
+// Convert converts the raw disk image at the path raw into a file for a hypervisor. format is
+// qcow2, ova or vhdx.
 func (a *Appliance) Convert(raw, format, file string) (err error) {
 	if err := a.CheckConvert(format); err != nil {
 		return err
 	}
 	convert := func(to string) error {
-		return run(nil, "qemu-img", slices.Concat([]string{"convert", "-f", "raw"}, formats[format], []string{raw, to})...)
+		return runCommand(nil, "qemu-img",
+			slices.Concat([]string{"convert", "-f", "raw"}, convertOptions[format], []string{raw, to})...)
 	}
 	if format != "ova" {
 		return convert(file)
 	}
-	work, err := os.MkdirTemp("", "quorate-ova-")
+	workDir, err := os.MkdirTemp("", "quorate-ova-")
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, os.RemoveAll(work)) }()
-	if err := convert(filepath.Join(work, ovaDisk)); err != nil {
+	defer func() { err = errors.Join(err, os.RemoveAll(workDir)) }()
+	if err := convert(filepath.Join(workDir, ovaDisk)); err != nil {
 		return err
 	}
-	vmdk, err := os.ReadFile(filepath.Join(work, ovaDisk))
-	info, serr := os.Stat(raw)
-	if err = errors.Join(err, serr); err != nil {
+	vmdk, err := os.ReadFile(filepath.Join(workDir, ovaDisk))
+	info, statErr := os.Stat(raw)
+	if err = errors.Join(err, statErr); err != nil {
 		return err
 	}
-	ova, err := a.ova(vmdk, info.Size())
+	ova, err := a.packOVA(vmdk, info.Size())
 	if err != nil {
 		return err
 	}
@@ -72,17 +76,38 @@ func (a *Appliance) Convert(raw, format, file string) (err error) {
 
 const ovaDisk = "quorate.vmdk"
 
-// ova packs description, manifest and disk, in this order and as USTAR: DMTF's DSP0243, 5.3.
-func (a *Appliance) ova(vmdk []byte, capacity int64) ([]byte, error) {
+// packOVA returns an OVA archive for a VMDK disk whose virtual size is capacity bytes. The archive
+// contains the OVF descriptor, the manifest and the disk, in this order and in the USTAR format
+// (DMTF DSP0243, section 5.3).
+func (a *Appliance) packOVA(vmdk []byte, capacity int64) ([]byte, error) {
 	var ovf, out bytes.Buffer
-	values := map[string]any{"Disk": ovaDisk, "Size": len(vmdk), "Capacity": capacity, "Number": a.number(), "Version": a.Version}
-	if err := template.Must(template.New("").Parse(envelope)).Execute(&ovf, values); err != nil {
+	values := map[string]any{
+		"Disk":     ovaDisk,
+		"Size":     len(vmdk),
+		"Capacity": capacity,
+		"Number":   a.versionNumber(),
+		"Version":  a.Version,
+	}
+	if err := template.Must(template.New("").Parse(ovfTemplate)).Execute(&ovf, values); err != nil {
 		return nil, err
 	}
-	manifest := fmt.Appendf(nil, "SHA256(quorate.ovf)= %x\nSHA256(%s)= %x\n", sha256.Sum256(ovf.Bytes()), ovaDisk, sha256.Sum256(vmdk))
+	ovfSum := sha256.Sum256(ovf.Bytes())
+	vmdkSum := sha256.Sum256(vmdk)
+	manifest := fmt.Appendf(nil, "SHA256(quorate.ovf)= %x\nSHA256(%s)= %x\n", ovfSum, ovaDisk, vmdkSum)
 	w := tar.NewWriter(&out)
-	for _, f := range []File{{Path: "quorate.ovf", Data: ovf.Bytes()}, {Path: "quorate.mf", Data: manifest}, {Path: ovaDisk, Data: vmdk}} {
-		if err := w.WriteHeader(&tar.Header{Name: f.Path, Size: int64(len(f.Data)), Mode: 0o644, ModTime: a.Created, Format: tar.FormatUSTAR}); err != nil {
+	for _, f := range []File{
+		{Path: "quorate.ovf", Data: ovf.Bytes()},
+		{Path: "quorate.mf", Data: manifest},
+		{Path: ovaDisk, Data: vmdk},
+	} {
+		header := &tar.Header{
+			Name:    f.Path,
+			Size:    int64(len(f.Data)),
+			Mode:    0o644,
+			ModTime: a.Created,
+			Format:  tar.FormatUSTAR,
+		}
+		if err := w.WriteHeader(header); err != nil {
 			return nil, err
 		}
 		if _, err := w.Write(f.Data); err != nil {

@@ -16,13 +16,16 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// parts makes a folder as rpi.sh does, with small files.
-func parts(t *testing.T) string {
+// createPiParts creates a directory with the layout that rpi.sh produces. Each file contains its
+// own name.
+func createPiParts(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
-	for _, name := range strings.Fields(`kernel/vmlinuz kernel/bcm2711-rpi-4-b.dtb kernel/bcm2712-rpi-5-b.dtb kernel/bcm2837-rpi-3-b.dtb
+	for _, name := range strings.Fields(
+		`kernel/vmlinuz kernel/bcm2711-rpi-4-b.dtb kernel/bcm2712-rpi-5-b.dtb kernel/bcm2837-rpi-3-b.dtb
 		kernel/overlays/rpi-poe.dtbo kernel/LICENSE.linux kernel/_build/upstream-url.txt
-		firmware/start.elf firmware/fixup.dat firmware/start4.elf firmware/fixup4.dat firmware/bootcode.bin firmware/LICENSE.broadcom`) {
+		firmware/start.elf firmware/fixup.dat firmware/start4.elf firmware/fixup4.dat firmware/bootcode.bin firmware/LICENSE.broadcom`,
+	) {
 		file := filepath.Join(dir, name)
 		must.NoError(t, os.MkdirAll(filepath.Dir(file), 0o755))
 		must.WriteFile(t, file, name)
@@ -30,7 +33,8 @@ func parts(t *testing.T) string {
 	return dir
 }
 
-func tool(t *testing.T, name string, args ...string) string {
+// runTool runs a program and returns its output. The test fails if the program fails.
+func runTool(t *testing.T, name string, args ...string) string {
 	t.Helper()
 	cmd := exec.Command(name, args...)
 	cmd.Env = append(os.Environ(), "PATH="+os.Getenv("PATH")+":/usr/sbin:/sbin")
@@ -41,18 +45,26 @@ func tool(t *testing.T, name string, args ...string) string {
 	return string(out)
 }
 
-// TestCard reads a card back with other programs than those that made it.
+// TestCard verifies an SD card image with tools other than those that created it, and checks that
+// the system image is reproducible.
 func TestCard(t *testing.T) {
-	from := parts(t)
-	a := &Appliance{Arch: "arm64", Version: "v1.2.3", Created: time.Unix(1_700_000_000, 0), CompressionLevel: 1, Programs: []File{{"/init", 0o755, []byte("program")}}}
+	from := createPiParts(t)
+	a := &Appliance{
+		Arch:             "arm64",
+		Version:          "v1.2.3",
+		Created:          time.Unix(1_700_000_000, 0),
+		CompressionLevel: 1,
+		Programs:         []File{{"/init", 0o755, []byte("program")}},
+	}
 	system := must.Get(a.PiSystemImage(from))(t)
 	c := must.Get(a.SDCard(from, system, File{Path: "/appliance.yaml", Data: []byte("name: w2\n")}))(t)
 	file := filepath.Join(t.TempDir(), "card.img")
 	must.NoError(t, c.Write(file))
-	if r, err := update.ReadRelease(bytes.NewReader(system)); err != nil || r != (update.Release{Version: "1.2.3", Arch: "arm64", Variant: "rpi"}) {
+	if r, err := update.ReadRelease(bytes.NewReader(system)); err != nil ||
+		r != (update.Release{Version: "1.2.3", Arch: "arm64", Variant: "rpi"}) {
 		t.Errorf("the version says of itself: %+v, %v", r, err)
 	}
-	const smallest = 1_000_000_000 // bytes of a card that is sold as one of 1 GB
+	const smallest = 1_000_000_000 // A card that is sold as 1 GB has this many bytes.
 	info, err := os.Stat(file)
 	if err != nil || info.Size() > smallest {
 		t.Errorf("%d bytes do not fit onto a small card: %v", info.Size(), err)
@@ -64,16 +76,18 @@ func TestCard(t *testing.T) {
 	for i, want := range []byte{0x0c, 0x0c, 0x0c, 0x83} {
 		e := table[446+16*i:]
 		first, count := binary.LittleEndian.Uint32(e[8:]), binary.LittleEndian.Uint32(e[12:])
-		if e[4] != want || first < end || first%8192 != 0 || int64(first+count)*SectorSize > info.Size() {
+		isPlacedCorrectly := first >= end && first%8192 == 0 && int64(first+count)*SectorSize <= info.Size()
+		if e[4] != want || !isPlacedCorrectly {
 			t.Errorf("partition %d: type %#x, sectors %d+%d", i+1, e[4], first, count)
 		}
 		end = first + count
 	}
-	read := func(megas, name string) string { return tool(t, "mtype", "-i", file+"@@"+megas+"M", "::"+name) }
+	read := func(megas, name string) string { return runTool(t, "mtype", "-i", file+"@@"+megas+"M", "::"+name) }
 	if got := read("4", "appliance.yaml"); got != "name: w2\n" {
 		t.Errorf("settings: %q", got)
 	}
-	if got := read("4", "autoboot.txt"); !strings.Contains(got, "[all]\ntryboot_a_b=1\nboot_partition=2\n") || len(got) > 512 {
+	if got := read("4", "autoboot.txt"); !strings.Contains(got, "[all]\ntryboot_a_b=1\nboot_partition=2\n") ||
+		len(got) > 512 {
 		t.Errorf("autoboot.txt: %q", got)
 	}
 	for _, line := range strings.Split(read("68", "config.txt"), "\n") {
@@ -81,14 +95,15 @@ func TestCard(t *testing.T) {
 			t.Errorf("the firmware does not read the whole line %q", line)
 		}
 	}
-	if got := read("68", "overlays/rpi-poe.dtbo") + read("68", "licences/linux/LICENSE.linux"); got != "kernel/overlays/rpi-poe.dtbokernel/LICENSE.linux" {
+	got := read("68", "overlays/rpi-poe.dtbo") + read("68", "licences/linux/LICENSE.linux")
+	if got != "kernel/overlays/rpi-poe.dtbokernel/LICENSE.linux" {
 		t.Errorf("files: %q", got)
 	}
 	part := filepath.Join(t.TempDir(), "system")
 	must.WriteFile(t, part, system)
-	tool(t, "fsck.vfat", "-n", part)
+	runTool(t, "fsck.vfat", "-n", part)
 
-	time.Sleep(2 * time.Second) // FAT counts in steps of that
+	time.Sleep(2 * time.Second) // FAT timestamps have a resolution of two seconds.
 	if again, err := a.PiSystemImage(from); err != nil || !bytes.Equal(again, system) {
 		t.Errorf("the second time it has other bytes, %v", err)
 	}
