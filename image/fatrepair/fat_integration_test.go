@@ -13,8 +13,8 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// volume returns a file system with some files, new.tmp among them.
-func volume(t *testing.T) string {
+// createVolume creates a FAT32 image with several files, including new.tmp, and returns its path.
+func createVolume(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
 	file := filepath.Join(dir, "volume")
@@ -35,16 +35,17 @@ func volume(t *testing.T) string {
 	return file
 }
 
-// check lets fsck.vfat look at it, which finds nothing to do after exit code 0.
-func check(t *testing.T, file string) (clean bool, found string) {
+// runFsck runs fsck.vfat in read-only mode. It returns whether the file system is clean, and the
+// output.
+func runFsck(t *testing.T, file string) (clean bool, found string) {
 	t.Helper()
 	out, err := exec.Command("/usr/sbin/fsck.vfat", "-n", file).CombinedOutput()
 	return err == nil, string(out)
 }
 
-// TestFAT mends a file system on which a file was cut off while it was written.
-func TestFAT(t *testing.T) {
-	file := volume(t)
+// TestRepair repairs a file system on which the write of a file was interrupted.
+func TestRepair(t *testing.T) {
+	file := createVolume(t)
 	f := must.Get(os.OpenFile(file, os.O_RDWR, 0))(t)
 	defer f.Close()
 	whole := must.ReadFile(t, file)
@@ -54,36 +55,41 @@ func TestFAT(t *testing.T) {
 	if now, _ := os.ReadFile(file); !bytes.Equal(now, whole) {
 		t.Error("one in order is written to")
 	}
-	// The chain of new.tmp is cut in the middle: what is behind belongs to nobody.
+	// Cut the cluster chain of new.tmp in the middle, so that the remaining clusters belong to no
+	// file.
 	at := int64(bytes.Index(whole, []byte("NEW     TMP")))
 	start := int64(le.Uint16(whole[at+26:]))
-	table := sector * int64(le.Uint16(whole[14:]))
-	for _, copied := range []int64{0, sector * int64(le.Uint32(whole[36:]))} {
+	table := sectorSize * int64(le.Uint16(whole[14:]))
+	for _, copied := range []int64{0, sectorSize * int64(le.Uint32(whole[36:]))} {
 		must.Get(f.WriteAt(make([]byte, 4), table+copied+4*(start+100)))(t)
 	}
-	if clean, _ := check(t, file); clean {
+	if clean, _ := runFsck(t, file); clean {
 		t.Fatal("the file system is not damaged")
 	}
 	freed, err := Repair(f, "NEW     TMP")
-	if want := int64(len("new.tmp")*20_000/sector) * sector; err != nil || freed != want {
+	if want := int64(len("new.tmp")*20_000/sectorSize) * sectorSize; err != nil || freed != want {
 		t.Errorf("%d bytes freed, not %d, %v", freed, want, err)
 	}
-	if clean, found := check(t, file); !clean {
+	if clean, found := runFsck(t, file); !clean {
 		t.Errorf("fsck.vfat finds: %s", found)
 	}
 	list, err := exec.Command("mdir", "-b", "-i", file, "::/EFI/Linux").CombinedOutput()
-	if text := string(list); err != nil || strings.Contains(text, "new") || !strings.Contains(text, "quorate-0.2.0.efi") || !strings.Contains(text, "later.txt") {
+	text := string(list)
+	keptOtherFiles := strings.Contains(text, "quorate-0.2.0.efi") && strings.Contains(text, "later.txt")
+	if err != nil || strings.Contains(text, "new") || !keptOtherFiles {
 		t.Errorf("files: %s, %v", text, err)
 	}
 }
 
-// TestFATLeavesOthers changes nothing where a file that counts is damaged.
-func TestFATLeavesOthers(t *testing.T) {
-	file := volume(t)
+// TestRepairLeavesOtherDamage checks that Repair writes nothing if a file other than the temporary
+// one is damaged.
+func TestRepairLeavesOtherDamage(t *testing.T) {
+	file := createVolume(t)
 	whole := must.ReadFile(t, file)
-	whole[atState] = dirty
+	whole[stateOffset] = dirtyFlag
 	at := bytes.Index(whole, []byte("LATER   TXT"))
-	copy(whole[at+26:], whole[bytes.Index(whole, []byte("QUORAT~1EFI"))+26:][:2]) // the same clusters
+	// Make two files share the same clusters.
+	copy(whole[at+26:], whole[bytes.Index(whole, []byte("QUORAT~1EFI"))+26:][:2])
 	must.WriteFile(t, file, whole)
 	f := must.Get(os.OpenFile(file, os.O_RDWR, 0))(t)
 	defer f.Close()
