@@ -1,11 +1,13 @@
 //go:build linux
 
-// Package pid1 is the first process of the appliance: it brings up the machine and keeps witnessd running. There
-// is no other program to log in to. It is root and has no open port; it knows nothing of Raft or clusters, and does
-// not trust the witness, whose requests it reads in orders.go.
+// Package pid1 is the init process of the appliance. It boots the machine and keeps witnessd (the
+// witness) running. The appliance has no login shell. Init runs as root, opens no network port, and
+// knows nothing about Raft or clusters. It does not trust the witness, whose requests it handles in
+// witness_requests.go.
 //
-// Start at run in boot.go, which is the order of a start: disk (mount.go), settings (import.go), firewall, network
-// and clock (setup.go), then the witness (running.go) under the watchdog (guard.go). Updates begin in upgrade.go.
+// Start reading at run in boot.go, which shows the boot sequence: the disk (mount.go), the settings
+// (import.go), the firewall, network and clock (setup.go), and then the witness (runtime.go) under
+// the watchdog (watchdog.go). Upgrades start in upgrade.go.
 package pid1
 
 import (
@@ -25,135 +27,150 @@ import (
 	"github.com/quorate/quorate/internal/retry"
 )
 
-// version and built are those of the program: built is in seconds since 1970, and no
-// clock that is right shows an earlier time.
+// version and built are the version and the build time of this program. The build time is in
+// seconds since 1970, and a clock that shows an earlier time is certainly wrong.
 var version, built = "dev", "0"
 
-// restTime is how long drivers that no vote needs wait for the vote.
-const restTime = time.Minute
+// remainingDriversDelay is the longest time for which the loading of nonessential drivers waits for
+// the witness to start.
+const remainingDriversDelay = time.Minute
 
-const help = `witness-init is the init process of the appliance image (docs/guides/appliance.md).
+const helpText = `witness-init is the init process of the appliance image (docs/guides/appliance.md).
 It mounts the disk, configures the network, clock and firewall, joins a new machine
 to the witness cluster, and keeps witnessd running. It does nothing on other machines.
 
 Example kernel command line:
   rdinit=/init quorate.name=w2 quorate.join=TOKEN`
 
-// Main is the whole program, of a version and a time of its build. As process 1 it does not return.
+// Main runs the init program. programBuilt is the build time in seconds since 1970. As process 1,
+// Main boots the appliance, ends with a reboot or a power-off, and does not return. If the kernel
+// has started the program as /sbin/poweroff or /sbin/reboot, Main signals process 1. In all other
+// cases it prints a help text.
 func Main(programVersion, programBuilt string) {
 	version, built = programVersion, programBuilt
-	if order, ok := kernelCalls[os.Args[0]]; ok {
-		_ = unix.Kill(1, order) // only root may
+	if sig, ok := kernelHelperSignals[os.Args[0]]; ok {
+		_ = unix.Kill(1, sig) // Only root may signal init.
 		return
 	}
 	if os.Getpid() != 1 {
-		fmt.Println(help)
+		fmt.Println(helpText)
 		return
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
-	g, err := run(ctx)
+	sup, err := run(ctx)
 	stop()
 	if err != nil {
-		say("%v", err)
-		say("the machine will reboot in one minute")
+		logf("%v", err)
+		logf("the machine will reboot in one minute")
 		time.Sleep(time.Minute)
 	}
 	unix.Sync()
 	for _, dir := range []string{dataDir, bootDir} {
 		_ = unix.Mount("", dir, "", unix.MS_REMOUNT|unix.MS_RDONLY, "")
 	}
-	g.close()
-	if g != nil && g.off.Load() {
-		_ = unix.Reboot(unix.LINUX_REBOOT_CMD_POWER_OFF) // or it starts again
+	sup.disarmWatchdog()
+	if sup != nil && sup.powerOff.Load() {
+		_ = unix.Reboot(unix.LINUX_REBOOT_CMD_POWER_OFF) // If the power-off fails, the machine reboots below.
 	}
-	// It returns only if it fails; then the end of this process is a panic, and
-	// panic=10 starts the machine again.
-	reboot(g.order())
+	// reboot returns only if it fails. The exit of init then causes a kernel panic, and the kernel
+	// argument panic=10 reboots the machine.
+	reboot(sup.rebootArgument())
 }
 
-// run brings up the machine and returns when it is to start again.
-func run(ctx context.Context) (*guard, error) {
-	go reap()
-	if err := mountKernel(); err != nil {
+// run boots the machine, runs the witness, and returns when the machine must reboot or power off.
+// The returned supervisor is nil if the boot failed before the supervisor was created.
+func run(ctx context.Context) (*supervisor, error) {
+	go reapChildren()
+	if err := mountKernelFilesystems(); err != nil {
 		return nil, err
 	}
 	openLog()
-	say("quorate %s is starting", version)
-	setKernel()
+	logf("quorate %s is starting", version)
+	setKernelParameters()
 	go gatherRandomness()
 	drivers, err := readDrivers()
 	if err != nil {
 		return nil, err
 	}
-	g := newGuard(ctx, drivers)
-	g.leave.Store(g.now())
+	sup := newSupervisor(ctx, drivers)
+	// From here on, the watchdog reboots the machine if the disk hangs.
+	sup.transitionStartedAt.Store(sup.uptimeSeconds())
 	if err := mountDisk(ctx, drivers); err != nil {
-		return g, err
+		return sup, err
 	}
-	ctx, restart := context.WithCancel(ctx)
-	defer restart()
-	g.recallRestarts(restartsFile, restartsNews)
-	go g.rest(ctx, drivers)
-	drivers.load("ledtrig_timer", "ptp_kvm") // no device asks for these
-	g.lamp.show(hw.LEDStarting)
-	go g.watchButtons(ctx, restart)
-	go g.watchPoweroff(ctx, restart)
-	g.loader = findLoader(partition(bootName))
-	name := g.loader.trial()
-	sayFault("cannot record the running version for the event log", recall(g.loader, update.NormalizeVersion(version), name != ""))
-	if name != "" {
-		go g.trial(ctx, name, restart)
+	ctx, shutDown := context.WithCancel(ctx)
+	defer shutDown()
+	sup.loadRebootCount(rebootCountFile, publishedRebootCountFile)
+	go sup.loadRemainingDrivers(ctx, drivers)
+	drivers.load("ledtrig_timer", "ptp_kvm") // No device triggers the loading of these modules.
+	sup.led.setState(hw.LEDStarting)
+	go sup.watchButtons(ctx, shutDown)
+	go sup.watchPoweroff(ctx, shutDown)
+	sup.loader = findLoader(findPartition(bootPartitionName))
+	trialName := sup.loader.trialName()
+	logIfError("cannot record the running version for the event log",
+		recordRunningVersion(sup.loader, update.NormalizeVersion(version), trialName != ""))
+	if trialName != "" {
+		go sup.runVersionTrial(ctx, trialName, shutDown)
 	}
-	g.leave.Store(0) // the disk answers
-	context.AfterFunc(ctx, func() { g.leave.Store(g.now()) })
-	sayFirmware()
-	sayFault("`witnessctl appliance upgrade` and `witnessctl appliance set` will not work until the next reboot. "+
-		"The init process cannot accept requests from the witness", g.takeOrders(ctx, settings.WitnessSocket, restart))
-	return g, g.bringUp(ctx, drivers)
+	sup.transitionStartedAt.Store(0) // The disk responds, so the boot timeout ends.
+	// The same timeout also limits the shutdown.
+	context.AfterFunc(ctx, func() { sup.transitionStartedAt.Store(sup.uptimeSeconds()) })
+	logSecureBootState()
+	logIfError("`witnessctl appliance upgrade` and `witnessctl appliance set` will not work until the next reboot. "+
+		"The init process cannot accept requests from the witness",
+		sup.serveWitnessRequests(ctx, settings.WitnessSocket, shutDown))
+	return sup, sup.configureAndRunWitness(ctx, drivers)
 }
 
-// bringUp makes the machine a witness, and returns when it ends.
-func (g *guard) bringUp(ctx context.Context, drivers *drivers) error {
+// configureAndRunWitness imports the settings, enables the firewall, sets a new machine up as a
+// witness, and then runs the witness until the machine must shut down.
+func (sup *supervisor) configureAndRunWitness(ctx context.Context, drivers *driverLoader) error {
 	if err := undoRestore(); err != nil {
 		return err
 	}
-	set, told := importSettings(drivers)
-	if len(told.Faults) > 0 {
-		say("continuing to boot despite problems with the settings or the boot partition: %v", told.Faults) // the rest holds: a wrong line must not lock anybody out
+	config, state := importSettings(drivers)
+	if len(state.Faults) > 0 {
+		// The valid settings still apply, because one wrong line must not lock the operator out.
+		logf("continuing to boot despite problems with the settings or the boot partition: %v", state.Faults)
 	}
-	sayFault("cannot set the host name", unix.Sethostname([]byte(set.hostname())))
+	logIfError("cannot set the host name", unix.Sethostname([]byte(config.hostname())))
 	drivers.load("nf_tables", "nft_ct")
 	if err := closeFirewall(); err != nil {
 		return fmt.Errorf("the network stays down because the firewall cannot be enabled: %w", err)
 	}
-	set, err := g.setUp(ctx, set, told, drivers)
+	config, err := sup.setUp(ctx, config, state, drivers)
 	if err != nil {
-		return ended(ctx, err)
+		return ignoreCancellation(ctx, err)
 	}
-	endRestore()
-	drivers.load("qemu_fw_cfg") // not with the rest: the first vote depends on it
-	grantGeneration()
-	grantIdentity()
-	return g.live(ctx, set, drivers)
+	finishRestore()
+	// This module provides the VM generation ID, which the witness needs before its first vote. It
+	// therefore cannot wait for loadRemainingDrivers.
+	drivers.load("qemu_fw_cfg")
+	grantGenerationIDAccess()
+	grantMachineIDAccess()
+	return sup.runWitness(ctx, config, drivers)
 }
 
-// rest loads the other drivers when the witness votes, or at least has had its time.
-func (g *guard) rest(ctx context.Context, drivers *drivers) {
-	grantRelays("/dev")
-	defer grantRelays("/dev") // some come late
-	for range restTime / time.Second {
+// loadRemainingDrivers loads the drivers of all other devices as soon as the witness has started,
+// or after remainingDriversDelay. It also gives the witness access to the GPIO chips.
+func (sup *supervisor) loadRemainingDrivers(ctx context.Context, drivers *driverLoader) {
+	grantGPIOAccess("/dev")
+	defer grantGPIOAccess("/dev") // Some GPIO chips appear only with their drivers.
+	for range remainingDriversDelay / time.Second {
 		if !retry.Sleep(ctx, time.Second) {
 			return
 		}
-		if g.well.Load() != 0 {
+		if sup.lastHealthyAt.Load() != 0 {
 			break
 		}
 	}
-	drivers.probe(all)
+	drivers.probeDevices(probeAll)
 }
 
-// ended turns an order to start again into no error.
-func ended(ctx context.Context, err error) error {
+// ignoreCancellation returns nil if err only reports that ctx was canceled, which is how a reboot
+// or a power-off is requested. Otherwise it returns err.
+func ignoreCancellation(ctx context.Context, err error) error {
 	if ctx.Err() != nil && errors.Is(err, ctx.Err()) {
 		return nil
 	}

@@ -3,7 +3,6 @@
 package pid1
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -25,213 +24,267 @@ import (
 )
 
 const (
-	// changeFile is there while settings are tried. The old ones stay on the disk until the new
-	// ones are confirmed, so a machine that starts again has gone back.
+	// changeFile exists while new settings are on trial. The old settings stay on the disk until
+	// the new ones are confirmed, so a reboot rolls the change back.
 	changeFile = "change.yaml"
 
-	shortestTrial, longestTrial = 30 * time.Second, 30 * time.Minute
-	// riskTime is how long a witness may take to notice that it is cut off.
-	riskTime = 10 * time.Second
+	// These constants limit the time that a request may allow for the confirmation.
+	minTrialTimeout, maxTrialTimeout = 30 * time.Second, 30 * time.Minute
+	// riskyChangeDelay is how long a witness may take to notice that it is disconnected. A change
+	// that can disconnect the witness cannot be confirmed earlier.
+	riskyChangeDelay = 10 * time.Second
 )
 
-// change is a trial, and what it takes to undo it.
-type change struct {
+// settingsTrial is a settings change that is rolled back unless it is confirmed in time. It holds
+// everything that the rollback needs, and is stored in changeFile.
+type settingsTrial struct {
 	hw.Trial
 	Before, After settings.Settings
-	Was           netip.Addr // of the witness
+	Was           netip.Addr // Was is the address of the witness before the change.
 
-	used time.Time // when the machine took the settings
+	appliedAt time.Time // appliedAt is zero until the machine has applied the new settings.
 }
 
-func (c *change) note() update.Event {
+// toEvent returns the state of the trial as an entry for the event log.
+func (c *settingsTrial) toEvent() update.Event {
 	return update.Event{Step: c.State, Change: c.Change, By: c.By, Reason: c.Reason}
 }
 
-// changes tries settings for the owner, as routers do with a commit that has to be confirmed.
-type changes struct {
-	dir     string // of the kept settings
-	tell    func(update.Event) error
-	machine interface {
-		// now returns what the network has given, and the address of the witness.
-		now() (*settings.Settings, netip.Addr)
-		// free refuses settings with an address that another machine has.
-		free(ctx context.Context, next *settings.Settings) error
-		// use takes settings, with which the witness has that address.
-		use(next *settings.Settings, address netip.Addr)
-		// works says what does not, of all that is different from before.
-		works(ctx context.Context, before *settings.Settings) error
+// settingsManager changes the settings of a running witness. Like "commit confirmed" on a router,
+// it applies a change on trial, and rolls it back unless the operator confirms it in time. A wrong
+// network setting therefore cannot lock the operator out.
+type settingsManager struct {
+	dir        string // dir contains the saved settings.
+	queueEvent func(update.Event) error
+	machine    interface {
+		// currentNetwork returns the network settings that are in effect, including those from
+		// DHCP, and the address of the witness.
+		currentNetwork() (*settings.Settings, netip.Addr)
+		// checkAddressesFree returns an error if another machine uses one of the addresses in next.
+		checkAddressesFree(ctx context.Context, next *settings.Settings) error
+		// applySettings puts next into effect, with the witness at the given address.
+		applySettings(next *settings.Settings, address netip.Addr)
+		// verifySettings tests the settings in effect that differ from before, and returns an error
+		// for those that do not work.
+		verifySettings(ctx context.Context, before *settings.Settings) error
 	}
 
-	mu   sync.Mutex
-	kept settings.Settings
-	last *change
+	mu        sync.Mutex
+	saved     settings.Settings
+	lastTrial *settingsTrial
 }
 
-func (c *changes) open() bool { return c.last != nil && c.last.State == hw.TrialPending }
+func (c *settingsManager) hasPendingTrial() bool {
+	return c.lastTrial != nil && c.lastTrial.State == hw.TrialPending
+}
 
-func (c *changes) show() hw.Settings {
+// describeSettings returns the configured settings (during a trial, the new ones), the discovered
+// or default values of the other settings, and the state of the last trial.
+func (c *settingsManager) describeSettings() hw.Settings {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	found, _ := c.machine.now()
-	out := hw.Settings{Configured: c.kept.ToMap(), Discovered: found.ToMap()}
-	out.Discovered["ntp"] = cmp.Or(out.Discovered["ntp"], strings.Join(pool, ", "))
-	if c.open() {
-		out.Configured = c.last.After.ToMap()
+	discovered, _ := c.machine.currentNetwork()
+	out := hw.Settings{Configured: c.saved.ToMap(), Discovered: discovered.ToMap()}
+	if out.Discovered["ntp"] == "" {
+		out.Discovered["ntp"] = strings.Join(defaultTimeServers, ", ")
+	}
+	if c.hasPendingTrial() {
+		out.Configured = c.lastTrial.After.ToMap()
 	}
 	for name := range out.Configured {
 		delete(out.Discovered, name)
 	}
-	if c.last != nil {
-		out.Trial = new(c.last.Trial)
+	if c.lastTrial != nil {
+		out.Trial = new(c.lastTrial.Trial)
 	}
 	return out
 }
 
-// revise returns the settings of a witness with what its owner names. given is what DHCP has told.
-func revise(s, given *settings.Settings, named map[string]string) (*settings.Settings, error) {
-	if _, both := named["address"]; !both && named["gateway"] != "" && len(s.Address) == 0 && given != nil {
-		named["address"] = given.ToMap()["address"] // DHCP tells both, or none
+// mergeWitnessSettings returns the current settings of a witness with the operator's overrides
+// applied. It rejects changes to the settings that are fixed after setup. fromDHCP holds the values
+// that DHCP has provided, and may be nil. The function may add an address to overrides.
+func mergeWitnessSettings(
+	current, fromDHCP *settings.Settings, overrides map[string]string,
+) (*settings.Settings, error) {
+	_, setsAddress := overrides["address"]
+	setsOnlyGateway := !setsAddress && overrides["gateway"] != ""
+	if setsOnlyGateway && len(current.Address) == 0 && fromDHCP != nil {
+		// DHCP provides both the address and the gateway, or neither. A static gateway therefore
+		// makes the leased address static too.
+		overrides["address"] = fromDHCP.ToMap()["address"]
 	}
-	next, err := s.Merge(named)
+	next, err := current.Merge(overrides)
 	if next == nil {
 		return nil, err
 	}
-	faults := settings.AsValidationErrors(err)
+	errs := settings.AsValidationErrors(err)
 	for _, name := range []string{"name", "site", "join"} {
-		if s.Differs(next, name) && faults.ForSetting(name) == "" {
-			faults = append(faults, settings.ValidationError{Setting: name, Text: "this setting cannot be changed after setup. This machine is already set up as witness " + s.Name})
+		if current.Differs(next, name) && errs.ForSetting(name) == "" {
+			errs = append(errs, settings.ValidationError{
+				Setting: name,
+				Text: "this setting cannot be changed after setup. This machine is already set up as witness " +
+					current.Name,
+			})
 		}
 	}
-	if len(s.Address) == 0 {
-		next.InheritFromDHCP(given)
+	if len(current.Address) == 0 {
+		next.InheritFromDHCP(fromDHCP)
 	}
-	return next, faults.Err()
+	return next, errs.Err()
 }
 
-// begin checks a change, and has it tried as soon as the answer is out. It returns nil if nothing is different.
-func (c *changes) begin(ctx context.Context, order hw.SettingsChange) (*hw.Trial, error) {
+// beginTrial validates a settings change and, unless the request is a dry run, starts its trial in
+// the background. It returns a nil trial if the request changes nothing. Only one trial can be
+// pending at a time.
+func (c *settingsManager) beginTrial(ctx context.Context, request hw.SettingsChange) (*hw.Trial, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.open() {
-		return nil, fmt.Errorf("%s is already testing another settings change (%s). Wait until that change is confirmed or rolled back", c.last.By, c.last.Change)
+	if c.hasPendingTrial() {
+		return nil, fmt.Errorf("%s is already testing another settings change (%s). "+
+			"Wait until that change is confirmed or rolled back", c.lastTrial.By, c.lastTrial.Change)
 	}
-	given, was := c.machine.now()
-	next, err := revise(&c.kept, given, order.Named)
-	if err != nil || c.kept.Diff(next) == "" {
+	fromDHCP, oldAddr := c.machine.currentNetwork()
+	next, err := mergeWitnessSettings(&c.saved, fromDHCP, request.Named)
+	if err != nil || c.saved.Diff(next) == "" {
 		return nil, err
 	}
-	if err := c.machine.free(ctx, next); err != nil {
+	if err := c.machine.checkAddressesFree(ctx, next); err != nil {
 		return nil, err
 	}
-	limit := min(max(time.Duration(order.Limit)*time.Second, shortestTrial), longestTrial)
-	t := &change{Before: c.kept, After: *next, Was: was, Trial: hw.Trial{
-		ID: rand.Text(), State: hw.TrialPlanned, Change: c.kept.Diff(next), By: order.By, Timeout: limit.Seconds(),
-		Risky: c.kept.Differs(next, settings.DisruptiveNames...) || c.kept.Differs(next, "gateway"),
+	timeout := min(max(time.Duration(request.Limit)*time.Second, minTrialTimeout), maxTrialTimeout)
+	trial := &settingsTrial{Before: c.saved, After: *next, Was: oldAddr, Trial: hw.Trial{
+		ID: rand.Text(), State: hw.TrialPlanned, Change: c.saved.Diff(next), By: request.By, Timeout: timeout.Seconds(),
+		Risky: c.saved.Differs(next, settings.DisruptiveNames...) || c.saved.Differs(next, "gateway"),
 	}}
-	to := addressWith(next, was)
-	if to != was {
-		t.Address = to.String()
+	newAddr := witnessAddressFor(next, oldAddr)
+	if newAddr != oldAddr {
+		trial.Address = newAddr.String()
 	}
-	if order.DryRun {
-		return &t.Trial, nil
+	if request.DryRun {
+		return &trial.Trial, nil
 	}
-	t.State = hw.TrialPending
-	if err := save(filepath.Join(c.dir, changeFile), t); err != nil {
+	trial.State = hw.TrialPending
+	if err := saveYAML(filepath.Join(c.dir, changeFile), trial); err != nil {
 		return nil, err
 	}
-	say("%s requested new settings, which are now tested for up to %s: %s", t.By, limit, t.Change)
-	c.last = t
-	go c.try(ctx, t, to, limit)
-	return new(t.Trial), nil
+	logf("%s requested new settings, which are now tested for up to %s: %s", trial.By, timeout, trial.Change)
+	c.lastTrial = trial
+	go c.runTrial(ctx, trial, newAddr, timeout)
+	return new(trial.Trial), nil
 }
 
-func (c *changes) try(ctx context.Context, t *change, to netip.Addr, limit time.Duration) {
-	if !retry.Sleep(ctx, answerTime) {
+// runTrial applies the new settings, and rolls them back if the trial is still pending after the
+// timeout. It first waits for the response to reach the operator, because the change may interrupt
+// the connection.
+func (c *settingsManager) runTrial(
+	ctx context.Context, trial *settingsTrial, newAddr netip.Addr, timeout time.Duration,
+) {
+	if !retry.Sleep(ctx, responseTime) {
 		return
 	}
 	c.mu.Lock()
-	c.machine.use(&t.After, to)
-	t.used = time.Now()
+	c.machine.applySettings(&trial.After, newAddr)
+	trial.appliedAt = time.Now()
 	c.mu.Unlock()
-	if !retry.Sleep(ctx, limit) {
+	if !retry.Sleep(ctx, timeout) {
 		return
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if t.State == hw.TrialPending {
-		t.Reason = settings.FormatError(cmp.Or(c.machine.works(ctx, &t.Before), errors.New("the change was not confirmed in time")))
-		c.machine.use(&t.Before, t.Was)
-		c.end(t, hw.TrialRolledBack)
+	if trial.State == hw.TrialPending {
+		err := c.machine.verifySettings(ctx, &trial.Before)
+		if err == nil {
+			err = errors.New("the change was not confirmed in time")
+		}
+		trial.Reason = settings.FormatError(err)
+		c.machine.applySettings(&trial.Before, trial.Was)
+		c.finishTrial(trial, hw.TrialRolledBack)
 	}
 }
 
-// confirm keeps a change if the machine finds no fault in it; the trial says what became of it.
-func (c *changes) confirm(ctx context.Context, id string) (*hw.Trial, error) {
+// confirmTrial makes a pending change permanent if the new settings have been in effect for long
+// enough and pass verification. Otherwise the trial stays pending, and its Reason explains why. The
+// function returns the state of the trial, or an error if id is not that of the last trial.
+func (c *settingsManager) confirmTrial(ctx context.Context, id string) (*hw.Trial, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	t := c.last
-	if t == nil || t.ID != id {
-		return nil, errors.New("this settings change is not waiting for confirmation. Run `witnessctl events` to see its outcome")
+	trial := c.lastTrial
+	if trial == nil || trial.ID != id {
+		return nil, errors.New("this settings change is not waiting for confirmation. " +
+			"Run `witnessctl events` to see its outcome")
 	}
-	if !c.open() {
-		return new(t.Trial), nil
+	if !c.hasPendingTrial() {
+		return new(trial.Trial), nil
 	}
 	err := errors.New("the new settings are still being tested and cannot be confirmed yet")
-	if !t.used.IsZero() && (!t.Risky || time.Since(t.used) >= riskTime) {
-		err = c.machine.works(ctx, &t.Before)
+	if !trial.appliedAt.IsZero() && (!trial.Risky || time.Since(trial.appliedAt) >= riskyChangeDelay) {
+		err = c.machine.verifySettings(ctx, &trial.Before)
 	}
 	if err == nil {
-		err = save(filepath.Join(c.dir, settingsFile), &t.After)
+		err = saveYAML(filepath.Join(c.dir, settingsFile), &trial.After)
 	}
 	if err != nil {
-		t.Reason = settings.FormatError(err)
+		trial.Reason = settings.FormatError(err)
 	} else {
-		c.kept, t.Reason = t.After, ""
-		c.end(t, hw.TrialConfirmed)
+		c.saved = trial.After
+		trial.Reason = ""
+		c.finishTrial(trial, hw.TrialConfirmed)
 	}
-	return new(t.Trial), nil
+	return new(trial.Trial), nil
 }
 
-func (c *changes) end(t *change, state string) {
-	if t.State = state; state == hw.TrialConfirmed {
-		say("the new settings are confirmed and saved")
+// finishTrial sets the final state of a trial, queues it for the event log, and removes changeFile.
+func (c *settingsManager) finishTrial(trial *settingsTrial, state string) {
+	trial.State = state
+	if state == hw.TrialConfirmed {
+		logf("the new settings are confirmed and saved")
 	} else {
-		say("the new settings were rolled back: %s", t.Reason)
+		logf("the new settings were rolled back: %s", trial.Reason)
 	}
-	sayFault("cannot finish recording the settings change, so its outcome may be missing from the event log", errors.Join(c.tell(t.note()), os.Remove(filepath.Join(c.dir, changeFile)), flush(os.Open(c.dir))))
+	queueErr := c.queueEvent(trial.toEvent())
+	removeErr := os.Remove(filepath.Join(c.dir, changeFile))
+	syncErr := syncAndClose(os.Open(c.dir))
+	logIfError("cannot finish recording the settings change, so its outcome may be missing from the event log",
+		errors.Join(queueErr, removeErr, syncErr))
 }
 
-// start takes the kept settings, and ends a trial that the last start has left open.
-func (c *changes) start() {
+// applySavedSettings puts the saved settings into effect at boot, and finishes a trial that the
+// reboot has interrupted. That trial counts as confirmed if its settings had already been saved.
+// Otherwise it is rolled back, and the witness returns to its previous address.
+func (c *settingsManager) applySavedSettings() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	_, was := c.machine.now()
-	t := &change{}
+	_, address := c.machine.currentNetwork()
+	trial := &settingsTrial{}
 	raw, err := os.ReadFile(filepath.Join(c.dir, changeFile))
 	if err == nil {
-		err = yaml.Unmarshal(raw, t)
+		err = yaml.Unmarshal(raw, trial)
 	}
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 	case err != nil:
-		say("cannot read the unconfirmed settings change from before the reboot: %v", err)
-	case c.kept.Diff(&t.After) == "":
-		c.last = t
-		defer c.end(t, hw.TrialConfirmed)
+		logf("cannot read the unconfirmed settings change from before the reboot: %v", err)
+	case c.saved.Diff(&trial.After) == "":
+		c.lastTrial = trial
+		defer c.finishTrial(trial, hw.TrialConfirmed)
 	default:
-		c.last, was, t.Reason = t, t.Was, "the machine rebooted before the change was confirmed"
-		defer c.end(t, hw.TrialRolledBack)
+		c.lastTrial = trial
+		address = trial.Was
+		trial.Reason = "the machine rebooted before the change was confirmed"
+		defer c.finishTrial(trial, hw.TrialRolledBack)
 	}
-	c.machine.use(&c.kept, addressWith(&c.kept, was))
+	c.machine.applySettings(&c.saved, witnessAddressFor(&c.saved, address))
 }
 
-// addressWith returns the address that a witness has with these settings. Only its owner moves it, never DHCP.
-func addressWith(s *settings.Settings, was netip.Addr) netip.Addr {
-	if !was.IsValid() || len(s.Address) == 0 || s.HasAddress(was) {
-		return was
+// witnessAddressFor returns the address that the witness has under the settings s. It keeps the
+// previous address unless s has static addresses that do not include it, and then prefers one of
+// the same IP family. Only the operator can therefore move a witness, and DHCP never does.
+func witnessAddressFor(s *settings.Settings, previous netip.Addr) netip.Addr {
+	if !previous.IsValid() || len(s.Address) == 0 || s.HasAddress(previous) {
+		return previous
 	}
 	for _, p := range s.Address {
-		if p.Addr().Is4() == was.Is4() {
+		if p.Addr().Is4() == previous.Is4() {
 			return p.Addr()
 		}
 	}

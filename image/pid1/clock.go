@@ -24,48 +24,61 @@ import (
 )
 
 const (
-	stepFrom  = 128 * time.Millisecond // less is corrected slowly, as ntpd(8) does
-	agree     = 500 * time.Millisecond // servers that tell the same time
-	firstWait = 10 * time.Second       // how long the start waits for the time
-	askTime   = 3 * time.Second        // for a server to answer
-	askEvery  = 17 * time.Minute
+	// stepThreshold is the smallest offset for which the clock is stepped. Smaller offsets are
+	// corrected gradually, as in ntpd(8).
+	stepThreshold = 128 * time.Millisecond
+	// maxServerSpread is the largest difference between time servers that still agree.
+	maxServerSpread = 500 * time.Millisecond
+	// bootSyncTimeout is how long the boot waits for the correct time.
+	bootSyncTimeout = 10 * time.Second
+	// queryTimeout is how long a server may take to respond.
+	queryTimeout = 3 * time.Second
+	syncInterval = 17 * time.Minute
 
-	longestUse = 10 // years that a version may run
+	// maxVersionAgeYears is how long after its build a version may be in use. Later timestamps are
+	// considered wrong.
+	maxVersionAgeYears = 10
 )
 
-// pool is asked when neither the owner nor DHCP names a server.
-var pool = []string{"0.pool.ntp.org", "1.pool.ntp.org", "2.pool.ntp.org", "3.pool.ntp.org"}
+// defaultTimeServers are used if neither the operator nor DHCP names a time server.
+var defaultTimeServers = []string{"0.pool.ntp.org", "1.pool.ntp.org", "2.pool.ntp.org", "3.pool.ntp.org"}
 
-// clock keeps the time of the machine right. No vote depends on it; certificates do.
-type clock struct {
+// clockSyncer keeps the system clock correct. Votes do not depend on the time, but the validation
+// of certificates does.
+type clockSyncer struct {
 	*machineSettings
-	set    bool // it was right once
-	served bool // by a time server
+	synchronized    bool // The clock has been synchronized at least once.
+	serverResponded bool // The time servers have provided the time at least once.
 }
 
-// keepTime sets the clock, and corrects it until ctx ends.
-func (s *machineSettings) keepTime(ctx context.Context) {
-	s.clock.Do(func() {
-		c := &clock{machineSettings: s}
-		c.first(ctx)
-		go c.run(ctx) // which may wait for names longer than anybody can
+// startClockSync sets the clock if it is clearly wrong, and then keeps correcting it in the
+// background until ctx is canceled. Only the first call for these settings has an effect.
+func (s *machineSettings) startClockSync(ctx context.Context) {
+	s.clockOnce.Do(func() {
+		c := &clockSyncer{machineSettings: s}
+		c.setInitialTime(ctx)
+		// This runs in the background, because DNS lookups can take longer than the boot can wait.
+		go c.run(ctx)
 	})
 }
 
-// earliest is when this program was built: no clock that is right shows less.
-func earliest() time.Time {
-	s, _ := strconv.ParseInt(built, 10, 64) // 0 in tests
+// buildTime returns the time at which this program was built. A correct clock never shows an
+// earlier time.
+func buildTime() time.Time {
+	s, _ := strconv.ParseInt(built, 10, 64) // The value is 0 in tests.
 	return time.Unix(s, 0)
 }
 
-// lastWrite is when the newest file of a folder was written. The witness writes its log
-// there, so a machine without a battery clock goes on from that time, and certificates
-// that are younger than its version are valid even while no server tells the time. What
-// was written after end had a clock that was wrong then, and would be again.
-func lastWrite(dir string, end time.Time) (last time.Time) {
+// newestModTime returns the latest modification time below dir that is before end.
+//
+// It is used on the directory of the Raft log, so that a machine without a battery-backed clock
+// continues from its last write. Certificates that are newer than the program are then valid even
+// while no time server responds. A file from after end was written with a wrong clock, and is
+// ignored so that the wrong time does not return.
+func newestModTime(dir string, end time.Time) (last time.Time) {
 	_ = filepath.WalkDir(dir, func(_ string, e fs.DirEntry, err error) error {
 		if err != nil {
-			return nil // what cannot be read is no newer
+			return nil // Unreadable entries are skipped.
 		}
 		if info, err := e.Info(); err == nil && info.ModTime().After(last) && info.ModTime().Before(end) {
 			last = info.ModTime()
@@ -75,87 +88,106 @@ func lastWrite(dir string, end time.Time) (last time.Time) {
 	return last
 }
 
-// floor is the time that has surely come: by this version, the log, and a token.
-func floor(built, written time.Time, token string) time.Time {
+// earliestPossibleTime returns a lower bound for the current time: the latest of the build time,
+// the last write to the Raft log, and the issue time of the join token. It ignores a token that is
+// invalid or implausibly far in the future.
+func earliestPossibleTime(built, written time.Time, token string) time.Time {
 	times := []time.Time{built, written}
-	if t, err := pki.ParseJoinToken(token); err == nil && t.Issued.Before(built.AddDate(longestUse, 0, 0)) {
+	if t, err := pki.ParseJoinToken(token); err == nil && t.Issued.Before(built.AddDate(maxVersionAgeYears, 0, 0)) {
 		times = append(times, t.Issued)
 	}
 	return slices.MaxFunc(times, time.Time.Compare)
 }
 
-// atStart is the one look at the log: later, a time server may have said that it was written in the future.
-var atStart sync.Once
+// scanLogOnce ensures that the modification time of the Raft log is used only once per boot. Later,
+// a time server may have shown that the log was written with a time in the future.
+var scanLogOnce sync.Once
 
-// first sets the clock before the witness needs it. A machine without a battery
-// clock begins at 1970, or at the last time that its kernel knows.
-func (c *clock) first(ctx context.Context) {
+// setInitialTime corrects a clock that is clearly in the past, before the witness needs it. It
+// advances the clock to the last known time, and then waits up to bootSyncTimeout for a time
+// server. A machine without a battery-backed clock boots in 1970, or at the last time that its
+// kernel knows.
+func (c *clockSyncer) setInitialTime(ctx context.Context) {
 	var written time.Time
-	atStart.Do(func() { written = lastWrite(logDir, earliest().AddDate(longestUse, 0, 0)) })
-	floor, now := floor(earliest(), written, c.Join), time.Now()
-	if !now.Before(floor.Add(-time.Minute)) { // a battery clock has whole seconds, and errors
-		return // good enough for certificates; run corrects it in a moment
+	scanLogOnce.Do(func() { written = newestModTime(witnessDataDir, buildTime().AddDate(maxVersionAgeYears, 0, 0)) })
+	floor := earliestPossibleTime(buildTime(), written, c.Join)
+	now := time.Now()
+	// Allow one minute, because a battery-backed clock counts whole seconds and is inaccurate.
+	if !now.Before(floor.Add(-time.Minute)) {
+		return // The time is good enough for certificates, and run corrects it shortly.
 	}
-	say("the clock shows %s, which is in the past. "+
-		"Advancing the clock to the last known time, %s, until the correct time is available", now.UTC().Format(time.DateOnly), floor.UTC().Format(time.DateTime))
-	guessed.Store(true)
-	sayFault("the clock is still wrong", setClock(floor))
-	wait, cancel := context.WithTimeout(ctx, firstWait)
+	shownDate := now.UTC().Format(time.DateOnly)
+	lastKnown := floor.UTC().Format(time.DateTime)
+	logf("the clock shows %s, which is in the past. "+
+		"Advancing the clock to the last known time, %s, until the correct time is available", shownDate, lastKnown)
+	clockIsEstimated.Store(true)
+	logIfError("the clock is still wrong", setClock(floor))
+	wait, cancel := context.WithTimeout(ctx, bootSyncTimeout)
 	defer cancel()
-	for !c.ask(ctx) && retry.Sleep(wait, time.Second) {
+	for !c.syncOnce(ctx) && retry.Sleep(wait, time.Second) {
 	}
 }
 
-// run corrects the clock until ctx ends.
-func (c *clock) run(ctx context.Context) {
+// run synchronizes the clock periodically until ctx is canceled. At first it retries quickly after
+// a failure, because the switch port may still be blocked.
+func (c *clockSyncer) run(ctx context.Context) {
 	for next, began := time.Duration(0), time.Now(); retry.Sleep(ctx, next); {
 		switch {
-		case c.ask(ctx):
-			next = askEvery
-		case time.Since(began) < blockedTime:
-			next = askTime
+		case c.syncOnce(ctx):
+			next = syncInterval
+		case time.Since(began) < switchPortDelay:
+			next = queryTimeout
 		default:
 			next = time.Minute
 		}
 	}
 }
 
-// ask sets the clock if the servers tell the time, and the owner if they do not.
-func (c *clock) ask(ctx context.Context) bool {
+// syncOnce queries the time servers, corrects the clock, and reports whether it succeeded. A
+// failure is reported to the operator as a problem of the appliance.
+func (c *clockSyncer) syncOnce(ctx context.Context) bool {
 	servers := c.timeServers()
-	offset, err := measure(servers)
-	c.served = c.served || err == nil
-	// Not in turns with servers, and not in place of those that somebody has named.
-	if !c.served && slices.Equal(servers, pool) {
-		if host, herr := hostOffset(floor(earliest(), time.Time{}, c.Join)); herr == nil {
-			offset, err = host, nil
+	offset, err := measureClockOffset(servers)
+	c.serverResponded = c.serverResponded || err == nil
+	// The hypervisor's clock is only a fallback. It is not used once time servers have responded,
+	// so that the two sources do not alternate. It also never replaces servers that the operator or
+	// the network has named.
+	if !c.serverResponded && slices.Equal(servers, defaultTimeServers) {
+		floor := earliestPossibleTime(buildTime(), time.Time{}, c.Join)
+		if hypervisorOffset, hypervisorErr := hypervisorClockOffset(floor); hypervisorErr == nil {
+			offset = hypervisorOffset
+			err = nil
 		}
 	}
 	if ctx.Err() != nil {
-		return false // there are other settings by now
+		return false // These settings have been replaced in the meantime.
 	}
 	if err == nil {
-		err = c.correct(offset)
+		err = c.applyOffset(offset)
 	}
 	if err != nil {
-		report("time", hw.HardwareProblem{
-			Text:     fmt.Sprintf("cannot synchronize the clock with the time servers (%s): %v", strings.Join(servers, ", "), err),
-			NextStep: "configure a time server that is reachable on UDP port 123 with `witnessctl appliance set " + cmp.Or(c.Name, "NAME") + " ntp=SERVER`",
+		reportProblem("time", hw.HardwareProblem{
+			Text: fmt.Sprintf("cannot synchronize the clock with the time servers (%s): %v",
+				strings.Join(servers, ", "), err),
+			NextStep: "configure a time server that is reachable on UDP port 123 with `witnessctl appliance set " +
+				cmp.Or(c.Name, "NAME") + " ntp=SERVER`",
 		})
 		return false
 	}
-	resolve("time")
+	resolveProblem("time")
 	return true
 }
 
-// measure asks all servers at once how wrong the clock is.
-func measure(servers []string) (time.Duration, error) {
+// measureClockOffset queries all servers concurrently, and returns the offset to add to the system
+// clock. It returns an error if no majority of the responses agrees, or if the result is before the
+// build time.
+func measureClockOffset(servers []string) (time.Duration, error) {
 	var offsets []time.Duration
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	for _, server := range servers {
 		wg.Go(func() {
-			r, err := ntp.QueryWithOptions(server, ntp.QueryOptions{Timeout: askTime})
+			r, err := ntp.QueryWithOptions(server, ntp.QueryOptions{Timeout: queryTimeout})
 			if err == nil && r.Validate() == nil {
 				mu.Lock()
 				offsets = append(offsets, r.ClockOffset)
@@ -164,15 +196,17 @@ func measure(servers []string) (time.Duration, error) {
 		})
 	}
 	wg.Wait()
-	offset, err := choose(offsets)
-	if err == nil && time.Now().Add(offset).Before(earliest()) {
+	offset, err := majorityOffset(offsets)
+	if err == nil && time.Now().Add(offset).Before(buildTime()) {
 		err = errors.New("the time servers report a time before the build date of this Quorate version")
 	}
 	return offset, err
 }
 
-// choose returns the median of the offsets that agree, if they are most of them.
-func choose(offsets []time.Duration) (time.Duration, error) {
+// majorityOffset returns the median of the largest group of offsets that are within maxServerSpread
+// of each other. It returns an error unless that group is a strict majority. It sorts offsets in
+// place.
+func majorityOffset(offsets []time.Duration) (time.Duration, error) {
 	if len(offsets) == 0 {
 		return 0, errors.New("no time server responds")
 	}
@@ -180,7 +214,7 @@ func choose(offsets []time.Duration) (time.Duration, error) {
 	var best []time.Duration
 	for i := range offsets {
 		j := i
-		for j < len(offsets) && offsets[j]-offsets[i] <= agree {
+		for j < len(offsets) && offsets[j]-offsets[i] <= maxServerSpread {
 			j++
 		}
 		if j-i > len(best) {
@@ -188,26 +222,34 @@ func choose(offsets []time.Duration) (time.Duration, error) {
 		}
 	}
 	if 2*len(best) <= len(offsets) {
-		return 0, fmt.Errorf("the time servers disagree by %s", (offsets[len(offsets)-1] - offsets[0]).Round(time.Second))
+		return 0, fmt.Errorf("the time servers disagree by %s",
+			(offsets[len(offsets)-1] - offsets[0]).Round(time.Second))
 	}
 	return best[len(best)/2], nil
 }
 
-// correct steps the clock if it is far off, and turns it slowly if not.
-func (c *clock) correct(offset time.Duration) error {
-	if offset.Abs() >= stepFrom {
-		say("adjusting the clock by %s", offset.Round(time.Millisecond))
+// applyOffset steps the clock if the offset is large, and adjusts it gradually otherwise.
+func (c *clockSyncer) applyOffset(offset time.Duration) error {
+	if offset.Abs() >= stepThreshold {
+		logf("adjusting the clock by %s", offset.Round(time.Millisecond))
 		if err := setClock(time.Now().Add(offset)); err != nil {
 			return err
 		}
-	} else if _, err := unix.Adjtimex(&unix.Timex{Modes: unix.ADJ_OFFSET_SINGLESHOT, Offset: offset.Microseconds()}); err != nil {
-		return fmt.Errorf("cannot adjust the clock: %w", err)
+	} else {
+		slew := &unix.Timex{Modes: unix.ADJ_OFFSET_SINGLESHOT, Offset: offset.Microseconds()}
+		if _, err := unix.Adjtimex(slew); err != nil {
+			return fmt.Errorf("cannot adjust the clock: %w", err)
+		}
 	}
-	// The kernel now counts it as right, and copies it to the battery clock.
-	_, err := unix.Adjtimex(&unix.Timex{Modes: unix.ADJ_STATUS | unix.ADJ_MAXERROR | unix.ADJ_ESTERROR, Maxerror: 100_000, Esterror: 10_000})
-	if err == nil && !c.set {
-		c.set = true
-		say("the clock is synchronized")
+	// Mark the clock as synchronized, so that the kernel copies it to the battery-backed clock.
+	_, err := unix.Adjtimex(&unix.Timex{
+		Modes:    unix.ADJ_STATUS | unix.ADJ_MAXERROR | unix.ADJ_ESTERROR,
+		Maxerror: 100_000,
+		Esterror: 10_000,
+	})
+	if err == nil && !c.synchronized {
+		c.synchronized = true
+		logf("the clock is synchronized")
 	}
 	return err
 }

@@ -17,70 +17,91 @@ import (
 	"github.com/quorate/quorate/hw"
 )
 
-// Address conflict detection, RFC 5227 and RFC 4862. Their seconds between two probes are shortened,
-// as section 1.3 of the first allows; what they are meant for, a port that is not open yet, is asked for instead.
+// These constants control address conflict detection (RFC 5227 and RFC 4862). The intervals between
+// probes are shorter than in the RFCs, as RFC 5227, section 1.3 allows. The long intervals are
+// meant for a switch port that is not open yet, and waitForSwitchPort tests for that directly.
 const (
-	probes      = 3
-	probeWait   = 500 * time.Millisecond
-	ownWait     = 150 * time.Millisecond // for the address that a witness had before this start
-	blockedTime = 35 * time.Second       // for which a port of a switch may pass nothing, IEEE 802.1D
-	defendEvery = 10 * time.Second
-	probe6Every = time.Minute      // what a double says with IPv6 does not go to everybody
-	yieldTime   = time.Minute      // for who has asked for an address to take it
-	doubleTime  = 10 * time.Minute // until one that is not heard any more is forgotten
+	probeCount = 3
+	probeWait  = 500 * time.Millisecond
+	// lastAddressProbeWait replaces probeWait for the address that the witness had before this
+	// boot.
+	lastAddressProbeWait = 150 * time.Millisecond
+	// switchPortDelay is how long a switch port may block traffic after the link is up (IEEE
+	// 802.1D).
+	switchPortDelay = 35 * time.Second
+	// defendInterval is the minimum time between two reactions to the same kind of conflict.
+	defendInterval = 10 * time.Second
+	// ipv6ProbeInterval is how often a witness probes for its IPv6 address. It must probe, because
+	// with IPv6 the messages of a machine with the same address do not go to all machines.
+	ipv6ProbeInterval = time.Minute
+	// yieldDuration is how long a new machine leaves an address to the machine that has claimed it.
+	yieldDuration = time.Minute
+	// conflictExpiry is the time after which a conflict that is no longer seen is resolved.
+	conflictExpiry = 10 * time.Minute
 )
 
-// heldFile has the address with which the witness ran last.
-const heldFile = dataDir + "/address"
+// lastAddressFile contains the address with which the witness last ran.
+const lastAddressFile = dataDir + "/address"
 
-// conflict is an address that two machines want.
-type conflict struct {
-	claim
-	own net.HardwareAddr
+// addressConflict is the error for an address that another machine has or is requesting.
+type addressConflict struct {
+	addressClaim
+	ownMAC net.HardwareAddr
 }
 
-func (c *conflict) Error() string {
+func (c *addressConflict) Error() string {
 	verb := "has"
-	if c.probe {
+	if c.isProbe {
 		verb = "is requesting"
 	}
-	return fmt.Sprintf("address conflict: machine %s %s the address %s, so this machine (%s) will not use it", c.by, verb, c.address, c.own)
+	return fmt.Sprintf("address conflict: machine %s %s the address %s, so this machine (%s) will not use it",
+		c.claimant, verb, c.address, c.ownMAC)
 }
 
-// acquire asks the network before the machine takes an address. near are machines that would
-// answer if the port were open. The error is a *conflict if the address is taken.
-func (s *machineSettings) acquire(ctx context.Context, link netlink.Link, p netip.Prefix, near []netip.Addr) error {
-	a := p.Addr()
-	if c := s.yielded.Load(); c != nil && c.address == a {
+// checkAddressFree probes the network before this machine assigns an address. It returns an
+// *addressConflict if another machine has or wants the address, or if this machine has recently
+// given it up. neighbors are machines that should respond once the switch port is open, such as the
+// gateway.
+func (s *machineSettings) checkAddressFree(
+	ctx context.Context, link netlink.Link, prefix netip.Prefix, neighbors []netip.Addr,
+) error {
+	addr := prefix.Addr()
+	if c := s.yielded.Load(); c != nil && c.address == addr {
 		return c
 	}
-	n, err := listenToNeighbours(link, a)
+	conn, err := listenToNeighbors(link, addr)
 	if err != nil {
 		return err
 	}
-	defer n.Close()
+	defer conn.Close()
 	wait := probeWait
-	near = slices.DeleteFunc(slices.Clone(near), func(o netip.Addr) bool { return o.Is4() != a.Is4() || !p.Contains(o) && !o.IsLinkLocalUnicast() })
-	if held, _ := os.ReadFile(heldFile); string(held) == a.String() { // its vote may be waited for, and the gateway be dead
-		wait, near = ownWait, nil
+	// Keep only the neighbors that can be reached directly from this address.
+	neighbors = slices.DeleteFunc(slices.Clone(neighbors), func(neighbor netip.Addr) bool {
+		isOnLink := prefix.Contains(neighbor) || neighbor.IsLinkLocalUnicast()
+		return neighbor.Is4() != addr.Is4() || !isOnLink
+	})
+	// A witness that returns to its last address does not wait for long: the other witnesses may
+	// need its vote, and the gateway may be down.
+	lastAddress, _ := os.ReadFile(lastAddressFile)
+	if string(lastAddress) == addr.String() {
+		wait = lastAddressProbeWait
+		neighbors = nil
 	}
-	for began, said := time.Now(), false; len(near) > 0 && ctx.Err() == nil && time.Since(began) < blockedTime; said = true {
-		if n.whoHas(ctx, netip.Addr{}, near...) != nil {
-			break
-		}
-		if !said {
-			say("the switch port may still be blocked, because %v did not respond on %s. "+
-				"Waiting up to %s for the switch before checking that the address %s is unused", near, link.Attrs().Name, blockedTime, a)
-		}
-	}
-	witness := there(nodeFile) // of two who ask at the same time it is the one that stays
-	for range probes {
-		if err := n.probe(a); err != nil {
+	waitForSwitchPort(ctx, conn, link, addr, neighbors)
+	isWitness := fileExists(witnessConfigFile)
+	for range probeCount {
+		if err := conn.sendProbe(addr); err != nil {
 			return err
 		}
-		found := &conflict{own: n.mac}
-		if n.hear(ctx, wait, func(c claim) bool { found.claim = c; return c.address == a && !(c.probe && witness) }) {
-			if n.isProxy(ctx, p, found.by) {
+		found := &addressConflict{ownMAC: conn.mac}
+		isClaimed := conn.waitForClaim(ctx, wait, func(claim addressClaim) bool {
+			found.addressClaim = claim
+			// If two machines probe at the same time, the one that is already a witness does not
+			// yield.
+			return claim.address == addr && !(claim.isProbe && isWitness)
+		})
+		if isClaimed {
+			if conn.isProxy(ctx, prefix, found.claimant) {
 				break
 			}
 			return found
@@ -89,78 +110,118 @@ func (s *machineSettings) acquire(ctx context.Context, link netlink.Link, p neti
 	return ctx.Err()
 }
 
-// isProxy says whether a machine answers for every address, as the networks of some clouds do.
-// Some of those that are asked for may be real neighbours, or no address of a machine.
-func (n *neighbours) isProxy(ctx context.Context, p netip.Prefix, by net.HardwareAddr) bool {
-	const enough = 3
-	open, answered := map[netip.Addr]bool{}, 0
-	for _, flip := range []byte{0x29, 0x52, 0x7b, 0x94, 0xbd, 0xc6, 0xef} { // different in their last three bits
-		other := p.Addr().AsSlice()
-		other[len(other)-1] ^= flip & byte(int(1)<<min(8, max(3, p.Addr().BitLen()-p.Bits()))-1)
-		a, _ := netip.AddrFromSlice(other)
-		open[a] = true
-		_ = n.ask(netip.Addr{}, a) // then it is none
-	}
-	return n.hear(ctx, 2*probeWait, func(c claim) bool {
-		if open[c.address] && bytes.Equal(c.by, by) {
-			open[c.address], answered = false, answered+1
+// waitForSwitchPort waits until one of the neighbors responds, or for at most switchPortDelay.
+// While the switch port is blocked, probes for addr get no response even if the address is in use.
+// Without neighbors, the function returns immediately.
+func waitForSwitchPort(
+	ctx context.Context, conn *neighborConn, link netlink.Link, addr netip.Addr, neighbors []netip.Addr,
+) {
+	began := time.Now()
+	logged := false
+	for len(neighbors) > 0 && ctx.Err() == nil && time.Since(began) < switchPortDelay {
+		if conn.findResponder(ctx, netip.Addr{}, neighbors...) != nil {
+			return
 		}
-		return answered == enough
+		if !logged {
+			logf("the switch port may still be blocked, because %v did not respond on %s. "+
+				"Waiting up to %s for the switch before checking that the address %s is unused",
+				neighbors, link.Attrs().Name, switchPortDelay, addr)
+			logged = true
+		}
+	}
+}
+
+// isProxy reports whether the machine with the given MAC address responds for every address, as the
+// networks of some clouds do. Such a response is not a conflict. The function queries several other
+// addresses near prefix, and requires only some responses, because an address may belong to a real
+// neighbor or may not be a host address.
+func (n *neighborConn) isProxy(ctx context.Context, prefix netip.Prefix, mac net.HardwareAddr) bool {
+	const requiredResponses = 3
+	pending, answered := map[netip.Addr]bool{}, 0
+	// The masks differ in their last three bits, so they give different addresses even in a small
+	// subnet.
+	for _, flip := range []byte{0x29, 0x52, 0x7b, 0x94, 0xbd, 0xc6, 0xef} {
+		other := prefix.Addr().AsSlice()
+		other[len(other)-1] ^= flip & byte(int(1)<<min(8, max(3, prefix.Addr().BitLen()-prefix.Bits()))-1)
+		a, _ := netip.AddrFromSlice(other)
+		pending[a] = true
+		_ = n.sendQuery(netip.Addr{}, a) // If sending fails, the machine does not count as a proxy.
+	}
+	return n.waitForClaim(ctx, 2*probeWait, func(c addressClaim) bool {
+		if pending[c.address] && bytes.Equal(c.claimant, mac) {
+			pending[c.address] = false
+			answered++
+		}
+		return answered == requiredResponses
 	})
 }
 
-// defend announces an address, and listens for a double until ctx ends. A witness keeps the address
-// and tells its owner, RFC 5227, 2.4 (c). A new machine returns a *conflict: it gives way, also to
-// who only asks, since that may be a witness that comes back.
-func (s *machineSettings) defend(ctx context.Context, n *neighbours, p netip.Prefix) error {
-	a := p.Addr()
-	defer n.Close()
-	defer context.AfterFunc(ctx, func() { _ = n.Close() })()
-	subject := map[bool]string{false: "double " + a.String(), true: "wanted " + a.String()}
-	defer resolve(subject[false])
-	defer resolve(subject[true])
-	heard, probed := map[bool]time.Time{}, time.Now()
+// defendAddress announces an address, and watches for other machines that claim it until ctx is
+// canceled. It closes conn.
+//
+// A witness keeps the address and reports the conflict to the operator (RFC 5227, section 2.4 (c)).
+// A machine that is not yet a witness gives the address up and returns an *addressConflict. It does
+// so even for a mere probe, because the other machine may be a witness that is coming back.
+func (s *machineSettings) defendAddress(ctx context.Context, conn *neighborConn, prefix netip.Prefix) error {
+	addr := prefix.Addr()
+	defer conn.Close()
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+	// Probes and actual use of the address are tracked and reported separately. The key of subject
+	// and lastSeen is true for probes.
+	subject := map[bool]string{false: "double " + addr.String(), true: "wanted " + addr.String()}
+	defer resolveProblem(subject[false])
+	defer resolveProblem(subject[true])
+	lastSeen, lastProbe := map[bool]time.Time{}, time.Now()
 	var proxy net.HardwareAddr
 	for round := 0; ctx.Err() == nil; round++ {
 		if round < 2 {
-			_ = n.announce(a) // a card that fails is found by watch
+			_ = conn.sendAnnouncement(addr) // watchNetwork detects a failed interface.
 		}
-		if a.Is6() && time.Since(probed) > probe6Every && there(nodeFile) {
-			probed, _ = time.Now(), n.probe(a)
+		if addr.Is6() && time.Since(lastProbe) > ipv6ProbeInterval && fileExists(witnessConfigFile) {
+			lastProbe = time.Now()
+			_ = conn.sendProbe(addr)
 		}
-		for probe, at := range heard {
-			if time.Since(at) > doubleTime {
-				resolve(subject[probe])
+		for isProbe, at := range lastSeen {
+			if time.Since(at) > conflictExpiry {
+				resolveProblem(subject[isProbe])
 			}
 		}
-		found := &conflict{own: n.mac}
-		if !n.hear(ctx, 2*time.Second, func(c claim) bool {
-			found.claim = c
-			return c.address == a && !bytes.Equal(c.by, proxy) && time.Since(heard[c.probe]) > defendEvery
-		}) {
+		found := &addressConflict{ownMAC: conn.mac}
+		isClaimed := conn.waitForClaim(ctx, 2*time.Second, func(claim addressClaim) bool {
+			found.addressClaim = claim
+			if claim.address != addr || bytes.Equal(claim.claimant, proxy) {
+				return false
+			}
+			return time.Since(lastSeen[claim.isProbe]) > defendInterval
+		})
+		if !isClaimed {
 			continue
 		}
-		heard[found.probe] = time.Now()
-		witness := there(nodeFile)
-		if witness && !found.probe {
-			_ = n.announce(a)
+		lastSeen[found.isProbe] = time.Now()
+		isWitness := fileExists(witnessConfigFile)
+		if isWitness && !found.isProbe {
+			_ = conn.sendAnnouncement(addr)
 		}
 		switch {
-		case !found.probe && n.isProxy(ctx, p, found.by):
-			proxy = found.by
-		case !witness:
+		case !found.isProbe && conn.isProxy(ctx, prefix, found.claimant):
+			proxy = found.claimant
+		case !isWitness:
 			s.yielded.Store(found)
-			time.AfterFunc(yieldTime, func() { s.yielded.CompareAndSwap(found, nil) })
+			time.AfterFunc(yieldDuration, func() { s.yielded.CompareAndSwap(found, nil) })
 			return found
-		case found.probe:
-			report(subject[true], hw.HardwareProblem{
-				Text:     fmt.Sprintf("machine %s tried to use the address %s, which belongs to %s (%s)", found.by, a, s.hostname(), n.mac),
+		case found.isProbe:
+			reportProblem(subject[true], hw.HardwareProblem{
+				Text: fmt.Sprintf("machine %s tried to use the address %s, which belongs to %s (%s)",
+					found.claimant, addr, s.hostname(), conn.mac),
 				NextStep: "give the other machine a different address",
 			})
 		default:
-			report(subject[false], hw.HardwareProblem{
-				Severe: true, Text: fmt.Sprintf("two machines have the address %s: %s (%s) and %s", a, s.hostname(), n.mac, found.by),
-				NextStep: "power off the other machine or give it a different address. To find that machine, look up its MAC address on the switch",
+			reportProblem(subject[false], hw.HardwareProblem{
+				Severe: true,
+				Text: fmt.Sprintf("two machines have the address %s: %s (%s) and %s",
+					addr, s.hostname(), conn.mac, found.claimant),
+				NextStep: "power off the other machine or give it a different address. " +
+					"To find that machine, look up its MAC address on the switch",
 			})
 		}
 	}

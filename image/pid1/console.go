@@ -12,14 +12,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// consoles returns the terminals on which the kernel's log is, screen and serial lines:
-// Documentation/filesystems/proc.rst, /proc/consoles.
-func consoles() []string {
-	raw, _ := os.ReadFile("/proc/consoles") // then there are none
-	return terminals(string(raw))
+// listConsoles returns the terminals that show the kernel log, both screens and serial lines. See
+// /proc/consoles in the kernel's Documentation/filesystems/proc.rst.
+func listConsoles() []string {
+	raw, _ := os.ReadFile("/proc/consoles") // An unreadable file gives no consoles.
+	return parseConsoles(string(raw))
 }
 
-func terminals(list string) []string {
+// parseConsoles returns the device paths of the terminals in the contents of /proc/consoles.
+func parseConsoles(list string) []string {
 	var out []string
 	for line := range strings.Lines(list) {
 		if f := strings.Fields(line); len(f) > 0 && strings.HasPrefix(f[0], "tty") {
@@ -29,21 +30,23 @@ func terminals(list string) []string {
 	return out
 }
 
-// showOn writes a text to terminals, past the kernel's log: what stands there is for
-// those in front of the machine only. A line that nobody reads does not hold it up.
-func showOn(terminals []string, text string) error {
-	var faults []error
+// writeToTerminals writes text directly to the terminals. It bypasses the kernel log, because the
+// text is only for people in front of the machine. A terminal that accepts no output blocks for at
+// most terminalWriteTimeout.
+func writeToTerminals(terminals []string, text string) error {
+	var errs []error
 	for _, name := range terminals {
 		f, err := os.OpenFile(name, os.O_WRONLY|unix.O_NOCTTY|unix.O_NONBLOCK, 0)
 		if err == nil {
-			_ = f.SetWriteDeadline(time.Now().Add(showTime)) // what has none does not wait
+			// A file that does not support deadlines does not block either.
+			_ = f.SetWriteDeadline(time.Now().Add(terminalWriteTimeout))
 			_, err = f.WriteString(text)
 			err = errors.Join(err, f.Close())
 		}
-		faults = append(faults, err)
+		errs = append(errs, err)
 	}
-	return errors.Join(faults...)
+	return errors.Join(errs...)
 }
 
-// showTime is enough for 5 KB at 9600 baud.
-const showTime = 6 * time.Second
+// terminalWriteTimeout is enough for 5 KB at 9600 baud.
+const terminalWriteTimeout = 6 * time.Second

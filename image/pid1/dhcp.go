@@ -21,60 +21,68 @@ import (
 	"github.com/quorate/quorate/internal/retry"
 )
 
-// leaseFile has what DHCP gave last, for a start at which its server is silent: it may run
-// on one of the machines that wait for this vote. It is written only when that is another.
+// leaseFile contains the last DHCP lease, for a boot at which the DHCP server does not respond.
+// That server may run on one of the machines that wait for this witness's vote. The file is written
+// only when its contents change.
 const leaseFile = dataDir + "/lease.yaml"
 
-// lease gets an address by DHCP, RFC 2131, and keeps it.
-func (s *machineSettings) lease(ctx context.Context, link netlink.Link) (netip.Addr, error) {
-	got, err := s.request(ctx, link, nil)
+// configureDHCP gets an address by DHCP (RFC 2131), assigns it, and starts renewing the lease in
+// the background.
+func (s *machineSettings) configureDHCP(ctx context.Context, link netlink.Link) (netip.Addr, error) {
+	lease, err := s.requestLease(ctx, link, nil)
 	if err != nil {
 		return netip.Addr{}, err
 	}
-	addr, err := s.use(ctx, link, got.ACK)
+	addr, err := s.applyLease(ctx, link, lease.ACK)
 	if err == nil {
-		s.work.Go(func() { s.renew(ctx, link, got) })
+		s.workers.Go(func() { s.renewLease(ctx, link, lease) })
 	}
 	return addr, err
 }
 
-// request asks for more time with what we had, or for an address. It listens only for as
-// long as that takes, since it hears everything that reaches the card.
-func (s *machineSettings) request(ctx context.Context, link netlink.Link, had *nclient4.Lease) (*nclient4.Lease, error) {
+// requestLease renews the previous lease, or requests a new one if previous is nil or the renewal
+// fails. The DHCP client is open only during the exchange, because it receives every packet that
+// reaches the interface.
+func (s *machineSettings) requestLease(
+	ctx context.Context, link netlink.Link, previous *nclient4.Lease,
+) (*nclient4.Lease, error) {
 	name := link.Attrs().Name
 	client, err := nclient4.New(name, nclient4.WithTimeout(2*time.Second), nclient4.WithRetry(3))
 	if err != nil {
 		return nil, err
 	}
 	defer client.Close()
-	if had != nil {
-		if got, err := client.Renew(ctx, had, s.introduce); err == nil {
-			return got, nil
-		} // also a refusal: ask as if for the first time
+	if previous != nil {
+		if lease, err := client.Renew(ctx, previous, s.addClientOptions); err == nil {
+			return lease, nil
+		}
+		// After any failure, including a refusal, start again with a new request.
 	}
-	got, err := client.Request(ctx, s.introduce)
+	lease, err := client.Request(ctx, s.addClientOptions)
 	if err != nil {
 		return nil, fmt.Errorf("DHCP failed on %s: %w", name, err)
 	}
-	return got, nil
+	return lease, nil
 }
 
-// introduce tells the server our name, which many of them show, and the address that we
-// would like to have again.
-func (s *machineSettings) introduce(d *dhcpv4.DHCPv4) {
-	d.UpdateOption(dhcpv4.OptHostName(s.hostname()))
-	dhcpv4.WithRequestedOptions(dhcpv4.OptionNTPServers)(d) // a server sends only what it is asked for
-	if s.known.Is4() && d.MessageType() == dhcpv4.MessageTypeDiscover {
-		d.UpdateOption(dhcpv4.OptRequestedIPAddress(s.known.AsSlice()))
+// addClientOptions adds three things to a DHCP message: the host name, which many servers display,
+// a request for time servers, and the existing address of the witness as the preferred address.
+func (s *machineSettings) addClientOptions(message *dhcpv4.DHCPv4) {
+	message.UpdateOption(dhcpv4.OptHostName(s.hostname()))
+	// A server sends only the requested options.
+	dhcpv4.WithRequestedOptions(dhcpv4.OptionNTPServers)(message)
+	if s.witnessAddr.Is4() && message.MessageType() == dhcpv4.MessageTypeDiscover {
+		message.UpdateOption(dhcpv4.OptRequestedIPAddress(s.witnessAddr.AsSlice()))
 	}
 }
 
-// given is what the server says, as an owner would write it.
-func given(ack *dhcpv4.DHCPv4) *settings.Settings {
-	g := &settings.Settings{}
-	bits, _ := ack.SubnetMask().Size() // 0 if there is none, or one with holes
+// settingsFromLease converts a DHCP acknowledgment to settings. It uses only the first router, and
+// omits the address if there is no valid netmask.
+func settingsFromLease(ack *dhcpv4.DHCPv4) *settings.Settings {
+	leased := &settings.Settings{}
+	bits, _ := ack.SubnetMask().Size() // The size is 0 if the mask is missing or not contiguous.
 	if addr, ok := netip.AddrFromSlice(ack.YourIPAddr.To4()); ok && bits > 0 {
-		g.Address = append(g.Address, netip.PrefixFrom(addr, bits))
+		leased.Address = append(leased.Address, netip.PrefixFrom(addr, bits))
 	}
 	add := func(to *settings.List[netip.Addr], from []net.IP) {
 		for _, ip := range from {
@@ -83,88 +91,111 @@ func given(ack *dhcpv4.DHCPv4) *settings.Settings {
 			}
 		}
 	}
-	add(&g.Gateway, ack.Router()[:min(1, len(ack.Router()))])
-	add(&g.DNS, ack.DNS())
+	add(&leased.Gateway, ack.Router()[:min(1, len(ack.Router()))])
+	add(&leased.DNS, ack.DNS())
 	for _, server := range ack.NTPServers() {
-		g.NTP = append(g.NTP, server.String())
+		leased.NTP = append(leased.NTP, server.String())
 	}
-	return g
+	return leased
 }
 
-// use takes over what the server says. RFC 2131 wants the address given back when its time
-// is over; but a DHCP server that fails together with the databases must not take the votes
-// away, and the address is reserved for this witness.
-func (s *machineSettings) use(ctx context.Context, link netlink.Link, ack *dhcpv4.DHCPv4) (netip.Addr, error) {
-	g := given(ack)
-	if len(g.Address) == 0 {
+// applyLease configures the interface from a DHCP acknowledgment, and saves the lease. If the
+// server offers a witness a different address in the same subnet, the witness keeps its address,
+// because the other witnesses connect to it.
+//
+// RFC 2131 requires a client to give up its address when the lease expires, but this one never
+// does. A DHCP server that fails together with the databases must not take the witnesses offline,
+// and the address is reserved for this witness.
+func (s *machineSettings) applyLease(ctx context.Context, link netlink.Link, ack *dhcpv4.DHCPv4) (netip.Addr, error) {
+	leased := settingsFromLease(ack)
+	if len(leased.Address) == 0 {
 		return netip.Addr{}, fmt.Errorf("the DHCP response on %s has no address or no netmask", link.Attrs().Name)
 	}
-	offered := g.Address[0]
-	if _, never := remembered(leaseFile, s.known); offered.Addr() == s.known || never != nil && !offered.Contains(s.known) {
-		resolve("dhcp") // also a new machine, and a witness that is known by the address of a router in front
+	offered := leased.Address[0]
+	// The offer is also accepted if the witness address has never been leased and is outside the
+	// offered subnet. That applies to a new machine, and to a witness that is known by the address
+	// of a router in front of it.
+	_, savedLeaseErr := readSavedLease(leaseFile, s.witnessAddr)
+	isUnrelatedToWitnessAddr := savedLeaseErr != nil && !offered.Contains(s.witnessAddr)
+	if offered.Addr() == s.witnessAddr || isUnrelatedToWitnessAddr {
+		resolveProblem("dhcp")
 	} else {
-		report("dhcp", hw.HardwareProblem{
+		reportProblem("dhcp", hw.HardwareProblem{
 			Text: fmt.Sprintf("DHCP offers a different address (%s). "+
-				"This witness keeps %s, because the other witnesses connect to that address", offered.Addr(), s.known),
-			NextStep: fmt.Sprintf("reserve %s for %s in the DHCP server, or set `address`", s.known, link.Attrs().HardwareAddr),
+				"This witness keeps %s, because the other witnesses connect to that address",
+				offered.Addr(), s.witnessAddr),
+			NextStep: fmt.Sprintf("reserve %s for %s in the DHCP server, or set `address`",
+				s.witnessAddr, link.Attrs().HardwareAddr),
 		})
-		if !offered.Contains(s.known) {
-			return netip.Addr{}, fmt.Errorf("the DHCP server on %s offers a subnet that does not contain this witness's address", link.Attrs().Name)
+		if !offered.Contains(s.witnessAddr) {
+			return netip.Addr{}, fmt.Errorf(
+				"the DHCP server on %s offers a subnet that does not contain this witness's address", link.Attrs().Name,
+			)
 		}
-		g.Address[0] = netip.PrefixFrom(s.known, offered.Bits())
+		leased.Address[0] = netip.PrefixFrom(s.witnessAddr, offered.Bits())
 	}
-	addr, err := s.take(ctx, link, *g)
-	if errors.As(err, new(*conflict)) && !s.known.IsValid() {
-		decline(ctx, link, ack)
+	addr, err := s.applyDHCPSettings(ctx, link, *leased)
+	if errors.As(err, new(*addressConflict)) && !s.witnessAddr.IsValid() {
+		declineLease(ctx, link, ack)
 	}
 	if err == nil {
-		sayFault("cannot save the DHCP lease, so the next boot depends on the DHCP server", save(leaseFile, g))
+		logIfError("cannot save the DHCP lease, so the next boot depends on the DHCP server",
+			saveYAML(leaseFile, leased))
 	}
 	return addr, err
 }
 
-// decline has the server offer another address the next time, RFC 2131, 4.4.1.
-func decline(ctx context.Context, link netlink.Link, ack *dhcpv4.DHCPv4) {
+// declineLease tells the DHCP server that the offered address is in use, so that it offers a
+// different one next time (RFC 2131, section 4.4.1).
+func declineLease(ctx context.Context, link netlink.Link, ack *dhcpv4.DHCPv4) {
 	client, err := nclient4.New(link.Attrs().Name, nclient4.WithTimeout(100*time.Millisecond), nclient4.WithRetry(1))
 	if err != nil {
-		return // it is declined when it is offered again
+		return // The address is declined when it is offered again.
 	}
 	defer client.Close()
-	no, err := dhcpv4.New(dhcpv4.WithMessageType(dhcpv4.MessageTypeDecline), dhcpv4.WithHwAddr(ack.ClientHWAddr),
-		dhcpv4.WithOption(dhcpv4.OptRequestedIPAddress(ack.YourIPAddr)), dhcpv4.WithOptionCopied(ack, dhcpv4.OptionServerIdentifier))
+	message, err := dhcpv4.New(dhcpv4.WithMessageType(dhcpv4.MessageTypeDecline), dhcpv4.WithHwAddr(ack.ClientHWAddr),
+		dhcpv4.WithOption(dhcpv4.OptRequestedIPAddress(ack.YourIPAddr)),
+		dhcpv4.WithOptionCopied(ack, dhcpv4.OptionServerIdentifier))
 	if err == nil {
-		_, _ = client.SendAndRead(ctx, nclient4.DefaultServers, no, nil) // it has no answer
+		// A DHCPDECLINE gets no response.
+		_, _ = client.SendAndRead(ctx, nclient4.DefaultServers, message, nil)
 	}
 }
 
-// take sets the card up with what DHCP gave, and the name servers of the owner.
-func (s *machineSettings) take(ctx context.Context, link netlink.Link, g settings.Settings) (netip.Addr, error) {
+// applyDHCPSettings configures the interface with leased settings. DNS servers that the operator
+// has configured replace those of the lease.
+func (s *machineSettings) applyDHCPSettings(
+	ctx context.Context, link netlink.Link, leased settings.Settings,
+) (netip.Addr, error) {
 	if len(s.DNS) > 0 {
-		g.DNS = s.DNS
+		leased.DNS = s.DNS
 	}
-	return s.configure(ctx, link, &g, nil)
+	return s.configureAddresses(ctx, link, &leased, nil)
 }
 
-// remembered returns what DHCP gave a witness with that address.
-func remembered(file string, known netip.Addr) (*settings.Settings, error) {
+// readSavedLease returns the DHCP lease that is saved in file. It returns an error if the lease is
+// not for witnessAddr.
+func readSavedLease(file string, witnessAddr netip.Addr) (*settings.Settings, error) {
 	raw, err := os.ReadFile(file)
-	g := &settings.Settings{}
-	if err = errors.Join(err, yaml.Unmarshal(raw, g)); err != nil {
+	leased := &settings.Settings{}
+	if err = errors.Join(err, yaml.Unmarshal(raw, leased)); err != nil {
 		return nil, err
 	}
-	if len(g.Address) == 0 || g.Address[0].Addr() != known {
-		return nil, fmt.Errorf("the saved DHCP lease is not for the address %s", known)
+	if len(leased.Address) == 0 || leased.Address[0].Addr() != witnessAddr {
+		return nil, fmt.Errorf("the saved DHCP lease is not for the address %s", witnessAddr)
 	}
-	return g, nil
+	return leased, nil
 }
 
-// renew follows the server until ctx ends; got is nil if it has not answered yet.
-func (s *machineSettings) renew(ctx context.Context, link netlink.Link, got *nclient4.Lease) {
-	defer resolve("dhcp")
-	for lost := got == nil; ; {
+// renewLease renews the lease and applies its changes until ctx is canceled. It renews after half
+// of the lease time, every minute after a failure, and early if s.renewNow is set. lease is nil if
+// the server has not responded yet.
+func (s *machineSettings) renewLease(ctx context.Context, link netlink.Link, lease *nclient4.Lease) {
+	defer resolveProblem("dhcp")
+	for failing := lease == nil; ; {
 		wait := time.Minute
-		if !lost {
-			wait = max(got.ACK.IPAddressLeaseTime(time.Hour)/2, 10*time.Second)
+		if !failing {
+			wait = max(lease.ACK.IPAddressLeaseTime(time.Hour)/2, 10*time.Second)
 		}
 		for ; wait > 0 && !s.renewNow.Swap(false); wait -= time.Second {
 			if !retry.Sleep(ctx, time.Second) {
@@ -172,17 +203,18 @@ func (s *machineSettings) renew(ctx context.Context, link netlink.Link, got *ncl
 			}
 		}
 		before := s.uplink.Load()
-		next, err := s.request(ctx, link, got)
+		next, err := s.requestLease(ctx, link, lease)
 		if err == nil {
-			got = next
-			_, err = s.use(ctx, link, got.ACK)
+			lease = next
+			_, err = s.applyLease(ctx, link, lease.ACK)
 		}
-		if err != nil && !lost && ctx.Err() == nil {
-			say("cannot renew the DHCP lease, so this machine keeps the address %s. Cause: %v", before.Address[0].Addr(), err)
+		if err != nil && !failing && ctx.Err() == nil {
+			logf("cannot renew the DHCP lease, so this machine keeps the address %s. Cause: %v",
+				before.Address[0].Addr(), err)
 		}
-		lost = err != nil
-		if news := before.Diff(&s.uplink.Load().Settings); news != "" {
-			say("DHCP changed the network settings: %s", news)
+		failing = err != nil
+		if diff := before.Diff(&s.uplink.Load().Settings); diff != "" {
+			logf("DHCP changed the network settings: %s", diff)
 		}
 	}
 }

@@ -17,33 +17,43 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// TestLeaseIsRemembered: what a server says at each renewal is not written again.
+// TestLeaseIsRemembered checks that a lease is saved, is not rewritten by an identical renewal, and
+// is reused only for the same witness address.
 func TestLeaseIsRemembered(t *testing.T) {
 	ack := must.Get(dhcpv4.New(
 		dhcpv4.WithYourIP(net.IPv4(10, 0, 2, 15)), dhcpv4.WithNetmask(net.CIDRMask(24, 32)), dhcpv4.WithLeaseTime(3600),
 		dhcpv4.WithRouter(net.IPv4(10, 0, 2, 1), net.IPv4(10, 0, 2, 2)), dhcpv4.WithDNS(net.IPv4(10, 0, 2, 3)),
 	))(t)
 	ack.UpdateOption(dhcpv4.OptSubnetMask(net.IPv4Mask(255, 0, 255, 0)))
-	if g := given(ack); len(g.Address) > 0 {
+	if g := settingsFromLease(ack); len(g.Address) > 0 {
 		t.Errorf("the whole internet is in the network of %s", g.Address)
 	}
 	ack.UpdateOption(dhcpv4.OptSubnetMask(net.CIDRMask(24, 32)))
 	file, long := filepath.Join(t.TempDir(), "lease"), time.Unix(1e9, 0)
-	must.NoError(t, errors.Join(save(file, given(ack)), os.Chtimes(file, long, long), save(file, given(ack))))
+	saveErr := saveYAML(file, settingsFromLease(ack))
+	backdateErr := os.Chtimes(file, long, long)
+	saveAgainErr := saveYAML(file, settingsFromLease(ack))
+	must.NoError(t, errors.Join(saveErr, backdateErr, saveAgainErr))
 	if info, err := os.Stat(file); err != nil || !info.ModTime().Equal(long) {
 		t.Errorf("the same is written again: %v", err)
 	}
-	got, err := remembered(file, netip.MustParseAddr("10.0.2.15"))
-	if err != nil || got.Address[0].String() != "10.0.2.15/24" || len(got.Gateway) != 1 || got.Gateway[0].String() != "10.0.2.1" || got.DNS[0].String() != "10.0.2.3" {
+	got, err := readSavedLease(file, netip.MustParseAddr("10.0.2.15"))
+	if err != nil {
 		t.Errorf("%+v, %v", got, err)
+	} else {
+		hasAddress := got.Address[0].String() == "10.0.2.15/24"
+		hasGateway := len(got.Gateway) == 1 && got.Gateway[0].String() == "10.0.2.1"
+		if !hasAddress || !hasGateway || got.DNS[0].String() != "10.0.2.3" {
+			t.Errorf("%+v, %v", got, err)
+		}
 	}
-	if _, err := remembered(file, netip.MustParseAddr("10.0.2.16")); err == nil {
+	if _, err := readSavedLease(file, netip.MustParseAddr("10.0.2.16")); err == nil {
 		t.Error("a witness takes an address by which nobody knows it")
 	}
 }
 
-// TestTokenOfIPv4: a new machine whose DHCP server was slow got an IPv6 address for life, with
-// which it could never reach the others.
+// TestTokenOfIPv4 checks the detection of tokens that list only IPv4 witnesses. A new machine with
+// a slow DHCP server used to take a permanent IPv6 address, from which it could never reach them.
 func TestTokenOfIPv4(t *testing.T) {
 	for _, c := range []struct {
 		servers []string
@@ -53,11 +63,11 @@ func TestTokenOfIPv4(t *testing.T) {
 		{[]string{"https://10.0.2.11:7480", "https://[2001:db8::1]:7480"}, false},
 		{[]string{"https://w1.example.org:7480"}, false},
 	} {
-		if got := onlyIPv4((&pki.JoinToken{Servers: c.servers}).String()); got != c.want {
+		if got := isTokenIPv4Only((&pki.JoinToken{Servers: c.servers}).String()); got != c.want {
 			t.Errorf("%v: %v", c.servers, got)
 		}
 	}
-	if onlyIPv4("") {
+	if isTokenIPv4Only("") {
 		t.Error("no token is one of IPv4")
 	}
 }

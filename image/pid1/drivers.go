@@ -14,25 +14,27 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// drivers are the kernel modules in the image; image.ModuleIndex tells the format
-// of their index.
-type drivers struct {
-	needs   map[string][]string
-	aliases map[string][]alias // by bus, such as pci
+// driverLoader loads the kernel modules of the image. image.ModuleIndex describes the format of
+// their index.
+type driverLoader struct {
+	dependencies map[string][]string
+	aliases      map[string][]moduleAlias // The key is a bus, such as pci.
 
-	mu     sync.Mutex
-	loaded map[string]bool
-	seen   map[string]bool // devices
+	mu          sync.Mutex
+	loaded      map[string]bool
+	seenDevices map[string]bool // The key is the modalias of a device.
 }
 
-type alias struct{ pattern, module string }
+// moduleAlias names the module for the devices whose modalias matches a pattern.
+type moduleAlias struct{ pattern, module string }
 
 const moduleDir = "/lib/modules/"
 
-// options of modules. Without it the driver of bonds makes one of its own, without cards.
-var options = map[string]string{"bonding": "max_bonds=0"}
+// moduleOptions holds the parameters of kernel modules. Without its parameter, the bonding driver
+// creates an empty bond of its own.
+var moduleOptions = map[string]string{"bonding": "max_bonds=0"}
 
-func readDrivers() (*drivers, error) {
+func readDrivers() (*driverLoader, error) {
 	raw, err := os.ReadFile(moduleDir + "index")
 	if err != nil {
 		return nil, err
@@ -40,54 +42,65 @@ func readDrivers() (*drivers, error) {
 	return parseDrivers(string(raw)), nil
 }
 
-func parseDrivers(index string) *drivers {
-	d := &drivers{needs: map[string][]string{}, aliases: map[string][]alias{}, loaded: map[string]bool{}, seen: map[string]bool{}}
+// parseDrivers parses the module index, which has lines of the forms "module NAME DEPENDENCY..."
+// and "alias PATTERN MODULE".
+func parseDrivers(index string) *driverLoader {
+	d := &driverLoader{
+		dependencies: map[string][]string{},
+		aliases:      map[string][]moduleAlias{},
+		loaded:       map[string]bool{},
+		seenDevices:  map[string]bool{},
+	}
 	for line := range strings.Lines(index) {
 		switch f := strings.Fields(line); {
 		case len(f) >= 2 && f[0] == "module":
-			d.needs[f[1]] = f[2:]
+			d.dependencies[f[1]] = f[2:]
 		case len(f) == 3 && f[0] == "alias":
 			bus, _, _ := strings.Cut(f[1], ":")
-			bus = strings.TrimSuffix(bus, "*") // acpi*:PNP0C0C:*
-			d.aliases[bus] = append(d.aliases[bus], alias{f[1], f[2]})
+			bus = strings.TrimSuffix(bus, "*") // The bus can be a pattern too, as in acpi*:PNP0C0C:*.
+			d.aliases[bus] = append(d.aliases[bus], moduleAlias{f[1], f[2]})
 		}
 	}
 	return d
 }
 
-// load loads modules after what they need. One that this kernel has built in is
-// not in the index.
-func (d *drivers) load(names ...string) {
+// load loads the named modules, each after its dependencies, and logs failures. It skips a module
+// that is not in the index, such as one that is built into the kernel.
+func (d *driverLoader) load(names ...string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.take(names)
+	d.loadLocked(names)
 }
 
-func (d *drivers) take(names []string) {
+// loadLocked is load for callers that hold d.mu.
+func (d *driverLoader) loadLocked(names []string) {
 	for _, name := range names {
-		needs, there := d.needs[name]
-		if !there || d.loaded[name] {
+		needs, inIndex := d.dependencies[name]
+		if !inIndex || d.loaded[name] {
 			continue
 		}
 		d.loaded[name] = true
-		d.take(needs)
-		if err := insert(name); err != nil && !errors.Is(err, unix.EEXIST) && !errors.Is(err, unix.ENODEV) && !errors.Is(err, unix.EOPNOTSUPP) {
-			say("cannot load the kernel module %s: %v", name, err)
+		d.loadLocked(needs)
+		err := insertModule(name)
+		// These errors mean that the module is already loaded, or does not apply to this machine.
+		isExpected := errors.Is(err, unix.EEXIST) || errors.Is(err, unix.ENODEV) || errors.Is(err, unix.EOPNOTSUPP)
+		if err != nil && !isExpected {
+			logf("cannot load the kernel module %s: %v", name, err)
 		}
 	}
 }
 
-func insert(module string) error {
+func insertModule(module string) error {
 	f, err := os.Open(moduleDir + module + ".ko")
 	if err != nil {
 		return err
 	}
 	defer f.Close()
-	return unix.FinitModule(int(f.Fd()), options[module], 0)
+	return unix.FinitModule(int(f.Fd()), moduleOptions[module], 0)
 }
 
-// match returns the modules that drive a device.
-func (d *drivers) match(device string) []string {
+// matchModules returns the modules that support the device with the given modalias.
+func (d *driverLoader) matchModules(device string) []string {
 	var out []string
 	bus, _, _ := strings.Cut(device, ":")
 	for _, a := range d.aliases[bus] {
@@ -98,27 +111,30 @@ func (d *drivers) match(device string) []string {
 	return out
 }
 
-// probe loads the drivers of the devices that the kernel sees, until there is enough:
-// what a machine does not need for its vote can wait until it votes. A bus shows its
-// devices when its own driver is there, so callers probe until they have what they
-// wait for.
-func (d *drivers) probe(enough func() bool) {
+// probeDevices loads the drivers for the devices that the kernel lists, until isSatisfied returns
+// true or no new driver is found. It stops early so that drivers which the witness does not need
+// for voting do not delay the boot.
+//
+// A bus lists its devices only once its own driver is ready, so callers repeat the call until their
+// device has appeared.
+func (d *driverLoader) probeDevices(isSatisfied func() bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for more := !enough(); more; {
+	for more := !isSatisfied(); more; {
 		before, done := len(d.loaded), false
 		_ = filepath.WalkDir("/sys/devices", func(p string, e fs.DirEntry, err error) error {
 			if err != nil || e.Name() != "modalias" {
-				return nil // a device that goes away is none
+				return nil // A device that disappears is skipped.
 			}
 			raw, err := os.ReadFile(p)
-			if err != nil || d.seen[string(raw)] {
+			if err != nil || d.seenDevices[string(raw)] {
 				return nil
 			}
-			d.seen[string(raw)] = true
+			d.seenDevices[string(raw)] = true
 			have := len(d.loaded)
-			d.take(d.match(strings.TrimSpace(string(raw))))
-			if done = len(d.loaded) > have && enough(); done {
+			d.loadLocked(d.matchModules(strings.TrimSpace(string(raw))))
+			done = len(d.loaded) > have && isSatisfied()
+			if done {
 				return fs.SkipAll
 			}
 			return nil
@@ -127,5 +143,6 @@ func (d *drivers) probe(enough func() bool) {
 	}
 }
 
-// all is never enough.
-func all() bool { return false }
+// probeAll is the condition for probeDevices that is never satisfied, so that all drivers are
+// loaded.
+func probeAll() bool { return false }

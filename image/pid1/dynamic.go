@@ -16,52 +16,56 @@ import (
 	"github.com/quorate/quorate/internal/pki"
 )
 
-// dynamic takes the address that the network gives. A witness has to get the one by which
-// the others know it. A new machine would rather have one of IPv4: where there is both, the
-// other witnesses may have that only.
-func (s *machineSettings) dynamic(ctx context.Context, link netlink.Link) (netip.Addr, error) {
-	raw, _ := readOwn(configDir, nodeName) // without it this is no witness yet
-	s.known = addressOf(raw)
-	if s.known.Is6() {
-		return s.configure6(ctx, link)
+// configureDynamic gets an address from the network, by DHCP or by IPv6 autoconfiguration. A
+// witness must get the address at which the other witnesses know it. A new machine prefers IPv4,
+// because the other witnesses may have only IPv4 even if the network offers both.
+func (s *machineSettings) configureDynamic(ctx context.Context, link netlink.Link) (netip.Addr, error) {
+	raw, _ := readWitnessFile(configDir, witnessConfigName) // A new machine has no configuration.
+	s.witnessAddr = advertisedAddress(raw)
+	if s.witnessAddr.Is6() {
+		return s.configureIPv6(ctx, link)
 	}
-	address, err := s.lease(ctx, link)
-	if err == nil || ctx.Err() != nil || errors.As(err, new(*conflict)) {
+	address, err := s.configureDHCP(ctx, link)
+	if err == nil || ctx.Err() != nil || errors.As(err, new(*addressConflict)) {
 		return address, err
 	}
-	if s.known.IsValid() {
-		return s.goOn(ctx, link, err)
+	if s.witnessAddr.IsValid() {
+		return s.reuseSavedLease(ctx, link, err)
 	}
-	if onlyIPv4(s.Join) {
+	if isTokenIPv4Only(s.Join) {
 		return address, err
 	}
-	address, err6 := s.configure6(ctx, link)
+	address, err6 := s.configureIPv6(ctx, link)
 	if err6 != nil {
 		return address, errors.Join(err, err6)
 	}
 	if address.Is6() {
-		say("no DHCP server responds, so this witness will use the IPv6 address %s. "+
-			"If the other witnesses have only IPv4, reboot this machine when a DHCP server is available, or set `address`", address)
+		logf("no DHCP server responds, so this witness will use the IPv6 address %s. "+
+			"If the other witnesses have only IPv4, reboot this machine when a DHCP server is available, "+
+			"or set `address`",
+			address)
 	}
 	return address, nil
 }
 
-// goOn gives a witness the address that it had, while no DHCP server answers.
-func (s *machineSettings) goOn(ctx context.Context, link netlink.Link, silent error) (netip.Addr, error) {
-	g, err := remembered(leaseFile, s.known)
+// reuseSavedLease configures a witness with its saved lease when DHCP has failed with dhcpErr. It
+// keeps trying to reach the DHCP server in the background.
+func (s *machineSettings) reuseSavedLease(ctx context.Context, link netlink.Link, dhcpErr error) (netip.Addr, error) {
+	leased, err := readSavedLease(leaseFile, s.witnessAddr)
 	if err != nil {
-		return netip.Addr{}, errors.Join(silent, err)
+		return netip.Addr{}, errors.Join(dhcpErr, err)
 	}
-	say("continuing with the previous address %s, because DHCP provided none. Cause: %v", s.known, silent)
-	address, err := s.take(ctx, link, *g)
+	logf("continuing with the previous address %s, because DHCP provided none. Cause: %v", s.witnessAddr, dhcpErr)
+	address, err := s.applyDHCPSettings(ctx, link, *leased)
 	if err == nil {
-		s.work.Go(func() { s.renew(ctx, link, nil) })
+		s.workers.Go(func() { s.renewLease(ctx, link, nil) })
 	}
 	return address, err
 }
 
-// invitedBy returns the addresses of the witnesses in a token; an invalid one for a name.
-func invitedBy(token string) (out []netip.Addr) {
+// tokenAddresses returns the addresses of the witnesses in a join token. For a witness that is
+// given by host name, the entry is the invalid address.
+func tokenAddresses(token string) (out []netip.Addr) {
 	t, err := pki.ParseJoinToken(token)
 	if err != nil {
 		return nil
@@ -73,25 +77,27 @@ func invitedBy(token string) (out []netip.Addr) {
 	return out
 }
 
-// onlyIPv4 says whether a token is for witnesses that have no other addresses.
-func onlyIPv4(token string) bool {
-	all := invitedBy(token)
+// isTokenIPv4Only reports whether a join token lists witnesses, and all of them by an IPv4 address.
+func isTokenIPv4Only(token string) bool {
+	all := tokenAddresses(token)
 	return len(all) > 0 && !slices.ContainsFunc(all, func(a netip.Addr) bool { return !a.Is4() })
 }
 
-// listenOf returns the address that the witness of a configuration needs on its machine, if it needs one.
-func listenOf(config []byte) netip.Addr {
-	var c listens
-	_ = yaml.Unmarshal(config, &c) // then it has none
+// listenAddress returns the local address on which a witnessd configuration listens for peers. The
+// result is invalid if the configuration does not require a specific address.
+func listenAddress(config []byte) netip.Addr {
+	var c listenConfig
+	_ = yaml.Unmarshal(config, &c) // An invalid configuration gives no address.
 	if at, _ := netip.ParseAddrPort(c.Peer.Listen); !at.Addr().IsUnspecified() {
 		return at.Addr()
 	}
 	return netip.Addr{}
 }
 
-// addressOf returns the address by which the others know the witness of a configuration,
-// if it is known by an address.
-func addressOf(config []byte) netip.Addr {
+// advertisedAddress returns the address at which the other witnesses know the witness with this
+// witnessd configuration: the advertised address, or else the listen address. The result is invalid
+// if neither is a specific IP address.
+func advertisedAddress(config []byte) netip.Addr {
 	var c struct {
 		Peer struct{ Listen, Advertise string }
 	}

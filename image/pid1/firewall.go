@@ -17,39 +17,39 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// port is one that clients may reach.
-type port struct {
-	protocol byte // unix.IPPROTO_TCP or IPPROTO_UDP
+// firewallPort is a port that clients may connect to.
+type firewallPort struct {
+	protocol byte // The protocol is unix.IPPROTO_TCP or unix.IPPROTO_UDP.
 	number   uint16
 }
 
-// listens is the part of witnessd's configuration that names ports.
-type listens struct {
+// listenConfig is the part of witnessd's configuration that contains listen addresses.
+type listenConfig struct {
 	Peer struct {
 		Listen string `yaml:"listen"`
 		Gossip string `yaml:"gossip"`
 	} `yaml:"peer"`
-	Etcd  listen `yaml:"etcd"`
-	HTTP  listen `yaml:"http"`
-	Qnetd listen `yaml:"qnetd"`
+	Etcd  listenSection `yaml:"etcd"`
+	HTTP  listenSection `yaml:"http"`
+	Qnetd listenSection `yaml:"qnetd"`
 	DNS   struct {
-		Listen string `yaml:"listen"`
-		TLS    listen `yaml:"tls"`
+		Listen string        `yaml:"listen"`
+		TLS    listenSection `yaml:"tls"`
 	} `yaml:"dns"`
 }
 
-type listen struct {
+type listenSection struct {
 	Listen string `yaml:"listen"`
 }
 
-// ports returns what witnessd's configuration opens.
-func ports(config []byte) ([]port, error) {
-	var c listens
+// configuredPorts returns the ports on which a witnessd configuration listens, without duplicates.
+func configuredPorts(config []byte) ([]firewallPort, error) {
+	var c listenConfig
 	if err := yaml.Unmarshal(config, &c); err != nil {
 		return nil, err
 	}
 	const tcp, udp = unix.IPPROTO_TCP, unix.IPPROTO_UDP
-	var out []port
+	var out []firewallPort
 	for _, l := range []struct {
 		address   string
 		protocols []byte
@@ -74,7 +74,7 @@ func ports(config []byte) ([]port, error) {
 			return nil, fmt.Errorf("invalid port %q: %w", text, err)
 		}
 		for _, p := range l.protocols {
-			if opened := (port{p, uint16(number)}); !slices.Contains(out, opened) {
+			if opened := (firewallPort{p, uint16(number)}); !slices.Contains(out, opened) {
 				out = append(out, opened)
 			}
 		}
@@ -82,34 +82,35 @@ func ports(config []byte) ([]port, error) {
 	return out, nil
 }
 
-// closeFirewall lets nothing in but answers and ping.
+// closeFirewall blocks all incoming traffic except loopback traffic, responses and ICMP.
 func closeFirewall() error { return setFirewall(nil) }
 
-// openFirewall opens what the witness is configured to listen on, and nothing else.
+// openFirewall opens exactly the ports on which the witness is configured to listen.
 func openFirewall() error {
-	raw, err := readOwn(configDir, nodeName)
+	raw, err := readWitnessFile(configDir, witnessConfigName)
 	if errors.Is(err, fs.ErrNotExist) {
 		return closeFirewall()
 	}
 	if err != nil {
 		return err
 	}
-	open, err := ports(raw)
+	open, err := configuredPorts(raw)
 	if err != nil {
 		return err
 	}
 	return setFirewall(open)
 }
 
-// setFirewall replaces all rules at once. Nothing is forwarded, everything may go out.
-func setFirewall(open []port) error {
+// setFirewall atomically replaces all rules, so that only the given ports are open. Forwarding is
+// blocked, and all outgoing traffic is allowed.
+func setFirewall(open []firewallPort) error {
 	c, err := nftables.New()
 	if err != nil {
 		return err
 	}
 	drop := nftables.ChainPolicyDrop
 	table := &nftables.Table{Name: "quorate", Family: nftables.TableFamilyINet}
-	c.AddTable(table) // so that there is one to delete
+	c.AddTable(table) // Deleting a table that does not exist would fail.
 	c.DelTable(table)
 	c.AddTable(table)
 	c.AddChain(&nftables.Chain{
@@ -120,43 +121,53 @@ func setFirewall(open []port) error {
 		Name: "input", Table: table, Type: nftables.ChainTypeFilter, Hooknum: nftables.ChainHookInput,
 		Priority: nftables.ChainPriorityFilter, Policy: &drop,
 	})
-	for _, match := range rules(open) {
-		c.AddRule(&nftables.Rule{Table: table, Chain: input, Exprs: append(match, &expr.Verdict{Kind: expr.VerdictAccept})})
+	for _, match := range acceptRules(open) {
+		c.AddRule(&nftables.Rule{
+			Table: table,
+			Chain: input,
+			Exprs: append(match, &expr.Verdict{Kind: expr.VerdictAccept}),
+		})
 	}
 	return c.Flush()
 }
 
-// rules are what is let in, as nft(8) would write it: iif lo; ct state established,
-// related; meta l4proto icmp; and tcp or udp dport for each port.
-func rules(open []port) [][]expr.Any {
-	is := func(data ...byte) expr.Any { return &expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: data} }
+// acceptRules returns the match expressions for the incoming traffic that is accepted. In the
+// syntax of nft(8), they are "iif lo", "ct state established,related", "meta l4proto" for ICMP and
+// ICMPv6, a rule for DHCPv6 responses, and "tcp dport" or "udp dport" for each open port.
+func acceptRules(open []firewallPort) [][]expr.Any {
+	equals := func(data ...byte) expr.Any { return &expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: data} }
 	protocol := &expr.Meta{Key: expr.MetaKeyL4PROTO, Register: 1}
-	known := binary.NativeEndian.AppendUint32(nil, expr.CtStateBitESTABLISHED|expr.CtStateBitRELATED)
+	establishedMask := binary.NativeEndian.AppendUint32(nil, expr.CtStateBitESTABLISHED|expr.CtStateBitRELATED)
 	out := [][]expr.Any{
-		{&expr.Meta{Key: expr.MetaKeyIIFNAME, Register: 1}, is([]byte("lo\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00")...)},
+		{
+			&expr.Meta{Key: expr.MetaKeyIIFNAME, Register: 1},
+			equals([]byte("lo\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00")...),
+		},
 		{
 			&expr.Ct{Key: expr.CtKeySTATE, Register: 1},
-			&expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: 4, Mask: known, Xor: make([]byte, 4)},
+			&expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: 4, Mask: establishedMask, Xor: make([]byte, 4)},
 			&expr.Cmp{Op: expr.CmpOpNeq, Register: 1, Data: make([]byte, 4)},
 		},
-		{protocol, is(unix.IPPROTO_ICMP)},
-		{protocol, is(unix.IPPROTO_ICMPV6)}, // also how IPv6 finds its neighbours
-		{ // ip6 saddr fe80::/10 udp sport 547 dport 546: a DHCPv6 server does not answer from the address that was asked
+		{protocol, equals(unix.IPPROTO_ICMP)},
+		{protocol, equals(unix.IPPROTO_ICMPV6)}, // IPv6 also needs ICMPv6 for neighbor discovery.
+		// The rule "ip6 saddr fe80::/10 udp sport 547 dport 546" is needed because a DHCPv6 server
+		// does not respond from the address to which the request was sent.
+		{
 			&expr.Meta{Key: expr.MetaKeyNFPROTO, Register: 1},
-			is(unix.NFPROTO_IPV6),
+			equals(unix.NFPROTO_IPV6),
 			&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseNetworkHeader, Offset: 8, Len: 2},
 			&expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: 2, Mask: []byte{0xff, 0xc0}, Xor: make([]byte, 2)},
-			is(0xfe, 0x80),
-			protocol, is(unix.IPPROTO_UDP),
+			equals(0xfe, 0x80),
+			protocol, equals(unix.IPPROTO_UDP),
 			&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseTransportHeader, Offset: 0, Len: 4},
-			is(547>>8, 547&0xff, 546>>8, 546&0xff),
+			equals(547>>8, 547&0xff, 546>>8, 546&0xff),
 		},
 	}
 	for _, p := range open {
 		out = append(out, []expr.Any{
-			protocol, is(p.protocol),
+			protocol, equals(p.protocol),
 			&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseTransportHeader, Offset: 2, Len: 2},
-			is(binary.BigEndian.AppendUint16(nil, p.number)...),
+			equals(binary.BigEndian.AppendUint16(nil, p.number)...),
 		})
 	}
 	return out

@@ -13,24 +13,28 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// hostClocks are the names that ptp_kvm, hv_utils and ptp_vmw give to the clock of the
-// hypervisor. Network cards have such clocks, too, which nobody has set.
-var hostClocks = []string{"KVM virtual PTP", "hyperv", "ptp_vmw"}
+// hypervisorClockNames are the names that the drivers ptp_kvm, hv_utils and ptp_vmw give to the
+// hypervisor's PTP clock. Network interfaces have PTP clocks too, but those are not set.
+var hypervisorClockNames = []string{"KVM virtual PTP", "hyperv", "ptp_vmw"}
 
-// hostClock returns the device of the hypervisor's clock, or "".
-func hostClock(class string) string {
-	files, _ := filepath.Glob(class + "/*/clock_name") // the pattern is right
+// findHypervisorClock returns the device path of the hypervisor's clock, or "" if there is none.
+// class is the sysfs directory of the PTP clocks.
+func findHypervisorClock(class string) string {
+	files, _ := filepath.Glob(class + "/*/clock_name") // The pattern is valid.
 	for _, file := range files {
-		if name, err := os.ReadFile(file); err == nil && slices.Contains(hostClocks, strings.TrimSpace(string(name))) {
+		name, err := os.ReadFile(file)
+		if err == nil && slices.Contains(hypervisorClockNames, strings.TrimSpace(string(name))) {
 			return "/dev/" + filepath.Base(filepath.Dir(file))
 		}
 	}
 	return ""
 }
 
-// hostOffset asks the hypervisor how wrong the clock is.
-func hostOffset(floor time.Time) (time.Duration, error) {
-	f, err := os.Open(hostClock("/sys/class/ptp"))
+// hypervisorClockOffset returns the offset to add to the system clock so that it matches the
+// hypervisor's clock. It returns an error if that clock is before floor, the earliest possible
+// time.
+func hypervisorClockOffset(floor time.Time) (time.Duration, error) {
+	f, err := os.Open(findHypervisorClock("/sys/class/ptp"))
 	if err != nil {
 		return 0, err
 	}

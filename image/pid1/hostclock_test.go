@@ -10,11 +10,14 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-func TestHostClockIsNoCard(t *testing.T) {
+func TestHypervisorClockIsNotNICClock(t *testing.T) {
 	class := t.TempDir()
-	for _, c := range []struct{ device, name, want string }{{"ptp0", "525400123456\n", ""}, {"ptp1", "KVM virtual PTP\n", "/dev/ptp1"}} {
+	for _, c := range []struct{ device, name, want string }{
+		{"ptp0", "525400123456\n", ""},
+		{"ptp1", "KVM virtual PTP\n", "/dev/ptp1"},
+	} {
 		must.NoError(t, os.CopyFS(class, fstest.MapFS{c.device + "/clock_name": {Data: []byte(c.name)}}))
-		if got := hostClock(class); got != c.want {
+		if got := findHypervisorClock(class); got != c.want {
 			t.Errorf("with %q: %q", c.name, got)
 		}
 	}

@@ -20,208 +20,237 @@ import (
 	"github.com/quorate/quorate/image/update"
 )
 
-// What an owner puts on the boot partition. Each is taken once, and removed.
+// An operator can put these files on the boot partition. Each is imported once and then removed.
 const (
-	settingsFile = "appliance.yaml"
-	nodeFolder   = "quorate"       // a folder that `witnessctl init --witness` made
-	resetFile    = "factory-reset" // forget everything
+	settingsFile     = "appliance.yaml"
+	witnessImportDir = "quorate"       // `witnessctl init --witness` creates this directory.
+	resetFile        = "factory-reset" // This file requests that the witness be erased.
 )
 
 const (
-	kept     = dataDir + "/" + settingsFile
-	seedFile = dataDir + "/seed" // SHA-256 of the settings that NoCloud or the kernel gave last
-	nodeName = "witnessd.yaml"   // with it a machine is a witness
-	nodeFile = configDir + "/" + nodeName
+	savedSettingsFile = dataDir + "/" + settingsFile
+	// seedHashFile holds the SHA-256 of the settings that were last imported from NoCloud or the
+	// kernel command line.
+	seedHashFile      = dataDir + "/seed"
+	witnessConfigName = "witnessd.yaml" // A machine is a witness if it has this configuration file.
+	witnessConfigFile = configDir + "/" + witnessConfigName
 )
 
 var (
-	errKnown  = errors.New("this machine is already a witness. To erase it, put a file named factory-reset on the boot partition (QUORATE)")
-	seedNames = []string{"cidata", "CIDATA"}
+	errAlreadyWitness = errors.New("this machine is already a witness. " +
+		"To erase it, put a file named factory-reset on the boot partition (QUORATE)")
+	seedLabels = []string{"cidata", "CIDATA"}
 )
 
-// importSettings finds what this machine is to be: what it was told before, or by NoCloud or the
-// kernel's command line, with what is new on the boot partition. There are always settings.
-func importSettings(d *drivers) (*machineSettings, settings.SetupState) {
-	s, told := &machineSettings{}, settings.SetupState{}
-	note := func(err error) { told.Faults = append(told.Faults, settings.AsValidationErrors(err)...) }
-	note(importReset())
-	if raw, err := os.ReadFile(kept); err == nil {
+// importSettings determines the settings of this machine at boot, after a factory reset if one is
+// requested. It starts with the saved settings. On a machine that is not fully set up, new settings
+// from cloud-init (NoCloud) or the kernel command line replace them. The settings file on the boot
+// partition is merged in last.
+//
+// The returned settings are never nil. The returned state holds the values and the errors for the
+// setup page.
+func importSettings(drivers *driverLoader) (*machineSettings, settings.SetupState) {
+	s, state := &machineSettings{}, settings.SetupState{}
+	recordError := func(err error) { state.Faults = append(state.Faults, settings.AsValidationErrors(err)...) }
+	recordError(applyFactoryReset())
+	if raw, err := os.ReadFile(savedSettingsFile); err == nil {
 		before, err := parseSettings(raw)
 		s = cmp.Or(before, s)
-		note(err)
+		recordError(err)
 	}
-	witness := there(nodeFile)
-	note(importBoot())
-	if !there(nodeFile) || !there(kept) {
-		seed, err := firstOf(func() (*machineSettings, error) { return readSeed(d) }, readKernel)
+	wasWitness := fileExists(witnessConfigFile)
+	recordError(importBootDirs())
+	if !fileExists(witnessConfigFile) || !fileExists(savedSettingsFile) {
+		seed, err := firstSettings(func() (*machineSettings, error) { return readSeed(drivers) }, readKernelSettings)
 		if err == nil {
 			seed, err = importSeed(seed, dataDir)
 		} else if seed != nil {
-			seed.Join = "" // not with half of the settings
+			seed.Join = "" // Do not join with incomplete settings.
 		}
 		s = cmp.Or(seed, s)
-		note(err)
+		recordError(err)
 	}
-	if raw, err := readOwn(configDir, nodeName); err == nil { // the folder of a fixed set names the witness
-		s.Name = cmp.Or(nodeOf(raw), s.Name)
+	// An existing witness configuration, such as one of a fixed set of witnesses, determines the
+	// name.
+	if raw, err := readWitnessFile(configDir, witnessConfigName); err == nil {
+		s.Name = cmp.Or(witnessName(raw), s.Name)
 	}
-	named, err := s.importFile(witness)
-	note(err)
-	told.Texts = s.ToMap()
-	maps.Copy(told.Texts, named)
-	return s, told
+	overrides, err := s.importSettingsFile(wasWitness)
+	recordError(err)
+	state.Texts = s.ToMap()
+	maps.Copy(state.Texts, overrides)
+	return s, state
 }
 
-// importSeed keeps and returns settings that are not those of the last time: who came too late
-// for his token gets another try with a new one.
+// importSeed saves and returns settings from NoCloud or the kernel command line (the seed) if they
+// differ from the last imported seed. Otherwise it returns nil. A machine whose join token has
+// expired can therefore try again with a new one.
 func importSeed(s *machineSettings, dir string) (*machineSettings, error) {
 	if s == nil {
 		return nil, nil
 	}
-	sum, file := sha256.Sum256(fmt.Append(nil, s.ToMap())), filepath.Join(dir, filepath.Base(seedFile))
+	sum := sha256.Sum256(fmt.Append(nil, s.ToMap()))
+	file := filepath.Join(dir, filepath.Base(seedHashFile))
 	if have, _ := os.ReadFile(file); bytes.Equal(have, sum[:]) {
 		return nil, nil
 	}
-	if err := save(filepath.Join(dir, settingsFile), s); err != nil {
+	if err := saveYAML(filepath.Join(dir, settingsFile), s); err != nil {
 		return s, err
 	}
-	return s, write(file, sum[:])
+	return s, writeIfChanged(file, sum[:])
 }
 
-// importFile merges the file on the boot partition into the settings, and returns what it names.
-// One with a fault changes nothing, and stays.
-func (s *machineSettings) importFile(witness bool) (map[string]string, error) {
+// importSettingsFile merges the settings file on the boot partition into s, saves the result, and
+// removes the file. It returns the values in the file. A file with an error changes nothing, and
+// stays on the partition.
+func (s *machineSettings) importSettingsFile(isWitness bool) (map[string]string, error) {
 	file := filepath.Join(bootDir, settingsFile)
-	raw, _ := os.ReadFile(file) // none names nothing
-	named, unread := settings.ParseOverrides(raw)
-	if len(named) == 0 {
-		return nil, unread
+	raw, _ := os.ReadFile(file) // A missing file has no overrides.
+	overrides, parseErr := settings.ParseOverrides(raw)
+	if len(overrides) == 0 {
+		return nil, parseErr
 	}
 	var next *settings.Settings
 	var err error
-	if witness {
-		delete(named, "join") // as in the file with which it was set up
-		delete(named, "site")
-		config, _ := readOwn(configDir, nodeName)
-		given, _ := remembered(leaseFile, addressOf(config))
-		next, err = revise(&s.Settings, given, named)
+	if isWitness {
+		delete(overrides, "join") // The file with which the witness was set up may still contain these keys.
+		delete(overrides, "site")
+		config, _ := readWitnessFile(configDir, witnessConfigName)
+		fromDHCP, _ := readSavedLease(leaseFile, advertisedAddress(config))
+		next, err = mergeWitnessSettings(&s.Settings, fromDHCP, overrides)
 	} else {
-		next, err = s.Merge(named)
+		next, err = s.Merge(overrides)
 	}
-	if err = append(settings.AsValidationErrors(unread), settings.AsValidationErrors(err)...).Err(); err != nil {
-		return named, err
+	if err = append(settings.AsValidationErrors(parseErr), settings.AsValidationErrors(err)...).Err(); err != nil {
+		return overrides, err
 	}
-	if change := s.Diff(next); witness && change != "" {
-		say("%s changes these settings: %s", settingsFile, change)
-		err = tell(update.Event{Step: update.StepFound, Change: change})
+	if change := s.Diff(next); isWitness && change != "" {
+		logf("%s changes these settings: %s", settingsFile, change)
+		err = queueEvent(update.Event{Step: update.StepFound, Change: change})
 	}
-	if s.Settings = *next; err != nil {
-		say("cannot record the settings change for the event log: %v", err)
+	s.Settings = *next
+	if err != nil {
+		logf("cannot record the settings change for the event log: %v", err)
 	}
-	if err := s.keep(); err != nil {
-		return named, err
+	if err := s.saveSettings(); err != nil {
+		return overrides, err
 	}
-	return named, removeBoot([]string{file})
+	return overrides, removeFromBoot([]string{file})
 }
 
-func importReset() error {
+// applyFactoryReset erases this witness if the reset file is on the boot partition, and then
+// removes that file.
+func applyFactoryReset() error {
 	file := filepath.Join(bootDir, resetFile)
-	if !there(file) {
+	if !fileExists(file) {
 		return nil
 	}
-	say("factory reset: erasing the identity, settings and data of this witness")
-	if err := forget(); err != nil {
+	logf("factory reset: erasing the identity, settings and data of this witness")
+	if err := eraseWitnessData(); err != nil {
 		return err
 	}
-	return removeBoot([]string{file})
+	return removeFromBoot([]string{file})
 }
 
-// firstOf returns the first settings that there are, and what was wrong until then.
-func firstOf(sources ...func() (*machineSettings, error)) (*machineSettings, error) {
-	var faults []error
+// firstSettings calls the sources in order, and returns the first settings that are not nil, with
+// the errors of all sources that it has called.
+func firstSettings(sources ...func() (*machineSettings, error)) (*machineSettings, error) {
+	var errs []error
 	for _, source := range sources {
 		s, err := source()
-		if faults = append(faults, err); s != nil {
-			return s, errors.Join(faults...)
+		errs = append(errs, err)
+		if s != nil {
+			return s, errors.Join(errs...)
 		}
 	}
-	return nil, errors.Join(faults...)
+	return nil, errors.Join(errs...)
 }
 
-func readKernel() (*machineSettings, error) {
+// readKernelSettings returns the settings on the kernel command line, or nil if it has none.
+func readKernelSettings() (*machineSettings, error) {
 	line, err := os.ReadFile("/proc/cmdline")
 	if err != nil {
 		return nil, err
 	}
-	return fromKernel(string(line))
+	return fromKernelCmdline(string(line))
 }
 
-// importBoot takes the folders that the owner has put on the boot partition. Each is removed there
-// only when it is safe on the data partition: a power cut between the two means that
-// it is taken again.
-func importBoot() error {
-	in := func(name string) string { return filepath.Join(bootDir, name) }
-	var taken []string
-	var faults []error
-	if node := in(nodeFolder); there(node) {
+// importBootDirs imports the witness directory and the qnetd directory from the boot partition. A
+// machine that is already a witness accepts only a new configuration for the same witness, or files
+// that it has already copied.
+//
+// Each directory is removed only after its copy has been synced to the data partition. After a
+// power failure between the two steps, it is imported again.
+func importBootDirs() error {
+	bootPath := func(name string) string { return filepath.Join(bootDir, name) }
+	var imported []string
+	var errs []error
+	if witnessDir := bootPath(witnessImportDir); fileExists(witnessDir) {
 		var err error
-		if !there(nodeFile) && there(restoreDir) {
-			err = errRestores
-		} else if !there(nodeFile) || isRevised(node, configDir) {
-			err = copyNode(node, configDir)
-		} else if !isCopied(node, configDir) {
-			err = errKnown
+		if !fileExists(witnessConfigFile) && fileExists(restoreDir) {
+			err = errConfigAndBackup
+		} else if !fileExists(witnessConfigFile) || isConfigUpdate(witnessDir, configDir) {
+			err = copyWitnessDir(witnessDir, configDir)
+		} else if !isCopied(witnessDir, configDir) {
+			err = errAlreadyWitness
 		}
 		if err != nil {
-			faults = append(faults, fmt.Errorf("cannot import the directory `%s`: %w", nodeFolder, err))
+			errs = append(errs, fmt.Errorf("cannot import the directory `%s`: %w", witnessImportDir, err))
 		} else {
-			taken = append(taken, node)
+			imported = append(imported, witnessDir)
 		}
 	}
-	if there(in(qnetdFolder)) {
-		if err := copyQnetd(in(qnetdFolder)); err != nil {
-			faults = append(faults, err)
+	if fileExists(bootPath(qnetdDir)) {
+		if err := copyQnetd(bootPath(qnetdDir)); err != nil {
+			errs = append(errs, err)
 		} else {
-			taken = append(taken, in(qnetdFolder))
+			imported = append(imported, bootPath(qnetdDir))
 		}
 	}
-	if len(taken) == 0 {
-		return errors.Join(faults...)
+	if len(imported) == 0 {
+		return errors.Join(errs...)
 	}
 	unix.Sync()
-	return errors.Join(append(faults, removeBoot(taken))...)
+	return errors.Join(append(errs, removeFromBoot(imported))...)
 }
 
-// removeBoot removes files from the boot partition, one after the other: if the power
-// goes, an order to forget is not left there alone.
-func removeBoot(names []string) error {
-	err := writable(bootDir, func() error {
-		var faults []error
+// removeFromBoot removes files and directories from the boot partition. It syncs after each one, so
+// that they disappear in order, and a power failure does not leave a factory reset request behind
+// alone.
+func removeFromBoot(names []string) error {
+	err := withWritableMount(bootDir, func() error {
+		var errs []error
 		for _, name := range names {
-			faults = append(faults, os.RemoveAll(name))
+			errs = append(errs, os.RemoveAll(name))
 			unix.Sync()
 		}
-		return errors.Join(faults...)
+		return errors.Join(errs...)
 	})
 	if err != nil {
-		return fmt.Errorf("cannot delete %s from the boot partition. Delete these files manually, because they may contain secrets. Cause: %w", strings.Join(names, " "), err)
+		return fmt.Errorf("cannot delete %s from the boot partition. "+
+			"Delete these files manually, because they may contain secrets. Cause: %w", strings.Join(names, " "), err)
 	}
 	return nil
 }
 
-func forget() error {
-	var faults []error
-	for _, dir := range []string{configDir, logDir} {
-		faults = append(faults, os.RemoveAll(dir), os.Mkdir(dir, 0o700), os.Chown(dir, uid, gid))
+// eraseWitnessData performs a factory reset. It deletes the configuration, the identity, the Raft
+// log, the settings and the related state files from the data partition.
+func eraseWitnessData() error {
+	var errs []error
+	for _, dir := range []string{configDir, witnessDataDir} {
+		errs = append(errs, os.RemoveAll(dir), os.Mkdir(dir, 0o700), os.Chown(dir, uid, gid))
 	}
-	for _, name := range []string{kept, restoringFile, recoverFile, restartsFile, leaseFile, seedFile, heldFile, filepath.Join(dataDir, changeFile)} {
+	for _, name := range []string{
+		savedSettingsFile, restoringFile, recoverFile, rebootCountFile, leaseFile, seedHashFile, lastAddressFile,
+		filepath.Join(dataDir, changeFile),
+	} {
 		if err := os.Remove(name); !errors.Is(err, fs.ErrNotExist) {
-			faults = append(faults, err)
+			errs = append(errs, err)
 		}
 	}
 	unix.Sync()
-	return errors.Join(faults...)
+	return errors.Join(errs...)
 }
 
-// keep writes the settings to the data partition.
-func (s *machineSettings) keep() error { return save(kept, s) }
+// saveSettings writes the settings to the data partition.
+func (s *machineSettings) saveSettings() error { return saveYAML(savedSettingsFile, s) }

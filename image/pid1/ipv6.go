@@ -22,165 +22,195 @@ import (
 )
 
 const (
-	routerWait  = 2 * time.Second // for a router to answer; it is asked three times, RFC 4861
-	settleTime  = 5 * time.Second // until the kernel knows that nobody else has an address
-	holdAddress = time.Minute     // how often an address is made to last
+	// routerWait is how long a router may take to respond. It is solicited three times (RFC 4861).
+	routerWait = 2 * time.Second
+	// addressSettleTimeout is how long the kernel may take for duplicate address detection.
+	addressSettleTimeout = 5 * time.Second
+	// addressRefreshInterval is how often the address is made permanent again.
+	addressRefreshInterval = time.Minute
 )
 
-// automatic is what a network with IPv6 gives to a machine without settings.
-type automatic struct {
+// ipv6Config is the configuration that an IPv6 network provides to a machine without static
+// settings.
+type ipv6Config struct {
 	address netip.Prefix
 	dns     []netip.Addr
 	ntp     []string
-	renew   time.Time // zero: never, it is no lease
+	renewAt time.Time // renewAt is zero if the address is not a DHCPv6 lease.
 }
 
-// configure6 lets IPv6 configure itself: the kernel takes address and gateway from what
-// routers say, RFC 4862; name servers, and what routers leave to DHCPv6, are left to us.
-func (s *machineSettings) configure6(ctx context.Context, link netlink.Link) (netip.Addr, error) {
+// configureIPv6 configures the interface by IPv6 autoconfiguration, and maintains the result in the
+// background. The kernel takes the address and the gateway from router advertisements (RFC 4862).
+// This code handles the DNS servers, and everything that routers delegate to DHCPv6.
+//
+// A machine that has no witness address yet first tries DHCP once more, and returns an IPv4 address
+// if that succeeds.
+func (s *machineSettings) configureIPv6(ctx context.Context, link netlink.Link) (netip.Addr, error) {
 	conn, err := listenToRouters(link)
 	if err != nil {
 		return netip.Addr{}, err
 	}
-	said, err := conn.find(ctx, s.known)
-	if err == nil && !s.known.IsValid() {
-		// Many switches let nothing through for the first 30 s. Now that a router is heard, a
-		// DHCP server that is silent is none.
-		if address, lerr := s.lease(ctx, link); lerr == nil {
+	advert, err := conn.findRouter(ctx, s.witnessAddr)
+	if err == nil && !s.witnessAddr.IsValid() {
+		// Many switches block all traffic for the first 30 s, so the earlier DHCP attempt may have
+		// been lost. A router has now responded, so another failure means that there is no DHCP
+		// server.
+		if address, lerr := s.configureDHCP(ctx, link); lerr == nil {
 			return address, conn.Close()
 		}
 	}
-	var got automatic
+	var config ipv6Config
 	if err == nil {
-		got, err = follow(ctx, link, said, s.known)
+		config, err = acquireIPv6Address(ctx, link, advert, s.witnessAddr)
 	}
 	if err == nil {
-		err = s.use6(link, got)
+		err = s.applyIPv6Config(link, config)
 	}
 	if err != nil {
-		return netip.Addr{}, errors.Join(fmt.Errorf("IPv6 autoconfiguration failed on %s: %w", link.Attrs().Name, err), conn.Close())
+		err = fmt.Errorf("IPv6 autoconfiguration failed on %s: %w", link.Attrs().Name, err)
+		return netip.Addr{}, errors.Join(err, conn.Close())
 	}
 	context.AfterFunc(ctx, func() { _ = conn.Close() })
-	s.work.Go(func() { s.hold6(ctx, conn, link, got, said.dns) })
-	return got.address.Addr(), nil
+	s.workers.Go(func() { s.maintainIPv6(ctx, conn, link, config, advert.dns) })
+	return config.address.Addr(), nil
 }
 
-// find asks for a router until one answers. A witness starts without one, too: the others
-// may be near, and the kernel hears of a router that comes back.
-func (c *routers) find(ctx context.Context, known netip.Addr) (*router, error) {
+// findRouter sends up to three router solicitations, and returns the first advertisement. If no
+// router responds and witnessAddr is valid, it returns a substitute with the /64 prefix of that
+// address. A witness thus starts without a router: the other witnesses may be on the same link, and
+// the kernel notices a router that comes back.
+func (c *routerConn) findRouter(ctx context.Context, witnessAddr netip.Addr) (*routerAdvertisement, error) {
 	for range 3 {
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
 		}
-		if err := c.ask(); err != nil {
+		if err := c.sendSolicitation(); err != nil {
 			return nil, err
 		}
-		if r, err := c.hear(routerWait); err == nil {
+		if r, err := c.readAdvertisement(routerWait); err == nil {
 			return r, nil
 		}
 	}
-	if !known.IsValid() {
+	if !witnessAddr.IsValid() {
 		return nil, errors.New("no IPv6 router responds")
 	}
-	say("no IPv6 router responds on %s. This witness keeps the address %s", c.card.Name, known)
-	return &router{prefixes: []netip.Prefix{netip.PrefixFrom(known, 64).Masked()}}, nil
+	logf("no IPv6 router responds on %s. This witness keeps the address %s", c.iface.Name, witnessAddr)
+	return &routerAdvertisement{prefixes: []netip.Prefix{netip.PrefixFrom(witnessAddr, 64).Masked()}}, nil
 }
 
-// follow does what a router says, and waits for the address.
-func follow(ctx context.Context, link netlink.Link, r *router, known netip.Addr) (automatic, error) {
-	got := automatic{dns: r.dns}
-	if r.managed || r.other {
-		err := got.ask(ctx, link, r.managed)
-		if err == nil && r.managed {
-			err = last6(link, got.address)
+// acquireIPv6Address queries DHCPv6 if the advertisement asks for that, and waits until the
+// interface has an address that has passed duplicate address detection. If witnessAddr is valid, it
+// assigns that address and accepts no other.
+func acquireIPv6Address(
+	ctx context.Context, link netlink.Link, advert *routerAdvertisement, witnessAddr netip.Addr,
+) (ipv6Config, error) {
+	config := ipv6Config{dns: advert.dns}
+	if advert.managed || advert.otherConfig {
+		err := config.queryDHCPv6(ctx, link, advert.managed)
+		if err == nil && advert.managed {
+			err = makeAddressPermanent(link, config.address)
 		}
 		if err != nil {
-			say("DHCPv6 failed on %s: %v", link.Attrs().Name, err) // the router's own word may be enough
+			logf("DHCPv6 failed on %s: %v", link.Attrs().Name, err) // The advertisement alone may be enough.
 		}
 	}
-	own := netip.PrefixFrom(known, known.BitLen())
-	if known.IsValid() { // another card would give itself another address, and a DHCPv6 server may be gone
-		for _, p := range r.prefixes {
-			if p.Contains(known) {
-				own = netip.PrefixFrom(known, p.Bits())
+	witnessPrefix := netip.PrefixFrom(witnessAddr, witnessAddr.BitLen())
+	// Assign the address of the witness explicitly. A replaced interface would derive a different
+	// address, and the DHCPv6 server may be gone.
+	if witnessAddr.IsValid() {
+		for _, p := range advert.prefixes {
+			if p.Contains(witnessAddr) {
+				witnessPrefix = netip.PrefixFrom(witnessAddr, p.Bits())
 			}
 		}
-		if err := last6(link, own); err != nil {
-			return got, err
+		if err := makeAddressPermanent(link, witnessPrefix); err != nil {
+			return config, err
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, settleTime)
+	ctx, cancel := context.WithTimeout(ctx, addressSettleTimeout)
 	defer cancel()
 	for {
-		have, err := netlink.AddrList(link, netlink.FAMILY_V6)
+		addrs, err := netlink.AddrList(link, netlink.FAMILY_V6)
 		if err != nil {
-			return got, err
+			return config, err
 		}
-		if a := choose6(have, known, got.address.Addr()); a.IsValid() {
-			got.address = a
-			return got, nil
+		if a := chooseIPv6Address(addrs, witnessAddr, config.address.Addr()); a.IsValid() {
+			config.address = a
+			return config, nil
 		}
 		if !retry.Sleep(ctx, 100*time.Millisecond) {
-			if known.IsValid() { // the kernel asks only once whether somebody else has it
-				_ = netlink.AddrDel(link, &netlink.Addr{IPNet: ipNet(own)}) // so that it asks again
-				return got, fmt.Errorf("another machine is using %s, the registered address of this witness", known)
+			if witnessAddr.IsValid() {
+				// The kernel runs duplicate address detection only once per address. Remove the
+				// address, so that the next attempt runs it again.
+				_ = netlink.AddrDel(link, &netlink.Addr{IPNet: ipNet(witnessPrefix)})
+				return config, fmt.Errorf("another machine is using %s, the registered address of this witness",
+					witnessAddr)
 			}
-			return got, errors.New("an IPv6 router responds, but this machine received no address")
+			return config, errors.New("an IPv6 router responds, but this machine received no address")
 		}
 	}
 }
 
-// choose6 picks the address: only the one that is known, if there is one; that of
-// the DHCP server, one for the whole internet, one for this organisation. Those that change
-// by themselves for the sake of privacy are none. It is invalid until the kernel knows that
-// nobody else has that address.
-func choose6(have []netlink.Addr, known, leased netip.Addr) netip.Prefix {
-	ranks := []func(netip.Addr) bool{
-		func(a netip.Addr) bool { return a == known },
+// chooseIPv6Address selects the machine's address from those of its interface. If witnessAddr is
+// valid, only that address qualifies. Otherwise the order of preference is the address leased by
+// DHCPv6, a public address, and a private address. Temporary (privacy) addresses never qualify,
+// because they change.
+//
+// The result is invalid if no address qualifies, or while the best one is still in duplicate
+// address detection.
+func chooseIPv6Address(addrs []netlink.Addr, witnessAddr, leased netip.Addr) netip.Prefix {
+	preferences := []func(netip.Addr) bool{
+		func(a netip.Addr) bool { return a == witnessAddr },
 		func(a netip.Addr) bool { return a == leased },
 		func(a netip.Addr) bool { return !a.IsPrivate() },
 		netip.Addr.IsGlobalUnicast,
 	}
-	if known.IsValid() {
-		ranks = ranks[:1]
+	if witnessAddr.IsValid() {
+		preferences = preferences[:1]
 	}
-	for _, fits := range ranks {
-		for _, h := range have {
-			ip, ok := netip.AddrFromSlice(h.IP)
-			if !ok || !ip.IsGlobalUnicast() || h.Flags&(unix.IFA_F_DADFAILED|unix.IFA_F_TEMPORARY) != 0 || !fits(ip) {
+	for _, matches := range preferences {
+		for _, candidate := range addrs {
+			ip, ok := netip.AddrFromSlice(candidate.IP)
+			if !ok || !ip.IsGlobalUnicast() {
 				continue
 			}
-			if h.Flags&unix.IFA_F_TENTATIVE != 0 {
+			isDuplicateOrTemporary := candidate.Flags&(unix.IFA_F_DADFAILED|unix.IFA_F_TEMPORARY) != 0
+			if isDuplicateOrTemporary || !matches(ip) {
+				continue
+			}
+			if candidate.Flags&unix.IFA_F_TENTATIVE != 0 {
 				return netip.Prefix{}
 			}
-			bits, _ := h.Mask.Size()
+			bits, _ := candidate.Mask.Size()
 			return netip.PrefixFrom(ip, bits)
 		}
 	}
 	return netip.Prefix{}
 }
 
-// ask asks the DHCPv6 server, RFC 8415, for an address if the router wants that, and for
-// name and time servers.
-func (a *automatic) ask(ctx context.Context, link netlink.Link, address bool) error {
-	card := link.Attrs()
-	client, err := nclient6.New(card.Name, nclient6.WithTimeout(2*time.Second), nclient6.WithRetry(2))
+// queryDHCPv6 requests DNS and time servers from a DHCPv6 server (RFC 8415), and also an address if
+// wantAddress is set. It stores the results in a.
+func (a *ipv6Config) queryDHCPv6(ctx context.Context, link netlink.Link, wantAddress bool) error {
+	iface := link.Attrs()
+	client, err := nclient6.New(iface.Name, nclient6.WithTimeout(2*time.Second), nclient6.WithRetry(2))
 	if err != nil {
 		return err
 	}
 	defer client.Close()
-	who := dhcpv6.WithClientID(&dhcpv6.DUIDLL{HWType: iana.HWTypeEthernet, LinkLayerAddr: card.HardwareAddr}) // the same after each start
-	what := dhcpv6.WithRequestedOptions(dhcpv6.OptionDNSRecursiveNameServer, dhcpv6.OptionNTPServer)
+	// An ID that is based on the MAC address stays the same across reboots.
+	clientID := dhcpv6.WithClientID(&dhcpv6.DUIDLL{HWType: iana.HWTypeEthernet, LinkLayerAddr: iface.HardwareAddr})
+	requestedOptions := dhcpv6.WithRequestedOptions(dhcpv6.OptionDNSRecursiveNameServer, dhcpv6.OptionNTPServer)
 	var reply *dhcpv6.Message
-	if address {
-		reply, err = client.RapidSolicit(ctx, who, what)
+	if wantAddress {
+		reply, err = client.RapidSolicit(ctx, clientID, requestedOptions)
 	} else {
 		var question *dhcpv6.Message
-		if question, err = dhcpv6.NewMessage(who, what); err != nil {
+		if question, err = dhcpv6.NewMessage(clientID, requestedOptions); err != nil {
 			return err
 		}
 		question.MessageType = dhcpv6.MessageTypeInformationRequest
-		reply, err = client.SendAndRead(ctx, client.RemoteAddr(), question, nclient6.IsMessageType(dhcpv6.MessageTypeReply))
+		reply, err = client.SendAndRead(ctx, client.RemoteAddr(), question,
+			nclient6.IsMessageType(dhcpv6.MessageTypeReply))
 	}
 	if err != nil {
 		return err
@@ -193,59 +223,72 @@ func (a *automatic) ask(ctx context.Context, link netlink.Link, address bool) er
 	for _, server := range reply.Options.NTPServers() {
 		a.ntp = append(a.ntp, server.String())
 	}
-	if !address {
+	if !wantAddress {
 		return nil
 	}
-	given := reply.Options.OneIANA()
-	if given == nil || given.Options.OneAddress() == nil {
+	association := reply.Options.OneIANA()
+	if association == nil || association.Options.OneAddress() == nil {
 		return errors.New("the DHCPv6 response contains no address")
 	}
-	one := given.Options.OneAddress()
-	ip, _ := netip.AddrFromSlice(one.IPv6Addr) // it has 16 bytes
+	leased := association.Options.OneAddress()
+	ip, _ := netip.AddrFromSlice(leased.IPv6Addr) // The address always has 16 bytes.
 	a.address = netip.PrefixFrom(ip, ip.BitLen())
-	a.renew = time.Now().Add(max(one.ValidLifetime/2, holdAddress))
+	a.renewAt = time.Now().Add(max(leased.ValidLifetime/2, addressRefreshInterval))
 	return nil
 }
 
-// last6 gives an address to the card, or makes the one that it has last for ever: a router
-// that fails together with the databases must not take the votes away.
-func last6(link netlink.Link, a netip.Prefix) error {
+// makeAddressPermanent assigns an address to the interface with an unlimited lifetime, or removes
+// the expiry of an existing one. A router that fails together with the databases must not take the
+// witnesses offline.
+func makeAddressPermanent(link netlink.Link, a netip.Prefix) error {
 	return netlink.AddrReplace(link, &netlink.Addr{IPNet: ipNet(a)})
 }
 
-func (s *machineSettings) use6(link netlink.Link, got automatic) error {
+// applyIPv6Config records config as the current uplink, makes its address permanent, and writes
+// resolv.conf. DNS servers that the operator has configured take precedence.
+func (s *machineSettings) applyIPv6Config(link netlink.Link, config ipv6Config) error {
 	servers := s.DNS
 	if len(servers) == 0 {
-		servers = got.dns
+		servers = config.dns
 	}
-	s.uplink.Store(&uplink{settings.Settings{Address: []netip.Prefix{got.address}, DNS: servers, NTP: got.ntp}, link})
-	return errors.Join(last6(link, got.address), writeResolver(servers))
+	s.uplink.Store(&uplink{
+		settings.Settings{Address: []netip.Prefix{config.address}, DNS: servers, NTP: config.ntp},
+		link,
+	})
+	return errors.Join(makeAddressPermanent(link, config.address), writeResolver(servers))
 }
 
-// hold6 keeps the address, and hears of other name servers, until ctx ends.
-func (s *machineSettings) hold6(ctx context.Context, conn *routers, link netlink.Link, got automatic, dns []netip.Addr) {
+// maintainIPv6 keeps the address permanent, renews a DHCPv6 lease, and follows changes to the
+// advertised DNS servers, until ctx is canceled. dns holds the servers of the last advertisement.
+func (s *machineSettings) maintainIPv6(
+	ctx context.Context, conn *routerConn, link netlink.Link, config ipv6Config, dns []netip.Addr,
+) {
 	for ctx.Err() == nil {
-		if err := last6(link, got.address); err != nil {
-			say("cannot refresh the address %s: %v", got.address.Addr(), err)
+		if err := makeAddressPermanent(link, config.address); err != nil {
+			logf("cannot refresh the address %s: %v", config.address.Addr(), err)
 		}
-		if !got.renew.IsZero() && time.Now().After(got.renew) {
-			next := automatic{}
-			if err := next.ask(ctx, link, true); err == nil && next.address != got.address {
-				say("DHCPv6 now offers the address %s, but the registered address of this witness is %s. "+
-					"Reserve the registered address in the DHCPv6 server", next.address.Addr(), got.address.Addr())
+		if !config.renewAt.IsZero() && time.Now().After(config.renewAt) {
+			next := ipv6Config{}
+			if err := next.queryDHCPv6(ctx, link, true); err == nil && next.address != config.address {
+				logf("DHCPv6 now offers the address %s, but the registered address of this witness is %s. "+
+					"Reserve the registered address in the DHCPv6 server", next.address.Addr(), config.address.Addr())
 			}
-			got.renew = time.Now().Add(max(time.Until(next.renew), holdAddress))
+			config.renewAt = time.Now().Add(max(time.Until(next.renewAt), addressRefreshInterval))
 		}
-		r, err := conn.hear(holdAddress)
+		advert, err := conn.readAdvertisement(addressRefreshInterval)
 		if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
-			retry.Sleep(ctx, holdAddress) // the next one may come at once, too
+			retry.Sleep(ctx, addressRefreshInterval) // The next read may also fail immediately.
 		}
-		retry.Sleep(ctx, time.Second) // whoever sends a flood of them is heard once a second
-		if err != nil || len(s.DNS) > 0 || len(r.dns) == 0 || slices.Equal(r.dns, dns) {
+		retry.Sleep(ctx, time.Second) // Even in a flood, handle only one advertisement per second.
+		if err != nil || len(s.DNS) > 0 {
 			continue
 		}
-		if dns = r.dns; ctx.Err() == nil {
-			sayFault("cannot update the DNS servers", writeResolver(dns))
+		if len(advert.dns) == 0 || slices.Equal(advert.dns, dns) {
+			continue
+		}
+		dns = advert.dns
+		if ctx.Err() == nil {
+			logIfError("cannot update the DNS servers", writeResolver(dns))
 		}
 	}
 }

@@ -24,24 +24,27 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// netns runs functions in a network of their own, below a folder of their own.
+// netns runs functions in a separate network namespace with a separate root directory.
 type netns struct {
 	do   chan func()
 	ns   *os.File
 	root string
 }
 
-// The first thread stays out of namespaces: its network is that of the process.
+// init keeps the main thread out of the test namespaces, because its namespace is that of the whole
+// process.
 func init() { runtime.LockOSThread() }
 
 func newNetns(t *testing.T) *netns { return netnsAt(t, t.TempDir()) }
 
+// netnsAt starts a thread in a new network namespace with the given root directory. It skips the
+// test without root privileges.
 func netnsAt(t *testing.T, root string) *netns {
 	t.Helper()
 	r := &netns{do: make(chan func()), root: root}
 	ready := make(chan error)
 	go func() {
-		runtime.LockOSThread() // and never unlocked: the thread ends with the goroutine
+		runtime.LockOSThread() // The thread is never unlocked, so it exits with the goroutine.
 		err := unix.Unshare(unix.CLONE_NEWNET | unix.CLONE_FS)
 		if err == nil {
 			r.ns, err = os.Open("/proc/thread-self/ns/net")
@@ -68,14 +71,19 @@ func (r *netns) run(t *testing.T, f func() error) {
 	must.NoError(t, <-err)
 }
 
-// cable joins two namespaces, and returns the card of the machine.
-func cable(t *testing.T, router *netns, lan string, machine *netns, eth string) (card netlink.Link) {
+// connectNamespaces connects two namespaces with a veth pair, and returns the machine's interface.
+func connectNamespaces(t *testing.T, router *netns, lan string, machine *netns, eth string) (iface netlink.Link) {
 	t.Helper()
 	router.run(t, func() error {
 		attrs := netlink.NewLinkAttrs()
 		attrs.Name = lan
 		attrs.HardwareAddr = net.HardwareAddr{2, 0, 0, 0, 0, 1}
-		err := netlink.LinkAdd(&netlink.Veth{LinkAttrs: attrs, PeerName: eth, PeerHardwareAddr: net.HardwareAddr{2, 0, 0, 0, 0, 2}, PeerNamespace: netlink.NsFd(machine.ns.Fd())})
+		err := netlink.LinkAdd(&netlink.Veth{
+			LinkAttrs:        attrs,
+			PeerName:         eth,
+			PeerHardwareAddr: net.HardwareAddr{2, 0, 0, 0, 0, 2},
+			PeerNamespace:    netlink.NsFd(machine.ns.Fd()),
+		})
 		if err != nil {
 			return err
 		}
@@ -86,21 +94,22 @@ func cable(t *testing.T, router *netns, lan string, machine *netns, eth string) 
 		return netlink.LinkSetUp(own)
 	})
 	machine.run(t, func() (err error) {
-		if card, err = netlink.LinkByName(eth); err != nil {
+		if iface, err = netlink.LinkByName(eth); err != nil {
 			return err
 		}
-		return netlink.LinkSetUp(card)
+		return netlink.LinkSetUp(iface)
 	})
-	return card
+	return iface
 }
 
-// advertise answers whoever looks for a router, until the test ends.
-func advertise(t *testing.T, card string, answer *ndp.RouterAdvertisement) error {
-	i, err := net.InterfaceByName(card)
+// serveRouterAdvertisements answers router solicitations until the test ends.
+func serveRouterAdvertisements(t *testing.T, iface string, response *ndp.RouterAdvertisement) error {
+	i, err := net.InterfaceByName(iface)
 	if err != nil {
 		return err
 	}
-	i.Name = strconv.Itoa(i.Index) // the name means nothing to the goroutine below: it is in another network
+	// The goroutine below runs in another namespace, where the name cannot be resolved.
+	i.Name = strconv.Itoa(i.Index)
 	conn, own, err := ndp.Listen(i, ndp.LinkLocal)
 	if err != nil {
 		return err
@@ -109,7 +118,10 @@ func advertise(t *testing.T, card string, answer *ndp.RouterAdvertisement) error
 	if err := conn.JoinGroup(netip.MustParseAddr("ff02::2")); err != nil {
 		return err
 	}
-	answer.Options = append(answer.Options, &ndp.RecursiveDNSServer{Lifetime: time.Hour, Servers: []netip.Addr{own.WithZone("")}})
+	response.Options = append(response.Options, &ndp.RecursiveDNSServer{
+		Lifetime: time.Hour,
+		Servers:  []netip.Addr{own.WithZone("")},
+	})
 	go func() {
 		for {
 			m, _, _, err := conn.ReadFrom()
@@ -117,7 +129,8 @@ func advertise(t *testing.T, card string, answer *ndp.RouterAdvertisement) error
 				return
 			}
 			if _, ok := m.(*ndp.RouterSolicitation); ok {
-				_ = conn.WriteTo(answer, nil, netip.MustParseAddr("ff02::1")) // a test that misses it fails
+				// A lost response fails the test.
+				_ = conn.WriteTo(response, nil, netip.MustParseAddr("ff02::1"))
 			}
 		}
 	}()
@@ -126,25 +139,27 @@ func advertise(t *testing.T, card string, answer *ndp.RouterAdvertisement) error
 
 var timeServer = net.ParseIP("fd00:1::123")
 
-// serve6 is a DHCPv6 server that has one address.
-func serve6(t *testing.T, card string, lease net.IP) error {
-	i, err := net.InterfaceByName(card)
+// serveDHCPv6 starts a DHCPv6 server that leases one address.
+func serveDHCPv6(t *testing.T, iface string, lease net.IP) error {
+	i, err := net.InterfaceByName(iface)
 	if err != nil {
 		return err
 	}
 	id := dhcpv6.WithServerID(&dhcpv6.DUIDLL{LinkLayerAddr: net.HardwareAddr{2, 0, 0, 0, 0, 1}})
 	ntp := dhcpv6.NTPSuboptionSrvAddr(timeServer)
-	s, err := server6.NewServer(card, nil, func(conn net.PacketConn, peer net.Addr, m dhcpv6.DHCPv6) {
+	s, err := server6.NewServer(iface, nil, func(conn net.PacketConn, peer net.Addr, m dhcpv6.DHCPv6) {
 		question := m.(*dhcpv6.Message)
 		with := []dhcpv6.Modifier{id, dhcpv6.WithOption(&dhcpv6.OptNTPServer{Suboptions: dhcpv6.Options{&ntp}})}
 		if question.MessageType != dhcpv6.MessageTypeInformationRequest {
 			given := *question.Options.OneIANA()
-			given.Options.Options = dhcpv6.Options{&dhcpv6.OptIAAddress{IPv6Addr: lease, PreferredLifetime: time.Hour, ValidLifetime: time.Hour}}
+			given.Options.Options = dhcpv6.Options{
+				&dhcpv6.OptIAAddress{IPv6Addr: lease, PreferredLifetime: time.Hour, ValidLifetime: time.Hour},
+			}
 			with = append(with, dhcpv6.WithOption(&given))
 		}
-		answer, err := dhcpv6.NewReplyFromMessage(question, with...)
+		response, err := dhcpv6.NewReplyFromMessage(question, with...)
 		if question.MessageType == dhcpv6.MessageTypeSolicit && question.GetOneOption(dhcpv6.OptionRapidCommit) == nil {
-			answer, err = dhcpv6.NewAdvertiseFromSolicit(question, with...)
+			response, err = dhcpv6.NewAdvertiseFromSolicit(question, with...)
 		}
 		if err != nil {
 			t.Error(err)
@@ -152,32 +167,38 @@ func serve6(t *testing.T, card string, lease net.IP) error {
 		}
 		to := *peer.(*net.UDPAddr)
 		to.Zone = strconv.Itoa(i.Index)
-		_, _ = conn.WriteTo(answer.ToBytes(), &to) // a test that misses it fails
+		_, _ = conn.WriteTo(response.ToBytes(), &to) // A lost response fails the test.
 	})
 	if err != nil {
 		return err
 	}
 	t.Cleanup(func() { s.Close() })
-	go func() { _ = s.Serve() }() // ends with Close
+	go func() { _ = s.Serve() }() // Close stops the server.
 	return nil
 }
 
-// TestNetworkWithIPv6Only has a router and a DHCPv6 server at the other end of a cable.
+// TestNetworkWithIPv6Only checks which address a machine takes with various IPv6 routers and DHCPv6
+// servers.
 func TestNetworkWithIPv6Only(t *testing.T) {
-	if isolate(t) == "" {
+	if rerunInNetns(t) == "" {
 		return
 	}
 	prefix := netip.MustParseAddr("fd00:1::")
 	own, leased := netip.MustParseAddr("fd00:1::ff:fe00:2"), netip.MustParseAddr("fd00:1::77")
 	for i, c := range []struct {
 		name           string
-		managed, alone bool // the flags M, and the one of the prefix with which machines make addresses
-		gone           bool // there is no router
-		silent         bool // there is no DHCPv6 server any more
+		managed, alone bool // These are the router's M flag and the autonomous flag of its prefix.
+		gone           bool // There is no router.
+		silent         bool // There is no DHCPv6 server.
 		known, want    netip.Addr
 	}{
 		{name: "the machine makes its address", alone: true, want: own},
-		{name: "the card was replaced", alone: true, known: netip.MustParseAddr("fd00:1::5"), want: netip.MustParseAddr("fd00:1::5")},
+		{
+			name:  "the card was replaced",
+			alone: true,
+			known: netip.MustParseAddr("fd00:1::5"),
+			want:  netip.MustParseAddr("fd00:1::5"),
+		},
 		{name: "the router failed", gone: true, known: own, want: own},
 		{name: "the DHCPv6 server has it", managed: true, want: leased},
 		{name: "both", managed: true, alone: true, want: leased},
@@ -186,47 +207,55 @@ func TestNetworkWithIPv6Only(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			router, machine := newNetns(t), newNetns(t)
-			lan, eth := fmt.Sprint("lan", i), fmt.Sprint("machine", i) // package net remembers the numbers of cards, whichever network they are in
-			card := cable(t, router, lan, machine, eth)
-			router.run(t, func() error { return linkLocal(t.Context(), lan) })
-			machine.run(t, func() error { return linkLocal(t.Context(), eth) })
+			// The names must be unique, because package net caches interface indexes across
+			// namespaces.
+			lan, eth := fmt.Sprint("lan", i), fmt.Sprint("machine", i)
+			iface := connectNamespaces(t, router, lan, machine, eth)
+			router.run(t, func() error { return waitForLinkLocal(t.Context(), lan) })
+			machine.run(t, func() error { return waitForLinkLocal(t.Context(), eth) })
 			router.run(t, func() error {
 				if c.gone {
 					return nil
 				}
-				err := advertise(t, lan, &ndp.RouterAdvertisement{
+				err := serveRouterAdvertisements(t, lan, &ndp.RouterAdvertisement{
 					RouterLifetime: time.Hour, ManagedConfiguration: c.managed, OtherConfiguration: true,
 					Options: []ndp.Option{&ndp.PrefixInformation{
-						PrefixLength: 64, Prefix: prefix, OnLink: true, AutonomousAddressConfiguration: c.alone, ValidLifetime: time.Hour, PreferredLifetime: time.Hour,
+						PrefixLength:                   64,
+						Prefix:                         prefix,
+						OnLink:                         true,
+						AutonomousAddressConfiguration: c.alone,
+						ValidLifetime:                  time.Hour,
+						PreferredLifetime:              time.Hour,
 					}},
 				})
 				if err != nil || c.silent {
 					return err
 				}
-				return serve6(t, lan, leased.AsSlice())
+				return serveDHCPv6(t, lan, leased.AsSlice())
 			})
 			machine.run(t, func() error {
-				conn, err := listenToRouters(card)
+				conn, err := listenToRouters(iface)
 				if err != nil {
 					return err
 				}
 				defer conn.Close()
-				heard, err := conn.find(t.Context(), c.known)
+				advert, err := conn.findRouter(t.Context(), c.known)
 				if err != nil {
 					return err
 				}
-				got, err := follow(t.Context(), card, heard, c.known)
+				got, err := acquireIPv6Address(t.Context(), iface, advert, c.known)
 				if err != nil {
 					return err
 				}
-				told := len(got.dns) == 1 && got.dns[0].Zone() == eth && slices.Equal(got.ntp, []string{timeServer.String()})
-				if got.address.Addr() != c.want || told == (c.gone || c.silent) {
+				hasServers := len(got.dns) == 1 && got.dns[0].Zone() == eth &&
+					slices.Equal(got.ntp, []string{timeServer.String()})
+				if got.address.Addr() != c.want || hasServers == (c.gone || c.silent) {
 					t.Errorf("%+v, want %s", got, c.want)
 				}
-				if err := last6(card, got.address); err != nil {
+				if err := makeAddressPermanent(iface, got.address); err != nil {
 					return err
 				}
-				have, err := netlink.AddrList(card, netlink.FAMILY_V6)
+				have, err := netlink.AddrList(iface, netlink.FAMILY_V6)
 				for _, a := range have {
 					if a.IP.Equal(c.want.AsSlice()) && a.Flags&unix.IFA_F_PERMANENT == 0 {
 						t.Errorf("the address goes away with the router: %+v", a)
@@ -238,12 +267,12 @@ func TestNetworkWithIPv6Only(t *testing.T) {
 	}
 }
 
-// linkLocal waits until a card has its first address.
-func linkLocal(ctx context.Context, card string) error {
+// waitForLinkLocal waits until an interface has a usable IPv6 link-local address.
+func waitForLinkLocal(ctx context.Context, iface string) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	for {
-		l, err := netlink.LinkByName(card)
+		l, err := netlink.LinkByName(iface)
 		if err != nil {
 			return err
 		}

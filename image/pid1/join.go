@@ -17,113 +17,132 @@ import (
 	"github.com/quorate/quorate/internal/retry"
 )
 
-// enroll joins by the token that the machine was given. If that cannot be, the page says why.
-func (n *newcomer) enroll() error {
-	s := n.known.Load()
-	err := s.enroll(n.ctx, n.drivers)
-	said := strings.TrimPrefix(refused(err), "witnessctl: ")
+// joinWithToken joins the witness cluster with the token in the settings, and then removes the
+// token from the saved settings. A rejection or an address conflict is shown on the console and the
+// setup page, and is not returned as an error.
+func (session *setupSession) joinWithToken() error {
+	s := session.current.Load()
+	err := s.connectAndJoin(session.ctx, session.drivers)
+	rejection := strings.TrimPrefix(rejectionMessage(err), "witnessctl: ")
 	switch {
-	case errors.As(err, new(*conflict)):
-		n.giveUp("address", err.Error())
-		return nil // the token is good for the page, and for the next start
-	case len(s.Address) > 0 && strings.Contains(said, "rule join.address"):
-		n.giveUp("address", "the witness cluster rejected this machine: "+said)
-	case said != "":
-		n.giveUp("join", "the witness cluster rejected this machine: "+said)
+	case errors.As(err, new(*addressConflict)):
+		session.reportSetupError("address", err.Error())
+		return nil // The token is kept for the setup page and for the next boot.
+	case len(s.Address) > 0 && strings.Contains(rejection, "rule join.address"):
+		session.reportSetupError("address", "the witness cluster rejected this machine: "+rejection)
+	case rejection != "":
+		session.reportSetupError("join", "the witness cluster rejected this machine: "+rejection)
 	case err != nil:
 		return err
 	}
-	rest := n.known.Load().Settings
-	rest.Join = "" // it was good for once
-	return save(kept, &rest)
+	withoutToken := session.current.Load().Settings
+	withoutToken.Join = "" // A token can be used only once.
+	return saveYAML(savedSettingsFile, &withoutToken)
 }
 
-// giveUp puts a fault onto console and page. An address with one is left, and the page is where DHCP says.
-func (n *newcomer) giveUp(setting, why string) {
-	say("%s", why)
-	told, next := *n.told.Load(), &machineSettings{Settings: n.known.Load().Settings}
-	told.Faults = append(slices.Clone(told.Faults), settings.ValidationError{Setting: setting, Text: why})
+// reportSetupError shows an error about a setting on the console and the setup page. If the setting
+// is the address, it also drops the static address and gateway, so that the setup page becomes
+// reachable at an address from DHCP.
+func (session *setupSession) reportSetupError(setting, reason string) {
+	logf("%s", reason)
+	state := *session.state.Load()
+	next := &machineSettings{Settings: session.current.Load().Settings}
+	state.Faults = append(slices.Clone(state.Faults), settings.ValidationError{Setting: setting, Text: reason})
 	if setting == "address" {
-		next.Address, next.Gateway = nil, nil
-		sayFault("cannot reset the network configuration", clearNetwork())
+		next.Address = nil
+		next.Gateway = nil
+		logIfError("cannot reset the network configuration", clearNetwork())
 	}
-	n.told.Store(&told)
-	n.known.Store(next)
+	session.state.Store(&state)
+	session.current.Store(next)
 }
 
-// enroll lets this machine join by its token. It keeps trying until the cluster refuses it
-// for good, or another machine has its address.
-func (s *machineSettings) enroll(ctx context.Context, d *drivers) error {
+// connectAndJoin brings the network up, and joins the witness cluster with the token in s. It
+// retries until it succeeds, the cluster rejects the machine permanently, the network fails (as in
+// an address conflict), or ctx is canceled.
+func (s *machineSettings) connectAndJoin(ctx context.Context, drivers *driverLoader) error {
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
-	up, isUp := context.WithCancel(ctx)
-	defer background(ctx, func(ctx context.Context) {
-		fail(s.attend(ctx, d, never, func(address netip.Addr) {
-			say("this machine has the address %s", address)
-			s.keepTime(ctx)
-			isUp()
-		}))
-	})()
-	<-up.Done()
+	networkUp, markNetworkUp := context.WithCancel(ctx)
+	stopNetwork := startBackground(ctx, func(ctx context.Context) {
+		err := s.maintainNetwork(ctx, drivers, neverIsolated, func(address netip.Addr) {
+			logf("this machine has the address %s", address)
+			s.startClockSync(ctx)
+			markNetworkUp()
+		})
+		fail(err)
+	})
+	defer stopNetwork()
+	<-networkUp.Done()
 	for wait := time.Second; ctx.Err() == nil; wait = retry.Backoff(wait, 20*time.Second) {
-		say("joining the witness cluster as %s", s.Name)
-		err := s.join(ctx, s.uplink.Load().Address[0].Addr())
-		if err == nil || refused(err) != "" {
+		logf("joining the witness cluster as %s", s.Name)
+		err := s.runJoinCommand(ctx, s.uplink.Load().Address[0].Addr())
+		if err == nil || rejectionMessage(err) != "" {
 			return err
 		}
-		say("cannot join the witness cluster, retrying in %s: %v", wait, err)
+		logf("cannot join the witness cluster, retrying in %s: %v", wait, err)
 		retry.Sleep(ctx, wait)
 	}
 	return context.Cause(ctx)
 }
 
-func never() bool { return false }
+// neverIsolated is the isolation test for maintainNetwork on a machine that is not yet a witness,
+// and so has no quorum to lose.
+func neverIsolated() bool { return false }
 
-// join gets this machine its identity and its configuration.
-func (s *machineSettings) join(ctx context.Context, address netip.Addr) error {
-	if err := forgetAttempt(configDir); err != nil {
+// runJoinCommand runs `witnessctl join` once, which gets this machine its identity and its
+// configuration. It first removes the remains of earlier attempts.
+func (s *machineSettings) runJoinCommand(ctx context.Context, address netip.Addr) error {
+	if err := removePartialIdentity(configDir); err != nil {
 		return err
 	}
-	args := []string{"/bin/witnessctl", "join", s.Join, "--name", s.Name, "--address", address.String(), "--dir", etcDir, "--data", varDir, "--no-start"}
+	args := []string{
+		"/bin/witnessctl", "join", s.Join, "--name", s.Name, "--address", address.String(), "--dir", etcDir, "--data",
+		varDir, "--no-start",
+	}
 	if s.Site != "" {
 		args = append(args, "--site", s.Site)
 	}
-	return call(ctx, args...)
+	return runProgram(ctx, args...)
 }
 
-// tryToJoin joins, or says in the end why that does not work.
-func (s *machineSettings) tryToJoin(ctx context.Context, address netip.Addr) error {
-	for last := error(nil); ; {
-		err := s.join(ctx, address)
-		var ended *exit
-		if errors.As(err, &ended) {
-			last = errors.New(strings.TrimPrefix(ended.said, "witnessctl: "))
-			if refused(err) == "" && retry.Sleep(ctx, joinWait) {
+// joinWithRetry runs `witnessctl join` until it succeeds, the cluster rejects the machine, or ctx
+// is canceled. On failure it prefers to return the output of the last failed run, which explains
+// more than a timeout does.
+func (s *machineSettings) joinWithRetry(ctx context.Context, address netip.Addr) error {
+	var lastFailure error
+	for {
+		err := s.runJoinCommand(ctx, address)
+		var exitErr *exitError
+		if errors.As(err, &exitErr) {
+			lastFailure = errors.New(strings.TrimPrefix(exitErr.output, "witnessctl: "))
+			if rejectionMessage(err) == "" && retry.Sleep(ctx, joinRetryDelay) {
 				continue
 			}
 		}
-		if err != nil && last != nil {
-			return last
+		if err != nil && lastFailure != nil {
+			return lastFailure
 		}
 		return err
 	}
 }
 
-// reaches waits until a witness of the token answers to this address. The machine still has that of its
-// page, by which it could join, and be out of reach afterwards.
-func (s *machineSettings) reaches(ctx context.Context, address netip.Addr) error {
-	t, err := pki.ParseJoinToken(s.Join)
+// waitForReachableWitness waits until a witness of the join token accepts a TCP connection from the
+// given local address. The machine still has the address of its setup page as well. Without this
+// check, it could join through that address and be unreachable afterward.
+func (s *machineSettings) waitForReachableWitness(ctx context.Context, address netip.Addr) error {
+	token, err := pki.ParseJoinToken(s.Join)
 	if err != nil {
 		return err
 	}
-	from := net.Dialer{Timeout: askTime, LocalAddr: &net.TCPAddr{IP: address.AsSlice()}}
+	dialer := net.Dialer{Timeout: queryTimeout, LocalAddr: &net.TCPAddr{IP: address.AsSlice()}}
 	for wait := time.Duration(0); retry.Sleep(ctx, wait); wait = time.Second {
-		for _, server := range t.Servers {
-			if c, err := from.DialContext(ctx, "tcp", strings.TrimPrefix(server, "https://")); err == nil {
+		for _, server := range token.Servers {
+			if c, err := dialer.DialContext(ctx, "tcp", strings.TrimPrefix(server, "https://")); err == nil {
 				return c.Close()
 			}
 		}
 	}
 	return fmt.Errorf("cannot join because no witness is reachable. Tried %s from the address %s. "+
-		"Check the address, the gateway and the firewalls", strings.Join(t.Servers, ", "), address)
+		"Check the address, the gateway and the firewalls", strings.Join(token.Servers, ", "), address)
 }

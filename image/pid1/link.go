@@ -16,142 +16,169 @@ import (
 	"github.com/quorate/quorate/hw"
 )
 
-// link returns the interface to use: a bond, a VLAN, or a card.
-func (s *machineSettings) link() (netlink.Link, error) {
-	cards, err := wired()
+// selectLink returns the interface to use: the configured bond, or an Ethernet interface, or the
+// configured VLAN on top of either. It creates the bond and the VLAN if necessary, and returns an
+// error if there is no link.
+func (s *machineSettings) selectLink() (netlink.Link, error) {
+	ifaces, err := ethernetInterfaces()
 	if err != nil {
 		return nil, err
 	}
 	var link netlink.Link
 	if len(s.Bond) > 0 {
-		link, err = s.bond(cards)
+		link, err = s.ensureBond(ifaces)
 	} else {
-		first := max(0, slices.IndexFunc(cards, func(l netlink.Link) bool { return l.Attrs().Name == s.port }))
-		if link, err = pick(slices.Concat(cards[first:], cards[:first]), s.Interface); err == nil {
-			s.port = link.Attrs().Name
+		// Rotate the list, so that the search starts at the preferred interface.
+		isPreferred := func(l netlink.Link) bool { return l.Attrs().Name == s.preferredInterface }
+		first := max(0, slices.IndexFunc(ifaces, isPreferred))
+		link, err = pickInterface(slices.Concat(ifaces[first:], ifaces[:first]), s.Interface)
+		if err == nil {
+			s.preferredInterface = link.Attrs().Name
 		}
 	}
-	if err == nil && !cabled(link) { // nobody would hear the question for the address
+	// Without a link, no other machine would receive the probes for the address.
+	if err == nil && !hasCarrier(link) {
 		return nil, fmt.Errorf("%s has no link", link.Attrs().Name)
 	}
 	if err != nil || s.VLAN == 0 {
 		return link, err
 	}
-	return tag(link, fmt.Sprint("vlan", s.VLAN), s.VLAN)
+	return ensureVLAN(link, fmt.Sprint("vlan", s.VLAN), s.VLAN)
 }
 
-// nextPort names the card after one, or none.
-func nextPort(port string) string {
-	cards, _ := wired()
-	if i := slices.IndexFunc(cards, func(l netlink.Link) bool { return l.Attrs().Name > port }); i >= 0 {
-		return cards[i].Attrs().Name
+// nextInterfaceName returns the name of the Ethernet interface that follows name in sorted order,
+// or "" if there is none.
+func nextInterfaceName(name string) string {
+	ifaces, _ := ethernetInterfaces()
+	if i := slices.IndexFunc(ifaces, func(l netlink.Link) bool { return l.Attrs().Name > name }); i >= 0 {
+		return ifaces[i].Attrs().Name
 	}
 	return ""
 }
 
-// lacksCard says whether the card that was used last is not there.
-func (s *machineSettings) lacksCard() bool {
-	cards, err := wired()
-	_, missed := pick(cards, s.uplink.Load().link.Attrs().HardwareAddr.String())
-	return err == nil && missed != nil
+// isInterfaceMissing reports whether no Ethernet interface has the MAC address of the last uplink.
+// s.uplink must be set.
+func (s *machineSettings) isInterfaceMissing() bool {
+	ifaces, err := ethernetInterfaces()
+	_, pickErr := pickInterface(ifaces, s.uplink.Load().link.Attrs().HardwareAddr.String())
+	return err == nil && pickErr != nil
 }
 
-// tag returns a VLAN of a link, switched on.
-func tag(link netlink.Link, name string, vlan int) (netlink.Link, error) {
+// ensureVLAN returns the VLAN interface with the given name on top of link. If necessary, it
+// creates the interface and sets it up.
+func ensureVLAN(link netlink.Link, name string, vlan int) (netlink.Link, error) {
 	if have, err := netlink.LinkByName(name); err == nil && have.Attrs().ParentIndex == link.Attrs().Index {
 		return have, nil
 	} else if err == nil {
-		_ = netlink.LinkDel(have) // or the name is refused below
+		_ = netlink.LinkDel(have) // If the deletion fails, LinkAdd rejects the name below.
 	}
 	attrs := netlink.NewLinkAttrs()
-	attrs.Name, attrs.ParentIndex, attrs.Flags = name, link.Attrs().Index, net.FlagUp
+	attrs.Name = name
+	attrs.ParentIndex = link.Attrs().Index
+	attrs.Flags = net.FlagUp
 	if err := netlink.LinkAdd(&netlink.Vlan{LinkAttrs: attrs, VlanId: vlan}); err != nil {
 		return nil, fmt.Errorf("cannot create VLAN %d: %w", vlan, err)
 	}
 	return netlink.LinkByName(name)
 }
 
-// wired returns the Ethernet cards, in the order of their names, and switches them
-// on: before that they do not know whether they have a cable.
-func wired() ([]netlink.Link, error) {
+// ethernetInterfaces returns the physical Ethernet interfaces, sorted by name. It sets those up
+// that are not in a bond, because an interface that is down cannot detect a link.
+func ethernetInterfaces() ([]netlink.Link, error) {
 	links, err := netlink.LinkList()
 	if err != nil {
 		return nil, err
 	}
-	cards := slices.DeleteFunc(links, func(l netlink.Link) bool {
+	ifaces := slices.DeleteFunc(links, func(l netlink.Link) bool {
 		_, err := os.Stat(filepath.Join("/sys/class/net", l.Attrs().Name, "device"))
 		return err != nil || l.Attrs().EncapType != "ether"
 	})
-	slices.SortFunc(cards, func(a, b netlink.Link) int { return strings.Compare(a.Attrs().Name, b.Attrs().Name) })
-	for _, l := range cards {
+	slices.SortFunc(ifaces, func(a, b netlink.Link) int { return strings.Compare(a.Attrs().Name, b.Attrs().Name) })
+	for _, l := range ifaces {
 		if l.Attrs().Flags&net.FlagUp == 0 && l.Attrs().MasterIndex == 0 {
 			if err := netlink.LinkSetUp(l); err != nil {
 				return nil, fmt.Errorf("%s: %w", l.Attrs().Name, err)
 			}
 		}
 	}
-	return cards, nil
+	return ifaces, nil
 }
 
-// pick returns the card of that name or MAC address, or the first with a cable. Drivers
-// of some USB adapters never tell: such a card is taken if no other one has a cable.
-func pick(cards []netlink.Link, want string) (netlink.Link, error) {
+// pickInterface returns the interface whose name or MAC address is want. If want is empty, it
+// returns the first interface with a link. The drivers of some USB adapters never report a link, so
+// an interface in an unknown state is chosen if no other has a link.
+func pickInterface(ifaces []netlink.Link, want string) (netlink.Link, error) {
 	var seen []string
-	var silent netlink.Link
-	for _, l := range cards {
-		a := l.Attrs()
-		mac := a.HardwareAddr
-		if member, ok := a.Slave.(*netlink.BondSlave); ok { // all have that of the bond
+	var unknownState netlink.Link
+	for _, link := range ifaces {
+		attrs := link.Attrs()
+		mac := attrs.HardwareAddr
+		// All interfaces of a bond report the bond's MAC address, so use the permanent one.
+		if member, ok := attrs.Slave.(*netlink.BondSlave); ok {
 			mac = member.PermHardwareAddr
 		}
-		if want != "" && (a.Name == want || strings.EqualFold(mac.String(), want)) || want == "" && a.OperState == netlink.OperUp {
-			return l, nil
+		if want == "" {
+			if attrs.OperState == netlink.OperUp {
+				return link, nil
+			}
+		} else if attrs.Name == want || strings.EqualFold(mac.String(), want) {
+			return link, nil
 		}
-		if silent == nil && a.OperState == netlink.OperUnknown {
-			silent = l
+		if unknownState == nil && attrs.OperState == netlink.OperUnknown {
+			unknownState = link
 		}
-		seen = append(seen, fmt.Sprintf("%s (%s)", a.Name, a.HardwareAddr))
+		seen = append(seen, fmt.Sprintf("%s (%s)", attrs.Name, attrs.HardwareAddr))
 	}
 	if want != "" {
 		return nil, fmt.Errorf("network interface %s does not exist (available: %s)", want, strings.Join(seen, ", "))
 	}
-	if silent != nil {
-		return silent, nil
+	if unknownState != nil {
+		return unknownState, nil
 	}
 	return nil, fmt.Errorf("no network interface has a link (available: %s)", strings.Join(seen, ", "))
 }
 
-// bond joins cards: one works, the others wait for it to fail. One that is missing is taken when it comes.
-func (s *machineSettings) bond(cards []netlink.Link) (netlink.Link, error) {
+// ensureBond creates an active-backup bond if necessary, adds the configured interfaces to it, and
+// returns it. A missing interface is reported to the operator, and a later call adds it when it
+// appears. The function returns an error if the bond has no link.
+func (s *machineSettings) ensureBond(ifaces []netlink.Link) (netlink.Link, error) {
 	const name = "bond0"
 	bond, err := netlink.LinkByName(name)
 	if err != nil {
 		attrs := netlink.NewLinkAttrs()
 		attrs.Name = name
 		made := netlink.NewLinkBond(attrs)
-		made.Mode, made.Miimon = netlink.BOND_MODE_ACTIVE_BACKUP, 100
+		made.Mode = netlink.BOND_MODE_ACTIVE_BACKUP
+		made.Miimon = 100
 		if err := netlink.LinkAdd(made); err != nil {
 			return nil, fmt.Errorf("cannot create the network bond: %w", err)
 		}
 		bond = made
 	}
-	var missed []string
+	var failures []string
 	for _, want := range s.Bond {
-		l, err := pick(cards, want)
-		if err == nil && l.Attrs().MasterIndex == 0 {
-			err = errors.Join(netlink.LinkSetDown(l), netlink.LinkSetMaster(l, bond), netlink.LinkSetUp(bond)) // the kernel takes none that is up
+		link, err := pickInterface(ifaces, want)
+		if err == nil && link.Attrs().MasterIndex == 0 {
+			// The kernel does not add an interface to a bond while the interface is up.
+			downErr := netlink.LinkSetDown(link)
+			addErr := netlink.LinkSetMaster(link, bond)
+			upErr := netlink.LinkSetUp(bond)
+			err = errors.Join(downErr, addErr, upErr)
 		}
 		if err != nil {
-			missed = append(missed, err.Error())
+			failures = append(failures, err.Error())
 		}
 	}
 	if bond.Attrs().OperState != netlink.OperUp {
-		return nil, errors.New(strings.Join(append(missed, "no interface of the bond has a link"), "; "))
+		return nil, errors.New(strings.Join(append(failures, "no interface of the bond has a link"), "; "))
 	}
-	if len(missed) == 0 {
-		resolve("bond")
+	if len(failures) == 0 {
+		resolveProblem("bond")
 	} else {
-		report("bond", hw.HardwareProblem{Text: "an interface of the network bond is missing: " + missed[0], NextStep: "replace the network adapter, or correct the setting `bond`"})
+		reportProblem("bond", hw.HardwareProblem{
+			Text:     "an interface of the network bond is missing: " + failures[0],
+			NextStep: "replace the network adapter, or correct the setting `bond`",
+		})
 	}
 	return bond, nil
 }

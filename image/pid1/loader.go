@@ -13,73 +13,84 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// loader is what starts the versions of this machine, and goes back to the old one if
-// the new one does not become well.
-type loader interface {
-	// trial returns a name for this version if it has yet to prove itself.
-	trial() string
-	// keep makes it the one that starts from now on.
-	keep() error
-	// stage puts a version beside the one that runs, for the next start to try.
-	stage(running, version string, from source) error
-	// spent says whether a version that was staged has no tries left.
-	spent(version string) bool
-	// order is what reboot(2) has to tell the firmware, if anything.
-	order() string
-	// variant says whose versions this machine takes, as VARIANT_ID of os-release(5).
-	variant() string
+// bootLoader is the mechanism that boots the installed versions of the appliance. A new version is
+// on trial until it is confirmed, and the boot loader returns to the previous version if the new
+// one does not become healthy.
+type bootLoader interface {
+	// trialName returns a name for the running version if it is on trial, and "" otherwise.
+	trialName() string
+	// confirmVersion makes the running version the default for all later boots.
+	confirmVersion() error
+	// stageVersion installs a version alongside the running one, for the next boot to try.
+	stageVersion(running, version string, from versionSource) error
+	// hasNoAttemptsLeft reports whether a staged version has used up its boot attempts.
+	hasNoAttemptsLeft(version string) bool
+	// rebootArgument returns the argument that reboot(2) must pass to the firmware, or "".
+	rebootArgument() string
+	// variantID returns the VARIANT_ID (see os-release(5)) that updates for this machine must have.
+	variantID() string
 }
 
-// findLoader looks at the boot partition: where autoboot.txt is, a Raspberry Pi has
-// started the machine. Everything else has UEFI.
-func findLoader(boot string) loader {
+// findLoader returns the boot loader of this machine. boot is the device of the boot partition. If
+// that partition has autoboot.txt, the machine is a Raspberry Pi. All other machines use UEFI.
+func findLoader(boot string) bootLoader {
 	if _, err := os.Stat(filepath.Join(bootDir, autobootFile)); err == nil {
 		return newTryboot(boot)
 	}
-	if _, err := os.Stat(variables); err != nil {
-		say("this machine was not booted with UEFI, because the UEFI variables are unavailable: %v", err)
+	if _, err := os.Stat(efiVariablesDir); err != nil {
+		logf("this machine was not booted with UEFI, because the UEFI variables are unavailable: %v", err)
 	}
-	return uefi{}
+	return uefiLoader{}
 }
 
-// uefi is systemd-boot, which counts the tries of a version in the name of its file.
-type uefi struct{}
+// uefiLoader implements bootLoader for systemd-boot, which counts the boot attempts of a version in
+// the name of its file.
+type uefiLoader struct{}
 
-func (uefi) trial() string   { return onTrial() }
-func (uefi) keep() error     { return bless(bootDir, onTrial()) }
-func (uefi) order() string   { return "" }
-func (uefi) variant() string { return "" }
+func (uefiLoader) trialName() string      { return runningTrialFile() }
+func (uefiLoader) confirmVersion() error  { return removeBootCounter(bootDir, runningTrialFile()) }
+func (uefiLoader) rebootArgument() string { return "" }
+func (uefiLoader) variantID() string      { return "" }
 
-func (uefi) stage(running, version string, from source) error {
-	if err := tidyBoot(); err != nil {
+// stageVersion removes the remains of an interrupted upgrade, and writes the new version to the
+// boot partition.
+func (uefiLoader) stageVersion(running, version string, from versionSource) error {
+	if err := cleanBootPartition(); err != nil {
 		return err
 	}
-	return writable(bootDir, func() error { return stage(filepath.Join(bootDir, versionDir), running, version, from) })
+	return withWritableMount(bootDir, func() error {
+		return stageEFIFile(filepath.Join(bootDir, versionDir), running, version, from)
+	})
 }
 
-func (uefi) spent(version string) bool {
-	found, _ := filepath.Glob(filepath.Join(bootDir, versionDir, "quorate-"+version+"+0*.efi")) // the pattern is right
+// hasNoAttemptsLeft reports whether the file of the version has a boot counter of 0.
+func (uefiLoader) hasNoAttemptsLeft(version string) bool {
+	// The pattern is valid.
+	found, _ := filepath.Glob(filepath.Join(bootDir, versionDir, "quorate-"+version+"+0*.efi"))
 	return len(found) > 0
 }
 
-// writing is the turn to write to the boot partition: whoever ends makes it read-only.
-var writing sync.Mutex
+// bootWriteMu serializes writes to the boot partition, because each writer makes the partition
+// read-only again when it finishes.
+var bootWriteMu sync.Mutex
 
-// writable calls f while a partition may be written to.
-func writable(dir string, f func() error) error {
-	writing.Lock()
-	defer writing.Unlock()
-	if err := unix.Mount("", dir, "", guarded|unix.MS_REMOUNT, ""); err != nil {
+// withWritableMount remounts the partition at dir as writable, calls f, syncs, and remounts the
+// partition as read-only.
+func withWritableMount(dir string, f func() error) error {
+	bootWriteMu.Lock()
+	defer bootWriteMu.Unlock()
+	if err := unix.Mount("", dir, "", secureMountFlags|unix.MS_REMOUNT, ""); err != nil {
 		return fmt.Errorf("cannot make the boot partition writable: %w", err)
 	}
 	err := f()
 	unix.Sync()
-	return errors.Join(err, unix.Mount("", dir, "", guarded|unix.MS_REMOUNT|unix.MS_RDONLY, ""))
+	return errors.Join(err, unix.Mount("", dir, "", secureMountFlags|unix.MS_REMOUNT|unix.MS_RDONLY, ""))
 }
 
-// reboot starts the machine again. It returns only if it fails.
-func reboot(order string) {
-	if text, err := unix.BytePtrFromString(order); err == nil && order != "" {
+// reboot restarts the machine, and passes argument to the firmware unless it is empty. It returns
+// only if it fails.
+func reboot(argument string) {
+	if text, err := unix.BytePtrFromString(argument); err == nil && argument != "" {
 		_, _, _ = unix.Syscall6(unix.SYS_REBOOT, unix.LINUX_REBOOT_MAGIC1, unix.LINUX_REBOOT_MAGIC2,
 			unix.LINUX_REBOOT_CMD_RESTART2, uintptr(unsafe.Pointer(text)), 0, 0)
 	}

@@ -13,25 +13,28 @@ import (
 	"github.com/quorate/quorate/internal/escape"
 )
 
-// kernelLog takes lines for the kernel's log, which is on every console of the
-// machine and has the time since its start: /dev/kmsg, see
-// Documentation/ABI/testing/dev-kmsg of the kernel.
+// kernelLog receives all log lines. After openLog it is /dev/kmsg, the kernel log, which appears on
+// every console and has the uptime on each line. See Documentation/ABI/testing/dev-kmsg in the
+// kernel source.
 var kernelLog io.Writer = os.Stderr
 
+// openLog directs the log to /dev/kmsg. If that fails, the log stays on standard error.
 func openLog() {
 	if f, err := os.OpenFile("/dev/kmsg", os.O_WRONLY, 0); err == nil {
 		kernelLog = f
 	}
 }
 
-// The kernel shows warnings and worse on the console; its own chatter stays away.
-const priority = "<4>"
+// logPriority marks a record as a warning. The console shows only warnings and worse, which hides
+// the kernel's own routine messages.
+const logPriority = "<4>"
 
-// longest is what one record of the kernel's log holds, less its head.
-const longest = 900
+// maxRecordBytes is how much text fits into one record of the kernel log, without its prefix.
+const maxRecordBytes = 900
 
-// say logs a message. Names may be by others, a DHCP server for one; an error may be a list.
-func say(format string, args ...any) {
+// logf formats and logs a message. It escapes string arguments to a single line, because they may
+// come from untrusted sources such as a DHCP server. An error argument may span several lines.
+func logf(format string, args ...any) {
 	for i, arg := range args {
 		if text, ok := arg.(string); ok {
 			args[i] = escape.Line(text)
@@ -40,31 +43,35 @@ func say(format string, args ...any) {
 	writeLine(fmt.Sprintf(format, args...))
 }
 
-// sayFault logs an error, if there is one, behind what it means. The machine goes on.
-func sayFault(means string, err error) {
+// logIfError logs err after a description of its consequence, unless err is nil. It is for errors
+// that do not stop the machine.
+func logIfError(consequence string, err error) {
 	if err != nil {
-		say("%s: %v", means, err)
+		logf("%s: %v", consequence, err)
 	}
 }
 
-// writeLine marks all records of a message but the first: whoever chooses the length of a
-// name would otherwise choose how a line of the console begins.
+// writeLine escapes a message and writes it to the kernel log, split into records at line breaks
+// and at maxRecordBytes. It marks all records except the first as continuations. Otherwise an
+// attacker who chooses the length of a name could choose how a console line begins.
 func writeLine(message string) {
-	head := priority + "quorate: "
+	head := logPriority + "quorate: "
 	for line := range strings.SplitSeq(escape.Lines(message), "\n") {
 		for first := true; first || line != ""; first = false {
-			end := min(len(line), longest)
+			end := min(len(line), maxRecordBytes)
 			for end < len(line) && !utf8.RuneStart(line[end]) {
 				end--
 			}
 			fmt.Fprint(kernelLog, head+line[:end]+"\n")
-			head, line = priority+"quorate: ... ", line[end:]
+			head = logPriority + "quorate: ... "
+			line = line[end:]
 		}
 	}
 }
 
-// relay gives each line that a process says to hear, until it ends.
-func relay(r *os.File, hear func(string)) {
+// readLines passes each line of a process's output to handleLine, and closes r at the end of the
+// output.
+func readLines(r *os.File, handleLine func(string)) {
 	defer r.Close()
 	in := bufio.NewReaderSize(r, 64<<10)
 	for {
@@ -72,6 +79,6 @@ func relay(r *os.File, hear func(string)) {
 		if err != nil {
 			return
 		}
-		hear(string(line))
+		handleLine(string(line))
 	}
 }

@@ -21,121 +21,157 @@ import (
 	"github.com/quorate/quorate/internal/retry"
 )
 
-// resolver is where /etc/resolv.conf points to.
-const resolver = "/run/resolv.conf"
+// resolvConfFile is the target of the link /etc/resolv.conf.
+const resolvConfFile = "/run/resolv.conf"
 
-// patience is how long a card may take to see its cable.
-const patience = 5 * time.Second
+// networkWarningDelay is how long an interface may take to detect its link. After that, init logs
+// that the network is not up, and retries less often.
+const networkWarningDelay = 5 * time.Second
 
-// cableTime is how long the first card may take for it before the drivers of others are loaded.
-const cableTime = time.Second
+// firstLinkWait is how long the first interface may take to detect its link before the drivers of
+// other interfaces are loaded.
+const firstLinkWait = time.Second
 
-// network brings the network up, waits until there is an address, and returns it.
-// A cable may be plugged in any time. A witness waits for an address that another machine has;
-// a new machine returns the *conflict.
-func (s *machineSettings) network(ctx context.Context, d *drivers) (netip.Addr, error) {
+// bringUpNetwork selects an interface, configures it, and returns the machine's address. It retries
+// until ctx is canceled, because a cable may be plugged in at any time.
+//
+// If another machine has the address, a witness waits for it to become free. A machine that is not
+// yet a witness returns an *addressConflict for a static address. The function returns
+// errInterfaceGone if the interface that was in use does not come back in time.
+func (s *machineSettings) bringUpNetwork(ctx context.Context, drivers *driverLoader) (netip.Addr, error) {
 	if lo, err := netlink.LinkByName("lo"); err == nil {
-		_ = netlink.LinkSetUp(lo) // it is always there, and allowed
+		_ = netlink.LinkSetUp(lo) // The loopback interface always exists, and root may set it up.
 	}
 	if len(s.Bond) > 0 {
-		d.load("bonding")
+		drivers.load("bonding")
 	}
 	if s.VLAN != 0 {
-		d.load("8021q")
+		drivers.load("8021q")
 	}
-	defer resolve("address")
-	began, said := time.Now(), false
-	// A card takes a moment to see its cable; only then others are of interest.
-	carded := func() bool {
-		cards, err := wired()
-		return err == nil && len(cards) > 0 && time.Since(began) < cableTime
+	defer resolveProblem("address")
+	began, logged := time.Now(), false
+	// An interface takes a moment to detect its link. More drivers are loaded only after that time,
+	// or if there is no interface yet.
+	isWaitingForFirstLink := func() bool {
+		ifaces, err := ethernetInterfaces()
+		return err == nil && len(ifaces) > 0 && time.Since(began) < firstLinkWait
 	}
 	for wait := 50 * time.Millisecond; ; {
-		link, err := s.link()
+		link, err := s.selectLink()
 		if err == nil {
 			var addr netip.Addr
-			if addr, err = s.address(ctx, link); err == nil {
+			if addr, err = s.assignAddresses(ctx, link); err == nil {
 				return addr, nil
 			}
-			if len(s.Address) == 0 && !errors.As(err, new(*conflict)) {
-				s.port = nextPort(s.port) // this cable may lead elsewhere
+			if len(s.Address) == 0 && !errors.As(err, new(*addressConflict)) {
+				// This interface may be connected to the wrong network, so try the next one.
+				s.preferredInterface = nextInterfaceName(s.preferredInterface)
 			}
 		}
-		if errors.As(err, new(*conflict)) {
-			if len(s.Address) > 0 && !there(nodeFile) {
+		if errors.As(err, new(*addressConflict)) {
+			if len(s.Address) > 0 && !fileExists(witnessConfigFile) {
 				return netip.Addr{}, err
 			}
-			report("address", hw.HardwareProblem{Severe: true, Text: err.Error(), NextStep: "give one of the two machines a different address (this machine keeps retrying)"})
-			said, wait = true, defendEvery // RFC 2131, 3.1
+			reportProblem("address", hw.HardwareProblem{
+				Severe:   true,
+				Text:     err.Error(),
+				NextStep: "give one of the two machines a different address (this machine keeps retrying)",
+			})
+			logged = true
+			wait = defendInterval // See RFC 2131, section 3.1.
 		}
-		if link == nil && s.uplink.Load() != nil && time.Since(began) > cardTime && s.lacksCard() {
-			return netip.Addr{}, errNoCard
+		if link == nil && s.uplink.Load() != nil {
+			// The network was up earlier, but now there is no usable interface.
+			if time.Since(began) > interfaceReturnTimeout && s.isInterfaceMissing() {
+				return netip.Addr{}, errInterfaceGone
+			}
 		}
-		if !said && time.Since(began) > patience {
-			said, wait = true, time.Second // it may take days
-			say("the network is not up yet, retrying: %v", err)
+		if !logged && time.Since(began) > networkWarningDelay {
+			logged = true
+			wait = time.Second // The wait may last for days.
+			logf("the network is not up yet, retrying: %v", err)
 		}
-		d.probe(carded)
+		drivers.probeDevices(isWaitingForFirstLink)
 		if !retry.Sleep(ctx, wait) {
 			return netip.Addr{}, fmt.Errorf("%w: %w", context.Cause(ctx), err)
 		}
 	}
 }
 
-// address gives the interface its addresses and returns the first.
-func (s *machineSettings) address(ctx context.Context, link netlink.Link) (netip.Addr, error) {
+// assignAddresses sets the interface up, gives it the static addresses or else a dynamic one, and
+// returns the first address.
+func (s *machineSettings) assignAddresses(ctx context.Context, link netlink.Link) (netip.Addr, error) {
 	if err := netlink.LinkSetUp(link); err != nil {
 		return netip.Addr{}, err
 	}
 	if len(s.Address) == 0 {
-		return s.dynamic(ctx, link)
+		return s.configureDynamic(ctx, link)
 	}
-	return s.configure(ctx, link, &s.Settings, append(invitedBy(s.Join), s.Gateway...))
+	return s.configureAddresses(ctx, link, &s.Settings, append(tokenAddresses(s.Join), s.Gateway...))
 }
 
-// configure gives the interface those of these addresses that it lacks, if all are free, and
-// returns the first. See acquire for near.
-func (s *machineSettings) configure(ctx context.Context, link netlink.Link, with *settings.Settings, near []netip.Addr) (netip.Addr, error) {
-	have, err := netlink.AddrList(link, netlink.FAMILY_ALL)
+// configureAddresses applies the addresses, gateways and DNS servers of target to the interface,
+// records them as the uplink, and returns the first address. neighbors are machines that should
+// respond once the switch port is open.
+//
+// Each new address is first checked for conflicts. A conflict on an address that the witness does
+// not listen on only drops that address. Any other conflict is returned, and nothing is assigned.
+func (s *machineSettings) configureAddresses(
+	ctx context.Context, link netlink.Link, target *settings.Settings, neighbors []netip.Addr,
+) (netip.Addr, error) {
+	assigned, err := netlink.AddrList(link, netlink.FAMILY_ALL)
 	if err != nil {
 		return netip.Addr{}, err
 	}
-	if slices.ContainsFunc(have, func(h netlink.Addr) bool { return h.IP.IsGlobalUnicast() }) {
-		near = nil // the port is open
+	if slices.ContainsFunc(assigned, func(h netlink.Addr) bool { return h.IP.IsGlobalUnicast() }) {
+		neighbors = nil // The interface has an address, so the switch port is open.
 	}
-	config, _ := readOwn(configDir, nodeName) // a new machine has none
-	wanted, needed := with.Address, addressWith(with, listenOf(config))
-	with = new(*with)
-	with.Address = nil
-	for _, a := range wanted {
+	config, _ := readWitnessFile(configDir, witnessConfigName) // A new machine has none.
+	wanted := target.Address
+	witnessAddr := witnessAddressFor(target, listenAddress(config))
+	target = new(*target)
+	target.Address = nil
+	for _, prefix := range wanted {
 		var err error
-		if !slices.ContainsFunc(have, func(h netlink.Addr) bool { return h.IP.Equal(a.Addr().AsSlice()) && h.Flags&unix.IFA_F_TENTATIVE == 0 }) {
-			err, near = s.acquire(ctx, link, a, near), nil
+		isAssigned := slices.ContainsFunc(assigned, func(h netlink.Addr) bool {
+			return h.IP.Equal(prefix.Addr().AsSlice()) && h.Flags&unix.IFA_F_TENTATIVE == 0
+		})
+		if !isAssigned {
+			err = s.checkAddressFree(ctx, link, prefix, neighbors)
+			neighbors = nil // Wait for the switch port only once.
 		}
 		switch {
 		case err == nil:
-			with.Address = append(with.Address, a)
-		case needed.IsValid() && a.Addr() != needed && errors.As(err, new(*conflict)): // that must not cost the vote
-			report("second address", hw.HardwareProblem{Text: err.Error(), NextStep: "correct the setting `address`. Until then, the witness runs with its other addresses"})
-			with.Gateway = slices.DeleteFunc(slices.Clone(with.Gateway), func(g netip.Addr) bool { return a.Contains(g) && !a.Contains(needed) })
+			target.Address = append(target.Address, prefix)
+		case witnessAddr.IsValid() && prefix.Addr() != witnessAddr && errors.As(err, new(*addressConflict)):
+			// A conflict on an additional address must not keep the witness from voting.
+			reportProblem("second address", hw.HardwareProblem{
+				Text:     err.Error(),
+				NextStep: "correct the setting `address`. Until then, the witness runs with its other addresses",
+			})
+			needsDroppedAddress := func(gateway netip.Addr) bool {
+				return prefix.Contains(gateway) && !prefix.Contains(witnessAddr)
+			}
+			target.Gateway = slices.DeleteFunc(slices.Clone(target.Gateway), needsDroppedAddress)
 		default:
 			return netip.Addr{}, err
 		}
 	}
-	for _, a := range with.Address {
-		if err := netlink.AddrReplace(link, &netlink.Addr{IPNet: ipNet(a), Flags: unix.IFA_F_NODAD}); err != nil {
-			return netip.Addr{}, fmt.Errorf("cannot assign the address %s: %w", a, err)
+	for _, prefix := range target.Address {
+		if err := netlink.AddrReplace(link, &netlink.Addr{IPNet: ipNet(prefix), Flags: unix.IFA_F_NODAD}); err != nil {
+			return netip.Addr{}, fmt.Errorf("cannot assign the address %s: %w", prefix, err)
 		}
 	}
-	if err := route(link, with.Gateway); err != nil {
+	if err := setGateways(link, target.Gateway); err != nil {
 		return netip.Addr{}, err
 	}
-	s.uplink.Store(&uplink{*with, link})
-	return with.Address[0].Addr(), writeResolver(with.DNS)
+	s.uplink.Store(&uplink{*target, link})
+	return target.Address[0].Addr(), writeResolver(target.DNS)
 }
 
-// route makes these the gateways, beside those that routers of IPv6 name.
-func route(link netlink.Link, gateways []netip.Addr) error {
+// setGateways makes the given addresses the default gateways of the interface, and removes those
+// that earlier calls have set. Gateways from IPv6 router advertisements stay.
+func setGateways(link netlink.Link, gateways []netip.Addr) error {
 	for _, g := range gateways {
 		if err := netlink.RouteReplace(&netlink.Route{LinkIndex: link.Attrs().Index, Gw: g.AsSlice()}); err != nil {
 			return fmt.Errorf("cannot set the gateway %s: %w", g, err)
@@ -143,7 +179,9 @@ func route(link netlink.Link, gateways []netip.Addr) error {
 	}
 	routes, err := netlink.RouteList(link, netlink.FAMILY_ALL)
 	for _, r := range routes {
-		if r.Gw != nil && r.Protocol == unix.RTPROT_BOOT && !slices.ContainsFunc(gateways, func(g netip.Addr) bool { return r.Gw.Equal(g.AsSlice()) }) {
+		isStaticGateway := r.Gw != nil && r.Protocol == unix.RTPROT_BOOT
+		isWanted := slices.ContainsFunc(gateways, func(g netip.Addr) bool { return r.Gw.Equal(g.AsSlice()) })
+		if isStaticGateway && !isWanted {
 			err = errors.Join(err, netlink.RouteDel(&netlink.Route{LinkIndex: r.LinkIndex, Gw: r.Gw}))
 		}
 	}
@@ -154,10 +192,11 @@ func ipNet(p netip.Prefix) *net.IPNet {
 	return &net.IPNet{IP: p.Addr().AsSlice(), Mask: net.CIDRMask(p.Bits(), p.Addr().BitLen())}
 }
 
+// writeResolver writes resolv.conf with the given DNS servers.
 func writeResolver(servers []netip.Addr) error {
 	var b strings.Builder
 	for _, a := range servers {
 		fmt.Fprintln(&b, "nameserver", a)
 	}
-	return os.WriteFile(resolver, []byte(b.String()), 0o644)
+	return os.WriteFile(resolvConfFile, []byte(b.String()), 0o644)
 }

@@ -8,15 +8,17 @@ import (
 	"github.com/vishvananda/netlink"
 )
 
-// TestPick takes the card with a cable, and one that cannot tell only if there is none.
+// TestPick checks that an interface with a link is preferred to one whose state is unknown, and
+// that a configured interface is always used.
 func TestPick(t *testing.T) {
-	card := func(name string, state netlink.LinkOperState) netlink.Link {
+	newLink := func(name string, state netlink.LinkOperState) netlink.Link {
 		return &netlink.Device{LinkAttrs: netlink.LinkAttrs{Name: name, OperState: state}}
 	}
-	down, up, silent := card("eth0", netlink.OperDown), card("eth1", netlink.OperUp), card("usb0", netlink.OperUnknown)
+	down, up, silent := newLink("eth0", netlink.OperDown), newLink("eth1", netlink.OperUp), newLink("usb0",
+		netlink.OperUnknown)
 	for _, c := range []struct {
 		cards []netlink.Link
-		want  string // of the settings
+		want  string // want is the configured interface.
 		got   netlink.Link
 	}{
 		{[]netlink.Link{down, silent, up}, "", up},
@@ -25,7 +27,7 @@ func TestPick(t *testing.T) {
 		{[]netlink.Link{down, up}, "eth0", down},
 		{[]netlink.Link{up, silent}, "eth7", nil},
 	} {
-		if got, err := pick(c.cards, c.want); got != c.got || (err == nil) != (c.got != nil) {
+		if got, err := pickInterface(c.cards, c.want); got != c.got || (err == nil) != (c.got != nil) {
 			t.Errorf("%v of %v: %v, %v", c.want, c.cards, got, err)
 		}
 	}

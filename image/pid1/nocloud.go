@@ -15,7 +15,8 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// cloudConfig is what an appliance can use of user-data, vendor-data and meta-data.
+// cloudConfig holds the keys that the appliance uses from cloud-init's user-data, vendor-data and
+// meta-data.
 type cloudConfig struct {
 	Quorate        map[string]yaml.Node
 	Hostname, FQDN string
@@ -23,46 +24,52 @@ type cloudConfig struct {
 	NTP            struct{ Servers, Pools []string }
 }
 
-// fromNoCloud reads the disk that a hypervisor makes for cloud-init: host name, time servers
-// and network as for any other guest, and above them what is below the key "quorate".
+// fromNoCloud reads settings from the NoCloud disk that a hypervisor creates for cloud-init. It
+// takes the host name, the time servers and the network from the standard keys, as any other guest
+// does. Values under the key "quorate" override them. It returns nil if the disk has no settings,
+// and may return usable settings together with an error.
 func fromNoCloud(seed fs.FS) (*machineSettings, error) {
-	var c cloudConfig
-	for _, name := range []string{"meta-data", "vendor-data", "user-data"} { // the later one wins
-		if err := readCloud(seed, name, &c); err != nil {
+	var config cloudConfig
+	// Later files override earlier ones.
+	for _, name := range []string{"meta-data", "vendor-data", "user-data"} {
+		if err := readCloudFile(seed, name, &config); err != nil {
 			return nil, err
 		}
 	}
-	usual := map[string]string{"ntp": strings.Join(slices.Concat(c.NTP.Servers, c.NTP.Pools), ",")}
-	usual["name"], _, _ = strings.Cut(cmp.Or(c.Hostname, c.FQDN, c.Local), ".")
-	var fault error
-	// Half of one network and half of another would be none.
-	if !slices.ContainsFunc([]string{"address", "interface", "bond", "vlan"}, func(key string) bool { return c.Quorate[key].Kind != 0 }) {
+	standard := map[string]string{"ntp": strings.Join(slices.Concat(config.NTP.Servers, config.NTP.Pools), ",")}
+	standard["name"], _, _ = strings.Cut(cmp.Or(config.Hostname, config.FQDN, config.Local), ".")
+	var networkErr error
+	// If the key "quorate" configures the network, network-config is ignored, because a mixture of
+	// two network configurations would not work.
+	isSet := func(key string) bool { return config.Quorate[key].Kind != 0 }
+	if !slices.ContainsFunc([]string{"address", "interface", "bond", "vlan"}, isSet) {
 		var network map[string]string
-		network, fault = cloudNetwork(seed)
-		maps.Copy(usual, network)
+		network, networkErr = cloudNetwork(seed)
+		maps.Copy(standard, network)
 	}
-	all := map[string]any{}
-	for key, text := range usual {
+	merged := map[string]any{}
+	for key, text := range standard {
 		if text != "" {
-			all[key] = text
+			merged[key] = text
 		}
 	}
-	for key, value := range c.Quorate {
-		all[key] = &value
+	for key, value := range config.Quorate {
+		merged[key] = &value
 	}
-	if fault != nil {
-		delete(all, "join") // not with an address that nobody meant
+	if networkErr != nil {
+		delete(merged, "join") // Do not join with an address that the operator did not intend.
 	}
-	raw, err := yaml.Marshal(all)
-	if err != nil || len(all) == 0 {
-		return nil, errors.Join(fault, err)
+	raw, err := yaml.Marshal(merged)
+	if err != nil || len(merged) == 0 {
+		return nil, errors.Join(networkErr, err)
 	}
 	s, err := parseSettings(raw)
-	return s, cmp.Or(fault, err)
+	return s, cmp.Or(networkErr, err)
 }
 
-// readCloud reads one file of that disk, if it is there and is no script.
-func readCloud(seed fs.FS, name string, into any) error {
+// readCloudFile decodes one YAML file of the NoCloud disk. It ignores a file that is missing or is
+// a script.
+func readCloudFile(seed fs.FS, name string, into any) error {
 	raw, err := fs.ReadFile(seed, name)
 	if err == nil && !bytes.HasPrefix(raw, []byte("#!")) {
 		err = yaml.Unmarshal(raw, into)

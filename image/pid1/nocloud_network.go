@@ -14,29 +14,31 @@ import (
 	"github.com/quorate/quorate/image/settings"
 )
 
-// networkConfig is cloud-init's file network-config: https://cloudinit.readthedocs.io,
-// "Networking config Version 1" and "Version 2".
+// networkConfig is cloud-init's file network-config. See "Networking config Version 1" and "Version
+// 2" at https://cloudinit.readthedocs.io.
 type networkConfig struct {
-	Network *networkConfig // all of it may be below this key
+	Network *networkConfig // The whole configuration may be nested under this key.
 
-	Config []struct { // version 1, as Proxmox writes it
+	Config []struct { // Config is version 1, which Proxmox writes.
 		Type, Name string
 		MAC        string                `yaml:"mac_address"`
-		Address    settings.List[string] // of name servers
+		Address    settings.List[string] // Address lists DNS servers.
 		Subnets    []cloudSubnet
 	}
 
-	Ethernets             map[string]cloudCard // version 2, that of netplan
+	Ethernets             map[string]cloudInterface // Ethernets is version 2, the format of netplan.
 	Bonds, VLANs, Bridges map[string]any
 }
 
+// cloudSubnet is a subnet of an interface in version 1 of the format.
 type cloudSubnet struct {
 	Type, Address, Netmask, Gateway string
 	DNS                             settings.List[string] `yaml:"dns_nameservers"`
 	Routes                          []struct{ Network, Destination, Gateway string }
 }
 
-type cloudCard struct {
+// cloudInterface is an Ethernet interface in version 2 of the format.
+type cloudInterface struct {
 	Match              struct{ MACAddress, Name string }
 	DHCP4              bool
 	Addresses          []string
@@ -47,69 +49,78 @@ type cloudCard struct {
 
 type cloudRoute struct{ To, Via string }
 
-// cloudNetwork returns the settings for the one card that an appliance uses: the first
-// with a gateway, or else the first.
+// cloudNetwork reads network-config, and returns the settings for the one interface that the
+// appliance uses: the first with a gateway, or else the first. It returns nil if the file is
+// missing, is disabled, or has no interfaces.
 func cloudNetwork(seed fs.FS) (map[string]string, error) {
 	var file networkConfig
 	var off struct{ Config string }
-	if readCloud(seed, "network-config", &off) == nil && off.Config == "disabled" {
+	if readCloudFile(seed, "network-config", &off) == nil && off.Config == "disabled" {
 		return nil, nil
 	}
-	if err := readCloud(seed, "network-config", &file); err != nil {
+	if err := readCloudFile(seed, "network-config", &file); err != nil {
 		return nil, err
 	}
-	cards, err := cmp.Or(file.Network, &file).cards()
-	if len(cards) == 0 {
+	ifaces, err := cmp.Or(file.Network, &file).listInterfaces()
+	if len(ifaces) == 0 {
 		return nil, err
 	}
-	card := cards[max(0, slices.IndexFunc(cards, func(c cloudCard) bool { return c.gateways() != "" }))]
-	out := map[string]string{"interface": card.Match.MACAddress, "dns": strings.Join(card.Nameservers.Addresses, ",")}
-	// Names such as ens18 are those of udev, which is not here.
-	if out["interface"] == "" && strings.TrimRight(card.Match.Name, "0123456789") == "eth" {
-		out["interface"] = card.Match.Name
+	hasGateway := func(c cloudInterface) bool { return c.defaultGateways() != "" }
+	iface := ifaces[max(0, slices.IndexFunc(ifaces, hasGateway))]
+	out := map[string]string{"interface": iface.Match.MACAddress, "dns": strings.Join(iface.Nameservers.Addresses, ",")}
+	// Only kernel names such as eth0 can be used. Names such as ens18 come from udev, which the
+	// appliance does not have.
+	if out["interface"] == "" && strings.TrimRight(iface.Match.Name, "0123456789") == "eth" {
+		out["interface"] = iface.Match.Name
 	}
-	// A fixed address ends DHCP, which one of IPv6 alone is not meant to.
-	if fixed := strings.Join(card.Addresses, ","); !card.DHCP4 || strings.Contains(fixed, ".") {
-		out["address"], out["gateway"] = fixed, card.gateways()
+	// A static address disables DHCP on the appliance. If the file enables DHCP and has only IPv6
+	// addresses, that is not intended, so those addresses are ignored.
+	if fixed := strings.Join(iface.Addresses, ","); !iface.DHCP4 || strings.Contains(fixed, ".") {
+		out["address"] = fixed
+		out["gateway"] = iface.defaultGateways()
 	}
 	return out, nil
 }
 
-// cards returns those of either version in the form of version 2.
-func (n *networkConfig) cards() (cards []cloudCard, err error) {
-	const unread = "network-config on the cloud-init (NoCloud) disk contains an unsupported entry (%s). " +
+// listInterfaces returns the interfaces of either version of the format, converted to version 2. It
+// returns an error for bonds, VLANs, bridges and other unsupported entries.
+func (n *networkConfig) listInterfaces() (ifaces []cloudInterface, err error) {
+	const unsupportedFormat = "network-config on the cloud-init (NoCloud) disk contains an unsupported entry (%s). " +
 		"Configure the network under the key `quorate` in user-data instead"
 	if len(n.Bonds)+len(n.VLANs)+len(n.Bridges) > 0 {
-		return nil, fmt.Errorf(unread, "bond, VLAN or bridge")
+		return nil, fmt.Errorf(unsupportedFormat, "bond, VLAN or bridge")
 	}
 	for _, name := range slices.Sorted(maps.Keys(n.Ethernets)) {
-		card := n.Ethernets[name]
-		card.Match.Name = cmp.Or(card.Match.Name, name)
-		cards = append(cards, card)
+		iface := n.Ethernets[name]
+		iface.Match.Name = cmp.Or(iface.Match.Name, name)
+		ifaces = append(ifaces, iface)
 	}
 	var dns []string
 	for _, entry := range n.Config {
 		switch entry.Type {
 		case "physical":
-			var card cloudCard
-			card.Match.MACAddress, card.Match.Name = entry.MAC, entry.Name
+			var iface cloudInterface
+			iface.Match.MACAddress = entry.MAC
+			iface.Match.Name = entry.Name
 			for _, subnet := range entry.Subnets {
-				card.add(subnet)
+				iface.addSubnet(subnet)
 			}
-			cards = append(cards, card)
+			ifaces = append(ifaces, iface)
 		case "nameserver":
 			dns = append(dns, entry.Address...)
 		default:
-			return nil, fmt.Errorf(unread, entry.Type)
+			return nil, fmt.Errorf(unsupportedFormat, entry.Type)
 		}
 	}
-	for i := range cards {
-		cards[i].Nameservers.Addresses = append(cards[i].Nameservers.Addresses, dns...)
+	for i := range ifaces {
+		ifaces[i].Nameservers.Addresses = append(ifaces[i].Nameservers.Addresses, dns...)
 	}
-	return cards, nil
+	return ifaces, nil
 }
 
-func (c *cloudCard) add(s cloudSubnet) {
+// addSubnet merges a version 1 subnet into the interface. It converts a dotted netmask to a prefix
+// length.
+func (c *cloudInterface) addSubnet(s cloudSubnet) {
 	c.DHCP4 = c.DHCP4 || s.Type == "dhcp" || s.Type == "dhcp4"
 	c.Nameservers.Addresses = append(c.Nameservers.Addresses, s.DNS...)
 	if s.Address == "" {
@@ -121,13 +132,15 @@ func (c *cloudCard) add(s cloudSubnet) {
 	if s.Netmask != "" && !strings.Contains(s.Address, "/") {
 		s.Address += "/" + s.Netmask
 	}
-	c.Addresses, c.Routes = append(c.Addresses, s.Address), append(c.Routes, cloudRoute{"default", s.Gateway})
+	c.Addresses = append(c.Addresses, s.Address)
+	c.Routes = append(c.Routes, cloudRoute{"default", s.Gateway})
 	for _, r := range s.Routes {
 		c.Routes = append(c.Routes, cloudRoute{cmp.Or(r.Network, r.Destination), r.Gateway})
 	}
 }
 
-func (c *cloudCard) gateways() string {
+// defaultGateways returns the default gateways of the interface, separated by commas.
+func (c *cloudInterface) defaultGateways() string {
 	all := []string{c.Gateway4, c.Gateway6}
 	for _, r := range c.Routes {
 		if slices.Contains([]string{"default", "0.0.0.0", "::"}, strings.TrimSuffix(r.To, "/0")) {

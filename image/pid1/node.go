@@ -13,39 +13,42 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// copyNode copies the folder of a witness. Its configuration comes last: with it
-// the machine is a witness.
-func copyNode(from, to string) error {
-	files, err := nodeFiles(from)
+// copyWitnessDir copies a directory with the identity and the configuration of a witness. The
+// configuration is written last, because its presence makes the machine a witness.
+func copyWitnessDir(from, to string) error {
+	files, err := readWitnessDir(from)
 	if err != nil {
 		return err
 	}
-	if files[nodeName] == nil {
-		return fmt.Errorf("%s is missing", nodeName)
+	if files[witnessConfigName] == nil {
+		return fmt.Errorf("%s is missing", witnessConfigName)
 	}
-	names := slices.DeleteFunc(slices.Sorted(maps.Keys(files)), func(name string) bool { return name == nodeName })
-	for _, name := range append(names, nodeName) {
-		if err := export(to, name, files[name]); err != nil {
+	names := slices.DeleteFunc(slices.Sorted(maps.Keys(files)), func(name string) bool {
+		return name == witnessConfigName
+	})
+	for _, name := range append(names, witnessConfigName) {
+		if err := writeWitnessFile(to, name, files[name]); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// isCopied says whether all that is left of a folder was copied: the power went while it
-// was removed. The configuration may have got more since.
+// isCopied reports whether every file in from has already been copied to the directory to. That is
+// the case after a power failure during the removal of from. A copy may be longer than its
+// original, because init may have appended to the configuration.
 func isCopied(from, to string) bool {
-	files, err := nodeFiles(from)
+	files, err := readWitnessDir(from)
 	for name, raw := range files {
-		if have, rerr := readOwn(to, name); rerr != nil || !bytes.HasPrefix(have, raw) {
+		if have, rerr := readWitnessFile(to, name); rerr != nil || !bytes.HasPrefix(have, raw) {
 			return false
 		}
 	}
 	return err == nil
 }
 
-// nodeFiles reads the folder of a witness.
-func nodeFiles(dir string) (map[string][]byte, error) {
+// readWitnessDir returns the contents of all regular files below dir, by their relative paths.
+func readWitnessDir(dir string) (map[string][]byte, error) {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
 		return nil, err
@@ -61,17 +64,21 @@ func nodeFiles(dir string) (map[string][]byte, error) {
 	})
 }
 
-// isRevised says whether a folder has nothing but a new configuration for the witness that
-// this machine is.
-func isRevised(from, to string) bool {
-	files, err := nodeFiles(from)
-	have, herr := readOwn(to, nodeName)
-	name := nodeOf(have)
-	return err == nil && herr == nil && len(files) == 1 && name != "" && nodeOf(files[nodeName]) == name
+// isConfigUpdate reports whether from contains only a configuration file, and that file is for the
+// same witness as the configuration in the directory to.
+func isConfigUpdate(from, to string) bool {
+	files, err := readWitnessDir(from)
+	current, currentErr := readWitnessFile(to, witnessConfigName)
+	name := witnessName(current)
+	if err != nil || currentErr != nil {
+		return false
+	}
+	return len(files) == 1 && name != "" && witnessName(files[witnessConfigName]) == name
 }
 
-// nodeOf returns the name of the witness that a configuration is for.
-func nodeOf(config []byte) string {
+// witnessName returns the name of the witness in a witnessd configuration, or "" if the
+// configuration is invalid.
+func witnessName(config []byte) string {
 	var c struct{ Name string }
 	if yaml.Unmarshal(config, &c) != nil {
 		return ""

@@ -12,53 +12,58 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// qnetdFolder on the boot partition holds quorum device certificates from an external CA.
-const qnetdFolder = "qnetd"
+// qnetdDir is the directory on the boot partition that holds quorum device certificates from an
+// external CA.
+const qnetdDir = "qnetd"
 
-// qnetdFiles are those that a witness needs. The key of the authority is not one.
+// qnetdFiles are the files that a witness needs. The private key of the CA is not among them.
 var qnetdFiles = []string{"ca.crt", "server.crt", "server.key"}
 
 const qnetdPort = "5403"
 
-// copyQnetd takes the certificates over.
+// copyQnetd copies qnetdFiles from a directory to the configuration directory of the witness. It
+// copies nothing unless it can read all of them.
 func copyQnetd(from string) error {
-	var faults []error
+	var errs []error
 	files := map[string][]byte{}
 	for _, name := range qnetdFiles {
 		raw, err := os.ReadFile(filepath.Join(from, name))
-		files[name], faults = raw, append(faults, err)
+		files[name] = raw
+		errs = append(errs, err)
 	}
-	if err := errors.Join(faults...); err != nil {
-		return fmt.Errorf("the directory `%s` on the boot partition is incomplete. It must contain the files %v (see docs/guides/pacemaker.md). Cause: %w", qnetdFolder, qnetdFiles, err)
+	if err := errors.Join(errs...); err != nil {
+		return fmt.Errorf("the directory `%s` on the boot partition is incomplete. "+
+			"It must contain the files %v (see docs/guides/pacemaker.md). Cause: %w", qnetdDir, qnetdFiles, err)
 	}
 	for _, name := range qnetdFiles {
-		faults = append(faults, export(configDir, filepath.Join(qnetdFolder, name), files[name]))
+		errs = append(errs, writeWitnessFile(configDir, filepath.Join(qnetdDir, name), files[name]))
 	}
-	return errors.Join(faults...)
+	return errors.Join(errs...)
 }
 
-// serveQnetd lets witnessd speak to corosync if it has the certificates for that.
-func serveQnetd() error {
-	if !there(configDir, qnetdFolder, qnetdFiles[len(qnetdFiles)-1]) {
+// enableQnetd configures witnessd as a corosync quorum device if the certificates have been
+// imported, and the configuration has no qnetd section yet.
+func enableQnetd() error {
+	if !fileExists(configDir, qnetdDir, qnetdFiles[len(qnetdFiles)-1]) {
 		return nil
 	}
-	raw, err := readOwn(configDir, nodeName)
+	raw, err := readWitnessFile(configDir, witnessConfigName)
 	if err != nil {
 		return err
 	}
-	more, err := withQnetd(raw)
-	if err != nil || more == nil {
+	section, err := missingQnetdConfig(raw)
+	if err != nil || section == nil {
 		return err
 	}
-	return export(configDir, nodeName, append(raw, more...))
+	return writeWitnessFile(configDir, witnessConfigName, append(raw, section...))
 }
 
-// withQnetd returns what a configuration of witnessd lacks to be a quorum device:
-// nothing if its owner has written that part.
-func withQnetd(config []byte) ([]byte, error) {
+// missingQnetdConfig returns the qnetd section to append to a witnessd configuration, which listens
+// on the same host as the HTTP API. It returns nil if the configuration already has such a section.
+func missingQnetdConfig(config []byte) ([]byte, error) {
 	var c struct {
-		HTTP  listen    `yaml:"http"`
-		Qnetd yaml.Node `yaml:"qnetd"`
+		HTTP  listenSection `yaml:"http"`
+		Qnetd yaml.Node     `yaml:"qnetd"`
 	}
 	if err := yaml.Unmarshal(config, &c); err != nil || !c.Qnetd.IsZero() {
 		return nil, err
@@ -67,6 +72,11 @@ func withQnetd(config []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	in := func(i int) string { return filepath.Join(etcDir, qnetdFolder, qnetdFiles[i]) }
-	return fmt.Appendf(nil, "\nqnetd: {listen: %q, client_ca: %s, cert: %s, key: %s}\n", net.JoinHostPort(host, qnetdPort), in(0), in(1), in(2)), nil
+	filePath := func(i int) string { return filepath.Join(etcDir, qnetdDir, qnetdFiles[i]) }
+	listen := net.JoinHostPort(host, qnetdPort)
+	clientCA := filePath(0)
+	cert := filePath(1)
+	key := filePath(2)
+	return fmt.Appendf(nil, "\nqnetd: {listen: %q, client_ca: %s, cert: %s, key: %s}\n",
+		listen, clientCA, cert, key), nil
 }

@@ -8,9 +8,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// gatherRandomness waits until the kernel has randomness. On a machine without a source
-// of it the kernel takes the jitter of its clock, but only while somebody waits, random(7).
-// The client of DHCP asks again and again instead, and would do so for minutes.
+// gatherRandomness blocks until the kernel's random number generator is initialized. On a machine
+// without an entropy source, the kernel uses clock jitter, but only while a process is blocked
+// waiting (random(7)). The DHCP client polls instead of blocking, and would do so for minutes.
 func gatherRandomness() {
 	began := time.Now()
 	for {
@@ -19,6 +19,7 @@ func gatherRandomness() {
 		}
 	}
 	if took := time.Since(began); took > 5*time.Second {
-		say("the kernel needed %s to gather entropy. If this is a virtual machine, add a virtio-rng device", took.Round(100*time.Millisecond))
+		logf("the kernel needed %s to gather entropy. If this is a virtual machine, add a virtio-rng device",
+			took.Round(100*time.Millisecond))
 	}
 }

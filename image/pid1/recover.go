@@ -22,13 +22,17 @@ import (
 
 const (
 	recoverName = "recover.yaml"
-	recoverFile = dataDir + "/" + recoverName // the order, from when it is taken until it is done or refused
-	halfWay     = logDir + "/recovery.json"   // with it witnessd does not start: see node.Recover
-	recoverWait = 30 * time.Second
+	// recoverFile holds the request from its import until it is completed or rejected.
+	recoverFile = dataDir + "/" + recoverName
+	// recoveryInProgressFile exists while a recovery is incomplete, and keeps witnessd from
+	// starting. See consensus.Recover.
+	recoveryInProgressFile = witnessDataDir + "/recovery.json"
+	recoverRetryDelay      = 30 * time.Second
 )
 
-// recovery is the order to go on alone, since the other witnesses are lost for good.
-type recovery struct {
+// recoveryRequest is the content of recover.yaml. It tells this witness to continue alone, because
+// the other witnesses are permanently lost.
+type recoveryRequest struct {
 	Witness string                `yaml:"witness"`
 	Cluster string                `yaml:"cluster"`
 	Lost    settings.List[string] `yaml:"i_have_lost"`
@@ -36,45 +40,58 @@ type recovery struct {
 	Clock   string                `yaml:"clock"`
 }
 
-// parseRecovery reads an order for the witness with this name. Whether it is right about the
-// cluster is for witnessd to say.
-func parseRecovery(raw []byte, name string) (*recovery, error) {
-	r, dec := &recovery{}, yaml.NewDecoder(bytes.NewReader(raw))
+// parseRecovery parses a recovery request, and checks that it is for the witness with the given
+// name. witnessd checks whether the request matches the cluster.
+func parseRecovery(raw []byte, name string) (*recoveryRequest, error) {
+	request := &recoveryRequest{}
+	dec := yaml.NewDecoder(bytes.NewReader(raw))
 	dec.KnownFields(true)
-	if err := dec.Decode(r); err != nil || r.Witness == "" || r.Cluster == "" || len(r.Lost) == 0 {
-		return nil, errors.Join(errors.New("the file must contain the keys `witness`, `cluster` and `i_have_lost`"), err)
+	err := dec.Decode(request)
+	isComplete := request.Witness != "" && request.Cluster != "" && len(request.Lost) > 0
+	if err != nil || !isComplete {
+		return nil, errors.Join(errors.New("the file must contain the keys `witness`, `cluster` and `i_have_lost`"),
+			err)
 	}
-	if r.Witness != name {
-		return nil, fmt.Errorf("the file is for witness %s, but this witness is %s", r.Witness, name)
+	if request.Witness != name {
+		return nil, fmt.Errorf("the file is for witness %s, but this witness is %s", request.Witness, name)
 	}
-	return r, nil
+	return request, nil
 }
 
-// recoverAlone carries out an order to recover, before the witness starts. The order leaves the boot partition
-// first, and one that is refused is dropped: none waits for a day on which it would fit. One that has begun
-// is tried until it is done, also after a power cut; then those that it names are no members, and it fits no more.
-func recoverAlone(ctx context.Context) {
-	refuse := func(err error) {
-		report("recover", hw.HardwareProblem{Text: recoverName + " was not applied: " + err.Error(), NextStep: "if the other witnesses are permanently lost, put a corrected file on the partition QUORATE (docs/guides/backup.md)"})
+// runRecoveryRequest executes the operator's recovery request, if there is one, before the witness
+// starts.
+//
+// A request must not stay around and take effect on a later day when it happens to match. It is
+// therefore moved off the boot partition first, and deleted if it is rejected. A recovery that has
+// started is retried until it completes, even after a power failure. The witnesses that it lists
+// are then no longer in the cluster, so the request cannot match again.
+func runRecoveryRequest(ctx context.Context) {
+	reportRejection := func(err error) {
+		reportProblem("recover", hw.HardwareProblem{
+			Text: recoverName + " was not applied: " + err.Error(),
+			NextStep: "if the other witnesses are permanently lost, " +
+				"put a corrected file on the partition QUORATE (docs/guides/backup.md)",
+		})
 	}
-	const order = bootDir + "/" + recoverName
-	if there(order) {
-		raw, err := os.ReadFile(order)
+	const requestFile = bootDir + "/" + recoverName
+	if fileExists(requestFile) {
+		raw, err := os.ReadFile(requestFile)
 		if err == nil {
-			err = write(recoverFile, raw)
+			err = writeIfChanged(recoverFile, raw)
 		}
-		if err = errors.Join(err, removeBoot([]string{order})); err != nil {
-			refuse(errors.Join(err, os.RemoveAll(recoverFile)))
+		if err = errors.Join(err, removeFromBoot([]string{requestFile})); err != nil {
+			reportRejection(errors.Join(err, os.RemoveAll(recoverFile)))
 			return
 		}
 	}
-	if !there(recoverFile) {
+	if !fileExists(recoverFile) {
 		return
 	}
 	err := tryRecovery(ctx)
-	for ; err != nil && there(halfWay); err = tryRecovery(ctx) {
-		say("the witness cannot start until the interrupted recovery is complete. Retrying in %s. The last attempt failed: %v", recoverWait, err)
-		if !retry.Sleep(ctx, recoverWait) {
+	for ; err != nil && fileExists(recoveryInProgressFile); err = tryRecovery(ctx) {
+		logf("the witness cannot start until the interrupted recovery is complete. Retrying in %s. "+
+			"The last attempt failed: %v", recoverRetryDelay, err)
+		if !retry.Sleep(ctx, recoverRetryDelay) {
 			return
 		}
 	}
@@ -82,30 +99,32 @@ func recoverAlone(ctx context.Context) {
 		return
 	}
 	if err != nil {
-		refuse(err)
+		reportRejection(err)
 	}
 	unix.Sync()
 	if err := os.Remove(recoverFile); err != nil {
-		say("cannot delete %s: %v", recoverName, err)
+		logf("cannot delete %s: %v", recoverName, err)
 	}
 	unix.Sync()
 }
 
+// tryRecovery makes one attempt to execute the request in recoverFile. It ensures that the clock
+// can be trusted, and runs `witnessd setup recover`.
 func tryRecovery(ctx context.Context) error {
 	raw, err := os.ReadFile(recoverFile)
 	if err != nil {
 		return err
 	}
-	config, _ := readOwn(configDir, nodeName) // then it has no name
-	r, err := parseRecovery(raw, nodeOf(config))
+	config, _ := readWitnessFile(configDir, witnessConfigName) // Without a configuration, the name is empty.
+	request, err := parseRecovery(raw, witnessName(config))
 	if err != nil {
 		return err
 	}
-	if err := trustClock(ctx, r.Clock, "the key `clock` in "+recoverName); err != nil {
+	if err := ensureTrustedClock(ctx, request.Clock, "the key `clock` in "+recoverName); err != nil {
 		return err
 	}
-	lost := strings.Join(r.Lost, ",")
-	say("starting recovery because %s lists these witnesses as permanently lost: %s", recoverName, lost)
-	return lastWords(call(ctx, "/bin/witnessd", "setup", "recover", "--config="+etcDir+"/"+nodeName,
-		"--cluster="+r.Cluster, "--i-have-lost="+lost, "--by="+cmp.Or(r.By, "the author of "+recoverName)))
+	lost := strings.Join(request.Lost, ",")
+	logf("starting recovery because %s lists these witnesses as permanently lost: %s", recoverName, lost)
+	return witnessdError(runProgram(ctx, "/bin/witnessd", "setup", "recover", "--config="+etcDir+"/"+witnessConfigName,
+		"--cluster="+request.Cluster, "--i-have-lost="+lost, "--by="+cmp.Or(request.By, "the author of "+recoverName)))
 }

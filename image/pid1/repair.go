@@ -10,38 +10,42 @@ import (
 	"github.com/quorate/quorate/image/fatrepair"
 )
 
-// unfinished is a version that is being written to the boot partition.
+// partialVersionFile is the name of a version while it is being written to the boot partition.
 const (
-	unfinished      = "new.tmp"
-	unfinishedShort = "NEW     TMP" // as FAT has it
+	partialVersionFile      = "new.tmp"
+	partialVersionShortName = "NEW     TMP" // This is the same name in a FAT directory entry.
 )
 
-// tidyBoot removes what is left of a version that was being written when the power was
-// cut. The partition is not mounted meanwhile. Linux would take such a file for damage
-// as soon as it is removed, and write no more.
-func tidyBoot() error {
-	writing.Lock()
-	defer writing.Unlock()
-	device := partition(bootName)
+// cleanBootPartition removes the remains of a version that was being written during a power
+// failure. It unmounts the boot partition for that: if such a file were removed normally, Linux
+// would consider the file system damaged and stop writing to it. If the partition cannot be
+// unmounted, the function only logs that.
+func cleanBootPartition() error {
+	bootWriteMu.Lock()
+	defer bootWriteMu.Unlock()
+	device := findPartition(bootPartitionName)
 	if err := unix.Unmount(bootDir, 0); err != nil {
-		say("the boot partition is not checked for damage, because it cannot be accessed exclusively: %v", err)
+		logf("the boot partition is not checked for damage, because it cannot be accessed exclusively: %v", err)
 		return nil
 	}
-	repairBoot(device)
+	repairBootFilesystem(device)
 	return mountBoot(device)
 }
 
-func repairBoot(device string) {
+// repairBootFilesystem frees the space of a partly written version on the unmounted FAT partition,
+// and logs the outcome.
+func repairBootFilesystem(device string) {
 	f, err := os.OpenFile(device, os.O_RDWR, 0)
 	if err != nil {
-		say("the boot partition is not checked for damage, because it cannot be accessed exclusively: %v", err)
+		logf("the boot partition is not checked for damage, because it cannot be accessed exclusively: %v", err)
 		return
 	}
 	defer f.Close()
-	freed, err := fatrepair.Repair(f, unfinishedShort)
+	freed, err := fatrepair.Repair(f, partialVersionShortName)
 	if err != nil {
-		say("the boot partition is damaged, so the new version may not fit. Check it on another computer with fsck.vfat. Cause: %v", err)
+		logf("the boot partition is damaged, so the new version may not fit. "+
+			"Check it on another computer with fsck.vfat. Cause: %v", err)
 	} else if freed > 0 {
-		say("removed %d MB left over from an upgrade that was interrupted by a power loss", (freed+1e6-1)/1e6)
+		logf("removed %d MB left over from an upgrade that was interrupted by a power loss", (freed+1e6-1)/1e6)
 	}
 }

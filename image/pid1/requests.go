@@ -17,14 +17,14 @@ import (
 	"github.com/quorate/quorate/image/settings"
 )
 
-// An appliance has no shell. An operator requests a repair command of witnessd by putting a file
+// The appliance has no shell. An operator requests a repair command of witnessd by putting a file
 // with the name of that command on the boot partition.
 const (
 	confirmMoveName = "confirm-move.yaml"
 	skipEntryName   = "skip-entry.yaml"
 )
 
-// repairRequest is the content of such a file.
+// repairRequest is the content of a file that requests a repair command.
 type repairRequest struct {
 	Witness string                `yaml:"witness"`
 	By      string                `yaml:"by"`
@@ -34,15 +34,17 @@ type repairRequest struct {
 	Cancel  bool                  `yaml:"cancel"`
 }
 
-// repairArguments returns the arguments of witnessd for a request to the named witness.
+// repairArguments parses a request file, and returns the arguments for witnessd. It returns an
+// error if the request is not for the named witness.
 func repairArguments(file string, raw []byte, witness string) ([]string, error) {
 	var r repairRequest
 	decoder := yaml.NewDecoder(bytes.NewReader(raw))
 	decoder.KnownFields(true)
 	if err := decoder.Decode(&r); err != nil || r.Witness != witness {
-		return nil, errors.Join(fmt.Errorf("the file must be valid YAML and contain the line `witness: %s`", witness), err)
+		return nil, errors.Join(fmt.Errorf("the file must be valid YAML and contain the line `witness: %s`", witness),
+			err)
 	}
-	args := []string{strings.TrimSuffix(file, ".yaml"), "--config=" + etcDir + "/" + nodeName}
+	args := []string{strings.TrimSuffix(file, ".yaml"), "--config=" + etcDir + "/" + witnessConfigName}
 	switch {
 	case file == confirmMoveName:
 		return append(args, "--by="+cmp.Or(r.By, "the author of "+file)), nil
@@ -53,20 +55,21 @@ func repairArguments(file string, raw []byte, witness string) ([]string, error) 
 		"--i-have-lost="+strings.Join(r.Lost, ",")), nil
 }
 
-// runRepairRequests carries out the requests before the witness starts. Each file is removed first,
-// so that a later copy of this disk does not confirm itself.
+// runRepairRequests executes the repair requests on the boot partition before the witness starts.
+// Each file is removed first. Otherwise a later copy of this disk would still contain
+// confirm-move.yaml, and would confirm itself.
 func runRepairRequests(ctx context.Context) {
 	for _, file := range []string{confirmMoveName, skipEntryName} {
 		path := bootDir + "/" + file
-		if !there(path) {
+		if !fileExists(path) {
 			continue
 		}
 		raw, err := os.ReadFile(path)
-		if err = errors.Join(err, removeBoot([]string{path})); err == nil {
+		if err = errors.Join(err, removeFromBoot([]string{path})); err == nil {
 			err = runRepairRequest(ctx, file, raw)
 		}
 		if err != nil {
-			report(file, hw.HardwareProblem{
+			reportProblem(file, hw.HardwareProblem{
 				Text:     file + " was not applied: " + err.Error(),
 				NextStep: "correct the file and put it on the partition QUORATE again (docs/guides/appliance.md)",
 			})
@@ -74,23 +77,24 @@ func runRepairRequests(ctx context.Context) {
 	}
 }
 
+// runRepairRequest runs the witnessd command for one request file with the contents raw.
 func runRepairRequest(ctx context.Context, file string, raw []byte) error {
-	config, err := readOwn(configDir, nodeName)
+	config, err := readWitnessFile(configDir, witnessConfigName)
 	if err != nil {
 		return err
 	}
-	args, err := repairArguments(file, raw, nodeOf(config))
+	args, err := repairArguments(file, raw, witnessName(config))
 	if err != nil {
 		return err
 	}
-	return lastWords(call(ctx, append([]string{"/bin/witnessd"}, args...)...))
+	return witnessdError(runProgram(ctx, append([]string{"/bin/witnessd"}, args...)...))
 }
 
-// grantIdentity lets the witness read the identifiers by which it recognizes its machine.
-func grantIdentity() {
+// grantMachineIDAccess lets the witness read the identifiers by which it recognizes its machine.
+func grantMachineIDAccess() {
 	for _, file := range hw.IdentityFiles {
 		if err := os.Chown(file, uid, gid); err != nil && !errors.Is(err, os.ErrNotExist) {
-			say("the witness may not detect that its disk was copied to another machine. "+
+			logf("the witness may not detect that its disk was copied to another machine. "+
 				"The system UUID or serial number cannot be made readable: %v", err)
 		}
 	}

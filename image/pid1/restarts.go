@@ -16,78 +16,92 @@ import (
 	"github.com/quorate/quorate/internal/retry"
 )
 
-// restartsFile counts how often in a row the machine was started again for its witness.
-// It is written right before such a start, and by no other. A disk that hangs does not take
-// it: then nothing is counted, and the next start comes as soon as this one.
-const restartsFile = dataDir + "/restarts"
+// rebootCountFile holds the number of consecutive reboots that were caused by an unhealthy witness.
+// It is written just before such a reboot, and for no other reboot. If the disk hangs, the write
+// fails, so the reboot is not counted and the timeout does not grow.
+const rebootCountFile = dataDir + "/restarts"
 
-// longestWait is what the patience grows to. A fault that many starts have not healed needs
-// a person, or a new version; until then a machine that is left alone at least answers.
-const longestWait = 4 * time.Hour
+// maxUnhealthyTimeout limits the growth of the time between automatic reboots. A problem that many
+// reboots have not fixed needs an operator or a new version. Until then, a machine that is left
+// running at least responds.
+const maxUnhealthyTimeout = 4 * time.Hour
 
-// longer is the patience with a witness after so many starts that did not help: twice as
-// long after each.
-func longer(patience time.Duration, starts int) time.Duration {
-	for ; starts > 0 && patience < longestWait; starts-- {
-		patience = retry.Backoff(patience, longestWait)
+// backOffTimeout doubles timeout once for each reboot that has not helped, up to
+// maxUnhealthyTimeout. A timeout that is already longer stays unchanged.
+func backOffTimeout(timeout time.Duration, reboots int) time.Duration {
+	for ; reboots > 0 && timeout < maxUnhealthyTimeout; reboots-- {
+		timeout = retry.Backoff(timeout, maxUnhealthyTimeout)
 	}
-	return patience
+	return timeout
 }
 
-// limit is how long the witness may be unwell now.
-func (g *guard) limit() time.Duration {
-	patience := time.Duration(g.patience.Load()) * time.Second
-	return longer(cmp.Or(patience, stuck), int(g.restarts.Load()))
+// currentUnhealthyTimeout returns how long the witness may be unhealthy before the next automatic
+// reboot.
+func (sup *supervisor) currentUnhealthyTimeout() time.Duration {
+	configured := time.Duration(sup.unhealthyTimeout.Load()) * time.Second
+	return backOffTimeout(cmp.Or(configured, defaultUnhealthyTimeout), int(sup.rebootCount.Load()))
 }
 
-// recallRestarts learns what the starts before this one have brought.
-func (g *guard) recallRestarts(file, news string) {
+// loadRebootCount reads the number of earlier automatic reboots from file, and copies it to
+// publishedFile for the witness.
+func (sup *supervisor) loadRebootCount(file, publishedFile string) {
 	raw, err := os.ReadFile(file)
 	if errors.Is(err, fs.ErrNotExist) {
 		return
 	}
 	n, nerr := strconv.Atoi(strings.TrimSpace(string(raw)))
 	if err = errors.Join(err, nerr); err != nil || n < 1 {
-		say("cannot read the count of automatic reboots: %v", err)
+		logf("cannot read the count of automatic reboots: %v", err)
 		return
 	}
-	g.restarts.Store(int64(n))
-	sayFault("cannot pass the count of automatic reboots to the witness", os.WriteFile(news, raw, 0o644)) // the witness tells it to the others
+	sup.rebootCount.Store(int64(n))
+	// The witness reports the count to the other witnesses.
+	logIfError("cannot pass the count of automatic reboots to the witness", os.WriteFile(publishedFile, raw, 0o644))
 }
 
-// sayRestarts tells whoever looks at the console why nothing happens for so long.
-func (g *guard) sayRestarts() {
-	if n := g.restarts.Load(); n > 0 {
-		say("this machine rebooted because the witness was unhealthy (%d in a row). The timeout before the next reboot is %s", n, g.limit())
+// logRebootCount logs the number of automatic reboots and the current timeout, so that an operator
+// at the console knows why the next reboot takes so long.
+func (sup *supervisor) logRebootCount() {
+	if n := sup.rebootCount.Load(); n > 0 {
+		logf("this machine rebooted because the witness was unhealthy (%d in a row). "+
+			"The timeout before the next reboot is %s", n, sup.currentUnhealthyTimeout())
 	}
 }
 
-// countRestart notes that the watchdog is about to start the machine.
-func (g *guard) countRestart(file string) {
-	g.counted.Store(true)
-	sayFault("cannot update the count of automatic reboots", write(file, fmt.Appendln(nil, g.restarts.Load()+1)))
+// countReboot records in file that the watchdog is about to reboot the machine.
+func (sup *supervisor) countReboot(file string) {
+	sup.rebootCounted.Store(true)
+	count := sup.rebootCount.Load() + 1
+	logIfError("cannot update the count of automatic reboots", writeIfChanged(file, fmt.Appendln(nil, count)))
 }
 
-// calm forgets the starts that did not help when the witness was well, without a break, for
-// as long as it may be unwell. So a fault that comes back soon after each start does not
-// keep it away for most of the time.
-func (g *guard) calm(file, news string) {
-	now := g.now()
-	if last := g.well.Swap(now); g.since == 0 || now-last > int64(silence/time.Second) {
-		g.since = now
+// trackHealthyPeriod records that the witness is healthy now. It resets the reboot count, and
+// removes its files, once the witness has been continuously healthy for the current unhealthy
+// timeout. With an earlier reset, a problem that returns soon after each boot would keep the
+// machine rebooting most of the time.
+func (sup *supervisor) trackHealthyPeriod(file, publishedFile string) {
+	now := sup.uptimeSeconds()
+	lastHealthy := sup.lastHealthyAt.Swap(now)
+	wasInterrupted := now-lastHealthy > int64(heartbeatTimeout/time.Second)
+	if sup.healthySince == 0 || wasInterrupted {
+		sup.healthySince = now
 	}
-	if g.restarts.Load() == 0 && !g.counted.Load() || now-g.since < int64(g.limit()/time.Second) {
+	if sup.rebootCount.Load() == 0 && !sup.rebootCounted.Load() {
+		return // There is no count to reset.
+	}
+	if now-sup.healthySince < int64(sup.currentUnhealthyTimeout()/time.Second) {
 		return
 	}
-	for _, name := range []string{file, news} {
+	for _, name := range []string{file, publishedFile} {
 		if err := os.Remove(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			say("cannot reset the count of automatic reboots: %v", err)
+			logf("cannot reset the count of automatic reboots: %v", err)
 		}
 	}
-	g.restarts.Store(0)
-	g.counted.Store(false)
-	say("the witness is stable again. The timeout before an automatic reboot is back to %s", g.limit())
+	sup.rebootCount.Store(0)
+	sup.rebootCounted.Store(false)
+	logf("the witness is stable again. The timeout before an automatic reboot is back to %s",
+		sup.currentUnhealthyTimeout())
 }
 
-// restartsNews is where the witness finds the number.
-const restartsNews = "/" + hw.RestartsFile
+// publishedRebootCountFile is the file from which the witness reads the reboot count.
+const publishedRebootCountFile = "/" + hw.RestartsFile

@@ -10,76 +10,79 @@ import (
 	"time"
 )
 
-// TestRestartsThatDoNotHelp: a witness with a fault that no start heals let its machine
-// start again every five minutes for ever.
+// TestRestartsThatDoNotHelp checks that the time between automatic reboots doubles, and is reset
+// only after a long healthy period. A problem that no reboot fixes used to cause a reboot every
+// five minutes forever.
 func TestRestartsThatDoNotHelp(t *testing.T) {
 	dir := t.TempDir()
-	file, news := filepath.Join(dir, "restarts"), filepath.Join(dir, "news")
-	start := func() *guard {
-		g := &guard{boot: time.Now()}
-		g.recallRestarts(file, news)
-		return g
+	file, publishedFile := filepath.Join(dir, "restarts"), filepath.Join(dir, "news")
+	start := func() *supervisor {
+		sup := &supervisor{bootTime: time.Now()}
+		sup.loadRebootCount(file, publishedFile)
+		return sup
 	}
-	later := func(g *guard, d time.Duration) { g.boot = g.boot.Add(-d) }
+	advance := func(sup *supervisor, d time.Duration) { sup.bootTime = sup.bootTime.Add(-d) }
 	for _, want := range []time.Duration{5, 10, 20, 40, 80, 160, 240, 240} {
-		g := start()
-		g.runs()
-		later(g, want*time.Minute-time.Second)
-		if g.hopeless() {
-			t.Fatalf("after %d starts it waits less than %d minutes", g.restarts.Load(), want)
+		sup := start()
+		sup.markStarted()
+		advance(sup, want*time.Minute-time.Second)
+		if sup.needsReboot() {
+			t.Fatalf("after %d starts it waits less than %d minutes", sup.rebootCount.Load(), want)
 		}
-		later(g, time.Minute)
-		if !g.hopeless() {
-			t.Fatalf("after %d starts it waits longer than %d minutes", g.restarts.Load(), want)
+		advance(sup, time.Minute)
+		if !sup.needsReboot() {
+			t.Fatalf("after %d starts it waits longer than %d minutes", sup.rebootCount.Load(), want)
 		}
-		g.countRestart(file)
+		sup.countReboot(file)
 	}
 
-	g := start()
-	well := func(d time.Duration) {
-		for ; d > 0; d -= silence / 2 {
-			g.calm(file, news)
-			later(g, silence/2)
+	sup := start()
+	stayHealthy := func(d time.Duration) {
+		for ; d > 0; d -= heartbeatTimeout / 2 {
+			sup.trackHealthyPeriod(file, publishedFile)
+			advance(sup, heartbeatTimeout/2)
 		}
 	}
-	well(3 * time.Hour)
-	later(g, time.Minute) // a break
-	well(3 * time.Hour)
-	if g.limit() != longestWait {
-		t.Errorf("it waits for %s only, although the witness was never well for long", g.limit())
+	stayHealthy(3 * time.Hour)
+	advance(sup, time.Minute) // This interrupts the healthy period.
+	stayHealthy(3 * time.Hour)
+	if sup.currentUnhealthyTimeout() != maxUnhealthyTimeout {
+		t.Errorf("it waits for %s only, although the witness was never well for long", sup.currentUnhealthyTimeout())
 	}
-	well(2 * time.Hour)
+	stayHealthy(2 * time.Hour)
 	left, _ := os.ReadDir(dir)
-	if g.limit() != stuck || len(left) != 0 || start().limit() != stuck {
-		t.Errorf("a witness that stays well has a patience of %s, and %v is left", g.limit(), left)
+	if sup.currentUnhealthyTimeout() != defaultUnhealthyTimeout || len(left) != 0 ||
+		start().currentUnhealthyTimeout() != defaultUnhealthyTimeout {
+		t.Errorf("a witness that stays well has a patience of %s, and %v is left", sup.currentUnhealthyTimeout(), left)
 	}
 }
 
-// TestRestartThatDidNotCome: the witness became well in the last moment.
+// TestRestartThatDidNotCome checks that a counted reboot is forgotten if the witness recovers just
+// before the watchdog expires.
 func TestRestartThatDidNotCome(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "restarts")
-	g := &guard{boot: time.Now().Add(-time.Hour)}
-	g.countRestart(file)
-	for range 2*stuck/silence + 2 {
-		g.calm(file, file+".news")
-		g.boot = g.boot.Add(-silence / 2)
+	sup := &supervisor{bootTime: time.Now().Add(-time.Hour)}
+	sup.countReboot(file)
+	for range 2*defaultUnhealthyTimeout/heartbeatTimeout + 2 {
+		sup.trackHealthyPeriod(file, file+".news")
+		sup.bootTime = sup.bootTime.Add(-heartbeatTimeout / 2)
 	}
-	if there(file) {
+	if fileExists(file) {
 		t.Error("a start that never was is counted")
 	}
 }
 
-// TestTriesAreNotCounted: after a new version that was never well, the watchdog waited eight times as long
-// for the old one.
+// TestTriesAreNotCounted checks that reboots during the trial of a new version are not counted.
+// They used to make the timeout eight times as long for the previous version.
 func TestTriesAreNotCounted(t *testing.T) {
 	for _, trying := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			file := filepath.Join(t.TempDir(), "restarts")
-			g := &guard{boot: time.Now()}
-			g.trying.Store(trying)
-			g.runs()
-			time.Sleep(stuck + 2*time.Second)
-			if !g.givesUp(file) {
+			sup := &supervisor{bootTime: time.Now()}
+			sup.trialRunning.Store(trying)
+			sup.markStarted()
+			time.Sleep(defaultUnhealthyTimeout + 2*time.Second)
+			if !sup.shouldStopFeeding(file) {
 				t.Fatal("it waits on")
 			}
 			synctest.Wait()
@@ -90,8 +93,8 @@ func TestTriesAreNotCounted(t *testing.T) {
 	}
 }
 
-func TestOwnerWithPatience(t *testing.T) {
-	if got := longer(6*time.Hour, 3); got != 6*time.Hour {
+func TestLongUnhealthyTimeoutIsKept(t *testing.T) {
+	if got := backOffTimeout(6*time.Hour, 3); got != 6*time.Hour {
 		t.Errorf("somebody who wants to wait for six hours waits for %s", got)
 	}
 }

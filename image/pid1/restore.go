@@ -21,57 +21,71 @@ import (
 )
 
 const (
-	// restoreDir has a backup and its key: this machine becomes the first witness of a new cluster with it.
+	// restoreDir contains a backup and its key. This machine uses them to become the first witness
+	// of a new witness cluster.
 	restoreDir = bootDir + "/restore"
-	// restoringFile is there while a restore writes. What it has written counts only with nodeFile, which comes last.
+	// restoringFile exists while a restore is writing. The restored data is valid only once
+	// witnessConfigFile exists, which is written last.
 	restoringFile = dataDir + "/restoring"
 )
 
-var errRestores = errors.New("the boot partition has both a witness configuration and a backup. " +
+var errConfigAndBackup = errors.New("the boot partition has both a witness configuration and a backup. " +
 	"Remove either the `quorate` directory (configuration) or the `restore` directory (backup)")
 
-// restoreFromBoot restores the backup on the boot partition. If that cannot be, the files stay, and the page says why.
-func (n *newcomer) restoreFromBoot() {
-	s := &machineSettings{Settings: n.known.Load().Settings}
-	files, err := restoreFiles(restoreDir)
-	if s.Name == "" || len(n.told.Load().Faults) > 0 {
-		err = errors.Join(err, fmt.Errorf("set `name` in %s, and correct any errors in the files on the boot partition", settingsFile))
+// restoreFromBoot makes this machine a witness from the backup on the boot partition. If that
+// fails, the files stay there, and the console and the setup page show the reason.
+func (session *setupSession) restoreFromBoot() {
+	s := &machineSettings{Settings: session.current.Load().Settings}
+	files, err := readRestoreFiles(restoreDir)
+	if s.Name == "" || len(session.state.Load().Faults) > 0 {
+		err = errors.Join(err,
+			fmt.Errorf("set `name` in %s, and correct any errors in the files on the boot partition", settingsFile))
 	}
 	for name, raw := range files {
-		err = errors.Join(err, export(filepath.Dir(settings.RestoreDir), restoring(name), raw))
+		err = errors.Join(err, writeWitnessFile(filepath.Dir(settings.RestoreDir), restoreRelativePath(name), raw))
 	}
 	if err == nil {
-		ctx, cancel := context.WithCancel(n.ctx)
-		err = n.become(ctx, s)
+		ctx, cancel := context.WithCancel(session.ctx)
+		err = session.becomeWitness(ctx, s)
 		cancel()
-		s.work.Wait()
-		sayFault("cannot reset the network configuration", clearNetwork())
+		s.workers.Wait()
+		logIfError("cannot reset the network configuration", clearNetwork())
 	}
-	_ = os.RemoveAll(settings.RestoreDir) // the page does it again
-	if errors.As(err, new(*conflict)) {
-		n.giveUp("address", "the backup was not restored: "+err.Error())
+	_ = os.RemoveAll(settings.RestoreDir) // A restore from the setup page provides its own files.
+	if errors.As(err, new(*addressConflict)) {
+		session.reportSetupError("address", "the backup was not restored: "+err.Error())
 	} else if err != nil {
-		n.giveUp("", "the backup in the `restore` directory was not restored: "+err.Error())
+		session.reportSetupError("", "the backup in the `restore` directory was not restored: "+err.Error())
 	}
 }
 
-// restoring names a file of a restore from the folder above, which is not the witness's.
-func restoring(name string) string { return filepath.Join(filepath.Base(settings.RestoreDir), name) }
+// restoreRelativePath returns the path of a restore file relative to the parent of
+// settings.RestoreDir. Init opens these files from the parent directory, because the witness does
+// not own that one.
+func restoreRelativePath(name string) string {
+	return filepath.Join(filepath.Base(settings.RestoreDir), name)
+}
 
-// restoreFiles reads the files of a restore. Each is known by the end of its name.
-func restoreFiles(dir string) (map[string][]byte, error) {
+// readRestoreFiles reads the files of a restore from dir, and returns them by their standard names.
+// It recognizes each file by the end of its name, and requires the match to be unique. The backup
+// and its key are required, and the other files are optional.
+func readRestoreFiles(dir string) (map[string][]byte, error) {
 	files := map[string][]byte{}
-	for _, name := range []string{settings.BackupFile, settings.BackupKeyFile, settings.WitnessKeysFile, settings.ClockFile} {
+	for _, name := range []string{
+		settings.BackupFile, settings.BackupKeyFile, settings.WitnessKeysFile, settings.ClockFile,
+	} {
 		ext := filepath.Ext(name)
 		if name == settings.ClockFile {
-			ext = name // people leave notes
+			ext = name // Require the full name, because operators leave notes in other .txt files.
 		}
-		found := endingIn(dir, ext)
+		found := filesWithSuffix(dir, ext)
 		if len(found) == 0 && name != settings.BackupFile && name != settings.BackupKeyFile {
 			continue
 		}
 		if len(found) != 1 {
-			return nil, fmt.Errorf("found %d files matching *%s in the `restore` directory, but exactly one is required", len(found), ext)
+			return nil, fmt.Errorf(
+				"found %d files matching *%s in the `restore` directory, but exactly one is required", len(found), ext,
+			)
 		}
 		info, err := os.Stat(found[0])
 		if limit := settings.RestoreLimits[name]; err == nil && info.Size() > limit {
@@ -84,88 +98,110 @@ func restoreFiles(dir string) (map[string][]byte, error) {
 	return files, nil
 }
 
-// endingIn lists files, but not the hidden ones that macOS puts beside them.
-func endingIn(dir, end string) (found []string) {
-	all, _ := os.ReadDir(dir) // then there are none
+// filesWithSuffix returns the paths of the files in dir whose lowercase names end in suffix. It
+// skips hidden files, which macOS creates alongside the real ones.
+func filesWithSuffix(dir, suffix string) (found []string) {
+	all, _ := os.ReadDir(dir) // An unreadable directory gives no files.
 	for _, e := range all {
-		if name := strings.ToLower(e.Name()); strings.HasSuffix(name, end) && name[0] != '.' {
+		if name := strings.ToLower(e.Name()); strings.HasSuffix(name, suffix) && name[0] != '.' {
 			found = append(found, filepath.Join(dir, e.Name()))
 		}
 	}
 	return found
 }
 
-// restore makes this machine a witness from what is in settings.RestoreDir, or leaves it as it was.
-// The backup is opened by witnessd, without the rights of this process.
-func (s *machineSettings) restore(ctx context.Context, address netip.Addr) error {
+// restoreBackup makes this machine a witness from the files in settings.RestoreDir. If that fails,
+// it removes the data that it has written. witnessd opens the backup, so that the backup is not
+// parsed with the privileges of init.
+func (s *machineSettings) restoreBackup(ctx context.Context, address netip.Addr) error {
 	defer os.RemoveAll(settings.RestoreDir)
 	defer os.RemoveAll(settings.BootstrapDir)
-	if there(logDir, "raft") {
+	if fileExists(witnessDataDir, "raft") {
 		return errors.New("this machine already has the Raft log of a witness. " +
 			"To erase it, put a file named factory-reset on the boot partition (QUORATE)")
 	}
-	now, _ := readOwn(filepath.Dir(settings.RestoreDir), restoring(settings.ClockFile)) // most need none
-	if err := trustClock(ctx, string(now), "the file restore/"+settings.ClockFile); err != nil {
+	// Most restores do not need this file.
+	clockText, _ := readWitnessFile(filepath.Dir(settings.RestoreDir), restoreRelativePath(settings.ClockFile))
+	if err := ensureTrustedClock(ctx, string(clockText), "the file restore/"+settings.ClockFile); err != nil {
 		return err
 	}
-	if err := errors.Join(os.RemoveAll(settings.BootstrapDir), write(restoringFile, nil)); err != nil {
+	if err := errors.Join(os.RemoveAll(settings.BootstrapDir), writeIfChanged(restoringFile, nil)); err != nil {
 		return err
 	}
-	say("restoring the backup as witness %s", s.Name)
-	err := call(ctx, "/bin/witnessd", "setup", "restore", "--name="+s.Name, "--address="+address.String(), "--site="+s.Site)
-	if unix.Sync(); err == nil {
-		err = copyNode(settings.BootstrapDir, configDir)
+	logf("restoring the backup as witness %s", s.Name)
+	err := runProgram(ctx, "/bin/witnessd", "setup", "restore", "--name="+s.Name, "--address="+address.String(),
+		"--site="+s.Site)
+	unix.Sync()
+	if err == nil {
+		err = copyWitnessDir(settings.BootstrapDir, configDir)
 	}
-	if unix.Sync(); err != nil {
-		return errors.Join(lastWords(err), undoRestore())
+	unix.Sync()
+	if err != nil {
+		return errors.Join(witnessdError(err), undoRestore())
 	}
 	return nil
 }
 
-// lastWords returns why witnessd has ended, as it said it.
-func lastWords(err error) error {
-	if e := (*exit)(nil); errors.As(err, &e) {
-		if _, why, ok := strings.Cut(e.said, "witnessd: "); ok {
-			return errors.New(why)
+// witnessdError returns the error message that witnessd printed, if err is an *exitError that
+// contains one. Otherwise it returns err.
+func witnessdError(err error) error {
+	if e := (*exitError)(nil); errors.As(err, &e) {
+		if _, reason, ok := strings.Cut(e.output, "witnessd: "); ok {
+			return errors.New(reason)
 		}
 	}
 	return err
 }
 
-// undoRestore removes what a restore has written that did not come to its end.
+// undoRestore removes the data of a restore that was started but not completed. In all other cases
+// it does nothing.
 func undoRestore() error {
-	if !there(restoringFile) || there(nodeFile) {
+	if !fileExists(restoringFile) || fileExists(witnessConfigFile) {
 		return nil
 	}
-	if err := errors.Join(os.RemoveAll(logDir), os.Mkdir(logDir, 0o700), os.Chown(logDir, uid, gid), forgetAttempt(configDir)); err != nil {
+	removeErr := os.RemoveAll(witnessDataDir)
+	mkdirErr := os.Mkdir(witnessDataDir, 0o700)
+	chownErr := os.Chown(witnessDataDir, uid, gid)
+	identityErr := removePartialIdentity(configDir)
+	if err := errors.Join(removeErr, mkdirErr, chownErr, identityErr); err != nil {
 		return fmt.Errorf("cannot remove the data of an incomplete restore: %w", err)
 	}
 	unix.Sync()
 	return os.Remove(restoringFile)
 }
 
-// endRestore takes the key of a backup from the partition of a witness, however it became one: anybody
-// could read it there, and after a factory reset it would begin a second cluster.
-func endRestore() {
-	keys := endingIn(restoreDir, filepath.Ext(settings.BackupKeyFile))
-	gone := keys
-	if there(restoringFile) && there(restoreDir) {
-		gone = append(gone, restoreDir)
+// finishRestore overwrites and removes backup keys on the boot partition of a witness, no matter
+// how the machine became a witness. Anyone could read a key there, and after a factory reset the
+// machine would use it to start a second witness cluster. After a completed restore, the function
+// removes the whole restore directory.
+func finishRestore() {
+	keys := filesWithSuffix(restoreDir, filepath.Ext(settings.BackupKeyFile))
+	toRemove := keys
+	if fileExists(restoringFile) && fileExists(restoreDir) {
+		toRemove = append(toRemove, restoreDir)
 	} else if len(keys) > 0 {
-		say("the backup is not restored because this machine is already a witness. " +
+		logf("the backup is not restored because this machine is already a witness. " +
 			"Deleting the backup key from the `restore` directory")
 	}
-	if len(gone) > 0 {
-		if err := errors.Join(writable(bootDir, func() error { return shred(keys) }), removeBoot(gone)); err != nil {
-			report("restore", hw.HardwareProblem{Severe: true, Text: "a backup key may still be on the partition QUORATE: " + err.Error(), NextStep: "delete the `restore` directory from that partition, because anyone with the key can decrypt your backups"})
+	if len(toRemove) > 0 {
+		zeroErr := withWritableMount(bootDir, func() error { return zeroFiles(keys) })
+		removeErr := removeFromBoot(toRemove)
+		if err := errors.Join(zeroErr, removeErr); err != nil {
+			reportProblem("restore", hw.HardwareProblem{
+				Severe: true,
+				Text:   "a backup key may still be on the partition QUORATE: " + err.Error(),
+				NextStep: "delete the `restore` directory from that partition, " +
+					"because anyone with the key can decrypt your backups",
+			})
 			return
 		}
 	}
-	_ = os.Remove(restoringFile) // as a rule there is none
+	_ = os.Remove(restoringFile) // Usually the file does not exist.
 }
 
-// shred overwrites files where they lie: FAT only forgets the name of one that is removed.
-func shred(names []string) error {
+// zeroFiles overwrites backup key files with zeros in place, because removing a file from FAT
+// leaves its contents on the disk.
+func zeroFiles(names []string) error {
 	for _, name := range names {
 		f, err := os.OpenFile(name, os.O_WRONLY, 0)
 		if err != nil {
@@ -182,42 +218,50 @@ func shred(names []string) error {
 	return nil
 }
 
-// guessed says that the clock was set to a time that has surely come, and may be months behind.
-var guessed atomic.Bool
+// clockIsEstimated is set if the clock was advanced to the last known time at boot. Such a clock
+// may be months behind.
+var clockIsEstimated atomic.Bool
 
-// trustClock returns nil if a new life of the cluster can begin with the time of this machine: all epochs go
-// on from it. A time server counts first, then the later of battery clock and what the owner has given.
-func trustClock(ctx context.Context, given, where string) error {
-	const look = 100 * time.Millisecond
-	wait := askTime + time.Second
-	if given = strings.TrimSpace(given); given == "" && guessed.Load() {
-		wait += blockedTime // a refusal costs a visit
+// ensureTrustedClock returns nil if the clock is good enough for a restore or a recovery. Both
+// derive all further epochs (the counters that increase with each promotion) from the current time.
+//
+// The function first waits briefly for a time server to synchronize the clock. Without one, it uses
+// the later of the battery-backed clock and providedText, the operator's optional RFC 3339 time,
+// and advances the clock if necessary. source names the origin of providedText in error messages.
+func ensureTrustedClock(ctx context.Context, providedText, source string) error {
+	const pollInterval = 100 * time.Millisecond
+	wait := queryTimeout + time.Second
+	providedText = strings.TrimSpace(providedText)
+	if providedText == "" && clockIsEstimated.Load() {
+		// Also wait for a blocked switch port, because a failure requires a visit to the machine.
+		wait += switchPortDelay
 	}
-	for range wait / look {
+	for range wait / pollInterval {
 		if state, err := unix.Adjtimex(&unix.Timex{}); err == nil && state != unix.TIME_ERROR {
 			return nil
 		}
-		if !retry.Sleep(ctx, look) {
+		if !retry.Sleep(ctx, pollInterval) {
 			return context.Cause(ctx)
 		}
 	}
-	if given == "" {
-		if guessed.Load() {
+	if providedText == "" {
+		if clockIsEstimated.Load() {
 			return fmt.Errorf("this machine does not know the time. A restore or recovery requires the correct time. "+
-				"Set a time server with `ntp`, or provide the current time in %s", where)
+				"Set a time server with `ntp`, or provide the current time in %s", source)
 		}
 		return nil
 	}
-	now, err := time.Parse(time.RFC3339, given)
+	provided, err := time.Parse(time.RFC3339, providedText)
 	if err != nil {
-		return fmt.Errorf("%s must contain a time such as 2026-12-24T18:00:00Z", where)
+		return fmt.Errorf("%s must contain a time such as 2026-12-24T18:00:00Z", source)
 	}
-	if guessed.Load() && now.Before(earliest()) {
-		return fmt.Errorf("%s contains %s, which is before the build date of this Quorate version. Provide the current time", where, given)
+	if clockIsEstimated.Load() && provided.Before(buildTime()) {
+		return fmt.Errorf("%s contains %s, which is before the build date of this Quorate version. "+
+			"Provide the current time", source, providedText)
 	}
-	if time.Until(now) <= 0 {
+	if time.Until(provided) <= 0 {
 		return nil
 	}
-	say("no time server responds. Setting the clock to the provided time %s", now.UTC().Format(time.DateTime))
-	return setClock(now)
+	logf("no time server responds. Setting the clock to the provided time %s", provided.UTC().Format(time.DateTime))
+	return setClock(provided)
 }

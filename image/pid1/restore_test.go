@@ -13,17 +13,18 @@ import (
 
 func TestRestoreFiles(t *testing.T) {
 	for names, want := range map[string]string{
-		"q-2026.backup ._q-2026.backup ANNA.KEY notes.txt":         "map[backup.key:ANNA.KEY quorate.backup:q-2026.backup]",
-		"a.backup a.key audit.json clock.txt":                      "clock.txt:clock.txt keys.json:audit.json",
-		"a.backup b.backup a.key":                                  "2 files matching *.backup",
-		"a.backup":                                                 "0 files matching *.key",
+		"q-2026.backup ._q-2026.backup ANNA.KEY notes.txt": "map[backup.key:ANNA.KEY " +
+			"quorate.backup:q-2026.backup]",
+		"a.backup a.key audit.json clock.txt": "clock.txt:clock.txt keys.json:audit.json",
+		"a.backup b.backup a.key":             "2 files matching *.backup",
+		"a.backup":                            "0 files matching *.key",
 		"a.backup a.key " + strings.Repeat("x", 100) + "clock.txt": "larger than",
 	} {
 		dir := t.TempDir()
 		for name := range strings.FieldsSeq(names) {
 			must.WriteFile(t, filepath.Join(dir, name), name)
 		}
-		files, err := restoreFiles(dir)
+		files, err := readRestoreFiles(dir)
 		if got := fmt.Sprintf("%s %v", files, err); !strings.Contains(got, want) {
 			t.Errorf("%s: %s", names, got)
 		}

@@ -13,80 +13,98 @@ import (
 	"golang.org/x/net/ipv6"
 )
 
-// router is what a router says of its network, RFC 4861, section 4.2. The kernel keeps the
-// part for itself that it needs.
-type router struct {
-	managed, other bool           // DHCPv6 has addresses; it has more
-	prefixes       []netip.Prefix // in which machines make their own addresses
-	dns            []netip.Addr   // RFC 8106
+// routerAdvertisement holds the parts of an IPv6 Router Advertisement (RFC 4861, section 4.2) that
+// init needs. The kernel processes the rest.
+type routerAdvertisement struct {
+	// managed means that DHCPv6 provides addresses, and otherConfig that it provides other
+	// settings.
+	managed, otherConfig bool
+	prefixes             []netip.Prefix // Machines create their own addresses in these prefixes.
+	dns                  []netip.Addr   // See RFC 8106.
 }
 
-var errRouter = errors.New("invalid IPv6 router advertisement")
+var errInvalidAdvertisement = errors.New("invalid IPv6 router advertisement")
 
-// parseRouter reads a Router Advertisement. card is where it came from.
-func parseRouter(b []byte, card string) (*router, error) {
-	const advertisement, head, prefix, nameServers = 134, 16, 3, 25
-	if len(b) < head || b[0] != advertisement {
-		return nil, errRouter
+// parseRouterAdvertisement parses an ICMPv6 Router Advertisement. iface names the interface on
+// which it arrived, and becomes the zone of link-local DNS servers.
+func parseRouterAdvertisement(data []byte, iface string) (*routerAdvertisement, error) {
+	const (
+		advertisement = 134 // This is the ICMPv6 type.
+		head          = 16  // The options follow a header of this many bytes.
+		prefix        = 3   // This is the type of the Prefix Information option.
+		nameServers   = 25  // This is the type of the Recursive DNS Server option.
+	)
+	if len(data) < head || data[0] != advertisement {
+		return nil, errInvalidAdvertisement
 	}
-	r := &router{managed: b[5]&0x80 != 0, other: b[5]&0x40 != 0}
-	for b = b[head:]; len(b) > 0; {
-		if len(b) < 8 || b[1] == 0 || len(b) < int(b[1])*8 {
-			return nil, errRouter
+	advert := &routerAdvertisement{managed: data[5]&0x80 != 0, otherConfig: data[5]&0x40 != 0}
+	for data = data[head:]; len(data) > 0; {
+		if len(data) < 8 || data[1] == 0 || len(data) < int(data[1])*8 {
+			return nil, errInvalidAdvertisement
 		}
-		option := b[:int(b[1])*8]
-		b = b[len(option):]
+		option := data[:int(data[1])*8]
+		data = data[len(option):]
 		switch {
-		case option[0] == prefix && len(option) == 32 && option[3]&0x40 != 0 && option[2] == 64: // RFC 2464, section 4
-			r.prefixes = append(r.prefixes, netip.PrefixFrom(netip.AddrFrom16([16]byte(option[16:])), 64))
-		case option[0] == nameServers && binary.BigEndian.Uint32(option[4:]) > 0:
+		case option[0] == prefix && len(option) == 32:
+			// On Ethernet, autoconfiguration requires a prefix of 64 bits (RFC 2464, section 4).
+			isAutonomous := option[3]&0x40 != 0
+			if isAutonomous && option[2] == 64 {
+				advert.prefixes = append(advert.prefixes, netip.PrefixFrom(netip.AddrFrom16([16]byte(option[16:])), 64))
+			}
+		case option[0] == nameServers && binary.BigEndian.Uint32(option[4:]) > 0: // The lifetime has not expired.
 			for list := option[8:]; len(list) >= 16; list = list[16:] {
 				a := netip.AddrFrom16([16]byte(list))
 				if a.IsLinkLocalUnicast() {
-					a = a.WithZone(card)
+					a = a.WithZone(iface)
 				}
-				r.dns = append(r.dns, a)
+				advert.dns = append(advert.dns, a)
 			}
 		}
 	}
-	return r, nil
+	return advert, nil
 }
 
-// routers is a connection to all routers of a network.
-type routers struct {
+// routerConn is an ICMPv6 socket for exchanging messages with the routers on one interface.
+type routerConn struct {
 	*ipv6.PacketConn
-	card *netlink.LinkAttrs
+	iface *netlink.LinkAttrs
 }
 
-func listenToRouters(link netlink.Link) (*routers, error) {
+// listenToRouters opens an ICMPv6 socket that receives only Router Advertisements.
+func listenToRouters(link netlink.Link) (*routerConn, error) {
 	conn, err := net.ListenPacket("ip6:ipv6-icmp", "::")
 	if err != nil {
 		return nil, err
 	}
-	r := &routers{ipv6.NewPacketConn(conn), link.Attrs()}
+	r := &routerConn{ipv6.NewPacketConn(conn), link.Attrs()}
 	var filter ipv6.ICMPFilter
 	filter.SetAll(true)
 	filter.Accept(ipv6.ICMPTypeRouterAdvertisement)
-	err = errors.Join(r.SetICMPFilter(&filter), r.SetControlMessage(ipv6.FlagHopLimit|ipv6.FlagInterface, true), r.SetMulticastHopLimit(farthest))
+	filterErr := r.SetICMPFilter(&filter)
+	controlErr := r.SetControlMessage(ipv6.FlagHopLimit|ipv6.FlagInterface, true)
+	hopLimitErr := r.SetMulticastHopLimit(onLinkHopLimit)
+	err = errors.Join(filterErr, controlErr, hopLimitErr)
 	if err != nil {
 		return nil, errors.Join(err, r.Close())
 	}
 	return r, nil
 }
 
-// farthest is how many hops are left for what comes from the same network; nobody farther
-// away can send that, RFC 4861, section 6.1.2.
-const farthest = 255
+// onLinkHopLimit is the hop limit of a packet that comes from the local link. A packet that has
+// passed a router cannot have this value (RFC 4861, section 6.1.2).
+const onLinkHopLimit = 255
 
-// ask sends a Router Solicitation. The kernel adds the checksum.
-func (c *routers) ask() error {
+// sendSolicitation sends a Router Solicitation. The kernel adds the checksum.
+func (c *routerConn) sendSolicitation() error {
 	const solicitation = 133
-	_, err := c.WriteTo([]byte{solicitation, 0, 0, 0, 0, 0, 0, 0}, &ipv6.ControlMessage{IfIndex: c.card.Index}, &net.IPAddr{IP: net.IPv6linklocalallrouters})
+	_, err := c.WriteTo([]byte{solicitation, 0, 0, 0, 0, 0, 0, 0}, &ipv6.ControlMessage{IfIndex: c.iface.Index},
+		&net.IPAddr{IP: net.IPv6linklocalallrouters})
 	return err
 }
 
-// hear waits for a router to speak.
-func (c *routers) hear(wait time.Duration) (*router, error) {
+// readAdvertisement waits up to wait for a valid Router Advertisement from the local link on this
+// interface. It ignores all other packets.
+func (c *routerConn) readAdvertisement(wait time.Duration) (*routerAdvertisement, error) {
 	if err := c.SetReadDeadline(time.Now().Add(wait)); err != nil {
 		return nil, err
 	}
@@ -95,10 +113,10 @@ func (c *routers) hear(wait time.Duration) (*router, error) {
 		if err != nil {
 			return nil, err
 		}
-		if from == nil || from.HopLimit != farthest || from.IfIndex != c.card.Index {
+		if from == nil || from.HopLimit != onLinkHopLimit || from.IfIndex != c.iface.Index {
 			continue
 		}
-		if r, err := parseRouter(buf[:n], c.card.Name); err == nil {
+		if r, err := parseRouterAdvertisement(buf[:n], c.iface.Name); err == nil {
 			return r, nil
 		}
 	}

@@ -14,24 +14,30 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// TestRouter reads what another implementation of the protocol writes.
+// TestRouter parses an advertisement that another implementation of the protocol has encoded.
 func TestRouter(t *testing.T) {
-	server, near := netip.MustParseAddr("2001:db8::53"), netip.MustParseAddr("fe80::1")
+	server, linkLocal := netip.MustParseAddr("2001:db8::53"), netip.MustParseAddr("fe80::1")
 	net := netip.MustParsePrefix("2001:db8:1::/64")
 	raw := must.Get(ndp.MarshalMessage(&ndp.RouterAdvertisement{OtherConfiguration: true, Options: []ndp.Option{
 		ndp.NewMTU(1280),
 		&ndp.PrefixInformation{PrefixLength: 64, Prefix: net.Addr(), AutonomousAddressConfiguration: true},
 		&ndp.PrefixInformation{PrefixLength: 64, Prefix: netip.MustParseAddr("2001:db8:2::"), OnLink: true},
-		&ndp.PrefixInformation{PrefixLength: 0, Prefix: netip.IPv6Unspecified(), AutonomousAddressConfiguration: true}, // all addresses would be in this network
-		&ndp.RecursiveDNSServer{Lifetime: ndp.Infinity, Servers: []netip.Addr{server, near}},
-		&ndp.RecursiveDNSServer{Servers: []netip.Addr{netip.MustParseAddr("2001:db8::54")}}, // its time is over
+		// This prefix would make every address local.
+		&ndp.PrefixInformation{PrefixLength: 0, Prefix: netip.IPv6Unspecified(), AutonomousAddressConfiguration: true},
+		&ndp.RecursiveDNSServer{Lifetime: ndp.Infinity, Servers: []netip.Addr{server, linkLocal}},
+		// The lifetime of this server has expired.
+		&ndp.RecursiveDNSServer{Servers: []netip.Addr{netip.MustParseAddr("2001:db8::54")}},
 	}}))(t)
-	want := &router{other: true, prefixes: []netip.Prefix{net}, dns: []netip.Addr{server, near.WithZone("eth0")}}
-	if got, err := parseRouter(raw, "eth0"); err != nil || !reflect.DeepEqual(got, want) {
+	want := &routerAdvertisement{
+		otherConfig: true,
+		prefixes:    []netip.Prefix{net},
+		dns:         []netip.Addr{server, linkLocal.WithZone("eth0")},
+	}
+	if got, err := parseRouterAdvertisement(raw, "eth0"); err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("%+v, %v", got, err)
 	}
 	for n := range raw {
-		if _, err := parseRouter(raw[:n], "eth0"); err == nil && (n-16)%8 != 0 {
+		if _, err := parseRouterAdvertisement(raw[:n], "eth0"); err == nil && (n-16)%8 != 0 {
 			t.Errorf("%d bytes of it are taken for a whole one", n)
 		}
 	}
@@ -40,41 +46,48 @@ func TestRouter(t *testing.T) {
 func FuzzRouter(f *testing.F) {
 	f.Add([]byte{134, 0, 0, 0, 0, 0xc0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 3, 4, 0, 0, 0, 0, 0, 0})
 	f.Fuzz(func(t *testing.T, raw []byte) {
-		r, err := parseRouter(raw, "eth0")
+		r, err := parseRouterAdvertisement(raw, "eth0")
 		if err == nil && 16*(len(r.dns)+len(r.prefixes)) > len(raw) {
 			t.Errorf("%+v out of %d bytes", r, len(raw))
 		}
 	})
 }
 
-// TestAddressForLife: the others know a witness by its address.
-func TestAddressForLife(t *testing.T) {
+// TestWitnessKeepsItsAddress checks the choice of an IPv6 address. A witness must keep the address
+// at which the other witnesses know it.
+func TestWitnessKeepsItsAddress(t *testing.T) {
 	one := func(text string, flags int) netlink.Addr {
 		return netlink.Addr{IPNet: ipNet(netip.MustParsePrefix(text)), Flags: flags}
 	}
 	have := []netlink.Addr{
-		one("fe80::2/64", 0), one("2001:db8::99/64", unix.IFA_F_TEMPORARY), one("fd00::2/64", 0), one("2001:db8::2/64", 0),
-		one("2001:db8::5/128", 0), one("2001:db8::6/64", unix.IFA_F_TENTATIVE),
+		one("fe80::2/64", 0),
+		one("2001:db8::99/64", unix.IFA_F_TEMPORARY),
+		one("fd00::2/64", 0),
+		one("2001:db8::2/64", 0),
+		one("2001:db8::5/128", 0),
+		one("2001:db8::6/64", unix.IFA_F_TENTATIVE),
 	}
 	for _, c := range []struct{ known, leased, want string }{
 		{want: "2001:db8::2/64"},
 		{leased: "2001:db8::5", want: "2001:db8::5/128"},
 		{known: "fd00::2", leased: "2001:db8::5", want: "fd00::2/64"},
 		{known: "2001:db8::6"},
-		{known: "2001:db8::77", leased: "2001:db8::5"}, // the witness listens on no other one
+		{known: "2001:db8::77", leased: "2001:db8::5"}, // The witness listens on no other address.
 	} {
-		known, _ := netip.ParseAddr(c.known) // "" is none
+		witnessAddr, _ := netip.ParseAddr(c.known) // An empty string gives the invalid address.
 		leased, _ := netip.ParseAddr(c.leased)
 		want, _ := netip.ParsePrefix(c.want)
-		if got := choose6(have, known, leased); got != want {
+		if got := chooseIPv6Address(have, witnessAddr, leased); got != want {
 			t.Errorf("%+v: %s", c, got)
 		}
 	}
 	for text, want := range map[string]string{
-		"peer: {listen: \"[2001:db8::2]:7400\", advertise: \"[2001:db8::2]:7400\"}": "2001:db8::2", "peer: {listen: \"10.0.2.11:7400\"}": "10.0.2.11",
-		"peer: {listen: \"0.0.0.0:7400\", advertise: \"w1.example.org:7400\"}": "invalid IP", "": "invalid IP",
+		"peer: {listen: \"[2001:db8::2]:7400\", advertise: \"[2001:db8::2]:7400\"}": "2001:db8::2",
+		"peer: {listen: \"10.0.2.11:7400\"}":                                        "10.0.2.11",
+		"peer: {listen: \"0.0.0.0:7400\", advertise: \"w1.example.org:7400\"}":      "invalid IP",
+		"": "invalid IP",
 	} {
-		if got := addressOf([]byte(text)).String(); got != want {
+		if got := advertisedAddress([]byte(text)).String(); got != want {
 			t.Errorf("%s: %s", text, got)
 		}
 	}

@@ -11,44 +11,47 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// readSeed reads a NoCloud volume: a disk with the label CIDATA,
-// https://cloudinit.readthedocs.io, "NoCloud".
-func readSeed(d *drivers) (*machineSettings, error) {
-	if !there(nodeFile) { // a witness knows who it is, and does not wait for the drivers of all disks
-		d.probe(all)
+// readSeed reads settings from a cloud-init NoCloud volume, which is a disk with the label CIDATA.
+// It returns nil if there is no such disk. See "NoCloud" at https://cloudinit.readthedocs.io.
+func readSeed(drivers *driverLoader) (*machineSettings, error) {
+	// An existing witness already has its identity, and does not wait for the drivers of all disks.
+	if !fileExists(witnessConfigFile) {
+		drivers.probeDevices(probeAll)
 	}
-	disks, _ := filepath.Glob("/sys/class/block/*") // the pattern is right
+	disks, _ := filepath.Glob("/sys/class/block/*") // The pattern is valid.
 	for _, disk := range disks {
 		device := "/dev/" + filepath.Base(disk)
-		kind, label := volume(device)
-		if !slices.Contains(seedNames, label) {
+		kind, label := identifyVolume(device)
+		if !slices.Contains(seedLabels, label) {
 			continue
 		}
-		d.load("isofs")
+		drivers.load("isofs")
 		const dir = "/run/seed"
 		if err := os.MkdirAll(dir, 0o700); err != nil {
 			return nil, err
 		}
-		if err := unix.Mount(device, dir, kind, guarded|unix.MS_RDONLY, ""); err != nil {
+		if err := unix.Mount(device, dir, kind, secureMountFlags|unix.MS_RDONLY, ""); err != nil {
 			return nil, err
 		}
-		defer func() { _ = unix.Unmount(dir, 0) }() // it is read-only
-		// What is there for any guest neither moves a witness nor hides the kernel's command line.
-		if told, _ := readKernel(); told == nil && !there(nodeFile) {
+		defer func() { _ = unix.Unmount(dir, 0) }() // The volume is read-only, so no data can be lost.
+		// The standard cloud-init keys, which any guest gets, must neither change the address of a
+		// witness nor override the kernel command line. In those cases only the key "quorate" is
+		// read.
+		if fromKernel, _ := readKernelSettings(); fromKernel == nil && !fileExists(witnessConfigFile) {
 			return fromNoCloud(os.DirFS(dir))
 		}
 		raw, err := os.ReadFile(filepath.Join(dir, "user-data"))
 		if err != nil {
 			return nil, err
 		}
-		return fromCloud(raw)
+		return fromUserData(raw)
 	}
 	return nil, nil
 }
 
-// volume tells file system and label of a device, if it is one of those that NoCloud
-// or we use.
-func volume(device string) (kind, label string) {
+// identifyVolume returns the file system type and the label of a device. It recognizes only the
+// file systems that NoCloud and the appliance use, and returns empty strings for all others.
+func identifyVolume(device string) (kind, label string) {
 	f, err := os.Open(device)
 	if err != nil {
 		return "", ""

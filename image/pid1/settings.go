@@ -15,26 +15,37 @@ import (
 	"github.com/quorate/quorate/image/settings"
 )
 
-// machineSettings is what the owner tells a new appliance.
+// machineSettings holds the operator's settings for the appliance, and the network state that
+// results from them.
 type machineSettings struct {
 	settings.Settings `yaml:",inline"`
 
-	known    netip.Addr               // by which the others know this witness, if it is one
-	port     string                   // the card to take if several have a cable
-	uplink   atomic.Pointer[uplink]   // nil until the network is up
-	yielded  atomic.Pointer[conflict] // the address that a new machine has given up
-	renewNow atomic.Bool              // DHCP is asked before its time
-	work     sync.WaitGroup           // whoever changes the network in the background
-	clock    sync.Once
+	// witnessAddr is the address at which the other witnesses know this one. It is set during
+	// dynamic configuration, and is invalid on a machine that is not yet a witness.
+	witnessAddr netip.Addr
+	// preferredInterface names the interface to use if several have a link.
+	preferredInterface string
+	// uplink is nil until the network is up.
+	uplink atomic.Pointer[uplink]
+	// yielded is the conflict for which a new machine has recently given up its address.
+	yielded atomic.Pointer[addressConflict]
+	// renewNow requests an early renewal of the DHCP lease.
+	renewNow atomic.Bool
+	// workers tracks the goroutines that change the network in the background.
+	workers sync.WaitGroup
+	// clockOnce starts the clock synchronization.
+	clockOnce sync.Once
 }
 
-// uplink is the network as it is set up, with what DHCP or routers have told.
+// uplink is the network configuration that is in effect, including the values from DHCP or IPv6
+// routers.
 type uplink struct {
 	settings.Settings
 	link netlink.Link
 }
 
-// timeServers are those of the owner, or else of the network, or else everybody's.
+// timeServers returns the operator's time servers, or else those that the network has provided, or
+// else the public pool.
 func (s *machineSettings) timeServers() []string {
 	if len(s.NTP) > 0 {
 		return s.NTP
@@ -42,23 +53,24 @@ func (s *machineSettings) timeServers() []string {
 	if now := s.uplink.Load(); now != nil && len(now.NTP) > 0 {
 		return now.NTP
 	}
-	return pool
+	return defaultTimeServers
 }
 
-// parseSettings reads the file of an owner, or finds every fault; the settings beside
-// an error are those that can be used.
-func parseSettings(raw []byte) (*machineSettings, error) { return wrap(settings.Parse(raw)) }
+// parseSettings parses an operator's settings file, and reports all its errors at once. If it
+// returns settings together with an error, they contain the usable values.
+func parseSettings(raw []byte) (*machineSettings, error) { return wrapSettings(settings.Parse(raw)) }
 
-func wrap(s *settings.Settings, err error) (*machineSettings, error) {
+// wrapSettings converts the result of a settings parser to machineSettings. Nil settings stay nil.
+func wrapSettings(s *settings.Settings, err error) (*machineSettings, error) {
 	if s == nil {
 		return nil, err
 	}
 	return &machineSettings{Settings: *s}, err
 }
 
-// fromCloud takes the settings out of the user data of cloud-init's NoCloud: the
-// key "quorate" holds them. Everything else there is for others.
-func fromCloud(raw []byte) (*machineSettings, error) {
+// fromUserData parses the settings under the key "quorate" in cloud-init's user-data, and ignores
+// all other keys. It returns nil if that key is missing.
+func fromUserData(raw []byte) (*machineSettings, error) {
 	var doc struct {
 		Quorate yaml.Node `yaml:"quorate"`
 	}
@@ -72,18 +84,21 @@ func fromCloud(raw []byte) (*machineSettings, error) {
 	return parseSettings(inner)
 }
 
-// fromKernel takes them from the kernel's command line: quorate.name=w2.
-func fromKernel(line string) (*machineSettings, error) {
+// fromKernelCmdline parses the settings on a kernel command line, such as quorate.name=w2. It
+// returns nil if there are none.
+func fromKernelCmdline(line string) (*machineSettings, error) {
 	values := map[string]string{}
 	for _, word := range strings.Fields(line) {
-		if key, value, ok := strings.Cut(strings.TrimPrefix(word, "quorate."), "="); ok && strings.HasPrefix(word, "quorate.") {
+		setting, hasPrefix := strings.CutPrefix(word, "quorate.")
+		key, value, hasValue := strings.Cut(setting, "=")
+		if hasPrefix && hasValue {
 			values[key] = value
 		}
 	}
 	if len(values) == 0 {
 		return nil, nil
 	}
-	return wrap(settings.ParseMap(values))
+	return wrapSettings(settings.ParseMap(values))
 }
 
 func (s *machineSettings) hostname() string { return cmp.Or(s.Name, "quorate") }

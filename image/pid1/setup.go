@@ -26,210 +26,243 @@ import (
 const (
 	setupPort = 443
 
-	// takeTime is how long the settings of the page may take to make a witness.
-	// Some browsers wait a minute for an answer.
-	takeTime = 50 * time.Second
-	joinWait = 3 * time.Second  // between two tries to join
-	pageTime = 15 * time.Second // for the page to say good-bye
+	// applyTimeout is how long the settings from the setup page may take to make this machine a
+	// witness. Some browsers wait only one minute for a response.
+	applyTimeout   = 50 * time.Second
+	joinRetryDelay = 3 * time.Second // joinRetryDelay separates two attempts to join.
+	// pageShutdownDelay is the time that the setup page gets to show the result.
+	pageShutdownDelay = 15 * time.Second
 )
 
-var errNoNetwork = fmt.Errorf("the network did not come up within %s with these settings", takeTime)
+var errNoNetwork = fmt.Errorf("the network did not come up within %s with these settings", applyTimeout)
 
-// newcomer is this machine while it is no witness yet: the page tells it who it is.
-type newcomer struct {
+// setupSession is the state of a machine that is not yet a witness. The setup page, a web page that
+// `witnessd setup` serves, sends it the operator's settings over a Unix socket.
+type setupSession struct {
 	ctx     context.Context
-	drivers *drivers
-	known   atomic.Pointer[machineSettings]     // with which the page is reached
-	told    atomic.Pointer[settings.SetupState] // what it begins with
+	drivers *driverLoader
+	// current holds the settings with which the setup page is reachable.
+	current atomic.Pointer[machineSettings]
+	// state holds the values and the errors that the setup page shows initially.
+	state atomic.Pointer[settings.SetupState]
 
-	turn  sync.Mutex
-	leave func()                          // the network that is up
-	taken atomic.Pointer[machineSettings] // it is a witness now
-	over  func()                          // ends the page, if it does not end by itself
+	// applyMu serializes the requests to apply settings.
+	applyMu sync.Mutex
+	// stopNetwork stops the background tasks that startNetwork has started.
+	stopNetwork func()
+	// applied holds the settings that have made this machine a witness. It is nil until then.
+	applied atomic.Pointer[machineSettings]
+	// stopPage stops the setup page, in case it does not exit by itself.
+	stopPage func()
 }
 
-// setUp serves the set-up page until this machine is a witness, and returns its
-// settings. A machine that is one, or knows how to become one, has no page.
-func (g *guard) setUp(ctx context.Context, s *machineSettings, told settings.SetupState, d *drivers) (*machineSettings, error) {
-	if there(nodeFile) {
-		if len(told.Faults) > 0 {
-			report("file", hw.HardwareProblem{Text: "cannot process the files on the boot partition (QUORATE): " + settings.FormatError(told.Faults), NextStep: "correct or delete the files on that partition"})
+// setUp makes this machine a witness, and returns its settings. It returns immediately if the
+// machine is already a witness. Otherwise it tries a join token, or else a backup on the boot
+// partition. If that does not make the machine a witness, it serves the setup page until the
+// operator has completed the setup.
+func (sup *supervisor) setUp(
+	ctx context.Context, s *machineSettings, state settings.SetupState, drivers *driverLoader,
+) (*machineSettings, error) {
+	if fileExists(witnessConfigFile) {
+		if len(state.Faults) > 0 {
+			reportProblem("file", hw.HardwareProblem{
+				Text: "cannot process the files on the boot partition (QUORATE): " +
+					settings.FormatError(state.Faults),
+				NextStep: "correct or delete the files on that partition",
+			})
 		}
 		return s, nil
 	}
-	n := &newcomer{ctx: ctx, drivers: d}
-	n.known.Store(s)
-	n.told.Store(&told)
+	session := &setupSession{ctx: ctx, drivers: drivers}
+	session.current.Store(s)
+	session.state.Store(&state)
 	if s.Join != "" {
-		if err := n.enroll(); err != nil || there(nodeFile) {
+		if err := session.joinWithToken(); err != nil || fileExists(witnessConfigFile) {
 			return s, err
 		}
-	} else if there(restoreDir) {
-		if n.restoreFromBoot(); there(nodeFile) {
+	} else if fileExists(restoreDir) {
+		session.restoreFromBoot()
+		if fileExists(witnessConfigFile) {
 			return s, nil
 		}
 	}
-	say("this machine is not set up yet. Open the setup page shown on the console in a browser, "+
+	logf("this machine is not set up yet. Open the setup page shown on the console in a browser, "+
 		"or put a file %s on the boot partition (QUORATE)", settingsFile)
-	g.proven.Store(true) // a new version can do no more here
-	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: settings.SetupSocket, Net: "unix"})
+	// Without a witness, a new version cannot prove more than that it reaches the setup page.
+	sup.versionProven.Store(true)
+	listener, err := net.ListenUnix("unix", &net.UnixAddr{Name: settings.SetupSocket, Net: "unix"})
 	if err != nil {
 		return s, err
 	}
-	defer l.Close()
-	if err := setFirewall([]port{{unix.IPPROTO_TCP, setupPort}}); err != nil {
+	defer listener.Close()
+	if err := setFirewall([]firewallPort{{unix.IPPROTO_TCP, setupPort}}); err != nil {
 		return s, err
 	}
-	n.connect()
-	go n.listen(l)
-	for n.taken.Load() == nil {
-		if err := n.page(); ctx.Err() != nil {
+	session.startNetwork()
+	go session.acceptRequests(listener)
+	for session.applied.Load() == nil {
+		if err := session.runSetupPage(); ctx.Err() != nil {
 			return s, ctx.Err()
-		} else if n.taken.Load() == nil {
-			say("the setup page stopped and will be restarted: %v", err)
-			retry.Sleep(ctx, joinWait)
+		} else if session.applied.Load() == nil {
+			logf("the setup page stopped and will be restarted: %v", err)
+			retry.Sleep(ctx, joinRetryDelay)
 		}
 	}
-	s = n.taken.Load()
-	if len(told.Faults) > 0 && there(bootDir, settingsFile) { // the page has mended it, and it may have a token
-		if err := removeBoot([]string{filepath.Join(bootDir, settingsFile)}); err != nil {
-			say("%v", err)
+	s = session.applied.Load()
+	// The operator has corrected the invalid settings file on the setup page. Remove the file,
+	// because it may contain a join token.
+	if len(state.Faults) > 0 && fileExists(bootDir, settingsFile) {
+		if err := removeFromBoot([]string{filepath.Join(bootDir, settingsFile)}); err != nil {
+			logf("%v", err)
 		}
 	}
-	sayFault("cannot reset the network configuration", clearNetwork())
+	logIfError("cannot reset the network configuration", clearNetwork())
 	return s, errors.Join(os.RemoveAll(settings.BootstrapDir), closeFirewall(), unix.Sethostname([]byte(s.hostname())))
 }
 
-// page serves the page until that ends. An order that is under way goes on without it.
-func (n *newcomer) page() error {
-	ctx, end := context.WithCancel(n.ctx)
+// runSetupPage runs the process that serves the setup page until it exits. A request to apply
+// settings continues without that process, and the function waits for such a request before it
+// returns.
+func (session *setupSession) runSetupPage() error {
+	ctx, end := context.WithCancel(session.ctx)
 	defer end()
-	n.turn.Lock()
-	n.over = end
-	n.turn.Unlock()
-	err := call(ctx, "/bin/witnessd", "setup")
-	n.turn.Lock()
-	defer n.turn.Unlock()
+	session.applyMu.Lock()
+	session.stopPage = end
+	session.applyMu.Unlock()
+	err := runProgram(ctx, "/bin/witnessd", "setup")
+	session.applyMu.Lock()
+	defer session.applyMu.Unlock()
 	return err
 }
 
-func (n *newcomer) listen(l *net.UnixListener) {
+// acceptRequests serves the requests of the setup page until the listener is closed.
+func (session *setupSession) acceptRequests(l *net.UnixListener) {
 	for {
 		c, err := l.Accept()
 		if err != nil {
 			return
 		}
-		go settings.ServeRequest(c, n.order)
+		go settings.ServeRequest(c, session.handleRequest)
 	}
 }
 
-func (n *newcomer) order(order, text string) (string, error) {
-	switch order {
+// handleRequest executes one request of the setup page: it returns the initial state, shows text on
+// the consoles, or applies the settings in text.
+func (session *setupSession) handleRequest(request, text string) (string, error) {
+	switch request {
 	case settings.RequestState:
-		raw, err := yaml.Marshal(n.told.Load())
+		raw, err := yaml.Marshal(session.state.Load())
 		return string(raw), err
 	case settings.RequestShow:
-		return "", showOn(consoles(), text)
+		return "", writeToTerminals(listConsoles(), text)
 	case settings.RequestApply:
-		n.turn.Lock()
-		defer n.turn.Unlock()
-		return "", n.take(text)
+		session.applyMu.Lock()
+		defer session.applyMu.Unlock()
+		return "", session.applySettings(text)
 	}
-	return "", fmt.Errorf("unknown request %q", order)
+	return "", fmt.Errorf("unknown request %q", request)
 }
 
-// connect brings up the network that is known, in the background: a cable may come any
-// time, and the page says so until then.
-func (n *newcomer) connect() {
-	ctx, cancel := context.WithCancel(n.ctx)
+// startNetwork brings the network up with the current settings, and assigns link-local addresses
+// where needed. It works in the background, because a cable may be plugged in at any time, and the
+// setup page reports the missing network until then.
+func (session *setupSession) startNetwork() {
+	ctx, cancel := context.WithCancel(session.ctx)
 	var done sync.WaitGroup
 	done.Go(func() {
 		for ctx.Err() == nil {
-			s := &machineSettings{Settings: n.known.Load().Settings}
-			n.known.Store(s)
-			err := s.attend(ctx, n.drivers, never, func(address netip.Addr) {
-				say("this machine has the address %s", address)
-				s.keepTime(ctx)
+			s := &machineSettings{Settings: session.current.Load().Settings}
+			session.current.Store(s)
+			err := s.maintainNetwork(ctx, session.drivers, neverIsolated, func(address netip.Addr) {
+				logf("this machine has the address %s", address)
+				s.startClockSync(ctx)
 			})
-			if errors.As(err, new(*conflict)) && ctx.Err() == nil {
-				n.giveUp("address", err.Error())
+			if errors.As(err, new(*addressConflict)) && ctx.Err() == nil {
+				session.reportSetupError("address", err.Error())
 			}
 		}
 	})
-	done.Go(func() { helpYourself(ctx) })
-	n.leave = func() { cancel(); done.Wait() }
+	done.Go(func() { assignLinkLocalAddresses(ctx) })
+	session.stopNetwork = func() { cancel(); done.Wait() }
 }
 
-// take makes this machine a witness as these settings say. If that fails, nothing has
-// changed. The old addresses stay until then, since the browser waits at one of them.
-func (n *newcomer) take(text string) error {
+// applySettings makes this machine a witness with the settings in text. If that fails, it restores
+// the previous settings and network. The old addresses stay assigned during the attempt, because
+// the browser is waiting for the response at one of them.
+func (session *setupSession) applySettings(text string) error {
 	s, err := parseSettings([]byte(text))
 	if err != nil {
 		return err
 	}
-	if n.taken.Load() != nil {
-		return errKnown
+	if session.applied.Load() != nil {
+		return errAlreadyWitness
 	}
-	before, err := os.ReadFile(kept)
+	before, err := os.ReadFile(savedSettingsFile)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	ctx, cancel := context.WithTimeoutCause(n.ctx, takeTime, errNoNetwork)
+	ctx, cancel := context.WithTimeoutCause(session.ctx, applyTimeout, errNoNetwork)
 	defer cancel()
-	n.leave()
-	if now := n.known.Load(); now.uplink.Load() != nil {
-		if s.port = now.port; len(now.Address) == 0 && s.IsOnLink(now.uplink.Load().Address[0].Addr()) {
-			s.InheritFromDHCP(&now.uplink.Load().Settings)
+	session.stopNetwork()
+	if current := session.current.Load(); current.uplink.Load() != nil {
+		s.preferredInterface = current.preferredInterface
+		// If a new static address is in the same subnet as the address from DHCP, the values from
+		// DHCP fill in the missing network settings.
+		if len(current.Address) == 0 && s.IsOnLink(current.uplink.Load().Address[0].Addr()) {
+			s.InheritFromDHCP(&current.uplink.Load().Settings)
 		}
 	}
-	err = n.become(ctx, s)
+	err = session.becomeWitness(ctx, s)
 	cancel()
-	if s.work.Wait(); err == nil {
-		n.taken.Store(s)
-		time.AfterFunc(pageTime, n.over)
+	s.workers.Wait()
+	if err == nil {
+		session.applied.Store(s)
+		time.AfterFunc(pageShutdownDelay, session.stopPage)
 		return nil
 	}
-	say("setup failed: %v", err)
+	logf("setup failed: %v", err)
 	if before != nil {
-		err = errors.Join(err, write(kept, before))
-	} else if rerr := os.Remove(kept); !errors.Is(rerr, fs.ErrNotExist) {
+		err = errors.Join(err, writeIfChanged(savedSettingsFile, before))
+	} else if rerr := os.Remove(savedSettingsFile); !errors.Is(rerr, fs.ErrNotExist) {
 		err = errors.Join(err, rerr)
 	}
 	err = errors.Join(err, clearNetwork())
-	n.connect()
+	session.startNetwork()
 	return err
 }
 
-// become goes the way of a machine that finds these settings on its boot partition. They
-// are kept before it joins: after a power cut it goes on by itself.
-func (n *newcomer) become(ctx context.Context, s *machineSettings) error {
-	address, err := s.network(ctx, n.drivers)
+// becomeWitness brings the network up with the settings s. It then joins with their token, restores
+// a backup, or installs the files that the setup page has created for a new witness cluster. The
+// settings are saved before the join, so that the machine continues automatically after a power
+// failure.
+func (session *setupSession) becomeWitness(ctx context.Context, s *machineSettings) error {
+	address, err := s.bringUpNetwork(ctx, session.drivers)
 	if err != nil {
 		return err
 	}
-	s.keepTime(ctx)
-	if err := s.keep(); err != nil {
+	s.startClockSync(ctx)
+	if err := s.saveSettings(); err != nil {
 		return err
 	}
-	if s.Join == "" && there(settings.RestoreDir) {
-		return s.restore(n.ctx, address)
+	if s.Join == "" && fileExists(settings.RestoreDir) {
+		return s.restoreBackup(session.ctx, address)
 	}
 	if s.Join == "" {
-		return copyNode(settings.BootstrapDir, configDir)
+		return copyWitnessDir(settings.BootstrapDir, configDir)
 	}
-	if err := s.reaches(ctx, address); err != nil {
+	if err := s.waitForReachableWitness(ctx, address); err != nil {
 		return err
 	}
-	if err := s.tryToJoin(ctx, address); err != nil {
+	if err := s.joinWithRetry(ctx, address); err != nil {
 		return err
 	}
-	s.Join = "" // it was good for once
-	sayFault("cannot delete the used join token from the disk", s.keep())
+	s.Join = "" // A token can be used only once.
+	logIfError("cannot delete the used join token from the disk", s.saveSettings())
 	return nil
 }
 
-// there says whether a file is there.
-func there(name ...string) bool {
+// fileExists reports whether a file or directory exists at the path that the elements form.
+func fileExists(name ...string) bool {
 	_, err := os.Stat(filepath.Join(name...))
 	return err == nil
 }

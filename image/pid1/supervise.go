@@ -3,7 +3,6 @@
 package pid1
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,42 +18,47 @@ import (
 )
 
 const (
-	// The links into the data partition.
+	// etcDir and varDir are links into the data partition.
 	etcDir, varDir = "/etc/quorate", "/var/lib/quorate"
 
-	stopTime   = 20 * time.Second // until a witness that is told to end is killed
-	silence    = 30 * time.Second // a witness that hangs that long is started again
-	startTime  = 5 * time.Minute  // for a witness that still reads its log
-	notifyName = "@quorate/notify"
+	// stopTimeout is how long witnessd may take to exit before it is killed.
+	stopTimeout = 20 * time.Second
+	// heartbeatTimeout is how long witnessd may go without a notification before it is restarted.
+	heartbeatTimeout = 30 * time.Second
+	// startTimeout is the limit for the first notification, before which witnessd reads its Raft
+	// log.
+	startTimeout = 5 * time.Minute
+	notifySocket = "@quorate/notify"
 )
 
-// supervise keeps witnessd running until ctx ends. A witness that ends, or no
-// longer says that it is well, is started again.
-func (g *guard) supervise(ctx context.Context) error {
-	signs, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: notifyName, Net: "unixgram"})
+// superviseWitnessd executes pending recovery and repair requests, and then keeps witnessd running
+// until ctx is canceled. It restarts the process, with a backoff, when the process exits or stops
+// reporting that it is healthy. It returns errUnkillable if the process cannot be stopped.
+func (sup *supervisor) superviseWitnessd(ctx context.Context) error {
+	socket, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: notifySocket, Net: "unixgram"})
 	if err != nil {
 		return err
 	}
-	defer signs.Close()
-	well := make(chan struct{}, 1)
-	go g.listen(signs, well)
-	recoverAlone(ctx)
+	defer socket.Close()
+	heartbeats := make(chan struct{}, 1)
+	go sup.readNotifications(socket, heartbeats)
+	runRecoveryRequest(ctx)
 	runRepairRequests(ctx)
-	sayFault("cannot enable the corosync quorum device (qnetd)", serveQnetd())
+	logIfError("cannot enable the corosync quorum device (qnetd)", enableQnetd())
 	for wait := time.Second; ctx.Err() == nil; wait = retry.Backoff(wait, 30*time.Second) {
-		sayFault("cannot open the witness ports in the firewall", openFirewall())
+		logIfError("cannot open the witness ports in the firewall", openFirewall())
 		began := time.Now()
-		err := watch(ctx, well)
-		say("witnessd: %v", err)
+		err := runWitnessd(ctx, heartbeats)
+		logf("witnessd: %v", err)
 		if ctx.Err() == nil {
-			g.lamp.show(hw.LEDFailed)
+			sup.led.setState(hw.LEDFailed)
 		} else {
-			g.lamp.show(hw.LEDStarting)
+			sup.led.setState(hw.LEDStarting)
 		}
-		if errors.Is(err, errStuck) {
+		if errors.Is(err, errUnkillable) {
 			return err
 		}
-		if time.Since(began) > startTime {
+		if time.Since(began) > startTimeout {
 			wait = time.Second
 		}
 		retry.Sleep(ctx, wait)
@@ -62,26 +66,28 @@ func (g *guard) supervise(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// listen hears what the witness says of itself, sd_notify(3).
-func (g *guard) listen(signs *net.UnixConn, well chan<- struct{}) {
+// readNotifications handles the sd_notify(3) messages of witnessd until the socket is closed. It
+// shows the reported state on the LED. For each message that witnessd is ready or healthy, it
+// updates the supervisor and signals heartbeats without blocking.
+func (sup *supervisor) readNotifications(socket *net.UnixConn, heartbeats chan<- struct{}) {
 	buf := make([]byte, 4096)
 	for {
-		n, _, err := signs.ReadFrom(buf)
+		n, _, err := socket.ReadFrom(buf)
 		if errors.Is(err, net.ErrClosed) {
 			return
 		}
 		for line := range strings.Lines(string(buf[:n])) {
 			line = strings.TrimSpace(line)
 			if state, ok := strings.CutPrefix(line, hw.NotifyStatePrefix); ok {
-				g.lamp.show(hw.LEDState(state))
+				sup.led.setState(hw.LEDState(state))
 			}
 			if line == "READY=1" || line == "WATCHDOG=1" {
-				g.runs()
+				sup.markStarted()
 				if line == "WATCHDOG=1" {
-					g.isWell()
+					sup.markHealthy()
 				}
 				select {
-				case well <- struct{}{}:
+				case heartbeats <- struct{}{}:
 				default:
 				}
 			}
@@ -89,48 +95,60 @@ func (g *guard) listen(signs *net.UnixConn, well chan<- struct{}) {
 	}
 }
 
-// watch runs witnessd once, and says why it has ended.
-func watch(ctx context.Context, well <-chan struct{}) error {
+// runWitnessd runs witnessd once, and always returns an error that describes why the process has
+// ended. It stops the process if the heartbeats stop, or if ctx is canceled.
+func runWitnessd(ctx context.Context, heartbeats <-chan struct{}) error {
 	select {
-	case <-well: // A notification from the previous process must not shorten the start timeout of this one.
+	case <-heartbeats: // A notification from the previous process must not shorten the start timeout of this one.
 	default:
 	}
-	pid, ended, err := launch(nil, []string{
-		"NOTIFY_SOCKET=" + notifyName, fmt.Sprintf("WATCHDOG_USEC=%d", silence.Microseconds()), "GOMEMLIMIT=96MiB", hw.NotifyStateEnv + "=1",
-	}, func(out *os.File) { relay(out, writeLine) }, "/bin/witnessd", "--config", etcDir+"/witnessd.yaml")
+	pid, ended, err := startProcess(nil, []string{
+		"NOTIFY_SOCKET=" + notifySocket,
+		fmt.Sprintf("WATCHDOG_USEC=%d", heartbeatTimeout.Microseconds()),
+		"GOMEMLIMIT=96MiB",
+		hw.NotifyStateEnv + "=1",
+	}, func(out *os.File) { readLines(out, writeLine) }, "/bin/witnessd", "--config", etcDir+"/witnessd.yaml")
 	if err != nil {
 		return err
 	}
-	limit := time.NewTimer(startTime)
-	defer limit.Stop()
+	timeout := time.NewTimer(startTimeout)
+	defer timeout.Stop()
 	for {
 		select {
 		case status := <-ended:
-			return fmt.Errorf("the process exited with %s", describe(status))
-		case <-well:
-			limit.Reset(silence)
-		case <-limit.C:
-			_ = unix.Kill(pid, unix.SIGABRT) // its log shows where it hangs
-			return cmp.Or(stop(pid, ended), errors.New("the process was killed because it stopped reporting that it is healthy"))
+			return fmt.Errorf("the process exited with %s", describeExit(status))
+		case <-heartbeats:
+			timeout.Reset(heartbeatTimeout)
+		case <-timeout.C:
+			_ = unix.Kill(pid, unix.SIGABRT) // The stack dump in the log shows where the process hangs.
+			if err := waitOrKill(pid, ended); err != nil {
+				return err
+			}
+			return errors.New("the process was killed because it stopped reporting that it is healthy")
 		case <-ctx.Done():
 			_ = unix.Kill(pid, unix.SIGTERM)
-			return cmp.Or(stop(pid, ended), errors.New("the process was stopped on request"))
+			if err := waitOrKill(pid, ended); err != nil {
+				return err
+			}
+			return errors.New("the process was stopped on request")
 		}
 	}
 }
 
-// errStuck is the state of a process that waits for a disk which does not answer.
-var errStuck = errors.New("the process cannot be killed, probably because the disk hangs. The machine must reboot")
+// errUnkillable reports a process that survives SIGKILL, as one does while it waits for an
+// unresponsive disk.
+var errUnkillable = errors.New("the process cannot be killed, probably because the disk hangs. The machine must reboot")
 
-// stop waits for a process that was told to end, and kills it if it does not.
-func stop(pid int, ended <-chan unix.WaitStatus) error {
+// waitOrKill waits for a process that has been signaled to exit, and kills it after stopTimeout. It
+// returns errUnkillable if the process still exists after another stopTimeout.
+func waitOrKill(pid int, ended <-chan unix.WaitStatus) error {
 	for range 2 {
 		select {
 		case <-ended:
 			return nil
-		case <-time.After(stopTime):
+		case <-time.After(stopTimeout):
 			_ = unix.Kill(pid, unix.SIGKILL)
 		}
 	}
-	return errStuck
+	return errUnkillable
 }

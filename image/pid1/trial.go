@@ -16,29 +16,31 @@ import (
 	"github.com/quorate/quorate/internal/retry"
 )
 
-// trialTime is how long a new version may take to become well, until the machine
-// starts again. When its tries are used up the boot loader takes the old one.
+// trialTime is how long a new version may take to become healthy before the machine reboots. When
+// the version has used up its boot attempts, the boot loader starts the previous one.
 const trialTime = 10 * time.Minute
 
-// countedFile is the variable in which systemd-boot names the file that it has
-// started, if it counts its tries: https://systemd.io/AUTOMATIC_BOOT_ASSESSMENT
-const countedFile = "/sys/firmware/efi/efivars/LoaderBootCountPath-4a67b082-0a4c-41cf-b6c7-440b29bb8c4f"
+// bootCountPathVariable is the UEFI variable in which systemd-boot names the file that it has
+// started, if it counts the boot attempts of that file. See
+// https://systemd.io/AUTOMATIC_BOOT_ASSESSMENT.
+const bootCountPathVariable = "/sys/firmware/efi/efivars/LoaderBootCountPath-4a67b082-0a4c-41cf-b6c7-440b29bb8c4f"
 
-// onTrial returns the file of the running version on the boot partition if that version is on trial,
-// and otherwise "".
-func onTrial() string {
-	raw, err := os.ReadFile(countedFile)
+// runningTrialFile returns the file of the running version on the boot partition if that version is
+// on trial, and otherwise "".
+func runningTrialFile() string {
+	raw, err := os.ReadFile(bootCountPathVariable)
 	if err != nil {
 		return ""
 	}
 	return trialFile(raw, update.NormalizeVersion(version))
 }
 
-// trialFile returns the file that the variable [countedFile] names, if that file is the running version.
+// trialFile returns the file that the variable [bootCountPathVariable] names, if that file is the
+// running version.
 //
-// systemd-boot 252 sets the variable before it loads the file. If loading fails, the firmware tries its
-// next boot entry without a reset, and the previous version starts with the variable still set. That
-// version must not make the file permanent, or the appliance could never boot again.
+// systemd-boot 252 sets the variable before it loads the file. If loading fails, the firmware tries
+// its next boot entry without a reset, and the previous version starts with the variable still set.
+// That version must not make the file permanent, or the appliance could never boot again.
 func trialFile(variable []byte, running string) string {
 	file := variablePath(variable)
 	if !isFileOfVersion(path.Base(file), running) {
@@ -47,15 +49,16 @@ func trialFile(variable []byte, running string) string {
 	return file
 }
 
-// isFileOfVersion reports whether a file name on the boot partition, with or without a boot counter,
-// belongs to a version. An operator may have named the file after the tag, such as v1.0.0.
+// isFileOfVersion reports whether a file name on the boot partition, with or without a boot
+// counter, belongs to a version. An operator may have named the file after the tag, such as v1.0.0.
 func isFileOfVersion(name, number string) bool {
 	stem, _, _ := strings.Cut(strings.TrimSuffix(name, ".efi"), "+")
 	named, isOurs := strings.CutPrefix(stem, "quorate-")
 	return isOurs && update.NormalizeVersion(named) == number
 }
 
-// variablePath reads a path out of a variable: four bytes of attributes, then UTF-16.
+// variablePath decodes the path in a UEFI variable, which has four bytes of attributes and then
+// UTF-16 text. It converts backslashes to slashes.
 func variablePath(raw []byte) string {
 	var text []uint16
 	for at := 4; at+1 < len(raw); at += 2 {
@@ -66,41 +69,48 @@ func variablePath(raw []byte) string {
 	return path.Clean(strings.ReplaceAll(string(utf16.Decode(text)), `\`, "/"))
 }
 
-// onTrial says whether the version before this one may yet come back.
-func (g *guard) onTrial() bool { return !g.kept.Load() && g.loader.trial() != "" }
+// isOnTrial reports whether the running version is unconfirmed, so that the machine may still roll
+// back to the previous version.
+func (sup *supervisor) isOnTrial() bool {
+	return !sup.versionConfirmed.Load() && sup.loader.trialName() != ""
+}
 
-// trial waits for the first sign that the witness is well, and then keeps this
-// version. Without one it has restart called.
-func (g *guard) trial(ctx context.Context, file string, restart func()) {
-	g.trying.Store(true)
-	defer g.trying.Store(false)
-	say("this version is on trial (%s). It will be rolled back unless the witness becomes healthy", path.Base(file))
+// runVersionTrial waits until the running version has proven to work, and then makes it the
+// default. If that does not happen within trialTime after the boot, it calls shutDown to reboot.
+// file names the version in the log.
+func (sup *supervisor) runVersionTrial(ctx context.Context, file string, shutDown func()) {
+	sup.trialRunning.Store(true)
+	defer sup.trialRunning.Store(false)
+	logf("this version is on trial (%s). It will be rolled back unless the witness becomes healthy", path.Base(file))
 	for retry.Sleep(ctx, time.Second) {
-		if g.proven.Load() {
-			if err := g.loader.keep(); err != nil {
-				say("the new version is healthy but cannot be made the default: %v", err)
+		if sup.versionProven.Load() {
+			if err := sup.loader.confirmVersion(); err != nil {
+				logf("the new version is healthy but cannot be made the default: %v", err)
 				return
 			}
-			say("the new version is healthy and is now the default")
-			sayFault("cannot record the successful upgrade for the event log", recall(g.loader, update.NormalizeVersion(version), false))
-			g.kept.Store(true)
+			logf("the new version is healthy and is now the default")
+			logIfError("cannot record the successful upgrade for the event log",
+				recordRunningVersion(sup.loader, update.NormalizeVersion(version), false))
+			sup.versionConfirmed.Store(true)
 			return
 		}
-		if time.Since(g.boot) > trialTime {
-			say("the new version did not become healthy in time. Rebooting. " +
+		if time.Since(sup.bootTime) > trialTime {
+			logf("the new version did not become healthy in time. Rebooting. " +
 				"If the new version has used up its boot attempts, the previous version starts")
-			restart()
+			shutDown()
 			return
 		}
 	}
 }
 
-// bless takes the count of tries out of the file's name.
-func bless(dir, file string) error {
+// removeBootCounter renames a version's file on the partition at dir so that it has no boot
+// counter. systemd-boot then considers the version good.
+func removeBootCounter(dir, file string) error {
 	name := filepath.Join(dir, file)
 	stem, _, counted := strings.Cut(path.Base(file), "+")
 	if !counted {
 		return nil
 	}
-	return writable(dir, func() error { return rename(name, filepath.Join(filepath.Dir(name), stem+".efi")) })
+	newName := filepath.Join(filepath.Dir(name), stem+".efi")
+	return withWritableMount(dir, func() error { return renameOnFAT(name, newName) })
 }

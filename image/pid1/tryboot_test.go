@@ -16,22 +16,24 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// card is the memory card of a simulated Raspberry Pi: two partitions, and every write
-// to them in order. The power can be cut after each.
-type card struct {
-	dir    string // has autoboot.txt
+// fakeSDCard is the SD card of a simulated Raspberry Pi. It has two system partitions, and records
+// every write in order, so that a power failure can be simulated after each.
+type fakeSDCard struct {
+	dir    string // dir contains autoboot.txt.
 	parts  map[int][]byte
 	writes []cardWrite
 }
 
-// cardWrite is a write, or with no data the promise that all before are on the card.
+// cardWrite is a recorded write. Without data it is a sync, after which all earlier writes are
+// durable.
 type cardWrite struct {
 	part, at int
 	data     []byte
 }
 
+// cardPart implements partitionStorage for partition n of a fakeSDCard.
 type cardPart struct {
-	c *card
+	c *fakeSDCard
 	n int
 }
 
@@ -43,7 +45,7 @@ func (p cardPart) ReadAt(b []byte, at int64) (int, error) {
 }
 
 func (p cardPart) WriteAt(b []byte, at int64) (int, error) {
-	const piece = 4096 // the kernel writes in any order, and in pieces
+	const piece = 4096 // The kernel writes in pieces, and in any order.
 	for from := 0; from < len(b); from += piece {
 		p.c.writes = append(p.c.writes, cardWrite{p.n, int(at) + from, bytes.Clone(b[from:min(from+piece, len(b))])})
 	}
@@ -57,8 +59,9 @@ func (p cardPart) Sync() error {
 
 func (p cardPart) Close() error { return nil }
 
-// system is a version as image.Appliance makes it, as far as anybody here reads it.
-func system(version string) []byte {
+// systemImage returns the image of a version, with those parts of image.Appliance's format that
+// this package reads.
+func systemImage(version string) []byte {
 	raw := bytes.Repeat([]byte(version+" "), 40_000/(len(version)+1))
 	clear(raw[:20*512])
 	copy(raw[82:], "FAT32   ")
@@ -67,17 +70,19 @@ func system(version string) []byte {
 	return raw
 }
 
-func newCard(t *testing.T, version string) *card {
-	c := &card{dir: t.TempDir(), parts: map[int][]byte{2: make([]byte, 50_000), 3: make([]byte, 50_000)}}
-	copy(c.parts[2], system(version))
+// newCard returns an SD card that boots the given version from partition 2.
+func newCard(t *testing.T, version string) *fakeSDCard {
+	c := &fakeSDCard{dir: t.TempDir(), parts: map[int][]byte{2: make([]byte, 50_000), 3: make([]byte, 50_000)}}
+	copy(c.parts[2], systemImage(version))
 	first := "[all]\ntryboot_a_b=1\nboot_partition=2\n[tryboot]\nboot_partition=3\n"
 	must.WriteFile(t, filepath.Join(c.dir, autobootFile), first)
 	return c
 }
 
-// starts is the firmware: which version the card starts, "" = none, "damaged" = a part
-// of one. It is written after the documentation, not after the code.
-func (c *card) starts(t *testing.T, try bool) string {
+// bootedVersion simulates the firmware for a normal boot, or for a tryboot if try is set. It
+// returns the version that boots, "" for none, or "damaged" for a partial version. It follows the
+// firmware's documentation, and not the code under test.
+func (c *fakeSDCard) bootedVersion(t *testing.T, try bool) string {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(c.dir, autobootFile))
 	if err != nil || len(text) > 512 {
@@ -98,20 +103,25 @@ func (c *card) starts(t *testing.T, try bool) string {
 	}
 	_, after, _ := bytes.Cut(raw[16*512:17*512], []byte("VERSION_ID="))
 	version, _, _ := strings.Cut(string(after), "\n")
-	if whole := system(version); !bytes.Equal(raw[:len(whole)], whole) {
+	if whole := systemImage(version); !bytes.Equal(raw[:len(whole)], whole) {
 		return "damaged"
 	}
 	return version
 }
 
-// runs is the first process of a version that runs from this card.
-func (c *card) runs(version string) *tryboot {
-	return &tryboot{running: version, dir: c.dir, open: func(n int) (storage, error) { return cardPart{c, n}, nil }}
+// loaderFor returns the loader that init has when the given version runs from this card.
+func (c *fakeSDCard) loaderFor(version string) *trybootLoader {
+	return &trybootLoader{
+		running: version,
+		dir:     c.dir,
+		open:    func(n int) (partitionStorage, error) { return cardPart{c, n}, nil },
+	}
 }
 
-// cuts calls see with the card as a power cut leaves it, at every moment since before:
-// after each write, and with any one of those lost that were not yet promised.
-func (c *card) cuts(before map[int][]byte, see func()) (n int) {
+// forEachPowerCut calls check for each state in which a power failure could leave the card,
+// starting from before: after each write, and with any one unsynced write lost. It returns the
+// number of states.
+func (c *fakeSDCard) forEachPowerCut(before map[int][]byte, check func()) (n int) {
 	now := c.parts
 	defer func() { c.parts = now }()
 	for end := range len(c.writes) + 1 {
@@ -121,68 +131,68 @@ func (c *card) cuts(before map[int][]byte, see func()) (n int) {
 				safe = i
 			}
 		}
-		for lost := safe; lost <= end; lost++ { // end: none
+		for lost := safe; lost <= end; lost++ { // If lost equals end, no write is lost.
 			c.parts = map[int][]byte{2: bytes.Clone(before[2]), 3: bytes.Clone(before[3])}
 			for i, w := range c.writes[:end] {
 				if i != lost {
 					copy(c.parts[w.part][w.at:], w.data)
 				}
 			}
-			see()
+			check()
 			n++
 		}
 	}
 	return n
 }
 
-// TestTryboot brings three versions to a card. The power may go at any moment: the card
-// starts a version that was well, and never a part of one.
+// TestTryboot installs a series of versions, and simulates a power failure at every moment. The
+// card must always boot a version that was healthy, and never a partial one.
 func TestTryboot(t *testing.T) {
 	c := newCard(t, "1.0.0")
 	for _, step := range []struct {
 		running, next string
 		well          bool
 	}{{"1.0.0", "1.1.0", true}, {"1.1.0", "1.2.0", false}, {"1.1.0", "1.3.0", true}, {"1.3.0", "1.4.0", true}} {
-		old := c.runs(step.running)
-		if name := old.trial(); name != "" || old.order() != "" {
-			t.Fatalf("%s: on trial as %q, next start %q", step.running, name, old.order())
+		old := c.loaderFor(step.running)
+		if name := old.trialName(); name != "" || old.rebootArgument() != "" {
+			t.Fatalf("%s: on trial as %q, next start %q", step.running, name, old.rebootArgument())
 		}
 		before := map[int][]byte{2: bytes.Clone(c.parts[2]), 3: bytes.Clone(c.parts[3])}
 		c.writes = nil
-		must.NoError(t, old.stage(step.running, step.next, text(string(system(step.next)))))
-		if n := c.cuts(before, func() {
-			if got := c.starts(t, false); got != step.running {
+		must.NoError(t, old.stageVersion(step.running, step.next, newTextSource(string(systemImage(step.next)))))
+		if n := c.forEachPowerCut(before, func() {
+			if got := c.bootedVersion(t, false); got != step.running {
 				t.Errorf("while %s is written the card starts %q", step.next, got)
 			}
-			if got := c.starts(t, true); got == "damaged" {
+			if got := c.bootedVersion(t, true); got == "damaged" {
 				t.Errorf("a part of %s would start", step.next)
 			}
 		}); n < 20 {
 			t.Errorf("only %d moments were looked at", n)
 		}
-		if got := c.starts(t, true); old.order() != "0 tryboot" || got != step.next {
-			t.Errorf("the firmware is told %q, and starts %q", old.order(), got)
+		if got := c.bootedVersion(t, true); old.rebootArgument() != "0 tryboot" || got != step.next {
+			t.Errorf("the firmware is told %q, and starts %q", old.rebootArgument(), got)
 		}
-		young := c.runs(step.next)
-		if young.trial() == "" || young.order() != "" {
+		upgraded := c.loaderFor(step.next)
+		if upgraded.trialName() == "" || upgraded.rebootArgument() != "" {
 			t.Errorf("%s does not know that it is on trial", step.next)
 		}
-		if err := young.stage(step.next, "9.0.0", text(string(system("9.0.0")))); err == nil {
+		if err := upgraded.stageVersion(step.next, "9.0.0", newTextSource(string(systemImage("9.0.0")))); err == nil {
 			t.Error("a version on trial writes over the one to go back to")
 		}
 		want := step.running
 		if step.well {
-			runs, _ := young.where()
-			must.NoError(t, young.start(runs))
+			runs, _ := upgraded.bootPartitions()
+			must.NoError(t, upgraded.setDefaultPartition(runs))
 			want = step.next
 		}
-		if got := c.starts(t, false); got != want {
+		if got := c.bootedVersion(t, false); got != want {
 			t.Errorf("after %s the card starts %q, not %s", step.next, got, want)
 		}
 	}
 }
 
-// badCard loses what is written to one place.
+// badCard corrupts one byte of the partition on every write.
 type badCard struct{ cardPart }
 
 func (b badCard) WriteAt(p []byte, at int64) (int, error) {
@@ -193,22 +203,24 @@ func (b badCard) WriteAt(p []byte, at int64) (int, error) {
 
 func TestDamagedCard(t *testing.T) {
 	c := newCard(t, "1.0.0")
-	boot := c.runs("1.0.0")
-	boot.open = func(n int) (storage, error) { return badCard{cardPart{c, n}}, nil }
-	if err := boot.stage("1.0.0", "1.1.0", text(string(system("1.1.0")))); err == nil || boot.order() != "" {
+	boot := c.loaderFor("1.0.0")
+	boot.open = func(n int) (partitionStorage, error) { return badCard{cardPart{c, n}}, nil }
+	if err := boot.stageVersion("1.0.0", "1.1.0", newTextSource(string(systemImage("1.1.0")))); err == nil ||
+		boot.rebootArgument() != "" {
 		t.Errorf("a damaged card is not found: %v", err)
 	}
-	if got := c.starts(t, true); got != "" {
+	if got := c.bootedVersion(t, true); got != "" {
 		t.Errorf("the firmware could start %q", got)
 	}
-	boot.open = func(int) (storage, error) { return nil, errors.New("gone") }
-	if err := boot.stage("1.0.0", "1.1.0", text(string(system("1.1.0")))); err == nil || boot.trial() != "" {
+	boot.open = func(int) (partitionStorage, error) { return nil, errors.New("gone") }
+	if err := boot.stageVersion("1.0.0", "1.1.0", newTextSource(string(systemImage("1.1.0")))); err == nil ||
+		boot.trialName() != "" {
 		t.Errorf("without partitions: %v", err)
 	}
 }
 
-// TestPartitionNames finds partitions by what the table says of them, and on a card by
-// their file systems.
+// TestPartitionNames checks that partitions are found by their names in the partition table, and on
+// an SD card by their file system labels.
 func TestPartitionNames(t *testing.T) {
 	dir := t.TempDir()
 	device := func(name string, at int, text string) string {
@@ -225,15 +237,15 @@ func TestPartitionNames(t *testing.T) {
 	const old, whole = "MAJOR=179\nDEVTYPE=partition\nPARTN=1\n", "MAJOR=179\nDEVTYPE=disk\n"
 	var got []bool
 	for _, c := range []struct{ name, device, uevent string }{
-		{bootName, fat, old},
-		{dataName, ext, old},
-		{bootName, fat, old + "PARTNAME=quorate-boot\n"},
-		{dataName, fat, old},
-		{bootName, ext, old},
-		{bootName, fat, old + "PARTNAME=other\n"},
-		{dataName, ext, whole},
+		{bootPartitionName, fat, old},
+		{dataPartitionName, ext, old},
+		{bootPartitionName, fat, old + "PARTNAME=quorate-boot\n"},
+		{dataPartitionName, fat, old},
+		{bootPartitionName, ext, old},
+		{bootPartitionName, fat, old + "PARTNAME=other\n"},
+		{dataPartitionName, ext, whole},
 	} {
-		got = append(got, named(c.name, c.device, c.uevent))
+		got = append(got, isNamedPartition(c.name, c.device, c.uevent))
 	}
 	if want := []bool{true, true, true, false, false, false, false}; !slices.Equal(got, want) {
 		t.Errorf("%v", got)

@@ -21,39 +21,52 @@ import (
 )
 
 const (
-	updateFile = logDir + "/update" // where it is
-	updateKey  = "/etc/update.pub"  // 32 bytes: whose updates this machine takes
-	tries      = "+3"               // how often the boot loader tries a new version
-	answerTime = 2 * time.Second    // for the answer to reach whoever asked
-	versionDir = "/EFI/Linux"       // on the boot partition
+	// updateFile is where the witness puts an update.
+	updateFile = witnessDataDir + "/update"
+	// updateKeyFile holds the 32-byte public key with which updates must be signed.
+	updateKeyFile = "/etc/update.pub"
+	// bootCounterSuffix tells systemd-boot how often to try a new version.
+	bootCounterSuffix = "+3"
+	// responseTime is the time allowed for a response to reach the client.
+	responseTime = 2 * time.Second
+	// versionDir is the directory of the versions on the boot partition.
+	versionDir = "/EFI/Linux"
 )
 
-// install puts an update beside the version that runs, and tells what became of it.
-func (g *guard) install(by string) (string, error) {
-	n := update.Event{By: by, Before: update.NormalizeVersion(version)}
-	err := g.put(&n)
-	n.Step = update.StepInstalled
+// installUpdate installs the update in updateFile alongside the running version, queues the outcome
+// for the event log, and returns the version of the update. by names the user who requested it.
+func (sup *supervisor) installUpdate(by string) (string, error) {
+	event := update.Event{By: by, Before: update.NormalizeVersion(version)}
+	err := sup.verifyAndStage(&event)
+	event.Step = update.StepInstalled
 	if err != nil {
-		n.Step, n.Reason = update.StepRefused, err.Error()
-		say("the update was not installed: %v", err)
+		event.Step = update.StepRefused
+		event.Reason = err.Error()
+		logf("the update was not installed: %v", err)
 	} else {
-		say("version %s is installed. The machine will reboot into it", n.Version)
+		logf("version %s is installed. The machine will reboot into it", event.Version)
 	}
-	if terr := tell(n); terr != nil {
-		say("cannot record the update to version %s for the event log: %v", n.Version, terr)
+	if terr := queueEvent(event); terr != nil {
+		logf("cannot record the update to version %s for the event log: %v", event.Version, terr)
 	}
-	return n.Version, err
+	return event.Version, err
 }
 
-// put checks the update and writes it to the boot partition.
-func (g *guard) put(n *update.Event) error {
-	if g.onTrial() {
+// verifyAndStage checks the update in updateFile, and stages it for the next boot. The update must
+// be signed with the appliance's key, be built for this platform, be newer than the running
+// version, and be bootable if Secure Boot is on. No update is accepted while the running version is
+// on trial. The function fills in the version and the key of event, and removes updateFile once it
+// has opened it.
+func (sup *supervisor) verifyAndStage(event *update.Event) error {
+	if sup.isOnTrial() {
 		return errors.New("the last upgrade may still be rolled back. " +
 			"It becomes permanent when the witness is healthy. Try again then")
 	}
-	key, err := os.ReadFile(updateKey)
+	key, err := os.ReadFile(updateKeyFile)
 	if err != nil {
-		return errors.New("this appliance cannot be updated over the network because its image was built without a signing key")
+		return errors.New(
+			"this appliance cannot be updated over the network because its image was built without a signing key",
+		)
 	}
 	f, err := os.Open(updateFile)
 	if err != nil {
@@ -69,105 +82,119 @@ func (g *guard) put(n *update.Event) error {
 	if err != nil {
 		return err
 	}
-	r, err := update.ReadRelease(efi)
+	release, err := update.ReadRelease(efi)
 	if err != nil {
 		return err
 	}
-	n.Version, n.Key = r.Version, update.KeyID(key)
-	if r.Arch != runtime.GOARCH || r.Variant != g.loader.variant() {
-		return fmt.Errorf("the update is for %s, but this machine is %s", kind(r.Arch, r.Variant), kind(runtime.GOARCH, g.loader.variant()))
+	event.Version = release.Version
+	event.Key = update.KeyID(key)
+	if release.Arch != runtime.GOARCH || release.Variant != sup.loader.variantID() {
+		updatePlatform := platformName(release.Arch, release.Variant)
+		ownPlatform := platformName(runtime.GOARCH, sup.loader.variantID())
+		return fmt.Errorf("the update is for %s, but this machine is %s", updatePlatform, ownPlatform)
 	}
-	if !update.IsNewer(r.Version, n.Before) {
+	if !update.IsNewer(release.Version, event.Before) {
 		return fmt.Errorf("the update (version %s) is not newer than version %s, which this machine already runs. "+
-			"Downgrades are not allowed because older versions may have known vulnerabilities", r.Version, n.Before)
+			"Downgrades are not allowed because older versions may have known vulnerabilities",
+			release.Version, event.Before)
 	}
 	if firmware := hw.Root("/"); firmware.SecureBoot() == hw.SecureBootOn {
 		if err := update.CheckBootable(efi, firmware.SecureBootDB()); err != nil {
 			return err
 		}
 	}
-	// Whoever starts next has to know whose version it is, or was to be.
-	if err := (past{Runs: n.Before, Trial: n}).keep(); err != nil {
+	// Record the trial first. Whichever version boots next must know which version was installed,
+	// or was about to be.
+	if err := (versionHistory{Runs: event.Before, Trial: event}).save(); err != nil {
 		return err
 	}
-	if err := g.loader.stage(n.Before, r.Version, offered{efi, r}); err != nil {
-		return errors.Join(err, past{Runs: n.Before}.keep())
+	if err := sup.loader.stageVersion(event.Before, release.Version, offeredUpdate{efi, release}); err != nil {
+		return errors.Join(err, versionHistory{Runs: event.Before}.save())
 	}
 	return nil
 }
 
-// kind names the machines that start the same versions.
-func kind(arch, variant string) string { return arch + " with " + cmp.Or(variant, "UEFI") }
+// platformName describes the class of machines that can boot the same versions, for use in
+// messages.
+func platformName(arch, variant string) string { return arch + " with " + cmp.Or(variant, "UEFI") }
 
-// stage writes a version beside the one that runs, and removes all others. It gets
-// its name when it is whole and on the disk: the boot loader never sees a part of it.
-func stage(dir, running, version string, efi source) error {
+// stageEFIFile writes a new version to dir alongside the running one, after removing all other
+// files there. The file gets its final name only when it is complete and on the disk, so the boot
+// loader never sees a partial version.
+func stageEFIFile(dir, running, version string, efi versionSource) error {
 	files, err := os.ReadDir(dir)
 	if err != nil {
 		return err
 	}
-	runs := func(f os.DirEntry) bool { return isFileOfVersion(f.Name(), running) }
-	if !slices.ContainsFunc(files, runs) {
-		return fmt.Errorf("cannot upgrade, because a rollback would be impossible. The boot partition has no file quorate-%s.efi. "+
+	isRunning := func(f os.DirEntry) bool { return isFileOfVersion(f.Name(), running) }
+	if !slices.ContainsFunc(files, isRunning) {
+		return fmt.Errorf("cannot upgrade, because a rollback would be impossible. "+
+			"The boot partition has no file quorate-%s.efi. "+
 			"Find the .efi file of the running version, and give it that name", running)
 	}
 	for _, f := range files {
-		if !runs(f) {
+		if !isRunning(f) {
 			if err := os.Remove(filepath.Join(dir, f.Name())); err != nil {
 				return err
 			}
 		}
 	}
-	name := filepath.Join(dir, "quorate-"+version+tries+".efi")
-	part := filepath.Join(dir, unfinished)
+	name := filepath.Join(dir, "quorate-"+version+bootCounterSuffix+".efi")
+	part := filepath.Join(dir, partialVersionFile)
 	if err := writeChecked(part, efi); err != nil {
 		return errors.Join(fmt.Errorf("cannot write the new version to the disk: %w", err), os.Remove(part))
 	}
-	return rename(part, name)
+	return renameOnFAT(part, name)
 }
 
-// rename gives a file on a FAT partition another name. Linux makes the new entry of the folder
-// with a size of 0, and puts the right one there when it writes the file's inode. So everything
-// else is written before, and the inode right after: both reach the disk in one write. With a
-// plain sync(2) the folder could be written first, and a power cut left a version of 0 bytes.
-func rename(from, to string) error {
+// renameOnFAT renames a file on a FAT partition in a way that survives a power failure.
+//
+// Linux creates the new directory entry with a size of 0, and fills in the real size when it writes
+// the file's inode. The function therefore syncs everything else before the rename, and the inode
+// right after it, so that the name and the size reach the disk in one write. With a plain sync(2),
+// the directory could be written first, and a power failure left a version of 0 bytes.
+func renameOnFAT(from, to string) error {
 	unix.Sync()
 	if err := os.Rename(from, to); err != nil {
 		return err
 	}
-	return flush(os.Open(to))
+	return syncAndClose(os.Open(to))
 }
 
-// source is what is written, and knows its copy.
-type source interface {
+// versionSource provides the contents of a version, and can verify a copy of them.
+type versionSource interface {
 	io.Reader
-	check(copied *io.SectionReader) error
+	checkCopy(copied *io.SectionReader) error
 }
 
-// offered is an update in a file to which the witness can write while it is read. So
-// what was found out of it has to be true of the copy.
-type offered struct {
+// offeredUpdate is an update in a file that the witness can modify while init reads it. Everything
+// that was checked in that file must therefore be checked again in the copy.
+type offeredUpdate struct {
 	*update.Update
 	release update.Release
 }
 
-func (o offered) check(copied *io.SectionReader) error {
+// checkCopy returns an error unless the copy passes verification, and describes the same release
+// that was accepted earlier.
+func (o offeredUpdate) checkCopy(copied *io.SectionReader) error {
 	if err := o.VerifyCopy(copied); err != nil {
 		return err
 	}
 	if r, err := update.ReadRelease(copied); err != nil || r != o.release {
-		return errors.Join(fmt.Errorf("the update that was written to the disk reads back as version %s instead of %s", r.Version, o.release.Version), err)
+		return errors.Join(fmt.Errorf("the update that was written to the disk reads back as version %s instead of %s",
+			r.Version, o.release.Version), err)
 	}
 	return nil
 }
 
-// writeChecked writes a file and checks it as it is on the disk, not in memory.
-func writeChecked(name string, from source) error {
+// writeChecked writes a version to a file, and verifies the file. It drops the cached pages first,
+// so that the verification reads from the disk.
+func writeChecked(name string, from versionSource) error {
 	f, err := os.Create(name)
 	if err != nil {
 		return err
 	}
-	_, err = copyGently(f, 0, from)
+	_, err = copyThrottled(f, 0, from)
 	err = errors.Join(err, f.Sync(), unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED), f.Close())
 	if err != nil {
 		return err
@@ -181,7 +208,7 @@ func writeChecked(name string, from source) error {
 	if err != nil {
 		return err
 	}
-	if err := from.check(io.NewSectionReader(back, 0, info.Size())); err != nil {
+	if err := from.checkCopy(io.NewSectionReader(back, 0, info.Size())); err != nil {
 		return fmt.Errorf("verification of %s failed after writing: %w", path.Base(name), err)
 	}
 	return nil

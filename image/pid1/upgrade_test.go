@@ -19,28 +19,28 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// copied is a source that knows its text.
-type copied struct {
+// textSource is a versionSource that compares a copy with a text.
+type textSource struct {
 	io.Reader
 	text string
 }
 
-func text(s string) copied { return copied{strings.NewReader(s), s} }
+func newTextSource(s string) textSource { return textSource{strings.NewReader(s), s} }
 
-func (c copied) check(back *io.SectionReader) error {
+func (c textSource) checkCopy(back *io.SectionReader) error {
 	if raw, err := io.ReadAll(back); err != nil || string(raw) != c.text {
 		return fmt.Errorf("%q, %v", raw, err)
 	}
 	return nil
 }
 
-// TestStage leaves the version that runs, and the new one.
+// TestStage checks that only the running version and the new one remain.
 func TestStage(t *testing.T) {
 	dir := t.TempDir()
 	for _, name := range []string{"quorate-0.2.0.efi", "quorate-0.1.0.efi", "quorate-0.2.1+0-3.efi", "new.tmp"} {
 		must.WriteFile(t, filepath.Join(dir, name), name)
 	}
-	must.NoError(t, stage(dir, "0.2.0", "0.2.1", text("new")))
+	must.NoError(t, stageEFIFile(dir, "0.2.0", "0.2.1", newTextSource("new")))
 	files := must.Get(os.ReadDir(dir))(t)
 	got := map[string]string{}
 	for _, f := range files {
@@ -51,26 +51,27 @@ func TestStage(t *testing.T) {
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("on the disk: %v", got)
 	}
-	if err := stage(dir, "0.1.0", "0.3.0", text("newer")); err == nil {
+	if err := stageEFIFile(dir, "0.1.0", "0.3.0", newTextSource("newer")); err == nil {
 		t.Error("the version that runs is removed, since its file has another name")
 	}
 }
 
-// TestStageBesideATag: who puts the file of v0.3.0-rc1 there by hand may well call it that, and
-// the machine took no version over the network any more.
+// TestStageBesideATag checks that the running version is recognized in a file that an operator has
+// named after its tag, such as v0.3.0-rc1. Such a name used to block all updates over the network.
 func TestStageBesideATag(t *testing.T) {
 	for _, name := range []string{"quorate-0.3.0-rc1.efi", "quorate-v0.3.0-rc1+2-1.efi", "quorate-0.3.0~rc1.efi"} {
-		dir := folderWith(t, map[string]string{name: ""})
-		if err := stage(dir, update.NormalizeVersion("v0.3.0-rc1"), "0.3.0", text("new")); err != nil || !there(dir, name) {
+		dir := tempDirWith(t, map[string]string{name: ""})
+		if err := stageEFIFile(dir, update.NormalizeVersion("v0.3.0-rc1"), "0.3.0", newTextSource("new")); err != nil ||
+			!fileExists(dir, name) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
 }
 
-// TestStageDamaged gives no name to what reads back as something else.
+// TestStageDamaged checks that a copy which fails verification is removed.
 func TestStageDamaged(t *testing.T) {
-	dir := folderWith(t, map[string]string{"quorate-0.2.0.efi": ""})
-	if err := stage(dir, "0.2.0", "0.2.1", copied{strings.NewReader("n3w"), "new"}); err == nil {
+	dir := tempDirWith(t, map[string]string{"quorate-0.2.0.efi": ""})
+	if err := stageEFIFile(dir, "0.2.0", "0.2.1", textSource{strings.NewReader("n3w"), "new"}); err == nil {
 		t.Error("a damaged copy is taken")
 	}
 	if files, err := os.ReadDir(dir); err != nil || len(files) != 1 {
@@ -78,7 +79,7 @@ func TestStageDamaged(t *testing.T) {
 	}
 }
 
-// TestCountedPath reads the variable as systemd-boot writes it.
+// TestCountedPath parses the boot count variable in the format that systemd-boot writes.
 func TestCountedPath(t *testing.T) {
 	raw := []byte{6, 0, 0, 0}
 	for _, c := range `\EFI\Linux\quorate-0.2.1+2-1.efi` + "\x00" {
@@ -89,47 +90,51 @@ func TestCountedPath(t *testing.T) {
 	must.Equal(t, trialFile(raw, "0.2.0"), "")
 }
 
-// TestKept tells the witness when it may use what the version before does not know.
-func TestKept(t *testing.T) {
-	card := newCard(t, "1.0.0")
-	old := card.runs("1.0.0")
-	must.NoError(t, old.stage("1.0.0", "1.1.0", text(string(system("1.1.0")))))
-	kept := func(g *guard) bool {
+// TestCheckConfirmedRequest checks the request by which the witness learns that no rollback can
+// happen, so that it may use features that the previous version lacks.
+func TestCheckConfirmedRequest(t *testing.T) {
+	sdCard := newCard(t, "1.0.0")
+	old := sdCard.loaderFor("1.0.0")
+	must.NoError(t, old.stageVersion("1.0.0", "1.1.0", newTextSource(string(systemImage("1.1.0")))))
+	kept := func(sup *supervisor) bool {
 		t.Helper()
 		socket := filepath.Join(t.TempDir(), "orders")
-		must.NoError(t, g.takeOrders(t.Context(), socket, func() { t.Error("the machine starts again") }))
+		must.NoError(t, sup.serveWitnessRequests(t.Context(), socket, func() { t.Error("the machine starts again") }))
 		_, err := settings.SendRequest(t.Context(), socket, settings.RequestCheckConfirmed, "")
 		return err == nil
 	}
-	if !kept(&guard{loader: old}) {
+	if !kept(&supervisor{loader: old}) {
 		t.Error("a version that starts by itself is on trial")
 	}
-	young := &guard{loader: card.runs("1.1.0")}
-	if kept(young) {
+	upgraded := &supervisor{loader: sdCard.loaderFor("1.1.0")}
+	if kept(upgraded) {
 		t.Error("a version on trial is kept")
 	}
-	if young.kept.Store(true); !kept(young) {
+	upgraded.versionConfirmed.Store(true)
+	if !kept(upgraded) {
 		t.Error("a version that was kept is on trial")
 	}
 }
 
-// TestTrialEnds: a version whose witness runs and never becomes well has its time, and then
-// the machine starts again, with the version before it.
+// TestTrialEnds checks that the machine reboots into the previous version after trialTime if the
+// witness starts but never becomes healthy.
 func TestTrialEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCard(t, "1.0.0")
-		must.NoError(t, c.runs("1.0.0").stage("1.0.0", "1.1.0", text(string(system("1.1.0")))))
-		young := c.runs("1.1.0")
-		g := &guard{boot: time.Now(), loader: young}
+		source := newTextSource(string(systemImage("1.1.0")))
+		must.NoError(t, c.loaderFor("1.0.0").stageVersion("1.0.0", "1.1.0", source))
+		upgraded := c.loaderFor("1.1.0")
+		sup := &supervisor{bootTime: time.Now(), loader: upgraded}
 		ctx, restart := context.WithTimeout(t.Context(), 2*trialTime)
 		defer restart()
-		g.runs()
-		g.trial(ctx, young.trial(), restart)
-		if past := time.Since(g.boot); past < trialTime || past > trialTime+2*time.Second {
+		sup.markStarted()
+		sup.runVersionTrial(ctx, upgraded.trialName(), restart)
+		if past := time.Since(sup.bootTime); past < trialTime || past > trialTime+2*time.Second {
 			t.Errorf("the machine starts again after %s", past)
 		}
-		if ctx.Err() == nil || !g.onTrial() || c.starts(t, false) != "1.0.0" {
-			t.Errorf("on trial: %t; the next start brings %s, %v", g.onTrial(), c.starts(t, false), ctx.Err())
+		if ctx.Err() == nil || !sup.isOnTrial() || c.bootedVersion(t, false) != "1.0.0" {
+			t.Errorf("on trial: %t; the next start brings %s, %v",
+				sup.isOnTrial(), c.bootedVersion(t, false), ctx.Err())
 		}
 	})
 }

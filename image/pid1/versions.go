@@ -17,82 +17,95 @@ import (
 )
 
 const (
-	pastFile   = dataDir + "/version.yaml"
-	newsFolder = "versions" // beside the log: witnessd reads it, and removes what is in the log
-	mostNews   = 50         // that wait for a log that does not take them
+	versionHistoryFile = dataDir + "/version.yaml"
+	// eventQueueDir is a subdirectory of witnessDataDir. witnessd reads the events in it, and
+	// removes those that it has written to the Raft log.
+	eventQueueDir   = "versions"
+	maxQueuedEvents = 50 // maxQueuedEvents limits the queue while the Raft log accepts no events.
 )
 
-// past is what a machine remembers of its versions. What happens to them gets into the
-// log, but the one that installs a version is not the one that sees what becomes of it.
-type past struct {
-	Runs  string        // the version that ran last
-	Trial *update.Event // the version that came, until it is kept or gone
+// versionHistory is what the machine remembers about its versions across reboots. The outcome of an
+// upgrade goes into the event log, but the version that installs an update is not running when that
+// outcome becomes known.
+type versionHistory struct {
+	Runs  string        // Runs is the version that ran last.
+	Trial *update.Event // Trial describes an installed update until it is confirmed or gone.
 }
 
-func readPast() (p past) {
-	raw, err := os.ReadFile(pastFile)
+// readVersionHistory returns the saved history, which is empty if there is no file. It logs other
+// errors.
+func readVersionHistory() (p versionHistory) {
+	raw, err := os.ReadFile(versionHistoryFile)
 	if err == nil {
 		err = yaml.Unmarshal(raw, &p)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		say("cannot read the version history of this machine: %v", err)
+		logf("cannot read the version history of this machine: %v", err)
 	}
 	return p
 }
 
-func (p past) keep() error { return save(pastFile, p) }
+func (p versionHistory) save() error { return saveYAML(versionHistoryFile, p) }
 
-// next returns what the start of a version tells, and what is remembered from then on.
-// counted says that its tries are counted still; spent, that the one on trial has none left.
-func (p past) next(running string, counted, spent bool) (past, *update.Event) {
-	tell := func(n update.Event, step string) (past, *update.Event) {
-		n.Step = step
-		return past{Runs: running}, &n
+// afterBoot returns the history to save now that the version running has booted, and the event to
+// report, if any. onTrial means that the running version is not confirmed yet. noAttemptsLeft means
+// that the update in p.Trial has used up its boot attempts.
+//
+// If the update is not the running version, it was rolled back if it has no attempts left.
+// Otherwise it was lost, for example in a power failure while it was being written.
+func (p versionHistory) afterBoot(running string, onTrial, noAttemptsLeft bool) (versionHistory, *update.Event) {
+	finish := func(event update.Event, step string) (versionHistory, *update.Event) {
+		event.Step = step
+		return versionHistory{Runs: running}, &event
 	}
-	switch t := p.Trial; {
-	case t != nil && t.Version == running && counted:
+	switch trial := p.Trial; {
+	case trial != nil && trial.Version == running && onTrial:
 		return p, nil
-	case t != nil && t.Version == running:
-		return tell(*t, update.StepConfirmed)
-	case t != nil && spent:
-		return tell(*t, update.StepRolledBack)
-	case t != nil:
-		return tell(*t, update.StepLost)
+	case trial != nil && trial.Version == running:
+		return finish(*trial, update.StepConfirmed)
+	case trial != nil && noAttemptsLeft:
+		return finish(*trial, update.StepRolledBack)
+	case trial != nil:
+		return finish(*trial, update.StepLost)
 	case p.Runs != "" && p.Runs != running:
-		return tell(update.Event{Version: running, Before: p.Runs}, update.StepFound)
+		return finish(update.Event{Version: running, Before: p.Runs}, update.StepFound)
 	}
-	return past{Runs: running}, nil
+	return versionHistory{Runs: running}, nil
 }
 
-// recall compares the version that starts with what the machine remembers.
-func recall(l loader, running string, counted bool) error {
-	before := readPast()
-	spent := before.Trial != nil && l.spent(before.Trial.Version)
-	after, news := before.next(running, counted, spent)
-	if news != nil {
-		if err := tell(*news); err != nil {
+// recordRunningVersion compares the running version with the saved history, queues an event for a
+// finished upgrade or an unexpected version, and saves the new history. onTrial means that the
+// running version is not confirmed yet.
+func recordRunningVersion(loader bootLoader, running string, onTrial bool) error {
+	before := readVersionHistory()
+	noAttemptsLeft := before.Trial != nil && loader.hasNoAttemptsLeft(before.Trial.Version)
+	after, event := before.afterBoot(running, onTrial, noAttemptsLeft)
+	if event != nil {
+		if err := queueEvent(*event); err != nil {
 			return err
 		}
 	}
 	if after == before {
 		return nil
 	}
-	return after.keep()
+	return after.save()
 }
 
-// tell leaves news for the witness, which gets them into the log.
-func tell(n update.Event) error {
-	raw, err := yaml.Marshal(n)
+// queueEvent writes an event to the next numbered file in eventQueueDir, from where the witness
+// adds it to the Raft log. It returns an error if the queue is full.
+func queueEvent(event update.Event) error {
+	raw, err := yaml.Marshal(event)
 	if err != nil {
 		return err
 	}
-	waiting, err := filepath.Glob(filepath.Join(logDir, newsFolder, "*.yaml"))
-	if err != nil || len(waiting) >= mostNews {
-		return errors.Join(fmt.Errorf("the event was not queued. %d earlier events are still waiting to be written to the Raft log", len(waiting)), err)
+	waiting, err := filepath.Glob(filepath.Join(witnessDataDir, eventQueueDir, "*.yaml"))
+	if err != nil || len(waiting) >= maxQueuedEvents {
+		return errors.Join(fmt.Errorf("the event was not queued. "+
+			"%d earlier events are still waiting to be written to the Raft log", len(waiting)), err)
 	}
 	number := 0
-	if len(waiting) > 0 { // the names are in order
+	if len(waiting) > 0 { // Glob sorts the names, so the last one has the highest number.
 		number, _ = strconv.Atoi(strings.TrimSuffix(filepath.Base(waiting[len(waiting)-1]), ".yaml"))
 	}
-	return export(logDir, fmt.Sprintf("%s/%08d.yaml", newsFolder, number+1), raw)
+	return writeWitnessFile(witnessDataDir, fmt.Sprintf("%s/%08d.yaml", eventQueueDir, number+1), raw)
 }

@@ -11,23 +11,23 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// Only root can give files away.
+// These tests need root, because they change the owners of files.
 
-// TestLinksOfTheWitness: a witness that somebody has taken over puts links into its
-// folders, and waits for the first process to write there, or to give it what is there.
+// TestLinksOfTheWitness checks that init does not read, write or change the owner of a file through
+// a symbolic link that a compromised witness has put into its directory.
 func TestLinksOfTheWitness(t *testing.T) {
 	own, disk := t.TempDir(), filepath.Join(t.TempDir(), "vda")
 	must.WriteFile(t, disk, "boot loader")
 	for _, name := range []string{"witnessd.yaml", "witnessd.yaml.tmp", "versions"} {
 		must.NoError(t, os.Symlink(disk, filepath.Join(own, name)))
 	}
-	if raw, err := readOwn(own, "witnessd.yaml"); err == nil {
+	if raw, err := readWitnessFile(own, "witnessd.yaml"); err == nil {
 		t.Errorf("it reads %q for the witness", raw)
 	}
-	if err := export(own, "versions/1.yaml", []byte("news")); err == nil {
+	if err := writeWitnessFile(own, "versions/1.yaml", []byte("news")); err == nil {
 		t.Error("a folder that is none is no error")
 	}
-	must.NoError(t, export(own, "witnessd.yaml", []byte("name: w1")))
+	must.NoError(t, writeWitnessFile(own, "witnessd.yaml", []byte("name: w1")))
 	raw, err := os.ReadFile(disk)
 	if err != nil || string(raw) != "boot loader" {
 		t.Errorf("the disk has %q, %v", raw, err)
@@ -36,15 +36,16 @@ func TestLinksOfTheWitness(t *testing.T) {
 	if owner := info.Sys().(*syscall.Stat_t).Uid; owner == uid {
 		t.Error("the witness owns the disk now")
 	}
-	if raw, err := readOwn(own, "witnessd.yaml"); err != nil || string(raw) != "name: w1" {
+	if raw, err := readWitnessFile(own, "witnessd.yaml"); err != nil || string(raw) != "name: w1" {
 		t.Errorf("%q, %v", raw, err)
 	}
 }
 
-// TestRelays: the witness of an appliance could switch no relay of its own board.
+// TestRelays checks that the witness gets access to the GPIO chips, which it needs for relays, and
+// to no other device.
 func TestRelays(t *testing.T) {
-	dev := folderWith(t, map[string]string{"gpiochip0": "", "vda": ""})
-	grantRelays(dev)
+	dev := tempDirWith(t, map[string]string{"gpiochip0": "", "vda": ""})
+	grantGPIOAccess(dev)
 	for name, want := range map[string]uint32{"gpiochip0": uid, "vda": 0} {
 		info := must.Get(os.Stat(filepath.Join(dev, name)))(t)
 		if got := info.Sys().(*syscall.Stat_t).Uid; got != want {
@@ -53,21 +54,21 @@ func TestRelays(t *testing.T) {
 	}
 }
 
-// TestCopiedTwice: the power goes while the folder of a witness is removed from the boot
-// partition. What is left there is removed at the next start; another witness is not.
+// TestCopiedTwice simulates a power failure while a witness directory is being removed from the
+// boot partition. The remaining files count as copied, but the files of another witness do not.
 func TestCopiedTwice(t *testing.T) {
 	from, to := t.TempDir(), t.TempDir()
 	putFile(t, from, "identity/node.key", "key")
-	if err := copyNode(from, to); err == nil || there(to, nodeName) {
+	if err := copyWitnessDir(from, to); err == nil || fileExists(to, witnessConfigName) {
 		t.Errorf("a folder without a configuration is taken: %v", err)
 	}
-	putFile(t, from, nodeName, "name: w1\n")
-	must.NoError(t, copyNode(from, to))
-	must.NoError(t, export(to, nodeName, []byte("name: w1\nqnetd: {}\n")))
+	putFile(t, from, witnessConfigName, "name: w1\n")
+	must.NoError(t, copyWitnessDir(from, to))
+	must.NoError(t, writeWitnessFile(to, witnessConfigName, []byte("name: w1\nqnetd: {}\n")))
 	if !isCopied(from, to) {
 		t.Error("the whole folder is still there, and counts as another witness")
 	}
-	must.NoError(t, os.Remove(filepath.Join(from, nodeName)))
+	must.NoError(t, os.Remove(filepath.Join(from, witnessConfigName)))
 	if !isCopied(from, to) {
 		t.Error("what is left of the folder counts as another witness")
 	}
