@@ -1,9 +1,10 @@
-// Package secureboot makes an owner's keys for UEFI Secure Boot, and signs the
-// programs that a machine with these keys starts: UEFI specification 2.10, chapter 32.
+// Package secureboot generates an owner's keys for UEFI Secure Boot, and signs the programs that
+// machines with these keys may boot. See the UEFI specification 2.10, chapter 32.
 //
-// A machine knows three keys. PK says who owns it, and signs KEK; KEK signs lists of
-// what may start; a program is signed with a key of the list db. Only db is needed
-// again, for each version: the others may be locked away once the keys are made.
+// A machine has three keys. The platform key (PK) identifies the owner, and signs the key exchange
+// key (KEK). KEK signs the signature database (db), and programs are signed with a key in db. Only
+// the db key is needed for each new version, so the other two can be locked away after they have
+// been generated.
 package secureboot
 
 import (
@@ -26,69 +27,74 @@ import (
 	"github.com/foxboron/go-uefi/efivar"
 )
 
-// names are the three variables, each after the one whose key signs it.
-var names = []string{"PK", "KEK", "db"}
+// keyNames lists the three UEFI variables. Each is signed with the key of the one before it.
+var keyNames = []string{"PK", "KEK", "db"}
 
-var variables = map[string]efivar.Efivar{"PK": efivar.PK, "KEK": efivar.KEK, "db": efivar.Db}
+var efiVariables = map[string]efivar.Efivar{"PK": efivar.PK, "KEK": efivar.KEK, "db": efivar.Db}
 
-// Firmware knows RSA with 2048 bits; longer keys are optional there.
-const bits = 2048
+// rsaKeyBits is the key size that all firmware supports. Support for longer keys is optional.
+const rsaKeyBits = 2048
 
-// years is how long the certificates say that they are valid. No firmware looks.
-const years = 30
+// validityYears is the lifetime of the certificates. Firmware does not check it.
+const validityYears = 30
 
-type pair struct {
+type keyPair struct {
 	key  *rsa.PrivateKey
 	cert *x509.Certificate
 }
 
-// GenerateKeys makes the keys of an owner in a folder that has none: for each of PK, KEK and
-// db a private key, its certificate, and the signed variable (.auth) that systemd-boot
-// gives to a firmware. Certificates in trust may sign programs, too, such as those of
-// Microsoft for the firmware of cards.
+// GenerateKeys generates the Secure Boot keys of an owner in dir. For each of PK, KEK and db, it
+// writes a private key (.key), a certificate (.crt), and the signed variable (.auth) that
+// systemd-boot enrolls in the firmware.
+//
+// The certificates in trust are added to db, so that programs signed with them can run too. An
+// example is Microsoft's certificate for the firmware of expansion cards. GenerateKeys returns an
+// error if dir already contains one of the keys.
 func GenerateKeys(dir, owner string, trust []*x509.Certificate) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
-	for _, name := range names {
+	for _, name := range keyNames {
 		if _, err := os.Stat(filepath.Join(dir, name+".key")); !errors.Is(err, fs.ErrNotExist) {
-			return errors.Join(fmt.Errorf("%s already contains keys. They are not overwritten, because machines that trust the old keys would not boot images "+
+			return errors.Join(fmt.Errorf("%s already contains keys. "+
+				"They are not overwritten, because machines that trust the old keys would not boot images "+
 				"that are signed with new keys. Use another directory", dir), err)
 		}
 	}
-	id := make([]byte, util.SizeofEFIGUID)
-	_, _ = rand.Read(id) // never fails
-	var above *pair
-	for _, name := range names {
-		p, err := newPair(owner + " " + name)
+	ownerGUID := make([]byte, util.SizeofEFIGUID)
+	_, _ = rand.Read(ownerGUID) // rand.Read never fails.
+	var signer *keyPair
+	for _, name := range keyNames {
+		keys, err := newKeyPair(owner + " " + name)
 		if err != nil {
 			return err
 		}
-		above = cmp.Or(above, p) // PK signs itself
+		signer = cmp.Or(signer, keys) // PK signs itself.
 		list := signature.NewSignatureDatabase()
-		certs := []*x509.Certificate{p.cert}
+		certs := []*x509.Certificate{keys.cert}
 		if name == "db" {
 			certs = append(certs, trust...)
 		}
 		for _, c := range certs {
-			if err := list.Append(signature.CERT_X509_GUID, *util.BytesToGUID(id), c.Raw); err != nil {
+			if err := list.Append(signature.CERT_X509_GUID, *util.BytesToGUID(ownerGUID), c.Raw); err != nil {
 				return fmt.Errorf("cannot add the certificate of %s: %w", c.Subject, err)
 			}
 		}
-		_, signed, err := signature.SignEFIVariable(variables[name], list, above.key, above.cert)
+		_, signed, err := signature.SignEFIVariable(efiVariables[name], list, signer.key, signer.cert)
 		if err != nil {
 			return err
 		}
-		if err := p.write(dir, name, signed.Bytes()); err != nil {
+		if err := keys.writeFiles(dir, name, signed.Bytes()); err != nil {
 			return err
 		}
-		above = p
+		signer = keys
 	}
 	return nil
 }
 
-func newPair(name string) (*pair, error) {
-	key, err := rsa.GenerateKey(rand.Reader, bits)
+// newKeyPair generates an RSA key, and a self-signed certificate with the given common name.
+func newKeyPair(name string) (*keyPair, error) {
+	key, err := rsa.GenerateKey(rand.Reader, rsaKeyBits)
 	if err != nil {
 		return nil, err
 	}
@@ -99,7 +105,7 @@ func newPair(name string) (*pair, error) {
 	now := time.Now()
 	template := &x509.Certificate{
 		SerialNumber: serial, Subject: pkix.Name{CommonName: name}, SignatureAlgorithm: x509.SHA256WithRSA,
-		NotBefore: now.Add(-24 * time.Hour), NotAfter: now.AddDate(years, 0, 0),
+		NotBefore: now.Add(-24 * time.Hour), NotAfter: now.AddDate(validityYears, 0, 0),
 		KeyUsage: x509.KeyUsageDigitalSignature, BasicConstraintsValid: true,
 	}
 	raw, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
@@ -107,24 +113,26 @@ func newPair(name string) (*pair, error) {
 		return nil, err
 	}
 	cert, err := x509.ParseCertificate(raw)
-	return &pair{key, cert}, err
+	return &keyPair{key, cert}, err
 }
 
-func (p *pair) write(dir, name string, signed []byte) error {
+// writeFiles writes the private key, the certificate and the signed variable to name.key, name.crt
+// and name.auth in dir.
+func (p *keyPair) writeFiles(dir, name string, signed []byte) error {
 	raw, err := x509.MarshalPKCS8PrivateKey(p.key)
 	if err != nil {
 		return err
 	}
-	file := func(end string, data []byte, mode os.FileMode) error {
-		return os.WriteFile(filepath.Join(dir, name+end), data, mode)
+	writeFile := func(extension string, data []byte, mode os.FileMode) error {
+		return os.WriteFile(filepath.Join(dir, name+extension), data, mode)
 	}
 	return errors.Join(
-		file(".key", pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: raw}), 0o600),
-		file(".crt", pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: p.cert.Raw}), 0o644),
-		file(".auth", signed, 0o644))
+		writeFile(".key", pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: raw}), 0o600),
+		writeFile(".crt", pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: p.cert.Raw}), 0o644),
+		writeFile(".auth", signed, 0o644))
 }
 
-// ParseCertificate reads a certificate in PEM or DER.
+// ParseCertificate parses an X.509 certificate in PEM or DER format.
 func ParseCertificate(raw []byte) (*x509.Certificate, error) {
 	if block, _ := pem.Decode(raw); block != nil {
 		raw = block.Bytes

@@ -20,8 +20,8 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// program is a 64-bit EFI program with one section, and some bytes behind it.
-func program() []byte {
+// testProgram returns a 64-bit EFI program with one section and some trailing bytes.
+func testProgram() []byte {
 	b := make([]byte, 1024+512, 1024+512+64)
 	le := binary.LittleEndian
 	copy(b, "MZ")
@@ -40,14 +40,16 @@ func program() []byte {
 	return append(b, "odd"...)
 }
 
-// db is the variable db as a firmware shows it: the file without the signature of KEK.
-func db(s *Signer) []byte {
+// dbVariable returns the db variable as the firmware exposes it: db.auth without the signature by
+// KEK.
+func dbVariable(s *Signer) []byte {
 	raw := s.EnrollVariables["db.auth"]
 	return raw[16+binary.LittleEndian.Uint32(raw[16:]):]
 }
 
-// holds checks a signature as a firmware does. The library's own check wants a time in it.
-func holds(efi []byte, cert *x509.Certificate) error {
+// verifySignature verifies a signature as the firmware does. The library's own check cannot be
+// used, because it requires a timestamp.
+func verifySignature(efi []byte, cert *x509.Certificate) error {
 	program, err := authenticode.Parse(bytes.NewReader(efi))
 	if err != nil {
 		return err
@@ -75,31 +77,31 @@ func TestSign(t *testing.T) {
 	must.NoError(t, GenerateKeys(dir, "Quorate of the Northern Hospital", nil))
 	s := must.Get(Load(dir))(t)
 	must.NoError(t, GenerateKeys(other, "somebody", nil))
-	stranger := must.Get(Load(other))(t)
-	signed := must.Get(s.Sign(program()))(t)
-	if again, _ := s.Sign(program()); !bytes.Equal(signed, again) {
+	otherSigner := must.Get(Load(other))(t)
+	signed := must.Get(s.Sign(testProgram()))(t)
+	if again, _ := s.Sign(testProgram()); !bytes.Equal(signed, again) {
 		t.Error("the same program has two signatures")
 	}
 	if _, err := pe.NewFile(bytes.NewReader(signed)); err != nil {
 		t.Errorf("the signed file is no program any more: %v", err)
 	}
-	if err := holds(signed, s.cert); err != nil {
+	if err := verifySignature(signed, s.cert); err != nil {
 		t.Errorf("the signature does not hold: %v", err)
 	}
 	altered := bytes.Clone(signed)
 	altered[1030] ^= 1
-	if holds(altered, s.cert) == nil {
+	if verifySignature(altered, s.cert) == nil {
 		t.Error("the signature covers less than the program")
 	}
-	if err := update.CheckBootable(bytes.NewReader(signed), db(s)); err != nil {
+	if err := update.CheckBootable(bytes.NewReader(signed), dbVariable(s)); err != nil {
 		t.Errorf("a machine refuses its own version: %v", err)
 	}
 	for name, err := range map[string]error{
-		"unsigned":             update.CheckBootable(bytes.NewReader(program()), db(s)),
-		"with another key":     update.CheckBootable(bytes.NewReader(signed), db(stranger)),
+		"unsigned":             update.CheckBootable(bytes.NewReader(testProgram()), dbVariable(s)),
+		"with another key":     update.CheckBootable(bytes.NewReader(signed), dbVariable(otherSigner)),
 		"without keys":         update.CheckBootable(bytes.NewReader(signed), nil),
-		"no program":           update.CheckBootable(strings.NewReader("MZ"), db(s)),
-		"with half a variable": update.CheckBootable(bytes.NewReader(signed), db(s)[:200]),
+		"no program":           update.CheckBootable(strings.NewReader("MZ"), dbVariable(s)),
+		"with half a variable": update.CheckBootable(bytes.NewReader(signed), dbVariable(s)[:200]),
 	} {
 		if err == nil {
 			t.Errorf("%s: taken", name)
@@ -107,9 +109,9 @@ func TestSign(t *testing.T) {
 	}
 }
 
-// TestMakeKeepsKeys does not replace keys that machines know, and reads a folder whose
-// other private keys are locked away.
-func TestMakeKeepsKeys(t *testing.T) {
+// TestGenerateKeysKeepsExistingKeys checks that existing keys are never replaced, that Load works
+// without the private keys of PK and KEK, and that additional trusted certificates are in db.
+func TestGenerateKeysKeepsExistingKeys(t *testing.T) {
 	dir := t.TempDir()
 	must.NoError(t, GenerateKeys(dir, "a", nil))
 	raw := must.ReadFile(t, filepath.Join(dir, "PK.crt"))
@@ -132,7 +134,7 @@ func TestMakeKeepsKeys(t *testing.T) {
 	trusting := t.TempDir()
 	must.NoError(t, GenerateKeys(trusting, "c", []*x509.Certificate{cert}))
 	s := must.Get(Load(trusting))(t)
-	if n := bytes.Count(db(s), cert.Raw); n != 1 {
+	if n := bytes.Count(dbVariable(s), cert.Raw); n != 1 {
 		t.Errorf("the certificate that is trusted besides is there %d times", n)
 	}
 }

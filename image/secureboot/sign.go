@@ -14,30 +14,31 @@ import (
 	"github.com/foxboron/go-uefi/pkcs7"
 )
 
-// Signer signs programs for machines that know its key.
+// Signer signs EFI programs with the db key, for machines that have enrolled that key.
 type Signer struct {
 	key  crypto.Signer
 	cert *x509.Certificate
-	// EnrollVariables has the variables with which a firmware learns the keys of the owner, by
-	// the names of their files.
+	// EnrollVariables holds the signed variables that enroll the owner's keys in the firmware, by
+	// file name, such as "PK.auth".
 	EnrollVariables map[string][]byte
 }
 
-// Load reads a folder that [Make] has made. The private keys of PK and KEK need not be
-// there.
+// Load returns a Signer for a directory that [GenerateKeys] has created. The private keys of PK and
+// KEK may be absent. Load returns an error if another required file is missing or invalid, or if
+// db.crt does not match db.key.
 func Load(dir string) (*Signer, error) {
-	var faults []error
+	var errs []error
 	read := func(name string) []byte {
 		raw, err := os.ReadFile(filepath.Join(dir, name))
-		faults = append(faults, err)
+		errs = append(errs, err)
 		return raw
 	}
 	s := &Signer{EnrollVariables: map[string][]byte{}}
-	for _, name := range names {
+	for _, name := range keyNames {
 		s.EnrollVariables[name+".auth"] = read(name + ".auth")
 	}
 	key, cert := read("db.key"), read("db.crt")
-	if err := errors.Join(faults...); err != nil {
+	if err := errors.Join(errs...); err != nil {
 		return nil, fmt.Errorf("cannot read the Secure Boot keys. Create them with `mkimage keys`. Cause: %w", err)
 	}
 	block, _ := pem.Decode(key)
@@ -51,17 +52,17 @@ func Load(dir string) (*Signer, error) {
 	if s.cert, err = ParseCertificate(cert); err != nil {
 		return nil, fmt.Errorf("cannot parse db.crt: %w", err)
 	}
-	signer, ok := private.(crypto.Signer)
-	public, fits := s.cert.PublicKey.(interface{ Equal(crypto.PublicKey) bool })
-	if !ok || !fits || !public.Equal(signer.Public()) {
+	signer, isSigner := private.(crypto.Signer)
+	public, isComparable := s.cert.PublicKey.(interface{ Equal(crypto.PublicKey) bool })
+	if !isSigner || !isComparable || !public.Equal(signer.Public()) {
 		return nil, fmt.Errorf("db.crt in %s does not match db.key", dir)
 	}
 	s.key = signer
 	return s, nil
 }
 
-// Sign returns an EFI program with a signature. The same program and key give the same
-// bytes: the signature has no time in it.
+// Sign returns the EFI program with an Authenticode signature. The signature contains no timestamp,
+// so the same program and key always give the same bytes.
 func (s *Signer) Sign(efi []byte) ([]byte, error) {
 	program, err := authenticode.Parse(bytes.NewReader(efi))
 	if err != nil {
