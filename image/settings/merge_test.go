@@ -8,7 +8,8 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// TestMerge: a file that named a time server took the fixed address away.
+// TestMerge checks that overrides change only the settings that they name. A file that set only an
+// NTP server once removed the static address.
 func TestMerge(t *testing.T) {
 	before, err := Parse([]byte("{name: w2, address: 10.0.2.12/24, gateway: 10.0.2.1, vlan: 7, unhealthy_timeout: 2m}"))
 	must.NoError(t, err)
@@ -26,10 +27,10 @@ func TestMerge(t *testing.T) {
 		"ntp: a\nntp: b":          "ntp: this setting appears twice",
 		"address: {ip: 10.0.2.3}": "address: must be a single value, or several values separated by commas",
 	} {
-		named, err := ParseOverrides([]byte(file))
+		overrides, err := ParseOverrides([]byte(file))
 		next := before
 		if err == nil {
-			next, err = before.Merge(named)
+			next, err = before.Merge(overrides)
 		}
 		if err != nil && err.Error() != want || err == nil && before.Diff(next) != want {
 			t.Errorf("%.30q: %s, %v", file, before.Diff(next), err)
@@ -37,14 +38,17 @@ func TestMerge(t *testing.T) {
 	}
 }
 
-// TestTemplate takes the # away, as the file says.
+// TestTemplate uncomments every setting in the template, as the template instructs, and checks that
+// all settings are present and that only the expected two are rejected.
 func TestTemplate(t *testing.T) {
-	named, err := ParseOverrides(regexp.MustCompile(`(?m)^#(\w)`).ReplaceAll(Template, []byte("$1")))
-	if err != nil || len(named) != len(Names) {
-		t.Fatalf("%v, %v", named, err)
+	overrides, err := ParseOverrides(regexp.MustCompile(`(?m)^#(\w)`).ReplaceAll(Template, []byte("$1")))
+	if err != nil || len(overrides) != len(Names) {
+		t.Fatalf("%v, %v", overrides, err)
 	}
-	_, err = new(Settings).Merge(named)
-	if f := AsValidationErrors(err); len(f) != 2 || f.ForSetting("join") == "" || !strings.Contains(f.ForSetting("bond"), "cannot be combined with `interface`") {
+	_, err = new(Settings).Merge(overrides)
+	errs := AsValidationErrors(err)
+	reportsBondConflict := strings.Contains(errs.ForSetting("bond"), "cannot be combined with `interface`")
+	if len(errs) != 2 || errs.ForSetting("join") == "" || !reportsBondConflict {
 		t.Error(err)
 	}
 }

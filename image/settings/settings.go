@@ -1,5 +1,5 @@
-// Package settings has the settings of an appliance: its first process, its set-up
-// page and the files of its owner share them.
+// Package settings parses and validates the settings of an appliance. The init process, the setup
+// page and the operator's configuration files all use the same settings.
 package settings
 
 import (
@@ -16,27 +16,35 @@ import (
 	"github.com/quorate/quorate/internal/pki"
 )
 
-// Settings is what the owner tells a new appliance; docs/reference/configuration.md explains it.
+// Settings is the configuration that an operator gives to an appliance. The reference is
+// docs/reference/configuration.md.
 type Settings struct {
 	Name string `yaml:"name,omitempty"`
 	Site string `yaml:"site,omitempty"`
-	Join string `yaml:"join,omitempty"` // token of `witnessctl witness invite`
+	Join string `yaml:"join,omitempty"` // Join is the token that `witnessctl witness invite` prints.
 
-	Interface string             `yaml:"interface,omitempty"` // name or MAC address; default the first with a cable
-	Bond      List[string]       `yaml:"bond,omitempty"`      // interfaces of which one works at a time
-	VLAN      int                `yaml:"vlan,omitempty"`
-	Address   List[netip.Prefix] `yaml:"address,omitempty"` // default DHCP; IPv6 also configures itself
-	Gateway   List[netip.Addr]   `yaml:"gateway,omitempty"`
-	DNS       List[netip.Addr]   `yaml:"dns,omitempty"`
-	NTP       List[string]       `yaml:"ntp,omitempty"`
+	// A name or MAC address. The default is the first interface with a link.
+	Interface string `yaml:"interface,omitempty"`
+	// The interfaces of a bond, of which one is active at a time.
+	Bond List[string] `yaml:"bond,omitempty"`
+	VLAN int          `yaml:"vlan,omitempty"`
+	// The default is DHCP. IPv6 also uses autoconfiguration.
+	Address List[netip.Prefix] `yaml:"address,omitempty"`
+	Gateway List[netip.Addr]   `yaml:"gateway,omitempty"`
+	DNS     List[netip.Addr]   `yaml:"dns,omitempty"`
+	NTP     List[string]       `yaml:"ntp,omitempty"`
 
-	UnhealthyTimeout time.Duration `yaml:"unhealthy_timeout,omitempty"` // with a witness that runs and is not well; default 5m
+	// UnhealthyTimeout is how long the witness may run unhealthy before the machine reboots. The
+	// default is 5m.
+	UnhealthyTimeout time.Duration `yaml:"unhealthy_timeout,omitempty"`
 
-	Syslog string `yaml:"syslog,omitempty"` // where the console's lines go, too: see ParseSyslogServer
+	// Syslog is a server that receives a copy of the console output. See [ParseSyslogServer].
+	Syslog string `yaml:"syslog,omitempty"`
 }
 
-// forms says how a setting is written that is more than a word.
-var forms = map[string]string{
+// expectedFormats describes, for error messages, the format of each setting that is not a plain
+// string.
+var expectedFormats = map[string]string{
 	"vlan":    "a number from 1 to 4094",
 	"address": "an address with a prefix length, such as 10.0.2.11/24",
 	"gateway": "an IP address, such as 10.0.2.1",
@@ -45,13 +53,15 @@ var forms = map[string]string{
 	"unhealthy_timeout": "a duration such as 5m",
 }
 
-// leastPatience lets a witness that hangs be started again, before the machine is.
-const leastPatience = time.Minute
+// minUnhealthyTimeout leaves time to restart a hung witness process before the machine is rebooted.
+const minUnhealthyTimeout = time.Minute
 
-// List is a list in YAML, or one text with commas, as on a command line.
+// List is a setting with several values. It is written either as a YAML list or, as on a command
+// line, as one comma-separated string.
 type List[T any] []T
 
-// UnmarshalYAML implements yaml.Unmarshaler.
+// UnmarshalYAML implements yaml.Unmarshaler. It keeps the valid items. The text of the error
+// consists of the invalid items only.
 func (l *List[T]) UnmarshalYAML(n *yaml.Node) error {
 	items := n.Content
 	if n.Kind == yaml.ScalarNode {
@@ -78,13 +88,14 @@ func (l *List[T]) UnmarshalYAML(n *yaml.Node) error {
 	return nil
 }
 
-// ValidationError is one thing that is wrong with the settings.
+// ValidationError describes one problem with the settings.
 type ValidationError struct {
-	Setting string `json:"setting,omitempty"` // "" = all of them
+	// Setting is empty if the problem concerns the settings as a whole.
+	Setting string `json:"setting,omitempty"`
 	Text    string `json:"text"`
 }
 
-// ValidationErrors are all of them at once.
+// ValidationErrors lists all problems with the settings, so that an operator can fix them at once.
 type ValidationErrors []ValidationError
 
 // Error implements error.
@@ -96,9 +107,13 @@ func (f ValidationErrors) Error() string {
 	return strings.Join(lines, "\n")
 }
 
-const noSetting, noSuch = "the file contains no settings. Write one setting per line, such as `name: w2`", "unknown setting"
+const (
+	msgNoSettings     = "the file contains no settings. Write one setting per line, such as `name: w2`"
+	msgUnknownSetting = "unknown setting"
+)
 
-// AsValidationErrors returns the faults of any error; none for nil.
+// AsValidationErrors returns the ValidationErrors that err wraps. Any other error becomes a list
+// with one entry. The result is nil if err is nil.
 func AsValidationErrors(err error) (f ValidationErrors) {
 	if err != nil && !errors.As(err, &f) {
 		f = ValidationErrors{{Text: err.Error()}}
@@ -106,10 +121,10 @@ func AsValidationErrors(err error) (f ValidationErrors) {
 	return f
 }
 
-// FormatError words an error in one line, as events and answers of the API have it.
+// FormatError formats an error as a single line, for use in events and API responses.
 func FormatError(err error) string { return strings.ReplaceAll(err.Error(), "\n", "; ") }
 
-// Err returns nil if there are none.
+// Err returns the list as an error, or nil if the list is empty.
 func (f ValidationErrors) Err() error {
 	if len(f) == 0 {
 		return nil
@@ -117,7 +132,7 @@ func (f ValidationErrors) Err() error {
 	return f
 }
 
-// ForSetting returns what is wrong with one setting, or "".
+// ForSetting returns the text of the first error for a setting, or "" if the setting has no error.
 func (f ValidationErrors) ForSetting(setting string) string {
 	for _, one := range f {
 		if one.Setting == setting {
@@ -127,60 +142,68 @@ func (f ValidationErrors) ForSetting(setting string) string {
 	return ""
 }
 
-// Parse reads the file of an owner, or finds every fault: the error is Faults then.
-// The settings beside it are those without one.
+// Parse parses and validates a YAML file of settings. It reports all problems at once as
+// [ValidationErrors]. Together with such an error, it still returns the settings that it could
+// decode, unless the file is not a YAML mapping.
 func Parse(raw []byte) (*Settings, error) {
 	var doc yaml.Node
 	if err := yaml.Unmarshal(raw, &doc); err != nil {
 		return nil, ValidationErrors{{Text: err.Error()}}
 	}
 	if doc.Kind != yaml.DocumentNode || doc.Content[0].Kind != yaml.MappingNode {
-		return nil, ValidationErrors{{Text: noSetting}}
+		return nil, ValidationErrors{{Text: msgNoSettings}}
 	}
-	s, seen, pairs := &Settings{}, map[string]bool{}, doc.Content[0].Content
-	var faults ValidationErrors
+	s := &Settings{}
+	seen := map[string]bool{}
+	pairs := doc.Content[0].Content // Keys and values alternate.
+	var errs ValidationErrors
 	for i := 0; i+1 < len(pairs); i += 2 {
 		name := pairs[i].Value
 		if seen[name] {
-			faults = append(faults, ValidationError{name, "this setting appears twice"})
+			errs = append(errs, ValidationError{name, "this setting appears twice"})
 			continue
 		}
 		seen[name] = true
-		if text := s.set(pairs[i], pairs[i+1]); text != "" {
-			faults = append(faults, ValidationError{name, text})
+		if err := s.decodeSetting(pairs[i], pairs[i+1]); err != nil {
+			errs = append(errs, ValidationError{name, err.Error()})
 		}
 	}
-	return s, append(faults, s.check(faults)...).Err()
+	return s, append(errs, s.validate(errs)...).Err()
 }
 
-// set takes one setting, or says what is wrong with it.
-func (s *Settings) set(name, value *yaml.Node) string {
+// decodeSetting stores one value in the field of s that has the given YAML name. It returns an
+// error if the name is unknown or the value has the wrong format.
+func (s *Settings) decodeSetting(name, value *yaml.Node) error {
 	into := struct {
 		*Settings `yaml:",inline"`
-		Rest      map[string]yaml.Node `yaml:",inline"`
+		// Rest receives a name that matches no field.
+		Rest map[string]yaml.Node `yaml:",inline"`
 	}{Settings: s}
 	err := (&yaml.Node{Kind: yaml.MappingNode, Tag: "!!map", Content: []*yaml.Node{name, value}}).Decode(&into)
-	switch form := forms[name.Value]; {
+	switch format := expectedFormats[name.Value]; {
 	case len(into.Rest) > 0:
-		return noSuch
+		return errors.New(msgUnknownSetting)
 	case err == nil:
-		return ""
-	case form == "":
-		return fmt.Sprintf("invalid value: %v", err)
+		return nil
+	case format == "":
+		return fmt.Errorf("invalid value: %v", err)
 	case value.Kind == yaml.ScalarNode:
-		return fmt.Sprintf("%q is not %s", value.Value, form)
+		return fmt.Errorf("%q is not %s", value.Value, format)
 	default:
-		return fmt.Sprintf("each value must be %s. Invalid: %q", form, err)
+		return fmt.Errorf("each value must be %s. Invalid: %q", format, err)
 	}
 }
 
-// ParseMap reads settings that are texts, as on a command line or in a form.
-// Empty ones count as not there.
+// ParseMap is like [Parse] for settings that are given as text by name, as on a command line or in
+// a web form. It treats empty values as unset.
 func ParseMap(texts map[string]string) (*Settings, error) {
 	all := &yaml.Node{Kind: yaml.MappingNode}
 	for _, name := range slices.Sorted(maps.Keys(texts)) {
 		if text := strings.TrimSpace(texts[name]); text != "" {
-			all.Content = append(all.Content, &yaml.Node{Kind: yaml.ScalarNode, Value: name}, &yaml.Node{Kind: yaml.ScalarNode, Value: text})
+			all.Content = append(all.Content, &yaml.Node{Kind: yaml.ScalarNode, Value: name}, &yaml.Node{
+				Kind:  yaml.ScalarNode,
+				Value: text,
+			})
 		}
 	}
 	if len(all.Content) == 0 {
@@ -193,27 +216,29 @@ func ParseMap(texts map[string]string) (*Settings, error) {
 	return Parse(raw)
 }
 
-// ToMap returns the settings as ParseMap takes them.
+// ToMap returns the settings in the form that [ParseMap] accepts.
 func (s *Settings) ToMap() map[string]string {
 	var all yaml.Node
-	_ = all.Encode(s) // not with these types
-	out, _ := texts(&all)
+	_ = all.Encode(s) // Encoding cannot fail for these field types.
+	out, _ := flattenMapping(&all)
 	return out
 }
 
-// check finds what is wrong with settings that can be read. Those with a fault
-// already are spared.
-func (s *Settings) check(before ValidationErrors) ValidationErrors {
-	var faults ValidationErrors
+// validate returns the problems with the values of decoded settings. It reports nothing for a
+// setting that already has an error in parseErrs. It also clears an invalid join token, so that the
+// machine does not try to join with it.
+func (s *Settings) validate(parseErrs ValidationErrors) ValidationErrors {
+	var errs ValidationErrors
 	add := func(setting, format string, args ...any) {
-		if before.ForSetting(setting) == "" {
-			faults = append(faults, ValidationError{setting, fmt.Sprintf(format, args...)})
+		if parseErrs.ForSetting(setting) == "" {
+			errs = append(errs, ValidationError{setting, fmt.Sprintf(format, args...)})
 		}
 	}
 	if s.Join != "" && s.Name == "" {
 		add("name", "a name is required to join. Choose a name that no witness has used before")
 	}
-	if s.Join != "" { // half a token is seen here, before the file that has it is removed
+	// A truncated token must be detected now, before the file that contains it is removed.
+	if s.Join != "" {
 		if _, err := pki.ParseJoinToken(s.Join); err != nil {
 			add("join", "%v", err)
 			s.Join = ""
@@ -223,37 +248,48 @@ func (s *Settings) check(before ValidationErrors) ValidationErrors {
 		add("name", "%q is not a valid name. Use 1 to 63 letters, digits, dots, dashes and underscores", s.Name)
 	}
 	if s.VLAN < 0 || s.VLAN > 4094 {
-		add("vlan", "%d is not %s", s.VLAN, forms["vlan"])
+		add("vlan", "%d is not %s", s.VLAN, expectedFormats["vlan"])
 	}
 	if len(s.Bond) > 0 && s.Interface != "" {
 		add("bond", "cannot be combined with `interface`, because the bond lists its own interfaces")
 	}
-	if len(s.Gateway) > 0 && len(s.Address) == 0 && before.ForSetting("address") == "" {
+	if len(s.Gateway) > 0 && len(s.Address) == 0 && parseErrs.ForSetting("address") == "" {
 		add("gateway", "requires `address`. Without a static address, the gateway comes from DHCP")
 	}
-	for _, a := range s.Address {
-		if a.IsSingleIP() && a.Addr().Is4() {
-			add("address", "%s leaves no room for other hosts. Use the prefix length of your network, such as %s/24", a, a.Addr())
-		} else if a.Addr().Is4() && a.Bits() < 31 && a == a.Masked() {
-			add("address", "%s is a network address. Use the address of this machine in that network", a)
-		} else if ip := a.Addr(); ip.Is4() && a.Bits() < 31 && !a.Contains(ip.Next()) || !ip.IsGlobalUnicast() && !ip.IsLinkLocalUnicast() {
+	for _, prefix := range s.Address {
+		ip := prefix.Addr()
+		// IPv4 subnets other than /31 and /32 reserve their first and their last address.
+		hasReservedAddresses := ip.Is4() && prefix.Bits() < 31
+		isBroadcast := hasReservedAddresses && !prefix.Contains(ip.Next())
+		isUnicast := ip.IsGlobalUnicast() || ip.IsLinkLocalUnicast()
+		switch {
+		case prefix.IsSingleIP() && ip.Is4():
+			add("address", "%s leaves no room for other hosts. Use the prefix length of your network, such as %s/24",
+				prefix, ip)
+		case hasReservedAddresses && prefix == prefix.Masked():
+			add("address", "%s is a network address. Use the address of this machine in that network", prefix)
+		case isBroadcast || !isUnicast:
 			add("address", "%s is not a valid host address", ip)
 		}
 	}
-	for _, g := range s.Gateway {
-		if s.HasAddress(g) {
-			add("gateway", "%s is the address of this machine. Use the address of the router", g)
-		} else if (g.Is4() || !g.IsLinkLocalUnicast()) && len(s.Address) > 0 && !s.IsOnLink(g) { // nobody could reach the machine to mend it
-			add("gateway", "%s is unreachable because it is outside the subnet of `address`", g)
+	for _, gateway := range s.Gateway {
+		// An IPv6 link-local gateway is reachable from any subnet.
+		mustBeInSubnet := gateway.Is4() || !gateway.IsLinkLocalUnicast()
+		if s.HasAddress(gateway) {
+			add("gateway", "%s is the address of this machine. Use the address of the router", gateway)
+		} else if mustBeInSubnet && len(s.Address) > 0 && !s.IsOnLink(gateway) {
+			// With this gateway, no operator could reach the machine to correct the setting.
+			add("gateway", "%s is unreachable because it is outside the subnet of `address`", gateway)
 		}
 	}
-	if s.UnhealthyTimeout != 0 && s.UnhealthyTimeout < leastPatience {
-		add("unhealthy_timeout", "%s is too short. The appliance needs time to restart a hung witness before it reboots the machine. Use %s or more", s.UnhealthyTimeout, leastPatience)
+	if s.UnhealthyTimeout != 0 && s.UnhealthyTimeout < minUnhealthyTimeout {
+		add("unhealthy_timeout", "%s is too short. The appliance needs time to restart a hung witness before it "+
+			"reboots the machine. Use %s or more", s.UnhealthyTimeout, minUnhealthyTimeout)
 	}
 	if s.Syslog != "" {
 		if _, err := ParseSyslogServer(s.Syslog); err != nil {
 			add("syslog", "%v", err)
 		}
 	}
-	return faults
+	return errs
 }

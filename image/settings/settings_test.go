@@ -8,9 +8,9 @@ import (
 	"testing"
 )
 
-// TestEveryFault wants all faults of a file at once, each with its setting, and the
-// rest of the settings beside them.
-func TestEveryFault(t *testing.T) {
+// TestParseReportsAllErrors checks that Parse reports all errors of a file at once, each with its
+// setting, and still returns the valid settings.
+func TestParseReportsAllErrors(t *testing.T) {
 	s, err := Parse([]byte(`
 site: south
 join: qj1.x
@@ -24,19 +24,23 @@ interface: eth2
 syslog: tls 10.0.1.5
 unhealthy_timeout: 5s
 `))
-	var faults ValidationErrors
-	if !errors.As(err, &faults) {
+	var errs ValidationErrors
+	if !errors.As(err, &errs) {
 		t.Fatal(err)
 	}
 	var got []string
-	for _, f := range faults {
+	for _, f := range errs {
 		got = append(got, f.Setting)
 	}
 	slices.Sort(got)
-	if want := []string{"address", "adress", "bond", "gateway", "interface", "join", "name", "syslog", "unhealthy_timeout", "vlan"}; !slices.Equal(got, want) {
+	want := []string{
+		"address", "adress", "bond", "gateway", "interface", "join", "name", "syslog", "unhealthy_timeout", "vlan",
+	}
+	if !slices.Equal(got, want) {
 		t.Errorf("faults of %v, want %v:\n%v", got, want, err)
 	}
-	if !strings.Contains(err.Error(), `each value must be an address with a prefix length, such as 10.0.2.11/24. Invalid: "10.0.2.11, here"`) {
+	if !strings.Contains(err.Error(),
+		`each value must be an address with a prefix length, such as 10.0.2.11/24. Invalid: "10.0.2.11, here"`) {
 		t.Errorf("the wrong addresses are not named:\n%v", err)
 	}
 	if s == nil || s.Site != "south" || len(s.Address) != 1 {
@@ -52,8 +56,8 @@ unhealthy_timeout: 5s
 	}
 }
 
-// An address is for life, and a machine that cannot be reached is mended on the spot: what
-// cannot work is refused before.
+// TestNetworkThatCannotWork checks that unusable network settings are rejected in advance. The
+// address of a witness is permanent, and an unreachable machine can only be repaired on site.
 func TestNetworkThatCannotWork(t *testing.T) {
 	for text, setting := range map[string]string{
 		"address: 10.0.2.0/24\ngateway: 10.0.2.1":                "address",
@@ -63,19 +67,35 @@ func TestNetworkThatCannotWork(t *testing.T) {
 		"address: fd00::2/64\ngateway: fe80::1":                  "",
 	} {
 		_, err := Parse([]byte(text))
-		var faults ValidationErrors
-		if errors.As(err, &faults); setting == "" && err != nil || setting != "" && (len(faults) != 1 || faults[0].Setting != setting) {
+		var errs ValidationErrors
+		errors.As(err, &errs)
+		isAsExpected := err == nil
+		if setting != "" {
+			isAsExpected = len(errs) == 1 && errs[0].Setting == setting
+		}
+		if !isAsExpected {
 			t.Errorf("%q: %v", text, err)
 		}
 	}
 }
 
-func TestTexts(t *testing.T) {
+func TestMapRoundTrip(t *testing.T) {
 	texts := map[string]string{
-		"name": "7", "site": "a: b # c", "vlan": "30", "address": "10.0.2.11/24, fd00::11/64", "gateway": "10.0.2.1", "dns": "10.0.2.1, 10.0.2.2", "unhealthy_timeout": "2m0s", "syslog": "udp 10.0.1.5",
+		"name":              "7",
+		"site":              "a: b # c",
+		"vlan":              "30",
+		"address":           "10.0.2.11/24, fd00::11/64",
+		"gateway":           "10.0.2.1",
+		"dns":               "10.0.2.1, 10.0.2.2",
+		"unhealthy_timeout": "2m0s",
+		"syslog":            "udp 10.0.1.5",
 	}
 	s, err := ParseMap(texts)
-	if err != nil || s.Name != "7" || s.Site != "a: b # c" || s.VLAN != 30 || len(s.Address) != 2 {
+	if err != nil {
+		t.Fatalf("%+v, %v", s, err)
+	}
+	stringsMatch := s.Name == "7" && s.Site == "a: b # c"
+	if !stringsMatch || s.VLAN != 30 || len(s.Address) != 2 {
 		t.Fatalf("%+v, %v", s, err)
 	}
 	if back := s.ToMap(); !reflect.DeepEqual(back, texts) {
@@ -86,10 +106,13 @@ func TestTexts(t *testing.T) {
 	}
 }
 
-func TestCollector(t *testing.T) {
+func TestParseSyslogServer(t *testing.T) {
 	sum := strings.Repeat("8f:", 31) + "8F"
 	for text, want := range map[string]string{
-		"udp 10.0.1.5": "10.0.1.5:514", "tcp siem:1514": "siem:1514", "udp fd00::5": "[fd00::5]:514", "tls siem " + sum: "siem:6514",
+		"udp 10.0.1.5":    "10.0.1.5:514",
+		"tcp siem:1514":   "siem:1514",
+		"udp fd00::5":     "[fd00::5]:514",
+		"tls siem " + sum: "siem:6514",
 	} {
 		if c, err := ParseSyslogServer(text); err != nil || c.Address != want {
 			t.Errorf("%q: %+v, %v", text, c, err)
@@ -102,8 +125,8 @@ func TestCollector(t *testing.T) {
 	}
 }
 
-// FuzzParse: whatever an owner writes, there are settings that can be written down and
-// read again, or faults.
+// FuzzParse checks that any input gives either an error, or settings that can be written and parsed
+// again.
 func FuzzParse(f *testing.F) {
 	f.Add("name: w2\naddress: [10.0.2.11/24, \"fd00::11/64\"]\nvlan: 30\nsyslog: udp 10.0.1.5\n")
 	f.Add("name: &a w2\nsite: *a\n<<: {vlan: 1}\naddress: {a: b}\n")

@@ -9,7 +9,7 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-func TestOrders(t *testing.T) {
+func TestRequestRoundTrip(t *testing.T) {
 	socket := filepath.Join(t.TempDir(), "orders")
 	l := must.Get(net.Listen("unix", socket))(t)
 	defer l.Close()
@@ -19,8 +19,8 @@ func TestOrders(t *testing.T) {
 			if err != nil {
 				return
 			}
-			go ServeRequest(c, func(order, text string) (string, error) {
-				if order == RequestState {
+			go ServeRequest(c, func(request, text string) (string, error) {
+				if request == RequestState {
 					return "name: w2\nsite: south", nil
 				}
 				return "", errors.New("not now:\n" + text)
@@ -30,7 +30,8 @@ func TestOrders(t *testing.T) {
 	if got, err := SendRequest(t.Context(), socket, RequestState, ""); err != nil || got != "name: w2\nsite: south" {
 		t.Errorf("%q, %v", got, err)
 	}
-	if got, err := SendRequest(t.Context(), socket, RequestApply, "a: b\nc: d"); err == nil || err.Error() != "not now:\na: b\nc: d" {
+	if got, err := SendRequest(t.Context(), socket, RequestApply, "a: b\nc: d"); err == nil ||
+		err.Error() != "not now:\na: b\nc: d" {
 		t.Errorf("%q, %v", got, err)
 	}
 }
