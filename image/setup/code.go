@@ -11,65 +11,74 @@ import (
 )
 
 const (
-	// symbols are those of Crockford's base 32: none looks like another.
-	symbols = "0123456789ABCDEFGHJKMNPQRSTVWXYZ"
+	// codeAlphabet is Crockford's base 32, in which no two characters look alike.
+	codeAlphabet = "0123456789ABCDEFGHJKMNPQRSTVWXYZ"
 
-	codeLength = 10 // of 5 bits each
-	codeLife   = time.Hour
-	penalty    = time.Second // for whoever was wrong
-	wrongLimit = 1000        // tries that one code stands: 1 in 10^12 for all of them together
+	codeLength       = 10 // Each character carries 5 bits.
+	codeLifetime     = time.Hour
+	wrongCodeDelay   = time.Second // A client must wait this long after a wrong code.
+	maxWrongAttempts = 1000        // The chance that any of these attempts guesses a code is 1 in 10^12.
 )
 
-// lock opens for whoever stands before the machine: its screen shows the code.
-type lock struct {
-	mu    sync.Mutex
-	code  string
-	until time.Time
-	wrong int
-	late  map[netip.Addr]time.Time // until when an address has to wait
+// codeVerifier generates and checks the setup code. Only the console of the machine shows the code,
+// so a client that knows it has access to the console.
+type codeVerifier struct {
+	mu            sync.Mutex
+	code          string
+	expires       time.Time
+	wrongAttempts int
+	// blockedUntil has the time of the next allowed attempt, by client address.
+	blockedUntil map[netip.Addr]time.Time
 }
 
 var (
-	errCode = errors.New("wrong setup code. Enter the code shown on the machine's console")
-	errWait = errors.New("the previous setup code was wrong. Wait one second and try again")
+	errWrongCode    = errors.New("wrong setup code. Enter the code shown on the machine's console")
+	errRetryTooSoon = errors.New("the previous setup code was wrong. Wait one second and try again")
 )
 
-// fresh returns the code, a new one if the old one has ended.
-func (l *lock) fresh(now time.Time) string {
+// currentCode returns the valid setup code. It generates a new code if the old one has expired or
+// has had too many wrong attempts.
+func (l *codeVerifier) currentCode(now time.Time) string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if now.Before(l.until) && l.wrong < wrongLimit {
+	if now.Before(l.expires) && l.wrongAttempts < maxWrongAttempts {
 		return l.code
 	}
 	raw := make([]byte, codeLength)
-	_, _ = rand.Read(raw) // it never fails
+	_, _ = rand.Read(raw) // Read never fails.
 	for i, b := range raw {
-		raw[i] = symbols[b%32]
+		raw[i] = codeAlphabet[b%32]
 	}
-	l.code, l.until, l.wrong, l.late = string(raw), now.Add(codeLife), 0, map[netip.Addr]time.Time{}
+	l.code = string(raw)
+	l.expires = now.Add(codeLifetime)
+	l.wrongAttempts = 0
+	l.blockedUntil = map[netip.Addr]time.Time{}
 	return l.code
 }
 
-// try compares. Each address has to wait after a wrong code, so that nobody can keep
-// others out.
-func (l *lock) try(who netip.Addr, code string, now time.Time) error {
+// checkCode returns nil if code is the valid setup code, and errWrongCode if it is not. After a
+// wrong code, it returns errRetryTooSoon to that client for wrongCodeDelay. The delay applies per
+// address, so that one client cannot lock out the others.
+func (l *codeVerifier) checkCode(client netip.Addr, code string, now time.Time) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if now.Before(l.late[who]) {
-		return errWait
+	if now.Before(l.blockedUntil[client]) {
+		return errRetryTooSoon
 	}
-	if l.wrong < wrongLimit && now.Before(l.until) && subtle.ConstantTimeCompare([]byte(plain(code)), []byte(l.code)) == 1 {
+	isUsable := l.wrongAttempts < maxWrongAttempts && now.Before(l.expires)
+	if isUsable && subtle.ConstantTimeCompare([]byte(normalizeCode(code)), []byte(l.code)) == 1 {
 		return nil
 	}
-	l.wrong++
-	l.late[who] = now.Add(penalty)
-	return errCode
+	l.wrongAttempts++
+	l.blockedUntil[client] = now.Add(wrongCodeDelay)
+	return errWrongCode
 }
 
-// plain takes a code as people type it.
-func plain(code string) string {
+// normalizeCode converts a typed code to its canonical form. It removes separators, converts to
+// upper case, and replaces the letters that look like digits.
+func normalizeCode(code string) string {
 	return strings.NewReplacer("-", "", " ", "", "O", "0", "I", "1", "L", "1").Replace(strings.ToUpper(code))
 }
 
-// readable splits a code, so that it can be typed.
-func readable(code string) string { return code[:codeLength/2] + "-" + code[codeLength/2:] }
+// formatCode inserts a dash in the middle of a code, so that it is easier to type.
+func formatCode(code string) string { return code[:codeLength/2] + "-" + code[codeLength/2:] }

@@ -1,5 +1,6 @@
-// Package setup is the page on which a new appliance is told who it is. It is served
-// by the machine itself, for whoever can read its screen, until it is a witness.
+// Package setup serves the web page on which an operator configures a new appliance. The machine
+// serves the page until it has become a witness. Every action requires the setup code that the
+// console of the machine shows.
 package setup
 
 import (
@@ -22,82 +23,92 @@ import (
 	"github.com/quorate/quorate/internal/pki"
 )
 
-// Machine is the appliance as its first process lets the page have it.
+// Machine is the set of operations that the init process of the appliance offers to the setup page.
 type Machine interface {
-	// State returns what the machine was told already, and what is wrong in it.
+	// State returns the settings that the machine has already received, and their errors.
 	State(ctx context.Context) (*settings.SetupState, error)
 	// ShowOnConsoles writes a text to every console.
 	ShowOnConsoles(ctx context.Context, text string) error
-	// Apply gives the machine its settings and makes it a witness: one that joins, or
-	// the one that was founded. After an error it is as it was before.
+	// Apply gives the machine its settings and makes it a witness, which either joins a cluster or
+	// is the first witness of the bootstrapped cluster. After an error, the machine is unchanged.
 	Apply(ctx context.Context, s *settings.Settings) error
 }
 
-// Server serves the page.
+// Server serves the setup page.
 type Server struct {
 	Machine Machine
-	// Bootstrap prepares a new cluster with this machine as its first witness at address,
-	// and returns the owner's identity as a ZIP file.
+	// Bootstrap prepares a new witness cluster with this machine as its first witness at address,
+	// and returns the admin credentials as a ZIP file.
 	Bootstrap func(ctx context.Context, s *settings.Settings, address string) ([]byte, error)
-	// RestoreDir is the folder in which the machine looks for a backup when it takes its settings.
+	// RestoreDir is the directory in which the machine looks for a backup when it applies its
+	// settings.
 	RestoreDir string
 
-	address func() netip.Addr // of this machine; tests have their own
+	address func() netip.Addr // address returns the current address of this machine. Tests replace it.
 
-	lock    lock
-	turn    sync.Mutex // one order at a time
-	founded map[string]string
-	over    chan struct{} // closed when the machine is a witness
+	verifier codeVerifier
+	mu       sync.Mutex // mu serializes the requests that change state.
+	// bootstrapSettings are the settings of the last successful Bootstrap.
+	bootstrapSettings map[string]string
+	done              chan struct{} // done is closed when the machine has become a witness.
 }
 
 //go:embed page.html
-var html string
+var pageHTML string
 
-// policy lets the page use what is in it, and nothing else.
-var policy = fmt.Sprintf("default-src 'none'; style-src %s; script-src %s; img-src data:; connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'",
-	digest("style"), digest("script"))
+// contentSecurityPolicy allows the page to use its own inline style and script, and no external
+// content.
+var contentSecurityPolicy = fmt.Sprintf("default-src 'none'; style-src %s; script-src %s; img-src data:; connect-src "+
+	"'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'",
+	hashInlineElement("style"), hashInlineElement("script"))
 
-func digest(tag string) string {
-	_, rest, _ := strings.Cut(html, "<"+tag+">")
+// hashInlineElement returns the Content-Security-Policy hash of the content of the page's first
+// element with the given tag.
+func hashInlineElement(tag string) string {
+	_, rest, _ := strings.Cut(pageHTML, "<"+tag+">")
 	text, _, _ := strings.Cut(rest, "</"+tag+">")
 	sum := sha256.Sum256([]byte(text))
 	return "'sha256-" + base64.StdEncoding.EncodeToString(sum[:]) + "'"
 }
 
-// order is what the browser sends.
-type order struct {
-	Code      string            `json:"code"`
-	Bootstrap bool              `json:"found"`   // a new cluster, rather than to join one
-	Restore   bool              `json:"restore"` // the backup that was uploaded
+// setupRequest is the JSON body that the browser sends.
+type setupRequest struct {
+	Code string `json:"code"`
+	// Bootstrap creates a new witness cluster instead of joining one.
+	Bootstrap bool              `json:"found"`
+	Restore   bool              `json:"restore"` // Restore restores the backup that was uploaded before.
 	Settings  map[string]string `json:"settings"`
 }
 
-// answer is what it gets.
-type answer struct {
+// setupResponse is the JSON body that the browser receives.
+type setupResponse struct {
 	Errors     settings.ValidationErrors `json:"faults,omitempty"`
 	Settings   map[string]string         `json:"settings,omitempty"`
-	Interfaces []card                    `json:"cards,omitempty"`
+	Interfaces []networkInterface        `json:"cards,omitempty"`
 	Name       string                    `json:"name,omitempty"`
 }
 
-const longest = 64 << 10 // bytes of an order
+// maxRequestBytes limits the JSON body of a request.
+const maxRequestBytes = 64 << 10
 
-// addressHeader tells the page, beside the identity, which address the first witness has.
+// addressHeader accompanies the admin credentials, and tells the browser the address of the first
+// witness.
 const addressHeader = "Quorate-Address"
 
-func (p *Server) handler() http.Handler {
+// newHandler returns the routes of the setup page. It adds security headers to every response.
+func (p *Server) newHandler() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "text/html; charset=utf-8")
-		_, _ = w.Write([]byte(html))
+		_, _ = w.Write([]byte(pageHTML))
 	})
-	mux.HandleFunc("POST /open", p.guarded(p.open))
-	mux.HandleFunc("POST /identity", p.guarded(p.identity))
-	mux.HandleFunc("POST /take", p.guarded(p.take))
-	mux.HandleFunc("PUT /restore/{file}", p.upload)
+	mux.HandleFunc("POST /open", p.requireCode(p.handleOpen))
+	mux.HandleFunc("POST /identity", p.requireCode(p.handleIdentity))
+	mux.HandleFunc("POST /take", p.requireCode(p.handleApply))
+	mux.HandleFunc("PUT /restore/{file}", p.handleUpload)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		h := w.Header()
-		h.Set("Content-Security-Policy", policy)
+		h.Set("Content-Security-Policy", contentSecurityPolicy)
 		h.Set("Cache-Control", "no-store")
 		h.Set("Referrer-Policy", "no-referrer")
 		h.Set("X-Content-Type-Options", "nosniff")
@@ -105,57 +116,73 @@ func (p *Server) handler() http.Handler {
 	})
 }
 
-// guarded lets only orders with the code through.
-func (p *Server) guarded(f func(http.ResponseWriter, *http.Request, *order)) http.HandlerFunc {
+// requireCode returns a handler that decodes a setupRequest, and calls handle only if the request
+// has the correct setup code.
+func (p *Server) requireCode(handle func(http.ResponseWriter, *http.Request, *setupRequest)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		var o order
-		if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, longest)).Decode(&o); err != nil {
-			reply(w, http.StatusBadRequest, answer{Errors: settings.ValidationErrors{{Text: "invalid setup request: " + err.Error()}}})
+		var request setupRequest
+		if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxRequestBytes)).Decode(&request); err != nil {
+			writeResponse(w, http.StatusBadRequest, setupResponse{
+				Errors: settings.ValidationErrors{{Text: "invalid setup request: " + err.Error()}},
+			})
 			return
 		}
-		if p.admits(w, r, o.Code) {
-			f(w, r, &o)
+		if p.authenticate(w, r, request.Code) {
+			handle(w, r, &request)
 		}
 	}
 }
 
-// admits says whether a code is right, and answers if it is not.
-func (p *Server) admits(w http.ResponseWriter, r *http.Request, code string) bool {
+// authenticate reports whether code is the valid setup code. If it returns false, it has written an
+// error response.
+func (p *Server) authenticate(w http.ResponseWriter, r *http.Request, code string) bool {
 	from, _ := netip.ParseAddrPort(r.RemoteAddr)
-	switch err := p.lock.try(from.Addr().Unmap(), code, time.Now()); {
-	case errors.Is(err, errWait):
-		reply(w, http.StatusTooManyRequests, answer{Errors: settings.ValidationErrors{{Setting: "code", Text: err.Error()}}})
+	switch err := p.verifier.checkCode(from.Addr().Unmap(), code, time.Now()); {
+	case errors.Is(err, errRetryTooSoon):
+		writeResponse(w, http.StatusTooManyRequests, setupResponse{
+			Errors: settings.ValidationErrors{{Setting: "code", Text: err.Error()}},
+		})
 	case err != nil:
-		reply(w, http.StatusForbidden, answer{Errors: settings.ValidationErrors{{Setting: "code", Text: err.Error()}}})
+		writeResponse(w, http.StatusForbidden, setupResponse{
+			Errors: settings.ValidationErrors{{Setting: "code", Text: err.Error()}},
+		})
 	default:
 		return true
 	}
 	return false
 }
 
-func reply(w http.ResponseWriter, status int, a answer) {
+func writeResponse(w http.ResponseWriter, status int, response setupResponse) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(status)
-	_ = json.NewEncoder(w).Encode(a)
+	_ = json.NewEncoder(w).Encode(response)
 }
 
-func refuse(w http.ResponseWriter, err error) {
-	reply(w, http.StatusUnprocessableEntity, answer{Errors: settings.AsValidationErrors(err)})
+// writeError responds with status 422 and err as a list of validation errors.
+func writeError(w http.ResponseWriter, err error) {
+	writeResponse(w, http.StatusUnprocessableEntity, setupResponse{Errors: settings.AsValidationErrors(err)})
 }
 
-// open returns what is known, to begin with.
-func (p *Server) open(w http.ResponseWriter, r *http.Request, _ *order) {
-	now, err := p.Machine.State(r.Context())
+// handleOpen responds with the initial content of the form: the settings that the machine already
+// has, their errors, and the network interfaces.
+func (p *Server) handleOpen(w http.ResponseWriter, r *http.Request, _ *setupRequest) {
+	state, err := p.Machine.State(r.Context())
 	if err != nil {
-		refuse(w, err)
+		writeError(w, err)
 		return
 	}
-	reply(w, http.StatusOK, answer{Settings: now.Texts, Errors: now.Faults, Interfaces: cards()})
+	writeResponse(w, http.StatusOK, setupResponse{
+		Settings:   state.Texts,
+		Errors:     state.Faults,
+		Interfaces: listInterfaces(),
+	})
 }
 
-// check returns the settings of an order, or every fault. own is the address that the
-// machine has now.
-func (o *order) check(own netip.Addr) (*settings.Settings, error) {
+// parseSettings returns the validated settings of the request, or all their errors. In addition to
+// the general rules, it requires a name, a join token unless the request bootstraps or restores a
+// cluster, and a static address if DHCP does not provide a usable one. currentAddress is the
+// address that the machine has now.
+func (o *setupRequest) parseSettings(currentAddress netip.Addr) (*settings.Settings, error) {
 	texts := maps.Clone(o.Settings)
 	if o.Bootstrap || o.Restore {
 		delete(texts, "join")
@@ -164,40 +191,50 @@ func (o *order) check(own netip.Addr) (*settings.Settings, error) {
 	if s == nil {
 		return nil, err
 	}
-	faults := settings.AsValidationErrors(err)
-	if faults.ForSetting("name") == "" && s.Name == "" {
-		faults = append(faults, settings.ValidationError{Setting: "name", Text: "a name is required. Choose a name that no witness has used before. It cannot be changed later"})
+	errs := settings.AsValidationErrors(err)
+	if errs.ForSetting("name") == "" && s.Name == "" {
+		errs = append(errs, settings.ValidationError{
+			Setting: "name",
+			Text:    "a name is required. Choose a name that no witness has used before. It cannot be changed later",
+		})
 	}
-	if !o.Bootstrap && !o.Restore && faults.ForSetting("join") == "" {
+	if !o.Bootstrap && !o.Restore && errs.ForSetting("join") == "" {
 		if _, err := pki.ParseJoinToken(s.Join); err != nil {
-			faults = append(faults, settings.ValidationError{Setting: "join", Text: err.Error()})
+			errs = append(errs, settings.ValidationError{Setting: "join", Text: err.Error()})
 		}
 	}
-	if len(s.Address) == 0 && faults.ForSetting("address") == "" {
-		moves := s.VLAN != 0 || len(s.Bond) > 0 || s.Interface != ""
+	if len(s.Address) == 0 && errs.ForSetting("address") == "" {
+		changesInterface := s.VLAN != 0 || len(s.Bond) > 0 || s.Interface != ""
 		switch {
-		case moves && o.Bootstrap:
-			faults = append(faults, settings.ValidationError{Setting: "address", Text: "enter a static address. The certificate of the first witness contains its address, " +
-				"and DHCP may assign a different address on another interface or VLAN"})
-		case !moves && (!own.IsValid() || own.IsLinkLocalUnicast()):
-			faults = append(faults, settings.ValidationError{Setting: "address", Text: "enter a static address, because no DHCP server has assigned an address to this machine"})
+		case changesInterface && o.Bootstrap:
+			errs = append(errs, settings.ValidationError{
+				Setting: "address",
+				Text: "enter a static address. The certificate of the first witness contains its address, " +
+					"and DHCP may assign a different address on another interface or VLAN",
+			})
+		case !changesInterface && (!currentAddress.IsValid() || currentAddress.IsLinkLocalUnicast()):
+			errs = append(errs, settings.ValidationError{
+				Setting: "address",
+				Text:    "enter a static address, because no DHCP server has assigned an address to this machine",
+			})
 		}
 	}
-	if len(faults) > 0 {
-		return nil, faults
+	if len(errs) > 0 {
+		return nil, errs
 	}
 	return s, nil
 }
 
-// identity prepares a new cluster. The machine does not change: whoever loses the
-// answer asks again.
-func (p *Server) identity(w http.ResponseWriter, r *http.Request, o *order) {
-	p.turn.Lock()
-	defer p.turn.Unlock()
-	o.Bootstrap = true
-	s, err := o.check(p.address())
+// handleIdentity prepares a new witness cluster, and responds with its admin credentials as a ZIP
+// file. The machine is not reconfigured yet, so a client that loses the response can repeat the
+// request.
+func (p *Server) handleIdentity(w http.ResponseWriter, r *http.Request, request *setupRequest) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	request.Bootstrap = true
+	s, err := request.parseSettings(p.address())
 	if err != nil {
-		refuse(w, err)
+		writeError(w, err)
 		return
 	}
 	address := p.address()
@@ -206,39 +243,42 @@ func (p *Server) identity(w http.ResponseWriter, r *http.Request, o *order) {
 	}
 	file, err := p.Bootstrap(r.Context(), s, address.String())
 	if err != nil {
-		refuse(w, err)
+		writeError(w, err)
 		return
 	}
-	p.founded = o.Settings
+	p.bootstrapSettings = request.Settings
 	w.Header().Set("Content-Type", "application/zip")
 	w.Header().Set(addressHeader, address.String())
 	_, _ = w.Write(file)
 }
 
-// take makes the machine a witness, and ends the page if that works.
-func (p *Server) take(w http.ResponseWriter, r *http.Request, o *order) {
-	p.turn.Lock()
-	defer p.turn.Unlock()
-	s, err := o.check(p.address())
-	if err == nil && o.Bootstrap && !maps.Equal(p.founded, o.Settings) {
-		err = errors.New("the settings changed after you downloaded the admin credentials. Download the credentials again")
+// handleApply applies the settings, which makes the machine a witness, and stops the server if that
+// succeeds. To bootstrap a cluster, the operator must first have downloaded the admin credentials
+// for the same settings.
+func (p *Server) handleApply(w http.ResponseWriter, r *http.Request, request *setupRequest) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	s, err := request.parseSettings(p.address())
+	if err == nil && request.Bootstrap && !maps.Equal(p.bootstrapSettings, request.Settings) {
+		err = errors.New("the settings changed after you downloaded the admin credentials. " +
+			"Download the credentials again")
 	}
 	if err == nil {
-		err = p.stage(o)
+		err = p.prepareRestoreDir(request)
 	}
 	if err == nil {
-		// A browser that gives up does not leave the machine half way.
+		// A browser that disconnects must not leave the machine half configured.
 		err = p.Machine.Apply(context.WithoutCancel(r.Context()), s)
 	}
-	_ = os.RemoveAll(p.RestoreDir) // a key is kept for one attempt; the machine removes it, too
+	_ = os.RemoveAll(p.RestoreDir) // A backup key is kept for one attempt only. Init also removes it.
 	if err != nil {
-		refuse(w, err)
+		writeError(w, err)
 		return
 	}
-	reply(w, http.StatusOK, answer{Name: s.Name})
+	writeResponse(w, http.StatusOK, setupResponse{Name: s.Name})
 	select {
-	case <-p.over:
+	case <-p.done:
 	default:
-		close(p.over)
+		close(p.done)
 	}
 }

@@ -12,46 +12,51 @@ import (
 	"github.com/quorate/quorate/internal/atomicfile"
 )
 
-// codeHeader has the code of an upload, so that nothing is read of a stranger's.
+// codeHeader carries the setup code of an upload, so that the body of an unauthenticated request is
+// never read.
 const codeHeader = "Quorate-Code"
 
-// upload takes one file of a restore. The backup comes first, and ends what an earlier attempt has left.
-func (p *Server) upload(w http.ResponseWriter, r *http.Request) {
-	if !p.admits(w, r, r.Header.Get(codeHeader)) {
+// handleUpload stores one file for a restore in RestoreDir. The browser uploads the backup first,
+// so that upload removes the files of any earlier attempt.
+func (p *Server) handleUpload(w http.ResponseWriter, r *http.Request) {
+	if !p.authenticate(w, r, r.Header.Get(codeHeader)) {
 		return
 	}
 	name := r.PathValue("file")
 	limit, known := settings.RestoreLimits[name]
 	if !known {
-		refuse(w, errors.New("the uploaded file is not one of the files that a restore uses"))
+		writeError(w, errors.New("the uploaded file is not one of the files that a restore uses"))
 		return
 	}
-	p.turn.Lock()
-	defer p.turn.Unlock()
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	raw, err := io.ReadAll(http.MaxBytesReader(w, r.Body, limit))
 	if errors.As(err, new(*http.MaxBytesError)) {
-		err = fmt.Errorf("the file is larger than the limit of %d bytes. Check that you selected the correct file", limit)
+		err = fmt.Errorf("the file is larger than the limit of %d bytes. Check that you selected the correct file",
+			limit)
 	}
 	if err == nil && name == settings.BackupFile {
 		err = os.RemoveAll(p.RestoreDir)
 	}
 	if err == nil {
-		err = errors.Join(os.MkdirAll(p.RestoreDir, 0o700), atomicfile.Write(filepath.Join(p.RestoreDir, name), raw, 0o600))
+		mkdirErr := os.MkdirAll(p.RestoreDir, 0o700)
+		writeErr := atomicfile.Write(filepath.Join(p.RestoreDir, name), raw, 0o600)
+		err = errors.Join(mkdirErr, writeErr)
 	}
 	if err != nil {
-		refuse(w, settings.ValidationErrors{{Setting: name, Text: err.Error()}})
+		writeError(w, settings.ValidationErrors{{Setting: name, Text: err.Error()}})
 		return
 	}
-	reply(w, http.StatusOK, answer{})
+	writeResponse(w, http.StatusOK, setupResponse{})
 }
 
-// stage leaves the machine a backup with its key if the order is to restore, and none if it is not:
-// by that it knows what to do.
-func (p *Server) stage(o *order) error {
-	if !o.Restore {
+// prepareRestoreDir checks that the backup and its key are present if the request is for a restore,
+// and removes RestoreDir otherwise. The machine decides from that directory whether to restore.
+func (p *Server) prepareRestoreDir(request *setupRequest) error {
+	if !request.Restore {
 		return os.RemoveAll(p.RestoreDir)
 	}
-	p.founded = nil // the restored witness takes its folder
+	p.bootstrapSettings = nil // The restored witness takes over the directory of a bootstrapped one.
 	for _, name := range []string{settings.BackupFile, settings.BackupKeyFile} {
 		if _, err := os.Stat(filepath.Join(p.RestoreDir, name)); err != nil {
 			return settings.ValidationErrors{{Setting: name, Text: "this file is required for a restore"}}

@@ -21,21 +21,26 @@ func (b *browser) upload(code, name, text string) int {
 	return res.StatusCode
 }
 
-// TestRestore: the machine finds a backup only with an order to restore it, and the key is gone afterwards.
+// TestRestore checks that the machine finds a backup only if the request is for a restore, and that
+// the key is removed afterwards.
 func TestRestore(t *testing.T) {
 	for _, restore := range []bool{true, false} {
-		m := &bench{address: netip.MustParseAddr("10.0.2.11")}
-		b, _ := serve(t, m)
-		o := order{Restore: true, Settings: map[string]string{"name": "w4", "join": token(t)}}
+		m := &fakeMachine{address: netip.MustParseAddr("10.0.2.11")}
+		b, _ := startServer(t, m)
+		o := setupRequest{Restore: true, Settings: map[string]string{"name": "w4", "join": newJoinToken(t)}}
 		if _, a, raw := b.post("/take", o); a.Errors.ForSetting(settings.BackupFile) == "" {
 			t.Errorf("without a backup: %s", raw)
 		}
-		for _, name := range []string{settings.WitnessKeysFile, settings.BackupFile, settings.BackupKeyFile} { // the first is of an earlier attempt
+		// The first file stands for an earlier attempt, so the upload of the backup must remove it.
+		for _, name := range []string{settings.WitnessKeysFile, settings.BackupFile, settings.BackupKeyFile} {
 			if status := b.upload(b.code, name, "x"); status != http.StatusOK {
 				t.Fatalf("%s: %d", name, status)
 			}
 		}
-		for _, bad := range [][3]string{{b.code, "..%2Fx", ""}, {b.code, settings.ClockFile, strings.Repeat("x", 101)}} {
+		for _, bad := range [][3]string{
+			{b.code, "..%2Fx", ""},
+			{b.code, settings.ClockFile, strings.Repeat("x", 101)},
+		} {
 			if b.upload(bad[0], bad[1], bad[2]) == http.StatusOK {
 				t.Errorf("%q is taken", bad)
 			}
@@ -45,21 +50,25 @@ func TestRestore(t *testing.T) {
 			t.Fatalf("%s", raw)
 		}
 		m.mu.Lock()
-		if want := map[bool][]string{true: {settings.BackupKeyFile, settings.BackupFile}}[restore]; !slices.Equal(m.found, want) || (m.taken[0].Join == "") != restore {
-			t.Errorf("restore %t: the machine finds %v, and %+v", restore, m.found, m.taken[0])
+		var want []string
+		if restore {
+			want = []string{settings.BackupKeyFile, settings.BackupFile}
+		}
+		if !slices.Equal(m.restoreFiles, want) || (m.applied[0].Join == "") != restore {
+			t.Errorf("restore %t: the machine finds %v, and %+v", restore, m.restoreFiles, m.applied[0])
 		}
 		m.mu.Unlock()
-		if _, err := os.Stat(m.restoring); err == nil {
+		if _, err := os.Stat(m.restoreDir); err == nil {
 			t.Error("the key is still there")
 		}
 	}
 }
 
 func TestAnUploadNeedsTheCode(t *testing.T) {
-	m := &bench{address: netip.MustParseAddr("10.0.2.11")}
-	b, _ := serve(t, m)
+	m := &fakeMachine{address: netip.MustParseAddr("10.0.2.11")}
+	b, _ := startServer(t, m)
 	status := b.upload("WRONG", settings.BackupFile, "x")
-	if _, err := os.Stat(m.restoring); err == nil || status != http.StatusForbidden {
+	if _, err := os.Stat(m.restoreDir); err == nil || status != http.StatusForbidden {
 		t.Errorf("%d, %v", status, err)
 	}
 }

@@ -8,28 +8,34 @@ import (
 	"rsc.io/qr"
 )
 
-// The colours of a console: white on black, whatever its own are.
+// These escape sequences draw the QR code in white on black, whatever the default colors of the
+// console are.
 const (
-	colours   = "\x1b[1;37;40m"
-	noColours = "\x1b[0m"
+	ansiWhiteOnBlack = "\x1b[1;37;40m"
+	ansiReset        = "\x1b[0m"
 )
 
-// quiet is the white border of a QR code, in modules. ISO 18004 asks for 4; every
-// reader does with 2, and the code has to fit on 25 lines.
-const quiet = 2
+// qrQuietZone is the width of the white border of a QR code, in modules (its square dots). ISO
+// 18004 requires 4, but every reader works with 2, and the code has to fit on 25 lines.
+const qrQuietZone = 2
 
-const columns = 80
+const consoleColumns = 80
 
-// screen is what the consoles show: everything in plain ASCII, and beside it a QR code
-// that opens the page with the code filled in.
-func screen(url, code, fingerprint string) string {
-	rows, where, above := picture(url+"/#"+code), url, ""
-	if utf8.RuneCountInString(rows[0])+2+len(url) > columns { // one of IPv6
-		where, above = "at the address above", url+"\n"
+// renderSetupScreen returns the text for the consoles. It shows the URL, the setup code and the
+// certificate fingerprint in plain ASCII, next to a QR code that opens the page with the setup code
+// filled in.
+func renderSetupScreen(url, code, fingerprint string) string {
+	rows := renderQRCode(url + "/#" + code)
+	where := url
+	above := ""
+	// A URL with an IPv6 address may not fit next to the QR code.
+	if utf8.RuneCountInString(rows[0])+2+len(url) > consoleColumns {
+		where = "at the address above"
+		above = url + "\n"
 	}
 	text := []string{
 		"", "Set up this witness with a browser", "",
-		where, "Code: " + readable(code), "",
+		where, "Code: " + formatCode(code), "",
 		"The browser will show a certificate", "warning. Continue only if the SHA-256", "fingerprint matches:", "",
 	}
 	for i := 0; i < len(fingerprint); i += 16 {
@@ -43,22 +49,23 @@ func screen(url, code, fingerprint string) string {
 		if i < len(text) {
 			line = text[i]
 		}
-		b.WriteString(colours + row + noColours + "  " + line + "\n")
+		b.WriteString(ansiWhiteOnBlack + row + ansiReset + "  " + line + "\n")
 	}
 	return b.String()
 }
 
-// picture draws a QR code for a black screen, two modules in each character.
-func picture(text string) []string {
+// renderQRCode returns the lines of a QR code for a black background. Each character shows two
+// modules, one above the other.
+func renderQRCode(text string) []string {
 	code, err := qr.Encode(text, qr.L)
 	if err != nil {
-		return []string{""} // a URL is not that long
+		return []string{""} // Encode fails only for a text that is longer than any of our URLs.
 	}
-	white := func(x, y int) bool { return y < code.Size+quiet && !code.Black(x, y) }
+	white := func(x, y int) bool { return y < code.Size+qrQuietZone && !code.Black(x, y) }
 	var out []string
-	for y := -quiet; y < code.Size+quiet; y += 2 {
+	for y := -qrQuietZone; y < code.Size+qrQuietZone; y += 2 {
 		var row strings.Builder
-		for x := -quiet; x < code.Size+quiet; x++ {
+		for x := -qrQuietZone; x < code.Size+qrQuietZone; x++ {
 			switch upper, lower := white(x, y), white(x, y+1); {
 			case upper && lower:
 				row.WriteRune('█')
@@ -75,11 +82,12 @@ func picture(text string) []string {
 	return out
 }
 
-// noNetwork is shown while there is no address.
-func noNetwork(cards []card) string {
+// renderNoNetworkScreen returns the text that the consoles show while the machine has no address.
+func renderNoNetworkScreen(interfaces []networkInterface) string {
 	var b strings.Builder
-	fmt.Fprint(&b, "\nThis witness cannot be set up with a browser yet because it has no network.\nConnect a network cable if no interface has a link. Network interfaces:\n")
-	for _, c := range cards {
+	fmt.Fprint(&b, "\nThis witness cannot be set up with a browser yet because it has no network.\n"+
+		"Connect a network cable if no interface has a link. Network interfaces:\n")
+	for _, c := range interfaces {
 		state := "no link"
 		if c.HasLink {
 			state = "link up, no address yet"
