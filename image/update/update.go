@@ -1,9 +1,9 @@
-// Package update signs versions of the appliance, and checks what a machine is
-// offered. It imports nothing but the standard library.
+// Package update signs appliance updates, and verifies an update before a machine installs it. It
+// imports only the standard library.
 //
-// An update is the EFI file of a version with 64 bytes behind it: the signature of
-// Ed25519ph, RFC 8032, over all before them. For a Raspberry Pi it is the file system
-// of a partition instead.
+// An update is the EFI file of a version, followed by 64 bytes: the Ed25519ph signature (RFC 8032)
+// of the file. For a Raspberry Pi, the file system image of a partition takes the place of the EFI
+// file.
 package update
 
 import (
@@ -20,28 +20,30 @@ import (
 	"strings"
 )
 
-// scheme keeps signatures of other things from being good for an update.
-var scheme = &ed25519.Options{Hash: crypto.SHA512, Context: "quorate appliance update"}
+// signatureOptions selects Ed25519ph. The context prevents a signature that the same key made for
+// another purpose from being valid for an update.
+var signatureOptions = &ed25519.Options{Hash: crypto.SHA512, Context: "quorate appliance update"}
 
-// Sign makes an update of an EFI file.
+// Sign returns an update, which is a copy of the EFI file with its signature appended.
 func Sign(efi []byte, key ed25519.PrivateKey) ([]byte, error) {
 	sum := sha512.Sum512(efi)
-	sig, err := key.Sign(nil, sum[:], scheme)
+	sig, err := key.Sign(nil, sum[:], signatureOptions)
 	if err != nil {
 		return nil, err
 	}
 	return append(bytes.Clone(efi), sig...), nil
 }
 
-// Update is an update whose signature was right when it was opened. It stays in its
-// file: a machine has not the memory for it.
+// Update is an update whose signature was valid when it was opened. The content stays in its file,
+// because an appliance does not have enough memory to hold it.
 type Update struct {
-	*io.SectionReader // the EFI file
+	*io.SectionReader // The reader covers the EFI file without the signature.
 	signature         []byte
 	key               ed25519.PublicKey
 }
 
-// Open reads an update of so many bytes that the owner of the key has signed.
+// Open reads an update of size bytes from r, and verifies its signature with key. The Update must
+// not be used if the error is not nil.
 func Open(r io.ReaderAt, size int64, key ed25519.PublicKey) (*Update, error) {
 	n := size - ed25519.SignatureSize
 	if n <= 0 {
@@ -54,36 +56,41 @@ func Open(r io.ReaderAt, size int64, key ed25519.PublicKey) (*Update, error) {
 	return u, u.VerifyCopy(io.NewSectionReader(r, 0, n))
 }
 
-// VerifyCopy says whether a copy of the EFI file is what the owner of the key has signed.
+// VerifyCopy returns an error unless the content of efi, such as a copy of the EFI file, matches
+// the signature of the update.
 func (u *Update) VerifyCopy(efi io.Reader) error {
 	h := sha512.New()
 	if _, err := io.Copy(h, efi); err != nil {
 		return err
 	}
-	if err := ed25519.VerifyWithOptions(u.key, h.Sum(nil), u.signature, scheme); err != nil {
-		return errors.New("the signature of the update is invalid. The file was modified, is truncated, or was signed with a different key")
+	if err := ed25519.VerifyWithOptions(u.key, h.Sum(nil), u.signature, signatureOptions); err != nil {
+		return errors.New("the signature of the update is invalid. " +
+			"The file was modified, is truncated, or was signed with a different key")
 	}
 	return nil
 }
 
-// Release is what a version says of itself.
+// Release is the version information that is embedded in an update.
 type Release struct {
 	Version string
-	Arch    string // Go's name
-	Variant string // rpi for a Raspberry Pi, or "" for UEFI
+	Arch    string // Arch is a GOARCH value.
+	Variant string // Variant is rpi for a Raspberry Pi, or "" for UEFI.
 }
 
-// ReadRelease finds out which version an EFI file is, or a partition for a Raspberry Pi.
+// ReadRelease returns the version information of an EFI file, or of a partition image for a
+// Raspberry Pi. It does not check the signature.
 func ReadRelease(efi io.ReaderAt) (Release, error) {
-	if text := cardText(efi); text != nil {
+	if text := readFATRelease(efi); text != nil {
 		r := Release{Arch: "arm64"}
-		return r, r.parse(text)
+		return r, r.parseOSRelease(text)
 	}
 	f, err := pe.NewFile(efi)
 	if err != nil {
 		return Release{}, fmt.Errorf("the update is not an EFI file: %w", err)
 	}
-	r := Release{Arch: map[uint16]string{pe.IMAGE_FILE_MACHINE_AMD64: "amd64", pe.IMAGE_FILE_MACHINE_ARM64: "arm64"}[f.Machine]}
+	r := Release{
+		Arch: map[uint16]string{pe.IMAGE_FILE_MACHINE_AMD64: "amd64", pe.IMAGE_FILE_MACHINE_ARM64: "arm64"}[f.Machine],
+	}
 	section := f.Section(".osrel")
 	if section == nil {
 		return r, errors.New("the EFI file is not a Quorate appliance image")
@@ -92,11 +99,12 @@ func ReadRelease(efi io.ReaderAt) (Release, error) {
 	if err != nil {
 		return r, err
 	}
-	return r, r.parse(text)
+	return r, r.parseOSRelease(text)
 }
 
-// parse reads os-release(5).
-func (r *Release) parse(text []byte) error {
+// parseOSRelease sets Version and Variant from an os-release(5) text, and validates the release.
+// The caller must have set Arch.
+func (r *Release) parseOSRelease(text []byte) error {
 	for line := range strings.Lines(strings.TrimRight(string(text), "\x00")) {
 		if value, ok := strings.CutPrefix(strings.TrimSpace(line), "VERSION_ID="); ok {
 			r.Version = value
@@ -111,7 +119,7 @@ func (r *Release) parse(text []byte) error {
 	return nil
 }
 
-// ParseKey reads a private key as `openssl genpkey -algorithm ed25519` writes it.
+// ParseKey parses a private key in the PEM format that `openssl genpkey -algorithm ed25519` writes.
 func ParseKey(text []byte) (ed25519.PrivateKey, error) {
 	block, _ := pem.Decode(text)
 	if block == nil {

@@ -12,8 +12,8 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// open reads an update back as a machine does.
-func open(raw []byte, key ed25519.PublicKey) ([]byte, error) {
+// readVerified verifies an update as a machine does, and returns its EFI file.
+func readVerified(raw []byte, key ed25519.PublicKey) ([]byte, error) {
 	u, err := Open(bytes.NewReader(raw), int64(len(raw)), key)
 	if err != nil {
 		return nil, err
@@ -26,25 +26,30 @@ func TestSignature(t *testing.T) {
 	must.NoError(t, err)
 	efi := bytes.Repeat([]byte("kernel"), 1000)
 	signed := must.Get(Sign(efi, private))(t)
-	if got, err := open(signed, public); err != nil || !bytes.Equal(got, efi) {
+	if got, err := readVerified(signed, public); err != nil || !bytes.Equal(got, efi) {
 		t.Fatalf("%d bytes, %v", len(got), err)
 	}
-	if u, err := Open(bytes.NewReader(signed), int64(len(signed)), public); err != nil || u.VerifyCopy(bytes.NewReader(efi[1:])) == nil {
+	opened, err := Open(bytes.NewReader(signed), int64(len(signed)), public)
+	if err != nil || opened.VerifyCopy(bytes.NewReader(efi[1:])) == nil {
 		t.Errorf("a copy without its first byte is taken: %v", err)
 	}
-	stranger, _, _ := ed25519.GenerateKey(nil)
-	if _, err := open(signed, stranger); err == nil {
+	otherKey, _, _ := ed25519.GenerateKey(nil)
+	if _, err := readVerified(signed, otherKey); err == nil {
 		t.Error("somebody else's signature is taken")
 	}
-	for name, bad := range map[string][]byte{"cut off": signed[:len(signed)-100], "longer": append(bytes.Clone(signed), 0), "empty": nil} {
-		if _, err := open(bad, public); err == nil {
+	for name, bad := range map[string][]byte{
+		"cut off": signed[:len(signed)-100],
+		"longer":  append(bytes.Clone(signed), 0),
+		"empty":   nil,
+	} {
+		if _, err := readVerified(bad, public); err == nil {
 			t.Errorf("%s is taken", name)
 		}
 	}
 	for _, at := range []int{0, 3000, len(efi) - 1, len(efi), len(signed) - 1} {
 		bad := bytes.Clone(signed)
 		bad[at] ^= 1
-		if _, err := open(bad, public); err == nil {
+		if _, err := readVerified(bad, public); err == nil {
 			t.Errorf("a changed byte at %d is taken", at)
 		}
 	}

@@ -9,17 +9,18 @@ import (
 	"testing"
 )
 
-// TestNewerAsSystemd: the boot loader chooses among our versions as we do.
+// TestNewerAsSystemd checks that the boot loader orders our versions as IsNewer does.
 func TestNewerAsSystemd(t *testing.T) {
-	for i := range len(order) - 1 {
-		older, newer := NormalizeVersion(order[i]), NormalizeVersion(order[i+1])
-		if !sorted(t, newer, older) || sorted(t, older, newer) {
+	for i := range len(ascendingVersions) - 1 {
+		older, newer := NormalizeVersion(ascendingVersions[i]), NormalizeVersion(ascendingVersions[i+1])
+		if !isNewerForSystemd(t, newer, older) || isNewerForSystemd(t, older, newer) {
 			t.Errorf("the boot loader does not take %s for newer than %s", newer, older)
 		}
 	}
 }
 
-// TestCompareAsSystemd compares what no version looks like, too.
+// TestCompareAsSystemd checks that compareVersions also agrees with systemd on random strings that
+// are not realistic versions.
 func TestCompareAsSystemd(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	version := func() (s string) {
@@ -29,14 +30,15 @@ func TestCompareAsSystemd(t *testing.T) {
 		return s
 	}
 	for range 100 {
-		if a, b := version(), version(); (compare(a, b) > 0) != sorted(t, a, b) {
-			t.Errorf("%q and %q: %d", a, b, compare(a, b))
+		if a, b := version(), version(); (compareVersions(a, b) > 0) != isNewerForSystemd(t, a, b) {
+			t.Errorf("%q and %q: %d", a, b, compareVersions(a, b))
 		}
 	}
 }
 
-// sorted asks the code that systemd's boot loader has, too, whether a is newer than b.
-func sorted(t *testing.T, a, b string) bool {
+// isNewerForSystemd reports whether systemd-analyze considers a newer than b. It uses the same code
+// as systemd's boot loader.
+func isNewerForSystemd(t *testing.T, a, b string) bool {
 	t.Helper()
 	err := exec.Command("systemd-analyze", "compare-versions", "--", a, "gt", b).Run()
 	var no *exec.ExitError
