@@ -36,7 +36,8 @@ func WriteWith(path string, data []byte, mode fs.FileMode, prepare func(*os.File
 	return WriteIn(root, filepath.Base(path), data, mode, prepare)
 }
 
-// WriteIn is like [WriteWith] for a file below root. No symbolic link can lead it out of root.
+// WriteIn is like [WriteWith] for a file below root. Symbolic links cannot redirect the write to a
+// place outside root.
 func WriteIn(root *os.Root, name string, data []byte, mode fs.FileMode, prepare func(*os.File) error) error {
 	dir := filepath.Dir(name)
 	temporary := filepath.Join(dir, ".tmp-"+rand.Text())
@@ -54,6 +55,8 @@ func WriteIn(root *os.Root, name string, data []byte, mode fs.FileMode, prepare 
 	return nil
 }
 
+// writeTemporary creates a new file with the given content and mode, and syncs it. prepare may be
+// nil.
 func writeTemporary(root *os.Root, name string, data []byte, mode fs.FileMode, prepare func(*os.File) error) error {
 	f, err := root.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, privateMode)
 	if err != nil {
@@ -119,6 +122,8 @@ func MkdirAll(dir string, mode fs.FileMode) error {
 // SyncDir makes the creation, renaming and removal of the files in dir durable.
 func SyncDir(dir string) error { return syncAndClose(os.Open(dir)) }
 
+// syncAndClose syncs and closes f. It takes both results of an open call, and returns err unchanged
+// if the open failed.
 func syncAndClose(f *os.File, err error) error {
 	if err != nil {
 		return err
