@@ -8,50 +8,61 @@ import (
 	"time"
 )
 
-// ErrQuotaExceeded ends a body for which its sender has no room.
+// ErrQuotaExceeded is returned when reading a request body would exceed the memory quota of the
+// client.
 var ErrQuotaExceeded = errors.New("this client has too many unfinished requests or unread responses on this witness")
 
-// LimitRequestBodies counts what a handler has read of a request until it returns.
+// LimitRequestBodies returns a handler that counts the bytes that next reads from a request body
+// against the memory quota of the connection, until next returns.
 func (l *Limiter) LimitRequestBodies(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Body != http.NoBody {
-			b := &body{ReadCloser: r.Body, ctx: r.Context(), guest: l.Lookup(r.RemoteAddr), ahead: int(min(r.ContentLength, 3<<20))}
-			defer func() { b.guest.AddBytes(-b.held) }()
-			r = r.WithContext(r.Context()) // net/http looks at the body of its own
+			announced := int(min(r.ContentLength, 3<<20))
+			b := &countingBody{ReadCloser: r.Body, ctx: r.Context(), conn: l.Lookup(r.RemoteAddr), announced: announced}
+			defer func() { b.conn.AddBytes(-b.reserved) }()
+			// Use a copy, because net/http inspects the body of the original request.
+			r = r.WithContext(r.Context())
 			r.Body = b
 		}
 		next.ServeHTTP(w, r)
 	})
 }
 
-type body struct {
+// countingBody is a request body that reserves memory quota for the bytes that are read from it.
+type countingBody struct {
 	io.ReadCloser
-	ctx               context.Context
-	guest             *Conn
-	read, held, ahead int
+	ctx       context.Context
+	conn      *Conn
+	read      int // This many bytes have been read.
+	reserved  int // This many bytes are reserved in the quota.
+	announced int // This is the Content-Length, capped at 3 MiB, or -1 if it is unknown.
 }
 
-// Read takes room for what was announced at once, up to 3 MiB, so that two bodies do not wait for each other's half.
-func (b *body) Read(p []byte) (int, error) {
+// Read reserves quota once the body is no longer small, and returns ErrQuotaExceeded if none
+// becomes free within a second. It reserves the whole announced length at once, so that two
+// half-read bodies cannot wait for each other's quota.
+func (b *countingBody) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
-	if b.read += n; b.read > max(b.held, BaseBytesPerConn/4) {
-		more := max(b.ahead, 2*b.read-b.held) - b.held
-		if !b.guest.ReserveBytes(b.ctx, more, time.Second) {
+	if b.read += n; b.read > max(b.reserved, BaseBytesPerConn/4) {
+		more := max(b.announced, 2*b.read-b.reserved) - b.reserved
+		if !b.conn.ReserveBytes(b.ctx, more, time.Second) {
 			return 0, ErrQuotaExceeded
 		}
-		b.held += more
+		b.reserved += more
 	}
 	return n, err
 }
 
-// streamBytes is what a request of HTTP/2 is counted as, beside its header: its goroutine and buffers.
+// streamBytes is the memory that is counted for the goroutine and the buffers of one HTTP/2
+// request, in addition to its headers.
 const streamBytes = 16 << 10
 
-// LimitResponses counts each piece of an answer until the client has taken it, and breaks off one for which there is no room. With
-// HTTP/2 one connection has many requests, so each of them counts too.
+// LimitResponses returns a handler that counts each write of a response against the memory quota of
+// the connection until the client has accepted it. It aborts a response that exceeds the quota. One
+// HTTP/2 connection can carry many requests, so each such request is also counted.
 func (l *Limiter) LimitResponses(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		guest := l.Lookup(r.RemoteAddr)
+		conn := l.Lookup(r.RemoteAddr)
 		if r.ProtoMajor > 1 {
 			size := streamBytes + len(r.RequestURI)
 			for name, values := range r.Header {
@@ -59,29 +70,32 @@ func (l *Limiter) LimitResponses(next http.Handler) http.Handler {
 					size += len(name) + len(v)
 				}
 			}
-			if !guest.TryReserveBytes(size) {
+			if !conn.TryReserveBytes(size) {
 				panic(http.ErrAbortHandler)
 			}
-			defer guest.AddBytes(-size)
+			defer conn.AddBytes(-size)
 		}
-		next.ServeHTTP(answer{w, guest}, r)
+		next.ServeHTTP(countingResponseWriter{w, conn}, r)
 	})
 }
 
-type answer struct {
+// countingResponseWriter counts the bytes of each Write against the memory quota while that Write
+// is in progress.
+type countingResponseWriter struct {
 	http.ResponseWriter
-	guest *Conn
+	conn *Conn
 }
 
-func (a answer) Write(p []byte) (int, error) {
-	if len(p) <= BaseBytesPerConn { // the outcome of an order is short, and always told
-		a.guest.AddBytes(len(p))
-	} else if !a.guest.TryReserveBytes(len(p)) {
-		panic(http.ErrAbortHandler) // to wait would be to keep it
+func (a countingResponseWriter) Write(p []byte) (int, error) {
+	// A short response, such as the outcome of a request, is sent even if the quota is exhausted.
+	if len(p) <= BaseBytesPerConn {
+		a.conn.AddBytes(len(p))
+	} else if !a.conn.TryReserveBytes(len(p)) {
+		panic(http.ErrAbortHandler) // Waiting for quota would keep the response in memory.
 	}
-	defer a.guest.AddBytes(-len(p))
+	defer a.conn.AddBytes(-len(p))
 	return a.ResponseWriter.Write(p)
 }
 
-// Unwrap is for http.ResponseController.
-func (a answer) Unwrap() http.ResponseWriter { return a.ResponseWriter }
+// Unwrap gives http.ResponseController access to the underlying writer.
+func (a countingResponseWriter) Unwrap() http.ResponseWriter { return a.ResponseWriter }

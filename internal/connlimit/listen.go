@@ -2,12 +2,13 @@ package connlimit
 
 import "net"
 
-// WrapListener lets each connection of a listener enter, and leave when it is closed.
+// WrapListener returns a listener that admits each accepted connection to the limiter, and releases
+// the connection's slot when it is closed.
 func (l *Limiter) WrapListener(inner net.Listener) net.Listener { return listener{inner, l} }
 
 type listener struct {
 	net.Listener
-	lobby *Limiter
+	limiter *Limiter
 }
 
 func (l listener) Accept() (net.Conn, error) {
@@ -15,21 +16,23 @@ func (l listener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &conn{c, l.lobby.Admit(c.RemoteAddr(), func() { _ = c.Close() })}, nil
+	return &trackedConn{c, l.limiter.Admit(c.RemoteAddr(), func() { _ = c.Close() })}, nil
 }
 
-type conn struct {
+// trackedConn is a network connection that releases its slot in the Limiter on Close.
+type trackedConn struct {
 	net.Conn
-	guest *Conn
+	slot *Conn
 }
 
-func (c *conn) Close() error {
-	c.guest.Release()
+func (c *trackedConn) Close() error {
+	c.slot.Release()
 	return c.Conn.Close()
 }
 
-// CloseWrite is how net/http keeps a reset from overtaking its answer to a request that it has not read to the end.
-func (c *conn) CloseWrite() error {
+// CloseWrite half-closes a TCP connection. net/http calls it so that a TCP reset cannot overtake
+// its response to a request that it has not read completely.
+func (c *trackedConn) CloseWrite() error {
 	if tcp, ok := c.Conn.(*net.TCPConn); ok {
 		return tcp.CloseWrite()
 	}

@@ -7,69 +7,78 @@ import (
 	"github.com/quorate/quorate/internal/retry"
 )
 
-// What connections may make a witness hold, in bytes: requests that are unfinished or at work, answers that are not taken.
-// A ceiling stops what comes after it is reached, so one large answer always fits.
+// These constants limit the memory, in bytes, that connections can make a witness hold: requests
+// that are incomplete or in progress, and responses that the client has not read. A limit only
+// rejects reservations after it has been reached, so one large response always fits.
 const (
-	// BaseBytesPerConn comes with each place and is counted nowhere: a few ordinary calls, whatever anybody else holds.
+	// BaseBytesPerConn is the memory that every connection may use without counting against any
+	// limit. It is enough for a few ordinary calls, whatever other connections hold.
 	BaseBytesPerConn = 48 << 10
-	// BytesPerShare is what an owner has beyond that, for each of its shares.
+	// BytesPerShare is the additional memory that an owner may use for each share of its quota.
 	BytesPerShare = 2 << 20
 
-	sharedBytes   = 64 << 20  // all owners with shares together
-	freeBytes     = 64 << 20  // an owner without shares
-	allFreeBytes  = 128 << 20 // all of these together
-	strangerBytes = 512 << 10 // all strangers together
+	maxQuotaBytesTotal      = 64 << 20  // This applies to all owners with a quota together.
+	maxNoQuotaBytesPerOwner = 64 << 20  // This applies to each owner without a quota.
+	maxNoQuotaBytesTotal    = 128 << 20 // This applies to all owners without a quota together.
+	maxUnauthenticatedBytes = 512 << 10 // This applies to all unauthenticated connections together.
 )
 
-// Lookup returns the connection from remote, ip:port; nil if it has left. Nothing can be taken for a nil guest.
+// Lookup returns the connection from remote (ip:port), or nil if it has been released or evicted.
+// Reservations on a nil *Conn always fail.
 func (l *Limiter) Lookup(remote string) *Conn {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.byRemote[remote]
 }
 
-// IsIdentified says whether the guest was recognised.
-func (g *Conn) IsIdentified() bool {
-	if g == nil {
+// IsIdentified reports whether the connection is in the authenticated pool, where
+// [Limiter.Identify] puts it.
+func (c *Conn) IsIdentified() bool {
+	if c == nil {
 		return false
 	}
-	g.lobby.mu.Lock()
-	defer g.lobby.mu.Unlock()
-	return g.in == &g.lobby.kept
+	c.limiter.mu.Lock()
+	defer c.limiter.mu.Unlock()
+	return c.pool == &c.limiter.authenticated
 }
 
-// AddBytes counts n bytes that are there already, or gives them back if n is negative. Who leaves gives back everything.
-func (g *Conn) AddBytes(n int) {
-	if g == nil {
+// AddBytes counts n bytes that are already in memory, without checking any limit. A negative n
+// frees bytes. Releasing the connection frees all of its bytes.
+func (c *Conn) AddBytes(n int) {
+	if c == nil {
 		return
 	}
-	g.lobby.mu.Lock()
-	defer g.lobby.mu.Unlock()
-	g.hold(n)
+	c.limiter.mu.Lock()
+	defer c.limiter.mu.Unlock()
+	c.addBytesLocked(n)
 }
 
-// TryReserveBytes holds n bytes more unless a ceiling is reached. With 0 it only asks.
-func (g *Conn) TryReserveBytes(n int) bool {
-	if g == nil {
+// TryReserveBytes counts n more bytes for the connection and returns true, unless a memory limit
+// has been reached or the connection has been released. With n = 0, it only checks the limits.
+func (c *Conn) TryReserveBytes(n int) bool {
+	if c == nil {
 		return false
 	}
-	g.lobby.mu.Lock()
-	defer g.lobby.mu.Unlock()
-	if g.in == nil {
+	c.limiter.mu.Lock()
+	defer c.limiter.mu.Unlock()
+	if c.pool == nil {
 		return false
 	}
-	if all, own, together := g.ceilings(); g.held+n > BaseBytesPerConn && (g.in.held[g.party] >= own || *all >= together) {
-		g.turnAway("memory limit for requests reached")
+	classBytes, groupLimit, classLimit := c.memoryLimits()
+	exceedsBase := c.heldBytes+n > BaseBytesPerConn
+	isLimitReached := c.pool.excessBytes[c.group] >= groupLimit || *classBytes >= classLimit
+	if exceedsBase && isLimitReached {
+		c.reportRejection("memory limit for requests reached")
 		return false
 	}
-	g.hold(n)
+	c.addBytesLocked(n)
 	return true
 }
 
-// ReserveBytes is Take that waits for room, at most for patience.
-func (g *Conn) ReserveBytes(ctx context.Context, n int, patience time.Duration) bool {
-	for pause := time.Millisecond; !g.TryReserveBytes(n); pause = retry.Backoff(pause, 200*time.Millisecond) {
-		if patience -= pause; patience < 0 {
+// ReserveBytes is like [Conn.TryReserveBytes], but retries until maxWait has passed or ctx ends.
+func (c *Conn) ReserveBytes(ctx context.Context, n int, maxWait time.Duration) bool {
+	for pause := time.Millisecond; !c.TryReserveBytes(n); pause = retry.Backoff(pause, 200*time.Millisecond) {
+		if maxWait -= pause; maxWait < 0 {
 			return false
 		}
 		select {
@@ -81,33 +90,41 @@ func (g *Conn) ReserveBytes(ctx context.Context, n int, patience time.Duration) 
 	return true
 }
 
-// ceilings returns what the guest's kind holds, and the ceilings of its party and of its kind. No kind takes from another.
-func (g *Conn) ceilings() (all *int, own, together int) {
-	switch l := g.lobby; {
-	case g.in != &l.kept:
-		return &l.held.strangers, strangerBytes, strangerBytes
-	case g.shares > 0:
-		return &l.held.shared, min(g.shares*BytesPerShare, sharedBytes/4), sharedBytes
+// memoryLimits returns the counter of the memory that the connection's class holds, the limit of
+// the connection's group, and the limit of the class. The classes are unauthenticated clients,
+// owners with a quota, and owners without one. No class can use the memory of another.
+func (c *Conn) memoryLimits() (classBytes *int, groupLimit, classLimit int) {
+	switch l := c.limiter; {
+	case c.pool != &l.authenticated:
+		return &l.excessBytes.unauthenticated, maxUnauthenticatedBytes, maxUnauthenticatedBytes
+	case c.shares > 0:
+		return &l.excessBytes.withQuota, min(c.shares*BytesPerShare, maxQuotaBytesTotal/4), maxQuotaBytesTotal
 	default:
-		return &l.held.free, freeBytes, allFreeBytes
+		return &l.excessBytes.withoutQuota, maxNoQuotaBytesPerOwner, maxNoQuotaBytesTotal
 	}
 }
 
-func (g *Conn) hold(n int) {
-	g.book(-1)
-	g.held += n
-	g.book(1)
+// addBytesLocked changes the bytes that the connection holds by n, and updates the counters of its
+// group and its class. The caller holds the limiter's lock.
+func (c *Conn) addBytesLocked(n int) {
+	c.accountExcessBytes(-1)
+	c.heldBytes += n
+	c.accountExcessBytes(1)
 }
 
-// book adds what the guest holds beyond its allowance to its party and kind, or takes it away.
-func (g *Conn) book(sign int) {
-	if g.in == nil || g.held <= BaseBytesPerConn {
+// accountExcessBytes adds the bytes that the connection holds beyond BaseBytesPerConn to the
+// counters of its group and its class if sign is 1, and subtracts them if sign is -1.
+func (c *Conn) accountExcessBytes(sign int) {
+	if c.pool == nil || c.heldBytes <= BaseBytesPerConn {
 		return
 	}
-	all, own, _ := g.ceilings()
-	n := sign * min(g.held-BaseBytesPerConn, own) // one large answer stops its owner, not everybody
-	*all += n
-	if g.in.held[g.party] += n; g.in.held[g.party] == 0 {
-		delete(g.in.held, g.party)
+	classBytes, groupLimit, _ := c.memoryLimits()
+	// Count at most the group's limit, so that one large response blocks only its owner, not the
+	// class.
+	n := sign * min(c.heldBytes-BaseBytesPerConn, groupLimit)
+	*classBytes += n
+	c.pool.excessBytes[c.group] += n
+	if c.pool.excessBytes[c.group] == 0 {
+		delete(c.pool.excessBytes, c.group)
 	}
 }
