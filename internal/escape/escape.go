@@ -1,6 +1,6 @@
-// Package escape is the one way out for text that others have written: names, tags,
-// reasons, DNS data, the errors of devices. It is stored as it came; where it is shown it
-// gets no line, no field and no escape sequence of its own.
+// Package escape makes untrusted text safe for output. Such text includes names, tags, reasons, DNS
+// data and the error messages of devices. It is stored unchanged and escaped wherever it is shown,
+// so that it cannot inject a line, a field or a terminal escape sequence.
 package escape
 
 import (
@@ -12,17 +12,22 @@ import (
 	"unicode/utf8"
 )
 
-// obeyed says whether a terminal would act on a character instead of showing it. Line
-// feeds and tabs are left to the caller, who knows whose they are.
-func obeyed(r rune) bool {
-	return unicode.IsControl(r) && r != '\n' && r != '\t' || r > unicode.MaxLatin1 && unicode.In(r, unicode.Bidi_Control, unicode.Zl, unicode.Zp)
+// isTerminalControl reports whether a terminal would act on r instead of displaying it. It returns
+// false for line feeds and tabs, because only the caller knows whether they are trusted.
+func isTerminalControl(r rune) bool {
+	isControl := unicode.IsControl(r) && r != '\n' && r != '\t'
+	if isControl {
+		return true
+	}
+	// These characters change the text direction, or separate lines and paragraphs.
+	return r > unicode.MaxLatin1 && unicode.In(r, unicode.Bidi_Control, unicode.Zl, unicode.Zp)
 }
 
-// Lines is for a text whose lines and tabs are ours. What else a terminal would obey, and
-// what is no UTF-8, becomes U+FFFD.
+// Lines escapes a text whose line feeds and tabs are trusted. It replaces all other terminal
+// control characters, and invalid UTF-8, with U+FFFD.
 func Lines(text string) string {
 	return strings.Map(func(r rune) rune {
-		if obeyed(r) {
+		if isTerminalControl(r) {
 			return utf8.RuneError
 		}
 		return r
@@ -30,29 +35,35 @@ func Lines(text string) string {
 }
 
 var (
-	breaks     = strings.NewReplacer("\n", `\n`, "\t", `\t`)
-	jsonBreaks = strings.NewReplacer(`\\`, `\\`, `\n`, `\\n`, `\t`, `\\t`, `\u000a`, `\\n`, `\u000A`, `\\n`, `\u0009`, `\\t`)
+	lineBreakEscaper     = strings.NewReplacer("\n", `\n`, "\t", `\t`)
+	jsonLineBreakEscaper = strings.NewReplacer(`\\`, `\\`, `\n`, `\\n`, `\t`, `\\t`, `\u000a`, `\\n`, `\u000A`, `\\n`,
+		`\u0009`, `\\t`)
 )
 
-// Line is [Lines] with line feeds and tabs spelled out. Doing it twice changes nothing.
-func Line(text string) string { return breaks.Replace(Lines(text)) }
+// Line is like [Lines], and also replaces line feeds and tabs with \n and \t, so that the result is
+// a single line. It is idempotent.
+func Line(text string) string { return lineBreakEscaper.Replace(Lines(text)) }
 
-// JSONStrings spells out the line feeds and tabs in all strings of a JSON document,
-// before it is decoded for people: once a name stands in a page, nobody can tell its line
-// from one of ours. The page still goes through [Lines].
-func JSONStrings(document []byte) []byte { return []byte(jsonBreaks.Replace(string(document))) }
+// JSONStrings rewrites a JSON document so that the line feeds and tabs in its strings decode to a
+// literal \n and \t. Call it before decoding a document for display, because an injected line
+// cannot be told from a trusted one once the output has been assembled. That output must still pass
+// through [Lines].
+func JSONStrings(document []byte) []byte {
+	return []byte(jsonLineBreakEscaper.Replace(string(document)))
+}
 
-// Quoted is for a document that has all foreign text in double quotes: JSON, YAML, logfmt.
-// Their encoders let DEL, C1 or the controls of direction pass. As \uXXXX these are harmless
-// to a terminal, and a program reads the same.
+// Quoted escapes a document in which all untrusted text is in double quotes, such as JSON, YAML or
+// logfmt. The encoders of these formats do not escape DEL, C1 controls or bidirectional controls.
+// Quoted writes them as \uXXXX, which is harmless on a terminal and decodes to the same value.
 func Quoted(document string) string {
-	unfit := func(r rune) bool { return obeyed(r) || r == 0xfffe || r == 0xffff } // YAML forbids these two
-	if !strings.ContainsFunc(document, unfit) {
+	// YAML forbids U+FFFE and U+FFFF.
+	needsEscape := func(r rune) bool { return isTerminalControl(r) || r == 0xfffe || r == 0xffff }
+	if !strings.ContainsFunc(document, needsEscape) {
 		return document
 	}
 	var b strings.Builder
 	for _, r := range document {
-		if unfit(r) {
+		if needsEscape(r) {
 			fmt.Fprintf(&b, `\u%04x`, r)
 		} else {
 			b.WriteRune(r)
@@ -61,8 +72,8 @@ func Quoted(document string) string {
 	return b.String()
 }
 
-// NewWriter passes each write through a function of this package. A write must end with a
-// whole character.
+// NewWriter returns a writer that applies escape, a function of this package, to each write. A
+// write must not end in the middle of a UTF-8 character.
 func NewWriter(to io.Writer, escape func(string) string) io.Writer { return &writer{to, escape} }
 
 type writer struct {
@@ -77,7 +88,7 @@ func (w *writer) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// NewLogger returns a log with one line for each record, as JSON or as text.
+// NewLogger returns a logger that writes one escaped line for each record, as JSON or as text.
 func NewLogger(to io.Writer, level slog.Level, json bool) *slog.Logger {
 	to, opts := NewWriter(to, Quoted), &slog.HandlerOptions{Level: level}
 	if json {

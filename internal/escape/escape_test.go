@@ -12,7 +12,8 @@ import (
 	"github.com/quorate/quorate/internal/escape/escapetest"
 )
 
-// Whatever the text, it is one field by the grammar of each format.
+// FuzzOneField checks that any text, once escaped, is exactly one field in the grammar of each
+// format.
 func FuzzOneField(f *testing.F) {
 	for _, text := range escapetest.Corpus {
 		f.Add(text)
@@ -28,7 +29,8 @@ func FuzzOneField(f *testing.F) {
 		regexp.MustCompile(`^([^"\\]|\\.)*$`):         MetricLabel,
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		text = strings.ReplaceAll(text, "Q", "q") // no marks
+		// The text must not contain the markers of package escapetest.
+		text = strings.ReplaceAll(text, "Q", "q")
 		want := func(out string, ok bool) {
 			t.Helper()
 			if err := escapetest.Check(out); err != nil || !ok || strings.Contains(out, "\n") {
@@ -44,9 +46,11 @@ func FuzzOneField(f *testing.F) {
 		back, _ := strconv.Unquote(`"` + MetricLabel(text) + `"`)
 		want(MetricLabel(text), back == text)
 		row, _ := csv.NewReader(strings.NewReader(CSV(text, "b"))).Read()
-		want(CSV(text, "b"), len(row) == 2 && strings.HasSuffix(row[0], line) && strings.IndexAny(strings.TrimSpace(row[0]), "=+-@") != 0)
+		isOneField := len(row) == 2 && strings.HasSuffix(row[0], line)
+		want(CSV(text, "b"), isOneField && strings.IndexAny(strings.TrimSpace(row[0]), "=+-@") != 0)
 		raw, _ := json.Marshal(text)
-		want(Quoted(string(raw)), json.Unmarshal([]byte(Quoted(string(raw))), &back) == nil && back == string([]rune(text)))
+		quoted := Quoted(string(raw))
+		want(quoted, json.Unmarshal([]byte(quoted), &back) == nil && back == string([]rune(text)))
 		want(line, json.Unmarshal(JSONStrings(raw), &back) == nil && Lines(back) == line)
 		for _, asJSON := range []bool{false, true} {
 			var log strings.Builder
@@ -58,7 +62,11 @@ func FuzzOneField(f *testing.F) {
 
 func TestHarmlessTextStays(t *testing.T) {
 	const text = "Zoë's db-1 (東京): 10.0.0.1/24"
-	for i, got := range []string{Line(text), TableCell(text), Markdown(text), CSV(text), SyslogParam(text), CEFValue(text), MetricLabel(text), Quoted(text)} {
+	results := []string{
+		Line(text), TableCell(text), Markdown(text), CSV(text), SyslogParam(text), CEFValue(text), MetricLabel(text),
+		Quoted(text),
+	}
+	for i, got := range results {
 		if got != text {
 			t.Errorf("%d: %q", i, got)
 		}

@@ -6,24 +6,25 @@ import (
 )
 
 var (
-	markup    = strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;", `"`, "&quot;")
-	markdown  = strings.NewReplacer(`\`, `\\`, "|", "&#124;", "[", `\[`, "`", "\\`", "*", `\*`, "_", `\_`, "~", `\~`)
-	param     = strings.NewReplacer(`\`, `\\`, `"`, `\"`, `]`, `\]`)
-	cefHeader = strings.NewReplacer(`\`, `\\`, `|`, `\|`)
-	cefValue  = strings.NewReplacer(`\`, `\\`, `=`, `\=`, "\n", `\n`, "\r", `\r`, "\t", " ")
+	htmlEscaper     = strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;", `"`, "&quot;")
+	markdownEscaper = strings.NewReplacer(`\`, `\\`, "|", "&#124;", "[", `\[`, "`", "\\`", "*", `\*`, "_", `\_`, "~",
+		`\~`)
+	syslogParamEscaper = strings.NewReplacer(`\`, `\\`, `"`, `\"`, `]`, `\]`)
+	cefHeaderEscaper   = strings.NewReplacer(`\`, `\\`, `|`, `\|`)
+	cefValueEscaper    = strings.NewReplacer(`\`, `\\`, `=`, `\=`, "\n", `\n`, "\r", `\r`, "\t", " ")
 )
 
-// TableCell is for a table with bars between its columns.
+// TableCell escapes text for a table whose columns are separated by vertical bars.
 func TableCell(text string) string { return strings.ReplaceAll(Line(text), "|", "¦") }
 
-// HTML is for the content of an element, or an attribute in double quotes; of XML too.
-func HTML(text string) string { return markup.Replace(Lines(text)) }
+// HTML escapes text for the content of an element or a double-quoted attribute, in HTML or XML.
+func HTML(text string) string { return htmlEscaper.Replace(Lines(text)) }
 
-// Markdown is for a cell of a table, which somebody will turn into HTML.
-func Markdown(text string) string { return markdown.Replace(HTML(Line(text))) }
+// Markdown escapes text for a cell of a Markdown table, which may later be rendered as HTML.
+func Markdown(text string) string { return markdownEscaper.Replace(HTML(Line(text))) }
 
-// CSV returns a record of RFC 4180, without its end. What a spreadsheet would take for a
-// formula gets an apostrophe before it.
+// CSV returns the fields as one RFC 4180 record, without the line ending. A field that a
+// spreadsheet would evaluate as a formula is prefixed with an apostrophe.
 func CSV(fields ...string) string {
 	out := make([]string, len(fields))
 	for i, f := range fields {
@@ -38,7 +39,8 @@ func CSV(fields ...string) string {
 	return strings.Join(out, ",")
 }
 
-// SyslogHeader is for a field of the header of RFC 5424: printable US-ASCII without blanks.
+// SyslogHeader escapes text for a header field of RFC 5424, which allows only printable US-ASCII
+// without spaces. It truncates the result to limit bytes, and returns "-" for an empty text.
 func SyslogHeader(text string, limit int) string {
 	out := strings.Map(func(r rune) rune {
 		if r <= ' ' || r > '~' {
@@ -52,17 +54,18 @@ func SyslogHeader(text string, limit int) string {
 	return out[:min(len(out), limit)]
 }
 
-// SyslogParam is for a value of structured data, RFC 5424, 6.3.3.
-func SyslogParam(text string) string { return param.Replace(Line(text)) }
+// SyslogParam escapes text for a parameter value in structured data (RFC 5424, section 6.3.3).
+func SyslogParam(text string) string { return syslogParamEscaper.Replace(Line(text)) }
 
-// CEFHeader is for a field between the bars of the Common Event Format.
-func CEFHeader(text string) string { return cefHeader.Replace(Line(text)) }
+// CEFHeader escapes text for a header field of the Common Event Format, in which vertical bars
+// separate the fields.
+func CEFHeader(text string) string { return cefHeaderEscaper.Replace(Line(text)) }
 
-// CEFValue is for a value of its extension.
-func CEFValue(text string) string { return Lines(cefValue.Replace(text)) }
+// CEFValue escapes text for a value in the extension of a Common Event Format record.
+func CEFValue(text string) string { return Lines(cefValueEscaper.Replace(text)) }
 
-// MetricLabel is for the value of a label of a metric. Different texts stay different: two
-// series of one name would fail the whole scrape.
+// MetricLabel escapes text for the value of a metric label. Different texts give different results,
+// because two series with the same name and labels would fail the whole scrape.
 func MetricLabel(text string) string {
 	quoted := strconv.Quote(text)
 	return quoted[1 : len(quoted)-1]
