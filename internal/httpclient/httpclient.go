@@ -1,10 +1,10 @@
 // Package httpclient provides the HTTP client for services outside the managed infrastructure:
-// alert receivers, webhooks, DNS providers and identity providers. It honours the proxy of the
-// process.
+// alert receivers, webhooks, DNS providers and identity providers. It uses the proxy that is
+// configured for the process.
 //
 // Traffic to BMCs, PDUs, database hosts, health checks and other witnesses must not use this
-// package. Fencing and failure detection must work while the proxy is down, and a proxy that
-// delays or caches a response would distort what the witness observes.
+// package. Fencing and failure detection must work while the proxy is down, and a proxy that delays
+// or caches a response would distort what the witness observes.
 package httpclient
 
 import (
@@ -26,7 +26,8 @@ type Options struct {
 	Dial DialFunc
 	// TLS verifies the server, also behind a proxy.
 	TLS *tls.Config
-	// KeepAlive reuses connections and allows HTTP/2. Without it, each request has a new connection.
+	// KeepAlive reuses connections and allows HTTP/2. Without it, each request has a new
+	// connection.
 	KeepAlive bool
 }
 
@@ -60,7 +61,7 @@ func NewTransport(o Options) *Transport {
 
 // RoundTrip implements [http.RoundTripper].
 func (t *Transport) RoundTrip(r *http.Request) (response *http.Response, err error) {
-	err = t.route(r.URL, func(via *http.Transport) (err error) {
+	err = t.withTransportFor(r.URL, func(via *http.Transport) (err error) {
 		response, err = via.RoundTrip(r)
 		return err
 	})
@@ -74,7 +75,7 @@ func (t *Transport) Probe(ctx context.Context, target *url.URL) error {
 	if port == "" {
 		port = map[string]string{"http": "80", "https": "443"}[target.Scheme]
 	}
-	return t.route(target, func(via *http.Transport) error {
+	return t.withTransportFor(target, func(via *http.Transport) error {
 		conn, err := via.NewClientConn(ctx, target.Scheme, net.JoinHostPort(target.Hostname(), port))
 		if err == nil {
 			_ = conn.Close()
@@ -83,8 +84,9 @@ func (t *Transport) Probe(ctx context.Context, target *url.URL) error {
 	})
 }
 
-// route calls do with the transport for a URL. If a proxy is used, the error names it.
-func (t *Transport) route(target *url.URL, do func(*http.Transport) error) error {
+// withTransportFor calls do with the direct or the proxied transport, whichever applies to target.
+// If a proxy is used, the error names the proxy.
+func (t *Transport) withTransportFor(target *url.URL, do func(*http.Transport) error) error {
 	proxy := proxyFor(target)
 	if proxy == nil {
 		return do(t.direct)

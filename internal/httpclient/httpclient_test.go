@@ -34,7 +34,7 @@ func clearEnvironment(t *testing.T) {
 // startProxy starts a proxy that requires a password, and tunnels every CONNECT to one address.
 func startProxy(t *testing.T, target string) (address string) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.Header.Get("Proxy-Authorization") != "Basic cTpodXNo" { // q:hush
+		if r.Header.Get("Proxy-Authorization") != "Basic cTpodXNo" { // This is q:hush in base64.
 			w.WriteHeader(http.StatusProxyAuthRequired)
 			return
 		}
@@ -60,6 +60,7 @@ func startProxy(t *testing.T, target string) (address string) {
 	return server.Listener.Addr().String()
 }
 
+// get returns the body of the response, or the text of the error.
 func get(client *http.Client, address string) string {
 	response, err := client.Get(address)
 	if err != nil {

@@ -37,6 +37,7 @@ func (p Proxy) Validate() error {
 // HasPassword reports whether the URL contains credentials.
 func (p Proxy) HasPassword() bool { return strings.Contains(p.URL, "@") }
 
+// proxySettings is the proxy configuration of the process, as set by SetProxy.
 type proxySettings struct {
 	config     *httpproxy.Config
 	choose     func(*url.URL) (*url.URL, error)
@@ -69,15 +70,17 @@ func proxyFor(target *url.URL) *url.URL {
 	if ip, err := netip.ParseAddr(target.Hostname()); err == nil && s.restricted(ip) {
 		return nil
 	}
-	proxy, _ := s.choose(target) // It fails only in a CGI program.
+	proxy, _ := s.choose(target) // The function fails only in a CGI program.
 	return proxy
 }
 
+// dialProxy opens a connection to the proxy with the dial function that was passed to SetProxy.
 func dialProxy(ctx context.Context, network, address string) (net.Conn, error) {
 	return current.Load().dial(ctx, network, address)
 }
 
-// metadataHosts hand out the credentials of a cloud instance, and cannot be reached by a proxy.
+// metadataHosts lists the services that provide the credentials of a cloud instance. They cannot be
+// reached through a proxy.
 const metadataHosts = "169.254.169.254,fd00:ec2::254,100.100.100.200,metadata.google.internal"
 
 // ProxyEnvironment returns the variables that make a child process use the same proxy for a
