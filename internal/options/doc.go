@@ -1,3 +1,3 @@
-// Package options parses the key-value settings of fence devices, endpoints and receivers. It collects
-// all errors, so that an operator can fix them at once.
+// Package options parses the key-value settings of fence devices, endpoints and receivers. It
+// collects all errors, so that an operator can fix them at once.
 package options

@@ -24,8 +24,8 @@ func TestCAFileMustBeASmallRegularFile(t *testing.T) {
 		dir:        "not a regular file",
 		os.DevNull: "not a regular file",
 	} {
-		var faults options.Errors
-		options.TLSOptions{CAFile: path}.TLSConfig(&faults, nil)
-		must.Contain(t, faults.Err().Error(), want)
+		var errs options.Errors
+		options.TLSOptions{CAFile: path}.TLSConfig(&errs, nil)
+		must.Contain(t, errs.Err().Error(), want)
 	}
 }

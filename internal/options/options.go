@@ -12,32 +12,35 @@ import (
 
 // Errors collects the errors in the settings of one driver.
 type Errors struct {
-	Driver string // stands before each fault
+	Driver string // Driver is the prefix of each error message.
 	list   []error
 }
 
-// Add notes a fault. Its text begins with the setting, and never repeats a secret.
+// Add records an error. The message should start with the name of the setting, and must not contain
+// a secret.
 func (f *Errors) Add(format string, args ...any) {
 	f.list = append(f.list, fmt.Errorf(f.Driver+": "+format, args...))
 }
 
-// Err has one line a fault; nil if there is none.
+// Err returns all recorded errors, one per line, or nil if there are none.
 func (f *Errors) Err() error { return errors.Join(f.list...) }
 
-// Parse puts settings into their fields, and notes those that are unknown or cannot be read.
+// Parse stores each setting in its field, and records an error for each setting that is unknown or
+// invalid.
 func (f *Errors) Parse(settings map[string]string, fields Fields) {
 	for _, key := range slices.Sorted(maps.Keys(settings)) {
-		if err := set(fields[key], settings[key]); err != nil {
+		if err := setField(fields[key], settings[key]); err != nil {
 			f.Add("%s: %w", key, err)
 		}
 	}
 }
 
-// Fields says where each setting of a driver goes: to a *string, a *bool, a *time.Duration (which has to be
-// positive), or a func(string) error.
+// Fields maps the name of each setting of a driver to its destination: a *string, a *bool, a
+// *time.Duration (which must be positive), or a func(string) error.
 type Fields map[string]any
 
-func set(field any, value string) (err error) {
+// setField parses value into a destination from [Fields]. For an unknown setting, field is nil.
+func setField(field any, value string) (err error) {
 	switch to := field.(type) {
 	case *string:
 		*to = value
@@ -57,7 +60,8 @@ func set(field any, value string) (err error) {
 	return err
 }
 
-// ParseInto is the field that parse reads.
+// ParseInto returns a destination for [Fields] that converts the value with parse and stores the
+// result in *to.
 func ParseInto[T any](to *T, parse func(string) (T, error)) func(string) error {
 	return func(value string) (err error) {
 		*to, err = parse(value)
@@ -65,12 +69,12 @@ func ParseInto[T any](to *T, parse func(string) (T, error)) func(string) error {
 	}
 }
 
-// SplitList splits a setting at commas and blanks.
+// SplitList splits a setting at commas and spaces.
 func SplitList(value string) []string {
 	return strings.FieldsFunc(value, func(r rune) bool { return r == ',' || r == ' ' })
 }
 
-// ParseInts reads a [List] of whole numbers.
+// ParseInts parses a list of integers that are separated by commas or spaces.
 func ParseInts(value string) ([]int, error) {
 	var numbers []int
 	for _, text := range SplitList(value) {
