@@ -30,7 +30,8 @@ func (g *Group) Wait() {
 	}
 }
 
-// Jobs runs independent goroutines. A panic in one of them does not affect the others or the caller.
+// Jobs runs independent goroutines. A panic in one of them does not affect the others or the
+// caller.
 type Jobs struct{ running sync.WaitGroup }
 
 // Go runs f once in a new goroutine.

@@ -8,7 +8,6 @@
 package panics
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -32,7 +31,7 @@ const (
 
 // Error is a recovered panic that has already been reported.
 type Error struct {
-	Function string // the innermost function of Quorate on the stack
+	Function string // Function is the innermost function of Quorate on the stack.
 }
 
 // Error omits the panic's value, which may contain data that the receiver must not see.
@@ -51,7 +50,7 @@ type Record struct {
 var registry = struct {
 	sync.Mutex
 	log     *slog.Logger
-	records map[string]Record // by function, so the size of the program bounds it
+	records map[string]Record // The key is the function, so the size of the program bounds the map.
 }{records: map[string]Record{}}
 
 // SetLogger sets the logger for all panics of this process. The default is [slog.Default].
@@ -80,7 +79,7 @@ func Report(value any) *Error {
 	if reported, ok := value.(*Error); ok {
 		return reported
 	}
-	function, now := origin(), time.Now()
+	function, now := findPanicOrigin(), time.Now()
 	registry.Lock()
 	record := registry.records[function]
 	shouldLog := record.logged.IsZero() || now.Sub(record.logged).Abs() >= logInterval
@@ -90,7 +89,10 @@ func Report(value any) *Error {
 	record.Function = function
 	record.Last = now
 	registry.records[function] = record
-	log := cmp.Or(registry.log, slog.Default())
+	log := registry.log
+	if log == nil {
+		log = slog.Default()
+	}
 	registry.Unlock()
 	if shouldLog {
 		log.Error("a background job panicked, but the witness keeps running. Report this as a bug",
@@ -99,8 +101,10 @@ func Report(value any) *Error {
 	return &Error{Function: function}
 }
 
-// origin returns the innermost function of this module below the panic on the current stack.
-func origin() string {
+// findPanicOrigin returns the name of the innermost function of this module that was running when
+// the panic started. It takes the module path from its own name, and skips the frames of the
+// deferred calls above runtime.gopanic.
+func findPanicOrigin() string {
 	callers := make([]uintptr, 100)
 	frames := runtime.CallersFrames(callers[:runtime.Callers(1, callers)])
 	own, more := frames.Next()
@@ -134,7 +138,7 @@ func Catch(f func()) error {
 	})
 }
 
-// Go runs f in a goroutine that nobody waits for. A panic ends only that goroutine.
+// Go runs f in a new goroutine and does not wait for it. A panic ends only that goroutine.
 func Go(f func()) {
 	go func() { _ = Catch(f) }()
 }
