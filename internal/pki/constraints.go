@@ -14,36 +14,37 @@ import (
 // Without any DNS name, OpenSSL and NSS would check the common name against the constraints.
 const ownDomain = "quorate.invalid"
 
-// constrain limits an authority to TLS, and to the permitted DNS domains and IP ranges. Anyone who
-// has its key then cannot impersonate other servers. If no range is given, IP addresses are not
-// limited, because later witnesses can be anywhere.
+// addConstraints limits a CA template to TLS, and to the permitted DNS domains and IP ranges, so
+// that an attacker with the CA key cannot impersonate other servers. If no range is given, IP
+// addresses are not limited, because later witnesses can have any address.
 //
-// URIs are not constrained. Chromium 148 rejects a server certificate that contains a URI, as those of
-// witnesses do, with ERR_CERT_INVALID if its CA has a critical constraint for URIs.
-func constrain(root *x509.Certificate, permitted []string) error {
+// URIs are not constrained. Chromium 148 rejects a server certificate that contains a URI, as those
+// of witnesses do, with ERR_CERT_INVALID if its CA has a critical constraint for URIs.
+func addConstraints(root *x509.Certificate, permitted []string) error {
 	root.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}
 	root.PermittedDNSDomainsCritical = true
 	root.PermittedDNSDomains = []string{ownDomain, "localhost"}
-	var faults []error
+	var errs []error
 	for _, name := range permitted {
 		if _, network, err := net.ParseCIDR(name); err == nil {
 			root.PermittedIPRanges = append(root.PermittedIPRanges, network)
 			continue
 		}
 		if CheckName("domain", name) != nil || net.ParseIP(name) != nil {
-			faults = append(faults, fmt.Errorf("the CA cannot be restricted to %q. Specify a DNS domain such as example.com, "+
-				"or an IP range such as 10.0.0.0/8", name))
+			errs = append(errs,
+				fmt.Errorf("the CA cannot be restricted to %q. Specify a DNS domain such as example.com, "+
+					"or an IP range such as 10.0.0.0/8", name))
 		}
 		if !slices.Contains(root.PermittedDNSDomains, name) {
 			root.PermittedDNSDomains = append(root.PermittedDNSDomains, name)
 		}
 	}
-	return errors.Join(faults...)
+	return errors.Join(errs...)
 }
 
 // DefaultDomain returns the domain to permit for the address of a witness, so that later witnesses
-// can have names next to it. It never returns a top-level domain for a longer name. For an IP
-// address it returns false.
+// can have names in the same domain. That is the parent domain, unless the parent is a top-level
+// domain or missing, in which case it is the address itself. For an IP address it returns false.
 func DefaultDomain(address string) (string, bool) {
 	if _, parent, _ := strings.Cut(address, "."); strings.Contains(parent, ".") {
 		return parent, net.ParseIP(address) == nil
@@ -51,7 +52,8 @@ func DefaultDomain(address string) (string, bool) {
 	return address, net.ParseIP(address) == nil
 }
 
-// checkPermitted returns an error if clients would reject a certificate for the address.
+// checkPermitted returns an error if the address violates the name constraints of the CA, because
+// clients would reject such a certificate.
 func (a *CA) checkPermitted(address string) error {
 	if ip := net.ParseIP(address); ip != nil {
 		ranges := a.Cert.PermittedIPRanges
@@ -69,7 +71,8 @@ func (a *CA) checkPermitted(address string) error {
 		return nil
 	}
 	return fmt.Errorf("cannot issue a certificate for %s. The CA permits only the "+
-		"domains %s. Use an IP address, or replace the CA (docs/guides/certificates.md)", address, strings.Join(domains, ", "))
+		"domains %s. Use an IP address, or replace the CA (docs/guides/certificates.md)",
+		address, strings.Join(domains, ", "))
 }
 
 // QdeviceRoot returns a root certificate with the same name and key but without name constraints,
@@ -77,7 +80,7 @@ func (a *CA) checkPermitted(address string) error {
 // against DNS constraints, and no valid constraint can permit a name that contains a space
 // (NSS 3.87.1, findings/nss-name-constraints-qnetd.sh).
 func (a *CA) QdeviceRoot(now time.Time) (*x509.Certificate, error) {
-	return a.create(&x509.Certificate{
+	return a.signTemplate(&x509.Certificate{
 		RawSubject: a.Cert.RawSubject, SubjectKeyId: a.Cert.SubjectKeyId, URIs: a.Cert.URIs, NotAfter: a.Cert.NotAfter,
 		IsCA: true, MaxPathLenZero: true, KeyUsage: a.Cert.KeyUsage, ExtKeyUsage: a.Cert.ExtKeyUsage,
 	}, a.Cert.PublicKey, now)

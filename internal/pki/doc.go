@@ -1,16 +1,18 @@
-// Package pki is who is who among the witnesses and their clients: the
-// certificate authority of a witness cluster, the certificates that it signs,
-// the files of an identity, and the TLS that follows from them.
+// Package pki provides the identities of witnesses and their clients: the certificate authority
+// (CA) of a witness cluster, the certificates that it issues, the files that hold an identity, and
+// the TLS configurations that are built from them.
 //
-// Two kinds of certificate exist, and a URI in each says which it is:
+// A URI in each certificate states its kind:
 //
-//	quorate://CLUSTER/witness/NAME    a witness: serverAuth and clientAuth, its addresses
-//	quorate://CLUSTER/principal/NAME  a client, person or program: clientAuth, the name as common name, no DNS name
+//	quorate://CLUSTER/witness/NAME    a witness: serverAuth and clientAuth, with its addresses
+//	quorate://CLUSTER/principal/NAME  a user or service account: clientAuth, the name as common name, no DNS name
 //
-// Only a witness's certificate opens the port between witnesses, whoever signed
-// it: the certificate of a client, or of a web server by the same company's
-// authority, is no vote.
+// Corosync clusters have a third kind, [KindQdevice], which is valid only at the quorum device
+// port.
 //
-// It keeps no state and asks no log: who may have a certificate is decided in package
-// enrol. Start with issuer.go, then authority.go and identity.go.
+// The port between witnesses accepts only witness certificates, whichever CA has signed them.
+// Otherwise a client, or a web server with a certificate from the same company CA, could vote.
+//
+// The package keeps no state and does not read the Raft log. Package enroll decides who may get a
+// certificate. Start reading with issuer.go, then ca.go and identity.go.
 package pki

@@ -9,15 +9,17 @@ import (
 	"time"
 )
 
-// ServerConfigFromFiles returns the TLS of a port whose certificate somebody else signs and may renew in place.
-// The configuration is there even if the files cannot be read now.
+// ServerConfigFromFiles returns a server configuration for a certificate that is issued externally,
+// and that may be renewed by replacing its files. If the files cannot be read now, it returns an
+// error together with a configuration that works once they can.
 func ServerConfigFromFiles(cert, key string) (*tls.Config, error) {
 	pair := &filePair{certFile: cert, keyFile: key}
-	_, err := pair.get(nil)
-	return &tls.Config{MinVersion: tls.VersionTLS12, GetCertificate: pair.get}, err
+	_, err := pair.getCertificate(nil)
+	return &tls.Config{MinVersion: tls.VersionTLS12, GetCertificate: pair.getCertificate}, err
 }
 
-// RequireClientCerts lets only those in whose certificates an authority in a file has signed.
+// RequireClientCerts changes c so that it accepts only clients whose certificate is signed by one
+// of the CAs in a PEM file.
 func RequireClientCerts(c *tls.Config, file string) error {
 	c.ClientAuth, c.ClientCAs = tls.RequireAndVerifyClientCert, x509.NewCertPool()
 	pem, err := os.ReadFile(file)
@@ -27,40 +29,42 @@ func RequireClientCerts(c *tls.Config, file string) error {
 	return err
 }
 
-// filePair is a pair of files that may be renewed while the witness runs.
+// filePair loads a certificate and its key from files that may be renewed while the witness runs.
 type filePair struct {
 	certFile, keyFile string
 
-	mu     sync.Mutex
-	loaded *tls.Certificate
-	stamp  [2]time.Time // modification times of what is loaded
+	mu       sync.Mutex
+	loaded   *tls.Certificate
+	modTimes [2]time.Time // These are the modification times of the loaded files.
 }
 
-// get returns the newest certificate. If new files do not fit together (one of them is
-// written first) the old pair stays in use.
-func (c *filePair) get(*tls.ClientHelloInfo) (*tls.Certificate, error) {
+// getCertificate returns the certificate, and reloads it if one of the files has changed. If the
+// new files cannot be read or do not match, as happens when only one of them has been written yet,
+// the old pair stays in use.
+func (c *filePair) getCertificate(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	var stamp [2]time.Time
+	var modTimes [2]time.Time
 	for i, name := range [...]string{c.certFile, c.keyFile} {
 		info, err := os.Stat(name)
 		if err != nil {
-			return c.old(err)
+			return c.lastLoadedOr(err)
 		}
-		stamp[i] = info.ModTime()
+		modTimes[i] = info.ModTime()
 	}
-	if c.loaded != nil && stamp == c.stamp {
+	if c.loaded != nil && modTimes == c.modTimes {
 		return c.loaded, nil
 	}
 	pair, err := tls.LoadX509KeyPair(c.certFile, c.keyFile)
 	if err != nil {
-		return c.old(err)
+		return c.lastLoadedOr(err)
 	}
-	c.loaded, c.stamp = &pair, stamp
+	c.loaded, c.modTimes = &pair, modTimes
 	return c.loaded, nil
 }
 
-func (c *filePair) old(err error) (*tls.Certificate, error) {
+// lastLoadedOr returns the certificate that was loaded last, or err if none has ever been loaded.
+func (c *filePair) lastLoadedOr(err error) (*tls.Certificate, error) {
 	if c.loaded != nil {
 		return c.loaded, nil
 	}

@@ -12,72 +12,79 @@ import (
 	"time"
 )
 
-// Names of the files in a folder with an identity. Those of a witness are kept
-// apart from those of clients by their names.
+// These are the names of the files in the identity directory of a witness. The names distinguish
+// the files of a witness from those of clients.
 const (
 	CAFile        = "ca.pem"
 	NodeCertFile  = "node.pem"
 	NodeKeyFile   = "node.key"
-	CAKeyFile     = "ca.key"     // only until the first witness leads
-	GossipKeyFile = "gossip.key" // base64; for hints, never for votes
+	CAKeyFile     = "ca.key"     // This file exists only until the first witness has become leader.
+	GossipKeyFile = "gossip.key" // The key is in base64. It protects gossip hints, never votes.
 )
 
-// Files name an identity: PEM files that may be replaced at any time.
-// The names of the fields are settings in the configuration of a witness.
+// Files holds the paths of the PEM files of an identity, which may be replaced at any time. The
+// field names are also settings in the configuration of a witness.
 type Files struct{ CA, Cert, Key string }
 
-// NodeFiles are the files of a witness in its folder.
+// NodeFiles returns the paths of a witness's identity files in dir.
 func NodeFiles(dir string) Files {
-	return Files{CA: filepath.Join(dir, CAFile), Cert: filepath.Join(dir, NodeCertFile), Key: filepath.Join(dir, NodeKeyFile)}
+	return Files{
+		CA:   filepath.Join(dir, CAFile),
+		Cert: filepath.Join(dir, NodeCertFile),
+		Key:  filepath.Join(dir, NodeKeyFile),
+	}
 }
 
-// Identity is a certificate with its key, and the authorities that are believed.
-// It follows its files: what is renewed is used for the next connection, and no
-// open connection notices.
+// Identity is a certificate with its key and the trusted CAs. It reloads its files when they
+// change, so a renewed certificate is used for the next connection, and open connections are not
+// affected.
 type Identity struct {
 	files Files
 
-	mu     sync.Mutex
-	loaded *Credentials
-	stamp  [3]fileStamp
-	fault  error // why newer files are not in use
+	mu        sync.Mutex
+	loaded    *Credentials
+	stamp     [3]fileStamp
+	reloadErr error // reloadErr is the reason why newer files are not in use.
 }
 
+// fileStamp is used to detect that a file has changed.
 type fileStamp struct {
 	changed time.Time
 	size    int64
 }
 
-// Credentials is what an identity consists of at one time. It does not change.
+// Credentials is an immutable snapshot of the files of an identity.
 type Credentials struct {
-	Cert    tls.Certificate // with its intermediates, and the authority
+	Cert    tls.Certificate // The chain includes the intermediates and the CA.
 	Leaf    *x509.Certificate
 	CACerts []*x509.Certificate
 	Pool    *x509.CertPool
 }
 
-// OpenIdentity reads an identity. Every fault is reported at once.
+// OpenIdentity loads an identity from its files. The error reports all problems at once.
 func OpenIdentity(files Files) (*Identity, error) {
 	id := &Identity{files: files}
 	if m := id.Current(); m == nil {
-		return nil, id.fault
+		return nil, id.reloadErr
 	}
 	return id, nil
 }
 
-// Files are the names of the files.
+// Files returns the paths from which the identity is loaded.
 func (id *Identity) Files() Files { return id.files }
 
-// ReloadError says why the newest files are not in use, or nil.
+// ReloadError checks the files for changes, and returns the reason why the newest files are not in
+// use, or nil.
 func (id *Identity) ReloadError() error {
 	id.Current()
 	id.mu.Lock()
 	defer id.mu.Unlock()
-	return id.fault
+	return id.reloadErr
 }
 
-// Current returns the newest material. If the files do not fit together, since one of
-// them is written first, the old one stays in use.
+// Current returns the credentials, and reloads them if a file has changed. If the new files cannot
+// be loaded, as happens when only one of them has been written yet, the old credentials stay in
+// use.
 func (id *Identity) Current() *Credentials {
 	id.mu.Lock()
 	defer id.mu.Unlock()
@@ -90,78 +97,94 @@ func (id *Identity) Current() *Credentials {
 	if id.loaded != nil && stamp == id.stamp {
 		return id.loaded
 	}
-	m, err := load(id.files)
-	id.fault = err
+	creds, err := loadCredentials(id.files)
+	id.reloadErr = err
 	if err == nil {
-		id.loaded, id.stamp = m, stamp
+		id.loaded, id.stamp = creds, stamp
 	}
 	return id.loaded
 }
 
-func load(files Files) (*Credentials, error) {
-	m := &Credentials{Pool: x509.NewCertPool()}
-	var faults []error
+// loadCredentials reads the files of an identity, and appends the issuing CA to the certificate
+// chain.
+func loadCredentials(files Files) (*Credentials, error) {
+	creds := &Credentials{Pool: x509.NewCertPool()}
+	var errs []error
 	raw, err := os.ReadFile(files.CA)
 	if err == nil {
-		m.CACerts, err = ParseCerts(raw)
+		creds.CACerts, err = ParseCerts(raw)
 	}
 	if err != nil {
-		faults = append(faults, describe(files.CA, err))
+		errs = append(errs, wrapLoadError(files.CA, err))
 	}
-	if m.Cert, err = tls.LoadX509KeyPair(files.Cert, files.Key); err != nil {
-		faults = append(faults, describe(files.Cert+", "+files.Key, err))
+	if creds.Cert, err = tls.LoadX509KeyPair(files.Cert, files.Key); err != nil {
+		errs = append(errs, wrapLoadError(files.Cert+", "+files.Key, err))
 	}
-	if len(faults) > 0 {
-		return nil, errors.Join(faults...)
+	if len(errs) > 0 {
+		return nil, errors.Join(errs...)
 	}
-	if m.Leaf, err = x509.ParseCertificate(m.Cert.Certificate[0]); err != nil {
-		return nil, describe(files.Cert, err)
+	if creds.Leaf, err = x509.ParseCertificate(creds.Cert.Certificate[0]); err != nil {
+		return nil, wrapLoadError(files.Cert, err)
 	}
-	m.Cert.Leaf = m.Leaf
-	for _, ca := range m.CACerts {
-		m.Pool.AddCert(ca)
+	creds.Cert.Leaf = creds.Leaf
+	for _, ca := range creds.CACerts {
+		creds.Pool.AddCert(ca)
 	}
-	// Who joins knows only the fingerprint of the authority, so it is sent, too.
-	last, err := x509.ParseCertificate(m.Cert.Certificate[len(m.Cert.Certificate)-1])
+	// A joining witness knows only the fingerprint of the CA, so the CA certificate is sent as part
+	// of the chain.
+	last, err := x509.ParseCertificate(creds.Cert.Certificate[len(creds.Cert.Certificate)-1])
 	if err != nil {
-		return nil, describe(files.Cert, err)
+		return nil, wrapLoadError(files.Cert, err)
 	}
-	for _, ca := range m.CACerts {
+	for _, ca := range creds.CACerts {
 		if last.CheckSignatureFrom(ca) == nil && !last.Equal(ca) {
-			m.Cert.Certificate = append(m.Cert.Certificate, ca.Raw)
+			creds.Cert.Certificate = append(creds.Cert.Certificate, ca.Raw)
 			break
 		}
 	}
-	return m, nil
+	return creds, nil
 }
 
-func describe(name string, err error) error {
+// wrapLoadError adds the file name to err, unless err already contains it.
+func wrapLoadError(name string, err error) error {
 	if _, ok := errors.AsType[*fs.PathError](err); ok {
-		return err // it has the name
+		return err
 	}
 	return fmt.Errorf("cannot load %s: %w", name, err)
 }
 
-// CheckWitness returns every reason why this is not the certificate of a witness
-// of a cluster, as it must be on the port between witnesses.
+// CheckWitness returns an error unless the certificate is usable on the port between witnesses. It
+// must have the URI of the named witness of the cluster, and must be valid at now for both a TLS
+// server and a TLS client. The error lists all problems.
 func (m *Credentials) CheckWitness(cluster, name string, now time.Time) error {
-	var faults []error
+	var errs []error
 	uri := nameURI(cluster, KindWitness, name)
-	if c, kind, n, ok := PrincipalOf(m.Leaf); !ok || c != cluster || kind != KindWitness || n != name {
-		faults = append(faults, fmt.Errorf("the certificate does not have the URI %s as a subject alternative name. "+
+	certCluster, kind, certName, ok := PrincipalOf(m.Leaf)
+	isWitness := ok && kind == KindWitness
+	if !isWitness || certCluster != cluster || certName != name {
+		errs = append(errs, fmt.Errorf("the certificate does not have the URI %s as a subject alternative name. "+
 			"Witnesses identify each other by this URI, so issue a certificate that includes it", uri))
 	}
-	between := x509.NewCertPool()
+	intermediates := x509.NewCertPool()
 	for _, der := range m.Cert.Certificate[1:] {
 		if c, err := x509.ParseCertificate(der); err == nil {
-			between.AddCert(c)
+			intermediates.AddCert(c)
 		}
+	}
+	usageNames := map[x509.ExtKeyUsage]string{
+		x509.ExtKeyUsageServerAuth: "a TLS server",
+		x509.ExtKeyUsageClientAuth: "a TLS client",
 	}
 	for _, use := range []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} {
-		_, err := m.Leaf.Verify(x509.VerifyOptions{Roots: m.Pool, Intermediates: between, CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{use}})
+		_, err := m.Leaf.Verify(x509.VerifyOptions{
+			Roots:         m.Pool,
+			Intermediates: intermediates,
+			CurrentTime:   now,
+			KeyUsages:     []x509.ExtKeyUsage{use},
+		})
 		if err != nil {
-			faults = append(faults, fmt.Errorf("the certificate is not valid for %s: %w", map[x509.ExtKeyUsage]string{x509.ExtKeyUsageServerAuth: "a TLS server", x509.ExtKeyUsageClientAuth: "a TLS client"}[use], err))
+			errs = append(errs, fmt.Errorf("the certificate is not valid for %s: %w", usageNames[use], err))
 		}
 	}
-	return errors.Join(faults...)
+	return errors.Join(errs...)
 }

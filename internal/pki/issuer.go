@@ -11,13 +11,12 @@ import (
 	"time"
 )
 
-// Backdate is how far before its making a certificate begins: clocks differ, and a
-// certificate from tomorrow is refused.
+// Backdate is how long before its creation a certificate becomes valid. Clocks differ, and a peer
+// whose clock is behind would otherwise reject a new certificate.
 const Backdate = 24 * time.Hour
 
-// Issuer is a root certificate with its key: the one place where certificates are signed.
-// It has no opinion on names. [Authority] adds those of a witness cluster, and package
-// corosync/authority those of a quorum device that stands alone.
+// Issuer is a root certificate with its key. All certificates are signed through this type. It does
+// not check or choose names: [CA] adds those of a witness cluster.
 type Issuer struct {
 	Cert *x509.Certificate
 
@@ -27,27 +26,30 @@ type Issuer struct {
 // ErrIssuerExpired is wrapped by the error of an issuer whose own certificate has expired.
 var ErrIssuerExpired = errors.New("cannot issue certificates")
 
-// NewIssuer makes a key and a root with these names. It signs leaves only, no other authority.
-func NewIssuer(subject pkix.Name, uris []*url.URL, life time.Duration, now time.Time) (Issuer, error) {
-	return newIssuer(&x509.Certificate{Subject: subject, URIs: uris}, life, now)
+// NewIssuer creates a key and a root certificate with the given names. The root can sign only leaf
+// certificates, not intermediate CAs.
+func NewIssuer(subject pkix.Name, uris []*url.URL, lifetime time.Duration, now time.Time) (Issuer, error) {
+	return newIssuer(&x509.Certificate{Subject: subject, URIs: uris}, lifetime, now)
 }
 
-// newIssuer makes a key and a root from a template that has its names and constraints.
-func newIssuer(template *x509.Certificate, life time.Duration, now time.Time) (Issuer, error) {
+// newIssuer creates a key and a self-signed root certificate from a template that has the names and
+// the constraints.
+func newIssuer(template *x509.Certificate, lifetime time.Duration, now time.Time) (Issuer, error) {
 	key, err := NewKey()
 	if err != nil {
 		return Issuer{}, err
 	}
-	template.NotAfter = now.Add(life)
+	template.NotAfter = now.Add(lifetime)
 	template.IsCA = true
 	template.MaxPathLenZero = true
 	template.KeyUsage = x509.KeyUsageCertSign | x509.KeyUsageCRLSign
 	root := Issuer{key: key, Cert: template}
-	root.Cert, err = root.create(root.Cert, key.Public(), now)
+	root.Cert, err = root.signTemplate(root.Cert, key.Public(), now)
 	return root, err
 }
 
-// IssuerFromKeyPair puts a certificate and a key together that were read from somewhere.
+// IssuerFromKeyPair returns the issuer for an existing certificate and key. It returns an error if
+// the certificate is not a CA certificate or does not match the key.
 func IssuerFromKeyPair(cert *x509.Certificate, key crypto.Signer) (Issuer, error) {
 	switch {
 	case !cert.IsCA:
@@ -58,30 +60,38 @@ func IssuerFromKeyPair(cert *x509.Certificate, key crypto.Signer) (Issuer, error
 	return Issuer{Cert: cert, key: key}, nil
 }
 
-// PEM is the issuer's certificate, which everybody may have.
+// PEM returns the issuer's certificate, which is public.
 func (i *Issuer) PEM() []byte { return EncodeCert(i.Cert.Raw) }
 
-// KeyPEM is the issuer's private key: whoever has it can be anybody.
+// KeyPEM returns the issuer's private key. Anyone who has that key can impersonate any witness or
+// client.
 func (i *Issuer) KeyPEM() ([]byte, error) { return EncodeKey(i.key) }
 
-// Issue signs a leaf with the names and usages of t. It ends with the issuer at the latest,
-// so that the date in it is the one on which it stops working.
-func (i *Issuer) Issue(t *x509.Certificate, public crypto.PublicKey, life time.Duration, now time.Time) (*x509.Certificate, error) {
-	if life <= 0 {
+// Issue signs a leaf certificate with the names and usages of template, which it modifies. The
+// certificate expires no later than the issuer, so that its expiry date is the date on which it
+// really stops working. If the issuer has expired, the error wraps [ErrIssuerExpired].
+func (i *Issuer) Issue(
+	template *x509.Certificate, public crypto.PublicKey, lifetime time.Duration, now time.Time,
+) (*x509.Certificate, error) {
+	if lifetime <= 0 {
 		return nil, errors.New("the validity period of a certificate must be positive")
 	}
 	if !now.Before(i.Cert.NotAfter) {
 		return nil, fmt.Errorf("the CA expired on %s and %w", i.Cert.NotAfter.Format(time.DateOnly), ErrIssuerExpired)
 	}
-	t.KeyUsage |= x509.KeyUsageDigitalSignature
-	t.NotAfter = now.Add(min(life, i.Cert.NotAfter.Sub(now)))
-	return i.create(t, public, now)
+	template.KeyUsage |= x509.KeyUsageDigitalSignature
+	template.NotAfter = now.Add(min(lifetime, i.Cert.NotAfter.Sub(now)))
+	return i.signTemplate(template, public, now)
 }
 
-// create completes a template and signs it.
-func (i *Issuer) create(t *x509.Certificate, public crypto.PublicKey, now time.Time) (*x509.Certificate, error) {
-	t.SerialNumber, t.NotBefore, t.BasicConstraintsValid = serial(), now.Add(-Backdate), true
-	der, err := x509.CreateCertificate(rand.Reader, t, i.Cert, public, i.key)
+// signTemplate gives the template a serial number and a start time, and signs it.
+func (i *Issuer) signTemplate(
+	template *x509.Certificate, public crypto.PublicKey, now time.Time,
+) (*x509.Certificate, error) {
+	template.SerialNumber = newSerialNumber()
+	template.NotBefore = now.Add(-Backdate)
+	template.BasicConstraintsValid = true
+	der, err := x509.CreateCertificate(rand.Reader, template, i.Cert, public, i.key)
 	if err != nil {
 		return nil, err
 	}

@@ -16,56 +16,63 @@ import (
 	"github.com/quorate/quorate/internal/panics"
 )
 
-const handshakeTime = 5 * time.Second
+const handshakeTimeout = 5 * time.Second
 
-// Listener accepts connections whose TLS handshake is done, and tells of those
-// that failed: servers of net/http keep that to their log. Whoever is slow holds
-// nobody up. Close it to end what [Listen] has started.
+// Listener is a net.Listener that returns connections only after their TLS handshake has succeeded.
+// It reports failed handshakes to a callback, whereas a net/http server would only log them.
+// Handshakes run concurrently, so a slow client does not delay others. Close stops the goroutines
+// that [Listen] has started.
 type Listener struct {
 	net.Listener
-	config  *tls.Config
-	refused func(remote net.Addr, err error)
+	config    *tls.Config
+	onFailure func(remote net.Addr, err error)
 
 	ready  chan *tls.Conn
 	ctx    context.Context
 	cancel context.CancelFunc
-	work   panics.Jobs
+	jobs   panics.Jobs
 }
 
-// Listen puts TLS in front of a listener, which has to bound its connections itself.
-func Listen(l net.Listener, config *tls.Config, refused func(remote net.Addr, err error)) *Listener {
-	out := &Listener{Listener: l, config: config, refused: refused, ready: make(chan *tls.Conn)}
+// Listen returns a TLS listener on top of l, and calls onFailure for each failed handshake. It does
+// not limit the number of connections, so l must do that.
+func Listen(l net.Listener, config *tls.Config, onFailure func(remote net.Addr, err error)) *Listener {
+	out := &Listener{Listener: l, config: config, onFailure: onFailure, ready: make(chan *tls.Conn)}
 	out.ctx, out.cancel = context.WithCancel(context.Background())
-	out.work.Loop(out.ctx, out.run)
+	out.jobs.Loop(out.ctx, out.acceptLoop)
 	return out
 }
 
-func (l *Listener) run() {
+// acceptLoop starts a handshake for each new connection, until the listener is closed.
+func (l *Listener) acceptLoop() {
 	for l.ctx.Err() == nil {
 		raw, err := l.Listener.Accept()
 		if errors.Is(err, net.ErrClosed) {
 			l.cancel()
 			return
 		} else if err != nil {
-			time.Sleep(10 * time.Millisecond) // too many open files, for example: that passes
+			time.Sleep(10 * time.Millisecond) // The error may be temporary, such as too many open files.
 			continue
 		}
-		l.work.Go(func() { l.shake(raw) })
+		l.jobs.Go(func() { l.completeHandshake(raw) })
 	}
 }
 
-func (l *Listener) shake(raw net.Conn) {
-	ctx, cancel := context.WithTimeout(l.ctx, handshakeTime)
+// completeHandshake performs the TLS handshake and passes the connection to Accept. If the
+// handshake fails, it closes the connection and reports the failure. A client that sent plaintext
+// HTTP is first told to use https.
+func (l *Listener) completeHandshake(raw net.Conn) {
+	ctx, cancel := context.WithTimeout(l.ctx, handshakeTimeout)
 	defer cancel()
 	conn := tls.Server(raw, l.config)
 	if err := conn.HandshakeContext(ctx); err != nil {
-		if clear, ok := errors.AsType[tls.RecordHeaderError](err); ok && clear.Conn != nil && speaksHTTP(clear.RecordHeader) {
+		headerErr, isNotTLS := errors.AsType[tls.RecordHeaderError](err)
+		if isNotTLS && headerErr.Conn != nil && isPlaintextHTTP(headerErr.RecordHeader) {
 			_ = raw.SetWriteDeadline(time.Now().Add(time.Second))
 			_, _ = io.WriteString(raw, "HTTP/1.0 400 Bad Request\r\n\r\nThis port requires TLS. Use https.\n")
 		}
 		_ = raw.Close()
 		if l.ctx.Err() == nil {
-			l.refused(raw.RemoteAddr(), err)
+			l.onFailure(raw.RemoteAddr(), err)
 		}
 		return
 	}
@@ -76,7 +83,9 @@ func (l *Listener) shake(raw net.Conn) {
 	}
 }
 
-func speaksHTTP(head [5]byte) bool {
+// isPlaintextHTTP reports whether the first five bytes of a connection are the start of an HTTP
+// request.
+func isPlaintextHTTP(head [5]byte) bool {
 	return slices.Contains([]string{"GET /", "HEAD ", "POST ", "PUT /", "DELET", "OPTIO"}, string(head[:]))
 }
 
@@ -94,23 +103,25 @@ func (l *Listener) Accept() (net.Conn, error) {
 func (l *Listener) Close() error {
 	l.cancel()
 	err := l.Listener.Close()
-	l.work.Wait()
+	l.jobs.Wait()
 	return err
 }
 
-// ReasonClosedByPeer is the [Reason] of who went away without a word: a witness that did not wait for one that
-// starts, or the check of a load balancer. Nobody was refused.
+// ReasonClosedByPeer is the [HandshakeFailureReason] for a peer that disconnected without an error
+// message. Examples are a witness that gave up waiting for another one to start, and the health
+// check of a load balancer. It does not mean that a client was rejected.
 const ReasonClosedByPeer = "closed by peer"
 
-// HandshakeFailureReason says in a few words, of which there are few, why a handshake failed.
+// HandshakeFailureReason classifies the error of a failed handshake. The result is one of a small,
+// fixed set of short phrases.
 func HandshakeFailureReason(err error) string {
 	var invalid x509.CertificateInvalidError
 	switch {
-	case errors.Is(err, net.ErrClosed): // by us, to make room
+	case errors.Is(err, net.ErrClosed): // Our connection limiter has evicted the connection.
 		return "too many connections"
 	case errors.Is(err, ErrNotRecorded):
 		return "unrecorded certificate"
-	case errors.Is(err, errNoWitness):
+	case errors.Is(err, errNotWitness):
 		return "not a witness"
 	case errors.As(err, new(x509.UnknownAuthorityError)):
 		return "unknown CA"
@@ -126,7 +137,8 @@ func HandshakeFailureReason(err error) string {
 		return "rejected by peer"
 	case errors.Is(err, os.ErrDeadlineExceeded), errors.Is(err, context.DeadlineExceeded):
 		return "timeout"
-	case strings.Contains(err.Error(), "didn't provide a certificate"): // an error without a type
+		// This error of crypto/tls has no type.
+	case strings.Contains(err.Error(), "didn't provide a certificate"):
 		return "no certificate"
 	case errors.Is(err, io.EOF), errors.Is(err, syscall.ECONNRESET), errors.Is(err, syscall.EPIPE):
 		return ReasonClosedByPeer

@@ -9,24 +9,25 @@ import (
 	"strings"
 )
 
-// The kinds of certificate.
+// These are the kinds of certificate. A principal is a user or a service account.
 const (
 	KindWitness   = "witness"
 	KindPrincipal = "principal"
 )
 
-// URIScheme begins the URIs in our certificates.
+// URIScheme is the scheme of the URI that identifies the subject of a Quorate certificate.
 const URIScheme = "quorate"
 
-// nameURI is the URI that says whose certificate it is.
+// nameURI returns quorate://CLUSTER/KIND/NAME, the URI that identifies the subject of a
+// certificate.
 func nameURI(cluster, kind, name string) *url.URL {
 	return &url.URL{Scheme: URIScheme, Host: cluster, Path: "/" + kind + "/" + name}
 }
 
-// PrincipalOf returns whose certificate this is, as its URI says: the witness
-// cluster, [KindWitness] or [KindPrincipal], and the name. It is false for a
-// certificate without such a URI, or with more than one. It verifies nothing:
-// ask it only for certificates that TLS has verified.
+// PrincipalOf returns the identity in the URI of a certificate: the witness cluster, the kind
+// ([KindWitness] or [KindPrincipal]) and the name. ok is false if the certificate has no valid URI
+// of these kinds, or more than one Quorate URI. PrincipalOf does not verify the certificate, so
+// call it only for certificates that TLS has verified.
 func PrincipalOf(cert *x509.Certificate) (cluster, kind, name string, ok bool) {
 	for _, u := range cert.URIs {
 		if u.Scheme != URIScheme {
@@ -36,7 +37,8 @@ func PrincipalOf(cert *x509.Certificate) (cluster, kind, name string, ok bool) {
 			return "", "", "", false
 		}
 		kind, name, _ = strings.Cut(strings.TrimPrefix(u.Path, "/"), "/")
-		if kind != KindWitness && kind != KindPrincipal || CheckName("name", name) != nil || u.Host == "" {
+		isKnownKind := kind == KindWitness || kind == KindPrincipal
+		if !isKnownKind || CheckName("name", name) != nil || u.Host == "" {
 			return "", "", "", false
 		}
 		cluster, ok = u.Host, true
@@ -44,19 +46,38 @@ func PrincipalOf(cert *x509.Certificate) (cluster, kind, name string, ok bool) {
 	return cluster, kind, name, ok
 }
 
-// CheckName takes names that are the same in a URI, a file and a DNS label.
+// CheckName returns an error unless name can be used unchanged in a URI, as a file name and in a
+// DNS name. what describes the name in the error message.
 func CheckName(what, name string) error {
-	ok := name != "" && len(name) <= 63 && name[0] != '.' && name[0] != '-'
-	for _, c := range []byte(name) {
-		ok = ok && (c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9' || c == '-' || c == '_' || c == '.')
-	}
-	if !ok || strings.Contains(name, "..") || strings.HasSuffix(name, ".") {
+	if !isValidName(name) {
 		return fmt.Errorf("%s %q is not valid. Use 1 to 63 letters, digits, dots, dashes and underscores", what, name)
 	}
 	return nil
 }
 
-// Fingerprint is the SHA-256 of a certificate in hexadecimal.
+// isValidName reports whether name consists of 1 to 63 letters, digits, dots, dashes and
+// underscores. It must not start with a dash, and its dots must separate non-empty parts.
+func isValidName(name string) bool {
+	if name == "" || len(name) > 63 || name[0] == '-' {
+		return false
+	}
+	if name[0] == '.' || strings.Contains(name, "..") || strings.HasSuffix(name, ".") {
+		return false
+	}
+	for _, c := range []byte(name) {
+		isLower := c >= 'a' && c <= 'z'
+		isUpper := c >= 'A' && c <= 'Z'
+		isDigit := c >= '0' && c <= '9'
+		isAlphanumeric := isLower || isUpper || isDigit
+		isPunctuation := c == '-' || c == '_' || c == '.'
+		if !isAlphanumeric && !isPunctuation {
+			return false
+		}
+	}
+	return true
+}
+
+// Fingerprint returns the SHA-256 of a certificate in hexadecimal.
 func Fingerprint(cert *x509.Certificate) string {
 	sum := sha256.Sum256(cert.Raw)
 	return hex.EncodeToString(sum[:])

@@ -10,23 +10,24 @@ import (
 	"syscall"
 )
 
-// keepOwner gives a new file to the owner of the one that it replaces, or of the
-// folder.
+// keepOwner gives the new file f the owner of the file at path, which f will replace. If that file
+// does not exist, f gets the owner of its directory.
 func keepOwner(f *os.File, path string) {
 	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
 		path = filepath.Dir(path)
 	}
-	takeOwner(f, path)
+	copyOwner(f, path)
 }
 
-// takeOwner gives a file to the owner of another one, if we are root: who sets a
-// witness up is root, and its service may run as another user.
-func takeOwner(f *os.File, like string) {
+// copyOwner gives f the owner and the group of the path like, if the process runs as root. A
+// witness is set up by root, but its service may run as another user.
+func copyOwner(f *os.File, like string) {
 	info, err := os.Stat(like)
 	if err != nil || os.Geteuid() != 0 {
 		return
 	}
 	if st, ok := info.Sys().(*syscall.Stat_t); ok {
-		_ = f.Chown(int(st.Uid), int(st.Gid)) // if not, the reader will say so
+		// If this fails, the process that reads the file reports the error.
+		_ = f.Chown(int(st.Uid), int(st.Gid))
 	}
 }

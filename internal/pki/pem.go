@@ -16,7 +16,7 @@ import (
 	"github.com/quorate/quorate/internal/atomicfile"
 )
 
-// NewKey makes a private key: ECDSA on P-256, which every client knows.
+// NewKey generates a private key. It uses ECDSA on P-256, which every client supports.
 func NewKey() (crypto.Signer, error) { return ecdsa.GenerateKey(elliptic.P256(), rand.Reader) }
 
 // EncodeCert returns a certificate in PEM.
@@ -24,7 +24,7 @@ func EncodeCert(der []byte) []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
 }
 
-// EncodeKey returns a private key in PEM, PKCS#8.
+// EncodeKey returns a private key as PKCS#8 in PEM.
 func EncodeKey(key crypto.PrivateKey) ([]byte, error) {
 	der, err := x509.MarshalPKCS8PrivateKey(key)
 	if err != nil {
@@ -33,7 +33,8 @@ func EncodeKey(key crypto.PrivateKey) ([]byte, error) {
 	return pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}), nil
 }
 
-// ParseCerts reads all certificates of a PEM text; there must be one at least.
+// ParseCerts parses all certificates in a PEM text, and skips other blocks. It returns an error if
+// there is no certificate.
 func ParseCerts(raw []byte) ([]*x509.Certificate, error) {
 	var out []*x509.Certificate
 	for block, rest := pem.Decode(raw); block != nil; block, rest = pem.Decode(rest) {
@@ -52,8 +53,8 @@ func ParseCerts(raw []byte) ([]*x509.Certificate, error) {
 	return out, nil
 }
 
-// ParseKey reads a private key in PEM without a password. Text and other blocks
-// around it, which openssl writes, do not matter.
+// ParseKey parses the first unencrypted private key (PKCS#8, PKCS#1 or SEC 1) in a PEM text. It
+// ignores the text and the other blocks that openssl writes around a key.
 func ParseKey(raw []byte) (crypto.Signer, error) {
 	for block, rest := pem.Decode(raw); block != nil; block, rest = pem.Decode(rest) {
 		if key, err := x509.ParsePKCS8PrivateKey(block.Bytes); err == nil {
@@ -71,17 +72,17 @@ func ParseKey(raw []byte) (crypto.Signer, error) {
 	return nil, errors.New("found no unencrypted private key in PEM format")
 }
 
-// SameKey says whether two public keys are the same.
+// SameKey reports whether two public keys are equal.
 func SameKey(a, b crypto.PublicKey) bool {
 	k, ok := a.(interface{ Equal(crypto.PublicKey) bool })
 	return ok && k.Equal(b)
 }
 
-// serial returns a new serial number of 127 random bits.
-func serial() *big.Int {
+// newSerialNumber returns a positive serial number with 127 random bits.
+func newSerialNumber() *big.Int {
 	n, err := rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 127))
 	if err != nil {
-		panic(err) // crypto/rand never fails on Linux
+		panic(err) // The random source never fails on Linux.
 	}
 	return n.Add(n, big.NewInt(1))
 }

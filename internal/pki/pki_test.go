@@ -16,34 +16,36 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-func authority(t *testing.T, cluster string) *CA {
+func newTestCA(t *testing.T, cluster string) *CA {
 	t.Helper()
 	return must.Get(NewCA(cluster, CALifetime, time.Now()))(t)
 }
 
-// witness writes the identity of a witness into a folder of its own.
-func witness(t *testing.T, ca *CA, name string, life time.Duration, now time.Time) *Identity {
+// newWitnessIdentity issues a witness certificate, and stores the identity in a new directory.
+func newWitnessIdentity(t *testing.T, ca *CA, name string, lifetime time.Duration, now time.Time) *Identity {
 	t.Helper()
 	key := must.Get(NewKey())(t)
-	cert := must.Get(ca.SignWitness(name, []string{"127.0.0.1"}, key.Public(), life, now))(t)
-	return identity(t, ca, cert, key)
+	cert := must.Get(ca.SignWitness(name, []string{"127.0.0.1"}, key.Public(), lifetime, now))(t)
+	return writeAndOpenIdentity(t, ca, cert, key)
 }
 
-func identity(t *testing.T, ca *CA, cert *x509.Certificate, key crypto.Signer) *Identity {
+func writeAndOpenIdentity(t *testing.T, ca *CA, cert *x509.Certificate, key crypto.Signer) *Identity {
 	t.Helper()
 	files := NodeFiles(filepath.Join(t.TempDir(), "identity"))
 	must.NoError(t, WriteIdentity(files, ca.Cert, cert, key))
 	return must.Get(OpenIdentity(files))(t)
 }
 
-func principal(t *testing.T, ca *CA, name string) *Identity {
+func newPrincipalIdentity(t *testing.T, ca *CA, name string) *Identity {
 	t.Helper()
 	key := must.Get(NewKey())(t)
-	return identity(t, ca, must.Get(ca.SignPrincipal(name, key.Public(), ClientCertLifetime, time.Now()))(t), key)
+	cert := must.Get(ca.SignPrincipal(name, key.Public(), ClientCertLifetime, time.Now()))(t)
+	return writeAndOpenIdentity(t, ca, cert, key)
 }
 
-// shake connects two ends over a real socket and returns what each of them says.
-func shake(t *testing.T, server, client *tls.Config) (serverErr, clientErr error) {
+// runHandshake connects a client to a server over a real socket, and returns the error of each
+// side.
+func runHandshake(t *testing.T, server, client *tls.Config) (serverErr, clientErr error) {
 	t.Helper()
 	ln := must.Get(net.Listen("tcp", "127.0.0.1:0"))(t)
 	defer ln.Close()
@@ -65,73 +67,79 @@ func shake(t *testing.T, server, client *tls.Config) (serverErr, clientErr error
 	conn := tls.Client(raw, client)
 	_ = conn.SetDeadline(time.Now().Add(20 * time.Second))
 	if clientErr = conn.Handshake(); clientErr == nil {
-		_, clientErr = conn.Read(make([]byte, 1)) // in TLS 1.3 a refusal comes after the handshake
+		_, clientErr = conn.Read(make([]byte, 1)) // In TLS 1.3, a rejection arrives after the handshake.
 	}
 	_ = raw.Close()
 	return <-done, clientErr
 }
 
-func named(cfg *tls.Config, name string) *tls.Config {
+func withServerName(cfg *tls.Config, name string) *tls.Config {
 	cfg = cfg.Clone()
 	cfg.ServerName = name
 	return cfg
 }
 
 func TestOnlyWitnessesTalkToWitnesses(t *testing.T) {
-	ca, now := authority(t, "quorate"), time.Now()
-	a, b := witness(t, ca, "a", WitnessCertLifetime, now), witness(t, ca, "b", WitnessCertLifetime, now)
-	if s, c := shake(t, a.PeerTLSConfig(), named(b.PeerTLSConfig(), "a")); s != nil || c != nil {
+	ca, now := newTestCA(t, "quorate"), time.Now()
+	a, b := newWitnessIdentity(t, ca, "a", WitnessCertLifetime, now), newWitnessIdentity(t, ca, "b",
+		WitnessCertLifetime, now)
+	if s, c := runHandshake(t, a.PeerTLSConfig(), withServerName(b.PeerTLSConfig(), "a")); s != nil || c != nil {
 		t.Fatalf("two witnesses: %v, %v", s, c)
 	}
-	if s, c := shake(t, a.PeerTLSConfig(), named(b.PeerTLSConfig(), "c")); s == nil || c == nil {
+	if s, c := runHandshake(t, a.PeerTLSConfig(), withServerName(b.PeerTLSConfig(), "c")); s == nil || c == nil {
 		t.Error("a passes for c")
 	}
-	other := authority(t, "quorate")
-	otherCluster := authority(t, "elsewhere")
+	other := newTestCA(t, "quorate")
+	otherCluster := newTestCA(t, "elsewhere")
 	for what, id := range map[string]*Identity{
-		"a client":                     principal(t, ca, "admin"),
-		"a client called as a witness": principal(t, ca, "b"),
-		"another authority":            witness(t, other, "b", WitnessCertLifetime, now),
-		"an expired certificate":       witness(t, ca, "b", time.Hour, now.Add(-2*time.Hour)),
-		"another cluster":              witness(t, otherCluster, "b", WitnessCertLifetime, now),
+		"a client":                     newPrincipalIdentity(t, ca, "admin"),
+		"a client called as a witness": newPrincipalIdentity(t, ca, "b"),
+		"another authority":            newWitnessIdentity(t, other, "b", WitnessCertLifetime, now),
+		"an expired certificate":       newWitnessIdentity(t, ca, "b", time.Hour, now.Add(-2*time.Hour)),
+		"another cluster":              newWitnessIdentity(t, otherCluster, "b", WitnessCertLifetime, now),
 	} {
 		mine := id.PeerTLSConfig()
-		mine.RootCAs = a.Current().Pool // an attacker believes whom he likes
+		mine.RootCAs = a.Current().Pool // An attacker is free to trust any CA.
 		mine.VerifyConnection = nil
-		if s, c := shake(t, a.PeerTLSConfig(), named(mine, "a")); s == nil || c == nil {
+		if s, c := runHandshake(t, a.PeerTLSConfig(), withServerName(mine, "a")); s == nil || c == nil {
 			t.Errorf("%s gets in as a client: %v, %v", what, s, c)
 		}
 		mine.ClientAuth = tls.NoClientCert
-		if _, c := shake(t, mine, named(a.PeerTLSConfig(), "b")); c == nil {
+		if _, c := runHandshake(t, mine, withServerName(a.PeerTLSConfig(), "b")); c == nil {
 			t.Errorf("%s gets in as a server", what)
 		}
 	}
-	if s, _ := shake(t, a.PeerTLSConfig(), &tls.Config{RootCAs: a.Current().Pool, ServerName: "127.0.0.1"}); s == nil {
+	if s, _ := runHandshake(t, a.PeerTLSConfig(), &tls.Config{
+		RootCAs:    a.Current().Pool,
+		ServerName: "127.0.0.1",
+	}); s == nil {
 		t.Error("nobody at all gets in")
 	}
 }
 
-// A company's authority may believe in both clusters at once; the name decides.
+// TestWitnessOfAnotherClusterOfTheSameAuthority checks that the cluster name in the certificate
+// decides when the trusted CAs cover two clusters, as a company CA may.
 func TestWitnessOfAnotherClusterOfTheSameAuthority(t *testing.T) {
-	x, y := authority(t, "x"), authority(t, "y")
-	a := witness(t, x, "a", WitnessCertLifetime, time.Now())
-	b := witness(t, y, "b", WitnessCertLifetime, time.Now())
+	x, y := newTestCA(t, "x"), newTestCA(t, "y")
+	a := newWitnessIdentity(t, x, "a", WitnessCertLifetime, time.Now())
+	b := newWitnessIdentity(t, y, "b", WitnessCertLifetime, time.Now())
 	both := append(x.PEM(), y.PEM()...)
 	must.NoError(t, ReplaceFile(a.Files().CA, both, 0o644))
 	mine := b.PeerTLSConfig()
 	mine.RootCAs, mine.VerifyConnection = a.Current().Pool, nil
-	if s, _ := shake(t, a.PeerTLSConfig(), named(mine, "a")); s == nil || !strings.Contains(s.Error(), `cluster "y", not to "x"`) {
+	if s, _ := runHandshake(t, a.PeerTLSConfig(), withServerName(mine, "a")); s == nil ||
+		!strings.Contains(s.Error(), `cluster "y", not to "x"`) {
 		t.Errorf("a witness of cluster y: %v", s)
 	}
 }
 
 func TestPrincipalOf(t *testing.T) {
-	ca := authority(t, "quorate")
-	c, kind, name, ok := PrincipalOf(principal(t, ca, "admin").Current().Leaf)
+	ca := newTestCA(t, "quorate")
+	c, kind, name, ok := PrincipalOf(newPrincipalIdentity(t, ca, "admin").Current().Leaf)
 	if c != "quorate" || kind != KindPrincipal || name != "admin" || !ok {
 		t.Error(c, kind, name, ok)
 	}
-	c, kind, name, ok = PrincipalOf(witness(t, ca, "w1", WitnessCertLifetime, time.Now()).Current().Leaf)
+	c, kind, name, ok = PrincipalOf(newWitnessIdentity(t, ca, "w1", WitnessCertLifetime, time.Now()).Current().Leaf)
 	if c != "quorate" || kind != KindWitness || name != "w1" || !ok {
 		t.Error(c, kind, name, ok)
 	}
@@ -145,35 +153,39 @@ func TestPrincipalOf(t *testing.T) {
 	}
 }
 
-// What is renewed is used by the next connection, and half a renewal by none.
+// TestRenewalInPlace checks that the next connection uses a renewed certificate, and that
+// incompletely written files are never used.
 func TestRenewalInPlace(t *testing.T) {
-	ca, now := authority(t, "quorate"), time.Now()
-	a, b := witness(t, ca, "a", time.Hour, now), witness(t, ca, "b", WitnessCertLifetime, now)
+	ca, now := newTestCA(t, "quorate"), time.Now()
+	a, b := newWitnessIdentity(t, ca, "a", time.Hour, now), newWitnessIdentity(t, ca, "b", WitnessCertLifetime, now)
 	old := a.Current().Leaf
 	if at := RenewAt(old); at.Sub(now) < 39*time.Minute || at.Sub(now) > 41*time.Minute {
 		t.Errorf("an hour is renewed after %s", at.Sub(now))
 	}
 	fresh := must.Get(ca.Renew(old, now.Add(40*time.Minute)))(t)
 	must.NoError(t, ReplaceFile(a.Files().Cert, EncodeCert(fresh.Raw), 0o644))
-	if got := a.Current().Leaf; !got.Equal(fresh) || Lifetime(got) != Lifetime(old) || got.DNSNames[0] != old.DNSNames[0] || len(got.IPAddresses) != 1 {
+	got := a.Current().Leaf
+	hasSameNames := got.DNSNames[0] == old.DNSNames[0] && len(got.IPAddresses) == 1
+	if !got.Equal(fresh) || Lifetime(got) != Lifetime(old) || !hasSameNames {
 		t.Errorf("renewed: %v until %s", got.DNSNames, got.NotAfter)
 	}
 	must.WriteFile(t, a.Files().Key, "half a k")
 	if !a.Current().Leaf.Equal(fresh) || a.ReloadError() == nil {
 		t.Error("half a key is in use, or nobody is told")
 	}
-	if s, c := shake(t, a.ServerTLSConfig(), named(b.ClientTLSConfig(), "127.0.0.1")); s != nil || c != nil {
+	if s, c := runHandshake(t, a.ServerTLSConfig(), withServerName(b.ClientTLSConfig(), "127.0.0.1")); s != nil ||
+		c != nil {
 		t.Errorf("the old identity does not work any more: %v, %v", s, c)
 	}
 }
 
 func TestCheckWitness(t *testing.T) {
-	ca := authority(t, "quorate")
-	m := witness(t, ca, "a", WitnessCertLifetime, time.Now()).Current()
+	ca := newTestCA(t, "quorate")
+	m := newWitnessIdentity(t, ca, "a", WitnessCertLifetime, time.Now()).Current()
 	if err := m.CheckWitness("quorate", "a", time.Now()); err != nil {
 		t.Error(err)
 	}
-	err := principal(t, ca, "a").Current().CheckWitness("quorate", "a", time.Now())
+	err := newPrincipalIdentity(t, ca, "a").Current().CheckWitness("quorate", "a", time.Now())
 	for _, want := range []string{"quorate://quorate/witness/a", "not valid for a TLS server"} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("nothing about %q in %v", want, err)
@@ -182,41 +194,50 @@ func TestCheckWitness(t *testing.T) {
 }
 
 func TestToken(t *testing.T) {
-	ca := authority(t, "quorate")
+	ca := newTestCA(t, "quorate")
 	token := must.Get(NewJoinToken(ca.Cert, []string{"https://10.0.1.11:8080", "https://[fd00::1]:8080"}))(t)
 	got := must.Get(ParseJoinToken(" " + token.String() + "\n"))(t)
-	if got.SecretHash() != token.SecretHash() || got.Issued.IsZero() || !got.Issued.Equal(token.Issued) || len(got.Servers) != 2 || got.Servers[1] != token.Servers[1] || got.CAFingerprint != sha256.Sum256(ca.Cert.Raw) {
+	hasSameTime := !got.Issued.IsZero() && got.Issued.Equal(token.Issued)
+	hasSameServers := len(got.Servers) == 2 && got.Servers[1] == token.Servers[1]
+	hasSameKeys := got.SecretHash() == token.SecretHash() && got.CAFingerprint == sha256.Sum256(ca.Cert.Raw)
+	if !hasSameTime || !hasSameServers || !hasSameKeys {
 		t.Errorf("%+v", got)
 	}
-	for _, bad := range []string{"", "qj1.", "qj1.AAAA", "qj2" + token.String()[3:], token.String()[:60], "qj1.!!!", token.String() + "x"} {
+	for _, bad := range []string{
+		"", "qj1.", "qj1.AAAA", "qj2" + token.String()[3:], token.String()[:60], "qj1.!!!", token.String() + "x",
+	} {
 		if _, err := ParseJoinToken(bad); err == nil {
 			t.Errorf("%q is a token", bad)
 		}
 	}
 }
 
-// Who knows only the fingerprint tells nothing to anybody else.
+// TestPinned checks that a client that knows only the CA fingerprint completes a handshake with a
+// witness of that CA and with no other server.
 func TestPinned(t *testing.T) {
-	ca := authority(t, "quorate")
+	ca := newTestCA(t, "quorate")
 	token := must.Get(NewJoinToken(ca.Cert, []string{"https://x"}))(t)
 	var found *x509.Certificate
 	pinned := PinnedTLSConfig(token.CAFingerprint, func(c *x509.Certificate) { found = c })
-	if _, err := shake(t, witness(t, ca, "a", WitnessCertLifetime, time.Now()).ServerTLSConfig(), pinned); err != nil || found == nil || !found.Equal(ca.Cert) {
+	genuine := newWitnessIdentity(t, ca, "a", WitnessCertLifetime, time.Now()).ServerTLSConfig()
+	if _, err := runHandshake(t, genuine, pinned); err != nil || found == nil || !found.Equal(ca.Cert) {
 		t.Errorf("the witness itself: %v", err)
 	}
-	if _, err := shake(t, witness(t, authority(t, "quorate"), "a", WitnessCertLifetime, time.Now()).ServerTLSConfig(), pinned); !errors.Is(err, ErrCAMismatch) {
+	impostor := newWitnessIdentity(t, newTestCA(t, "quorate"), "a", WitnessCertLifetime, time.Now()).ServerTLSConfig()
+	if _, err := runHandshake(t, impostor, pinned); !errors.Is(err, ErrCAMismatch) {
 		t.Errorf("somebody in between: %v", err)
 	}
-	// He may send the real authority's certificate along: everybody has it.
-	liar := witness(t, authority(t, "quorate"), "a", WitnessCertLifetime, time.Now()).ServerTLSConfig()
+	// An attacker can include the real CA certificate in its chain, because that certificate is
+	// public.
+	liar := newWitnessIdentity(t, newTestCA(t, "quorate"), "a", WitnessCertLifetime, time.Now()).ServerTLSConfig()
 	liar.GetConfigForClient = nil
 	liar.Certificates[0].Certificate = append(liar.Certificates[0].Certificate[:1:1], ca.Cert.Raw)
-	if _, err := shake(t, liar, pinned); err == nil {
+	if _, err := runHandshake(t, liar, pinned); err == nil {
 		t.Error("somebody in between passes with a borrowed authority")
 	}
-	client := principal(t, ca, "admin").ServerTLSConfig()
+	client := newPrincipalIdentity(t, ca, "admin").ServerTLSConfig()
 	client.GetConfigForClient = nil
-	if _, err := shake(t, client, pinned); err == nil {
+	if _, err := runHandshake(t, client, pinned); err == nil {
 		t.Error("a client passes for a witness")
 	}
 }
@@ -234,13 +255,15 @@ func FuzzParseToken(f *testing.F) {
 	})
 }
 
-// Whoever opens connections and says nothing shuts nobody else out.
+// TestListener checks that a client that opens many idle connections does not lock out other
+// clients.
 func TestListener(t *testing.T) {
-	ca := authority(t, "quorate")
-	id := witness(t, ca, "a", WitnessCertLifetime, time.Now())
+	ca := newTestCA(t, "quorate")
+	id := newWitnessIdentity(t, ca, "a", WitnessCertLifetime, time.Now())
 	raw := must.Get(net.Listen("tcp", "127.0.0.1:0"))(t)
-	why := make(chan string, 1000)
-	l := Listen((&connlimit.Limiter{MaxUnauthenticated: 64}).WrapListener(raw), id.ServerTLSConfig(), func(_ net.Addr, err error) { why <- HandshakeFailureReason(err) })
+	reasons := make(chan string, 1000)
+	l := Listen((&connlimit.Limiter{MaxUnauthenticated: 64}).WrapListener(raw), id.ServerTLSConfig(),
+		func(_ net.Addr, err error) { reasons <- HandshakeFailureReason(err) })
 	served := make(chan struct{})
 	go func() {
 		defer close(served)
@@ -268,7 +291,7 @@ func TestListener(t *testing.T) {
 		t.Errorf("a client from elsewhere is shut out: %v", err)
 	}
 	silent = append(silent, must.Get(net.Dial("tcp", raw.Addr().String()))(t))
-	if got := <-why; got != "too many connections" {
+	if got := <-reasons; got != "too many connections" {
 		t.Errorf("one too many is refused: %s", got)
 	}
 	for _, c := range silent {
@@ -281,14 +304,17 @@ func TestListener(t *testing.T) {
 }
 
 func TestEveryTypoAndCutOfATokenIsNamed(t *testing.T) {
-	text := must.Get(NewJoinToken(authority(t, "quorate").Cert, []string{"https://10.0.1.11:8080", "https://10.0.2.11:8080"}))(t).String()
+	text := must.Get(NewJoinToken(newTestCA(t, "quorate").Cert, []string{
+		"https://10.0.1.11:8080", "https://10.0.2.11:8080",
+	}))(t).String()
 	for i := len(tokenPrefix); i < len(text); i++ {
 		damaged := []string{text[:i], text[:i] + text[i+1:]}
 		for c := '!'; c <= '~'; c++ {
 			damaged = append(damaged, text[:i]+string(c)+text[i+1:])
 		}
 		for _, bad := range damaged {
-			if _, err := ParseJoinToken(bad); bad != text && (err == nil || !strings.Contains(err.Error(), "incomplete or has a typo")) {
+			if _, err := ParseJoinToken(bad); bad != text &&
+				(err == nil || !strings.Contains(err.Error(), "incomplete or has a typo")) {
 				t.Fatalf("%s: %v", bad, err)
 			}
 		}

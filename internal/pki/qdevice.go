@@ -12,44 +12,51 @@ import (
 	"time"
 )
 
-// KindQdevice is the kind of a certificate that the nodes of a corosync cluster share,
-// to vote as that cluster: quorate://CLUSTER/qdevice/NAME, with the name in
-// corosync.conf as common name, as corosync-qdevice has it. It is that of no principal
-// and opens no other port; [PrincipalOf] does not know it.
+// KindQdevice is the kind of the certificate that all nodes of a corosync cluster share to identify
+// that cluster to the quorum device. Its URI is quorate://CLUSTER/qdevice/NAME. Its common name is
+// the cluster name in corosync.conf, as corosync-qdevice expects. The certificate is not that of a
+// principal and is not valid at any other port, so [PrincipalOf] does not recognize it.
 const KindQdevice = "qdevice"
 
-// QdeviceCertLifetime is how long such a certificate is good for. Nothing renews it by itself,
-// and a corosync cluster that loses its quorum device for that is a bad surprise.
+// QdeviceCertLifetime is the lifetime of a corosync cluster's certificate. It is long because the
+// certificate is not renewed automatically, and the cluster loses its quorum device when the
+// certificate expires.
 const QdeviceCertLifetime = 10 * 365 * 24 * time.Hour
 
-// SignQdevice signs the certificate of a corosync cluster.
-func (a *CA) SignQdevice(cluster string, public crypto.PublicKey, life time.Duration, now time.Time) (*x509.Certificate, error) {
-	return a.signClient(KindQdevice, cluster, public, life, now)
+// SignQdevice issues the client certificate of a corosync cluster.
+func (a *CA) SignQdevice(
+	cluster string, public crypto.PublicKey, lifetime time.Duration, now time.Time,
+) (*x509.Certificate, error) {
+	return a.signClient(KindQdevice, cluster, public, lifetime, now)
 }
 
-// SignQnetd signs a certificate for a witness as quorum device. All of them have the
-// one common name that corosync-qdevice asks for.
+// SignQnetd issues the server certificate with which a witness acts as a quorum device. name is the
+// common name that corosync-qdevice requires, which is the same for all witnesses.
 func (a *CA) SignQnetd(name string, public crypto.PublicKey, now time.Time) (*x509.Certificate, error) {
-	return a.sign("qnetd", &x509.Certificate{
+	return a.issueNamed("qnetd", &x509.Certificate{
 		Subject: pkix.Name{CommonName: name}, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
 	}, public, WitnessCertLifetime, now)
 }
 
-// noQdevice refuses the certificate of a corosync cluster at all other ports: some know a
-// client by its common name alone, and a cluster may be called like a user.
-func noQdevice(chain []*x509.Certificate) error {
+// rejectQdeviceCert returns an error if the first certificate of the chain is that of a corosync
+// cluster. An empty chain passes. Client ports other than the quorum device port use this check:
+// some of them identify a client by its common name alone, so a corosync cluster with the name of a
+// user could otherwise act as that user.
+func rejectQdeviceCert(chain []*x509.Certificate) error {
 	for _, c := range chain[:min(len(chain), 1)] {
 		for _, u := range c.URIs {
 			if u.Scheme == URIScheme && strings.HasPrefix(u.Path, "/"+KindQdevice+"/") {
-				return fmt.Errorf("the certificate of the corosync cluster %q is valid only for the quorum device port", c.Subject.CommonName)
+				return fmt.Errorf("the certificate of the corosync cluster %q is valid only for the quorum device port",
+					c.Subject.CommonName)
 			}
 		}
 	}
 	return nil
 }
 
-// CheckQdevice refuses a verified certificate unless it is that of a corosync cluster
-// at the witness cluster of this name.
+// CheckQdevice returns an error unless an already verified chain starts with the certificate of a
+// corosync cluster. witnesses is the name of the witness cluster that the certificate's URI must
+// contain.
 func CheckQdevice(chain []*x509.Certificate, witnesses string) error {
 	if len(chain) == 0 {
 		return errors.New("the client presented no certificate")
@@ -57,36 +64,42 @@ func CheckQdevice(chain []*x509.Certificate, witnesses string) error {
 	want := nameURI(witnesses, KindQdevice, chain[0].Subject.CommonName).String()
 	if len(chain[0].URIs) != 1 || chain[0].URIs[0].String() != want {
 		return fmt.Errorf("the certificate of %q is not a corosync cluster certificate. "+
-			"The quorum device port requires the URI %s as a subject alternative name", chain[0].Subject.CommonName, want)
+			"The quorum device port requires the URI %s as a subject alternative name",
+			chain[0].Subject.CommonName, want)
 	}
 	return nil
 }
 
-// QnetdTLSConfig returns the TLS of a quorum device whose certificates the witnesses sign
-// themselves: nothing has to be made, copied or renewed by a person. records returns the current
-// records of issued certificates.
-func (id *Identity) QnetdTLSConfig(cluster string, sign func() (*tls.Certificate, error), records func() IssuedCerts) *tls.Config {
+// QnetdTLSConfig returns the server configuration of the quorum device port. The witnesses issue
+// its certificate themselves, so an operator does not have to create, copy or renew anything.
+//
+// cluster is the name of the witness cluster. sign issues the server certificate, and is called
+// again when that is due for renewal. records returns the current records of issued certificates.
+func (id *Identity) QnetdTLSConfig(
+	cluster string, sign func() (*tls.Certificate, error), records func() IssuedCerts,
+) *tls.Config {
 	var mu sync.Mutex
-	var now *tls.Certificate
-	certificate := func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
+	var cached *tls.Certificate
+	getCertificate := func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 		mu.Lock()
 		defer mu.Unlock()
-		if now != nil && time.Now().Before(RenewAt(now.Leaf)) {
-			return now, nil
+		if cached != nil && time.Now().Before(RenewAt(cached.Leaf)) {
+			return cached, nil
 		}
 		next, err := sign()
 		if err == nil {
-			now = next
+			cached = next
 		}
-		return now, err
+		return cached, err
 	}
 	return &tls.Config{
 		MinVersion: tls.VersionTLS12,
 		GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
 			return &tls.Config{
-				MinVersion: tls.VersionTLS12, GetCertificate: certificate, SessionTicketsDisabled: true,
+				MinVersion: tls.VersionTLS12, GetCertificate: getCertificate, SessionTicketsDisabled: true,
 				ClientAuth: tls.RequireAndVerifyClientCert, ClientCAs: id.Current().Pool,
-				// The same authority signs for people and programs: none of them is a cluster.
+				// The same CA also signs for users and service accounts, which must not be accepted
+				// as a corosync cluster.
 				VerifyConnection: func(s tls.ConnectionState) error {
 					if err := CheckQdevice(s.PeerCertificates, cluster); err != nil {
 						return err

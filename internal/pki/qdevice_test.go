@@ -8,8 +8,9 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// TestClustersAreNoPrincipals: one authority signs for people, programs, witnesses and
-// corosync clusters, and each certificate opens its own door only, whatever its name.
+// TestClustersAreNoPrincipals checks that each kind of certificate is valid only at its own port,
+// whatever its name, although one CA signs for users, service accounts, witnesses and corosync
+// clusters.
 func TestClustersAreNoPrincipals(t *testing.T) {
 	now := time.Now()
 	ca := must.Get(NewCA("quorate", time.Hour, now))(t)
@@ -24,12 +25,14 @@ func TestClustersAreNoPrincipals(t *testing.T) {
 	if CheckQdevice([]*x509.Certificate{cluster}, "other") == nil {
 		t.Error("a cluster of other witnesses may vote here")
 	}
-	// Users of the etcd port may be known by a common name alone.
-	clients := witness(t, ca, "a", time.Hour, now).ServerTLSConfig()
-	if s, _ := shake(t, clients, named(identity(t, ca, cluster, key).ClientTLSConfig(), "127.0.0.1")); s == nil {
+	// The etcd port may identify a user by the common name alone.
+	clients := newWitnessIdentity(t, ca, "a", time.Hour, now).ServerTLSConfig()
+	if s, _ := runHandshake(t, clients,
+		withServerName(writeAndOpenIdentity(t, ca, cluster, key).ClientTLSConfig(), "127.0.0.1")); s == nil {
 		t.Error("a port for clients takes the certificate of a corosync cluster")
 	}
-	if s, c := shake(t, clients, named(principal(t, ca, "admin").ClientTLSConfig(), "127.0.0.1")); s != nil || c != nil {
+	if s, c := runHandshake(t, clients,
+		withServerName(newPrincipalIdentity(t, ca, "admin").ClientTLSConfig(), "127.0.0.1")); s != nil || c != nil {
 		t.Errorf("a port for clients refuses an admin: %v, %v", s, c)
 	}
 	person := must.Get(ca.SignPrincipal("hacluster", key.Public(), time.Hour, now))(t)

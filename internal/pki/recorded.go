@@ -13,26 +13,29 @@ var ErrNotRecorded = errors.New("the witnesses have no record of issuing this ce
 	"A removed witness still has the CA key and could have forged the certificate. " +
 	"Get a new certificate from the witnesses")
 
-// IssuedCerts are the certificates that the witnesses have issued.
+// IssuedCerts gives access to the witnesses' records of the certificates that they have issued.
 type IssuedCerts interface {
-	// ExposedCAs returns the authorities whose key a removed witness has, in PEM.
+	// ExposedCAs returns, in PEM, the CAs whose key a removed witness still has.
 	ExposedCAs() []string
-	// IsCertificateRecorded reports whether the witnesses have issued such a certificate.
+	// IsCertificateRecorded reports whether the witnesses have issued such a certificate. serial is
+	// hexadecimal, key is the [KeyFingerprint], and until is the expiry in Unix seconds.
 	IsCertificateRecorded(serial, kind, name, key string, until int64) bool
 }
 
-// CheckRecorded refuses a verified certificate if it comes from an exposed authority and is not in
-// the records. Certificates of other authorities pass.
+// CheckRecorded returns [ErrNotRecorded] if a verified certificate was signed by an exposed CA and
+// is not in the records. A CA is exposed when a removed witness still has its key, and could use it
+// to forge certificates. Certificates of other CAs pass.
 func CheckRecorded(cert *x509.Certificate, records IssuedCerts) error {
 	exposed := records.ExposedCAs()
 	if len(exposed) == 0 {
 		return nil
 	}
 	_, kind, name, _ := PrincipalOf(cert)
-	if noQdevice([]*x509.Certificate{cert}) != nil {
+	if isQdevice := rejectQdeviceCert([]*x509.Certificate{cert}) != nil; isQdevice {
 		kind, name = KindQdevice, cert.Subject.CommonName
 	}
-	if records.IsCertificateRecorded(cert.SerialNumber.Text(16), kind, name, KeyFingerprint(cert), cert.NotAfter.Unix()) {
+	serial := cert.SerialNumber.Text(16)
+	if records.IsCertificateRecorded(serial, kind, name, KeyFingerprint(cert), cert.NotAfter.Unix()) {
 		return nil
 	}
 	if SignedByAny(cert, exposed) {
@@ -47,8 +50,8 @@ func KeyFingerprint(cert *x509.Certificate) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// SignedByAny reports whether one of the authorities, each in PEM, has signed a certificate. The
-// authorities of witnesses allow no intermediate certificates, so no chain has to be followed.
+// SignedByAny reports whether one of the CAs, each given in PEM, has signed cert. The CAs of
+// witnesses allow no intermediate certificates, so no chain has to be followed.
 func SignedByAny(cert *x509.Certificate, authorities []string) bool {
 	return slices.ContainsFunc(authorities, func(text string) bool {
 		parsed, err := ParseCerts([]byte(text))

@@ -8,25 +8,26 @@ import (
 	"fmt"
 )
 
-// PeerTLSConfig returns the TLS of the port between witnesses, for both ends of a
-// connection. Ask for it again for every connection: files are renewed.
+// PeerTLSConfig returns the configuration for both ends of a connection between witnesses. The peer
+// must present the certificate of a witness of the same cluster. Call PeerTLSConfig again for every
+// connection, because the files may have been renewed.
 func (id *Identity) PeerTLSConfig() *tls.Config {
-	m := id.Current()
-	cluster, _, _, _ := PrincipalOf(m.Leaf)
+	creds := id.Current()
+	cluster, _, _, _ := PrincipalOf(creds.Leaf)
 	return &tls.Config{
-		MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{m.Cert},
-		RootCAs: m.Pool, ClientCAs: m.Pool, ClientAuth: tls.RequireAndVerifyClientCert,
-		SessionTicketsDisabled: true, // a resumed session would outlive its certificate
+		MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{creds.Cert},
+		RootCAs: creds.Pool, ClientCAs: creds.Pool, ClientAuth: tls.RequireAndVerifyClientCert,
+		SessionTicketsDisabled: true, // A resumed session could outlive its certificate.
 		// The name of a witness is in a URI, not in a DNS name, so the dialing side verifies the
 		// certificate in VerifyConnection. The accepting side ignores this setting.
 		InsecureSkipVerify: true,
 		VerifyConnection: func(s tls.ConnectionState) error {
 			if isDialing := len(s.VerifiedChains) == 0; isDialing && len(s.PeerCertificates) > 0 {
-				if err := verifyServer(s, m.Pool); err != nil {
+				if err := verifyServer(s, creds.Pool); err != nil {
 					return err
 				}
 			}
-			return onlyWitness(s.PeerCertificates, cluster)
+			return checkPeerIsWitness(s.PeerCertificates, cluster)
 		},
 	}
 }
@@ -43,63 +44,70 @@ func verifyServer(s tls.ConnectionState, roots *x509.CertPool) error {
 	return CheckWitnessName(s.PeerCertificates[0], s.ServerName)
 }
 
-var errNoWitness = errors.New("the peer is not a witness of this witness cluster")
+var errNotWitness = errors.New("the peer is not a witness of this witness cluster")
 
-// onlyWitness refuses everybody but witnesses of a cluster.
-func onlyWitness(chain []*x509.Certificate, cluster string) error {
+// checkPeerIsWitness returns an error unless a verified chain starts with the certificate of a
+// witness of the cluster. This keeps other certificates from the same CA, such as those of clients,
+// off the port between witnesses.
+func checkPeerIsWitness(chain []*x509.Certificate, cluster string) error {
 	if len(chain) == 0 {
-		return fmt.Errorf("%w. The peer presented no certificate", errNoWitness)
+		return fmt.Errorf("%w. The peer presented no certificate", errNotWitness)
 	}
 	c, kind, name, ok := PrincipalOf(chain[0])
 	switch {
 	case !ok:
-		return fmt.Errorf("%w. The certificate of %q does not have the URI %s, which identifies a witness", errNoWitness, chain[0].Subject.CommonName, nameURI(cluster, KindWitness, "NAME"))
+		return fmt.Errorf("%w. The certificate of %q does not have the URI %s, which identifies a witness",
+			errNotWitness, chain[0].Subject.CommonName, nameURI(cluster, KindWitness, "NAME"))
 	case kind != KindWitness:
-		return fmt.Errorf("%w. The peer presented the client certificate of %s %q", errNoWitness, kind, name)
+		return fmt.Errorf("%w. The peer presented the client certificate of %s %q", errNotWitness, kind, name)
 	case c != cluster:
-		return fmt.Errorf("%w. The peer's certificate belongs to the witness cluster %q, not to %q", errNoWitness, c, cluster)
+		return fmt.Errorf("%w. The peer's certificate belongs to the witness cluster %q, not to %q",
+			errNotWitness, c, cluster)
 	}
 	return nil
 }
 
-// ServerTLSConfig returns the TLS of a port for clients. Certificates of clients are asked
-// for, and verified if there is one; that of a corosync cluster is refused. protocols are those of ALPN. It follows the
-// files.
+// ServerTLSConfig returns the configuration of a port for clients. It requests a client certificate
+// and verifies it if one is presented, but rejects the certificate of a corosync cluster. protocols
+// lists the ALPN protocols. Each handshake uses the current files of the identity.
 func (id *Identity) ServerTLSConfig(protocols ...string) *tls.Config {
-	fresh := func(*tls.ClientHelloInfo) (*tls.Config, error) {
-		m := id.Current()
+	currentConfig := func(*tls.ClientHelloInfo) (*tls.Config, error) {
+		creds := id.Current()
 		return &tls.Config{
-			MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{m.Cert}, NextProtos: protocols,
-			ClientCAs: m.Pool, ClientAuth: tls.VerifyClientCertIfGiven, SessionTicketsDisabled: true,
-			VerifyConnection: func(s tls.ConnectionState) error { return noQdevice(s.PeerCertificates) },
+			MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{creds.Cert}, NextProtos: protocols,
+			ClientCAs: creds.Pool, ClientAuth: tls.VerifyClientCertIfGiven, SessionTicketsDisabled: true,
+			VerifyConnection: func(s tls.ConnectionState) error { return rejectQdeviceCert(s.PeerCertificates) },
 		}, nil
 	}
-	out, _ := fresh(nil)
-	out.GetConfigForClient = fresh
+	out, _ := currentConfig(nil)
+	out.GetConfigForClient = currentConfig
 	return out
 }
 
-// ClientTLSConfig returns the TLS with which this identity asks witnesses.
+// ClientTLSConfig returns the configuration with which this identity connects to witnesses as a
+// client.
 func (id *Identity) ClientTLSConfig() *tls.Config {
-	m := id.Current()
-	return &tls.Config{MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{m.Cert}, RootCAs: m.Pool}
+	creds := id.Current()
+	return &tls.Config{MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{creds.Cert}, RootCAs: creds.Pool}
 }
 
-// PinnedTLSConfig returns the TLS of somebody who knows nothing of a witness cluster but
-// the SHA-256 of its authority's certificate. found gets that certificate before
-// anything is sent.
-func PinnedTLSConfig(authority [sha256.Size]byte, found func(*x509.Certificate)) *tls.Config {
+// PinnedTLSConfig returns the configuration for a client that knows only the SHA-256 of a witness
+// cluster's CA certificate, as a joining witness does. The server must send that CA certificate,
+// and a witness certificate that the CA has signed. found receives the CA certificate before any
+// data is sent.
+func PinnedTLSConfig(caFingerprint [sha256.Size]byte, found func(*x509.Certificate)) *tls.Config {
 	return &tls.Config{
 		MinVersion:         tls.VersionTLS13,
-		InsecureSkipVerify: true, // VerifyConnection does it, by the fingerprint
+		InsecureSkipVerify: true, // VerifyConnection verifies the server by the fingerprint instead.
 		VerifyConnection: func(s tls.ConnectionState) error {
 			for _, ca := range s.PeerCertificates {
-				if sha256.Sum256(ca.Raw) != authority {
+				if sha256.Sum256(ca.Raw) != caFingerprint {
 					continue
 				}
 				roots := x509.NewCertPool()
 				roots.AddCert(ca)
-				if _, err := s.PeerCertificates[0].Verify(x509.VerifyOptions{Roots: roots, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}}); err != nil {
+				options := x509.VerifyOptions{Roots: roots, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}}
+				if _, err := s.PeerCertificates[0].Verify(options); err != nil {
 					return fmt.Errorf("cannot verify the certificate of the witness: %w", err)
 				}
 				if _, kind, _, ok := PrincipalOf(s.PeerCertificates[0]); !ok || kind != KindWitness {
@@ -113,7 +121,7 @@ func PinnedTLSConfig(authority [sha256.Size]byte, found func(*x509.Certificate))
 	}
 }
 
-// ErrCAMismatch says that somebody answered who is not of the cluster that a
-// token names.
+// ErrCAMismatch means that the server did not present the CA whose fingerprint is in the join
+// token.
 var ErrCAMismatch = errors.New("the server does not belong to the witness cluster that issued the join token. " +
 	"The address is wrong, or the connection is being intercepted. No secret was sent")

@@ -12,8 +12,9 @@ import (
 	"github.com/quorate/quorate/internal/atomicfile"
 )
 
-// MakePrivateDir makes a folder that only its owner may enter: the owner of another
-// folder, like, or of the one above it if that is not there.
+// MakePrivateDir creates a directory with mode 0700, unless it exists already. When it runs as
+// root, the directory gets the owner of the path like, or of its parent directory if like does not
+// exist.
 func MakePrivateDir(dir, like string) error {
 	if err := atomicfile.MkdirAll(filepath.Dir(dir), 0o755); err != nil {
 		return err
@@ -30,13 +31,14 @@ func MakePrivateDir(dir, like string) error {
 	if _, err := os.Stat(like); err != nil {
 		like = filepath.Dir(dir)
 	}
-	takeOwner(f, like)
+	copyOwner(f, like)
 	return errors.Join(f.Close(), atomicfile.SyncDir(filepath.Dir(dir)))
 }
 
-// WriteIdentity writes the files of an identity into their folder, which is made
-// if need be. The certificate comes last: with it the identity is complete.
-func WriteIdentity(files Files, authority, cert *x509.Certificate, key crypto.Signer) error {
+// WriteIdentity writes the key, the CA certificate and the certificate of an identity, and creates
+// their directory if necessary. The certificate is written last, so its presence shows that the
+// identity is complete.
+func WriteIdentity(files Files, caCert, cert *x509.Certificate, key crypto.Signer) error {
 	if err := MakePrivateDir(filepath.Dir(files.Cert), ""); err != nil {
 		return err
 	}
@@ -47,13 +49,14 @@ func WriteIdentity(files Files, authority, cert *x509.Certificate, key crypto.Si
 	if err := ReplaceFile(files.Key, keyPEM, 0o600); err != nil {
 		return err
 	}
-	if err := ReplaceFile(files.CA, EncodeCert(authority.Raw), 0o644); err != nil {
+	if err := ReplaceFile(files.CA, EncodeCert(caCert.Raw), 0o644); err != nil {
 		return err
 	}
 	return ReplaceFile(files.Cert, EncodeCert(cert.Raw), 0o644)
 }
 
-// NewGossipKey returns a key for hints between witnesses, as it is in its file.
+// NewGossipKey returns a random key that encrypts the gossip between witnesses, in base64 as it is
+// stored in its file.
 func NewGossipKey() (string, error) {
 	var key [32]byte
 	_, err := rand.Read(key[:])

@@ -12,9 +12,8 @@ import (
 	"fmt"
 )
 
-// NewCSR returns a request for a certificate, PKCS#10 in PEM. It says
-// nothing but the public key: names are asked for beside it, and given by who
-// may give them.
+// NewCSR returns a certificate signing request (PKCS#10) in PEM. It contains only the public key.
+// The names are requested separately, and are assigned by the party that is authorized to do so.
 func NewCSR(key crypto.Signer) ([]byte, error) {
 	der, err := x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{}, key)
 	if err != nil {
@@ -23,8 +22,8 @@ func NewCSR(key crypto.Signer) ([]byte, error) {
 	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: der}), nil
 }
 
-// ParseCSRPublicKey returns the public key of a request, PEM or DER, that its private
-// key has signed.
+// ParseCSRPublicKey validates a certificate signing request as [ParseCSR] does, and returns its
+// public key.
 func ParseCSRPublicKey(raw []byte) (crypto.PublicKey, error) {
 	req, err := ParseCSR(raw)
 	if err != nil {
@@ -33,7 +32,9 @@ func ParseCSRPublicKey(raw []byte) (crypto.PublicKey, error) {
 	return req.PublicKey, nil
 }
 
-// ParseCSR is ParseCSRPublicKey for those who want the names in it, too. Nothing vouches for them.
+// ParseCSR parses a certificate signing request in PEM or DER. It returns an error unless the
+// request is signed with its own key, and that key is ECDSA, Ed25519, or RSA with 2048 to 8192
+// bits. The names in the request are unverified claims.
 func ParseCSR(raw []byte) (*x509.CertificateRequest, error) {
 	if block, _ := pem.Decode(raw); block != nil {
 		raw = block.Bytes
