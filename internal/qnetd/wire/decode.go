@@ -1,40 +1,41 @@
 package wire
 
-// Frame is a message as it came: its type and its options, undecoded.
+// Frame is a message as it was received: its type, and its options as undecoded bytes.
 type Frame struct {
 	Type Type
 	Body []byte
 }
 
-// Decode decodes a frame. Its errors are [*UnsupportedError] for an unknown
-// type, [*DecodeError] for a body that is not well formed, and [*MissingOptionsError]
-// when options are missing that the receiver of the message needs. The message
-// shares no memory with the frame but the body of an echo.
+// Decode decodes a frame. It returns [*UnsupportedError] for an unknown type, [*DecodeError] for a
+// malformed body, and [*MissingOptionsError] if options that the receiver needs are missing. The
+// message shares no memory with the frame, except for the body of an echo message.
 func Decode(f Frame) (Message, error) {
 	if !f.Type.Known() {
 		return nil, &UnsupportedError{Type: f.Type}
 	}
-	o, bad := scan(f.Body)
+	o, bad := parseOptions(f.Body)
 	if bad != nil {
 		bad.Type = f.Type
 		return nil, bad
 	}
-	if missing := o.missing(f.Type); len(missing) > 0 {
+	if missing := o.findMissing(f.Type); len(missing) > 0 {
 		return nil, &MissingOptionsError{Type: f.Type, Options: missing, Seq: o.seq, HasSeq: o.has(OptSeq)}
 	}
-	return o.message(f), nil
+	return o.buildMessage(f), nil
 }
 
-// required are the options without which a receiver refuses a message.
+// requiredOptions lists, by message type, the options without which the receiver rejects the
+// message.
 //
-// A server asks for no sequence number in PREINIT, INIT and SET_OPTION, while a client
-// asks for it in the replies to the first two.
-var required = map[Type][]Option{
+// A server does not require a sequence number in PREINIT, INIT and SET_OPTION, but a client
+// requires one in the replies to the first two.
+var requiredOptions = map[Type][]Option{
 	TypePreinit:      {OptClusterName},
 	TypePreinitReply: {OptSeq, OptTLSSupported, OptTLSCertRequired},
 	TypeInit:         {OptNodeID, OptRingID, OptHeartbeat, OptTieBreaker, OptAlgorithm},
 	TypeInitReply: {
-		OptReplyErrorCode, OptSeq, OptSupportedMessages, OptSupportedOptions, OptMaxRequest, OptMaxReply, OptSupportedAlgorithm,
+		OptReplyErrorCode, OptSeq, OptSupportedMessages, OptSupportedOptions, OptMaxRequest, OptMaxReply,
+		OptSupportedAlgorithm,
 	},
 	TypeServerError:           {OptReplyErrorCode},
 	TypeNodeList:              {OptSeq, OptNodeListType},
@@ -47,14 +48,15 @@ var required = map[Type][]Option{
 	TypeHeuristicsChangeReply: {OptSeq, OptVote, OptRingID, OptHeuristics},
 }
 
-func (o *options) missing(t Type) []Option {
+// findMissing returns the options that a message of type t requires and that are not present.
+func (o *options) findMissing(t Type) []Option {
 	var out []Option
-	for _, opt := range required[t] {
+	for _, opt := range requiredOptions[t] {
 		if !o.has(opt) {
 			out = append(out, opt)
 		}
 	}
-	// A vote is for a ring, so a membership without one could not be answered.
+	// A vote always refers to a ring, so a membership list without a ring ID could not be answered.
 	if t == TypeNodeList && o.has(OptNodeListType) {
 		if o.list == ListMembership && !o.has(OptRingID) {
 			out = append(out, OptRingID)
@@ -66,8 +68,9 @@ func (o *options) missing(t Type) []Option {
 	return out
 }
 
-// message takes what belongs to the type; options of other messages are dropped.
-func (o *options) message(f Frame) Message {
+// buildMessage returns the message for the frame's type, filled from the decoded options. It drops
+// options that do not belong to that type.
+func (o *options) buildMessage(f Frame) Message {
 	switch f.Type {
 	case TypePreinit:
 		return Preinit{Seq: o.seq, Cluster: o.cluster}
@@ -87,18 +90,18 @@ func (o *options) message(f Frame) Message {
 			MaxRequest: o.maxRequest, MaxReply: o.maxReply, Algorithms: o.algorithms,
 		}
 	case TypeServerError:
-		return ServerError{Seq: optional(o, OptSeq, o.seq), Code: o.code}
+		return ServerError{Seq: valueIfPresent(o, OptSeq, o.seq), Code: o.code}
 	case TypeSetOption:
-		return o.setOption()
+		return o.buildSetOption()
 	case TypeSetOptionReply:
-		return SetOptionReply(o.setOption())
+		return SetOptionReply(o.buildSetOption())
 	case TypeEchoRequest:
 		return EchoRequest{Body: f.Body}
 	case TypeEchoReply:
 		return EchoReply{Body: f.Body}
 	case TypeNodeList:
 		return NodeList{
-			Seq: o.seq, List: o.list, Ring: o.ring, ConfigVersion: optional(o, OptConfigVersion, o.configVersion),
+			Seq: o.seq, List: o.list, Ring: o.ring, ConfigVersion: valueIfPresent(o, OptConfigVersion, o.configVersion),
 			Quorate: o.quorate, Nodes: o.nodes, Heuristics: o.heuristics,
 		}
 	case TypeNodeListReply:
@@ -113,21 +116,22 @@ func (o *options) message(f Frame) Message {
 		return VoteInfoReply{Seq: o.seq}
 	case TypeHeuristicsChange:
 		return HeuristicsChange{Seq: o.seq, Heuristics: o.heuristics}
-	default: // TypeHeuristicsChangeReply: Decode lets no other type pass
+	default: // Only TypeHeuristicsChangeReply remains, because Decode rejects unknown types.
 		return HeuristicsChangeReply{Seq: o.seq, Vote: o.vote, Ring: o.ring, Heuristics: o.heuristics}
 	}
 }
 
-func (o *options) setOption() SetOption {
+func (o *options) buildSetOption() SetOption {
 	return SetOption{
 		Seq:         o.seq,
-		HeartbeatMS: optional(o, OptHeartbeat, o.heartbeat),
-		KeepActive:  optional(o, OptKeepActive, o.keepActive),
+		HeartbeatMS: valueIfPresent(o, OptHeartbeat, o.heartbeat),
+		KeepActive:  valueIfPresent(o, OptKeepActive, o.keepActive),
 	}
 }
 
-// optional tells an option that was left out from one that is zero.
-func optional[T any](o *options, opt Option, v T) *T {
+// valueIfPresent returns a pointer to v, or nil if the message did not contain opt. This
+// distinguishes an omitted option from one that is zero.
+func valueIfPresent[T any](o *options, opt Option, v T) *T {
 	if !o.has(opt) {
 		return nil
 	}

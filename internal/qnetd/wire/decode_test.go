@@ -12,7 +12,7 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-func body(t testing.TB, digits string) []byte {
+func decodeHex(t testing.TB, digits string) []byte {
 	t.Helper()
 	return must.Get(hex.DecodeString(strings.ReplaceAll(digits, " ", "")))(t)
 }
@@ -62,7 +62,7 @@ func TestStrictness(t *testing.T) {
 		{"vote info reply without seq", TypeVoteInfoReply, "1234 0000", DoesntContainRequiredOption},
 		{"unknown type", 18, seq, UnsupportedMessage},
 	} {
-		m, err := Decode(Frame{Type: c.typ, Body: body(t, c.body)})
+		m, err := Decode(Frame{Type: c.typ, Body: decodeHex(t, c.body)})
 		if err == nil {
 			t.Errorf("%s: decodes to %+v", c.name, m)
 			continue
@@ -81,18 +81,34 @@ func TestTolerance(t *testing.T) {
 		want Message
 	}{
 		{"unknown option", TypePreinit, "1234 0003 010203 0001 0001 61", Preinit{Cluster: "a"}},
-		{"node without mode 3", TypeInit, "0009 0004 00000001 000b 0002 0001 000c 0004 00000001 0015 0005 0200000007 000d 000c 000000000000000000000000", Init{
-			NodeID: 1, Algorithm: 1, HeartbeatMS: 1,
-			TieBreaker: TieBreaker{Mode: TieHighest},
-		}},
-		{"unknown inside node info", TypeNodeList, "0000 0004 00000001 0012 0001 00 0011 0011 0013 0001 00 1234 0000 0009 0004 00000005", NodeList{
-			Seq: 1, Nodes: []NodeInfo{{NodeID: 5}},
-		}},
+		{
+			"node without mode 3",
+			TypeInit,
+			"0009 0004 00000001 000b 0002 0001 000c 0004 00000001 0015 0005 0200000007 000d 000c " +
+				"000000000000000000000000",
+			Init{
+				NodeID: 1, Algorithm: 1, HeartbeatMS: 1,
+				TieBreaker: TieBreaker{Mode: TieHighest},
+			},
+		},
+		{
+			"unknown inside node info",
+			TypeNodeList,
+			"0000 0004 00000001 0012 0001 00 0011 0011 0013 0001 00 1234 0000 0009 0004 00000005",
+			NodeList{
+				Seq: 1, Nodes: []NodeInfo{{NodeID: 5}},
+			},
+		},
 		{"foreign option", TypeVoteInfoReply, "0000 0004 00000001 0001 0001 61", VoteInfoReply{Seq: 1}},
-		{"cert 2", TypePreinitReply, "0000 0004 00000001 0002 0001 01 0003 0001 02", PreinitReply{Seq: 1, TLS: TLSSupported, CertRequired: true}},
+		{
+			"cert 2",
+			TypePreinitReply,
+			"0000 0004 00000001 0002 0001 01 0003 0001 02",
+			PreinitReply{Seq: 1, TLS: TLSSupported, CertRequired: true},
+		},
 		{"empty name", TypePreinit, "0001 0000", Preinit{}},
 	} {
-		got, err := Decode(Frame{Type: c.typ, Body: body(t, c.body)})
+		got, err := Decode(Frame{Type: c.typ, Body: decodeHex(t, c.body)})
 		if err != nil || !reflect.DeepEqual(got, c.want) {
 			t.Errorf("%s: %+v, %v, want %+v", c.name, got, err, c.want)
 		}
@@ -100,7 +116,7 @@ func TestTolerance(t *testing.T) {
 }
 
 func TestMissingNamesAll(t *testing.T) {
-	_, err := Decode(Frame{Type: TypeInit, Body: body(t, "0000 0004 00000009 0009 0004 00000001")})
+	_, err := Decode(Frame{Type: TypeInit, Body: decodeHex(t, "0000 0004 00000009 0009 0004 00000001")})
 	var missing *MissingOptionsError
 	if !errors.As(err, &missing) {
 		t.Fatal(err)
@@ -136,10 +152,11 @@ func TestEncodeRefuses(t *testing.T) {
 	}
 }
 
-// FuzzDecode: no input panics, and what decodes encodes to something that
-// decodes to the same, in no more memory than a small multiple of the input.
+// FuzzDecode checks that no input causes a panic, and that every decoded message survives encoding
+// and decoding unchanged. It also checks that the size of a decoded node list is bounded by the
+// size of the input.
 func FuzzDecode(f *testing.F) {
-	for _, raw := range golden(f) {
+	for _, raw := range readGoldenVectors(f) {
 		f.Add(raw)
 		f.Add(raw[:len(raw)-1])
 		f.Add(append(raw[:len(raw):len(raw)], 0))
@@ -148,7 +165,7 @@ func FuzzDecode(f *testing.F) {
 		r := NewReader(bytes.NewReader(raw), MaxMessage)
 		for {
 			fr, err := r.Next()
-			if _, answer := CodeOf(err); answer {
+			if _, hasCode := CodeOf(err); hasCode {
 				continue
 			}
 			if err != nil {
@@ -156,7 +173,7 @@ func FuzzDecode(f *testing.F) {
 			}
 			m, err := Decode(fr)
 			if err != nil {
-				if _, answer := CodeOf(err); !answer {
+				if _, hasCode := CodeOf(err); !hasCode {
 					t.Fatalf("no code for %v", err)
 				}
 				continue

@@ -1,18 +1,18 @@
-// Package wire is the protocol that corosync-qdevice speaks to corosync-qnetd:
-// every message and option of version 3.0.3, both ways, byte for byte.
+// Package wire encodes and decodes the protocol between corosync-qdevice and corosync-qnetd. It
+// covers every message and option of version 3.0.3 in both directions, byte for byte.
 //
-// A message is a header of six bytes, type (u16) and length of the rest (u32),
-// and a list of options, each number (u16), length (u16), value. Integers are
-// big endian. The order of options is free, unknown ones are skipped, one that is
-// repeated is an error, but for [OptNodeInfo], which makes a list so.
+// A message starts with a header of six bytes: the type (u16) and the length of the body (u32). The
+// body is a list of options, each with a number (u16), a length (u16) and a value. Integers are big
+// endian. Options may come in any order, and unknown options are skipped. A repeated option is an
+// error, except for [OptNodeInfo], which is repeated to form a list.
 //
-// [Decode] is as strict as the real server: a value outside its set, a wrong
-// length or an option that runs past the end is an error whatever message it is
-// in. What it accepts, [Append] writes so that it decodes to the same value.
+// [Decode] is as strict as corosync-qnetd. A value out of range, a wrong length or a truncated
+// option is an error in any message. [Append] encodes every message that Decode accepts so that it
+// decodes to the same value.
 //
-// The package has no opinion about sessions: a receiver learns from [CodeOf]
-// which error code the real server would answer, and decides for itself whether
-// to answer at all. A client that gets a server error exits for good.
+// The package does not implement sessions. [CodeOf] tells a receiver which error code
+// corosync-qnetd would send, and the receiver decides whether to respond at all. A client that
+// receives a server error exits permanently.
 //
-// Start with message.go, which has the messages in the order of a session.
+// Start reading with message.go, which lists the messages in the order of a session.
 package wire

@@ -6,28 +6,28 @@ import (
 	"io"
 )
 
-// chunk is how much a reader reserves ahead of what has arrived, so that a peer
-// that announces much and sends nothing costs nothing. The real server reads in
-// the same pieces.
-const chunk = 1024
+// readChunkSize is how many bytes a Reader allocates ahead of the data that has arrived, so that a
+// peer cannot consume memory by announcing a long message and sending nothing. corosync-qnetd reads
+// in chunks of the same size.
+const readChunkSize = 1024
 
-// Reader reads frames off a connection. It reads exactly the bytes of a frame
-// and never one more, so that the connection can be handed to TLS after
-// [StartTLS]. It is used by one goroutine.
+// Reader reads frames from a connection. It never reads beyond the end of a frame, so that the
+// connection can be handed to TLS after [StartTLS]. It is not safe for concurrent use.
 type Reader struct {
 	r     io.Reader
 	limit int
-	skip  uint64 // bytes of a refused frame that are still to come
+	skip  uint64 // skip is the number of unread bytes of a rejected frame.
 }
 
-// NewReader reads from r frames of at most limit bytes, header included.
+// NewReader returns a Reader that accepts frames of at most limit bytes, including the header.
 func NewReader(r io.Reader, limit int) *Reader { return &Reader{r: r, limit: limit} }
 
-// Next reads the next frame. Its body is the caller's. A frame that is refused
-// for its header gives [*TooLongError] or [*UnsupportedError]; the next call, or
-// [Reader.Skip], reads and drops what is left of it. io.EOF is the end between
-// frames, io.ErrUnexpectedEOF the end inside one. Any error of the connection
-// ends the reader.
+// Next reads the next frame, whose body then belongs to the caller.
+//
+// If the header is not acceptable, Next returns [*TooLongError] or [*UnsupportedError]. The next
+// call, or [Reader.Skip], discards the rest of that frame. Next returns io.EOF if the stream ends
+// between frames, and io.ErrUnexpectedEOF if it ends inside one. After an error of the connection,
+// the Reader must not be used again.
 func (r *Reader) Next() (Frame, error) {
 	if err := r.Skip(); err != nil {
 		return Frame{}, err
@@ -37,7 +37,7 @@ func (r *Reader) Next() (Frame, error) {
 		return Frame{}, err
 	}
 	t, length := Type(binary.BigEndian.Uint16(header[:])), binary.BigEndian.Uint32(header[2:])
-	// In 64 bits: the announced length may be the highest of 32.
+	// The sum needs 64 bits, because the announced length may be the largest uint32.
 	if total := uint64(length) + HeaderSize; total > uint64(r.limit) {
 		r.skip = uint64(length)
 		return Frame{}, &TooLongError{Type: t, Length: total, Limit: r.limit}
@@ -48,17 +48,17 @@ func (r *Reader) Next() (Frame, error) {
 	}
 	var body []byte
 	for left := int(length); left > 0; {
-		n := min(left, chunk)
+		n := min(left, readChunkSize)
 		body = append(body, make([]byte, n)...)
 		if _, err := io.ReadFull(r.r, body[len(body)-n:]); err != nil {
-			return Frame{}, ended(err)
+			return Frame{}, asUnexpectedEOF(err)
 		}
 		left -= n
 	}
 	return Frame{Type: t, Body: body}, nil
 }
 
-// ReadMessage is [Reader.Next] and [Decode], for those to whom all errors are the same.
+// ReadMessage combines [Reader.Next] and [Decode], for callers that treat all errors alike.
 func (r *Reader) ReadMessage() (Message, error) {
 	f, err := r.Next()
 	if err != nil {
@@ -67,21 +67,22 @@ func (r *Reader) ReadMessage() (Message, error) {
 	return Decode(f)
 }
 
-// Skip drops what is left of a refused frame; without one it does nothing.
+// Skip discards the rest of a rejected frame. It does nothing if there is no such frame.
 func (r *Reader) Skip() error {
 	for r.skip > 0 {
-		n, err := io.CopyN(io.Discard, r.r, int64(min(r.skip, chunk)))
+		n, err := io.CopyN(io.Discard, r.r, int64(min(r.skip, readChunkSize)))
 		r.skip -= uint64(n)
 		if err != nil {
-			return ended(err)
+			return asUnexpectedEOF(err)
 		}
 	}
 	return nil
 }
 
-// ended is for errors inside a frame, where an end is no goodbye. The server tells by that
-// whether a client has withdrawn its vote.
-func ended(err error) error {
+// asUnexpectedEOF converts io.EOF to io.ErrUnexpectedEOF, for reads inside a frame. The server
+// relies on this difference: only a clean end of the stream shows that a client has withdrawn its
+// vote.
+func asUnexpectedEOF(err error) error {
 	if errors.Is(err, io.EOF) {
 		return io.ErrUnexpectedEOF
 	}

@@ -15,18 +15,19 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// TestSplitAnywhere reads all vectors, one byte at a time and cut at every byte.
+// TestSplitAnywhere reads a stream of all golden vectors, split at every possible position, and
+// also one byte at a time.
 func TestSplitAnywhere(t *testing.T) {
-	vectors := slices.Collect(maps.Values(golden(t)))
+	vectors := slices.Collect(maps.Values(readGoldenVectors(t)))
 	stream := slices.Concat(vectors...)
 	for cut := 0; cut <= len(stream); cut++ {
 		in := io.MultiReader(bytes.NewReader(stream[:cut]), bytes.NewReader(stream[cut:]))
-		count(t, in, len(vectors))
+		expectMessageCount(t, in, len(vectors))
 	}
-	count(t, iotest.OneByteReader(bytes.NewReader(stream)), len(vectors))
+	expectMessageCount(t, iotest.OneByteReader(bytes.NewReader(stream)), len(vectors))
 }
 
-func count(t *testing.T, in io.Reader, want int) {
+func expectMessageCount(t *testing.T, in io.Reader, want int) {
 	t.Helper()
 	r := NewReader(in, MaxMessage)
 	for n := 0; ; n++ {
@@ -41,16 +42,17 @@ func count(t *testing.T, in io.Reader, want int) {
 }
 
 func TestTruncatedAnywhere(t *testing.T) {
-	for name, raw := range golden(t) {
+	for name, raw := range readGoldenVectors(t) {
 		for cut := 1; cut < len(raw); cut++ {
-			if _, err := NewReader(bytes.NewReader(raw[:cut]), MaxMessage).Next(); !errors.Is(err, io.ErrUnexpectedEOF) {
+			if _, err := NewReader(bytes.NewReader(raw[:cut]), MaxMessage).Next(); !errors.Is(err,
+				io.ErrUnexpectedEOF) {
 				t.Fatalf("%s cut at %d: %v", name, cut, err)
 			}
 		}
 	}
 }
 
-// TestNotOneByteMore: what follows STARTTLS belongs to TLS.
+// TestNotOneByteMore checks that the reader leaves the bytes after STARTTLS for TLS.
 func TestNotOneByteMore(t *testing.T) {
 	raw := must.Get(Append(nil, StartTLS{Seq: 2}))(t)
 	in := strings.NewReader(string(raw) + "\x16\x03\x01")
@@ -60,7 +62,8 @@ func TestNotOneByteMore(t *testing.T) {
 	}
 }
 
-func frame(t Type, length int) []byte {
+// newZeroFrame returns a frame whose body consists of length zero bytes.
+func newZeroFrame(t Type, length int) []byte {
 	out := make([]byte, HeaderSize+length)
 	binary.BigEndian.PutUint16(out, uint16(t))
 	binary.BigEndian.PutUint32(out[2:], uint32(length))
@@ -68,13 +71,13 @@ func frame(t Type, length int) []byte {
 }
 
 func TestLimit(t *testing.T) {
-	r := NewReader(bytes.NewReader(frame(TypeNodeList, MaxMessage-HeaderSize)), MaxMessage)
+	r := NewReader(bytes.NewReader(newZeroFrame(TypeNodeList, MaxMessage-HeaderSize)), MaxMessage)
 	if f, err := r.Next(); err != nil || len(f.Body) != MaxMessage-HeaderSize {
 		t.Errorf("a message of %d bytes: %v", MaxMessage, err)
 	}
 
 	echo, _ := Append(nil, NewEchoRequest(1))
-	stream := slices.Concat(frame(TypeNodeList, MaxMessage-HeaderSize+1), frame(4711, 10), echo)
+	stream := slices.Concat(newZeroFrame(TypeNodeList, MaxMessage-HeaderSize+1), newZeroFrame(4711, 10), echo)
 	r = NewReader(bytes.NewReader(stream), MaxMessage)
 	var long *TooLongError
 	if _, err := r.Next(); !errors.As(err, &long) || long.Length != MaxMessage+1 {
@@ -95,19 +98,20 @@ func TestLimit(t *testing.T) {
 	}
 }
 
-// TestAnnouncedIsNotReserved: a thousand peers that announce the largest message
-// and send one byte of it cost what they sent.
+// TestAnnouncedIsNotReserved checks that a thousand peers that announce the largest message, but
+// send only one byte of it, do not make the reader allocate the announced size.
 func TestAnnouncedIsNotReserved(t *testing.T) {
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
 	for range 1000 {
-		head := frame(TypeNodeList, MaxMessage-HeaderSize)[:HeaderSize+1]
+		head := newZeroFrame(TypeNodeList, MaxMessage-HeaderSize)[:HeaderSize+1]
 		if _, err := NewReader(bytes.NewReader(head), MaxMessage).Next(); !errors.Is(err, io.ErrUnexpectedEOF) {
 			t.Fatal(err)
 		}
 	}
 	runtime.ReadMemStats(&after)
-	// 32 MiB are the test's own frames; another 32 MiB would be the reader's.
+	// The test's own frames take 32 MiB. A reader that allocated the announced size would add
+	// another 32 MiB.
 	if got := after.TotalAlloc - before.TotalAlloc; got > 40<<20 {
 		t.Errorf("%d bytes allocated", got)
 	}

@@ -9,8 +9,8 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// golden reads testdata/golden.txt.
-func golden(t testing.TB) map[string][]byte {
+// readGoldenVectors returns the encoded messages in testdata/golden.txt by name.
+func readGoldenVectors(t testing.TB) map[string][]byte {
 	t.Helper()
 	out := map[string][]byte{}
 	for line := range strings.Lines(string(must.ReadFile(t, "testdata/golden.txt"))) {
@@ -19,15 +19,15 @@ func golden(t testing.TB) map[string][]byte {
 			continue
 		}
 		name, digits, _ := strings.Cut(line, "\t")
-		out[name] = body(t, digits)
+		out[name] = decodeHex(t, digits)
 	}
 	return out
 }
 
 var ring = RingID{NodeID: 1, Seq: 9}
 
-// meaning of the golden vectors.
-var meaning = map[string]Message{
+// goldenMessages has the decoded form of each golden vector.
+var goldenMessages = map[string]Message{
 	"PREINIT":       Preinit{Seq: 1, Cluster: "labcluster"},
 	"PREINIT_REPLY": PreinitReply{Seq: 1, TLS: TLSUnsupported, CertRequired: true},
 	"INIT": Init{
@@ -58,11 +58,11 @@ var meaning = map[string]Message{
 }
 
 func TestGolden(t *testing.T) {
-	vectors := golden(t)
-	if len(vectors) != len(meaning) {
-		t.Errorf("%d vectors, %d meanings", len(vectors), len(meaning))
+	vectors := readGoldenVectors(t)
+	if len(vectors) != len(goldenMessages) {
+		t.Errorf("%d vectors, %d meanings", len(vectors), len(goldenMessages))
 	}
-	for name, want := range meaning {
+	for name, want := range goldenMessages {
 		raw := vectors[name]
 		got, err := NewReader(bytes.NewReader(raw), MaxMessage).ReadMessage()
 		if err != nil || !reflect.DeepEqual(got, want) {
@@ -75,14 +75,24 @@ func TestGolden(t *testing.T) {
 	}
 }
 
-// TestBodyLengths are lengths seen on the wire of messages without a vector.
+// TestBodyLengths checks messages without a golden vector against the body lengths that were
+// observed on the wire.
 func TestBodyLengths(t *testing.T) {
 	for _, c := range []struct {
 		m    Message
 		want int
 	}{
 		{NodeList{Seq: 5, List: ListMembership, Ring: ring, Nodes: []NodeInfo{{NodeID: 1}}}, 41},
-		{NodeList{Seq: 5, List: ListMembership, Ring: ring, Nodes: []NodeInfo{{NodeID: 1}}, Heuristics: HeuristicsPass}, 46},
+		{
+			NodeList{
+				Seq:        5,
+				List:       ListMembership,
+				Ring:       ring,
+				Nodes:      []NodeInfo{{NodeID: 1}},
+				Heuristics: HeuristicsPass,
+			},
+			46,
+		},
 		{HeuristicsChange{Seq: 5, Heuristics: HeuristicsFail}, 13},
 		{HeuristicsChangeReply{Seq: 5, Vote: NoChange, Ring: ring, Heuristics: HeuristicsFail}, 34},
 		{StartTLS{Seq: 2}, 8},
@@ -94,7 +104,8 @@ func TestBodyLengths(t *testing.T) {
 	}
 }
 
-// TestEveryMessage covers what has no vector, with every optional part.
+// TestEveryMessage encodes and decodes the messages that have no golden vector, including all
+// optional fields.
 func TestEveryMessage(t *testing.T) {
 	all := []Message{
 		StartTLS{Seq: 2},
@@ -108,8 +119,17 @@ func TestEveryMessage(t *testing.T) {
 		},
 		InitReply{Code: DuplicateNodeID, Seq: 9},
 		NodeList{
-			Seq: 1, List: ListChangedConfig, Ring: ring, ConfigVersion: new(uint64(0)), Quorate: true, Heuristics: HeuristicsFail,
-			Nodes: []NodeInfo{{NodeID: 1, DataCenterID: 4, State: NodeLeaving}, {NodeID: 1}, {NodeID: 2, State: NodeDead}},
+			Seq:           1,
+			List:          ListChangedConfig,
+			Ring:          ring,
+			ConfigVersion: new(uint64(0)),
+			Quorate:       true,
+			Heuristics:    HeuristicsFail,
+			Nodes: []NodeInfo{
+				{NodeID: 1, DataCenterID: 4, State: NodeLeaving},
+				{NodeID: 1},
+				{NodeID: 2, State: NodeDead},
+			},
 		},
 		NodeList{Seq: 1, List: ListMembership},
 		NodeList{Seq: 1, List: ListQuorum},
@@ -121,13 +141,14 @@ func TestEveryMessage(t *testing.T) {
 		EchoRequest{Body: []byte("\x00\x63\x00\x02hi")},
 	}
 	seen := map[Type]bool{}
-	for _, m := range meaning {
+	for _, m := range goldenMessages {
 		seen[m.Type()] = true
 	}
 	for _, m := range all {
 		seen[m.Type()] = true
 		raw := must.Get(Append([]byte("before"), m))(t)
-		if got, err := NewReader(bytes.NewReader(raw[len("before"):]), MaxMessage).ReadMessage(); err != nil || !reflect.DeepEqual(got, m) {
+		if got, err := NewReader(bytes.NewReader(raw[len("before"):]), MaxMessage).ReadMessage(); err != nil ||
+			!reflect.DeepEqual(got, m) {
 			t.Errorf("%+v comes back as %+v, %v", m, got, err)
 		}
 	}

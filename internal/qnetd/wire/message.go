@@ -1,115 +1,126 @@
 package wire
 
-// Message is one message of the protocol: one of the structs of this file, by
-// value. A pointer in one is an option that may be left out.
+// Message is one message of the protocol. It is always one of the structs in this file, passed by
+// value. A pointer field in such a struct is an option that may be omitted.
 type Message interface {
-	// Type is the message's number.
+	// Type returns the number of the message type.
 	Type() Type
 	encode(e *encoder)
 }
 
-// Preinit opens a connection.
+// Preinit is the first message of a connection.
 //
-// It travels in plain text, so its name is a claim until the client's certificate confirms
-// it. The name is all that tells clusters apart.
+// It is sent in plaintext, so the cluster name is only a claim until the client's certificate
+// confirms it. The name is the only thing that distinguishes clusters.
 type Preinit struct {
 	Seq     uint32
-	Cluster string // name of the cluster, without NUL
+	Cluster string // The name must not contain a NUL byte.
 }
 
-// PreinitReply says what the server asks of the connection.
+// PreinitReply states the TLS requirements of the server.
 type PreinitReply struct {
-	Seq          uint32 // of the request
+	Seq          uint32 // Seq is that of the request.
 	TLS          TLS
-	CertRequired bool // a client certificate is required under TLS
+	CertRequired bool // CertRequired means that TLS requires a client certificate.
 }
 
-// StartTLS has no reply: the client's next bytes are a TLS ClientHello.
+// StartTLS switches the connection to TLS. It has no reply: the client's next bytes are a TLS
+// ClientHello.
 type StartTLS struct{ Seq uint32 }
 
-// Init makes the connection a session of a node.
+// Init starts the session of one corosync node on the connection.
 type Init struct {
-	Seq         uint32
-	Messages    []Type    // supported by the client
-	Options     []Option  // supported by the client
-	NodeID      uint32    // nodeid of corosync.conf; not authenticated, as all nodes share one certificate
-	Algorithm   Algorithm // must be the same on all nodes, as must TieBreaker
-	HeartbeatMS uint32    // interval of echo requests: 0.8 of quorum.device.timeout
-	TieBreaker  TieBreaker
-	Ring        RingID // stands for the membership until the first list of it
-	Hold        bool   // see [OptHold]; sent if true
+	Seq uint32
+	// Messages and Options list what the client supports.
+	Messages []Type
+	Options  []Option
+	// NodeID is the nodeid in corosync.conf. It is not authenticated, because all nodes share one
+	// certificate.
+	NodeID uint32
+	// Algorithm must be the same on all nodes of a cluster.
+	Algorithm Algorithm
+	// HeartbeatMS is the interval of echo requests in milliseconds: 0.8 times
+	// quorum.device.timeout.
+	HeartbeatMS uint32
+	// TieBreaker must be the same on all nodes of a cluster.
+	TieBreaker TieBreaker
+	// Ring identifies the membership until the node sends its first membership list.
+	Ring RingID
+	// Hold asks the server to honor the vote beyond the end of the connection (see [OptHold]). It
+	// is sent only if it is true.
+	Hold bool
 }
 
-// InitReply accepts or refuses a session; every field is sent either way.
+// InitReply accepts or rejects a session. All fields are sent in both cases.
 type InitReply struct {
 	Code       ErrorCode
-	Seq        uint32 // of the request
+	Seq        uint32 // Seq is that of the request.
 	Messages   []Type
 	Options    []Option
-	MaxRequest uint32 // bytes, header included
+	MaxRequest uint32 // The limits are in bytes, and include the header.
 	MaxReply   uint32
 	Algorithms []Algorithm
 }
 
-// ServerError refuses a message. A client that receives one exits: a server in
-// doubt closes the connection instead.
+// ServerError rejects a message. A client that receives it exits, so a server that is in doubt
+// closes the connection instead.
 type ServerError struct {
-	Seq  *uint32 // of the request, if it had one
+	Seq  *uint32 // Seq is that of the request, if the request had one.
 	Code ErrorCode
 }
 
-// SetOption changes options of a session; nil leaves one as it is.
+// SetOption changes options of a session. A nil field leaves that option unchanged.
 //
-// corosync-qdevice sends one right after INIT, with KeepActive; no known version changes
-// the heartbeat.
+// corosync-qdevice sends it right after INIT, with KeepActive. No known version changes the
+// heartbeat.
 type SetOption struct {
 	Seq         uint32
 	HeartbeatMS *uint32
-	KeepActive  *bool // keep-active-partition tie breaker
+	KeepActive  *bool // KeepActive enables the keep-active-partition tie breaker.
 }
 
-// SetOptionReply carries the options of the request with the values now in force.
+// SetOptionReply returns the options of the request, with the values that are now in effect.
 type SetOptionReply struct {
 	Seq         uint32
 	HeartbeatMS *uint32
 	KeepActive  *bool
 }
 
-// EchoRequest asks for its own body back. See [NewEchoRequest].
+// EchoRequest is the heartbeat of a client. The server sends its body back. See [NewEchoRequest].
 //
-// It is the heartbeat. A client that finds its last request unanswered when the next one
-// is due drops the connection, so it holds a vote for up to two intervals without a
-// server. Requests are numbered apart from other messages, from 1 on each connection, and
-// a reply out of turn ends the client.
+// A client drops the connection if its last request is still unanswered when the next one is due.
+// It can therefore keep a vote for up to two heartbeat intervals without a server. Echo requests
+// have their own sequence numbers, which start at 1 on each connection. A reply that is out of
+// order makes the client exit.
 type EchoRequest struct{ Body []byte }
 
-// EchoReply is the body of an [EchoRequest], unchanged.
+// EchoReply returns the body of an [EchoRequest] unchanged.
 type EchoReply struct{ Body []byte }
 
-// NodeList tells the server what a node knows.
+// NodeList reports a node's view of the cluster to the server.
 //
-// A session begins with three: configuration, membership, quorum. After a new membership
-// corosync waits for the vote, for 30 s at most (sync_timeout), so the answer may take an
-// election.
+// A session starts with three lists: configuration, membership and quorum. After a membership
+// change, corosync waits up to 30 s (sync_timeout) for the vote, so there is time for an election
+// before the reply.
 type NodeList struct {
 	Seq           uint32
 	List          ListType
-	Ring          RingID  // always sent with a membership, else if not zero
-	ConfigVersion *uint64 // of the cluster's configuration
-	Quorate       bool    // always sent with a quorum list, else if true
+	Ring          RingID  // Ring is sent with a membership list, or if it is not zero.
+	ConfigVersion *uint64 // This is the version of the cluster's configuration.
+	Quorate       bool    // Quorate is sent with a quorum list, or if it is true.
 	Nodes         []NodeInfo
-	Heuristics    Heuristics // 0 is undefined, and not sent
+	Heuristics    Heuristics // The value 0 means undefined, and is not sent.
 }
 
 // NodeListReply answers a [NodeList].
 type NodeListReply struct {
-	Seq  uint32 // of the request
+	Seq  uint32 // Seq is that of the request.
 	List ListType
-	Ring RingID // the membership that the vote is for
+	Ring RingID // Ring is the membership to which the vote applies.
 	Vote Vote
 }
 
-// AskForVote asks for the vote. The shipped clients never send it.
+// AskForVote requests the vote. The released versions of corosync-qdevice never send it.
 type AskForVote struct{ Seq uint32 }
 
 // AskForVoteReply answers an [AskForVote].
@@ -119,25 +130,25 @@ type AskForVoteReply struct {
 	Ring RingID
 }
 
-// VoteInfo is a vote that nobody asked for.
+// VoteInfo is a vote that the server sends without a request.
 //
-// A client takes it for [NoChange] if Ring is not the last that it has sent: a late vote
-// for an old membership does no harm.
+// A client treats it as [NoChange] if Ring is not the last ring that the client has sent, so a late
+// vote for an old membership does no harm.
 type VoteInfo struct {
-	Seq  uint32 // the server's own counter
+	Seq  uint32 // Seq comes from the server's own counter.
 	Vote Vote
 	Ring RingID
 }
 
 // VoteInfoReply confirms a [VoteInfo].
 //
-// It comes after the vote was cast, and also for one that was ignored. The reply to a NACK
-// is what a server waits for before it sends an ACK to others.
+// A client sends it after it has cast the vote, and also if it has ignored the vote. A server waits
+// for the reply to a NACK before it sends an ACK to other nodes.
 type VoteInfoReply struct{ Seq uint32 }
 
-// HeuristicsChange tells that the result of the regular heuristics has changed.
+// HeuristicsChange reports that the result of a node's periodic heuristics has changed.
 //
-// Under ffsplit that can move the vote while the network stays as it is.
+// With the ffsplit algorithm, this can move the vote although the network has not changed.
 type HeuristicsChange struct {
 	Seq        uint32
 	Heuristics Heuristics
@@ -170,7 +181,8 @@ func (VoteInfoReply) Type() Type         { return TypeVoteInfoReply }
 func (HeuristicsChange) Type() Type      { return TypeHeuristicsChange }
 func (HeuristicsChangeReply) Type() Type { return TypeHeuristicsChangeReply }
 
-// NewInitReply answers an INIT with all that this version can do, but for [AlgorithmTest].
+// NewInitReply returns a reply to an INIT that announces everything that version 3.0.3 supports,
+// except [AlgorithmTest].
 func NewInitReply(seq uint32, code ErrorCode) InitReply {
 	return InitReply{
 		Code: code, Seq: seq, Messages: Types(), Options: Options(), MaxRequest: MaxMessage, MaxReply: MaxMessage,
@@ -178,23 +190,26 @@ func NewInitReply(seq uint32, code ErrorCode) InitReply {
 	}
 }
 
-// NewEchoRequest makes the request that the shipped client sends.
+// NewEchoRequest returns the request that corosync-qdevice sends, whose body contains only the
+// sequence number.
 func NewEchoRequest(seq uint32) EchoRequest {
 	e := encoder{}
-	e.u32(OptSeq, seq)
+	e.putUint32(OptSeq, seq)
 	return EchoRequest{Body: e.out}
 }
 
-// Reply is the answer: the same body.
+// Reply returns the response to the request, which has the same body.
 func (m EchoRequest) Reply() EchoReply { return EchoReply(m) }
 
-// Seq is the sequence number in the body, if there is one.
+// Seq returns the sequence number in the body, or false if there is none.
 func (m EchoRequest) Seq() (uint32, bool) { return bodySeq(m.Body) }
 
-// Seq is the sequence number in the body, if there is one.
+// Seq returns the sequence number in the body, or false if there is none.
 func (m EchoReply) Seq() (uint32, bool) { return bodySeq(m.Body) }
 
+// bodySeq returns the sequence number in the body of an echo message. It returns false if the body
+// is malformed or has no sequence number.
 func bodySeq(body []byte) (uint32, bool) {
-	o, err := scan(body)
+	o, err := parseOptions(body)
 	return o.seq, err == nil && o.has(OptSeq)
 }

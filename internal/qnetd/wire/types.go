@@ -2,24 +2,25 @@ package wire
 
 import "fmt"
 
-// Limits of version 3.0.3, in bytes, header included.
+// These are the sizes of version 3.0.3, in bytes. The limits include the header.
 const (
 	HeaderSize       = 6
-	MaxMessage       = 32768    // largest message a server takes or sends
-	MaxClientMessage = 16777216 // largest message a client lets a server announce
+	MaxMessage       = 32768    // A server accepts and sends no larger message.
+	MaxClientMessage = 16777216 // A client does not let a server announce a higher limit.
 )
 
 // Port is the TCP port of a server.
 const Port = 5403
 
-// ServerName is the name that a client asks of the server's certificate,
-// whatever the server's address is.
+// ServerName is the name that a client requires in the server's certificate, whatever the address
+// of the server is.
 const ServerName = "Qnetd Server"
 
-// Type is the number of a message.
+// Type is the number of a message type.
 type Type uint16
 
-// Message types. Even those that ask come from the client.
+// These are the message types. The client sends the requests, except for VOTE_INFO. See
+// [Type.FromServer].
 const (
 	TypePreinit               Type = 0
 	TypePreinitReply          Type = 1
@@ -47,14 +48,14 @@ var typeNames = [...]string{
 	"VOTE_INFO_REPLY", "HEURISTICS_CHANGE", "HEURISTICS_CHANGE_REPLY",
 }
 
-// String is the protocol's own name of the type.
+// String returns the name that the protocol uses for the type.
 func (t Type) String() string { return nameOf("message", typeNames[:], int(t)) }
 
-// Known tells whether the type is one of this version.
+// Known reports whether the type exists in version 3.0.3.
 func (t Type) Known() bool { return int(t) < len(typeNames) }
 
-// FromServer tells whether only a server sends the type. A server that receives
-// one answers [UnexpectedMessage].
+// FromServer reports whether only a server sends the type. A server that receives such a message
+// responds with [UnexpectedMessage].
 func (t Type) FromServer() bool {
 	switch t {
 	case TypePreinitReply, TypeInitReply, TypeServerError, TypeSetOptionReply, TypeEchoReply, TypeNodeListReply,
@@ -64,7 +65,7 @@ func (t Type) FromServer() bool {
 	return false
 }
 
-// Types lists every message of this version, as version 3.0.3 announces them.
+// Types returns all message types, in the order in which version 3.0.3 announces them.
 func Types() []Type {
 	out := make([]Type, len(typeNames))
 	for i := range out {
@@ -76,7 +77,7 @@ func Types() []Type {
 // Option is the number of an option.
 type Option uint16
 
-// Options.
+// These are the options of version 3.0.3.
 const (
 	OptSeq                Option = 0
 	OptClusterName        Option = 1
@@ -104,30 +105,31 @@ const (
 	OptKeepActive         Option = 23
 )
 
-// OptHold (u8, 0 or 1, in INIT) is Quorate's own and unknown to corosync. The
-// client that sets it is a proxy, which takes the vote that it holds along from
-// one witness to the next. A server that lists the option in its INIT_REPLY,
-// which it does only if the INIT carried it, promises that
+// OptHold (u8, 0 or 1, in INIT) is an extension of Quorate that corosync does not know. A client
+// that sets it is a proxy, which keeps its vote when it moves from one witness to another. A server
+// lists the option in its INIT_REPLY only if the INIT carried it, and thereby promises two things:
 //
-//   - the end of the connection, whoever ends it and however, is not the end of
-//     the vote: nobody else is given it before the client is surely past twice
-//     its heartbeat interval;
-//   - the next INIT of the same node takes over what the session owes: a NACK
-//     that was not answered counts only when it is answered on the new one.
+//   - The vote does not end with the connection, whichever side ends it and however. No other
+//     partition gets the vote until twice the client's heartbeat interval has certainly passed.
+//   - The next INIT of the same node takes over the obligations of the session. An unanswered NACK
+//     counts only when it is answered in the new session.
 //
-// Without the promise a proxy gives the vote up with the connection. There is no
-// way to take it back: a proxy cannot tell a qdevice that has cast its NACK from
-// one that was killed, whose last vote corosync counts for a while.
+// Without this promise, a proxy gives up the vote when the connection ends. A proxy cannot release
+// the server from the promise, because it cannot distinguish a qdevice that has cast its NACK from
+// one that was killed, whose last vote corosync still counts for a while.
 const OptHold Option = 0x8001
 
 var optionNames = [...]string{
-	"MSG_SEQ_NUMBER", "CLUSTER_NAME", "TLS_SUPPORTED", "TLS_CLIENT_CERT_REQUIRED", "SUPPORTED_MESSAGES", "SUPPORTED_OPTIONS",
-	"REPLY_ERROR_CODE", "SERVER_MAXIMUM_REQUEST_SIZE", "SERVER_MAXIMUM_REPLY_SIZE", "NODE_ID", "SUPPORTED_DECISION_ALGORITHMS",
-	"DECISION_ALGORITHM", "HEARTBEAT_INTERVAL", "RING_ID", "CONFIG_VERSION", "DATA_CENTER_ID", "NODE_STATE", "NODE_INFO",
+	"MSG_SEQ_NUMBER", "CLUSTER_NAME", "TLS_SUPPORTED", "TLS_CLIENT_CERT_REQUIRED", "SUPPORTED_MESSAGES",
+	"SUPPORTED_OPTIONS",
+	"REPLY_ERROR_CODE", "SERVER_MAXIMUM_REQUEST_SIZE", "SERVER_MAXIMUM_REPLY_SIZE", "NODE_ID",
+	"SUPPORTED_DECISION_ALGORITHMS",
+	"DECISION_ALGORITHM", "HEARTBEAT_INTERVAL", "RING_ID", "CONFIG_VERSION", "DATA_CENTER_ID", "NODE_STATE",
+	"NODE_INFO",
 	"NODE_LIST_TYPE", "VOTE", "QUORATE", "TIE_BREAKER", "HEURISTICS", "KEEP_ACTIVE_PARTITION_TIE_BREAKER",
 }
 
-// String is the protocol's own name of the option.
+// String returns the name that the protocol uses for the option.
 func (o Option) String() string {
 	if o == OptHold {
 		return "HOLD"
@@ -135,7 +137,8 @@ func (o Option) String() string {
 	return nameOf("option", optionNames[:], int(o))
 }
 
-// Options lists every option of this version, as version 3.0.3 announces them.
+// Options returns all options of version 3.0.3, in the order in which that version announces them.
+// It does not include [OptHold].
 func Options() []Option {
 	out := make([]Option, len(optionNames))
 	for i := range out {
@@ -144,10 +147,10 @@ func Options() []Option {
 	return out
 }
 
-// TLS is what a side says about encryption.
+// TLS is the encryption policy that one side announces.
 type TLS uint8
 
-// TLS policies.
+// These are the TLS policies.
 const (
 	TLSUnsupported TLS = 0
 	TLSSupported   TLS = 1
@@ -158,76 +161,77 @@ func (t TLS) String() string {
 	return nameOf("tls", []string{"unsupported", "supported", "required"}, int(t))
 }
 
-// Algorithm is the number of a decision algorithm. Unknown ones decode: a server
-// refuses them with [UnsupportedAlgorithm].
+// Algorithm is the number of a decision algorithm. An unknown number decodes without an error, and
+// the server then rejects it with [UnsupportedAlgorithm].
 type Algorithm uint16
 
-// Decision algorithms.
+// These are the decision algorithms.
 const (
-	AlgorithmTest     Algorithm = 0 // ACK for everybody; not for production
-	AlgorithmFFSplit  Algorithm = 1 // one vote, for a majority or the better half
+	AlgorithmTest     Algorithm = 0 // Every node gets an ACK. It is not for production.
+	AlgorithmFFSplit  Algorithm = 1 // The device has one vote, for the majority or the preferred half.
 	Algorithm2NodeLMS Algorithm = 2
-	AlgorithmLMS      Algorithm = 3 // as many votes as nodes but one, so that the last node stays quorate
+	// The device has one vote less than there are nodes, so the last node stays quorate.
+	AlgorithmLMS Algorithm = 3
 )
 
 func (a Algorithm) String() string {
 	return nameOf("algorithm", []string{"test", "ffsplit", "2nodelms", "lms"}, int(a))
 }
 
-// NodeState is corosync's opinion of a node; 0 is not said.
+// NodeState is the state of a node according to corosync. The value 0 means that no state was sent.
 type NodeState uint8
 
-// Node states.
+// These are the node states.
 const (
 	NodeMember  NodeState = 1
 	NodeDead    NodeState = 2
-	NodeLeaving NodeState = 3 // it has said that it goes: no failure
+	NodeLeaving NodeState = 3 // The node has announced that it leaves, which is not a failure.
 )
 
 func (s NodeState) String() string {
 	return nameOf("state", []string{"", "member", "dead", "leaving"}, int(s))
 }
 
-// ListType is what a node list is about.
+// ListType is the kind of a node list.
 type ListType uint8
 
-// Node lists.
+// These are the kinds of node list.
 const (
-	ListInitialConfig ListType = 0 // nodes of corosync.conf, at the start of a session
-	ListChangedConfig ListType = 1 // the same after a reload
-	ListMembership    ListType = 2 // nodes that see each other; this is what a vote is about
-	ListQuorum        ListType = 3 // what votequorum has made of it, with the state of each node
+	ListInitialConfig ListType = 0 // This lists the nodes in corosync.conf at the start of a session.
+	ListChangedConfig ListType = 1 // This lists the nodes in corosync.conf after a reload.
+	ListMembership    ListType = 2 // This lists the nodes that see each other. A vote applies to this list.
+	ListQuorum        ListType = 3 // This is the result of votequorum, with the state of each node.
 )
 
 func (l ListType) String() string {
 	return nameOf("list", []string{"initial config", "changed config", "membership", "quorum"}, int(l))
 }
 
-// Vote is what a server tells a client to do with the vote of the device. There
-// is no 0 on the wire.
+// Vote is the server's instruction to a client about the vote of the quorum device. The value 0 is
+// never sent.
 type Vote uint8
 
-// Votes.
+// These are the votes.
+//
+// A client repeats an ACK or a NACK to corosync at intervals of half of quorum.device.timeout, and
+// corosync counts the last one for a whole timeout. AskLater and WaitForReply stop the repetition.
 const (
-	// A client repeats an ACK or NACK to corosync every half quorum.device.timeout, and
-	// corosync counts the last one for a whole timeout. AskLater and WaitForReply stop
-	// that.
-	ACK          Vote = 1 // vote for this partition
-	NACK         Vote = 2 // do not
-	AskLater     Vote = 3 // nothing to say before more is known
-	WaitForReply Vote = 4 // a vote will be sent
-	NoChange     Vote = 5 // go on as before
+	ACK          Vote = 1 // Vote for this partition.
+	NACK         Vote = 2 // Do not vote for this partition.
+	AskLater     Vote = 3 // The server needs more information before it can decide.
+	WaitForReply Vote = 4 // The server will send a vote later.
+	NoChange     Vote = 5 // Keep the previous vote.
 )
 
 func (v Vote) String() string {
 	return nameOf("vote", []string{"", "ACK", "NACK", "ASK_LATER", "WAIT_FOR_REPLY", "NO_CHANGE"}, int(v))
 }
 
-// Heuristics is the result of a node's own checks; 0 is undefined, for which the
-// option is left out.
+// Heuristics is the result of a node's own health checks. The value 0 means undefined, and is
+// encoded by omitting the option.
 type Heuristics uint8
 
-// Results of heuristics.
+// These are the results of heuristics.
 const (
 	HeuristicsPass Heuristics = 1
 	HeuristicsFail Heuristics = 2
@@ -237,42 +241,44 @@ func (h Heuristics) String() string {
 	return nameOf("heuristics", []string{"undefined", "pass", "fail"}, int(h))
 }
 
-// TieBreakerMode says which node decides between equal halves.
+// TieBreakerMode selects the node that decides between two partitions of equal size.
 type TieBreakerMode uint8
 
-// Tie breakers.
+// These modes select the node with the lowest ID, the node with the highest ID, or a specific node.
 const (
 	TieLowest  TieBreakerMode = 1
 	TieHighest TieBreakerMode = 2
 	TieNode    TieBreakerMode = 3
 )
 
-// TieBreaker is the node that decides between equal halves. NodeID is 0 unless
-// Mode is [TieNode].
+// TieBreaker identifies the node that decides between two partitions of equal size. NodeID is 0
+// unless Mode is [TieNode].
 type TieBreaker struct {
 	Mode   TieBreakerMode
 	NodeID uint32
 }
 
-// RingID names a membership of corosync.
+// RingID identifies one membership of a corosync cluster.
 //
-// NodeID is its representative, and Seq rises with each change. Two sides of a split may
-// have the same Seq, never the same pair.
+// NodeID is the representative node of the membership, and Seq increases with each change. The two
+// sides of a split may have the same Seq, but never the same pair of values.
 type RingID struct {
 	NodeID uint32
 	Seq    uint64
 }
 
-// String is corosync's own notation: node, dot, sequence in hex.
+// String returns the notation that corosync uses: the node ID, a dot, and the sequence number in
+// hexadecimal.
 func (r RingID) String() string { return fmt.Sprintf("%d.%x", r.NodeID, r.Seq) }
 
-// NodeInfo is one node of a list. DataCenterID and State are 0 when not said.
+// NodeInfo is one node of a node list. DataCenterID and State are 0 if they were not sent.
 type NodeInfo struct {
 	NodeID       uint32
 	DataCenterID uint32
 	State        NodeState
 }
 
+// nameOf returns names[n], or the kind and the number, such as "vote 7", if n has no name.
 func nameOf(kind string, names []string, n int) string {
 	if n < len(names) && names[n] != "" {
 		return names[n]
