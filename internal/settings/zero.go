@@ -31,29 +31,33 @@ func CheckZeros(document []byte, target any) error {
 	if yaml.Unmarshal(document, &root) != nil || len(root.Content) == 0 {
 		return nil
 	}
-	return errors.Join(zeros(root.Content[0], reflect.TypeOf(target))...)
+	return errors.Join(findZeros(root.Content[0], reflect.TypeOf(target))...)
 }
 
-func zeros(n *yaml.Node, t reflect.Type) (errs []error) {
+// findZeros walks a YAML node together with the Go type into which it is decoded, and returns an
+// error for each 0 that would be mistaken for an unset field.
+func findZeros(n *yaml.Node, t reflect.Type) (errs []error) {
 	switch {
 	case t.Kind() == reflect.Pointer:
-		return zeros(n, t.Elem())
+		return findZeros(n, t.Elem())
 	case t.Kind() == reflect.Slice && n.Kind == yaml.SequenceNode:
 		for _, item := range n.Content {
-			errs = append(errs, zeros(item, t.Elem())...)
+			errs = append(errs, findZeros(item, t.Elem())...)
 		}
 	case t.Kind() == reflect.Struct && n.Kind == yaml.MappingNode:
 		for field := range t.Fields() {
-			errs = append(errs, fieldZeros(n, field)...)
+			errs = append(errs, findFieldZeros(n, field)...)
 		}
 	}
 	return errs
 }
 
-func fieldZeros(mapping *yaml.Node, field reflect.StructField) []error {
+// findFieldZeros is like findZeros for one struct field. It looks up the field's key in mapping, or
+// searches the mapping itself if the field is inline.
+func findFieldZeros(mapping *yaml.Node, field reflect.StructField) []error {
 	name, options, _ := strings.Cut(field.Tag.Get("yaml"), ",")
 	if strings.Contains(options, "inline") {
-		return zeros(mapping, field.Type)
+		return findZeros(mapping, field.Type)
 	}
 	for i := 0; i+1 < len(mapping.Content); i += 2 {
 		key, value := mapping.Content[i], mapping.Content[i+1]
@@ -64,7 +68,7 @@ func fieldZeros(mapping *yaml.Node, field reflect.StructField) []error {
 		if d, err := time.ParseDuration(value.Value); err == nil && d == 0 && !AllowsZero(field) {
 			return []error{fmt.Errorf("line %d: %w", value.Line, ZeroError(name, value.Value))}
 		}
-		return zeros(value, field.Type)
+		return findZeros(value, field.Type)
 	}
 	return nil
 }
