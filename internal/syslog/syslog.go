@@ -18,10 +18,10 @@ import (
 // Conn is a connection to a collector. It is not safe for concurrent use.
 type Conn struct {
 	socket net.Conn
-	conn   net.Conn      // The socket, or the TLS connection on top of it.
-	stream *bufio.Writer // It is nil for UDP, where each message is one datagram.
+	conn   net.Conn      // conn is the socket, or the TLS connection on top of it.
+	stream *bufio.Writer // stream is nil for UDP, where each message is one datagram.
 	done   chan struct{}
-	cause  error // It is set before done is closed.
+	cause  error // cause is set before done is closed.
 }
 
 // Dial connects to a collector. The network is "udp" or "tcp". A TCP connection uses TLS if config
@@ -48,13 +48,15 @@ func Dial(ctx context.Context, network, address string, config *tls.Config) (*Co
 	return c, nil
 }
 
-// closeWhenCollectorDoes makes the next write fail. Otherwise the kernel would accept one more
-// message, which would be lost. A collector sends no data, so any result of a read is the end.
+// closeWhenCollectorDoes waits until the collector ends the connection, and then closes the socket
+// so that the next write fails. Otherwise the kernel would accept one more message, which would be
+// lost. A collector never sends data, so any result of a read ends the connection.
 func (c *Conn) closeWhenCollectorDoes() {
 	if _, err := c.conn.Read(make([]byte, 1)); err != nil {
 		c.cause = fmt.Errorf("the syslog collector closed the connection: %w", err)
 	} else {
-		c.cause = errors.New("the server does not appear to be a syslog collector, because it sent data back. Check the address and port")
+		c.cause = errors.New("the server does not appear to be a syslog collector, because it sent data back. " +
+			"Check the address and port")
 	}
 	close(c.done)
 	_ = c.socket.Close()
@@ -73,9 +75,10 @@ func (c *Conn) Err() error {
 	}
 }
 
-// explain prefers the reason for the end of the connection, such as a rejected client certificate,
-// to the error of using the closed socket.
-func (c *Conn) explain(err error) error {
+// preferCloseCause replaces a non-nil err with the reason why the connection has ended, if it has.
+// That reason, such as a rejected client certificate, explains more than the error from using a
+// closed socket.
+func (c *Conn) preferCloseCause(err error) error {
 	if err == nil {
 		return nil
 	}
@@ -87,7 +90,7 @@ func (c *Conn) Socket() net.Conn { return c.socket }
 
 // SetDeadline sets the time after which Write and Flush fail.
 func (c *Conn) SetDeadline(deadline time.Time) error {
-	return c.explain(c.conn.SetWriteDeadline(deadline))
+	return c.preferCloseCause(c.conn.SetWriteDeadline(deadline))
 }
 
 // Write sends one message. Over TCP, the message may stay in a buffer until Flush is called.
@@ -98,7 +101,7 @@ func (c *Conn) Write(message string) error {
 	}
 	// This is the octet counting of RFC 5425, section 4.3, and RFC 6587, section 3.4.1.
 	_, err := fmt.Fprintf(c.stream, "%d %s", len(message), message)
-	return c.explain(err)
+	return c.preferCloseCause(err)
 }
 
 // Flush passes all buffered messages to the kernel.
@@ -109,7 +112,7 @@ func (c *Conn) Flush() error {
 	if err := c.Err(); err != nil {
 		return err
 	}
-	return c.explain(c.stream.Flush())
+	return c.preferCloseCause(c.stream.Flush())
 }
 
 // Close closes the connection, and discards buffered messages.

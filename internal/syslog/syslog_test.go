@@ -9,8 +9,8 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// connect returns both ends of a TCP connection to a collector.
-func connect(t *testing.T) (*Conn, net.Conn) {
+// connectPair returns both ends of a TCP connection to a collector.
+func connectPair(t *testing.T) (*Conn, net.Conn) {
 	listener := must.Get(net.Listen("tcp", "127.0.0.1:0"))(t)
 	defer listener.Close()
 	sender := must.Get(Dial(t.Context(), "tcp", listener.Addr().String(), nil))(t)
@@ -23,7 +23,7 @@ func connect(t *testing.T) (*Conn, net.Conn) {
 }
 
 func TestFramesCountBytes(t *testing.T) {
-	sender, collector := connect(t)
+	sender, collector := connectPair(t)
 	must.NoError(t, sender.Write("first"))
 	must.NoError(t, sender.Write("café"))
 	must.NoError(t, sender.Flush())
@@ -32,7 +32,7 @@ func TestFramesCountBytes(t *testing.T) {
 }
 
 func TestServerThatSendsDataIsRejected(t *testing.T) {
-	sender, server := connect(t)
+	sender, server := connectPair(t)
 	must.Get(io.WriteString(server, "220 mail.example ESMTP\r\n"))(t)
 	<-sender.Done()
 	must.NoError(t, sender.Write("message"))
