@@ -1,4 +1,5 @@
-// Package timerqueue keeps when each of many things is due, so that a loop looks at those alone, and lets it wait.
+// Package timerqueue tracks the due times of many keys, so that a loop can process only the keys
+// that are due, and sleep until the next one is.
 package timerqueue
 
 import (
@@ -6,76 +7,82 @@ import (
 	"time"
 )
 
-// Queue has one moment for each key. The zero value is empty; it is not safe for concurrent use.
+// Queue is a priority queue with one due time for each key. The zero value is an empty queue. It is
+// not safe for concurrent use.
 type Queue[K comparable] struct {
 	byKey map[K]*item[K]
-	queue queue[K]
+	queue itemHeap[K]
 }
 
 type item[K any] struct {
-	key   K
-	at    time.Time
+	key K
+	at  time.Time
+	// index is the position in the heap.
 	index int
 }
 
-// ScheduleBy makes a key due at that moment, unless it is due earlier already.
-func (a *Queue[K]) ScheduleBy(key K, at time.Time) {
-	if a.byKey == nil {
-		a.byKey = map[K]*item[K]{}
+// ScheduleBy makes key due at the given time, unless it is already due earlier.
+func (q *Queue[K]) ScheduleBy(key K, at time.Time) {
+	if q.byKey == nil {
+		q.byKey = map[K]*item[K]{}
 	}
-	if it := a.byKey[key]; it == nil {
-		a.byKey[key] = &item[K]{key: key, at: at}
-		heap.Push(&a.queue, a.byKey[key])
+	if it := q.byKey[key]; it == nil {
+		q.byKey[key] = &item[K]{key: key, at: at}
+		heap.Push(&q.queue, q.byKey[key])
 	} else if at.Before(it.at) {
 		it.at = at
-		heap.Fix(&a.queue, it.index)
+		heap.Fix(&q.queue, it.index)
 	}
 }
 
-// Remove forgets a key.
-func (a *Queue[K]) Remove(key K) {
-	if it := a.byKey[key]; it != nil {
-		heap.Remove(&a.queue, it.index)
-		delete(a.byKey, key)
+// Remove deletes key from the queue, if it is present.
+func (q *Queue[K]) Remove(key K) {
+	if it := q.byKey[key]; it != nil {
+		heap.Remove(&q.queue, it.index)
+		delete(q.byKey, key)
 	}
 }
 
-// PopDue takes out the keys whose moment has come, the earliest first.
-func (a *Queue[K]) PopDue(now time.Time) []K { return a.PopDueN(now, len(a.queue)) }
+// PopDue removes and returns the keys that are due at now, the earliest first.
+func (q *Queue[K]) PopDue(now time.Time) []K { return q.PopDueN(now, len(q.queue)) }
 
-// PopDueN is Due for so many keys at most.
-func (a *Queue[K]) PopDueN(now time.Time, most int) (keys []K) {
-	for len(keys) < most && len(a.queue) > 0 && !a.queue[0].at.After(now) {
-		keys = append(keys, a.queue[0].key)
-		a.Remove(a.queue[0].key)
+// PopDueN is like [Queue.PopDue], but removes at most limit keys.
+func (q *Queue[K]) PopDueN(now time.Time, limit int) (keys []K) {
+	for len(keys) < limit && len(q.queue) > 0 && !q.queue[0].at.After(now) {
+		keys = append(keys, q.queue[0].key)
+		q.Remove(q.queue[0].key)
 	}
 	return keys
 }
 
-// UntilNext returns how long it is from now until the next key is due, or most if that is less.
-func (a *Queue[K]) UntilNext(now time.Time, most time.Duration) time.Duration {
-	if len(a.queue) == 0 {
-		return most
+// UntilNext returns the time from now until the next key is due, but at most limit. The result is
+// negative if a key is overdue.
+func (q *Queue[K]) UntilNext(now time.Time, limit time.Duration) time.Duration {
+	if len(q.queue) == 0 {
+		return limit
 	}
-	return min(most, a.queue[0].at.Sub(now))
+	return min(limit, q.queue[0].at.Sub(now))
 }
 
-type queue[K any] []*item[K]
+// itemHeap implements heap.Interface, with the earliest item first. It keeps the index of each item
+// up to date.
+type itemHeap[K any] []*item[K]
 
-func (q queue[K]) Len() int           { return len(q) }
-func (q queue[K]) Less(i, j int) bool { return q[i].at.Before(q[j].at) }
+func (q itemHeap[K]) Len() int           { return len(q) }
+func (q itemHeap[K]) Less(i, j int) bool { return q[i].at.Before(q[j].at) }
 
-func (q queue[K]) Swap(i, j int) {
+func (q itemHeap[K]) Swap(i, j int) {
 	q[i], q[j] = q[j], q[i]
 	q[i].index, q[j].index = i, j
 }
 
-func (q *queue[K]) Push(x any) {
+func (q *itemHeap[K]) Push(x any) {
 	it := x.(*item[K])
-	it.index, *q = len(*q), append(*q, it)
+	it.index = len(*q)
+	*q = append(*q, it)
 }
 
-func (q *queue[K]) Pop() any {
+func (q *itemHeap[K]) Pop() any {
 	last := (*q)[len(*q)-1]
 	*q = (*q)[:len(*q)-1]
 	return last
