@@ -1,6 +1,6 @@
 // Package usererror prints the error with which a program exits. The first line is a short summary,
-// and the details follow on indented lines. A line is broken only after a sentence or a colon, so that
-// every phrase can still be found with a search.
+// and the details follow on indented lines. A line is broken only after a sentence or a colon, so
+// that every phrase can still be found with a search.
 package usererror
 
 import (
@@ -15,8 +15,8 @@ import (
 	"github.com/quorate/quorate/internal/escape"
 )
 
-// Width is the number of characters that a summary line should not exceed. A line is longer only if it
-// has no place at which it may be broken.
+// Width is the number of characters that a summary line should not exceed. A line is longer only if
+// it has no place at which it may be broken.
 const Width = 100
 
 const indent = "  "
@@ -35,11 +35,15 @@ func Print(w io.Writer, program string, err error) {
 	fmt.Fprint(w, escape.Lines(text))
 }
 
+// errorLines splits the text of err into the lines to print. A text with several lines keeps them,
+// and only its first line may be split further. Otherwise each sentence gets its own line, and so
+// does a wrapped error from the operating system or a library. used is the number of characters
+// that precede the first line.
 func errorLines(err error, used int) []string {
 	text := strings.TrimRight(err.Error(), "\n")
 	if first, rest, isList := strings.Cut(text, "\n"); isList {
 		lines := []string{first}
-		if !fits(first, used) {
+		if !fitsWidth(first, used) {
 			lines = Split(first, used)
 		}
 		return append(lines, strings.Split(rest, "\n")...)
@@ -69,16 +73,16 @@ func rawError(err error) error {
 	return nil
 }
 
-// Split puts each sentence of a one-line message on its own line. It breaks a sentence that is longer
-// than [Width] once more, after a colon. The caller prints used characters before the first line.
-// The result has at least one line, and joining the lines with spaces restores the message.
+// Split puts each sentence of a one-line message on its own line. It breaks a sentence that is
+// longer than [Width] once more, after a colon. The caller prints used characters before the first
+// line. The result has at least one line, and joining the lines with spaces restores the message.
 func Split(text string, used int) []string {
 	var lines []string
 	for more := true; more; used = len(indent) {
 		var sentence string
 		sentence, text, more = cutAfter(text, ". ", endsSentence)
 		summary, detail, hasColon := cutAfter(sentence, ": ", isPhrase)
-		if hasColon && !fits(sentence, used) {
+		if hasColon && !fitsWidth(sentence, used) {
 			lines = append(lines, summary, detail)
 		} else {
 			lines = append(lines, sentence)
@@ -87,13 +91,16 @@ func Split(text string, used int) []string {
 	return lines
 }
 
-// Unfold joins the indented lines that [Print] wrote, for places that show an error as one paragraph.
+// Unfold joins the indented lines that [Print] wrote, for places that show an error as one
+// paragraph.
 func Unfold(printed string) string { return strings.ReplaceAll(printed, "\n"+indent, " ") }
 
-func fits(line string, used int) bool { return used+utf8.RuneCountInString(line) <= Width }
+// fitsWidth reports whether line stays within Width if used characters precede it.
+func fitsWidth(line string, used int) bool { return used+utf8.RuneCountInString(line) <= Width }
 
-// cutAfter cuts text at the first separator that is outside of quotes and parentheses and that accept
-// agrees to. The separator is a punctuation mark, which is kept, and a space, which is dropped.
+// cutAfter cuts text at the first separator that is outside of quotes and parentheses and for which
+// accept returns true. The separator is a punctuation mark, which is kept, and a space, which is
+// dropped.
 func cutAfter(text, separator string, accept func(before, after string) bool) (before, after string, found bool) {
 	var quote byte
 	depth := 0
@@ -121,11 +128,15 @@ func cutAfter(text, separator string, accept func(before, after string) bool) (b
 	return text, "", false
 }
 
-// endsSentence rejects the final period of a DNS name or an abbreviation in the middle of a sentence.
+// endsSentence reports whether the period at the end of before ends a sentence. If the last word
+// has other periods, as a DNS name or an abbreviation does, the text after it must start with a
+// capital letter.
 func endsSentence(before, after string) bool {
 	word := before[strings.LastIndexByte(before, ' ')+1:]
 	next, _ := utf8.DecodeRuneInString(after)
 	return strings.Count(word, ".") == 1 || unicode.IsUpper(next)
 }
 
+// isPhrase reports whether before has more than one word, which makes it long enough for a summary
+// line.
 func isPhrase(before, _ string) bool { return strings.Contains(before, " ") }
