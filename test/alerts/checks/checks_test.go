@@ -15,48 +15,64 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-var full = lab.IsFullRun()
+var isFullRun = lab.IsFullRun()
 
-// rig is three witnesses, and a PostgreSQL that pgBackRest and Barman keep backups of.
-type rig struct {
+// testEnv consists of three witnesses and a PostgreSQL server that pgBackRest and Barman back up.
+type testEnv struct {
 	*lab.WitnessCluster
 	t   *testing.T
 	db  *lab.Host
 	dir string
 }
 
-func (r *rig) command(script string) lab.Command {
-	// Barman writes local times.
-	return lab.Command{User: "postgres", Dir: r.dir, Argv: []string{"sh", "-ec", "PATH=" + lab.PostgresBinDir(r.t) + ":$PATH\n" + script}, Combined: true, Env: []string{
-		"PGHOST=" + r.dir, "PGBACKREST_STANZA=shop", "PGBACKREST_CONFIG=" + r.dir + "/pgbackrest.conf", "TZ=Asia/Tokyo",
-	}}
+// postgresUserCommand returns a command that runs a shell script as the user postgres, with the
+// environment that the PostgreSQL tools and pgBackRest need.
+func (env *testEnv) postgresUserCommand(script string) lab.Command {
+	// The time zone is not UTC, because Barman writes local times.
+	return lab.Command{
+		User:     "postgres",
+		Dir:      env.dir,
+		Argv:     []string{"sh", "-ec", "PATH=" + lab.PostgresBinDir(env.t) + ":$PATH\n" + script},
+		Combined: true,
+		Env: []string{
+			"PGHOST=" + env.dir,
+			"PGBACKREST_STANZA=shop",
+			"PGBACKREST_CONFIG=" + env.dir + "/pgbackrest.conf",
+			"TZ=Asia/Tokyo",
+		},
+	}
 }
 
-func (r *rig) sh(script string) string {
-	r.t.Helper()
-	return must.Get(r.db.Exec(r.t.Context(), r.command(script)))(r.t)
+// runShell runs a script on the database host and returns its output. It fails the test on an
+// error.
+func (env *testEnv) runShell(script string) string {
+	env.t.Helper()
+	return must.Get(env.db.Exec(env.t.Context(), env.postgresUserCommand(script)))(env.t)
 }
 
-func (r *rig) sql(text string) { r.sh("psql -v ON_ERROR_STOP=1 <<'END'\n" + text + "\nEND") }
+func (env *testEnv) runSQL(text string) {
+	env.runShell("psql -v ON_ERROR_STOP=1 <<'END'\n" + text + "\nEND")
+}
 
-// finds waits for a verdict, and for texts in the results.
-func (r *rig) finds(check, verdict string, says ...string) {
-	r.t.Helper()
+// waitVerdict waits until the witnesses report the given verdict for a health check, and the
+// results of the check contain all of wantTexts.
+func (env *testEnv) waitVerdict(check, verdict string, wantTexts ...string) {
+	env.t.Helper()
 	began, seen := time.Now(), ""
-	lab.WaitText(r.t, time.Minute, func(ctx context.Context) (string, error) {
+	lab.WaitText(env.t, time.Minute, func(ctx context.Context) (string, error) {
 		var body api.ChecksBody
-		err := r.Get(ctx, "/v1/checks", &body)
+		err := env.Get(ctx, "/v1/checks", &body)
 		for _, c := range body.Checks {
 			if c.Name == check {
 				seen = fmt.Sprintf("%+v", c)
 			}
 		}
 		return seen, err
-	}, append(says, "Verdict:"+verdict)...)
-	r.t.Logf("after %.1f s: %.330s", time.Since(began).Seconds(), seen)
+	}, append(wantTexts, "Verdict:"+verdict)...)
+	env.t.Logf("after %.1f s: %.330s", time.Since(began).Seconds(), seen)
 }
 
-const declared = `
+const checksManifest = `
 hosts: [{name: db, addresses: [IP]}, {name: other, addresses: [10.77.9.1]}]
 clusters:
 - {name: shop, kind: patroni, fencing: none, members: [{name: a, host: db}]}
@@ -68,16 +84,21 @@ checks:
 - {name: barman, driver: backup, cluster: crm, settings: {max_age: 10m}}
 `
 
+// TestRealServices checks the verdicts of the postgres, tls and backup checks against real
+// services.
 func TestRealServices(t *testing.T) {
 	t.Parallel()
-	l := lab.Open(t)
-	r := &rig{t: t, db: l.AddHost(t, "db", 21), dir: filepath.Join(l.DataDir(), "db")}
-	fill := strings.NewReplacer("DIR", r.dir, "IP", r.db.IP(), "BIN", lab.PostgresBinDir(t)).Replace
-	r.db.Run(t, "install", "-d", "-o", "postgres", r.dir)
-	lab.WriteFile(t, r.dir, "pgbackrest.conf", fill("[global]\nrepo1-path=DIR/repo\nlock-path=DIR/lock\nlog-level-file=off\ncompress-type=none\nrepo1-bundle=y\n[shop]\npg1-path=DIR/data\npg1-socket-path=DIR\n"))
-	lab.WriteFile(t, r.dir, "barman.conf", fill("[barman]\nbarman_user=postgres\nbarman_home=DIR/barman\nlog_file=DIR/barman.log\npath_prefix=BIN\n"+
-		"[crm]\nconninfo=host=DIR dbname=postgres\nbackup_method=local-rsync\narchiver=on\nimmediate_checkpoint=true\nbackup_options=concurrent_backup\n"))
-	r.sh(`initdb -N --wal-segsize=1 data; mkdir -p barman/crm/incoming
+	testLab := lab.Open(t)
+	env := &testEnv{t: t, db: testLab.AddHost(t, "db", 21), dir: filepath.Join(testLab.DataDir(), "db")}
+	fill := strings.NewReplacer("DIR", env.dir, "IP", env.db.IP(), "BIN", lab.PostgresBinDir(t)).Replace
+	env.db.Run(t, "install", "-d", "-o", "postgres", env.dir)
+	lab.WriteFile(t, env.dir, "pgbackrest.conf", fill("[global]\nrepo1-path=DIR/repo\nlock-path=DIR/lock\n"+
+		"log-level-file=off\ncompress-type=none\nrepo1-bundle=y\n[shop]\npg1-path=DIR/data\npg1-socket-path=DIR\n"))
+	lab.WriteFile(t, env.dir, "barman.conf",
+		fill("[barman]\nbarman_user=postgres\nbarman_home=DIR/barman\nlog_file=DIR/barman.log\npath_prefix=BIN\n"+
+			"[crm]\nconninfo=host=DIR dbname=postgres\nbackup_method=local-rsync\narchiver=on\n"+
+			"immediate_checkpoint=true\nbackup_options=concurrent_backup\n"))
+	env.runShell(`initdb -N --wal-segsize=1 data; mkdir -p barman/crm/incoming
 openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 3 -subj /CN=db -keyout data/server.key -out data/server.crt; chmod 600 data/server.key
 echo 'host all quorate all scram-sha-256' >>data/pg_hba.conf
 echo "fsync=off
@@ -87,46 +108,54 @@ unix_socket_directories='$PWD'
 archive_mode=on
 archive_command='cp %p $PWD/wal && mv $PWD/wal $PWD/barman/crm/incoming/%f && pgbackrest archive-push %p'" >>data/postgresql.conf
 pg_ctl -D data -l log start; pgbackrest stanza-create`)
-	r.WitnessCluster = l.StartWitnesses(t, lab.WitnessOptions{})
-	r.WaitLeader(t)
-	file := lab.WriteFile(t, t.TempDir(), "quorate.yaml", fill(declared))
+	env.WitnessCluster = testLab.StartWitnesses(t, lab.WitnessOptions{})
+	env.WaitLeader(t)
+	file := lab.WriteFile(t, t.TempDir(), "quorate.yaml", fill(checksManifest))
 	lab.WaitText(t, 30*time.Second, func(ctx context.Context) (string, error) {
-		out, _ := r.CtlWithInput(t, "", "config", "validate", "--online", "-f", file)
+		out, _ := env.CtlWithInput(t, "", "config", "validate", "--online", "-f", file)
 		return out, nil
 	}, `check "write"`, "password authentication failed")
 
-	r.sql(lab.ReadExample(t, "monitoring/check.sql"))
-	r.Apply(t, fill(declared))
-	token := lab.WriteFile(t, t.TempDir(), "token", r.AddPrincipal(t, "agent", "admin").Token)
-	r.Token = lab.ReadFile(t, token)
-	agent := func() *lab.Process { // it looks at its start
-		return r.db.MustStart(t, lab.Command{Argv: []string{lab.Build(t, "cmd/witness-agent"), "run", "--config", lab.WriteFile(t, t.TempDir(), "agent.yaml", fill(`tasks:
+	env.runSQL(lab.ReadExample(t, "monitoring/check.sql"))
+	env.Apply(t, fill(checksManifest))
+	token := lab.WriteFile(t, t.TempDir(), "token", env.AddPrincipal(t, "agent", "admin").Token)
+	env.Token = lab.ReadFile(t, token)
+	startAgent := func() *lab.Process { // The agent inspects the backups when it starts.
+		return env.db.MustStart(t, lab.Command{
+			Argv: []string{
+				lab.Build(t, "cmd/witness-agent"),
+				"run",
+				"--config",
+				lab.WriteFile(t, t.TempDir(), "agent.yaml", fill(`tasks:
 - {cluster: shop, host: db, pgbackrest: {stanza: shop, config: DIR/pgbackrest.conf}}
 - {cluster: crm, host: db, barman: {server: crm, config: DIR/barman.conf}}
-`)+fmt.Sprintf("witnesses: [%s]\ntoken_file: %s\nstate_dir: %s\n", r.URLs(), token, t.TempDir()))}})
+`)+fmt.Sprintf("witnesses: [%s]\ntoken_file: %s\nstate_dir: %s\n", env.URLs(), token, t.TempDir())),
+			},
+		})
 	}
-	if full {
-		first := agent()
-		r.finds("pgbackrest", "failing", "has no backup")
-		r.finds("barman", "failing", "0 backups")
-		first.Kill()
+	if isFullRun {
+		firstAgent := startAgent()
+		env.waitVerdict("pgbackrest", "failing", "has no backup")
+		env.waitVerdict("barman", "failing", "0 backups")
+		firstAgent.Kill()
 	}
 
-	r.sh(`pgbackrest backup --start-fast & b="barman -c barman.conf"; $b switch-wal --force --archive crm; $b backup --wait crm; wait $!`)
-	agent()
-	r.finds("pgbackrest", "passing")
-	r.finds("barman", "passing")
-	r.finds("write", "passing")
-	r.finds("cert", "expiring")
-	if !full {
+	env.runShell(`pgbackrest backup --start-fast & b="barman -c barman.conf"; $b switch-wal --force --archive crm; ` +
+		`$b backup --wait crm; wait $!`)
+	startAgent()
+	env.waitVerdict("pgbackrest", "passing")
+	env.waitVerdict("barman", "passing")
+	env.waitVerdict("write", "passing")
+	env.waitVerdict("cert", "expiring")
+	if !isFullRun {
 		return
 	}
 
-	r.sql("ALTER ROLE quorate SET default_transaction_read_only = on")
-	r.finds("write", "failing", "read-only")
-	r.sql("ALTER ROLE quorate RESET ALL")
-	r.finds("write", "passing")
-	l.Cut(t, r.Nodes[1].Host, r.db)
-	r.finds("write", "path", "no response")
-	t.Log(r.Ctl(t, "check", "list"))
+	env.runSQL("ALTER ROLE quorate SET default_transaction_read_only = on")
+	env.waitVerdict("write", "failing", "read-only")
+	env.runSQL("ALTER ROLE quorate RESET ALL")
+	env.waitVerdict("write", "passing")
+	testLab.Cut(t, env.Nodes[1].Host, env.db)
+	env.waitVerdict("write", "path", "no response")
+	t.Log(env.Ctl(t, "check", "list"))
 }

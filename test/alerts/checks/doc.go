@@ -1,2 +1,3 @@
-// Package checks makes the synthetic checks against the real PostgreSQL, pgBackRest, Barman, Patroni and Unbound. Its tests need root, and the tag integration.
+// Package checks tests the synthetic health checks against real installations of PostgreSQL,
+// pgBackRest, Barman, Patroni and Unbound. Its tests need root and the build tag integration.
 package checks

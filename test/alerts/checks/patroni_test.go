@@ -10,23 +10,29 @@ import (
 	"github.com/quorate/quorate/test/patroni"
 )
 
-// TestPatroni goes by the cluster's own name, through a real resolver, and by what a real Patroni reports.
+// TestPatroni runs checks that use the cluster's DNS name through a real resolver, and checks that
+// use the reports of a real Patroni.
 func TestPatroni(t *testing.T) {
-	if !full {
+	if !isFullRun {
 		t.Skip("not in the sample: make integration RUN=alerts runs it")
 	}
 	t.Parallel()
-	l := lab.Open(t)
-	w, bmcs := patroni.NewWitnesses(t, l, nil), map[string]*lab.BMC{}
-	db := patroni.NewCluster(t, l, w.Client, patroni.Settings{Endpoints: w.Addrs(lab.EtcdPort), Size: 2, LoopWait: 2})
+	testLab := lab.Open(t)
+	witnesses, bmcs := patroni.NewWitnesses(t, testLab, nil), map[string]*lab.BMC{}
+	db := patroni.NewCluster(t, testLab, witnesses.Client, patroni.Settings{
+		Endpoints: witnesses.Addrs(lab.EtcdPort),
+		Size:      2,
+		LoopWait:  2,
+	})
 	for i, m := range db.Members {
-		bmcs[m.Name] = l.AddBMC(t, i+1, m.Host)
+		bmcs[m.Name] = testLab.AddBMC(t, i+1, m.Host)
 	}
-	// The second keeps an answer for an hour, whatever its TTL.
+	// The second resolver caches every answer for an hour, regardless of its TTL.
 	var resolvers []string
-	for i, least := range []int{0, 3600} {
-		h := l.AddHost(t, fmt.Sprint("resolver", i), 70+i)
-		h.MustStart(t, lab.Command{Argv: []string{"unbound", "-d", "-c", lab.WriteFile(t, t.TempDir(), "conf", fmt.Sprintf(`server:
+	for i, minTTL := range []int{0, 3600} {
+		resolver := testLab.AddHost(t, fmt.Sprint("resolver", i), 70+i)
+		resolver.MustStart(t, lab.Command{
+			Argv: []string{"unbound", "-d", "-c", lab.WriteFile(t, t.TempDir(), "conf", fmt.Sprintf(`server:
  interface: %s
  access-control: 0.0.0.0/0 allow
  username: ""
@@ -39,31 +45,32 @@ func TestPatroni(t *testing.T) {
 stub-zone:
  name: db.test.
  stub-addr: %s
-`, h.IP(), least, w.Nodes[0].Host.IP()))}})
-		resolvers = append(resolvers, h.IP())
+`, resolver.IP(), minTTL, witnesses.Nodes[0].Host.IP()))},
+		})
+		resolvers = append(resolvers, resolver.IP())
 	}
-	w.ApplyConfig(t, db, bmcs, patroni.Policy{FastFailover: "off"})
+	witnesses.ApplyConfig(t, db, bmcs, patroni.Policy{FastFailover: "off"})
 	db.Bootstrap(t)
 	db.Exec(t, lab.ReadExample(t, "monitoring/check.sql"))
-	w.Apply(t, fmt.Sprintf(`checks:
+	witnesses.Apply(t, fmt.Sprintf(`checks:
 - {name: write, driver: postgres, cluster: demo, interval: 1s, settings: {database: postgres}}
 - {name: lag, driver: lag, cluster: demo, interval: 1s}
 - {name: honest, driver: dns, cluster: demo, interval: 1s, settings: {resolvers: %s}}
 - {name: sticky, driver: dns, cluster: demo, interval: 1s, settings: {resolvers: %s}}`, resolvers[0], resolvers[1]))
-	r := &rig{WitnessCluster: w.WitnessCluster, t: t}
-	r.finds("write", "passing", "through primary.demo.")
-	r.finds("sticky", "passing")
-	r.finds("lag", "passing")
+	env := &testEnv{WitnessCluster: witnesses.WitnessCluster, t: t}
+	env.waitVerdict("write", "passing", "through primary.demo.")
+	env.waitVerdict("sticky", "passing")
+	env.waitVerdict("lag", "passing")
 
-	w.Ctl(t, "switchover", "demo", "--reason", "test")
-	r.finds("sticky", "failing", "returned ")
-	r.finds("honest", "passing")
-	r.finds("write", "passing")
+	witnesses.Ctl(t, "switchover", "demo", "--reason", "test")
+	env.waitVerdict("sticky", "failing", "returned ")
+	env.waitVerdict("honest", "passing")
+	env.waitVerdict("write", "passing")
 
 	db.WaitHealthy(t)
-	l.Cut(t, db.Members[0].Host, db.Members[1].Host)
+	testLab.Cut(t, db.Members[0].Host, db.Members[1].Host)
 	db.Exec(t, "SET synchronous_commit = local; CREATE TABLE filler AS SELECT generate_series(1, 100000)")
-	r.finds("lag", "failing", "the limit is 1048576 bytes")
-	t.Log(w.WaitCtlOutput(t, lab.DefaultTimeout, "connect", "check", "baselines"))
-	w.WaitCtlOutput(t, lab.DefaultTimeout, "(current setting)", "check", "baselines", "demo")
+	env.waitVerdict("lag", "failing", "the limit is 1048576 bytes")
+	t.Log(witnesses.WaitCtlOutput(t, lab.DefaultTimeout, "connect", "check", "baselines"))
+	witnesses.WaitCtlOutput(t, lab.DefaultTimeout, "(current setting)", "check", "baselines", "demo")
 }
