@@ -1,3 +1,5 @@
-// Package alerts is the laboratory of alerts: real faults at real witnesses, and what a pager gets of them through a real
-// Alertmanager; and the mixin in a real Prometheus. QUORATE_FULL=1 brings all faults, else it is a sample.
+// Package alerts contains the integration tests for alerts. They inject real faults around real
+// witnesses, and check which notifications a pager receives through a real Alertmanager. They also
+// test the monitoring mixin in a real Prometheus. With QUORATE_FULL=1, all faults are injected, and
+// otherwise only a sample.
 package alerts

@@ -11,10 +11,17 @@ import (
 	"github.com/quorate/quorate/witness/alert"
 )
 
-func openPatroni(t *testing.T) (*rig, []fault) {
+// setUpPatroni starts witnesses and a Patroni cluster of two members with BMCs, and returns the
+// faults to inject.
+func setUpPatroni(t *testing.T) (*testEnv, []fault) {
 	l := lab.Open(t)
-	w := &patroni.Witnesses{WitnessCluster: l.StartWitnesses(t, lab.WitnessOptions{Config: lab.SeparateSitesConfig + lab.EtcdConfig + `dns: {listen: "$IP:53"}` + "\nfencing: {check_interval: 2s}"})}
-	r, bmcs := &rig{w.WitnessCluster, newPager(t, w.WitnessCluster, 1)}, map[string]*lab.BMC{}
+	w := &patroni.Witnesses{
+		WitnessCluster: l.StartWitnesses(t, lab.WitnessOptions{
+			Config: lab.SeparateSitesConfig + lab.EtcdConfig + `dns: {listen: "$IP:53"}` +
+				"\nfencing: {check_interval: 2s}",
+		}),
+	}
+	r, bmcs := &testEnv{w.WitnessCluster, newPager(t, w.WitnessCluster, 1)}, map[string]*lab.BMC{}
 	db := patroni.NewCluster(t, l, r.Client, patroni.Settings{Endpoints: r.Addrs(lab.EtcdPort), Size: 2, LoopWait: 2})
 	for i, m := range db.Members {
 		bmcs[m.Name] = l.AddBMC(t, i+1, m.Host)
@@ -29,43 +36,61 @@ func openPatroni(t *testing.T) (*rig, []fault) {
 		db.Start(t, m)
 		db.WaitHealthy(t)
 	}
-	failover := func(hit func(*patroni.Member)) func() func() {
+	failover := func(breakPrimary func(*patroni.Member)) func() func() {
 		return func() func() {
 			old := primary()
-			hit(old)
+			breakPrimary(old)
 			return func() {
-				w.WaitView(t, "a successor", func(v patroni.ClusterView) bool { return v.Primary == db.Replica(old).Name })
+				w.WaitView(t, "a successor", func(v patroni.ClusterView) bool {
+					return v.Primary == db.Replica(old).Name
+				})
 				boot(old)
 			}
 		}
 	}
-	check := func() {
-		r.Apply(t, "checks: [{name: sql, driver: postgres, cluster: demo, interval: 1s, settings: {database: postgres}}]")
+	addSQLCheck := func() {
+		r.Apply(t,
+			"checks: [{name: sql, driver: postgres, cluster: demo, interval: 1s, settings: {database: postgres}}]")
 	}
 	return r, []fault{
-		{name: "planned switchover", bring: func() func() {
+		{name: "planned switchover", inject: func() func() {
 			r.Ctl(t, "switchover", "demo", "--to", db.Replica(primary()).Name, "--reason", "a new rack")
 			db.WaitHealthy(t)
 			return nil
 		}},
-		{name: "the primary loses its power", kind: alert.Failover, known: leaseEnd, bring: failover(func(m *patroni.Member) { r.powerLoss(t, m.Host) })},
-		{name: "the primary is cut off", kind: alert.Failover, known: leaseEnd, bring: failover(func(m *patroni.Member) { l.Isolate(t, m.Host) })},
-		{name: "Patroni hangs, PostgreSQL runs on", kind: alert.Failover, known: leaseEnd, bring: failover(func(m *patroni.Member) { m.Signal(syscall.SIGSTOP) })},
-		{name: "the standby loses its power", kind: alert.Degraded, known: "signal", bring: func() func() {
+		{
+			name:           "the primary loses its power",
+			kind:           alert.Failover,
+			detectionEvent: leaseLostEvent,
+			inject:         failover(func(m *patroni.Member) { r.cutPower(t, m.Host) }),
+		},
+		{
+			name:           "the primary is cut off",
+			kind:           alert.Failover,
+			detectionEvent: leaseLostEvent,
+			inject:         failover(func(m *patroni.Member) { l.Isolate(t, m.Host) }),
+		},
+		{
+			name:           "Patroni hangs, PostgreSQL runs on",
+			kind:           alert.Failover,
+			detectionEvent: leaseLostEvent,
+			inject:         failover(func(m *patroni.Member) { m.Signal(syscall.SIGSTOP) }),
+		},
+		{name: "the standby loses its power", kind: alert.Degraded, detectionEvent: "signal", inject: func() func() {
 			m := db.Replica(primary())
-			r.powerLoss(t, m.Host)
+			r.cutPower(t, m.Host)
 			return func() { boot(m) }
 		}},
-		{name: "Patroni is left paused", kind: alert.Unprotected, says: "resume", bring: func() func() {
+		{name: "Patroni is left paused", kind: alert.Unprotected, wantText: "resume", inject: func() func() {
 			db.Patronictl(t, "pause")
 			return func() { db.Patronictl(t, "resume") }
 		}},
-		{name: "a BMC has another password", kind: alert.Unfenceable, says: "401", bring: func() func() {
+		{name: "a BMC has another password", kind: alert.Unfenceable, wantText: "401", inject: func() func() {
 			bmc := bmcs[primary().Name]
 			bmc.SetFaults(t, "unauthorized")
 			return func() { bmc.SetFaults(t) }
 		}},
-		{name: "the standby lags", kind: alert.LagHigh, says: "behind", bring: func() func() {
+		{name: "the standby lags", kind: alert.LagHigh, wantText: "behind", inject: func() func() {
 			l.Cut(t, db.Members[0].Host, db.Members[1].Host)
 			db.Exec(t, "CREATE TABLE bulk AS SELECT generate_series(1, 100000)")
 			return func() {
@@ -73,14 +98,20 @@ func openPatroni(t *testing.T) (*rig, []fault) {
 				db.WaitHealthy(t)
 			}
 		}},
-		{name: "the primary refuses writes", kind: alert.CheckFailing, says: "read-only", bring: func() func() {
-			check()
+		{name: "the primary refuses writes", kind: alert.CheckFailing, wantText: "read-only", inject: func() func() {
+			addSQLCheck()
 			db.Exec(t, "ALTER ROLE quorate SET default_transaction_read_only = on")
 			return func() { db.Exec(t, "ALTER ROLE quorate RESET ALL") }
 		}},
-		{name: "the primary loses its power, and a check fails with it", kind: alert.Failover, says: "check", known: leaseEnd, bring: failover(func(m *patroni.Member) {
-			check()
-			r.powerLoss(t, m.Host)
-		})},
+		{
+			name:           "the primary loses its power, and a check fails with it",
+			kind:           alert.Failover,
+			wantText:       "check",
+			detectionEvent: leaseLostEvent,
+			inject: failover(func(m *patroni.Member) {
+				addSQLCheck()
+				r.cutPower(t, m.Host)
+			}),
+		},
 	}
 }
