@@ -1,3 +1,3 @@
-// Package api asks real witnesses over their HTTP API the way other people's
-// programs do (build tag integration).
+// Package api tests the HTTP API of real witnesses in the way that third-party programs use it. Its
+// tests need the build tag integration.
 package api

@@ -14,8 +14,8 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-// A program in a separate module fences a host and follows the events, although the first witness in its
-// list is down.
+// TestGoClient checks that a program in a separate module fences a host and follows the events,
+// although the first witness in its list is down.
 func TestGoClient(t *testing.T) {
 	t.Parallel()
 	program := filepath.Join(t.TempDir(), "fence")
@@ -24,18 +24,26 @@ func TestGoClient(t *testing.T) {
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	r := newRig(t)
-	token := r.principal("anna", access.KindUser, api.Grant{Role: "fencer"})
-	r.hosts("db")
+	env := newTestEnv(t)
+	token := env.createPrincipal("anna", access.KindUser, api.Grant{Role: "fencer"})
+	env.addHosts("db")
 
 	ctx, cancel := context.WithTimeout(t.Context(), lab.DefaultTimeout)
 	defer cancel()
-	out, err := r.Client.Exec(ctx, lab.Command{
-		Argv: []string{program, "-server", "https://127.0.0.1:1," + r.url(""), "-ca", r.Admin.CA, "-host", "db"},
-		Env:  []string{"QUORATE_TOKEN=" + token},
+	out, err := env.Client.Exec(ctx, lab.Command{
+		Argv: []string{
+			program,
+			"-server",
+			"https://127.0.0.1:1," + env.firstWitnessURL(""),
+			"-ca",
+			env.Admin.CA,
+			"-host",
+			"db",
+		},
+		Env: []string{"QUORATE_TOKEN=" + token},
 	})
 	t.Log(out)
 	must.NoError(t, err)
 	must.NoError(t, lab.CheckContains(out, "fenced: ", "event fence-off-confirmed", "event request-done"))
-	must.Equal(t, len(r.told("db", "ForceOff")), 1)
+	must.Equal(t, len(env.commandTimes("db", "ForceOff")), 1)
 }

@@ -28,71 +28,92 @@ const (
 	pollRounds     = 5
 )
 
-// polled is a follower with a thousand held clusters, and the programs that ask it, each over a connection that stays.
-type polled struct {
-	*rig
+// pollingBench consists of a Raft follower that has a thousand clusters with a primary, and of the
+// clients that poll it. Each client has one persistent connection.
+type pollingBench struct {
+	*testEnv
 	witness *lab.Node
 	clients []lab.APIClient
-	tags    [pollers]string // of the list that each has
+	etags   [pollers]string // etags has the ETag of the last list that each client received.
 }
 
-func newPolled(t *testing.T, l *lab.Lab, s lab.WitnessOptions) *polled {
-	p := &polled{rig: &rig{WitnessCluster: l.InitWitnesses(t, s), t: t}}
-	// One host answers the probes for all: so many neighbours would not fit into the kernel's table.
-	farm := l.AddRoutedHost(t, "farm", "10.0.9.40")
-	farm.Run(t, "ip", "route", "add", "local", "10.1.0.0/16", "dev", "lo")
-	for _, h := range p.Hosts() {
-		h.Run(t, "ip", "route", "add", "10.1.0.0/16", "via", farm.IP(), "dev", "eth0", "onlink")
+// newPollingBench starts the witnesses, creates the clusters and the clients, and waits until the
+// Raft log has stopped growing.
+func newPollingBench(t *testing.T, testLab *lab.Lab, options lab.WitnessOptions) *pollingBench {
+	bench := &pollingBench{testEnv: &testEnv{WitnessCluster: testLab.InitWitnesses(t, options), t: t}}
+	// One host responds to the probes for all database addresses, because so many hosts would not
+	// fit into the kernel's neighbor table.
+	sharedHost := testLab.AddRoutedHost(t, "farm", "10.0.9.40")
+	sharedHost.Run(t, "ip", "route", "add", "local", "10.1.0.0/16", "dev", "lo")
+	for _, h := range bench.Hosts() {
+		h.Run(t, "ip", "route", "add", "10.1.0.0/16", "via", sharedHost.IP(), "dev", "eth0", "onlink")
 	}
 	patroni := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		_, _ = io.WriteString(w, `{"state":"running","role":"primary","xlog":{"location":1}}`)
 	})}
-	listener := must.Get(farm.Listen(t.Context(), "0.0.0.0:8008"))(t)
+	listener := must.Get(sharedHost.Listen(t.Context(), "0.0.0.0:8008"))(t)
 	go func() { _ = patroni.Serve(listener) }()
 	t.Cleanup(func() { _ = patroni.Close() })
 
-	var all []*held
-	keys := p.keys(p.Nodes[0])
-	for i, name := range names("c", polledClusters) {
-		all = append(all, &held{keys: keys, name: name, addresses: [2]string{fmt.Sprintf("10.1.%d.%d", i/250, 1+i%250), fmt.Sprintf("10.1.%d.%d", 100+i/250, 1+i%250)}})
+	var all []*staticCluster
+	keys := bench.newEtcdClient(bench.Nodes[0])
+	for i, name := range numberedNames("c", polledClusters) {
+		all = append(all, &staticCluster{
+			etcd: keys,
+			name: name,
+			addresses: [2]string{
+				fmt.Sprintf("10.1.%d.%d", i/250, 1+i%250),
+				fmt.Sprintf("10.1.%d.%d", 100+i/250, 1+i%250),
+			},
+		})
 	}
-	p.declareHeld(all...)
+	bench.configureStaticClusters(all...)
 	var fill errgroup.Group
 	fill.SetLimit(16)
 	for _, h := range all {
-		fill.Go(func() error { return lab.Poll(t.Context(), lab.DefaultTimeout, h.name, h.begin) })
+		fill.Go(func() error { return lab.Poll(t.Context(), lab.DefaultTimeout, h.name, h.bootstrap) })
 	}
 	must.NoError(t, fill.Wait())
 
-	for _, name := range names("program", pollers) {
-		transport := &http.Transport{DialContext: p.Client.DialContext, TLSClientConfig: p.trust(), DisableCompression: true}
+	for _, name := range numberedNames("program", pollers) {
+		transport := &http.Transport{
+			DialContext:        bench.Client.DialContext,
+			TLSClientConfig:    bench.anonymousTLSConfig(),
+			DisableCompression: true,
+		}
 		t.Cleanup(transport.CloseIdleConnections)
-		p.clients = append(p.clients, lab.APIClient{Client: &http.Client{Transport: transport}, Token: p.principal(name, access.KindServiceAccount, api.Grant{Role: "viewer"})})
+		bench.clients = append(bench.clients, lab.APIClient{
+			Client: &http.Client{Transport: transport},
+			Token:  bench.createPrincipal(name, access.KindServiceAccount, api.Grant{Role: "viewer"}),
+		})
 	}
-	p.witness = p.Others(p.WaitLeader(t))[0]
+	bench.witness = bench.Others(bench.WaitLeader(t))[0]
 	// The first check of all fence devices takes four minutes, and is written to the log.
 	var index uint64
-	must.NoError(t, lab.PollEvery(t.Context(), 5*lab.DefaultTimeout, 5*time.Second, "a log that rests", func(ctx context.Context) error {
-		s, err := p.witness.Status(ctx)
-		rests := s.Index == index
-		index = s.Index
-		return errors.Join(err, lab.ErrorUnless(rests, index))
-	}))
+	must.NoError(t, lab.PollEvery(t.Context(), 5*lab.DefaultTimeout, 5*time.Second, "a log that rests",
+		func(ctx context.Context) error {
+			options, err := bench.witness.Status(ctx)
+			isUnchanged := options.Index == index
+			index = options.Index
+			return errors.Join(err, lab.ErrorUnless(isUnchanged, index))
+		}))
 	var list struct {
 		Clusters []struct {
 			Holder string `json:"primary"`
 		}
 	}
-	must.NoError(t, p.clients[0].CallOK(t.Context(), "GET", p.witness.URL()+"/v1/clusters", "", &list))
+	must.NoError(t, bench.clients[0].CallOK(t.Context(), "GET", bench.witness.URL()+"/v1/clusters", "", &list))
 	if len(list.Clusters) != polledClusters || list.Clusters[polledClusters-1].Holder != "pg1" {
 		t.Fatalf("%d clusters, not all held", len(list.Clusters))
 	}
-	return p
+	return bench
 }
 
-// ask returns the ETag of the list and the bytes of its body.
-func (p *polled) ask(ctx context.Context, c lab.APIClient, header, value string) (string, int64) {
-	req, _ := http.NewRequestWithContext(ctx, "GET", p.witness.URL()+"/v1/clusters", nil) // the URL is ours
+// listClusters requests the list of all clusters, with an additional header unless value is empty.
+// It returns the ETag of the response and the size of its body in bytes.
+func (p *pollingBench) listClusters(ctx context.Context, c lab.APIClient, header, value string) (string, int64) {
+	// The URL is always valid.
+	req, _ := http.NewRequestWithContext(ctx, "GET", p.witness.URL()+"/v1/clusters", nil)
 	req.Header.Set("Authorization", "Bearer "+c.Token)
 	if value != "" {
 		req.Header.Set(header, value)
@@ -110,8 +131,10 @@ func (p *polled) ask(ctx context.Context, c lab.APIClient, header, value string)
 	return res.Header.Get("ETag"), n
 }
 
-// measure returns the percent of a core that the witness takes while programs of a kind ask, and the mean size of an answer.
-func (p *polled) measure(kind string) (percent float64, size int64) {
+// measureCPU lets each client poll once a second. It returns the CPU usage of the witness in
+// percent of one core, and the mean size of a response in bytes. kind is "plain", "gzip" or "etag",
+// or "idle" for no requests.
+func (p *pollingBench) measureCPU(kind string) (percent float64, size int64) {
 	var programs sync.WaitGroup
 	var bytes atomic.Int64
 	began, before := time.Now(), p.witness.CPUSeconds(p.t)
@@ -119,29 +142,39 @@ func (p *polled) measure(kind string) (percent float64, size int64) {
 		programs.Go(func() {
 			for at := time.Duration(i) * time.Second / pollers; at < pollTime && kind != "idle"; at += time.Second {
 				lab.Sleep(p.t, time.Until(began.Add(at)))
-				header := map[string][2]string{"gzip": {"Accept-Encoding", "gzip"}, "etag": {"If-None-Match", p.tags[i]}}[kind]
-				tag, n := p.ask(p.t.Context(), c, header[0], header[1])
-				if bytes.Add(n); kind != "gzip" {
-					p.tags[i] = tag
+				header := map[string][2]string{
+					"gzip": {"Accept-Encoding", "gzip"},
+					"etag": {"If-None-Match", p.etags[i]},
+				}[kind]
+				tag, n := p.listClusters(p.t.Context(), c, header[0], header[1])
+				bytes.Add(n)
+				if kind != "gzip" {
+					p.etags[i] = tag
 				}
 			}
 		})
 	}
 	programs.Wait()
 	lab.Sleep(p.t, time.Until(began.Add(pollTime)))
-	// By the time that was meant: one that cannot keep up would else look better.
-	return 100 * (p.witness.CPUSeconds(p.t) - before) / pollTime.Seconds(), bytes.Load() / int64(pollers*pollTime/time.Second)
+	// Divide by the planned duration. With the actual duration, a witness that cannot keep up would
+	// look better.
+	return 100 * (p.witness.CPUSeconds(p.t) - before) / pollTime.Seconds(), bytes.Load() / int64(
+		pollers*pollTime/time.Second,
+	)
 }
 
-// What it costs a witness that ten programs ask for all clusters every second, beyond what it takes when nobody asks.
-// With QUORATE_BENCH_AGAINST the witnesses of that commit are measured in turns.
+// TestBenchPolling measures how much CPU a witness needs, above its idle usage, while ten clients
+// list all clusters every second. If QUORATE_BENCH_AGAINST is set, the witnesses of that commit are
+// measured in alternation with the current ones.
 func TestBenchPolling(t *testing.T) {
-	if !full() {
+	if !isFullRun() {
 		t.Skip("a benchmark: make integration RUN=api")
 	}
-	sides := []*polled{newPolled(t, lab.Open(t), lab.WitnessOptions{})}
+	sides := []*pollingBench{newPollingBench(t, lab.Open(t), lab.WitnessOptions{})}
 	if commit := lab.BenchBaseline(); commit != "" {
-		sides = append(sides, newPolled(t, lab.Open(t, "against"), lab.WitnessOptions{Prepare: lab.WithCommit(t, commit)}))
+		sides = append(sides, newPollingBench(t, lab.Open(t, "against"), lab.WitnessOptions{
+			Prepare: lab.WithCommit(t, commit),
+		}))
 	}
 	kinds := []string{"idle", "plain", "gzip", "etag"}
 	percents, sizes := [2]map[string][]float64{{}, {}}, [2]map[string]int64{{}, {}}
@@ -149,9 +182,10 @@ func TestBenchPolling(t *testing.T) {
 		for side, p := range sides {
 			idle := 0.0
 			for _, kind := range kinds {
-				percent, size := p.measure(kind)
-				if round > 0 { // the first one warms up
-					percents[side][kind], sizes[side][kind] = append(percents[side][kind], percent-idle), size
+				percent, size := p.measureCPU(kind)
+				if round > 0 { // The first round is a warm-up.
+					percents[side][kind] = append(percents[side][kind], percent-idle)
+					sizes[side][kind] = size
 				}
 				if kind == "idle" {
 					idle = percent
@@ -160,7 +194,8 @@ func TestBenchPolling(t *testing.T) {
 		}
 	}
 	for _, kind := range kinds {
-		note := fmt.Sprintf("of a core; %d clusters, %d programs, answers of %d and %d bytes", polledClusters, pollers, sizes[0][kind], sizes[1][kind])
+		note := fmt.Sprintf("of a core; %d clusters, %d programs, answers of %d and %d bytes",
+			polledClusters, pollers, sizes[0][kind], sizes[1][kind])
 		lab.MedianResult("api-clusters-"+kind, "%", note, percents[0][kind], percents[1][kind]).Publish(t)
 	}
 }

@@ -3,7 +3,6 @@
 package api
 
 import (
-	"cmp"
 	"crypto/ed25519"
 	"crypto/x509"
 	"encoding/json"
@@ -39,104 +38,173 @@ clusters:
 plans: [{name: gated, clusters: [held], steps: [{id: gate, kind: approve, timeout: 2s}]}]
 `
 
-// known are values that lead somewhere, by the name of a parameter or field, or by operation.name.
-func known(t *testing.T) map[string][]string {
+// knownValues returns values with which generated requests can succeed, such as the names of
+// existing objects. A key is the name of a parameter or field, or "operation.name" for a single
+// operation.
+func knownValues(t *testing.T) map[string][]string {
 	_, key, _ := ed25519.GenerateKey(nil)
 	request := must.Get(x509.CreateCertificateRequest(nil, &x509.CertificateRequest{}, key))(t)
-	people, witnesses := names("eve", 4), []string{"w2", "w4"}
+	principals, witnesses := numberedNames("eve", 4), []string{"w2", "w4"}
 	return map[string][]string{
-		"host": {"db1", "db2", "db3", "db5", "pay", "pay"}, "cluster": {"demo", "held", "ring", "pay-cluster"}, "member": {"a", "b"}, "to": {"a", "b"},
-		"plan": {"gated", "gated", "held", "ring"}, "step": {"gate"}, "mode": {"planned"},
-		"lease": {"job"}, "session": names("session-", 20), "zone": {"db.example.org"}, "pool": {"web"}, "target": {"a", "b"}, "role": {"viewer", "fencer", "cluster:demo"}, "reason": {"a test"},
-		"override": {"fence.primary", "fence.rate", "fence.blast-radius"}, "nonce": {"0123456789abcdef"}, "peer": {"10.0.2.11:7400", "10.0.9.30:7400"},
-		"name": people, "delete-principal.name": people[1:], "principals": people, "owner": people, "by": people, "enforce-access.name": {"demo"}, "trace-name.name": {"web.db.example.org", "demo.db.example.org"},
-		"add-witness.name": witnesses, "remove-witness.name": witnesses, "replace-witness.name": witnesses, "set-witness-address.name": witnesses, "set-vote.name": witnesses,
-		"delete-config.name": {"pool/web", "host/db5"}, "confirm": {"web"}, "file": {"sites: [{name: east}]"},
-		"key": names("key", 100), "Idempotency-Key": names("key", 100), "Last-Event-ID": {"0", "50", "99999999"},
-		"problem.code": {"refused"}, "read": {"/v1/status", "/v1/clusters/demo"}, "Traceparent": {"00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"},
-		"request": {string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: request}))},
+		"host":                     {"db1", "db2", "db3", "db5", "pay", "pay"},
+		"cluster":                  {"demo", "held", "ring", "pay-cluster"},
+		"member":                   {"a", "b"},
+		"to":                       {"a", "b"},
+		"plan":                     {"gated", "gated", "held", "ring"},
+		"step":                     {"gate"},
+		"mode":                     {"planned"},
+		"lease":                    {"job"},
+		"session":                  numberedNames("session-", 20),
+		"zone":                     {"db.example.org"},
+		"pool":                     {"web"},
+		"target":                   {"a", "b"},
+		"role":                     {"viewer", "fencer", "cluster:demo"},
+		"reason":                   {"a test"},
+		"override":                 {"fence.primary", "fence.rate", "fence.blast-radius"},
+		"nonce":                    {"0123456789abcdef"},
+		"peer":                     {"10.0.2.11:7400", "10.0.9.30:7400"},
+		"name":                     principals,
+		"delete-principal.name":    principals[1:],
+		"principals":               principals,
+		"owner":                    principals,
+		"by":                       principals,
+		"enforce-access.name":      {"demo"},
+		"trace-name.name":          {"web.db.example.org", "demo.db.example.org"},
+		"add-witness.name":         witnesses,
+		"remove-witness.name":      witnesses,
+		"replace-witness.name":     witnesses,
+		"set-witness-address.name": witnesses,
+		"set-vote.name":            witnesses,
+		"delete-config.name":       {"pool/web", "host/db5"},
+		"confirm":                  {"web"},
+		"file":                     {"sites: [{name: east}]"},
+		"key":                      numberedNames("key", 100),
+		"Idempotency-Key":          numberedNames("key", 100),
+		"Last-Event-ID":            {"0", "50", "99999999"},
+		"problem.code":             {"refused"},
+		"read":                     {"/v1/status", "/v1/clusters/demo"},
+		"Traceparent":              {"00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"},
+		"request": {
+			string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: request})),
+		},
 	}
 }
 
-// holds gives a cluster the holder a and the replica b for the time of a test, by the keys that Patroni would write.
-func (r *rig) holds(cluster string) {
-	r.t.Helper()
+// writePatroniKeys makes member a the primary of a cluster and member b its replica, by writing the
+// keys that Patroni would write. Their lease outlasts the test.
+func (env *testEnv) writePatroniKeys(cluster string) {
+	env.t.Helper()
 	etcd, ctx := must.Get(clientv3.New(clientv3.Config{
-		Endpoints: []string{r.Nodes[0].Addr(lab.EtcdPort)}, TLS: r.Admin.TLS(), DialOptions: []grpc.DialOption{grpc.WithContextDialer(r.Client.DialTCP)},
-	}))(r.t), r.t.Context()
+		Endpoints:   []string{env.Nodes[0].Addr(lab.EtcdPort)},
+		TLS:         env.Admin.TLS(),
+		DialOptions: []grpc.DialOption{grpc.WithContextDialer(env.Client.DialTCP)},
+	}))(env.t), env.t.Context()
 	defer etcd.Close()
-	lease, prefix := clientv3.WithLease(must.Get(etcd.Grant(ctx, 7200))(r.t).ID), "/service/"+cluster+"/"
+	lease, prefix := clientv3.WithLease(must.Get(etcd.Grant(ctx, 7200))(env.t).ID), "/service/"+cluster+"/"
 	for name, role := range map[string]string{"a": "master", "b": "replica"} {
-		must.Get(etcd.Put(ctx, prefix+"members/"+name, `{"role":"`+role+`","state":"running","xlog_location":1,"timeline":1}`, lease))(r.t)
+		must.Get(etcd.Put(ctx, prefix+"members/"+name,
+			`{"role":"`+role+`","state":"running","xlog_location":1,"timeline":1}`, lease))(env.t)
 	}
-	must.Get(etcd.Txn(ctx).If(clientv3.Compare(clientv3.CreateRevision(prefix+"leader"), "=", 0)).Then(clientv3.OpPut(prefix+"leader", "a", lease)).Commit())(r.t)
+	hasNoLeader := clientv3.Compare(clientv3.CreateRevision(prefix+"leader"), "=", 0)
+	acquireLeaderKey := clientv3.OpPut(prefix+"leader", "a", lease)
+	must.Get(etcd.Txn(ctx).If(hasNoLeader).Then(acquireLeaderKey).Commit())(env.t)
 }
 
-// outOfReach are the operations that cannot succeed here: these witnesses are no appliances, stay who they are, and never were open.
-var outOfReach = []string{
-	"put-update", "install-update", "get-appliance", "set-appliance", "confirm-appliance", "join", "move-leader", "enforce-access",
-	"run-drill", "skip-drill", "get-report", "add-note", // something is always wrong here, so there is no drill: see test/recovery/drills
-	"get-alert", "acknowledge-alert", "test-receiver", // no receiver is declared, so there is no alert
-	"sign-in", "to-provider", "from-provider", // it knows no token to send, and there is no identity provider: see test/webui
-	"get-run",    // no holder is ever replaced here
-	"report-sbd", // no corosync node is connected here: see test/disasters/pacemaker
+// unreachableOperations are the API operations that cannot succeed in this test. These witnesses
+// are not appliances, their membership does not change, and their access control was never open.
+var unreachableOperations = []string{
+	"put-update", "install-update", "get-appliance", "set-appliance", "confirm-appliance", "join", "move-leader",
+	"enforce-access",
+	// Some problem always prevents a drill here. See test/recovery/drills.
+	"run-drill", "skip-drill", "get-report", "add-note",
+	"get-alert", "acknowledge-alert", "test-receiver", // No receiver is configured, so there is no alert.
+	// The suite knows no token to send, and there is no identity provider. See test/webui.
+	"sign-in", "to-provider", "from-provider",
+	"get-run",    // No primary is ever replaced here.
+	"report-sbd", // No corosync node is connected here. See test/disasters/pacemaker.
 }
 
-// Requests that are made from the description, valid and broken ones, of every role and of nobody: no 5xx but for a lost majority, no
-// answer that is not described, nothing broken accepted. See testdata/tools/suite. SEED=n makes the same choices again.
+// TestSuite sends valid and invalid requests that are generated from the OpenAPI document, with
+// every role and without authentication. Every response must match the document, no invalid request
+// may be accepted, and a 5xx status is allowed only without a quorum.
+//
+// The generator is in testdata/tools/suite. SEED=n repeats the same random choices.
 func TestSuite(t *testing.T) {
 	t.Parallel()
-	program := strings.TrimSpace(inTools(t, `go build -buildvcs=false -o bin/ ./suite; echo "$PWD/bin/suite"`))
-	r := newRig(t, "access: {rate_limit: 100000}", "timing: {heartbeat: 2s}")
-	r.hosts(names("db", 9)...)
-	r.declare(suiteConfig)
-	r.guarded("pay")
-	r.holds("held")
-	tokens := map[string]string{"nobody": "", "cluster:NAME": r.principal("of-demo", access.KindServiceAccount, api.Grant{Role: "cluster:demo"})}
+	program := strings.TrimSpace(runToolScript(t, `go build -buildvcs=false -o bin/ ./suite; echo "$PWD/bin/suite"`))
+	env := newTestEnv(t, "access: {rate_limit: 100000}", "timing: {heartbeat: 2s}")
+	env.addHosts(numberedNames("db", 9)...)
+	env.applyManifest(suiteConfig)
+	env.addTwoPersonHosts("pay")
+	env.writePatroniKeys("held")
+	tokens := map[string]string{
+		"nobody":       "",
+		"cluster:NAME": env.createPrincipal("of-demo", access.KindServiceAccount, api.Grant{Role: "cluster:demo"}),
+	}
 	for _, role := range []string{"viewer", "operator", "approver", "fencer", "admin"} {
-		tokens[role] = r.principal("the-"+role, access.KindUser, api.Grant{Role: role})
+		tokens[role] = env.createPrincipal("the-"+role, access.KindUser, api.Grant{Role: role})
 	}
-	r.principal("eve1", access.KindUser, api.Grant{Role: "viewer"})
-	var declared adminapi.ConfigBody
-	must.NoError(t, r.admin().CallOK(t.Context(), "GET", r.url("/v1/config"), "", &declared))
-	description := fetch(t, r.admin(), r.Nodes[0], "openapi-3.0.json") + "/openapi-3.0.json"
+	env.createPrincipal("eve1", access.KindUser, api.Grant{Role: "viewer"})
+	var config adminapi.ConfigBody
+	must.NoError(t, env.adminClient().CallOK(t.Context(), "GET", env.firstWitnessURL("/v1/config"), "", &config))
+	description := downloadFiles(t, env.adminClient(), env.Nodes[0], "openapi-3.0.json") + "/openapi-3.0.json"
+	seed := os.Getenv("SEED")
+	if seed == "" {
+		seed = fmt.Sprint(time.Now().UnixNano())
+	}
 	plan := map[string]any{
-		"tokens": tokens, "known": known(t),
-		"seed":   must.Get(strconv.ParseUint(cmp.Or(os.Getenv("SEED"), fmt.Sprint(time.Now().UnixNano())), 10, 64))(t),
-		"config": string(must.Get(json.Marshal(declared.Config))(t)),
+		"tokens": tokens, "known": knownValues(t),
+		"seed":   must.Get(strconv.ParseUint(seed, 10, 64))(t),
+		"config": string(must.Get(json.Marshal(config.Config))(t)),
 	}
-	run := func(description string, requests, atATime int, at ...*lab.Node) (string, error) {
+	runSuite := func(description string, requests, atATime int, at ...*lab.Node) (string, error) {
 		var urls []string
 		for _, n := range at {
 			urls = append(urls, n.URL())
 		}
-		plan["description"], plan["requests"], plan["atATime"], plan["urls"] = description, requests, atATime, urls
-		return r.Client.Exec(t.Context(), lab.Command{Argv: []string{program}, Env: []string{"SSL_CERT_FILE=" + r.Admin.CA}, Stdin: string(must.Get(json.Marshal(plan))(t))})
+		plan["description"] = description
+		plan["requests"] = requests
+		plan["atATime"] = atATime
+		plan["urls"] = urls
+		planJSON := must.Get(json.Marshal(plan))(t)
+		command := lab.Command{
+			Argv:  []string{program},
+			Env:   []string{"SSL_CERT_FILE=" + env.Admin.CA},
+			Stdin: string(planJSON),
+		}
+		return env.Client.Exec(t.Context(), command)
 	}
-	passes := func(out string, err error) string {
-		if t.Log(out); err != nil {
+	requirePass := func(out string, err error) string {
+		t.Log(out)
+		if err != nil {
 			t.Error(err)
 		}
 		return out
 	}
 
 	requests := 1000
-	if full() {
+	if isFullRun() {
 		requests = 100_000
 	}
-	for _, m := range regexp.MustCompile(`no success: (.*)`).FindAllStringSubmatch(passes(run(description, requests, 12, r.Nodes...)), -1) {
-		if full() && !slices.Contains(outOfReach, m[1]) {
+	for _, m := range regexp.MustCompile(`no success: (.*)`).FindAllStringSubmatch(
+		requirePass(runSuite(description, requests, 12, env.Nodes...)), -1,
+	) {
+		if isFullRun() && !slices.Contains(unreachableOperations, m[1]) {
 			t.Errorf("%s was never reached: see known", m[1])
 		}
 	}
 
-	// It finds the lies of a description: a status, a field, a role, and what a valid request is.
-	lies := strings.NewReplacer(`"401":`, `"402":`, `"rule":`, `"law":`, `"viewer"`, `"visitor"`, `"name":"X-Request-Id","schema":{"type":"string"`, `"name":"X-Request-Id","schema":{"type":"boolean"`)
-	out, _ := run(lab.WriteFile(t, t.TempDir(), "lies.json", lies.Replace(lab.ReadFile(t, description))), 200, 12, r.Nodes...)
-	must.NoError(t, lab.CheckContains(out, "the status is not described", `"rule" is unsupported`, "a role that may not", "accepted: a wrong value"))
+	// As a negative control, the suite must find errors in a falsified document: a status, a field,
+	// a role, and the definition of a valid request.
+	falsify := strings.NewReplacer(`"401":`, `"402":`, `"rule":`, `"law":`, `"viewer"`, `"visitor"`,
+		`"name":"X-Request-Id","schema":{"type":"string"`, `"name":"X-Request-Id","schema":{"type":"boolean"`)
+	out, _ := runSuite(lab.WriteFile(t, t.TempDir(), "lies.json", falsify.Replace(lab.ReadFile(t, description))), 200,
+		12, env.Nodes...)
+	must.NoError(t, lab.CheckContains(out, "the status is not described", `"rule" is unsupported`,
+		"a role that may not", "accepted: a wrong value"))
 
-	r.Nodes[1].Kill()
-	r.Nodes[2].Kill()
+	env.Nodes[1].Kill()
+	env.Nodes[2].Kill()
 	plan["noMajority"] = true
-	must.NoError(t, lab.CheckContains(passes(run(description, requests/50+100, 100, r.Nodes[0])), " 503:"))
+	must.NoError(t, lab.CheckContains(requirePass(runSuite(description, requests/50+100, 100, env.Nodes[0])), " 503:"))
 }

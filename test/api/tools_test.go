@@ -14,16 +14,18 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// The generators, validators and clients are a module of their own, with pinned versions: testdata/tools. It is built in a copy
-// that stays at one place, so that Go's cache knows it again.
+// tools holds the directory of a working copy of testdata/tools. That separate module has the
+// generators, validators and clients, with pinned versions. The copy always has the same path, so
+// that Go's build cache can be reused.
 var tools struct {
 	sync.Mutex
 	dir string
 }
 
-// inTools runs a script in that copy, one at a time, and returns what it prints. `build PACKAGE…` puts programs into bin/: most are
-// built to run once, not fast.
-func inTools(t *testing.T, script string, args ...string) string {
+// runToolScript runs a shell script in the working copy of testdata/tools, and returns its standard
+// output. Only one script runs at a time. In the script, `build PACKAGE…` puts programs into bin/.
+// Most are built without optimization, because they run only once.
+func runToolScript(t *testing.T, script string, args ...string) string {
 	t.Helper()
 	tools.Lock()
 	defer tools.Unlock()
@@ -37,19 +39,22 @@ func inTools(t *testing.T, script string, args ...string) string {
 		build() { go build -buildvcs=false -ldflags=-s -gcflags='all=-N -l -dwarf=false' -gcflags=std= -gcflags=github.com/getkin/...= -o bin/ "$@"; }
 		packages() { [ -d node_modules ] || npm ci --ignore-scripts --no-audit --no-fund >&2; }
 	`
-	var said strings.Builder
-	// Other laboratories run beside it, and must not wait for compilers.
+	var stderr strings.Builder
+	// The script runs with nice, so that the compilers do not delay concurrent tests.
 	cmd := exec.CommandContext(t.Context(), "nice", append([]string{"sh", "-c", prelude + script, "sh"}, args...)...)
-	cmd.Dir, cmd.Env, cmd.Stderr = tools.dir, append(os.Environ(), "CGO_ENABLED=0", "GOFLAGS="), &said
+	cmd.Dir = tools.dir
+	cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "GOFLAGS=")
+	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	if err != nil {
-		t.Fatalf("%s: %v\n%s%s", script, err, out, &said)
+		t.Fatalf("%s: %v\n%s%s", script, err, out, &stderr)
 	}
 	return string(out)
 }
 
-// fetch writes what a witness serves at some paths into a folder.
-func fetch(t *testing.T, api lab.APIClient, n *lab.Node, paths ...string) (dir string) {
+// downloadFiles saves what a witness serves at the given paths in a new directory, and returns that
+// directory.
+func downloadFiles(t *testing.T, api lab.APIClient, n *lab.Node, paths ...string) (dir string) {
 	t.Helper()
 	dir = t.TempDir()
 	for _, path := range paths {
