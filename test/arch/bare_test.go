@@ -8,11 +8,15 @@ import (
 	"testing"
 )
 
-// needs is what a test does that runs programs or asks for rights: a bare machine has neither.
-var needs = regexp.MustCompile(`exec\.LookPath\(|exec\.Command(Context)?\((\w[\w.()]*, )?"([^"]+)"|os\.Gete?uid\(\) [!=]= 0|syscall\.Mount\(`)
+// nonBareCall matches the calls with which a test runs another program or needs root. A bare
+// machine offers neither.
+var nonBareCall = regexp.MustCompile(
+	`exec\.LookPath\(|exec\.Command(Context)?\((\w[\w.()]*, )?"([^"]+)"|os\.Gete?uid\(\) [!=]= 0|syscall\.Mount\(`,
+)
 
-// TestBareMachine: `make test` passes on a machine with nothing but Go and make, for an ordinary user, and skips nothing
-// there. What needs an installed program or root is an integration test, and test/install.sh installs the program.
+// TestBareMachine checks that `make test` passes for an ordinary user on a machine that has only Go
+// and make, and skips nothing there. A test that needs an installed program or root must be an
+// integration test, and test/install.sh installs the program.
 func TestBareMachine(t *testing.T) {
 	for _, file := range goFiles(t) {
 		if !strings.HasSuffix(file, "_test.go") || strings.HasPrefix(file, filepath.Join("test", "house")) {
@@ -25,9 +29,12 @@ func TestBareMachine(t *testing.T) {
 		if strings.HasPrefix(string(raw), "//go:build integration") {
 			continue
 		}
-		for _, found := range needs.FindAllStringSubmatch(string(raw), -1) {
+		for _, found := range nonBareCall.FindAllStringSubmatch(string(raw), -1) {
 			if program := found[3]; program != "go" && program != "sh" {
-				t.Errorf("%s: %s needs more than a bare machine has: make it an integration test (//go:build integration)", file, found[0])
+				t.Errorf(
+					"%s: %s needs more than a bare machine has: make it an integration test (//go:build integration)",
+					file, found[0],
+				)
 			}
 		}
 	}

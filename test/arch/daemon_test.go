@@ -12,10 +12,14 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// TestNoWorkerLoopInWitnessd keeps the daemon a list of parts: whatever waits for something again and again has a room.
+// TestNoWorkerLoopInWitnessd keeps the daemon package a list of components. A loop that waits
+// repeatedly belongs in the package of its feature.
 func TestNoWorkerLoopInWitnessd(t *testing.T) {
-	for _, body := range []string{"for { select {} }", "for range 3 { <-time.After(1) }", "for range time.Tick(1) {}", "time.NewTicker(1)", "for { time.Sleep(1) }"} {
-		if len(workerLoops(t, "example.go", "package main\nfunc f() { "+body+" }")) == 0 {
+	for _, body := range []string{
+		"for { select {} }", "for range 3 { <-time.After(1) }", "for range time.Tick(1) {}", "time.NewTicker(1)",
+		"for { time.Sleep(1) }",
+	} {
+		if len(findWorkerLoops(t, "example.go", "package main\nfunc f() { "+body+" }")) == 0 {
 			t.Errorf("%s is not taken for a worker loop", body)
 		}
 	}
@@ -25,7 +29,7 @@ func TestNoWorkerLoopInWitnessd(t *testing.T) {
 			continue
 		}
 		seen++
-		for _, at := range workerLoops(t, filepath.Join("../..", file), nil) {
+		for _, at := range findWorkerLoops(t, filepath.Join("../..", file), nil) {
 			t.Errorf("%s: a worker loop belongs in its room, and one line about it in the list of workers", at)
 		}
 	}
@@ -34,29 +38,32 @@ func TestNoWorkerLoopInWitnessd(t *testing.T) {
 	}
 }
 
-// workerLoops returns where a file has a ticker, or waits inside a loop.
-func workerLoops(t *testing.T, file string, src any) (at []token.Position) {
+// findWorkerLoops returns the positions at which a Go file creates a ticker or waits inside a loop.
+// If src is not nil, it is parsed in place of the file.
+func findWorkerLoops(t *testing.T, file string, src any) (at []token.Position) {
 	files := token.NewFileSet()
-	ast.PreorderStack(must.Get(parser.ParseFile(files, file, src, 0))(t), nil, func(n ast.Node, above []ast.Node) bool {
-		ticks, waits := false, false
-		switch n := n.(type) {
-		case *ast.SelectStmt:
-			waits = true
-		case *ast.UnaryExpr:
-			waits = n.Op == token.ARROW
-		case *ast.SelectorExpr:
-			ticks, waits = n.Sel.Name == "NewTicker" || n.Sel.Name == "Tick", n.Sel.Name == "Sleep"
-		}
-		if ticks || waits && slices.ContainsFunc(above, isLoop) {
-			at = append(at, files.Position(n.Pos()))
-		}
-		return true
-	})
+	ast.PreorderStack(must.Get(parser.ParseFile(files, file, src, 0))(t), nil,
+		func(n ast.Node, ancestors []ast.Node) bool {
+			ticks, waits := false, false
+			switch n := n.(type) {
+			case *ast.SelectStmt:
+				waits = true
+			case *ast.UnaryExpr:
+				waits = n.Op == token.ARROW
+			case *ast.SelectorExpr:
+				ticks = n.Sel.Name == "NewTicker" || n.Sel.Name == "Tick"
+				waits = n.Sel.Name == "Sleep"
+			}
+			if ticks || waits && slices.ContainsFunc(ancestors, isLoop) {
+				at = append(at, files.Position(n.Pos()))
+			}
+			return true
+		})
 	return at
 }
 
 func isLoop(n ast.Node) bool {
-	_, counts := n.(*ast.ForStmt)
-	_, ranges := n.(*ast.RangeStmt)
-	return counts || ranges
+	_, isFor := n.(*ast.ForStmt)
+	_, isRange := n.(*ast.RangeStmt)
+	return isFor || isRange
 }

@@ -3,6 +3,7 @@ package arch
 
 import (
 	"bufio"
+	"errors"
 	"go/parser"
 	"go/token"
 	"io/fs"
@@ -15,8 +16,8 @@ import (
 
 const module = "github.com/quorate/quorate"
 
-// corePackages maps each deterministic package to the packages that it may import. It may also import
-// whatever those may import.
+// corePackages maps each deterministic package to the packages that it may import. It may also
+// import whatever those may import.
 var corePackages = map[string][]string{
 	"witness/kv":                          nil,
 	"witness/health":                      {"witness/entry"},
@@ -46,62 +47,88 @@ var corePackages = map[string][]string{
 	"witness/alert":                       {"witness/host", "witness/recovery/calendar"},
 	"witness": {
 		"witness/cluster/patroni", "witness/cluster/corosync", "witness/cluster/lease",
-		"witness/pool", "witness/zone", "witness/access", "witness/membership", "witness/secret", "witness/audit", "witness/recovery/drill", "witness/alert",
+		"witness/pool", "witness/zone", "witness/access", "witness/membership", "witness/secret", "witness/audit",
+		"witness/recovery/drill", "witness/alert",
 	},
 }
 
-// tools use only the standard library, and every adapter may import them.
-var tools = []string{
-	"internal/timerqueue", "internal/connlimit", "witness/epoch", "internal/escape", "internal/pki", "internal/qnetd/wire",
+// utilityPackages use only the standard library, and every adapter may import them.
+var utilityPackages = []string{
+	"internal/timerqueue", "internal/connlimit", "witness/epoch", "internal/escape", "internal/pki",
+	"internal/qnetd/wire",
 	"test/ports",
 }
 
-// uses lists further imports for the packages in and below a directory. The longest match applies. An
-// adapter below witness/ may always import core packages, tools and the adapters of its own feature.
-var uses = map[string][]string{
-	"witness":                      nil,
-	"witness/host/fence":           {"fencing"},
-	"witness/sim":                  {"witness/leader", "witness/consensus/lessor", "witness/cluster/corosync/expiry", "witness/agent/core", "witness/agent/driver"},
-	"witness/zone":                 {"dnsfailover"},
-	"witness/alert/condition":      {"witness/drift"},
-	"witness/drift":                {"image/update", "hw"},
-	"witness/httpapi":              {"witness/adminapi", "witness/webui", "witness/alert/condition", "witness/manifest", "witness/membership/enroll", "witness/cluster/forecast", "witness/cluster/timeline", "witness/recovery/report", "witness/topology", "witness/drift", "hw", "fencing"},
-	"witness/doctor":               {"witness/drift", "witness/adminapi", "hw"},
-	"witness/adminapi":             {"witness/manifest", "witness/cluster/forecast", "witness/cluster/timeline", "witness/topology", "witness/drift", "hw"},
-	"witness/metrics":              {"witness/backup", "witness/cluster/forecast", "witness/cluster/timeline", "witness/drift", "hw"},
+// allowedImports lists further imports for the packages in and below a directory. The longest match
+// applies. An adapter (any package that is not a core package) below witness/ may always import
+// core packages, utility packages and the adapters of its own feature.
+var allowedImports = map[string][]string{
+	"witness":            nil,
+	"witness/host/fence": {"fencing"},
+	"witness/sim": {
+		"witness/leader", "witness/consensus/lessor", "witness/cluster/corosync/expiry", "witness/agent/core",
+		"witness/agent/driver",
+	},
+	"witness/zone":            {"dnsfailover"},
+	"witness/alert/condition": {"witness/drift"},
+	"witness/drift":           {"image/update", "hw"},
+	"witness/httpapi": {
+		"witness/adminapi", "witness/webui", "witness/alert/condition", "witness/manifest", "witness/membership/enroll",
+		"witness/cluster/forecast", "witness/cluster/timeline", "witness/recovery/report", "witness/topology",
+		"witness/drift", "hw", "fencing",
+	},
+	"witness/doctor": {"witness/drift", "witness/adminapi", "hw"},
+	"witness/adminapi": {
+		"witness/manifest", "witness/cluster/forecast", "witness/cluster/timeline", "witness/topology", "witness/drift",
+		"hw",
+	},
+	"witness/metrics": {
+		"witness/backup", "witness/cluster/forecast", "witness/cluster/timeline", "witness/drift", "hw",
+	},
 	"witness/audit/trail":          {"hw"},
 	"witness/access/rejected":      {"witness/drift"},
 	"witness/membership/appliance": {"image/settings", "image/update", "hw"},
-	"witness/host/drivers":         {"fencing", "dnsfailover/provider", "witness/manifest", "witness/zone/view", "witness/recovery/runner", "witness/alert/notify", "witness/alert/check"},
-	"internal":                     nil,
-	"fencing":                      nil,
-	"dnsfailover":                  {"internal/connlimit", "dnsfailover"},
-	"hw/supervise":                 {"hw"},
-	"hw":                           nil,
-	"image":                        {"image"},
-	"image/settings":               {"internal/pki"},
-	"image/setup":                  {"image/settings", "internal/pki", "internal/escape"},
-	"image/pid1":                   {"image", "hw", "internal/pki", "internal/escape"},
-	"cmd":                          {"witness", "fencing", "dnsfailover", "hw", "image", "cmd", "test/ports", "docs/reference/schema"},
-	"test":                         {"witness", "fencing", "dnsfailover", "test", "cmd"},
+	"witness/host/drivers": {
+		"fencing", "dnsfailover/provider", "witness/manifest", "witness/zone/view", "witness/recovery/runner",
+		"witness/alert/notify", "witness/alert/check",
+	},
+	"internal":       nil,
+	"fencing":        nil,
+	"dnsfailover":    {"internal/connlimit", "dnsfailover"},
+	"hw/supervise":   {"hw"},
+	"hw":             nil,
+	"image":          {"image"},
+	"image/settings": {"internal/pki"},
+	"image/setup":    {"image/settings", "internal/pki", "internal/escape"},
+	"image/pid1":     {"image", "hw", "internal/pki", "internal/escape"},
+	"cmd": {
+		"witness", "fencing", "dnsfailover", "hw", "image", "cmd", "test/ports", "docs/reference/schema",
+	},
+	"test": {"witness", "fencing", "dnsfailover", "test", "cmd"},
 
 	"witness/agent":         {"witness/client", "hw"},
 	"witness/cluster/adopt": {"witness/agent/pairproto"},
 	"witness/daemon":        {"witness", "fencing", "dnsfailover", "hw", "image"},
 	"examples":              {"witness/api", "witness/client"},
 
-	"witness/alert/check": {"dnsfailover/parent", "witness/pool/healthcheck", "witness/recovery/postgres", "witness/recovery/mariadb", "witness/recovery/redis", "witness/recovery/synthetic"}, // it has no clients of its own
+	// This package has no protocol clients of its own.
+	"witness/alert/check": {
+		"dnsfailover/parent", "witness/pool/healthcheck", "witness/recovery/postgres", "witness/recovery/mariadb",
+		"witness/recovery/redis", "witness/recovery/synthetic",
+	},
 
 	"witness/recovery/report": {"witness/topology"},
 
 	"docs/reference/schema": nil,
 
-	"witness/alert/notify": {"witness/recovery/webhook", "witness/recovery/drain"}, // and receivers are called as webhooks are
+	// Receivers are called in the same way as webhooks.
+	"witness/alert/notify": {"witness/recovery/webhook", "witness/recovery/drain"},
 }
 
 // httpapiImporters lists the only packages that may import the HTTP handlers outside test files.
 var httpapiImporters = []string{"witness/daemon", "test/lab/memapi"}
 
+// TestImports checks every import outside of test files against the architecture rules.
 func TestImports(t *testing.T) {
 	files := goFiles(t)
 	seen := 0
@@ -117,8 +144,8 @@ func TestImports(t *testing.T) {
 		}
 		seen++
 		for _, imp := range parsed.Imports {
-			if why := refuses(dir, strings.Trim(imp.Path.Value, `"`)); why != "" {
-				t.Errorf("%s imports %s: %s", file, imp.Path.Value, why)
+			if err := checkImport(dir, strings.Trim(imp.Path.Value, `"`)); err != nil {
+				t.Errorf("%s imports %s: %s", file, imp.Path.Value, err)
 			}
 		}
 	}
@@ -127,7 +154,7 @@ func TestImports(t *testing.T) {
 	}
 }
 
-// TestRules shows that the rules refuse something.
+// TestRules checks that checkImport rejects known violations of the rules.
 func TestRules(t *testing.T) {
 	for _, pair := range [][2]string{
 		{"witness/host", "github.com/quorate/quorate/witness/cluster"},
@@ -152,52 +179,81 @@ func TestRules(t *testing.T) {
 		{"witness/agent/task", "github.com/quorate/quorate/witness/adminapi"},
 		{"attic", "os"},
 	} {
-		if refuses(pair[0], pair[1]) == "" {
+		if checkImport(pair[0], pair[1]) == nil {
 			t.Errorf("%s may import %s", pair[0], pair[1])
 		}
 	}
 }
 
-func within(path, dir string) bool { return strings.HasPrefix(path+"/", dir+"/") }
+// isWithin reports whether a slash-separated path is dir itself or lies below dir.
+func isWithin(path, dir string) bool { return strings.HasPrefix(path+"/", dir+"/") }
 
+// dependsOn reports whether corePackages lets a core package import other, directly or
+// transitively.
 func dependsOn(core, other string) bool {
-	return slices.ContainsFunc(corePackages[core], func(below string) bool { return below == other || dependsOn(below, other) })
+	return slices.ContainsFunc(corePackages[core], func(below string) bool {
+		return below == other || dependsOn(below, other)
+	})
 }
 
-// refuses says why the package in a dir may not import a path, or "".
-func refuses(dir, path string) string {
+// checkImport returns an error if the package in dir may not import path. dir is relative to the
+// root of the module, and path is a full import path.
+func checkImport(dir, path string) error {
+	rule := findImportRule(dir)
+	if rule == "" {
+		return errors.New("the top-level folders are fixed")
+	}
+
+	imported, isOurs := strings.CutPrefix(path, module+"/")
+	isThirdParty := !isOurs && strings.Contains(strings.Split(path, "/")[0], ".")
+	_, isCore := corePackages[dir]
+	isCoreOrUtility := isCore || slices.Contains(utilityPackages, dir)
+	isPure := isCoreOrUtility || isWithin(dir, "witness/sim") || dir == "witness/cluster/forecast"
+	switch {
+	case isThirdParty && isPure:
+		return errors.New(dir + " is pure: the standard library only")
+	case strings.HasPrefix(path, "github.com/hashicorp/raft") && !isWithin(dir, "witness/consensus") && rule != "test":
+		return errors.New("only witness/consensus knows the Raft library")
+	case isOurs && isWithin(imported, "witness/httpapi") && !slices.Contains(httpapiImporters, dir):
+		return errors.New("only the daemon imports the HTTP handlers; use the types in witness/api or witness/adminapi")
+	case !isOurs, dependsOn(dir, imported):
+		return nil
+	case isWithin(imported, "internal") && !isCore: // Every package but the deterministic ones may use these.
+		return nil
+	case isCoreOrUtility:
+		return errors.New("a core package may import only the packages that corePackages lists for it")
+	case isAlwaysAllowedForAdapter(dir, imported), isWithinAny(imported, allowedImports[rule]):
+		return nil
+	}
+	return errors.New("an adapter may not import an adapter of another feature; pass an interface instead")
+}
+
+// findImportRule returns the longest key of allowedImports that contains dir, or "" if there is
+// none.
+func findImportRule(dir string) string {
 	rule := ""
-	for f := range uses {
-		if within(dir, f) && len(f) > len(rule) {
-			rule = f
+	for candidate := range allowedImports {
+		if isWithin(dir, candidate) && len(candidate) > len(rule) {
+			rule = candidate
 		}
 	}
-	_, core := corePackages[dir]
-	pure := core || slices.Contains(tools, dir) || within(dir, "witness/sim") || dir == "witness/cluster/forecast"
-	own, ours := strings.CutPrefix(path, module+"/")
-	_, toCore := corePackages[own]
+	return rule
+}
+
+// isAlwaysAllowedForAdapter reports whether the adapter in dir may import a package of this module
+// without an entry in allowedImports. Below witness/, that holds for core packages, utility
+// packages and the adapter's own feature. Below fencing/, it holds for the root package and the
+// driver's own directory.
+func isAlwaysAllowedForAdapter(dir, imported string) bool {
 	parts := strings.Split(dir, "/")
-	switch {
-	case rule == "":
-		return "the top-level folders are fixed"
-	case !ours && pure && strings.Contains(strings.Split(path, "/")[0], "."):
-		return dir + " is pure: the standard library only"
-	case strings.HasPrefix(path, "github.com/hashicorp/raft") && !within(dir, "witness/consensus") && rule != "test":
-		return "only witness/consensus knows the Raft library"
-	case ours && within(own, "witness/httpapi") && !slices.Contains(httpapiImporters, dir):
-		return "only the daemon imports the HTTP handlers; use the types in witness/api or witness/adminapi"
-	case !ours, dependsOn(dir, own):
-		return ""
-	case within(own, "internal") && !core: // Every package but the deterministic ones may use these.
-		return ""
-	case core || slices.Contains(tools, dir):
-		return "a core package may import only the packages that corePackages lists for it"
-	case parts[0] == "witness" && (toCore || slices.Contains(tools, own) || within(own, "witness/"+parts[1])),
-		parts[0] == "fencing" && (own == "fencing" || len(parts) > 1 && within(own, "fencing/"+parts[1])),
-		slices.ContainsFunc(uses[rule], func(f string) bool { return within(own, f) }):
-		return ""
+	switch parts[0] {
+	case "witness":
+		_, importsCore := corePackages[imported]
+		return importsCore || slices.Contains(utilityPackages, imported) || isWithin(imported, "witness/"+parts[1])
+	case "fencing":
+		return imported == "fencing" || len(parts) > 1 && isWithin(imported, "fencing/"+parts[1])
 	}
-	return "an adapter may not import an adapter of another feature; pass an interface instead"
+	return false
 }
 
 // TestFileLength keeps files short enough to be read in one go.
@@ -221,6 +277,8 @@ func TestFileLength(t *testing.T) {
 	}
 }
 
+// goFiles returns the paths of all Go files in the repository, relative to its root. It skips
+// hidden directories, build output and vendored code.
 func goFiles(t *testing.T) []string {
 	t.Helper()
 	var out []string
@@ -229,7 +287,9 @@ func goFiles(t *testing.T) []string {
 			return err
 		}
 		rel, _ := filepath.Rel("../..", path)
-		if d.IsDir() && (strings.HasPrefix(d.Name(), ".") && rel != "." || rel == "out" || rel == "bin" || rel == "vendor") {
+		isHidden := strings.HasPrefix(d.Name(), ".") && rel != "."
+		isOutputOrVendor := rel == "out" || rel == "bin" || rel == "vendor"
+		if d.IsDir() && (isHidden || isOutputOrVendor) {
 			return filepath.SkipDir
 		}
 		if strings.HasSuffix(path, ".go") {

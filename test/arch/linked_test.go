@@ -10,7 +10,8 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// Programs on database hosts, and programs in other modules, must not link the server.
+// TestClientsLinkNoServerPackage checks that programs on database hosts, and programs in other
+// modules, do not link the server.
 func TestClientsLinkNoServerPackage(t *testing.T) {
 	clientOnly := []string{"internal", "witness/api", "witness/client"}
 	agent := slices.Concat(clientOnly, []string{"witness/agent", "witness/epoch", "hw"})
@@ -25,13 +26,13 @@ func TestClientsLinkNoServerPackage(t *testing.T) {
 		must.Contain(t, linked, module+"/witness/client")
 		for path := range strings.FieldsSeq(linked) {
 			own, isOurs := strings.CutPrefix(path, module+"/")
-			if isOurs && own != dir && !withinAny(own, allowed) {
+			if isOurs && own != dir && !isWithinAny(own, allowed) {
 				t.Errorf("%s links %s", dir, own)
 			}
 		}
 	}
 }
 
-func withinAny(path string, dirs []string) bool {
-	return slices.ContainsFunc(dirs, func(dir string) bool { return within(path, dir) })
+func isWithinAny(path string, dirs []string) bool {
+	return slices.ContainsFunc(dirs, func(dir string) bool { return isWithin(path, dir) })
 }

@@ -21,6 +21,7 @@ var allowedRenames = map[string]string{
 	"witness/agent/driver/pacemaker/resource.go": "it moves a marker that must not outlive the boot",
 }
 
+// hasDirectRename reports whether Go source code renames a file without the package atomicfile.
 func hasDirectRename(source string) bool {
 	for _, match := range renameCall.FindAllStringSubmatch(source, -1) {
 		if match[1] != "atomicfile" {
@@ -30,7 +31,8 @@ func hasDirectRename(source string) bool {
 	return false
 }
 
-// A rename without a sync of the directory can be undone by a power cut.
+// TestFilesAreReplacedOnlyByAtomicfile forbids direct renames, because a power cut can undo a
+// rename unless the directory is synced.
 func TestFilesAreReplacedOnlyByAtomicfile(t *testing.T) {
 	for _, source := range []string{"os.Rename(a, b)", "root.Rename(a, b)", "unix.Renameat2(0, a, 0, b, 0)"} {
 		if !hasDirectRename(source) {
@@ -38,8 +40,8 @@ func TestFilesAreReplacedOnlyByAtomicfile(t *testing.T) {
 		}
 	}
 	for _, file := range goFiles(t) {
-		isTest := strings.HasSuffix(file, "_test.go") || within(file, "test")
-		if isTest || within(file, "internal/atomicfile") {
+		isTest := strings.HasSuffix(file, "_test.go") || isWithin(file, "test")
+		if isTest || isWithin(file, "internal/atomicfile") {
 			continue
 		}
 		renames := hasDirectRename(string(must.ReadFile(t, filepath.Join("../..", file))))

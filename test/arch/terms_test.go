@@ -35,12 +35,12 @@ var allowedTerms = map[string]string{
 	"witness/consensus/rollback_settle.go: nobody": "it is stored as a Raft vote, and is never shown",
 }
 
-var word = regexp.MustCompile(`[a-z]+`)
+var wordPattern = regexp.MustCompile(`[a-z]+`)
 
-// findRetiredTerms returns the standard term for each retired term that a text contains. It also finds
-// terms in names such as louder_after.
+// findRetiredTerms returns the standard term for each retired term that a text contains. It also
+// finds terms in names such as louder_after.
 func findRetiredTerms(text string) map[string]string {
-	words := " " + strings.Join(word.FindAllString(strings.ToLower(text), -1), " ") + " "
+	words := " " + strings.Join(wordPattern.FindAllString(strings.ToLower(text), -1), " ") + " "
 	found := map[string]string{}
 	for terms, standard := range retiredTerms {
 		for term := range strings.SplitSeq(terms, "|") {
