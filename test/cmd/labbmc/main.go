@@ -1,7 +1,6 @@
-// Command labbmc is the BMC of one laboratory host: Redfish over HTTPS whose
-// ForceOff kills every process in that host's network namespace. It reports on
-// standard output, one JSON object per line, where it serves and when the
-// host's power changed.
+// Command labbmc emulates the BMC of one host in the test environment. It serves Redfish over
+// HTTPS, and its ForceOff kills every process in the host's network namespace. It reports its
+// address and each power change on standard output, as one JSON object per line.
 package main
 
 import (
@@ -22,8 +21,8 @@ import (
 	"github.com/quorate/quorate/test/lab"
 )
 
-// killBound is how long a host's processes may take to die.
-const killBound = 30 * time.Second
+// killTimeout is how long the processes of a host may take to die.
+const killTimeout = 30 * time.Second
 
 func main() {
 	namespace := flag.String("namespace", "", "network namespace of the host whose power this is")
@@ -41,13 +40,15 @@ func main() {
 	}
 }
 
+// run serves the Redfish API on listen and the fault injection API on control, until ctx is
+// canceled or a server fails. delay is the time that the host takes to power off.
 func run(ctx context.Context, namespace, listen, control, user, password string, delay time.Duration) error {
 	out := json.NewEncoder(os.Stdout)
 	bmc, err := simulated.New(simulated.Config{
 		Listen: listen, User: user, Password: password, PowerDelay: delay,
 		Systems: []simulated.System{{ID: "1", HostName: namespace}},
 		OnPowerOff: func(ctx context.Context, _ string) error {
-			ctx, cancel := context.WithTimeout(ctx, killBound)
+			ctx, cancel := context.WithTimeout(ctx, killTimeout)
 			defer cancel()
 			began := time.Now()
 			err := lab.KillNamespace(ctx, namespace)
@@ -55,11 +56,12 @@ func run(ctx context.Context, namespace, listen, control, user, password string,
 			if err != nil {
 				line["error"] = err.Error()
 			}
-			_ = out.Encode(line) // nobody reads it any more
+			_ = out.Encode(line) // A write error means that the test no longer reads the output.
 			return err
 		},
 		OnPowerOn: func(context.Context, string) error {
-			_ = out.Encode(map[string]any{"event": "on", "at": time.Now()}) // as above
+			// As above, a write error is harmless.
+			_ = out.Encode(map[string]any{"event": "on", "at": time.Now()})
 			return nil
 		},
 		Logger: slog.New(slog.NewTextHandler(os.Stderr, nil)),
@@ -67,7 +69,8 @@ func run(ctx context.Context, namespace, listen, control, user, password string,
 	if err != nil {
 		return err
 	}
-	err = out.Encode(map[string]any{"event": "ready", "at": time.Now(), "url": bmc.URL(), "fingerprint": bmc.Fingerprint()})
+	ready := map[string]any{"event": "ready", "at": time.Now(), "url": bmc.URL(), "fingerprint": bmc.Fingerprint()}
+	err = out.Encode(ready)
 	if err != nil {
 		return err
 	}
