@@ -38,12 +38,12 @@ const (
 
 const defaultTimeout = 60
 
-var order = binary.NativeEndian
+var byteOrder = binary.NativeEndian
 
 // device is a FUSE file system that consists of one watchdog.
 type device struct {
 	fuse    int
-	timer   io.Writer // speaks the protocol of lab.Watchdog
+	timer   io.Writer // timer receives commands in the protocol of lab.Watchdog.
 	seconds uint32
 }
 
@@ -57,12 +57,12 @@ func (d *device) serve() error {
 		} else if err != nil {
 			return fmt.Errorf("read a FUSE request: %w", err)
 		}
-		operation, id := order.Uint32(request[4:]), request[8:16]
+		operation, id := byteOrder.Uint32(request[4:]), request[8:16]
 		if operation == opForget || operation == opInterrupt {
 			continue // These have no response.
 		}
 		body, errno := d.handle(operation, request[inHeaderSize:n])
-		response := slices.Concat(encode(uint32(outHeaderSize+len(body)), uint32(-int32(errno))), id, body)
+		response := slices.Concat(encodeUint32s(uint32(outHeaderSize+len(body)), uint32(-int32(errno))), id, body)
 		// ENOENT means that the caller was killed meanwhile.
 		if _, err := unix.Write(d.fuse, response); err != nil && !errors.Is(err, unix.ENOENT) {
 			return fmt.Errorf("write a FUSE response: %w", err)
@@ -70,65 +70,68 @@ func (d *device) serve() error {
 	}
 }
 
+// handle executes one FUSE operation with the request body in, and returns the response body.
 func (d *device) handle(operation uint32, in []byte) ([]byte, unix.Errno) {
 	switch operation {
 	case opInit:
 		out := make([]byte, 64)
-		copy(out, encode(protocolMajor, protocolMinor, 0, 0, 0, maxWrite))
+		copy(out, encodeUint32s(protocolMajor, protocolMinor, 0, 0, 0, maxWrite))
 		return out, 0
 	case opGetattr:
 		const inodeOffset, modeOffset = 16, 76
 		out := make([]byte, 104)
-		order.PutUint64(out[inodeOffset:], 1)
-		copy(out[modeOffset:], encode(unix.S_IFREG|0o600, 1))
+		byteOrder.PutUint64(out[inodeOffset:], 1)
+		copy(out[modeOffset:], encodeUint32s(unix.S_IFREG|0o600, 1))
 		return out, 0
 	case opOpen: // Opening a watchdog arms it.
-		return d.tell(d.timeoutCommand(), encode(0, 0, openDirectIO, 0))
+		return d.sendToTimer(d.timeoutCommand(), encodeUint32s(0, 0, openDirectIO, 0))
 	case opWrite:
 		data, command := in[writeInSize:], "1"
 		if bytes.Contains(data, []byte("V")) {
 			command = "V"
 		}
-		return d.tell(command, encode(uint32(len(data)), 0))
+		return d.sendToTimer(command, encodeUint32s(uint32(len(data)), 0))
 	case opIoctl:
-		return d.ioctl(order.Uint32(in[12:]), in[ioctlInSize:])
+		return d.ioctl(byteOrder.Uint32(in[12:]), in[ioctlInSize:])
 	case opFlush, opRelease:
 		return nil, 0
 	}
 	return nil, unix.ENOSYS
 }
 
+// ioctl executes an ioctl of the Linux watchdog API, and returns the body of the FUSE response.
 func (d *device) ioctl(command uint32, argument []byte) ([]byte, unix.Errno) {
-	success := encode(0, 0, 0, 0)
+	success := encodeUint32s(0, 0, 0, 0)
 	switch command {
 	case unix.WDIOC_GETSUPPORT:
 		identity := make([]byte, 32)
 		copy(identity, "Emulated watchdog")
-		return slices.Concat(success, encode(unix.WDIOF_SETTIMEOUT|unix.WDIOF_MAGICCLOSE, 0), identity), 0
+		return slices.Concat(success, encodeUint32s(unix.WDIOF_SETTIMEOUT|unix.WDIOF_MAGICCLOSE, 0), identity), 0
 	case unix.WDIOC_SETTIMEOUT:
-		d.seconds = order.Uint32(argument)
-		return d.tell(d.timeoutCommand(), slices.Concat(success, encode(d.seconds)))
+		d.seconds = byteOrder.Uint32(argument)
+		return d.sendToTimer(d.timeoutCommand(), slices.Concat(success, encodeUint32s(d.seconds)))
 	case unix.WDIOC_GETTIMEOUT:
-		return slices.Concat(success, encode(d.seconds)), 0
+		return slices.Concat(success, encodeUint32s(d.seconds)), 0
 	case unix.WDIOC_KEEPALIVE:
-		return d.tell("1", success)
+		return d.sendToTimer("1", success)
 	}
 	return nil, unix.ENOTTY
 }
 
 func (d *device) timeoutCommand() string { return fmt.Sprintf("Ctimeout=%d\n", d.seconds) }
 
-// tell sends a command to the timer, and returns the response if that worked.
-func (d *device) tell(command string, response []byte) ([]byte, unix.Errno) {
+// sendToTimer sends a command to the timer. It returns the given response, or EIO if the write
+// fails.
+func (d *device) sendToTimer(command string, response []byte) ([]byte, unix.Errno) {
 	if _, err := io.WriteString(d.timer, command); err != nil {
 		return nil, unix.EIO
 	}
 	return response, 0
 }
 
-func encode(fields ...uint32) (out []byte) {
+func encodeUint32s(fields ...uint32) (out []byte) {
 	for _, field := range fields {
-		out = order.AppendUint32(out, field)
+		out = byteOrder.AppendUint32(out, field)
 	}
 	return out
 }

@@ -34,6 +34,8 @@ func main() {
 	}
 }
 
+// run mounts the emulated watchdog and starts the program in argv, if there is one. It returns when
+// the program exits or the device fails.
 func run(pipe string, argv []string) error {
 	timer, err := os.OpenFile(pipe, os.O_WRONLY, 0)
 	if err != nil {
