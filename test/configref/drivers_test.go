@@ -29,7 +29,8 @@ import (
 type driverList struct {
 	title string
 	names []string
-	// open passes settings to a driver. The result is nil if the driver's package does not export it.
+	// open passes settings to a driver. The result is nil if the driver's package does not export
+	// it.
 	open func(driver string, settings map[string]string) (any, error)
 }
 
@@ -49,6 +50,8 @@ func openProvider(driver string, settings map[string]string) (any, error) {
 	return provider.Open(driver, settings, nil)
 }
 
+// providerNames returns the names of the DNS provider drivers, which it takes from the error
+// message for an unknown driver.
 func providerNames() []string {
 	return acceptedValues(nil, func(name string) error {
 		_, err := openProvider(name, nil)
@@ -56,15 +59,18 @@ func providerNames() []string {
 	})
 }
 
+// openReceiver validates the settings of an alert receiver. The first result is always nil.
 func openReceiver(driver string, settings map[string]string) (any, error) {
-	// notify.ValidateReceiver skips the settings that name a file. All receivers read those through webhook.Client.
+	// notify.ValidateReceiver skips the settings that name a file. All receivers read those through
+	// webhook.Client.
 	files := maps.Clone(settings)
 	for name := range options.WithoutFiles(settings) {
 		delete(files, name)
 	}
 	errs := options.Errors{Driver: driver}
 	new(webhook.Client).Configure(&errs, nil, files, options.Fields{})
-	return nil, errors.Join(errs.Err(), notify.ValidateReceiver(&alert.Receiver{Driver: driver, Settings: settings}, manifest.SecretMask))
+	return nil, errors.Join(errs.Err(),
+		notify.ValidateReceiver(&alert.Receiver{Driver: driver, Settings: settings}, manifest.SecretMask))
 }
 
 func openCheck(driver string, settings map[string]string) (any, error) {
@@ -78,9 +84,9 @@ func openEndpoint(driver string, settings map[string]string) (any, error) {
 // unknownWord is neither a key, a setting nor a value anywhere.
 const unknownWord = "zzunknown"
 
-// accepted returns the candidates that try does not reject in the same way as an unknown word, in sorted order.
-// It therefore does not depend on the wording of any error message.
-func accepted(candidates []string, try func(candidate string) error) []string {
+// filterAccepted returns, in sorted order, the candidates that try does not reject in the same way
+// as an unknown word. The result therefore does not depend on the wording of any error message.
+func filterAccepted(candidates []string, try func(candidate string) error) []string {
 	errorLines := func(word string) []string { return strings.Split(strings.ToLower(fmt.Sprint(try(word))), "\n") }
 	rejection := errorLines(unknownWord)
 	var out []string
@@ -98,9 +104,10 @@ func accepted(candidates []string, try func(candidate string) error) []string {
 
 var valueWord = regexp.MustCompile(`[A-Za-z0-9][A-Za-z0-9-]*`)
 
-// acceptedValues is like accepted. It also tries every word of the error message, which lists the valid values.
+// acceptedValues is like accepted. It also tries every word of the error message, which lists the
+// valid values.
 func acceptedValues(candidates []string, try func(candidate string) error) []string {
-	return accepted(slices.Concat(candidates, valueWord.FindAllString(fmt.Sprint(try(unknownWord)), -1)), try)
+	return filterAccepted(slices.Concat(candidates, valueWord.FindAllString(fmt.Sprint(try(unknownWord)), -1)), try)
 }
 
 // driverSources are the directories in which the names of settings can be defined.
@@ -108,8 +115,9 @@ var driverSources = []string{"fencing", "dnsfailover/provider", "internal", "wit
 
 var settingLiteral = regexp.MustCompile(`^"[a-z][a-z0-9_]*"$`)
 
-// possibleSettings returns every string literal in the drivers' source code that could be the name of a setting.
-// Drivers parse their settings in different ways, so each driver is asked about each of these names.
+// possibleSettings returns every string literal in the drivers' source code that could be the name
+// of a setting. Drivers parse their settings in different ways, so each driver is asked about each
+// of these names.
 func possibleSettings() ([]string, error) {
 	names := []string{agentOption}
 	visit := func(path string, _ fs.DirEntry, err error) error {
@@ -142,7 +150,7 @@ const agentOption = "option.NAME"
 
 // settingsOf returns the candidates that a driver accepts as the name of a setting.
 func (l driverList) settingsOf(driver string, candidates []string) []string {
-	return accepted(candidates, func(name string) error {
+	return filterAccepted(candidates, func(name string) error {
 		_, err := l.open(driver, map[string]string{name: "x"})
 		return err
 	})

@@ -1,9 +1,12 @@
-// Package configref generates the configuration reference and the JSON Schemas, and checks them against the code.
+// Package configref generates the configuration reference and the JSON Schemas, and checks them
+// against the code.
 //
-// The keys and their types come from the Go types that the programs decode. The settings of a driver come from the
-// driver itself. The descriptions are in the directory keys. The package has only test files, so no program links it.
+// The keys and their types come from the Go types that the programs decode. The settings of a
+// driver come from the driver itself. The descriptions are in the directory keys. The package has
+// only test files, so no program links it.
 //
-// After you add or change a key, describe it in keys/FORMAT.yaml and run `go test ./test/configref -update`.
+// After you add or change a key, describe it in keys/FORMAT.yaml and run `go test ./test/configref
+// -update`.
 package configref
 
 import (
@@ -43,17 +46,19 @@ const repository = "../../"
 
 // format is one kind of configuration file.
 type format struct {
-	name         string // It is the name of the schema, and the prefix of the file names in examples/.
+	name         string // name is the name of the schema, and the prefix of the file names in examples/.
 	title, intro string
 	goType       reflect.Type
 
-	// separate has the keys that the program decodes in a separate step, so that goType does not show their types.
+	// separate has the keys that the program decodes in a separate step, so that goType does not
+	// show their types.
 	separate map[string]reflect.Type
 	// driverLists has the lists whose items have a driver and settings.
 	driverLists map[string]driverList
 	// defaults returns the defaults that the code exports. The descriptions must not repeat them.
 	defaults func(keys map[string]*key) map[string]any
-	// load reads a document with the program's own code. The result has the defaults filled in, or is nil.
+	// load reads a document with the program's own code. The result has the defaults filled in, or
+	// is nil.
 	load func(t *testing.T, document []byte) (any, error)
 	// emptyResets is true if an empty value or 0 restores the default of any key.
 	emptyResets bool
@@ -91,7 +96,8 @@ var formats = []*format{
 	{
 		name: "appliance", title: "Appliance settings", goType: reflect.TypeFor[appliance.Settings](),
 		intro: "The appliance reads `appliance.yaml` from its boot partition when it boots. " +
-			"If you omit a key, its setting stays unchanged. To reset a setting to its default, write the key without a value. " +
+			"If you omit a key, its setting stays unchanged. " +
+			"To reset a setting to its default, write the key without a value. " +
 			"You can write a list either in YAML syntax or as one comma-separated string.",
 		emptyResets: true,
 		load:        func(_ *testing.T, document []byte) (any, error) { return appliance.Parse(document) },
@@ -104,17 +110,22 @@ var formats = []*format{
 	},
 }
 
+// loadCluster validates a cluster configuration offline. The first result is always nil.
 func loadCluster(_ *testing.T, document []byte) (any, error) {
-	_, faults := manifest.Read(manifest.Source{Raw: document}).Validate(nil, drivers.ManifestChecks(drivers.ValidateOffline))
+	_, problems := manifest.Read(manifest.Source{Raw: document}).Validate(nil,
+		drivers.ManifestChecks(drivers.ValidateOffline))
 	var errs []error
-	for _, fault := range faults {
-		errs = append(errs, errors.New(fault.String()))
+	for _, problem := range problems {
+		errs = append(errs, errors.New(problem.String()))
 	}
 	return nil, errors.Join(errs...)
 }
 
+// loadWitnessd returns a witness configuration with its defaults, and the error with which the
+// daemon would reject the document.
 func loadWitnessd(t *testing.T, document []byte) (any, error) {
-	// LoadConfig returns no result if a certificate file is missing, so the defaults come from a second copy.
+	// LoadConfig returns no result if a certificate file is missing, so the defaults come from a
+	// second copy.
 	config := &daemon.Config{}
 	must.NoError(t, yaml.Unmarshal(document, config))
 	config.SetDefaults()
@@ -126,6 +137,8 @@ func loadWitnessd(t *testing.T, document []byte) (any, error) {
 	return config, nil
 }
 
+// loadAgent parses and validates an agent configuration. It returns the configuration and its
+// tasks.
 func loadAgent(t *testing.T, document []byte) (any, error) {
 	var file struct{ Tasks []*task.Config }
 	must.NoError(t, yaml.Unmarshal(document, &file))
@@ -136,6 +149,8 @@ func loadAgent(t *testing.T, document []byte) (any, error) {
 // prose is a default that is explained in words.
 type prose string
 
+// clusterDefaults returns the defaults of the cluster configuration that the code exports, by the
+// path of the key.
 func clusterDefaults(keys map[string]*key) map[string]any {
 	backup := &witness.BackupSpec{}
 	stepTimeout := func(kind string) time.Duration { return (&recovery.StepSpec{Kind: kind}).EffectiveTimeout() }
@@ -144,10 +159,10 @@ func clusterDefaults(keys map[string]*key) map[string]any {
 	return map[string]any{
 		"backup.interval":              shortDuration(backup.EffectiveInterval()),
 		"backup.keep":                  backup.EffectiveKeep(),
-		"checks[].interval":            durationsBy(alert.CheckDrivers, checkInterval),
+		"checks[].interval":            describeDurationsByKind(alert.CheckDrivers, checkInterval),
 		"clusters[].ttl":               shortDuration(lease.TTL(&cluster.ClusterSpec{})),
-		"drills[].timeout":             durationsBy(keys["drills[].kind"].Values, drillTimeout),
-		"plans[].steps[].timeout":      durationsBy(keys["plans[].steps[].kind"].Values, stepTimeout),
+		"drills[].timeout":             describeDurationsByKind(keys["drills[].kind"].Values, drillTimeout),
+		"plans[].steps[].timeout":      describeDurationsByKind(keys["plans[].steps[].kind"].Values, stepTimeout),
 		"pools[].dns_policy.max_stale": shortDuration(dnsfailover.DefaultPoolMaxStale),
 		"tiers[].approval":             cluster.ApprovalNone,
 		"tiers[].approval_timeout":     shortDuration(cluster.DefaultApprovalTimeout),
@@ -156,8 +171,9 @@ func clusterDefaults(keys map[string]*key) map[string]any {
 	}
 }
 
-// durationsBy explains a default that depends on a kind or a driver.
-func durationsBy(kinds []string, durationOf func(kind string) time.Duration) prose {
+// describeDurationsByKind explains a default duration that depends on a kind or a driver. Kinds
+// with the same duration are listed together.
+func describeDurationsByKind(kinds []string, durationOf func(kind string) time.Duration) prose {
 	var order []time.Duration
 	groups := map[time.Duration][]string{}
 	for _, kind := range kinds {
@@ -174,7 +190,8 @@ func durationsBy(kinds []string, durationOf func(kind string) time.Duration) pro
 	return prose(strings.Join(parts, "; "))
 }
 
-// shortDuration returns 1h instead of 1h0m0s.
+// shortDuration formats a duration without trailing zero units, for example as 1h instead of
+// 1h0m0s.
 func shortDuration(d time.Duration) string {
 	return strings.NewReplacer("h0m0s", "h", "m0s", "m").Replace(d.String())
 }

@@ -17,27 +17,32 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// description is an entry of a file in the directory keys. The reference lists the keys in the order of that file.
+// description is an entry of a file in the directory keys. The reference lists the keys in the
+// order of that file.
 type description struct {
-	// Key is a path such as hosts[].name. The settings of a driver are below a path such as devices[].settings(ipmi).
+	// Key is a path such as hosts[].name. The settings of a driver are below a path such as
+	// devices[].settings(ipmi).
 	Key string `yaml:"key"`
 	// Like names another key, whose description supplies all fields that this entry omits.
 	Like string `yaml:"like"`
 	Text string `yaml:"text"`
 	Unit string `yaml:"unit"`
 
-	// Example is omitted for a section. The example of a section consists of its required and typical keys.
+	// Example is omitted for a section. The example of a section consists of its required and
+	// typical keys.
 	Example  any  `yaml:"example"`
 	Required bool `yaml:"required"`
 	Typical  bool `yaml:"typical"`
 
 	Default     any    `yaml:"default"`
-	DefaultText string `yaml:"default_text"` // It explains a default that is not a fixed value.
+	DefaultText string `yaml:"default_text"` // DefaultText explains a default that is not a fixed value.
 
-	// Values lists the valid values. They are compared with what the code accepts, unless Unchecked is set.
+	// Values lists the valid values. They are compared with what the code accepts, unless Unchecked
+	// is set.
 	Values    []string `yaml:"values"`
 	Unchecked bool     `yaml:"unchecked"`
-	// Refused lists values or settings that the code knows only in order to reject them with a specific message.
+	// Refused lists values or settings that the code knows only in order to reject them with a
+	// specific message.
 	Refused []string `yaml:"refused"`
 }
 
@@ -47,17 +52,19 @@ type key struct {
 	shape    shape
 	format   *format
 	name     string
-	driver   string // It is set for the section that holds the settings of one driver.
-	parent   *key   // It is nil for the root of a file.
+	driver   string // driver is set for the section that holds the settings of one driver.
+	parent   *key   // parent is nil for the root of a file.
 	children []*key
 }
 
-// described returns the root key of each format. It fails the test if the descriptions do not match the code.
-func described(t *testing.T) []*key {
+// describedRoots returns the root key of each format. It fails the test if the descriptions do not
+// match the code.
+func describedRoots(t *testing.T) []*key {
 	t.Helper()
 	return must.Get(describeFormats())(t)
 }
 
+// describeFormats builds the key tree of every format once, and caches the result.
 var describeFormats = sync.OnceValues(func() ([]*key, error) {
 	candidates, err := possibleSettings()
 	if err != nil {
@@ -70,7 +77,7 @@ var describeFormats = sync.OnceValues(func() ([]*key, error) {
 		descriptions, err := readDescriptions(file)
 		if err == nil {
 			var root *key
-			root, err = describe(f, descriptions, f.shapes(candidates))
+			root, err = buildKeyTree(f, descriptions, f.collectShapes(candidates))
 			roots = append(roots, root)
 		}
 		if err != nil {
@@ -80,6 +87,8 @@ var describeFormats = sync.OnceValues(func() ([]*key, error) {
 	return roots, errors.Join(errs...)
 })
 
+// readDescriptions reads a file in the directory keys. An entry with the field "like" inherits the
+// fields that it omits from the entry that it names.
 func readDescriptions(file string) ([]description, error) {
 	raw, err := os.ReadFile(file)
 	if err != nil {
@@ -110,26 +119,27 @@ func readDescriptions(file string) ([]description, error) {
 
 var driverSection = regexp.MustCompile(`^settings\((.+)\)$`)
 
-// describe joins the descriptions with the keys that the code accepts, and returns every difference as an error.
-func describe(f *format, descriptions []description, accepted shapes) (*key, error) {
-	root := &key{format: f, shape: shape{kind: kindSection}}
+// buildKeyTree joins the descriptions with the keys that the code accepts, and returns the root
+// key. It returns every difference as an error, and removes the described keys from accepted.
+func buildKeyTree(fileFormat *format, descriptions []description, accepted shapes) (*key, error) {
+	root := &key{format: fileFormat, shape: shape{kind: kindSection}}
 	keys := map[string]*key{"": root}
 	var errs []error
-	for _, d := range descriptions {
-		s, exists := accepted[d.Key]
+	for _, entry := range descriptions {
+		valueShape, exists := accepted[entry.Key]
 		if !exists {
-			errs = append(errs, fmt.Errorf("%s is described twice, or the code does not accept it", d.Key))
+			errs = append(errs, fmt.Errorf("%s is described twice, or the code does not accept it", entry.Key))
 			continue
 		}
-		delete(accepted, d.Key)
-		for _, name := range d.Refused {
-			delete(accepted, d.Key+"."+name)
+		delete(accepted, entry.Key)
+		for _, name := range entry.Refused {
+			delete(accepted, entry.Key+"."+name)
 		}
-		if s.kind == kindSetting {
-			s = settingShape(d.Example)
+		if valueShape.kind == kindSetting {
+			valueShape = settingShape(entry.Example)
 		}
-		k := &key{description: d, shape: s, format: f}
-		k.attach(keys)
+		k := &key{description: entry, shape: valueShape, format: fileFormat}
+		k.attachToSection(keys)
 	}
 	for _, path := range slices.Sorted(maps.Keys(accepted)) {
 		errs = append(errs, fmt.Errorf("%s is accepted by the code, but is not described", path))
@@ -137,8 +147,8 @@ func describe(f *format, descriptions []description, accepted shapes) (*key, err
 	if len(errs) > 0 {
 		return nil, errors.Join(errs...)
 	}
-	if f.defaults != nil {
-		for path, value := range f.defaults(keys) {
+	if fileFormat.defaults != nil {
+		for path, value := range fileFormat.defaults(keys) {
 			errs = append(errs, keys[path].setDefault(value))
 		}
 	}
@@ -150,8 +160,9 @@ func describe(f *format, descriptions []description, accepted shapes) (*key, err
 	return root, errors.Join(errs...)
 }
 
-// attach adds k to its section, which is the longest described prefix of its path.
-func (k *key) attach(keys map[string]*key) {
+// attachToSection adds k to its section, which is the longest described prefix of its path. It also
+// adds k to keys, which maps paths to the keys that are already attached.
+func (k *key) attachToSection(keys map[string]*key) {
 	k.parent, k.name = keys[""], k.Key
 	for i, c := range k.Key {
 		if parent := keys[strings.TrimSuffix(k.Key[:i], "[]")]; c == '.' && parent != nil {
@@ -160,7 +171,7 @@ func (k *key) attach(keys map[string]*key) {
 	}
 	if m := driverSection.FindStringSubmatch(k.name); m != nil {
 		k.name, k.driver = "settings", m[1]
-		selector := k.parent.child("driver")
+		selector := k.parent.findChild("driver")
 		selector.Values = append(selector.Values, k.driver)
 		selector.Unchecked = true // The drivers themselves were compared with the code.
 	}
@@ -168,6 +179,8 @@ func (k *key) attach(keys map[string]*key) {
 	keys[k.Key] = k
 }
 
+// setDefault sets a default that comes from the code. It returns an error if the description has a
+// default too.
 func (k *key) setDefault(value any) error {
 	if k.Default != nil || k.DefaultText != "" {
 		return fmt.Errorf("%s must not have a default, because its default is taken from the code", k.Key)
@@ -180,8 +193,8 @@ func (k *key) setDefault(value any) error {
 	return nil
 }
 
-// child returns the key with the given name in a section, or nil.
-func (k *key) child(name string) *key {
+// findChild returns the key with the given name in a section, or nil.
+func (k *key) findChild(name string) *key {
 	for _, c := range k.children {
 		if c.name == name && c.driver == "" {
 			return c
@@ -206,14 +219,14 @@ func (k *key) isSection() bool {
 
 func (k *key) isSetting() bool { return k.parent != nil && k.parent.driver != "" }
 
-// exampleSource returns the key that supplies the example of k. For the key "settings", that is the section of the
-// driver in the example.
+// exampleSource returns the key that supplies the example of k. For the key "settings", that is the
+// section of the driver in the example.
 func (k *key) exampleSource() *key {
 	if k.name != "settings" || k.driver != "" {
 		return k
 	}
 	for _, sibling := range k.parent.children {
-		if sibling.driver != "" && sibling.driver == k.parent.child("driver").Example {
+		if sibling.driver != "" && sibling.driver == k.parent.findChild("driver").Example {
 			return sibling
 		}
 	}
@@ -230,30 +243,34 @@ func (k *key) hasExample() bool {
 	return k.Example != nil || len(k.exampleKeys()) > 0
 }
 
-func (k *key) example() any {
+// exampleValue returns the example of k. The example of a section is built from the examples of its
+// keys.
+func (k *key) exampleValue() any {
 	if k = k.exampleSource(); k.isSection() {
-		return k.wrap(k.exampleMapping())
+		return k.wrapInList(k.exampleMapping())
 	}
 	return k.Example
 }
 
+// exampleMapping returns the examples of a section's required and typical keys, by name.
 func (k *key) exampleMapping() map[string]any {
 	mapping := map[string]any{}
 	for _, c := range k.exampleKeys() {
-		mapping[c.name] = c.example()
+		mapping[c.name] = c.exampleValue()
 	}
 	return mapping
 }
 
-// wrap puts a value into a list if k is a list.
-func (k *key) wrap(value any) any {
+// wrapInList puts a value into a list if k is a list.
+func (k *key) wrapInList(value any) any {
 	if k.shape.kind == kindList {
 		return []any{value}
 	}
 	return value
 }
 
-// mappingWith returns the example of the section that contains k, with a value for k. A nil value omits k.
+// mappingWith returns the example of the section that contains k, with a value for k. A nil value
+// omits k.
 func (k *key) mappingWith(value any) map[string]any {
 	mapping := k.parent.exampleMapping()
 	mapping[k.name] = value
@@ -266,18 +283,18 @@ func (k *key) mappingWith(value any) map[string]any {
 	return mapping
 }
 
-// document returns a whole file in which the section k has the given mapping.
-func (k *key) document(mapping map[string]any) map[string]any {
+// buildDocument returns a whole file in which the section k has the given mapping.
+func (k *key) buildDocument(mapping map[string]any) map[string]any {
 	if k.parent == nil {
 		return mapping
 	}
-	return k.parent.document(k.mappingWith(k.wrap(mapping)))
+	return k.parent.buildDocument(k.mappingWith(k.wrapInList(mapping)))
 }
 
-// load passes a mapping for the section k to the code that reads it in production.
-func (k *key) load(t *testing.T, mapping map[string]any) (any, error) {
+// loadSection passes a mapping for the section k to the code that reads it in production.
+func (k *key) loadSection(t *testing.T, mapping map[string]any) (any, error) {
 	if k.driver == "" {
-		return k.format.load(t, must.Get(yaml.Marshal(k.document(mapping)))(t))
+		return k.format.load(t, must.Get(yaml.Marshal(k.buildDocument(mapping)))(t))
 	}
 	settings := map[string]string{}
 	for name, value := range mapping {

@@ -45,9 +45,11 @@ func (k *key) mappingSchema() object {
 		case c.driver != "":
 			drivers = append(drivers, c.driverSchema())
 		case c.name == agentOption:
-			schema["patternProperties"] = object{"^" + regexp.QuoteMeta(strings.TrimSuffix(c.name, "NAME")): c.schema()}
+			schema["patternProperties"] = object{
+				"^" + regexp.QuoteMeta(strings.TrimSuffix(c.name, "NAME")): c.keySchema(),
+			}
 		default:
-			properties[c.name] = c.schema()
+			properties[c.name] = c.keySchema()
 		}
 		if c.Required {
 			required = append(required, c.name)
@@ -64,7 +66,7 @@ func (k *key) mappingSchema() object {
 
 // driverSchema returns the condition that selects the settings of one driver.
 func (k *key) driverSchema() object {
-	then := object{"properties": object{"settings": k.schema()}}
+	then := object{"properties": object{"settings": k.keySchema()}}
 	if k.hasRequiredKeys() {
 		then["required"] = []string{"settings"}
 	}
@@ -76,7 +78,8 @@ func (k *key) hasRequiredKeys() bool {
 	return slices.ContainsFunc(k.children, func(c *key) bool { return c.Required })
 }
 
-func (k *key) schema() object {
+// keySchema returns the JSON Schema of a key, with its description, default and example.
+func (k *key) keySchema() object {
 	schema := k.valueSchema(k.shape)
 	if types, ok := schema["type"].([]string); ok && k.allowsNull() {
 		schema["type"] = append(types, "null")
@@ -93,7 +96,7 @@ func (k *key) schema() object {
 		schema["default"] = value
 	}
 	if k.exampleSource() == k { // An editor must not suggest the settings of another driver.
-		schema["examples"] = []any{k.example()}
+		schema["examples"] = []any{k.exampleValue()}
 	}
 	return schema
 }
@@ -109,6 +112,8 @@ func (k *key) allowsNull() bool {
 	return k.format.emptyResets
 }
 
+// valueSchema returns the JSON Schema for a value of the shape s, which is the shape of k or of its
+// items.
 func (k *key) valueSchema(s shape) object {
 	switch s.kind {
 	case kindSection:
@@ -138,6 +143,7 @@ func (k *key) valueSchema(s shape) object {
 
 func anyScalar() object { return object{"type": []string{"string", "number", "boolean"}} }
 
+// scalarSchema returns the JSON Schema of a string, duration, number or boolean.
 func scalarSchema(s shape) object {
 	switch s.kind {
 	case kindString: // The decoders read an unquoted number as text.
@@ -154,7 +160,8 @@ func scalarSchema(s shape) object {
 	return object{"type": []string{s.kind}}
 }
 
-// settingSchema returns what differs for the setting of a driver. A driver receives text, so quotes make no difference.
+// settingSchema returns what differs for the setting of a driver. A driver receives text, so quotes
+// make no difference.
 func settingSchema(s shape) object {
 	switch s.kind {
 	case kindString:

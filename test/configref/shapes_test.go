@@ -1,7 +1,6 @@
 package configref
 
 import (
-	"cmp"
 	"encoding"
 	"fmt"
 	"reflect"
@@ -30,7 +29,7 @@ const (
 // shape is the type of a value.
 type shape struct {
 	kind     string
-	item     *shape // It is the type of the items of a list or a map.
+	item     *shape // item is the type of the items of a list or a map.
 	orString bool   // A list can also be written as one string.
 
 	minimum, maximum uint64 // They limit an integer. A maximum of 0 means no limit.
@@ -39,12 +38,13 @@ type shape struct {
 // shapes maps the path of each key that the code accepts to its type.
 type shapes map[string]shape
 
-// shapes returns the keys of a format. The candidates are the names that the settings of a driver could have.
-func (f *format) shapes(candidates []string) shapes {
+// collectShapes returns the keys of a format. The candidates are the names that the settings of a
+// driver could have.
+func (f *format) collectShapes(candidates []string) shapes {
 	all := shapes{}
 	all.addFields("", f.goType, f)
 	for path, t := range f.separate {
-		all[path] = all.add(path, t, f)
+		all[path] = all.addType(path, t, f)
 	}
 	for list, drivers := range f.driverLists {
 		for _, driver := range drivers.names {
@@ -62,7 +62,11 @@ func (f *format) shapes(candidates []string) shapes {
 func (all shapes) addFields(prefix string, t reflect.Type, f *format) {
 	for field := range t.Fields() {
 		name, options, _ := strings.Cut(field.Tag.Get("yaml"), ",")
-		path := prefix + cmp.Or(name, strings.ToLower(field.Name))
+		pathName := name
+		if pathName == "" {
+			pathName = strings.ToLower(field.Name)
+		}
+		path := prefix + pathName
 		isInline := strings.Contains(options, "inline")
 		switch {
 		case !field.IsExported(), name == "-", f.separate[path] != nil:
@@ -70,7 +74,7 @@ func (all shapes) addFields(prefix string, t reflect.Type, f *format) {
 		case isInline:
 			all.addFields(prefix, field.Type, f)
 		default:
-			s := all.add(path, field.Type, f)
+			s := all.addType(path, field.Type, f)
 			if !settings.AllowsZero(field) && !f.emptyResets {
 				s.minimum = 1
 			}
@@ -79,8 +83,8 @@ func (all shapes) addFields(prefix string, t reflect.Type, f *format) {
 	}
 }
 
-// add returns the shape of a Go type, and adds the keys that are nested in it.
-func (all shapes) add(path string, t reflect.Type, f *format) shape {
+// addType returns the shape of a Go type, and adds the keys that are nested in it.
+func (all shapes) addType(path string, t reflect.Type, f *format) shape {
 	parsesItself := reflect.PointerTo(t).Implements(reflect.TypeFor[yaml.Unmarshaler]()) ||
 		reflect.PointerTo(t).Implements(reflect.TypeFor[encoding.TextUnmarshaler]())
 	switch {
@@ -91,14 +95,14 @@ func (all shapes) add(path string, t reflect.Type, f *format) shape {
 	}
 	switch t.Kind() {
 	case reflect.Pointer:
-		return all.add(path, t.Elem(), f)
+		return all.addType(path, t.Elem(), f)
 	case reflect.Struct:
 		all.addFields(path+".", t, f)
 		return shape{kind: kindSection}
 	case reflect.Slice:
-		return shape{kind: kindList, item: new(all.add(path+"[]", t.Elem(), f)), orString: parsesItself}
+		return shape{kind: kindList, item: new(all.addType(path+"[]", t.Elem(), f)), orString: parsesItself}
 	case reflect.Map:
-		return shape{kind: kindMap, item: new(all.add(path+".*", t.Elem(), f))}
+		return shape{kind: kindMap, item: new(all.addType(path+".*", t.Elem(), f))}
 	case reflect.String:
 		return shape{kind: kindString}
 	case reflect.Bool:
@@ -128,17 +132,17 @@ func settingShape(example any) shape {
 	return shape{kind: kindString}
 }
 
-// name returns the name of the type for the reference.
-func (s shape) name(plural bool) string {
+// displayName returns the name of the type for the reference.
+func (s shape) displayName(plural bool) string {
 	suffix := ""
 	if plural {
 		suffix = "s"
 	}
 	switch s.kind {
 	case kindList:
-		return "list" + suffix + " of " + s.item.name(true)
+		return "list" + suffix + " of " + s.item.displayName(true)
 	case kindMap:
-		return "mapping" + suffix + " of " + s.item.name(true)
+		return "mapping" + suffix + " of " + s.item.displayName(true)
 	case kindSection:
 		return "mapping" + suffix
 	}
