@@ -19,7 +19,7 @@ import (
 
 const (
 	leaseName    = "cache"
-	corosyncName = "labcluster" // as in package pacemaker
+	corosyncName = "labcluster" // corosyncName is the cluster name that the package pacemaker uses.
 )
 
 // TestBadWAN runs a cluster of each kind on one set of witnesses, with the defaults and with tested
@@ -60,19 +60,21 @@ func TestBadWAN(t *testing.T) {
 	clients.stopAndVerify(t)
 }
 
+// readViews returns the witnesses' view of each of the three clusters, by name.
 func (d *deployment) readViews(t *testing.T) map[string]adminapi.ClusterView {
 	t.Helper()
 	views := map[string]adminapi.ClusterView{}
 	for _, name := range []string{clusterName, leaseName, corosyncName} {
-		views[name] = lab.WaitValue(t, lab.DefaultTimeout, name, func(ctx context.Context) (adminapi.ClusterView, error) {
-			return d.queryView(ctx, name)
-		})
+		views[name] = lab.WaitValue(t, lab.DefaultTimeout, name,
+			func(ctx context.Context) (adminapi.ClusterView, error) {
+				return d.queryView(ctx, name)
+			})
 	}
 	return views
 }
 
-// declareServer configures a host that addServer has added, and its BMC, at the witnesses.
-func (d *deployment) declareServer(t *testing.T, h *lab.Host) {
+// configureServer configures a host that addServer has added, and its BMC, at the witnesses.
+func (d *deployment) configureServer(t *testing.T, h *lab.Host) {
 	t.Helper()
 	d.store.Apply(t, fmt.Sprintf(`devices:
 %s
@@ -112,14 +114,14 @@ func (d *deployment) addRedis(t *testing.T) {
 	agent, admin := lab.Build(t, "cmd/witness-agent"), d.store.Admin
 	var starts []func()
 	for i, site := range sites[:2] {
-		h := d.lab.AddHost(t, fmt.Sprint("redis", i+1), 41+i)
-		dir := filepath.Join(d.lab.DataDir(), h.Name())
-		lab.WriteFile(t, dir, "redis.conf", fmt.Sprintf(redisConfig, h.IP(), dir))
+		server := d.lab.AddHost(t, fmt.Sprint("redis", i+1), 41+i)
+		dir := filepath.Join(d.lab.DataDir(), server.Name())
+		lab.WriteFile(t, dir, "redis.conf", fmt.Sprintf(redisConfig, server.IP(), dir))
 		config := lab.WriteFile(t, dir, "agent.yaml",
-			fmt.Sprintf(agentConfig, d.store.URLs(), admin.CA, admin.Cert, admin.Key, dir, leaseName, h.Name()))
-		start := func() { h.MustStart(t, lab.Command{Argv: []string{agent, "run", "--config", config}}) }
-		d.addServer(t, site, h, start)
-		d.declareServer(t, h)
+			fmt.Sprintf(agentConfig, d.store.URLs(), admin.CA, admin.Cert, admin.Key, dir, leaseName, server.Name()))
+		start := func() { server.MustStart(t, lab.Command{Argv: []string{agent, "run", "--config", config}}) }
+		d.addServer(t, site, server, start)
+		d.configureServer(t, server)
 		starts = append(starts, start)
 	}
 	d.store.Apply(t, fmt.Sprintf(`clusters:
@@ -137,29 +139,30 @@ func (d *deployment) addPacemaker(t *testing.T) []*pacemaker.Node {
 	t.Helper()
 	agents := filepath.Join(d.lab.DataDir(), "agents")
 	d.store.Client.Run(t, "install", "-D", "-t", agents, lab.Build(t, "cmd/fence_witness"))
-	c := pacemaker.NewCluster(t, d.lab, pacemaker.Settings{
+	corosync := pacemaker.NewCluster(t, d.lab, pacemaker.Settings{
 		Nodes:            2,
 		NodeOffset:       len(d.cluster.Members),
 		QdeviceAddresses: lab.Map(d.store.Hosts(), (*lab.Host).IP),
 		FenceAgentDir:    agents,
-		TokenTimeout:     3 * time.Second, // corosync's default
+		TokenTimeout:     3 * time.Second, // This is the default of corosync.
 	})
 	members := ""
-	for i, n := range c.Nodes {
+	for i, n := range corosync.Nodes {
 		d.addServer(t, sites[i], n.Host, func() {})
-		d.declareServer(t, n.Host)
+		d.configureServer(t, n.Host)
 		members += fmt.Sprintf("  - {name: %s, host: %[1]s, node_id: %d}\n", n.Name, n.ID)
 	}
 	d.store.Apply(t, "clusters:\n- name: "+corosyncName+"\n  kind: corosync\n  members:\n"+members)
-	c.Start(t, c.Nodes...)
-	c.StartPacemaker(t, d.store.URLs())
+	corosync.Start(t, corosync.Nodes...)
+	corosync.StartPacemaker(t, d.store.URLs())
 	admin := d.store.Admin
 	for name, path := range map[string]string{"ca_file": admin.CA, "cert_file": admin.Cert, "key_file": admin.Key} {
-		c.Nodes[0].Host.Run(t, "crm_resource", "-r", "witness", "--set-parameter", name, "--parameter-value", path)
+		corosync.Nodes[0].Host.Run(t, "crm_resource", "-r", "witness", "--set-parameter", name, "--parameter-value",
+			path)
 	}
-	c.Nodes[0].Host.Run(t, "crm_resource", "--cleanup")
+	corosync.Nodes[0].Host.Run(t, "crm_resource", "--cleanup")
 	lab.WaitText(t, lab.DefaultTimeout, func(ctx context.Context) (string, error) {
-		return c.Nodes[0].Host.TryRun(ctx, "crm_resource", "-r", "witness", "--locate")
+		return corosync.Nodes[0].Host.TryRun(ctx, "crm_resource", "-r", "witness", "--locate")
 	}, "is running on")
-	return c.Nodes
+	return corosync.Nodes
 }

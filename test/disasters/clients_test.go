@@ -22,7 +22,8 @@ const (
 	postgresPort    = "5432"
 )
 
-// clients write to a deployment from before a failure until it is redundant again.
+// clients are the database clients that write to a deployment from before a failure until the
+// deployment is redundant again.
 type clients struct {
 	d *deployment
 	// remote has one client outside of all sites, and then one at the site of each member.
@@ -32,7 +33,8 @@ type clients struct {
 	stops []func()
 }
 
-// startClients returns when the primary has acknowledged a commit of every client.
+// startClients starts clients that write at the given interval. It returns when the primary has
+// acknowledged a commit of every client.
 func (d *deployment) startClients(t *testing.T, interval time.Duration) *clients {
 	t.Helper()
 	c := &clients{d: d, local: &probe.SplitBrainProbe{Targets: d.cluster.ProbeTargets(), Interval: interval}}
@@ -50,11 +52,16 @@ func (d *deployment) startClients(t *testing.T, interval time.Duration) *clients
 }
 
 func newClient(from *lab.Host, interval time.Duration, addresses ...string) *probe.WriteProbe {
-	return &probe.WriteProbe{Finder: probe.StaticFinder(addresses), Dial: from.DialContext, Port: postgresPort, Interval: interval}
+	return &probe.WriteProbe{
+		Finder:   probe.StaticFinder(addresses),
+		Dial:     from.DialContext,
+		Port:     postgresPort,
+		Interval: interval,
+	}
 }
 
-// waitSuccessor returns the first commit that another member acknowledges to a client outside of all
-// sites. Each standby has its own client, so that connection timeouts to the old primary do not
+// waitSuccessor returns the first commit that another member acknowledges to a client outside of
+// all sites. Each standby has its own client, so that connection timeouts to the old primary do not
 // count as part of the outage.
 func (d *deployment) waitSuccessor(t *testing.T, old *patroni.Member) (first probe.Ack) {
 	t.Helper()
@@ -88,9 +95,10 @@ func (c *clients) stopAndVerify(t *testing.T) (lost int) {
 	}
 	for _, client := range c.remote {
 		client.Dial = c.d.store.Client.DialContext // The client's own site may be lost.
-		lost += len(lab.WaitValue(t, lab.DefaultTimeout, "the rows of a client", func(ctx context.Context) ([]int64, error) {
-			return client.LostRows(ctx)
-		}))
+		lost += len(lab.WaitValue(t, lab.DefaultTimeout, "the rows of a client",
+			func(ctx context.Context) ([]int64, error) {
+				return client.LostRows(ctx)
+			}))
 	}
 	if c.d.synchronous != "" && lost > 0 {
 		t.Errorf("%d synchronously acknowledged rows are lost", lost)

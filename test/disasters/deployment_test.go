@@ -24,35 +24,37 @@ import (
 
 const (
 	clusterName = "demo"
-	loopWait    = 5 * time.Second // as in package patroni
+	loopWait    = 5 * time.Second // loopWait is the value that the package patroni uses.
 	ttl         = 20 * time.Second
 	bootTime    = 5 * time.Second
 	// pollEvery is for checks that open sessions and are not part of a measurement.
 	pollEvery = 500 * time.Millisecond
-	// recoveryBound includes a boot, crash recovery and pg_rewind over the WAN.
-	recoveryBound = 2 * lab.DefaultTimeout
+	// recoveryTimeout includes a boot, crash recovery and pg_rewind over the WAN.
+	recoveryTimeout = 2 * lab.DefaultTimeout
 )
 
-// sites has one node of the store each. Member i of a cluster is at site i.
+// sites names the three sites. Each has one node of the store, which is either Quorate or etcd.
+// Member i of a cluster is at site i.
 var sites = []string{"north", "south", "west"}
 
 // configuration is what distinguishes the Patroni clusters of this suite.
 type configuration struct {
-	synchronous string // Patroni's synchronous_mode; "" means asynchronous
+	synchronous string // synchronous is Patroni's synchronous_mode, or "" for asynchronous replication.
 	watchdog    bool
-	members     int // default 2
+	members     int // The default is 2.
 }
 
 var (
-	// withSync is what `cluster adopt` makes of synchronous replication on hosts with a watchdog.
+	// withSync is the configuration that `cluster adopt` produces for synchronous replication on
+	// hosts with a watchdog.
 	withSync     = configuration{synchronous: "true", watchdog: true}
 	withWatchdog = configuration{watchdog: true}
 	// withSyncOnly leaves a hung primary running, because no watchdog resets its host.
 	withSyncOnly = configuration{synchronous: "true"}
 )
 
-// deployment is a Patroni cluster and its store at three sites. The store's client host is outside
-// of all sites.
+// deployment is a Patroni cluster and its store (three witnesses or three etcd servers) at three
+// sites. The store's client host is outside of all sites.
 type deployment struct {
 	configuration
 	lab     *lab.Lab
@@ -62,25 +64,28 @@ type deployment struct {
 	cluster *patroni.Cluster
 	bmcs    map[*lab.Host]*lab.BMC
 	siteOf  map[*lab.Host]string
-	apps    []*lab.Host // an application host at the site of each member
+	apps    []*lab.Host // There is one application host at the site of each member.
 }
 
-// deployWithQuorate follows the guide, but does not test the fence devices yet.
+// deployWithQuorate starts witnesses and a Patroni cluster as the guide describes, but does not
+// test the fence devices yet.
 func deployWithQuorate(t *testing.T, c configuration) *deployment {
 	t.Helper()
 	return deployOnWitnesses(t, lab.Open(t).InitWitnesses(t, lab.WitnessOptions{}), c)
 }
 
+// deployOnWitnesses adopts and starts a Patroni cluster on witnesses that are already running.
 func deployOnWitnesses(t *testing.T, witnesses *lab.WitnessCluster, c configuration) *deployment {
 	t.Helper()
 	d := newDeployment(t, witnesses, c)
 	t.Cleanup(func() { d.saveEvents(t) })
-	d.adopt(t)
+	d.adoptCluster(t)
 	d.start(t)
 	return d
 }
 
-// deployWithEtcd has the same Patroni settings and the same watchdog.
+// deployWithEtcd starts a Patroni cluster on etcd for comparison, with the same Patroni settings
+// and the same watchdog.
 func deployWithEtcd(t *testing.T, c configuration) *deployment {
 	t.Helper()
 	d := newDeployment(t, lab.Open(t, "etcd").StartEtcd(t, "e", 60), c)
@@ -89,6 +94,8 @@ func deployWithEtcd(t *testing.T, c configuration) *deployment {
 	return d
 }
 
+// newDeployment creates the WAN and the hosts, and distributes them over the sites. It does not
+// start Patroni.
 func newDeployment(t *testing.T, store *lab.WitnessCluster, c configuration) *deployment {
 	t.Helper()
 	d := &deployment{
@@ -101,7 +108,7 @@ func newDeployment(t *testing.T, store *lab.WitnessCluster, c configuration) *de
 	}
 	addRoute(t, store.Client)
 	for i, n := range store.Nodes {
-		d.place(t, sites[i], n.Host)
+		d.placeAtSite(t, sites[i], n.Host)
 		n.Host.OnBoot(t, bootTime, func() error { store.Start(t, n); return nil })
 	}
 	d.cluster = patroni.NewCluster(t, d.lab, store.Client, patroni.Settings{
@@ -115,22 +122,24 @@ func newDeployment(t *testing.T, store *lab.WitnessCluster, c configuration) *de
 	for i, m := range d.cluster.Members {
 		d.addServer(t, sites[i], m.Host, func() { d.cluster.Start(t, m) })
 		d.apps = append(d.apps, d.lab.AddHost(t, fmt.Sprint("app", i+1), 51+i))
-		d.place(t, sites[i], d.apps[i])
+		d.placeAtSite(t, sites[i], d.apps[i])
 	}
 	return d
 }
 
-// addServer places a host at a site and gives it a BMC. The host calls start whenever it has booted.
+// addServer places a host at a site and gives it a BMC. The host calls start whenever it has
+// booted.
 func (d *deployment) addServer(t *testing.T, site string, h *lab.Host, start func()) {
 	t.Helper()
 	bmc := d.lab.AddBMC(t, len(d.bmcs)+1, h)
 	d.bmcs[h] = bmc
-	d.place(t, site, h, bmc.Host)
+	d.placeAtSite(t, site, h, bmc.Host)
 	h.OnBoot(t, bootTime, func() error { start(); return nil })
 	bmc.ControlPower(t)
 }
 
-func (d *deployment) place(t *testing.T, site string, hosts ...*lab.Host) {
+// placeAtSite puts hosts at a site of the WAN and gives them a route to all other hosts.
+func (d *deployment) placeAtSite(t *testing.T, site string, hosts ...*lab.Host) {
 	t.Helper()
 	d.wan.Place(t, site, hosts...)
 	for _, h := range hosts {
@@ -142,9 +151,12 @@ func (d *deployment) place(t *testing.T, site string, hosts ...*lab.Host) {
 // addRoute connects the subnets of `witnessctl init` in the guide with the subnet of the lab.
 func addRoute(t *testing.T, h *lab.Host) {
 	t.Helper()
-	must.Get(lab.LocalHost(t).TryRun(t.Context(), "ip", "-n", h.Namespace(), "route", "add", "10.0.0.0/8", "dev", "eth0"))(t)
+	localHost := lab.LocalHost(t)
+	must.Get(localHost.TryRun(t.Context(), "ip", "-n", h.Namespace(), "route", "add", "10.0.0.0/8", "dev", "eth0"))(t)
 }
 
+// start starts the first member as the primary and then the standbys, and creates the schema for
+// the clients.
 func (d *deployment) start(t *testing.T) {
 	t.Helper()
 	d.cluster.Start(t, d.cluster.Members[0])
@@ -158,13 +170,16 @@ func (d *deployment) start(t *testing.T) {
 func (d *deployment) waitRedundant(t *testing.T) (primary *patroni.Member) {
 	t.Helper()
 	const what = "a primary with all its standbys"
-	must.NoError(t, lab.PollEvery(t.Context(), recoveryBound, pollEvery, what, func(ctx context.Context) (err error) {
+	must.NoError(t, lab.PollEvery(t.Context(), recoveryTimeout, pollEvery, what, func(ctx context.Context) (err error) {
 		primary, err = d.checkRedundant(ctx)
 		return err
 	}))
 	return primary
 }
 
+// checkRedundant returns the primary, or an error unless all other members stream from it. With
+// synchronous replication, no standby may be asynchronous. With Quorate, the witnesses must also
+// report every member as ready.
 func (d *deployment) checkRedundant(ctx context.Context) (primary *patroni.Member, failed error) {
 	for _, m := range d.cluster.Members {
 		states, err := queryStandbys(ctx, m)
@@ -210,7 +225,8 @@ func waitRenewal(t *testing.T, primary *patroni.Member) {
 	lab.WaitFor(t, lab.DefaultTimeout, "a renewal by "+primary.Name, func() bool { return primary.Renewals() > before })
 }
 
-// moveStoreLeader makes the store's node at a site the leader. Both stores have etcd's call for it.
+// moveStoreLeader makes the store's node at a site the Raft leader. Both stores implement etcd's
+// MoveLeader call.
 func (d *deployment) moveStoreLeader(t *testing.T, site string) {
 	t.Helper()
 	clients := lab.Map(d.store.Nodes, func(n *lab.Node) *clientv3.Client {
@@ -235,11 +251,13 @@ func (d *deployment) moveStoreLeader(t *testing.T, site string) {
 		if ids[leader] == wanted {
 			return nil
 		}
-		_, err := clients[leader].MoveLeader(ctx, wanted)
-		return cmp.Or(err, errors.New("the leader has just moved"))
+		if _, err := clients[leader].MoveLeader(ctx, wanted); err != nil {
+			return err
+		}
+		return errors.New("the leader has just moved")
 	})
 	for _, c := range clients {
-		_ = c.Close() // only requests were sent
+		_ = c.Close() // Only requests were sent, so an error does not matter.
 	}
 }
 

@@ -23,8 +23,9 @@ import (
 	"github.com/quorate/quorate/witness/manifest"
 )
 
-// adopt runs `witnessctl cluster adopt`, and then its script on each host, as the guide describes.
-func (d *deployment) adopt(t *testing.T) {
+// adoptCluster runs `witnessctl cluster adopt`, and then its script on each host, as the guide
+// describes.
+func (d *deployment) adoptCluster(t *testing.T) {
 	t.Helper()
 	args := []string{"cluster", "adopt"}
 	for _, m := range d.cluster.Members {
@@ -51,20 +52,22 @@ func (d *deployment) adopt(t *testing.T) {
 	lab.WriteFile(t, d.lab.LogDir(), "adopt.log", out)
 }
 
-// testFenceDevices power-cycles each host of a cluster while it is a standby, as the guide describes.
+// testFenceDevices power-cycles each host of a cluster while it is a standby, as the guide
+// describes.
 func (d *deployment) testFenceDevices(t *testing.T, name string) {
 	t.Helper()
 	lab.Wait(t, lab.DefaultTimeout, "all members of "+name, func(ctx context.Context) error {
 		return d.checkMembersReady(ctx, name)
 	})
-	lab.WriteFile(t, d.lab.LogDir(), "test-fencing-"+name+".log", d.store.Ctl(t, "cluster", "test-fencing", name, "--yes"))
+	lab.WriteFile(t, d.lab.LogDir(), "test-fencing-"+name+".log",
+		d.store.Ctl(t, "cluster", "test-fencing", name, "--yes"))
 }
 
 // liftRateLimits lets a test fence the same hosts more often than the defaults allow. This is the
 // only setting in which the suite differs from the guide.
 func (d *deployment) liftRateLimits(t *testing.T) {
 	t.Helper()
-	spec := d.view(t).Policy
+	spec := d.waitClusterView(t).Policy
 	spec.FenceWindow = entry.Duration(time.Second)
 	d.store.Apply(t, string(must.Get(manifest.Render(&witness.Config{Clusters: []cluster.ClusterSpec{spec}}))(t)))
 }
@@ -80,13 +83,18 @@ func (d *deployment) queryView(ctx context.Context, name string) (adminapi.Clust
 	return body.Cluster, err
 }
 
-func (d *deployment) view(t *testing.T) adminapi.ClusterView {
+// waitClusterView returns the witnesses' view of the Patroni cluster. It retries until a witness
+// responds.
+func (d *deployment) waitClusterView(t *testing.T) adminapi.ClusterView {
 	t.Helper()
-	return lab.WaitValue(t, lab.DefaultTimeout, "a response of the witnesses", func(ctx context.Context) (adminapi.ClusterView, error) {
-		return d.queryView(ctx, clusterName)
-	})
+	return lab.WaitValue(t, lab.DefaultTimeout, "a response of the witnesses",
+		func(ctx context.Context) (adminapi.ClusterView, error) {
+			return d.queryView(ctx, clusterName)
+		})
 }
 
+// checkMembersReady returns an error unless the witnesses report that the cluster has a primary,
+// that no fencing is pending, and that every member is ready and not fenced.
 func (d *deployment) checkMembersReady(ctx context.Context, name string) error {
 	v, err := d.queryView(ctx, name)
 	if err != nil {

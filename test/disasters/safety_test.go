@@ -21,24 +21,30 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
-// onlyEvidence has one configuration for each kind of evidence that needs no fence device.
-var onlyEvidence = map[host.Evidence]configuration{host.EvidenceSyncReplication: withSyncOnly, host.EvidenceSelfFenced: withWatchdog}
+// onlyEvidence has one configuration for each kind of evidence that needs no fence device. Evidence
+// is the reason for which the witnesses conclude that the old primary can no longer commit.
+var onlyEvidence = map[host.Evidence]configuration{
+	host.EvidenceSyncReplication: withSyncOnly,
+	host.EvidenceSelfFenced:      withWatchdog,
+}
 
-// TestWANCutsWithHungPatroni cuts off a primary whose Patroni cannot step down. The cuts are divided
-// between four clusters, two for each kind of evidence.
+// TestWANCutsWithHungPatroni cuts off a primary whose Patroni cannot step down. The cuts are
+// divided between four clusters, two for each kind of evidence.
 func TestWANCutsWithHungPatroni(t *testing.T) {
 	requireFull(t)
 	cuts := readCount(t, "QUORATE_ROUNDS", 50)
-	grades := []host.Evidence{host.EvidenceSyncReplication, host.EvidenceSelfFenced, host.EvidenceSyncReplication, host.EvidenceSelfFenced}
+	evidenceKinds := []host.Evidence{
+		host.EvidenceSyncReplication, host.EvidenceSelfFenced, host.EvidenceSyncReplication, host.EvidenceSelfFenced,
+	}
 	tests := newParallelTests(t)
-	for first, grade := range grades[:min(cuts, len(grades))] {
-		tests.start(fmt.Sprint(grade, "-", first+1), func(t *testing.T) {
-			d := deployWithQuorate(t, onlyEvidence[grade])
+	for first, evidence := range evidenceKinds[:min(cuts, len(evidenceKinds))] {
+		tests.start(fmt.Sprint(evidence, "-", first+1), func(t *testing.T) {
+			d := deployWithQuorate(t, onlyEvidence[evidence])
 			d.liftRateLimits(t)
-			for cut := first; cut < cuts; cut += len(grades) {
+			for cut := first; cut < cuts; cut += len(evidenceKinds) {
 				old, clients := d.prepareFailure(t)
 				lab.Sleep(t, rand.N(loopWait))
-				d.cutOffHungPrimary(t, old, grade)
+				d.cutOffHungPrimary(t, old, evidence)
 				d.waitRedundant(t)
 				t.Logf("cut %d: %d rows lost", cut+1, clients.stopAndVerify(t))
 			}
@@ -47,7 +53,8 @@ func TestWANCutsWithHungPatroni(t *testing.T) {
 	tests.wait()
 }
 
-// prepareFailure returns the primary and running clients once a site failure would be survived.
+// prepareFailure starts clients, and waits until the witnesses forecast an automatic failover for
+// the loss of a site. It returns the primary and the clients.
 func (d *deployment) prepareFailure(t *testing.T) (*patroni.Member, *clients) {
 	t.Helper()
 	primary := d.waitRedundant(t)
@@ -65,7 +72,7 @@ func (d *deployment) cutOffHungPrimary(t *testing.T, old *patroni.Member, eviden
 	d.wan.Cut(t, d.siteOf[old.Host])
 	first := d.waitSuccessor(t, old)
 	t.Logf("%s was cut off, outage %.1f s", old.Name, first.At.Sub(cutAt).Seconds())
-	must.Equal(t, host.Evidence(d.view(t).LastRelease.Evidence), evidence, "as the evidence")
+	must.Equal(t, host.Evidence(d.waitClusterView(t).LastRelease.Evidence), evidence, "as the evidence")
 	lab.Sleep(t, loopWait) // Clients at both sites now try to commit at the same time.
 
 	if d.watchdog {
@@ -73,16 +80,16 @@ func (d *deployment) cutOffHungPrimary(t *testing.T, old *patroni.Member, eviden
 		if !slices.ContainsFunc(old.Watchdog.Resets(), isInTime) {
 			t.Errorf("the successor accepted a commit before the watchdog had reset %s", old.Name)
 		}
-		d.reconnect(t, old)
+		d.healMember(t, old)
 		return
 	}
 	requireNotInRecovery(t, old)
-	d.reconnect(t, old)
-	d.bmcs[old.Host].WaitOff(t, recoveryBound, cutAt)
+	d.healMember(t, old)
+	d.bmcs[old.Host].WaitOff(t, recoveryTimeout, cutAt)
 }
 
-// reconnect undoes every cut of a member's host, its BMC and its site.
-func (d *deployment) reconnect(t *testing.T, m *patroni.Member) {
+// healMember undoes every cut of a member's host, its BMC and its site.
+func (d *deployment) healMember(t *testing.T, m *patroni.Member) {
 	t.Helper()
 	d.lab.Heal(t, m.Host)
 	d.lab.Heal(t, d.bmcs[m.Host].Host)
@@ -90,7 +97,8 @@ func (d *deployment) reconnect(t *testing.T, m *patroni.Member) {
 	d.wan.Heal(t, d.siteOf[m.Host])
 }
 
-// requireNotInRecovery shows that only the missing standby keeps an old primary from committing.
+// requireNotInRecovery checks that an old primary has not stepped down. This shows that only the
+// missing standby keeps it from committing.
 func requireNotInRecovery(t *testing.T, m *patroni.Member) {
 	t.Helper()
 	conn := must.Get(m.Connect(t.Context()))(t)
@@ -102,17 +110,17 @@ func requireNotInRecovery(t *testing.T, m *patroni.Member) {
 	}
 }
 
-// TestFailsafePrimaryIsCutOff separates the primary's site from the majority of the witnesses for two
-// leases. The primary keeps running because of failsafe_mode, and feeds its watchdog. Then it loses
-// its standby too.
+// TestFailsafePrimaryIsCutOff separates the primary's site from the majority of the witnesses for
+// two leases. The primary keeps running because of failsafe_mode, and feeds its watchdog. Then it
+// loses its standby too.
 //
 // The witness at the primary's site stays reachable and has no quorum. If all witnesses timed out,
 // Patroni 3.0.2 could demote the primary despite failsafe_mode.
 func TestFailsafePrimaryIsCutOff(t *testing.T) {
 	requireFull(t)
 	tests := newParallelTests(t)
-	for grade, config := range onlyEvidence {
-		tests.start(string(grade), func(t *testing.T) {
+	for evidence, config := range onlyEvidence {
+		tests.start(string(evidence), func(t *testing.T) {
 			d := deployWithQuorate(t, config)
 			old, clients := d.prepareFailure(t)
 			local := d.store.Hosts()[slices.Index(sites, d.siteOf[old.Host])]
@@ -121,7 +129,7 @@ func TestFailsafePrimaryIsCutOff(t *testing.T) {
 			lab.Sleep(t, 2*ttl)
 			clients.waitCommitOn(t, old)
 
-			d.cutOffHungPrimary(t, old, grade)
+			d.cutOffHungPrimary(t, old, evidence)
 			d.waitRedundant(t)
 			clients.stopAndVerify(t)
 		})
@@ -139,7 +147,8 @@ func (c *clients) waitCommitOn(t *testing.T, m *patroni.Member) {
 	})
 }
 
-// TestReturningPrimaryKeepsItsPower cuts off a healthy primary with a tested BMC for two leases.
+// TestReturningPrimaryKeepsItsPower cuts off a healthy primary with a tested BMC for at least two
+// lease periods. No host may be powered off when the site returns.
 func TestReturningPrimaryKeepsItsPower(t *testing.T) {
 	requireFull(t)
 	cases := []struct {
@@ -163,7 +172,8 @@ func TestReturningPrimaryKeepsItsPower(t *testing.T) {
 			cutAt := time.Now()
 			d.wan.Cut(t, d.siteOf[old.Host])
 			lab.Sleep(t, 2*ttl+rand.N(ttl)) // The return falls at any point between two fencing attempts.
-			must.Equal(t, d.view(t).Primary != old.Name, c.forecast == forecast.Automatic, "for: it was replaced")
+			must.Equal(t, d.waitClusterView(t).Primary != old.Name, c.forecast == forecast.Automatic,
+				"for: it was replaced")
 			d.wan.Heal(t, d.siteOf[old.Host])
 			d.waitRedundant(t)
 			lab.Sleep(t, ttl) // A late power-off would have happened by now.
@@ -175,6 +185,7 @@ func TestReturningPrimaryKeepsItsPower(t *testing.T) {
 	tests.wait()
 }
 
+// requireNoPowerOff fails the test if any BMC has powered its host off since the given time.
 func (d *deployment) requireNoPowerOff(t *testing.T, since time.Time) {
 	t.Helper()
 	for h, bmc := range d.bmcs {
@@ -184,7 +195,8 @@ func (d *deployment) requireNoPowerOff(t *testing.T, since time.Time) {
 	}
 }
 
-// TestQuorumCommit has three members, of which either standby can acknowledge a commit.
+// TestQuorumCommit checks failovers in a cluster of three members, in which either standby can
+// acknowledge a commit.
 func TestQuorumCommit(t *testing.T) {
 	requireFull(t)
 	if version := findVersion(t, "patroni"); strings.HasPrefix(version, "patroni 3.") {
@@ -206,11 +218,12 @@ func TestQuorumCommit(t *testing.T) {
 	old.Signal(syscall.SIGSTOP)
 	d.lab.Partition(t, []*lab.Host{old.Host, bmc}, append(d.store.Hosts(), d.cluster.Replica(old).Host))
 	t.Logf("%s kept one standby, outage %.1f s", old.Name, d.waitSuccessor(t, old).At.Sub(cutAt).Seconds())
-	must.Equal(t, host.Evidence(d.view(t).LastRelease.Evidence), host.EvidenceSyncReplication, "as the evidence")
+	must.Equal(t, host.Evidence(d.waitClusterView(t).LastRelease.Evidence), host.EvidenceSyncReplication,
+		"as the evidence")
 	lab.Sleep(t, loopWait)
 	requireNotInRecovery(t, old)
-	d.reconnect(t, old)
-	d.bmcs[old.Host].WaitOff(t, recoveryBound, cutAt)
+	d.healMember(t, old)
+	d.bmcs[old.Host].WaitOff(t, recoveryTimeout, cutAt)
 	d.waitRedundant(t)
 	clients.stopAndVerify(t)
 }

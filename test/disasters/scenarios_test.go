@@ -27,13 +27,13 @@ const (
 
 // failure is a silent failure of the primary, and its repair.
 type failure struct {
-	forecast string // the scenario of the forecast that describes it
+	forecast string // forecast is the ID of the forecast scenario that describes the failure.
 	inject   func(t *testing.T, d *deployment, h *lab.Host)
 	repair   func(t *testing.T, d *deployment, h *lab.Host)
 }
 
 var (
-	// Nobody repairs a kernel panic. Quorate powers the host on again, or its watchdog resets it.
+	// kernelPanic needs no repair. Quorate powers the host on again, or its watchdog resets it.
 	kernelPanic = failure{
 		forecast: cluster.ScenarioHost,
 		inject:   func(t *testing.T, _ *deployment, h *lab.Host) { h.Panic(t) },
@@ -72,16 +72,18 @@ type scenario struct {
 	name     string
 	failure  failure
 	config   configuration
-	evidence host.Evidence // that must end the epoch of the old primary
-	target   float64       // the highest acceptable ratio of the outage to that with etcd
+	evidence host.Evidence // The witnesses must accept this evidence that the old primary has stopped.
+	target   float64       // target is the highest acceptable ratio of the outage to that with etcd.
 	options  option
 }
 
+// option selects a variant of a scenario.
 type option int
 
 const (
 	plain option = iota
-	// withStoreLeader has the store's leader at the primary's site. Otherwise it is at the third site.
+	// withStoreLeader has the store's leader at the primary's site. Otherwise it is at the third
+	// site.
 	withStoreLeader
 	// afterReboot measures only failures that follow a failure from which the cluster has recovered
 	// without an operator. The first two happen with the default rate limits.
@@ -126,13 +128,15 @@ func TestBenchDisasters(t *testing.T) {
 	tests := newParallelTests(t)
 	for _, s := range scenarios {
 		if lab.BenchPartEnabled(s.name) {
-			tests.start(s.name, func(t *testing.T) { s.measure(t, runs, note) })
+			tests.start(s.name, func(t *testing.T) { s.measureAndCompare(t, runs, note) })
 		}
 	}
 	tests.wait()
 }
 
-func (s scenario) measure(t *testing.T, runs int, note string) {
+// measureAndCompare runs the scenario with Quorate and with etcd in turns, and publishes the median
+// outages. With enough runs, it checks the outage against the target and the forecast.
+func (s scenario) measureAndCompare(t *testing.T, runs int, note string) {
 	ours := &series{scenario: s, d: deployWithQuorate(t, s.config)}
 	ours.d.testFenceDevices(t, clusterName)
 	peer := &series{scenario: s, d: deployWithEtcd(t, s.config)}
@@ -173,17 +177,17 @@ func (s scenario) measure(t *testing.T, runs int, note string) {
 	}
 }
 
-// series is the runs of one scenario on one deployment.
+// series holds the runs of one scenario on one deployment.
 type series struct {
 	scenario
 	d *deployment
 
-	outages   []float64 // seconds from the failure to the first commit on the successor
+	outages   []float64 // outages are the seconds from each failure to the first commit on the successor.
 	forecasts []float64
 	evidences []host.Evidence
 	lostRows  []int
 
-	clients *clients // of the run that is still recovering
+	clients *clients // These clients belong to the run that is still recovering.
 }
 
 func (s *series) discardResults() {
@@ -232,10 +236,11 @@ func (s *series) failPrimary(t *testing.T) {
 	s.failure.repair(t, d, old.Host)
 }
 
-// verifyRelease compares the recorded evidence with the scenario and with the forecast.
+// verifyRelease checks that the witnesses released the old primary's leader key on the evidence
+// that the scenario and the forecast name. It also records the evidence and the forecast.
 func (s *series) verifyRelease(t *testing.T, old *patroni.Member, expected forecast.Scenario) {
 	t.Helper()
-	release := s.d.view(t).LastRelease
+	release := s.d.waitClusterView(t).LastRelease
 	if release == nil || release.Member != old.Name {
 		t.Fatalf("%s has failed, but the last release is %+v", old.Name, release)
 	}
@@ -273,6 +278,8 @@ func newParallelTests(t *testing.T) *parallelTests {
 	return &parallelTests{t: t, slots: make(chan struct{}, readCount(t, "QUORATE_PARALLEL", 4))}
 }
 
+// start runs a subtest in the background. It blocks while the maximum number of subtests is
+// running.
 func (p *parallelTests) start(name string, test func(*testing.T)) {
 	p.slots <- struct{}{}
 	p.running.Go(func() {
