@@ -21,12 +21,13 @@ import (
 
 const (
 	clusterName = "labcluster"
-	// failoverBound only ends a test that hangs.
-	failoverBound = 5 * time.Minute
+	// failoverTimeout only ends a test that hangs.
+	failoverTimeout = 5 * time.Minute
 )
 
-// service prints the time ten times a second while Pacemaker has the resource started on its node.
-const service = `
+// serviceScript prints the time ten times a second while Pacemaker has the resource started on its
+// node.
+const serviceScript = `
 import os, time
 while True:
     if os.path.exists("/run/svc.state"):
@@ -34,7 +35,8 @@ while True:
     time.sleep(0.1)
 `
 
-// With no-quorum-policy=freeze, only the watchdog stops the service on a node that is cut off.
+// configureService creates the service and starts it on n1. With no-quorum-policy=freeze, only the
+// watchdog stops the service on a node that is cut off.
 const configureService = `
 crm_attribute --name no-quorum-policy --update freeze
 cibadmin -C -o resources -X '<primitive id="svc" class="ocf" provider="pacemaker" type="Dummy">
@@ -52,36 +54,38 @@ type deployment struct {
 	services  []*lab.Process
 }
 
-func deploy(t *testing.T, withSBD bool) *deployment {
-	l := lab.Open(t)
-	w := l.StartWitnesses(t, lab.WitnessOptions{Config: lab.SeparateSitesConfig + lab.QnetdConfig})
-	d := &deployment{wan: l.AddWAN(t, lab.GoodLink), witnesses: w}
-	agents := filepath.Join(l.DataDir(), "agents")
-	w.Client.Run(t, "install", "-D", "-t", agents, lab.Build(t, "cmd/fence_witness"))
-	c := pacemaker.NewCluster(t, l, pacemaker.Settings{
+// deployCluster starts the witnesses and the Pacemaker cluster, and waits until the service runs on
+// n1. withSBD selects whether the nodes fence themselves with SBD.
+func deployCluster(t *testing.T, withSBD bool) *deployment {
+	testLab := lab.Open(t)
+	witnesses := testLab.StartWitnesses(t, lab.WitnessOptions{Config: lab.SeparateSitesConfig + lab.QnetdConfig})
+	d := &deployment{wan: testLab.AddWAN(t, lab.GoodLink), witnesses: witnesses}
+	agents := filepath.Join(testLab.DataDir(), "agents")
+	witnesses.Client.Run(t, "install", "-D", "-t", agents, lab.Build(t, "cmd/fence_witness"))
+	cluster := pacemaker.NewCluster(t, testLab, pacemaker.Settings{
 		Nodes:            2,
-		QdeviceAddresses: lab.Map(w.Hosts(), (*lab.Host).IP),
+		QdeviceAddresses: lab.Map(witnesses.Hosts(), (*lab.Host).IP),
 		FenceAgentDir:    agents,
 		Adopted:          true,
 	})
-	for i, witness := range w.Hosts() {
+	for i, witness := range witnesses.Hosts() {
 		d.wan.Place(t, fmt.Sprint("site", i+1), witness)
 	}
-	for _, n := range c.Nodes {
-		n.Site = fmt.Sprint("site", n.ID)
-		n.BMC = l.AddBMC(t, n.ID, n.Host)
-		d.wan.Place(t, n.Site, n.Host, n.BMC.Host)
-		d.watchdogs = append(d.watchdogs, n.AddWatchdog(t))
+	for _, node := range cluster.Nodes {
+		node.Site = fmt.Sprint("site", node.ID)
+		node.BMC = testLab.AddBMC(t, node.ID, node.Host)
+		d.wan.Place(t, node.Site, node.Host, node.BMC.Host)
+		d.watchdogs = append(d.watchdogs, node.AddWatchdog(t))
 		if withSBD {
-			must.Contain(t, n.SetUpSBD(t), "SBD is configured")
+			must.Contain(t, node.SetUpSBD(t), "SBD is configured")
 		}
-		argv := []string{"/usr/bin/python3", "-c", service}
-		d.services = append(d.services, n.Host.MustStart(t, lab.Command{Name: "service", Argv: argv}))
+		argv := []string{"/usr/bin/python3", "-c", serviceScript}
+		d.services = append(d.services, node.Host.MustStart(t, lab.Command{Name: "service", Argv: argv}))
 	}
-	c.ApplyConfig(t, w, "")
-	c.Start(t, c.Nodes...)
-	c.StartFromGuide(t, w.URLs(), withSBD)
-	c.Nodes[0].Run(t, configureService)
+	cluster.ApplyConfig(t, witnesses, "")
+	cluster.Start(t, cluster.Nodes...)
+	cluster.StartFromGuide(t, witnesses.URLs(), withSBD)
+	cluster.Nodes[0].Run(t, configureService)
 	lab.WaitFor(t, lab.DefaultTimeout, "the service on n1", func() bool { return len(d.runningTimes(t, 0)) > 0 })
 	return d
 }
@@ -114,16 +118,17 @@ func (d *deployment) awaitSiteForecast(t *testing.T, outcome string) forecast.Sc
 
 // awaitStatus waits until `witnessctl status` contains a text. Its exit code does not matter.
 func (d *deployment) awaitStatus(t *testing.T, text string) string {
-	return lab.WaitText(t, failoverBound, func(ctx context.Context) (string, error) {
+	return lab.WaitText(t, failoverTimeout, func(ctx context.Context) (string, error) {
 		out, _ := d.witnesses.TryCtl(ctx, "status")
 		return out, nil
 	}, text)
 }
 
-// awaitTakeover returns when the service started on n2, and checks that it had stopped on n1.
+// awaitTakeover returns the time at which the service started on n2. It checks that the service had
+// stopped on n1 before, and that n2 was not reset.
 func (d *deployment) awaitTakeover(t *testing.T) time.Time {
-	lab.WaitFor(t, failoverBound, "the service on n2", func() bool { return len(d.runningTimes(t, 1)) > 0 })
-	lab.Sleep(t, time.Second) // n1 would print again in this time
+	lab.WaitFor(t, failoverTimeout, "the service on n2", func() bool { return len(d.runningTimes(t, 1)) > 0 })
+	lab.Sleep(t, time.Second) // If n1 still ran the service, it would print again in this time.
 	started, stopped := d.runningTimes(t, 1)[0], slices.MaxFunc(d.runningTimes(t, 0), time.Time.Compare)
 	if !stopped.Before(started) {
 		t.Errorf("both nodes ran the service: n2 from %s, n1 until %s", started, stopped)
@@ -134,9 +139,11 @@ func (d *deployment) awaitTakeover(t *testing.T) time.Time {
 	return started
 }
 
-// failOverWithSBD returns the measured and the forecast time in seconds.
+// failOverWithSBD cuts off the site of n1 if siteSurvives is true, and otherwise makes the whole
+// site fail. It checks the takeover by n2, and returns the measured and the forecast time in
+// seconds.
 func failOverWithSBD(t *testing.T, siteSurvives bool) (took, expected float64) {
-	d := deploy(t, true)
+	d := deployCluster(t, true)
 	d.witnesses.WaitCtlOutput(t, lab.DefaultTimeout, "SBD is armed on n1", "events")
 	site := d.awaitSiteForecast(t, forecast.Automatic)
 	if site.Evidence != host.EvidenceSelfFenced {
@@ -173,7 +180,8 @@ func failOverWithSBD(t *testing.T, siteSurvives bool) (took, expected float64) {
 	return took, site.Seconds
 }
 
-// TestBenchSiteFailureWithSBD has no peer. It publishes the forecast in the note.
+// TestBenchSiteFailureWithSBD measures the failover time after a site failure and after a WAN cut.
+// There is no other product to compare with, so the note of the result has the forecast.
 func TestBenchSiteFailureWithSBD(t *testing.T) {
 	runs := lab.BenchRuns(t)
 	for name, siteSurvives := range map[string]bool{"pacemaker-site-lost": false, "pacemaker-wan-cut": true} {
@@ -196,10 +204,11 @@ func TestSiteFailureWithoutSBDWaitsForOperator(t *testing.T) {
 	if !lab.IsFullRun() {
 		t.Skip("a long test: set QUORATE_FULL=1, or run make integration RUN=disasters")
 	}
-	d := deploy(t, false)
+	d := deployCluster(t, false)
 	d.awaitSiteForecast(t, forecast.Manual)
 	// The first report comes with the first monitor operation of fence_witness.
-	d.witnesses.WaitCtlOutput(t, lab.DefaultTimeout, "(SBD) does not work on n1: sbd is not running", "fence", "status", "-o", "json")
+	d.witnesses.WaitCtlOutput(t, lab.DefaultTimeout, "(SBD) does not work on n1: sbd is not running",
+		"fence", "status", "-o", "json")
 	d.wan.FailSite(t, "site1")
 	status := d.awaitStatus(t, "witnessctl fence confirm-off n1")
 	t.Log(status)
