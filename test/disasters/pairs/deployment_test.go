@@ -22,9 +22,11 @@ import (
 const (
 	writeInterval = 10 * time.Millisecond
 	bootTime      = 2 * time.Second
-	// settleTime is how long a rebooted standby must be reachable before a fast failover counts on it.
+	// settleTime is how long a rebooted standby must be reachable before a fast failover counts on
+	// it.
 	settleTime = 16 * time.Second
-	// longestPeriod is the longest polling period of any side. Failures come at a random moment in it.
+	// longestPeriod is the longest polling period of any side. Failures come at a random moment in
+	// it.
 	longestPeriod = 5 * time.Second
 )
 
@@ -35,7 +37,7 @@ type servers struct {
 	lab     *lab.Lab
 	wan     *lab.WAN
 	members []*pairs.Member
-	client  *pairs.Client // writes to both hosts, so that finding the primary counts for neither side
+	client  *pairs.Client // client writes to both hosts, so that the time to find the primary is never measured.
 }
 
 func newServers(t *testing.T) *servers {
@@ -49,15 +51,16 @@ func newServers(t *testing.T) *servers {
 
 func (s *servers) siteOf(m *pairs.Member) string { return sites[slices.Index(s.members, m)] }
 
-// waitRandomMoment waits until the primary accepts writes, and then for a random part of the longest
-// polling period, so that a failure is not aligned with any timer.
+// waitRandomMoment waits until the primary accepts writes, and then for a random part of the
+// longest polling period, so that a failure is not aligned with any timer.
 func (s *servers) waitRandomMoment(t *testing.T, primary *pairs.Member) {
 	t.Helper()
 	s.waitWrite(t, primary, time.Now())
 	lab.Sleep(t, rand.N(longestPeriod))
 }
 
-// measureOutage injects a failure and returns the seconds until the other host acknowledges a write.
+// measureOutage injects a failure and returns the seconds until the other host acknowledges a
+// write.
 func (s *servers) measureOutage(t *testing.T, primary *pairs.Member, inject func()) float64 {
 	t.Helper()
 	failedAt := time.Now()
@@ -65,7 +68,8 @@ func (s *servers) measureOutage(t *testing.T, primary *pairs.Member, inject func
 	return s.waitWrite(t, primary.Peer, failedAt).Sub(failedAt).Seconds()
 }
 
-// waitWrite returns when a member acknowledged its first write after a moment.
+// waitWrite waits until a member has acknowledged a write after the given time, and returns the
+// time of the first such acknowledgment.
 func (s *servers) waitWrite(t *testing.T, m *pairs.Member, after time.Time) time.Time {
 	t.Helper()
 	return lab.WaitValue(t, 2*lab.DefaultTimeout, "a write on "+m.Name, func(context.Context) (time.Time, error) {
@@ -93,8 +97,9 @@ type deployment struct {
 	watchdogs map[*pairs.Member]*lab.Watchdog
 }
 
-// deploy follows a guide. The Raft leader ends up at the third site.
-func deploy(t *testing.T, g guide, service pairs.Service) *deployment {
+// deployFromGuide starts the witnesses and a pair as a guide describes, and tests the fence
+// devices. The Raft leader ends up at the third site.
+func deployFromGuide(t *testing.T, g guide, service pairs.Service) *deployment {
 	d := &deployment{servers: newServers(t), guide: g, watchdogs: map[*pairs.Member]*lab.Watchdog{}}
 	d.witnesses = d.lab.StartWitnesses(t, lab.WitnessOptions{Config: lab.SeparateSitesConfig})
 	for i, n := range d.witnesses.Nodes {
@@ -138,8 +143,9 @@ func (d *deployment) readManifest(t *testing.T) string {
 	return strings.NewReplacer("north", sites[0], "south", sites[1], "west", sites[2]).Replace(text)
 }
 
-// configureAgent takes the watchdog setting from the guide. The agent asks the witness at its own
-// site first, which is the one that a site failure takes away.
+// configureAgent writes the agent.yaml of a member, with the watchdog setting from the guide. The
+// agent contacts the witness at its own site first, which is the one that a site failure takes
+// away.
 func (d *deployment) configureAgent(t *testing.T, m *pairs.Member, driver string) {
 	_, afterCredentials, _ := strings.Cut(lab.ReadExample(t, d.examples+"/agent.yaml"), ".key\n")
 	general, _, _ := strings.Cut(afterCredentials, "leases:")
@@ -165,7 +171,8 @@ func (d *deployment) testFenceDevices(t *testing.T) {
 	}
 	first := d.waitReady(t)
 	reboot(first.Peer)
-	d.witnesses.WaitCtlOutput(t, lab.DefaultTimeout, "", "switchover", d.cluster, "--reason", "test the other fence device")
+	d.witnesses.WaitCtlOutput(t, lab.DefaultTimeout, "", "switchover", d.cluster, "--reason",
+		"test the other fence device")
 	must.Equal(t, d.waitReady(t), first.Peer, "as the primary after the switchover")
 	reboot(first)
 }
@@ -178,36 +185,38 @@ func (d *deployment) queryOverview(ctx context.Context) (o adminapi.ClusterOverv
 // waitReady waits until the standby could take over, and returns the primary.
 func (d *deployment) waitReady(t *testing.T) *pairs.Member {
 	t.Helper()
-	return lab.WaitValue(t, lab.DefaultTimeout, "a primary and a ready standby", func(ctx context.Context) (*pairs.Member, error) {
-		o, err := d.queryOverview(ctx)
-		if err != nil {
-			return nil, err
-		}
-		for _, m := range o.Cluster.Members {
-			if !m.Ready || m.Fenced || m.IneligibleReason != "" {
-				return nil, fmt.Errorf("not ready: %+v", m)
+	return lab.WaitValue(t, lab.DefaultTimeout, "a primary and a ready standby",
+		func(ctx context.Context) (*pairs.Member, error) {
+			o, err := d.queryOverview(ctx)
+			if err != nil {
+				return nil, err
 			}
-		}
-		i := slices.IndexFunc(d.members, func(m *pairs.Member) bool { return m.Name == o.Cluster.Primary })
-		if i < 0 || o.Cluster.PendingFence != nil {
-			return nil, fmt.Errorf("no primary: %s", o.Cluster.Text)
-		}
-		return d.members[i], nil
-	})
+			for _, m := range o.Cluster.Members {
+				if !m.Ready || m.Fenced || m.IneligibleReason != "" {
+					return nil, fmt.Errorf("not ready: %+v", m)
+				}
+			}
+			i := slices.IndexFunc(d.members, func(m *pairs.Member) bool { return m.Name == o.Cluster.Primary })
+			if i < 0 || o.Cluster.PendingFence != nil {
+				return nil, fmt.Errorf("no primary: %s", o.Cluster.Text)
+			}
+			return d.members[i], nil
+		})
 }
 
 // waitForecast waits until the witnesses forecast an automatic failover for a scenario.
 func (d *deployment) waitForecast(t *testing.T, id string) forecast.Scenario {
 	t.Helper()
-	return lab.WaitValue(t, lab.DefaultTimeout, "an automatic failover for "+id, func(ctx context.Context) (forecast.Scenario, error) {
-		o, err := d.queryOverview(ctx)
-		i := slices.IndexFunc(o.Forecast.Scenarios, func(s forecast.Scenario) bool { return s.ID == id })
-		if err != nil || i < 0 {
-			return forecast.Scenario{}, fmt.Errorf("there is no such forecast: %v", err)
-		}
-		s := o.Forecast.Scenarios[i]
-		return s, lab.ErrorUnless(s.Outcome == forecast.Automatic, s.Summary)
-	})
+	return lab.WaitValue(t, lab.DefaultTimeout, "an automatic failover for "+id,
+		func(ctx context.Context) (forecast.Scenario, error) {
+			o, err := d.queryOverview(ctx)
+			i := slices.IndexFunc(o.Forecast.Scenarios, func(s forecast.Scenario) bool { return s.ID == id })
+			if err != nil || i < 0 {
+				return forecast.Scenario{}, fmt.Errorf("there is no such forecast: %v", err)
+			}
+			s := o.Forecast.Scenarios[i]
+			return s, lab.ErrorUnless(s.Outcome == forecast.Automatic, s.Summary)
+		})
 }
 
 // requireOnePrimary fails if the old primary acknowledged a write after its successor had.

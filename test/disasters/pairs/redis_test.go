@@ -16,10 +16,11 @@ import (
 )
 
 func deployRedis(t *testing.T) *deployment {
-	return deploy(t, guide{examples: "redis", cluster: "cache"}, redisService{})
+	return deployFromGuide(t, guide{examples: "redis", cluster: "cache"}, redisService{})
 }
 
-// redisProduct is the prefix of the programs. Newer Debian releases have Valkey in place of Redis.
+// redisProduct returns the prefix of the installed programs, "redis" or "valkey". Newer Debian
+// releases have Valkey in place of Redis.
 func redisProduct() string {
 	if _, err := exec.LookPath("redis-server"); err != nil {
 		return "valkey"
@@ -46,11 +47,14 @@ repl-diskless-sync-delay 0
 `, m.Host.IP(), m.Dir))
 }
 
+// SetUp writes the Redis configuration of a member, and returns the driver section for its
+// agent.yaml.
 func (redisService) SetUp(t testing.TB, m *pairs.Member) string {
 	return fmt.Sprintf(`redis: {socket: %s/socket, start: [%s-server, %s, --replicaof, 127.0.0.1, "0"]}`,
 		m.Dir, redisProduct(), writeRedisConfig(t, m))
 }
 
+// Write adds a row to the set on a member. Every error is reported as pairs.ErrRefused.
 func (redisService) Write(ctx context.Context, m *pairs.Member, row int64) error {
 	if _, err := callRedis(ctx, m.Dir, "SADD", "rows", row); err != nil {
 		return errors.Join(pairs.ErrRefused, err) // Only acknowledged writes matter here.
@@ -58,6 +62,7 @@ func (redisService) Write(ctx context.Context, m *pairs.Member, row int64) error
 	return nil
 }
 
+// callRedis sends one command to the server whose Unix socket is in dir.
 func callRedis(ctx context.Context, dir, command string, args ...any) (any, error) {
 	conn, err := redis.DialContext(ctx, "unix", dir+"/socket")
 	if err != nil {
@@ -67,7 +72,8 @@ func callRedis(ctx context.Context, dir, command string, args ...any) (any, erro
 	return redis.DoContext(conn, ctx, command, args...)
 }
 
-// measureSentinel loses the primary's site, with one of three Sentinels.
+// measureSentinel makes the primary's site fail, together with one of three Sentinels, and returns
+// the outage in seconds.
 func measureSentinel(t *testing.T) float64 {
 	s := newServers(t)
 	primary, replica := s.members[0], s.members[1]
@@ -84,8 +90,11 @@ func measureSentinel(t *testing.T) float64 {
 		h := s.lab.AddHost(t, fmt.Sprint("sentinel", i+1), 11+i)
 		s.wan.Place(t, site, h)
 		dir := s.lab.DataDir() + "/" + h.Name()
-		config := fmt.Sprintf("protected-mode no\nunixsocket %s/socket\nsentinel monitor p %s 6379 2\n", dir, primary.Host.IP())
-		h.MustStart(t, lab.Command{Argv: []string{redisProduct() + "-sentinel", lab.WriteFile(t, dir, "sentinel.conf", config)}})
+		config := fmt.Sprintf("protected-mode no\nunixsocket %s/socket\nsentinel monitor p %s 6379 2\n",
+			dir, primary.Host.IP())
+		h.MustStart(t, lab.Command{
+			Argv: []string{redisProduct() + "-sentinel", lab.WriteFile(t, dir, "sentinel.conf", config)},
+		})
 		dirs = append(dirs, dir)
 	}
 	for _, dir := range dirs {

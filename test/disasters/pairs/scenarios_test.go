@@ -32,10 +32,10 @@ type scenario struct {
 	note     string
 	deploy   func(*testing.T) *deployment
 	inject   func(t *testing.T, d *deployment, primary *pairs.Member)
-	forecast string        // the scenario of the forecast that describes the failure
-	evidence host.Evidence // that must end the epoch of the old primary
+	forecast string        // forecast is the ID of the forecast scenario that describes the failure.
+	evidence host.Evidence // The witnesses must accept this evidence that the old primary has stopped.
 	peer     func(*testing.T) (outage float64)
-	target   float64 // the highest acceptable ratio of the outage to that with the peer
+	target   float64 // target is the highest acceptable ratio of the outage to that with the peer.
 }
 
 func TestBenchRedisSiteLoss(t *testing.T) {
@@ -48,7 +48,7 @@ func TestBenchRedisSiteLoss(t *testing.T) {
 		evidence: host.EvidenceSelfFenced,
 		peer:     measureSentinel,
 		target:   0.7,
-	}.measure(t)
+	}.measureAndCompare(t)
 }
 
 func TestBenchMariaDBPowerLoss(t *testing.T) {
@@ -65,11 +65,13 @@ func TestBenchMariaDBPowerLoss(t *testing.T) {
 	if program != "" {
 		s.peer = func(t *testing.T) float64 { return measureOrchestrator(t, program) }
 	}
-	s.measure(t)
+	s.measureAndCompare(t)
 }
 
-// measure runs both sides in turns, each time on a new pair.
-func (s scenario) measure(t *testing.T) {
+// measureAndCompare runs the scenario with Quorate and with the peer product in turns, each time on
+// a new pair, and publishes the median outages. With enough runs, it checks the outage against the
+// forecast and the target.
+func (s scenario) measureAndCompare(t *testing.T) {
 	runs := lab.BenchRuns(t)
 	if !lab.BenchPartEnabled(s.name) {
 		t.Skip("other parts were chosen by QUORATE_BENCH_PARTS")
@@ -109,7 +111,8 @@ func (s scenario) measure(t *testing.T) {
 	}
 }
 
-// failPrimary returns the outage and its forecast, in seconds.
+// failPrimary deploys a pair, injects the failure and verifies the failover. It returns the outage
+// and its forecast, in seconds.
 func (s scenario) failPrimary(t *testing.T) (outage, expected float64) {
 	d := s.deploy(t)
 	d.waitForecast(t, cluster.ScenarioSite) // Both guides promise automatic site failover.
@@ -125,6 +128,8 @@ func (s scenario) failPrimary(t *testing.T) (outage, expected float64) {
 	return outage, forecast.Seconds
 }
 
+// requireRelease fails the test unless the witnesses last released the lease of the old primary,
+// and did so on the given evidence that it had stopped.
 func (d *deployment) requireRelease(t *testing.T, old *pairs.Member, evidence host.Evidence) {
 	t.Helper()
 	release := lab.WaitValue(t, lab.DefaultTimeout, "the release", func(ctx context.Context) (*api.Release, error) {
@@ -136,8 +141,9 @@ func (d *deployment) requireRelease(t *testing.T, old *pairs.Member, evidence ho
 	}
 }
 
-// The primary's site is cut off, and its agent and guard are killed. Redis keeps accepting writes,
-// and only the watchdog can stop it before the standby takes over.
+// TestWatchdogStopsIsolatedPrimary cuts off the primary's site, and kills its agent and the agent's
+// self-fencing process. Redis keeps accepting writes, and only the watchdog can stop it before the
+// standby takes over.
 func TestWatchdogStopsIsolatedPrimary(t *testing.T) {
 	if !lab.IsFullRun() {
 		t.Skip("a long test: set QUORATE_FULL=1, or run make integration RUN=disasters")
@@ -147,7 +153,7 @@ func TestWatchdogStopsIsolatedPrimary(t *testing.T) {
 	var killedAt time.Time
 	d.measureOutage(t, old, func() {
 		d.wan.Cut(t, d.siteOf(old))
-		killAgentAndGuard(t, old)
+		killAgentProcesses(t, old)
 		killedAt = time.Now()
 	})
 	must.NoError(t, d.client.CheckAckedSince(killedAt, old.Name))
@@ -158,8 +164,9 @@ func TestWatchdogStopsIsolatedPrimary(t *testing.T) {
 	}
 }
 
-// killAgentAndGuard stops both before it kills them, because either would react to the other's death.
-func killAgentAndGuard(t *testing.T, m *pairs.Member) {
+// killAgentProcesses kills the agent and its self-fencing process. It stops both first, because
+// either would react to the other's death.
+func killAgentProcesses(t *testing.T, m *pairs.Member) {
 	var victims []int
 	for _, pid := range must.Get(m.Host.PIDs())(t) {
 		if name, _ := os.ReadFile(fmt.Sprintf("/proc/%d/comm", pid)); strings.HasPrefix(string(name), "witness-") {
