@@ -17,7 +17,8 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// Programs with a library that follows the name. For each connection to their port 7 they tell which server they get to.
+// These programs reach the database by its DNS name through a client library. For each connection
+// to their port 7, they reply with the address of the server that the library reaches.
 const (
 	followPy = `import os, socket, sys, psycopg, psycopg_pool
 dsn = f"host={sys.argv[2]} user=postgres connect_timeout=2 tcp_user_timeout=2000 sslmode=disable gssencmode=disable"
@@ -40,22 +41,24 @@ class Follow { public static void main(String[] args) throws Exception {
 }}`
 )
 
-// told asks one of these.
-func told(ip string) string {
+// queryClientProgram returns the database address that followPy or followJava at ip reports, or ""
+// if it reports none.
+func queryClientProgram(ip string) string {
 	conn, err := net.DialTimeout("tcp", ip+":7", time.Second)
 	if err != nil {
 		return ""
 	}
 	defer conn.Close()
-	_ = conn.SetDeadline(time.Now().Add(followLimit))
+	_ = conn.SetDeadline(time.Now().Add(followTimeout))
 	server, _ := io.ReadAll(conn)
 	return string(server)
 }
 
-// lookUp asks a resolver for the name as a program does.
-func lookUp(server string) string {
+// resolveFollowedName queries a DNS server for followedName as an application would. It returns the
+// first IPv4 address, or "" if there is none.
+func resolveFollowedName(server string) string {
 	client := &dns.Client{Timeout: 2 * time.Second}
-	reply, _, err := client.Exchange(new(dns.Msg).SetQuestion(followed, dns.TypeA), server)
+	reply, _, err := client.Exchange(new(dns.Msg).SetQuestion(followedName, dns.TypeA), server)
 	if err != nil {
 		return ""
 	}
@@ -67,11 +70,13 @@ func lookUp(server string) string {
 	return ""
 }
 
-// connect asks a database behind a proxy for its address.
-func connect(ip string) string {
+// queryDatabaseAddress connects to PostgreSQL at ip, which may be a proxy, and returns the address
+// of the server that responds. It returns "" on any error.
+func queryDatabaseAddress(ip string) string {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 	defer cancel()
-	conn, err := pgx.Connect(ctx, "host="+ip+" port=5432 user=postgres dbname=postgres sslmode=disable default_query_exec_mode=simple_protocol")
+	conn, err := pgx.Connect(ctx,
+		"host="+ip+" port=5432 user=postgres dbname=postgres sslmode=disable default_query_exec_mode=simple_protocol")
 	if err != nil {
 		return ""
 	}
@@ -83,17 +88,18 @@ func connect(ip string) string {
 	return addr
 }
 
-// startPostgres runs a real database at one address.
+// startPostgres starts a real PostgreSQL server at an address, and waits until it accepts queries.
 func startPostgres(t *testing.T, ip string) {
 	bin := lab.PostgresBinDir(t)
-	dir, err := os.MkdirTemp("", "followers") // that of the test is closed to other users
+	dir, err := os.MkdirTemp("", "followers") // Other users cannot access t.TempDir.
 	must.NoError(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	sh(t, "chown postgres "+dir)
-	run(t, "setpriv", "--reuid=postgres", "--regid=postgres", "--clear-groups", "sh", "-ec", `cd $1; $0/initdb -N -A trust -D data
+	runCommand(t, "chown postgres "+dir)
+	startProgram(t, "setpriv", "--reuid=postgres", "--regid=postgres", "--clear-groups", "sh", "-ec",
+		`cd $1; $0/initdb -N -A trust -D data
 echo host all all 0.0.0.0/0 trust >data/pg_hba.conf
 exec $0/postgres -D data -c listen_addresses=$2 -c unix_socket_directories= -c fsync=off`, bin, dir, ip)
-	if !until(followLimit, func() bool { return connect(ip) == ip }) {
+	if !pollUntil(followTimeout, func() bool { return queryDatabaseAddress(ip) == ip }) {
 		t.Fatalf("the database at %s does not start", ip)
 	}
 }

@@ -14,17 +14,22 @@ import (
 	"github.com/quorate/quorate/test/lab"
 )
 
-// follower is a program that follows the name.
+// follower is a resolver, proxy or client library that finds the primary through its DNS name.
 type follower struct {
-	name    string
-	reaches func() string // the server that its clients get to now; "" = none
+	name string
+	// currentServer returns the address that the follower's clients reach now, or "" for none.
+	currentServer func() string
 }
 
-// followerRoot returns a root folder with the programs of one Debian.
-func followerRoot(t *testing.T, suite string) string {
-	cmd := exec.Command("test/root.sh", suite, "haproxy", "pgbouncer", "pdns-recursor", "dnsdist", "dnsmasq-base", "systemd-resolved",
-		"knot-resolver", "nginx", "libnginx-mod-stream", "nscd", "python3-psycopg", "python3-psycopg-pool", "default-jdk-headless")
-	cmd.Dir, cmd.Stderr = "../..", os.Stderr
+// prepareDebianRoot returns a root directory that contains the followers' programs from one Debian
+// release.
+func prepareDebianRoot(t *testing.T, suite string) string {
+	cmd := exec.Command("test/root.sh", suite, "haproxy", "pgbouncer", "pdns-recursor", "dnsdist", "dnsmasq-base",
+		"systemd-resolved",
+		"knot-resolver", "nginx", "libnginx-mod-stream", "nscd", "python3-psycopg", "python3-psycopg-pool",
+		"default-jdk-headless")
+	cmd.Dir = "../.."
+	cmd.Stderr = os.Stderr
 	out, err := cmd.Output()
 	if err != nil {
 		t.Fatalf("%v: %v", cmd.Args, err)
@@ -32,44 +37,86 @@ func followerRoot(t *testing.T, suite string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// followers starts all programs; roots is suite=folder,….
-func (l *followLab) followers(roots string) []follower {
-	var out []follower
-	n := 10
-	next := func() string {
-		n++
-		ip := fmt.Sprintf("10.71.2.%d", n)
-		sh(l.t, "ip addr add "+ip+"/16 dev d0")
-		return ip
-	}
-	servers := func(form, sep string) string {
-		var list []string
-		for _, ip := range witnessAddrs {
-			list = append(list, strings.ReplaceAll(form, "IP", ip))
+// debianRoot is a root directory with the programs of one Debian release.
+type debianRoot struct {
+	suite string // suite is the name of the release, such as "bookworm".
+	dir   string
+}
+
+// programVersion runs a command in the root directory, and extracts a version number from its
+// output.
+func (root debianRoot) programVersion(command ...string) string {
+	text, _ := exec.Command("chroot", append([]string{root.dir}, command...)...).CombinedOutput()
+	for word := range strings.FieldsSeq(string(text)) {
+		if word[0] >= '0' && word[0] <= '9' && strings.Contains(word, ".") {
+			version, _, _ := strings.Cut(word, "-")
+			return version
 		}
-		return strings.Join(list, sep)
 	}
+	return strings.TrimPrefix(strings.Fields(string(text) + " ? ?")[1], "v")
+}
+
+// joinWitnesses repeats a template for each witness, with "IP" replaced by the witness's address,
+// and joins the results with a separator.
+func joinWitnesses(template, separator string) string {
+	var list []string
+	for _, ip := range witnessAddrs {
+		list = append(list, strings.ReplaceAll(template, "IP", ip))
+	}
+	return strings.Join(list, separator)
+}
+
+// followerSet collects the followers while they are started, and gives each its own IP address.
+type followerSet struct {
+	env       *followerEnv
+	lastOctet int // lastOctet belongs to the address that was allocated last.
+	followers []follower
+}
+
+// startFollowers starts all followers and returns them. roots is a comma-separated list of
+// suite=directory pairs, one for each Debian release.
+func (env *followerEnv) startFollowers(roots string) []follower {
+	set := &followerSet{env: env, lastOctet: 10}
+	for pair := range strings.SplitSeq(roots, ",") {
+		suite, dir, _ := strings.Cut(pair, "=")
+		root := debianRoot{suite: suite, dir: dir}
+		unboundIP := set.startResolvers(root)
+		set.startPgBouncers(root, unboundIP)
+		set.startHAProxy(root)
+		set.startNGINX(root)
+		set.startClientLibraries(root, unboundIP)
+	}
+	set.startCoreDNS()
+	return set.followers
+}
+
+// allocateIP adds the next free address to the test's network interface, and returns it.
+func (s *followerSet) allocateIP() string {
+	s.lastOctet++
+	ip := fmt.Sprintf("10.71.2.%d", s.lastOctet)
+	runCommand(s.env.t, "ip addr add "+ip+"/16 dev d0")
+	return ip
+}
+
+func (s *followerSet) add(name string, currentServer func() string) {
+	s.followers = append(s.followers, follower{name, currentServer})
+}
+
+// startResolver starts a resolver at a new address, and returns that address. conf is written to
+// file, with "LISTEN" replaced by the address.
+func (s *followerSet) startResolver(root debianRoot, name, file, conf string, command ...string) string {
+	ip := s.allocateIP()
+	conf = strings.ReplaceAll(conf, "LISTEN", ip)
+	s.env.startInRoot(root.suite+"-"+name+ip, root.dir, "10.71.2.1", map[string]string{file: conf}, command...)
+	s.add(name, func() string { return resolveFollowedName(ip + ":53") })
+	return ip
+}
+
+// startResolvers starts the resolvers and DNS forwarders of one Debian release, which all query the
+// witnesses. It returns the address of Unbound, which other followers use as their resolver.
+func (s *followerSet) startResolvers(root debianRoot) (unboundIP string) {
 	zone := strings.TrimSuffix(Apex, ".")
-	for root := range strings.SplitSeq(roots, ",") {
-		suite, folder, _ := strings.Cut(root, "=")
-		version := func(command ...string) string {
-			text, _ := exec.Command("chroot", append([]string{folder}, command...)...).CombinedOutput()
-			for word := range strings.FieldsSeq(string(text)) {
-				if word[0] >= '0' && word[0] <= '9' && strings.Contains(word, ".") {
-					v, _, _ := strings.Cut(word, "-")
-					return v
-				}
-			}
-			return strings.TrimPrefix(strings.Fields(string(text) + " ? ?")[1], "v")
-		}
-		resolver := func(name, file, conf string, command ...string) string {
-			ip := next()
-			conf = strings.ReplaceAll(conf, "LISTEN", ip)
-			l.inRoot(suite+"-"+name+ip, folder, "10.71.2.1", map[string]string{file: conf}, command...)
-			out = append(out, follower{name, func() string { return lookUp(ip + ":53") }})
-			return ip
-		}
-		unbound := resolver("unbound "+version("unbound", "-V"), "/tmp/f/unbound.conf", fmt.Sprintf(`
+	unboundConf := fmt.Sprintf(`
 server:
 	interface: LISTEN
 	username: ""
@@ -83,34 +130,72 @@ server:
 stub-zone:
 	name: %q
 	%s
-`, zone, servers("stub-addr: IP", "\n\t")), "unbound", "-d", "-c", "/tmp/f/unbound.conf")
-		resolver("PowerDNS Recursor "+version("pdns_recursor", "--version"), "/tmp/f/recursor.conf", fmt.Sprintf(
-			"local-address=LISTEN\nforward-zones=%s=%s\ndont-query=\ndnssec=off\nsetuid=\nsetgid=\ndaemon=no\nsocket-dir=/tmp/f\nallow-from=10.0.0.0/8\n%s", zone, servers("IP", ";"),
-			map[string]string{"trixie": "enable-old-settings=yes\n"}[suite]), "pdns_recursor", "--config-dir=/tmp/f")
-		for how, server := range map[string]string{"": "'IP'", ", checks the name": "{address='IP', checkName='" + followed + "'}"} {
-			conf := "setSecurityPollSuffix('')\nsetLocal('LISTEN:53')\nsetACL({'10.0.0.0/8'})\n" + servers("newServer("+server+")", "\n")
-			keeps := map[bool]string{true: ", {temporaryFailureTTL=0}"}[how != ""]
-			resolver("dnsdist "+version("dnsdist", "--version")+how, "/tmp/f/dnsdist.conf", conf+"\ngetPool(''):setCache(newPacketCache(10000"+keeps+"))\n",
-				"dnsdist", "--supervised", "--disable-syslog", "-C", "/tmp/f/dnsdist.conf")
+`, zone, joinWitnesses("stub-addr: IP", "\n\t"))
+	unboundIP = s.startResolver(root, "unbound "+root.programVersion("unbound", "-V"),
+		"/tmp/f/unbound.conf", unboundConf, "unbound", "-d", "-c", "/tmp/f/unbound.conf")
+
+	recursorConf := fmt.Sprintf("local-address=LISTEN\nforward-zones=%s=%s\ndont-query=\ndnssec=off\nsetuid=\n"+
+		"setgid=\ndaemon=no\nsocket-dir=/tmp/f\nallow-from=10.0.0.0/8\n%s", zone, joinWitnesses("IP", ";"),
+		map[string]string{"trixie": "enable-old-settings=yes\n"}[root.suite])
+	s.startResolver(root, "PowerDNS Recursor "+root.programVersion("pdns_recursor", "--version"),
+		"/tmp/f/recursor.conf", recursorConf, "pdns_recursor", "--config-dir=/tmp/f")
+
+	for variant, server := range map[string]string{
+		"":                  "'IP'",
+		", checks the name": "{address='IP', checkName='" + followedName + "'}",
+	} {
+		cacheOptions := ""
+		if variant != "" {
+			cacheOptions = ", {temporaryFailureTTL=0}"
 		}
-		resolver("Knot Resolver "+version("kresd", "--version"), "/tmp/f/kresd.conf", "net.listen('LISTEN', 53)\ncache.size = 10*MB\ntrust_anchors.remove('.')\n"+
-			"policy.add(policy.all(policy.STUB({"+servers("'IP'", ",")+"})))\n", "kresd", "-n", "-c", "/tmp/f/kresd.conf", "/tmp/f")
-		resolver("dnsmasq "+version("dnsmasq", "--version"), "/tmp/f/dnsmasq.conf", "no-resolv\nbind-interfaces\nlisten-address=LISTEN\nexcept-interface=lo\nuser=root\ngroup=root\n"+servers("server=IP", "\n")+"\n",
-			"dnsmasq", "-k", "-C", "/tmp/f/dnsmasq.conf", "--pid-file")
-		resolver("systemd-resolved "+version("resolvectl", "--version"), "/etc/systemd/resolved.conf",
-			"[Resolve]\nDNS="+servers("IP", " ")+"\nDomains=~.\nDNSStubListenerExtra=LISTEN\nDNSStubListener=no\nDNSSEC=no\nLLMNR=no\nMulticastDNS=no\n", "/usr/lib/systemd/systemd-resolved")
-		for _, how := range []string{"as shipped", "1 s"} {
-			ip, more := next(), ""
-			if how == "1 s" {
-				more = "dns_max_ttl = 1\nserver_login_retry = 1\nserver_connect_timeout = 2\n"
-			}
-			l.inRoot("pgbouncer-"+suite+how[:1], folder, unbound, map[string]string{"/tmp/f/users": "\"postgres\" \"\"\n", "/tmp/f/pgbouncer.ini": fmt.Sprintf(
-				"[databases]\npostgres = host=%s port=5432\n[pgbouncer]\nlisten_addr = %s\nlisten_port = 5432\nauth_type = trust\nauth_file = /tmp/f/users\nunix_socket_dir =\n%s", strings.TrimSuffix(followed, "."), ip, more)},
-				"setpriv", "--reuid=65534", "--regid=65534", "--clear-groups", "pgbouncer", "/tmp/f/pgbouncer.ini")
-			out = append(out, follower{"PgBouncer " + version("pgbouncer", "--version") + ", " + how, func() string { return connect(ip) }})
+		conf := "setSecurityPollSuffix('')\nsetLocal('LISTEN:53')\nsetACL({'10.0.0.0/8'})\n" +
+			joinWitnesses("newServer("+server+")", "\n")
+		conf += "\ngetPool(''):setCache(newPacketCache(10000" + cacheOptions + "))\n"
+		s.startResolver(root, "dnsdist "+root.programVersion("dnsdist", "--version")+variant,
+			"/tmp/f/dnsdist.conf", conf,
+			"dnsdist", "--supervised", "--disable-syslog", "-C", "/tmp/f/dnsdist.conf")
+	}
+
+	knotConf := "net.listen('LISTEN', 53)\ncache.size = 10*MB\ntrust_anchors.remove('.')\n" +
+		"policy.add(policy.all(policy.STUB({" + joinWitnesses("'IP'", ",") + "})))\n"
+	s.startResolver(root, "Knot Resolver "+root.programVersion("kresd", "--version"),
+		"/tmp/f/kresd.conf", knotConf, "kresd", "-n", "-c", "/tmp/f/kresd.conf", "/tmp/f")
+
+	dnsmasqConf := "no-resolv\nbind-interfaces\nlisten-address=LISTEN\nexcept-interface=lo\nuser=root\ngroup=root\n" +
+		joinWitnesses("server=IP", "\n") + "\n"
+	s.startResolver(root, "dnsmasq "+root.programVersion("dnsmasq", "--version"),
+		"/tmp/f/dnsmasq.conf", dnsmasqConf, "dnsmasq", "-k", "-C", "/tmp/f/dnsmasq.conf", "--pid-file")
+
+	resolvedConf := "[Resolve]\nDNS=" + joinWitnesses("IP", " ") + "\nDomains=~.\nDNSStubListenerExtra=LISTEN\n" +
+		"DNSStubListener=no\nDNSSEC=no\nLLMNR=no\nMulticastDNS=no\n"
+	s.startResolver(root, "systemd-resolved "+root.programVersion("resolvectl", "--version"),
+		"/etc/systemd/resolved.conf", resolvedConf, "/usr/lib/systemd/systemd-resolved")
+	return unboundIP
+}
+
+// startPgBouncers starts one PgBouncer with its default timeouts, and one with short timeouts.
+func (s *followerSet) startPgBouncers(root debianRoot, resolverIP string) {
+	for _, variant := range []string{"as shipped", "1 s"} {
+		ip := s.allocateIP()
+		timeouts := ""
+		if variant == "1 s" {
+			timeouts = "dns_max_ttl = 1\nserver_login_retry = 1\nserver_connect_timeout = 2\n"
 		}
-		ip := next()
-		l.inRoot("haproxy-"+suite, folder, "10.71.2.1", map[string]string{"/tmp/f/haproxy.cfg": fmt.Sprintf(`
+		conf := fmt.Sprintf("[databases]\npostgres = host=%s port=5432\n[pgbouncer]\nlisten_addr = %s\n"+
+			"listen_port = 5432\nauth_type = trust\nauth_file = /tmp/f/users\nunix_socket_dir =\n%s",
+			strings.TrimSuffix(followedName, "."), ip, timeouts)
+		files := map[string]string{"/tmp/f/users": "\"postgres\" \"\"\n", "/tmp/f/pgbouncer.ini": conf}
+		s.env.startInRoot("pgbouncer-"+root.suite+variant[:1], root.dir, resolverIP, files,
+			"setpriv", "--reuid=65534", "--regid=65534", "--clear-groups", "pgbouncer", "/tmp/f/pgbouncer.ini")
+		name := "PgBouncer " + root.programVersion("pgbouncer", "--version") + ", " + variant
+		s.add(name, func() string { return queryDatabaseAddress(ip) })
+	}
+}
+
+// startHAProxy starts an HAProxy that queries the witnesses for the SRV record of the primary.
+func (s *followerSet) startHAProxy(root debianRoot) {
+	ip := s.allocateIP()
+	conf := fmt.Sprintf(`
 defaults
 	mode tcp
 	timeout connect 2s
@@ -121,64 +206,97 @@ resolvers r
 listen pg
 	bind %s:5432
 	server-template pg 2 _postgresql._tcp.%s resolvers r check inter 1s
-`, servers("nameserver nIP IP:53", "\n\t"), ip, strings.TrimSuffix(followed, "."))}, "haproxy", "-db", "-f", "/tmp/f/haproxy.cfg")
-		out = append(out, follower{"HAProxy " + version("haproxy", "-v"), func() string { return connect(ip) }})
-		nginx := next()
-		l.inRoot("nginx-"+suite, folder, "10.71.2.1", map[string]string{"/tmp/f/nginx.conf": fmt.Sprintf(`
+`, joinWitnesses("nameserver nIP IP:53", "\n\t"), ip, strings.TrimSuffix(followedName, "."))
+	s.env.startInRoot("haproxy-"+root.suite, root.dir, "10.71.2.1", map[string]string{"/tmp/f/haproxy.cfg": conf},
+		"haproxy", "-db", "-f", "/tmp/f/haproxy.cfg")
+	s.add("HAProxy "+root.programVersion("haproxy", "-v"), func() string { return queryDatabaseAddress(ip) })
+}
+
+// startNGINX starts an NGINX stream proxy that resolves the name of the primary at the witnesses.
+func (s *followerSet) startNGINX(root debianRoot) {
+	ip := s.allocateIP()
+	conf := fmt.Sprintf(`
 load_module /usr/lib/nginx/modules/ngx_stream_module.so;
 daemon off; pid /tmp/f/pid; events {}
 stream { resolver %s; server { listen %s:5432; set $db %s; proxy_pass $db:5432; } }
-`, servers("IP", " "), nginx, followed)}, "nginx", "-e", "stderr", "-c", "/tmp/f/nginx.conf")
-		out = append(out, follower{"NGINX, " + suite, func() string { return connect(nginx) }})
-		for name, command := range map[string]string{
-			"libpq": "exec python3 /tmp/f/follow.py", "psycopg_pool": "POOL=1 exec python3 /tmp/f/follow.py", "JVM": "exec java /tmp/f/Follow.java",
-			"libpq with nscd": "mkdir /run/nscd; mount -t tmpfs tmpfs /var/cache/nscd; nscd; exec python3 /tmp/f/follow.py",
-		} {
-			ip := next()
-			l.inRoot(name+suite, folder, unbound, map[string]string{"/tmp/f/follow.py": followPy, "/tmp/f/Follow.java": followJava}, "sh", "-c", command+" "+ip+" "+followed)
-			out = append(out, follower{name + ", " + suite, func() string { return told(ip) }})
-		}
+`, joinWitnesses("IP", " "), ip, followedName)
+	s.env.startInRoot("nginx-"+root.suite, root.dir, "10.71.2.1", map[string]string{"/tmp/f/nginx.conf": conf}, "nginx",
+		"-e", "stderr", "-c", "/tmp/f/nginx.conf")
+	s.add("NGINX, "+root.suite, func() string { return queryDatabaseAddress(ip) })
+}
+
+// startClientLibraries starts small programs that resolve the name through libpq, a connection
+// pool, the JVM and nscd.
+func (s *followerSet) startClientLibraries(root debianRoot, resolverIP string) {
+	for name, command := range map[string]string{
+		"libpq":           "exec python3 /tmp/f/follow.py",
+		"psycopg_pool":    "POOL=1 exec python3 /tmp/f/follow.py",
+		"JVM":             "exec java /tmp/f/Follow.java",
+		"libpq with nscd": "mkdir /run/nscd; mount -t tmpfs tmpfs /var/cache/nscd; nscd; exec python3 /tmp/f/follow.py",
+	} {
+		ip := s.allocateIP()
+		files := map[string]string{"/tmp/f/follow.py": followPy, "/tmp/f/Follow.java": followJava}
+		s.env.startInRoot(name+root.suite, root.dir, resolverIP, files, "sh", "-c", command+" "+ip+" "+followedName)
+		s.add(name+", "+root.suite, func() string { return queryClientProgram(ip) })
 	}
-	for how, more := range map[string]string{"": "", ", failover SERVFAIL": "{\nfailover SERVFAIL\n}"} {
-		ip := next()
-		conf := lab.WriteFile(l.t, l.t.TempDir(), "Corefile", fmt.Sprintf(".:53 {\nbind %s\nforward . %s %s\ncache 30\n}\n", ip, servers("IP", " "), more)) // as in Kubernetes
-		run(l.t, os.Getenv(coreDNSVariable), "-conf", conf)
-		out = append(out, follower{"CoreDNS " + coreDNSVersion + how, func() string { return lookUp(ip + ":53") }})
+}
+
+// startCoreDNS starts CoreDNS as a caching forwarder, as Kubernetes configures it. A second
+// instance also tries the next witness after a SERVFAIL.
+func (s *followerSet) startCoreDNS() {
+	t := s.env.t
+	for variant, forwardOptions := range map[string]string{"": "", ", failover SERVFAIL": "{\nfailover SERVFAIL\n}"} {
+		ip := s.allocateIP()
+		corefile := fmt.Sprintf(".:53 {\nbind %s\nforward . %s %s\ncache 30\n}\n",
+			ip, joinWitnesses("IP", " "), forwardOptions)
+		conf := lab.WriteFile(t, t.TempDir(), "Corefile", corefile)
+		startProgram(t, os.Getenv(coreDNSVariable), "-conf", conf)
+		s.add("CoreDNS "+coreDNSVersion+variant, func() string { return resolveFollowedName(ip + ":53") })
 	}
-	return out
 }
 
 const coreDNSVersion = "1.15.0"
 
-// buildCoreDNS builds it with the three plugins that count here: Debian has no package of it.
+// buildCoreDNS builds CoreDNS with the three plugins that this test needs, and returns the path of
+// the binary. Debian has no package for CoreDNS.
 func buildCoreDNS(t *testing.T) string {
 	dir := t.TempDir()
 	lab.WriteFile(t, dir, "go.mod", "module dns\ngo 1.26\nrequire github.com/coredns/coredns v"+coreDNSVersion+"\n")
 	lab.WriteFile(t, dir, "main.go", strings.ReplaceAll(`package main
 import ("@/coremain"; _ "@/plugin/bind"; _ "@/plugin/cache"; _ "@/plugin/forward")
 func main() { coremain.Run() }`, "@", "github.com/coredns/coredns"))
-	sh(t, "go build -C "+dir+" -mod=mod -o coredns .")
+	runCommand(t, "go build -C "+dir+" -mod=mod -o coredns .")
 	return filepath.Join(dir, "coredns")
 }
 
-// inRoot runs a program in a root folder, with files of its own over those there.
-func (l *followLab) inRoot(name, folder, resolver string, files map[string]string, command ...string) {
-	dir := l.t.TempDir()
+// startInRoot starts a program with chroot in a private mount namespace. files maps paths in the
+// root directory to the contents that only this program sees there. resolver is the name server in
+// its /etc/resolv.conf.
+func (env *followerEnv) startInRoot(name, rootDir, resolver string, files map[string]string, command ...string) {
+	dir := env.t.TempDir()
 	_ = os.Chmod(filepath.Dir(dir), 0o755)
 	_ = os.Chmod(dir, 0o755)
-	script := "set -e; mount -t tmpfs tmpfs " + folder + "/tmp; mount -t tmpfs tmpfs " + folder + "/run; mkdir -p " + folder + "/tmp/f " + folder + "/run/systemd/resolve; chmod 777 " + folder + "/tmp/f; chroot " + folder + " chown systemd-resolve: /run/systemd/resolve; mount --rbind /dev " + folder + "/dev; mount -t proc proc " + folder + "/proc\n"
+	script := "set -e; mount -t tmpfs tmpfs " + rootDir + "/tmp; mount -t tmpfs tmpfs " + rootDir
+	script += "/run; mkdir -p " + rootDir + "/tmp/f " + rootDir + "/run/systemd/resolve; chmod 777 " + rootDir
+	script += "/tmp/f; chroot " + rootDir + " chown systemd-resolve: /run/systemd/resolve; mount --rbind /dev " +
+		rootDir
+	script += "/dev; mount -t proc proc " + rootDir + "/proc\n"
 	files["/etc/resolv.conf"] = "nameserver " + resolver + "\n"
 	n := 0
 	for file, text := range files {
 		n++
-		from := lab.WriteFile(l.t, dir, strconv.Itoa(n), text)
+		from := lab.WriteFile(env.t, dir, strconv.Itoa(n), text)
 
 		if strings.HasPrefix(file, "/tmp/") {
-			script += "cp " + from + " " + folder + file + "\n"
+			script += "cp " + from + " " + rootDir + file + "\n"
 		} else {
-			script += "touch " + folder + file + "; mount --bind " + from + " " + folder + file + "\n"
+			script += "touch " + rootDir + file + "; mount --bind " + from + " " + rootDir + file + "\n"
 		}
 	}
-	script += "exec chroot " + folder + ` "$@"`
-	lab.LocalHost(l.t).MustStart(l.t, lab.Command{Name: name, Dir: "/", Argv: append([]string{"unshare", "--mount", "sh", "-c", script, "sh"}, command...)})
+	script += "exec chroot " + rootDir + ` "$@"`
+	lab.LocalHost(env.t).MustStart(env.t, lab.Command{
+		Name: name,
+		Dir:  "/",
+		Argv: append([]string{"unshare", "--mount", "sh", "-c", script, "sh"}, command...),
+	})
 }

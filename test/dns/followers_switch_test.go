@@ -4,18 +4,19 @@ package dns
 
 import "time"
 
-// switchOver names another holder while the old one is still up, and reports when each follower last led a client there.
-func (l *followLab) switchOver(followers []follower) {
-	l.show(holding(newHolder))
+// measureSwitchover publishes a new primary while the old one is still up. For each follower, it
+// prints how long after the change the follower last led a client to the old primary.
+func (env *followerEnv) measureSwitchover(followers []follower) {
+	env.publishCluster(clusterWithPrimary(newPrimaryIP))
 	changed := time.Now()
-	l.all(followers, func(f follower) {
+	env.forEachConcurrently(followers, func(f follower) {
 		var stayed time.Duration
-		until(followLimit, func() bool {
-			if f.reaches() == oldHolder {
+		pollUntil(followTimeout, func() bool {
+			if f.currentServer() == oldPrimaryIP {
 				stayed = time.Since(changed)
 			}
 			return false
 		})
-		f.report(stayed)
+		f.printResult(stayed)
 	})
 }

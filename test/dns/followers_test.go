@@ -19,73 +19,100 @@ import (
 )
 
 const (
-	insideVariable  = "QUORATE_FOLLOWERS_INSIDE"
-	chosenVariable  = "QUORATE_ONLY" // columns to run, such as "nodata,cut-drop", or "all"; without it the test is skipped
+	// insideVariable is set in the child process of TestFollowers. It lists the Debian root
+	// directories.
+	insideVariable = "QUORATE_FOLLOWERS_INSIDE"
+	// chosenVariable lists the scenarios (table columns) to run, such as "nodata,cut-drop", or is
+	// "all". Without it, the test is skipped.
+	chosenVariable  = "QUORATE_ONLY"
 	allColumns      = "last-good,nodata,empty,servfail,cut-servfail,cut-drop,cut-last-good,switch"
 	coreDNSVariable = "QUORATE_FOLLOWERS_COREDNS"
-	followed        = "primary.pg." + Apex
-	oldHolder       = "10.71.1.1"
-	newHolder       = "10.71.1.2"
+	followedName    = "primary.pg." + Apex
+	oldPrimaryIP    = "10.71.1.1"
+	newPrimaryIP    = "10.71.1.2"
 )
 
-// witnessAddrs are three name servers; no loopback addresses, which some resolvers treat in another way.
+// witnessAddrs are the addresses of the three name servers. They are not loopback addresses,
+// because some resolvers treat those differently.
 var witnessAddrs = []string{"10.71.0.1", "10.71.0.2", "10.71.0.3"}
 
-// TestFollowers measures for how long the programs that follow a name are without the database after a new holder has it:
-// for each answer that a name can give while nobody holds the cluster, and for each way in which a witness that is cut off can behave.
-// It prints the tables of docs/dev/dns.md.
+// TestFollowers measures how long resolvers, proxies and client libraries (the followers) cannot
+// reach the database after a new primary has been promoted. There is one scenario for each answer
+// that the name can have while the cluster has no primary, and one for each way in which a witness
+// without a quorum can behave. The test prints the tables of docs/dev/dns.md.
 func TestFollowers(t *testing.T) {
 	if os.Getenv(insideVariable) == "" {
-		chosen := os.Getenv(chosenVariable)
-		if chosen == "" {
-			t.Skipf("set %s to answers, last-good for one: it takes the programs of two Debians", chosenVariable)
-		}
-		self := must.Get(os.Executable())(t)
-		roots := make([]string, 0, 2)
-		for _, suite := range []string{"bookworm", "trixie"} {
-			roots = append(roots, suite+"="+followerRoot(t, suite))
-		}
-		if chosen == "all" {
-			chosen = allColumns
-		}
-		t.Setenv(coreDNSVariable, buildCoreDNS(t))
-		var table followTable
-		for row := range strings.SplitSeq(chosen, ",") { // each with new programs: some remember an answer for an hour
-			cmd := exec.Command("unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", self, "-test.run=^TestFollowers$", "-test.v", "-test.timeout=10m")
-			cmd.Env = append(os.Environ(), insideVariable+"="+strings.Join(roots, ","), chosenVariable+"="+row)
-			out, err := cmd.CombinedOutput()
-			if err != nil {
-				t.Fatalf("%s: %v\n%s", row, err, out)
-			}
-			table.add(row, string(out))
-		}
-		t.Log("\n" + table.String())
+		runScenariosInNamespaces(t)
 		return
 	}
+	runFollowerScenario(t)
+}
+
+// runScenariosInNamespaces runs this test binary again for each chosen scenario, in new network,
+// mount and PID namespaces, and logs the results as a table.
+func runScenariosInNamespaces(t *testing.T) {
+	chosen := os.Getenv(chosenVariable)
+	if chosen == "" {
+		t.Skipf("set %s to answers, last-good for one: it takes the programs of two Debians", chosenVariable)
+	}
+	self := must.Get(os.Executable())(t)
+	roots := make([]string, 0, 2)
+	for _, suite := range []string{"bookworm", "trixie"} {
+		roots = append(roots, suite+"="+prepareDebianRoot(t, suite))
+	}
+	if chosen == "all" {
+		chosen = allColumns
+	}
+	t.Setenv(coreDNSVariable, buildCoreDNS(t))
+	var table followTable
+	// Each scenario starts the programs again, because some of them cache an answer for an hour.
+	for scenario := range strings.SplitSeq(chosen, ",") {
+		cmd := exec.Command("unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", self,
+			"-test.run=^TestFollowers$", "-test.v", "-test.timeout=10m")
+		cmd.Env = append(os.Environ(), insideVariable+"="+strings.Join(roots, ","), chosenVariable+"="+scenario)
+		out, err := cmd.CombinedOutput()
+		if err != nil {
+			t.Fatalf("%s: %v\n%s", scenario, err, out)
+		}
+		table.addColumn(scenario, string(out))
+	}
+	t.Log("\n" + table.String())
+}
+
+// runFollowerScenario runs in the child process. It sets up the network, two databases, the name
+// servers and the followers, and then measures the scenario that chosenVariable names.
+func runFollowerScenario(t *testing.T) {
 	for _, command := range []string{
-		"mount -t proc proc /proc", "ip link set lo up", "ip link add d0 type veth peer name d1", "ip link set d0 up", "ip link set d1 up",
-		"nft add table ip f", "nft add chain ip f in { type filter hook input priority 0 ; }",
+		"mount -t proc proc /proc",
+		"ip link set lo up",
+		"ip link add d0 type veth peer name d1",
+		"ip link set d0 up",
+		"ip link set d1 up",
+		"nft add table ip f",
+		"nft add chain ip f in { type filter hook input priority 0 ; }",
 	} {
-		sh(t, command)
+		runCommand(t, command)
 	}
-	for _, ip := range append([]string{"10.71.2.1", oldHolder, newHolder}, witnessAddrs...) {
-		sh(t, "ip addr add "+ip+"/16 dev d0")
+	for _, ip := range append([]string{"10.71.2.1", oldPrimaryIP, newPrimaryIP}, witnessAddrs...) {
+		runCommand(t, "ip addr add "+ip+"/16 dev d0")
 	}
-	startPostgres(t, oldHolder)
-	startPostgres(t, newHolder)
-	l := &followLab{t: t}
+	startPostgres(t, oldPrimaryIP)
+	startPostgres(t, newPrimaryIP)
+	env := &followerEnv{t: t}
 	for _, ip := range witnessAddrs {
-		l.witnesses = append(l.witnesses, l.witness(ip))
+		env.witnesses = append(env.witnesses, env.startNameServer(ip))
 	}
-	l.show(holding(oldHolder))
-	if !until(followLimit, func() bool {
-		return !slices.ContainsFunc(witnessAddrs, func(ip string) bool { return lookUp(ip+":53") != oldHolder })
+	env.publishCluster(clusterWithPrimary(oldPrimaryIP))
+	if !pollUntil(followTimeout, func() bool {
+		return !slices.ContainsFunc(witnessAddrs, func(ip string) bool {
+			return resolveFollowedName(ip+":53") != oldPrimaryIP
+		})
 	}) {
 		t.Fatal("the witnesses do not name the first holder")
 	}
-	followers := l.followers(os.Getenv(insideVariable))
-	l.all(followers, func(f follower) {
-		if !until(followLimit, func() bool { return f.reaches() == oldHolder }) {
+	followers := env.startFollowers(os.Getenv(insideVariable))
+	env.forEachConcurrently(followers, func(f follower) {
+		if !pollUntil(followTimeout, func() bool { return f.currentServer() == oldPrimaryIP }) {
 			t.Errorf("%s does not find the first holder", f.name)
 		}
 	})
@@ -93,35 +120,38 @@ func TestFollowers(t *testing.T) {
 		return
 	}
 	if answer, cut := strings.CutPrefix(os.Getenv(chosenVariable), "cut-"); cut {
-		l.cutOff(followers, answer)
+		env.measureQuorumLoss(followers, answer)
 	} else if answer == "switch" {
-		l.switchOver(followers)
+		env.measureSwitchover(followers)
 	} else {
-		l.failover(followers, answer)
+		env.measureFailover(followers, answer)
 	}
 }
 
-const followLimit = 75 * time.Second
+const followTimeout = 75 * time.Second
 
-func (f follower) report(lost time.Duration) {
-	fmt.Printf("%s%s\t%.1f\n", followMark, f.name, lost.Seconds())
+// printResult prints the follower's result as a line that followTable.addColumn parses in the
+// parent process.
+func (f follower) printResult(lost time.Duration) {
+	fmt.Printf("%s%s\t%.1f\n", resultPrefix, f.name, lost.Seconds())
 }
 
-const followMark = "FOLLOWED\t"
+const resultPrefix = "FOLLOWED\t"
 
-// followTable has a line for each follower and a column for each row that was run.
+// followTable has a row for each follower and a column for each scenario that was run.
 type followTable struct {
 	head  []string
 	lines map[string][]string
 }
 
-func (f *followTable) add(row, output string) {
-	f.head = append(f.head, row)
+// addColumn adds the results that a child process printed for one scenario.
+func (f *followTable) addColumn(scenario, output string) {
+	f.head = append(f.head, scenario)
 	if f.lines == nil {
 		f.lines = map[string][]string{}
 	}
 	for line := range strings.Lines(output) {
-		if line, ok := strings.CutPrefix(line, followMark); ok {
+		if line, ok := strings.CutPrefix(line, resultPrefix); ok {
 			name, seconds, _ := strings.Cut(strings.TrimSpace(line), "\t")
 			f.lines[name] = append(f.lines[name], seconds)
 		}
@@ -137,107 +167,125 @@ func (f *followTable) String() string {
 	return b.String()
 }
 
-type followLab struct {
+// followerEnv is the environment of one scenario. Each witness is only a DNS server, whose state
+// the test sets directly.
+type followerEnv struct {
 	t         *testing.T
 	index     uint64
 	witnesses []*dnsfailover.StaticSource
 }
 
-func (l *followLab) witness(ip string) *dnsfailover.StaticSource {
+// startNameServer starts the DNS server of a witness, and returns the source of its state.
+func (env *followerEnv) startNameServer(ip string) *dnsfailover.StaticSource {
 	source := new(dnsfailover.StaticSource)
-	server := must.Get(dnsfailover.NewServer(dnsfailover.Config{Addrs: []string{ip + ":53"}, Source: source, RateLimit: 200}))(l.t)
-	go func() { _ = server.Run(l.t.Context()) }()
+	server := must.Get(dnsfailover.NewServer(dnsfailover.Config{
+		Addrs:     []string{ip + ":53"},
+		Source:    source,
+		RateLimit: 200,
+	}))(env.t)
+	go func() { _ = server.Run(env.t.Context()) }()
 	<-server.Ready()
 	return source
 }
 
-func holding(ip string) dnsfailover.ClusterView {
-	return dnsfailover.ClusterView{Primary: new(member(ip))}
+func clusterWithPrimary(ip string) dnsfailover.ClusterView {
+	return dnsfailover.ClusterView{Primary: new(memberAt(ip))}
 }
 
-func member(ip string) dnsfailover.Target {
+// memberAt returns the cluster member with an address. Its name ends with the last digit of the
+// address.
+func memberAt(ip string) dnsfailover.Target {
 	return dnsfailover.Target{Name: "pg" + ip[len(ip)-1:], Addrs: []netip.Addr{netip.MustParseAddr(ip)}}
 }
 
-// show publishes a state of the cluster on all witnesses.
-func (l *followLab) show(c dnsfailover.ClusterView) {
-	l.t.Helper()
-	l.index++
-	c.Name, c.Zone = "pg", Apex
-	c.Members = []dnsfailover.Target{member(oldHolder), member(newHolder)}
+// publishCluster makes all witnesses serve the given state of the cluster.
+func (env *followerEnv) publishCluster(c dnsfailover.ClusterView) {
+	env.t.Helper()
+	env.index++
+	c.Name = "pg"
+	c.Zone = Apex
+	c.Members = []dnsfailover.Target{memberAt(oldPrimaryIP), memberAt(newPrimaryIP)}
 	if c.LastPrimary != nil && c.LastPrimary.Fenced {
 		c.Members[0].Fenced = true
 	}
-	zone := dnsfailover.ZoneSpec{Name: Apex, NS: []dnsfailover.NameServer{{Name: "ns1", Addrs: []netip.Addr{netip.MustParseAddr(witnessAddrs[0])}}}}
-	view := must.Get(dnsfailover.Build(l.index, []dnsfailover.ZoneSpec{zone}, []dnsfailover.ClusterView{c}))(l.t)
-	for _, w := range l.witnesses {
+	zone := dnsfailover.ZoneSpec{
+		Name: Apex,
+		NS:   []dnsfailover.NameServer{{Name: "ns1", Addrs: []netip.Addr{netip.MustParseAddr(witnessAddrs[0])}}},
+	}
+	view := must.Get(dnsfailover.Build(env.index, []dnsfailover.ZoneSpec{zone}, []dnsfailover.ClusterView{c}))(env.t)
+	for _, w := range env.witnesses {
 		w.Set(view)
 	}
 }
 
-// nobody publishes that there is no holder.
-func (l *followLab) nobody(answer string, fenced bool) {
-	last := member(oldHolder)
+// publishNoPrimary publishes that the cluster has no primary. answer selects what the name returns
+// meanwhile, and fenced tells whether the old primary is confirmed off.
+func (env *followerEnv) publishNoPrimary(answer string, fenced bool) {
+	last := memberAt(oldPrimaryIP)
 	last.Fenced = fenced
 	policy := dnsfailover.RolePolicy{WhenEmpty: dnsfailover.Policy(answer)}
-	if answer == "empty" { // a name with a fallback for stale times is never an alias
+	if answer == "empty" { // A name that has a fallback for stale data is never an alias.
 		policy = dnsfailover.RolePolicy{WhenStale: dnsfailover.PolicyFixed, Fallback: last.Addrs}
 	}
-	l.show(dnsfailover.ClusterView{LastPrimary: &last, PrimaryPolicy: policy})
+	env.publishCluster(dnsfailover.ClusterView{LastPrimary: &last, PrimaryPolicy: policy})
 }
 
-// failover lets the old holder die and another one take over, with one kind of answer in between, and reports how long
-// each follower needed from then on. The times that it waits are the case that it plays.
-func (l *followLab) failover(followers []follower, answer string) {
-	sh(l.t, "nft add rule ip f in tcp dport 5432 ip daddr "+oldHolder+" drop") // a dead host answers nothing
-	granted := time.Now().Add(8 * time.Second)
-	var asking sync.WaitGroup
-	asking.Go(func() {
-		l.all(followers, func(f follower) {
-			until(time.Until(granted)+followLimit, func() bool { return f.reaches() == newHolder })
-			f.report(min(time.Since(granted), followLimit))
+// measureFailover lets the old primary die and a new one take over, with one kind of DNS answer in
+// between. It prints how long after the promotion each follower reached the new primary. The fixed
+// waits are the timeline of the scenario.
+func (env *followerEnv) measureFailover(followers []follower, answer string) {
+	// A dead host does not respond at all.
+	runCommand(env.t, "nft add rule ip f in tcp dport 5432 ip daddr "+oldPrimaryIP+" drop")
+	promotedAt := time.Now().Add(8 * time.Second)
+	var polling sync.WaitGroup
+	polling.Go(func() {
+		env.forEachConcurrently(followers, func(f follower) {
+			pollUntil(time.Until(promotedAt)+followTimeout, func() bool { return f.currentServer() == newPrimaryIP })
+			f.printResult(min(time.Since(promotedAt), followTimeout))
 		})
 	})
 	time.Sleep(2 * time.Second)
-	l.nobody(answer, false) // its lease is over
+	env.publishNoPrimary(answer, false) // The lease of the old primary has expired.
 	time.Sleep(4 * time.Second)
-	l.nobody(answer, true) // it is proven off
-	time.Sleep(time.Until(granted))
-	l.show(holding(newHolder))
-	asking.Wait()
+	env.publishNoPrimary(answer, true) // The old primary is confirmed off.
+	time.Sleep(time.Until(promotedAt))
+	env.publishCluster(clusterWithPrimary(newPrimaryIP))
+	polling.Wait()
 }
 
-// cutOff takes the quorum from each witness in turn for 30 s, since most followers have a favourite, while the database is
-// well. It reports the time in which a follower's client failed, or waited longer than a second.
-func (l *followLab) cutOff(followers []follower, answer string) {
+// measureQuorumLoss takes the quorum from one witness after the other, for 30 s each, while the
+// database is healthy. Every witness gets a turn, because most followers prefer one server. answer
+// is the policy of a witness without a quorum. For each follower, it prints the total time in which
+// a client failed or waited longer than a second.
+func (env *followerEnv) measureQuorumLoss(followers []follower, answer string) {
 	const turn = 30 * time.Second
-	view := holding(oldHolder)
+	view := clusterWithPrimary(oldPrimaryIP)
 	view.PrimaryPolicy.WhenStale = dnsfailover.Policy(answer)
-	l.show(view)
-	var asking sync.WaitGroup
-	asking.Go(func() {
-		l.all(followers, func(f follower) {
+	env.publishCluster(view)
+	var polling sync.WaitGroup
+	polling.Go(func() {
+		env.forEachConcurrently(followers, func(f follower) {
 			lost, last := time.Duration(0), time.Now()
-			until(3*turn, func() bool {
-				if f.reaches() != oldHolder || time.Since(last) > time.Second {
+			pollUntil(3*turn, func() bool {
+				if f.currentServer() != oldPrimaryIP || time.Since(last) > time.Second {
 					lost += time.Since(last)
 				}
 				last = time.Now()
 				return false
 			})
-			f.report(lost)
+			f.printResult(lost)
 		})
 	})
-	for _, w := range l.witnesses {
+	for _, w := range env.witnesses {
 		w.SetQuorumContactAge(time.Minute)
 		time.Sleep(turn)
 		w.SetQuorumContactAge(0)
 	}
-	asking.Wait()
+	polling.Wait()
 }
 
-// all does something with each follower at the same time.
-func (l *followLab) all(followers []follower, do func(f follower)) {
+// forEachConcurrently calls do for all followers at the same time, and waits for all calls.
+func (env *followerEnv) forEachConcurrently(followers []follower, do func(f follower)) {
 	var wg sync.WaitGroup
 	for _, f := range followers {
 		wg.Go(func() { do(f) })
@@ -245,7 +293,8 @@ func (l *followLab) all(followers []follower, do func(f follower)) {
 	wg.Wait()
 }
 
-func until(limit time.Duration, ok func() bool) bool {
+// pollUntil calls ok every 250 ms, and reports whether it returned true within the limit.
+func pollUntil(limit time.Duration, ok func() bool) bool {
 	for began := time.Now(); time.Since(began) < limit; time.Sleep(250 * time.Millisecond) {
 		if ok() {
 			return true
@@ -254,7 +303,9 @@ func until(limit time.Duration, ok func() bool) bool {
 	return false
 }
 
-func sh(t *testing.T, command string) {
+// runCommand splits a command at white space and runs it without a shell. It fails the test on an
+// error.
+func runCommand(t *testing.T, command string) {
 	t.Helper()
 	args := strings.Fields(command)
 	if out, err := exec.Command(args[0], args[1:]...).CombinedOutput(); err != nil {

@@ -17,15 +17,16 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-const child = "child." + Apex
+const childZone = "child." + Apex
 
-// TestLeavingDNSSEC takes a zone out of DNSSEC in the order of `witnessctl dns key remove`: delv validates what it
-// asks of its parent, and unbound has an answer at each step. It has none if the zone is signed no more while its
-// parent still names a key.
+// TestLeavingDNSSEC turns DNSSEC off for a zone in the order that `witnessctl dns key remove` uses.
+// delv must validate the records that ask the parent to delete the DS record, and Unbound must
+// resolve the zone at each step. Resolution must fail if the zone is unsigned while its parent
+// still has the DS record.
 func TestLeavingDNSSEC(t *testing.T) {
 	var keys [2]dnsfailover.SigningKey
 	var ds [2]string
-	for i, zone := range []string{Apex, child} {
+	for i, zone := range []string{Apex, childZone} {
 		var err error
 		if keys[i], err = dnsfailover.NewSigningKey(zone, true); err == nil {
 			ds[i], err = keys[i].DS(zone)
@@ -38,26 +39,36 @@ func TestLeavingDNSSEC(t *testing.T) {
 	serve := func(zone string, keys []dnsfailover.SigningKey, records ...dnsfailover.RRset) netip.AddrPort {
 		t.Helper()
 		view, err := dnsfailover.Build(1, []dnsfailover.ZoneSpec{{
-			Name: zone, Keys: keys, SignedAt: time.Now(), Records: append(records, record("h1", dns.TypeA, "192.0.2.11")),
-			NS: []dnsfailover.NameServer{{Name: "ns." + zone, Addrs: []netip.Addr{netip.MustParseAddr("127.0.0.1")}}},
+			Name:     zone,
+			Keys:     keys,
+			SignedAt: time.Now(),
+			Records:  append(records, record("h1", dns.TypeA, "192.0.2.11")),
+			NS: []dnsfailover.NameServer{
+				{Name: "ns." + zone, Addrs: []netip.Addr{netip.MustParseAddr("127.0.0.1")}},
+			},
 		}}, nil)
 		must.NoError(t, err)
 		source := new(dnsfailover.StaticSource)
 		source.Set(view)
 		return runServer(t, dnsfailover.Config{Source: source})
 	}
-	ending := keys[1]
-	ending.DeleteDS = true
+	removedKey := keys[1]
+	removedKey.DeleteDS = true
 	glue := []dnsfailover.RRset{record("child", dns.TypeNS, "ns.child"), record("ns.child", dns.TypeA, "127.0.0.1")}
-	named := record("child", dns.TypeDS, strings.SplitN(ds[1], "DS\t", 2)[1])
-	with, without := serve(Apex, keys[:1], append(glue, named)...), serve(Apex, keys[:1], glue...)
-	signed, unsigned := serve(child, []dnsfailover.SigningKey{ending}), serve(child, nil)
+	dsRecord := record("child", dns.TypeDS, strings.SplitN(ds[1], "DS\t", 2)[1])
+	parentWithDS, parentWithoutDS := serve(Apex, keys[:1], append(glue, dsRecord)...), serve(Apex, keys[:1], glue...)
+	signed, unsigned := serve(childZone, []dnsfailover.SigningKey{removedKey}), serve(childZone, nil)
 
-	parts := strings.Fields(ds[1]) // name ttl class DS tag algorithm digest-type digest
-	anchor := lab.WriteFile(t, t.TempDir(), "anchor", fmt.Sprintf("trust-anchors { %s static-ds %s %s %s %q; };\n", child, parts[4], parts[5], parts[6], parts[7]))
-	for typ, want := range map[string]string{"CDS": "0 0 0 00", "CDNSKEY": "0 3 0 AA=="} { // RFC 8078 section 4, with its errata
-		out, err := exec.Command("delv", "@127.0.0.1", "-p", fmt.Sprint(signed.Port()), "-a", anchor, "+root="+child, child, typ).CombinedOutput()
-		if err != nil || !strings.Contains(string(out), "fully validated") || !strings.Contains(string(out), typ+"\t"+want) {
+	// The fields are name, TTL, class, "DS", key tag, algorithm, digest type and digest.
+	parts := strings.Fields(ds[1])
+	anchor := lab.WriteFile(t, t.TempDir(), "anchor", fmt.Sprintf("trust-anchors { %s static-ds %s %s %s %q; };\n",
+		childZone, parts[4], parts[5], parts[6], parts[7]))
+	// These values are from RFC 8078, section 4, with its errata.
+	for typ, want := range map[string]string{"CDS": "0 0 0 00", "CDNSKEY": "0 3 0 AA=="} {
+		out, err := exec.Command("delv", "@127.0.0.1", "-p", fmt.Sprint(signed.Port()), "-a", anchor,
+			"+root="+childZone, childZone, typ).CombinedOutput()
+		if err != nil || !strings.Contains(string(out), "fully validated") ||
+			!strings.Contains(string(out), typ+"\t"+want) {
 			t.Errorf("delv %s: %v\n%s", typ, err, out)
 		}
 	}
@@ -67,17 +78,19 @@ func TestLeavingDNSSEC(t *testing.T) {
 		rcode         int
 		secure        bool
 	}{
-		{"the parent zone is asked", with, signed, dns.RcodeSuccess, true},
-		{"it has no DS record any more", without, signed, dns.RcodeSuccess, false},
-		{"the zone is signed no more", without, unsigned, dns.RcodeSuccess, false},
-		{"too early", with, unsigned, dns.RcodeServerFailure, false},
+		{"the parent zone is asked", parentWithDS, signed, dns.RcodeSuccess, true},
+		{"it has no DS record any more", parentWithoutDS, signed, dns.RcodeSuccess, false},
+		{"the zone is signed no more", parentWithoutDS, unsigned, dns.RcodeSuccess, false},
+		{"too early", parentWithDS, unsigned, dns.RcodeServerFailure, false},
 	} {
-		resolver := startUnbound(t, step.parent, ds[0], fmt.Sprintf("stub-zone:\n\tname: %q\n\tstub-addr: 127.0.0.1@%d\n", child, step.child.Port()))
-		m := new(dns.Msg).SetQuestion("h1."+child, dns.TypeA)
+		resolver := startUnbound(t, step.parent, ds[0],
+			fmt.Sprintf("stub-zone:\n\tname: %q\n\tstub-addr: 127.0.0.1@%d\n", childZone, step.child.Port()))
+		m := new(dns.Msg).SetQuestion("h1."+childZone, dns.TypeA)
 		m.SetEdns0(1232, true)
 		reply, _, err := (&dns.Client{Timeout: 30 * time.Second}).Exchange(m, resolver.String())
 		if err != nil || reply.Rcode != step.rcode || reply.AuthenticatedData != step.secure {
-			t.Errorf("%s: %v, want %s, validated: %t\n%s", step.what, err, dns.RcodeToString[step.rcode], step.secure, reply)
+			t.Errorf("%s: %v, want %s, validated: %t\n%s",
+				step.what, err, dns.RcodeToString[step.rcode], step.secure, reply)
 		}
 	}
 }

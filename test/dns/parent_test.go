@@ -13,7 +13,8 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// TestParents asks a parent zone that NSD and Knot serve whether it names a key.
+// TestParents checks the query for a published DS record against a parent zone that NSD and Knot
+// serve. A key counts as published only if both servers have its DS record.
 func TestParents(t *testing.T) {
 	const child = "child." + Apex
 	var ds []string
@@ -21,16 +22,20 @@ func TestParents(t *testing.T) {
 	for range 2 {
 		key := must.Get(dnsfailover.NewSigningKey(child, true))(t)
 		text := must.Get(key.DS(child))(t)
-		ds, keys = append(ds, text), append(keys, key)
+		ds = append(ds, text)
+		keys = append(keys, key)
 	}
-	both, one := startNSD(t, child+" 300 IN NS ns.elsewhere.example.", ds[0], ds[1]), startKnot(t, child+" 300 IN NS ns.elsewhere.example.", ds[0])
-	asker := parent.Client{Dial: new(net.Dialer).DialContext}
-	servers := []string{both.addr.String(), one.addr.String()}
-	answer, err := asker.CheckDSPublished(t.Context(), child, servers, keys[0].MatchesDS)
+	withBothKeys := startNSD(t, child+" 300 IN NS ns.elsewhere.example.", ds[0], ds[1])
+	withFirstKey := startKnot(t, child+" 300 IN NS ns.elsewhere.example.", ds[0])
+	parentClient := parent.Client{Dial: new(net.Dialer).DialContext}
+	servers := []string{withBothKeys.addr.String(), withFirstKey.addr.String()}
+	answer, err := parentClient.CheckDSPublished(t.Context(), child, servers, keys[0].MatchesDS)
 	if err != nil || answer.TTL != time.Hour || len(answer.Servers) != 2 {
 		t.Errorf("the key that both name: %+v, %v", answer, err)
 	}
-	if _, err := asker.CheckDSPublished(t.Context(), child, servers, keys[1].MatchesDS); err == nil || strings.Contains(err.Error(), servers[0]) || !strings.Contains(err.Error(), servers[1]+"): the server has DS records only for other keys") {
+	_, err = parentClient.CheckDSPublished(t.Context(), child, servers, keys[1].MatchesDS)
+	knotProblem := servers[1] + "): the server has DS records only for other keys"
+	if err == nil || strings.Contains(err.Error(), servers[0]) || !strings.Contains(err.Error(), knotProblem) {
 		t.Errorf("the key that only NSD names: %v", err)
 	}
 }

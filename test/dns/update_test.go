@@ -22,7 +22,7 @@ import (
 	"github.com/quorate/quorate/witness/zone/view"
 )
 
-// logSource answers from a state machine in memory.
+// logSource is a source for the DNS server that reads the state of an in-memory state machine.
 type logSource struct {
 	*memlog.Node
 	view.Builder
@@ -32,6 +32,9 @@ type logSource struct {
 }
 
 func (l *logSource) QuorumContactAge() time.Duration { return 0 }
+
+// View returns the DNS view of the current state. It builds a new view only if the DNS index has
+// changed.
 func (l *logSource) View() *dnsfailover.View {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -46,14 +49,16 @@ func (l *logSource) View() *dnsfailover.View {
 	return l.last
 }
 
-// TestUpdates lets nsupdate and knsupdate write records, over UDP and TCP, with conditions and
-// from many sides at once.
+// TestUpdates lets nsupdate and knsupdate write records over UDP and TCP, with prerequisites, and
+// from many clients at once.
 func TestUpdates(t *testing.T) {
 	source := &logSource{t: t, Node: memlog.New()}
 	for _, cmd := range []entry.Command{
 		entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel},
 		witness.Configure{Config: witness.Config{Zones: []zone.ZoneSpec{{
-			Name: Apex, NS: []zone.NameServer{{Name: "ns1." + Apex, Address: "127.0.0.1"}}, Records: "fixed A 192.0.2.1",
+			Name:    Apex,
+			NS:      []zone.NameServer{{Name: "ns1." + Apex, Address: "127.0.0.1"}},
+			Records: "fixed A 192.0.2.1",
 		}}}},
 	} {
 		if _, err := source.Propose(t.Context(), cmd); err != nil {
@@ -61,7 +66,13 @@ func TestUpdates(t *testing.T) {
 		}
 	}
 	writer := &view.Writer{Node: source.Node}
-	addr := runServer(t, dnsfailover.Config{Source: source, Updates: dnsfailover.UpdateConfig{Keys: []dnsfailover.TSIGKey{{Name: keyName, Secret: keySecret}}, Write: writer.Write}})
+	addr := runServer(t, dnsfailover.Config{
+		Source: source,
+		Updates: dnsfailover.UpdateConfig{
+			Keys:  []dnsfailover.TSIGKey{{Name: keyName, Secret: keySecret}},
+			Write: writer.Write,
+		},
+	})
 	lookup := func(name string, typ uint16) string {
 		t.Helper()
 		reply := must.Get(dns.Exchange(new(dns.Msg).SetQuestion(name+"."+Apex, typ), addr.String()))(t)
@@ -71,8 +82,8 @@ func TestUpdates(t *testing.T) {
 		}
 		return strings.Join(out, ",")
 	}
-	say := func(tool, key, script string, args ...string) (string, error) {
-		ctx, cancel := context.WithTimeout(t.Context(), bound)
+	sendUpdate := func(tool, key, script string, args ...string) (string, error) {
+		ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 		defer cancel()
 		script = fmt.Sprintf("server 127.0.0.1 %d\nzone %s\n%s\nsend\nquit\n", addr.Port(), Apex, script)
 		if key != "" {
@@ -85,24 +96,33 @@ func TestUpdates(t *testing.T) {
 	}
 	key := "hmac-sha256:" + keyName + ":" + keySecret
 	for _, tool := range []string{"nsupdate", "knsupdate"} {
-		for _, args := range [][]string{nil, {"-v"}} { // UDP, TCP
-			if out, err := say(tool, key, "add x."+Apex+" 60 A 192.0.2.7\nadd _acme."+Apex+" 60 TXT \"token\"", args...); err != nil {
+		for _, args := range [][]string{nil, {"-v"}} { // The option -v selects TCP instead of UDP.
+			if out, err := sendUpdate(tool, key, "add x."+Apex+" 60 A 192.0.2.7\nadd _acme."+Apex+" 60 TXT \"token\"",
+				args...); err != nil {
 				t.Fatalf("%s: %v\n%s", tool, err, out)
 			}
 			if a, txt := lookup("x", dns.TypeA), lookup("_acme", dns.TypeTXT); a != "192.0.2.7" || txt != `"token"` {
 				t.Errorf("%s: %s, %s", tool, a, txt)
 			}
-			// Names that DNS allows and hosts cannot have: external-dns and DNS-SD write them.
-			if out, err := say(tool, key, "add a-*.apps."+Apex+" 60 TXT owner\nadd Front\\032Desk._ipp."+Apex+" 60 TXT desk\nadd 0/26."+Apex+" 60 TXT part", args...); err != nil {
+			// These names are valid in DNS, but not as host names. external-dns and DNS-SD write
+			// such names.
+			addUnusualNames := "add a-*.apps." + Apex + " 60 TXT owner\nadd Front\\032Desk._ipp." + Apex +
+				" 60 TXT desk\nadd 0/26." + Apex + " 60 TXT part"
+			if out, err := sendUpdate(tool, key, addUnusualNames, args...); err != nil {
 				t.Errorf("%s: %v\n%s", tool, err, out)
 			}
-			if got := lookup("a-*.apps", dns.TypeTXT) + lookup(`front\032desk._ipp`, dns.TypeTXT) + lookup("0/26", dns.TypeTXT); got != `"owner""desk""part"` {
+			got := lookup("a-*.apps", dns.TypeTXT)
+			got += lookup(`front\032desk._ipp`, dns.TypeTXT)
+			got += lookup("0/26", dns.TypeTXT)
+			if got != `"owner""desk""part"` {
 				t.Errorf("%s: %s", tool, got)
 			}
-			if out, err := say(tool, key, "prereq nxdomain x."+Apex+"\nadd x."+Apex+" 60 A 192.0.2.8", args...); err == nil || !strings.Contains(out, "YXDOMAIN") {
+			addIfMissing := "prereq nxdomain x." + Apex + "\nadd x." + Apex + " 60 A 192.0.2.8"
+			if out, err := sendUpdate(tool, key, addIfMissing, args...); err == nil ||
+				!strings.Contains(out, "YXDOMAIN") {
 				t.Errorf("%s with a condition that does not hold: %v\n%s", tool, err, out)
 			}
-			if out, err := say(tool, key, "del x."+Apex+"\ndel _acme."+Apex+" TXT", args...); err != nil {
+			if out, err := sendUpdate(tool, key, "del x."+Apex+"\ndel _acme."+Apex+" TXT", args...); err != nil {
 				t.Errorf("%s: %v\n%s", tool, err, out)
 			}
 			if a := lookup("x", dns.TypeA); a != "" {
@@ -112,9 +132,14 @@ func TestUpdates(t *testing.T) {
 		for _, bad := range []struct{ key, script, want string }{
 			{key, "del fixed." + Apex + " A", "REFUSED"},
 			{"", "add y." + Apex + " 60 A 192.0.2.1", "REFUSED"},
-			{"hmac-sha256:" + keyName + ":b3RoZXJvdGhlcm90aGVyb3RoZXJvdGhlcg==", "add y." + Apex + " 60 A 192.0.2.1", "BADSIG"},
+			{
+				"hmac-sha256:" + keyName + ":b3RoZXJvdGhlcm90aGVyb3RoZXJvdGhlcg==",
+				"add y." + Apex + " 60 A 192.0.2.1",
+				"BADSIG",
+			},
 		} {
-			if out, err := say(tool, bad.key, bad.script); err == nil || !strings.Contains(strings.ToUpper(out), bad.want) {
+			if out, err := sendUpdate(tool, bad.key, bad.script); err == nil ||
+				!strings.Contains(strings.ToUpper(out), bad.want) {
 				t.Errorf("%s %q: %v, want %s\n%s", tool, bad.script, err, bad.want, out)
 			}
 		}
@@ -122,7 +147,8 @@ func TestUpdates(t *testing.T) {
 	var wg sync.WaitGroup
 	for i := range 12 {
 		wg.Go(func() {
-			if out, err := say("nsupdate", key, fmt.Sprintf("add many.%s 60 A 192.0.2.%d", Apex, i+1), "-v"); err != nil {
+			if out, err := sendUpdate("nsupdate", key, fmt.Sprintf("add many.%s 60 A 192.0.2.%d", Apex, i+1),
+				"-v"); err != nil {
 				t.Errorf("%v\n%s", err, out)
 			}
 		})

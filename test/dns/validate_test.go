@@ -18,8 +18,9 @@ import (
 	"github.com/quorate/quorate/test/ports"
 )
 
-// signedView has a cluster without a primary beside static records, a wildcard and an
-// empty non-terminal: everything that has to be denied in its own way.
+// signedView returns a signed zone with static records, a wildcard, an empty non-terminal and a
+// cluster whose only replica is fenced. Each of them needs a different DNSSEC proof of
+// nonexistence.
 func signedView(t *testing.T, keys []dnsfailover.SigningKey) *dnsfailover.View {
 	t.Helper()
 	rs := func(name string, typ uint16, values ...string) dnsfailover.RRset {
@@ -29,16 +30,30 @@ func signedView(t *testing.T, keys []dnsfailover.SigningKey) *dnsfailover.View {
 		Name: Apex, Keys: keys, SignedAt: time.Now(),
 		NS: []dnsfailover.NameServer{{Name: "ns1." + Apex, Addrs: []netip.Addr{netip.MustParseAddr("127.0.0.1")}}},
 		Records: []dnsfailover.RRset{
-			rs("h1", dns.TypeA, "192.0.2.11"), rs("*.wild", dns.TypeA, "192.0.2.12"), rs("a.b.deep", dns.TypeTXT, `"far down"`),
-			rs("alias", dns.TypeCNAME, "h1"), rs("dangling", dns.TypeCNAME, "nx"),
-			rs("old", dns.TypeDNAME, "wild"), rs("sub", dns.TypeNS, "ns.sub"), rs("ns.sub", dns.TypeA, "192.0.2.53"),
-			rs("sub", dns.TypeDS, "12345 13 2 "+strings.Repeat("AB", 32)), rs("plain.wild", dns.TypeNS, "ns.other.test."),
+			rs("h1", dns.TypeA, "192.0.2.11"),
+			rs("*.wild", dns.TypeA, "192.0.2.12"),
+			rs("a.b.deep", dns.TypeTXT, `"far down"`),
+			rs("alias", dns.TypeCNAME, "h1"),
+			rs("dangling", dns.TypeCNAME, "nx"),
+			rs("old", dns.TypeDNAME, "wild"),
+			rs("sub", dns.TypeNS, "ns.sub"),
+			rs("ns.sub", dns.TypeA, "192.0.2.53"),
+			rs("sub", dns.TypeDS, "12345 13 2 "+strings.Repeat("AB", 32)),
+			rs("plain.wild", dns.TypeNS, "ns.other.test."),
 		},
 	}
 	member := func(name, addr string, fenced bool) dnsfailover.Target {
-		return dnsfailover.Target{Name: name, Addrs: []netip.Addr{netip.MustParseAddr(addr)}, Fenced: fenced, Records: map[string]string{
-			"MX": "10 " + name + ".pg", "HTTPS": "1 . alpn=h2 port=8008", "_patroni._tcp SRV": "0 0 8008 " + name + ".pg", "console CNAME": "h1",
-		}}
+		return dnsfailover.Target{
+			Name:   name,
+			Addrs:  []netip.Addr{netip.MustParseAddr(addr)},
+			Fenced: fenced,
+			Records: map[string]string{
+				"MX":                "10 " + name + ".pg",
+				"HTTPS":             "1 . alpn=h2 port=8008",
+				"_patroni._tcp SRV": "0 0 8008 " + name + ".pg",
+				"console CNAME":     "h1",
+			},
+		}
 	}
 	pg1, pg2 := member("pg1", "192.0.2.21", false), member("pg2", "192.0.2.22", true)
 	view, err := dnsfailover.Build(9, []dnsfailover.ZoneSpec{zone}, []dnsfailover.ClusterView{{
@@ -48,17 +63,19 @@ func signedView(t *testing.T, keys []dnsfailover.SigningKey) *dnsfailover.View {
 	return view
 }
 
-// TestValidators lets delv and unbound judge each kind of answer, and ldns-verify-zone
-// the zone as a whole, for one key and for two.
+// TestValidators checks each kind of answer with delv and Unbound, and the whole zone with
+// ldns-verify-zone. It does so with one signing key and with two.
 func TestValidators(t *testing.T) {
 	csk := must.Get(dnsfailover.NewSigningKey(Apex, true))(t)
 	zsk := must.Get(dnsfailover.NewSigningKey(Apex, false))(t)
 	for name, keys := range map[string][]dnsfailover.SigningKey{"one key": {csk}, "two keys": {csk, zsk}} {
-		t.Run(name, func(t *testing.T) { validators(t, csk, keys) })
+		t.Run(name, func(t *testing.T) { checkWithValidators(t, csk, keys) })
 	}
 }
 
-func validators(t *testing.T, csk dnsfailover.SigningKey, keys []dnsfailover.SigningKey) {
+// checkWithValidators serves a zone that is signed with keys, and validates it with csk as the
+// trust anchor.
+func checkWithValidators(t *testing.T, csk dnsfailover.SigningKey, keys []dnsfailover.SigningKey) {
 	source := new(dnsfailover.StaticSource)
 	source.Set(signedView(t, keys))
 	addr := runServer(t, dnsfailover.Config{
@@ -67,14 +84,16 @@ func validators(t *testing.T, csk dnsfailover.SigningKey, keys []dnsfailover.Sig
 	})
 	ds := must.Get(csk.DS(Apex))(t)
 	dir := t.TempDir()
-	parts := strings.Fields(ds) // name ttl class DS tag algorithm digest-type digest
-	anchor := lab.WriteFile(t, dir, "anchor", fmt.Sprintf("trust-anchors { %s static-ds %s %s %s %q; };\n", Apex, parts[4], parts[5], parts[6], parts[7]))
+	// The fields are name, TTL, class, "DS", key tag, algorithm, digest type and digest.
+	parts := strings.Fields(ds)
+	anchor := lab.WriteFile(t, dir, "anchor",
+		fmt.Sprintf("trust-anchors { %s static-ds %s %s %s %q; };\n", Apex, parts[4], parts[5], parts[6], parts[7]))
 	resolver := startUnbound(t, addr, ds)
 	for _, tt := range []struct {
 		name  string
 		typ   uint16
 		rcode int
-		count int // records of the answer, signatures not counted
+		count int // It is the number of answer records, without signatures.
 	}{
 		{"bench.test.", dns.TypeSOA, dns.RcodeSuccess, 1},
 		{"bench.test.", dns.TypeDNSKEY, dns.RcodeSuccess, len(keys)},
@@ -92,7 +111,8 @@ func validators(t *testing.T, csk dnsfailover.SigningKey, keys []dnsfailover.Sig
 		{"x.y.wild.bench.test.", dns.TypeA, dns.RcodeSuccess, 1},
 		{"x.wild.bench.test.", dns.TypeAAAA, dns.RcodeSuccess, 0},
 		{"b.deep.bench.test.", dns.TypeA, dns.RcodeSuccess, 0}, // an empty non-terminal
-		{"a.old.bench.test.", dns.TypeA, dns.RcodeSuccess, 3},  // DNAME, CNAME, and what a wildcard answers
+		// The answer has a DNAME, a CNAME and the wildcard's record.
+		{"a.old.bench.test.", dns.TypeA, dns.RcodeSuccess, 3},
 		{"old.bench.test.", dns.TypeA, dns.RcodeSuccess, 0},
 		{"sub.bench.test.", dns.TypeDS, dns.RcodeSuccess, 1},
 		{"plain.wild.bench.test.", dns.TypeDS, dns.RcodeSuccess, 0}, // an insecure delegation
@@ -103,14 +123,16 @@ func validators(t *testing.T, csk dnsfailover.SigningKey, keys []dnsfailover.Sig
 		{"primary.pg.bench.test.", dns.TypeHTTPS, dns.RcodeSuccess, 1},
 		{"_patroni._tcp.primary.pg.bench.test.", dns.TypeSRV, dns.RcodeSuccess, 1},
 		{"console.primary.pg.bench.test.", dns.TypeA, dns.RcodeSuccess, 2},
-		{"console.replica.pg.bench.test.", dns.TypeA, dns.RcodeSuccess, 0}, // the only one there could be is off
+		{"console.replica.pg.bench.test.", dns.TypeA, dns.RcodeSuccess, 0}, // The only replica is fenced.
 		{"replica.pg.bench.test.", dns.TypeMX, dns.RcodeSuccess, 1},
-		{"replica.pg.bench.test.", dns.TypeA, dns.RcodeSuccess, 1}, // nobody is left: an alias without addresses
-		{"pg2.pg.bench.test.", dns.TypeA, dns.RcodeSuccess, 0},     // fenced
+		// No replica is left, so this is an alias without addresses.
+		{"replica.pg.bench.test.", dns.TypeA, dns.RcodeSuccess, 1},
+		{"pg2.pg.bench.test.", dns.TypeA, dns.RcodeSuccess, 0}, // fenced
 		{"_postgresql._tcp.replica.pg.bench.test.", dns.TypeSRV, dns.RcodeSuccess, 0},
 	} {
 		what := tt.name + " " + dns.TypeToString[tt.typ]
-		out, err := exec.Command("delv", "@127.0.0.1", "-p", fmt.Sprint(addr.Port()), "-a", anchor, "+root="+Apex, tt.name, dns.TypeToString[tt.typ]).CombinedOutput()
+		out, err := exec.Command("delv", "@127.0.0.1", "-p", fmt.Sprint(addr.Port()), "-a", anchor, "+root="+Apex,
+			tt.name, dns.TypeToString[tt.typ]).CombinedOutput()
 		if err != nil || !strings.Contains(string(out), "fully validated") {
 			t.Errorf("delv %s: %v\n%s", what, err, out)
 		}
@@ -128,20 +150,23 @@ func validators(t *testing.T, csk dnsfailover.SigningKey, keys []dnsfailover.Sig
 			}
 		}
 		if reply.Rcode != tt.rcode || count != tt.count || !reply.AuthenticatedData {
-			t.Errorf("unbound %s: want %s with %d records, validated; got\n%s", what, dns.RcodeToString[tt.rcode], tt.count, reply)
+			t.Errorf("unbound %s: want %s with %d records, validated; got\n%s",
+				what, dns.RcodeToString[tt.rcode], tt.count, reply)
 		}
 	}
-	zone := strings.Join(zoneFrom(t, addr, false), "\n") + "\n"
+	zone := strings.Join(transferZone(t, addr, false), "\n") + "\n"
 	file := lab.WriteFile(t, dir, "zone", zone)
 	if out, err := exec.Command("ldns-verify-zone", file).CombinedOutput(); err != nil {
 		t.Errorf("ldns-verify-zone: %v\n%s\n%s", err, out, zone)
 	}
 }
 
-// startUnbound runs a validating resolver in front of a server and returns its address. more is added to
-// its configuration.
+// startUnbound starts a validating resolver in front of a server and returns its address. ds is its
+// trust anchor, and more is added to its configuration.
 func startUnbound(t *testing.T, upstream netip.AddrPort, ds string, more ...string) netip.AddrPort {
 	t.Helper()
-	port, conf := ports.Port(t), "\tmodule-config: \"validator iterator\"\n\ttrust-anchor-file: ds\n\tval-log-level: 2\n"+strings.Join(more, "")
-	return answering(t, "unbound", port, lab.StartUnbound(t, port, Apex, upstream.String(), conf, lab.Files{"ds": ds + "\n"})).addr
+	port, conf := ports.Port(t), "\tmodule-config: \"validator iterator\"\n\ttrust-anchor-file: ds\n"+
+		"\tval-log-level: 2\n"+strings.Join(more, "")
+	return waitUntilServing(t, "unbound", port,
+		lab.StartUnbound(t, port, Apex, upstream.String(), conf, lab.Files{"ds": ds + "\n"})).addr
 }

@@ -10,7 +10,8 @@ import (
 // Apex is the zone that all servers serve.
 const Apex = "bench.test."
 
-// ZoneText is the zone as RFC 1035 text: ten names, TTL 5.
+// ZoneText returns the zone as an RFC 1035 zone file. It has ten names and a default TTL of 5
+// seconds.
 func ZoneText() string {
 	var b strings.Builder
 	b.WriteString("$ORIGIN bench.test.\n$TTL 5\n")
@@ -23,14 +24,14 @@ func ZoneText() string {
 	return b.String()
 }
 
-// A Question of the mix that the clients send.
+// Question is the name and record type of one query in the mix that the clients send.
 type Question struct {
 	Name string
 	Type uint16
 }
 
-// QueryMix is what is asked: hits, apex records, mixed case, a name server's host, and
-// names that do not exist (15 %).
+// QueryMix returns the questions of the benchmark: existing hosts, apex records, a name in mixed
+// case, the address of a name server, and names that do not exist (15 %).
 func QueryMix() []Question {
 	q := []Question{
 		{"bench.test.", dns.TypeSOA},
@@ -49,7 +50,8 @@ func QueryMix() []Question {
 	return q
 }
 
-// Packets are the mix on the wire, with a cookie option, and asking for signatures, if wanted.
+// Packets returns QueryMix in wire format. edns adds an EDNS record, cookie adds a DNS cookie, and
+// signed requests DNSSEC signatures. The last two imply edns.
 func Packets(edns, cookie, signed bool) ([][]byte, error) {
 	var out [][]byte
 	for _, q := range QueryMix() {

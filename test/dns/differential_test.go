@@ -24,9 +24,10 @@ var (
 	zonesFlag = flag.Int("zones", 24, "how many random zones are compared")
 )
 
-// TestAnswersAreThoseOfOthers asks Knot and NSD, which have taken random zones from us, and us the
-// same questions: wildcards, delegations, DNAMEs, chains and what is not there, signed and unsigned.
-// Each answer of ours must be that of one of them.
+// TestAnswersAreThoseOfOthers transfers random zones to Knot and NSD, and sends the same queries to
+// them and to Quorate. The queries cover wildcards, delegations, DNAMEs, alias chains and missing
+// names, in signed and unsigned zones. Each answer of Quorate must equal that of Knot or that of
+// NSD.
 func TestAnswersAreThoseOfOthers(t *testing.T) {
 	seed := *seedFlag
 	if seed == 0 {
@@ -35,37 +36,50 @@ func TestAnswersAreThoseOfOthers(t *testing.T) {
 	t.Logf("replay with -args -seed %d -zones %d", seed, *zonesFlag)
 	rnd := rand.New(rand.NewPCG(seed, 0))
 	specs, names := []dnsfailover.ZoneSpec{{
-		Name: Apex, NS: nameServer, Records: []dnsfailover.RRset{{Name: "h1", Type: dns.TypeA, Values: []string{"192.0.2.11"}}},
+		Name:    Apex,
+		NS:      nameServer,
+		Records: []dnsfailover.RRset{{Name: "h1", Type: dns.TypeA, Values: []string{"192.0.2.11"}}},
 	}}, []string{Apex}
 	for i := range *zonesFlag {
-		z := randomZone(t, rnd, fmt.Sprintf("z%d.test.", i), i%2 == 1)
-		specs, names = append(specs, z), append(names, z.Name)
+		zone := randomZone(t, rnd, fmt.Sprintf("z%d.test.", i), i%2 == 1)
+		specs = append(specs, zone)
+		names = append(names, zone.Name)
 	}
 	view := must.Get(dnsfailover.Build(1, specs, nil))(t)
 	source := new(dnsfailover.StaticSource)
 	source.Set(view)
 	knotPort, nsdPort := ports.Port(t), ports.Port(t)
-	master := runServer(t, dnsfailover.Config{Source: source, Transfer: dnsfailover.TransferConfig{Keys: []dnsfailover.TSIGKey{{Name: keyName, Secret: keySecret}}}})
-	peers := []*server{knotSecondary(t, knotPort, master, names...), nsdSecondary(t, nsdPort, master, names...)}
-	for _, p := range peers {
+	master := runServer(t, dnsfailover.Config{
+		Source:   source,
+		Transfer: dnsfailover.TransferConfig{Keys: []dnsfailover.TSIGKey{{Name: keyName, Secret: keySecret}}},
+	})
+	peers := []*server{
+		startKnotSecondary(t, knotPort, master, names...),
+		startNSDSecondary(t, nsdPort, master, names...),
+	}
+	for _, peer := range peers {
 		for _, name := range names {
-			waitZone(t, p, name, 1)
+			waitZone(t, peer, name, 1)
 		}
 	}
 	ours, knot, nsd := dial(t, master), dial(t, peers[0].addr), dial(t, peers[1].addr)
 	asked, loops := 0, 0
-	for _, z := range specs[1:] {
-		for _, q := range questions(rnd, &z) {
-			a, b, c := ours.ask(t, q), knot.ask(t, q), nsd.ask(t, q)
+	for _, zone := range specs[1:] {
+		for _, query := range buildQueries(rnd, &zone) {
+			ourAnswer, knotAnswer, nsdAnswer := ours.queryNormalized(t, query), knot.queryNormalized(t, query),
+				nsd.queryNormalized(t, query)
 			asked++
-			if a == b || a == c { // each of them leaves out some of the proofs behind an alias
+			// Either match is enough, because each peer omits some of the proofs behind an alias.
+			if ourAnswer == knotAnswer || ourAnswer == nsdAnswer {
 				continue
 			}
-			if strings.Count(a, " in cname ") >= 8 { // each server gives up after another number
+			// This is an alias loop. Each server gives up after a different number of aliases.
+			if strings.Count(ourAnswer, " in cname ") >= 8 {
 				loops++
 				continue
 			}
-			t.Fatalf("%s %s of\n%s\nours:\n%s\nKnot:\n%s\nNSD:\n%s", q.Question[0].Name, dns.Type(q.Question[0].Qtype), text(&z), a, b, c)
+			t.Fatalf("%s %s of\n%s\nours:\n%s\nKnot:\n%s\nNSD:\n%s", query.Question[0].Name,
+				dns.Type(query.Question[0].Qtype), formatRecords(&zone), ourAnswer, knotAnswer, nsdAnswer)
 		}
 	}
 	t.Logf("%d questions, %d of them led around in circles", asked, loops)
@@ -76,14 +90,15 @@ func TestAnswersAreThoseOfOthers(t *testing.T) {
 
 var nameServer = []dnsfailover.NameServer{{Name: "ns1." + Apex, Addrs: []netip.Addr{netip.MustParseAddr("192.0.2.1")}}}
 
-// randomZone has few labels, so that names collide: below each other, below wildcards, delegations
-// and DNAMEs.
+// randomZone returns a valid zone with random records. It uses few labels, so that names often lie
+// below each other and below wildcards, delegations and DNAMEs.
 func randomZone(t *testing.T, rnd *rand.Rand, apex string, signed bool) dnsfailover.ZoneSpec {
 	t.Helper()
 	spec := dnsfailover.ZoneSpec{Name: apex, NS: nameServer}
 	if signed {
 		key := must.Get(dnsfailover.NewSigningKey(apex, true))(t)
-		spec.Keys, spec.SignedAt = []dnsfailover.SigningKey{key}, time.Now()
+		spec.Keys = []dnsfailover.SigningKey{key}
+		spec.SignedAt = time.Now()
 	}
 	var lines []string
 	for range 4 + rnd.IntN(14) {
@@ -105,31 +120,33 @@ func randomZone(t *testing.T, rnd *rand.Rand, apex string, signed bool) dnsfailo
 			"DS 12345 13 2 " + strings.Repeat("AB", 32),
 		}[rnd.IntN(11)])
 	}
-	for { // what cannot be served together is refused: take it out
-		records, faults := dnsfailover.ParseRecords(spec, strings.Join(lines, "\n"))
-		if len(faults) == 0 {
+	for { // ParseRecords rejects conflicting records. Remove them one at a time until the zone is valid.
+		records, problems := dnsfailover.ParseRecords(spec, strings.Join(lines, "\n"))
+		if len(problems) == 0 {
 			spec.Records = records
 			return spec
 		}
-		at := faults[rnd.IntN(len(faults))].Line - 1
+		at := problems[rnd.IntN(len(problems))].Line - 1
 		lines = slices.Delete(lines, at, at+1)
 	}
 }
 
-func randomName(rnd *rand.Rand, apex string, wild bool) string {
+// randomName returns a name with up to three random labels below apex, and sometimes a wildcard
+// label if that is allowed.
+func randomName(rnd *rand.Rand, apex string, allowWildcard bool) string {
 	name := apex
 	for range rnd.IntN(4) {
 		name = string("abc"[rnd.IntN(3)]) + "." + name
 	}
-	if wild && rnd.IntN(4) == 0 {
+	if allowWildcard && rnd.IntN(4) == 0 {
 		name = "*." + name
 	}
 	return name
 }
 
-// questions asks for each name of a zone and for names around them. Names with a star that are not in
-// the zone are left out: Knot takes them for wildcards, and proves nothing.
-func questions(rnd *rand.Rand, z *dnsfailover.ZoneSpec) []*dns.Msg {
+// buildQueries returns queries for each name of a zone and for nearby names. It omits names with an
+// asterisk that are not in the zone, because Knot treats them as wildcards and sends no proof.
+func buildQueries(rnd *rand.Rand, z *dnsfailover.ZoneSpec) []*dns.Msg {
 	names := map[string]bool{z.Name: true}
 	for _, rs := range z.Records {
 		names[rs.Name], names["x."+rs.Name] = true, true
@@ -139,7 +156,10 @@ func questions(rnd *rand.Rand, z *dnsfailover.ZoneSpec) []*dns.Msg {
 	}
 	var out []*dns.Msg
 	for name := range names {
-		for _, typ := range []uint16{dns.TypeA, dns.TypeTXT, dns.TypeMX, dns.TypeSRV, dns.TypeCNAME, dns.TypeDNAME, dns.TypeNS, dns.TypeDS, dns.TypeSOA} {
+		for _, typ := range []uint16{
+			dns.TypeA, dns.TypeTXT, dns.TypeMX, dns.TypeSRV, dns.TypeCNAME, dns.TypeDNAME, dns.TypeNS, dns.TypeDS,
+			dns.TypeSOA,
+		} {
 			m := new(dns.Msg).SetQuestion(name, typ)
 			m.RecursionDesired = false
 			m.SetEdns0(4096, len(z.Keys) > 0)
@@ -149,7 +169,8 @@ func questions(rnd *rand.Rand, z *dnsfailover.ZoneSpec) []*dns.Msg {
 	return out
 }
 
-func text(z *dnsfailover.ZoneSpec) string {
+// formatRecords lists the records of a zone, one per line, for a failure message.
+func formatRecords(z *dnsfailover.ZoneSpec) string {
 	var b strings.Builder
 	for _, rs := range z.Records {
 		for _, v := range rs.Values {
@@ -159,7 +180,7 @@ func text(z *dnsfailover.ZoneSpec) string {
 	return b.String()
 }
 
-// client has one connection to a server.
+// client is one TCP connection to a DNS server.
 type client struct {
 	addr string
 	conn *dns.Conn
@@ -167,16 +188,16 @@ type client struct {
 
 func dial(t *testing.T, addr netip.AddrPort) *client {
 	t.Helper()
-	conn := must.Get(dns.DialTimeout("tcp", addr.String(), bound))(t)
+	conn := must.Get(dns.DialTimeout("tcp", addr.String(), waitTimeout))(t)
 	t.Cleanup(func() { _ = conn.Close() })
 	return &client{addr.String(), conn}
 }
 
-// ask returns what an answer says, without what servers may choose: the order of records, and
-// records that nobody needs.
-func (c *client) ask(t *testing.T, q *dns.Msg) string {
+// queryNormalized sends a query and returns the reply as text that can be compared between servers.
+// The text omits what a server may choose freely: the order of records, and optional records.
+func (c *client) queryNormalized(t *testing.T, q *dns.Msg) string {
 	t.Helper()
-	_ = c.conn.SetDeadline(time.Now().Add(bound))
+	_ = c.conn.SetDeadline(time.Now().Add(waitTimeout))
 	if err := c.conn.WriteMsg(q); err != nil {
 		t.Fatalf("%s: %v", c.addr, err)
 	}
@@ -195,9 +216,12 @@ func (c *client) ask(t *testing.T, q *dns.Msg) string {
 	}
 	add("answer", reply.Answer)
 	add("authority", reply.Ns)
-	if !reply.Authoritative { // glue
-		add("additional", slices.DeleteFunc(reply.Extra, func(rr dns.RR) bool { return rr.Header().Rrtype == dns.TypeOPT }))
+	if !reply.Authoritative { // In a referral, the additional section has the glue records.
+		add("additional", slices.DeleteFunc(reply.Extra, func(rr dns.RR) bool {
+			return rr.Header().Rrtype == dns.TypeOPT
+		}))
 	}
 	slices.Sort(out)
-	return fmt.Sprintf("%s authoritative=%v\n%s", dns.RcodeToString[reply.Rcode], reply.Authoritative, strings.Join(out, "\n"))
+	return fmt.Sprintf("%s authoritative=%v\n%s",
+		dns.RcodeToString[reply.Rcode], reply.Authoritative, strings.Join(out, "\n"))
 }
