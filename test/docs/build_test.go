@@ -14,6 +14,7 @@ import (
 
 var makeCall = regexp.MustCompile("(?m)(?:^|`)(?:[A-Z_]+=\\S+ )*make ([a-z-]+)")
 
+// findUnknownMakeTargets finds make commands in the pages whose target the Makefile does not have.
 func findUnknownMakeTargets(t testing.TB, repo fs.FS) (problems []string) {
 	makefile := "\n" + string(must.Get(fs.ReadFile(repo, "Makefile"))(t))
 	for _, page := range Pages(t, repo) {

@@ -12,10 +12,12 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// outageRow matches a table row for Patroni 3.0. Its groups are the failure and the two median outages.
+// outageRow matches a table row for Patroni 3.0. Its groups are the failure and the two median
+// outages.
 var outageRow = regexp.MustCompile(`(?m)^\| ([^|]+) \| 3\.0 \| ([\d.]+) s \([^|]+\) \| ([\d.]+) s \|`)
 
-// The background is opaque, so that the chart is legible on light and dark pages.
+// chartHeader starts the SVG chart. The background is opaque, so that the chart is legible on light
+// and dark pages.
 const chartHeader = `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 860 %[1]d" width="860" height="%[1]d" role="img"
  font-family="Helvetica, Arial, sans-serif" font-size="14" fill="#1f2328">
 <title>Write outage of Patroni 3.0 with Quorate and with etcd</title>
@@ -27,8 +29,15 @@ const chartHeader = `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 860 %[
 <rect x="760" y="24" width="14" height="14" fill="%[4]s"/><text x="780" y="36">etcd</text>
 `
 
+// drawOutageChart returns an SVG bar chart with one pair of bars for each match of outageRow.
 func drawOutageChart(t *testing.T, rows [][]string) string {
-	const top, rowHeight, barHeight, barLeft, longestBar = 80, 44, 16, 400, 390
+	const (
+		top        = 80
+		rowHeight  = 44
+		barHeight  = 16
+		barLeft    = 400
+		longestBar = 390
+	)
 	colors := []string{"#0969da", "#afb8c1"}
 	parse := func(seconds string) float64 { return must.Get(strconv.ParseFloat(seconds, 64))(t) }
 	longest := 0.0
@@ -40,7 +49,8 @@ func drawOutageChart(t *testing.T, rows [][]string) string {
 	fmt.Fprintf(&svg, chartHeader, height, height-1, colors[0], colors[1])
 	for i, row := range rows {
 		y := top + i*rowHeight
-		fmt.Fprintf(&svg, `<text x="%d" y="%d" text-anchor="end">%s</text>`+"\n", barLeft-10, y+21, html.EscapeString(row[1]))
+		fmt.Fprintf(&svg, `<text x="%d" y="%d" text-anchor="end">%s</text>`+"\n",
+			barLeft-10, y+21, html.EscapeString(row[1]))
 		for side, seconds := range row[2:] {
 			width, barTop := int(parse(seconds)/longest*longestBar), y+side*(barHeight+1)
 			fmt.Fprintf(&svg, `<rect x="%d" y="%d" width="%d" height="%d" fill="%s"/>`,

@@ -21,12 +21,14 @@ type commandLine struct {
 	line   int
 	syntax syntax
 	words  []string
-	// isCertain is false if the program's name may be an argument of another command, as in `apt install`.
+	// isCertain is false if the program's name may be an argument of another command, as in `apt
+	// install`.
 	isCertain bool
 }
 
 var (
-	// shellWord matches the next word, which may contain quotes, substitutions and alternatives such as on|off.
+	// shellWord matches the next word, which may contain quotes, substitutions and alternatives
+	// such as on|off.
 	shellWord = regexp.MustCompile(`^(?:[ \t]|\\\n)+((?:"[^"\n]*"|'[^'\n]*'|\$\([^)]*\)|\$?\{+[^}]*\}+|\b\\?\|\b|` +
 		`[^\s"'|;&<>()\\` + "`" + `])+)(>?)`)
 	// commandPosition matches the text before a program that a shell runs.
@@ -50,24 +52,26 @@ func findCommandLines(program string, text Text, outer syntax) (found []commandL
 	for _, match := range name.FindAllStringSubmatchIndex(text.Content, -1) {
 		start, end := match[2], match[3]
 		before := text.Content[strings.LastIndexByte(text.Content[:start], '\n')+1 : start]
-		c := commandLine{path: text.Path, line: text.LineAt(start), syntax: outer}
+		command := commandLine{path: text.Path, line: text.LineAt(start), syntax: outer}
 		if outer == inSentence && strings.HasSuffix(before, "`") {
-			c.syntax, before = inCodeSpan, ""
+			command.syntax = inCodeSpan
+			before = ""
 		}
 		if outer == inShellBlock && strings.Contains(" "+before, " # ") {
-			c.syntax = inSentence
+			command.syntax = inSentence
 		}
-		c.words = splitWords(cutAtClosingQuote(before, text.Content[end:]), c.syntax)
-		if len(c.words) == 0 || !commandOrFlag.MatchString(c.words[0]) {
+		command.words = splitWords(cutAtClosingQuote(before, text.Content[end:]), command.syntax)
+		if len(command.words) == 0 || !commandOrFlag.MatchString(command.words[0]) {
 			continue
 		}
-		c.isCertain = commandPosition.MatchString(before)
-		if c.syntax == inSentence {
-			isPathArgument := strings.HasSuffix(before, "/") && !c.isCertain // An example is `--dir /var/lib/NAME`.
-			c.isCertain = !isPathArgument && !slices.Contains(sentenceWords, c.words[0])
+		command.isCertain = commandPosition.MatchString(before)
+		if command.syntax == inSentence {
+			// An example of a path argument is `--dir /var/lib/NAME`.
+			isPathArgument := strings.HasSuffix(before, "/") && !command.isCertain
+			command.isCertain = !isPathArgument && !slices.Contains(sentenceWords, command.words[0])
 		}
 		if !unitPosition.MatchString(before) {
-			found = append(found, c)
+			found = append(found, command)
 		}
 	}
 	return found
@@ -105,12 +109,14 @@ func splitWords(rest string, s syntax) (words []string) {
 	}
 }
 
-// pageCommandLines returns the command lines of a program in the code blocks and the inline code of a page.
+// pageCommandLines returns the command lines of a program in the code blocks and the inline code of
+// a page.
 func pageCommandLines(program string, page Text) (found []commandLine) {
 	prose, blocks := Split(page)
 	for _, span := range inlineCode.FindAllStringIndex(prose.Content, -1) {
 		if code := prose.Content[span[0]+1 : span[1]-1]; strings.Contains(code, program) {
-			found = append(found, findCommandLines(program, Text{page.Path, prose.LineAt(span[0]), code}, inCodeSpan)...)
+			found = append(found,
+				findCommandLines(program, Text{page.Path, prose.LineAt(span[0]), code}, inCodeSpan)...)
 		}
 	}
 	for _, block := range blocks {

@@ -12,8 +12,9 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// CheckCommands checks that the user pages and the product's messages name only subcommands and flags
-// that a program has. Command lines in sh blocks must also have the required arguments and flags.
+// CheckCommands checks that the user pages and the product's messages name only subcommands and
+// flags that a program has. Command lines in sh blocks must also have the required arguments and
+// flags.
 func CheckCommands(t *testing.T, root *cobra.Command) {
 	t.Helper()
 	repo := Repository(t)
@@ -32,6 +33,8 @@ func CheckCommands(t *testing.T, root *cobra.Command) {
 	}
 }
 
+// checkCommandLines checks command lines against a program's command tree, and returns a message
+// for each invalid one.
 func checkCommandLines(root *cobra.Command, lines []commandLine) (problems []string) {
 	root.InitDefaultHelpCmd()
 	root.InitDefaultCompletionCmd()
@@ -58,8 +61,10 @@ var (
 	subcommandWord = regexp.MustCompile(`^[a-z][a-z0-9|\\-]*$`)
 )
 
-// checkWords follows the words of a command line through the command tree.
-func checkWords(c *cobra.Command, words []string, mustBeComplete bool) error {
+// checkWords follows the words of a command line through the command tree, and returns an error for
+// an unknown subcommand or flag. If mustBeComplete is true, the required arguments and flags must
+// be present too.
+func checkWords(command *cobra.Command, words []string, mustBeComplete bool) error {
 	var args, flags []string
 	for i := 0; i < len(words); i++ {
 		word := words[i]
@@ -68,37 +73,37 @@ func checkWords(c *cobra.Command, words []string, mustBeComplete bool) error {
 			args = append(args, words[i+1:]...)
 			i = len(words)
 		case flagWord.MatchString(word):
-			flag, hasValue := findFlag(c, word)
+			flag, hasValue := findFlag(command, word)
 			if flag == nil {
-				return fmt.Errorf("%s has no flag %s", c.CommandPath(), word)
+				return fmt.Errorf("%s has no flag %s", command.CommandPath(), word)
 			}
 			flags = append(flags, flag.Name)
 			if !hasValue && flag.NoOptDefVal == "" {
 				i++
 			}
 			defer markAsGiven(flag)()
-		case len(args) > 0 || !c.HasSubCommands():
+		case len(args) > 0 || !command.HasSubCommands():
 			args = append(args, word)
-		case !subcommandWord.MatchString(word) && !acceptsArgument(c, word):
+		case !subcommandWord.MatchString(word) && !acceptsArgument(command, word):
 			return nil // The subcommand is a placeholder, so the flags are unknown.
 		case strings.Contains(word, "|"):
 			var errs []error
 			for choice := range strings.SplitSeq(strings.ReplaceAll(word, `\`, ""), "|") {
-				errs = append(errs, checkWords(c, append([]string{choice}, words[i+1:]...), false))
+				errs = append(errs, checkWords(command, append([]string{choice}, words[i+1:]...), false))
 			}
 			return errors.Join(errs...)
-		case findSubcommand(c, word) != nil:
-			c = findSubcommand(c, word)
-		case acceptsArgument(c, word):
+		case findSubcommand(command, word) != nil:
+			command = findSubcommand(command, word)
+		case acceptsArgument(command, word):
 			args = append(args, word)
 		default:
-			return fmt.Errorf("%s has no subcommand %s", c.CommandPath(), word)
+			return fmt.Errorf("%s has no subcommand %s", command.CommandPath(), word)
 		}
 	}
 	if !mustBeComplete || slices.Contains(flags, "help") {
 		return nil
 	}
-	return errors.Join(c.ValidateArgs(args), checkRequiredFlags(c, flags))
+	return errors.Join(command.ValidateArgs(args), checkRequiredFlags(command, flags))
 }
 
 // markAsGiven sets a string or list flag to a placeholder, because the arguments that a command
@@ -117,6 +122,7 @@ func markAsGiven(flag *pflag.Flag) (restore func()) {
 	return func() { _ = flag.Value.Set(previous) }
 }
 
+// acceptsArgument reports whether a command's own validator accepts word as its only argument.
 func acceptsArgument(c *cobra.Command, word string) bool {
 	return c.Args != nil && c.Args(c, []string{word}) == nil
 }
@@ -141,7 +147,8 @@ func findFlag(c *cobra.Command, word string) (flag *pflag.Flag, hasValue bool) {
 	return c.Flags().ShorthandLookup(word[1:2]), len(word) > 2
 }
 
-// checkRequiredFlags reports the missing flags that cobra requires or that the help describes as required.
+// checkRequiredFlags reports the missing flags that cobra requires or that the help describes as
+// required.
 func checkRequiredFlags(c *cobra.Command, given []string) error {
 	var errs []error
 	c.Flags().VisitAll(func(flag *pflag.Flag) {

@@ -9,7 +9,8 @@ import (
 	"testing"
 )
 
-// containsBlock reports whether a file contains the lines of a block. The block may omit their common indentation.
+// containsBlock reports whether a file contains the lines of a block. The block may omit their
+// common indentation.
 func containsBlock(file, block string) bool {
 	for indent := ""; len(indent) <= 12; indent += " " {
 		var indented strings.Builder
@@ -26,6 +27,8 @@ func containsBlock(file, block string) bool {
 	return false
 }
 
+// findStaleExamples finds code blocks that no longer match the example file that their marker
+// names, and markers without a block.
 func findStaleExamples(t testing.TB, repo fs.FS) (problems []string) {
 	for _, page := range Pages(t, repo) {
 		prose, blocks := Split(page)
@@ -64,6 +67,8 @@ func TestBlocksMatchTheirExampleFiles(t *testing.T) {
 	checkRepository(t, findStaleExamples)
 }
 
+// findGuidesWithoutExamples finds guides that show YAML but have no files in their directory below
+// examples/.
 func findGuidesWithoutExamples(t testing.TB, repo fs.FS) (problems []string) {
 	for _, page := range UserPages(t, repo) {
 		_, blocks := Split(page)
@@ -73,7 +78,8 @@ func findGuidesWithoutExamples(t testing.TB, repo fs.FS) (problems []string) {
 		}
 		directory := "examples/" + strings.TrimSuffix(path.Base(page.Path), ".md")
 		if files, _ := fs.ReadDir(repo, directory); len(files) == 0 {
-			problems = append(problems, fmt.Sprintf("%s shows configuration, but %s has no files", page.Path, directory))
+			problems = append(problems,
+				fmt.Sprintf("%s shows configuration, but %s has no files", page.Path, directory))
 		}
 	}
 	return problems

@@ -37,7 +37,7 @@ func checkRepository(t *testing.T, check func(testing.TB, fs.FS) []string) {
 	}
 }
 
-func exists(repo fs.FS, name string) bool {
+func pathExists(repo fs.FS, name string) bool {
 	_, err := fs.Stat(repo, name)
 	return err == nil
 }

@@ -16,7 +16,8 @@ var (
 )
 
 // hasAnchor reports whether a page has a heading with an anchor, by the rules of GitHub. mkdocs.yml
-// selects the same rules, except for the suffix of a repeated heading, so links must not use that suffix.
+// selects the same rules, except for the suffix of a repeated heading, so links must not use that
+// suffix.
 func hasAnchor(page, anchor string) bool {
 	prose, _ := Split(Text{Content: page})
 	for _, match := range heading.FindAllStringSubmatch(prose.Content, -1) {
@@ -30,7 +31,7 @@ func hasAnchor(page, anchor string) bool {
 
 // checkTarget checks that a file exists. If anchor is not empty, the file must have that anchor.
 func checkTarget(repo fs.FS, file, anchor string) error {
-	if !exists(repo, file) {
+	if !pathExists(repo, file) {
 		return fmt.Errorf("%s does not exist", file)
 	}
 	if anchor == "" {
@@ -42,6 +43,7 @@ func checkTarget(repo fs.FS, file, anchor string) error {
 	return nil
 }
 
+// findBrokenLinks finds relative Markdown links whose file or anchor does not exist.
 func findBrokenLinks(t testing.TB, repo fs.FS) (problems []string) {
 	for _, page := range Pages(t, repo) {
 		prose, _ := Split(page)
@@ -68,7 +70,8 @@ func TestLinksResolve(t *testing.T) {
 		"[a](../a.md#comment)": "no anchor #comment",
 		"[a](#top)":            "no anchor #top",
 	} {
-		repo := repositoryOf("docs/x/a.md", "## RTO & RPO in `drill_run`\n"+shellBlock("# comment"), "docs/x/y/b.md", page)
+		repo := repositoryOf("docs/x/a.md", "## RTO & RPO in `drill_run`\n"+shellBlock("# comment"),
+			"docs/x/y/b.md", page)
 		expectProblem(t, page, findBrokenLinks(t, repo), want)
 	}
 	checkRepository(t, findBrokenLinks)
@@ -81,14 +84,22 @@ var pathReferences = []struct {
 	keyword   string // A file without this text has no such reference.
 	pattern   *regexp.Regexp
 }{
-	{"docs", "docs/", regexp.MustCompile(`(?:^|[^\w/.-])(?:\.\./)*docs/([\w./-]+\.(?:md|svg|png|json))\b(?:#([\w-]+))?`)},
+	{
+		"docs",
+		"docs/",
+		regexp.MustCompile(`(?:^|[^\w/.-])(?:\.\./)*docs/([\w./-]+\.(?:md|svg|png|json))\b(?:#([\w-]+))?`),
+	},
 	{"docs", "lab.Page", regexp.MustCompile(`lab\.Page(?:Block|Commands)\([\w.]+, "([^"]+)"(),`)},
 	{"examples", "lab.Example", regexp.MustCompile(`lab\.Example\([\w.]+, "([^"]+)"()\)`)},
 }
 
 // sourceFile matches the names of text files that can refer to the documentation.
-var sourceFile = regexp.MustCompile(`\.(go|sh|ya?ml|js|py|html|md|service|\w+sonnet)$|^Makefile$|^\.ci/|^image/package/`)
+var sourceFile = regexp.MustCompile(
+	`\.(go|sh|ya?ml|js|py|html|md|service|\w+sonnet)$|^Makefile$|^\.ci/|^image/package/`,
+)
 
+// findMissingPaths finds references from source files to pages, anchors and examples that do not
+// exist.
 func findMissingPaths(t testing.TB, repo fs.FS) (problems []string) {
 	isSource := func(name string) bool {
 		return sourceFile.MatchString(name) && !strings.HasPrefix(name, "test/docs/") // These tests invent paths.

@@ -39,8 +39,8 @@ func Messages(t testing.TB, repo fs.FS) (messages []Text) {
 	return messages
 }
 
-// goStrings returns the strings of a Go file. A concatenation is one string, with %s for each operand
-// that is not a literal.
+// goStrings returns the strings of a Go file. A concatenation is one string, with %s for each
+// operand that is not a literal.
 func goStrings(t testing.TB, file Text) (found []Text) {
 	t.Helper()
 	positions := token.NewFileSet()

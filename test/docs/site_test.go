@@ -9,6 +9,8 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
+// findUnlistedPages finds pages that are missing from the navigation in mkdocs.yml, and user pages
+// to which docs/index.md does not link.
 func findUnlistedPages(t testing.TB, repo fs.FS) (problems []string) {
 	navigation := string(must.Get(fs.ReadFile(repo, "mkdocs.yml"))(t))
 	index := string(must.Get(fs.ReadFile(repo, "docs/index.md"))(t))
@@ -42,14 +44,16 @@ func TestEveryPageIsListed(t *testing.T) {
 	checkRepository(t, findUnlistedPages)
 }
 
-// findMermaidDiagrams finds diagrams that the site could only render with a script from the network.
+// findMermaidDiagrams finds diagrams that the site could only render with a script from the
+// network.
 func findMermaidDiagrams(t testing.TB, repo fs.FS) (problems []string) {
 	for _, page := range Pages(t, repo) {
 		_, blocks := Split(page)
 		for _, block := range blocks {
 			if block.Language == "mermaid" {
-				problems = append(problems, fmt.Sprintf("%s:%d: replace the Mermaid diagram with a text block or an SVG image",
-					page.Path, block.Line))
+				problems = append(problems,
+					fmt.Sprintf("%s:%d: replace the Mermaid diagram with a text block or an SVG image",
+						page.Path, block.Line))
 			}
 		}
 	}

@@ -12,7 +12,8 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// Text is a part of a file. Path is relative to the root of the repository, and Line is the first line of the part.
+// Text is a part of a file. Path is relative to the root of the repository, and Line is the first
+// line of the part.
 type Text struct {
 	Path    string
 	Line    int
@@ -59,6 +60,8 @@ func readFiles(t testing.TB, repo fs.FS, accept func(name string) bool) (files [
 	return files
 }
 
+// isSourceDirectory reports whether a directory is searched. Build output, vendored code and hidden
+// directories other than those of the CI are not.
 func isSourceDirectory(name string) bool {
 	if strings.HasPrefix(name, ".") {
 		top, _, _ := strings.Cut(name, "/")
