@@ -20,37 +20,43 @@ import (
 const (
 	idleTime   = 30 * time.Second
 	leaseCount = 10_000
-	// keepStreams send one renewal each keepPause: 1000 a second.
-	keepStreams = 20
-	keepPause   = 20 * time.Millisecond
+	// Each of the renewalStreams sends one renewal per renewalInterval, which makes 1000 a second
+	// in total.
+	renewalStreams  = 20
+	renewalInterval = 20 * time.Millisecond
 )
 
-// written is how much the nodes have had written to the disk, in bytes.
-func (c *cluster) written() (sum float64) {
+// bytesWritten returns the total number of bytes that the nodes have written to disk.
+func (c *cluster) bytesWritten() (sum float64) {
 	for _, n := range c.Nodes {
 		sum += n.ProcValue(c.t, "io", "write_bytes")
 	}
 	return sum
 }
 
-// benchIdle looks at both sides with no client for half a minute, at once.
+// benchIdle measures the disk writes and the memory of both clusters during the same half minute
+// without clients.
 func benchIdle(t *testing.T, sides [2]*cluster) {
 	t.Helper()
 	var before [2]float64
 	for i, c := range sides {
-		before[i] = c.written()
+		before[i] = c.bytesWritten()
 	}
 	sides[0].sleep(idleTime)
-	r := lab.BenchResult{Name: "etcd-idle-log-writes", Unit: "B/s", Note: fmt.Sprintf("write_bytes of the three processes over %s without a client, per node", idleTime)}
-	r.Ours = (sides[0].written() - before[0]) / idleTime.Seconds() / 3
-	r.Peer = (sides[1].written() - before[1]) / idleTime.Seconds() / 3
+	r := lab.BenchResult{
+		Name: "etcd-idle-log-writes",
+		Unit: "B/s",
+		Note: fmt.Sprintf("write_bytes of the three processes over %s without a client, per node", idleTime),
+	}
+	r.Ours = (sides[0].bytesWritten() - before[0]) / idleTime.Seconds() / 3
+	r.Peer = (sides[1].bytesWritten() - before[1]) / idleTime.Seconds() / 3
 	r.Publish(t)
 	benchMemory(t, sides, "idle")
 }
 
-// benchMemory compares the mean resident memory of the three processes: all of it, and
-// without the pages of the program file, which the nodes of one machine share and which
-// the kernel can drop and read again.
+// benchMemory compares the mean resident memory of the three processes of each cluster. It
+// publishes the total, and the anonymous part. The latter excludes the pages of the program file,
+// which the nodes on one machine share, and which the kernel can drop and read again.
 func benchMemory(t *testing.T, sides [2]*cluster, when string) {
 	t.Helper()
 	for _, m := range [][2]string{{"rss", "VmRSS"}, {"anonymous", "RssAnon"}} {
@@ -60,41 +66,60 @@ func benchMemory(t *testing.T, sides [2]*cluster, when string) {
 				mean[i] += n.MemoryMiB(t, m[1]) / 3
 			}
 		}
-		lab.BenchResult{Name: "etcd-" + m[0] + "-" + when, Unit: "MiB", Ours: mean[0], Peer: mean[1], Note: m[1] + ", mean of the three processes"}.Publish(t)
+		lab.BenchResult{
+			Name: "etcd-" + m[0] + "-" + when,
+			Unit: "MiB",
+			Ours: mean[0],
+			Peer: mean[1],
+			Note: m[1] + ", mean of the three processes",
+		}.Publish(t)
 	}
 }
 
-// benchLeases renews 10,000 leases, a thousand a second, through all nodes, and
-// looks whether that writes anything to the log.
+// benchLeases renews 10,000 leases through all nodes at a thousand renewals a second. It measures
+// the latency, and whether renewals write anything to the Raft log.
 func benchLeases(t *testing.T, sides [2]*cluster, runs int) {
 	t.Helper()
-	var m lab.BenchSamples
+	var latencies lab.BenchSamples
 	var leases [2][]clientv3.LeaseID
 	for i, c := range sides {
-		leases[i] = grantMany(c, leaseCount)
+		leases[i] = grantLeases(c, leaseCount)
 	}
 	var entries, bytes [2]float64
 	for round := range runs {
-		inTurn(sides, round, func(i int, c *cluster) {
-			index, written := raftIndex(c), c.written()
-			m[i] = append(m[i], renewMany(c, leases[i], round, cell)...)
+		forBothSides(sides, round, func(i int, c *cluster) {
+			index, written := raftIndex(c), c.bytesWritten()
+			latencies[i] = append(latencies[i], renewLeases(c, leases[i], round, loadDuration)...)
 			entries[i] += float64(raftIndex(c) - index)
-			bytes[i] += (c.written() - written) / 3 / float64(runs)
+			bytes[i] += (c.bytesWritten() - written) / 3 / float64(runs)
 		})
 	}
-	note := fmt.Sprintf("%d leases, %d streams over all nodes, 1000 renewals/s asked for, %d rounds of %s", leaseCount, keepStreams, runs, cell)
-	rate := func(i int) float64 { return float64(len(m[i])) / (float64(runs) * cell.Seconds()) }
+	note := fmt.Sprintf("%d leases, %d streams over all nodes, 1000 renewals/s asked for, %d rounds of %s",
+		leaseCount, renewalStreams, runs, loadDuration)
+	rate := func(i int) float64 { return float64(len(latencies[i])) / (float64(runs) * loadDuration.Seconds()) }
 	lab.BenchResult{Name: "etcd-keepalive-rate", Unit: "/s", Ours: rate(0), Peer: rate(1), Note: note}.Publish(t)
-	m.Publish(t, "etcd-keepalive", note, 50, 99)
-	lab.BenchResult{Name: "etcd-keepalive-log-entries", Unit: "", Ours: entries[0], Peer: entries[1], Note: note}.Publish(t)
-	lab.BenchResult{Name: "etcd-keepalive-written", Unit: "B", Ours: bytes[0], Peer: bytes[1], Note: note + "; bytes written to disk per node and round"}.Publish(t)
+	latencies.Publish(t, "etcd-keepalive", note, 50, 99)
+	lab.BenchResult{
+		Name: "etcd-keepalive-log-entries",
+		Unit: "",
+		Ours: entries[0],
+		Peer: entries[1],
+		Note: note,
+	}.Publish(t)
+	lab.BenchResult{
+		Name: "etcd-keepalive-written",
+		Unit: "B",
+		Ours: bytes[0],
+		Peer: bytes[1],
+		Note: note + "; bytes written to disk per node and round",
+	}.Publish(t)
 }
 
-// grantMany grants leases that outlive the benchmark.
-func grantMany(c *cluster, count int) []clientv3.LeaseID {
+// grantLeases creates leases that outlive the benchmark, and returns their IDs.
+func grantLeases(c *cluster, count int) []clientv3.LeaseID {
 	c.t.Helper()
 	ids := make([]clientv3.LeaseID, count)
-	clients := c.loaders(32)
+	clients := c.dialLeaderClients(32)
 	var work sync.WaitGroup
 	for i, cli := range clients {
 		work.Go(func() {
@@ -112,33 +137,34 @@ func grantMany(c *cluster, count int) []clientv3.LeaseID {
 	return ids
 }
 
+// raftIndex returns the Raft index that the leader reports.
 func raftIndex(c *cluster) uint64 {
 	c.t.Helper()
-	st := must.Get(c.status(c.t.Context(), lab.WaitValue(c.t, lab.DefaultTimeout, "a leader", c.leader)))(c.t)
+	st := must.Get(c.queryStatus(c.t.Context(), lab.WaitValue(c.t, lab.DefaultTimeout, "a leader", c.findLeader)))(c.t)
 	return st.RaftIndex
 }
 
-// renewMany renews leases on streams as clientv3 does, and returns how long each
-// answer took.
-func renewMany(c *cluster, ids []clientv3.LeaseID, round int, d time.Duration) []time.Duration {
+// renewLeases renews leases on keep-alive streams for the given duration, as clientv3 does, and
+// returns the latency of each renewal. round selects the lease at which it starts.
+func renewLeases(c *cluster, ids []clientv3.LeaseID, round int, duration time.Duration) []time.Duration {
 	c.t.Helper()
 	ctx, cancel := context.WithCancel(c.t.Context())
 	defer cancel()
-	took := make([][]time.Duration, keepStreams)
+	took := make([][]time.Duration, renewalStreams)
 	var work sync.WaitGroup
-	for i := range keepStreams {
+	for i := range renewalStreams {
 		cli := c.dial(c.Nodes[i%3])
 		defer cli.Close()
 		stream, err := pb.NewLeaseClient(cli.ActiveConnection()).LeaseKeepAlive(ctx)
 		must.NoError(c.t, err)
 		work.Go(func() {
-			tick := time.NewTicker(keepPause)
+			tick := time.NewTicker(renewalInterval)
 			defer tick.Stop()
-			end := time.Now().Add(d)
+			end := time.Now().Add(duration)
 			for k := round * 1000; time.Now().Before(end); k++ {
 				<-tick.C
 				start := time.Now()
-				err := stream.Send(&pb.LeaseKeepAliveRequest{ID: int64(ids[(k*keepStreams+i)%len(ids)])})
+				err := stream.Send(&pb.LeaseKeepAliveRequest{ID: int64(ids[(k*renewalStreams+i)%len(ids)])})
 				var resp *pb.LeaseKeepAliveResponse
 				if err == nil {
 					resp, err = stream.Recv()

@@ -22,18 +22,23 @@ import (
 )
 
 const (
-	valueSize = 256
-	benchKeys = 1000
-	cell      = 2 * time.Second // of one kind of load on one side
+	valueSize    = 256
+	benchKeys    = 1000
+	loadDuration = 2 * time.Second // loadDuration is how long one kind of load runs on one cluster.
 )
 
-// TestBench measures three witnesses beside three real etcd servers: one
-// machine, one disk, the same client code, in turns. Against another commit, its witnesses are the peer.
+// TestBench compares three witnesses with three real etcd servers. The two clusters (the sides) are
+// measured in turns, on one machine and one disk, with the same client code. If another commit is
+// the baseline, its witnesses take the place of etcd.
 func TestBench(t *testing.T) {
 	runs, l := lab.BenchRuns(t), lab.Open(t)
-	sides := [2]*cluster{witnesses(t, l, lab.WitnessOptions{})}
+	sides := [2]*cluster{startWitnesses(t, l, lab.WitnessOptions{})}
 	if commit := lab.BenchBaseline(); commit != "" {
-		sides[1] = witnesses(t, l, lab.WitnessOptions{NamePrefix: "v", AddressOffset: 30, Prepare: lab.WithCommit(t, commit)})
+		sides[1] = startWitnesses(t, l, lab.WitnessOptions{
+			NamePrefix:    "v",
+			AddressOffset: 30,
+			Prepare:       lab.WithCommit(t, commit),
+		})
 	} else {
 		sides[1] = &cluster{l.StartEtcd(t, "e", 30), t}
 	}
@@ -55,16 +60,16 @@ func TestBench(t *testing.T) {
 	}
 }
 
-// inTurn runs f for both sides, the first one first every other time.
-func inTurn(sides [2]*cluster, round int, f func(i int, c *cluster)) {
+// forBothSides calls f for both clusters. The order alternates from round to round.
+func forBothSides(sides [2]*cluster, round int, f func(i int, c *cluster)) {
 	for k := range 2 {
 		i := (k + round) % 2
 		f(i, sides[i])
 	}
 }
 
-// loaders are clients of one side, each with a connection of its own to the leader.
-func (c *cluster) loaders(count int) []*clientv3.Client {
+// dialLeaderClients returns count clients, each with its own connection to the leader.
+func (c *cluster) dialLeaderClients(count int) []*clientv3.Client {
 	c.t.Helper()
 	leader := c.waitLeader()
 	var all []*clientv3.Client
@@ -74,15 +79,20 @@ func (c *cluster) loaders(count int) []*clientv3.Client {
 	return all
 }
 
-// closedLoop lets every client do one operation after the other for a while and
-// returns how long each took. An operation that fails ends the benchmark.
-func closedLoop(c *cluster, clients []*clientv3.Client, d time.Duration, op func(ctx context.Context, cli *clientv3.Client, client, n int) error) []time.Duration {
+// runClosedLoop lets every client run op repeatedly for the given duration, and returns the latency
+// of each call. A failed call fails the test and stops that client.
+func runClosedLoop(
+	c *cluster,
+	clients []*clientv3.Client,
+	duration time.Duration,
+	op func(ctx context.Context, cli *clientv3.Client, client, n int) error,
+) []time.Duration {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(c.t.Context(), time.Minute)
 	defer cancel()
 	took := make([][]time.Duration, len(clients))
 	var work sync.WaitGroup
-	end := time.Now().Add(d)
+	end := time.Now().Add(duration)
 	for i, cli := range clients {
 		work.Go(func() {
 			for n := 0; time.Now().Before(end); n++ {
@@ -99,10 +109,12 @@ func closedLoop(c *cluster, clients []*clientv3.Client, d time.Duration, op func
 	return slices.Concat(took...)
 }
 
+// benchKey returns the key for the n-th operation of a client. It spreads the operations over
+// benchKeys keys.
 func benchKey(client, n int) string { return fmt.Sprintf("/bench/%04d", (client*131+n*7)%benchKeys) }
 
 func putOne(ctx context.Context, cli *clientv3.Client, client, n int) error {
-	_, err := cli.Put(ctx, benchKey(client, n), value)
+	_, err := cli.Put(ctx, benchKey(client, n), benchValue)
 	return err
 }
 
@@ -111,62 +123,74 @@ func getOne(ctx context.Context, cli *clientv3.Client, client, n int) error {
 	return err
 }
 
-// value is what is put.
-var value = strings.Repeat("v", valueSize)
+// benchValue is the value that the benchmarks write.
+var benchValue = strings.Repeat("v", valueSize)
 
 // benchLoad measures puts and linearizable gets of 1, 16 and 64 clients at the
 // leader, and of 16 clients at the followers.
 func benchLoad(t *testing.T, sides [2]*cluster, runs int) {
 	t.Helper()
-	var clients, far [2][]*clientv3.Client
+	var clients, followerClients [2][]*clientv3.Client
 	for i, c := range sides {
-		clients[i] = c.loaders(64)
+		clients[i] = c.dialLeaderClients(64)
 		for _, n := range c.Others(c.waitLeader()) {
 			for range 8 {
-				far[i] = append(far[i], c.dial(n))
+				followerClients[i] = append(followerClients[i], c.dial(n))
 			}
 		}
-		closedLoop(c, clients[i], time.Second, putOne) // warm connections, all keys exist
+		// This warms up the connections and creates all keys.
+		runClosedLoop(c, clients[i], time.Second, putOne)
 	}
 	counts := []int{1, 16, 64}
 	puts, gets := map[int]*lab.BenchSamples{1: {}, 16: {}, 64: {}}, map[int]*lab.BenchSamples{1: {}, 16: {}, 64: {}}
-	var farPuts, farGets lab.BenchSamples
-	var spent [2]float64 // processor seconds of the leader for gets of 64 clients
+	var followerPuts, followerGets lab.BenchSamples
+	var leaderCPUSeconds [2]float64 // Only the gets of 64 clients are counted.
 	for round := range runs {
 		for _, n := range counts {
-			inTurn(sides, round, func(i int, c *cluster) {
-				puts[n][i] = append(puts[n][i], closedLoop(c, clients[i][:n], cell, putOne)...)
+			forBothSides(sides, round, func(i int, c *cluster) {
+				puts[n][i] = append(puts[n][i], runClosedLoop(c, clients[i][:n], loadDuration, putOne)...)
 			})
-			inTurn(sides, round, func(i int, c *cluster) {
-				leader := lab.WaitValue(t, lab.DefaultTimeout, "a leader", c.leader)
+			forBothSides(sides, round, func(i int, c *cluster) {
+				leader := lab.WaitValue(t, lab.DefaultTimeout, "a leader", c.findLeader)
 				before := leader.CPUSeconds(t)
-				gets[n][i] = append(gets[n][i], closedLoop(c, clients[i][:n], cell, getOne)...)
+				gets[n][i] = append(gets[n][i], runClosedLoop(c, clients[i][:n], loadDuration, getOne)...)
 				if n == 64 {
-					spent[i] += leader.CPUSeconds(t) - before
+					leaderCPUSeconds[i] += leader.CPUSeconds(t) - before
 				}
 			})
 		}
-		inTurn(sides, round, func(i int, c *cluster) { farPuts[i] = append(farPuts[i], closedLoop(c, far[i], cell, putOne)...) })
-		inTurn(sides, round, func(i int, c *cluster) { farGets[i] = append(farGets[i], closedLoop(c, far[i], cell, getOne)...) })
+		forBothSides(sides, round, func(i int, c *cluster) {
+			followerPuts[i] = append(followerPuts[i], runClosedLoop(c, followerClients[i], loadDuration, putOne)...)
+		})
+		forBothSides(sides, round, func(i int, c *cluster) {
+			followerGets[i] = append(followerGets[i], runClosedLoop(c, followerClients[i], loadDuration, getOne)...)
+		})
 		for i, c := range sides {
-			compact(c, clients[i][0])
+			compactHistory(c, clients[i][0])
 		}
 	}
-	note := fmt.Sprintf("closed loop, %d B, %d keys, at the leader, %d rounds of %s", valueSize, benchKeys, runs, cell)
+	note := fmt.Sprintf("closed loop, %d B, %d keys, at the leader, %d rounds of %s",
+		valueSize, benchKeys, runs, loadDuration)
 	for _, n := range counts {
 		puts[n].Publish(t, fmt.Sprintf("etcd-put-%d", n), note, 50, 99)
 	}
-	farPuts.Publish(t, "etcd-put-16-followers", note, 50, 99)
+	followerPuts.Publish(t, "etcd-put-16-followers", note, 50, 99)
 	for _, n := range counts {
 		gets[n].Publish(t, fmt.Sprintf("etcd-get-%d", n), note+", linearizable", 50, 99)
 	}
-	farGets.Publish(t, "etcd-get-16-followers", note+", linearizable", 50, 99)
-	perGet := func(i int) float64 { return spent[i] * 1e6 / float64(len(gets[64][i])) }
-	lab.BenchResult{Name: "etcd-get-64-processor", Unit: "us", Ours: perGet(0), Peer: perGet(1), Note: note + ", linearizable: processor time of the leader's process for each get"}.Publish(t)
+	followerGets.Publish(t, "etcd-get-16-followers", note+", linearizable", 50, 99)
+	perGet := func(i int) float64 { return leaderCPUSeconds[i] * 1e6 / float64(len(gets[64][i])) }
+	lab.BenchResult{
+		Name: "etcd-get-64-processor",
+		Unit: "us",
+		Ours: perGet(0),
+		Peer: perGet(1),
+		Note: note + ", linearizable: processor time of the leader's process for each get",
+	}.Publish(t)
 }
 
-// compact forgets the history, which would otherwise meet a witness's quota.
-func compact(c *cluster, cli *clientv3.Client) {
+// compactHistory discards all old revisions, which would otherwise exhaust the quota of a witness.
+func compactHistory(c *cluster, cli *clientv3.Client) {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(c.t.Context(), 30*time.Second)
 	defer cancel()
@@ -179,46 +203,51 @@ func compact(c *cluster, cli *clientv3.Client) {
 	}
 }
 
-// benchWatch measures how long an event takes from the call of its put to a
-// watcher, on all three nodes, while four clients put.
+// benchWatch measures the time from the start of a put until a watcher receives its event. There is
+// a watcher on each of the three nodes, and four clients write.
 func benchWatch(t *testing.T, sides [2]*cluster, runs int) {
 	t.Helper()
-	var m lab.BenchSamples
+	var latencies lab.BenchSamples
 	base := time.Now()
 	for round := range runs {
-		inTurn(sides, round, func(i int, c *cluster) {
+		forBothSides(sides, round, func(i int, c *cluster) {
 			ctx, cancel := context.WithCancel(t.Context())
 			var work sync.WaitGroup
-			var each [3][]time.Duration
+			var delaysByNode [3][]time.Duration
 			for k, n := range c.Nodes {
-				events := c.dial(n).Watch(clientv3.WithRequireLeader(ctx), "/watch/", clientv3.WithPrefix(), clientv3.WithCreatedNotify())
+				events := c.dial(n).Watch(clientv3.WithRequireLeader(ctx), "/watch/", clientv3.WithPrefix(),
+					clientv3.WithCreatedNotify())
 				<-events
 				work.Go(func() {
 					for resp := range events {
 						now := time.Since(base)
 						for _, e := range resp.Events {
-							at, _ := strconv.ParseInt(string(e.Kv.Value), 10, 64) // the puts below
-							each[k] = append(each[k], now-time.Duration(at))
+							// The puts below write their start time.
+							at, _ := strconv.ParseInt(string(e.Kv.Value), 10, 64)
+							delaysByNode[k] = append(delaysByNode[k], now-time.Duration(at))
 						}
 					}
 				})
 			}
-			put := len(closedLoop(c, c.loaders(4), cell, func(ctx context.Context, cli *clientv3.Client, client, n int) error {
-				_, err := cli.Put(ctx, fmt.Sprintf("/watch/%d", client), strconv.FormatInt(int64(time.Since(base)), 10))
-				return err
-			}))
-			c.sleep(time.Second) // for what is under way
+			putCount := len(runClosedLoop(c, c.dialLeaderClients(4), loadDuration,
+				func(ctx context.Context, cli *clientv3.Client, client, n int) error {
+					_, err := cli.Put(ctx, fmt.Sprintf("/watch/%d", client),
+						strconv.FormatInt(int64(time.Since(base)), 10))
+					return err
+				}))
+			c.sleep(time.Second) // Wait for the events that are still in flight.
 			cancel()
 			work.Wait()
-			for k := range each {
-				if len(each[k]) != put {
-					t.Errorf("%s: a watcher got %d events of %d", c.Nodes[k].Name, len(each[k]), put)
+			for k := range delaysByNode {
+				if len(delaysByNode[k]) != putCount {
+					t.Errorf("%s: a watcher got %d events of %d", c.Nodes[k].Name, len(delaysByNode[k]), putCount)
 				}
-				m[i] = append(m[i], each[k]...)
+				latencies[i] = append(latencies[i], delaysByNode[k]...)
 			}
 		})
 	}
-	m.Publish(t, "etcd-watch-delivery", "from the call of the put to the event, 4 clients putting in a closed loop, a watcher on each node", 50, 99)
+	latencies.Publish(t, "etcd-watch-delivery",
+		"from the call of the put to the event, 4 clients putting in a closed loop, a watcher on each node", 50, 99)
 }
 
 // benchJSON measures requests as Patroni sends them: JSON over HTTP/1.1, one at a time.
@@ -247,7 +276,9 @@ func benchJSON(t *testing.T, sides [2]*cluster, runs int) {
 	} {
 		var times lab.BenchSamples
 		for round := range 500 * runs {
-			inTurn(sides, round, func(i int, _ *cluster) { times[i] = append(times[i], post(i, call.path, call.body)) })
+			forBothSides(sides, round, func(i int, _ *cluster) {
+				times[i] = append(times[i], post(i, call.path, call.body))
+			})
 		}
 		times.Publish(t, "etcd-json-"+call.name, "one client at the leader", 50, 99)
 	}

@@ -1,6 +1,6 @@
-// Package etcd tests the etcd API of real witnessd processes with etcd's own
-// clients, and measures it beside real etcd servers: linearizability and leases
-// under kills, pauses and partitions, clientv3's locks, speed.
+// Package etcd tests the etcd API of real witnessd processes with etcd's own clients. It checks
+// linearizability and leases under kills, pauses and partitions, and the locks of clientv3. It also
+// compares the speed with that of real etcd servers.
 //
-// Everything here is behind the build tag integration and runs in test/lab.
+// All tests need the build tag integration, and run in the environment of test/lab.
 package etcd

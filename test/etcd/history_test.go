@@ -14,51 +14,53 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// kind of an operation on one key.
-type kind int
+// operationKind is the kind of an operation on one key.
+type operationKind int
 
 const (
-	read kind = iota
-	put
-	remove
-	swap // put if the value is Expect; otherwise read
+	opRead operationKind = iota
+	opPut
+	opRemove
+	opSwap // opSwap writes if the value equals Expect, and otherwise reads.
 )
 
-// operation is one call of one client as far as it concerns one key. Every put
-// and swap writes a value of its own, and every answer carries the value that
-// was there before, so that a write without an answer took effect only if
-// somebody met its value.
+// operation is the part of one client call that concerns one key. Every put and swap writes a
+// unique value, and every response contains the previous value. A write without a response
+// therefore counts as effective only if another operation has seen its value.
 type operation struct {
 	Client int
-	Kind   kind
+	Kind   operationKind
 	Key    string
-	Expect string // of a swap; "" means that there is no such key
-	Value  string // written
+	Expect string // Expect is the condition of a swap. "" means that the key must not exist.
+	Value  string // Value is the value to write.
 
-	Call, Return int64 // ns since the start; Return is never for an unknown outcome
+	// Call and Return are in nanoseconds since the start of the history. If the outcome is unknown,
+	// Return is never.
+	Call, Return int64
 	Unknown      bool
-	Before       string // value before the operation (for a read: the value); "" for none
+	Before       string // Before is the value before the operation, or the value read. "" means no key.
 	Swapped      bool
-	Revision     int64 // of the answer
-	Mod          int64 // revision at which Before was written, 0 for none
+	Revision     int64 // Revision is the revision in the response.
+	Mod          int64 // Mod is the revision at which Before was written, or 0.
 }
 
+// never is the return time of an operation that got no response.
 const never = math.MaxInt64
 
-// wrote says whether a known operation changed its key.
-func (o *operation) wrote() bool {
-	switch o.Kind {
-	case put:
+// changedKey reports whether an operation with a known outcome changed its key.
+func (op *operation) changedKey() bool {
+	switch op.Kind {
+	case opPut:
 		return true
-	case remove:
-		return o.Before != ""
-	case swap:
-		return o.Swapped
+	case opRemove:
+		return op.Before != ""
+	case opSwap:
+		return op.Swapped
 	}
 	return false
 }
 
-// history collects operations.
+// history collects the operations of all clients. It is safe for concurrent use.
 type history struct {
 	start time.Time
 
@@ -74,182 +76,235 @@ func (h *history) add(ops ...operation) {
 	h.ops = append(h.ops, ops...)
 }
 
-// step is the model of one key: its state is the value, "" for none.
-func step(state, input, _ any) (bool, any) {
-	value, o := state.(string), input.(operation)
-	if o.Unknown {
+// applyToModel is the step function of the porcupine model for one key. The state is the key's
+// value, or "" if the key does not exist. It reports whether the operation in input is legal in
+// that state, and returns the next state.
+func applyToModel(state, input, _ any) (bool, any) {
+	value, op := state.(string), input.(operation)
+	if op.Unknown {
 		switch {
-		case o.Kind == remove:
+		case op.Kind == opRemove:
 			return true, ""
-		case o.Kind == swap && value != o.Expect:
+		case op.Kind == opSwap && value != op.Expect:
 			return true, value
 		}
-		return true, o.Value
+		return true, op.Value
 	}
-	if value != o.Before {
+	if value != op.Before {
 		return false, state
 	}
 	switch {
-	case o.Kind == put, o.Kind == swap && o.Swapped:
-		return o.Kind == put || o.Before == o.Expect, o.Value
-	case o.Kind == remove:
+	case op.Kind == opPut, op.Kind == opSwap && op.Swapped:
+		return op.Kind == opPut || op.Before == op.Expect, op.Value
+	case op.Kind == opRemove:
 		return true, ""
-	case o.Kind == swap:
-		return o.Before != o.Expect, value
+	case op.Kind == opSwap:
+		return op.Before != op.Expect, value
 	}
 	return true, value
 }
 
-// settle drops the writes of unknown outcome that nobody met, which is the same
-// as never having happened, and ends the others at the first answer that shows
-// them. What stays open is removals only: the search is exponential in them.
-func settle(ops []operation) []operation {
-	met := map[string]int64{}
-	for _, o := range ops {
-		if o.Unknown || o.Before == "" {
+// resolveUnknownWrites simplifies the puts and swaps whose outcome is unknown. It drops a write
+// whose value no operation has seen, which is equivalent to a write that never happened. Any other
+// such write ends at the first response that shows its value. Only removals stay open, because the
+// cost of the search is exponential in the number of open operations.
+func resolveUnknownWrites(ops []operation) []operation {
+	firstSeenAt := map[string]int64{}
+	for _, op := range ops {
+		if op.Unknown || op.Before == "" {
 			continue
 		}
-		if at, ok := met[o.Before]; !ok || o.Return < at {
-			met[o.Before] = o.Return
+		if at, ok := firstSeenAt[op.Before]; !ok || op.Return < at {
+			firstSeenAt[op.Before] = op.Return
 		}
 	}
 	var out []operation
-	for _, o := range ops {
-		if o.Unknown && o.Kind != remove {
-			at, ok := met[o.Value]
+	for _, op := range ops {
+		if op.Unknown && op.Kind != opRemove {
+			at, ok := firstSeenAt[op.Value]
 			if !ok {
 				continue
 			}
-			o.Return = max(at, o.Call)
+			op.Return = max(at, op.Call)
 		}
-		out = append(out, o)
+		out = append(out, op)
 	}
 	return out
 }
 
-// linearizable asks porcupine, key by key.
-func linearizable(ops []operation) porcupine.CheckResult {
+// checkLinearizable checks with porcupine that the history of each key is linearizable. It returns
+// the first result that is not Ok.
+func checkLinearizable(ops []operation) porcupine.CheckResult {
 	byKey := map[string][]porcupine.Operation{}
-	for _, o := range settle(ops) {
-		byKey[o.Key] = append(byKey[o.Key], porcupine.Operation{ClientId: o.Client, Input: o, Call: o.Call, Return: o.Return})
+	for _, op := range resolveUnknownWrites(ops) {
+		byKey[op.Key] = append(byKey[op.Key], porcupine.Operation{
+			ClientId: op.Client,
+			Input:    op,
+			Call:     op.Call,
+			Return:   op.Return,
+		})
 	}
-	model := porcupine.Model{Init: func() any { return "" }, Step: step}
-	for _, one := range byKey {
-		if r := porcupine.CheckOperationsTimeout(model, one, 2*time.Minute); r != porcupine.Ok {
+	model := porcupine.Model{Init: func() any { return "" }, Step: applyToModel}
+	for _, keyOps := range byKey {
+		if r := porcupine.CheckOperationsTimeout(model, keyOps, 2*time.Minute); r != porcupine.Ok {
 			return r
 		}
 	}
 	return porcupine.Ok
 }
 
-// checkRevisions checks the order that the store itself claims: revisions never
-// run back in real time, a write has a revision of its own, and what a revision
-// shows of a key is its last write at or below it. It finds across keys what
-// porcupine cannot, which looks at one key at a time.
+// checkRevisions checks the order that the store itself claims through its revisions. Revisions
+// never decrease in real time, each write has a new revision, and a key at a revision has the value
+// of its last write at or below that revision. This finds violations across keys, which porcupine
+// misses because it checks one key at a time.
 func checkRevisions(ops []operation) error {
-	byReturn, byCall := known(ops), known(ops)
+	byReturn, byCall := withKnownOutcome(ops), withKnownOutcome(ops)
 	slices.SortFunc(byReturn, func(a, b operation) int { return cmp.Compare(a.Return, b.Return) })
 	slices.SortFunc(byCall, func(a, b operation) int { return cmp.Compare(a.Call, b.Call) })
 	var newest operation
 	next := 0
-	for _, o := range byCall {
-		for ; next < len(byReturn) && byReturn[next].Return < o.Call; next++ {
+	for _, op := range byCall {
+		for ; next < len(byReturn) && byReturn[next].Return < op.Call; next++ {
 			if byReturn[next].Revision > newest.Revision {
 				newest = byReturn[next]
 			}
 		}
-		if o.Revision < newest.Revision || o.Revision == newest.Revision && o.wrote() {
-			return fmt.Errorf("revision %d after revision %d had been answered:\n%+v\n%+v", o.Revision, newest.Revision, newest, o)
+		if op.Revision < newest.Revision || op.Revision == newest.Revision && op.changedKey() {
+			return fmt.Errorf("revision %d after revision %d had been answered:\n%+v\n%+v",
+				op.Revision, newest.Revision, newest, op)
 		}
 	}
 	return checkContents(byCall, ops)
 }
 
-// checkContents compares every answer with the writes that are known.
+// checkContents checks that each response in answers shows the last known write of its key. all is
+// the whole history, including the operations whose outcome is unknown.
 func checkContents(answers, all []operation) error {
 	type write struct {
 		rev   int64
 		value string
 	}
-	writes, lost, author := map[string][]write{}, map[string]bool{}, map[string]int64{}
-	for _, o := range all {
-		if o.Unknown {
-			lost[o.Key] = lost[o.Key] || o.Kind == remove
+	writes := map[string][]write{}         // writes is indexed by key.
+	hasUnknownRemoval := map[string]bool{} // hasUnknownRemoval is indexed by key.
+	revisionOfValue := map[string]int64{}
+	for _, op := range all {
+		if op.Unknown {
+			hasUnknownRemoval[op.Key] = hasUnknownRemoval[op.Key] || op.Kind == opRemove
 			continue
 		}
-		if o.Mod > 0 {
-			writes[o.Key] = append(writes[o.Key], write{o.Mod, o.Before})
+		if op.Mod > 0 {
+			writes[op.Key] = append(writes[op.Key], write{op.Mod, op.Before})
 		}
-		if o.wrote() {
-			writes[o.Key] = append(writes[o.Key], write{o.Revision, o.Value})
-			author[o.Value] = o.Revision
+		if op.changedKey() {
+			writes[op.Key] = append(writes[op.Key], write{op.Revision, op.Value})
+			revisionOfValue[op.Value] = op.Revision
 		}
 	}
 	for key := range writes {
 		slices.SortFunc(writes[key], func(a, b write) int { return cmp.Compare(a.rev, b.rev) })
 		for i, w := range writes[key][1:] {
-			if p := writes[key][i]; p.rev == w.rev && p.value != w.value {
-				return fmt.Errorf("%s has two values at revision %d: %q and %q", key, w.rev, p.value, w.value)
+			if previous := writes[key][i]; previous.rev == w.rev && previous.value != w.value {
+				return fmt.Errorf("%s has two values at revision %d: %q and %q", key, w.rev, previous.value, w.value)
 			}
 		}
 	}
-	for _, o := range answers {
-		at := o.Revision
-		if o.wrote() {
-			at-- // Before is what its own write replaced
+	for _, op := range answers {
+		at := op.Revision
+		if op.changedKey() {
+			at-- // Before is the value that the operation's own write replaced.
 		}
-		list := writes[o.Key]
+		list := writes[op.Key]
 		i, _ := slices.BinarySearchFunc(list, at+1, func(w write, rev int64) int { return cmp.Compare(w.rev, rev) })
+		// list[i-1] is the last known write at or below the revision at.
+		lastWriteLeftValue := i > 0 && list[i-1].value != ""
 		switch {
-		case o.Before != "" && i > 0 && list[i-1].rev != o.Mod:
-			return fmt.Errorf("%+v: there was a write at %d since", o, list[i-1].rev)
-		case o.Before != "" && author[o.Before] != 0 && author[o.Before] != o.Mod:
-			return fmt.Errorf("%+v: that value was written at %d", o, author[o.Before])
-		case o.Before == "" && i > 0 && list[i-1].value != "" && !lost[o.Key]:
-			return fmt.Errorf("%+v: the key is missing, but was written at %d", o, list[i-1].rev)
+		case op.Before != "" && i > 0 && list[i-1].rev != op.Mod:
+			return fmt.Errorf("%+v: there was a write at %d since", op, list[i-1].rev)
+		case op.Before != "" && revisionOfValue[op.Before] != 0 && revisionOfValue[op.Before] != op.Mod:
+			return fmt.Errorf("%+v: that value was written at %d", op, revisionOfValue[op.Before])
+		case op.Before == "" && lastWriteLeftValue && !hasUnknownRemoval[op.Key]:
+			return fmt.Errorf("%+v: the key is missing, but was written at %d", op, list[i-1].rev)
 		}
 	}
 	return nil
 }
 
-func known(ops []operation) []operation {
-	return slices.DeleteFunc(slices.Clone(ops), func(o operation) bool { return o.Unknown })
+// withKnownOutcome returns a copy of ops without the operations whose outcome is unknown.
+func withKnownOutcome(ops []operation) []operation {
+	return slices.DeleteFunc(slices.Clone(ops), func(op operation) bool { return op.Unknown })
 }
 
-// TestChecksBite feeds both checks with small histories that no correct store
-// produces. Without it a check that accepts everything would look like success.
+// TestChecksBite gives both checks small histories that no correct store produces, and requires
+// that they reject them. Without this test, a check that accepts everything would look like a
+// success.
 func TestChecksBite(t *testing.T) {
-	w := func(kind kind, key, before string, mod int64, value string, call, ret, rev int64) operation {
-		return operation{Kind: kind, Key: key, Before: before, Mod: mod, Value: value, Call: call, Return: ret, Revision: rev, Swapped: true, Expect: before}
+	newOperation := func(
+		kind operationKind, key, before string, mod int64, value string, call, ret, rev int64,
+	) operation {
+		return operation{
+			Kind:     kind,
+			Key:      key,
+			Before:   before,
+			Mod:      mod,
+			Value:    value,
+			Call:     call,
+			Return:   ret,
+			Revision: rev,
+			Swapped:  true,
+			Expect:   before,
+		}
 	}
 	good := []operation{
-		w(put, "k", "", 0, "a", 0, 10, 2), w(put, "k", "a", 2, "b", 20, 30, 3), w(read, "k", "b", 3, "", 40, 50, 3),
-		w(swap, "k", "b", 3, "c", 60, 70, 4), w(remove, "k", "c", 4, "", 80, 90, 5), w(read, "k", "", 0, "", 100, 110, 5),
-		{Kind: put, Key: "k", Value: "x", Call: 112, Return: never, Unknown: true},
-		w(read, "k", "x", 6, "", 120, 130, 6),
-		{Kind: put, Key: "k", Value: "never-seen", Call: 131, Return: never, Unknown: true},
+		newOperation(opPut, "k", "", 0, "a", 0, 10, 2),
+		newOperation(opPut, "k", "a", 2, "b", 20, 30, 3),
+		newOperation(opRead, "k", "b", 3, "", 40, 50, 3),
+		newOperation(opSwap, "k", "b", 3, "c", 60, 70, 4),
+		newOperation(opRemove, "k", "c", 4, "", 80, 90, 5),
+		newOperation(opRead, "k", "", 0, "", 100, 110, 5),
+		{Kind: opPut, Key: "k", Value: "x", Call: 112, Return: never, Unknown: true},
+		newOperation(opRead, "k", "x", 6, "", 120, 130, 6),
+		{Kind: opPut, Key: "k", Value: "never-seen", Call: 131, Return: never, Unknown: true},
 	}
-	if r := linearizable(good); r != porcupine.Ok {
+	if r := checkLinearizable(good); r != porcupine.Ok {
 		t.Errorf("a right history is called %s", r)
 	}
 	if err := checkRevisions(good); err != nil {
 		t.Errorf("a right history: %v", err)
 	}
 	for name, change := range map[string]func([]operation) []operation{
-		"stale read":   func(o []operation) []operation { o[2].Before, o[2].Mod, o[2].Revision = "a", 2, 2; return o },
-		"lost write":   func(o []operation) []operation { o[2].Before, o[2].Mod = "a", 2; return o },
-		"swap without": func(o []operation) []operation { o[3].Before, o[3].Expect, o[3].Mod = "a", "a", 2; return o },
-		"undead":       func(o []operation) []operation { o[5].Before, o[5].Mod = "c", 4; return o },
-		"from the future": func(o []operation) []operation {
-			o[6].Call, o[6].Return = 125, never
-			o[6].Unknown = false
-			o[6].Revision = 6
-			o[7].Return = 121
-			return o
+		"stale read": func(ops []operation) []operation {
+			ops[2].Before = "a"
+			ops[2].Mod = 2
+			ops[2].Revision = 2
+			return ops
+		},
+		"lost write": func(ops []operation) []operation {
+			ops[2].Before = "a"
+			ops[2].Mod = 2
+			return ops
+		},
+		"swap without": func(ops []operation) []operation {
+			ops[3].Before = "a"
+			ops[3].Expect = "a"
+			ops[3].Mod = 2
+			return ops
+		},
+		"undead": func(ops []operation) []operation {
+			ops[5].Before = "c"
+			ops[5].Mod = 4
+			return ops
+		},
+		"from the future": func(ops []operation) []operation {
+			ops[6].Call = 125
+			ops[6].Return = never
+			ops[6].Unknown = false
+			ops[6].Revision = 6
+			ops[7].Return = 121
+			return ops
 		},
 	} {
 		bad := change(slices.Clone(good))
-		if r := linearizable(bad); r != porcupine.Illegal {
+		if r := checkLinearizable(bad); r != porcupine.Illegal {
 			t.Errorf("%s: porcupine says %s", name, r)
 		}
 		if err := checkRevisions(bad); err == nil {

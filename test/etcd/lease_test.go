@@ -18,58 +18,63 @@ import (
 )
 
 const (
-	leaseTTL      = 6 // seconds
+	leaseTTL      = 6 // leaseTTL is in seconds.
 	leaseElection = 300 * time.Millisecond
-	// leaseBound is how long a lease may outlive its keeper while the leader stays.
-	leaseBound = leaseTTL*time.Second + 2*leaseElection + time.Second
-	// slack is what a loaded machine may add to it here.
-	slack = 5 * time.Second
+	// maxLeaseLifetime is how long a lease may live after its last renewal if the leader does not
+	// change.
+	maxLeaseLifetime = leaseTTL*time.Second + 2*leaseElection + time.Second
+	// loadSlack is the additional delay that the tests allow for a loaded machine.
+	loadSlack = 5 * time.Second
 )
 
-// keeper renews one lease, through one node as long as that one answers.
-type keeper struct {
+// renewer keeps one lease alive. It uses one node for as long as that node responds, and then moves
+// to the next.
+type renewer struct {
 	id      clientv3.LeaseID
 	key     string
 	clients []*clientv3.Client
 
-	stop chan struct{} // closed: stop renewing
+	stop chan struct{} // Closing it stops the renewals.
 
-	mu       sync.Mutex
-	renewed  time.Time // when the last renewal that was answered had begun
-	answered time.Time // and when its answer came
-	longest  time.Duration
-	lost     error
-	gone     time.Time // when its key was seen to be deleted
+	mu             sync.Mutex
+	renewalSentAt  time.Time // renewalSentAt is when the last acknowledged renewal was sent.
+	renewalAckedAt time.Time // renewalAckedAt is when that renewal was acknowledged.
+	// longestGap is the longest time between the sending of two acknowledged renewals.
+	longestGap time.Duration
+	lostErr    error
+	deletedAt  time.Time // deletedAt is when the watch saw the deletion of the key.
 }
 
-// run renews until stop is closed, three times in a TTL, and more often while
-// nobody answers. It holds what Patroni holds: the lease lives at least a TTL
-// beyond the beginning of a renewal that was answered.
-func (k *keeper) run(ctx context.Context) {
-	at := 0
+// run renews the lease until stop is closed, three times per TTL, and more often while no node
+// responds. It relies on the same guarantee as Patroni: a lease lives for at least one TTL after an
+// acknowledged renewal was sent.
+func (r *renewer) run(ctx context.Context) {
+	clientIndex := 0
 	for {
 		begin := time.Now()
 		call, cancel := context.WithTimeout(ctx, 2*time.Second)
-		resp, err := k.clients[at].KeepAliveOnce(call, k.id)
+		resp, err := r.clients[clientIndex].KeepAliveOnce(call, r.id)
 		cancel()
 		wait := leaseTTL * time.Second / 3
 		switch {
 		case err == nil && resp.TTL > 0:
-			k.mu.Lock()
-			k.longest = max(k.longest, begin.Sub(k.renewed))
-			k.renewed, k.answered = begin, time.Now()
-			k.mu.Unlock()
+			r.mu.Lock()
+			r.longestGap = max(r.longestGap, begin.Sub(r.renewalSentAt))
+			r.renewalSentAt = begin
+			r.renewalAckedAt = time.Now()
+			r.mu.Unlock()
 		case errors.Is(err, rpctypes.ErrLeaseNotFound):
-			k.mu.Lock()
-			k.lost = fmt.Errorf("lease %x: not found %s after a renewal that was answered had begun", k.id, time.Since(k.renewed))
-			k.mu.Unlock()
+			r.mu.Lock()
+			r.lostErr = fmt.Errorf("lease %x: not found %s after a renewal that was answered had begun",
+				r.id, time.Since(r.renewalSentAt))
+			r.mu.Unlock()
 			return
 		default:
-			at = (at + 1) % len(k.clients)
+			clientIndex = (clientIndex + 1) % len(r.clients)
 			wait = 100 * time.Millisecond
 		}
 		select {
-		case <-k.stop:
+		case <-r.stop:
 			return
 		case <-ctx.Done():
 			return
@@ -78,174 +83,195 @@ func (k *keeper) run(ctx context.Context) {
 	}
 }
 
-// keepers are leases with their keepers and a watch of their keys.
-type keepers struct {
+// renewerGroup is a set of leases with their renewers, and a watch on their keys.
+type renewerGroup struct {
 	c    *cluster
-	all  []*keeper
+	all  []*renewer
 	work sync.WaitGroup
 }
 
-func keep(c *cluster, count int) *keepers {
+// startRenewers creates count leases with one key each, and keeps them alive until they are stopped
+// or the test ends.
+func startRenewers(c *cluster, count int) *renewerGroup {
 	c.t.Helper()
 	var clients []*clientv3.Client
 	for _, n := range c.Nodes {
 		clients = append(clients, c.dial(n))
 	}
-	all := c.dial(c.Nodes...)
-	ks := &keepers{c: c}
+	anyNodeClient := c.dial(c.Nodes...)
+	group := &renewerGroup{c: c}
 	ctx, cancel := context.WithCancel(c.t.Context())
-	watched := all.Watch(ctx, "/lease/", clientv3.WithPrefix())
+	watched := anyNodeClient.Watch(ctx, "/lease/", clientv3.WithPrefix())
 	for i := range count {
 		begin := time.Now()
-		grant := must.Get(all.Grant(ctx, leaseTTL))(c.t)
-		k := &keeper{id: grant.ID, key: fmt.Sprintf("/lease/%d", i), stop: make(chan struct{}), renewed: begin, answered: begin}
-		if _, err := all.Put(ctx, k.key, "", clientv3.WithLease(k.id)); err != nil {
+		grant := must.Get(anyNodeClient.Grant(ctx, leaseTTL))(c.t)
+		r := &renewer{
+			id:             grant.ID,
+			key:            fmt.Sprintf("/lease/%d", i),
+			stop:           make(chan struct{}),
+			renewalSentAt:  begin,
+			renewalAckedAt: begin,
+		}
+		if _, err := anyNodeClient.Put(ctx, r.key, "", clientv3.WithLease(r.id)); err != nil {
 			c.t.Fatal(err)
 		}
-		for j := range clients { // each begins at another node
-			k.clients = append(k.clients, clients[(i+j)%len(clients)])
+		for j := range clients { // Each renewer starts at a different node.
+			r.clients = append(r.clients, clients[(i+j)%len(clients)])
 		}
-		ks.all = append(ks.all, k)
-		ks.work.Go(func() { k.run(ctx) })
+		group.all = append(group.all, r)
+		group.work.Go(func() { r.run(ctx) })
 	}
-	byKey := map[string]*keeper{}
-	for _, k := range ks.all {
-		byKey[k.key] = k
+	byKey := map[string]*renewer{}
+	for _, r := range group.all {
+		byKey[r.key] = r
 	}
-	ks.work.Go(func() { ks.watch(watched, byKey) })
+	group.work.Go(func() { group.watchDeletions(watched, byKey) })
 	c.t.Cleanup(func() {
 		cancel()
-		ks.work.Wait()
+		group.work.Wait()
 	})
-	return ks
+	return group
 }
 
-// watch notes when keys vanish, and calls it at once if one vanished early.
-func (ks *keepers) watch(events clientv3.WatchChan, byKey map[string]*keeper) {
+// watchDeletions records when the keys are deleted. It fails the test at once if a key is deleted
+// less than one TTL after an acknowledged renewal was sent.
+func (group *renewerGroup) watchDeletions(events clientv3.WatchChan, byKey map[string]*renewer) {
 	for resp := range events {
 		now := time.Now()
 		for _, e := range resp.Events {
-			k := byKey[string(e.Kv.Key)]
-			if e.Type != clientv3.EventTypeDelete || k == nil {
+			r := byKey[string(e.Kv.Key)]
+			if e.Type != clientv3.EventTypeDelete || r == nil {
 				continue
 			}
-			k.mu.Lock()
-			k.gone = now
-			if age := now.Sub(k.renewed); age < leaseTTL*time.Second {
-				ks.c.t.Errorf("lease %x vanished %s after a renewal had begun that was answered; TTL %ds", k.id, age, leaseTTL)
+			r.mu.Lock()
+			r.deletedAt = now
+			if age := now.Sub(r.renewalSentAt); age < leaseTTL*time.Second {
+				group.c.t.Errorf("lease %x vanished %s after a renewal had begun that was answered; TTL %ds",
+					r.id, age, leaseTTL)
 			}
-			k.mu.Unlock()
+			r.mu.Unlock()
 		}
 	}
 }
 
-// unharmed checks that no lease is lost that was renewed in time.
-func (ks *keepers) unharmed(when string) {
-	ks.c.t.Helper()
+// checkNoLeaseLost fails the test if a lease is gone although it was always renewed within its TTL.
+// when names the phase of the test in the messages.
+func (group *renewerGroup) checkNoLeaseLost(when string) {
+	group.c.t.Helper()
 	var longest time.Duration
-	for _, k := range ks.all {
-		k.mu.Lock()
-		longest = max(longest, k.longest)
-		if (k.lost != nil || !k.gone.IsZero()) && k.longest < leaseTTL*time.Second {
-			ks.c.t.Errorf("%s: lease %x is gone though it was renewed every %s at most: %v", when, k.id, k.longest, k.lost)
+	for _, r := range group.all {
+		r.mu.Lock()
+		longest = max(longest, r.longestGap)
+		if (r.lostErr != nil || !r.deletedAt.IsZero()) && r.longestGap < leaseTTL*time.Second {
+			group.c.t.Errorf("%s: lease %x is gone though it was renewed every %s at most: %v",
+				when, r.id, r.longestGap, r.lostErr)
 		}
-		k.mu.Unlock()
+		r.mu.Unlock()
 	}
-	ks.c.t.Logf("%s: longest time between two answered renewals %s", when, longest.Round(time.Millisecond))
+	group.c.t.Logf("%s: longest time between two answered renewals %s", when, longest.Round(time.Millisecond))
 }
 
-// outlived waits until the leases whose keepers have stopped are gone and
-// returns by how much the last one outlived its last answered renewal.
-func (ks *keepers) outlived(stopped []*keeper, bound time.Duration) time.Duration {
-	ks.c.t.Helper()
+// waitExpired waits until the leases of the stopped renewers are gone, and returns the longest time
+// that one lived after its last acknowledged renewal. It fails the test if a lease lives longer
+// than bound.
+func (group *renewerGroup) waitExpired(stopped []*renewer, bound time.Duration) time.Duration {
+	group.c.t.Helper()
 	var longest time.Duration
-	for _, k := range stopped {
+	for _, r := range stopped {
 		for {
-			k.mu.Lock()
-			gone, answered := k.gone, k.answered
-			k.mu.Unlock()
+			r.mu.Lock()
+			gone, answered := r.deletedAt, r.renewalAckedAt
+			r.mu.Unlock()
 			if !gone.IsZero() {
 				longest = max(longest, gone.Sub(answered))
 				break
 			}
 			if time.Since(answered) > bound {
-				ks.c.t.Errorf("lease %x is still there %s after its last renewal", k.id, time.Since(answered))
+				group.c.t.Errorf("lease %x is still there %s after its last renewal", r.id, time.Since(answered))
 				return bound
 			}
-			ks.c.sleep(20 * time.Millisecond)
+			group.c.sleep(20 * time.Millisecond)
 		}
 	}
 	return longest
 }
 
-// halt stops a number of keepers and forgets them.
-func (ks *keepers) halt(count int) []*keeper {
-	stopped := ks.all[len(ks.all)-count:]
-	ks.all = ks.all[:len(ks.all)-count]
-	for _, k := range stopped {
-		close(k.stop)
+// stopRenewers stops the last count renewers, removes them from the group and returns them.
+func (group *renewerGroup) stopRenewers(count int) []*renewer {
+	stopped := group.all[len(group.all)-count:]
+	group.all = group.all[:len(group.all)-count]
+	for _, r := range stopped {
+		close(r.stop)
 	}
 	return stopped
 }
 
-// TestLeases keeps leases alive through all witnesses while the leader is
-// paused, changed every half TTL, and cut off: none may vanish early. Each
-// witness lives in a time namespace of its own, so that the monotonic clocks of
-// two leaders have nothing in common. A clock cannot be stepped on one machine
-// without stepping everybody's.
+// TestLeases keeps leases alive through all witnesses while the leader is paused, changed every
+// half TTL, and cut off. No lease may expire early.
+//
+// Each witness runs in a separate time namespace, so that the monotonic clocks of two leaders are
+// unrelated. The test does not step a clock, because on one machine that would affect every
+// process.
 func TestLeases(t *testing.T) {
 	t.Parallel()
-	under := map[string][]string{"w2": {"unshare", "-T", "--monotonic=100000"}, "w3": {"unshare", "-T", "--monotonic=5000000"}}
-	c := witnesses(t, lab.Open(t), lab.WitnessOptions{Prepare: func(n *lab.Node) { n.Wrapper = under[n.Name] }})
-	ks := keep(c, 90)
+	wrappers := map[string][]string{
+		"w2": {"unshare", "-T", "--monotonic=100000"},
+		"w3": {"unshare", "-T", "--monotonic=5000000"},
+	}
+	c := startWitnesses(t, lab.Open(t), lab.WitnessOptions{Prepare: func(n *lab.Node) { n.Wrapper = wrappers[n.Name] }})
+	group := startRenewers(c, 90)
 	for range max(1, soakRounds()) {
-		ks.faults()
+		group.injectFaults()
 	}
 	c.waitLeader()
 	c.sleep(leaseTTL * time.Second / 2)
-	ks.unharmed("at the end")
-	took := ks.outlived(ks.halt(40), leaseBound+slack)
-	t.Logf("leader stays: the last of 40 leases ended %s after its last renewal (bound %s)", took.Round(time.Millisecond), leaseBound)
+	group.checkNoLeaseLost("at the end")
+	took := group.waitExpired(group.stopRenewers(40), maxLeaseLifetime+loadSlack)
+	t.Logf("leader stays: the last of 40 leases ended %s after its last renewal (bound %s)",
+		took.Round(time.Millisecond), maxLeaseLifetime)
 }
 
-func (ks *keepers) faults() {
-	c := ks.c
+// injectFaults pauses, kills and cuts off the leader, and checks after each kind of fault that no
+// lease was lost.
+func (group *renewerGroup) injectFaults() {
+	c := group.c
 	pauses := []time.Duration{300 * time.Millisecond, time.Second, 5 * time.Second}
 	if soakRounds() > 0 {
 		pauses = append(pauses, 40*time.Second)
 	}
 	for _, d := range pauses {
-		c.pause(c.waitLeader(), d)
+		c.pauseNode(c.waitLeader(), d)
 		c.sleep(time.Second)
-		ks.unharmed(fmt.Sprintf("leader paused for %s", d))
+		group.checkNoLeaseLost(fmt.Sprintf("leader paused for %s", d))
 	}
 	for range 4 {
 		c.killLeader(leaseTTL * time.Second / 2)
 	}
-	ks.unharmed("leader changed every half TTL")
+	group.checkNoLeaseLost("leader changed every half TTL")
 	for range 2 {
 		c.cutOff(c.waitLeader(), leaseTTL*time.Second)
 		c.sleep(time.Second)
-		ks.unharmed("leader cut off for a TTL")
+		group.checkNoLeaseLost("leader cut off for a TTL")
 	}
 }
 
-// TestLeaseEndsDespiteLeaderChanges tells how long leases without a keeper live
-// if the leader changes every half TTL. They must end once that stops; what the
-// changes cost is logged.
+// TestLeaseEndsDespiteLeaderChanges measures how long leases that are no longer renewed live while
+// the leader changes every half TTL. They must expire once the changes stop. The delay that the
+// changes cause is logged.
 func TestLeaseEndsDespiteLeaderChanges(t *testing.T) {
 	t.Parallel()
-	c := witnesses(t, lab.Open(t), lab.WitnessOptions{})
-	ks := keep(c, 12)
+	c := startWitnesses(t, lab.Open(t), lab.WitnessOptions{})
+	group := startRenewers(c, 12)
 	c.sleep(leaseTTL * time.Second)
-	stopped := ks.halt(10)
+	stopped := group.stopRenewers(10)
 	const changing = 4
 	for range changing {
 		c.killLeader(leaseTTL * time.Second / 2)
 	}
 	c.waitLeader()
-	took := ks.outlived(stopped, time.Duration(changing)*leaseTTL*time.Second+leaseBound+slack)
-	ks.unharmed("those with a keeper")
-	t.Logf("leader changed %d times, every %ds: the last of 10 leases ended %s after its last renewal (bound if the leader stays: %s)",
-		changing, leaseTTL/2, took.Round(time.Millisecond), leaseBound)
+	took := group.waitExpired(stopped, time.Duration(changing)*leaseTTL*time.Second+maxLeaseLifetime+loadSlack)
+	group.checkNoLeaseLost("those with a keeper")
+	t.Logf("leader changed %d times, "+
+		"every %ds: the last of 10 leases ended %s after its last renewal (bound if the leader stays: %s)",
+		changing, leaseTTL/2, took.Round(time.Millisecond), maxLeaseLifetime)
 }
