@@ -1,5 +1,6 @@
-// Package fakepatroni plays more Patroni members than a machine could run: each makes Patroni's own JSON calls, from an address
-// of its own on loopback, over one connection for calls and one for its watch.
+// Package fakepatroni simulates more Patroni members than one machine could run. Each member makes
+// the same etcd JSON calls as Patroni from its own loopback address. It uses one connection for
+// calls and one for its watch.
 package fakepatroni
 
 import (
@@ -18,50 +19,68 @@ import (
 	"time"
 )
 
-// callTime is what Patroni gives one of three servers before it turns to the next.
-const callTime = 3300 * time.Millisecond
+// callTimeout is how long Patroni waits for one of three servers before it tries the next.
+const callTimeout = 3300 * time.Millisecond
 
-// Member is one Patroni. Set the fields before the counters, then call Run.
+// Member simulates one Patroni process. Set the fields from Cluster to ObserveLatency, then call
+// [Member.Run].
 type Member struct {
 	Cluster, Name string
-	Address       string      // of its host; it says that its ports are there
-	Port          int         // of its REST API and its database
-	Servers       []string    // host:port; it begins with the first
-	TLS           *tls.Config // nil = in clear
-	Primary       bool        // when it starts
+	// Address is the IP address of the member's host. The member connects from it and advertises
+	// its ports there.
+	Address string
+	// Port is the advertised port of both the REST API and the database.
+	Port int
+	// Servers lists the etcd endpoints as host:port. The member starts with the first.
+	Servers []string
+	// TLS configures the connections to Servers. If it is nil, they are unencrypted.
+	TLS *tls.Config
+	// Primary makes the member start as the primary.
+	Primary bool
+	// TTL and LoopWait correspond to Patroni's settings ttl and loop_wait.
 	TTL, LoopWait time.Duration
-	// ObserveLatency is told how long each renewal and each whole turn took, also one that failed; may be nil.
+	// ObserveLatency, if not nil, receives the duration of each lease renewal and of the whole
+	// loop iteration that contains it, even if they failed.
 	ObserveLatency func(renewal, turn time.Duration)
 
-	Reconnects     atomic.Bool  // it needs new connections for each turn
-	PrimarySince   atomic.Int64 // since when, in Unix nanoseconds; 0 = it does not
-	CompletedLoops atomic.Int64 // that went well
-	LeasesLost     atomic.Int64
+	// Reconnects makes the member open new connections for each loop iteration.
+	Reconnects atomic.Bool
+	// PrimarySince is the time at which the member became primary, in Unix nanoseconds. It is 0
+	// while the member is not primary.
+	PrimarySince atomic.Int64
+	// CompletedLoops counts the successful loop iterations.
+	CompletedLoops atomic.Int64
+	// LeasesLost counts the renewals that found the lease gone.
+	LeasesLost atomic.Int64
 
-	server       int
-	calls, watch *conn
-	lease        string
-	leader       atomic.Pointer[string] // as its watch has it; nil = it has no watch
-	wake         chan struct{}
-	watching     sync.WaitGroup
+	serverIndex         int
+	callConn, watchConn *conn
+	leaseID             string
+	// leader is the value of the leader key as the watch last reported it, or "" if the key does
+	// not exist. The pointer is nil while the member has no watch.
+	leader   atomic.Pointer[string]
+	wake     chan struct{}
+	watching sync.WaitGroup
 }
 
-// Run takes turns until ctx ends, and then says no word more, as after a loss of power.
+// Run repeats Patroni's main loop until ctx is canceled. It then stops without releasing its lease
+// or the leader key, as after a power loss.
 func (m *Member) Run(ctx context.Context) {
 	m.wake = make(chan struct{}, 1)
 	defer m.PrimarySince.Store(0)
-	defer m.hangUp()
+	defer m.closeConnections()
 	for ctx.Err() == nil {
 		next := time.After(m.LoopWait)
 		if m.Reconnects.Load() {
-			m.hangUp()
+			m.closeConnections()
 		}
-		if err := m.turn(ctx); err != nil && !errors.Is(err, errRefused) { // Patroni stays with a server that answers
-			m.hangUp()
-			m.server++
+		// Patroni stays with a server that responds, even if the response is an error.
+		if err := m.runLoopOnce(ctx); err != nil && !errors.Is(err, errRefused) {
+			m.closeConnections()
+			m.serverIndex++
 			next = time.After(m.LoopWait / 10)
-		} else if m.lease == "" {
-			next = time.After(m.LoopWait / 2) // "waiting on etcd"
+		} else if m.leaseID == "" {
+			next = time.After(m.LoopWait / 2) // Patroni logs "waiting on etcd" here.
 		}
 		select {
 		case <-ctx.Done():
@@ -71,14 +90,16 @@ func (m *Member) Run(ctx context.Context) {
 	}
 }
 
-func (m *Member) turn(ctx context.Context) error {
+// runLoopOnce runs one iteration of Patroni's main loop. It renews the lease, tries to acquire the
+// leader key if the key is free, and publishes the state of the member.
+func (m *Member) runLoopOnce(ctx context.Context) error {
 	if m.leader.Load() == nil {
-		if err := m.connect(ctx); err != nil {
+		if err := m.connectAndWatch(ctx); err != nil {
 			return err
 		}
 	}
 	began := time.Now()
-	err := m.renew()
+	err := m.renewLease()
 	if renewal := time.Since(began); m.ObserveLatency != nil {
 		defer func() { m.ObserveLatency(renewal, time.Since(began)) }()
 	}
@@ -86,123 +107,152 @@ func (m *Member) turn(ctx context.Context) error {
 	if err != nil || leader == nil {
 		return errors.Join(err, io.EOF)
 	}
-	leads, role := *leader == m.Name, "replica"
-	if first := m.CompletedLoops.Load() == 0; first && m.Primary { // it says so before it asks for the key
+	isPrimary, role := *leader == m.Name, "replica"
+	// An initial primary announces its role first, and requests the leader key in the next
+	// iteration.
+	if isFirstLoop := m.CompletedLoops.Load() == 0; isFirstLoop && m.Primary {
 		role = "primary"
-		m.rouse()
-	} else if *leader == "" && !first {
-		r, _ := m.calls.call("kv/txn", `{"compare":[{"key":%[1]q,"target":"CREATE","create_revision":"0"}],"success":[{"request_put":{"key":%[1]q,"value":%q,"lease":%q}}]}`, m.key("leader"), b64(m.Name), m.lease)
-		leads = r.Succeeded
+		m.wakeLoop()
+	} else if *leader == "" && !isFirstLoop {
+		r, _ := m.callConn.callJSON("kv/txn", `{"compare":[{"key":%[1]q,"target":"CREATE","create_revision":"0"}],`+
+			`"success":[{"request_put":{"key":%[1]q,"value":%q,"lease":%q}}]}`, m.encodeKey("leader"),
+			encodeBase64(m.Name), m.leaseID)
+		isPrimary = r.Succeeded
 	}
-	position := time.Now().Unix() // a database that is written to
-	if leads {
+	position := time.Now().Unix() // The WAL position grows, as if the database received writes.
+	if isPrimary {
 		m.PrimarySince.CompareAndSwap(0, time.Now().UnixNano())
 		role = "primary"
-		if _, err := m.calls.call("kv/put", `{"key":%q,"value":%q}`, m.key("status"), b64(fmt.Sprintf(`{"optime":%d}`, position))); err != nil && !errors.Is(err, errRefused) {
+		status := encodeBase64(fmt.Sprintf(`{"optime":%d}`, position))
+		_, err := m.callConn.callJSON("kv/put", `{"key":%q,"value":%q}`, m.encodeKey("status"), status)
+		if err != nil && !errors.Is(err, errRefused) {
 			return err
 		}
 	} else {
 		m.PrimarySince.Store(0)
 	}
-	if _, err = m.calls.call("kv/put", `{"key":%q,"value":%q,"lease":%q}`, m.key("members/"+m.Name), b64(MemberJSON(m.Address, m.Port, role, position)), m.lease); err == nil {
+	memberKey := m.encodeKey("members/" + m.Name)
+	memberValue := encodeBase64(MemberJSON(m.Address, m.Port, role, position))
+	_, err = m.callConn.callJSON("kv/put", `{"key":%q,"value":%q,"lease":%q}`, memberKey, memberValue, m.leaseID)
+	if err == nil {
 		m.CompletedLoops.Add(1)
 	}
 	return err
 }
 
-func (m *Member) renew() error {
-	if m.lease != "" {
-		r, err := m.calls.call("lease/keepalive", `{"ID":%q}`, m.lease)
-		if err != nil && !errors.Is(err, errNotFound) || r.Result.TTL != "" {
+// renewLease renews the member's lease. It requests a new lease if the member has none, or if the
+// server no longer knows the old one.
+func (m *Member) renewLease() error {
+	if m.leaseID != "" {
+		r, err := m.callConn.callJSON("lease/keepalive", `{"ID":%q}`, m.leaseID)
+		callFailed := err != nil && !errors.Is(err, errNotFound)
+		isRenewed := r.Result.TTL != ""
+		if callFailed || isRenewed {
 			return err
 		}
 		m.LeasesLost.Add(1)
 	}
-	r, err := m.calls.call("lease/grant", `{"TTL":%d}`, m.TTL/time.Second)
-	m.lease = r.ID
+	r, err := m.callConn.callJSON("lease/grant", `{"TTL":%d}`, m.TTL/time.Second)
+	m.leaseID = r.ID
 	return err
 }
 
-// connect reads the keys of the cluster, and watches them from there on.
-func (m *Member) connect(ctx context.Context) (err error) {
-	m.hangUp()
-	if m.calls, err = m.dial(ctx); err != nil {
+// connectAndWatch opens new connections, reads the keys of the cluster, and watches them from that
+// revision on. The watch keeps m.leader up to date, and wakes the main loop when the leader key is
+// deleted.
+func (m *Member) connectAndWatch(ctx context.Context) (err error) {
+	m.closeConnections()
+	if m.callConn, err = m.dial(ctx); err != nil {
 		return err
 	}
-	keys := fmt.Sprintf(`"key":%q,"range_end":%q`, m.key(""), b64("/service/"+m.Cluster+"0"))
-	all, err := m.calls.call("kv/range", `{%s,"serializable":true}`, keys)
+	keyRange := fmt.Sprintf(`"key":%q,"range_end":%q`, m.encodeKey(""), encodeBase64("/service/"+m.Cluster+"0"))
+	existing, err := m.callConn.callJSON("kv/range", `{%s,"serializable":true}`, keyRange)
 	if err != nil {
 		return err
 	}
-	if m.watch, err = m.dial(ctx); err != nil {
+	if m.watchConn, err = m.dial(ctx); err != nil {
 		return err
 	}
-	stream, err := m.watch.post("watch", fmt.Sprintf(`{"create_request":{%s,"start_revision":%q,"filters":[]}}`, keys, all.Header.Revision))
+	stream, err := m.watchConn.sendPost("watch",
+		fmt.Sprintf(`{"create_request":{%s,"start_revision":%q,"filters":[]}}`, keyRange, existing.Header.Revision))
 	if err != nil {
 		return err
 	}
-	leaderKey := m.key("leader")
+	leaderKey := m.encodeKey("leader")
 	m.leader.Store(new(""))
-	for _, kv := range all.Kvs {
+	for _, kv := range existing.Kvs {
 		if kv.Key == leaderKey {
 			m.leader.Store(new(string(kv.Value)))
 		}
 	}
 	m.watching.Go(func() {
 		defer m.leader.Store(nil)
-		for d, r := json.NewDecoder(stream), (reply{}); d.Decode(&r) == nil; r = (reply{}) {
-			for _, ev := range r.Result.Events {
-				if ev.Kv.Key != leaderKey {
+		for decoder, response := json.NewDecoder(stream), (etcdResponse{}); decoder.Decode(&response) ==
+			nil; response = (etcdResponse{}) {
+			for _, event := range response.Result.Events {
+				if event.Kv.Key != leaderKey {
 					continue
 				}
-				if m.leader.Store(new(string(ev.Kv.Value))); ev.Kv.Value == nil {
-					m.rouse()
+				m.leader.Store(new(string(event.Kv.Value)))
+				if event.Kv.Value == nil {
+					m.wakeLoop()
 				}
 			}
 		}
 	})
-	return m.watch.SetDeadline(time.Time{})
+	return m.watchConn.SetDeadline(time.Time{})
 }
 
-func (m *Member) rouse() {
+// wakeLoop makes Run start its next iteration without waiting for LoopWait. It never blocks.
+func (m *Member) wakeLoop() {
 	select {
 	case m.wake <- struct{}{}:
 	default:
 	}
 }
 
-func (m *Member) hangUp() {
-	for _, c := range []*conn{m.calls, m.watch} {
+// closeConnections closes both connections and waits until the watch goroutine has exited.
+func (m *Member) closeConnections() {
+	for _, c := range []*conn{m.callConn, m.watchConn} {
 		if c != nil {
-			c.forget()
+			c.stopCloseOnCancel()
 			_ = c.Close()
 		}
 	}
 	m.watching.Wait()
 }
 
-func (m *Member) key(name string) string { return b64("/service/" + m.Cluster + "/" + name) }
+// encodeKey returns the full etcd key for one of the cluster's keys, in the base64 encoding that
+// etcd's JSON API requires.
+func (m *Member) encodeKey(name string) string {
+	return encodeBase64("/service/" + m.Cluster + "/" + name)
+}
 
-func b64(s string) string { return base64.StdEncoding.EncodeToString([]byte(s)) }
+func encodeBase64(s string) string { return base64.StdEncoding.EncodeToString([]byte(s)) }
 
+// dial connects from the member's address to the current server. The connection is closed when ctx
+// is canceled.
 func (m *Member) dial(ctx context.Context) (*conn, error) {
-	plain := &net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(m.Address)}, Timeout: callTime}
+	plain := &net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(m.Address)}, Timeout: callTimeout}
 	dial := plain.DialContext
 	if m.TLS != nil {
 		dial = (&tls.Dialer{NetDialer: plain, Config: m.TLS}).DialContext
 	}
-	c, err := dial(ctx, "tcp", m.Servers[m.server%len(m.Servers)])
+	c, err := dial(ctx, "tcp", m.Servers[m.serverIndex%len(m.Servers)])
 	if err != nil {
 		return nil, err
 	}
 	return &conn{c, bufio.NewReaderSize(c, 1<<10), context.AfterFunc(ctx, func() { _ = c.Close() })}, nil
 }
 
-// conn speaks HTTP/1.1 without the goroutines of an http.Client, which would take the processor from what is measured.
+// conn is an HTTP/1.1 connection to an etcd JSON API. It avoids http.Client, whose goroutines would
+// take CPU time from the server that is being measured.
 type conn struct {
 	net.Conn
-	in     *bufio.Reader
-	forget func() bool // that it has to be closed with the power
+	reader *bufio.Reader
+	// stopCloseOnCancel unregisters the callback that closes the connection when the context of Run
+	// is canceled.
+	stopCloseOnCancel func() bool
 }
 
 type keyValue struct {
@@ -210,8 +260,8 @@ type keyValue struct {
 	Value []byte
 }
 
-// reply has what Patroni reads of any answer.
-type reply struct {
+// etcdResponse contains the fields that Patroni reads from any etcd response.
+type etcdResponse struct {
 	Header    struct{ Revision string }
 	ID        string
 	Succeeded bool
@@ -224,12 +274,16 @@ type reply struct {
 
 var errNotFound, errRefused = errors.New("not found"), errors.New("refused")
 
-func (c *conn) post(path, body string) (io.Reader, error) {
-	_ = c.SetDeadline(time.Now().Add(callTime)) // a failure shows in the read
-	_, _ = fmt.Fprintf(c, "POST /v3/%s HTTP/1.1\r\nHost: store\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s", path, len(body), body)
-	res, err := http.ReadResponse(c.in, nil)
+// sendPost sends a POST request to /v3/<path> and returns the response body. It returns errNotFound
+// for status 404, and an error that wraps errRefused for any other status except 200.
+func (c *conn) sendPost(path, body string) (io.Reader, error) {
+	_ = c.SetDeadline(time.Now().Add(callTimeout)) // A failure shows up in the read below.
+	_, _ = fmt.Fprintf(c,
+		"POST /v3/%s HTTP/1.1\r\nHost: store\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s",
+		path, len(body), body)
+	res, err := http.ReadResponse(c.reader, nil)
 	if err != nil {
-		_ = c.Close() // a late answer would be taken for the next
+		_ = c.Close() // A late response would be mistaken for the response to the next request.
 		return nil, err
 	}
 	if res.StatusCode == http.StatusOK {
@@ -241,8 +295,9 @@ func (c *conn) post(path, body string) (io.Reader, error) {
 	return nil, errNotFound
 }
 
-func (c *conn) call(path, format string, args ...any) (r reply, err error) {
-	body, err := c.post(path, fmt.Sprintf(format, args...))
+// callJSON posts a request body that is built from format and args, and decodes the response.
+func (c *conn) callJSON(path, format string, args ...any) (r etcdResponse, err error) {
+	body, err := c.sendPost(path, fmt.Sprintf(format, args...))
 	if err != nil {
 		return r, err
 	}

@@ -9,7 +9,8 @@ import (
 	"strconv"
 )
 
-// ServeProbes answers the probes of witnesses as a primary does, until ctx ends.
+// ServeProbes starts an HTTP server that responds to the witnesses' probes like a running Patroni
+// primary. The server stops when ctx is canceled.
 func ServeProbes(ctx context.Context, address string, port int) error {
 	l, err := net.Listen("tcp", net.JoinHostPort(address, strconv.Itoa(port)))
 	if err != nil {
@@ -23,7 +24,8 @@ func ServeProbes(ctx context.Context, address string, port int) error {
 	return nil
 }
 
-// MemberJSON returns what a member says of itself.
+// MemberJSON returns the JSON document that a Patroni member publishes in its member key.
 func MemberJSON(address string, port int, role string, position int64) string {
-	return fmt.Sprintf(`{"conn_url":"postgres://%[1]s:%[2]d/postgres","api_url":"http://%[1]s:%[2]d/patroni","state":"running","role":%q,"version":"3.0.2","xlog_location":%d,"timeline":1}`, address, port, role, position)
+	return fmt.Sprintf(`{"conn_url":"postgres://%[1]s:%[2]d/postgres","api_url":"http://%[1]s:%[2]d/patroni",`+
+		`"state":"running","role":%q,"version":"3.0.2","xlog_location":%d,"timeline":1}`, address, port, role, position)
 }
