@@ -14,75 +14,86 @@ import (
 	"github.com/quorate/quorate/test/lab"
 )
 
-// TestBenchPDU measures what a fence costs above the outlet's own time: ours and Debian's fence_apc_snmp in turns, on PDUs
-// of the same kind, both by SNMPv3. With two outlets the agent is timed for what it says, which is not what it did.
+// TestBenchPDU measures how much time fencing takes in addition to the outlet's switching time. It
+// alternates between our driver and Debian's fence_apc_snmp, on PDUs of the same model and with
+// SNMPv3. With two outlets, the agent is timed until it reports success, although it has not
+// switched both.
 func TestBenchPDU(t *testing.T) {
 	runs := lab.BenchRuns(t)
-	// The outlet's time is not a multiple of the interval at which it is read: that would flatter us.
-	odd := func(d time.Duration) time.Duration { return d + rand.N(100*time.Millisecond) }
+	// The switching time must not be a multiple of our polling interval, which would favor our
+	// driver.
+	addJitter := func(d time.Duration) time.Duration { return d + rand.N(100*time.Millisecond) }
 	const delay = 1500 * time.Millisecond
-	ours, theirs := startPDU(t, "apc-rpdu", delay), startPDU(t, "apc-rpdu", delay)
+	ourPDU, agentPDU := startPDU(t, "apc-rpdu", delay), startPDU(t, "apc-rpdu", delay)
 	note := "SNMPv3 authPriv on loopback, outlet takes 1.5 to 1.6 s; above the outlet's time; fence_apc_snmp 4.12.1"
 	for _, outlets := range []string{"3", "3,5"} {
-		var our, peer []time.Duration
-		lies := 0
+		var ourOverheads, agentOverheads []time.Duration
+		falseSuccesses := 0
 		for range runs {
-			outletTime := odd(delay)
-			our = append(our, fenceOurs(t, ours, outlets, outletTime))
-			took, lied := fenceTheirs(t, theirs, outlets, outletTime)
-			peer = append(peer, took)
-			if lied {
-				lies++
+			outletTime := addJitter(delay)
+			ourOverheads = append(ourOverheads, measureOurDriver(t, ourPDU, outlets, outletTime))
+			took, isFalseSuccess := measureFenceAgent(t, agentPDU, outlets, outletTime)
+			agentOverheads = append(agentOverheads, took)
+			if isFalseSuccess {
+				falseSuccesses++
 			}
 		}
 		name := fmt.Sprintf("fence-pdu-%d-outlets", 1+strings.Count(outlets, ","))
-		(&lab.BenchSamples{our, peer}).Publish(t, name, fmt.Sprintf("%s; the agent claimed %d successes that were none", note, lies), 50, 100)
+		(&lab.BenchSamples{ourOverheads, agentOverheads}).Publish(t, name,
+			fmt.Sprintf("%s; the agent claimed %d successes that were none", note, falseSuccesses), 50, 100)
 	}
-	const quick = 300 * time.Millisecond
-	var many []time.Duration
+	const shortDelay = 300 * time.Millisecond
+	var overheads []time.Duration
 	for range 20 * runs {
-		many = append(many, fenceOurs(t, ours, "3,5", odd(quick)))
+		overheads = append(overheads, measureOurDriver(t, ourPDU, "3,5", addJitter(shortDelay)))
 	}
-	(&lab.BenchSamples{many}).Publish(t, "fence-pdu-overhead", "ours alone, two outlets, SNMPv3 authPriv on loopback, outlet takes 0.3 to 0.4 s", 50, 99, 100)
+	(&lab.BenchSamples{overheads}).Publish(t, "fence-pdu-overhead",
+		"ours alone, two outlets, SNMPv3 authPriv on loopback, outlet takes 0.3 to 0.4 s", 50, 99, 100)
 }
 
-// fenceOurs fences once and returns the overhead. The outlets are on again afterwards.
-func fenceOurs(t *testing.T, p *pdu, outlets string, delay time.Duration) time.Duration {
+// measureOurDriver powers the outlets off with our driver, and returns the time that this took
+// beyond the switching delay.
+func measureOurDriver(t *testing.T, p *pdu, outlets string, delay time.Duration) time.Duration {
 	t.Helper()
-	prepare(t, p, delay)
+	resetOutlets(t, p, delay)
 	started := time.Now()
-	r := fencing.Off(t.Context(), host(device(t, p, "apc-rpdu", outlets, nil)), patient(bound))
+	r := fencing.Off(t.Context(), newHost(openDevice(t, p, "apc-rpdu", outlets, nil)), generousTiming(testTimeout))
 	took := time.Since(started)
 	for o := range strings.SplitSeq(outlets, ",") {
-		if r.Outcome != fencing.Confirmed || p.on(o) {
-			t.Fatalf("%s: %s; %s", r.Outcome, r.Reason, p.really(strings.Split(outlets, ",")...))
+		if r.Outcome != fencing.Confirmed || p.isOutletOn(o) {
+			t.Fatalf("%s: %s; %s", r.Outcome, r.Reason, p.describeOutlets(strings.Split(outlets, ",")...))
 		}
 	}
 	return took - delay
 }
 
-// fenceTheirs lets the agent fence once, and reports whether its success was none.
-func fenceTheirs(t *testing.T, p *pdu, outlets string, delay time.Duration) (overhead time.Duration, lied bool) {
+// measureFenceAgent powers the outlets off with fence_apc_snmp. It returns the time that this took
+// beyond the switching delay, and whether the agent reported success while an outlet was still on.
+func measureFenceAgent(
+	t *testing.T, p *pdu, outlets string, delay time.Duration,
+) (overhead time.Duration, isFalseSuccess bool) {
 	t.Helper()
-	prepare(t, p, delay)
+	resetOutlets(t, p, delay)
 	started := time.Now()
-	code, says := agent(t, p, "fence_apc_snmp", append([]string{"-n", outlets, "-o", "off"}, byUser...)...)
+	code, output := runFenceAgent(t, p, "fence_apc_snmp",
+		append([]string{"-n", outlets, "-o", "off"}, userLoginArgs...)...)
 	took := time.Since(started)
 	if code != 0 {
-		t.Fatalf("fence_apc_snmp: exit %d, %s", code, says)
+		t.Fatalf("fence_apc_snmp: exit %d, %s", code, output)
 	}
 	for o := range strings.SplitSeq(outlets, ",") {
-		lied = lied || p.on(o)
+		isFalseSuccess = isFalseSuccess || p.isOutletOn(o)
 	}
-	return took - delay, lied
+	return took - delay, isFalseSuccess
 }
 
-// prepare switches all outlets on and sets the time that the next switch takes.
-func prepare(t *testing.T, p *pdu, delay time.Duration) {
+// resetOutlets switches outlets 3 and 5 on, and sets the time that the next switch takes.
+func resetOutlets(t *testing.T, p *pdu, delay time.Duration) {
 	t.Helper()
-	p.configure(snmppdu.Settings{})
-	if r := fencing.On(t.Context(), host(device(t, p, "apc-rpdu", "3,5", nil)), patient(bound)); r.Outcome != fencing.Confirmed {
+	p.applySettings(snmppdu.Settings{})
+	if r := fencing.On(t.Context(), newHost(openDevice(t, p, "apc-rpdu", "3,5", nil)),
+		generousTiming(testTimeout)); r.Outcome != fencing.Confirmed {
 		t.Fatal(r.Reason)
 	}
-	p.configure(snmppdu.Settings{SwitchDelay: delay})
+	p.applySettings(snmppdu.Settings{SwitchDelay: delay})
 }

@@ -10,121 +10,132 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// relay passes UDP packets on to a PDU, counts the Set requests of versions 1 and 2c, and can lose what answers them.
+// relay is a UDP proxy in front of a PDU. It counts the Set requests of SNMP versions 1 and 2c, and
+// can drop the responses to them.
 type relay struct {
-	front *net.UDPConn
-	done  sync.WaitGroup
+	clientConn *net.UDPConn
+	workers    sync.WaitGroup
 
-	mu      sync.Mutex
-	written int
-	lose    int // so many answers to Sets are lost
-	back    *net.UDPConn
-	client  *net.UDPAddr
-	losing  map[string]bool // request ids whose answers are lost
+	mu              sync.Mutex
+	setCount        int
+	responsesToDrop int // responsesToDrop is the number of future Set requests whose responses are dropped.
+	pduConn         *net.UDPConn
+	client          *net.UDPAddr
+	droppedIDs      map[string]bool // droppedIDs holds the request IDs whose responses are dropped.
 }
 
+// startRelay starts a relay in front of the PDU. The relay stops when the test ends.
 func startRelay(t *testing.T, p *pdu) *relay {
 	t.Helper()
 	front := must.Get(net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)}))(t)
 	back := must.Get(net.DialUDP("udp", nil, &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1), Port: p.port}))(t)
-	r := &relay{front: front, back: back, losing: map[string]bool{}}
-	r.done.Go(r.forth)
-	r.done.Go(r.answers)
+	r := &relay{clientConn: front, pduConn: back, droppedIDs: map[string]bool{}}
+	r.workers.Go(r.forwardRequests)
+	r.workers.Go(r.forwardResponses)
 	t.Cleanup(func() {
 		_ = front.Close()
 		_ = back.Close()
-		r.done.Wait()
+		r.workers.Wait()
 	})
 	return r
 }
 
-func (r *relay) address() string { return r.front.LocalAddr().String() }
+func (r *relay) address() string { return r.clientConn.LocalAddr().String() }
 
-func (r *relay) sets() int {
+func (r *relay) countSets() int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.written
+	return r.setCount
 }
 
-func (r *relay) loseAnswers(n int) {
+// dropSetResponses makes the relay drop the responses to the next n Set requests.
+func (r *relay) dropSetResponses(n int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.lose = n
+	r.responsesToDrop = n
 }
 
-func (r *relay) forth() {
+// forwardRequests passes packets from the client to the PDU until the connection is closed. It
+// counts the Set requests, and marks those whose responses are to be dropped.
+func (r *relay) forwardRequests() {
 	buf := make([]byte, 65536)
 	for {
-		n, from, err := r.front.ReadFromUDP(buf)
+		n, from, err := r.clientConn.ReadFromUDP(buf)
 		if err != nil {
 			return
 		}
-		kind, id := request(buf[:n])
+		kind, id := parseSNMPHeader(buf[:n])
 		r.mu.Lock()
 		r.client = from
 		if kind == 0xa3 { // SetRequest-PDU
-			r.written++
-			if r.lose > 0 {
-				r.lose--
-				r.losing[id] = true
+			r.setCount++
+			if r.responsesToDrop > 0 {
+				r.responsesToDrop--
+				r.droppedIDs[id] = true
 			}
 		}
 		r.mu.Unlock()
-		_, _ = r.back.Write(buf[:n])
+		_, _ = r.pduConn.Write(buf[:n])
 	}
 }
 
-func (r *relay) answers() {
+// forwardResponses passes packets from the PDU to the client until the connection is closed, except
+// for the responses that are marked to be dropped.
+func (r *relay) forwardResponses() {
 	buf := make([]byte, 65536)
 	for {
-		n, err := r.back.Read(buf)
+		n, err := r.pduConn.Read(buf)
 		if err != nil {
 			return
 		}
-		_, id := request(buf[:n])
+		_, id := parseSNMPHeader(buf[:n])
 		r.mu.Lock()
-		to, lost := r.client, r.losing[id]
+		to, lost := r.client, r.droppedIDs[id]
 		r.mu.Unlock()
 		if to != nil && !lost {
-			_, _ = r.front.WriteToUDP(buf[:n], to)
+			_, _ = r.clientConn.WriteToUDP(buf[:n], to)
 		}
 	}
 }
 
-// request takes the PDU's tag and request id out of a message of version 1 or 2c: SEQUENCE { version, community, PDU { id, … } }.
-func request(p []byte) (tag byte, id string) {
-	next := func() (byte, []byte) { // a value, and p behind it
-		if len(p) < 2 {
+// parseSNMPHeader returns the BER tag of the protocol data unit and the request ID from a message
+// of SNMP version 1 or 2c. The message has this layout:
+//
+//	SEQUENCE { version, community, PDU { id, … } }
+func parseSNMPHeader(packet []byte) (tag byte, id string) {
+	// readValue returns the tag and the content of the next BER value, and advances packet past it.
+	readValue := func() (byte, []byte) {
+		if len(packet) < 2 {
 			return 0, nil
 		}
-		kind, size, head := p[0], int(p[1]), 2
+		kind, size, headerSize := packet[0], int(packet[1]), 2
 		if size > 0x80 {
 			octets := size - 0x80
-			if len(p) < head+octets {
+			if len(packet) < headerSize+octets {
 				return 0, nil
 			}
 			size = 0
-			for _, b := range p[head : head+octets] {
+			for _, b := range packet[headerSize : headerSize+octets] {
 				size = size<<8 | int(b)
 			}
-			head += octets
+			headerSize += octets
 		}
-		if len(p) < head+size {
+		if len(packet) < headerSize+size {
 			return 0, nil
 		}
-		value := p[head : head+size]
-		p = p[head+size:]
+		value := packet[headerSize : headerSize+size]
+		packet = packet[headerSize+size:]
 		return kind, value
 	}
-	_, message := next()
+	_, message := readValue()
 	if message == nil {
 		return 0, ""
 	}
-	p = message
-	next() // version
-	next() // community
-	tag, pdu := next()
-	p = pdu
-	_, number := next()
-	return tag, string(number)
+	packet = message
+	readValue() // version
+	readValue() // community
+	tag, pdu := readValue()
+	packet = pdu
+	_, requestID := readValue()
+	return tag, string(requestID)
 }

@@ -20,10 +20,11 @@ import (
 	"github.com/quorate/quorate/test/ports"
 )
 
-// bound is how long anything may take that has to happen.
-const bound = time.Minute
+// testTimeout limits the wait for anything that is expected to happen.
+const testTimeout = time.Minute
 
-// TestMain lets many tests wait at the same time: they wait for devices that never come round, and hardly compute.
+// TestMain raises the number of parallel tests. Most of them use little CPU time, because they wait
+// for devices that never reach the requested state.
 func TestMain(m *testing.M) {
 	flag.Parse()
 	if err := flag.Set("test.parallel", "8"); err != nil {
@@ -32,11 +33,12 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-// pdu is a running snmpd with outlets.
+// pdu is an snmpd process that simulates a power distribution unit. The program test/cmd/labpdu
+// serves its outlet table, and exchanges settings and state with the test through files in dir.
 type pdu struct {
 	*lab.Process
 	t       testing.TB
-	folder  string
+	dir     string
 	port    int
 	profile snmppdu.Profile
 }
@@ -47,20 +49,23 @@ const (
 	authPassword, privPassword    = "authpass123", "privpass123"
 )
 
-// startPDU runs snmpd with the table of a profile on a loopback port.
+// startPDU starts snmpd on a loopback port, with the outlet table of the named profile. Each outlet
+// takes the given delay to switch.
 func startPDU(t testing.TB, profile string, delay time.Duration) *pdu {
 	t.Helper()
-	folder, err := os.MkdirTemp("", "pdu") // a test's own folder has its name, and snmpd minds commas
+	// The path of t.TempDir contains the test's name, and snmpd cannot handle commas in it.
+	folder, err := os.MkdirTemp("", "pdu")
 	must.NoError(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(folder) })
-	p := &pdu{t: t, folder: folder, profile: snmppdu.Profiles()[profile]}
-	p.configure(snmppdu.Settings{SwitchDelay: delay})
+	p := &pdu{t: t, dir: folder, profile: snmppdu.Profiles()[profile]}
+	p.applySettings(snmppdu.Settings{SwitchDelay: delay})
 	p.port = ports.Port(t)
 	p.writeConfig(lab.Build(t, "test/cmd/labpdu"), profile)
 	p.start()
 	return p
 }
 
+// writeConfig writes snmpd.conf, which delegates the outlet table to the handler program.
 func (p *pdu) writeConfig(handler, profile string) {
 	p.t.Helper()
 	lines := []string{
@@ -70,17 +75,18 @@ func (p *pdu) writeConfig(handler, profile string) {
 		"sysDescr APC Web/SNMP Management Card (MB:v3.9.2 PF:v3.7.3 PN:apc_hw02_aos_373.bin)",
 		"sysName pdu-a",
 		"sysObjectID " + p.objectID(),
-		fmt.Sprintf("pass_persist %s %s -profile %s -folder %s", p.profile.RootOID(), handler, profile, p.folder),
+		fmt.Sprintf("pass_persist %s %s -profile %s -folder %s", p.profile.RootOID(), handler, profile, p.dir),
 	}
-	for _, u := range users {
+	for _, u := range snmpUsers {
 		lines = append(lines,
 			fmt.Sprintf("createUser %s %s %q %s %q", u.name, u.auth, authPassword, u.priv, privPassword),
 			fmt.Sprintf("%s %s priv", map[bool]string{true: "rwuser", false: "rouser"}[u.write], u.name))
 	}
-	lab.WriteFile(p.t, p.folder, "snmpd.conf", strings.Join(lines, "\n")+"\n")
+	lab.WriteFile(p.t, p.dir, "snmpd.conf", strings.Join(lines, "\n")+"\n")
 }
 
-// objectID is what it says it is. One that is garbled on the real device is the maker's number here: snmpd tells no other.
+// objectID returns the sysObjectID that the PDU reports. If the real device reports a malformed ID,
+// the vendor's enterprise OID is used instead, because snmpd cannot report a malformed one.
 func (p *pdu) objectID() string {
 	if strings.HasPrefix(p.profile.ObjectID, ".") {
 		return strings.Join(strings.Split(p.profile.RootOID(), ".")[:8], ".")
@@ -88,8 +94,8 @@ func (p *pdu) objectID() string {
 	return ".1.3.6.1.4.1." + p.profile.ObjectID
 }
 
-// users in net-snmp's spelling of the algorithms.
-var users = []struct {
+// snmpUsers lists the SNMPv3 users of the PDU. The algorithms have the names that net-snmp uses.
+var snmpUsers = []struct {
 	name, auth, priv string
 	write            bool
 }{
@@ -103,16 +109,22 @@ var users = []struct {
 	{"reeder256", "SHA-256", "AES-256-C", true},
 }
 
-// start runs snmpd as an ordinary program, with no configuration but ours and no second listening port, and waits until the
-// handler serves its table.
+// start runs snmpd in the foreground, with only our configuration and without a second listening
+// port. It waits until the handler serves the outlet table.
 func (p *pdu) start() {
 	p.t.Helper()
 	p.Process = lab.LocalHost(p.t).MustStart(p.t, lab.Command{
-		Env:  []string{"SNMP_PERSISTENT_DIR=" + filepath.Join(p.folder, "persistent"), "MIBS="},
-		Argv: []string{"snmpd", "-f", "-C", "-c", filepath.Join(p.folder, "snmpd.conf"), "-I", "-smux", "-Le"},
+		Env:  []string{"SNMP_PERSISTENT_DIR=" + filepath.Join(p.dir, "persistent"), "MIBS="},
+		Argv: []string{"snmpd", "-f", "-C", "-c", filepath.Join(p.dir, "snmpd.conf"), "-I", "-smux", "-Le"},
 	})
-	lab.WaitFor(p.t, bound, "an answer of snmpd", func() bool {
-		g := &gosnmp.GoSNMP{Target: "127.0.0.1", Port: uint16(p.port), Community: readCommunity, Version: gosnmp.Version2c, Timeout: time.Second}
+	lab.WaitFor(p.t, testTimeout, "an answer of snmpd", func() bool {
+		g := &gosnmp.GoSNMP{
+			Target:    "127.0.0.1",
+			Port:      uint16(p.port),
+			Community: readCommunity,
+			Version:   gosnmp.Version2c,
+			Timeout:   time.Second,
+		}
 		must.NoError(p.t, g.Connect())
 		defer g.Close()
 		r, err := g.GetNext([]string{p.profile.RootOID()})
@@ -122,25 +134,27 @@ func (p *pdu) start() {
 
 func (p *pdu) address() string { return fmt.Sprintf("127.0.0.1:%d", p.port) }
 
-// configure changes the PDU's behaviour from the next request on.
-func (p *pdu) configure(s snmppdu.Settings) {
+// applySettings changes the behavior of the PDU, starting with the next request.
+func (p *pdu) applySettings(s snmppdu.Settings) {
 	p.t.Helper()
 	data := must.Get(json.Marshal(s))(p.t)
-	must.NoError(p.t, os.Rename(lab.WriteFile(p.t, p.folder, "settings.new", string(data)), filepath.Join(p.folder, "settings.json")))
+	must.NoError(p.t,
+		os.Rename(lab.WriteFile(p.t, p.dir, "settings.new", string(data)), filepath.Join(p.dir, "settings.json")))
 }
 
-func (p *pdu) state() snmppdu.State {
+func (p *pdu) readState() snmppdu.State {
 	p.t.Helper()
 
 	var s snmppdu.State
-	must.NoError(p.t, json.Unmarshal([]byte(lab.ReadFile(p.t, p.folder, "state.json")), &s))
+	must.NoError(p.t, json.Unmarshal([]byte(lab.ReadFile(p.t, p.dir, "state.json")), &s))
 	return s
 }
 
-// on tells what an outlet really does now. A unit that is left out is the first one.
-func (p *pdu) on(outlet string) bool {
+// isOutletOn reports whether an outlet really has power now, regardless of what the PDU reports
+// over SNMP. An outlet name without a unit number refers to the first unit.
+func (p *pdu) isOutletOn(outlet string) bool {
 	p.t.Helper()
-	outlets := p.state().Outlets
+	outlets := p.readState().Outlets
 	o := outlets[outlet]
 	if o == nil {
 		o = outlets["1."+outlet]
@@ -154,11 +168,11 @@ func (p *pdu) on(outlet string) bool {
 	return o.On
 }
 
-// really describes some outlets, for a table: "3 off, 5 ON".
-func (p *pdu) really(outlets ...string) string {
+// describeOutlets returns the real state of the outlets as text, such as "3 off, 5 ON".
+func (p *pdu) describeOutlets(outlets ...string) string {
 	var list []string
 	for _, o := range outlets {
-		list = append(list, o+" "+map[bool]string{true: "ON", false: "off"}[p.on(o)])
+		list = append(list, o+" "+map[bool]string{true: "ON", false: "off"}[p.isOutletOn(o)])
 	}
 	return strings.Join(list, ", ")
 }
