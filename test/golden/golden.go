@@ -1,4 +1,5 @@
-// Package golden compares what a test has got with a file, and gives it the flag -update, which writes the file instead.
+// Package golden compares the output of a test with a file. It adds the test flag -update, which
+// rewrites the file instead.
 package golden
 
 import (
@@ -12,13 +13,14 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the golden files; commit the change only if you can explain it")
 
-// Equal fails the test unless the file holds got.
+// Equal fails the test unless the content of the file equals got.
 func Equal(t testing.TB, file, got string) {
 	t.Helper()
 	EqualIgnoring(t, file, got, nil)
 }
 
-// EqualIgnoring is like [Equal], but does not compare the parts that match varying, such as measured times.
+// EqualIgnoring is like [Equal], but does not compare the parts that match varying, such as
+// measured times.
 func EqualIgnoring(t testing.TB, file, got string, varying *regexp.Regexp) {
 	t.Helper()
 	if *update {
