@@ -27,56 +27,61 @@ import (
 	"github.com/quorate/quorate/witness/adminapi"
 )
 
-// slirp is the address that the DHCP server of QEMU gives to the first machine.
-const slirp = "10.0.2.15"
+// guestIP is the address that QEMU's DHCP server assigns to the first virtual machine.
+const guestIP = "10.0.2.15"
 
-// TestAppliance flashes a disk, puts the folder of a witness on it, and starts it.
+// TestAppliance flashes a disk with the configuration directory of a witness, boots it, and checks
+// each service.
 func TestAppliance(t *testing.T) {
-	need(t)
-	a := appliance(t, "v9.1.0")
-	files, client := owned(t, "w1", slirp)
-	disk, size := flash(t, a, files...)
+	requireQEMU(t)
+	a := newAppliance(t, "v9.1.0")
+	files, client := initWitnessFiles(t, "w1", guestIP)
+	disk, size := flashDisk(t, a, files...)
 	began := time.Now()
-	m := start(t, disk, slirp, "-no-reboot")
-	votes := m.says("this witness is now the Raft leader")
-	t.Logf("votes %.1f s after the kernel's start, %.1f s after power-on; EFI file %.1f MB with little compression", votes.Seconds(), time.Since(began).Seconds(), float64(size)/1e6)
+	m := startVM(t, disk, guestIP, "-no-reboot")
+	timeToLeader := m.waitForConsole("this witness is now the Raft leader")
+	t.Logf("votes %.1f s after the kernel's start, %.1f s after power-on; EFI file %.1f MB with little compression",
+		timeToLeader.Seconds(), time.Since(began).Seconds(), float64(size)/1e6)
 
-	who := identity(t, client)
-	ctx, cancel := context.WithTimeout(t.Context(), bootBound)
+	clientTLS := loadAdminTLS(t, client)
+	ctx, cancel := context.WithTimeout(t.Context(), bootTimeout)
 	defer cancel()
-	t.Run("api", func(t *testing.T) { m.checkAPI(ctx, t, who) })
-	t.Run("dns", func(t *testing.T) { m.checkDNS(ctx, t, who) })
-	t.Run("etcd", func(t *testing.T) { m.checkEtcd(ctx, t, who) })
-	t.Run("memory", func(t *testing.T) { m.checkMemory(ctx, t, who) })
-	t.Run("settings", func(t *testing.T) { m.checkSettings(ctx, t, who) })
+	t.Run("api", func(t *testing.T) { m.checkAPI(ctx, t, clientTLS) })
+	t.Run("dns", func(t *testing.T) { m.checkDNS(ctx, t, clientTLS) })
+	t.Run("etcd", func(t *testing.T) { m.checkEtcd(ctx, t, clientTLS) })
+	t.Run("memory", func(t *testing.T) { m.checkMemory(ctx, t, clientTLS) })
+	t.Run("settings", func(t *testing.T) { m.checkSettings(ctx, t, clientTLS) })
 	t.Run("ports", func(t *testing.T) {
 		want := []int{53, 2379, 5403, 7400, 7401, 8080}
-		if got := m.wire.scan(t, netip.MustParseAddr(slirp)); !reflect.DeepEqual(got, want) {
+		if got := m.link.scanTCP(t, netip.MustParseAddr(guestIP)); !reflect.DeepEqual(got, want) {
 			t.Errorf("open ports: %v, configured: %v", got, want)
 		}
 	})
 	if !*full {
 		return
 	}
-	// The first start makes the log; those after it show how long a vote is away.
-	m.cut()
+	// The first boot creates the Raft log. A later boot shows how long the witness needs to vote
+	// again.
+	m.cutPower()
 	began = time.Now()
-	again := start(t, disk, slirp, "-no-reboot").says("this witness is now the Raft leader")
-	t.Logf("after a power cut it votes %.1f s after the kernel's start, %.1f s after power-on", again.Seconds(), time.Since(began).Seconds())
+	again := startVM(t, disk, guestIP, "-no-reboot").waitForConsole("this witness is now the Raft leader")
+	t.Logf("after a power cut it votes %.1f s after the kernel's start, %.1f s after power-on",
+		again.Seconds(), time.Since(began).Seconds())
 }
 
-var resident = regexp.MustCompile(`(?m)^process_resident_memory_bytes (\S+)`)
+var residentMemoryMetric = regexp.MustCompile(`(?m)^process_resident_memory_bytes (\S+)`)
 
-func (m *vm) checkAPI(ctx context.Context, t *testing.T, who *tls.Config) {
+// checkAPI verifies that the API reports the witness w1, and that a watchdog protects the machine.
+func (m *vm) checkAPI(ctx context.Context, t *testing.T, clientTLS *tls.Config) {
 	var status string
 	err := lab.Poll(ctx, time.Minute, "the first principal", func(ctx context.Context) (err error) {
-		status, err = m.ask(ctx, who, "GET", "/v1/status", "")
+		status, err = m.callAPI(ctx, clientTLS, "GET", "/v1/status", "")
 		return err
 	})
 	if err != nil || !strings.Contains(status, `"w1"`) {
 		t.Fatalf("status: %s, %v", status, err)
 	}
-	hardware, err := m.ask(ctx, who, "GET", "/v1/hardware", "")
+	hardware, err := m.callAPI(ctx, clientTLS, "GET", "/v1/hardware", "")
 	if err != nil || !strings.Contains(strings.ReplaceAll(hardware, " ", ""), `"protected":true`) {
 		t.Errorf("no watchdog protects it: %s, %v", hardware, err)
 	}
@@ -84,18 +89,20 @@ func (m *vm) checkAPI(ctx context.Context, t *testing.T, who *tls.Config) {
 
 // checkMemory verifies that the appliance runs in machineMiB of RAM, which also holds the kernel
 // and the root file system. The witness applies a configuration with many hosts and clusters.
-func (m *vm) checkMemory(ctx context.Context, t *testing.T, who *tls.Config) {
+func (m *vm) checkMemory(ctx context.Context, t *testing.T, clientTLS *tls.Config) {
 	const clusters = 100
 	var hosts, specs []string
 	for i := range clusters {
 		hosts = append(hosts, fmt.Sprintf("{name: h%d, addresses: [192.0.2.%d]}", i, i+1))
-		specs = append(specs, fmt.Sprintf("{name: c%d, kind: lease, fencing: self, members: [{name: a, host: h%[1]d}]}", i))
+		specs = append(specs,
+			fmt.Sprintf("{name: c%d, kind: lease, fencing: self, members: [{name: a, host: h%[1]d}]}", i))
 	}
-	config := fmt.Sprintf("%shosts: [%s]\nclusters: [%s]\n", testZone, strings.Join(hosts, ", "), strings.Join(specs, ", "))
-	must.Get(m.ask(ctx, who, "PUT", "/v1/config?by=test", config))(t)
-	must.Contain(t, must.Get(m.ask(ctx, who, "GET", "/v1/status", ""))(t), `"c99"`)
+	config := fmt.Sprintf("%shosts: [%s]\nclusters: [%s]\n",
+		testZone, strings.Join(hosts, ", "), strings.Join(specs, ", "))
+	must.Get(m.callAPI(ctx, clientTLS, "PUT", "/v1/config?by=test", config))(t)
+	must.Contain(t, must.Get(m.callAPI(ctx, clientTLS, "GET", "/v1/status", ""))(t), `"c99"`)
 
-	found := resident.FindStringSubmatch(must.Get(m.ask(ctx, who, "GET", "/metrics", ""))(t))
+	found := residentMemoryMetric.FindStringSubmatch(must.Get(m.callAPI(ctx, clientTLS, "GET", "/metrics", ""))(t))
 	if found == nil {
 		t.Fatal("the witness does not export its resident memory")
 	}
@@ -104,17 +111,19 @@ func (m *vm) checkMemory(ctx context.Context, t *testing.T, who *tls.Config) {
 	if used > machineMiB/2 {
 		t.Error("witnessd uses more than half of the memory, which leaves too little for an update")
 	}
-	for _, line := range m.console() {
+	for _, line := range m.consoleLines() {
 		if strings.Contains(strings.ToLower(line), "out of memory") {
 			t.Errorf("the console reports: %s", line)
 		}
 	}
 }
 
-const testZone = "zones:\n- name: box.test\n  ns: [{name: ns, address: " + slirp + "}]\n  records: |\n    www A 192.0.2.7\n"
+const testZone = "zones:\n- name: box.test\n  ns: [{name: ns, address: " + guestIP +
+	"}]\n  records: |\n    www A 192.0.2.7\n"
 
-func (m *vm) checkDNS(ctx context.Context, t *testing.T, who *tls.Config) {
-	must.Get(m.ask(ctx, who, "PUT", "/v1/config?by=test", testZone))(t)
+// checkDNS configures a zone, and verifies that its record resolves over TCP and UDP.
+func (m *vm) checkDNS(ctx context.Context, t *testing.T, clientTLS *tls.Config) {
+	must.Get(m.callAPI(ctx, clientTLS, "PUT", "/v1/config?by=test", testZone))(t)
 	q := new(dns.Msg)
 	q.SetQuestion("www.box.test.", dns.TypeA)
 	check := func(network string, r *dns.Msg) {
@@ -122,8 +131,8 @@ func (m *vm) checkDNS(ctx context.Context, t *testing.T, who *tls.Config) {
 			t.Errorf("%s: %v", network, r)
 		}
 	}
-	until(t, time.Minute, "an answer over TCP", func(ctx context.Context) error {
-		r, _, err := (&dns.Client{Net: "tcp"}).ExchangeContext(ctx, q, m.forward["tcp53"])
+	mustPoll(t, time.Minute, "an answer over TCP", func(ctx context.Context) error {
+		r, _, err := (&dns.Client{Net: "tcp"}).ExchangeContext(ctx, q, m.forwardedPorts["tcp53"])
 		if err == nil && r.Rcode == dns.RcodeSuccess {
 			check("TCP", r)
 			return nil
@@ -132,16 +141,19 @@ func (m *vm) checkDNS(ctx context.Context, t *testing.T, who *tls.Config) {
 	})
 	question := must.Get(q.Pack())(t)
 	r := new(dns.Msg)
-	must.NoError(t, r.Unpack(m.wire.ask(t, netip.MustParseAddr(slirp), 53, question)))
+	must.NoError(t, r.Unpack(m.link.exchangeUDP(t, netip.MustParseAddr(guestIP), 53, question)))
 	check("UDP", r)
 }
 
-func (m *vm) checkEtcd(ctx context.Context, t *testing.T, who *tls.Config) {
+// checkEtcd writes a key through the etcd API and reads it back.
+func (m *vm) checkEtcd(ctx context.Context, t *testing.T, clientTLS *tls.Config) {
 	c := must.Get(clientv3.New(clientv3.Config{
-		Endpoints: []string{"https://" + m.address + ":2379"}, TLS: who, Context: ctx, DialTimeout: time.Minute,
-		DialOptions: []grpc.DialOption{grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
-			return m.dial(ctx, "tcp", address)
-		})},
+		Endpoints: []string{"https://" + m.address + ":2379"}, TLS: clientTLS, Context: ctx, DialTimeout: time.Minute,
+		DialOptions: []grpc.DialOption{
+			grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
+				return m.dial(ctx, "tcp", address)
+			}),
+		},
 	}))(t)
 	defer c.Close()
 	must.Get(c.Put(ctx, "/service/demo/leader", "a"))(t)
@@ -151,16 +163,18 @@ func (m *vm) checkEtcd(ctx context.Context, t *testing.T, who *tls.Config) {
 	}
 }
 
-// checkSettings makes the address of DHCP a fixed one: witness and network start anew.
-func (m *vm) checkSettings(ctx context.Context, t *testing.T, who *tls.Config) {
+// checkSettings turns the DHCP address into a static one, which restarts the network and the
+// witness. It then confirms the new settings, which are on trial until then.
+func (m *vm) checkSettings(ctx context.Context, t *testing.T, clientTLS *tls.Config) {
 	var body adminapi.SettingsTrialBody
-	text, err := m.ask(ctx, who, "POST", "/v1/appliance", `{"settings": {"address": "`+slirp+`/24"}}`)
+	text, err := m.callAPI(ctx, clientTLS, "POST", "/v1/appliance", `{"settings": {"address": "`+guestIP+`/24"}}`)
 	must.NoError(t, errors.Join(err, json.Unmarshal([]byte(text), &body)))
-	err = lab.PollEvery(ctx, bootBound, gently, "the end of the trial", func(ctx context.Context) error {
+	err = lab.PollEvery(ctx, bootTimeout, vmPollInterval, "the end of the trial", func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
 		defer cancel()
-		text, err := m.ask(ctx, who, "POST", "/v1/appliance/confirm", `{"id": "`+body.Trial.ID+`"}`)
-		if err = errors.Join(err, json.Unmarshal([]byte(text), &body)); err == nil && body.Trial.State == hw.TrialPending {
+		text, err := m.callAPI(ctx, clientTLS, "POST", "/v1/appliance/confirm", `{"id": "`+body.Trial.ID+`"}`)
+		if err = errors.Join(err, json.Unmarshal([]byte(text), &body)); err == nil &&
+			body.Trial.State == hw.TrialPending {
 			err = errors.New(body.Trial.Reason)
 		}
 		return err
@@ -168,5 +182,5 @@ func (m *vm) checkSettings(ctx context.Context, t *testing.T, who *tls.Config) {
 	if err != nil || body.Trial.State != hw.TrialConfirmed {
 		t.Fatalf("%+v, %v", body.Trial, err)
 	}
-	m.says("is healthy with its new settings")
+	m.waitForConsole("is healthy with its new settings")
 }

@@ -1,3 +1,3 @@
-// Package image starts the appliance image in QEMU, from the firmware on, without
-// KVM, and looks at it from outside: over its network and at its console.
+// Package image boots the appliance image in QEMU, through the firmware and without KVM. The tests
+// observe it from outside, over its network and on its console.
 package image

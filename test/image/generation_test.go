@@ -17,79 +17,90 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// TestRestoredMachine puts the appliance w1 back while w2, which alone knows more, is off.
-// w3 was off before, and has nothing to hold against w1: only the hypervisor can tell.
+// TestRestoredMachine restores the appliance w1 from a snapshot while w2, the only other witness
+// with newer entries, is off. The witness w3 was off when those entries were written, so it cannot
+// tell that w1 has lost them. Only the hypervisor's VM generation ID reveals the restore.
 func TestRestoredMachine(t *testing.T) {
-	needFull(t, *arch == "amd64", "`make image-test` runs this one, for amd64: only there has QEMU a generation ID")
+	requireFullRun(t, *arch == "amd64",
+		"`make image-test` runs this one, for amd64: only there has QEMU a generation ID")
 	t.Run("disk", func(t *testing.T) { restoreMachine(t, false) })
 	t.Run("memory", func(t *testing.T) { restoreMachine(t, true) })
 }
 
-func restoreMachine(t *testing.T, memory bool) {
+// restoreMachine runs the scenario of TestRestoredMachine. It restores the disk of w1, and also its
+// memory if withMemory is set.
+func restoreMachine(t *testing.T, withMemory bool) {
 	const device = "vmgenid,guid=01234567-89ab-cdef-0123-00000000000"
 	r, dir := newRack(t), t.TempDir()
-	disk, _ := flash(t, appliance(t, "v9.1.0"), r.founding()...)
-	w1 := r.start(1, disk, "-device", device+"1", "-qmp", "unix:"+dir+"/qmp,server=on,wait=off")
-	w1.says("this witness is now the Raft leader")
-	w2, w3 := r.process(2), r.process(3)
-	r.votes(w1, w2.vm, w3.vm)
+	disk, _ := flashDisk(t, newAppliance(t, "v9.1.0"), r.firstWitnessFiles()...)
+	w1 := r.startMachine(1, disk, "-device", device+"1", "-qmp", "unix:"+dir+"/qmp,server=on,wait=off")
+	w1.waitForConsole("this witness is now the Raft leader")
+	w2, w3 := r.startWitnessProcess(2), r.startWitnessProcess(3)
+	r.waitForAllVoters(w1, w2.vm, w3.vm)
 
-	w3.off()
-	r.snapshot(dir, disk)
-	r.declare(w2.vm) // acknowledged by w1 and w2
-	w2.off()
-	w1.cut()
+	w3.powerOff()
+	r.takeSnapshot(dir, disk)
+	r.applyConfig(w2.vm) // Only w1 and w2 acknowledge this entry.
+	w2.powerOff()
+	w1.cutPower()
 
 	options := []string{"-device", device + "2", "-qmp", "unix:" + dir + "/qmp2,server=on,wait=off"}
-	if memory {
+	if withMemory {
 		options = append(options, "-incoming", "exec:cat "+dir+"/memory")
 	}
-	w3.on()
+	w3.powerOn()
 	began := time.Now()
-	w1 = r.start(1, filepath.Join(dir, filepath.Base(disk)), options...)
-	if memory {
-		qemu := r.monitor(dir + "/qmp2")
+	w1 = r.startMachine(1, filepath.Join(dir, filepath.Base(disk)), options...)
+	if withMemory {
+		qemu := r.dialMonitor(dir + "/qmp2")
 		qemu("info status", "paused\\r")
 		qemu("cont", "")
-		w1.says("VM generation ID changed")
+		w1.waitForConsole("VM generation ID changed")
 	}
-	w1.says("witness started")
-	runs := time.Now()
-	// A witness that has not heard a majority since its start knows no admin, and only says why.
-	for _, who := range []string{w3.client, r.client} {
+	w1.waitForConsole("witness started")
+	witnessStarted := time.Now()
+	// A witness that has had no contact with a majority since it started knows no admin. It only
+	// reports why it is waiting.
+	for _, clientTLS := range []string{w3.clientDir, r.clientDir} {
 		for _, m := range []*vm{w3.vm, w1} {
-			text := r.shows(who, m, "is waiting for w2 to report the latest Raft log position", "status")
-			t.Logf("status at %s, %.1f s after the restore and %.1f s after witnessd began:\n%s", m.address, time.Since(began).Seconds(), time.Since(runs).Seconds(), text)
+			text := r.waitForCtlOutput(clientTLS, m, "is waiting for w2 to report the latest Raft log position",
+				"status")
+			t.Logf("status at %s, %.1f s after the restore and %.1f s after witnessd began:\n%s",
+				m.address, time.Since(began).Seconds(), time.Since(witnessStarted).Seconds(), text)
 		}
 	}
-	for range 10 { // time for many elections
+	for range 10 { // This is long enough for many elections.
 		time.Sleep(time.Second)
-		if text := r.shows(w3.client, w3.vm, "reported by", "status"); !strings.Contains(text, "index 0,") {
+		if text := r.waitForCtlOutput(w3.clientDir, w3.vm, "reported by", "status"); !strings.Contains(text,
+			"index 0,") {
 			t.Fatalf("w1 and w3 are a majority:\n%s", text)
 		}
 	}
 
-	w2.on() // as status says
+	w2.powerOn() // The status output has asked for w2.
 	began = time.Now()
-	r.votes(w1, w2.vm, w3.vm)
+	r.waitForAllVoters(w1, w2.vm, w3.vm)
 	t.Logf("all three vote %.1f s after the start of w2", time.Since(began).Seconds())
-	r.shows(r.client, w3.vm, "No entries are known to be lost", "events")
-	w2.off() // one more may fail, and what only that one had is still there
-	r.writes([]*vm{w1, w3.vm}, "without w2")
-	r.serves(w1)
+	r.waitForCtlOutput(r.clientDir, w3.vm, "No entries are known to be lost", "events")
+	w2.powerOff() // Another witness may fail now, and the entry that only w2 had must still exist.
+	r.checkEtcdWrite([]*vm{w1, w3.vm}, "without w2")
+	r.checkServes(w1)
 }
 
-func (r *rack) until(what string, f func(context.Context) error) {
+// waitFor polls f until it succeeds, and fails the test after two minutes.
+func (r *rack) waitFor(what string, f func(context.Context) error) {
 	r.t.Helper()
-	until(r.t, 2*time.Minute, what, f)
+	mustPoll(r.t, 2*time.Minute, what, f)
 }
 
-// shows waits until witnessctl, asking one witness, prints a text.
-func (r *rack) shows(client string, m *vm, want, verb string) (text string) {
+// waitForCtlOutput runs a witnessctl subcommand against one witness until its output or its error
+// contains want, and returns that text. The client argument is the directory with client.yaml.
+func (r *rack) waitForCtlOutput(client string, m *vm, want, verb string) (text string) {
 	r.t.Helper()
-	r.until(verb+" with "+want, func(ctx context.Context) (err error) {
-		text, err = r.desk.Exec(ctx, lab.Command{
-			Argv: []string{ctl(r.t), verb, "--server", "https://" + m.address + ":8080"}, Env: []string{"QUORATE_CONFIG=" + filepath.Join(client, "client.yaml")},
+	r.waitFor(verb+" with "+want, func(ctx context.Context) (err error) {
+		text, err = r.operatorHost.Exec(ctx, lab.Command{
+			Argv: []string{buildWitnessctl(r.t), verb, "--server", "https://" + m.address + ":8080"},
+			Env:  []string{"QUORATE_CONFIG=" + filepath.Join(client, "client.yaml")},
 		})
 		if err != nil {
 			text += err.Error()
@@ -102,71 +113,89 @@ func (r *rack) shows(client string, m *vm, want, verb string) (text string) {
 	return text
 }
 
-// process is a witness beside the machines, which costs less than one.
-type process struct {
-	*vm            // only its address, and the way there
-	client  string // folder of the configuration with which witnessctl asks as this witness
-	on, off func()
+// witnessProcess is a witness that runs as an ordinary process in the rack's network, which is
+// cheaper than a virtual machine.
+type witnessProcess struct {
+	*vm // The vm only provides the address and the dialer.
+	// clientDir contains the configuration with which witnessctl authenticates as this witness.
+	clientDir         string
+	powerOn, powerOff func()
 }
 
-func (r *rack) process(number int) process {
-	t, name, address, dir := r.t, fmt.Sprint("w", number), fmt.Sprint("10.0.2.1", number), r.t.TempDir()
+// startWitnessProcess adds a host to the rack's network, joins it to the cluster as the witness
+// w<number>, and starts witnessd on it.
+func (r *rack) startWitnessProcess(number int) witnessProcess {
+	t := r.t
+	name := fmt.Sprint("w", number)
+	address := fmt.Sprint("10.0.2.1", number)
+	dir := t.TempDir()
 	t.Helper()
 	host, err := r.lab.NewHost(t.Context(), name, address)
 	must.NoError(t, err)
-	token := r.invite(name)
+	token := r.createJoinToken(name)
 	out, err := host.Exec(t.Context(), lab.Command{Env: []string{"HOME=" + dir}, Argv: []string{
-		ctl(t), "-o", "json", "join", token, "--name", name, "--address", address, "--site", name, "--dir", dir + "/etc", "--data", dir + "/data", "--no-start",
+		buildWitnessctl(t), "-o", "json", "join", token, "--name", name, "--address", address, "--site", name, "--dir",
+		dir + "/etc", "--data", dir + "/data", "--no-start",
 	}})
 	must.NoError(t, err)
 	var made struct{ Client string }
 	must.NoError(t, json.Unmarshal([]byte(out), &made))
-	p := process{client: filepath.Dir(made.Client), vm: &vm{t: t, address: address, reach: r.desk.DialContext}}
-	p.on = func() {
-		_, err := host.Start(lab.Command{Argv: []string{filepath.Join(bin, *arch, "v9.1.0", "witnessd"), "--config", dir + "/etc/witnessd.yaml"}})
+	p := witnessProcess{
+		clientDir: filepath.Dir(made.Client),
+		vm:        &vm{t: t, address: address, dialOverride: r.operatorHost.DialContext},
+	}
+	p.powerOn = func() {
+		_, err := host.Start(lab.Command{
+			Argv: []string{filepath.Join(binDir, *arch, "v9.1.0", "witnessd"), "--config", dir + "/etc/witnessd.yaml"},
+		})
 		must.NoError(t, err)
 	}
-	p.off = func() { host.KillAll(t) }
-	t.Cleanup(p.off) // before its folder goes
-	p.on()
+	p.powerOff = func() { host.KillAll(t) }
+	t.Cleanup(p.powerOff) // The process must exit before its directory is removed.
+	p.powerOn()
 	return p
 }
 
-// snapshot copies memory and disk of one moment into dir; the machine goes on.
-func (r *rack) snapshot(dir, disk string) {
-	qemu := r.monitor(dir + "/qmp")
+// takeSnapshot pauses the virtual machine whose QMP socket is in dir, copies its memory and its
+// disk into dir, and resumes it.
+func (r *rack) takeSnapshot(dir, disk string) {
+	qemu := r.dialMonitor(dir + "/qmp")
 	qemu("stop", "")
 	qemu(`migrate "exec:cat >`+dir+`/memory"`, "")
 	qemu("info migrate", "completed")
-	command(r.t, nil, "cp", "--sparse=always", disk, disk+".vars", dir)
+	runCommand(r.t, nil, "cp", "--sparse=always", disk, disk+".vars", dir)
 	qemu("cont", "")
 }
 
-// monitor returns a function that gives QEMU an order until the answer has a text.
-func (r *rack) monitor(socket string) func(order, want string) {
+// dialMonitor connects to a socket of the QEMU Machine Protocol (QMP). It returns a function that
+// repeats a monitor command until the response contains want.
+func (r *rack) dialMonitor(socket string) func(monitorCommand, want string) {
 	var conn net.Conn
-	r.until("the monitor of QEMU", func(context.Context) (err error) {
+	r.waitFor("the monitor of QEMU", func(context.Context) (err error) {
 		conn, err = net.Dial("unix", socket)
 		return err
 	})
 	r.t.Cleanup(func() { _ = conn.Close() })
-	_ = conn.SetDeadline(time.Now().Add(bootBound))
-	in := json.NewDecoder(conn)
-	ask := func(request string) string {
-		_, err := fmt.Fprintln(conn, request)
+	_ = conn.SetDeadline(time.Now().Add(bootTimeout))
+	decoder := json.NewDecoder(conn)
+	execute := func(command string) string {
+		_, err := fmt.Fprintln(conn, command)
 		var answer struct{ Return, Error json.RawMessage }
-		for err == nil && answer.Return == nil && answer.Error == nil { // events come in between
-			err = in.Decode(&answer)
+		// Skip the events that arrive before the response.
+		for err == nil && answer.Return == nil && answer.Error == nil {
+			err = decoder.Decode(&answer)
 		}
 		if err != nil || answer.Error != nil {
-			r.t.Fatalf("%s: %s, %v", request, answer.Error, err)
+			r.t.Fatalf("%s: %s, %v", command, answer.Error, err)
 		}
 		return string(answer.Return)
 	}
-	ask(`{"execute": "qmp_capabilities"}`)
-	return func(order, want string) {
-		r.until(order, func(context.Context) error {
-			if got := ask(fmt.Sprintf(`{"execute": "human-monitor-command", "arguments": {"command-line": %q}}`, order)); !strings.Contains(got, want) {
+	execute(`{"execute": "qmp_capabilities"}`)
+	return func(monitorCommand, want string) {
+		r.waitFor(monitorCommand, func(context.Context) error {
+			got := execute(fmt.Sprintf(`{"execute": "human-monitor-command", "arguments": {"command-line": %q}}`,
+				monitorCommand))
+			if !strings.Contains(got, want) {
 				return fmt.Errorf("%s, not %s", got, want)
 			}
 			return nil

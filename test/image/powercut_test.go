@@ -27,250 +27,273 @@ var (
 	seed = flag.Uint64("seed", 1, "of the first of these moments; the next one has the next number")
 )
 
-// recording is an update of a machine, write for write, from its first start until the new
-// version is kept.
-type recording struct {
-	base     string // disk before the first write; beside it are the variables of its firmware
-	writes   []write
-	began    int // writes before somebody brought the update
-	old, new []byte
+// updateRecording contains every disk write of a machine from its first boot until it has accepted
+// an update. Replaying a prefix of the writes simulates a power cut.
+type updateRecording struct {
+	// baseDisk is the disk image before the first write. Its UEFI variables are in
+	// baseDisk+".vars".
+	baseDisk           string
+	writes             []diskWrite
+	updateStart        int // updateStart is the number of writes before the update was requested.
+	oldImage, newImage []byte
 }
 
-// recordUpdate makes the recording, or takes the one of the run before.
-func recordUpdate(t *testing.T) *recording {
+// recordUpdate records an update, or loads the recording that an earlier run has left.
+func recordUpdate(t *testing.T) *updateRecording {
 	t.Helper()
-	dir := filepath.Join(bin, "recording")
-	f := &recording{base: filepath.Join(dir, "disk")}
-	in := func(name string) string { return filepath.Join(dir, name) }
-	if _, err := os.Stat(in("began")); err != nil {
-		f.record(t, in)
+	dir := filepath.Join(binDir, "recording")
+	rec := &updateRecording{baseDisk: filepath.Join(dir, "disk")}
+	pathOf := func(name string) string { return filepath.Join(dir, name) }
+	if _, err := os.Stat(pathOf("began")); err != nil {
+		rec.recordWrites(t, pathOf)
 	}
-	f.old, f.new, f.began = must.ReadFile(t, in("old")), must.ReadFile(t, in("new")), int(binary.LittleEndian.Uint64(must.ReadFile(t, in("began"))))
+	rec.oldImage = must.ReadFile(t, pathOf("old"))
+	rec.newImage = must.ReadFile(t, pathOf("new"))
+	rec.updateStart = int(binary.LittleEndian.Uint64(must.ReadFile(t, pathOf("began"))))
 	var err error
-	f.writes, err = readWrites(in("log"))
+	rec.writes, err = readWrites(pathOf("log"))
 	must.NoError(t, err)
-	t.Logf("%d writes, %d of them before the update", len(f.writes), f.began)
-	return f
+	t.Logf("%d writes, %d of them before the update", len(rec.writes), rec.updateStart)
+	return rec
 }
 
-func (f *recording) record(t *testing.T, in func(string) string) {
+// recordWrites boots version 9.1.0 and updates it to 9.2.0 while QEMU logs all disk writes. It
+// stores the files of the recording at the paths that pathOf returns.
+func (rec *updateRecording) recordWrites(t *testing.T, pathOf func(string) string) {
 	t.Helper()
 	pub := newPublisher(t)
-	must.NoError(t, errors.Join(os.RemoveAll(in("")), os.MkdirAll(in(""), 0o700)))
-	first, next := pub.version("v9.1.0"), pub.version("v9.2.0")
-	must.WriteFile(t, in("old"), ukiOf(t, first))
-	must.WriteFile(t, in("new"), ukiOf(t, next))
+	must.NoError(t, errors.Join(os.RemoveAll(pathOf("")), os.MkdirAll(pathOf(""), 0o700)))
+	first, next := pub.newAppliance("v9.1.0"), pub.newAppliance("v9.2.0")
+	must.WriteFile(t, pathOf("old"), buildUKI(t, first))
+	must.WriteFile(t, pathOf("new"), buildUKI(t, next))
 	disk, client := flashWitness(t, first)
-	command(t, nil, "cp", "--sparse=always", disk, f.base)
-	must.WriteFile(t, in("log"), "")
+	runCommand(t, nil, "cp", "--sparse=always", disk, rec.baseDisk)
+	must.WriteFile(t, pathOf("log"), "")
 
-	m := &vm{t: t, address: slirp, log: in("log")}
-	m.start(disk, nil)
-	m.says("this witness is now the Raft leader")
-	command(t, nil, "cp", disk+".vars", f.base+".vars")
-	head := must.ReadFile(t, in("log"))
-	command(t, nil, "cp", "-r", client, in("client"))
-	command(t, nil, "cp", pub.update(next), in("update"))
-	if out, err := m.operator(t, client)("appliance", "upgrade", "--image", in("update"), "--timeout", "5m"); err != nil {
+	m := &vm{t: t, address: guestIP, writeLog: pathOf("log")}
+	m.startWithUserNetwork(disk, nil)
+	m.waitForConsole("this witness is now the Raft leader")
+	runCommand(t, nil, "cp", disk+".vars", rec.baseDisk+".vars")
+	head := must.ReadFile(t, pathOf("log"))
+	runCommand(t, nil, "cp", "-r", client, pathOf("client"))
+	runCommand(t, nil, "cp", pub.buildUpdate(next), pathOf("update"))
+	if out, err := m.newCtlRunner(t, client)("appliance", "upgrade", "--image", pathOf("update"), "--timeout",
+		"5m"); err != nil {
 		t.Fatalf("%s, %v", out, err)
 	}
-	m.says("to 9.2.0. It keeps the new version")
-	m.cut()
-	must.WriteFile(t, in("began"), head[16:24]) // the number of writes in the log
+	m.waitForConsole("to 9.2.0. It keeps the new version")
+	m.cutPower()
+	// These header bytes hold the number of writes before the update.
+	must.WriteFile(t, pathOf("began"), head[16:24])
 }
 
-// TestPowerCut cuts the power during an update: at every write, and then as often as
-// -cuts says, with a start of the machine after each. A disk that loses its power has all
-// that was flushed, and any part of what was written after that.
+// TestPowerCut simulates power cuts during an update. It inspects the boot partition after every
+// write, and then boots the machine after as many random cuts as -cuts specifies. After a power
+// cut, a disk has all flushed writes, and any subset of the later ones.
 func TestPowerCut(t *testing.T) {
-	needFull(t, true, "`make image-test` runs this one: it starts the machine some times")
-	f := recordUpdate(t)
-	t.Run("every write", f.everyWrite)
-	t.Run("data", f.witnesses)
+	requireFullRun(t, true, "`make image-test` runs this one: it starts the machine some times")
+	rec := recordUpdate(t)
+	t.Run("every write", rec.checkEveryWrite)
+	t.Run("data", rec.checkWitnessStarts)
 	if *cuts > 0 {
-		t.Run("the update once more", f.onceMore)
+		t.Run("the update once more", rec.checkUpdateRetry)
 	}
 	for i := range *cuts {
-		moment := *seed + uint64(i)
-		t.Run(fmt.Sprintf("seed %d", moment), func(t *testing.T) {
-			t.Parallel() // a machine has one processor
-			f.start(t, moment)
+		cutSeed := *seed + uint64(i)
+		t.Run(fmt.Sprintf("seed %d", cutSeed), func(t *testing.T) {
+			t.Parallel() // Each machine uses only one CPU.
+			rec.bootAfterPowerCut(t, cutSeed)
 		})
 	}
 }
 
-// after returns the disk of a machine whose power was cut at a moment of the recording, and
-// says in words what happened to it. What the disk had not flushed is there after even
-// seeds, as when a machine is reset; after odd ones half of it is lost.
-func (f *recording) after(t *testing.T, moment uint64) (disk, what string) {
+// diskAfterPowerCut returns the disk image after a power cut at a random point of the update, and a
+// description of that cut. With an even seed, the unflushed writes survive, as they do when a
+// machine is reset. With an odd seed, about half of them are lost.
+func (rec *updateRecording) diskAfterPowerCut(t *testing.T, cutSeed uint64) (disk, description string) {
 	t.Helper()
-	r := rand.New(rand.NewPCG(moment, 0))
-	n := f.began + r.IntN(len(f.writes)-f.began+1)
-	open, lost := unflushed(f.writes, n), 0
-	disk = f.disk(t, n, func(i int) bool {
-		if i < open || f.writes[i].flush || moment%2 == 0 || r.IntN(2) == 0 {
+	random := rand.New(rand.NewPCG(cutSeed, 0))
+	writeCount := rec.updateStart + random.IntN(len(rec.writes)-rec.updateStart+1)
+	firstUnflushed, lost := firstUnflushedIndex(rec.writes, writeCount), 0
+	disk = rec.replayWrites(t, writeCount, func(i int) bool {
+		mayBeLost := i >= firstUnflushed && !rec.writes[i].flush
+		if !mayBeLost || cutSeed%2 == 0 || random.IntN(2) == 0 {
 			return false
 		}
 		lost++
 		return true
 	})
-	return disk, fmt.Sprintf("cut after write %d of %d, %d of %d that were not flushed are lost", n-f.began, len(f.writes)-f.began, lost, n-open)
+	return disk, fmt.Sprintf("cut after write %d of %d, %d of %d that were not flushed are lost",
+		writeCount-rec.updateStart, len(rec.writes)-rec.updateStart, lost, writeCount-firstUnflushed)
 }
 
-// start starts a machine whose power was cut.
-func (f *recording) start(t *testing.T, moment uint64) {
-	disk, what := f.after(t, moment)
+// bootAfterPowerCut boots a machine from the disk that a power cut has left, waits until the
+// witness is leader, and logs which version runs.
+func (rec *updateRecording) bootAfterPowerCut(t *testing.T, cutSeed uint64) {
+	disk, description := rec.diskAfterPowerCut(t, cutSeed)
 	began := time.Now()
-	m := start(t, disk, slirp)
-	m.says("this witness is now the Raft leader")
-	runs := ""
-	for _, line := range m.console() {
+	m := startVM(t, disk, guestIP)
+	m.waitForConsole("this witness is now the Raft leader")
+	version := ""
+	for _, line := range m.consoleLines() {
 		if _, after, ok := strings.Cut(line, "quorate: quorate "); ok {
-			runs, _, _ = strings.Cut(after, " ")
+			version, _, _ = strings.Cut(after, " ")
 		}
 	}
-	m.cut()
-	t.Logf("%s: %s votes after %.0f s", what, runs, time.Since(began).Seconds())
+	m.cutPower()
+	t.Logf("%s: %s votes after %.0f s", description, version, time.Since(began).Seconds())
 }
 
-// disk returns what is on the disk after so many writes, without those that are lost.
-func (f *recording) disk(t *testing.T, writes int, lost func(i int) bool) string {
+// replayWrites returns a disk image with the given number of writes applied, except for those for
+// which lost returns true.
+func (rec *updateRecording) replayWrites(t *testing.T, writes int, lost func(i int) bool) string {
 	t.Helper()
 	disk := filepath.Join(t.TempDir(), "disk")
-	command(t, nil, "cp", "--sparse=always", f.base, disk)
-	command(t, nil, "cp", f.base+".vars", disk+".vars")
+	runCommand(t, nil, "cp", "--sparse=always", rec.baseDisk, disk)
+	runCommand(t, nil, "cp", rec.baseDisk+".vars", disk+".vars")
 	out := must.Get(os.OpenFile(disk, os.O_WRONLY, 0))(t)
 	defer out.Close()
-	for i, w := range f.writes[:writes] {
+	for i, w := range rec.writes[:writes] {
 		if lost(i) {
 			continue
 		}
-		must.Get(out.WriteAt(w.data, w.at))(t)
+		must.Get(out.WriteAt(w.data, w.offset))(t)
 	}
 	return disk
 }
 
-// onceMore cuts the power while the new version is written, and installs it again: what
-// is left of the first time must not be in the way.
-func (f *recording) onceMore(t *testing.T) {
-	n := f.began
-	for big := 0; big < 5 && n < len(f.writes); n++ {
-		if w := f.writes[n]; w.at >= 1<<20 && w.at < 1<<20+image.BootPartitionSize && len(w.data) >= 1<<20 {
-			big++
+// checkUpdateRetry cuts the power while the new version is being written, and then installs that
+// version again. The remains of the first attempt must not block the second.
+func (rec *updateRecording) checkUpdateRetry(t *testing.T) {
+	n := rec.updateStart
+	for largeWrites := 0; largeWrites < 5 && n < len(rec.writes); n++ {
+		if w := rec.writes[n]; w.offset >= 1<<20 && w.offset < 1<<20+image.BootPartitionSize && len(w.data) >= 1<<20 {
+			largeWrites++
 		}
 	}
-	for n < len(f.writes) && !f.writes[n].flush {
+	for n < len(rec.writes) && !rec.writes[n].flush {
 		n++
 	}
-	m := start(t, f.disk(t, n, func(int) bool { return false }), slirp)
-	m.says("this witness is now the Raft leader")
-	dir := filepath.Dir(f.base)
-	out, err := m.operator(t, filepath.Join(dir, "client"))("appliance", "upgrade", "--image", filepath.Join(dir, "update"), "--timeout", "5m")
+	m := startVM(t, rec.replayWrites(t, n, func(int) bool { return false }), guestIP)
+	m.waitForConsole("this witness is now the Raft leader")
+	dir := filepath.Dir(rec.baseDisk)
+	out, err := m.newCtlRunner(t, filepath.Join(dir, "client"))("appliance", "upgrade", "--image",
+		filepath.Join(dir, "update"), "--timeout", "5m")
 	if err != nil || !strings.Contains(out, "w1 now runs 9.2.0") {
 		t.Errorf("%s, %v", out, err)
 	}
-	m.says("an upgrade that was interrupted by a power loss") // before it wrote it again
-	m.cut()
+	// This message precedes the second installation.
+	m.waitForConsole("an upgrade that was interrupted by a power loss")
+	m.cutPower()
 }
 
-// everyWrite looks at the boot partition after each write of the update, and with each
-// single one lost that was not flushed by then. The old version is there whole, the new
-// one is whole or has no name that the boot loader takes, and the boot loader is there.
-func (f *recording) everyWrite(t *testing.T) {
-	base := must.Get(os.Open(f.base))(t)
+// checkEveryWrite inspects the boot partition after each write of the update, and again with each
+// single unflushed write lost. Every such state must be bootable (see checkBootable), both before
+// and after the file system is repaired. The repair must leave no lost clusters and no broken
+// chains.
+func (rec *updateRecording) checkEveryWrite(t *testing.T) {
+	base := must.Get(os.Open(rec.baseDisk))(t)
 	defer base.Close()
 	boot := make([]byte, image.BootPartitionSize)
 	must.Get(base.ReadAt(boot, 1<<20))(t)
-	var here []write // those to the boot partition, from its beginning
-	before := 0
-	for i, w := range f.writes {
-		if i == f.began {
-			before = len(here)
+	var bootWrites []diskWrite // The offsets of bootWrites are relative to the start of the boot partition.
+	updateStart := 0
+	for i, w := range rec.writes {
+		if i == rec.updateStart {
+			updateStart = len(bootWrites)
 		}
-		if w.at -= 1 << 20; w.flush || w.at >= 0 && w.at < image.BootPartitionSize {
-			here = append(here, w)
+		w.offset -= 1 << 20
+		inBootPartition := w.offset >= 0 && w.offset < image.BootPartitionSize
+		if w.flush || inBootPartition {
+			bootWrites = append(bootWrites, w)
 		}
 	}
-	for _, w := range here[:before] {
+	for _, w := range bootWrites[:updateStart] {
 		if !w.flush {
-			copy(boot[w.at:], w.data)
+			copy(boot[w.offset:], w.data)
 		}
 	}
-	states, most := 0, int64(0)
-	look := func(what string) {
+	states, maxFreed := 0, int64(0)
+	checkState := func(what string) {
 		states++
-		_, err := f.bootable(boot)
+		_, err := rec.checkBootable(boot)
 		if err != nil {
 			t.Fatalf("%s: %v", what, err)
 		}
-		d := &draft{disk: boot}
-		defer d.undo()
+		d := &undoableDisk{disk: boot}
+		defer d.undoWrites()
 		freed, err := fatrepair.Repair(d, "NEW     TMP")
-		if most = max(most, freed); err != nil {
+		maxFreed = max(maxFreed, freed)
+		if err != nil {
 			t.Fatalf("%s, mended: %v", what, err)
 		}
-		fs, err := f.bootable(boot)
-		if err != nil || fs.lost() != 0 || fs.broken != 0 {
-			t.Fatalf("%s, mended: %d clusters belong to no file, %d chains are broken, %v", what, fs.lost(), fs.broken, err)
+		fs, err := rec.checkBootable(boot)
+		if err != nil || fs.countLostClusters() != 0 || fs.brokenChains != 0 {
+			t.Fatalf("%s, mended: %d clusters belong to no file, %d chains are broken, %v",
+				what, fs.countLostClusters(), fs.brokenChains, err)
 		}
 	}
-	look("before the update")
-	under := make([][]byte, len(here)) // what was there before each write
-	for n := before; n < len(here); n++ {
-		if here[n].flush {
+	checkState("before the update")
+	overwritten := make([][]byte, len(bootWrites)) // overwritten holds the data that each write has replaced.
+	for n := updateStart; n < len(bootWrites); n++ {
+		if bootWrites[n].flush {
 			continue
 		}
-		under[n] = bytes.Clone(boot[here[n].at:][:len(here[n].data)])
-		copy(boot[here[n].at:], here[n].data)
-		look(fmt.Sprintf("after write %d", n-before))
-		for i := max(unflushed(here, n), before); i < n; i++ {
-			was := bytes.Clone(boot[here[i].at:][:len(here[i].data)])
-			copy(boot[here[i].at:], under[i])
-			for _, w := range here[i+1 : n+1] {
-				again(boot, w, here[i])
+		overwritten[n] = bytes.Clone(boot[bootWrites[n].offset:][:len(bootWrites[n].data)])
+		copy(boot[bootWrites[n].offset:], bootWrites[n].data)
+		checkState(fmt.Sprintf("after write %d", n-updateStart))
+		for i := max(firstUnflushedIndex(bootWrites, n), updateStart); i < n; i++ {
+			saved := bytes.Clone(boot[bootWrites[i].offset:][:len(bootWrites[i].data)])
+			copy(boot[bootWrites[i].offset:], overwritten[i])
+			for _, w := range bootWrites[i+1 : n+1] {
+				reapplyOverlap(boot, w, bootWrites[i])
 			}
-			look(fmt.Sprintf("after write %d, with write %d lost", n-before, i-before))
-			copy(boot[here[i].at:], was)
+			checkState(fmt.Sprintf("after write %d, with write %d lost", n-updateStart, i-updateStart))
+			copy(boot[bootWrites[i].offset:], saved)
 		}
 	}
-	t.Logf("%d states of the boot partition, the old version in all; the next start frees up to %.1f MB", states, float64(most)/1e6)
+	t.Logf("%d states of the boot partition, the old version in all; the next start frees up to %.1f MB",
+		states, float64(maxFreed)/1e6)
 }
 
-// draft is a disk whose changes can be undone.
-type draft struct {
-	disk   []byte
-	before []write
+// undoableDisk is an in-memory disk whose writes can be undone.
+type undoableDisk struct {
+	disk        []byte
+	overwritten []diskWrite
 }
 
-func (d *draft) ReadAt(p []byte, at int64) (int, error) { return copy(p, d.disk[at:]), nil }
-func (d *draft) Sync() error                            { return nil }
+func (d *undoableDisk) ReadAt(p []byte, at int64) (int, error) { return copy(p, d.disk[at:]), nil }
+func (d *undoableDisk) Sync() error                            { return nil }
 
-func (d *draft) WriteAt(p []byte, at int64) (int, error) {
-	d.before = append(d.before, write{at: at, data: bytes.Clone(d.disk[at:][:len(p)])})
+func (d *undoableDisk) WriteAt(p []byte, at int64) (int, error) {
+	d.overwritten = append(d.overwritten, diskWrite{offset: at, data: bytes.Clone(d.disk[at:][:len(p)])})
 	return copy(d.disk[at:], p), nil
 }
 
-func (d *draft) undo() {
-	for _, w := range slices.Backward(d.before) {
-		copy(d.disk[w.at:], w.data)
+// undoWrites restores the data that WriteAt has replaced, starting with the latest write.
+func (d *undoableDisk) undoWrites() {
+	for _, w := range slices.Backward(d.overwritten) {
+		copy(d.disk[w.offset:], w.data)
 	}
 }
 
-// again repeats the part of a write that lies over a lost one.
-func again(disk []byte, w, lost write) {
-	from, to := max(w.at, lost.at), min(w.at+int64(len(w.data)), lost.at+int64(len(lost.data)))
+// reapplyOverlap repeats the part of the write w that overlaps an earlier, lost write.
+func reapplyOverlap(disk []byte, w, lost diskWrite) {
+	from, to := max(w.offset, lost.offset), min(w.offset+int64(len(w.data)), lost.offset+int64(len(lost.data)))
 	if from < to {
-		copy(disk[from:to], w.data[from-w.at:])
+		copy(disk[from:to], w.data[from-w.offset:])
 	}
 }
 
-// bootable reads the boot partition and checks the files from which a machine starts.
-func (f *recording) bootable(boot []byte) (*fat, error) {
+// checkBootable parses the boot partition, and returns an error unless a machine can boot from it.
+// The boot loader must exist, and the old version must be intact. The new version must be intact
+// too, unless it does not yet have a name that the boot loader accepts.
+func (rec *updateRecording) checkBootable(boot []byte) (*fatVolume, error) {
 	fs, err := readFAT(boot)
 	if err != nil {
 		return nil, err
 	}
-	files, err := fs.files()
+	files, err := fs.readFiles()
 	if err != nil {
 		return fs, err
 	}
@@ -283,8 +306,9 @@ func (f *recording) bootable(boot []byte) (*fat, error) {
 			continue
 		}
 		stem, _, _ := strings.Cut(strings.TrimSuffix(path.Base(name), ".efi"), "+")
-		want := map[string][]byte{"quorate-9.1.0": f.old, "quorate-9.2.0": f.new}[stem]
-		if versions[stem]++; want == nil || !bytes.Equal(data, want) {
+		want := map[string][]byte{"quorate-9.1.0": rec.oldImage, "quorate-9.2.0": rec.newImage}[stem]
+		versions[stem]++
+		if want == nil || !bytes.Equal(data, want) {
 			return fs, fmt.Errorf("%s is not what it should be: %d bytes, not %d", name, len(data), len(want))
 		}
 	}

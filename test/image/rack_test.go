@@ -34,18 +34,20 @@ import (
 	"github.com/quorate/quorate/witness/health"
 )
 
-// rack is a network of machines, with a host beside them from which the test looks.
+// rack is a network of virtual machines, with an additional host from which the test acts as the
+// operator.
 type rack struct {
-	t      *testing.T
-	lab    *lab.Lab
-	desk   *lab.Host
-	client string // folder of the operator's certificate
-	who    *tls.Config
+	t            *testing.T
+	lab          *lab.Lab
+	operatorHost *lab.Host
+	clientDir    string // clientDir holds the operator's certificate and client.yaml.
+	clientTLS    *tls.Config
 }
 
 func newRack(t *testing.T) *rack {
 	t.Helper()
-	l := must.Get(lab.New(t.Context(), lab.Options{LogDir: t.TempDir(), Logger: slog.New(slog.NewTextHandler(io.Discard, nil))}))(t)
+	opts := lab.Options{LogDir: t.TempDir(), Logger: slog.New(slog.NewTextHandler(io.Discard, nil))}
+	l := must.Get(lab.New(t.Context(), opts))(t)
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
@@ -54,38 +56,46 @@ func newRack(t *testing.T) *rack {
 		}
 	})
 	desk := must.Get(l.NewHost(t.Context(), "desk", "10.0.2.100"))(t)
-	return &rack{t: t, lab: l, desk: desk}
+	return &rack{t: t, lab: l, operatorHost: desk}
 }
 
-// start starts a machine in the network. The one with the number 3 also has a wire for
-// frames of the test's own.
-func (r *rack) start(number int, disk string, options ...string) *vm {
+// startMachine boots the machine with the given number, which is expected at the address
+// 10.0.2.1<number>. Machine 3 also gets a rawLink, over which the test can send its own Ethernet
+// frames.
+func (r *rack) startMachine(number int, disk string, options ...string) *vm {
 	r.t.Helper()
 	name := fmt.Sprint("w", number)
 	plug := must.Get(r.lab.AddTap(r.t.Context(), name))(r.t)
 	defer plug.Close()
-	m := &vm{t: r.t, address: fmt.Sprint("10.0.2.1", number), reach: r.desk.DialContext, plugs: []*os.File{plug}}
-	options = append(options, cable("lab", "tap,fd=3")...)
+	m := &vm{
+		t:            r.t,
+		address:      fmt.Sprint("10.0.2.1", number),
+		dialOverride: r.operatorHost.DialContext,
+		tapFiles:     []*os.File{plug},
+	}
+	options = append(options, netdevOptions("lab", "tap,fd=3")...)
 	if number == 3 {
 		var ends string
-		m.wire, ends = newWire(r.t)
-		options = append(options, cable("wire", "socket,"+ends)...)
+		m.link, ends = newRawLink(r.t)
+		options = append(options, netdevOptions("wire", "socket,"+ends)...)
 	}
-	m.run(disk, card(number), options)
+	m.bootFromDisk(disk, machineMAC(number), options)
 	return m
 }
 
-// card is the MAC address of a machine.
-func card(number int) net.HardwareAddr {
+// machineMAC returns the MAC address of the machine with the given number. Machine 3 has guestMAC,
+// to which a rawLink sends its frames.
+func machineMAC(number int) net.HardwareAddr {
 	mac := append(net.HardwareAddr{}, guestMAC...)
 	mac[4] += byte(3 - number)
 	return mac
 }
 
-// ctl runs witnessctl on the desk.
-func (r *rack) ctl(out any, args ...string) error {
-	text, err := r.desk.Exec(r.t.Context(), lab.Command{
-		Argv: append([]string{ctl(r.t), "-o", "json"}, args...), Env: []string{"QUORATE_CONFIG=" + filepath.Join(r.client, "client.yaml")},
+// runCtlJSON runs witnessctl on the operator's host, and decodes its JSON output into out.
+func (r *rack) runCtlJSON(out any, args ...string) error {
+	text, err := r.operatorHost.Exec(r.t.Context(), lab.Command{
+		Argv: append([]string{buildWitnessctl(r.t), "-o", "json"}, args...),
+		Env:  []string{"QUORATE_CONFIG=" + filepath.Join(r.clientDir, "client.yaml")},
 	})
 	if err != nil {
 		return err
@@ -93,12 +103,12 @@ func (r *rack) ctl(out any, args ...string) error {
 	return json.Unmarshal([]byte(text), out)
 }
 
-// votes waits until every machine says that all of them are alive and vote.
-func (r *rack) votes(machines ...*vm) {
+// waitForAllVoters waits until each machine reports that all the given machines are alive and vote.
+func (r *rack) waitForAllVoters(machines ...*vm) {
 	r.t.Helper()
 	for _, m := range machines {
-		until(r.t, 2*bootBound, "a full quorum at "+m.address, func(ctx context.Context) error {
-			raw, err := m.ask(ctx, r.who, "GET", "/v1/status", "")
+		mustPoll(r.t, 2*bootTimeout, "a full quorum at "+m.address, func(ctx context.Context) error {
+			raw, err := m.callAPI(ctx, r.clientTLS, "GET", "/v1/status", "")
 			var s adminapi.StatusBody
 			if err = errors.Join(err, json.Unmarshal([]byte(raw), &s)); err != nil {
 				return err
@@ -111,7 +121,7 @@ func (r *rack) votes(machines ...*vm) {
 	}
 }
 
-const declared = `sites: [{name: s}]
+const rackConfig = `sites: [{name: s}]
 hosts: [{name: h1, site: s, addresses: [192.0.2.1]}, {name: h2, site: s, addresses: [192.0.2.2]}]
 clusters:
 - {name: files, kind: corosync, members: [{name: n1, host: h1, node_id: 1}, {name: n2, host: h2, node_id: 2}]}
@@ -119,16 +129,18 @@ zones:
 - {name: box.test, ns: [{name: ns, address: 10.0.2.11}], records: "www A 192.0.2.7\n"}
 `
 
-func (r *rack) declare(m *vm) {
+// applyConfig applies rackConfig through the API of m, and retries for up to a minute.
+func (r *rack) applyConfig(m *vm) {
 	r.t.Helper()
-	until(r.t, time.Minute, "the configuration", func(ctx context.Context) error {
-		_, err := m.ask(ctx, r.who, "PUT", "/v1/config?by=test", declared)
+	mustPoll(r.t, time.Minute, "the configuration", func(ctx context.Context) error {
+		_, err := m.callAPI(ctx, r.clientTLS, "PUT", "/v1/config?by=test", rackConfig)
 		return err
 	})
 }
 
-// nodes are two of corosync, each with a witness of its own, and waits for their votes.
-func (r *rack) nodes(ca *qnetdca.CA, machines []*vm) []*qdevice.Device {
+// startCorosyncNodes simulates the quorum device clients of two corosync nodes, which connect to
+// the second and the third machine. It waits until both have the quorum vote.
+func (r *rack) startCorosyncNodes(ca *qnetdca.CA, machines []*vm) []*qdevice.Device {
 	r.t.Helper()
 	cert := must.Get(tls.X509KeyPair(ca.KeyPair(r.t, "files")))(r.t)
 	roots := x509.NewCertPool()
@@ -138,7 +150,7 @@ func (r *rack) nodes(ca *qnetdca.CA, machines []*vm) []*qdevice.Device {
 	ended := make(chan error, 2)
 	for i := range 2 {
 		d := qdevice.New("files", uint32(i+1), []uint32{1, 2}, machines[1+i].address+":5403")
-		d.Dial, d.TLS = r.desk.DialTCP, client.TLSConfig(roots, cert, func(s string) { r.t.Error(s) })
+		d.Dial, d.TLS = r.operatorHost.DialTCP, client.TLSConfig(roots, cert, func(s string) { r.t.Error(s) })
 		go func() { ended <- d.Run(ctx) }()
 		out = append(out, d)
 	}
@@ -148,7 +160,7 @@ func (r *rack) nodes(ca *qnetdca.CA, machines []*vm) []*qdevice.Device {
 			r.t.Error(err)
 		}
 	})
-	until(r.t, 2*time.Minute, "the votes of corosync", func(context.Context) error {
+	mustPoll(r.t, 2*time.Minute, "the votes of corosync", func(context.Context) error {
 		if a, b := out[0].CurrentVote(), out[1].CurrentVote(); a.Vote != qnetd.ACK || b.Vote != qnetd.ACK {
 			return fmt.Errorf("%+v, %+v", a, b)
 		}
@@ -157,15 +169,16 @@ func (r *rack) nodes(ca *qnetdca.CA, machines []*vm) []*qdevice.Device {
 	return out
 }
 
-// address asks for the one that is declared.
-func address() *dns.Msg { return new(dns.Msg).SetQuestion("www.box.test.", dns.TypeA) }
+// newDNSQuery returns a query for the A record that rackConfig defines.
+func newDNSQuery() *dns.Msg { return new(dns.Msg).SetQuestion("www.box.test.", dns.TypeA) }
 
-// serves asks a machine for a name, by UDP and by TCP, and for a key.
-func (r *rack) serves(m *vm) {
+// checkServes verifies that a machine responds to DNS queries over UDP and TCP, and accepts a write
+// to its etcd API.
+func (r *rack) checkServes(m *vm) {
 	r.t.Helper()
-	q := address()
+	q := newDNSQuery()
 	for _, network := range []string{"udp", "tcp"} {
-		until(r.t, time.Minute, network+" DNS of "+m.address, func(ctx context.Context) error {
+		mustPoll(r.t, time.Minute, network+" DNS of "+m.address, func(ctx context.Context) error {
 			conn, err := m.dial(ctx, network, m.address+":53")
 			if err != nil {
 				return err
@@ -178,17 +191,21 @@ func (r *rack) serves(m *vm) {
 			return err
 		})
 	}
-	r.writes([]*vm{m}, "at "+m.address)
+	r.checkEtcdWrite([]*vm{m}, "at "+m.address)
 }
 
-// writes puts a key into the etcd API of the first machine and reads it from all.
-func (r *rack) writes(machines []*vm, value string) {
+// checkEtcdWrite writes a key through the etcd API of the first machine, and reads it back from
+// every machine.
+func (r *rack) checkEtcdWrite(machines []*vm, value string) {
 	r.t.Helper()
 	for i, m := range machines {
-		until(r.t, bootBound, "the etcd API of "+m.address, func(ctx context.Context) error {
+		mustPoll(r.t, bootTimeout, "the etcd API of "+m.address, func(ctx context.Context) error {
 			c, err := clientv3.New(clientv3.Config{
-				Endpoints: []string{"https://" + m.address + ":2379"}, TLS: r.who, Context: ctx, DialTimeout: 20 * time.Second,
-				DialOptions: []grpc.DialOption{grpc.WithContextDialer(r.desk.DialTCP)},
+				Endpoints:   []string{"https://" + m.address + ":2379"},
+				TLS:         r.clientTLS,
+				Context:     ctx,
+				DialTimeout: 20 * time.Second,
+				DialOptions: []grpc.DialOption{grpc.WithContextDialer(r.operatorHost.DialTCP)},
 			})
 			if err != nil {
 				return err
@@ -210,16 +227,17 @@ func (r *rack) writes(machines []*vm, value string) {
 	}
 }
 
-// founding returns the files with which w1 founds the cluster, whose operator the desk is from then on.
-func (r *rack) founding() []image.File {
-	files, client := owned(r.t, "w1", "10.0.2.11")
-	r.client, r.who = client, identity(r.t, client)
-	return append(files, settingsAt(1, ""))
+// firstWitnessFiles returns the boot partition files with which w1 creates the cluster. It also
+// makes the rack use the admin certificate of that cluster.
+func (r *rack) firstWitnessFiles() []image.File {
+	files, client := initWitnessFiles(r.t, "w1", "10.0.2.11")
+	r.clientDir, r.clientTLS = client, loadAdminTLS(r.t, client)
+	return append(files, rackSettingsFile(1, ""))
 }
 
-// invite returns a token for a new witness.
-func (r *rack) invite(name string) string {
+// createJoinToken returns a token with which the named witness can join the cluster.
+func (r *rack) createJoinToken(name string) string {
 	var answer api.InviteResponse
-	r.until("an invitation", func(context.Context) error { return r.ctl(&answer, "witness", "invite", name) })
+	r.waitFor("an invitation", func(context.Context) error { return r.runCtlJSON(&answer, "witness", "invite", name) })
 	return answer.Token
 }

@@ -21,217 +21,246 @@ import (
 	"github.com/quorate/quorate/witness/backup"
 )
 
-// disaster is a rack whose owner has a backup.
-type disaster struct {
+// restoreTest is a rack (a network of virtual machines) whose operator has a backup.
+type restoreTest struct {
 	*rack
-	image    *image.Appliance
-	safe     map[string][]byte // the files of a restore
-	database *tls.Config
-	before   adminapi.StatusBody
+	image          *image.Appliance
+	restoreFiles   map[string][]byte // restoreFiles holds the backup and its keys by file name.
+	databaseTLS    *tls.Config
+	previousStatus adminapi.StatusBody
 }
 
-// TestAllAreLost loses three appliances and restores them onto three new ones. Then two of these
-// are lost, and the third goes on alone. Then that one is lost, too.
+// TestAllAreLost loses all three appliances, and restores their backup onto three new ones. Then
+// two of the new ones are lost, and the third continues alone. Finally that one is lost too, and
+// the backup is restored in two more ways.
 func TestAllAreLost(t *testing.T) {
-	needFull(t, true, "`make image-test` runs this one: it needs three machines at a time")
-	l := &disaster{rack: newRack(t), image: appliance(t, "v9.1.0")}
-	disk, _ := flash(t, l.image, l.founding()...)
-	old := l.grow(l.start(1, disk), l.blank(), l.blank(), "w2", "w3")
-	l.save(old[0])
+	requireFullRun(t, true, "`make image-test` runs this one: it needs three machines at a time")
+	rt := &restoreTest{rack: newRack(t), image: newAppliance(t, "v9.1.0")}
+	disk, _ := flashDisk(t, rt.image, rt.firstWitnessFiles()...)
+	old := rt.joinTwoMachines(rt.startMachine(1, disk), rt.flashBlankDisk(), rt.flashBlankDisk(), "w2", "w3")
+	rt.configureAndBackUp(old[0])
 	for _, m := range old {
-		m.cut()
+		m.cutPower()
 	}
 
-	disk, second, third := l.withBackup("w4"), l.blank(), l.blank()
+	disk, second, third := rt.flashDiskWithBackup("w4"), rt.flashBlankDisk(), rt.flashBlankDisk()
 	began := time.Now()
-	first := l.start(1, disk)
-	first.says("Restored the backup of")
-	l.isBack(first, 2)
+	first := rt.startMachine(1, disk)
+	first.waitForConsole("Restored the backup of")
+	rt.checkRestored(first, 2)
 	serves := time.Since(began)
-	machines := l.grow(first, second, third, "w5", "w6")
-	t.Logf("RESTORE: the first serves %.1f s after its power-on, all three vote after %.1f s", serves.Seconds(), time.Since(began).Seconds())
-	l.asDatabase(machines)
+	machines := rt.joinTwoMachines(first, second, third, "w5", "w6")
+	t.Logf("RESTORE: the first serves %.1f s after its power-on, all three vote after %.1f s",
+		serves.Seconds(), time.Since(began).Seconds())
+	rt.checkDatabaseAccess(machines)
 	for _, m := range machines {
-		m.cut()
+		m.cutPower()
 	}
-	l.hasNoKey(disk)
+	rt.checkBackupKeyErased(disk)
 
-	l.recovers(second)
-	l.restoresAfterACut()
-	l.restoresByThePage()
+	rt.checkSingleWitnessRecovery(second)
+	rt.checkRestoreAfterPowerCut()
+	rt.checkRestoreViaSetupPage()
 }
 
-func (l *disaster) blank() string {
-	disk, _ := flash(l.t, l.image)
+// flashBlankDisk returns a disk image of an unconfigured appliance.
+func (rt *restoreTest) flashBlankDisk() string {
+	disk, _ := flashDisk(rt.t, rt.image)
 	return disk
 }
 
-func (l *disaster) withBackup(name string) string {
-	files := []image.File{settingsAt(1, "name: "+name+"\n")}
-	for name, raw := range l.safe {
+// flashDiskWithBackup returns a disk image for machine 1 that restores the backup as the named
+// witness when it boots.
+func (rt *restoreTest) flashDiskWithBackup(name string) string {
+	files := []image.File{rackSettingsFile(1, "name: "+name+"\n")}
+	for name, raw := range rt.restoreFiles {
 		files = append(files, image.File{Path: "/restore/" + name, Data: raw})
 	}
-	disk, _ := flash(l.t, l.image, files...)
+	disk, _ := flashDisk(rt.t, rt.image, files...)
 	return disk
 }
 
-func (l *disaster) do(out any, args ...string) {
-	l.t.Helper()
-	l.until(strings.Join(args, " "), func(context.Context) error { return l.ctl(out, args...) })
+// retryCtl runs witnessctl until it succeeds, and decodes its JSON output into out.
+func (rt *restoreTest) retryCtl(out any, args ...string) {
+	rt.t.Helper()
+	rt.waitFor(strings.Join(args, " "), func(context.Context) error { return rt.runCtlJSON(out, args...) })
 }
 
-func (l *disaster) status(m *vm) (s adminapi.StatusBody) {
-	l.until("the status", func(ctx context.Context) error {
-		raw, err := m.ask(ctx, l.who, "GET", "/v1/status", "")
+func (rt *restoreTest) fetchStatus(m *vm) (s adminapi.StatusBody) {
+	rt.waitFor("the status", func(ctx context.Context) error {
+		raw, err := m.callAPI(ctx, rt.clientTLS, "GET", "/v1/status", "")
 		return errors.Join(err, json.Unmarshal([]byte(raw), &s))
 	})
 	return s
 }
 
-// grow lets two more machines join the first.
-func (l *disaster) grow(first *vm, second, third string, names ...string) []*vm {
-	first.says("this witness is now the Raft leader")
+// joinTwoMachines boots two more machines from the disk images second and third, and joins them to
+// the first under the given names. It returns all three machines once they vote.
+func (rt *restoreTest) joinTwoMachines(first *vm, second, third string, names ...string) []*vm {
+	first.waitForConsole("this witness is now the Raft leader")
 	machines := []*vm{first}
 	for i, disk := range []string{second, third} {
-		token := l.invite(names[i])
-		put(l.t, disk, settingsAt(2+i, "name: "+names[i]+"\njoin: "+token+"\n"))
-		machines = append(machines, l.start(2+i, disk))
+		token := rt.createJoinToken(names[i])
+		copyToBootPartition(rt.t, disk, rackSettingsFile(2+i, "name: "+names[i]+"\njoin: "+token+"\n"))
+		machines = append(machines, rt.startMachine(2+i, disk))
 	}
-	l.votes(machines...)
+	rt.waitForAllVoters(machines...)
 	return machines
 }
 
-// save declares a zone and a database with its certificate, and takes a backup.
-func (l *disaster) save(m *vm) {
+// configureAndBackUp configures a zone and a Patroni cluster, issues a certificate for that
+// cluster, and takes a backup. It keeps the certificate, the backup and the current status in rt.
+func (rt *restoreTest) configureAndBackUp(m *vm) {
 	private, public, err := backup.GenerateKey("test")
-	must.NoError(l.t, err)
-	config := strings.NewReplacer("files, kind: corosync", "demo, kind: patroni, fencing: none", ", node_id: 1", "", ", node_id: 2", "").Replace(declared) +
+	must.NoError(rt.t, err)
+	config := strings.NewReplacer("files, kind: corosync", "demo, kind: patroni, fencing: none", ", node_id: 1", "",
+		", node_id: 2", "").Replace(rackConfig) +
 		"backup: {recipients: [" + public + "]}\n"
-	l.until("the configuration", func(ctx context.Context) error {
-		_, err := m.ask(ctx, l.who, "PUT", "/v1/config?by=test", config)
+	rt.waitFor("the configuration", func(ctx context.Context) error {
+		_, err := m.callAPI(ctx, rt.clientTLS, "PUT", "/v1/config?by=test", config)
 		return err
 	})
-	dir := l.t.TempDir()
+	dir := rt.t.TempDir()
 	var keys json.RawMessage
-	l.do(new(any), "access", "grant", "patroni", "cluster:demo", "--reason", "its Patroni")
-	l.do(new(any), "cert", "issue", "patroni", "--out", dir)
-	l.do(new(any), "backup", "create", "--out", dir+"/backup")
-	l.do(&keys, "audit", "keys")
-	l.before = l.status(m)
-	raw, rerr := os.ReadFile(dir + "/backup")
+	rt.retryCtl(new(any), "access", "grant", "patroni", "cluster:demo", "--reason", "its Patroni")
+	rt.retryCtl(new(any), "cert", "issue", "patroni", "--out", dir)
+	rt.retryCtl(new(any), "backup", "create", "--out", dir+"/backup")
+	rt.retryCtl(&keys, "audit", "keys")
+	rt.previousStatus = rt.fetchStatus(m)
+	raw, readErr := os.ReadFile(dir + "/backup")
 	cert, err := tls.LoadX509KeyPair(dir+"/patroni.pem", dir+"/patroni.key")
-	must.NoError(l.t, errors.Join(err, rerr))
-	l.database = &tls.Config{RootCAs: l.who.RootCAs, Certificates: []tls.Certificate{cert}}
-	l.safe = map[string][]byte{"quorate.backup": raw, "backup.key": []byte(private), "keys.json": keys}
+	must.NoError(rt.t, errors.Join(err, readErr))
+	rt.databaseTLS = &tls.Config{RootCAs: rt.clientTLS.RootCAs, Certificates: []tls.Certificate{cert}}
+	rt.restoreFiles = map[string][]byte{"quorate.backup": raw, "backup.key": []byte(private), "keys.json": keys}
 }
 
-func (l *disaster) asDatabase(machines []*vm) {
-	r := *l.rack
-	r.who = l.database
-	r.writes(machines, fmt.Sprint("by the database at ", time.Now()))
+// checkDatabaseAccess verifies that the Patroni certificate from before the backup can still write
+// to the etcd API.
+func (rt *restoreTest) checkDatabaseAccess(machines []*vm) {
+	r := *rt.rack
+	r.clientTLS = rt.databaseTLS
+	r.checkEtcdWrite(machines, fmt.Sprint("by the database at ", time.Now()))
 }
 
-// isBack wants a machine to serve alone, to the old certificates, in this life and above all that was.
-func (l *disaster) isBack(m *vm, life int) {
-	l.t.Helper()
-	l.asDatabase([]*vm{m})
-	l.serves(m)
-	now := l.status(m)
-	if len(now.Witnesses) != 1 || now.ClusterID == l.before.ClusterID || now.Index <= l.before.Index {
-		l.t.Fatalf("now: %+v\nbefore: %+v", now, l.before)
+// checkRestored verifies that a machine serves as the only witness and accepts the old
+// certificates. It must have a new cluster ID, the given incarnation number, and a higher Raft
+// index than before.
+func (rt *restoreTest) checkRestored(m *vm, incarnation int) {
+	rt.t.Helper()
+	rt.checkDatabaseAccess([]*vm{m})
+	rt.checkServes(m)
+	now := rt.fetchStatus(m)
+	if len(now.Witnesses) != 1 || now.ClusterID == rt.previousStatus.ClusterID || now.Index <= rt.previousStatus.Index {
+		rt.t.Fatalf("now: %+v\nbefore: %+v", now, rt.previousStatus)
 	}
-	l.shows(l.client, m, fmt.Sprintf("new ID is %s (incarnation %d)", now.ClusterID, life), "events")
-	l.before = now
+	rt.waitForCtlOutput(rt.clientDir, m, fmt.Sprintf("new ID is %s (incarnation %d)", now.ClusterID, incarnation),
+		"events")
+	rt.previousStatus = now
 }
 
-// hasNoKey looks at each byte of a disk.
-func (l *disaster) hasNoKey(disk string) {
-	_, secret, _ := strings.Cut(string(l.safe["backup.key"]), "AGE-SECRET-KEY-")
+// checkBackupKeyErased verifies that the backup's private key appears nowhere in the raw disk
+// image, and that the restore directory is gone.
+func (rt *restoreTest) checkBackupKeyErased(disk string) {
+	_, secret, _ := strings.Cut(string(rt.restoreFiles["backup.key"]), "AGE-SECRET-KEY-")
 	grep := exec.Command("grep", "-qzF", strings.TrimSpace(secret), disk)
 	if err := grep.Run(); grep.ProcessState.ExitCode() != 1 {
-		l.t.Errorf("the key of the backup is still on the disk: %v", err)
+		rt.t.Errorf("the key of the backup is still on the disk: %v", err)
 	}
-	l.lacks(disk, "restore")
+	rt.checkFileRemoved(disk, "restore")
 }
 
-func (l *disaster) lacks(disk, name string) {
-	if files := command(l.t, nil, "mdir", "-b", "-i", disk+"@@1M", "::/"); strings.Contains(files, name) {
-		l.t.Errorf("%s is still on the partition:\n%s", name, files)
+// checkFileRemoved verifies that the root directory of the boot partition has no entry with the
+// given name.
+func (rt *restoreTest) checkFileRemoved(disk, name string) {
+	if files := runCommand(rt.t, nil, "mdir", "-b", "-i", disk+"@@1M", "::/"); strings.Contains(files, name) {
+		rt.t.Errorf("%s is still on the partition:\n%s", name, files)
 	}
 }
 
-// recovers lets w5 go on alone: not by an order that forgets somebody, through a power cut, and only once.
-func (l *disaster) recovers(disk string) {
-	order := func(lost string) *vm {
-		put(l.t, disk, image.File{Path: "/recover.yaml", Data: []byte("witness: w5\ncluster: quorate\ni_have_lost: " + lost + "\n")})
-		return l.start(2, disk)
+// checkSingleWitnessRecovery makes w5 continue alone through a recover.yaml file. A file that omits
+// a lost witness must be refused. A valid file must take effect despite a power cut, and only once.
+func (rt *restoreTest) checkSingleWitnessRecovery(disk string) {
+	startWithRecoverFile := func(lost string) *vm {
+		copyToBootPartition(rt.t, disk, image.File{
+			Path: "/recover.yaml",
+			Data: []byte("witness: w5\ncluster: quorate\ni_have_lost: " + lost + "\n"),
+		})
+		return rt.startMachine(2, disk)
 	}
-	m := order("w4")
-	m.says("recover.yaml was not applied: cannot recover unless all other witnesses are listed as lost (missing: w6)")
-	m.says("witness started")
-	m.cut()
-	l.lacks(disk, "recover.yaml")
+	m := startWithRecoverFile("w4")
+	m.waitForConsole(
+		"recover.yaml was not applied: cannot recover unless all other witnesses are listed as lost (missing: w6)",
+	)
+	m.waitForConsole("witness started")
+	m.cutPower()
+	rt.checkFileRemoved(disk, "recover.yaml")
 
-	m = order("w4, w6")
-	m.says("lists these witnesses as permanently lost")
-	m.cut()
-	l.lacks(disk, "recover.yaml")
-	m = l.start(2, disk)
-	m.says("this witness is now the Raft leader")
-	l.isBack(m, 3)
-	m.cut()
+	m = startWithRecoverFile("w4, w6")
+	m.waitForConsole("lists these witnesses as permanently lost")
+	m.cutPower()
+	rt.checkFileRemoved(disk, "recover.yaml")
+	m = rt.startMachine(2, disk)
+	m.waitForConsole("this witness is now the Raft leader")
+	rt.checkRestored(m, 3)
+	m.cutPower()
 
-	m = order("w4, w6")
-	m.says("recover.yaml was not applied")
-	m.says("earlier, at ")
-	if now := l.status(m); now.ClusterID != l.before.ClusterID {
-		l.t.Errorf("it has recovered twice: %s after %s", now.ClusterID, l.before.ClusterID)
+	m = startWithRecoverFile("w4, w6")
+	m.waitForConsole("recover.yaml was not applied")
+	m.waitForConsole("earlier, at ")
+	if now := rt.fetchStatus(m); now.ClusterID != rt.previousStatus.ClusterID {
+		rt.t.Errorf("it has recovered twice: %s after %s", now.ClusterID, rt.previousStatus.ClusterID)
 	}
-	m.cut()
+	m.cutPower()
 }
 
-// restoresAfterACut cuts the power when the log is written, and the machine is about to be a witness.
-func (l *disaster) restoresAfterACut() {
-	disk := l.withBackup("w7")
-	m := l.start(1, disk)
-	m.says("Restored the backup of")
-	m.cut()
-	m = l.start(1, disk)
-	m.says("this witness is now the Raft leader")
-	l.t.Logf("after the power cut it has begun anew: %t", strings.Contains(strings.Join(m.console(), "\n"), "Restored the backup of"))
-	l.isBack(m, 2)
-	m.cut()
-	l.hasNoKey(disk)
+// checkRestoreAfterPowerCut cuts the power after the restore has written the Raft log, just before
+// the machine becomes a witness. The next boot must complete the restore.
+func (rt *restoreTest) checkRestoreAfterPowerCut() {
+	disk := rt.flashDiskWithBackup("w7")
+	m := rt.startMachine(1, disk)
+	m.waitForConsole("Restored the backup of")
+	m.cutPower()
+	m = rt.startMachine(1, disk)
+	m.waitForConsole("this witness is now the Raft leader")
+	rt.t.Logf("after the power cut it has begun anew: %t",
+		strings.Contains(strings.Join(m.consoleLines(), "\n"), "Restored the backup of"))
+	rt.checkRestored(m, 2)
+	m.cutPower()
+	rt.checkBackupKeyErased(disk)
 }
 
-// restoresByThePage has a machine without a clock, which refuses the backup on its partition. The browser knows the time.
-func (l *disaster) restoresByThePage() {
-	disk := l.withBackup("w8")
-	m := l.start(1, disk, "-rtc", "base=2001-01-01")
-	m.says("this machine does not know the time")
-	p := m.readConsole()
+// checkRestoreViaSetupPage boots a machine with a wrong clock, which therefore refuses the backup
+// on its boot partition. The test then restores through the setup page, where the browser supplies
+// the time.
+func (rt *restoreTest) checkRestoreViaSetupPage() {
+	disk := rt.flashDiskWithBackup("w8")
+	m := rt.startMachine(1, disk, "-rtc", "base=2001-01-01")
+	m.waitForConsole("this machine does not know the time")
+	p := m.openSetupPage()
 	send := func(method, path string, body []byte) string {
-		text, err := request(l.t.Context(), p.client, method, p.url+path, http.Header{"Quorate-Code": {p.code}}, string(body))
-		if text == "" && err != nil { // a refusal has words, which are looked at below
-			l.t.Fatal(err)
+		text, err := sendHTTPRequest(rt.t.Context(), p.client, method, p.url+path,
+			http.Header{"Quorate-Code": {p.code}}, string(body))
+		if text == "" && err != nil { // A refusal has a response body, which the caller checks.
+			rt.t.Fatal(err)
 		}
 		return text
 	}
 	restore := func(key []byte, want string) {
-		send("PUT", "/restore/quorate.backup", l.safe["quorate.backup"])
+		send("PUT", "/restore/quorate.backup", rt.restoreFiles["quorate.backup"])
 		send("PUT", "/restore/backup.key", key)
 		send("PUT", "/restore/clock.txt", []byte(time.Now().UTC().Format(time.RFC3339Nano)))
-		order := fmt.Appendf(nil, `{"code":%q,"restore":true,"settings":{"name":"w9","address":"10.0.2.11/24"}}`, p.code)
-		if got := send("POST", "/take", order); !strings.Contains(got, want) {
-			l.t.Fatalf("the page says %s, not %s", got, want)
+		request := fmt.Appendf(nil, `{"code":%q,"restore":true,"settings":{"name":"w9","address":"10.0.2.11/24"}}`,
+			p.code)
+		if got := send("POST", "/take", request); !strings.Contains(got, want) {
+			rt.t.Fatalf("the page says %s, not %s", got, want)
 		}
 	}
 	other, _, err := backup.GenerateKey("other")
-	must.NoError(l.t, err)
+	must.NoError(rt.t, err)
 	restore([]byte(other), "this key cannot decrypt the backup")
-	restore(l.safe["backup.key"], `"name":"w9"`)
-	m.says("this witness is now the Raft leader")
-	l.isBack(m, 2)
-	m.cut()
-	l.hasNoKey(disk)
+	restore(rt.restoreFiles["backup.key"], `"name":"w9"`)
+	m.waitForConsole("this witness is now the Raft leader")
+	rt.checkRestored(m, 2)
+	m.cutPower()
+	rt.checkBackupKeyErased(disk)
 }

@@ -24,32 +24,34 @@ import (
 )
 
 var (
-	setupCode  = regexp.MustCompile(`Code: (\S+)`)
-	setupPrint = regexp.MustCompile(`  ((?:[0-9A-F]{4} ){3}[0-9A-F]{4})`)
+	setupCode        = regexp.MustCompile(`Code: (\S+)`)
+	setupFingerprint = regexp.MustCompile(`  ((?:[0-9A-F]{4} ){3}[0-9A-F]{4})`)
 )
 
-// page is a browser that has taken the certificate which the console shows.
-type page struct {
+// setupPage is a client of the appliance's setup page. It trusts only the certificate whose
+// fingerprint the console shows.
+type setupPage struct {
 	url, code string
 	client    *http.Client
 }
 
-// readConsole finds the page as a technician does.
-func (m *vm) readConsole() *page {
+// openSetupPage reads the access code and the certificate fingerprint from the console, as a
+// technician would, and returns a client of the setup page.
+func (m *vm) openSetupPage() *setupPage {
 	m.t.Helper()
-	m.says("https://" + m.address)
-	p := &page{url: "https://" + m.address}
-	var print string
-	until(m.t, time.Minute, "a code and a fingerprint", func(context.Context) error {
-		text := strings.Join(m.console(), "\n")
+	m.waitForConsole("https://" + m.address)
+	p := &setupPage{url: "https://" + m.address}
+	var fingerprint string
+	mustPoll(m.t, time.Minute, "a code and a fingerprint", func(context.Context) error {
+		text := strings.Join(m.consoleLines(), "\n")
 		text = text[strings.LastIndex(text, "Set up this witness"):]
-		print = ""
-		for _, part := range setupPrint.FindAllStringSubmatch(text, -1) {
-			print += strings.ReplaceAll(part[1], " ", "")
+		fingerprint = ""
+		for _, part := range setupFingerprint.FindAllStringSubmatch(text, -1) {
+			fingerprint += strings.ReplaceAll(part[1], " ", "")
 		}
 		code := setupCode.FindStringSubmatch(text)
-		if code == nil || len(print) != 2*sha256.Size {
-			return fmt.Errorf("code %v, fingerprint %q", code, print)
+		if code == nil || len(fingerprint) != 2*sha256.Size {
+			return fmt.Errorf("code %v, fingerprint %q", code, fingerprint)
 		}
 		p.code = code[1]
 		return nil
@@ -57,8 +59,8 @@ func (m *vm) readConsole() *page {
 	p.client = &http.Client{Transport: &http.Transport{DialContext: m.dial, TLSClientConfig: &tls.Config{
 		InsecureSkipVerify: true,
 		VerifyConnection: func(s tls.ConnectionState) error {
-			if got := fmt.Sprintf("%X", sha256.Sum256(s.PeerCertificates[0].Raw)); got != print {
-				return fmt.Errorf("certificate %s, the console shows %s", got, print)
+			if got := fmt.Sprintf("%X", sha256.Sum256(s.PeerCertificates[0].Raw)); got != fingerprint {
+				return fmt.Errorf("certificate %s, the console shows %s", got, fingerprint)
 			}
 			return nil
 		},
@@ -66,15 +68,21 @@ func (m *vm) readConsole() *page {
 	return p
 }
 
-func (p *page) post(ctx context.Context, path string, found bool, settings map[string]string) (string, error) {
+// postSettings posts the access code and the settings to a path of the setup page, and returns the
+// response body. If found is set, the machine is to create a new cluster instead of joining one.
+func (p *setupPage) postSettings(
+	ctx context.Context, path string, found bool, settings map[string]string,
+) (string, error) {
 	body, err := json.Marshal(map[string]any{"code": p.code, "found": found, "settings": settings})
 	if err != nil {
 		return "", err
 	}
-	return request(ctx, p.client, http.MethodPost, p.url+path, nil, string(body))
+	return sendHTTPRequest(ctx, p.client, http.MethodPost, p.url+path, nil, string(body))
 }
 
-func unpack(t *testing.T, raw, dir string) {
+// extractZip writes every file of the zip archive in raw directly into dir, without its
+// subdirectories.
+func extractZip(t *testing.T, raw, dir string) {
 	t.Helper()
 	z, err := zip.NewReader(strings.NewReader(raw), int64(len(raw)))
 	must.NoError(t, err)
@@ -85,68 +93,74 @@ func unpack(t *testing.T, raw, dir string) {
 	}
 }
 
-// hear returns what the machine sends to a UDP port of ours, up to the datagram with a
-// text.
-func (w *wire) hear(t *testing.T, port uint16, text string) (heard []string) {
+// receiveUDPUntil returns the payloads that the machine sends to a UDP port of the test, up to and
+// including the first one that contains text.
+func (w *rawLink) receiveUDPUntil(t *testing.T, port uint16, text string) (payloads []string) {
 	t.Helper()
-	for f := range w.frames(t, bootBound) {
-		if f[23] == udp && bytes.Equal(f[30:34], ownIP.AsSlice()) && binary.BigEndian.Uint16(f[36:]) == port {
-			if heard = append(heard, string(f[42:])); bytes.Contains(f[42:], []byte(text)) {
-				return heard
+	for frame := range w.receiveFrames(t, bootTimeout) {
+		if frame[23] == udp && bytes.Equal(frame[30:34], ownIP.AsSlice()) &&
+			binary.BigEndian.Uint16(frame[36:]) == port {
+			payloads = append(payloads, string(frame[42:]))
+			if bytes.Contains(frame[42:], []byte(text)) {
+				return payloads
 			}
 		}
 	}
-	t.Fatalf("%q does not come, only %d other datagrams", text, len(heard))
+	t.Fatalf("%q does not come, only %d other datagrams", text, len(payloads))
 	return nil
 }
 
-// TestSetupPage starts a machine that knows nothing, and makes it a witness with what
-// its console shows.
+// TestSetupPage boots an unconfigured machine, and sets it up as a witness using only the
+// information on its console.
 func TestSetupPage(t *testing.T) {
-	needFull(t, true, "the quick run has one start of a machine; -full has all")
-	disk, _ := flash(t, appliance(t, "v9.1.0"))
+	requireFullRun(t, true, "the quick run has one start of a machine; -full has all")
+	disk, _ := flashDisk(t, newAppliance(t, "v9.1.0"))
 	began := time.Now()
-	m := start(t, disk, slirp, "-no-reboot")
-	ctx, cancel := context.WithTimeout(t.Context(), 2*bootBound)
+	m := startVM(t, disk, guestIP, "-no-reboot")
+	ctx, cancel := context.WithTimeout(t.Context(), 2*bootTimeout)
 	defer cancel()
-	p := m.readConsole()
+	p := m.openSetupPage()
 	t.Logf("the page is there %.1f s after power-on", time.Since(began).Seconds())
 
-	// A cluster that does not answer, and another address: nothing changes.
+	// A request to join an unreachable cluster under another address must change nothing.
 	ca, err := pki.NewCA("other", time.Hour, time.Now())
 	must.NoError(t, err)
 	token, err := pki.NewJoinToken(ca.Cert, []string{"https://10.0.2.200:8080"})
 	must.NoError(t, err)
-	_, err = p.post(ctx, "/take", false, map[string]string{"join": token.String(), "name": "w7", "address": "10.0.2.77/24"})
+	_, err = p.postSettings(ctx, "/take", false, map[string]string{
+		"join":    token.String(),
+		"name":    "w7",
+		"address": "10.0.2.77/24",
+	})
 	if err == nil || !strings.Contains(err.Error(), "no witness is reachable") {
 		t.Fatalf("a token of nobody: %v", err)
 	}
-	if now, err := p.post(ctx, "/open", false, nil); err != nil || strings.Contains(now, "w7") {
+	if now, err := p.postSettings(ctx, "/open", false, nil); err != nil || strings.Contains(now, "w7") {
 		t.Fatalf("after a refusal: %s, %v", now, err)
 	}
 
 	first := map[string]string{"name": "w1", "site": "north", "syslog": "udp " + ownIP.String()}
-	file, err := p.post(ctx, "/identity", true, first)
+	file, err := p.postSettings(ctx, "/identity", true, first)
 	must.NoError(t, err)
 	client := t.TempDir()
-	unpack(t, file, client)
-	if answer, err := p.post(ctx, "/take", true, first); err != nil || !strings.Contains(answer, "w1") {
+	extractZip(t, file, client)
+	if answer, err := p.postSettings(ctx, "/take", true, first); err != nil || !strings.Contains(answer, "w1") {
 		t.Fatalf("%s, %v", answer, err)
 	}
-	lines := m.wire.hear(t, 514, "this witness is now the Raft leader")
+	lines := m.link.receiveUDPUntil(t, 514, "this witness is now the Raft leader")
 	if !strings.Contains(lines[0], " w1 kernel - - - Linux version ") {
 		t.Errorf("the syslog server hears %d lines, and first: %s", len(lines), lines[0])
 	}
-	m.says("state: leading")
-	who := identity(t, client)
-	until(t, time.Minute, "the status of the new cluster", func(ctx context.Context) error {
-		status, err := m.ask(ctx, who, "GET", "/v1/status", "")
+	m.waitForConsole("state: leading")
+	clientTLS := loadAdminTLS(t, client)
+	mustPoll(t, time.Minute, "the status of the new cluster", func(ctx context.Context) error {
+		status, err := m.callAPI(ctx, clientTLS, "GET", "/v1/status", "")
 		if err == nil && !strings.Contains(status, `"w1"`) {
 			err = fmt.Errorf("it says %s", status)
 		}
 		return err
 	})
-	if page, err := p.post(ctx, "/open", false, nil); err == nil {
+	if page, err := p.postSettings(ctx, "/open", false, nil); err == nil {
 		t.Errorf("the page is still there: %s", page)
 	}
 }
