@@ -1,8 +1,8 @@
 //go:build linux
 
-// Command faultinjector breaks an appliance from inside, for tests. It is the first process
-// of its image: it leaves a child behind, which waits for orders at the second serial
-// port, and goes on as the real first process.
+// Command faultinjector injects faults into an appliance from the inside, for tests. It runs as the
+// init process of its image. It forks a child that waits for commands on the second serial port,
+// and then executes the real init.
 package main
 
 import (
@@ -20,18 +20,19 @@ import (
 )
 
 const (
-	real   = "/bin/witness-init"
-	groups = "/run/groups"
+	realInit  = "/bin/witness-init"
+	cgroupDir = "/run/groups"
 
-	// blocked is what the witness of the test looks for, see watchdog_test.go.
-	blocked = "/run/blocked"
+	// blockMarker is the file whose existence blocks the patched witness of watchdog_test.go.
+	blockMarker = "/run/blocked"
 
-	// hangs is in versions whose first process hangs before it is ready, see update_test.go.
-	hangs = "/etc/hangs"
+	// hangMarker exists in images whose init must hang before it is ready. See update_test.go.
+	hangMarker = "/etc/hangs"
 )
 
-// ports is the second serial port of a machine. On arm64 the first one has another name.
-var ports = map[string]string{"amd64": "/dev/ttyS1", "arm64": "/dev/ttyS0"}
+// commandPorts maps an architecture to the device of the second serial port. On arm64 that device
+// is ttyS0, because the first port has a different kind of name.
+var commandPorts = map[string]string{"amd64": "/dev/ttyS1", "arm64": "/dev/ttyS0"}
 
 func main() {
 	if os.Getpid() == 1 {
@@ -39,34 +40,35 @@ func main() {
 		if _, err := syscall.ForkExec(os.Args[0], os.Args[:1], console); err != nil {
 			panic(err)
 		}
-		panic(syscall.Exec(real, []string{real}, os.Environ()))
+		panic(syscall.Exec(realInit, []string{realInit}, os.Environ()))
 	}
-	if _, err := os.Stat(hangs); err == nil {
-		say("hang", hang())
+	if _, err := os.Stat(hangMarker); err == nil {
+		reportResult("hang", freezeInit())
 		select {}
 	}
-	orders := open()
-	for in := bufio.NewScanner(orders); in.Scan(); {
+	commands := openCommandPort()
+	for in := bufio.NewScanner(commands); in.Scan(); {
 		err := errors.New("no such order")
 		switch in.Text() {
 		case "stop":
-			err = stop()
+			err = stopWitness()
 		case "freeze":
-			err = freeze("1")
+			err = setAllFrozen("1")
 		case "thaw":
-			err = freeze("0")
+			err = setAllFrozen("0")
 		case "poweroff":
-			err = poweroff()
+			err = triggerPowerOff()
 		case "block":
-			err = os.WriteFile(blocked, nil, 0o644)
+			err = os.WriteFile(blockMarker, nil, 0o644)
 		}
-		say(in.Text(), err)
+		reportResult(in.Text(), err)
 	}
 }
 
-// poweroff has the kernel run the program that it runs when Hyper-V wants the machine off: it
-// takes that for the one which loads drivers, and misses a driver.
-func poweroff() error {
+// triggerPowerOff makes the kernel run the program that it runs when Hyper-V requests a shutdown.
+// It registers that program as the kernel's module loader, and then mounts an unknown file system
+// type, so that the kernel tries to load a module.
+func triggerPowerOff() error {
 	program, err := os.ReadFile("/proc/sys/kernel/poweroff_cmd")
 	if err = errors.Join(err, os.WriteFile("/proc/sys/kernel/modprobe", program, 0)); err == nil {
 		_ = syscall.Mount("", "/tmp", "unknown", 0, "")
@@ -74,43 +76,45 @@ func poweroff() error {
 	return err
 }
 
-// open waits until the kernel's file systems are there, which takes a moment.
-func open() *os.File {
+// openCommandPort opens the second serial port. It retries until init has mounted the kernel's file
+// systems.
+func openCommandPort() *os.File {
 	for {
-		if f, err := os.OpenFile(ports[runtime.GOARCH], os.O_RDWR|syscall.O_NOCTTY, 0); err == nil {
+		if f, err := os.OpenFile(commandPorts[runtime.GOARCH], os.O_RDWR|syscall.O_NOCTTY, 0); err == nil {
 			return f
 		}
 		time.Sleep(100 * time.Millisecond)
 	}
 }
 
-// say answers at the console.
-func say(order string, err error) {
-	log, oerr := os.OpenFile("/dev/kmsg", os.O_WRONLY, 0)
-	if oerr != nil {
-		panic(oerr)
+// reportResult prints the result of a command on the console, through the kernel log.
+func reportResult(command string, err error) {
+	log, openErr := os.OpenFile("/dev/kmsg", os.O_WRONLY, 0)
+	if openErr != nil {
+		panic(openErr)
 	}
 	defer log.Close()
-	fmt.Fprintf(log, "<4>faultinjector: %s: %v\n", order, err)
+	fmt.Fprintf(log, "<4>faultinjector: %s: %v\n", command, err)
 }
 
-// processes calls f with all but the kernel's and this one.
-func processes(f func(pid int, name string) error) error {
+// forEachUserProcess calls visit for every process except kernel threads and the caller, and joins
+// the errors.
+func forEachUserProcess(visit func(pid int, name string) error) error {
 	dirs, err := filepath.Glob("/proc/[0-9]*")
 	for _, dir := range dirs {
 		pid, _ := strconv.Atoi(filepath.Base(dir))
-		name, rerr := os.ReadFile(filepath.Join(dir, "comm"))
+		name, readErr := os.ReadFile(filepath.Join(dir, "comm"))
 		program, _ := os.Readlink(filepath.Join(dir, "exe"))
-		if rerr == nil && program != "" && pid != os.Getpid() {
-			err = errors.Join(err, f(pid, string(bytes.TrimSpace(name))))
+		if readErr == nil && program != "" && pid != os.Getpid() {
+			err = errors.Join(err, visit(pid, string(bytes.TrimSpace(name))))
 		}
 	}
 	return err
 }
 
-// stop stops the witness as a debugger would.
-func stop() error {
-	return processes(func(pid int, name string) error {
+// stopWitness suspends witnessd with SIGSTOP.
+func stopWitness() error {
+	return forEachUserProcess(func(pid int, name string) error {
 		if name != "witnessd" {
 			return nil
 		}
@@ -118,41 +122,43 @@ func stop() error {
 	})
 }
 
-// freeze lets no process run any more, the first one included: all that is left is the
-// kernel.
-func freeze(value string) error {
-	all := filepath.Join(groups, "all")
+// setAllFrozen moves all other user processes, including init, into one cgroup. It freezes that
+// cgroup if value is "1", so that only the kernel and the injector still run, and thaws it if value
+// is "0".
+func setAllFrozen(value string) error {
+	all := filepath.Join(cgroupDir, "all")
 	if _, err := os.Stat(all); err != nil {
-		if err := os.MkdirAll(groups, 0o700); err != nil {
+		if err := os.MkdirAll(cgroupDir, 0o700); err != nil {
 			return err
 		}
-		if err := syscall.Mount("cgroup2", groups, "cgroup2", 0, ""); err != nil {
+		if err := syscall.Mount("cgroup2", cgroupDir, "cgroup2", 0, ""); err != nil {
 			return err
 		}
 		if err := os.Mkdir(all, 0o700); err != nil {
 			return err
 		}
 	}
-	// The answer would come too late.
-	say("freeze="+value, nil)
-	err := processes(func(pid int, _ string) error {
+	// Report the command in advance, because the usual report would come too late.
+	reportResult("freeze="+value, nil)
+	err := forEachUserProcess(func(pid int, _ string) error {
 		return os.WriteFile(filepath.Join(all, "cgroup.procs"), []byte(strconv.Itoa(pid)), 0o600)
 	})
 	return errors.Join(err, os.WriteFile(filepath.Join(all, "cgroup.freeze"), []byte(value), 0o600))
 }
 
-// hang freezes the first process as soon as it has armed the watchdog, which is among the first things
-// that it does.
-func hang() error {
+// freezeInit freezes the init process as soon as init has armed the watchdog, which is one of its
+// first steps.
+func freezeInit() error {
 	const all = "/frozen/all"
-	if err := os.Mkdir("/frozen", 0o700); err != nil { // now, as / cannot be written to later
+	// Create the directory now, because / is read-only later.
+	if err := os.Mkdir("/frozen", 0o700); err != nil {
 		return err
 	}
 	for armed := false; !armed; time.Sleep(time.Millisecond) {
 		files, _ := filepath.Glob("/proc/1/fd/*")
 		for _, file := range files {
-			to, _ := os.Readlink(file)
-			armed = armed || strings.HasPrefix(to, "/dev/watchdog")
+			target, _ := os.Readlink(file)
+			armed = armed || strings.HasPrefix(target, "/dev/watchdog")
 		}
 	}
 	return errors.Join(
