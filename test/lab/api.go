@@ -11,19 +11,21 @@ import (
 	"time"
 )
 
-// APIClient is somebody who calls HTTP servers that speak JSON.
+// APIClient is a client for HTTP servers with a JSON API.
 type APIClient struct {
 	Client *http.Client
-	Token  string // may be empty
+	Token  string // Token is an optional bearer token.
 }
 
-// APIClient calls from inside the host, each time over a new connection: hosts are cut off and killed here.
-func (h *Host) APIClient(timeout time.Duration, secure *tls.Config) APIClient {
-	transport := &http.Transport{DialContext: h.DialContext, TLSClientConfig: secure, DisableKeepAlives: true}
+// APIClient returns a client that connects from inside the host. It opens a new connection for each
+// request, because tests isolate and kill hosts.
+func (h *Host) APIClient(timeout time.Duration, tlsConfig *tls.Config) APIClient {
+	transport := &http.Transport{DialContext: h.DialContext, TLSClientConfig: tlsConfig, DisableKeepAlives: true}
 	return APIClient{Client: &http.Client{Timeout: timeout, Transport: transport}}
 }
 
-// Call returns the status and the text of an answer. A success is decoded into out, unless that is nil. A refusal is no error.
+// Call sends a request, and returns the status code and the body of the response. A 2xx response is
+// decoded into out, unless out is nil. Any other status is not an error.
 func (a APIClient) Call(ctx context.Context, method, url, body string, out any) (status int, text string, err error) {
 	req, err := http.NewRequestWithContext(ctx, method, url, strings.NewReader(body))
 	if err != nil {
@@ -47,7 +49,7 @@ func (a APIClient) Call(ctx context.Context, method, url, body string, out any) 
 	return res.StatusCode, string(raw), err
 }
 
-// CallOK is Call for an answer that has to have the status 200.
+// CallOK is like [APIClient.Call], but returns an error unless the status is 200.
 func (a APIClient) CallOK(ctx context.Context, method, url, body string, out any) error {
 	status, text, err := a.Call(ctx, method, url, body, out)
 	if err == nil && status != http.StatusOK {

@@ -12,56 +12,63 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
+// BMCUser and BMCPassword are the credentials of the simulated BMCs.
 const (
 	BMCUser     = "root"
 	BMCPassword = "calvin"
-	bmcControl  = "127.0.0.1:8000" // in its own host
+	bmcControl  = "127.0.0.1:8000" // This address is inside the BMC's own host.
 )
 
-// BMC is the management controller of a host. It is a host of its own
-// on the lab's network, so that it stays reachable when its machine is cut off.
+// BMC is the simulated baseboard management controller of a host. It runs on a separate host in the
+// lab's network, so that it stays reachable when the managed host is isolated.
 type BMC struct {
 	Host        *Host
 	URL         string
-	Fingerprint string // SHA-256 of its certificate, hex
+	Fingerprint string // Fingerprint is the SHA-256 hash of the BMC's certificate, in hex.
 
-	of      *Host
+	managed *Host
 	process *Process
 }
 
-// PowerEvent is one line of a BMC's output.
+// PowerEvent is one JSON line in the output of a BMC.
 type PowerEvent struct {
-	Event       string    `json:"event"` // ready, off, on
-	Started     time.Time `json:"began"` // off: when the killing began
-	At          time.Time `json:"at"`    // off: when no process was left
+	Event string `json:"event"` // Event is "ready", "off" or "on".
+	// Started is, for "off", the time at which the BMC began to kill processes.
+	Started     time.Time `json:"began"`
+	At          time.Time `json:"at"` // At is, for "off", the time at which no process was left.
 	URL         string    `json:"url"`
 	Fingerprint string    `json:"fingerprint"`
 	Error       string    `json:"error"`
 }
 
-// AddBMC makes the host bmc<i> and starts there the BMC of the given host.
-func (l *Lab) AddBMC(t testing.TB, i int, of *Host) *BMC {
+// AddBMC creates the host bmc<i>, and starts the BMC of the managed host on it.
+func (l *Lab) AddBMC(t testing.TB, i int, managed *Host) *BMC {
 	t.Helper()
-	return l.AddHost(t, fmt.Sprint("bmc", i), 30+i).ServeBMC(t, of, "-control", bmcControl, "-user", BMCUser, "-password", BMCPassword)
+	return l.AddHost(t, fmt.Sprint("bmc", i), 30+i).ServeBMC(t, managed, "-control", bmcControl, "-user", BMCUser,
+		"-password", BMCPassword)
 }
 
-// ServeBMC makes the host the BMC of another one, with flags of test/cmd/labbmc.
-func (h *Host) ServeBMC(t testing.TB, of *Host, flags ...string) *BMC {
+// ServeBMC starts the BMC of the managed host on h, and waits until it is ready. The flags are
+// passed to test/cmd/labbmc.
+func (h *Host) ServeBMC(t testing.TB, managed *Host, flags ...string) *BMC {
 	t.Helper()
-	argv := []string{Build(t, "test/cmd/labbmc"), "-namespace", of.Namespace(), "-listen", h.IP() + ":443"}
+	argv := []string{Build(t, "test/cmd/labbmc"), "-namespace", managed.Namespace(), "-listen", h.IP() + ":443"}
 	h.isBMC = true
-	b := &BMC{Host: h, of: of, process: h.MustStart(t, Command{Argv: append(argv, flags...)})}
+	b := &BMC{Host: h, managed: managed, process: h.MustStart(t, Command{Argv: append(argv, flags...)})}
 	WaitFor(t, DefaultTimeout, h.name+" to say where it serves", func() bool { return len(b.Events()) > 0 })
 	ready := b.Events()[0]
 	b.URL, b.Fingerprint = ready.URL, ready.Fingerprint
 	return b
 }
 
-// SimulateBMC makes this process a BMC at a port of the host, until the test ends. Its machines are only states.
+// SimulateBMC runs a BMC inside the test process until the test ends. The BMC listens on a port of
+// the host. Its machines are only power states, so a power-off kills no process.
 func (h *Host) SimulateBMC(t testing.TB, c simulated.Config) (b *simulated.BMC) {
 	t.Helper()
-	c.Listen, c.User, c.Password = h.IP()+":0", BMCUser, BMCPassword
-	must.NoError(t, h.inside(c.Listen, func() (err error) {
+	c.Listen = h.IP() + ":0"
+	c.User = BMCUser
+	c.Password = BMCPassword
+	must.NoError(t, h.runInNetwork(c.Listen, func() (err error) {
 		b, err = simulated.New(c)
 		return err
 	}))
@@ -69,9 +76,11 @@ func (h *Host) SimulateBMC(t testing.TB, c simulated.Config) (b *simulated.BMC) 
 	return b
 }
 
-// DeviceYAML declares it in the list of devices of a manifest.
+// DeviceYAML returns an entry for the devices list of a configuration file that defines the BMC as
+// a Redfish fence device.
 func (b *BMC) DeviceYAML(name string) string {
-	return fmt.Sprintf("- {name: %s, driver: redfish, settings: {url: %q, user: %s, password: %s, cert_sha256: %q}}", name, b.URL, BMCUser, BMCPassword, b.Fingerprint)
+	return fmt.Sprintf("- {name: %s, driver: redfish, settings: {url: %q, user: %s, password: %s, cert_sha256: %q}}",
+		name, b.URL, BMCUser, BMCPassword, b.Fingerprint)
 }
 
 // Events returns what the BMC has reported so far.
@@ -79,15 +88,15 @@ func (b *BMC) Events() []PowerEvent {
 	var events []PowerEvent
 	for line := range strings.Lines(b.process.Output()) {
 		var e PowerEvent
-		if json.Unmarshal([]byte(line), &e) == nil && e.Event != "" { // other lines are its log
+		if json.Unmarshal([]byte(line), &e) == nil && e.Event != "" { // The other lines are log messages.
 			events = append(events, e)
 		}
 	}
 	return events
 }
 
-// OffSince returns when the host was completely off, for the first time after
-// the given instant.
+// OffSince returns the first successful power-off that began after since, or an error if there is
+// none.
 func (b *BMC) OffSince(since time.Time) (PowerEvent, error) {
 	for _, e := range b.Events() {
 		if e.Event == "off" && e.Error == "" && e.Started.After(since) {
@@ -97,38 +106,44 @@ func (b *BMC) OffSince(since time.Time) (PowerEvent, error) {
 	return PowerEvent{}, fmt.Errorf("%s was never told to power its host off", b.Host.Name())
 }
 
-// WaitOff waits for OffSince.
-func (b *BMC) WaitOff(t testing.TB, bound time.Duration, since time.Time) PowerEvent {
+// WaitOff waits until [BMC.OffSince] finds a power-off, and returns it.
+func (b *BMC) WaitOff(t testing.TB, timeout time.Duration, since time.Time) PowerEvent {
 	t.Helper()
-	return WaitValue(t, bound, "the power-off", func(context.Context) (PowerEvent, error) { return b.OffSince(since) })
+	return WaitValue(t, timeout, "the power-off", func(context.Context) (PowerEvent, error) {
+		return b.OffSince(since)
+	})
 }
 
-// SetPower sets the machine's power as its button does, without a command by
-// Redfish: "On" or "Off".
+// SetPower sets the power state to "On" or "Off" as the power button would, without a Redfish
+// command.
 func (b *BMC) SetPower(t testing.TB, power string) {
-	b.post(t, "power", map[string]any{"system": "1", "power": power})
+	b.postControl(t, "power", map[string]any{"system": "1", "power": power})
 }
 
-// Power is "On" or "Off", or what is between them.
+// Power returns the power state of the managed host: "On", "Off", or a transitional state.
 func (b *BMC) Power(t testing.TB) string {
 	t.Helper()
 	var body struct{ Systems map[string]string }
-	must.NoError(t, b.Host.APIClient(DefaultTimeout, nil).CallOK(t.Context(), "GET", "http://"+bmcControl+"/control/power", "", &body))
+	client := b.Host.APIClient(DefaultTimeout, nil)
+	must.NoError(t, client.CallOK(t.Context(), "GET", "http://"+bmcControl+"/control/power", "", &body))
 	return body.Systems["1"]
 }
 
-// SetFaults replaces the BMC's faults (package simulated names them).
+// SetFaults replaces the faults that the BMC simulates. Package simulated defines their names.
 func (b *BMC) SetFaults(t testing.TB, faults ...string) {
-	b.post(t, "fault", map[string]any{"faults": append([]string{}, faults...)})
+	b.postControl(t, "fault", map[string]any{"faults": append([]string{}, faults...)})
 }
 
-// SetPowerDelay ends its faults, and says how long its machine takes to follow an order.
+// SetPowerDelay clears the BMC's faults, and sets how long the managed host takes to follow a power
+// command.
 func (b *BMC) SetPowerDelay(t testing.TB, d time.Duration) {
-	b.post(t, "fault", map[string]any{"faults": []string{}, "delay": d.String()})
+	b.postControl(t, "fault", map[string]any{"faults": []string{}, "delay": d.String()})
 }
 
-func (b *BMC) post(t testing.TB, what string, order any) {
+// postControl posts a request as JSON to the control API of the simulated BMC.
+func (b *BMC) postControl(t testing.TB, endpoint string, request any) {
 	t.Helper()
-	body := must.Get(json.Marshal(order))(t)
-	must.NoError(t, b.Host.APIClient(5*time.Second, nil).CallOK(t.Context(), "POST", "http://"+bmcControl+"/control/"+what, string(body), nil))
+	body := must.Get(json.Marshal(request))(t)
+	client := b.Host.APIClient(5*time.Second, nil)
+	must.NoError(t, client.CallOK(t.Context(), "POST", "http://"+bmcControl+"/control/"+endpoint, string(body), nil))
 }

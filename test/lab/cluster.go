@@ -21,9 +21,10 @@ func (c ClusterStatus) IsServing() bool {
 // IsBlocked reports whether the primary has failed and the failover cannot proceed.
 func (c ClusterStatus) IsBlocked() bool { return c.Primary != "" && c.Health.Status == health.Down }
 
-// SurvivesHostFailure reports whether nothing is known that would block a failover after the failure of
-// the primary's host.
+// SurvivesHostFailure reports whether nothing is known that would block a failover after the
+// failure of the primary's host.
 func (c ClusterStatus) SurvivesHostFailure() bool {
-	ready := slices.Contains([]string{health.CauseReady, health.CauseSwitchover, health.CauseDeviceUnchecked}, c.Health.Cause)
+	ready := slices.Contains([]string{health.CauseReady, health.CauseSwitchover, health.CauseDeviceUnchecked},
+		c.Health.Cause)
 	return c.IsServing() && (ready || c.Health.Status == health.Partial)
 }

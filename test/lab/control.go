@@ -14,24 +14,25 @@ import (
 	"github.com/quorate/quorate/internal/usererror"
 )
 
-// askBound is for one question to one server, which may be dead or cut off.
-const askBound = 3 * time.Second
+// requestTimeout limits one request to one server, which may be down or isolated.
+const requestTimeout = 3 * time.Second
 
-// Status is what the cases look at of GET /v1/status, in every release.
+// Status contains the fields of GET /v1/status that tests use. They exist in every release.
 type Status struct {
 	Node, Leader string
 	Index        uint64
-	Age          float64 // seconds since contact with a quorum
+	Age          float64 // Age is the time in seconds since the last contact with a quorum.
 	ReadOnly     bool    `json:"read_only"`
-	Digest       string  // hash of the state
-	Level        int     // feature level in use
+	Digest       string  // Digest is the hash of the state.
+	Level        int     // Level is the feature level in use.
 	Witnesses    []struct {
 		Name  string
 		Voter bool
 	} `json:"witnesses"`
 }
 
-// Voters are the names of the witnesses with a vote, as this one knows them.
+// Voters returns the sorted names of the voting witnesses, as known to the witness that reported
+// the status.
 func (s Status) Voters() (names []string) {
 	for _, m := range s.Witnesses {
 		if m.Voter {
@@ -42,22 +43,24 @@ func (s Status) Voters() (names []string) {
 	return names
 }
 
-// Get asks a witness from its own host, so that one that is cut off answers too.
+// Get requests a path from the witness's API, and decodes the response into the last argument. It
+// connects from the witness's own host, so that an isolated witness responds too.
 func (n *Node) Get(ctx context.Context, path string, into any) error {
-	api := n.Host.APIClient(askBound, n.admin.TLS())
+	api := n.Host.APIClient(requestTimeout, n.admin.TLS())
 	api.Token = n.token
 	return api.CallOK(ctx, "GET", n.URL()+path, "", into)
 }
 
-// Status asks a witness how it is.
+// Status returns the status that the witness reports.
 func (n *Node) Status(ctx context.Context) (s Status, err error) {
 	err = n.Get(ctx, "/v1/status", &s)
 	return s, err
 }
 
-// Get asks the witnesses in turn until one answers.
-func (tr *WitnessCluster) Get(ctx context.Context, path string, into any) (failed error) {
-	for _, n := range tr.Nodes {
+// Get calls [Node.Get] on each witness in turn until one succeeds. If all fail, it returns their
+// joined errors.
+func (wc *WitnessCluster) Get(ctx context.Context, path string, into any) (failed error) {
+	for _, n := range wc.Nodes {
 		err := n.Get(ctx, path, into)
 		if err == nil {
 			return nil
@@ -67,18 +70,19 @@ func (tr *WitnessCluster) Get(ctx context.Context, path string, into any) (faile
 	return failed
 }
 
-// WaitLeader returns the witness that a majority calls the leader, once there is one.
-func (tr *WitnessCluster) WaitLeader(t testing.TB) *Node {
+// WaitLeader waits until a majority of the witnesses report the same Raft leader, and returns that
+// leader.
+func (wc *WitnessCluster) WaitLeader(t testing.TB) *Node {
 	t.Helper()
 	return WaitValue(t, DefaultTimeout, "a leader of the witnesses", func(ctx context.Context) (_ *Node, failed error) {
 		votes := map[string]int{}
-		for _, n := range tr.Nodes {
+		for _, n := range wc.Nodes {
 			s, err := n.Status(ctx)
 			votes[s.Leader]++
 			failed = errors.Join(failed, err)
 		}
-		for _, n := range tr.Nodes {
-			if votes[n.Name] > len(tr.Nodes)/2 {
+		for _, n := range wc.Nodes {
+			if votes[n.Name] > len(wc.Nodes)/2 {
 				return n, nil
 			}
 		}
@@ -86,82 +90,95 @@ func (tr *WitnessCluster) WaitLeader(t testing.TB) *Node {
 	})
 }
 
-// ctl is witnessctl against all witnesses, or those that --server names, without the settings of whoever runs the tests.
-func (tr *WitnessCluster) ctl(args []string) Command {
-	env := []string{"QUORATE_SERVER=" + tr.URLs(), "USER=anna", "HOME=" + tr.Lab.dataDir}
-	if tr.Token != "" {
-		env = append(env, "QUORATE_TOKEN="+tr.Token)
+// ctlCommand returns the command that runs witnessctl against all witnesses, unless args contains
+// --server. The command ignores the settings of the user who runs the tests.
+func (wc *WitnessCluster) ctlCommand(args []string) Command {
+	env := []string{"QUORATE_SERVER=" + wc.URLs(), "USER=anna", "HOME=" + wc.Lab.dataDir}
+	if wc.Token != "" {
+		env = append(env, "QUORATE_TOKEN="+wc.Token)
 	}
-	if tr.Admin != nil {
-		env = append(env, "QUORATE_CONFIG="+filepath.Join(tr.Admin.Dir, "client.yaml"))
+	if wc.Admin != nil {
+		env = append(env, "QUORATE_CONFIG="+filepath.Join(wc.Admin.Dir, "client.yaml"))
 	}
-	return Command{Env: env, Argv: append([]string{tr.CtlPath}, args...)}
+	return Command{Env: env, Argv: append([]string{wc.CtlPath}, args...)}
 }
 
-// AddPrincipal declares a principal with a role, and returns the witnesses as it sees them. The first has to be an admin, and asks from then on.
-func (tr *WitnessCluster) AddPrincipal(t testing.TB, name, role string) *WitnessCluster {
+// AddPrincipal creates a principal with a role, and returns a copy of wc that authenticates as that
+// principal. The first principal must be an admin, and wc itself uses the admin's token from then
+// on.
+func (wc *WitnessCluster) AddPrincipal(t testing.TB, name, role string) *WitnessCluster {
 	t.Helper()
-	as, token := *tr, regexp.MustCompile(`qt_\S+`)
-	if as.Token = token.FindString(tr.Ctl(t, "access", "grant", name, role, "--reason", "set-up")); as.Token == "" {
-		as.Token = token.FindString(tr.Ctl(t, "access", "token", "create", name))
+	asPrincipal, tokenPattern := *wc, regexp.MustCompile(`qt_\S+`)
+	asPrincipal.Token = tokenPattern.FindString(wc.Ctl(t, "access", "grant", name, role, "--reason", "set-up"))
+	// The grant prints a token only for the first principal.
+	if asPrincipal.Token == "" {
+		asPrincipal.Token = tokenPattern.FindString(wc.Ctl(t, "access", "token", "create", name))
 	} else {
-		tr.Token = as.Token
-		for _, n := range tr.Nodes {
-			n.token = as.Token
+		wc.Token = asPrincipal.Token
+		for _, n := range wc.Nodes {
+			n.token = asPrincipal.Token
 		}
 	}
-	return &as
+	return &asPrincipal
 }
 
 // TryCtl runs witnessctl in the client's host, and returns its standard output.
-func (tr *WitnessCluster) TryCtl(ctx context.Context, args ...string) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, ctlBound)
+func (wc *WitnessCluster) TryCtl(ctx context.Context, args ...string) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, ctlTimeout)
 	defer cancel()
-	return tr.Client.Exec(ctx, tr.ctl(args))
+	return wc.Client.Exec(ctx, wc.ctlCommand(args))
 }
 
-// ctlBound is longer than the longest power-off that witnessctl waits for.
-const ctlBound = 5 * time.Minute
+// ctlTimeout is longer than the longest power-off that witnessctl waits for.
+const ctlTimeout = 5 * time.Minute
 
-// Ctl is Try for what has to succeed.
-func (tr *WitnessCluster) Ctl(t testing.TB, args ...string) string {
+// Ctl is like [WitnessCluster.TryCtl], but fails the test if witnessctl fails.
+func (wc *WitnessCluster) Ctl(t testing.TB, args ...string) string {
 	t.Helper()
-	out, err := tr.TryCtl(t.Context(), args...)
+	out, err := wc.TryCtl(t.Context(), args...)
 	if err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	return out
 }
 
-// CtlWithInput runs witnessctl with an input, and returns all that it printed and its exit code.
-func (tr *WitnessCluster) CtlWithInput(t testing.TB, stdin string, args ...string) (out string, code int) {
-	ctx, cancel := context.WithTimeout(t.Context(), ctlBound)
+// CtlWithInput runs witnessctl with the given standard input, and returns its combined output and
+// its exit code.
+func (wc *WitnessCluster) CtlWithInput(t testing.TB, stdin string, args ...string) (out string, code int) {
+	ctx, cancel := context.WithTimeout(t.Context(), ctlTimeout)
 	defer cancel()
-	c := tr.ctl(args)
+	c := wc.ctlCommand(args)
 	c.Stdin, c.Combined = stdin, true
-	out, err := tr.Client.Exec(ctx, c)
+	out, err := wc.Client.Exec(ctx, c)
 	if ExitCode(err) < 0 {
 		t.Error(err)
 	}
 	return out, ExitCode(err)
 }
 
-// ExpectCtl fails the test unless witnessctl, with an input, ends with this code and says this.
-func (tr *WitnessCluster) ExpectCtl(t testing.TB, code int, says, stdin string, args ...string) {
+// ExpectCtl runs witnessctl with the given standard input. It fails the test unless the exit code
+// equals code and the output contains want, which may span the lines of a wrapped error message.
+func (wc *WitnessCluster) ExpectCtl(t testing.TB, code int, want, stdin string, args ...string) {
 	t.Helper()
-	if out, got := tr.CtlWithInput(t, stdin, args...); got != code || !strings.Contains(out+"\n"+usererror.Unfold(out), says) {
-		t.Errorf("witnessctl %s: exit code %d, want %d with %q:\n%s", strings.Join(args, " "), got, code, says, out[max(0, len(out)-3000):])
+	out, got := wc.CtlWithInput(t, stdin, args...)
+	searchable := out + "\n" + usererror.Unfold(out)
+	if got != code || !strings.Contains(searchable, want) {
+		tail := out[max(0, len(out)-3000):]
+		t.Errorf("witnessctl %s: exit code %d, want %d with %q:\n%s", strings.Join(args, " "), got, code, want, tail)
 	}
 }
 
-// WaitCtlOutput waits until witnessctl succeeds and says this, and returns all that it says.
-func (tr *WitnessCluster) WaitCtlOutput(t testing.TB, bound time.Duration, says string, args ...string) string {
+// WaitCtlOutput repeats a witnessctl command until it succeeds with an output that contains want,
+// and returns that output.
+func (wc *WitnessCluster) WaitCtlOutput(t testing.TB, timeout time.Duration, want string, args ...string) string {
 	t.Helper()
-	return WaitText(t, bound, func(ctx context.Context) (string, error) { return tr.TryCtl(ctx, args...) }, says)
+	return WaitText(t, timeout, func(ctx context.Context) (string, error) { return wc.TryCtl(ctx, args...) }, want)
 }
 
-// Apply declares something, as soon as witnesses that have just begun take it.
-func (tr *WitnessCluster) Apply(t testing.TB, manifest string) {
+// Apply applies a YAML configuration. It retries, because witnesses that have just started may not
+// accept it yet.
+func (wc *WitnessCluster) Apply(t testing.TB, manifest string) {
 	t.Helper()
-	tr.WaitCtlOutput(t, DefaultTimeout, "", "apply", "-f", WriteFile(t, tr.Lab.logDir, "quorate.yaml", manifest), "--by", "the laboratory", "--reason", "set-up")
+	wc.WaitCtlOutput(t, DefaultTimeout, "", "apply", "-f", WriteFile(t, wc.Lab.logDir, "quorate.yaml", manifest),
+		"--by", "the laboratory", "--reason", "set-up")
 }

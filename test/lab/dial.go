@@ -13,12 +13,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// DialContext opens a connection from inside the host's network, so that tests
-// can look at the lab from any of its hosts without a process there (which
-// KillAll would kill). The address must be a literal IP and port.
+// DialContext opens a connection from inside the host's network namespace. A test can thus observe
+// the lab from any host without running a process there, which KillAll would kill. The address must
+// be a literal IP address and port.
 func (h *Host) DialContext(ctx context.Context, network, address string) (net.Conn, error) {
 	var conn net.Conn
-	err := h.inside(address, func() (err error) {
+	err := h.runInNetwork(address, func() (err error) {
 		// A negative fallback delay keeps the dial in this goroutine.
 		dialer := net.Dialer{FallbackDelay: -1}
 		conn, err = dialer.DialContext(ctx, network, address)
@@ -27,12 +27,12 @@ func (h *Host) DialContext(ctx context.Context, network, address string) (net.Co
 	return conn, err
 }
 
-// DialTCP is DialContext for libraries that know only TCP.
+// DialTCP is [Host.DialContext] for libraries whose dial function takes no network argument.
 func (h *Host) DialTCP(ctx context.Context, address string) (net.Conn, error) {
 	return h.DialContext(ctx, "tcp", address)
 }
 
-// CheckReachable opens a connection and closes it again.
+// CheckReachable returns an error unless the host can open a TCP connection to the address.
 func (h *Host) CheckReachable(ctx context.Context, address string) error {
 	conn, err := h.DialTCP(ctx, address)
 	if err != nil {
@@ -41,24 +41,27 @@ func (h *Host) CheckReachable(ctx context.Context, address string) error {
 	return conn.Close()
 }
 
-// WaitPort waits until the host reaches a port.
-func (h *Host) WaitPort(t testing.TB, bound time.Duration, address string) {
+// WaitPort waits until the host can open a TCP connection to the address.
+func (h *Host) WaitPort(t testing.TB, timeout time.Duration, address string) {
 	t.Helper()
-	Wait(t, bound, "somebody to listen at "+address, func(ctx context.Context) error { return h.CheckReachable(ctx, address) })
+	Wait(t, timeout, "somebody to listen at "+address, func(ctx context.Context) error {
+		return h.CheckReachable(ctx, address)
+	})
 }
 
-// Listen opens a TCP port inside the host's network for this process.
+// Listen opens a TCP listener for the test process inside the host's network namespace.
 func (h *Host) Listen(ctx context.Context, address string) (net.Listener, error) {
 	var l net.Listener
-	err := h.inside(address, func() (err error) {
+	err := h.runInNetwork(address, func() (err error) {
 		l, err = new(net.ListenConfig).Listen(ctx, "tcp", address)
 		return err
 	})
 	return l, err
 }
 
-// inside runs f, which makes a socket for an address, in the host's network.
-func (h *Host) inside(address string, f func() error) error {
+// runInNetwork runs f, which creates a socket for the address, in the host's network namespace. The
+// address must be a literal IP address and port.
+func (h *Host) runInNetwork(address string, f func() error) error {
 	if ip, _, err := net.SplitHostPort(address); err != nil || net.ParseIP(ip) == nil {
 		return errors.Join(errors.New("not a literal IP address and port: "+address), err)
 	}
@@ -68,12 +71,12 @@ func (h *Host) inside(address string, f func() error) error {
 	done := make(chan error, 1)
 	var run func()
 	run = func() {
-		// A socket belongs to the namespace of the thread that makes it. The
-		// thread is thrown away if it cannot be brought back.
+		// A socket belongs to the namespace of the thread that creates it. If the thread cannot
+		// return to its original namespace, it stays locked, so that the runtime discards it.
 		runtime.LockOSThread()
 		if unix.Gettid() == os.Getpid() {
-			// The main thread's namespace is what /proc shows as the process's
-			// own: as long as it is held here, another thread takes the work.
+			// The main thread must not switch, because /proc shows its namespace as that of the
+			// whole process. Keeping it locked here forces the work onto another thread.
 			defer runtime.UnlockOSThread()
 			elsewhere := make(chan struct{})
 			go func() {
@@ -83,7 +86,7 @@ func (h *Host) inside(address string, f func() error) error {
 			<-elsewhere
 			return
 		}
-		err, restored := in(h.namespace, f)
+		err, restored := runInNamespace(h.namespace, f)
 		if restored {
 			runtime.UnlockOSThread()
 		}
@@ -93,12 +96,15 @@ func (h *Host) inside(address string, f func() error) error {
 	return <-done
 }
 
-func in(namespace string, f func() error) (err error, restored bool) {
-	home, err := os.Open("/proc/thread-self/ns/net")
+// runInNamespace runs f with the current thread switched to the named network namespace. The caller
+// must have locked the thread. The result restored reports whether the thread is in its original
+// namespace afterwards.
+func runInNamespace(namespace string, f func() error) (err error, restored bool) {
+	original, err := os.Open("/proc/thread-self/ns/net")
 	if err != nil {
 		return err, true
 	}
-	defer home.Close()
+	defer original.Close()
 	target, err := os.Open(filepath.Join("/run/netns", namespace))
 	if err != nil {
 		return err, true
@@ -108,6 +114,6 @@ func in(namespace string, f func() error) (err error, restored bool) {
 		return os.NewSyscallError("setns", err), true
 	}
 	err = f()
-	restored = unix.Setns(int(home.Fd()), unix.CLONE_NEWNET) == nil
+	restored = unix.Setns(int(original.Fd()), unix.CLONE_NEWNET) == nil
 	return err, restored
 }

@@ -9,11 +9,15 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// MountSmallDisk moves a folder to a small disk of its own.
+// MountSmallDisk mounts a tmpfs of 300 MiB on dir until the test ends, and copies the previous
+// content into it.
 func MountSmallDisk(t testing.TB, dir string) {
 	t.Helper()
 	aside := dir + ".old"
-	must.NoError(t, errors.Join(os.Rename(dir, aside), os.Mkdir(dir, 0o700), syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=300m,mode=700")))
+	renameErr := os.Rename(dir, aside)
+	mkdirErr := os.Mkdir(dir, 0o700)
+	mountErr := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=300m,mode=700")
+	must.NoError(t, errors.Join(renameErr, mkdirErr, mountErr))
 	t.Cleanup(func() {
 		if err := syscall.Unmount(dir, syscall.MNT_DETACH); err != nil {
 			t.Errorf("unmount: %v", err)
@@ -22,7 +26,7 @@ func MountSmallDisk(t testing.TB, dir string) {
 	LocalHost(t).Run(t, "cp", "-a", aside+"/.", dir)
 }
 
-// FillDisk takes all room that is left on the disk of a file.
+// FillDisk creates a file at path, and writes to it until its file system is full.
 func FillDisk(t testing.TB, path string) {
 	t.Helper()
 	f, err := os.Create(path)

@@ -1,16 +1,21 @@
-// Package lab is the laboratory of the integration tests: hosts on one Linux machine, the programs that run on them, and
-// what can happen to both. It knows no case and no peer's protocol: those are in the folders beside it.
+// Package lab is the environment of the integration tests. A lab consists of simulated hosts on one
+// Linux machine, the programs that run on them, and the failures that can be injected into both.
+// Test cases and the protocols of third-party programs are in the neighboring directories.
 //
-// Start at [Open], which makes a lab for a test. Every host is a network namespace, all hosts hang on one bridge that lives
-// in a namespace of its own, and nothing of it is connected to the machine's own network. That needs root, iproute2 and
-// nftables (test/install.sh). Where no cable has to be pulled, [Loopback] gives each host an address of this machine instead.
-// [Lab.StartWitnesses] starts a [Trio] in either; wait.go has the ways to wait, measure.go what benchmarks share.
+// Start at [Open], which creates a lab for a test. Every host is a network namespace, and all hosts
+// are connected to one bridge in a separate namespace. Nothing is connected to the machine's own
+// network. This requires root, iproute2 and nftables (see test/install.sh). For tests that need no
+// network failures, [OpenLoopback] gives each host a loopback address instead. [Lab.StartWitnesses]
+// starts a [WitnessCluster] in either kind of lab. The file wait.go contains the polling helpers,
+// and measure.go contains the benchmark helpers.
 //
-// [Lab.AddWAN] places hosts at sites with delay, jitter and loss between them. power.go has the silent failures of a single
-// host, and [Host.AddWatchdog] emulates a hardware watchdog.
+// [Lab.AddWAN] places hosts at sites with delay, jitter and loss between them. The file power.go
+// simulates the silent failures of a single host, and [Host.AddWatchdog] emulates a hardware
+// watchdog.
 //
-// What takes a [testing.TB] ends the test if it fails. What takes a context returns its error, to be tried again.
+// A function that takes a [testing.TB] ends the test if it fails. A function that takes a context
+// returns its error, so that the caller can retry.
 //
-// Everything that a lab makes carries its random prefix. Cleanup removes it,
-// and New first removes what labs of crashed runs have left behind.
+// Every resource of a lab is named with the lab's random ID. [Lab.Cleanup] removes these resources,
+// and [New] first removes those that crashed test runs have left behind.
 package lab

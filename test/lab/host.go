@@ -20,26 +20,26 @@ import (
 type Host struct {
 	lab       *Lab
 	name, ip  string
-	namespace string // empty on loopback
+	namespace string // namespace is empty in a loopback lab.
 	mac       macAddress
 	isBMC     bool
 	power     power
 
 	mu        sync.Mutex
 	processes []*Process
-	machine   *machine // nil unless booted
+	machine   *machine // machine is nil unless Boot or BootSystemd was called.
 }
 
-// Name is the host's name in the lab.
+// Name returns the host's name in the lab.
 func (h *Host) Name() string { return h.name }
 
-// IP is the host's address on the lab's bridge.
+// IP returns the host's address in the lab's network.
 func (h *Host) IP() string { return h.ip }
 
-// Namespace is the name of the host's network namespace as `ip netns` knows it.
+// Namespace returns the name of the host's network namespace, as `ip netns` lists it.
 func (h *Host) Namespace() string { return h.namespace }
 
-// Command is a process to run in a host.
+// Command describes a process to run on a host.
 type Command struct {
 	// Name names the log file; empty means the program's base name.
 	Name string
@@ -51,31 +51,32 @@ type Command struct {
 	Env []string
 	// Argv is the program and its arguments.
 	Argv []string
-	// Stdin is what Exec types, and Combined makes it return standard error too.
+	// Stdin is the standard input for Exec. Combined makes Exec return standard error together with
+	// standard output.
 	Stdin    string
 	Combined bool
 }
 
 // Process is a running (or finished) process of a host.
 type Process struct {
-	// PID is its process id and its process group.
+	// PID is the ID of the process and of its process group.
 	PID int
-	// LogPath is the path of its output.
+	// LogPath is the file that receives the output of the process.
 	LogPath string
-	// Dir is where it works.
+	// Dir is the working directory of the process.
 	Dir string
 
 	done chan struct{}
 	err  error
 }
 
-// Done is closed when the process has ended and was waited for.
+// Done returns a channel that is closed when the process has exited and has been reaped.
 func (p *Process) Done() <-chan struct{} { return p.done }
 
-// Err is why the process ended; only to be read after Done.
+// Err returns the exit error of the process. Call it only after the channel of Done is closed.
 func (p *Process) Err() error { return p.err }
 
-// Exited says whether it is done.
+// Exited reports whether the process has exited.
 func (p *Process) Exited() bool {
 	select {
 	case <-p.done:
@@ -85,28 +86,31 @@ func (p *Process) Exited() bool {
 	}
 }
 
-// Output is what it has written so far, and those before it under its name.
+// Output returns the output of the process so far, preceded by that of earlier processes with the
+// same name on the same host.
 func (p *Process) Output() string {
-	raw, _ := os.ReadFile(p.LogPath) // Start has made it
+	raw, _ := os.ReadFile(p.LogPath) // Start has created the file.
 	return string(raw)
 }
 
-// Signal goes to the process alone, and to nobody once it has ended: the id may be somebody else's by then.
+// Signal sends a signal to the process, but not to its group. It does nothing after the process has
+// exited, because the PID may have been reused.
 func (p *Process) Signal(s syscall.Signal) {
 	if !p.Exited() {
-		_ = syscall.Kill(p.PID, s) // gone already is fine
+		_ = syscall.Kill(p.PID, s) // The process may have just exited.
 	}
 }
 
-// Kill sends signal 9 to the process and its group, and waits for its end.
+// Kill sends SIGKILL to the process and its group, and waits until the process has exited.
 func (p *Process) Kill() {
 	if !p.Exited() {
-		_ = syscall.Kill(-p.PID, syscall.SIGKILL) // gone already is fine
+		_ = syscall.Kill(-p.PID, syscall.SIGKILL) // The process may have just exited.
 	}
 	<-p.done
 }
 
-// Stop asks the process to end, as its supervisor would, and waits for that.
+// Stop sends SIGTERM to the process, as a supervisor would. It fails the test unless the process
+// exits within a minute.
 func (p *Process) Stop(t testing.TB) {
 	t.Helper()
 	p.Signal(syscall.SIGTERM)
@@ -117,9 +121,8 @@ func (p *Process) Stop(t testing.TB) {
 	}
 }
 
-// Start runs a command in the host in a process group of its own, its output
-// appended to LogDir/<host>-<name>.log. The process ends with KillAll, Kill or
-// the lab's Cleanup.
+// Start runs a command on the host in a new process group, and appends its output to
+// LogDir/<host>-<name>.log. [Host.KillAll], [Process.Kill] and [Lab.Cleanup] end the process.
 func (h *Host) Start(c Command) (*Process, error) {
 	name := c.Name
 	if name == "" {
@@ -130,8 +133,8 @@ func (h *Host) Start(c Command) (*Process, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer out.Close() // the child has its own copy
-	cmd := h.command(context.Background(), c)
+	defer out.Close() // The child has its own copy of the descriptor.
+	cmd := h.buildCommand(context.Background(), c)
 	cmd.Stdout, cmd.Stderr = out, out
 	if err := cmd.Start(); err != nil {
 		return nil, fmt.Errorf("start %s in %s: %w", name, h.name, err)
@@ -144,24 +147,28 @@ func (h *Host) Start(c Command) (*Process, error) {
 	h.mu.Lock()
 	h.processes = append(h.processes, p)
 	h.mu.Unlock()
-	h.awaitInside(p)
+	h.waitUntilInNamespace(p)
 	h.lab.log.Info("start", "host", h.name, "process", name, "pid", p.PID)
 	return p, nil
 }
 
-// MustStart is Start for a test.
+// MustStart is like [Host.Start], but fails the test on an error.
 func (h *Host) MustStart(t testing.TB, c Command) *Process {
 	t.Helper()
 	p := must.Get(h.Start(c))(t)
 	return p
 }
 
-// awaitInside waits until a process is in the host's namespace: before that a power loss would miss it.
-func (h *Host) awaitInside(p *Process) {
-	want, err := inode(filepath.Join("/run/netns", h.namespace))
-	for range 60_000 { // milliseconds
-		got, gerr := inode(fmt.Sprintf("/proc/%d/ns/net", p.PID))
-		if h.namespace == "" || err != nil || gerr == nil && got == want {
+// waitUntilInNamespace waits until a process has entered the host's network namespace or has
+// exited, for about a minute at most. Until then, a simulated power loss would miss the process.
+func (h *Host) waitUntilInNamespace(p *Process) {
+	want, err := statNamespace(filepath.Join("/run/netns", h.namespace))
+	if h.namespace == "" || err != nil {
+		return
+	}
+	for range 60_000 { // Each iteration waits one millisecond.
+		got, err := statNamespace(fmt.Sprintf("/proc/%d/ns/net", p.PID))
+		if err == nil && got == want {
 			return
 		}
 		select {
@@ -172,10 +179,10 @@ func (h *Host) awaitInside(p *Process) {
 	}
 }
 
-// Exec runs a command in the host to its end and returns its standard output.
-// The error carries its standard error.
+// Exec runs a command on the host, waits for it, and returns its standard output. If the command
+// fails, the error is an [*ExecError] that contains its standard error.
 func (h *Host) Exec(ctx context.Context, c Command) (string, error) {
-	cmd := h.command(ctx, c)
+	cmd := h.buildCommand(ctx, c)
 	var stdout, stderr strings.Builder
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
 	if c.Combined {
@@ -191,12 +198,12 @@ func (h *Host) Exec(ctx context.Context, c Command) (string, error) {
 	return stdout.String(), nil
 }
 
-// TryRun is Exec of a program as root.
+// TryRun runs a program as root with [Host.Exec].
 func (h *Host) TryRun(ctx context.Context, argv ...string) (string, error) {
 	return h.Exec(ctx, Command{Argv: argv})
 }
 
-// Run is Try for what has to succeed.
+// Run is like [Host.TryRun], but fails the test if the program fails.
 func (h *Host) Run(t testing.TB, argv ...string) string {
 	t.Helper()
 	out, err := h.TryRun(t.Context(), argv...)
@@ -206,7 +213,8 @@ func (h *Host) Run(t testing.TB, argv ...string) string {
 	return out
 }
 
-// ExitCode is that of a command that Exec has run, and -1 if it did not come to one.
+// ExitCode returns the exit code for an error from [Host.Exec]. It returns 0 for nil, and -1 if the
+// command did not start or was killed by a signal.
 func ExitCode(err error) int {
 	if err == nil {
 		return 0
@@ -217,14 +225,14 @@ func ExitCode(err error) int {
 	return -1
 }
 
-// ExecError is a command that ran and failed.
+// ExecError is the error that [Host.Exec] returns for a failed command.
 type ExecError struct {
 	Argv           []string
 	Stdout, Stderr string
 	Err            error
 }
 
-// Error tells the command, its exit and what it wrote to standard error.
+// Error returns the command line, the exit status and the standard error output.
 func (e *ExecError) Error() string {
 	return fmt.Sprintf("%s: %v: %s", strings.Join(e.Argv, " "), e.Err, strings.TrimSpace(e.Stderr))
 }
@@ -232,12 +240,12 @@ func (e *ExecError) Error() string {
 // Unwrap returns the underlying error, an *exec.ExitError if the command ran.
 func (e *ExecError) Unwrap() error { return e.Err }
 
-// command enters the namespace and drops to the user by programs that replace
-// themselves, so that the started process keeps the recorded pid. Entering a
-// booted host's process table needs one process more: the recorded pid is then
-// that of the process group.
-func (h *Host) command(ctx context.Context, c Command) *exec.Cmd {
-	argv := h.enter()
+// buildCommand returns a command that runs c on the host. The wrapper programs that enter the
+// namespace and switch the user replace themselves, so the program keeps the PID that Start
+// records. Entering the PID namespace of a booted host needs one more process, and the recorded PID
+// then identifies the process group.
+func (h *Host) buildCommand(ctx context.Context, c Command) *exec.Cmd {
+	argv := h.commandPrefix()
 	home := "/root"
 	if c.User != "" {
 		argv = append(argv, "setpriv", "--reuid", c.User, "--regid", c.User, "--init-groups", "--")
@@ -251,30 +259,32 @@ func (h *Host) command(ctx context.Context, c Command) *exec.Cmd {
 	}
 	cmd.Env = append([]string{
 		"PATH=/usr/sbin:/usr/bin:/sbin:/bin", "HOME=" + home, "LANG=C.UTF-8",
-		"QUORATE_NEVER_RESET=1", // hosts share this machine's kernel: no agent may touch its watchdog or sysrq
+		"QUORATE_NEVER_RESET=1", // Hosts share the local kernel, so no agent may use its watchdog or sysrq.
 	}, c.Env...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	if h.namespace == "" { // the next run could not find what a killed test has left
+	// Without a namespace, the next run could not find the processes that a killed test has left.
+	if h.namespace == "" {
 		cmd.SysProcAttr.Pdeathsig = syscall.SIGKILL
 	}
 	return cmd
 }
 
-// KillAll is a power loss: it kills every process in the host's namespace, and
-// nothing else, until none is left.
+// KillAll simulates a power loss. It kills every process in the host's network namespace, and no
+// others, and returns when none is left.
 func (h *Host) KillAll(t testing.TB) {
 	t.Helper()
 	h.lab.log.Info("kill all", "host", h.name)
-	ctx, cancel := context.WithTimeout(context.Background(), DefaultTimeout) // also when the test is over
+	// The test's own context is not used, because KillAll must also work during cleanup.
+	ctx, cancel := context.WithTimeout(context.Background(), DefaultTimeout)
 	defer cancel()
 	must.NoError(t, KillNamespace(ctx, h.namespace))
 }
 
-// PIDs returns the ids of the processes that run in the host.
+// PIDs returns the IDs of the processes that run on the host.
 func (h *Host) PIDs() ([]int, error) { return namespacePids(h.namespace) }
 
-// wait returns when every started process of the host was waited for.
-func (h *Host) wait() {
+// waitForProcesses waits until every process that was started on the host has exited.
+func (h *Host) waitForProcesses() {
 	h.mu.Lock()
 	processes := h.processes
 	h.mu.Unlock()

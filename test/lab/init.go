@@ -13,23 +13,32 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// Identity is the certificate of a client, in the files that witnessctl has written.
+// Identity is a client certificate, in the files that witnessctl has written.
 type Identity struct {
-	Dir           string // has client.yaml, too
-	CA, Cert, Key string // paths
+	Dir           string // Dir also contains client.yaml.
+	CA, Cert, Key string // CA, Cert and Key are file paths.
 
 	config *tls.Config
 }
 
-func identity(t testing.TB, dir, name string) *Identity {
+// loadIdentity loads the CA certificate, and the certificate and key of the named principal, from
+// dir.
+func loadIdentity(t testing.TB, dir, name string) *Identity {
 	t.Helper()
-	id := &Identity{Dir: dir, CA: filepath.Join(dir, "ca.pem"), Cert: filepath.Join(dir, name+".pem"), Key: filepath.Join(dir, name+".key")}
-	id.config = &tls.Config{RootCAs: x509.NewCertPool(), Certificates: []tls.Certificate{must.Get(tls.LoadX509KeyPair(id.Cert, id.Key))(t)}}
+	id := &Identity{
+		Dir:  dir,
+		CA:   filepath.Join(dir, "ca.pem"),
+		Cert: filepath.Join(dir, name+".pem"),
+		Key:  filepath.Join(dir, name+".key"),
+	}
+	cert := must.Get(tls.LoadX509KeyPair(id.Cert, id.Key))(t)
+	id.config = &tls.Config{RootCAs: x509.NewCertPool(), Certificates: []tls.Certificate{cert}}
 	id.config.RootCAs.AppendCertsFromPEM(must.ReadFile(t, id.CA))
 	return id
 }
 
-// TLS trusts the witnesses and shows the certificate. It is nil for no identity.
+// TLS returns a configuration that trusts the witnesses and presents the client certificate. It
+// returns nil if id is nil.
 func (id *Identity) TLS() *tls.Config {
 	if id == nil {
 		return nil
@@ -37,57 +46,77 @@ func (id *Identity) TLS() *tls.Config {
 	return id.config.Clone()
 }
 
-// InitWitnesses starts three witnesses as `witnessctl init` makes them, with TLS, at the addresses that the pages of docs have:
-// 10.0.1.11, 10.0.2.11 and 10.0.3.11. Their clients are at 10.0.9.50. It returns when each lets the admin in.
-// Of the setup only Config and Prepare count. A line `http: {more: …}` adds to what init has written there.
-func (l *Lab) InitWitnesses(t testing.TB, s WitnessOptions) *WitnessCluster {
+// InitWitnesses sets up three witnesses with `witnessctl init`, which enables TLS, and starts them.
+// They have the addresses that the documentation uses: 10.0.1.11, 10.0.2.11 and 10.0.3.11, with the
+// client at 10.0.9.50. InitWitnesses returns when every witness accepts the admin certificate.
+//
+// Only Config and Prepare of the options are used. A Config line such as `http: {key: value}` is
+// merged into the section that init has written.
+func (l *Lab) InitWitnesses(t testing.TB, opts WitnessOptions) *WitnessCluster {
 	t.Helper()
-	tr := &WitnessCluster{Lab: l, Client: l.AddRoutedHost(t, "client", "10.0.9.50"), CtlPath: Build(t, "cmd/witnessctl")}
-	tr.argv = func(_ testing.TB, n *Node) []string {
+	wc := &WitnessCluster{
+		Lab:     l,
+		Client:  l.AddRoutedHost(t, "client", "10.0.9.50"),
+		CtlPath: Build(t, "cmd/witnessctl"),
+	}
+	wc.argv = func(_ testing.TB, n *Node) []string {
 		return []string{"--config", filepath.Join(n.Dir, "witnessd.yaml")}
 	}
-	argv := []string{tr.CtlPath, "init", "--dir", l.dataDir, "--data", "/DATA"}
+	argv := []string{wc.CtlPath, "init", "--dir", l.dataDir, "--data", "/DATA"}
 	for i, site := range []string{"north", "south", "west"} {
 		name := fmt.Sprint("w", i+1)
 		host := l.AddRoutedHost(t, name, fmt.Sprintf("10.0.%d.11", i+1))
-		tr.Nodes = append(tr.Nodes, &Node{Name: name, Host: host, Dir: filepath.Join(l.dataDir, name), Program: Build(t, "cmd/witnessd"), site: i + 1})
+		wc.Nodes = append(wc.Nodes, &Node{
+			Name:    name,
+			Host:    host,
+			Dir:     filepath.Join(l.dataDir, name),
+			Program: Build(t, "cmd/witnessd"),
+			number:  i + 1,
+		})
 		argv = append(argv, "--witness", name+"="+host.IP()+"="+site)
 	}
-	tr.Client.Run(t, argv...)
-	tr.Admin = identity(t, filepath.Join(l.dataDir, "client"), "admin")
-	for _, n := range tr.Nodes {
-		n.admin = tr.Admin
-		// All machines of a lab share one file system.
+	wc.Client.Run(t, argv...)
+	wc.Admin = loadIdentity(t, filepath.Join(l.dataDir, "client"), "admin")
+	for _, n := range wc.Nodes {
+		n.admin = wc.Admin
+		// All hosts of a lab share one file system, so each witness needs its own data directory.
 		config := strings.Replace(ReadFile(t, n.Dir, "witnessd.yaml"), "/DATA", filepath.Join(n.Dir, "data"), 1)
-		for line := range strings.Lines(n.expand(s.Config)) {
-			if section, more, ok := strings.Cut(strings.TrimSpace(line), ": {"); ok && strings.Contains(config, "\n"+section+": {") {
-				config = strings.Replace(config, "\n"+section+": {", "\n"+section+": {"+strings.TrimSuffix(more, "}")+", ", 1)
+		for line := range strings.Lines(n.expandPlaceholders(opts.Config)) {
+			section, more, isSection := strings.Cut(strings.TrimSpace(line), ": {")
+			sectionStart := "\n" + section + ": {"
+			if isSection && strings.Contains(config, sectionStart) {
+				config = strings.Replace(config, sectionStart, sectionStart+strings.TrimSuffix(more, "}")+", ", 1)
 			} else {
 				config += line
 			}
 		}
 		must.NoError(t, os.WriteFile(filepath.Join(n.Dir, "witnessd.yaml"), []byte(config), 0o600))
-		if s.Prepare != nil {
-			s.Prepare(n)
+		if opts.Prepare != nil {
+			opts.Prepare(n)
 		}
-		tr.Start(t, n)
+		wc.Start(t, n)
 	}
-	tr.WaitUpToDate(t)
-	return tr
+	wc.WaitUpToDate(t)
+	return wc
 }
 
-// WaitUpToDate waits until each witness has contact with a quorum, and knows all that was decided so far.
-func (tr *WitnessCluster) WaitUpToDate(t testing.TB) {
+// WaitUpToDate waits until each witness has contact with a quorum and has applied all committed
+// entries.
+func (wc *WitnessCluster) WaitUpToDate(t testing.TB) {
 	t.Helper()
-	for _, n := range tr.Nodes {
-		Wait(t, DefaultTimeout, n.Name+" to be up to date", func(ctx context.Context) error { return n.Get(ctx, "/v1/status?consistent=1", nil) })
+	for _, n := range wc.Nodes {
+		Wait(t, DefaultTimeout, n.Name+" to be up to date", func(ctx context.Context) error {
+			return n.Get(ctx, "/v1/status?consistent=1", nil)
+		})
 	}
 }
 
-// IssueCert has the witnesses of Init make the certificate of a principal.
-func (tr *WitnessCluster) IssueCert(t testing.TB, name string) *Identity {
+// IssueCert issues a client certificate for a principal. The witnesses must have been started with
+// [Lab.InitWitnesses].
+func (wc *WitnessCluster) IssueCert(t testing.TB, name string) *Identity {
 	t.Helper()
-	dir := filepath.Join(tr.Lab.dataDir, "certificates", name)
-	tr.WaitCtlOutput(t, DefaultTimeout, "", "cert", "issue", name, "--out", dir) // until the authority is in the state there is none
-	return identity(t, dir, name)
+	dir := filepath.Join(wc.Lab.dataDir, "certificates", name)
+	// The command fails until the CA is in the replicated state.
+	wc.WaitCtlOutput(t, DefaultTimeout, "", "cert", "issue", name, "--out", dir)
+	return loadIdentity(t, dir, name)
 }

@@ -12,12 +12,12 @@ import (
 	"time"
 )
 
-// killPoll is how long KillNamespace waits between two looks.
-const killPoll = 2 * time.Millisecond
+// killPollInterval is how long KillNamespace waits before it lists the processes again.
+const killPollInterval = 2 * time.Millisecond
 
-// KillNamespace kills (signal 9) every process whose network namespace is the
-// named one and returns when none is left. A namespace that does not exist has
-// no processes. The context bounds the wait for processes that do not die.
+// KillNamespace sends SIGKILL to every process in the named network namespace, and returns when
+// none is left. A namespace that does not exist has no processes. The context limits the wait for
+// processes that do not exit.
 func KillNamespace(ctx context.Context, namespace string) error {
 	for {
 		pids, err := namespacePids(namespace)
@@ -35,24 +35,24 @@ func KillNamespace(ctx context.Context, namespace string) error {
 		select {
 		case <-ctx.Done():
 			return fmt.Errorf("processes %v of namespace %s do not die: %w", pids, namespace, ctx.Err())
-		case <-time.After(killPoll):
+		case <-time.After(killPollInterval):
 		}
 	}
 }
 
-// namespacePids lists the processes of a namespace, as `ip netns pids` does,
-// without starting a process: power loss must be quick. Zombies have no
-// namespace any more and are not listed. The caller's own namespace is refused,
-// whatever the name resolves to.
+// namespacePids lists the processes of a network namespace. It works like `ip netns pids`, but
+// starts no process, because a simulated power loss must be quick. Zombies have no namespace and
+// are not listed. It returns an error if the name resolves to the caller's own namespace, so that
+// the test never kills the processes of the real machine.
 func namespacePids(namespace string) ([]int, error) {
-	want, err := inode(filepath.Join("/run/netns", namespace))
+	want, err := statNamespace(filepath.Join("/run/netns", namespace))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
 	if err != nil {
 		return nil, err
 	}
-	own, err := inode("/proc/self/ns/net")
+	own, err := statNamespace("/proc/self/ns/net")
 	if err != nil {
 		return nil, err
 	}
@@ -69,7 +69,7 @@ func namespacePids(namespace string) ([]int, error) {
 		if err != nil {
 			continue
 		}
-		got, err := inode("/proc/" + e.Name() + "/ns/net")
+		got, err := statNamespace("/proc/" + e.Name() + "/ns/net")
 		if err == nil && got == want {
 			pids = append(pids, pid)
 		}
@@ -77,12 +77,14 @@ func namespacePids(namespace string) ([]int, error) {
 	return pids, nil
 }
 
-type nsID struct{ dev, ino uint64 }
+// namespaceID identifies a namespace by the device and inode numbers of its file.
+type namespaceID struct{ dev, ino uint64 }
 
-func inode(path string) (nsID, error) {
+// statNamespace returns the ID of the namespace that path refers to.
+func statNamespace(path string) (namespaceID, error) {
 	var st syscall.Stat_t
 	if err := syscall.Stat(path, &st); err != nil {
-		return nsID{}, &fs.PathError{Op: "stat", Path: path, Err: err}
+		return namespaceID{}, &fs.PathError{Op: "stat", Path: path, Err: err}
 	}
-	return nsID{dev: uint64(st.Dev), ino: st.Ino}, nil
+	return namespaceID{dev: uint64(st.Dev), ino: st.Ino}, nil
 }

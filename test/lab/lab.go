@@ -17,40 +17,40 @@ import (
 )
 
 const (
-	// namespacePrefix starts the name of every namespace that any lab makes.
+	// namespacePrefix starts the name of every network namespace that a lab creates.
 	namespacePrefix = "quoratelab-"
-	// commandTimeout bounds each call of ip and nft.
+	// commandTimeout limits each call of ip and nft.
 	commandTimeout = 20 * time.Second
 	bridgeName     = "lab0"
 )
 
-// Options says where a lab keeps its files.
+// Options configures the logging of a lab.
 type Options struct {
-	// LogDir receives one file of output per started process. It is created.
+	// LogDir receives one output file for each started process. The lab creates the directory.
 	LogDir string
-	// Logger receives one line per act of the lab.
+	// Logger receives one line for each action of the lab.
 	Logger *slog.Logger
 }
 
 // Lab is a set of hosts on one isolated bridge.
 type Lab struct {
-	id      string // empty on loopback
-	subnet  string // an address without its last number
-	logDir  string
-	dataDir string
-	log     *slog.Logger
-	release func()
+	id         string // id is random, or empty in a loopback lab.
+	subnet     string // subnet is an IPv4 address without its last number.
+	logDir     string
+	dataDir    string
+	log        *slog.Logger
+	unregister func()
 
 	mu     sync.Mutex
 	hosts  map[string]*Host
-	cuts   map[link]bool
-	silent map[string]bool // hosts that have crashed or lost power
+	cuts   map[cutLink]bool
+	silent map[string]bool // silent holds the hosts that have crashed or lost power.
 	closed bool
 }
 
-// New makes an empty lab: a bridge in a namespace of its own and a data
-// directory that every user may enter. It first removes the leftovers of labs
-// whose process is gone. It fails unless it runs as root.
+// New creates an empty lab, which consists of a bridge in its own network namespace and a data
+// directory that every user may enter. It first removes the leftovers of labs whose process has
+// exited. It returns an error unless it runs as root.
 func New(ctx context.Context, o Options) (*Lab, error) {
 	if os.Geteuid() != 0 {
 		return nil, errors.New("a lab makes network namespaces, which needs root: run the integration tests as root")
@@ -59,23 +59,23 @@ func New(ctx context.Context, o Options) (*Lab, error) {
 		return nil, fmt.Errorf("remove leftovers of earlier labs: %w", err)
 	}
 	var random [3]byte
-	_, _ = rand.Read(random[:]) // never fails (crypto/rand)
+	_, _ = rand.Read(random[:]) // crypto/rand.Read never fails.
 	id := hex.EncodeToString(random[:])
-	release, err := register(id)
+	release, err := registerLab(id)
 	if err != nil {
 		return nil, err
 	}
 	l := &Lab{
-		id: id, subnet: "10.77.0.", logDir: o.LogDir, dataDir: dataDirOf(id), log: o.Logger, release: release,
-		hosts: map[string]*Host{}, cuts: map[link]bool{}, silent: map[string]bool{},
+		id: id, subnet: "10.77.0.", logDir: o.LogDir, dataDir: dataDirOf(id), log: o.Logger, unregister: release,
+		hosts: map[string]*Host{}, cuts: map[cutLink]bool{}, silent: map[string]bool{},
 	}
-	if err := l.build(ctx); err != nil {
+	if err := l.createBridgeAndDirs(ctx); err != nil {
 		return nil, errors.Join(err, l.Cleanup(context.WithoutCancel(ctx)))
 	}
 	return l, nil
 }
 
-func (l *Lab) build(ctx context.Context) error {
+func (l *Lab) createBridgeAndDirs(ctx context.Context) error {
 	if err := os.MkdirAll(l.logDir, 0o755); err != nil {
 		return err
 	}
@@ -83,7 +83,7 @@ func (l *Lab) build(ctx context.Context) error {
 		return err
 	}
 	sw := l.switchNamespace()
-	return commands(
+	return runCommands(
 		ctx,
 		[]string{"ip", "netns", "add", sw},
 		[]string{"ip", "-n", sw, "link", "set", "lo", "up"},
@@ -92,15 +92,15 @@ func (l *Lab) build(ctx context.Context) error {
 	)
 }
 
-// DataDir is a directory for the files of the lab's processes; Cleanup removes it.
+// DataDir returns a directory for the files of the lab's processes. Cleanup removes it.
 func (l *Lab) DataDir() string { return l.dataDir }
 
-// LogDir is where the output of the lab's processes goes; it outlives the lab.
+// LogDir returns the directory that receives the output of the lab's processes. Cleanup keeps it.
 func (l *Lab) LogDir() string { return l.logDir }
 
-// NewHost makes a host: a namespace with loopback and one interface eth0 that has
-// the address ip in a /24 shared by the lab's hosts. The name must be unique in
-// the lab and at most 15 characters, because the bridge's port is named after it.
+// NewHost creates a host, which is a network namespace with a loopback interface and the interface
+// eth0. The latter has the address ip, in a /24 that the lab's hosts share. The name must be unique
+// in the lab and have at most 15 characters, because the bridge port is named after it.
 func (l *Lab) NewHost(ctx context.Context, name, ip string) (*Host, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -110,7 +110,7 @@ func (l *Lab) NewHost(ctx context.Context, name, ip string) (*Host, error) {
 	h := &Host{lab: l, name: name, ip: ip, namespace: namespacePrefix + l.id + "-" + name}
 	h.mac = macAddress{0x02, 0x77, 0, 0, byte(len(l.hosts) >> 8), byte(len(l.hosts))}
 	sw, ns := l.switchNamespace(), h.namespace
-	err := commands(
+	err := runCommands(
 		ctx,
 		[]string{"ip", "netns", "add", ns},
 		[]string{"ip", "-n", ns, "link", "set", "lo", "up"},
@@ -139,8 +139,8 @@ func (l *Lab) Hosts() []*Host {
 	return hosts
 }
 
-// Cleanup kills every process in the lab's namespaces, removes the namespaces
-// and the data directory. It may be called more than once; the log files stay.
+// Cleanup kills every process in the lab's namespaces, and removes the namespaces and the data
+// directory. The log files are kept. Cleanup may be called more than once.
 func (l *Lab) Cleanup(ctx context.Context) error {
 	l.mu.Lock()
 	if l.closed {
@@ -149,34 +149,36 @@ func (l *Lab) Cleanup(ctx context.Context) error {
 	}
 	l.closed = true
 	l.mu.Unlock()
-	err := removeRun(ctx, l.id)
+	err := removeLabResources(ctx, l.id)
 	for _, h := range l.Hosts() {
-		h.wait()
+		h.waitForProcesses()
 	}
 	if err == nil {
-		l.release()
+		l.unregister()
 	}
 	return err
 }
 
+// switchNamespace returns the name of the network namespace that contains the lab's bridge.
 func (l *Lab) switchNamespace() string { return namespacePrefix + l.id + "-switch" }
 
 func dataDirOf(id string) string {
 	return filepath.Join(os.TempDir(), namespacePrefix+id)
 }
 
-// commands runs the commands one after the other until one fails.
-func commands(ctx context.Context, argvs ...[]string) error {
+// runCommands runs the commands in order, and stops at the first one that fails.
+func runCommands(ctx context.Context, argvs ...[]string) error {
 	for _, argv := range argvs {
-		if _, err := command(ctx, "", argv...); err != nil {
+		if _, err := runCommand(ctx, "", argv...); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// command runs one short command of the machine and returns its standard output.
-func command(ctx context.Context, stdin string, argv ...string) (string, error) {
+// runCommand runs a short command on the local machine, outside any host, and returns its standard
+// output.
+func runCommand(ctx context.Context, stdin string, argv ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
@@ -184,7 +186,8 @@ func command(ctx context.Context, stdin string, argv ...string) (string, error) 
 	var stdout, stderr strings.Builder
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
 	if err := cmd.Run(); err != nil {
-		return stdout.String(), fmt.Errorf("%s: %w: %s", strings.Join(argv, " "), err, strings.TrimSpace(stderr.String()))
+		commandLine := strings.Join(argv, " ")
+		return stdout.String(), fmt.Errorf("%s: %w: %s", commandLine, err, strings.TrimSpace(stderr.String()))
 	}
 	return stdout.String(), nil
 }

@@ -19,12 +19,12 @@ import (
 )
 
 const (
-	short = 300 * time.Millisecond // within which a cut packet must not arrive
-	long  = 30 * time.Second       // within which everything else must have happened
+	silenceTimeout = 300 * time.Millisecond // This is how long a test waits to see that a packet is dropped.
+	successTimeout = 30 * time.Second       // This limits the wait for an expected event.
 )
 
-// listen starts a TCP server in the host that greets everybody.
-func listen(t *testing.T, h *Host) *Process {
+// startGreeter starts a TCP server on port 7000 of the host that sends "hello" to every client.
+func startGreeter(t *testing.T, h *Host) *Process {
 	t.Helper()
 	p, err := h.Start(Command{Name: "greeter", Argv: []string{"/usr/bin/python3", "-c", `
 import socket
@@ -38,8 +38,10 @@ while True:
 	return p
 }
 
-func greets(ctx context.Context, from, to *Host, bound time.Duration) bool {
-	ctx, cancel := context.WithTimeout(ctx, bound)
+// receivesGreeting reports whether the host from gets the greeting of the server on the host to
+// within the timeout.
+func receivesGreeting(ctx context.Context, from, to *Host, timeout time.Duration) bool {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	conn, err := from.DialContext(ctx, "tcp", net.JoinHostPort(to.IP(), "7000"))
 	if err != nil {
@@ -52,45 +54,50 @@ func greets(ctx context.Context, from, to *Host, bound time.Duration) bool {
 	return string(b) == "hello"
 }
 
-func mustGreet(t *testing.T, from, to *Host) {
+func waitForGreeting(t *testing.T, from, to *Host) {
 	t.Helper()
-	WaitFor(t, long, from.Name()+" to reach "+to.Name(), func() bool { return greets(t.Context(), from, to, time.Second) })
+	WaitFor(t, successTimeout, from.Name()+" to reach "+to.Name(), func() bool {
+		return receivesGreeting(t.Context(), from, to, time.Second)
+	})
 }
 
 func TestHostsReachEachOtherUntilCut(t *testing.T) {
 	l := Open(t)
 	a, b, c := l.AddHost(t, "a", 1), l.AddHost(t, "b", 2), l.AddHost(t, "c", 3)
 	for _, h := range []*Host{a, b, c} {
-		listen(t, h)
+		startGreeter(t, h)
 	}
-	mustGreet(t, a, b)
-	mustGreet(t, c, b)
+	waitForGreeting(t, a, b)
+	waitForGreeting(t, c, b)
 
 	l.Cut(t, b, a)
-	if greets(t.Context(), a, b, short) || greets(t.Context(), b, a, short) {
+	if receivesGreeting(t.Context(), a, b, silenceTimeout) || receivesGreeting(t.Context(), b, a, silenceTimeout) {
 		t.Error("a and b reach each other across the cut")
 	}
-	mustGreet(t, c, b)
+	waitForGreeting(t, c, b)
 
 	l.Isolate(t, b)
-	if greets(t.Context(), c, b, short) || greets(t.Context(), b, c, short) {
+	if receivesGreeting(t.Context(), c, b, silenceTimeout) || receivesGreeting(t.Context(), b, c, silenceTimeout) {
 		t.Error("c and b reach each other though b is isolated")
 	}
-	mustGreet(t, b, b) // it still runs
+	waitForGreeting(t, b, b) // The isolated host is still running.
 
 	l.Heal(t, b)
-	mustGreet(t, a, b)
-	mustGreet(t, b, c)
+	waitForGreeting(t, a, b)
+	waitForGreeting(t, b, c)
 }
 
 func TestKillAllKillsOnlyThisHost(t *testing.T) {
 	l := Open(t)
 	a, b := l.AddHost(t, "a", 1), l.AddHost(t, "b", 2)
-	dead, alive := listen(t, a), listen(t, b)
-	mustGreet(t, b, a)
+	dead, alive := startGreeter(t, a), startGreeter(t, b)
+	waitForGreeting(t, b, a)
 	// A grandchild in a session of its own must die too.
-	daemon := must.Get(a.Start(Command{Name: "daemon", Argv: []string{"sh", "-c", "setsid setsid sleep 1000 & exec sleep 1000"}}))(t)
-	WaitFor(t, long, "both sleeps", func() bool {
+	daemon := must.Get(a.Start(Command{
+		Name: "daemon",
+		Argv: []string{"sh", "-c", "setsid setsid sleep 1000 & exec sleep 1000"},
+	}))(t)
+	WaitFor(t, successTimeout, "both sleeps", func() bool {
 		pids, _ := a.PIDs()
 		return len(pids) >= 3
 	})
@@ -99,7 +106,7 @@ func TestKillAllKillsOnlyThisHost(t *testing.T) {
 	for _, p := range []*Process{dead, daemon} {
 		select {
 		case <-p.Done():
-		case <-time.After(long):
+		case <-time.After(successTimeout):
 			t.Fatalf("pid %d outlived KillAll", p.PID)
 		}
 	}
@@ -111,7 +118,8 @@ func TestKillAllKillsOnlyThisHost(t *testing.T) {
 	}
 }
 
-// A power loss right after a start ends what was started.
+// TestKillAllRightAfterStart checks that KillAll also kills a process that has only just been
+// started.
 func TestKillAllRightAfterStart(t *testing.T) {
 	h := Open(t).AddHost(t, "a", 1)
 	for range 30 {
@@ -119,7 +127,7 @@ func TestKillAllRightAfterStart(t *testing.T) {
 		h.KillAll(t)
 		select {
 		case <-p.done:
-		case <-time.After(long):
+		case <-time.After(successTimeout):
 			t.Fatal("it lives on")
 		}
 	}
@@ -145,23 +153,23 @@ func TestCrashedLab(t *testing.T) {
 		t.Skip("only runs as the child of TestLeftoversAreRemoved")
 	}
 	l := must.Get(New(t.Context(), Options{LogDir: dir, Logger: slog.New(slog.NewTextHandler(io.Discard, nil))}))(t)
-	listen(t, l.AddHost(t, "a", 1))
+	startGreeter(t, l.AddHost(t, "a", 1))
 	must.NoError(t, os.WriteFile(filepath.Join(dir, "id"), []byte(l.id), 0o644))
-	os.Exit(9) // no cleanup
+	os.Exit(9) // Exit without running the cleanup functions.
 }
 
 func TestLeftoversAreRemoved(t *testing.T) {
 	dir := t.TempDir()
 	child := exec.CommandContext(t.Context(), os.Args[0], "-test.run", "^TestCrashedLab$")
 	child.Env = append(os.Environ(), "QUORATE_CRASHED_LAB="+dir)
-	out, _ := child.CombinedOutput() // it exits with 9
+	out, _ := child.CombinedOutput() // The child exits with code 9.
 	id, err := os.ReadFile(filepath.Join(dir, "id"))
 	if err != nil {
 		t.Fatalf("the child made no lab: %s", out)
 	}
-	living := Open(t) // finds and removes the dead one
+	living := Open(t) // Opening a lab removes the crashed one.
 	living.AddHost(t, "a", 1)
-	Open(t, "third") // must not touch the living one
+	Open(t, "third") // This must not remove the running lab.
 
 	entries := must.Get(os.ReadDir("/run/netns"))(t)
 	has := func(id string) bool {
@@ -201,11 +209,11 @@ func TestBootedHostsHaveTheirOwnView(t *testing.T) {
 	if _, err := os.Stat("/run/who"); err == nil {
 		t.Error("a mount of a booted host is seen outside")
 	}
-	listen(t, a)
-	mustGreet(t, b, a)
+	startGreeter(t, a)
+	waitForGreeting(t, b, a)
 
 	a.KillAll(t)
-	WaitFor(t, long, "a to refuse commands", func() bool {
+	WaitFor(t, successTimeout, "a to refuse commands", func() bool {
 		_, err := a.TryRun(t.Context(), "true")
 		return err != nil
 	})
@@ -213,7 +221,7 @@ func TestBootedHostsHaveTheirOwnView(t *testing.T) {
 	if got := sh(a, "hostname"); got != "a" {
 		t.Errorf("after the second boot the host is named %q", got)
 	}
-	if err := b.boot(t, "false"); err == nil {
+	if err := b.tryBoot(t, "false"); err == nil {
 		t.Error("a machine whose set-up fails was booted")
 	}
 }

@@ -16,7 +16,8 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// BenchRuns says how often a benchmark measures each side, and skips it unless QUORATE_BENCH_RUNS is set.
+// BenchRuns returns how many times a benchmark measures each side. It reads the number from
+// QUORATE_BENCH_RUNS, and skips the test if that variable is not set.
 func BenchRuns(t testing.TB) int {
 	t.Helper()
 	runs, err := strconv.Atoi(os.Getenv("QUORATE_BENCH_RUNS"))
@@ -26,16 +27,19 @@ func BenchRuns(t testing.TB) int {
 	return runs
 }
 
-// BenchPartEnabled says whether a part of a benchmark is wanted: all are, unless QUORATE_BENCH_PARTS has names, separated by commas.
+// BenchPartEnabled reports whether the named part of a benchmark should run. All parts run, unless
+// QUORATE_BENCH_PARTS contains a comma-separated list of names.
 func BenchPartEnabled(name string) bool {
 	parts := os.Getenv("QUORATE_BENCH_PARTS")
 	return parts == "" || slices.Contains(strings.Split(parts, ","), name)
 }
 
-// BenchBaseline is the commit whose witnesses take the place of the peer, or "".
+// BenchBaseline returns the commit whose witnesses replace the third-party program in a comparison,
+// or "" if there is none.
 func BenchBaseline() string { return os.Getenv("QUORATE_BENCH_AGAINST") }
 
-// Percentile of some values; 0 of none.
+// Percentile returns the p-th percentile of the values, for p from 0 to 100. It returns 0 if there
+// are no values.
 func Percentile[T ~int64 | ~float64](values []T, p float64) T {
 	if len(values) == 0 {
 		return 0
@@ -43,14 +47,20 @@ func Percentile[T ~int64 | ~float64](values []T, p float64) T {
 	return slices.Sorted(slices.Values(values))[min(len(values)-1, int(p/100*float64(len(values))))]
 }
 
-// BenchSamples are the measurements of one kind on both sides: ours, peer.
+// BenchSamples holds the measurements of one quantity. Index 0 is Quorate, and index 1 is the peer,
+// which is the program that Quorate is compared with.
 type BenchSamples [2][]time.Duration
 
-// Publish publishes percentiles, in milliseconds.
+// Publish publishes one [BenchResult] for each percentile, in milliseconds.
 func (m *BenchSamples) Publish(t testing.TB, name, note string, percentiles ...float64) {
 	t.Helper()
 	for _, p := range percentiles {
-		r := BenchResult{Name: fmt.Sprintf("%s-p%g", name, p), Unit: "ms", SampleCounts: [2]int{len(m[0]), len(m[1])}, Note: note}
+		r := BenchResult{
+			Name:         fmt.Sprintf("%s-p%g", name, p),
+			Unit:         "ms",
+			SampleCounts: [2]int{len(m[0]), len(m[1])},
+			Note:         note,
+		}
 		if p == 100 {
 			r.Name = name + "-max"
 		}
@@ -59,7 +69,8 @@ func (m *BenchSamples) Publish(t testing.TB, name, note string, percentiles ...f
 	}
 }
 
-// MedianResult is the result of a few values on each side, all of which are kept.
+// MedianResult returns a result that compares the medians of both sides, and also keeps every
+// sample.
 func MedianResult(name, unit, note string, ours, peer []float64) BenchResult {
 	return BenchResult{
 		Name: name, Unit: unit, Note: note, Ours: Percentile(ours, 50), Peer: Percentile(peer, 50),
@@ -69,17 +80,18 @@ func MedianResult(name, unit, note string, ours, peer []float64) BenchResult {
 
 // BenchResult is one line of out/bench.jsonl.
 type BenchResult struct {
-	Name         string    `json:"name"`
-	Unit         string    `json:"unit"`
-	Ours         float64   `json:"ours"`
-	Peer         float64   `json:"peer"`
-	Ratio        float64   `json:"ratio,omitempty"` // ours by peer, unless it is given
-	OursSamples  []float64 `json:"ours_each,omitempty"`
-	PeerSamples  []float64 `json:"peer_each,omitempty"`
-	Baseline     string    `json:"against,omitempty"` // the commit that was the peer
-	SampleCounts [2]int    `json:"samples"`           // ours, peer
+	Name        string    `json:"name"`
+	Unit        string    `json:"unit"`
+	Ours        float64   `json:"ours"`
+	Peer        float64   `json:"peer"`
+	Ratio       float64   `json:"ratio,omitempty"` // Ratio defaults to Ours divided by Peer.
+	OursSamples []float64 `json:"ours_each,omitempty"`
+	PeerSamples []float64 `json:"peer_each,omitempty"`
+	// Baseline is the commit that was used as the peer, if any.
+	Baseline     string    `json:"against,omitempty"`
+	SampleCounts [2]int    `json:"samples"` // SampleCounts has our count first, and then the peer's.
 	Note         string    `json:"note"`
-	Load         string    `json:"load"` // of the machine, 1, 5 and 15 minutes
+	Load         string    `json:"load"` // Load is the machine's load average over 1, 5 and 15 minutes.
 	At           time.Time `json:"at"`
 }
 
@@ -102,7 +114,7 @@ func (r BenchResult) Publish(t testing.TB) {
 	must.NoError(t, errors.Join(json.NewEncoder(f).Encode(r), f.Close()))
 }
 
-// ProcValue returns a number from a file of the process in /proc that has lines "name: number".
+// ProcValue returns the number that follows "name:" in /proc/<pid>/<file>.
 func (p *Process) ProcValue(t testing.TB, file, name string) float64 {
 	t.Helper()
 	_, rest, _ := strings.Cut("\n"+ReadFile(t, "/proc", strconv.Itoa(p.PID), file), "\n"+name+":")
@@ -113,22 +125,22 @@ func (p *Process) ProcValue(t testing.TB, file, name string) float64 {
 	return n
 }
 
-// MemoryMiB is a field of its status, such as VmRSS, in MiB.
+// MemoryMiB returns a field of /proc/<pid>/status, such as VmRSS, in MiB.
 func (p *Process) MemoryMiB(t testing.TB, field string) float64 {
 	return p.ProcValue(t, "status", field) / 1024
 }
 
-// MaxMemoryMiB is that of the largest.
-func (tr *WitnessCluster) MaxMemoryMiB(t testing.TB, field string) float64 {
-	return slices.Max(Map(tr.Nodes, func(n *Node) float64 { return n.MemoryMiB(t, field) }))
+// MaxMemoryMiB returns the largest [Process.MemoryMiB] among the nodes.
+func (wc *WitnessCluster) MaxMemoryMiB(t testing.TB, field string) float64 {
+	return slices.Max(Map(wc.Nodes, func(n *Node) float64 { return n.MemoryMiB(t, field) }))
 }
 
-// CPUSeconds is the processor time that the process has used, in seconds.
+// CPUSeconds returns the user and system CPU time that the process has used, in seconds.
 func (p *Process) CPUSeconds(t testing.TB) float64 {
 	t.Helper()
 	stat := ReadFile(t, "/proc", strconv.Itoa(p.PID), "stat")
-	// proc(5): utime and stime are fields 14 and 15, in hundredths of a second; the
-	// second field is in brackets and may hold spaces.
+	// According to proc(5), utime and stime are fields 14 and 15, in hundredths of a second. The
+	// second field is in parentheses and may contain spaces.
 	fields := strings.Fields(stat[strings.LastIndexByte(stat, ')')+1:])
 	var ticks float64
 	for _, f := range fields[11:13] {

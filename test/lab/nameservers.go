@@ -9,12 +9,14 @@ import (
 	"testing"
 )
 
-// Debian's name servers, each on a port of 127.0.0.1 with one worker, until the test ends. Each gets the rest of its
-// configuration, and files by their names; DIR in any of them is the folder where they lie. None is waited for.
+// The functions in this file start Debian's name servers. Each server listens on a port of
+// 127.0.0.1 with one worker, and runs until the test ends. The caller supplies additional
+// configuration and files, in which DIR stands for the server's directory. The functions do not
+// wait until the server is ready.
 
-// StartNSD starts one. The rest goes on with its section "server".
-func StartNSD(t testing.TB, port int, rest string, files Files) *Process {
-	return files.with("conf", `server:
+// StartNSD starts NSD. The text of extraConfig continues its "server" section.
+func StartNSD(t testing.TB, port int, extraConfig string, files Files) *Process {
+	return files.withDefault("conf", `server:
 	ip-address: 127.0.0.1
 	port: PORT
 	server-count: 1
@@ -27,13 +29,14 @@ func StartNSD(t testing.TB, port int, rest string, files Files) *Process {
 	xfrdir: "DIR"
 	pidfile: "DIR/pid"
 	rrl-ratelimit: 0
-`+rest+"\nremote-control:\n\tcontrol-enable: no\n").serve(t, port, "nsd -d -c DIR/conf")
+`+extraConfig+"\nremote-control:\n\tcontrol-enable: no\n").startServer(t, port, "nsd -d -c DIR/conf")
 }
 
-// StartKnot starts one. The rest is more sections.
-func StartKnot(t testing.TB, port int, rest string, files Files) *Process {
-	// Without the folder db, Knot 3.2 ends with a segmentation fault at its first catalog.
-	return files.with("db/.made", "").with("conf", `server:
+// StartKnot starts Knot DNS. The text of extraConfig contains additional sections.
+func StartKnot(t testing.TB, port int, extraConfig string, files Files) *Process {
+	// Without the directory db, Knot 3.2 crashes with a segmentation fault at its first catalog
+	// zone.
+	return files.withDefault("db/.made", "").withDefault("conf", `server:
     listen: 127.0.0.1@PORT
     rundir: DIR
     udp-workers: 1
@@ -45,11 +48,11 @@ database:
 log:
   - target: stderr
     any: info
-`+rest).serve(t, port, "knotd -c DIR/conf -s DIR/control")
+`+extraConfig).startServer(t, port, "knotd -c DIR/conf -s DIR/control")
 }
 
-// StartBIND starts one that does not recurse. The rest is keys and zones.
-func StartBIND(t testing.TB, port int, rest string) *Process {
+// StartBIND starts BIND with recursion disabled. The text of extraConfig defines keys and zones.
+func StartBIND(t testing.TB, port int, extraConfig string) *Process {
 	return Files{"conf": `options {
 	directory "DIR";
 	pid-file "pid";
@@ -62,25 +65,30 @@ func StartBIND(t testing.TB, port int, rest string) *Process {
 	allow-transfer { 127.0.0.1; };
 };
 controls { };
-` + rest}.serve(t, port, "named -g -n 1 -c DIR/conf")
+` + extraConfig}.startServer(t, port, "named -g -n 1 -c DIR/conf")
 }
 
-// StartGdnsd starts one. Its zones are files below zones/, and the rest is more sections.
-func StartGdnsd(t testing.TB, port int, rest string, files Files) *Process {
-	const options = "options => { listen => 127.0.0.1:PORT, run_dir => DIR/run, state_dir => DIR/state, udp_threads => 1, tcp_threads => 1 }\n"
-	return files.with("run/.made", "").with("state/.made", "").with("config", options+rest).serve(t, port, "gdnsd -c DIR start")
+// StartGdnsd starts gdnsd. Its zones are the files below zones/, and extraConfig contains
+// additional sections.
+func StartGdnsd(t testing.TB, port int, extraConfig string, files Files) *Process {
+	const options = "options => { listen => 127.0.0.1:PORT, run_dir => DIR/run, state_dir => DIR/state, " +
+		"udp_threads => 1, tcp_threads => 1 }\n"
+	files = files.withDefault("run/.made", "").withDefault("state/.made", "")
+	return files.withDefault("config", options+extraConfig).startServer(t, port, "gdnsd -c DIR start")
 }
 
-// StartPowerDNS starts one. The rest names its backend.
-func StartPowerDNS(t testing.TB, port int, rest string, files Files) *Process {
-	const options = "local-address=127.0.0.1\nlocal-port=PORT\nsocket-dir=DIR\ndaemon=no\nguardian=no\nwrite-pid=no\ndisable-syslog=yes\n"
-	return files.with("pdns.conf", options+rest).serve(t, port, "pdns_server --config-dir=DIR")
+// StartPowerDNS starts PowerDNS. The text of extraConfig must select a backend.
+func StartPowerDNS(t testing.TB, port int, extraConfig string, files Files) *Process {
+	const options = "local-address=127.0.0.1\nlocal-port=PORT\nsocket-dir=DIR\ndaemon=no\nguardian=no\nwrite-pid=no\n" +
+		"disable-syslog=yes\n"
+	return files.withDefault("pdns.conf", options+extraConfig).startServer(t, port, "pdns_server --config-dir=DIR")
 }
 
-// StartUnbound starts a resolver that asks one server for a zone below test. The rest goes on with its section "server", and has to
-// say which modules it runs.
-func StartUnbound(t testing.TB, port int, zone, upstream, rest string, files Files) *Process {
-	return files.with("conf", fmt.Sprintf(`server:
+// StartUnbound starts the resolver Unbound, which sends queries for a zone below "test." to the
+// upstream server. The text of extraConfig continues the "server" section, and must list the
+// modules to run.
+func StartUnbound(t testing.TB, port int, zone, upstream, extraConfig string, files Files) *Process {
+	return files.withDefault("conf", fmt.Sprintf(`server:
 	interface: 127.0.0.1
 	port: PORT
 	username: ""
@@ -97,28 +105,32 @@ remote-control:
 stub-zone:
 	name: %q
 	stub-addr: %s
-`, rest, zone, strings.Replace(upstream, ":", "@", 1))).serve(t, port, "unbound -d -c DIR/conf")
+`, extraConfig, zone, strings.Replace(upstream, ":", "@", 1))).startServer(t, port, "unbound -d -c DIR/conf")
 }
 
-// Files are texts by their paths in a server's folder.
+// Files maps paths in a server's directory to file contents.
 type Files map[string]string
 
-func (f Files) with(name, text string) Files {
+// withDefault returns a copy of f with one more file, unless f already has a file of that name.
+func (f Files) withDefault(name, text string) Files {
 	all := Files{name: text}
 	maps.Copy(all, f)
 	return all
 }
 
-func (f Files) serve(t testing.TB, port int, line string) *Process {
+// startServer writes the files to a new directory, and starts the command line on the local
+// machine. It replaces DIR and PORT in both the files and the command line.
+func (f Files) startServer(t testing.TB, port int, commandLine string) *Process {
 	t.Helper()
-	here := LocalHost(t)
-	place := strings.NewReplacer("DIR", here.lab.dataDir, "PORT", strconv.Itoa(port)).Replace
+	host := LocalHost(t)
+	expand := strings.NewReplacer("DIR", host.lab.dataDir, "PORT", strconv.Itoa(port)).Replace
 	for name, text := range f {
-		WriteFile(t, here.lab.dataDir, name, place(text))
+		WriteFile(t, host.lab.dataDir, name, expand(text))
 	}
-	argv := strings.Fields(place(line))
-	if os.Getenv("QUORATE_BENCH_RUNS") != "" { // servers are compared on one core; their clients have the other
-		return here.MustStart(t, Command{Name: argv[0], Argv: append([]string{"taskset", "-c", "0"}, argv...)})
+	argv := strings.Fields(expand(commandLine))
+	// Benchmarks pin the server to one CPU core, and leave the other to the clients.
+	if os.Getenv("QUORATE_BENCH_RUNS") != "" {
+		return host.MustStart(t, Command{Name: argv[0], Argv: append([]string{"taskset", "-c", "0"}, argv...)})
 	}
-	return here.MustStart(t, Command{Argv: argv})
+	return host.MustStart(t, Command{Argv: argv})
 }

@@ -11,18 +11,18 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// link is an unordered pair of bridge ports between which nothing passes. An
-// empty b means every other port.
-type link struct{ a, b string }
+// cutLink is an unordered pair of bridge ports between which all traffic is dropped. An empty b
+// stands for every other port.
+type cutLink struct{ a, b string }
 
-// Isolate cuts the host off from every other host of the lab. Its processes run
-// on, its addresses stay, and connections hang as they do behind a dead switch.
+// Isolate cuts the host off from every other host of the lab. Its processes keep running and it
+// keeps its addresses, so connections hang as they do behind a failed switch.
 func (l *Lab) Isolate(t testing.TB, h *Host) {
 	t.Helper()
 	l.log.Info("isolate", "host", h.name)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.cuts[link{a: h.name}] = true
+	l.cuts[cutLink{a: h.name}] = true
 	must.NoError(t, l.applyCuts(t.Context()))
 }
 
@@ -33,19 +33,19 @@ func (l *Lab) Heal(t testing.TB, h *Host) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	before := len(l.cuts)
-	maps.DeleteFunc(l.cuts, func(c link, _ bool) bool { return c.a == h.name || c.b == h.name })
+	maps.DeleteFunc(l.cuts, func(c cutLink, _ bool) bool { return c.a == h.name || c.b == h.name })
 	if len(l.cuts) < before {
 		must.NoError(t, l.applyCuts(t.Context()))
 	}
 }
 
-// Cut lets nothing pass between two hosts; both still reach all the others.
+// Cut drops all traffic between two hosts. Both can still reach all other hosts.
 func (l *Lab) Cut(t testing.TB, a, b *Host) {
 	t.Helper()
 	l.Partition(t, []*Host{a}, []*Host{b})
 }
 
-// Partition lets nothing pass between two sets of hosts, all of it at one moment.
+// Partition drops all traffic between two sets of hosts. All links are cut at the same moment.
 func (l *Lab) Partition(t testing.TB, a, b []*Host) {
 	t.Helper()
 	l.mu.Lock()
@@ -53,14 +53,14 @@ func (l *Lab) Partition(t testing.TB, a, b []*Host) {
 	for _, x := range a {
 		for _, y := range b {
 			l.log.Info("cut", "host", x.name, "peer", y.name)
-			l.cuts[link{a: min(x.name, y.name), b: max(x.name, y.name)}] = true
+			l.cuts[cutLink{a: min(x.name, y.name), b: max(x.name, y.name)}] = true
 		}
 	}
 	must.NoError(t, l.applyCuts(t.Context()))
 }
 
-// applyCuts replaces the switch's whole rule set in one transaction. The rules
-// work on frames, so address resolution is cut as well.
+// applyCuts replaces the nftables rules of the bridge in one transaction, so that they match l.cuts
+// and l.silent. The rules filter Ethernet frames, so they block ARP too. The caller must hold l.mu.
 func (l *Lab) applyCuts(ctx context.Context) error {
 	var rules []string
 	isolate := func(name string) {
@@ -78,7 +78,8 @@ func (l *Lab) applyCuts(ctx context.Context) error {
 			rules,
 			fmt.Sprintf("iifname %q oifname %q drop", c.a, c.b),
 			fmt.Sprintf("iifname %q oifname %q drop", c.b, c.a),
-			// A frame from another site arrives on the port of the WAN, so only its address identifies the sender.
+			// A frame from another site arrives on the port of the WAN, so only its address
+			// identifies the sender.
 			fmt.Sprintf("ether saddr %s oifname %q drop", l.hosts[c.a].mac, c.b),
 			fmt.Sprintf("ether saddr %s oifname %q drop", l.hosts[c.b].mac, c.a),
 		)
@@ -87,6 +88,6 @@ func (l *Lab) applyCuts(ctx context.Context) error {
 	script := "add table bridge lab\ndelete table bridge lab\ntable bridge lab {\n" +
 		"chain forward {\ntype filter hook forward priority 0; policy accept;\n" +
 		strings.Join(rules, "\n") + "\n}\n}\n"
-	_, err := command(ctx, script, "ip", "netns", "exec", l.switchNamespace(), "nft", "-f", "-")
+	_, err := runCommand(ctx, script, "ip", "netns", "exec", l.switchNamespace(), "nft", "-f", "-")
 	return err
 }

@@ -16,9 +16,9 @@ type power struct {
 	isDown   bool // The host has crashed, is off, or has not finished booting.
 	isOff    bool
 	bootTime time.Duration
-	start    func() error // nil unless OnBoot was called
-	report   func(...any) // fails the test that called OnBoot
-	booting  *time.Timer  // nil unless a boot is in progress
+	start    func() error // start is nil unless OnBoot was called.
+	report   func(...any) // report fails the test that called OnBoot.
+	booting  *time.Timer  // booting is nil unless a boot is in progress.
 	watchdog *Watchdog
 }
 
@@ -40,18 +40,18 @@ func (h *Host) OnBoot(t testing.TB, bootTime time.Duration, start func() error) 
 	})
 }
 
-// Panic is a kernel panic: the host stops answering, and then its processes are killed, so no peer
-// sees a connection close. Its BMC still reports On, and an armed watchdog resets it later.
+// Panic simulates a kernel panic. The host stops responding before its processes are killed, so no
+// peer sees a connection close. Its BMC still reports On, and an armed watchdog resets it later.
 func (h *Host) Panic(t testing.TB) {
 	t.Helper()
 	h.lab.log.Info("panic", "host", h.name)
 	h.power.mu.Lock()
 	defer h.power.mu.Unlock()
-	must.NoError(t, h.halt())
+	must.NoError(t, h.silenceAndKill())
 }
 
-// PowerOff is a silent power loss. Unlike Panic, it also stops the watchdog. It does not change what
-// a BMC reports; use [BMC.CutPower] for that.
+// PowerOff simulates a silent power loss. Unlike Panic, it also stops the watchdog. It does not
+// change what a BMC reports; use [BMC.CutPower] for that.
 func (h *Host) PowerOff(t testing.TB) {
 	t.Helper()
 	must.NoError(t, h.powerOff())
@@ -63,7 +63,7 @@ func (h *Host) powerOff() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.isOff = true
-	err := h.halt()
+	err := h.silenceAndKill()
 	if p.watchdog != nil {
 		p.watchdog.disarm()
 	}
@@ -96,8 +96,9 @@ func (h *Host) IsDown() bool {
 	return h.power.isDown
 }
 
-// reset is the action of the watchdog. A host without OnBoot stays down until PowerOn.
-func (h *Host) reset() error {
+// resetByWatchdog kills the host's processes and boots it again, unless it is powered off. A host
+// without OnBoot stays down until PowerOn.
+func (h *Host) resetByWatchdog() error {
 	p := &h.power
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -105,14 +106,15 @@ func (h *Host) reset() error {
 		return nil
 	}
 	h.lab.log.Info("watchdog reset", "host", h.name)
-	if err := h.halt(); err != nil || p.start == nil {
+	if err := h.silenceAndKill(); err != nil || p.start == nil {
 		return err
 	}
 	return h.beginBoot()
 }
 
-// halt silences the host and then kills its processes. The caller holds the power lock.
-func (h *Host) halt() error {
+// silenceAndKill drops the host's traffic and then kills its processes, so that no peer sees a
+// connection close. The caller holds the power lock.
+func (h *Host) silenceAndKill() error {
 	h.power.isDown = true
 	h.power.cancelBoot()
 	ctx, cancel := context.WithTimeout(context.Background(), DefaultTimeout)
@@ -120,7 +122,8 @@ func (h *Host) halt() error {
 	return errors.Join(h.setSilent(true), KillNamespace(ctx, h.namespace))
 }
 
-// beginBoot schedules the end of the boot. The caller holds the power lock.
+// beginBoot disarms the watchdog, and schedules the host to reconnect and start its services after
+// its boot time. A host without OnBoot is reconnected at once. The caller holds the power lock.
 func (h *Host) beginBoot() error {
 	p := &h.power
 	if p.watchdog != nil {
@@ -155,7 +158,8 @@ func (p *power) cancelBoot() {
 	}
 }
 
-// setSilent is independent of Isolate and Heal, so that a boot does not repair a cut.
+// setSilent starts or stops dropping all traffic of the host. This state is independent of Isolate
+// and Heal, so that a boot does not repair a network cut.
 func (h *Host) setSilent(silent bool) error {
 	l := h.lab
 	l.mu.Lock()
@@ -173,7 +177,7 @@ func (h *Host) setSilent(silent bool) error {
 func (b *BMC) ControlPower(t testing.TB) {
 	seen := len(b.Events())
 	must.Run(t, func(ctx context.Context) error {
-		ticker := time.NewTicker(4 * waitPoll)
+		ticker := time.NewTicker(4 * pollInterval)
 		defer ticker.Stop()
 		for {
 			select {
@@ -191,20 +195,21 @@ func (b *BMC) ControlPower(t testing.TB) {
 	})
 }
 
+// followEvent powers the managed host off or on, to match an event that the BMC has reported.
 func (b *BMC) followEvent(e PowerEvent) error {
 	switch e.Event {
 	case "off":
-		return b.of.powerOff()
+		return b.managed.powerOff()
 	case "on":
-		return b.of.powerOn()
+		return b.managed.powerOn()
 	}
 	return nil
 }
 
-// CutPower is a silent power loss of the BMC's host, after which the BMC reports Off.
+// CutPower simulates a silent power loss of the managed host, after which the BMC reports Off.
 func (b *BMC) CutPower(t testing.TB) {
 	t.Helper()
-	b.of.PowerOff(t)
+	b.managed.PowerOff(t)
 	b.SetPower(t, "Off")
 }
 
@@ -212,5 +217,5 @@ func (b *BMC) CutPower(t testing.TB) {
 func (b *BMC) RestorePower(t testing.TB) {
 	t.Helper()
 	b.SetPower(t, "On")
-	b.of.PowerOn(t)
+	b.managed.PowerOn(t)
 }

@@ -14,34 +14,38 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// BootSystemd boots the host as a machine of its own with a real systemd, by
-// systemd-nspawn: it has the programs of this machine, read-only, and its own /etc,
-// /var, /root and /run. Its files are in the folder Root, and outlive a power loss
-// (KillAll). binds are more mounts as --bind-ro has them, SOURCE:TARGET.
+// BootSystemd boots the host as a container with a real systemd, using systemd-nspawn. The
+// container has the programs of the local machine, read-only, and its own /etc, /var, /root and
+// /run. Its files are in [Host.RootDir], and survive a power loss (KillAll). Each element of binds
+// is an additional read-only mount in the format of --bind-ro, SOURCE:TARGET.
 func (h *Host) BootSystemd(t testing.TB, binds ...string) {
 	t.Helper()
 	h.mu.Lock()
 	h.machine = nil
 	h.mu.Unlock()
-	must.NoError(t, h.layOut())
-	// `ip netns exec` hides the control groups, which systemd needs: back to the mounts
-	// of this process. --keep-unit and --register=no: there may be no systemd around it.
-	argv := []string{"nsenter", "--target", strconv.Itoa(os.Getpid()), "--mount", "--", "systemd-nspawn", "--quiet", "--directory", h.RootDir(), "--machine", h.name, "--hostname", h.name, "--register=no", "--keep-unit", "--bind-ro=/usr"}
+	must.NoError(t, h.createRootDir())
+	// `ip netns exec` hides the control groups, which systemd needs, so nsenter returns to the
+	// mount namespace of the test process. The flags --keep-unit and --register=no are needed
+	// because the local machine may not run systemd.
+	argv := []string{
+		"nsenter", "--target", strconv.Itoa(os.Getpid()), "--mount", "--", "systemd-nspawn", "--quiet", "--directory",
+		h.RootDir(), "--machine", h.name, "--hostname", h.name, "--register=no", "--keep-unit", "--bind-ro=/usr",
+	}
 	argv = append(argv, "--capability=CAP_NET_ADMIN") // The host has its own network namespace, and may use nftables.
 	for _, b := range binds {
 		argv = append(argv, "--bind-ro="+b)
 	}
 	holder := h.MustStart(t, Command{Name: "machine", Argv: append(argv, "--boot")})
-	Wait(t, bootBound, "systemd of "+h.name, func(ctx context.Context) error {
+	Wait(t, bootTimeout, "systemd of "+h.name, func(ctx context.Context) error {
 		if holder.Exited() {
 			return fmt.Errorf("the machine is off, see %s", holder.LogPath)
 		}
-		first, err := firstOf(holder.PID)
+		initPID, err := findInitPID(holder.PID)
 		if err != nil {
 			return err
 		}
 		h.mu.Lock()
-		h.machine = &machine{first: first, holder: holder, root: true}
+		h.machine = &machine{initPID: initPID, holder: holder, hasOwnRoot: true}
 		h.mu.Unlock()
 		out, err := h.Exec(ctx, Command{Dir: "/", Argv: []string{"systemctl", "is-system-running"}})
 		if state := strings.TrimSpace(out); state == "running" || state == "degraded" {
@@ -51,16 +55,19 @@ func (h *Host) BootSystemd(t testing.TB, binds ...string) {
 	})
 }
 
-// RootDir is the folder of the files of a host that BootSystemd has booted.
+// RootDir returns the root directory of a host that was booted with [Host.BootSystemd].
 func (h *Host) RootDir() string { return filepath.Join(h.lab.dataDir, h.name, "root") }
 
-// layOut makes the folders of a machine, unless it has run before.
-func (h *Host) layOut() error {
+// createRootDir creates a minimal root file system for systemd-nspawn, unless the host has one from
+// an earlier boot.
+func (h *Host) createRootDir() error {
 	root := h.RootDir()
 	if _, err := os.Stat(root); err == nil {
 		return nil
 	}
-	for _, dir := range []string{"etc/systemd/system", "etc/default", "var/lib", "var/log", "proc", "sys", "dev", "run", "tmp", "root", "usr"} {
+	for _, dir := range []string{
+		"etc/systemd/system", "etc/default", "var/lib", "var/log", "proc", "sys", "dev", "run", "tmp", "root", "usr",
+	} {
 		if err := os.MkdirAll(filepath.Join(root, dir), 0o755); err != nil {
 			return err
 		}
@@ -71,11 +78,13 @@ func (h *Host) layOut() error {
 		}
 	}
 	for _, name := range []string{"os-release", "nsswitch.conf", "ld.so.cache", "login.defs", "pam.d", "alternatives"} {
-		if _, err := command(context.Background(), "", "cp", "-rL", "--no-preserve=ownership", "/etc/"+name, filepath.Join(root, "etc")); err != nil && name != "alternatives" {
+		_, err := runCommand(context.Background(), "", "cp", "-rL", "--no-preserve=ownership", "/etc/"+name,
+			filepath.Join(root, "etc"))
+		if err != nil && name != "alternatives" {
 			return err
 		}
 	}
-	// What belongs to a whole machine, and has nothing to do in a namespace.
+	// Mask the units that manage a whole machine and have no purpose in a container.
 	for _, unit := range []string{
 		"systemd-networkd.service", "systemd-resolved.service", "systemd-timesyncd.service", "systemd-logind.service",
 		"console-getty.service", "getty.target", "dbus.service", "dbus.socket",
@@ -92,12 +101,13 @@ func (h *Host) layOut() error {
 	)
 }
 
-// firstOf returns the process that is number 1 in its own table, below another one.
-func firstOf(pid int) (int, error) {
+// findInitPID searches pid and its descendants for the process that is PID 1 in a nested PID
+// namespace. It returns the PID that this process has outside that namespace.
+func findInitPID(pid int) (int, error) {
 	for queue := []int{pid}; len(queue) > 0; queue = queue[1:] {
 		status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", queue[0]))
 		if err != nil {
-			continue // it has ended
+			continue // The process has exited.
 		}
 		for line := range strings.Lines(string(status)) {
 			if ids := strings.Fields(line); len(ids) > 2 && ids[0] == "NSpid:" && ids[len(ids)-1] == "1" {

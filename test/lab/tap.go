@@ -9,9 +9,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// AddTap makes a port of the lab's switch for a virtual machine: QEMU takes the file as
-// `-netdev tap,fd=`. The port is gone when the last copy of the file is closed, as a
-// cable is whose machine has no power. The name is that of Host.
+// AddTap adds a port for a virtual machine to the lab's bridge, and returns the file to pass to
+// QEMU's `-netdev tap,fd=`. The port disappears when the last copy of the file is closed, like the
+// link of a machine that loses power. The name has the same restrictions as in [Lab.NewHost].
 func (l *Lab) AddTap(ctx context.Context, name string) (*os.File, error) {
 	return l.addTap(ctx, name, bridgeName, 0)
 }
@@ -34,7 +34,7 @@ func (l *Lab) addTap(ctx context.Context, name, bridge string, flags int) (*os.F
 	// The descriptor can be polled only after it has been attached to a device.
 	f := os.NewFile(uintptr(fd), name)
 	sw := l.switchNamespace()
-	err = commands(
+	err = runCommands(
 		ctx,
 		[]string{"ip", "link", "set", "dev", name, "netns", filepath.Join("/run/netns", sw)},
 		[]string{"ip", "-n", sw, "link", "set", "dev", name, "master", bridge},

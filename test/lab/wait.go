@@ -11,27 +11,33 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// DefaultTimeout is generous: what must happen has happened within it, on a loaded machine too.
+// DefaultTimeout is long enough for any expected event, even on a loaded machine.
 const DefaultTimeout = 2 * time.Minute
 
-// waitPoll is how often Until looks; short against every bound in the tests.
-const waitPoll = 50 * time.Millisecond
+// pollInterval is the pause between two checks of Poll. It is short compared with every timeout in
+// the tests.
+const pollInterval = 50 * time.Millisecond
 
-// Poll calls check until it returns nil, at most for the given time, and then
-// returns the last error with what was waited for.
-func Poll(ctx context.Context, bound time.Duration, what string, check func(context.Context) error) error {
-	return PollEvery(ctx, bound, waitPoll, what, check)
+// Poll calls check until it returns nil. After the timeout, Poll returns the last error of check,
+// together with the description in what.
+func Poll(ctx context.Context, timeout time.Duration, what string, check func(context.Context) error) error {
+	return PollEvery(ctx, timeout, pollInterval, what, check)
 }
 
-// PollEvery is [Until] with a pause of its own between two calls.
-func PollEvery(ctx context.Context, bound, every time.Duration, what string, check func(context.Context) error) error {
-	return poll(ctx, bound, every, every, what, check)
+// PollEvery is like [Poll], but pauses for the given interval between two calls.
+func PollEvery(
+	ctx context.Context, timeout, interval time.Duration, what string, check func(context.Context) error,
+) error {
+	return pollWithBackoff(ctx, timeout, interval, interval, what, check)
 }
 
-// poll pauses five times as long as a check took, within least and most: one that starts a program would else keep a
-// processor from those whom it waits for.
-func poll(ctx context.Context, bound, least, most time.Duration, what string, check func(context.Context) error) error {
-	ctx, cancel := context.WithTimeout(ctx, bound)
+// pollWithBackoff calls check until it returns nil or the timeout expires. After each call, it
+// pauses five times as long as the call took, but between minPause and maxPause. Otherwise a check
+// that starts a program would take CPU time from the processes that it waits for.
+func pollWithBackoff(
+	ctx context.Context, timeout, minPause, maxPause time.Duration, what string, check func(context.Context) error,
+) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	start := time.Now()
 	var last error
@@ -41,49 +47,56 @@ func poll(ctx context.Context, bound, least, most time.Duration, what string, ch
 		if err == nil {
 			return nil
 		}
+		// Prefer an earlier error to one that the timeout itself may have caused.
 		if ctx.Err() == nil || last == nil {
 			last = err
 		}
 		select {
 		case <-ctx.Done():
 			return fmt.Errorf("waited %s for %s: %w", time.Since(start).Round(time.Millisecond), what, last)
-		case <-time.After(min(max(5*time.Since(began), least), most)):
+		case <-time.After(min(max(5*time.Since(began), minPause), maxPause)):
 		}
 	}
 }
 
-// Wait ends the test unless check returns nil within the bound.
-func Wait(t testing.TB, bound time.Duration, what string, check func(context.Context) error) {
+// Wait calls check until it returns nil, and ends the test if that does not happen within the
+// timeout.
+func Wait(t testing.TB, timeout time.Duration, what string, check func(context.Context) error) {
 	t.Helper()
-	must.NoError(t, poll(t.Context(), bound, waitPoll, 8*waitPoll, what, check))
+	must.NoError(t, pollWithBackoff(t.Context(), timeout, pollInterval, 8*pollInterval, what, check))
 }
 
-// WaitValue is [Wait] for something that has a value once it succeeds.
-func WaitValue[T any](t testing.TB, bound time.Duration, what string, get func(context.Context) (T, error)) (value T) {
+// WaitValue is like [Wait], but returns the value from the first successful call of get.
+func WaitValue[T any](
+	t testing.TB, timeout time.Duration, what string, get func(context.Context) (T, error),
+) (value T) {
 	t.Helper()
-	Wait(t, bound, what, func(ctx context.Context) (err error) {
+	Wait(t, timeout, what, func(ctx context.Context) (err error) {
 		value, err = get(ctx)
 		return err
 	})
 	return value
 }
 
-// WaitFor is [Wait] for a condition that has nothing to say while it does not hold.
-func WaitFor(t testing.TB, bound time.Duration, what string, holds func() bool) {
+// WaitFor is like [Wait], for a condition that has no error details to report.
+func WaitFor(t testing.TB, timeout time.Duration, what string, condition func() bool) {
 	t.Helper()
-	Wait(t, bound, what, func(context.Context) error { return ErrorUnless(holds(), "not yet") })
+	Wait(t, timeout, what, func(context.Context) error { return ErrorUnless(condition(), "not yet") })
 }
 
-// WaitText waits until ask succeeds with a text that has all of want in it, and returns that text.
-func WaitText(t testing.TB, bound time.Duration, ask func(context.Context) (string, error), want ...string) string {
+// WaitText waits until getText succeeds with a text that contains every string in want, and returns
+// that text.
+func WaitText(
+	t testing.TB, timeout time.Duration, getText func(context.Context) (string, error), want ...string,
+) string {
 	t.Helper()
-	return WaitValue(t, bound, fmt.Sprintf("the words %q", want), func(ctx context.Context) (string, error) {
-		text, err := ask(ctx)
+	return WaitValue(t, timeout, fmt.Sprintf("the words %q", want), func(ctx context.Context) (string, error) {
+		text, err := getText(ctx)
 		return text, errors.Join(err, CheckContains(text, want...))
 	})
 }
 
-// ErrorUnless returns an error that shows what was seen, unless that is as it should be.
+// ErrorUnless returns nil if ok is true. Otherwise it returns an error that shows the value seen.
 func ErrorUnless(ok bool, seen any) error {
 	if ok {
 		return nil
@@ -91,7 +104,7 @@ func ErrorUnless(ok bool, seen any) error {
 	return fmt.Errorf("%+v", seen)
 }
 
-// CheckContains returns an error unless a text has all of want in it.
+// CheckContains returns an error unless text contains every string in want.
 func CheckContains(text string, want ...string) error {
 	for _, part := range want {
 		if !strings.Contains(text, part) {
@@ -101,7 +114,8 @@ func CheckContains(text string, want ...string) error {
 	return nil
 }
 
-// Sleep lets a case run on for a time. It is for times that are the case, never for something that is expected.
+// Sleep waits for the duration d, or until the test ends. Use it only if the duration is part of
+// the scenario. To wait for an expected event, use [Wait].
 func Sleep(t testing.TB, d time.Duration) {
 	select {
 	case <-t.Context().Done():

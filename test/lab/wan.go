@@ -23,7 +23,8 @@ type Link struct {
 	Loss float64
 	// OutageDuration is the length of an outage in which all frames are dropped in both directions.
 	OutageDuration time.Duration
-	// OutageInterval is the mean time between two gaps. The actual time varies by half of it.
+	// OutageInterval is the mean time between two outages. The actual time varies by up to half of
+	// it.
 	OutageInterval time.Duration
 }
 
@@ -54,7 +55,7 @@ type WAN struct {
 	done    chan struct{}
 
 	mu     sync.Mutex
-	link   Link // applies to sites that are added later
+	link   Link // link applies to sites that are added later.
 	sites  map[string]*site
 	siteOf map[macAddress]*site
 }
@@ -63,7 +64,7 @@ type site struct {
 	bridge string
 	tap    *os.File
 	isCut  bool
-	paths  map[*site]*path // by destination
+	paths  map[*site]*path // paths is keyed by the destination site.
 }
 
 // AddWAN adds a WAN to the lab, with the given link between any two sites. It ends with the test.
@@ -84,11 +85,13 @@ func (l *Lab) AddWAN(t testing.TB, link Link) *WAN {
 func (w *WAN) close() {
 	close(w.done)
 	for _, s := range w.sites {
-		_ = s.tap.Close() // nothing is buffered
+		_ = s.tap.Close() // Nothing is buffered, so the error does not matter.
 	}
 	w.workers.Wait()
 }
 
+// addSite attaches a TAP device to the site's bridge, and starts to relay frames between this site
+// and every existing site.
 func (w *WAN) addSite(t testing.TB, name, bridge string) {
 	t.Helper()
 	// The device starts in the machine's own namespace, so its name must differ between labs.
@@ -121,7 +124,7 @@ func (w *WAN) Place(t testing.TB, name string, hosts ...*Host) {
 		w.lab.log.Info("place", "host", h.name, "site", name)
 		w.runIP(t, "link", "set", "dev", h.name, "master", s.bridge)
 		// The bridge may have learned earlier that the host is behind the WAN.
-		must.NoError(t, commands(t.Context(), []string{
+		must.NoError(t, runCommands(t.Context(), []string{
 			"bridge", "-n", w.lab.switchNamespace(),
 			"fdb", "replace", h.mac.String(), "dev", h.name, "master", "static",
 		}))
@@ -131,9 +134,10 @@ func (w *WAN) Place(t testing.TB, name string, hosts ...*Host) {
 	}
 }
 
+// runIP runs the ip command in the network namespace of the lab's bridges.
 func (w *WAN) runIP(t testing.TB, args ...string) {
 	t.Helper()
-	must.NoError(t, commands(t.Context(), append([]string{"ip", "-n", w.lab.switchNamespace()}, args...)))
+	must.NoError(t, runCommands(t.Context(), append([]string{"ip", "-n", w.lab.switchNamespace()}, args...)))
 }
 
 // Hosts returns the hosts that were placed at a site.
@@ -206,7 +210,7 @@ func (w *WAN) setCut(s *site, isCut bool) {
 }
 
 // FailSite destroys a site silently: it cuts the site off, and then powers off its hosts. BMCs only
-// become unreachable, so that they still have their certificates after Restore.
+// become unreachable, so that they still have their certificates after RestoreSite.
 func (w *WAN) FailSite(t testing.TB, name string) {
 	t.Helper()
 	w.Cut(t, name)
@@ -217,7 +221,8 @@ func (w *WAN) FailSite(t testing.TB, name string) {
 	}
 }
 
-// RestoreSite undoes Lose. Each host starts what was registered with [Host.OnBoot].
+// RestoreSite undoes FailSite. Each host starts the services that were registered with
+// [Host.OnBoot].
 func (w *WAN) RestoreSite(t testing.TB, name string) {
 	t.Helper()
 	for _, h := range w.Hosts(t, name) {

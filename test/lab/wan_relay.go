@@ -23,32 +23,36 @@ func (m macAddress) String() string { return net.HardwareAddr(m[:]).String() }
 // conditions is the state that both directions between two sites share.
 type conditions struct {
 	Link
-	gapStart time.Time // of the current or the next gap
+	outageStart time.Time // outageStart is the start of the current or the next outage.
 }
 
 func newConditions(link Link) *conditions {
 	c := &conditions{Link: link}
-	c.scheduleGap(time.Now())
+	c.scheduleOutage(time.Now())
 	return c
 }
 
-func (c *conditions) scheduleGap(after time.Time) {
-	c.gapStart = after.Add(c.OutageInterval/2 + rand.N(c.OutageInterval+1))
+// scheduleOutage picks a random start for the next outage, between 0.5 and 1.5 times OutageInterval
+// after the given time.
+func (c *conditions) scheduleOutage(after time.Time) {
+	c.outageStart = after.Add(c.OutageInterval/2 + rand.N(c.OutageInterval+1))
 }
 
-func (c *conditions) isInGap(now time.Time) bool {
+// isInOutage reports whether the link is in an outage at the time now. It first advances the
+// schedule past all outages that have ended.
+func (c *conditions) isInOutage(now time.Time) bool {
 	if c.OutageDuration == 0 {
 		return false
 	}
-	for !now.Before(c.gapStart.Add(c.OutageDuration)) {
-		c.scheduleGap(c.gapStart.Add(c.OutageDuration))
+	for !now.Before(c.outageStart.Add(c.OutageDuration)) {
+		c.scheduleOutage(c.outageStart.Add(c.OutageDuration))
 	}
-	return !now.Before(c.gapStart)
+	return !now.Before(c.outageStart)
 }
 
 // drawArrival returns when a frame that is sent now arrives, or false if the frame is lost.
 func (c *conditions) drawArrival(now time.Time) (time.Time, bool) {
-	if c.isInGap(now) || rand.Float64() < c.Loss {
+	if c.isInOutage(now) || rand.Float64() < c.Loss {
 		return time.Time{}, false
 	}
 	return now.Add(c.RoundTrip/2 - c.Jitter + rand.N(2*c.Jitter+1)), true
@@ -65,6 +69,8 @@ type frame struct {
 	arrival time.Time
 }
 
+// startPath returns a new path, and starts a goroutine that delivers each of its frames at the
+// frame's arrival time.
 func (w *WAN) startPath(from, to *site, c *conditions) *path {
 	p := &path{conditions: c, queue: make(chan frame, queueLength)}
 	w.workers.Go(func() {
@@ -74,19 +80,21 @@ func (w *WAN) startPath(from, to *site, c *conditions) *path {
 				return
 			case f := <-p.queue:
 				time.Sleep(time.Until(f.arrival))
-				w.deliver(from, to, f.data)
+				w.deliverFrame(from, to, f.data)
 			}
 		}
 	})
 	return p
 }
 
-func (w *WAN) deliver(from, to *site, data []byte) {
+// deliverFrame writes a frame to the destination site, unless either site was cut off while the
+// frame was in transit.
+func (w *WAN) deliverFrame(from, to *site, data []byte) {
 	w.mu.Lock()
 	isCut := from.isCut || to.isCut
 	w.mu.Unlock()
 	if !isCut {
-		_, _ = to.tap.Write(data) // a frame that cannot be written is lost
+		_, _ = to.tap.Write(data) // A frame that cannot be written is lost.
 	}
 }
 
@@ -99,12 +107,15 @@ func (w *WAN) relayFrom(from *site) {
 			return
 		}
 		if n >= ethernetHeader {
-			w.forward(from, bytes.Clone(buffer[:n]))
+			w.forwardFrame(from, bytes.Clone(buffer[:n]))
 		}
 	}
 }
 
-func (w *WAN) forward(from *site, data []byte) {
+// forwardFrame queues a frame for the site of its destination address, or for all other sites if it
+// is a multicast. The link's delay and loss apply. ARP frames are delivered at once, even across a
+// cut, so that a cut stays silent instead of causing "no route to host".
+func (w *WAN) forwardFrame(from *site, data []byte) {
 	isARP := binary.BigEndian.Uint16(data[12:]) == unix.ETH_P_ARP
 	isMulticast := data[0]&1 == 1
 	now := time.Now()
@@ -119,7 +130,7 @@ func (w *WAN) forward(from *site, data []byte) {
 			continue
 		}
 		if isARP {
-			_, _ = to.tap.Write(data) // ARP repeats a lost request
+			_, _ = to.tap.Write(data) // ARP repeats a lost request.
 			continue
 		}
 		if from.isCut || to.isCut {

@@ -21,8 +21,8 @@ const defaultWatchdogTimeout = time.Minute
 
 // Watchdog emulates a hardware watchdog on a named pipe, with the protocol of Patroni's driver
 // "testing": "Ctimeout=N\n" sets the timeout in seconds, "V" disarms the watchdog, and any other
-// byte arms and feeds it. The timer runs in the test process. When it expires, the host is silenced,
-// all its processes are killed, and it boots again if [Host.OnBoot] was called.
+// byte arms and feeds it. The timer runs in the test process. When it expires, the host is
+// silenced, all its processes are killed, and it boots again if [Host.OnBoot] was called.
 type Watchdog struct {
 	// Device is the path of the pipe. Every user may write to it.
 	Device string
@@ -57,6 +57,8 @@ func (h *Host) AddWatchdog(t testing.TB) *Watchdog {
 	return w
 }
 
+// readCommands executes the watchdog commands from the pipe until a read fails. See [Watchdog] for
+// the protocol.
 func (w *Watchdog) readCommands(pipe *bufio.Reader) error {
 	timeout := defaultWatchdogTimeout
 	for {
@@ -82,6 +84,7 @@ func (w *Watchdog) readCommands(pipe *bufio.Reader) error {
 	}
 }
 
+// resetOnExpiry resets the host each time the watchdog's timer expires, until ctx is canceled.
 func (w *Watchdog) resetOnExpiry(ctx context.Context, h *Host) error {
 	for {
 		select {
@@ -90,7 +93,7 @@ func (w *Watchdog) resetOnExpiry(ctx context.Context, h *Host) error {
 		case <-w.timer.C:
 		}
 		w.disarm()
-		if err := h.reset(); err != nil {
+		if err := h.resetByWatchdog(); err != nil {
 			return err
 		}
 		w.mu.Lock()
