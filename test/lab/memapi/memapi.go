@@ -1,12 +1,11 @@
-// Package memapi is the backend of the HTTP API for tests of it and of its clients: the log of package
-// memlog with stopped clocks, on a witness that describes itself and the others as the test says. It
-// starts no server and no leader.
+// Package memapi is an in-memory backend for tests of the HTTP API and its clients. It combines the
+// log of package memlog, with frozen clocks, and a description of the witnesses that the test
+// controls. It starts no server and no leader loop.
 //
-// Start at [New]; [Backend.RunLeaderUntilIdle] stands in for the leader.
+// Start at [New]. [Backend.RunLeaderUntilIdle] stands in for the leader loop.
 package memapi
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -27,16 +26,16 @@ import (
 	"github.com/quorate/quorate/witness/manifest"
 )
 
-type log = memlog.Node // under a name that leaves the method Node alone
+type log = memlog.Node // log is an alias that keeps the embedded field of Backend from being named Node.
 
-// Backend is an [httpapi.Backend].
+// Backend implements [httpapi.Backend] on an in-memory log.
 type Backend struct {
 	*log
 	mu   sync.Mutex
 	info httpapi.NodeInfo
 }
 
-// New returns an empty log in the term that info names.
+// New returns a backend with an empty log, in the Raft term that info specifies.
 func New(info httpapi.NodeInfo) *Backend {
 	b := &Backend{log: memlog.New(), info: info}
 	b.FreezeClocks(time.UnixMilli(1_795_000_000_000))
@@ -46,11 +45,25 @@ func New(info httpapi.NodeInfo) *Backend {
 	return b
 }
 
-// NewThreeWitnesses is w1, which leads three witnesses with this peer port.
+// NewThreeWitnesses returns the backend of w1, which is the leader of three healthy witnesses that
+// use the given peer port.
 func NewThreeWitnesses(port int) *Backend {
-	info := httpapi.NodeInfo{Name: "w1", Site: "north", Version: "0.1.0", Role: "leader", Leader: "w1", Term: 3, HasQuorum: true}
+	info := httpapi.NodeInfo{
+		Name:      "w1",
+		Site:      "north",
+		Version:   "0.1.0",
+		Role:      "leader",
+		Leader:    "w1",
+		Term:      3,
+		HasQuorum: true,
+	}
 	for i := 1; i <= 3; i++ {
-		info.Witnesses = append(info.Witnesses, adminapi.WitnessInfo{Name: fmt.Sprint("w", i), Peer: fmt.Sprintf("10.1.0.%d:%d", i, port), Alive: true, Voter: true})
+		info.Witnesses = append(info.Witnesses, adminapi.WitnessInfo{
+			Name:  fmt.Sprint("w", i),
+			Peer:  fmt.Sprintf("10.1.0.%d:%d", i, port),
+			Alive: true,
+			Voter: true,
+		})
 	}
 	return New(info)
 }
@@ -64,14 +77,14 @@ func (b *Backend) NodeInfo() httpapi.NodeInfo {
 	return n
 }
 
-// UpdateNodeInfo changes that.
+// UpdateNodeInfo lets edit change the description that NodeInfo returns.
 func (b *Backend) UpdateNodeInfo(edit func(*httpapi.NodeInfo)) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	edit(&b.info)
 }
 
-// Barrier fails while the witness says that it has no quorum.
+// Barrier returns [entry.ErrNoQuorum] if NodeInfo reports no quorum.
 func (b *Backend) Barrier(context.Context) error {
 	if !b.NodeInfo().HasQuorum {
 		return entry.ErrNoQuorum
@@ -79,7 +92,7 @@ func (b *Backend) Barrier(context.Context) error {
 	return nil
 }
 
-// Renew does so too.
+// Renew renews a lease and returns its TTL in seconds. It fails if NodeInfo reports no quorum.
 func (b *Backend) Renew(ctx context.Context, lease int64) (int64, error) {
 	if err := b.Barrier(ctx); err != nil {
 		return 0, err
@@ -87,15 +100,19 @@ func (b *Backend) Renew(ctx context.Context, lease int64) (int64, error) {
 	return b.log.Renew(ctx, lease)
 }
 
-// Propose does so too, and for a client that has gone.
+// Propose commits a command. It fails if ctx is done, or if NodeInfo reports no quorum.
 func (b *Backend) Propose(ctx context.Context, cmd entry.Command) (witness.Result, error) {
-	if err := cmp.Or(ctx.Err(), b.Barrier(ctx)); err != nil {
+	if err := ctx.Err(); err != nil {
+		return witness.Result{}, err
+	}
+	if err := b.Barrier(ctx); err != nil {
 		return witness.Result{}, err
 	}
 	return b.log.Propose(ctx, cmd)
 }
 
-// View has the witnesses as they are described.
+// View returns the view of the log, with the membership and the liveness of the witnesses taken
+// from NodeInfo.
 func (b *Backend) View() witness.View {
 	v := b.log.View()
 	v.Voters, v.Alive = nil, nil
@@ -115,7 +132,8 @@ func (b *Backend) View() witness.View {
 	return v
 }
 
-// Do applies commands. One that is refused fails the test and lets it go on, so any goroutine may call it.
+// Do applies commands. A rejected command fails the test without stopping it, so any goroutine may
+// call Do.
 func (b *Backend) Do(t testing.TB, cmds ...entry.Command) {
 	t.Helper()
 	for _, cmd := range cmds {
@@ -125,7 +143,9 @@ func (b *Backend) Do(t testing.TB, cmds ...entry.Command) {
 	}
 }
 
-// RunLeaderUntilIdle decides as a leader does, and lets execute carry out each pending action, until nothing is left to do now.
+// RunLeaderUntilIdle makes the decisions that the leader loop would make, and calls execute for
+// each pending action. It returns when nothing more is due at the current time, or when the test
+// has failed.
 func (b *Backend) RunLeaderUntilIdle(t testing.TB, execute func(*cluster.Action) cluster.ActionResult) {
 	t.Helper()
 	for !t.Failed() {
@@ -133,29 +153,30 @@ func (b *Backend) RunLeaderUntilIdle(t testing.TB, execute func(*cluster.Action)
 			b.Do(t, verdict)
 		}
 		for _, c := range b.State().Clusters() {
-			if end, over := c.ExpiredPreparation(b.View().Now); over {
+			if end, isExpired := c.ExpiredPreparation(b.View().Now); isExpired {
 				b.Do(t, end)
 			}
 		}
 		steps := b.View().Recovery(time.Now()).DueCommands()
 		for _, cmd := range steps {
-			_, _ = b.Apply(cmd) // one of them may end the execution
+			_, _ = b.Apply(cmd) // An earlier command may have ended the execution.
 		}
-		plan := witness.Decide(b.View())
-		if plan != nil {
-			b.Do(t, cluster.DecisionCmd{Decision: *plan})
+		decision := witness.Decide(b.View())
+		if decision != nil {
+			b.Do(t, cluster.DecisionCmd{Decision: *decision})
 		}
 		pending := b.State().PendingActions()
-		for _, act := range pending {
-			b.Do(t, execute(act))
+		for _, action := range pending {
+			b.Do(t, execute(action))
 		}
-		if plan == nil && len(pending)+len(steps) == 0 {
+		if decision == nil && len(pending)+len(steps) == 0 {
 			return
 		}
 	}
 }
 
-// RunOnChange calls work now and after every change of the log, until stop returns.
+// RunOnChange calls work on another goroutine, once at the start and again after the log changes.
+// The function stop ends these calls, and waits for the current one.
 func (b *Backend) RunOnChange(work func()) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
@@ -173,14 +194,15 @@ func (b *Backend) RunOnChange(work func()) (stop func()) {
 	return func() { cancel(); running.Wait() }
 }
 
-// BootstrapFromFile begins the log with the configuration in a file.
+// BootstrapFromFile bootstraps the log, and applies the configuration in a YAML file.
 func (b *Backend) BootstrapFromFile(t testing.TB, file string) {
 	t.Helper()
-	cfg, faults := manifest.Load(file, must.ReadFile(t, file), nil)
+	cfg, problems := manifest.Load(file, must.ReadFile(t, file), nil)
 	if cfg == nil {
-		t.Fatal(faults)
+		t.Fatal(problems)
 	}
-	b.Must(t, entry.Bootstrap{ClusterID: 0xabcdef, Level: entry.MaxFeatureLevel}, witness.Configure{Config: *cfg, By: "anna"})
+	b.Must(t, entry.Bootstrap{ClusterID: 0xabcdef, Level: entry.MaxFeatureLevel},
+		witness.Configure{Config: *cfg, By: "anna"})
 }
 
 // Configure edits a copy of the configuration and applies it, confirming any loss of protection.
@@ -196,8 +218,9 @@ func (b *Backend) Configure(t testing.TB, edit func(*witness.Config)) {
 	b.Must(t, cmd)
 }
 
-// StartDemo lets the Patroni cluster "demo" come up: pg1 holds it at a position of its WAL, and pg2 and pg3
-// are each lag bytes further behind. Their leases are 1, 2 and 3. w1 finds every fence device ready.
+// StartDemo starts the Patroni cluster "demo". The member pg1 is primary at the given WAL position,
+// pg2 is lag bytes behind pg1, and pg3 is lag bytes behind pg2. Their leases have the IDs 1, 2 and
+// 3. The witness w1 reports every fence device as ready.
 func (b *Backend) StartDemo(t testing.TB, position, lag int64) {
 	t.Helper()
 	b.Put(t, "config", `{"ttl":20,"loop_wait":5,"maximum_lag_on_failover":1048576}`, 0)
@@ -207,7 +230,9 @@ func (b *Backend) StartDemo(t testing.TB, position, lag int64) {
 		if i == 0 {
 			role, state = "master", "running"
 		}
-		b.Put(t, fmt.Sprint("members/pg", i+1), fmt.Sprintf(`{"role":%q,"state":%q,"xlog_location":%d,"timeline":1,"version":"3.0.2"}`, role, state, position-i*lag), i+1)
+		b.Put(t, fmt.Sprint("members/pg", i+1),
+			fmt.Sprintf(`{"role":%q,"state":%q,"xlog_location":%d,"timeline":1,"version":"3.0.2"}`, role, state,
+				position-i*lag), i+1)
 		if i == 0 {
 			b.Promote(t, "pg1", 1)
 			b.Put(t, "status", fmt.Sprintf(`{"optime":%d}`, position), 0)
@@ -217,7 +242,11 @@ func (b *Backend) StartDemo(t testing.TB, position, lag int64) {
 	ready := host.Observe{Witness: "w1"}
 	for _, h := range b.State().Config.Hosts {
 		for _, step := range h.Fence {
-			ready.Items = append(ready.Items, host.Observation{Kind: host.SignalFence, Host: h.Name, Device: step.Device})
+			ready.Items = append(ready.Items, host.Observation{
+				Kind:   host.SignalFence,
+				Host:   h.Name,
+				Device: step.Device,
+			})
 		}
 	}
 	b.Must(t, ready)
@@ -225,19 +254,20 @@ func (b *Backend) StartDemo(t testing.TB, position, lag int64) {
 
 const prefix = "/service/demo/"
 
-// Put writes a key of "demo".
+// Put writes a key of the cluster "demo".
 func (b *Backend) Put(t testing.TB, key, value string, lease int64) {
 	t.Helper()
 	b.Do(t, cluster.Txn{Req: kv.PutTxn(kv.PutRequest{Key: []byte(prefix + key), Value: []byte(value), Lease: lease})})
 }
 
-// Delete removes one.
+// Delete deletes a key of the cluster "demo".
 func (b *Backend) Delete(t testing.TB, key string) {
 	t.Helper()
 	b.Do(t, cluster.Txn{Req: kv.DeleteTxn(kv.DeleteRequest{Key: []byte(prefix + key)})})
 }
 
-// Promote lets a member take the leader key, as Patroni does.
+// Promote makes a member create the leader key of the cluster "demo" if the key does not exist, as
+// Patroni does.
 func (b *Backend) Promote(t testing.TB, member string, lease int64) {
 	t.Helper()
 	key := []byte(prefix + "leader")
