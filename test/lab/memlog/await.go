@@ -7,14 +7,14 @@ import (
 	"github.com/quorate/quorate/witness"
 )
 
-// WaitForState returns with the first state in which something holds, and fails the test after a minute without one.
-func (n *Node) WaitForState(t testing.TB, what string, holds func(*witness.State) bool) {
+// WaitForState waits until the state satisfies the condition, and fails the test after a minute.
+func (n *Node) WaitForState(t testing.TB, what string, condition func(*witness.State) bool) {
 	t.Helper()
-	late := time.After(time.Minute)
-	for changed := n.Changed(); !holds(n.State()); changed = n.Changed() {
+	deadline := time.After(time.Minute)
+	for changed := n.Changed(); !condition(n.State()); changed = n.Changed() {
 		select {
 		case <-changed:
-		case <-late:
+		case <-deadline:
 			t.Fatal("waited in vain for " + what)
 		}
 	}

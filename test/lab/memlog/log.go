@@ -15,64 +15,65 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
-// Log is the log as a test of the state machine itself uses it: one witness, whose clocks stand still until the test
-// moves them. The test fails at an entry that breaks an invariant.
+// Log is an in-memory log for tests of the state machine itself. It has one witness, whose clocks
+// are frozen until the test advances them. An entry that violates an invariant fails the test.
 type Log struct {
 	*Node
 	T                     testing.TB
-	LastEvents            []entry.Event // of the latest entry
-	RestartAfterEachEntry bool          // after each entry: see [Log.Restart]
+	LastEvents            []entry.Event // LastEvents holds the events of the latest entry.
+	RestartAfterEachEntry bool          // RestartAfterEachEntry makes the log call [Log.Restart] after each entry.
 }
 
-// NewEmpty returns a log without an entry, and so without a feature level.
+// NewEmpty returns a log without entries, which therefore has no feature level yet.
 func NewEmpty(t testing.TB) *Log {
 	l := &Log{Node: New(), T: t}
 	l.FreezeClocks(time.UnixMilli(0))
 	return l
 }
 
-// NewBootstrapped returns a log that has begun with the newest feature level.
+// NewBootstrapped returns a log that is bootstrapped at the newest feature level.
 func NewBootstrapped(t testing.TB) *Log {
 	l := NewEmpty(t)
 	l.Must(entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel})
 	return l
 }
 
-// Now is the cluster time of the next entry.
+// Now returns the cluster time that the next entry will have.
 func (l *Log) Now() entry.Time { return l.ElapsedAt(time.Time{}).Add(-l.State().Leaderless) }
 
-// AdvanceTo sets it.
+// AdvanceTo moves the clocks so that [Log.Now] returns now. It returns l for chaining.
 func (l *Log) AdvanceTo(now entry.Time) *Log {
 	l.Advance(now.Sub(l.Now()))
 	return l
 }
 
-// Term is that of the next entry.
-func (l *Log) Term() uint64 { return read(l.shared, &l.term) }
+// Term returns the Raft term that the next entry will have.
+func (l *Log) Term() uint64 { return readLocked(l.shared, &l.term) }
 
-// SetTerm changes it.
-func (l *Log) SetTerm(term uint64) { l.change(func() { l.term = term }) }
+// SetTerm sets the Raft term of the following entries.
+func (l *Log) SetTerm(term uint64) { l.updateAndNotify(func() { l.term = term }) }
 
-// SetState goes on from another state.
-func (l *Log) SetState(s *witness.State) { l.change(func() { l.state = s }) }
+// SetState replaces the state to which the following entries are applied.
+func (l *Log) SetState(s *witness.State) { l.updateAndNotify(func() { l.state = s }) }
 
-// Restart goes on from a snapshot of the state.
+// Restart simulates a restart of the witness by saving the state to a snapshot and restoring it.
 func (l *Log) Restart() {
 	l.T.Helper()
 	l.SetState(RoundTripState(l.T, l.State()))
 }
 
-// Do applies a command, which may be refused.
+// Do applies a command and returns its result. A rejected command does not fail the test.
 func (l *Log) Do(cmd entry.Command) witness.Result {
 	l.T.Helper()
 	return l.DoAtIndex(l.State().Index+1, cmd)
 }
 
-// DoAtIndex is Do for an entry that skips indexes, as the first one after a restore does.
+// DoAtIndex is like [Log.Do], but gives the entry an explicit index. The first entry after a
+// restore skips indexes in this way.
 func (l *Log) DoAtIndex(index uint64, cmd entry.Command) (res witness.Result) {
 	l.T.Helper()
 	before := l.State()
-	l.change(func() { res, l.LastEvents = l.commit(index, cmd) })
+	l.updateAndNotify(func() { res, l.LastEvents = l.commitEntry(index, cmd) })
 	for _, v := range witness.CheckInvariants(before, l.State()) {
 		l.T.Errorf("entry %d: invariant broken: %s", index, v)
 	}
@@ -82,7 +83,8 @@ func (l *Log) DoAtIndex(index uint64, cmd entry.Command) (res witness.Result) {
 	return res
 }
 
-// Must applies commands, and ends the test at one that is refused, or that nobody may propose at this feature level.
+// Must applies commands. It ends the test if a command is rejected, or if it requires a higher
+// feature level than the state has.
 func (l *Log) Must(cmds ...entry.Command) {
 	l.T.Helper()
 	for _, cmd := range cmds {
@@ -95,7 +97,8 @@ func (l *Log) Must(cmds ...entry.Command) {
 	}
 }
 
-// ExpectRejected applies a command that has to be refused, with a message that has all these parts.
+// ExpectRejected applies a command that must be rejected with a message that contains all parts,
+// and returns the error. The command must not change any principal.
 func (l *Log) ExpectRejected(cmd entry.Command, parts ...string) *entry.Error {
 	l.T.Helper()
 	before := maps.Collect(l.State().Principals())
@@ -109,7 +112,7 @@ func (l *Log) ExpectRejected(cmd entry.Command, parts ...string) *entry.Error {
 	return err
 }
 
-// ExpectRejectedAs is Refused with this code and rule.
+// ExpectRejectedAs is like [Log.ExpectRejected], but also requires the given error code and rule.
 func (l *Log) ExpectRejectedAs(code entry.Code, rule string, cmd entry.Command, parts ...string) {
 	l.T.Helper()
 	if err := l.ExpectRejected(cmd, parts...); err.Code != code || err.Rule != rule {
@@ -117,15 +120,17 @@ func (l *Log) ExpectRejectedAs(code entry.Code, rule string, cmd entry.Command, 
 	}
 }
 
-// ExpectEvent wants an event of a kind from the latest entry, with this part in its text.
+// ExpectEvent fails the test unless the latest entry has produced an event of the given kind whose
+// text contains part.
 func (l *Log) ExpectEvent(kind, part string) {
 	l.T.Helper()
-	if !slices.ContainsFunc(l.LastEvents, func(e entry.Event) bool { return e.Kind == kind && strings.Contains(e.Text(), part) }) {
+	matches := func(e entry.Event) bool { return e.Kind == kind && strings.Contains(e.Text(), part) }
+	if !slices.ContainsFunc(l.LastEvents, matches) {
 		l.T.Errorf("no event %s with %q: %+v", kind, part, l.LastEvents)
 	}
 }
 
-// Snapshot returns the stored form of a state.
+// Snapshot returns the serialized form of a state.
 func Snapshot(t testing.TB, s *witness.State) []byte {
 	t.Helper()
 	raw, err := s.Marshal()
@@ -135,21 +140,22 @@ func Snapshot(t testing.TB, s *witness.State) []byte {
 	return raw
 }
 
-// RoundTripState returns a state as it comes out of its snapshot, and ends the test if that has changed it.
+// RoundTripState saves a state to a snapshot, and returns the restored state. It ends the test if
+// the restored state has a different snapshot.
 func RoundTripState(t testing.TB, s *witness.State) *witness.State {
 	t.Helper()
 	raw := Snapshot(t, s)
-	back, err := witness.Unmarshal(raw)
+	restored, err := witness.Unmarshal(raw)
 	if err != nil {
 		t.Fatalf("snapshot does not restore: %v", err)
 	}
-	if again := Snapshot(t, back); !bytes.Equal(raw, again) {
+	if again := Snapshot(t, restored); !bytes.Equal(raw, again) {
 		t.Fatalf("snapshot changes when it is restored:\n%s\n%s", raw, again)
 	}
-	return back
+	return restored
 }
 
-// EncodeCommand returns the log form of a command.
+// EncodeCommand returns a command in the encoding of the Raft log.
 func EncodeCommand(t testing.TB, cmd entry.Command, stamp entry.Stamp) []byte {
 	t.Helper()
 	raw, err := witness.EncodeCommand(cmd, stamp)
@@ -159,7 +165,7 @@ func EncodeCommand(t testing.TB, cmd entry.Command, stamp entry.Stamp) []byte {
 	return raw
 }
 
-// RoundTripCommand returns a command as it comes out of a real log.
+// RoundTripCommand encodes and decodes a command, as a real Raft log does.
 func RoundTripCommand(t testing.TB, cmd entry.Command) entry.Command {
 	t.Helper()
 	cmd, _, err := witness.DecodeCommand(EncodeCommand(t, cmd, entry.Stamp{}))
@@ -169,8 +175,9 @@ func RoundTripCommand(t testing.TB, cmd entry.Command) entry.Command {
 	return cmd
 }
 
-// RunSeeds plays the seeds from 1 to last, or only one if that is not 0. It stops at the first that fails, and names it.
-func RunSeeds(t *testing.T, only, last uint64, play func(seed uint64)) {
+// RunSeeds calls run for each seed from 1 to last. If only is not 0, it runs just that seed. It
+// stops at the first seed that fails the test, and logs how to replay it.
+func RunSeeds(t *testing.T, only, last uint64, run func(seed uint64)) {
 	seed := max(only, 1)
 	defer func() {
 		if t.Failed() {
@@ -178,7 +185,8 @@ func RunSeeds(t *testing.T, only, last uint64, play func(seed uint64)) {
 		}
 	}()
 	for ; seed <= cmp.Or(only, last); seed++ {
-		if play(seed); t.Failed() {
+		run(seed)
+		if t.Failed() {
 			return
 		}
 	}

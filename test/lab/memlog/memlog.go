@@ -1,9 +1,10 @@
-// Package memlog is the replicated log for tests of shells: the real state machine, in memory, where
-// whatever is proposed is committed at once. It is no model of Raft: no witness ever lags, and a test
-// says who leads. For elections and lost messages there are witness/sim and the trio of test/lab.
+// Package memlog is an in-memory replicated log for tests of adapters, which are the packages
+// around the state machine that perform I/O. It runs the real state machine, and commits every
+// proposal at once. It does not model Raft: no witness ever lags, and the test chooses the leader.
+// To test elections and lost messages, use witness/sim or the witness cluster of test/lab.
 //
-// Start at [New], or at [Log] for a test of the state machine itself.
-// It imports no shell, so that the tests of every shell can use it.
+// Start at [New], or at [Log] for a test of the state machine itself. The package imports no
+// adapter, so that the tests of every adapter can use it.
 package memlog
 
 import (
@@ -18,21 +19,23 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// Node is one witness on a log. What is said to one about the log, such as [Node.SetLeader], holds for all.
+// Node is one witness on an in-memory log. Methods that change the log itself, such as
+// [Node.SetLeader], affect all of its witnesses.
 type Node struct {
 	*shared
-	name    string
-	cutOff  bool
-	filter  func(entry.Command) error
-	handler Handler
+	name       string
+	isIsolated bool
+	filter     func(entry.Command) error
+	handler    Handler
 }
 
-// Handler answers [Node.Call].
+// Handler handles the requests of [Node.Call].
 type Handler = func(ctx context.Context, method string, req []byte) ([]byte, error)
 
 var _ witness.Node = (*Node)(nil)
 
-// shared is what all witnesses have in common. Its lock covers the fields of Node too.
+// shared is the state that all witnesses of a log have in common. Its mutex also protects the
+// fields of Node.
 type shared struct {
 	mu           sync.Mutex
 	state        *witness.State
@@ -44,28 +47,38 @@ type shared struct {
 	unresponsive []string
 	leader       string
 	term         uint64
-	since        map[int64]time.Duration
-	renewed      map[int64]time.Time
+	renewalAges  map[int64]time.Duration
+	renewedAt    map[int64]time.Time
 
-	began  time.Time
-	frozen bool
-	ahead  time.Duration
+	startTime    time.Time
+	clocksFrozen bool
+	clockOffset  time.Duration
 }
 
-// New returns the first of some voters on an empty log, and it leads. Without names it is "w1", alone.
-// Its clocks follow package time, and so a synctest bubble.
+// New creates an empty log with the given voters, and returns the first of them, which is the
+// leader. Without arguments, "w1" is the only voter. The clocks follow package time, so they also
+// work in a synctest bubble.
 func New(voters ...string) *Node {
 	if len(voters) == 0 {
 		voters = []string{"w1"}
 	}
 	s := &shared{
-		state: witness.New(), changed: make(chan struct{}), nodes: map[string]*Node{}, since: map[int64]time.Duration{}, renewed: map[int64]time.Time{},
-		voters: voters, alive: voters, leader: voters[0], term: 1, began: time.Now(),
+		state:       witness.New(),
+		changed:     make(chan struct{}),
+		nodes:       map[string]*Node{},
+		renewalAges: map[int64]time.Duration{},
+		renewedAt:   map[int64]time.Time{},
+		voters:      voters,
+		alive:       voters,
+		leader:      voters[0],
+		term:        1,
+		startTime:   time.Now(),
 	}
 	return s.Witness(voters[0])
 }
 
-// Witness returns the node of a name on the same log, voter or not.
+// Witness returns the node with the given name on the same log, and creates it on first use. The
+// node need not be a voter.
 func (s *shared) Witness(name string) *Node {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -75,8 +88,8 @@ func (s *shared) Witness(name string) *Node {
 	return s.nodes[name]
 }
 
-// change runs f under the lock and wakes whoever waits.
-func (s *shared) change(f func()) {
+// updateAndNotify runs f under the lock, and then wakes all goroutines that wait on Changed.
+func (s *shared) updateAndNotify(f func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	f()
@@ -84,62 +97,84 @@ func (s *shared) change(f func()) {
 	s.changed = make(chan struct{})
 }
 
-func read[T any](s *shared, field *T) T {
+// readLocked returns the value of a field that s.mu protects.
+func readLocked[T any](s *shared, field *T) T {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return *field
 }
 
-// SetLeader begins a new term with this leader; "" is none.
-func (s *shared) SetLeader(name string) { s.change(func() { s.leader, s.term = name, s.term+1 }) }
-
-// SetVoters changes the membership.
-func (s *shared) SetVoters(names ...string) { s.change(func() { s.voters = names }) }
-
-// SetAlive says which witnesses are heard. Each hears itself.
-func (s *shared) SetAlive(names ...string) { s.change(func() { s.alive = names }) }
-
-// SetUnresponsive says which witnesses have just stopped answering the leader.
-func (s *shared) SetUnresponsive(names ...string) { s.change(func() { s.unresponsive = names }) }
-
-// SetRenewalAge says how long ago a lease was renewed; that does not grow by itself.
-func (s *shared) SetRenewalAge(lease int64, ago time.Duration) {
-	s.change(func() { s.since[lease] = ago })
+// SetLeader starts a new Raft term with the given leader. An empty name means that there is no
+// leader.
+func (s *shared) SetLeader(name string) {
+	s.updateAndNotify(func() { s.leader, s.term = name, s.term+1 })
 }
 
-// FreezeClocks stops the clocks at cluster time 0 and this wall time. Only Advance moves them then.
-func (s *shared) FreezeClocks(wall time.Time) { s.change(func() { s.began, s.frozen = wall, true }) }
+// SetVoters changes the membership.
+func (s *shared) SetVoters(names ...string) { s.updateAndNotify(func() { s.voters = names }) }
+
+// SetAlive sets the witnesses that are reachable. A witness always considers itself reachable.
+func (s *shared) SetAlive(names ...string) { s.updateAndNotify(func() { s.alive = names }) }
+
+// SetUnresponsive sets the witnesses that have just stopped responding to the leader.
+func (s *shared) SetUnresponsive(names ...string) {
+	s.updateAndNotify(func() { s.unresponsive = names })
+}
+
+// SetRenewalAge sets the time since a lease's last renewal that SinceRenewal reports. The value
+// does not grow as time passes.
+func (s *shared) SetRenewalAge(lease int64, ago time.Duration) {
+	s.updateAndNotify(func() { s.renewalAges[lease] = ago })
+}
+
+// FreezeClocks stops the clocks at cluster time 0 and the given wall time. After that, only Advance
+// moves them.
+func (s *shared) FreezeClocks(wall time.Time) {
+	s.updateAndNotify(func() { s.startTime, s.clocksFrozen = wall, true })
+}
 
 // Advance moves the cluster clock and the wall clock.
-func (s *shared) Advance(d time.Duration) { s.change(func() { s.ahead += d }) }
+func (s *shared) Advance(d time.Duration) { s.updateAndNotify(func() { s.clockOffset += d }) }
 
-// SetIsolated takes this witness from the others, or brings it back. It goes on seeing their entries.
-func (n *Node) SetIsolated(cut bool) { n.change(func() { n.cutOff = cut }) }
+// SetIsolated cuts this witness off from the others, or reconnects it. An isolated witness has no
+// quorum, but still sees the entries of the others.
+func (n *Node) SetIsolated(cut bool) { n.updateAndNotify(func() { n.isIsolated = cut }) }
 
-// SetProposalFilter shows f each proposal of this witness first; one for which it returns an error is lost.
-func (n *Node) SetProposalFilter(f func(entry.Command) error) { n.change(func() { n.filter = f }) }
+// SetProposalFilter makes this witness pass each proposal to f first. If f returns an error, the
+// proposal fails with that error and is not committed.
+func (n *Node) SetProposalFilter(f func(entry.Command) error) {
+	n.updateAndNotify(func() { n.filter = f })
+}
 
-// SetCallHandler says how this witness answers calls.
-func (n *Node) SetCallHandler(h Handler) { n.change(func() { n.handler = h }) }
+// SetCallHandler sets the function with which this witness handles [Node.Call].
+func (n *Node) SetCallHandler(h Handler) { n.updateAndNotify(func() { n.handler = h }) }
 
-// Apply commits a command, whoever leads or is cut off.
+// Apply commits a command, even if there is no leader or the witness is isolated. If the state
+// machine rejects the command, Apply also returns that rejection as the error.
 func (s *shared) Apply(cmd entry.Command) (res witness.Result, err error) {
-	s.change(func() { res, _ = s.commit(s.state.Index+1, cmd) })
+	s.updateAndNotify(func() { res, _ = s.commitEntry(s.state.Index+1, cmd) })
 	if res.Err != nil {
 		return res, res.Err
 	}
 	return res, nil
 }
 
-func (s *shared) commit(index uint64, cmd entry.Command) (res witness.Result, events []entry.Event) {
-	now := s.at(time.Now())
-	e := entry.Entry{Index: index, Term: s.term, Stamp: entry.Stamp{Time: now, Wall: s.began.Add(now.Sub(0)).UnixMilli()}, Cmd: cmd}
+// commitEntry appends an entry with the current term and time, and applies it to the state. The
+// caller holds s.mu.
+func (s *shared) commitEntry(index uint64, cmd entry.Command) (res witness.Result, events []entry.Event) {
+	now := s.clusterTimeAt(time.Now())
+	e := entry.Entry{
+		Index: index,
+		Term:  s.term,
+		Stamp: entry.Stamp{Time: now, Wall: s.startTime.Add(now.Sub(0)).UnixMilli()},
+		Cmd:   cmd,
+	}
 	s.state, res, events = s.state.Apply(e)
 	s.entries = append(s.entries, e)
 	return res, events
 }
 
-// Must applies commands, and ends the test at one that is refused.
+// Must applies commands, and ends the test if one is rejected.
 func (s *shared) Must(t testing.TB, cmds ...entry.Command) {
 	t.Helper()
 	for _, cmd := range cmds {
@@ -149,8 +184,8 @@ func (s *shared) Must(t testing.TB, cmds ...entry.Command) {
 	}
 }
 
-// Entries returns the whole log, refused commands included.
-func (s *shared) Entries() []entry.Entry { return slices.Clip(read(s, &s.entries)) }
+// Entries returns the whole log, including rejected commands.
+func (s *shared) Entries() []entry.Entry { return slices.Clip(readLocked(s, &s.entries)) }
 
 // Commands returns the commands of one type in the log.
 func Commands[C entry.Command](n *Node) (out []C) {
@@ -162,36 +197,43 @@ func Commands[C entry.Command](n *Node) (out []C) {
 	return out
 }
 
-func (s *shared) at(t time.Time) entry.Time {
-	if s.frozen {
-		return entry.Time(s.ahead)
+// clusterTimeAt converts a time on the process's clock to cluster time. It ignores t if the clocks
+// are frozen. The caller holds s.mu.
+func (s *shared) clusterTimeAt(t time.Time) entry.Time {
+	if s.clocksFrozen {
+		return entry.Time(s.clockOffset)
 	}
-	return entry.Time(t.Sub(s.began) + s.ahead)
+	return entry.Time(t.Sub(s.startTime) + s.clockOffset)
 }
 
-// What follows is [witness.Node].
+// The following methods implement [witness.Node], which documents them.
 
 func (n *Node) Name() string               { return n.name }
-func (s *shared) State() *witness.State    { return read(s, &s.state) }
-func (s *shared) Changed() <-chan struct{} { return read(s, &s.changed) }
-func (n *Node) IsLeader() bool             { return read(n.shared, &n.leader) == n.name }
+func (s *shared) State() *witness.State    { return readLocked(s, &s.state) }
+func (s *shared) Changed() <-chan struct{} { return readLocked(s, &s.changed) }
+func (n *Node) IsLeader() bool             { return readLocked(n.shared, &n.leader) == n.name }
 
+// Leader returns the leader's name and ID. The ID is its position among the voters, starting at 1,
+// or 0 if it is not a voter.
 func (s *shared) Leader() (string, uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.leader, uint64(slices.Index(s.voters, s.leader) + 1)
 }
 
+// ElapsedAt returns the cluster time at t, plus the time that the state has spent without a leader.
 func (s *shared) ElapsedAt(t time.Time) entry.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.at(t).Add(s.state.Leaderless)
+	return s.clusterTimeAt(t).Add(s.state.Leaderless)
 }
 
+// SinceRenewal returns the value that SetRenewalAge has set for a lease, and whether it has set
+// one.
 func (s *shared) SinceRenewal(lease int64) (time.Duration, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	d, ok := s.since[lease]
+	d, ok := s.renewalAges[lease]
 	return d, ok
 }
 
@@ -199,14 +241,19 @@ func (s *shared) SinceRenewal(lease int64) (time.Duration, bool) {
 func (s *shared) LastRenewal(lease int64) (time.Duration, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	at, ok := s.renewed[lease]
+	at, ok := s.renewedAt[lease]
 	return time.Since(at), ok
 }
 
+// View returns the state, the cluster time and the witnesses as this witness sees them. Only the
+// leader's view lists the unresponsive witnesses.
 func (n *Node) View() (v witness.View) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	v.State, v.Now, v.Voters, v.Alive = n.state, n.at(time.Now()), n.voters, []string{n.name}
+	v.State = n.state
+	v.Now = n.clusterTimeAt(time.Now())
+	v.Voters = n.voters
+	v.Alive = []string{n.name}
 	if n.leader == n.name {
 		v.Unresponsive = n.unresponsive
 	}
@@ -218,14 +265,18 @@ func (n *Node) View() (v witness.View) {
 	return v
 }
 
+// Barrier returns [entry.ErrNoQuorum] if there is no leader or this witness is isolated. It never
+// waits, because no witness lags.
 func (n *Node) Barrier(context.Context) error {
-	if leader, _ := n.Leader(); leader == "" || read(n.shared, &n.cutOff) {
+	if leader, _ := n.Leader(); leader == "" || readLocked(n.shared, &n.isIsolated) {
 		return entry.ErrNoQuorum
 	}
 	return nil
 }
 
-// Renew answers as a leader does. No lease ends by itself: see SinceRenewal and Expire.
+// Renew records the renewal of a lease and returns its TTL in seconds, or 0 if the lease has
+// expired or does not exist. Leases never expire automatically. See SinceRenewal, ExpireLease and
+// ExpireDue.
 func (n *Node) Renew(ctx context.Context, lease int64) (ttl int64, err error) {
 	if err = n.Barrier(ctx); err != nil {
 		return 0, err
@@ -233,26 +284,30 @@ func (n *Node) Renew(ctx context.Context, lease int64) (ttl int64, err error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if l, ok := n.state.KV.Lease(lease); ok && !l.Dead {
-		ttl, n.renewed[lease] = l.TTL, time.Now()
+		ttl = l.TTL
+		n.renewedAt[lease] = time.Now()
 	}
 	return ttl, nil
 }
 
-// ExpireDue ends the leases that Renew has met, and not for their whole TTL since.
+// ExpireDue expires every lease whose last call of Renew is at least its TTL ago. It ignores leases
+// that were never renewed.
 func (s *shared) ExpireDue() {
 	s.mu.Lock()
 	due := cluster.LeaseExpire{Term: s.term}
-	for id, at := range s.renewed {
+	for id, at := range s.renewedAt {
 		if l, ok := s.state.KV.Lease(id); ok && !l.Dead && time.Since(at) >= time.Duration(l.TTL)*time.Second {
 			due.IDs = append(due.IDs, id)
 		}
 	}
 	s.mu.Unlock()
-	if slices.Sort(due.IDs); len(due.IDs) > 0 {
+	slices.Sort(due.IDs)
+	if len(due.IDs) > 0 {
 		_, _ = s.Apply(due)
 	}
 }
 
+// VerifyLeader returns [entry.ErrNoQuorum] unless this witness is the leader and is not isolated.
 func (n *Node) VerifyLeader(ctx context.Context) error {
 	if !n.IsLeader() {
 		return entry.ErrNoQuorum
@@ -260,9 +315,11 @@ func (n *Node) VerifyLeader(ctx context.Context) error {
 	return n.Barrier(ctx)
 }
 
+// Propose commits a command, unless this witness has no quorum or its proposal filter returns an
+// error.
 func (n *Node) Propose(ctx context.Context, cmd entry.Command) (witness.Result, error) {
 	err := n.Barrier(ctx)
-	if filter := read(n.shared, &n.filter); err == nil && filter != nil {
+	if filter := readLocked(n.shared, &n.filter); err == nil && filter != nil {
 		err = filter(cmd)
 	}
 	if err != nil {
@@ -271,6 +328,7 @@ func (n *Node) Propose(ctx context.Context, cmd entry.Command) (witness.Result, 
 	return n.Apply(witness.Attribute(ctx, cmd))
 }
 
+// ProposeLocal is like Propose, but returns [entry.ErrNoQuorum] unless this witness is the leader.
 func (n *Node) ProposeLocal(ctx context.Context, cmd entry.Command) (witness.Result, error) {
 	if !n.IsLeader() {
 		return witness.Result{}, entry.ErrNoQuorum
@@ -278,9 +336,11 @@ func (n *Node) ProposeLocal(ctx context.Context, cmd entry.Command) (witness.Res
 	return n.Propose(ctx, cmd)
 }
 
+// Call invokes the handler of the witness named to. It returns [entry.ErrNoQuorum] if that witness
+// has no handler, or if the caller is isolated and calls another witness.
 func (n *Node) Call(ctx context.Context, to, method string, req []byte) ([]byte, error) {
-	h := read(n.shared, &n.Witness(to).handler)
-	if h == nil || to != n.name && read(n.shared, &n.cutOff) {
+	h := readLocked(n.shared, &n.Witness(to).handler)
+	if h == nil || to != n.name && readLocked(n.shared, &n.isIsolated) {
 		return nil, entry.ErrNoQuorum
 	}
 	return h(ctx, method, req)

@@ -17,9 +17,9 @@ var jsonString = regexp.MustCompile(`"(?:[^"\\]|\\.)*"`)
 // sentence matches three words in a row.
 var sentence = regexp.MustCompile(`[a-z]+ [a-z]+ [a-z]+`)
 
-// CheckNoWording fails the test if the state contains a sentence that is in none of the entries. The
-// state machine has then composed the sentence, and a change of its wording would change the state hash.
-// The state machine must use package message instead.
+// CheckNoWording fails the test if the state contains a sentence that is in none of the entries.
+// The state machine has then composed the sentence, and a change of its wording would change the
+// state hash. The state machine must use package message instead.
 func CheckNoWording(t testing.TB, entries []entry.Entry, s *witness.State) {
 	t.Helper()
 	log := must.Get(json.Marshal(entries))(t)
