@@ -13,45 +13,52 @@ import (
 	"github.com/quorate/quorate/witness/cluster/corosync/vote"
 )
 
-// inCorosync declares corosync clusters: `corosync lab=n1,n2 fencing=proactive`.
-// Node ids are the places of the members, hosts are called h-<member>.
-func inCorosync(sc *Scenario, in input) {
-	sc.declare(in, corosync.Name, func(i int, name string) (cluster.MemberSpec, string) {
+// handleCorosync configures corosync clusters: `corosync lab=n1,n2 fencing=proactive`. A member's
+// node ID is its position in the list, counted from 1, and its host is named h-<member>.
+func handleCorosync(sc *Scenario, in input) {
+	sc.configureClusters(in, corosync.Name, func(i int, name string) (cluster.MemberSpec, string) {
 		return cluster.MemberSpec{Name: name, Host: "h-" + name, NodeID: uint32(i + 1)}, "bmc-" + name
 	})
 }
 
-// qdevice is what a scenario keeps of one connection.
-type qdevice struct {
-	conn, op uint64
-	owner    string
+// qdeviceConn is the scenario's record of one connection from a node's corosync-qdevice to a
+// witness.
+type qdeviceConn struct {
+	id, lastOpNumber uint64
+	// owner is the witness that accepted the connection.
+	owner string
 }
 
-// op puts one message of a node into the log and says what it is answered.
-func (sc *Scenario) op(name string, node uint32, op corosync.QnetdOp) {
-	key := fmt.Sprintf("%s/%d", name, node)
-	q := sc.devices[key]
-	op.Cluster, op.Node, op.Conn = name, node, q.conn
+// applyQnetdOp applies one message from a node's corosync-qdevice, and prints the reply. It fills
+// in the node's current connection, and numbers all messages except those that open or close the
+// connection.
+func (sc *Scenario) applyQnetdOp(clusterName string, node uint32, op corosync.QnetdOp) {
+	key := fmt.Sprintf("%s/%d", clusterName, node)
+	conn := sc.qdevices[key]
+	op.Cluster = clusterName
+	op.Node = node
+	op.Conn = conn.id
 	if op.Kind != corosync.QnetdInit && op.Kind != corosync.QnetdDown {
-		q.op++
-		op.Number = q.op
+		conn.lastOpNumber++
+		op.Number = conn.lastOpNumber
 	}
-	sc.devices[key] = q
-	res := sc.apply(corosync.QnetdCmd{Owner: q.owner, Boot: 1, Ops: []corosync.QnetdOp{op}})
-	r := res.Qnetd[0]
+	sc.qdevices[key] = conn
+	res := sc.apply(corosync.QnetdCmd{Owner: conn.owner, Boot: 1, Ops: []corosync.QnetdOp{op}})
+	reply := res.Qnetd[0]
 	text := "reply"
-	if r.Code != 0 {
-		text += fmt.Sprintf(" error %d", r.Code)
-	} else if r.Vote != vote.None {
-		text += " " + strings.ToUpper(r.Vote.String())
+	if reply.Code != 0 {
+		text += fmt.Sprintf(" error %d", reply.Code)
+	} else if reply.Vote != vote.None {
+		text += " " + strings.ToUpper(reply.Vote.String())
 	}
-	if r.SessionGone {
+	if reply.SessionGone {
 		text += " gone"
 	}
-	sc.say("%s", strings.TrimSpace(text+" "+r.Reason))
+	sc.printLine("%s", strings.TrimSpace(text+" "+reply.Reason))
 }
 
-func ids(text string) []uint32 {
+// parseNodeIDs parses a comma-separated list of node IDs, and skips items that are not numbers.
+func parseNodeIDs(text string) []uint32 {
 	var out []uint32
 	for _, f := range strings.Split(text, ",") {
 		if n, err := strconv.ParseUint(f, 10, 32); err == nil {
@@ -61,68 +68,105 @@ func ids(text string) []uint32 {
 	return out
 }
 
-func ringOf(text string) (r vote.Ring) {
-	_, _ = fmt.Sscanf(text, "%d.%x", &r.Node, &r.Seq) // what is missing is 0
+// parseRing parses a corosync ring ID, which is a decimal node ID, a dot and a hexadecimal sequence
+// number.
+func parseRing(text string) (r vote.Ring) {
+	_, _ = fmt.Sscanf(text, "%d.%x", &r.Node, &r.Seq) // A missing part stays 0.
 	return r
 }
 
-func heuristics(text string) vote.Heuristics {
+// parseHeuristics parses "pass" or "fail". It returns the zero value for any other text.
+func parseHeuristics(text string) vote.Heuristics {
 	return map[string]vote.Heuristics{"pass": vote.Pass, "fail": vote.Fail}[text]
 }
 
-// inQdevice is one thing that a qdevice says: `qdevice lab 1 VERB ...`.
+// handleQdevice applies one message from a node's corosync-qdevice: `qdevice lab 1 VERB ...`. The
+// first two arguments are the cluster and the node ID. The main verbs are:
 //
 //	init [algorithm=lms] [owner=w2] [tie=2|7] [addr=..] [verified=yes] [hold=yes]
-//	config 1,2        members 1.9 1,2 [heuristics=pass]     quorate yes [leaving=2]
-//	heuristics fail   keep-active yes                       answer [SEQ]
+//	config 1,2
+//	members 1.9 1,2 [heuristics=pass]
+//	quorate yes [leaving=2]
+//	heuristics fail
+//	keep-active yes
+//	answer [SEQ]
 //	down closed
-func inQdevice(sc *Scenario, in input) {
-	name, node, verb := in.at(0), uint32(sc.number(in.at(1))), in.at(2)
-	op := corosync.QnetdOp{Heuristics: heuristics(in.get("heuristics", ""))}
+func handleQdevice(sc *Scenario, in input) {
+	name := in.positionalArg(0)
+	node := uint32(sc.parseInt(in.positionalArg(1)))
+	verb := in.positionalArg(2)
+	op := corosync.QnetdOp{Heuristics: parseHeuristics(in.stringOption("heuristics", ""))}
 	switch verb {
 	case "init":
-		sc.conns++
-		sc.devices[fmt.Sprintf("%s/%d", name, node)] = qdevice{conn: sc.conns, owner: in.get("owner", "w1")}
-		alg := map[string]vote.Algorithm{"ffsplit": vote.FFSplit, "lms": vote.LMS, "2nodelms": vote.TwoNodeLMS, "test": vote.Test}[in.get("algorithm", "ffsplit")]
-		op.Kind, op.Algorithm, op.Heartbeat, op.TieBreaker = corosync.QnetdInit, alg, 8000, vote.TieBreaker{Mode: vote.TieLowest}
-		if tie := in.get("tie", ""); tie != "" {
-			op.TieBreaker = vote.TieBreaker{Mode: vote.TieNode, Node: uint32(sc.number(tie))}
+		sc.lastConnID++
+		sc.qdevices[fmt.Sprintf("%s/%d", name, node)] = qdeviceConn{
+			id:    sc.lastConnID,
+			owner: in.stringOption("owner", "w1"),
 		}
-		op.Ring = ringOf(in.get("ring", fmt.Sprintf("%d.1", node)))
-		op.Addr = in.get("addr", fmt.Sprintf("10.0.0.%d", node)) + ":4000"
-		op.Verified, op.KeepsVote = in.get("verified", "") == "yes", in.get("hold", "") == "yes"
+		alg := map[string]vote.Algorithm{
+			"ffsplit":  vote.FFSplit,
+			"lms":      vote.LMS,
+			"2nodelms": vote.TwoNodeLMS,
+			"test":     vote.Test,
+		}[in.stringOption("algorithm", "ffsplit")]
+		op.Kind = corosync.QnetdInit
+		op.Algorithm = alg
+		op.Heartbeat = 8000
+		op.TieBreaker = vote.TieBreaker{Mode: vote.TieLowest}
+		if tie := in.stringOption("tie", ""); tie != "" {
+			op.TieBreaker = vote.TieBreaker{Mode: vote.TieNode, Node: uint32(sc.parseInt(tie))}
+		}
+		op.Ring = parseRing(in.stringOption("ring", fmt.Sprintf("%d.1", node)))
+		op.Addr = in.stringOption("addr", fmt.Sprintf("10.0.0.%d", node)) + ":4000"
+		op.Verified = in.stringOption("verified", "") == "yes"
+		op.KeepsVote = in.stringOption("hold", "") == "yes"
 	case "config":
-		op.Kind, op.Nodes, op.Initial = corosync.QnetdConfig, ids(in.at(3)), in.get("initial", "") == "yes"
+		op.Kind = corosync.QnetdConfig
+		op.Nodes = parseNodeIDs(in.positionalArg(3))
+		op.Initial = in.stringOption("initial", "") == "yes"
 	case "members":
-		op.Kind, op.Ring, op.Nodes = corosync.QnetdMembership, ringOf(in.at(3)), ids(in.at(4))
+		op.Kind = corosync.QnetdMembership
+		op.Ring = parseRing(in.positionalArg(3))
+		op.Nodes = parseNodeIDs(in.positionalArg(4))
 	case "quorate":
-		op.Kind, op.Quorate, op.Leaving = corosync.QnetdQuorum, in.at(3) == "yes", ids(in.get("leaving", ""))
+		op.Kind = corosync.QnetdQuorum
+		op.Quorate = in.positionalArg(3) == "yes"
+		op.Leaving = parseNodeIDs(in.stringOption("leaving", ""))
 	case "heuristics":
-		op.Kind, op.Heuristics = corosync.QnetdHeuristics, heuristics(in.at(3))
+		op.Kind = corosync.QnetdHeuristics
+		op.Heuristics = parseHeuristics(in.positionalArg(3))
 	case "keep-active":
-		op.Kind, op.KeepActive = corosync.QnetdOption, in.at(3) == "yes"
+		op.Kind = corosync.QnetdOption
+		op.KeepActive = in.positionalArg(3) == "yes"
 	case "answer":
 		op.Kind = corosync.QnetdAnswered
 		if n := corosync.QuorumOf(sc.State().Cluster(name)).Node(node); n.Session != nil {
 			op.VoteSeq = n.Session.VoteSeq
 		}
-		if seq := in.at(3); seq != "" {
-			op.VoteSeq = uint32(sc.number(seq))
+		if seq := in.positionalArg(3); seq != "" {
+			op.VoteSeq = uint32(sc.parseInt(seq))
 		}
-	case "again": // its INIT, once more
-		op.Kind, op.Algorithm, op.Heartbeat, op.TieBreaker = corosync.QnetdInit, corosync.QuorumOf(sc.State().Cluster(name)).Algorithm, 8000, corosync.QuorumOf(sc.State().Cluster(name)).TieBreaker
-		op.Ring, op.Addr = ringOf(fmt.Sprintf("%d.1", node)), fmt.Sprintf("10.0.0.%d:4000", node)
+	case "again": // The node repeats its INIT message on the same connection.
+		quorum := corosync.QuorumOf(sc.State().Cluster(name))
+		op.Kind = corosync.QnetdInit
+		op.Algorithm = quorum.Algorithm
+		op.Heartbeat = 8000
+		op.TieBreaker = quorum.TieBreaker
+		op.Ring = parseRing(fmt.Sprintf("%d.1", node))
+		op.Addr = fmt.Sprintf("10.0.0.%d:4000", node)
 	case "timer":
 		op.Kind = corosync.QnetdTimer
 	case "down":
-		op.Kind, op.Cause = corosync.QnetdDown, in.at(3)
+		op.Kind = corosync.QnetdDown
+		op.Cause = in.positionalArg(3)
 	default:
 		sc.T.Fatalf("a qdevice cannot %q", verb)
 	}
-	sc.op(name, node, op)
+	sc.applyQnetdOp(name, node, op)
 }
 
-// SessionRef names the session of a node, or the one that has ended last; its Index is 0 if there is none.
+// SessionRef returns a reference to the current qnetd session of a node in the named cluster, or
+// else to the node's last ended session. Its Index is 0 if the node has neither.
 func SessionRef(s *witness.State, name string, node uint32) corosync.SessionRef {
 	ref := corosync.SessionRef{Cluster: name, Node: node}
 	if n := corosync.QuorumOf(s.Cluster(name)).Node(node); n != nil && n.Session != nil {
@@ -133,78 +177,91 @@ func SessionRef(s *witness.State, name string, node uint32) corosync.SessionRef 
 	return ref
 }
 
-// inQexpire is what the leader says of a session, or of an ended one, whose time
-// is over: `qexpire lab 1 [term=2]`.
-func inQexpire(sc *Scenario, in input) {
-	ref := SessionRef(sc.State(), in.at(0), uint32(sc.number(in.at(1))))
-	sc.apply(corosync.QnetdExpire{Items: []corosync.SessionRef{ref}, Term: uint64(in.num(sc, "term", int64(sc.Term())))})
+// handleQnetdExpire applies the Raft leader's report that a node's current or ended session has
+// timed out: `qexpire lab 1 [term=2]`.
+func handleQnetdExpire(sc *Scenario, in input) {
+	ref := SessionRef(sc.State(), in.positionalArg(0), uint32(sc.parseInt(in.positionalArg(1))))
+	term := uint64(in.intOption(sc, "term", int64(sc.Term())))
+	sc.apply(corosync.QnetdExpire{Items: []corosync.SessionRef{ref}, Term: term})
 }
 
-// inVotes shows where the vote of a cluster is.
-func inVotes(sc *Scenario, in input) {
-	c := sc.State().Cluster(in.at(0))
-	q := corosync.QuorumOf(c)
-	sc.say("%s, epoch %d, %s has the vote, phase %q", c.Name, c.Epoch, cmp.Or(c.Primary, "nobody"), q.Phase)
-	for i := range q.Nodes {
-		n := &q.Nodes[i]
-		text := corosync.NodeName(c.Spec, n.ID)
-		if s := n.Session; s != nil {
-			text += fmt.Sprintf(" at %s in %s: told %s %d", s.Owner, s.Ring, s.Vote, s.VoteSeq)
-			if s.Vote == vote.NACK && s.NACKAnswered {
+// handleVotes prints which nodes of a corosync cluster have the quorum device's vote, and the
+// session state of each node: `votes lab`.
+func handleVotes(sc *Scenario, in input) {
+	c := sc.State().Cluster(in.positionalArg(0))
+	quorum := corosync.QuorumOf(c)
+	sc.printLine("%s, epoch %d, %s has the vote, phase %q", c.Name, c.Epoch, cmp.Or(c.Primary, "nobody"), quorum.Phase)
+	for i := range quorum.Nodes {
+		node := &quorum.Nodes[i]
+		text := corosync.NodeName(c.Spec, node.ID)
+		if session := node.Session; session != nil {
+			text += fmt.Sprintf(" at %s in %s: told %s %d", session.Owner, session.Ring, session.Vote, session.VoteSeq)
+			if session.Vote == vote.NACK && session.NACKAnswered {
 				text += " (answered)"
 			}
 		} else {
 			text += " not connected"
 		}
-		if n.MayCountACK {
+		if node.MayCountACK {
 			text += ", may count an ACK"
 		}
-		if g := n.SessionEnd; g != nil {
-			text += fmt.Sprintf(", gone: %s, sticky %t, void after %s", g.Cause, g.NoExpiry, g.ACKLifetime())
+		if end := node.SessionEnd; end != nil {
+			text += fmt.Sprintf(", gone: %s, sticky %t, void after %s", end.Cause, end.NoExpiry, end.ACKLifetime())
 		}
-		if n.LostVoteEpoch > 0 {
-			text += fmt.Sprintf(", lost with epoch %d", n.LostVoteEpoch)
+		if node.LostVoteEpoch > 0 {
+			text += fmt.Sprintf(", lost with epoch %d", node.LostVoteEpoch)
 		}
-		sc.say("  %s", text)
+		sc.printLine("  %s", text)
 	}
 }
 
-// inQalert is what the leader says of clusters without a full vote.
-func inQalert(sc *Scenario, in input) {
-	sc.apply(corosync.QnetdAlert{Items: []corosync.VotingStatus{{Cluster: in.at(0), Reason: strings.Join(in.args[1:], " ")}}})
+// handleQnetdAlert applies the Raft leader's report that a cluster does not have a full vote. The
+// arguments after the cluster name are the reason.
+func handleQnetdAlert(sc *Scenario, in input) {
+	sc.apply(corosync.QnetdAlert{
+		Items: []corosync.VotingStatus{{Cluster: in.positionalArg(0), Reason: strings.Join(in.args[1:], " ")}},
+	})
 }
 
-// inQconnect connects nodes with all they say at first: `qconnect lab 1,2 1.9`.
-func inQconnect(sc *Scenario, in input) {
+// handleQdeviceConnect connects nodes and sends the first three messages of each: init, config and
+// members. The arguments are the cluster, the node IDs and the ring ID: `qconnect lab 1,2 1.9`.
+func handleQdeviceConnect(sc *Scenario, in input) {
 	config := ""
-	for _, m := range sc.State().Cluster(in.at(0)).Spec.Members {
+	for _, m := range sc.State().Cluster(in.positionalArg(0)).Spec.Members {
 		config += fmt.Sprint(m.NodeID, ",")
 	}
-	options := slices.DeleteFunc(slices.Clone(in.args), func(a string) bool { return !named(a) })
-	for node := range strings.SplitSeq(in.at(1), ",") {
-		for _, line := range [][]string{{"init"}, {"config", config, "initial=yes"}, {"members", in.at(2), in.at(1)}} {
-			inQdevice(sc, input{args: slices.Concat([]string{in.at(0), node}, line, options)})
+	options := slices.DeleteFunc(slices.Clone(in.args), func(arg string) bool { return !isOption(arg) })
+	for node := range strings.SplitSeq(in.positionalArg(1), ",") {
+		for _, line := range [][]string{
+			{"init"},
+			{"config", config, "initial=yes"},
+			{"members", in.positionalArg(2), in.positionalArg(1)},
+		} {
+			handleQdevice(sc, input{args: slices.Concat([]string{in.positionalArg(0), node}, line, options)})
 		}
 	}
 }
 
-// inSBD is a report of fence_witness: `sbd h-n1 [watchdog=35] [sync=30] [problem=TEXT]`.
-func inSBD(sc *Scenario, in input) {
-	sc.apply(corosync.SBDReport{Host: in.at(0), Status: corosync.SBDStatus{
-		Problem:      in.get("problem", ""),
-		WatchdogMS:   uint32(in.num(sc, "watchdog", 35)) * 1000,
-		SyncMS:       uint32(in.num(sc, "sync", 30)) * 1000,
+// handleSBD applies a report from fence_witness about SBD, the watchdog daemon of a host. Times are
+// in seconds: `sbd h-n1 [watchdog=35] [sync=30] [problem=TEXT]`.
+func handleSBD(sc *Scenario, in input) {
+	sc.apply(corosync.SBDReport{Host: in.positionalArg(0), Status: corosync.SBDStatus{
+		Problem:      in.stringOption("problem", ""),
+		WatchdogMS:   uint32(in.intOption(sc, "watchdog", 35)) * 1000,
+		SyncMS:       uint32(in.intOption(sc, "sync", 30)) * 1000,
 		MembershipMS: 4000,
 	}})
 }
 
-// inFenced shows whether Pacemaker may treat a host as fenced: `fenced h-n1`.
-func inFenced(sc *Scenario, in input) {
-	s, now := &sc.State().Registry, sc.View().Now
-	c, _ := corosync.NodeOn(s, in.at(0))
-	sc.say("evidence: %s", cmp.Or(corosync.FenceEvidence(s, in.at(0), now), "none"))
-	sc.say("SBD: %s", corosync.NodeSelfFencing(s, c, c.Spec.MemberOn(in.at(0)).NodeID, now).Reason)
-	for _, e := range s.Evidence(c) {
-		sc.say("%s for the next failure: holds %t, lost %t", e.Kind, e.Available, e.Lost)
+// handleFenced prints whether Pacemaker may treat a host as fenced, and which kinds of evidence are
+// available for the next failure: `fenced h-n1`.
+func handleFenced(sc *Scenario, in input) {
+	registry, now := &sc.State().Registry, sc.View().Now
+	c, _ := corosync.NodeOn(registry, in.positionalArg(0))
+	sc.printLine("evidence: %s", cmp.Or(corosync.FenceEvidence(registry, in.positionalArg(0), now), "none"))
+	nodeID := c.Spec.MemberOn(in.positionalArg(0)).NodeID
+	sc.printLine("SBD: %s", corosync.NodeSelfFencing(registry, c, nodeID, now).Reason)
+	for _, e := range registry.Evidence(c) {
+		sc.printLine("%s for the next failure: holds %t, lost %t", e.Kind, e.Available, e.Lost)
 	}
 }

@@ -12,210 +12,271 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
-// View is what the leader sees now.
+// View returns the input of the Raft leader's decisions: the current state, the current time, and
+// which witnesses are alive.
 func (sc *Scenario) View() witness.View {
 	sc.presence.Now = sc.Now()
 	return witness.View{State: sc.State(), Presence: sc.presence}
 }
 
-// inObserve: `observe w1 reach h1 down`.
-func inObserve(sc *Scenario, in input) {
-	o := host.Observation{Kind: in.at(1), Host: in.at(2), Down: in.at(3) == "down", Detail: in.get("detail", "timeout"), Device: in.get("device", ""), FollowsHost: in.at(3) == "follows", ObservedAt: entry.Time(sc.duration(in.get("seen", "0s")))}
-	if o.Kind == host.SignalRenewal {
-		o.Cluster, o.Host = o.Host, ""
+// handleObserve applies a witness's observation of a host. The arguments are the witness, the kind
+// of signal, the host and the result: `observe w1 reach h1 down`. A renewal signal names a cluster
+// in place of the host.
+func handleObserve(sc *Scenario, in input) {
+	result := in.positionalArg(3)
+	observedAt := entry.Time(sc.parseDuration(in.stringOption("seen", "0s")))
+	o := host.Observation{
+		Kind:        in.positionalArg(1),
+		Host:        in.positionalArg(2),
+		Down:        result == "down",
+		Detail:      in.stringOption("detail", "timeout"),
+		Device:      in.stringOption("device", ""),
+		FollowsHost: result == "follows",
+		ObservedAt:  observedAt,
 	}
-	sc.apply(host.Observe{Witness: in.at(0), Items: []host.Observation{o}})
+	if o.Kind == host.SignalRenewal {
+		o.Cluster = o.Host
+		o.Host = ""
+	}
+	sc.apply(host.Observe{Witness: in.positionalArg(0), Items: []host.Observation{o}})
 }
 
-// inRequest gives an order; with `age=2s` one that came to a witness so long ago, and has a deadline.
-func inRequest(sc *Scenario, in input) {
-	cmd := cluster.RequestCmd{Request: sc.request(in)}
-	if age := in.get("age", ""); age != "" {
-		cmd.ArrivedAt = sc.Now().Add(sc.State().Leaderless).Add(-sc.duration(age))
+// handleRequest submits a request for a power action or a switchover. With `age=2s`, the request
+// reached a witness that long ago, and therefore has a deadline.
+func handleRequest(sc *Scenario, in input) {
+	cmd := cluster.RequestCmd{Request: sc.parseRequest(in)}
+	if age := in.stringOption("age", ""); age != "" {
+		cmd.ArrivedAt = sc.Now().Add(sc.State().Leaderless).Add(-sc.parseDuration(age))
 	}
 	sc.apply(cmd)
 }
 
-// newest returns the last request of somebody, anna without `by=`.
-func (sc *Scenario) newest(in input) (last *cluster.Request) {
+// lastRequest returns the most recent request of the user named by `by=`, or of anna by default. It
+// returns nil if the user has made none.
+func (sc *Scenario) lastRequest(in input) (last *cluster.Request) {
 	for _, r := range sc.State().Requests() {
-		if r.By == in.get("by", "anna") {
+		if r.By == in.stringOption("by", "anna") {
 			last = r
 		}
 	}
 	return last
 }
 
-func inCancel(sc *Scenario, in input) {
-	r := sc.newest(in)
+// handleCancel cancels a user's most recent request.
+func handleCancel(sc *Scenario, in input) {
+	r := sc.lastRequest(in)
 	sc.apply(cluster.CancelRequest{Request: r.ID, By: r.By, Reason: "a mistake"})
 }
 
-func inBegin(sc *Scenario, in input) { sc.apply(cluster.StartAction{Action: sc.newest(in).Action}) }
-
-func inEffect(sc *Scenario, in input) {
-	r := sc.newest(in)
-	sc.say("%s, effect %s", r.Status, r.Effect())
+// handleBegin records that the action for a user's most recent request has started.
+func handleBegin(sc *Scenario, in input) {
+	sc.apply(cluster.StartAction{Action: sc.lastRequest(in).Action})
 }
 
-func (sc *Scenario) request(in input) cluster.Request {
+// handleEffect prints the status and the effect of a user's most recent request.
+func handleEffect(sc *Scenario, in input) {
+	r := sc.lastRequest(in)
+	sc.printLine("%s, effect %s", r.Status, r.Effect())
+}
+
+// parseRequest builds a request from a script line. The first argument is the kind. The second is
+// the cluster for a switchover, and the host for all other kinds.
+func (sc *Scenario) parseRequest(in input) cluster.Request {
 	r := cluster.Request{
-		Kind: in.at(0), To: in.get("to", ""), By: in.get("by", "anna"), Reason: in.get("reason", "planned work"), IdempotencyKey: in.get("key", ""),
-		Requester: in.get("requester", ""), Timeout: sc.duration(in.get("timeout", "0s")), Override: in.list("override"),
+		Kind:           in.positionalArg(0),
+		To:             in.stringOption("to", ""),
+		By:             in.stringOption("by", "anna"),
+		Reason:         in.stringOption("reason", "planned work"),
+		IdempotencyKey: in.stringOption("key", ""),
+		Requester:      in.stringOption("requester", ""),
+		Timeout:        sc.parseDuration(in.stringOption("timeout", "0s")),
+		Override:       in.listOption("override"),
 	}
 	if r.Kind == cluster.RequestSwitchover {
-		r.Cluster = in.at(1)
+		r.Cluster = in.positionalArg(1)
 	} else {
-		r.Host = in.at(1)
+		r.Host = in.positionalArg(1)
 	}
 	return r
 }
 
-// inApprove is the word of a second person on the request that waits for it.
-func inApprove(sc *Scenario, in input) {
+// handleApprove lets a second user approve the last request that awaits approval, or deny it with
+// `deny=yes`. If no request awaits approval, the command refers to the first request.
+func handleApprove(sc *Scenario, in input) {
 	id := uint64(0)
 	for n, r := range sc.State().Requests() {
 		if r.Status == cluster.StatusAwaitingApproval || id == 0 {
 			id = n
 		}
 	}
-	sc.apply(cluster.Approve{Request: id, By: in.get("by", "bert"), Reason: in.get("reason", "looked at it"), Deny: in.get("deny", "") == "yes"})
+	sc.apply(cluster.Approve{
+		Request: id,
+		By:      in.stringOption("by", "bert"),
+		Reason:  in.stringOption("reason", "looked at it"),
+		Deny:    in.stringOption("deny", "") == "yes",
+	})
 }
 
-// inPreview is a dry run: it shows the rules and changes nothing.
-func inPreview(sc *Scenario, in input) {
+// handlePreview prints how the rules would evaluate a request. It fails the test if this dry run
+// changes the state.
+func handlePreview(sc *Scenario, in input) {
 	before := sc.State().Hash()
-	ver, err := witness.PreviewRequest(sc.View(), sc.request(in))
+	verdict, err := witness.PreviewRequest(sc.View(), sc.parseRequest(in))
 	if err != nil {
-		sc.say("error %s: %s", err.Code, err.Error())
+		sc.printLine("error %s: %s", err.Code, err.Error())
 		return
 	}
-	sc.sayVerdict(ver)
+	sc.printVerdict(verdict)
 	if sc.State().Hash() != before {
 		sc.T.Error("a preview changes the state")
 	}
 }
 
-// inReady shows who could power a host off, and how long that usually takes.
-func inReady(sc *Scenario, in input) {
+// handleReady prints for each witness whether it could power a host off, and then the median
+// duration of a power-off: `ready h1`.
+func handleReady(sc *Scenario, in input) {
 	for _, name := range sc.presence.Voters {
-		ready, level := sc.State().FenceReadiness(in.at(0), name)
-		sc.say("%s: %s, level %d", name, ready, level)
+		ready, level := sc.State().FenceReadiness(in.positionalArg(0), name)
+		sc.printLine("%s: %s, level %d", name, ready, level)
 	}
-	sc.say("takes %s", sc.State().Host(in.at(0)).MedianPowerOffTime())
+	sc.printLine("takes %s", sc.State().Host(in.positionalArg(0)).MedianPowerOffTime())
 }
 
-// inDecide shows what the leader decides now and puts it into the log; with
-// `decide hold` it is kept back for a later `propose`.
-func inDecide(sc *Scenario, in input) {
-	p := witness.Decide(sc.View())
-	if p == nil {
-		sc.say("decides nothing")
+// handleDecide prints the decision that the Raft leader would make now, and applies it. `decide
+// hold` saves the decision for a later `propose` line instead.
+func handleDecide(sc *Scenario, in input) {
+	decision := witness.Decide(sc.View())
+	if decision == nil {
+		sc.printLine("decides nothing")
 		return
 	}
-	sc.say("decides [%s] %s", p.Rule, p.Reason)
-	for _, a := range p.Actions {
-		sc.say("  action %s", strings.TrimSpace(fmt.Sprintf("%s %s%s %s", a.Kind, a.Host, a.To, a.Executor)))
+	sc.printLine("decides [%s] %s", decision.Rule, decision.Reason)
+	for _, a := range decision.Actions {
+		sc.printLine("  action %s", strings.TrimSpace(fmt.Sprintf("%s %s%s %s", a.Kind, a.Host, a.To, a.Executor)))
 	}
-	if in.at(0) == "hold" {
-		sc.saved = p
+	if in.positionalArg(0) == "hold" {
+		sc.deferredDecision = decision
 		return
 	}
-	sc.propose(p)
+	sc.proposeDecision(decision)
 }
 
-func (sc *Scenario) propose(p *cluster.Decision) { sc.apply(cluster.DecisionCmd{Decision: *p}) }
+func (sc *Scenario) proposeDecision(p *cluster.Decision) { sc.apply(cluster.DecisionCmd{Decision: *p}) }
 
-// inPlan puts a hand-made plan into the log, given as JSON; an epoch or parent
-// that is left out is filled in.
-func inPlan(sc *Scenario, in input) {
-	p := bodyAs[cluster.Decision](sc, in)
-	if c := sc.State().Cluster(p.Cluster); c != nil && p.ClusterVersion == 0 {
-		p.ClusterVersion, p.Epoch = c.Version, c.Epoch
+// handlePlan applies a handwritten decision, given as JSON in the body of the input. If the
+// decision has no cluster version, it gets the cluster's current version and epoch.
+func handlePlan(sc *Scenario, in input) {
+	decision := decodeBody[cluster.Decision](sc, in)
+	if c := sc.State().Cluster(decision.Cluster); c != nil && decision.ClusterVersion == 0 {
+		decision.ClusterVersion = c.Version
+		decision.Epoch = c.Epoch
 	}
-	sc.propose(p)
+	sc.proposeDecision(decision)
 }
 
-func (sc *Scenario) sayVerdict(ver cluster.Verdict) {
-	for _, f := range ver.Findings {
-		sc.say("  %-4s %s: %s", f.Verdict, f.Rule, f.Text)
+// printVerdict prints the finding of each rule, and then the decisive rule with the summary.
+func (sc *Scenario) printVerdict(verdict cluster.Verdict) {
+	for _, f := range verdict.Findings {
+		sc.printLine("  %-4s %s: %s", f.Verdict, f.Rule, f.Text)
 	}
-	sc.say("[%s] %s", ver.DecisiveRule, ver.Summary)
+	sc.printLine("[%s] %s", verdict.DecisiveRule, verdict.Summary)
 }
 
-// inHealth shows how protected a cluster is: `health pg`.
-func inHealth(sc *Scenario, in input) { sc.sayHealth(sc.View().Health(in.at(0))) }
+// handleHealth prints the health status of a cluster: `health pg`.
+func handleHealth(sc *Scenario, in input) { sc.printHealth(sc.View().Health(in.positionalArg(0))) }
 
-// inHeadline shows the worst of all.
-func inHeadline(sc *Scenario, _ input) {
-	v, all := sc.View(), []health.Health(nil)
+// handleHeadline prints the overall health status, which is the worst among the witnesses and all
+// clusters.
+func handleHeadline(sc *Scenario, _ input) {
+	v := sc.View()
+	var all []health.Health
 	for name := range sc.State().Clusters() {
 		all = append(all, v.Health(name))
 	}
-	sc.sayHealth(health.Overall(v.WitnessHealth(), all))
+	sc.printHealth(health.Overall(v.WitnessHealth(), all))
 }
 
-func (sc *Scenario) sayHealth(h health.Health) {
-	sc.say("%s (%s): %s", strings.ToUpper(string(h.Status)), h.Cause, h.Reason)
+// printHealth prints a health status with its cause and the recommended next steps.
+func (sc *Scenario) printHealth(h health.Health) {
+	sc.printLine("%s (%s): %s", strings.ToUpper(string(h.Status)), h.Cause, h.Reason)
 	for i := range h.NextSteps {
-		sc.say("  do: %s", strings.TrimSpace(h.NextSteps[i].Text+" "+h.NextSteps[i].FormatCommand()))
+		sc.printLine("  do: %s", strings.TrimSpace(h.NextSteps[i].Text+" "+h.NextSteps[i].FormatCommand()))
 	}
 }
 
-// inFinished reports how the pending action on a host ended.
-func inFinished(sc *Scenario, in input) {
-	id := in.get("action", "")
+// handleFinished reports the result of a power action. The arguments are the host, the outcome and
+// the kind of evidence. The result belongs to the action named by `action=`, or else to the host's
+// pending action, or else to the host's last ended action. `path=DEVICE` adds an observation of the
+// fence device that was used.
+func handleFinished(sc *Scenario, in input) {
+	id := in.stringOption("action", "")
 	for _, a := range sc.State().PendingActions() {
-		if a.Host == in.at(0) && id == "" {
+		if a.Host == in.positionalArg(0) && id == "" {
 			id = a.ID
 		}
 	}
-	ended := id == ""
-	for _, a := range sc.State().Actions() { // or the last one that has ended
-		if a.Host == in.at(0) && ended {
+	nonePending := id == ""
+	for _, a := range sc.State().Actions() {
+		if a.Host == in.positionalArg(0) && nonePending {
 			id = a.ID
 		}
 	}
 	var paths []host.Observation
-	if d := in.get("path", ""); d != "" {
-		down := in.at(1) != string(cluster.OutcomeConfirmed)
-		paths = []host.Observation{{Host: in.at(0), Kind: host.SignalFence, Device: d, Down: down, FromAttempt: true, Detail: in.get("reason", "")}}
+	if d := in.stringOption("path", ""); d != "" {
+		down := in.positionalArg(1) != string(cluster.OutcomeConfirmed)
+		paths = []host.Observation{
+			{
+				Host:        in.positionalArg(0),
+				Kind:        host.SignalFence,
+				Device:      d,
+				Down:        down,
+				FromAttempt: true,
+				Detail:      in.stringOption("reason", ""),
+			},
+		}
 	}
 	sc.apply(cluster.ActionResult{
-		Paths: paths, Action: id, Executor: in.get("by", "w1"), Outcome: cluster.Outcome(in.at(1)), EvidenceKind: host.Evidence(in.at(2)), Reason: in.get("reason", "the BMC says so"),
-		Deferred: in.get("deferred", "") != "",
+		Paths:        paths,
+		Action:       id,
+		Executor:     in.stringOption("by", "w1"),
+		Outcome:      cluster.Outcome(in.positionalArg(1)),
+		EvidenceKind: host.Evidence(in.positionalArg(2)),
+		Reason:       in.stringOption("reason", "the BMC says so"),
+		Deferred:     in.stringOption("deferred", "") != "",
 	})
 }
 
-// inRun shows the last run of a cluster.
-func inRun(sc *Scenario, in input) {
-	var runs []*cluster.Transition
-	if c := sc.State().Cluster(in.at(0)); c != nil {
-		runs = c.Transitions
-	} else if old := sc.State().RemovedCluster(in.at(0)); old != nil {
-		sc.say("taken away by %s at epoch %d", old.By, old.Epoch)
-		runs = old.Transitions
+// handleRun prints the last transition (change of primary) of a cluster, with its phases and the
+// write outage: `run pg`. The cluster may have been removed from the configuration.
+func handleRun(sc *Scenario, in input) {
+	var transitions []*cluster.Transition
+	if c := sc.State().Cluster(in.positionalArg(0)); c != nil {
+		transitions = c.Transitions
+	} else if removed := sc.State().RemovedCluster(in.positionalArg(0)); removed != nil {
+		sc.printLine("taken away by %s at epoch %d", removed.By, removed.Epoch)
+		transitions = removed.Transitions
 	}
-	if len(runs) == 0 {
-		sc.say("no run yet")
+	if len(transitions) == 0 {
+		sc.printLine("no run yet")
 		return
 	}
-	r := runs[len(runs)-1]
-	sc.say("%s from %q to %q, epoch %d to %d, %s", r.Kind, r.From, r.To, r.Epoch, r.NewEpoch, r.State)
-	for _, p := range r.Phases {
+	last := transitions[len(transitions)-1]
+	sc.printLine("%s from %q to %q, epoch %d to %d, %s",
+		last.Kind, last.From, last.To, last.Epoch, last.NewEpoch, last.State)
+	for _, phase := range last.Phases {
 		within := ""
-		if p.Uncertainty != 0 {
-			within = fmt.Sprintf(", within %s", p.Uncertainty)
+		if phase.Uncertainty != 0 {
+			within = fmt.Sprintf(", within %s", phase.Uncertainty)
 		}
-		sc.say("  %6s %s%s", p.At, p.Name, within)
+		sc.printLine("  %6s %s%s", phase.At, phase.Name, within)
 	}
-	if length, within, ok := r.Outage(); ok {
-		sc.say("  no writes for %s, or up to %s less", length, within)
+	if length, within, ok := last.Outage(); ok {
+		sc.printLine("  no writes for %s, or up to %s less", length, within)
 	}
-	if r.Blackout {
-		sc.say("  all witnesses were off meanwhile")
+	if last.Blackout {
+		sc.printLine("  all witnesses were off meanwhile")
 	}
 }
 
-// inTestDevices marks every fence device as tested, as `witnessctl cluster test-fencing` does.
-func inTestDevices(sc *Scenario, _ input) { sc.Must(memlog.MarkDevicesTested(sc.State())) }
+// handleTestDevices marks every fence device as tested, as `witnessctl cluster test-fencing` does.
+func handleTestDevices(sc *Scenario, _ input) { sc.Must(memlog.MarkDevicesTested(sc.State())) }

@@ -15,102 +15,117 @@ import (
 	"github.com/quorate/quorate/witness/membership"
 )
 
-// inputs are what a line of a scenario can begin with.
-var inputs = map[string]func(*Scenario, input){
-	"test-devices": inTestDevices,
-	"config":       inConfig,
-	"validate":     inValidate,
-	"wait":         func(sc *Scenario, in input) { sc.Advance(sc.duration(in.at(0))) },
-	// a new leader says how long nobody led
+// inputHandlers maps the first word of a script line to the function that executes the line.
+var inputHandlers = map[string]func(*Scenario, input){
+	"test-devices": handleTestDevices,
+	"config":       handleConfig,
+	"validate":     handleValidate,
+	"wait":         func(sc *Scenario, in input) { sc.Advance(sc.parseDuration(in.positionalArg(0))) },
+	// A new Raft leader reports how long the witnesses were without a leader.
 	"unled": func(sc *Scenario, in input) {
-		sc.apply(entry.Noop{Leaderless: sc.duration(in.at(0)), Blackout: in.at(1) == "blackout"})
+		leaderless := sc.parseDuration(in.positionalArg(0))
+		sc.apply(entry.Noop{Leaderless: leaderless, Blackout: in.positionalArg(1) == "blackout"})
 	},
+	// The `moot` input prints why each pending action on a host is obsolete and must not start.
 	"moot": func(sc *Scenario, in input) {
 		for _, a := range sc.State().PendingActions() {
-			if a.Host == in.at(0) {
-				sc.say("not begun: %s", sc.State().ObsoleteReason(a))
+			if a.Host == in.positionalArg(0) {
+				sc.printLine("not begun: %s", sc.State().ObsoleteReason(a))
 			}
 		}
 	},
-	"term":  func(sc *Scenario, in input) { sc.SetTerm(uint64(sc.number(in.at(0)))) },
-	"alive": func(sc *Scenario, in input) { sc.presence.Alive = strings.Split(in.at(0), ",") },
-	"impaired": func(sc *Scenario, in input) { // `impaired w2 disk-full why=...`, or none
+	"term":  func(sc *Scenario, in input) { sc.SetTerm(uint64(sc.parseInt(in.positionalArg(0)))) },
+	"alive": func(sc *Scenario, in input) { sc.presence.Alive = strings.Split(in.positionalArg(0), ",") },
+	// The syntax is `impaired w2 disk-full why=...`. Without arguments, no witness is impaired.
+	"impaired": func(sc *Scenario, in input) {
 		sc.presence.Impaired = nil
-		if in.at(0) != "" {
-			sc.presence.Impaired = []health.Impairment{{Witness: in.at(0), Cause: in.at(1), Reason: in.get("why", ""), Peer: in.get("peer", "")}}
+		if in.positionalArg(0) != "" {
+			sc.presence.Impaired = []health.Impairment{{
+				Witness: in.positionalArg(0),
+				Cause:   in.positionalArg(1),
+				Reason:  in.stringOption("why", ""),
+				Peer:    in.stringOption("peer", ""),
+			}}
 		}
 	},
 	"lease": func(sc *Scenario, in input) {
-		sc.apply(cluster.LeaseGrant{ID: sc.number(in.at(0)), TTL: in.num(sc, "ttl", 30)})
+		sc.apply(cluster.LeaseGrant{ID: sc.parseInt(in.positionalArg(0)), TTL: in.intOption(sc, "ttl", 30)})
 	},
-	"revoke":   func(sc *Scenario, in input) { sc.apply(cluster.LeaseRevoke{ID: sc.number(in.at(0))}) },
-	"expire":   inExpire,
-	"create":   inCreate,
-	"put":      inPut,
-	"giveup":   inGiveUp,
-	"delete":   func(sc *Scenario, in input) { sc.txn(kv.DeleteTxn(kv.DeleteRequest{Key: []byte(in.at(0))})) },
-	"member":   inMember,
-	"settings": inSettings,
-	"sync":     inSync,
-	"failsafe": inFailsafe,
-	"armed":    inArmed,
-	"probe":    inProbe,
-	"evidence": inEvidence,
-	"optime":   inOptime,
-	"observe":  inObserve,
-	"request":  inRequest,
-	"approve":  inApprove,
-	"cancel":   inCancel,
-	"begin":    inBegin,
-	"effect":   inEffect,
-	"risks":    inRisks,
-	"nodekey":  func(sc *Scenario, in input) { sc.apply(membership.NodeKey{Node: in.at(0), PublicKey: in.at(1)}) },
-	"datakey":  inDataKey,
-	"sealkey":  inSealKey,
-	"reseal":   inReseal,
-	"keys":     inKeys,
-	"preview":  inPreview,
-	"ready":    inReady,
-	"decide":   inDecide,
-	"propose":  func(sc *Scenario, _ input) { sc.propose(sc.saved) },
-	"explain":  func(sc *Scenario, in input) { sc.sayVerdict(witness.Evaluate(sc.View(), in.at(0))) },
-	"health":   inHealth,
-	"headline": inHeadline,
-	"lost":     func(sc *Scenario, in input) { sc.presence.NoQuorumFor = sc.duration(in.at(0)) },
-	"finished": inFinished,
-	"plan":     inPlan,
-	"run":      inRun,
-	"holds":    inHolds,
-	"writes":   inWrites,
-	"corosync": inCorosync,
-	"qdevice":  inQdevice,
-	"qconnect": inQconnect,
-	"qexpire":  inQexpire,
-	"qalert":   inQalert,
-	"votes":    inVotes,
-	"sbd":      inSBD,
-	"fenced":   inFenced,
+	"revoke": func(sc *Scenario, in input) { sc.apply(cluster.LeaseRevoke{ID: sc.parseInt(in.positionalArg(0))}) },
+	"expire": handleExpire,
+	"create": handleCreate,
+	"put":    handlePut,
+	"giveup": handleGiveUp,
+	"delete": func(sc *Scenario, in input) {
+		sc.applyTxn(kv.DeleteTxn(kv.DeleteRequest{Key: []byte(in.positionalArg(0))}))
+	},
+	"member":   handleMember,
+	"settings": handleSettings,
+	"sync":     handleSync,
+	"failsafe": handleFailsafe,
+	"armed":    handleArmed,
+	"probe":    handleProbe,
+	"evidence": handleEvidence,
+	"optime":   handleOptime,
+	"observe":  handleObserve,
+	"request":  handleRequest,
+	"approve":  handleApprove,
+	"cancel":   handleCancel,
+	"begin":    handleBegin,
+	"effect":   handleEffect,
+	"risks":    handleRisks,
+	"nodekey": func(sc *Scenario, in input) {
+		sc.apply(membership.NodeKey{Node: in.positionalArg(0), PublicKey: in.positionalArg(1)})
+	},
+	"datakey":  handleDataKey,
+	"sealkey":  handleSealKey,
+	"reseal":   handleReseal,
+	"keys":     handleKeys,
+	"preview":  handlePreview,
+	"ready":    handleReady,
+	"decide":   handleDecide,
+	"propose":  func(sc *Scenario, _ input) { sc.proposeDecision(sc.deferredDecision) },
+	"explain":  func(sc *Scenario, in input) { sc.printVerdict(witness.Evaluate(sc.View(), in.positionalArg(0))) },
+	"health":   handleHealth,
+	"headline": handleHeadline,
+	"lost":     func(sc *Scenario, in input) { sc.presence.NoQuorumFor = sc.parseDuration(in.positionalArg(0)) },
+	"finished": handleFinished,
+	"plan":     handlePlan,
+	"run":      handleRun,
+	"holds":    handleHolds,
+	"writes":   handleWrites,
+	"corosync": handleCorosync,
+	"qdevice":  handleQdevice,
+	"qconnect": handleQdeviceConnect,
+	"qexpire":  handleQnetdExpire,
+	"qalert":   handleQnetdAlert,
+	"votes":    handleVotes,
+	"sbd":      handleSBD,
+	"fenced":   handleFenced,
 	"restore":  func(sc *Scenario, _ input) { sc.Restart() },
-	"reborn":   inRestore,
+	"reborn":   handleRestore,
 }
 
-// input is one line of a scenario: positional words, name=value words, and the
-// lines after it that begin with "|".
+// input is one parsed line of a script. args holds its positional arguments and its name=value
+// options. body holds the following lines that start with "|", without that character.
 type input struct {
 	args []string
 	body string
 }
 
-func named(word string) bool { return strings.Contains(word, "=") }
+func isOption(word string) bool { return strings.Contains(word, "=") }
 
-func (in input) at(i int) string {
-	if plain := slices.DeleteFunc(slices.Clone(in.args), named); i < len(plain) {
+// positionalArg returns the i-th argument that is not a name=value option, or "" if there are too
+// few.
+func (in input) positionalArg(i int) string {
+	if plain := slices.DeleteFunc(slices.Clone(in.args), isOption); i < len(plain) {
 		return plain[i]
 	}
 	return ""
 }
 
-func (in input) get(name, def string) string {
+// stringOption returns the value of the option name=value, or def if the line does not have it.
+func (in input) stringOption(name, def string) string {
 	for _, a := range in.args {
 		if v, ok := strings.CutPrefix(a, name+"="); ok {
 			return v
@@ -119,27 +134,28 @@ func (in input) get(name, def string) string {
 	return def
 }
 
-// list returns the parts of name=a,b; nil without it.
-func (in input) list(name string) []string {
-	if v := in.get(name, ""); v != "" {
+// listOption returns the items of the option name=a,b, or nil if the option is missing or empty.
+func (in input) listOption(name string) []string {
+	if v := in.stringOption(name, ""); v != "" {
 		return strings.Split(v, ",")
 	}
 	return nil
 }
 
-func (in input) num(sc *Scenario, name string, def int64) int64 {
-	return sc.number(in.get(name, strconv.FormatInt(def, 10)))
+// intOption returns the value of a numeric option, or def if the line does not have it.
+func (in input) intOption(sc *Scenario, name string, def int64) int64 {
+	return sc.parseInt(in.stringOption(name, strconv.FormatInt(def, 10)))
 }
 
-// bodyAs reads the lines after an input as JSON.
-func bodyAs[T any](sc *Scenario, in input) (v *T) {
+// decodeBody decodes the body of an input as JSON. Invalid JSON ends the test.
+func decodeBody[T any](sc *Scenario, in input) (v *T) {
 	if err := json.Unmarshal([]byte(in.body), &v); err != nil {
 		sc.T.Fatal(err)
 	}
 	return v
 }
 
-func (sc *Scenario) number(v string) int64 {
+func (sc *Scenario) parseInt(v string) int64 {
 	n, err := strconv.ParseInt(v, 10, 64)
 	if err != nil {
 		sc.T.Fatalf("%q is not a number", v)
@@ -147,7 +163,7 @@ func (sc *Scenario) number(v string) int64 {
 	return n
 }
 
-func (sc *Scenario) duration(v string) time.Duration {
+func (sc *Scenario) parseDuration(v string) time.Duration {
 	d, err := time.ParseDuration(v)
 	if err != nil {
 		sc.T.Fatalf("%q is not a duration", v)
@@ -155,20 +171,27 @@ func (sc *Scenario) duration(v string) time.Duration {
 	return d
 }
 
-// inRestore makes the state the first one of another witness cluster: `reborn`, or
-// `reborn lost=w2,w3` for a survivor.
-func inRestore(sc *Scenario, in input) {
+// handleRestore makes the current state the initial state of a new witness cluster, as a restore
+// from a backup does: `reborn`. With `reborn lost=w2,w3`, a surviving witness is restored without
+// the lost ones. The function checks that the key-value revision and the DNS index have advanced,
+// and that no pending action or lease survives.
+func handleRestore(sc *Scenario, in input) {
 	if sc.State().ClusterID == 0 {
 		sc.apply(entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel})
 	}
-	before, cmd := sc.State(), sc.RestoreCommand("n1")
-	cmd.By, cmd.LostWitnesses = "anna", in.list("lost")
-	if res := sc.sayResult(sc.DoAtIndex((before.Index/1_000_000+1)*1_000_000, cmd)); res.Err != nil {
+	before := sc.State()
+	cmd := sc.RestoreCommand("n1")
+	cmd.By = "anna"
+	cmd.LostWitnesses = in.listOption("lost")
+	restoreIndex := (before.Index/1_000_000 + 1) * 1_000_000
+	if res := sc.printResult(sc.DoAtIndex(restoreIndex, cmd)); res.Err != nil {
 		sc.T.Fatal(res.Err)
 	}
 	next := sc.State()
-	if next.KV.Revision() != int64(next.Index) || next.DNSIndex <= before.DNSIndex || len(next.PendingActions()) > 0 {
-		sc.T.Errorf("revision %d, DNS %d, %d pending actions", next.KV.Revision(), next.DNSIndex, len(next.PendingActions()))
+	revision := next.KV.Revision()
+	pendingCount := len(next.PendingActions())
+	if revision != int64(next.Index) || next.DNSIndex <= before.DNSIndex || pendingCount > 0 {
+		sc.T.Errorf("revision %d, DNS %d, %d pending actions", revision, next.DNSIndex, pendingCount)
 	}
 	for range next.KV.Leases() {
 		sc.T.Error("a lease outlives the restore")

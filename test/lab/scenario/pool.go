@@ -13,16 +13,22 @@ import (
 	"github.com/quorate/quorate/witness/zone"
 )
 
-// Pool is a log with the pool of [PoolConfig], three witnesses, and a leader that decides at once.
+// Pool is a test fixture for a pool, which is a DNS name that follows health checks. It has an
+// in-memory log with the configuration of [PoolConfig], three witnesses, and a Raft leader that
+// decides immediately.
 type Pool struct {
 	*memlog.Log
+	// Alive lists the witnesses that are running.
 	Alive []string
 }
 
-// PoolConfig declares the pool web in the zone a.test: the targets a (on the host h1) and b, and c on a second level. edit may be nil.
+// PoolConfig returns a configuration with the pool web in the zone a.test. The targets a (on host
+// h1) and b have priority 1, and c has priority 2. If edit is not nil, it can modify the pool.
 func PoolConfig(edit func(*pool.PoolSpec)) witness.Config {
 	p := pool.PoolSpec{Name: "web", Zone: "a.test", Check: pool.CheckSpec{Port: 80}, Targets: []pool.TargetSpec{
-		{Name: "a", Host: "h1", Priority: 1}, {Name: "b", Addresses: []string{"192.0.2.2"}, Priority: 1}, {Name: "c", Addresses: []string{"192.0.2.3"}, Priority: 2},
+		{Name: "a", Host: "h1", Priority: 1},
+		{Name: "b", Addresses: []string{"192.0.2.2"}, Priority: 1},
+		{Name: "c", Addresses: []string{"192.0.2.3"}, Priority: 2},
 	}}
 	if edit != nil {
 		edit(&p)
@@ -34,21 +40,25 @@ func PoolConfig(edit func(*pool.PoolSpec)) witness.Config {
 	}
 }
 
-// NewPool declares it.
+// NewPool returns a fixture to which the result of PoolConfig(edit) has been applied.
 func NewPool(t testing.TB, edit func(*pool.PoolSpec)) *Pool {
 	p := &Pool{Log: memlog.NewBootstrapped(t), Alive: []string{"w1", "w2", "w3"}}
 	p.Must(witness.Configure{Config: PoolConfig(edit)})
 	return p
 }
 
-// WebPool returns the pool as it is now.
+// WebPool returns the current state of the pool web.
 func (p *Pool) WebPool() *pool.Pool { return p.State().Pool("web") }
 
-// RunLeaderUntilIdle lets the leader decide until nothing is left to say.
+// RunLeaderUntilIdle applies the Raft leader's pool decisions until there are no more. It ends the
+// test if five rounds are not enough.
 func (p *Pool) RunLeaderUntilIdle() {
 	p.T.Helper()
 	for range 5 {
-		next := witness.DecidePools(witness.View{State: p.State(), Presence: host.Presence{Now: p.Now(), Voters: []string{"w1", "w2", "w3"}, Alive: p.Alive}})
+		next := witness.DecidePools(witness.View{
+			State:    p.State(),
+			Presence: host.Presence{Now: p.Now(), Voters: []string{"w1", "w2", "w3"}, Alive: p.Alive},
+		})
 		if len(next) == 0 {
 			return
 		}
@@ -59,38 +69,63 @@ func (p *Pool) RunLeaderUntilIdle() {
 	p.T.Fatal("the leader does not come to rest")
 }
 
-// Step lets one thing happen, and the leader decide: "w1 a down", "force a down 10m", "wait 30s", "w3 dies", "h1 off".
-func (p *Pool) Step(what string) {
+// Step applies one event, and then lets the Raft leader decide. The events have these forms:
+//
+//   - "w1 a down": witness w1, or "all" witnesses, report the check result of target a.
+//   - "force a down 10m": an operator overrides the state of target a.
+//   - "wait 30s": time advances.
+//   - "w3 dies": witness w3 stops.
+//   - "h1 off" or "h1 on": host h1 is marked as fenced, or as not fenced.
+func (p *Pool) Step(event string) {
 	p.T.Helper()
-	f := strings.Fields(what)
+	fields := strings.Fields(event)
 	switch {
-	case f[0] == "wait":
-		d, err := time.ParseDuration(f[1])
+	case fields[0] == "wait":
+		d, err := time.ParseDuration(fields[1])
 		if err != nil {
 			p.T.Fatal(err)
 		}
 		p.Advance(d)
-	case f[0] == "force":
-		o := pool.OverrideRequest{Pool: "web", State: f[2], Target: strings.Trim(f[1], "-"), By: "anna", Reason: "test", Force: true}
-		if len(f) > 3 {
-			o.Duration, _ = time.ParseDuration(f[3])
+	case fields[0] == "force":
+		override := pool.OverrideRequest{
+			Pool:   "web",
+			State:  fields[2],
+			Target: strings.Trim(fields[1], "-"),
+			By:     "anna",
+			Reason: "test",
+			Force:  true,
 		}
-		if err := p.Do(o).Err; err != nil && err.Rule == "" { // rules are tested elsewhere
+		if len(fields) > 3 {
+			override.Duration, _ = time.ParseDuration(fields[3])
+		}
+		// A refusal by a rule is ignored, because other tests cover the rules.
+		if err := p.Do(override).Err; err != nil && err.Rule == "" {
 			p.T.Fatal(err)
 		}
-	case f[1] == "dies":
-		p.Alive = slices.DeleteFunc(slices.Clone(p.Alive), func(w string) bool { return w == f[0] })
-	case f[1] == "off", f[1] == "on":
-		h := *p.State().Host(f[0])
-		h.Fenced = f[1] == "off"
+	case fields[1] == "dies":
+		p.Alive = slices.DeleteFunc(slices.Clone(p.Alive), func(w string) bool { return w == fields[0] })
+	case fields[1] == "off", fields[1] == "on":
+		h := *p.State().Host(fields[0])
+		h.Fenced = fields[1] == "off"
 		host.Tx{State: &p.State().Inventory}.SetHost(&h)
 	default:
-		from := []string{f[0]}
-		if f[0] == "all" {
+		from := []string{fields[0]}
+		if fields[0] == "all" {
 			from = []string{"w1", "w2", "w3"}
 		}
 		for _, w := range from {
-			p.Must(host.Observe{Witness: w, Items: []host.Observation{{Kind: host.SignalCheck, Pool: "web", Target: f[1], Down: f[2] == "down", Detail: "refused"}}})
+			p.Must(host.Observe{
+				Witness: w,
+				Items: []host.Observation{
+					{
+						Kind:   host.SignalCheck,
+						Pool:   "web",
+						Target: fields[1],
+						Down:   fields[2] == "down",
+						Detail: "refused",
+					},
+				},
+			})
 		}
 	}
 	p.RunLeaderUntilIdle()
