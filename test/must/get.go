@@ -2,8 +2,8 @@ package must
 
 import "testing"
 
-// Get is NoError for a call that also returns a value. Go lets no other argument stand beside
-// such a call, so the test comes second:
+// Get is [NoError] for a call that also returns a value. Go allows no other argument next to a call
+// with several results, so the test is passed to the returned function:
 //
 //	conn := must.Get(net.Dial("tcp", addr))(t)
 func Get[T any](v T, err error) func(testing.TB) T {

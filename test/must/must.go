@@ -1,5 +1,5 @@
-// Package must ends a test at an error of its preparation. It is no library of assertions: what a test is about, it
-// checks and words itself.
+// Package must has helpers that end a test when its setup fails. It is not an assertion library: a
+// test checks its actual subject itself, with its own messages.
 package must
 
 import (
@@ -16,7 +16,7 @@ func NoError(t testing.TB, err error) {
 	}
 }
 
-// ReadFile returns what a file holds.
+// ReadFile returns the contents of a file, and ends the test if the file cannot be read.
 func ReadFile(t testing.TB, name string) []byte {
 	t.Helper()
 	data, err := os.ReadFile(name)
@@ -31,7 +31,8 @@ func WriteFile[T ~string | ~[]byte](t testing.TB, name string, data T) string {
 	return name
 }
 
-// Equal fails the test, which goes on, if two values differ. why is printed with them.
+// Equal marks the test as failed if got differs from want, and lets the test continue. The values
+// in why are added to the message.
 func Equal[T comparable](t testing.TB, got, want T, why ...any) {
 	t.Helper()
 	if got != want {
@@ -39,7 +40,8 @@ func Equal[T comparable](t testing.TB, got, want T, why ...any) {
 	}
 }
 
-// Contain fails the test, which goes on, for each part that a text lacks.
+// Contain marks the test as failed for each part that text does not contain, and lets the test
+// continue.
 func Contain(t testing.TB, text string, parts ...string) {
 	t.Helper()
 	for _, part := range parts {

@@ -6,7 +6,8 @@ import (
 	"testing"
 )
 
-// Run starts a worker. It ends with the test, or by stop, which waits for it; it must not end with an error.
+// Run calls run in a new goroutine. The returned function cancels its context and waits for it to
+// return, and is also called when the test ends. The test fails if run returns an error.
 func Run(t testing.TB, run func(context.Context) error) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
