@@ -1,3 +1,4 @@
-// Package onboarding is the first day: from nothing to protected clusters, and from
-// other software to the witnesses, by the commands that the pages of docs have.
+// Package onboarding tests the first steps of a new user: installing the witnesses, protecting a
+// cluster, and migrating from other software. The tests run the commands that the documentation
+// shows.
 package onboarding

@@ -16,58 +16,70 @@ import (
 	"github.com/quorate/quorate/test/lab"
 )
 
-// setup is machines with a real systemd, on which nothing runs at first, and the
-// commands that somebody has typed there.
+// setup is a set of machines with a real systemd, on which no service runs at first. It records the
+// commands that the simulated user types.
 type setup struct {
-	t        *testing.T
-	lab      *lab.Lab
-	hosts    map[string]*lab.Host
-	programs string // folder with the plain programs, which each machine has in /usr/local/bin
-	typed    []string
-	tokens   []string // that `witnessctl init` has printed
-	answers  string   // to what the next command asks
+	t             *testing.T
+	lab           *lab.Lab
+	hosts         map[string]*lab.Host
+	binDir        string // binDir holds the programs, and is mounted at /usr/local/bin on each machine.
+	typedCommands []string
+	joinTokens    []string // joinTokens are the unused tokens that `witnessctl init` has printed.
+	nextStdin     string   // nextStdin answers the prompts of the next typed command.
 }
 
-const setupBound = 90 * time.Second
+const setupTimeout = 90 * time.Second
 
+// newSetup creates and boots the machines, which are given as a map from name to IP address.
 func newSetup(t *testing.T, machines map[string]string) *setup {
 	t.Helper()
-	s := &setup{t: t, lab: lab.Open(t), hosts: map[string]*lab.Host{}, programs: t.TempDir()}
-	lab.LocalHost(t).Run(t, "cp", lab.Build(t, "cmd/witnessd"), lab.Build(t, "cmd/witnessctl"), s.programs)
+	s := &setup{t: t, lab: lab.Open(t), hosts: map[string]*lab.Host{}, binDir: t.TempDir()}
+	lab.LocalHost(t).Run(t, "cp", lab.Build(t, "cmd/witnessd"), lab.Build(t, "cmd/witnessctl"), s.binDir)
 	for name, ip := range machines {
 		s.hosts[name] = s.lab.AddRoutedHost(t, name, ip)
-		s.boot(name)
+		s.bootMachine(name)
 	}
 	return s
 }
 
-func (s *setup) boot(machine string) { s.hosts[machine].BootSystemd(s.t, s.programs+":/usr/local/bin") }
-
-// try runs a line of shell on a machine.
-func (s *setup) try(machine, line string) (string, error) {
-	ctx, cancel := context.WithTimeout(s.t.Context(), 5*time.Minute)
-	defer cancel()
-	return s.hosts[machine].Exec(ctx, lab.Command{Dir: "/", Argv: []string{"sh", "-c", line}, Env: []string{"PATH=/usr/local/bin:/usr/sbin:/usr/bin"}})
+func (s *setup) bootMachine(machine string) {
+	s.hosts[machine].BootSystemd(s.t, s.binDir+":/usr/local/bin")
 }
 
-// refuses fails the test unless a line fails with these words, and returns all of its words.
-func (s *setup) refuses(machine, line, says string) string {
+// tryShell runs a shell command on a machine, and returns its output and error.
+func (s *setup) tryShell(machine, line string) (string, error) {
+	ctx, cancel := context.WithTimeout(s.t.Context(), 5*time.Minute)
+	defer cancel()
+	return s.hosts[machine].Exec(ctx, lab.Command{
+		Dir:  "/",
+		Argv: []string{"sh", "-c", line},
+		Env:  []string{"PATH=/usr/local/bin:/usr/sbin:/usr/bin"},
+	})
+}
+
+// expectFailure fails the test unless a shell command fails with an error that contains wantText.
+// It returns the full error text.
+func (s *setup) expectFailure(machine, line, wantText string) string {
 	s.t.Helper()
-	_, err := s.try(machine, line)
-	if err == nil || !strings.Contains(err.Error(), says) {
-		s.t.Errorf("%s: %s: %v, want a refusal with %q", machine, line, err, says)
+	_, err := s.tryShell(machine, line)
+	if err == nil || !strings.Contains(err.Error(), wantText) {
+		s.t.Errorf("%s: %s: %v, want a refusal with %q", machine, line, err, wantText)
 	}
 	return fmt.Sprint(err)
 }
 
-// shows waits until what a line prints, however it ends, matches all patterns; a run of blanks counts as one.
-func (s *setup) shows(machine, line string, patterns ...string) {
+// waitOutput waits until [setup.checkOutput] succeeds for a shell command.
+func (s *setup) waitOutput(machine, line string, patterns ...string) {
 	s.t.Helper()
-	lab.Wait(s.t, setupBound, machine+": "+line, func(context.Context) error { return s.matches(machine, line, patterns...) })
+	lab.Wait(s.t, setupTimeout, machine+": "+line, func(context.Context) error {
+		return s.checkOutput(machine, line, patterns...)
+	})
 }
 
-func (s *setup) matches(machine, line string, patterns ...string) error {
-	out, err := s.try(machine, line)
+// checkOutput runs a shell command, and returns an error unless its output matches all patterns.
+// The exit code is ignored, and consecutive blanks count as one space.
+func (s *setup) checkOutput(machine, line string, patterns ...string) error {
+	out, err := s.tryShell(machine, line)
 	for _, pattern := range patterns {
 		if !regexp.MustCompile(pattern).MatchString(blanks.ReplaceAllString(out, " ")) {
 			return errors.Join(fmt.Errorf("no %q in\n%s", pattern, out), err)
@@ -78,9 +90,11 @@ func (s *setup) matches(machine, line string, patterns ...string) error {
 
 var blanks = regexp.MustCompile(`[ \t]+`)
 
-func (s *setup) exec(machine, line string) string {
+// runShell runs a shell command on a machine and returns its output. It ends the test if the
+// command fails.
+func (s *setup) runShell(machine, line string) string {
 	s.t.Helper()
-	out, err := s.try(machine, line)
+	out, err := s.tryShell(machine, line)
 	if err != nil {
 		s.t.Fatalf("%s: %s: %v\n%s", machine, line, err, out)
 	}
@@ -89,53 +103,56 @@ func (s *setup) exec(machine, line string) string {
 
 var joinLine = regexp.MustCompile(`witnessctl join (\S+) --name`)
 
-// types is somebody who types a command on a machine; it counts.
-func (s *setup) types(machine, line string) string {
+// typeCommand runs a command as the user would type it, and records it so that tests can count the
+// commands. It replaces TOKEN with the next join token, pipes nextStdin into the command, and saves
+// any join tokens in the output.
+func (s *setup) typeCommand(machine, line string) string {
 	s.t.Helper()
-	if strings.Contains(line, "TOKEN") && len(s.tokens) > 0 {
-		line = strings.Replace(line, "TOKEN", s.tokens[0], 1)
-		s.tokens = s.tokens[1:]
+	if strings.Contains(line, "TOKEN") && len(s.joinTokens) > 0 {
+		line = strings.Replace(line, "TOKEN", s.joinTokens[0], 1)
+		s.joinTokens = s.joinTokens[1:]
 	}
 	run := line
-	if s.answers != "" {
-		run, s.answers = fmt.Sprintf("printf '%s' | %s", s.answers, line), ""
+	if s.nextStdin != "" {
+		run = fmt.Sprintf("printf '%s' | %s", s.nextStdin, line)
+		s.nextStdin = ""
 	}
-	out := s.exec(machine, "cd /root && "+run)
-	s.typed = append(s.typed, machine+"# "+line)
+	out := s.runShell(machine, "cd /root && "+run)
+	s.typedCommands = append(s.typedCommands, machine+"# "+line)
 	s.t.Logf("%s# %s\n%s", machine, line, out)
 	for _, m := range joinLine.FindAllStringSubmatch(out, -1) {
-		s.tokens = append(s.tokens, m[1])
+		s.joinTokens = append(s.joinTokens, m[1])
 	}
 	return out
 }
 
-// witnesses sets three witnesses up by the commands of docs/getting-started/install.md.
-func (s *setup) witnesses() {
+// installWitnesses sets up three witnesses with the commands of docs/getting-started/install.md.
+func (s *setup) installWitnesses() {
 	s.t.Helper()
 	for i, line := range lab.DocCommands(s.t, "getting-started/install.md", "### 2. Start the three witnesses") {
-		s.types(fmt.Sprintf("w%d", i+1), line)
+		s.typeCommand(fmt.Sprintf("w%d", i+1), line)
 	}
 }
 
-// TestThreeCommands sets three witnesses up on three machines with systemd by what
-// docs/getting-started/install.md says, word by word, and nothing else.
+// TestThreeCommands sets up three witnesses on three machines with systemd, using only the verbatim
+// commands of docs/getting-started/install.md.
 func TestThreeCommands(t *testing.T) {
 	s := newSetup(t, map[string]string{"w1": "10.0.1.11", "w2": "10.0.2.11", "w3": "10.0.3.11"})
-	s.witnesses()
-	if len(s.typed) != 3 {
-		t.Errorf("it took %d commands:\n%s", len(s.typed), strings.Join(s.typed, "\n"))
+	s.installWitnesses()
+	if len(s.typedCommands) != 3 {
+		t.Errorf("it took %d commands:\n%s", len(s.typedCommands), strings.Join(s.typedCommands, "\n"))
 	}
 	all := []string{`\| w1 .*\| yes .*\| yes `, `\| w2 .*\| yes .*\| yes `, `\| w3 .*\| yes .*\| yes `}
-	for name := range s.hosts { // witnessctl works on each of them, at once
-		if err := s.matches(name, "witnessctl status", all...); err != nil {
+	for name := range s.hosts { // The witnessctl command must work on each machine immediately.
+		if err := s.checkOutput(name, "witnessctl status", all...); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
 
 	// A new installation is healthy. Advice, such as to synchronize the clock, is not a failure.
 	for name := range s.hosts {
-		lab.Wait(t, setupBound, name+": witnessctl doctor exits with 0", func(context.Context) error {
-			out, err := s.try(name, "witnessctl doctor")
+		lab.Wait(t, setupTimeout, name+": witnessctl doctor exits with 0", func(context.Context) error {
+			out, err := s.tryShell(name, "witnessctl doctor")
 			if err != nil {
 				return fmt.Errorf("%w\n%s", err, out)
 			}
@@ -143,19 +160,20 @@ func TestThreeCommands(t *testing.T) {
 		})
 	}
 
-	// Whoever may use w2 is no admin by that.
-	s.refuses("w2", "witnessctl witness invite", "allows only reading")
+	// Access to the machine w2 does not make a user an administrator.
+	s.expectFailure("w2", "witnessctl witness invite", "allows only reading")
 
-	// A machine that loses its power comes back as a witness, without a person.
+	// After a power loss, a witness comes back without an operator.
 	s.hosts["w3"].KillAll(t)
-	s.boot("w3")
-	s.shows("w3", "witnessctl status", all...)
+	s.bootMachine("w3")
+	s.waitOutput("w3", "witnessctl status", all...)
 }
 
-// TestInitRefusesAnAddressOfOthers: what cannot work changes nothing.
+// TestInitRefusesAnAddressOfOthers checks that `witnessctl init` writes no files if the given
+// address does not belong to the machine.
 func TestInitRefusesAnAddressOfOthers(t *testing.T) {
 	s := newSetup(t, map[string]string{"w1": "10.0.1.11"})
-	s.refuses("w1", "witnessctl init --name w1 --address 10.0.1.99", "Its addresses are: 10.0.1.11")
+	s.expectFailure("w1", "witnessctl init --name w1 --address 10.0.1.99", "Its addresses are: 10.0.1.11")
 	for _, name := range []string{"etc/quorate", "etc/systemd/system/witnessd.service", "root/.config/quorate"} {
 		if _, err := os.Stat(filepath.Join(s.hosts["w1"].RootDir(), name)); err == nil {
 			t.Errorf("%s was written", name)
