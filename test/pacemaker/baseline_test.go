@@ -9,8 +9,9 @@ import (
 	"github.com/quorate/quorate/test/lab"
 )
 
-// stock is a cluster over one stock corosync-qnetd, all votes present.
-func stock(t *testing.T, s Settings) (*Cluster, *lab.Host) {
+// startWithStockQnetd starts a cluster whose quorum device is one stock corosync-qnetd, and waits
+// until it has all votes. It also returns the host of corosync-qnetd.
+func startWithStockQnetd(t *testing.T, s Settings) (*Cluster, *lab.Host) {
 	t.Helper()
 	l := lab.Open(t)
 	q := StartQnetd(t, l)
@@ -20,27 +21,28 @@ func stock(t *testing.T, s Settings) (*Cluster, *lab.Host) {
 	return c, q
 }
 
-// TestStockQnetd proves the laboratory by what stock software does: one side
-// wins a ring cut, and when the winner then loses its quorum device, both sides
-// are quorate for a while. A laboratory that does not show that shows nothing.
+// TestStockQnetd validates the test environment with the known behavior of stock software. One side
+// wins when the network between the nodes is cut. When the winner then loses its quorum device,
+// both sides are quorate for a while. If the environment could not detect this split-brain, the
+// other tests would prove nothing.
 func TestStockQnetd(t *testing.T) {
-	c, q := stock(t, Settings{Nodes: 2, QdeviceTimeout: short})
+	c, qnetd := startWithStockQnetd(t, Settings{Nodes: 2, QdeviceTimeout: shortQdeviceTimeout})
 	_, winner, loser := c.cutRing(t)
-	settled, unnoticed := c.worst(t)
-	if settled > 0 {
-		t.Errorf("two quorate sides for %s", ms(settled))
+	disjoint, unnoticed := c.longestOverlaps(t)
+	if disjoint > 0 {
+		t.Errorf("two quorate sides for %s", formatDuration(disjoint))
 	}
-	t.Logf("quorate beside a loser that had not noticed for %s", ms(unnoticed))
+	t.Logf("quorate beside a loser that had not noticed for %s", formatDuration(unnoticed))
 
 	winner.WaitEcho(t)
 	cut := time.Now()
-	c.lab.Cut(t, winner.Host, q)
+	c.lab.Cut(t, winner.Host, qnetd)
 	second := c.waitSplit(t, cut, []*Node{loser})
-	settled, _ = c.worst(t)
-	if settled == 0 {
+	disjoint, _ = c.longestOverlaps(t)
+	if disjoint == 0 {
 		t.Error("two quorate sides, which stock software has here, were not seen")
 	}
-	t.Logf("the winner lost the device: %s, two quorate sides for %s", second, ms(settled))
+	t.Logf("the winner lost the device: %s, two quorate sides for %s", second, formatDuration(disjoint))
 
 	c.Heal(t)
 }

@@ -15,10 +15,10 @@ import (
 	"github.com/quorate/quorate/test/lab"
 )
 
-// bound is for everything that must happen.
-const bound = lab.DefaultTimeout
+// waitTimeout limits the wait for anything that a test expects to happen.
+const waitTimeout = lab.DefaultTimeout
 
-// Cluster is some hosts with corosync and corosync-qdevice.
+// Cluster is a set of hosts that run corosync and corosync-qdevice.
 type Cluster struct {
 	Nodes    []*Node
 	Settings Settings
@@ -26,51 +26,52 @@ type Cluster struct {
 	lab *lab.Lab
 }
 
-// Node is one of its hosts.
+// Node is one host of a [Cluster].
 type Node struct {
 	Name string
 	ID   int
 	Host *lab.Host
-	BMC  *lab.BMC // may be nil
-	Site string   // empty means site1
+	BMC  *lab.BMC // BMC is nil if the node has none.
+	Site string   // Site is the node's site. Empty means site1.
 
-	dir     string // its /etc/corosync and state, kept through a power loss
-	logs    string // its /var/log, which outlives the laboratory
-	qdevice *lab.Process
-	agents  string         // folder of fence agents laid over /usr/sbin, or ""
-	probes  []*lab.Process // of its quorum, one for each start of corosync
+	dir           string // dir holds the node's /etc/corosync and state, and survives a power loss.
+	logDir        string // logDir is the node's /var/log, which is kept after the test.
+	qdevice       *lab.Process
+	fenceAgentDir string         // fenceAgentDir is a directory of fence agents that is overlaid on /usr/sbin, or "".
+	probes        []*lab.Process // probes sample the node's quorum. There is one for each start of corosync.
 }
 
-// NewCluster makes the hosts n1, n2, … and boots them. Nothing is started yet.
+// NewCluster creates the hosts n1, n2 and so on, and boots them. It starts no daemon.
 func NewCluster(t testing.TB, l *lab.Lab, s Settings) *Cluster {
 	t.Helper()
-	s.Algorithm, s.TLS = cmp.Or(s.Algorithm, ffsplit), cmp.Or(s.TLS, "off")
+	s.Algorithm = cmp.Or(s.Algorithm, ffsplit)
+	s.TLS = cmp.Or(s.TLS, "off")
 	c := &Cluster{Settings: s, lab: l}
 	for i := 1; i <= s.Nodes; i++ {
 		name := fmt.Sprint("n", s.NodeOffset+i)
 		c.Nodes = append(c.Nodes, &Node{
-			Name: name, ID: i, Host: l.AddHost(t, name, 20+s.NodeOffset+i), agents: s.FenceAgentDir,
-			dir: filepath.Join(l.DataDir(), name), logs: filepath.Join(l.LogDir(), name),
+			Name: name, ID: i, Host: l.AddHost(t, name, 20+s.NodeOffset+i), fenceAgentDir: s.FenceAgentDir,
+			dir: filepath.Join(l.DataDir(), name), logDir: filepath.Join(l.LogDir(), name),
 		})
 	}
-	c.write(t, s)
+	c.writeCorosyncConf(t, s)
 	for i, n := range c.Nodes {
-		lab.WriteFile(t, n.dir, "hosts", c.hosts(i))
+		lab.WriteFile(t, n.dir, "hosts", c.formatHostsFile(i))
 		n.Boot(t)
 	}
 	return c
 }
 
-// write replaces corosync.conf on every node.
-func (c *Cluster) write(t testing.TB, s Settings) {
+// writeCorosyncConf replaces corosync.conf on every node.
+func (c *Cluster) writeCorosyncConf(t testing.TB, s Settings) {
 	for _, n := range c.Nodes {
-		lab.WriteFile(t, n.dir, "etc-corosync/corosync.conf", s.corosync(c.Nodes))
+		lab.WriteFile(t, n.dir, "etc-corosync/corosync.conf", s.formatCorosyncConf(c.Nodes))
 	}
 }
 
-// hosts is /etc/hosts of a node. Every node begins with another address of the
-// device, so that their connections end on different witnesses.
-func (c *Cluster) hosts(node int) string {
+// formatHostsFile returns /etc/hosts for the node with the given index. Each node lists a different
+// address of the quorum device first, so that the nodes connect to different witnesses.
+func (c *Cluster) formatHostsFile(node int) string {
 	var b strings.Builder
 	b.WriteString("127.0.0.1 localhost\n")
 	for _, n := range c.Nodes {
@@ -82,13 +83,13 @@ func (c *Cluster) hosts(node int) string {
 	return b.String()
 }
 
-// Boot switches the node's machine on: its own /run, /dev/shm, /etc/corosync and
-// state, laid out as its Debian packages do. No daemon is started.
+// Boot powers on the node's machine. The node gets its own /run, /dev/shm, /etc/corosync and state
+// directories, laid out as in the Debian packages. No daemon is started.
 func (n *Node) Boot(t testing.TB) {
 	t.Helper()
 	agents := ""
-	if n.agents != "" {
-		agents = "mount -t overlay overlay -o lowerdir=" + n.agents + ":/usr/sbin /usr/sbin\n"
+	if n.fenceAgentDir != "" {
+		agents = "mount -t overlay overlay -o lowerdir=" + n.fenceAgentDir + ":/usr/sbin /usr/sbin\n"
 	}
 	n.Host.Boot(t, fmt.Sprintf(`cd %s
 mkdir -p etc-corosync/{qdevice/net,qnetd} var-lib-corosync var-lib-pacemaker/{cib,cores,pengine,blackbox} %[2]s/{corosync,pacemaker}
@@ -106,19 +107,19 @@ mount -t tmpfs -o mode=755 tmpfs /run
 mkdir -p /run/lock /run/corosync-qnetd /run/corosync-qdevice /run/crm /run/corosync
 chown hacluster:haclient /run/crm
 chmod 750 /run/crm
-: >%[4]s`, n.dir, n.logs, agents, healthFile))
+: >%[4]s`, n.dir, n.logDir, agents, healthFile))
 }
 
-// StartCorosync starts corosync and the quorum probe, and waits until corosync
-// answers.
+// StartCorosync starts corosync and the probe that samples its quorum, and waits until corosync
+// responds.
 func (n *Node) StartCorosync(t testing.TB) {
 	t.Helper()
 	n.Host.MustStart(t, lab.Command{Name: "corosync", Argv: []string{"corosync", "-f"}})
 	n.probes = append(n.probes, n.Host.MustStart(t, lab.Command{
 		Name: fmt.Sprint("quorum-", len(n.probes)+1),
-		Argv: []string{"/usr/bin/python3", "-u", "-c", quorumProbe, fmt.Sprint(sampleEvery.Milliseconds())},
+		Argv: []string{"/usr/bin/python3", "-u", "-c", quorumProbe, fmt.Sprint(sampleInterval.Milliseconds())},
 	}))
-	lab.WaitValue(t, bound, "corosync of "+n.Name, n.Quorum)
+	lab.WaitValue(t, waitTimeout, "corosync of "+n.Name, n.Quorum)
 }
 
 // StartQdevice starts corosync-qdevice.
@@ -129,26 +130,30 @@ func (n *Node) StartQdevice(t testing.TB) {
 //go:embed quorumprobe.py
 var quorumProbe string
 
-// QuorumStatus is what corosync-quorumtool tells of a node.
+// QuorumStatus is the state of a node as corosync-quorumtool reports it.
 type QuorumStatus struct {
 	Quorate                 bool
 	ExpectedVotes           int
 	TotalVotes, NeededVotes int
 	Members                 []int
-	QdeviceFlags            string // A,V,NMW and its like, of the node itself
+	// QdeviceFlags are the node's own quorum device flags. "A,V,NMW" means alive, voting, and not
+	// master-wins.
+	QdeviceFlags string
 }
 
-// Quorum asks a node how it is.
+// Quorum runs corosync-quorumtool on the node and returns the parsed result.
 func (n *Node) Quorum(ctx context.Context) (QuorumStatus, error) {
 	out, err := n.Host.TryRun(ctx, "corosync-quorumtool", "-s", "-i")
-	if err != nil && !strings.Contains(out, "Quorate:") { // its exit code also says that the node is not quorate
+	// The tool also exits with an error if the node is merely not quorate.
+	if err != nil && !strings.Contains(out, "Quorate:") {
 		return QuorumStatus{}, err
 	}
 	return parseQuorum(out, n.ID)
 }
 
-// Start starts corosync, the quorum probe and corosync-qdevice on some nodes, and waits until the cluster is whole. Devices
-// start when all nodes know each other: corosync 3.1.7 aborts at the device of a node of which it has not yet heard.
+// Start starts corosync, the quorum probe and corosync-qdevice on the given nodes, and waits until
+// the cluster is healthy. corosync-qdevice starts only after all nodes know each other, because
+// corosync 3.1.7 aborts when it sees the quorum device of a node that it does not know yet.
 func (c *Cluster) Start(t testing.TB, nodes ...*Node) {
 	t.Helper()
 	for _, n := range nodes {
@@ -161,18 +166,22 @@ func (c *Cluster) Start(t testing.TB, nodes ...*Node) {
 	c.WaitHealthy(t)
 }
 
-// WaitHealthy waits until all nodes are in one membership, with every vote.
+// WaitHealthy waits until all nodes are in one membership and have all votes, including that of the
+// quorum device.
 func (c *Cluster) WaitHealthy(t testing.TB) {
 	t.Helper()
 	c.waitAll(t, "all votes", func(q QuorumStatus) bool {
-		return q.Quorate && len(q.Members) == len(c.Nodes) && q.TotalVotes == q.ExpectedVotes && q.QdeviceFlags == "A,V,NMW"
+		hasAllMembers := len(q.Members) == len(c.Nodes)
+		hasAllVotes := q.TotalVotes == q.ExpectedVotes && q.QdeviceFlags == "A,V,NMW"
+		return q.Quorate && hasAllMembers && hasAllVotes
 	})
 }
 
-// waitAll waits until every node is as wanted.
+// waitAll waits until the quorum status of every node satisfies want. what describes the condition
+// in the failure message.
 func (c *Cluster) waitAll(t testing.TB, what string, want func(QuorumStatus) bool) {
 	t.Helper()
-	lab.Wait(t, bound, what, func(ctx context.Context) error {
+	lab.Wait(t, waitTimeout, what, func(ctx context.Context) error {
 		for _, n := range c.Nodes {
 			if q, err := n.Quorum(ctx); err != nil || !want(q) {
 				return errors.Join(fmt.Errorf("%s: %+v", n.Name, q), err)
@@ -182,15 +191,17 @@ func (c *Cluster) waitAll(t testing.TB, what string, want func(QuorumStatus) boo
 	})
 }
 
-// Partition splits the cluster's own network into two sides, and returns when it began; the quorum device stays in reach of all.
+// Partition cuts the network between the given nodes and the other nodes, and returns the time at
+// which the cut began. All nodes can still reach the quorum device.
 func (c *Cluster) Partition(t testing.TB, side ...*Node) time.Time {
 	t.Helper()
-	began, host := time.Now(), func(n *Node) *lab.Host { return n.Host }
+	began := time.Now()
+	host := func(n *Node) *lab.Host { return n.Host }
 	c.lab.Partition(t, lab.Map(side, host), lab.Map(c.Others(side...), host))
 	return began
 }
 
-// Heal undoes every cut of every node, and waits until the cluster is whole.
+// Heal restores the network of every node, and waits until the cluster is healthy.
 func (c *Cluster) Heal(t testing.TB) {
 	t.Helper()
 	for _, n := range c.Nodes {
@@ -199,7 +210,7 @@ func (c *Cluster) Heal(t testing.TB) {
 	c.WaitHealthy(t)
 }
 
-// Others are the nodes that are not on this side.
+// Others returns the nodes that are not in side.
 func (c *Cluster) Others(side ...*Node) []*Node {
 	return slices.DeleteFunc(slices.Clone(c.Nodes), func(n *Node) bool { return slices.Contains(side, n) })
 }

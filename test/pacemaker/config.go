@@ -9,39 +9,42 @@ import (
 	"github.com/quorate/quorate/witness/cluster/adopt"
 )
 
-// clusterName is the name of the laboratory's cluster: with TLS it is also the
-// name in the nodes' certificate.
+// clusterName is the name of the test cluster. With TLS, it is also the name in the nodes'
+// certificate.
 const clusterName = "labcluster"
 
-// Algorithms of corosync-qnetd, by the names of corosync.conf.
+// These are the algorithms of corosync-qnetd, as corosync.conf names them.
 const (
-	ffsplit  = "ffsplit"
-	lms      = "lms"
-	twoNodes = "2nodelms"
+	ffsplit    = "ffsplit"
+	lms        = "lms"
+	twoNodeLMS = "2nodelms"
 )
 
-// Settings are the parts of corosync.conf that the cases vary.
+// Settings are the parts of corosync.conf that differ between tests.
 type Settings struct {
 	// Nodes is how many nodes the cluster has, 2 to 5.
 	Nodes int
-	// NodeOffset is how many nodes other clusters of the laboratory have: names and addresses go on from there.
+	// NodeOffset is the number of nodes that other clusters in the test environment have. This
+	// cluster's names and addresses continue from there.
 	NodeOffset int
 	// Algorithm is ffsplit (the default), lms or 2nodelms.
 	Algorithm string
-	// QdeviceAddresses are those of the quorum device, by which every node finds it.
+	// QdeviceAddresses are the addresses at which the nodes reach the quorum device. Without any,
+	// the cluster has no quorum device.
 	QdeviceAddresses []string
 	// TLS is off (the default), on or required.
 	TLS string
-	// QdeviceTimeout is quorum.device.timeout, from which corosync derives all the
-	// times of the device. Zero leaves the default of 10 s.
+	// QdeviceTimeout is quorum.device.timeout, from which corosync derives all other intervals of
+	// the quorum device. Zero keeps the default of 10 s.
 	QdeviceTimeout time.Duration
 	// TokenTimeout is corosync's token timeout. Zero means 1 s.
 	TokenTimeout time.Duration
-	// Heuristics makes a node's vote depend on the file healthFile.
+	// Heuristics makes a node's vote depend on the existence of healthFile.
 	Heuristics bool
-	// HeuristicsCommand is a command that is the heuristic instead, with the times that docs/guides/pacemaker.md has.
+	// HeuristicsCommand is a command to use as the heuristic instead, with the intervals of
+	// docs/guides/pacemaker.md.
 	HeuristicsCommand string
-	// FenceAgentDir is a folder of fence agents laid over the nodes' /usr/sbin, or "".
+	// FenceAgentDir is a directory of fence agents that is overlaid on the nodes' /usr/sbin, or "".
 	FenceAgentDir string
 	// Adopted selects corosync's default token and the timeouts that `cluster adopt` sets.
 	Adopted bool
@@ -53,7 +56,8 @@ const deviceName = "witness"
 // healthFile exists on a node whose heuristics pass.
 const healthFile = "/run/healthy"
 
-func (s Settings) corosync(nodes []*Node) string {
+// formatCorosyncConf returns the contents of corosync.conf for a cluster of the given nodes.
+func (s Settings) formatCorosyncConf(nodes []*Node) string {
 	if s.Adopted {
 		s.TokenTimeout = 3 * time.Second
 		s.QdeviceTimeout = adopt.DeviceTimeout
@@ -61,7 +65,7 @@ func (s Settings) corosync(nodes []*Node) string {
 	var b strings.Builder
 	add := func(format string, args ...any) { fmt.Fprintf(&b, format+"\n", args...) }
 	add("totem {\n  version: 2\n  cluster_name: %s\n  transport: knet", clusterName)
-	// Without the coefficient the token is the same for any number of nodes.
+	// With a token_coefficient of 0, the token timeout does not depend on the number of nodes.
 	add("  crypto_cipher: none\n  crypto_hash: none\n  token: %d\n  token_coefficient: 0\n}",
 		cmp.Or(s.TokenTimeout, time.Second).Milliseconds())
 	add("nodelist {")
@@ -69,13 +73,14 @@ func (s Settings) corosync(nodes []*Node) string {
 		add("  node {\n    ring0_addr: %s\n    name: %s\n    nodeid: %d\n  }", n.Host.IP(), n.Name, n.ID)
 	}
 	add("}\nquorum {\n  provider: corosync_votequorum")
-	if len(s.QdeviceAddresses) == 0 { // as pcs and crmsh set two nodes up
+	// This is how pcs and crmsh configure two nodes without a quorum device.
+	if len(s.QdeviceAddresses) == 0 {
 		add("  two_node: 1\n}")
-		b.WriteString(rest())
+		b.WriteString(loggingAndSystemConf())
 		return b.String()
 	}
 	add("  device {\n    model: net")
-	if s.Algorithm != lms { // which counts the nodes itself
+	if s.Algorithm != lms { // The lms algorithm derives its votes from the number of nodes.
 		add("    votes: 1")
 	}
 	if s.QdeviceTimeout > 0 {
@@ -89,19 +94,20 @@ func (s Settings) corosync(nodes []*Node) string {
 		add("      exec_flag: /usr/bin/test -e %s\n    }", healthFile)
 	}
 	if s.HeuristicsCommand != "" {
-		add("    heuristics {\n      mode: on\n      interval: 5000\n      exec_takeover: %s\n    }", s.HeuristicsCommand)
+		add("    heuristics {\n      mode: on\n      interval: 5000\n      exec_takeover: %s\n    }",
+			s.HeuristicsCommand)
 	}
 	add("    net {\n      host: %s\n      algorithm: %s\n      tls: %s\n      tie_breaker: lowest\n    }\n  }\n}",
 		deviceName, s.Algorithm, s.TLS)
-	b.WriteString(rest())
+	b.WriteString(loggingAndSystemConf())
 	return b.String()
 }
 
-// rest is the part of the file that has nothing to do with quorum.
-func rest() string {
-	// While votequorum waits for the device corosync spins, by default with the
-	// highest real-time priority: on one machine that would starve the device
-	// which it waits for.
+// loggingAndSystemConf returns the sections of corosync.conf that are unrelated to quorum.
+func loggingAndSystemConf() string {
+	// While votequorum waits for the quorum device, corosync busy-waits, by default at the highest
+	// real-time priority. All hosts share one machine, so that would starve the device. The system
+	// section therefore disables real-time scheduling.
 	return `logging {
   to_logfile: yes
   logfile: /var/log/corosync/corosync.log

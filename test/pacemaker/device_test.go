@@ -13,59 +13,69 @@ import (
 	"github.com/quorate/quorate/test/qnetdca"
 )
 
-// short makes every time of the quorum device shorter than corosync's default
-// of 10 s, for cases that wait for it; heartbeats come every 3.2 s then.
-const short = 4 * time.Second
+// shortQdeviceTimeout replaces corosync's default of 10 s in tests that wait for the quorum device
+// to time out. Heartbeats are then sent every 3.2 s.
+const shortQdeviceTimeout = 4 * time.Second
 
-// variant is how a case's cluster and its declaration differ from the usual ones.
-type variant struct {
+// clusterOptions describes how a test's cluster and its configuration differ from the defaults.
+type clusterOptions struct {
 	Settings
-	policy string // more lines of the cluster's declaration
-	fences bool   // every node has a BMC, and fence_witness
-	idle   bool   // nothing is started on the nodes
-	proxy  bool   // qdevice connects to a witness-agent on its node
+	policy      string // policy holds additional YAML lines for the cluster's configuration on the witnesses.
+	withFencing bool   // withFencing gives every node a BMC and fence_witness.
+	skipStart   bool   // skipStart leaves corosync and corosync-qdevice stopped.
+	// withProxy runs `witness-agent qdevice-proxy` on each node, for corosync-qdevice to connect
+	// to.
+	withProxy bool
 }
 
-// device is a cluster over three witnesses, all votes present.
-func device(t *testing.T, v variant) (*Cluster, *lab.WitnessCluster) {
+// startWithWitnesses starts three witnesses and a cluster that uses them as its quorum device.
+// Unless skipStart is set, it waits until the cluster has all votes.
+func startWithWitnesses(t *testing.T, opts clusterOptions) (*Cluster, *lab.WitnessCluster) {
 	t.Helper()
 	l := lab.Open(t)
-	var authority *qnetdca.CA
-	serve := lab.QnetdConfig
-	if v.TLS == "required" {
-		authority, serve = NewCA(t)
+	var ca *qnetdca.CA
+	qnetdConfig := lab.QnetdConfig
+	if opts.TLS == "required" {
+		ca, qnetdConfig = NewCA(t)
 	}
-	w := l.StartWitnesses(t, lab.WitnessOptions{Config: lab.SeparateSitesConfig + serve})
-	if v.fences {
-		v.FenceAgentDir = filepath.Join(l.DataDir(), "agents")
-		w.Client.Run(t, "install", "-D", "-t", v.FenceAgentDir, lab.Build(t, "cmd/fence_witness"))
+	w := l.StartWitnesses(t, lab.WitnessOptions{Config: lab.SeparateSitesConfig + qnetdConfig})
+	if opts.withFencing {
+		opts.FenceAgentDir = filepath.Join(l.DataDir(), "agents")
+		w.Client.Run(t, "install", "-D", "-t", opts.FenceAgentDir, lab.Build(t, "cmd/fence_witness"))
 	}
-	if !v.proxy {
-		v.QdeviceAddresses = lab.Map(w.Hosts(), (*lab.Host).IP)
+	if !opts.withProxy {
+		opts.QdeviceAddresses = lab.Map(w.Hosts(), (*lab.Host).IP)
 	}
-	c := NewCluster(t, l, v.Settings)
-	if authority != nil {
-		c.InstallCerts(t, authority)
+	c := NewCluster(t, l, opts.Settings)
+	if ca != nil {
+		c.InstallCerts(t, ca)
 	}
 	for _, n := range c.Nodes {
-		if v.fences {
+		if opts.withFencing {
 			n.BMC = l.AddBMC(t, n.ID, n.Host)
 		}
-		if v.proxy {
+		if opts.withProxy {
 			n.Host.MustStart(t, lab.Command{Argv: []string{
-				lab.Build(t, "cmd/witness-agent"), "qdevice-proxy", "--witness", strings.Join(w.Addrs(lab.QnetdPort), ","), "--plaintext", "--cluster", clusterName,
+				lab.Build(t, "cmd/witness-agent"),
+				"qdevice-proxy",
+				"--witness",
+				strings.Join(w.Addrs(lab.QnetdPort), ","),
+				"--plaintext",
+				"--cluster",
+				clusterName,
 			}})
 		}
 	}
-	c.ApplyConfig(t, w, v.policy)
-	if !v.idle {
+	c.ApplyConfig(t, w, opts.policy)
+	if !opts.skipStart {
 		c.Start(t, c.Nodes...)
 	}
 	return c, w
 }
 
-// neverTwoSides fails the test if two sides were ever quorate.
-func (c *Cluster) neverTwoSides(t *testing.T) {
+// assertNoSplitBrain fails the test if two nodes were ever quorate while neither had the other in
+// its membership.
+func (c *Cluster) assertNoSplitBrain(t *testing.T) {
 	t.Helper()
 	for _, o := range c.Overlaps(t) {
 		if o.Disjoint {
@@ -74,10 +84,10 @@ func (c *Cluster) neverTwoSides(t *testing.T) {
 	}
 }
 
-// neverBesideTheLost is stricter, for a node that was out of reach of all others
-// and of the witnesses since then: only time takes its vote away, and it counts as
-// a side of its own even while it still sees the old membership.
-func (c *Cluster) neverBesideTheLost(t *testing.T, since time.Time) {
+// assertNoOverlapSince is a stricter form of assertNoSplitBrain, for a node that has been cut off
+// from all other nodes and from the witnesses since the given time. Such a node loses its vote only
+// through a timeout, so it counts as a separate side even while it still sees the old membership.
+func (c *Cluster) assertNoOverlapSince(t *testing.T, since time.Time) {
 	t.Helper()
 	for _, o := range c.Overlaps(t) {
 		if o.From.After(since) {
@@ -86,25 +96,30 @@ func (c *Cluster) neverBesideTheLost(t *testing.T, since time.Time) {
 	}
 }
 
-// TestRingCut: one side wins; when it then loses the witnesses, the vote moves,
-// and at no instant are there two quorate sides.
+// TestRingCut cuts the network between two nodes (corosync's ring), and one side wins. When the
+// winner then loses the witnesses, the vote must move to the other side, and both sides must never
+// be quorate at once.
 func TestRingCut(t *testing.T) {
 	t.Parallel()
-	for name, v := range map[string]variant{
-		"ffsplit":     {Settings: Settings{Nodes: 2, QdeviceTimeout: short}},
-		"ffsplit-tls": {Settings: Settings{Nodes: 2, QdeviceTimeout: short, TLS: "required"}},
-		"lms":         {Settings: Settings{Nodes: 2, QdeviceTimeout: short, Algorithm: lms}, policy: "  wait_for_all: \"no\""},
+	for name, v := range map[string]clusterOptions{
+		"ffsplit":     {Settings: Settings{Nodes: 2, QdeviceTimeout: shortQdeviceTimeout}},
+		"ffsplit-tls": {Settings: Settings{Nodes: 2, QdeviceTimeout: shortQdeviceTimeout, TLS: "required"}},
+		"lms": {
+			Settings: Settings{Nodes: 2, QdeviceTimeout: shortQdeviceTimeout, Algorithm: lms},
+			policy:   "  wait_for_all: \"no\"",
+		},
 	} {
-		t.Run(name, func(t *testing.T) { ringCut(t, v) })
+		t.Run(name, func(t *testing.T) { runRingCut(t, v) })
 	}
 }
 
-func ringCut(t *testing.T, v variant) {
+// runRingCut runs [TestRingCut] for one configuration.
+func runRingCut(t *testing.T, opts clusterOptions) {
 	t.Parallel()
-	c, w := device(t, v)
+	c, w := startWithWitnesses(t, opts)
 	n1 := c.Nodes[0]
-	if v.TLS == "required" {
-		if s, err := n1.deviceStatus(t.Context()); err != nil || !strings.HasPrefix(s["TLS active"], "Yes") {
+	if opts.TLS == "required" {
+		if s, err := n1.queryQdeviceStatus(t.Context()); err != nil || !strings.HasPrefix(s["TLS active"], "Yes") {
 			t.Errorf("TLS is not in use: %v, %v", s, err)
 		}
 	}
@@ -114,62 +129,66 @@ func ringCut(t *testing.T, v variant) {
 	c.lab.Partition(t, []*lab.Host{winner.Host}, w.Hosts())
 	t.Logf("the winner lost the witnesses: %s", c.waitSplit(t, cut, []*Node{loser}))
 	c.Heal(t)
-	c.neverTwoSides(t)
+	c.assertNoSplitBrain(t)
 }
 
-// TestWinnerIsIsolatedAtOnce: the node that would win loses the others and the
-// witnesses at one moment. Stock software has two quorate sides here, too.
+// TestWinnerIsIsolatedAtOnce cuts the node that would win a tie off from the other node and the
+// witnesses at the same moment. The vote must move without a split-brain, which stock software does
+// not achieve here.
 func TestWinnerIsIsolatedAtOnce(t *testing.T) {
 	t.Parallel()
-	c, _ := device(t, variant{Settings: Settings{Nodes: 2, QdeviceTimeout: short}})
+	c, _ := startWithWitnesses(t, clusterOptions{Settings: Settings{Nodes: 2, QdeviceTimeout: shortQdeviceTimeout}})
 	n1, n2 := c.Nodes[0], c.Nodes[1]
 	n1.WaitEcho(t)
 	cut := time.Now()
 	c.lab.Isolate(t, n1.Host)
 	t.Logf("isolated: %s", c.waitSplit(t, cut, []*Node{n2}))
-	c.neverBesideTheLost(t, cut)
+	c.assertNoOverlapSince(t, cut)
 	c.Heal(t)
-	c.neverTwoSides(t)
+	c.assertNoSplitBrain(t)
 }
 
-// proveDevices powers every node off and on once, as an operator does in a quiet hour: nobody is taken for off who may still
-// count the vote, on the word of a device that was never seen to follow its host.
-func (c *Cluster) proveDevices(t *testing.T, w *lab.WitnessCluster) {
+// powerCycleNodes tests each node's BMC by powering the node off and on, as an operator does in a
+// maintenance window. If a node may still count the vote, the witnesses do not accept its power-off
+// from a BMC that was never seen to control the host.
+func (c *Cluster) powerCycleNodes(t *testing.T, w *lab.WitnessCluster) {
 	t.Helper()
 	for _, n := range c.Nodes {
-		// In the place of pcsd: a witness has to hear the host, which then falls silent.
+		// This server stands in for pcsd. A witness must be able to reach the host first, to see it
+		// become unreachable.
 		n.Host.MustStart(t, lab.Command{Name: "pcsd", Argv: []string{"/usr/bin/python3", "-m", "http.server", "2224"}})
-		w.Nodes[0].Host.WaitPort(t, bound, n.Host.IP()+":2224")
-		w.Ctl(t, "fence", "off", n.Name, "--yes", "--override", "fence.primary", "--by", "alice", "--reason", "prove its BMC")
+		w.Nodes[0].Host.WaitPort(t, waitTimeout, n.Host.IP()+":2224")
+		w.Ctl(t, "fence", "off", n.Name, "--yes", "--override", "fence.primary", "--by", "alice", "--reason",
+			"prove its BMC")
 		w.Ctl(t, "fence", "on", n.Name, "--by", "alice", "--reason", "prove its BMC")
 		n.Boot(t)
 		c.Start(t, n)
 	}
 }
 
-// TestStickyVote: with lms and wait_for_all a node keeps its vote when it loses
-// the witnesses, and nobody can see wait_for_all from outside. Unless the cluster
-// is declared free of it the vote is handed over only when that node is proven off.
+// TestStickyVote covers lms with wait_for_all, where a node keeps its vote when it loses the
+// witnesses. The witnesses cannot see that setting. Unless their configuration rules it out, they
+// must move the vote only after the node is confirmed off.
 func TestStickyVote(t *testing.T) {
 	t.Parallel()
-	c, w := device(t, variant{
-		Settings: Settings{Nodes: 2, QdeviceTimeout: short, Algorithm: lms},
-		policy:   "  fencing: on-request", fences: true,
+	c, w := startWithWitnesses(t, clusterOptions{
+		Settings: Settings{Nodes: 2, QdeviceTimeout: shortQdeviceTimeout, Algorithm: lms},
+		policy:   "  fencing: on-request", withFencing: true,
 	})
-	c.proveDevices(t, w)
+	c.powerCycleNodes(t, w)
 	_, n1, n2 := c.cutRing(t)
 	c.lab.Partition(t, []*lab.Host{n1.Host}, w.Hosts())
-	w.WaitCtlOutput(t, bound, "so it must be confirmed off first", "cluster", "explain", clusterName)
+	w.WaitCtlOutput(t, waitTimeout, "so it must be confirmed off first", "cluster", "explain", clusterName)
 	if q, err := n2.Quorum(t.Context()); err != nil || q.Quorate {
 		t.Errorf("%s was given the vote that %s may still count: %+v, %v", n2.Name, n1.Name, q, err)
 	}
 	fence := time.Now()
 	w.Ctl(t, "fence", "off", n1.Name, "--by", "alice", "--reason", "it keeps the vote", "--yes")
-	won := n2.waitSeen(t, "to win", fence, alone)
+	won := n2.waitSeen(t, "to win", fence, isQuorateAlone)
 	off := must.Get(n1.BMC.OffSince(fence))(t)
 	if fence.Add(won).Before(off.At) {
 		t.Errorf("%s was quorate at %s, before %s was off at %s", n2.Name, fence.Add(won), n1.Name, off.At)
 	}
-	t.Logf("off after %s, the vote moved after %s", ms(off.At.Sub(fence)), ms(won))
-	c.neverBesideTheLost(t, fence)
+	t.Logf("off after %s, the vote moved after %s", formatDuration(off.At.Sub(fence)), formatDuration(won))
+	c.assertNoOverlapSince(t, fence)
 }

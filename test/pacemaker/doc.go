@@ -1,5 +1,5 @@
-// Package pacemaker is the laboratory of the quorum device: Debian's corosync,
-// corosync-qdevice and Pacemaker, unmodified, each node on a host of its own,
-// over stock corosync-qnetd or over three witnesses, and what can happen to
-// them. It is meant to be run as root: see docs/dev/testing.md.
+// Package pacemaker is the test environment for the quorum device. It runs Debian's unmodified
+// corosync, corosync-qdevice and Pacemaker, with each node on its own host, and injects faults. The
+// quorum device is either a stock corosync-qnetd or three witnesses. The tests require root: see
+// docs/dev/testing.md.
 package pacemaker

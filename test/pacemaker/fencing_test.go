@@ -3,7 +3,6 @@
 package pacemaker
 
 import (
-	"cmp"
 	"context"
 	"strings"
 	"testing"
@@ -13,68 +12,83 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// TestPacemakerFencesTheLoser is the whole path: the ring is cut, one side gets
-// the vote, its Pacemaker asks for the other node's power-off through
-// fence_witness, the witnesses prove it off by its BMC, and the service runs on
-// the winner. The loser's own request is refused.
+// TestPacemakerFencesTheLoser covers a whole failover. The network between the nodes is cut, and
+// one side gets the vote. Its Pacemaker requests a power-off of the other node through
+// fence_witness, the witnesses confirm the power-off through the BMC, and the service runs on the
+// winner. The loser's own fencing request must be refused.
 func TestPacemakerFencesTheLoser(t *testing.T) {
 	t.Parallel()
-	c, w := device(t, variant{Settings: Settings{Nodes: 2}, policy: "  fencing: on-request", fences: true})
-	// The first address is nobody's: the agent finds the others.
+	c, w := startWithWitnesses(t, clusterOptions{
+		Settings:    Settings{Nodes: 2},
+		policy:      "  fencing: on-request",
+		withFencing: true,
+	})
+	// No server listens at the first URL, so the agent must fall back to the others.
 	c.StartPacemaker(t, "http://10.77.0.99:8080,"+w.URLs())
 	before := c.Nodes[0].WaitService(t, "n")
 	c.waitFenceDevice(t)
 
-	stonithAdmin(t, c.Nodes[0], w.URLs())
+	checkStonithAdmin(t, c.Nodes[0], w.URLs())
 
 	cut, winner, loser := c.cutRing(t)
-	// At once, before it is off: the loser asks for the winner's head.
-	refused, refusal := loser.Host.TryRun(t.Context(), "fence_witness", "-o", "off", "-n", winner.Name, "-u", w.URLs(), "-c", clusterName)
-	off := loser.BMC.WaitOff(t, bound, cut).At.Sub(cut)
-	winner.waitSays(t, "stonith_admin --history "+loser.Name+" -V", "successful")
+	// Before the loser is powered off, it requests a power-off of the winner.
+	requestOutput, refusal := loser.Host.TryRun(t.Context(), "fence_witness", "-o", "off", "-n", winner.Name, "-u",
+		w.URLs(), "-c", clusterName)
+	off := loser.BMC.WaitOff(t, waitTimeout, cut).At.Sub(cut)
+	winner.waitOutput(t, "stonith_admin --history "+loser.Name+" -V", "successful")
 	known := time.Since(cut)
 	winner.WaitService(t, winner.Name)
 	t.Logf("before, %s; loser off after %s, known to Pacemaker after %s, service on the winner after %s",
-		before, ms(off), ms(known), ms(time.Since(cut)))
+		before, formatDuration(off), formatDuration(known), formatDuration(time.Since(cut)))
 	if refusal == nil {
-		t.Errorf("the loser's request was carried out: %s", refused)
-	} else if !strings.Contains(refusal.Error(), "refused by rule fence.vote") && loserLives(refusal) {
+		t.Errorf("the loser's request was carried out: %s", requestOutput)
+	} else if !strings.Contains(refusal.Error(), "refused by rule fence.vote") && wasNotKilled(refusal) {
 		t.Errorf("the loser's request was not refused by the vote: %v", refusal)
 	}
 	if _, err := winner.BMC.OffSince(cut); err == nil {
 		t.Error("the winner was powered off")
 	}
-	c.neverTwoSides(t)
+	c.assertNoSplitBrain(t)
 
-	// Asked again by Pacemaker's own tool, it is a success at once.
+	// A second request, from Pacemaker's own tool, succeeds immediately.
 	again := time.Now()
-	winner.run(t, "stonith_admin --fence "+loser.Name+" --timeout 40")
-	t.Logf("stonith_admin --fence: %s", ms(time.Since(again)))
+	winner.runShell(t, "stonith_admin --fence "+loser.Name+" --timeout 40")
+	t.Logf("stonith_admin --fence: %s", formatDuration(time.Since(again)))
 
-	// What is recorded: the power-off, who asked for it, and from where.
+	// The witnesses must have recorded the confirmed power-off.
 	out, err := w.TryCtl(t.Context(), "fence", "status", loser.Name)
 	if err != nil || !strings.Contains(out, "observed-off") {
 		t.Errorf("fence status: %s, %v", out, err)
 	}
 }
 
-// TestFencedNodeLivesOn: a person says of a running node that it is off, and is believed. Pacemaker there ends itself and
-// corosync, and what it had started runs on: the status of the witnesses tells of it.
+// TestFencedNodeLivesOn lets an operator wrongly confirm that a running node is off. Pacemaker on
+// that node stops itself and corosync, but the resources that it started keep running. The status
+// of the witnesses must report this.
 func TestFencedNodeLivesOn(t *testing.T) {
 	t.Parallel()
-	c, w := device(t, variant{Settings: Settings{Nodes: 2}, policy: "  fencing: on-request", fences: true})
+	c, w := startWithWitnesses(t, clusterOptions{
+		Settings:    Settings{Nodes: 2},
+		policy:      "  fencing: on-request",
+		withFencing: true,
+	})
 	c.StartPacemaker(t, w.URLs())
 	c.Nodes[0].WaitService(t, "n")
-	c.Nodes[0].run(t, "stonith_admin --confirm "+c.Nodes[1].Name)
-	t.Log(w.WaitCtlOutput(t, bound, "running outside the cluster", "status"))
-	c.Nodes[1].waitSays(t, "! pidof corosync")
+	c.Nodes[0].runShell(t, "stonith_admin --confirm "+c.Nodes[1].Name)
+	t.Log(w.WaitCtlOutput(t, waitTimeout, "running outside the cluster", "status"))
+	c.Nodes[1].waitOutput(t, "! pidof corosync")
 }
 
-// TestFencingOutlastsItsDevice: the BMC of the loser lets nobody in for a while. Pacemaker gives up after ten requests, which
-// an agent that fails at once uses up in 20 s, and comes back after a quarter of an hour.
+// TestFencingOutlastsItsDevice checks that fencing succeeds after the loser's BMC has rejected
+// logins for a while. Pacemaker gives up after ten requests, and tries again only after 15 minutes.
+// An agent that failed immediately would use up those requests in 20 s.
 func TestFencingOutlastsItsDevice(t *testing.T) {
 	t.Parallel()
-	c, w := device(t, variant{Settings: Settings{Nodes: 2}, policy: "  fencing: on-request", fences: true})
+	c, w := startWithWitnesses(t, clusterOptions{
+		Settings:    Settings{Nodes: 2},
+		policy:      "  fencing: on-request",
+		withFencing: true,
+	})
 	c.StartPacemaker(t, w.URLs())
 	c.Nodes[0].WaitService(t, "n")
 	c.waitFenceDevice(t)
@@ -82,65 +96,79 @@ func TestFencingOutlastsItsDevice(t *testing.T) {
 		n.BMC.SetFaults(t, "unauthorized")
 	}
 	cut, winner, loser := c.cutRing(t)
-	time.Sleep(45 * time.Second) // all requests would be used up
-	mended := time.Now()
+	time.Sleep(45 * time.Second) // An agent that failed immediately would have used up all requests by then.
+	repaired := time.Now()
 	loser.BMC.SetFaults(t)
-	loser.BMC.WaitOff(t, bound, cut)
-	off := time.Since(mended)
+	loser.BMC.WaitOff(t, waitTimeout, cut)
+	off := time.Since(repaired)
 	winner.WaitService(t, winner.Name)
-	calls := winner.run(t, "grep -c 'Requesting fencing' /var/log/pacemaker/pacemaker.log")
-	t.Logf("the BMC let the witnesses in after %s; loser off %s later, service on the winner after %s; Pacemaker asked %s times",
-		ms(mended.Sub(cut)), ms(off), ms(time.Since(mended)), strings.TrimSpace(calls))
-	c.neverTwoSides(t)
+	calls := winner.runShell(t, "grep -c 'Requesting fencing' /var/log/pacemaker/pacemaker.log")
+	blockedFor := repaired.Sub(cut)
+	recoveredAfter := time.Since(repaired)
+	t.Logf("the BMC let the witnesses in after %s; loser off %s later, "+
+		"service on the winner after %s; Pacemaker asked %s times",
+		formatDuration(blockedFor), formatDuration(off), formatDuration(recoveredAfter), strings.TrimSpace(calls))
+	c.assertNoSplitBrain(t)
 }
 
-// TestFencingAfterAnOutage: all witnesses are away for so long that Pacemaker has given up its fence device on every node. It
-// fences the next loser all the same.
+// TestFencingAfterAnOutage stops all witnesses until Pacemaker has given up on its fence device on
+// every node. After the witnesses return, Pacemaker must still fence the loser of the next
+// partition.
 func TestFencingAfterAnOutage(t *testing.T) {
 	t.Parallel()
-	c, w := device(t, variant{Settings: Settings{Nodes: 2}, policy: "  fencing: on-request", fences: true})
+	c, w := startWithWitnesses(t, clusterOptions{
+		Settings:    Settings{Nodes: 2},
+		policy:      "  fencing: on-request",
+		withFencing: true,
+	})
 	c.StartPacemaker(t, w.URLs())
 	c.waitFenceDevice(t)
 	w.Kill()
-	lab.Wait(t, 2*bound, "Pacemaker to have given the fence device up", func(ctx context.Context) error {
-		out, err := c.Nodes[0].sh(ctx, "crm_mon -1f")
-		return cmp.Or(err, lab.ErrorUnless(strings.Count(out, "fail-count=1000000") >= len(c.Nodes), out))
+	lab.Wait(t, 2*waitTimeout, "Pacemaker to have given the fence device up", func(ctx context.Context) error {
+		out, err := c.Nodes[0].tryShell(ctx, "crm_mon -1f")
+		if err != nil {
+			return err
+		}
+		return lab.ErrorUnless(strings.Count(out, "fail-count=1000000") >= len(c.Nodes), out)
 	})
 	w.Start(t, w.Nodes...)
 	c.WaitHealthy(t)
 	cut, _, loser := c.cutRing(t)
-	loser.BMC.WaitOff(t, 2*bound, cut)
-	t.Logf("the loser was off %s after the cut", ms(time.Since(cut)))
-	c.neverTwoSides(t)
+	loser.BMC.WaitOff(t, 2*waitTimeout, cut)
+	t.Logf("the loser was off %s after the cut", formatDuration(time.Since(cut)))
+	c.assertNoSplitBrain(t)
 }
 
-// waitFenceDevice waits until Pacemaker has a fence device: without one it gives up at once.
+// waitFenceDevice waits until Pacemaker has started its fence device. Without one, fencing fails
+// immediately.
 func (c *Cluster) waitFenceDevice(t *testing.T) {
 	t.Helper()
-	c.Nodes[0].waitSays(t, "crm_mon -1", "(stonith:fence_witness):\t Started")
+	c.Nodes[0].waitOutput(t, "crm_mon -1", "(stonith:fence_witness):\t Started")
 }
 
-// loserLives says whether the request came back at all: the loser may have lost
-// its power meanwhile, and its agent with it.
-func loserLives(err error) bool { return !strings.Contains(err.Error(), "signal: killed") }
+// wasNotKilled reports whether a command that failed with err exited by itself. The loser may lose
+// its power during its request, which kills its fence agent.
+func wasNotKilled(err error) bool { return !strings.Contains(err.Error(), "signal: killed") }
 
-// TestHeuristicsMoveTheVote: in a standing split the holder's heuristics fail.
-// The vote moves, and then the new loser is powered off, in that order.
+// TestHeuristicsMoveTheVote makes the heuristics of the node with the vote fail during a partition.
+// The vote must move first, and only then may that node be powered off.
 func TestHeuristicsMoveTheVote(t *testing.T) {
 	t.Parallel()
-	c, w := device(t, variant{
-		Settings: Settings{Nodes: 2, QdeviceTimeout: short, Heuristics: true}, policy: "  fencing: proactive", fences: true,
+	c, w := startWithWitnesses(t, clusterOptions{
+		Settings:    Settings{Nodes: 2, QdeviceTimeout: shortQdeviceTimeout, Heuristics: true},
+		policy:      "  fencing: proactive",
+		withFencing: true,
 	})
-	// The first loser must live through it, so its BMC lets nobody in.
+	// The first loser must keep running, so the BMCs reject all logins.
 	for _, n := range c.Nodes {
 		n.BMC.SetFaults(t, "unauthorized")
 	}
 	_, winner, loser := c.cutRing(t)
 	winner.BMC.SetFaults(t)
 	flip := time.Now()
-	winner.run(t, "rm "+healthFile)
-	moved := loser.waitSeen(t, "to win", flip, quorate)
-	off := winner.BMC.WaitOff(t, bound, flip).Started
+	winner.runShell(t, "rm "+healthFile)
+	moved := loser.waitSeen(t, "to win", flip, isQuorate)
+	off := winner.BMC.WaitOff(t, waitTimeout, flip).Started
 	var recorded struct {
 		Events []struct {
 			Index            uint64
@@ -148,7 +176,9 @@ func TestHeuristicsMoveTheVote(t *testing.T) {
 		}
 	}
 	must.NoError(t, w.WaitLeader(t).Get(t.Context(), "/v1/events?since=-500", &recorded))
-	var lost, planned uint64 // the last entries of the log that say so
+	// These are the Raft log indexes of the last loss of the vote and of the last decision to power
+	// off.
+	var lost, planned uint64
 	for _, e := range recorded.Events {
 		if e.Kind == "promoted" && strings.Contains(e.Text, winner.Name+" lost the vote") {
 			lost = e.Index
@@ -159,7 +189,7 @@ func TestHeuristicsMoveTheVote(t *testing.T) {
 	if lost == 0 || planned <= lost {
 		t.Errorf("%s lost the vote with entry %d and was to be powered off by entry %d", winner.Name, lost, planned)
 	}
-	t.Logf("heuristics of %s failed: %s has the vote after %s", winner.Name, loser.Name, ms(moved))
-	t.Logf("powered off %s after the flip", ms(off.Sub(flip)))
-	c.neverTwoSides(t)
+	t.Logf("heuristics of %s failed: %s has the vote after %s", winner.Name, loser.Name, formatDuration(moved))
+	t.Logf("powered off %s after the flip", formatDuration(off.Sub(flip)))
+	c.assertNoSplitBrain(t)
 }

@@ -8,23 +8,26 @@ import (
 	"time"
 )
 
-// TestThereAndBack is docs/guides/pacemaker.md: a working two-node cluster gets the
-// quorum device while it runs, and loses it again, without losing quorum.
+// TestThereAndBack follows docs/guides/pacemaker.md. It adds the quorum device to a running
+// two-node cluster and removes it again. The cluster must never lose its quorum.
 func TestThereAndBack(t *testing.T) {
 	t.Parallel()
-	c, w := device(t, variant{Settings: Settings{Nodes: 2, QdeviceTimeout: short}, idle: true})
-	with := c.Settings
-	without := with
-	without.QdeviceAddresses = nil
-	c.write(t, without)
+	c, w := startWithWitnesses(t, clusterOptions{
+		Settings:  Settings{Nodes: 2, QdeviceTimeout: shortQdeviceTimeout},
+		skipStart: true,
+	})
+	withQdevice := c.Settings
+	withoutQdevice := withQdevice
+	withoutQdevice.QdeviceAddresses = nil
+	c.writeCorosyncConf(t, withoutQdevice)
 	for _, n := range c.Nodes {
 		n.StartCorosync(t)
 	}
 	c.waitVotes(t, 2, 2, "")
 	since := time.Now()
 
-	c.write(t, with)
-	c.Nodes[0].run(t, "corosync-cfgtool -R")
+	c.writeCorosyncConf(t, withQdevice)
+	c.Nodes[0].runShell(t, "corosync-cfgtool -R")
 	for _, n := range c.Nodes {
 		n.StartQdevice(t)
 	}
@@ -34,17 +37,20 @@ func TestThereAndBack(t *testing.T) {
 	for _, n := range c.Nodes {
 		n.qdevice.Kill()
 	}
-	c.write(t, without)
-	c.Nodes[0].run(t, "corosync-cfgtool -R")
+	c.writeCorosyncConf(t, withoutQdevice)
+	c.Nodes[0].runShell(t, "corosync-cfgtool -R")
 	c.waitVotes(t, 2, 2, "")
-	c.neverInquorate(t, since, c.Nodes...)
-	c.neverTwoSides(t)
+	c.assertQuorumKept(t, since, c.Nodes...)
+	c.assertNoSplitBrain(t)
 }
 
-// waitVotes waits until every node counts so many votes; device is its flags.
-func (c *Cluster) waitVotes(t *testing.T, expected, total int, device string) {
+// waitVotes waits until every node is quorate with the given expected and total votes. Unless
+// qdeviceFlags is empty, each node must also show these quorum device flags.
+func (c *Cluster) waitVotes(t *testing.T, expected, total int, qdeviceFlags string) {
 	t.Helper()
 	c.waitAll(t, fmt.Sprintf("%d of %d votes", total, expected), func(q QuorumStatus) bool {
-		return q.Quorate && q.ExpectedVotes == expected && q.TotalVotes == total && (device == "" || q.QdeviceFlags == device)
+		votesMatch := q.ExpectedVotes == expected && q.TotalVotes == total
+		flagsMatch := qdeviceFlags == "" || q.QdeviceFlags == qdeviceFlags
+		return q.Quorate && votesMatch && flagsMatch
 	})
 }

@@ -9,8 +9,9 @@ import (
 	"github.com/quorate/quorate/test/lab"
 )
 
-// StartPacemaker starts Pacemaker on every node, waits until all are online, and sets it up with fence_witness and a
-// service, as docs/guides/pacemaker.md has it.
+// StartPacemaker starts Pacemaker on every node and waits until all nodes are online. It then
+// configures fence_witness as in docs/guides/pacemaker.md, and a dummy service named svc. urls is
+// the comma-separated list of the witnesses' URLs.
 func (c *Cluster) StartPacemaker(t testing.TB, urls string) {
 	t.Helper()
 	online := ""
@@ -18,8 +19,8 @@ func (c *Cluster) StartPacemaker(t testing.TB, urls string) {
 		n.Host.MustStart(t, lab.Command{Name: "pacemaker", Argv: []string{"pacemakerd", "-f"}})
 		online += n.Name + " "
 	}
-	c.Nodes[0].waitSays(t, "crm_mon -1", "partition with quorum", "Online: [ "+online+"]")
-	c.Nodes[0].run(t, fmt.Sprintf(`set -e
+	c.Nodes[0].waitOutput(t, "crm_mon -1", "partition with quorum", "Online: [ "+online+"]")
+	c.Nodes[0].runShell(t, fmt.Sprintf(`set -e
 crm_attribute -t crm_config -n stonith-enabled -v true
 crm_attribute -t crm_config -n stonith-timeout -v 60s
 crm_attribute -t crm_config -n no-quorum-policy -v stop
@@ -31,34 +32,40 @@ cibadmin -o resources -C -X '<primitive id="witness" class="stonith" type="fence
     <nvpair id="witness-cluster" name="cluster" value="%s"/></instance_attributes>
   <operations><op id="witness-mon" name="monitor" interval="30s" timeout="20s"/></operations></primitive>'
 cibadmin -o resources -C -X '<primitive id="svc" class="ocf" provider="pacemaker" type="Dummy">
-  <operations><op id="svc-mon" name="monitor" interval="10s" timeout="20s"/></operations></primitive>'`, urls, clusterName))
+  <operations><op id="svc-mon" name="monitor" interval="10s" timeout="20s"/></operations></primitive>'`,
+		urls, clusterName))
 }
 
-// WaitService waits until Pacemaker on a node says that the service runs, on a node whose name begins so, and returns what it says.
-func (n *Node) WaitService(t testing.TB, on string) string {
+// WaitService waits until Pacemaker on this node reports that the service svc runs on a node whose
+// name starts with nodePrefix. It returns that report.
+func (n *Node) WaitService(t testing.TB, nodePrefix string) string {
 	t.Helper()
-	return strings.TrimSpace(n.waitSays(t, "crm_resource --resource svc --locate", "is running on: "+on))
+	return strings.TrimSpace(n.waitOutput(t, "crm_resource --resource svc --locate", "is running on: "+nodePrefix))
 }
 
-// waitSays waits until a script succeeds on a node and says all of that.
-func (n *Node) waitSays(t testing.TB, script string, want ...string) string {
+// waitOutput waits until a script succeeds on the node and prints all texts in want. It returns the
+// output.
+func (n *Node) waitOutput(t testing.TB, script string, want ...string) string {
 	t.Helper()
-	return lab.WaitText(t, bound, func(ctx context.Context) (string, error) { return n.sh(ctx, script) }, want...)
+	return lab.WaitText(t, waitTimeout, func(ctx context.Context) (string, error) { return n.tryShell(ctx, script) },
+		want...)
 }
 
-// Run runs a script on a node, all of which has to succeed.
+// Run runs a shell script on the node and returns its output. It ends the test if any command of
+// the script fails.
 func (n *Node) Run(t testing.TB, script string) string {
 	t.Helper()
-	return n.run(t, "set -e\n"+script)
+	return n.runShell(t, "set -e\n"+script)
 }
 
-// run is sh for what has to succeed.
-func (n *Node) run(t testing.TB, script string) string {
+// runShell runs a shell script on the node and returns its output. It ends the test if the script
+// exits with an error.
+func (n *Node) runShell(t testing.TB, script string) string {
 	t.Helper()
 	return n.Host.Run(t, "sh", "-c", script)
 }
 
-// sh runs a script on a node.
-func (n *Node) sh(ctx context.Context, script string) (string, error) {
+// tryShell runs a shell script on the node, and returns its output and error.
+func (n *Node) tryShell(ctx context.Context, script string) (string, error) {
 	return n.Host.TryRun(ctx, "sh", "-c", script)
 }

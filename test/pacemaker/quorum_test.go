@@ -8,9 +8,9 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// TestOverlaps: the probe must see two quorate sides, and nothing else.
+// TestOverlaps checks that findOverlaps reports two quorate sides, and nothing else.
 func TestOverlaps(t *testing.T) {
-	at := func(s float64) time.Time { return unix(1000 + s) }
+	at := func(s float64) time.Time { return fromUnixSeconds(1000 + s) }
 	span := func(node int, from, to float64, quorate bool, members ...int) QuorumSpan {
 		return QuorumSpan{Node: node, From: at(from), To: at(to), Quorate: quorate, Members: members}
 	}
@@ -23,15 +23,30 @@ func TestOverlaps(t *testing.T) {
 		{name: "together", spans: []QuorumSpan{span(1, 0, 9, true, 1, 2), span(2, 0, 9, true, 1, 2)}},
 		{name: "one side", spans: []QuorumSpan{span(1, 0, 9, true, 1), span(2, 0, 9, false, 2)}},
 		{name: "one after the other", spans: []QuorumSpan{span(1, 0, 4, true, 1), span(2, 5, 9, true, 2)}},
-		{name: "two sides", spans: []QuorumSpan{span(1, 0, 6, true, 1), span(2, 5, 9, true, 2)}, length: time.Second, settled: true},
-		{name: "one has not noticed", spans: []QuorumSpan{span(1, 0, 9, true, 1, 2), span(2, 7, 9, true, 2)}, length: 2 * time.Second},
+		{
+			name:    "two sides",
+			spans:   []QuorumSpan{span(1, 0, 6, true, 1), span(2, 5, 9, true, 2)},
+			length:  time.Second,
+			settled: true,
+		},
+		{
+			name:   "one has not noticed",
+			spans:  []QuorumSpan{span(1, 0, 9, true, 1, 2), span(2, 7, 9, true, 2)},
+			length: 2 * time.Second,
+		},
 		{
 			name: "corosync of one does not answer", length: 2 * time.Second,
-			spans: []QuorumSpan{{Node: 1, From: at(0), To: at(3), Until: at(9), Quorate: true, Members: []int{1, 2}}, span(2, 7, 12, true, 2)},
+			spans: []QuorumSpan{
+				{Node: 1, From: at(0), To: at(3), Until: at(9), Quorate: true, Members: []int{1, 2}},
+				span(2, 7, 12, true, 2),
+			},
 		},
-		{name: "two nodes of one side", spans: []QuorumSpan{span(1, 0, 9, true, 1, 2), span(2, 0, 9, true, 1, 2), span(3, 0, 9, false, 3)}},
+		{
+			name:  "two nodes of one side",
+			spans: []QuorumSpan{span(1, 0, 9, true, 1, 2), span(2, 0, 9, true, 1, 2), span(3, 0, 9, false, 3)},
+		},
 	} {
-		found := overlaps(c.spans)
+		found := findOverlaps(c.spans)
 		if c.length == 0 {
 			if len(found) != 0 {
 				t.Errorf("%s: %v", c.name, found)
@@ -45,7 +60,7 @@ func TestOverlaps(t *testing.T) {
 }
 
 func TestSpans(t *testing.T) {
-	got, err := spans(1, `10.000 10.001 1 1,2
+	got, err := parseSpans(1, `10.000 10.001 1 1,2
 10.020 10.021 1 2,1
 10.040 10.041 0 1
 10.060 10.061 0 1
@@ -53,16 +68,31 @@ func TestSpans(t *testing.T) {
 12.020 12.0`)
 	must.NoError(t, err)
 	want := []QuorumSpan{
-		{Node: 1, From: unix(10.001), To: unix(10.020), Until: unix(10.041), Quorate: true, Members: []int{1, 2}},
-		{Node: 1, From: unix(10.041), To: unix(10.060), Until: unix(12.001), Members: []int{1}},
-		{Node: 1, From: unix(12.001), To: unix(12.000), Members: []int{1}},
+		{
+			Node:    1,
+			From:    fromUnixSeconds(10.001),
+			To:      fromUnixSeconds(10.020),
+			Until:   fromUnixSeconds(10.041),
+			Quorate: true,
+			Members: []int{1, 2},
+		},
+		{
+			Node:    1,
+			From:    fromUnixSeconds(10.041),
+			To:      fromUnixSeconds(10.060),
+			Until:   fromUnixSeconds(12.001),
+			Members: []int{1},
+		},
+		{Node: 1, From: fromUnixSeconds(12.001), To: fromUnixSeconds(12.000), Members: []int{1}},
 	}
 	if !slices.EqualFunc(got, want, func(a, b QuorumSpan) bool {
-		return a.Node == b.Node && a.From.Equal(b.From) && a.To.Equal(b.To) && a.Until.Equal(b.Until) && a.Quorate == b.Quorate && slices.Equal(a.Members, b.Members)
+		sameTimes := a.From.Equal(b.From) && a.To.Equal(b.To) && a.Until.Equal(b.Until)
+		sameState := a.Quorate == b.Quorate && slices.Equal(a.Members, b.Members)
+		return a.Node == b.Node && sameTimes && sameState
 	}) {
 		t.Errorf("%v", got)
 	}
-	if _, err := spans(1, "Traceback (most recent call last):\n"); err == nil {
+	if _, err := parseSpans(1, "Traceback (most recent call last):\n"); err == nil {
 		t.Error("a broken probe passes for one that saw nothing")
 	}
 }
@@ -92,11 +122,14 @@ Membership information
          0          1            Qdevice
 `, 1)
 	must.NoError(t, err)
-	if !q.Quorate || q.ExpectedVotes != 3 || q.TotalVotes != 2 || q.NeededVotes != 2 || !slices.Equal(q.Members, []int{1}) || q.QdeviceFlags != "A,V,NMW" {
+	votesMatch := q.ExpectedVotes == 3 && q.TotalVotes == 2 && q.NeededVotes == 2
+	membersMatch := slices.Equal(q.Members, []int{1}) && q.QdeviceFlags == "A,V,NMW"
+	if !q.Quorate || !votesMatch || !membersMatch {
 		t.Errorf("%+v", q)
 	}
 	q, err = parseQuorum("Quorate: No\nQuorum: 2 Activity blocked\nTotal votes: 1\n", 1)
-	if err != nil || q.Quorate || q.NeededVotes != 2 || q.TotalVotes != 1 {
+	votesMatch = q.NeededVotes == 2 && q.TotalVotes == 1
+	if err != nil || q.Quorate || !votesMatch {
 		t.Errorf("%+v, %v", q, err)
 	}
 	if _, err := parseQuorum("Cannot initialize QUORUM service\n", 1); err == nil {

@@ -13,49 +13,50 @@ import (
 
 // parseQuorum reads the output of corosync-quorumtool -s -i on the given node.
 func parseQuorum(text string, node int) (QuorumStatus, error) {
-	var q QuorumStatus
-	seen := false
-	list := false
+	var status QuorumStatus
+	sawQuorateLine := false
+	inMemberList := false
 	for line := range strings.Lines(text) {
-		key, value, found := strings.Cut(line, ":")
+		key, value, hasColon := strings.Cut(line, ":")
 		value = strings.TrimSpace(value)
 		first := strings.Fields(value + " -")[0]
 		switch strings.TrimSpace(key) {
 		case "Quorate":
-			q.Quorate, seen = value == "Yes", true
+			status.Quorate = value == "Yes"
+			sawQuorateLine = true
 		case "Expected votes":
-			q.ExpectedVotes, _ = strconv.Atoi(first)
+			status.ExpectedVotes, _ = strconv.Atoi(first)
 		case "Total votes":
-			q.TotalVotes, _ = strconv.Atoi(first)
+			status.TotalVotes, _ = strconv.Atoi(first)
 		case "Quorum":
-			q.NeededVotes, _ = strconv.Atoi(first)
+			status.NeededVotes, _ = strconv.Atoi(first)
 		}
 		if strings.Contains(line, "Nodeid") {
-			list = true
+			inMemberList = true
 			continue
 		}
 		fields := strings.Fields(line)
-		if !list || found || len(fields) < 3 {
+		if !inMemberList || hasColon || len(fields) < 3 {
 			continue
 		}
 		id, err := strconv.Atoi(fields[0])
-		if err != nil || id == 0 { // 0 is the device
+		if err != nil || id == 0 { // Node ID 0 is the quorum device.
 			continue
 		}
-		q.Members = append(q.Members, id)
+		status.Members = append(status.Members, id)
 		if id == node {
-			q.QdeviceFlags = fields[2]
+			status.QdeviceFlags = fields[2]
 		}
 	}
-	if !seen {
-		return q, fmt.Errorf("corosync-quorumtool did not say whether it is quorate: %q", text)
+	if !sawQuorateLine {
+		return status, fmt.Errorf("corosync-quorumtool did not say whether it is quorate: %q", text)
 	}
-	return q, nil
+	return status, nil
 }
 
-// deviceStatus asks a node's corosync-qdevice how it is; the keys are as
-// corosync-qdevice-tool prints them.
-func (n *Node) deviceStatus(ctx context.Context) (map[string]string, error) {
+// queryQdeviceStatus returns the status of the node's corosync-qdevice. The keys are the labels
+// that corosync-qdevice-tool prints.
+func (n *Node) queryQdeviceStatus(ctx context.Context) (map[string]string, error) {
 	out, err := n.Host.TryRun(ctx, "corosync-qdevice-tool", "-s", "-v")
 	if err != nil {
 		return nil, err
@@ -69,14 +70,14 @@ func (n *Node) deviceStatus(ctx context.Context) (map[string]string, error) {
 	return status, nil
 }
 
-// WaitEcho waits until the quorum device has just answered the node's heartbeat.
-// A device that is lost from then on is missed by the node as late as can be.
+// WaitEcho returns just after the quorum device has answered a heartbeat of the node. If the device
+// becomes unreachable at that moment, the node takes the longest possible time to notice.
 func (n *Node) WaitEcho(t testing.TB) {
 	t.Helper()
 	const key = "Echo reply received"
 	before := ""
-	must.NoError(t, lab.Poll(t.Context(), bound, "an echo to "+n.Name, func(ctx context.Context) error {
-		status, err := n.deviceStatus(ctx)
+	must.NoError(t, lab.Poll(t.Context(), waitTimeout, "an echo to "+n.Name, func(ctx context.Context) error {
+		status, err := n.queryQdeviceStatus(ctx)
 		if err != nil {
 			return err
 		}

@@ -12,10 +12,11 @@ import (
 	"github.com/quorate/quorate/witness/cluster/adopt"
 )
 
-// Both sbd and Pacemaker can reset the machine, and all lab hosts share the kernel of the machine
-// that runs the tests. isolateMachine hides every way to do that except reboot(2) in the node's own
-// mount namespace. It also provides the files by which Linux describes a watchdog.
-const isolateMachine = `
+// isolateMachineScript protects the machine that runs the tests. Both sbd and Pacemaker can reset a
+// machine, and all test hosts share one kernel. The script runs in the node's own mount namespace,
+// and hides every way to reset the machine except reboot(2). It also provides the files by which
+// Linux describes a watchdog. Its format argument is the path of the emulated watchdog.
+const isolateMachineScript = `
 for file in /proc/sysrq-trigger /proc/sys/kernel/sysrq; do
 	[ ! -e $file ] || mount --bind /dev/null $file
 done
@@ -37,9 +38,10 @@ echo emulated >/sys/class/watchdog/watchdog0/identity
 echo inactive >/sys/class/watchdog/watchdog0/state
 `
 
-// contained runs a script without CAP_SYS_BOOT, which reboot(2) requires. The script does not start
-// unless that capability is gone, the node has its own PID namespace, and isolateMachine has run.
-func contained(t testing.TB, name, script string) lab.Command {
+// confinedCommand returns a command that runs a script without CAP_SYS_BOOT, which reboot(2)
+// requires, so that the script cannot reset the test machine. The script does not start unless that
+// capability is gone, the node has its own PID namespace, and isolateMachineScript has run.
+func confinedCommand(t testing.TB, name, script string) lab.Command {
 	t.Helper()
 	checks := fmt.Sprintf(`set -e
 [ "$(readlink /proc/self/ns/pid)" != %q ]
@@ -52,13 +54,15 @@ set -a
 `, must.Get(os.Readlink("/proc/self/ns/pid"))(t))
 	return lab.Command{
 		Name: name,
-		Argv: []string{"setpriv", "--bounding-set", "-sys_boot", "--inh-caps", "-sys_boot", "sh", "-c", checks + script},
+		Argv: []string{
+			"setpriv", "--bounding-set", "-sys_boot", "--inh-caps", "-sys_boot", "sh", "-c", checks + script,
+		},
 	}
 }
 
-// runSBD sets the timeout of the emulated watchdog, which has no ioctl, and starts the real sbd.
-// sbd gets no real-time priority, and does not flush the file systems of the whole machine.
-const runSBD = `
+// sbdStartScript sets the timeout of the emulated watchdog, which has no ioctl, and starts the real
+// sbd. sbd gets no real-time priority, and does not flush the file systems of the whole machine.
+const sbdStartScript = `
 echo "Ctimeout=$SBD_WATCHDOG_TIMEOUT" >/dev/watchdog
 echo "$SBD_WATCHDOG_TIMEOUT" >/sys/class/watchdog/watchdog0/timeout
 echo active >/sys/class/watchdog/watchdog0/state
@@ -76,7 +80,7 @@ func (n *Node) SetUpSBD(t testing.TB) string {
 func (n *Node) AddWatchdog(t testing.TB) *lab.Watchdog {
 	t.Helper()
 	watchdog := n.Host.AddWatchdog(t)
-	n.Run(t, fmt.Sprintf(isolateMachine, watchdog.Device))
+	n.Run(t, fmt.Sprintf(isolateMachineScript, watchdog.Device))
 	return watchdog
 }
 
@@ -86,15 +90,15 @@ func (c *Cluster) StartFromGuide(t testing.TB, urls string, withSBD bool) {
 	t.Helper()
 	for _, n := range c.Nodes {
 		if withSBD {
-			n.Host.MustStart(t, contained(t, "sbd", runSBD))
-			n.waitSays(t, "cat /run/sbd.pid")
+			n.Host.MustStart(t, confinedCommand(t, "sbd", sbdStartScript))
+			n.waitOutput(t, "cat /run/sbd.pid")
 		}
 		script := fmt.Sprintf("SBD_SYNC_RESOURCE_STARTUP=%t exec pacemakerd -f", withSBD)
-		n.Host.MustStart(t, contained(t, "pacemaker", script))
+		n.Host.MustStart(t, confinedCommand(t, "pacemaker", script))
 	}
 	first := c.Nodes[0]
 	online := strings.Join(lab.Map(c.Nodes, func(n *Node) string { return n.Name }), " ")
-	first.waitSays(t, "crm_mon -1", "partition with quorum", "Online: [ "+online+" ]")
+	first.waitOutput(t, "crm_mon -1", "partition with quorum", "Online: [ "+online+" ]")
 	resource := strings.ReplaceAll(lab.ReadExample(t, "pacemaker/witness.xml"), "db1 db2", "n1 n2")
 	resource = regexp.MustCompile(`.*_file".*\n`).ReplaceAllString(resource, "")
 	resource = regexp.MustCompile(`https://[^"]*`).ReplaceAllString(resource, urls)

@@ -7,51 +7,56 @@ import (
 	"time"
 )
 
-// TestFourNodes: of two halves one wins, and of three and one the three.
+// TestFourNodes checks that one half wins an even partition, and that three nodes win against one.
 func TestFourNodes(t *testing.T) {
 	t.Parallel()
-	c, _ := device(t, variant{Settings: Settings{Nodes: 4, QdeviceTimeout: short}})
+	c, _ := startWithWitnesses(t, clusterOptions{Settings: Settings{Nodes: 4, QdeviceTimeout: shortQdeviceTimeout}})
 	for _, sides := range [][2][]*Node{
-		{c.side(1, 2), c.side(3, 4)},
-		{c.side(2, 3, 4), c.side(1)},
+		{c.nodesByID(1, 2), c.nodesByID(3, 4)},
+		{c.nodesByID(2, 3, 4), c.nodesByID(1)},
 	} {
 		cut := c.Partition(t, sides[0]...)
 		s := c.waitSplit(t, cut, sides[0], sides[1])
-		t.Logf("%s from %s: %s", names(sides[0]), names(sides[1]), s)
+		t.Logf("%s from %s: %s", joinNames(sides[0]), joinNames(sides[1]), s)
 		if len(sides[0]) > len(sides[1]) && len(s.winners) != len(sides[0]) {
-			t.Errorf("the minority %s won", names(s.winners))
+			t.Errorf("the minority %s won", joinNames(s.winners))
 		}
 		c.Heal(t)
 	}
-	c.neverTwoSides(t)
+	c.assertNoSplitBrain(t)
 }
 
-// TestFiveNodes: with lms the larger side wins, and one node alone keeps the
-// service when the witnesses see that all others are gone.
+// TestFiveNodes checks that the larger side wins with lms, and that a single node stays quorate
+// when the witnesses see that all others are gone.
 func TestFiveNodes(t *testing.T) {
 	t.Parallel()
-	c, _ := device(t, variant{Settings: Settings{Nodes: 5, QdeviceTimeout: short, Algorithm: lms}, policy: "  wait_for_all: \"no\""})
-	cut := c.Partition(t, c.side(1, 2)...)
-	s := c.waitSplit(t, cut, c.side(1, 2), c.side(3, 4, 5))
+	c, _ := startWithWitnesses(t, clusterOptions{
+		Settings: Settings{Nodes: 5, QdeviceTimeout: shortQdeviceTimeout, Algorithm: lms},
+		policy:   "  wait_for_all: \"no\"",
+	})
+	cut := c.Partition(t, c.nodesByID(1, 2)...)
+	s := c.waitSplit(t, cut, c.nodesByID(1, 2), c.nodesByID(3, 4, 5))
 	t.Logf("two from three: %s", s)
 	if len(s.winners) != 3 {
-		t.Errorf("the minority %s won", names(s.winners))
+		t.Errorf("the minority %s won", joinNames(s.winners))
 	}
 	c.Heal(t)
 
 	dead := time.Now()
-	for _, n := range c.side(2, 3, 4, 5) {
+	for _, n := range c.nodesByID(2, 3, 4, 5) {
 		n.Host.KillAll(t)
 	}
-	t.Logf("four of five lose their power: %s", c.waitSurvivor(t, dead, c.Nodes[0]))
-	c.neverTwoSides(t)
+	t.Logf("four of five lose their power: %s", c.waitQuorateAlone(t, dead, c.Nodes[0]))
+	c.assertNoSplitBrain(t)
 }
 
-// TestTwoNodeLMS: upstream's algorithm for two nodes decides a ring cut as well.
+// TestTwoNodeLMS checks that upstream's 2nodelms algorithm also picks one winner in a partition.
 func TestTwoNodeLMS(t *testing.T) {
 	t.Parallel()
-	c, _ := device(t, variant{Settings: Settings{Nodes: 2, QdeviceTimeout: short, Algorithm: twoNodes}})
+	c, _ := startWithWitnesses(t, clusterOptions{
+		Settings: Settings{Nodes: 2, QdeviceTimeout: shortQdeviceTimeout, Algorithm: twoNodeLMS},
+	})
 	c.cutRing(t)
 	c.Heal(t)
-	c.neverTwoSides(t)
+	c.assertNoSplitBrain(t)
 }
