@@ -13,38 +13,40 @@ import (
 // TestNewRedisPairOnStockPackages follows docs/guides/redis.md, in the variant without BMCs.
 func TestNewRedisPairOnStockPackages(t *testing.T) {
 	s := newSite(t)
-	example := func(name string) string { return product(lab.ReadExample(t, "redis/"+name)) }
+	example := func(name string) string { return adaptToValkey(lab.ReadExample(t, "redis/"+name)) }
 	bmcs := regexp.MustCompile(`(?m)^devices:\n([- ].*\n)*|^  fence: .*\n`)
-	s.write("w1", "root/cache.yaml", bmcs.ReplaceAllString(example("quorate.yaml"), "")+"  fencing: self\n")
+	s.writeFile("w1", "root/cache.yaml", bmcs.ReplaceAllString(example("quorate.yaml"), "")+"  fencing: self\n")
 	for _, line := range lab.DocCommands(t, redisGuide, "### 3. Configure the cluster") {
 		if strings.HasPrefix(line, "witnessctl ") { // The test copies the files itself, because the hosts have no SFTP.
-			s.run("w1", line)
+			s.runShell("w1", line)
 		}
 	}
 
-	for i, name := range databases {
+	for i, name := range databaseHosts {
 		member := string(rune('a' + i))
 		for _, file := range []string{"ca.pem", "cache-" + member + ".pem", "cache-" + member + ".key"} {
-			s.write(name, "etc/quorate/"+file, s.run("w1", "cat "+file))
+			s.writeFile(name, "etc/quorate/"+file, s.runShell("w1", "cat "+file))
 		}
-		s.run(name, "chmod 600 /etc/quorate/*.key")
+		s.runShell(name, "chmod 600 /etc/quorate/*.key")
 
 		s.installRedis(name)
-		s.run(name, product("systemctl enable --now redis-server")) // The package does this.
-		s.write(name, "root/options", example("redis.conf"))
-		s.run(name, product("cat options >>/etc/redis/redis.conf"))
-		s.write(name, product("etc/systemd/system/redis-server.service.d/quorate.conf"), example("systemd-drop-in.conf"))
-		s.run(name, "set -e\n"+product(lab.DocCodeBlock(t, redisGuide, "### 2. Make Redis start as a replica", "sh")))
+		s.runShell(name, adaptToValkey("systemctl enable --now redis-server")) // The package does this.
+		s.writeFile(name, "root/options", example("redis.conf"))
+		s.runShell(name, adaptToValkey("cat options >>/etc/redis/redis.conf"))
+		s.writeFile(name, adaptToValkey("etc/systemd/system/redis-server.service.d/quorate.conf"),
+			example("systemd-drop-in.conf"))
+		s.runShell(name,
+			"set -e\n"+adaptToValkey(lab.DocCodeBlock(t, redisGuide, "### 2. Make Redis start as a replica", "sh")))
 
 		forMember := strings.NewReplacer("cache-a.", "cache-"+member+".", "member: a", "member: "+member)
 		// The hosts are containers, which the agent cannot reset with sysrq.
-		s.write(name, "etc/quorate/agent.yaml", forMember.Replace(example("agent.yaml"))+"reset: none\n")
-		s.run(name, "systemctl enable --now witness-agent")
+		s.writeFile(name, "etc/quorate/agent.yaml", forMember.Replace(example("agent.yaml"))+"reset: none\n")
+		s.runShell(name, "systemctl enable --now witness-agent")
 	}
-	s.await("w1", "witnessctl cluster list", `cache *\| [ab] .*\| protected `)
-	if !regexp.MustCompile(`cache *\| a `).MatchString(s.run("w1", "witnessctl cluster list")) {
-		s.run("w1", "witnessctl switchover cache --yes --reason test")
-		s.await("w1", "witnessctl cluster list", `cache *\| a .*\| protected `)
+	s.waitOutput("w1", "witnessctl cluster list", `cache *\| [ab] .*\| protected `)
+	if !regexp.MustCompile(`cache *\| a `).MatchString(s.runShell("w1", "witnessctl cluster list")) {
+		s.runShell("w1", "witnessctl switchover cache --yes --reason test")
+		s.waitOutput("w1", "witnessctl cluster list", `cache *\| a .*\| protected `)
 	}
-	s.requireRedisFailover("b", "SECRET", s.startAdding("SECRET").finish(t))
+	s.requireRedisFailover("b", "SECRET", s.startRedisWriter("SECRET").stopAndCount(t))
 }

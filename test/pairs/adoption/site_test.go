@@ -24,7 +24,7 @@ const (
 	adoptHeading  = "### 2. Adopt the pair"
 	statusHeading = "## Check the status"
 
-	bound = 3 * time.Minute
+	waitTimeout = 3 * time.Minute
 
 	// packageInstalls counts the installation of quorate-agent on both hosts. The test copies the
 	// package's files instead, because /usr is read-only.
@@ -36,7 +36,7 @@ var (
 	addresses = map[string]string{
 		"w1": "10.0.1.11", "w2": "10.0.2.11", "w3": "10.0.3.11", "db1": "10.0.1.21", "db2": "10.0.2.21",
 	}
-	databases = []string{"db1", "db2"}
+	databaseHosts = []string{"db1", "db2"}
 )
 
 const watchdogUnit = `[Unit]
@@ -51,14 +51,15 @@ WantedBy=multi-user.target
 
 // site has three witnesses and two database hosts. The operator works on w1.
 type site struct {
-	t      *testing.T
-	lab    *lab.Lab
-	hosts  map[string]*lab.Host
-	mounts []string
-	typed  []string // The commands of the guides.
+	t             *testing.T
+	lab           *lab.Lab
+	hosts         map[string]*lab.Host
+	mounts        []string
+	typedCommands []string // typedCommands lists the commands of the guides that the test has run.
 }
 
-// newSite accepts more read-only mounts for the hosts, as SOURCE:TARGET.
+// newSite boots five hosts with systemd, installs sshd and the agent on the two database hosts, and
+// starts the witnesses. mounts are additional read-only mounts for the hosts, as SOURCE:TARGET.
 func newSite(t *testing.T, mounts ...string) *site {
 	s := &site{t: t, lab: lab.Open(t), hosts: map[string]*lab.Host{}}
 	programs := t.TempDir()
@@ -68,12 +69,12 @@ func newSite(t *testing.T, mounts ...string) *site {
 	}
 	for name, ip := range addresses {
 		s.hosts[name] = s.lab.AddRoutedHost(t, name, ip)
-		s.boot(name)
+		s.bootHost(name)
 	}
 	t.Cleanup(s.saveLogs)
-	s.run("w1", `mkdir -p -m 700 /root/.ssh && ssh-keygen -q -t ed25519 -N '' -f /root/.ssh/id_ed25519 &&
+	s.runShell("w1", `mkdir -p -m 700 /root/.ssh && ssh-keygen -q -t ed25519 -N '' -f /root/.ssh/id_ed25519 &&
 		echo StrictHostKeyChecking accept-new >/root/.ssh/config`)
-	for _, name := range databases {
+	for _, name := range databaseHosts {
 		s.installSSH(name)
 		s.installAgent(name)
 	}
@@ -81,112 +82,120 @@ func newSite(t *testing.T, mounts ...string) *site {
 	return s
 }
 
-func (s *site) boot(name string) { s.hosts[name].BootSystemd(s.t, s.mounts...) }
+func (s *site) bootHost(name string) { s.hosts[name].BootSystemd(s.t, s.mounts...) }
 
-func (s *site) write(name, path, text string) {
+func (s *site) writeFile(name, path, text string) {
 	lab.WriteFile(s.t, s.hosts[name].RootDir(), path, text)
 }
 
+// installSSH starts sshd on the named host, and lets root on w1 log in with its key.
 func (s *site) installSSH(name string) {
-	s.run("w1", fmt.Sprintf("echo %s %s >>/etc/hosts", addresses[name], name))
-	s.run(name, "mkdir -p /etc/ssh /run/sshd && mkdir -p -m 700 /root/.ssh && useradd --system sshd && "+
+	s.runShell("w1", fmt.Sprintf("echo %s %s >>/etc/hosts", addresses[name], name))
+	s.runShell(name, "mkdir -p /etc/ssh /run/sshd && mkdir -p -m 700 /root/.ssh && useradd --system sshd && "+
 		"usermod -p '*' root && ssh-keygen -q -A")
-	s.write(name, "root/.ssh/authorized_keys", s.run("w1", "cat /root/.ssh/id_ed25519.pub"))
-	s.write(name, "etc/ssh/sshd_config", "UsePAM no\n")
-	s.run(name, "systemd-run --unit sshd-here /usr/sbin/sshd -D")
+	s.writeFile(name, "root/.ssh/authorized_keys", s.runShell("w1", "cat /root/.ssh/id_ed25519.pub"))
+	s.writeFile(name, "etc/ssh/sshd_config", "UsePAM no\n")
+	s.runShell(name, "systemd-run --unit sshd-here /usr/sbin/sshd -D")
 }
 
 // installAgent installs the agent's unit, and gives the host a hardware watchdog.
 func (s *site) installAgent(name string) {
 	h := s.hosts[name]
 	unit := lab.ReadFile(s.t, lab.ModuleRoot(s.t), "image/package/witness-agent.service")
-	s.write(name, "etc/systemd/system/witness-agent.service", strings.ReplaceAll(unit, "/usr/sbin/", "/usr/local/bin/"))
+	s.writeFile(name, "etc/systemd/system/witness-agent.service",
+		strings.ReplaceAll(unit, "/usr/sbin/", "/usr/local/bin/"))
 	must.NoError(s.t, os.Link(h.AddWatchdog(s.t).Device, filepath.Join(h.RootDir(), "var/lib/watchdog")))
-	s.write(name, "etc/systemd/system/labwatchdog.service", watchdogUnit)
-	s.run(name, "systemctl daemon-reload && systemctl enable --now labwatchdog")
+	s.writeFile(name, "etc/systemd/system/labwatchdog.service", watchdogUnit)
+	s.runShell(name, "systemctl daemon-reload && systemctl enable --now labwatchdog")
 }
 
 var joinToken = regexp.MustCompile(`witnessctl join (\S+) --name`)
 
+// installWitnesses runs the commands of the installation guide on w1, w2 and w3, and passes the
+// printed join tokens on to the later commands.
 func (s *site) installWitnesses() {
 	var tokens [][]string
 	for i, line := range lab.DocCommands(s.t, "getting-started/install.md", "### 2. Start the three witnesses") {
 		if i > 0 {
 			line = strings.Replace(line, "TOKEN", tokens[i-1][1], 1)
 		}
-		s.typed = append(s.typed, line)
-		tokens = append(tokens, joinToken.FindAllStringSubmatch(s.run(fmt.Sprint("w", i+1), line), -1)...)
+		s.typedCommands = append(s.typedCommands, line)
+		tokens = append(tokens, joinToken.FindAllStringSubmatch(s.runShell(fmt.Sprint("w", i+1), line), -1)...)
 	}
 }
 
 // addBMCs gives each database host a BMC, and has the host boot when that BMC powers it on.
 func (s *site) addBMCs() map[string]*lab.BMC {
 	bmcs := map[string]*lab.BMC{}
-	for i, name := range databases {
+	for i, name := range databaseHosts {
 		h := s.hosts[name]
 		bmcHost := s.lab.AddRoutedHost(s.t, "bmc"+name, fmt.Sprintf("10.0.%d.121", i+1))
 		bmcs[name] = bmcHost.ServeBMC(s.t, h, "-user", "fence", "-password", "secret-"+name)
 		bmcs[name].ControlPower(s.t)
 		h.OnBoot(s.t, time.Second, func() error {
-			s.boot(name)
+			s.bootHost(name)
 			return nil
 		})
 	}
 	return bmcs
 }
 
-// try runs a line of shell on a host, and returns its standard output.
-func (s *site) try(name, line string) (string, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), 3*bound)
+// tryShell runs a shell command in /root on the named host, and returns its standard output.
+func (s *site) tryShell(name, line string) (string, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), 3*waitTimeout)
 	defer cancel()
 	command := lab.Command{Dir: "/", Argv: []string{"sh", "-c", "cd /root && " + line}}
 	command.Env = []string{"PATH=/usr/local/bin:/usr/sbin:/usr/bin"}
 	return s.hosts[name].Exec(ctx, command)
 }
 
-func (s *site) run(name, line string) string {
+// runShell is like tryShell, but ends the test if the command fails.
+func (s *site) runShell(name, line string) string {
 	s.t.Helper()
-	out, err := s.try(name, line)
+	out, err := s.tryShell(name, line)
 	if err != nil {
 		s.t.Fatalf("%s# %s: %v\n%s", name, line, err, out)
 	}
 	return out
 }
 
-// command returns the only command below a heading of a guide.
-func (s *site) command(guide, heading string) string {
+// guideCommand returns the only command below a heading of a guide.
+func (s *site) guideCommand(guide, heading string) string {
 	s.t.Helper()
 	lines := lab.DocCommands(s.t, guide, heading)
 	must.Equal(s.t, len(lines), 1, "commands below "+heading)
 	return lines[0]
 }
 
-// follow runs a command of the guide on a terminal of w1, types the answers, and counts the command.
-func (s *site) follow(guide, heading string, answers ...string) string {
+// runGuideCommand runs the command below a heading of a guide on a terminal of w1, and types the
+// answers to its prompts. It counts the command, and returns its output.
+func (s *site) runGuideCommand(guide, heading string, answers ...string) string {
 	s.t.Helper()
-	line := s.command(guide, heading)
-	s.typed = append(s.typed, line)
-	s.write("w1", "root/answers", strings.Join(answers, "\n")+"\n")
-	out := s.run("w1", fmt.Sprintf("script --quiet --return --command 'stty cols 500; %s' /dev/null <answers", line))
+	line := s.guideCommand(guide, heading)
+	s.typedCommands = append(s.typedCommands, line)
+	s.writeFile("w1", "root/answers", strings.Join(answers, "\n")+"\n")
+	out := s.runShell("w1",
+		fmt.Sprintf("script --quiet --return --command 'stty cols 500; %s' /dev/null <answers", line))
 	s.t.Logf("w1# %s\n%s", line, out)
 	return out
 }
 
-// fails runs a command on w1, and requires an exit code and some texts in the output.
-func (s *site) fails(line string, code int, texts ...string) string {
+// expectFailure runs a command on w1, requires the given exit code and texts, and returns the
+// output.
+func (s *site) expectFailure(line string, code int, texts ...string) string {
 	s.t.Helper()
-	out, err := s.try("w1", line+" 2>&1")
+	out, err := s.tryShell("w1", line+" 2>&1")
 	s.t.Logf("w1# %s\n%s", line, out)
 	must.Equal(s.t, lab.ExitCode(err), code, "as the exit code")
 	must.NoError(s.t, lab.CheckContains(out, texts...))
 	return out
 }
 
-// await waits until the output of a command matches a pattern.
-func (s *site) await(name, line, pattern string) {
+// waitOutput waits until the output of a command on the named host matches a pattern.
+func (s *site) waitOutput(name, line, pattern string) {
 	s.t.Helper()
-	lab.Wait(s.t, bound, name+"# "+line, func(context.Context) error {
-		out, err := s.try(name, line)
+	lab.Wait(s.t, waitTimeout, name+"# "+line, func(context.Context) error {
+		out, err := s.tryShell(name, line)
 		if !regexp.MustCompile(pattern).MatchString(out) {
 			return errors.Join(fmt.Errorf("no %q in\n%s", pattern, out), err)
 		}
@@ -194,36 +203,41 @@ func (s *site) await(name, line, pattern string) {
 	})
 }
 
-// requireProtected ends the guide, and checks the number of its commands.
+// requireProtected runs the guide's final status check, and requires a protected cluster with db1
+// as its primary. It fails the test if the guide took more than maxCommands commands.
 func (s *site) requireProtected(guide, cluster string) {
 	s.t.Helper()
 	protected := cluster + ` *\| db1 .*\| protected `
-	s.await("w1", s.command(guide, statusHeading), protected)
-	s.follow(guide, statusHeading)
-	s.run("w1", "witnessctl status --strict")
-	if count := len(s.typed) + packageInstalls; count > maxCommands {
-		s.t.Errorf("it took %d commands: two package installations, and\n%s", count, strings.Join(s.typed, "\n"))
+	s.waitOutput("w1", s.guideCommand(guide, statusHeading), protected)
+	s.runGuideCommand(guide, statusHeading)
+	s.runShell("w1", "witnessctl status --strict")
+	if count := len(s.typedCommands) + packageInstalls; count > maxCommands {
+		s.t.Errorf("it took %d commands: two package installations, and\n%s",
+			count, strings.Join(s.typedCommands, "\n"))
 	}
 }
 
-// snapshot describes the state that a refusal or a rollback must leave unchanged. The probe is a
-// line of shell that describes the server.
-func (s *site) snapshot(probe string) string {
+// captureState returns a description of the state that a refusal or a rollback must leave
+// unchanged. probe is a shell command that describes the database server.
+func (s *site) captureState(probe string) string {
 	const files = `find /etc/quorate /etc/systemd/system /etc/mysql /etc/redis /etc/valkey /var/lib/quorate-adopt.json \
 		! -type d ! -name sentinel.conf -printf '%p %m %u %s\n' 2>/dev/null | sort; systemctl is-active witness-agent; `
-	state := s.run("w1", "witnessctl config show | grep -v '^#'; witnessctl access list -o json | grep -c agent- || true")
-	for _, name := range databases {
-		state += s.run(name, files+probe)
+	state := s.runShell("w1",
+		"witnessctl config show | grep -v '^#'; witnessctl access list -o json | grep -c agent- || true")
+	for _, name := range databaseHosts {
+		state += s.runShell(name, files+probe)
 	}
 	return state
 }
 
+// saveLogs saves the journals of the database hosts and the witnesses' events to the test's log
+// directory.
 func (s *site) saveLogs() {
-	for _, name := range databases {
-		out, err := s.try(name, "journalctl --no-pager")
+	for _, name := range databaseHosts {
+		out, err := s.tryShell(name, "journalctl --no-pager")
 		lab.WriteFile(s.t, s.lab.LogDir(), name+"-journal.log", fmt.Sprintln(out, err))
 	}
-	out, err := s.try("w1", "witnessctl status; witnessctl events --since -200")
+	out, err := s.tryShell("w1", "witnessctl status; witnessctl events --since -200")
 	lab.WriteFile(s.t, s.lab.LogDir(), "events.log", fmt.Sprintln(out, err))
 }
 
@@ -234,6 +248,8 @@ type writer struct {
 	done         chan error
 }
 
+// startWriter calls write with the numbers 1, 2 and so on in the background. It returns after 100
+// writes or the first failure.
 func startWriter(t *testing.T, write func(row int64) error) *writer {
 	ctx, stop := context.WithCancel(t.Context())
 	w := &writer{stop: stop, done: make(chan error, 1)}
@@ -251,14 +267,18 @@ func startWriter(t *testing.T, write func(row int64) error) *writer {
 	return w
 }
 
+// awaitWrites waits until 100 more writes are acknowledged, or the writer has stopped.
 func (w *writer) awaitWrites(t *testing.T) {
 	t.Helper()
 	target := w.acknowledged.Load() + 100
-	lab.WaitFor(t, bound, "100 more writes", func() bool { return w.acknowledged.Load() >= target || len(w.done) > 0 })
+	lab.WaitFor(t, waitTimeout, "100 more writes", func() bool {
+		return w.acknowledged.Load() >= target || len(w.done) > 0
+	})
 }
 
-// finish requires that no write has failed, and returns the number of writes.
-func (w *writer) finish(t *testing.T) int64 {
+// stopAndCount stops the writer after 100 more writes. It requires that no write has failed, and
+// returns the number of writes.
+func (w *writer) stopAndCount(t *testing.T) int64 {
 	t.Helper()
 	w.awaitWrites(t)
 	w.stop()
@@ -269,23 +289,24 @@ func (w *writer) finish(t *testing.T) int64 {
 	return w.acknowledged.Load()
 }
 
-const brokenAgent = "/run/systemd/system/witness-agent.service.d"
+const agentDropInDir = "/run/systemd/system/witness-agent.service.d"
 
 // breakAgent makes the start of a host's agent fail.
 func (s *site) breakAgent(name string) {
-	s.run(name, fmt.Sprintf(`mkdir -p %s && printf '[Service]\nExecStartPre=/bin/false\n' >%[1]s/broken.conf`,
-		brokenAgent))
+	s.runShell(name, fmt.Sprintf(`mkdir -p %s && printf '[Service]\nExecStartPre=/bin/false\n' >%[1]s/broken.conf`,
+		agentDropInDir))
 }
 
 func (s *site) repairAgent(name string) {
-	s.run(name, "rm -r "+brokenAgent+" && systemctl daemon-reload")
+	s.runShell(name, "rm -r "+agentDropInDir+" && systemctl daemon-reload")
 }
 
-// failLate makes an adoption fail after db1 has acquired the lease, and requires a rollback.
-func (s *site) failLate(adopt string) {
+// failAfterLeaseAcquired makes the command adopt fail after db1 has acquired the lease, and
+// requires a rollback.
+func (s *site) failAfterLeaseAcquired(adopt string) {
 	s.t.Helper()
-	s.write("w1", "root/late-ssh", `ssh "$@" || exit; case "$*" in *db1*start-agent)
+	s.writeFile("w1", "root/late-ssh", `ssh "$@" || exit; case "$*" in *db1*start-agent)
 		for i in $(seq 600); do witnessctl cluster list | grep -q '| protected' && break; sleep 0.2; done
 		exit 1;; esac`)
-	s.fails(adopt+" --ssh 'sh late-ssh'", 1, "Stopping the agent on db2", "the changes were rolled back")
+	s.expectFailure(adopt+" --ssh 'sh late-ssh'", 1, "Stopping the agent on db2", "the changes were rolled back")
 }
