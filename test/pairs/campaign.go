@@ -18,14 +18,16 @@ import (
 	"github.com/quorate/quorate/witness/cluster/forecast"
 )
 
-// IsFullRun reports whether the tests run in full, as with `make integration RUN=pairs`, or as a sample.
+// IsFullRun reports whether the tests run in full, as with `make integration RUN=pairs`, or as a
+// sample.
 func IsFullRun() bool { return lab.IsFullRun() }
 
-// campaignTTL is the shortest ttl at which an election among the witnesses causes no failover.
+// campaignTTL is the shortest lease TTL at which an election among the witnesses causes no
+// failover.
 const campaignTTL = 5 * time.Second
 
-// fencingModes has the cluster settings of each fencing mode. The hosts have a BMC in both modes, so
-// that a power-off with self-fencing would be noticed.
+// fencingModes has the cluster settings of each fencing mode. The hosts have a BMC in both modes,
+// so that a power-off with self-fencing would be noticed.
 var fencingModes = map[string]string{
 	cluster.FencingRequired: "fencing: required",
 	cluster.FencingSelf:     "fencing: self, self_fencing: software",
@@ -38,60 +40,62 @@ type Variant struct {
 	Options func() Options
 }
 
-// RunCampaign injects random faults into pairs that run in parallel. A full run has 100 faults for each
-// variant and four pairs, half of them in each fencing mode. A sample has one pair and one fault for
-// each variant. docs/dev/testing.md describes the checks and the environment variables.
+// RunCampaign injects random faults into pairs that run in parallel. A full run has 100 faults for
+// each variant and four pairs, half of them in each fencing mode. A sample has one pair and one
+// fault for each variant. docs/dev/testing.md describes the checks and the environment variables.
 func RunCampaign(t *testing.T, variants ...Variant) {
 	variants = selectByName(variants, func(v Variant) string { return v.Name })
 	modes := selectByName(slices.Sorted(maps.Keys(fencingModes)), func(s string) string { return s })
-	faults, count := len(variants), len(variants)
+	faults, pairCount := len(variants), len(variants)
 	if IsFullRun() {
-		faults, count = 100*len(variants), 4
+		faults, pairCount = 100*len(variants), 4
 	}
 	if repeatsWithNewerServer := os.Getenv("QUORATE_PEERS") != ""; repeatsWithNewerServer {
 		faults = min(faults, 40)
 	}
-	faults = cmp.Or(number("QUORATE_ROUNDS"), faults)
-	count = cmp.Or(number("QUORATE_PARALLEL"), count)
-	seed := cmp.Or(number("SEED"), 1+rand.N(1_000_000))
+	faults = cmp.Or(intFromEnv("QUORATE_ROUNDS"), faults)
+	pairCount = cmp.Or(intFromEnv("QUORATE_PARALLEL"), pairCount)
+	seed := cmp.Or(intFromEnv("SEED"), 1+rand.N(1_000_000))
 	t.Logf("SEED=%d", seed)
 
-	outcomes := make([][]outcome, count)
+	outcomes := make([][]outcome, pairCount)
 	var running sync.WaitGroup
-	for i := range count {
+	for i := range pairCount {
 		// Four pairs cover all combinations. With fewer pairs, the seed chooses among them.
 		variant, mode := variants[i%len(variants)], modes[(seed+i+i/2)%len(modes)]
 		// The pairs mostly wait, and t.Parallel would limit them to the number of CPU cores.
 		running.Go(func() {
 			t.Run(fmt.Sprint(i, "-", variant.Name, "-", mode), func(t *testing.T) {
 				c := newCampaign(t, variant.Options(), mode, rand.New(rand.NewPCG(uint64(seed), uint64(i))))
-				for n := i; n < faults && !t.Failed(); n += count {
-					outcomes[i] = append(outcomes[i], c.round(t))
+				for n := i; n < faults && !t.Failed(); n += pairCount {
+					outcomes[i] = append(outcomes[i], c.runRound(t))
 				}
 			})
 		})
 	}
 	running.Wait()
-	summarize(t, slices.Concat(outcomes...))
+	logSummary(t, slices.Concat(outcomes...))
 }
 
-// campaign is the part of a campaign that runs on one pair.
+// campaign is the part of a campaign (a series of random faults) that runs on one pair.
 type campaign struct {
 	*Pair
 	fencing string
-	dice    *rand.Rand
-	faults  deck[Fault]
-	tasks   deck[Task]
+	rng     *rand.Rand
+	faults  shuffledQueue[Fault]
+	tasks   shuffledQueue[Task]
 	// powerChecked is the time up to which the logs of the BMCs have been checked.
 	powerChecked time.Time
 }
 
-func newCampaign(t testing.TB, o Options, fencing string, dice *rand.Rand) *campaign {
+// newCampaign starts a pair in the given fencing mode, and selects the faults and administrative
+// tasks that apply to its service and mode.
+func newCampaign(t testing.TB, o Options, fencing string, rng *rand.Rand) *campaign {
 	service, isDatabase := o.Service.(Database)
 	o.TTL = campaignTTL
 	o.ClusterYAML = fencingModes[fencing]
 	o.SmallDisks = isDatabase
-	c := &campaign{Pair: Open(t, o), fencing: fencing, dice: dice}
+	c := &campaign{Pair: Open(t, o), fencing: fencing, rng: rng}
 	faults := slices.DeleteFunc(slices.Clone(Faults), func(f Fault) bool {
 		lacksDatabase := f.NeedsDatabase && !isDatabase
 		lacksPowerOff := f.NeedsPowerOff && fencing == cluster.FencingSelf
@@ -99,28 +103,32 @@ func newCampaign(t testing.TB, o Options, fencing string, dice *rand.Rand) *camp
 	})
 	c.faults.all = selectByName(faults, func(f Fault) string { return f.Name })
 	if isDatabase {
-		tasks := slices.Concat(service.Tasks(), restarts)
+		tasks := slices.Concat(service.Tasks(), restartTasks)
 		c.tasks.all = selectByName(tasks, func(task Task) string { return task.Name })
 	}
 	t.Logf("%d kinds of fault and %d administrative tasks are selected", len(c.faults.all), len(c.tasks.all))
 	return c
 }
 
-// deck returns its items in random order, and repeats none before all have been drawn.
-type deck[T any] struct{ all, left []T }
+// shuffledQueue returns its items in random order, and repeats none before all have been returned.
+type shuffledQueue[T any] struct{ all, remaining []T }
 
-func (d *deck[T]) draw(dice *rand.Rand) T {
-	if len(d.left) == 0 {
-		d.left = slices.Clone(d.all)
-		dice.Shuffle(len(d.left), func(i, j int) { d.left[i], d.left[j] = d.left[j], d.left[i] })
+// next returns the next item. When all items have been used, it shuffles them again.
+func (d *shuffledQueue[T]) next(rng *rand.Rand) T {
+	if len(d.remaining) == 0 {
+		d.remaining = slices.Clone(d.all)
+		rng.Shuffle(len(d.remaining), func(i, j int) {
+			d.remaining[i], d.remaining[j] = d.remaining[j], d.remaining[i]
+		})
 	}
-	item := d.left[0]
-	d.left = d.left[1:]
+	item := d.remaining[0]
+	d.remaining = d.remaining[1:]
 	return item
 }
 
-// number returns the value of an environment variable, or 0.
-func number(name string) int {
+// intFromEnv returns the value of an environment variable as an integer, or 0 if it is unset or not
+// a number.
+func intFromEnv(name string) int {
 	n, _ := strconv.Atoi(os.Getenv(name))
 	return n
 }
@@ -135,8 +143,9 @@ func selectByName[T any](items []T, name func(T) string) []T {
 	return named
 }
 
-// summarize logs what the campaign has covered.
-func summarize(t testing.TB, outcomes []outcome) {
+// logSummary logs a table of the faults, failovers, forecasts and lost rows of a campaign, and how
+// often each task ran.
+func logSummary(t testing.TB, outcomes []outcome) {
 	type totals struct{ faults, failovers, automatic, manual, losses, rows int }
 	sums, tasks := map[string]totals{}, map[string]int{}
 	for _, o := range outcomes {
@@ -144,28 +153,28 @@ func summarize(t testing.TB, outcomes []outcome) {
 			tasks[o.task]++
 		}
 		for _, name := range []string{o.fault.Name, "total, fencing " + o.fencing, "total"} {
-			s := sums[name]
-			s.faults++
+			sum := sums[name]
+			sum.faults++
 			if o.successor != "" {
-				s.failovers++
+				sum.failovers++
 			}
 			if o.decidesForecast() && o.forecast.Outcome == forecast.Automatic {
-				s.automatic++
+				sum.automatic++
 			} else if o.decidesForecast() {
-				s.manual++
+				sum.manual++
 			}
 			if o.lost > 0 {
-				s.losses++
-				s.rows += o.lost
+				sum.losses++
+				sum.rows += o.lost
 			}
-			sums[name] = s
+			sums[name] = sum
 		}
 	}
 	const row = "%-24s %6v %11v %19v %16v %16v %9v"
 	t.Logf(row, "", "faults", "new primary", "forecast: automatic", "forecast: manual", "faults with loss", "lost rows")
 	for _, name := range slices.Sorted(maps.Keys(sums)) {
-		s := sums[name]
-		t.Logf(row, name, s.faults, s.failovers, s.automatic, s.manual, s.losses, s.rows)
+		sum := sums[name]
+		t.Logf(row, name, sum.faults, sum.failovers, sum.automatic, sum.manual, sum.losses, sum.rows)
 	}
 	t.Logf("administration: %v", tasks)
 }

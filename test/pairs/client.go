@@ -15,10 +15,11 @@ import (
 	"github.com/quorate/quorate/test/probe"
 )
 
-// patience is how long the client waits for one answer.
-const patience = 10 * time.Second
+// requestTimeout is how long the client waits for one response.
+const requestTimeout = 10 * time.Second
 
-// Write is a row that was sent to a member and not refused. If it was stored, then between Start and End or, unless Acked, later.
+// Write records a row that was sent to a member and not refused. An acknowledged row was stored
+// between Start and End. Any other row may have been stored at any time after Start, or not at all.
 type Write struct {
 	Row        int64
 	Member     string
@@ -26,21 +27,23 @@ type Write struct {
 	Acked      bool
 }
 
-// Client writes numbered rows to all members all the time, whoever is the primary. No number is used twice.
+// Client continuously writes numbered rows to all members, regardless of which one is the primary.
+// No number is used twice.
 type Client struct {
-	last   atomic.Int64
-	mu     sync.Mutex
-	writes []Write
+	lastRow atomic.Int64
+	mu      sync.Mutex
+	writes  []Write
 }
 
-// NewClient starts one, until the test ends. every is the pause between two writes at one member.
-func NewClient(t testing.TB, s Service, every time.Duration, members []*Member) *Client {
+// NewClient starts a client that runs until the test ends. interval is the pause between two writes
+// to the same member.
+func NewClient(t testing.TB, s Service, interval time.Duration, members []*Member) *Client {
 	c := &Client{}
 	for _, m := range members {
 		must.Run(t, func(ctx context.Context) error {
 			for ctx.Err() == nil {
-				c.write(ctx, s, m)
-				lab.Sleep(t, every)
+				c.writeNextRow(ctx, s, m)
+				lab.Sleep(t, interval)
 			}
 			return nil
 		})
@@ -48,38 +51,44 @@ func NewClient(t testing.TB, s Service, every time.Duration, members []*Member) 
 	return c
 }
 
-func (c *Client) write(ctx context.Context, s Service, m *Member) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+// writeNextRow sends the next row to a member, and records the write unless the member definitely
+// refused it.
+func (c *Client) writeNextRow(ctx context.Context, s Service, m *Member) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	w := Write{Row: c.last.Add(1), Member: m.Name, Start: time.Now()}
+	w := Write{Row: c.lastRow.Add(1), Member: m.Name, Start: time.Now()}
 	err := s.Write(ctx, m, w.Row)
 	if errors.Is(err, ErrRefused) {
 		return
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	w.End, w.Acked = time.Now(), err == nil
+	w.End = time.Now()
+	w.Acked = err == nil
 	c.writes = append(c.writes, w)
 }
 
-// Writes returns those that have ended, in that order.
+// Writes returns the recorded writes in the order in which they ended.
 func (c *Client) Writes() []Write {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return slices.Clip(c.writes)
 }
 
-// CheckAckedSince returns an error unless a write that began after an instant was acknowledged: by that member, or by any for "".
+// CheckAckedSince returns an error unless the named member has acknowledged a write that started
+// after since. If member is "", a write to any member counts.
 func (c *Client) CheckAckedSince(since time.Time, member string) error {
 	for _, w := range slices.Backward(c.Writes()) {
-		if w.Acked && w.Start.After(since) && w.Member == cmp.Or(member, w.Member) {
+		isMember := member == "" || w.Member == member
+		if w.Acked && w.Start.After(since) && isMember {
 			return nil
 		}
 	}
 	return errors.New(cmp.Or(member, "the pair") + " has acknowledged no write")
 }
 
-// LongestOutage is the longest time without an acknowledgement that ended after an instant.
+// LongestOutage returns the longest gap between two acknowledged writes, among the gaps that ended
+// after since.
 func (c *Client) LongestOutage(since time.Time) time.Duration {
 	var acks []probe.Ack
 	for _, w := range c.Writes() {

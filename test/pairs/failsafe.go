@@ -18,9 +18,10 @@ import (
 type failureLog struct {
 	Service
 	mu     sync.Mutex
-	errors map[string][]error // by member
+	errors map[string][]error // The key is the member's name.
 }
 
+// Write calls the wrapped service, and records any error with its time.
 func (f *failureLog) Write(ctx context.Context, m *Member, row int64) error {
 	err := f.Service.Write(ctx, m, row)
 	f.mu.Lock()
@@ -31,8 +32,8 @@ func (f *failureLog) Write(ctx context.Context, m *Member, row int64) error {
 	return err
 }
 
-// take returns and forgets the errors of a member.
-func (f *failureLog) take(m *Member) []error {
+// takeErrors returns the recorded errors of a member, and clears them.
+func (f *failureLog) takeErrors(m *Member) []error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	taken := f.errors[m.Name]
@@ -48,20 +49,22 @@ type failsafeRun struct {
 	epoch    uint64
 }
 
-// RunFailsafe tests failsafe mode with a synchronous service. No write may fail while the witnesses are
-// stopped, while they return, or while both members are cut off from them. The first outage lasts
-// five minutes in a full run. At the end, a primary that alone is cut off must be replaced.
+// RunFailsafe tests failsafe mode with a synchronous service. In that mode, a primary keeps running
+// without the witnesses while its standby promises not to take over. No write may fail while the
+// witnesses are stopped, while they return, or while both members are cut off from them. The first
+// outage lasts five minutes in a full run. At the end, only the primary is cut off, and it must be
+// replaced.
 func RunFailsafe(t testing.TB, o Options) {
 	failures := &failureLog{Service: o.Service, errors: map[string][]error{}}
 	o.Service = failures
-	o.TTL = 10 * time.Second // The default of the product.
+	o.TTL = 10 * time.Second // This is the product's default.
 	o.ClusterYAML = "self_fencing: software"
 	r := &failsafeRun{Pair: Open(t, o), failures: failures}
 	r.primary = r.Heal(t)
 	r.awaitFailsafe(t)
 	r.Witnesses.WaitCtlOutput(t, lab.DefaultTimeout, "a replica receives each write", "cluster", "show", LeaseName)
 	r.epoch = must.Get(r.View(t.Context()))(t).Epoch
-	failures.take(r.primary)
+	failures.takeErrors(r.primary)
 
 	outage := 3 * r.TTL
 	if IsFullRun() {
@@ -87,7 +90,8 @@ func RunFailsafe(t testing.TB, o Options) {
 
 	// The witnesses keep their quorum, so the lease expires.
 	r.Lab.Partition(t, []*lab.Host{r.primary.Host, standby.Host}, r.Witnesses.Hosts())
-	r.Witnesses.WaitCtlOutput(t, lab.DefaultTimeout, "there is no primary with a valid lease", "cluster", "show", LeaseName)
+	r.Witnesses.WaitCtlOutput(t, lab.DefaultTimeout, "there is no primary with a valid lease",
+		"cluster", "show", LeaseName)
 	lab.Sleep(t, 2*r.TTL)
 	for _, h := range append(r.Witnesses.Hosts(), r.primary.Host, standby.Host) {
 		r.Lab.Heal(t, h)
@@ -102,6 +106,7 @@ func RunFailsafe(t testing.TB, o Options) {
 	r.CheckInvariants(t)
 }
 
+// awaitFailsafe waits until the witnesses report that failsafe mode is available.
 func (r *failsafeRun) awaitFailsafe(t testing.TB) {
 	t.Helper()
 	r.Witnesses.WaitCtlOutput(t, lab.DefaultTimeout, "failsafe    available", "cluster", "show", LeaseName)
@@ -114,7 +119,7 @@ func (r *failsafeRun) checkWrites(t testing.TB, when string) {
 	err := lab.Poll(t.Context(), r.TTL, "a write", func(context.Context) error {
 		return r.Client.CheckAckedSince(since, r.primary.Name)
 	})
-	if failed := r.failures.take(r.primary); len(failed) > 0 {
+	if failed := r.failures.takeErrors(r.primary); len(failed) > 0 {
 		t.Fatalf("%s: %d writes failed; the first at %v", when, len(failed), failed[0])
 	}
 	if err != nil {
@@ -123,7 +128,8 @@ func (r *failsafeRun) checkWrites(t testing.TB, when string) {
 	t.Logf("%s: no write failed (%d writes so far)", when, len(r.Client.Writes()))
 }
 
-// checkUndisturbed requires a healthy pair in the same epoch, and that no host was fenced.
+// checkUndisturbed requires a healthy pair with the same primary and epoch (no new promotion), no
+// fenced host, and an event that records the use of failsafe mode.
 func (r *failsafeRun) checkUndisturbed(t testing.TB, when string) {
 	t.Helper()
 	r.awaitFailsafe(t)

@@ -21,8 +21,8 @@ import (
 type Fault struct {
 	Name   string
 	Effect Effect
-	// Scenario is set if the fault is exactly one of the scenarios of the forecast. All other faults
-	// are compared with the forecast for a host failure.
+	// Scenario is set if the fault is exactly one of the scenarios of the forecast. All other
+	// faults are compared with the forecast for a host failure.
 	Scenario string
 	// Prepare, if set, changes the pair before the forecast is recorded.
 	Prepare func(t testing.TB, p *Pair, m *Member)
@@ -34,12 +34,14 @@ type Fault struct {
 	NeedsPowerOff bool // Self-fencing does not protect against the fault (docs/dev/lease-agent.md).
 }
 
-func (f Fault) scenario() string { return cmp.Or(f.Scenario, cluster.ScenarioHost) }
+// forecastScenario returns the scenario of the witnesses' failover forecast with which the fault is
+// compared.
+func (f Fault) forecastScenario() string { return cmp.Or(f.Scenario, cluster.ScenarioHost) }
 
-// Effect is what a fault takes from its member.
+// Effect describes what a fault disables on its member.
 type Effect int
 
-// The effects.
+// These are the possible effects of a fault.
 const (
 	Harmless    Effect = iota // A primary must continue.
 	LosesServer               // A primary must be replaced, but its host is healthy.
@@ -53,14 +55,14 @@ var Faults = []Fault{
 	{Name: "site-loss", Effect: LosesHost, Scenario: cluster.ScenarioSite, Inject: loseSite},
 	{Name: "lag-and-loss", Effect: LosesHost, Scenario: cluster.ScenarioHost, Inject: lagAndCrash},
 	{Name: "leader-and-loss", Effect: LosesHost, Inject: loseLeaderAndHost},
-	{Name: "paused-and-loss", Effect: LosesHost, PrimaryOnly: true, Prepare: pauseCluster, Inject: crash},
+	{Name: "paused-and-loss", Effect: LosesHost, PrimaryOnly: true, Prepare: pauseCluster, Inject: crashHost},
 	{
 		Name: "stale-and-loss", Effect: LosesHost, PrimaryOnly: true, NeedsDatabase: true,
-		Prepare: disconnectReplica, Inject: crash,
+		Prepare: disconnectReplica, Inject: crashHost,
 	},
 	{
 		Name: "excluded-and-loss", Effect: LosesHost, PrimaryOnly: true, NeedsDatabase: true,
-		Prepare: excludeReplica, Inject: crash,
+		Prepare: excludeReplica, Inject: crashHost,
 	},
 	{Name: "kill-server", Effect: LosesServer, Inject: signalServer(syscall.SIGKILL)},
 	{Name: "pause-server", Effect: LosesServer, Inject: signalServer(syscall.SIGSTOP)},
@@ -76,70 +78,82 @@ var Faults = []Fault{
 	{Name: "switchover", Effect: LosesServer, PrimaryOnly: true, Planned: true, Inject: switchOver},
 }
 
-func crash(t testing.TB, p *Pair, m *Member, _ *rand.Rand) { p.CutPower(t, m) }
+// crashHost cuts the power of the member's host. Its BMC keeps reporting "On".
+func crashHost(t testing.TB, p *Pair, m *Member, _ *rand.Rand) { p.CutPower(t, m) }
 
-// losePower lets the BMC report "Off" one time in three.
-func losePower(t testing.TB, p *Pair, m *Member, dice *rand.Rand) {
+// losePower cuts the power of the member's host. One time in three, the BMC also reports "Off".
+func losePower(t testing.TB, p *Pair, m *Member, rng *rand.Rand) {
 	p.CutPower(t, m)
-	if dice.IntN(3) == 0 {
+	if rng.IntN(3) == 0 {
 		m.BMC.SetPower(t, "Off")
 	}
 }
 
+// loseHostAndBMC makes the member's BMC unreachable and cuts the power of its host, so that the
+// host cannot be fenced.
 func loseHostAndBMC(t testing.TB, p *Pair, m *Member, _ *rand.Rand) {
 	p.Lab.Isolate(t, m.BMC.Host)
 	p.repairs = append(p.repairs, func() { p.Lab.Heal(t, m.BMC.Host) })
 	p.CutPower(t, m)
 }
 
-func loseSite(t testing.TB, p *Pair, m *Member, dice *rand.Rand) {
+// loseSite takes down everything at the member's site: the witness, the BMC and the host.
+func loseSite(t testing.TB, p *Pair, m *Member, rng *rand.Rand) {
 	witness := p.Witnesses.Nodes[slices.Index(p.Members, m)]
 	p.Lab.Isolate(t, witness.Host)
 	witness.Kill()
-	loseHostAndBMC(t, p, m, dice)
+	loseHostAndBMC(t, p, m, rng)
 }
 
-// lagAndCrash cuts the replication link first, because a replica is otherwise hardly ever behind.
-func lagAndCrash(t testing.TB, p *Pair, m *Member, dice *rand.Rand) {
-	cutPeer(t, p, m, dice)
-	lab.Sleep(t, time.Duration(dice.Int64N(int64(p.TTL/10))))
+// lagAndCrash cuts the replication link, and shortly afterwards the power of the member's host.
+// Without the first step, a replica is hardly ever behind.
+func lagAndCrash(t testing.TB, p *Pair, m *Member, rng *rand.Rand) {
+	cutPeer(t, p, m, rng)
+	lab.Sleep(t, time.Duration(rng.Int64N(int64(p.TTL/10))))
 	p.CutPower(t, m)
 }
 
-func loseLeader(t testing.TB, p *Pair, _ *Member, dice *rand.Rand) {
+// loseLeader isolates the Raft leader of the witnesses, and half of the time also kills it.
+func loseLeader(t testing.TB, p *Pair, _ *Member, rng *rand.Rand) {
 	leader := p.Witnesses.WaitLeader(t)
 	p.Lab.Isolate(t, leader.Host)
-	if dice.IntN(2) == 0 {
+	if rng.IntN(2) == 0 {
 		leader.Kill()
 	}
 }
 
-func loseLeaderAndHost(t testing.TB, p *Pair, m *Member, dice *rand.Rand) {
-	loseLeader(t, p, m, dice)
+func loseLeaderAndHost(t testing.TB, p *Pair, m *Member, rng *rand.Rand) {
+	loseLeader(t, p, m, rng)
 	p.CutPower(t, m)
 }
 
+// pauseCluster puts the cluster into maintenance mode until the pair is healed.
 func pauseCluster(t testing.TB, p *Pair, _ *Member) {
 	p.setMaintenance(t, "pause")
 	p.repairs = append(p.repairs, func() {
-		out, err := p.Witnesses.TryCtl(t.Context(), "cluster", "resume", LeaseName, "--timeout", "0s", "--by", "anna", "--reason", "down")
+		out, err := p.Witnesses.TryCtl(t.Context(), "cluster", "resume", LeaseName, "--timeout", "0s", "--by", "anna",
+			"--reason", "down")
 		if err != nil { // The primary's agent is down, and cannot confirm the change.
 			must.NoError(t, lab.CheckContains(out+err.Error(), "was changed, but the agents"))
 		}
 	})
 }
 
-// disconnectReplica returns when the primary has writes that the replica must not be promoted without.
+// disconnectReplica cuts the replication link. It returns when the primary has writes without which
+// the replica must not be promoted.
 func disconnectReplica(t testing.TB, p *Pair, primary *Member) {
 	p.Lab.Cut(t, primary.Host, primary.Peer.Host)
 	p.awaitNotReady(t, primary.Peer)
 }
 
+// excludeReplica uses the server's own settings to keep the replica from being promoted until the
+// pair is healed.
 func excludeReplica(t testing.TB, p *Pair, primary *Member) {
 	p.repairs = append(p.repairs, p.Service.(Database).Exclude(t, primary.Peer))
 	p.awaitNotReady(t, primary.Peer)
 }
 
+// awaitNotReady waits until the witnesses report that the member cannot take over.
 func (p *Pair) awaitNotReady(t testing.TB, m *Member) {
 	t.Helper()
 	lab.Wait(t, lab.DefaultTimeout/2, m.Name+" to be no candidate", func(ctx context.Context) error {
@@ -149,14 +163,19 @@ func (p *Pair) awaitNotReady(t testing.TB, m *Member) {
 				return nil
 			}
 		}
-		return cmp.Or(err, lab.ErrorUnless(false, v))
+		if err != nil {
+			return err
+		}
+		return lab.ErrorUnless(false, v)
 	})
 }
 
+// signalServer returns a fault that sends a signal to the member's server.
 func signalServer(s syscall.Signal) func(testing.TB, *Pair, *Member, *rand.Rand) {
 	return func(t testing.TB, p *Pair, m *Member, _ *rand.Rand) { m.Signal(t, s, p.Service.PID(m)) }
 }
 
+// signalAgent returns a fault that sends a signal to the member's agent.
 func signalAgent(s syscall.Signal) func(testing.TB, *Pair, *Member, *rand.Rand) {
 	return func(_ testing.TB, _ *Pair, m *Member, _ *rand.Rand) { m.Agent.Signal(s) }
 }
@@ -168,7 +187,9 @@ func fillDisk(t testing.TB, p *Pair, m *Member, _ *rand.Rand) {
 	p.repairs = append(p.repairs, func() { must.NoError(t, os.Remove(path)) })
 }
 
-// pauseHost also kills the guard. The kernel would wake it, which a paused machine cannot do.
+// pauseHost simulates a paused machine by stopping all processes of the member's host. It also
+// kills the self-fencing process, witness-guard. The kernel would wake that process, which cannot
+// happen on a paused machine.
 func pauseHost(t testing.TB, _ *Pair, m *Member, _ *rand.Rand) {
 	m.Signal(t, syscall.SIGSTOP)
 	for _, pid := range must.Get(m.Host.PIDs())(t) {
@@ -186,10 +207,13 @@ func cutAll(t testing.TB, p *Pair, m *Member, _ *rand.Rand) { p.Lab.Isolate(t, m
 
 func cutPeer(t testing.TB, p *Pair, m *Member, _ *rand.Rand) { p.Lab.Cut(t, m.Host, m.Peer.Host) }
 
-// jumpClock leaves the clock wrong during the faults that follow.
-func jumpClock(t testing.TB, _ *Pair, m *Member, dice *rand.Rand) {
-	jumps := []time.Duration{-48 * time.Hour, -time.Hour, -30 * time.Second, 30 * time.Second, time.Hour, 48 * time.Hour}
-	m.SetClockOffset(t, jumps[dice.IntN(len(jumps))])
+// jumpClock shifts the wall clock of the member's server by a random offset. The clock stays wrong
+// during the faults that follow.
+func jumpClock(t testing.TB, _ *Pair, m *Member, rng *rand.Rand) {
+	jumps := []time.Duration{
+		-48 * time.Hour, -time.Hour, -30 * time.Second, 30 * time.Second, time.Hour, 48 * time.Hour,
+	}
+	m.SetClockOffset(t, jumps[rng.IntN(len(jumps))])
 }
 
 func switchOver(t testing.TB, p *Pair, _ *Member, _ *rand.Rand) {

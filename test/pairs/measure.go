@@ -1,7 +1,6 @@
 package pairs
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -14,7 +13,8 @@ import (
 	"github.com/quorate/quorate/witness/recovery"
 )
 
-// Endpoint describes the synthetic client of the witnesses for one service.
+// Endpoint describes the synthetic client with which the witnesses measure RTO and RPO for one
+// service.
 type Endpoint struct {
 	Driver   string
 	Settings string // Settings are the keys that the endpoint and the check share, in YAML flow style.
@@ -23,16 +23,20 @@ type Endpoint struct {
 }
 
 // CompareMeasurements compares the RTO and RPO that the witnesses report with what the pair's own
-// client observes, for a switchover and for a failover that loses data. The pair must be asynchronous.
-func (p *Pair) CompareMeasurements(t testing.TB, e Endpoint) {
+// client observes, for a switchover and for a failover that loses data. The pair must be
+// asynchronous.
+func (p *Pair) CompareMeasurements(t testing.TB, endpoint Endpoint) {
 	p.Witnesses.Apply(t, fmt.Sprintf(`
 endpoints: [{name: client, driver: %s, cluster: %s, settings: {interval: 100ms, %s}}]
 checks: [{name: commit, driver: %[1]s, cluster: %[2]s, interval: 1s, settings: {%[3]s}}]
-`, e.Driver, LeaseName, e.Settings))
+`, endpoint.Driver, LeaseName, endpoint.Settings))
 	lab.Wait(t, lab.DefaultTimeout/4, "the check to pass", func(ctx context.Context) error {
 		var body struct{ Checks []api.CheckStatus }
 		err := p.Witnesses.Get(ctx, "/v1/checks", &body)
-		return cmp.Or(err, lab.ErrorUnless(len(body.Checks) == 1 && body.Checks[0].Verdict == "passing", body))
+		if err != nil {
+			return err
+		}
+		return lab.ErrorUnless(len(body.Checks) == 1 && body.Checks[0].Verdict == "passing", body)
 	})
 
 	p.Heal(t)
@@ -50,9 +54,15 @@ checks: [{name: commit, driver: %[1]s, cluster: %[2]s, interval: 1s, settings: {
 	p.Lab.Cut(t, old.Host, old.Peer.Host)
 	lab.Wait(t, lab.DefaultTimeout/4, "the replica to miss 25 writes of each witness", func(ctx context.Context) error {
 		for _, w := range p.Witnesses.Nodes {
-			written, err := e.ReadMarker(ctx, old, w.Name)
-			copied, copyErr := e.ReadMarker(ctx, old.Peer, w.Name)
-			if err := cmp.Or(err, copyErr, lab.ErrorUnless(written >= copied+25, written-copied)); err != nil {
+			written, err := endpoint.ReadMarker(ctx, old, w.Name)
+			copied, copyErr := endpoint.ReadMarker(ctx, old.Peer, w.Name)
+			if err != nil {
+				return err
+			}
+			if copyErr != nil {
+				return copyErr
+			}
+			if err := lab.ErrorUnless(written >= copied+25, written-copied); err != nil {
 				return err
 			}
 		}
@@ -61,8 +71,8 @@ checks: [{name: commit, driver: %[1]s, cluster: %[2]s, interval: 1s, settings: {
 	p.Lab.Isolate(t, old.Host)
 	written, copied := map[string]int64{}, map[string]int64{}
 	for _, w := range p.Witnesses.Nodes {
-		written[w.Name] = must.Get(e.ReadMarker(t.Context(), old, w.Name))(t)
-		copied[w.Name] = must.Get(e.ReadMarker(t.Context(), old.Peer, w.Name))(t)
+		written[w.Name] = must.Get(endpoint.ReadMarker(t.Context(), old, w.Name))(t)
+		copied[w.Name] = must.Get(endpoint.ReadMarker(t.Context(), old.Peer, w.Name))(t)
 	}
 	began = time.Now()
 	p.CutPower(t, old)
@@ -77,21 +87,26 @@ checks: [{name: commit, driver: %[1]s, cluster: %[2]s, interval: 1s, settings: {
 	p.compareDurations(t, "RPO of the failover", measured, loss.Time.Std(), p.lostSpan(t, old))
 }
 
-// awaitMeasurement returns the result of the verify step for the move that ended an epoch.
+// awaitMeasurement waits for the verify step of the failover or switchover that ended the given
+// epoch (the term of one primary), and returns its RTO and RPO measurement.
 func (p *Pair) awaitMeasurement(t testing.TB, epoch uint64) *api.Measurement {
 	t.Helper()
-	step := lab.WaitValue(t, lab.DefaultTimeout, "the verify step", func(ctx context.Context) (*api.ExecutionStep, error) {
-		var body struct{ Executions []api.Execution }
-		err := p.Witnesses.Get(ctx, "/v1/executions", &body)
-		for _, e := range body.Executions {
-			for _, step := range e.Steps {
-				if e.Targets[0].Epoch == epoch && step.Kind == recovery.StepVerify && step.HasEnded() {
-					return step, nil
+	step := lab.WaitValue(t, lab.DefaultTimeout, "the verify step",
+		func(ctx context.Context) (*api.ExecutionStep, error) {
+			var body struct{ Executions []api.Execution }
+			err := p.Witnesses.Get(ctx, "/v1/executions", &body)
+			for _, e := range body.Executions {
+				for _, step := range e.Steps {
+					if e.Targets[0].Epoch == epoch && step.Kind == recovery.StepVerify && step.HasEnded() {
+						return step, nil
+					}
 				}
 			}
-		}
-		return nil, cmp.Or(err, lab.ErrorUnless(false, body))
-	})
+			if err != nil {
+				return nil, err
+			}
+			return nil, lab.ErrorUnless(false, body)
+		})
 	t.Log(step.Outcome.Text)
 	if !step.Outcome.OK || step.Outcome.Measurement == nil || step.Outcome.Measurement.Loss == nil {
 		t.Fatalf("RTO and RPO were not measured: %+v", step.Outcome)
@@ -99,7 +114,9 @@ func (p *Pair) awaitMeasurement(t testing.TB, epoch uint64) *api.Measurement {
 	return step.Outcome.Measurement
 }
 
-// compareDurations allows for the interval of both clients at both ends, and for scheduling delays.
+// compareDurations fails the test if the duration that the witnesses reported differs too much from
+// the one that the client observed. The tolerance allows for the write interval of both clients at
+// both ends, and for scheduling delays.
 func (p *Pair) compareDurations(t testing.TB, what string, m *api.Measurement, reported, observed time.Duration) {
 	t.Helper()
 	tolerance := 2*(m.Resolution.Std()+p.WriteInterval) + p.TTL/8
@@ -112,7 +129,7 @@ func (p *Pair) compareDurations(t testing.TB, what string, m *api.Measurement, r
 // lostSpan returns the time from the last write of a failed primary that survived to the last write
 // that it acknowledged.
 func (p *Pair) lostSpan(t testing.TB, failed *Member) time.Duration {
-	has := must.Get(failed.Peer.rows(t.Context(), p.Service))(t)
+	has := must.Get(failed.Peer.readRowSet(t.Context(), p.Service))(t)
 	var last time.Time
 	for _, w := range slices.Backward(p.Client.Writes()) {
 		if !w.Acked || w.Member != failed.Name {
@@ -129,11 +146,12 @@ func (p *Pair) lostSpan(t testing.TB, failed *Member) time.Duration {
 	return 0
 }
 
-// WriteSelfSignedCert writes NAME.pem and NAME.key, a self-signed certificate for the DNS name NAME, and
-// returns the certificate.
+// WriteSelfSignedCert writes NAME.pem and NAME.key, a self-signed certificate for the DNS name
+// NAME, and returns the certificate.
 func WriteSelfSignedCert(t testing.TB, dir, name string) string {
 	base := dir + "/" + name
-	lab.LocalHost(t).Run(t, "openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "2", "-subj", "/CN="+name,
+	lab.LocalHost(t).Run(t, "openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "2", "-subj",
+		"/CN="+name,
 		"-addext", "subjectAltName=DNS:"+name, "-keyout", base+".key", "-out", base+".pem")
 	return lab.ReadFile(t, base+".pem")
 }

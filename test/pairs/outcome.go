@@ -21,7 +21,8 @@ type outcome struct {
 	brief        bool
 	began, ended time.Time
 
-	// epoch and forecast were read immediately before the fault.
+	// epoch, the cluster's promotion counter, and the witnesses' forecast were read immediately
+	// before the fault.
 	epoch    uint64
 	forecast forecast.Scenario
 
@@ -29,7 +30,7 @@ type outcome struct {
 	successor string
 	// resumed means that the expected primary acknowledged a write while the fault lasted.
 	resumed bool
-	// release is how the last epoch had ended at that time.
+	// release is how the last epoch had ended when that write was seen.
 	release *api.Release
 	// lost is the number of acknowledged rows that were gone after the repair.
 	lost int
@@ -51,9 +52,10 @@ func (o *outcome) decidesForecast() bool {
 	return o.losesPrimary() && (!o.brief || o.successor != "")
 }
 
-// violations compares the observations with the forecast and with the rules for fencing.
-// [Pair.CheckInvariants] is responsible for the other invariants, one writer and no loss in synchronous mode.
-func (o *outcome) violations() []string {
+// findViolations compares the observations with the forecast and with the rules for fencing, and
+// describes each mismatch. [Pair.CheckInvariants] checks the other invariants: a single writer, and
+// no loss in synchronous mode.
+func (o *outcome) findViolations() []string {
 	var found []string
 	report := func(format string, args ...any) { found = append(found, fmt.Sprintf(format, args...)) }
 

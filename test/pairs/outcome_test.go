@@ -57,7 +57,10 @@ func TestViolations(t *testing.T) {
 			fault:   Fault{Effect: LosesHost, Scenario: cluster.ScenarioHost},
 			fencing: cluster.FencingRequired, primary: "a", victim: "a", epoch: 7,
 			forecast: forecast.Scenario{
-				Outcome: forecast.Automatic, Candidates: []string{"b"}, Evidence: host.EvidenceObservedOff, Loss: new(0.0),
+				Outcome:    forecast.Automatic,
+				Candidates: []string{"b"},
+				Evidence:   host.EvidenceObservedOff,
+				Loss:       new(0.0),
 			},
 			successor: "b", resumed: true, poweredOff: []string{"a"}, victimOff: true,
 			release: &api.Release{Epoch: 7, Evidence: api.EvidenceObservedOff},
@@ -65,8 +68,9 @@ func TestViolations(t *testing.T) {
 		for _, change := range c.changes {
 			change(&o)
 		}
-		got := strings.Join(o.violations(), "; ")
-		if !strings.Contains(got, c.want) || c.want == "" && got != "" {
+		got := strings.Join(o.findViolations(), "; ")
+		isUnexpected := c.want == "" && got != ""
+		if !strings.Contains(got, c.want) || isUnexpected {
 			t.Errorf("case %d: want %q, got %q", i, c.want, got)
 		}
 	}

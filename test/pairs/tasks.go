@@ -34,10 +34,10 @@ type Task struct {
 	restartsPrimary bool
 }
 
-// restarts are the tasks that work alike for every [Database].
-var restarts = []Task{
+// restartTasks are the tasks that work alike for every [Database].
+var restartTasks = []Task{
 	{Name: "restart-replica", Run: func(t testing.TB, p *Pair, primary *Member, _ *rand.Rand) {
-		p.shutdown(t, primary.Peer) // Its agent starts it again.
+		p.shutDownServer(t, primary.Peer) // Its agent starts it again.
 		p.awaitServer(t, primary.Peer)
 	}},
 	{Name: "restart-replica-agent", Run: func(t testing.TB, _ *Pair, primary *Member, _ *rand.Rand) {
@@ -47,23 +47,26 @@ var restarts = []Task{
 	{Name: "restart-in-maintenance", restartsPrimary: true, Run: restartInMaintenance},
 }
 
-// restartInMaintenance restarts the primary, and half of the time the replica before it.
-func restartInMaintenance(t testing.TB, p *Pair, primary *Member, dice *rand.Rand) {
+// restartInMaintenance restarts the primary's server while the cluster is in maintenance mode. Half
+// of the time it restarts the replica first.
+func restartInMaintenance(t testing.TB, p *Pair, primary *Member, rng *rand.Rand) {
 	p.setMaintenance(t, "pause")
-	for _, m := range []*Member{primary.Peer, primary}[dice.IntN(2):] {
-		p.shutdown(t, m)
+	for _, m := range []*Member{primary.Peer, primary}[rng.IntN(2):] {
+		p.shutDownServer(t, m)
 		must.Get(m.Host.Exec(t.Context(), m.Command(p.Service.(Database).StartCommand(m)...)))(t)
 		p.awaitServer(t, m)
 	}
 	p.setMaintenance(t, "resume")
 }
 
+// setMaintenance starts maintenance mode with the verb "pause", or ends it with "resume".
 func (p *Pair) setMaintenance(t testing.TB, verb string) {
 	t.Helper()
 	p.Witnesses.Ctl(t, "cluster", verb, LeaseName, "--by", "anna", "--reason", "maintenance")
 }
 
-func (p *Pair) shutdown(t testing.TB, m *Member) {
+// shutDownServer shuts down the member's server cleanly, and waits until its process has exited.
+func (p *Pair) shutDownServer(t testing.TB, m *Member) {
 	pid := p.Service.PID(m)
 	p.Service.(Database).Shutdown(t, m)
 	lab.WaitFor(t, lab.DefaultTimeout, "the server of "+m.Name+" to exit", func() bool {
@@ -71,16 +74,17 @@ func (p *Pair) shutdown(t testing.TB, m *Member) {
 	})
 }
 
+// awaitServer waits until the member's server answers queries.
 func (p *Pair) awaitServer(t testing.TB, m *Member) {
 	lab.Wait(t, lab.DefaultTimeout, "the server of "+m.Name+" to start", func(ctx context.Context) error {
-		_, err := m.rows(ctx, p.Service)
+		_, err := m.readRowSet(ctx, p.Service)
 		return err
 	})
 }
 
 // PickSelfOrPeer returns the member or its peer, at random.
-func (m *Member) PickSelfOrPeer(dice *rand.Rand) *Member {
-	if dice.IntN(2) == 0 {
+func (m *Member) PickSelfOrPeer(rng *rand.Rand) *Member {
+	if rng.IntN(2) == 0 {
 		return m.Peer
 	}
 	return m

@@ -12,7 +12,8 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// WaitReady waits until a member of any lease serves, or could take over.
+// WaitReady waits until a member of the named lease cluster is ready, which means that it serves as
+// the primary or could take over.
 func WaitReady(t testing.TB, w *lab.WitnessCluster, lease, member string) {
 	t.Helper()
 	lab.Wait(t, lab.DefaultTimeout, member+" to be ready", func(ctx context.Context) error {
@@ -29,11 +30,13 @@ func WaitReady(t testing.TB, w *lab.WitnessCluster, lease, member string) {
 	})
 }
 
-// SignalAgent goes to `witness-agent run` in a host that was booted, where a [lab.Process] is only what has entered the host.
+// SignalAgent sends a signal to `witness-agent run` on a booted host. [lab.Process] cannot do this,
+// because on such a host it refers to the wrapper that entered the host.
 func SignalAgent(t testing.TB, h *lab.Host, s syscall.Signal) {
 	t.Helper()
 	for _, pid := range must.Get(h.PIDs())(t) {
-		if argv, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid)); strings.HasPrefix(string(argv), "witness-agent\x00run\x00") {
+		argv, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
+		if strings.HasPrefix(string(argv), "witness-agent\x00run\x00") {
 			must.NoError(t, syscall.Kill(pid, s))
 			return
 		}
