@@ -19,12 +19,15 @@ import (
 	"github.com/quorate/quorate/witness/recovery/synthetic"
 )
 
-// prepareEndpoint runs the SQL of docs/guides/measuring.md, and returns a function that reads a counter.
-func prepareEndpoint(t *testing.T, s *service, primary *pairs.Member) func(context.Context, *pairs.Member, string) (int64, error) {
-	must.Get(s.as("root", primary).Exec(lab.ReadExample(t, "measuring/mariadb.sql")))(t)
+// prepareEndpoint runs the SQL of docs/guides/measuring.md, and returns a function that reads a
+// counter.
+func prepareEndpoint(
+	t *testing.T, s *service, primary *pairs.Member,
+) func(context.Context, *pairs.Member, string) (int64, error) {
+	must.Get(s.connectAs("root", primary).Exec(lab.ReadExample(t, "measuring/mariadb.sql")))(t)
 	return func(ctx context.Context, m *pairs.Member, name string) (n int64, err error) {
 		const query = "SELECT COALESCE(MAX(n), 0) FROM quorate.marker WHERE witness = ?"
-		err = s.as("root", m).QueryRowContext(ctx, query, name).Scan(&n)
+		err = s.connectAs("root", m).QueryRowContext(ctx, query, name).Scan(&n)
 		return n, err
 	}
 }
@@ -36,7 +39,8 @@ func TestEndpointMeasuresRTOAndRPO(t *testing.T) {
 	p.CompareMeasurements(t, pairs.Endpoint{Driver: "mariadb", Settings: "password: change me", ReadMarker: marker})
 }
 
-// TestEndpointLogin uses one server without an agent.
+// TestEndpointLogin checks how the witnesses' synthetic client handles TLS settings, accounts and a
+// read-only server. It uses one server without an agent.
 func TestEndpointLogin(t *testing.T) {
 	t.Parallel()
 	m := pairs.NewMembers(t, lab.OpenLoopback(t))[0]
@@ -44,7 +48,7 @@ func TestEndpointLogin(t *testing.T) {
 	s := &service{options: fmt.Sprintf("ssl_cert = %s/db.pem\nssl_key = %[1]s/db.key", m.Dir)}
 	s.SetUp(t, m)
 	m.Host.MustStart(t, lab.Command{Argv: []string{"mariadbd", "--defaults-file=" + m.Dir + "/my.cnf"}})
-	lab.Wait(t, lab.DefaultTimeout, "the server to start", s.as("root", m).PingContext)
+	lab.Wait(t, lab.DefaultTimeout, "the server to start", s.connectAs("root", m).PingContext)
 	marker := prepareEndpoint(t, s, m)
 
 	const admin = "CREATE USER admin IDENTIFIED BY 'change me'; GRANT ALL ON *.* TO admin"
@@ -64,7 +68,7 @@ func TestEndpointLogin(t *testing.T) {
 		{"DO 0", "password", "wrong", "Access denied", true},
 		{admin, "user", "admin", "could write to a replica", true},
 	} {
-		must.Get(s.as("root", m).Exec(c.sql))(t)
+		must.Get(s.connectAs("root", m).Exec(c.sql))(t)
 		settings := map[string]string{"address": m.Host.IP() + ":3306", "password": "change me"}
 		settings[c.key] = c.value
 		env := synthetic.Env{Node: memlog.New("w1"), Dial: new(net.Dialer).DialContext}

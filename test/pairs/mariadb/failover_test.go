@@ -17,149 +17,164 @@ import (
 	"github.com/quorate/quorate/witness/agent/driver"
 )
 
-const synchronous = "synchronous: true, synchronous_timeout: 300ms"
+const syncDriverKeys = "synchronous: true, synchronous_timeout: 300ms"
 
-// briefly is for a step that has to give up.
-func briefly(t *testing.T) context.Context {
+// shortContext returns a context that expires after one second, for a step that is expected to time
+// out.
+func shortContext(t *testing.T) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	t.Cleanup(cancel)
 	return ctx
 }
 
+// TestPromotionAppliesWhatWasReceived checks that a replica is promoted only after it has applied
+// all transactions that it received.
 func TestPromotionAppliesWhatWasReceived(t *testing.T) {
-	a, b := duo(t, "", synchronous)
-	a.waits()
-	locked := b.hold("root", "LOCK TABLES t READ")
-	a.write(2, 3)
-	acknowledged := a.logged()
-	a.do(a.Stop)
+	a, b := startReplicatingPair(t, "", syncDriverKeys)
+	a.waitInSync()
+	locked := b.openSession("root", "LOCK TABLES t READ")
+	a.writeRows(2, 3)
+	acknowledged := a.binlogPosition()
+	a.mustRun(a.Stop)
 	if _, err := b.Follow(t.Context(), driver.Holder{Epoch: 9, Address: a.Host.IP()}); err == nil {
 		t.Error("it follows a dead holder")
 	}
-	if err := b.Promote(briefly(t), driver.Holder{}); err == nil {
+	if err := b.Promote(shortContext(t), driver.Holder{}); err == nil {
 		t.Fatal("it was promoted before it had applied all")
 	}
-	if st := b.status(); st.Role != driver.RoleReplica || st.IneligibleReason != "" || lab.CheckContains(st.Position.String(), acknowledged) != nil {
+	st := b.mustStatus()
+	isEligibleReplica := st.Role == driver.RoleReplica && st.IneligibleReason == ""
+	if !isEligibleReplica || lab.CheckContains(st.Position.String(), acknowledged) != nil {
 		t.Fatalf("%+v, and %v was acknowledged", st, acknowledged)
 	}
 	must.NoError(t, locked("UNLOCK TABLES"))
-	h := b.promote(2)
-	b.write(4)
-	b.has(1, 2, 3, 4)
-	a.do(a.Start)
-	a.follows(h)
-	a.has(1, 2, 3, 4)
+	h := b.mustPromote(2)
+	b.writeRows(4)
+	b.waitRows(1, 2, 3, 4)
+	a.mustRun(a.Start)
+	a.mustFollow(h)
+	a.waitRows(1, 2, 3, 4)
 }
 
+// TestReplicaThatForgotIsUnfit checks that a replica cannot be promoted while it may lack
+// transactions that it acknowledged but did not apply.
 func TestReplicaThatForgotIsUnfit(t *testing.T) {
-	a, b := duo(t, "", synchronous)
-	a.waits()
-	b.hold("root", "LOCK TABLES t READ")
-	a.write(2)
-	b.do(b.Stop)
-	b.do(b.Start)
-	b.has(1)
-	b.becomes("may lack commits that it acknowledged")
-	b.follows(driver.Holder{Epoch: 1, Address: a.Host.IP()})
-	b.has(1, 2)
+	a, b := startReplicatingPair(t, "", syncDriverKeys)
+	a.waitInSync()
+	b.openSession("root", "LOCK TABLES t READ")
+	a.writeRows(2)
+	b.mustRun(b.Stop)
+	b.mustRun(b.Start)
+	b.waitRows(1)
+	b.waitStatusText("may lack commits that it acknowledged")
+	b.mustFollow(driver.Holder{Epoch: 1, Address: a.Host.IP()})
+	b.waitRows(1, 2)
 
-	b.sql("STOP SLAVE SQL_THREAD")
-	a.write(3)
-	b.becomes(a.logged())
-	b.sql("STOP SLAVE")
-	b.becomes("stopped before all changes were applied")
+	b.execSQL("STOP SLAVE SQL_THREAD")
+	a.writeRows(3)
+	b.waitStatusText(a.binlogPosition())
+	b.execSQL("STOP SLAVE")
+	b.waitStatusText("stopped before all changes were applied")
 	if err := b.Promote(t.Context(), driver.Holder{}); err == nil {
 		t.Error("it was promoted without row 3")
 	}
-	b.sql("RESET SLAVE ALL")
-	b.becomes("Unfit: Warnings:")
+	b.execSQL("RESET SLAVE ALL")
+	b.waitStatusText("Unfit: Warnings:")
 }
 
+// TestReplicaGoesAndComes freezes a synchronous replica and resumes it. Commits must wait until the
+// primary is allowed to continue alone, and the primary must not report that it is in sync before
+// the replica has caught up.
 func TestReplicaGoesAndComes(t *testing.T) {
-	a, b := duo(t, "", synchronous)
-	a.waits()
-	b.signal(syscall.SIGSTOP)
-	sent := a.send(2)
-	a.becomes("Sync:stuck")
+	a, b := startReplicatingPair(t, "", syncDriverKeys)
+	a.waitInSync()
+	b.signalServer(syscall.SIGSTOP)
+	sent := a.startWrites(2)
+	a.waitStatusText("Sync:stuck")
 	if len(sent) > 0 {
 		t.Fatal("a commit did not wait: ", <-sent)
 	}
 	must.NoError(t, a.SetAlone(t.Context(), true))
 	must.NoError(t, <-sent)
-	a.write(3)
+	a.writeRows(3)
 	// The frozen replica is still connected, and all was sent to it.
 	for _, want := range []driver.SyncState{driver.SyncAlone, driver.SyncCatchingUp} {
-		if got := []driver.SyncState{a.status().Sync, a.status().Sync}; got[0] != want || got[1] != want {
+		if got := []driver.SyncState{a.mustStatus().Sync, a.mustStatus().Sync}; got[0] != want || got[1] != want {
 			t.Errorf("%v, want %s", got, want)
 		}
 		must.NoError(t, a.SetAlone(t.Context(), false))
 	}
-	b.signal(syscall.SIGCONT)
-	a.becomes("Sync:in-sync")
-	a.write(4)
-	a.do(a.Stop)
-	b.promote(2)
-	b.has(1, 2, 3, 4)
+	b.signalServer(syscall.SIGCONT)
+	a.waitStatusText("Sync:in-sync")
+	a.writeRows(4)
+	a.mustRun(a.Stop)
+	b.mustPromote(2)
+	b.waitRows(1, 2, 3, 4)
 }
 
+// TestCrashedPrimaryRejoins kills a primary while commits wait for the replica. The commits must
+// not be acknowledged, and the old primary must rejoin as a replica, whether or not its successor
+// received them.
 func TestCrashedPrimaryRejoins(t *testing.T) {
 	for name, received := range map[string][]int64{"alone": {1, 9}, "shared": {1, 2, 9}} {
 		t.Run(name, func(t *testing.T) {
-			a, b := duo(t, "", synchronous)
-			a.waits()
-			b.signal(syscall.SIGSTOP)
+			a, b := startReplicatingPair(t, "", syncDriverKeys)
+			a.waitInSync()
+			b.signalServer(syscall.SIGSTOP)
 			rows := []int64{2}
 			if name == "alone" {
-				b.do(b.Stop)
+				b.mustRun(b.Stop)
 				rows = []int64{2, 3, 4}
 			}
-			sent := a.send(rows...)
-			if err := a.Demote(briefly(t)); err == nil {
+			sent := a.startWrites(rows...)
+			if err := a.Demote(shortContext(t)); err == nil {
 				t.Error("demoted, while commits wait")
 			}
-			a.signal(syscall.SIGSTOP)
+			a.signalServer(syscall.SIGSTOP)
 			if name == "shared" {
-				b.signal(syscall.SIGCONT)
-				b.has(1, 2)
+				b.signalServer(syscall.SIGCONT)
+				b.waitRows(1, 2)
 			}
-			a.forget()
-			a.do(a.Stop)
+			a.recreateDriver()
+			a.mustRun(a.Stop)
 			for range rows {
 				if <-sent == nil {
 					t.Error("a commit was acknowledged that no replica had confirmed")
 				}
 			}
-			b.do(b.Start)
-			h := b.promote(2)
-			b.write(9)
-			a.do(a.Start)
-			a.has(1)
-			a.follows(h)
-			a.has(received...)
+			b.mustRun(b.Start)
+			h := b.mustPromote(2)
+			b.writeRows(9)
+			a.mustRun(a.Start)
+			a.waitRows(1)
+			a.mustFollow(h)
+			a.waitRows(received...)
 		})
 	}
 }
 
-// The primary takes row 2 back, and goes on. Its replica has that row, under a GTID that would be used again.
+// TestNumbersAreNotUsedTwice lets a primary roll back row 2 in a crash and then continue. Its
+// replica has that row, under a GTID that the primary would normally use again. The replica must
+// report the row as lost, and must refuse to follow.
 func TestNumbersAreNotUsedTwice(t *testing.T) {
-	a, b := duo(t, "", synchronous)
-	a.waits()
-	b.signal(syscall.SIGSTOP)
-	a.send(2)
-	a.becomes("Sync:stuck")
-	said := a.status().Position
-	a.signal(syscall.SIGSTOP)
-	b.signal(syscall.SIGCONT)
-	b.has(1, 2)
-	a.do(a.Stop)
-	b.do(b.Stop)
-	b.do(b.Start)
-	a.do(a.Start)
-	h := a.promote(2)
-	if !h.Base.Covers(said) {
-		t.Errorf("it had said %v, and has %v: the witnesses would not grant it", said, h.Base)
+	a, b := startReplicatingPair(t, "", syncDriverKeys)
+	a.waitInSync()
+	b.signalServer(syscall.SIGSTOP)
+	a.startWrites(2)
+	a.waitStatusText("Sync:stuck")
+	reportedPosition := a.mustStatus().Position
+	a.signalServer(syscall.SIGSTOP)
+	b.signalServer(syscall.SIGCONT)
+	b.waitRows(1, 2)
+	a.mustRun(a.Stop)
+	b.mustRun(b.Stop)
+	b.mustRun(b.Start)
+	a.mustRun(a.Start)
+	h := a.mustPromote(2)
+	if !h.Base.Covers(reportedPosition) {
+		t.Errorf("it had said %v, and has %v: the witnesses would not grant it", reportedPosition, h.Base)
 	}
-	a.write(3, 4)
+	a.writeRows(3, 4)
 	for range 2 {
 		lost, err := b.Follow(t.Context(), h)
 		if rows := lostRows(t, lost); err == nil || !slices.Equal(rows, []int64{2}) {
@@ -168,33 +183,37 @@ func TestNumbersAreNotUsedTwice(t *testing.T) {
 	}
 }
 
-// With innodb_flush_log_at_trx_commit=1 the last of these are gone, and the driver calls that unfit.
+// TestCrashKeepsWhatWasAcknowledgedAlone checks that writes that a primary acknowledged without a
+// replica survive a crash. With innodb_flush_log_at_trx_commit=1 the last of them would be lost,
+// which is why the driver reports that setting.
 func TestCrashKeepsWhatWasAcknowledgedAlone(t *testing.T) {
-	a, _ := two(t, "", synchronous)
-	a.do(a.Start)
-	a.promote(1)
-	a.write(1, 2, 3)
-	a.do(a.Stop)
-	a.do(a.Start)
-	a.has(1, 2, 3)
+	a, _ := newParallelPair(t, "", syncDriverKeys)
+	a.mustRun(a.Start)
+	a.mustPromote(1)
+	a.writeRows(1, 2, 3)
+	a.mustRun(a.Stop)
+	a.mustRun(a.Start)
+	a.waitRows(1, 2, 3)
 }
 
+// TestForkIsNamedAndRebuilt lets the histories of the servers diverge. The former primary must
+// report exactly its extra transactions, and must be able to follow after a rebuild.
 func TestForkIsNamedAndRebuilt(t *testing.T) {
-	a, b := duo(t, "", "")
-	a.do(a.Demote)
-	a.follows(b.promote(2))
-	b.tend()
-	b.says("SELECT COUNT(*) FROM information_schema.PROCESSLIST WHERE USER = 'system user'", "0")
-	b.write(2)
-	a.has(1, 2)
-	a.sql("STOP SLAVE")
-	b.write(70, 71, 72)
-	b.do(b.Stop)
-	h := a.promote(3)
-	a.write(3, 4, 5, 6) // further than b, by the numbers
-	a.becomes(a.logged())
-	b.do(b.Start)
-	if mine, theirs := b.status().Position, a.status().Position; theirs.Covers(mine) || mine.Covers(theirs) {
+	a, b := startReplicatingPair(t, "", "")
+	a.mustRun(a.Demote)
+	a.mustFollow(b.mustPromote(2))
+	b.runReconcile()
+	b.waitQueryResult("SELECT COUNT(*) FROM information_schema.PROCESSLIST WHERE USER = 'system user'", "0")
+	b.writeRows(2)
+	a.waitRows(1, 2)
+	a.execSQL("STOP SLAVE")
+	b.writeRows(70, 71, 72)
+	b.mustRun(b.Stop)
+	h := a.mustPromote(3)
+	a.writeRows(3, 4, 5, 6) // The sequence numbers of a are now higher than those of b.
+	a.waitStatusText(a.binlogPosition())
+	b.mustRun(b.Start)
+	if mine, theirs := b.mustStatus().Position, a.mustStatus().Position; theirs.Covers(mine) || mine.Covers(theirs) {
 		t.Errorf("forks compare: %v, %v", mine, theirs)
 	}
 	lost, err := b.Follow(t.Context(), h)
@@ -202,29 +221,35 @@ func TestForkIsNamedAndRebuilt(t *testing.T) {
 	if rows := lostRows(t, lost); !slices.Equal(rows, []int64{70, 71, 72}) {
 		t.Errorf("%q is %v", lost, rows)
 	}
-	b.has(1, 2, 70, 71, 72)
-	b.forget()
-	b.becomes("rebuild it", "Source: ")
+	b.waitRows(1, 2, 70, 71, 72)
+	b.recreateDriver()
+	b.waitStatusText("rebuild it", "Source: ")
 
-	b.do(b.Stop)
-	b.s.Rebuild(t, b.Member, a.Member)
-	b.do(b.Start)
-	a.write(7)
-	b.follows(h)
-	b.has(1, 2, 3, 4, 5, 6, 7)
-	b.becomes("0-2:1153", a.logged()) // with the history of b's own, which no backup brings
+	b.mustRun(b.Stop)
+	b.service.Rebuild(t, b.Member, a.Member)
+	b.mustRun(b.Start)
+	a.writeRows(7)
+	b.mustFollow(h)
+	b.waitRows(1, 2, 3, 4, 5, 6, 7)
+	// The position includes b's own history, which no backup contains.
+	b.waitStatusText("0-2:1153", a.binlogPosition())
 }
 
-var command, inserted = regexp.MustCompile("`(mariadb-binlog [^`]*)`"), regexp.MustCompile(`(?m)^INSERT INTO t VALUES \((\d+)\)`)
+var (
+	binlogCommandPattern = regexp.MustCompile("`(mariadb-binlog [^`]*)`")
+	insertedRowPattern   = regexp.MustCompile(`(?m)^INSERT INTO t VALUES \((\d+)\)`)
+)
 
-// lostRows runs the command in the words of a loss.
+// lostRows runs the mariadb-binlog command that the data loss message lost contains, and returns
+// the rows that its output inserts.
 func lostRows(t testing.TB, lost string) []int64 {
 	t.Helper()
-	found := command.FindStringSubmatch(lost)
+	found := binlogCommandPattern.FindStringSubmatch(lost)
 	if found == nil {
 		t.Fatalf("no command in %q", lost)
 	}
-	return lab.Map(inserted.FindAllStringSubmatch(lab.LocalHost(t).Run(t, "sh", "-c", found[1]), -1), func(m []string) int64 {
-		return must.Get(strconv.ParseInt(m[1], 10, 64))(t)
-	})
+	return lab.Map(insertedRowPattern.FindAllStringSubmatch(lab.LocalHost(t).Run(t, "sh", "-c", found[1]), -1),
+		func(m []string) int64 {
+			return must.Get(strconv.ParseInt(m[1], 10, 64))(t)
+		})
 }

@@ -10,5 +10,5 @@ import (
 
 func TestFailsafe(t *testing.T) {
 	t.Parallel()
-	pairs.RunFailsafe(t, pairs.Options{Service: &service{driver: "synchronous: true"}, Port: 3306, RealClock: true})
+	pairs.RunFailsafe(t, pairs.Options{Service: &service{driverKeys: "synchronous: true"}, Port: 3306, RealClock: true})
 }

@@ -11,6 +11,8 @@ import (
 	"github.com/quorate/quorate/witness/agent/driver"
 )
 
+// TestResetOfTheBinaryLogBlocksFailover checks that each way to reset the primary's binary log is
+// detected, and blocks failover until the replica is rebuilt.
 func TestResetOfTheBinaryLogBlocksFailover(t *testing.T) {
 	t.Parallel()
 	for name, statements := range map[string]string{
@@ -19,89 +21,95 @@ func TestResetOfTheBinaryLogBlocksFailover(t *testing.T) {
 		"state is forged": "SET @state = @@gtid_binlog_state; RESET MASTER; SET GLOBAL gtid_binlog_state = @state",
 	} {
 		t.Run(name, func(t *testing.T) {
-			a, b := duo(t, "", synchronous)
-			a.waits()
-			a.write(2, 3)
-			a.keepsReporting(replicated, inSync)
-			a.do(func(ctx context.Context) error { return a.SetAlone(ctx, true) })
-			b.do(b.Stop) // Since 11.x, RESET MASTER fails while a replica is connected.
-			a.says("SELECT COUNT(*) FROM information_schema.PROCESSLIST WHERE COMMAND = 'Binlog Dump'", "0")
-			a.sql(statements)
-			a.write(4, 5, 6, 7)
-			a.forget()
-			if st := a.status(); !unreplicated("was reset", "Rebuild")(st) {
+			a, b := startReplicatingPair(t, "", syncDriverKeys)
+			a.waitInSync()
+			a.writeRows(2, 3)
+			a.requireStableConditions(isReplicated, isInSync)
+			a.mustRun(func(ctx context.Context) error { return a.SetAlone(ctx, true) })
+			b.mustRun(b.Stop) // Since 11.x, RESET MASTER fails while a replica is connected.
+			a.waitQueryResult("SELECT COUNT(*) FROM information_schema.PROCESSLIST WHERE COMMAND = 'Binlog Dump'", "0")
+			a.execSQL(statements)
+			a.writeRows(4, 5, 6, 7)
+			a.recreateDriver()
+			if st := a.mustStatus(); !unreplicatedWith("was reset", "Rebuild")(st) {
 				t.Fatalf("the first check after the reset reports %+v", st)
 			}
-			a.keepsReporting(fit, unreplicated("was reset"), notInSync)
-			b.do(b.Start)
-			b.cannotFollow(a.holder(1), "reset", "rebuild it")
-			b.reports(unfit("reset", "rebuild it"))
-			a.keepsReporting(unreplicated("was reset"))
+			a.requireStableConditions(isEligible, unreplicatedWith("was reset"), isNotInSync)
+			b.mustRun(b.Start)
+			b.requireFollowFails(a.asHolder(1), "reset", "rebuild it")
+			b.waitConditions(ineligibleWith("reset", "rebuild it"))
+			a.requireStableConditions(unreplicatedWith("was reset"))
 
-			b.rebuild(a)
-			b.follows(a.holder(1))
-			b.says("SELECT STATUS FROM information_schema.EVENTS WHERE EVENT_NAME LIKE 'quorate_history%'", "DISABLED")
-			a.reports(replicated)
-			a.waits()
-			a.write(8)
-			a.do(a.Stop)
-			b.promote(2)
-			b.has(1, 2, 3, 4, 5, 6, 7, 8)
+			b.rebuildFrom(a)
+			b.mustFollow(a.asHolder(1))
+			b.waitQueryResult("SELECT STATUS FROM information_schema.EVENTS WHERE EVENT_NAME LIKE 'quorate_history%'",
+				"DISABLED")
+			a.waitConditions(isReplicated)
+			a.waitInSync()
+			a.writeRows(8)
+			a.mustRun(a.Stop)
+			b.mustPromote(2)
+			b.waitRows(1, 2, 3, 4, 5, 6, 7, 8)
 		})
 	}
 }
 
+// TestRoutineLogMaintenanceIsNoBreak checks that flushing and purging logs, and local table
+// maintenance, are not mistaken for a gap in replication.
 func TestRoutineLogMaintenanceIsNoBreak(t *testing.T) {
-	a, b := duo(t, "", synchronous)
-	a.waits()
+	a, b := startReplicatingPair(t, "", syncDriverKeys)
+	a.waitInSync()
 	for row := range int64(3) {
-		a.sql("FLUSH BINARY LOGS; FLUSH TABLES; OPTIMIZE LOCAL TABLE t; ANALYZE LOCAL TABLE t")
-		a.sql("BEGIN; INSERT INTO t VALUES (99); ROLLBACK")
-		a.keepsReporting(fit, replicated)
-		a.write(row + 2)
+		a.execSQL("FLUSH BINARY LOGS; FLUSH TABLES; OPTIMIZE LOCAL TABLE t; ANALYZE LOCAL TABLE t")
+		a.execSQL("BEGIN; INSERT INTO t VALUES (99); ROLLBACK")
+		a.requireStableConditions(isEligible, isReplicated)
+		a.writeRows(row + 2)
 	}
-	b.has(1, 2, 3, 4)
+	b.waitRows(1, 2, 3, 4)
 	for _, n := range []*node{a, b} {
-		n.sql("FLUSH LOCAL BINARY LOGS; PURGE BINARY LOGS BEFORE NOW() + INTERVAL 1 DAY")
+		n.execSQL("FLUSH LOCAL BINARY LOGS; PURGE BINARY LOGS BEFORE NOW() + INTERVAL 1 DAY")
 	}
-	b.reports(fit)
-	b.sql("STOP SLAVE; START SLAVE")
-	a.write(5)
-	b.reports(fit, linked)
-	b.keepsReporting(fit, linked, noWarnings)
-	a.reports(fit, replicated, inSync, noWarnings)
+	b.waitConditions(isEligible)
+	b.execSQL("STOP SLAVE; START SLAVE")
+	a.writeRows(5)
+	b.waitConditions(isEligible, isLinked)
+	b.requireStableConditions(isEligible, isLinked, hasNoWarnings)
+	a.waitConditions(isEligible, isReplicated, isInSync, hasNoWarnings)
 }
 
 func TestBinaryLogFilterBlocksFailover(t *testing.T) {
-	a, b := two(t, "binlog_ignore_db = other", "")
-	a.do(a.Start)
-	b.do(b.Start)
-	a.promote(1)
-	a.reports(unreplicated("binlog_ignore_db", "Remove the option"))
-	b.reports(unfit("binlog_ignore_db"))
+	a, b := newParallelPair(t, "binlog_ignore_db = other", "")
+	a.mustRun(a.Start)
+	b.mustRun(b.Start)
+	a.mustPromote(1)
+	a.waitConditions(unreplicatedWith("binlog_ignore_db", "Remove the option"))
+	b.waitConditions(ineligibleWith("binlog_ignore_db"))
 }
 
 func TestUnloggedWritesAreDetectedOnAnIdleServer(t *testing.T) {
-	a, b := duo(t, "", "")
-	// The driver compares the tables of an idle server, so it may need more than one write to notice.
+	a, b := startReplicatingPair(t, "", "")
+	// The driver compares the tables of an idle server, so it may need more than one write to
+	// notice.
 	writeUntil := func(n *node, detected condition) {
 		row := 100
 		lab.Wait(t, lab.DefaultTimeout/2, "an unlogged write to be noticed", func(ctx context.Context) error {
 			row++
-			n.sql(fmt.Sprintf("SET STATEMENT sql_log_bin = 0 FOR INSERT INTO t VALUES (%d)", row))
-			return n.check(ctx, []condition{detected})
+			n.execSQL(fmt.Sprintf("SET STATEMENT sql_log_bin = 0 FOR INSERT INTO t VALUES (%d)", row))
+			return n.checkConditions(ctx, []condition{detected})
 		})
 	}
-	b.keepsReporting(fit)
-	writeUntil(b, unfit("shop.t", "sql_log_bin=0", "rebuild it"))
-	b.rebuild(a)
-	b.follows(a.holder(1))
-	a.keepsReporting(replicated)
-	writeUntil(a, unreplicated("shop.t", "sql_log_bin=0"))
-	a.keepsReporting(unreplicated("shop.t"))
-	b.reports(unfit("rebuild it"))
+	b.requireStableConditions(isEligible)
+	writeUntil(b, ineligibleWith("shop.t", "sql_log_bin=0", "rebuild it"))
+	b.rebuildFrom(a)
+	b.mustFollow(a.asHolder(1))
+	a.requireStableConditions(isReplicated)
+	writeUntil(a, unreplicatedWith("shop.t", "sql_log_bin=0"))
+	a.requireStableConditions(unreplicatedWith("shop.t"))
+	b.waitConditions(ineligibleWith("rebuild it"))
 }
 
+// TestReplicaThatSkipsChangesIsUnfit checks that a replication filter makes a replica ineligible
+// for promotion, and that the replica still needs a rebuild after the filter is removed.
 func TestReplicaThatSkipsChangesIsUnfit(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct{ set, remove string }{
@@ -119,131 +127,140 @@ func TestReplicaThatSkipsChangesIsUnfit(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			a, b := duo(t, "", "")
-			b.reports(fit)
-			b.sql("STOP SLAVE; " + c.set + "; START SLAVE")
-			b.reports(unfit(name))
-			a.write(2)
-			b.becomes(a.logged())
-			b.reports(unfit(name))
-			b.sql("STOP SLAVE; " + c.remove + "; START SLAVE")
-			a.write(3)
-			b.has(1, 3)
-			b.forget()
-			b.reports(unfit("rebuild it"))
-			b.restart()
-			b.cannotFollow(a.holder(1), "rebuild it")
+			a, b := startReplicatingPair(t, "", "")
+			b.waitConditions(isEligible)
+			b.execSQL("STOP SLAVE; " + c.set + "; START SLAVE")
+			b.waitConditions(ineligibleWith(name))
+			a.writeRows(2)
+			b.waitStatusText(a.binlogPosition())
+			b.waitConditions(ineligibleWith(name))
+			b.execSQL("STOP SLAVE; " + c.remove + "; START SLAVE")
+			a.writeRows(3)
+			b.waitRows(1, 3)
+			b.recreateDriver()
+			b.waitConditions(ineligibleWith("rebuild it"))
+			b.restartServer()
+			b.requireFollowFails(a.asHolder(1), "rebuild it")
 		})
 	}
 }
 
-// Each of these is over before the next check, and leaves no setting behind.
+// TestSkippedTransactionIsFound checks that a skipped transaction is detected, although the skip is
+// over before the driver's next check and leaves no setting behind.
 func TestSkippedTransactionIsFound(t *testing.T) {
 	t.Parallel()
 	for name, skip := range map[string]func(a, b *node){
-		"skip counter": func(_, b *node) { b.sql("SET GLOBAL sql_slave_skip_counter = 1") },
+		"skip counter": func(_, b *node) { b.execSQL("SET GLOBAL sql_slave_skip_counter = 1") },
 		"gtid_slave_pos": func(a, b *node) {
 			var at string
-			if err := a.s.as("root", a.Member).QueryRow("SELECT @@gtid_binlog_pos").Scan(&at); err != nil {
+			if err := a.service.connectAs("root", a.Member).QueryRow("SELECT @@gtid_binlog_pos").Scan(&at); err != nil {
 				a.t.Fatal(err)
 			}
-			b.sql("SET GLOBAL gtid_slave_pos = '" + at + "'")
+			b.execSQL("SET GLOBAL gtid_slave_pos = '" + at + "'")
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			a, b := duo(t, "", "")
-			b.reports(fit)
-			b.sql("STOP SLAVE")
-			a.write(2)
+			a, b := startReplicatingPair(t, "", "")
+			b.waitConditions(isEligible)
+			b.execSQL("STOP SLAVE")
+			a.writeRows(2)
 			skip(a, b)
-			b.sql("START SLAVE")
-			a.write(3)
-			b.has(1, 3)
-			b.reports(unfit("skipped transaction", "rebuild it"))
+			b.execSQL("START SLAVE")
+			a.writeRows(3)
+			b.waitRows(1, 3)
+			b.waitConditions(ineligibleWith("skipped transaction", "rebuild it"))
 		})
 	}
 }
 
+// TestAcknowledgementsOfAnOutsiderDoNotCount checks that a primary is not reported as in sync while
+// a replica outside the cluster can acknowledge its commits.
 func TestAcknowledgementsOfAnOutsiderDoNotCount(t *testing.T) {
-	a, b := duo(t, "", synchronous)
-	a.waits()
-	c, _ := twoServers(t, "", "")
-	c.s.configure(t, c.Member, "server_id = 3")
-	c.do(c.Start)
+	a, b := startReplicatingPair(t, "", syncDriverKeys)
+	a.waitInSync()
+	c, _ := newStoppedPair(t, "", "")
+	c.service.writeConfig(t, c.Member, "server_id = 3")
+	c.mustRun(c.Start)
 	c.replicateFrom(a, "", "master_ssl = 0")
-	a.reports(fit, notInSync, warns("outside the cluster", "server_id 3", "rpl_semi_sync_slave_enabled=OFF"))
+	a.waitConditions(isEligible, isNotInSync,
+		warnsAbout("outside the cluster", "server_id 3", "rpl_semi_sync_slave_enabled=OFF"))
 
 	// The advice restores synchronous replication.
-	c.sql("STOP SLAVE; SET GLOBAL rpl_semi_sync_slave_enabled = OFF; START SLAVE")
-	a.write(2)
-	a.reports(inSync, noWarnings)
+	c.execSQL("STOP SLAVE; SET GLOBAL rpl_semi_sync_slave_enabled = OFF; START SLAVE")
+	a.writeRows(2)
+	a.waitConditions(isInSync, hasNoWarnings)
 
-	// The outsider takes the place of the member between two checks.
-	b.do(b.Stop)
-	c.sql("STOP SLAVE; SET GLOBAL rpl_semi_sync_slave_enabled = ON; START SLAVE")
-	a.write(3, 4)
-	a.keepsReporting(notInSync)
+	// The outside replica takes the place of the member between two checks.
+	b.mustRun(b.Stop)
+	c.execSQL("STOP SLAVE; SET GLOBAL rpl_semi_sync_slave_enabled = ON; START SLAVE")
+	a.writeRows(3, 4)
+	a.requireStableConditions(isNotInSync)
 }
 
 func TestChangedSemiSyncSettingsAreRestored(t *testing.T) {
-	a, _ := duo(t, "", synchronous)
-	a.waits()
-	for _, setting := range []string{"enabled = OFF", "timeout = 1", "wait_point = AFTER_COMMIT", "wait_no_slave = OFF"} {
-		a.sql("SET GLOBAL rpl_semi_sync_master_" + setting)
-		if st := a.status(); st.Sync == driver.InSync {
+	a, _ := startReplicatingPair(t, "", syncDriverKeys)
+	a.waitInSync()
+	for _, setting := range []string{
+		"enabled = OFF", "timeout = 1", "wait_point = AFTER_COMMIT", "wait_no_slave = OFF",
+	} {
+		a.execSQL("SET GLOBAL rpl_semi_sync_master_" + setting)
+		if st := a.mustStatus(); st.Sync == driver.InSync {
 			t.Errorf("still synchronous with %s", setting)
 		}
-		a.waits()
+		a.waitInSync()
 	}
 }
 
 func TestResetOnAReplicaIsHarmless(t *testing.T) {
-	a, b := duo(t, "", "")
-	a.do(a.Demote)
-	a.follows(b.promote(2))
-	b.write(2)
-	a.has(1, 2)
-	a.reports(fit)
-	before := a.status().Position
-	a.sql("STOP SLAVE; RESET MASTER; START SLAVE")
-	b.write(3)
-	a.has(1, 2, 3)
-	a.reports(fit, linked)
-	a.keepsReporting(fit, linked, func(st driver.Status) bool { return st.Position.Covers(before) })
+	a, b := startReplicatingPair(t, "", "")
+	a.mustRun(a.Demote)
+	a.mustFollow(b.mustPromote(2))
+	b.writeRows(2)
+	a.waitRows(1, 2)
+	a.waitConditions(isEligible)
+	before := a.mustStatus().Position
+	a.execSQL("STOP SLAVE; RESET MASTER; START SLAVE")
+	b.writeRows(3)
+	a.waitRows(1, 2, 3)
+	a.waitConditions(isEligible, isLinked)
+	a.requireStableConditions(isEligible, isLinked, func(st driver.Status) bool { return st.Position.Covers(before) })
 }
 
-// Without GTIDs the server does not report what its relay log contains.
+// TestReplicationWithoutGTIDsIsCorrected checks that a replica without GTIDs is ineligible until
+// Follow reconfigures it. Without GTIDs, the server does not report what its relay log contains.
 func TestReplicationWithoutGTIDsIsCorrected(t *testing.T) {
-	a, b := duo(t, "", synchronous)
-	a.waits()
-	b.sql("STOP SLAVE; CHANGE MASTER TO master_use_gtid = no; START SLAVE")
-	b.reports(unfit("without GTIDs"))
-	a.write(2)
-	b.follows(a.holder(1))
-	b.has(1, 2)
-	b.keepsReporting(fit, linked)
+	a, b := startReplicatingPair(t, "", syncDriverKeys)
+	a.waitInSync()
+	b.execSQL("STOP SLAVE; CHANGE MASTER TO master_use_gtid = no; START SLAVE")
+	b.waitConditions(ineligibleWith("without GTIDs"))
+	a.writeRows(2)
+	b.mustFollow(a.asHolder(1))
+	b.waitRows(1, 2)
+	b.requireStableConditions(isEligible, isLinked)
 }
 
-// The witnesses promote no member that lacks a position which a replica has reported.
+// TestRebuiltReplicaCoversItsFormerPosition checks that a rebuild does not move a replica's
+// position back. The witnesses promote no member that lacks a position which a replica has
+// reported.
 func TestRebuiltReplicaCoversItsFormerPosition(t *testing.T) {
-	a, b := duo(t, "", "")
-	a.do(a.Demote)
-	a.follows(b.promote(2))
-	b.write(2)
-	a.has(1, 2)
-	a.sql("INSERT INTO t VALUES (9)")
-	a.reports(unfit("written directly on this replica"))
-	before := a.status().Position
-	a.rebuild(b)
-	a.follows(b.holder(2))
-	a.reports(fit, linked, func(st driver.Status) bool { return st.Position.Covers(before) })
+	a, b := startReplicatingPair(t, "", "")
+	a.mustRun(a.Demote)
+	a.mustFollow(b.mustPromote(2))
+	b.writeRows(2)
+	a.waitRows(1, 2)
+	a.execSQL("INSERT INTO t VALUES (9)")
+	a.waitConditions(ineligibleWith("written directly on this replica"))
+	before := a.mustStatus().Position
+	a.rebuildFrom(b)
+	a.mustFollow(b.asHolder(2))
+	a.waitConditions(isEligible, isLinked, func(st driver.Status) bool { return st.Position.Covers(before) })
 }
 
 func TestWriteOnAReplicaIsFoundWithoutStrictMode(t *testing.T) {
-	a, b := duo(t, "gtid_strict_mode = OFF", "")
-	b.sql("INSERT INTO t VALUES (9)")
-	a.write(2, 3, 4)
-	b.has(1, 2, 3, 4, 9)
-	b.reports(unfit("written directly on this replica", "rebuild it"))
-	b.cannotFollow(a.holder(2), "rebuild it")
+	a, b := startReplicatingPair(t, "gtid_strict_mode = OFF", "")
+	b.execSQL("INSERT INTO t VALUES (9)")
+	a.writeRows(2, 3, 4)
+	b.waitRows(1, 2, 3, 4, 9)
+	b.waitConditions(ineligibleWith("written directly on this replica", "rebuild it"))
+	b.requireFollowFails(a.asHolder(2), "rebuild it")
 }
