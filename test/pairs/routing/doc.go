@@ -1,3 +1,4 @@
-// Package routing is the laboratory of docs/guides/client-routing.md for a lease: real proxies, pools, resolvers and keepalived in front of
-// two PostgreSQL servers that both stay up, so that only the follower can lead a client away from the old one.
+// Package routing tests docs/guides/client-routing.md with a lease cluster. It runs real proxies,
+// connection poolers, resolvers and keepalived in front of two PostgreSQL servers. Both servers
+// stay up, so only the routing software can move a client away from the old primary.
 package routing
