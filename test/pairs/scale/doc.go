@@ -1,2 +1,2 @@
-// Package scale measures what many leases cost the witnesses.
+// Package scale measures the CPU time and memory that the witnesses need for many leases.
 package scale
