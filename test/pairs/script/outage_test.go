@@ -11,38 +11,42 @@ import (
 	"github.com/quorate/quorate/test/lab"
 )
 
-// An agent that exits while the witnesses are down still releases its lease when they return. The
-// witnesses would otherwise take it for a hung primary.
+// TestAReleaseOutlivesItsAgent checks that an agent that exits while the witnesses are down still
+// releases its lease when they return. The witnesses would otherwise treat it as a hung primary.
 func TestAReleaseOutlivesItsAgent(t *testing.T) {
 	t.Parallel()
-	g := openGuarded(t, "10s", "command", "service", "container")
+	g := newSelfFencedEnv(t, "10s", "command", "service", "container")
 	a := g.hosts["a"]
-	command := a.MustStart(t, g.exec("command", "a", "--state-dir", g.dir("command"), "sh", "-c", "echo runs; exec sleep 600"))
-	asPID1 := g.exec("container", "a", "--state-dir", g.dir("container"), "sh", "-c", "echo runs; exec sleep 600")
+	command := a.MustStart(t,
+		g.execCommand("command", "a", "--state-dir", g.leaseDir("command"), "sh", "-c", "echo runs; exec sleep 600"))
+	asPID1 := g.execCommand("container", "a", "--state-dir", g.leaseDir("container"), "sh", "-c",
+		"echo runs; exec sleep 600")
 	asPID1.Argv = append([]string{"unshare", "--pid", "--fork", "--mount-proc", "--kill-child"}, asPID1.Argv...)
 	container := a.MustStart(t, asPID1)
-	service := a.MustStart(t, g.run(t, "service", "a", ""))
+	service := a.MustStart(t, g.runCommand(t, "service", "a", ""))
 	lab.WaitFor(t, lab.DefaultTimeout, "all to run", func() bool {
-		return strings.Contains(command.Output(), "runs") && strings.Contains(container.Output(), "runs") && g.writes("service", "a")
+		return strings.Contains(command.Output(), "runs") && strings.Contains(container.Output(), "runs") &&
+			g.isWriting("service", "a")
 	})
 
 	g.Kill()
 	service.Signal(syscall.SIGTERM)
-	ends(t, command, 124)
-	ends(t, service, 0)
+	waitForExitCode(t, command, 124)
+	waitForExitCode(t, service, 0)
 	lab.WaitFor(t, lab.DefaultTimeout, "the command in the container to stop", func() bool {
 		return strings.Contains(container.Output(), "keeps running until the witnesses confirm the lease release")
 	})
 	g.Start(t, g.Nodes...)
-	ends(t, container, 124)
-	// Only the service was stopped on purpose. The commands were stopped because their leases ran out.
+	waitForExitCode(t, container, 124)
+	// Only the service was stopped on purpose. The commands were stopped because their leases ran
+	// out.
 	const (
 		clean   = "has ended (it stepped down)"
 		expired = "has ended (it stepped down after a failure: the lease could not be renewed in time"
 	)
 	for name, cause := range map[string]string{"command": expired, "service": clean, "container": expired} {
 		lab.WaitText(t, lab.DefaultTimeout, func(ctx context.Context) (string, error) {
-			events, err := g.events(ctx, name, "released")
+			events, err := g.getEvents(ctx, name, "released")
 			if len(events) == 0 {
 				return "", err
 			}

@@ -24,80 +24,106 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-// victim is the holder's agent with its second process, the guard or the keeper.
-type victim struct {
+// faultTarget identifies the processes on the primary's host into which a fault is injected.
+type faultTarget struct {
 	*testing.T
-	host          *lab.Host
-	agent, second int
+	host *lab.Host
+	// agent is the PID of witness-agent.
+	agent int
+	// helper is the PID of the child process that stops the service if the agent fails:
+	// witness-guard under `witness-agent run`, or witness-keeper under `witness-agent exec`.
+	helper int
 }
 
-func (v victim) signal(s syscall.Signal, pids ...int) {
+func (v faultTarget) sendSignal(s syscall.Signal, pids ...int) {
 	for _, pid := range pids {
-		_ = syscall.Kill(pid, s) // one may have taken the next with it
+		_ = syscall.Kill(pid, s) // The process may have exited together with the previous one.
 	}
 }
 
-// freeze uses version 2 for "", in which SIGKILL works, and else version 1 where there is one, in which nothing does.
-func (v victim) freeze(controller string, pids ...any) {
-	dir, v1 := cgroup(v.T, controller)
-	if set(v.T, dir, "cgroup.procs", pids...); v1 {
-		set(v.T, dir, "freezer.state", "FROZEN")
-	} else {
-		set(v.T, dir, "cgroup.freeze", 1)
-	}
-}
-
-// starve leaves the agent a thousandth of a processor, which it has to share with a loop.
-func (v victim) starve() {
-	dir, v1 := cgroup(v.T, "cpu")
+// freezeProcesses moves the processes into a new cgroup and freezes it. An empty controller selects
+// cgroup v2, in which SIGKILL still works. Otherwise cgroup v1 is used if it is available, and
+// there no signal has any effect.
+func (v faultTarget) freezeProcesses(controller string, pids ...any) {
+	dir, v1 := createCgroup(v.T, controller)
+	writeCgroupFile(v.T, dir, "cgroup.procs", pids...)
 	if v1 {
-		set(v.T, dir, "cpu.cfs_period_us", 1000000)
-		set(v.T, dir, "cpu.cfs_quota_us", 1000)
+		writeCgroupFile(v.T, dir, "freezer.state", "FROZEN")
 	} else {
-		set(v.T, dir, "cpu.max", "1000 1000000")
+		writeCgroupFile(v.T, dir, "cgroup.freeze", 1)
 	}
-	for _, thread := range must.Get(os.ReadDir(fmt.Sprintf("/proc/%d/task", v.agent)))(v.T) { // as where real time is not allowed
+}
+
+// starveAgent limits the agent to a thousandth of a CPU core, which it has to share with a busy
+// loop.
+func (v faultTarget) starveAgent() {
+	dir, v1 := createCgroup(v.T, "cpu")
+	if v1 {
+		writeCgroupFile(v.T, dir, "cpu.cfs_period_us", 1000000)
+		writeCgroupFile(v.T, dir, "cpu.cfs_quota_us", 1000)
+	} else {
+		writeCgroupFile(v.T, dir, "cpu.max", "1000 1000000")
+	}
+	// Use normal scheduling, as on a host that does not allow real-time priorities.
+	for _, thread := range must.Get(os.ReadDir(fmt.Sprintf("/proc/%d/task", v.agent)))(v.T) {
 		_ = unix.SchedSetAttr(must.Get(strconv.Atoi(thread.Name()))(v.T), &unix.SchedAttr{Policy: unix.SCHED_NORMAL}, 0)
 	}
 	loop := v.host.MustStart(v.T, lab.Command{Argv: []string{"sh", "-c", "while :; do :; done"}})
-	set(v.T, dir, "cgroup.procs", loop.PID, v.agent)
+	writeCgroupFile(v.T, dir, "cgroup.procs", loop.PID, v.agent)
 }
 
-// way is how an agent is kept from its work. The name begins with how it runs.
-type way struct {
-	name  string
-	bring func(v victim)
+// agentFault is a way to keep an agent from doing its work. The name also selects the setup: it
+// starts with the agent's subcommand ("run" or "exec"), "plain" disables the PID namespace, and
+// "in-promote" makes the promotion hang.
+type agentFault struct {
+	name   string
+	inject func(v faultTarget)
 }
 
-var ways = []way{
-	{"run-stop-agent", func(v victim) { v.signal(syscall.SIGSTOP, v.agent) }},
-	{"run-stop-both", func(v victim) { v.signal(syscall.SIGSTOP, v.second, v.agent) }},
-	{"run-stop-in-promote", func(v victim) { v.signal(syscall.SIGSTOP, v.agent) }},
-	{"run-kill-agent", func(v victim) { v.signal(syscall.SIGKILL, v.agent) }},
-	{"run-stop-guard-kill-agent", func(v victim) { v.signal(syscall.SIGSTOP, v.second); v.signal(syscall.SIGKILL, v.agent) }},
-	{"run-stop-guard", func(v victim) { v.signal(syscall.SIGSTOP, v.second) }},
-	{"run-kill-guard", func(v victim) { v.signal(syscall.SIGKILL, v.second) }},
-	{"run-freeze-agent", func(v victim) { v.freeze("freezer", v.agent) }},
-	{"run-starve-agent", victim.starve},
-	{"exec-stop-agent", func(v victim) { v.signal(syscall.SIGSTOP, v.agent) }},
-	{"exec-stop-both", func(v victim) { v.signal(syscall.SIGSTOP, v.second, v.agent) }},
-	{"exec-stop-keeper-kill-agent", func(v victim) { v.signal(syscall.SIGSTOP, v.second); v.signal(syscall.SIGKILL, v.agent) }},
-	{"exec-kill-both", func(v victim) { v.signal(syscall.SIGSTOP, v.agent); v.signal(syscall.SIGKILL, v.second, v.agent) }},
-	{"exec-freeze-agent", func(v victim) { v.freeze("freezer", v.agent) }},
-	{"exec-freeze-both", func(v victim) { v.freeze("", v.agent, v.second) }},
-	{"exec-starve-agent", victim.starve},
-	{"exec-plain-stop-both", func(v victim) { v.signal(syscall.SIGSTOP, v.second, v.agent) }},
-	{"exec-plain-kill-agent", func(v victim) { v.signal(syscall.SIGKILL, v.agent) }},
-	{"exec-plain-kill-keeper", func(v victim) { v.signal(syscall.SIGKILL, v.second) }},
+var agentFaults = []agentFault{
+	{"run-stop-agent", func(v faultTarget) { v.sendSignal(syscall.SIGSTOP, v.agent) }},
+	{"run-stop-both", func(v faultTarget) { v.sendSignal(syscall.SIGSTOP, v.helper, v.agent) }},
+	{"run-stop-in-promote", func(v faultTarget) { v.sendSignal(syscall.SIGSTOP, v.agent) }},
+	{"run-kill-agent", func(v faultTarget) { v.sendSignal(syscall.SIGKILL, v.agent) }},
+	{
+		"run-stop-guard-kill-agent",
+		func(v faultTarget) { v.sendSignal(syscall.SIGSTOP, v.helper); v.sendSignal(syscall.SIGKILL, v.agent) },
+	},
+	{"run-stop-guard", func(v faultTarget) { v.sendSignal(syscall.SIGSTOP, v.helper) }},
+	{"run-kill-guard", func(v faultTarget) { v.sendSignal(syscall.SIGKILL, v.helper) }},
+	{"run-freeze-agent", func(v faultTarget) { v.freezeProcesses("freezer", v.agent) }},
+	{"run-starve-agent", faultTarget.starveAgent},
+	{"exec-stop-agent", func(v faultTarget) { v.sendSignal(syscall.SIGSTOP, v.agent) }},
+	{"exec-stop-both", func(v faultTarget) { v.sendSignal(syscall.SIGSTOP, v.helper, v.agent) }},
+	{
+		"exec-stop-keeper-kill-agent",
+		func(v faultTarget) { v.sendSignal(syscall.SIGSTOP, v.helper); v.sendSignal(syscall.SIGKILL, v.agent) },
+	},
+	{"exec-kill-both", func(v faultTarget) {
+		v.sendSignal(syscall.SIGSTOP, v.agent)
+		v.sendSignal(syscall.SIGKILL, v.helper, v.agent)
+	}},
+	{"exec-freeze-agent", func(v faultTarget) { v.freezeProcesses("freezer", v.agent) }},
+	{"exec-freeze-both", func(v faultTarget) { v.freezeProcesses("", v.agent, v.helper) }},
+	{"exec-starve-agent", faultTarget.starveAgent},
+	{"exec-plain-stop-both", func(v faultTarget) { v.sendSignal(syscall.SIGSTOP, v.helper, v.agent) }},
+	{"exec-plain-kill-agent", func(v faultTarget) { v.sendSignal(syscall.SIGKILL, v.agent) }},
+	{"exec-plain-kill-keeper", func(v faultTarget) { v.sendSignal(syscall.SIGKILL, v.helper) }},
 }
 
-// uncovered is what only a watchdog helps against. It shows that the check can fail.
-var uncovered = way{"run-stop-agent-kill-guard", func(v victim) { v.signal(syscall.SIGSTOP, v.agent); v.signal(syscall.SIGKILL, v.second) }}
+// uncoveredFault is a fault against which only a watchdog protects. It shows that the check in
+// TestStoppedAgent can fail.
+var uncoveredFault = agentFault{
+	"run-stop-agent-kill-guard",
+	func(v faultTarget) { v.sendSignal(syscall.SIGSTOP, v.agent); v.sendSignal(syscall.SIGKILL, v.helper) },
+}
 
-// TestStoppedAgent has a lease for each run, and nothing that could power a host off.
+// TestStoppedAgent checks that the service of a stopped, killed, frozen or starved agent stops
+// writing before another member acquires the lease. Each run has its own lease, and no fence device
+// can power a host off. A void run is repeated with a spare lease.
 func TestStoppedAgent(t *testing.T) {
 	t.Parallel()
-	runs := len(ways)
+	runs := len(agentFaults)
 	if pairs.IsFullRun() {
 		runs = 200
 	}
@@ -108,98 +134,130 @@ func TestStoppedAgent(t *testing.T) {
 		leases <- names[i]
 	}
 	close(leases)
-	g := openGuarded(t, "4s", names...)
-	var all sync.WaitGroup
+	env := newSelfFencedEnv(t, "4s", names...)
+	var group sync.WaitGroup
 	var mu sync.Mutex
-	margins, room := map[string][]time.Duration{}, make(chan struct{}, 10)
+	margins, slots := map[string][]time.Duration{}, make(chan struct{}, 10)
 	for i := range runs + 1 {
-		w := ways[i%len(ways)]
+		fault := agentFaults[i%len(agentFaults)]
 		if i == runs {
-			w = uncovered
+			fault = uncoveredFault
 		}
-		room <- struct{}{}
-		all.Go(func() {
-			defer func() { <-room }()
+		slots <- struct{}{}
+		group.Go(func() {
+			defer func() { <-slots }()
 			for again := true; again; {
 				again = false
-				t.Run(w.name, func(t *testing.T) {
+				t.Run(fault.name, func(t *testing.T) {
 					lease, ok := <-leases
 					if !ok {
 						t.Fatal("too many runs were void: this machine is too slow to keep a lease")
 					}
-					margin, void := g.stop(t, lease, w)
-					if again = void; void {
+					margin, void := env.measureStopMargin(t, lease, fault)
+					again = void
+					if void {
 						return
-					} else if (margin < 0) != (i == runs) {
+					}
+					hadOverlap := margin < 0
+					wantOverlap := i == runs // Only the uncovered fault lets the old primary write for too long.
+					if hadOverlap != wantOverlap {
 						t.Errorf("%s: the service was last seen writing %s before the next grant", lease, margin)
 					}
 					mu.Lock()
 					defer mu.Unlock()
-					margins[w.name] = append(margins[w.name], margin)
+					margins[fault.name] = append(margins[fault.name], margin)
 				})
 			}
 		})
 	}
-	all.Wait()
+	group.Wait()
 	t.Logf("%d runs, and %d that were void", runs, len(names)-len(leases)-runs-1)
-	for _, w := range append(ways, uncovered) {
-		if m := margins[w.name]; len(m) > 0 {
-			t.Logf("%-28s %2d runs, last seen writing %6.2f to %6.2f s before the next grant", w.name, len(m), slices.Min(m).Seconds(), slices.Max(m).Seconds())
+	for _, fault := range append(agentFaults, uncoveredFault) {
+		if measured := margins[fault.name]; len(measured) > 0 {
+			shortest := slices.Min(measured).Seconds()
+			longest := slices.Max(measured).Seconds()
+			t.Logf("%-28s %2d runs, last seen writing %6.2f to %6.2f s before the next grant",
+				fault.name, len(measured), shortest, longest)
 		}
 	}
 }
 
-// stop returns for how long before the next grant the holder's service was last seen writing. No delay can make that negative:
-// the clock, which is that of the witnesses, is read before the look. A run is void if a slow machine has cost the lease first.
-func (g *guarded) stop(t *testing.T, lease string, w way) (margin time.Duration, void bool) {
-	second, agents := "witness-guard", map[string]*lab.Process{}
-	if strings.HasSuffix(w.name, "in-promote") {
-		lab.WriteFile(t, g.dir(lease), "slow", "")
+// measureStopMargin starts both agents of a lease and injects the fault on the primary. It returns
+// how long before the next promotion the old primary's service was last seen writing. A negative
+// margin means that the service wrote for too long.
+//
+// A delay in the test cannot make the margin negative, because the clock, which the witnesses
+// share, is read before each check. The run is void if a slow machine made the primary lose its
+// lease before the fault.
+func (g *selfFencedEnv) measureStopMargin(
+	t *testing.T, lease string, fault agentFault,
+) (margin time.Duration, void bool) {
+	helperName := "witness-guard"
+	agents := map[string]*lab.Process{}
+	if strings.HasSuffix(fault.name, "in-promote") {
+		lab.WriteFile(t, g.leaseDir(lease), "slow", "")
 	}
-	start := func(member string) {
+	ensureAgent := func(member string) {
 		if agents[member] != nil && !agents[member].Exited() {
 			return
 		}
-		c := g.run(t, lease, member, "")
-		if strings.HasPrefix(w.name, "exec") {
-			second, c = "witness-keeper", g.exec(lease, member, "--wait", fmt.Sprint("--no-namespace=", strings.Contains(w.name, "plain")), locker(t), g.dir(lease), "command")
+		command := g.runCommand(t, lease, member, "")
+		if strings.HasPrefix(fault.name, "exec") {
+			helperName = "witness-keeper"
+			namespaceFlag := fmt.Sprint("--no-namespace=", strings.Contains(fault.name, "plain"))
+			command = g.execCommand(lease, member, "--wait", namespaceFlag, lockerPath(t), g.leaseDir(lease), "command")
 		}
-		agents[member] = g.hosts[member].MustStart(t, c)
+		agents[member] = g.hosts[member].MustStart(t, command)
 		t.Cleanup(agents[member].Kill)
 	}
 	holder, other := "a", "b"
 	lab.WaitFor(t, lab.DefaultTimeout, "a holder", func() bool {
-		start(holder)
+		ensureAgent(holder)
 		holder, other = other, holder
-		return g.writes(lease, holder)
+		return g.isWriting(lease, holder)
 	})
-	start(other)
-	lab.Sleep(t, rand.N(3*time.Second)) // anywhere between two renewals
-	v, began := victim{t, g.hosts[holder], agents[holder].PID, child(agents[holder].PID, second)}, time.Now()
-	if v.second == 0 || !g.writes(lease, holder) {
+	ensureAgent(other)
+	lab.Sleep(t, rand.N(3*time.Second)) // The fault occurs at a random time between two renewals.
+	agentPID := agents[holder].PID
+	target := faultTarget{T: t, host: g.hosts[holder], agent: agentPID, helper: findChildPID(agentPID, helperName)}
+	began := time.Now()
+	if target.helper == 0 || !g.isWriting(lease, holder) {
 		return 0, true
 	}
-	w.bring(v)
-	last, down, asked := began, false, began
-	var next api.Event
-	must.NoError(t, lab.PollEvery(t.Context(), lab.DefaultTimeout, 10*time.Millisecond, "the next grant", func(ctx context.Context) error {
-		now := time.Now()
-		if down = down || !g.writes(lease, holder); !down {
-			last = now
-		}
-		if !next.Time.IsZero() { // with one more look after it
-			return nil
-		} else if now.Sub(asked) > time.Second && (down || now.Sub(began) > 8*time.Second) {
-			start(other)
-			grants, _ := g.events(ctx, lease, "promoted")
-			for i, grant := range slices.Backward(grants) { // the first after the fault, or whichever says that it held nothing then
-				if grant.Time.UnixMilli() > began.UnixMilli() || i == len(grants)-1 && grant.Host != v.host.Name() {
-					next = grant
-				}
+	fault.inject(target)
+	lastWriteSeen := began
+	hasStopped := false
+	lastQuery := began
+	var nextGrant api.Event
+	must.NoError(t, lab.PollEvery(t.Context(), lab.DefaultTimeout, 10*time.Millisecond, "the next grant",
+		func(ctx context.Context) error {
+			now := time.Now()
+			hasStopped = hasStopped || !g.isWriting(lease, holder)
+			if !hasStopped {
+				lastWriteSeen = now
 			}
-			asked = now
-		}
-		return errors.New("there is none")
-	}))
-	return next.Time.Add(time.Millisecond).Sub(last), next.Host == v.host.Name()
+			// Polling ends one round after the promotion was found, so the service is checked once
+			// more.
+			if !nextGrant.Time.IsZero() {
+				return nil
+			}
+			isGrantExpected := hasStopped || now.Sub(began) > 8*time.Second
+			if now.Sub(lastQuery) > time.Second && isGrantExpected {
+				ensureAgent(other)
+				grants, _ := g.getEvents(ctx, lease, "promoted")
+				// Find the first promotion after the fault. The latest promotion also counts if it
+				// names another host, because the target then no longer had the lease at the time
+				// of the fault.
+				for i, grant := range slices.Backward(grants) {
+					isAfterFault := grant.Time.UnixMilli() > began.UnixMilli()
+					isLatestOnOtherHost := i == len(grants)-1 && grant.Host != target.host.Name()
+					if isAfterFault || isLatestOnOtherHost {
+						nextGrant = grant
+					}
+				}
+				lastQuery = now
+			}
+			return errors.New("there is none")
+		}))
+	return nextGrant.Time.Add(time.Millisecond).Sub(lastWriteSeen), nextGrant.Host == target.host.Name()
 }
