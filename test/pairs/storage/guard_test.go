@@ -14,11 +14,14 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-// freeze is for agent and guard. A timer wakes a guard that has got SIGSTOP; nothing wakes one in a frozen cgroup.
-const freeze = "mount -t cgroup2 none /mnt; mkdir /mnt/ice; for p in $(busybox pidof witness-agent witness-guard); do echo $p >/mnt/ice/cgroup.procs; done; echo 1 >/mnt/ice/cgroup.freeze"
+// freezeAgentScript freezes the agent and its self-fencing process, witness-guard. A timer wakes a
+// guard that has received SIGSTOP, but nothing wakes a guard in a frozen cgroup.
+const freezeAgentScript = "mount -t cgroup2 none /mnt; mkdir /mnt/ice; for p in $(busybox pidof witness-agent " +
+	"witness-guard); do echo $p >/mnt/ice/cgroup.procs; done; echo 1 >/mnt/ice/cgroup.freeze"
 
-// stubborn is a service that nothing takes down.
-const stubborn = `#!/bin/sh
+// unstoppableService is a service script whose demote and stop actions always fail after a
+// promotion.
+const unstoppableService = `#!/bin/sh
 case $1 in
 promote) : >/run/primary ;;
 monitor) [ ! -e /run/primary ] || exit 8 ;;
@@ -27,57 +30,72 @@ position | follow) exit 3 ;;
 esac
 `
 
-// TestGuard has witnesses that power nobody off, and trust the guard. When they grant the lease to another member, who asks all
-// the time, the machine of the holder has to be reset.
+// TestGuard checks self-fencing, with witnesses that never power a host off. A second member keeps
+// trying to acquire the lease. By the time it succeeds, the machine of the former primary must have
+// been reset.
 func TestGuard(t *testing.T) {
-	needFull(t)
+	skipUnlessFullRun(t)
 	const (
-		dog  = "watchdog: /dev/watchdog0\nreset: none\n"
-		both = "kill -STOP $(busybox pidof witness-agent witness-guard)"
+		watchdogConfig = "watchdog: /dev/watchdog0\nreset: none\n"
+		stopBoth       = "kill -STOP $(busybox pidof witness-agent witness-guard)"
 	)
-	for _, c := range []struct{ name, config, guard, fault string }{
-		{"watchdog, agent and guard are frozen", dog, "watchdog", freeze},
-		{"watchdog, both are killed", dog, "watchdog", both + "; kill -9 $(busybox pidof witness-agent witness-guard)"},
-		{"watchdog, stop fails", dog, "watchdog", ""},
-		{"sysrq, agent and guard are stopped", "", "software", both},
+	for _, testCase := range []struct{ name, config, guard, fault string }{
+		{"watchdog, agent and guard are frozen", watchdogConfig, "watchdog", freezeAgentScript},
+		{
+			"watchdog, both are killed",
+			watchdogConfig,
+			"watchdog",
+			stopBoth + "; kill -9 $(busybox pidof witness-agent witness-guard)",
+		},
+		{"watchdog, stop fails", watchdogConfig, "watchdog", ""},
+		{"sysrq, agent and guard are stopped", "", "software", stopBoth},
 		{"sysrq, stop fails", "", "software", ""},
 	} {
-		t.Run(strings.NewReplacer(",", "", " ", "-").Replace(c.name), func(t *testing.T) {
-			p := newPair(t, "", "ttl: 10s, fencing: self, self_fencing: "+c.guard)
-			a, b := p.heads[0], p.witnesses.Client.APIClient(2*time.Second, nil)
-			a.files["/etc/service"] = stubborn
-			a.files["/etc/quorate/agent.yaml"] = fmt.Sprintf("%switnesses: [%s]\nleases: [{name: store, member: a, script: {command: [/etc/service]}}]\n", c.config, p.witnesses.URLs())
-			a.files["/etc/rc"] = "modprobe i6300esb; echo 7 >/proc/sys/kernel/printk\n" + startAgent
-			a.powerOn()
-			p.serving(a)
+		t.Run(strings.NewReplacer(",", "", " ", "-").Replace(testCase.name), func(t *testing.T) {
+			p := newPair(t, "", "ttl: 10s, fencing: self, self_fencing: "+testCase.guard)
+			primary := p.heads[0]
+			client := p.witnesses.Client.APIClient(2*time.Second, nil)
+			primary.files["/etc/service"] = unstoppableService
+			primary.files["/etc/quorate/agent.yaml"] = fmt.Sprintf(
+				"%switnesses: [%s]\nleases: [{name: store, member: a, script: {command: [/etc/service]}}]\n",
+				testCase.config, p.witnesses.URLs(),
+			)
+			primary.files["/etc/rc"] = "modprobe i6300esb; echo 7 >/proc/sys/kernel/printk\n" + startAgentScript
+			primary.powerOn()
+			p.waitUntilServing(primary)
 			acquire := func(ctx context.Context) error {
-				var answer api.LeaseResponse
-				err := b.CallOK(ctx, "POST", p.witnesses.Nodes[0].URL()+"/v1/leases/store/acquire", `{"member": "b", "session": "0123456789", "report": {"ready": true, "self_fencing": "watchdog"}}`, &answer)
+				var response api.LeaseResponse
+				err := client.CallOK(ctx, "POST", p.witnesses.Nodes[0].URL()+"/v1/leases/store/acquire",
+					`{"member": "b", "session": "0123456789", "report": {"ready": true, "self_fencing": "watchdog"}}`,
+					&response)
 				if err != nil {
 					return err
 				}
-				return lab.ErrorUnless(answer.HoldsLease, answer.Reason)
+				return lab.ErrorUnless(response.HoldsLease, response.Reason)
 			}
-			if acquire(t.Context()) == nil || a.isOff() {
+			if acquire(t.Context()) == nil || primary.isOff() {
 				t.Fatal("the holder has not lasted until the fault")
 			}
 
 			began, reset := time.Now(), make(chan time.Time, 1)
-			go func() { <-a.qemu.Done(); reset <- time.Now() }()
-			if c.fault == "" {
-				p.lab.Isolate(t, a.Host)
+			go func() { <-primary.qemu.Done(); reset <- time.Now() }()
+			if testCase.fault == "" {
+				p.lab.Isolate(t, primary.Host)
 			} else {
-				a.sh(c.fault)
+				primary.runScript(testCase.fault)
 			}
-			must.NoError(t, lab.PollEvery(t.Context(), bound, 50*time.Millisecond, "the grant", acquire))
+			must.NoError(t, lab.PollEvery(t.Context(), waitTimeout, 50*time.Millisecond, "the grant", acquire))
 			granted := time.Now()
-			if !a.isOff() {
+			if !primary.isOff() {
 				t.Fatal("another member holds the lease, and the machine of the old holder runs")
 			}
-			if console := a.qemu.Output(); a.qemu.Err() != nil || strings.Contains(console, "sysrq: Resetting") != (c.guard == "software") {
-				t.Fatalf("something else has ended it: %v", a.qemu.Err())
+			wasResetBySysRq := strings.Contains(primary.qemu.Output(), "sysrq: Resetting")
+			wantSysRq := testCase.guard == "software"
+			if primary.qemu.Err() != nil || wasResetBySysRq != wantSysRq {
+				t.Fatalf("something else has ended it: %v", primary.qemu.Err())
 			}
-			t.Logf("reset %.1f s after the fault, granted after %.1f s", (<-reset).Sub(began).Seconds(), granted.Sub(began).Seconds())
+			t.Logf("reset %.1f s after the fault, granted after %.1f s",
+				(<-reset).Sub(began).Seconds(), granted.Sub(began).Seconds())
 		})
 	}
 }

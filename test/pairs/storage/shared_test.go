@@ -10,63 +10,72 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// TestSharedDisk has two ZFS heads on one disk of an array, with nothing but its reservations to keep them apart: nobody is
-// powered off, and no guard resets.
+// TestSharedDisk runs two ZFS heads on one disk of a storage array. Only SCSI reservations keep the
+// former primary from writing: no host is powered off, and self-fencing resets no machine.
 func TestSharedDisk(t *testing.T) {
-	needFull(t)
+	skipUnlessFullRun(t)
 	const (
-		head  = "QUORATE_LEASE=store " + shipped + "/head " + shipped + "/zfs.conf "
-		keys  = "sg_persist -nk /dev/sda >/dev/null || true; sg_persist -nk /dev/sda"
-		write = "dd if=/dev/zero of=/dev/sda bs=512 seek=1 count=1 oflag=direct" // ZFS leaves the first 8 KiB alone
+		head = "QUORATE_LEASE=store " + installedDir + "/head " + installedDir + "/zfs.conf "
+		keys = "sg_persist -nk /dev/sda >/dev/null || true; sg_persist -nk /dev/sda"
+		// ZFS does not use the first 8 KiB.
+		write = "dd if=/dev/zero of=/dev/sda bs=512 seek=1 count=1 oflag=direct"
 	)
-	p := newPair(t, shipped+"/zfs.conf", "fencing: none, ttl: 30s")
+	p := newPair(t, installedDir+"/zfs.conf", "fencing: none, ttl: 30s")
 	array := newGuest(t, p.lab, "array", 9)
 	array.powerOn()
 	for _, g := range p.heads {
 		g.files["/etc/quorate/agent.yaml"] += "reset: none\n"
 		g.powerOn()
 	}
-	array.wait("true")
-	array.sh(". " + shipped + `/iscsi.conf; QUORATE_LEASE=array ADDRESS=10.0.9.9 DEVICE=/dev/vdb INITIATORS="iqn.2026-01.org.example:a iqn.2026-01.org.example:b"; . ` + shipped + "/parts/iscsi; iscsi_up")
+	array.waitForOutput("true")
+	array.runScript(". " + installedDir + `/iscsi.conf; QUORATE_LEASE=array ADDRESS=10.0.9.9 DEVICE=/dev/vdb ` +
+		`INITIATORS="iqn.2026-01.org.example:a iqn.2026-01.org.example:b"; . ` + installedDir +
+		"/parts/iscsi; iscsi_up")
 	for _, g := range p.heads {
-		g.wait("true")
-		g.sh("portal=10.0.9.9; " + login + ". " + shipped + `/zfs.conf; mkdir -p ${DISKS%/*} /run/lock/zfs; ln -s /dev/sda $DISKS; modprobe fuse; zfs-fuse --no-kstat-mount -m 16 >/dev/null 2>&1`)
-		g.wait("zpool list")
+		g.waitForOutput("true")
+		g.runScript("portal=10.0.9.9; " + iscsiLoginScript + ". " + installedDir +
+			`/zfs.conf; mkdir -p ${DISKS%/*} /run/lock/zfs; ln -s /dev/sda $DISKS; modprobe fuse; zfs-fuse ` +
+			`--no-kstat-mount -m 16 >/dev/null 2>&1`)
+		g.waitForOutput("zpool list")
 	}
-	p.heads[0].sh("zpool create -f -o cachefile=none tank /dev/sda; zpool export tank")
+	p.heads[0].runScript("zpool create -f -o cachefile=none tank /dev/sda; zpool export tank")
 	p.enableAgents()
-	refuses := func(g *guest, script, says string) {
+	expectFailure := func(g *guest, script, wantOutput string) {
 		t.Helper()
-		if out, err := g.try(t.Context(), script); err == nil || !strings.Contains(out, says) {
+		if out, err := g.tryScript(t.Context(), script); err == nil || !strings.Contains(out, wantOutput) {
 			t.Fatalf("%s: %s: %q, %v", g.Name(), script, out, err)
 		}
 	}
 
-	old, epoch := p.heal()
-	next := p.other(old)
+	old, epoch := p.restoreHealth()
+	next := p.peerOf(old)
 	if epoch != 1 {
 		t.Fatalf("epoch %d before any fault", epoch)
 	}
-	old.sh("echo one >/tank/file; sync /tank/file")
-	must.NoError(t, lab.CheckContains(next.sh(keys), "1 registered", " 0x1\n"))
-	refuses(next, write, "Invalid exchange")
-	refuses(next, "QUORATE_EPOCH=1 "+head+"promote", "does not hold")
-	refuses(next, "zpool list tank", "no such pool")
+	old.runScript("echo one >/tank/file; sync /tank/file")
+	must.NoError(t, lab.CheckContains(next.runScript(keys), "1 registered", " 0x1\n"))
+	expectFailure(next, write, "Invalid exchange")
+	expectFailure(next, "QUORATE_EPOCH=1 "+head+"promote", "does not hold")
+	expectFailure(next, "zpool list tank", "no such pool")
 
-	// The holder keeps the pool imported beyond its lease, since nothing runs there that would tell it.
-	old.sh(freeze)
-	p.serving(next)
-	must.NoError(t, lab.CheckContains(next.sh("cat /tank/file; echo two >>/tank/file; sync /tank/file; "+keys), "one\n", "1 registered", " 0x2\n"))
-	old.wait(keys, " 0x2\n")
-	refuses(old, write, "Invalid exchange")
-	refuses(old, "QUORATE_EPOCH=1 "+head+"promote", "does not hold")
-	// Nor does it register if it was held up just after its look at the lease.
-	refuses(old, `fail() { echo "$*"; exit 1; }; mine=/run/late QUORATE_EPOCH=1; . `+shipped+"/zfs.conf; . "+shipped+"/parts/reservation; reservation_up", "later epoch")
-	refuses(old, write, "Invalid exchange")
+	// The frozen agent cannot react, so the old primary keeps the pool imported after its lease has
+	// expired.
+	old.runScript(freezeAgentScript)
+	p.waitUntilServing(next)
+	must.NoError(t, lab.CheckContains(next.runScript("cat /tank/file; echo two >>/tank/file; sync /tank/file; "+keys),
+		"one\n", "1 registered", " 0x2\n"))
+	old.waitForOutput(keys, " 0x2\n")
+	expectFailure(old, write, "Invalid exchange")
+	expectFailure(old, "QUORATE_EPOCH=1 "+head+"promote", "does not hold")
+	// The old primary must not register its key even if it was delayed just after it checked the
+	// lease.
+	expectFailure(old, `fail() { echo "$*"; exit 1; }; mine=/run/late QUORATE_EPOCH=1; . `+installedDir+
+		"/zfs.conf; . "+installedDir+"/parts/reservation; reservation_up", "later epoch")
+	expectFailure(old, write, "Invalid exchange")
 
-	next.sh("zpool scrub tank")
-	next.wait("zpool status tank", "scrub completed", "with 0 errors", "No known data errors")
-	next.sh("kill $(busybox pidof witness-agent)") // its guard takes no notice
-	next.wait(keys, "NO registered")
-	refuses(next, "zpool list tank", "no such pool")
+	next.runScript("zpool scrub tank")
+	next.waitForOutput("zpool status tank", "scrub completed", "with 0 errors", "No known data errors")
+	next.runScript("kill $(busybox pidof witness-agent)") // The self-fencing process does not react to this.
+	next.waitForOutput(keys, "NO registered")
+	expectFailure(next, "zpool list tank", "no such pool")
 }
