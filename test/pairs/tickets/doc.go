@@ -1,3 +1,4 @@
-// Package tickets is the laboratory of docs/guides/pacemaker-tickets.md: Debian's corosync and Pacemaker without a quorum device, under a lease.
-// Their service writes its node's name into one file that all nodes share, so that two at a time cannot be missed.
+// Package tickets tests docs/guides/pacemaker-tickets.md: Debian's corosync and Pacemaker run under
+// a lease, without a quorum device. The test service writes the name of its node to a file that all
+// nodes share, so the tests always notice if it runs on two nodes at once.
 package tickets
