@@ -1,2 +1,3 @@
-// Package valkey runs the driver for Valkey and Redis with the real servers: Valkey where this Debian has it, else Redis.
+// Package valkey tests the agent's driver for Valkey and Redis with real servers. It uses Valkey if
+// that is installed, and Redis otherwise.
 package valkey

@@ -3,7 +3,6 @@
 package valkey
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -39,13 +38,17 @@ func newNode(t *testing.T, l *lab.Lab, i int, settings string, c valkey.Config) 
 	n := &node{t: t, config: c, name: fmt.Sprint("n", i), dir: dir}
 	n.ip = l.AddHost(t, n.name, i).IP()
 	n.config.Socket = dir + "/s"
-	n.config.StartCommand = append(configure(t, dir, n.ip, settings), parked...)
+	n.config.StartCommand = append(writeServerConfig(t, dir, n.ip, settings), parkedArgs...)
 	n.restartAgent()
-	t.Cleanup(func() { must.NoError(t, cmp.Or(n.Stop(context.Background()), os.RemoveAll(dir))) })
+	t.Cleanup(func() {
+		stopErr := n.Stop(context.Background())
+		removeErr := os.RemoveAll(dir)
+		must.NoError(t, errors.Join(stopErr, removeErr))
+	})
 	return n
 }
 
-// restartAgent replaces the driver with one that remembers nothing.
+// restartAgent simulates a restart of the agent: it replaces the driver with one that has no state.
 func (n *node) restartAgent() {
 	if n.Driver != nil {
 		must.NoError(n.t, n.Driver.(io.Closer).Close())
@@ -61,8 +64,8 @@ func (n *node) setMaintenance(on bool) {
 	n.setCluster()
 }
 
-// join makes two nodes the members of one cluster.
-func join(a, b *node, port uint16) {
+// joinCluster makes two nodes the members of one cluster.
+func joinCluster(a, b *node, port uint16) {
 	endpoint := func(n *node) api.Endpoint {
 		return api.Endpoint{Member: n.name, Addresses: []string{n.ip}, Port: port}
 	}
@@ -72,204 +75,261 @@ func join(a, b *node, port uint16) {
 	b.setCluster()
 }
 
-// nodes returns two running members, both parked.
-func nodes(t *testing.T, settings string, c valkey.Config) (a, b *node) {
+// startTwoNodes returns two running members. Both are parked, which means that they are replicas of
+// an unusable address.
+func startTwoNodes(t *testing.T, settings string, c valkey.Config) (a, b *node) {
 	l := lab.OpenLoopback(t)
 	a, b = newNode(t, l, 1, settings, c), newNode(t, l, 2, settings, c)
-	join(a, b, port)
-	must.NoError(t, cmp.Or(a.Start(t.Context()), b.Start(t.Context())))
+	joinCluster(a, b, port)
+	must.NoError(t, errors.Join(a.Start(t.Context()), b.Start(t.Context())))
 	return a, b
 }
 
-// outsider returns a running server that is not a member.
-func outsider(t *testing.T, settings string) *node {
+// startOutsideServer returns a running server that is not a member.
+func startOutsideServer(t *testing.T, settings string) *node {
 	n := newNode(t, lab.OpenLoopback(t), 3, settings, valkey.Config{})
 	must.NoError(t, n.Start(t.Context()))
 	return n
 }
 
-// pair is a primary with the key "k", and its replica.
-func pair(t *testing.T, settings string) (a, b *node) {
-	a, b = nodes(t, settings, valkey.Config{})
-	b.follow(a.promote(1))
-	a.do("SET", "k", "v")
-	b.waitFor(a)
+// startReplicatedPair returns a primary that has the key "k", and a replica that has caught up with
+// it.
+func startReplicatedPair(t *testing.T, settings string) (a, b *node) {
+	a, b = startTwoNodes(t, settings, valkey.Config{})
+	b.mustFollow(a.mustPromote(1))
+	a.runCommand("SET", "k", "v")
+	b.waitToCatchUp(a)
 	return a, b
 }
 
-func (n *node) do(name string, args ...any) any {
+// runCommand sends a command directly to the server and returns the reply. An error fails the test.
+func (n *node) runCommand(name string, args ...any) any {
 	n.t.Helper()
-	return must.Get(ask(n.t.Context(), n.dir, name, args...))(n.t)
+	return must.Get(sendCommand(n.t.Context(), n.dir, name, args...))(n.t)
 }
 
-func (n *node) status(want func(driver.Status) bool) driver.Status {
+// waitForStatus calls the driver's Status and Reconcile in a loop, as the agent does, and returns
+// the first status that satisfies want.
+func (n *node) waitForStatus(want func(driver.Status) bool) driver.Status {
 	n.t.Helper()
-	return lab.WaitValue(n.t, lab.DefaultTimeout, "the status of "+n.name, func(ctx context.Context) (driver.Status, error) {
-		s, err := n.Status(ctx)
-		return s, cmp.Or(err, n.Driver.(driver.Reconciler).Reconcile(ctx), lab.ErrorUnless(want(s), s))
-	})
+	return lab.WaitValue(n.t, lab.DefaultTimeout, "the status of "+n.name,
+		func(ctx context.Context) (driver.Status, error) {
+			s, err := n.Status(ctx)
+			reconcileErr := n.Driver.(driver.Reconciler).Reconcile(ctx)
+			isWanted := want(s)
+			if err != nil {
+				return s, err
+			}
+			if reconcileErr != nil {
+				return s, reconcileErr
+			}
+			return s, lab.ErrorUnless(isWanted, s)
+		})
 }
 
-func fit(s driver.Status) bool { return s.IneligibleReason == "" && s.Role != driver.RoleStopped }
+// isEligible reports whether the server is running and may become the primary.
+func isEligible(s driver.Status) bool {
+	return s.IneligibleReason == "" && s.Role != driver.RoleStopped
+}
 
-func (n *node) promote(epoch uint64) driver.Holder {
-	h := driver.Holder{Member: n.name, Epoch: epoch, Address: n.ip, Port: n.cluster.Self.Port, Base: n.status(fit).Position}
-	must.NoError(n.t, n.Promote(n.t.Context(), h))
-	if at := n.status(fit).Position; !at.Covers(h.Base) {
-		n.t.Errorf("promoted at %s, it has %s", h.Base, at)
+// mustPromote makes the node the primary of the given epoch, and checks that its replication
+// position has not gone back. It returns the description of the new primary that a replica needs.
+func (n *node) mustPromote(epoch uint64) driver.Holder {
+	holder := driver.Holder{
+		Member:  n.name,
+		Epoch:   epoch,
+		Address: n.ip,
+		Port:    n.cluster.Self.Port,
+		Base:    n.waitForStatus(isEligible).Position,
 	}
-	return h
+	must.NoError(n.t, n.Promote(n.t.Context(), holder))
+	if at := n.waitForStatus(isEligible).Position; !at.Covers(holder.Base) {
+		n.t.Errorf("promoted at %s, it has %s", holder.Base, at)
+	}
+	return holder
 }
 
-func (n *node) follow(h driver.Holder) string {
-	n.status(fit)
-	lost := lab.WaitValue(n.t, lab.DefaultTimeout, n.name+" to follow", func(ctx context.Context) (string, error) { return n.Follow(ctx, h) }) // as the agent tries again
-	n.status(func(s driver.Status) bool { return s.Source == h.Address })
+// mustFollow makes the node a replica of the primary h, and waits until it replicates. It returns
+// the driver's report of lost writes, which is empty if nothing was lost.
+func (n *node) mustFollow(h driver.Holder) string {
+	n.waitForStatus(isEligible)
+	// The agent also retries Follow.
+	lost := lab.WaitValue(n.t, lab.DefaultTimeout, n.name+" to follow", func(ctx context.Context) (string, error) {
+		return n.Follow(ctx, h)
+	})
+	n.waitForStatus(func(s driver.Status) bool { return s.Source == h.Address })
 	return lost
 }
 
-// waitFor waits until it has all that the other has.
-func (n *node) waitFor(other *node) {
+// waitToCatchUp waits until the node has all the data that the other node has.
+func (n *node) waitToCatchUp(other *node) {
 	n.t.Helper()
 	lab.Wait(n.t, lab.DefaultTimeout, n.name+" to catch up", func(ctx context.Context) error {
-		other.status(fit) // a primary may write its mark
-		theirs, own := other.status(fit).Position, n.status(fit).Position
+		other.waitForStatus(isEligible) // This check lets a primary write its position marker.
+		theirs, own := other.waitForStatus(isEligible).Position, n.waitForStatus(isEligible).Position
 		return lab.ErrorUnless(own.Covers(theirs), fmt.Sprint(own, " and ", theirs))
 	})
 }
 
-func (n *node) signal(s syscall.Signal) {
-	must.NoError(n.t, lab.ErrorUnless(pidOf(n.dir) > 0, "it has no pidfile"))
-	must.NoError(n.t, syscall.Kill(pidOf(n.dir), s))
+func (n *node) sendSignal(s syscall.Signal) {
+	must.NoError(n.t, lab.ErrorUnless(readPIDFile(n.dir) > 0, "it has no pidfile"))
+	must.NoError(n.t, syscall.Kill(readPIDFile(n.dir), s))
 }
 
-func (n *node) crash() {
-	n.signal(syscall.SIGKILL)
-	n.status(func(s driver.Status) bool { return s.Role == driver.RoleStopped })
+// killServer kills the server, and waits until the driver reports it as stopped.
+func (n *node) killServer() {
+	n.sendSignal(syscall.SIGKILL)
+	n.waitForStatus(func(s driver.Status) bool { return s.Role == driver.RoleStopped })
 }
 
+// TestPlannedMove checks that a switchover disconnects the clients of the old primary and loses no
+// write, even if the replica is far behind.
 func TestPlannedMove(t *testing.T) {
-	a, b := pair(t, "")
-	client := must.Get(connect(t.Context(), a.dir))(t)
+	a, b := startReplicatedPair(t, "")
+	client := must.Get(dialServer(t.Context(), a.dir))(t)
 	defer client.Close()
-	b.signal(syscall.SIGSTOP)
-	must.Get(client.Do("SET", "big", strings.Repeat("x", 30<<20)))(t) // more than the sockets take
+	b.sendSignal(syscall.SIGSTOP)
+	must.Get(client.Do("SET", "big", strings.Repeat("x", 30<<20)))(t) // The value exceeds the socket buffers.
 	must.NoError(t, a.Demote(t.Context()))
 	if _, err := client.Do("GET", "k"); err == nil {
 		t.Error("a client stays with the demoted server")
 	}
-	b.signal(syscall.SIGCONT)
-	b.waitFor(a)
-	if lost := a.follow(b.promote(2)); lost != "" || b.do("STRLEN", "big") != int64(30<<20) {
+	b.sendSignal(syscall.SIGCONT)
+	b.waitToCatchUp(a)
+	if lost := a.mustFollow(b.mustPromote(2)); lost != "" || b.runCommand("STRLEN", "big") != int64(30<<20) {
 		t.Errorf("something is lost: %q", lost)
 	}
 }
 
+// TestEmptyPrimaryLeavesItsReplicaAlone checks that a primary that restarts without data does not
+// erase the data of its replica.
 func TestEmptyPrimaryLeavesItsReplicaAlone(t *testing.T) {
-	a, b := pair(t, "")
-	a.crash()
+	a, b := startReplicatedPair(t, "")
+	a.killServer()
 	must.NoError(t, a.Start(t.Context()))
-	b.linkError("NOMASTERLINK")
-	lab.WaitFor(t, lab.DefaultTimeout, "the replica to be turned away", func() bool { return strings.Contains(lab.ReadFile(t, b.dir, "log"), "NOMASTERLINK") })
-	if empty, full := a.status(fit).Position, b.status(fit).Position; b.do("GET", "k") == nil || empty.Covers(full) || !full.Covers(empty) {
+	b.waitForLinkError("NOMASTERLINK")
+	lab.WaitFor(t, lab.DefaultTimeout, "the replica to be turned away", func() bool {
+		return strings.Contains(lab.ReadFile(t, b.dir, "log"), "NOMASTERLINK")
+	})
+	empty := a.waitForStatus(isEligible).Position
+	full := b.waitForStatus(isEligible).Position
+	if b.runCommand("GET", "k") == nil || empty.Covers(full) || !full.Covers(empty) {
 		t.Errorf("the empty one has %s, the replica %s", empty, full)
 	}
 }
 
+// TestServerThatStartsAsAPrimary checks that the driver demotes a server that was restarted as a
+// primary, and refuses to run a start command that produces a primary.
 func TestServerThatStartsAsAPrimary(t *testing.T) {
-	a, _ := nodes(t, "", valkey.Config{})
-	a.promote(1)
-	a.crash()
+	a, _ := startTwoNodes(t, "", valkey.Config{})
+	a.mustPromote(1)
+	a.killServer()
 	a.config.StartCommand = a.config.StartCommand[:2]
-	lab.LocalHost(t).Run(t, a.config.StartCommand...) // as by Restart=always
-	a.status(func(s driver.Status) bool { return strings.Contains(s.IneligibleReason, "restarted as a primary") })
-	a.status(func(s driver.Status) bool { return s.Role == driver.RoleReplica })
-	a.crash()
-	must.NoError(t, lab.CheckContains(fmt.Sprint(must.Get(valkey.New(a.config))(t).Start(t.Context())), "configured to start as a primary"))
-	a.status(func(s driver.Status) bool { return s.Role == driver.RoleStopped })
+	lab.LocalHost(t).Run(t, a.config.StartCommand...) // This simulates systemd's Restart=always.
+	a.waitForStatus(func(s driver.Status) bool {
+		return strings.Contains(s.IneligibleReason, "restarted as a primary")
+	})
+	a.waitForStatus(func(s driver.Status) bool { return s.Role == driver.RoleReplica })
+	a.killServer()
+	freshDriver := must.Get(valkey.New(a.config))(t)
+	startErr := freshDriver.Start(t.Context())
+	must.NoError(t, lab.CheckContains(fmt.Sprint(startErr), "configured to start as a primary"))
+	a.waitForStatus(func(s driver.Status) bool { return s.Role == driver.RoleStopped })
 }
 
+// TestLoss checks that a former primary reports the writes that its successor lacks, and saves them
+// in a file, whether it kept running or was restarted.
 func TestLoss(t *testing.T) {
 	for name, c := range map[string]struct{ settings, says string }{
-		"running":     {"", "exactly 31 bytes"}, // SET lost v, as it is sent
+		// This is the size of the lost SET in the replication stream.
+		"running":     {"", "exactly 31 bytes"},
 		"snapshot":    {"", "at least 31 bytes"},
 		"append-only": {"appendonly yes\nappendfsync always", "at least"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			a, b := pair(t, "repl-ping-replica-period 3600\n"+c.settings)
-			a.do("SET", "k", "w")
-			a.do("WAIT", 1, 0)
-			lab.WaitFor(t, lab.DefaultTimeout, "the same offset", func() bool { return offset(a) == offset(b) })
-			cut := offset(b)
-			b.do("REPLICAOF", "127.0.0.1", 0)
-			a.do("SET", "lost", "vv")
-			before := a.status(fit).Position
+			a, b := startReplicatedPair(t, "repl-ping-replica-period 3600\n"+c.settings)
+			a.runCommand("SET", "k", "w")
+			a.runCommand("WAIT", 1, 0)
+			lab.WaitFor(t, lab.DefaultTimeout, "the same offset", func() bool {
+				return replicationOffset(a) == replicationOffset(b)
+			})
+			cut := replicationOffset(b)
+			b.runCommand("REPLICAOF", "127.0.0.1", 0)
+			a.runCommand("SET", "lost", "vv")
+			before := a.waitForStatus(isEligible).Position
 			switch name {
 			case "running":
 				must.NoError(t, a.Demote(t.Context()))
 			case "snapshot":
-				lab.WaitValue(t, lab.DefaultTimeout, "a save", func(ctx context.Context) (any, error) { return ask(ctx, a.dir, "SAVE") })
+				lab.WaitValue(t, lab.DefaultTimeout, "a save", func(ctx context.Context) (any, error) {
+					return sendCommand(ctx, a.dir, "SAVE")
+				})
 				fallthrough
 			default:
-				a.crash()
+				a.killServer()
 				must.NoError(t, a.Start(t.Context()))
 			}
-			if after := a.status(fit).Position; !after.Covers(before) || b.status(fit).Position.Covers(after) {
+			if after := a.waitForStatus(isEligible).Position; !after.Covers(before) ||
+				b.waitForStatus(isEligible).Position.Covers(after) {
 				t.Errorf("it had %s, and has %s", before, after)
 			}
-			must.NoError(t, lab.CheckContains(a.follow(b.promote(2)), "after offset "+cut+" ", c.says, "lost-before-epoch-2.rdb"))
-			if a.do("GET", "lost") != nil || !strings.Contains(lab.ReadFile(t, a.dir, "lost-before-epoch-2.rdb"), "lost") {
+			must.NoError(t, lab.CheckContains(a.mustFollow(b.mustPromote(2)), "after offset "+cut+" ",
+				c.says, "lost-before-epoch-2.rdb"))
+			if a.runCommand("GET", "lost") != nil ||
+				!strings.Contains(lab.ReadFile(t, a.dir, "lost-before-epoch-2.rdb"), "lost") {
 				t.Error("the lost key is still in the server, or not in the file")
 			}
 		})
 	}
 }
 
-func offset(n *node) string {
-	return field(must.Get(redis.String(n.do("INFO", "replication"), nil))(n.t), "master_repl_offset")
+func replicationOffset(n *node) string {
+	return infoField(must.Get(redis.String(n.runCommand("INFO", "replication"), nil))(n.t), "master_repl_offset")
 }
 
+// TestSynchronous checks the states of synchronous replication while the replica joins, stalls and
+// catches up.
 func TestSynchronous(t *testing.T) {
-	a, b := nodes(t, "", valkey.Config{Synchronous: true})
-	is := func(want driver.SyncState) { a.status(func(s driver.Status) bool { return s.Sync == want }) }
-	h := a.promote(1)
-	is(driver.SyncAlone)
-	b.follow(h)
-	a.do("SET", "k", "v")
-	is(driver.SyncRejoined)
-	b.signal(syscall.SIGSTOP)
-	a.do("SET", "k", "alone")
+	a, b := startTwoNodes(t, "", valkey.Config{Synchronous: true})
+	waitForSync := func(want driver.SyncState) { a.waitForStatus(func(s driver.Status) bool { return s.Sync == want }) }
+	h := a.mustPromote(1)
+	waitForSync(driver.SyncAlone)
+	b.mustFollow(h)
+	a.runCommand("SET", "k", "v")
+	waitForSync(driver.SyncRejoined)
+	b.sendSignal(syscall.SIGSTOP)
+	a.runCommand("SET", "k", "alone")
 	must.NoError(t, a.Driver.(driver.Synchronous).SetAlone(t.Context(), false))
-	if s := a.status(fit); s.Sync == driver.InSync {
+	if s := a.waitForStatus(isEligible); s.Sync == driver.InSync {
 		t.Error("in sync with a replica that lacks a write")
 	}
-	is(driver.SyncStalled)
-	b.signal(syscall.SIGCONT)
-	is(driver.InSync)
+	waitForSync(driver.SyncStalled)
+	b.sendSignal(syscall.SIGCONT)
+	waitForSync(driver.InSync)
 }
 
 func TestFullDiskIsAliveAndStops(t *testing.T) {
-	a, _ := nodes(t, "save 3600 1", valkey.Config{})
-	a.promote(1)
+	a, _ := startTwoNodes(t, "save 3600 1", valkey.Config{})
+	a.mustPromote(1)
 	must.NoError(t, os.MkdirAll(filepath.Join(a.dir, "dump.rdb", "in the way"), 0o755))
-	a.do("BGSAVE")
-	a.status(func(s driver.Status) bool {
+	a.runCommand("BGSAVE")
+	a.waitForStatus(func(s driver.Status) bool {
 		return s.Role == driver.RolePrimary && strings.Contains(s.IneligibleReason, "MISCONF")
 	})
 	must.NoError(t, a.Stop(t.Context()))
-	a.status(func(s driver.Status) bool { return s.Role == driver.RoleStopped })
+	a.waitForStatus(func(s driver.Status) bool { return s.Role == driver.RoleStopped })
 }
 
 func TestHungServerWithoutItsSocketStops(t *testing.T) {
-	a, _ := nodes(t, "", valkey.Config{})
-	a.signal(syscall.SIGSTOP)
+	a, _ := startTwoNodes(t, "", valkey.Config{})
+	a.sendSignal(syscall.SIGSTOP)
 	for range 2 {
 		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 		if s, err := a.Status(ctx); err == nil || errors.Is(err, driver.ErrBusy) || errors.Is(err, driver.ErrRefused) {
 			t.Errorf("a hung server is reported as %+v, %v", s, err)
 		}
 		cancel()
-		_ = os.Remove(a.config.Socket) // gone the second time
+		_ = os.Remove(a.config.Socket) // The second round runs without the socket.
 	}
 	must.NoError(t, must.Get(valkey.New(a.config))(t).Stop(t.Context()))
 	if lab.LocalHost(t).CheckReachable(t.Context(), fmt.Sprint(a.ip, ":", port)) == nil {
@@ -277,16 +337,21 @@ func TestHungServerWithoutItsSocketStops(t *testing.T) {
 	}
 }
 
-// TestUserOfThePage shows that the rights which docs/guides/database-pairs.md gives the agent are enough.
+// TestUserOfThePage checks that the permissions that docs/guides/database-pairs.md gives the
+// agent's user are sufficient.
 func TestUserOfThePage(t *testing.T) {
 	settings := lab.ReadExample(t, "redis/acl.conf")
-	a, b := nodes(t, settings, valkey.Config{User: "quorate", PasswordFile: lab.WriteFile(t, t.TempDir(), "password", "SECRET\n"), Synchronous: true})
-	b.follow(a.promote(1))
+	a, b := startTwoNodes(t, settings, valkey.Config{
+		User:         "quorate",
+		PasswordFile: lab.WriteFile(t, t.TempDir(), "password", "SECRET\n"),
+		Synchronous:  true,
+	})
+	b.mustFollow(a.mustPromote(1))
 	must.NoError(t, a.Demote(t.Context()))
-	a.follow(b.promote(2))
+	a.mustFollow(b.mustPromote(2))
 	b.becomeSynchronous()
 	for _, n := range []*node{a, b} {
-		if warnings := n.status(fit).Warnings; len(warnings) > 0 {
+		if warnings := n.waitForStatus(isEligible).Warnings; len(warnings) > 0 {
 			t.Errorf("%s has warnings: %q", n.name, warnings)
 		}
 	}

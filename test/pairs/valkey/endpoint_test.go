@@ -21,12 +21,16 @@ import (
 	"github.com/quorate/quorate/witness/recovery/synthetic"
 )
 
+// endpointUser returns the ACL configuration that docs/guides/measuring.md gives for the endpoint's
+// user.
 func endpointUser(t *testing.T) string {
 	return lab.DocCodeBlock(t, "guides/measuring.md", "## Redis and Valkey", "text")
 }
 
+// readMarker returns the counter that the endpoint's synthetic client increments, or 0 if the
+// counter does not exist.
 func readMarker(ctx context.Context, m *pairs.Member, name string) (int64, error) {
-	n, err := redis.Int64(ask(ctx, m.Dir, "GET", "quorate:marker:"+name))
+	n, err := redis.Int64(sendCommand(ctx, m.Dir, "GET", "quorate:marker:"+name))
 	if errors.Is(err, redis.ErrNil) {
 		return 0, nil
 	}
@@ -36,23 +40,31 @@ func readMarker(ctx context.Context, m *pairs.Member, name string) (int64, error
 func TestEndpointMeasuresRTOAndRPO(t *testing.T) {
 	s := &service{settings: "appendonly yes\n" + endpointUser(t)}
 	p := pairs.Open(t, pairs.Options{Service: s, Port: port, RealClock: true})
-	p.CompareMeasurements(t, pairs.Endpoint{Driver: "redis", Settings: `password: change-me, tls: "off"`, ReadMarker: readMarker})
+	p.CompareMeasurements(t, pairs.Endpoint{
+		Driver:     "redis",
+		Settings:   `password: change-me, tls: "off"`,
+		ReadMarker: readMarker,
+	})
 }
 
-// TestEndpointLogin uses one server without an agent.
+// TestEndpointLogin checks the TLS, password and write errors of the Redis endpoint driver, with
+// one server and no agent.
 func TestEndpointLogin(t *testing.T) {
 	t.Parallel()
 	m := pairs.NewMembers(t, lab.OpenLoopback(t))[0]
 	ca, otherCA := pairs.WriteSelfSignedCert(t, m.Dir, "db"), pairs.WriteSelfSignedCert(t, m.Dir, "other")
-	m.Host.MustStart(t, lab.Command{Argv: configure(t, m.Dir, m.Host.IP(), endpointUser(t)+fmt.Sprintf(
-		"daemonize no\ntls-port 6380\ntls-auth-clients no\ntls-cert-file %s/db.pem\ntls-key-file %[1]s/db.key", m.Dir))})
-	lab.WaitValue(t, lab.DefaultTimeout, "the server to start", func(ctx context.Context) (any, error) { return ask(ctx, m.Dir, "PING") })
+	m.Host.MustStart(t, lab.Command{Argv: writeServerConfig(t, m.Dir, m.Host.IP(), endpointUser(t)+fmt.Sprintf(
+		"daemonize no\ntls-port 6380\ntls-auth-clients no\ntls-cert-file %s/db.pem\ntls-key-file %[1]s/db.key",
+		m.Dir))})
+	lab.WaitValue(t, lab.DefaultTimeout, "the server to start", func(ctx context.Context) (any, error) {
+		return sendCommand(ctx, m.Dir, "PING")
+	})
 
 	var commits int64
 	for _, c := range []struct {
 		command      []any
 		ca, password string
-		want         string // A part of the error, or "" if the write must succeed.
+		want         string // This is a part of the error, or "" if the write must succeed.
 	}{
 		{[]any{"PING"}, ca, "change-me", ""},
 		{[]any{"PING"}, otherCA, "change-me", "unknown authority"},
@@ -61,8 +73,13 @@ func TestEndpointLogin(t *testing.T) {
 		{[]any{"CONFIG", "SET", "min-replicas-to-write", 0, "replica-read-only", "no"}, ca, "change-me", ""},
 		{[]any{"REPLICAOF", "127.0.0.1", 0}, ca, "change-me", "not a primary"},
 	} {
-		must.Get(ask(t.Context(), m.Dir, c.command[0].(string), c.command[1:]...))(t)
-		settings := map[string]string{"address": m.Host.IP() + ":6380", "password": c.password, "ca": c.ca, "server_name": "db"}
+		must.Get(sendCommand(t.Context(), m.Dir, c.command[0].(string), c.command[1:]...))(t)
+		settings := map[string]string{
+			"address":     m.Host.IP() + ":6380",
+			"password":    c.password,
+			"ca":          c.ca,
+			"server_name": "db",
+		}
 		env := synthetic.Env{Node: memlog.New("w1"), Dial: new(net.Dialer).DialContext}
 		_, err := must.Get(endpoint.Open(env, &recovery.EndpointSpec{}, settings))(t).WriteAndRead(t.Context(), "test")
 		if c.want == "" {

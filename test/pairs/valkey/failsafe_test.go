@@ -10,5 +10,9 @@ import (
 
 func TestFailsafe(t *testing.T) {
 	t.Parallel()
-	pairs.RunFailsafe(t, pairs.Options{Service: &service{settings: "appendonly yes", synchronous: true}, Port: port, RealClock: true})
+	pairs.RunFailsafe(t, pairs.Options{
+		Service:   &service{settings: "appendonly yes", synchronous: true},
+		Port:      port,
+		RealClock: true,
+	})
 }

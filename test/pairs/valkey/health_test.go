@@ -23,11 +23,12 @@ import (
 )
 
 func TestDemotedPrimaryAcceptsNoWrite(t *testing.T) {
-	a, _ := pair(t, "")
-	a.do("CONFIG", "SET", "replica-read-only", "no")
-	a.warns("replica-read-only")
-	a.do("FUNCTION", "LOAD", "#!lua name=l\nredis.register_function('f', function() return redis.call('SET', 'k', 'w') end)")
-	transaction, blocked := a.connection(), a.connection()
+	a, _ := startReplicatedPair(t, "")
+	a.runCommand("CONFIG", "SET", "replica-read-only", "no")
+	a.waitForWarning("replica-read-only")
+	a.runCommand("FUNCTION", "LOAD",
+		"#!lua name=l\nredis.register_function('f', function() return redis.call('SET', 'k', 'w') end)")
+	transaction, blocked := a.openConnection(), a.openConnection()
 	must.Get(transaction.Do("MULTI"))(t)
 	must.Get(transaction.Do("SET", "k", "w"))(t)
 	must.NoError(t, errors.Join(blocked.Send("BLMOVE", "from", "to", "LEFT", "LEFT", 0), blocked.Flush()))
@@ -41,43 +42,47 @@ func TestDemotedPrimaryAcceptsNoWrite(t *testing.T) {
 		t.Error("a blocked client was served")
 	}
 	for _, c := range [][]any{{"SET", "k", "w"}, {"EVAL", "return redis.call('SET', 'k', 'w')", 0}, {"FCALL", "f", 0}} {
-		if _, err := ask(t.Context(), a.dir, c[0].(string), c[1:]...); !strings.Contains(fmt.Sprint(err), "READONLY") {
+		if _, err := sendCommand(t.Context(), a.dir, c[0].(string), c[1:]...); !strings.Contains(fmt.Sprint(err),
+			"READONLY") {
 			t.Errorf("%s returns %v", c[0], err)
 		}
 	}
 }
 
+// TestMaxClients checks that the driver can still perform a switchover when the servers accept no
+// more connections.
 func TestMaxClients(t *testing.T) {
-	a, b := pair(t, "maxclients 20")
+	a, b := startReplicatedPair(t, "maxclients 20")
 	a.exhaustConnections()
-	a.warns("maxclients")
+	a.waitForWarning("maxclients")
 	second := &node{t: t, name: "a new agent", Driver: must.Get(valkey.New(a.config))(t)}
-	second.fails(driver.ErrRefused, "max number of clients")
+	second.waitForStatusError(driver.ErrRefused, "max number of clients")
 
-	// The former primary gets the connection that its agent has kept on the new one.
+	// The former primary's agent closes its connection to the new primary, which frees a slot for
+	// the replication link.
 	must.NoError(t, a.Demote(t.Context()))
-	b.waitFor(a)
-	h := b.promote(2)
+	b.waitToCatchUp(a)
+	h := b.mustPromote(2)
 	b.exhaustConnections()
-	a.follow(h)
+	a.mustFollow(h)
 }
 
 func TestAgentReconnects(t *testing.T) {
 	password := lab.WriteFile(t, t.TempDir(), "password", "one\n")
-	a, _ := nodes(t, "user agent on >one ~* +@all", valkey.Config{User: "agent", PasswordFile: password})
-	a.promote(1)
-	a.do("CLIENT", "KILL", "TYPE", "normal")
-	a.check()
+	a, _ := startTwoNodes(t, "user agent on >one ~* +@all", valkey.Config{User: "agent", PasswordFile: password})
+	a.mustPromote(1)
+	a.runCommand("CLIENT", "KILL", "TYPE", "normal")
+	a.getStatus()
 
-	a.do("ACL", "SETUSER", "agent", "resetpass", ">two")
-	a.warns("WRONGPASS")
-	a.do("CLIENT", "KILL", "TYPE", "normal")
-	a.fails(driver.ErrRefused, "WRONGPASS")
+	a.runCommand("ACL", "SETUSER", "agent", "resetpass", ">two")
+	a.waitForWarning("WRONGPASS")
+	a.runCommand("CLIENT", "KILL", "TYPE", "normal")
+	a.waitForStatusError(driver.ErrRefused, "WRONGPASS")
 	must.NoError(t, os.WriteFile(password, []byte("two\n"), 0o600))
-	a.check()
+	a.getStatus()
 
-	a.do("ACL", "SETUSER", "agent", "-info")
-	a.fails(driver.ErrRefused, "NOPERM")
+	a.runCommand("ACL", "SETUSER", "agent", "-info")
+	a.waitForStatusError(driver.ErrRefused, "NOPERM")
 }
 
 func TestBusyServer(t *testing.T) {
@@ -101,33 +106,33 @@ func TestBusyServer(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			a, _ := nodes(t, c.settings, valkey.Config{})
-			a.promote(1)
-			client := a.connection()
+			a, _ := startTwoNodes(t, c.settings, valkey.Config{})
+			a.mustPromote(1)
+			client := a.openConnection()
 			must.NoError(t, errors.Join(client.Send(c.command[0].(string), c.command[1:]...), client.Flush()))
-			a.fails(driver.ErrBusy, c.text)
-			a.status(func(s driver.Status) bool { return s.Role == driver.RolePrimary })
+			a.waitForStatusError(driver.ErrBusy, c.text)
+			a.waitForStatus(func(s driver.Status) bool { return s.Role == driver.RolePrimary })
 		})
 	}
 }
 
 func TestLoadingPrimaryIsBusy(t *testing.T) {
 	const settings = "enable-debug-command yes\nkey-load-delay 1000\nloading-process-events-interval-bytes 1024"
-	a, _ := nodes(t, settings, valkey.Config{})
-	a.promote(1)
-	a.do("DEBUG", "POPULATE", 4000)
-	client := a.connection()
+	a, _ := startTwoNodes(t, settings, valkey.Config{})
+	a.mustPromote(1)
+	a.runCommand("DEBUG", "POPULATE", 4000)
+	client := a.openConnection()
 	must.NoError(t, errors.Join(client.Send("DEBUG", "RELOAD"), client.Flush()))
-	a.fails(driver.ErrBusy, "loading")
-	a.status(func(s driver.Status) bool { return s.Role == driver.RolePrimary && s.IneligibleReason == "" })
+	a.waitForStatusError(driver.ErrBusy, "loading")
+	a.waitForStatus(func(s driver.Status) bool { return s.Role == driver.RolePrimary && s.IneligibleReason == "" })
 }
 
 func TestPausedPrimaryCanBeDemoted(t *testing.T) {
-	a, _ := pair(t, "")
-	a.do("CLIENT", "PAUSE", 600_000, "WRITE")
-	a.fails(driver.ErrBusy, "Writes are paused")
+	a, _ := startReplicatedPair(t, "")
+	a.runCommand("CLIENT", "PAUSE", 600_000, "WRITE")
+	a.waitForStatusError(driver.ErrBusy, "Writes are paused")
 	must.NoError(t, a.Demote(t.Context()))
-	a.status(func(s driver.Status) bool { return s.Role == driver.RoleReplica })
+	a.waitForStatus(func(s driver.Status) bool { return s.Role == driver.RoleReplica })
 }
 
 func TestUnreachableMemberIsUnfit(t *testing.T) {
@@ -137,10 +142,10 @@ func TestUnreachableMemberIsUnfit(t *testing.T) {
 		"port 0":        func(*node) []any { return []any{"SET", "port", 0} },
 	} {
 		t.Run(name, func(t *testing.T) {
-			a, b := pair(t, "")
+			a, b := startReplicatedPair(t, "")
 			for _, n := range []*node{b, a} {
-				n.do("CONFIG", settings(n)...)
-				n.unfit(fmt.Sprint("cannot reach the server at ", n.ip, ":", port))
+				n.runCommand("CONFIG", settings(n)...)
+				n.waitUntilIneligible(fmt.Sprint("cannot reach the server at ", n.ip, ":", port))
 			}
 		})
 	}
@@ -154,17 +159,17 @@ func TestFullDiskMakesEitherRoleUnfit(t *testing.T) {
 			t.Cleanup(func() { must.NoError(t, syscall.Unmount(disk, syscall.MNT_DETACH)) })
 			a := newNode(t, lab.OpenLoopback(t), 1, "appendonly yes\ndir "+disk, valkey.Config{})
 			must.NoError(t, a.Start(t.Context()))
-			a.status(fit)
+			a.waitForStatus(isEligible)
 			if role == driver.RolePrimary {
-				a.promote(1)
+				a.mustPromote(1)
 			}
 			if os.WriteFile(filepath.Join(disk, "filler"), make([]byte, 2<<20), 0o600) == nil {
 				t.Fatal("the disk is not full")
 			}
 			if role == driver.RolePrimary {
-				a.unfit("No space left on device")
+				a.waitUntilIneligible("No space left on device")
 			} else {
-				a.unfit("is full")
+				a.waitUntilIneligible("is full")
 			}
 		})
 	}
@@ -176,34 +181,36 @@ func TestQuestionableSettingsAreWarnings(t *testing.T) {
 		"NOREPLICAS": {"SET", "min-replicas-to-write", 2},
 	} {
 		t.Run(want, func(t *testing.T) {
-			a, _ := pair(t, "")
-			a.do("CONFIG", settings...)
-			a.warns(want)
+			a, _ := startReplicatedPair(t, "")
+			a.runCommand("CONFIG", settings...)
+			a.waitForWarning(want)
 			must.NoError(t, lab.CheckContains(must.Get(a.Status(t.Context()))(t).WritesBlocked, want))
 		})
 	}
 }
 
 func TestPriorityZero(t *testing.T) {
-	_, b := pair(t, "")
-	b.do("CONFIG", "SET", "replica-priority", 0)
-	must.NoError(t, lab.CheckContains(b.status(fit).NoFailover, "replica-priority 0"))
+	_, b := startReplicatedPair(t, "")
+	b.runCommand("CONFIG", "SET", "replica-priority", 0)
+	must.NoError(t, lab.CheckContains(b.waitForStatus(isEligible).NoFailover, "replica-priority 0"))
 }
 
+// TestFailedPromotionSaysWhetherTheServerWasOpened checks that Promote returns
+// driver.ErrNotPromoted if it fails before the server has become a primary.
 func TestFailedPromotionSaysWhetherTheServerWasOpened(t *testing.T) {
 	for name, prevent := range map[string]func(*node){
-		"stopped": (*node).crash,
+		"stopped": (*node).killServer,
 		"restarted without data": func(b *node) {
-			b.crash()
+			b.killServer()
 			must.NoError(b.t, b.Start(b.t.Context()))
 		},
-		"CONFIG SET denied": func(b *node) { b.do("ACL", "SETUSER", "default", "-config|set") },
-		"REPLICAOF denied":  func(b *node) { b.do("ACL", "SETUSER", "default", "-replicaof") },
-		"hung":              func(b *node) { b.signal(syscall.SIGSTOP) },
+		"CONFIG SET denied": func(b *node) { b.runCommand("ACL", "SETUSER", "default", "-config|set") },
+		"REPLICAOF denied":  func(b *node) { b.runCommand("ACL", "SETUSER", "default", "-replicaof") },
+		"hung":              func(b *node) { b.sendSignal(syscall.SIGSTOP) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			_, b := pair(t, "")
-			h := driver.Holder{Member: b.name, Epoch: 2, Base: b.check().Position}
+			_, b := startReplicatedPair(t, "")
+			h := driver.Holder{Member: b.name, Epoch: 2, Base: b.getStatus().Position}
 			prevent(b)
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			defer cancel()
@@ -211,9 +218,9 @@ func TestFailedPromotionSaysWhetherTheServerWasOpened(t *testing.T) {
 				t.Errorf("Promote returns %v", err)
 			}
 			if name == "hung" {
-				b.signal(syscall.SIGCONT)
+				b.sendSignal(syscall.SIGCONT)
 			}
-			if role := b.check().Role; role == driver.RolePrimary {
+			if role := b.getStatus().Role; role == driver.RolePrimary {
 				t.Error("the server is a primary")
 			}
 		})
@@ -234,31 +241,31 @@ func TestRenamedCommands(t *testing.T) {
 			switch name {
 			case "INFO":
 				must.NoError(t, lab.CheckContains(fmt.Sprint(err), want))
-				a.fails(driver.ErrRefused, want)
+				a.waitForStatusError(driver.ErrRefused, want)
 			case "SHUTDOWN", "BGSAVE":
-				a.warns(want)
+				a.waitForWarning(want)
 			default:
-				a.unfit(want)
+				a.waitUntilIneligible(want)
 			}
 		})
 	}
 	t.Run("rename_commands", func(t *testing.T) {
-		a, b := nodes(t, all, valkey.Config{RenameCommands: renamed})
-		b.follow(a.promote(1))
+		a, b := startTwoNodes(t, all, valkey.Config{RenameCommands: renamed})
+		b.mustFollow(a.mustPromote(1))
 		must.NoError(t, a.Demote(t.Context()))
-		a.follow(b.promote(2))
+		a.mustFollow(b.mustPromote(2))
 	})
 }
 
 func TestDeniedCommandDoesNotMoveThePrimary(t *testing.T) {
-	a, b := pair(t, "")
+	a, b := startReplicatedPair(t, "")
 	for _, n := range []*node{a, b} {
-		n.do("ACL", "SETUSER", "default", "-client|kill")
+		n.runCommand("ACL", "SETUSER", "default", "-client|kill")
 	}
-	a.warns("may not run CLIENT KILL")
-	b.unfit("may not run CLIENT KILL")
-	b.do("ACL", "SETUSER", "default", "+client|kill")
-	b.status(fit)
+	a.waitForWarning("may not run CLIENT KILL")
+	b.waitUntilIneligible("may not run CLIENT KILL")
+	b.runCommand("ACL", "SETUSER", "default", "+client|kill")
+	b.waitForStatus(isEligible)
 }
 
 func TestUnsupportedServersAreLeftAlone(t *testing.T) {
@@ -269,27 +276,28 @@ func TestUnsupportedServersAreLeftAlone(t *testing.T) {
 		t.Run(want, func(t *testing.T) {
 			a := newNode(t, lab.OpenLoopback(t), 1, "", valkey.Config{})
 			lab.LocalHost(t).Run(t, append(a.config.StartCommand[:2:2], option...)...)
-			a.fails(driver.ErrRefused, want)
-			must.NoError(t, lab.CheckContains(fmt.Sprint(a.Promote(t.Context(), a.holder())), want))
+			a.waitForStatusError(driver.ErrRefused, want)
+			must.NoError(t, lab.CheckContains(fmt.Sprint(a.Promote(t.Context(), a.asHolder())), want))
 			must.NoError(t, lab.CheckContains(fmt.Sprint(a.Demote(t.Context())), want))
 		})
 	}
 }
 
 func TestInspectChangesNothing(t *testing.T) {
-	a, _ := nodes(t, "appendonly yes", valkey.Config{})
-	a.do("REPLICAOF", "NO", "ONE")
-	a.do("CONFIG", "SET", "replica-read-only", "no")
+	a, _ := startTwoNodes(t, "appendonly yes", valkey.Config{})
+	a.runCommand("REPLICAOF", "NO", "ONE")
+	a.runCommand("CONFIG", "SET", "replica-read-only", "no")
 	s := must.Get(valkey.Inspect(t.Context(), valkey.Config{Socket: a.config.Socket}, a.cluster))(t)
 	if s.Role != driver.RolePrimary || s.IneligibleReason != "" || len(s.Warnings) != 1 {
 		t.Errorf("Inspect returns %+v", s)
 	}
-	setting := must.Get(redis.Strings(a.do("CONFIG", "GET", "replica-read-only"), nil))(t)
-	if a.do("DBSIZE") != int64(0) || setting[1] != "no" {
+	setting := must.Get(redis.Strings(a.runCommand("CONFIG", "GET", "replica-read-only"), nil))(t)
+	if a.runCommand("DBSIZE") != int64(0) || setting[1] != "no" {
 		t.Error("Inspect has changed the server")
 	}
 }
 
+// TestProtectedModeIsUnfit checks that a server in protected mode cannot become the primary.
 // Protected mode exempts loopback addresses, so this test needs a network namespace.
 func TestProtectedModeIsUnfit(t *testing.T) {
 	p := pairs.Prepare(t, pairs.Options{Service: &service{settings: "protected-mode yes"}, Port: port})
@@ -302,7 +310,7 @@ func TestProtectedModeIsUnfit(t *testing.T) {
 	}, "protected mode")
 	for _, m := range p.Members {
 		lab.WaitValue(t, lab.DefaultTimeout, "the server of "+m.Name, func(ctx context.Context) (any, error) {
-			return ask(ctx, m.Dir, "CONFIG", "SET", "protected-mode", "no")
+			return sendCommand(ctx, m.Dir, "CONFIG", "SET", "protected-mode", "no")
 		})
 	}
 	p.Heal(t)

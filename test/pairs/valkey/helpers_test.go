@@ -23,70 +23,78 @@ import (
 // checkTimeout is the shortest time that the agent gives Status.
 const checkTimeout = 2 * time.Second
 
-// synchronousPair returns a primary that waits for its replica, and that replica.
-func synchronousPair(t *testing.T, settings string) (a, b *node) {
-	a, b = nodes(t, settings, valkey.Config{Synchronous: true})
-	b.follow(a.promote(1))
-	a.do("SET", "k", "v")
+// startSynchronousPair returns a primary that waits for its replica, and that replica.
+func startSynchronousPair(t *testing.T, settings string) (a, b *node) {
+	a, b = startTwoNodes(t, settings, valkey.Config{Synchronous: true})
+	b.mustFollow(a.mustPromote(1))
+	a.runCommand("SET", "k", "v")
 	a.becomeSynchronous()
 	return a, b
 }
 
+// becomeSynchronous waits until the replica has rejoined, and then makes the primary wait for that
+// replica on every write.
 func (n *node) becomeSynchronous() {
 	n.t.Helper()
-	n.syncIs(driver.SyncRejoined)
+	n.waitForSyncState(driver.SyncRejoined)
 	must.NoError(n.t, n.Driver.(driver.Synchronous).SetAlone(n.t.Context(), false))
-	n.syncIs(driver.InSync)
+	n.waitForSyncState(driver.InSync)
 }
 
-func (n *node) syncIs(want driver.SyncState) driver.Status {
+func (n *node) waitForSyncState(want driver.SyncState) driver.Status {
 	n.t.Helper()
-	return n.status(func(s driver.Status) bool { return s.Sync == want })
+	return n.waitForStatus(func(s driver.Status) bool { return s.Sync == want })
 }
 
-// holder describes a running primary to its replica.
-func (n *node) holder() driver.Holder {
+// asHolder returns the description of the node as the primary of epoch 1, for its replica to
+// follow.
+func (n *node) asHolder() driver.Holder {
 	return driver.Holder{Member: n.name, Epoch: 1, Address: n.ip, Port: n.cluster.Self.Port}
 }
 
-// restart ends the server with a signal, starts it again and returns its status.
-func (n *node) restart(signal syscall.Signal) driver.Status {
+// restartServer ends the server with a signal, starts it again and returns its status.
+func (n *node) restartServer(signal syscall.Signal) driver.Status {
 	n.t.Helper()
-	n.signal(signal)
-	n.status(func(s driver.Status) bool { return s.Role == driver.RoleStopped })
+	n.sendSignal(signal)
+	n.waitForStatus(func(s driver.Status) bool { return s.Role == driver.RoleStopped })
 	must.NoError(n.t, n.Start(n.t.Context()))
-	n.status(fit)
-	return n.check()
+	n.waitForStatus(isEligible)
+	return n.getStatus()
 }
 
-// check returns the result of a single call of Status.
-func (n *node) check() driver.Status {
+// getStatus returns the result of a single call of Status.
+func (n *node) getStatus() driver.Status {
 	n.t.Helper()
 	return must.Get(n.Status(n.t.Context()))(n.t)
 }
 
-func (n *node) unfit(text string) driver.Status {
+// waitUntilIneligible waits until the driver reports that the server cannot be the primary, for a
+// reason that contains text.
+func (n *node) waitUntilIneligible(text string) driver.Status {
 	n.t.Helper()
-	return n.status(func(s driver.Status) bool { return strings.Contains(s.IneligibleReason, text) })
+	return n.waitForStatus(func(s driver.Status) bool { return strings.Contains(s.IneligibleReason, text) })
 }
 
-func (n *node) linkError(text string) driver.Status {
+// waitForLinkError waits until the server does not replicate, and the driver reports a link error
+// that contains text.
+func (n *node) waitForLinkError(text string) driver.Status {
 	n.t.Helper()
-	return n.status(func(s driver.Status) bool { return s.Source == "" && strings.Contains(s.LinkError, text) })
+	return n.waitForStatus(func(s driver.Status) bool { return s.Source == "" && strings.Contains(s.LinkError, text) })
 }
 
-// warns waits for a warning, and fails if the server is unfit.
-func (n *node) warns(text string) driver.Status {
+// waitForWarning waits for a warning that contains text, and fails the test if the server is also
+// ineligible to be the primary.
+func (n *node) waitForWarning(text string) driver.Status {
 	n.t.Helper()
-	s := n.status(func(s driver.Status) bool { return strings.Contains(strings.Join(s.Warnings, "\n"), text) })
+	s := n.waitForStatus(func(s driver.Status) bool { return strings.Contains(strings.Join(s.Warnings, "\n"), text) })
 	if s.IneligibleReason != "" {
 		n.t.Errorf("%s is unfit: %s", n.name, s.IneligibleReason)
 	}
 	return s
 }
 
-// fails waits until Status returns an error of a kind that contains a text.
-func (n *node) fails(kind error, text string) {
+// waitForStatusError waits until Status returns an error that wraps kind and contains text.
+func (n *node) waitForStatusError(kind error, text string) {
 	n.t.Helper()
 	lab.Wait(n.t, lab.DefaultTimeout, fmt.Sprintf("%s to fail with %q", n.name, text), func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, checkTimeout)
@@ -96,27 +104,28 @@ func (n *node) fails(kind error, text string) {
 	})
 }
 
-// connection returns a connection that stays open until the test ends.
-func (n *node) connection() redis.Conn {
-	conn := must.Get(connect(n.t.Context(), n.dir))(n.t)
+// openConnection returns a connection that stays open until the test ends.
+func (n *node) openConnection() redis.Conn {
+	conn := must.Get(dialServer(n.t.Context(), n.dir))(n.t)
 	n.t.Cleanup(func() { _ = conn.Close() })
 	return conn
 }
 
-func (n *node) info(name string) string {
+func (n *node) getInfoField(name string) string {
 	n.t.Helper()
-	return field(must.Get(redis.String(n.do("INFO", "everything"), nil))(n.t), name)
+	return infoField(must.Get(redis.String(n.runCommand("INFO", "everything"), nil))(n.t), name)
 }
 
 func (n *node) waitForInfo(name, want string) {
 	n.t.Helper()
-	lab.WaitFor(n.t, lab.DefaultTimeout, name+":"+want, func() bool { return n.info(name) == want })
+	lab.WaitFor(n.t, lab.DefaultTimeout, name+":"+want, func() bool { return n.getInfoField(name) == want })
 }
 
 // exhaustConnections opens connections until the server rejects one.
 func (n *node) exhaustConnections() {
 	for range 100 {
-		conn := redis.NewConn(must.Get(net.Dial("tcp", fmt.Sprint(n.ip, ":", port)))(n.t), lab.DefaultTimeout, lab.DefaultTimeout)
+		conn := redis.NewConn(must.Get(net.Dial("tcp", fmt.Sprint(n.ip, ":", port)))(n.t), lab.DefaultTimeout,
+			lab.DefaultTimeout)
 		n.t.Cleanup(func() { _ = conn.Close() })
 		if _, err := conn.Do("PING"); err != nil {
 			return
