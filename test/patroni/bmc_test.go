@@ -9,7 +9,8 @@ import (
 	"github.com/quorate/quorate/test/lab"
 )
 
-// TestBMCKillsItsHostOnly powers a host off that nothing else can reach.
+// TestBMCKillsItsHostOnly checks that the emulated BMC powers off an isolated host, and keeps
+// running itself.
 func TestBMCKillsItsHostOnly(t *testing.T) {
 	l := lab.Open(t)
 	victim := l.AddHost(t, "db1", 21)
@@ -20,8 +21,8 @@ func TestBMCKillsItsHostOnly(t *testing.T) {
 	start := time.Now()
 	bmc.Host.Run(t, "curl", "-sS", "-k", "-u", lab.BMCUser+":"+lab.BMCPassword, "-H", "Content-Type: application/json",
 		"-d", `{"ResetType":"ForceOff"}`, bmc.URL+"/redfish/v1/Systems/1/Actions/ComputerSystem.Reset")
-	bmc.WaitOff(t, bound, start)
-	lab.WaitFor(t, bound, "the end of its process", process.Exited)
+	bmc.WaitOff(t, waitTimeout, start)
+	lab.WaitFor(t, waitTimeout, "the end of its process", process.Exited)
 	if pids, err := bmc.Host.PIDs(); err != nil || len(pids) == 0 {
 		t.Errorf("the BMC itself is dead: %v", err)
 	}

@@ -22,7 +22,8 @@ import (
 )
 
 const (
-	// scope and namespace are where the cluster keeps its keys in the store.
+	// scope and namespace determine the prefix of the cluster's keys in the store (etcd or the
+	// witnesses).
 	scope     = "demo"
 	namespace = "service"
 
@@ -31,21 +32,23 @@ const (
 	postgresUser = "postgres"
 )
 
-// Settings are the parts of Patroni's configuration that the cases vary.
+// Settings are the parts of Patroni's configuration that the tests vary.
 type Settings struct {
-	// Endpoints are host:port of the store's nodes.
+	// Endpoints are the host:port addresses of the store's nodes.
 	Endpoints []string
 	// Failsafe turns Patroni's failsafe_mode on.
 	Failsafe bool
-	// Scope names the cluster, if it is not "demo".
+	// Scope is the name of the cluster. The default is "demo".
 	Scope string
-	// Size is how many members it has, if not three.
+	// Size is the number of members. The default is three.
 	Size int
-	// LoopWait is Patroni's loop_wait in seconds, if not that of the benchmarks.
+	// LoopWait is Patroni's loop_wait in seconds. The default is the value that the benchmarks use.
 	LoopWait int
-	// HostOffset is how many hosts other clusters of the laboratory have: names and addresses go on from there.
+	// HostOffset is the number of hosts that other clusters in the test environment have. The names
+	// and addresses of this cluster are numbered after those.
 	HostOffset int
-	// Synchronous is Patroni's synchronous_mode: "true", "quorum", or "" for asynchronous replication.
+	// Synchronous is Patroni's synchronous_mode: "true", "quorum", or "" for asynchronous
+	// replication.
 	Synchronous string
 	// Watchdog gives each host an emulated watchdog, which Patroni requires.
 	Watchdog bool
@@ -54,7 +57,7 @@ type Settings struct {
 	SmallWAL bool
 }
 
-// Cluster is three hosts with Patroni and PostgreSQL.
+// Cluster is a set of hosts that run Patroni and PostgreSQL.
 type Cluster struct {
 	Members []*Member
 
@@ -66,19 +69,19 @@ type Cluster struct {
 type Member struct {
 	Name     string
 	Host     *lab.Host
-	Watchdog *lab.Watchdog // nil unless the settings ask for one
+	Watchdog *lab.Watchdog // Watchdog is nil unless Settings.Watchdog is set.
 
-	dir      string
-	config   string
-	programs string // the folder of PostgreSQL's
-	tags     string // YAML
-	patroni  *lab.Process
+	dir     string
+	config  string
+	binDir  string // This directory contains PostgreSQL's programs.
+	tags    string // These are Patroni's tags, as YAML.
+	patroni *lab.Process
 }
 
 // SocketDir is the directory of the member's PostgreSQL socket.
 func (m *Member) SocketDir() string { return filepath.Join(m.dir, "sock") }
 
-// Signal goes to its Patroni alone.
+// Signal sends a signal to the member's Patroni, but not to its PostgreSQL.
 func (m *Member) Signal(s syscall.Signal) { m.patroni.Signal(s) }
 
 // ConfigFile is the path of the member's patroni.yml.
@@ -88,45 +91,54 @@ func (m *Member) ConfigFile() string { return m.config }
 func (m *Member) Renewals() int { return strings.Count(m.patroni.Output(), "the leader with the lock") }
 
 // Connect opens a superuser's session over the socket, which no network failure affects.
-func (m *Member) Connect(ctx context.Context) (*pgx.Conn, error) { return pgx.Connect(ctx, m.dsn()) }
+func (m *Member) Connect(ctx context.Context) (*pgx.Conn, error) {
+	return pgx.Connect(ctx, m.socketDSN())
+}
 
-// dsn connects to the member's PostgreSQL by its socket.
-func (m *Member) dsn() string {
+// socketDSN returns the connection string for the member's PostgreSQL socket.
+func (m *Member) socketDSN() string {
 	return "host=" + m.SocketDir() + " port=" + postgresPort + " user=" + postgresUser + " dbname=postgres"
 }
 
-// NewCluster makes the hosts db1, db2, db3 and their configuration; client is
-// the host from which the cluster is looked at. Nothing is started.
+// NewCluster creates the hosts (db1, db2 and so on) and writes their configuration, but starts
+// nothing. client is the host from which the cluster is queried.
 func NewCluster(t testing.TB, l *lab.Lab, client *lab.Host, s Settings) *Cluster {
 	t.Helper()
 	c := &Cluster{client: client, settings: s}
 	for i := s.HostOffset + 1; i <= s.HostOffset+cmp.Or(s.Size, 3); i++ {
 		host := l.AddHost(t, fmt.Sprint("db", i), 20+i)
-		m := &Member{Name: fmt.Sprint("pg", i), Host: host, dir: filepath.Join(l.DataDir(), host.Name()), programs: lab.PostgresBinDir(t), tags: plainTags}
+		m := &Member{
+			Name:   fmt.Sprint("pg", i),
+			Host:   host,
+			dir:    filepath.Join(l.DataDir(), host.Name()),
+			binDir: lab.PostgresBinDir(t),
+			tags:   defaultTags,
+		}
 		host.Run(t, "install", "-d", "-o", postgresUser, "-g", postgresUser, m.dir, m.SocketDir())
 		if s.Watchdog {
 			m.Watchdog = host.AddWatchdog(t)
 		}
-		m.configure(t, s)
+		m.writeConfig(t, s)
 		c.Members = append(c.Members, m)
 	}
 	return c
 }
 
-func (m *Member) configure(t testing.TB, s Settings) {
-	m.config = lab.WriteFile(t, m.dir, "patroni.yml", m.yaml(s))
+func (m *Member) writeConfig(t testing.TB, s Settings) {
+	m.config = lab.WriteFile(t, m.dir, "patroni.yml", m.renderConfig(s))
 }
 
-// SetTags gives a running member other tags (YAML), as its operator does: patroni.yml, then SIGHUP.
+// SetTags changes the tags (YAML) of a running member as an operator would: it rewrites patroni.yml
+// and sends SIGHUP.
 func (c *Cluster) SetTags(t testing.TB, m *Member, tags string) {
 	if m.tags != tags {
 		m.tags = tags
-		m.configure(t, c.settings)
-		m.patroni.Signal(syscall.SIGHUP) // or its next start reads them
+		m.writeConfig(t, c.settings)
+		m.patroni.Signal(syscall.SIGHUP) // A stopped Patroni reads the tags at its next start.
 	}
 }
 
-// Start starts Patroni on members; Patroni starts PostgreSQL.
+// Start starts Patroni on the given members. Patroni then starts PostgreSQL.
 func (c *Cluster) Start(t testing.TB, members ...*Member) {
 	t.Helper()
 	for _, m := range members {
@@ -138,37 +150,37 @@ func (c *Cluster) Start(t testing.TB, members ...*Member) {
 	}
 }
 
-// SetEndpoints gives a member's Patroni another store and starts it anew, as its
-// supervisor does.
+// SetEndpoints points the member's Patroni at another store, and restarts Patroni as its supervisor
+// would.
 func (c *Cluster) SetEndpoints(t testing.TB, m *Member, endpoints []string) {
 	t.Helper()
 	s := c.settings
 	s.Endpoints = endpoints
-	m.configure(t, s)
+	m.writeConfig(t, s)
 	m.patroni.Stop(t)
 	c.Start(t, m)
 }
 
-// Bootstrap starts the first member, waits until it leads, starts the others and
-// waits until the cluster is healthy and has the probes' tables.
+// Bootstrap starts the first member, waits until it is the leader, and starts the others. It then
+// waits until the cluster is healthy, and creates the tables of package probe.
 func (c *Cluster) Bootstrap(t testing.TB) {
 	t.Helper()
 	c.Start(t, c.Members[0])
 	lab.WaitValue(t, lab.DefaultTimeout, "the first leader", c.Leader)
 	c.Start(t, c.Members[1:]...)
 	c.WaitHealthy(t)
-	must.NoError(t, c.query(t.Context(), c.Members[0], probe.Schema))
+	must.NoError(t, c.execSQL(t.Context(), c.Members[0], probe.Schema))
 }
 
 // Exec runs statements on the leader as its superuser.
 func (c *Cluster) Exec(t testing.TB, sql string) {
 	t.Helper()
-	must.NoError(t, c.query(t.Context(), lab.WaitValue(t, lab.DefaultTimeout, "a leader", c.Leader), sql))
+	must.NoError(t, c.execSQL(t.Context(), lab.WaitValue(t, lab.DefaultTimeout, "a leader", c.Leader), sql))
 }
 
-// query runs statements on a member as its superuser.
-func (c *Cluster) query(ctx context.Context, m *Member, sql string) error {
-	conn, err := pgx.Connect(ctx, m.dsn())
+// execSQL runs statements on a member as its superuser.
+func (c *Cluster) execSQL(ctx context.Context, m *Member, sql string) error {
+	conn, err := pgx.Connect(ctx, m.socketDSN())
 	if err != nil {
 		return err
 	}
@@ -176,8 +188,8 @@ func (c *Cluster) query(ctx context.Context, m *Member, sql string) error {
 	return errors.Join(err, conn.Close(ctx))
 }
 
-// view is what Patroni's GET /cluster tells of one member.
-type view struct {
+// memberView is one member in the response to Patroni's GET /cluster.
+type memberView struct {
 	Name     string          `json:"name"`
 	Role     string          `json:"role"`
 	State    string          `json:"state"`
@@ -185,8 +197,8 @@ type view struct {
 	Lag      json.RawMessage `json:"lag"`
 }
 
-// Leader returns the member that its own Patroni says leads: GET /leader is 200
-// only there. It fails if none does, or more than one.
+// Leader returns the member whose own Patroni reports it as the leader, by answering GET /leader
+// with 200. It returns an error unless exactly one member does.
 func (c *Cluster) Leader(ctx context.Context) (*Member, error) {
 	var leaders []*Member
 	var errs []error
@@ -203,10 +215,10 @@ func (c *Cluster) Leader(ctx context.Context) (*Member, error) {
 	return leaders[0], nil
 }
 
-// WaitHealthy waits until one member leads and the two others run as its
-// replicas on the same timeline and stream its log. Patroni alone reports a
-// replica as running without lag before its stream has begun; a switchover to
-// such a replica loses rows (seen with 3.0.2).
+// WaitHealthy waits until one member is the leader, and all others are its replicas on the same
+// timeline and stream its WAL. Patroni's status alone is not enough: it reports a replica as
+// running without lag before streaming has started, and a switchover to such a replica loses rows
+// (seen with Patroni 3.0.2).
 func (c *Cluster) WaitHealthy(t testing.TB) {
 	t.Helper()
 	lab.Wait(t, lab.DefaultTimeout, "a healthy Patroni cluster", func(ctx context.Context) error {
@@ -215,7 +227,7 @@ func (c *Cluster) WaitHealthy(t testing.TB) {
 			return err
 		}
 		var answer struct {
-			Members []view `json:"members"`
+			Members []memberView `json:"members"`
 		}
 		if _, _, err := c.Get(ctx, leader, "/cluster", &answer); err != nil {
 			return err
@@ -227,10 +239,10 @@ func (c *Cluster) WaitHealthy(t testing.TB) {
 	})
 }
 
-// checkStreams asks the leader's PostgreSQL whether every other member streams
-// and has applied all but the last moments.
+// checkStreams returns an error unless the leader's PostgreSQL reports that every other member
+// streams and is less than 64 KiB behind.
 func (c *Cluster) checkStreams(ctx context.Context, leader *Member) error {
-	conn, err := pgx.Connect(ctx, leader.dsn())
+	conn, err := pgx.Connect(ctx, leader.socketDSN())
 	if err != nil {
 		return err
 	}
@@ -250,7 +262,9 @@ func (c *Cluster) checkStreams(ctx context.Context, leader *Member) error {
 	return nil
 }
 
-func checkHealthy(members []view, want int) error {
+// checkHealthy returns an error unless there is one leader, and want-1 replicas that run on the
+// leader's timeline without lag.
+func checkHealthy(members []memberView, want int) error {
 	var leaders, replicas []string
 	var timeline int64
 	for _, m := range members {
@@ -260,8 +274,10 @@ func checkHealthy(members []view, want int) error {
 		}
 	}
 	for _, m := range members {
-		if slices.Contains([]string{"replica", "sync_standby", "quorum_standby"}, m.Role) && (m.State == "running" || m.State == "streaming") &&
-			m.Timeline == timeline && string(m.Lag) == "0" {
+		isReplica := slices.Contains([]string{"replica", "sync_standby", "quorum_standby"}, m.Role)
+		isRunning := m.State == "running" || m.State == "streaming"
+		isCaughtUp := m.Timeline == timeline && string(m.Lag) == "0"
+		if isReplica && isRunning && isCaughtUp {
 			replicas = append(replicas, m.Name)
 		}
 	}
@@ -272,7 +288,7 @@ func checkHealthy(members []view, want int) error {
 	return nil
 }
 
-// Member returns the member of this name.
+// Member returns the member with the given name, and fails the test if there is none.
 func (c *Cluster) Member(t testing.TB, name string) *Member {
 	t.Helper()
 	i := slices.IndexFunc(c.Members, func(m *Member) bool { return m.Name == name })
@@ -287,28 +303,28 @@ func (c *Cluster) Replica(not *Member) *Member {
 	return c.Members[slices.IndexFunc(c.Members, func(m *Member) bool { return m != not })]
 }
 
-// ProbeTargets are the members for the probe of two writers.
+// ProbeTargets returns the members as targets for a [probe.SplitBrainProbe].
 func (c *Cluster) ProbeTargets() []probe.Target {
 	return lab.Map(c.Members, func(m *Member) probe.Target {
 		return probe.Target{Name: m.Name, SocketDir: m.SocketDir(), Port: postgresPort}
 	})
 }
 
-// IPs are the members' addresses.
+// IPs returns the addresses of the members.
 func (c *Cluster) IPs() []string {
 	return lab.Map(c.Members, func(m *Member) string { return m.Host.IP() })
 }
 
-// Patronictl runs Debian's patronictl in the client's host.
+// Patronictl runs Debian's patronictl on the client host. A failure ends the test.
 func (c *Cluster) Patronictl(t testing.TB, argv ...string) {
 	t.Helper()
-	c.Members[0].patronictl(t, c.client, argv...)
+	c.Members[0].runPatronictl(t, c.client, argv...)
 }
 
-// patronictl runs it somewhere with the member's configuration.
-func (m *Member) patronictl(t testing.TB, on *lab.Host, argv ...string) {
+// runPatronictl runs patronictl on the given host, with the member's configuration.
+func (m *Member) runPatronictl(t testing.TB, host *lab.Host, argv ...string) {
 	t.Helper()
-	out, err := on.Exec(t.Context(), lab.Command{
+	out, err := host.Exec(t.Context(), lab.Command{
 		User: postgresUser, Env: []string{"LC_ALL=C.UTF-8"},
 		Argv: append([]string{"/usr/bin/python3", "/usr/bin/patronictl", "-c", m.config}, argv...),
 	})
@@ -316,10 +332,11 @@ func (m *Member) patronictl(t testing.TB, on *lab.Host, argv ...string) {
 	must.NoError(t, err)
 }
 
-// Get reads one path of a member's REST interface into into, unless that is nil.
+// Get sends a GET request to the member's REST API, and returns the status code and the body. It
+// also decodes the body into the value into, unless that is nil.
 func (c *Cluster) Get(ctx context.Context, m *Member, path string, into any) (status int, text string, err error) {
 	return c.client.APIClient(3*time.Second, nil).Call(ctx, "GET", "http://"+m.Host.IP()+":"+restPort+path, "", into)
 }
 
-// list renders addresses for YAML's flow style.
-func list(items []string) string { return "[" + strings.Join(items, ", ") + "]" }
+// yamlList formats items as a YAML list in flow style.
+func yamlList(items []string) string { return "[" + strings.Join(items, ", ") + "]" }

@@ -6,19 +6,20 @@ import (
 	"strings"
 )
 
-// The times that both stores are compared with.
+// These are Patroni's ttl, loop_wait and retry_timeout. They are the same for etcd and for the
+// witnesses, so that the results can be compared.
 const (
 	ttlSeconds   = 20
 	loopSeconds  = 5
 	retrySeconds = 5
 )
 
-// plainTags are those of Patroni's own example.
-const plainTags = "{nofailover: false, noloadbalance: false, clonefrom: false, nosync: false}"
+// defaultTags are the tags in Patroni's own example configuration.
+const defaultTags = "{nofailover: false, noloadbalance: false, clonefrom: false, nosync: false}"
 
-// configTemplate is Patroni's configuration; only the store's endpoints differ
-// between etcd and the witnesses. Neither initdb nor PostgreSQL syncs its files:
-// hosts lose their processes here, never their page cache.
+// configTemplate is Patroni's configuration. Only the store's endpoints differ between etcd and the
+// witnesses. Neither initdb nor PostgreSQL syncs its files, because a test host loses only its
+// processes, and never its page cache.
 const configTemplate = `
 scope: SCOPE
 namespace: /NAMESPACE/
@@ -79,8 +80,8 @@ tags: TAGS
 watchdog: WATCHDOG
 `
 
-// yaml is the member's configuration file.
-func (m *Member) yaml(s Settings) string {
+// renderConfig returns the content of the member's patroni.yml.
+func (m *Member) renderConfig(s Settings) string {
 	watchdog := `{mode: "off"}`
 	if m.Watchdog != nil {
 		watchdog = "{mode: required, driver: testing, device: " + m.Watchdog.Device + "}"
@@ -89,11 +90,13 @@ func (m *Member) yaml(s Settings) string {
 	if s.SmallWAL {
 		keep, segment = "16MB", `"1"`
 	}
+	loopWait := cmp.Or(s.LoopWait, loopSeconds)
 	return strings.NewReplacer(
 		"KEEP", keep, "SEGMENT", segment,
 		"WATCHDOG", watchdog, "SYNCHRONOUS", cmp.Or(s.Synchronous, "false"),
 		"SCOPE", cmp.Or(s.Scope, scope), "NAMESPACE", namespace, "NAME", m.Name,
-		"IP", m.Host.IP(), "BIN", m.programs, "TAGS", m.tags, "DIR", m.dir, "ENDPOINTS", list(s.Endpoints), "FAILSAFE", strconv.FormatBool(s.Failsafe),
-		"TTL", strconv.Itoa(ttlSeconds), "LOOP", strconv.Itoa(cmp.Or(s.LoopWait, loopSeconds)), "RETRY", strconv.Itoa(retrySeconds),
+		"IP", m.Host.IP(), "BIN", m.binDir, "TAGS", m.tags, "DIR", m.dir, "ENDPOINTS", yamlList(s.Endpoints),
+		"FAILSAFE", strconv.FormatBool(s.Failsafe),
+		"TTL", strconv.Itoa(ttlSeconds), "LOOP", strconv.Itoa(loopWait), "RETRY", strconv.Itoa(retrySeconds),
 	).Replace(configTemplate)
 }

@@ -19,63 +19,68 @@ var (
 	seed = flag.Uint64("seed", 1, "what it draws its cuts from")
 )
 
-// TestCutsFromTheWitnesses takes the witnesses from a healthy primary for 20 to 40 s, again and again, while somebody
-// may follow it or nobody. Its host may be powered off only if another member takes writes then.
+// TestCutsFromTheWitnesses repeatedly cuts a healthy primary off from the witnesses for 20 to 40 s,
+// with and without a replica that may take over. The primary's host may be powered off only if
+// another member accepts writes afterward.
 func TestCutsFromTheWitnesses(t *testing.T) {
 	t.Parallel()
-	c := newCast(t, witnessStack(t, variant{fast: "on"}))
-	draw := rand.New(rand.NewPCG(*seed, 0))
+	c := newTableCluster(t, newWitnessStack(t, stackOptions{fastFailover: "on"}))
+	random := rand.New(rand.NewPCG(*seed, 0))
 
-	offs := 0
+	powerOffs := 0
 	for i := range *cuts {
-		long := 20*time.Second + time.Duration(draw.Int64N(int64(20*time.Second)))
-		failsafe := draw.IntN(2) == 0
+		duration := 20*time.Second + time.Duration(random.Int64N(int64(20*time.Second)))
+		failsafe := random.IntN(2) == 0
 		tags := map[string]string{"pg2": "", "pg3": ""}
-		nobody := i%2 == 0
+		noCandidate := i%2 == 0
 		for role := range tags {
-			if nobody || draw.IntN(3) == 0 {
+			if noCandidate || random.IntN(3) == 0 {
 				tags[role] = "nofailover=true"
 			}
 		}
-		nobody = tags["pg2"] != "" && tags["pg3"] != ""
-		name := fmt.Sprintf("%d: %s, failsafe_mode %t, pg2 %s, pg3 %s", i+1, long.Round(time.Second), failsafe, tags["pg2"], tags["pg3"])
+		noCandidate = tags["pg2"] != "" && tags["pg3"] != ""
+		name := fmt.Sprintf("%d: %s, failsafe_mode %t, pg2 %s, pg3 %s",
+			i+1, duration.Round(time.Second), failsafe, tags["pg2"], tags["pg3"])
 		t.Run(name, func(t *testing.T) {
-			c.assign(t)
-			c.stage(t, fmt.Sprintf("failsafe_mode=%t", failsafe), tags, "-")
+			c.assignRoles(t)
+			c.applyRow(t, fmt.Sprintf("failsafe_mode=%t", failsafe), tags, "-")
 			old := c.roles["pg1"]
 			start := time.Now()
 			c.lab.Partition(t, []*lab.Host{old.Host}, c.witnesses.Hosts())
-			lab.Sleep(t, long)
+			lab.Sleep(t, duration)
 			c.lab.Heal(t, old.Host)
 			var writer *Member
-			err := lab.Poll(t.Context(), bound, "a writer", func(ctx context.Context) (err error) {
+			err := lab.Poll(t.Context(), waitTimeout, "a writer", func(ctx context.Context) (err error) {
 				if writer, err = c.cluster.Leader(ctx); err != nil {
 					return err
 				}
-				return c.cluster.query(ctx, writer, "CREATE TABLE IF NOT EXISTS cuts (at timestamptz); INSERT INTO cuts VALUES (now())")
+				return c.cluster.execSQL(ctx, writer,
+					"CREATE TABLE IF NOT EXISTS cuts (at timestamptz); INSERT INTO cuts VALUES (now())")
 			})
-			_, kept := c.bmcs[old.Name].OffSince(start)
-			t.Logf("%s powered off: %t; then %v", old.Name, kept == nil, err)
+			_, offErr := c.bmcs[old.Name].OffSince(start)
+			wasPoweredOff := offErr == nil
+			t.Logf("%s powered off: %t; then %v", old.Name, wasPoweredOff, err)
 			must.NoError(t, err)
 			t.Logf("%s takes writes", writer.Name)
-			if nobody && kept == nil {
+			if noCandidate && wasPoweredOff {
 				t.Errorf("%s was powered off, and nobody may follow", old.Name)
 			}
-			c.put(t, "config", c.config)
+			c.putKey(t, "config", c.config)
 			for _, m := range c.cluster.Members {
 				c.cluster.SetTags(t, m, "{}")
 			}
-			if kept == nil {
-				offs++
-				c.revive(t, old)
+			if wasPoweredOff {
+				powerOffs++
+				c.restoreMember(t, old)
 			} else {
 				c.cluster.WaitHealthy(t)
 			}
 			c.waitProtected(t)
 		})
 		if t.Failed() {
-			return // what is left is no healthy cluster
+			return // The cluster is no longer healthy enough for another round.
 		}
 	}
-	t.Logf("%d cuts from seed %d: %d hosts were powered off, each time somebody else took writes", *cuts, *seed, offs)
+	t.Logf("%d cuts from seed %d: %d hosts were powered off, each time somebody else took writes",
+		*cuts, *seed, powerOffs)
 }

@@ -15,32 +15,32 @@ import (
 // leaderKey is the key that Patroni's primary holds.
 const leaderKey = "/" + namespace + "/" + scope + "/leader"
 
-// KeyEvent is one change of the leader key as one of the store's nodes told it.
+// KeyEvent is one change of the leader key, as reported by one of the store's nodes.
 type KeyEvent struct {
 	At time.Time
 
 	Revision int64
-	Leader   string // empty: the key was deleted
+	Leader   string // Leader is empty if the key was deleted.
 }
 
-// KeyWatch follows the leader key on every node of the store, so that neither a
-// cut nor a killed node hides a change.
+// KeyWatch watches Patroni's leader key on every node of the store, so that neither a network
+// failure nor a killed node hides a change.
 type KeyWatch struct {
-	Nodes []*clientv3.Client // one for each; Run closes them
+	Nodes []*clientv3.Client // Nodes has one client for each node. Run closes them.
 
 	mu     sync.Mutex
 	events []KeyEvent
 }
 
-// Run watches until the context is cancelled, which is not an error.
+// Run watches the key until ctx is canceled, and then returns nil.
 func (w *KeyWatch) Run(ctx context.Context) error {
 	var group sync.WaitGroup
 	for _, client := range w.Nodes {
 		group.Go(func() {
 			defer client.Close()
 			for ctx.Err() == nil {
-				// A broken watch is started again: nodes are killed here.
-				if err := w.follow(ctx, client); err != nil && ctx.Err() == nil {
+				// The tests kill nodes, so a failed watch is restarted.
+				if err := w.watchNode(ctx, client); err != nil && ctx.Err() == nil {
 					select {
 					case <-ctx.Done():
 					case <-time.After(200 * time.Millisecond):
@@ -53,21 +53,22 @@ func (w *KeyWatch) Run(ctx context.Context) error {
 	return nil
 }
 
-// follow watches one node from its present revision on until that fails.
-func (w *KeyWatch) follow(ctx context.Context, client *clientv3.Client) error {
+// watchNode records the current value of the leader key on one node, and then every change, until
+// the watch fails.
+func (w *KeyWatch) watchNode(ctx context.Context, client *clientv3.Client) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
 	getCtx, cancelGet := context.WithTimeout(ctx, 3*time.Second)
 	defer cancelGet()
-	now, err := client.Get(getCtx, leaderKey, clientv3.WithSerializable())
+	current, err := client.Get(getCtx, leaderKey, clientv3.WithSerializable())
 	if err != nil {
 		return err
 	}
-	for _, kv := range now.Kvs {
-		w.add(KeyEvent{Revision: kv.ModRevision, Leader: string(kv.Value)})
+	for _, kv := range current.Kvs {
+		w.recordEvent(KeyEvent{Revision: kv.ModRevision, Leader: string(kv.Value)})
 	}
-	for response := range client.Watch(ctx, leaderKey, clientv3.WithRev(now.Header.Revision+1)) {
+	for response := range client.Watch(ctx, leaderKey, clientv3.WithRev(current.Header.Revision+1)) {
 		if err := response.Err(); err != nil {
 			return err
 		}
@@ -76,20 +77,21 @@ func (w *KeyWatch) follow(ctx context.Context, client *clientv3.Client) error {
 			if event.Type != clientv3.EventTypeDelete {
 				e.Leader = string(event.Kv.Value)
 			}
-			w.add(e)
+			w.recordEvent(e)
 		}
 	}
 	return io.ErrUnexpectedEOF
 }
 
-func (w *KeyWatch) add(e KeyEvent) {
+func (w *KeyWatch) recordEvent(e KeyEvent) {
 	e.At = time.Now()
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.events = append(w.events, e)
 }
 
-// Events returns each revision once, as the first node told it, in order.
+// Events returns one event for each revision, in order of revision. Each event has the time of the
+// earliest report by any node.
 func (w *KeyWatch) Events() []KeyEvent {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -102,8 +104,8 @@ func (w *KeyWatch) Events() []KeyEvent {
 	return slices.SortedFunc(maps.Values(first), func(a, b KeyEvent) int { return int(a.Revision - b.Revision) })
 }
 
-// ReleasedFrom returns the first event after the given instant in which the key
-// was deleted or went to somebody else than the member.
+// ReleasedFrom returns the first event after since in which the leader key was deleted or named
+// another member. It returns an error if there is no such event.
 func (w *KeyWatch) ReleasedFrom(member string, since time.Time) (KeyEvent, error) {
 	for _, e := range w.Events() {
 		if e.At.After(since) && e.Leader != member {

@@ -20,25 +20,26 @@ import (
 )
 
 const (
-	// bound is for what must happen in a case; none is near it on an idle machine.
-	bound = lab.DefaultTimeout
-	// interval is how often the probes look.
-	interval = 20 * time.Millisecond
+	// waitTimeout limits every wait in these tests. No wait comes close to it on an idle machine.
+	waitTimeout = lab.DefaultTimeout
+	// probeInterval is the time between two attempts of a probe.
+	probeInterval = 20 * time.Millisecond
 )
 
-// stack is a database cluster over a store in a lab.
+// stack is a Patroni cluster in a test environment, together with its store (etcd or the
+// witnesses).
 type stack struct {
 	lab       *lab.Lab
 	client    *lab.Host
 	cluster   *Cluster
 	endpoints []string
 	finder    probe.Finder
-	witnesses *Witnesses // nil over etcd
+	witnesses *Witnesses // This is nil if the store is etcd.
 	bmcs      map[string]*lab.BMC
 }
 
-// etcdStack is a healthy cluster over a real etcd.
-func etcdStack(t *testing.T) *stack {
+// newEtcdStack returns a healthy cluster whose store is a real etcd.
+func newEtcdStack(t *testing.T) *stack {
 	t.Helper()
 	etcd := lab.Open(t, "etcd").StartEtcd(t, "e", 60)
 	s := &stack{lab: etcd.Lab, client: etcd.Client, endpoints: etcd.Addrs(lab.EtcdPort)}
@@ -48,47 +49,52 @@ func etcdStack(t *testing.T) *stack {
 	return s
 }
 
-// leader is the member that leads now.
-func (s *stack) leader(t *testing.T) *Member {
+// currentLeader returns the current Patroni leader, and fails the test unless there is exactly one.
+func (s *stack) currentLeader(t *testing.T) *Member {
 	t.Helper()
 	m := must.Get(s.cluster.Leader(t.Context()))(t)
 	return m
 }
 
-// observers are the probes that run beside a case.
-type observers struct {
-	writes  *probe.WriteProbe
-	writers *probe.SplitBrainProbe
-	keys    *KeyWatch
-	names   *probe.DNSProbe // nil over etcd
+// probeSet holds the probes that run alongside a test.
+type probeSet struct {
+	writes     *probe.WriteProbe
+	splitBrain *probe.SplitBrainProbe
+	keys       *KeyWatch
+	dns        *probe.DNSProbe // This is nil if the store is etcd.
 
 	cancel context.CancelFunc
 	group  *sync.WaitGroup
 }
 
-// observe starts the probes and waits until rows are acknowledged. They end with
-// stop, or with the test.
-func (s *stack) observe(t *testing.T) *observers {
+// startProbes starts the probes, and waits until they have seen acknowledged writes and the leader
+// key. They run until stop is called or the test ends.
+func (s *stack) startProbes(t *testing.T) *probeSet {
 	t.Helper()
-	log := must.Get(os.OpenFile(filepath.Join(s.lab.LogDir(), "probe.jsonl"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644))(t)
-	o := &observers{
+	log := must.Get(os.OpenFile(filepath.Join(s.lab.LogDir(), "probe.jsonl"), os.O_CREATE|os.O_APPEND|os.O_WRONLY,
+		0o644))(t)
+	o := &probeSet{
 		writes: &probe.WriteProbe{
-			Finder: s.finder, Dial: s.client.DialContext, Port: postgresPort, Interval: interval, Log: log,
+			Finder: s.finder, Dial: s.client.DialContext, Port: postgresPort, Interval: probeInterval, Log: log,
 		},
-		writers: &probe.SplitBrainProbe{Targets: s.cluster.ProbeTargets(), Interval: interval},
-		keys:    &KeyWatch{Nodes: lab.Map(s.endpoints, func(node string) *clientv3.Client { return etcdclient.New(t, s.client, node) })},
-		group:   &sync.WaitGroup{},
+		splitBrain: &probe.SplitBrainProbe{Targets: s.cluster.ProbeTargets(), Interval: probeInterval},
+		keys: &KeyWatch{
+			Nodes: lab.Map(s.endpoints, func(node string) *clientv3.Client {
+				return etcdclient.New(t, s.client, node)
+			}),
+		},
+		group: &sync.WaitGroup{},
 	}
 	var ctx context.Context
 	ctx, o.cancel = context.WithCancel(context.Background())
-	o.run(ctx, o.writes.Run)
-	o.run(ctx, o.writers.Run)
-	o.run(ctx, o.keys.Run)
+	o.startProbe(ctx, o.writes.Run)
+	o.startProbe(ctx, o.splitBrain.Run)
+	o.startProbe(ctx, o.keys.Run)
 	if s.witnesses != nil {
-		o.names = &probe.DNSProbe{
-			Name: primaryName, Servers: s.witnesses.Addrs(53), Dial: s.client.DialContext, Interval: interval,
+		o.dns = &probe.DNSProbe{
+			Name: primaryName, Servers: s.witnesses.Addrs(53), Dial: s.client.DialContext, Interval: probeInterval,
 		}
-		o.run(ctx, o.names.Run)
+		o.startProbe(ctx, o.dns.Run)
 	}
 	t.Cleanup(func() {
 		o.stop()
@@ -96,42 +102,45 @@ func (s *stack) observe(t *testing.T) *observers {
 	})
 	start := time.Now()
 	o.waitWrite(t, start, "the first acknowledged writes", func(probe.Ack) bool { return true })
-	lab.WaitFor(t, bound, "the leader key", func() bool { return len(o.keys.Events()) > 0 })
-	lab.WaitFor(t, bound, "the first accepted local write", func() bool { return len(o.writers.Accepted()) > 0 })
+	lab.WaitFor(t, waitTimeout, "the leader key", func() bool { return len(o.keys.Events()) > 0 })
+	lab.WaitFor(t, waitTimeout, "the first accepted local write", func() bool {
+		return len(o.splitBrain.Accepted()) > 0
+	})
 	return o
 }
 
-func (o *observers) run(ctx context.Context, run func(context.Context) error) {
-	o.group.Go(func() { _ = run(ctx) }) // a probe ends only by its context
+func (o *probeSet) startProbe(ctx context.Context, run func(context.Context) error) {
+	o.group.Go(func() { _ = run(ctx) }) // A probe returns only when its context is canceled.
 }
 
 // stop ends the probes and waits for them.
-func (o *observers) stop() {
+func (o *probeSet) stop() {
 	o.cancel()
 	o.group.Wait()
 }
 
-// waitWrite waits for an acknowledged write after the given instant.
-func (o *observers) waitWrite(t *testing.T, since time.Time, what string, want func(probe.Ack) bool) probe.Ack {
+// waitWrite waits for a write that was acknowledged after since and satisfies want, and returns the
+// first such write.
+func (o *probeSet) waitWrite(t *testing.T, since time.Time, what string, want func(probe.Ack) bool) probe.Ack {
 	t.Helper()
 	var i int
-	lab.WaitFor(t, bound, what, func() bool {
+	lab.WaitFor(t, waitTimeout, what, func() bool {
 		i = slices.IndexFunc(o.writes.Acked(), func(a probe.Ack) bool { return a.At.After(since) && want(a) })
 		return i >= 0
 	})
 	return o.writes.Acked()[i]
 }
 
-func on(m *Member) func(probe.Ack) bool {
+func ackedBy(m *Member) func(probe.Ack) bool {
 	return func(a probe.Ack) bool { return a.Node == m.Host.IP() }
 }
 
-func elsewhere(m *Member) func(probe.Ack) bool {
+func ackedByOtherThan(m *Member) func(probe.Ack) bool {
 	return func(a probe.Ack) bool { return a.Node != m.Host.IP() }
 }
 
-// outageAt returns the outage that contains the instant, or began after it.
-func (o *observers) outageAt(at time.Time) probe.Outage {
+// outageAt returns the longest write outage that contains the given time or starts after it.
+func (o *probeSet) outageAt(at time.Time) probe.Outage {
 	var after []probe.Ack
 	acked := o.writes.Acked()
 	for i, a := range acked {
@@ -143,27 +152,28 @@ func (o *observers) outageAt(at time.Time) probe.Outage {
 	return probe.LongestOutage(probe.Outages(after, 0))
 }
 
-// assertOneWriter fails the test for every proof that two hosts accepted writes.
-func (o *observers) assertOneWriter(t *testing.T) {
+// assertOneWriter reports a test error for each piece of evidence that two hosts accepted writes at
+// the same time (split-brain).
+func (o *probeSet) assertOneWriter(t *testing.T) {
 	t.Helper()
-	accepted := o.writers.Accepted()
+	accepted := o.splitBrain.Accepted()
 	t.Logf("%d local writes were accepted", len(accepted))
 	for _, conflict := range probe.Conflicts(accepted) {
 		t.Error(conflict)
 	}
 }
 
-// lost counts the acknowledged rows that the present primary does not have.
-func (o *observers) lost(t *testing.T) int {
+// countLostRows returns the number of acknowledged rows that the current primary does not have.
+func (o *probeSet) countLostRows(t *testing.T) int {
 	t.Helper()
 	lost := must.Get(o.writes.LostRows(t.Context()))(t)
 	return len(lost)
 }
 
 // assertNoneLost fails the test if an acknowledged row is gone.
-func (o *observers) assertNoneLost(t *testing.T) {
+func (o *probeSet) assertNoneLost(t *testing.T) {
 	t.Helper()
-	if n := o.lost(t); n > 0 {
+	if n := o.countLostRows(t); n > 0 {
 		t.Errorf("%d of %d acknowledged rows are lost", n, len(o.writes.Acked()))
 	}
 }

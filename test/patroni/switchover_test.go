@@ -16,8 +16,9 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// TestBenchSwitchover measures the write outage of `witnessctl switchover` and of `patronictl switchover` over etcd in turn,
-// with the same settings of Patroni. All parts but the first need Patroni 4.
+// TestBenchSwitchover measures the write outage of `witnessctl switchover`, and of `patronictl
+// switchover` with etcd, in turn and with the same Patroni settings. All parts except the first
+// need Patroni 4.
 func TestBenchSwitchover(t *testing.T) {
 	runs := lab.BenchRuns(t)
 	parts := []string{"switchover", "switchover-before-stop", "switchover-quorum"}
@@ -25,18 +26,20 @@ func TestBenchSwitchover(t *testing.T) {
 		t.Skip("none of its parts is wanted")
 	}
 	version := strings.TrimSpace(string(must.Get(exec.CommandContext(t.Context(), "patroni", "--version").Output())(t)))
-	note := fmt.Sprintf("%s, %s, ttl %d, loop_wait %d, retry_timeout %d", version, lab.PostgresBinDir(t), ttlSeconds, loopSeconds, retrySeconds)
-	sides := [2]*stack{witnessStack(t, variant{})} // ours, peer
+	note := fmt.Sprintf("%s, %s, ttl %d, loop_wait %d, retry_timeout %d",
+		version, lab.PostgresBinDir(t), ttlSeconds, loopSeconds, retrySeconds)
+	sides := [2]*stack{newWitnessStack(t, stackOptions{})} // Index 0 is this build, and index 1 is the peer.
 	if commit := lab.BenchBaseline(); commit != "" {
-		sides[1] = witnessStack(t, variant{commit: commit})
+		sides[1] = newWitnessStack(t, stackOptions{commit: commit})
 	} else {
-		sides[1] = etcdStack(t)
+		sides[1] = newEtcdStack(t)
 	}
 	for _, part := range parts {
 		if !lab.BenchPartEnabled(part) || part != "switchover" && strings.HasPrefix(version, "patroni 3") {
 			continue
 		}
-		// A PostgreSQL that is gone before Patroni looks spares that its sleep of a second: this part shows what the sleep costs.
+		// If PostgreSQL has already stopped when Patroni checks it, Patroni skips a sleep of one
+		// second. The before-stop part shows the cost of that sleep.
 		stop := "null"
 		if part == "switchover-before-stop" {
 			stop = lab.PostgresBinDir(t) + "/pg_ctl stop -m fast -t 1 -D data"
@@ -46,15 +49,15 @@ func TestBenchSwitchover(t *testing.T) {
 		}
 		var seconds [2][]float64
 		for round := range runs {
-			phase := rand.N(loopSeconds * time.Second) // of Patroni's loop, at which the order comes
+			phase := rand.N(loopSeconds * time.Second) // The request arrives at this point of Patroni's loop.
 			for k := range sides {
 				i := (k + round) % 2
 				if part == "switchover-quorum" {
-					sides[i].quorumCommit(t)
+					sides[i].enableQuorumCommit(t)
 				}
-				sides[i].leader(t).waitTurn(t)
+				sides[i].currentLeader(t).waitForNextLoop(t)
 				lab.Sleep(t, phase)
-				seconds[i] = append(seconds[i], sides[i].switchover(t))
+				seconds[i] = append(seconds[i], sides[i].measureSwitchover(t))
 				t.Logf("%s, side %d: %.3f s", part, i, seconds[i][round])
 			}
 		}
@@ -62,36 +65,37 @@ func TestBenchSwitchover(t *testing.T) {
 	}
 }
 
-// quorumCommit lets commits wait for any one of the replicas, and returns when both count.
-func (s *stack) quorumCommit(t *testing.T) {
+// enableQuorumCommit makes commits wait for any one replica, and returns when both replicas are
+// part of the quorum.
+func (s *stack) enableQuorumCommit(t *testing.T) {
 	t.Helper()
-	both := func(ctx context.Context) error {
-		_, text, err := s.cluster.Get(ctx, s.leader(t), "/cluster", nil)
+	checkBothInQuorum := func(ctx context.Context) error {
+		_, text, err := s.cluster.Get(ctx, s.currentLeader(t), "/cluster", nil)
 		if err != nil {
 			return err
 		}
 		return lab.ErrorUnless(strings.Count(text, `"quorum_standby"`) == 2, text)
 	}
-	if both(t.Context()) != nil {
+	if checkBothInQuorum(t.Context()) != nil {
 		s.cluster.Patronictl(t, "edit-config", "--force", "-q", "-s", "synchronous_mode=quorum")
 	}
-	lab.Wait(t, bound, "two standbys in the quorum", both)
+	lab.Wait(t, waitTimeout, "two standbys in the quorum", checkBothInQuorum)
 }
 
-// switchover moves the primary with the store's own tool and returns the write
-// outage in seconds.
-func (s *stack) switchover(t *testing.T) float64 {
+// measureSwitchover moves the primary, with witnessctl if the store is the witnesses and with
+// patronictl otherwise. It returns the write outage in seconds.
+func (s *stack) measureSwitchover(t *testing.T) float64 {
 	t.Helper()
-	o := s.observe(t)
-	old := s.leader(t)
+	o := s.startProbes(t)
+	old := s.currentLeader(t)
 	to := s.cluster.Replica(old)
 	start := time.Now()
 	if s.witnesses != nil {
-		moveAway(t, s, old)
+		switchOverWithWitnessctl(t, s, old)
 	} else {
-		moveByPatronictl(t, s, old)
+		switchOverWithPatronictl(t, s, old)
 	}
-	o.waitWrite(t, start, "writes on "+to.Name, on(to))
+	o.waitWrite(t, start, "writes on "+to.Name, ackedBy(to))
 	s.cluster.WaitHealthy(t)
 	o.stop()
 	o.assertOneWriter(t)

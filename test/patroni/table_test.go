@@ -18,56 +18,72 @@ import (
 )
 
 var (
-	rowsWanted = flag.String("rows", "^(plain|priority 0|forked ahead|quorum|leader|replica|replica, .*sync)$", "only the rows of the tables whose names match; . for all")
-	record     = flag.Bool("record", false, "write what real clusters did into the tables of witness/cluster/patroni/eligibility/testdata")
+	rowsWanted = flag.String("rows", "^(plain|priority 0|forked ahead|quorum|leader|replica|replica, .*sync)$",
+		"only the rows of the tables whose names match; . for all")
+	record = flag.Bool("record", false,
+		"write what real clusters did into the tables of witness/cluster/patroni/eligibility/testdata")
 )
 
-const tables = "../../witness/cluster/patroni/eligibility/testdata/"
+const tablesDir = "../../witness/cluster/patroni/eligibility/testdata/"
 
-// TestWhoFollows plays each row of the table of followers with this machine's Patroni: the leader loses its power, and
-// somebody follows or nobody does. What our own rules say of the keys in the store is compared with both.
+// TestWhoFollows reproduces each row of followers.txt with the installed Patroni: the leader loses
+// power, and either a replica takes over or none does. The test compares the table with the actual
+// outcome, and with what package eligibility predicts from the keys in the store.
+//
+// The columns are the name, the settings, pg2 and pg3, followed by one pair (Patroni 3 and 4) each
+// for the /sync key, the predicted candidates and the observed leader.
 func TestWhoFollows(t *testing.T) {
-	play(t, "followers.txt", func(t *testing.T, c *cast, table *rowTable, row []string, column int) {
-		c.stage(t, row[1], map[string]string{"pg2": row[2], "pg3": row[3]}, row[4+column])
-		say := c.mayFollow(t, row[2], row[3])
-		led := c.powerLoss(t, row[2], row[3])
-		t.Logf("Patroni %v: we say %s, and %s led", c.version, say, led)
-		if want := row[6+column]; say != want {
-			t.Errorf("by the keys of a real cluster %s may follow, the table says %s", say, want)
+	runTableRows(t, "followers.txt", func(t *testing.T, c *tableCluster, table *rowTable, row []string, column int) {
+		c.applyRow(t, row[1], map[string]string{"pg2": row[2], "pg3": row[3]}, row[4+column])
+		predicted := c.predictCandidates(t, row[2], row[3])
+		newLeader := c.observeFailover(t, row[2], row[3])
+		t.Logf("Patroni %v: we say %s, and %s led", c.version, predicted, newLeader)
+		if want := row[6+column]; predicted != want {
+			t.Errorf("by the keys of a real cluster %s may follow, the table says %s", predicted, want)
 		}
 		if *record {
-			table.set(t, row, 8+column, led)
+			table.setCell(t, row, 8+column, newLeader)
 			return
 		}
-		seen, _, _ := strings.Cut(row[8+column], " ")
-		if may := strings.Fields(row[6+column]); led != seen && !(slices.Contains(may, led) && (seen == "?" || slices.Contains(may, seen))) {
-			t.Errorf("%s led, the table has %s", led, row[8+column])
+		recordedLeader, _, _ := strings.Cut(row[8+column], " ")
+		// If the table allows several candidates, any of them may win the race.
+		candidates := strings.Fields(row[6+column])
+		isRecordConsistent := recordedLeader == "?" || slices.Contains(candidates, recordedLeader)
+		isAllowedAlternative := slices.Contains(candidates, newLeader) && isRecordConsistent
+		if newLeader != recordedLeader && !isAllowedAlternative {
+			t.Errorf("%s led, the table has %s", newLeader, row[8+column])
 		}
 	})
 }
 
-// TestAnswersOfMembers asks real members what they tell load balancers, for each row of that table.
+// TestAnswersOfMembers checks, for each row of answers.txt, which load balancer health checks a
+// real member answers with 200.
+//
+// The columns are the name, the settings and the member, followed by one pair (Patroni 3 and 4)
+// each for the /sync key, the expected paths and the observed result.
 func TestAnswersOfMembers(t *testing.T) {
-	play(t, "answers.txt", func(t *testing.T, c *cast, table *rowTable, row []string, column int) {
+	runTableRows(t, "answers.txt", func(t *testing.T, c *tableCluster, table *rowTable, row []string, column int) {
 		name, words, _ := strings.Cut(row[2], " ")
 		members := map[string]string{name: words}
 		for _, other := range []string{"pg2", "pg3"} {
 			if syncs := row[3+column]; other != name && syncs != "-" && !strings.Contains(syncs, other) {
-				members[other] = "nosync=true" // Patroni could take either
+				members[other] = "nosync=true" // Patroni could otherwise choose either replica.
 			}
 		}
-		c.stage(t, row[1], members, row[3+column])
+		c.applyRow(t, row[1], members, row[3+column])
 		want := strings.Fields(row[5+column])
 		slices.Sort(want)
 		var got []string
-		err := lab.Poll(t.Context(), settleBound/4, "the answers of the table", func(ctx context.Context) error {
+		err := lab.Poll(t.Context(), settleTimeout/4, "the answers of the table", func(ctx context.Context) error {
 			got = nil
 			for _, path := range eligibility.HealthCheckPaths {
-				if status, _, _ := c.cluster.Get(ctx, c.roles[name], "/"+path, nil); status == 200 { // nobody answers: not 200
+				// No response counts as not 200.
+				if status, _, _ := c.cluster.Get(ctx, c.roles[name], "/"+path, nil); status == 200 {
 					got = append(got, path)
 				}
 			}
-			if slices.Sort(got); !slices.Equal(got, want) {
+			slices.Sort(got)
+			if !slices.Equal(got, want) {
 				return fmt.Errorf("200 for %v, the table says %v", got, want)
 			}
 			return nil
@@ -77,17 +93,21 @@ func TestAnswersOfMembers(t *testing.T) {
 			seen = strings.Join(got, " ")
 		}
 		if *record {
-			table.set(t, row, 7+column, seen)
+			table.setCell(t, row, 7+column, seen)
 		} else if err != nil {
 			t.Error(err)
 		}
 	})
 }
 
-// play plays the rows that are wanted, each with a healthy cluster. Column is 1 if a row's columns for Patroni 4 count, else 0.
-func play(t *testing.T, file string, one func(t *testing.T, c *cast, table *rowTable, row []string, column int)) {
+// runTableRows calls runRow with a healthy cluster for each row that the -rows flag selects. The
+// tables have pairs of columns for Patroni 3 and 4, and column is the offset (0 or 1) for the
+// installed version.
+func runTableRows(
+	t *testing.T, file string, runRow func(t *testing.T, c *tableCluster, table *rowTable, row []string, column int),
+) {
 	t.Parallel()
-	c, table := quickCast(t), openTable(t, tables+file)
+	c, table := newFastTableCluster(t), openTable(t, tablesDir+file)
 	column := 0
 	if c.version[0] >= 4 {
 		column = 1
@@ -95,14 +115,15 @@ func play(t *testing.T, file string, one func(t *testing.T, c *cast, table *rowT
 	for _, row := range table.rows {
 		if regexp.MustCompile(*rowsWanted).MatchString(row[0]) {
 			t.Run(row[0], func(t *testing.T) {
-				c.reset(t)
-				one(t, c, table, row, column)
+				c.restoreHealth(t)
+				runRow(t, c, table, row, column)
 			})
 		}
 	}
 }
 
-// openTable reads a table of witness/cluster/patroni/eligibility/testdata: text whose columns are parted by "|".
+// openTable reads a table from witness/cluster/patroni/eligibility/testdata. Its columns are
+// separated by "|".
 func openTable(t *testing.T, path string) *rowTable {
 	t.Helper()
 
@@ -125,8 +146,8 @@ type rowTable struct {
 	rows [][]string
 }
 
-// set changes one column of a row in the file, and leaves the others as they are.
-func (r *rowTable) set(t *testing.T, row []string, column int, text string) {
+// setCell changes one cell of a row in the table's file, and leaves the rest of the file unchanged.
+func (r *rowTable) setCell(t *testing.T, row []string, column int, text string) {
 	t.Helper()
 
 	lines := strings.Split(lab.ReadFile(t, r.path), "\n")
@@ -136,7 +157,7 @@ func (r *rowTable) set(t *testing.T, row []string, column int, text string) {
 			continue
 		}
 		if old, _, _ := strings.Cut(strings.TrimSpace(cells[column]), " "); old == text {
-			return // and its remark stays
+			return // This keeps any remark in the cell.
 		}
 		cells[column] = fmt.Sprintf(" %-*s", len(cells[column])-1, text)
 		lines[i] = strings.TrimRight(strings.Join(cells, "|"), " ")

@@ -3,7 +3,6 @@
 package patroni
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"sync"
@@ -21,11 +20,11 @@ import (
 )
 
 // TestRollingUpgrade replaces the witnesses one at a time with a build of the next feature level.
-// Database writes, quorum votes and etcd writes must continue. The test does not run in parallel with
-// others: while one witness is down, a delay of half a second on another one loses the quorum.
+// Database writes, quorum votes and etcd writes must continue. The test does not run in parallel
+// with others: while one witness is down, a delay of half a second on another one loses the quorum.
 func TestRollingUpgrade(t *testing.T) {
 	next := lab.BuildNextRelease(t)
-	s := witnessStack(t, variant{quorum: true})
+	s := newWitnessStack(t, stackOptions{withCorosync: true})
 	var devices []*qdevice.Device
 	ctx, cancel := context.WithCancel(t.Context())
 	var running sync.WaitGroup
@@ -37,37 +36,41 @@ func TestRollingUpgrade(t *testing.T) {
 		devices = append(devices, d)
 		running.Go(func() { _ = d.Run(ctx) })
 	}
-	voted := func(context.Context) error {
+	checkVotes := func(context.Context) error {
 		for _, d := range devices {
-			if cast := d.CurrentVote(); cast.Vote != wire.ACK {
-				return fmt.Errorf("node %d casts %v: %s", d.NodeID, cast.Vote, cast.Reason)
+			if vote := d.CurrentVote(); vote.Vote != wire.ACK {
+				return fmt.Errorf("node %d casts %v: %s", d.NodeID, vote.Vote, vote.Reason)
 			}
 		}
 		return nil
 	}
-	lab.Wait(t, bound, "both nodes have their vote", voted)
-	keys := &keyWrites{client: etcdclient.New(t, s.client, s.endpoints...)}
+	lab.Wait(t, waitTimeout, "both nodes have their vote", checkVotes)
+	keys := &keyWriter{client: etcdclient.New(t, s.client, s.endpoints...)}
 	running.Go(func() { keys.run(ctx) })
 
-	o := s.observe(t)
+	o := s.startProbes(t)
 	start := time.Now()
 
-	for _, n := range s.leaderLast(t) {
+	for _, n := range s.witnessesWithLeaderLast(t) {
 		must.Equal(t, must.Get(n.Status(ctx))(t).Level, entry.MaxFeatureLevel, "before the upgrade of", n.Name)
 		n.Program = next
-		s.restart(t, n)
-		s.waitSameDigest(t) // of both versions, and it has its vote
-		lab.Wait(t, bound, "both nodes have their vote again", voted)
+		s.restartWitness(t, n)
+		s.waitSameDigest(t) // Both versions must agree, and the restarted witness must be a voter.
+		lab.Wait(t, waitTimeout, "both nodes have their vote again", checkVotes)
 	}
 	for _, n := range s.witnesses.Nodes {
-		lab.Wait(t, bound, "the feature level of the next release", func(ctx context.Context) error {
+		lab.Wait(t, waitTimeout, "the feature level of the next release", func(ctx context.Context) error {
 			status, err := n.Status(ctx)
-			return cmp.Or(err, lab.ErrorUnless(status.Level == entry.MaxFeatureLevel+1, status))
+			if err != nil {
+				return err
+			}
+			return lab.ErrorUnless(status.Level == entry.MaxFeatureLevel+1, status)
 		})
 	}
 	s.waitSameDigest(t)
-	for _, n := range s.leaderLast(t) { // and once more among equals
-		s.restart(t, n)
+	// Restart each witness once more, now that all run the same version.
+	for _, n := range s.witnessesWithLeaderLast(t) {
+		s.restartWitness(t, n)
 		s.waitSameDigest(t)
 	}
 	o.stop()
@@ -79,37 +82,40 @@ func TestRollingUpgrade(t *testing.T) {
 	if keys.count == 0 {
 		t.Fatal("no key was written")
 	}
-	t.Logf("ROLLING-UPGRADE keys=%d longest_gap_ms=%d (after %s), failed: %q", keys.count, keys.longest.Milliseconds(), keys.at.Sub(start).Round(time.Second), keys.failed)
-	if keys.longest > bound/10 {
-		t.Errorf("no key could be written for %s", keys.longest)
+	t.Logf("ROLLING-UPGRADE keys=%d longest_gap_ms=%d (after %s), failed: %q",
+		keys.count, keys.longestGap.Milliseconds(), keys.longestGapEnd.Sub(start).Round(time.Second), keys.failed)
+	if keys.longestGap > waitTimeout/10 {
+		t.Errorf("no key could be written for %s", keys.longestGap)
 	}
 }
 
-// restart stops a witness as its supervisor would, and starts it again on the same data.
-func (s *stack) restart(t *testing.T, n *lab.Node) {
+// restartWitness stops a witness as its supervisor would, and starts it again with the same data.
+func (s *stack) restartWitness(t *testing.T, n *lab.Node) {
 	t.Helper()
 	n.Stop(t)
 	s.witnesses.Start(t, n)
 }
 
-// leaderLast are the witnesses in the order in which they are upgraded.
-func (s *stack) leaderLast(t *testing.T) []*lab.Node {
+// witnessesWithLeaderLast returns the witnesses in the order of the upgrade, with the Raft leader
+// last.
+func (s *stack) witnessesWithLeaderLast(t *testing.T) []*lab.Node {
 	t.Helper()
 	leader := s.witnesses.WaitLeader(t)
 	return append(s.witnesses.Others(leader), leader)
 }
 
-// keyWrites puts a key every 10 ms, as a client that knows all witnesses.
-type keyWrites struct {
+// keyWriter writes an etcd key every 10 ms through a client that knows all witnesses. It records
+// the failures and the longest gap between two writes.
+type keyWriter struct {
 	client *clientv3.Client
 
-	count   int
-	longest time.Duration
-	at      time.Time
-	failed  []string
+	count         int
+	longestGap    time.Duration
+	longestGapEnd time.Time
+	failed        []string
 }
 
-func (k *keyWrites) run(ctx context.Context) {
+func (k *keyWriter) run(ctx context.Context) {
 	var last time.Time
 	for ctx.Err() == nil {
 		pctx, cancel := context.WithTimeout(ctx, time.Second)
@@ -120,8 +126,9 @@ func (k *keyWrites) run(ctx context.Context) {
 			continue
 		}
 		now := time.Now()
-		if gap := now.Sub(last); !last.IsZero() && gap > k.longest {
-			k.longest, k.at = gap, now
+		if gap := now.Sub(last); !last.IsZero() && gap > k.longestGap {
+			k.longestGap = gap
+			k.longestGapEnd = now
 		}
 		last = now
 		k.count++

@@ -4,7 +4,6 @@ package patroni
 
 import (
 	"bufio"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,13 +20,14 @@ import (
 	"github.com/quorate/quorate/test/probe"
 )
 
-// tolerated is the longest gap between writes that is no outage: these cases run
-// on loaded machines, and a real outage lasts many times as long.
-const tolerated = 2 * time.Second
+// toleratedWriteGap is the longest gap between writes that does not count as an outage. These tests
+// run on loaded machines, and a real outage lasts many times longer.
+const toleratedWriteGap = 2 * time.Second
 
-// assertNoOutage fails the test if writes stopped or moved after the instant, or if
-// PostgreSQL was demoted even for a moment: a promotion begins a new timeline.
-func (o *observers) assertNoOutage(t *testing.T, from time.Time) {
+// assertNoOutage fails the test if writes stopped or moved to another host after from. It also
+// fails if PostgreSQL was demoted even briefly, which it detects because each promotion starts a
+// new timeline.
+func (o *probeSet) assertNoOutage(t *testing.T, from time.Time) {
 	t.Helper()
 	acked := o.writes.Acked()
 	first := slices.IndexFunc(acked, func(a probe.Ack) bool { return a.At.After(from) })
@@ -35,18 +35,19 @@ func (o *observers) assertNoOutage(t *testing.T, from time.Time) {
 		t.Fatal("no write was acknowledged any more")
 	}
 	acked = acked[max(0, first-1):]
-	for _, outage := range probe.Outages(acked, tolerated) {
+	for _, outage := range probe.Outages(acked, toleratedWriteGap) {
 		attempts := "no attempt failed"
 		if o.writes.FailedBetween(outage.From, outage.To) {
 			attempts = "attempts failed"
 		}
 		t.Errorf("write outage of %s, in which %s", outage, attempts)
 	}
-	accepted := o.writers.Accepted()
+	accepted := o.splitBrain.Accepted()
 	accepted = slices.DeleteFunc(accepted, func(a probe.AcceptedWrite) bool { return a.End.Before(from) })
 	for i := range accepted {
 		if a, b := &accepted[0], &accepted[i]; a.Host != b.Host || a.Timeline != b.Timeline {
-			t.Errorf("%s wrote on timeline %d and then %s on timeline %d: there was a demotion", a.Host, a.Timeline, b.Host, b.Timeline)
+			t.Errorf("%s wrote on timeline %d and then %s on timeline %d: there was a demotion",
+				a.Host, a.Timeline, b.Host, b.Timeline)
 			break
 		}
 	}
@@ -55,51 +56,63 @@ func (o *observers) assertNoOutage(t *testing.T, from time.Time) {
 
 func TestOneWitnessIsolated(t *testing.T) {
 	t.Parallel()
-	s := witnessStack(t, variant{fast: "on"})
+	s := newWitnessStack(t, stackOptions{fastFailover: "on"})
 	leader := s.witnesses.WaitLeader(t)
 	t.Run("follower", func(t *testing.T) { s.isolateWitness(t, s.witnesses.Others(leader)[0]) })
 	t.Run("leader", func(t *testing.T) { s.isolateWitness(t, leader) })
 }
 
+// isolateWitness cuts one witness off, and checks that it becomes read-only, refuses etcd clients
+// and keeps its last DNS answer, while the database is unaffected.
 func (s *stack) isolateWitness(t *testing.T, alone *lab.Node) {
-	o := s.observe(t)
-	before := s.view(t)
+	o := s.startProbes(t)
+	before := s.getClusterView(t)
 	primary := s.cluster.Member(t, before.Primary)
 	start := time.Now()
 	s.lab.Isolate(t, alone.Host)
 
-	// Everything is asked from inside its own host: nobody else reaches it.
-	lab.Wait(t, bound, "the isolated witness to be read-only", func(ctx context.Context) error {
+	// All queries run on the witness's own host, because no other host can reach it.
+	lab.Wait(t, waitTimeout, "the isolated witness to be read-only", func(ctx context.Context) error {
 		status, err := alone.Status(ctx)
-		return cmp.Or(err, lab.ErrorUnless(status.ReadOnly && status.Age > 0, status))
+		if err != nil {
+			return err
+		}
+		return lab.ErrorUnless(status.ReadOnly && status.Age > 0, status)
 	})
-	lab.Wait(t, bound, "etcd clients to be refused", func(ctx context.Context) error { return refusesEtcd(ctx, alone) })
-	names := probe.DNSFinder{Name: primaryName, Servers: []string{alone.Host.IP() + ":53"}, Dial: alone.Host.DialContext}
+	lab.Wait(t, waitTimeout, "etcd clients to be refused", func(ctx context.Context) error {
+		return checkEtcdRefused(ctx, alone)
+	})
+	names := probe.DNSFinder{
+		Name:    primaryName,
+		Servers: []string{alone.Host.IP() + ":53"},
+		Dial:    alone.Host.DialContext,
+	}
 	addresses, err := names.Find(t.Context())
 	if err != nil || !slices.Equal(addresses, []string{primary.Host.IP()}) {
-		t.Errorf("the isolated witness answers %v (%v), want its last good answer %s", addresses, err, primary.Host.IP())
+		t.Errorf("the isolated witness answers %v (%v), want its last good answer %s",
+			addresses, err, primary.Host.IP())
 	}
 
-	lab.Sleep(t, 1.5*ttlSeconds*time.Second) // a lost lease would show by now
-	after := s.view(t)
+	lab.Sleep(t, 1.5*ttlSeconds*time.Second) // A lost lease would have expired by the end of this sleep.
+	after := s.getClusterView(t)
 	o.stop()
 	o.assertNoOutage(t, start)
 	o.assertOneWriter(t)
 	o.assertNoneLost(t)
-	assertHolder(t, after, before.Primary, before.Epoch)
+	assertPrimary(t, after, before.Primary, before.Epoch)
 
 	s.lab.Heal(t, alone.Host)
 	s.waitSameDigest(t)
 }
 
-// refusesEtcd sends a read as Patroni does and returns nil if the connection was
-// closed without an answer.
-func refusesEtcd(ctx context.Context, n *lab.Node) error {
+// checkEtcdRefused sends a read request as Patroni does. It returns nil if the witness refuses the
+// connection or closes it without a response.
+func checkEtcdRefused(ctx context.Context, n *lab.Node) error {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	conn, err := n.Host.DialTCP(ctx, n.Addr(lab.EtcdPort))
 	if err != nil {
-		return nil // refused at the door is refused as well
+		return nil // A refused connection also counts as a refusal.
 	}
 	defer conn.Close()
 	deadline, _ := ctx.Deadline()
@@ -107,9 +120,10 @@ func refusesEtcd(ctx context.Context, n *lab.Node) error {
 		return err
 	}
 	body := `{"key":"L3NlcnZpY2UvZGVtby8=","range_end":"L3NlcnZpY2UvZGVtbzA=","serializable":true}`
-	_, err = fmt.Fprintf(conn, "POST /v3/kv/range HTTP/1.1\r\nHost: witness\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s", len(body), body)
+	_, err = fmt.Fprintf(conn, "POST /v3/kv/range HTTP/1.1\r\nHost: witness\r\nContent-Type: application/json\r\n"+
+		"Content-Length: %d\r\n\r\n%s", len(body), body)
 	if err != nil {
-		return nil // closed already
+		return nil // The witness has already closed the connection.
 	}
 	response, err := http.ReadResponse(bufio.NewReader(conn), nil)
 	switch {
@@ -122,13 +136,15 @@ func refusesEtcd(ctx context.Context, n *lab.Node) error {
 	return nil
 }
 
+// TestAllWitnessesKilledUnderFailsafeMode checks that a primary with Patroni's failsafe_mode keeps
+// accepting writes while all witnesses are down, and after they return.
 func TestAllWitnessesKilledUnderFailsafeMode(t *testing.T) {
 	t.Parallel()
-	s := witnessStack(t, variant{failsafe: true})
-	o := s.observe(t)
-	before := s.view(t)
+	s := newWitnessStack(t, stackOptions{failsafe: true})
+	o := s.startProbes(t)
+	before := s.getClusterView(t)
 	store := etcdclient.New(t, s.client, s.endpoints[0])
-	lab.WaitFor(t, bound, "Patroni's list of members", func() bool {
+	lab.WaitFor(t, waitTimeout, "Patroni's list of members", func() bool {
 		reply, err := store.Get(t.Context(), "/"+namespace+"/"+scope+"/failsafe")
 		return err == nil && len(reply.Kvs) > 0
 	})
@@ -138,37 +154,43 @@ func TestAllWitnessesKilledUnderFailsafeMode(t *testing.T) {
 	s.witnesses.Start(t, s.witnesses.Nodes...)
 	s.witnesses.WaitLeader(t)
 	s.waitProtected(t)
-	lab.Sleep(t, 1.5*ttlSeconds*time.Second) // the old lease would have ended by now
-	after := s.view(t)
+	lab.Sleep(t, 1.5*ttlSeconds*time.Second) // The old lease would have expired by the end of this sleep.
+	after := s.getClusterView(t)
 	o.stop()
 	o.assertNoOutage(t, start)
 	o.assertOneWriter(t)
 	o.assertNoneLost(t)
-	assertHolder(t, after, before.Primary, before.Epoch)
-	s.assertPowered(t, start, nil)
+	assertPrimary(t, after, before.Primary, before.Epoch)
+	s.assertNotPoweredOff(t, start, nil)
 }
 
+// TestWitnessReturns checks that a witness catches up without a write outage, both after a restart
+// and after it is replaced with an empty disk.
 func TestWitnessReturns(t *testing.T) {
 	t.Parallel()
-	s := witnessStack(t, variant{})
-	back := s.witnesses.Others(s.witnesses.WaitLeader(t))[0]
-	o := s.observe(t)
+	s := newWitnessStack(t, stackOptions{})
+	returning := s.witnesses.Others(s.witnesses.WaitLeader(t))[0]
+	o := s.startProbes(t)
 	start := time.Now()
 
 	t.Run("restarted", func(t *testing.T) {
-		back.Host.KillAll(t)
-		lab.Sleep(t, loopSeconds*time.Second) // entries that it misses
-		s.witnesses.Start(t, back)
+		returning.Host.KillAll(t)
+		lab.Sleep(t, loopSeconds*time.Second) // The witness misses some log entries during this time.
+		s.witnesses.Start(t, returning)
 		s.waitSameDigest(t)
 	})
 	t.Run("with a wiped disk", func(t *testing.T) {
-		back.Host.KillAll(t)
-		// A change of the members is refused while another one is not finished.
-		s.witnesses.WaitCtlOutput(t, bound, "", "witness", "remove", back.Name) // its address goes to the new one
-		must.NoError(t, os.RemoveAll(filepath.Join(back.Dir, "data")))
-		back.Name, back.Join = "w4", true // the vote of the old one must not be cast twice
-		s.witnesses.Start(t, back)
-		s.witnesses.WaitCtlOutput(t, bound, "", "witness", "add", back.Name, back.Addr(lab.PeerPort))
+		returning.Host.KillAll(t)
+		// A membership change is refused while another one is in progress, so the commands are
+		// retried.
+		// The new witness takes over its address.
+		s.witnesses.WaitCtlOutput(t, waitTimeout, "", "witness", "remove", returning.Name)
+		must.NoError(t, os.RemoveAll(filepath.Join(returning.Dir, "data")))
+		// The witness needs a new name, so that the vote of the old one cannot be cast twice.
+		returning.Name = "w4"
+		returning.Join = true
+		s.witnesses.Start(t, returning)
+		s.witnesses.WaitCtlOutput(t, waitTimeout, "", "witness", "add", returning.Name, returning.Addr(lab.PeerPort))
 		s.waitSameDigest(t)
 	})
 	o.stop()
@@ -176,15 +198,14 @@ func TestWitnessReturns(t *testing.T) {
 	o.assertOneWriter(t)
 }
 
-// waitSameDigest waits until every witness has a vote and has shown the same
-// state hash at the same index, and fails the test at once if two differ at one
-// index.
+// waitSameDigest waits until every witness is a voter, and all have reported the same state hash at
+// the same log index. It fails the test at once if two hashes differ at one index.
 func (s *stack) waitSameDigest(t *testing.T) {
 	t.Helper()
 	names := lab.Map(s.witnesses.Nodes, func(n *lab.Node) string { return n.Name })
 	slices.Sort(names)
-	seen := map[uint64]map[string]string{} // index → witness → digest
-	lab.Wait(t, bound, "the same state hash on all witnesses", func(ctx context.Context) error {
+	seen := map[uint64]map[string]string{} // The keys are the log index and the witness name.
+	lab.Wait(t, waitTimeout, "the same state hash on all witnesses", func(ctx context.Context) error {
 		for _, n := range s.witnesses.Nodes {
 			status, err := n.Status(ctx)
 			if err != nil {
@@ -200,7 +221,8 @@ func (s *stack) waitSameDigest(t *testing.T) {
 			at[n.Name] = status.Digest
 			for other, digest := range at {
 				if digest != status.Digest {
-					t.Fatalf("at index %d %s has the state hash %s and %s has %s", status.Index, other, digest, n.Name, status.Digest)
+					t.Fatalf("at index %d %s has the state hash %s and %s has %s",
+						status.Index, other, digest, n.Name, status.Digest)
 				}
 			}
 			if len(at) == len(s.witnesses.Nodes) {

@@ -15,68 +15,73 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-// variant is how a case's cluster differs from the usual one.
-type variant struct {
-	fast     string // default off
-	failsafe bool
-	quorum   bool   // a corosync cluster besides
-	commit   string // whose programs run, if not those of this tree
-	prepare  func(*lab.Node)
+// stackOptions describes how a test's cluster differs from the default.
+type stackOptions struct {
+	fastFailover string // The default is "off".
+	failsafe     bool
+	withCorosync bool   // A corosync cluster is configured too.
+	commit       string // If this is set, the programs of that commit run instead of this tree's.
+	prepare      func(*lab.Node)
 }
 
-// witnessStack is a healthy database cluster over three witnesses, each database
-// host with a BMC, guarded and fully protected.
-func witnessStack(t *testing.T, v variant) *stack {
+// newWitnessStack returns a healthy database cluster whose store is three witnesses. Each database
+// host has a BMC, fencing is required, and the cluster can survive the failure of a host.
+func newWitnessStack(t *testing.T, options stackOptions) *stack {
 	t.Helper()
 	var l *lab.Lab
-	if v.commit == "" {
+	if options.commit == "" {
 		l = lab.Open(t)
 	} else {
-		l, v.prepare = lab.Open(t, "against"), lab.WithCommit(t, v.commit)
+		l = lab.Open(t, "against")
+		options.prepare = lab.WithCommit(t, options.commit)
 	}
-	w := NewWitnesses(t, l, v.prepare)
-	if v.commit != "" {
-		w.CtlPath = lab.BuildAt(t, v.commit, "dev", "cmd/witnessctl")
+	w := NewWitnesses(t, l, options.prepare)
+	if options.commit != "" {
+		w.CtlPath = lab.BuildAt(t, options.commit, "dev", "cmd/witnessctl")
 	}
 	s := &stack{lab: l, client: w.Client, witnesses: w, endpoints: w.Addrs(lab.EtcdPort), bmcs: map[string]*lab.BMC{}}
-	s.cluster = NewCluster(t, l, s.client, Settings{Endpoints: s.endpoints, Failsafe: v.failsafe})
+	s.cluster = NewCluster(t, l, s.client, Settings{Endpoints: s.endpoints, Failsafe: options.failsafe})
 	for i, m := range s.cluster.Members {
 		s.bmcs[m.Name] = l.AddBMC(t, i+1, m.Host)
 	}
-	w.ApplyConfig(t, s.cluster, s.bmcs, Policy{FastFailover: cmp.Or(v.fast, "off"), WithCorosync: v.quorum})
+	w.ApplyConfig(t, s.cluster, s.bmcs, Policy{
+		FastFailover: cmp.Or(options.fastFailover, "off"),
+		WithCorosync: options.withCorosync,
+	})
 	s.cluster.Bootstrap(t)
 	s.finder = probe.DNSFinder{Name: primaryName, Servers: w.Addrs(53), Dial: s.client.DialContext}
 	s.waitProtected(t)
-	if v.fast == "on" {
-		s.proveDevices(t)
+	if options.fastFailover == "on" {
+		s.testFenceDevices(t)
 	}
 	return s
 }
 
-// proveDevices powers every host off and on once, as an operator does in a quiet hour:
-// fast fencing acts only by devices that were seen to follow their hosts.
-func (s *stack) proveDevices(t *testing.T) {
+// testFenceDevices powers every host off and on once, as an operator would in a maintenance window.
+// Fast failover uses only fence devices that were seen to control their hosts.
+func (s *stack) testFenceDevices(t *testing.T) {
 	t.Helper()
-	off := func(m *Member) {
+	powerCycle := func(m *Member) {
 		t.Helper()
-		s.witnesses.Ctl(t, "fence", "off", m.Host.Name(), "--by", "alice", "--reason", "prove its BMC", "--yes", "--override", "fence.blast-radius")
-		s.revive(t, m)
+		s.witnesses.Ctl(t, "fence", "off", m.Host.Name(), "--by", "alice", "--reason", "prove its BMC",
+			"--yes", "--override", "fence.blast-radius")
+		s.restoreMember(t, m)
 	}
-	first := s.view(t).Primary
+	first := s.getClusterView(t).Primary
 	next := ""
 	for _, m := range s.cluster.Members {
 		if m.Name != first {
-			off(m)
+			powerCycle(m)
 			next = m.Name
 		}
 	}
 	s.switchTo(t, next, "prove the last BMC")
 	s.waitProtected(t)
-	off(s.cluster.Member(t, first))
+	powerCycle(s.cluster.Member(t, first))
 }
 
-// waitProtected waits until the witnesses call the cluster fully protected: they
-// would fence its holder, and somebody could take over.
+// waitProtected waits until all members are ready, and the witnesses report that the cluster would
+// survive a host failure: they could fence the primary, and a replica could take over.
 func (s *stack) waitProtected(t *testing.T) {
 	t.Helper()
 	s.witnesses.WaitView(t, "full protection of the cluster", func(v ClusterView) bool {
@@ -94,8 +99,9 @@ func (s *stack) waitProtected(t *testing.T) {
 // one loop_wait before Patroni reports it as streaming, so that one refusal is retried.
 func (s *stack) switchTo(t *testing.T, member, reason string) {
 	t.Helper()
-	lab.Wait(t, bound, "Patroni to report that "+member+" is streaming", func(context.Context) error {
-		out, err := s.witnesses.TryCtl(t.Context(), "switchover", scope, "--to", member, "--by", "alice", "--reason", reason)
+	lab.Wait(t, waitTimeout, "Patroni to report that "+member+" is streaming", func(context.Context) error {
+		out, err := s.witnesses.TryCtl(t.Context(), "switchover", scope, "--to", member, "--by", "alice", "--reason",
+			reason)
 		if err != nil && !strings.Contains(err.Error(), "it is not replicating from") {
 			t.Fatalf("%v\n%s", err, out)
 		}
@@ -103,50 +109,60 @@ func (s *stack) switchTo(t *testing.T, member, reason string) {
 	})
 }
 
-// view is the cluster as a quorum of the witnesses knows it.
-func (s *stack) view(t *testing.T) ClusterView {
+// getClusterView returns the cluster's status from a consistent read.
+func (s *stack) getClusterView(t *testing.T) ClusterView {
 	t.Helper()
 	return s.witnesses.WaitView(t, "an answer of the witnesses", func(ClusterView) bool { return true })
 }
 
-// assertHolder fails the test unless a member holds the cluster with this epoch.
-func assertHolder(t *testing.T, v ClusterView, holder string, epoch uint64) {
+// assertPrimary fails the test unless the view has the given primary and epoch (the number of
+// promotions).
+func assertPrimary(t *testing.T, v ClusterView, primary string, epoch uint64) {
 	t.Helper()
-	if v.Primary != holder || v.Epoch != epoch {
-		t.Errorf("%s holds epoch %d, want %s and epoch %d", v.Primary, v.Epoch, holder, epoch)
+	if v.Primary != primary || v.Epoch != epoch {
+		t.Errorf("%s holds epoch %d, want %s and epoch %d", v.Primary, v.Epoch, primary, epoch)
 	}
 }
 
-// assertPowered fails the test if a host was powered off since then, but for that of one member, which may be nil.
-func (s *stack) assertPowered(t *testing.T, since time.Time, but *Member) {
+// assertNotPoweredOff fails the test if the host of any member has been powered off since the given
+// time. except, which may be nil, is exempt.
+func (s *stack) assertNotPoweredOff(t *testing.T, since time.Time, except *Member) {
 	t.Helper()
 	for _, m := range s.cluster.Members {
-		if off, err := s.bmcs[m.Name].OffSince(since); err == nil && m != but {
+		if off, err := s.bmcs[m.Name].OffSince(since); err == nil && m != except {
 			t.Errorf("the host of %s was powered off at %s", m.Name, off.At)
 		}
 	}
 }
 
-// waitRun waits until the newest run of the cluster, which is nil before the first, is as wanted.
-func (s *stack) waitRun(t *testing.T, what string, want func(*api.Transition) bool) *api.Transition {
+// waitForTransition waits until the cluster's latest transition, such as a failover or a
+// switchover, satisfies want, and returns it. The transition is nil if there has been none yet.
+func (s *stack) waitForTransition(t *testing.T, what string, want func(*api.Transition) bool) *api.Transition {
 	t.Helper()
-	return lab.WaitValue(t, bound, what, func(ctx context.Context) (newest *api.Transition, err error) {
+	return lab.WaitValue(t, waitTimeout, what, func(ctx context.Context) (newest *api.Transition, err error) {
 		var body struct{ Runs []*api.Transition }
-		if err = s.witnesses.Get(ctx, "/v1/clusters/"+scope+"/history?consistent=true", &body); len(body.Runs) > 0 {
+		err = s.witnesses.Get(ctx, "/v1/clusters/"+scope+"/history?consistent=true", &body)
+		if len(body.Runs) > 0 {
 			newest = body.Runs[len(body.Runs)-1]
 		}
-		return newest, cmp.Or(err, lab.ErrorUnless(want(newest), newest))
+		isWanted := want(newest)
+		if err != nil {
+			return newest, err
+		}
+		return newest, lab.ErrorUnless(isWanted, newest)
 	})
 }
 
-// lastRun waits until the newest run is over and returns it.
-func (s *stack) lastRun(t *testing.T) *api.Transition {
+// waitForFinishedTransition waits until the latest transition has ended, and returns it.
+func (s *stack) waitForFinishedTransition(t *testing.T) *api.Transition {
 	t.Helper()
-	return s.waitRun(t, "the end of the run", func(r *api.Transition) bool { return r != nil && r.State != "running" && r.State != "blocked" })
+	return s.waitForTransition(t, "the end of the run", func(r *api.Transition) bool {
+		return r != nil && r.State != "running" && r.State != "blocked"
+	})
 }
 
-// assertPhases fails the test unless the run completed and has the named phases
-// in this order, others between them or not.
+// assertPhases fails the test unless the transition is of the given kind, has completed, and has
+// the named phases in this order. Other phases may lie between them.
 func assertPhases(t *testing.T, run *api.Transition, kind string, names ...string) {
 	t.Helper()
 	if run.Kind != kind || run.State != "completed" {
@@ -167,9 +183,9 @@ func assertPhases(t *testing.T, run *api.Transition, kind string, names ...strin
 	}
 }
 
-// revive gives a fenced host its power back by the witnesses, starts Patroni on
-// it, and waits until the cluster is whole again.
-func (s *stack) revive(t *testing.T, m *Member) {
+// restoreMember powers a fenced host on through the witnesses, if there are any, starts Patroni on
+// it, and waits until the cluster is healthy again.
+func (s *stack) restoreMember(t *testing.T, m *Member) {
 	t.Helper()
 	if s.witnesses != nil {
 		s.witnesses.Ctl(t, "fence", "on", m.Host.Name(), "--by", "alice", "--reason", "repaired")
