@@ -3,7 +3,6 @@
 package patronistack
 
 import (
-	"cmp"
 	"context"
 	"strings"
 	"testing"
@@ -25,16 +24,19 @@ func (s *stack) startAllClients(t *testing.T) []*client {
 // at any moment. It follows the kernel's events, because polling would miss a short gap.
 func (s *stack) watchVirtualIP(t *testing.T, m *member) (check func()) {
 	monitor := m.MustStart(t, lab.Command{Name: "addresses", Argv: []string{"ip", "-o", "monitor", "address"}})
-	sync := func(marker string) {
+	syncMonitor := func(marker string) {
 		lab.Wait(t, lab.DefaultTimeout, "the address monitor", func(ctx context.Context) error {
 			_, err := m.TryRun(ctx, "ip", "address", "replace", marker, "dev", "lo")
-			return cmp.Or(err, lab.CheckContains(monitor.Output(), marker))
+			if err != nil {
+				return err
+			}
+			return lab.CheckContains(monitor.Output(), marker)
 		})
 	}
-	sync("127.0.0.2/32")
+	syncMonitor("127.0.0.2/32")
 	initial := m.Run(t, "ip", "-o", "address")
 	return func() {
-		sync("127.0.0.3/32")
+		syncMonitor("127.0.0.3/32")
 		assigned := map[string]bool{}
 		for line := range strings.Lines(initial + monitor.Output()) {
 			// A line is "[Deleted] INDEX: INTERFACE inet ADDRESS/LENGTH ...".
@@ -57,12 +59,12 @@ func (s *stack) watchVirtualIP(t *testing.T, m *member) (check func()) {
 	}
 }
 
-// adoptUnderLoad moves the cluster to the witnesses, and requires that no client notices.
+// adoptUnderLoad moves the cluster from etcd to the witnesses, and requires that no client notices.
 func (s *stack) adoptUnderLoad(t *testing.T) {
 	primary := s.members[0]
 	clients := s.startAllClients(t)
 	checkVirtualIP := s.watchVirtualIP(t, primary)
-	s.configure(t)
+	s.runClusterAdopt(t)
 	for _, m := range s.members {
 		s.runScript(t, m, "--check", 0, m.name+" passed the checks", "restart "+s.layout.patroni+".service")
 	}
@@ -73,7 +75,10 @@ func (s *stack) adoptUnderLoad(t *testing.T) {
 	s.etcd.Run(t, "env", "ETCDCTL_API=3", "etcdctl", "--endpoints", etcdIP+":2379", "del", "--prefix", "/")
 	lab.Wait(t, lab.DefaultTimeout, "all clients to leave etcd", func(ctx context.Context) error {
 		out, err := s.etcd.TryRun(ctx, "ss", "-Htn", "state", "established", "not", "dst", etcdIP)
-		return cmp.Or(err, lab.ErrorUnless(out == "", out))
+		if err != nil {
+			return err
+		}
+		return lab.ErrorUnless(out == "", out)
 	})
 	for _, c := range clients {
 		c.requireNoErrors(t, "the adoption")
@@ -82,41 +87,43 @@ func (s *stack) adoptUnderLoad(t *testing.T) {
 	s.requireNoLoss(t, primary, clients...)
 }
 
-// snapshot returns a listing with checksums of everything that the script may change on a host.
-func snapshot(t *testing.T, m *member) string {
+// checksumConfigFiles returns a listing with checksums of everything that the adoption script may
+// change on a host.
+func checksumConfigFiles(t *testing.T, m *member) string {
 	const paths = "/etc/patroni /etc/systemd/system"
-	return shell(t, m.Host, "find "+paths+" -printf '%p %u %m\n' | sort; find "+paths+" -type f | sort | xargs cksum")
+	return runShell(t, m.Host,
+		"find "+paths+" -printf '%p %u %m\n' | sort; find "+paths+" -type f | sort | xargs cksum")
 }
 
-// TestAdoptionFailures checks that a script that cannot finish leaves the host as it found it, and
-// that the clients notice nothing.
+// TestAdoptionFailures checks that an adoption script that cannot finish leaves the host unchanged,
+// and that the clients notice nothing. The script moves a member from etcd to the witnesses.
 func TestAdoptionFailures(t *testing.T) {
 	s := newStack(t, autobase)
 	primary := s.members[0]
 	clients := s.startAllClients(t)
 	checkVirtualIP := s.watchVirtualIP(t, primary)
-	s.configure(t)
-	fails := func(t *testing.T, m *member, args string, want ...string) {
+	s.runClusterAdopt(t)
+	expectFailure := func(t *testing.T, m *member, args string, want ...string) {
 		t.Helper()
-		before := snapshot(t, m)
+		before := checksumConfigFiles(t, m)
 		s.runScript(t, m, args, 1, want...)
-		must.Equal(t, snapshot(t, m), before, "as the files after the failure")
+		must.Equal(t, checksumConfigFiles(t, m), before, "as the files after the failure")
 	}
-	dropIn := func(t *testing.T, unit, setting string) {
+	addDropIn := func(t *testing.T, unit, setting string) {
 		path := "/etc/systemd/system/" + unit + ".service.d/test.conf"
 		lab.WriteFile(t, primary.RootDir(), path, "[Service]\n"+setting+"\n")
-		shell(t, primary.Host, "systemctl daemon-reload")
-		t.Cleanup(func() { s.undo(t, primary, "rm "+path+"; systemctl daemon-reload") })
+		runShell(t, primary.Host, "systemctl daemon-reload")
+		t.Cleanup(func() { s.runCleanupCommand(t, primary, "rm "+path+"; systemctl daemon-reload") })
 	}
-	block := func(t *testing.T, match string) {
-		shell(t, primary.Host, "nft 'table ip test { chain out { type filter hook output priority 0; "+match+
+	blockWitnesses := func(t *testing.T, match string) {
+		runShell(t, primary.Host, "nft 'table ip test { chain out { type filter hook output priority 0; "+match+
 			" ip daddr != "+etcdIP+" tcp dport 2379 reject with tcp reset; }; }'")
-		t.Cleanup(func() { s.undo(t, primary, "nft delete table ip test") })
+		t.Cleanup(func() { s.runCleanupCommand(t, primary, "nft delete table ip test") })
 	}
 
 	t.Run("all obstacles are reported at once", func(t *testing.T) {
-		dropIn(t, "patroni", "KillMode=mixed")
-		block(t, "")
+		addDropIn(t, "patroni", "KillMode=mixed")
+		blockWitnesses(t, "")
 		watcher := primary.MustStart(t, lab.Command{
 			Dir: "/", Argv: []string{"etcdctl", "--endpoints", etcdIP + ":2379", "watch", "/service/shop/leader"},
 		})
@@ -125,47 +132,47 @@ func TestAdoptionFailures(t *testing.T) {
 		lab.WaitText(t, lab.DefaultTimeout, sockets, "etcdctl")
 		lab.WriteFile(t, primary.RootDir(), "etc/systemd/system/templates.service",
 			"[Service]\nExecStart=/opt/confd -watch\n[Install]\nWantedBy=multi-user.target\n")
-		shell(t, primary.Host, "systemctl enable templates")
-		defer shell(t, primary.Host, "systemctl disable templates")
-		fails(t, primary, "", "nothing was changed", "pause the cluster first", "KillMode=process",
+		runShell(t, primary.Host, "systemctl enable templates")
+		defer runShell(t, primary.Host, "systemctl disable templates")
+		expectFailure(t, primary, "", "nothing was changed", "pause the cluster first", "KillMode=process",
 			"no witness accepts requests", "--ignore-reader etcdctl", "confd (templates.service)")
 	})
 	t.Run("a restart would affect other programs", func(t *testing.T) {
-		dropIn(t, "patroni", "ExecStopPost=/usr/bin/pg_ctlcluster 15 main stop")
-		dropIn(t, "haproxy", "[Unit]\nPartOf=patroni.service")
-		fails(t, primary, "--check", "runs pg_ctl", "would restart haproxy.service too")
+		addDropIn(t, "patroni", "ExecStopPost=/usr/bin/pg_ctlcluster 15 main stop")
+		addDropIn(t, "haproxy", "[Unit]\nPartOf=patroni.service")
+		expectFailure(t, primary, "--check", "runs pg_ctl", "would restart haproxy.service too")
 	})
 	t.Run("warnings", func(t *testing.T) {
-		dropIn(t, "patroni", "[Unit]\nPartOf=etcd.service")
-		must.Get(s.rest(t.Context(), primary, "/config", `-X PATCH -d '{"synchronous_mode": true}'`))(t)
+		addDropIn(t, "patroni", "[Unit]\nPartOf=etcd.service")
+		must.Get(s.callREST(t.Context(), primary, "/config", `-X PATCH -d '{"synchronous_mode": true}'`))(t)
 		s.waitStreaming(t, primary, "sync")
 		s.runScript(t, primary, "--check", 0, "stopping etcd.service would stop Patroni", "replication is asynchronous")
 	})
 	s.setPaused(t, true)
 	t.Run("a standby does not go first", func(t *testing.T) {
-		fails(t, s.members[1], "", "nothing was changed", "on the primary first")
+		expectFailure(t, s.members[1], "", "nothing was changed", "on the primary first")
 	})
 	t.Run("vip-manager 1 is refused", func(t *testing.T) {
-		if vipManager() == "/usr/bin/vip-manager" {
+		if vipManagerPath() == "/usr/bin/vip-manager" {
 			t.Skip("only Debian 12 has both versions of vip-manager")
 		}
-		dropIn(t, "vip-manager", "ExecStart=\nExecStart=/usr/bin/vip-manager --config=/etc/patroni/vip-manager.yml")
-		fails(t, primary, "", "nothing was changed", "would remove the virtual IP "+virtualIP, "etcd v2")
+		addDropIn(t, "vip-manager", "ExecStart=\nExecStart=/usr/bin/vip-manager --config=/etc/patroni/vip-manager.yml")
+		expectFailure(t, primary, "", "nothing was changed", "would remove the virtual IP "+virtualIP, "etcd v2")
 	})
 	t.Run("Patroni cannot reach the witnesses", func(t *testing.T) {
-		block(t, "meta skuid postgres")
-		fails(t, primary, "--timeout 30", "was not moved", "Patroni runs with it again")
+		blockWitnesses(t, "meta skuid postgres")
+		expectFailure(t, primary, "--timeout 30", "was not moved", "Patroni runs with it again")
 	})
 	t.Run("vip-manager fails after Patroni has moved", func(t *testing.T) {
-		dropIn(t, "vip-manager", "ExecStartPre=/usr/bin/test ! -e /etc/patroni/witnesses-shop")
-		fails(t, primary, "", "was not moved", "vip-manager.service", "Patroni runs with it again")
+		addDropIn(t, "vip-manager", "ExecStartPre=/usr/bin/test ! -e /etc/patroni/witnesses-shop")
+		expectFailure(t, primary, "", "was not moved", "vip-manager.service", "Patroni runs with it again")
 		leader := s.etcd.Run(t, "etcdctl", "--endpoints", etcdIP+":2379", "get", "/service/shop/leader")
 		must.Contain(t, leader, primary.name)
 	})
 
 	// The script succeeds after the rollbacks, and a second run renews the certificates.
 	s.moveMembers(t)
-	s.configure(t)
+	s.runClusterAdopt(t)
 	s.setPaused(t, true)
 	s.moveMembers(t)
 	for _, c := range clients {
@@ -175,8 +182,9 @@ func TestAdoptionFailures(t *testing.T) {
 	s.requireNoLoss(t, primary, clients...)
 }
 
-// undo runs a command in the cleanup of a test, when its context is already canceled.
-func (s *stack) undo(t *testing.T, m *member, line string) {
+// runCleanupCommand runs a shell command during the cleanup of a test, when the test's context is
+// already canceled.
+func (s *stack) runCleanupCommand(t *testing.T, m *member, line string) {
 	if out, err := tryShell(context.WithoutCancel(t.Context()), m.Host, line, ""); err != nil {
 		t.Errorf("%v\n%s", err, out)
 	}

@@ -35,12 +35,12 @@ type client struct {
 	timeout time.Duration
 
 	mu     sync.Mutex
-	writes []write
+	writes []ackedWrite
 	errors []error
 }
 
-// write is an acknowledged row.
-type write struct {
+// ackedWrite is an acknowledged row.
+type ackedWrite struct {
 	id int64
 	at time.Time
 }
@@ -51,9 +51,10 @@ func (s *stack) startClient(t *testing.T, address, database string) *client {
 	return s.startClientWithTimeout(t, address, database, attemptTimeout)
 }
 
+// startClientWithTimeout is like startClient, with a custom timeout for each write attempt.
 func (s *stack) startClientWithTimeout(t *testing.T, address, database string, timeout time.Duration) *client {
 	t.Helper()
-	address = s.expand(nil, address)
+	address = s.expandPlaceholders(nil, address)
 	c := &client{name: address + "/" + database, timeout: timeout}
 	const options = "?sslmode=disable&default_query_exec_mode=simple_protocol"
 	c.config = must.Get(pgx.ParseConfig("postgres://app:secret@" + c.name + options))(t)
@@ -71,13 +72,14 @@ func (s *stack) startEntryClient(t *testing.T) *client {
 	return s.startClient(t, s.layout.entry, s.layout.entryDatabase())
 }
 
+// run inserts a row every writeInterval until ctx is canceled, and records each result.
 func (c *client) run(ctx context.Context) error {
 	defer c.disconnect()
 	for ctx.Err() == nil {
-		id, err := c.insert(ctx)
+		id, err := c.insertRow(ctx)
 		c.mu.Lock()
 		if err == nil {
-			c.writes = append(c.writes, write{id: id, at: time.Now()})
+			c.writes = append(c.writes, ackedWrite{id: id, at: time.Now()})
 		} else if ctx.Err() == nil {
 			c.errors = append(c.errors, fmt.Errorf("%s: %w", time.Now().Format("15:04:05.000"), err))
 			c.disconnect()
@@ -88,7 +90,8 @@ func (c *client) run(ctx context.Context) error {
 	return nil
 }
 
-func (c *client) insert(ctx context.Context) (id int64, err error) {
+// insertRow inserts one row and returns its ID. It connects first if necessary.
+func (c *client) insertRow(ctx context.Context) (id int64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()
 	if c.conn == nil {
@@ -107,7 +110,7 @@ func (c *client) disconnect() {
 	}
 }
 
-func (c *client) acknowledged() []write {
+func (c *client) ackedWrites() []ackedWrite {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return slices.Clone(c.writes)
@@ -125,7 +128,7 @@ func (c *client) takeErrors() []error {
 // waitForWrite waits for a write that starts after the call.
 func (c *client) waitForWrite(t *testing.T) {
 	t.Helper()
-	want := len(c.acknowledged()) + 2
+	want := len(c.ackedWrites()) + 2
 	lab.Wait(t, lab.DefaultTimeout, "a write through "+c.name, func(context.Context) error {
 		c.mu.Lock()
 		defer c.mu.Unlock()
@@ -145,8 +148,8 @@ func (c *client) requireNoErrors(t *testing.T, during string) {
 // longestGap returns the longest time without a write by any client that ended after since.
 func longestGap(since time.Time, clients ...*client) time.Duration {
 	var longest time.Duration
-	writes := slices.Concat(lab.Map(clients, (*client).acknowledged)...)
-	slices.SortFunc(writes, func(a, b write) int { return a.at.Compare(b.at) })
+	writes := slices.Concat(lab.Map(clients, (*client).ackedWrites)...)
+	slices.SortFunc(writes, func(a, b ackedWrite) int { return a.at.Compare(b.at) })
 	for i := 1; i < len(writes); i++ {
 		if writes[i].at.After(since) {
 			longest = max(longest, writes[i].at.Sub(writes[i-1].at))
@@ -160,8 +163,8 @@ func (s *stack) requireNoLoss(t *testing.T, primary *member, clients ...*client)
 	t.Helper()
 	for _, c := range clients {
 		c.stop()
-		ids := lab.Map(c.acknowledged(), func(w write) string { return fmt.Sprint(w.id) })
-		present := s.sql(t, primary, "SELECT count(*) FROM orders WHERE id IN ("+strings.Join(ids, ",")+")")
+		ids := lab.Map(c.ackedWrites(), func(w ackedWrite) string { return fmt.Sprint(w.id) })
+		present := s.runSQL(t, primary, "SELECT count(*) FROM orders WHERE id IN ("+strings.Join(ids, ",")+")")
 		must.Equal(t, present, fmt.Sprint(len(ids)), "as the number of rows of", c.name)
 	}
 }

@@ -10,7 +10,7 @@ import (
 )
 
 // layout describes how Patroni and the programs around it are installed. In its texts, {NAME}, {IP}
-// and {HOST} stand for the member, and the other words in braces are defined in stack.expand.
+// and {HOST} stand for the member. The other placeholders are defined in stack.expandPlaceholders.
 type layout struct {
 	name string
 
@@ -23,13 +23,14 @@ type layout struct {
 	restURL      string   // This is the URL of Patroni's REST API.
 	adoptSources []string // These are the arguments that tell `cluster adopt` about the cluster.
 
-	// haproxy is the configuration of a separate load balancer. It is empty if HAProxy and PgBouncer
-	// run on the database hosts.
+	// haproxy is the configuration of a separate load balancer. It is empty if HAProxy and
+	// PgBouncer run on the database hosts.
 	haproxy string
 	// entry is the address of the HAProxy that leads to the primary.
 	entry string
 }
 
+// hasMemberPoolers reports whether HAProxy and PgBouncer run on the database hosts.
 func (l *layout) hasMemberPoolers() bool { return l.haproxy == "" }
 
 // entryDatabase returns the name of the database at the entry.
@@ -70,6 +71,8 @@ postgresql:
   parameters: {unix_socket_directories: /var/lib/postgresql, shared_buffers: 16MB, fsync: "off"}
 `
 
+// patroniUnit returns a systemd unit that starts Patroni with the given configuration path. more
+// contains additional lines for the Service section.
 func patroniUnit(config, more string) string {
 	return "[Service]\nUser=postgres\nExecStart=/usr/bin/patroni " + config + "\nKillMode=process\n" + more +
 		"[Install]\nWantedBy=multi-user.target\n"
@@ -84,8 +87,8 @@ ExecStart=/usr/sbin/pgbouncer /etc/pgbouncer/%i.ini
 
 const pgbouncerUsers = `"app" "secret"` + "\n" + `"quorate" "secret"` + "\n"
 
-// pgbouncerConfig has the database shop in transaction pooling mode, and shop_session in session
-// pooling mode.
+// pgbouncerConfig returns a PgBouncer configuration with the database shop in transaction pooling
+// mode, and shop_session in session pooling mode.
 func pgbouncerConfig(instance, server, more string) string {
 	return strings.NewReplacer("{INSTANCE}", instance, "{SERVER}", server).Replace(`[databases]
 shop = {SERVER}
@@ -101,8 +104,9 @@ pool_mode = transaction
 `) + more
 }
 
-// haproxyConfig has health checks like those of the originals. They close all sessions of a server
-// whose REST API is unavailable for two seconds.
+// haproxyConfig returns an HAProxy configuration with health checks like those of Autobase, Pigsty
+// and Percona's guide. The checks close all sessions of a server whose REST API is unavailable for
+// two seconds.
 func haproxyConfig(port, serverPort, checkOptions string) string {
 	return `global
   stats socket ipv4@*:9999 level admin
@@ -192,8 +196,9 @@ EnvironmentFile=/etc/default/vip-manager
 ExecStart=/usr/local/bin/vip-manager --ip={VIP} --netmask=32 --interface=eth0 \
   --trigger-key="${VIP_KEY}" --trigger-value {NAME} --dcs-endpoints="${VIP_ENDPOINT}"
 `,
-		"etc/pgbouncer/1.ini":     pgbouncerConfig("1", "host=/var/lib/postgresql port=5432 dbname=postgres", ""),
-		"etc/haproxy/haproxy.cfg": haproxyConfig("5433", "6432", "check-ssl ca-file /pg/cert/ca.pem crt /pg/cert/both.pem"),
+		"etc/pgbouncer/1.ini": pgbouncerConfig("1", "host=/var/lib/postgresql port=5432 dbname=postgres", ""),
+		"etc/haproxy/haproxy.cfg": haproxyConfig("5433", "6432",
+			"check-ssl ca-file /pg/cert/ca.pem crt /pg/cert/both.pem"),
 	},
 	setup:    "mkdir /pg/bin && ln -s /pg/conf/{NAME}.yml /pg/bin/patroni.yml && chown -Rh postgres /pg",
 	patroni:  "patroni",
@@ -243,7 +248,7 @@ ExecStart=/usr/local/bin/vip-manager
 // writeCertificates gives each database host the same certificate of a private CA.
 func (s *stack) writeCertificates(t *testing.T) {
 	const create = `openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes`
-	s.Client.Run(t, "sh", "-ec", s.expand(nil, `mkdir cert; cd cert
+	s.Client.Run(t, "sh", "-ec", s.expandPlaceholders(nil, `mkdir cert; cd cert
 `+create+` -subj /CN=ca -keyout ca.key -out ca.pem -addext keyUsage=keyCertSign
 `+create+` -subj /CN=patroni -keyout server.key -out server.pem -CA ca.pem -CAkey ca.key \
   -addext basicConstraints=CA:FALSE -addext subjectAltName=IP:{IP1},IP:{IP2}

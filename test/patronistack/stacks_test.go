@@ -8,7 +8,8 @@ func TestAutobase(t *testing.T) { testLayout(t, autobase) }
 func TestPigsty(t *testing.T)   { testLayout(t, pigsty) }
 func TestPercona(t *testing.T)  { testLayout(t, percona) }
 
-// testLayout adopts a layout from etcd under load, and then changes its primary in every way.
+// testLayout moves a layout from etcd to the witnesses under load, and then changes its primary by
+// switchovers and by a failover.
 func testLayout(t *testing.T, l *layout) {
 	s := newStack(t, l)
 	if !t.Run("adoption", s.adoptUnderLoad) {

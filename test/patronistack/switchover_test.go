@@ -3,8 +3,8 @@
 package patronistack
 
 import (
-	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -23,19 +23,20 @@ import (
 // rtoTolerance is the largest accepted difference between the reported RTO and a client's outage.
 const rtoTolerance = 500 * time.Millisecond
 
-// configureEndpoints follows docs/guides/measuring.md and docs/guides/connection-draining.md.
+// configureEndpoints configures the witnesses to drain HAProxy and PgBouncer and to measure the
+// outage, as docs/guides/measuring.md and docs/guides/connection-draining.md describe.
 func (s *stack) configureEndpoints(t *testing.T) {
 	role := lab.ReadExample(t, "measuring/postgres.sql")
-	s.sql(t, s.primary, strings.ReplaceAll(role, "change me", "secret"))
+	s.runSQL(t, s.primary, strings.ReplaceAll(role, "change me", "secret"))
 	s.Apply(t, fmt.Sprintf(`endpoints:
 - {name: proxy, driver: haproxy, cluster: shop, settings: {address: %q, backend: primary}}
 - {name: pool, driver: pgbouncer, cluster: shop, settings: {address: %q, password: secret, database: %q}}
-`, strings.Join(s.addresses(9999), ","), strings.Join(s.poolers(), ","), "shop, shop_session"))
+`, strings.Join(s.haproxyAddresses(9999), ","), strings.Join(s.poolerAddresses(), ","), "shop, shop_session"))
 	s.configureSyntheticClient(t, false)
 }
 
-// configureSyntheticClient makes the witnesses write through the applications' pooler, or directly to
-// the primary. In the second case, they derive the RTO from the drain steps.
+// configureSyntheticClient makes the witnesses write through the applications' pooler, or directly
+// to the primary. In the second case, they derive the RTO from the drain steps.
 func (s *stack) configureSyntheticClient(t *testing.T, throughPooler bool) {
 	settings := "database: postgres, password: secret, interval: 200ms"
 	if throughPooler {
@@ -45,11 +46,11 @@ func (s *stack) configureSyntheticClient(t *testing.T, throughPooler bool) {
 	s.waitReadyForSwitchover(t)
 }
 
-// poolers returns the addresses of all PgBouncers.
-func (s *stack) poolers() []string {
+// poolerAddresses returns the addresses of all PgBouncers.
+func (s *stack) poolerAddresses() []string {
 	addresses := []string{proxyIP + ":6432"}
 	if s.layout.hasMemberPoolers() {
-		addresses = append(addresses, s.addresses(6432)...)
+		addresses = append(addresses, s.haproxyAddresses(6432)...)
 	}
 	return addresses
 }
@@ -68,37 +69,47 @@ func (s *stack) switchOver(t *testing.T) time.Duration {
 	if code != 0 {
 		t.Fatalf("the switchover exited with %d:\n%s", code, out)
 	}
-	s.primary = s.other(s.primary)
-	s.requireNothingPaused(t, s.poolers())
+	s.primary = s.otherMember(s.primary)
+	s.requireNothingPaused(t, s.poolerAddresses())
 	return s.reportedRTO(t, recovery.ModePlanned)
 }
 
-// reportedRTO waits until the latest execution has the given mode and has measured the RTO.
+// reportedRTO waits until the latest execution of a recovery plan has the given mode and has
+// measured the RTO, and returns that RTO.
 func (s *stack) reportedRTO(t *testing.T, mode string) time.Duration {
 	t.Helper()
-	e := lab.WaitValue(t, lab.DefaultTimeout, "the measurement", func(ctx context.Context) (*api.Execution, error) {
-		var list struct{ Executions []api.Execution }
-		if err := s.Get(ctx, "/v1/executions?limit=1&consistent=true", &list); err != nil || len(list.Executions) == 0 {
-			return nil, cmp.Or(err, lab.ErrorUnless(false, "no execution"))
-		}
-		var body struct{ Execution *api.Execution }
-		if err := s.Get(ctx, fmt.Sprintf("/v1/executions/%d?consistent=true", list.Executions[0].ID), &body); err != nil {
-			return nil, err
-		}
-		e := body.Execution
-		return e, lab.ErrorUnless(e.Mode == mode && e.Step("verify-shop").HasEnded(), e.Mode)
+	execution := lab.WaitValue(t, lab.DefaultTimeout, "the measurement",
+		func(ctx context.Context) (*api.Execution, error) {
+			var list struct{ Executions []api.Execution }
+			if err := s.Get(ctx, "/v1/executions?limit=1&consistent=true", &list); err != nil {
+				return nil, err
+			}
+			if len(list.Executions) == 0 {
+				return nil, errors.New("no execution")
+			}
+			var body struct{ Execution *api.Execution }
+			if err := s.Get(ctx, fmt.Sprintf("/v1/executions/%d?consistent=true", list.Executions[0].ID),
+				&body); err != nil {
+				return nil, err
+			}
+			execution := body.Execution
+			return execution, lab.ErrorUnless(execution.Mode == mode && execution.Step("verify-shop").HasEnded(),
+				execution.Mode)
+		})
+	shown := s.Ctl(t, "execution", "show", fmt.Sprint(execution.ID))
+	lab.WriteFile(t, s.Lab.LogDir(), fmt.Sprintf("execution-%d.txt", execution.ID), shown)
+	measured := execution.Step("verify-shop").Outcome.Measurement
+	hasFailed := slices.ContainsFunc(execution.Steps, func(step *api.ExecutionStep) bool {
+		return step.State == recovery.Failed
 	})
-	shown := s.Ctl(t, "execution", "show", fmt.Sprint(e.ID))
-	lab.WriteFile(t, s.Lab.LogDir(), fmt.Sprintf("execution-%d.txt", e.ID), shown)
-	measured := e.Step("verify-shop").Outcome.Measurement
-	hasFailed := slices.ContainsFunc(e.Steps, func(step *api.ExecutionStep) bool { return step.State == recovery.Failed })
 	if hasFailed || measured == nil || measured.Caveat != "" {
 		t.Fatalf("a step has failed, or the RTO is not confirmed:\n%s", shown)
 	}
 	return measured.RecoveryTime.Std()
 }
 
-// requireNothingPaused queries the consoles with psql, independently of the driver.
+// requireNothingPaused fails the test if one of the PgBouncers has a paused database. It queries
+// their consoles with psql, independently of the driver.
 func (s *stack) requireNothingPaused(t *testing.T, poolers []string) {
 	t.Helper()
 	for _, address := range poolers {
@@ -111,8 +122,9 @@ func (s *stack) requireNothingPaused(t *testing.T, poolers []string) {
 	}
 }
 
-// compareRTO fails only in a full run. The sample shares its CPU cores with other suites, which
-// delays the client and the witnesses by different amounts.
+// compareRTO compares the reported RTO with the outage that a client saw. It fails the test only in
+// a full run, because a sample run shares its CPU cores with other suites, which delays the client
+// and the witnesses by different amounts.
 func compareRTO(t *testing.T, reported, seen time.Duration) {
 	t.Helper()
 	difference := reported - seen
@@ -145,9 +157,13 @@ func (s *stack) switchOverUnderLoad(t *testing.T) {
 	s.requireNoLoss(t, s.primary, append(pooled, direct)...)
 }
 
-// switchOverWithSessionPooling requires that each session is disconnected, as the dry run announces.
+// switchOverWithSessionPooling requires that each session is disconnected, as the dry run
+// announces.
 func (s *stack) switchOverWithSessionPooling(t *testing.T) {
-	sessions := []*client{s.startClient(t, "{PROXY}:6432", "shop_session"), s.startClient(t, "{PROXY}:6432", "shop_session")}
+	sessions := []*client{
+		s.startClient(t, "{PROXY}:6432", "shop_session"),
+		s.startClient(t, "{PROXY}:6432", "shop_session"),
+	}
 	pooled := s.startClient(t, "{PROXY}:6432", "shop")
 	must.Contain(t, s.waitReadyForSwitchover(t), "2 clients in session pooling mode will have to reconnect")
 	reported := s.switchOver(t)
@@ -165,7 +181,8 @@ func (s *stack) switchOverWithSessionPooling(t *testing.T) {
 	s.requireNoLoss(t, s.primary, append(sessions, pooled)...)
 }
 
-// failOver crashes the primary's host without closing its connections.
+// failOver crashes the primary's host without closing its connections, and checks the reported RTO
+// and that no write is lost.
 func (s *stack) failOver(t *testing.T) {
 	// The drain steps cannot confirm that a virtual IP has left a host that does not respond.
 	s.configureSyntheticClient(t, s.layout.hasMemberPoolers())
@@ -174,14 +191,15 @@ func (s *stack) failOver(t *testing.T) {
 	failed := s.primary
 	since := time.Now()
 	failed.Panic(t)
-	s.primary = s.other(failed)
+	s.primary = s.otherMember(failed)
 
 	reported := s.reportedRTO(t, recovery.ModeAfterFailover)
 	pooled.waitForWrite(t)
 	direct.waitForWrite(t)
-	t.Logf("a client that bypasses the applications' pooler had an outage of %.2f s", longestGap(since, direct).Seconds())
+	t.Logf("a client that bypasses the applications' pooler had an outage of %.2f s",
+		longestGap(since, direct).Seconds())
 	compareRTO(t, reported, longestGap(since, pooled))
 	isOnFailedHost := func(address string) bool { return strings.HasPrefix(address, failed.IP()+":") }
-	s.requireNothingPaused(t, slices.DeleteFunc(s.poolers(), isOnFailedHost))
+	s.requireNothingPaused(t, slices.DeleteFunc(s.poolerAddresses(), isOnFailedHost))
 	s.requireNoLoss(t, s.primary, pooled, direct)
 }

@@ -24,8 +24,9 @@ const (
 // isFull is set by `make integration RUN=stacks`.
 var isFull = lab.IsFullRun()
 
-// stack is a Patroni cluster of two members that runs on etcd, and three witnesses that do not know
-// it yet. The host proxy runs the applications' PgBouncer, which connects to the layout's entry.
+// stack is a two-member Patroni cluster that runs on etcd, and three witnesses that do not know the
+// cluster yet. The host named proxy runs the applications' PgBouncer, which connects to the
+// layout's entry address.
 type stack struct {
 	*lab.WitnessCluster
 	layout  *layout
@@ -41,6 +42,7 @@ type member struct {
 	bmc  *lab.BMC
 }
 
+// newStack creates the hosts, installs the layout, and starts the cluster on etcd.
 func newStack(t *testing.T, l *layout) *stack {
 	env := lab.Open(t)
 	s := &stack{WitnessCluster: env.InitWitnesses(t, lab.WitnessOptions{}), layout: l}
@@ -51,18 +53,22 @@ func newStack(t *testing.T, l *layout) *stack {
 	}})
 	s.proxy = env.AddRoutedHost(t, "proxy", proxyIP)
 	for i := 1; i <= 2; i++ {
-		m := &member{Host: env.AddRoutedHost(t, fmt.Sprint("db", i), fmt.Sprint("10.0.5.2", i)), name: fmt.Sprint("pg", i)}
+		m := &member{
+			Host: env.AddRoutedHost(t, fmt.Sprint("db", i), fmt.Sprint("10.0.5.2", i)),
+			name: fmt.Sprint("pg", i),
+		}
 		bmcHost := env.AddRoutedHost(t, fmt.Sprint("bmc", i), fmt.Sprint("10.0.7.2", i))
 		m.bmc = bmcHost.ServeBMC(t, m.Host, "-user", "fence", "-password", "secret")
 		s.members = append(s.members, m)
 	}
-	s.install(t)
-	s.start(t)
+	s.installLayout(t)
+	s.startServices(t)
 	return s
 }
 
-// vipManager returns the path of a vip-manager that supports the etcd v3 API. See test/install.sh.
-func vipManager() string {
+// vipManagerPath returns the path of a vip-manager that supports the etcd v3 API. See
+// test/install.sh.
+func vipManagerPath() string {
 	const unpacked = "/usr/local/lib/quorate-test/vip-manager2/usr/bin/vip-manager"
 	if _, err := os.Stat(unpacked); err == nil {
 		return unpacked
@@ -70,8 +76,9 @@ func vipManager() string {
 	return "/usr/bin/vip-manager"
 }
 
-// expand replaces the placeholders of a layout. m may be nil if the text is not for one member.
-func (s *stack) expand(m *member, text string) string {
+// expandPlaceholders replaces the placeholders of a layout. m may be nil if the text is not for one
+// member.
+func (s *stack) expandPlaceholders(m *member, text string) string {
 	m = cmp.Or(m, s.members[0])
 	return strings.NewReplacer(
 		"{NAME}", m.name, "{IP}", m.IP(), "{HOST}", m.Name(), "{VIP}", virtualIP, "{ETCD}", etcdIP, "{PROXY}", proxyIP,
@@ -80,16 +87,17 @@ func (s *stack) expand(m *member, text string) string {
 	).Replace(text)
 }
 
-func (s *stack) install(t *testing.T) {
+// installLayout boots systemd on the database hosts and the proxy, and writes the layout's files.
+func (s *stack) installLayout(t *testing.T) {
 	programs := t.TempDir()
-	s.Client.Run(t, "cp", vipManager(), programs)
+	s.Client.Run(t, "cp", vipManagerPath(), programs)
 	for _, h := range []*lab.Host{s.members[0].Host, s.members[1].Host, s.proxy} {
 		h.BootSystemd(t, programs+":/usr/local/bin")
-		shell(t, h, "mkdir -p /var/log/journal && journalctl --flush")
+		runShell(t, h, "mkdir -p /var/log/journal && journalctl --flush")
 		t.Cleanup(func() { s.saveJournal(t, h) })
-		shell(t, h, "useradd --system --home-dir /var/lib/postgresql --create-home postgres")
+		runShell(t, h, "useradd --system --home-dir /var/lib/postgresql --create-home postgres")
 		lab.WriteFile(t, h.RootDir(), "etc/hosts",
-			s.expand(nil, "127.0.0.1 localhost\n{IP1} db1.example.test\n{IP2} db2.example.test\n"))
+			s.expandPlaceholders(nil, "127.0.0.1 localhost\n{IP1} db1.example.test\n{IP2} db2.example.test\n"))
 		lab.WriteFile(t, h.RootDir(), "etc/systemd/system/pgbouncer@.service", pgbouncerUnit)
 		lab.WriteFile(t, h.RootDir(), "etc/pgbouncer/users", pgbouncerUsers)
 	}
@@ -97,39 +105,43 @@ func (s *stack) install(t *testing.T) {
 	for _, m := range s.members {
 		for path, text := range s.layout.files {
 			text = strings.ReplaceAll(text, "{BIN}", lab.PostgresBinDir(t))
-			lab.WriteFile(t, m.RootDir(), s.expand(m, path), s.expand(m, text))
+			lab.WriteFile(t, m.RootDir(), s.expandPlaceholders(m, path), s.expandPlaceholders(m, text))
 		}
-		shell(t, m.Host, s.expand(m, s.layout.setup)+"\nsystemctl daemon-reload")
+		runShell(t, m.Host, s.expandPlaceholders(m, s.layout.setup)+"\nsystemctl daemon-reload")
 	}
-	host, port, _ := strings.Cut(s.expand(nil, s.layout.entry), ":")
+	host, port, _ := strings.Cut(s.expandPlaceholders(nil, s.layout.entry), ":")
 	server := "host=" + host + " port=" + port + " dbname=" + s.layout.entryDatabase()
 	lab.WriteFile(t, s.proxy.RootDir(), "etc/pgbouncer/1.ini", pgbouncerConfig("1", server, ""))
-	lab.WriteFile(t, s.proxy.RootDir(), "etc/haproxy/haproxy.cfg", s.expand(nil, s.layout.haproxy))
+	lab.WriteFile(t, s.proxy.RootDir(), "etc/haproxy/haproxy.cfg", s.expandPlaceholders(nil, s.layout.haproxy))
 }
 
 // saveJournal adds the journal of a host to the logs of the test. The host may be off.
 func (s *stack) saveJournal(t *testing.T, h *lab.Host) {
-	argv := []string{"journalctl", "--no-pager", "--output=short-precise", "--directory", h.RootDir() + "/var/log/journal"}
+	argv := []string{
+		"journalctl", "--no-pager", "--output=short-precise", "--directory", h.RootDir() + "/var/log/journal",
+	}
 	out, _ := s.Client.TryRun(context.WithoutCancel(t.Context()), argv...)
 	lab.WriteFile(t, s.Lab.LogDir(), h.Name()+"-journal.log", out)
 }
 
-func (s *stack) start(t *testing.T) {
+// startServices starts Patroni with the first member as the primary, creates the test table, starts
+// the layout's other services, and waits until they route clients to the primary.
+func (s *stack) startServices(t *testing.T) {
 	primary := s.members[0]
 	s.primary = primary
-	shell(t, primary.Host, "systemctl start "+s.layout.patroni)
+	runShell(t, primary.Host, "systemctl start "+s.layout.patroni)
 	s.waitREST(t, primary, "/primary")
-	shell(t, s.members[1].Host, "systemctl start "+s.layout.patroni)
-	s.sql(t, primary, "CREATE ROLE app LOGIN PASSWORD 'secret'; CREATE TABLE orders (id bigserial PRIMARY KEY);"+
+	runShell(t, s.members[1].Host, "systemctl start "+s.layout.patroni)
+	s.runSQL(t, primary, "CREATE ROLE app LOGIN PASSWORD 'secret'; CREATE TABLE orders (id bigserial PRIMARY KEY);"+
 		"GRANT ALL ON orders, orders_id_seq TO app")
 	s.waitStreaming(t, primary, "async")
 	for _, m := range s.members {
-		shell(t, m.Host, "systemctl start "+strings.Join(s.layout.services, " "))
+		runShell(t, m.Host, "systemctl start "+strings.Join(s.layout.services, " "))
 	}
 	if !s.layout.hasMemberPoolers() {
-		shell(t, s.proxy, "systemctl start haproxy")
+		runShell(t, s.proxy, "systemctl start haproxy")
 	}
-	shell(t, s.proxy, "systemctl start pgbouncer@1")
+	runShell(t, s.proxy, "systemctl start pgbouncer@1")
 	s.waitRouted(t, primary)
 }
 
@@ -137,7 +149,7 @@ func tryShell(ctx context.Context, h *lab.Host, line, stdin string) (string, err
 	return h.Exec(ctx, lab.Command{Dir: "/", Argv: []string{"sh", "-ec", line}, Stdin: stdin, Combined: true})
 }
 
-func shell(t *testing.T, h *lab.Host, line string) string {
+func runShell(t *testing.T, h *lab.Host, line string) string {
 	t.Helper()
 	out, err := tryShell(t.Context(), h, line, "")
 	if err != nil {
@@ -146,39 +158,45 @@ func shell(t *testing.T, h *lab.Host, line string) string {
 	return out
 }
 
-func psql(t *testing.T) string {
+func psqlCommand(t *testing.T) string {
 	return lab.PostgresBinDir(t) + "/psql -XAtq -v ON_ERROR_STOP=1 -h /var/lib/postgresql -U postgres"
 }
 
-// sql runs statements on a member as the superuser.
-func (s *stack) sql(t *testing.T, m *member, statements string) string {
+// runSQL runs statements on a member as the superuser.
+func (s *stack) runSQL(t *testing.T, m *member, statements string) string {
 	t.Helper()
-	out, err := tryShell(t.Context(), m.Host, psql(t), statements)
+	out, err := tryShell(t.Context(), m.Host, psqlCommand(t), statements)
 	if err != nil {
 		t.Fatalf("%s: %v\n%s", m.name, err, out)
 	}
 	return strings.TrimSpace(out)
 }
 
-// rest sends a request to the REST API of a member, and fails unless the status is 200.
-func (s *stack) rest(ctx context.Context, m *member, path, options string) (string, error) {
+// callREST sends a request to the REST API of a member, and fails unless the status is 200.
+func (s *stack) callREST(ctx context.Context, m *member, path, options string) (string, error) {
 	const curl = "curl -sSf -m 10 -u patroni:secret --cacert /pg/cert/ca.pem --cert /pg/cert/both.pem "
-	return tryShell(ctx, m.Host, curl+options+" "+s.expand(m, s.layout.restURL)+path, "")
+	return tryShell(ctx, m.Host, curl+options+" "+s.expandPlaceholders(m, s.layout.restURL)+path, "")
 }
 
+// waitREST waits until a request to the member's REST API succeeds, and the response contains all
+// of want.
 func (s *stack) waitREST(t *testing.T, m *member, path string, want ...string) {
 	t.Helper()
-	lab.WaitText(t, lab.DefaultTimeout, func(ctx context.Context) (string, error) { return s.rest(ctx, m, path, "") }, want...)
+	lab.WaitText(t, lab.DefaultTimeout,
+		func(ctx context.Context) (string, error) { return s.callREST(ctx, m, path, "") }, want...)
 }
 
 // setPaused does what `patronictl pause --wait` and `patronictl resume --wait` do.
 func (s *stack) setPaused(t *testing.T, paused bool) {
 	t.Helper()
-	must.Get(s.rest(t.Context(), s.members[0], "/config", fmt.Sprintf(`-X PATCH -d '{"pause": %t}'`, paused)))(t)
+	must.Get(s.callREST(t.Context(), s.members[0], "/config", fmt.Sprintf(`-X PATCH -d '{"pause": %t}'`, paused)))(t)
 	for _, m := range s.members {
 		lab.Wait(t, lab.DefaultTimeout, m.name+" to notice the pause", func(ctx context.Context) error {
-			out, err := s.rest(ctx, m, "/health", "")
-			return cmp.Or(err, lab.ErrorUnless(strings.Contains(out, `"pause": true`) == paused, out))
+			out, err := s.callREST(ctx, m, "/health", "")
+			if err != nil {
+				return err
+			}
+			return lab.ErrorUnless(strings.Contains(out, `"pause": true`) == paused, out)
 		})
 	}
 }
@@ -189,7 +207,7 @@ func (s *stack) waitStreaming(t *testing.T, primary *member, syncState string) {
 	const query = "SELECT '<' || sync_state || '>' FROM pg_stat_replication " +
 		"WHERE state = 'streaming' AND application_name IN ('pg1', 'pg2')"
 	lab.WaitText(t, lab.DefaultTimeout, func(ctx context.Context) (string, error) {
-		return tryShell(ctx, primary.Host, psql(t), query)
+		return tryShell(ctx, primary.Host, psqlCommand(t), query)
 	}, "<"+syncState+">")
 }
 
@@ -204,19 +222,25 @@ func (s *stack) waitRouted(t *testing.T, primary *member) {
 	for _, m := range s.members {
 		lab.Wait(t, lab.DefaultTimeout, "the virtual IP on "+primary.name, func(ctx context.Context) error {
 			has, err := hasVirtualIP(ctx, m)
-			return cmp.Or(err, lab.ErrorUnless(has == (m == primary), m.name))
+			if err != nil {
+				return err
+			}
+			return lab.ErrorUnless(has == (m == primary), m.name)
 		})
 	}
-	for _, address := range s.addresses(9999) {
+	for _, address := range s.haproxyAddresses(9999) {
 		lab.Wait(t, lab.DefaultTimeout, "HAProxy at "+address, func(ctx context.Context) error {
 			up, err := s.serversUp(ctx, address)
-			return cmp.Or(err, lab.ErrorUnless(up == primary.name, up))
+			if err != nil {
+				return err
+			}
+			return lab.ErrorUnless(up == primary.name, up)
 		})
 	}
 }
 
-// addresses returns a port on each host that runs HAProxy.
-func (s *stack) addresses(port int) []string {
+// haproxyAddresses returns the address of the given port on each host that runs HAProxy.
+func (s *stack) haproxyAddresses(port int) []string {
 	ips := []string{proxyIP}
 	if s.layout.hasMemberPoolers() {
 		ips = lab.Map(s.members, (*member).IP)
@@ -247,11 +271,12 @@ func (s *stack) serversUp(ctx context.Context, address string) (string, error) {
 	return strings.Join(up, ","), err
 }
 
-// configure runs `witnessctl cluster adopt`, which writes the script.
-func (s *stack) configure(t *testing.T) {
+// runClusterAdopt runs `witnessctl cluster adopt`, which configures the cluster on the witnesses
+// and writes the script that moves each member from etcd to the witnesses.
+func (s *stack) runClusterAdopt(t *testing.T) {
 	t.Helper()
 	hosts := lab.Map(s.members, func(m *member) string { return m.name })
-	if s.layout == percona { // Its hosts are named after their host names.
+	if s.layout == percona { // In this layout, the hosts are identified by host name, not by member name.
 		hosts = lab.Map(s.members, (*member).Name)
 	}
 	args := []string{"cluster", "adopt", "--site-failover", "sync"}
@@ -259,7 +284,7 @@ func (s *stack) configure(t *testing.T) {
 		args = append(args, "--site", hosts[i]+"="+site, "--bmc", hosts[i]+"=https://fence@"+s.members[i].bmc.Host.IP())
 	}
 	for _, arg := range s.layout.adoptSources {
-		args = append(args, s.expand(nil, arg))
+		args = append(args, s.expandPlaceholders(nil, arg))
 	}
 	out, code := s.CtlWithInput(t, "secret\nsecret\n", args...)
 	if code != 0 {
@@ -268,7 +293,8 @@ func (s *stack) configure(t *testing.T) {
 	must.Contain(t, out, "vip-manager", "confd")
 }
 
-// runScript runs the adoption script on a member, and requires an exit code and some output.
+// runScript runs the adoption script on a member. It ends the test unless the script exits with the
+// given code and prints all of want.
 func (s *stack) runScript(t *testing.T, m *member, args string, code int, want ...string) {
 	t.Helper()
 	out, err := tryShell(t.Context(), m.Host, "python3 - "+args, lab.ReadFile(t, s.Lab.DataDir(), "shop.py"))
@@ -294,18 +320,21 @@ func (s *stack) moveMembers(t *testing.T) {
 func (s *stack) waitHealthy(t *testing.T, primary *member) {
 	t.Helper()
 	s.waitStreaming(t, primary, "sync")
-	s.waitREST(t, s.other(primary), "/sync")
+	s.waitREST(t, s.otherMember(primary), "/sync")
 	lab.Wait(t, lab.DefaultTimeout, primary.name+" as the primary at the witnesses", func(ctx context.Context) error {
 		var body struct {
 			Cluster lab.ClusterStatus
 		}
 		err := s.Get(ctx, "/v1/clusters/shop?consistent=true", &body)
-		return cmp.Or(err, lab.ErrorUnless(body.Cluster.IsServing() && body.Cluster.Primary == primary.name, body))
+		if err != nil {
+			return err
+		}
+		return lab.ErrorUnless(body.Cluster.IsServing() && body.Cluster.Primary == primary.name, body)
 	})
 	s.waitRouted(t, primary)
 }
 
-func (s *stack) other(m *member) *member {
+func (s *stack) otherMember(m *member) *member {
 	if m == s.members[0] {
 		return s.members[1]
 	}
