@@ -1,9 +1,10 @@
-// Package ports reserves ports for servers that have to be told theirs before they start:
-// in tests, and in the demo. A server that can say where it listens takes port 0 instead.
+// Package ports reserves ports for servers that must be given their port before they start, in
+// tests and in the demo. A server that can report where it listens should use port 0 instead.
 //
-// A port that was found by listening on port 0 and closing is anybody's again. These lie
-// below the range from which Linux gives out ports, and each is reserved by an abstract
-// socket of its name, which all processes of a network namespace see, also in a chroot.
+// A port that was found by listening on port 0 and closing the socket can be taken by any other
+// process. The ports of this package therefore lie below Linux's ephemeral range. Each port is
+// reserved by an abstract Unix socket that is named after it, and that all processes in the network
+// namespace see, even in a chroot.
 package ports
 
 import (
@@ -14,24 +15,29 @@ import (
 	"syscall"
 )
 
-// Linux's ephemeral ports begin at 32768, Kubernetes' node ports at 30000.
-const first, count = 20000, 10000
+// Ports are reserved from this range. Kubernetes' node ports start at 30000, and Linux's ephemeral
+// ports start at 32768.
+const (
+	firstPort = 20000
+	portCount = 10000
+)
 
-// T is what this package needs of a test.
+// T is the part of [testing.TB] that this package needs.
 type T interface {
 	Helper()
 	Fatal(args ...any)
 	Cleanup(func())
 }
 
-// Port returns a port that is the test's until it ends.
+// Port returns a port that is reserved until the test ends. It fails the test if no port is
+// available.
 func Port(t T) int {
 	t.Helper()
-	port, held, err := Reserve()
+	port, reservation, err := Reserve()
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = held.Close() })
+	t.Cleanup(func() { _ = reservation.Close() })
 	return port
 }
 
@@ -41,36 +47,40 @@ func Addr(t T) string {
 	return fmt.Sprint("127.0.0.1:", Port(t))
 }
 
-// Reserve returns a port that is free for TCP and UDP on every IPv4 address, and that no
-// other caller gets until held is closed.
-func Reserve() (port int, held io.Closer, err error) {
-	start := rand.IntN(count)
-	for i := range count {
-		port = first + (start+i)%count
-		if held, err = reserve(port); err == nil {
-			return port, held, nil
+// Reserve returns a port that is free for TCP and UDP on every IPv4 address. No other caller gets
+// that port until reservation is closed. Reserve returns an error if no port in the range can be
+// reserved.
+func Reserve() (port int, reservation io.Closer, err error) {
+	start := rand.IntN(portCount)
+	for i := range portCount {
+		port = firstPort + (start+i)%portCount
+		if reservation, err = reservePort(port); err == nil {
+			return port, reservation, nil
 		}
 	}
-	return 0, nil, fmt.Errorf("no port from %d to %d can be reserved: %w", first, first+count-1, err)
+	return 0, nil, fmt.Errorf("no port from %d to %d can be reserved: %w", firstPort, firstPort+portCount-1, err)
 }
 
-func reserve(port int) (io.Closer, error) {
-	held, err := net.ListenPacket("unixgram", fmt.Sprint("@quorate-port-", port))
+// reservePort reserves one port, and returns an error if it is already reserved or in use. Closing
+// the result ends the reservation.
+func reservePort(port int) (io.Closer, error) {
+	reservation, err := net.ListenPacket("unixgram", fmt.Sprint("@quorate-port-", port))
 	if err != nil {
 		return nil, err
 	}
 	for _, kind := range []int{syscall.SOCK_STREAM, syscall.SOCK_DGRAM} {
-		if err := try(kind, port); err != nil {
-			_ = held.Close()
+		if err := tryBind(kind, port); err != nil {
+			_ = reservation.Close()
 			return nil, err
 		}
 	}
-	return held, nil
+	return reservation, nil
 }
 
-// try binds a port for a moment. No process is started meanwhile: it would have a copy of
-// the socket, and keep the port bound, until its program runs.
-func try(kind, port int) error {
+// tryBind binds a socket of the given type to the port, and closes it again. It prevents forks
+// meanwhile, because a child process would inherit the socket and keep the port bound until it
+// calls exec.
+func tryBind(kind, port int) error {
 	syscall.ForkLock.RLock()
 	defer syscall.ForkLock.RUnlock()
 	fd, err := syscall.Socket(syscall.AF_INET, kind, 0)

@@ -10,7 +10,8 @@ import (
 	"testing"
 )
 
-// TestReserved: no port is given twice, and each can be bound at once, while processes are started.
+// TestReserved checks that no port is returned twice, and that each port can be bound at once, even
+// while child processes are being started.
 func TestReserved(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	var forks sync.WaitGroup
@@ -52,7 +53,7 @@ func TestAPortInUseIsNotGiven(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := reserve(at.(*syscall.SockaddrInet4).Port); err == nil {
+		if _, err := reservePort(at.(*syscall.SockaddrInet4).Port); err == nil {
 			t.Errorf("the port of a socket of type %d is given", kind)
 		}
 	}
