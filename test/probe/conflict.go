@@ -6,73 +6,77 @@ import (
 	"time"
 )
 
-// span is one uninterrupted series of writes accepted by a host. It certainly
-// accepted writes from opened (its first write had been committed) to closed
-// (its last one had not been yet); for a single write these are reversed.
-type span struct {
-	host           string
-	opened, closed time.Time
-	writes         []AcceptedWrite
+// writeSeries is one uninterrupted series of writes that a host accepted. The host certainly
+// accepted writes during the whole interval [from, to]: at from, its first write had been
+// committed, and at to, its last write had not been committed yet. For a single write, from is
+// after to.
+type writeSeries struct {
+	host     string
+	from, to time.Time
+	writes   []AcceptedWrite
 }
 
-// Conflicts returns one sentence per proof that two hosts accepted writes at the
-// same time, or that a host accepted a write on a timeline that another host
-// had already left behind or was writing to as well. No proof is an empty list.
+// Conflicts returns a description of each piece of evidence for a split-brain, or an empty list if
+// there is none. It is evidence if two hosts accepted writes at the same time, or if a host
+// accepted a write on a PostgreSQL timeline that another host had already left or also wrote to.
 func Conflicts(accepted []AcceptedWrite) []string {
-	spans := spansOf(accepted)
+	spans := groupIntoSeries(accepted)
 	var found []string
 	for i, a := range spans {
 		for _, b := range spans[i+1:] {
 			if a.host == b.host {
 				continue
 			}
-			if at, both := overlap(a, b); both {
+			if at, both := findOverlap(a, b); both {
 				found = append(found, fmt.Sprintf("%s and %s both accepted writes at %s",
 					a.host, b.host, at.Format(time.RFC3339Nano)))
 			}
 		}
 	}
-	return append(found, stale(accepted)...)
+	return append(found, findStaleWrites(accepted)...)
 }
 
-func spansOf(accepted []AcceptedWrite) []span {
+// groupIntoSeries groups the writes by host and series number. The writes of each series must be in
+// chronological order.
+func groupIntoSeries(accepted []AcceptedWrite) []writeSeries {
 	type key struct {
 		host string
 		run  int
 	}
 	index := map[key]int{}
-	var spans []span
+	var spans []writeSeries
 	for _, a := range accepted {
 		k := key{a.Host, a.Series}
 		i, known := index[k]
 		if !known {
 			i = len(spans)
 			index[k] = i
-			spans = append(spans, span{host: a.Host, opened: a.End})
+			spans = append(spans, writeSeries{host: a.Host, from: a.End})
 		}
-		spans[i].closed = a.Start
+		spans[i].to = a.Start
 		spans[i].writes = append(spans[i].writes, a)
 	}
 	return spans
 }
 
-// overlap tells whether both series certainly accepted writes at one instant.
-func overlap(a, b span) (time.Time, bool) {
-	from, to := a.opened, a.closed
-	if b.opened.After(from) {
-		from = b.opened
+// findOverlap reports whether both series certainly accepted writes at the same instant, and
+// returns such an instant.
+func findOverlap(a, b writeSeries) (time.Time, bool) {
+	from, to := a.from, a.to
+	if b.from.After(from) {
+		from = b.from
 	}
-	if b.closed.Before(to) {
-		to = b.closed
+	if b.to.Before(to) {
+		to = b.to
 	}
 	if !from.After(to) {
 		return from, true
 	}
-	// A series of one write has no certain length, but a write that lies wholly
-	// within the other's series is a conflict as well.
-	for _, pair := range [2][2]span{{a, b}, {b, a}} {
+	// A series with one write has no certain duration. However, a write that lies entirely within
+	// the other series is also a conflict.
+	for _, pair := range [2][2]writeSeries{{a, b}, {b, a}} {
 		for _, w := range pair[0].writes {
-			if !w.Start.Before(pair[1].opened) && !w.End.After(pair[1].closed) {
+			if !w.Start.Before(pair[1].from) && !w.End.After(pair[1].to) {
 				return w.End, true
 			}
 		}
@@ -80,9 +84,10 @@ func overlap(a, b span) (time.Time, bool) {
 	return time.Time{}, false
 }
 
-// stale finds, per host and timeline, the first write that began after another
-// host's write on the same or a later timeline had ended.
-func stale(accepted []AcceptedWrite) []string {
+// findStaleWrites describes, for each host and timeline, the first write that started after another
+// host had finished a write on the same or a later timeline. Each promotion starts a new timeline,
+// so only a former primary can accept such a write.
+func findStaleWrites(accepted []AcceptedWrite) []string {
 	byEnd, byStart := slices.Clone(accepted), slices.Clone(accepted)
 	slices.SortFunc(byEnd, func(a, b AcceptedWrite) int { return a.End.Compare(b.End) })
 	slices.SortFunc(byStart, func(a, b AcceptedWrite) int { return a.Start.Compare(b.Start) })
@@ -90,7 +95,7 @@ func stale(accepted []AcceptedWrite) []string {
 		host     string
 		timeline int64
 	}
-	highest := map[string]AcceptedWrite{} // by host, of the writes that had ended
+	highest := map[string]AcceptedWrite{} // This is each host's finished write with the highest timeline.
 	reported := map[key]bool{}
 	var found []string
 	next := 0
@@ -106,8 +111,9 @@ func stale(accepted []AcceptedWrite) []string {
 				continue
 			}
 			reported[k] = true
-			found = append(found, fmt.Sprintf("%s accepted a write on timeline %d at %s, after %s had written on timeline %d",
-				late.Host, late.Timeline, late.End.Format(time.RFC3339Nano), host, early.Timeline))
+			found = append(found,
+				fmt.Sprintf("%s accepted a write on timeline %d at %s, after %s had written on timeline %d",
+					late.Host, late.Timeline, late.End.Format(time.RFC3339Nano), host, early.Timeline))
 		}
 	}
 	return found

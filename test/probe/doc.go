@@ -1,11 +1,11 @@
-// Package probe watches a PostgreSQL cluster through a failover, as its clients
-// see it and as its hosts cannot hide it:
+// Package probe observes a PostgreSQL cluster during a failover, both as its clients see it and
+// directly on its hosts:
 //
-//   - Writes inserts numbered rows all the time on the primary that it is told
-//     of, by DNS or by a list of hosts; its gaps are the write outages, and at
-//     the end it counts the acknowledged rows that are gone.
-//   - Writers asks every host by itself whether it accepts a write, over a way
-//     that works when the host is cut off; Conflicts finds instants at which two
-//     of them did.
-//   - Names polls DNS servers and records when each changed its answer.
+//   - [WriteProbe] continuously inserts numbered rows on the primary, which it finds through DNS or
+//     in a list of hosts. The gaps between the rows are the write outages. At the end, it reports
+//     the acknowledged rows that were lost.
+//   - [SplitBrainProbe] tries to write on every host separately, through a Unix socket that also
+//     works when the host is isolated. [Conflicts] finds the instants at which two hosts accepted
+//     writes.
+//   - [DNSProbe] polls DNS servers, and records when each server changed its answer.
 package probe

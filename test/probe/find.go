@@ -11,20 +11,22 @@ import (
 	"github.com/miekg/dns"
 )
 
-// dnsTimeout bounds one question to one server. A witness that is dead must not make an outage look longer than it is.
+// dnsTimeout limits one query to one server. It is short, so that a witness that is down does not
+// make an outage look longer than it is.
 const dnsTimeout = 150 * time.Millisecond
 
-// DialFunc opens a connection; a lab's host gives one that starts inside that host.
+// DialFunc opens a connection. A host of the test environment provides a DialFunc whose connections
+// originate on that host.
 type DialFunc func(ctx context.Context, network, address string) (net.Conn, error)
 
-// Finder tells where the primary may be.
+// Finder locates the hosts that may be the primary.
 type Finder interface {
-	// Find returns addresses (without port) to try in this order. It fails if
-	// nothing is known of the primary now.
+	// Find returns addresses without a port, in the order in which to try them. It returns an error
+	// if the primary is currently unknown.
 	Find(ctx context.Context) ([]string, error)
 }
 
-// StaticFinder is a Finder that knows all the hosts and not which one is the primary.
+// StaticFinder is a Finder that lists all hosts, without knowing which one is the primary.
 type StaticFinder []string
 
 var _ Finder = StaticFinder(nil)
@@ -32,24 +34,25 @@ var _ Finder = StaticFinder(nil)
 // Find returns all hosts.
 func (s StaticFinder) Find(context.Context) ([]string, error) { return s, nil }
 
-// DNSFinder is a Finder that asks authoritative servers for a name's addresses, each
-// time anew.
+// DNSFinder is a Finder that queries authoritative DNS servers for the addresses of a name. It does
+// not cache answers.
 type DNSFinder struct {
 	// Name is the fully qualified name of the primary.
 	Name string
-	// Servers are the servers' addresses with port, asked in random order until
-	// one of them answers.
+	// Servers are the host:port addresses of the DNS servers. They are queried in random order
+	// until one returns an address.
 	Servers []string
 	Dial    DialFunc
 }
 
 var _ Finder = DNSFinder{}
 
-// Find returns the addresses of the first answer that has any.
+// Find returns the addresses of the first nonempty answer, or the errors of all servers if there is
+// none.
 func (d DNSFinder) Find(ctx context.Context) ([]string, error) {
 	var errs []error
 	for _, i := range rand.Perm(len(d.Servers)) {
-		addresses, err := ask(ctx, d.Dial, d.Servers[i], d.Name)
+		addresses, err := queryAddresses(ctx, d.Dial, d.Servers[i], d.Name)
 		if err == nil && len(addresses) == 0 {
 			err = errors.New("no address")
 		}
@@ -61,9 +64,9 @@ func (d DNSFinder) Find(ctx context.Context) ([]string, error) {
 	return nil, errors.Join(errs...)
 }
 
-// ask sends one question for A records over UDP. NXDOMAIN and no data are an
-// empty answer, any other response code is an error.
-func ask(ctx context.Context, dial DialFunc, server, name string) ([]string, error) {
+// queryAddresses sends one query for A records over UDP. NXDOMAIN and a response without records
+// yield an empty result. Any other response code is an error.
+func queryAddresses(ctx context.Context, dial DialFunc, server, name string) ([]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, dnsTimeout)
 	defer cancel()
 	conn, err := dial(ctx, "udp", server)

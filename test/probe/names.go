@@ -12,8 +12,8 @@ import (
 type DNSChange struct {
 	Server string
 	At     time.Time
-	// Answer is the addresses, sorted and joined by commas; empty for none, and
-	// the error's text after "error: " for no answer.
+	// Answer contains the addresses, sorted and joined by commas. It is empty if there are none. If
+	// the query failed, it is "error: " followed by the error's text.
 	Answer string
 }
 
@@ -28,25 +28,25 @@ type DNSProbe struct {
 	changes []DNSChange
 }
 
-// Run polls every server until the context is cancelled, which is not an error.
+// Run polls every server until ctx is canceled, and then returns nil.
 func (n *DNSProbe) Run(ctx context.Context) error {
 	var group sync.WaitGroup
 	for _, server := range n.Servers {
-		group.Go(func() { n.watch(ctx, server) })
+		group.Go(func() { n.pollServer(ctx, server) })
 	}
 	group.Wait()
 	return nil
 }
 
-// Changes returns what was seen so far.
+// Changes returns the changes that were observed so far.
 func (n *DNSProbe) Changes() []DNSChange {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return slices.Clone(n.changes)
 }
 
-// FirstAnswer returns when each server first gave this answer, not before the
-// given instant. Servers that did not are missing.
+// FirstAnswer returns, for each server, the first time at or after since at which its answer
+// changed to the given one. Servers without such a change are omitted.
 func (n *DNSProbe) FirstAnswer(answer string, since time.Time) map[string]time.Time {
 	first := map[string]time.Time{}
 	for _, c := range n.Changes() {
@@ -57,12 +57,13 @@ func (n *DNSProbe) FirstAnswer(answer string, since time.Time) map[string]time.T
 	return first
 }
 
-func (n *DNSProbe) watch(ctx context.Context, server string) {
+// pollServer queries one server every Interval, and records each change of its answer.
+func (n *DNSProbe) pollServer(ctx context.Context, server string) {
 	tick := time.NewTicker(n.Interval)
 	defer tick.Stop()
 	last := "none yet"
 	for ctx.Err() == nil {
-		addresses, err := ask(ctx, n.Dial, server, n.Name)
+		addresses, err := queryAddresses(ctx, n.Dial, server, n.Name)
 		slices.Sort(addresses)
 		answer := strings.Join(addresses, ",")
 		if err != nil {

@@ -5,22 +5,23 @@ import (
 	"time"
 )
 
-// Outage is a time without an acknowledged write.
+// Outage is a period without an acknowledged write.
 type Outage struct {
-	From, To         time.Time // last acknowledgement before, first one after
+	From, To         time.Time // These are the acknowledgments before and after the gap.
 	FromNode, ToNode string
 }
 
-// Duration is how long no write was acknowledged.
+// Duration returns how long no write was acknowledged.
 func (o Outage) Duration() time.Duration { return o.To.Sub(o.From) }
 
-// String tells the outage in one phrase.
+// String returns the duration of the outage, and the nodes that acknowledged the writes before and
+// after it.
 func (o Outage) String() string {
 	return fmt.Sprintf("%s from %s to %s", o.Duration().Round(time.Millisecond), o.FromNode, o.ToNode)
 }
 
-// Outages returns the gaps between consecutive acknowledgements that are longer
-// than the given time, and every gap at which the node changed.
+// Outages returns the gaps between consecutive acknowledgments that exceed the duration longer, and
+// every gap at which the node changed.
 func Outages(acked []Ack, longer time.Duration) []Outage {
 	var outages []Outage
 	for i := 1; i < len(acked); i++ {
@@ -34,7 +35,7 @@ func Outages(acked []Ack, longer time.Duration) []Outage {
 	return outages
 }
 
-// LongestOutage returns the longest of the outages; none is the zero Outage.
+// LongestOutage returns the longest of the outages, or the zero Outage if there are none.
 func LongestOutage(outages []Outage) Outage {
 	var longest Outage
 	for _, o := range outages {

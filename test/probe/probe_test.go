@@ -7,24 +7,24 @@ import (
 	"time"
 )
 
-var zero = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
+var baseTime = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 
-func at(ms int) time.Time { return zero.Add(time.Duration(ms) * time.Millisecond) }
+func atMillis(ms int) time.Time { return baseTime.Add(time.Duration(ms) * time.Millisecond) }
 
 func TestOutages(t *testing.T) {
 	acked := []Ack{
-		{1, "a", at(0)},
-		{2, "a", at(20)},
-		{3, "a", at(500)},
-		{7, "b", at(3500)},
-		{8, "b", at(3520)},
-		{9, "a", at(3540)},
+		{1, "a", atMillis(0)},
+		{2, "a", atMillis(20)},
+		{3, "a", atMillis(500)},
+		{7, "b", atMillis(3500)},
+		{8, "b", atMillis(3520)},
+		{9, "a", atMillis(3540)},
 	}
 	got := Outages(acked, 300*time.Millisecond)
 	want := []Outage{
-		{at(20), at(500), "a", "a"},
-		{at(500), at(3500), "a", "b"},
-		{at(3520), at(3540), "b", "a"}, // short, but the node changed
+		{atMillis(20), atMillis(500), "a", "a"},
+		{atMillis(500), atMillis(3500), "a", "b"},
+		{atMillis(3520), atMillis(3540), "b", "a"}, // This gap is short, but the node changed.
 	}
 	if !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
@@ -36,17 +36,18 @@ func TestOutages(t *testing.T) {
 
 func TestMissing(t *testing.T) {
 	acked := []Ack{{ID: 1}, {ID: 2}, {ID: 5}}
-	// 3 was written, but its acknowledgement never arrived: no loss, no surplus.
-	if got := missing(acked, []int64{1, 3, 5}); !slices.Equal(got, []int64{2}) {
+	// Row 3 was written, but its acknowledgment never arrived. It must not be reported.
+	if got := findMissingIDs(acked, []int64{1, 3, 5}); !slices.Equal(got, []int64{2}) {
 		t.Errorf("lost %v, want [2]", got)
 	}
 }
 
-// series is n writes of a host, one each 20 ms, each taking 4 ms.
-func series(host string, run int, timeline int64, from, n int) []AcceptedWrite {
+// makeSeries returns n writes of a host, one every 20 ms starting at from, each of which takes 4
+// ms.
+func makeSeries(host string, run int, timeline int64, from, n int) []AcceptedWrite {
 	var s []AcceptedWrite
 	for i := range n {
-		s = append(s, AcceptedWrite{host, at(from + 20*i), at(from + 20*i + 4), run, timeline})
+		s = append(s, AcceptedWrite{host, atMillis(from + 20*i), atMillis(from + 20*i + 4), run, timeline})
 	}
 	return s
 }
@@ -55,15 +56,43 @@ func TestConflicts(t *testing.T) {
 	for _, c := range []struct {
 		name     string
 		accepted [][]AcceptedWrite
-		want     string // part of the only conflict; empty for none
+		want     string // This is a part of the expected conflict, or "" if none is expected.
 	}{
-		{"one after the other", [][]AcceptedWrite{series("a", 1, 1, 0, 5), series("b", 1, 2, 200, 5)}, ""},
-		{"back and forth", [][]AcceptedWrite{series("a", 1, 1, 0, 5), series("b", 1, 2, 200, 5), series("a", 2, 3, 400, 5)}, ""},
-		{"the boundary write may be either's", [][]AcceptedWrite{series("a", 1, 1, 0, 2), series("b", 1, 2, 22, 2)}, ""},
-		{"overlap", [][]AcceptedWrite{series("a", 1, 1, 0, 10), series("b", 1, 2, 100, 10)}, "both accepted writes"},
-		{"one write inside", [][]AcceptedWrite{series("a", 1, 3, 0, 10), series("b", 1, 2, 106, 1)}, "both accepted writes"},
-		{"old timeline afterwards", [][]AcceptedWrite{series("a", 1, 1, 0, 5), series("b", 1, 2, 200, 5), series("a", 2, 1, 400, 5)}, "a accepted a write on timeline 1"},
-		{"same timeline", [][]AcceptedWrite{series("a", 1, 1, 0, 5), series("b", 1, 1, 200, 5)}, "b accepted a write on timeline 1"},
+		{"one after the other", [][]AcceptedWrite{makeSeries("a", 1, 1, 0, 5), makeSeries("b", 1, 2, 200, 5)}, ""},
+		{
+			"back and forth",
+			[][]AcceptedWrite{
+				makeSeries("a", 1, 1, 0, 5), makeSeries("b", 1, 2, 200, 5), makeSeries("a", 2, 3, 400, 5),
+			},
+			"",
+		},
+		{
+			"the boundary write may be either's",
+			[][]AcceptedWrite{makeSeries("a", 1, 1, 0, 2), makeSeries("b", 1, 2, 22, 2)},
+			"",
+		},
+		{
+			"overlap",
+			[][]AcceptedWrite{makeSeries("a", 1, 1, 0, 10), makeSeries("b", 1, 2, 100, 10)},
+			"both accepted writes",
+		},
+		{
+			"one write inside",
+			[][]AcceptedWrite{makeSeries("a", 1, 3, 0, 10), makeSeries("b", 1, 2, 106, 1)},
+			"both accepted writes",
+		},
+		{
+			"old timeline afterwards",
+			[][]AcceptedWrite{
+				makeSeries("a", 1, 1, 0, 5), makeSeries("b", 1, 2, 200, 5), makeSeries("a", 2, 1, 400, 5),
+			},
+			"a accepted a write on timeline 1",
+		},
+		{
+			"same timeline",
+			[][]AcceptedWrite{makeSeries("a", 1, 1, 0, 5), makeSeries("b", 1, 1, 200, 5)},
+			"b accepted a write on timeline 1",
+		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			var all []AcceptedWrite

@@ -10,8 +10,8 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// Target is one database host, reached by its Unix socket: the socket is a file,
-// so no cut network hides a primary that still accepts writes.
+// Target is one database host, which is reached through its Unix socket. The socket is a file, so a
+// network failure cannot hide a primary that still accepts writes.
 type Target struct {
 	Name string
 	// SocketDir is the directory of PostgreSQL's Unix socket.
@@ -24,13 +24,15 @@ type Target struct {
 type AcceptedWrite struct {
 	Host       string
 	Start, End time.Time
-	// Series numbers the host's uninterrupted series of accepted writes.
+	// Series is the number of the host's uninterrupted series of accepted writes to which this
+	// write belongs.
 	Series int
-	// Timeline is PostgreSQL's timeline that the write went to.
+	// Timeline is the PostgreSQL timeline of the write.
 	Timeline int64
 }
 
-// SplitBrainProbe is the probe for two writers at once.
+// SplitBrainProbe tries to write on all hosts continuously. Pass its accepted writes to [Conflicts]
+// to detect two simultaneous primaries.
 type SplitBrainProbe struct {
 	Targets []Target
 	// Interval is the time between two attempts on one host, e.g. 20 ms.
@@ -40,18 +42,18 @@ type SplitBrainProbe struct {
 	accepted []AcceptedWrite
 }
 
-// Run tries to write on every host, each in a goroutine of its own, until the
-// context is cancelled, which is not an error.
+// Run tries to write on every host, each in its own goroutine, until ctx is canceled. It then
+// returns nil.
 func (w *SplitBrainProbe) Run(ctx context.Context) error {
 	var group sync.WaitGroup
 	for _, target := range w.Targets {
-		group.Go(func() { w.watch(ctx, target) })
+		group.Go(func() { w.probeTarget(ctx, target) })
 	}
 	group.Wait()
 	return nil
 }
 
-// Accepted returns the writes accepted so far in the order of their end.
+// Accepted returns the writes that were accepted so far, sorted by their end time.
 func (w *SplitBrainProbe) Accepted() []AcceptedWrite {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -60,32 +62,35 @@ func (w *SplitBrainProbe) Accepted() []AcceptedWrite {
 	return accepted
 }
 
-func (w *SplitBrainProbe) watch(ctx context.Context, target Target) {
+// probeTarget tries to write on one host every Interval, and records the accepted writes. A failed
+// attempt ends the current series.
+func (w *SplitBrainProbe) probeTarget(ctx context.Context, target Target) {
 	var conn *pgx.Conn
-	drop := func() {
+	disconnect := func() {
 		if conn != nil {
-			_ = closeNow(conn) // its failure was the reason
+			_ = closeNow(conn) // The connection has already failed, or is no longer needed.
 			conn = nil
 		}
 	}
-	defer drop()
+	defer disconnect()
 	tick := time.NewTicker(w.Interval)
 	defer tick.Stop()
-	run, accepting := 0, false
+	series, accepting := 0, false
 	for ctx.Err() == nil {
-		accept, err := attempt(ctx, &conn, target, accepting)
+		write, err := tryWrite(ctx, &conn, target, accepting)
 		if err == nil {
 			if !accepting {
-				run, accepting = run+1, true
+				series++
+				accepting = true
 			}
-			accept.Series = run
+			write.Series = series
 			w.mu.Lock()
-			w.accepted = append(w.accepted, accept)
+			w.accepted = append(w.accepted, write)
 			w.mu.Unlock()
 		} else {
 			accepting = false
 			if !errors.Is(err, errRecovery) {
-				drop()
+				disconnect()
 			}
 		}
 		select {
@@ -95,10 +100,10 @@ func (w *SplitBrainProbe) watch(ctx context.Context, target Target) {
 	}
 }
 
-// attempt writes one row, connecting first if need be. Unless the host has just
-// accepted a write it is asked first whether it is in recovery, so that its log
-// is not filled with refused writes.
-func attempt(ctx context.Context, conn **pgx.Conn, target Target, accepting bool) (AcceptedWrite, error) {
+// tryWrite writes one row, and connects first if *conn is nil. Unless the host accepted the
+// previous write, tryWrite first checks whether the host is in recovery, so that the host's log
+// does not fill up with refused writes.
+func tryWrite(ctx context.Context, conn **pgx.Conn, target Target, accepting bool) (AcceptedWrite, error) {
 	ctx, cancel := context.WithTimeout(ctx, statementTimeout)
 	defer cancel()
 	if *conn == nil {
@@ -113,10 +118,10 @@ func attempt(ctx context.Context, conn **pgx.Conn, target Target, accepting bool
 			return AcceptedWrite{}, err
 		}
 	}
-	accept := AcceptedWrite{Host: target.Name, Start: time.Now()}
+	write := AcceptedWrite{Host: target.Name, Start: time.Now()}
 	err := (*conn).QueryRow(ctx, `INSERT INTO probe_writers (host) VALUES ($1)
 		RETURNING ('x' || substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8))::bit(32)::bigint`,
-		target.Name).Scan(&accept.Timeline)
-	accept.End = time.Now()
-	return accept, err
+		target.Name).Scan(&write.Timeline)
+	write.End = time.Now()
+	return write, err
 }

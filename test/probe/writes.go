@@ -15,17 +15,18 @@ import (
 )
 
 const (
-	// connectTimeout and statementTimeout are what a careful client sets.
+	// connectTimeout and statementTimeout are the timeouts that a careful client would set.
 	connectTimeout   = time.Second
 	statementTimeout = time.Second
 )
 
-// Schema makes the tables that the probes write to.
+// Schema is the SQL that creates the tables to which the probes write.
 const Schema = `
 CREATE TABLE IF NOT EXISTS probe_writes  (run bigint, id bigint, at timestamptz DEFAULT clock_timestamp(), PRIMARY KEY (run, id));
 CREATE TABLE IF NOT EXISTS probe_writers (host text, at timestamptz DEFAULT clock_timestamp());`
 
-// WriteProbe is the write probe.
+// WriteProbe inserts numbered rows on the primary as an application would, and records which rows
+// were acknowledged and when.
 type WriteProbe struct {
 	// Finder locates the primary at each new connection.
 	Finder Finder
@@ -35,13 +36,13 @@ type WriteProbe struct {
 	Port string
 	// Interval is the time between two writes, e.g. 20 ms.
 	Interval time.Duration
-	// Log receives one JSON line per change of node and per error; may be nil.
+	// Log receives one JSON line for each change of node and for each new error. It may be nil.
 	Log io.Writer
 
-	run  int64
-	conn *pgx.Conn
-	node string
-	last string // last error that was logged
+	runID           int64
+	conn            *pgx.Conn
+	node            string
+	lastLoggedError string
 
 	mu     sync.Mutex
 	acked  []Ack
@@ -52,17 +53,18 @@ type WriteProbe struct {
 type Ack struct {
 	ID   int64
 	Node string
-	At   time.Time // when the acknowledgement arrived
+	At   time.Time // At is the time at which the acknowledgment arrived.
 }
 
-// Run writes until the context is cancelled, which is not an error.
+// Run inserts a row every Interval until ctx is canceled, and then returns nil. After a failed
+// write, it finds the primary again and reconnects.
 func (w *WriteProbe) Run(ctx context.Context) error {
-	w.run = time.Now().UnixNano()
+	w.runID = time.Now().UnixNano()
 	tick := time.NewTicker(w.Interval)
 	defer tick.Stop()
-	defer w.drop()
+	defer w.disconnect()
 	for id := int64(1); ; id++ {
-		if err := w.write(ctx, id); err != nil {
+		if err := w.insertRow(ctx, id); err != nil {
 			if ctx.Err() != nil {
 				return nil
 			}
@@ -70,7 +72,7 @@ func (w *WriteProbe) Run(ctx context.Context) error {
 			w.failed = append(w.failed, time.Now())
 			w.mu.Unlock()
 			w.logError(err)
-			w.drop()
+			w.disconnect()
 		}
 		select {
 		case <-ctx.Done():
@@ -80,19 +82,20 @@ func (w *WriteProbe) Run(ctx context.Context) error {
 	}
 }
 
-// write inserts one row, connecting first if need be. A row whose
-// acknowledgement did not arrive may exist; its number is not used again.
-func (w *WriteProbe) write(ctx context.Context, id int64) error {
+// insertRow inserts one row, and connects first if necessary. A row whose acknowledgment did not
+// arrive may still exist, so its ID is never reused.
+func (w *WriteProbe) insertRow(ctx context.Context, id int64) error {
 	if w.conn == nil {
-		conn, node, err := w.connect(ctx)
+		conn, node, err := w.connectToPrimary(ctx)
 		if err != nil {
 			return err
 		}
-		w.conn, w.node = conn, node
+		w.conn = conn
+		w.node = node
 	}
 	ctx, cancel := context.WithTimeout(ctx, statementTimeout)
 	defer cancel()
-	if _, err := w.conn.Exec(ctx, "INSERT INTO probe_writes (run, id) VALUES ($1, $2)", w.run, id); err != nil {
+	if _, err := w.conn.Exec(ctx, "INSERT INTO probe_writes (run, id) VALUES ($1, $2)", w.runID, id); err != nil {
 		return err
 	}
 	ack := Ack{ID: id, Node: w.node, At: time.Now()}
@@ -101,21 +104,22 @@ func (w *WriteProbe) write(ctx context.Context, id int64) error {
 	w.acked = append(w.acked, ack)
 	w.mu.Unlock()
 	if changed {
-		w.line(map[string]any{"at": ack.At, "event": "node", "node": ack.Node, "id": id})
+		w.logJSON(map[string]any{"at": ack.At, "event": "node", "node": ack.Node, "id": id})
 	}
-	w.last = ""
+	w.lastLoggedError = ""
 	return nil
 }
 
-// connect returns a connection to the first found host that is not in recovery.
-func (w *WriteProbe) connect(ctx context.Context) (*pgx.Conn, string, error) {
+// connectToPrimary returns a connection to the first host from the Finder that is not in recovery,
+// and that host's address.
+func (w *WriteProbe) connectToPrimary(ctx context.Context) (*pgx.Conn, string, error) {
 	nodes, err := w.Finder.Find(ctx)
 	if err != nil {
 		return nil, "", err
 	}
 	var errs []error
 	for _, node := range nodes {
-		conn, err := connectPrimary(ctx, w.Dial, node, w.Port)
+		conn, err := connectIfPrimary(ctx, w.Dial, node, w.Port)
 		if err == nil {
 			return conn, node, nil
 		}
@@ -124,10 +128,11 @@ func (w *WriteProbe) connect(ctx context.Context) (*pgx.Conn, string, error) {
 	return nil, "", errors.Join(errs...)
 }
 
-// errRecovery is a host that runs and is not the primary.
+// errRecovery means that a host is running, but is not the primary.
 var errRecovery = errors.New("in recovery")
 
-func connectPrimary(ctx context.Context, dial DialFunc, node, port string) (*pgx.Conn, error) {
+// connectIfPrimary connects to the node, and returns errRecovery if the node is a standby.
+func connectIfPrimary(ctx context.Context, dial DialFunc, node, port string) (*pgx.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	conn, err := connectNode(ctx, dial, node, port)
@@ -140,15 +145,16 @@ func connectPrimary(ctx context.Context, dial DialFunc, node, port string) (*pgx
 	return conn, nil
 }
 
-// connectNode connects to a host's PostgreSQL whatever its role. A node that is
-// a path is the directory of a Unix socket.
+// connectNode connects to a host's PostgreSQL, regardless of its role. If node is a path, it is the
+// directory of a Unix socket.
 func connectNode(ctx context.Context, dial DialFunc, node, port string) (*pgx.Conn, error) {
 	config, err := pgx.ParseConfig("host=" + node + " port=" + port +
 		" user=postgres dbname=postgres sslmode=disable application_name=probe statement_timeout=1000")
 	if err != nil {
 		return nil, err
 	}
-	config.DefaultQueryExecMode = pgx.QueryExecModeSimpleProtocol // no cache to invalidate, one round trip
+	// The simple protocol needs one round trip, and has no cache to invalidate.
+	config.DefaultQueryExecMode = pgx.QueryExecModeSimpleProtocol
 	if dial != nil {
 		config.DialFunc = func(ctx context.Context, network, address string) (net.Conn, error) {
 			return dial(ctx, network, address)
@@ -157,7 +163,7 @@ func connectNode(ctx context.Context, dial DialFunc, node, port string) (*pgx.Co
 	return pgx.ConnectConfig(ctx, config)
 }
 
-// checkPrimary returns errRecovery from a standby.
+// checkPrimary returns errRecovery if the server is a standby.
 func checkPrimary(ctx context.Context, conn *pgx.Conn) error {
 	var recovery bool
 	if err := conn.QueryRow(ctx, "SELECT pg_is_in_recovery()").Scan(&recovery); err != nil {
@@ -169,33 +175,34 @@ func checkPrimary(ctx context.Context, conn *pgx.Conn) error {
 	return nil
 }
 
-// closeNow closes without waiting for a server that may be gone.
+// closeNow closes the connection without waiting for the server, which may be down.
 func closeNow(conn *pgx.Conn) error {
 	return conn.PgConn().Conn().Close()
 }
 
-func (w *WriteProbe) drop() {
+func (w *WriteProbe) disconnect() {
 	if w.conn != nil {
-		_ = closeNow(w.conn) // the reason for dropping it was reported
+		_ = closeNow(w.conn) // The reason for disconnecting has already been reported.
 		w.conn = nil
 	}
 }
 
-// logError writes each error once until it changes.
+// logError logs an error, unless it repeats the previous one.
 func (w *WriteProbe) logError(err error) {
-	if text := err.Error(); text != w.last {
-		w.last = text
-		w.line(map[string]any{"at": time.Now(), "event": "error", "node": w.node, "error": text})
+	if text := err.Error(); text != w.lastLoggedError {
+		w.lastLoggedError = text
+		w.logJSON(map[string]any{"at": time.Now(), "event": "error", "node": w.node, "error": text})
 	}
 }
 
-func (w *WriteProbe) line(v any) {
+// logJSON writes v to the log as one line of JSON, if there is a log.
+func (w *WriteProbe) logJSON(v any) {
 	if w.Log == nil {
 		return
 	}
 	b, err := json.Marshal(v)
 	if err == nil {
-		_, _ = w.Log.Write(append(b, '\n')) // a lost line of the log is no fault of the cluster
+		_, _ = w.Log.Write(append(b, '\n')) // A lost log line is not a failure of the cluster.
 	}
 }
 
@@ -206,23 +213,23 @@ func (w *WriteProbe) Acked() []Ack {
 	return slices.Clone(w.acked)
 }
 
-// FailedBetween says whether an attempt failed in a span of time: it helps to tell a
-// cluster that refuses from one that is slow.
+// FailedBetween reports whether a write attempt failed between from and to, inclusive. This
+// distinguishes a cluster that refuses writes from one that is slow.
 func (w *WriteProbe) FailedBetween(from, to time.Time) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return slices.ContainsFunc(w.failed, func(at time.Time) bool { return !at.Before(from) && !at.After(to) })
 }
 
-// LostRows asks the present primary for the rows of this run and returns the numbers
-// of the acknowledged ones that it does not have. To be called after Run.
+// LostRows queries the current primary for the rows of this run, and returns the IDs of the
+// acknowledged rows that it does not have. Call it after Run has returned.
 func (w *WriteProbe) LostRows(ctx context.Context) ([]int64, error) {
-	conn, _, err := w.connect(ctx)
+	conn, _, err := w.connectToPrimary(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = closeNow(conn) }()
-	rows, err := conn.Query(ctx, "SELECT id FROM probe_writes WHERE run = $1", w.run)
+	rows, err := conn.Query(ctx, "SELECT id FROM probe_writes WHERE run = $1", w.runID)
 	if err != nil {
 		return nil, err
 	}
@@ -230,10 +237,11 @@ func (w *WriteProbe) LostRows(ctx context.Context) ([]int64, error) {
 	if err != nil {
 		return nil, err
 	}
-	return missing(w.Acked(), ids), nil
+	return findMissingIDs(w.Acked(), ids), nil
 }
 
-func missing(acked []Ack, present []int64) []int64 {
+// findMissingIDs returns the IDs of the acknowledged rows that are not in present.
+func findMissingIDs(acked []Ack, present []int64) []int64 {
 	has := make(map[int64]bool, len(present))
 	for _, id := range present {
 		has[id] = true
