@@ -20,44 +20,46 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// idleConnections is how many connections say nothing.
+// idleConnections is the number of connections that never complete a message.
 const idleConnections = 5000
 
-// TestAbuse holds a cluster with a vote on three witnesses, and does to them what
-// a network may: malformed, truncated and oversized messages, a client that does
-// not read, slow ones, and 5,000 that say nothing. The cluster does not notice,
-// and the witnesses' memory stays bounded.
+// TestAbuse attacks a witness while a cluster has its vote, with malformed, truncated and oversized
+// messages, a client that does not read, and 5,000 slow or idle connections. The cluster must not
+// notice, and the witness's memory must stay bounded.
 func TestAbuse(t *testing.T) {
 	raiseFileLimit(t)
-	tr := newTrio(t, 1)
-	config := identity(t, tr.ca, tr.dir, "c1")
+	env := newWitnessEnv(t, 1)
+	config := newClientTLSConfig(t, env.ca, env.dir, "c1")
 	casts := make(chan CastVote, 1000)
 	var nodes []*Device
 	for id := uint32(1); id <= 2; id++ {
-		d := New("c1", id, []uint32{1, 2}, tr.Addrs(lab.QnetdPort)...)
+		d := New("c1", id, []uint32{1, 2}, env.Addrs(lab.QnetdPort)...)
 		d.TLS = config
 		d.OnVote = func(c CastVote) { casts <- c }
 		nodes = append(nodes, d)
 	}
-	tr.waitServing()
-	running(t, nodes...)
-	voting := casting(nodes, wire.ACK, wire.ACK)
-	lab.WaitFor(t, bound, "both nodes have the vote", voting)
+	env.waitServing()
+	startDevices(t, nodes...)
+	bothHaveVote := votesAre(nodes, wire.ACK, wire.ACK)
+	lab.WaitFor(t, waitTimeout, "both nodes have the vote", bothHaveVote)
 	for len(casts) > 0 {
 		<-casts
 	}
-	target := tr.Nodes[0]
+	target := env.Nodes[0]
 	before := target.MemoryMiB(t, "VmRSS")
 
 	for name, abuse := range map[string]func(*testing.T, string, *tls.Config){
-		"malformed": malformed, "truncated": truncated, "oversized": oversized, "does not read": deaf,
+		"malformed":     sendMalformed,
+		"truncated":     sendTruncated,
+		"oversized":     sendOversized,
+		"does not read": sendWithoutReading,
 	} {
 		t.Run(name, func(t *testing.T) { abuse(t, target.Addr(lab.QnetdPort), config) })
 	}
-	// Half of the idle ones have begun a message that never ends.
-	var held []net.Conn
+	// Half of the idle connections start a message and never finish it.
+	var idle []net.Conn
 	defer func() {
-		for _, c := range held {
+		for _, c := range idle {
 			_ = c.Close()
 		}
 	}()
@@ -68,29 +70,30 @@ func TestAbuse(t *testing.T) {
 			refused++
 			continue
 		}
-		held = append(held, c)
+		idle = append(idle, c)
 		if i%2 == 0 {
 			head := make([]byte, 2048)
 			binary.BigEndian.PutUint16(head, uint16(wire.TypeNodeList))
 			binary.BigEndian.PutUint32(head[2:], wire.MaxMessage-wire.HeaderSize)
-			_, _ = c.Write(head) // the witness may have closed it already
+			_, _ = c.Write(head) // The witness may have closed the connection already.
 		}
 	}
 	during := target.MemoryMiB(t, "VmRSS")
 
-	// A cluster that is split meanwhile gets its decision.
+	// A cluster that splits during the attack still gets a decision.
 	nodes[1].SetMembership(wire.RingID{NodeID: 2, Seq: 13}, 2)
 	nodes[0].SetMembership(wire.RingID{NodeID: 1, Seq: 13}, 1)
-	lab.WaitFor(t, bound, "node 1 alone has the vote", casting(nodes, wire.ACK, wire.NACK))
+	lab.WaitFor(t, waitTimeout, "node 1 alone has the vote", votesAre(nodes, wire.ACK, wire.NACK))
 	nodes[1].SetMembership(wire.RingID{NodeID: 1, Seq: 17}, 1, 2)
 	nodes[0].SetMembership(wire.RingID{NodeID: 1, Seq: 17}, 1, 2)
-	lab.WaitFor(t, bound, "both nodes have the vote", voting)
+	lab.WaitFor(t, waitTimeout, "both nodes have the vote", bothHaveVote)
 	for i, d := range nodes {
 		if d.SessionCount() != 1 {
 			t.Errorf("node %d has had %d sessions", i+1, d.SessionCount())
 		}
 	}
-	t.Logf("memory of the witness: %.1f MiB before, %.1f MiB with %d connections that say nothing (%d refused)", before, during, len(held), refused)
+	t.Logf("memory of the witness: %.1f MiB before, %.1f MiB with %d connections that say nothing (%d refused)",
+		before, during, len(idle), refused)
 	if during > 128 {
 		t.Errorf("the witness takes %.1f MiB", during)
 	}
@@ -104,46 +107,51 @@ func raiseFileLimit(t *testing.T) {
 	must.NoError(t, syscall.Setrlimit(syscall.RLIMIT_NOFILE, &limit))
 }
 
-// plain connects, until the test ends at the latest.
-func plain(t *testing.T, address string) net.Conn {
+// dialPlain opens an unencrypted connection, which is closed when the test ends.
+func dialPlain(t *testing.T, address string) net.Conn {
 	t.Helper()
-	c := must.Get(net.DialTimeout("tcp", address, bound))(t)
+	c := must.Get(net.DialTimeout("tcp", address, waitTimeout))(t)
 	t.Cleanup(func() { _ = c.Close() })
 	return c
 }
 
-func encoded(t *testing.T, m wire.Message) []byte {
+func encodeMessage(t *testing.T, m wire.Message) []byte {
 	t.Helper()
 	raw := must.Get(wire.Append(nil, m))(t)
 	return raw
 }
 
-// secured connects for cluster c1, up to TLS.
-func secured(t *testing.T, address string, config *tls.Config) *tls.Conn {
+// dialTLS opens a connection for cluster c1, and completes the protocol up to the TLS handshake.
+func dialTLS(t *testing.T, address string, config *tls.Config) *tls.Conn {
 	t.Helper()
-	nc := plain(t, address)
-	send(t, nc, wire.Preinit{Seq: 1, Cluster: "c1"})
+	nc := dialPlain(t, address)
+	sendMessage(t, nc, wire.Preinit{Seq: 1, Cluster: "c1"})
 	if _, err := wire.NewReader(nc, wire.MaxMessage).Next(); err != nil {
 		t.Fatal(err)
 	}
-	send(t, nc, wire.StartTLS{Seq: 2})
+	sendMessage(t, nc, wire.StartTLS{Seq: 2})
 	c := tls.Client(nc, config)
-	_ = nc.SetDeadline(time.Now().Add(bound))
+	_ = nc.SetDeadline(time.Now().Add(waitTimeout))
 	must.NoError(t, c.Handshake())
 	return c
 }
 
-func send(t *testing.T, to io.Writer, m wire.Message) {
+func sendMessage(t *testing.T, to io.Writer, m wire.Message) {
 	t.Helper()
-	_, err := to.Write(encoded(t, m))
+	_, err := to.Write(encodeMessage(t, m))
 	must.NoError(t, err)
 }
 
-// malformed sends seeded nonsense, before and after TLS: bytes of any kind, and
-// well-framed messages with one byte changed.
-func malformed(t *testing.T, address string, config *tls.Config) {
+// sendMalformed sends pseudorandom garbage with a fixed seed, both with and without TLS. Each
+// connection sends a valid message with one byte changed, and every second one appends random
+// bytes.
+func sendMalformed(t *testing.T, address string, config *tls.Config) {
 	rnd := rand.New(rand.NewPCG(1, 2))
-	good := encoded(t, wire.NodeList{Seq: 1, List: wire.ListMembership, Nodes: []wire.NodeInfo{{NodeID: 1}, {NodeID: 2}}})
+	good := encodeMessage(t, wire.NodeList{
+		Seq:   1,
+		List:  wire.ListMembership,
+		Nodes: []wire.NodeInfo{{NodeID: 1}, {NodeID: 2}},
+	})
 	var work sync.WaitGroup
 	for i := range 200 {
 		raw := append([]byte{}, good...)
@@ -155,13 +163,13 @@ func malformed(t *testing.T, address string, config *tls.Config) {
 		raw[rnd.IntN(len(raw))] = byte(rnd.Uint32())
 		var c net.Conn
 		if i%20 == 0 {
-			c = secured(t, address, config)
+			c = dialTLS(t, address, config)
 		} else {
-			c = plain(t, address)
+			c = dialPlain(t, address)
 		}
 		work.Go(func() {
 			defer c.Close()
-			_ = c.SetDeadline(time.Now().Add(bound))
+			_ = c.SetDeadline(time.Now().Add(waitTimeout))
 			_, _ = c.Write(raw)
 			if half, is := c.(interface{ CloseWrite() error }); is {
 				_ = half.CloseWrite()
@@ -172,17 +180,21 @@ func malformed(t *testing.T, address string, config *tls.Config) {
 	work.Wait()
 }
 
-// truncated ends the connection inside a message, at every byte of an INIT.
-func truncated(t *testing.T, address string, config *tls.Config) {
-	raw := encoded(t, wire.Init{
-		Seq: 3, NodeID: 7, Algorithm: wire.AlgorithmFFSplit, HeartbeatMS: 8000, TieBreaker: wire.TieBreaker{Mode: wire.TieLowest},
+// sendTruncated closes connections in the middle of an INIT message, once at every byte offset.
+func sendTruncated(t *testing.T, address string, config *tls.Config) {
+	raw := encodeMessage(t, wire.Init{
+		Seq:         3,
+		NodeID:      7,
+		Algorithm:   wire.AlgorithmFFSplit,
+		HeartbeatMS: 8000,
+		TieBreaker:  wire.TieBreaker{Mode: wire.TieLowest},
 	})
 	for cut := range len(raw) {
 		var c net.Conn
 		if cut%16 == 0 {
-			c = secured(t, address, config)
+			c = dialTLS(t, address, config)
 		} else {
-			c = plain(t, address)
+			c = dialPlain(t, address)
 		}
 		if _, err := c.Write(raw[:cut]); err != nil {
 			t.Fatal(err)
@@ -191,32 +203,32 @@ func truncated(t *testing.T, address string, config *tls.Config) {
 	}
 }
 
-// oversized announces more than a server takes: it is told so, and either loses
-// the connection or goes on.
-func oversized(t *testing.T, address string, _ *tls.Config) {
-	c := plain(t, address)
+// sendOversized announces a message that is larger than the server accepts, and starts to send it.
+// The server reports the error, and may either close the connection or keep reading.
+func sendOversized(t *testing.T, address string, _ *tls.Config) {
+	c := dialPlain(t, address)
 	head := []byte{0, byte(wire.TypeNodeList), 0xff, 0xff, 0xff, 0xff}
 	if _, err := c.Write(head); err != nil {
 		t.Fatal(err)
 	}
 	junk := make([]byte, 1<<16)
 	_ = c.SetDeadline(time.Now().Add(2 * time.Second))
-	for range 512 { // 32 MiB, if it is let
+	for range 512 { // This sends up to 32 MiB.
 		if _, err := c.Write(junk); err != nil {
 			break
 		}
 	}
 }
 
-// deaf asks a thousand times and never reads: the witness must cut it off, not
-// keep its answers.
-func deaf(t *testing.T, address string, _ *tls.Config) {
-	c := plain(t, address)
+// sendWithoutReading keeps sending requests and never reads a reply. The witness must close the
+// connection instead of buffering its replies.
+func sendWithoutReading(t *testing.T, address string, _ *tls.Config) {
+	c := dialPlain(t, address)
 	if tcp, is := c.(*net.TCPConn); is {
 		_ = tcp.SetReadBuffer(4096)
 	}
-	raw := encoded(t, wire.Preinit{Seq: 1, Cluster: "c1"})
-	_ = c.SetWriteDeadline(time.Now().Add(bound))
+	raw := encodeMessage(t, wire.Preinit{Seq: 1, Cluster: "c1"})
+	_ = c.SetWriteDeadline(time.Now().Add(waitTimeout))
 	var err error
 	for i := 0; ; i++ {
 		if _, err = c.Write(raw); err != nil {

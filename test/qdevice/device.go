@@ -14,106 +14,118 @@ import (
 	"github.com/quorate/quorate/witness/agent/qdevice/client"
 )
 
-// Device is one node's quorum device. Its fields are set before [Device.Run] and
-// not changed after.
+// Device emulates the corosync-qdevice daemon of one node. Set its fields before calling
+// [Device.Run], and do not change them afterward.
 type Device struct {
 	Cluster    string
 	NodeID     uint32
-	Nodes      []uint32 // configured
+	Nodes      []uint32 // Nodes are the IDs of all configured nodes.
 	Algorithm  wire.Algorithm
 	TieBreaker wire.TieBreaker
 	KeepActive bool
 	Heartbeat  time.Duration
-	Servers    []string    // host:port; the next one is tried only if one refuses
-	TLS        *tls.Config // nil: none
+	// Servers are host:port addresses. The next one is tried only if the previous one refuses the
+	// connection.
+	Servers []string
+	TLS     *tls.Config // TLS is nil for an unencrypted connection.
 
-	// Dial connects; nil is TCP.
+	// Dial opens a connection to a server. If it is nil, TCP is used.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
-	// ReconnectDelay is the time before the next attempt; nil is corosync's, a random
-	// time up to 4.5 s.
+	// ReconnectDelay returns the delay before the next connection attempt. If it is nil, the delay
+	// is random and up to 4.5 s, as in corosync-qdevice.
 	ReconnectDelay func() time.Duration
-	// OnVote is told of each change of what the node casts, from Run's goroutine.
+	// OnVote is called from Run's goroutine each time the vote that the node casts changes. It may
+	// be nil.
 	OnVote func(CastVote)
 
 	mu      sync.Mutex
-	view    view
-	changed chan struct{} // closed and replaced at a change of view
+	view    corosyncView
+	changed chan struct{} // This channel is closed and replaced whenever view changes.
 
 	cast     CastVote
-	lastRing wire.RingID // the last one sent
+	lastRing wire.RingID // This is the ring ID that was last sent to the server.
 	sessions int
 }
 
-// CastVote is what the device tells corosync.
+// CastVote is the vote that the device passes on to corosync.
 type CastVote struct {
 	At     time.Time
-	Vote   wire.Vote   // ACK, NACK, or 0: nothing is cast
-	Ring   wire.RingID // of the vote
+	Vote   wire.Vote   // Vote is ACK, NACK, or 0 if no vote is cast.
+	Ring   wire.RingID // Ring identifies the membership to which the vote applies.
 	Reason string
 }
 
-// view is what corosync tells the device.
-type view struct {
+// corosyncView is the state that corosync reports to the device.
+type corosyncView struct {
 	ring       wire.RingID
 	members    []uint32
 	quorate    bool
 	heuristics wire.Heuristics
 }
 
-// New makes a device with the figures of Debian's defaults.
+// New returns a device with Debian's default settings, for a node that sees all configured nodes
+// and has quorum.
 func New(cluster string, node uint32, nodes []uint32, servers ...string) *Device {
 	return &Device{
 		Cluster: cluster, NodeID: node, Nodes: nodes, Servers: servers,
 		Algorithm: wire.AlgorithmFFSplit, TieBreaker: wire.TieBreaker{Mode: wire.TieLowest}, KeepActive: true,
 		Heartbeat: 8 * time.Second,
 		changed:   make(chan struct{}),
-		view:      view{ring: wire.RingID{NodeID: 1, Seq: 1}, members: nodes, quorate: true},
+		view:      corosyncView{ring: wire.RingID{NodeID: 1, Seq: 1}, members: nodes, quorate: true},
 	}
 }
 
-// SetMembership is a new membership: corosync on this node now sees these nodes.
+// SetMembership simulates a membership change: corosync on this node now sees the given nodes, in
+// the given ring.
 func (d *Device) SetMembership(ring wire.RingID, members ...uint32) {
-	d.change(func(v *view) { v.ring, v.members = ring, members })
+	d.updateView(func(v *corosyncView) {
+		v.ring = ring
+		v.members = members
+	})
 }
 
-// SetHeuristics is a new result of the regular heuristics.
+// SetHeuristics simulates a new result of the periodic heuristics.
 func (d *Device) SetHeuristics(h wire.Heuristics) {
-	d.change(func(v *view) { v.heuristics = h })
+	d.updateView(func(v *corosyncView) { v.heuristics = h })
 }
 
-func (d *Device) change(f func(*view)) {
+// updateView changes the view, and wakes the session so that it reports the change.
+func (d *Device) updateView(update func(*corosyncView)) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	f(&d.view)
+	update(&d.view)
 	close(d.changed)
 	d.changed = make(chan struct{})
 }
 
-func (d *Device) look() (view, <-chan struct{}) {
+// currentView returns the view, and a channel that is closed at its next change.
+func (d *Device) currentView() (corosyncView, <-chan struct{}) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.view, d.changed
 }
 
-// CurrentVote is what is cast at the moment.
+// CurrentVote returns the vote that the device currently casts.
 func (d *Device) CurrentVote() CastVote {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.cast
 }
 
-// SessionCount is how many sessions the device has had.
+// SessionCount returns the number of sessions that the device has established so far.
 func (d *Device) SessionCount() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.sessions
 }
 
-func (d *Device) setCast(vote wire.Vote, ring wire.RingID, why string) {
+// setVote records the vote that the device casts, and calls OnVote if the vote or its ring has
+// changed.
+func (d *Device) setVote(vote wire.Vote, ring wire.RingID, reason string) {
 	d.mu.Lock()
 	same := d.cast.Vote == vote && d.cast.Ring == ring
 	if !same {
-		d.cast = CastVote{At: time.Now(), Vote: vote, Ring: ring, Reason: why}
+		d.cast = CastVote{At: time.Now(), Vote: vote, Ring: ring, Reason: reason}
 	}
 	cast := d.cast
 	d.mu.Unlock()
@@ -122,18 +134,19 @@ func (d *Device) setCast(vote wire.Vote, ring wire.RingID, why string) {
 	}
 }
 
-// Run connects, votes and connects again, until the context ends (nil) or the
-// server says something after which the real device exits.
+// Run connects to a server, casts its votes, and reconnects after a failure. It returns nil when
+// ctx is canceled. It returns an error if the server sends a refusal after which the real
+// corosync-qdevice exits.
 func (d *Device) Run(ctx context.Context) error {
 	seq := uint32(1)
 	for {
-		next, err := d.once(ctx, seq)
+		next, err := d.runSession(ctx, seq)
 		seq = next
 		if ctx.Err() != nil {
 			return nil
 		}
-		d.disconnected(err)
-		if final(d.Algorithm, err) {
+		d.handleDisconnect(err)
+		if isFatalError(d.Algorithm, err) {
 			return err
 		}
 		pause := time.Duration(rand.Int64N(int64(4500 * time.Millisecond)))
@@ -148,16 +161,17 @@ func (d *Device) Run(ctx context.Context) error {
 	}
 }
 
-// disconnected is what the algorithms do without a server. lms is taken to be
-// without wait_for_all.
-func (d *Device) disconnected(err error) {
+// handleDisconnect withdraws the vote after the connection is lost, as all algorithms except
+// 2nodelms do. The lms algorithm is assumed to run without wait_for_all.
+func (d *Device) handleDisconnect(err error) {
 	if d.Algorithm != wire.Algorithm2NodeLMS {
-		d.setCast(wire.NACK, wire.RingID{}, "disconnected: "+err.Error())
+		d.setVote(wire.NACK, wire.RingID{}, "disconnected: "+err.Error())
 	}
 }
 
-// final tells whether the real device exits.
-func final(algorithm wire.Algorithm, err error) bool {
+// isFatalError reports whether the real corosync-qdevice exits after this error, instead of
+// reconnecting.
+func isFatalError(algorithm wire.Algorithm, err error) bool {
 	var refused *client.RefusedError
 	if algorithm == wire.AlgorithmLMS || !errors.As(err, &refused) {
 		return false
@@ -172,8 +186,9 @@ func final(algorithm wire.Algorithm, err error) bool {
 	return true
 }
 
-// connect tries the servers in turn, as long as they refuse.
-func (d *Device) connect(ctx context.Context) (net.Conn, error) {
+// dialServer connects to the first server that does not refuse the connection. Any other error ends
+// the attempt.
+func (d *Device) dialServer(ctx context.Context) (net.Conn, error) {
 	dial := d.Dial
 	if dial == nil {
 		dial = func(ctx context.Context, address string) (net.Conn, error) {

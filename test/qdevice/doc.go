@@ -1,6 +1,6 @@
-// Package qdevice is a corosync-qdevice in Go, as far as a server can tell: the
-// handshake, the lists, echo requests, what it does with a vote and when it
-// connects again are those of version 3.0.3. Thousands fit into one process,
-// which is what it is for; whatever can be shown with the real one is shown in
-// test/pacemaker.
+// Package qdevice emulates corosync-qdevice 3.0.3, as far as a server can observe it: the
+// handshake, the node lists, the echo requests, the handling of votes, and reconnection.
+//
+// Its purpose is to run thousands of devices in one process. Everything that can be tested with the
+// real corosync-qdevice is tested in test/pacemaker.
 package qdevice

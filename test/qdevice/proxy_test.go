@@ -13,49 +13,64 @@ import (
 	"github.com/quorate/quorate/test/ports"
 )
 
-// startAgent starts witness-agent for cluster c1 and returns its address.
-func startAgent(t *testing.T, tr *trio, lease string) (*lab.Process, string) {
+// startAgent starts the qdevice proxy of witness-agent for cluster c1, with lease as its grace
+// period. It returns the process and its address.
+func startAgent(t *testing.T, env *witnessEnv, lease string) (*lab.Process, string) {
 	t.Helper()
 	listen := ports.Addr(t)
-	return tr.Client.MustStart(t, lab.Command{Dir: tr.dir, Argv: []string{
-		lab.Build(t, "cmd/witness-agent"), "qdevice-proxy", "--grace-period", lease, "--listen", listen,
-		"--witness", strings.Join(tr.Addrs(lab.QnetdPort), ","), "--ca", "ca/ca.crt", "--cert", "c1.crt", "--key", "c1.key",
+	return env.Client.MustStart(t, lab.Command{Dir: env.dir, Argv: []string{
+		lab.Build(t, "cmd/witness-agent"),
+		"qdevice-proxy",
+		"--grace-period",
+		lease,
+		"--listen",
+		listen,
+		"--witness",
+		strings.Join(env.Addrs(lab.QnetdPort), ","),
+		"--ca",
+		"ca/ca.crt",
+		"--cert",
+		"c1.crt",
+		"--key",
+		"c1.key",
 	}}), listen
 }
 
-// TestProxyStops is the winner of a standing split behind a proxy that is killed,
-// or stops in the middle of its work: its node must have cast a NACK before the
-// other side is told ACK.
+// TestProxyStops kills or freezes the proxy of the node that has won an ongoing split. That node
+// must cast a NACK before the other side receives an ACK, or both sides would have quorum.
 func TestProxyStops(t *testing.T) {
 	for name, signal := range map[string]syscall.Signal{"killed": syscall.SIGKILL, "stopped": syscall.SIGSTOP} {
 		t.Run(name, func(t *testing.T) {
-			tr := newTrio(t, 1)
-			config := identity(t, tr.ca, tr.dir, "c1")
-			agent, listen := startAgent(t, tr, "2s")
-			tr.waitServing()
-			one, two := New("c1", 1, []uint32{1, 2}, listen), New("c1", 2, []uint32{1, 2}, tr.Addrs(lab.QnetdPort)...)
+			env := newWitnessEnv(t, 1)
+			config := newClientTLSConfig(t, env.ca, env.dir, "c1")
+			agent, listen := startAgent(t, env, "2s")
+			env.waitServing()
+			one, two := New("c1", 1, []uint32{1, 2}, listen), New("c1", 2, []uint32{1, 2}, env.Addrs(lab.QnetdPort)...)
 			two.TLS = config
 			one.Heartbeat, two.Heartbeat = 4*time.Second, 4*time.Second
 			casts := make(chan CastVote, 1000)
 			one.OnVote = func(c CastVote) { casts <- c }
-			running(t, one, two)
-			lab.WaitFor(t, bound, "both nodes have the vote", casting([]*Device{one, two}, wire.ACK, wire.ACK))
+			startDevices(t, one, two)
+			lab.WaitFor(t, waitTimeout, "both nodes have the vote", votesAre([]*Device{one, two}, wire.ACK, wire.ACK))
 			two.SetMembership(wire.RingID{NodeID: 2, Seq: 13}, 2)
 			one.SetMembership(wire.RingID{NodeID: 1, Seq: 13}, 1)
-			lab.WaitFor(t, bound, "node 1 alone has the vote", casting([]*Device{one, two}, wire.ACK, wire.NACK))
+			lab.WaitFor(t, waitTimeout, "node 1 alone has the vote", votesAre([]*Device{one, two}, wire.ACK, wire.NACK))
 			for len(casts) > 0 {
 				<-casts
 			}
 			agent.Signal(signal)
 			start := time.Now()
-			lab.WaitFor(t, bound, "node 2 has the vote", func() bool { return two.CurrentVote().Vote == wire.ACK })
+			lab.WaitFor(t, waitTimeout, "node 2 has the vote", func() bool {
+				return two.CurrentVote().Vote == wire.ACK
+			})
 			given := two.CurrentVote().At
 			select {
 			case c := <-casts:
 				if c.Vote != wire.NACK || c.At.After(given) {
 					t.Errorf("node 1 casts %v %v after node 2 was told ACK", c.Vote, c.At.Sub(given))
 				}
-				t.Logf("node 1 casts %v after %v, node 2 ACK after %v", c.Vote, c.At.Sub(start).Round(time.Millisecond), given.Sub(start).Round(time.Millisecond))
+				t.Logf("node 1 casts %v after %v, node 2 ACK after %v",
+					c.Vote, c.At.Sub(start).Round(time.Millisecond), given.Sub(start).Round(time.Millisecond))
 			default:
 				t.Error("node 2 has the vote, and node 1 has not given it up")
 			}
@@ -63,7 +78,9 @@ func TestProxyStops(t *testing.T) {
 				return
 			}
 			agent.Signal(syscall.SIGCONT)
-			lab.WaitFor(t, bound, "node 1 is connected again", func() bool { return one.SessionCount() == 2 && one.CurrentVote().Vote == wire.NACK })
+			lab.WaitFor(t, waitTimeout, "node 1 is connected again", func() bool {
+				return one.SessionCount() == 2 && one.CurrentVote().Vote == wire.NACK
+			})
 			if got := two.CurrentVote().Vote; got != wire.ACK {
 				t.Errorf("node 2, which has the vote, casts %v", got)
 			}
@@ -71,47 +88,54 @@ func TestProxyStops(t *testing.T) {
 	}
 }
 
-// TestProxy is a lone survivor behind witness-agent: its peer is gone, it has
-// the vote, and the witness that it talks to dies, again and again, of every
-// witness and in both ways. It must not cast anything but ACK for a moment. The
-// lease is longer than the default, for machines that are slow to elect a leader.
+// TestProxy runs the only surviving node of a cluster behind the qdevice proxy. The witness to
+// which the proxy is connected is repeatedly killed or frozen, and the node must not lose its ACK
+// even for a moment. The grace period is longer than the default, for machines that are slow to
+// elect a Raft leader.
 func TestProxy(t *testing.T) {
-	tr := newTrio(t, 1)
-	identity(t, tr.ca, tr.dir, "c1")
-	agent, listen := startAgent(t, tr, "20s")
+	env := newWitnessEnv(t, 1)
+	newClientTLSConfig(t, env.ca, env.dir, "c1")
+	agent, listen := startAgent(t, env, "20s")
 	survivor := New("c1", 2, []uint32{1, 2}, listen)
 	survivor.SetMembership(wire.RingID{NodeID: 2, Seq: 13}, 2)
 	casts := make(chan CastVote, 1000)
 	survivor.OnVote = func(c CastVote) { casts <- c }
-	running(t, survivor)
-	lab.WaitFor(t, bound, "the survivor has the vote", func() bool { return survivor.CurrentVote().Vote == wire.ACK })
+	startDevices(t, survivor)
+	lab.WaitFor(t, waitTimeout, "the survivor has the vote", func() bool {
+		return survivor.CurrentVote().Vote == wire.ACK
+	})
 	for len(casts) > 0 {
 		<-casts
 	}
 
 	for round := range 6 {
 		var lost *lab.Node
-		lab.WaitFor(t, bound, "a witness has the session", func() bool { lost = tr.holder(agent); return lost != nil })
-		leads := lost == tr.WaitLeader(t)
+		lab.WaitFor(t, waitTimeout, "a witness has the session", func() bool {
+			lost = env.witnessConnectedTo(agent)
+			return lost != nil
+		})
+		leads := lost == env.WaitLeader(t)
 		if round%2 == 0 {
 			lost.Kill()
 		} else {
-			lost.Signal(syscall.SIGSTOP) // a black hole: its kernel still takes connections
+			// This is a black hole, because the kernel still accepts connections.
+			lost.Signal(syscall.SIGSTOP)
 		}
 		start := time.Now()
-		lab.WaitFor(t, bound, "another witness has the session", func() bool {
-			now := tr.holder(agent)
+		lab.WaitFor(t, waitTimeout, "another witness has the session", func() bool {
+			now := env.witnessConnectedTo(agent)
 			return now != nil && now != lost
 		})
-		t.Logf("round %d: the lost witness led: %t; moved after %v", round, leads, time.Since(start).Round(time.Millisecond))
-		time.Sleep(time.Second) // for what a wrong move would bring about
+		t.Logf("round %d: the lost witness led: %t; moved after %v",
+			round, leads, time.Since(start).Round(time.Millisecond))
+		time.Sleep(time.Second) // This leaves time for the effects of a faulty move to appear.
 		if round%2 == 0 {
-			tr.Start(t, lost)
+			env.Start(t, lost)
 		} else {
 			lost.Signal(syscall.SIGCONT)
 		}
-		tr.WaitLeader(t)
-		tr.waitServing()
+		env.WaitLeader(t)
+		env.waitServing()
 		for len(casts) > 0 {
 			c := <-casts
 			t.Errorf("round %d: the survivor cast %v: %s", round, c.Vote, c.Reason)
@@ -121,9 +145,13 @@ func TestProxy(t *testing.T) {
 		}
 	}
 
-	// With no witness left the proxy is not one.
-	tr.Kill()
-	lab.WaitFor(t, bound, "the vote ends with the lease", func() bool { return survivor.CurrentVote().Vote == wire.NACK })
-	tr.Start(t, tr.Nodes...)
-	lab.WaitFor(t, bound, "the survivor has the vote again", func() bool { return survivor.CurrentVote().Vote == wire.ACK })
+	// Without any witness, the proxy must not keep the vote on its own.
+	env.Kill()
+	lab.WaitFor(t, waitTimeout, "the vote ends with the lease", func() bool {
+		return survivor.CurrentVote().Vote == wire.NACK
+	})
+	env.Start(t, env.Nodes...)
+	lab.WaitFor(t, waitTimeout, "the survivor has the vote again", func() bool {
+		return survivor.CurrentVote().Vote == wire.ACK
+	})
 }

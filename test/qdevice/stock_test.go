@@ -23,16 +23,18 @@ import (
 	"github.com/quorate/quorate/witness/agent/qdevice/client"
 )
 
-const bound = time.Minute
+const waitTimeout = time.Minute
 
-// stock starts Debian's corosync-qnetd on loopback: without TLS, or with the certificates of the folder ca in a folder.
-func stock(t *testing.T, dir string) (address string, server *lab.Process) {
+// startStockQnetd starts Debian's corosync-qnetd on the loopback interface. If dir is empty, the
+// server runs without TLS. Otherwise it requires TLS, and uses the certificates in dir/ca.
+func startStockQnetd(t *testing.T, dir string) (address string, server *lab.Process) {
 	t.Helper()
 	security := "req"
 	if dir == "" {
-		dir, security = t.TempDir(), "off"
+		dir = t.TempDir()
+		security = "off"
 	} else {
-		run(t, fmt.Sprintf(`cd %s && mkdir nssdb && echo -n >pw && cp pw nssdb/pwdfile.txt
+		runScript(t, fmt.Sprintf(`cd %s && mkdir nssdb && echo -n >pw && cp pw nssdb/pwdfile.txt
 certutil -N -d nssdb -f pw
 certutil -A -d nssdb -f pw -t CT,c,c -n "QNet CA" -i ca/ca.crt
 openssl pkcs12 -export -passout pass: -name "QNetd Cert" -in ca/server.crt -inkey ca/server.key -out server.p12
@@ -43,54 +45,54 @@ pk12util -d nssdb -k pw -W "" -i server.p12`, dir))
 		"corosync-qnetd", "-4", "-f", "-l", "127.0.0.1", "-p", port, "-s", security,
 		"-S", fmt.Sprintf("lock_file=%[1]s/pid,local_socket_file=%[1]s/sock,nss_db_dir=%[1]s/nssdb", dir),
 	}})
-	here.WaitPort(t, bound, "127.0.0.1:"+port)
+	here.WaitPort(t, waitTimeout, "127.0.0.1:"+port)
 	return "127.0.0.1:" + port, server
 }
 
-// split runs a two-node cluster against a server: both see each other, then
-// not, and the side with the lowest node gets the vote.
-func split(t *testing.T, address string, config *tls.Config) {
+// checkSplitDecision splits a two-node cluster that uses the given server. It checks that the side
+// with the lowest node ID gets the vote, and that the vote then follows the heuristics.
+func checkSplitDecision(t *testing.T, address string, config *tls.Config) {
 	t.Helper()
 	nodes := []*Device{New("labcluster", 1, []uint32{1, 2}, address), New("labcluster", 2, []uint32{1, 2}, address)}
 	nodes[0].TLS, nodes[1].TLS = config, config
-	running(t, nodes...)
-	lab.WaitFor(t, bound, "both nodes have the vote", casting(nodes, wire.ACK, wire.ACK))
+	startDevices(t, nodes...)
+	lab.WaitFor(t, waitTimeout, "both nodes have the vote", votesAre(nodes, wire.ACK, wire.ACK))
 	nodes[1].SetMembership(wire.RingID{NodeID: 2, Seq: 13}, 2)
 	nodes[0].SetMembership(wire.RingID{NodeID: 1, Seq: 13}, 1)
-	lab.WaitFor(t, bound, "node 1 alone has the vote", casting(nodes, wire.ACK, wire.NACK))
+	lab.WaitFor(t, waitTimeout, "node 1 alone has the vote", votesAre(nodes, wire.ACK, wire.NACK))
 	nodes[0].SetHeuristics(wire.HeuristicsFail)
 	nodes[1].SetHeuristics(wire.HeuristicsPass)
-	lab.WaitFor(t, bound, "the vote follows the heuristics", casting(nodes, wire.NACK, wire.ACK))
+	lab.WaitFor(t, waitTimeout, "the vote follows the heuristics", votesAre(nodes, wire.NACK, wire.ACK))
 }
 
-// TestStockPlain shows that the devices of this package are taken for real ones
-// by the real server.
+// TestStockPlain checks that the real corosync-qnetd treats the devices of this package like real
+// ones.
 func TestStockPlain(t *testing.T) {
-	address, _ := stock(t, "")
-	split(t, address, nil)
+	address, _ := startStockQnetd(t, "")
+	checkSplitDecision(t, address, nil)
 }
 
-// TestStockTLS shows that NSS accepts our certificates, the server's and a
-// cluster's, and that our client accepts NSS.
+// TestStockTLS checks that NSS, the TLS library of corosync-qnetd, accepts our server and cluster
+// certificates, and that our client works with NSS.
 func TestStockTLS(t *testing.T) {
 	dir := t.TempDir()
-	config := identity(t, newAuthority(t, dir), dir, "labcluster")
-	address, _ := stock(t, dir)
-	split(t, address, config)
+	config := newClientTLSConfig(t, newCA(t, dir), dir, "labcluster")
+	address, _ := startStockQnetd(t, dir)
+	checkSplitDecision(t, address, config)
 
-	// Another cluster's certificate is no good for this one.
-	ctx, cancel := context.WithTimeout(context.Background(), bound)
+	// The server must reject the certificate of another cluster.
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	d := New("othercluster", 1, []uint32{1, 2}, address)
 	d.TLS = config
-	if _, err := d.once(ctx, 1); err == nil || d.SessionCount() != 0 {
+	if _, err := d.runSession(ctx, 1); err == nil || d.SessionCount() != 0 {
 		t.Errorf("with the certificate of another cluster: %v, %d sessions", err, d.SessionCount())
 	}
 }
 
-// TestNodeTools creates certificates with the tools of corosync, and exports them with the commands in
-// the guide. A proxy with the exported node certificate must get a TLS session with a witness that has
-// the exported server certificate.
+// TestNodeTools creates certificates with the tools of corosync, and exports them with the commands
+// in the guide. A proxy with the exported node certificate must get a TLS session with a witness
+// that has the exported server certificate.
 func TestNodeTools(t *testing.T) {
 	exportCommands := func(heading string) string {
 		return lab.DocCodeBlock(t, "guides/pacemaker.md", heading, "sh")
@@ -105,7 +107,7 @@ corosync-qnetd-certutil -s -c /etc/corosync/qdevice/net/nssdb/qdevice-net-node.c
 corosync-qdevice-net-certutil -M -c /etc/corosync/qnetd/nssdb/cluster-hacluster.crt
 ` + exportCommands("## Keep the certificates of corosync-qnetd") + exportCommands("## Keep quorum when a witness fails")
 	lab.WriteFile(t, dir, "export.sh", script)
-	run(t, "cd "+dir+" && unshare -m --propagation private sh -e export.sh")
+	runScript(t, "cd "+dir+" && unshare -m --propagation private sh -e export.sh")
 
 	in := func(name string) string { return filepath.Join(dir, name) }
 	serverConfig := must.Get(pki.ServerConfigFromFiles(in("qnetd/server.crt"), in("qnetd/server.key")))(t)
@@ -125,9 +127,9 @@ corosync-qdevice-net-certutil -M -c /etc/corosync/qnetd/nssdb/cluster-hacluster.
 	must.Equal(t, server.ConnectionState().PeerCertificates[0].Subject.CommonName, "hacluster")
 }
 
-func run(t *testing.T, script string) string {
+func runScript(t *testing.T, script string) string {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 2*bound)
+	ctx, cancel := context.WithTimeout(context.Background(), 2*waitTimeout)
 	defer cancel()
 	out, err := exec.CommandContext(ctx, "bash", "-ec", script).CombinedOutput()
 	if err != nil {

@@ -6,21 +6,22 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/quorate/quorate/internal/qnetd/wire"
 )
 
-// TestStrictAsStock sends thousands of options, well and badly formed, to the
-// real server inside echo requests, which it decodes before it answers. Whatever
-// it takes for an error our decoder must, and nothing else.
+// TestStrictAsStock sends thousands of valid and malformed options to the real corosync-qnetd,
+// inside echo requests, which it decodes before it replies. Our decoder must reject exactly the
+// messages that the real server rejects.
 func TestStrictAsStock(t *testing.T) {
-	address, _ := stock(t, "")
-	conn := plain(t, address)
-	_ = conn.SetDeadline(time.Now().Add(2 * bound))
+	address, _ := startStockQnetd(t, "")
+	conn := dialPlain(t, address)
+	_ = conn.SetDeadline(time.Now().Add(2 * waitTimeout))
 	r := wire.NewReader(conn, wire.MaxMessage)
-	ask := func(raw []byte) wire.Message {
+	roundTrip := func(raw []byte) wire.Message {
 		if _, err := conn.Write(raw); err != nil {
 			t.Fatal(err)
 		}
@@ -28,7 +29,7 @@ func TestStrictAsStock(t *testing.T) {
 		if err != nil {
 			t.Fatalf("after % x: %v", raw, err)
 		}
-		if f.Type == wire.TypeEchoReply { // its body is ours
+		if f.Type == wire.TypeEchoReply { // The body is our own, and may be malformed.
 			return wire.EchoReply{Body: f.Body}
 		}
 		m, err := wire.Decode(f)
@@ -38,26 +39,32 @@ func TestStrictAsStock(t *testing.T) {
 		return m
 	}
 
-	ask(encoded(t, wire.Preinit{Seq: 1, Cluster: "labcluster"}))
-	ask(encoded(t, wire.Init{
-		Seq: 2, Messages: wire.Types(), Options: wire.Options(), NodeID: 1, Algorithm: wire.AlgorithmFFSplit, HeartbeatMS: 120000,
-		TieBreaker: wire.TieBreaker{Mode: wire.TieLowest}, Ring: wire.RingID{NodeID: 1, Seq: 9},
+	roundTrip(encodeMessage(t, wire.Preinit{Seq: 1, Cluster: "labcluster"}))
+	roundTrip(encodeMessage(t, wire.Init{
+		Seq:         2,
+		Messages:    wire.Types(),
+		Options:     wire.Options(),
+		NodeID:      1,
+		Algorithm:   wire.AlgorithmFFSplit,
+		HeartbeatMS: 120000,
+		TieBreaker:  wire.TieBreaker{Mode: wire.TieLowest},
+		Ring:        wire.RingID{NodeID: 1, Seq: 9},
 	}))
 
-	asked, refused := 0, 0
-	var differ []string
-	for _, body := range bodies() {
+	sent, refused := 0, 0
+	var differences []string
+	for _, body := range generateMessageBodies() {
 		raw := make([]byte, wire.HeaderSize, wire.HeaderSize+len(body))
 		binary.BigEndian.PutUint16(raw, uint16(wire.TypeEchoRequest))
 		binary.BigEndian.PutUint32(raw[2:], uint32(len(body)))
-		_, ours := wire.Decode(wire.Frame{Type: wire.TypeEchoRequest, Body: body})
-		var theirs bool
-		switch m := ask(append(raw, body...)).(type) {
+		_, decodeErr := wire.Decode(wire.Frame{Type: wire.TypeEchoRequest, Body: body})
+		var serverRefused bool
+		switch m := roundTrip(append(raw, body...)).(type) {
 		case wire.ServerError:
 			if m.Code != wire.ErrorDecodingMessage {
 				t.Fatalf("% x is answered %v", body, m.Code)
 			}
-			theirs = true
+			serverRefused = true
 		case wire.EchoReply:
 			if !bytes.Equal(m.Body, body) {
 				t.Errorf("echo of % x is % x", body, m.Body)
@@ -65,27 +72,29 @@ func TestStrictAsStock(t *testing.T) {
 		default:
 			t.Fatalf("% x is answered %+v", body, m)
 		}
-		asked++
-		if theirs {
+		sent++
+		if serverRefused {
 			refused++
 		}
-		if theirs != (ours != nil) {
-			differ = append(differ, fmt.Sprintf("% x: the server refuses it: %t; ours: %v", body, theirs, ours))
+		if serverRefused != (decodeErr != nil) {
+			differences = append(differences,
+				fmt.Sprintf("% x: the server refuses it: %t; ours: %v", body, serverRefused, decodeErr))
 		}
 	}
-	t.Logf("%d messages, of which the server refuses %d", asked, refused)
-	for i, d := range differ {
+	t.Logf("%d messages, of which the server refuses %d", sent, refused)
+	for i, d := range differences {
 		if i == 20 {
-			t.Errorf("and %d more", len(differ)-i)
+			t.Errorf("and %d more", len(differences)-i)
 			break
 		}
 		t.Error(d)
 	}
 }
 
-// bodies are options of every number and many lengths and values, alone and
-// inside NODE_INFO, each with a sequence number before, and some broken frames.
-func bodies() [][]byte {
+// generateMessageBodies returns message bodies with options of every number, in many lengths and
+// values, both alone and inside NODE_INFO. Each body starts with a sequence number option. Some
+// truncated bodies are added at the end.
+func generateMessageBodies() [][]byte {
 	seq := []byte{0, 0, 0, 4, 0, 0, 0, 7}
 	option := func(number int, value []byte) []byte {
 		out := binary.BigEndian.AppendUint16(nil, uint16(number))
@@ -93,7 +102,8 @@ func bodies() [][]byte {
 	}
 	var out [][]byte
 	add := func(parts ...[]byte) { out = append(out, bytes.Join(append([][]byte{seq}, parts...), nil)) }
-	for number := 1; number < 26; number++ { // the sequence number is there already, and no option is sent twice
+	// Option 0, the sequence number, is already present, and no option is sent twice.
+	for number := 1; number < 26; number++ {
 		for length := range 15 {
 			for _, first := range []byte{0, 1, 2, 3, 4, 5, 6, 255} {
 				for _, rest := range []byte{0, 1} {
@@ -102,13 +112,15 @@ func bodies() [][]byte {
 						value[0] = first
 					}
 					if number == int(wire.OptClusterName) && bytes.IndexByte(value, 0) >= 0 {
-						continue // ours to refuse, whatever others do
+						continue // Our decoder rejects a NUL byte in a cluster name, whatever others do.
 					}
 					add(option(number, value))
-					if number == int(wire.OptNodeID) || number == int(wire.OptDataCenterID) || number == int(wire.OptNodeState) || number == 25 {
+					nestedOptions := []int{int(wire.OptNodeID), int(wire.OptDataCenterID), int(wire.OptNodeState), 25}
+					if slices.Contains(nestedOptions, number) {
 						add(option(int(wire.OptNodeInfo), option(number, value)))
 						if number != int(wire.OptNodeID) {
-							add(option(int(wire.OptNodeInfo), append(option(int(wire.OptNodeID), []byte{0, 0, 0, 1}), option(number, value)...)))
+							nodeID := option(int(wire.OptNodeID), []byte{0, 0, 0, 1})
+							add(option(int(wire.OptNodeInfo), append(nodeID, option(number, value)...)))
 						}
 					}
 				}
