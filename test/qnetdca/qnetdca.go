@@ -1,5 +1,5 @@
-// Package qnetdca creates certificates like those of corosync-qnetd-certutil, for tests in which the
-// quorum device uses an external certificate authority (CA).
+// Package qnetdca creates certificates like those of corosync-qnetd-certutil, for tests in which
+// the quorum device uses an external certificate authority (CA).
 package qnetdca
 
 import (
@@ -16,7 +16,8 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// The names of the files that [New] writes. A witness reads the same names from its directory "qnetd".
+// These are the names of the files that [New] writes. A witness reads the same names from its
+// directory "qnetd".
 const (
 	CertFile       = "ca.crt"
 	ServerCertFile = "server.crt"
