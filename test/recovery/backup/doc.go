@@ -1,2 +1,3 @@
-// Package backup is the laboratory of the agent's backup and restore: a real PostgreSQL and a real pgBackRest.
+// Package backup tests the agent's backup and restore tasks with a real PostgreSQL and a real
+// pgBackRest.
 package backup
