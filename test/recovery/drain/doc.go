@@ -1,2 +1,3 @@
-// Package drain is the laboratory of docs/guides/connection-draining.md: the real HAProxy and PgBouncer before a real Patroni cluster.
+// Package drain tests docs/guides/connection-draining.md, with the real HAProxy and PgBouncer in
+// front of a real Patroni cluster.
 package drain

@@ -3,7 +3,6 @@
 package drain
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -17,17 +16,28 @@ import (
 	"github.com/quorate/quorate/witness/recovery/pgbouncer"
 )
 
-const check, begin, end = "", recovery.DrainBegin, recovery.DrainEnd
+// These are the actions of a plan step. A check step has no action.
+const (
+	actionCheck = ""
+	actionBegin = recovery.DrainBegin
+	actionEnd   = recovery.DrainEnd
+)
 
-var full = lab.IsFullRun()
+var isFullRun = lab.IsFullRun()
 
-func (r *rig) balancer(t *testing.T, port int, backend string) recovery.Driver {
-	return must.Get(haproxy.Open(r.Client.DialContext, map[string]string{"address": r.at(port), "backend": backend}))(t)
+// openHAProxy returns an HAProxy driver for the given backends, which uses the runtime API at the
+// given port.
+func (r *testEnv) openHAProxy(t *testing.T, port int, backend string) recovery.Driver {
+	return must.Get(haproxy.Open(r.Client.DialContext, map[string]string{
+		"address": r.appAddress(port),
+		"backend": backend,
+	}))(t)
 }
 
-// pooler has more settings as KEY=VALUE.
-func (r *rig) pooler(t *testing.T, database string, more ...string) recovery.Driver {
-	settings := map[string]string{"address": r.at(poolPort), "password": "hush", "database": database}
+// openPgBouncer returns a PgBouncer driver for the given databases. Each element of more is an
+// additional setting in the form KEY=VALUE.
+func (r *testEnv) openPgBouncer(t *testing.T, database string, more ...string) recovery.Driver {
+	settings := map[string]string{"address": r.appAddress(poolPort), "password": "hush", "database": database}
 	for _, setting := range more {
 		key, value, _ := strings.Cut(setting, "=")
 		settings[key] = value
@@ -35,13 +45,19 @@ func (r *rig) pooler(t *testing.T, database string, more ...string) recovery.Dri
 	return must.Get(pgbouncer.Open(r.Client.DialContext, settings))(t)
 }
 
-// order is the bare switchover, which drains nothing.
-func (r *rig) order(t *testing.T, to *patroni.Member) {
+// switchOver requests a plain switchover through the API, which drains nothing, and waits until the
+// target is the primary.
+func (r *testEnv) switchOver(t *testing.T, to *patroni.Member) {
 	t.Helper()
-	r.WaitView(t, "full protection", protected)
+	r.WaitView(t, "full protection", isProtected)
 	lab.Wait(t, lab.DefaultTimeout, "a switchover to "+to.Name, func(ctx context.Context) error {
-		status, text, err := r.Client.APIClient(lab.DefaultTimeout, nil).Call(ctx, "POST", r.Nodes[0].URL()+"/v1/clusters/demo/switchover", `{"to":"`+to.Name+`","by":"alice","reason":"test","wait":"60s"}`, nil)
-		return cmp.Or(err, lab.ErrorUnless(status/100 == 2, text))
+		status, text, err := r.Client.APIClient(lab.DefaultTimeout, nil).Call(ctx, "POST",
+			r.Nodes[0].URL()+"/v1/clusters/demo/switchover",
+			`{"to":"`+to.Name+`","by":"alice","reason":"test","wait":"60s"}`, nil)
+		if err != nil {
+			return err
+		}
+		return lab.ErrorUnless(status/100 == 2, text)
 	})
 	lab.Wait(t, lab.DefaultTimeout, "writes on "+to.Name, func(ctx context.Context) error {
 		status, text, _ := r.cluster.Get(ctx, to, "/primary", nil)
@@ -49,151 +65,165 @@ func (r *rig) order(t *testing.T, to *patroni.Member) {
 	})
 }
 
+// TestDrains runs the check and drain steps of the HAProxy and PgBouncer drivers directly. A full
+// run also lets the witnesses execute them as part of recovery plans.
 func TestDrains(t *testing.T) {
-	r := newRig(t)
+	r := newTestEnv(t)
 	first, second := r.cluster.Members[0], r.cluster.Members[1]
-	balancer, pooler := r.balancer(t, 9999, "slow, quick, agent, name"), r.pooler(t, "named, behind", "drain_timeout=30s")
+	balancer, pooler := r.openHAProxy(t, 9999, "slow, quick, agent, name"), r.openPgBouncer(t, "named, behind",
+		"drain_timeout=30s")
 
 	t.Run("checks", func(t *testing.T) {
-		w := r.work(check, first)
-		must.NoError(t, r.writes(t.Context(), poolPort, "session", first))
-		do(t, balancer, w, true, "is ready to redirect clients")
-		do(t, pooler, w, true, "is ready to pause clients")
-		do(t, r.balancer(t, 9998, "slow"), w, false, "level admin")
-		do(t, r.balancer(t, 9999, "nothing"), w, false, "no servers were found in backend nothing")
-		do(t, r.balancer(t, 9999, "blind"), w, false, "health check that passes only on the primary")
-		do(t, r.pooler(t, "named", "user=viewer"), w, false, "admin_users")
-		do(t, r.pooler(t, "named", "password=hush2"), w, false, "cannot log in")
-		do(t, r.pooler(t, "nothing"), w, false, "no database nothing")
-		do(t, r.pooler(t, "fixed"), w, false, "would not follow a switchover")
-		do(t, r.pooler(t, "list"), w, false, "would send writes to a replica")
-		do(t, r.balancer(t, 9999, "once"), w, false, "only at startup")
-		do(t, r.balancer(t, 9999, "pooled"), w, false, "sessions from before an HAProxy reload")
-		w.Poolers = []string{first.Host.IP() + ":6432"}
-		do(t, r.balancer(t, 9999, "pooled"), w, true, "is ready to redirect clients")
-		w.Remaining = lab.DefaultTimeout / 60 // This error is retried until the step's time is over.
-		do(t, r.balancer(t, 9999, "port"), w, false, "must pass only on the primary")
-		do(t, r.balancer(t, 9999, "unreachable"), w, false, "health check fails to connect")
+		input := r.stepInput(actionCheck, first)
+		must.NoError(t, r.checkWriteReaches(t.Context(), poolPort, "session", first))
+		expectStep(t, balancer, input, true, "is ready to redirect clients")
+		expectStep(t, pooler, input, true, "is ready to pause clients")
+		expectStep(t, r.openHAProxy(t, 9998, "slow"), input, false, "level admin")
+		expectStep(t, r.openHAProxy(t, 9999, "nothing"), input, false, "no servers were found in backend nothing")
+		expectStep(t, r.openHAProxy(t, 9999, "blind"), input, false, "health check that passes only on the primary")
+		expectStep(t, r.openPgBouncer(t, "named", "user=viewer"), input, false, "admin_users")
+		expectStep(t, r.openPgBouncer(t, "named", "password=hush2"), input, false, "cannot log in")
+		expectStep(t, r.openPgBouncer(t, "nothing"), input, false, "no database nothing")
+		expectStep(t, r.openPgBouncer(t, "fixed"), input, false, "would not follow a switchover")
+		expectStep(t, r.openPgBouncer(t, "list"), input, false, "would send writes to a replica")
+		expectStep(t, r.openHAProxy(t, 9999, "once"), input, false, "only at startup")
+		expectStep(t, r.openHAProxy(t, 9999, "pooled"), input, false, "sessions from before an HAProxy reload")
+		input.Poolers = []string{first.Host.IP() + ":6432"}
+		expectStep(t, r.openHAProxy(t, 9999, "pooled"), input, true, "is ready to redirect clients")
+		input.Remaining = lab.DefaultTimeout / 60 // This error is retried until the step's time is over.
+		expectStep(t, r.openHAProxy(t, 9999, "port"), input, false, "must pass only on the primary")
+		expectStep(t, r.openHAProxy(t, 9999, "unreachable"), input, false, "health check fails to connect")
 	})
 
-	t.Run("commands without effect", func(t *testing.T) { r.drainsWithoutEffect(t, first, second) })
+	t.Run("commands without effect", func(t *testing.T) { r.checkIgnoredCommandsFail(t, first, second) })
 
 	t.Run("a full session pool", func(t *testing.T) {
-		conn := must.Get(r.connect(t.Context(), poolPort, "full"))(t)
+		conn := must.Get(r.connectToApp(t.Context(), poolPort, "full"))(t)
 		defer conn.Close(t.Context())
-		must.Get(conn.Exec(t.Context(), insert))(t)
-		do(t, r.pooler(t, "full"), r.work(end, first), true, "has reached max_db_connections")
+		must.Get(conn.Exec(t.Context(), insertSQL))(t)
+		expectStep(t, r.openPgBouncer(t, "full"), r.stepInput(actionEnd, first), true, "has reached max_db_connections")
 	})
 
 	t.Run("a long transaction", func(t *testing.T) {
-		conn := must.Get(r.connect(t.Context(), poolPort, "behind"))(t)
+		conn := must.Get(r.connectToApp(t.Context(), poolPort, "behind"))(t)
 		defer conn.Close(t.Context())
-		must.Get(conn.Exec(t.Context(), "BEGIN; "+insert))(t)
-		do(t, r.pooler(t, "behind", "drain_timeout=200ms"), r.work(begin, first), false, "1 transaction did not finish within 200ms")
-		must.NoError(t, r.writes(t.Context(), poolPort, "behind", first))
+		must.Get(conn.Exec(t.Context(), "BEGIN; "+insertSQL))(t)
+		expectStep(t, r.openPgBouncer(t, "behind", "drain_timeout=200ms"), r.stepInput(actionBegin, first), false,
+			"1 transaction did not finish within 200ms")
+		must.NoError(t, r.checkWriteReaches(t.Context(), poolPort, "behind", first))
 
-		// A leader is deposed while its PAUSE waits.
+		// The Raft leader loses its leadership while its PAUSE command is waiting.
 		ctx, depose := context.WithCancel(t.Context())
 		outcome := make(chan recovery.Outcome, 1)
-		go func() { outcome <- pooler.RunStep(ctx, r.work(begin, first)) }()
-		lab.WaitFor(t, lab.DefaultTimeout, "the pause", func() bool { return r.paused(t, "behind") })
+		go func() { outcome <- pooler.RunStep(ctx, r.stepInput(actionBegin, first)) }()
+		lab.WaitFor(t, lab.DefaultTimeout, "the pause", func() bool { return r.isPaused(t, "behind") })
 		depose()
-		if got := <-outcome; got.OK || r.paused(t, "behind") || r.paused(t, "named") {
+		if got := <-outcome; got.OK || r.isPaused(t, "behind") || r.isPaused(t, "named") {
 			t.Fatalf("clients are held after %+v", got)
 		}
 
-		do(t, r.pooler(t, "behind", "drain_timeout=200ms", "on_drain_timeout=terminate"), r.work(begin, first), true, "will terminate 1 busy connection")
-		if !r.paused(t, "behind") {
+		expectStep(t, r.openPgBouncer(t, "behind", "drain_timeout=200ms", "on_drain_timeout=terminate"),
+			r.stepInput(actionBegin, first), true, "will terminate 1 busy connection")
+		if !r.isPaused(t, "behind") {
 			t.Error("the pause has ended with the connection that asked for it")
 		}
-		do(t, pooler, r.work(end, nil), true, "has resumed its clients")
+		expectStep(t, pooler, r.stepInput(actionEnd, nil), true, "has resumed its clients")
 		must.Get(conn.Exec(t.Context(), "COMMIT"))(t)
 	})
 
 	t.Run("an end without a holder", func(t *testing.T) {
-		do(t, balancer, r.work(begin, first), true, "no new sessions")
-		if r.writes(t.Context(), slowPort, "postgres", first) == nil {
+		expectStep(t, balancer, r.stepInput(actionBegin, first), true, "no new sessions")
+		if r.checkWriteReaches(t.Context(), slowPort, "postgres", first) == nil {
 			t.Error("a drained server gets a client")
 		}
-		do(t, balancer, r.work(end, nil), true, "no longer draining any server")
-		must.NoError(t, r.writes(t.Context(), slowPort, "postgres", first))
+		expectStep(t, balancer, r.stepInput(actionEnd, nil), true, "no longer draining any server")
+		must.NoError(t, r.checkWriteReaches(t.Context(), slowPort, "postgres", first))
 	})
 
 	t.Run("a switchover", func(t *testing.T) {
-		if full { // as shipped: the old address is still in its cache when the drain ends
-			r.console(t, "SET dns_max_ttl = 15")
-			defer r.console(t, "SET dns_max_ttl = 1")
+		// With PgBouncer's default, the old address is still in its DNS cache when the drain ends.
+		if isFullRun {
+			r.runPgBouncerCommand(t, "SET dns_max_ttl = 15")
+			defer r.runPgBouncerCommand(t, "SET dns_max_ttl = 1")
 		}
-		stop := r.clients(t, "named", "named", "behind", "behind")
-		for range 2 { // as a second leader would
-			do(t, pooler, r.work(begin, first), true, "has paused its clients")
-			do(t, balancer, r.work(begin, first), true, "no new sessions")
+		stop := r.startClients(t, "named", "named", "behind", "behind")
+		for range 2 { // A new Raft leader would repeat the steps.
+			expectStep(t, pooler, r.stepInput(actionBegin, first), true, "has paused its clients")
+			expectStep(t, balancer, r.stepInput(actionBegin, first), true, "no new sessions")
 		}
-		r.order(t, second)
+		r.switchOver(t, second)
 		for range 2 {
-			do(t, balancer, r.work(end, second), true, "sends clients to pg2")
+			expectStep(t, balancer, r.stepInput(actionEnd, second), true, "sends clients to pg2")
 			for _, port := range []int{slowPort, slowPort, quickPort, agentPort, namePort} {
-				must.NoError(t, r.writes(t.Context(), port, "postgres", second))
+				must.NoError(t, r.checkWriteReaches(t.Context(), port, "postgres", second))
 			}
-			do(t, pooler, r.work(end, second), true, "sends clients to pg2")
+			expectStep(t, pooler, r.stepInput(actionEnd, second), true, "sends clients to pg2")
 		}
 		stop(second)
 	})
 
 	t.Run("the next move is followed without a drain", func(t *testing.T) {
 		r.cluster.WaitHealthy(t)
-		r.order(t, first)
-		r.followed(t, first, quickPort, agentPort, namePort)
+		r.switchOver(t, first)
+		r.waitForHAProxyRoute(t, first, quickPort, agentPort, namePort)
 	})
 
-	if full {
-		do(t, balancer, r.work(end, first), true, "sends clients to pg1")
-		t.Run("by plans", func(t *testing.T) { r.byPlans(t, first, second) })
+	if isFullRun {
+		expectStep(t, balancer, r.stepInput(actionEnd, first), true, "sends clients to pg1")
+		t.Run("by plans", func(t *testing.T) { r.switchOverWithPlans(t, first, second) })
 	}
 }
 
-// byPlans leaves it all to the witnesses: moves there and back, and then a power loss.
-func (r *rig) byPlans(t *testing.T, holder, other *patroni.Member) {
-	declare := func(databases string) {
+// switchOverWithPlans lets the witnesses drain the endpoints automatically, during several
+// switchovers in both directions and then after a power loss.
+func (r *testEnv) switchOverWithPlans(t *testing.T, primary, other *patroni.Member) {
+	configureEndpoints := func(databases string) {
 		r.ApplyConfig(t, r.cluster, r.bmcs, patroni.Policy{FastFailover: "off", ExtraYAML: fmt.Sprintf(`endpoints:
 - {name: pool, driver: pgbouncer, cluster: demo, settings: {address: %q, password: hush, database: %q}}
-- {name: proxy, driver: haproxy, cluster: demo, settings: {address: %q, backend: slow}}`, r.at(poolPort), databases, r.at(9999))})
+- {name: proxy, driver: haproxy, cluster: demo, settings: {address: %q, backend: slow}}`,
+			r.appAddress(poolPort), databases, r.appAddress(9999))})
 	}
-	whole := func() {
+	waitUntilHealthy := func() {
 		r.cluster.WaitHealthy(t)
-		r.WaitView(t, "full protection", protected)
+		r.WaitView(t, "full protection", isProtected)
 	}
 	for _, database := range []string{"behind", "named"} {
-		declare(database)
+		configureEndpoints(database)
 		for range 4 {
-			whole()
-			r.followedThrough(t, database, holder)
-			stop := r.clients(t, database, database)
+			waitUntilHealthy()
+			r.waitForPoolerRoute(t, database, primary)
+			stop := r.startClients(t, database, database)
 			r.Ctl(t, "switchover", "demo", "--to", other.Name, "--by", "alice", "--reason", "test")
-			must.NoError(t, r.writes(t.Context(), slowPort, "postgres", other))
+			must.NoError(t, r.checkWriteReaches(t.Context(), slowPort, "postgres", other))
 			stop(other)
-			holder, other = other, holder
+			primary, other = other, primary
 		}
 	}
-	whole()
-	holder.Host.KillAll(t)
-	r.followed(t, other, slowPort)
+	waitUntilHealthy()
+	primary.Host.KillAll(t)
+	r.waitForHAProxyRoute(t, other, slowPort)
 }
 
-// followedThrough waits until a database of PgBouncer that no drain has led does lead to a member.
-func (r *rig) followedThrough(t *testing.T, database string, m *patroni.Member) {
-	lab.Wait(t, lab.DefaultTimeout, database+" at "+m.Name, func(ctx context.Context) error { return r.writes(ctx, poolPort, database, m) })
+// waitForPoolerRoute waits until a PgBouncer database leads to the member, without the help of a
+// drain step.
+func (r *testEnv) waitForPoolerRoute(t *testing.T, database string, m *patroni.Member) {
+	lab.Wait(t, lab.DefaultTimeout, database+" at "+m.Name, func(ctx context.Context) error {
+		return r.checkWriteReaches(ctx, poolPort, database, m)
+	})
 }
 
-func protected(v patroni.ClusterView) bool { return v.SurvivesHostFailure() }
+func isProtected(v patroni.ClusterView) bool { return v.SurvivesHostFailure() }
 
-// console speaks to PgBouncer by another client than the driver's.
-func (r *rig) console(t *testing.T, order string) string {
-	return r.Client.Run(t, lab.PostgresBinDir(t)+"/psql", "-Axc", order, "postgres://quorate:hush@"+r.at(poolPort)+"/pgbouncer")
+// runPgBouncerCommand runs a command on PgBouncer's admin console with psql, independently of the
+// driver, and returns its output.
+func (r *testEnv) runPgBouncerCommand(t *testing.T, command string) string {
+	return r.Client.Run(t, lab.PostgresBinDir(t)+"/psql", "-Axc", command,
+		"postgres://quorate:hush@"+r.appAddress(poolPort)+"/pgbouncer")
 }
 
-func (r *rig) paused(t *testing.T, database string) bool {
-	_, rest, _ := strings.Cut(r.console(t, "SHOW DATABASES"), "name|"+database+"\n")
+// isPaused reports whether PgBouncer lists the database as paused.
+func (r *testEnv) isPaused(t *testing.T, database string) bool {
+	_, rest, _ := strings.Cut(r.runPgBouncerCommand(t, "SHOW DATABASES"), "name|"+database+"\n")
 	_, rest, _ = strings.Cut(rest, "paused|")
 	return strings.HasPrefix(rest, "1")
 }
