@@ -1,2 +1,3 @@
-// Package drills is the laboratory of drills: real witnesses, Patroni and BMCs that cut the power, driven by witnessctl alone.
+// Package drills tests drills end to end through witnessctl, with real witnesses, a real Patroni
+// cluster, and BMCs that cut the power.
 package drills
