@@ -23,12 +23,12 @@ import (
 func TestClaimsWithoutEffect(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	t.Run("hook and notify", r.receiverDropsRequests)
-	t.Run("approve", r.authorApproves)
-	t.Run("dns", r.secondaryIgnoresNotify)
-	t.Run("check and verify", r.standbyIsFrozen)
-	t.Run("wait", r.serversAreReadOnly)
-	t.Run("switchover", r.promotionIsIgnored)
+	t.Run("hook and notify", r.testReceiverDropsRequests)
+	t.Run("approve", r.testAuthorApproves)
+	t.Run("dns", r.testSecondaryIgnoresNotify)
+	t.Run("check and verify", r.testStandbyIsFrozen)
+	t.Run("wait", r.testServersAreReadOnly)
+	t.Run("switchover", r.testPromotionIsIgnored)
 }
 
 // TestBMCIgnoresRequests uses BMCs that respond with 204 No Content and leave the host running.
@@ -39,11 +39,15 @@ func TestBMCIgnoresRequests(t *testing.T) {
 		bmc.SetFaults(t, "lie")
 	}
 	r.requireFailure(t, `kind: fence, host: db2, action: "off"`, "db2 may still be running")
-	r.requireFailure(t, "kind: failover, cluster: demo, timeout: 10s", "timed out after", "--failover", "--override", "fence.rate")
-	must.Equal(t, r.sql(t, r.standby, "SELECT pg_is_in_recovery()"), "t")
+	r.requireFailure(t, "kind: failover, cluster: demo, timeout: 10s",
+		"timed out after", "--failover", "--override", "fence.rate")
+	must.Equal(t, r.runSQL(t, r.standby, "SELECT pg_is_in_recovery()"), "t")
 }
 
-func (r *rig) receiverDropsRequests(t *testing.T) {
+// testReceiverDropsRequests uses a webhook receiver that responds with success but drops the job.
+// Only an endpoint with confirm_url can notice that. Without confirm_url, the step must report that
+// the effect was not checked.
+func (r *rig) testReceiverDropsRequests(t *testing.T) {
 	var drops atomic.Bool
 	var finished sync.Map
 	mux := http.NewServeMux()
@@ -75,9 +79,10 @@ func (r *rig) receiverDropsRequests(t *testing.T) {
 	}
 }
 
-// An approval step has no endpoint. The nearest case is an approval that does not count.
-func (r *rig) authorApproves(t *testing.T) {
-	execution := r.start(t, "kind: approve, message: continue, approvers: [approver], timeout: 4s")
+// testAuthorApproves checks that the author of an execution cannot approve it. An approval step has
+// no endpoint that could claim success, so an approval that does not count is the closest case.
+func (r *rig) testAuthorApproves(t *testing.T) {
+	execution := r.startPlan(t, "kind: approve, message: continue, approvers: [approver], timeout: 4s")
 	out, code := r.CtlWithInput(t, "", "execution", "approve", execution, "--reason", "test")
 	must.Equal(t, code != 0, true, out)
 	r.requireEnd(t, execution, recovery.Failed, "0 of 1")
@@ -99,8 +104,9 @@ zone:
   allow-notify: 10.77.0.0/24 NOKEY
 `
 
-// The secondary acknowledges each NOTIFY, but a firewall blocks its zone transfers.
-func (r *rig) secondaryIgnoresNotify(t *testing.T) {
+// testSecondaryIgnoresNotify uses a DNS secondary that acknowledges each NOTIFY while a firewall
+// blocks its zone transfers.
+func (r *rig) testSecondaryIgnoresNotify(t *testing.T) {
 	const step = "kind: dns, cluster: demo, action: lower-ttl"
 	r.requireSuccess(t, step, "could not be checked")
 
@@ -120,41 +126,44 @@ func (r *rig) secondaryIgnoresNotify(t *testing.T) {
 	r.requireFailure(t, step+", timeout: 3s", "still serves a TTL of 3")
 }
 
-// Patroni and pg_stat_replication still report the standby as streaming.
-func (r *rig) standbyIsFrozen(t *testing.T) {
+// testStandbyIsFrozen suspends the WAL receiver of the standby. Patroni and pg_stat_replication
+// still report the standby as streaming.
+func (r *rig) testStandbyIsFrozen(t *testing.T) {
 	const check, verify = "kind: check, cluster: demo", "kind: verify, cluster: demo, checks: [rejoin]"
 	r.requireSuccess(t, check, "")
 	r.requireSuccess(t, verify, "")
-	receiver := must.Get(strconv.Atoi(r.sql(t, r.standby, "SELECT pid FROM pg_stat_wal_receiver")))(t)
+	receiver := must.Get(strconv.Atoi(r.runSQL(t, r.standby, "SELECT pid FROM pg_stat_wal_receiver")))(t)
 	must.NoError(t, syscall.Kill(receiver, syscall.SIGSTOP))
 	defer func() { must.NoError(t, syscall.Kill(receiver, syscall.SIGCONT)) }()
-	must.Equal(t, r.sql(t, r.primary, "SELECT state FROM pg_stat_replication"), "streaming")
+	must.Equal(t, r.runSQL(t, r.primary, "SELECT state FROM pg_stat_replication"), "streaming")
 	r.requireFailedCheck(t, "frozen or disconnected")
 	r.requireFailure(t, verify+", timeout: 4s", r.standby.Name)
 }
 
-// Patroni reports a running primary, although PostgreSQL rejects every write.
-func (r *rig) serversAreReadOnly(t *testing.T) {
+// testServersAreReadOnly makes PostgreSQL reject every write, while Patroni still reports a running
+// primary.
+func (r *rig) testServersAreReadOnly(t *testing.T) {
 	const setting, wait = "default_transaction_read_only", "kind: wait, cluster: demo, until: writable"
-	set := func(m *patroni.Member, value string) {
-		r.sql(t, m, "ALTER SYSTEM SET "+setting+" = "+value, "SELECT pg_reload_conf()")
+	setReadOnly := func(m *patroni.Member, value string) {
+		r.runSQL(t, m, "ALTER SYSTEM SET "+setting+" = "+value, "SELECT pg_reload_conf()")
 	}
-	set(r.standby, "on")
+	setReadOnly(r.standby, "on")
 	r.requireFailedCheck(t, setting)
-	set(r.standby, "off")
+	setReadOnly(r.standby, "off")
 
-	set(r.primary, "on")
-	// The check fails after several polls of the members, so the leader knows the setting afterwards.
+	setReadOnly(r.primary, "on")
+	// The check fails after several polls of the members, so the leader knows the setting
+	// afterwards.
 	r.requireFailedCheck(t, "read-only transaction")
 	r.requireFailure(t, wait+", timeout: 2s", setting)
-	set(r.primary, "off")
+	setReadOnly(r.primary, "off")
 	r.requireSuccess(t, wait, "")
 }
 
-// Patroni takes the leader key, but PostgreSQL stays a standby.
-func (r *rig) promotionIsIgnored(t *testing.T) {
+// testPromotionIsIgnored lets Patroni acquire the leader key while PostgreSQL stays a standby.
+func (r *rig) testPromotionIsIgnored(t *testing.T) {
 	r.WaitCtlOutput(t, lab.DefaultTimeout, "", "switchover", "demo", "--dry-run")
 	lab.WriteFile(t, r.Lab.DataDir(), ignorePromoteFile, "")
 	r.requireFailure(t, "kind: switchover, cluster: demo, timeout: 20s", "pg2 does not accept writes")
-	must.Equal(t, r.sql(t, r.standby, "SELECT pg_is_in_recovery()"), "t")
+	must.Equal(t, r.runSQL(t, r.standby, "SELECT pg_is_in_recovery()"), "t")
 }
