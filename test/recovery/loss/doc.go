@@ -1,3 +1,4 @@
-// Package loss promotes a replica that is behind, after a power loss of its primary, and holds the loss that the witnesses print
-// against the rows that are missing. Those are counted in the data of the old primary, which is started in isolation.
+// Package loss tests the data loss that the witnesses report after a failover. It cuts the power of
+// a primary, promotes a lagging replica, and compares the reported loss with the rows that are
+// really missing. To count those rows, it starts a copy of the old primary's data in isolation.
 package loss
