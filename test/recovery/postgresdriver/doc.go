@@ -1,3 +1,4 @@
-// Package postgresdriver holds the driver postgres against real servers of PostgreSQL, in the states in which their usual signs lie.
-// No Patroni runs here: a case promotes by hand, and says in a log in memory who holds the cluster.
+// Package postgresdriver tests the postgres recovery driver against real PostgreSQL servers, in
+// states in which the usual health indicators are misleading. Patroni does not run here. Each test
+// promotes servers itself, and records the primary in an in-memory Raft log.
 package postgresdriver
