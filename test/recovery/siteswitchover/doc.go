@@ -1,3 +1,4 @@
-// Package siteswitchover is the laboratory of whole plans: two Patroni clusters, behind PgBouncer and HAProxy, and a Pacemaker pair go to
-// another site and back while clients write, and the witnesses' leader is killed. All programs are the real ones.
+// Package siteswitchover tests complete recovery plans with real programs. Two Patroni clusters,
+// behind PgBouncer and HAProxy, and a Pacemaker pair switch over to another site and back.
+// Meanwhile, clients write and the Raft leader of the witnesses is killed.
 package siteswitchover
