@@ -1,2 +1,3 @@
-// Package scale measures three witnesses and three etcd, in turns, under 100 to 10,000 Patroni clusters: make bench-growth.
+// Package scale compares three witnesses with a three-node etcd cluster, one after the other, under
+// the load of 100 to 10,000 simulated Patroni clusters. Run it with `make bench-growth`.
 package scale

@@ -19,40 +19,53 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// TestViewers measures what it costs a witness that ten people look at the first screen, beyond what it takes when nobody does, in
-// turns. 1,000 clusters are at work, and none is protected. At the end some lose their holder: how much later than the event is that shown?
+// TestViewers measures the CPU time that ten viewers of the web UI's overview cost a witness. It
+// alternates samples with and without viewers, while 1,000 unprotected clusters are active. Finally
+// it stops some primaries, and measures the delay between each event and its appearance in the
+// overview.
 func TestViewers(t *testing.T) {
-	if !*enabled {
+	if !*growthEnabled {
 		t.Skip("make bench-growth runs it, in a network of its own")
 	}
 	const clusters, viewers, rounds = 1000, 10, 50
-	const turnTime = 1700 * time.Millisecond                                                                                          // short, since the load drifts, and in step with nothing
-	c := &trio{t: t, WitnessCluster: lab.OpenLoopback(t).StartWitnesses(t, lab.WitnessOptions{Config: lab.EtcdConfig, Single: true})} // three would leave a small machine no room
+	// A sample is short because the load drifts. Its length is not a multiple of any other period.
+	const sampleTime = 1700 * time.Millisecond
+	// There is only one witness, because three would overload a small machine.
+	c := &benchCluster{
+		t:              t,
+		WitnessCluster: lab.OpenLoopback(t).StartWitnesses(t, lab.WitnessOptions{Config: lab.EtcdConfig, Single: true}),
+	}
 	c.WaitEtcd(t)
-	c.declare(clusters)
+	c.configureClusters(clusters)
 	witness := c.Nodes[0]
 	ctx, cancel := context.WithCancel(t.Context())
-	var all sync.WaitGroup
-	defer all.Wait()
+	var workers sync.WaitGroup
+	defer workers.Wait()
 	defer cancel()
 	must.NoError(t, fakepatroni.ServeProbes(ctx, "", 8008))
-	var ends []context.CancelFunc
+	var stopMember []context.CancelFunc
 	for i := range 2 * clusters {
-		life, end := context.WithCancel(ctx)
-		ends = append(ends, end)
+		memberCtx, end := context.WithCancel(ctx)
+		stopMember = append(stopMember, end)
 		m := &fakepatroni.Member{
-			Cluster: fakepatroni.ClusterName(i / 2), Name: "ab"[i%2:][:1], Primary: i%2 == 0, Address: fakepatroni.MemberAddress(i/2, i%2), Port: 8008,
-			Servers: c.Addrs(lab.EtcdPort), TTL: ttl, LoopWait: loopWait,
+			Cluster:  fakepatroni.ClusterName(i / 2),
+			Name:     "ab"[i%2:][:1],
+			Primary:  i%2 == 0,
+			Address:  fakepatroni.MemberAddress(i/2, i%2),
+			Port:     8008,
+			Servers:  c.Addrs(lab.EtcdPort),
+			TTL:      ttl,
+			LoopWait: loopWait,
 		}
-		all.Go(func() {
+		workers.Go(func() {
 			time.Sleep(loopWait * time.Duration(i) / (2 * clusters))
-			m.Run(life)
+			m.Run(memberCtx)
 		})
 	}
 	time.Sleep(3 * loopWait)
-	// stream tells of each line of an answer until ctx ends.
+	// stream calls line for each line of the response, until ctx is canceled.
 	stream := func(ctx context.Context, path string, line func([]byte)) {
-		req, _ := http.NewRequestWithContext(ctx, "GET", witness.URL()+path, nil) // the URL is ours
+		req, _ := http.NewRequestWithContext(ctx, "GET", witness.URL()+path, nil) // The URL is always valid.
 		res, err := http.DefaultClient.Do(req)
 		if err != nil || res.StatusCode != http.StatusOK {
 			t.Error(path, res, err)
@@ -66,65 +79,72 @@ func TestViewers(t *testing.T) {
 		}
 	}
 	const live = "/v1/live?read=/v1/overview"
-	measure := func(viewers int) float64 {
-		turn, end := context.WithTimeout(ctx, turnTime)
+	// measureCPUPercent returns the witness's CPU usage during one sample, in percent of a core.
+	measureCPUPercent := func(viewers int) float64 {
+		streamCtx, end := context.WithTimeout(ctx, sampleTime)
 		defer end()
 		before := witness.CPUSeconds(t)
 		for range viewers {
-			all.Go(func() { stream(turn, live, func([]byte) {}) })
+			workers.Go(func() { stream(streamCtx, live, func([]byte) {}) })
 		}
-		<-turn.Done()
-		return 100 * (witness.CPUSeconds(t) - before) / turnTime.Seconds()
+		<-streamCtx.Done()
+		return 100 * (witness.CPUSeconds(t) - before) / sampleTime.Seconds()
 	}
 	var idle, sum, squares float64
-	var first []float64
+	var firstResponseMillis []float64
 	for range rounds {
-		without := measure(0)
+		without := measureCPUPercent(0)
 		began := time.Now()
 		res := must.Get(http.Get(witness.URL() + "/v1/overview"))(t)
 		body := must.Get(io.ReadAll(res.Body))(t)
-		first = append(first, 1000*time.Since(began).Seconds())
+		firstResponseMillis = append(firstResponseMillis, 1000*time.Since(began).Seconds())
 		must.NoError(t, res.Body.Close())
 		must.Contain(t, string(body), `"status_counts":{"unprotected":1000}`)
-		more := measure(viewers) - without
-		idle, sum, squares = idle+without, sum+more, squares+more*more
+		extra := measureCPUPercent(viewers) - without
+		idle += without
+		sum += extra
+		squares += extra * extra
 	}
 	mean := sum / rounds
-	remark := fmt.Sprintf("of a core, beyond %.1f; standard error %.1f", idle/rounds, math.Sqrt((squares/rounds-mean*mean)/(rounds-1)))
+	remark := fmt.Sprintf("of a core, beyond %.1f; standard error %.1f",
+		idle/rounds, math.Sqrt((squares/rounds-mean*mean)/(rounds-1)))
 	lab.BenchResult{Name: "viewers-cost", Unit: "%", Ours: mean, Note: remark}.Publish(t)
-	lab.MedianResult("viewers-first-answer", "ms", "", first, nil).Publish(t)
+	lab.MedianResult("viewers-first-answer", "ms", "", firstResponseMillis, nil).Publish(t)
 
-	// Each hundredth cluster loses its holder: their turns are a second apart.
+	// Every hundredth cluster loses its primary. The main loops of these clusters are one second
+	// apart.
 	var mu sync.Mutex
-	seen := map[[2]int]time.Time{} // by cluster, and by viewer or -1 for the event
-	note := func(who int, format string) func([]byte) {
+	// The key is the index of the cluster and the index of the viewer, or -1 for the event stream.
+	seen := map[[2]int]time.Time{}
+	recordFirstMatch := func(viewer int, format string) func([]byte) {
 		return func(line []byte) {
 			mu.Lock()
 			defer mu.Unlock()
 			for i := 0; i < clusters; i += 100 {
-				if key := [2]int{i, who}; seen[key].IsZero() && bytes.Contains(line, fmt.Appendf(nil, format, fakepatroni.ClusterName(i))) {
+				if key := [2]int{i, viewer}; seen[key].IsZero() &&
+					bytes.Contains(line, fmt.Appendf(nil, format, fakepatroni.ClusterName(i))) {
 					seen[key] = time.Now()
 				}
 			}
 		}
 	}
-	turn, end := context.WithTimeout(ctx, ttl+loopWait)
+	streamCtx, end := context.WithTimeout(ctx, ttl+loopWait)
 	defer end()
 	var streams sync.WaitGroup
-	streams.Go(func() { stream(turn, "/v1/events/stream?kind=lease-lost", note(-1, `"cluster":%q`)) })
+	streams.Go(func() { stream(streamCtx, "/v1/events/stream?kind=lease-lost", recordFirstMatch(-1, `"cluster":%q`)) })
 	for v := range viewers {
-		streams.Go(func() { stream(turn, live, note(v, "failover of %s ")) })
+		streams.Go(func() { stream(streamCtx, live, recordFirstMatch(v, "failover of %s ")) })
 	}
 	for i := 0; i < clusters; i += 100 {
-		ends[2*i]()
+		stopMember[2*i]()
 	}
 	streams.Wait()
 	must.Equal(t, len(seen), clusters/100*(viewers+1))
-	var late lab.BenchSamples
+	var delays lab.BenchSamples
 	for key, at := range seen {
 		if key[1] >= 0 {
-			late[0] = append(late[0], at.Sub(seen[[2]int{key[0], -1}]))
+			delays[0] = append(delays[0], at.Sub(seen[[2]int{key[0], -1}]))
 		}
 	}
-	late.Publish(t, "viewers-failover-shown", "after its event", 50, 100)
+	delays.Publish(t, "viewers-failover-shown", "after its event", 50, 100)
 }
