@@ -26,20 +26,21 @@ import (
 	"github.com/quorate/quorate/witness/httpapi"
 )
 
-// accessRig is three witnessd on loopback addresses of their own, with TLS on all
-// ports and the certificate of the first admin, or with all ports in clear.
+// accessRig is three witnesses, each on its own loopback address. Either all ports use TLS and the
+// first admin has a client certificate, or all ports are unencrypted.
 type accessRig struct {
 	*lab.WitnessCluster
-	t     *testing.T
-	clear bool
-	ca    *pki.CA
-	http  []string // host:port of each witness
-	etcd  []string
-	admin *caller
+	t         *testing.T
+	plaintext bool
+	ca        *pki.CA
+	httpAddrs []string // httpAddrs and etcdAddrs hold the host:port of each witness.
+	etcdAddrs []string
+	admin     *caller
 }
 
-// newAccessRig starts one; more are lines for the configuration of each witness, with $IP for its address.
-func newAccessRig(t *testing.T, clear bool, more ...string) *accessRig {
+// newAccessRig starts the witnesses, and waits until each of them accepts the admin. The lines of
+// extraConfig are added to the configuration of each witness, with $IP for its address.
+func newAccessRig(t *testing.T, plaintext bool, extraConfig ...string) *accessRig {
 	t.Helper()
 	ca := must.Get(pki.NewCA("lab", time.Hour, time.Now()))(t)
 	identify := func(n *lab.Node) {
@@ -47,18 +48,30 @@ func newAccessRig(t *testing.T, clear bool, more ...string) *accessRig {
 		cert := must.Get(ca.SignWitness(n.Name, []string{n.Host.IP()}, key.Public(), time.Hour, time.Now()))(t)
 		must.NoError(t, pki.WriteIdentity(pki.NodeFiles(filepath.Join(n.Dir, "identity")), ca.Cert, cert, key))
 	}
-	config := "cluster: lab\ntiming: {heartbeat: 500ms}\n" + lab.EtcdConfig + strings.Join(more, "\n")
-	r := &accessRig{WitnessCluster: lab.OpenLoopback(t).StartWitnesses(t, lab.WitnessOptions{Config: config, TLS: !clear, Prepare: identify}), t: t, clear: clear, ca: ca}
-	r.http, r.etcd = r.Addrs(lab.HTTPPort), r.Addrs(lab.EtcdPort)
+	config := "cluster: lab\ntiming: {heartbeat: 500ms}\n" + lab.EtcdConfig + strings.Join(extraConfig, "\n")
+	r := &accessRig{
+		WitnessCluster: lab.OpenLoopback(t).StartWitnesses(t, lab.WitnessOptions{
+			Config:  config,
+			TLS:     !plaintext,
+			Prepare: identify,
+		}),
+		t:         t,
+		plaintext: plaintext,
+		ca:        ca,
+	}
+	r.httpAddrs = r.Addrs(lab.HTTPPort)
+	r.etcdAddrs = r.Addrs(lab.EtcdPort)
 	name := ""
-	if r.admin = r.caller(); !clear {
+	r.admin = r.newCaller()
+	if !plaintext {
 		name = "admin"
-		r.admin = r.certified(name)
+		r.admin = r.callerWithCert(name)
 	}
 	r.eventually("the first admin", func() error {
-		for i := range r.http {
-			var who api.CallerBody
-			if code, raw := r.admin.at(i).call("GET", "/v1/access/me", "", &who); code != 200 || who.Caller.Name != name || who.ReadOnly {
+		for i := range r.httpAddrs {
+			var me api.CallerBody
+			code, raw := r.admin.atWitness(i).call("GET", "/v1/access/me", "", &me)
+			if code != 200 || me.Caller.Name != name || me.ReadOnly {
 				return fmt.Errorf("%d %s", code, raw)
 			}
 		}
@@ -67,146 +80,170 @@ func newAccessRig(t *testing.T, clear bool, more ...string) *accessRig {
 	return r
 }
 
+// eventually waits until check returns nil, and ends the test after a timeout.
 func (r *accessRig) eventually(what string, check func() error) {
 	r.t.Helper()
 	lab.Wait(r.t, lab.DefaultTimeout, what, func(context.Context) error { return check() })
 }
 
-// caller is somebody who asks the first witness, or another one.
+// caller is an API client with one set of credentials. It calls the first witness by default.
 type caller struct {
-	r      *accessRig
+	rig    *accessRig
 	server string
 	client *http.Client
 	tls    *tls.Config
 	token  string
 }
 
-// url returns the URL of a port.
-func (r *accessRig) url(address string) string {
-	if r.clear {
+// baseURL returns the URL for a host:port, with the scheme that the witnesses use.
+func (r *accessRig) baseURL(address string) string {
+	if r.plaintext {
 		return "http://" + address
 	}
 	return "https://" + address
 }
 
-// caller returns somebody with these certificates.
-func (r *accessRig) caller(certs ...tls.Certificate) *caller {
+// newCaller returns a client that presents the given certificates. Without any, the client is
+// unauthenticated.
+func (r *accessRig) newCaller(certs ...tls.Certificate) *caller {
 	pool := x509.NewCertPool()
 	pool.AddCert(r.ca.Cert)
 	cfg := &tls.Config{RootCAs: pool, Certificates: certs}
-	return &caller{r: r, server: r.http[0], tls: cfg, client: &http.Client{Timeout: time.Minute, Transport: &http.Transport{TLSClientConfig: cfg, MaxIdleConnsPerHost: 100}}}
+	return &caller{
+		rig:    r,
+		server: r.httpAddrs[0],
+		tls:    cfg,
+		client: &http.Client{
+			Timeout:   time.Minute,
+			Transport: &http.Transport{TLSClientConfig: cfg, MaxIdleConnsPerHost: 100},
+		},
+	}
 }
 
-// certified returns somebody with a certificate of the cluster's authority.
-func (r *accessRig) certified(name string) *caller {
-	return r.signed(func(key crypto.PublicKey) (*x509.Certificate, error) {
+// callerWithCert returns a client with a certificate for the named principal from the witnesses'
+// CA.
+func (r *accessRig) callerWithCert(name string) *caller {
+	return r.callerSignedBy(func(key crypto.PublicKey) (*x509.Certificate, error) {
 		return r.ca.SignPrincipal(name, key, time.Hour, time.Now())
 	})
 }
 
-// machine returns somebody with the certificate of a witness.
-func (r *accessRig) machine(name string) *caller {
-	return r.signed(func(key crypto.PublicKey) (*x509.Certificate, error) {
+// callerWithWitnessCert returns a client with a certificate for the named witness.
+func (r *accessRig) callerWithWitnessCert(name string) *caller {
+	return r.callerSignedBy(func(key crypto.PublicKey) (*x509.Certificate, error) {
 		return r.ca.SignWitness(name, []string{"127.0.0.1"}, key, time.Hour, time.Now())
 	})
 }
 
-func (r *accessRig) signed(sign func(crypto.PublicKey) (*x509.Certificate, error)) *caller {
+func (r *accessRig) callerSignedBy(sign func(crypto.PublicKey) (*x509.Certificate, error)) *caller {
 	r.t.Helper()
-	return r.caller(certificate(r.t, sign))
+	return r.newCaller(newCertificate(r.t, sign))
 }
 
-// certificate makes a key, and has it signed.
-func certificate(t *testing.T, sign func(crypto.PublicKey) (*x509.Certificate, error)) tls.Certificate {
+// newCertificate generates a key, and returns it with the certificate that sign issues for it.
+func newCertificate(t *testing.T, sign func(crypto.PublicKey) (*x509.Certificate, error)) tls.Certificate {
 	key := must.Get(pki.NewKey())(t)
 	return tls.Certificate{Certificate: [][]byte{must.Get(sign(key.Public()))(t).Raw}, PrivateKey: key}
 }
 
-// with returns somebody with a token.
-func (r *accessRig) with(token string) *caller {
-	c := r.caller()
+// callerWithToken returns a client that authenticates with a bearer token.
+func (r *accessRig) callerWithToken(token string) *caller {
+	c := r.newCaller()
 	c.token = token
 	return c
 }
 
-func (c *caller) at(i int) *caller {
+// atWitness returns a copy of the client that sends its HTTP requests to witness i.
+func (c *caller) atWitness(i int) *caller {
 	other := *c
-	other.server = c.r.http[i]
+	other.server = c.rig.httpAddrs[i]
 	return &other
 }
 
+// call sends an HTTP request, decodes the response into out unless out is nil, and returns the
+// status and the body. If there is no response, it returns 0 and the error text.
 func (c *caller) call(method, path, body string, out any) (int, string) {
-	c.r.t.Helper()
-	code, text, err := lab.APIClient{Client: c.client, Token: c.token}.Call(c.r.t.Context(), method, c.r.url(c.server)+path, body, out)
+	c.rig.t.Helper()
+	code, text, err := lab.APIClient{Client: c.client, Token: c.token}.Call(c.rig.t.Context(), method,
+		c.rig.baseURL(c.server)+path, body, out)
 	if code == 0 {
 		return 0, err.Error()
 	}
 	if err != nil && out != nil {
-		c.r.t.Fatalf("%s: %v: %s", path, err, text)
+		c.rig.t.Fatalf("%s: %v: %s", path, err, text)
 	}
 	return code, text
 }
 
-// answers returns an error unless the answer has this status.
-func (c *caller) answers(status int, method, path, body string, out any) error {
-	c.r.t.Helper()
+// checkStatus sends a request, and returns an error unless the response has the given status.
+func (c *caller) checkStatus(status int, method, path, body string, out any) error {
+	c.rig.t.Helper()
 	code, text := c.call(method, path, body, out)
 	return lab.ErrorUnless(code == status, fmt.Sprint(code, " ", text))
 }
 
-// want calls and expects a status and, in an error, a rule.
-func (c *caller) want(status int, rule, method, path, body string) {
-	c.r.t.Helper()
+// expectResponse sends a request, and fails the test unless the response has the given status and
+// names the given rule. The rule identifies the reason for a refusal, and is otherwise empty.
+func (c *caller) expectResponse(status int, rule, method, path, body string) {
+	c.rig.t.Helper()
 	code, raw := c.call(method, path, body, nil)
 	var e httpapi.Error
-	_ = json.Unmarshal([]byte(raw), &e) // an answer without a rule has none
+	_ = json.Unmarshal([]byte(raw), &e) // If the body is not an error, the rule stays empty.
 	if code != status || e.Rule != rule {
-		c.r.t.Errorf("%s %s %s: %d %s, want %d %s", method, path, body, code, raw, status, rule)
+		c.rig.t.Errorf("%s %s %s: %d %s, want %d %s", method, path, body, code, raw, status, rule)
 	}
 }
 
-// principal declares somebody and returns a token of theirs.
-func (r *accessRig) principal(name, kind, owner string, roles ...api.Grant) string {
+// createPrincipal creates a user or a service account, and returns a token for it.
+func (r *accessRig) createPrincipal(name, kind, owner string, roles ...api.Grant) string {
 	r.t.Helper()
-	order := must.Get(json.Marshal(api.PrincipalRequest{Kind: kind, Owner: owner, Roles: roles, Reason: "test"}))(r.t)
-	r.admin.want(200, "", "PUT", "/v1/access/principals/"+name, string(order))
-	return r.token(name)
+	request := must.Get(json.Marshal(api.PrincipalRequest{Kind: kind, Owner: owner, Roles: roles, Reason: "test"}))(r.t)
+	r.admin.expectResponse(200, "", "PUT", "/v1/access/principals/"+name, string(request))
+	return r.createToken(name)
 }
 
-func (r *accessRig) token(name string) string {
+func (r *accessRig) createToken(name string) string {
 	r.t.Helper()
 	var out api.TokenBody
-	must.NoError(r.t, r.admin.answers(200, "POST", "/v1/access/principals/"+name+"/tokens", `{"description":"test"}`, &out))
+	must.NoError(r.t,
+		r.admin.checkStatus(200, "POST", "/v1/access/principals/"+name+"/tokens", `{"description":"test"}`, &out))
 	return out.Token
 }
 
-// keys opens the etcd API of the first witness; user may be empty.
-func (c *caller) keys(user string) (*clientv3.Client, error) {
-	c.r.t.Helper()
+// newEtcdClient connects to the etcd API of the first witness, with the caller's token as the
+// password. The user name may be empty.
+func (c *caller) newEtcdClient(user string) (*clientv3.Client, error) {
+	c.rig.t.Helper()
 	cfg := clientv3.Config{
-		Endpoints: []string{c.r.url(c.r.etcd[0])}, TLS: c.tls, Username: user, Password: c.token, DialTimeout: 10 * time.Second, Logger: zap.NewNop(),
+		Endpoints:   []string{c.rig.baseURL(c.rig.etcdAddrs[0])},
+		TLS:         c.tls,
+		Username:    user,
+		Password:    c.token,
+		DialTimeout: 10 * time.Second,
+		Logger:      zap.NewNop(),
 	}
-	if c.r.clear {
+	if c.rig.plaintext {
 		cfg.TLS = nil
 	}
 	client, err := clientv3.New(cfg)
 	if err == nil {
-		c.r.t.Cleanup(func() { _ = client.Close() })
+		c.rig.t.Cleanup(func() { _ = client.Close() })
 	}
 	return client, err
 }
 
-func short(t *testing.T) context.Context {
+// shortContext returns a context that expires after 30 s.
+func shortContext(t *testing.T) context.Context {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	t.Cleanup(cancel)
 	return ctx
 }
 
-// raw opens a TLS connection to the first witness.
-func (c *caller) raw() net.Conn {
-	c.r.t.Helper()
-	conn := must.Get(tls.Dial("tcp", c.server, c.tls))(c.r.t)
-	c.r.t.Cleanup(func() { _ = conn.Close() })
+// dialTLS opens a TLS connection to the caller's witness. It is closed when the test ends.
+func (c *caller) dialTLS() net.Conn {
+	c.rig.t.Helper()
+	conn := must.Get(tls.Dial("tcp", c.server, c.tls))(c.rig.t)
+	c.rig.t.Cleanup(func() { _ = conn.Close() })
 	return conn
 }

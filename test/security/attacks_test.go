@@ -25,52 +25,59 @@ import (
 	"github.com/quorate/quorate/witness/adminapi"
 )
 
-// attacker sits on a machine of its own, and may have certificates.
+// attacker attacks the witnesses from the untrusted host, with or without certificates.
 type attacker struct {
 	*rig
-	ca *pki.CA // the real one: what it signs here, somebody has stolen or was given
+	// ca is the real CA of the witnesses. A certificate that it signs here stands for one that was
+	// stolen or legitimately issued.
+	ca *pki.CA
 }
 
-// shown returns the TLS of somebody who shows a certificate whether it is asked
-// for or not, and believes everybody.
-func shown(cert tls.Certificate) *tls.Config {
+// insecureTLSConfig returns a TLS configuration that presents cert whichever CA the peer asks for,
+// and does not verify the peer.
+func insecureTLSConfig(cert tls.Certificate) *tls.Config {
 	return &tls.Config{
 		InsecureSkipVerify: true, Certificates: []tls.Certificate{cert},
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &cert, nil },
 	}
 }
 
-// witness returns the identity of a witness, signed by any authority at any time.
-func (a *attacker) witness(ca *pki.CA, name string, at time.Time) *tls.Config {
-	return shown(certificate(a.t, func(key crypto.PublicKey) (*x509.Certificate, error) {
-		return ca.SignWitness(name, []string{a.stranger.IP()}, key, time.Hour, at)
+// witnessTLS returns a TLS configuration with a witness certificate that ca signed at the given
+// time, and that is valid for an hour.
+func (a *attacker) witnessTLS(ca *pki.CA, name string, at time.Time) *tls.Config {
+	return insecureTLSConfig(newCertificate(a.t, func(key crypto.PublicKey) (*x509.Certificate, error) {
+		return ca.SignWitness(name, []string{a.untrustedHost.IP()}, key, time.Hour, at)
 	}))
 }
 
-func (a *attacker) client(name string) *tls.Config {
-	return shown(certificate(a.t, func(key crypto.PublicKey) (*x509.Certificate, error) {
+// clientTLS returns a TLS configuration with a valid certificate for the named principal.
+func (a *attacker) clientTLS(name string) *tls.Config {
+	return insecureTLSConfig(newCertificate(a.t, func(key crypto.PublicKey) (*x509.Certificate, error) {
 		return a.ca.SignPrincipal(name, key, time.Hour, time.Now())
 	}))
 }
 
-func (a *attacker) other() *pki.CA {
+// newForeignCA returns a CA that the witnesses do not trust.
+func (a *attacker) newForeignCA() *pki.CA {
 	return must.Get(pki.NewCA("quorate", time.Hour, time.Now()))(a.t)
 }
 
-// greet says hello on the port between witnesses as somebody, and returns whether
-// that was believed.
-func (a *attacker) greet(as string, cfg *tls.Config) error {
-	ctx, cancel := context.WithTimeout(a.t.Context(), bound)
+// greetAsPeer sends the greeting of the witness named as to the peer port of w1. It returns nil if
+// w1 accepts the greeting.
+func (a *attacker) greetAsPeer(as string, cfg *tls.Config) error {
+	ctx, cancel := context.WithTimeout(a.t.Context(), waitTimeout)
 	defer cancel()
-	raw, err := a.stranger.DialTCP(ctx, "10.0.1.11:7400")
+	raw, err := a.untrustedHost.DialTCP(ctx, "10.0.1.11:7400")
 	if err != nil {
 		return err
 	}
 	defer raw.Close()
-	_ = raw.SetDeadline(time.Now().Add(bound))
+	_ = raw.SetDeadline(time.Now().Add(waitTimeout))
 	conn := tls.Client(raw, cfg)
 	text := fmt.Appendf(nil, `{"v":1,"cluster":"quorate","from":%q,"to":"w1","disk":"00"}`, as)
-	if _, err := conn.Write(append(binary.BigEndian.AppendUint16([]byte{'Q'}, uint16(len(text))), text...)); err != nil {
+	// A frame consists of a type byte, a 16-bit length and the JSON body.
+	if _, err := conn.Write(append(binary.BigEndian.AppendUint16([]byte{'Q'}, uint16(len(text))), text...)); err !=
+		nil {
 		return err
 	}
 	var head [3]byte
@@ -88,109 +95,117 @@ func (a *attacker) greet(as string, cfg *tls.Config) error {
 	return nil
 }
 
-// peerPort tries to pass for a witness.
-func (a *attacker) peerPort() {
+// attackPeerPort tries to impersonate a witness with various certificates. Every attempt must fail.
+func (a *attacker) attackPeerPort() {
 	now := time.Now()
 	for what, tc := range map[string]struct {
 		as   string
 		cfg  *tls.Config
 		want string
 	}{
-		"another authority":                {"w2", a.witness(a.other(), "w2", now), ""},
-		"an expired certificate":           {"w2", a.witness(a.ca, "w2", now.Add(-2*time.Hour)), ""},
-		"the certificate of another":       {"w2", a.witness(a.ca, "w9", now), "refused"},
-		"a client's certificate":           {"w2", a.client("w2"), ""},
+		"another authority":                {"w2", a.witnessTLS(a.newForeignCA(), "w2", now), ""},
+		"an expired certificate":           {"w2", a.witnessTLS(a.ca, "w2", now.Add(-2*time.Hour)), ""},
+		"the certificate of another":       {"w2", a.witnessTLS(a.ca, "w9", now), "refused"},
+		"a client's certificate":           {"w2", a.clientTLS("w2"), ""},
 		"no certificate":                   {"w2", &tls.Config{InsecureSkipVerify: true}, ""},
-		"a witness that has another disk":  {"w2", a.witness(a.ca, "w2", now), "refused"},
-		"the certificate of the one it is": {"w1", a.witness(a.ca, "w1", now), "refused"},
+		"a witness that has another disk":  {"w2", a.witnessTLS(a.ca, "w2", now), "refused"},
+		"the certificate of the one it is": {"w1", a.witnessTLS(a.ca, "w1", now), "refused"},
 	} {
-		if err := mentions(a.greet(tc.as, tc.cfg), tc.want); err != nil {
+		if err := checkErrorContains(a.greetAsPeer(tc.as, tc.cfg), tc.want); err != nil {
 			a.t.Errorf("peer port, %s: %v", what, err)
 		}
 	}
 }
 
-// call asks the API of w1 from the machine of the attacker.
-func (a *attacker) call(cfg *tls.Config, method, path, body string) (status int, text string, err error) {
-	return a.stranger.APIClient(bound, cfg).Call(a.t.Context(), method, "https://10.0.1.11:8080"+path, body, nil)
+// callAPI sends a request from the attacker's host to the HTTP API of w1.
+func (a *attacker) callAPI(cfg *tls.Config, method, path, body string) (status int, text string, err error) {
+	return a.untrustedHost.APIClient(waitTimeout, cfg).Call(a.t.Context(), method, "https://10.0.1.11:8080"+path, body,
+		nil)
 }
 
-// api tries to be somebody for the API.
-func (a *attacker) api() {
+// attackAPI checks that the HTTP API rejects invalid certificates, and that only the admin can
+// create an invitation.
+func (a *attacker) attackAPI() {
 	now := time.Now()
 	for what, cfg := range map[string]*tls.Config{
-		"another authority":      a.witness(a.other(), "w2", now),
-		"an expired certificate": a.witness(a.ca, "w2", now.Add(-2*time.Hour)),
+		"another authority":      a.witnessTLS(a.newForeignCA(), "w2", now),
+		"an expired certificate": a.witnessTLS(a.ca, "w2", now.Add(-2*time.Hour)),
 	} {
-		if status, _, err := a.call(cfg, "GET", "/v1/status", ""); err == nil {
+		if status, _, err := a.callAPI(cfg, "GET", "/v1/status", ""); err == nil {
 			a.t.Errorf("API, %s: status %d", what, status)
 		}
 	}
 	invite := `{"by":"mallory"}`
 	for what, tc := range map[string]struct {
-		cfg *tls.Config
-		in  bool
+		cfg     *tls.Config
+		allowed bool
 	}{
 		"nobody":                             {&tls.Config{InsecureSkipVerify: true}, false},
-		"somebody undeclared":                {a.client("mallory"), false},
-		"a witness":                          {a.witness(a.ca, "w9", now), false},
-		"the admin, as a check of this test": {a.client("admin"), true},
+		"somebody undeclared":                {a.clientTLS("mallory"), false},
+		"a witness":                          {a.witnessTLS(a.ca, "w9", now), false},
+		"the admin, as a check of this test": {a.clientTLS("admin"), true},
 	} {
-		status, _, err := a.call(tc.cfg, "POST", "/v1/invites", invite)
-		if err != nil || (status == http.StatusOK) != tc.in {
+		status, _, err := a.callAPI(tc.cfg, "POST", "/v1/invites", invite)
+		if err != nil || (status == http.StatusOK) != tc.allowed {
 			a.t.Errorf("API, %s asks for an invitation: status %d, %v", what, status, err)
 		}
 	}
-	if status, _, err := a.call(&tls.Config{InsecureSkipVerify: true}, "GET", "/healthz", ""); err != nil || status != http.StatusOK {
+	if status, _, err := a.callAPI(&tls.Config{InsecureSkipVerify: true}, "GET", "/healthz", ""); err != nil ||
+		status != http.StatusOK {
 		a.t.Errorf("a health check: status %d, %v", status, err)
 	}
 }
 
-// tokens tries invitations that are used, over, or lead to somebody else. The
-// machine "again" is the attacker's after it was wiped.
-func (a *attacker) tokens() {
-	a.hosts["again"] = a.stranger
+// attackInvitations tries to join with invitations that are used, are expired, or lead to a
+// different server. The machine "again" is the attacker's host with an empty disk.
+func (a *attacker) attackInvitations() {
+	a.hosts["again"] = a.untrustedHost
 	join := func(machine, token, name string) error {
-		_, err := a.try(machine, fmt.Sprintf("witnessctl join %s --name %s --address 10.0.9.66", token, name))
+		_, err := a.tryCommand(machine, fmt.Sprintf("witnessctl join %s --name %s --address 10.0.9.66", token, name))
 		return err
 	}
-	over, used := a.invite(" --ttl 1s"), a.invite("")
+	expired := a.createInvitation(" --ttl 1s")
+	used := a.createInvitation("")
 	if err := join("x", used, "w8"); err != nil {
 		a.t.Errorf("an invited machine: %v", err)
 	}
-	if err := mentions(join("x", used, "w8"), "is already a witness"); err != nil {
+	if err := checkErrorContains(join("x", used, "w8"), "is already a witness"); err != nil {
 		a.t.Errorf("a machine that is a witness: %v", err)
 	}
-	if err := mentions(join("again", used, "w7"), "was already used by witness w8"); err != nil {
+	if err := checkErrorContains(join("again", used, "w7"), "was already used by witness w8"); err != nil {
 		a.t.Errorf("a used token: %v", err)
 	}
-	a.until("the end of a token", func() error { return mentions(join("again", over, "w2"), "this invitation has expired") })
-	if err := mentions(join("again", a.invite(""), "w2"), "a name that was never used"); err != nil {
+	a.eventually("the end of a token", func() error {
+		return checkErrorContains(join("again", expired, "w2"), "this invitation has expired")
+	})
+	if err := checkErrorContains(join("again", a.createInvitation(""), "w2"), "a name that was never used"); err !=
+		nil {
 		a.t.Errorf("the name of a member: %v", err)
 	}
-	a.between(func(token, name string) error { return join("again", token, name) })
+	a.attackAsManInTheMiddle(func(token, name string) error { return join("again", token, name) })
 }
 
-// between is somebody who answers at the address that a token names.
-func (a *attacker) between(join func(token, name string) error) {
-	token := must.Get(pki.ParseJoinToken(a.invite("")))(a.t)
-	got := a.listen(a.witness(a.other(), "w1", time.Now()))
+// attackAsManInTheMiddle points an invitation to the attacker's own server. The joining machine
+// must reject that server without sending it any data.
+func (a *attacker) attackAsManInTheMiddle(join func(token, name string) error) {
+	token := must.Get(pki.ParseJoinToken(a.createInvitation("")))(a.t)
+	stopListening := a.startEavesdropper(a.witnessTLS(a.newForeignCA(), "w1", time.Now()))
 	token.Servers = []string{"https://10.0.9.66:8080"}
-	if err := mentions(join(token.String(), "w7"), "does not belong to the witness cluster"); err != nil {
+	if err := checkErrorContains(join(token.String(), "w7"), "does not belong to the witness cluster"); err != nil {
 		a.t.Errorf("somebody in between: %v", err)
 	}
-	if heard := got(); heard != "" {
+	if heard := stopListening(); heard != "" {
 		a.t.Errorf("somebody in between was told %q", heard)
 	}
 }
 
-// garbage sends random bytes to every port, in clear and inside of TLS.
-func (a *attacker) garbage() {
+// sendGarbageToAllPorts sends random bytes to every port of w1, over plain TCP, TLS and UDP.
+func (a *attacker) sendGarbageToAllPorts() {
 	const connections = 3000
 	seed := uint64(time.Now().UnixNano())
 	a.t.Logf("garbage with seed %d", seed)
 	ports := []string{"7400", "7401", "8080", "2379"}
-	inside := a.witness(a.ca, "w9", time.Now())
+	tlsConfig := a.witnessTLS(a.ca, "w9", time.Now())
 	var next atomic.Int64
 	var work sync.WaitGroup
 	for worker := range 40 {
@@ -201,12 +216,12 @@ func (a *attacker) garbage() {
 				for j := range junk {
 					junk[j] = byte(rnd.Uint32())
 				}
-				a.throw(ports[int(i)%len(ports)], junk, inside, int(i)%8 == 0)
+				a.sendGarbage(ports[int(i)%len(ports)], junk, tlsConfig, int(i)%8 == 0)
 			}
 		})
 	}
 	work.Wait()
-	if conn, err := a.stranger.DialContext(a.t.Context(), "udp", "10.0.1.11:7401"); err == nil {
+	if conn, err := a.untrustedHost.DialContext(a.t.Context(), "udp", "10.0.1.11:7401"); err == nil {
 		for range 500 {
 			_, _ = conn.Write(bytes.Repeat([]byte{byte(rand.IntN(256))}, 100))
 		}
@@ -214,17 +229,19 @@ func (a *attacker) garbage() {
 	}
 }
 
-func (a *attacker) throw(port string, junk []byte, inside *tls.Config, secure bool) {
+// sendGarbage writes junk to one port of w1, and ignores the response. The gossip port, 7401, never
+// gets TLS.
+func (a *attacker) sendGarbage(port string, junk []byte, tlsConfig *tls.Config, useTLS bool) {
 	ctx, cancel := context.WithTimeout(a.t.Context(), 5*time.Second)
 	defer cancel()
-	conn, err := a.stranger.DialTCP(ctx, "10.0.1.11:"+port)
+	conn, err := a.untrustedHost.DialTCP(ctx, "10.0.1.11:"+port)
 	if err != nil {
-		return // it may be full for a moment
+		return // The port may be at its connection limit for a moment.
 	}
 	defer conn.Close()
 	_ = conn.SetDeadline(time.Now().Add(300 * time.Millisecond))
-	if secure && port != "7401" {
-		conn = tls.Client(conn, inside)
+	if useTLS && port != "7401" {
+		conn = tls.Client(conn, tlsConfig)
 	}
 	_, _ = conn.Write(junk)
 	_, _ = conn.Read(make([]byte, 100))
@@ -238,16 +255,18 @@ type eventList struct {
 	} `json:"events"`
 }
 
-func (r *rig) events() uint64 {
+// lastEventSeq returns the sequence number of the newest event on w1.
+func (r *rig) lastEventSeq() uint64 {
 	r.t.Helper()
-	s := must.Get(ask[adminapi.StatusBody](r, "w1", "witnessctl status"))(r.t)
+	s := must.Get(runJSON[adminapi.StatusBody](r, "w1", "witnessctl status"))(r.t)
 	return s.LastEvent
 }
 
-// seen checks that everything was counted, and is told by few events.
-func (a *attacker) seen(before uint64) {
-	a.until("events of everything that was refused", func() error {
-		list, err := ask[eventList](a.rig, "w1", fmt.Sprintf("witnessctl events --since %d", before))
+// checkAttacksWereRecorded checks that the events after the sequence number before mention every
+// kind of attack, that they aggregate the refusals, and that a metric counts the connections.
+func (a *attacker) checkAttacksWereRecorded(before uint64) {
+	a.eventually("events of everything that was refused", func() error {
+		list, err := runJSON[eventList](a.rig, "w1", fmt.Sprintf("witnessctl events --since %d", before))
 		if err != nil {
 			return err
 		}
@@ -261,18 +280,21 @@ func (a *attacker) seen(before uint64) {
 		if refused > 200 {
 			a.t.Errorf("%d events of refusals: they are not taken together", refused)
 		}
-		return lab.CheckContains(all, "peer: unknown CA", "peer: expired certificate", "peer: not a witness", "peer: no TLS", "gossip: ", "http: unknown CA", "http: no TLS", "etcd: no TLS", "join.used", "join.expired")
+		return lab.CheckContains(all, "peer: unknown CA", "peer: expired certificate", "peer: not a witness",
+			"peer: no TLS", "gossip: ", "http: unknown CA", "http: no TLS", "etcd: no TLS", "join.used", "join.expired")
 	})
-	if status, body, err := a.call(a.client("admin"), "GET", "/metrics", ""); err != nil || !strings.Contains(body, `quorate_connections_rejected_total{port="peer",reason="unknown CA"}`) {
+	const metric = `quorate_connections_rejected_total{port="peer",reason="unknown CA"}`
+	status, body, err := a.callAPI(a.clientTLS("admin"), "GET", "/metrics", "")
+	if err != nil || !strings.Contains(body, metric) {
 		a.t.Errorf("no metric of refused connections: status %d, %v", status, err)
 	}
 }
 
-// listen serves TLS at the attacker's address until the function that it returns
-// is called, which tells what was heard.
-func (a *attacker) listen(cfg *tls.Config) func() string {
+// startEavesdropper serves TLS at the attacker's address. The returned function stops the server,
+// and returns the data that it received.
+func (a *attacker) startEavesdropper(cfg *tls.Config) func() string {
 	a.t.Helper()
-	raw := must.Get(a.stranger.Listen(a.t.Context(), "10.0.9.66:8080"))(a.t)
+	raw := must.Get(a.untrustedHost.Listen(a.t.Context(), "10.0.9.66:8080"))(a.t)
 	var mu sync.Mutex
 	var heard bytes.Buffer
 	var work sync.WaitGroup

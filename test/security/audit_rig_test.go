@@ -3,7 +3,6 @@
 package security
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"strings"
@@ -13,37 +12,44 @@ import (
 	"github.com/quorate/quorate/test/lab"
 )
 
-// auditTrio is three witnessd on loopback with all ports in clear, and a folder for the files of a case.
-type auditTrio struct {
+// auditRig is three witnesses on loopback addresses with unencrypted ports, and a directory for the
+// files of a test.
+type auditRig struct {
 	*lab.WitnessCluster
 	t          *testing.T
 	dir        string
 	w1, w2, w3 *lab.Node
 }
 
-// newAuditTrio starts one; settings are more lines for each witness.
-func newAuditTrio(t *testing.T, settings string) *auditTrio {
+// newAuditRig starts the witnesses, and waits until they are healthy. The lines in settings are
+// added to the configuration of each witness.
+func newAuditRig(t *testing.T, settings string) *auditRig {
 	t.Helper()
 	tr := lab.OpenLoopback(t).StartWitnesses(t, lab.WitnessOptions{Config: lab.EtcdConfig + settings})
-	a := &auditTrio{tr, t, t.TempDir(), tr.Nodes[0], tr.Nodes[1], tr.Nodes[2]}
-	a.status("protected")
+	a := &auditRig{tr, t, t.TempDir(), tr.Nodes[0], tr.Nodes[1], tr.Nodes[2]}
+	a.waitForStatus("protected")
 	return a
 }
 
-// status waits until the status, as w1 has it, begins so and says more, and logs how long that took.
-func (a *auditTrio) status(begins string, says ...string) {
+// waitForStatus waits until the output of `witnessctl status` on w1 starts with wantPrefix and
+// contains every string in wantText. It logs how long that took.
+func (a *auditRig) waitForStatus(wantPrefix string, wantText ...string) {
 	a.t.Helper()
 	began := time.Now()
-	out := lab.WaitValue(a.t, lab.DefaultTimeout, "the status "+begins, func(context.Context) (string, error) {
+	out := lab.WaitValue(a.t, lab.DefaultTimeout, "the status "+wantPrefix, func(context.Context) (string, error) {
 		out, code := a.CtlWithInput(a.t, "", "--server", a.w1.URL(), "status")
-		return out, cmp.Or(lab.ErrorUnless(strings.HasPrefix(out, begins) && (code == 0 || begins == "down"), out), lab.CheckContains(out, says...))
+		isExpected := strings.HasPrefix(out, wantPrefix) && (code == 0 || wantPrefix == "down")
+		if err := lab.ErrorUnless(isExpected, out); err != nil {
+			return out, err
+		}
+		return out, lab.CheckContains(out, wantText...)
 	})
-	words, _, _ := strings.Cut(out, "+--")
-	a.t.Logf("after %s:\n%s", time.Since(began).Round(100*time.Millisecond), words)
+	summary, _, _ := strings.Cut(out, "+--")
+	a.t.Logf("after %s:\n%s", time.Since(began).Round(100*time.Millisecond), summary)
 }
 
-// auditJSON returns what witnessctl says with -o json.
-func auditJSON[T any](a *auditTrio, args ...string) (body T, err error) {
+// runCtlJSON runs witnessctl with -o json, and decodes its output.
+func runCtlJSON[T any](a *auditRig, args ...string) (body T, err error) {
 	out, err := a.TryCtl(a.t.Context(), append(args, "-o", "json")...)
 	if err == nil {
 		err = json.Unmarshal([]byte(out), &body)
@@ -51,7 +57,8 @@ func auditJSON[T any](a *auditTrio, args ...string) (body T, err error) {
 	return body, err
 }
 
-func (a *auditTrio) eventually(what string, check func() error) {
+// eventually waits until check returns nil, and ends the test after a timeout.
+func (a *auditRig) eventually(what string, check func() error) {
 	a.t.Helper()
 	lab.Wait(a.t, lab.DefaultTimeout, what, func(context.Context) error { return check() })
 }

@@ -24,7 +24,8 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-// All calls are about crm, or what belongs to it. Nothing with "pay" in its name is for crm to know.
+// callsConfig defines the target of all calls, the cluster crm. Everything with "pay" in its name
+// belongs to another tenant, and must be invisible to the principals of crm.
 const callsConfig = `
 devices: [{name: hand, driver: manual, settings: {instructions: pull it}}]
 hosts:
@@ -43,31 +44,45 @@ providers: [{name: paydns, driver: powerdns, settings: {url: "https://127.88.99.
 external_records: [{name: payname, zone: b.test, record: db, provider: paydns, cluster: pay}]
 `
 
-// door has, for each row of its table, what tries that call as the one whom a column names.
-type door map[string]func(who string) (allowed bool)
+// callProbes maps each row of a permission table to a function that makes that call as the caller
+// in one column, and reports whether the call was allowed.
+type callProbes map[string]func(who string) (allowed bool)
 
-// callsRig is a trio with all doors open, and somebody for each column.
+// callsRig is three witnesses with all APIs enabled, and a caller for each column of the permission
+// tables.
 type callsRig struct {
 	*accessRig
-	who map[string]*caller
+	callers map[string]*caller
 }
 
-// Every cell of docs/reference/permissions.md is tried. The rows come from the services' own lists.
+// TestNeighboursWhoMayCall checks every cell of the tables in docs/reference/permissions.md. The
+// calls come from the servers' own lists, so an undocumented call fails the test.
 func TestNeighboursWhoMayCall(t *testing.T) {
 	r := newCallsRig(t)
-	doors := map[string]func() door{"etcd": r.etcdDoor, "HTTP": r.httpDoor, "Quorum device": r.qnetdDoor, "DNS": r.dnsDoor, "Peers": r.peerDoor}
-	r.guards()
+	probesByAPI := map[string]func() callProbes{
+		"etcd":          r.etcdProbes,
+		"HTTP":          r.httpProbes,
+		"Quorum device": r.qnetdProbes,
+		"DNS":           r.dnsProbes,
+		"Peers":         r.peerProbes,
+	}
+	r.provokeRefusals()
 	page := string(must.Get(os.ReadFile("../../docs/reference/permissions.md"))(t))
-	for _, name := range slices.Sorted(maps.Keys(doors)) {
-		columns, rows := table(page, name)
-		calls := doors[name]()
+	for _, name := range slices.Sorted(maps.Keys(probesByAPI)) {
+		columns, rows := parseTable(page, name)
+		calls := probesByAPI[name]()
 		for _, call := range slices.Sorted(maps.Keys(calls)) {
 			var got []string
-			for _, who := range columns {
-				got = append(got, map[bool]string{true: "yes", false: "–"}[calls[call](who)])
+			for _, callerName := range columns {
+				cell := "–"
+				if calls[call](callerName) {
+					cell = "yes"
+				}
+				got = append(got, cell)
 			}
 			if len(got) == 0 || !slices.Equal(got, rows[call]) {
-				t.Errorf("%s: docs/reference/permissions.md has decided %v, the witnesses do: | %s | %s |", name, rows[call], call, strings.Join(got, " | "))
+				t.Errorf("%s: docs/reference/permissions.md has decided %v, the witnesses do: | %s | %s |",
+					name, rows[call], call, strings.Join(got, " | "))
 			}
 			delete(rows, call)
 		}
@@ -80,7 +95,8 @@ func TestNeighboursWhoMayCall(t *testing.T) {
 		_, events := r.admin.call("GET", "/v1/events?since=0", "", nil)
 		for _, rule := range []string{
 			"http.cross-site-request", "etcd.cross-site-request", "qnetd.cross-site-request", "access.rate",
-			"etcd.permission-denied", "qnetd.unknown-cluster-or-certificate", "dns.transfer-refused", "peer.not-a-witness",
+			"etcd.permission-denied", "qnetd.unknown-cluster-or-certificate", "dns.transfer-refused",
+			"peer.not-a-witness",
 		} {
 			if !strings.Contains(events, `"`+rule+`"`) {
 				err = errors.Join(err, fmt.Errorf("no event of %s", rule))
@@ -90,8 +106,9 @@ func TestNeighboursWhoMayCall(t *testing.T) {
 	})
 }
 
-// table returns the columns and rows below a heading. A row may stand for several calls.
-func table(page, heading string) (columns []string, rows map[string][]string) {
+// parseTable returns the column names and the rows of the Markdown table below a heading. The rows
+// are indexed by call, and one line of the table may list several calls.
+func parseTable(page, heading string) (columns []string, rows map[string][]string) {
 	_, page, _ = strings.Cut(page, "\n## "+heading+"\n")
 	page, _, _ = strings.Cut(page, "\n## ")
 	rows = map[string][]string{}
@@ -109,25 +126,45 @@ func table(page, heading string) (columns []string, rows map[string][]string) {
 	return columns, rows
 }
 
+// newCallsRig starts the witnesses, applies callsConfig, and creates the callers.
 func newCallsRig(t *testing.T) *callsRig {
-	// The quorum device has an authority of its own, as it has with every user who brings their own.
-	ca, key, files := must.Get(pki.NewCA("lab", time.Hour, time.Now()))(t), must.Get(pki.NewKey())(t), pki.NodeFiles(filepath.Join(t.TempDir(), "qnetd"))
-	must.NoError(t, pki.WriteIdentity(files, ca.Cert, must.Get(ca.SignQnetd(wire.ServerName, key.Public(), time.Now()))(t), key))
+	// The quorum device uses a separate CA, as it does when users supply their own certificates.
+	ca := must.Get(pki.NewCA("lab", time.Hour, time.Now()))(t)
+	key := must.Get(pki.NewKey())(t)
+	files := pki.NodeFiles(filepath.Join(t.TempDir(), "qnetd"))
+	cert := must.Get(ca.SignQnetd(wire.ServerName, key.Public(), time.Now()))(t)
+	must.NoError(t, pki.WriteIdentity(files, ca.Cert, cert, key))
 	r := &callsRig{accessRig: newAccessRig(t, false, dnsKeys, "access: {rate_limit: 20}",
 		fmt.Sprintf(`qnetd: {listen: "$IP:5403", cert: %q, key: %q, client_ca: %q}`, files.Cert, files.Key, files.CA))}
-	r.eventually("w1 leads", func() error { // at a follower each of some hundred writes would wait to hear of its commit
-		if _, status := r.admin.call("GET", "/v1/status?consistent=1", "", nil); strings.Contains(status, `"role":"leader"`) {
+	// The calls go to w1. On a follower, each of several hundred writes would have to wait for the
+	// notification of its commit.
+	r.eventually("w1 leads", func() error {
+		if _, status := r.admin.call("GET", "/v1/status?consistent=1", "", nil); strings.Contains(status,
+			`"role":"leader"`) {
 			return nil
 		}
 		_, text := r.admin.call("POST", "/v1/leader", `{"to":"w1"}`, nil)
 		return errors.New(text)
 	})
-	r.admin.want(200, "", "PUT", "/v1/config", callsConfig)
-	r.who = map[string]*caller{"stranger": r.caller(), "admin": r.admin, "witness": r.machine("w9"), "impostor": r.machine("w8")}
+	r.admin.expectResponse(200, "", "PUT", "/v1/config", callsConfig)
+	r.callers = map[string]*caller{
+		"stranger": r.newCaller(),
+		"admin":    r.admin,
+		"witness":  r.callerWithWitnessCert("w9"),
+		"impostor": r.callerWithWitnessCert("w8"),
+	}
 	for name, roles := range map[string]string{
-		"viewer": "viewer", "operator": "operator", "approver": "approver", "fencer": "fencer", "owner": "cluster:crm", "mate": "cluster:crm", "other": "cluster:pay",
-		"staff": "operator cluster=crm,approver cluster=crm,fencer cluster=crm", "other-staff": "operator cluster=pay,approver cluster=pay,fencer cluster=pay",
-		"agent": "fencer cluster=crm", "wild": "fencer",
+		"viewer":      "viewer",
+		"operator":    "operator",
+		"approver":    "approver",
+		"fencer":      "fencer",
+		"owner":       "cluster:crm",
+		"mate":        "cluster:crm",
+		"other":       "cluster:pay",
+		"staff":       "operator cluster=crm,approver cluster=crm,fencer cluster=crm",
+		"other-staff": "operator cluster=pay,approver cluster=pay,fencer cluster=pay",
+		"agent":       "fencer cluster=crm",
+		"wild":        "fencer",
 	} {
 		kind, grants := access.KindUser, []api.Grant{}
 		if name == "agent" || strings.HasPrefix(roles, "cluster:") {
@@ -136,11 +173,11 @@ func newCallsRig(t *testing.T) *callsRig {
 		for role := range strings.SplitSeq(roles, ",") {
 			grants = append(grants, api.Grant(must.Get(access.ParseGrant(role))(t)))
 		}
-		r.principal(name, kind, "", grants...)
-		r.who[name] = r.certified(name)
+		r.createPrincipal(name, kind, "", grants...)
+		r.callers[name] = r.callerWithCert(name)
 	}
 	for name, cluster := range map[string]string{"node": "payfiles", "other-node": "mail"} {
-		r.who[name] = r.signed(func(key crypto.PublicKey) (*x509.Certificate, error) {
+		r.callers[name] = r.callerSignedBy(func(key crypto.PublicKey) (*x509.Certificate, error) {
 			return ca.SignQdevice(cluster, key, time.Hour, time.Now())
 		})
 	}
@@ -150,10 +187,15 @@ func newCallsRig(t *testing.T) *callsRig {
 	return r
 }
 
-// guards is refused once for each reason whose event is waited for, so that they get into the first report.
-func (r *callsRig) guards() {
-	r.Client.WaitPort(r.t, lab.DefaultTimeout, r.port("5403"))
-	for _, url := range []string{r.url(r.http[0]) + "/v1/backup", r.url(r.etcd[0]) + "/v3/kv/put", "http://" + r.port("5403")} {
+// provokeRefusals causes one refusal of each kind whose event the test waits for. It runs first, so
+// that these refusals are part of the witness's first report.
+func (r *callsRig) provokeRefusals() {
+	r.Client.WaitPort(r.t, lab.DefaultTimeout, r.addrOfPort("5403"))
+	for _, url := range []string{
+		r.baseURL(r.httpAddrs[0]) + "/v1/backup",
+		r.baseURL(r.etcdAddrs[0]) + "/v3/kv/put",
+		"http://" + r.addrOfPort("5403"),
+	} {
 		req := must.Get(http.NewRequest("POST", url, strings.NewReader(`{"key":"YQ=="}`)))(r.t)
 		req.Header.Set("Sec-Fetch-Site", "cross-site")
 		if res, err := r.admin.client.Do(req); err == nil {
@@ -162,21 +204,24 @@ func (r *callsRig) guards() {
 			}
 		}
 	}
-	_, _ = must.Get(r.who["viewer"].keys(""))(r.t).Grant(short(r.t), 60)
-	r.qnetdDoor()["INIT"]("other-node")
-	r.dnsDoor()["AXFR"]("stranger")
-	r.peerDoor()["Raft"]("admin")
+	_, _ = must.Get(r.callers["viewer"].newEtcdClient(""))(r.t).Grant(shortContext(r.t), 60)
+	r.qnetdProbes()["INIT"]("other-node")
+	r.dnsProbes()["AXFR"]("stranger")
+	r.peerProbes()["Raft"]("admin")
 
-	wild, code := r.who["wild"], 0
+	// Exhaust the rate limit of one caller. Fencing, health and role checks must still work for it.
+	wild, code := r.callers["wild"], 0
 	for i := 0; i < 5000 && code != http.StatusTooManyRequests; i++ {
 		code, _ = wild.call("GET", "/v1/access/me", "", nil)
 	}
 	for range 20 {
-		wild.want(200, "", "POST", "/v1/fences", `{"op":"off","host":"crm1","reason":"test","dry_run":true}`)
-		wild.want(200, "", "GET", "/healthz", "")
-		wild.want(503, "", "GET", "/v1/clusters/crm/role/primary", "")
+		wild.expectResponse(200, "", "POST", "/v1/fences", `{"op":"off","host":"crm1","reason":"test","dry_run":true}`)
+		wild.expectResponse(200, "", "GET", "/healthz", "")
+		wild.expectResponse(503, "", "GET", "/v1/clusters/crm/role/primary", "")
 	}
 }
 
-// port returns the address of a port of the first witness.
-func (r *callsRig) port(number string) string { return strings.TrimSuffix(r.http[0], "8080") + number }
+// addrOfPort returns the address of a port of the first witness.
+func (r *callsRig) addrOfPort(number string) string {
+	return strings.TrimSuffix(r.httpAddrs[0], "8080") + number
+}

@@ -4,7 +4,6 @@ package security
 
 import (
 	"bytes"
-	"cmp"
 	"crypto/tls"
 	"encoding/binary"
 	"fmt"
@@ -21,22 +20,38 @@ import (
 	"github.com/quorate/quorate/witness/consensus"
 )
 
-func (r *callsRig) dial(port string) net.Conn {
-	conn := must.Get(net.Dial("tcp", r.port(port)))(r.t)
+func (r *callsRig) dialPort(port string) net.Conn {
+	conn := must.Get(net.Dial("tcp", r.addrOfPort(port)))(r.t)
 	_ = conn.SetDeadline(time.Now().Add(lab.DefaultTimeout))
 	return conn
 }
 
-// shows is TLS in which somebody shows their certificate, whichever the server asks for.
-func (r *callsRig) shows(who string) *tls.Config {
-	return &tls.Config{InsecureSkipVerify: true, GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
-		return &slices.Concat(r.who[who].tls.Certificates, []tls.Certificate{{}})[0], nil
-	}}
+// tlsConfigOf returns a TLS configuration that presents the named caller's certificate, if it has
+// one, whichever CA the server asks for.
+func (r *callsRig) tlsConfigOf(callerName string) *tls.Config {
+	return &tls.Config{
+		InsecureSkipVerify: true,
+		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
+			// The empty certificate is the fallback, and makes the client present none.
+			certs := slices.Concat(r.callers[callerName].tls.Certificates, []tls.Certificate{{}})
+			return &certs[0], nil
+		},
+	}
 }
 
-func (r *callsRig) qnetdDoor() door {
+// qnetdProbes returns a probe for each message type of the qnetd protocol. A probe runs the
+// handshake as far as the message needs it, and reports whether the message was accepted.
+func (r *callsRig) qnetdProbes() callProbes {
 	ring := wire.RingID{NodeID: 1, Seq: 9}
-	init := wire.Init{Messages: wire.Types(), Options: wire.Options(), NodeID: 1, Algorithm: wire.AlgorithmLMS, HeartbeatMS: 60000, TieBreaker: wire.TieBreaker{Mode: wire.TieLowest}, Ring: ring}
+	init := wire.Init{
+		Messages:    wire.Types(),
+		Options:     wire.Options(),
+		NodeID:      1,
+		Algorithm:   wire.AlgorithmLMS,
+		HeartbeatMS: 60000,
+		TieBreaker:  wire.TieBreaker{Mode: wire.TieLowest},
+		Ring:        ring,
+	}
 	samples := map[wire.Type]wire.Message{}
 	for _, m := range []wire.Message{
 		wire.SetOption{},
@@ -48,111 +63,138 @@ func (r *callsRig) qnetdDoor() door {
 	} {
 		samples[m.Type()] = m
 	}
-	d := door{}
+	probes := callProbes{}
 	for _, kind := range wire.Types() {
-		d[kind.String()] = func(who string) bool {
-			conn := r.dial("5403")
+		probes[kind.String()] = func(callerName string) bool {
+			conn := r.dialPort("5403")
 			defer conn.Close()
-			say := func(m wire.Message) { _, _ = conn.Write(must.Get(wire.Append(nil, m))(r.t)) } // who is cut off hears nothing
-			hears := func(want wire.Type) bool {
+			// A write error can be ignored, because a disconnected client also receives no reply.
+			send := func(m wire.Message) { _, _ = conn.Write(must.Get(wire.Append(nil, m))(r.t)) }
+			// receives reports whether a message of the wanted type arrives before any error.
+			receives := func(want wire.Type) bool {
 				for range 10 {
-					f, err := wire.NewReader(conn, wire.MaxMessage).Next()
-					if err != nil || f.Type == wire.TypeServerError || f.Type == want {
-						return f.Type == want
+					frame, err := wire.NewReader(conn, wire.MaxMessage).Next()
+					if err != nil || frame.Type == wire.TypeServerError || frame.Type == want {
+						return frame.Type == want
 					}
 				}
 				return false
 			}
-			say(wire.Preinit{Cluster: "payfiles"})
-			if ok := hears(wire.TypePreinitReply); kind == wire.TypePreinit {
+			send(wire.Preinit{Cluster: "payfiles"})
+			if ok := receives(wire.TypePreinitReply); kind == wire.TypePreinit {
 				return ok
 			}
-			say(wire.StartTLS{})
-			secure := tls.Client(conn, r.shows(who))
-			if conn = secure; kind == wire.TypeStartTLS {
+			send(wire.StartTLS{})
+			secure := tls.Client(conn, r.tlsConfigOf(callerName))
+			conn = secure
+			if kind == wire.TypeStartTLS {
 				return secure.Handshake() == nil
 			}
-			if kind == wire.TypeInit || who == "node" { // others go on without a session
-				if say(init); !hears(wire.TypeInitReply) {
+			// Only the caller "node" can open a session. Other callers continue without one.
+			if kind == wire.TypeInit || callerName == "node" {
+				send(init)
+				if !receives(wire.TypeInitReply) {
 					return false
 				}
 			}
 			if m := samples[kind]; m != nil {
-				say(m)
+				send(m)
 			} else if kind != wire.TypeInit {
 				_, _ = conn.Write([]byte{0, byte(kind), 0, 0, 0, 0})
 			}
 			if samples[kind] != nil && kind != wire.TypeVoteInfoReply {
-				return hears(kind + 1)
+				// The type of a reply is the type of its request plus one.
+				return receives(kind + 1)
 			}
-			say(wire.NewEchoRequest(1)) // the others have no answer but a refusal
-			return hears(wire.TypeEchoReply)
+			// The other messages get a reply only if they are refused, so an echo shows their
+			// acceptance.
+			send(wire.NewEchoRequest(1))
+			return receives(wire.TypeEchoReply)
 		}
 	}
-	return d
+	return probes
 }
 
 const (
 	dnsSecret = "c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0"
 	dnsKeys   = `dns: {listen: "$IP:5300", transfer: {keys: [{name: secondary, secret: ` + dnsSecret + `}]},
-  update: {keys: [{name: writer, zones: [a.test], secret: ` + dnsSecret + `}, {name: other-writer, zones: [b.test], secret: ` + dnsSecret + `}]}}`
+  update: {keys: [{name: writer, zones: [a.test], secret: ` + dnsSecret +
+		`}, {name: other-writer, zones: [b.test], secret: ` + dnsSecret + `}]}}`
 )
 
-func (r *callsRig) dnsDoor() door {
-	ask := func(m *dns.Msg, who, via string) bool {
-		if m = m.Copy(); who != "stranger" {
-			m.SetTsig(who+".", dns.HmacSHA256, 300, time.Now().Unix())
+// dnsProbes returns a probe for AXFR, IXFR and each DNS opcode. The name of the caller is the name
+// of its TSIG key. TCP and UDP must agree, except that AXFR never works over UDP.
+func (r *callsRig) dnsProbes() callProbes {
+	succeeds := func(m *dns.Msg, callerName, network string) bool {
+		m = m.Copy()
+		if callerName != "stranger" {
+			m.SetTsig(callerName+".", dns.HmacSHA256, 300, time.Now().Unix())
 		}
-		reply, _, err := (&dns.Client{Net: via, Timeout: lab.DefaultTimeout, TsigSecret: map[string]string{who + ".": dnsSecret}}).Exchange(m, r.port("5300"))
+		reply, _, err := (&dns.Client{
+			Net:        network,
+			Timeout:    lab.DefaultTimeout,
+			TsigSecret: map[string]string{callerName + ".": dnsSecret},
+		}).Exchange(m, r.addrOfPort("5300"))
 		if reply == nil {
 			r.t.Fatal(err)
 		}
 		return reply.Rcode == dns.RcodeSuccess
 	}
-	messages := map[string]*dns.Msg{"AXFR": new(dns.Msg).SetAxfr("a.test."), "IXFR": new(dns.Msg).SetIxfr("a.test.", 0, "ns.b.test.", "admin.b.test.")}
-	for opcode := range 16 { // all that a header can say
+	messages := map[string]*dns.Msg{
+		"AXFR": new(dns.Msg).SetAxfr("a.test."),
+		"IXFR": new(dns.Msg).SetIxfr("a.test.", 0, "ns.b.test.", "admin.b.test."),
+	}
+	for opcode := range 16 { // The opcode field of the header has four bits.
 		m := new(dns.Msg).SetQuestion("a.test.", dns.TypeSOA)
-		if m.Opcode = opcode; opcode == dns.OpcodeUpdate {
+		m.Opcode = opcode
+		if opcode == dns.OpcodeUpdate {
 			m.Insert([]dns.RR{must.Get(dns.NewRR("new.a.test. 60 TXT test"))(r.t)})
 		}
-		messages[cmp.Or(dns.OpcodeToString[opcode], fmt.Sprint(opcode))] = m
+		name := dns.OpcodeToString[opcode]
+		if name == "" {
+			name = fmt.Sprint(opcode)
+		}
+		messages[name] = m
 	}
-	d := door{}
+	probes := callProbes{}
 	for name, m := range messages {
-		d[name] = func(who string) bool {
-			allowed := ask(m, who, "tcp")
-			if ask(m, who, "udp") != (allowed && name != "AXFR") {
-				r.t.Errorf("%s by %s: TCP says %v, UDP does not", name, who, allowed)
+		probes[name] = func(callerName string) bool {
+			allowed := succeeds(m, callerName, "tcp")
+			if succeeds(m, callerName, "udp") != (allowed && name != "AXFR") {
+				r.t.Errorf("%s by %s: TCP says %v, UDP does not", name, callerName, allowed)
 			}
 			return allowed
 		}
 	}
-	return d
+	return probes
 }
 
-// peerDoor greets as the witness w9, and makes each call with an empty request.
-func (r *callsRig) peerDoor() door {
+// peerProbes returns a probe for each call on the port between witnesses. A probe greets as the
+// witness w9, and makes the call with an empty request.
+func (r *callsRig) peerProbes() callProbes {
 	const greeting = `{"v":1,"cluster":"lab","from":"w9","disk":"1"}`
-	d := door{}
+	probes := callProbes{}
 	for _, method := range append(consensus.RPCMethods(), "Raft", "any other") {
-		d[method] = func(who string) bool {
-			conn := tls.Client(r.dial("7400"), r.shows(who))
+		probes[method] = func(callerName string) bool {
+			conn := tls.Client(r.dialPort("7400"), r.tlsConfigOf(callerName))
 			defer conn.Close()
-			answered := func(head int, refusal string) bool {
-				length := make([]byte, head)
+			// isAccepted reads one frame, whose header ends with a 16-bit length, and reports
+			// whether its body lacks the refusal text.
+			isAccepted := func(headerSize int, refusal string) bool {
+				length := make([]byte, headerSize)
 				_, err := io.ReadFull(conn, length)
-				body, _ := io.ReadAll(io.LimitReader(conn, int64(binary.BigEndian.Uint16(length[head-2:]))))
+				body, _ := io.ReadAll(io.LimitReader(conn, int64(binary.BigEndian.Uint16(length[headerSize-2:]))))
 				return err == nil && !bytes.Contains(body, []byte(refusal))
 			}
 			if method == "Raft" {
 				fmt.Fprintf(conn, "R\x00%c%s", len(greeting), greeting)
-				return answered(3, `"refuse"`)
+				return isAccepted(3, `"refuse"`)
 			}
 			fmt.Fprintf(conn, "Q\x00%c%s", len(greeting), greeting)
-			answered(3, `"refuse"`) // who is refused tries all the same
+			isAccepted(3, `"refuse"`) // Make the call even if the greeting was refused.
 			fmt.Fprintf(conn, "\x00\x00\x00%c12345678%c\x00\x00\x01\x00%s", 13+len(method), len(method), method)
-			return answered(4, "unknown internal call")
+			return isAccepted(4, "unknown internal call")
 		}
 	}
-	return d
+	return probes
 }

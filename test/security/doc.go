@@ -1,3 +1,3 @@
-// Package security runs real witnesses and asks whether what they prove, and whom
-// they believe, holds (build tag integration).
+// Package security tests real witnesses for authentication, authorization, tenant isolation, the
+// audit log and changes of witness membership. It needs the build tag integration.
 package security

@@ -16,122 +16,140 @@ import (
 	"github.com/quorate/quorate/witness/adminapi"
 )
 
-// rewrite replaces text in the configuration of a witness.
-func (r *rig) rewrite(machine string, pairs ...string) {
+// rewriteConfig replaces text in the configuration file of a witness. The pairs are old and new
+// strings, as for strings.NewReplacer.
+func (r *rig) rewriteConfig(machine string, pairs ...string) {
 	r.t.Helper()
-	lab.WriteFile(r.t, r.etc(machine), "witnessd.yaml", strings.NewReplacer(pairs...).Replace(lab.ReadFile(r.t, r.etc(machine), "witnessd.yaml")))
+	config := lab.ReadFile(r.t, r.configDir(machine), "witnessd.yaml")
+	lab.WriteFile(r.t, r.configDir(machine), "witnessd.yaml", strings.NewReplacer(pairs...).Replace(config))
 }
 
-// move does what docs/guides/replace-witness.md says.
-func (r *rig) move(machine, from, to string) {
+// moveWitness changes the IP address of a witness, as docs/guides/replace-witness.md describes.
+func (r *rig) moveWitness(machine, from, to string) {
 	r.t.Helper()
-	r.stop(machine)
+	r.stopWitness(machine)
 	r.hosts[machine].Run(r.t, "sh", "-c", "ip -4 addr flush dev eth0 && ip addr add "+to+"/16 dev eth0")
-	r.rewrite(machine, from, to)
-	r.start(machine)
+	r.rewriteConfig(machine, from, to)
+	r.startWitness(machine)
 }
 
-// arrives waits until a witness is believed at an address, and takes a write there.
-func (r *rig) arrives(machine, at string) {
+// waitUntilServingAt waits until a witness accepts a write over verified TLS at the given address.
+// Its certificate must then name only one address.
+func (r *rig) waitUntilServingAt(machine, ip string) {
 	r.t.Helper()
 	began := time.Now()
-	r.until(machine+" at "+at, func() error {
-		_, err := r.try("w1", "witnessctl witness invite --server https://"+at+":8080")
+	r.eventually(machine+" at "+ip, func() error {
+		_, err := r.tryCommand("w1", "witnessctl witness invite --server https://"+ip+":8080")
 		return err
 	})
-	r.t.Logf("%s is well at %s after %.1f s", machine, at, time.Since(began).Seconds())
-	if ips := r.identity(machine).Current().Leaf.IPAddresses; len(ips) != 1 {
+	r.t.Logf("%s is well at %s after %.1f s", machine, ip, time.Since(began).Seconds())
+	if ips := r.openIdentity(machine).Current().Leaf.IPAddresses; len(ips) != 1 {
 		r.t.Errorf("its certificate is for %v", ips)
 	}
 }
 
-// shows waits until a command prints all of that, however it ends.
-func (r *rig) shows(line string, texts ...string) {
+// waitForOutput repeats a command on w1 until it prints all the texts, whatever its exit code.
+func (r *rig) waitForOutput(line string, texts ...string) {
 	r.t.Helper()
-	r.until(line, func() error {
-		out, err := r.try("w1", line)
+	r.eventually(line, func() error {
+		out, err := r.tryCommand("w1", line)
 		return lab.CheckContains(fmt.Sprint(out, err), texts...)
 	})
 }
 
+// TestMoveOfAJoinedWitness changes the address of a witness that joined by invitation. The witness
+// list, DNS and the etcd member list must follow, and `doctor` must report outdated settings.
 func TestMoveOfAJoinedWitness(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	r.setUp("")
 	file := filepath.Join(t.TempDir(), "quorate.yaml")
-	must.NoError(r.t, os.WriteFile(file, []byte("zones:\n- {name: db.example., ns: [{name: ns1.db.example., address: 10.0.1.11}, {name: ns2.db.example., address: 10.0.2.11}]}\n"), 0o644))
-	r.run("w1", "witnessctl apply -f "+file)
-	etcd := r.stranger.APIClient(bound, r.identity("w1").ClientTLSConfig())
-	followed := func(at string) {
+	must.NoError(r.t, os.WriteFile(file,
+		[]byte("zones:\n- {name: db.example., ns: [{name: ns1.db.example., address: 10.0.1.11}, "+
+			"{name: ns2.db.example., address: 10.0.2.11}]}\n"), 0o644))
+	r.runCommand("w1", "witnessctl apply -f "+file)
+	etcd := r.untrustedHost.APIClient(waitTimeout, r.openIdentity("w1").ClientTLSConfig())
+	waitUntilMoveIsKnown := func(ip string) {
 		t.Helper()
-		r.arrives("w2", at)
-		r.shows("witnessctl witness list --server https://10.0.3.11:8080", at+":7400", "https://"+at+":8080")
-		r.shows("witnessctl events", "the address of witness w2 is now "+at+":7400. Its name server address was also updated")
-		r.until("the name server", func() error {
-			out, err := r.stranger.TryRun(t.Context(), "dig", "+short", "@10.0.3.11", "ns2.db.example.")
-			return errors.Join(err, lab.CheckContains(out, at))
+		r.waitUntilServingAt("w2", ip)
+		r.waitForOutput("witnessctl witness list --server https://10.0.3.11:8080", ip+":7400", "https://"+ip+":8080")
+		r.waitForOutput("witnessctl events",
+			"the address of witness w2 is now "+ip+":7400. Its name server address was also updated")
+		r.eventually("the name server", func() error {
+			out, err := r.untrustedHost.TryRun(t.Context(), "dig", "+short", "@10.0.3.11", "ns2.db.example.")
+			return errors.Join(err, lab.CheckContains(out, ip))
 		})
-		r.until("etcd's members", func() error {
+		r.eventually("etcd's members", func() error {
 			_, text, err := etcd.Call(t.Context(), "POST", "https://10.0.3.11:2379/v3/cluster/member/list", "{}", nil)
-			return errors.Join(err, lab.CheckContains(text, at+":2379"))
+			return errors.Join(err, lab.CheckContains(text, ip+":2379"))
 		})
 	}
-	r.move("w2", "10.0.2.11", "10.0.2.12")
-	followed("10.0.2.12")
-	r.run("w1", "witnessctl apply -f "+file) // as it was
-	r.shows("witnessctl doctor --server https://10.0.1.11:8080,https://10.0.2.11:8080",
-		"`ns` setting still lists 10.0.2.11, the former address of witness w2 (now at 10.0.2.12)", "this client still connects to 10.0.2.11")
-	r.move("w2", "10.0.2.12", "10.0.2.11")
-	r.arrives("w2", "10.0.2.11")
-	r.run("w1", "witnessctl witness remove w2 --override witness.spare")
-	r.shows("witnessctl doctor --server https://10.0.1.11:8080", "`ns` setting still lists 10.0.2.11, the address of the removed witness w2")
+	r.moveWitness("w2", "10.0.2.11", "10.0.2.12")
+	waitUntilMoveIsKnown("10.0.2.12")
+	r.runCommand("w1", "witnessctl apply -f "+file) // The file still has the old address.
+	r.waitForOutput("witnessctl doctor --server https://10.0.1.11:8080,https://10.0.2.11:8080",
+		"`ns` setting still lists 10.0.2.11, the former address of witness w2 (now at 10.0.2.12)",
+		"this client still connects to 10.0.2.11")
+	r.moveWitness("w2", "10.0.2.12", "10.0.2.11")
+	r.waitUntilServingAt("w2", "10.0.2.11")
+	r.runCommand("w1", "witnessctl witness remove w2 --override witness.spare")
+	r.waitForOutput("witnessctl doctor --server https://10.0.1.11:8080",
+		"`ns` setting still lists 10.0.2.11, the address of the removed witness w2")
 }
 
+// TestMoveInAFixedSet changes the address of the leader among witnesses that were initialized
+// together. It also checks that a copy of a witness at another address is refused.
 func TestMoveInAFixedSet(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	r.run("w1", "witnessctl init --witness w1=10.0.1.11 --witness w2=10.0.2.11 --witness w3=10.0.3.11 --client "+filepath.Join(r.lab.DataDir(), "w1", "home", "quorate"))
-	made, data := r.etc("w1")+".all", func(machine string) string { return filepath.Join(r.lab.DataDir(), machine, "data") }
-	must.NoError(r.t, os.Rename(r.etc("w1"), made))
-	at := map[string]string{"w1": "10.0.1.11", "w2": "10.0.2.11", "w3": "10.0.3.11"}
-	for name := range at {
-		must.NoError(r.t, os.MkdirAll(data(name), 0o700))
-		must.NoError(r.t, os.Rename(filepath.Join(made, name), r.etc(name)))
-		r.rewrite(name, data("w1"), data(name))
-		r.start(name)
+	r.runCommand("w1", "witnessctl init --witness w1=10.0.1.11 --witness w2=10.0.2.11 --witness w3=10.0.3.11 "+
+		"--client "+filepath.Join(r.lab.DataDir(), "w1", "home", "quorate"))
+	generatedDir := r.configDir("w1") + ".all"
+	dataDir := func(machine string) string { return filepath.Join(r.lab.DataDir(), machine, "data") }
+	must.NoError(r.t, os.Rename(r.configDir("w1"), generatedDir))
+	ips := map[string]string{"w1": "10.0.1.11", "w2": "10.0.2.11", "w3": "10.0.3.11"}
+	for name := range ips {
+		must.NoError(r.t, os.MkdirAll(dataDir(name), 0o700))
+		must.NoError(r.t, os.Rename(filepath.Join(generatedDir, name), r.configDir(name)))
+		r.rewriteConfig(name, dataDir("w1"), dataDir(name))
+		r.startWitness(name)
 	}
-	r.voters("w1", "w2", "w3")
-	r.invite("")
-	var lead string
-	r.until("a leader", func() error {
-		s, err := ask[adminapi.StatusBody](r, "w1", "witnessctl status")
-		lead = s.Leader
-		return errors.Join(err, lab.CheckContains(lead, "w"))
+	r.waitForVoters("w1", "w2", "w3")
+	r.createInvitation("")
+	var leader string
+	r.eventually("a leader", func() error {
+		s, err := runJSON[adminapi.StatusBody](r, "w1", "witnessctl status")
+		leader = s.Leader
+		return errors.Join(err, lab.CheckContains(leader, "w"))
 	})
-	r.move(lead, at[lead], "10.0.7.7")
-	r.arrives(lead, "10.0.7.7")
-	delete(at, lead)
+	r.moveWitness(leader, ips[leader], "10.0.7.7")
+	r.waitUntilServingAt(leader, "10.0.7.7")
+	delete(ips, leader)
 
-	// The others start with their old files, and one of them is copied meanwhile.
+	// Stop the other two witnesses, copy one of them to the machine x, and restart that one with
+	// its unchanged configuration.
 	var other string
-	for other = range at {
-		r.stop(other)
+	for other = range ips {
+		r.stopWitness(other)
 	}
-	must.NoError(r.t, os.CopyFS(r.etc("x"), os.DirFS(r.etc(other))))
-	r.stranger.Run(t, "cp", "-a", data(other), data("x"))
-	r.start(other)
-	r.arrives(other, at[other]) // a majority only with the one that has moved
-	out, err := r.hosts[other].TryRun(t.Context(), r.daemon, "doctor", "--config", filepath.Join(r.etc(other), "witnessd.yaml"))
-	if said := fmt.Sprint(out, err); strings.Count(said, "is unreachable at") != 1 {
-		t.Errorf("one witness is down, and the doctor says: %s", said)
+	must.NoError(r.t, os.CopyFS(r.configDir("x"), os.DirFS(r.configDir(other))))
+	r.untrustedHost.Run(t, "cp", "-a", dataDir(other), dataDir("x"))
+	r.startWitness(other)
+	// This witness has a majority only together with the one that has moved.
+	r.waitUntilServingAt(other, ips[other])
+	out, err := r.hosts[other].TryRun(t.Context(), r.daemonPath, "doctor", "--config",
+		filepath.Join(r.configDir(other), "witnessd.yaml"))
+	if output := fmt.Sprint(out, err); strings.Count(output, "is unreachable at") != 1 {
+		t.Errorf("one witness is down, and the doctor says: %s", output)
 	}
-	r.rewrite("x", data(other), data("x"), at[other], "10.0.9.66")
-	r.start("x")
-	r.until("the copy says why it is refused", func() error {
+	r.rewriteConfig("x", dataDir(other), dataDir("x"), ips[other], "10.0.9.66")
+	r.startWitness("x")
+	r.eventually("the copy says why it is refused", func() error {
 		return lab.CheckContains(r.running["x"].Output(), "it was moved or copied", "witnessd confirm-move")
 	})
-	r.arrives(other, at[other])
-	if out := r.run("w1", "witnessctl witness list --server https://10.0.7.7:8080"); strings.Contains(out, "10.0.9.66") {
+	r.waitUntilServingAt(other, ips[other])
+	if out := r.runCommand("w1", "witnessctl witness list --server https://10.0.7.7:8080"); strings.Contains(out,
+		"10.0.9.66") {
 		t.Error(out)
 	}
 }
@@ -139,11 +157,11 @@ func TestMoveInAFixedSet(t *testing.T) {
 func TestMoveOfASingleWitness(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	r.run("w1", "witnessctl init --name w1 --address 10.0.1.11")
-	r.start("w1")
-	r.invite("")
-	r.move("w1", "10.0.1.11", "10.0.1.12")
-	r.arrives("w1", "10.0.1.12")
-	r.move("w1", "10.0.1.12", "10.0.1.11")
-	r.arrives("w1", "10.0.1.11")
+	r.runCommand("w1", "witnessctl init --name w1 --address 10.0.1.11")
+	r.startWitness("w1")
+	r.createInvitation("")
+	r.moveWitness("w1", "10.0.1.11", "10.0.1.12")
+	r.waitUntilServingAt("w1", "10.0.1.12")
+	r.moveWitness("w1", "10.0.1.12", "10.0.1.11")
+	r.waitUntilServingAt("w1", "10.0.1.11")
 }

@@ -17,13 +17,13 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// TestReplaceMember replaces a witness that was killed, with 1,000 leases of an
-// unmodified etcd client on it. None may end.
+// TestReplaceMember replaces a killed witness while an unmodified etcd client keeps 1,000 leases
+// alive. No lease may expire.
 func TestReplaceMember(t *testing.T) {
 	t.Parallel()
-	a := newAuditTrio(t, "")
+	a := newAuditRig(t, "")
 	const leases, ttl = 1000, 20
-	c := etcdclient.New(t, a.Client, a.Addrs(lab.EtcdPort)...)
+	client := etcdclient.New(t, a.Client, a.Addrs(lab.EtcdPort)...)
 	ids := make([]clientv3.LeaseID, leases)
 	var ended atomic.Int64
 	bounded, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
@@ -32,21 +32,21 @@ func TestReplaceMember(t *testing.T) {
 	grants.SetLimit(32)
 	for i := range ids {
 		grants.Go(func() error {
-			g, err := c.Grant(ctx, ttl)
-			for ; err != nil; g, err = c.Grant(ctx, ttl) {
+			grant, err := client.Grant(ctx, ttl)
+			for ; err != nil; grant, err = client.Grant(ctx, ttl) {
 				select {
 				case <-ctx.Done():
 					return err
 				case <-time.After(100 * time.Millisecond):
 				}
 			}
-			ids[i] = g.ID
-			answers, err := c.KeepAlive(t.Context(), g.ID)
+			ids[i] = grant.ID
+			renewals, err := client.KeepAlive(t.Context(), grant.ID)
 			if err != nil {
 				return err
 			}
-			go func() { // ends with the client, or with the lease
-				for range answers {
+			go func() { // The channel closes when the client stops or the lease expires.
+				for range renewals {
 				}
 				if t.Context().Err() == nil {
 					ended.Add(1)
@@ -66,13 +66,13 @@ func TestReplaceMember(t *testing.T) {
 	if strings.Contains(out, "w3") || !strings.Contains(out, "w4") {
 		t.Errorf("after the replacement:\n%s", out)
 	}
-	lab.Sleep(t, 2*ttl*time.Second) // every lease has to be renewed again and again
+	lab.Sleep(t, 2*ttl*time.Second) // Every lease has to be renewed several times during this wait.
 	gone := 0
 	for _, id := range ids {
 		a.eventually("an answer about a lease", func() error {
 			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 			defer cancel()
-			left, err := c.TimeToLive(ctx, id)
+			left, err := client.TimeToLive(ctx, id)
 			if err == nil && left.TTL <= 0 {
 				gone++
 			}

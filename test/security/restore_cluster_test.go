@@ -25,96 +25,107 @@ clusters:
   - {name: demo, kind: patroni, fencing: none, members: [{name: pg1, host: db1}, {name: pg2, host: db2}]}
 `
 
-// fresh makes a machine as good as new: what was on its disk is kept aside.
-func (r *rig) fresh(machine string) (aside string) {
+// resetMachine gives a machine an empty disk. It moves the old configuration and data to another
+// directory, which it returns.
+func (r *rig) resetMachine(machine string) (oldDir string) {
 	r.t.Helper()
 	dir := filepath.Join(r.lab.DataDir(), machine)
-	aside = dir + ".old"
-	must.NoError(r.t, errors.Join(os.RemoveAll(aside), os.MkdirAll(aside, 0o755)))
+	oldDir = dir + ".old"
+	must.NoError(r.t, errors.Join(os.RemoveAll(oldDir), os.MkdirAll(oldDir, 0o755)))
 	for _, name := range []string{"etc", "data"} {
-		must.NoError(r.t, os.Rename(filepath.Join(dir, name), filepath.Join(aside, name)))
+		must.NoError(r.t, os.Rename(filepath.Join(dir, name), filepath.Join(oldDir, name)))
 	}
-	return aside
+	return oldDir
 }
 
-// TestRestoreCluster loses all three witnesses, and rebuilds the cluster on empty
-// disks from a backup, as docs/guides/backup.md has it.
+// TestRestoreCluster kills all three witnesses, and rebuilds the witness cluster on empty disks
+// from a backup, as docs/guides/backup.md describes.
 func TestRestoreCluster(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	r.setUp("")
-	safe := t.TempDir()
-	key, file, config := filepath.Join(safe, "backup.key"), filepath.Join(safe, "quorate.backup"), filepath.Join(safe, "config.yaml")
-	made := must.Get(ask[struct{ Public string }](r, "w1", "witnessctl backup key create --out "+key))(t)
-	must.NoError(t, os.WriteFile(config, fmt.Appendf(nil, restoreConfig, made.Public), 0o600))
-	r.run("w1", "witnessctl apply -f "+config)
-	r.until("a signed backup", func() error {
-		r.run("w1", "witnessctl backup create --out "+file)
-		out := r.run("w1", "witnessctl backup show "+file)
+	backupDir := t.TempDir()
+	key := filepath.Join(backupDir, "backup.key")
+	file := filepath.Join(backupDir, "quorate.backup")
+	config := filepath.Join(backupDir, "config.yaml")
+	backupKey := must.Get(runJSON[struct{ Public string }](r, "w1", "witnessctl backup key create --out "+key))(t)
+	must.NoError(t, os.WriteFile(config, fmt.Appendf(nil, restoreConfig, backupKey.Public), 0o600))
+	r.runCommand("w1", "witnessctl apply -f "+config)
+	r.eventually("a signed backup", func() error {
+		r.runCommand("w1", "witnessctl backup create --out "+file)
+		out := r.runCommand("w1", "witnessctl backup show "+file)
 		return lab.ErrorUnless(!strings.Contains(out, "NOT SIGNED"), out)
 	})
-	checked, err := ask[struct {
+	verified, err := runJSON[struct {
 		StateHash string `json:"state_hash"`
 		Signed    bool
 	}](r, "w1", "witnessctl backup verify "+file+" --key "+key)
-	if err != nil || !checked.Signed {
-		t.Fatalf("verify: %+v, %v", checked, err)
+	if err != nil || !verified.Signed {
+		t.Fatalf("verify: %+v, %v", verified, err)
 	}
-	before := must.Get(ask[adminapi.StatusBody](r, "w1", "witnessctl status"))(t)
+	before := must.Get(runJSON[adminapi.StatusBody](r, "w1", "witnessctl status"))(t)
 
 	began := time.Now()
 	for _, name := range []string{"w1", "w2", "w3"} {
 		r.hosts[name].KillAll(t)
 	}
 	restore := func() {
-		path := lab.WriteFile(t, r.etc("w1"), "witnessd.yaml", lab.ReadFile(t, r.fresh("w1"), "etc", "witnessd.yaml"))
-		out, err := r.hosts["w1"].TryRun(t.Context(), r.daemon, "restore", "--config", path, "--backup", file, "--key", key, "--by", "anna")
-		if err != nil || !strings.Contains(out, checked.StateHash) {
-			t.Fatalf("restore: %v\n%s\nverify said %s", err, out, checked.StateHash)
+		path := lab.WriteFile(t, r.configDir("w1"), "witnessd.yaml",
+			lab.ReadFile(t, r.resetMachine("w1"), "etc", "witnessd.yaml"))
+		out, err := r.hosts["w1"].TryRun(t.Context(), r.daemonPath, "restore", "--config", path, "--backup", file,
+			"--key", key, "--by", "anna")
+		if err != nil || !strings.Contains(out, verified.StateHash) {
+			t.Fatalf("restore: %v\n%s\nverify said %s", err, out, verified.StateHash)
 		}
-		r.start("w1")
-		r.voters("w1")
+		r.startWitness("w1")
+		r.waitForVoters("w1")
 	}
 	restore()
 	serving := time.Since(began)
 
 	// A witness of the old cluster comes back with its old disk, at its old address.
-	r.start("w3")
-	r.until("the old witness is refused", func() error {
+	r.startWitness("w3")
+	r.eventually("the old witness is refused", func() error {
 		return lab.CheckContains(r.running["w1"].Output()+r.running["w3"].Output(), "different witness clusters")
 	})
 	r.hosts["w3"].KillAll(t)
 
 	for _, m := range []struct{ machine, name, ip string }{{"w2", "w4", "10.0.2.11"}, {"w3", "w5", "10.0.3.11"}} {
-		r.fresh(m.machine)
-		r.run(m.machine, fmt.Sprintf("witnessctl join %s --name %s --address %s", r.invite(""), m.name, m.ip))
-		r.start(m.machine)
+		r.resetMachine(m.machine)
+		r.runCommand(m.machine,
+			fmt.Sprintf("witnessctl join %s --name %s --address %s", r.createInvitation(""), m.name, m.ip))
+		r.startWitness(m.machine)
 	}
-	r.voters("w1", "w4", "w5")
+	r.waitForVoters("w1", "w4", "w5")
 	t.Logf("RESTORE seconds=%.1f serving=%.1f", time.Since(began).Seconds(), serving.Seconds())
 
-	after, err := ask[adminapi.StatusBody](r, "w1", "witnessctl status")
-	if err != nil || after.ClusterID == before.ClusterID || after.ConfigVersion == 0 || after.Index <= 1000*before.Index {
+	after, err := runJSON[adminapi.StatusBody](r, "w1", "witnessctl status")
+	// The restored cluster has a new ID, and its log continues far above the old index.
+	isNewCluster := after.ClusterID != before.ClusterID && after.Index > 1000*before.Index
+	if err != nil || !isNewCluster || after.ConfigVersion == 0 {
 		t.Errorf("after: %+v, %v", after, err)
 	}
-	demo, err := ask[struct {
+	demo, err := runJSON[struct {
 		Clusters []struct {
 			Name   string
 			Holder string `json:"primary"`
 			Epoch  uint64
 		}
 	}](r, "w1", "witnessctl cluster list")
-	if err != nil || len(demo.Clusters) != 1 || demo.Clusters[0].Epoch <= 1000*before.Index || demo.Clusters[0].Holder != "" {
+	hasOneCluster := err == nil && len(demo.Clusters) == 1
+	// The database has no primary, and its epoch is above any that the old witnesses can have used.
+	if !hasOneCluster || demo.Clusters[0].Epoch <= 1000*before.Index || demo.Clusters[0].Holder != "" {
 		t.Errorf("%+v, %v", demo, err)
 	}
 
-	// These are lost as well, and the same backup is all that there is.
+	// The new witnesses are lost as well, and the same backup is restored again.
 	for _, name := range []string{"w1", "w2", "w3"} {
 		r.hosts[name].KillAll(t)
 	}
 	restore()
-	again, err := ask[adminapi.StatusBody](r, "w1", "witnessctl status")
-	if err != nil || again.ClusterID == after.ClusterID || again.Index <= after.Index || again.WitnessHealth.Status == health.Protected {
+	again, err := runJSON[adminapi.StatusBody](r, "w1", "witnessctl status")
+	isNewerCluster := again.ClusterID != after.ClusterID && again.Index > after.Index
+	if err != nil || !isNewerCluster || again.WitnessHealth.Status == health.Protected {
 		t.Errorf("the second restore: %+v, %v; the first one came to entry %d", again, err, after.Index)
 	}
 	t.Logf("restored twice: entry %d after %d; %s", again.Index, after.Index, again.WitnessHealth.Reason)

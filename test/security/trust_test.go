@@ -16,49 +16,53 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-// life is how long the certificates of the witnesses are good for here, so that
-// all of them are renewed while the test runs.
-const life = "45s"
+// certLifetime is the validity period of the witness certificates. It is so short that all of them
+// are renewed during the test.
+const certLifetime = "45s"
 
-// TestTrust sets three witnesses up by the commands of docs/getting-started/install.md. A client
-// writes all the time, while strangers try to get in and every witness renews its
-// certificate.
+// TestTrust sets up three witnesses with the commands of docs/getting-started/install.md. A client
+// must be able to write without interruption while an attacker tries to get in and every witness
+// renews its certificate.
 func TestTrust(t *testing.T) {
 	r := newRig(t)
 	keyFile := filepath.Join(r.lab.DataDir(), "ca-copy.pem")
-	r.setUp(" --node-ttl " + life + " --ca-key-out " + keyFile)
-	first := map[string]string{}
+	r.setUp(" --node-ttl " + certLifetime + " --ca-key-out " + keyFile)
+	firstSerials := map[string]string{}
 	for _, name := range []string{"w1", "w2", "w3"} {
-		first[name] = r.identity(name).Current().Leaf.SerialNumber.String()
+		firstSerials[name] = r.openIdentity(name).Current().Leaf.SerialNumber.String()
 	}
-	r.installedWell()
-	r.patroni()
-	w := r.writer()
+	r.checkInstallation()
+	r.checkPatroniAccess()
+	w := r.startWriter()
 	raw := must.Get(os.ReadFile(keyFile))(t)
 	ca := must.Get(pki.ParseCA(raw, raw))(t)
-	before := r.events()
+	before := r.lastEventSeq()
 	a := &attacker{rig: r, ca: ca}
-	a.peerPort()
-	a.api()
-	a.tokens()
-	a.garbage()
-	r.voters("w1", "w2", "w3")
-	a.seen(before)
+	a.attackPeerPort()
+	a.attackAPI()
+	a.attackInvitations()
+	a.sendGarbageToAllPorts()
+	r.waitForVoters("w1", "w2", "w3")
+	a.checkAttacksWereRecorded(before)
 
-	for name, serial := range first {
-		r.until("a new certificate of "+name, func() error {
-			return lab.ErrorUnless(r.identity(name).Current().Leaf.SerialNumber.String() != serial, "it has the old one")
+	for name, serial := range firstSerials {
+		r.eventually("a new certificate of "+name, func() error {
+			return lab.ErrorUnless(r.openIdentity(name).Current().Leaf.SerialNumber.String() != serial,
+				"it has the old one")
 		})
 	}
-	r.voters("w1", "w2", "w3")
+	r.waitForVoters("w1", "w2", "w3")
 	w.stop()
 }
 
-// installedWell looks at what the set-up has left behind.
-func (r *rig) installedWell() {
+// checkInstallation checks the result of the setup: the CA key is gone from the disk, the client
+// configuration includes the witness that joined last, and all three witness certificates are
+// listed.
+func (r *rig) checkInstallation() {
 	r.t.Helper()
-	r.until("the removal of the authority's key from the disk", func() error {
-		if _, err := os.Stat(filepath.Join(r.etc("w1"), "identity", pki.CAKeyFile)); !errors.Is(err, os.ErrNotExist) {
+	r.eventually("the removal of the authority's key from the disk", func() error {
+		if _, err := os.Stat(filepath.Join(r.configDir("w1"), "identity", pki.CAKeyFile)); !errors.Is(err,
+			os.ErrNotExist) {
 			return errors.New("it is there")
 		}
 		return nil
@@ -67,8 +71,8 @@ func (r *rig) installedWell() {
 	if err != nil || !strings.Contains(string(raw), "10.0.3.11") {
 		r.t.Errorf("the client knows one witness only: %v\n%s", err, raw)
 	}
-	r.until("the certificates of all witnesses", func() error {
-		list, err := ask[api.CertsBody](r, "w1", "witnessctl cert list")
+	r.eventually("the certificates of all witnesses", func() error {
+		list, err := runJSON[api.CertsBody](r, "w1", "witnessctl cert list")
 		seen := 0
 		for _, c := range list.Certificates {
 			if c.Kind == pki.KindWitness {
@@ -82,16 +86,17 @@ func (r *rig) installedWell() {
 	})
 }
 
-// declared is a cluster for which Patroni gets a principal.
-const declared = `hosts: [{name: db1, addresses: [10.0.1.21]}]
+// trustConfig defines the cluster for which Patroni gets a principal.
+const trustConfig = `hosts: [{name: db1, addresses: [10.0.1.21]}]
 clusters: [{name: demo, kind: patroni, fencing: none, members: [{name: pg1, host: db1}]}]
 `
 
-// patroni asks by the settings of docs/reference/etcd.md for its cluster.
-func (r *rig) patroni() {
+// checkPatroniAccess runs patronictl with the TLS settings of docs/reference/etcd.md. It must be
+// able to read its cluster only after it has been granted the role.
+func (r *rig) checkPatroniAccess() {
 	r.t.Helper()
 	dir := filepath.Join(r.lab.DataDir(), "patroni")
-	r.run("w1", "witnessctl cert issue patroni --out "+dir)
+	r.runCommand("w1", "witnessctl cert issue patroni --out "+dir)
 	settings := fmt.Sprintf(`scope: demo
 namespace: /service/
 name: pg1
@@ -104,13 +109,14 @@ etcd3:
 `, dir)
 	lab.WriteFile(r.t, dir, "patroni.yml", settings)
 	list := func() (string, error) {
-		return r.stranger.TryRun(r.t.Context(), "timeout", "60", "patronictl", "-c", filepath.Join(dir, "patroni.yml"), "list")
+		return r.untrustedHost.TryRun(r.t.Context(), "timeout", "60", "patronictl", "-c",
+			filepath.Join(dir, "patroni.yml"), "list")
 	}
-	r.run("w1", "witnessctl apply -f "+lab.WriteFile(r.t, dir, "quorate.yaml", declared))
+	r.runCommand("w1", "witnessctl apply -f "+lab.WriteFile(r.t, dir, "quorate.yaml", trustConfig))
 	if out, err := list(); err == nil {
 		r.t.Errorf("Patroni may read keys before it has a role:\n%s", out)
 	}
-	r.run("w1", "witnessctl access grant patroni cluster:demo --reason its-Patroni")
+	r.runCommand("w1", "witnessctl access grant patroni cluster:demo --reason its-Patroni")
 	if out, err := list(); err != nil || !strings.Contains(out, "demo") {
 		r.t.Errorf("Patroni: %v\n%s", err, out)
 	}

@@ -18,53 +18,59 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// writer writes a key all the time, over one connection that nobody may break.
+// writer continuously writes an etcd key over one connection, which must never be interrupted.
 type writer struct {
 	rig    *rig
 	cancel context.CancelFunc
 	done   sync.WaitGroup
 
-	count   int
-	longest time.Duration // between two writes
-	dials   int
-	failed  error
+	count      int
+	longestGap time.Duration // longestGap is the longest time between two successful writes.
+	dials      int
+	firstErr   error
 }
 
-// writer starts to write with a certificate that is issued for it.
-func (r *rig) writer() *writer {
+// startWriter issues an admin certificate, and starts a writer that uses it.
+func (r *rig) startWriter() *writer {
 	r.t.Helper()
 	dir := filepath.Join(r.lab.DataDir(), "writer")
-	r.run("w1", "witnessctl cert issue admin --ttl 1d --out "+dir)
-	id := must.Get(pki.OpenIdentity(pki.Files{CA: filepath.Join(dir, "ca.pem"), Cert: filepath.Join(dir, "admin.pem"), Key: filepath.Join(dir, "admin.key")}))(r.t)
+	r.runCommand("w1", "witnessctl cert issue admin --ttl 1d --out "+dir)
+	files := pki.Files{
+		CA:   filepath.Join(dir, "ca.pem"),
+		Cert: filepath.Join(dir, "admin.pem"),
+		Key:  filepath.Join(dir, "admin.key"),
+	}
+	id := must.Get(pki.OpenIdentity(files))(r.t)
 	ctx, cancel := context.WithCancel(r.t.Context())
 	w := &writer{rig: r, cancel: cancel}
 	client, err := clientv3.New(clientv3.Config{
 		Endpoints: []string{"https://10.0.2.11:2379"}, TLS: id.ClientTLSConfig(), Logger: zap.NewNop(),
 		DialOptions: []grpc.DialOption{grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) {
 			w.dials++
-			return r.stranger.DialTCP(ctx, addr)
+			return r.untrustedHost.DialTCP(ctx, addr)
 		})},
 	})
 	must.NoError(r.t, err)
 	w.done.Go(func() {
 		defer client.Close()
-		w.write(ctx, client)
+		w.writeUntilCanceled(ctx, client)
 	})
 	return w
 }
 
-func (w *writer) write(ctx context.Context, client *clientv3.Client) {
+func (w *writer) writeUntilCanceled(ctx context.Context, client *clientv3.Client) {
 	last := time.Now()
 	for ctx.Err() == nil {
-		one, cancel := context.WithTimeout(ctx, bound)
-		_, err := client.Put(one, "/trust", strconv.Itoa(w.count))
+		putCtx, cancel := context.WithTimeout(ctx, waitTimeout)
+		_, err := client.Put(putCtx, "/trust", strconv.Itoa(w.count))
 		cancel()
-		if err != nil && ctx.Err() == nil && w.failed == nil {
-			w.failed = err
+		if err != nil && ctx.Err() == nil && w.firstErr == nil {
+			w.firstErr = err
 		}
 		if err == nil {
 			w.count++
-			w.longest, last = max(w.longest, time.Since(last)), time.Now()
+			w.longestGap = max(w.longestGap, time.Since(last))
+			last = time.Now()
 		}
 		select {
 		case <-ctx.Done():
@@ -73,13 +79,13 @@ func (w *writer) write(ctx context.Context, client *clientv3.Client) {
 	}
 }
 
-// stop ends the writing, which nothing has disturbed.
+// stop ends the writer. It fails the test if there was no write, a failed write or a reconnection.
 func (w *writer) stop() {
 	w.rig.t.Helper()
 	w.cancel()
 	w.done.Wait()
-	w.rig.t.Logf("TRUST writes=%d longest_gap_ms=%d connections=%d", w.count, w.longest.Milliseconds(), w.dials)
-	if w.count == 0 || w.failed != nil || w.dials != 1 {
-		w.rig.t.Errorf("%d writes over %d connections; the first failure: %v", w.count, w.dials, w.failed)
+	w.rig.t.Logf("TRUST writes=%d longest_gap_ms=%d connections=%d", w.count, w.longestGap.Milliseconds(), w.dials)
+	if w.count == 0 || w.firstErr != nil || w.dials != 1 {
+		w.rig.t.Errorf("%d writes over %d connections; the first failure: %v", w.count, w.dials, w.firstErr)
 	}
 }
