@@ -11,41 +11,48 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// TestDemo opens the address that the demo prints, and does nothing more until the failover is over.
+// TestDemo opens the URL that witness-demo prints, and checks that the web UI shows the failover
+// without any interaction. It then opens the timeline of the failover.
 func TestDemo(t *testing.T) {
 	t.Parallel()
-	laptop := lab.Open(t).AddHost(t, "laptop", 1) // the demo has fixed addresses
-	b := browse(t, laptop, profile{})
-	demo := laptop.MustStart(t, lab.Command{Env: []string{"TMPDIR=" + t.TempDir()}, Argv: []string{lab.Build(t, "cmd/witness-demo"), "--wait", "5m"}})
+	laptop := lab.Open(t).AddHost(t, "laptop", 1) // The demo uses fixed addresses, so it needs its own host.
+	b := startBrowser(t, laptop, profile{})
+	demo := laptop.MustStart(t, lab.Command{
+		Env:  []string{"TMPDIR=" + t.TempDir()},
+		Argv: []string{lab.Build(t, "cmd/witness-demo"), "--wait", "5m"},
+	})
 	printed := func(context.Context) (string, error) { return demo.Output(), nil }
-	b.tolerate(`^a request to http://127\.77\.0\.12:`) // where that leads
+	b.tolerateProblem(`^a request to http://127\.77\.0\.12:`) // The printed URL leads to this address.
 	b.open(regexp.MustCompile(`http://\S+`).FindString(lab.WaitText(t, lab.DefaultTimeout, printed, "Open the web UI")))
-	b.record()
+	b.startRecording()
 	lab.WaitText(t, lab.DefaultTimeout, printed, "No split-brain: ", "Ctrl-C")
-	b.wait("site1")
-	must.Contain(t, b.recorded(), "In progress", "failover of demo")
+	b.waitForText("site1")
+	must.Contain(t, b.recordedText(), "In progress", "failover of demo")
 
-	b.use("link", "Timeline")
-	b.wait("failover of demo")
-	b.use("link", "UTC") // the newest
-	b.wait("Failover of demo", "sync-replication", "Write downtime")
-	b.picture("timeline", tall)
-	b.use("DisclosureTriangle", "decided")
-	b.wait("primary=pg")
+	b.activateElement("link", "Timeline")
+	b.waitForText("failover of demo")
+	b.activateElement("link", "UTC") // The first link with a time leads to the newest entry.
+	b.waitForText("Failover of demo", "sync-replication", "Write downtime")
+	b.saveDocsScreenshot("timeline", tallViewport)
+	b.activateElement("DisclosureTriangle", "decided")
+	b.waitForText("primary=pg")
 	demo.Stop(t)
-	b.tolerate("net::ERR_")
+	b.tolerateProblem("net::ERR_")
 	must.NoError(t, demo.Err())
 }
 
-// record notes each line that the page shows from now on, however briefly, until it is loaded again.
-func (b *browser) record() {
+// startRecording records every line that the page shows from now on, however briefly, until the
+// page is reloaded.
+func (b *browser) startRecording() {
 	b.t.Helper()
-	b.find("navigation", "Main")
+	b.waitForElement("navigation", "Main")
 	must.NoError(b.t, b.evaluate(`window.lines = new Set()
-		new MutationObserver(() => document.body.innerText.split('\n').forEach(line => lines.add(line))).observe(document.body, {subtree: true, childList: true, characterData: true})`, nil))
+		new MutationObserver(() => document.body.innerText.split('\n').forEach(line => lines.add(line))).observe(document.body, {subtree: true, childList: true, characterData: true})`,
+		nil))
 }
 
-func (b *browser) recorded() string {
+// recordedText returns the distinct lines that the page has shown since startRecording.
+func (b *browser) recordedText() string {
 	b.t.Helper()
-	return js[string](b, `[...lines].join('\n')`)
+	return mustEval[string](b, `[...lines].join('\n')`)
 }

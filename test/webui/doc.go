@@ -1,3 +1,4 @@
-// Package webui looks at the page of the witnesses in Debian's Chromium, as a person would: by what it says, by the roles and
-// names that a screen reader is told, and by keyboard. `make integration RUN=page` runs it; docs/dev/testing.md has the cases.
+// Package webui tests the web UI of the witnesses in Debian's Chromium, as a user would: by its
+// visible text, by the roles and names that a screen reader gets, and by keyboard. Run it with
+// `make integration RUN=page`. The tests are described in docs/dev/testing.md.
 package webui

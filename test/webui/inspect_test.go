@@ -19,118 +19,148 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-var update = flag.Bool("update", false, "write the screenshots of README and docs")
+var updateScreenshots = flag.Bool("update", false, "write the screenshots of README and docs")
 
-// full is false in the sample of CI.
-var full = lab.IsFullRun()
+// isFullRun is false in the short test run that CI uses.
+var isFullRun = lab.IsFullRun()
 
-// view is one way to look at the page. Paper is as wide as A4 within its margins, and printed from a browser in the dark.
-type view struct {
-	width, height  int
-	media, colours string
+// viewport is a window size in pixels, with a CSS media type and a color scheme.
+type viewport struct {
+	width, height      int
+	media, colorScheme string
 }
 
 var (
-	desk  = view{1280, 800, "screen", "light"}
-	tall  = view{1200, 1600, "screen", "light"}
-	phone = view{360, 740, "screen", "dark"}
-	paper = view{680, 1000, "print", "dark"}
-	views = []view{phone, {1920, 1080, "screen", "light"}, paper, {360, 740, "screen", "light"}, {1920, 1080, "screen", "dark"}}
+	desktopViewport = viewport{1280, 800, "screen", "light"}
+	tallViewport    = viewport{1200, 1600, "screen", "light"}
+	phoneViewport   = viewport{360, 740, "screen", "dark"}
+	// printViewport is as wide as an A4 page within its margins, and is printed from a browser in
+	// dark mode.
+	printViewport      = viewport{680, 1000, "print", "dark"}
+	inspectedViewports = []viewport{
+		phoneViewport,
+		{1920, 1080, "screen", "light"},
+		printViewport,
+		{360, 740, "screen", "light"},
+		{1920, 1080, "screen", "dark"},
+	}
 )
 
-func (b *browser) show(v view) {
+func (b *browser) setViewport(v viewport) {
 	b.t.Helper()
-	b.resize(v.width, v.height)
-	b.do("Emulation.setEmulatedMedia", object{"media": v.media, "features": []object{{"name": "prefers-color-scheme", "value": v.colours}}}, nil)
+	b.resizeWindow(v.width, v.height)
+	b.mustCall("Emulation.setEmulatedMedia",
+		object{"media": v.media, "features": []object{{"name": "prefers-color-scheme", "value": v.colorScheme}}}, nil)
 }
 
-// visit goes to a screen without loading the page again, and waits until it has all its answers and says this.
-func (b *browser) visit(screen string, says ...string) string {
+// visitScreen navigates to a screen without reloading the page. It waits until the screen has
+// loaded its data and shows every string in wantText, and returns the text of the page.
+func (b *browser) visitScreen(screen string, wantText ...string) string {
 	b.t.Helper()
-	must.NoError(b.t, b.evaluate(fmt.Sprintf("location.hash = %q; new Promise(requestAnimationFrame).then(() => new Promise(requestAnimationFrame))", screen), nil))
-	b.waitGone("Loading…")
-	return b.wait(says...)
+	must.NoError(b.t, b.evaluate(fmt.Sprintf(
+		"location.hash = %q; new Promise(requestAnimationFrame).then(() => new Promise(requestAnimationFrame))", screen,
+	), nil))
+	b.waitUntilGone("Loading…")
+	return b.waitForText(wantText...)
 }
 
-// inspect puts the present screen through all checks, with everything unfolded. The sample has each width and each colour
-// scheme once. In full, what was seen stays beside the logs.
-func (b *browser) inspect(name string) {
+// inspectScreen runs all checks on the current screen, with every collapsed section expanded. The
+// short test run covers each width and each color scheme once. A full run covers all viewports, and
+// saves screenshots and a PDF with the given name next to the logs.
+func (b *browser) inspectScreen(name string) {
 	b.t.Helper()
-	b.waitGone("Loading…")
-	b.report(b.pastTheKeyboard())
-	must.NoError(b.t, b.evaluate("window.folded = document.querySelectorAll('details:not([open])'); folded.forEach(e => e.open = true)", nil))
-	b.report(b.garbled())
-	for i, v := range views {
-		if i > 2 && !full {
+	b.waitUntilGone("Loading…")
+	b.reportProblems(b.findKeyboardProblems())
+	must.NoError(b.t, b.evaluate(
+		"window.folded = document.querySelectorAll('details:not([open])'); folded.forEach(e => e.open = true)", nil,
+	))
+	b.reportProblems(b.findGarbledText())
+	for i, v := range inspectedViewports {
+		if i > 2 && !isFullRun {
 			break
 		}
-		b.show(v)
-		b.report(b.sideways(v.width))
-		if v != paper || full {
-			b.report(b.axe())
+		b.setViewport(v)
+		b.reportProblems(b.findHorizontalOverflow(v.width))
+		if v != printViewport || isFullRun {
+			b.reportProblems(b.runAxe())
 		}
-		if full {
-			lab.WriteFile(b.t, b.screens, fmt.Sprintf("%s-%d-%s.png", name, v.width, v.colours), string(must.Get(b.screenshot(true))(b.t)))
+		if isFullRun {
+			screenshot := must.Get(b.takeScreenshot(true))(b.t)
+			lab.WriteFile(b.t, b.screenshotDir, fmt.Sprintf("%s-%d-%s.png", name, v.width, v.colorScheme),
+				string(screenshot))
 		}
 	}
 	must.NoError(b.t, b.evaluate("folded.forEach(e => e.open = false)", nil))
-	if b.show(paper); full {
+	b.setViewport(printViewport)
+	if isFullRun {
 		var pdf struct{ Data []byte }
-		b.do("Page.printToPDF", object{"paperWidth": 8.27, "paperHeight": 11.69}, &pdf)
-		lab.WriteFile(b.t, b.screens, name+".pdf", string(pdf.Data))
+		b.mustCall("Page.printToPDF", object{"paperWidth": 8.27, "paperHeight": 11.69}, &pdf)
+		lab.WriteFile(b.t, b.screenshotDir, name+".pdf", string(pdf.Data))
 	}
-	b.show(desk)
+	b.setViewport(desktopViewport)
 }
 
-// sideways says if the page is wider than the window (WCAG 1.4.10). A phone would zoom out instead, so innerWidth does not tell.
-func (b *browser) sideways(width int) []string {
+// findHorizontalOverflow returns a finding if the page is wider than the window (WCAG 1.4.10). The
+// caller passes the width, because a phone zooms out to fit the page, which changes innerWidth.
+func (b *browser) findHorizontalOverflow(width int) []string {
 	b.t.Helper()
-	return js[[]string](b, fmt.Sprintf(`(width => document.documentElement.scrollWidth <= width ? [] : ['it scrolls sideways, by ' +
-		[...document.querySelectorAll('body *:not(svg *)')].findLast(e => e.getBoundingClientRect().right > width)?.outerHTML.slice(0, 200)])(%d)`, width))
+	return mustEval[[]string](b,
+		fmt.Sprintf(`(width => document.documentElement.scrollWidth <= width ? [] : ['it scrolls sideways, by ' +
+		[...document.querySelectorAll('body *:not(svg *)')].findLast(e => e.getBoundingClientRect().right > width)?.outerHTML.slice(0, 200)])(%d)`,
+			width))
 }
 
-// garbled finds what a program has let slip into the text, what would turn text around or hide it, and the elements of [hostile].
-func (b *browser) garbled() []string {
+// findGarbledText finds formatting mistakes such as "undefined" or "NaN", control characters that
+// would reverse or hide text, and HTML elements that came from [hostileText].
+func (b *browser) findGarbledText() []string {
 	b.t.Helper()
-	return js[[]string](b, `[
+	return mustEval[[]string](b, `[
 		...(document.title + document.body.innerText + [...document.querySelectorAll('[aria-label], svg title')].map(e => e.ariaLabel ?? e.textContent))
 			.match(/.{0,40}(\b(undefined|NaN|Infinity|object Object)\b|[a-z]\.\.\s|[\0-\x08\x0b-\x1f\x7f-\x9f\p{Bidi_Control}]).{0,40}/gu)?.map(text => 'garbled: ' + JSON.stringify(text)) ?? [],
 		...[...document.querySelectorAll('body :is(i, img)')].map(e => 'text has become markup: ' + e.outerHTML.slice(0, 200)),
 	]`)
 }
 
-// pastTheKeyboard presses Tab once around, and names what the mouse could use but the focus has not come to, or not visibly.
-func (b *browser) pastTheKeyboard() (found []string) {
+// findKeyboardProblems presses Tab to move through the page, or through the open dialog. It returns
+// the interactive elements that never received the focus, or whose focus was invisible.
+func (b *browser) findKeyboardProblems() (found []string) {
 	b.t.Helper()
-	const left = `(unvisited = unvisited.filter(e => e != document.activeElement && e.checkVisibility()))`
-	n := js[int](b, `window.unvisited = [...document.querySelectorAll((document.querySelector('dialog[open]') ? 'dialog ' : '') + ':is(a[href], button, input, select, summary)')];`+left+".length")
-	for presses := 2*n + 10; presses > 0 && n > 0; presses-- {
-		b.press("Tab")
-		if n = js[int](b, left+".length"); js[bool](b, "document.activeElement != document.body") {
-			found = append(found, b.unseenFocus()...)
+	const updateUnvisited = `(unvisited = unvisited.filter(e => e != document.activeElement && e.checkVisibility()))`
+	remaining := mustEval[int](b,
+		`window.unvisited = [...document.querySelectorAll((document.querySelector('dialog[open]') ? 'dialog ' : '') `+
+			`+ ':is(a[href], button, input, select, summary)')];`+updateUnvisited+".length")
+	for presses := 2*remaining + 10; presses > 0 && remaining > 0; presses-- {
+		b.pressKeys("Tab")
+		remaining = mustEval[int](b, updateUnvisited+".length")
+		if mustEval[bool](b, "document.activeElement != document.body") {
+			found = append(found, b.findInvisibleFocus()...)
 		}
 	}
-	return append(slices.Compact(found), js[[]string](b, "unvisited.map(e => 'Tab does not lead to ' + e.outerHTML.slice(0, 200))")...)
+	return append(slices.Compact(found),
+		mustEval[[]string](b, "unvisited.map(e => 'Tab does not lead to ' + e.outerHTML.slice(0, 200))")...)
 }
 
-// picture writes page-NAME.png in docs/images if the flag -update says so: the page from its top, down to the height of the view.
-func (b *browser) picture(name string, v view) {
+// saveDocsScreenshot writes docs/images/page-NAME.png if the flag -update is set. The image shows
+// the page from its top, down to the height of the viewport at most.
+func (b *browser) saveDocsScreenshot(name string, v viewport) {
 	b.t.Helper()
-	if !*update {
+	if !*updateScreenshots {
 		return
 	}
-	b.show(v)
-	bottom := js[int](b, "document.activeElement.blur(); scrollTo(0, 0); Math.ceil(document.querySelector('main').getBoundingClientRect().bottom)")
-	b.resize(v.width, min(v.height, bottom))
-	shot := must.Get(png.Decode(bytes.NewReader(must.Get(b.screenshot(false))(b.t))))(b.t)
+	b.setViewport(v)
+	bottom := mustEval[int](b, "document.activeElement.blur(); scrollTo(0, "+
+		"0); Math.ceil(document.querySelector('main').getBoundingClientRect().bottom)")
+	b.resizeWindow(v.width, min(v.height, bottom))
+	shot := must.Get(png.Decode(bytes.NewReader(must.Get(b.takeScreenshot(false))(b.t))))(b.t)
 	var file bytes.Buffer
-	must.NoError(b.t, (&png.Encoder{CompressionLevel: png.BestCompression}).Encode(&file, paletted(shot)))
+	must.NoError(b.t, (&png.Encoder{CompressionLevel: png.BestCompression}).Encode(&file, reduceColors(shot)))
 	lab.WriteFile(b.t, filepath.Join(lab.ModuleRoot(b.t), "docs", "images"), "page-"+name+".png", file.String())
-	b.show(desk)
+	b.setViewport(desktopViewport)
 }
 
-// paletted keeps the 256 commonest colours of a picture, which makes its file less than half as large.
-func paletted(in image.Image) *image.Paletted {
+// reduceColors keeps the 256 most common colors of an image, which makes its file less than half as
+// large.
+func reduceColors(in image.Image) *image.Paletted {
 	uses := map[color.Color]int{}
 	for y := range in.Bounds().Dy() {
 		for x := range in.Bounds().Dx() {

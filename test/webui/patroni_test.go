@@ -15,7 +15,7 @@ import (
 	"github.com/quorate/quorate/test/patroni"
 )
 
-const practised = `
+const drillsAndPlansConfig = `
 tiers: [{name: gold, rto: 1m, rpo: 1s}]
 endpoints: [{name: sql, driver: postgres, cluster: demo, settings: {database: postgres}}]
 drills: [{name: there-and-back, kind: switchover, cluster: demo}]
@@ -29,251 +29,290 @@ plans:
   - {id: away, kind: switchover, cluster: demo}
 `
 
-// office is a real Patroni cluster, and anna, an admin, who has its page open all the time.
-type office struct {
+// patroniRig is a real Patroni cluster, and a browser in which the admin anna keeps the web UI
+// open.
+type patroniRig struct {
 	*browser
-	w     *patroni.Witnesses
-	db    *patroni.Cluster
-	bmcs  map[string]*lab.BMC // by member
-	bob   string              // the token of an approver
-	token string              // that is signed in
+	witnesses     *patroni.Witnesses
+	db            *patroni.Cluster
+	bmcs          map[string]*lab.BMC // The key is the name of the member.
+	approverToken string              // approverToken belongs to the user bob.
+	currentToken  string              // currentToken is the token that is signed in.
 }
 
+// TestPatroni operates a real Patroni cluster through the web UI: a drill, a plan with approvals,
+// the remaining actions, and a failover.
 func TestPatroni(t *testing.T) {
 	t.Parallel()
 	l := lab.Open(t)
-	o := &office{w: patroni.NewWitnesses(t, l, nil), bmcs: map[string]*lab.BMC{}}
-	o.db = patroni.NewCluster(t, l, o.w.Client, patroni.Settings{Endpoints: o.w.Addrs(lab.EtcdPort), LoopWait: 2})
-	for i, m := range o.db.Members {
-		o.bmcs[m.Name] = l.AddBMC(t, i+1, m.Host)
+	r := &patroniRig{witnesses: patroni.NewWitnesses(t, l, nil), bmcs: map[string]*lab.BMC{}}
+	r.db = patroni.NewCluster(t, l, r.witnesses.Client, patroni.Settings{
+		Endpoints: r.witnesses.Addrs(lab.EtcdPort),
+		LoopWait:  2,
+	})
+	for i, m := range r.db.Members {
+		r.bmcs[m.Name] = l.AddBMC(t, i+1, m.Host)
 	}
-	o.w.ApplyConfig(t, o.db, o.bmcs, patroni.Policy{FastFailover: "off", ClusterYAML: "tier: gold", ExtraYAML: practised})
-	o.db.Bootstrap(t)
-	o.db.Exec(t, lab.ReadExample(t, "measuring/postgres.sql"))
-	o.w.AddPrincipal(t, "anna", "admin")
-	o.bob = o.w.AddPrincipal(t, "bob", "approver").Token
-	o.browser = browse(t, o.w.Client, profile{})
-	o.open(o.w.Nodes[0].URL())
-	o.tolerate("status of 401") // a stream of whoever has signed out
-	o.become(o.w.Token)
-	o.record()
-
-	o.drill()
-	o.plan(o.order, func() {
-		o.picture("now", tall)
-		o.picture("phone", phone)
+	r.witnesses.ApplyConfig(t, r.db, r.bmcs, patroni.Policy{
+		FastFailover: "off",
+		ClusterYAML:  "tier: gold",
+		ExtraYAML:    drillsAndPlansConfig,
 	})
-	o.plan(o.copy, func() { o.inspect("gate") })
-	o.others()
-	o.calm()
-	o.failover()
-	must.Contain(t, o.recorded(), "In progress") // it was never loaded again
+	r.db.Bootstrap(t)
+	r.db.Exec(t, lab.ReadExample(t, "measuring/postgres.sql"))
+	r.witnesses.AddPrincipal(t, "anna", "admin")
+	r.approverToken = r.witnesses.AddPrincipal(t, "bob", "approver").Token
+	r.browser = startBrowser(t, r.witnesses.Client, profile{})
+	r.open(r.witnesses.Nodes[0].URL())
+	r.tolerateProblem("status of 401") // An open stream gets this status after its user has signed out.
+	r.switchUser(r.witnesses.Token)
+	r.startRecording()
+
+	r.testDrill()
+	r.testPlanActions(r.submitAction, func() {
+		r.saveDocsScreenshot("now", tallViewport)
+		r.saveDocsScreenshot("phone", phoneViewport)
+	})
+	r.testPlanActions(r.runActionInShell, func() { r.inspectScreen("gate") })
+	r.testOtherActions()
+	r.testHealthyScreens()
+	r.testBlockedFailover()
+	// The recording has survived, so the page was never reloaded.
+	must.Contain(t, r.recordedText(), "In progress")
 }
 
-// order presses a button, gives a reason in the dialog, and sends that.
-func (b *browser) order(button, reason string) {
+// submitAction presses a button, enters a reason in its dialog, and submits the dialog.
+func (b *browser) submitAction(button, reason string) {
 	b.t.Helper()
-	b.use("button", button)
-	b.fill("Reason", reason)
-	b.submit()
+	b.activateElement("button", button)
+	b.fillField("Reason", reason)
+	b.submitDialog()
 }
 
-// submit waits for the preview that a dialog may have, presses Enter, and waits until it closes.
-func (b *browser) submit() {
+// submitDialog waits for the dialog's preview, if there is one, presses Enter, and waits until the
+// dialog closes. An error message in the dialog ends the test.
+func (b *browser) submitDialog() {
 	b.t.Helper()
-	b.waitGone("Loading the preview")
-	b.press("Enter")
+	b.waitUntilGone("Loading the preview")
+	b.pressKeys("Enter")
 	lab.WaitFor(b.t, lab.DefaultTimeout, "the dialog to close", func() bool {
-		if fault := js[string](b, "document.querySelector('dialog .fault[role=alert]')?.textContent ?? ''"); fault != "" {
-			b.t.Fatal(fault)
+		if problem := mustEval[string](b,
+			"document.querySelector('dialog .fault[role=alert]')?.textContent ?? ''"); problem != "" {
+			b.t.Fatal(problem)
 		}
-		return !js[bool](b, "!!document.querySelector('dialog')")
+		return !mustEval[bool](b, "!!document.querySelector('dialog')")
 	})
 }
 
-// shell runs a command of the page as whoever has signed in, and returns its exit code and what it printed.
-func (o *office) shell(command string) (int, string) {
-	out, err := o.w.Client.Exec(o.t.Context(), lab.Command{
-		Env:  []string{"PATH=/bin:" + filepath.Dir(o.w.CtlPath), "QUORATE_SERVER=" + o.w.URLs(), "QUORATE_TOKEN=" + o.token},
+// runShell runs a command that the page shows, as the user who is signed in. It returns the exit
+// code and the output.
+func (r *patroniRig) runShell(command string) (int, string) {
+	out, err := r.witnesses.Client.Exec(r.t.Context(), lab.Command{
+		Env: []string{
+			"PATH=/bin:" + filepath.Dir(r.witnesses.CtlPath),
+			"QUORATE_SERVER=" + r.witnesses.URLs(),
+			"QUORATE_TOKEN=" + r.currentToken,
+		},
 		Argv: []string{"timeout", "2m", "sh", "-c", command}, Combined: true,
 	})
 	return lab.ExitCode(err), out
 }
 
-// copy is order by the other way: it leaves the dialog unsent, and runs the command that it shows.
-func (o *office) copy(button, reason string) {
-	o.t.Helper()
-	o.use("button", button)
-	o.fill("Reason", reason)
-	o.waitGone("--reason '…'")
-	command := js[string](o.browser, "document.querySelector('dialog code').textContent")
-	o.press("Escape")
-	if code, out := o.shell(command); code != 0 && code != 3 { // 3: it waits at a gate
-		o.t.Fatalf("%s: exit code %d: %s", command, code, out)
+// runActionInShell is the command-line counterpart of submitAction. It fills in the dialog, closes
+// it without submitting, and runs the equivalent command that the dialog showed.
+func (r *patroniRig) runActionInShell(button, reason string) {
+	r.t.Helper()
+	r.activateElement("button", button)
+	r.fillField("Reason", reason)
+	r.waitUntilGone("--reason '…'")
+	command := mustEval[string](r.browser, "document.querySelector('dialog code').textContent")
+	r.pressKeys("Escape")
+	// Exit code 3 means that the execution waits for an approval.
+	if code, out := r.runShell(command); code != 0 && code != 3 {
+		r.t.Fatalf("%s: exit code %d: %s", command, code, out)
 	}
 }
 
-// read runs the commands below the sections of a screen, but for those that never end or have a gap to fill in.
-func (o *office) read() {
-	o.t.Helper()
-	for _, command := range js[[]string](o.browser, `[...document.querySelectorAll('section > .command:last-child')].map(e => e.textContent).filter(c => !/watch|--follow|NAME/.test(c))`) {
-		if code, out := o.shell(command); code != 0 {
-			o.t.Errorf("%s: exit code %d: %s", command, code, out)
+// runSectionCommands runs the commands that are shown below the sections of the current screen. It
+// skips commands that never exit or that contain a placeholder.
+func (r *patroniRig) runSectionCommands() {
+	r.t.Helper()
+	for _, command := range mustEval[[]string](r.browser, `[...document.querySelectorAll('section > `+
+		`.command:last-child')].map(e => e.textContent).filter(c => !/watch|--follow|NAME/.test(c))`) {
+		if code, out := r.runShell(command); code != 0 {
+			r.t.Errorf("%s: exit code %d: %s", command, code, out)
 		}
 	}
 }
 
-func (o *office) become(token string) {
-	o.t.Helper()
-	if o.token != "" {
-		o.use("button", "Sign out")
+// switchUser signs the current user out, if there is one, and signs in with token.
+func (r *patroniRig) switchUser(token string) {
+	r.t.Helper()
+	if r.currentToken != "" {
+		r.activateElement("button", "Sign out")
 	}
-	o.signIn(token)
-	o.find("button", "Sign out")
-	o.token = token
+	r.signIn(token)
+	r.waitForElement("button", "Sign out")
+	r.currentToken = token
 }
 
-func (o *office) drill() {
-	o.w.WaitCtlOutput(o.t, lab.DefaultTimeout, "partial: demo: ", "status")
-	o.wait("never tested")
-	o.use("link", "Drills")
-	o.order("Run drill there-and-back", "The monthly practice")
-	o.wait("of drill there-and-back", "running")
-	o.find("link", "Signed report")
-	text := o.wait("completed", "back:switchover-demo", "Recovery time", "0 transactions")
-	// An execution with a failed step can also be "completed", and "10 transactions" also ends in "0 transactions".
-	must.Equal(o.t, strings.Contains(text, "Problem and next step"), false, text)
-	must.Equal(o.t, regexp.MustCompile(`\b0 transactions`).MatchString(text), true, text)
-	o.inspect("drill")
+// testDrill runs a switchover drill, and downloads and verifies its signed report.
+func (r *patroniRig) testDrill() {
+	r.witnesses.WaitCtlOutput(r.t, lab.DefaultTimeout, "partial: demo: ", "status")
+	r.waitForText("never tested")
+	r.activateElement("link", "Drills")
+	r.submitAction("Run drill there-and-back", "The monthly practice")
+	r.waitForText("of drill there-and-back", "running")
+	r.waitForElement("link", "Signed report")
+	text := r.waitForText("completed", "back:switchover-demo", "Recovery time", "0 transactions")
+	// An execution with a failed step can also be "completed", and "10 transactions" also ends in
+	// "0 transactions".
+	must.Equal(r.t, strings.Contains(text, "Problem and next step"), false, text)
+	must.Equal(r.t, regexp.MustCompile(`\b0 transactions`).MatchString(text), true, text)
+	r.inspectScreen("drill")
 
-	saved := o.t.TempDir()
-	o.do("Page.setDownloadBehavior", object{"behavior": "allow", "downloadPath": saved}, nil)
-	o.use("link", "Signed report")
-	report := lab.WaitValue(o.t, lab.DefaultTimeout, "the download", func(context.Context) ([]string, error) {
+	saved := r.t.TempDir()
+	r.mustCall("Page.setDownloadBehavior", object{"behavior": "allow", "downloadPath": saved}, nil)
+	r.activateElement("link", "Signed report")
+	report := lab.WaitValue(r.t, lab.DefaultTimeout, "the download", func(context.Context) ([]string, error) {
 		files, _ := filepath.Glob(saved + "/report-*.html")
 		return files, lab.ErrorUnless(len(files) == 1, files)
 	})[0]
-	keys := lab.WriteFile(o.t, saved, "keys.json", o.w.Ctl(o.t, "audit", "keys", "-o", "json"))
-	o.w.ExpectCtl(o.t, 0, "Verified: the report is signed by w", "", "audit", "verify", report, "--keys", keys)
+	keys := lab.WriteFile(r.t, saved, "keys.json", r.witnesses.Ctl(r.t, "audit", "keys", "-o", "json"))
+	r.witnesses.ExpectCtl(r.t, 0, "Verified: the report is signed by w", "", "audit", "verify", report, "--keys", keys)
 }
 
-// plan gives all orders about a plan in one way. seen is called when its first gate waits for bob.
-func (o *office) plan(give func(button, reason string), seen func()) {
-	o.w.WaitCtlOutput(o.t, lab.DefaultTimeout, "partial: demo: ", "status")
-	o.use("link", "Drills")
-	give("Run plan patch-day", "Kernel update")
-	o.use("link", "Overview")
-	o.use("link", "is waiting for approval at step agreed")
-	o.find("button", "Pause")
-	must.Equal(o.t, len(o.all("button", "Approve")), 0, "who asks may not approve")
-	give("Pause", `Bob's "call" costs $5`)
-	o.wait("Paused by", `anna: Bob's "call" costs $5`)
-	give("Resume", "It is over")
-	o.waitGone("Paused by")
+// testPlanActions starts, pauses, resumes, approves and aborts a plan, performing each action with
+// act. It calls atFirstApproval while the first approval step waits for bob.
+func (r *patroniRig) testPlanActions(act func(button, reason string), atFirstApproval func()) {
+	r.witnesses.WaitCtlOutput(r.t, lab.DefaultTimeout, "partial: demo: ", "status")
+	r.activateElement("link", "Drills")
+	act("Run plan patch-day", "Kernel update")
+	r.activateElement("link", "Overview")
+	r.activateElement("link", "is waiting for approval at step agreed")
+	r.waitForElement("button", "Pause")
+	must.Equal(r.t, len(r.findAll("button", "Approve")), 0, "who asks may not approve")
+	act("Pause", `Bob's "call" costs $5`)
+	r.waitForText("Paused by", `anna: Bob's "call" costs $5`)
+	act("Resume", "It is over")
+	r.waitUntilGone("Paused by")
 
-	o.become(o.bob)
-	o.use("link", "Overview")
-	o.wait("The shop has agreed", "passed")
-	seen()
-	give("Approve", "They have")
-	o.use("link", "is waiting for approval at step patched")
-	o.find("button", "Approve")
-	must.Equal(o.t, len(o.all("button", "Abort")), 0, "an approver may not abort")
-	o.use("DisclosureTriangle", "agreed")
-	o.wait("by bob: They have")
+	r.switchUser(r.approverToken)
+	r.activateElement("link", "Overview")
+	r.waitForText("The shop has agreed", "passed")
+	atFirstApproval()
+	act("Approve", "They have")
+	r.activateElement("link", "is waiting for approval at step patched")
+	r.waitForElement("button", "Approve")
+	must.Equal(r.t, len(r.findAll("button", "Abort")), 0, "an approver may not abort")
+	r.activateElement("DisclosureTriangle", "agreed")
+	r.waitForText("by bob: They have")
 
-	o.become(o.w.Token)
-	give("Abort", "The patch is late")
-	o.wait("Problem and next step", "aborted", "The patch is late")
+	r.switchUser(r.witnesses.Token)
+	act("Abort", "The patch is late")
+	r.waitForText("Problem and next step", "aborted", "The patch is late")
 }
 
-// others gives the orders that are left.
-func (o *office) others() {
-	o.w.WaitCtlOutput(o.t, lab.DefaultTimeout, "partial: demo: ", "status")
-	o.use("link", "Drills")
-	o.order("Run plan patch-day", "Another try")
-	o.order("Deny", "Not today")
-	o.wait("Problem and next step", "Not today")
+// testOtherActions denies an approval, skips a drill and revokes a token. A full run also switches
+// over and fails back.
+func (r *patroniRig) testOtherActions() {
+	r.witnesses.WaitCtlOutput(r.t, lab.DefaultTimeout, "partial: demo: ", "status")
+	r.activateElement("link", "Drills")
+	r.submitAction("Run plan patch-day", "Another try")
+	r.submitAction("Deny", "Not today")
+	r.waitForText("Problem and next step", "Not today")
 
-	o.w.Apply(o.t, "drills: [{name: yearly, kind: dry-run, cluster: demo, interval: 300d, announce_before: 24h}]")
-	o.use("link", "Drills")
-	o.order("Skip drill yearly", "Half of the team is ill")
-	o.wait("skipped")
+	r.witnesses.Apply(r.t,
+		"drills: [{name: yearly, kind: dry-run, cluster: demo, interval: 300d, announce_before: 24h}]")
+	r.activateElement("link", "Drills")
+	r.submitAction("Skip drill yearly", "Half of the team is ill")
+	r.waitForText("skipped")
 
-	var made struct{ Info struct{ ID string } }
-	must.NoError(o.t, json.Unmarshal([]byte(o.w.Ctl(o.t, "access", "token", "create", "bob", "--description", "pasted into a chat", "-o", "json")), &made))
-	o.use("link", "Access")
-	o.order("Revoke token "+made.Info.ID, "It was in a chat")
-	o.waitGone("pasted into a chat")
+	var created struct{ Info struct{ ID string } }
+	must.NoError(r.t, json.Unmarshal([]byte(r.witnesses.Ctl(r.t, "access", "token", "create", "bob", "--description",
+		"pasted into a chat", "-o", "json")), &created))
+	r.activateElement("link", "Access")
+	r.submitAction("Revoke token "+created.Info.ID, "It was in a chat")
+	r.waitUntilGone("pasted into a chat")
 
-	if !full { // the drill has moved it twice, and the plan was started by the same dialog
+	// The short run stops here. The drill has already switched over twice, and the plan was started
+	// through the same dialog.
+	if !isFullRun {
 		return
 	}
-	first := lab.WaitValue(o.t, lab.DefaultTimeout, "a leader", o.db.Leader)
-	o.visit("/clusters/demo")
-	o.order("Switch over", "New disks")
-	o.wait(first.Name + " → ")
-	o.order("Fail back", "They are in")
-	o.wait("Failback of", " → "+first.Name)
-	o.find("link", "Signed report")
-	must.Equal(o.t, lab.WaitValue(o.t, lab.DefaultTimeout, "a leader", o.db.Leader).Name, first.Name)
-	o.w.WaitCtlOutput(o.t, lab.DefaultTimeout, "partial: demo: ", "status")
+	first := lab.WaitValue(r.t, lab.DefaultTimeout, "a leader", r.db.Leader)
+	r.visitScreen("/clusters/demo")
+	r.submitAction("Switch over", "New disks")
+	r.waitForText(first.Name + " → ")
+	r.submitAction("Fail back", "They are in")
+	r.waitForText("Failback of", " → "+first.Name)
+	r.waitForElement("link", "Signed report")
+	must.Equal(r.t, lab.WaitValue(r.t, lab.DefaultTimeout, "a leader", r.db.Leader).Name, first.Name)
+	r.witnesses.WaitCtlOutput(r.t, lab.DefaultTimeout, "partial: demo: ", "status")
 }
 
-// calm looks at all screens while nothing is wrong.
-func (o *office) calm() {
-	o.visit("/drills")
-	o.use("button", "Run plan patch-day")
-	o.wait("Steps: check, agreed, patched, away")
-	o.inspect("dialog")
-	o.press("Escape")
-	o.visit("/clusters/demo", "would take over", "primary.demo.db.test")
-	o.picture("cluster", tall)
-	for _, screen := range []string{"/clusters/demo", "/", "/timeline", "/dns", "/drills", "/audit", "/access", "/topology?cluster=demo", "/topology?site=site1", "/topology"} {
-		o.visit(screen)
-		o.report(o.garbled())
-		o.read()
+// testHealthyScreens visits every screen while the cluster is healthy, and checks its text and its
+// commands.
+func (r *patroniRig) testHealthyScreens() {
+	r.visitScreen("/drills")
+	r.activateElement("button", "Run plan patch-day")
+	r.waitForText("Steps: check, agreed, patched, away")
+	r.inspectScreen("dialog")
+	r.pressKeys("Escape")
+	r.visitScreen("/clusters/demo", "would take over", "primary.demo.db.test")
+	r.saveDocsScreenshot("cluster", tallViewport)
+	for _, screen := range []string{
+		"/clusters/demo", "/", "/timeline", "/dns", "/drills", "/audit", "/access", "/topology?cluster=demo",
+		"/topology?site=site1", "/topology",
+	} {
+		r.visitScreen(screen)
+		r.reportProblems(r.findGarbledText())
+		r.runSectionCommands()
 	}
-	o.w.Apply(o.t, "witnesses: [{name: w1, power_feed: A, uplink: fibre}, {name: w2, power_feed: B, uplink: fibre}, {name: w3, power_feed: C, uplink: radio}]")
-	o.wait("w1 and w2 share")
-	o.picture("map", tall)
+	r.witnesses.Apply(r.t, "witnesses: [{name: w1, power_feed: A, uplink: fibre}, {name: w2, power_feed: B, "+
+		"uplink: fibre}, {name: w3, power_feed: C, uplink: radio}]")
+	r.waitForText("w1 and w2 share")
+	r.saveDocsScreenshot("map", tallViewport)
 }
 
-// failover is held, since the BMC of the lost primary is cut off too: so it lasts for as long as the screens are looked at.
-func (o *office) failover() {
-	t := o.t
-	old := lab.WaitValue(t, lab.DefaultTimeout, "a leader", o.db.Leader)
-	o.visit("/", "partial")
-	o.w.Lab.Isolate(t, o.bmcs[old.Name].Host)
-	old.Host.KillAll(t)
+// testBlockedFailover kills the primary and isolates its BMC. The host cannot be fenced, so the
+// failover stays in progress while the screens are inspected. The test then unblocks it with the
+// confirm-off command that the page suggests.
+func (r *patroniRig) testBlockedFailover() {
+	t := r.t
+	oldPrimary := lab.WaitValue(t, lab.DefaultTimeout, "a leader", r.db.Leader)
+	r.visitScreen("/", "partial")
+	r.witnesses.Lab.Isolate(t, r.bmcs[oldPrimary.Name].Host)
+	oldPrimary.Host.KillAll(t)
 	for _, s := range [][]string{
 		{"/dns", "db.test"},
 		{"/drills", "passed", "patch-day"},
-		{"/access", "anna", "bob"}, // meanwhile its lease runs out
+		{"/access", "anna", "bob"}, // The lease of the primary expires meanwhile.
 		{"/", "In progress", "failover of demo"},
 		{"/timeline", "failover of demo"},
-		{"/topology", old.Host.Name()},
+		{"/topology", oldPrimary.Host.Name()},
 		{"/audit", "The patch is late"},
-		{"/clusters/demo", "Timeline of this failover", "confirm-off " + old.Host.Name()},
+		{"/clusters/demo", "Timeline of this failover", "confirm-off " + oldPrimary.Host.Name()},
 	} {
-		o.visit(s[0], s[1:]...)
-		o.inspect("failover" + strings.ReplaceAll(s[0], "/", "-"))
+		r.visitScreen(s[0], s[1:]...)
+		r.inspectScreen("failover" + strings.ReplaceAll(s[0], "/", "-"))
 	}
-	o.visit("/", "confirm-off")
-	remedy := js[string](o.browser, `[...document.querySelectorAll('.command')].map(e => e.textContent).find(c => c.includes('confirm-off'))`)
-	o.use("link", "failover of demo")
-	o.find("DisclosureTriangle", "lease-lost")
-	must.Equal(t, strings.Contains(o.wait(), "cause=lease-expired"), false)
-	o.click("DisclosureTriangle", "lease-lost")
-	o.wait("lease.alive", "cause=lease-expired")
-	o.inspect("failover-run")
+	r.visitScreen("/", "confirm-off")
+	remedy := mustEval[string](r.browser,
+		`[...document.querySelectorAll('.command')].map(e => e.textContent).find(c => c.includes('confirm-off'))`)
+	r.activateElement("link", "failover of demo")
+	r.waitForElement("DisclosureTriangle", "lease-lost")
+	must.Equal(t, strings.Contains(r.waitForText(), "cause=lease-expired"), false)
+	r.click("DisclosureTriangle", "lease-lost")
+	r.waitForText("lease.alive", "cause=lease-expired")
+	r.inspectScreen("failover-run")
 
-	o.read()
-	code, out := o.shell(remedy)
+	r.runSectionCommands()
+	code, out := r.runShell(remedy)
 	must.Equal(t, code, 0, out)
-	o.wait("confirmed-by-operator", "Write downtime")
-	next := lab.WaitValue(t, lab.DefaultTimeout, "the next leader", o.db.Leader)
-	o.wait(old.Name + " → " + next.Name)
-	o.use("link", "demo")
-	o.wait("A "+next.Host.IP(), "fenced")
+	r.waitForText("confirmed-by-operator", "Write downtime")
+	newPrimary := lab.WaitValue(t, lab.DefaultTimeout, "the next leader", r.db.Leader)
+	r.waitForText(oldPrimary.Name + " → " + newPrimary.Name)
+	r.activateElement("link", "demo")
+	r.waitForText("A "+newPrimary.Host.IP(), "fenced")
 }
