@@ -10,54 +10,70 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// Principal is somebody who may ask the witnesses for something: a person or a
-// program. What it may do is in its roles, and how it is known in its tokens,
-// certificates and logins.
+// Principal is a user or a service account that may send requests to the witnesses. Its roles
+// determine what it may do. Its tokens, certificates and logins are the ways to authenticate as it.
 type Principal struct {
-	Name  string  `json:"name"`
-	Kind  string  `json:"kind" enum:"user,service-account"`
-	Owner string  `json:"owner,omitempty"` // of a program: the person who answers for it, and cannot agree to what it asks
+	Name string `json:"name"`
+	Kind string `json:"kind" enum:"user,service-account"`
+	// Owner is the user who is responsible for a service account. The owner cannot approve the
+	// service account's requests.
+	Owner string  `json:"owner,omitempty"`
 	Roles []Grant `json:"roles,omitempty"`
 
-	Tokens       []Token  `json:"tokens,omitempty"`
-	Certificates []string `json:"certificates,omitempty"` // common names by the user's own CA, beside the name itself
-	Logins       []string `json:"logins,omitempty"`       // names at the identity provider
-	Disabled     bool     `json:"disabled,omitempty"`
+	Tokens []Token `json:"tokens,omitempty"`
+	// Certificates lists the common names, in addition to Name, that identify the principal in
+	// certificates from the operator's own CA.
+	Certificates []string `json:"certificates,omitempty"`
+	// Logins lists the principal's names at the identity provider.
+	Logins   []string `json:"logins,omitempty"`
+	Disabled bool     `json:"disabled,omitempty"`
 
-	LinkedLogins []LinkedLogin `json:"links,omitempty"` // the logins that an account has signed in with
+	// LinkedLogins lists the logins with which an identity provider account has signed in.
+	LinkedLogins []LinkedLogin `json:"links,omitempty"`
 
-	Version      uint64 `json:"version"`            // index of the entry that last changed it
-	CreatedAt    int64  `json:"made"`               // Unix milliseconds
-	LastUsedHour int64  `json:"used,omitempty"`     // Unix hour of the last login; for people
-	ReviewedAt   int64  `json:"reviewed,omitempty"` // Unix milliseconds of the last re-certification
-	Reviewer     string `json:"reviewer,omitempty"`
+	// Version is the index of the log entry that last changed the principal.
+	Version   uint64 `json:"version"`
+	CreatedAt int64  `json:"made"` // Unix milliseconds
+	// LastUsedHour is the time of a user's last login, in hours since the Unix epoch.
+	LastUsedHour int64 `json:"used,omitempty"`
+	// ReviewedAt is the time of the last access review, in Unix milliseconds.
+	ReviewedAt int64  `json:"reviewed,omitempty"`
+	Reviewer   string `json:"reviewer,omitempty"`
 }
 
-// The kinds of principal. Witnesses are known by their certificates and are
-// never declared.
+// These are the kinds of principal. Witnesses are identified by their certificates, and are never
+// configured as principals.
 const (
 	KindUser           = "user"
 	KindServiceAccount = "service-account"
 	KindWitness        = "witness"
 )
 
-// Token is a secret that a principal shows instead of a certificate. Only its
-// hash is kept, which is enough: the secret has 256 random bits.
+// Token is a secret that a principal presents instead of a certificate. Only its hash is stored. A
+// plain hash is sufficient, because the secret has 256 random bits.
 type Token struct {
-	ID           string  `json:"id"`
-	Hash         string  `json:"hash"`              // SHA-256 of the whole token, in hexadecimal
-	Roles        []Grant `json:"roles,omitempty"`   // narrows what its principal may do; empty = all of that
-	ExpiresAt    int64   `json:"expires,omitempty"` // Unix milliseconds; 0 = never
-	CreatedBy    string  `json:"by"`
-	CreatedAt    int64   `json:"made"`
-	LastUsedHour int64   `json:"used,omitempty"` // Unix hour of the last login
-	Description  string  `json:"text,omitempty"` // what it is for
+	ID string `json:"id"`
+	// Hash is the SHA-256 of the whole token, in hexadecimal.
+	Hash string `json:"hash"`
+	// Roles restricts the token to a part of the principal's permissions. If Roles is empty, the
+	// token has all of them.
+	Roles []Grant `json:"roles,omitempty"`
+	// ExpiresAt is the expiry time in Unix milliseconds. Zero means that the token never expires.
+	ExpiresAt int64  `json:"expires,omitempty"`
+	CreatedBy string `json:"by"`
+	CreatedAt int64  `json:"made"`
+	// LastUsedHour is the time of the last login with the token, in hours since the Unix epoch.
+	LastUsedHour int64 `json:"used,omitempty"`
+	// Description states the purpose of the token.
+	Description string `json:"text,omitempty"`
 
-	// Accounts could have created the token, and so may know its secret.
+	// Accounts lists the identity provider accounts that could have created the token, and that may
+	// therefore know its secret.
 	Accounts entry.Accounts `json:"accounts,omitempty"`
 }
 
-// Grant is a role within a scope. What is not named does not limit it.
+// Grant is a role together with the scope in which it applies. An empty scope field does not
+// restrict the role.
 type Grant struct {
 	Role    string `json:"role" doc:"viewer, operator, approver, fencer, admin, etcd-reader, or cluster:NAME"`
 	Cluster string `json:"cluster,omitempty" doc:"limits the role to this cluster and its hosts"`
@@ -67,13 +83,13 @@ type Grant struct {
 	Member  string `json:"member,omitempty" doc:"limits the role cluster:NAME to this member of the cluster"`
 }
 
-// String returns the grant as `witnessctl access grant` takes it.
+// String formats the grant in the syntax that `witnessctl access grant` accepts.
 func (g Grant) String() string { return api.Grant(g).String() }
 
-// Permission is a kind of thing that somebody may do.
+// Permission is a kind of action that a caller may be allowed to perform.
 type Permission string
 
-// The permissions.
+// These are the permissions that roles can include.
 const (
 	PermissionRead       Permission = "read"
 	PermissionSwitchover Permission = entry.PermissionSwitchover
@@ -81,130 +97,169 @@ const (
 	PermissionFence      Permission = entry.PermissionFence
 	PermissionConfirmOff Permission = entry.PermissionConfirmOff
 	PermissionApprove    Permission = entry.PermissionApprove
-	PermissionKeys       Permission = "keys"                 // of a cluster, over the etcd API
-	PermissionConfigure  Permission = "configure"            // the declared configuration and its secrets
-	PermissionWitnesses  Permission = "witnesses"            // who is a witness, and which one leads
-	PermissionAccess     Permission = entry.PermissionAccess // who may do what
+	// PermissionKeys allows reading and writing a cluster's keys over the etcd API.
+	PermissionKeys Permission = "keys"
+	// PermissionConfigure allows changing the configuration and its secrets.
+	PermissionConfigure Permission = "configure"
+	// PermissionWitnesses allows changing the set of witnesses and their leader.
+	PermissionWitnesses Permission = "witnesses"
+	// PermissionAccess allows managing principals and their roles.
+	PermissionAccess Permission = entry.PermissionAccess
 
-	PermissionAcknowledge Permission = "acknowledge" // an alert
-	PermissionReadKeys    Permission = "read-keys"   // of a cluster, over the etcd API
+	// PermissionAcknowledge allows acknowledging an alert.
+	PermissionAcknowledge Permission = "acknowledge"
+	// PermissionReadKeys allows reading a cluster's keys over the etcd API.
+	PermissionReadKeys Permission = "read-keys"
 )
 
-// The roles. That of a cluster's own programs is written cluster:NAME.
+// These are the role names. The role for a cluster's own clients is written cluster:NAME.
 const (
-	RoleViewer   = "viewer"
-	RoleOperator = "operator"
-	RoleApprover = "approver"
-	RoleFencer   = "fencer"
-	RoleAdmin    = "admin"
-	roleCluster  = "cluster:"
+	RoleViewer        = "viewer"
+	RoleOperator      = "operator"
+	RoleApprover      = "approver"
+	RoleFencer        = "fencer"
+	RoleAdmin         = "admin"
+	clusterRolePrefix = "cluster:"
 
 	// RoleEtcdReader is for clients such as vip-manager, which follow the keys of one cluster.
 	RoleEtcdReader = "etcd-reader"
 )
 
-// roles is the one table of who may do what; an admin may do everything.
-var roles = map[string][]Permission{
-	RoleViewer:   {PermissionRead},
-	RoleOperator: {PermissionRead, PermissionSwitchover, PermissionFenceTest, PermissionAcknowledge},
-	RoleApprover: {PermissionRead, PermissionApprove, PermissionAcknowledge},
-	RoleFencer:   {PermissionRead, PermissionFenceTest, PermissionFence, PermissionConfirmOff},
-	roleCluster:  {PermissionRead, PermissionKeys, PermissionReadKeys},
-	KindWitness:  {PermissionRead, PermissionWitnesses},
+// rolePermissions lists the permissions of each role. The admin role is not listed, because it has
+// all permissions.
+var rolePermissions = map[string][]Permission{
+	RoleViewer:        {PermissionRead},
+	RoleOperator:      {PermissionRead, PermissionSwitchover, PermissionFenceTest, PermissionAcknowledge},
+	RoleApprover:      {PermissionRead, PermissionApprove, PermissionAcknowledge},
+	RoleFencer:        {PermissionRead, PermissionFenceTest, PermissionFence, PermissionConfirmOff},
+	clusterRolePrefix: {PermissionRead, PermissionKeys, PermissionReadKeys},
+	KindWitness:       {PermissionRead, PermissionWitnesses},
 
 	RoleEtcdReader: {PermissionReadKeys},
 }
 
-// personal are the permissions that only people can use: a program has seen no
-// machine that is off, and two programs are no second person.
-var personal = []Permission{PermissionConfirmOff, PermissionApprove}
+// userOnlyPermissions are never given to service accounts. A program cannot have seen that a
+// machine is off, and a second program does not count as a second person for an approval.
+var userOnlyPermissions = []Permission{PermissionConfirmOff, PermissionApprove}
 
-// Allows says whether the role of a grant has a permission at all.
+// Allows reports whether the grant's role includes a permission, regardless of the grant's scope.
 func (g Grant) Allows(p Permission) bool {
 	role := g.Role
-	if strings.HasPrefix(role, roleCluster) {
-		role = roleCluster
+	if strings.HasPrefix(role, clusterRolePrefix) {
+		role = clusterRolePrefix
 	}
-	return role == RoleAdmin || slices.Contains(roles[role], p)
+	return role == RoleAdmin || slices.Contains(rolePermissions[role], p)
 }
 
-// unbounded says whether a grant holds everywhere.
-func (g Grant) unbounded() bool {
-	return g.Cluster == "" && g.Site == "" && g.Tier == "" && g.As == "" && !strings.HasPrefix(g.Role, roleCluster)
+// isUnscoped reports whether the grant applies to all clusters and hosts.
+func (g Grant) isUnscoped() bool {
+	if strings.HasPrefix(g.Role, clusterRolePrefix) {
+		return false
+	}
+	isLimitedToTargets := g.Cluster != "" || g.Site != "" || g.Tier != ""
+	return !isLimitedToTargets && g.As == ""
 }
 
-// Caller is somebody whose identity has been checked. Everything but Name is as the
-// check found it; what a declared principal may do is always looked up.
+// Caller is the authenticated sender of a request. Its fields record the result of the
+// authentication. The roles of a configured principal are not among them, but are looked up by Name
+// for every decision.
 type Caller struct {
-	Name           string  `json:"name"`
-	Kind           string  `json:"kind"`
-	TokenID        string  `json:"token,omitempty"` // id of the token that was shown
-	ExpiresAt      int64   `json:"until,omitempty"` // Unix milliseconds at which what was shown expires; 0 = never
-	Roles          []Grant `json:"roles,omitempty"` // by an identity provider or for an open cluster, of somebody who is not declared
-	BreakGlassUser string  `json:"for,omitempty"`   // of a break-glass session: the person, as they said
-	AuthDisabled   bool    `json:"open,omitempty"`  // nobody is declared, and the port is in clear: everybody may do everything
+	Name string `json:"name"`
+	Kind string `json:"kind"`
+	// TokenID is the ID of the token that was presented.
+	TokenID string `json:"token,omitempty"`
+	// ExpiresAt is when the presented credential expires, in Unix milliseconds. Zero means never.
+	ExpiresAt int64 `json:"until,omitempty"`
+	// Roles is set for a caller that is not a configured principal. The roles come from identity
+	// provider groups, or from the clusters that allow anonymous access.
+	Roles []Grant `json:"roles,omitempty"`
+	// BreakGlassUser is the unverified name that the user of a break-glass session gave.
+	BreakGlassUser string `json:"for,omitempty"`
+	// AuthDisabled is true if no principal is configured and the port is unencrypted. Every action
+	// is then allowed.
+	AuthDisabled bool `json:"open,omitempty"`
 
-	AuthMethod  string `json:"-"` // AuthCertificate, and so on
-	SessionHash string `json:"-"` // hash of the cookie that was shown
+	// AuthMethod is one of the Auth constants, such as [AuthCertificate].
+	AuthMethod string `json:"-"`
+	// SessionHash is the hash of the session cookie that was presented.
+	SessionHash string `json:"-"`
 
-	// Accounts has the account that signed in, or the accounts that created the token or certificate.
+	// Accounts has the account that signed in, or the accounts that created the token or
+	// certificate.
 	Accounts entry.Accounts `json:"-"`
 }
 
-// Target is what somebody wants to do something to. Without a cluster, a host
-// or a witness it is everything.
+// Target is the object of an action. A Target without a cluster, a host or a witness stands for
+// everything.
 type Target struct {
-	Cluster      string
-	Host         string
-	Requester    string // on whose behalf a fence order is
-	Member       string // of Cluster, in whose name the caller acts; "" if the call is not in a member's name
-	Witness      string
-	RequestID    string // by which the host or cluster was found; a refusal names this, and not them
-	AllowPartial bool   // whatever of it is in their scope will do: the answer leaves out the rest
+	Cluster   string
+	Host      string
+	Requester string // Requester is the host or member on whose behalf a fence request is made.
+	// Member is the member of Cluster in whose name the caller acts, or "" if the call is not made
+	// in a member's name.
+	Member  string
+	Witness string
+	// RequestID is the request through which Host or Cluster was found. A denial names the request
+	// instead of the host or the cluster.
+	RequestID string
+	// AllowPartial accepts a role with any scope, because the response omits everything that is
+	// outside the caller's scope.
+	AllowPartial bool
 }
 
 // AnyMember, as [Target.Member], asks for a credential that is not limited to one member. No member
 // can have this name.
 const AnyMember = "*"
 
-// Decision is the answer to a question of access.
+// Decision is the result of an authorization check. Rule identifies the rule that decided, and
+// Reason explains the decision to the caller.
 type Decision struct {
 	Allowed bool
 	Rule    string
 	Reason  string
 }
 
-func deny(rule, format string, args ...any) Decision {
+// newDenial returns a Decision that denies access under a rule, with a formatted reason.
+func newDenial(rule, format string, args ...any) Decision {
 	return Decision{Rule: rule, Reason: fmt.Sprintf(format, args...)}
 }
 
-// ParseGrant reads a role with its scope, such as "fencer cluster=demo site=north".
+// ParseGrant parses a role with its scope, such as "fencer cluster=demo site=north". It returns an
+// error with [entry.CodeInvalid] if the role or the scope is not valid.
 func ParseGrant(text string) (Grant, error) {
 	fields := strings.Fields(text)
 	if len(fields) == 0 {
 		return Grant{}, entry.Errorf(entry.CodeInvalid, "a role is required")
 	}
 	g := Grant{Role: fields[0]}
-	scopes := map[string]*string{"cluster": &g.Cluster, "site": &g.Site, "tier": &g.Tier, "as": &g.As, "member": &g.Member}
-	for _, f := range fields[1:] {
-		key, value, _ := strings.Cut(f, "=")
-		at, known := scopes[key]
-		if !known || value == "" || *at != "" {
-			return Grant{}, entry.Errorf(entry.CodeInvalid, "%q is not a valid role scope. Use `cluster=`, `site=`, `tier=`, `as=` or `member=`, each at most once", f)
-		}
-		*at = value
+	scopes := map[string]*string{
+		"cluster": &g.Cluster,
+		"site":    &g.Site,
+		"tier":    &g.Tier,
+		"as":      &g.As,
+		"member":  &g.Member,
 	}
-	if why := g.fault(); why != "" {
-		return Grant{}, entry.Errorf(entry.CodeInvalid, "%s", why)
+	for _, field := range fields[1:] {
+		key, value, _ := strings.Cut(field, "=")
+		scopeField, known := scopes[key]
+		if !known || value == "" || *scopeField != "" {
+			return Grant{}, entry.Errorf(entry.CodeInvalid, "%q is not a valid role scope. "+
+				"Use `cluster=`, `site=`, `tier=`, `as=` or `member=`, each at most once", field)
+		}
+		*scopeField = value
+	}
+	if err := g.validate(); err != nil {
+		return Grant{}, entry.Errorf(entry.CodeInvalid, "%s", err.Error())
 	}
 	return g, nil
 }
 
-// RolesWithPermission returns the roles that people can be given for a permission, admin first.
+// RolesWithPermission returns the roles that include a permission and can be granted to users. The
+// admin role comes first, and the others are sorted.
 func RolesWithPermission(p Permission) []string {
 	out := []string{RoleAdmin}
-	for _, role := range textutil.SortedKeys(roles) {
-		if role != KindWitness && role != roleCluster && slices.Contains(roles[role], p) {
+	for _, role := range textutil.SortedKeys(rolePermissions) {
+		if role != KindWitness && role != clusterRolePrefix && slices.Contains(rolePermissions[role], p) {
 			out = append(out, role)
 		}
 	}

@@ -12,18 +12,19 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// A person at an identity provider is the pair of issuer and subject (OpenID Connect Core 1.0,
-// section 5.7). Every other claim can change, or can pass to another account. This file links such
-// accounts to principals, and decides whether two actors may be the same person.
+// An account at an identity provider is identified by its issuer and subject (OpenID Connect Core
+// 1.0, section 5.7). Every other claim can change, or can pass to another account. This file links
+// such accounts to principals, and decides whether two actors may be the same person.
 
 // SubjectPrefix marks a login that is the subject of an account, and not an e-mail address.
 const SubjectPrefix = "sub:"
 
-// claimedPrefix marks an element of [entry.Accounts] that names a principal. See [Claimed].
+// claimedPrefix marks an element of [entry.Accounts] that names a principal. See
+// [ClaimedAccountID].
 const claimedPrefix = "as:"
 
-// maxAccountsText limits the accounts that a token inherits, in bytes.
-const maxAccountsText = 2000
+// maxAccountsBytes limits the size of the list of accounts that a token inherits.
+const maxAccountsBytes = 2000
 
 // AccountID returns the identifier of an account, as an element of [entry.Accounts].
 func AccountID(issuer, subject string) string {
@@ -31,8 +32,9 @@ func AccountID(issuer, subject string) string {
 	return hex.EncodeToString(sum[:16])
 }
 
-// ClaimedAccountID returns the element of [entry.Accounts] for an account whose unverified claims name a
-// principal. It grants nothing. It only stops the two from counting as two people.
+// ClaimedAccountID returns the element of [entry.Accounts] for an account whose unverified claims
+// name a principal. The element grants nothing. It only prevents the account and the principal from
+// counting as two people for an approval.
 func ClaimedAccountID(principal string) string { return claimedPrefix + principal }
 
 // LinkedLogin records which account first signed in with a login of a principal.
@@ -45,10 +47,13 @@ type LinkedLogin struct {
 // whatever its e-mail address is, and no other account can use the login.
 type LinkLogin struct {
 	LinkedLogin
-	Issuer  string `json:"issuer"`  // for the event
-	Subject string `json:"subject"` // for the event
+	// Issuer is used only in the event.
+	Issuer string `json:"issuer"`
+	// Subject is used only in the event.
+	Subject string `json:"subject"`
 }
 
+// CommandName implements [entry.Command].
 func (LinkLogin) CommandName() string { return "link-login" }
 
 // LinkedAccount returns the account that a login is linked to, or "".
@@ -67,6 +72,8 @@ func (s *Directory) PrincipalByAccount(account string) *Principal {
 	return s.Principal(name)
 }
 
+// linkLogin applies a [LinkLogin] command. Repeating an existing link has no effect. The command
+// fails if the login or the account already has another link.
 func (tx Tx) linkLogin(c LinkLogin) *entry.Error {
 	old := tx.State.PrincipalByLogin(c.Login)
 	switch {
@@ -93,8 +100,9 @@ func (tx Tx) linkLogin(c LinkLogin) *entry.Error {
 	return nil
 }
 
-// linksFor returns the links of p whose logins are in a new list of logins.
-func (p *Principal) linksFor(logins []string) (kept []LinkedLogin) {
+// linksForLogins returns the principal's links whose login is in logins. It is used to drop the
+// links of removed logins when a principal is updated.
+func (p *Principal) linksForLogins(logins []string) (kept []LinkedLogin) {
 	for _, link := range p.LinkedLogins {
 		if slices.Contains(logins, link.Login) {
 			kept = append(kept, link)
@@ -103,7 +111,8 @@ func (p *Principal) linksFor(logins []string) (kept []LinkedLogin) {
 	return kept
 }
 
-// WithLinkedAccounts returns a set of accounts together with the accounts that are linked to a principal.
+// WithLinkedAccounts returns a set of accounts together with the accounts that are linked to a
+// principal.
 func (s *Directory) WithLinkedAccounts(accounts entry.Accounts, principal string) entry.Accounts {
 	if p := s.Principal(principal); p != nil {
 		for _, link := range p.LinkedLogins {
@@ -113,27 +122,31 @@ func (s *Directory) WithLinkedAccounts(accounts entry.Accounts, principal string
 	return accounts
 }
 
-// MayBeSameUser reports whether two actors may be one person. If the names of the actors do not make
-// that obvious, why explains it. A wrong match only requires another approver, whereas a missed
-// match lets one person power off a primary alone, so doubt counts as a match.
+// MayBeSameUser reports whether two actors may be one person, for the rule that an approval needs a
+// second person. If the names of the actors do not make a match obvious, the message explains it.
+//
+// Doubt counts as a match. A wrong match only requires another approver, whereas a missed match
+// lets one person power off a primary alone.
 func (s *Directory) MayBeSameUser(a, b entry.Actor) (same bool, why message.Message) {
 	if a.Principal == BreakGlassName || b.Principal == BreakGlassName {
 		return true, message.New("approval.break-glass")
 	}
-	namesA, accountsA := s.identities(a)
-	namesB, accountsB := s.identities(b)
-	if overlap(accountsA, accountsB) {
+	namesA, accountsA := s.possibleIdentities(a)
+	namesB, accountsB := s.possibleIdentities(b)
+	if haveCommonElement(accountsA, accountsB) {
 		return true, message.New("approval.same-account")
 	}
 	// Two accounts with similar addresses, such as ann@a.example and ann@b.example, are two people.
 	if strings.HasPrefix(a.Principal, LoginPrefix) && strings.HasPrefix(b.Principal, LoginPrefix) {
 		return strings.EqualFold(a.Principal, b.Principal), message.None
 	}
-	return overlap(namesA, namesB), message.None
+	return haveCommonElement(namesA, namesB), message.None
 }
 
-// identities returns the names of the people that an actor may be, and their accounts.
-func (s *Directory) identities(a entry.Actor) (names, accounts []string) {
+// possibleIdentities returns the names of the users that an actor may be, and their identity
+// provider accounts. It considers the actor's principal, the owner of that principal, the user on
+// whose behalf the actor acts, and the principals that the actor's unverified claims name.
+func (s *Directory) possibleIdentities(a entry.Actor) (names, accounts []string) {
 	principals := []string{a.Principal, a.OnBehalfOf}
 	if p := s.Principal(a.Principal); p != nil {
 		principals = append(principals, p.Owner)
@@ -158,6 +171,6 @@ func (s *Directory) identities(a entry.Actor) (names, accounts []string) {
 	return names, accounts
 }
 
-func overlap(a, b []string) bool {
+func haveCommonElement(a, b []string) bool {
 	return slices.ContainsFunc(a, func(element string) bool { return slices.Contains(b, element) })
 }

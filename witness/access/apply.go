@@ -7,67 +7,89 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// Limits of what is kept about access.
+// These constants limit the size of the replicated access control state.
 const (
-	maxPrincipals = 25000 // one for each cluster that may be declared, and people
-	maxTokens     = 50    // of one principal
+	// maxPrincipals allows one principal for each cluster that can be configured, plus users.
+	maxPrincipals = 25000
+	maxTokens     = 50 // per principal
 	maxGrants     = 100
-	maxAliases    = 20 // certificates or logins of one principal
-	maxBreakGlass = 50
-	maxAccessText = 500
-	maxReported   = 100 // items of a report
-	glassSessions = 10  // that are remembered
+	// maxAliases limits the certificate names, and also the logins, of one principal.
+	maxAliases         = 20
+	maxBreakGlassCodes = 50
+	maxTextBytes       = 500
+	// maxReportItems limits the logins, and also the denials, that are applied from one activity
+	// report.
+	maxReportItems        = 100
+	maxBreakGlassSessions = 10 // Older sessions are forgotten.
 )
 
-func (tx Tx) setPrincipal(c SetPrincipal) *entry.Error {
-	p, old := c.Principal, tx.State.Principal(c.Principal.Name)
-	if err := tx.State.checkPrincipal(&p); err != nil {
+// setPrincipal creates or updates a principal. The command's base version must match the stored
+// version, so that a concurrent change is not overwritten. An update keeps the principal's tokens
+// and history. Creating the first principal enables access control.
+func (tx Tx) setPrincipal(cmd SetPrincipal) *entry.Error {
+	principal := cmd.Principal
+	old := tx.State.Principal(cmd.Principal.Name)
+	if err := tx.State.checkPrincipal(&principal); err != nil {
 		return err
 	}
 	switch {
-	case old == nil && c.BaseVersion != 0:
-		return entry.Errorf(entry.CodeConflict, "principal %s no longer exists", p.Name)
-	case old != nil && c.BaseVersion != old.Version:
-		return entry.Errorf(entry.CodeConflict, "principal %s was changed by another request. Check it and try again", p.Name)
+	case old == nil && cmd.BaseVersion != 0:
+		return entry.Errorf(entry.CodeConflict, "principal %s no longer exists", principal.Name)
+	case old != nil && cmd.BaseVersion != old.Version:
+		return entry.Errorf(entry.CodeConflict, "principal %s was changed by another request. Check it and try again",
+			principal.Name)
 	case old == nil && tx.State.principals.Len() >= maxPrincipals:
-		return entry.Errorf(entry.CodeExhausted, "cannot create the principal, because the limit of %d principals is reached", maxPrincipals)
+		return entry.Errorf(entry.CodeExhausted,
+			"cannot create the principal, because the limit of %d principals is reached", maxPrincipals)
 	}
-	first := !tx.State.HasPrincipals()
-	p.Version, p.CreatedAt, p.Tokens, p.LastUsedHour, p.ReviewedAt, p.Reviewer = tx.Entry.Index, tx.State.Wall, nil, 0, 0, ""
-	p.LinkedLogins = nil
-	if c.Token != nil && old == nil {
-		if err := tx.State.checkToken(c.Token); err != nil {
+	isFirstPrincipal := !tx.State.HasPrincipals()
+	// The state machine maintains these fields, so the values in the command are ignored.
+	principal.Version = tx.Entry.Index
+	principal.CreatedAt = tx.State.Wall
+	principal.Tokens = nil
+	principal.LastUsedHour = 0
+	principal.ReviewedAt = 0
+	principal.Reviewer = ""
+	principal.LinkedLogins = nil
+	if cmd.Token != nil && old == nil {
+		if err := tx.State.checkToken(cmd.Token); err != nil {
 			return err
 		}
-		t := *c.Token
-		t.CreatedAt, t.LastUsedHour = tx.State.Wall, 0
-		p.Tokens = []Token{t}
+		token := *cmd.Token
+		token.CreatedAt = tx.State.Wall
+		token.LastUsedHour = 0
+		principal.Tokens = []Token{token}
 	}
-	var before message.Message
+	var oldRoles message.Message
 	if old != nil {
-		p.CreatedAt, p.Tokens, p.LastUsedHour, p.ReviewedAt, p.Reviewer = old.CreatedAt, old.Tokens, old.LastUsedHour, old.ReviewedAt, old.Reviewer
-		p.LinkedLogins = old.linksFor(p.Logins)
-		before = old.describe()
+		principal.CreatedAt = old.CreatedAt
+		principal.Tokens = old.Tokens
+		principal.LastUsedHour = old.LastUsedHour
+		principal.ReviewedAt = old.ReviewedAt
+		principal.Reviewer = old.Reviewer
+		principal.LinkedLogins = old.linksForLogins(principal.Logins)
+		oldRoles = old.describeRoles()
 	}
-	if err := tx.putPrincipal(p.Name, &p); err != nil {
+	if err := tx.putPrincipal(principal.Name, &principal); err != nil {
 		return err
 	}
 	tx.ID = tx.Entry.Index
 	tx.Emit(entry.Event{
 		Kind: "principal", Severity: entry.SeverityWarn,
 		Message: message.New("access.principal-set",
-			"principal", p.Name, "old_roles", before, "roles", p.describe(), "by", c.By,
-			"reason", tx.ReasonSuffix(c.Reason)),
+			"principal", principal.Name, "old_roles", oldRoles, "roles", principal.describeRoles(), "by", cmd.By,
+			"reason", tx.ReasonSuffix(cmd.Reason)),
 	})
-	if first {
-		tx.firstPrincipal()
+	if isFirstPrincipal {
+		tx.exemptActiveClusters()
 	}
 	return nil
 }
 
-// firstPrincipal keeps the clusters that run open: they were told of no
-// principal, and to refuse their programs now would take every database down.
-func (tx Tx) firstPrincipal() {
+// exemptActiveClusters allows anonymous access to the clusters that exist when the first principal
+// is created. Their clients have no credentials yet, so rejecting them now would take every
+// database down.
+func (tx Tx) exemptActiveClusters() {
 	open := tx.State.Scopes.ActiveClusterNames()
 	tx.State.openClusters = open
 	if len(open) > 0 {
@@ -78,28 +100,35 @@ func (tx Tx) firstPrincipal() {
 	}
 }
 
-// putPrincipal replaces a principal, or drops it if p is nil. The last admin
-// stays: nobody could undo it.
+// putPrincipal stores a principal, or removes it if p is nil. It refuses a change that would leave
+// no enabled admin, because no user could undo that change.
 func (tx Tx) putPrincipal(name string, p *Principal) *entry.Error {
 	next := *tx.State
 	next.storePrincipal(name, p)
 	if next.Lookup.AdminCount == 0 && !tx.State.HasPrincipals() {
-		return entry.Refusedf("access.last-admin", "the first principal must be an admin, because only an admin can create further principals")
+		return entry.Refusedf("access.last-admin",
+			"the first principal must be an admin, because only an admin can create further principals")
 	}
 	if next.Lookup.AdminCount == 0 {
-		return entry.Refusedf("access.last-admin", "%s is the last admin and must keep that role. Create another admin first", name)
+		return entry.Refusedf("access.last-admin",
+			"%s is the last admin and must keep that role. Create another admin first", name)
 	}
-	tx.State.principals, tx.State.Lookup = next.principals, next.Lookup
+	tx.State.principals = next.principals
+	tx.State.Lookup = next.Lookup
 	return nil
 }
 
-func (tx Tx) dropPrincipal(c RemovePrincipal) *entry.Error {
+// removePrincipal removes a principal and its tokens. It refuses to remove the owner of a service
+// account, or the last admin.
+func (tx Tx) removePrincipal(c RemovePrincipal) *entry.Error {
 	if tx.State.Principal(c.Name) == nil {
-		return entry.Errorf(entry.CodeNotFound, "there is no principal %q. List the principals with `witnessctl access list`", c.Name)
+		return entry.Errorf(entry.CodeNotFound,
+			"there is no principal %q. List the principals with `witnessctl access list`", c.Name)
 	}
 	for name, p := range tx.State.Principals() {
 		if p.Owner == c.Name {
-			return entry.Refusedf("access.owner", "cannot remove %s, who owns the service account %s. Assign another owner first", c.Name, name)
+			return entry.Refusedf("access.owner",
+				"cannot remove %s, who owns the service account %s. Assign another owner first", c.Name, name)
 		}
 	}
 	if err := tx.putPrincipal(c.Name, nil); err != nil {
@@ -113,20 +142,26 @@ func (tx Tx) dropPrincipal(c RemovePrincipal) *entry.Error {
 	return nil
 }
 
+// addToken adds a token to a principal. The token records the identity provider accounts of the
+// command's author, who knows its secret. The break-glass principal gets tokens only through
+// break-glass codes.
 func (tx Tx) addToken(c AddToken) *entry.Error {
 	old := tx.State.Principal(c.Principal)
 	if old == nil || c.Principal == BreakGlassName {
-		return entry.Errorf(entry.CodeNotFound, "there is no principal %q. List the principals with `witnessctl access list`", c.Principal)
+		return entry.Errorf(entry.CodeNotFound,
+			"there is no principal %q. List the principals with `witnessctl access list`", c.Principal)
 	}
 	c.Token.Accounts = tx.Accounts()
 	if err := tx.State.checkToken(&c.Token); err != nil {
 		return err
 	}
 	if len(old.Tokens) >= maxTokens {
-		return entry.Errorf(entry.CodeExhausted, "%s has reached the limit of %d tokens. Revoke unused tokens first", old.Name, maxTokens)
+		return entry.Errorf(entry.CodeExhausted, "%s has reached the limit of %d tokens. Revoke unused tokens first",
+			old.Name, maxTokens)
 	}
 	p := *old
-	c.Token.CreatedAt, c.Token.LastUsedHour = tx.State.Wall, 0
+	c.Token.CreatedAt = tx.State.Wall
+	c.Token.LastUsedHour = 0
 	p.Tokens = append(slices.Clone(old.Tokens), c.Token)
 	if err := tx.putPrincipal(p.Name, &p); err != nil {
 		return err
@@ -138,10 +173,12 @@ func (tx Tx) addToken(c AddToken) *entry.Error {
 	return nil
 }
 
-func (tx Tx) dropToken(c RevokeToken) *entry.Error {
+// revokeToken removes a token from the principal that owns it.
+func (tx Tx) revokeToken(c RevokeToken) *entry.Error {
 	old, _ := tx.State.PrincipalByToken(c.ID)
 	if old == nil {
-		return entry.Errorf(entry.CodeNotFound, "there is no token %q. List the tokens with `witnessctl access token list`", c.ID)
+		return entry.Errorf(entry.CodeNotFound,
+			"there is no token %q. List the tokens with `witnessctl access token list`", c.ID)
 	}
 	p := *old
 	p.Tokens = slices.DeleteFunc(slices.Clone(old.Tokens), func(t Token) bool { return t.ID == c.ID })
@@ -156,24 +193,28 @@ func (tx Tx) dropToken(c RevokeToken) *entry.Error {
 	return nil
 }
 
+// reviewAccess records the reviewer and the time of an access review in each listed principal. It
+// changes nothing if one of the principals does not exist.
 func (tx Tx) reviewAccess(c ReviewAccess) *entry.Error {
 	switch {
 	case len(c.Principals) == 0 || c.By == "":
 		return entry.Errorf(entry.CodeInvalid, "an access review must name the reviewer and at least one principal")
 	case len(c.Principals) > maxPrincipals:
 		return entry.Errorf(entry.CodeInvalid, "an access review can cover at most %d principals", maxPrincipals)
-	case len(c.By)+len(c.Reason) > maxAccessText:
+	case len(c.By)+len(c.Reason) > maxTextBytes:
 		return entry.Errorf(entry.CodeInvalid,
-			"the reviewer and the reason of an access review must have at most %d bytes together", maxAccessText)
+			"the reviewer and the reason of an access review must have at most %d bytes together", maxTextBytes)
 	}
 	for _, name := range c.Principals {
 		if tx.State.Principal(name) == nil {
-			return entry.Errorf(entry.CodeNotFound, "principal %q does not exist or was removed. Start the review again", name)
+			return entry.Errorf(entry.CodeNotFound,
+				"principal %q does not exist or was removed. Start the review again", name)
 		}
 	}
 	for _, name := range c.Principals {
 		p := *tx.State.Principal(name)
-		p.ReviewedAt, p.Reviewer = tx.State.Wall, c.By
+		p.ReviewedAt = tx.State.Wall
+		p.Reviewer = c.By
 		tx.State.principals = tx.State.principals.Set(name, &p)
 	}
 	tx.Emit(entry.Event{
@@ -184,10 +225,13 @@ func (tx Tx) reviewAccess(c ReviewAccess) *entry.Error {
 	return nil
 }
 
-func (tx Tx) closeCluster(c CloseClusterAccess) *entry.Error {
+// closeClusterAccess ends a cluster's exemption from access control, so that its clients need
+// credentials from now on.
+func (tx Tx) closeClusterAccess(c CloseClusterAccess) *entry.Error {
 	i := slices.Index(tx.State.openClusters, c.Cluster)
 	if i < 0 {
-		return entry.Errorf(entry.CodeNotFound, "cluster %q has no exemption from access control, so nothing was changed", c.Cluster)
+		return entry.Errorf(entry.CodeNotFound,
+			"cluster %q has no exemption from access control, so nothing was changed", c.Cluster)
 	}
 	tx.State.openClusters = slices.Delete(slices.Clone(tx.State.openClusters), i, i+1)
 	tx.Emit(entry.Event{
@@ -198,6 +242,7 @@ func (tx Tx) closeCluster(c CloseClusterAccess) *entry.Error {
 	return nil
 }
 
-func (p *Principal) describe() message.Message {
+// describeRoles returns the principal's roles, and whether it is disabled, for use in events.
+func (p *Principal) describeRoles() message.Message {
 	return message.New("access.principal-roles", "roles", grantNames(p.Roles), "disabled", p.Disabled)
 }

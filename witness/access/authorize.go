@@ -9,127 +9,165 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// Authorize reports whether a caller may do something to a target now. Every front end calls it,
-// and nothing else decides. Whatever no rule allows is refused.
+// Authorize decides whether a caller currently has a permission for a target. Every front end calls
+// it, and no other code makes this decision. Access is denied unless a rule allows it.
 //
-// A permission that changes a cluster is required for every cluster that the action affects. To read
+// A permission that can disrupt a cluster is required for every cluster that the action affects.
+// This prevents a role for one cluster from taking down another cluster on a shared host. To read
 // about a shared host, or to test its fence devices, a role for one of its clusters is enough.
-func (s *Directory) Authorize(who Caller, p Permission, t Target) Decision {
-	if who.AuthDisabled || t.AllowPartial {
-		return s.authorizeOne(who, p, t)
+func (s *Directory) Authorize(caller Caller, permission Permission, target Target) Decision {
+	if caller.AuthDisabled || target.AllowPartial {
+		return s.authorizeOne(caller, permission, target)
 	}
-	needsAll := slices.Contains(disruptive, p)
-	if !needsAll && (t.Host == "" || t.Cluster != "") {
-		return s.authorizeOne(who, p, t)
+	needsAll := slices.Contains(disruptivePermissions, permission)
+	if !needsAll && (target.Host == "" || target.Cluster != "") {
+		return s.authorizeOne(caller, permission, target)
 	}
-	return s.authorizeAffected(who, p, t, needsAll)
+	return s.authorizeAffected(caller, permission, target, needsAll)
 }
 
-// authorizeAffected checks a permission for all clusters that an action affects, or for any of them.
-func (s *Directory) authorizeAffected(who Caller, p Permission, t Target, needsAll bool) Decision {
-	var allowed, refused Decision
-	var refusedFor string
-	for name := range s.Scopes.AffectedClusterNames(t.Cluster, t.Host) {
-		part := t
-		part.Cluster = name
-		permit := s.authorizeOne(who, p, part)
+// authorizeAffected checks a permission for the clusters that an action affects. If needsAll is
+// true, the caller needs the permission for all of them, and otherwise for at least one.
+func (s *Directory) authorizeAffected(caller Caller, permission Permission, target Target, needsAll bool) Decision {
+	var allowed, denial Decision
+	var deniedCluster string
+	for name := range s.Scopes.AffectedClusterNames(target.Cluster, target.Host) {
+		clusterTarget := target
+		clusterTarget.Cluster = name
+		decision := s.authorizeOne(caller, permission, clusterTarget)
 		switch {
-		case permit.Allowed && !needsAll:
-			return permit
-		case permit.Allowed:
-			allowed = permit
-		case refusedFor == "":
-			refused, refusedFor = permit, name
+		case decision.Allowed && !needsAll:
+			return decision
+		case decision.Allowed:
+			allowed = decision
+		case deniedCluster == "":
+			denial = decision
+			deniedCluster = name
 		}
 	}
 	switch {
-	case refusedFor != "" && allowed.Allowed: // Only a caller with a role on this host learns what else runs there.
-		refused.Reason += fmt.Sprintf(". The action also affects cluster %s, so it needs a role for that cluster too", refusedFor)
-		return refused
-	case refusedFor != "":
-		return refused
+	case deniedCluster != "" && allowed.Allowed:
+		// Only a caller who has a role for one of the affected clusters is told about the others.
+		denial.Reason += fmt.Sprintf(". The action also affects cluster %s, so it needs a role for that cluster too",
+			deniedCluster)
+		return denial
+	case deniedCluster != "":
+		return denial
 	case allowed.Allowed:
 		return allowed
 	}
-	return s.authorizeOne(who, p, t) // The target is everything, a witness, or a host without a cluster.
+	// No cluster is affected. The target is everything, a witness, or a host without a cluster.
+	return s.authorizeOne(caller, permission, target)
 }
 
-// disruptive lists the permissions for actions that can interrupt a cluster.
-var disruptive = []Permission{PermissionSwitchover, PermissionFence, PermissionConfirmOff, PermissionApprove}
+// disruptivePermissions lists the permissions for actions that can interrupt a cluster.
+var disruptivePermissions = []Permission{PermissionSwitchover, PermissionFence, PermissionConfirmOff, PermissionApprove}
 
-// authorizeOne checks a permission for at most one cluster.
-func (s *Directory) authorizeOne(who Caller, p Permission, t Target) Decision {
-	if who.AuthDisabled {
+// authorizeOne checks a permission for a target that names at most one cluster. One of the caller's
+// grants must include the permission and cover the target. If the caller's token is restricted, one
+// of the token's grants must do so too. Further rules apply to witnesses, to permissions that only
+// users may have, and to fence requests.
+func (s *Directory) authorizeOne(caller Caller, permission Permission, target Target) Decision {
+	if caller.AuthDisabled {
 		return Decision{true, "access.open", "access control is disabled, because no principal is configured"}
 	}
-	grants, narrow, refused := s.grants(who)
-	if who.Name == AnonymousName && len(grants) > maxGrants && len(s.openClusters) > 0 {
-		grants = s.openGrantsFor(t)
+	grants, tokenGrants, denial := s.lookupGrants(caller)
+	// The anonymous caller has grants for every exempt cluster. Avoid scanning a long list of them.
+	if caller.Name == AnonymousName && len(grants) > maxGrants && len(s.openClusters) > 0 {
+		grants = s.anonymousGrantsForTarget(target)
 	}
-	switch {
-	case refused.Rule != "":
-		return refused
-	case who.Kind == KindWitness && p != PermissionWitnesses && s.Scopes.WitnessRemovalIndex(strings.TrimPrefix(who.Name, KindWitness+":")) != 0:
-		return deny("access.witness", "access is denied, because %s was removed from the witness cluster", who.Name) // its certificate may be good for a year
-	case who.Kind == KindWitness && p == PermissionWitnesses:
-		ok := t.Witness != "" && who.Name == KindWitness+":"+t.Witness
-		return Decision{ok, "access.witness", who.Name + " can add or remove only itself. Use an admin's certificate or token to change other witnesses"}
-	case who.Kind == KindWitness && p != PermissionRead:
-		return deny("access.witness", "the certificate of %s allows only reading. Use your own certificate or token to make changes", who.Name)
-	case who.Kind != KindUser && slices.Contains(personal, p):
-		return deny("access.user-required", "%s is a %s, but the %s permission is only for human users. "+
-			"Repeat the request with your personal credentials", who.Name, who.Kind, p)
-	case !slices.ContainsFunc(grants, func(g Grant) bool { return g.Allows(p) }):
-		return deny("access.role", "%s does not have the %s permission. This requires a role such as %s. Current roles: %s", who.Name, p, strings.Join(RolesWithPermission(p), " or "), listGrants(grants))
+	if denial.Rule != "" {
+		return denial
 	}
-	i := s.covering(grants, p, t)
-	if own := slices.IndexFunc(grants, func(g Grant) bool { return g.isForOtherMember(t) }); i < 0 && own >= 0 {
-		return deny("access.scope", "%s cannot act as member %s of %s, because its credential is for member %s. "+
+
+	if caller.Kind == KindWitness {
+		witnessName := strings.TrimPrefix(caller.Name, KindWitness+":")
+		switch {
+		case permission == PermissionWitnesses:
+			isSelf := target.Witness != "" && caller.Name == KindWitness+":"+target.Witness
+			return Decision{
+				isSelf,
+				"access.witness",
+				caller.Name + " can add or remove only itself. " +
+					"Use an admin's certificate or token to change other witnesses",
+			}
+		case s.Scopes.WitnessRemovalIndex(witnessName) != 0:
+			// The certificate of a removed witness may remain valid for a year.
+			return newDenial("access.witness", "access is denied, because %s was removed from the witness cluster",
+				caller.Name)
+		case permission != PermissionRead:
+			return newDenial("access.witness",
+				"the certificate of %s allows only reading. Use your own certificate or token to make changes",
+				caller.Name)
+		}
+	}
+	if caller.Kind != KindUser && slices.Contains(userOnlyPermissions, permission) {
+		return newDenial("access.user-required", "%s is a %s, but the %s permission is only for human users. "+
+			"Repeat the request with your personal credentials", caller.Name, caller.Kind, permission)
+	}
+	if !slices.ContainsFunc(grants, func(g Grant) bool { return g.Allows(permission) }) {
+		suitableRoles := strings.Join(RolesWithPermission(permission), " or ")
+		return newDenial("access.role",
+			"%s does not have the %s permission. This requires a role such as %s. Current roles: %s",
+			caller.Name, permission, suitableRoles, formatGrants(grants))
+	}
+
+	isCovered := s.indexOfCoveringGrant(grants, permission, target) >= 0
+	otherMemberIndex := slices.IndexFunc(grants, func(g Grant) bool { return g.isForOtherMember(target) })
+	if !isCovered && otherMemberIndex >= 0 {
+		return newDenial("access.scope", "%s cannot act as member %s of %s, because its credential is for member %s. "+
 			"Correct the member name in the client's configuration, or use the credential of %[2]s",
-			who.Name, t.Member, t.Cluster, grants[own].Member)
+			caller.Name, target.Member, target.Cluster, grants[otherMemberIndex].Member)
 	}
-	if i < 0 {
-		return deny("access.scope", "%s does not have the %s permission for %s. Current roles: %s", who.Name, p, t, listGrants(grants))
+	if !isCovered {
+		return newDenial("access.scope", "%s does not have the %s permission for %s. Current roles: %s",
+			caller.Name, permission, target, formatGrants(grants))
 	}
-	if len(narrow) > 0 && s.covering(narrow, p, t) < 0 {
-		return deny("access.token", "token %s of %s does not have the %s permission for %s. The token is limited to %s", who.TokenID, who.Name, p, t, listGrants(narrow))
+	if len(tokenGrants) > 0 && s.indexOfCoveringGrant(tokenGrants, permission, target) < 0 {
+		return newDenial("access.token",
+			"token %s of %s does not have the %s permission for %s. The token is limited to %s",
+			caller.TokenID, caller.Name, permission, target, formatGrants(tokenGrants))
 	}
-	if p == PermissionFence {
-		if refused := s.onBehalf(who, grants, narrow, t); refused.Rule != "" {
-			return refused
+	if permission == PermissionFence {
+		if denial := s.checkFenceRequester(caller, grants, tokenGrants, target); denial.Rule != "" {
+			return denial
 		}
 	}
 	return Decision{true, "access.role", "a role of the caller allows this action"}
 }
 
-// grants returns what somebody was given, and what their token narrows it to.
-func (s *Directory) grants(who Caller) (all, narrow []Grant, refused Decision) {
-	if who.Kind == KindWitness {
+// lookupGrants returns the caller's current grants, and the grants to which the caller's token is
+// restricted. tokenGrants is empty if there is no restriction. If the caller is unknown or
+// disabled, or its token was revoked, the returned denial has a non-empty Rule.
+func (s *Directory) lookupGrants(caller Caller) (grants, tokenGrants []Grant, denial Decision) {
+	if caller.Kind == KindWitness {
 		return []Grant{{Role: KindWitness}}, nil, Decision{}
 	}
-	p := s.Principal(who.Name)
+	p := s.Principal(caller.Name)
 	switch {
-	case who.Name == "":
-		return nil, nil, deny("access.unknown", "authentication is required. Use a client certificate or a token")
-	case p == nil && len(who.Roles) > 0:
-		return who.Roles, nil, Decision{}
+	case caller.Name == "":
+		return nil, nil, newDenial("access.unknown", "authentication is required. Use a client certificate or a token")
+	case p == nil && len(caller.Roles) > 0:
+		return caller.Roles, nil, Decision{}
 	case p == nil:
-		return nil, nil, deny("access.unknown", "principal %q does not exist or was removed", who.Name)
+		return nil, nil, newDenial("access.unknown", "principal %q does not exist or was removed", caller.Name)
 	case p.Disabled:
-		return nil, nil, deny("access.disabled", "principal %s is disabled. Ask an admin to enable it", who.Name)
-	case who.TokenID == "":
+		return nil, nil, newDenial("access.disabled", "principal %s is disabled. Ask an admin to enable it",
+			caller.Name)
+	case caller.TokenID == "":
 		return p.Roles, nil, Decision{}
 	}
-	if t := p.Token(who.TokenID); t != nil {
+	if t := p.Token(caller.TokenID); t != nil {
 		return p.Roles, t.Roles, Decision{}
 	}
-	return nil, nil, deny("access.token", "token %s of %s was revoked. Ask an admin for a new token", who.TokenID, who.Name)
+	return nil, nil, newDenial("access.token", "token %s of %s was revoked. Ask an admin for a new token",
+		caller.TokenID, caller.Name)
 }
 
-// covering returns the place of the first grant that allows p to all of a
-// target, or -1.
-func (s *Directory) covering(grants []Grant, p Permission, t Target) int {
-	return slices.IndexFunc(grants, func(g Grant) bool { return g.Allows(p) && s.covers(g, p, t) })
+// indexOfCoveringGrant returns the index of the first grant that includes the permission and whose
+// scope covers the whole target. It returns -1 if there is none.
+func (s *Directory) indexOfCoveringGrant(grants []Grant, p Permission, t Target) int {
+	return slices.IndexFunc(grants, func(g Grant) bool { return g.Allows(p) && s.scopeCovers(g, p, t) })
 }
 
 // isForOtherMember reports whether a grant is for the target's cluster, but for another member.
@@ -142,36 +180,43 @@ func (g Grant) excludesMember(member string) bool {
 	return g.Member != "" && member != "" && g.Member != member
 }
 
-// covers says whether a target lies in the scope of a grant, all of it.
-func (s *Directory) covers(g Grant, p Permission, t Target) bool {
-	if g.excludesMember(t.Member) {
+// scopeCovers reports whether the whole target lies within the scope of a grant, and the tier of
+// the target's cluster lets the grant's role use the permission.
+func (s *Directory) scopeCovers(grant Grant, permission Permission, target Target) bool {
+	if grant.excludesMember(target.Member) {
 		return false
 	}
-	cluster, site := t.Cluster, ""
-	if t.Host != "" {
-		spec := s.HostSpec(t.Host)
+	cluster, site := target.Cluster, ""
+	if target.Host != "" {
+		spec := s.HostSpec(target.Host)
 		if spec == nil {
-			return g.unbounded() // only who may see everything is told that something is not there
+			// Only a caller with an unscoped role may learn that a host does not exist.
+			return grant.isUnscoped()
 		}
 		site = spec.Site
 	}
-	if !s.Scopes.TierAllows(cluster, g.Role, p) {
+	if !s.Scopes.TierAllows(cluster, grant.Role, permission) {
 		return false
 	}
-	if t.AllowPartial || g.unbounded() {
+	if target.AllowPartial || grant.isUnscoped() {
 		return true
 	}
-	tier, only, declared := s.Scopes.TierAndSite(cluster)
-	if t.Host == "" {
-		site = only
+	tier, onlySite, configured := s.Scopes.TierAndSite(cluster)
+	if target.Host == "" {
+		site = onlySite
 	}
-	own, ofCluster := strings.CutPrefix(g.Role, roleCluster)
+	roleCluster, isClusterRole := strings.CutPrefix(grant.Role, clusterRolePrefix)
 	switch {
-	case t.Host == "" && !declared,
-		ofCluster && (!declared || own != cluster),
-		g.Cluster != "" && (!declared || g.Cluster != cluster),
-		g.Site != "" && g.Site != site,
-		g.Tier != "" && (!declared || g.Tier != tier):
+	case target.Host == "" && !configured:
+		// A scoped grant never covers everything, a witness, or an unknown cluster.
+		return false
+	case isClusterRole && (!configured || roleCluster != cluster):
+		return false
+	case grant.Cluster != "" && (!configured || grant.Cluster != cluster):
+		return false
+	case grant.Site != "" && grant.Site != site:
+		return false
+	case grant.Tier != "" && (!configured || grant.Tier != tier):
 		return false
 	}
 	return true
@@ -180,52 +225,61 @@ func (s *Directory) covers(g Grant, p Permission, t Target) bool {
 // coversHost reports whether a grant covers a host for at least one of the clusters on it.
 func (s *Directory) coversHost(g Grant, p Permission, host string) bool {
 	for name := range s.Scopes.AffectedClusterNames("", host) {
-		if s.covers(g, p, Target{Cluster: name, Host: host}) {
+		if s.scopeCovers(g, p, Target{Cluster: name, Host: host}) {
 			return true
 		}
 	}
 	_, clustered := s.Placements[host]
-	return !clustered && s.covers(g, p, Target{Host: host})
+	return !clustered && s.scopeCovers(g, p, Target{Host: host})
 }
 
-// onBehalf looks at the second half of a fence order: it needs a role and a
-// vote. The vote is that of the requester, which the state machine judges
-// (package cluster); here it is made sure that nobody borrows a foreign one. A
-// Person may order in their own name, a program may not: a stolen secret of the
-// side that lost could power off the side that won.
-func (s *Directory) onBehalf(who Caller, grants, narrow []Grant, t Target) Decision {
-	asks, known := "", false
-	if t.Requester != "" {
-		if asks, known = s.Scopes.RequesterHost(t.Requester, t.Host); !known {
-			return deny("access.requester", "the requester %q is not a configured host, address or member. "+
-				"Set the requester to the cluster member that asks for the fencing", t.Requester)
+// checkFenceRequester checks that the caller may make a fence request on behalf of
+// target.Requester. It returns the zero Decision if so, and a denial otherwise.
+//
+// A fence request needs both a role and the vote of its requester, which is the cluster member that
+// wants the fencing. Package cluster checks the vote. This function ensures that a caller cannot
+// borrow the vote of a member outside its scope.
+//
+// A user may fence without a requester. A service account may do so only if it is an admin or the
+// host belongs to no cluster. Otherwise a stolen credential from the losing side of a partition
+// could power off the winning side.
+func (s *Directory) checkFenceRequester(caller Caller, grants, tokenGrants []Grant, target Target) Decision {
+	requesterHost, known := "", false
+	if target.Requester != "" {
+		if requesterHost, known = s.Scopes.RequesterHost(target.Requester, target.Host); !known {
+			return newDenial("access.requester", "the requester %q is not a configured host, address or member. "+
+				"Set the requester to the cluster member that asks for the fencing", target.Requester)
 		}
 	}
-	_, clustered := s.Placements[t.Host]
-	fits := func(g Grant) bool {
+	_, isInCluster := s.Placements[target.Host]
+	allowsRequest := func(g Grant) bool {
 		switch {
-		case !g.Allows(PermissionFence) || !s.covers(g, PermissionFence, t):
+		case !g.Allows(PermissionFence) || !s.scopeCovers(g, PermissionFence, target):
 			return false
-		case asks == "":
-			return g.As == "" && (who.Kind == KindUser || !clustered || g.Role == RoleAdmin)
+		case requesterHost == "":
+			mayOmitRequester := caller.Kind == KindUser || !isInCluster || g.Role == RoleAdmin
+			return g.As == "" && mayOmitRequester
 		case g.As != "":
-			as, ok := s.Scopes.RequesterHost(g.As, t.Host)
-			return ok && as == asks
+			as, ok := s.Scopes.RequesterHost(g.As, target.Host)
+			return ok && as == requesterHost
 		}
-		return s.coversHost(g, PermissionFence, asks)
+		return s.coversHost(g, PermissionFence, requesterHost)
 	}
+	principalAllows := slices.ContainsFunc(grants, allowsRequest)
 	switch {
-	case slices.ContainsFunc(grants, fits) && (len(narrow) == 0 || slices.ContainsFunc(narrow, fits)):
+	case principalAllows && (len(tokenGrants) == 0 || slices.ContainsFunc(tokenGrants, allowsRequest)):
 		return Decision{}
-	case asks == "":
-		return deny("access.vote", "%s cannot power %s off or on, because the request has no valid requester. "+
+	case requesterHost == "":
+		return newDenial("access.vote", "%s cannot power %s off or on, because the request has no valid requester. "+
 			"Set the requester to the cluster member that wants this action. "+
-			"That member must be the primary, or a corosync node that has the quorum device's vote", who.Name, t.Host)
+			"That member must be the primary, or a corosync node that has the quorum device's vote",
+			caller.Name, target.Host)
 	}
-	return deny("access.requester", "%s is not allowed to make requests on behalf of %s. Current roles: %s", who.Name, t.Requester, listGrants(grants))
+	return newDenial("access.requester", "%s is not allowed to make requests on behalf of %s. Current roles: %s",
+		caller.Name, target.Requester, formatGrants(grants))
 }
 
-// String names a target in a sentence.
+// String describes the target for use in a message, such as "host db1".
 func (t Target) String() string {
 	switch {
 	case t.RequestID != "":
@@ -244,10 +298,12 @@ func (t Target) String() string {
 	return "all clusters"
 }
 
-func listGrants(list []Grant) message.Message {
+// formatGrants returns a message that lists the grants.
+func formatGrants(list []Grant) message.Message {
 	return message.New("access.roles", "roles", grantNames(list))
 }
 
+// grantNames formats each grant as a string.
 func grantNames(list []Grant) []string {
 	names := make([]string, len(list))
 	for i, g := range list {
@@ -256,6 +312,6 @@ func grantNames(list []Grant) []string {
 	return names
 }
 
-// LoginPrefix begins the name of somebody who is known by an identity provider
-// alone. No principal can be called so.
+// LoginPrefix starts the name of a caller who is known only to the identity provider. No configured
+// principal can have such a name.
 const LoginPrefix = "oidc:"

@@ -20,10 +20,12 @@ func TestAuthorize(t *testing.T) {
 	crm, pay := access.Target{Cluster: "crm"}, access.Target{Cluster: "pay"}
 	on := func(name, requester string) access.Target { return access.Target{Host: name, Requester: requester} }
 	for _, tc := range []struct {
-		roles  string // separated by commas; a program if it begins with "program"
+		// roles is a comma-separated list. A leading "program" makes the caller a service account.
+		roles  string
 		may    access.Permission
 		target access.Target
-		rule   string // "" = allowed
+		// rule is the rule that denies access, or "" if access is allowed.
+		rule string
 	}{
 		{"viewer", access.PermissionRead, everything, ""},
 		{"viewer", access.PermissionSwitchover, crm, "access.role"},
@@ -52,7 +54,8 @@ func TestAuthorize(t *testing.T) {
 		{"program,approver", access.PermissionApprove, on("n1", ""), "access.user-required"},
 		{"program,admin", access.PermissionConfirmOff, on("n1", ""), "access.user-required"},
 		{"fencer", access.PermissionFence, on("n1", ""), ""},
-		{"fencer", access.PermissionFence, on("s1", ""), "access.scope"}, // the tier is for admins
+		// The tier allows only admins to fence.
+		{"fencer", access.PermissionFence, on("s1", ""), "access.scope"},
 		{"admin", access.PermissionFence, on("s1", ""), ""},
 		{"fencer", access.PermissionConfirmOff, on("n1", ""), ""},
 		{"fencer cluster=crm", access.PermissionFence, on("n1", "n2"), ""},
@@ -94,11 +97,16 @@ func TestAuthorize(t *testing.T) {
 	}
 }
 
-func TestAuthorizeStrangers(t *testing.T) {
+// TestAuthorizeKindsOfCaller checks unknown callers, restricted and revoked tokens, identity
+// provider users, and witnesses.
+func TestAuthorizeKindsOfCaller(t *testing.T) {
 	l := memlog.NewTwoSites(t)
 	l.Must(l.SetPrincipalCommand("anna", access.KindUser, "admin"))
 	token := func(id string, roles ...access.Grant) access.AddToken {
-		return access.AddToken{Principal: "anna", Token: access.Token{ID: id, Hash: strings.Repeat("a", 64), CreatedBy: "root", Roles: roles}}
+		return access.AddToken{
+			Principal: "anna",
+			Token:     access.Token{ID: id, Hash: strings.Repeat("a", 64), CreatedBy: "root", Roles: roles},
+		}
 	}
 	l.Must(token("narrow", access.Grant{Role: "viewer", Cluster: "crm"}))
 	l.Must(membership.RecordChange{Op: membership.OpRemove, Name: "w5"})
@@ -109,61 +117,157 @@ func TestAuthorizeStrangers(t *testing.T) {
 		target access.Target
 		rule   string
 	}{
-		"nobody":                 {access.Caller{}, access.PermissionRead, crm, "access.unknown"},
-		"not declared":           {access.Caller{Name: "eve", Kind: access.KindUser}, access.PermissionRead, crm, "access.unknown"},
-		"narrow token":           {access.Caller{Name: "anna", Kind: access.KindUser, TokenID: "narrow"}, access.PermissionRead, crm, ""},
-		"narrow token elsewhere": {access.Caller{Name: "anna", Kind: access.KindUser, TokenID: "narrow"}, access.PermissionRead, pay, "access.token"},
-		"narrow token, writes":   {access.Caller{Name: "anna", Kind: access.KindUser, TokenID: "narrow"}, access.PermissionSwitchover, crm, "access.token"},
-		"revoked token":          {access.Caller{Name: "anna", Kind: access.KindUser, TokenID: "gone"}, access.PermissionRead, crm, "access.token"},
-		"roles of a declared one": {
-			access.Caller{Name: "anna", Kind: access.KindUser, TokenID: "narrow", Roles: []access.Grant{{Role: "admin"}}}, access.PermissionSwitchover, crm, "access.token",
+		"nobody": {access.Caller{}, access.PermissionRead, crm, "access.unknown"},
+		"not declared": {
+			access.Caller{Name: "eve", Kind: access.KindUser},
+			access.PermissionRead,
+			crm,
+			"access.unknown",
 		},
-		"by groups":              {access.Caller{Name: "oidc:eve", Kind: access.KindUser, Roles: []access.Grant{{Role: "viewer"}}}, access.PermissionRead, crm, ""},
-		"witness reads":          {access.Caller{Name: "witness:w4", Kind: access.KindWitness}, access.PermissionRead, access.Target{}, ""},
-		"removed witness reads":  {access.Caller{Name: "witness:w5", Kind: access.KindWitness}, access.PermissionRead, access.Target{AllowPartial: true}, "access.witness"},
-		"removed witness leaves": {access.Caller{Name: "witness:w5", Kind: access.KindWitness}, access.PermissionWitnesses, access.Target{Witness: "w5"}, ""},
-		"witness joins":          {access.Caller{Name: "witness:w4", Kind: access.KindWitness}, access.PermissionWitnesses, access.Target{Witness: "w4"}, ""},
-		"witness expels":         {access.Caller{Name: "witness:w4", Kind: access.KindWitness}, access.PermissionWitnesses, access.Target{Witness: "w1"}, "access.witness"},
-		"witness leads":          {access.Caller{Name: "witness:w4", Kind: access.KindWitness}, access.PermissionWitnesses, access.Target{}, "access.witness"},
-		"witness fences":         {access.Caller{Name: "witness:w4", Kind: access.KindWitness}, access.PermissionFence, access.Target{Host: "n1"}, "access.witness"},
-		"witness configures":     {access.Caller{Name: "witness:w4", Kind: access.KindWitness}, access.PermissionConfigure, access.Target{}, "access.witness"},
+		"narrow token": {
+			access.Caller{Name: "anna", Kind: access.KindUser, TokenID: "narrow"},
+			access.PermissionRead,
+			crm,
+			"",
+		},
+		"narrow token elsewhere": {
+			access.Caller{Name: "anna", Kind: access.KindUser, TokenID: "narrow"},
+			access.PermissionRead,
+			pay,
+			"access.token",
+		},
+		"narrow token, writes": {
+			access.Caller{Name: "anna", Kind: access.KindUser, TokenID: "narrow"},
+			access.PermissionSwitchover,
+			crm,
+			"access.token",
+		},
+		"revoked token": {
+			access.Caller{Name: "anna", Kind: access.KindUser, TokenID: "gone"},
+			access.PermissionRead,
+			crm,
+			"access.token",
+		},
+		"roles of a declared one": {
+			access.Caller{
+				Name:    "anna",
+				Kind:    access.KindUser,
+				TokenID: "narrow",
+				Roles:   []access.Grant{{Role: "admin"}},
+			},
+			access.PermissionSwitchover,
+			crm,
+			"access.token",
+		},
+		"by groups": {
+			access.Caller{Name: "oidc:eve", Kind: access.KindUser, Roles: []access.Grant{{Role: "viewer"}}},
+			access.PermissionRead,
+			crm,
+			"",
+		},
+		"witness reads": {
+			access.Caller{Name: "witness:w4", Kind: access.KindWitness},
+			access.PermissionRead,
+			access.Target{},
+			"",
+		},
+		"removed witness reads": {
+			access.Caller{Name: "witness:w5", Kind: access.KindWitness},
+			access.PermissionRead,
+			access.Target{AllowPartial: true},
+			"access.witness",
+		},
+		"removed witness leaves": {
+			access.Caller{Name: "witness:w5", Kind: access.KindWitness},
+			access.PermissionWitnesses,
+			access.Target{Witness: "w5"},
+			"",
+		},
+		"witness joins": {
+			access.Caller{Name: "witness:w4", Kind: access.KindWitness},
+			access.PermissionWitnesses,
+			access.Target{Witness: "w4"},
+			"",
+		},
+		"witness expels": {
+			access.Caller{Name: "witness:w4", Kind: access.KindWitness},
+			access.PermissionWitnesses,
+			access.Target{Witness: "w1"},
+			"access.witness",
+		},
+		"witness leads": {
+			access.Caller{Name: "witness:w4", Kind: access.KindWitness},
+			access.PermissionWitnesses,
+			access.Target{},
+			"access.witness",
+		},
+		"witness fences": {
+			access.Caller{Name: "witness:w4", Kind: access.KindWitness},
+			access.PermissionFence,
+			access.Target{Host: "n1"},
+			"access.witness",
+		},
+		"witness configures": {
+			access.Caller{Name: "witness:w4", Kind: access.KindWitness},
+			access.PermissionConfigure,
+			access.Target{},
+			"access.witness",
+		},
 	} {
-		if got := l.State().Authorize(tc.who, tc.may, tc.target); got.Allowed != (tc.rule == "") || !got.Allowed && got.Rule != tc.rule {
+		if got := l.State().Authorize(tc.who, tc.may, tc.target); got.Allowed != (tc.rule == "") ||
+			!got.Allowed && got.Rule != tc.rule {
 			t.Errorf("%s: %+v, want %q", name, got, tc.rule)
 		}
 	}
 }
 
-// Who may not do something is told which role may.
+// TestRefusalNamesTheRoles checks that a denial names the roles that have the permission.
 func TestRefusalNamesTheRoles(t *testing.T) {
 	s := witness.New()
-	p := s.Authorize(access.Caller{Name: "bob", Kind: access.KindUser, Roles: []access.Grant{{Role: "viewer"}}}, access.PermissionSwitchover, access.Target{})
-	if want := "bob does not have the switchover permission. This requires a role such as admin or operator. Current roles: viewer"; p.Allowed || p.Reason != want {
+	p := s.Authorize(access.Caller{Name: "bob", Kind: access.KindUser, Roles: []access.Grant{{Role: "viewer"}}},
+		access.PermissionSwitchover, access.Target{})
+	want := "bob does not have the switchover permission. This requires a role such as admin or operator. " +
+		"Current roles: viewer"
+	if p.Allowed || p.Reason != want {
 		t.Errorf("%+v, not %q", p, want)
 	}
 }
 
-// opens wants a program to be let at the keys below these prefixes, and at no others.
-func opens(l *memlog.Log, who access.Caller, want ...string) {
+// assertWritablePrefixes checks that a caller may write exactly the keys below the given prefixes.
+func assertWritablePrefixes(l *memlog.Log, caller access.Caller, want ...string) {
 	l.T.Helper()
-	if got, all := l.State().WritableKeyPrefixes(who); all || !slices.Equal(slices.Compact(got), want) {
-		l.T.Errorf("%+v may use %v, or all: %t; want %v", who, got, all, want)
+	if got, all := l.State().WritableKeyPrefixes(caller); all || !slices.Equal(slices.Compact(got), want) {
+		l.T.Errorf("%+v may use %v, or all: %t; want %v", caller, got, all, want)
 	}
 }
 
-// A token for the keys of one cluster opens them, whatever its principal may do
-// beside that, and no others.
+// TestKeysOfANarrowToken checks that a token that is restricted to one cluster gives access to no
+// other keys, and to that cluster's keys only if its principal has access too.
 func TestKeysOfANarrowToken(t *testing.T) {
-	for role, want := range map[string][]string{"admin": {"/service/crm/"}, "cluster:crm": {"/service/crm/"}, "cluster:pay": nil} {
+	for role, want := range map[string][]string{
+		"admin":       {"/service/crm/"},
+		"cluster:crm": {"/service/crm/"},
+		"cluster:pay": nil,
+	} {
 		l := memlog.NewTwoSites(t)
 		l.Must(l.SetPrincipalCommand("patroni", access.KindServiceAccount, role))
-		l.Must(access.AddToken{Principal: "patroni", Token: access.Token{ID: "t", Hash: strings.Repeat("a", 64), CreatedBy: "root", Roles: []access.Grant{{Role: "cluster:crm"}}}})
-		opens(l, access.Caller{Name: "patroni", Kind: access.KindServiceAccount, TokenID: "t"}, want...)
+		l.Must(access.AddToken{
+			Principal: "patroni",
+			Token: access.Token{
+				ID:        "t",
+				Hash:      strings.Repeat("a", 64),
+				CreatedBy: "root",
+				Roles:     []access.Grant{{Role: "cluster:crm"}},
+			},
+		})
+		assertWritablePrefixes(l, access.Caller{Name: "patroni", Kind: access.KindServiceAccount, TokenID: "t"},
+			want...)
 	}
 }
 
-// TestRoleOfAScope: the scope of a declared cluster is no name of a cluster. A role
-// for that name must not open the keys, or take the place, of a holder there.
+// TestRoleOfAScope checks that the Patroni scope of a configured cluster does not count as a
+// cluster name. A role for that name must not give access to the cluster's keys, which would let
+// its holder take the primary's place.
 func TestRoleOfAScope(t *testing.T) {
 	l := memlog.NewTwoSites(t)
 	cfg := l.Config()
@@ -172,12 +276,13 @@ func TestRoleOfAScope(t *testing.T) {
 	l.Must(witness.Configure{Config: cfg})
 	for _, scope := range []string{"main", "web"} {
 		l.Must(l.SetPrincipalCommand("patroni-"+scope, access.KindServiceAccount, "cluster:"+scope))
-		opens(l, access.Caller{Name: "patroni-" + scope, Kind: access.KindServiceAccount})
+		assertWritablePrefixes(l, access.Caller{Name: "patroni-" + scope, Kind: access.KindServiceAccount})
 	}
 }
 
-// TestDeclaredByAnotherName: whoever declares a running database by another name than
-// its scope closes its keys to the role that it has, and is told before.
+// TestDeclaredByAnotherName configures a running database under a name that differs from its
+// Patroni scope. The existing role would lose access to the keys, so the change must need
+// confirmation.
 func TestDeclaredByAnotherName(t *testing.T) {
 	l := memlog.NewTwoSites(t)
 	l.Must(l.SetPrincipalCommand("patroni", access.KindServiceAccount, "cluster:demo"))
@@ -193,11 +298,13 @@ func TestDeclaredByAnotherName(t *testing.T) {
 	l.ExpectRejectedAs(entry.CodeRefused, api.RuleConfigConfirm, witness.Configure{Config: cfg})
 	l.Must(l.SetPrincipalCommand("patroni", access.KindServiceAccount, "cluster:demo", "cluster:shop"))
 	l.Must(witness.Configure{Config: cfg})
-	if got, _ := l.State().WritableKeyPrefixes(access.Caller{Name: "patroni", Kind: access.KindServiceAccount}); !slices.Equal(got, []string{"/service/demo/"}) {
+	caller := access.Caller{Name: "patroni", Kind: access.KindServiceAccount}
+	if got, _ := l.State().WritableKeyPrefixes(caller); !slices.Equal(got, []string{"/service/demo/"}) {
 		t.Errorf("patroni may use %v", got)
 	}
 }
 
+// TestRefusedKey checks the advice that ExplainKeyDenial gives for each kind of key.
 func TestRefusedKey(t *testing.T) {
 	l := memlog.NewTwoSites(t)
 	for key, part := range map[string]string{

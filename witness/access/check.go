@@ -1,6 +1,7 @@
 package access
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -10,108 +11,128 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// checkPrincipal returns all faults of a principal at once.
+// checkPrincipal validates a principal, and returns one error that lists all problems. Its name,
+// certificate names and logins must not identify another principal.
 func (s *Directory) checkPrincipal(p *Principal) *entry.Error {
-	var faults []string
-	add := func(format string, args ...any) { faults = append(faults, fmt.Sprintf(format, args...)) }
+	var problems []string
+	addProblem := func(format string, args ...any) { problems = append(problems, fmt.Sprintf(format, args...)) }
 	if p.Name == AnonymousName || p.Name == BreakGlassName {
-		add("%q is reserved and cannot be the name of a principal. Choose another name", p.Name)
+		addProblem("%q is reserved and cannot be the name of a principal. Choose another name", p.Name)
 	} else if !textutil.IsValidName(p.Name) {
-		add("%q is not a valid principal name. Use at most 63 letters, digits, '-', '_' and '.'", p.Name)
+		addProblem("%q is not a valid principal name. Use at most 63 letters, digits, '-', '_' and '.'", p.Name)
 	}
 	if p.Kind != KindUser && p.Kind != KindServiceAccount {
-		add("the kind of a principal must be `%s` or `%s`, not %q", KindUser, KindServiceAccount, p.Kind)
+		addProblem("the kind of a principal must be `%s` or `%s`, not %q", KindUser, KindServiceAccount, p.Kind)
 	}
 	switch owner := s.Principal(p.Owner); {
 	case p.Owner == "":
 	case p.Kind != KindServiceAccount:
-		add("%q cannot be the owner of %s, because only a service account has an owner", p.Owner, p.Name)
+		addProblem("%q cannot be the owner of %s, because only a service account has an owner", p.Owner, p.Name)
 	case owner == nil || owner.Kind != KindUser:
-		add("%q cannot be the owner of %s, because the owner must be a configured user", p.Owner, p.Name)
+		addProblem("%q cannot be the owner of %s, because the owner must be a configured user", p.Owner, p.Name)
 	}
 	if len(p.Roles) > maxGrants || len(p.Certificates) > maxAliases || len(p.Logins) > maxAliases {
-		add("a principal can have at most %d roles, %d certificates and %d logins", maxGrants, maxAliases, maxAliases)
+		addProblem("a principal can have at most %d roles, %d certificates and %d logins",
+			maxGrants, maxAliases, maxAliases)
 	}
 	for _, g := range p.Roles {
-		if why := g.fault(); why != "" {
-			add("%s", why)
+		if err := g.validate(); err != nil {
+			addProblem("%s", err.Error())
 		}
 	}
 	for _, name := range p.Certificates {
-		if badAlias(name) {
-			add("cannot assign the certificate name %q to %s. The name must have 1 to 300 bytes and not be blank", name, p.Name)
+		if isInvalidAlias(name) {
+			addProblem("cannot assign the certificate name %q to %s. "+
+				"The name must have 1 to 300 bytes and not be blank", name, p.Name)
 		} else if other := s.PrincipalByCertificate(name); other != nil && other.Name != p.Name {
-			add("cannot assign the certificate name %q to %s. The name belongs to another principal", name, p.Name)
+			addProblem("cannot assign the certificate name %q to %s. The name belongs to another principal",
+				name, p.Name)
 		}
 	}
 	if other, taken := s.Lookup.certificates.Get(p.Name); taken && other != p.Name {
-		add("the name %q is taken. Certificates with that name already identify principal %s. Choose another name", p.Name, other)
+		addProblem("the name %q is taken. Certificates with that name already identify principal %s. "+
+			"Choose another name", p.Name, other)
 	}
 	for _, name := range p.Logins {
-		if badAlias(name) {
-			add("cannot assign the SSO login %q to %s. The login must have 1 to 300 bytes and not be blank", name, p.Name)
+		if isInvalidAlias(name) {
+			addProblem("cannot assign the SSO login %q to %s. The login must have 1 to 300 bytes and not be blank",
+				name, p.Name)
 		} else if other := s.PrincipalByLogin(name); other != nil && other.Name != p.Name {
-			add("cannot assign the SSO login %q to %s. The login belongs to another principal", name, p.Name)
+			addProblem("cannot assign the SSO login %q to %s. The login belongs to another principal", name, p.Name)
 		}
 	}
-	if len(faults) > 0 {
-		return entry.Errorf(entry.CodeInvalid, "%s", strings.Join(faults, "; "))
+	if len(problems) > 0 {
+		return entry.Errorf(entry.CodeInvalid, "%s", strings.Join(problems, "; "))
 	}
 	return nil
 }
 
-func badAlias(name string) bool { return strings.TrimSpace(name) == "" || len(name) > 300 }
+// isInvalidAlias reports whether a certificate name or a login is blank or too long.
+func isInvalidAlias(name string) bool { return strings.TrimSpace(name) == "" || len(name) > 300 }
 
-// fault says what is wrong with a grant, or "".
-func (g Grant) fault() string {
-	own, ofCluster := g.RoleCluster()
-	_, known := roles[g.Role]
+// validate returns an error if the grant has an unknown role, or a scope that is malformed or not
+// allowed for its role.
+func (g Grant) validate() error {
+	cluster, isClusterRole := g.RoleCluster()
+	_, isInTable := rolePermissions[g.Role]
+	isInternalRole := g.Role == KindWitness || g.Role == clusterRolePrefix
+	isGrantable := g.Role == RoleAdmin || (isInTable && !isInternalRole)
 	switch {
-	case ofCluster && !textutil.IsValidName(own):
-		return fmt.Sprintf("role %q does not contain a valid cluster name", g.Role)
-	case ofCluster && g != Grant{Role: g.Role, Member: g.Member}:
-		return fmt.Sprintf("role %s is already limited to its cluster. The only further limit that it accepts is `member=NAME`", g.Role)
-	case !ofCluster && g.Role != RoleAdmin && (!known || g.Role == KindWitness || g.Role == roleCluster):
-		return fmt.Sprintf("unknown role %q. Use viewer, operator, approver, fencer, admin, etcd-reader or cluster:NAME", g.Role)
+	case isClusterRole && !textutil.IsValidName(cluster):
+		return fmt.Errorf("role %q does not contain a valid cluster name", g.Role)
+	case isClusterRole && g != Grant{Role: g.Role, Member: g.Member}:
+		return fmt.Errorf("role %s is already limited to its cluster. "+
+			"The only further limit that it accepts is `member=NAME`", g.Role)
+	case !isClusterRole && !isGrantable:
+		return fmt.Errorf("unknown role %q. Use viewer, operator, approver, fencer, admin, etcd-reader or cluster:NAME",
+			g.Role)
 	case g.Role == RoleEtcdReader && (g.Cluster == "" || g.Site+g.Tier != ""):
-		return "the role etcd-reader must be limited to one cluster with `cluster=NAME`, and accepts no other scope"
-	case g.Member != "" && !ofCluster:
-		return fmt.Sprintf("the scope `member=%s` is valid only for the role `cluster:NAME`", textutil.TruncateName(g.Member))
+		return errors.New(
+			"the role etcd-reader must be limited to one cluster with `cluster=NAME`, and accepts no other scope",
+		)
+	case g.Member != "" && !isClusterRole:
+		return fmt.Errorf("the scope `member=%s` is valid only for the role `cluster:NAME`",
+			textutil.TruncateName(g.Member))
 	case g.Member != "" && !textutil.IsValidName(g.Member):
-		return fmt.Sprintf("%q is not a valid member name", textutil.TruncateName(g.Member))
+		return fmt.Errorf("%q is not a valid member name", textutil.TruncateName(g.Member))
 	case g.As != "" && g.Role != RoleFencer:
-		return fmt.Sprintf("the scope `as=%s` is valid only for the role `fencer`", g.As)
+		return fmt.Errorf("the scope `as=%s` is valid only for the role `fencer`", g.As)
 	}
 	for _, scope := range [...]string{g.Cluster, g.Site, g.Tier} {
 		if scope != "" && !textutil.IsValidName(scope) {
-			return fmt.Sprintf("%q is not a valid cluster, site or tier name", scope)
+			return fmt.Errorf("%q is not a valid cluster, site or tier name", scope)
 		}
 	}
 	if len(g.As) > 200 {
-		return "the host name in the role scope `as=` must have at most 200 characters"
+		return errors.New("the host name in the role scope `as=` must have at most 200 characters")
 	}
-	return ""
+	return nil
 }
 
+// checkToken returns an error if a new token is malformed, exceeds a size limit, or has the ID of
+// an existing token.
 func (s *Directory) checkToken(t *Token) *entry.Error {
 	isHash := len(t.Hash) == 64 && strings.Trim(t.Hash, "0123456789abcdef") == ""
 	switch {
 	case !textutil.IsValidName(t.ID) || !isHash || t.ExpiresAt < 0:
-		return entry.Errorf(entry.CodeInvalid, "the token was not created, because its ID, hash or expiry time is invalid")
-	case len(t.CreatedBy)+len(t.Description) > maxAccessText:
+		return entry.Errorf(entry.CodeInvalid,
+			"the token was not created, because its ID, hash or expiry time is invalid")
+	case len(t.CreatedBy)+len(t.Description) > maxTextBytes:
 		return entry.Errorf(entry.CodeInvalid, "the token was not created. "+
-			"Its description and the name of its creator must have at most %d bytes together", maxAccessText)
+			"Its description and the name of its creator must have at most %d bytes together", maxTextBytes)
 	case len(t.Roles) > maxGrants:
-		return entry.Errorf(entry.CodeInvalid, "the token was not created, because it has more than %d roles", maxGrants)
+		return entry.Errorf(entry.CodeInvalid, "the token was not created, because it has more than %d roles",
+			maxGrants)
 	}
 	for _, g := range t.Roles {
-		if why := g.fault(); why != "" {
-			return entry.Errorf(entry.CodeInvalid, "%s", why)
+		if err := g.validate(); err != nil {
+			return entry.Errorf(entry.CodeInvalid, "%s", err.Error())
 		}
 	}
-	if len(t.Accounts) > maxAccountsText {
-		return entry.Errorf(entry.CodeExhausted, "the token was not created, because too many SSO accounts were involved in creating your credential. "+
-			"Every token must record these accounts. Sign in directly with the identity provider and try again")
+	if len(t.Accounts) > maxAccountsBytes {
+		return entry.Errorf(entry.CodeExhausted,
+			"the token was not created, because too many SSO accounts were involved in creating your credential. "+
+				"Every token must record these accounts. Sign in directly with the identity provider and try again")
 	}
 	if p, _ := s.PrincipalByToken(t.ID); p != nil {
 		return entry.Errorf(entry.CodeConflict, "token %s already exists", t.ID)
@@ -119,7 +140,10 @@ func (s *Directory) checkToken(t *Token) *entry.Error {
 	return nil
 }
 
-func (tx Tx) setBreakGlass(c SetBreakGlassCodes) *entry.Error {
+// setBreakGlassCodes replaces all break-glass codes, which are single-use secrets for emergency
+// admin access. Each code records the identity provider accounts of the command's author, who knows
+// the codes.
+func (tx Tx) setBreakGlassCodes(c SetBreakGlassCodes) *entry.Error {
 	seen := map[string]bool{}
 	for _, g := range c.Codes {
 		if !textutil.IsValidName(g.ID) || len(g.Hash) != 64 || seen[g.ID] {
@@ -127,11 +151,12 @@ func (tx Tx) setBreakGlass(c SetBreakGlassCodes) *entry.Error {
 		}
 		seen[g.ID] = true
 	}
-	if len(c.Codes) > maxBreakGlass || len(c.By) > maxAccessText {
-		return entry.Errorf(entry.CodeInvalid, "at most %d break-glass codes are allowed", maxBreakGlass)
+	if len(c.Codes) > maxBreakGlassCodes || len(c.By) > maxTextBytes {
+		return entry.Errorf(entry.CodeInvalid, "at most %d break-glass codes are allowed", maxBreakGlassCodes)
 	}
 	if !tx.State.HasPrincipals() {
-		return entry.Refusedf("access.open", "break-glass codes are not needed while access control is disabled. Create an admin first")
+		return entry.Refusedf("access.open",
+			"break-glass codes are not needed while access control is disabled. Create an admin first")
 	}
 	tx.State.breakGlass = slices.Clone(c.Codes)
 	for i := range tx.State.breakGlass {
@@ -144,32 +169,43 @@ func (tx Tx) setBreakGlass(c SetBreakGlassCodes) *entry.Error {
 	return nil
 }
 
-// useBreakGlass uses up a code and opens the session that it stands for, as a
-// principal of its own: two codes are no two persons.
-func (tx Tx) useBreakGlass(c UseBreakGlassCode) *entry.Error {
-	i := slices.IndexFunc(tx.State.breakGlass, func(g BreakGlassCode) bool { return g.ID == c.ID })
+// useBreakGlassCode consumes a break-glass code, and stores the command's token as a temporary
+// admin session. All such sessions belong to one reserved principal, so that two codes do not count
+// as two people for an approval. Only the most recent sessions are kept.
+func (tx Tx) useBreakGlassCode(cmd UseBreakGlassCode) *entry.Error {
+	i := slices.IndexFunc(tx.State.breakGlass, func(g BreakGlassCode) bool { return g.ID == cmd.ID })
 	if i < 0 {
 		return entry.Refusedf("access.break-glass", "the break-glass code is wrong or was already used")
 	}
-	if err := tx.State.checkToken(&c.Token); err != nil {
+	if err := tx.State.checkToken(&cmd.Token); err != nil {
 		return err
 	}
-	if strings.TrimSpace(c.By) == "" || strings.TrimSpace(c.Reason) == "" || len(c.By)+len(c.Reason)+len(c.Witness)+len(c.Address) > maxAccessText || c.Token.ExpiresAt == 0 {
+	hasNameAndReason := strings.TrimSpace(cmd.By) != "" && strings.TrimSpace(cmd.Reason) != ""
+	textBytes := len(cmd.By) + len(cmd.Reason) + len(cmd.Witness) + len(cmd.Address)
+	if !hasNameAndReason || textBytes > maxTextBytes || cmd.Token.ExpiresAt == 0 {
 		return entry.Errorf(entry.CodeInvalid, "your name and a short reason are required to use a break-glass code")
 	}
-	c.Token.Accounts = tx.State.breakGlass[i].Accounts
+	cmd.Token.Accounts = tx.State.breakGlass[i].Accounts
 	tx.State.breakGlass = slices.Delete(slices.Clone(tx.State.breakGlass), i, i+1)
-	p := Principal{Name: BreakGlassName, Kind: KindUser, Roles: []Grant{{Role: RoleAdmin}}, CreatedAt: tx.State.Wall}
-	if old := tx.State.Principal(BreakGlassName); old != nil {
-		p.Tokens, p.CreatedAt = old.Tokens[max(0, len(old.Tokens)-glassSessions+1):], old.CreatedAt
+	principal := Principal{
+		Name:      BreakGlassName,
+		Kind:      KindUser,
+		Roles:     []Grant{{Role: RoleAdmin}},
+		CreatedAt: tx.State.Wall,
 	}
-	c.Token.CreatedAt, c.Token.LastUsedHour = tx.State.Wall, 0
-	p.Tokens, p.Version = append(slices.Clone(p.Tokens), c.Token), tx.Entry.Index
-	tx.State.storePrincipal(p.Name, &p)
+	if old := tx.State.Principal(BreakGlassName); old != nil {
+		principal.Tokens = old.Tokens[max(0, len(old.Tokens)-maxBreakGlassSessions+1):]
+		principal.CreatedAt = old.CreatedAt
+	}
+	cmd.Token.CreatedAt = tx.State.Wall
+	cmd.Token.LastUsedHour = 0
+	principal.Tokens = append(slices.Clone(principal.Tokens), cmd.Token)
+	principal.Version = tx.Entry.Index
+	tx.State.storePrincipal(principal.Name, &principal)
 	tx.Emit(entry.Event{
 		Kind: "break-glass", Severity: entry.SeverityAlert,
 		Message: message.New("access.break-glass",
-			"by", c.By, "witness", c.Witness, "address", c.Address, "reason", c.Reason,
+			"by", cmd.By, "witness", cmd.Witness, "address", cmd.Address, "reason", cmd.Reason,
 			"codes_left", len(tx.State.breakGlass)),
 	})
 	return nil

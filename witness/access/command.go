@@ -5,13 +5,13 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// The entries that change who may do what. By is the principal that asked, as
-// the front end has checked it.
+// These are the Raft log commands for access control. Unless noted otherwise, By is the principal
+// that sent the request, as authenticated by the front end.
 type (
-	// SetPrincipal declares a principal, or changes everything of it but its
-	// tokens. Base is the version that the author saw; zero means that there is
-	// none yet. A new one may come with its first token: on a port in clear the
-	// first principal of all could not come in otherwise.
+	// SetPrincipal creates a principal, or changes everything about it except its tokens.
+	// BaseVersion is the version that the author saw, or zero for a new principal. A new principal
+	// may come with its first token. Without that token, the first principal could not authenticate
+	// on an unencrypted port.
 	SetPrincipal struct {
 		Principal   Principal `json:"principal"`
 		BaseVersion uint64    `json:"base,omitempty"`
@@ -19,13 +19,13 @@ type (
 		By          string    `json:"by"`
 		Reason      string    `json:"reason,omitempty"`
 	}
-	// RemovePrincipal forgets a principal with its tokens.
+	// RemovePrincipal removes a principal and its tokens.
 	RemovePrincipal struct {
 		Name   string `json:"name"`
 		By     string `json:"by"`
 		Reason string `json:"reason,omitempty"`
 	}
-	// AddToken gives a principal one more token.
+	// AddToken adds a token to a principal.
 	AddToken struct {
 		Principal string `json:"principal"`
 		Token     Token  `json:"token"`
@@ -41,75 +41,82 @@ type (
 		Codes []BreakGlassCode `json:"codes"`
 		By    string           `json:"by"`
 	}
-	// BreakGlassCode opens the door once when nothing else does. Only its hash is kept.
+	// BreakGlassCode is a single-use secret that gives temporary admin access when no other way to
+	// sign in works. Only its hash is stored.
 	BreakGlassCode struct {
-		ID   string `json:"id"`
-		Hash string `json:"hash"` // SHA-256 of the whole code, in hexadecimal
+		ID string `json:"id"`
+		// Hash is the SHA-256 of the whole code, in hexadecimal.
+		Hash string `json:"hash"`
 
-		Accounts entry.Accounts `json:"accounts,omitempty"` // as in Token
+		Accounts entry.Accounts `json:"accounts,omitempty"` // see Token.Accounts
 	}
-	// UseBreakGlassCode uses up a code. Token is the short session that it gives.
+	// UseBreakGlassCode consumes a break-glass code. Token is the short-lived credential that the
+	// user gets in return.
 	UseBreakGlassCode struct {
-		ID      string `json:"id"`
-		Token   Token  `json:"token"`
-		By      string `json:"by"` // the person, as they say
+		ID    string `json:"id"`
+		Token Token  `json:"token"`
+		// By is the unverified name that the user gave.
+		By      string `json:"by"`
 		Reason  string `json:"reason"`
 		Witness string `json:"witness"`
 		Address string `json:"address,omitempty"`
 	}
-	// ReviewAccess records that somebody has looked at what these principals may
-	// do, and found it right.
+	// ReviewAccess records that a reviewer has checked the permissions of these principals and
+	// confirmed them.
 	ReviewAccess struct {
 		Principals []string `json:"principals"`
 		By         string   `json:"by"`
 		Reason     string   `json:"reason"`
 	}
-	// CloseClusterAccess ends the time in which the programs of a cluster need no
-	// principal.
+	// CloseClusterAccess ends a cluster's exemption from access control, so that its clients need
+	// credentials.
 	CloseClusterAccess struct {
 		Cluster string `json:"cluster"`
 		By      string `json:"by"`
 		Reason  string `json:"reason,omitempty"`
 	}
-	// ActivityReport has what one witness saw of logins and refusals within some
-	// seconds. Number rises by one with each report of a witness since Boot, so
-	// that one whose fate was not known can be proposed again and counts once.
+	// ActivityReport holds the logins and denials that one witness saw within a few seconds. BootID
+	// identifies one run of the witness, and Seq increases by one with each report of that run. A
+	// report whose outcome is unknown can therefore be proposed again, and still counts once.
 	ActivityReport struct {
-		Witness string         `json:"witness"`
-		BootID  uint64         `json:"boot"`
-		Seq     uint64         `json:"n"`
-		Hour    int64          `json:"hour"` // Unix hour, by the clock of the witness
+		Witness string `json:"witness"`
+		BootID  uint64 `json:"boot"`
+		Seq     uint64 `json:"n"`
+		// Hour counts the hours since the Unix epoch, by the clock of the witness.
+		Hour    int64          `json:"hour"`
 		Logins  []LoginRecord  `json:"logins,omitempty"`
 		Denials []DenialRecord `json:"refused,omitempty"`
 	}
-	// LoginRecord is the first use of a principal, and token, within an hour.
+	// LoginRecord is the first login of a principal, or of one of its tokens, within an hour.
 	LoginRecord struct {
 		Principal  string `json:"principal"`
 		Token      string `json:"token,omitempty"`
 		AuthMethod string `json:"how"` // certificate, token, oidc
 		Address    string `json:"address,omitempty"`
 	}
-	// DenialRecord counts refusals of one kind. Addresses are those with the most;
-	// Count has them all.
+	// DenialRecord counts the denials that have the same kind, principal and rule. Addresses lists
+	// only the most frequent source addresses, whereas Count includes all denials.
 	DenialRecord struct {
-		Kind      string         `json:"kind"`          // login, or access
-		Principal string         `json:"who,omitempty"` // the principal, or the id of a token as it was shown
-		Rule      string         `json:"rule,omitempty"`
-		Reason    string         `json:"text,omitempty"` // of the first one
+		Kind string `json:"kind"` // DenialLogin or DenialAccess
+		// Principal is the name of the principal, or the ID of the presented token.
+		Principal string `json:"who,omitempty"`
+		Rule      string `json:"rule,omitempty"`
+		// Reason is the reason for the first denial.
+		Reason    string         `json:"text,omitempty"`
 		Count     uint64         `json:"count"`
 		Addresses []AddressCount `json:"addresses,omitempty"`
 	}
-	// AddressCount is how often something came from an address.
+	// AddressCount is the number of denials for one source address.
 	AddressCount struct {
 		Address string `json:"address"`
 		Count   uint64 `json:"count"`
 	}
 )
 
-// The kinds of refusal.
+// These are the values of [DenialRecord.Kind].
 const (
-	DenialLogin  = "login"  // nobody could be recognised
-	DenialAccess = "access" // somebody known may not do that
+	DenialLogin  = "login"  // The caller could not be authenticated.
+	DenialAccess = "access" // The authenticated caller lacks the permission.
 )
 
 func (SetPrincipal) CommandName() string       { return "set-principal" }
@@ -122,8 +129,8 @@ func (ReviewAccess) CommandName() string       { return "review-access" }
 func (CloseClusterAccess) CommandName() string { return "close-cluster" }
 func (ActivityReport) CommandName() string     { return "access-report" }
 
-// All but the report are attributable: their events name who asked, and a refusal
-// is an event too.
+// These commands implement [entry.Attributable]: their events name the requester, and their
+// rejection is recorded as an event too. ActivityReport does not implement it.
 var (
 	_ entry.Attributable = SetPrincipal{}
 	_ entry.Attributable = RemovePrincipal{}
@@ -135,35 +142,43 @@ var (
 	_ entry.Attributable = CloseClusterAccess{}
 )
 
+// Requester returns the author and a description of the command, for events.
 func (c SetPrincipal) Requester() (by string, what message.Message) {
 	return c.By, message.New("command.set-principal",
-		"principal", c.Principal.Name, "roles", c.Principal.describe())
+		"principal", c.Principal.Name, "roles", c.Principal.describeRoles())
 }
 
+// Requester returns the author and a description of the command, for events.
 func (c RemovePrincipal) Requester() (by string, what message.Message) {
 	return c.By, message.New("command.remove-principal", "principal", c.Name)
 }
 
+// Requester returns the author and a description of the command, for events.
 func (c AddToken) Requester() (by string, what message.Message) {
 	return c.Token.CreatedBy, message.New("command.issue-token", "principal", c.Principal)
 }
 
+// Requester returns the author and a description of the command, for events.
 func (c RevokeToken) Requester() (by string, what message.Message) {
 	return c.By, message.New("command.revoke-token", "token", c.ID)
 }
 
+// Requester returns the author and a description of the command, for events.
 func (c SetBreakGlassCodes) Requester() (by string, what message.Message) {
 	return c.By, message.New("command.break-glass-codes")
 }
 
+// Requester returns the author and a description of the command, for events.
 func (c UseBreakGlassCode) Requester() (by string, what message.Message) {
 	return c.By, message.New("command.break-glass")
 }
 
+// Requester returns the author and a description of the command, for events.
 func (c ReviewAccess) Requester() (by string, what message.Message) {
 	return c.By, message.New("command.review-access")
 }
 
+// Requester returns the author and a description of the command, for events.
 func (c CloseClusterAccess) Requester() (by string, what message.Message) {
 	return c.By, message.New("command.close-access", "cluster", c.Cluster)
 }

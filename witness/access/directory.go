@@ -12,70 +12,97 @@ import (
 	"github.com/quorate/quorate/witness/kv"
 )
 
-// Directory is who may ask the witnesses for what.
+// Directory is the replicated access control state: the principals with their roles and
+// credentials, the break-glass codes, and the sessions that were signed out.
 type Directory struct {
 	*host.Inventory
 	Scopes ScopeResolver
 
-	principals   kv.Map[string, *Principal]
-	Lookup       directory                      // finds them; in no snapshot
-	breakGlass   []BreakGlassCode               // not used yet; replaced, never changed
-	openClusters []string                       // whose programs need no principal yet; replaced, never changed
-	reports      kv.Map[string, ReportPosition] // the last access report of each witness
-	signedOut    kv.Map[string, SignOut]        // by token or login
+	principals kv.Map[string, *Principal]
+	// Lookup indexes the principals by credential. It is derived data, and is not stored in
+	// snapshots.
+	Lookup principalIndex
+	// breakGlass holds the unused codes. The slice is replaced, and never modified in place.
+	breakGlass []BreakGlassCode
+	// openClusters lists the clusters that still allow anonymous access. The slice is replaced, and
+	// never modified in place.
+	openClusters []string
+	// reports identifies the last activity report of each witness.
+	reports kv.Map[string, ReportPosition]
+	// signedOut holds the revoked sessions, by token or login.
+	signedOut kv.Map[string, SignOut]
 }
 
-// ScopeResolver says what lies within the scope of a role. The rooms of the clusters and of the witnesses answer.
+// ScopeResolver provides the facts that are needed to match a target against the scope of a role.
+// Its methods are implemented by the packages that hold the clusters and the witnesses.
 type ScopeResolver interface {
+	// TierAllows reports whether the tier of a cluster lets a role use a permission.
 	TierAllows(cluster, role string, p Permission) bool
+	// TierAndSite returns the tier of a cluster, and its site if all its hosts are at one site.
 	TierAndSite(cluster string) (tier, site string, declared bool)
+	// ClusterKeyPrefix returns the etcd key prefix of a cluster, or "" if it has none.
 	ClusterKeyPrefix(cluster string) (prefix string, declared bool)
-	// AffectedClusterNames returns the clusters that an action on a host, or else on a cluster, affects.
+	// AffectedClusterNames returns the clusters that an action on a host, or else on a cluster,
+	// affects.
 	AffectedClusterNames(cluster, host string) iter.Seq[string]
+	// ClusterOfKey returns the configured cluster that owns an etcd key, and the key without the
+	// cluster's prefix. Both are "" if no such cluster exists.
 	ClusterOfKey(key string) (cluster, rest string)
+	// RequesterHost resolves the requester of a fence request for the host target to a host name.
 	RequesterHost(name, target string) (string, bool)
-	// WitnessRemovalIndex returns the entry with which a witness was removed, or 0.
+	// WitnessRemovalIndex returns the index of the log entry that removed a witness, or 0.
 	WitnessRemovalIndex(witness string) uint64
-	// ActiveClusterNames is sorted, but for up to maxUnsorted at its end.
+	// ActiveClusterNames returns the names of the configured clusters in sorted order, followed by
+	// up to maxUnsortedClusters names of clusters that run without being configured.
 	ActiveClusterNames() []string
 }
 
-const maxUnsorted = 100
+// maxUnsortedClusters is the longest unsorted tail of [ScopeResolver.ActiveClusterNames].
+const maxUnsortedClusters = 100
 
-// Tx is an entry that changes who may do what.
+// Tx is the transaction in which one log entry changes the access control state.
 type Tx struct {
 	host.Tx
 	State *Directory
 }
 
-// Commands are those about access.
+// Commands lists the handlers of the access control commands.
 var Commands = []entry.Handler[Tx]{
-	answered(Tx.setPrincipal),
-	answered(Tx.dropPrincipal),
-	answered(Tx.addToken),
-	answered(Tx.dropToken),
-	answered(Tx.setBreakGlass),
-	answered(Tx.useBreakGlass),
-	answered(Tx.reviewAccess),
-	answered(Tx.closeCluster),
-	answered(Tx.signOut),
-	answered(Tx.linkLogin),
-	entry.NewHandler(Tx.accessReport),
+	newFallibleHandler(Tx.setPrincipal),
+	newFallibleHandler(Tx.removePrincipal),
+	newFallibleHandler(Tx.addToken),
+	newFallibleHandler(Tx.revokeToken),
+	newFallibleHandler(Tx.setBreakGlassCodes),
+	newFallibleHandler(Tx.useBreakGlassCode),
+	newFallibleHandler(Tx.reviewAccess),
+	newFallibleHandler(Tx.closeClusterAccess),
+	newFallibleHandler(Tx.signOut),
+	newFallibleHandler(Tx.linkLogin),
+	entry.NewHandler(Tx.applyActivityReport),
 }
 
-// answered makes the row of a function that returns its refusal.
-func answered[C entry.Command](apply func(Tx, C) *entry.Error) entry.Handler[Tx] {
+// newFallibleHandler returns a command handler that calls apply, and stores the returned error as
+// the result of the log entry.
+func newFallibleHandler[C entry.Command](apply func(Tx, C) *entry.Error) entry.Handler[Tx] {
 	return entry.NewHandler(func(a Tx, c C) { a.Err = apply(a, c) })
 }
 
-// Save returns what a snapshot keeps.
+// Save returns the parts of the directory that a snapshot stores: the principals, the unused
+// break-glass codes, the clusters with anonymous access, the report positions and the sign-outs.
 func (s *Directory) Save() (_ []*Principal, _ []BreakGlassCode, open []string, _ []ReportPosition, _ []SignOut) {
-	return textutil.CollectValues(s.principals.All()), s.breakGlass, s.openClusters, textutil.CollectValues(s.reports.All()), textutil.CollectValues(s.signedOut.All())
+	principals := textutil.CollectValues(s.principals.All())
+	reports := textutil.CollectValues(s.reports.All())
+	signOuts := textutil.CollectValues(s.signedOut.All())
+	return principals, s.breakGlass, s.openClusters, reports, signOuts
 }
 
-// Load takes back what Save returned.
-func (s *Directory) Load(principals []*Principal, codes []BreakGlassCode, open []string, reports []ReportPosition, signedOut []SignOut) error {
-	s.breakGlass, s.openClusters = codes, open
+// Load restores the directory from the values that [Directory.Save] returned, and rebuilds the
+// index. It returns an error if a principal is nil.
+func (s *Directory) Load(
+	principals []*Principal, codes []BreakGlassCode, open []string, reports []ReportPosition, signedOut []SignOut,
+) error {
+	s.breakGlass = codes
+	s.openClusters = open
 	for _, o := range signedOut {
 		s.signedOut = s.signedOut.Set(o.CredentialID, o)
 	}
@@ -91,25 +118,28 @@ func (s *Directory) Load(principals []*Principal, codes []BreakGlassCode, open [
 	return nil
 }
 
-// directory finds principals by what they show.
-type directory struct {
-	tokens, certificates, Logins kv.Map[string, string] // → name of the principal
-	accounts                     kv.Map[string, string] // linked account → name of the principal
-	AdminCount                   int                    // enabled ones that may do everything
+// principalIndex finds principals by their credentials. No two principals share a credential.
+type principalIndex struct {
+	// These map a token ID, a certificate name or a login to the name of the principal.
+	tokens, certificates, Logins kv.Map[string, string]
+	// accounts maps a linked identity provider account to the name of the principal.
+	accounts kv.Map[string, string]
+	// AdminCount is the number of enabled, unscoped admins, excluding the break-glass principal.
+	AdminCount int
 }
 
-// Principal returns the principal called name, or nil. It must not be changed.
+// Principal returns the principal with the given name, or nil. The caller must not modify it.
 func (s *Directory) Principal(name string) *Principal { p, _ := s.principals.Get(name); return p }
 
 // Principals returns all principals by name.
 func (s *Directory) Principals() iter.Seq2[string, *Principal] { return s.principals.All() }
 
-// HasPrincipals says whether anybody is declared. Until then a port in clear
-// lets everybody do everything.
+// HasPrincipals reports whether any principal is configured. Until then, every client of an
+// unencrypted port may do everything.
 func (s *Directory) HasPrincipals() bool { return s.principals.Len() > 0 }
 
-// PrincipalByToken returns the principal that a token belongs to, and the token,
-// or nil twice.
+// PrincipalByToken returns the token with the given ID and its principal. Both are nil if the token
+// does not exist.
 func (s *Directory) PrincipalByToken(id string) (*Principal, *Token) {
 	name, _ := s.Lookup.tokens.Get(id)
 	p := s.Principal(name)
@@ -119,8 +149,8 @@ func (s *Directory) PrincipalByToken(id string) (*Principal, *Token) {
 	return p, p.Token(id)
 }
 
-// PrincipalByCertificate returns the principal that is known by this common
-// name: its own name, or one that was declared for it; or nil.
+// PrincipalByCertificate returns the principal for the common name of a certificate, or nil. The
+// common name is either one of the principal's configured certificate names or its own name.
 func (s *Directory) PrincipalByCertificate(name string) *Principal {
 	if other, ok := s.Lookup.certificates.Get(name); ok {
 		return s.Principal(other)
@@ -128,15 +158,15 @@ func (s *Directory) PrincipalByCertificate(name string) *Principal {
 	return s.Principal(name)
 }
 
-// PrincipalByLogin returns the principal that an identity provider knows by this
-// name, or nil. It has to be declared: a principal's own name is not enough,
-// since who may choose their name at the provider could choose any.
+// PrincipalByLogin returns the principal that has the given identity provider login, or nil. The
+// login must be configured explicitly. A principal's own name does not match, because a user who
+// can choose a name at the provider could then impersonate any principal.
 func (s *Directory) PrincipalByLogin(login string) *Principal {
 	name, _ := s.Lookup.Logins.Get(login)
 	return s.Principal(name)
 }
 
-// Token returns the token with this id, or nil.
+// Token returns the principal's token with the given ID, or nil.
 func (p *Principal) Token(id string) *Token {
 	for i := range p.Tokens {
 		if p.Tokens[i].ID == id {
@@ -146,108 +176,144 @@ func (p *Principal) Token(id string) *Token {
 	return nil
 }
 
-// IsAdmin says whether a principal may do everything, everywhere.
+// IsAdmin reports whether the principal is enabled and has the admin role without a scope.
 func (p *Principal) IsAdmin() bool {
-	return !p.Disabled && slices.ContainsFunc(p.Roles, func(g Grant) bool { return g.Role == RoleAdmin && g.unbounded() })
+	isUnscopedAdmin := func(g Grant) bool { return g.Role == RoleAdmin && g.isUnscoped() }
+	return !p.Disabled && slices.ContainsFunc(p.Roles, isUnscopedAdmin)
 }
 
 // BreakGlassCodes returns the break-glass codes that were not used yet. The slice
 // must not be changed.
 func (s *Directory) BreakGlassCodes() []BreakGlassCode { return s.breakGlass }
 
-// AnonymousAccessClusters returns the clusters that ran before the first principal was
-// declared, and whose programs need none until somebody closes them. The slice
-// must not be changed.
+// AnonymousAccessClusters returns the clusters whose clients need no credentials. These clusters
+// existed before the first principal was created, and stay exempt until a [CloseClusterAccess]
+// command. The caller must not modify the slice.
 func (s *Directory) AnonymousAccessClusters() []string { return s.openClusters }
 
-// AnonymousCaller is who has no credentials on a port in clear: whoever may do
-// everything while nobody is declared, and afterwards the programs of clusters
-// that are still open. ok is false if nobody may be anonymous.
-func (s *Directory) AnonymousCaller() (who Caller, ok bool) {
+// AnonymousCaller returns the caller for a request without credentials on an unencrypted port.
+// While no principal is configured, that caller may do everything. Afterward it has roles only for
+// the clusters that still allow anonymous access. ok is false if no anonymous access remains.
+func (s *Directory) AnonymousCaller() (caller Caller, ok bool) {
 	if !s.HasPrincipals() {
 		return Caller{AuthDisabled: true}, true
 	}
-	who = Caller{Name: AnonymousName, Kind: KindServiceAccount}
+	caller = Caller{Name: AnonymousName, Kind: KindServiceAccount}
 	for _, name := range s.openClusters {
-		who.Roles = append(who.Roles, openGrants(name)...)
+		caller.Roles = append(caller.Roles, anonymousGrants(name)...)
 	}
-	return who, len(who.Roles) > 0
+	return caller, len(caller.Roles) > 0
 }
 
-func openGrants(cluster string) []Grant {
-	return []Grant{{Role: roleCluster + cluster}, {Role: RoleFencer, Cluster: cluster}}
+// anonymousGrants returns the grants that anonymous clients have for a cluster that is exempt from
+// access control: they may use its keys and fence its hosts.
+func anonymousGrants(cluster string) []Grant {
+	return []Grant{{Role: clusterRolePrefix + cluster}, {Role: RoleFencer, Cluster: cluster}}
 }
 
-// openGrantsFor returns those of the many grants of the anonymous that decide about a target: the ones
-// of its cluster if that is open, or else of any that is.
-func (s *Directory) openGrantsFor(t Target) []Grant {
+// anonymousGrantsForTarget returns the anonymous caller's grants that matter for a target, so that
+// authorization need not scan the grants for all exempt clusters. These are the grants for the
+// target's cluster if that cluster is exempt, and otherwise those for the first exempt cluster.
+// s.openClusters must not be empty.
+func (s *Directory) anonymousGrantsForTarget(t Target) []Grant {
 	name, open := t.Cluster, s.openClusters
-	sorted := max(0, len(open)-maxUnsorted)
+	sorted := max(0, len(open)-maxUnsortedClusters)
 	if _, found := slices.BinarySearch(open[:sorted], name); !found && !slices.Contains(open[sorted:], name) {
 		name = open[0]
 	}
-	return openGrants(name)
+	return anonymousGrants(name)
 }
 
-// The names that nobody can be given.
+// These names are reserved, and cannot be given to a configured principal.
 const (
 	AnonymousName  = "anonymous"
 	BreakGlassName = "break-glass"
 )
 
-// RoleCluster returns the cluster whose keys a grant opens over the etcd API.
-func (g Grant) RoleCluster() (name string, ok bool) { return strings.CutPrefix(g.Role, roleCluster) }
+// RoleCluster returns NAME if the grant's role is cluster:NAME, which gives access to that
+// cluster's keys over the etcd API. ok is false for all other roles.
+func (g Grant) RoleCluster() (name string, ok bool) {
+	return strings.CutPrefix(g.Role, clusterRolePrefix)
+}
 
-// storePrincipal replaces a principal, or drops it if p is nil, in a state that nobody sees yet.
+// storePrincipal stores a principal, or removes it if p is nil, and updates the index. It modifies
+// s, so s must not be visible to readers yet.
 func (s *Directory) storePrincipal(name string, p *Principal) {
 	if old := s.Principal(name); old != nil {
-		s.Lookup.note(old, -1, kv.Map[string, string].Delete)
+		s.Lookup.removePrincipal(old)
 	}
 	if p == nil {
 		s.principals = s.principals.Delete(name)
 		return
 	}
 	s.principals = s.principals.Set(name, p)
-	s.Lookup.note(p, 1, func(m kv.Map[string, string], shown string) kv.Map[string, string] { return m.Set(shown, name) })
+	s.Lookup.addPrincipal(name, p)
 }
 
-// note counts a principal in or out, and edits the entry of all that it shows. No two show the same.
-func (d *directory) note(p *Principal, count int, edit func(kv.Map[string, string], string) kv.Map[string, string]) {
+// addPrincipal maps all credentials of a principal to its name, and counts it if it is an admin.
+func (d *principalIndex) addPrincipal(name string, p *Principal) {
 	for i := range p.Tokens {
-		d.tokens = edit(d.tokens, p.Tokens[i].ID)
+		d.tokens = d.tokens.Set(p.Tokens[i].ID, name)
 	}
-	for _, c := range p.Certificates {
-		d.certificates = edit(d.certificates, c)
+	for _, certificate := range p.Certificates {
+		d.certificates = d.certificates.Set(certificate, name)
 	}
-	for _, l := range p.Logins {
-		d.Logins = edit(d.Logins, l)
+	for _, login := range p.Logins {
+		d.Logins = d.Logins.Set(login, name)
 	}
 	for _, link := range p.LinkedLogins {
-		d.accounts = edit(d.accounts, link.Account)
+		d.accounts = d.accounts.Set(link.Account, name)
 	}
 	if p.IsAdmin() && p.Name != BreakGlassName {
-		d.AdminCount += count
+		d.AdminCount++
 	}
 }
 
-// WritableKeyPrefixes returns the prefixes of the keys that somebody may read and write over
-// the etcd API, or that it is all of them. A role for a cluster that is not declared
-// opens the keys that Patroni has by default for that name.
-func (s *Directory) WritableKeyPrefixes(who Caller) (prefixes []string, all bool) {
-	if s.Authorize(who, PermissionKeys, Target{}).Allowed {
+// removePrincipal reverses addPrincipal.
+func (d *principalIndex) removePrincipal(p *Principal) {
+	for i := range p.Tokens {
+		d.tokens = d.tokens.Delete(p.Tokens[i].ID)
+	}
+	for _, certificate := range p.Certificates {
+		d.certificates = d.certificates.Delete(certificate)
+	}
+	for _, login := range p.Logins {
+		d.Logins = d.Logins.Delete(login)
+	}
+	for _, link := range p.LinkedLogins {
+		d.accounts = d.accounts.Delete(link.Account)
+	}
+	if p.IsAdmin() && p.Name != BreakGlassName {
+		d.AdminCount--
+	}
+}
+
+// WritableKeyPrefixes returns the prefixes of the keys that a caller may read and write over the
+// etcd API. If the caller may use every key, all is true instead. A role for a cluster that is not
+// configured gives access to Patroni's default prefix for that cluster name.
+func (s *Directory) WritableKeyPrefixes(caller Caller) (prefixes []string, all bool) {
+	if s.Authorize(caller, PermissionKeys, Target{}).Allowed {
 		return nil, true
 	}
-	grants, narrow, _ := s.grants(who)
-	for _, g := range slices.Concat(grants, narrow) {
-		name, ofCluster := g.RoleCluster()
-		if !ofCluster {
+	grants, tokenGrants, _ := s.lookupGrants(caller)
+	for _, g := range slices.Concat(grants, tokenGrants) {
+		name, isClusterRole := g.RoleCluster()
+		if !isClusterRole {
 			name = g.Cluster
 		}
-		switch prefix, declared := s.Scopes.ClusterKeyPrefix(name); {
-		case prefix == "":
-		case declared && s.Authorize(who, PermissionKeys, Target{Cluster: name}).Allowed,
-			// It may be declared later, and no database may stop for want of that.
-			!declared && ofCluster && name != "" && opens(grants, name) && (len(narrow) == 0 || opens(narrow, name)):
+		prefix, configured := s.Scopes.ClusterKeyPrefix(name)
+		if prefix == "" {
+			continue
+		}
+		allowed := false
+		if configured {
+			allowed = s.Authorize(caller, PermissionKeys, Target{Cluster: name}).Allowed
+		} else if isClusterRole && name != "" {
+			// The cluster may be configured later, and its database must not stop in the meantime.
+			tokenAllows := len(tokenGrants) == 0 || hasClusterRole(tokenGrants, name)
+			allowed = hasClusterRole(grants, name) && tokenAllows
+		}
+		if allowed {
 			prefixes = append(prefixes, prefix)
 		}
 	}
@@ -256,13 +322,13 @@ func (s *Directory) WritableKeyPrefixes(who Caller) (prefixes []string, all bool
 
 // AllowedMembers returns, for each cluster in which a caller may act only as certain members, the
 // names of those members.
-func (s *Directory) AllowedMembers(who Caller) map[string][]string {
+func (s *Directory) AllowedMembers(caller Caller) map[string][]string {
 	var limits map[string][]string
-	grants, narrow, _ := s.grants(who)
-	for _, g := range slices.Concat(grants, narrow) {
+	grants, tokenGrants, _ := s.lookupGrants(caller)
+	for _, g := range slices.Concat(grants, tokenGrants) {
 		name, _ := g.RoleCluster()
 		mayActAs := func(member string) bool {
-			return s.Authorize(who, PermissionKeys, Target{Cluster: name, Member: member}).Allowed
+			return s.Authorize(caller, PermissionKeys, Target{Cluster: name, Member: member}).Allowed
 		}
 		if g.Member == "" || mayActAs(AnyMember) {
 			continue
@@ -279,21 +345,25 @@ func (s *Directory) AllowedMembers(who Caller) map[string][]string {
 	return limits
 }
 
-// ExplainKeyDenial says what somebody lacks who may not use a key of the etcd API.
+// ExplainKeyDenial returns a denial that tells the named principal what it needs in order to use a
+// key of the etcd API. It does not check whether access is actually denied.
 func (s *Directory) ExplainKeyDenial(name, key string) Decision {
 	const rule = "access.keys"
 	if cluster, _ := s.Scopes.ClusterOfKey(key + "/"); cluster != "" {
-		return deny(rule, "the client has no role for the keys of cluster %s. Grant the role with `witnessctl access grant %s cluster:%s`", cluster, name, cluster)
+		return newDenial(rule, "the client has no role for the keys of cluster %s. "+
+			"Grant the role with `witnessctl access grant %s cluster:%s`", cluster, name, cluster)
 	}
 	if parts := strings.SplitN(key, "/", 4); len(parts) == 4 && parts[0] == "" {
-		return deny(rule, "the etcd keys /%s/%s/ belong to no configured Patroni cluster. "+
-			"Use `witnessctl cluster adopt` to configure the cluster and create its certificate and role", textutil.TruncateName(parts[1]), textutil.TruncateName(parts[2]))
+		return newDenial(rule, "the etcd keys /%s/%s/ belong to no configured Patroni cluster. "+
+			"Use `witnessctl cluster adopt` to configure the cluster and create its certificate and role",
+			textutil.TruncateName(parts[1]), textutil.TruncateName(parts[2]))
 	}
-	return deny(rule, "only an admin can use the etcd key %s, because it belongs to no configured cluster", textutil.TruncateName(key))
+	return newDenial(rule, "only an admin can use the etcd key %s, because it belongs to no configured cluster",
+		textutil.TruncateName(key))
 }
 
-// opens says whether one of the grants is the role of a cluster.
-func opens(list []Grant, cluster string) bool {
+// hasClusterRole reports whether one of the grants is the role cluster:NAME for the given cluster.
+func hasClusterRole(list []Grant, cluster string) bool {
 	return slices.ContainsFunc(list, func(g Grant) bool {
 		name, ok := g.RoleCluster()
 		return ok && name == cluster

@@ -12,6 +12,7 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
+// TestLastAdmin checks that an enabled, unscoped admin must always remain.
 func TestLastAdmin(t *testing.T) {
 	l := memlog.NewTwoSites(t)
 	l.ExpectRejectedAs(entry.CodeRefused, "access.last-admin", l.SetPrincipalCommand("root", access.KindUser, "viewer"))
@@ -25,10 +26,11 @@ func TestLastAdmin(t *testing.T) {
 	l.Must(access.RemovePrincipal{Name: "root", By: "anna"})
 
 	first := memlog.NewBootstrapped(t)
-	first.ExpectRejectedAs(entry.CodeRefused, "access.last-admin", first.SetPrincipalCommand("anna", access.KindUser, "viewer"))
+	first.ExpectRejectedAs(entry.CodeRefused, "access.last-admin",
+		first.SetPrincipalCommand("anna", access.KindUser, "viewer"))
 }
 
-func TestPrincipalFaults(t *testing.T) {
+func TestInvalidPrincipals(t *testing.T) {
 	l := memlog.NewTwoSites(t)
 	bob := l.SetPrincipalCommand("bob", access.KindUser, "viewer")
 	bob.Principal.Certificates, bob.Principal.Logins = []string{"robert"}, []string{"bob@example.org"}
@@ -55,25 +57,26 @@ func TestPrincipalFaults(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	l.ExpectRejectedAs(entry.CodeConflict, "", bob) // without having seen him
+	l.ExpectRejectedAs(entry.CodeConflict, "", bob) // The command's base version is outdated.
 }
 
-// A cluster that runs when the first principal is declared goes on as before.
+// TestOpenClusters checks that a cluster that exists when the first principal is created allows
+// anonymous access until its exemption is removed.
 func TestOpenClusters(t *testing.T) {
 	l := memlog.NewTwoSites(t)
 	old := memlog.NewBootstrapped(t)
 	old.Must(witness.Configure{Config: *l.State().Config})
-	if who, ok := old.State().AnonymousCaller(); !ok || !who.AuthDisabled {
-		t.Errorf("before anybody is declared: %+v %v", who, ok)
+	if caller, ok := old.State().AnonymousCaller(); !ok || !caller.AuthDisabled {
+		t.Errorf("before anybody is declared: %+v %v", caller, ok)
 	}
 	old.Must(old.SetPrincipalCommand("root", access.KindUser, "admin"))
-	who, ok := old.State().AnonymousCaller()
-	if !ok || who.AuthDisabled {
-		t.Fatalf("%+v %v", who, ok)
+	caller, ok := old.State().AnonymousCaller()
+	if !ok || caller.AuthDisabled {
+		t.Fatalf("%+v %v", caller, ok)
 	}
 	check := func(may access.Permission, target access.Target, want bool) {
 		t.Helper()
-		if got := old.State().Authorize(who, may, target); got.Allowed != want {
+		if got := old.State().Authorize(caller, may, target); got.Allowed != want {
 			t.Errorf("%s of %s: %+v", may, target, got)
 		}
 	}
@@ -83,7 +86,7 @@ func TestOpenClusters(t *testing.T) {
 	check(access.PermissionSwitchover, access.Target{Cluster: "crm"}, false)
 	check(access.PermissionConfigure, access.Target{}, false)
 	old.Must(access.CloseClusterAccess{Cluster: "crm", By: "root"})
-	who, _ = old.State().AnonymousCaller()
+	caller, _ = old.State().AnonymousCaller()
 	check(access.PermissionKeys, access.Target{Cluster: "crm"}, false)
 	old.Must(access.CloseClusterAccess{Cluster: "pay", By: "root"})
 	if _, ok := old.State().AnonymousCaller(); ok {
@@ -94,28 +97,42 @@ func TestOpenClusters(t *testing.T) {
 	}
 }
 
-// TestUndeclaredStaysOpen: the first principal must not take a database down
-// that runs without being declared.
-func TestUndeclaredStaysOpen(t *testing.T) {
+// TestUnconfiguredClusterKeepsAnonymousAccess checks that creating the first principal does not
+// lock out a database that runs without being configured.
+func TestUnconfiguredClusterKeepsAnonymousAccess(t *testing.T) {
 	l := memlog.NewBootstrapped(t)
 	l.Must(cluster.LeaseGrant{ID: 1, TTL: 30})
 	l.Must(memlog.CreateTxn("/service/demo/leader", "pg1", 1))
 	l.Must(l.SetPrincipalCommand("root", access.KindUser, "admin"))
-	who, ok := l.State().AnonymousCaller()
-	if got, _ := l.State().WritableKeyPrefixes(who); !ok || !slices.Equal(got, []string{"/service/demo/"}) {
+	caller, ok := l.State().AnonymousCaller()
+	if got, _ := l.State().WritableKeyPrefixes(caller); !ok || !slices.Equal(got, []string{"/service/demo/"}) {
 		t.Errorf("programs without a principal may use %v, %v", got, ok)
 	}
 }
 
-// Ten thousand wrong logins are one entry and one event that says so, and a
+// TestAccessReport checks that 10,000 failed logins become one event with that count, and that a
 // report that is proposed twice counts once.
 func TestAccessReport(t *testing.T) {
 	l := memlog.NewTwoSites(t)
-	r := access.ActivityReport{Witness: "w1", BootID: 7, Seq: 1, Hour: 500, Logins: []access.LoginRecord{{Principal: "root", AuthMethod: "certificate", Address: "10.0.0.9"}}, Denials: []access.DenialRecord{
-		{Kind: access.DenialLogin, Count: 10000, Addresses: []access.AddressCount{{Address: "10.9.9.9", Count: 10000}}, Reason: "the token is wrong"},
-	}}
+	r := access.ActivityReport{
+		Witness: "w1",
+		BootID:  7,
+		Seq:     1,
+		Hour:    500,
+		Logins:  []access.LoginRecord{{Principal: "root", AuthMethod: "certificate", Address: "10.0.0.9"}},
+		Denials: []access.DenialRecord{
+			{
+				Kind:      access.DenialLogin,
+				Count:     10000,
+				Addresses: []access.AddressCount{{Address: "10.9.9.9", Count: 10000}},
+				Reason:    "the token is wrong",
+			},
+		},
+	}
 	l.Must(r)
-	if len(l.LastEvents) != 2 || !strings.Contains(l.LastEvents[1].Text(), "10000 logins from 10.9.9.9 (10000)") || l.State().Principal("root").LastUsedHour != 500 {
+	hasDenialEvent := len(l.LastEvents) == 2 &&
+		strings.Contains(l.LastEvents[1].Text(), "10000 logins from 10.9.9.9 (10000)")
+	if !hasDenialEvent || l.State().Principal("root").LastUsedHour != 500 {
 		t.Errorf("events %+v", l.LastEvents)
 	}
 	l.Must(r)
@@ -129,30 +146,53 @@ func TestAccessReport(t *testing.T) {
 	}
 }
 
-// Everything about access survives a snapshot.
+// TestAccessSnapshot checks that tokens and break-glass codes survive a snapshot.
 func TestAccessSnapshot(t *testing.T) {
 	l := memlog.NewTwoSites(t)
-	l.Must(access.AddToken{Principal: "root", Token: access.Token{ID: "t1", Hash: strings.Repeat("b", 64), CreatedBy: "root"}})
-	l.Must(access.SetBreakGlassCodes{Codes: []access.BreakGlassCode{{ID: "g1", Hash: strings.Repeat("c", 64)}}, By: "root"})
+	l.Must(access.AddToken{
+		Principal: "root",
+		Token:     access.Token{ID: "t1", Hash: strings.Repeat("b", 64), CreatedBy: "root"},
+	})
+	l.Must(access.SetBreakGlassCodes{
+		Codes: []access.BreakGlassCode{{ID: "g1", Hash: strings.Repeat("c", 64)}},
+		By:    "root",
+	})
 	l.Must(access.ActivityReport{Witness: "w1", BootID: 7, Seq: 1})
 	back := memlog.RoundTripState(t, l.State())
-	if p, tok := back.PrincipalByToken("t1"); p == nil || tok == nil || p.Name != "root" || len(back.BreakGlassCodes()) != 1 {
+	if p, tok := back.PrincipalByToken("t1"); p == nil || tok == nil || p.Name != "root" ||
+		len(back.BreakGlassCodes()) != 1 {
 		t.Errorf("%+v %+v", p, tok)
 	}
 }
 
+// TestBreakGlass checks that a break-glass code raises an alert, gives admin access, and works only
+// once.
 func TestBreakGlass(t *testing.T) {
 	l := memlog.NewTwoSites(t)
-	l.Must(access.SetBreakGlassCodes{Codes: []access.BreakGlassCode{{ID: "g1", Hash: strings.Repeat("c", 64)}, {ID: "g2", Hash: strings.Repeat("d", 64)}}, By: "root"})
-	use := access.UseBreakGlassCode{ID: "g1", By: "anna", Reason: "the provider is down", Witness: "w2", Address: "10.0.0.9", Token: access.Token{ID: "s1", Hash: strings.Repeat("e", 64), ExpiresAt: 99, CreatedBy: "anna"}}
+	l.Must(access.SetBreakGlassCodes{
+		Codes: []access.BreakGlassCode{
+			{ID: "g1", Hash: strings.Repeat("c", 64)},
+			{ID: "g2", Hash: strings.Repeat("d", 64)},
+		},
+		By: "root",
+	})
+	use := access.UseBreakGlassCode{
+		ID:      "g1",
+		By:      "anna",
+		Reason:  "the provider is down",
+		Witness: "w2",
+		Address: "10.0.0.9",
+		Token:   access.Token{ID: "s1", Hash: strings.Repeat("e", 64), ExpiresAt: 99, CreatedBy: "anna"},
+	}
 	l.Must(use)
 	if len(l.LastEvents) != 1 || l.LastEvents[0].Severity != entry.SeverityAlert {
 		t.Errorf("%+v", l.LastEvents)
 	}
-	who := access.Caller{Name: access.BreakGlassName, Kind: access.KindUser, TokenID: "s1"}
-	if got := l.State().Authorize(who, access.PermissionConfigure, access.Target{}); !got.Allowed {
+	caller := access.Caller{Name: access.BreakGlassName, Kind: access.KindUser, TokenID: "s1"}
+	if got := l.State().Authorize(caller, access.PermissionConfigure, access.Target{}); !got.Allowed {
 		t.Errorf("%+v", got)
 	}
 	l.ExpectRejectedAs(entry.CodeRefused, "access.break-glass", use)
-	l.ExpectRejectedAs(entry.CodeRefused, "access.last-admin", access.RemovePrincipal{Name: "root", By: "x"}) // a session is no admin
+	// A break-glass session does not count as a remaining admin.
+	l.ExpectRejectedAs(entry.CodeRefused, "access.last-admin", access.RemovePrincipal{Name: "root", By: "x"})
 }

@@ -1,5 +1,8 @@
-// Package access is who may do what: principals, roles with their scopes, tokens, break-glass codes. It does not find out who
-// asks; authn/ does. Apply does not repeat its decisions, or the table of roles could never change.
+// Package access implements role-based access control: principals, roles and their scopes, tokens,
+// and break-glass codes. It authorizes callers. Package authn authenticates them.
+//
+// Apply does not repeat the authorization of a command, because the table of roles could otherwise
+// never change. [Directory.Reauthorize] is the exception.
 //
 // Start at [Directory.Authorize].
 package access

@@ -5,13 +5,16 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// Credential returns what [Directory.Reauthorize] needs to authorize the caller again later.
-func (who Caller) Credential() entry.Credential {
-	c := entry.Credential{Token: who.TokenID, AccessControlDisabled: who.AuthDisabled}
-	if who.Name == AnonymousName { // Its roles follow from the clusters that are open at the time.
+// Credential returns the data that [Directory.Reauthorize] needs to authorize the caller again
+// later.
+func (caller Caller) Credential() entry.Credential {
+	c := entry.Credential{Token: caller.TokenID, AccessControlDisabled: caller.AuthDisabled}
+	// The anonymous caller's roles are not stored. They depend on which clusters allow anonymous
+	// access at the time of the later check.
+	if caller.Name == AnonymousName {
 		return c
 	}
-	for _, g := range who.Roles {
+	for _, g := range caller.Roles {
 		c.Roles = append(c.Roles, g.String())
 	}
 	return c
@@ -22,22 +25,26 @@ func TargetOf(need entry.RequiredPermission) Target {
 	return Target{Cluster: need.Cluster, Host: need.Host, Requester: need.Requester}
 }
 
-// Reauthorize returns a refusal unless a principal, with the credential that it presented earlier, has
-// all the required permissions now. Work without a principal and without an open credential was
-// started by the witnesses, and always passes.
+// Reauthorize returns an error unless a principal, with the credential that it presented earlier,
+// still has all the required permissions. This prevents a pending request or plan step from
+// starting after its author's access was revoked or has expired. Work that has no principal, and
+// was not requested while access control was disabled, was started by the witnesses and always
+// passes.
 //
-// Recheck runs inside Apply, so a change to the table of roles needs a new feature level.
+// Reauthorize runs inside Apply, where all witnesses must get the same result. A change to the
+// table of roles therefore needs a new feature level (the version of the state machine's rules).
 func (s *Directory) Reauthorize(principal string, c entry.Credential, needs ...entry.RequiredPermission) *entry.Error {
 	if principal == "" && !c.AccessControlDisabled {
 		return nil
 	}
-	if s.tokenExpired(c.Token) {
-		return entry.Refuse("access.expired", message.New("access.token-expired", "token", c.Token, "principal", principal))
+	if s.isTokenExpired(c.Token) {
+		return entry.Refuse("access.expired",
+			message.New("access.token-expired", "token", c.Token, "principal", principal))
 	}
-	who := s.restore(principal, c)
+	caller := s.restoreCaller(principal, c)
 	for _, need := range needs {
-		if permit := s.Authorize(who, Permission(need.Permission), TargetOf(need)); !permit.Allowed {
-			return entry.Refuse(permit.Rule, message.New("access.permission-lost",
+		if decision := s.Authorize(caller, Permission(need.Permission), TargetOf(need)); !decision.Allowed {
+			return entry.Refuse(decision.Rule, message.New("access.permission-lost",
 				"principal", principal, "permission", need.Permission, "host", need.Host,
 				"cluster", need.Cluster))
 		}
@@ -45,7 +52,9 @@ func (s *Directory) Reauthorize(principal string, c entry.Credential, needs ...e
 	return nil
 }
 
-func (s *Directory) tokenExpired(id string) bool {
+// isTokenExpired reports whether the token with the given ID has expired by the replicated wall
+// clock. It returns false for an unknown token, which Authorize rejects as revoked.
+func (s *Directory) isTokenExpired(id string) bool {
 	if id == "" {
 		return false
 	}
@@ -53,20 +62,22 @@ func (s *Directory) tokenExpired(id string) bool {
 	return token != nil && token.ExpiresAt != 0 && s.Wall >= token.ExpiresAt
 }
 
-// restore returns the caller that a stored credential stands for in the current state.
-func (s *Directory) restore(principal string, c entry.Credential) Caller {
+// restoreCaller rebuilds the caller from a stored credential and the current state. A configured
+// principal gets its current roles. Any other named caller keeps the roles that were stored in the
+// credential.
+func (s *Directory) restoreCaller(principal string, c entry.Credential) Caller {
 	if principal == "" || principal == AnonymousName {
-		who, _ := s.AnonymousCaller()
-		return who
+		caller, _ := s.AnonymousCaller()
+		return caller
 	}
 	if p := s.Principal(principal); p != nil {
 		return Caller{Name: p.Name, Kind: p.Kind, TokenID: c.Token}
 	}
-	who := Caller{Name: principal, Kind: KindUser}
+	caller := Caller{Name: principal, Kind: KindUser}
 	for _, text := range c.Roles {
 		if g, err := ParseGrant(text); err == nil {
-			who.Roles = append(who.Roles, g)
+			caller.Roles = append(caller.Roles, g)
 		}
 	}
-	return who
+	return caller
 }

@@ -5,22 +5,26 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// ReportPosition is the last access report of a witness that was applied.
+// ReportPosition identifies the last activity report of a witness that was applied. It is used to
+// ignore duplicates.
 type ReportPosition struct {
 	Witness string `json:"witness"`
 	BootID  uint64 `json:"boot"`
 	Seq     uint64 `json:"n"`
 }
 
+// maxReporters limits the number of witnesses whose report position is stored.
 const maxReporters = 200
 
-// accessReport takes what a witness saw of logins and refusals: one event for all
-// logins, one for each kind of refusal, however many there were.
-func (tx Tx) accessReport(c ActivityReport) {
-	mark, known := tx.State.reports.Get(c.Witness)
-	if known && mark.BootID == c.BootID && c.Seq <= mark.Seq {
-		return // proposed again
+// applyActivityReport records the logins and denials that one witness saw. It emits one event for
+// all logins, and one event for each kind of denial, regardless of how many there were. A report
+// that was already applied is ignored.
+func (tx Tx) applyActivityReport(c ActivityReport) {
+	last, known := tx.State.reports.Get(c.Witness)
+	if known && last.BootID == c.BootID && c.Seq <= last.Seq {
+		return // The report is a duplicate.
 	}
+	// At the limit, forget the position of one witness.
 	if !known && tx.State.reports.Len() >= maxReporters {
 		for name := range tx.State.reports.All() {
 			tx.State.reports = tx.State.reports.Delete(name)
@@ -31,23 +35,25 @@ func (tx Tx) accessReport(c ActivityReport) {
 		return
 	}
 	tx.State.reports = tx.State.reports.Set(c.Witness, ReportPosition{c.Witness, c.BootID, c.Seq})
-	tx.logins(&c)
-	for i := range c.Denials[:min(len(c.Denials), maxReported)] {
-		tx.turnedAway(c.Witness, &c.Denials[i])
+	tx.recordLogins(&c)
+	for i := range c.Denials[:min(len(c.Denials), maxReportItems)] {
+		tx.emitDenialEvent(c.Witness, &c.Denials[i])
 	}
 }
 
-func (tx Tx) logins(c *ActivityReport) {
+// recordLogins updates the last-used hour of the principals and tokens in a report, and emits one
+// event that lists the logins.
+func (tx Tx) recordLogins(c *ActivityReport) {
 	var names []message.Message
-	for _, l := range c.Logins[:min(len(c.Logins), maxReported)] {
+	for _, login := range c.Logins[:min(len(c.Logins), maxReportItems)] {
 		names = append(names, message.New("access.login",
-			"principal", l.Principal, "method", l.AuthMethod, "token", l.Token, "address", l.Address))
-		if old := tx.State.Principal(l.Principal); old != nil {
+			"principal", login.Principal, "method", login.AuthMethod, "token", login.Token, "address", login.Address))
+		if old := tx.State.Principal(login.Principal); old != nil {
 			p := *old
 			p.LastUsedHour = max(p.LastUsedHour, c.Hour)
-			if t := old.Token(l.Token); t != nil {
+			if t := old.Token(login.Token); t != nil {
 				p.Tokens = append([]Token(nil), old.Tokens...)
-				p.Token(l.Token).LastUsedHour = max(t.LastUsedHour, c.Hour)
+				p.Token(login.Token).LastUsedHour = max(t.LastUsedHour, c.Hour)
 			}
 			tx.State.principals = tx.State.principals.Set(p.Name, &p)
 		}
@@ -60,33 +66,38 @@ func (tx Tx) logins(c *ActivityReport) {
 	}
 }
 
-// RulePanic marks requests that a witness could not answer for a fault of its own. They are counted and reported like refusals.
+// RulePanic marks requests that a witness could not answer because of an internal error. They are
+// counted and reported like denials.
 const RulePanic = "http.panic"
 
-func (tx Tx) turnedAway(at string, r *DenialRecord) {
-	if r.Rule == RulePanic {
+// emitDenialEvent emits the event for one denial record of a witness: an alert for panics, and a
+// warning for denied requests or failed logins.
+func (tx Tx) emitDenialEvent(witness string, denial *DenialRecord) {
+	if denial.Rule == RulePanic {
 		tx.Emit(entry.Event{
-			Kind: "api-panic", Severity: entry.SeverityAlert, Rule: r.Rule,
+			Kind: "api-panic", Severity: entry.SeverityAlert, Rule: denial.Rule,
 			Message: message.New("access.request-panicked",
-				"witness", at, "count", r.Count, "principal", r.Principal, "detail", r.Reason),
+				"witness", witness, "count", denial.Count, "principal", denial.Principal, "detail", denial.Reason),
 		})
 		return
 	}
-	var from []message.Message
-	for _, f := range r.Addresses {
-		from = append(from, message.New("access.source", "address", f.Address, "count", f.Count))
+	var sources []message.Message
+	for _, source := range denial.Addresses {
+		sources = append(sources, message.New("access.source", "address", source.Address, "count", source.Count))
 	}
-	event := entry.Event{Severity: entry.SeverityWarn, Rule: r.Rule}
-	if r.Kind == DenialAccess {
+	event := entry.Event{Severity: entry.SeverityWarn, Rule: denial.Rule}
+	if denial.Kind == DenialAccess {
 		event.Kind = "access-refused"
 		event.Message = message.New("access.requests-refused",
-			"witness", at, "count", r.Count, "principal", r.Principal, "sources", message.JoinFirst(from, 10),
-			"detail", r.Reason)
+			"witness", witness, "count", denial.Count, "principal", denial.Principal, "sources",
+			message.JoinFirst(sources, 10),
+			"detail", denial.Reason)
 	} else {
 		event.Kind = "login-failed"
 		event.Message = message.New("access.logins-refused",
-			"witness", at, "count", r.Count, "principal", r.Principal, "sources", message.JoinFirst(from, 10),
-			"detail", r.Reason)
+			"witness", witness, "count", denial.Count, "principal", denial.Principal, "sources",
+			message.JoinFirst(sources, 10),
+			"detail", denial.Reason)
 	}
 	tx.Emit(event)
 }

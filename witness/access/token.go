@@ -9,26 +9,32 @@ import (
 	"github.com/quorate/quorate/internal/textutil"
 )
 
-// The beginnings of secrets, by which people and secret scanners know them.
+// These prefixes let people and secret scanners recognize Quorate's secrets.
 const (
-	TokenPrefix      = "qt_" // of a principal
+	TokenPrefix      = "qt_" // a principal's token
 	BreakGlassPrefix = "qg_" // a break-glass code
 )
 
-// FormatSecret returns the text of a token or code. id is not secret; random must
-// have at least 128 bits that nobody can guess, and no '_'.
+// FormatSecret returns the text of a token or a break-glass code. The id is not secret. The
+// argument random must contain at least 128 unpredictable bits, and no '_'.
 func FormatSecret(prefix, id, random string) string { return prefix + id + "_" + random }
 
-// ParseSecret returns the id in a token or code, and the hash that is kept of it.
+// ParseSecret returns the ID in a token or a break-glass code, and the SHA-256 hash of the whole
+// text in hexadecimal, which is the stored form. ok is false if the text does not have the form
+// that [FormatSecret] produces.
 func ParseSecret(prefix, text string) (id, hash string, ok bool) {
-	rest, ok := strings.CutPrefix(text, prefix)
-	id, random, found := strings.Cut(rest, "_")
-	if !ok || !found || !textutil.IsValidName(id) || random == "" || len(text) > 200 {
+	rest, hasPrefix := strings.CutPrefix(text, prefix)
+	id, random, hasSeparator := strings.Cut(rest, "_")
+	if !hasPrefix || !hasSeparator || len(text) > 200 {
+		return "", "", false
+	}
+	if !textutil.IsValidName(id) || random == "" {
 		return "", "", false
 	}
 	sum := sha256.Sum256([]byte(text))
 	return id, hex.EncodeToString(sum[:]), true
 }
 
-// EqualHashes compares two hashes in a time that tells nothing of where they differ.
+// EqualHashes compares two hashes in constant time, so that timing does not reveal where they
+// differ.
 func EqualHashes(a, b string) bool { return subtle.ConstantTimeCompare([]byte(a), []byte(b)) == 1 }
