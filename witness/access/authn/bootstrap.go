@@ -10,13 +10,16 @@ import (
 )
 
 const (
-	firstAdmin     = "admin"
-	bootstrapPause = time.Second
+	firstAdmin             = "admin"
+	bootstrapRetryInterval = time.Second
 )
 
-// BootstrapAdmin declares the first principal, if the HTTP API is secured by TLS: whoever has the certificate
-// of "admin", which `witnessctl init` made. Ports that are in clear stay open to everybody until somebody is
-// declared, and the log says so. It ends when somebody is, or with ctx.
+// BootstrapAdmin creates the first principal, "admin", if the HTTP API uses TLS (secured is true).
+// That principal authenticates with the certificate that `witnessctl init` created. Only the Raft
+// leader proposes it.
+//
+// Without TLS, every client has full access until a principal is configured, and BootstrapAdmin
+// only logs a warning. It returns nil when a principal exists or ctx ends.
 func BootstrapAdmin(ctx context.Context, node witness.Node, secured bool, log *slog.Logger) error {
 	warned := false
 	for {
@@ -33,13 +36,18 @@ func BootstrapAdmin(ctx context.Context, node witness.Node, secured bool, log *s
 		var wait <-chan time.Time
 		if secured && node.IsLeader() && s.ClusterID != 0 {
 			_, err := node.Propose(ctx, access.SetPrincipal{
-				Principal: access.Principal{Name: firstAdmin, Kind: access.KindUser, Roles: []access.Grant{{Role: access.RoleAdmin}}},
-				By:        access.KindWitness + " " + node.Name(), Reason: "initial admin, who signs in with a certificate",
+				Principal: access.Principal{
+					Name:  firstAdmin,
+					Kind:  access.KindUser,
+					Roles: []access.Grant{{Role: access.RoleAdmin}},
+				},
+				By:     access.KindWitness + " " + node.Name(),
+				Reason: "initial admin, who signs in with a certificate",
 			})
 			if err != nil && ctx.Err() == nil {
 				log.Info("cannot create the initial admin user yet. This will be retried", "err", err)
 			}
-			wait = time.After(bootstrapPause)
+			wait = time.After(bootstrapRetryInterval)
 		}
 		select {
 		case <-changed:

@@ -15,13 +15,19 @@ import (
 	"github.com/quorate/quorate/witness/secret/seal"
 )
 
-// No cookie that somebody makes up lets them in, and no way back leads off the page.
+// FuzzBrowser checks that no forged cookie authenticates a caller, and that no redirect after a
+// sign-in leaves the web UI.
 func FuzzBrowser(f *testing.F) {
-	for _, to := range []string{"#/clusters/shop", "//evil.example", "/\\evil.example", "https://evil.example", "#/\r\nSet-Cookie: a=b", ""} {
-		f.Add("quorate-session-lab="+entry.SealedPrefix+"1:AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA; quorate-sign-in-lab=s.%23/", "state="+digest("state s")+"&code=x", to)
+	for _, to := range []string{
+		"#/clusters/shop", "//evil.example", "/\\evil.example", "https://evil.example", "#/\r\nSet-Cookie: a=b", "",
+	} {
+		f.Add("quorate-session-lab="+entry.SealedPrefix+"1:AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA; "+
+			"quorate-sign-in-lab=s.%23/", "state="+hashBase64("state s")+"&code=x", to)
 	}
 	node, log := memlog.New(), slog.New(slog.DiscardHandler)
-	node.Must(f, entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel}, access.SetPrincipal{Principal: access.Principal{Name: "anna", Kind: access.KindUser, Roles: []access.Grant{{Role: "admin"}}}})
+	node.Must(f, entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel}, access.SetPrincipal{
+		Principal: access.Principal{Name: "anna", Kind: access.KindUser, Roles: []access.Grant{{Role: "admin"}}},
+	})
 	keys := must.Get(seal.Open(f.TempDir(), node, log))(f)
 	must.Run(f, keys.Run)
 	node.WaitForState(f, "the data key", func(s *witness.State) bool { return s.DataKeyVersion() != 0 })
@@ -31,11 +37,12 @@ func FuzzBrowser(f *testing.F) {
 		r := httptest.NewRequest("GET", "/", nil)
 		r.Header["Cookie"], r.URL.RawQuery = []string{cookie}, query
 		_, err := g.FinishOIDCSignIn(httptest.NewRecorder().Header(), r)
-		if who, unknown := g.Authenticate(r); err == nil || unknown == nil {
-			t.Errorf("let in: %+v", who)
+		if caller, unknown := g.Authenticate(r); err == nil || unknown == nil {
+			t.Errorf("let in: %+v", caller)
 		}
-		if before, _, _ := strings.Cut(onPage(to), "#"); before != "/" || strings.ContainsAny(onPage(to), "\r\n\t ") {
-			t.Errorf("%q leads to %s", to, url.PathEscape(onPage(to)))
+		if before, _, _ := strings.Cut(webUILocation(to), "#"); before != "/" ||
+			strings.ContainsAny(webUILocation(to), "\r\n\t ") {
+			t.Errorf("%q leads to %s", to, url.PathEscape(webUILocation(to)))
 		}
 	})
 }

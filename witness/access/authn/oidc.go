@@ -19,113 +19,133 @@ import (
 	"github.com/quorate/quorate/witness/access"
 )
 
-// ProviderConfig describes an identity provider. It is part of a node's own
-// configuration: whoever chooses it chooses who is an admin.
+// ProviderConfig describes an OpenID Connect identity provider. It is part of each witness's local
+// configuration, because control of this setting gives control over who is an admin.
 type ProviderConfig struct {
-	Issuer       string // URL, as in the tokens
-	ClientID     string // our client id, which has to be in the tokens
-	ClientSecret string // of that client, for the sign-in of browsers; "" if it is a public one
-	// UsernameClaim is the claim that names a person; default "email". It is used only if the provider has
-	// verified it. Otherwise the subject is the name.
+	// Issuer is the issuer URL, exactly as it appears in ID tokens.
+	Issuer string
+	// ClientID is Quorate's client ID, which must be an audience of the ID tokens.
+	ClientID string
+	// ClientSecret is used for browser sign-in. It is "" for a public client.
+	ClientSecret string
+	// UsernameClaim is the claim that contains the user's name. The default is "email". The claim
+	// is used only if the provider has verified it. Otherwise the subject is the name.
 	UsernameClaim string
-	// GroupsClaim is the claim with the groups of a person; default "groups".
+	// GroupsClaim is the claim that lists the user's groups. The default is "groups".
 	GroupsClaim string
-	// GroupRoles maps groups to roles, for people who are not declared as principals.
+	// GroupRoles maps groups to roles, for users who are not configured as principals.
 	GroupRoles map[string][]access.Grant
 }
 
 const (
-	refreshKeys = time.Hour      // after that the keys are fetched anew
-	keepKeys    = 24 * time.Hour // after that they are not believed, if the provider is down
-	retryKeys   = 10 * time.Second
-	keyTime     = 5 * time.Second
-	maxKeyBytes = 1 << 20
+	keyRefreshInterval = time.Hour      // Older signing keys are fetched again.
+	maxKeyAge          = 24 * time.Hour // Older keys are not trusted, even if the provider is down.
+	keyRetryInterval   = 10 * time.Second
+	providerTimeout    = 5 * time.Second
+	maxResponseBytes   = 1 << 20
 )
 
-// Provider checks the tokens of an identity provider. Its keys are kept for a
-// day, so that it may be down.
+// Provider verifies the ID tokens of an identity provider. It caches the provider's signing keys
+// for up to a day, so that tokens are still accepted while the provider is down.
 type Provider struct {
 	cfg      ProviderConfig
 	client   *http.Client
 	verifier *oidc.IDTokenVerifier
 
-	mu      sync.Mutex
-	keys    []jose.JSONWebKey
-	about   discovery
-	fetched time.Time
-	tried   time.Time
+	mu            sync.Mutex
+	keys          []jose.JSONWebKey
+	metadata      providerMetadata
+	fetchedAt     time.Time
+	lastAttemptAt time.Time
 }
 
-// algorithms are those that tokens may be signed with: none with a shared secret.
-var algorithms = []jose.SignatureAlgorithm{
-	jose.RS256, jose.RS384, jose.RS512, jose.PS256, jose.PS384, jose.PS512, jose.ES256, jose.ES384, jose.ES512, jose.EdDSA,
+// signatureAlgorithms lists the accepted signature algorithms. None of them uses a shared secret.
+var signatureAlgorithms = []jose.SignatureAlgorithm{
+	jose.RS256, jose.RS384, jose.RS512, jose.PS256, jose.PS384, jose.PS512, jose.ES256, jose.ES384, jose.ES512,
+	jose.EdDSA,
 }
 
-// NewProvider returns a provider. It asks it nothing yet. client may be nil.
+// NewProvider returns a Provider without contacting the identity provider. If client is nil, a
+// default HTTP client is used. It returns an error if the client ID is missing, or if the issuer
+// starts with neither https:// nor http://127.0.0.1.
 func NewProvider(cfg ProviderConfig, client *http.Client) (*Provider, error) {
-	if !strings.HasPrefix(cfg.Issuer, "https://") && !strings.HasPrefix(cfg.Issuer, "http://127.0.0.1") || cfg.ClientID == "" {
+	isAllowedIssuer := strings.HasPrefix(cfg.Issuer, "https://") || strings.HasPrefix(cfg.Issuer, "http://127.0.0.1")
+	if !isAllowedIssuer || cfg.ClientID == "" {
 		return nil, errors.New("oidc: `issuer` must be an https URL, and `client_id` is required")
 	}
 	cfg.GroupsClaim = cmp.Or(cfg.GroupsClaim, "groups")
 	if client == nil {
 		// Unlike httpclient.New, this client follows redirects, which providers use for their keys.
-		client = &http.Client{Timeout: keyTime, Transport: httpclient.NewTransport(httpclient.Options{KeepAlive: true})}
+		client = &http.Client{
+			Timeout:   providerTimeout,
+			Transport: httpclient.NewTransport(httpclient.Options{KeepAlive: true}),
+		}
 	}
 	p := &Provider{cfg: cfg, client: client}
-	names := make([]string, len(algorithms))
-	for i, a := range algorithms {
+	names := make([]string, len(signatureAlgorithms))
+	for i, a := range signatureAlgorithms {
 		names[i] = string(a)
 	}
 	p.verifier = oidc.NewVerifier(cfg.Issuer, p, &oidc.Config{ClientID: cfg.ClientID, SupportedSigningAlgs: names})
 	return p, nil
 }
 
-// verify returns the person behind an ID token, and when that ends.
-func (p *Provider) verify(ctx context.Context, raw string) (login, time.Time, error) {
-	token, claims, err := p.claims(ctx, raw)
+// verifyIDToken verifies an ID token, and returns the account that it describes and its expiry
+// time.
+func (p *Provider) verifyIDToken(ctx context.Context, raw string) (oidcAccount, time.Time, error) {
+	token, claims, err := p.parseVerifiedClaims(ctx, raw)
 	if err != nil {
-		return login{}, time.Time{}, err
+		return oidcAccount{}, time.Time{}, err
 	}
-	l, err := p.login(claims)
-	return l, token.Expiry, err
+	account, err := p.accountFromClaims(claims)
+	return account, token.Expiry, err
 }
 
-func (p *Provider) claims(ctx context.Context, raw string) (token *oidc.IDToken, claims map[string]any, err error) {
+// parseVerifiedClaims checks the signature, issuer, audience and expiry of an ID token, and returns
+// the token and its claims.
+func (p *Provider) parseVerifiedClaims(
+	ctx context.Context, raw string,
+) (token *oidc.IDToken, claims map[string]any, err error) {
 	if token, err = p.verifier.Verify(ctx, raw); err == nil {
 		err = token.Claims(&claims)
 	}
 	return token, claims, err
 }
 
-// VerifySignature implements [oidc.KeySet] with keys that are kept for a while.
+// VerifySignature implements [oidc.KeySet]. It returns the payload of a token that is signed with
+// one of the provider's keys. It tries the cached keys first, and then fetches the keys again.
 func (p *Provider) VerifySignature(ctx context.Context, raw string) ([]byte, error) {
-	jws, err := jose.ParseSignedCompact(raw, algorithms)
+	jws, err := jose.ParseSignedCompact(raw, signatureAlgorithms)
 	if err != nil {
 		return nil, fmt.Errorf("cannot parse the token: %w", err)
 	}
-	keys, err := p.current(ctx, false)
+	keys, err := p.signingKeys(ctx, false)
 	if err != nil {
 		return nil, err
 	}
-	if payload, ok := verify(jws, keys); ok {
+	if payload, ok := verifyWithKeys(jws, keys); ok {
 		return payload, nil
 	}
-	if keys, err = p.current(ctx, true); err != nil { // the provider may have a new key
+	if keys, err = p.signingKeys(ctx, true); err != nil { // The provider may have a new key.
 		return nil, err
 	}
-	if payload, ok := verify(jws, keys); ok {
+	if payload, ok := verifyWithKeys(jws, keys); ok {
 		return payload, nil
 	}
 	return nil, errors.New("the token is not signed with a key of the identity provider")
 }
 
-func verify(jws *jose.JSONWebSignature, keys []jose.JSONWebKey) ([]byte, bool) {
+// verifyWithKeys returns the payload of jws if it has exactly one signature, and one of the signing
+// keys verifies that signature.
+func verifyWithKeys(jws *jose.JSONWebSignature, keys []jose.JSONWebKey) ([]byte, bool) {
 	if len(jws.Signatures) != 1 {
 		return nil, false
 	}
 	id := jws.Signatures[0].Header.KeyID
 	for i := range keys {
-		if id != "" && keys[i].KeyID != id || keys[i].Use != "" && keys[i].Use != "sig" {
+		hasOtherID := id != "" && keys[i].KeyID != id
+		isForSigning := keys[i].Use == "" || keys[i].Use == "sig"
+		if hasOtherID || !isForSigning {
 			continue
 		}
 		if payload, err := jws.Verify(&keys[i]); err == nil {
@@ -135,36 +155,40 @@ func verify(jws *jose.JSONWebSignature, keys []jose.JSONWebKey) ([]byte, bool) {
 	return nil, false
 }
 
-// current returns the keys of the provider. They are fetched when they are old,
-// or when one is missing, and not more often than every few seconds. Nobody but
-// who fetches them waits for that.
-func (p *Provider) current(ctx context.Context, missing bool) ([]jose.JSONWebKey, error) {
+// signingKeys returns the provider's signing keys. It fetches them if the cache is empty or old, or
+// if isKeyMissing is true, but at most once per keyRetryInterval. Only the caller that fetches
+// waits for the provider. Without fresh keys, it returns cached keys up to maxKeyAge, or an error.
+func (p *Provider) signingKeys(ctx context.Context, isKeyMissing bool) ([]jose.JSONWebKey, error) {
 	p.mu.Lock()
-	keys, age := p.keys, time.Since(p.fetched)
-	ask := (keys == nil || missing || age > refreshKeys) && time.Since(p.tried) > retryKeys
-	if ask {
-		p.tried = time.Now()
+	keys, age := p.keys, time.Since(p.fetchedAt)
+	needsRefresh := keys == nil || isKeyMissing || age > keyRefreshInterval
+	shouldFetch := needsRefresh && time.Since(p.lastAttemptAt) > keyRetryInterval
+	if shouldFetch {
+		p.lastAttemptAt = time.Now()
 	}
 	p.mu.Unlock()
 	err := errors.New("the last attempt was only a few seconds ago. Try again shortly")
-	if ask {
+	if shouldFetch {
 		var fresh []jose.JSONWebKey
-		var about discovery
-		if about, fresh, err = p.fetch(ctx); err == nil {
+		var metadata providerMetadata
+		if metadata, fresh, err = p.fetchMetadataAndKeys(ctx); err == nil {
 			p.mu.Lock()
 			defer p.mu.Unlock()
-			p.about, p.keys, p.fetched = about, fresh, time.Now()
+			p.metadata = metadata
+			p.keys = fresh
+			p.fetchedAt = time.Now()
 			return fresh, nil
 		}
 	}
-	if keys == nil || age > keepKeys {
-		return nil, fmt.Errorf("cannot fetch the signing keys of %s. No keys were cached in the last %s. Cause: %w", p.cfg.Issuer, keepKeys, err)
+	if keys == nil || age > maxKeyAge {
+		return nil, fmt.Errorf("cannot fetch the signing keys of %s. No keys were cached in the last %s. Cause: %w",
+			p.cfg.Issuer, maxKeyAge, err)
 	}
 	return keys, nil
 }
 
-// discovery is what a provider says of itself (OpenID Connect Discovery 1.0, section 3).
-type discovery struct {
+// providerMetadata is the provider's discovery document (OpenID Connect Discovery 1.0, section 3).
+type providerMetadata struct {
 	Issuer                string   `json:"issuer"`
 	JWKSURI               string   `json:"jwks_uri"`
 	AuthorizationEndpoint string   `json:"authorization_endpoint"`
@@ -173,37 +197,44 @@ type discovery struct {
 	Scopes                []string `json:"scopes_supported"`
 }
 
-// discovery returns the one that came with the keys.
-func (p *Provider) discovery(ctx context.Context) (discovery, error) {
-	_, err := p.current(ctx, false)
+// loadMetadata returns the discovery document that was fetched together with the signing keys. It
+// refreshes both if necessary.
+func (p *Provider) loadMetadata(ctx context.Context) (providerMetadata, error) {
+	_, err := p.signingKeys(ctx, false)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.about, err
+	return p.metadata, err
 }
 
-// fetch reads the discovery document, and the key set that it names.
-func (p *Provider) fetch(ctx context.Context) (about discovery, _ []jose.JSONWebKey, _ error) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), keyTime) // others wait for it too
+// fetchMetadataAndKeys downloads the discovery document, and the key set that the document names.
+func (p *Provider) fetchMetadataAndKeys(ctx context.Context) (metadata providerMetadata, _ []jose.JSONWebKey, _ error) {
+	// Other requests need the result too, so the fetch continues if this request is canceled.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), providerTimeout)
 	defer cancel()
-	if err := p.ask(ctx, strings.TrimSuffix(p.cfg.Issuer, "/")+"/.well-known/openid-configuration", "", &about); err != nil {
-		return about, nil, err
+	discoveryURL := strings.TrimSuffix(p.cfg.Issuer, "/") + "/.well-known/openid-configuration"
+	if err := p.getJSON(ctx, discoveryURL, "", &metadata); err != nil {
+		return metadata, nil, err
 	}
-	if about.Issuer != p.cfg.Issuer {
-		return about, nil, fmt.Errorf("the identity provider reports its issuer as %q. Set `access.oidc.issuer` to exactly that URL", about.Issuer)
+	if metadata.Issuer != p.cfg.Issuer {
+		return metadata, nil, fmt.Errorf("the identity provider reports its issuer as %q. "+
+			"Set `access.oidc.issuer` to exactly that URL", metadata.Issuer)
 	}
 	var set jose.JSONWebKeySet
-	if err := p.ask(ctx, about.JWKSURI, "", &set); err != nil {
-		return about, nil, err
+	if err := p.getJSON(ctx, metadata.JWKSURI, "", &set); err != nil {
+		return metadata, nil, err
 	}
 	if len(set.Keys) == 0 {
-		return about, nil, errors.New("the identity provider publishes no signing keys, so its tokens cannot be verified")
+		return metadata, nil, errors.New(
+			"the identity provider publishes no signing keys, so its tokens cannot be verified",
+		)
 	}
-	return about, set.Keys, nil
+	return metadata, set.Keys, nil
 }
 
-// ask gets JSON from the provider.
-func (p *Provider) ask(ctx context.Context, at, authorization string, out any) error {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, at, nil)
+// getJSON sends a GET request to an endpoint of the provider, and decodes the JSON response into
+// out. The argument authorization is the value of the Authorization header, or "" for none.
+func (p *Provider) getJSON(ctx context.Context, endpoint, authorization string, out any) error {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, endpoint, nil)
 	if err != nil {
 		return err
 	}
@@ -215,11 +246,11 @@ func (p *Provider) ask(ctx context.Context, at, authorization string, out any) e
 		return err
 	}
 	defer res.Body.Close()
-	body := json.NewDecoder(io.LimitReader(res.Body, maxKeyBytes))
+	body := json.NewDecoder(io.LimitReader(res.Body, maxResponseBytes))
 	if res.StatusCode != http.StatusOK {
-		var why struct{ Error string }
-		_ = body.Decode(&why) // then it does not say why
-		return fmt.Errorf("%s returned %s (%s)", at, res.Status, errorCode(why.Error))
+		var reason struct{ Error string }
+		_ = body.Decode(&reason) // The error code in the body is optional.
+		return fmt.Errorf("%s returned %s (%s)", endpoint, res.Status, sanitizeErrorCode(reason.Error))
 	}
 	return body.Decode(out)
 }

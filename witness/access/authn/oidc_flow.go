@@ -21,14 +21,17 @@ import (
 	"github.com/quorate/quorate/witness/access"
 )
 
-// A browser signs in by the authorization code flow (OpenID Connect Core 1.0, section 3.1) with PKCE (RFC 7636). The witness
-// remembers nothing of one that is under way: its secret is in a cookie, and state, nonce and challenge are hashes of that.
+// A browser signs in with the authorization code flow (OpenID Connect Core 1.0, section 3.1) and
+// PKCE (RFC 7636). The witness stores nothing about a sign-in that is in progress. A random secret
+// is kept in a cookie, and the state, the nonce and the code challenge are hashes of that secret.
 
 const (
 	callbackPath = "/v1/session/callback"
 	flowCookie   = "quorate-sign-in"
-	flowTime     = 10 * time.Minute // that somebody may take at the provider
-	maxPlace     = 500              // bytes of the place on the page to come back to
+	// flowTimeout is the time that a user has to sign in at the provider.
+	flowTimeout = 10 * time.Minute
+	// maxFragmentBytes limits the web UI fragment that is opened after the sign-in.
+	maxFragmentBytes = 500
 )
 
 // IssuerHost returns the host of the identity provider, or "" without one.
@@ -41,124 +44,170 @@ func (g *Authenticator) IssuerHost() string {
 	return name
 }
 
-func digest(text string) string {
+// hashBase64 returns the SHA-256 hash of text in unpadded base64url, the format of a PKCE code
+// challenge.
+func hashBase64(text string) string {
 	sum := sha256.Sum256([]byte(text))
 	return base64.RawURLEncoding.EncodeToString(sum[:])
 }
 
-// onPage returns the address of a place such as #/clusters/shop. Whatever that is, it leads nowhere but to the page.
-func onPage(to string) string {
-	if !strings.HasPrefix(to, "#/") || len(to) > maxPlace || strings.ContainsFunc(to, func(c rune) bool { return c <= ' ' || c > '~' }) {
+// webUILocation returns the redirect location for a web UI fragment such as #/clusters/shop. It
+// returns "/" for any other input, so that a redirect can never leave the web UI.
+func webUILocation(fragment string) string {
+	isUnsafe := func(c rune) bool { return c <= ' ' || c > '~' }
+	isFragment := strings.HasPrefix(fragment, "#/") && len(fragment) <= maxFragmentBytes
+	if !isFragment || strings.ContainsFunc(fragment, isUnsafe) {
 		return "/"
 	}
-	return "/" + to
+	return "/" + fragment
 }
 
-// StartOIDCSignIn returns where a browser signs in at the identity provider, which there has to be, and puts a cookie into h.
-// The query's "to" is where on the page it goes on afterwards.
+// StartOIDCSignIn returns the identity provider's URL to which the browser must be redirected, and
+// adds the cookie for this sign-in to h. The query parameter "to" is the web UI fragment to open
+// after the sign-in. An identity provider must be configured.
 func (g *Authenticator) StartOIDCSignIn(h http.Header, r *http.Request) (location string, err error) {
-	p := g.opts.OIDC
-	about, err := p.discovery(r.Context())
-	at, _ := url.Parse(about.AuthorizationEndpoint)
-	if err == nil && (at == nil || at.Host == "") {
+	provider := g.opts.OIDC
+	metadata, err := provider.loadMetadata(r.Context())
+	authURL, _ := url.Parse(metadata.AuthorizationEndpoint)
+	if err == nil && (authURL == nil || authURL.Host == "") {
 		err = errors.New("the provider's OIDC discovery document has no authorization_endpoint")
 	}
 	if err != nil {
-		return "", g.unknown("access.provider-down", host(r.RemoteAddr), "", "cannot start the sign-in at the identity provider: %s", err)
+		return "", g.rejectUnauthenticated("access.provider-down", stripPort(r.RemoteAddr), "",
+			"cannot start the sign-in at the identity provider: %s", err)
 	}
-	secret, c := rand.Text()+rand.Text(), g.cookie(r, flowCookie)
-	c.Value, c.MaxAge = secret+"."+url.QueryEscape(onPage(r.URL.Query().Get("to"))[1:]), int(flowTime.Seconds())
-	c.SameSite = http.SameSiteLaxMode // the way back begins at another site
-	h.Add("Set-Cookie", c.String())
+	secret := rand.Text() + rand.Text()
+	fragment := webUILocation(r.URL.Query().Get("to"))[1:]
+	cookie := g.newExpiredCookie(r, flowCookie)
+	cookie.Value = secret + "." + url.QueryEscape(fragment)
+	cookie.MaxAge = int(flowTimeout.Seconds())
+	cookie.SameSite = http.SameSiteLaxMode // The redirect to the callback comes from another site.
+	h.Add("Set-Cookie", cookie.String())
 
 	// Some providers refuse a scope that they do not know.
-	scopes := slices.DeleteFunc([]string{"email", "profile", p.cfg.GroupsClaim}, func(s string) bool { return !slices.Contains(about.Scopes, s) })
-	query := at.Query()
+	isUnsupported := func(scope string) bool { return !slices.Contains(metadata.Scopes, scope) }
+	scopes := slices.DeleteFunc([]string{"email", "profile", provider.cfg.GroupsClaim}, isUnsupported)
+	query := authURL.Query()
 	maps.Copy(query, url.Values{
-		"response_type": {"code"}, "client_id": {p.cfg.ClientID}, "redirect_uri": {g.origin(r) + callbackPath},
-		"scope": {strings.Join(append(scopes, "openid"), " ")}, "state": {digest("state " + secret)}, "nonce": {digest("nonce " + secret)},
-		"code_challenge": {digest(secret)}, "code_challenge_method": {"S256"},
+		"response_type":         {"code"},
+		"client_id":             {provider.cfg.ClientID},
+		"redirect_uri":          {g.browserOrigin(r) + callbackPath},
+		"scope":                 {strings.Join(append(scopes, "openid"), " ")},
+		"state":                 {hashBase64("state " + secret)},
+		"nonce":                 {hashBase64("nonce " + secret)},
+		"code_challenge":        {hashBase64(secret)},
+		"code_challenge_method": {"S256"},
 	})
-	at.RawQuery = query.Encode()
-	return at.String(), nil
+	authURL.RawQuery = query.Encode()
+	return authURL.String(), nil
 }
 
-// FinishOIDCSignIn begins the session of a browser that the provider has sent back, puts its cookie into h, and returns where on
-// the page it goes on. Errors are those of [Gate.Identify].
+// FinishOIDCSignIn handles the provider's redirect to the callback. It checks that this browser
+// started the sign-in, redeems the authorization code, and adds the session cookie to h. It returns
+// the web UI location to open. The errors are those of [Authenticator.Authenticate].
 func (g *Authenticator) FinishOIDCSignIn(h http.Header, r *http.Request) (location string, err error) {
-	from, query, gone := host(r.RemoteAddr), r.URL.Query(), g.cookie(r, flowCookie)
-	c, _ := r.Cookie(gone.Name)
-	secret, to, _ := strings.Cut(cmp.Or(c, gone).Value, ".")
-	if secret == "" || !access.EqualHashes(query.Get("state"), digest("state "+secret)) {
-		return "", g.unknown("access.provider-state", from, "", "this sign-in was started in another browser or more than %s ago. Sign in again", textutil.FormatAge(flowTime))
+	from := stripPort(r.RemoteAddr)
+	query := r.URL.Query()
+	expiredCookie := g.newExpiredCookie(r, flowCookie)
+	var secret, fragment string
+	if cookie, err := r.Cookie(expiredCookie.Name); err == nil {
+		secret, fragment, _ = strings.Cut(cookie.Value, ".")
 	}
-	h.Add("Set-Cookie", gone.String())
+	if secret == "" || !access.EqualHashes(query.Get("state"), hashBase64("state "+secret)) {
+		return "", g.rejectUnauthenticated("access.provider-state", from, "",
+			"this sign-in was started in another browser or more than %s ago. Sign in again",
+			textutil.FormatAge(flowTimeout))
+	}
+	h.Add("Set-Cookie", expiredCookie.String())
 	if query.Has("error") {
-		return "", g.unknown("access.provider", from, "", "the identity provider rejected the sign-in: %s", errorCode(query.Get("error")))
+		return "", g.rejectUnauthenticated("access.provider", from, "",
+			"the identity provider rejected the sign-in: %s", sanitizeErrorCode(query.Get("error")))
 	}
-	_, s, err := g.byProvider(r.Context(), from, "", func() (login, time.Time, error) {
-		return g.opts.OIDC.redeem(r.Context(), query.Get("code"), secret, g.origin(r)+callbackPath)
+	_, newSession, err := g.authenticateWithProvider(r.Context(), from, "", func() (oidcAccount, time.Time, error) {
+		return g.opts.OIDC.redeemCode(r.Context(), query.Get("code"), secret, g.browserOrigin(r)+callbackPath)
 	})
 	if err == nil {
-		_, err = g.begin(h, r, s)
+		_, err = g.startSession(h, r, newSession)
 	}
-	to, _ = url.QueryUnescape(to) // or "", which is the first screen
-	return onPage(to), err
+	fragment, _ = url.QueryUnescape(fragment) // An error yields "", which opens the start page.
+	return webUILocation(fragment), err
 }
 
-// errorCode returns an error of RFC 6749, section 4.1.2.1 or 5.2, unless it is something else: it gets into events.
-func errorCode(code string) string {
-	return textutil.Either(textutil.IsValidName(code), code, "no error code")
+// sanitizeErrorCode returns code if it looks like an error code of RFC 6749, section 4.1.2.1 or
+// 5.2, and a placeholder otherwise. The result appears in events, so it must not be arbitrary text.
+func sanitizeErrorCode(code string) string {
+	if !textutil.IsValidName(code) {
+		return "no error code"
+	}
+	return code
 }
 
-// redeem trades a code for the person whom it stands for, and the end of their ID token.
-func (p *Provider) redeem(ctx context.Context, code, secret, callback string) (l login, until time.Time, err error) {
-	about, err := p.discovery(ctx)
+// redeemCode exchanges an authorization code for an ID token. It returns the account that the token
+// describes, and the token's expiry time. secret is the value from the sign-in cookie, which serves
+// as the PKCE verifier and determines the expected nonce.
+func (p *Provider) redeemCode(
+	ctx context.Context, code, secret, callback string,
+) (account oidcAccount, expiresAt time.Time, err error) {
+	metadata, err := p.loadMetadata(ctx)
 	if err != nil {
-		return l, until, err
+		return account, expiresAt, err
 	}
-	tokens, err := p.exchange(ctx, about.TokenEndpoint, code, secret, callback)
+	tokens, err := p.exchangeCode(ctx, metadata.TokenEndpoint, code, secret, callback)
 	if err != nil {
-		return l, until, err
+		return account, expiresAt, err
 	}
 	idToken, _ := tokens.Extra("id_token").(string)
-	token, claims, err := p.claims(ctx, idToken)
+	token, claims, err := p.parseVerifiedClaims(ctx, idToken)
 	if err != nil {
-		return l, until, err
+		return account, expiresAt, err
 	}
-	if !access.EqualHashes(token.Nonce, digest("nonce "+secret)) {
-		return l, until, errors.New("the token was issued for a different sign-in attempt (nonce mismatch). Sign in again")
+	if !access.EqualHashes(token.Nonce, hashBase64("nonce "+secret)) {
+		return account, expiresAt, errors.New("the token was issued for a different sign-in attempt (nonce " +
+			"mismatch). Sign in again")
 	}
-	// In this flow a provider may keep all but the subject out of the ID token (OpenID Connect Core 1.0, section 5.4).
-	if about.UserInfoEndpoint != "" && (claims[cmp.Or(p.cfg.UsernameClaim, "email")] == nil || claims[p.cfg.GroupsClaim] == nil && len(p.cfg.GroupRoles) > 0) {
-		more := map[string]any{}
-		if err := p.ask(ctx, about.UserInfoEndpoint, "Bearer "+tokens.AccessToken, &more); err != nil {
-			return l, until, err
+	// In this flow, a provider may omit all claims about the user except the subject from the ID
+	// token (OpenID Connect Core 1.0, section 5.4).
+	nameClaim := cmp.Or(p.cfg.UsernameClaim, "email")
+	lacksName := claims[nameClaim] == nil
+	lacksGroups := claims[p.cfg.GroupsClaim] == nil && len(p.cfg.GroupRoles) > 0
+	if metadata.UserInfoEndpoint != "" && (lacksName || lacksGroups) {
+		userInfo := map[string]any{}
+		if err := p.getJSON(ctx, metadata.UserInfoEndpoint, "Bearer "+tokens.AccessToken, &userInfo); err != nil {
+			return account, expiresAt, err
 		}
-		if more["sub"] != token.Subject {
-			return l, until, fmt.Errorf("the userinfo endpoint %s returned a different user than the ID token names", about.UserInfoEndpoint)
+		if userInfo["sub"] != token.Subject {
+			return account, expiresAt, fmt.Errorf(
+				"the userinfo endpoint %s returned a different user than the ID token names", metadata.UserInfoEndpoint,
+			)
 		}
-		// A claim and the statement that it is verified must come from the same source, or the
-		// statement may be about another value.
-		nameClaim := cmp.Or(p.cfg.UsernameClaim, "email")
-		inToken, _ := claims[nameClaim].(string)
-		inUserInfo, _ := more[nameClaim].(string)
-		for _, statement := range verificationClaims(nameClaim) {
-			if inToken == "" {
-				delete(claims, statement)
-			} else if inToken != inUserInfo {
-				delete(more, statement)
-			}
-		}
-		maps.Copy(more, claims)
-		claims = more
+		claims = mergeUserInfo(claims, userInfo, nameClaim)
 	}
-	l, err = p.login(claims)
-	return l, token.Expiry, err
+	account, err = p.accountFromClaims(claims)
+	return account, token.Expiry, err
 }
 
-// exchange sends an authorization code and its PKCE verifier to the token endpoint (RFC 6749, section 4.1.3).
-func (p *Provider) exchange(ctx context.Context, endpoint, code, verifier, callback string) (*oauth2.Token, error) {
+// mergeUserInfo combines the claims of an ID token with those from the userinfo endpoint. The ID
+// token takes precedence. Both maps are modified.
+//
+// The name claim and the statement that it is verified must come from the same source, unless both
+// sources have the same name. Otherwise the statement could be about another name.
+func mergeUserInfo(tokenClaims, userInfo map[string]any, nameClaim string) map[string]any {
+	nameInToken, _ := tokenClaims[nameClaim].(string)
+	nameInUserInfo, _ := userInfo[nameClaim].(string)
+	for _, statement := range verificationClaims(nameClaim) {
+		if nameInToken == "" {
+			delete(tokenClaims, statement)
+		} else if nameInToken != nameInUserInfo {
+			delete(userInfo, statement)
+		}
+	}
+	maps.Copy(userInfo, tokenClaims)
+	return userInfo
+}
+
+// exchangeCode sends an authorization code and its PKCE verifier to the token endpoint (RFC 6749,
+// section 4.1.3).
+func (p *Provider) exchangeCode(ctx context.Context, endpoint, code, verifier, callback string) (*oauth2.Token, error) {
 	// Without an explicit style, the library would send the single-use code twice after an error.
 	style := oauth2.AuthStyleInHeader
 	if p.cfg.ClientSecret == "" {
@@ -170,10 +219,12 @@ func (p *Provider) exchange(ctx context.Context, endpoint, code, verifier, callb
 		RedirectURL:  callback,
 		Endpoint:     oauth2.Endpoint{TokenURL: endpoint, AuthStyle: style},
 	}
-	tokens, err := config.Exchange(context.WithValue(ctx, oauth2.HTTPClient, p.client), code, oauth2.VerifierOption(verifier))
+	tokens, err := config.Exchange(context.WithValue(ctx, oauth2.HTTPClient, p.client), code,
+		oauth2.VerifierOption(verifier))
 	// The library's error quotes the response body, which must not reach the event log.
 	if refused, ok := errors.AsType[*oauth2.RetrieveError](err); ok {
-		return nil, fmt.Errorf("%s returned %s (%s)", endpoint, refused.Response.Status, errorCode(refused.ErrorCode))
+		return nil, fmt.Errorf("%s returned %s (%s)",
+			endpoint, refused.Response.Status, sanitizeErrorCode(refused.ErrorCode))
 	}
 	return tokens, err
 }

@@ -20,34 +20,45 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// issuer is a small identity provider.
+// issuer is a fake OpenID Connect identity provider.
 type issuer struct {
-	t    *testing.T
-	srv  *httptest.Server
-	key  *ecdsa.PrivateKey
-	id   string
-	down atomic.Bool
-	asks atomic.Int32
+	t          *testing.T
+	srv        *httptest.Server
+	key        *ecdsa.PrivateKey
+	id         string
+	down       atomic.Bool
+	keyFetches atomic.Int32
 }
 
 func newIssuer(t *testing.T) *issuer {
 	t.Helper()
 	is := &issuer{t: t, id: "k1"}
-	is.key, _ = ecdsa.GenerateKey(elliptic.P256(), rand.Reader) // never fails
+	is.key, _ = ecdsa.GenerateKey(elliptic.P256(), rand.Reader) // This call cannot fail.
 	mux := http.NewServeMux()
 	mux.HandleFunc("/.well-known/openid-configuration", func(w http.ResponseWriter, _ *http.Request) {
 		_ = json.NewEncoder(w).Encode(map[string]string{
-			"issuer": is.srv.URL, "jwks_uri": is.srv.URL + "/keys",
-			"authorization_endpoint": is.srv.URL, "token_endpoint": is.srv.URL + "/token", "userinfo_endpoint": is.srv.URL + "/token",
+			"issuer":                 is.srv.URL,
+			"jwks_uri":               is.srv.URL + "/keys",
+			"authorization_endpoint": is.srv.URL,
+			"token_endpoint":         is.srv.URL + "/token",
+			"userinfo_endpoint":      is.srv.URL + "/token",
 		})
 	})
-	mux.HandleFunc("/token", func(w http.ResponseWriter, r *http.Request) { // the code is the token
+	// The tests pass the ID token as the authorization code.
+	mux.HandleFunc("/token", func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
-		_ = json.NewEncoder(w).Encode(map[string]any{"id_token": r.FormValue("code"), "access_token": "opaque", "sub": "another", "groups": []string{"dba"}})
+		_ = json.NewEncoder(w).Encode(map[string]any{
+			"id_token":     r.FormValue("code"),
+			"access_token": "opaque",
+			"sub":          "another",
+			"groups":       []string{"dba"},
+		})
 	})
 	mux.HandleFunc("/keys", func(w http.ResponseWriter, _ *http.Request) {
-		is.asks.Add(1)
-		_ = json.NewEncoder(w).Encode(jose.JSONWebKeySet{Keys: []jose.JSONWebKey{{Key: is.key.Public(), KeyID: is.id, Algorithm: "ES256", Use: "sig"}}})
+		is.keyFetches.Add(1)
+		_ = json.NewEncoder(w).Encode(jose.JSONWebKeySet{
+			Keys: []jose.JSONWebKey{{Key: is.key.Public(), KeyID: is.id, Algorithm: "ES256", Use: "sig"}},
+		})
 	})
 	is.srv = httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if is.down.Load() {
@@ -60,7 +71,9 @@ func newIssuer(t *testing.T) *issuer {
 	return is
 }
 
-func (is *issuer) token(edit func(claims map[string]any)) string {
+// newIDToken returns a signed ID token for anna@example.org. If edit is not nil, it can change the
+// claims first.
+func (is *issuer) newIDToken(edit func(claims map[string]any)) string {
 	is.t.Helper()
 	claims := map[string]any{
 		"iss": is.srv.URL, "aud": "quorate", "sub": "4711", "email": "anna@example.org", "email_verified": true,
@@ -80,77 +93,88 @@ func (is *issuer) sign(key jose.SigningKey, raw []byte) string {
 	return must.Get(jws.CompactSerialize())(is.t)
 }
 
-func (is *issuer) provider() *authn.Provider {
+func (is *issuer) newProvider() *authn.Provider {
 	return must.Get(authn.NewProvider(authn.ProviderConfig{
 		Issuer: is.srv.URL, ClientID: "quorate", GroupRoles: map[string][]access.Grant{"dba": {{Role: "operator"}}},
 	}, is.srv.Client()))(is.t)
 }
 
-func withProvider(t *testing.T) (*issuer, *rig) {
+// newFixtureWithProvider returns a fake identity provider, and a fixture that trusts it. The
+// fixture has the admin root with the login root@example.org.
+func newFixtureWithProvider(t *testing.T) (*issuer, *fixture) {
 	t.Helper()
 	is := newIssuer(t)
-	r := newRig(t, authn.Options{OIDC: is.provider()})
+	r := newFixture(t, authn.Options{OIDC: is.newProvider()})
 	r.node.Must(r.t, access.SetPrincipal{Principal: access.Principal{
-		Name: "root", Kind: access.KindUser, Roles: []access.Grant{{Role: "admin"}}, Logins: []string{"root@example.org"},
+		Name:   "root",
+		Kind:   access.KindUser,
+		Roles:  []access.Grant{{Role: "admin"}},
+		Logins: []string{"root@example.org"},
 	}, By: "test"})
 	return is, r
 }
 
 func TestIdentityProvider(t *testing.T) {
-	is, r := withProvider(t)
+	is, r := newFixtureWithProvider(t)
 	set := func(claim string, value any) func(map[string]any) {
 		return func(c map[string]any) { c[claim] = value }
 	}
 	public := must.Get(json.Marshal(is.key.Public()))(t)
-	claims, _, _ := strings.Cut(strings.SplitN(is.token(nil), ".", 2)[1], ".")
+	claims, _, _ := strings.Cut(strings.SplitN(is.newIDToken(nil), ".", 2)[1], ".")
 	for name, tc := range map[string]struct{ token, want string }{
-		"by group":             {is.token(nil), "oidc:anna@example.org"},
-		"declared":             {is.token(func(c map[string]any) { c["sub"], c["email"] = "1", "root@example.org" }), "root"},
-		"unverified address":   {is.token(func(c map[string]any) { c["email"], c["email_verified"] = "root@example.org", false }), "oidc:4711"},
-		"no group with a role": {is.token(set("groups", []string{"staff"})), "unauthenticated"},
-		"for somebody else":    {is.token(set("aud", "another")), "unauthenticated"},
-		"by somebody else":     {is.token(set("iss", "https://evil.example")), "unauthenticated"},
-		"too old":              {is.token(set("exp", time.Now().Add(-time.Hour).Unix())), "unauthenticated"},
+		"by group": {is.newIDToken(nil), "oidc:anna@example.org"},
+		"declared": {
+			is.newIDToken(func(c map[string]any) { c["sub"], c["email"] = "1", "root@example.org" }),
+			"root",
+		},
+		"unverified address": {
+			is.newIDToken(func(c map[string]any) { c["email"], c["email_verified"] = "root@example.org", false }),
+			"oidc:4711",
+		},
+		"no group with a role": {is.newIDToken(set("groups", []string{"staff"})), "unauthenticated"},
+		"for somebody else":    {is.newIDToken(set("aud", "another")), "unauthenticated"},
+		"by somebody else":     {is.newIDToken(set("iss", "https://evil.example")), "unauthenticated"},
+		"too old":              {is.newIDToken(set("exp", time.Now().Add(-time.Hour).Unix())), "unauthenticated"},
 		"not signed":           {"eyJhbGciOiJub25lIn0." + claims + ".", "unauthenticated"},
 		"signed with the public key as a password": {
 			is.sign(jose.SigningKey{Algorithm: jose.HS256, Key: public}, []byte(`{"iss":"x"}`)), "unauthenticated",
 		},
 	} {
-		// Each from an address of its own, or the wrong ones would slow down the others.
-		who, err := r.gate.Authenticate(from("10.1.0."+string(rune('0'+len(name)%10)), tc.token, nil))
-		if who.Name != tc.want && string(entry.ErrorCode(err)) != tc.want {
-			t.Errorf("%s: %+v %v, want %s", name, who, err, tc.want)
+		// Vary the source address, so that invalid tokens do not throttle the other cases.
+		caller, err := r.auth.Authenticate(newRequestFrom("10.1.0."+string(rune('0'+len(name)%10)), tc.token, nil))
+		if caller.Name != tc.want && string(entry.ErrorCode(err)) != tc.want {
+			t.Errorf("%s: %+v %v, want %s", name, caller, err, tc.want)
 		}
 	}
 }
 
-// The provider may be down: its keys are kept. A new key is fetched when somebody
-// shows a token that it signed.
+// TestIdentityProviderIsDown checks that tokens are verified with the cached keys while the
+// provider is down.
 func TestIdentityProviderIsDown(t *testing.T) {
-	is, r := withProvider(t)
-	must.Get(r.gate.Authenticate(from("10.0.0.1", is.token(nil), nil)))(t)
+	is, r := newFixtureWithProvider(t)
+	must.Get(r.auth.Authenticate(newRequestFrom("10.0.0.1", is.newIDToken(nil), nil)))(t)
 	is.down.Store(true)
 	for range 20 {
-		if _, err := r.gate.Authenticate(from("10.0.0.1", is.token(nil), nil)); err != nil {
+		if _, err := r.auth.Authenticate(newRequestFrom("10.0.0.1", is.newIDToken(nil), nil)); err != nil {
 			t.Fatalf("the provider is down, and nobody gets in: %v", err)
 		}
 	}
-	if n := is.asks.Load(); n != 1 {
+	if n := is.keyFetches.Load(); n != 1 {
 		t.Errorf("the keys were fetched %d times", n)
 	}
 }
 
-// Somebody behind the same address shows wrong tokens all the time, perhaps an old
-// one in a script. Whoever was let in before stays in.
+// TestWrongTokensBesideAGoodOne checks that a token that was accepted before still works while
+// another client at the same address, such as a script, keeps sending an expired token.
 func TestWrongTokensBesideAGoodOne(t *testing.T) {
-	is, r := withProvider(t)
-	good := is.token(nil)
-	must.Get(r.gate.Authenticate(from("10.0.0.1", good, nil)))(t)
-	old := is.token(func(c map[string]any) { c["exp"] = time.Now().Add(-time.Hour).Unix() })
+	is, r := newFixtureWithProvider(t)
+	good := is.newIDToken(nil)
+	must.Get(r.auth.Authenticate(newRequestFrom("10.0.0.1", good, nil)))(t)
+	old := is.newIDToken(func(c map[string]any) { c["exp"] = time.Now().Add(-time.Hour).Unix() })
 	for range 50 {
-		_, _ = r.gate.Authenticate(from("10.0.0.1", old, nil))
+		_, _ = r.auth.Authenticate(newRequestFrom("10.0.0.1", old, nil))
 	}
-	if _, err := r.gate.Authenticate(from("10.0.0.1", good, nil)); err != nil {
+	if _, err := r.auth.Authenticate(newRequestFrom("10.0.0.1", good, nil)); err != nil {
 		t.Errorf("a good token from that address: %v", err)
 	}
 }

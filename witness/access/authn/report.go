@@ -8,74 +8,85 @@ import (
 	"github.com/quorate/quorate/witness/access"
 )
 
-// proposeTime bounds one attempt to put something into the log.
+// These constants control the timing of proposals.
 const (
-	proposeTime = 10 * time.Second
-	reportEvery = 5 * time.Second // between two reports of logins and refusals, at least
+	// proposeTimeout limits one attempt to propose a log entry.
+	proposeTimeout = 10 * time.Second
+	// minReportInterval is the shortest time between two activity reports.
+	minReportInterval = 5 * time.Second
 )
 
-// maxEvery is how far apart reports get while somebody goes on to be refused: the
-// events of a long attack must not push out all others.
-const maxEvery = 2 * time.Minute
+// maxReportInterval is the limit up to which the time between reports grows while denials continue.
+// The events of a long attack must not push all other events out of the history.
+const maxReportInterval = 2 * time.Minute
 
-// reporter puts logins and refusals into the log.
+// reporter writes the collected logins and denials to the Raft log as activity reports.
 type reporter struct {
-	g      *Authenticator
-	boot   uint64
-	number uint64
-	open   *access.ActivityReport // whose fate is not known
-	pause  time.Duration
-	next   time.Time
+	auth   *Authenticator
+	bootID uint64
+	seq    uint64
+	// pending is the report that is not known to be committed, or nil.
+	pending      *access.ActivityReport
+	interval     time.Duration
+	nextReportAt time.Time
 }
 
-// Run puts logins and refusals into the log until ctx ends, and what is left
-// then. A report whose fate is not known is proposed again with its number, so it
-// counts once; what comes meanwhile is in the next one.
+// Run periodically writes logins, denials, and pending break-glass uses and sign-outs to the Raft
+// log. When ctx ends, it makes a last attempt to write the remaining logins and denials, and
+// returns nil.
 func (g *Authenticator) Run(ctx context.Context) error {
-	r := &reporter{g: g, boot: rand.Uint64()}
-	tick := time.NewTicker(reportEvery)
+	r := &reporter{auth: g, bootID: rand.Uint64()}
+	tick := time.NewTicker(minReportInterval)
 	defer tick.Stop()
 	for {
 		select {
 		case <-tick.C:
-			g.recordBreakGlass(ctx)
+			g.recordBreakGlassUses(ctx)
 			g.recordSignOuts(ctx)
 			r.flush(ctx)
 		case <-ctx.Done():
-			last, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
+			shutdownCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 			defer cancel()
-			r.flush(last)
-			r.next = time.Time{}
-			r.flush(last)
+			// The first flush may only resend a pending report. The second sends the rest without
+			// delay.
+			r.flush(shutdownCtx)
+			r.nextReportAt = time.Time{}
+			r.flush(shutdownCtx)
 			return nil
 		}
 	}
 }
 
+// flush proposes the pending report, or else a new report if one is due and there is activity. A
+// report whose outcome is unknown is proposed again with the same sequence number, so that it
+// counts once. Activity in the meantime goes into the next report. Each report that contains
+// denials doubles the time until the next one, up to maxReportInterval.
 func (r *reporter) flush(ctx context.Context) {
-	if r.open == nil {
+	if r.pending == nil {
 		now := time.Now()
-		if now.Before(r.next) {
+		if now.Before(r.nextReportAt) {
 			return
 		}
-		report, some := r.g.tally.take()
-		if !some {
-			r.pause = 0
+		report, hasActivity := r.auth.activity.takeReport()
+		if !hasActivity {
+			r.interval = 0
 			return
 		}
 		if len(report.Denials) > 0 {
-			r.pause = min(max(2*r.pause, reportEvery), maxEvery)
-			r.next = now.Add(r.pause)
+			r.interval = min(max(2*r.interval, minReportInterval), maxReportInterval)
+			r.nextReportAt = now.Add(r.interval)
 		}
-		r.number++
-		report.Witness, report.BootID, report.Seq = r.g.opts.Node.Name(), r.boot, r.number
-		r.open = &report
+		r.seq++
+		report.Witness = r.auth.opts.Node.Name()
+		report.BootID = r.bootID
+		report.Seq = r.seq
+		r.pending = &report
 	}
-	ctx, cancel := context.WithTimeout(ctx, proposeTime)
+	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
-	if _, err := r.g.opts.Node.Propose(ctx, *r.open); err != nil {
-		r.g.opts.Log.Debug("cannot record logins and rejected requests in the audit log yet", "err", err)
+	if _, err := r.auth.opts.Node.Propose(ctx, *r.pending); err != nil {
+		r.auth.opts.Log.Debug("cannot record logins and rejected requests in the audit log yet", "err", err)
 		return
 	}
-	r.open = nil
+	r.pending = nil
 }

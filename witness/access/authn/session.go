@@ -15,64 +15,90 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// Sealer seals with the key that all witnesses share, as seal.KeyManager does.
+// Sealer encrypts and decrypts text with the data key that all witnesses share. seal.KeyManager
+// implements it. A text can be decrypted only with the same place argument that encrypted it.
 type Sealer interface {
 	// SealText returns a no-quorum error while this witness has no key.
 	SealText(place, plain string) (string, error)
 	OpenText(place, text string) (string, error)
 }
 
-// session is what a cookie holds, sealed. It names what it was made from, and that is looked up for each request.
+// session is the encrypted content of a session cookie. It names the token or the identity provider
+// account from which it was created. That credential is looked up again for each request.
 type session struct {
 	StartedAt int64 `json:"began"` // Unix microseconds
 	ExpiresAt int64 `json:"until"` // Unix milliseconds
 
-	TokenID string `json:"token,omitempty"` // its id
-	Hash    string `json:"hash,omitempty"`
-	Login   login  `json:"login,omitzero"`
+	// TokenID is empty for the session of an identity provider account.
+	TokenID string `json:"token,omitempty"`
+	// Hash is the hash of the token.
+	Hash  string      `json:"hash,omitempty"`
+	Login oidcAccount `json:"login,omitzero"`
 }
 
-func (s *session) of() string { return "token " + s.TokenID + " login " + s.Login.Subject }
+// credentialID returns the key under which sign-outs of the session's token or account are stored.
+func (s *session) credentialID() string { return "token " + s.TokenID + " login " + s.Login.Subject }
 
 const (
-	maxCookie   = 4000            // bytes of a value; browsers drop a longer one in silence (RFC 6265, section 6.1)
-	signOutWait = 3 * time.Second // for a quorum
+	// maxCookieBytes limits the value of a cookie. Browsers silently drop longer cookies (RFC 6265,
+	// section 6.1).
+	maxCookieBytes = 4000
+	// signOutQuorumTimeout is how long a sign-out waits for a quorum.
+	signOutQuorumTimeout = 3 * time.Second
 )
 
-// origin returns scheme and host of this witness as a browser sees them, through a proxy that ends TLS too.
-func (g *Authenticator) origin(r *http.Request) string {
+// browserOrigin returns the scheme and the host of this witness as the browser sees them. The
+// scheme is https also behind a proxy that terminates TLS, if the advertised URL names that proxy.
+func (g *Authenticator) browserOrigin(r *http.Request) string {
 	if secured := "https://" + r.Host; r.TLS != nil || strings.TrimSuffix(g.opts.AdvertiseURL, "/") == secured {
 		return secured
 	}
 	return "http://" + r.Host
 }
 
-// cookie returns one that tells the browser to forget it. Cookies know no ports, so the name says whose it is.
-func (g *Authenticator) cookie(r *http.Request, what string) *http.Cookie {
-	c := &http.Cookie{Name: what + "-" + g.opts.Cluster, Path: "/", MaxAge: -1, HttpOnly: true, SameSite: http.SameSiteStrictMode}
-	if strings.HasPrefix(g.origin(r), "https:") {
-		c.Name, c.Secure = "__Host-"+c.Name, true
+// newExpiredCookie returns an empty cookie that makes the browser delete the stored cookie. To set
+// a cookie instead, the caller fills in Value and MaxAge. The cookie's name includes the name of
+// the witness cluster, because browsers do not separate cookies by port.
+func (g *Authenticator) newExpiredCookie(r *http.Request, namePrefix string) *http.Cookie {
+	c := &http.Cookie{
+		Name:     namePrefix + "-" + g.opts.Cluster,
+		Path:     "/",
+		MaxAge:   -1,
+		HttpOnly: true,
+		SameSite: http.SameSiteStrictMode,
+	}
+	if strings.HasPrefix(g.browserOrigin(r), "https:") {
+		c.Name = "__Host-" + c.Name
+		c.Secure = true
 	}
 	return c
 }
 
 const sessionCookie = "quorate-session"
 
-// place ties a session to this life of the witnesses: a backup does not know who has signed out since.
-func (g *Authenticator) place() string { return fmt.Sprint("session ", g.opts.Node.State().ClusterID) }
+// sealContext returns the context to which the encryption of a session cookie is bound. It includes
+// the ID of the witness cluster, which a restore changes. A restore thus ends all sessions, which
+// is necessary because a backup lacks the sign-outs that came after it.
+func (g *Authenticator) sealContext() string {
+	return fmt.Sprint("session ", g.opts.Node.State().ClusterID)
+}
 
-// SignIn trades a token, ours or the identity provider's, for a session, whose cookie it puts into h. Errors are those of [Gate.Identify].
+// SignIn exchanges a Quorate token or an ID token of the identity provider for a browser session,
+// and adds the session cookie to h. The errors are those of [Authenticator.Authenticate].
 func (g *Authenticator) SignIn(h http.Header, r *http.Request, token string) (access.Caller, error) {
-	_, s, err := g.bearer(r.Context(), strings.TrimSpace(token), host(r.RemoteAddr))
+	_, s, err := g.authenticateBearer(r.Context(), strings.TrimSpace(token), stripPort(r.RemoteAddr))
 	if err != nil {
 		return access.Caller{}, err
 	}
-	return g.begin(h, r, s)
+	return g.startSession(h, r, s)
 }
 
-// SignInWithBreakGlass is [Gate.BreakGlass] and [Gate.SignIn] in one.
-func (g *Authenticator) SignInWithBreakGlass(h http.Header, r *http.Request, code, by, reason string) (access.Caller, error) {
-	if _, err := g.opts.Sealer.SealText("", ""); err != nil { // the code would be spent for nothing
+// SignInWithBreakGlass combines [Authenticator.UseBreakGlassCode] and [Authenticator.SignIn].
+func (g *Authenticator) SignInWithBreakGlass(
+	h http.Header, r *http.Request, code, by, reason string,
+) (access.Caller, error) {
+	// Check first that a cookie can be encrypted, so that the single-use code is not wasted.
+	if _, err := g.opts.Sealer.SealText("", ""); err != nil {
 		return access.Caller{}, err
 	}
 	token, _, _, err := g.UseBreakGlassCode(r.Context(), code, by, reason, r.RemoteAddr)
@@ -82,114 +108,137 @@ func (g *Authenticator) SignInWithBreakGlass(h http.Header, r *http.Request, cod
 	return g.SignIn(h, r, token)
 }
 
-func (g *Authenticator) begin(h http.Header, r *http.Request, s session) (who access.Caller, err error) {
-	now, c := time.Now(), g.cookie(r, sessionCookie)
-	if most := now.Add(access.MaxSessionAge).UnixMilli(); s.ExpiresAt == 0 || s.ExpiresAt > most {
-		s.ExpiresAt = most
+// startSession encrypts a session, adds its cookie to h, and returns the session's caller. The
+// session ends when its credential expires, or after access.MaxSessionAge if that is earlier.
+func (g *Authenticator) startSession(h http.Header, r *http.Request, s session) (caller access.Caller, err error) {
+	now := time.Now()
+	cookie := g.newExpiredCookie(r, sessionCookie)
+	if latest := now.Add(access.MaxSessionAge).UnixMilli(); s.ExpiresAt == 0 || s.ExpiresAt > latest {
+		s.ExpiresAt = latest
 	}
 	s.StartedAt = now.UnixMicro()
-	plain, _ := json.Marshal(s) // numbers and texts
-	if c.Value, err = g.opts.Sealer.SealText(g.place(), string(plain)); err != nil {
-		return who, err
+	plain, _ := json.Marshal(s) // Encoding numbers and strings cannot fail.
+	if cookie.Value, err = g.opts.Sealer.SealText(g.sealContext(), string(plain)); err != nil {
+		return caller, err
 	}
-	if len(c.Value) > maxCookie {
-		return who, fail(entry.CodeRefused, "access.session", "cannot sign in %s. The user's list of groups is too long for a session cookie. "+
-			"Ask an admin to create a principal for this login and grant the roles to that principal", s.Login)
+	if len(cookie.Value) > maxCookieBytes {
+		return caller, newError(entry.CodeRefused, "access.session",
+			"cannot sign in %s. The user's list of groups is too long for a session cookie. "+
+				"Ask an admin to create a principal for this login and grant the roles to that principal", s.Login)
 	}
-	who, ok := g.resume(c.Value, host(r.RemoteAddr))
+	caller, ok := g.resumeSession(cookie.Value, stripPort(r.RemoteAddr))
 	if !ok {
-		return who, errEnded
+		return caller, errSessionEnded
 	}
-	c.MaxAge = int((s.ExpiresAt-now.UnixMilli())/1000) + 1
-	h.Add("Set-Cookie", c.String())
-	return who, nil
+	cookie.MaxAge = int((s.ExpiresAt-now.UnixMilli())/1000) + 1
+	h.Add("Set-Cookie", cookie.String())
+	return caller, nil
 }
 
-var errEnded = fail(entry.CodeUnknown, "access.session", "the session has ended. Sign in again")
+var errSessionEnded = newError(entry.CodeUnknown, "access.session", "the session has ended. Sign in again")
 
-// shown returns the value of the session's cookie, or "".
-func (g *Authenticator) shown(r *http.Request) string {
-	if c, err := r.Cookie(g.cookie(r, sessionCookie).Name); err == nil {
+// sessionCookieValue returns the value of the request's session cookie, or "".
+func (g *Authenticator) sessionCookieValue(r *http.Request) string {
+	if c, err := r.Cookie(g.newExpiredCookie(r, sessionCookie).Name); err == nil {
 		return c.Value
 	}
 	return ""
 }
 
-// open returns the session in a cookie, unless its time is over or it was signed out. It takes only the newest key: an older
-// one may be known to a witness that was removed.
-func (g *Authenticator) open(cookie string) (s session, ok bool) {
+// openSession decrypts the session in a cookie. ok is false if the cookie is invalid, or the
+// session has expired or was signed out. Only the newest data key is accepted, because a removed
+// witness may know an older key.
+func (g *Authenticator) openSession(cookie string) (s session, ok bool) {
 	if cookie == "" || entry.SealedVersion(cookie) != g.opts.Node.State().DataKeyVersion() {
 		return s, false
 	}
-	plain, err := g.opts.Sealer.OpenText(g.place(), cookie)
+	plain, err := g.opts.Sealer.OpenText(g.sealContext(), cookie)
 	if err != nil || json.Unmarshal([]byte(plain), &s) != nil || time.Now().UnixMilli() >= s.ExpiresAt {
 		return s, false
 	}
 	g.mu.Lock()
-	here := g.signedOut[s.of()] // before the state is read: it moves from here to there
+	// Read the local sign-outs before the state. A sign-out moves from the local map to the state,
+	// so the other order could miss it.
+	localSignOuts := g.signedOut[s.credentialID()]
 	g.mu.Unlock()
-	return s, !here.Revokes(s.StartedAt) && !g.opts.Node.State().SignedOutSessions(s.of()).Revokes(s.StartedAt)
+	if localSignOuts.Revokes(s.StartedAt) {
+		return s, false
+	}
+	return s, !g.opts.Node.State().SignedOutSessions(s.credentialID()).Revokes(s.StartedAt)
 }
 
-// resume returns whose session a cookie is, as long as it lasts.
-func (g *Authenticator) resume(cookie, from string) (who access.Caller, ok bool) {
-	s, ok := g.open(cookie)
+// resumeSession returns the caller of the session in a cookie, and records the login. ok is false
+// if the session has ended, or if its token or account is no longer accepted.
+func (g *Authenticator) resumeSession(cookie, from string) (caller access.Caller, ok bool) {
+	s, ok := g.openSession(cookie)
 	if !ok {
-		return who, false
+		return caller, false
 	}
-	how := "token"
+	method := "token"
 	if s.TokenID != "" {
-		who, ok = g.owner(s.TokenID, s.Hash)
+		caller, ok = g.lookupTokenOwner(s.TokenID, s.Hash)
 	} else {
-		who, ok = g.opts.OIDC.who(s.Login, g.opts.Node.State())
-		how = "oidc"
+		caller, ok = g.opts.OIDC.callerForAccount(s.Login, g.opts.Node.State())
+		method = "oidc"
 	}
 	if !ok {
 		return access.Caller{}, false
 	}
-	if who.Name != isolatedName {
-		g.seen(who, how, from)
+	if caller.Name != isolatedCallerName {
+		g.recordLogin(caller, method, from)
 	}
-	who.ExpiresAt, who.SessionHash = s.ExpiresAt, fmt.Sprintf("%x", sha256.Sum256([]byte(cookie)))
-	return who, true
+	caller.ExpiresAt = s.ExpiresAt
+	caller.SessionHash = fmt.Sprintf("%x", sha256.Sum256([]byte(cookie)))
+	return caller, true
 }
 
-// SignOut ends the session of a request, if it has one, and clears its cookie in h. That holds here when it returns, and on the
-// other witnesses when the log has it: by then too, or as soon as there is a quorum.
+// SignOut ends the request's session, if it has one, and adds a header to h that deletes the
+// cookie. This witness rejects the session once SignOut returns. The other witnesses reject it when
+// the sign-out is in the Raft log, which is normally at the same time, or else as soon as there is
+// a quorum.
 func (g *Authenticator) SignOut(h http.Header, r *http.Request) {
-	h.Add("Set-Cookie", g.cookie(r, sessionCookie).String())
-	s, ok := g.open(g.shown(r))
+	h.Add("Set-Cookie", g.newExpiredCookie(r, sessionCookie).String())
+	s, ok := g.openSession(g.sessionCookieValue(r))
 	if !ok {
 		return
 	}
-	// The log first: a page that saw its session end sooner could sign in again, and lose the new cookie to this answer.
-	out := access.SignOut{CredentialID: s.of(), SessionStarts: []int64{s.StartedAt}}
-	if !g.opts.IsStale() && g.signOuts.Allow(out.CredentialID) { // who goes in and out in a loop must not fill the log
-		g.recordSignOut(r.Context(), out)
+	// Write to the log before revoking the session locally. If the web UI saw its session end
+	// earlier, it could sign in again, and this response would then delete the new cookie.
+	signOut := access.SignOut{CredentialID: s.credentialID(), SessionStarts: []int64{s.StartedAt}}
+	// The rate limit keeps a client that signs in and out in a loop from filling the log.
+	if !g.opts.IsStale() && g.signOutLimiter.Allow(signOut.CredentialID) {
+		g.recordSignOut(r.Context(), signOut)
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.signedOut[out.CredentialID] = out.WithSessions(g.signedOut[out.CredentialID].SessionStarts...)
+	g.signedOut[signOut.CredentialID] = signOut.WithSessions(g.signedOut[signOut.CredentialID].SessionStarts...)
 }
 
-// recordSignOuts tells the log of those that it lacks.
+// recordSignOuts proposes the local sign-outs that the Raft log still lacks, and stops at the first
+// failure. It first forgets those that are already in the log or whose sessions have expired.
 func (g *Authenticator) recordSignOuts(ctx context.Context) {
 	s := g.opts.Node.State()
 	g.mu.Lock()
-	maps.DeleteFunc(g.signedOut, func(of string, o access.SignOut) bool {
-		return o.IsStale(time.Now().UnixMilli()) || slices.Equal(s.SignedOutSessions(of).WithSessions(o.SessionStarts...).SessionStarts, s.SignedOutSessions(of).SessionStarts)
+	maps.DeleteFunc(g.signedOut, func(credentialID string, local access.SignOut) bool {
+		if local.IsStale(time.Now().UnixMilli()) {
+			return true
+		}
+		recorded := s.SignedOutSessions(credentialID)
+		merged := recorded.WithSessions(local.SessionStarts...)
+		return slices.Equal(merged.SessionStarts, recorded.SessionStarts)
 	})
-	owed := slices.Collect(maps.Values(g.signedOut))
+	pending := slices.Collect(maps.Values(g.signedOut))
 	g.mu.Unlock()
-	for _, out := range owed {
+	for _, out := range pending {
 		if !g.recordSignOut(ctx, out) {
 			return
 		}
 	}
 }
 
+// recordSignOut proposes one sign-out, and reports whether it was committed in time.
 func (g *Authenticator) recordSignOut(ctx context.Context, out access.SignOut) bool {
-	ctx, cancel := context.WithTimeout(ctx, signOutWait)
+	ctx, cancel := context.WithTimeout(ctx, signOutQuorumTimeout)
 	defer cancel()
 	_, err := g.opts.Node.Propose(ctx, out)
 	return err == nil

@@ -8,84 +8,97 @@ import (
 	"github.com/quorate/quorate/internal/connlimit"
 )
 
-// How guessing is slowed down.
+// These constants control how token guessing is throttled.
 const (
-	freeStrikes = 10               // wrong tokens that cost nothing
-	maxPause    = time.Minute      // between two looks at a token after many wrong ones
-	forgetAfter = 10 * time.Minute // without another wrong one
-	trustFor    = time.Hour        // a token that was good from an address is always looked at there
-	maxWatched  = 20000            // addresses, and tokens with them, that are remembered
+	// freeFailures is the number of invalid tokens that cause no penalty.
+	freeFailures = 10
+	// maxPenalty is the longest time for which an address is blocked.
+	maxPenalty  = time.Minute
+	forgetAfter = 10 * time.Minute // Failures are forgotten after this time without another one.
+	// trustFor is how long an accepted token is exempt from throttling at its address.
+	trustFor = time.Hour
+	// maxTrackedEntries limits the size of each map in throttle.
+	maxTrackedEntries = 20000
 )
 
-// throttle remembers who guesses, and slows them down.
+// throttle slows down token guessing by temporarily blocking the addresses that send invalid
+// tokens.
 type throttle struct {
-	mu      sync.Mutex
-	strikes map[string]strike    // by address
-	trusted map[string]time.Time // address and token → last time that it was good
+	mu sync.Mutex
+	// failures is keyed by the connlimit.NetworkKey of the address.
+	failures map[string]failureRecord
+	// trusted holds the time of the last success, by trustKey.
+	trusted map[string]time.Time
 }
 
-type strike struct {
-	count int
-	last  time.Time
-	until time.Time
+// failureRecord tracks the invalid tokens from one address.
+type failureRecord struct {
+	count        int
+	last         time.Time
+	blockedUntil time.Time
 }
 
 func newThrottle() *throttle {
-	return &throttle{strikes: map[string]strike{}, trusted: map[string]time.Time{}}
+	return &throttle{failures: map[string]failureRecord{}, trusted: map[string]time.Time{}}
 }
 
-// pause returns how long a token from this address is not looked at; "" is one that
-// is wrong.
-func (g *throttle) pause(from, token string) time.Duration {
+// remainingPenalty returns how much longer tokens from an address are rejected without being
+// checked, or 0. A token that was recently accepted from that address is exempt. An empty token is
+// never exempt, so callers pass "" for a token that is known to be invalid.
+func (g *throttle) remainingPenalty(from, token string) time.Duration {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	now := time.Now()
-	if at, ok := g.trusted[pair(from, token)]; ok && token != "" && now.Sub(at) < trustFor {
+	if at, ok := g.trusted[trustKey(from, token)]; ok && token != "" && now.Sub(at) < trustFor {
 		return 0
 	}
-	return max(g.strikes[connlimit.NetworkKey(from)].until.Sub(now), 0)
+	return max(g.failures[connlimit.NetworkKey(from)].blockedUntil.Sub(now), 0)
 }
 
-// strike notes a wrong token.
-func (g *throttle) strike(from string) {
+// recordFailure counts an invalid token from an address. After freeFailures failures, each further
+// one blocks the address. The penalty starts at one second, and doubles up to maxPenalty.
+func (g *throttle) recordFailure(from string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	now, key := time.Now(), connlimit.NetworkKey(from)
-	s, known := g.strikes[key]
-	if now.Sub(s.last) > forgetAfter {
-		s = strike{}
+	record, known := g.failures[key]
+	if now.Sub(record.last) > forgetAfter {
+		record = failureRecord{}
 	}
-	s.count, s.last = s.count+1, now
-	if over := s.count - freeStrikes; over > 0 {
-		s.until = now.Add(min(time.Second<<min(over-1, 10), maxPause))
+	record.count++
+	record.last = now
+	if over := record.count - freeFailures; over > 0 {
+		record.blockedUntil = now.Add(min(time.Second<<min(over-1, 10), maxPenalty))
 	}
 	if !known {
-		makeRoom(g.strikes, func(s strike) bool { return now.Sub(s.last) > forgetAfter })
+		evictIfFull(g.failures, func(record failureRecord) bool { return now.Sub(record.last) > forgetAfter })
 	}
-	g.strikes[key] = s
+	g.failures[key] = record
 }
 
-// good notes a right token: from this address it is always looked at for a while.
-func (g *throttle) good(from, token string) {
+// recordSuccess exempts a valid token from throttling at this address for the duration trustFor.
+func (g *throttle) recordSuccess(from, token string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	now := time.Now()
-	if _, known := g.trusted[pair(from, token)]; !known {
-		makeRoom(g.trusted, func(at time.Time) bool { return now.Sub(at) > trustFor })
+	if _, known := g.trusted[trustKey(from, token)]; !known {
+		evictIfFull(g.trusted, func(at time.Time) bool { return now.Sub(at) > trustFor })
 	}
-	g.trusted[pair(from, token)] = now
+	g.trusted[trustKey(from, token)] = now
 }
 
-func pair(from, token string) string { return connlimit.NetworkKey(from) + " " + token }
+// trustKey returns the key in throttle.trusted for an address and a token.
+func trustKey(from, token string) string { return connlimit.NetworkKey(from) + " " + token }
 
-// makeRoom keeps a memory small: first what is old goes, then anything.
-func makeRoom[V any](m map[string]V, old func(V) bool) {
-	if len(m) < maxWatched {
+// evictIfFull bounds the size of a map. If the map has reached maxTrackedEntries, it deletes the
+// expired entries, and then arbitrary entries until the map is below 90% of the limit.
+func evictIfFull[V any](m map[string]V, isExpired func(V) bool) {
+	if len(m) < maxTrackedEntries {
 		return
 	}
-	maps.DeleteFunc(m, func(_ string, v V) bool { return old(v) })
+	maps.DeleteFunc(m, func(_ string, v V) bool { return isExpired(v) })
 	for key := range m {
-		if len(m) < maxWatched*9/10 {
+		if len(m) < maxTrackedEntries*9/10 {
 			return
 		}
 		delete(m, key)

@@ -8,90 +8,115 @@ import (
 	"github.com/quorate/quorate/witness/access"
 )
 
-// AuthenticateToken returns who shows a token, of ours or of the identity provider.
+// AuthenticateToken returns the caller that a Quorate token, or an ID token of the identity
+// provider, belongs to. The argument from is the client's address. The errors are those of
+// [Authenticator.Authenticate].
 func (g *Authenticator) AuthenticateToken(ctx context.Context, text, from string) (access.Caller, error) {
-	who, _, err := g.bearer(ctx, text, from)
-	return who, err
+	caller, _, err := g.authenticateBearer(ctx, text, from)
+	return caller, err
 }
 
-// bearer also returns what a session has to keep of the token.
-func (g *Authenticator) bearer(ctx context.Context, text, from string) (access.Caller, session, error) {
+// authenticateBearer verifies a Quorate token or an ID token. It returns the caller, and the data
+// that a browser session needs to store about the token.
+func (g *Authenticator) authenticateBearer(ctx context.Context, text, from string) (access.Caller, session, error) {
 	if strings.HasPrefix(text, access.TokenPrefix) {
 		id, hash, _ := access.ParseSecret(access.TokenPrefix, text)
-		who, err := g.token(id, hash, from)
-		return who, session{TokenID: id, Hash: hash, ExpiresAt: who.ExpiresAt}, err
+		caller, err := g.authenticateQuorateToken(id, hash, from)
+		return caller, session{TokenID: id, Hash: hash, ExpiresAt: caller.ExpiresAt}, err
 	}
 	if g.opts.OIDC == nil {
-		return access.Caller{}, session{}, g.unknown("access.wrong-token", from, "", "the token is not a Quorate token, and no identity provider is configured")
+		return access.Caller{}, session{}, g.rejectUnauthenticated("access.wrong-token", from, "",
+			"the token is not a Quorate token, and no identity provider is configured")
 	}
-	return g.byProvider(ctx, from, "oidc "+digest(text), func() (login, time.Time, error) { return g.opts.OIDC.verify(ctx, text) })
+	return g.authenticateWithProvider(ctx, from, "oidc "+hashBase64(text), func() (oidcAccount, time.Time, error) {
+		return g.opts.OIDC.verifyIDToken(ctx, text)
+	})
 }
 
-// byProvider returns whom the identity provider vouches for. shown stands for a token that may come again, or is "".
-func (g *Authenticator) byProvider(
-	ctx context.Context, from, shown string, ask func() (login, time.Time, error),
+// authenticateWithProvider calls verify to get an account from the identity provider, and returns
+// the account's caller and session data. It does not call verify while the client's address is
+// throttled, and it counts each failure against that address.
+//
+// throttleKey identifies a token that may be presented again, so that the token is exempt from
+// throttling once it was accepted. It is "" for a single-use credential.
+func (g *Authenticator) authenticateWithProvider(
+	ctx context.Context, from, throttleKey string, verify func() (oidcAccount, time.Time, error),
 ) (access.Caller, session, error) {
-	if wait := g.throttle.pause(from, shown); wait > 0 {
-		return access.Caller{}, session{}, g.paused(from, "", wait)
+	if wait := g.throttle.remainingPenalty(from, throttleKey); wait > 0 {
+		return access.Caller{}, session{}, g.rejectThrottled(from, "", wait)
 	}
-	behind := g.opts.IsStale()
-	l, until, err := ask()
+	isStale := g.opts.IsStale()
+	account, expiresAt, err := verify()
 	if err == nil {
-		g.link(ctx, l)
+		g.linkAccount(ctx, account)
 	}
-	who, ok := g.opts.OIDC.who(l, g.opts.Node.State())
+	caller, ok := g.opts.OIDC.callerForAccount(account, g.opts.Node.State())
 	if err == nil && !ok {
-		err = unknownAccount(l, g.opts.Node.State())
+		err = newUnknownAccountError(account, g.opts.Node.State())
 	}
 	if err != nil {
-		g.throttle.strike(from)
-		if behind {
-			return access.Caller{}, session{}, g.cannotTell(from, "identity provider token", err.Error())
+		g.throttle.recordFailure(from)
+		if isStale {
+			return access.Caller{}, session{}, g.rejectAsStale(from, "identity provider token", err.Error())
 		}
-		return access.Caller{}, session{}, g.unknown("access.provider", from, "", "the identity provider token was rejected: %s", err)
+		return access.Caller{}, session{}, g.rejectUnauthenticated("access.provider", from, "",
+			"the identity provider token was rejected: %s", err)
 	}
-	who.ExpiresAt = until.UnixMilli()
-	g.throttle.good(from, shown)
-	g.seen(who, "oidc", from)
-	return who, session{Login: l, ExpiresAt: who.ExpiresAt}, nil
+	caller.ExpiresAt = expiresAt.UnixMilli()
+	g.throttle.recordSuccess(from, throttleKey)
+	g.recordLogin(caller, "oidc", from)
+	return caller, session{Login: account, ExpiresAt: caller.ExpiresAt}, nil
 }
 
-// token looks a token up. What is wrong with one is not told: that would help
-// whoever guesses. A right one is taken however many guess beside it: nobody finds
-// 256 random bits, and Patroni must not lose its leader key to somebody who tries.
-func (g *Authenticator) token(id, hash, from string) (access.Caller, error) {
-	behind := g.opts.IsStale()
-	who, ok := g.owner(id, hash)
+// authenticateQuorateToken returns the caller for a token's ID and hash. The error does not
+// distinguish an unknown ID from a wrong secret, because that would help an attacker.
+//
+// A valid token is accepted even from a throttled address. Its 256 random bits cannot be guessed,
+// and Patroni must not lose its leader key because another client at its address is guessing.
+func (g *Authenticator) authenticateQuorateToken(id, hash, from string) (access.Caller, error) {
+	isStale := g.opts.IsStale()
+	caller, ok := g.lookupTokenOwner(id, hash)
 	switch {
-	case !ok && behind:
-		return access.Caller{}, g.cannotTell(from, "token", "")
+	case !ok && isStale:
+		return access.Caller{}, g.rejectAsStale(from, "token", "")
 	case !ok:
 		if _, t := g.opts.Node.State().PrincipalByToken(id); t == nil {
-			id = "" // what somebody made up gets no entry of its own
+			id = "" // An invented ID must not get a denial record of its own.
 		}
-		if wait := g.throttle.pause(from, ""); wait > 0 {
-			return access.Caller{}, g.paused(from, id, wait)
+		if wait := g.throttle.remainingPenalty(from, ""); wait > 0 {
+			return access.Caller{}, g.rejectThrottled(from, id, wait)
 		}
-		g.throttle.strike(from)
-		return access.Caller{}, g.unknown("access.wrong-token", from, id, "the token is invalid or was revoked")
-	case who.ExpiresAt != 0 && time.Now().UnixMilli() >= who.ExpiresAt:
-		return access.Caller{}, g.unknown("access.expired", from, id, "the token has expired. Ask an admin for a new token")
-	case who.Name != isolatedName:
-		g.seen(who, "token", from)
+		g.throttle.recordFailure(from)
+		return access.Caller{}, g.rejectUnauthenticated("access.wrong-token", from, id,
+			"the token is invalid or was revoked")
+	case caller.ExpiresAt != 0 && time.Now().UnixMilli() >= caller.ExpiresAt:
+		return access.Caller{}, g.rejectUnauthenticated("access.expired", from, id,
+			"the token has expired. Ask an admin for a new token")
+	case caller.Name != isolatedCallerName:
+		g.recordLogin(caller, "token", from)
 	}
-	return who, nil
+	return caller, nil
 }
 
-// owner returns whose token it is, expired or not.
-func (g *Authenticator) owner(id, hash string) (access.Caller, bool) {
+// lookupTokenOwner returns the caller that a token belongs to, and whether the hash matches. It
+// does not check the expiry of a stored token. If the ID is not in the state, the token may belong
+// to a break-glass session that this witness started without a quorum.
+func (g *Authenticator) lookupTokenOwner(id, hash string) (access.Caller, bool) {
 	p, t := g.opts.Node.State().PrincipalByToken(id)
 	if t == nil {
-		return g.isolatedSession(hash)
+		return g.lookupIsolatedSession(hash)
 	}
-	who := access.Caller{Name: p.Name, Kind: p.Kind, TokenID: id, ExpiresAt: t.ExpiresAt, AuthMethod: access.AuthToken}
-	who.Accounts = t.Accounts
+	caller := access.Caller{
+		Name:       p.Name,
+		Kind:       p.Kind,
+		TokenID:    id,
+		ExpiresAt:  t.ExpiresAt,
+		AuthMethod: access.AuthToken,
+	}
+	caller.Accounts = t.Accounts
 	if p.Name == access.BreakGlassName {
-		who.BreakGlassUser, who.AuthMethod = t.CreatedBy, access.AuthBreakGlass
+		caller.BreakGlassUser = t.CreatedBy
+		caller.AuthMethod = access.AuthBreakGlass
 	}
-	return who, access.EqualHashes(t.Hash, hash)
+	return caller, access.EqualHashes(t.Hash, hash)
 }

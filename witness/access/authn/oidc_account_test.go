@@ -19,36 +19,46 @@ import (
 
 type claims = map[string]any
 
-// with returns an ID token of subject 4711 in the group dba, without an e-mail address by default.
-func (is *issuer) with(extra claims) string {
-	return is.token(func(c claims) {
+// tokenWithClaims returns an ID token of subject 4711 in the group dba with the extra claims. By
+// default it has no e-mail address.
+func (is *issuer) tokenWithClaims(extra claims) string {
+	return is.newIDToken(func(c claims) {
 		delete(c, "email")
 		delete(c, "email_verified")
 		maps.Copy(c, extra)
 	})
 }
 
-// actor returns the sender of a request as the HTTP API passes it to the two-person rule.
-func (r *rig) actor(req *http.Request) entry.Actor {
+// actorOfRequest returns the sender of a request as the HTTP API passes it to the two-person rule.
+func (r *fixture) actorOfRequest(req *http.Request) entry.Actor {
 	r.t.Helper()
-	who := must.Get(r.gate.Authenticate(req))(r.t)
-	return entry.Actor{Principal: who.Name, OnBehalfOf: who.BreakGlassUser, Accounts: r.node.State().WithLinkedAccounts(who.Accounts, who.Name)}
+	caller := must.Get(r.auth.Authenticate(req))(r.t)
+	return entry.Actor{
+		Principal:  caller.Name,
+		OnBehalfOf: caller.BreakGlassUser,
+		Accounts:   r.node.State().WithLinkedAccounts(caller.Accounts, caller.Name),
+	}
 }
 
-func (r *rig) bearer(token string) entry.Actor { return r.actor(from("10.0.0.1", token, nil)) }
-
-// as applies a command in the name of an actor.
-func (r *rig) as(a entry.Actor, cmd entry.Command) {
-	r.node.Must(r.t, witness.AttributedCommand{Attribution: entry.Attribution{Principal: a.Principal, Accounts: a.Accounts}, Cmd: cmd})
+func (r *fixture) actorOfToken(token string) entry.Actor {
+	return r.actorOfRequest(newRequestFrom("10.0.0.1", token, nil))
 }
 
-// issue creates a person and a token in the name of an actor.
-func (r *rig) issue(by entry.Actor, name string, logins ...string) string {
-	r.as(by, access.SetPrincipal{Principal: access.Principal{Name: name, Kind: access.KindUser, Logins: logins}})
+// applyAs applies a command in the name of an actor.
+func (r *fixture) applyAs(a entry.Actor, cmd entry.Command) {
+	r.node.Must(r.t, witness.AttributedCommand{
+		Attribution: entry.Attribution{Principal: a.Principal, Accounts: a.Accounts},
+		Cmd:         cmd,
+	})
+}
+
+// addUserWithTokenAs creates a user and a token in the name of an actor, and returns the token.
+func (r *fixture) addUserWithTokenAs(by entry.Actor, name string, logins ...string) string {
+	r.applyAs(by, access.SetPrincipal{Principal: access.Principal{Name: name, Kind: access.KindUser, Logins: logins}})
 	text := access.FormatSecret(access.TokenPrefix, "id"+name, strings.Repeat("s", 40))
 	var token access.Token
 	token.ID, token.Hash, _ = access.ParseSecret(access.TokenPrefix, text)
-	r.as(by, access.AddToken{Principal: name, Token: token})
+	r.applyAs(by, access.AddToken{Principal: name, Token: token})
 	return text
 }
 
@@ -72,8 +82,8 @@ func TestOnlyVerifiedClaimsMatchALogin(t *testing.T) {
 		{claims{"email": "0815", "email_verified": true}, "oidc:4711"},
 	} {
 		t.Run(fmt.Sprint(tc.claims), func(t *testing.T) {
-			is, r := withProvider(t)
-			must.Equal(t, r.bearer(is.with(tc.claims)).Principal, tc.want)
+			is, r := newFixtureWithProvider(t)
+			must.Equal(t, r.actorOfToken(is.tokenWithClaims(tc.claims)).Principal, tc.want)
 		})
 	}
 }
@@ -85,18 +95,26 @@ func TestConfiguredNameClaimMustBeVerified(t *testing.T) {
 			Issuer: is.srv.URL, ClientID: "quorate", UsernameClaim: claim,
 			GroupRoles: map[string][]access.Grant{"dba": {{Role: "viewer"}}},
 		}
-		r := newRig(t, authn.Options{OIDC: must.Get(authn.NewProvider(cfg, is.srv.Client()))(t)})
-		r.principal("root", "admin", 0)
-		r.issue(entry.Actor{Principal: "root"}, "ann", "ann@example.org")
-		must.Equal(t, r.bearer(is.with(claims{claim: "ann@example.org"})).Principal, "oidc:4711")
-		must.Equal(t, r.bearer(is.with(claims{claim: "ann@example.org", claim + "_verified": true})).Principal, "ann")
+		r := newFixture(t, authn.Options{OIDC: must.Get(authn.NewProvider(cfg, is.srv.Client()))(t)})
+		r.addUserWithToken("root", "admin", 0)
+		r.addUserWithTokenAs(entry.Actor{Principal: "root"}, "ann", "ann@example.org")
+		must.Equal(t, r.actorOfToken(is.tokenWithClaims(claims{claim: "ann@example.org"})).Principal, "oidc:4711")
+		must.Equal(t,
+			r.actorOfToken(is.tokenWithClaims(claims{claim: "ann@example.org", claim + "_verified": true})).Principal,
+			"ann")
 	}
 }
 
+// TestLoginStaysWithItsFirstAccount checks that a login stays linked to the first account that used
+// it, until the login is removed from the principal.
 func TestLoginStaysWithItsFirstAccount(t *testing.T) {
-	is, r := withProvider(t)
+	is, r := newFixtureWithProvider(t)
 	name := func(subject, email string) string {
-		return r.bearer(is.with(claims{"sub": subject, "email": email, "email_verified": true})).Principal
+		return r.actorOfToken(is.tokenWithClaims(claims{
+			"sub":            subject,
+			"email":          email,
+			"email_verified": true,
+		})).Principal
 	}
 	setLogins := func(logins ...string) {
 		root := *r.node.State().Principal("root")
@@ -115,11 +133,12 @@ func TestLoginStaysWithItsFirstAccount(t *testing.T) {
 	must.Equal(t, name("1", "renamed@example.org"), "oidc:renamed@example.org")
 }
 
+// TestOneAccountIsOnePerson checks which actors MayBeSameUser treats as the same person.
 func TestOneAccountIsOnePerson(t *testing.T) {
-	is, r := withProvider(t)
+	is, r := newFixtureWithProvider(t)
 	root := entry.Actor{Principal: "root"}
 	account := func(subject, email string, verified bool) entry.Actor {
-		return r.bearer(is.with(claims{"sub": subject, "email": email, "email_verified": verified}))
+		return r.actorOfToken(is.tokenWithClaims(claims{"sub": subject, "email": email, "email_verified": verified}))
 	}
 	check := func(what string, a, b entry.Actor, want bool) {
 		t.Helper()
@@ -135,25 +154,29 @@ func TestOneAccountIsOnePerson(t *testing.T) {
 	check("an unverified address", ann, account("1", "new@example.org", false), true)
 	check("another account that claims the address", ann, account("3", "ann@example.org", false), false)
 
-	carl := r.bearer(r.issue(root, "carl", "c.smith@example.org"))
+	carl := r.actorOfToken(r.addUserWithTokenAs(root, "carl", "c.smith@example.org"))
 	check("a token, and an unverified claim of its login", carl, account("4", "c.smith@example.org", false), true)
 	check("a token, and another account", carl, bob, false)
 	account("4", "c.smith@example.org", true)
 	check("a token, and the linked account after a rename", carl, account("4", "new@example.org", true), true)
 
-	first, second := r.bearer(r.issue(ann, "first")), r.bearer(r.issue(ann, "second"))
+	first, second := r.actorOfToken(r.addUserWithTokenAs(ann, "first")), r.actorOfToken(
+		r.addUserWithTokenAs(ann, "second"),
+	)
 	check("a token that the account issued", ann, first, true)
 	check("two tokens that the account issued", first, second, true)
-	check("a token that was issued with such a token", ann, r.bearer(r.issue(first, "third")), true)
+	check("a token that was issued with such a token", ann, r.actorOfToken(r.addUserWithTokenAs(first, "third")), true)
 	check("a token that another account issued", bob, first, false)
 
-	r.as(ann, membership.Certificate{Serial: "2a", Kind: "principal", Name: "carl", NotAfter: 9})
-	cert := certificate("carl", "quorate://lab/principal/carl")
+	r.applyAs(ann, membership.Certificate{Serial: "2a", Kind: "principal", Name: "carl", NotAfter: 9})
+	cert := newCertificate("carl", "quorate://lab/principal/carl")
 	cert.SerialNumber = big.NewInt(0x2a)
-	withCertificate := func(c *x509.Certificate) entry.Actor { return r.actor(from("10.0.0.1", "", c)) }
+	withCertificate := func(c *x509.Certificate) entry.Actor {
+		return r.actorOfRequest(newRequestFrom("10.0.0.1", "", c))
+	}
 	check("a certificate that the account requested", ann, withCertificate(cert), true)
 	check("a certificate that another account requested", bob, withCertificate(cert), false)
 
-	r.issue(ann, "dora", "dora@example.org")
+	r.addUserWithTokenAs(ann, "dora", "dora@example.org")
 	check("a principal that signs in with its own account", ann, account("5", "dora@example.org", true), false)
 }
