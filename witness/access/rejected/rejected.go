@@ -1,5 +1,6 @@
-// Package rejected counts the connections that a witness did not let in, and keeps in mind those whose owner
-// can end the reason. It refuses nobody: the ports do, and tell [Connections.RecordConn].
+// Package rejected counts the connections that a witness has rejected, and remembers the clients
+// whose operators can fix the cause. It rejects nothing itself. The listeners do that, and then
+// call [Tracker.RecordConn].
 package rejected
 
 import (
@@ -19,65 +20,80 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// Tracker has what one witness did not let in.
+// Tracker records the connections that one witness has rejected.
 type Tracker struct {
-	// OnReject has a refusal put into the log. It is set before any port is served; nil records none.
+	// OnReject, if not nil, is called to record a rejection in the Raft log. It must be set before
+	// any port is served.
 	OnReject func(port, reason, from string)
 
 	count *prometheus.CounterVec
 
 	mu     sync.Mutex
-	lately map[drift.RejectedClient]seen // without their count
+	recent map[drift.RejectedClient]rejectionStats // The keys have a Count of zero.
 }
 
-// seen is how often a client was turned away, and when for the last time.
-type seen struct {
+// rejectionStats holds how often a client was rejected, and the time of the last rejection.
+type rejectionStats struct {
 	count uint64
 	last  time.Time
 }
 
 const (
-	refusedFor = 10 * time.Minute // a client that does not come again has been mended, or is gone
-	maxRefused = 50               // names that clients give themselves are kept
+	// retention is how long a client is remembered. A client that is not rejected again within this
+	// time has been fixed or is gone.
+	retention  = 10 * time.Minute
+	maxClients = 50 // maxClients bounds the memory use, because clients choose the names that are stored.
 )
 
-// Remember keeps in mind a client whose owner can end the reason, for the status of all witnesses.
-func (c *Tracker) Remember(port, who, from, why string) {
+// Remember records a rejected client whose operator can fix the cause, so that the status of the
+// witnesses can list the client. A new client is ignored if maxClients are already stored.
+func (c *Tracker) Remember(port, client, from, reason string) {
 	if host, _, err := net.SplitHostPort(from); err == nil {
 		from = host
 	}
-	key := drift.RejectedClient{Port: port, Client: textutil.Truncate(who, 100), Address: from, Reason: textutil.Truncate(why, 300)}
+	key := drift.RejectedClient{
+		Port:    port,
+		Client:  textutil.Truncate(client, 100),
+		Address: from,
+		Reason:  textutil.Truncate(reason, 300),
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if _, known := c.lately[key]; !known && len(c.lately) >= maxRefused {
+	if _, known := c.recent[key]; !known && len(c.recent) >= maxClients {
 		return
 	}
-	if c.lately == nil {
-		c.lately = map[drift.RejectedClient]seen{}
+	if c.recent == nil {
+		c.recent = map[drift.RejectedClient]rejectionStats{}
 	}
-	c.lately[key] = seen{c.lately[key].count + 1, time.Now()}
+	c.recent[key] = rejectionStats{c.recent[key].count + 1, time.Now()}
 }
 
-// Recent returns whom this witness has turned away lately.
+// Recent returns the clients that this witness has rejected within the retention time, in sorted
+// order. It forgets older ones.
 func (c *Tracker) Recent() []drift.RejectedClient {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	var out []drift.RejectedClient
-	for r, n := range c.lately {
-		if time.Since(n.last) > refusedFor {
-			delete(c.lately, r)
+	for client, stats := range c.recent {
+		if time.Since(stats.last) > retention {
+			delete(c.recent, client)
 			continue
 		}
-		r.Count = n.count
-		out = append(out, r)
+		client.Count = stats.count
+		out = append(out, client)
 	}
 	slices.SortFunc(out, func(a, b drift.RejectedClient) int {
-		return cmp.Or(cmp.Compare(a.Port, b.Port), cmp.Compare(a.Client, b.Client), cmp.Compare(a.Address, b.Address), cmp.Compare(a.Reason, b.Reason))
+		return cmp.Or(
+			cmp.Compare(a.Port, b.Port),
+			cmp.Compare(a.Client, b.Client),
+			cmp.Compare(a.Address, b.Address),
+			cmp.Compare(a.Reason, b.Reason),
+		)
 	})
 	return out
 }
 
-// New registers the counter of rejected connections.
+// New returns a Tracker, and registers its counter of rejected connections with reg.
 func New(reg prometheus.Registerer) *Tracker {
 	c := &Tracker{count: prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "quorate_connections_rejected_total", Help: "Number of rejected connections, by port and reason.",
@@ -86,26 +102,31 @@ func New(reg prometheus.Registerer) *Tracker {
 	return c
 }
 
-// RecordConn counts a connection that was not let in at a port.
+// RecordConn counts a connection that a port rejected with err. If the cause is an expired client
+// certificate, it also remembers the client for [Tracker.Recent]. remote may be nil.
 func (c *Tracker) RecordConn(port string, remote net.Addr, err error) {
 	from, reason := "", pki.HandshakeFailureReason(err)
 	if remote != nil {
 		from = remote.String()
 	}
-	if invalid, ok := errors.AsType[x509.CertificateInvalidError](err); ok && invalid.Reason == x509.Expired && invalid.Cert != nil {
+	invalid, isCertError := errors.AsType[x509.CertificateInvalidError](err)
+	if isCertError && invalid.Reason == x509.Expired && invalid.Cert != nil {
 		c.Remember(port, invalid.Cert.Subject.CommonName, from, reason)
 	}
-	c.tell(port, reason, from)
+	c.countAndReport(port, reason, from)
 }
 
-// RecordJoin counts an invitation that was good for nothing.
+// RecordJoin counts a failed attempt to join the witness cluster with an invitation. It ignores
+// errors that name no rule.
 func (c *Tracker) RecordJoin(from string, err error) {
 	if e, ok := errors.AsType[*entry.Error](err); ok && e.Rule != "" {
-		c.tell("join", e.Rule, from)
+		c.countAndReport("join", e.Rule, from)
 	}
 }
 
-func (c *Tracker) tell(port, reason, from string) {
+// countAndReport increments the metric and calls OnReject. A connection that the peer closed is
+// only counted.
+func (c *Tracker) countAndReport(port, reason, from string) {
 	c.count.WithLabelValues(port, reason).Inc()
 	if c.OnReject != nil && reason != pki.ReasonClosedByPeer {
 		c.OnReject(port, reason, from)
