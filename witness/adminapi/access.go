@@ -7,7 +7,8 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-// SessionBody says who a browser is, and what to offer them.
+// SessionBody describes the user of a browser session, and the permissions and sign-in methods that
+// the web UI may offer.
 type SessionBody struct {
 	api.Meta
 	AccessControlDisabled bool                           `json:"access_control_disabled" doc:"access control is disabled, so any client has all permissions"`

@@ -6,13 +6,13 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-// AlertReviewBody is what came of the alerts of a month.
+// AlertReviewBody summarizes the alerts of one month and their outcomes.
 type AlertReviewBody struct {
 	api.Meta
 	alert.Review
 }
 
-// BaselinesBody is what is normal, as far as its reader may see it.
+// BaselinesBody contains the baselines (the normal values of measurements) that the caller may see.
 type BaselinesBody struct {
 	api.Meta
 	baseline.Report

@@ -9,20 +9,21 @@ import (
 	"github.com/quorate/quorate/witness/health"
 )
 
-// ClusterList has the clusters that its reader may see.
+// ClusterList is one page of the clusters that the caller may see.
 type ClusterList struct {
 	api.Meta
 	api.Pagination
 	Clusters []ClusterView `json:"clusters"`
 }
 
-// ClusterBody is one cluster.
+// ClusterBody is the response for a single cluster.
 type ClusterBody struct {
 	api.Meta
 	Cluster ClusterView `json:"cluster"`
 }
 
-// ClusterOverview is a cluster with what would happen to it now, and the means by which.
+// ClusterOverview describes a cluster, the forecast of what a failure would cause now, and the
+// fence devices and DNS names that a failover would use.
 type ClusterOverview struct {
 	api.Meta
 	Cluster    ClusterView         `json:"cluster"`
@@ -32,7 +33,7 @@ type ClusterOverview struct {
 	DNSNames   []api.DNSNameView   `json:"names" doc:"the current DNS responses of this witness for the cluster's roles"`
 }
 
-// RequestStatusBody is what somebody asked for, and how far it is.
+// RequestStatusBody describes a request for a power action or a switchover, and its progress.
 type RequestStatusBody struct {
 	api.Meta
 	api.RequestOutcome
@@ -44,8 +45,8 @@ type RequestStatusBody struct {
 	DryRunSummary string       `json:"dry_run_summary,omitempty" doc:"for a dry run: what would happen, in one sentence"`
 }
 
-// RoleCheckResponse says who has a role. Its HTTP status is what load balancers look
-// at: 200 for yes, 503 for no.
+// RoleCheckResponse reports which members have a role. Load balancers use its HTTP status, which is
+// 200 if HasRole is true and 503 otherwise.
 type RoleCheckResponse struct {
 	api.Meta
 	Cluster string   `json:"cluster"`
@@ -58,14 +59,14 @@ type RoleCheckResponse struct {
 	Health health.Health `json:"health" doc:"the health status of the cluster"`
 }
 
-// TransitionBody is one failover, switchover or interruption.
+// TransitionBody describes one failover, switchover or interruption of a cluster.
 type TransitionBody struct {
 	api.Meta
 	Cluster    string                    `json:"cluster"`
 	Transition timeline.TransitionDetail `json:"run"`
 }
 
-// ClusterView is a cluster as the API shows it.
+// ClusterView is the API representation of a cluster.
 type ClusterView struct {
 	Name           string                `json:"name"`
 	Kind           string                `json:"kind"`

@@ -7,14 +7,14 @@ import (
 	"github.com/quorate/quorate/witness/manifest"
 )
 
-// ConfigBody is the configuration that holds.
+// ConfigBody contains the current configuration and its version.
 type ConfigBody struct {
 	api.Meta
 	Version uint64         `json:"version" doc:"the Raft log index at which the configuration was applied; 0 if none was ever applied"`
 	Config  witness.Config `json:"config" doc:"the current configuration, with its secrets masked"`
 }
 
-// ConfigApplyResponse is the answer to a configuration.
+// ConfigApplyResponse is the response to a request that applies a configuration.
 type ConfigApplyResponse struct {
 	api.Meta
 	Applied bool              `json:"applied" doc:"false for a dry run, and if there were no changes"`
@@ -23,7 +23,7 @@ type ConfigApplyResponse struct {
 	Losses  []host.Loss       `json:"losses" doc:"what running services lose through this change; each name must be confirmed"`
 }
 
-// ConfigCheckResponse is the judgement of a configuration.
+// ConfigCheckResponse is the result of validating a configuration without applying it.
 type ConfigCheckResponse struct {
 	api.Meta
 	Valid   bool              `json:"valid"`

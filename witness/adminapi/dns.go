@@ -5,14 +5,15 @@ import (
 	"github.com/quorate/quorate/witness/zone"
 )
 
-// ZonesBody has the zones as they are declared.
+// ZonesBody lists the configured DNS zones.
 type ZonesBody struct {
 	api.Meta
 	DNSIndex uint64          `json:"dns_index" doc:"the Raft log index of the last change to a DNS response"`
 	Zones    []zone.ZoneSpec `json:"zones"`
 }
 
-// ExternalRecord is a name in a zone of another name server.
+// ExternalRecord is a DNS record that the witnesses maintain at an external provider, with the
+// status of its last update.
 type ExternalRecord struct {
 	zone.ExternalSpec
 	Values []string `json:"values" doc:"the addresses that the record should have"`
@@ -21,7 +22,7 @@ type ExternalRecord struct {
 	Reason string   `json:"reason,omitempty" doc:"why the last attempt failed"`
 }
 
-// ExternalRecordsBody has all external records.
+// ExternalRecordsBody lists all records at external DNS providers.
 type ExternalRecordsBody struct {
 	api.Meta
 	Records []ExternalRecord `json:"names"`

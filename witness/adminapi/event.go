@@ -2,7 +2,7 @@ package adminapi
 
 import "github.com/quorate/quorate/witness/api"
 
-// EventsBody is a part of the history.
+// EventsBody is one page of the event history.
 type EventsBody struct {
 	api.Meta
 	api.Pagination

@@ -5,7 +5,7 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
-// HostView is a host as the API shows it.
+// HostView is the API representation of a host.
 type HostView struct {
 	Name           string           `json:"name"`
 	Site           string           `json:"site,omitempty"`
@@ -30,7 +30,7 @@ type HostView struct {
 	SelfFencing *api.SelfFencing `json:"self_fencing,omitempty" doc:"the state of SBD; only for nodes of corosync clusters"`
 }
 
-// FencesBody has the hosts, and what was done to their power.
+// FencesBody lists the hosts and the most recent power actions.
 type FencesBody struct {
 	api.Meta
 	api.Pagination

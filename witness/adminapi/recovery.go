@@ -5,7 +5,7 @@ import (
 	"github.com/quorate/quorate/witness/recovery"
 )
 
-// PlanBody is one plan with its steps, as it could be declared.
+// PlanBody contains one recovery plan with its steps, in the form that the configuration accepts.
 type PlanBody struct {
 	api.Meta
 	Plan      recovery.PlanSpec `json:"plan"`

@@ -8,7 +8,7 @@ import (
 	"github.com/quorate/quorate/witness/topology"
 )
 
-// StatusBody is the witness cluster at a glance.
+// StatusBody summarizes the status of the witness cluster.
 type StatusBody struct {
 	api.Meta
 	Health         health.Health      `json:"health" doc:"the overall health status: the worst of the witness cluster and all clusters"`
@@ -35,14 +35,15 @@ type StatusBody struct {
 	FormerAddresses []api.FormerAddress `json:"former_addresses,omitempty" doc:"addresses that a witness used earlier and that no witness uses now"`
 }
 
-// TopologyBody is the map, as far as its reader may see. The witnesses are on it for those who may read about everything.
+// TopologyBody is the map of the sites and hosts that the caller may see. It includes the witnesses
+// only for callers with unrestricted read permission.
 type TopologyBody struct {
 	api.Meta
 	topology.Map
 	Forecasts []ClusterScenarios `json:"forecasts" doc:"the three failure scenarios of each running cluster in the drawing"`
 }
 
-// Overview is the first screen, as far as its reader may see it.
+// Overview contains the data for the start page of the web UI, limited to what the caller may see.
 type Overview struct {
 	api.Meta
 	Health        health.Health   `json:"health" doc:"the overall health status: the worst of the witness cluster and all clusters"`
@@ -64,7 +65,7 @@ type Overview struct {
 	Services []ServiceSummary `json:"services" doc:"ordered by health status, worst first, and then by name"`
 }
 
-// ServiceSummary is a cluster on one line.
+// ServiceSummary summarizes a cluster for one row of the overview.
 type ServiceSummary struct {
 	Name      string                  `json:"name"`
 	Kind      string                  `json:"kind"`

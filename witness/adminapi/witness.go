@@ -7,28 +7,28 @@ import (
 	"github.com/quorate/quorate/witness/membership"
 )
 
-// WitnessInfo is one witness as another one sees it.
+// WitnessInfo describes one witness from the point of view of the responding witness.
 type WitnessInfo = membership.WitnessInfo
 
-// HardwareBody is the machine under the witness that answers.
+// HardwareBody describes the hardware of the responding witness.
 type HardwareBody struct {
 	api.Meta
 	hw.Report
 }
 
-// ApplianceBody has the settings of the witness that answers.
+// ApplianceBody contains the appliance settings of the responding witness.
 type ApplianceBody struct {
 	api.Meta
 	hw.Settings
 }
 
-// SettingsTrialBody says how a change does.
+// SettingsTrialBody reports the progress of a change of the appliance settings that is being tried.
 type SettingsTrialBody struct {
 	api.Meta
 	Trial *hw.Trial `json:"trial,omitempty" doc:"the change that is being tried; absent if the settings are unchanged"`
 }
 
-// WitnessesBody has the witnesses, and what a change of them leads to.
+// WitnessesBody lists the witnesses and, for a membership change, the effects of that change.
 type WitnessesBody struct {
 	api.Meta
 	Leader    string                       `json:"leader,omitempty"`
@@ -38,7 +38,8 @@ type WitnessesBody struct {
 	PendingWitnesses []api.PendingWitness `json:"pending_witnesses,omitempty" doc:"witnesses that may join but have not joined yet; requires unrestricted read permission"`
 }
 
-// PlacementCheckBody says how well the witnesses are placed.
+// PlacementCheckBody reports how well the witnesses are placed: their quorum, round-trip times and
+// risks.
 type PlacementCheckBody struct {
 	api.Meta
 	Quorum     membership.QuorumStatus       `json:"quorum"`
@@ -46,7 +47,7 @@ type PlacementCheckBody struct {
 	Risks      []membership.PlacementRisk    `json:"risks"`
 }
 
-// DriftBody is what is different between the witnesses.
+// DriftBody lists the differences between the witnesses.
 type DriftBody struct {
 	api.Meta
 	Findings []drift.Difference    `json:"findings" doc:"the differences between the witnesses, severe ones first"`
