@@ -1,5 +1,6 @@
-// Package agent holds leases for services on this machine, and sees to it that they take writes only meanwhile. What to do is
-// decided in core; this is its shell. docs/guides/custom-services.md is the manual.
+// Package agent acquires and renews leases for the services on this machine, and ensures that a
+// service accepts writes only while its member holds the lease. Package core makes the decisions,
+// and this package performs the I/O. See docs/guides/custom-services.md for the manual.
 package agent
 
 import (
@@ -18,124 +19,150 @@ import (
 	"github.com/quorate/quorate/witness/agent/selffence"
 )
 
-// Agent is the leases of one configuration, with their guard.
+// Agent manages the leases of one configuration, together with their self-fencing process. That
+// separate process stops a service at its deadline if the agent hangs or dies.
 type Agent struct {
-	config  *Config
-	guard   *selffence.Process
-	lock    *os.File // open as long as the process lives
-	holders []*holder
-	socket  *failsafeSocket
-	log     *slog.Logger
+	config    *Config
+	selfFence *selffence.Process
+	// lock is the locked file in the state directory. It stays open for the life of the process.
+	lock     *os.File
+	handlers []*leaseHandler
+	socket   *failsafeSocket
+	log      *slog.Logger
 }
 
-// Open waits until the state's folder is free, and starts the guard by a command that calls [ServeSelfFencing].
-func Open(ctx context.Context, c *Config, witnesses *leaseclient.Client, command *exec.Cmd, log *slog.Logger) (*Agent, error) {
-	locked, err := lock(ctx, c.StateDir, log)
+// Open waits until no other agent uses the state directory, starts the self-fencing process, and
+// loads the saved state of each lease. command must run a program that calls [ServeSelfFencing].
+func Open(
+	ctx context.Context, config *Config, witnesses *leaseclient.Client, command *exec.Cmd, log *slog.Logger,
+) (*Agent, error) {
+	lockFile, err := lockStateDir(ctx, config.StateDir, log)
 	if err != nil {
 		return nil, err
 	}
-	a := &Agent{config: c, lock: locked, log: log}
-	from, err := readOrigin(c.StateDir)
+	a := &Agent{config: config, lock: lockFile, log: log}
+	agentOrigin, err := readOrigin(config.StateDir)
 	if err != nil {
 		return nil, err
 	}
-	if a.guard, err = selffence.Start(command, locked, c.raw); err != nil {
+	if a.selfFence, err = selffence.Start(command, lockFile, config.raw); err != nil {
 		return nil, err
 	}
-	log.Info("self-fencing is active", "method", a.guard.Guard, "within", time.Duration(a.guard.Within)*time.Second, "reset", c.Guard.Reset)
-	for _, lack := range a.guard.Lacks {
-		log.Warn("self-fencing may be late if this host is overloaded. The self-fencing process could not get " + lack)
+	log.Info("self-fencing is active", "method", a.selfFence.Guard,
+		"within", time.Duration(a.selfFence.Within)*time.Second, "reset", config.Guard.Reset)
+	for _, missing := range a.selfFence.Lacks {
+		log.Warn("self-fencing may be late if this host is overloaded. The self-fencing process could not get " +
+			missing)
 	}
-	a.socket = listenFailsafe(c.Failsafe, log)
-	for _, l := range c.Leases {
-		h := &holder{Lease: l, witnesses: witnesses, guard: a.guard, stopLimit: c.Guard.StopTimeout, log: log.With("lease", l.Name)}
-		store := &disk{dir: c.StateDir, state: LeaseState{Lease: l.Name, Member: l.Member}}
-		before, rebooted, err := store.load()
+	a.socket = listenFailsafe(config.Failsafe, log)
+	for _, lease := range config.Leases {
+		handler := &leaseHandler{
+			Lease:       lease,
+			witnesses:   witnesses,
+			selfFence:   a.selfFence,
+			stopTimeout: config.Guard.StopTimeout,
+			log:         log.With("lease", lease.Name),
+		}
+		store := &diskStore{dir: config.StateDir, state: LeaseState{Lease: lease.Name, Member: lease.Member}}
+		previous, rebooted, err := store.load()
 		if err != nil {
 			return nil, err
 		}
-		h.origin, h.store = from, store
-		h.open(a.guard.Guarantee, core.Config{Previous: before, Rebooted: rebooted})
-		if err := h.openFailsafe(a.socket, store); err != nil {
+		handler.origin, handler.store = agentOrigin, store
+		handler.initCore(a.selfFence.Guarantee, core.Config{Previous: previous, Rebooted: rebooted})
+		if err := handler.openFailsafe(a.socket, store); err != nil {
 			return nil, err
 		}
-		a.holders = append(a.holders, h)
+		a.handlers = append(a.handlers, handler)
 	}
 	return a, nil
 }
 
-// Run works until the context or the guard ends. Then it demotes, releases and leaves. If no
-// witness answers a release, it starts releaser, a command that calls [ServeReleaser].
+// Run manages the leases until ctx is done or the self-fencing process exits. It then demotes the
+// services, releases the leases and ends the sessions. If no witness confirms a release, Run starts
+// releaser, which must run a program that calls [ServeReleaser].
+//
+// Run returns an error if a service could not be stopped, or if the self-fencing process exited. If
+// both happened, nothing else can stop the service from writing, so Run also resets the host if the
+// configuration allows that.
 func (a *Agent) Run(ctx context.Context, releaser *exec.Cmd) error {
-	ctx, leave := context.WithCancelCause(ctx)
-	defer leave(nil)
-	defer a.socket.serve(a.holders)()
+	ctx, shutDown := context.WithCancelCause(ctx)
+	defer shutDown(nil)
+	stopSocket := a.socket.serve(a.handlers)
+	defer stopSocket()
 	go func() {
-		<-a.guard.Exited()
-		leave(selffence.ErrExited)
+		<-a.selfFence.Exited()
+		shutDown(selffence.ErrExited)
 	}()
-	faults := make([]error, len(a.holders))
-	var all sync.WaitGroup
-	for i, h := range a.holders {
-		all.Go(func() { faults[i] = h.run(ctx) })
+	errs := make([]error, len(a.handlers))
+	var wg sync.WaitGroup
+	for i, h := range a.handlers {
+		wg.Go(func() { errs[i] = h.run(ctx) })
 	}
-	all.Wait()
+	wg.Wait()
 	if errors.Is(context.Cause(ctx), selffence.ErrExited) {
-		if errors.Join(faults...) != nil {
-			faults = append(faults, selffence.ResetHost(a.config.Guard))
+		if errors.Join(errs...) != nil {
+			errs = append(errs, selffence.ResetHost(a.config.Guard))
 		}
-		faults = append(faults, fmt.Errorf("the agent stopped, because %w. "+
+		errs = append(errs, fmt.Errorf("the agent stopped, because %w. "+
 			"Without that process, the agent cannot safely run a primary, so it stepped down from its leases. "+
 			"Start the agent again", selffence.ErrExited))
 	}
-	wait, cancel := context.WithTimeout(context.Background(), a.config.Guard.StopTimeout)
+	closeCtx, cancel := context.WithTimeout(context.Background(), a.config.Guard.StopTimeout)
 	defer cancel()
-	a.guard.Close(wait)
+	a.selfFence.Close(closeCtx)
 	job := releaseJob{Client: a.config.Client, AgentConfig: a.config.raw}
-	for _, h := range a.holders {
-		job.Releases = append(job.Releases, h.unreleased()...)
+	for _, h := range a.handlers {
+		job.Releases = append(job.Releases, h.pendingReleases()...)
 	}
 	if len(job.Releases) > 0 {
-		job.start(releaser, a.log)
+		job.startReleaser(releaser, a.log)
 	}
-	return errors.Join(faults...)
+	return errors.Join(errs...)
 }
 
-// CheckHealth fails if the loop of a lease hangs.
+// CheckHealth sends an empty event to the loop of each lease that is still running. It returns an
+// error if a loop does not accept the event before ctx is done, which means that the loop hangs.
 func (a *Agent) CheckHealth(ctx context.Context) error {
-	for _, h := range a.holders {
+	for _, h := range a.handlers {
 		select {
 		case h.events <- func(time.Duration) {}:
-		case <-h.ended:
+		case <-h.exited:
 		case <-ctx.Done():
-			return fmt.Errorf("the agent has stopped responding while managing the lease %s. A stalled disk can cause this. "+
+			return fmt.Errorf("the agent has stopped responding while managing the lease %s. "+
+				"A stalled disk can cause this. "+
 				"Check the disk that contains %s", h.Name, a.config.StateDir)
 		}
 	}
 	return nil
 }
 
-// ServeSelfFencing is the life of the guard's process.
+// ServeSelfFencing is the main function of the self-fencing process. It parses the configuration
+// that the agent passes to it. When a service must be fenced, it stops the service with the lease's
+// driver and then runs the `demoted` hook.
 func ServeSelfFencing(log *slog.Logger) error {
 	return selffence.Serve(func(raw []byte) (selffence.Config, selffence.StopFunc, error) {
-		c, err := ParseConfig(raw)
+		config, err := ParseConfig(raw)
 		leases := map[string]*Lease{}
-		for _, l := range c.Leases {
+		for _, l := range config.Leases {
 			leases[l.Name] = l
 		}
-		return c.Guard, func(ctx context.Context, name string) error {
+		return config.Guard, func(ctx context.Context, name string) error {
 			if err := leases[name].Driver.Stop(ctx); err != nil {
 				return err
 			}
-			leases[name].demoted(ctx, log.With("lease", name))
+			leases[name].runDemotedHook(ctx, log.With("lease", name))
 			return nil
 		}, err
 	}, log)
 }
 
-// demoted runs the hook, whose failure changes nothing: it also runs when there is nothing to undo.
-func (l *Lease) demoted(ctx context.Context, log *slog.Logger) {
-	if deadline, ok := ctx.Deadline(); ok { // the service is down: a hook that hangs must not get the machine reset
+// runDemotedHook runs the `demoted` hook after the service has stopped accepting writes. A failure
+// is only logged, because the hook also runs when there is nothing to undo.
+func (l *Lease) runDemotedHook(ctx context.Context, log *slog.Logger) {
+	// The hook gets only three quarters of the remaining time. The service is already down, so a
+	// hook that hangs must not cause a reset of the machine.
+	if deadline, ok := ctx.Deadline(); ok {
 		var cancel func()
 		ctx, cancel = context.WithTimeout(ctx, time.Until(deadline)*3/4)
 		defer cancel()

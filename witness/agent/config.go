@@ -19,24 +19,26 @@ import (
 	"github.com/quorate/quorate/witness/agent/selffence"
 )
 
-// Config is agent.yaml. docs/reference/configuration.md describes it.
+// Config is the content of agent.yaml. See docs/reference/configuration.md.
 type Config struct {
 	Client   leaseclient.Config `yaml:",inline"`
 	Guard    selffence.Config   `yaml:",inline"`
 	StateDir string             `yaml:"state_dir"`
 	Leases   []*Lease           `yaml:"leases"`
-	Tasks    []yaml.Node        `yaml:"tasks"` // of another room: see [Decode]
+	// Tasks is left undecoded here. cmd/witness-agent decodes it with [DecodeStrict].
+	Tasks []yaml.Node `yaml:"tasks"`
 
 	Failsafe FailsafeConfig `yaml:",inline"`
 
+	// raw is the unparsed file, for the self-fencing process and the releaser.
 	raw []byte
 }
 
-// Lease is one service, and the lease under which it takes writes.
+// Lease configures one service and the lease that allows it to accept writes.
 type Lease struct {
 	Name    string        `yaml:"name"`
 	Member  string        `yaml:"member"`
-	Timeout time.Duration `yaml:"timeout"` // of start, promote and follow
+	Timeout time.Duration `yaml:"timeout"` // Timeout limits the start, promote and follow jobs.
 	// BusyTimeout is how long a primary may be busy before another member may take over.
 	BusyTimeout time.Duration `yaml:"busy_timeout"`
 
@@ -44,30 +46,36 @@ type Lease struct {
 		Promoted string `yaml:"promoted"`
 		Demoted  string `yaml:"demoted"`
 	} `yaml:"hooks"`
-	Sections map[string]yaml.Node `yaml:",inline"` // one, with the name of a driver
+	// Sections has all other keys. There must be exactly one, and its name selects the driver.
+	Sections map[string]yaml.Node `yaml:",inline"`
 
 	Driver driver.Driver `yaml:"-"`
 }
 
-// maker makes a driver of its section.
-type maker func(section *yaml.Node) (driver.Driver, error)
+// driverFactory creates a driver from its section of agent.yaml.
+type driverFactory func(section *yaml.Node) (driver.Driver, error)
 
-func row[C any](open func(C) (driver.Driver, error)) maker {
+// newDriverFactory returns a factory that strictly decodes a section into the driver's
+// configuration type C and passes it to open. Errors carry no line numbers, because those would
+// refer to the re-encoded section and not to the file.
+func newDriverFactory[C any](open func(C) (driver.Driver, error)) driverFactory {
 	return func(section *yaml.Node) (driver.Driver, error) {
 		var c C
-		raw, err := yaml.Marshal(expand(section)) // a node by itself is not decoded strictly
+		// The section is encoded again, because a yaml.Node cannot be decoded strictly.
+		raw, err := yaml.Marshal(resolveAnchors(section))
 		if err != nil {
 			return nil, err
 		}
 		if err := DecodeStrict(raw, &c); err != nil {
-			return nil, errors.New(lineNumber.ReplaceAllString(err.Error(), ""))
+			return nil, errors.New(lineNumberPattern.ReplaceAllString(err.Error(), ""))
 		}
 		return open(c)
 	}
 }
 
-// expand returns a node that needs no anchor outside of it.
-func expand(n *yaml.Node) any {
+// resolveAnchors returns the value of a node with its aliases expanded, so that it can be encoded
+// without the rest of the file. It returns the node itself if the node cannot be decoded.
+func resolveAnchors(n *yaml.Node) any {
 	var v any
 	if err := n.Decode(&v); err != nil {
 		return n
@@ -76,25 +84,28 @@ func expand(n *yaml.Node) any {
 }
 
 var (
-	lineNumber = regexp.MustCompile(`(?m)^line \d+: `)
-	unknown    = regexp.MustCompile(`field (\S+) not found in type .*`)
-	fileName   = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
+	lineNumberPattern   = regexp.MustCompile(`(?m)^line \d+: `)
+	unknownFieldPattern = regexp.MustCompile(`field (\S+) not found in type .*`)
+	leaseNamePattern    = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
 )
 
-// DecodeStrict reads YAML, and refuses the settings that its target does not have.
+// DecodeStrict decodes YAML into the value that into points to. It returns an error for settings
+// that the target does not have, and applies [settings.CheckZeros]. Empty input is allowed.
 func DecodeStrict(raw []byte, into any) error {
 	d := yaml.NewDecoder(bytes.NewReader(raw))
 	d.KnownFields(true)
 	err := d.Decode(into)
 	if e, ok := errors.AsType[*yaml.TypeError](err); ok {
-		return errors.New(unknown.ReplaceAllString(strings.Join(e.Errors, "\n"), "unknown setting $1"))
+		return errors.New(unknownFieldPattern.ReplaceAllString(strings.Join(e.Errors, "\n"), "unknown setting $1"))
 	} else if err != nil && !errors.Is(err, io.EOF) {
 		return err
 	}
 	return settings.CheckZeros(raw, into)
 }
 
-// ParseConfig reads a configuration and makes its drivers. It touches nothing, and returns all faults at once.
+// ParseConfig parses agent.yaml, fills in the defaults and creates the drivers, without touching
+// any service. It returns all validation errors at once. The Config is not nil even if there is an
+// error.
 func ParseConfig(raw []byte) (*Config, error) {
 	c := &Config{raw: raw}
 	err := DecodeStrict(raw, c)
@@ -102,52 +113,66 @@ func ParseConfig(raw []byte) (*Config, error) {
 		return c, err
 	}
 	c.StateDir = cmp.Or(c.StateDir, "/var/lib/witness-agent")
-	faults, seen := []error{err, c.Guard.Validate(), c.Failsafe.check()}, map[string]bool{}
+	errs := []error{err, c.Guard.Validate(), c.Failsafe.validate()}
+	seen := map[string]bool{}
 	if len(c.Leases)+len(c.Tasks) == 0 {
-		faults = append(faults, errors.New("the configuration has no leases and no tasks. Add at least one lease or task"))
+		errs = append(errs, errors.New("the configuration has no leases and no tasks. Add at least one lease or task"))
 	}
-	for i, l := range c.Leases {
-		l = cmp.Or(l, &Lease{})
-		for _, fault := range l.check(seen) {
-			faults = append(faults, fmt.Errorf("lease %s: %s", cmp.Or(l.Name, fmt.Sprint(i+1)), fault))
+	for i, lease := range c.Leases {
+		if lease == nil { // The list entry is empty.
+			lease = &Lease{}
+		}
+		label := lease.Name
+		if label == "" {
+			label = fmt.Sprint(i + 1)
+		}
+		for _, problem := range lease.validateAndBuildDriver(seen) {
+			errs = append(errs, fmt.Errorf("lease %s: %s", label, problem))
 		}
 	}
-	return c, errors.Join(faults...)
+	return c, errors.Join(errs...)
 }
 
-func (l *Lease) check(seen map[string]bool) (faults []string) {
-	if !fileName.MatchString(l.Name) {
-		faults = append(faults, "name: must be the name of a cluster in the Quorate configuration")
+// validateAndBuildDriver fills in the default timeouts, sets l.Driver, and returns a message for
+// each invalid setting. seen has the names of the earlier leases, and the name of l is added to it.
+func (l *Lease) validateAndBuildDriver(seen map[string]bool) (problems []string) {
+	if !leaseNamePattern.MatchString(l.Name) {
+		problems = append(problems, "name: must be the name of a cluster in the Quorate configuration")
 	} else if seen[l.Name] {
-		faults = append(faults, "name: must be unique in this file, but an earlier lease has the same name")
+		problems = append(problems, "name: must be unique in this file, but an earlier lease has the same name")
 	}
-	if seen[l.Name] = true; l.Member == "" {
-		faults = append(faults, "member: the setting is missing. Set it to this host's member name from the Quorate configuration")
+	seen[l.Name] = true
+	if l.Member == "" {
+		problems = append(problems,
+			"member: the setting is missing. Set it to this host's member name from the Quorate configuration")
 	}
-	if l.Timeout = cmp.Or(l.Timeout, 10*time.Minute); l.Timeout < time.Second {
-		faults = append(faults, "timeout: must be at least 1s")
+	l.Timeout = cmp.Or(l.Timeout, 10*time.Minute)
+	if l.Timeout < time.Second {
+		problems = append(problems, "timeout: must be at least 1s")
 	}
-	if l.BusyTimeout = cmp.Or(l.BusyTimeout, time.Minute); l.BusyTimeout < time.Second {
-		faults = append(faults, "busy_timeout: must be at least 1s")
+	l.BusyTimeout = cmp.Or(l.BusyTimeout, time.Minute)
+	if l.BusyTimeout < time.Second {
+		problems = append(problems, "busy_timeout: must be at least 1s")
 	}
-	found := 0
+	driverCount := 0
 	for _, name := range textutil.SortedKeys(l.Sections) {
 		var err error
 		if drivers[name] == nil {
-			faults = append(faults, "unknown setting or driver "+name)
+			problems = append(problems, "unknown setting or driver "+name)
 			continue
 		}
-		found++
+		driverCount++
 		if l.Driver, err = drivers[name](new(l.Sections[name])); err != nil {
 			for line := range strings.SplitSeq(err.Error(), "\n") {
-				faults = append(faults, name+": "+line)
+				problems = append(problems, name+": "+line)
 			}
 		} else if d, ok := l.Driver.(driver.LeaseAware); ok {
 			d.SetLease(l.Name)
 		}
 	}
-	if found != 1 {
-		faults = append(faults, "must have exactly one of these driver sections: "+strings.Join(textutil.SortedKeys(drivers), ", "))
+	if driverCount != 1 {
+		problems = append(problems,
+			"must have exactly one of these driver sections: "+strings.Join(textutil.SortedKeys(drivers), ", "))
 	}
-	return faults
+	return problems
 }

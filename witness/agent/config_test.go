@@ -8,7 +8,7 @@ import (
 	"github.com/quorate/quorate/witness/agent"
 )
 
-func TestAllFaultsAtOnce(t *testing.T) {
+func TestParseConfigReturnsAllErrors(t *testing.T) {
 	_, err := agent.ParseConfig([]byte(`
 witneses: [https://w]
 reset: halt
@@ -23,12 +23,15 @@ leases:
 	if err == nil {
 		t.Fatal("no fault is found")
 	}
-	must.NoError(t, lab.CheckContains(err.Error(), "line 2: unknown setting witneses", `reset: must be sysrq or none, not "halt"`,
-		`watchdog: must be a device such as /dev/watchdog0, not "/tmp/dog"`, "lease ../up: name:",
-		"lease one: member:", "unknown setting or driver scrip", "must have exactly one of", "lease one: name:", "lease one: script: unknown setting comand",
-		"lease two: script: command: must start with the absolute path of a program", "unknown setting up", "lease 5: name:"))
+	must.NoError(t,
+		lab.CheckContains(err.Error(), "line 2: unknown setting witneses", `reset: must be sysrq or none, not "halt"`,
+			`watchdog: must be a device such as /dev/watchdog0, not "/tmp/dog"`, "lease ../up: name:",
+			"lease one: member:", "unknown setting or driver scrip", "must have exactly one of", "lease one: name:",
+			"lease one: script: unknown setting comand",
+			"lease two: script: command: must start with the absolute path of a program", "unknown setting up",
+			"lease 5: name:"))
 }
 
-func TestConfigurationOfThePage(t *testing.T) {
+func TestDocumentedConfigIsValid(t *testing.T) {
 	must.Get(agent.ParseConfig([]byte(lab.ReadExample(t, "custom-services/agent.yaml"))))(t)
 }

@@ -7,12 +7,12 @@ import (
 	"github.com/quorate/quorate/witness/agent/driver/valkey"
 )
 
-// drivers has a row for each section by which a lease can name its service.
-var drivers = map[string]maker{
-	"mariadb": row(mariadb.New),
-	"script":  row(script.New),
-	"valkey":  row(valkey.New),
-	"redis":   row(valkey.New),
+// drivers maps the name of each driver section in agent.yaml to the factory of that driver.
+var drivers = map[string]driverFactory{
+	"mariadb": newDriverFactory(mariadb.New),
+	"script":  newDriverFactory(script.New),
+	"valkey":  newDriverFactory(valkey.New),
+	"redis":   newDriverFactory(valkey.New),
 
-	"pacemaker": row(pacemaker.New),
+	"pacemaker": newDriverFactory(pacemaker.New),
 }

@@ -17,43 +17,57 @@ import (
 	"github.com/quorate/quorate/witness/client"
 )
 
-// Why [Exec] has no exit code of its command.
+// [Exec.Run] returns these errors when it has no exit code of the command to report.
 var (
 	ErrLeaseNotAcquired = errors.New("the command was not run")
-	ErrLeaseLost        = errors.New("the command was stopped, because the lease was lost or is being moved to another member")
+	ErrLeaseLost        = errors.New(
+		"the command was stopped, because the lease was lost or is being moved to another member",
+	)
 )
 
 const (
-	// lastResort is from when agent and keeper kill the command to when the kernel kills the agent.
-	lastResort = 500 * time.Millisecond
-	// execWithin is what the witnesses are told, in seconds: that, and time for processes to die.
-	execWithin = 2
-	// execPatience is how long an agent that is not to wait asks for a lease that nobody is known to hold.
-	execPatience = 30 * time.Second
-	// execLinger is how long an agent whose command has exited waits for the answer to its release.
-	execLinger = time.Second
+	// agentKillDelay is the time from the deadline at which the agent and the supervisor kill the
+	// command until the kernel kills the agent.
+	agentKillDelay = 500 * time.Millisecond
+	// execSelfFencingSeconds is the self-fencing time that is reported to the witnesses. It covers
+	// agentKillDelay and the time that the processes need to exit.
+	execSelfFencingSeconds = 2
+	// execDefaultAcquireTimeout is how long an agent without an AcquireTimeout tries to acquire a
+	// lease that no other member is known to hold.
+	execDefaultAcquireTimeout = 30 * time.Second
+	// execReleaseTimeout is how long an agent whose command has exited waits for the response to
+	// its release.
+	execReleaseTimeout = time.Second
 )
 
-// Exec is a command that may run only under a lease.
+// Exec is a command that may run only while its member holds a lease. It implements `witness-agent
+// exec`.
 type Exec struct {
-	Lease, Member   string
-	AcquireTimeout  time.Duration    // for the lease; 0 = not for one that somebody else holds
-	NewSupervisor   func() *exec.Cmd // calls [selffence.Supervise] with the command
-	UsePIDNamespace bool             // of its own, where that is allowed
+	Lease, Member string
+	// AcquireTimeout is how long to wait for the lease. If it is 0, Run fails as soon as it learns
+	// that the lease is held by another agent.
+	AcquireTimeout time.Duration
+	// NewSupervisor returns a process that calls [selffence.Supervise] with the command.
+	NewSupervisor func() *exec.Cmd
+	// UsePIDNamespace runs the command in its own PID namespace, where that is permitted.
+	UsePIDNamespace bool
 
-	Client    leaseclient.Config // of the client that is passed to Run
-	StateDir  string             // in which the session is kept until it is released
-	Releaser  *exec.Cmd          // calls [ServeReleaser]
-	OnStarted func()             // is called once the command is running
+	Client    leaseclient.Config // Client is the configuration of the client that is passed to Run.
+	StateDir  string             // StateDir is the directory in which the session is kept until it is released.
+	Releaser  *exec.Cmd          // Releaser is a process that calls [ServeReleaser].
+	OnStarted func()             // OnStarted is called once the command is running.
 }
 
-// Run returns the command's exit code once the command has exited. It returns before the lease can
-// expire, and leaves a release that no witness has answered to the releaser. As the main process of
-// a container or a systemd unit, it waits for the releaser. The end of the context sends the command
-// SIGTERM.
+// Run acquires the lease, runs the command, and returns the command's exit code once it has exited.
+// Canceling the context sends SIGTERM to the command. The error wraps [ErrLeaseNotAcquired] if the
+// lease was not acquired in time, and is [ErrLeaseLost] if the command was stopped because of the
+// lease.
+//
+// Run returns before the lease can expire, and leaves a release that no witness has confirmed to
+// the releaser. As the main process of a container or a systemd unit, it waits for the releaser.
 func (e Exec) Run(outer context.Context, witnesses *leaseclient.Client, log *slog.Logger) (int, error) {
-	ctx, end := context.WithCancelCause(outer)
-	defer end(nil)
+	ctx, endRun := context.WithCancelCause(outer)
+	defer endRun(nil)
 	alarm, err := selffence.NewAlarm(syscall.SIGKILL)
 	if err != nil {
 		return 0, err
@@ -62,53 +76,88 @@ func (e Exec) Run(outer context.Context, witnesses *leaseclient.Client, log *slo
 	if err != nil {
 		return 0, err
 	}
-	from, err := readOrigin(e.StateDir)
+	agentOrigin, err := readOrigin(e.StateDir)
 	if err != nil {
 		return 0, err
 	}
-	limit := selffence.Now() + cmp.Or(e.AcquireTimeout, execPatience)
-	waiting, cancel := context.WithTimeout(ctx, limit-selffence.Now())
+	acquireDeadline := selffence.Now() + cmp.Or(e.AcquireTimeout, execDefaultAcquireTimeout)
+	acquireCtx, cancel := context.WithTimeout(ctx, acquireDeadline-selffence.Now())
 	defer cancel()
-	if err := store.releaseAbandoned(waiting, witnesses, from); err != nil {
+	if err := store.releaseAbandoned(acquireCtx, witnesses, agentOrigin); err != nil {
 		return 0, err
 	}
-	c := &command{Exec: e, log: log, alarm: alarm, store: store, end: end, ended: ctx.Err}
-	h := &holder{Lease: &Lease{Name: e.Lease, Member: e.Member, Timeout: time.Minute, Driver: c}, witnesses: witnesses, guard: c, stopLimit: time.Second, log: log}
-	h.origin, h.store = from, store
-	h.heard = func(a api.LeaseResponse, err error) {
-		taken, why := leaseclient.RefusalRule(err) == api.RuleLeaseTaken, a.Reason
-		if err != nil {
-			why = err.Error()
-		}
-		switch {
-		case a.HoldsLease || c.kept.Load() != nil:
-		case e.AcquireTimeout == 0 && (taken || a.Holder != ""), selffence.Now() >= limit:
-			end(fmt.Errorf("%w: %s", ErrLeaseNotAcquired, why))
-		case leaseclient.RefusalRule(err) == "" && client.IsFinal(err), client.AllErrorsMatch(err, client.IsAuthError):
-			end(err)
-		}
+	command := &execDriver{Exec: e, log: log, alarm: alarm, store: store, endRun: endRun, runErr: ctx.Err}
+	handler := &leaseHandler{
+		Lease:       &Lease{Name: e.Lease, Member: e.Member, Timeout: time.Minute, Driver: command},
+		witnesses:   witnesses,
+		selfFence:   command,
+		stopTimeout: time.Second,
+		log:         log,
 	}
-	h.open(selffence.Guarantee{Guard: api.SelfFencingSoftware, Within: execWithin}, core.Config{ReleaseTimeout: execLinger})
-	if err := h.run(ctx); err != nil {
+	handler.origin = agentOrigin
+	handler.store = store
+	handler.onResponse = func(response api.LeaseResponse, err error) {
+		command.giveUpIfNotAcquirable(response, err, acquireDeadline)
+	}
+	handler.initCore(selffence.Guarantee{Guard: api.SelfFencingSoftware, Within: execSelfFencingSeconds}, core.Config{
+		ReleaseTimeout: execReleaseTimeout,
+	})
+	if err := handler.run(ctx); err != nil {
 		return 0, err
 	}
-	job := releaseJob{Client: e.Client, Releases: h.unreleased(), ExecRecord: store.close()}
+	job := releaseJob{Client: e.Client, Releases: handler.pendingReleases(), ExecRecord: store.close()}
 	if len(job.Releases) > 0 {
-		job.start(e.Releaser, log)
+		job.startReleaser(e.Releaser, log)
 		if e.Releaser.Process != nil && releaserWouldBeKilled() {
-			log.Warn("the command has stopped. The agent keeps running until the witnesses confirm the lease release. " +
-				"It cannot release the lease in the background, because this container or systemd unit stops with the agent")
+			log.Warn("the command has stopped. " +
+				"The agent keeps running until the witnesses confirm the lease release. " +
+				"It cannot release the lease in the background, " +
+				"because this container or systemd unit stops with the agent")
 			_ = e.Releaser.Wait() // The exit code to return is that of the command.
 		}
 	}
-	switch k := c.kept.Load(); {
-	case k == nil && errors.Is(context.Cause(ctx), context.Canceled):
-		return 0, fmt.Errorf("%w, because the agent was interrupted", ErrLeaseNotAcquired)
-	case k == nil:
-		return 0, context.Cause(ctx)
-	case c.lost.Load(), k.ExitCode == 128+int(syscall.SIGKILL) && k.ExitedAt >= time.Duration(c.strike.Load()) && outer.Err() == nil:
-		return 0, ErrLeaseLost
-	default:
-		return k.ExitCode, nil
+	return command.exitStatus(outer, ctx)
+}
+
+// giveUpIfNotAcquirable evaluates the result of a call to the witnesses before the command has
+// started. It ends the run if the deadline has passed, if the lease is taken and the caller does
+// not want to wait, or if the error is one that a retry cannot fix.
+func (c *execDriver) giveUpIfNotAcquirable(response api.LeaseResponse, err error, deadline time.Duration) {
+	if response.HoldsLease || c.supervised.Load() != nil {
+		return
 	}
+	rule := leaseclient.RefusalRule(err)
+	isTaken := rule == api.RuleLeaseTaken || response.Holder != ""
+	reason := response.Reason
+	if err != nil {
+		reason = err.Error()
+	}
+	switch {
+	case c.AcquireTimeout == 0 && isTaken, selffence.Now() >= deadline:
+		c.endRun(fmt.Errorf("%w: %s", ErrLeaseNotAcquired, reason))
+	case rule == "" && client.IsFinal(err), client.AllErrorsMatch(err, client.IsAuthError):
+		c.endRun(err)
+	}
+}
+
+// exitStatus returns the result of [Exec.Run] after the lease loop has ended. outer is the caller's
+// context, and runCtx is the derived context whose cause explains why the run ended.
+func (c *execDriver) exitStatus(outer, runCtx context.Context) (int, error) {
+	supervised := c.supervised.Load()
+	if supervised == nil {
+		if errors.Is(context.Cause(runCtx), context.Canceled) {
+			return 0, fmt.Errorf("%w, because the agent was interrupted", ErrLeaseNotAcquired)
+		}
+		return 0, context.Cause(runCtx)
+	}
+	if c.leaseLost.Load() {
+		return 0, ErrLeaseLost
+	}
+	// The supervisor enforces the self-fencing deadline itself, so leaseLost may not be set.
+	wasKilled := supervised.ExitCode == 128+int(syscall.SIGKILL)
+	reachedDeadline := supervised.ExitedAt >= time.Duration(c.killDeadline.Load())
+	if wasKilled && reachedDeadline && outer.Err() == nil {
+		return 0, ErrLeaseLost
+	}
+	return supervised.ExitCode, nil
 }

@@ -24,8 +24,8 @@ import (
 	"github.com/quorate/quorate/witness/epoch"
 )
 
-// execRecord is the file in which an [Exec] keeps its session. If the agent exits without a release,
-// the next agent for the same member finds the file and releases the session.
+// execRecord is the file in which an [Exec] keeps its session. If the agent exits without a
+// release, the next agent for the same member finds the file and releases the session.
 type execRecord struct {
 	Witnesses []string `json:"witnesses"`
 	Lease     string   `json:"lease"`
@@ -35,7 +35,7 @@ type execRecord struct {
 
 	// MayRun reports that the command was started and has not been seen to exit.
 	MayRun bool `json:"may_run,omitempty"`
-	// Supervisor is the first process of the command's PID namespace. It is nil without a namespace.
+	// Supervisor is the init process of the command's PID namespace. It is nil without a namespace.
 	Supervisor *process `json:"keeper,omitempty"`
 }
 
@@ -47,7 +47,8 @@ type process struct {
 
 // findProcess returns the running process with this PID, or nil.
 func findProcess(pid int) *process {
-	const stateField, startField = 0, 19 // of /proc/PID/stat, counted after the command's name
+	// These are indexes into /proc/PID/stat, counted after the command's name.
+	const stateField, startField = 0, 19
 	raw, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	fields := strings.Fields(string(raw[bytes.LastIndexByte(raw, ')')+1:]))
 	if len(fields) <= startField || fields[stateField] == "Z" {
@@ -56,39 +57,46 @@ func findProcess(pid int) *process {
 	return &process{PID: pid, Started: fields[startField]}
 }
 
+// isRunning reports whether this process, and not a later one with the same PID, is still running.
 func (p *process) isRunning() bool {
 	now := findProcess(p.PID)
 	return now != nil && *now == *p
 }
 
-// execStore writes the record of one running [Exec]. It keeps the file locked, because several agents
-// may share the directory. A failure is logged and does not keep the command from running.
+// execStore writes the record of one running [Exec]. It keeps the file locked, because several
+// agents may share the directory. A failure is logged and does not keep the command from running.
 type execStore struct {
 	dir string
 	log *slog.Logger
 
 	mu     sync.Mutex
 	record execRecord
-	file   *os.File // nil while there is no session
+	file   *os.File // file is nil while there is no session.
+	// failed disables the store after an error.
 	failed bool
 }
 
+// openExecStore creates the state directory and returns a store that has no file yet. It returns an
+// error only if the boot ID cannot be read.
 func openExecStore(e *Exec, log *slog.Logger) (*execStore, error) {
 	boot, _, err := epoch.BootClock()
 	s := &execStore{dir: e.StateDir, log: log}
 	s.record = execRecord{Witnesses: e.Client.Witnesses, Lease: e.Lease, Member: e.Member, BootID: boot}
 	if err := os.MkdirAll(s.dir, 0o755); err != nil {
-		s.fail(err)
+		s.disableAfterError(err)
 	}
 	return s, err
 }
 
+// save records the session. It never returns an error, so a failing disk does not block the
+// command.
 func (s *execStore) save(r core.Record) error {
 	s.update(func(record *execRecord) { record.Session = r.Session })
 	return nil
 }
 
-// update writes the record if change has changed it.
+// update applies change to the record, and writes the file if the record has changed. It removes
+// the file when the session has ended.
 func (s *execStore) update(change func(*execRecord)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -99,17 +107,18 @@ func (s *execStore) update(change func(*execRecord)) {
 	switch {
 	case s.failed || !isChanged:
 	case s.record.Session == "":
-		s.remove()
+		s.removeFile()
 	default:
-		if err := s.write(isNewSession); err != nil {
-			s.fail(err)
+		if err := s.writeRecord(isNewSession); err != nil {
+			s.disableAfterError(err)
 		}
 	}
 }
 
-// write replaces the content in place, because a rename would lose the lock. Only a new session is
-// synced: the other fields mean nothing after a reboot.
-func (s *execStore) write(durable bool) (err error) {
+// writeRecord creates and locks the file if necessary, and replaces its content in place, because a
+// rename would lose the lock. It syncs only if durable is set, which is needed for a new session:
+// the other fields mean nothing after a reboot.
+func (s *execStore) writeRecord(durable bool) (err error) {
 	if s.file == nil {
 		path := filepath.Join(s.dir, "exec-"+rand.Text()+".json")
 		if s.file, err = os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600); err != nil {
@@ -135,15 +144,17 @@ func (s *execStore) write(durable bool) (err error) {
 	return errors.Join(s.file.Sync(), dir.Sync())
 }
 
-// fail removes the file, which could otherwise say that a running command has not been started.
-func (s *execStore) fail(err error) {
+// disableAfterError stops all further writes and removes the file. An outdated file could claim
+// that a running command has not been started.
+func (s *execStore) disableAfterError(err error) {
 	s.failed = true
-	s.remove()
+	s.removeFile()
 	s.log.Warn("cannot save the lease state. After a crash, a restarted agent could not release the lease. "+
 		"Set --state-dir to a writable directory", "err", err)
 }
 
-func (s *execStore) remove() {
+// removeFile deletes and closes the record's file, if there is one. It ignores errors.
+func (s *execStore) removeFile() {
 	if s.file != nil {
 		_ = os.Remove(s.file.Name())
 		_ = s.file.Close()
@@ -176,10 +187,15 @@ func (s *execStore) releaseAbandoned(ctx context.Context, witnesses *leaseclient
 	return nil
 }
 
+// releaseFile releases the session in one record file and removes the file, if an earlier agent of
+// the same member has abandoned it. It retries until ctx is done or authentication fails.
+//
+// A session is released only when its command has certainly stopped. Otherwise another member could
+// start the command while it is still running here.
 func (s *execStore) releaseFile(ctx context.Context, witnesses *leaseclient.Client, from origin, path string) error {
 	file, err := os.Open(path)
 	if err != nil {
-		return nil // It has just been removed, or belongs to another user.
+		return nil // The file has just been removed, or belongs to another user.
 	}
 	defer file.Close()
 	old, ok := s.readAbandoned(file)
@@ -188,13 +204,17 @@ func (s *execStore) releaseFile(ctx context.Context, witnesses *leaseclient.Clie
 	}
 	mayRun := old.MayRun && old.BootID == s.record.BootID
 	if mayRun && old.Supervisor == nil {
-		// Without a PID namespace, children of the command may have survived. Only fencing stops them.
+		// Without a PID namespace, children of the command may have survived. Only fencing stops
+		// them.
 		_ = os.Remove(path)
 		return nil
 	}
-	call := api.ReleaseRequest{LeaseRequest: api.LeaseRequest{Member: old.Member, Session: old.Session}, EndSession: true}
-	call.Report.Reason = "the previous agent process exited"
-	pending := pendingRelease{Lease: old.Lease, Request: from.addTo(call)}
+	request := api.ReleaseRequest{
+		LeaseRequest: api.LeaseRequest{Member: old.Member, Session: old.Session},
+		EndSession:   true,
+	}
+	request.Report.Reason = "the previous agent process exited"
+	pending := pendingRelease{Lease: old.Lease, Request: from.addTo(request)}
 	for ctx.Err() == nil {
 		if mayRun && old.Supervisor.isRunning() {
 			err = errors.New("the command that the previous witness-agent process started is still running")
@@ -204,7 +224,7 @@ func (s *execStore) releaseFile(ctx context.Context, witnesses *leaseclient.Clie
 		} else if client.AllErrorsMatch(err, client.IsAuthError) {
 			return err
 		}
-		retry.Sleep(ctx, releasePause)
+		retry.Sleep(ctx, releaseRetryInterval)
 	}
 	return fmt.Errorf("%w. A previous witness-agent process on this host exited without releasing the lease. "+
 		"The attempt to release it now timed out. Cause: %w", ErrLeaseNotAcquired, errors.Join(err, ctx.Err()))

@@ -20,8 +20,9 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-// flakyWitness has no quorum for its first calls, and then counts the releases that it accepts.
-func flakyWitness(t *testing.T, failures int32) (leaseclient.Config, *atomic.Int32) {
+// startFlakyWitness starts a fake witness that has no quorum for its first calls, and then counts
+// the releases that it accepts.
+func startFlakyWitness(t *testing.T, failures int32) (leaseclient.Config, *atomic.Int32) {
 	var calls, released atomic.Int32
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		if calls.Add(1) <= failures {
@@ -51,7 +52,7 @@ func TestTheNextExecReleasesOnlyWhatHasStopped(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			config, released := flakyWitness(t, 1)
+			config, released := startFlakyWitness(t, 1)
 			e := &Exec{Lease: "job", Member: "a", Client: config, StateDir: t.TempDir()}
 			old := must.Get(openExecStore(e, slog.Default()))(t)
 			old.update(c.edit)
@@ -76,9 +77,9 @@ func TestTheNextExecReleasesOnlyWhatHasStopped(t *testing.T) {
 }
 
 func TestTheReleaserChecksTheServiceFirst(t *testing.T) {
-	const primary, replica = 8, 0 // exit codes of the script's monitor
+	const primary, replica = 8, 0 // These are exit codes of the script's monitor action.
 	for code, want := range map[int]int32{replica: 1, primary: 0} {
-		config, released := flakyWitness(t, 1)
+		config, released := startFlakyWitness(t, 1)
 		dir := t.TempDir()
 		script := fmt.Sprintf("#!/bin/sh\n[ $1 = monitor ] && exit %d\nexit 3\n", code)
 		for name, content := range map[string]string{"service": script, "lock": "", "job.session": "0123456789"} {

@@ -21,13 +21,14 @@ const (
 	inboxSize           = 16
 )
 
-// FailsafeConfig has the settings of failsafe mode in agent.yaml.
+// FailsafeConfig has the settings of failsafe mode in agent.yaml. In that mode, a primary that
+// cannot reach the witnesses stays writable while every standby promises not to take over.
 type FailsafeConfig struct {
 	Mode string `yaml:"failsafe"`
 	Port uint16 `yaml:"failsafe_port"`
 }
 
-func (c FailsafeConfig) check() error {
+func (c FailsafeConfig) validate() error {
 	if c.Mode != "" && c.Mode != "on" && c.Mode != "off" {
 		return fmt.Errorf("failsafe: must be on or off, not %q", c.Mode)
 	}
@@ -44,8 +45,9 @@ type datagram struct {
 	from netip.AddrPort
 }
 
-// listenFailsafe never fails the agent. If the port is in use, it takes a free one, which the other
-// members learn from the witnesses.
+// listenFailsafe opens the UDP socket for failsafe messages. It returns nil if failsafe mode is off
+// or no port can be opened, which does not stop the agent. If the configured port is in use, it
+// takes a free one, which the other members learn from the witnesses.
 func listenFailsafe(c FailsafeConfig, log *slog.Logger) *failsafeSocket {
 	if c.Mode == "off" {
 		return nil
@@ -61,17 +63,19 @@ func listenFailsafe(c FailsafeConfig, log *slog.Logger) *failsafeSocket {
 	conn, fallbackErr := net.ListenUDP("udp", &net.UDPAddr{})
 	if fallbackErr != nil {
 		log.Warn("failsafe mode is unavailable, because the agent cannot open a UDP port. "+
-			"A primary on this host will therefore step down whenever it cannot reach the witnesses", "err", fallbackErr)
+			"A primary on this host will therefore step down whenever it cannot reach the witnesses",
+			"err", fallbackErr)
 		return nil
 	}
 	s := &failsafeSocket{conn}
 	log.Warn("cannot open the UDP port for failsafe mode. The agent uses a random port instead, which a firewall may "+
 		"block. Set `failsafe_port` in agent.yaml to a free port",
-		"port", s.port(), "err", err)
+		"port", s.localPort(), "err", err)
 	return s
 }
 
-func (s *failsafeSocket) port() uint16 {
+// localPort returns the UDP port of the socket, or 0 if failsafe mode is off.
+func (s *failsafeSocket) localPort() uint16 {
 	if s == nil {
 		return 0
 	}
@@ -79,12 +83,12 @@ func (s *failsafeSocket) port() uint16 {
 }
 
 // serve passes each message to the loop of its lease. The returned function closes the socket.
-func (s *failsafeSocket) serve(holders []*holder) (stop func()) {
+func (s *failsafeSocket) serve(handlers []*leaseHandler) (stop func()) {
 	if s == nil {
 		return func() {}
 	}
 	inboxes := map[string]chan datagram{}
-	for _, h := range holders {
+	for _, h := range handlers {
 		inboxes[h.Name] = h.failsafe.inbox
 	}
 	go func() {
@@ -107,8 +111,8 @@ func (s *failsafeSocket) serve(holders []*holder) (stop func()) {
 	return func() { _ = s.conn.Close() }
 }
 
-// send ignores errors, because the primary reports a standby that does not reply. The deadline keeps
-// a full socket buffer from blocking the loop of a lease.
+// send sends a message as one datagram. It ignores errors, because the primary reports a standby
+// that does not reply. The deadline keeps a full socket buffer from blocking the loop of a lease.
 func (s *failsafeSocket) send(m core.FailsafeMessage, to netip.AddrPort) {
 	raw, err := json.Marshal(m)
 	if s == nil || err != nil {
@@ -124,8 +128,8 @@ type failsafeLink struct {
 	socket *failsafeSocket
 	inbox  chan datagram
 	path   string
-	boot   string
-	active bool // The last value that was logged.
+	bootID string
+	active bool // active is whether failsafe mode was active when that was last logged.
 }
 
 // promiseFile is the file LEASE.promise in the state directory. It contains a secret.
@@ -134,10 +138,16 @@ type promiseFile struct {
 	BootID string `json:"boot"` // The boot whose clock the promise uses.
 }
 
-// openFailsafe restores the promises of an earlier agent. They also bind an agent with
-// `failsafe: off`.
-func (h *holder) openFailsafe(socket *failsafeSocket, store *disk) error {
-	link := failsafeLink{socket: socket, inbox: make(chan datagram, inboxSize), path: store.path(".promise"), boot: store.state.BootID}
+// openFailsafe connects the lease to the socket, and restores the promises that an earlier agent
+// has saved. Those promises also bind an agent with `failsafe: off`. An unreadable file is an
+// error, because this member could otherwise break a promise and take over from a running primary.
+func (h *leaseHandler) openFailsafe(socket *failsafeSocket, store *diskStore) error {
+	link := failsafeLink{
+		socket: socket,
+		inbox:  make(chan datagram, inboxSize),
+		path:   store.filePath(".promise"),
+		bootID: store.state.BootID,
+	}
 	var file promiseFile
 	raw, err := os.ReadFile(link.path)
 	if err == nil {
@@ -146,36 +156,41 @@ func (h *holder) openFailsafe(socket *failsafeSocket, store *disk) error {
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("the agent cannot start, because its failsafe state file is unreadable. "+
 			"This member may have promised the primary not to take over, and that promise must expire first. "+
-			"Wait for the TTL of the lease %s plus the primary's self-fencing time. Then delete %s. Cause: %w", h.Name, link.path, err)
+			"Wait for the TTL of the lease %s plus the primary's self-fencing time. Then delete %s. Cause: %w",
+			h.Name, link.path, err)
 	}
 	h.failsafe = link
-	h.core.FailsafePort = socket.port()
-	h.core.RestorePromises(selffence.Now(), file.Promises, file.BootID != link.boot)
+	h.core.FailsafePort = socket.localPort()
+	h.core.RestorePromises(selffence.Now(), file.Promises, file.BootID != link.bootID)
 	return nil
 }
 
+// save atomically writes the promises to the promise file. It does nothing for `exec`, which has no
+// such file.
 func (l *failsafeLink) save(p core.Promises) error {
 	if l.path == "" {
 		return nil
 	}
-	raw, err := json.Marshal(promiseFile{Promises: p, BootID: l.boot})
+	raw, err := json.Marshal(promiseFile{Promises: p, BootID: l.bootID})
 	if err != nil {
 		return err
 	}
 	return atomicfile.Write(l.path, append(raw, '\n'), 0o600)
 }
 
-// savePromises returns an error while the standby cannot take part in failsafe mode.
-func (h *holder) savePromises() error {
+// savePromises writes the standby's promises to disk if they have changed. It logs and returns an
+// error if that fails, because the standby cannot take part in failsafe mode meanwhile.
+func (h *leaseHandler) savePromises() error {
 	err := h.core.SavePromises(selffence.Now(), h.failsafe.save)
 	if err != nil {
 		err = fmt.Errorf("the agent cannot write %s: %w", h.failsafe.path, rootCause(err))
 	}
-	h.fault("promise", "failsafe mode, which keeps the primary writable without the witnesses, is unavailable", err)
+	h.warnOnce("promise", "failsafe mode, which keeps the primary writable without the witnesses, is unavailable", err)
 	return err
 }
 
-// rootCause drops the name of a temporary file, which would make every error a new report.
+// rootCause returns the innermost wrapped error. This drops the name of a temporary file, which
+// would make every error a new report to the witnesses.
 func rootCause(err error) error {
 	for errors.Unwrap(err) != nil {
 		err = errors.Unwrap(err)
@@ -183,8 +198,9 @@ func rootCause(err error) error {
 	return err
 }
 
-// sendRequests sends the primary's failsafe requests, and logs when failsafe mode begins and ends.
-func (h *holder) sendRequests(requests []core.FailsafeRequest) {
+// sendFailsafeRequests sends the primary's failsafe requests to every address of each standby, and
+// logs when failsafe mode begins and ends.
+func (h *leaseHandler) sendFailsafeRequests(requests []core.FailsafeRequest) {
 	for _, r := range requests {
 		for _, text := range r.Addresses {
 			if address, err := netip.ParseAddr(text); err == nil {
@@ -203,7 +219,9 @@ func (h *holder) sendRequests(requests []core.FailsafeRequest) {
 	}
 }
 
-func (h *holder) receive(d datagram) {
+// handleDatagram passes a failsafe message to the core, which authenticates it, and sends the reply
+// if there is one.
+func (h *leaseHandler) handleDatagram(d datagram) {
 	if reply := h.core.HandleFailsafeMessage(selffence.Now(), d.FailsafeMessage, h.failsafe.save); reply != nil {
 		h.failsafe.socket.send(*reply, d.from)
 	}

@@ -14,8 +14,8 @@ import (
 	"github.com/quorate/quorate/witness/epoch"
 )
 
-// origin is what the agent tells the witnesses about itself, so that they can tell a copy of its
-// state directory from the original.
+// origin identifies the agent's machine and boot to the witnesses, so that they can distinguish a
+// copy of its state directory from the original.
 type origin struct{ machine, boot string }
 
 // machineFiles identify a machine. A copied disk has the same machine-id, but a hypervisor gives a
@@ -24,8 +24,8 @@ var machineFiles = []string{"/etc/machine-id", "/sys/class/dmi/id/product_uuid"}
 
 // readOrigin returns the origin of an agent that keeps its sessions in dir.
 //
-// The directory's inode number survives a reboot, but not a copy of the files. Its device number may
-// change at a reboot, so it is part of the boot only. It tells a file system snapshot from the
+// The directory's inode number survives a reboot, but not a copy of the files. Its device number
+// may change at a reboot, so it is part of the boot only. It tells a file system snapshot from the
 // original when both are used on one kernel, as by two containers.
 func readOrigin(dir string) (origin, error) {
 	bootID, _, err := epoch.BootClock()
@@ -39,11 +39,12 @@ func readOrigin(dir string) (origin, error) {
 		content, _ := os.ReadFile(path)
 		machine = append(machine, string(content))
 	}
-	return origin{machine: digest(machine...), boot: digest(bootID, fmt.Sprint(stat.Dev))}, nil
+	return origin{machine: hashIdentity(machine...), boot: hashIdentity(bootID, fmt.Sprint(stat.Dev))}, nil
 }
 
-// digest hides its input, because the machine-id must not be sent over the network.
-func digest(parts ...string) string {
+// hashIdentity returns a hash of parts in hexadecimal. The parts are hashed because the machine-id
+// must not be sent over the network.
+func hashIdentity(parts ...string) string {
 	sum := sha256.Sum256(fmt.Appendf(nil, "witness-agent %q", parts))
 	return hex.EncodeToString(sum[:16])
 }
@@ -57,8 +58,9 @@ func (o origin) addTo(call api.ReleaseRequest) api.ReleaseRequest {
 	return call
 }
 
-// localAddresses includes interfaces without a carrier. The session may be bound to the address of
-// such an interface, and must survive while the witnesses are reachable through another one.
+// localAddresses returns the global unicast addresses of this machine, up to the limit of the API.
+// It includes interfaces without a carrier. The session may be bound to the address of such an
+// interface, and must survive while the witnesses are reachable through another one.
 func localAddresses() (out []string) {
 	addrs, _ := net.InterfaceAddrs() // Without them, the witnesses use the source address alone.
 	for _, addr := range addrs {

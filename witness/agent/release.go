@@ -33,10 +33,10 @@ import (
 // leaves a background process, the releaser, which delivers the release however long that takes.
 
 const (
-	// releasePause is the time between two attempts. A new Raft leader gives every lease at least an
-	// election timeout, so the release arrives before the lease expires.
-	releasePause = 250 * time.Millisecond
-	releaseLimit = 3 * time.Second
+	// releaseRetryInterval is the time between two attempts. A new Raft leader gives every lease at
+	// least an election timeout, so the release arrives before the lease expires.
+	releaseRetryInterval  = 250 * time.Millisecond
+	releaseAttemptTimeout = 3 * time.Second
 )
 
 // pendingRelease is a release that no witness has answered.
@@ -45,14 +45,16 @@ type pendingRelease struct {
 	Request api.ReleaseRequest `json:"call"`
 }
 
-// send makes one attempt. It returns nil if the session needs no further release.
+// send makes one attempt to deliver the release. It returns nil if no further attempt is needed:
+// the witnesses have accepted the release, the session has ended, or the refusal is final.
 func (p *pendingRelease) send(ctx context.Context, witnesses *leaseclient.Client) error {
-	ctx, cancel := context.WithTimeout(ctx, releaseLimit)
+	ctx, cancel := context.WithTimeout(ctx, releaseAttemptTimeout)
 	defer cancel()
 	from := origin{machine: p.Request.MachineID, boot: p.Request.BootID}
 	_, err := witnesses.Call(ctx, p.Lease, "release", from.addTo(p.Request))
 	rule := leaseclient.RefusalRule(err)
-	if rule == api.RuleLeaseEnded || client.IsFinal(err) && rule != api.RuleLeaseDeferred {
+	isFinalRefusal := client.IsFinal(err) && rule != api.RuleLeaseDeferred
+	if rule == api.RuleLeaseEnded || isFinalRefusal {
 		return nil
 	}
 	return err
@@ -69,9 +71,10 @@ type releaseJob struct {
 	ExecRecord string `json:"exec_record,omitempty"`
 }
 
-// start runs a command that calls [ServeReleaser], detached from this process and from its caller.
-func (j *releaseJob) start(cmd *exec.Cmd, log *slog.Logger) {
-	if err := j.spawn(cmd); err != nil {
+// startReleaser starts cmd, which must call [ServeReleaser], as a detached process and logs the
+// outcome.
+func (j *releaseJob) startReleaser(cmd *exec.Cmd, log *slog.Logger) {
+	if err := j.spawnReleaser(cmd); err != nil {
 		log.Error("the agent is exiting without releasing its lease. The witnesses may treat this host as "+
 			"failed and fence it. To prevent that, start the agent again", "err", err)
 		return
@@ -93,13 +96,17 @@ func releaserWouldBeKilled() bool {
 // containerInits are the programs that run one child in a container, and exit with it.
 var containerInits = []string{"tini", "docker-init", "podman-init", "dumb-init", "catatonit"}
 
-func (j *releaseJob) spawn(cmd *exec.Cmd) error {
+// spawnReleaser starts cmd in its own session and with normal scheduling, and writes the job to its
+// standard input. It does not wait for the process.
+func (j *releaseJob) spawnReleaser(cmd *exec.Cmd) error {
 	input, feed, err := os.Pipe()
 	if err != nil {
 		return err
 	}
 	defer feed.Close()
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = input, nil, nil
+	cmd.Stdin = input
+	cmd.Stdout = nil
+	cmd.Stderr = nil
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	closeInheritedFilesOnExec()
 
@@ -115,7 +122,8 @@ func (j *releaseJob) spawn(cmd *exec.Cmd) error {
 	return json.NewEncoder(feed).Encode(j)
 }
 
-// closeInheritedFilesOnExec keeps the releaser from holding the pipes and locks of the agent's caller.
+// closeInheritedFilesOnExec keeps the releaser from holding the pipes and locks of the agent's
+// caller.
 func closeInheritedFilesOnExec() {
 	open, _ := os.ReadDir("/proc/self/fd")
 	for _, entry := range open {
@@ -125,8 +133,9 @@ func closeInheritedFilesOnExec() {
 	}
 }
 
-// ServeReleaser delivers the releases that it reads from input. It returns when all of them are
-// answered, or when a later agent has taken care of them.
+// ServeReleaser is the main function of the releaser. It delivers the releases that it reads from
+// input, and returns when the witnesses have answered all of them or a later agent has taken them
+// over. It returns the context's error if ctx is done.
 func ServeReleaser(ctx context.Context, input io.Reader) error {
 	var job releaseJob
 	if err := json.NewDecoder(input).Decode(&job); err != nil {
@@ -144,13 +153,17 @@ func ServeReleaser(ctx context.Context, input io.Reader) error {
 		}
 		attempt = func() { job.releaseServices(ctx, witnesses, config) }
 	}
-	for attempt(); len(job.Releases) > 0 && ctx.Err() == nil; attempt() {
-		retry.Sleep(ctx, releasePause)
+	attempt()
+	for len(job.Releases) > 0 && ctx.Err() == nil {
+		retry.Sleep(ctx, releaseRetryInterval)
+		attempt()
 	}
 	return ctx.Err()
 }
 
-// releaseCommand makes one attempt for `witness-agent exec`.
+// releaseCommand makes one attempt to deliver the release of `witness-agent exec`. It clears
+// j.Releases if the release was delivered, if authentication fails, or if a later agent has removed
+// the record file.
 func (j *releaseJob) releaseCommand(ctx context.Context, witnesses *leaseclient.Client) {
 	if _, err := os.Stat(j.ExecRecord); j.ExecRecord != "" && errors.Is(err, os.ErrNotExist) {
 		j.Releases = nil
@@ -165,48 +178,54 @@ func (j *releaseJob) releaseCommand(ctx context.Context, witnesses *leaseclient.
 	}
 }
 
-// releaseServices makes one attempt for `witness-agent run`. It does nothing while an agent runs.
+// releaseServices makes one attempt to deliver each release of `witness-agent run`, and removes the
+// finished ones from j.Releases. It drops a release whose session is no longer in the state
+// directory. It sends nothing while another agent holds the lock on that directory.
 func (j *releaseJob) releaseServices(ctx context.Context, witnesses *leaseclient.Client, config *Config) {
 	j.Releases = slices.DeleteFunc(j.Releases, func(p pendingRelease) bool {
 		session, _ := os.ReadFile(filepath.Join(config.StateDir, p.Lease+".session"))
 		return string(session) != p.Request.Session
 	})
-	locked, err := os.Open(filepath.Join(config.StateDir, "lock"))
+	lockFile, err := os.Open(filepath.Join(config.StateDir, "lock"))
 	if err != nil {
 		return
 	}
-	defer locked.Close()
-	if syscall.Flock(int(locked.Fd()), syscall.LOCK_EX|syscall.LOCK_NB) != nil {
+	defer lockFile.Close()
+	if syscall.Flock(int(lockFile.Fd()), syscall.LOCK_EX|syscall.LOCK_NB) != nil {
 		return
 	}
 	done := make([]bool, len(j.Releases))
-	var all sync.WaitGroup
+	var wg sync.WaitGroup
 	for i := range j.Releases {
-		all.Go(func() { done[i] = releaseService(ctx, witnesses, config, &j.Releases[i]) })
+		wg.Go(func() { done[i] = releaseService(ctx, witnesses, config, &j.Releases[i]) })
 	}
-	all.Wait()
-	var left []pendingRelease
+	wg.Wait()
+	var remaining []pendingRelease
 	for i, p := range j.Releases {
 		if !done[i] {
-			left = append(left, p)
+			remaining = append(remaining, p)
 		}
 	}
-	j.Releases = left
+	j.Releases = remaining
 }
 
-// releaseService reports whether a release needs no further attempt. It checks the service first,
-// because an operator may have promoted the service by hand during the outage.
-func releaseService(ctx context.Context, witnesses *leaseclient.Client, config *Config, p *pendingRelease) bool {
-	l := config.Leases[slices.IndexFunc(config.Leases, func(l *Lease) bool { return l.Name == p.Lease })]
-	scope := hook.Scope{Member: l.Member, Holder: driver.Holder{Lease: l.Name, Epoch: p.Request.Epoch}}
-	limited, cancel := context.WithTimeout(hook.WithScope(ctx, scope), releaseLimit)
+// releaseService sends one release, and reports whether no further attempt is needed. It sends the
+// release only if the service is a replica or is stopped, because an operator may have promoted the
+// service by hand during the outage.
+func releaseService(ctx context.Context, witnesses *leaseclient.Client, config *Config, pending *pendingRelease) bool {
+	lease := config.Leases[slices.IndexFunc(config.Leases, func(lease *Lease) bool {
+		return lease.Name == pending.Lease
+	})]
+	scope := hook.Scope{Member: lease.Member, Holder: driver.Holder{Lease: lease.Name, Epoch: pending.Request.Epoch}}
+	statusCtx, cancel := context.WithTimeout(hook.WithScope(ctx, scope), releaseAttemptTimeout)
 	defer cancel()
-	status, err := l.Driver.Status(limited)
-	if err != nil || status.Role != driver.RoleReplica && status.Role != driver.RoleStopped {
+	status, err := lease.Driver.Status(statusCtx)
+	acceptsNoWrites := status.Role == driver.RoleReplica || status.Role == driver.RoleStopped
+	if err != nil || !acceptsNoWrites {
 		return false
 	}
-	p.Request.Report.Position = status.Position
-	p.Request.Report.Ready = p.Request.Report.Ready && status.Role == driver.RoleReplica
-	err = p.send(ctx, witnesses)
+	pending.Request.Report.Position = status.Position
+	pending.Request.Report.Ready = pending.Request.Report.Ready && status.Role == driver.RoleReplica
+	err = pending.send(ctx, witnesses)
 	return err == nil || client.AllErrorsMatch(err, client.IsAuthError)
 }

@@ -16,26 +16,33 @@ import (
 	"github.com/quorate/quorate/witness/epoch"
 )
 
-// LeaseState is the file LEASE.json in the state's folder.
+// LeaseState is the content of the file LEASE.json in the state directory.
 type LeaseState struct {
-	Lease          string        `json:"lease"`
-	Member         string        `json:"member"`
-	Epoch          uint64        `json:"epoch"`
-	HoldsLease     bool          `json:"holds"`
-	Expiry         time.Duration `json:"end"`  // of the lease: nanoseconds of CLOCK_BOOTTIME
-	BootID         string        `json:"boot"` // the id of the boot of that clock
-	MayHaveWritten bool          `json:"open"` // the service may have taken writes in an epoch that is not released
+	Lease      string `json:"lease"`
+	Member     string `json:"member"`
+	Epoch      uint64 `json:"epoch"`
+	HoldsLease bool   `json:"holds"`
+	// Expiry is when the lease expires, in nanoseconds of CLOCK_BOOTTIME.
+	Expiry time.Duration `json:"end"`
+	BootID string        `json:"boot"` // BootID identifies the boot to which Expiry refers.
+	// MayHaveWritten means that the service may have accepted writes in an epoch (a period with one
+	// lease holder) that has not been released.
+	MayHaveWritten bool `json:"open"`
 }
 
-// ReadLeaseState returns what the agent has last written of a lease, with Holds only if that is still so. left is for how long.
+// ReadLeaseState returns the state that the agent has last written for a lease. HoldsLease is true
+// only if the lease is still valid now, and left is then the time until it expires. If the file is
+// unreadable or from another boot, the result assumes that the service may have accepted writes.
 func ReadLeaseState(dir, lease string) (s LeaseState, left time.Duration, err error) {
 	raw, err := os.ReadFile(filepath.Join(dir, lease+".json"))
 	if err == nil {
 		err = json.Unmarshal(raw, &s)
 	}
-	boot, now, unknown := epoch.BootClock() // after the file, which may be read slowly
-	if err = errors.Join(err, unknown); err != nil || s.BootID != boot {
-		s.MayHaveWritten = true // the file is not synced, and may have said more
+	// The clock is read after the file, because reading the file may be slow.
+	boot, now, clockErr := epoch.BootClock()
+	err = errors.Join(err, clockErr)
+	if err != nil || s.BootID != boot {
+		s.MayHaveWritten = true // The file is not synced, so a later update may have been lost.
 	} else if s.HoldsLease && now < s.Expiry {
 		return s, s.Expiry - now, nil
 	}
@@ -43,55 +50,72 @@ func ReadLeaseState(dir, lease string) (s LeaseState, left time.Duration, err er
 	return s, 0, err
 }
 
-// disk keeps the record of a lease. The session is a secret, and has to outlive a power loss: it has a file of its own.
-type disk struct {
+// diskStore keeps the record of a lease in the state directory. The session has its own file,
+// because it is a secret and must survive a power loss.
+type diskStore struct {
 	dir   string
 	state LeaseState
 	saved core.Record
-	begun bool
+	// upToDate means that the last save of this process has succeeded.
+	upToDate bool
 }
 
-func (d *disk) path(ext string) string { return filepath.Join(d.dir, d.state.Lease+ext) }
+func (d *diskStore) filePath(ext string) string { return filepath.Join(d.dir, d.state.Lease+ext) }
 
-func (d *disk) load() (r core.Record, rebooted bool, err error) {
-	session, err := os.ReadFile(d.path(".session"))
+// load reads the record that the previous agent has left, and reports whether the machine has
+// rebooted since then. A missing state file does not count as a reboot.
+func (d *diskStore) load() (record core.Record, rebooted bool, err error) {
+	session, err := os.ReadFile(d.filePath(".session"))
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		return r, false, err
+		return record, false, err
 	}
-	s, _, unread := ReadLeaseState(d.dir, d.state.Lease)
-	d.saved = core.Record{Session: string(session), Epoch: s.Epoch, MayHaveWritten: s.MayHaveWritten && len(session) > 0}
+	state, _, readErr := ReadLeaseState(d.dir, d.state.Lease)
+	mayHaveWritten := state.MayHaveWritten && len(session) > 0
+	d.saved = core.Record{Session: string(session), Epoch: state.Epoch, MayHaveWritten: mayHaveWritten}
 	d.state.BootID, _, err = epoch.BootClock()
-	return d.saved, s.BootID != d.state.BootID && !errors.Is(unread, os.ErrNotExist), err
+	rebooted = state.BootID != d.state.BootID && !errors.Is(readErr, os.ErrNotExist)
+	return d.saved, rebooted, err
 }
 
-func (d *disk) save(r core.Record) error {
-	if d.begun && r == d.saved {
+// save writes the record unless it is already on disk. A new session is written durably. The state
+// file is replaced by a rename without a sync, because it changes with every renewal and is not
+// trusted after a reboot.
+func (d *diskStore) save(record core.Record) error {
+	if d.upToDate && record == d.saved {
 		return nil
 	}
-	if r.Session != d.saved.Session {
-		if err := pki.ReplaceFile(d.path(".session"), []byte(r.Session), 0o600); err != nil {
+	if record.Session != d.saved.Session {
+		if err := pki.ReplaceFile(d.filePath(".session"), []byte(record.Session), 0o600); err != nil {
 			return err
 		}
 	}
-	d.state.Epoch, d.state.HoldsLease, d.state.Expiry, d.state.MayHaveWritten = r.Epoch, r.HoldsLease, r.Expiry, r.MayHaveWritten
+	d.state.Epoch = record.Epoch
+	d.state.HoldsLease = record.HoldsLease
+	d.state.Expiry = record.Expiry
+	d.state.MayHaveWritten = record.MayHaveWritten
 	raw, err := json.Marshal(d.state)
 	if err == nil {
-		err = os.WriteFile(d.path(".next"), append(raw, '\n'), 0o644)
+		err = os.WriteFile(d.filePath(".next"), append(raw, '\n'), 0o644)
 	}
 	if err == nil {
-		err = os.Rename(d.path(".next"), d.path(".json"))
+		err = os.Rename(d.filePath(".next"), d.filePath(".json"))
 	}
 	if err != nil {
-		_ = os.Remove(d.path(".json")) // none says "it does not hold, and may be open"
-		d.begun = false
+		// A missing file is safer than an outdated one. It means that the lease is not held and
+		// that the service may have accepted writes.
+		_ = os.Remove(d.filePath(".json"))
+		d.upToDate = false
 		return err
 	}
-	d.saved, d.begun = r, true
+	d.saved = record
+	d.upToDate = true
 	return nil
 }
 
-// lock waits until no other agent or guard has the folder.
-func lock(ctx context.Context, dir string, log *slog.Logger) (*os.File, error) {
+// lockStateDir creates the state directory and waits for its lock, which another agent or its
+// self-fencing process may hold. It returns the locked file, or the context's error if ctx is done
+// first.
+func lockStateDir(ctx context.Context, dir string, log *slog.Logger) (*os.File, error) {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return nil, fmt.Errorf("cannot create the agent's state directory (state_dir): %w", err)
 	}
@@ -102,7 +126,8 @@ func lock(ctx context.Context, dir string, log *slog.Logger) (*os.File, error) {
 		}
 		if tries == 20 {
 			log.Warn("waiting for the lock on the state directory. "+
-				"Another agent is running, or the previous agent's self-fencing process has not exited yet", "directory", dir)
+				"Another agent is running, or the previous agent's self-fencing process has not exited yet",
+				"directory", dir)
 		}
 		time.Sleep(50 * time.Millisecond)
 		err = ctx.Err()

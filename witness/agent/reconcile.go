@@ -7,14 +7,20 @@ import (
 	"github.com/quorate/quorate/witness/agent/driver"
 )
 
-// tend gives a driver time for its chores. They run beside the jobs, which must never wait for them.
-func (h *holder) tend(ctx context.Context) {
+// runReconciler calls Reconcile about once a second if the driver has that method, until ctx is
+// done or the lease loop exits. It runs concurrently with the jobs, which must never wait for it.
+// Only the first of consecutive failures is logged.
+func (h *leaseHandler) runReconciler(ctx context.Context) {
 	d, ok := h.Driver.(driver.Reconciler)
-	for failed := false; ok; {
+	if !ok {
+		return
+	}
+	failed := false
+	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-h.ended:
+		case <-h.exited:
 			return
 		case <-time.After(time.Second):
 		}
