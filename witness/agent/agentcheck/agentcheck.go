@@ -1,6 +1,9 @@
-// Package agentcheck answers the agent-check of HAProxy by what the witnesses say of a member's role, for every kind of cluster.
-// It runs beside HAProxy: a check can ask one address only, and HAProxy changes nothing when an agent is silent, so an agent on
-// the member's host or on a witness would be silent just when it counts (docs/guides/client-routing.md).
+// Package agentcheck answers HAProxy's agent-check with the role of a member as the witnesses
+// report it, for every kind of cluster.
+//
+// The server runs alongside HAProxy. A check can query only one address, and HAProxy changes
+// nothing when an agent is unreachable. An agent on the member's host or on a witness would
+// therefore be unreachable just when it is needed. See docs/guides/client-routing.md.
 package agentcheck
 
 import (
@@ -21,47 +24,56 @@ import (
 	"github.com/quorate/quorate/witness/client"
 )
 
-// QueryTimeout is how long the witnesses are waited for. HAProxy waits for an agent as long as its agent-inter, which must be longer.
+// QueryTimeout is how long the server waits for the witnesses. HAProxy waits for an agent as long
+// as its agent-inter setting, which must be longer.
 const QueryTimeout = 800 * time.Millisecond
 
-// The answers, in the words of HAProxy's manual (agent-check). "maint" and not "down": it is the one state in which a server can
-// begin (disabled), and that no health check ends.
+// These are the responses, as defined under agent-check in the HAProxy manual. The server uses
+// "maint" and not "down", because it is the only state in which an HAProxy server can start
+// (disabled) and that no health check ends.
 const (
 	ResponseReady     = "ready"
 	ResponseMaint     = "maint"
 	ResponseUnchanged = ""
 )
 
-const mostKnown = 100_000 // questions; whoever reaches the port can invent them
+// maxCachedRequests limits the cache, because any client that can reach the port can invent
+// requests.
+const maxCachedRequests = 100_000
 
-// question is "CLUSTER ROLE MEMBER".
-var question = regexp.MustCompile(`^(\w[\w.-]*) ([a-z-]+) (\w[\w.-]*)$`)
+// requestPattern matches a request, which has the form "CLUSTER ROLE MEMBER".
+var requestPattern = regexp.MustCompile(`^(\w[\w.-]*) ([a-z-]+) (\w[\w.-]*)$`)
 
-// Server answers. Its fields must not change once it is in use.
+// Server answers agent checks. Its fields must not change once it is in use.
 type Server struct {
-	Witnesses []string // URLs
+	Witnesses []string // Witnesses has the URLs of the witnesses.
 	Client    *client.Client
 	Log       *slog.Logger
 
 	mu    sync.Mutex
-	known map[string]known // by question
+	cache map[string]cacheEntry // The key is the request line.
 }
 
-// verdict is what counts of a witness's answer to a role check.
-type verdict struct {
-	Cluster  string `json:"cluster"` // "" in an error
-	Index    uint64 `json:"index"`
+// roleResult is the relevant part of a witness's response to a role check.
+type roleResult struct {
+	Cluster string `json:"cluster"` // Cluster is empty in an error response.
+	// Index is the Raft log index of the witness's state.
+	Index uint64 `json:"index"`
+	// ReadOnly means that the witness has no quorum.
 	ReadOnly bool   `json:"read_only"`
 	HasRole  bool   `json:"yes"`
 	Text     string `json:"text"`
 }
 
-type known struct {
-	verdict
-	fault string // of the last try, so that it is logged once
+// cacheEntry is the last known result for one request.
+type cacheEntry struct {
+	roleResult
+	// lastError is the error of the last attempt. It is kept so that an outage is logged once.
+	lastError string
 }
 
-// Serve answers one line with one line on each connection, until the context ends. It closes the listener.
+// Serve reads one request line from each connection and writes one response line. It returns nil
+// when ctx is done, and closes the listener.
 func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 	defer l.Close()
 	defer context.AfterFunc(ctx, func() { _ = l.Close() })()
@@ -81,92 +93,118 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 	}
 }
 
-// Respond returns Use or Leave for "CLUSTER ROLE MEMBER". While no witness answers it repeats itself, so that their loss takes no
-// primary down; it returns ResponseUnchanged only if none ever did.
+// Respond answers the request "CLUSTER ROLE MEMBER" with [ResponseReady] if the member has the
+// role, and with [ResponseMaint] otherwise. While no witness responds, it repeats its last
+// response, so that the loss of the witnesses takes no primary out of service. It returns
+// [ResponseUnchanged] only if it has no result for this request yet.
 func (s *Server) Respond(ctx context.Context, line string) string {
 	line = strings.TrimSpace(line)
-	var heard []verdict
+	var results []roleResult
 	err := errors.New(`invalid agent check request. In haproxy.cfg, use agent-send "CLUSTER primary MEMBER\n"`)
-	if q := question.FindStringSubmatch(line); q != nil {
-		heard, err = s.askAll(ctx, "/v1/clusters/"+q[1]+"/role/"+q[2]+"/"+q[3])
+	if match := requestPattern.FindStringSubmatch(line); match != nil {
+		results, err = s.queryWitnesses(ctx, "/v1/clusters/"+match[1]+"/role/"+match[2]+"/"+match[3])
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.known == nil || len(s.known) > mostKnown {
-		s.known = map[string]known{}
+	if s.cache == nil || len(s.cache) > maxCachedRequests {
+		s.cache = map[string]cacheEntry{}
 	}
-	was := s.known[line]
-	now := known{verdict: newest(was.verdict, heard)}
-	if len(heard) == 0 {
-		if now.fault = fmt.Sprint(err); was.fault == "" {
-			s.Log.Warn("cannot determine the member's role, so the HAProxy server for this member keeps its current state", "request", line, "err", now.fault)
+	previous := s.cache[line]
+	current := cacheEntry{roleResult: newestResult(previous.roleResult, results)}
+	if len(results) == 0 {
+		current.lastError = fmt.Sprint(err)
+		if previous.lastError == "" {
+			s.Log.Warn(
+				"cannot determine the member's role, so the HAProxy server for this member keeps its current state",
+				"request", line, "err", current.lastError,
+			)
 		}
-	} else if now.HasRole != was.HasRole || was.Cluster == "" || was.fault != "" {
-		s.Log.Info(now.Text, "request", line, "use", now.HasRole, "index", now.Index)
+	} else if current.HasRole != previous.HasRole || previous.Cluster == "" || previous.lastError != "" {
+		s.Log.Info(current.Text, "request", line, "use", current.HasRole, "index", current.Index)
 	}
-	s.known[line] = now
+	s.cache[line] = current
 	switch {
-	case now.Cluster == "":
+	case current.Cluster == "":
 		return ResponseUnchanged
-	case now.HasRole:
+	case current.HasRole:
 		return ResponseReady
 	}
 	return ResponseMaint
 }
 
-// newest is the verdict of the latest state. A witness that is cut off never takes back what was known; one with a quorum may, as
-// the index begins anew when the witnesses are restored.
-func newest(best verdict, heard []verdict) verdict {
-	sure := false
-	for _, v := range heard {
-		if !v.ReadOnly && (!sure || v.Index > best.Index) || !sure && v.Index >= best.Index {
-			best, sure = v, !v.ReadOnly
+// newestResult returns the result from the latest state, given the cached result best and the new
+// results. A witness without a quorum cannot replace a result that has a higher index. A witness
+// with a quorum can replace any result that is cached or has no quorum, because the index starts
+// again when the witnesses are restored.
+func newestResult(best roleResult, results []roleResult) roleResult {
+	bestHasQuorum := false // Only a new result can set this. The cached one does not count.
+	for _, result := range results {
+		hasQuorum := !result.ReadOnly
+		var isBetter bool
+		if bestHasQuorum {
+			isBetter = hasQuorum && result.Index > best.Index
+		} else {
+			isBetter = hasQuorum || result.Index >= best.Index
+		}
+		if isBetter {
+			best = result
+			bestHasQuorum = hasQuorum
 		}
 	}
 	return best
 }
 
-// askAll returns when a majority has answered with a quorum, when all have answered, or after Limit.
-func (s *Server) askAll(ctx context.Context, path string) (heard []verdict, faults error) {
+// queryWitnesses sends a role check to all witnesses concurrently. It returns when a majority has
+// responded with a quorum, when all have responded, or after [QueryTimeout].
+func (s *Server) queryWitnesses(ctx context.Context, path string) (responses []roleResult, errs error) {
 	type result struct {
-		verdict
+		roleResult
 		err error
 	}
 	results := make(chan result, len(s.Witnesses))
 	for _, w := range s.Witnesses {
-		go func() { // the slowest runs to its end, or its connection would be made anew each time
+		// The slowest query is not canceled, because its connection would then have to be opened
+		// again each time.
+		go func() {
 			ctx, cancel := context.WithTimeout(ctx, QueryTimeout)
 			defer cancel()
-			v, err := s.ask(ctx, strings.TrimSuffix(w, "/"), path)
+			v, err := s.queryWitness(ctx, strings.TrimSuffix(w, "/"), path)
 			results <- result{v, err}
 		}()
 	}
-	sure := 0
+	withQuorum := 0
 	for range s.Witnesses {
 		r := <-results
-		if faults = errors.Join(faults, r.err); r.err != nil {
+		errs = errors.Join(errs, r.err)
+		if r.err != nil {
 			continue
 		}
-		if heard = append(heard, r.verdict); !r.ReadOnly {
-			sure++
+		responses = append(responses, r.roleResult)
+		if !r.ReadOnly {
+			withQuorum++
 		}
-		if sure > len(s.Witnesses)/2 {
+		if withQuorum > len(s.Witnesses)/2 {
 			break
 		}
 	}
-	return heard, faults
+	return responses, errs
 }
 
-func (s *Server) ask(ctx context.Context, witness, path string) (v verdict, err error) {
+// queryWitness sends a role check to one witness. Both status 200 and status 503 can carry a
+// result. Any other status, or a body that names no cluster, is an error.
+func (s *Server) queryWitness(ctx context.Context, witness, path string) (result roleResult, err error) {
 	resp, err := s.Client.Send(ctx, witness, client.Request{Method: http.MethodGet, Path: path})
 	if err != nil {
-		return v, fmt.Errorf("cannot query the witness at %s: %w", witness, err)
+		return result, fmt.Errorf("cannot query the witness at %s: %w", witness, err)
 	}
 	defer resp.Body.Close()
 	body, err := io.ReadAll(io.LimitReader(resp.Body, 1<<20))
-	answers := resp.StatusCode == http.StatusOK || resp.StatusCode == http.StatusServiceUnavailable
-	if err == nil && (!answers || json.Unmarshal(body, &v) != nil || v.Cluster == "") {
-		err = fmt.Errorf("the role check %s returned %s: %.200s", witness+path, resp.Status, body)
+	if err != nil {
+		return result, err
 	}
-	return v, err
+	isExpectedStatus := resp.StatusCode == http.StatusOK || resp.StatusCode == http.StatusServiceUnavailable
+	if !isExpectedStatus || json.Unmarshal(body, &result) != nil || result.Cluster == "" {
+		return result, fmt.Errorf("the role check %s returned %s: %.200s", witness+path, resp.Status, body)
+	}
+	return result, nil
 }
