@@ -2,6 +2,7 @@ package core
 
 import (
 	"cmp"
+	"errors"
 	"reflect"
 	"slices"
 	"time"
@@ -11,231 +12,384 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-// Call is a question to the witnesses.
+// This file chooses the calls to the witnesses and evaluates their responses. A term (c.term) is
+// one period in which the service may accept writes, followed by its demotion and the release of
+// the lease. An epoch is the witnesses' counter of promotions. "Adoption" gives the first lease to
+// a primary that was running before its agent, and the term has epoch 0 until then.
+
+// Call is a request to the witnesses.
 type Call struct {
-	Verb    string // acquire, renew or release
+	Verb    string // Verb is "acquire", "renew" or "release".
 	Body    api.ReleaseRequest
-	Timeout time.Duration // for which the answer is waited for
-	sent    time.Duration
+	Timeout time.Duration // Timeout is how long to wait for the response.
+	// sent is when the call was created. The lease counts from this time.
+	sent time.Duration
 }
 
-func (c *Core) nextWord(now time.Duration) *Call {
+// chooseCall returns the call to send now, or nil. A call is due at c.nextCallAt. It is sent
+// earlier if it has new information, unless the last call failed.
+func (c *Core) chooseCall(now time.Duration) *Call {
 	t := c.term
-	if t != nil && (t.stuck != nil || t.phase == closing && now >= t.end) {
-		return nil // silence lets the witnesses have the host powered off
+	if t != nil && t.hasFailedToStop(now) {
+		return nil // Without calls, the session expires and the witnesses can power the host off.
 	}
 	call := &Call{Verb: "acquire", Timeout: max(c.ttl/2, 2*time.Second), sent: now}
-	call.Body.LeaseRequest = api.LeaseRequest{Member: c.Member, Session: c.session, Report: c.report(now)}
-	news := differ(call.Body.Report, c.told)
+	call.Body.LeaseRequest = api.LeaseRequest{Member: c.Member, Session: c.session, Report: c.buildReport(now)}
+	hasNews := reportsDiffer(call.Body.Report, c.lastReport)
 	switch {
-	case t == nil && c.joined && c.status.Idle:
-		call.Verb = "renew"
+	case t == nil && c.sessionKnown && c.status.Idle:
+		call.Verb = "renew" // An idle member keeps its session, but does not want the lease.
 	case t == nil:
+		// The member tries to acquire the lease.
 	case c.mayRelease():
-		call.Verb, call.Body.Epoch, call.Body.Unused, call.Body.EndSession = "release", t.epoch, t.acceptedNoWrite(), t.leave
-		news = !t.released
+		call.Verb = "release"
+		call.Body.Epoch = t.epoch
+		call.Body.Unused = t.acceptedNoWrite()
+		call.Body.EndSession = t.endsSession
+		hasNews = !t.releaseSent
 	case t.otherBoot:
 		return nil // The witnesses would report a renewal as the call of a copy of this machine.
-	case t.epoch != 0 || t.phase >= closing:
+	case t.epoch != 0 || t.phase >= phaseClosing:
 		call.Verb = "renew"
 	}
-	if call.Verb == "renew" && !c.joined || now < c.nextCall && (!news || c.refused) {
+	if call.Verb == "renew" && !c.sessionKnown {
 		return nil
 	}
-	if differ(call.Body.Report, c.told) {
+	maySendEarly := hasNews && !c.lastCallFailed
+	if now < c.nextCallAt && !maySendEarly {
+		return nil
+	}
+	if reportsDiffer(call.Body.Report, c.lastReport) {
 		call.Body.Report.Seq++
 	}
 	if call.Verb == "release" {
-		t.released = true
+		t.releaseSent = true
 	}
-	c.told = call.Body.Report
+	c.lastReport = call.Body.Report
 	return call
 }
 
-// differ leaves the position out, which moves all the time.
-func differ(a, b api.MemberReport) bool {
+// hasFailedToStop reports whether the service could not be stopped, or has not been demoted
+// although the lease has expired.
+func (t *term) hasFailedToStop(now time.Duration) bool {
+	isDemotionOverdue := t.phase == phaseClosing && now >= t.expiry
+	return t.stopErr != nil || isDemotionOverdue
+}
+
+// reportsDiffer reports whether two reports differ in anything but the replication position, which
+// changes all the time.
+func reportsDiffer(a, b api.MemberReport) bool {
 	a.Position, b.Position = nil, nil
 	return !reflect.DeepEqual(a, b)
 }
 
-func (c *Core) report(now time.Duration) api.MemberReport {
-	r := api.MemberReport{Position: c.status.Position, After: c.after, LostWrites: cut(c.lost), Seq: c.told.Seq, SelfFencing: c.SelfFencing, SelfFencingTimeout: c.SelfFencingTimeout}
-	r.StartsReadOnly = c.status.StartsReadOnly
-	r.Reason = cut(c.unready(now))
-	r.Ready = r.Reason == ""
-	c.addDetails(now, &r)
-	r.Failsafe = c.failsafeReport()
-	if t := c.term; t != nil {
-		r.Primary, r.Mode = t.phase == serving, t.mode
-		// In a release, ready says that the position is all that was written.
-		r.Ready = r.Ready || t.phase == closed && t.used && t.epoch != 0 && c.fresh && c.status.Role == driver.RoleReplica
-	} else if c.follows() {
-		r.Follows = c.followed
+// buildReport returns the description of this member that is sent with every call.
+func (c *Core) buildReport(now time.Duration) api.MemberReport {
+	report := api.MemberReport{
+		Position:           c.status.Position,
+		After:              c.statusAfterEpoch,
+		LostWrites:         truncateReportText(c.lostWrites),
+		Seq:                c.lastReport.Seq,
+		SelfFencing:        c.SelfFencing,
+		SelfFencingTimeout: c.SelfFencingTimeout,
 	}
-	// A primary that was running before its agent is reported as Primary only once it is guarded.
-	// Until then, its replica must not get the first lease.
+	report.StartsReadOnly = c.status.StartsReadOnly
+	if err := c.checkReady(now); err != nil {
+		report.Reason = truncateReportText(err.Error())
+	}
+	report.Ready = report.Reason == ""
+	c.addStatusDetails(now, &report)
+	report.Failsafe = c.failsafeReport()
+	if t := c.term; t != nil {
+		report.Primary = t.phase == phaseServing
+		report.Mode = t.mode
+		// In a release, Ready means that the position includes everything that was written.
+		wasDemoted := t.phase == phaseClosed && t.mayHaveWritten && t.epoch != 0
+		isVerifiedReplica := c.statusFresh && c.status.Role == driver.RoleReplica
+		if wasDemoted && isVerifiedReplica {
+			report.Ready = true
+		}
+	} else if c.isFollowingPrimary() {
+		report.Follows = c.followedEpoch
+	}
+	// A primary that was running before its agent is reported as Primary only once it has a term,
+	// which puts it under self-fencing. Until then, MayBePrimary keeps its replica from getting the
+	// first lease.
 	hasLease := c.term != nil && c.term.epoch != 0
 	isReadOnly := c.status.Role == driver.RoleReplica || c.status.Role == driver.RoleStopped
-	r.MayBePrimary = !hasLease && !isReadOnly && !r.Primary
-	return r
+	report.MayBePrimary = !hasLease && !isReadOnly && !report.Primary
+	return report
 }
 
-// cut truncates a text to the length that the lease API accepts.
-func cut(text string) string { return textutil.Truncate(text, api.MaxReportText) }
+// truncateReportText truncates a text to the length that the lease API accepts.
+func truncateReportText(text string) string { return textutil.Truncate(text, api.MaxReportText) }
 
-func (c *Core) follows() bool {
-	return c.followed != 0 && c.followed == c.answer.Epoch && c.status.Role == driver.RoleReplica && slices.Contains(c.answer.Addresses, c.status.Source)
-}
-
-// unready says why this member should not hold the lease.
-func (c *Core) unready(now time.Duration) string {
-	t := c.term
-	switch {
-	case c.leaving:
-		return "the agent is stopping"
-	case !c.joined: // nothing is granted to a session that is not on disk
-		return "the agent has just started"
-	case t != nil && t.phase >= closing:
-		return "the member is stepping down: " + cmp.Or(t.why, "the agent's session with the witnesses has expired")
-	case t != nil && t.epoch == 0 && t.armed == 0:
-		return "self-fencing is not armed yet"
-	case t != nil && c.bad >= patience: // the witnesses move the lease if somebody can take it
-		return cmp.Or(c.status.IneligibleReason, c.trouble)
-	case t != nil && t.readOnly:
-		return "the service was made read-only while the cluster was in maintenance mode"
-	case t != nil:
-		return ""
-	case c.LocalErr != nil:
-		return c.LocalErr.Error()
-	case c.trouble != "":
-		return c.trouble
-	case c.status.Role == "":
-		return "the service has not been checked yet"
-	case c.status.Role == driver.RolePrimary:
-		return "the service is running as a primary without the lease"
-	case c.status.Role != driver.RoleReplica:
-		return "the service is " + string(c.status.Role)
-	case now < c.cool:
-		return "the member failed recently, and waits before it tries to become the primary again. Cause: " + c.cooling
+// isFollowingPrimary reports whether the service was configured to replicate in the current epoch,
+// and the last check found it replicating from an address of the lease holder.
+func (c *Core) isFollowingPrimary() bool {
+	if c.followedEpoch == 0 || c.followedEpoch != c.lastResponse.Epoch {
+		return false
 	}
-	return c.status.IneligibleReason
+	return c.status.Role == driver.RoleReplica && slices.Contains(c.lastResponse.Addresses, c.status.Source)
 }
 
-// HandleCallError takes a call without an answer. rule is that of the refusal, if it was one.
+// checkReady returns an error if this member should not acquire or keep the lease. The text of the
+// error is reported to the witnesses.
+func (c *Core) checkReady(now time.Duration) error {
+	switch {
+	case c.shuttingDown:
+		return errors.New("the agent is stopping")
+	case !c.sessionKnown:
+		// The session is not on disk yet. If it got the lease, a restarted agent could not release
+		// it.
+		return errors.New("the agent has just started")
+	case c.term != nil:
+		return c.checkReadyInTerm(c.term)
+	}
+	return c.checkReadyToAcquire(now)
+}
+
+// checkReadyInTerm returns an error if a member that has a term is not a healthy primary.
+func (c *Core) checkReadyInTerm(t *term) error {
+	switch {
+	case t.phase >= phaseClosing:
+		reason := cmp.Or(t.endReason, "the agent's session with the witnesses has expired")
+		return errors.New("the member is stepping down: " + reason)
+	case t.epoch == 0 && t.armedExpiry == 0:
+		return errors.New("self-fencing is not armed yet")
+	case c.failedChecks >= maxFailedChecks:
+		// The witnesses move the lease only if another member can take over.
+		if reason := cmp.Or(c.status.IneligibleReason, c.serviceError); reason != "" {
+			return errors.New(reason)
+		}
+	case t.readOnly:
+		return errors.New("the service was made read-only while the cluster was in maintenance mode")
+	}
+	return nil
+}
+
+// checkReadyToAcquire returns an error unless the service is a healthy replica that may be
+// promoted.
+func (c *Core) checkReadyToAcquire(now time.Duration) error {
+	switch {
+	case c.LocalErr != nil:
+		return c.LocalErr
+	case c.serviceError != "":
+		return errors.New(c.serviceError)
+	case c.status.Role == "":
+		return errors.New("the service has not been checked yet")
+	case c.status.Role == driver.RolePrimary:
+		return errors.New("the service is running as a primary without the lease")
+	case c.status.Role != driver.RoleReplica:
+		return errors.New("the service is " + string(c.status.Role))
+	case now < c.cooldownUntil:
+		return errors.New("the member failed recently, " +
+			"and waits before it tries to become the primary again. Cause: " + c.cooldownReason)
+	case c.status.IneligibleReason != "":
+		return errors.New(c.status.IneligibleReason)
+	}
+	return nil
+}
+
+// HandleCallError records that the pending call has failed, and schedules a retry. rule is the rule
+// by which the witnesses refused the call, or "" for any other failure. If the session has ended or
+// the member has another session, the agent steps down.
 func (c *Core) HandleCallError(now time.Duration, rule string) {
-	c.expire(now)
-	call := c.call
+	c.closeTermIfExpired(now)
+	call := c.pendingCall
 	c.contacted = true
-	c.call, c.refused, c.nextCall = nil, true, now+min(c.ttl/20, 250*time.Millisecond)
+	c.pendingCall = nil
+	c.lastCallFailed = true
+	c.nextCallAt = now + min(c.ttl/20, 250*time.Millisecond)
 	if rule == api.RuleLeaseDeferred || rule == api.RuleMemberAddress { // These refusals last for a while.
-		c.nextCall = now + min(c.ttl/4, time.Second)
+		c.nextCallAt = now + min(c.ttl/4, time.Second)
 	}
 	if rule != api.RuleLeaseEnded && rule != api.RuleLeaseTaken {
 		return
 	}
 	switch {
 	case call.Verb == "release":
-		c.released(now, true)
+		c.finishRelease(now, true)
 	case c.term != nil:
-		c.lapse(now, "the witnesses closed the agent's lease session, so its lease is no longer valid")
-		c.term.release, c.term.leave = true, true
+		c.lapseTerm(now, "the witnesses closed the agent's lease session, so its lease is no longer valid")
+		c.term.needsRelease = true
+		c.term.endsSession = true
 	case rule == api.RuleLeaseEnded:
-		c.begin(term{phase: closed, release: true, leave: true})
-		c.refused = false
+		// A term that is already closed releases the ended session, so that a new one can start.
+		c.beginTerm(term{phase: phaseClosed, needsRelease: true, endsSession: true})
+		c.lastCallFailed = false
 	default:
-		// whoever has the other session may hold the lease
-		c.answer.Holder = cmp.Or(c.answer.Holder, c.Member)
-		c.judge(now)
+		// The agent that has the member's other session may hold the lease.
+		c.lastResponse.Holder = cmp.Or(c.lastResponse.Holder, c.Member)
+		c.demoteIfPrimaryWithoutLease(now)
 	}
 }
 
-func (c *Core) released(now time.Duration, ended bool) {
-	c.nextCall, c.refused = now, false
-	if c.leaving && !ended {
-		c.term = nil
-		c.begin(term{phase: closed, release: true, leave: true})
+// finishRelease ends the term after the witnesses have answered its release. If the session has
+// ended too, a new session replaces it. An agent that is shutting down while its session still
+// exists first sends another release, which ends the session.
+func (c *Core) finishRelease(now time.Duration, sessionEnded bool) {
+	c.nextCallAt = now
+	c.lastCallFailed = false
+	c.term = nil
+	if c.shuttingDown && !sessionEnded {
+		c.beginTerm(term{phase: phaseClosed, needsRelease: true, endsSession: true})
 		return
 	}
-	if c.term, c.left = nil, c.leaving; ended {
-		c.session, c.joined, c.told = c.NewSession(), false, api.MemberReport{}
+	c.shutdownDone = c.shuttingDown
+	if sessionEnded {
+		c.session = c.NewSession()
+		c.sessionKnown = false
+		c.lastReport = api.MemberReport{}
 	}
 }
 
-// HandleResponse takes the answer to the call.
-func (c *Core) HandleResponse(now time.Duration, a api.LeaseResponse) {
-	c.expire(now)
-	call := c.call
-	c.call, c.refused = nil, false
+// HandleResponse processes the witnesses' response to the pending call. It schedules the next call,
+// and begins, extends or ends the term.
+func (c *Core) HandleResponse(now time.Duration, response api.LeaseResponse) {
+	c.closeTermIfExpired(now)
+	call := c.pendingCall
+	c.pendingCall = nil
+	c.lastCallFailed = false
 	c.contacted = true
-	if a.Maintenance {
+	if response.Maintenance {
 		c.maintenanceUntil = now + c.ttl
 	}
-	if a.Epoch != c.answer.Epoch {
+	if response.Epoch != c.lastResponse.Epoch {
 		c.linkError = ""
 	}
-	if a.Action != api.LeaseActionFollow {
-		c.connected = now
+	if response.Action != api.LeaseActionFollow {
+		c.connectedAt = now
 	}
-	c.answer = a
-	c.learnFailsafe(now, call, a)
-	if a.TTL > 0 && (c.term == nil || c.term.phase >= closing || c.ttl > time.Duration(a.TTL)*time.Second) {
-		c.ttl = time.Duration(a.TTL) * time.Second
+	c.lastResponse = response
+	c.updateFailsafe(now, call, response)
+	// The margins for demotion and self-fencing are fractions of the TTL. An open term therefore
+	// adopts only a shorter TTL: a longer one would make the deadlines of its current lease
+	// earlier.
+	ttl := time.Duration(response.TTL) * time.Second
+	hasOpenTerm := c.term != nil && c.term.phase < phaseClosing
+	if response.TTL > 0 && (!hasOpenTerm || ttl < c.ttl) {
+		c.ttl = ttl
 	}
-	c.nextCall = call.sent + min(max(time.Duration(a.NextCallIn*float64(time.Second)), 20*time.Millisecond), c.ttl/3)
-	if a.Holder == "" && a.Epoch > c.over {
-		c.over, c.nextLook = a.Epoch, now
+	requestedInterval := time.Duration(response.NextCallIn * float64(time.Second))
+	c.nextCallAt = call.sent + min(max(requestedInterval, 20*time.Millisecond), c.ttl/3)
+	if response.Holder == "" && response.Epoch > c.endedEpoch {
+		// The witnesses need a position that was read after the epoch ended.
+		c.endedEpoch = response.Epoch
+		c.nextCheckAt = now
 	}
 	if call.Verb == "release" {
-		c.released(now, call.Body.EndSession || a.TTL == 0)
+		c.finishRelease(now, call.Body.EndSession || response.TTL == 0)
 		return
 	}
-	c.joined = true
-	if c.leaving {
-		c.term.release = true
+	c.sessionKnown = true
+	if c.shuttingDown {
+		c.term.needsRelease = true
 	}
-	c.hold(now, call, a)
-	c.judge(now)
+	c.updateTerm(now, call, response)
+	c.demoteIfPrimaryWithoutLease(now)
 }
 
-// hold begins, extends or ends the term.
-func (c *Core) hold(now time.Duration, call *Call, a api.LeaseResponse) {
-	t, end := c.term, call.sent+time.Duration(a.TTL)*time.Second
-	movingIn := a.Epoch == 0 && a.Holder == ""
-	switch {
-	case t == nil && a.HoldsLease && c.unready(now) != "":
-		c.begin(term{epoch: a.Epoch, phase: closed, release: true, why: c.unready(now)})
-	case t == nil && now >= c.demoteAt(end): // too old to act on; the next answer says it again
-	case t == nil && a.HoldsLease:
-		c.begin(term{epoch: a.Epoch, end: end, release: true})
-		c.bad, c.lost, c.followed = 0, "", 0
-	case t == nil && movingIn && c.fresh && c.status.Role == driver.RolePrimary:
-		// It is guarded from now on: it may be granted by a call whose answer is lost.
-		c.begin(term{phase: serving, end: end, used: true, release: true, leave: true})
-	case t == nil, t.phase == closed, t.lapsed:
-	case t.phase == closing && a.HoldsLease: // the deadline stays, or a job that never ends would keep the lease for ever
-	case t.epoch == 0 && a.HoldsLease && t.phase == serving:
-		t.epoch, t.phase, t.end, t.leave = a.Epoch, granted, end, false
-	case t.epoch == 0 && movingIn, a.HoldsLease && a.Epoch == t.epoch:
-		t.end = max(t.end, end) // Failsafe promises may have extended the deadline further.
-		t.alone = a.HoldsLease && a.Mode == api.ModeAlone && call.Body.Report.Mode == api.ModeAlone && t.mode == api.ModeAlone
-	default:
-		c.lapse(now, "the witnesses report that this member does not hold the lease: "+a.Reason)
+// updateTerm begins, extends or ends the term according to a response.
+//
+// The lease counts from when the call was sent, and not from when the response arrived. A delayed
+// response therefore cannot make the agent rely on a lease that the witnesses consider expired.
+func (c *Core) updateTerm(now time.Duration, call *Call, response api.LeaseResponse) {
+	expiry := call.sent + time.Duration(response.TTL)*time.Second
+	if c.term == nil {
+		c.beginTermIfEntitled(now, response, expiry)
+	} else {
+		c.extendOrLapseTerm(now, call, response, expiry)
 	}
-	switch {
-	case a.Action != api.LeaseActionRelease || c.term == nil:
-	case c.bad >= patience:
-		c.fail(now, cmp.Or(c.status.IneligibleReason, c.trouble))
-	case c.term.phase < serving && a.RollBack:
-		c.fail(now, a.Reason)
-	default:
-		c.close(now, "the witnesses requested the release of the lease: "+a.Reason)
+	if response.Action == api.LeaseActionRelease && c.term != nil {
+		c.stepDownOnRequest(now, response)
 	}
 }
 
-// judge finds a service that takes writes without a term. One that ran before the agent came is left alone until the witnesses
-// have been heard, and for good if nobody has ever held the lease.
-func (c *Core) judge(now time.Duration) {
-	if c.term == nil && c.fresh && c.status.Role == driver.RolePrimary && (c.answer.Epoch != 0 || c.answer.Holder != "") {
-		c.stray(now, "the service accepts writes without holding the lease")
+// neverHadHolder reports whether no member has ever held the lease. Only then can a running primary
+// be adopted.
+func neverHadHolder(response api.LeaseResponse) bool {
+	return response.Epoch == 0 && response.Holder == ""
+}
+
+// beginTermIfEntitled begins a term if the member has acquired the lease, or if its service is a
+// running primary that can be adopted. A member that is not ready releases the lease unused.
+func (c *Core) beginTermIfEntitled(now time.Duration, response api.LeaseResponse, expiry time.Duration) {
+	if response.HoldsLease {
+		if err := c.checkReady(now); err != nil {
+			c.beginTerm(term{epoch: response.Epoch, phase: phaseClosed, needsRelease: true, endReason: err.Error()})
+			return
+		}
+	}
+	switch {
+	case now >= c.demoteAt(expiry):
+		// The response is too old to act on. The next response repeats it.
+	case response.HoldsLease:
+		c.beginTerm(term{epoch: response.Epoch, expiry: expiry, needsRelease: true})
+		c.failedChecks = 0
+		c.lostWrites = ""
+		c.followedEpoch = 0
+	case neverHadHolder(response) && c.statusFresh && c.status.Role == driver.RolePrimary:
+		// The primary is under self-fencing from now on, because it may acquire the lease through a
+		// call whose response is lost.
+		c.beginTerm(term{
+			phase:          phaseServing,
+			expiry:         expiry,
+			mayHaveWritten: true,
+			needsRelease:   true,
+			endsSession:    true,
+		})
+	}
+}
+
+// extendOrLapseTerm moves the expiry of the current term if the response confirms the term. If the
+// member no longer holds the lease, the term lapses and the service is demoted.
+func (c *Core) extendOrLapseTerm(now time.Duration, call *Call, response api.LeaseResponse, expiry time.Duration) {
+	t := c.term
+	isAdopting := t.epoch == 0
+	switch {
+	case t.phase == phaseClosed, t.lapsed:
+		// The term is over, and no response can revive it.
+	case t.phase == phaseClosing && response.HoldsLease:
+		// The expiry stays, because a demotion that never ends would otherwise keep the lease
+		// forever.
+	case isAdopting && response.HoldsLease && t.phase == phaseServing:
+		// The adopted primary has acquired the lease, and now goes through a normal promotion.
+		t.epoch = response.Epoch
+		t.phase = phaseAcquired
+		t.expiry = expiry
+		t.endsSession = false
+	case isAdopting && neverHadHolder(response), response.HoldsLease && response.Epoch == t.epoch:
+		t.expiry = max(t.expiry, expiry) // Failsafe promises may have extended the deadline further.
+		// The primary may stop waiting for replicas only after the witnesses have recorded that.
+		// Otherwise they could promote a replica that lacks acknowledged writes.
+		reportedAlone := call.Body.Report.Mode == api.ModeAlone && t.mode == api.ModeAlone
+		t.aloneConfirmed = response.HoldsLease && response.Mode == api.ModeAlone && reportedAlone
+	default:
+		c.lapseTerm(now, "the witnesses report that this member does not hold the lease: "+response.Reason)
+	}
+}
+
+// stepDownOnRequest closes the term because the witnesses have requested the release of the lease.
+// That counts as a failure of this member if its service is unhealthy or its promotion took too
+// long.
+func (c *Core) stepDownOnRequest(now time.Duration, response api.LeaseResponse) {
+	switch {
+	case c.failedChecks >= maxFailedChecks:
+		c.failTerm(now, cmp.Or(c.status.IneligibleReason, c.serviceError))
+	case c.term.phase < phaseServing && response.RollBack:
+		c.failTerm(now, response.Reason)
+	default:
+		c.closeTerm(now, "the witnesses requested the release of the lease: "+response.Reason)
+	}
+}
+
+// demoteIfPrimaryWithoutLease begins the demotion of a service that accepts writes without a term,
+// because it could be a second primary. A primary that was running before its agent is left alone
+// until the witnesses have responded, and for as long as no member has ever held the lease.
+func (c *Core) demoteIfPrimaryWithoutLease(now time.Duration) {
+	isPrimary := c.statusFresh && c.status.Role == driver.RolePrimary
+	if c.term == nil && isPrimary && !neverHadHolder(c.lastResponse) {
+		c.beginForcedDemotion(now, "the service accepts writes without holding the lease")
 	}
 }

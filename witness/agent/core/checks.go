@@ -10,9 +10,15 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
+// This file evaluates the status checks of the service. A term (c.term) is one period in which the
+// service may accept writes. closeTerm and failTerm both end it, which demotes the service, but
+// failTerm also reports a failure and lets other members acquire the lease first.
+
 // minApplyLag is the shortest apply lag that is reported. A busy replica always has a little.
 const minApplyLag = 4 * time.Second
 
+// describeFailedCheck returns the text to report for a failed status check. A service that refuses
+// the agent or is busy is alive, so it is not described as unresponsive.
 func describeFailedCheck(err error) string {
 	if errors.Is(err, driver.ErrRefused) || errors.Is(err, driver.ErrBusy) {
 		return err.Error()
@@ -20,47 +26,52 @@ func describeFailedCheck(err error) string {
 	return "the service is not responding: " + err.Error()
 }
 
-// noteSignOfLife sets unchecked if a check has failed in a way that shows that the service is alive.
+// noteSignOfLife sets uncheckedReason if a check has failed in a way that shows that the service is
+// alive, and clears it otherwise. Such a failure does not count toward a failover. A busy service
+// gets this allowance only for BusyTimeout.
 func (c *Core) noteSignOfLife(now time.Duration, err error) {
-	c.unchecked = ""
+	c.uncheckedReason = ""
 	switch {
 	case err == nil:
 		c.busySince = 0
 	case errors.Is(err, driver.ErrRefused):
-		c.unchecked = c.trouble
+		c.uncheckedReason = c.serviceError
 	case errors.Is(err, driver.ErrBusy):
 		c.busySince = cmp.Or(c.busySince, now)
 		if now-c.busySince < c.BusyTimeout {
-			c.unchecked = c.trouble
+			c.uncheckedReason = c.serviceError
 		}
 	}
 }
 
-// serve evaluates a check of the primary. A primary that hangs or is unfit only reports that it is
-// not ready. The witnesses ask it to step down if another member can take over, because stopping it
-// gains nothing otherwise.
-func (c *Core) serve(now time.Duration, t *term, answers bool) {
-	s := c.status
-	isHealthy := answers && s.IneligibleReason == ""
-	if c.bad++; isHealthy || c.unchecked != "" {
-		c.bad = 0
+// evaluatePrimaryCheck updates the term from a status check of the primary. A primary that hangs or
+// is ineligible only reports that it is not ready. The witnesses ask it to step down if another
+// member can take over, because stopping it gains nothing otherwise.
+func (c *Core) evaluatePrimaryCheck(now time.Duration, t *term, checkSucceeded bool) {
+	status := c.status
+	isHealthy := checkSucceeded && status.IneligibleReason == ""
+	c.failedChecks++
+	if isHealthy || c.uncheckedReason != "" {
+		c.failedChecks = 0
 	}
 	switch {
-	case s.Idle:
-		c.close(now, "the resource manager (Pacemaker) no longer wants to run the service on this host")
-	case !answers:
-	case s.Role != driver.RolePrimary:
+	case status.Idle:
+		c.closeTerm(now, "the resource manager (Pacemaker) no longer wants to run the service on this host")
+	case !checkSucceeded:
+	case status.Role != driver.RolePrimary:
 		c.losePrimaryRole(now, t)
 	default:
-		t.phase = serving
+		t.phase = phaseServing
 		t.readOnly = false
-		t.instance = s.Instance
+		t.instance = status.Instance
 		t.mode = c.replicationMode(now, t)
-		t.alone = t.alone && t.mode == api.ModeAlone
+		t.aloneConfirmed = t.aloneConfirmed && t.mode == api.ModeAlone
 	}
 }
 
-// replicationMode returns what the primary can promise about the writes that it acknowledges.
+// replicationMode returns what the primary can promise about the writes that it acknowledges. It
+// returns ModeSync only if a replica certainly has all of them, "" for an asynchronous service, and
+// ModeAlone otherwise.
 func (c *Core) replicationMode(now time.Duration, t *term) api.ReplicationMode {
 	hasLease := t.epoch != 0 // A primary that is being adopted has not been through Promote yet.
 	switch {
@@ -72,52 +83,57 @@ func (c *Core) replicationMode(now time.Duration, t *term) api.ReplicationMode {
 	return api.ModeAlone
 }
 
-// losePrimaryRole handles a primary that is found stopped or read-only.
+// losePrimaryRole handles a primary that is found stopped or read-only. In maintenance mode, a
+// service that was only made read-only keeps its term, and a stop or restart ends the term without
+// counting as a failure. Outside maintenance mode, each of these is a failure.
 func (c *Core) losePrimaryRole(now time.Duration, t *term) {
-	s := c.status
-	isStopped := s.Role == driver.RoleStopped
-	isSameInstance := !isStopped && s.Instance != "" && s.Instance == t.instance
+	status := c.status
+	isStopped := status.Role == driver.RoleStopped
+	isSameInstance := !isStopped && status.Instance != "" && status.Instance == t.instance
 	switch {
-	case c.answer.Maintenance && isSameInstance:
-		t.phase = promoted
+	case c.lastResponse.Maintenance && isSameInstance:
+		t.phase = phasePromoted
 		t.readOnly = true
 	case now < c.maintenanceUntil:
 		t.stopped = isStopped
-		c.close(now, "the service was stopped or restarted in maintenance mode")
+		c.closeTerm(now, "the service was stopped or restarted in maintenance mode")
 	case isStopped:
-		c.fail(now, "the service crashed or was stopped")
-	case isSameInstance || s.Instance == "":
-		c.fail(now, "the service no longer accepts writes")
+		c.failTerm(now, "the service crashed or was stopped")
+	case isSameInstance || status.Instance == "":
+		c.failTerm(now, "the service no longer accepts writes")
 	default:
-		c.fail(now, "the service crashed or was restarted")
+		c.failTerm(now, "the service crashed or was restarted")
 	}
 }
 
-// addDetails adds what the last check has found to a report.
-func (c *Core) addDetails(now time.Duration, r *api.MemberReport) {
-	s := c.status
-	r.Maintenance = c.answer.Maintenance
-	r.NoFailover = cut(s.NoFailover)
-	r.Unreplicated = cut(s.Unreplicated)
-	r.HasAllWrites = s.HasAllWrites
-	for _, warning := range s.Warnings[:min(len(s.Warnings), api.MaxWarnings)] {
-		r.Warnings = append(r.Warnings, cut(warning))
+// addStatusDetails adds the findings of the last status check to a report, within the size limits
+// of the API. A member with a term adds the fields of a primary, and any other member those of a
+// replica.
+func (c *Core) addStatusDetails(now time.Duration, report *api.MemberReport) {
+	status := c.status
+	report.Maintenance = c.lastResponse.Maintenance
+	report.NoFailover = truncateReportText(status.NoFailover)
+	report.Unreplicated = truncateReportText(status.Unreplicated)
+	report.HasAllWrites = status.HasAllWrites
+	for _, warning := range status.Warnings[:min(len(status.Warnings), api.MaxWarnings)] {
+		report.Warnings = append(report.Warnings, truncateReportText(warning))
 	}
 	if t := c.term; t != nil {
-		// A primary confirms the end of maintenance mode only when it has checked its service again.
-		r.Maintenance = r.Maintenance || now < c.maintenanceUntil
-		r.Unchecked = cut(c.unchecked)
-		r.WritesBlocked = cut(s.WritesBlocked)
-		r.Unreachable = s.Unreachable[:min(len(s.Unreachable), api.MaxUnreachable)]
-		r.Failure = cut(t.failure)
+		// A primary confirms the end of maintenance mode only when it has checked its service
+		// again.
+		report.Maintenance = report.Maintenance || now < c.maintenanceUntil
+		report.Unchecked = truncateReportText(c.uncheckedReason)
+		report.WritesBlocked = truncateReportText(status.WritesBlocked)
+		report.Unreachable = status.Unreachable[:min(len(status.Unreachable), api.MaxUnreachable)]
+		report.Failure = truncateReportText(t.failure)
 		return
 	}
-	if !c.follows() {
-		r.LinkError = cut(cmp.Or(c.linkError, s.LinkError))
+	if !c.isFollowingPrimary() {
+		report.LinkError = truncateReportText(cmp.Or(c.linkError, status.LinkError))
 	}
-	if s.ApplyLag >= minApplyLag {
+	if status.ApplyLag >= minApplyLag {
 		// Every change of a report is written to the Raft log, so only powers of two are reported.
-		seconds := uint64(min(s.ApplyLag/time.Second, api.MaxApplyLag))
-		r.ApplyLag = 1 << (bits.Len64(seconds) - 1)
+		seconds := uint64(min(status.ApplyLag/time.Second, api.MaxApplyLag))
+		report.ApplyLag = 1 << (bits.Len64(seconds) - 1)
 	}
 }

@@ -13,10 +13,11 @@ import (
 	"github.com/quorate/quorate/witness/health"
 )
 
-func (w *world) wantsHealth(word health.Status, text string) {
+// requireHealth fails the test unless the cluster has this status, with text in its reason.
+func (w *world) requireHealth(status health.Status, text string) {
 	w.Helper()
-	if h := w.View().Health("db"); h.Status != word || !strings.Contains(h.Reason, text) {
-		w.Fatalf("want %s with %q, got %s: %s", word, text, h.Status, h.Reason)
+	if h := w.View().Health("db"); h.Status != status || !strings.Contains(h.Reason, text) {
+		w.Fatalf("want %s with %q, got %s: %s", status, text, h.Status, h.Reason)
 	}
 }
 
@@ -25,162 +26,165 @@ func (w *world) setMaintenance(enabled bool) {
 }
 
 func (w *world) switchOver() {
-	w.Must(w.T, cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "db", By: "anna", Reason: "a test"}})
+	w.Must(w.T, cluster.RequestCmd{
+		Request: cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "db", By: "anna", Reason: "a test"},
+	})
 }
 
 func TestAPrimaryThatRefusesTheAgentKeepsRunning(t *testing.T) {
-	play(t, 1, func(w *world, _, _ *machine) {
-		primary, _ := w.whole()
+	runScenario(t, 1, func(w *world, _, _ *machine) {
+		primary, _ := w.startPair()
 		primary.checkErr = fmt.Errorf("%w: max number of clients reached", driver.ErrRefused)
-		w.pass(20 * ttl)
-		w.wants(primary, 1)
-		w.wantsHealth(health.Suspect, "max number of clients reached")
+		w.passTime(20 * ttl)
+		w.requirePrimary(primary, 1)
+		w.requireHealth(health.Suspect, "max number of clients reached")
 		primary.checkErr = nil
-		w.pass(ttl)
-		w.wantsHealth(health.Partial, "is primary")
+		w.passTime(ttl)
+		w.requireHealth(health.Partial, "is primary")
 	})
 }
 
 func TestABusyPrimaryIsReplacedOnlyAfterTheBusyTimeout(t *testing.T) {
-	play(t, 1, func(w *world, _, _ *machine) {
-		primary, replica := w.whole()
+	runScenario(t, 1, func(w *world, _, _ *machine) {
+		primary, replica := w.startPair()
 		primary.checkErr = driver.ErrBusy
-		w.pass(9 * ttl)
-		w.wants(primary, 1)
-		w.pass(4 * ttl)
-		w.wants(replica, 2)
+		w.passTime(9 * ttl)
+		w.requirePrimary(primary, 1)
+		w.passTime(4 * ttl)
+		w.requirePrimary(replica, 2)
 	})
 }
 
 func TestAHungPrimaryWithoutASuccessorIsLeftAlone(t *testing.T) {
-	play(t, 1, func(w *world, _, _ *machine) {
-		primary, replica := w.whole()
+	runScenario(t, 1, func(w *world, _, _ *machine) {
+		primary, replica := w.startPair()
 		replica.core = nil
-		w.pass(2 * ttl)
+		w.passTime(2 * ttl)
 		primary.hung = true
-		w.pass(10 * ttl)
-		w.wantsHealth(health.Suspect, "the service is not responding")
+		w.passTime(10 * ttl)
+		w.requireHealth(health.Suspect, "the service is not responding")
 		primary.hung = false
-		w.pass(ttl)
-		w.wants(primary, 1)
+		w.passTime(ttl)
+		w.requirePrimary(primary, 1)
 	})
 }
 
 func TestACrashIsRecordedAsAFailover(t *testing.T) {
-	play(t, 1, func(w *world, _, _ *machine) {
-		primary, replica := w.whole()
+	runScenario(t, 1, func(w *world, _, _ *machine) {
+		primary, replica := w.startPair()
 		primary.role = driver.RoleStopped
-		w.pass(ttl)
-		w.wants(replica, 2)
-		run := w.cluster().Transitions[0]
+		w.passTime(ttl)
+		w.requirePrimary(replica, 2)
+		run := w.currentCluster().Transitions[0]
 		if run.Kind != cluster.TransitionFailover || !strings.Contains(run.Reason, "crashed") {
 			w.Errorf("the history has %+v", run)
 		}
-		w.pass(3 * ttl)
+		w.passTime(3 * ttl)
 		w.switchOver()
-		w.pass(ttl)
-		if w.wants(primary, 3); w.cluster().LastRelease.Failed {
-			w.Errorf("a switchover is recorded as %+v", w.cluster().LastRelease)
+		w.passTime(ttl)
+		if w.requirePrimary(primary, 3); w.currentCluster().LastRelease.Failed {
+			w.Errorf("a switchover is recorded as %+v", w.currentCluster().LastRelease)
 		}
 	})
 }
 
 func TestAPromotionThatDoesNotFinishIsRolledBack(t *testing.T) {
-	play(t, 1, func(w *world, _, _ *machine) {
+	runScenario(t, 1, func(w *world, _, _ *machine) {
 		w.sync = true
-		primary, replica := w.whole()
-		w.pass(ttl)
+		primary, replica := w.startPair()
+		w.passTime(ttl)
 		replica.stalls = true
 		w.switchOver()
-		timeout := lease.PromoteTimeout(w.cluster().Spec)
-		if w.pass(timeout); w.cluster().Primary != replica.name {
+		timeout := lease.PromoteTimeout(w.currentCluster().Spec)
+		if w.passTime(timeout); w.currentCluster().Primary != replica.name {
 			w.Fatalf("the target has lost the lease before the timeout: %v", w.View().Health("db"))
 		}
-		w.pass(ttl)
-		w.wants(primary, 2)
-		if c := w.cluster(); c.Epoch != 3 || c.Transitions[0].State != cluster.TransitionFailed || c.FailedPromotion(0) == nil {
+		w.passTime(ttl)
+		w.requirePrimary(primary, 2)
+		if c := w.currentCluster(); c.Epoch != 3 || c.Transitions[0].State != cluster.TransitionFailed ||
+			c.FailedPromotion(0) == nil {
 			w.Errorf("in epoch %d the switchover is recorded as %+v", c.Epoch, c.Transitions[0])
 		}
 	})
 }
 
 func TestASlowPromotionContinuesWithoutAFormerPrimary(t *testing.T) {
-	play(t, 1, func(w *world, _, _ *machine) {
-		primary, replica := w.whole()
+	runScenario(t, 1, func(w *world, _, _ *machine) {
+		primary, replica := w.startPair()
 		replica.stalls = true
 		primary.core = nil
-		w.pass(3 * lease.PromoteTimeout(w.cluster().Spec))
-		if c := w.cluster(); c.Primary != replica.name || c.Epoch != 2 {
+		w.passTime(3 * lease.PromoteTimeout(w.currentCluster().Spec))
+		if c := w.currentCluster(); c.Primary != replica.name || c.Epoch != 2 {
 			w.Errorf("%q holds epoch %d", c.Primary, c.Epoch)
 		}
 	})
 }
 
 func TestARestartInMaintenanceModeDoesNotMoveThePrimary(t *testing.T) {
-	play(t, 1, func(w *world, _, _ *machine) {
-		primary, replica := w.whole()
+	runScenario(t, 1, func(w *world, _, _ *machine) {
+		primary, replica := w.startPair()
 		w.setMaintenance(true)
-		w.pass(ttl / 2)
-		w.wantsHealth(health.Unprotected, "maintenance mode")
+		w.passTime(ttl / 2)
+		w.requireHealth(health.Unprotected, "maintenance mode")
 		primary.role = driver.RoleStopped
-		if w.pass(10 * ttl); primary.role != driver.RoleStopped || replica.role != driver.RoleReplica {
+		if w.passTime(10 * ttl); primary.role != driver.RoleStopped || replica.role != driver.RoleReplica {
 			w.Fatalf("the primary is %s and the replica is %s", primary.role, replica.role)
 		}
 		primary.startService()
-		w.setMaintenance(false) // Before the agent has seen the service again.
-		w.pass(3 * ttl)
-		w.wants(primary, 2)
-		if len(w.cluster().Transitions) > 0 {
-			w.Errorf("the history has %+v", w.cluster().Transitions[0])
+		w.setMaintenance(false) // Maintenance ends before the agent has seen the service again.
+		w.passTime(3 * ttl)
+		w.requirePrimary(primary, 2)
+		if len(w.currentCluster().Transitions) > 0 {
+			w.Errorf("the history has %+v", w.currentCluster().Transitions[0])
 		}
-		w.wantsHealth(health.Partial, "is primary")
+		w.requireHealth(health.Partial, "is primary")
 	})
 }
 
 func TestAHangInMaintenanceModeDoesNotMoveThePrimaryAfterTheResume(t *testing.T) {
-	play(t, 1, func(w *world, _, _ *machine) {
-		primary, _ := w.whole()
+	runScenario(t, 1, func(w *world, _, _ *machine) {
+		primary, _ := w.startPair()
 		w.setMaintenance(true)
 		primary.hung = true
-		w.pass(5 * ttl)
+		w.passTime(5 * ttl)
 		primary.hung = false
 		w.setMaintenance(false)
-		w.pass(3 * ttl)
-		w.wants(primary, 1)
+		w.passTime(3 * ttl)
+		w.requirePrimary(primary, 1)
 	})
 }
 
 func TestAPrimaryStaysReadOnlyInMaintenanceMode(t *testing.T) {
-	play(t, 1, func(w *world, _, _ *machine) {
-		primary, _ := w.whole()
+	runScenario(t, 1, func(w *world, _, _ *machine) {
+		primary, _ := w.startPair()
 		w.setMaintenance(true)
-		w.pass(ttl / 2)
+		w.passTime(ttl / 2)
 		primary.role = driver.RoleReplica
-		if w.pass(10 * ttl); primary.role != driver.RoleReplica {
+		if w.passTime(10 * ttl); primary.role != driver.RoleReplica {
 			w.Fatal("the agent has undone the administrator's change")
 		}
-		w.wantsHealth(health.Suspect, "read-only")
+		w.requireHealth(health.Suspect, "read-only")
 		w.setMaintenance(false)
-		w.pass(2 * ttl)
-		w.wants(primary, 2)
+		w.passTime(2 * ttl)
+		w.requirePrimary(primary, 2)
 	})
 }
 
 func TestMaintenanceModeAllowsASwitchoverButNoFailover(t *testing.T) {
-	play(t, 1, func(w *world, _, _ *machine) {
-		first, second := w.whole()
+	runScenario(t, 1, func(w *world, _, _ *machine) {
+		first, second := w.startPair()
 		w.setMaintenance(true)
 		w.switchOver()
-		w.pass(2 * ttl)
-		w.wants(second, 2)
+		w.passTime(2 * ttl)
+		w.requirePrimary(second, 2)
 		second.core = nil
-		if w.pass(5 * ttl); first.role != driver.RoleReplica {
+		if w.passTime(5 * ttl); first.role != driver.RoleReplica {
 			w.Fatal("the cluster has failed over")
 		}
-		w.wantsHealth(health.Down, "maintenance mode")
+		w.requireHealth(health.Down, "maintenance mode")
 		w.setMaintenance(false)
-		w.pass(ttl)
-		w.wants(first, 3)
+		w.passTime(ttl)
+		w.requirePrimary(first, 3)
 	})
 }
 
@@ -197,20 +201,21 @@ func TestARebootedAgentDoesNotRenewItsOldSession(t *testing.T) {
 	}
 }
 
-// The forecast promises a failover as soon as the members have confirmed the end of maintenance mode.
+// The forecast promises a failover as soon as the members have confirmed the end of maintenance
+// mode.
 func TestACrashSoonAfterMaintenanceFailsOver(t *testing.T) {
-	play(t, 1, func(w *world, _, _ *machine) {
-		primary, replica := w.whole()
+	runScenario(t, 1, func(w *world, _, _ *machine) {
+		primary, replica := w.startPair()
 		w.setMaintenance(true)
-		w.pass(ttl)
+		w.passTime(ttl)
 		w.setMaintenance(false)
 		for range 100 {
 			if lease.StateOf(w.State().Cluster("db")).Replica(primary.name).Report.Maintenance {
-				w.pass(ttl / 100)
+				w.passTime(ttl / 100)
 			}
 		}
 		primary.role = driver.RoleStopped
-		w.pass(2 * ttl)
-		w.wants(replica, 2)
+		w.passTime(2 * ttl)
+		w.requirePrimary(replica, 2)
 	})
 }

@@ -27,10 +27,16 @@ var (
 	schedules = flag.Uint64("schedules", 8, "how many to play")
 )
 
-// play begins with two stopped databases, and no agent.
-func play(t *testing.T, seed uint64, story func(w *world, a, b *machine)) {
+// runScenario runs a scenario in virtual time. It begins with two stopped databases and no agent.
+func runScenario(t *testing.T, seed uint64, scenario func(w *world, a, b *machine)) {
 	synctest.Test(t, func(t *testing.T) {
-		w := &world{T: t, Rand: rand.New(rand.NewPCG(seed, 1)), Backend: memapi.NewThreeWitnesses(7400), now: time.Hour, acked: api.Position{}}
+		w := &world{
+			T:       t,
+			Rand:    rand.New(rand.NewPCG(seed, 1)),
+			Backend: memapi.NewThreeWitnesses(7400),
+			now:     time.Hour,
+			acked:   api.Position{},
+		}
 		cfg := witness.Config{Sites: []host.Site{{Name: "s"}}}
 		spec := cluster.ClusterSpec{
 			Name:      "db",
@@ -39,20 +45,27 @@ func play(t *testing.T, seed uint64, story func(w *world, a, b *machine)) {
 			LeaseSpec: cluster.LeaseSpec{TTL: entry.Duration(ttl), SelfFencing: string(api.SelfFencingSoftware)},
 		}
 		for i, name := range []string{"a", "b"} {
-			m := &machine{name: name, address: fmt.Sprint("10.0.0.", i+1), role: driver.RoleStopped, rows: api.Position{"0": 0}}
+			m := &machine{
+				name:    name,
+				address: fmt.Sprint("10.0.0.", i+1),
+				role:    driver.RoleStopped,
+				rows:    api.Position{"0": 0},
+			}
 			cfg.Hosts = append(cfg.Hosts, host.Host{Name: name, Site: "s", Addresses: []string{m.address}})
-			w.machines[i], spec.Members = m, append(spec.Members, cluster.MemberSpec{Name: name, Host: name})
+			w.machines[i] = m
+			spec.Members = append(spec.Members, cluster.MemberSpec{Name: name, Host: name})
 		}
 		cfg.Clusters = []cluster.ClusterSpec{spec}
 		w.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel}, witness.Configure{Config: cfg})
 		w.api = httpapi.New(httpapi.Options{Backend: w.Backend})
-		story(w, w.machines[0], w.machines[1])
-		time.Sleep(time.Second) // for the API's last batch of positions
+		scenario(w, w.machines[0], w.machines[1])
+		time.Sleep(time.Second) // Let the API write its last batch of positions.
 	})
 }
 
-// pass lets time go by. Nobody writes but the holder, and a synchronous holder has all that was ever acknowledged.
-func (w *world) pass(d time.Duration) {
+// passTime advances the world by d, one tick at a time. In each tick, it runs the witnesses and the
+// agents, delivers the due events, and simulates a write on every primary.
+func (w *world) passTime(d time.Duration) {
 	for end := w.now + d; w.now < end; w.now += tick {
 		time.Sleep(tick)
 		synctest.Wait()
@@ -61,68 +74,81 @@ func (w *world) pass(d time.Duration) {
 		w.RunLeaderUntilIdle(w.T, nil)
 		for range 2 {
 			for _, m := range w.machines {
-				w.step(m)
+				w.stepMachine(m)
 			}
 			for range 3 {
-				due := w.later
-				w.later = nil
-				w.later = append(slices.DeleteFunc(due, func(arrives func() bool) bool { return arrives() }), w.later...)
+				due := w.inFlight
+				w.inFlight = nil
+				w.inFlight = append(slices.DeleteFunc(due, func(arrives func() bool) bool { return arrives() }),
+					w.inFlight...)
 			}
 		}
 		for _, m := range w.machines {
 			if m.role == driver.RolePrimary {
-				w.write(m, w.peer(m))
+				w.simulateWrite(m, w.peerOf(m))
 			}
 		}
 	}
 }
 
-func (w *world) write(m, peer *machine) {
-	if c := w.cluster(); c.Primary != m.name && c.Epoch > 0 && m.epoch > 0 {
+// simulateWrite adds a row on the primary m and replicates it if possible. It checks two
+// invariants: only the lease holder writes, and a synchronous primary has every write that was ever
+// acknowledged.
+func (w *world) simulateWrite(m, peer *machine) {
+	if c := w.currentCluster(); c.Primary != m.name && c.Epoch > 0 && m.epoch > 0 {
 		w.Fatalf("%s: %s writes, and the holder of epoch %d is %q", w.now, m.name, c.Epoch, c.Primary)
 	} else if w.sync && !m.rows.Covers(w.acked) {
 		w.Fatalf("%s: %s writes with %s, and %s was acknowledged", w.now, m.name, m.rows, w.acked)
 	}
-	copies := w.copies(peer)
-	if m.rows[fmt.Sprint(m.epoch)]++; copies {
+	isReplicated := w.isReplicating(peer)
+	m.rows[fmt.Sprint(m.epoch)]++
+	if isReplicated {
 		peer.rows = maps.Clone(m.rows)
 	}
-	if copies || !m.waits {
+	if isReplicated || !m.waitsForReplica {
 		w.acked = maps.Clone(m.rows)
 	}
 }
 
-func (w *world) wants(holder *machine, promotions int) {
+// requirePrimary fails the test unless holder has the lease and is the primary, after this total
+// number of promotions.
+func (w *world) requirePrimary(holder *machine, promotions int) {
 	w.Helper()
-	if c := w.cluster(); c.Primary != holder.name || holder.role != driver.RolePrimary || w.machines[0].promotions+w.machines[1].promotions != promotions {
-		w.Fatalf("want %s after %d promotions; the holder is %q: %+v, %+v", holder.name, promotions, c.Primary, *w.machines[0], *w.machines[1])
+	c := w.currentCluster()
+	totalPromotions := w.machines[0].promotions + w.machines[1].promotions
+	if c.Primary != holder.name || holder.role != driver.RolePrimary || totalPromotions != promotions {
+		w.Fatalf("want %s after %d promotions; the holder is %q: %+v, %+v",
+			holder.name, promotions, c.Primary, *w.machines[0], *w.machines[1])
 	}
 }
 
-// whole starts a pair, and returns its holder first.
-func (w *world) whole() (holder, replica *machine) {
-	w.start(w.machines[0])
-	w.start(w.machines[1])
-	w.pass(ttl)
+// startPair starts both agents, waits for the first promotion, and returns the primary and the
+// replica.
+func (w *world) startPair() (holder, replica *machine) {
+	w.startAgent(w.machines[0])
+	w.startAgent(w.machines[1])
+	w.passTime(ttl)
 	if holder = w.machines[0]; holder.role != driver.RolePrimary {
 		holder = w.machines[1]
 	}
-	w.wants(holder, 1)
-	return holder, w.peer(holder)
+	w.requirePrimary(holder, 1)
+	return holder, w.peerOf(holder)
 }
 
+// TestSchedules injects random faults while simulateWrite checks the invariants. The pair must
+// replicate again once the faults have ended.
 func TestSchedules(t *testing.T) {
 	promotions := 0
 	memlog.RunSeeds(t, *seed, *schedules, func(seed uint64) {
-		play(t, seed, func(w *world, a, b *machine) {
-			w.sync, w.rough = seed%3 > 0, true
+		runScenario(t, seed, func(w *world, a, b *machine) {
+			w.sync, w.injectFaults = seed%3 > 0, true
 			for range 40 {
 				m, until := w.machines[w.IntN(2)], w.now+time.Duration(w.Int64N(int64(3*ttl)))
 				switch w.IntN(12) {
 				case 0:
-					m.frozen = until
+					m.frozenUntil = until
 				case 1:
-					m.cut = until
+					m.cutOffUntil = until
 				case 2:
 					m.core = nil
 				case 3:
@@ -130,25 +156,40 @@ func TestSchedules(t *testing.T) {
 				case 4:
 					m.hung = m.role != driver.RoleStopped && !m.hung
 				case 5:
-					w.apart = until
+					w.partitionedUntil = until
 				case 6:
-					m.unfit = map[string]string{"": "its disk is full"}[m.unfit]
+					if m.ineligibleReason == "" {
+						m.ineligibleReason = "its disk is full"
+					} else {
+						m.ineligibleReason = ""
+					}
 				case 8:
-					m.core, m.strike, m.role, m.hung, m.rebooted = nil, 0, driver.RoleStopped, false, true
+					// The machine reboots.
+					m.core = nil
+					m.selfFenceAt = 0
+					m.role = driver.RoleStopped
+					m.hung = false
+					m.rebooted = true
 				case 7:
 					if m.core != nil {
 						m.core.StartShutdown(w.now)
 					}
 				}
-				w.pass(tick + time.Duration(w.Int64N(int64(ttl))))
-				w.restart(2)
+				w.passTime(tick + time.Duration(w.Int64N(int64(ttl))))
+				w.restartAgents(2)
 			}
-			w.rough, a.hung, b.hung, a.unfit, b.unfit = false, false, false, "", ""
+			w.injectFaults = false
+			for _, m := range w.machines {
+				m.hung = false
+				m.ineligibleReason = ""
+			}
 			for range 10 {
-				w.pass(ttl)
-				w.restart(1)
+				w.passTime(ttl)
+				w.restartAgents(1)
 			}
-			if !w.copies(a) && !w.copies(b) || w.sync && !a.waits && !b.waits {
+			isReplicating := w.isReplicating(a) || w.isReplicating(b)
+			isSynchronous := a.waitsForReplica || b.waitsForReplica
+			if !isReplicating || w.sync && !isSynchronous {
 				w.Fatalf("the pair does not become whole: %+v\n%+v\n%v", *a, *b, w.View().Health("db"))
 			}
 			promotions += a.promotions + b.promotions
@@ -159,11 +200,12 @@ func TestSchedules(t *testing.T) {
 	}
 }
 
-// restart starts each agent that does not run, with a chance of one in n.
-func (w *world) restart(n int) {
+// restartAgents starts each agent that is not running and whose self-fencing is not armed, with a
+// chance of one in n.
+func (w *world) restartAgents(n int) {
 	for _, m := range w.machines {
-		if m.core == nil && m.strike == 0 && w.IntN(n) == 0 {
-			w.start(m)
+		if m.core == nil && m.selfFenceAt == 0 && w.IntN(n) == 0 {
+			w.startAgent(m)
 		}
 	}
 }

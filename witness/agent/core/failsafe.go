@@ -10,13 +10,16 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-// This file is the primary's side of failsafe mode. promise.go is the standby's side.
+// This file is the primary's side of failsafe mode, in which a primary that cannot reach the
+// witnesses stays writable while every standby promises not to take over. promise.go is the
+// standby's side. A term (c.term) is one period in which the service may accept writes.
 //
-// Invariant: the primary's deadline is never later than one ttl after it sent a request that every
-// standby has answered with a promise, or one ttl after it sent a renewal that was answered.
+// Invariant: the primary's deadline is never later than one TTL after it sent a request that every
+// standby has answered with a promise, or one TTL after it sent a renewal that was answered.
+// Otherwise a standby could be promoted while this primary still accepts writes.
 
-// missedRounds is how many requests in a row a standby may miss before the primary reports it.
-const missedRounds = 5
+// maxMissedRounds is how many requests in a row a standby may miss before the primary reports it.
+const maxMissedRounds = 5
 
 // failsafe is the state of a primary that has received failsafe keys.
 type failsafe struct {
@@ -42,14 +45,16 @@ type FailsafeRequest struct {
 	Port      uint16
 }
 
-// learnFailsafe takes the failsafe part of an answer of the witnesses.
-func (c *Core) learnFailsafe(now time.Duration, call *Call, a api.LeaseResponse) {
-	var terms api.FailsafeResponse
-	if a.Failsafe != nil {
-		terms = *a.Failsafe
+// updateFailsafe processes the failsafe part of a response of the witnesses. For the lease holder,
+// it records the renewal, and replaces the list of standbys if the generation or the standbys have
+// changed. Any other member drops its state as a primary.
+func (c *Core) updateFailsafe(now time.Duration, call *Call, response api.LeaseResponse) {
+	var settings api.FailsafeResponse
+	if response.Failsafe != nil {
+		settings = *response.Failsafe
 	}
-	c.learnPromiseTerms(now, terms)
-	if !a.HoldsLease {
+	c.updatePromiseSettings(now, settings)
+	if !response.HoldsLease {
 		c.failsafe = failsafe{}
 		return
 	}
@@ -57,51 +62,55 @@ func (c *Core) learnFailsafe(now time.Duration, call *Call, a api.LeaseResponse)
 	f.renewed = call.sent
 	f.active = false
 	isSame := func(p peer, q api.FailsafePeer) bool { return reflect.DeepEqual(p.FailsafePeer, q) }
-	if f.generation == terms.Generation && slices.EqualFunc(f.peers, terms.Peers, isSame) {
+	if f.generation == settings.Generation && slices.EqualFunc(f.peers, settings.Peers, isSame) {
 		return
 	}
-	f.generation = terms.Generation
+	f.generation = settings.Generation
 	f.peers = nil
-	for _, p := range terms.Peers {
+	for _, p := range settings.Peers {
 		f.peers = append(f.peers, peer{FailsafePeer: p})
 	}
 }
 
-// mayContinue reports whether promises can extend the current term.
-func (c *Core) mayContinue() bool {
+// canExtendByPromises reports whether promises can extend the current term. That requires known
+// standbys, and a term that has the lease and is not ending.
+func (c *Core) canExtendByPromises() bool {
 	t := c.term
 	if t == nil || len(c.failsafe.peers) == 0 {
 		return false
 	}
-	return t.epoch != 0 && t.phase < closing && !t.lapsed
+	return t.epoch != 0 && t.phase < phaseClosing && !t.lapsed
 }
 
-// overdueAt returns when the primary starts to ask for promises. Renewals are sent after a third of
-// the ttl, so a primary that reaches the witnesses asks for none, and its failover waits for none.
-func (c *Core) overdueAt() time.Duration { return c.failsafe.renewed + c.ttl/2 }
+// renewalOverdueAt returns when the primary starts to ask for promises. Renewals are sent after a
+// third of the TTL, so a primary that reaches the witnesses asks for no promises, and its failover
+// does not have to wait for any to expire.
+func (c *Core) renewalOverdueAt() time.Duration { return c.failsafe.renewed + c.ttl/2 }
 
-// nextRound returns when the next requests are due, or 0 if none are.
-func (c *Core) nextRound() time.Duration {
-	if !c.mayContinue() {
+// nextFailsafeRoundAt returns when the next requests are due, or 0 if none are. Rounds are more
+// frequent once the renewal is overdue, and while a standby has not replied.
+func (c *Core) nextFailsafeRoundAt() time.Duration {
+	if !c.canExtendByPromises() {
 		return 0
 	}
 	f := &c.failsafe
 	isRetry := slices.ContainsFunc(f.peers, func(p peer) bool { return !p.answered || p.missed > 0 })
 	switch {
-	case f.lastRound >= c.overdueAt() && isRetry:
+	case f.lastRound >= c.renewalOverdueAt() && isRetry:
 		return f.lastRound + c.ttl/20
-	case f.lastRound >= c.overdueAt():
+	case f.lastRound >= c.renewalOverdueAt():
 		return f.lastRound + c.ttl/8
 	case isRetry:
-		return min(f.lastRound+c.ttl/5, c.overdueAt())
+		return min(f.lastRound+c.ttl/5, c.renewalOverdueAt())
 	}
-	return min(f.lastRound+c.ttl, c.overdueAt())
+	return min(f.lastRound+c.ttl, c.renewalOverdueAt())
 }
 
-// nextRequests returns the failsafe requests that are due. While the lease is being renewed, they
-// ask for no promise and only check that the standbys can be reached.
-func (c *Core) nextRequests(now time.Duration) []FailsafeRequest {
-	if due := c.nextRound(); due == 0 || now < due {
+// dueFailsafeRequests returns the failsafe requests that are due, and counts each as missed until
+// its reply arrives. While the lease is being renewed, they ask for no promise and only check that
+// the standbys can be reached.
+func (c *Core) dueFailsafeRequests(now time.Duration) []FailsafeRequest {
+	if due := c.nextFailsafeRoundAt(); due == 0 || now < due {
 		return nil
 	}
 	f := &c.failsafe
@@ -111,10 +120,14 @@ func (c *Core) nextRequests(now time.Duration) []FailsafeRequest {
 		p := &f.peers[i]
 		p.missed++
 		m := FailsafeMessage{Lease: c.Lease, Standby: p.Member, Sent: now}
-		if now >= c.overdueAt() {
+		if now >= c.renewalOverdueAt() {
 			m.Duration = c.ttl + c.selfFencingTime()
 		}
-		requests = append(requests, FailsafeRequest{FailsafeMessage: m.signed(p.Key), Addresses: p.Addresses, Port: p.Port})
+		requests = append(requests, FailsafeRequest{
+			FailsafeMessage: m.signedWith(p.Key),
+			Addresses:       p.Addresses,
+			Port:            p.Port,
+		})
 	}
 	return requests
 }
@@ -123,12 +136,14 @@ func (c *Core) selfFencingTime() time.Duration {
 	return time.Duration(c.SelfFencingTimeout) * time.Second
 }
 
-// takeReply extends the deadline as far as the promises of all standbys allow.
-func (c *Core) takeReply(now time.Duration, reply FailsafeMessage) {
-	c.expire(now)
+// handleFailsafeReply records a standby's reply, and extends the deadline as far as the promises of
+// all standbys allow. It ignores a reply that is not authentic, or whose request is a TTL old or
+// more.
+func (c *Core) handleFailsafeReply(now time.Duration, reply FailsafeMessage) {
+	c.closeTermIfExpired(now)
 	f := &c.failsafe
 	i := slices.IndexFunc(f.peers, func(p peer) bool { return p.Member == reply.Standby })
-	if !c.mayContinue() || i < 0 {
+	if !c.canExtendByPromises() || i < 0 {
 		return
 	}
 	p := &f.peers[i]
@@ -142,14 +157,15 @@ func (c *Core) takeReply(now time.Duration, reply FailsafeMessage) {
 		return
 	}
 	p.promised = max(p.promised, c.promisedDeadline(now, reply))
-	if end := c.commonDeadline(); end > c.term.end {
-		c.term.end = end
+	if end := c.commonDeadline(); end > c.term.expiry {
+		c.term.expiry = end
 		f.active = true
 	}
 }
 
-// promisedDeadline counts from the request. The standby counts from a later moment, when it received
-// the request, so its promise outlasts this deadline however long the reply took.
+// promisedDeadline returns the deadline that one promise allows. It counts from when the request
+// was sent. The standby counts from a later moment, when it received the request, so its promise
+// outlasts this deadline however long the reply took.
 func (c *Core) promisedDeadline(now time.Duration, reply FailsafeMessage) time.Duration {
 	return min(reply.Sent, now) + reply.Duration - c.selfFencingTime()
 }
@@ -164,23 +180,27 @@ func (c *Core) commonDeadline() time.Duration {
 }
 
 // InFailsafeMode reports whether the primary is running on promises instead of its lease.
-func (c *Core) InFailsafeMode() bool { return c.mayContinue() && c.failsafe.active }
+func (c *Core) InFailsafeMode() bool { return c.canExtendByPromises() && c.failsafe.active }
 
+// failsafeReport returns the failsafe part of the report to the witnesses. As a standby, the member
+// reports that it has stopped promising, and how long its last promise lasts. As the primary, it
+// reports whether all standbys reply.
 func (c *Core) failsafeReport() api.FailsafeReport {
-	r := api.FailsafeReport{Port: c.FailsafePort, Generation: c.failsafe.generation, Active: c.InFailsafeMode()}
+	report := api.FailsafeReport{Port: c.FailsafePort, Generation: c.failsafe.generation, Active: c.InFailsafeMode()}
 	// A key that is still on disk would let a restarted agent give promises again.
 	if c.promiser.saved.Key == "" {
-		r.Stopped = c.promiser.stopped
-		r.Remaining = api.Duration(time.Duration(c.promiser.remaining) * time.Millisecond)
+		report.Stopped = c.promiser.stopped
+		report.Remaining = api.Duration(time.Duration(c.promiser.remaining) * time.Millisecond)
 	}
-	r.Reached = c.mayContinue()
+	report.Reached = c.canExtendByPromises()
 	for _, p := range c.failsafe.peers {
-		r.Reached = r.Reached && p.answered && p.missed <= missedRounds
-		if p.missed > missedRounds {
-			r.Error = cut(fmt.Sprintf("%s gets no reply to its failsafe requests from %s at %s, UDP port %d. "+
+		report.Reached = report.Reached && p.answered && p.missed <= maxMissedRounds
+		if p.missed > maxMissedRounds {
+			report.Error = truncateReportText(fmt.Sprintf("%s gets no reply to its failsafe requests from %s at %s, "+
+				"UDP port %d. "+
 				"Check the firewall, and the agent's log on %[2]s",
 				c.Member, p.Member, strings.Join(p.Addresses, ", "), p.Port))
 		}
 	}
-	return r
+	return report
 }

@@ -23,7 +23,12 @@ type failsafeMember struct {
 }
 
 func newFailsafeMember(name string) *failsafeMember {
-	setup := core.Config{Lease: "db", Member: name, SelfFencingTimeout: 2, NewSession: func() string { return "session-1" }}
+	setup := core.Config{
+		Lease:              "db",
+		Member:             name,
+		SelfFencingTimeout: 2,
+		NewSession:         func() string { return "session-1" },
+	}
 	return &failsafeMember{Core: core.New(0, setup), status: driver.Status{Role: driver.RoleReplica}}
 }
 
@@ -76,7 +81,11 @@ func failsafePair(t *testing.T) (primary, standby *failsafeMember, request core.
 		Failsafe: &api.FailsafeResponse{Generation: 5, Peers: peers},
 	})
 	standby.run(0, time.Second, &api.LeaseResponse{
-		TTL: 10, Epoch: 1, Holder: "a", Action: api.LeaseActionFollow, Failsafe: &api.FailsafeResponse{Generation: 5, Key: failsafeKey},
+		TTL:      10,
+		Epoch:    1,
+		Holder:   "a",
+		Action:   api.LeaseActionFollow,
+		Failsafe: &api.FailsafeResponse{Generation: 5, Key: failsafeKey},
 	})
 	if probe := primary.run(2*time.Second, 6*time.Second, nil); probe.Duration != 0 {
 		t.Fatalf("a promise is requested before the renewal is overdue: %+v", probe)
@@ -97,7 +106,12 @@ func TestOnlyAnAuthenticReplyExtendsTheDeadline(t *testing.T) {
 	longer.Duration += time.Hour
 	later.Sent = now
 	before := primary.Record().Expiry
-	for _, forged := range []core.FailsafeMessage{reflected, longer, later, {Lease: "db", Standby: "b", Reply: true, Sent: now}} {
+	for _, forged := range []core.FailsafeMessage{
+		reflected,
+		longer,
+		later,
+		{Lease: "db", Standby: "b", Reply: true, Sent: now},
+	} {
 		if primary.HandleFailsafeMessage(now, forged, primary.save); primary.Record().Expiry != before {
 			t.Fatalf("the deadline was extended by %+v", forged)
 		}
@@ -120,7 +134,8 @@ func TestAPromiseIsOnDiskBeforeItIsGiven(t *testing.T) {
 		t.Error("a promise was given although it could not be saved")
 	}
 	standby.diskErr = nil
-	if standby.HandleFailsafeMessage(time.Minute, request, standby.save) == nil || standby.disk.Until != time.Minute+request.Duration {
+	if standby.HandleFailsafeMessage(time.Minute, request, standby.save) == nil ||
+		standby.disk.Until != time.Minute+request.Duration {
 		t.Errorf("the promise is not on disk: %+v", standby.disk)
 	}
 	if standby.HandleFailsafeMessage(time.Hour, request, standby.save); standby.disk.Until != 0 {
@@ -131,7 +146,13 @@ func TestAPromiseIsOnDiskBeforeItIsGiven(t *testing.T) {
 func TestAStandbyReportsItsStopOnlyWhenTheKeyIsGone(t *testing.T) {
 	_, standby, request := failsafePair(t)
 	standby.HandleFailsafeMessage(8*time.Second, request, standby.save)
-	stop := &api.LeaseResponse{TTL: 10, Epoch: 1, Holder: "a", Action: api.LeaseActionWait, Failsafe: &api.FailsafeResponse{Generation: 5, Stop: true}}
+	stop := &api.LeaseResponse{
+		TTL:      10,
+		Epoch:    1,
+		Holder:   "a",
+		Action:   api.LeaseActionWait,
+		Failsafe: &api.FailsafeResponse{Generation: 5, Stop: true},
+	}
 	standby.diskErr = errors.New("read-only file system")
 	standby.run(10*time.Second, 11*time.Second, stop)
 	if got := standby.pending.Body.Report.Failsafe; got.Stopped != 0 {
@@ -147,7 +168,8 @@ func TestAStandbyReportsItsStopOnlyWhenTheKeyIsGone(t *testing.T) {
 	}
 }
 
-// The witnesses would otherwise promote a standby that lacks acknowledged writes.
+// A primary in failsafe mode must keep waiting for its replica. The witnesses would otherwise
+// promote a standby that lacks acknowledged writes.
 func TestAPrimaryInFailsafeModeDoesNotGoAlone(t *testing.T) {
 	primary, standby, request := failsafePair(t)
 	primary.status.Sync = driver.SyncStalled

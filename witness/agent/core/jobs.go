@@ -10,221 +10,354 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-// JobKind names a job.
+// This file chooses the jobs for the service and evaluates their results. A term (c.term) is one
+// period in which the service may accept writes. Its phases are acquired, promoted, serving,
+// closing (the service must be demoted) and closed. An epoch is the witnesses' counter of
+// promotions.
+
+// JobKind is the kind of a [Job].
 type JobKind string
 
-// The jobs. Most are the method of [driver.Driver] of that name.
+// These are the kinds of jobs. Most of them call the [driver.Driver] method of the same name.
 const (
-	JobStatus     JobKind = "status"
-	JobStart      JobKind = "start"
-	JobPromote    JobKind = "promote"
-	JobFollow     JobKind = "follow"
-	JobDemote     JobKind = "demote" // Demote within the limit, else Stop; then the guard is disarmed
-	JobDisarm     JobKind = "disarm" // Down of a service that was never promoted
-	JobSetAlone   JobKind = "alone"
+	JobStatus  JobKind = "status"
+	JobStart   JobKind = "start"
+	JobPromote JobKind = "promote"
+	JobFollow  JobKind = "follow"
+	// JobDemote calls Demote within the timeout, or else Stop, and then disarms self-fencing.
+	JobDemote JobKind = "demote"
+	JobDisarm JobKind = "disarm" // JobDisarm replaces JobDemote for a service that was never promoted.
+	// JobSetAlone makes the primary acknowledge writes without a replica.
+	JobSetAlone JobKind = "alone"
+	// JobClearAlone makes the primary wait for a replica again.
 	JobClearAlone JobKind = "not-alone"
 )
 
-// Job is something to do with the service.
+// Job is an operation on the service.
 type Job struct {
-	Kind          JobKind
-	Term          uint64
-	Holder        driver.Holder
-	DemoteTimeout time.Duration // of Down: not above 0 if it is too late for Demote
-	Reason        string        // of Down
-	// AlreadyStopped tells Down that the service was just found stopped. An administrator may be starting it
-	// again, so it must not be killed.
+	Kind   JobKind
+	Term   uint64
+	Holder driver.Holder
+	// DemoteTimeout limits a job of any kind. For JobDemote, it is 0 or negative if it is too late
+	// for Demote, so that the service is stopped at once.
+	DemoteTimeout time.Duration
+	Reason        string // Reason is the reason for a JobDemote.
+	// AlreadyStopped tells JobDemote that the service was just found stopped. An administrator may
+	// be starting it again, so it must not be killed.
 	AlreadyStopped bool
-	over           uint64
-	used           bool // the term, before Promote
-	// inMaintenance means that the job began before the agent had learned of the end of maintenance mode.
+	// The highest epoch that was known to have ended when the job began.
+	endedEpoch uint64
+	hadWritten bool // The term's mayHaveWritten before a JobPromote set it.
+	// inMaintenance means that the job began before the agent had learned of the end of maintenance
+	// mode.
 	inMaintenance bool
 }
 
-// JobResult is what came of a job.
+// JobResult is the result of a [Job].
 type JobResult struct {
-	Status          driver.Status // of Look
-	LostWrites      string        // of Follow
-	DriverNotCalled bool          // Promote has failed before the driver was called
-	Killed          bool          // Down had to stop the service, because Demote failed
+	Status          driver.Status // Status is the result of JobStatus.
+	LostWrites      string        // LostWrites is the result of JobFollow.
+	DriverNotCalled bool          // DriverNotCalled means that JobPromote failed before it called the driver.
+	Killed          bool          // Killed means that JobDemote had to stop the service.
 	Err             error
 }
 
-func (c *Core) nextWork(now time.Duration) *Job {
-	t, a := c.term, c.answer
-	j := &Job{DemoteTimeout: c.JobTimeout, over: c.over, inMaintenance: a.Maintenance}
-	j.Holder = driver.Holder{Lease: c.Lease, Member: a.Holder, Epoch: a.Epoch, Port: a.Port, Base: a.Base}
-	if len(a.Addresses) > 0 {
-		j.Holder.Address = a.Addresses[0]
+// chooseJob returns the job to start now, or nil. A pending demotion or promotion comes first. Any
+// other job requires a status that was read after the last change to the service.
+func (c *Core) chooseJob(now time.Duration) *Job {
+	t := c.term
+	mayRetry := now >= c.nextJobAt
+	if t != nil && t.phase == phaseClosing {
+		if !mayRetry {
+			return nil
+		}
+		return c.newDemotionJob(now, t)
 	}
+	if t != nil && t.phase == phaseAcquired {
+		// The service must not become writable before self-fencing is armed. Otherwise nothing
+		// would stop it if the agent hung.
+		if t.armedExpiry == 0 {
+			return nil
+		}
+		job := c.newJob(JobPromote)
+		job.hadWritten = t.mayHaveWritten
+		t.mayHaveWritten = true
+		return job
+	}
+
+	var dueKind JobKind
+	if mayRetry {
+		dueKind = c.dueJob(now)
+	}
+	shortTimeout := max(c.ttl/3, 2*time.Second)
+	isCheckDue := now >= c.nextCheckAt && dueKind == ""
+	if !c.statusFresh || isCheckDue {
+		job := c.newJob(JobStatus)
+		job.DemoteTimeout = shortTimeout
+		return job
+	}
+	if dueKind == "" {
+		return nil
+	}
+	job := c.newJob(dueKind)
 	if t != nil {
-		j.Term, j.Holder.Member, j.Holder.Epoch = t.id, c.Member, cmp.Or(t.epoch, a.Epoch)
+		job.DemoteTimeout = shortTimeout
 	}
-	rested, short := now >= c.nextJob, max(c.ttl/3, 2*time.Second)
-	switch {
-	case t != nil && t.phase == closing && !rested, t != nil && t.phase == granted && t.armed == 0:
-		return nil
-	case t != nil && t.phase == closing && !t.used:
-		j.Kind = JobDisarm
-	case t != nil && t.phase == closing:
-		j.Kind, j.Reason, j.DemoteTimeout = JobDemote, t.why, c.strikeAt(cmp.Or(t.armed, t.end))-now
-		j.AlreadyStopped = t.stopped
-		if t.stubborn {
-			j.DemoteTimeout = 0
-		}
-	case t != nil && t.phase == granted:
-		j.Kind, j.used, t.used = JobPromote, t.used, true
-	case !c.fresh, now >= c.nextLook && !(rested && c.due(now) != ""):
-		j.Kind, j.DemoteTimeout = JobStatus, short
-	case rested && c.due(now) != "":
-		if j.Kind = c.due(now); t != nil {
-			j.DemoteTimeout = short
-		}
-	default:
-		return nil
-	}
-	return j
+	return job
 }
 
-// due is what the last look calls for.
-func (c *Core) due(now time.Duration) JobKind {
-	t, s := c.term, c.status
+// newJob returns a job with the default timeout. Its Holder is this member during a term, and
+// otherwise the lease holder that the witnesses have last reported.
+func (c *Core) newJob(kind JobKind) *Job {
+	response := c.lastResponse
+	job := &Job{Kind: kind, DemoteTimeout: c.JobTimeout, endedEpoch: c.endedEpoch, inMaintenance: response.Maintenance}
+	job.Holder = driver.Holder{
+		Lease:  c.Lease,
+		Member: response.Holder,
+		Epoch:  response.Epoch,
+		Port:   response.Port,
+		Base:   response.Base,
+	}
+	if len(response.Addresses) > 0 {
+		job.Holder.Address = response.Addresses[0]
+	}
+	if t := c.term; t != nil {
+		job.Term = t.id
+		job.Holder.Member = c.Member
+		job.Holder.Epoch = cmp.Or(t.epoch, response.Epoch)
+	}
+	return job
+}
+
+// newDemotionJob returns the job that ends a closing term. A service that was never promoted only
+// needs self-fencing disarmed. Any other service has until the self-fencing deadline to demote, or
+// no time at all if an earlier demotion had no effect.
+func (c *Core) newDemotionJob(now time.Duration, t *term) *Job {
+	if !t.mayHaveWritten {
+		return c.newJob(JobDisarm)
+	}
+	job := c.newJob(JobDemote)
+	job.Reason = t.endReason
+	job.AlreadyStopped = t.stopped
+	expiry := cmp.Or(t.armedExpiry, t.expiry)
+	job.DemoteTimeout = c.selfFenceAt(expiry) - now
+	if t.mustKill {
+		job.DemoteTimeout = 0
+	}
+	return job
+}
+
+// dueJob returns the kind of job that the last status check calls for, or "" if there is none.
+// Without a term, a stopped service is started and a replica is made to follow the lease holder.
+func (c *Core) dueJob(now time.Duration) JobKind {
+	if c.term != nil {
+		return c.dueReplicationModeJob(c.term)
+	}
+	status := c.status
+	response := c.lastResponse
 	switch {
-	case t != nil && (t.phase != serving || t.epoch == 0):
-	case t != nil && s.Sync == driver.SyncStalled && t.alone:
-		return JobSetAlone
-	case t != nil && s.Sync == driver.SyncRejoined:
-		return JobClearAlone
-	case t != nil:
-	case s.Role == driver.RoleStopped && c.contacted && !c.answer.Maintenance:
+	case status.Role == driver.RoleStopped && c.contacted && !response.Maintenance:
 		return JobStart
-	case s.Role != driver.RoleReplica || c.answer.Action != api.LeaseActionFollow:
-	case c.followed != c.answer.Epoch:
+	case status.Role != driver.RoleReplica || response.Action != api.LeaseActionFollow:
+		return ""
+	case c.followedEpoch != response.Epoch:
 		return JobFollow
-	case c.answer.Maintenance:
-	case s.Position != nil && now >= c.connected+2*c.ttl:
-		// Not sooner: if the holder has died, a replica that is set up anew may drop what it has received.
+	case response.Maintenance:
+		return ""
+	case status.Position != nil && now >= c.connectedAt+2*c.ttl:
+		// Broken replication is repaired only after two TTLs. If the primary has died, a replica
+		// that is set up again may drop the data that it has received.
 		return JobFollow
 	}
 	return ""
 }
 
-// needless says whether a running job stands in the way.
-func (c *Core) needless(j *Job) bool {
+// dueReplicationModeJob returns the job that turns synchronous replication off or on for a serving
+// primary, or "". The primary stops waiting for replicas only after the witnesses have recorded
+// that, because they could otherwise promote a replica that lacks acknowledged writes.
+func (c *Core) dueReplicationModeJob(t *term) JobKind {
+	switch {
+	case t.phase != phaseServing || t.epoch == 0:
+		return ""
+	case c.status.Sync == driver.SyncStalled && t.aloneConfirmed:
+		return JobSetAlone
+	case c.status.Sync == driver.SyncRejoined:
+		return JobClearAlone
+	}
+	return ""
+}
+
+// shouldCancelJob reports whether the running job is obsolete or delays a more urgent one. A
+// demotion is never canceled.
+func (c *Core) shouldCancelJob(j *Job) bool {
 	t := c.term
 	switch j.Kind {
 	case JobDemote, JobDisarm:
 		return false
 	case JobFollow:
-		return t != nil || c.answer.Action != api.LeaseActionFollow || c.answer.Epoch != j.Holder.Epoch
+		return t != nil || c.lastResponse.Action != api.LeaseActionFollow || c.lastResponse.Epoch != j.Holder.Epoch
 	case JobStart:
-		return c.leaving
+		return c.shuttingDown
 	}
-	return t != nil && (t.phase == closing || t.phase == granted && j.Kind == JobStatus)
+	if t == nil {
+		return false
+	}
+	delaysPromotion := t.phase == phaseAcquired && j.Kind == JobStatus
+	return t.phase == phaseClosing || delaysPromotion
 }
 
-// IsJobCanceled says whether the running job was told to end.
-func (c *Core) IsJobCanceled() bool { return c.needless(c.job) }
+// IsJobCanceled reports whether the running job has to be canceled. A job must be running.
+func (c *Core) IsJobCanceled() bool { return c.shouldCancelJob(c.runningJob) }
 
-// StopError returns an error while the service cannot be taken down.
+// StopError returns an error while the service can be neither demoted nor stopped.
 func (c *Core) StopError() error {
-	if c.term == nil || c.term.stuck == nil {
+	if c.term == nil || c.term.stopErr == nil {
 		return nil
 	}
-	return fmt.Errorf("the service of %s could not be stopped and may still accept writes: %w", c.Lease, c.term.stuck)
+	return fmt.Errorf("the service of %s could not be stopped and may still accept writes: %w", c.Lease, c.term.stopErr)
 }
 
-// HandleJobResult takes the result of the job.
-func (c *Core) HandleJobResult(now time.Duration, r JobResult) {
-	c.expire(now)
-	j, t := c.job, c.term
-	cancelled := c.needless(j)
-	if c.job = nil; j.Kind == JobStatus {
-		if !cancelled {
-			c.saw(now, j, r)
+// HandleJobResult processes the result of the running job. After any job other than a status check,
+// the service must be checked again, and a failure delays the next job.
+func (c *Core) HandleJobResult(now time.Duration, result JobResult) {
+	c.closeTermIfExpired(now)
+	job := c.runningJob
+	canceled := c.shouldCancelJob(job)
+	c.runningJob = nil
+	if job.Kind == JobStatus {
+		if !canceled {
+			c.handleStatusResult(now, job, result)
 		}
 		return
 	}
-	c.fresh = false
-	if r.Err != nil && !cancelled {
-		c.nextJob = now + min(c.ttl/3, time.Second)
+	c.statusFresh = false
+	retryAt := now + min(c.ttl/3, time.Second)
+	if result.Err != nil && !canceled {
+		c.nextJobAt = retryAt
 	}
-	switch j.Kind {
+	switch job.Kind {
 	case JobStart:
-		if c.followed, c.trouble = 0, ""; r.Err != nil {
-			c.trouble = "the service failed to start: " + r.Err.Error()
+		c.followedEpoch = 0
+		c.serviceError = ""
+		if result.Err != nil {
+			c.serviceError = "the service failed to start: " + result.Err.Error()
 		}
 	case JobFollow:
-		c.lost, c.connected, c.nextJob = cmp.Or(r.LostWrites, c.lost), now, now+min(c.ttl/3, time.Second)
-		if r.Err == nil {
-			c.followed, c.linkError, c.status.Source = j.Holder.Epoch, "", ""
-		} else if !cancelled {
-			c.linkError = r.Err.Error()
+		c.lostWrites = cmp.Or(result.LostWrites, c.lostWrites)
+		c.connectedAt = now
+		c.nextJobAt = retryAt
+		if result.Err == nil {
+			c.followedEpoch = job.Holder.Epoch
+			c.linkError = ""
+			c.status.Source = ""
+		} else if !canceled {
+			c.linkError = result.Err.Error()
 		}
 	case JobDemote, JobDisarm:
-		if t.stuck = r.Err; t.stuck != nil {
-			t.lapsed = true
-			return
-		}
-		if r.Killed && t.failure == "" {
-			t.failure = "the service could not be demoted, so the agent killed it"
-		}
-		t.phase, c.followed, c.over, c.giveUp = closed, 0, max(c.over, t.epoch), c.releaseDeadline(now)
+		c.handleDemotionResult(now, result)
 	case JobSetAlone:
-		if r.Err != nil { // The request may still take effect. No replica can take over meanwhile.
-			t.aloneUntil = now + 6*c.ttl
+		if result.Err != nil { // The request may still take effect. No replica can take over meanwhile.
+			c.term.aloneUntil = now + 6*c.ttl
 		}
 	case JobPromote:
-		if r.DriverNotCalled { // so the other copies are as good as before
-			t.used = j.used
-		}
-		// The service is demoted and checked all the same, before the witnesses hear of this.
-		t.unopened = !j.used && errors.Is(r.Err, driver.ErrNotPromoted)
-		if r.Err != nil {
-			c.fail(now, "the promotion failed: "+r.Err.Error())
-		} else if t.phase == granted {
-			t.phase = promoted
-		}
+		c.handlePromotionResult(now, job, result)
 	}
 }
 
-func (c *Core) saw(now time.Duration, j *Job, r JobResult) {
-	was, instance := c.status.Role, c.status.Instance
-	c.status, c.fresh, c.nextLook = r.Status, true, now+min(c.ttl/3, time.Second)
-	if j.over < c.over {
-		c.nextLook = now
+// handleDemotionResult marks the term as closed after a successful demotion. After a failure, the
+// service may still accept writes, so the term stays closing and is neither extended nor released.
+func (c *Core) handleDemotionResult(now time.Duration, result JobResult) {
+	t := c.term
+	t.stopErr = result.Err
+	if t.stopErr != nil {
+		t.lapsed = true
+		return
+	}
+	if result.Killed && t.failure == "" {
+		t.failure = "the service could not be demoted, so the agent killed it"
+	}
+	t.phase = phaseClosed
+	c.followedEpoch = 0
+	c.endedEpoch = max(c.endedEpoch, t.epoch)
+	c.giveUpAt = c.releaseDeadline(now)
+}
+
+// handlePromotionResult advances the term after a successful promotion, and ends it after a failed
+// one. It also records whether the service can have accepted writes.
+func (c *Core) handlePromotionResult(now time.Duration, job *Job, result JobResult) {
+	t := c.term
+	if result.DriverNotCalled { // The service is unchanged, so the other members have missed nothing.
+		t.mayHaveWritten = job.hadWritten
+	}
+	// Even with neverWritable, the service is demoted and checked before the lease is released.
+	t.neverWritable = !job.hadWritten && errors.Is(result.Err, driver.ErrNotPromoted)
+	if result.Err != nil {
+		c.failTerm(now, "the promotion failed: "+result.Err.Error())
+	} else if t.phase == phaseAcquired {
+		t.phase = phasePromoted
+	}
+}
+
+// handleStatusResult records a status check and schedules the next one. It evaluates the health of
+// a primary, and demotes a service that accepts writes when it should not.
+func (c *Core) handleStatusResult(now time.Duration, job *Job, result JobResult) {
+	previousRole := c.status.Role
+	previousInstance := c.status.Instance
+	c.status = result.Status
+	c.statusFresh = true
+	c.nextCheckAt = now + min(c.ttl/3, time.Second)
+	if job.endedEpoch < c.endedEpoch { // An epoch ended during the check, so the position may be outdated.
+		c.nextCheckAt = now
 	}
 	switch {
-	case r.Err != nil:
-		// A service that hangs still starts the same way, and its host is likely to be fenced next.
-		c.status = driver.Status{StartsReadOnly: c.status.StartsReadOnly, Instance: instance}
-		c.trouble = describeFailedCheck(r.Err)
+	case result.Err != nil:
+		// StartsReadOnly is kept. A hung service still starts the same way, and its host is likely
+		// to be fenced next.
+		c.status = driver.Status{StartsReadOnly: c.status.StartsReadOnly, Instance: previousInstance}
+		c.serviceError = describeFailedCheck(result.Err)
 	case c.status.Role == driver.RoleStopped:
-		if c.followed = 0; was != driver.RoleStopped {
-			c.trouble = ""
+		c.followedEpoch = 0
+		if previousRole != driver.RoleStopped {
+			c.serviceError = ""
 		}
 	default:
-		c.trouble, c.after = "", j.over
-		if instance != c.status.Instance { // A restarted service has to be told to follow again.
-			c.followed = 0
+		c.serviceError = ""
+		c.statusAfterEpoch = job.endedEpoch
+		if previousInstance != c.status.Instance { // A restarted service has to be told to follow again.
+			c.followedEpoch = 0
 		}
 	}
-	c.noteSignOfLife(now, r.Err)
-	if c.follows() {
-		c.connected = now
+	c.noteSignOfLife(now, result.Err)
+	if c.isFollowingPrimary() {
+		c.connectedAt = now
 		c.linkError = ""
 	}
-	if t := c.term; t != nil && (t.phase == promoted || t.phase == serving) {
-		c.serve(now, t, r.Err == nil)
-		isResumed := !j.inMaintenance && !c.answer.Maintenance
-		if isResumed && r.Err == nil && t.phase == serving {
+	if t := c.term; t != nil && (t.phase == phasePromoted || t.phase == phaseServing) {
+		c.evaluatePrimaryCheck(now, t, result.Err == nil)
+		isResumed := !job.inMaintenance && !c.lastResponse.Maintenance
+		if isResumed && result.Err == nil && t.phase == phaseServing {
 			c.maintenanceUntil = 0
 		}
-	} else if t != nil && t.phase == closed && t.used && c.status.Role == driver.RolePrimary { // nothing is released on a driver's word alone
-		c.stray(now, "the service still accepts writes after its demotion")
-		again := c.term
-		again.failure = cmp.Or(t.failure, again.failure)
-		again.epoch, again.mode, again.release, again.leave, again.stubborn = t.epoch, t.mode, t.release, t.leave, t.why != ""
+	} else if t != nil && t.phase == phaseClosed {
+		c.verifyDemotion(now, t)
 	}
-	c.judge(now)
+	c.demoteIfPrimaryWithoutLease(now)
+}
+
+// verifyDemotion demotes the service again if a check finds it writable after its term was closed.
+// The lease is never released only because the driver has reported success, since another member
+// would then be promoted alongside a live primary. The new term inherits the pending release.
+func (c *Core) verifyDemotion(now time.Duration, closedTerm *term) {
+	if !closedTerm.mayHaveWritten || c.status.Role != driver.RolePrimary {
+		return
+	}
+	c.beginForcedDemotion(now, "the service still accepts writes after its demotion")
+	retry := c.term
+	retry.failure = cmp.Or(closedTerm.failure, retry.failure)
+	retry.epoch = closedTerm.epoch
+	retry.mode = closedTerm.mode
+	retry.needsRelease = closedTerm.needsRelease
+	retry.endsSession = closedTerm.endsSession
+	// A term without an endReason was closed from the start, so Demote has not been tried yet.
+	retry.mustKill = closedTerm.endReason != ""
 }

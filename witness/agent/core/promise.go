@@ -9,13 +9,17 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-// This file is the standby's side of failsafe mode. A standby keeps its promises by reporting to the
-// witnesses how long they last. The witnesses promote no member on elapsed time before that.
+// This file is the standby's side of failsafe mode, in which a primary that cannot reach the
+// witnesses stays writable while every standby promises not to take over. A standby keeps its
+// promises by reporting to the witnesses how long they last. Until then, the witnesses do not
+// conclude from elapsed time that the primary has stopped.
 //
 // Invariant: a promise is on disk before the primary is told, and the key is gone from the disk
-// before the witnesses are told that there will be no more promises.
+// before the witnesses are told that there will be no more promises. Otherwise a restarted standby
+// could forget a promise or give a new one, and be promoted while the primary still accepts writes.
 
-// FailsafeMessage is a failsafe request of the primary, or a standby's reply that repeats the request.
+// FailsafeMessage is a failsafe request of the primary, or a standby's reply that repeats the
+// request.
 type FailsafeMessage struct {
 	Lease   string `json:"lease"`
 	Standby string `json:"standby"`
@@ -29,22 +33,24 @@ type FailsafeMessage struct {
 	MAC      []byte        `json:"mac"`
 }
 
-func (m FailsafeMessage) signed(key string) FailsafeMessage {
+// signedWith returns a copy of the message with an HMAC-SHA256 of its other fields.
+func (m FailsafeMessage) signedWith(key string) FailsafeMessage {
 	mac := hmac.New(sha256.New, []byte(key))
 	fmt.Fprintf(mac, "%q %q %t %d %d", m.Lease, m.Standby, m.Reply, m.Sent, m.Duration)
 	m.MAC = mac.Sum(nil)
 	return m
 }
 
+// isSignedWith reports whether the message is authentic. An empty key authenticates nothing.
 func (m FailsafeMessage) isSignedWith(key string) bool {
-	return key != "" && hmac.Equal(m.MAC, m.signed(key).MAC)
+	return key != "" && hmac.Equal(m.MAC, m.signedWith(key).MAC)
 }
 
 // Promises is the state that a standby keeps on disk.
 type Promises struct {
 	// Key authenticates the primary's requests. No promise is given while it is empty.
 	Key string `json:"key,omitempty"`
-	// Nonce is [Message.Sent] of the last request that was granted under Key.
+	// Nonce is [FailsafeMessage.Sent] of the last request that was granted under Key.
 	Nonce time.Duration `json:"nonce,omitempty"`
 	// Until is when the last promise expires, and Duration is how long that promise was for. Both
 	// are 0 once it has expired.
@@ -54,14 +60,17 @@ type Promises struct {
 
 // promiser is the state of a standby.
 type promiser struct {
-	current   Promises
+	// The state in memory.
+	current Promises
+	// The state on disk.
 	saved     Promises
-	stopped   uint64 // See [lease.FailsafeReport.Stopped].
-	remaining int64  // See [lease.FailsafeReport.Remaining].
+	stopped   uint64 // See [api.FailsafeReport.Stopped].
+	remaining int64  // In milliseconds. See [api.FailsafeReport.Remaining].
 }
 
-// RestorePromises takes the state that an earlier agent has saved. The clock of another boot says
-// nothing about the present, so a promise from before a reboot starts again.
+// RestorePromises loads the state that an earlier agent has saved. Times from another boot cannot
+// be compared with the current clock, so a promise from before a reboot starts again with its full
+// duration.
 func (c *Core) RestorePromises(now time.Duration, saved Promises, rebooted bool) {
 	c.promiser.saved = saved
 	c.promiser.current = saved
@@ -70,8 +79,8 @@ func (c *Core) RestorePromises(now time.Duration, saved Promises, rebooted bool)
 	}
 }
 
-// SavePromises calls save if the promises have changed. save must return only when they are on
-// stable storage. The shell calls SavePromises before each [Core.NextRound].
+// SavePromises clears an expired promise, and calls save if the promises have changed. save must
+// return only when they are on stable storage. Call SavePromises before each [Core.Next].
 func (c *Core) SavePromises(now time.Duration, save func(Promises) error) error {
 	p := &c.promiser
 	if now >= p.current.Until { // An old promise must not delay a failover after the next reboot.
@@ -88,11 +97,11 @@ func (c *Core) SavePromises(now time.Duration, save func(Promises) error) error 
 	return nil
 }
 
-// HandleFailsafeMessage takes a failsafe message from the network, which may be forged. It returns the reply to
-// send, or nil. A promise is returned only after save has stored it.
+// HandleFailsafeMessage processes a failsafe message from the network, which may be forged. It
+// returns the reply to send, or nil. A promise is returned only after save has stored it.
 func (c *Core) HandleFailsafeMessage(now time.Duration, m FailsafeMessage, save func(Promises) error) *FailsafeMessage {
 	if m.Reply {
-		c.takeReply(now, m)
+		c.handleFailsafeReply(now, m)
 		return nil
 	}
 	p := &c.promiser.current
@@ -109,25 +118,28 @@ func (c *Core) HandleFailsafeMessage(now time.Duration, m FailsafeMessage, save 
 		return nil
 	}
 	m.Reply = true
-	reply := m.signed(p.Key)
+	reply := m.signedWith(p.Key)
 	return &reply
 }
 
-// learnPromiseTerms follows an answer of the witnesses. A standby that learns that the lease has
-// expired gives no more promises, so a primary that alone is cut off from the witnesses stops.
-func (c *Core) learnPromiseTerms(now time.Duration, terms api.FailsafeResponse) {
+// updatePromiseSettings applies the key and the stop request from a response of the witnesses. A
+// standby that learns that the lease has expired gives no more promises, and records how long its
+// last promise lasts, rounded up to milliseconds. A primary therefore stops if only it is cut off
+// from the witnesses.
+func (c *Core) updatePromiseSettings(now time.Duration, settings api.FailsafeResponse) {
 	p := &c.promiser
-	if terms.Key != p.current.Key {
-		p.current.Key = terms.Key
+	if settings.Key != p.current.Key {
+		p.current.Key = settings.Key
 		p.current.Nonce = 0
 	}
 	switch {
-	case !terms.Stop:
+	case !settings.Stop:
 		p.stopped = 0
 		p.remaining = 0
-	case p.stopped != terms.Generation:
-		// The value is not updated later, because every change of a report is written to the Raft log.
-		p.stopped = terms.Generation
+	case p.stopped != settings.Generation:
+		// The value is not updated later, because every change of a report is written to the Raft
+		// log.
+		p.stopped = settings.Generation
 		p.remaining = max(p.current.Until-now+time.Millisecond-1, 0).Milliseconds()
 	}
 }

@@ -25,53 +25,58 @@ const (
 	tick = 50 * time.Millisecond
 )
 
-// world is two machines with the real core, and the real API and state machine, in virtual time. Nothing can power a host off.
+// world simulates two machines with the real core, API and state machine in virtual time. It has no
+// fence device, so no host can be powered off.
 type world struct {
 	*testing.T
 	*rand.Rand
 	*memapi.Backend
-	api      http.Handler
-	now      time.Duration
-	machines [2]*machine
-	later    []func() bool // what is on its way; true when it has arrived
-	rough    bool          // calls are lost, late and doubled, jobs slow or failing
-	sync     bool
-	apart    time.Duration // until then nothing is replicated
-	acked    api.Position
+	api          http.Handler
+	now          time.Duration
+	machines     [2]*machine
+	inFlight     []func() bool // Pending events. Each returns true once it has been delivered.
+	injectFaults bool          // Calls are lost, delayed and duplicated, and jobs are slow or fail.
+	// The databases support synchronous replication.
+	sync             bool
+	partitionedUntil time.Duration // Nothing is replicated until this time.
+	// The writes that were acknowledged to clients.
+	acked api.Position
 }
 
-// machine is a database, its agent, and its guard.
+// machine simulates a database, its agent and its self-fencing.
 type machine struct {
 	name, address string
-	core          *core.Core // nil while no agent runs
+	core          *core.Core // It is nil while no agent runs.
 	disk          core.Record
-	frozen, cut   time.Duration // until
-	heard         time.Duration // when a call has last reached the witnesses
-	cancelled     bool
+	// Until these times, the agent is paused or cannot reach the witnesses.
+	frozenUntil, cutOffUntil time.Duration
+	lastHeardAt              time.Duration // When a call has last reached the witnesses.
+	jobCanceled              bool
 
-	strike     time.Duration // 0 = not armed
-	spent      uint64        // the guard's last term that is over
-	role       driver.Role
-	rows       api.Position // by epoch
-	epoch      uint64
-	source     *machine
-	waits      bool
-	rebooted   bool
-	boots      int
-	timid      bool // its agent does not get as far as Promote
-	deaf       bool // to Demote, which says that it is done
-	hung       bool
-	unfit      string
-	promotions int
+	selfFenceAt        time.Duration // When self-fencing stops the service, or 0 if it is not armed.
+	disarmedTerm       uint64        // The last term for which self-fencing was disarmed.
+	role               driver.Role
+	rows               api.Position // The number of rows for each epoch.
+	epoch              uint64
+	source             *machine
+	waitsForReplica    bool
+	rebooted           bool
+	boots              int
+	failsBeforePromote bool // The agent fails before it calls Promote.
+	ignoresDemote      bool // Demote reports success without any effect.
+	hung               bool
+	ineligibleReason   string
+	promotions         int
 
 	checkErr error // What every check returns, for a service that is alive.
 	stalls   bool  // Promote waits for a backlog that is never applied.
 	starts   int   // How often the service has been started.
 }
 
-func (w *world) after(d time.Duration, do func()) {
+// scheduleAfter runs do once d has passed in the world's time.
+func (w *world) scheduleAfter(d time.Duration, do func()) {
 	at := w.now + d
-	w.later = append(w.later, func() bool {
+	w.inFlight = append(w.inFlight, func() bool {
 		if w.now >= at {
 			do()
 		}
@@ -79,90 +84,115 @@ func (w *world) after(d time.Duration, do func()) {
 	})
 }
 
-// tell reaches this very agent, once it runs.
-func (w *world) tell(m *machine, c *core.Core, do func()) {
-	w.later = append(w.later, func() bool {
-		if m.core == c && w.now >= m.frozen {
+// deliverToAgent runs do as soon as the agent c is not frozen. It drops the event if that agent has
+// exited or was replaced.
+func (w *world) deliverToAgent(m *machine, c *core.Core, do func()) {
+	w.inFlight = append(w.inFlight, func() bool {
+		if m.core == c && w.now >= m.frozenUntil {
 			do()
 		}
-		return m.core != c || w.now >= m.frozen
+		return m.core != c || w.now >= m.frozenUntil
 	})
 }
 
-func (w *world) oneIn(n int) bool { return w.rough && w.IntN(n) == 0 }
+// oneIn returns true with a chance of one in n while faults are injected, and false otherwise.
+func (w *world) oneIn(n int) bool { return w.injectFaults && w.IntN(n) == 0 }
 
-func (w *world) delay() time.Duration {
+// randomDelay usually returns 0, and sometimes up to one TTL while faults are injected.
+func (w *world) randomDelay() time.Duration {
 	if w.oneIn(12) {
 		return time.Duration(w.Int64N(int64(ttl)))
 	}
 	return 0
 }
 
-func (w *world) start(m *machine) {
+// startAgent starts a new agent on m with the record that is on its disk.
+func (w *world) startAgent(m *machine) {
 	session := func() string { return fmt.Sprint("session-", w.Uint64()) }
-	m.spent, m.frozen = 0, 0
-	m.core = core.New(w.now, core.Config{Lease: "db", Member: m.name, SelfFencing: api.SelfFencingSoftware, SelfFencingTimeout: 1, JobTimeout: time.Minute, BusyTimeout: 10 * ttl, NewSession: session, Previous: m.disk, Rebooted: m.rebooted})
+	m.disarmedTerm, m.frozenUntil = 0, 0
+	m.core = core.New(w.now, core.Config{
+		Lease:              "db",
+		Member:             m.name,
+		SelfFencing:        api.SelfFencingSoftware,
+		SelfFencingTimeout: 1,
+		JobTimeout:         time.Minute,
+		BusyTimeout:        10 * ttl,
+		NewSession:         session,
+		Previous:           m.disk,
+		Rebooted:           m.rebooted,
+	})
 	if m.rebooted {
 		m.boots++
 	}
 	m.rebooted = false
 }
 
-func (w *world) step(m *machine) {
-	if m.strike != 0 && (w.now >= m.strike || m.core == nil) {
-		m.role, m.hung, m.strike = driver.RoleStopped, false, 0
+// stepMachine fires self-fencing if it is due or the agent has died, and then executes one step of
+// the agent. It checks that the agent never relies on its lease for more than a TTL after it last
+// reached the witnesses.
+func (w *world) stepMachine(m *machine) {
+	if m.selfFenceAt != 0 && (w.now >= m.selfFenceAt || m.core == nil) {
+		m.role = driver.RoleStopped
+		m.hung = false
+		m.selfFenceAt = 0
 	}
-	c := m.core
-	if c == nil || w.now < m.frozen {
+	agent := m.core
+	if agent == nil || w.now < m.frozenUntil {
 		return
 	}
-	s := c.Next(w.now)
-	if m.disk, m.cancelled = c.Record(), s.CancelJob; s.Exit {
+	step := agent.Next(w.now)
+	m.disk = agent.Record()
+	m.jobCanceled = step.CancelJob
+	if step.Exit {
 		m.core = nil
 	}
-	if m.disk.Expiry > m.heard+ttl {
-		w.Fatalf("%s: %s counts on its lease until %s, and was last heard at %s", w.now, m.name, m.disk.Expiry, m.heard)
+	if m.disk.Expiry > m.lastHeardAt+ttl {
+		w.Fatalf("%s: %s counts on its lease until %s, and was last heard at %s",
+			w.now, m.name, m.disk.Expiry, m.lastHeardAt)
 	}
-	if a := s.Arm; a != nil {
+	if arm := step.Arm; arm != nil {
 		err := errors.New("its time is over")
-		if a.Term > m.spent && (a.FirstInTerm || m.strike != 0) {
-			m.strike, err = a.Deadline, nil
+		if arm.Term > m.disarmedTerm && (arm.FirstInTerm || m.selfFenceAt != 0) {
+			m.selfFenceAt, err = arm.Deadline, nil
 		}
-		w.tell(m, c, func() { c.HandleArmResult(w.now, a, err) })
+		w.deliverToAgent(m, agent, func() { agent.HandleArmResult(w.now, arm, err) })
 	}
-	if j := s.Job; j != nil && j.Kind == core.JobPromote && m.stalls {
-		w.later = append(w.later, func() bool {
-			if m.cancelled {
-				c.HandleJobResult(w.now, core.JobResult{Err: driver.ErrNotPromoted})
+	if job := step.Job; job != nil && job.Kind == core.JobPromote && m.stalls {
+		w.inFlight = append(w.inFlight, func() bool {
+			if m.jobCanceled {
+				agent.HandleJobResult(w.now, core.JobResult{Err: driver.ErrNotPromoted})
 			}
-			return m.cancelled
+			return m.jobCanceled
 		})
-	} else if j != nil {
-		// A look is as old as it can be, and an order takes effect as late.
-		seen, d := w.status(m), min(w.delay(), max(j.DemoteTimeout, 0))
-		w.after(d, func() {
-			w.tell(m, c, func() {
-				if j.Kind != core.JobStatus {
-					seen = w.work(m, j)
+	} else if job != nil {
+		// This is the worst case: a status is read when the job starts, and a change takes effect
+		// when the job ends.
+		result, delay := w.checkStatus(m), min(w.randomDelay(), max(job.DemoteTimeout, 0))
+		w.scheduleAfter(delay, func() {
+			w.deliverToAgent(m, agent, func() {
+				if job.Kind != core.JobStatus {
+					result = w.runJob(m, job)
 				}
-				c.HandleJobResult(w.now, seen)
+				agent.HandleJobResult(w.now, result)
 			})
 		})
 	}
-	if s.Call != nil {
-		w.call(m, c, s.Call)
+	if step.Call != nil {
+		w.simulateCall(m, agent, step.Call)
 	}
 }
 
-func (w *world) call(m *machine, c *core.Core, call *core.Call) {
+// simulateCall sends a call to the real API over a network that may lose, delay and duplicate it.
+// The agent receives exactly one result: the first response, or the timeout.
+func (w *world) simulateCall(m *machine, agent *core.Core, call *core.Call) {
 	waiting := true
-	end := func(do func()) {
+	finish := func(do func()) {
 		if waiting {
 			waiting = false
-			w.tell(m, c, do)
+			w.deliverToAgent(m, agent, do)
 		}
 	}
-	w.after(call.Timeout, func() { end(func() { c.HandleCallError(w.now, "") }) })
+	w.scheduleAfter(call.Timeout, func() { finish(func() { agent.HandleCallError(w.now, "") }) })
 	call.Body.MachineID, call.Body.BootID = m.name, fmt.Sprint(m.boots)
 	call.Body.Uptime = api.Duration(w.now)
 	var body any = call.Body.LeaseRequest
@@ -170,104 +200,140 @@ func (w *world) call(m *machine, c *core.Core, call *core.Call) {
 		body = call.Body
 	}
 	send := func() {
-		req, res := httptest.NewRequest("POST", "/v1/leases/db/"+call.Verb, bytes.NewReader(must.Get(json.Marshal(body))(w.T))), httptest.NewRecorder()
+		encoded := must.Get(json.Marshal(body))(w.T)
+		req := httptest.NewRequest("POST", "/v1/leases/db/"+call.Verb, bytes.NewReader(encoded))
+		res := httptest.NewRecorder()
 		req.Header.Set("Content-Type", "application/json")
 		req.RemoteAddr = m.address + ":4000"
 		w.api.ServeHTTP(res, req)
-		m.heard = w.now
-		var a api.LeaseResponse
+		m.lastHeardAt = w.now
+		var response api.LeaseResponse
 		var refusal api.Error
-		_, _ = json.Unmarshal(res.Body.Bytes(), &a), json.Unmarshal(res.Body.Bytes(), &refusal)
-		w.Logf("%s %s %s %+v: %s%s", w.now, m.name, call.Verb, call.Body, a.Reason, refusal.Message)
+		_, _ = json.Unmarshal(res.Body.Bytes(), &response), json.Unmarshal(res.Body.Bytes(), &refusal)
+		w.Logf("%s %s %s %+v: %s%s", w.now, m.name, call.Verb, call.Body, response.Reason, refusal.Message)
 		switch {
 		case res.Code != http.StatusOK && refusal.Rule == "":
 			w.Fatalf("%s: %s", call.Verb, res.Body)
-		case w.now < m.cut || w.oneIn(20):
+		case w.now < m.cutOffUntil || w.oneIn(20):
 		case res.Code != http.StatusOK:
-			w.after(w.delay(), func() { end(func() { c.HandleCallError(w.now, refusal.Rule) }) })
+			w.scheduleAfter(w.randomDelay(), func() { finish(func() { agent.HandleCallError(w.now, refusal.Rule) }) })
 		default:
-			w.after(w.delay(), func() { end(func() { c.HandleResponse(w.now, a) }) })
+			w.scheduleAfter(w.randomDelay(), func() { finish(func() { agent.HandleResponse(w.now, response) }) })
 		}
 	}
-	for i := range time.Duration(5) { // the client asks anew while nobody answers
-		w.after(i*400*time.Millisecond, func() {
-			if waiting && m.core == c && (i == 0 || w.now >= m.frozen) && w.now >= m.cut && !w.oneIn(20) {
-				w.after(w.delay(), send)
+	for i := range time.Duration(5) { // The client retries until it gets a response.
+		w.scheduleAfter(i*400*time.Millisecond, func() {
+			if !waiting || m.core != agent {
+				return
+			}
+			isRetryFrozen := i != 0 && w.now < m.frozenUntil
+			if !isRetryFrozen && w.now >= m.cutOffUntil && !w.oneIn(20) {
+				w.scheduleAfter(w.randomDelay(), send)
 			}
 		})
 	}
-	if w.oneIn(20) { // the witness that was asked first
-		w.after(time.Duration(w.Int64N(int64(ttl))), send)
+	if w.oneIn(20) { // A late duplicate arrives through the witness that was asked first.
+		w.scheduleAfter(time.Duration(w.Int64N(int64(ttl))), send)
 	}
 }
 
-func (w *world) peer(m *machine) *machine {
-	return w.machines[map[bool]int{true: 1}[m == w.machines[0]]]
+func (w *world) peerOf(m *machine) *machine {
+	if m == w.machines[0] {
+		return w.machines[1]
+	}
+	return w.machines[0]
 }
 
-// copies says whether a replica receives now.
-func (w *world) copies(m *machine) bool {
+// isReplicating reports whether m is a replica that is receiving writes from its source now.
+func (w *world) isReplicating(m *machine) bool {
 	from := m.source
-	return from != nil && from.role == driver.RolePrimary && m.role == driver.RoleReplica && !m.hung && !from.hung && w.now >= w.apart && from.rows.Covers(m.rows)
+	if from == nil || from.role != driver.RolePrimary || m.role != driver.RoleReplica {
+		return false
+	}
+	isConnected := !m.hung && !from.hung && w.now >= w.partitionedUntil
+	return isConnected && from.rows.Covers(m.rows)
 }
 
-func (w *world) status(m *machine) core.JobResult {
+// checkStatus simulates the driver's Status method.
+func (w *world) checkStatus(m *machine) core.JobResult {
 	if m.checkErr != nil {
 		return core.JobResult{Err: m.checkErr}
 	}
-	s := driver.Status{Role: m.role, IneligibleReason: m.unfit, Instance: fmt.Sprint(m.starts)}
-	switch near := w.copies(w.peer(m)) && w.peer(m).rows.Covers(m.rows); {
+	s := driver.Status{Role: m.role, IneligibleReason: m.ineligibleReason, Instance: fmt.Sprint(m.starts)}
+	peer := w.peerOf(m)
+	isPeerCaughtUp := w.isReplicating(peer) && peer.rows.Covers(m.rows)
+	switch {
 	case m.hung || w.oneIn(40):
 		return core.JobResult{Err: errors.New("no answer")}
 	case m.role == driver.RoleStopped:
 		return core.JobResult{Status: s}
-	case w.copies(m):
+	case w.isReplicating(m):
 		s.Source = m.source.address
 	case m.role == driver.RolePrimary && w.sync:
-		s.Sync = map[[2]bool]driver.SyncState{{true, true}: driver.InSync, {true, false}: driver.SyncStalled, {false, true}: driver.SyncRejoined, {false, false}: driver.SyncAlone}[[2]bool{m.waits, near}]
+		s.Sync = syncStateOf(m.waitsForReplica, isPeerCaughtUp)
 	}
 	s.Position = maps.Clone(m.rows)
 	return core.JobResult{Status: s}
 }
 
-func (w *world) work(m *machine, j *core.Job) core.JobResult {
+// syncStateOf returns the state that a synchronous primary reports.
+func syncStateOf(waitsForReplica, isPeerCaughtUp bool) driver.SyncState {
+	switch {
+	case waitsForReplica && isPeerCaughtUp:
+		return driver.InSync
+	case waitsForReplica:
+		return driver.SyncStalled
+	case isPeerCaughtUp:
+		return driver.SyncRejoined
+	}
+	return driver.SyncAlone
+}
+
+// runJob applies a job other than a status check to the simulated database, and may inject a
+// failure.
+func (w *world) runJob(m *machine, job *core.Job) core.JobResult {
 	failed := core.JobResult{Err: errors.New("it has failed")}
 	switch {
-	case j.Kind == core.JobDemote && w.oneIn(15):
+	case job.Kind == core.JobDemote && w.oneIn(15):
 		return failed
-	case j.Kind == core.JobDemote || j.Kind == core.JobDisarm:
-		if m.strike, m.spent = 0, j.Term; j.Kind == core.JobDemote && (m.hung || j.DemoteTimeout <= 0) {
+	case job.Kind == core.JobDemote || job.Kind == core.JobDisarm:
+		m.selfFenceAt = 0
+		m.disarmedTerm = job.Term
+		if job.Kind == core.JobDemote && (m.hung || job.DemoteTimeout <= 0) {
 			m.role, m.hung = driver.RoleStopped, false
-		} else if j.Kind == core.JobDemote && m.role == driver.RolePrimary && !m.deaf {
+		} else if job.Kind == core.JobDemote && m.role == driver.RolePrimary && !m.ignoresDemote {
 			m.role = driver.RoleReplica
 		}
 		return core.JobResult{}
-	case m.hung || m.cancelled || m.role == driver.RoleStopped && j.Kind != core.JobStart:
+	case m.hung, m.jobCanceled, m.role == driver.RoleStopped && job.Kind != core.JobStart:
 		return failed
-	case j.Kind == core.JobStart && m.role == driver.RoleStopped:
+	case job.Kind == core.JobStart && m.role == driver.RoleStopped:
 		m.startService()
-	case j.Kind == core.JobPromote && m.timid:
+	case job.Kind == core.JobPromote && m.failsBeforePromote:
 		return core.JobResult{Err: failed.Err, DriverNotCalled: true}
-	case j.Kind == core.JobPromote && w.now >= m.core.WritableUntil():
+	case job.Kind == core.JobPromote && w.now >= m.core.WritableUntil():
 		return failed
-	case j.Kind == core.JobPromote:
-		m.role, m.epoch, m.source, m.waits = driver.RolePrimary, j.Holder.Epoch, nil, false
+	case job.Kind == core.JobPromote:
+		m.role = driver.RolePrimary
+		m.epoch = job.Holder.Epoch
+		m.source = nil
+		m.waitsForReplica = false
 		m.promotions++
-	case j.Kind == core.JobFollow:
-		m.source = w.peer(m)
+	case job.Kind == core.JobFollow:
+		m.source = w.peerOf(m)
 		for history, n := range m.rows {
 			m.rows[history] = min(n, m.source.rows[history])
 		}
-	case j.Kind == core.JobSetAlone || j.Kind == core.JobClearAlone:
-		m.waits = j.Kind == core.JobClearAlone
+	case job.Kind == core.JobSetAlone || job.Kind == core.JobClearAlone:
+		m.waitsForReplica = job.Kind == core.JobClearAlone
 	}
-	if w.oneIn(25) { // though it was done
+	if w.oneIn(25) { // The job reports a failure although it took effect.
 		return failed
 	}
 	return core.JobResult{}
 }
 
-func (w *world) cluster() *cluster.Cluster { return w.State().Cluster("db") }
+func (w *world) currentCluster() *cluster.Cluster { return w.State().Cluster("db") }
 
 func (m *machine) startService() {
 	m.role, m.source = driver.RoleReplica, nil

@@ -9,8 +9,9 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-// Its grant is followed by Promote, which leaves it alone: the witnesses must not have heard "sync" by then.
-func TestAPrimaryThatMovesInPromisesNothing(t *testing.T) {
+// When a primary that was already running acquires the lease, the agent calls Promote, which turns
+// synchronous replication off. The witnesses must not have been told "sync" before that.
+func TestAnAdoptedPrimaryDoesNotReportSyncMode(t *testing.T) {
 	c := core.New(0, core.Config{Lease: "db", Member: "a", NewSession: func() string { return "session-1" }})
 	var last api.MemberReport
 	for now := time.Second; now < 5*time.Second; now += 100 * time.Millisecond {
