@@ -1,9 +1,13 @@
-// Package drbd is the handlers fence-peer and unfence-peer of DRBD 8.4 and 9.
+// Package drbd implements the fence-peer and unfence-peer handlers of DRBD 8.4 and 9.
 //
-// DRBD freezes a Primary that has lost its peer, and asks the handler whether it may go on. It may as soon as the witnesses have
-// logged that the holder of the lease is alone: they give the lease to no other member then, which outdates the peer better than a
-// word on its disk that nobody can bring there. The handler does not tell them itself, for an earlier report of the agent that says
-// "in sync" could arrive after it. The agent does, and its script then leaves a mark, for which the handler waits.
+// DRBD freezes a Primary that has lost its peer, and asks the handler whether it may continue. It
+// may continue once the witnesses have recorded that the lease holder writes alone. They then give
+// the lease to no other member. That outdates the peer more reliably than a flag on its disk, which
+// cannot be written while the peer is unreachable.
+//
+// The handler does not inform the witnesses itself, because an earlier "in sync" report of the
+// agent could arrive after its message. The agent informs them, and its script then writes a marker
+// file for which the handler waits.
 package drbd
 
 import (
@@ -18,93 +22,110 @@ import (
 	"time"
 )
 
-// DefaultMarkerDir is the folder in which the file RESOURCE.alone has the epoch, from the verbs promote and alone of the agent's script
-// until not-alone or demote.
+// DefaultMarkerDir is the directory of the marker files. The file RESOURCE.alone contains the
+// epoch, which is the number of the current promotion. The agent's script writes it in the actions
+// promote and alone, and it remains until not-alone or demote.
 const DefaultMarkerDir = "/run/quorate-storage"
 
-// ExitCode is an exit code of fence-peer, as drbd.conf(5) and conn_try_outdate_peer in the kernel have them.
+// ExitCode is an exit code of fence-peer, as defined in drbd.conf(5) and in the kernel function
+// conn_try_outdate_peer.
 //
-// There is none for 5, "the peer cannot be reached": DRBD goes on writing after it, on both sides of a cut.
+// Code 5, "the peer cannot be reached", is deliberately missing. After that code, DRBD continues to
+// write on both sides of a network partition.
 type ExitCode int
 
-// The codes.
+// These are the exit codes that the handler uses.
 const (
-	ExitRefused      ExitCode = 1 // any but 3 to 7: a Primary stays frozen, a Secondary is not promoted
-	ExitPeerOutdated ExitCode = 4 // go on
-	ExitPeerPrimary  ExitCode = 6 // refused, and DRBD marks its own disk as outdated
+	// ExitRefused keeps a Primary frozen, and keeps a Secondary from being promoted. Any code other
+	// than 3 to 7 has that effect.
+	ExitRefused      ExitCode = 1
+	ExitPeerOutdated ExitCode = 4 // ExitPeerOutdated lets DRBD continue without its peer.
+	ExitPeerPrimary  ExitCode = 6 // ExitPeerPrimary refuses, and makes DRBD mark its own disk as outdated.
 )
 
 const (
-	// patience ends a handler whose link has come back, so that no mark comes. DRBD ignores its code then.
-	patience = 2 * time.Minute
-	// askLimit is short since `drbdadm primary` calls a handler that refuses four times.
-	askLimit = 2 * time.Second
-	look     = 50 * time.Millisecond
+	// markerTimeout ends a handler whose link has come back, in which case no marker is written.
+	// DRBD then ignores the exit code.
+	markerTimeout = 2 * time.Minute
+	// queryTimeout is short, because `drbdadm primary` calls a handler that refuses four times.
+	queryTimeout = 2 * time.Second
+	pollInterval = 50 * time.Millisecond
 )
 
-// Handler answers DRBD for one resource. It changes nothing at the witnesses, and may run many times at once.
+// Handler answers DRBD for one resource. It changes nothing at the witnesses, and several instances
+// may run at once.
 type Handler struct {
-	Resource  string // DRBD_RESOURCE
-	MarkerDir string // see [Marks]
-	// HeldEpoch returns the epoch if this machine surely holds the lease now, and else why not.
+	Resource  string // Resource is the value of DRBD_RESOURCE.
+	MarkerDir string // See [DefaultMarkerDir].
+	// HeldEpoch returns the epoch if this machine certainly holds the lease now. Otherwise it
+	// returns an error with the reason.
 	HeldEpoch func() (epoch uint64, err error)
-	// OtherAloneHolder asks the witnesses for another member that holds the lease and writes alone; "" if there is none.
+	// OtherAloneHolder queries the witnesses for another member that holds the lease and writes
+	// alone. It returns "" if there is none.
 	OtherAloneHolder func(context.Context) (member string, err error)
 }
 
-// FencePeer returns the exit code, and a sentence for the log. On the holder it waits for the mark while the lease lasts.
+// FencePeer decides whether DRBD may write without its peer, and returns the exit code and a
+// message for the log. It allows that only if this machine holds the lease and the marker file has
+// the same epoch. Otherwise the peer could take over without the latest writes. While the lease
+// lasts, FencePeer waits up to markerTimeout for the marker.
 func (h Handler) FencePeer(ctx context.Context) (ExitCode, string) {
-	mark, err := h.mark()
+	markerPath, err := h.markerPath()
 	if err != nil {
 		return ExitRefused, err.Error()
 	}
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, markerTimeout)
 	defer cancel()
 	for {
-		marked, _ := os.ReadFile(mark) // first, so that the look at the lease is the last thing before the answer
+		// The marker is read first, so that the lease check is the last step before the result.
+		markedEpoch, _ := os.ReadFile(markerPath)
 		epoch, err := h.HeldEpoch()
 		if err != nil {
-			return h.refuse(ctx, err)
+			return h.refuseWrites(ctx, err)
 		}
-		if strings.TrimSpace(string(marked)) == strconv.FormatUint(epoch, 10) {
+		if strings.TrimSpace(string(markedEpoch)) == strconv.FormatUint(epoch, 10) {
 			return ExitPeerOutdated, fmt.Sprintf("the DRBD resource %s continues without its peer in epoch %d. "+
 				"No other member can acquire the lease until the peer is in sync again", h.Resource, epoch)
 		}
 		select {
-		case <-time.After(look):
+		case <-time.After(pollInterval):
 		case <-ctx.Done():
 			return ExitRefused, fmt.Sprintf("the DRBD resource %[2]s is not allowed to write without its peer yet. "+
 				"This host holds the lease, but the agent must first confirm that no other member can take over. "+
 				"The agent writes that confirmation to %[1]s, and has not done so in time. "+
 				"If I/O is still frozen, check that the PARTS variable in the service's .conf file includes drbd "+
-				"(see docs/guides/storage.md)", mark, h.Resource)
+				"(see docs/guides/storage.md)", markerPath, h.Resource)
 		}
 	}
 }
 
-// refuse outdates the own copy only if that is known to be behind: the standby of a holder that has just died is the one to take over.
-func (h Handler) refuse(ctx context.Context, why error) (ExitCode, string) {
-	ctx, cancel := context.WithTimeout(ctx, askLimit)
+// refuseWrites returns the result for a machine that does not hold the lease. It outdates the local
+// data only if another member is known to write alone, because the standby of a primary that has
+// just died must remain able to take over.
+func (h Handler) refuseWrites(ctx context.Context, leaseErr error) (ExitCode, string) {
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	other, err := h.OtherAloneHolder(ctx)
 	switch {
 	case err != nil:
 		return ExitRefused, fmt.Sprintf("the DRBD resource %s is not allowed to write, because %v. "+
-			"Querying the witnesses for the lease holder failed: %v", h.Resource, why, err)
+			"Querying the witnesses for the lease holder failed: %v", h.Resource, leaseErr, err)
 	case other != "":
-		return ExitPeerPrimary, fmt.Sprintf("the local data of the DRBD resource %s is outdated. %s holds the lease and is writing without replicating to this host. "+
+		return ExitPeerPrimary, fmt.Sprintf("the local data of the DRBD resource %s is outdated. "+
+			"%s holds the lease and is writing without replicating to this host. "+
 			"Reconnect the DRBD resource", h.Resource, other)
 	}
 	return ExitRefused, fmt.Sprintf("the DRBD resource %s is not allowed to write, because %v. "+
-		"To move the lease to this host, use `witnessctl switchover`", h.Resource, why)
+		"To move the lease to this host, use `witnessctl switchover`", h.Resource, leaseErr)
 }
 
-// UnfencePeer takes the mark away after a resync. The next loss of the peer waits for the witnesses again, and only so may the
-// agent tell them that the peer can take over. That is safe at any time.
+// UnfencePeer removes the marker file after a resync, so that the next loss of the peer waits for
+// the witnesses again. Only then may the agent tell them that the peer can take over. The call is
+// safe at any time, and a missing marker is not an error.
 func (h Handler) UnfencePeer() error {
-	mark, err := h.mark()
+	markerPath, err := h.markerPath()
 	if err == nil {
-		err = os.Remove(mark)
+		err = os.Remove(markerPath)
 	}
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -112,9 +133,12 @@ func (h Handler) UnfencePeer() error {
 	return err
 }
 
-func (h Handler) mark() (string, error) {
+// markerPath returns the path of the resource's marker file, or an error if the resource name is
+// invalid.
+func (h Handler) markerPath() (string, error) {
 	if h.Resource == "" || strings.Contains(h.Resource, "/") {
-		return "", fmt.Errorf("DRBD_RESOURCE is %q, which is not a resource name. This command must be called by DRBD as a handler in drbd.conf", h.Resource)
+		return "", fmt.Errorf("DRBD_RESOURCE is %q, which is not a resource name. "+
+			"This command must be called by DRBD as a handler in drbd.conf", h.Resource)
 	}
 	return filepath.Join(h.MarkerDir, h.Resource+".alone"), nil
 }

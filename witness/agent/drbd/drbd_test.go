@@ -16,17 +16,20 @@ func TestFencePeer(t *testing.T) {
 	other := func(context.Context) (string, error) { return "b", nil }
 	silent := func(ctx context.Context) (string, error) { <-ctx.Done(); return "b", ctx.Err() }
 	for name, c := range map[string]struct {
-		mark         string
-		marked, held time.Duration // from when, until when
+		mark string
+		// The marker exists from the first time on, and the lease is held until the second.
+		marked, held time.Duration
 		ask          func(context.Context) (string, error)
 		want         ExitCode
 		after        time.Duration
 	}{
-		"the holder is alone already":  {"7\n", 0, never, silent, ExitPeerOutdated, 0},
-		"it waits for the witnesses":   {"7\n", 3 * time.Second, never, silent, ExitPeerOutdated, 3 * time.Second},
-		"they cannot be asked":         {"7\n", never, 8 * time.Second, silent, ExitRefused, 8*time.Second + askLimit},
+		"the holder is alone already": {"7\n", 0, never, silent, ExitPeerOutdated, 0},
+		"it waits for the witnesses":  {"7\n", 3 * time.Second, never, silent, ExitPeerOutdated, 3 * time.Second},
+		"they cannot be asked": {
+			"7\n", never, 8 * time.Second, silent, ExitRefused, 8*time.Second + queryTimeout,
+		},
 		"the mark outlives the lease":  {"7\n", 0, 0, nobody, ExitRefused, 0},
-		"the mark is of another epoch": {"6\n", 0, never, nobody, ExitRefused, patience},
+		"the mark is of another epoch": {"6\n", 0, never, nobody, ExitRefused, markerTimeout},
 		"the other one writes":         {"7\n", never, time.Second, other, ExitPeerPrimary, time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
