@@ -13,19 +13,29 @@ import (
 	"github.com/quorate/quorate/witness/agent/driver"
 )
 
-// Config is the entry mariadb: of a lease in the agent's configuration. The defaults are those of Debian's package.
+// Config is the `mariadb:` section of a lease in the agent's configuration. The defaults are those
+// of Debian's package.
 type Config struct {
-	Socket       string   `yaml:"socket"`        // /run/mysqld/mysqld.sock
-	User         string   `yaml:"user"`          // root; it needs all privileges
-	PasswordFile string   `yaml:"password_file"` // none: the server knows the user by the socket
-	DataDir      string   `yaml:"datadir"`       // /var/lib/mysql
-	DefaultsFile string   `yaml:"defaults_file"` // if the server is started with --defaults-file
-	StartCommand []string `yaml:"start"`         // systemctl start mariadb; it must not stay in the foreground
+	// Socket is the path of the server's Unix socket. The default is /run/mysqld/mysqld.sock.
+	Socket string `yaml:"socket"`
+	// User is the agent's local account, which needs all privileges. The default is root.
+	User string `yaml:"user"`
+	// PasswordFile contains the password of User. If it is empty, the agent relies on the server to
+	// identify the user through the Unix socket.
+	PasswordFile string `yaml:"password_file"`
+	// DataDir is the server's data directory. The default is /var/lib/mysql.
+	DataDir string `yaml:"datadir"`
+	// DefaultsFile is the option file of a server that is started with --defaults-file.
+	DefaultsFile string `yaml:"defaults_file"`
+	// StartCommand starts the server, and must not stay in the foreground. The default is
+	// `systemctl start mariadb`.
+	StartCommand []string `yaml:"start"`
 
 	Replication Replication `yaml:"replication"`
-	// Synchronous has the primary wait for a replica before it acknowledges a commit.
+	// Synchronous makes the primary wait for a replica before it acknowledges a commit.
 	Synchronous bool `yaml:"synchronous"`
-	// SynchronousTimeout is how long commits wait for a silent replica before the primary asks to go on alone; 3s.
+	// SynchronousTimeout is how long commits wait for an unresponsive replica before the primary
+	// asks the witnesses for permission to continue without one. The default is 3s.
 	SynchronousTimeout time.Duration `yaml:"synchronous_timeout"`
 	// EventScheduler runs the event scheduler on the primary.
 	EventScheduler bool `yaml:"event_scheduler"`
@@ -38,40 +48,56 @@ type Config struct {
 type Replication struct {
 	User         string `yaml:"user"`
 	PasswordFile string `yaml:"password_file"`
-	// CA switches TLS on; the other member's certificate has to name its address. Cert and Key are for REQUIRE X509.
+	// CA is the path of a CA certificate, and turns on TLS. The other member's certificate must
+	// then contain that member's address. Cert and Key are the paths of the client certificate and
+	// its key, for an account with REQUIRE X509.
 	CA   string `yaml:"ca"`
 	Cert string `yaml:"cert"`
 	Key  string `yaml:"key"`
 }
 
-// New validates a configuration and changes nothing. The error lists all problems.
-func New(c Config) (driver.Driver, error) {
-	c.Socket, c.User = cmp.Or(c.Socket, "/run/mysqld/mysqld.sock"), cmp.Or(c.User, "root")
-	c.DataDir, c.SynchronousTimeout = cmp.Or(c.DataDir, "/var/lib/mysql"), cmp.Or(c.SynchronousTimeout, 3*time.Second)
-	if len(c.StartCommand) == 0 {
-		c.StartCommand = []string{"systemctl", "start", "mariadb"}
+// New applies the defaults to config, validates it and returns a driver. It does not contact or
+// change the server. The error lists all validation errors.
+func New(config Config) (driver.Driver, error) {
+	config.Socket = cmp.Or(config.Socket, "/run/mysqld/mysqld.sock")
+	config.User = cmp.Or(config.User, "root")
+	config.DataDir = cmp.Or(config.DataDir, "/var/lib/mysql")
+	config.SynchronousTimeout = cmp.Or(config.SynchronousTimeout, 3*time.Second)
+	if len(config.StartCommand) == 0 {
+		config.StartCommand = []string{"systemctl", "start", "mariadb"}
 	}
-	var faults []error
-	need := func(ok bool, format string, args ...any) {
-		if !ok {
-			faults = append(faults, fmt.Errorf(format, args...))
+	var errs []error
+	replication := config.Replication
+	if replication.User == "" || replication.PasswordFile == "" {
+		errs = append(errs, errors.New("replication.user and replication.password_file are required"))
+	}
+	if (replication.Cert == "") != (replication.Key == "") {
+		errs = append(errs, errors.New("replication.cert and replication.key must be set together"))
+	}
+	if replication.Cert != "" && replication.CA == "" {
+		errs = append(errs, errors.New("replication.cert requires replication.ca, which turns on TLS"))
+	}
+	if config.SynchronousTimeout < 100*time.Millisecond {
+		errs = append(errs,
+			fmt.Errorf("synchronous_timeout is %s, but must be at least 100ms", config.SynchronousTimeout))
+	}
+	paths := []string{
+		config.Socket, config.PasswordFile, config.DataDir, config.DefaultsFile, replication.PasswordFile,
+		replication.CA, replication.Cert, replication.Key,
+	}
+	for _, path := range paths {
+		if path != "" && !filepath.IsAbs(path) {
+			errs = append(errs, fmt.Errorf("%s must be an absolute path", path))
 		}
 	}
-	r := c.Replication
-	need(r.User != "" && r.PasswordFile != "", "replication.user and replication.password_file are required")
-	need((r.Cert == "") == (r.Key == ""), "replication.cert and replication.key must be set together")
-	need(r.Cert == "" || r.CA != "", "replication.cert requires replication.ca, which turns on TLS")
-	need(c.SynchronousTimeout >= 100*time.Millisecond, "synchronous_timeout is %s, but must be at least 100ms", c.SynchronousTimeout)
-	paths := []string{c.Socket, c.PasswordFile, c.DataDir, c.DefaultsFile, r.PasswordFile, r.CA, r.Cert, r.Key}
-	for _, path := range paths {
-		need(path == "" || filepath.IsAbs(path), "%s must be an absolute path", path)
+	clients, err := parseNetworks(config.ReplicaClients)
+	if err != nil {
+		errs = append(errs, fmt.Errorf("replica_clients: %w", err))
 	}
-	clients, err := parseNetworks(c.ReplicaClients)
-	need(err == nil, "replica_clients: %w", err)
-	if len(faults) > 0 {
-		return nil, errors.Join(faults...)
+	if len(errs) > 0 {
+		return nil, errors.Join(errs...)
 	}
-	s := &server{Config: c, replicaClients: clients}
+	s := &server{Config: config, replicaClients: clients}
 	s.db = s.openLocal()
 	return s, nil
 }
@@ -87,6 +113,7 @@ func parseNetworks(texts []string) (networks []netip.Prefix, err error) {
 	return networks, nil
 }
 
+// parseNetwork parses a network in CIDR notation, or an IP address as a network of one host.
 func parseNetwork(text string) (netip.Prefix, error) {
 	if address, err := netip.ParseAddr(text); err == nil {
 		return netip.PrefixFrom(address, address.BitLen()), nil

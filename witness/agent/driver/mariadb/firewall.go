@@ -17,24 +17,27 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// firewall is the nftables table that rejects the clients of one server.
+// firewall manages the nftables table that rejects the clients of a server while that server is not
+// the primary. Clients from allowedNetworks (the setting replica_clients) can always connect.
 type firewall struct {
-	table    *nftables.Table
-	admitted []netip.Prefix
+	table           *nftables.Table
+	allowedNetworks []netip.Prefix
 }
 
 const tablePrefix = "quorate"
 
 var notInTableName = regexp.MustCompile(`[^A-Za-z0-9_]+`)
 
-// firewall names the table after the data directory, so that each server on a host has its own.
-func (s *server) firewall() firewall {
-	name := tablePrefix + notInTableName.ReplaceAllString(s.path("."), "-")
+// clientFirewall returns the firewall of this server. The table is named after the data directory,
+// so that each server on a host has its own.
+func (s *server) clientFirewall() firewall {
+	name := tablePrefix + notInTableName.ReplaceAllString(s.resolvePath("."), "-")
 	name = name[:min(len(name), 255)]
 	return firewall{&nftables.Table{Family: nftables.TableFamilyINet, Name: name}, s.replicaClients}
 }
 
-func (f firewall) chain() *nftables.Chain {
+// inputChain returns the table's only chain, which filters incoming packets.
+func (f firewall) inputChain() *nftables.Chain {
 	return &nftables.Chain{
 		Table:    f.table,
 		Name:     "input",
@@ -44,21 +47,27 @@ func (f firewall) chain() *nftables.Chain {
 	}
 }
 
-func describe(l listener) string {
-	return fmt.Sprintf("MariaDB is not the primary (%s", digest(l.addresses, l.ports))
+// ruleCommentPrefix returns the part of a rule's comment that identifies the listener.
+// [firewall.ruleComment] appends the rest, including the closing parenthesis.
+func ruleCommentPrefix(l listener) string {
+	return fmt.Sprintf("MariaDB is not the primary (%s", shortHash(l.addresses, l.ports))
 }
 
-func digest(values ...any) string {
+// shortHash returns a hash of the printed values as eight hexadecimal digits.
+func shortHash(values ...any) string {
 	sum := sha256.Sum256(fmt.Append(nil, values...))
 	return hex.EncodeToString(sum[:4])
 }
 
-// comment identifies the configuration that the rules were made for.
-func (f firewall) comment(l listener) string { return describe(l) + "-" + digest(f.admitted) + ")" }
+// ruleComment returns the comment that is attached to every rule. The comment identifies the
+// listener and the allowed networks, so that outdated rules can be recognized.
+func (f firewall) ruleComment(l listener) string {
+	return ruleCommentPrefix(l) + "-" + shortHash(f.allowedNetworks) + ")"
+}
 
 // currentComment returns the comment of the installed rules, or "" if there are none.
 func (f firewall) currentComment() string {
-	rules, err := new(nftables.Conn).GetRules(f.table, f.chain())
+	rules, err := new(nftables.Conn).GetRules(f.table, f.inputChain())
 	if err != nil || len(rules) == 0 {
 		return ""
 	}
@@ -66,20 +75,22 @@ func (f firewall) currentComment() string {
 	return comment
 }
 
-func (f firewall) isClosed(l listener) bool { return f.currentComment() == f.comment(l) }
+// hasCurrentRules reports whether rules for this listener and these allowed networks are installed.
+func (f firewall) hasCurrentRules(l listener) bool { return f.currentComment() == f.ruleComment(l) }
 
-// close rejects every packet to the listener, including those of established connections. It exempts
-// agents, admitted networks and the established connections from replicaPorts. It answers with a TCP
-// reset, so that clients fail at once and the witnesses' probes still see a live host.
-func (f firewall) close(l listener, replicaPorts []uint16) error {
-	c := new(nftables.Conn)
-	c.AddTable(f.table) // Adding the table first lets the deletion succeed. The batch is atomic.
-	c.DelTable(f.table)
-	c.AddTable(f.table)
-	chain := c.AddChain(f.chain())
-	comment := userdata.AppendString(nil, userdata.TypeComment, f.comment(l))
+// rejectClients installs rules that reject every packet to the listener, including those of
+// established connections. It exempts agents (recognized by their source port), the allowed
+// networks, and the established connections from replicaPorts. The rules answer with a TCP reset,
+// so that clients fail at once and the witnesses' probes still see a live host.
+func (f firewall) rejectClients(target listener, replicaPorts []uint16) error {
+	conn := new(nftables.Conn)
+	conn.AddTable(f.table) // Adding the table first lets the deletion succeed. The batch is atomic.
+	conn.DelTable(f.table)
+	conn.AddTable(f.table)
+	chain := conn.AddChain(f.inputChain())
+	comment := userdata.AppendString(nil, userdata.TypeComment, f.ruleComment(target))
 	add := func(parts ...[]expr.Any) {
-		c.AddRule(&nftables.Rule{Table: f.table, Chain: chain, Exprs: slices.Concat(parts...), UserData: comment})
+		conn.AddRule(&nftables.Rule{Table: f.table, Chain: chain, Exprs: slices.Concat(parts...), UserData: comment})
 	}
 	// Accepting a packet here does not exempt it from the rules of other tables.
 	accept := []expr.Any{&expr.Verdict{Kind: expr.VerdictAccept}}
@@ -88,26 +99,27 @@ func (f firewall) close(l listener, replicaPorts []uint16) error {
 	for _, port := range replicaPorts {
 		add(matchPorts(sourcePort, port, port), matchNotSYN(), accept)
 	}
-	for _, network := range f.admitted {
+	for _, network := range f.allowedNetworks {
 		add(matchNetwork(network, false), accept)
 	}
-	for _, port := range l.ports {
-		if len(l.addresses) == 0 {
+	for _, port := range target.ports {
+		if len(target.addresses) == 0 {
 			add(matchPorts(destinationPort, port, port), reject)
 		}
-		for _, address := range l.addresses {
+		for _, address := range target.addresses {
 			network := netip.PrefixFrom(address, address.BitLen())
 			add(matchNetwork(network, true), matchPorts(destinationPort, port, port), reject)
 		}
 	}
-	return c.Flush()
+	return conn.Flush()
 }
 
-// open removes the table, and any other table that an agent made for the same listener before the data
-// directory was changed. It succeeds on a machine where the agent cannot use nftables at all.
-func (f firewall) open(l listener) error {
-	c := new(nftables.Conn)
-	tables, err := c.ListTablesOfFamily(f.table.Family)
+// removeRules lets clients connect again. It deletes the table, and any other table that an agent
+// made for the same listener before the data directory was changed. It succeeds on a machine where
+// the agent cannot use nftables at all.
+func (f firewall) removeRules(target listener) error {
+	conn := new(nftables.Conn)
+	tables, err := conn.ListTablesOfFamily(f.table.Family)
 	unavailable := []error{unix.EPERM, unix.EPROTONOSUPPORT, unix.EAFNOSUPPORT, unix.EOPNOTSUPP, unix.EINVAL}
 	if slices.ContainsFunc(unavailable, func(cause error) bool { return errors.Is(err, cause) }) {
 		return nil
@@ -118,20 +130,23 @@ func (f firewall) open(l listener) error {
 		if !strings.HasPrefix(table.Name, tablePrefix+"-") {
 			continue
 		}
-		if table.Name == f.table.Name || strings.HasPrefix(firewall{table: table}.currentComment(), describe(l)) {
-			c.DelTable(c.AddTable(table)) // Adding the table first lets the deletion succeed.
+		other := firewall{table: table}
+		if table.Name == f.table.Name || strings.HasPrefix(other.currentComment(), ruleCommentPrefix(target)) {
+			conn.DelTable(conn.AddTable(table)) // Adding the table first lets the deletion succeed.
 		}
 	}
-	return c.Flush()
+	return conn.Flush()
 }
 
-// Offsets in the TCP header.
+// These are byte offsets in the TCP header.
 const (
 	sourcePort      = 0
 	destinationPort = 2
 	tcpFlags        = 13
 )
 
+// matchPorts matches TCP packets whose port is between from and to, inclusive. offset is sourcePort
+// or destinationPort.
 func matchPorts(offset uint32, from, to uint16) []expr.Any {
 	return []expr.Any{
 		&expr.Meta{Key: expr.MetaKeyL4PROTO, Register: 1},
@@ -142,6 +157,7 @@ func matchPorts(offset uint32, from, to uint16) []expr.Any {
 	}
 }
 
+// matchNotSYN matches TCP packets without the SYN flag, which cannot open a new connection.
 func matchNotSYN() []expr.Any {
 	const syn = 0x02
 	return []expr.Any{
@@ -151,10 +167,16 @@ func matchNotSYN() []expr.Any {
 	}
 }
 
+// matchNetwork matches packets whose source address is in network. If destination is true, it
+// matches the destination address instead.
 func matchNetwork(network netip.Prefix, destination bool) []expr.Any {
-	family, offset, size := byte(unix.NFPROTO_IPV4), uint32(12), uint32(4)
+	family := byte(unix.NFPROTO_IPV4)
+	offset := uint32(12) // This is the position of the source address in the IP header.
+	size := uint32(4)
 	if network.Addr().Is6() {
-		family, offset, size = unix.NFPROTO_IPV6, 8, 16
+		family = unix.NFPROTO_IPV6
+		offset = 8
+		size = 16
 	}
 	if destination { // The destination address follows the source address in both headers.
 		offset += size
@@ -163,7 +185,13 @@ func matchNetwork(network netip.Prefix, destination bool) []expr.Any {
 		&expr.Meta{Key: expr.MetaKeyNFPROTO, Register: 1},
 		&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: []byte{family}},
 		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseNetworkHeader, Offset: offset, Len: size},
-		&expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: size, Mask: maskOf(network), Xor: make([]byte, size)},
+		&expr.Bitwise{
+			SourceRegister: 1,
+			DestRegister:   1,
+			Len:            size,
+			Mask:           networkMask(network),
+			Xor:            make([]byte, size),
+		},
 		&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: network.Addr().AsSlice()},
 	}
 }

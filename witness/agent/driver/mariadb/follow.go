@@ -15,220 +15,269 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-// Follow compares this member's data with the primary's, and then starts replication. It changes
-// nothing while the primary is unreachable, because the relay log may hold the only copy of
-// acknowledged commits.
-func (s *server) Follow(ctx context.Context, h driver.Holder) (lost string, err error) {
-	s.linking.Lock()
-	defer s.linking.Unlock()
-	h.Port = cmp.Or(h.Port, defaultPort)
-	st, n, err := s.lookWithNote(ctx)
+// Follow makes this server a replica of the lease holder, which is the primary. It first compares
+// this member's data with the primary's, and refuses to replicate if they have diverged. lost then
+// describes the transactions that only this member has.
+//
+// Follow leaves replication unchanged while the primary is unreachable, because the relay log may
+// hold the only copy of acknowledged commits. It also does not restart replication that an operator
+// has stopped.
+func (s *server) Follow(ctx context.Context, holder driver.Holder) (lost string, err error) {
+	s.replicationMu.Lock()
+	defer s.replicationMu.Unlock()
+	holder.Port = cmp.Or(holder.Port, defaultPort)
+	st, saved, err := s.queryLocalAndSavedState(ctx)
 	if err != nil {
 		return "", err
 	}
-	if st.primary() {
+	if st.isPrimary() {
 		return "", errors.New("the server accepts writes, and must be demoted before it can replicate")
 	}
 	s.forgetPromotion()
-	s.closeUnlessPrimary(ctx)
-	if err := s.checkCanFollow(ctx, st, n); err != nil {
+	s.blockClientsUnlessPrimary(ctx)
+	if err := s.checkCanFollow(ctx, st, saved); err != nil {
 		return "", err
 	}
-	sameSource := st.sourceAddress(n) == h.Address && st.link["Master_Port"] == fmt.Sprint(h.Port)
-	checked := sameSource && n.Epoch == h.Epoch && n.StartedIn == st.instance
-	if stoppedByAdministrator(st, n) != "" {
+	sameSource := st.sourceAddress(saved) == holder.Address && st.slaveStatus["Master_Port"] == fmt.Sprint(holder.Port)
+	// The data must be compared again after every promotion (a new epoch) and every server restart.
+	checked := sameSource && saved.Epoch == holder.Epoch && saved.StartedIn == st.instance
+	if checkNotStoppedByOperator(st, saved) != nil {
 		if checked {
 			return "", nil
 		}
 		// Without an epoch the member reports no source, so Follow is called again later.
-		return "", s.updateNote(func(n *note) { n.Epoch = 0 })
+		return "", s.updateSavedState(func(saved *savedState) { saved.Epoch = 0 })
 	}
-	isReplicating := st.fetching() && st.applying() && st.usesGTID()
-	if isReplicating && checked && n.FollowError == "" {
+	isReplicating := st.isIOThreadRunning() && st.isSQLThreadRunning() && st.usesGTID()
+	if isReplicating && checked && saved.FollowError == "" {
 		return "", nil
 	}
 
-	source, err := s.connectPeer(ctx, net.JoinHostPort(h.Address, strconv.Itoa(int(h.Port))), st, n)
+	source, err := s.connectPeer(ctx, net.JoinHostPort(holder.Address, strconv.Itoa(int(holder.Port))), st, saved)
 	if err != nil {
 		return "", fmt.Errorf("cannot configure replication. The agent cannot log in to the primary %s as %s: %s",
-			h.Member, s.Replication.User, stable(err))
+			holder.Member, s.Replication.User, stableErrorText(err))
 	}
 	defer source.Close()
-	if _, err := lookAtPrimary(ctx, source, h); err != nil {
+	if _, err := queryPrimary(ctx, source, holder); err != nil {
 		return "", err
 	}
-	if problem, err := s.compareMarkers(ctx, source.DB); err != nil {
+	if differ, err := s.hasDifferentMarkers(ctx, source.DB); err != nil {
 		return "", err
-	} else if problem != "" {
-		return "", s.markBroken(problem)
+	} else if differ {
+		return "", s.recordFollowError(markerMismatch)
 	}
-	// After a promotion that was cancelled, only the I/O thread is stopped. The applier may be blocked
-	// or far behind, so replication resumes without waiting for it.
-	interrupted := n.StoppedIn == st.instance && !n.WasPromoted && st.link["Slave_IO_Running"] == "No"
-	if interrupted && sameSource && st.applying() {
-		return s.join(ctx, st, n, h, source, st.received(), func() error {
-			return s.run(ctx, "START SLAVE "+st.connection()+" IO_THREAD")
+	// After a canceled promotion, only the I/O thread is stopped. The SQL thread may be blocked or
+	// far behind, so replication resumes without waiting for that thread.
+	interrupted := saved.StoppedIn == st.instance && !saved.WasPromoted && st.slaveStatus["Slave_IO_Running"] == "No"
+	if interrupted && sameSource && st.isSQLThreadRunning() {
+		return s.startUnlessDiverged(ctx, st, saved, holder, source, st.receivedPosition(), func() error {
+			return s.execStatements(ctx, "START SLAVE "+st.quotedConnectionName()+" IO_THREAD")
 		})
 	}
-	delay := cmp.Or(st.link["SQL_Delay"], "0")
-	if st, err = s.halt(ctx, st, n); err != nil {
+	delay := cmp.Or(st.slaveStatus["SQL_Delay"], "0")
+	if st, err = s.stopReplication(ctx, st, saved); err != nil {
 		return "", err
 	}
-	return s.join(ctx, st, n, h, source, st.applied(), func() error {
-		return s.startReplication(ctx, st, h, source.tls, delay)
+	return s.startUnlessDiverged(ctx, st, saved, holder, source, st.appliedPosition(), func() error {
+		return s.startReplication(ctx, st, holder, source.tls, delay)
 	})
 }
 
-// checkCanFollow returns an error if replication would not produce a complete copy.
-func (s *server) checkCanFollow(ctx context.Context, st state, n note) error {
-	if len(st.sources) > 1 {
+// checkCanFollow returns an error if replication would not produce a complete copy: the server has
+// several sources, skips changes, or is a former primary whose binary log lacks some of its writes.
+func (s *server) checkCanFollow(ctx context.Context, st serverState, saved savedState) error {
+	if len(st.connectionNames) > 1 {
 		return errSeveralSources(st)
 	}
-	if problem := skipProblem(st, n); problem != "" {
-		return errors.New(problem)
+	if err := checkNoSkippedChanges(st, saved); err != nil {
+		return err
 	}
-	if !n.WasPromoted {
+	if !saved.WasPromoted {
 		return nil
 	}
-	reason, err := s.findBreak(ctx, st, n)
+	reason, err := s.findBinlogGap(ctx, st, saved)
 	if reason != "" && s.binlogFilter(ctx, st) == "" {
-		return s.markBroken("This member's data cannot be compared with the primary's because " + reason + rebuild)
+		return s.recordFollowError(
+			"This member's data cannot be compared with the primary's because " + reason + rebuildAdvice,
+		)
 	}
 	return err
 }
 
-// join starts replication if the primary has everything that this member has.
-func (s *server) join(
-	ctx context.Context, st state, n note, h driver.Holder, source peerConn, has api.Position, start func() error,
+// startUnlessDiverged calls start to begin replication if the primary has every transaction in
+// localPosition, and waits for the first result. A replica must never hold a transaction that its
+// primary lacks, because the two copies would differ from then on. If this member has such
+// transactions, lost describes them and the member is excluded from promotion.
+func (s *server) startUnlessDiverged(
+	ctx context.Context,
+	st serverState,
+	saved savedState,
+	holder driver.Holder,
+	source peerConn,
+	localPosition api.Position,
+	start func() error,
 ) (lost string, err error) {
-	primary, err := lookAtPrimary(ctx, source, h) // Again, because this member may have fetched more.
+	// The primary is queried again, because this member may have fetched more transactions since
+	// the first query.
+	primary, err := queryPrimary(ctx, source, holder)
 	if err != nil {
 		return "", err
 	}
-	if n.Inherited, err = s.withUnlogged(ctx, st, n.Inherited); err != nil {
+	if saved.Inherited, err = s.withUnloggedHistory(ctx, st, saved.Inherited); err != nil {
 		return "", err
 	}
-	sameOrigin := heads(h.Base) == "" && h.Base[unlogged] == n.Inherited[unlogged]
-	if heads(has) == "" && !sameOrigin {
-		return "", s.markBroken("This member has no GTID position, and may lack the data that " + h.Member + " had before its first GTID" + rebuild)
+	// A member without GTIDs can follow only if the primary had none at its promotion either, and
+	// both agree on whether tables existed before the first GTID.
+	sameOrigin := formatLastGTIDs(holder.Base) == "" && holder.Base[unloggedHistory] == saved.Inherited[unloggedHistory]
+	if formatLastGTIDs(localPosition) == "" && !sameOrigin {
+		return "", s.recordFollowError("This member has no GTID position, and may lack the data that " +
+			holder.Member + " had before its first GTID" + rebuildAdvice)
 	}
-	mine, theirs := merge(has, n.Inherited), merge(primary.applied(), h.Base)
-	if beyond(mine, theirs) != "" {
-		return s.forked(st, mine, theirs, h)
+	mine, theirs := mergePositions(localPosition, saved.Inherited), mergePositions(primary.appliedPosition(),
+		holder.Base)
+	if formatExtraGTIDs(mine, theirs) != "" {
+		return s.recordDivergence(st, mine, theirs, holder)
 	}
-	// The note is written first, because the next step discards the relay log.
-	next := note{
-		Epoch:           h.Epoch,
-		Address:         h.Address,
-		CatchUpPosition: position(heads(primary.applied())),
+	// The state file is written first, because starting replication discards the relay log.
+	next := savedState{
+		Epoch:           holder.Epoch,
+		Address:         holder.Address,
+		CatchUpPosition: parsePosition(formatLastGTIDs(primary.appliedPosition())),
 		LastOwnSeq:      mine[st.ownHistory()],
-		Inherited:       n.Inherited,
-		FollowError:     n.FollowError,
+		Inherited:       saved.Inherited,
+		FollowError:     saved.FollowError,
 		StartedIn:       st.instance,
 		StoppedIn:       st.instance,
-		TLS:             existingTLS(st, n),
+		TLS:             existingTLS(st, saved),
 	}
-	if err := s.updateNote(func(n *note) { *n = next }); err != nil {
+	if err := s.updateSavedState(func(saved *savedState) { *saved = next }); err != nil {
 		return "", err
 	}
 	if err := start(); err != nil {
 		return "", err
 	}
-	if err := s.updateNote(func(n *note) { n.StoppedIn, n.TLS = "", nil }); err != nil {
+	if err := s.updateSavedState(func(saved *savedState) {
+		saved.StoppedIn = ""
+		saved.TLS = nil
+	}); err != nil {
 		return "", err
 	}
-	now, err := s.awaitReplication(ctx, next.CatchUpPosition)
-	refusal := cmp.Or(now.link["Last_IO_Error"], now.link["Last_SQL_Error"])
+	current, err := s.awaitReplication(ctx, next.CatchUpPosition)
+	refusal := cmp.Or(current.slaveStatus["Last_IO_Error"], current.slaveStatus["Last_SQL_Error"])
 	switch {
 	case err != nil:
 		return "", err
-	case strings.Contains(refusal, "is missing the GTID") && beyond(mine, h.Base) != "": // See skipNumbers.
-		return s.forked(st, mine, h.Base, h)
-	case now.link["Last_IO_Errno"] == notInBinlog:
-		return "", s.markBroken("The primary refuses to replicate to this member" + rebuild + ". Cause: " + refusal)
+	case strings.Contains(refusal, "is missing the GTID") && formatExtraGTIDs(mine, holder.Base) != "":
+		// This member has transactions that the primary lost in a crash. See skipReusableGTIDs.
+		return s.recordDivergence(st, mine, holder.Base, holder)
+	case current.slaveStatus["Last_IO_Errno"] == notInBinlog:
+		return "", s.recordFollowError(
+			"The primary refuses to replicate to this member" + rebuildAdvice + ". Cause: " + refusal,
+		)
 	case refusal != "":
-		return "", fmt.Errorf("replication from %s failed: %s", h.Member, refusal)
+		return "", fmt.Errorf("replication from %s failed: %s", holder.Member, refusal)
 	}
-	return "", s.updateNote(func(n *note) {
-		n.Inherited = merge(next.Inherited, inherited(mine, theirs))
-		n.FollowError = ""
+	return "", s.updateSavedState(func(saved *savedState) {
+		saved.Inherited = mergePositions(next.Inherited, inheritedHistories(mine, theirs))
+		saved.FollowError = ""
 	})
 }
 
-func lookAtPrimary(ctx context.Context, source peerConn, h driver.Holder) (state, error) {
+// queryPrimary returns the state of the lease holder's server. It returns an error if that server
+// does not accept writes yet.
+func queryPrimary(ctx context.Context, source peerConn, holder driver.Holder) (serverState, error) {
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
-	st, err := look(ctx, source.DB)
+	st, err := queryState(ctx, source.DB)
 	if err != nil {
-		return st, fmt.Errorf("cannot configure replication, because the primary %s cannot be queried: %s", h.Member, stable(err))
+		return st, fmt.Errorf("cannot configure replication, because the primary %s cannot be queried: %s",
+			holder.Member, stableErrorText(err))
 	}
-	if !st.primary() {
-		return st, fmt.Errorf("cannot configure replication, because the new primary %s does not accept writes yet", h.Member)
+	if !st.isPrimary() {
+		return st, fmt.Errorf("cannot configure replication, because the new primary %s does not accept writes yet",
+			holder.Member)
 	}
 	return st, nil
 }
 
-// markBroken keeps the member from being promoted, also while no primary can be queried.
-func (s *server) markBroken(problem string) error {
-	return errors.Join(errors.New(problem), s.updateNote(func(n *note) { n.FollowError = problem }))
+// recordFollowError saves problem in the state file, and returns it as an error. The saved problem
+// keeps the member from being promoted, even while no primary can be queried.
+func (s *server) recordFollowError(problem string) error {
+	return errors.Join(errors.New(problem), s.updateSavedState(func(saved *savedState) { saved.FollowError = problem }))
 }
 
-// halt stops replication, and returns a state that no longer changes.
-func (s *server) halt(ctx context.Context, st state, n note) (state, error) {
+// stopReplication stops replication, and returns a state whose position no longer changes. A
+// replica first applies its relay log if it can. A former primary drops its obsolete replication
+// connection.
+func (s *server) stopReplication(ctx context.Context, st serverState, saved savedState) (serverState, error) {
 	var err error
 	switch {
-	case n.WasPromoted:
-		err = s.removeLink(ctx, st)
-	case st.link == nil, st.halted():
+	case saved.WasPromoted:
+		err = s.removeReplication(ctx, st)
+	case st.slaveStatus == nil, st.areBothThreadsStopped():
 	default:
-		// What a delayed or failed applier leaves in the relay log is fetched from the primary again.
-		err = s.updateNote(func(n *note) { n.StoppedIn = st.instance })
-		if err == nil && !st.delayed() {
-			err = s.drain(ctx)
+		// Transactions that a delayed or failed SQL thread leaves in the relay log are fetched from
+		// the primary again.
+		err = s.updateSavedState(func(saved *savedState) { saved.StoppedIn = st.instance })
+		if err == nil && !st.isDelayed() {
+			err = s.drainRelayLog(ctx)
 		}
-		if err == nil || errors.Is(err, errHalted) {
-			err = s.run(ctx, "STOP SLAVE "+st.connection())
+		if err == nil || errors.Is(err, errReplicationStopped) {
+			err = s.execStatements(ctx, "STOP SLAVE "+st.quotedConnectionName())
 		}
 	}
 	if err != nil {
 		return st, err
 	}
-	// A restored backup has no binary log, and the gtid_slave_pos of the server that it was taken from.
-	if at := s.backupPosition(); at != "" && st.link == nil && st.vars["gtid_binlog_state"] == "" {
-		if err := s.run(ctx, "SET GLOBAL gtid_slave_pos = '"+at+"'"); err != nil {
+	// A restored backup has no binary log, and has the gtid_slave_pos of the server that it was
+	// taken from. Replication must start at the position of the backup instead.
+	if at := s.backupPosition(); at != "" && st.slaveStatus == nil && st.vars["gtid_binlog_state"] == "" {
+		if err := s.execStatements(ctx, "SET GLOBAL gtid_slave_pos = '"+at+"'"); err != nil {
 			return st, err
 		}
 	}
-	return s.lookLocal(ctx)
+	return s.queryLocalState(ctx)
 }
 
-func (s *server) removeLink(ctx context.Context, st state) error {
-	if st.link == nil {
+// removeReplication stops and deletes the replication connection, if there is one.
+func (s *server) removeReplication(ctx context.Context, st serverState) error {
+	if st.slaveStatus == nil {
 		return nil
 	}
-	return s.run(ctx, "STOP SLAVE "+st.connection(), "RESET SLAVE "+st.connection()+" ALL")
+	return s.execStatements(ctx, "STOP SLAVE "+st.quotedConnectionName(),
+		"RESET SLAVE "+st.quotedConnectionName()+" ALL")
 }
 
-// forked describes the transactions that only this member has, and marks the member as broken.
-func (s *server) forked(st state, mine, theirs api.Position, h driver.Holder) (lost string, err error) {
-	lost = "transactions " + beyond(mine, theirs)
-	read := "mariadb-binlog -v "
-	if from := heads(shared(mine, theirs)); from != "" {
-		read += "--start-position=" + from + " "
+// recordDivergence excludes this member from promotion, because mine has transactions that theirs
+// lacks. lost names those transactions and the command that reads them from the binary log. The
+// error is never nil, and tells the operator how to repair the member.
+func (s *server) recordDivergence(
+	st serverState, mine, theirs api.Position, holder driver.Holder,
+) (lost string, err error) {
+	lost = "transactions " + formatExtraGTIDs(mine, theirs)
+	readCommand := "mariadb-binlog -v "
+	if from := formatLastGTIDs(commonPosition(mine, theirs)); from != "" {
+		readCommand += "--start-position=" + from + " "
 	}
-	read += st.vars["log_bin_basename"] + ".*[0-9]"
-	problem := fmt.Sprintf("This member has %s that %s lacks. Save those transactions with `%s`%s", lost, h.Member, read, rebuild)
-	return clip(fmt.Sprintf("%s (`%s`)", lost, read)), s.markBroken(problem)
+	readCommand += st.vars["log_bin_basename"] + ".*[0-9]"
+	problem := fmt.Sprintf("This member has %s that %s lacks. Save those transactions with `%s`%s",
+		lost, holder.Member, readCommand, rebuildAdvice)
+	return truncateForReport(fmt.Sprintf("%s (`%s`)", lost, readCommand)), s.recordFollowError(problem)
 }
 
-// startReplication points the default connection at the primary. It replaces a named connection.
-func (s *server) startReplication(ctx context.Context, st state, h driver.Holder, secure *linkTLS, delay string) error {
-	secret, err := password(s.Replication.PasswordFile)
+// startReplication points the default replication connection at the primary, and starts it. It
+// replaces a named connection. sourceTLS is nil for an unencrypted connection, and delay is the
+// value of MASTER_DELAY in seconds.
+func (s *server) startReplication(
+	ctx context.Context, st serverState, holder driver.Holder, sourceTLS *replicationTLS, delay string,
+) error {
+	secret, err := readPassword(s.Replication.PasswordFile)
 	if err != nil {
 		return err
 	}
-	if st.link["Connection_name"] != "" {
-		if err := s.removeLink(ctx, st); err != nil {
+	if st.slaveStatus["Connection_name"] != "" {
+		if err := s.removeReplication(ctx, st); err != nil {
 			return err
 		}
 	}
@@ -237,33 +286,37 @@ func (s *server) startReplication(ctx context.Context, st state, h driver.Holder
 	}
 	// A replica must be semi-synchronous even in an asynchronous pair. Otherwise it ignores its own
 	// transactions, which it has to fetch again after a crash or a restore.
-	if err := s.run(ctx,
+	if err := s.execStatements(ctx,
 		"SET GLOBAL rpl_semi_sync_master_enabled = OFF",
 		"SET GLOBAL rpl_semi_sync_slave_enabled = ON, GLOBAL rpl_semi_sync_slave_kill_conn_timeout = 1",
 	); err != nil {
 		return err
 	}
-	var t linkTLS
-	host := h.Address
-	if secure != nil {
-		t = *secure
+	var tlsSettings replicationTLS
+	host := holder.Address
+	if sourceTLS != nil {
+		tlsSettings = *sourceTLS
 	}
-	if t.Verify && resolvesTo(ctx, t.Host, h.Address) { // The certificate may contain only that name.
-		host = t.Host
+	// The host name is kept if it refers to the primary, whose certificate may contain only that
+	// name.
+	if tlsSettings.Verify && resolvesTo(ctx, tlsSettings.Host, holder.Address) {
+		host = tlsSettings.Host
 	}
-	// Without master_demote_to_slave, a former primary would start where it last was a replica. TLS is
-	// always specified, because its default differs between releases.
+	// Without master_demote_to_slave, a former primary would start where it last was a replica. TLS
+	// is always specified, because its default differs between releases.
 	_, err = s.db.ExecContext(ctx, `CHANGE MASTER TO master_host = ?, master_port = ?, master_user = ?,
 		master_password = ?, master_use_gtid = slave_pos, master_demote_to_slave = 1, master_connect_retry = 1,
 		master_heartbeat_period = 1, master_delay = `+delay+`, master_ssl = ?, master_ssl_verify_server_cert = ?,
 		master_ssl_ca = ?, master_ssl_capath = ?, master_ssl_cert = ?, master_ssl_key = ?`,
-		host, h.Port, s.Replication.User, secret, secure != nil, t.Verify, t.CA, t.CAPath, t.Cert, t.Key)
+		host, holder.Port, s.Replication.User, secret, sourceTLS != nil, tlsSettings.Verify, tlsSettings.CA,
+		tlsSettings.CAPath, tlsSettings.Cert, tlsSettings.Key)
 	if err != nil {
 		return fmt.Errorf("CHANGE MASTER failed: %w", err)
 	}
-	return s.run(ctx, "START SLAVE")
+	return s.execStatements(ctx, "START SLAVE")
 }
 
+// resolvesTo reports whether address is one of the IP addresses of a host name.
 func resolvesTo(ctx context.Context, name, address string) bool {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
@@ -271,14 +324,16 @@ func resolvesTo(ctx context.Context, name, address string) bool {
 	return slices.Contains(addresses, address)
 }
 
-// awaitReplication returns when replication has delivered what is owed or anything at all, or has failed.
-func (s *server) awaitReplication(ctx context.Context, owes api.Position) (st state, err error) {
-	err = until(ctx, func() (bool, error) {
-		st, err = look(ctx, s.db)
-		caughtUp := st.received().Covers(owes) && st.link["Master_Log_File"] != ""
-		flows := st.fetching() && (caughtUp || !st.applied().Covers(st.received()))
-		failed := st.link["Last_IO_Error"]+st.link["Last_SQL_Error"] != ""
-		return flows || failed || st.halted(), err
+// awaitReplication waits until the outcome of starting replication is known, and returns the state
+// at that time. The wait ends when the replica has received catchUpPosition or has new transactions
+// to apply, or when replication has failed or stopped.
+func (s *server) awaitReplication(ctx context.Context, catchUpPosition api.Position) (st serverState, err error) {
+	err = pollUntil(ctx, func() (bool, error) {
+		st, err = queryState(ctx, s.db)
+		caughtUp := st.receivedPosition().Covers(catchUpPosition) && st.slaveStatus["Master_Log_File"] != ""
+		isDelivering := st.isIOThreadRunning() && (caughtUp || !st.appliedPosition().Covers(st.receivedPosition()))
+		failed := st.slaveStatus["Last_IO_Error"]+st.slaveStatus["Last_SQL_Error"] != ""
+		return isDelivering || failed || st.areBothThreadsStopped(), err
 	})
 	return st, err
 }

@@ -9,56 +9,65 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-// A GTID is domain-server-number. In a position its history is "domain-server": after a failover 0-1-13 and 0-2-13 are different
-// transactions, and neither copy covers the other. Within one copy the numbers of a domain only rise (gtid_strict_mode).
+// A MariaDB GTID has the form domain-server-sequence. An [api.Position] maps each history to the
+// highest sequence number in it, and this driver uses "domain-server" as the history. The server ID
+// is included because, after a failover, 0-1-13 and 0-2-13 are different transactions, and neither
+// copy of the data covers the other. Within one copy, the sequence numbers of a domain only rise
+// (gtid_strict_mode).
 
-// unlogged is the history of tables that are older than the first GTID. Without it a full copy would look like an empty one.
-const unlogged = "unlogged"
+// unloggedHistory is the history that stands for tables that are older than the first GTID. Without
+// it, a server with data but no GTID would look like an empty one.
+const unloggedHistory = "unlogged"
 
-// position reads lists of GTIDs, as the server prints them, and keeps the highest number of each history.
-func position(lists ...string) api.Position {
+// parsePosition parses comma-separated lists of GTIDs, as the server prints them. It keeps the
+// highest sequence number of each history.
+func parsePosition(lists ...string) api.Position {
 	p := api.Position{}
 	for gtid := range strings.SplitSeq(strings.Join(lists, ","), ",") {
 		if dash := strings.LastIndexByte(gtid, '-'); dash > 0 {
 			history := strings.TrimSpace(gtid[:dash])
-			n, _ := strconv.ParseUint(gtid[dash+1:], 10, 64) // the server wrote it
-			p[history] = max(p[history], n)
+			seq, _ := strconv.ParseUint(gtid[dash+1:], 10, 64) // The server wrote the number.
+			p[history] = max(p[history], seq)
 		}
 	}
 	return p
 }
 
-func merge(all ...api.Position) api.Position {
-	sum := api.Position{}
+// mergePositions returns a new position with the highest sequence number of each history.
+func mergePositions(all ...api.Position) api.Position {
+	merged := api.Position{}
 	for _, p := range all {
-		for history, n := range p {
-			sum[history] = max(sum[history], n)
+		for history, seq := range p {
+			merged[history] = max(merged[history], seq)
 		}
 	}
-	return sum
+	return merged
 }
 
-func domain(history string) string {
+// domainOf returns the GTID domain of a history. For example, it returns "0" for "0-2".
+func domainOf(history string) string {
 	d, _, _ := strings.Cut(history, "-")
 	return d
 }
 
-// head is the number of the last transaction in the domain of a history.
-func head(p api.Position, history string) (last uint64) {
-	for h, n := range p {
-		if domain(h) == domain(history) {
-			last = max(last, n)
+// lastSeqInDomain returns the highest sequence number that p has in the domain of history, from any
+// server. history may also be a bare domain.
+func lastSeqInDomain(p api.Position, history string) (last uint64) {
+	for other, seq := range p {
+		if domainOf(other) == domainOf(history) {
+			last = max(last, seq)
 		}
 	}
 	return last
 }
 
-// heads writes the last GTID of each domain, as the server and its tools take a position.
-func heads(p api.Position) string {
+// formatLastGTIDs returns the last GTID of each domain, separated by commas. This is the form in
+// which the server and its tools accept a position. The result is "" if p has no GTID.
+func formatLastGTIDs(p api.Position) string {
 	last := map[string]string{}
 	for _, history := range textutil.SortedKeys(p) {
-		if n := p[history]; n > 0 && n == head(p, history) && history != unlogged {
-			last[domain(history)] = fmt.Sprint(history, "-", n)
+		if seq := p[history]; seq > 0 && seq == lastSeqInDomain(p, history) && history != unloggedHistory {
+			last[domainOf(history)] = fmt.Sprint(history, "-", seq)
 		}
 	}
 	var gtids []string
@@ -68,42 +77,55 @@ func heads(p api.Position) string {
 	return strings.Join(gtids, ",")
 }
 
-// shared is what two copies both have.
-func shared(a, b api.Position) api.Position {
+// commonPosition returns the position that both a and b have reached in each history.
+func commonPosition(a, b api.Position) api.Position {
 	both := api.Position{}
-	for history, n := range a {
-		both[history] = min(n, b[history])
+	for history, seq := range a {
+		both[history] = min(seq, b[history])
 	}
 	return both
 }
 
-// beyond words the transactions of mine that are not in theirs, or returns "". A history that theirs does not know at all, and
-// that ended before the last shared transaction, is older than their backup: its rows are there.
-func beyond(mine, theirs api.Position) string {
-	both := shared(mine, theirs)
+// formatExtraGTIDs lists the transactions that mine has and theirs lacks, as in "0-1-11 to 0-1-13".
+// It returns "" if there are none.
+//
+// A history is not listed if theirs does not know it at all and it ended before the last common
+// transaction. Such a history is older than the backup from which the other server was restored, so
+// that server has its rows.
+func formatExtraGTIDs(mine, theirs api.Position) string {
+	both := commonPosition(mine, theirs)
 	var ranges []string
 	for _, history := range textutil.SortedKeys(mine) {
-		last, parted := mine[history], head(both, history)
-		if history == unlogged || last <= theirs[history] || theirs[history] == 0 && last < parted {
+		last := mine[history]
+		lastCommon := lastSeqInDomain(both, history)
+		isCovered := last <= theirs[history]
+		predatesBackup := theirs[history] == 0 && last < lastCommon
+		if history == unloggedHistory || isCovered || predatesBackup {
 			continue
 		}
-		first := min(parted+1, last)
-		for other, n := range mine { // another server's transactions may stand between
-			if domain(other) == domain(history) && n < last {
-				first = max(first, n+1)
+		first := min(lastCommon+1, last)
+		for other, seq := range mine { // The range starts after any earlier transactions of another server.
+			if domainOf(other) == domainOf(history) && seq < last {
+				first = max(first, seq+1)
 			}
 		}
-		ranges = append(ranges, fmt.Sprint(history, "-", first)+textutil.Either(first == last, "", fmt.Sprint(" to ", history, "-", last)))
+		text := fmt.Sprint(history, "-", first)
+		if first != last {
+			text += fmt.Sprint(" to ", history, "-", last)
+		}
+		ranges = append(ranges, text)
 	}
 	return strings.Join(ranges, ", ")
 }
 
-// inherited is what a true copy has without knowing: a backup brings the rows of earlier primaries, but only the last GTID.
-func inherited(mine, theirs api.Position) api.Position {
+// inheritedHistories returns the entries of the primary's position (theirs) whose data a valid
+// replica has although its own GTIDs (mine) do not show it. A restored backup contains the rows
+// that earlier primaries wrote, but records only the last GTID.
+func inheritedHistories(mine, theirs api.Position) api.Position {
 	older := api.Position{}
-	for history, n := range theirs {
-		if history == unlogged || mine[history] < n && n < head(mine, history) {
-			older[history] = n
+	for history, seq := range theirs {
+		if history == unloggedHistory || mine[history] < seq && seq < lastSeqInDomain(mine, history) {
+			older[history] = seq
 		}
 	}
 	return older

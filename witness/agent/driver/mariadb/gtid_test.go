@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestBeyond(t *testing.T) {
+func TestFormatExtraGTIDs(t *testing.T) {
 	for _, c := range []struct{ name, mine, theirs, want, from string }{
 		{"behind", "0-1-9", "0-1-12,0-2-20", "", "0-1-9"},
 		{"the larger number is not the newer", "0-1-13", "0-1-10,0-2-20", "0-1-11 to 0-1-13", "0-1-10"},
@@ -17,13 +17,16 @@ func TestBeyond(t *testing.T) {
 		{"strangers", "0-1-2", "0-2-30", "0-1-1 to 0-1-2", ""},
 		{"empty", "", "0-1-3", "", ""},
 	} {
-		mine, theirs := position(c.mine), position(c.theirs)
-		if got, from := beyond(mine, theirs), heads(shared(mine, theirs)); got != c.want || from != c.from {
+		mine, theirs := parsePosition(c.mine), parsePosition(c.theirs)
+		if got, from := formatExtraGTIDs(mine, theirs), formatLastGTIDs(commonPosition(mine, theirs)); got != c.want ||
+			from != c.from {
 			t.Errorf("%s: %q after %q, want %q after %q", c.name, got, from, c.want, c.from)
 		}
 	}
 }
 
+// TestOptionsAtStart checks how many problems are found in options that would let the server write
+// as soon as it starts.
 func TestOptionsAtStart(t *testing.T) {
 	for options, want := range map[string]int{
 		"--read-only --skip-slave-start":                             0,
@@ -33,13 +36,13 @@ func TestOptionsAtStart(t *testing.T) {
 		"--event-scheduler":                                          2,
 		"--read-only --skip-slave-start --event_scheduler=DISABLED ": 0,
 	} {
-		if got := unsafeAtStart(parseOptions(strings.ReplaceAll(options, " ", "\n"))); len(got) != want {
+		if got := unsafeStartOptions(parseOptions(strings.ReplaceAll(options, " ", "\n"))); len(got) != want {
 			t.Errorf("%s: %q, want %d faults", options, got, want)
 		}
 	}
 }
 
-func TestAllFaultsAtOnce(t *testing.T) {
+func TestNewReportsAllErrors(t *testing.T) {
 	_, err := New(Config{DataDir: "data", SynchronousTimeout: 1, Replication: Replication{Cert: "/c"}})
 	if lines := strings.Count(fmt.Sprint(err), "\n") + 1; lines != 5 {
 		t.Errorf("%d faults, want 5: %v", lines, err)

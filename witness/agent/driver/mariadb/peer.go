@@ -26,119 +26,129 @@ const (
 	peerTimeout = 5 * time.Second
 )
 
-// linkTLS holds the TLS settings of a replication connection.
-type linkTLS struct {
+// replicationTLS holds the TLS settings of a replication connection.
+type replicationTLS struct {
 	CA     string `json:"ca,omitempty"`
 	CAPath string `json:"ca_path,omitempty"`
 	Cert   string `json:"cert,omitempty"`
 	Key    string `json:"key,omitempty"`
 	Verify bool   `json:"verify,omitempty"`
-	Host   string `json:"host,omitempty"` // The name of the source. It is empty for settings from agent.yaml.
+	// Host is the name of the source. It is empty for settings from agent.yaml.
+	Host string `json:"host,omitempty"`
 }
 
 // existingTLS returns the TLS settings with which the server replicates or last replicated, or nil.
-func existingTLS(st state, n note) *linkTLS {
-	if st.link == nil {
-		return n.TLS
+func existingTLS(st serverState, saved savedState) *replicationTLS {
+	if st.slaveStatus == nil {
+		return saved.TLS
 	}
-	if st.link["Master_SSL_Allowed"] != "Yes" {
+	if st.slaveStatus["Master_SSL_Allowed"] != "Yes" {
 		return nil
 	}
-	return &linkTLS{
-		CA:     st.link["Master_SSL_CA_File"],
-		CAPath: st.link["Master_SSL_CA_Path"],
-		Cert:   st.link["Master_SSL_Cert"],
-		Key:    st.link["Master_SSL_Key"],
-		Verify: st.link["Master_SSL_Verify_Server_Cert"] == "Yes",
-		Host:   st.link["Master_Host"],
+	return &replicationTLS{
+		CA:     st.slaveStatus["Master_SSL_CA_File"],
+		CAPath: st.slaveStatus["Master_SSL_CA_Path"],
+		Cert:   st.slaveStatus["Master_SSL_Cert"],
+		Key:    st.slaveStatus["Master_SSL_Key"],
+		Verify: st.slaveStatus["Master_SSL_Verify_Server_Cert"] == "Yes",
+		Host:   st.slaveStatus["Master_Host"],
 	}
 }
 
-// tlsChoices returns the settings to try, in order. nil stands for an unencrypted connection, which
-// is never tried once TLS is configured or in use.
-func (s *server) tlsChoices(st state, n note) []*linkTLS {
+// tlsChoices returns the TLS settings to try for a connection to a member, in order. A nil entry
+// stands for an unencrypted connection, which is never tried once TLS is configured or in use.
+func (s *server) tlsChoices(st serverState, saved savedState) []*replicationTLS {
 	if r := s.Replication; r.CA != "" {
-		return []*linkTLS{{CA: r.CA, Cert: r.Cert, Key: r.Key, Verify: true}}
+		return []*replicationTLS{{CA: r.CA, Cert: r.Cert, Key: r.Key, Verify: true}}
 	}
-	if existing := existingTLS(st, n); existing != nil {
-		return []*linkTLS{existing}
+	if existing := existingTLS(st, saved); existing != nil {
+		return []*replicationTLS{existing}
 	}
-	choices := []*linkTLS{{}, nil}
+	choices := []*replicationTLS{{}, nil}
 	if st.vars["ssl_cert"] != "" { // The account may have REQUIRE X509.
-		choices = append(choices, &linkTLS{Cert: st.vars["ssl_cert"], Key: st.vars["ssl_key"]})
+		choices = append(choices, &replicationTLS{Cert: st.vars["ssl_cert"], Key: st.vars["ssl_key"]})
 	}
 	return choices
 }
 
-// path resolves a file name as the server does.
-func (s *server) path(name string) string {
+// resolvePath resolves a file name as the server does: a relative name is in the data directory.
+func (s *server) resolvePath(name string) string {
 	if filepath.IsAbs(name) {
 		return filepath.Clean(name)
 	}
 	return filepath.Join(s.DataDir, name)
 }
 
-func (s *server) tlsConfig(t *linkTLS, host string) (*tls.Config, error) {
-	c := &tls.Config{ServerName: host, InsecureSkipVerify: true}
-	if t.Cert != "" {
-		pair, err := tls.LoadX509KeyPair(s.path(t.Cert), s.path(cmp.Or(t.Key, t.Cert)))
+// tlsConfig converts replication settings to the agent's TLS configuration for a connection to
+// host. The member's certificate is verified only if the settings ask for that and name a CA.
+func (s *server) tlsConfig(settings *replicationTLS, host string) (*tls.Config, error) {
+	config := &tls.Config{ServerName: host, InsecureSkipVerify: true}
+	if settings.Cert != "" {
+		keyFile := cmp.Or(settings.Key, settings.Cert)
+		pair, err := tls.LoadX509KeyPair(s.resolvePath(settings.Cert), s.resolvePath(keyFile))
 		if err != nil {
 			return nil, err
 		}
-		c.Certificates = []tls.Certificate{pair}
+		config.Certificates = []tls.Certificate{pair}
 	}
-	if !t.Verify || t.CA == "" {
-		return c, nil
+	if !settings.Verify || settings.CA == "" {
+		return config, nil
 	}
-	pem, err := os.ReadFile(s.path(t.CA))
+	pem, err := os.ReadFile(s.resolvePath(settings.CA))
 	if err != nil {
 		return nil, err
 	}
-	c.RootCAs = x509.NewCertPool()
-	c.RootCAs.AppendCertsFromPEM(pem)
-	if t.Host == "" {
-		c.InsecureSkipVerify = false
-		return c, nil
+	config.RootCAs = x509.NewCertPool()
+	config.RootCAs.AppendCertsFromPEM(pem)
+	if settings.Host == "" {
+		config.InsecureSkipVerify = false
+		return config, nil
 	}
 	// MariaDB accepts a name in the certificate's subject, and Go does not. For settings that were
 	// taken from the server, the agent therefore verifies only the chain.
-	c.VerifyConnection = func(cs tls.ConnectionState) error {
-		options := x509.VerifyOptions{Roots: c.RootCAs, Intermediates: x509.NewCertPool()}
+	config.VerifyConnection = func(cs tls.ConnectionState) error {
+		options := x509.VerifyOptions{Roots: config.RootCAs, Intermediates: x509.NewCertPool()}
 		for _, cert := range cs.PeerCertificates[1:] {
 			options.Intermediates.AddCert(cert)
 		}
 		_, err := cs.PeerCertificates[0].Verify(options)
 		return err
 	}
-	return c, nil
+	return config, nil
 }
 
-// peerConn is a connection to a member with the replication account.
+// peerConn is a connection to a member with the replication account. tls holds the settings that
+// worked, and is nil if the connection is unencrypted.
 type peerConn struct {
 	*sql.DB
-	tls *linkTLS
+	tls *replicationTLS
 }
 
-// connectPeer logs in to a member. st and n describe the local server. The caller closes the result.
-func (s *server) connectPeer(ctx context.Context, address string, st state, n note) (peerConn, error) {
+// connectPeer logs in to a member with the replication account, and tries each of the TLS choices
+// in turn. If all fail, it returns the first error. st and saved describe the local server. The
+// caller closes the result.
+func (s *server) connectPeer(ctx context.Context, address string, st serverState, saved savedState) (peerConn, error) {
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
 	host, _, _ := net.SplitHostPort(address) // The callers build it with JoinHostPort.
 	var firstErr error
-	choices := s.tlsChoices(st, n)
+	choices := s.tlsChoices(st, saved)
 	for _, choice := range choices {
-		c := mysql.NewConfig()
-		c.Net, c.Addr, c.User, c.DialFunc = "tcp", address, s.Replication.User, dialAsAgent
+		config := mysql.NewConfig()
+		config.Net = "tcp"
+		config.Addr = address
+		config.User = s.Replication.User
+		config.DialFunc = dialAsAgent
 		var err error
 		if choice != nil {
-			if c.TLS, err = s.tlsConfig(choice, host); err != nil {
+			if config.TLS, err = s.tlsConfig(choice, host); err != nil {
 				return peerConn{}, cmp.Or(firstErr, err)
 			}
 		}
-		// An aborted handshake would count towards the server's max_connect_errors.
-		c.AllowFallbackToPlaintext = slices.Contains(choices, nil)
-		db := open(c, s.Replication.PasswordFile)
-		status, err := show(ctx, db, "SHOW SESSION STATUS LIKE 'Ssl_cipher'")
+		// An aborted handshake would count toward the server's max_connect_errors.
+		config.AllowFallbackToPlaintext = slices.Contains(choices, nil)
+		db := openDB(config, s.Replication.PasswordFile)
+		status, err := queryNameValues(ctx, db, "SHOW SESSION STATUS LIKE 'Ssl_cipher'")
 		if err == nil && status["Ssl_cipher"] == "" {
 			return peerConn{db, nil}, nil
 		} else if err == nil {
@@ -153,15 +163,18 @@ func (s *server) connectPeer(ctx context.Context, address string, st state, n no
 	return peerConn{}, firstErr
 }
 
-// peer returns a connection to a member that stays open between calls.
-func (s *server) peer(ctx context.Context, address string, st state, n note) (*sql.DB, error) {
+// cachedPeerConn returns a connection to a member that stays open between calls, and reconnects if
+// that connection is broken. The caller must not close the result.
+func (s *server) cachedPeerConn(
+	ctx context.Context, address string, st serverState, saved savedState,
+) (*sql.DB, error) {
 	s.mu.Lock()
 	conn, known := s.peers[address]
 	s.mu.Unlock()
 	if known && conn.PingContext(ctx) == nil {
 		return conn.DB, nil
 	}
-	conn, err := s.connectPeer(ctx, address, st, n)
+	conn, err := s.connectPeer(ctx, address, st, saved)
 	if err != nil {
 		return nil, err
 	}
@@ -178,6 +191,7 @@ func (s *server) peer(ctx context.Context, address string, st state, n note) (*s
 	return conn.DB, nil
 }
 
+// endpointAddress returns the first address of a member with its port, as host:port.
 func endpointAddress(e api.Endpoint) string {
 	var host string
 	if len(e.Addresses) > 0 {
@@ -186,13 +200,17 @@ func endpointAddress(e api.Endpoint) string {
 	return net.JoinHostPort(host, strconv.Itoa(int(cmp.Or(e.Port, defaultPort))))
 }
 
-// Agents connect from a privileged source port, as NFS clients do. A closed server admits these ports,
-// and can thereby tell an agent from an application on the same host.
+// Agents connect from a privileged source port in this range, as NFS clients do. The firewall of a
+// server that blocks clients accepts these ports, and can thereby tell an agent from an application
+// on the same host.
 const (
 	firstAgentPort = 665
 	lastAgentPort  = 1023
 )
 
+// dialAsAgent connects from a random source port in the agents' range, so that the firewall of a
+// replica accepts the connection. It falls back to an ordinary port if the agent may not bind such
+// a port, or finds no free one.
 func dialAsAgent(ctx context.Context, network, address string) (net.Conn, error) {
 	for range 32 {
 		port := firstAgentPort + rand.N(lastAgentPort-firstAgentPort+1)
@@ -212,13 +230,15 @@ func dialAsAgent(ctx context.Context, network, address string) (net.Conn, error)
 	return new(net.Dialer).DialContext(ctx, network, address)
 }
 
+// isDialError reports whether err means that no connection could be established.
 func isDialError(err error) bool {
 	var op *net.OpError
 	return errors.As(err, &op) && op.Op == "dial"
 }
 
-// stable returns the text of an error without the source port, which changes with every attempt.
-func stable(err error) string {
+// stableErrorText returns the text of an error without the source port, which changes with every
+// attempt.
+func stableErrorText(err error) string {
 	var op *net.OpError
 	if errors.As(err, &op) {
 		return op.Err.Error()

@@ -11,16 +11,24 @@ import (
 	"github.com/quorate/quorate/witness/agent/driver"
 )
 
-// Promote applies the relay log and opens the server. STOP SLAVE is left to Tend, because it takes
-// 2 to 5 s on a semi-synchronous replica whose source is unreachable.
+// Promote applies the relay log and opens the server for writes. STOP SLAVE is left to Reconcile,
+// because it takes 2 to 5 s on a semi-synchronous replica whose source is unreachable.
+//
+// The error wraps [driver.ErrNotPromoted] only if the server has certainly not accepted writes,
+// because the former primary may then be promoted again.
 func (s *server) Promote(ctx context.Context, _ driver.Holder) error {
-	st, err := s.lookLocal(ctx)
+	st, err := s.queryLocalState(ctx)
 	if err == nil {
 		err = s.preparePromotion(ctx, st)
 	}
-	if err = cmp.Or(err, ctx.Err()); err != nil {
+	// The context ends with the lease, and the server must not become writable without the lease.
+	if err == nil {
+		err = ctx.Err()
+	}
+	if err != nil {
 		// A server that was not queried may be a running primary whose agent has just started.
-		if st.primary() || st.vars == nil && !s.wasReadOnly.Load() {
+		roleUnknown := st.vars == nil && !s.wasReadOnly.Load()
+		if st.isPrimary() || roleUnknown {
 			return err
 		}
 		return fmt.Errorf("%w. Cause: %w", driver.ErrNotPromoted, err)
@@ -31,143 +39,158 @@ func (s *server) Promote(ctx context.Context, _ driver.Holder) error {
 	if !s.runsEvents(st) {
 		return nil
 	}
-	return s.run(ctx, "SET GLOBAL event_scheduler = ON")
+	return s.execStatements(ctx, "SET GLOBAL event_scheduler = ON")
 }
 
-// preparePromotion does all steps of a promotion that come before the server accepts writes.
-func (s *server) preparePromotion(ctx context.Context, st state) error {
-	n, err := s.readNote()
+// preparePromotion does all steps of a promotion that come before the server accepts writes. It
+// turns off waiting for replicas, applies the relay log, ends sessions that hold locks, records the
+// promotion in the state file, and enables scheduled events.
+func (s *server) preparePromotion(ctx context.Context, st serverState) error {
+	saved, err := s.readSavedState()
 	if err != nil {
 		return err
 	}
 	if err := s.SetAlone(ctx, true); err != nil {
 		return err
 	}
-	inherited, err := s.withUnlogged(ctx, st, n.Inherited)
+	inherited, err := s.withUnloggedHistory(ctx, st, saved.Inherited)
 	if err != nil {
 		return err
 	}
-	follows := st.link != nil && !n.WasPromoted
-	if follows && !st.primary() {
+	follows := st.slaveStatus != nil && !saved.WasPromoted
+	if follows && !st.isPrimary() {
 		if err := s.drainDespiteLocks(ctx); err != nil {
 			return err
 		}
 	}
-	if !st.primary() && s.isLocked(ctx) {
+	if !st.isPrimary() && s.mayHoldBlockingLock(ctx) {
 		if err := s.killClients(ctx); err != nil {
 			return err
 		}
 	}
-	if !n.WasPromoted {
-		next := note{WasPromoted: true, Inherited: inherited, TLS: existingTLS(st, n), SkipReason: n.SkipReason}
-		next.Anchor, _ = s.newAnchor(st) // Tend tries again, and reports the error.
-		if err := s.updateNote(func(n *note) { *n = next }); err != nil {
+	if !saved.WasPromoted {
+		next := savedState{
+			WasPromoted: true,
+			Inherited:   inherited,
+			TLS:         existingTLS(st, saved),
+			SkipReason:  saved.SkipReason,
+		}
+		next.Anchor, _ = s.newAnchor(st) // Reconcile tries again, and reports the error.
+		if err := s.updateSavedState(func(saved *savedState) { *saved = next }); err != nil {
 			return err
 		}
 	}
 	if err := s.enableEvents(ctx, st); err != nil {
 		return err
 	}
-	if follows || st.primary() {
+	if follows || st.isPrimary() {
 		return nil
 	}
-	return s.skipNumbers(ctx, st)
+	return s.skipReusableGTIDs(ctx, st)
 }
 
-// lockPatience is how long a promotion waits for the relay log before it suspects a client's lock.
-const lockPatience = 3 * time.Second
+// drainTimeBeforeKill is how long a promotion waits for the relay log to be applied before it
+// suspects a client's lock.
+const drainTimeBeforeKill = 3 * time.Second
 
-// drainDespiteLocks is like drain, but ends the sessions of clients if it takes long. A backup would
-// otherwise keep the cluster without a primary until it has finished.
+// drainDespiteLocks is like drainRelayLog, but ends the sessions of clients if applying the log
+// takes long. A backup would otherwise keep the cluster without a primary until the backup has
+// finished.
 func (s *server) drainDespiteLocks(ctx context.Context) error {
-	patient, cancel := context.WithTimeout(ctx, lockPatience)
+	firstAttempt, cancel := context.WithTimeout(ctx, drainTimeBeforeKill)
 	defer cancel()
-	if err := s.drain(patient); err == nil || patient.Err() == nil || ctx.Err() != nil {
+	if err := s.drainRelayLog(firstAttempt); err == nil || firstAttempt.Err() == nil || ctx.Err() != nil {
 		return err
 	}
 	if err := s.killClients(ctx); err != nil {
 		return err
 	}
-	return s.drain(ctx)
+	return s.drainRelayLog(ctx)
 }
 
-// isLocked reports whether a session may hold a table lock or a global lock that would block writes
-// after the promotion. The server does not tell a locked table from one that is being read.
-func (s *server) isLocked(ctx context.Context) bool {
-	ctx, cancel := share(ctx, time.Second)
+// mayHoldBlockingLock reports whether a session may hold a table lock or a global lock that would
+// block writes after the promotion. The server does not distinguish a locked table from one that is
+// being read, so any table in use counts.
+func (s *server) mayHoldBlockingLock(ctx context.Context) bool {
+	ctx, cancel := withPartialTimeout(ctx, time.Second)
 	defer cancel()
-	used, _ := first(ctx, s.db, "SHOW OPEN TABLES WHERE In_use > 0 AND `Database` NOT IN "+systemSchemas)
-	return used != nil || is(s.probeCommit(ctx), lockWaitTimeout)
+	used, _ := queryFirstRow(ctx, s.db, "SHOW OPEN TABLES WHERE In_use > 0 AND `Database` NOT IN "+systemSchemas)
+	return used != nil || hasErrorNumber(s.probeCommit(ctx), lockWaitTimeout)
 }
 
 // killClients ends all sessions except those of replication and of this agent.
 func (s *server) killClients(ctx context.Context) error {
-	return s.kill(ctx, clientSessions+" AND NOT IS_USED_LOCK(CONCAT("+agentLock+", ID)) <=> ID")
+	return s.killSessions(ctx, clientSessions+" AND NOT IS_USED_LOCK(CONCAT("+agentLock+", ID)) <=> ID")
 }
 
-// drain stops the I/O thread, and waits until the relay log is applied. The SQL thread must keep
-// running, because MariaDB discards the relay log when replication starts with both threads stopped.
-func (s *server) drain(ctx context.Context) error {
-	st, err := s.lookLocal(ctx)
+// drainRelayLog stops the I/O thread, and waits until the relay log is applied, so that no received
+// transaction is lost. The SQL thread must keep running, because MariaDB discards the relay log
+// when replication starts with both threads stopped.
+func (s *server) drainRelayLog(ctx context.Context) error {
+	st, err := s.queryLocalState(ctx)
 	if err == nil {
-		err = s.updateNote(func(n *note) { n.StoppedIn = st.instance })
+		err = s.updateSavedState(func(saved *savedState) { saved.StoppedIn = st.instance })
 	}
-	if err == nil && !st.halted() {
-		err = s.run(ctx, "START SLAVE "+st.connection()+" SQL_THREAD")
-	}
-	if err == nil {
-		err = s.kill(ctx, "COMMAND = 'Slave_IO'")
+	if err == nil && !st.areBothThreadsStopped() {
+		err = s.execStatements(ctx, "START SLAVE "+st.quotedConnectionName()+" SQL_THREAD")
 	}
 	if err == nil {
-		err = until(ctx, func() (bool, error) {
-			now, err := look(ctx, s.db)
+		err = s.killSessions(ctx, "COMMAND = 'Slave_IO'")
+	}
+	if err == nil {
+		err = pollUntil(ctx, func() (bool, error) {
+			now, err := queryState(ctx, s.db)
 			if err != nil {
 				return false, err
 			}
-			if st = now; st.applied().Covers(st.received()) {
+			if st = now; st.appliedPosition().Covers(st.receivedPosition()) {
 				return true, nil
 			}
-			if !st.applying() {
-				cause := cmp.Or(st.link["Last_SQL_Error"], "the SQL thread is not running")
-				return false, fmt.Errorf("%w (%s)", errHalted, cause)
+			if !st.isSQLThreadRunning() {
+				cause := cmp.Or(st.slaveStatus["Last_SQL_Error"], "the SQL thread is not running")
+				return false, fmt.Errorf("%w (%s)", errReplicationStopped, cause)
 			}
 			return false, nil
 		})
 	}
 	if err != nil {
-		return fmt.Errorf("the replica has not applied its whole relay log. It has received GTID %s but applied only %s. Cause: %w",
-			heads(st.received()), heads(st.applied()), err)
+		return fmt.Errorf("the replica has not applied its whole relay log. "+
+			"It has received GTID %s but applied only %s. Cause: %w",
+			formatLastGTIDs(st.receivedPosition()), formatLastGTIDs(st.appliedPosition()), err)
 	}
 	return nil
 }
 
-var errHalted = errors.New("replication has stopped")
+var errReplicationStopped = errors.New("replication has stopped")
 
-// skipNumbers leaves a gap in the GTIDs of a primary that is promoted again. Crash recovery removes
-// the commits that were waiting for a replica, at most one per session, and their GTIDs would be used
-// again. A replica that had received them would then continue with different rows and no error. With
-// the gap, that replica requests a GTID that does not exist, and is refused.
-func (s *server) skipNumbers(ctx context.Context, st state) error {
-	if file, err := s.options(ctx, optionsMaxAge); err == nil && !truncates(file, st.vars["version"]) {
+// skipReusableGTIDs makes a primary that is promoted again jump over a range of GTID sequence
+// numbers. Crash recovery removes the commits that were waiting for a replica, at most one per
+// session, and their GTIDs would be used again. A replica that had received them would then
+// continue with different rows and no error. After the jump, that replica requests a GTID that does
+// not exist, and is refused.
+func (s *server) skipReusableGTIDs(ctx context.Context, st serverState) error {
+	file, err := s.readOptionFiles(ctx, optionsMaxAge)
+	if err == nil && !truncatesBinlogOnRecovery(file, st.vars["version"]) {
 		return nil
 	}
 	sessions, _ := strconv.ParseUint(st.vars["max_connections"], 10, 64) // The server wrote the number.
-	own := st.vars["gtid_domain_id"]
-	return s.logGap(ctx, own, head(st.applied(), own)+sessions+1000)
+	ownDomain := st.vars["gtid_domain_id"]
+	return s.jumpToSeq(ctx, ownDomain, lastSeqInDomain(st.appliedPosition(), ownDomain)+sessions+1000)
 }
 
-// gapStatement changes nothing, but is written to the binary log.
-const gapStatement = "DROP PROCEDURE IF EXISTS mysql.quorate_gap"
+// seqJumpStatement changes nothing, but is written to the binary log.
+const seqJumpStatement = "DROP PROCEDURE IF EXISTS mysql.quorate_gap"
 
-// logGap writes an empty transaction with the given sequence number.
-func (s *server) logGap(ctx context.Context, domain string, number uint64) error {
+// jumpToSeq logs an empty transaction with the given sequence number, so that later GTIDs in the
+// domain continue from that number.
+func (s *server) jumpToSeq(ctx context.Context, domain string, number uint64) error {
 	conn, err := s.db.Conn(ctx)
 	if err != nil {
 		return err
 	}
-	defer discard(conn)
+	defer discardConn(conn)
 	settings := fmt.Sprintf("SET sql_log_bin = 1, gtid_domain_id = %s", domain)
-	for _, text := range []string{settings, fmt.Sprint("SET gtid_seq_no = ", number), gapStatement} {
+	for _, text := range []string{settings, fmt.Sprint("SET gtid_seq_no = ", number), seqJumpStatement} {
 		if _, err := conn.ExecContext(ctx, text); err != nil {
 			return fmt.Errorf("`%s` failed: %w", text, err)
 		}
@@ -175,18 +198,19 @@ func (s *server) logGap(ctx context.Context, domain string, number uint64) error
 	return nil
 }
 
-// Demote closes the port, sets read_only and ends the sessions of clients. read_only waits for every
-// running write and LOCK TABLES, so the sessions that block it are killed after a moment.
+// Demote blocks new clients, sets read_only and ends the sessions of clients. Setting read_only
+// waits for every running write and LOCK TABLES, so the sessions that block it are killed after a
+// moment.
 func (s *server) Demote(ctx context.Context) error {
-	st, err := s.lookLocal(ctx)
+	st, err := s.queryLocalState(ctx)
 	if err != nil {
 		return err
 	}
-	s.closeRunning(ctx, st)
+	s.blockClientsForDemotion(ctx, st)
 	if err := s.stopEvents(ctx, st); err != nil {
 		return err
 	}
-	if s.checkDisks(st) != "" {
+	if s.checkDisks(st) != nil {
 		// A commit that waits for disk space cannot be killed. Fail early, so that Stop follows.
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, 2*time.Second)
@@ -197,60 +221,67 @@ func (s *server) Demote(ctx context.Context) error {
 		return err
 	}
 	defer conn.Close()
-	var own string
-	if err := conn.QueryRowContext(ctx, "SELECT CONNECTION_ID()").Scan(&own); err != nil {
+	var sessionID string
+	if err := conn.QueryRowContext(ctx, "SELECT CONNECTION_ID()").Scan(&sessionID); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
-	defer cancel() // before Close, which waits for the statement
-	closed := make(chan error, 1)
+	defer cancel() // This runs before conn.Close, which waits for the running statement.
+	readOnlyResult := make(chan error, 1)
 	go func() {
 		_, err := conn.ExecContext(ctx, "SET GLOBAL read_only = ON")
-		closed <- err
+		readOnlyResult <- err
 	}()
 	for {
 		select {
-		case err := <-closed:
+		case err := <-readOnlyResult:
 			if err != nil {
 				return fmt.Errorf("read_only could not be set, because writes are still running or waiting: %w", err)
 			}
-			return s.disconnect(ctx, own)
+			return s.disconnectClients(ctx, sessionID)
 		case <-time.After(100 * time.Millisecond):
 		}
-		// One session waits for the replica on behalf of a whole commit group. If it is killed, the other
-		// commits are acknowledged. While a session waits, only killing the server is safe.
-		if counters, err := s.counters(ctx); err == nil && counters["Rpl_semi_sync_master_wait_sessions"] == "0" {
-			_ = s.disconnect(ctx, own) // the next turn tries again
+		// One session waits for the replica on behalf of a whole commit group. If it is killed, the
+		// other commits are acknowledged. While a session waits, only killing the server is safe.
+		counters, err := s.querySemiSyncCounters(ctx)
+		if err == nil && counters["Rpl_semi_sync_master_wait_sessions"] == "0" {
+			_ = s.disconnectClients(ctx, sessionID) // The next iteration tries again.
 		}
 	}
 }
 
-func (s *server) stopEvents(ctx context.Context, st state) error {
+// stopEvents turns the event scheduler off if it is running.
+func (s *server) stopEvents(ctx context.Context, st serverState) error {
 	if st.vars["event_scheduler"] != "ON" {
 		return nil
 	}
-	return s.run(ctx, "SET GLOBAL event_scheduler = OFF")
+	return s.execStatements(ctx, "SET GLOBAL event_scheduler = OFF")
 }
 
-// clientSessions excludes replication, because the next primary may still have something to fetch.
+// clientSessions is an SQL condition that selects the sessions of clients from the process list. It
+// excludes replication, because the next primary may still have something to fetch.
 const clientSessions = "USER <> 'system user' AND COMMAND NOT IN ('Binlog Dump', 'Daemon')"
 
-// disconnect kills the sessions of all clients. It keeps the idle sessions of the agent.
-func (s *server) disconnect(ctx context.Context, spare string) error {
-	return s.kill(ctx, "ID NOT IN (CONNECTION_ID(), "+spare+") AND "+clientSessions+
+// disconnectClients kills the sessions of all clients. It spares the session keepSessionID and the
+// idle sessions of the agent.
+func (s *server) disconnectClients(ctx context.Context, keepSessionID string) error {
+	return s.killSessions(ctx, "ID NOT IN (CONNECTION_ID(), "+keepSessionID+") AND "+clientSessions+
 		" AND NOT (COMMAND = 'Sleep' AND IS_USED_LOCK(CONCAT("+agentLock+", ID)) <=> ID)")
 }
 
-func (s *server) kill(ctx context.Context, where string) error {
+// killSessions kills the sessions in the process list that match an SQL condition. A session that
+// has already ended is not an error.
+func (s *server) killSessions(ctx context.Context, where string) error {
 	conn, err := s.db.Conn(ctx)
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
-	sessions, err := query(ctx, conn, "SELECT ID FROM information_schema.PROCESSLIST WHERE "+where)
+	sessions, err := queryRows(ctx, conn, "SELECT ID FROM information_schema.PROCESSLIST WHERE "+where)
 	for _, session := range sessions {
-		if _, err := conn.ExecContext(ctx, "KILL CONNECTION "+session["ID"]); err != nil && !is(err, unknownThread) {
-			return err
+		_, killErr := conn.ExecContext(ctx, "KILL CONNECTION "+session["ID"])
+		if killErr != nil && !hasErrorNumber(killErr, unknownThread) {
+			return killErr
 		}
 	}
 	return err

@@ -10,12 +10,12 @@ import (
 
 const systemSchemas = "('mysql', 'sys', 'information_schema', 'performance_schema')"
 
-const memoryTables = "SELECT TABLE_SCHEMA AS db, TABLE_NAME AS name FROM information_schema.TABLES " +
+const memoryTablesQuery = "SELECT TABLE_SCHEMA AS db, TABLE_NAME AS name FROM information_schema.TABLES " +
 	"WHERE ENGINE = 'MEMORY' AND TABLE_SCHEMA NOT IN " + systemSchemas + " ORDER BY 1, 2"
 
-// readOnlyBypasses lists the accounts, routines and views that can write although read_only is set.
-// It is used only for a warning, and does not resolve roles.
-const readOnlyBypasses = `WITH admins AS (
+// readOnlyBypassesQuery lists the accounts, routines and views that can write although read_only is
+// set. It is used only for a warning, and does not resolve roles.
+const readOnlyBypassesQuery = `WITH admins AS (
 		SELECT REPLACE(GRANTEE, '''', '') AS account FROM information_schema.USER_PRIVILEGES
 		WHERE PRIVILEGE_TYPE = 'READ_ONLY ADMIN')
 	SELECT CONCAT(ROUTINE_SCHEMA, '.', ROUTINE_NAME) AS name FROM information_schema.ROUTINES
@@ -27,15 +27,16 @@ const readOnlyBypasses = `WITH admins AS (
 	UNION SELECT account FROM admins WHERE SUBSTRING_INDEX(account, '@', -1) NOT IN ('localhost', '127.0.0.1', '::1')
 	ORDER BY 1`
 
-// inspection is the state of the schema checks, which can be slow on a server with many tables.
-type inspection struct {
+// schemaInspection is the state of the schema checks, which can be slow on a server with many
+// tables.
+type schemaInspection struct {
 	running  bool
 	due      time.Time
 	warnings []string
 }
 
-// schemaWarnings returns the latest results. It starts a new inspection in the background when one is
-// due, and waits only briefly for it.
+// schemaWarnings returns the results of the latest schema inspection. It starts a new inspection in
+// the background when one is due, and waits only briefly for that inspection.
 func (s *server) schemaWarnings(ctx context.Context) []string {
 	s.mu.Lock()
 	start := !s.inspection.running && time.Now().After(s.inspection.due)
@@ -47,7 +48,7 @@ func (s *server) schemaWarnings(ctx context.Context) []string {
 			defer close(done)
 			s.inspectSchema()
 		})
-		ctx, cancel := share(ctx, 500*time.Millisecond)
+		ctx, cancel := withPartialTimeout(ctx, 500*time.Millisecond)
 		defer cancel()
 		select {
 		case <-done:
@@ -59,6 +60,8 @@ func (s *server) schemaWarnings(ctx context.Context) []string {
 	return s.inspection.warnings
 }
 
+// inspectSchema refreshes the stored warnings, and schedules the next inspection. The interval
+// grows with the time that the inspection took, which limits the load on the server.
 func (s *server) inspectSchema() {
 	started := time.Now()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
@@ -73,8 +76,10 @@ func (s *server) inspectSchema() {
 	}
 }
 
+// findSchemaWarnings warns about MEMORY tables and about a failure to block clients. If any client
+// can reach a replica, it also lists the ways in which that client could write despite read_only.
 func (s *server) findSchemaWarnings(ctx context.Context) (warnings []string, err error) {
-	tables, err := query(ctx, s.db, memoryTables)
+	tables, err := queryRows(ctx, s.db, memoryTablesQuery)
 	if err != nil {
 		return nil, err
 	}
@@ -86,34 +91,38 @@ func (s *server) findSchemaWarnings(ctx context.Context) (warnings []string, err
 		warnings = append(warnings, "MEMORY tables lose their rows when a member restarts, which can stop "+
 			"replication. On the primary, convert these tables to InnoDB: "+textutil.JoinFirst(names, 8))
 	}
-	failure := s.gateFailure()
-	if failure != "" {
-		warnings = append(warnings, "The agent cannot block client connections to a replica, so only read_only prevents "+
-			"writes. Run the agent as root on a kernel with nftables. Cause: "+failure)
+	blockErr := s.checkCanBlockClients()
+	if blockErr != nil {
+		warnings = append(warnings,
+			"The agent cannot block client connections to a replica, so only read_only prevents "+
+				"writes. Run the agent as root on a kernel with nftables. Cause: "+blockErr.Error())
 	}
-	if failure == "" && len(s.replicaClients) == 0 {
+	if blockErr == nil && len(s.replicaClients) == 0 {
 		return warnings, nil
 	}
-	bypasses, err := query(ctx, s.db, readOnlyBypasses)
+	bypasses, err := queryRows(ctx, s.db, readOnlyBypassesQuery)
 	names = nil
 	for _, bypass := range bypasses {
 		names = append(names, bypass["name"])
 	}
 	if len(names) > 0 {
-		warnings = append(warnings, "Clients that reach a replica can write to it despite read_only. They can use these privileged "+
-			"accounts, routines and views: "+textutil.JoinFirst(names, 8)+". On the primary only, revoke READ_ONLY ADMIN "+
-			"from those accounts, or change the definer of those routines and views")
+		warnings = append(warnings,
+			"Clients that reach a replica can write to it despite read_only. They can use these privileged "+
+				"accounts, routines and views: "+textutil.JoinFirst(names, 8)+
+				". On the primary only, revoke READ_ONLY ADMIN "+
+				"from those accounts, or change the definer of those routines and views")
 	}
 	return warnings, err
 }
 
-// openMemoryTables reads each MEMORY table in a session without binary logging. The first session that
-// opens such a table after a restart logs that it is empty, and that GTID would make a replica diverge.
+// openMemoryTables reads each MEMORY table in a session without binary logging. The first session
+// that opens such a table after a restart logs that it is empty, and that GTID would make a replica
+// diverge.
 func (s *server) openMemoryTables(ctx context.Context) error {
-	tables, err := query(ctx, s.db, memoryTables)
+	tables, err := queryRows(ctx, s.db, memoryTablesQuery)
 	for _, table := range tables {
-		text := "SELECT 1 FROM " + quote(table["db"]) + "." + quote(table["name"]) + " LIMIT 1"
-		if _, err := query(ctx, s.db, text); err != nil && !is(err, noSuchTable) {
+		text := "SELECT 1 FROM " + quoteIdentifier(table["db"]) + "." + quoteIdentifier(table["name"]) + " LIMIT 1"
+		if _, err := queryRows(ctx, s.db, text); err != nil && !hasErrorNumber(err, noSuchTable) {
 			return err
 		}
 	}

@@ -22,15 +22,18 @@ func (unsupportedError) Unwrap() error { return driver.ErrRefused }
 
 const errGalera = unsupportedError("the server is a Galera node (wsrep_on)")
 
+// isOtherProduct reports whether a version string is known and is not that of MariaDB.
 func isOtherProduct(version string) bool {
 	return version != "" && !strings.Contains(version, "MariaDB")
 }
 
+// checkSupported returns an [unsupportedError] unless the global variables are those of MariaDB
+// 10.11 or later without Galera.
 func checkSupported(vars row) error {
 	switch version := vars["version"]; {
 	case isOtherProduct(version):
 		return unsupportedError("the server is Oracle MySQL or Percona Server " + version)
-	case older(version, 10, 11, 0):
+	case isOlderThan(version, 10, 11, 0):
 		return unsupportedError("the server is MariaDB version " + version)
 	case vars["wsrep_on"] == "ON":
 		return errGalera
@@ -38,8 +41,9 @@ func checkSupported(vars row) error {
 	return nil
 }
 
-// recommended lists the settings that cause a warning if they have none of the given values.
-var recommended = []struct {
+// recommendedSettings lists the settings that cause a warning if they have none of the given
+// values.
+var recommendedSettings = []struct {
 	name   string
 	values []string // The first value is the recommended one.
 	risk   string
@@ -49,16 +53,21 @@ var recommended = []struct {
 	{"innodb_flush_log_at_trx_commit", []string{"3", "1"}, "A power loss can lose acknowledged commits"},
 }
 
-// parseOptions reads what my_print_defaults prints. Names get underscores, and switches the values ON and OFF.
+// parseOptions parses the output of my_print_defaults, and spells the options like global
+// variables: names get underscores, values are in upper case, and Boolean options become ON or OFF.
+// The last occurrence of an option wins.
 func parseOptions(out string) row {
 	file := row{}
 	for line := range strings.Lines(out) {
-		name, value, valued := strings.Cut(strings.TrimSpace(line), "=")
-		name = strings.TrimPrefix(strings.ReplaceAll(strings.TrimPrefix(name, "--"), "-", "_"), "loose_")
+		name, value, hasValue := strings.Cut(strings.TrimSpace(line), "=")
+		name = strings.TrimPrefix(name, "--")
+		name = strings.ReplaceAll(name, "-", "_")
+		name = strings.TrimPrefix(name, "loose_")
 		switch value = strings.ToUpper(value); {
-		case !valued && (name == "skip_read_only" || name == "disable_read_only"):
-			name, value = "read_only", "OFF"
-		case !valued, value == "1", value == "TRUE":
+		case !hasValue && (name == "skip_read_only" || name == "disable_read_only"):
+			name = "read_only"
+			value = "OFF"
+		case !hasValue, value == "1", value == "TRUE":
 			value = "ON"
 		case value == "0", value == "FALSE":
 			value = "OFF"
@@ -68,32 +77,41 @@ func parseOptions(out string) row {
 	return file
 }
 
-// truncates reports whether crash recovery removes uncommitted transactions from the binary log. Up to
-// 10.11.8, rpl_semi_sync_slave_enabled also had that effect.
-func truncates(file row, version string) bool {
-	return file["init_rpl_role"] == "SLAVE" || file["rpl_semi_sync_slave_enabled"] == "ON" && older(version, 10, 11, 9)
+// truncatesBinlogOnRecovery reports whether, with the options in file, crash recovery removes
+// uncommitted transactions from the binary log. init_rpl_role=SLAVE has that effect, and so did
+// rpl_semi_sync_slave_enabled up to MariaDB 10.11.8.
+func truncatesBinlogOnRecovery(file row, version string) bool {
+	if file["init_rpl_role"] == "SLAVE" {
+		return true
+	}
+	return file["rpl_semi_sync_slave_enabled"] == "ON" && isOlderThan(version, 10, 11, 9)
 }
 
-func older(version string, than ...int) bool {
+// isOlderThan reports whether version is below the given major, minor and patch numbers.
+func isOlderThan(version string, than ...int) bool {
 	v := make([]int, 3)
-	_, _ = fmt.Sscanf(version, "%d.%d.%d", &v[0], &v[1], &v[2]) // what is no version is old
+	_, _ = fmt.Sscanf(version, "%d.%d.%d", &v[0], &v[1], &v[2]) // An unreadable version counts as old.
 	return slices.Compare(v, than) < 0
 }
 
-// unsafeAtStart lists the options that would let the server write before the agent has promoted it.
-func unsafeAtStart(file row) (problems []string) {
+// unsafeStartOptions returns a message for each option that would let the server write after a
+// start, before the agent has promoted it.
+func unsafeStartOptions(file row) (problems []string) {
 	if cmp.Or(file["read_only"], "OFF") == "OFF" {
-		problems = append(problems, "The server would start as a second primary, because it is writable at startup. Add read_only=ON to its option file")
+		problems = append(problems, "The server would start as a second primary, because it is writable at startup. "+
+			"Add read_only=ON to its option file")
 	}
 	if scheduler := cmp.Or(file["event_scheduler"], "OFF"); scheduler != "OFF" && scheduler != "DISABLED" {
-		problems = append(problems, "Scheduled events would run on a replica. Remove event_scheduler from the option file, "+
-			"and set `event_scheduler: true` in agent.yaml to run them only on the primary")
+		problems = append(problems,
+			"Scheduled events would run on a replica. Remove event_scheduler from the option file, "+
+				"and set `event_scheduler: true` in agent.yaml to run them only on the primary")
 	}
 	return problems
 }
 
-// unfitSettings lists the settings with which a server cannot be the primary.
-func unfitSettings(st state) (problems []string) {
+// disqualifyingSettings returns a message for each setting with which a server cannot be the
+// primary.
+func disqualifyingSettings(st serverState) (problems []string) {
 	for _, name := range []string{"log_bin", "log_slave_updates"} {
 		if st.vars[name] != "ON" {
 			problems = append(problems, "Other members cannot replicate all data from this server. Enable "+name+
@@ -105,33 +123,36 @@ func unfitSettings(st state) (problems []string) {
 			problems = append(problems, "The server cannot commit because "+name+" is ON. Turn it off")
 		}
 	}
-	if len(st.sources) > 1 {
+	if len(st.connectionNames) > 1 {
 		problems = append(problems, errSeveralSources(st).Error())
 	}
 	return problems
 }
 
-func errSeveralSources(st state) error {
+// errSeveralSources returns the error for a server with more than one replication connection.
+func errSeveralSources(st serverState) error {
 	return fmt.Errorf("multi-source replication is not supported. The server has the connections '%s'. "+
-		"Remove all but one with STOP SLAVE 'name'; RESET SLAVE 'name' ALL", strings.Join(st.sources, "', '"))
+		"Remove all but one with STOP SLAVE 'name'; RESET SLAVE 'name' ALL", strings.Join(st.connectionNames, "', '"))
 }
 
-// settingWarnings lists questionable settings. file is nil if the option files cannot be read.
-func (c Config) settingWarnings(st state, file row) (warnings []string) {
+// settingWarnings returns a warning for each questionable setting. file holds the options from the
+// option files, and is nil if those cannot be read.
+func (c Config) settingWarnings(st serverState, file row) (warnings []string) {
 	if file != nil {
-		warnings = unsafeAtStart(file)
+		warnings = unsafeStartOptions(file)
 		if file["skip_slave_start"] != "ON" {
-			warnings = append(warnings, "After a restart the server would replicate before the agent has checked its data for divergence. "+
-				"Add skip_slave_start=ON to its option file")
+			warnings = append(warnings,
+				"After a restart the server would replicate before the agent has checked its data for divergence. "+
+					"Add skip_slave_start=ON to its option file")
 		}
 	}
-	for _, r := range recommended {
+	for _, r := range recommendedSettings {
 		if value := st.vars[r.name]; !slices.Contains(r.values, value) {
 			warnings = append(warnings,
 				fmt.Sprintf("%s because %s is %s. Set %[2]s=%[4]s", r.risk, r.name, value, r.values[0]))
 		}
 	}
-	if truncates(file, st.vars["version"]) && st.vars["innodb_flush_log_at_trx_commit"] == "1" {
+	if truncatesBinlogOnRecovery(file, st.vars["version"]) && st.vars["innodb_flush_log_at_trx_commit"] == "1" {
 		warnings = append(warnings, "Crash recovery with init_rpl_role=SLAVE can roll back acknowledged commits. "+
 			"Set innodb_flush_log_at_trx_commit=3")
 	}
@@ -140,12 +161,14 @@ func (c Config) settingWarnings(st state, file row) (warnings []string) {
 			"Set `event_scheduler: true` in agent.yaml")
 	}
 	if st.vars["event_scheduler"] == "DISABLED" && c.EventScheduler {
-		warnings = append(warnings, "Scheduled events cannot run on this server. Remove event_scheduler=DISABLED and restart the server")
+		warnings = append(warnings,
+			"Scheduled events cannot run on this server. Remove event_scheduler=DISABLED and restart the server")
 	}
-	doesNotAcknowledge := st.fetching() && st.vars["rpl_semi_sync_slave_enabled"] == "OFF"
+	doesNotAcknowledge := st.isIOThreadRunning() && st.vars["rpl_semi_sync_slave_enabled"] == "OFF"
 	if c.Synchronous && doesNotAcknowledge {
-		warnings = append(warnings, "This replica does not acknowledge commits, which synchronous replication requires. "+
-			"Set rpl_semi_sync_slave_enabled=ON and restart the replication I/O thread")
+		warnings = append(warnings,
+			"This replica does not acknowledge commits, which synchronous replication requires. "+
+				"Set rpl_semi_sync_slave_enabled=ON and restart the replication I/O thread")
 	}
 	return warnings
 }

@@ -17,7 +17,7 @@ import (
 	"github.com/quorate/quorate/internal/retry"
 )
 
-// row is one row of an answer, by the names of its columns; NULL is "".
+// row is one row of a query result, indexed by column name. NULL is represented as "".
 type row map[string]string
 
 // localConnections is the number of connections that the agent keeps open to its server. With them
@@ -30,31 +30,38 @@ const agentLock = "'quorate-agent-'"
 // errNoPassword means that the agent could not even try to log in.
 var errNoPassword = errors.New("the password file cannot be read")
 
-func open(c *mysql.Config, passwordFile string) *sql.DB {
-	c.Logger = &mysql.NopLogger{}
-	c.InterpolateParams = true // CHANGE MASTER cannot be prepared.
+// openDB returns a connection pool for config that takes its password from passwordFile. It does
+// not connect yet.
+func openDB(config *mysql.Config, passwordFile string) *sql.DB {
+	config.Logger = &mysql.NopLogger{}
+	config.InterpolateParams = true // CHANGE MASTER cannot be prepared.
 	// Global limits that are meant for applications must not apply to the agent.
-	limits := map[string]string{
+	params := map[string]string{
 		"autocommit":         "1",
 		"max_statement_time": "0",
 		"sql_big_selects":    "1",
 		"sql_safe_updates":   "0",
 		"sql_select_limit":   "18446744073709551615",
 	}
-	maps.Copy(limits, c.Params)
-	c.Params = limits
-	// The file is read at each login, so that a new password needs no restart. Apply cannot fail here.
-	_ = c.Apply(mysql.BeforeConnect(func(_ context.Context, c *mysql.Config) (err error) {
-		c.Passwd, err = password(passwordFile)
+	maps.Copy(params, config.Params)
+	config.Params = params
+	// The file is read at each login, so that a new password needs no restart. Apply cannot fail
+	// here.
+	_ = config.Apply(mysql.BeforeConnect(func(_ context.Context, config *mysql.Config) (err error) {
+		config.Passwd, err = readPassword(passwordFile)
 		return err
 	}))
-	connector, _ := mysql.NewConnector(c) // It fails only for options that are not set here.
+	connector, _ := mysql.NewConnector(config) // It fails only for options that are not set here.
 	return sql.OpenDB(connector)
 }
 
+// openLocal returns the connection pool for the server on this machine. Each session takes a
+// user-level lock, by which the agent recognizes its own sessions when it kills those of clients.
 func (s *server) openLocal() *sql.DB {
 	c := mysql.NewConfig()
-	c.Net, c.Addr, c.User = "unix", s.Socket, s.User
+	c.Net = "unix"
+	c.Addr = s.Socket
+	c.User = s.User
 	// The agent's statements get no GTID, which would make a replica diverge.
 	c.Params = map[string]string{
 		"sql_log_bin":  "0",
@@ -62,13 +69,14 @@ func (s *server) openLocal() *sql.DB {
 		"tx_read_only": "0",
 		"@quorate":     "GET_LOCK(CONCAT(" + agentLock + ", CONNECTION_ID()), 0)",
 	}
-	db := open(c, s.PasswordFile)
+	db := openDB(c, s.PasswordFile)
 	db.SetMaxOpenConns(localConnections)
 	db.SetMaxIdleConns(localConnections)
 	return db
 }
 
-// reserveConnections opens all local connections before they are needed.
+// reserveConnections opens all local connections before they are needed, so that the agent still
+// has them when clients use up max_connections.
 func (s *server) reserveConnections(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
@@ -84,7 +92,9 @@ func (s *server) reserveConnections(ctx context.Context) {
 	}
 }
 
-func password(file string) (string, error) {
+// readPassword returns the content of a password file without trailing line breaks. It returns ""
+// if no file is configured.
+func readPassword(file string) (string, error) {
 	if file == "" {
 		return "", nil
 	}
@@ -95,17 +105,19 @@ func password(file string) (string, error) {
 	return strings.TrimRight(string(raw), "\r\n"), nil
 }
 
-// session is a pool of connections, or one of them.
-type session interface {
+// querier is a connection pool or a single connection.
+type querier interface {
 	QueryContext(ctx context.Context, text string, args ...any) (*sql.Rows, error)
 }
 
-// discard closes a connection instead of giving it back, since its settings were changed.
-func discard(conn *sql.Conn) {
-	_ = conn.Raw(func(any) error { return sqldriver.ErrBadConn }) // that error is the way to say so
+// discardConn closes a connection instead of returning it to the pool. It is used for a connection
+// whose session state was changed.
+func discardConn(conn *sql.Conn) {
+	// ErrBadConn makes the pool drop the connection.
+	_ = conn.Raw(func(any) error { return sqldriver.ErrBadConn })
 }
 
-// Error numbers of the server.
+// These are error numbers of the server.
 const (
 	databaseDenied   = 1044
 	serverShutdown   = 1053
@@ -120,32 +132,35 @@ const (
 	notInBinlog      = "1236"
 )
 
-// is reports whether the server returned one of the given errors.
-func is(err error, numbers ...uint16) bool {
-	var answer *mysql.MySQLError
-	return errors.As(err, &answer) && slices.Contains(numbers, answer.Number)
+// hasErrorNumber reports whether err is a server error with one of the given numbers.
+func hasErrorNumber(err error, numbers ...uint16) bool {
+	var serverErr *mysql.MySQLError
+	return errors.As(err, &serverErr) && slices.Contains(numbers, serverErr.Number)
 }
 
 // isServerError reports whether err was sent by a server that keeps running.
 func isServerError(err error) bool {
-	var answer *mysql.MySQLError
-	return errors.As(err, &answer) && !is(err, serverShutdown, connectionKilled)
+	var serverErr *mysql.MySQLError
+	return errors.As(err, &serverErr) && !hasErrorNumber(err, serverShutdown, connectionKilled)
 }
 
-// isRefusal reports whether err is no sign of a server that is down or hung.
+// isRefusal reports whether err means that the agent was rejected or could not log in. Such an
+// error is no evidence that the server is down or hung.
 func isRefusal(err error) bool {
 	return isServerError(err) || errors.Is(err, errNoPassword) || errors.Is(err, mysql.ErrUnknownPlugin)
 }
 
-func query(ctx context.Context, db session, text string, args ...any) (all []row, err error) {
+// queryRows runs a query and returns all rows of its result.
+func queryRows(ctx context.Context, db querier, text string, args ...any) (all []row, err error) {
 	rows, err := db.QueryContext(ctx, text, args...)
 	if err != nil {
 		return nil, err
 	}
 	defer rows.Close()
-	names, _ := rows.Columns() // it fails only after Close
+	names, _ := rows.Columns() // Columns fails only after Close.
 	for rows.Next() {
-		values, targets := make([]sql.NullString, len(names)), make([]any, len(names))
+		values := make([]sql.NullString, len(names))
+		targets := make([]any, len(names))
 		for i := range values {
 			targets[i] = &values[i]
 		}
@@ -161,18 +176,18 @@ func query(ctx context.Context, db session, text string, args ...any) (all []row
 	return all, rows.Err()
 }
 
-// first returns the first row of an answer, or nil.
-func first(ctx context.Context, db *sql.DB, text string) (row, error) {
-	all, err := query(ctx, db, text)
+// queryFirstRow returns the first row of a query's result, or nil if the result is empty.
+func queryFirstRow(ctx context.Context, db *sql.DB, text string) (row, error) {
+	all, err := queryRows(ctx, db, text)
 	if len(all) == 0 {
 		return nil, err
 	}
 	return all[0], err
 }
 
-// show makes one row of an answer that has a name and a value in each.
-func show(ctx context.Context, db *sql.DB, text string) (row, error) {
-	all, err := query(ctx, db, text)
+// queryNameValues runs SHOW VARIABLES or SHOW STATUS, and returns the values indexed by name.
+func queryNameValues(ctx context.Context, db *sql.DB, text string) (row, error) {
+	all, err := queryRows(ctx, db, text)
 	values := row{}
 	for _, r := range all {
 		values[r["Variable_name"]] = r["Value"]
@@ -180,8 +195,8 @@ func show(ctx context.Context, db *sql.DB, text string) (row, error) {
 	return values, err
 }
 
-// run has the local server carry out statements, up to the first that fails.
-func (s *server) run(ctx context.Context, statements ...string) error {
+// execStatements executes statements on the local server, and stops at the first one that fails.
+func (s *server) execStatements(ctx context.Context, statements ...string) error {
 	for _, text := range statements {
 		if _, err := s.db.ExecContext(ctx, text); err != nil {
 			return fmt.Errorf("`%s` failed: %w", text, err)
@@ -190,8 +205,9 @@ func (s *server) run(ctx context.Context, statements ...string) error {
 	return nil
 }
 
-// until asks again and again until the answer is yes or an error, or the context ends.
-func until(ctx context.Context, done func() (bool, error)) error {
+// pollUntil calls done, with increasing pauses, until it returns true or an error, or until the
+// context ends.
+func pollUntil(ctx context.Context, done func() (bool, error)) error {
 	for pause := 2 * time.Millisecond; ; pause = retry.Backoff(pause, 100*time.Millisecond) {
 		if ok, err := done(); ok || err != nil {
 			return err
@@ -204,12 +220,13 @@ func until(ctx context.Context, done func() (bool, error)) error {
 	}
 }
 
-// share returns a context that lasts for limit, or for half of the remaining time if that is less.
-func share(ctx context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
+// withPartialTimeout returns a context that lasts for limit, or for half of the remaining time of
+// ctx if that is less. One slow step thus leaves time for the steps after it.
+func withPartialTimeout(ctx context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
 	if end, ok := ctx.Deadline(); ok {
 		limit = min(limit, time.Until(end)/2)
 	}
 	return context.WithTimeout(ctx, limit)
 }
 
-func quote(name string) string { return "`" + strings.ReplaceAll(name, "`", "``") + "`" }
+func quoteIdentifier(name string) string { return "`" + strings.ReplaceAll(name, "`", "``") + "`" }

@@ -14,16 +14,20 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-// state is what a server reports about itself at one time.
-type state struct {
-	vars     row
-	sources  []string // The names of all replication connections.
-	link     row      // The status of the replication connection. It is nil unless there is exactly one.
-	instance string   // Set for the local server only.
-	semiSync bool     // Set by awaitMember only.
+// serverState is a snapshot of a server's global variables and replication status.
+type serverState struct {
+	// vars holds the global variables that the driver uses.
+	vars            row
+	connectionNames []string // connectionNames lists all replication connections.
+	// slaveStatus is the row of SHOW ALL SLAVES STATUS. It is nil unless there is exactly one
+	// replication connection.
+	slaveStatus row
+	instance    string // instance identifies the server process. It is set only for the local server.
+	semiSync    bool   // semiSync reports that a replica acknowledges commits. Only awaitMember sets it.
 }
 
-var variables = func() string {
+// variablesQuery is the statement that reads the global variables that the driver uses.
+var variablesQuery = func() string {
 	names := []string{
 		"version", "wsrep_on", "read_only", "innodb_read_only", "tx_read_only", "server_id", "gtid_domain_id",
 		"log_bin", "log_slave_updates", "log_bin_basename", "log_bin_index", "relay_log_basename", "binlog_format",
@@ -32,106 +36,122 @@ var variables = func() string {
 		"rpl_semi_sync_master_enabled", "rpl_semi_sync_master_timeout", "rpl_semi_sync_master_wait_point",
 		"rpl_semi_sync_master_wait_no_slave", "rpl_semi_sync_slave_enabled", "slave_connections_needed_for_purge",
 	}
-	for _, r := range recommended {
+	for _, r := range recommendedSettings {
 		names = append(names, r.name)
 	}
-	for _, f := range filters {
+	for _, f := range skipSettings {
 		names = append(names, f.name)
 	}
 	return "SHOW GLOBAL VARIABLES WHERE Variable_name IN ('" + strings.Join(names, "','") + "')"
 }()
 
-// look queries a server. It uses no statement that waits for the binary log, such as SHOW MASTER
-// STATUS, because commits hold that lock while they wait for a replica or for disk space.
-func look(ctx context.Context, db *sql.DB) (st state, err error) {
-	if st.vars, err = show(ctx, db, variables); err != nil {
-		return state{}, err
+// queryState returns the state of a local or remote server. It uses no statement that waits for the
+// lock of the binary log, such as SHOW MASTER STATUS, because commits hold that lock while they
+// wait for a replica or for disk space.
+func queryState(ctx context.Context, db *sql.DB) (st serverState, err error) {
+	if st.vars, err = queryNameValues(ctx, db, variablesQuery); err != nil {
+		return serverState{}, err
 	}
 	if err := checkSupported(st.vars); err != nil {
-		return state{}, err
+		return serverState{}, err
 	}
-	links, err := query(ctx, db, "SHOW ALL SLAVES STATUS")
+	links, err := queryRows(ctx, db, "SHOW ALL SLAVES STATUS")
 	if err != nil {
-		return state{}, err
+		return serverState{}, err
 	}
 	for _, link := range links {
-		st.sources = append(st.sources, link["Connection_name"])
+		st.connectionNames = append(st.connectionNames, link["Connection_name"])
 	}
-	slices.Sort(st.sources)
+	slices.Sort(st.connectionNames)
 	if len(links) == 1 {
-		st.link = links[0]
+		st.slaveStatus = links[0]
 	}
 	// SHOW VARIABLES truncates long values.
-	whole, err := first(ctx, db, "SELECT @@gtid_binlog_state AS logged, @@gtid_slave_pos AS replayed")
-	st.vars["gtid_binlog_state"], st.vars["gtid_slave_pos"] = whole["logged"], whole["replayed"]
+	whole, err := queryFirstRow(ctx, db, "SELECT @@gtid_binlog_state AS logged, @@gtid_slave_pos AS replayed")
+	st.vars["gtid_binlog_state"] = whole["logged"]
+	st.vars["gtid_slave_pos"] = whole["replayed"]
 	return st, err
 }
 
 var errStopped = errors.New("the server is not running")
 
-// lookLocal queries the server on this machine. It returns an error for an unsupported server.
-func (s *server) lookLocal(ctx context.Context) (state, error) {
-	pid, err := s.pid()
+// queryLocalState returns the state of the server on this machine. It returns errStopped if the
+// server is not running, and an [unsupportedError] for a server that the driver does not manage.
+func (s *server) queryLocalState(ctx context.Context) (serverState, error) {
+	pid, err := s.findPID()
 	if err != nil {
-		return state{}, err
+		return serverState{}, err
 	}
 	if pid == 0 {
-		return state{}, cmp.Or(s.deaf(ctx), errStopped)
+		if err := s.checkSocketUnused(ctx); err != nil {
+			return serverState{}, err
+		}
+		return serverState{}, errStopped
 	}
-	id := instance(pid)
-	st, err := look(ctx, s.db)
+	id := instanceID(pid)
+	st, err := queryState(ctx, s.db)
 	if errors.As(err, new(unsupportedError)) {
-		return state{}, err
+		return serverState{}, err
 	} else if err != nil {
-		return state{}, fmt.Errorf("cannot query the server at %s: %w", s.Socket, err)
+		return serverState{}, fmt.Errorf("cannot query the server at %s: %w", s.Socket, err)
 	}
 	if id == "" {
-		return state{}, errors.New("the server process has just exited")
+		return serverState{}, errors.New("the server process has just exited")
 	}
 	st.instance = id
-	s.wasReadOnly.Store(!st.primary())
+	s.wasReadOnly.Store(!st.isPrimary())
 	return st, nil
 }
 
-func (s *server) lookWithNote(ctx context.Context) (state, note, error) {
-	st, err := s.lookLocal(ctx)
+// queryLocalAndSavedState returns the state of the local server and the content of the agent's
+// state file.
+func (s *server) queryLocalAndSavedState(ctx context.Context) (serverState, savedState, error) {
+	st, err := s.queryLocalState(ctx)
 	if err != nil {
-		return st, note{}, err
+		return st, savedState{}, err
 	}
-	n, err := s.readNote()
-	return st, n, err
+	saved, err := s.readSavedState()
+	return st, saved, err
 }
 
-func (st state) primary() bool { return st.vars["read_only"] == "OFF" }
+// isPrimary reports whether the server accepts writes.
+func (st serverState) isPrimary() bool { return st.vars["read_only"] == "OFF" }
 
-func (st state) ownHistory() string { return st.vars["gtid_domain_id"] + "-" + st.vars["server_id"] }
-
-// applied returns the position of the data in the tables.
-func (st state) applied() api.Position {
-	return position(st.vars["gtid_binlog_state"], st.vars["gtid_slave_pos"])
+// ownHistory returns the "domain-server" prefix of the GTIDs that this server writes itself.
+func (st serverState) ownHistory() string {
+	return st.vars["gtid_domain_id"] + "-" + st.vars["server_id"]
 }
 
-// received also counts the relay log.
-func (st state) received() api.Position {
-	return merge(st.applied(), position(st.link["Gtid_IO_Pos"]))
+// appliedPosition returns the position of the data in the tables.
+func (st serverState) appliedPosition() api.Position {
+	return parsePosition(st.vars["gtid_binlog_state"], st.vars["gtid_slave_pos"])
 }
 
-func (st state) fetching() bool { return st.link["Slave_IO_Running"] == "Yes" }
-func (st state) applying() bool { return st.link["Slave_SQL_Running"] == "Yes" }
-func (st state) usesGTID() bool { return st.link["Using_Gtid"] != "No" }
-func (st state) delayed() bool  { return cmp.Or(st.link["SQL_Delay"], "0") != "0" }
+// receivedPosition is like appliedPosition, but also counts the transactions in the relay log.
+func (st serverState) receivedPosition() api.Position {
+	return mergePositions(st.appliedPosition(), parsePosition(st.slaveStatus["Gtid_IO_Pos"]))
+}
 
-// halted reports that neither thread runs. The next thread to start discards the relay log.
-func (st state) halted() bool { return st.link["Slave_IO_Running"] == "No" && !st.applying() }
+func (st serverState) isIOThreadRunning() bool  { return st.slaveStatus["Slave_IO_Running"] == "Yes" }
+func (st serverState) isSQLThreadRunning() bool { return st.slaveStatus["Slave_SQL_Running"] == "Yes" }
+func (st serverState) usesGTID() bool           { return st.slaveStatus["Using_Gtid"] != "No" }
+func (st serverState) isDelayed() bool          { return cmp.Or(st.slaveStatus["SQL_Delay"], "0") != "0" }
+
+// areBothThreadsStopped reports whether neither replication thread runs. The next thread to start
+// then discards the relay log.
+func (st serverState) areBothThreadsStopped() bool {
+	return st.slaveStatus["Slave_IO_Running"] == "No" && !st.isSQLThreadRunning()
+}
 
 // hasReplicated reports whether the replication connection has run since the server started.
-func (st state) hasReplicated(n note) bool {
-	return !st.halted() || st.link["Gtid_IO_Pos"] != "" || n.StartedIn == st.instance
+func (st serverState) hasReplicated(saved savedState) bool {
+	return !st.areBothThreadsStopped() || st.slaveStatus["Gtid_IO_Pos"] != "" || saved.StartedIn == st.instance
 }
 
-// connection returns the quoted name of the replication connection, or "" for the default one.
-func (st state) connection() string {
-	name := st.link["Connection_name"]
+// quotedConnectionName returns the quoted name of the replication connection, or "" for the default
+// one.
+func (st serverState) quotedConnectionName() string {
+	name := st.slaveStatus["Connection_name"]
 	if name == "" {
 		return ""
 	}
@@ -140,14 +160,15 @@ func (st state) connection() string {
 
 // sourceAddress returns the IP address of the source. The agent keeps a host name in the connection
 // only for TLS verification, and records the address that it stands for.
-func (st state) sourceAddress(n note) string {
-	host := st.link["Master_Host"]
-	if _, err := netip.ParseAddr(host); err != nil && st.link["Master_SSL_Verify_Server_Cert"] == "Yes" {
-		return cmp.Or(n.Address, host)
+func (st serverState) sourceAddress(saved savedState) string {
+	host := st.slaveStatus["Master_Host"]
+	if _, err := netip.ParseAddr(host); err != nil && st.slaveStatus["Master_SSL_Verify_Server_Cert"] == "Yes" {
+		return cmp.Or(saved.Address, host)
 	}
 	return host
 }
 
-func (st state) sourceEndpoint() string {
-	return net.JoinHostPort(st.link["Master_Host"], st.link["Master_Port"])
+// sourceEndpoint returns the host:port from which the server is configured to replicate.
+func (st serverState) sourceEndpoint() string {
+	return net.JoinHostPort(st.slaveStatus["Master_Host"], st.slaveStatus["Master_Port"])
 }

@@ -18,47 +18,52 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-// server is the MariaDB server on this machine.
+// server is the driver for the MariaDB server on this machine.
 type server struct {
 	Config
 	replicaClients []netip.Prefix
 	db             *sql.DB
-	members        atomic.Pointer[driver.Cluster]
-	wasReadOnly    atomic.Bool // The server was read-only when it was last queried.
+	latestCluster  atomic.Pointer[driver.Cluster]
+	wasReadOnly    atomic.Bool // wasReadOnly reports that the server was read-only when it was last queried.
 
-	mu         sync.Mutex // It protects the following group of fields.
-	file       row        // The result of options.
-	fileRead   time.Time
-	watch      watch
-	settled    settled
-	backlog    backlog
-	peers      map[string]peerConn
-	commit     commitProbe
-	listening  listenCheck
-	inspection inspection
-	logFilter  logFilter
-	unlogged   unloggedCheck
-	unfiltered api.Position // What the replica had applied when it was last seen without a filter.
-	audit      *auditPoint  // It is newer than the one in the note.
+	mu              sync.Mutex // mu protects the following group of fields.
+	cachedOptions   row        // cachedOptions is the last result of readOptionFiles.
+	optionsReadAt   time.Time
+	syncTracker     syncTracker
+	positionTracker positionTracker
+	backlog         backlog
+	peers           map[string]peerConn
+	commit          commitProbe
+	listening       listenCheck
+	inspection      schemaInspection
+	logFilter       logFilter
+	unlogged        unloggedCheck
+	// unfilteredPosition is the replica's applied position when it was last seen without a filter.
+	unfilteredPosition api.Position
+	audit              *auditPoint // audit is newer than the audit point in the state file.
 
 	reachability driver.Reachability
 
-	gate    gate
-	linking sync.Mutex // It keeps Tend from interfering with Follow.
-	noting  sync.Mutex // It serializes updateNote.
+	access        clientAccess
+	replicationMu sync.Mutex // replicationMu keeps Reconcile from interfering with Follow.
+	savedStateMu  sync.Mutex // savedStateMu serializes updateSavedState.
 }
 
 // SetCluster implements [driver.ClusterAware].
-func (s *server) SetCluster(c driver.Cluster) { s.members.Store(&c) }
+func (s *server) SetCluster(c driver.Cluster) { s.latestCluster.Store(&c) }
 
-func (s *server) cluster() driver.Cluster {
-	if c := s.members.Load(); c != nil {
+// clusterConfig returns the configuration of the cluster. It is empty until the witnesses have
+// responded.
+func (s *server) clusterConfig() driver.Cluster {
+	if c := s.latestCluster.Load(); c != nil {
 		return *c
 	}
 	return driver.Cluster{}
 }
 
-// Status queries the server, and changes nothing. It tries twice, because Demote may kill its query.
+// Status queries the server, and changes nothing. It tries twice, because Demote may kill its
+// query. The error wraps [driver.ErrRefused] or [driver.ErrBusy] if the server is alive but gives
+// no status, so that the agent does not treat the server as hung.
 func (s *server) Status(ctx context.Context) (driver.Status, error) {
 	// A part of the time is kept to find out whether a server that did not answer is busy or hung.
 	attempt := ctx
@@ -67,9 +72,9 @@ func (s *server) Status(ctx context.Context) (driver.Status, error) {
 		attempt, cancel = context.WithTimeout(ctx, time.Until(end)*4/5)
 		defer cancel()
 	}
-	out, err := s.status(attempt)
+	out, err := s.collectStatus(attempt)
 	if err != nil && attempt.Err() == nil {
-		out, err = s.status(attempt)
+		out, err = s.collectStatus(attempt)
 	}
 	switch {
 	case err == nil, errors.Is(err, driver.ErrRefused):
@@ -77,153 +82,208 @@ func (s *server) Status(ctx context.Context) (driver.Status, error) {
 	case isRefusal(err):
 		return out, fmt.Errorf("%w: %w", driver.ErrRefused, err)
 	case attempt.Err() != nil && s.db.PingContext(ctx) == nil:
-		return out, fmt.Errorf("%w. It responds to pings, but the agent's status queries are blocked. Check SHOW PROCESSLIST",
+		return out, fmt.Errorf("%w. It responds to pings, but the agent's status queries are blocked. "+
+			"Check SHOW PROCESSLIST",
 			driver.ErrBusy)
 	}
 	return out, err
 }
 
-func (s *server) status(ctx context.Context) (driver.Status, error) {
-	st, err := s.lookLocal(ctx)
+// collectStatus makes one attempt to determine the server's role, position and synchronous state,
+// along with the warnings and the problems that make the server ineligible as the primary.
+func (s *server) collectStatus(ctx context.Context) (driver.Status, error) {
+	st, err := s.queryLocalState(ctx)
 	if errors.Is(err, errStopped) {
 		return driver.Status{Role: driver.RoleStopped}, nil
 	} else if err != nil {
 		return driver.Status{}, err
 	}
-	n, noteErr := s.readNote()
-	if n.Inherited, err = s.withUnlogged(ctx, st, n.Inherited); err != nil {
+	saved, noteErr := s.readSavedState()
+	if saved.Inherited, err = s.withUnloggedHistory(ctx, st, saved.Inherited); err != nil {
 		return driver.Status{}, err
 	}
-	counters, err := s.counters(ctx)
+	counters, err := s.querySemiSyncCounters(ctx)
 	if err != nil {
 		return driver.Status{}, err
 	}
-	out := driver.Status{Role: driver.RoleReplica, Instance: st.instance, Position: merge(st.received(), n.Inherited)}
+	out := driver.Status{
+		Role:     driver.RoleReplica,
+		Instance: st.instance,
+		Position: mergePositions(st.receivedPosition(), saved.Inherited),
+	}
 	if len(out.Position) == 0 { // An empty copy has a history at 0, which every other position covers.
 		out.Position[st.ownHistory()] = 0
 	}
 
-	file, fileErr := s.options(ctx, optionsMaxAge)
-	out.StartsReadOnly = fileErr == nil && len(unsafeAtStart(file)) == 0
-	unreachable, listenWarnings := s.checkListening(ctx, st, n)
-	unfit := append(unfitSettings(st), s.checkDisks(st), s.checkCommit(st), unreachable)
+	file, fileErr := s.readOptionFiles(ctx, optionsMaxAge)
+	out.StartsReadOnly = fileErr == nil && len(unsafeStartOptions(file)) == 0
+	listenWarnings, listenErr := s.checkListening(ctx, st, saved)
+	problems := disqualifyingSettings(st) // Checks that pass add empty texts, which are removed below.
+	problems = append(problems, errorText(s.checkDisks(st)))
+	problems = append(problems, errorText(s.checkCommit(st)))
+	problems = append(problems, errorText(listenErr))
 	out.Warnings = slices.Concat(s.settingWarnings(st, file), listenWarnings, s.schemaWarnings(ctx))
 	if fileErr != nil {
 		out.Warnings = append(out.Warnings, fileErr.Error())
 	}
 	if noteErr != nil {
-		unfit = append(unfit, noteErr.Error())
+		problems = append(problems, noteErr.Error())
 	}
-	if st.primary() || n.WasPromoted {
-		out.Unreplicated = clip(s.unreplicated(ctx, st, n))
+	if st.isPrimary() || saved.WasPromoted {
+		out.Unreplicated = truncateForReport(errorText(s.checkAllWritesLogged(ctx, st, saved)))
 	}
-	if st.primary() {
+	if st.isPrimary() {
 		out.Role = driver.RolePrimary
 		out.Unreachable = s.reachability.Unreachable()
-		out.WritesBlocked = s.checkGlobalLock(st)
+		out.WritesBlocked = errorText(s.checkGlobalLock(st))
 		if filter := st.replicationFilter(); filter != "" {
-			out.Warnings = append(out.Warnings, "This server would skip changes as a replica. It has a replication filter or skip setting. Remove "+filter)
+			out.Warnings = append(out.Warnings, "This server would skip changes as a replica. "+
+				"It has a replication filter or skip setting. Remove "+filter)
 		}
 	} else {
-		unfit = slices.Insert(unfit, 0, s.judgeReplica(ctx, st, n, &out))
+		describeReplication(st, saved, &out)
+		problems = slices.Insert(problems, 0, errorText(s.checkReplicaEligible(ctx, st, saved, &out)))
 	}
-	if s.Synchronous && st.primary() {
+	if s.Synchronous && st.isPrimary() {
 		var warnings []string
-		out.Sync, warnings = s.checkSync(ctx, st, n, counters, out.Unreplicated == "")
+		out.Sync, warnings = s.checkSync(ctx, st, saved, counters, out.Unreplicated == "")
 		out.Warnings = append(out.Warnings, warnings...)
 	}
-	out.IneligibleReason = clip(strings.Join(slices.DeleteFunc(unfit, func(text string) bool { return text == "" }), ". "))
+	problems = slices.DeleteFunc(problems, func(text string) bool { return text == "" })
+	out.IneligibleReason = truncateForReport(strings.Join(problems, ". "))
 	for i, warning := range out.Warnings {
-		out.Warnings[i] = clip(warning)
+		out.Warnings[i] = truncateForReport(warning)
 	}
 
-	mayRollBack := st.primary() && (file == nil || truncates(file, st.vars["version"]))
+	mayRollBack := st.isPrimary() && (file == nil || truncatesBinlogOnRecovery(file, st.vars["version"]))
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.settled = s.settled.next(out.Position, counters, time.Now(), mayRollBack)
-	out.Position = s.settled.sure
-	out.ApplyLag = s.backlog.update(st, time.Now())
+	s.positionTracker = s.positionTracker.withSample(out.Position, counters, time.Now(), mayRollBack)
+	out.Position = s.positionTracker.committed
+	out.ApplyLag = s.backlog.updateLag(st, time.Now())
 	return out, nil
 }
 
-// Advice that several messages end with.
+// Several messages end with one of these pieces of advice.
 const (
-	rebuild = ". To repair this member, rebuild it from the primary (see docs/guides/mariadb.md)"
-	behind  = ". Wait until the replica has caught up with the primary, or accept the data loss with STOP SLAVE; RESET SLAVE ALL"
+	rebuildAdvice = ". To repair this member, rebuild it from the primary (see docs/guides/mariadb.md)"
+	catchUpAdvice = ". Wait until the replica has caught up with the primary, " +
+		"or accept the data loss with STOP SLAVE; RESET SLAVE ALL"
 )
 
-// judgeReplica fills in the fields that describe replication, and returns why the replica is unfit.
-func (s *server) judgeReplica(ctx context.Context, st state, n note, out *driver.Status) (unfit string) {
-	linked := st.link != nil && !n.WasPromoted
-	if linked {
-		out.NoFailover = stoppedByAdministrator(st, n)
-		if !st.fetching() {
-			out.LinkError = clip(cmp.Or(st.link["Last_IO_Error"], out.NoFailover))
-		}
-		if out.NoFailover == "" && st.delayed() {
-			out.NoFailover = "This member is a delayed replica (MASTER_DELAY is " + st.link["SQL_Delay"] + " s). " +
-				"To allow failover, run STOP SLAVE; CHANGE MASTER TO master_delay = 0; START SLAVE"
-		}
+// statusError is a problem that a check has found. Its text consists of full sentences, and is
+// shown to the operator as part of the member's status.
+type statusError string
+
+func (e statusError) Error() string { return string(e) }
+
+// errorText returns the text of err for a field of the status, or "" if err is nil.
+func errorText(err error) string {
+	if err == nil {
+		return ""
 	}
-	// The witnesses require a replica to regain the highest position that it has reported. A rebuild
-	// removes errant transactions, so the position must not count them.
-	if own := st.ownHistory(); linked && n.LastOwnSeq > 0 && errantTransaction(st) != "" {
-		out.Position[own] = max(n.LastOwnSeq, position(st.vars["gtid_slave_pos"], st.link["Gtid_IO_Pos"])[own])
+	return err.Error()
+}
+
+// describeReplication fills in NoFailover and LinkError for a replica, and removes errant
+// transactions (those written directly on the replica) from its position.
+func describeReplication(st serverState, saved savedState, out *driver.Status) {
+	if st.slaveStatus == nil || saved.WasPromoted {
+		return
 	}
-	if problem := cmp.Or(n.FollowError, skipProblem(st, n)); problem != "" || n.WasPromoted {
-		return problem
+	out.NoFailover = errorText(checkNotStoppedByOperator(st, saved))
+	if !st.isIOThreadRunning() {
+		out.LinkError = truncateForReport(cmp.Or(st.slaveStatus["Last_IO_Error"], out.NoFailover))
+	}
+	if out.NoFailover == "" && st.isDelayed() {
+		out.NoFailover = "This member is a delayed replica (MASTER_DELAY is " + st.slaveStatus["SQL_Delay"] + " s). " +
+			"To allow failover, run STOP SLAVE; CHANGE MASTER TO master_delay = 0; START SLAVE"
+	}
+	// The witnesses require a replica to regain the highest position that it has reported. A
+	// rebuild removes errant transactions, so the position must not count them.
+	if saved.LastOwnSeq > 0 && checkNoErrantTransaction(st) != nil {
+		own := st.ownHistory()
+		replicated := parsePosition(st.vars["gtid_slave_pos"], st.slaveStatus["Gtid_IO_Pos"])
+		out.Position[own] = max(saved.LastOwnSeq, replicated[own])
+	}
+}
+
+// checkReplicaEligible returns an error if a read-only server must not be promoted, because that
+// could lose writes or spread diverged data. It sets out.Source if an eligible replica has been
+// compared with its primary, has caught up, and is still connected.
+func (s *server) checkReplicaEligible(ctx context.Context, st serverState, saved savedState, out *driver.Status) error {
+	if saved.FollowError != "" {
+		return statusError(saved.FollowError)
+	}
+	if err := checkNoSkippedChanges(st, saved); err != nil {
+		return err
+	}
+	if saved.WasPromoted { // The remaining checks do not apply to a former primary.
+		return nil
 	}
 	if filter := s.binlogFilter(ctx, st); filter != "" {
-		return "As the primary, this server would not replicate all writes. It filters its binary log. Remove " + filter + " and restart the server"
+		return statusError("As the primary, this server would not replicate all writes. " +
+			"It filters its binary log. Remove " + filter + " and restart the server")
 	}
-	if !linked {
-		return ""
+	if st.slaveStatus == nil {
+		return nil
 	}
-	if problem := errantTransaction(st); problem != "" {
-		return problem
+	if err := checkNoErrantTransaction(st); err != nil {
+		return err
 	}
-	caughtUp := out.Position.Covers(n.CatchUpPosition)
-	restarted := !st.hasReplicated(n) || n.StartedIn != "" && n.StartedIn != st.instance
+	caughtUp := out.Position.Covers(saved.CatchUpPosition)
+	startedInEarlierProcess := saved.StartedIn != "" && saved.StartedIn != st.instance
+	restarted := !st.hasReplicated(saved) || startedInEarlierProcess
 	switch {
-	case !st.applying() && st.link["Last_SQL_Error"] != "":
-		return "The replica cannot apply the changes that it received: " + st.link["Last_SQL_Error"]
+	case !st.isSQLThreadRunning() && st.slaveStatus["Last_SQL_Error"] != "":
+		return statusError("The replica cannot apply the changes that it received: " + st.slaveStatus["Last_SQL_Error"])
 	case !st.usesGTID():
-		return "The replica's position is unknown, because it replicates without GTIDs. The agent switches it to GTIDs " +
-			"as soon as the primary is reachable"
-	case st.halted() && !st.applied().Covers(st.received()):
-		return "Replication was stopped before all changes were applied. MariaDB discards the rest of the relay log" + behind
+		return statusError("The replica's position is unknown, because it replicates without GTIDs. " +
+			"The agent switches it to GTIDs " +
+			"as soon as the primary is reachable")
+	case st.areBothThreadsStopped() && !st.appliedPosition().Covers(st.receivedPosition()):
+		return statusError("Replication was stopped before all changes were applied. " +
+			"MariaDB discards the rest of the relay log" + catchUpAdvice)
 	case s.Synchronous && (restarted || !caughtUp):
-		return "The replica has not caught up since it was started, and may lack commits that it acknowledged" + behind
+		return statusError("The replica has not caught up since it was started, " +
+			"and may lack commits that it acknowledged" + catchUpAdvice)
 	}
-	if checked := n.Epoch != 0 && !restarted; checked && caughtUp && st.fetching() {
-		out.Source = st.sourceAddress(n)
+	checked := saved.Epoch != 0 && !restarted
+	if checked && caughtUp && st.isIOThreadRunning() {
+		out.Source = st.sourceAddress(saved)
 	}
-	return ""
+	return nil
 }
 
-// errantTransaction describes the last transaction that was written directly on a replica, or returns "".
-func errantTransaction(st state) string {
+// checkNoErrantTransaction returns an error if a transaction was written directly on a replica.
+// Such a transaction has the replica's own server ID, and a higher sequence number than any that
+// replication has delivered in its domain.
+func checkNoErrantTransaction(st serverState) error {
 	own := st.ownHistory()
-	if st.applied()[own] <= head(position(st.vars["gtid_slave_pos"], st.link["Gtid_IO_Pos"]), own) {
-		return ""
+	lastOwn := st.appliedPosition()[own]
+	replicated := parsePosition(st.vars["gtid_slave_pos"], st.slaveStatus["Gtid_IO_Pos"])
+	if lastOwn <= lastSeqInDomain(replicated, own) {
+		return nil
 	}
-	return fmt.Sprintf("Transaction %s-%d was written directly on this replica%s", own, st.applied()[own], rebuild)
+	return statusError(fmt.Sprintf("Transaction %s-%d was written directly on this replica%s",
+		own, lastOwn, rebuildAdvice))
 }
 
-// stoppedByAdministrator describes a replication thread that was stopped neither by an error, nor by
-// a restart of the server, nor by the agent. It returns "" if there is none.
-func stoppedByAdministrator(st state, n note) string {
-	stoppedByAgent := n.WasPromoted || n.StoppedIn == st.instance
-	if st.link == nil || stoppedByAgent || !st.hasReplicated(n) {
-		return ""
+// checkNotStoppedByOperator returns an error if an operator has stopped a replication thread. It
+// assumes so for a thread that was not stopped by an error, a restart of the server, or the agent.
+func checkNotStoppedByOperator(st serverState, saved savedState) error {
+	stoppedByAgent := saved.WasPromoted || saved.StoppedIn == st.instance
+	if st.slaveStatus == nil || stoppedByAgent || !st.hasReplicated(saved) {
+		return nil
 	}
 	for _, thread := range []string{"SQL", "IO"} {
-		if st.link["Slave_"+thread+"_Running"] == "No" && st.link["Last_"+thread+"_Errno"] == "0" {
-			return strings.TrimSpace("An operator stopped replication (" + thread + " thread). " +
-				"To resume it, run START SLAVE " + st.connection())
+		isStopped := st.slaveStatus["Slave_"+thread+"_Running"] == "No"
+		if isStopped && st.slaveStatus["Last_"+thread+"_Errno"] == "0" {
+			return statusError(strings.TrimSpace("An operator stopped replication (" + thread + " thread). " +
+				"To resume it, run START SLAVE " + st.quotedConnectionName()))
 		}
 	}
-	return ""
+	return nil
 }
 
 // backlog lists the positions that a replica has received but not applied, oldest first.
@@ -232,18 +292,20 @@ type backlog []struct {
 	seen     time.Time
 }
 
-// update returns how long the oldest unapplied change has been waiting. Seconds_Behind_Master cannot
-// be used, because it is NULL for a stopped applier and includes the time before a change was received.
-func (b *backlog) update(st state, now time.Time) time.Duration {
+// updateLag adds the replica's current position to the backlog, drops the entries that are applied
+// or were discarded, and returns how long the oldest unapplied change has been waiting.
+// Seconds_Behind_Master cannot be used, because it is NULL for a stopped SQL thread and includes
+// the time before a change was received.
+func (b *backlog) updateLag(st serverState, now time.Time) time.Duration {
 	const limit = 4096
-	applied, received := st.applied(), st.received()
+	applied, received := st.appliedPosition(), st.receivedPosition()
 	list := *b
 	for len(list) > 0 && (applied.Covers(list[0].received) || !received.Covers(list[0].received)) {
 		list = list[1:]
 	}
 	last := len(list) - 1
 	switch {
-	case st.primary() || applied.Covers(received):
+	case st.isPrimary() || applied.Covers(received):
 		*b = nil
 		return 0
 	case last >= 0 && (len(list) == limit || list[last].received.Covers(received)):
@@ -255,7 +317,7 @@ func (b *backlog) update(st state, now time.Time) time.Duration {
 	return now.Sub(list[0].seen)
 }
 
-// clip shortens a text to the length that a report accepts.
-func clip(text string) string {
+// truncateForReport shortens a text to a length that the witnesses accept in a status report.
+func truncateForReport(text string) string {
 	return textutil.Truncate(text, 490)
 }

@@ -13,194 +13,230 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-// noTimeout is 49 days in milliseconds. By default MariaDB silently stops waiting after 10 s.
+// noTimeout is 49 days in milliseconds, and serves as rpl_semi_sync_master_timeout. By default
+// MariaDB silently stops waiting for a replica after 10 s.
 const noTimeout = "4294967295"
 
-// SetAlone switches semi-synchronous replication off, which ends all waits, or on.
+// SetAlone implements [driver.Synchronous]. If alone is true, it switches semi-synchronous
+// replication off, which releases all waiting commits. Otherwise it makes every commit wait for a
+// replica without a timeout.
 func (s *server) SetAlone(ctx context.Context, alone bool) error {
-	st, err := s.lookLocal(ctx)
+	st, err := s.queryLocalState(ctx)
 	if err != nil {
 		return err
 	}
-	if alone && !st.waits() || !alone && st.waitsStrictly() {
+	if alone && !st.isSemiSyncEnabled() {
+		return nil
+	}
+	if !alone && st.isSemiSyncStrict() {
 		return nil
 	}
 	s.mu.Lock()
-	s.watch = watch{}
+	s.syncTracker = syncTracker{}
 	s.mu.Unlock()
 	if alone {
-		return s.run(ctx, "SET GLOBAL rpl_semi_sync_master_enabled = OFF")
+		return s.execStatements(ctx, "SET GLOBAL rpl_semi_sync_master_enabled = OFF")
 	}
-	return s.run(ctx,
+	return s.execStatements(ctx,
 		"SET GLOBAL rpl_semi_sync_master_timeout = "+noTimeout,
 		"SET GLOBAL rpl_semi_sync_master_wait_no_slave = ON",
 		"SET GLOBAL rpl_semi_sync_master_wait_point = AFTER_SYNC",
 		"SET GLOBAL rpl_semi_sync_master_enabled = ON")
 }
 
-func (st state) waits() bool { return st.vars["rpl_semi_sync_master_enabled"] == "ON" }
-
-// waitsStrictly reports whether no commit can become visible before a replica has acknowledged it.
-func (st state) waitsStrictly() bool {
-	neverGivesUp := st.vars["rpl_semi_sync_master_timeout"] == noTimeout &&
-		st.vars["rpl_semi_sync_master_wait_no_slave"] == "ON"
-	return st.waits() && neverGivesUp && st.vars["rpl_semi_sync_master_wait_point"] == "AFTER_SYNC"
+// isSemiSyncEnabled reports whether the server, as a primary, is set to wait for a replica.
+func (st serverState) isSemiSyncEnabled() bool {
+	return st.vars["rpl_semi_sync_master_enabled"] == "ON"
 }
 
-func (s *server) counters(ctx context.Context) (row, error) {
-	return show(ctx, s.db, "SHOW GLOBAL STATUS WHERE Variable_name LIKE 'Rpl_semi_sync_master%' "+
+// isSemiSyncStrict reports whether no commit can become visible before a replica has acknowledged
+// it.
+func (st serverState) isSemiSyncStrict() bool {
+	neverGivesUp := st.vars["rpl_semi_sync_master_timeout"] == noTimeout &&
+		st.vars["rpl_semi_sync_master_wait_no_slave"] == "ON"
+	return st.isSemiSyncEnabled() && neverGivesUp && st.vars["rpl_semi_sync_master_wait_point"] == "AFTER_SYNC"
+}
+
+// querySemiSyncCounters returns the primary's semi-synchronous status variables, and the number of
+// connection attempts by replicas.
+func (s *server) querySemiSyncCounters(ctx context.Context) (row, error) {
+	return queryNameValues(ctx, s.db, "SHOW GLOBAL STATUS WHERE Variable_name LIKE 'Rpl_semi_sync_master%' "+
 		"OR Variable_name = 'Slave_connections'")
 }
 
-// watch is what one status check of a primary passes on to the next.
-type watch struct {
-	// proof is the value of [evidence] at the time when a member had all commits and only members
-	// acknowledged. While that value stays the same, every later commit has waited for a member.
-	proof string
-	// acks counts the acknowledged commits. moved is when it last rose, or when no commit was waiting.
-	acks  string
-	moved time.Time
+// syncTracker is the state that one status check of a primary passes on to the next.
+type syncTracker struct {
+	// verifiedFingerprint is the result of [syncFingerprint] at the time when a member had all
+	// commits and only members acknowledged. While the fingerprint stays the same, every later
+	// commit has waited for a member.
+	verifiedFingerprint string
+	// acks counts the acknowledged commits. lastProgress is when acks last rose, or when no commit
+	// was waiting.
+	acks         string
+	lastProgress time.Time
 }
 
-// evidence changes whenever a commit may have been acknowledged without a member: a commit did not
-// wait, waiting was switched off for a moment, or a replica connected, however briefly.
-func evidence(st state, counters row, members []api.Endpoint) string {
+// syncFingerprint returns a value that changes whenever a commit may have been acknowledged without
+// a member: a commit did not wait, waiting was switched off for a moment, or a replica connected,
+// however briefly.
+func syncFingerprint(st serverState, counters row, members []api.Endpoint) string {
 	return fmt.Sprint(st.instance, members, []string{
 		counters["Rpl_semi_sync_master_no_tx"], counters["Rpl_semi_sync_master_no_times"],
 		counters["Rpl_semi_sync_master_clients"], counters["Slave_connections"],
 	})
 }
 
-// checkSync determines the state of synchronous replication on a primary. complete is false if the
-// replicas may lack writes that their positions do not show.
-func (s *server) checkSync(ctx context.Context, st state, n note, counters row, complete bool) (driver.SyncState, []string) {
-	cluster := s.cluster()
+// checkSync returns the state of synchronous replication on a primary, and any warnings about it.
+// complete is false if the replicas may lack writes that their positions do not show.
+//
+// The result is [driver.InSync] only if commits wait without a timeout, only cluster members
+// acknowledge them, and one member has every commit. Otherwise a failover could lose acknowledged
+// commits. The members are not queried again while the fingerprint is unchanged.
+func (s *server) checkSync(
+	ctx context.Context, st serverState, saved savedState, counters row, complete bool,
+) (driver.SyncState, []string) {
+	cluster := s.clusterConfig()
 	s.mu.Lock()
-	w := s.watch
+	tracker := s.syncTracker
 	s.mu.Unlock()
 	defer func() {
 		s.mu.Lock()
-		s.watch = w
+		s.syncTracker = tracker
 		s.mu.Unlock()
 	}()
-	acks, idle := counters["Rpl_semi_sync_master_yes_tx"], counters["Rpl_semi_sync_master_wait_sessions"] == "0"
-	if w.acks != acks || idle {
-		w.acks, w.moved = acks, time.Now()
+	acks := counters["Rpl_semi_sync_master_yes_tx"]
+	idle := counters["Rpl_semi_sync_master_wait_sessions"] == "0"
+	if tracker.acks != acks || idle {
+		tracker.acks = acks
+		tracker.lastProgress = time.Now()
 	}
 	clients, _ := strconv.Atoi(counters["Rpl_semi_sync_master_clients"]) // The server wrote the number.
 	gaveUp := counters["Rpl_semi_sync_master_status"] != "ON"
-	stuck := clients == 0 || gaveUp || time.Since(w.moved) >= s.SynchronousTimeout
-	proof, proven := evidence(st, counters, cluster.Peers), w.proof
-	w.proof = ""
+	stuck := clients == 0 || gaveUp || time.Since(tracker.lastProgress) >= s.SynchronousTimeout
+	fingerprint := syncFingerprint(st, counters, cluster.Peers)
+	verifiedFingerprint := tracker.verifiedFingerprint
+	tracker.verifiedFingerprint = ""
 	switch {
-	case st.waits() && stuck:
+	case st.isSemiSyncEnabled() && stuck:
 		return driver.SyncStalled, nil
 	case clients == 0:
 		return driver.SyncAlone, nil
-	case st.waitsStrictly() && complete && proof == proven:
-		w.proof = proof
+	case st.isSemiSyncStrict() && complete && fingerprint == verifiedFingerprint:
+		tracker.verifiedFingerprint = fingerprint
 		return driver.InSync, nil
 	}
-	found := s.surveyReplicas(ctx, st, n, cluster.Peers)
-	warnings := found.warnings(clients)
+	survey := s.surveyReplicas(ctx, st, saved, cluster.Peers)
+	warnings := survey.buildWarnings(clients)
 	switch {
-	case !st.waits() && found.caughtUp && complete:
+	case !st.isSemiSyncEnabled() && survey.caughtUp && complete:
 		return driver.SyncRejoined, warnings
-	case !st.waits():
+	case !st.isSemiSyncEnabled():
 		return driver.SyncAlone, warnings
-	case !st.waitsStrictly() && cluster.Maintenance:
+	case !st.isSemiSyncStrict() && cluster.Maintenance:
 		return driver.SyncCatchingUp, append(warnings, "Replication is not synchronous because an "+
 			"rpl_semi_sync_master_* setting was changed. The agent restores the setting when maintenance mode ends")
-	case !st.waitsStrictly():
+	case !st.isSemiSyncStrict():
 		return driver.SyncRejoined, warnings // SetAlone restores the settings.
-	case found.caughtUp && found.acknowledging >= clients && complete:
-		w.proof = proof
+	case survey.caughtUp && survey.acknowledging >= clients && complete:
+		tracker.verifiedFingerprint = fingerprint
 		return driver.InSync, nil
 	}
 	return driver.SyncCatchingUp, warnings
 }
 
-// survey is what a primary has learned about its replicas.
-type survey struct {
-	acknowledging int      // The members that are connected as semi-synchronous replicas.
-	caughtUp      bool     // One of those members has received every commit.
-	unknown       []string // Errors of connected members that could not be queried.
-	outsiders     []string // Connected replicas that are not members.
+// replicaSurvey is the result of querying the replicas that are connected to a primary.
+type replicaSurvey struct {
+	acknowledging int      // acknowledging counts the members that are connected as semi-synchronous replicas.
+	caughtUp      bool     // caughtUp reports that one of those members has received every commit.
+	unknown       []string // unknown has a warning for each connected member that could not be queried.
+	nonMembers    []string // nonMembers lists the connected replicas that are not members.
 }
 
-func (f survey) warnings(clients int) []string {
-	if clients <= f.acknowledging+len(f.unknown) || len(f.outsiders) == 0 {
+// buildWarnings returns the warnings about members that could not be queried. clients is the
+// primary's count of semi-synchronous replicas. If the members cannot account for that count, a
+// further warning names the replicas outside the cluster.
+func (f replicaSurvey) buildWarnings(clients int) []string {
+	if clients <= f.acknowledging+len(f.unknown) || len(f.nonMembers) == 0 {
 		return f.unknown
 	}
 	return append(f.unknown, "Replication is not synchronous because a replica outside the cluster acknowledges "+
-		"commits. Set rpl_semi_sync_slave_enabled=OFF and restart replication on "+strings.Join(f.outsiders, ", "))
+		"commits. Set rpl_semi_sync_slave_enabled=OFF and restart replication on "+strings.Join(f.nonMembers, ", "))
 }
 
-// surveyReplicas queries the members themselves. The primary knows only what it has sent, even to a
-// replica that is frozen or cut off, and it does not report which replicas acknowledge.
-func (s *server) surveyReplicas(ctx context.Context, st state, n note, peers []api.Endpoint) (found survey) {
-	ctx, cancel := share(ctx, time.Second)
+// surveyReplicas finds out which connected replicas are members, acknowledge commits and have
+// caught up. It queries the members themselves, because the primary knows only what it has sent,
+// even to a replica that is frozen or cut off, and does not report which replicas acknowledge.
+func (s *server) surveyReplicas(
+	ctx context.Context, st serverState, saved savedState, peers []api.Endpoint,
+) (survey replicaSurvey) {
+	ctx, cancel := withPartialTimeout(ctx, time.Second)
 	defer cancel()
-	connected, _ := query(ctx, s.db, "SHOW SLAVE HOSTS") // Without the list, no member is counted.
+	connected, _ := queryRows(ctx, s.db, "SHOW SLAVE HOSTS") // Without the list, no member is counted.
 	// This position is newer than the counters, so it includes every commit that they count.
-	now, err := look(ctx, s.db)
+	now, err := queryState(ctx, s.db)
 	if err != nil {
-		return found
+		return survey
 	}
-	want := position(heads(now.applied()))
-	states, errs := make([]state, len(peers)), make([]error, len(peers))
+	want := parsePosition(formatLastGTIDs(now.appliedPosition()))
+	states := make([]serverState, len(peers))
+	errs := make([]error, len(peers))
 	var queries sync.WaitGroup
 	for i, peer := range peers {
-		queries.Go(func() { states[i], errs[i] = s.awaitMember(ctx, peer, st, n, want) })
+		queries.Go(func() { states[i], errs[i] = s.awaitMember(ctx, peer, st, saved, want) })
 	}
 	queries.Wait()
 	for _, replica := range connected {
-		member := slices.IndexFunc(states, func(m state) bool { return m.vars["server_id"] == replica["Server_id"] })
+		member := slices.IndexFunc(states, func(m serverState) bool {
+			return m.vars["server_id"] == replica["Server_id"]
+		})
 		host := slices.IndexFunc(peers, func(p api.Endpoint) bool {
 			return slices.Contains(p.Addresses, replica["Host"])
 		})
 		switch {
-		case member >= 0 && states[member].acknowledges(st):
-			found.acknowledging++
-			found.caughtUp = found.caughtUp || states[member].received().Covers(want)
-		case member >= 0:
+		case member >= 0 && states[member].isSemiSyncReplicaOf(st):
+			survey.acknowledging++
+			survey.caughtUp = survey.caughtUp || states[member].receivedPosition().Covers(want)
+		case member >= 0: // This member replicates asynchronously, so it does not count.
 		case host >= 0 && errs[host] != nil:
-			found.unknown = append(found.unknown, fmt.Sprintf("Synchronous replication cannot be verified because "+
-				"%s cannot be queried as the user %s: %s", peers[host].Member, s.Replication.User, stable(errs[host])))
+			survey.unknown = append(survey.unknown, fmt.Sprintf("Synchronous replication cannot be verified because "+
+				"%s cannot be queried as the user %s: %s",
+				peers[host].Member, s.Replication.User, stableErrorText(errs[host])))
 		default:
-			found.outsiders = append(found.outsiders,
+			survey.nonMembers = append(survey.nonMembers,
 				fmt.Sprintf("%s (server_id %s)", replica["Host"], replica["Server_id"]))
 		}
 	}
-	slices.Sort(found.outsiders)
-	return found
+	slices.Sort(survey.nonMembers)
+	return survey
 }
 
-// acknowledges reports whether a replica is connected to the given primary in semi-synchronous mode.
-func (st state) acknowledges(primary state) bool {
-	return st.fetching() && st.semiSync && st.link["Master_Server_Id"] == primary.vars["server_id"]
+// isSemiSyncReplicaOf reports whether a replica is connected to the given primary in
+// semi-synchronous mode.
+func (st serverState) isSemiSyncReplicaOf(primary serverState) bool {
+	return st.isIOThreadRunning() && st.semiSync && st.slaveStatus["Master_Server_Id"] == primary.vars["server_id"]
 }
 
-// awaitMember returns the state of a member. It allows a moment for commits that are in transit.
+// awaitMember returns the state of another member. It waits up to 250 ms for that member to receive
+// want, because commits may be in transit. It returns an error only if it obtained no state at all.
 func (s *server) awaitMember(
-	ctx context.Context, peer api.Endpoint, own state, n note, want api.Position,
-) (state, error) {
-	db, err := s.peer(ctx, endpointAddress(peer), own, n)
+	ctx context.Context, peer api.Endpoint, local serverState, saved savedState, want api.Position,
+) (serverState, error) {
+	db, err := s.cachedPeerConn(ctx, endpointAddress(peer), local, saved)
 	if err != nil {
-		return state{}, err
+		return serverState{}, err
 	}
-	var last state
-	patience, cancel := share(ctx, 250*time.Millisecond)
+	var last serverState
+	waitCtx, cancel := withPartialTimeout(ctx, 250*time.Millisecond)
 	defer cancel()
-	err = until(patience, func() (bool, error) {
-		st, err := look(ctx, db)
+	err = pollUntil(waitCtx, func() (bool, error) {
+		st, err := queryState(ctx, db)
 		if err != nil {
 			return false, err
 		}
-		status, err := show(ctx, db, "SHOW GLOBAL STATUS LIKE 'Rpl_semi_sync_slave_status'")
+		status, err := queryNameValues(ctx, db, "SHOW GLOBAL STATUS LIKE 'Rpl_semi_sync_slave_status'")
 		st.semiSync = status["Rpl_semi_sync_slave_status"] == "ON"
 		last = st
-		return !st.fetching() || st.received().Covers(want), err
+		return !st.isIOThreadRunning() || st.receivedPosition().Covers(want), err
 	})
 	if last.vars != nil {
 		return last, nil
@@ -208,27 +244,38 @@ func (s *server) awaitMember(
 	return last, err
 }
 
-// settled keeps unfinished commits out of a primary's position. Crash recovery rolls them back, and the
-// witnesses do not promote a member that has less than it once reported. The server does not report
-// the last GTID that its engine has committed.
-type settled struct {
-	sure, seen api.Position
-	since      time.Time // The time at which seen was read.
-	acks       string
-	groups     int // The commit groups that have finished since. Two can be in progress.
+// positionTracker keeps unfinished commits out of a primary's reported position. Crash recovery
+// rolls them back, and the witnesses do not promote a member that has less than it once reported.
+// The server does not report the last GTID that its engine has committed, so the tracker holds a
+// position back until its commits must have finished.
+type positionTracker struct {
+	committed api.Position // committed is the position that is safe to report.
+	candidate api.Position // candidate is a later position whose commits may be unfinished.
+	since     time.Time    // since is the time at which candidate was read.
+	// acks is the last count of acknowledged commits.
+	acks string
+	// groups counts the commit groups that have finished since then. Two can be in progress at
+	// once.
+	groups int
 }
 
-func (s settled) next(at api.Position, counters row, now time.Time, mayTakeBack bool) settled {
+// withSample returns the tracker after the server has reported the position current. The candidate
+// becomes committed after 250 ms if two commit groups have finished or no commit is waiting. The
+// first sample is committed at once, and so is any sample for which mayRollBack is false.
+func (s positionTracker) withSample(
+	current api.Position, counters row, now time.Time, mayRollBack bool,
+) positionTracker {
 	acks := counters["Rpl_semi_sync_master_yes_tx"]
 	if acks != s.acks {
-		s.acks, s.groups = acks, s.groups+1
+		s.acks = acks
+		s.groups++
 	}
 	idle := counters["Rpl_semi_sync_master_wait_sessions"] == "0"
 	switch {
-	case s.sure == nil || !mayTakeBack:
-		return settled{sure: at, seen: at, since: now, acks: acks}
+	case s.committed == nil || !mayRollBack:
+		return positionTracker{committed: current, candidate: current, since: now, acks: acks}
 	case now.Sub(s.since) >= 250*time.Millisecond && (s.groups >= 2 || idle):
-		return settled{sure: s.seen, seen: at, since: now, acks: acks}
+		return positionTracker{committed: s.candidate, candidate: current, since: now, acks: acks}
 	}
 	return s
 }
