@@ -3,16 +3,19 @@ package pacemaker
 import (
 	"context"
 	"encoding/xml"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
 )
 
-// cib is what counts here of Pacemaker's configuration and status, as `cibadmin --query` prints them (schema 3 and 4).
+// cib holds the parts of Pacemaker's Cluster Information Base (CIB), its configuration and status,
+// that the driver needs. It is parsed from the output of `cibadmin --query` (schema versions 3 and
+// 4).
 type cib struct {
 	Quorum      string      `xml:"have-quorum,attr"`
-	Options     pairs       `xml:"configuration>crm_config>cluster_property_set>nvpair"`
+	Options     nvPairs     `xml:"configuration>crm_config>cluster_property_set>nvpair"`
 	Nodes       []node      `xml:"configuration>nodes>node"`
 	Primitives  []primitive `xml:"configuration>resources>primitive"`
 	Groups      []group     `xml:"configuration>resources>group"`
@@ -28,31 +31,36 @@ type cib struct {
 	} `xml:"status>tickets>ticket_state"`
 }
 
+// node is a node's entry in either the configuration or the status section of the CIB.
 type node struct {
-	Name      string `xml:"uname,attr"`
-	Join      string `xml:"join,attr"`
-	Permanent pairs  `xml:"instance_attributes>nvpair"`
-	Transient pairs  `xml:"transient_attributes>instance_attributes>nvpair"`
+	Name      string  `xml:"uname,attr"`
+	Join      string  `xml:"join,attr"`
+	Permanent nvPairs `xml:"instance_attributes>nvpair"`
+	Transient nvPairs `xml:"transient_attributes>instance_attributes>nvpair"`
 }
 
+// group is a resource group, whose members start in the listed order.
 type group struct {
 	ID      string      `xml:"id,attr"`
 	Members []primitive `xml:"primitive"`
 }
 
+// primitive is a single Pacemaker resource.
 type primitive struct {
-	ID         string `xml:"id,attr"`
-	Provider   string `xml:"provider,attr"`
-	Type       string `xml:"type,attr"`
-	Parameters pairs  `xml:"instance_attributes>nvpair"`
+	ID         string  `xml:"id,attr"`
+	Provider   string  `xml:"provider,attr"`
+	Type       string  `xml:"type,attr"`
+	Parameters nvPairs `xml:"instance_attributes>nvpair"`
 }
 
-type pairs []struct {
+// nvPairs is a list of name-value pairs, in which the CIB stores options and attributes.
+type nvPairs []struct {
 	Name  string `xml:"name,attr"`
 	Value string `xml:"value,attr"`
 }
 
-func (ps pairs) get(name string) string {
+// get returns the value of the first pair with the given name, or "".
+func (ps nvPairs) get(name string) string {
 	for _, p := range ps {
 		if p.Name == name {
 			return p.Value
@@ -61,21 +69,24 @@ func (ps pairs) get(name string) string {
 	return ""
 }
 
-// on reads a boolean as Pacemaker does.
-func on(value string) bool {
+// isTrue reports whether Pacemaker reads value as the Boolean true.
+func isTrue(value string) bool {
 	return slices.Contains([]string{"true", "on", "yes", "y", "1"}, strings.ToLower(value))
 }
 
-// patience is for how long an answer of Pacemaker stands in for one that is late: on a busy machine readiness would flicker.
-const patience = 10 * time.Second
+// maxCIBAge is how long the last CIB may be used in place of a response that is late. Without that,
+// the node's readiness would flap on a busy machine.
+const maxCIBAge = 10 * time.Second
 
-// look asks this node's Pacemaker for its CIB, and once for the node's name.
-func (p *pacemaker) look(ctx context.Context) (*cib, error) {
-	text, err := run(ctx, "cibadmin", "--query")
+// queryCIB returns the CIB from this node's Pacemaker, and also looks up the node's name if it is
+// not known yet. If the context ends first, it returns the previous CIB, unless that is older than
+// maxCIBAge.
+func (p *pacemaker) queryCIB(ctx context.Context) (*cib, error) {
+	text, err := runCommand(ctx, "cibadmin", "--query")
 	if err == nil && p.node == "" {
-		var said []byte
-		if said, err = run(ctx, "crm_node", "--name"); err == nil {
-			p.node = strings.TrimSpace(string(said))
+		var output []byte
+		if output, err = runCommand(ctx, "crm_node", "--name"); err == nil {
+			p.node = strings.TrimSpace(string(output))
 		}
 	}
 	c := new(cib)
@@ -83,90 +94,107 @@ func (p *pacemaker) look(ctx context.Context) (*cib, error) {
 		err = xml.Unmarshal(text, c)
 	}
 	if err == nil {
-		p.cib, p.seen = c, time.Now()
-	} else if ctx.Err() == nil || time.Since(p.seen) > patience {
+		p.cib = c
+		p.cibReadAt = time.Now()
+	} else if ctx.Err() == nil || time.Since(p.cibReadAt) > maxCIBAge {
 		return nil, fmt.Errorf("cannot query Pacemaker: %w", err)
 	}
 	return p.cib, nil
 }
 
-func named(nodes []node, name string) node {
+// findNode returns the node with the given name, or an empty node if there is none.
+func findNode(nodes []node, name string) node {
 	if at := slices.IndexFunc(nodes, func(n node) bool { return n.Name == name }); at >= 0 {
 		return nodes[at]
 	}
 	return node{}
 }
 
-// resource returns the group that has the resource of a lease, or a group of that alone with its id; at is its place there, or -1.
-func (c *cib) resource(lease string) (g group, at int) {
+// findLeaseResource returns the group that contains the ocf:quorate:lease resource of a lease, and
+// the resource's index in that group. A standalone resource is returned as a group of one, with the
+// resource's ID. The index is -1 if there is no such resource.
+func (c *cib) findLeaseResource(lease string) (g group, index int) {
 	groups := slices.Clone(c.Groups)
 	for _, p := range c.Primitives {
 		groups = append(groups, group{p.ID, []primitive{p}})
 	}
 	for _, g := range groups {
-		if at := slices.IndexFunc(g.Members, func(p primitive) bool {
+		if index := slices.IndexFunc(g.Members, func(p primitive) bool {
 			return p.Provider == "quorate" && p.Type == "lease" && p.Parameters.get("lease") == lease
-		}); at >= 0 {
-			return g, at
+		}); index >= 0 {
+			return g, index
 		}
 	}
 	return group{}, -1
 }
 
-// unfit says why Pacemaker would not, or must not, run things on this node. It knows no bans.
-func (c *cib) unfit(name, lease, ticket string) string {
-	lasting, state := named(c.Nodes, name).Permanent, named(c.States, name)
-	g, at := c.resource(lease)
+// checkNodeEligible returns an error if Pacemaker would not run the lease's resources on a node, or
+// if the configuration would let a resource run without the lease. It does not consider bans
+// (location constraints). ticket is "" if the lease uses no Pacemaker ticket.
+func (c *cib) checkNodeEligible(nodeName, lease, ticket string) error {
+	permanent := findNode(c.Nodes, nodeName).Permanent
+	state := findNode(c.States, nodeName)
+	leaseGroup, leaseIndex := c.findLeaseResource(lease)
 	switch {
 	case state.Join != "member":
-		return "the node has not joined the Pacemaker cluster"
-	case !on(c.Quorum) && c.Options.get("no-quorum-policy") != "ignore":
-		return "the Pacemaker cluster has no quorum"
-	case on(lasting.get("standby")) || on(state.Transient.get("standby")):
-		return "the Pacemaker node is in standby"
-	case on(lasting.get("maintenance")) || on(c.Options.get("maintenance-mode")):
-		return "the Pacemaker node or cluster is in maintenance mode"
-	case at < 0:
-		return "Pacemaker has no ocf:quorate:lease resource with lease=" + lease + ", either standalone or in a group"
-	case at > 0:
-		return fmt.Sprintf("%s would run without the lease, because it starts before the lease resource. "+
-			"Make %s the first resource in the group %s", g.Members[0].ID, g.Members[at].ID, g.ID)
+		return errors.New("the node has not joined the Pacemaker cluster")
+	case !isTrue(c.Quorum) && c.Options.get("no-quorum-policy") != "ignore":
+		return errors.New("the Pacemaker cluster has no quorum")
+	case isTrue(permanent.get("standby")) || isTrue(state.Transient.get("standby")):
+		return errors.New("the Pacemaker node is in standby")
+	case isTrue(permanent.get("maintenance")) || isTrue(c.Options.get("maintenance-mode")):
+		return errors.New("the Pacemaker node or cluster is in maintenance mode")
+	case leaseIndex < 0:
+		return errors.New(
+			"Pacemaker has no ocf:quorate:lease resource with lease=" + lease + ", either standalone or in a group",
+		)
+	case leaseIndex > 0:
+		return fmt.Errorf("%s would run without the lease, because it starts before the lease resource. "+
+			"Make %s the first resource in the group %s",
+			leaseGroup.Members[0].ID, leaseGroup.Members[leaseIndex].ID, leaseGroup.ID)
 	}
-	for _, p := range c.Primitives {
-		// Pacemaker starts nothing before it has fenced a lost node, and only a holder may have one fenced.
-		if ticket == "" && p.Type == "fence_witness" && p.Parameters.get("cluster") == lease {
-			return fmt.Sprintf("failover would deadlock. The surviving node needs the lease to use the fence device %s, "+
+	for _, resource := range c.Primitives {
+		// Pacemaker starts nothing before it has fenced an unreachable node, and only the lease
+		// holder may use the witnesses to fence a node.
+		if ticket == "" && resource.Type == "fence_witness" && resource.Parameters.get("cluster") == lease {
+			return fmt.Errorf("failover would deadlock. "+
+				"The surviving node needs the lease to use the fence device %s, "+
 				"but Pacemaker starts the lease resource only after fencing. "+
-				"Set `pacemaker.ticket` in agent.yaml on every node, so that the lease is acquired first", p.ID)
+				"Set `pacemaker.ticket` in agent.yaml on every node, so that the lease is acquired first", resource.ID)
 		}
 	}
-	for _, k := range c.Constraints {
-		if k.Ticket == ticket && k.Resource != g.ID && k.Resource != g.Members[0].ID {
-			return fmt.Sprintf("the resource in the ticket constraint %s could keep running after the lease expires. "+
-				"Replace the constraint with order and colocation constraints on %s", k.ID, g.ID)
+	for _, constraint := range c.Constraints {
+		isOnLeaseResource := constraint.Resource == leaseGroup.ID || constraint.Resource == leaseGroup.Members[0].ID
+		if constraint.Ticket == ticket && !isOnLeaseResource {
+			return fmt.Errorf("the resource in the ticket constraint %s could keep running after the lease expires. "+
+				"Replace the constraint with order and colocation constraints on %s", constraint.ID, leaseGroup.ID)
 		}
 	}
-	return c.failed(name, lease)
+	return c.checkNoFailedResource(nodeName, lease)
 }
 
-// failed names a resource of the lease's group that Pacemaker has given up on this node.
-func (c *cib) failed(name, lease string) string {
-	g, _ := c.resource(lease)
+// checkNoFailedResource returns an error if a resource in the lease's group has an infinite fail
+// count on a node, which means that Pacemaker no longer tries to run it there.
+func (c *cib) checkNoFailedResource(nodeName, lease string) error {
+	g, _ := c.findLeaseResource(lease)
 	for _, p := range g.Members {
-		for _, a := range named(c.States, name).Transient {
+		for _, a := range findNode(c.States, nodeName).Transient {
 			if strings.HasPrefix(a.Name, "fail-count-"+p.ID+"#") && a.Value == "INFINITY" {
-				return fmt.Sprintf("the resource %s has failed on this node. Fix the cause, then run `crm_resource --cleanup --resource %[1]s`", p.ID)
+				return fmt.Errorf("the resource %s has failed on this node. "+
+					"Fix the cause, then run `crm_resource --cleanup --resource %[1]s`", p.ID)
 			}
 		}
 	}
-	return ""
+	return nil
 }
 
-// leftOver says whether a ticket is granted though no node of the cluster has the attribute of a holder.
-func (c *cib) leftOver(ticket, attribute string) bool {
+// isTicketOrphaned reports whether a ticket is granted although no joined node has the attribute
+// that marks the lease holder.
+func (c *cib) isTicketOrphaned(ticket, attribute string) bool {
 	for _, t := range c.Tickets {
-		if t.ID == ticket && on(t.Granted) {
-			return !slices.ContainsFunc(c.States, func(n node) bool { return n.Join == "member" && n.Transient.get(attribute) != "" })
+		if t.ID == ticket && isTrue(t.Granted) {
+			isHolder := func(n node) bool { return n.Join == "member" && n.Transient.get(attribute) != "" }
+			return !slices.ContainsFunc(c.States, isHolder)
 		}
 	}
 	return false

@@ -1,8 +1,12 @@
-// Package pacemaker lets Pacemaker run things only on the node that holds a lease (docs/guides/pacemaker-tickets.md). It has two halves: the
-// [Resource] ocf:quorate:lease, after which the others are ordered, and the driver of the agent.
+// Package pacemaker lets Pacemaker run resources only on the node that holds a lease (see
+// docs/guides/pacemaker-tickets.md). It has two parts: the driver in witness-agent, and the
+// [Resource] ocf:quorate:lease, after which the other resources are ordered. They communicate
+// through the marker files in markers.go.
 //
-// The proof that nothing runs is that Pacemaker has called the resource's stop, which it does after all that is ordered after it
-// has stopped. No status is asked for: it could miss a start that is on its way.
+// The evidence that nothing runs is that Pacemaker has called the lease resource's stop action,
+// which it does only after everything that is ordered after that resource has stopped. The driver
+// does not use Pacemaker's status for this, because the status could miss a start that is about to
+// happen.
 package pacemaker
 
 import (
@@ -17,134 +21,170 @@ import (
 	"github.com/quorate/quorate/witness/agent/driver"
 )
 
-// Config is the entry pacemaker of a lease.
+// Config is the `pacemaker:` section of a lease in the agent's configuration.
 type Config struct {
-	// Ticket is granted to this node's cluster while the node holds the lease: the witnesses choose where things run. Without
-	// it Pacemaker chooses, and the lease is asked for when it starts the resource.
+	// Ticket names a Pacemaker ticket that is granted to this node's cluster while the node holds
+	// the lease. The witnesses then choose where the resources run. Without a ticket, Pacemaker
+	// chooses, and the agent requests the lease when Pacemaker starts the lease resource.
 	Ticket string `yaml:"ticket"`
 }
 
-var plainName = regexp.MustCompile(`^\w[\w.-]*$`)
+// validName matches the allowed names of tickets and leases.
+var validName = regexp.MustCompile(`^\w[\w.-]*$`)
 
+// pacemaker is the driver for one lease.
 type pacemaker struct {
 	Config
-	marks
+	markerFiles
 	lease string
 
-	// What Pacemaker said last, and when; not used by Stop.
-	node string
-	cib  *cib
-	seen time.Time
+	// These fields cache this node's name, the last CIB (Pacemaker's configuration and status), and
+	// the time at which it was read. Stop does not use them.
+	node      string
+	cib       *cib
+	cibReadAt time.Time
 }
 
-// New checks the configuration, and touches nothing.
+// New validates the configuration and returns a driver. It does not contact Pacemaker.
 func New(c Config) (driver.Driver, error) {
-	if c.Ticket != "" && !plainName.MatchString(c.Ticket) {
+	if c.Ticket != "" && !validName.MatchString(c.Ticket) {
 		return nil, fmt.Errorf("ticket: %q is not a valid ticket name. Use letters, digits, dots and dashes", c.Ticket)
 	}
 	return &pacemaker{Config: c}, nil
 }
 
-func (p *pacemaker) SetLease(name string) { p.lease, p.marks = name, marksOf(name) }
-
-// Status never fails for a Pacemaker that does not answer: what it has started runs on while it is restarted in maintenance, and
-// a holder that cannot stop that would reset its machine.
-func (p *pacemaker) Status(ctx context.Context) (driver.Status, error) {
-	wish := p.isWanted() // first: a start ends its wish after it has made its mark
-	s, runs := driver.Status{Role: driver.RoleReplica}, !p.lacks(active)
-	if runs || p.has(held) {
-		s.Role = driver.RolePrimary
-	}
-	s.Idle = p.Ticket == "" && !runs && (!wish || p.has(spent))
-	if p.Ticket == "" && runs {
-		return s, nil // Pacemaker moves what fails
-	}
-	limited, cancel := sooner(ctx)
-	defer cancel()
-	c, err := p.look(limited)
-	switch {
-	case err != nil && !runs && !wish: // one that starts the resource lives, however slow it is
-		s.IneligibleReason = err.Error()
-	case err != nil:
-	case runs:
-		s.IneligibleReason = c.failed(p.node, p.lease)
-	default:
-		s.IneligibleReason = c.unfit(p.node, p.lease, p.Ticket)
-	}
-	return s, nil
+// SetLease implements [driver.LeaseAware].
+func (p *pacemaker) SetLease(name string) {
+	p.lease = name
+	p.markerFiles = markerFilesFor(name)
 }
 
-// sooner leaves half of the time that is left.
-func sooner(ctx context.Context) (context.Context, context.CancelFunc) {
+// Status derives the role from the marker files: the node is the primary if resources may be
+// running or are allowed to start. It queries Pacemaker only to find out whether the node is
+// eligible.
+//
+// Status never returns an error for a Pacemaker that does not respond. Resources keep running while
+// Pacemaker is restarted in maintenance mode, and a lease holder that cannot stop them would reset
+// its machine.
+func (p *pacemaker) Status(ctx context.Context) (driver.Status, error) {
+	// The lock is checked first, because a start action releases it after creating markerActive.
+	startWaiting := p.isStartWaiting()
+	mayBeRunning := !p.lacksMarker(markerActive)
+	status := driver.Status{Role: driver.RoleReplica}
+	if mayBeRunning || p.hasMarker(markerHeld) {
+		status.Role = driver.RolePrimary
+	}
+	if p.Ticket == "" { // Pacemaker chooses where the resources run.
+		if mayBeRunning {
+			return status, nil // Pacemaker itself moves a resource that fails.
+		}
+		// The lease is needed only for a waiting start action, which cannot use a spent lease.
+		status.Idle = !startWaiting || p.hasMarker(markerSpent)
+	}
+	limited, cancel := withHalfTimeout(ctx)
+	defer cancel()
+	c, err := p.queryCIB(limited)
+	var problem error
+	switch {
+	case err != nil && !mayBeRunning && !startWaiting:
+		problem = err
+	case err != nil:
+	// The error is ignored if resources may be running, or if a start action is waiting. A
+	// Pacemaker that starts the resource is alive, however slow it is.
+	case mayBeRunning:
+		problem = c.checkNoFailedResource(p.node, p.lease)
+	default:
+		problem = c.checkNodeEligible(p.node, p.lease, p.Ticket)
+	}
+	if problem != nil {
+		status.IneligibleReason = problem.Error()
+	}
+	return status, nil
+}
+
+// withHalfTimeout returns a context that ends after half of the remaining time of ctx, which leaves
+// the other half to the caller.
+func withHalfTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
 	if end, ok := ctx.Deadline(); ok {
 		return context.WithTimeout(ctx, time.Until(end)/2)
 	}
 	return context.WithCancel(ctx)
 }
 
-// Start has nothing to do: Pacemaker is started by its own unit.
+// Start does nothing, because Pacemaker is started by its own systemd unit.
 func (p *pacemaker) Start(context.Context) error { return nil }
 
-func (p *pacemaker) attribute() string { return "lease-" + p.lease }
+// holderAttribute returns the name of the node attribute that marks the holder of the lease.
+func (p *pacemaker) holderAttribute() string { return "lease-" + p.lease }
 
+// Promote allows the lease resource to start on this node. With a ticket, it also sets the holder's
+// node attribute, grants the ticket, and waits until Pacemaker has started the lease resource.
 func (p *pacemaker) Promote(ctx context.Context, _ driver.Holder) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	if err := p.set(held); err != nil || p.Ticket == "" {
+	if err := p.createMarker(markerHeld); err != nil || p.Ticket == "" {
 		return err
 	}
-	if _, err := run(ctx, "attrd_updater", "--name", p.attribute(), "--update", "held"); err != nil {
+	if _, err := runCommand(ctx, "attrd_updater", "--name", p.holderAttribute(), "--update", "held"); err != nil {
 		return err
 	}
-	if _, err := run(ctx, "crm_ticket", "--ticket", p.Ticket, "--grant", "--force"); err != nil {
+	if _, err := runCommand(ctx, "crm_ticket", "--ticket", p.Ticket, "--grant", "--force"); err != nil {
 		return err
 	}
-	if !until(ctx, func() bool { return p.has(active) }) {
+	if !pollUntil(ctx, func() bool { return p.hasMarker(markerActive) }) {
 		return fmt.Errorf("the ticket %s is granted, but Pacemaker did not start the lease resource on this node. "+
 			"Check `crm_mon -1 --include=all`", p.Ticket)
 	}
 	return nil
 }
 
-// Follow takes back a ticket that a lost node of this cluster has left. Nothing runs by it, but people would believe it.
+// Follow revokes a ticket that a failed node of this cluster has left behind. No resource runs
+// because of that ticket alone, but it would mislead operators.
 func (p *pacemaker) Follow(ctx context.Context, _ driver.Holder) (string, error) {
 	if p.Ticket == "" {
 		return "", nil
 	}
-	p.seen = time.Time{} // no old answer: the ticket may have been granted since
-	c, err := p.look(ctx)
-	if err == nil && c.leftOver(p.Ticket, p.attribute()) {
-		_, err = run(ctx, "crm_ticket", "--ticket", p.Ticket, "--revoke", "--force")
+	// A cached CIB must not be used, because the ticket may have been granted since.
+	p.cibReadAt = time.Time{}
+	c, err := p.queryCIB(ctx)
+	if err == nil && c.isTicketOrphaned(p.Ticket, p.holderAttribute()) {
+		_, err = runCommand(ctx, "crm_ticket", "--ticket", p.Ticket, "--revoke", "--force")
 	}
 	return "", err
 }
 
-// Demote has the resource's monitor fail, and takes the ticket back. Either has Pacemaker stop everything.
+// Demote makes the lease resource's monitor action fail, and revokes the ticket. Either one makes
+// Pacemaker stop all resources that depend on the lease. Demote returns nil only when the lease
+// resource is stopped, because another node may start the resources afterward.
 func (p *pacemaker) Demote(ctx context.Context) error {
-	ours := p.has(held) || p.has(spent) || p.has(active) // else the ticket may be that of another node of this cluster
-	if err := errors.Join(p.clear(held), p.clear(spent)); err != nil {
+	// Without any of these markers, the ticket may belong to another node of this cluster.
+	ownsTicket := p.hasMarker(markerHeld) || p.hasMarker(markerSpent) || p.hasMarker(markerActive)
+	if err := errors.Join(p.removeMarker(markerHeld), p.removeMarker(markerSpent)); err != nil {
 		return err
 	}
-	var told error
-	if ours && p.Ticket != "" {
-		limited, cancel := sooner(ctx)
+	var commandErr error
+	if ownsTicket && p.Ticket != "" {
+		limited, cancel := withHalfTimeout(ctx)
 		defer cancel()
-		_, revoked := run(limited, "crm_ticket", "--ticket", p.Ticket, "--revoke", "--force")
-		_, deleted := run(limited, "attrd_updater", "--name", p.attribute(), "--delete")
-		told = errors.Join(revoked, deleted)
+		_, revokeErr := runCommand(limited, "crm_ticket", "--ticket", p.Ticket, "--revoke", "--force")
+		_, deleteErr := runCommand(limited, "attrd_updater", "--name", p.holderAttribute(), "--delete")
+		commandErr = errors.Join(revokeErr, deleteErr)
 	}
-	if !until(ctx, func() bool { return p.lacks(active) }) {
+	if !pollUntil(ctx, func() bool { return p.lacksMarker(markerActive) }) {
 		return errors.Join(errors.New("the Pacemaker resources that depend on the lease did not stop in time. "+
-			"A stop operation is slow or has failed, or Pacemaker is in maintenance mode or not running"), told)
+			"A stop operation is slow or has failed, or Pacemaker is in maintenance mode or not running"), commandErr)
 	}
 	return nil
 }
 
-// Stop is more time for the same: only Pacemaker knows how to stop its resources.
+// Stop repeats Demote, which gives Pacemaker more time. Only Pacemaker knows how to stop its
+// resources.
 func (p *pacemaker) Stop(ctx context.Context) error { return p.Demote(ctx) }
 
-func run(ctx context.Context, argv ...string) ([]byte, error) {
+// runCommand runs a program and returns its standard output. If the program fails, the error
+// includes its standard error on one line.
+func runCommand(ctx context.Context, argv ...string) ([]byte, error) {
 	out, err := exec.CommandContext(ctx, argv[0], argv[1:]...).Output()
 	if failed, ok := errors.AsType[*exec.ExitError](err); ok {
 		err = fmt.Errorf("%s failed (%w): %s", argv[0], err, strings.Join(strings.Fields(string(failed.Stderr)), " "))

@@ -13,35 +13,42 @@ import (
 	"github.com/quorate/quorate/witness/agent/driver"
 )
 
-// halves returns a driver and its resource. Each action and each Demote looks once, and does not wait.
-func halves(t *testing.T, holds *error) (p *pacemaker, do func(action string) int, demote func() error) {
-	p = &pacemaker{lease: "shop", marks: marks(filepath.Join(t.TempDir(), "shop"))}
-	over, cancel := context.WithCancel(t.Context())
+// newDriverAndResource returns a driver, a function that runs an action of its resource, and a
+// function that calls Demote. Both functions check once and do not wait. The resource's lease check
+// returns *leaseErr.
+func newDriverAndResource(
+	t *testing.T, leaseErr *error,
+) (p *pacemaker, do func(action string) int, demote func() error) {
+	p = &pacemaker{lease: "shop", markerFiles: markerFiles(filepath.Join(t.TempDir(), "shop"))}
+	canceled, cancel := context.WithCancel(t.Context())
 	cancel()
 	return p, func(action string) int {
-		code, _ := Resource{"shop", func() error { return *holds }}.do(over, p.marks, action, io.Discard)
+		code, _ := Resource{"shop", func() error { return *leaseErr }}.runActionWithMarkers(canceled, p.markerFiles,
+			action, io.Discard)
 		return code
-	}, func() error { return p.Demote(over) }
+	}, func() error { return p.Demote(canceled) }
 }
 
+// TestOnlyStopEndsADemotion checks that the resource starts only with the lease and after Promote,
+// and that Demote succeeds only after the stop action.
 func TestOnlyStopEndsADemotion(t *testing.T) {
-	var holds error
-	p, do, demote := halves(t, &holds)
+	var leaseErr error
+	p, do, demote := newDriverAndResource(t, &leaseErr)
 	want := func(action string, code int) {
 		t.Helper()
 		if got := do(action); got != code {
 			t.Fatalf("%s: %d, want %d", action, got, code)
 		}
 	}
-	want("start", OCFErrGeneric) // granted, but not promoted
+	want("start", OCFErrGeneric) // The lease is held, but Promote has not been called.
 	must.NoError(t, p.Promote(t.Context(), driver.Holder{}))
-	holds = errors.New("the agent was killed, and has left its mark")
+	leaseErr = errors.New("the agent was killed, and has left its mark")
 	want("start", OCFErrGeneric)
 	want("monitor", OCFNotRunning)
-	holds = nil
+	leaseErr = nil
 	want("start", OCFSuccess)
 	want("stop", OCFSuccess)
-	want("start", OCFErrGeneric) // a restart needs a new epoch: the agent may have seen the stop
+	want("start", OCFErrGeneric) // A restart needs a new promotion, because the agent may have seen the stop.
 	must.NoError(t, errors.Join(demote(), p.Promote(t.Context(), driver.Holder{})))
 	want("start", OCFSuccess)
 	want("monitor", OCFSuccess)
@@ -55,39 +62,40 @@ func TestOnlyStopEndsADemotion(t *testing.T) {
 	want("promote", OCFErrUnimplemented)
 }
 
-// A start that has seen the lease is overtaken by a whole demotion.
+// TestStartAgainstDemotion checks that a start action fails if Demote runs during either of its
+// lease checks, and that Demote succeeds only before the action has created markerActive.
 func TestStartAgainstDemotion(t *testing.T) {
-	p, _, demote := halves(t, nil)
-	for at := 1; at <= 2; at++ { // the two looks of a start
-		must.NoError(t, errors.Join(p.clear(active), p.set(held)))
-		looks, demoted := 0, false
+	p, _, demote := newDriverAndResource(t, nil)
+	for at := 1; at <= 2; at++ { // A start action checks the lease twice.
+		must.NoError(t, errors.Join(p.removeMarker(markerActive), p.createMarker(markerHeld)))
+		checks, demoted := 0, false
 		ctx, cancel := context.WithCancel(t.Context())
 		err := Resource{"shop", func() error {
-			if looks++; looks == at {
+			if checks++; checks == at {
 				demoted = demote() == nil
 				cancel()
 			}
 			return nil
-		}}.start(ctx, p.marks)
+		}}.start(ctx, p.markerFiles)
 		if cancel(); err == nil || demoted != (at == 1) {
 			t.Errorf("at look %d: start: %v; demoted: %v", at, err, demoted)
 		}
 	}
 }
 
-func TestAWishEndsWithItsStart(t *testing.T) {
-	p, _, _ := halves(t, nil)
-	wish := must.Get(p.want())(t)
-	if !p.isWanted() {
+func TestWantedMarkerEndsWithStartAction(t *testing.T) {
+	p, _, _ := newDriverAndResource(t, nil)
+	announcement := must.Get(p.announceStart())(t)
+	if !p.isStartWaiting() {
 		t.Error("not wanted")
 	}
-	if must.NoError(t, wish.Close()); p.isWanted() {
+	if must.NoError(t, announcement.Close()); p.isStartWaiting() {
 		t.Error("still wanted")
 	}
 }
 
-// What Pacemaker 2.1.5 prints, without what is not read.
-const sample = `<cib have-quorum="1"><configuration>
+// sampleCIB is the output of Pacemaker 2.1.5, without the parts that the driver does not read.
+const sampleCIB = `<cib have-quorum="1"><configuration>
 <crm_config><cluster_property_set><nvpair name="option" value="true"/></cluster_property_set></crm_config>
 <nodes><node uname="n1"><instance_attributes><nvpair name="lasting" value="on"/></instance_attributes></node></nodes>
 <resources><group id="shop"><!--first-->
@@ -97,13 +105,15 @@ const sample = `<cib have-quorum="1"><configuration>
 <status><node_state uname="n1" join="member"><transient_attributes><instance_attributes><nvpair name="transient" value="INFINITY"/></instance_attributes></transient_attributes></node_state>
 <tickets><ticket_state id="T" granted="true"/></tickets></status></cib>`
 
-func parsed(t *testing.T, replace ...string) *cib {
+// parseSampleCIB parses sampleCIB after replacing the given pairs of old and new strings.
+func parseSampleCIB(t *testing.T, replace ...string) *cib {
 	c := new(cib)
-	must.NoError(t, xml.Unmarshal([]byte(strings.NewReplacer(replace...).Replace(sample)), c))
+	must.NoError(t, xml.Unmarshal([]byte(strings.NewReplacer(replace...).Replace(sampleCIB)), c))
 	return c
 }
 
-func TestUnfit(t *testing.T) {
+func TestCheckNodeEligible(t *testing.T) {
+	// Each case has a text in sampleCIB, its replacement, and a part of the expected error.
 	for _, tt := range [][3]string{
 		{"transient\"", "fail-count-svc2#start_0\"", ""},
 		{"transient\"", "fail-count-svc#start_0\"", "svc has failed"},
@@ -115,15 +125,22 @@ func TestUnfit(t *testing.T) {
 		{"<!--first-->", `<primitive id="fs"/>`, "fs would run without the lease"},
 		{`"U"`, `"T"`, "the ticket constraint other"},
 	} {
-		if got := parsed(t, tt[0], tt[1]).unfit("n1", "shop", "T"); !strings.Contains(got, tt[2]) || (got == "") != (tt[2] == "") {
+		var got string
+		if err := parseSampleCIB(t, tt[0], tt[1]).checkNodeEligible("n1", "shop", "T"); err != nil {
+			got = err.Error()
+		}
+		if !strings.Contains(got, tt[2]) || (got == "") != (tt[2] == "") {
 			t.Errorf("with %s: %q, want %q", tt[1], got, tt[2])
 		}
 	}
-	fenced := parsed(t, "</resources>", `<primitive type="fence_witness"><instance_attributes><nvpair name="cluster" value="shop"/></instance_attributes></primitive></resources>`)
-	if fenced.unfit("n1", "shop", "") == "" || fenced.unfit("n1", "shop", "T") != "" {
+	fenced := parseSampleCIB(t, "</resources>", `<primitive type="fence_witness"><instance_attributes><nvpair `+
+		`name="cluster" value="shop"/></instance_attributes></primitive></resources>`)
+	if fenced.checkNodeEligible("n1", "shop", "") == nil || fenced.checkNodeEligible("n1", "shop", "T") != nil {
 		t.Error("fence_witness needs a ticket, and nothing else")
 	}
-	if !parsed(t).leftOver("T", "lease-shop") || parsed(t, `"transient"`, `"lease-shop"`).leftOver("T", "lease-shop") {
+	withoutHolder := parseSampleCIB(t)
+	withHolder := parseSampleCIB(t, `"transient"`, `"lease-shop"`)
+	if !withoutHolder.isTicketOrphaned("T", "lease-shop") || withHolder.isTicketOrphaned("T", "lease-shop") {
 		t.Error("a ticket is left over if no node holds the lease, and only then")
 	}
 }

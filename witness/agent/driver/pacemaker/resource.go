@@ -7,9 +7,10 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 )
 
-// The exit codes of a resource agent (OCF Resource Agent API 1.1).
+// These are the exit codes of a resource agent (OCF Resource Agent API 1.1).
 const (
 	OCFSuccess          = 0
 	OCFErrGeneric       = 1
@@ -21,38 +22,53 @@ const (
 //go:embed metadata.xml
 var metadata string
 
-// Resource is ocf:quorate:lease on this node. It never talks to the witnesses: the agent does, also while Pacemaker does not.
+// Resource is the resource agent ocf:quorate:lease on this node. It never contacts the witnesses.
+// witness-agent does that, also while Pacemaker is not responding, and communicates with the
+// resource through the marker files in markers.go.
 type Resource struct {
-	Lease          string
-	CheckLeaseHeld func() error // nil while this machine surely holds the lease, as the agent has written it down
+	Lease string
+	// CheckLeaseHeld returns nil while this machine certainly holds the lease, according to the
+	// record that witness-agent has written.
+	CheckLeaseHeld func() error
 }
 
-// RunAction carries out an action, and returns its exit code and what is wrong. start waits until the context ends.
+// RunAction runs an OCF action, and returns its exit code and the reason for a failure. The start
+// action waits for the lease until the context ends. The meta-data action writes to out.
 func (r Resource) RunAction(ctx context.Context, action string, out io.Writer) (int, error) {
-	return r.do(ctx, marksOf(r.Lease), action, out)
+	return r.runActionWithMarkers(ctx, markerFilesFor(r.Lease), action, out)
 }
 
-func (r Resource) do(ctx context.Context, m marks, action string, out io.Writer) (code int, err error) {
-	valid := plainName.MatchString(r.Lease)
+// runActionWithMarkers implements RunAction for the given marker files.
+func (r Resource) runActionWithMarkers(
+	ctx context.Context, markers markerFiles, action string, out io.Writer,
+) (code int, err error) {
+	valid := validName.MatchString(r.Lease)
+	isSupported := slices.Contains([]string{"start", "stop", "monitor", "validate-all"}, action)
 	switch {
 	case action == "meta-data":
 		_, err = io.WriteString(out, metadata)
-	case action != "start" && action != "stop" && action != "monitor" && action != "validate-all":
-		return OCFErrUnimplemented, fmt.Errorf("unknown action %q. Use start, stop, monitor, validate-all or meta-data", action)
-	case !valid && action == "stop": // it has never started; a stop that fails would have the node fenced
+	case !isSupported:
+		return OCFErrUnimplemented, fmt.Errorf("unknown action %q. Use start, stop, monitor, validate-all or meta-data",
+			action)
+	case !valid && action == "stop":
+		// The resource has never started. The stop succeeds, because a failed stop gets the node
+		// fenced.
 	case !valid:
-		return OCFErrConfigured, fmt.Errorf("the parameter lease=%q is not valid. Set it to the name of the lease in agent.yaml", r.Lease)
+		return OCFErrConfigured, fmt.Errorf("the parameter lease=%q is not valid. "+
+			"Set it to the name of the lease in agent.yaml", r.Lease)
 	case action == "start":
-		err = r.start(ctx, m)
+		err = r.start(ctx, markers)
 	case action == "stop":
-		if m.has(active) {
-			_ = os.Rename(m.path(held), m.path(spent)) // it is gone if the agent has asked for this stop
+		if markers.hasMarker(markerActive) {
+			// The agent may now release the lease, so no later start may rely on it. markerHeld is
+			// already gone if the agent has requested this stop.
+			_ = os.Rename(markers.markerPath(markerHeld), markers.markerPath(markerSpent))
 		}
-		err = m.clear(active)
-	case action == "monitor" && m.lacks(active):
+		err = markers.removeMarker(markerActive)
+	case action == "monitor" && markers.lacksMarker(markerActive):
 		return OCFNotRunning, nil
 	case action == "monitor":
-		err = r.may(m)
+		err = r.checkMayRun(markers)
 	}
 	if err != nil {
 		return OCFErrGeneric, err
@@ -60,30 +76,38 @@ func (r Resource) do(ctx context.Context, m marks, action string, out io.Writer)
 	return OCFSuccess, nil
 }
 
-// may returns nil while things may run. The mark alone would outlive an agent that was killed with its guard.
-func (r Resource) may(m marks) error {
+// checkMayRun returns nil while resources may run on this node: the machine holds the lease, and
+// the driver has created markerHeld. The marker alone is not enough, because it would outlive an
+// agent that was killed together with its self-fencing process.
+func (r Resource) checkMayRun(markers markerFiles) error {
 	if err := r.CheckLeaseHeld(); err != nil {
 		return err
 	}
-	if !m.has(held) {
+	if !markers.hasMarker(markerHeld) {
 		return errors.New("the lease resource is not allowed to run on this node. " +
-			"Either witness-agent is releasing the lease " + r.Lease + ", or agent.yaml does not use the pacemaker driver for that lease")
+			"Either witness-agent is releasing the lease " + r.Lease +
+			", or agent.yaml does not use the pacemaker driver for that lease")
 	}
 	return nil
 }
 
-func (r Resource) start(ctx context.Context, m marks) (err error) {
-	wish, err := m.want()
+// start waits until resources may run on this node, and then creates markerActive. It checks the
+// permission again afterward, because a concurrent demotion may have found no markerActive and
+// released the lease.
+func (r Resource) start(ctx context.Context, markers markerFiles) (err error) {
+	announcement, err := markers.announceStart()
 	if err != nil {
 		return err
 	}
-	defer wish.Close()
-	until(ctx, func() bool {
-		if err = r.may(m); err != nil {
+	defer announcement.Close()
+	pollUntil(ctx, func() bool {
+		if err = r.checkMayRun(markers); err != nil {
 			return false
 		}
-		if err = m.set(active); err == nil {
-			err = r.may(m) // if not, the mark stays until the stop that follows a start that has failed
+		if err = markers.createMarker(markerActive); err == nil {
+			// If this check fails, the marker stays until the stop action that follows every failed
+			// start.
+			err = r.checkMayRun(markers)
 		}
 		return true
 	})
