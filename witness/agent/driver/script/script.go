@@ -1,5 +1,6 @@
-// Package script is the driver for any service: one program of the operator, with a verb as its last argument and the exit codes
-// of an OCF resource agent. docs/guides/custom-services.md has the verbs.
+// Package script is the driver for custom services. It runs a program that the operator provides,
+// with an action as the last argument, and expects the exit codes of an OCF resource agent.
+// docs/guides/custom-services.md lists the actions.
 package script
 
 import (
@@ -16,88 +17,113 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-// Config is the section `script` of a lease.
+// Config is the `script:` section of a lease in the agent's configuration.
 type Config struct {
-	Command []string `yaml:"command"` // the program by its whole path, and its first arguments
+	// Command is the absolute path of the program, and the arguments that precede the action.
+	Command []string `yaml:"command"`
 }
 
-// Exit codes, from the OCF Resource Agent API 1.1.
+// These exit codes are from the OCF Resource Agent API 1.1.
 const (
-	unimplemented = 3
-	notRunning    = 7
-	promoted      = 8
+	exitUnimplemented = 3
+	exitNotRunning    = 7
+	exitPromoted      = 8
 )
 
+// script is the driver. It holds the command line without the action.
 type script []string
 
-// New checks the configuration, and touches nothing. The driver is a [driver.Synchronous].
+// New validates the configuration and returns a driver, which is a [driver.Synchronous]. It does
+// not run the program.
 func New(c Config) (driver.Driver, error) {
 	if len(c.Command) == 0 || !filepath.IsAbs(c.Command[0]) {
-		return nil, errors.New("command: must start with the absolute path of a program, such as [/usr/local/bin/billing-ha]")
+		return nil, errors.New(
+			"command: must start with the absolute path of a program, such as [/usr/local/bin/billing-ha]",
+		)
 	}
 	return script(c.Command), nil
 }
 
-func (s script) run(ctx context.Context, verb string) (string, error) {
-	out, err := hook.Run(ctx, append(slices.Clone(s), verb)...)
+// runAction runs the program with an action, and returns its standard output. Any exit code other
+// than 0 is an error, from which [hook.ExitCode] extracts the code.
+func (s script) runAction(ctx context.Context, action string) (string, error) {
+	out, err := hook.Run(ctx, append(slices.Clone(s), action)...)
 	if err != nil {
-		err = fmt.Errorf("`%s %s` failed: %w", s[0], verb, err)
+		err = fmt.Errorf("`%s %s` failed: %w", s[0], action, err)
 	}
 	return out, err
 }
 
-func (s script) do(ctx context.Context, verb string) error {
-	_, err := s.run(ctx, verb)
+// runActionWithoutOutput is like runAction, but discards the output.
+func (s script) runActionWithoutOutput(ctx context.Context, action string) error {
+	_, err := s.runAction(ctx, action)
 	return err
 }
 
-func (s script) Start(ctx context.Context) error                    { return s.do(ctx, "start") }
-func (s script) Promote(ctx context.Context, _ driver.Holder) error { return s.do(ctx, "promote") }
-func (s script) Demote(ctx context.Context) error                   { return s.do(ctx, "demote") }
-func (s script) Stop(ctx context.Context) error                     { return s.do(ctx, "stop") }
+func (s script) Start(ctx context.Context) error { return s.runActionWithoutOutput(ctx, "start") }
+func (s script) Promote(ctx context.Context, _ driver.Holder) error {
+	return s.runActionWithoutOutput(ctx, "promote")
+}
+func (s script) Demote(ctx context.Context) error { return s.runActionWithoutOutput(ctx, "demote") }
+func (s script) Stop(ctx context.Context) error   { return s.runActionWithoutOutput(ctx, "stop") }
 
+// SetAlone tells the primary to acknowledge writes without a replica if alone is true, and to wait
+// for a replica otherwise.
 func (s script) SetAlone(ctx context.Context, alone bool) error {
 	if alone {
-		return s.do(ctx, "alone")
+		return s.runActionWithoutOutput(ctx, "alone")
 	}
-	return s.do(ctx, "not-alone")
+	return s.runActionWithoutOutput(ctx, "not-alone")
 }
 
+// Follow runs the optional follow action. It returns the value of the output line "lost=", which
+// describes data that the service had and the primary lacks.
 func (s script) Follow(ctx context.Context, _ driver.Holder) (string, error) {
-	out, err := s.run(ctx, "follow")
-	if hook.ExitCode(err) == unimplemented {
+	out, err := s.runAction(ctx, "follow")
+	if hook.ExitCode(err) == exitUnimplemented {
 		return "", nil
 	}
-	return value(out, "lost"), err
+	return outputValue(out, "lost"), err
 }
 
+// Status runs the monitor action, whose exit code gives the role and whose name=value lines give
+// the details. If the service is running, Status then runs the optional position action.
 func (s script) Status(ctx context.Context) (driver.Status, error) {
-	out, err := s.run(ctx, "monitor")
-	status := driver.Status{Role: driver.RoleReplica, Source: value(out, "source"), IneligibleReason: value(out, "unfit"), Sync: driver.SyncState(value(out, "sync"))}
-	status.StartsReadOnly = value(out, "starts") == "read-only"
+	out, err := s.runAction(ctx, "monitor")
+	status := driver.Status{
+		Role:             driver.RoleReplica,
+		Source:           outputValue(out, "source"),
+		IneligibleReason: outputValue(out, "unfit"),
+		Sync:             driver.SyncState(outputValue(out, "sync")),
+		StartsReadOnly:   outputValue(out, "starts") == "read-only",
+	}
 	switch hook.ExitCode(err) {
 	case 0:
-	case promoted:
+	case exitPromoted:
 		status.Role = driver.RolePrimary
-	case notRunning:
+	case exitNotRunning:
 		return driver.Status{Role: driver.RoleStopped}, nil
 	default:
 		return driver.Status{}, err
 	}
-	if !slices.Contains([]driver.SyncState{"", driver.InSync, driver.SyncCatchingUp, driver.SyncStalled, driver.SyncAlone, driver.SyncRejoined}, status.Sync) {
-		return driver.Status{}, fmt.Errorf("`%s monitor` printed the invalid value sync=%q. "+
-			"The value must be in-sync, catching, stuck, lonely or joined (see docs/guides/custom-services.md)", s[0], status.Sync)
+	validStates := []driver.SyncState{
+		"", driver.InSync, driver.SyncCatchingUp, driver.SyncStalled, driver.SyncAlone, driver.SyncRejoined,
 	}
-	if out, err = s.run(ctx, "position"); hook.ExitCode(err) == unimplemented {
+	if !slices.Contains(validStates, status.Sync) {
+		return driver.Status{}, fmt.Errorf("`%s monitor` printed the invalid value sync=%q. "+
+			"The value must be in-sync, catching, stuck, lonely or joined (see docs/guides/custom-services.md)",
+			s[0], status.Sync)
+	}
+	if out, err = s.runAction(ctx, "position"); hook.ExitCode(err) == exitUnimplemented {
 		return status, nil
 	} else if err == nil {
-		status.Position, err = position(out)
+		status.Position, err = parsePosition(out)
 	}
 	return status, err
 }
 
-// value returns what follows "name=" in the first line that begins so.
-func value(out, name string) string {
+// outputValue returns the rest of the first output line that starts with "name=", or "".
+func outputValue(out, name string) string {
 	for line := range strings.Lines(out) {
 		if v, ok := strings.CutPrefix(line, name+"="); ok {
 			return strings.TrimSpace(v)
@@ -106,8 +132,10 @@ func value(out, name string) string {
 	return ""
 }
 
-// position takes no empty output: that would pass for a service without data, which may always take over.
-func position(out string) (api.Position, error) {
+// parsePosition parses the output of the position action, which is 1 to 32 HISTORY:NUMBER values.
+// Empty output is an error, because it would look like a service without data, which may always be
+// promoted.
+func parsePosition(out string) (api.Position, error) {
 	p := api.Position{}
 	for _, word := range strings.Fields(out) {
 		i := strings.LastIndexByte(word, ':')

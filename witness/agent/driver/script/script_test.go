@@ -14,8 +14,12 @@ import (
 	"github.com/quorate/quorate/witness/agent/hook"
 )
 
-func open(t *testing.T, cases string) driver.Driver {
-	return must.Get(script.New(script.Config{Command: []string{"/bin/sh", "-c", "case $1 in " + cases + ";; *) exit 3;; esac", "sh"}}))(t)
+// newShellDriver returns a driver whose script is a shell case statement with the given branches.
+// Any other action exits with 3, which means that it is not implemented.
+func newShellDriver(t *testing.T, cases string) driver.Driver {
+	return must.Get(script.New(script.Config{
+		Command: []string{"/bin/sh", "-c", "case $1 in " + cases + ";; *) exit 3;; esac", "sh"},
+	}))(t)
 }
 
 func TestStatus(t *testing.T) {
@@ -32,8 +36,9 @@ func TestStatus(t *testing.T) {
 		"monitor) ;; position) echo 17":                   `printed "17"`,
 		"monitor) ;; position) echo h:1; false":           "position` failed: exit code 1",
 	} {
-		status, err := open(t, cases).Status(t.Context())
-		got := fmt.Sprintf("{%s %s %s %s %s}", status.Role, status.Position, status.IneligibleReason, status.Source, status.Sync)
+		status, err := newShellDriver(t, cases).Status(t.Context())
+		got := fmt.Sprintf("{%s %s %s %s %s}",
+			status.Role, status.Position, status.IneligibleReason, status.Source, status.Sync)
 		if err != nil {
 			got = err.Error()
 		}
@@ -43,30 +48,35 @@ func TestStatus(t *testing.T) {
 	}
 }
 
-func TestOnlyTheScriptKnowsHowItsServiceStarts(t *testing.T) {
+func TestStartsReadOnlyIsReportedByScript(t *testing.T) {
 	for cases, want := range map[string]bool{"monitor) exit 8": false, "monitor) echo starts=read-only; exit 8": true} {
-		must.Equal(t, must.Get(open(t, cases).Status(t.Context()))(t).StartsReadOnly, want, cases)
+		must.Equal(t, must.Get(newShellDriver(t, cases).Status(t.Context()))(t).StartsReadOnly, want, cases)
 	}
 }
 
 func TestFollow(t *testing.T) {
 	h := driver.Holder{Lease: "l", Member: "b", Epoch: 7, Address: "10.0.0.2", Port: 99}
-	d := open(t, `follow) echo "lost=$QUORATE_LEASE $QUORATE_MEMBER $QUORATE_EPOCH $QUORATE_PRIMARY $QUORATE_PRIMARY_ADDRESS:$QUORATE_PRIMARY_PORT"; exit 1`)
-	if lost, err := d.Follow(hook.WithScope(t.Context(), hook.Scope{Member: "a", Holder: h}), h); lost != "l a 7 b 10.0.0.2:99" || err == nil {
+	d := newShellDriver(t, `follow) echo "lost=$QUORATE_LEASE $QUORATE_MEMBER $QUORATE_EPOCH $QUORATE_PRIMARY `+
+		`$QUORATE_PRIMARY_ADDRESS:$QUORATE_PRIMARY_PORT"; exit 1`)
+	if lost, err := d.Follow(hook.WithScope(t.Context(), hook.Scope{Member: "a", Holder: h}), h); lost !=
+		"l a 7 b 10.0.0.2:99" || err == nil {
 		t.Errorf("%q, %v", lost, err)
 	}
-	must.Get(open(t, "start) ").Follow(t.Context(), h))(t)
-	if open(t, "start) ").Stop(t.Context()) == nil {
+	must.Get(newShellDriver(t, "start) ").Follow(t.Context(), h))(t)
+	if newShellDriver(t, "start) ").Stop(t.Context()) == nil {
 		t.Error("a stop that is not implemented counts as done")
 	}
 }
 
-func TestALateVerbIsKilledWithItsChildren(t *testing.T) {
+func TestCanceledActionIsKilledWithItsChildren(t *testing.T) {
 	file := t.TempDir() + "/pid"
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error)
-	go func() { ended <- open(t, "promote) sleep 600 & echo $! >"+file+"; wait").Promote(ctx, driver.Holder{}) }()
-	pid := lab.WaitText(t, lab.DefaultTimeout, func(context.Context) (string, error) { raw, err := os.ReadFile(file); return string(raw), err }, "\n")
+	go func() {
+		ended <- newShellDriver(t, "promote) sleep 600 & echo $! >"+file+"; wait").Promote(ctx, driver.Holder{})
+	}()
+	pid := lab.WaitText(t, lab.DefaultTimeout,
+		func(context.Context) (string, error) { raw, err := os.ReadFile(file); return string(raw), err }, "\n")
 	if cancel(); <-ended == nil {
 		t.Error("it counts as done")
 	}
@@ -76,10 +86,14 @@ func TestALateVerbIsKilledWithItsChildren(t *testing.T) {
 	})
 }
 
-func TestNothingRunsThatTheGuardRefuses(t *testing.T) {
+// TestActionDoesNotRunIfWatchFails checks that an action does not run if Scope.Watch, which
+// registers its process group for self-fencing, returns an error.
+func TestActionDoesNotRunIfWatchFails(t *testing.T) {
 	file := t.TempDir() + "/ran"
-	ctx := hook.WithScope(t.Context(), hook.Scope{Watch: func(context.Context, int) error { return os.ErrDeadlineExceeded }})
-	err := open(t, "promote) touch "+file).Promote(ctx, driver.Holder{})
+	ctx := hook.WithScope(t.Context(), hook.Scope{
+		Watch: func(context.Context, int) error { return os.ErrDeadlineExceeded },
+	})
+	err := newShellDriver(t, "promote) touch "+file).Promote(ctx, driver.Holder{})
 	if _, missing := os.Stat(file); err == nil || missing == nil {
 		t.Errorf("%v, %v", err, missing)
 	}
