@@ -13,8 +13,9 @@ import (
 const CheckpointFile = "quorate-position.json"
 
 // checkpoint records the exact position of a server with an append-only file whose data no longer
-// changes, such as a demoted primary. Without it, the server would report the older position of its
-// mark after a restart, and the witnesses would conclude that it has lost writes.
+// changes, such as a demoted primary. After a restart, the server otherwise knows only the older
+// position in its mark (see [positionMark]), and the witnesses would conclude that it has lost
+// writes.
 //
 // The checkpoint applies only while the mark and the size of the append-only file are unchanged.
 type checkpoint struct {
@@ -26,8 +27,8 @@ type checkpoint struct {
 // aofSize returns the size of all parts of the append-only file, or 0 if they cannot be read. The
 // value aof_current_size of INFO is not used, because Redis 7.0 counts the first base file only
 // after a restart.
-func (st state) aofSize() (size int64) {
-	entries, _ := os.ReadDir(st.path(st.settings["appenddirname"]))
+func (st serverState) aofSize() (size int64) {
+	entries, _ := os.ReadDir(st.resolvePath(st.settings["appenddirname"]))
 	for _, entry := range entries {
 		info, err := entry.Info()
 		if err != nil {
@@ -38,13 +39,14 @@ func (st state) aofSize() (size int64) {
 	return size
 }
 
-// readCheckpoint returns the recorded position of the server's current data, or nil.
-func readCheckpoint(st state) api.Position {
+// readCheckpoint returns the recorded position of the server's current data. It returns nil if
+// there is no checkpoint, or if the data has changed since the checkpoint was written.
+func readCheckpoint(st serverState) api.Position {
 	if !st.hasAOF() || len(st.mark.Position) == 0 || st.settings["dir"] == "" {
 		return nil
 	}
 	var c checkpoint
-	text, err := os.ReadFile(st.path(CheckpointFile))
+	text, err := os.ReadFile(st.resolvePath(CheckpointFile))
 	if err != nil || json.Unmarshal(text, &c) != nil {
 		return nil
 	}
@@ -54,8 +56,9 @@ func readCheckpoint(st state) api.Position {
 	return c.Position
 }
 
-// writeCheckpoint records the position of a disconnected replica, unless it is recorded already.
-func writeCheckpoint(st state) error {
+// writeCheckpoint records the position of a disconnected replica, unless it is recorded already. It
+// does nothing while the data may still change, is not on disk yet, or has no exact position.
+func writeCheckpoint(st serverState) error {
 	receiving := st.isLinkUp() || st.isSyncing() || st.isLoading()
 	flushed := st.hasAOF() && st.info.number("aof_buffer_length") == 0
 	known := st.hasExactOffset() && len(st.mark.Position) > 0 && st.settings["dir"] != ""
@@ -67,5 +70,5 @@ func writeCheckpoint(st state) error {
 		return nil
 	}
 	text, _ := json.Marshal(c) // Strings and numbers cannot fail.
-	return atomicfile.Write(st.path(CheckpointFile), text, 0o644)
+	return atomicfile.Write(st.resolvePath(CheckpointFile), text, 0o644)
 }

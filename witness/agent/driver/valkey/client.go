@@ -26,8 +26,9 @@ func (c command) String() string {
 	return fmt.Sprint(c[0])
 }
 
-// anyRun is passed instead of a run_id for commands that are valid for any process of the server.
-const anyRun = ""
+// anyRunID is passed instead of a run_id for commands that are valid for any process of the server.
+// The run_id is the random identifier that a server chooses at each start.
+const anyRunID = ""
 
 var (
 	errClosed    = errors.New("the server closed the connection")
@@ -40,7 +41,7 @@ var (
 type client struct {
 	config *Config
 	dial   func(context.Context) (net.Conn, error)
-	turn   chan struct{} // Holds a value while a caller uses the connection.
+	inUse  chan struct{} // inUse holds a value while a caller uses the connection.
 	conn   atomic.Pointer[connection]
 
 	// findPID returns the process at the other end of a new connection, or 0 for a remote server.
@@ -48,47 +49,49 @@ type client struct {
 }
 
 func newClient(config *Config, dial func(context.Context) (net.Conn, error)) *client {
-	return &client{config: config, dial: dial, turn: make(chan struct{}, 1), findPID: peerPID}
+	return &client{config: config, dial: dial, inUse: make(chan struct{}, 1), findPID: peerPID}
 }
 
-// do is like query, but every command must succeed.
-func (c *client) do(ctx context.Context, run string, commands ...command) error {
-	replies, err := c.query(ctx, run, commands...)
+// execAll is like query, but discards the replies, and returns an error if any command has failed.
+func (c *client) execAll(ctx context.Context, runID string, commands ...command) error {
+	replies, err := c.query(ctx, runID, commands...)
 	for i, reply := range replies {
-		err = errors.Join(err, rejection(commands[i], reply))
+		err = errors.Join(err, replyError(commands[i], reply))
 	}
 	return err
 }
 
-// query is like send, but repeats the commands once if the server closes the connection.
-func (c *client) query(ctx context.Context, run string, commands ...command) ([]any, error) {
-	replies, _, err := c.send(ctx, run, commands...)
+// query is like sendOnce, but repeats the commands once if the server closes the connection.
+func (c *client) query(ctx context.Context, runID string, commands ...command) ([]any, error) {
+	replies, _, err := c.sendOnce(ctx, runID, commands...)
 	if errors.Is(err, errClosed) {
-		replies, _, err = c.send(ctx, run, commands...)
+		replies, _, err = c.sendOnce(ctx, runID, commands...)
 	}
 	return replies, err
 }
 
-// send sends commands in one pipeline and returns their replies, which may be error replies.
-// It sends nothing to a process whose run_id differs from run: a command that was chosen for the
-// data of one process must not reach a restarted, and perhaps empty, server.
-// If sent is false, the server has not received the commands and never will.
-func (c *client) send(ctx context.Context, run string, commands ...command) (replies []any, sent bool, err error) {
+// sendOnce sends commands in one pipeline and returns their replies, which may be error replies. It
+// sends nothing to a process whose run_id differs from runID: a command that was chosen for the
+// data of one process must not reach a restarted, and perhaps empty, server. If sent is false, the
+// server has not received the commands and never will.
+func (c *client) sendOnce(
+	ctx context.Context, runID string, commands ...command,
+) (replies []any, sent bool, err error) {
 	select {
-	case c.turn <- struct{}{}:
-		defer func() { <-c.turn }()
+	case c.inUse <- struct{}{}:
+		defer func() { <-c.inUse }()
 	case <-ctx.Done():
-		return nil, false, noAnswer(ctx)
+		return nil, false, noResponseError(ctx)
 	}
 	conn, err := c.connect(ctx)
 	if err != nil {
 		return nil, false, err
 	}
-	if run != anyRun && run != conn.run {
+	if runID != anyRunID && runID != conn.runID {
 		return nil, false, errRestarted
 	}
 	if err := ctx.Err(); err != nil { // The lease may have ended in the meantime.
-		return nil, false, noAnswer(ctx)
+		return nil, false, noResponseError(ctx)
 	}
 	replies, err = conn.roundTrip(ctx, c.config, commands...)
 	if err != nil {
@@ -109,10 +112,10 @@ func (c *client) connect(ctx context.Context) (*connection, error) {
 			return nil, err
 		}
 		conn = newConnection(raw)
-		conn.pid, _ = c.findPID(raw) // Without it, a busy server looks like a hung one.
+		conn.pid, _ = c.findPID(raw) // Without the process ID, a busy server looks like a hung one.
 		c.conn.Store(conn)
 	}
-	if _, err := conn.receive(ctx); err != nil {
+	if _, err := conn.receivePending(ctx); err != nil {
 		return nil, err
 	}
 	if conn.ready {
@@ -121,7 +124,8 @@ func (c *client) connect(ctx context.Context) (*connection, error) {
 	return conn, c.logIn(ctx, conn)
 }
 
-// logIn authenticates and identifies the server. It reads the password file every time.
+// logIn authenticates the connection, checks that the server is supported, and records its run_id.
+// It reads the password file every time, so that a new password needs no restart.
 func (c *client) logIn(ctx context.Context, conn *connection) error {
 	var commands []command
 	var fileErr error
@@ -135,7 +139,7 @@ func (c *client) logIn(ctx context.Context, conn *connection) error {
 	commands = append(commands, command{"INFO", "server"})
 	replies, err := conn.roundTrip(ctx, c.config, commands...)
 	for i, reply := range replies { // A server at maxclients sends one error and closes the connection.
-		if rejected := rejection(commands[i], reply); rejected != nil {
+		if rejected := replyError(commands[i], reply); rejected != nil {
 			return errors.Join(rejected, fileErr)
 		}
 	}
@@ -146,7 +150,7 @@ func (c *client) logIn(ctx context.Context, conn *connection) error {
 	if err := checkSupported(info); err != nil {
 		return fmt.Errorf("%w: %w", driver.ErrRefused, err)
 	}
-	conn.run = info["run_id"]
+	conn.runID = info["run_id"]
 	conn.ready = true
 	return nil
 }
@@ -164,12 +168,12 @@ func (c *client) disconnect() {
 type connection struct {
 	raw     net.Conn
 	out     redis.Conn
-	pid     int           // The server's process, or 0 if it is unknown.
-	replies chan any      // Closed after the last reply.
-	closed  chan struct{} // Closed before replies.
-	pending int           // The number of replies that have not been received.
-	ready   bool          // The agent has logged in.
-	run     string        // The server's run_id.
+	pid     int           // pid is the server's process, or 0 if it is unknown.
+	replies chan any      // replies is closed after the last reply.
+	closed  chan struct{} // closed is closed before replies.
+	pending int           // pending counts the replies that have not been received.
+	ready   bool          // ready reports that the agent has logged in.
+	runID   string        // runID is the server's run_id.
 }
 
 // maxPipeline is larger than any pipeline that the driver sends.
@@ -188,11 +192,14 @@ func newConnection(raw net.Conn) *connection {
 		replies: make(chan any, maxPipeline),
 		closed:  make(chan struct{}),
 	}
-	go c.read()
+	go c.readReplies()
 	return c
 }
 
-func (c *connection) read() {
+// readReplies passes the server's replies, including error replies, to c.replies until the
+// connection fails. It runs in its own goroutine, so that callers can stop waiting without breaking
+// the connection.
+func (c *connection) readReplies() {
 	defer close(c.replies)
 	defer close(c.closed)
 	defer c.close()
@@ -223,18 +230,20 @@ func (c *connection) isClosed() bool {
 	}
 }
 
-// roundTrip sends a pipeline. After an error, it returns the replies that did arrive.
+// roundTrip sends commands in one pipeline, under the names that config gives them, and waits for
+// their replies. After an error, it returns the replies that did arrive.
 func (c *connection) roundTrip(ctx context.Context, config *Config, commands ...command) ([]any, error) {
 	for _, cmd := range commands {
-		_ = c.out.Send(config.commandName(cmd[0].(string)), cmd[1:]...) // A broken connection fails in receive.
+		// receivePending detects a broken connection.
+		_ = c.out.Send(config.commandName(cmd[0].(string)), cmd[1:]...)
 	}
-	_ = c.out.Flush() // As above.
+	_ = c.out.Flush() // receivePending detects this error too.
 	c.pending += len(commands)
-	return c.receive(ctx)
+	return c.receivePending(ctx)
 }
 
-// receive waits for all outstanding replies.
-func (c *connection) receive(ctx context.Context) (replies []any, err error) {
+// receivePending waits for all outstanding replies.
+func (c *connection) receivePending(ctx context.Context) (replies []any, err error) {
 	for ; c.pending > 0; c.pending-- {
 		select {
 		case reply, ok := <-c.replies:
@@ -243,13 +252,14 @@ func (c *connection) receive(ctx context.Context) (replies []any, err error) {
 			}
 			replies = append(replies, reply)
 		case <-ctx.Done():
-			return replies, noAnswer(ctx)
+			return replies, noResponseError(ctx)
 		}
 	}
 	return replies, nil
 }
 
-func noAnswer(ctx context.Context) error {
+// noResponseError returns the error for a context that has ended while waiting for the server.
+func noResponseError(ctx context.Context) error {
 	return fmt.Errorf("the server did not respond: %w", ctx.Err())
 }
 
@@ -273,20 +283,21 @@ func isMaxClients(reply any) bool { return hasCode(reply, "ERR max number of cli
 // isUnavailable reports whether a reply means that the agent can never run the command.
 func isUnavailable(reply any) bool { return isUnknownCommand(reply) || hasCode(reply, "NOPERM") }
 
-// rejection converts an error reply to an error that wraps [driver.ErrBusy] or [driver.ErrRefused].
-// It returns nil for any other reply.
-func rejection(c command, reply any) error {
+// replyError converts an error reply to an error that wraps [driver.ErrBusy] or
+// [driver.ErrRefused]. It returns nil for any other reply.
+func replyError(c command, reply any) error {
 	if errorText(reply) == "" {
 		return nil
 	}
 	if hasCode(reply, "BUSY") || hasCode(reply, "LOADING") {
 		return fmt.Errorf("%w: %w", driver.ErrBusy, reply.(error))
 	}
-	return fmt.Errorf("%w: %w", driver.ErrRefused, explain(c, reply))
+	return fmt.Errorf("%w: %w", driver.ErrRefused, explainReply(c, reply))
 }
 
-// explain quotes an error reply, and adds the next step if it is known.
-func explain(c command, reply any) error {
+// explainReply returns an error that quotes an error reply, and adds the operator's next step if it
+// is known.
+func explainReply(c command, reply any) error {
 	// The server repeats the arguments of an unknown command, and they may include a password.
 	text, _, _ := strings.Cut(errorText(reply), ", with args beginning with")
 	quoted := redis.Error(text)
@@ -295,11 +306,14 @@ func explain(c command, reply any) error {
 		return fmt.Errorf("the command %s is renamed or disabled. "+
 			"Add its new name to `rename_commands` in agent.yaml. The server replied: %w", c[0], quoted)
 	case hasCode(reply, "NOPERM"):
-		return fmt.Errorf("the agent's user may not run %s. Allow the command with ACL SETUSER. The server replied: %w", c, quoted)
+		return fmt.Errorf("the agent's user may not run %s. Allow the command with ACL SETUSER. The server replied: %w",
+			c, quoted)
 	case hasCode(reply, "NOAUTH"), hasCode(reply, "WRONGPASS"):
-		return fmt.Errorf("the login failed. Check `user` and `password_file` in agent.yaml. The server replied: %w", quoted)
+		return fmt.Errorf("the login failed. Check `user` and `password_file` in agent.yaml. The server replied: %w",
+			quoted)
 	case isMaxClients(reply):
-		return fmt.Errorf("the server has reached its connection limit. Raise maxclients or close client connections. The server replied: %w", quoted)
+		return fmt.Errorf("the server has reached its connection limit. "+
+			"Raise maxclients or close client connections. The server replied: %w", quoted)
 	}
 	return fmt.Errorf("%s failed (%w)", c, quoted)
 }

@@ -1,7 +1,6 @@
 package valkey
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,54 +12,65 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-// Follow queries the primary before it changes anything, because a full synchronization begins
-// with deleting the local data. It leaves a working link to the primary as it is.
-func (s *server) Follow(ctx context.Context, h driver.Holder) (lost string, err error) {
-	st, err := s.look(ctx)
+// Follow makes this server a replica of the lease holder, which is the primary. It queries the
+// primary before it changes anything, because a full synchronization begins with deleting the local
+// data. lost describes the writes that this server had and the primary lacks.
+//
+// Follow leaves a working link to the primary as it is, and does not restart replication that an
+// operator has stopped. In maintenance mode, it also keeps another source that an operator has set.
+func (s *server) Follow(ctx context.Context, holder driver.Holder) (lost string, err error) {
+	st, err := s.readStateWithPosition(ctx)
 	if err != nil {
 		return "", err
 	}
 	if st.isPrimary() {
-		return "", cmp.Or(s.Demote(ctx), errors.New("the server has just been demoted, and will start replicating at the agent's next attempt"))
+		if err := s.Demote(ctx); err != nil {
+			return "", err
+		}
+		return "", errors.New(
+			"the server has just been demoted, and will start replicating at the agent's next attempt",
+		)
 	}
-	holder := s.endpointOf(h)
-	maintenance := s.members().Maintenance
+	endpoint := s.endpointOf(holder)
+	maintenance := s.clusterConfig().Maintenance
 	s.mu.Lock()
 	redirected := s.wasRedirected(st)
-	targetsHolder := s.targetsMember(st, holder)
-	stopped := s.wasStoppedByAdministrator(st)
+	targetsHolder := s.targetsMember(st, endpoint)
+	stopped := s.wasStoppedByOperator(st)
 	diverged := s.divergence
 	s.mu.Unlock()
-	changedByAdministrator := redirected || diverged.reason != ""
-	mayRepair := !maintenance || targetsHolder || !changedByAdministrator
+	changedByOperator := redirected || diverged.reason != ""
+	mayRepair := !maintenance || targetsHolder || !changedByOperator
 	if stopped || !mayRepair {
 		return "", nil
 	}
 	if targetsHolder && st.isSyncing() {
-		s.recordUpstream(st.run(), st.target(), true)
+		s.recordUpstream(st.runID(), st.configuredSource(), true)
 		return "", nil
 	}
 
-	primary, err := s.queryPeer(ctx, st, holder)
+	primary, err := s.queryPeer(ctx, st, endpoint)
 	switch {
-	case err != nil && targetsHolder: // The replica keeps reconnecting, and is as fit as it was.
-		s.recordUpstream(st.run(), st.target(), false)
+	case err != nil && targetsHolder: // The replica keeps reconnecting, and its eligibility does not change.
+		s.recordUpstream(st.runID(), st.configuredSource(), false)
 		return "", nil
 	case err != nil:
-		return "", fmt.Errorf("the agent cannot query the primary %s at %w", h.Member, err)
+		return "", fmt.Errorf("the agent cannot query the primary %s at %w", holder.Member, err)
 	case st.isLoading():
 		return "", errors.New("the server is loading its data")
 	case !primary.state.isPrimary():
-		return "", fmt.Errorf("cannot replicate from %s, because its server is not a primary yet", h.Member)
+		return "", fmt.Errorf("cannot replicate from %s, because its server is not a primary yet", holder.Member)
 	}
 	if err := releaseOf(st.info).checkCanReplicate(releaseOf(primary.state.info)); err != nil {
+		// The server is parked (made a replica of an unusable address), so that it cannot erase its
+		// data.
 		s.recordParking()
-		return "", errors.Join(err, s.control.do(ctx, st.run(), park))
+		return "", errors.Join(err, s.control.execAll(ctx, st.runID(), parkCommand))
 	}
 	to, routeErr := primary.replicationRoute(st)
 	needsFullCopy := diverged.reason != "" && !diverged.resyncing && !maintenance
-	if !needsFullCopy && (isConnectedTo(st, primary.state, holder) || st.target() == to.String()) {
-		s.recordUpstream(st.run(), st.target(), false)
+	if !needsFullCopy && (isConnectedTo(st, primary.state, endpoint) || st.configuredSource() == to.String()) {
+		s.recordUpstream(st.runID(), st.configuredSource(), false)
 		return "", nil
 	}
 	if routeErr != nil {
@@ -71,15 +81,31 @@ func (s *server) Follow(ctx context.Context, h driver.Holder) (lost string, err 
 		return "", errors.New("cannot start replication until the server can write to its disk. Check the free space")
 	}
 
-	if lost = st.describeLoss(primary.state, h); diverged.ownWrites && !diverged.resyncing {
+	return s.switchSource(ctx, st, primary.state, holder, to, diverged, needsFullCopy)
+}
+
+// switchSource points the replica at the primary, and returns a description of the writes that the
+// primary lacks. Replication deletes those writes, so they are first saved in a snapshot, unless
+// the configuration allows discarding them.
+func (s *server) switchSource(
+	ctx context.Context,
+	st, primary serverState,
+	holder driver.Holder,
+	to route,
+	diverged divergence,
+	needsFullCopy bool,
+) (lost string, err error) {
+	lost = st.describeLoss(primary, holder)
+	if diverged.ownWrites && !diverged.resyncing {
 		lost = "any writes that did not come from the primary. Such writes are possible because " + diverged.reason
 	}
 	if lost != "" && !s.DiscardDivergedData {
-		file, err := s.saveSnapshot(ctx, st, h.Epoch)
+		file, err := s.saveSnapshot(ctx, st, holder.Epoch)
 		if err != nil {
 			return "", fmt.Errorf("cannot start replication, because saving a snapshot failed. "+
 				"The snapshot preserves writes that the primary %s may lack. "+
-				"To discard those writes instead, set `discard_diverged_data: true` in agent.yaml. Cause: %w", h.Member, err)
+				"To discard those writes instead, set `discard_diverged_data: true` in agent.yaml. Cause: %w",
+				holder.Member, err)
 		}
 		lost += ". The member's previous data is saved in " + file
 	}
@@ -87,74 +113,77 @@ func (s *server) Follow(ctx context.Context, h driver.Holder) (lost string, err 
 	if needsFullCopy {
 		err = s.requestFullCopy(ctx, st, to)
 	} else {
-		err = s.control.do(ctx, st.run(), command{"REPLICAOF", to.host, to.port})
+		err = s.control.execAll(ctx, st.runID(), command{"REPLICAOF", to.host, to.port})
 	}
 	if err == nil {
-		s.recordUpstream(st.run(), to.String(), needsFullCopy)
+		s.recordUpstream(st.runID(), to.String(), needsFullCopy)
 	}
 	return lost, err
 }
 
-// endpointOf returns all addresses of the holder, starting with the one that the witnesses named.
-func (s *server) endpointOf(h driver.Holder) api.Endpoint {
-	holder := api.Endpoint{Member: h.Member, Addresses: []string{h.Address}, Port: h.Port}
-	for _, e := range s.members().Peers {
+// endpointOf returns the lease holder with all of its addresses, starting with the one that the
+// witnesses named.
+func (s *server) endpointOf(holder driver.Holder) api.Endpoint {
+	endpoint := api.Endpoint{Member: holder.Member, Addresses: []string{holder.Address}, Port: holder.Port}
+	for _, e := range s.clusterConfig().Peers {
 		for _, address := range e.Addresses {
-			if e.Member == h.Member && address != h.Address {
-				holder.Addresses = append(holder.Addresses, address)
+			if e.Member == holder.Member && address != holder.Address {
+				endpoint.Addresses = append(endpoint.Addresses, address)
 			}
 		}
 	}
-	return holder
+	return endpoint
 }
 
 // isConnectedTo reports whether a replica has a working link to the primary.
-func isConnectedTo(st, primary state, e api.Endpoint) bool {
+func isConnectedTo(st, primary serverState, e api.Endpoint) bool {
 	sameServer := hasAddress(e, st.sourceAddress()) && primary.listensOn(uint16(st.info.number("master_port")))
 	return st.isLinkUp() && sameServer
 }
 
-// recordUpstream records the source of a replica. fullCopy says that the replica's data will have
-// been replaced when the link is up.
-func (s *server) recordUpstream(run, target string, fullCopy bool) {
+// recordUpstream records the source that the agent has set or accepted for a replica, so that a
+// later change by an operator can be recognized. fullCopy means that the replica's data will have
+// been replaced when the link is up, which repairs any divergence.
+func (s *server) recordUpstream(runID, target string, fullCopy bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.upstream.run = run
+	s.upstream.runID = runID
 	s.upstream.target = target
 	s.upstream.parkedByAgent = false
 	s.snapshot = snapshot{}
 	if fullCopy && s.divergence.reason != "" {
 		s.divergence.resyncing = true
-		s.strayHistory = ""
+		s.manualPromotionID = ""
 	}
 }
 
 // requestFullCopy makes a replica replace its data. No command does that directly, but a promotion
 // gives the server a replication ID that the primary does not know. The server must not accept a
 // write in that moment, so it is first made to require more replicas than it can have.
-func (s *server) requestFullCopy(ctx context.Context, st state, to route) error {
+func (s *server) requestFullCopy(ctx context.Context, st serverState, to route) error {
 	const toWrite, maxLag = "min-replicas-to-write", "min-replicas-max-lag"
-	if err := s.control.do(ctx, st.run(), setReadOnly); err != nil { // This proves that CONFIG SET is allowed.
+	if err := s.control.execAll(ctx, st.runID(), setReadOnly); err != nil { // This proves that CONFIG SET is allowed.
 		return err
 	}
-	return s.control.do(ctx, st.run(),
+	return s.control.execAll(ctx, st.runID(),
 		command{"CONFIG", "SET", toWrite, 1 << 20, maxLag, 1},
-		promote,
+		promoteCommand,
 		command{"REPLICAOF", to.host, to.port},
 		command{"CONFIG", "SET", toWrite, st.settings[toWrite], maxLag, st.settings[maxLag]},
 	)
 }
 
-// snapshot is a save that Follow has started.
+// snapshot tracks a BGSAVE that Follow has started, for one server process and one epoch. The epoch
+// is a counter that increases with every promotion in the cluster.
 type snapshot struct {
-	run   string
+	runID string
 	epoch uint64
-	file  string // Empty until the save has finished.
+	file  string // file is empty until the save has finished.
 }
 
-// saveSnapshot saves the data under a name that the server does not overwrite. If the context ends
-// first, the save continues and the next call waits for it.
-func (s *server) saveSnapshot(ctx context.Context, st state, epoch uint64) (file string, err error) {
+// saveSnapshot saves the data under a name that the server does not overwrite, and returns the
+// path. If the context ends first, the save continues and the next call waits for it.
+func (s *server) saveSnapshot(ctx context.Context, st serverState, epoch uint64) (file string, err error) {
 	s.mu.Lock()
 	save := s.snapshot
 	s.mu.Unlock()
@@ -163,26 +192,29 @@ func (s *server) saveSnapshot(ctx context.Context, st state, epoch uint64) (file
 		defer s.mu.Unlock()
 		s.snapshot = save
 	}()
-	if save.run != st.run() || save.epoch != epoch {
+	if save.runID != st.runID() || save.epoch != epoch {
 		bgsave := command{"BGSAVE"}
 		reply, err := s.queryStale(ctx, st, bgsave)
-		if err := cmp.Or(err, rejection(bgsave, reply)); err != nil {
+		if err == nil {
+			err = replyError(bgsave, reply)
+		}
+		if err != nil {
 			return "", err
 		}
-		save = snapshot{run: st.run(), epoch: epoch}
+		save = snapshot{runID: st.runID(), epoch: epoch}
 	}
 	if save.file != "" {
 		return save.file, nil
 	}
-	var now state
+	var current serverState
 	err = waitUntil(ctx, "BGSAVE is still running", func() (done bool, err error) {
-		now, err = s.readState(ctx)
-		return now.info["rdb_bgsave_in_progress"] == "0", err
+		current, err = s.readState(ctx)
+		return current.info["rdb_bgsave_in_progress"] == "0", err
 	})
 	if err != nil {
 		return "", err
 	}
-	if now.info["rdb_last_bgsave_status"] != "ok" || now.run() != st.run() {
+	if current.info["rdb_last_bgsave_status"] != "ok" || current.runID() != st.runID() {
 		save = snapshot{}
 		return "", errors.New("BGSAVE failed. The server's log has the reason")
 	}
@@ -190,13 +222,15 @@ func (s *server) saveSnapshot(ctx context.Context, st state, epoch uint64) (file
 	return save.file, err
 }
 
-// linkSnapshot gives the snapshot a second name. The server replaces its file and never changes it.
-func linkSnapshot(st state, epoch uint64) (string, error) {
+// linkSnapshot creates a hard link with an unused name to the server's snapshot file, and returns
+// its path. The link preserves the content, because the server replaces its file and never changes
+// it.
+func linkSnapshot(st serverState, epoch uint64) (string, error) {
 	name := fmt.Sprintf("lost-before-epoch-%d.rdb", epoch)
 	for n := 2; ; n++ {
-		err := os.Link(st.path(st.settings["dbfilename"]), st.path(name))
+		err := os.Link(st.resolvePath(st.settings["dbfilename"]), st.resolvePath(name))
 		if err == nil {
-			return st.path(name), nil
+			return st.resolvePath(name), nil
 		}
 		if !errors.Is(err, os.ErrExist) {
 			return "", err
@@ -208,39 +242,44 @@ func linkSnapshot(st state, epoch uint64) (string, error) {
 // describeLoss describes the writes that this server has, or had before a restart, and the primary
 // lacks. It returns an empty string if there are none. The offset at which the histories split is
 // exact. The amount after it is exact only if the server has been running since then.
-func (st state) describeLoss(primary state, h driver.Holder) string {
+func (st serverState) describeLoss(primary serverState, holder driver.Holder) string {
 	own := st.position()
-	if st.isEmpty() || own[primary.live().history] > 0 {
+	// A server that has the primary's current replication ID has already been synchronized with it.
+	if st.isEmpty() || own[primary.currentPoint().history] > 0 {
 		return ""
 	}
-	has := api.Position{}
-	maps.Copy(has, h.Base)
-	// The primary may have been promoted again since the witnesses reported its base. Its mark lists
-	// what it had at that promotion.
+	primaryHas := api.Position{}
+	maps.Copy(primaryHas, holder.Base)
+	// The primary may have been promoted again since the witnesses reported its base. Its mark
+	// lists what it had at that promotion.
 	for history, offset := range primary.mark.Position {
-		has[history] = max(has[history], offset)
+		primaryHas[history] = max(primaryHas[history], offset)
 	}
-	if from := primary.previous(); from.offset > 0 { // This includes what arrived after its last report.
-		has[from.history] = max(has[from.history], from.offset)
+	if from := primary.previousHistoryEnd(); from.offset > 0 { // This includes what arrived after its last report.
+		primaryHas[from.history] = max(primaryHas[from.history], from.offset)
 	}
-	var common point
+	// common is the last point that both servers have, in a history that they share.
+	var common streamPoint
 	for _, history := range slices.Sorted(maps.Keys(own)) {
-		if own[history] > 0 && has[history] > common.offset {
-			common = point{history, has[history]}
+		if own[history] > 0 && primaryHas[history] > common.offset {
+			common = streamPoint{history, primaryHas[history]}
 		}
 	}
-	delete(own, st.beyond())
-	hadNothingElse := st.mark.By == h.Member || st.hasExactOffset() || st.restored != nil
-	now := st.live()
-	continuesCommon := now.history == common.history || st.previous().history == common.history
+	// The placeholder for unknown writes after a restart is removed. hadNothingElse accounts for
+	// them.
+	delete(own, st.afterMarkHistory())
+	hadNothingElse := st.mark.By == holder.Member || st.hasExactOffset() || st.restored != nil
+	current := st.currentPoint()
+	continuesCommon := current.history == common.history || st.previousHistoryEnd().history == common.history
 	split := fmt.Sprintf("all writes after offset %d of replication ID %s", common.offset, common.history)
 	switch {
-	case has.Covers(own) && hadNothingElse:
+	case primaryHas.Covers(own) && hadNothingElse:
 		return ""
 	case common.history == "":
-		return fmt.Sprintf("possibly all keys. This server (position %s) has no replication history in common with %s", own, h.Member)
+		return fmt.Sprintf("possibly all keys. This server (position %s) has no replication history in common with %s",
+			own, holder.Member)
 	case st.hasExactOffset() && continuesCommon: // The offset continues across a promotion.
-		return fmt.Sprintf("%s (exactly %d bytes)", split, now.offset-min(now.offset, common.offset))
+		return fmt.Sprintf("%s (exactly %d bytes)", split, current.offset-min(current.offset, common.offset))
 	}
 	return fmt.Sprintf("possibly %s (at least %d bytes). The exact amount is unknown, because the server has restarted",
 		split, own[common.history]-min(own[common.history], common.offset))
@@ -248,7 +287,7 @@ func (st state) describeLoss(primary state, h driver.Holder) string {
 
 // hasExactOffset reports whether the offset counts every write that the server ever had. A server
 // that was started from a file and has not replicated since may have had more before.
-func (st state) hasExactOffset() bool {
+func (st serverState) hasExactOffset() bool {
 	transferred := st.info.number("total_net_repl_input_bytes") + st.info.number("total_net_repl_output_bytes")
 	return st.hasBacklog() && st.info.number("master_repl_offset") > 0 && transferred > 0
 }

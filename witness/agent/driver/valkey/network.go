@@ -26,7 +26,8 @@ const (
 	addressTimeout = 500 * time.Millisecond
 	// recheckInterval is the time between two checks that need a new TCP connection.
 	recheckInterval = 5 * time.Second
-	// maxAddressTimeouts is how many checks in a row must time out before an address counts as closed.
+	// maxAddressTimeouts is how many checks in a row must time out before an address counts as
+	// closed.
 	maxAddressTimeouts = 3
 )
 
@@ -44,8 +45,9 @@ type route struct {
 
 func (r route) String() string { return net.JoinHostPort(r.host, strconv.Itoa(int(r.port))) }
 
-// dialer returns a function that connects along the route, with the certificates of a local server.
-func (r route) dialer(local state) func(context.Context) (net.Conn, error) {
+// dialFunc returns a function that connects along the route, with the certificates of the local
+// server.
+func (r route) dialFunc(local serverState) func(context.Context) (net.Conn, error) {
 	return func(ctx context.Context) (net.Conn, error) {
 		raw, err := new(net.Dialer).DialContext(ctx, "tcp", r.String())
 		if err != nil {
@@ -66,7 +68,8 @@ func (r route) dialer(local state) func(context.Context) (net.Conn, error) {
 	}
 }
 
-// withoutAddresses removes the local port from an error, because it differs with every connection.
+// withoutAddresses removes the addresses from a network error, because the local port differs with
+// every connection.
 func withoutAddresses(err error) error {
 	if op, ok := errors.AsType[*net.OpError](err); ok && op.Addr != nil {
 		return op.Err
@@ -76,21 +79,22 @@ func withoutAddresses(err error) error {
 
 // tlsConfig returns the TLS settings with which the server itself connects to a primary. Like the
 // server, it verifies the certificate chain but not the host name.
-func (st state) tlsConfig() (*tls.Config, error) {
+func (st serverState) tlsConfig() (*tls.Config, error) {
 	certFile := cmp.Or(st.settings["tls-client-cert-file"], st.settings["tls-cert-file"])
 	keyFile := cmp.Or(st.settings["tls-client-key-file"], st.settings["tls-key-file"])
-	certificate, err := tls.LoadX509KeyPair(st.path(certFile), st.path(keyFile))
+	certificate, err := tls.LoadX509KeyPair(st.resolvePath(certFile), st.resolvePath(keyFile))
 	if err != nil {
 		return nil, fmt.Errorf("the agent cannot load the server's certificate and key: %w", err)
 	}
-	files := []string{st.path(st.settings["tls-ca-cert-file"])}
-	if dir := st.path(st.settings["tls-ca-cert-dir"]); dir != "" {
-		more, _ := filepath.Glob(filepath.Join(dir, "*")) // Without them, the verification fails.
+	files := []string{st.resolvePath(st.settings["tls-ca-cert-file"])}
+	if dir := st.resolvePath(st.settings["tls-ca-cert-dir"]); dir != "" {
+		// If the files cannot be listed, the verification fails.
+		more, _ := filepath.Glob(filepath.Join(dir, "*"))
 		files = append(files, more...)
 	}
 	roots := x509.NewCertPool()
 	for _, file := range files {
-		text, _ := os.ReadFile(file) // As above.
+		text, _ := os.ReadFile(file) // If the file cannot be read, the verification fails.
 		roots.AppendCertsFromPEM(text)
 	}
 	return &tls.Config{
@@ -100,6 +104,7 @@ func (st state) tlsConfig() (*tls.Config, error) {
 	}, nil
 }
 
+// verifyChain verifies a server's certificate chain against roots, without checking the host name.
 func verifyChain(chain []*x509.Certificate, roots *x509.CertPool) error {
 	options := x509.VerifyOptions{Roots: roots, Intermediates: x509.NewCertPool()}
 	for _, intermediate := range chain[1:] {
@@ -107,7 +112,8 @@ func verifyChain(chain []*x509.Certificate, roots *x509.CertPool) error {
 	}
 	_, err := chain[0].Verify(options)
 	if invalid, ok := errors.AsType[x509.CertificateInvalidError](err); ok {
-		invalid.Detail = "check its validity period and usage" // The original contains the current time.
+		// The original detail contains the current time, and would change with every check.
+		invalid.Detail = "check its validity period and usage"
 		return invalid
 	}
 	return err
@@ -123,6 +129,7 @@ func hasAddress(e api.Endpoint, host string) bool {
 	return slices.ContainsFunc(e.Addresses, func(address string) bool { return sameHost(address, host) })
 }
 
+// sameHost reports whether two hosts are equal. An IPv4 address equals its IPv4-mapped IPv6 form.
 func sameHost(a, b string) bool {
 	first, errA := netip.ParseAddr(a)
 	second, errB := netip.ParseAddr(b)
@@ -140,24 +147,26 @@ func isLocal(host string) bool {
 
 // addressCheck is the result of the last connection to the member's own addresses.
 type addressCheck struct {
-	version  string // Identifies the settings for which the result is valid.
-	at       time.Time
-	timeouts int // The number of consecutive checks in which a connection timed out.
-	unfit    string
-	warnings []string
+	version          string // version identifies the settings for which the result is valid.
+	at               time.Time
+	timeouts         int // timeouts counts the consecutive checks in which a connection timed out.
+	ineligibleReason string
+	warnings         []string
 }
 
-// checkAddress verifies that clients can reach the server at its configured addresses and port.
-func (s *server) checkAddress(ctx context.Context, st state, r *report) {
-	self := s.members().Self
+// checkAddress verifies that clients can reach the server at its configured addresses and port, and
+// adds any problem to r. A successful result is reused for recheckInterval while the settings stay
+// the same.
+func (s *server) checkAddress(ctx context.Context, st serverState, r *report) {
+	self := s.clusterConfig().Self
 	if len(self.Addresses) == 0 || st.isLoading() {
 		return
 	}
-	version := fmt.Sprint(self, st.run(), st.settings, st.calls("acl|setuser"), st.calls("acl|load"))
+	version := fmt.Sprint(self, st.runID(), st.settings, st.commandCalls("acl|setuser"), st.commandCalls("acl|load"))
 	s.mu.Lock()
 	check := s.address
 	s.mu.Unlock()
-	failing := check.unfit != "" || check.timeouts > 0
+	failing := check.ineligibleReason != "" || check.timeouts > 0
 	if failing || check.version != version || time.Since(check.at) > recheckInterval {
 		check = s.probeAddresses(ctx, st, self, check.timeouts)
 		check.version = version
@@ -165,18 +174,21 @@ func (s *server) checkAddress(ctx context.Context, st state, r *report) {
 		s.address = check
 		s.mu.Unlock()
 	}
-	if check.unfit != "" {
-		r.reject("%s", check.unfit)
+	if check.ineligibleReason != "" {
+		r.markIneligible("%s", check.ineligibleReason)
 	}
 	r.Warnings = append(r.Warnings, check.warnings...)
 }
 
-// probeAddresses finds the server unfit if all of its addresses are closed to clients.
-func (s *server) probeAddresses(ctx context.Context, st state, self api.Endpoint, timeouts int) addressCheck {
+// probeAddresses connects to each of the member's addresses. The server is ineligible as the
+// primary if all of them are closed to clients, and gets warnings if only some are. timeouts is the
+// count of the previous check.
+func (s *server) probeAddresses(ctx context.Context, st serverState, self api.Endpoint, timeouts int) addressCheck {
 	check := addressCheck{at: time.Now()}
 	port := cmp.Or(self.Port, st.plainPort(), st.tlsPort())
 	if port == 0 {
-		check.unfit = "clients cannot reach the server, because it has port 0 and no tls-port. Set `port` or `tls-port`"
+		check.ineligibleReason = "clients cannot reach the server, because it has port 0 and no tls-port. " +
+			"Set `port` or `tls-port`"
 		return check
 	}
 	var closed []string
@@ -191,10 +203,12 @@ func (s *server) probeAddresses(ctx context.Context, st state, self api.Endpoint
 		case err == nil, isMaxClients(err), errors.Is(err, driver.ErrBusy):
 		case timedOut && check.timeouts < maxAddressTimeouts:
 		case hasCode(err, "DENIED"):
-			closed = append(closed, fmt.Sprintf("clients cannot use the server at %s, because it is in protected mode. "+
-				"Set a password, or set protected-mode no. The server replied with DENIED", to))
+			closed = append(closed,
+				fmt.Sprintf("clients cannot use the server at %s, because it is in protected mode. "+
+					"Set a password, or set protected-mode no. The server replied with DENIED", to))
 		case errors.Is(err, driver.ErrRefused), errors.Is(err, errTLS):
-			check.warnings = append(check.warnings, fmt.Sprintf("the agent cannot open a new connection to %s: %v", to, err))
+			check.warnings = append(check.warnings,
+				fmt.Sprintf("the agent cannot open a new connection to %s: %v", to, err))
 		case timedOut && !isLocal(host): // Many NAT gateways do not forward connections from the inside.
 			check.warnings = append(check.warnings, fmt.Sprintf("the agent cannot verify that clients reach %s. "+
 				"The address does not respond from this host, but it is not a local address and may be behind NAT", to))
@@ -202,12 +216,13 @@ func (s *server) probeAddresses(ctx context.Context, st state, self api.Endpoint
 			if timedOut {
 				err = errors.New("the connection timed out")
 			}
+			listenPort := cmp.Or(st.plainPort(), st.tlsPort())
 			closed = append(closed, fmt.Sprintf("clients cannot reach the server at %s: %v. Check the firewall and "+
-				"the settings bind (%s) and port (%d)", to, err, st.settings["bind"], cmp.Or(st.plainPort(), st.tlsPort())))
+				"the settings bind (%s) and port (%d)", to, err, st.settings["bind"], listenPort))
 		}
 	}
 	if len(closed) == len(self.Addresses) {
-		check.unfit = closed[0]
+		check.ineligibleReason = closed[0]
 	} else {
 		check.warnings = append(check.warnings, closed...)
 	}
@@ -216,12 +231,12 @@ func (s *server) probeAddresses(ctx context.Context, st state, self api.Endpoint
 
 // probeAddress connects to one of the member's addresses. The kernel uses the same address as the
 // source, so protected mode treats the connection like that of a remote client.
-func (s *server) probeAddress(ctx context.Context, st state, to route, timeout time.Duration) error {
+func (s *server) probeAddress(ctx context.Context, st serverState, to route, timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	c := newClient(&s.Config, to.dialer(st))
+	c := newClient(&s.Config, to.dialFunc(st))
 	defer c.disconnect()
-	_, err := c.query(ctx, st.run(), command{"PING"})
+	_, err := c.query(ctx, st.runID(), command{"PING"})
 	switch {
 	case errors.Is(err, errRestarted):
 		return errors.New("a different server responds at that address")

@@ -9,36 +9,38 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-// upstream is the source that Follow last set or accepted.
+// upstream is the replication source that Follow last set or accepted.
 type upstream struct {
-	run     string // The run_id of the local server at that time.
-	target  string // Host and port, as given to REPLICAOF.
-	history string // The replication ID that the replica last had from that source.
-	// parkedByAgent means that the agent has ended the replication from that source.
+	runID   string // runID is the run_id of the local server at that time.
+	target  string // target is the host and port, as given to REPLICAOF.
+	history string // history is the replication ID that the replica last had from that source.
+	// parkedByAgent means that the agent has ended the replication from that source. A server is
+	// parked when it is a replica of an address at which nothing can listen.
 	parkedByAgent bool
 }
 
 // divergence records that a replica's data may differ from the primary's although its offset does
 // not show it. Only a full synchronization repairs that.
 type divergence struct {
-	reason    string // Empty if the replica has not diverged.
-	ownWrites bool   // The replica may have writes that no other member has.
-	resyncing bool   // Follow has requested a full synchronization.
+	reason    string // reason is empty if the replica has not diverged.
+	ownWrites bool   // ownWrites means that the replica may have writes that no other member has.
+	resyncing bool   // resyncing means that Follow has requested a full synchronization.
 }
 
-// observe compares a state with the previous one, and records what an administrator has changed.
-// It reports whether the server was restarted as a primary.
-func (s *server) observe(st state) (restartedAsPrimary bool) {
+// recordObservation compares a state with the previous one, and records changes that the agent did
+// not make, such as a manual promotion or writes on a replica. If the server was restarted as a
+// primary, it records nothing and returns true.
+func (s *server) recordObservation(st serverState) (restartedAsPrimary bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if st.isPrimary() && s.knownRun != "" && s.knownRun != st.run() {
+	if st.isPrimary() && s.knownRunID != "" && s.knownRunID != st.runID() {
 		return true
 	}
-	var before state
-	if s.last != nil && s.last.run() == st.run() {
+	var before serverState
+	if s.last != nil && s.last.runID() == st.runID() {
 		before = *s.last
 	}
-	s.knownRun = st.run()
+	s.knownRunID = st.runID()
 	s.last = &st
 
 	if st.isPrimary() {
@@ -46,7 +48,8 @@ func (s *server) observe(st state) (restartedAsPrimary bool) {
 	} else {
 		s.observeReplica(before, st)
 	}
-	if now := st.live(); now.history == s.strayHistory && now.offset > max(st.previous().offset, 1) {
+	current := st.currentPoint()
+	if current.history == s.manualPromotionID && current.offset > max(st.previousHistoryEnd().offset, 1) {
 		s.divergence = divergence{reason: "the server accepted writes after a manual REPLICAOF NO ONE", ownWrites: true}
 	}
 	if !st.isApplyBlocked() {
@@ -57,23 +60,27 @@ func (s *server) observe(st state) (restartedAsPrimary bool) {
 	return false
 }
 
-// observePrimary requires s.mu. The state before is empty at the first observation of a process.
-func (s *server) observePrimary(before, st state) {
+// observePrimary records a promotion that did not come from the agent, and a change of the
+// replication ID that the replicas have missed. before is empty at the first observation of a
+// process. The caller holds s.mu.
+func (s *server) observePrimary(before, st serverState) {
 	if before.info["role"] == "slave" && !s.promoted {
-		s.strayHistory = st.live().history
+		s.manualPromotionID = st.currentPoint().history
 	}
 	// After DEBUG CHANGE-REPL-ID, connected replicas keep counting under the old ID.
 	sameReplicas := before.hasOnlineReplica() && before.syncCount() == st.syncCount()
-	if before.isPrimary() && sameReplicas && before.live().history != st.live().history {
+	if before.isPrimary() && sameReplicas && before.currentPoint().history != st.currentPoint().history {
 		s.staleReplicas = true
 	}
 }
 
-// observeReplica requires s.mu. The state before is empty at the first observation of a process.
-func (s *server) observeReplica(before, st state) {
+// observeReplica records when a replica's data may have diverged from the primary's, and clears the
+// divergence after a full synchronization. before is empty at the first observation of a process.
+// The caller holds s.mu.
+func (s *server) observeReplica(before, st serverState) {
 	s.staleReplicas = false
-	if st.isLinkUp() && s.upstream.target == st.target() {
-		s.upstream.history = st.live().history
+	if st.isLinkUp() && s.upstream.target == st.configuredSource() {
+		s.upstream.history = st.currentPoint().history
 		if s.divergence.resyncing {
 			s.divergence = divergence{}
 		}
@@ -82,17 +89,24 @@ func (s *server) observeReplica(before, st state) {
 	switch {
 	case st.isLoading():
 	case mayHaveAcceptedWrites(before, st):
-		s.divergence = divergence{reason: "the server may have accepted writes while replica-read-only was no", ownWrites: true}
+		s.divergence = divergence{
+			reason:    "the server may have accepted writes while replica-read-only was no",
+			ownWrites: true,
+		}
 	case before.info != nil && st.info.number(failures) > before.info.number(failures):
 		s.divergence = divergence{reason: "the server failed to execute a replicated command (see the server's log)"}
-	case s.hasForeignSource(st) && s.upstream.history != "" && s.upstream.history != st.live().history:
-		s.divergence = divergence{reason: fmt.Sprintf("the server has replicated from %s, which is not a member of the cluster", st.target()), ownWrites: true}
+	case s.hasForeignSource(st) && s.upstream.history != "" && s.upstream.history != st.currentPoint().history:
+		s.divergence = divergence{
+			reason: fmt.Sprintf("the server has replicated from %s, which is not a member of the cluster",
+				st.configuredSource()),
+			ownWrites: true,
+		}
 	}
 }
 
 // mayHaveAcceptedWrites reports whether a replica was writable while its data changed. The server
 // counts replicated and direct writes together, so any change is suspect.
-func mayHaveAcceptedWrites(before, st state) bool {
+func mayHaveAcceptedWrites(before, st serverState) bool {
 	wasWritable := !before.isPrimary() && before.isWritable()
 	if !st.isWritable() && !wasWritable {
 		return false
@@ -100,49 +114,56 @@ func mayHaveAcceptedWrites(before, st state) bool {
 	if st.hasLostData() {
 		return false
 	}
-	const changes, saves = "rdb_changes_since_last_save", "rdb_saves"
-	return st.info.number(changes) != before.info.number(changes) || st.info.number(saves) != before.info.number(saves)
+	const changes = "rdb_changes_since_last_save"
+	const saves = "rdb_saves"
+	hasChanged := st.info.number(changes) != before.info.number(changes)
+	hasSaved := st.info.number(saves) != before.info.number(saves) // A save resets the count of changes.
+	return hasChanged || hasSaved
 }
 
-// hasForeignSource reports whether a replica is connected to a server that is not a member.
-// It requires s.mu.
-func (s *server) hasForeignSource(st state) bool {
+// hasForeignSource reports whether a replica is connected to a server that is not a member. The
+// caller holds s.mu.
+func (s *server) hasForeignSource(st serverState) bool {
 	return st.isLinkUp() && s.hasForeignTarget(st)
 }
 
-// hasForeignTarget is like hasForeignSource, whether or not the link is up. It requires s.mu.
-func (s *server) hasForeignTarget(st state) bool {
+// hasForeignTarget reports whether a replica is configured to replicate from a server that is not a
+// member, whether or not the link is up. It returns false while no other member is known. The
+// caller holds s.mu.
+func (s *server) hasForeignTarget(st serverState) bool {
 	if s.cluster == nil || len(s.cluster.Peers) == 0 {
 		return false
 	}
-	if st.isParked() || s.upstream.target == st.target() {
+	if st.isParked() || s.upstream.target == st.configuredSource() {
 		return false
 	}
 	return !slices.ContainsFunc(s.cluster.Peers, func(e api.Endpoint) bool { return s.targetsMember(st, e) })
 }
 
-// targetsMember reports whether a replica is configured to replicate from a member. It requires s.mu.
-func (s *server) targetsMember(st state, e api.Endpoint) bool {
+// targetsMember reports whether a replica is configured to replicate from the member e. The caller
+// holds s.mu.
+func (s *server) targetsMember(st serverState, e api.Endpoint) bool {
 	return s.isMemberAt(st, e, st.sourceAddress(), uint16(st.info.number("master_port")))
 }
 
-// wasRedirected reports whether an administrator has changed the source of a replica.
-// It requires s.mu.
-func (s *server) wasRedirected(st state) bool {
-	if s.upstream.run == st.run() {
-		return s.upstream.target != st.target()
+// wasRedirected reports whether an operator has changed the source of a replica. If Follow has not
+// run for this server process, any source outside the cluster counts. The caller holds s.mu.
+func (s *server) wasRedirected(st serverState) bool {
+	if s.upstream.runID == st.runID() {
+		return s.upstream.target != st.configuredSource()
 	}
 	return s.hasForeignTarget(st)
 }
 
-// wasStoppedByAdministrator reports whether somebody other than the agent has parked a healthy
-// replica. It requires s.mu.
-func (s *server) wasStoppedByAdministrator(st state) bool {
+// wasStoppedByOperator reports whether an operator, and not the agent, has parked a healthy
+// replica. The caller holds s.mu.
+func (s *server) wasStoppedByOperator(st serverState) bool {
 	needsRepair := s.upstream.parkedByAgent || s.divergence.reason != ""
 	return st.isParked() && s.wasRedirected(st) && !needsRepair
 }
 
-// recordParking is called before the agent parks the server.
+// recordParking is called before the agent parks the server, so that the stopped replication is not
+// attributed to an operator.
 func (s *server) recordParking() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -151,14 +172,14 @@ func (s *server) recordParking() {
 
 // disconnectStaleReplicas makes replicas adopt the primary's new replication ID. Until they do,
 // their positions cannot be compared with the primary's, and a switchover cannot complete.
-func (s *server) disconnectStaleReplicas(ctx context.Context, st state) {
+func (s *server) disconnectStaleReplicas(ctx context.Context, st serverState) {
 	s.mu.Lock()
 	stale := s.staleReplicas
 	s.mu.Unlock()
-	if !stale || s.members().Maintenance {
+	if !stale || s.clusterConfig().Maintenance {
 		return
 	}
-	if err := s.control.do(ctx, st.run(), command{"CLIENT", "KILL", "TYPE", "replica"}); err != nil {
+	if err := s.control.execAll(ctx, st.runID(), command{"CLIENT", "KILL", "TYPE", "replica"}); err != nil {
 		return // The next Status tries again.
 	}
 	s.mu.Lock()

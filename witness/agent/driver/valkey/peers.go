@@ -16,11 +16,14 @@ import (
 type peer struct {
 	client *client
 	route  route
-	state  state // The last answer: INFO, the ports, the mark and the connection to its source.
+	// state is the last response: INFO, the ports, the position key and the connection to the
+	// source.
+	state serverState
 }
 
-// Reconcile queries the other members, and looks for the reason if a replica's link is down. It changes
-// nothing. Status uses the results, and so never waits for another host.
+// Reconcile queries the other members, and looks for the reason if a replica's link is down. It
+// changes nothing on any server. Status uses the stored results, and so never waits for another
+// host.
 func (s *server) Reconcile(ctx context.Context) error {
 	s.mu.Lock()
 	last := s.last
@@ -34,8 +37,10 @@ func (s *server) Reconcile(ctx context.Context) error {
 	return nil
 }
 
-func (s *server) refreshPeers(ctx context.Context, local state) {
-	for _, e := range s.members().Peers {
+// refreshPeers queries every other member, and records which members accept no connection. It skips
+// them during the pause that disconnectPeers starts.
+func (s *server) refreshPeers(ctx context.Context, local serverState) {
+	for _, e := range s.clusterConfig().Peers {
 		s.mu.Lock()
 		paused := time.Now().Before(s.peersPaused)
 		s.mu.Unlock()
@@ -46,11 +51,13 @@ func (s *server) refreshPeers(ctx context.Context, local state) {
 	}
 }
 
-// queryPeer returns the current state of another member's server.
-func (s *server) queryPeer(ctx context.Context, local state, e api.Endpoint) (peer, error) {
-	routes := routesTo(local, e)
+// queryPeer returns the current state of another member's server, and stores it. It tries the
+// existing connection first, and then each route. The text of the error starts with the address
+// that failed.
+func (s *server) queryPeer(ctx context.Context, local serverState, member api.Endpoint) (peer, error) {
+	routes := routesTo(local, member)
 	s.mu.Lock()
-	known := s.peers[e.Member]
+	known := s.peers[member.Member]
 	s.mu.Unlock()
 	var candidates []peer
 	if known != nil && slices.Contains(routes, known.route) {
@@ -58,36 +65,39 @@ func (s *server) queryPeer(ctx context.Context, local state, e api.Endpoint) (pe
 	}
 	for _, r := range routes {
 		if known == nil || r != known.route || known.client.conn.Load() == nil {
-			candidates = append(candidates, peer{client: newClient(&s.Config, r.dialer(local)), route: r})
+			candidates = append(candidates, peer{client: newClient(&s.Config, r.dialFunc(local)), route: r})
 		}
 	}
 	failure := errors.New("an unknown address. The member has no address and port in the cluster's configuration")
-	for i, p := range candidates {
-		err := p.refresh(ctx, e)
+	for i, candidate := range candidates {
+		err := candidate.refreshState(ctx, member)
 		if err == nil {
-			s.storePeer(e.Member, p)
-			return p, nil
+			s.storePeer(member.Member, candidate)
+			return candidate, nil
 		}
-		p.client.disconnect()
+		candidate.client.disconnect()
 		if i == 0 || errorText(err) != "" { // A reply of the server explains more than a failed route.
-			failure = fmt.Errorf("%s: %w", p.route, err)
+			failure = fmt.Errorf("%s: %w", candidate.route, err)
 		}
 	}
 	return peer{}, failure
 }
 
-func (p *peer) refresh(ctx context.Context, e api.Endpoint) error {
+// refreshState queries the peer and stores the result in p.state. It returns an error if the server
+// that responds does not listen on the configured port of the member e.
+func (p *peer) refreshState(ctx context.Context, e api.Endpoint) error {
 	ctx, cancel := context.WithTimeout(ctx, networkTimeout)
 	defer cancel()
 	info := command{"INFO", "server", "replication"}
-	replies, err := p.client.query(ctx, anyRun, info, command{"CONFIG", "GET", "port", "tls-port"}, listSource, getMark)
+	replies, err := p.client.query(ctx, anyRunID, info, command{"CONFIG", "GET", "port", "tls-port"}, listSource,
+		getMark)
 	if err != nil {
 		return err
 	}
-	if err := rejection(info, replies[0]); err != nil {
+	if err := replyError(info, replies[0]); err != nil {
 		return err
 	}
-	p.state = state{info: parseInfo(replies[0]), settings: parseSettings(replies[1])}
+	p.state = serverState{info: parseInfo(replies[0]), settings: parseSettings(replies[1])}
 	p.state.setMark(replies[3])
 	if sources := parseClients(replies[2]); len(sources) > 0 {
 		p.state.source = sources[0]
@@ -98,6 +108,8 @@ func (p *peer) refresh(ctx context.Context, e api.Endpoint) error {
 	return nil
 }
 
+// storePeer stores the connection and state of a member, and closes any connection that it
+// replaces.
 func (s *server) storePeer(member string, p peer) {
 	s.mu.Lock()
 	old := s.peers[member]
@@ -126,7 +138,7 @@ func (s *server) disconnectPeers() {
 // routesTo lists the ways to reach a member, best first. The configured port may be the plain port
 // or the TLS port, so the local server's ports serve as a hint. If replication uses TLS, the agent
 // prefers TLS too.
-func routesTo(local state, e api.Endpoint) (routes []route) {
+func routesTo(local serverState, e api.Endpoint) (routes []route) {
 	port := cmp.Or(e.Port, local.plainPort(), local.tlsPort())
 	for _, host := range e.Addresses {
 		plain := route{host: host, port: port}
@@ -150,8 +162,9 @@ func routesTo(local state, e api.Endpoint) (routes []route) {
 	return routes
 }
 
-// replicationRoute returns where a local server must connect to replicate from the peer.
-func (p peer) replicationRoute(local state) (route, error) {
+// replicationRoute returns where the local server must connect to replicate from the peer. The port
+// differs from that of the agent's own connection if only one of the two uses TLS.
+func (p peer) replicationRoute(local serverState) (route, error) {
 	to := p.route
 	if to.tls == local.replicatesWithTLS() {
 		return to, nil
@@ -168,9 +181,10 @@ func (p peer) replicationRoute(local state) (route, error) {
 	return to, nil
 }
 
-// isMemberAt reports whether a host and port belong to the server of a member. A server has a plain
-// port and a TLS port, of which only one is configured. It requires s.mu.
-func (s *server) isMemberAt(local state, e api.Endpoint, host string, port uint16) bool {
+// isMemberAt reports whether a host and port belong to the server of the member e. A server has a
+// plain port and a TLS port, of which only one is configured. Until the member has been queried, it
+// is assumed to use the same ports as the local server. The caller holds s.mu.
+func (s *server) isMemberAt(local serverState, e api.Endpoint, host string, port uint16) bool {
 	if !hasAddress(e, host) {
 		return false
 	}
@@ -187,22 +201,25 @@ func (s *server) isMemberAt(local state, e api.Endpoint, host string, port uint1
 type linkCheck struct {
 	target  string
 	at      time.Time
-	problem string // Empty if the agent could connect in the way that the replica does.
+	problem string // problem is empty if the agent could connect in the way that the replica does.
 }
 
-func (s *server) refreshLinkCheck(ctx context.Context, st state) {
+// refreshLinkCheck stores the reason why a replica's link is down, at most once per recheckInterval
+// for the same source. It clears the diagnosis if the server is connected, or is not meant to
+// replicate.
+func (s *server) refreshLinkCheck(ctx context.Context, st serverState) {
 	var check linkCheck
 	connected := st.isLinkUp() || st.isSyncing()
 	if !st.isPrimary() && !st.isParked() && !connected {
 		s.mu.Lock()
 		check = s.linkCheck
 		s.mu.Unlock()
-		if check.target == st.target() && time.Since(check.at) < recheckInterval {
+		if check.target == st.configuredSource() && time.Since(check.at) < recheckInterval {
 			return
 		}
-		check = linkCheck{target: st.target(), at: time.Now()}
+		check = linkCheck{target: st.configuredSource(), at: time.Now()}
 		if err := s.diagnoseLink(ctx, st); err != nil {
-			check.problem = fmt.Sprintf("the replica cannot replicate from %s: %v", st.target(), err)
+			check.problem = fmt.Sprintf("the replica cannot replicate from %s: %v", st.configuredSource(), err)
 			if isMaxClients(err) {
 				s.disconnectPeers()
 			}
@@ -213,13 +230,14 @@ func (s *server) refreshLinkCheck(ctx context.Context, st state) {
 	s.linkCheck = check
 }
 
-// diagnoseLink repeats the handshake of a replica with the replica's own settings, because INFO does
-// not say why a link is down.
-func (s *server) diagnoseLink(ctx context.Context, st state) error {
+// diagnoseLink returns the reason why a replica cannot connect to its source, or nil if it finds
+// none. It repeats the replica's handshake with the replica's own settings, because INFO does not
+// say why a link is down.
+func (s *server) diagnoseLink(ctx context.Context, st serverState) error {
 	ctx, cancel := context.WithTimeout(ctx, networkTimeout)
 	defer cancel()
 	to := route{host: st.info["master_host"], port: uint16(st.info.number("master_port")), tls: st.replicatesWithTLS()}
-	raw, err := to.dialer(st)(ctx)
+	raw, err := to.dialFunc(st)(ctx)
 	if errors.Is(err, errTLS) {
 		return fmt.Errorf("%w. Check tls-replication, the primary's tls-port and the certificates", err)
 	} else if err != nil {
@@ -234,7 +252,8 @@ func (s *server) diagnoseLink(ctx context.Context, st state) error {
 	} else if password != "" {
 		handshake = append(handshake, command{"AUTH", password})
 	}
-	// The offset is not a number, so the primary checks the permission but starts no synchronization.
+	// The offset is not a number, so the primary checks the permission but starts no
+	// synchronization.
 	handshake = append(handshake, command{"PING"}, command{"REPLCONF"}, command{"PSYNC", "?", "quorate-probe"})
 	// The commands are not pipelined, because a primary rejects PSYNC while it has unsent replies.
 	for _, c := range handshake {
@@ -259,15 +278,18 @@ func explainHandshake(c command, reply any) error {
 	case c[0] == "PING" && hasCode(reply, "NOPERM"):
 		return nil
 	case isMaxClients(reply):
-		return explain(c, reply)
+		return explainReply(c, reply)
 	case hasCode(reply, "DENIED"):
-		return errors.New("the primary is in protected mode. Set a password, or set protected-mode no. The primary replied with DENIED")
+		return errors.New("the primary is in protected mode. Set a password, or set protected-mode no. " +
+			"The primary replied with DENIED")
 	case isUnknownCommand(reply):
 		return fmt.Errorf("the command %s is renamed or disabled on the primary, but replication needs it", c)
 	case c[0] == "AUTH", hasCode(reply, "NOAUTH"):
-		return fmt.Errorf("the primary rejects the replica's login. Check masteruser and masterauth. The primary replied: %s", errorText(reply))
+		return fmt.Errorf("the primary rejects the replica's login. Check masteruser and masterauth. "+
+			"The primary replied: %s", errorText(reply))
 	case hasCode(reply, "NOPERM"):
-		return fmt.Errorf("the replication user lacks permissions. In the primary's ACL, masteruser needs +psync and +replconf. "+
+		return fmt.Errorf("the replication user lacks permissions. "+
+			"In the primary's ACL, masteruser needs +psync and +replconf. "+
 			"The primary replied: %s", errorText(reply))
 	}
 	return fmt.Errorf("the primary rejects %s (%s)", c, errorText(reply))

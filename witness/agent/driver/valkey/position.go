@@ -17,20 +17,21 @@ import (
 const PositionKey = "quorate:position"
 
 const (
-	maxHistories = 24 // A report may have 32.
+	maxHistories = 24 // maxHistories limits the replication IDs in a mark. A status report may have 32.
 
 	// writeTimeout is how long Status waits for its test write before it looks for the cause.
 	writeTimeout = 500 * time.Millisecond
 )
 
-// mark is the value of the key in which the primary records its position. A server that starts from
+// positionMark, or mark for short, is the value of the key in which the primary records its
+// position. A position maps each history (a replication ID) to an offset. A server that starts from
 // its append-only file has its keys, but not its replication ID and offset. The mark is restored
 // with the keys, and is never ahead of them.
 //
 // Until a replica connects, the mark also lists the histories that the primary had before its
 // promotion, because the witnesses may not know a later one.
-type mark struct {
-	By       string       `json:"by,omitempty"` // The member that wrote the mark.
+type positionMark struct {
+	By       string       `json:"by,omitempty"` // By is the member that wrote the mark.
 	Position api.Position `json:"position"`
 	// Synced means that the primary was syncing each write to its disk before replicating it.
 	Synced bool `json:"synced,omitempty"`
@@ -38,27 +39,30 @@ type mark struct {
 
 var historyName = regexp.MustCompile(`^([0-9a-f]{40}|beyond-[0-9a-f]{8}|empty)$`)
 
-// parseMark ignores a value that the witnesses would reject, because any client can write the key.
-func parseMark(text []byte) mark {
-	var m mark
+// parseMark decodes the value of the position key. It returns an empty mark for a value that the
+// witnesses would reject, because any client can write the key.
+func parseMark(text []byte) positionMark {
+	var m positionMark
 	if err := json.Unmarshal(text, &m); err != nil || len(m.Position) > maxHistories+2 {
-		return mark{}
+		return positionMark{}
 	}
 	for history := range m.Position {
 		if !historyName.MatchString(history) {
-			return mark{}
+			return positionMark{}
 		}
 	}
 	return m
 }
 
-func (m mark) set() command {
+// setCommand returns the SET command that stores the mark.
+func (m positionMark) setCommand() command {
 	text, _ := json.Marshal(m) // Strings and numbers cannot fail.
 	return command{"SET", PositionKey, text}
 }
 
-// setMark stores the reply to GET. A key of another type counts as missing, and is overwritten.
-func (st *state) setMark(reply any) {
+// setMark stores the reply to a GET of the position key in st. A key of another type counts as
+// missing, and is overwritten later.
+func (st *serverState) setMark(reply any) {
 	text, _ := reply.([]byte)
 	st.mark = parseMark(text)
 	st.markErr, _ = reply.(error)
@@ -67,39 +71,42 @@ func (st *state) setMark(reply any) {
 	}
 }
 
-// point is a place in a replication stream.
-type point struct {
-	history string // The replication ID.
-	offset  uint64 // In bytes.
+// streamPoint is a place in a replication stream.
+type streamPoint struct {
+	history string // history is the replication ID.
+	offset  uint64 // offset is in bytes.
 }
 
-// live returns where the running server is. The offset is at least 1, so that an empty copy does
-// not cover data that was never counted.
-func (st state) live() point {
-	return point{st.info["master_replid"], max(st.info.number("master_repl_offset"), 1)}
+// currentPoint returns the replication ID and offset of the running server. The offset is at least
+// 1, so that an empty copy does not cover data that was never counted.
+func (st serverState) currentPoint() streamPoint {
+	return streamPoint{st.info["master_replid"], max(st.info.number("master_repl_offset"), 1)}
 }
 
-// previous returns where the server's current history began. The offset is 0 if that is unknown.
-func (st state) previous() point {
-	return point{st.info["master_replid2"], max(st.info.number("second_repl_offset"), 1) - 1}
+// previousHistoryEnd returns the server's previous replication ID, and the offset at which the
+// current history branched from it. The offset is 0 if that is unknown.
+func (st serverState) previousHistoryEnd() streamPoint {
+	return streamPoint{st.info["master_replid2"], max(st.info.number("second_repl_offset"), 1) - 1}
 }
 
-// beyond names the writes that a restarted server may have after its mark. No other member has that
-// history, so no other member appears to have all data of this one.
-func (st state) beyond() string { return fmt.Sprintf("beyond-%.8s", st.run()) }
+// afterMarkHistory returns the name of a placeholder history, which stands for the writes that a
+// restarted server may have after its mark. No other member has that history, so no other member
+// appears to have all data of this one.
+func (st serverState) afterMarkHistory() string { return fmt.Sprintf("beyond-%.8s", st.runID()) }
 
 // hasLostData reports whether a replica is empty for another reason than a replicated FLUSHALL.
 // A failed full synchronization deletes the keys and resets slave_repl_offset, but leaves
 // master_repl_offset unchanged.
-func (st state) hasLostData() bool {
+func (st serverState) hasLostData() bool {
 	offset := st.info.number("slave_repl_offset")
 	inStream := offset > 1 && offset == st.info.number("master_repl_offset")
 	return st.isEmpty() && !st.isPrimary() && !inStream
 }
 
-// position returns what the server has applied, or nil while that is unknown. Commands that a paused
-// replica has only received do not count, because it drops them when its link breaks.
-func (st state) position() api.Position {
+// position returns the position of the data that the server has applied, or nil while that is
+// unknown. It combines the mark with the current offset. Commands that a paused replica has only
+// received do not count, because the replica drops them when its link breaks.
+func (st serverState) position() api.Position {
 	switch {
 	case st.isLoading():
 		return nil
@@ -110,71 +117,79 @@ func (st state) position() api.Position {
 	case hasCode(st.markErr, "MASTERDOWN") && st.info.number("master_repl_offset") == 0:
 		return nil
 	}
-	at := api.Position{}
+	position := api.Position{}
 	for history, offset := range st.mark.Position {
 		if offset > 0 {
-			at[history] = offset
+			position[history] = offset
 		}
 	}
-	now := st.live()
-	if st.isPrimary() || st.info.number("master_repl_offset") > 0 || len(at) == 0 {
-		at[now.history] = max(at[now.history], now.offset)
+	now := st.currentPoint()
+	if st.isPrimary() || st.info.number("master_repl_offset") > 0 || len(position) == 0 {
+		position[now.history] = max(position[now.history], now.offset)
 	} else {
-		at[st.beyond()] = 1
+		// The replica has restarted without its offset, and may have more than its mark shows.
+		position[st.afterMarkHistory()] = 1
 	}
-	return at
+	return position
 }
 
-// replicaPosition returns the position of a replica. After a manual REPLICAOF NO ONE, that includes
-// the point at which the server left the primary's history. hasAllWrites is [driver.Status.HasAllWrites].
-func (s *server) replicaPosition(st state) (at api.Position, hasAllWrites bool) {
-	self := s.members().Self.Member
+// replicaPosition returns the position that a replica reports. After a manual REPLICAOF NO ONE,
+// that includes the point at which the server left the primary's history. hasAllWrites is true for
+// a restarted former primary that has on disk every write that it replicated (see
+// [driver.Status.HasAllWrites]).
+func (s *server) replicaPosition(st serverState) (position api.Position, hasAllWrites bool) {
+	self := s.clusterConfig().Self.Member
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	at = st.position()
-	hasAllWrites = s.raiseAfterRestart(st, at, self)
-	if from := st.previous(); at != nil && from.offset > 0 && st.live().history == s.strayHistory {
-		at[from.history] = max(at[from.history], from.offset)
+	position = st.position()
+	hasAllWrites = s.raiseAfterRestart(st, position, self)
+	wasPromotedManually := st.currentPoint().history == s.manualPromotionID
+	if from := st.previousHistoryEnd(); position != nil && from.offset > 0 && wasPromotedManually {
+		position[from.history] = max(position[from.history], from.offset)
 	}
-	return at, hasAllWrites
+	return position, hasAllWrites
 }
 
 // durablePosition returns the position that a primary will still know after a clean restart.
-func (st state) durablePosition() api.Position {
+func (st serverState) durablePosition() api.Position {
 	if st.hasAOF() && len(st.mark.Position) > 0 {
 		return st.mark.Position
 	}
 	return st.position()
 }
 
-// nextMark returns the mark that a primary should have now, and whether it must replace the old one.
-// A snapshot contains the offset, so without an append-only file only a change of histories matters.
-func (st state) nextMark(member string) (next mark, changed bool) {
-	next = mark{By: member, Position: st.position()}
+// nextMark returns the mark that a primary should have now, and whether it must replace the old
+// one. A snapshot contains the offset, so without an append-only file only a change of histories
+// matters.
+func (st serverState) nextMark(member string) (next positionMark, changed bool) {
+	next = positionMark{By: member, Position: st.position()}
 	next.Synced = st.settings["appendfsync"] == "always" && st.settings["no-appendfsync-on-rewrite"] == "no"
 	if member == "" {
 		next.By = st.mark.By
 	}
-	if now := st.live(); st.hasOnlineReplica() || len(next.Position) > maxHistories {
+	if now := st.currentPoint(); st.hasOnlineReplica() || len(next.Position) > maxHistories {
 		next.Position = api.Position{now.history: now.offset}
 	}
+	// The comparison ignores the offsets.
 	sameHistories := maps.EqualFunc(next.Position, st.mark.Position, func(_, _ uint64) bool { return true })
 	return next, st.hasAOF() || !sameHistories
 }
 
-// testWrite writes the mark on a primary, and adds the reason to r if the server rejects the write.
-// It returns an error only if the server is busy or does not answer.
-func (s *server) testWrite(ctx context.Context, st *state, r *report) error {
-	next, changed := st.nextMark(s.members().Self.Member)
-	write := next.set()
+// testWrite checks that a primary accepts writes by writing the mark, and updates st.mark. If the
+// server rejects the write, it adds the reason to findings. It returns an error only if the server
+// is busy or does not respond.
+func (s *server) testWrite(ctx context.Context, st *serverState, findings *report) error {
+	next, changed := st.nextMark(s.clusterConfig().Self.Member)
+	write := next.setCommand()
 	if !changed {
-		// The server checks this like any other write, but does not count it towards the next snapshot.
+		// With NX, the server checks the command like any other write, but does not count it toward
+		// the next snapshot.
 		write = append(write, "NX")
 	}
-	reply, err := s.sendWrite(ctx, st.run(), write)
+	reply, err := s.sendWrite(ctx, st.runID(), write)
 	switch {
 	case errors.Is(err, driver.ErrRefused):
-		r.warn("the agent cannot test whether the primary accepts writes: %v", err)
+		findings.addWarning("the agent cannot test whether the primary accepts writes: %v", err)
 	case err != nil:
 		return err
 	case errorText(reply) == "":
@@ -182,32 +197,35 @@ func (s *server) testWrite(ctx context.Context, st *state, r *report) error {
 			st.mark = next
 		}
 	case hasCode(reply, "BUSY"), hasCode(reply, "LOADING"):
-		return rejection(write, reply)
+		return replyError(write, reply)
 	case hasCode(reply, "READONLY"): // The server was demoted in the meantime.
 	case hasCode(reply, "NOREPLICAS"):
 		if !s.Synchronous {
-			r.blockWrites("the primary rejects writes because of min-replicas-to-write. Too few replicas are connected. "+
+			findings.blockWrites("the primary rejects writes because of min-replicas-to-write. "+
+				"Too few replicas are connected. "+
 				"Reconnect a replica, or set min-replicas-to-write to 0. The server replied: %v", reply)
 		}
 	case hasCode(reply, "OOM"):
-		r.blockWrites("the primary rejects writes at its memory limit. A failover would not help, because replicas hold the same data. "+
+		findings.blockWrites("the primary rejects writes at its memory limit. "+
+			"A failover would not help, because replicas hold the same data. "+
 			"Raise maxmemory or delete keys. The server replied: %v", reply)
 	case isUnavailable(reply):
-		r.warn("the agent cannot test whether the primary accepts writes: %v", explain(write, reply))
+		findings.addWarning("the agent cannot test whether the primary accepts writes: %v", explainReply(write, reply))
 	case hasCode(reply, "MISCONF"):
-		r.reject(cannotPersist, reply)
+		findings.markIneligible(cannotPersist, reply)
 	default:
-		r.reject("the primary rejects writes (%v)", reply)
+		findings.markIneligible("the primary rejects writes (%v)", reply)
 	}
 	return nil
 }
 
-// sendWrite returns the reply to a write. If the write is late although the server answers on the
-// control connection, writes are paused. A write that is merely slow delays both connections.
-func (s *server) sendWrite(ctx context.Context, run string, write command) (reply any, err error) {
+// sendWrite sends a write on the writer connection and returns its reply. If the write times out
+// twice although the server responds on the control connection, writes are paused, and the error
+// wraps [driver.ErrBusy]. A write that is merely slow delays both connections.
+func (s *server) sendWrite(ctx context.Context, runID string, write command) (reply any, err error) {
 	for range 2 {
 		brief, cancel := context.WithTimeout(ctx, writeTimeout)
-		replies, err := s.writer.query(brief, run, write)
+		replies, err := s.writer.query(brief, runID, write)
 		cancel()
 		if err == nil {
 			return replies[0], nil
@@ -228,5 +246,5 @@ func (s *server) sendWrite(ctx context.Context, run string, write command) (repl
 func (s *server) keepWriterOpen(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
-	_, _ = s.writer.query(ctx, anyRun, command{"PING"}) // The next Status tries again.
+	_, _ = s.writer.query(ctx, anyRunID, command{"PING"}) // The next Status tries again.
 }

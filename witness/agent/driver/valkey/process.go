@@ -24,14 +24,16 @@ const (
 	pollInterval = 10 * time.Millisecond
 	// shutdownTimeout is the time that SHUTDOWN gets to flush the append-only file.
 	shutdownTimeout = 100 * time.Millisecond
-	// listenTimeout is the time that a started server gets to open its socket. It does that before it
-	// loads its data.
+	// listenTimeout is the time that a started server gets to open its socket. It does that before
+	// it loads its data.
 	listenTimeout = 15 * time.Second
 )
 
-var errStartsAsPrimary = errors.New("the server is configured to start as a primary. It would accept writes without the lease, " +
+var errStartsAsPrimary = errors.New("the server is configured to start as a primary. " +
+	"It would accept writes without the lease, " +
 	"and its replica could lose data by resyncing from it. " + startAdvice + ", then restart the agent")
 
+// dialLocal connects to the server on this machine, through its Unix socket if one is configured.
 func (s *server) dialLocal(ctx context.Context) (net.Conn, error) {
 	if s.Socket == "" {
 		return new(net.Dialer).DialContext(ctx, "tcp", s.Address)
@@ -54,8 +56,9 @@ func waitUntil(ctx context.Context, text string, done func() (bool, error)) erro
 	}
 }
 
-// Start runs the start command. A server that comes up as a primary is stopped and not started
-// again, because its replica could copy it each time.
+// Start runs the start command unless the server is running, and waits until the server responds. A
+// server that comes up as a primary is stopped and not started again, because its replica could
+// copy its outdated or empty data each time.
 func (s *server) Start(ctx context.Context) error {
 	s.mu.Lock()
 	startsAsPrimary := s.startsAsPrimary
@@ -63,7 +66,7 @@ func (s *server) Start(ctx context.Context) error {
 	if startsAsPrimary {
 		return errStartsAsPrimary
 	}
-	if pid, err := s.pid(ctx); err != nil || pid != 0 {
+	if pid, err := s.findPID(ctx); err != nil || pid != 0 {
 		return err
 	}
 	cmd := exec.CommandContext(ctx, s.Config.StartCommand[0], s.Config.StartCommand[1:]...)
@@ -78,15 +81,15 @@ func (s *server) Start(ctx context.Context) error {
 	s.mu.Lock()
 	s.startsAsPrimary = st.isPrimary()
 	if !st.isWritable() {
-		s.replicaRun = st.run()
+		s.replicaRunID = st.runID()
 	}
 	s.mu.Unlock()
 	if st.isPrimary() {
 		return errors.Join(errStartsAsPrimary, s.Stop(ctx))
 	}
 	if st.isWritable() {
-		s.observe(st)
-		return s.control.do(ctx, st.run(), setReadOnly)
+		s.recordObservation(st)
+		return s.control.execAll(ctx, st.runID(), setReadOnly)
 	}
 	if st.isLoading() && lastLoadFailure(readLogTail(st)) != "" {
 		return s.waitForRepeatedLoad(ctx, st)
@@ -94,15 +97,16 @@ func (s *server) Start(ctx context.Context) error {
 	return nil
 }
 
-// waitForRepeatedLoad returns an error if a server fails to load its data once more. Without it, a
-// server with a damaged file would be restarted again and again, and appear to be loading forever.
-func (s *server) waitForRepeatedLoad(ctx context.Context, st state) error {
+// waitForRepeatedLoad waits while a server whose last start failed loads its data, and returns an
+// error if loading fails once more. Without this check, a server with a damaged file would be
+// restarted again and again, and appear to be loading forever.
+func (s *server) waitForRepeatedLoad(ctx context.Context, st serverState) error {
 	var failure string
 	_ = waitUntil(ctx, "", func() (bool, error) { // A server that is still loading has not failed.
 		if now, err := s.readState(ctx); err == nil {
 			return !now.isLoading(), nil
 		}
-		if pid, err := s.pid(ctx); err != nil || pid != 0 {
+		if pid, err := s.findPID(ctx); err != nil || pid != 0 {
 			return false, nil
 		}
 		failure = lastLoadFailure(readLogTail(st))
@@ -116,7 +120,7 @@ func (s *server) waitForRepeatedLoad(ctx context.Context, st state) error {
 }
 
 // waitForStart returns the first state of a started server, or the reason why it rejects the agent.
-func (s *server) waitForStart(ctx context.Context) (st state, err error) {
+func (s *server) waitForStart(ctx context.Context) (st serverState, err error) {
 	started := time.Now()
 	problem := "the server was started, but does not respond at " + cmp.Or(s.Socket, s.Address) + ". Check its log"
 	err = waitUntil(ctx, problem, func() (bool, error) {
@@ -127,7 +131,7 @@ func (s *server) waitForStart(ctx context.Context) (st state, err error) {
 		if time.Since(started) < listenTimeout {
 			return false, nil
 		}
-		if pid, err := s.pid(ctx); err == nil && pid == 0 {
+		if pid, err := s.findPID(ctx); err == nil && pid == 0 {
 			return true, errors.New(problem)
 		}
 		return false, nil
@@ -135,14 +139,16 @@ func (s *server) waitForStart(ctx context.Context) (st state, err error) {
 	return st, err
 }
 
-// Stop never waits for a snapshot or for systemd. With a full disk neither finishes, and the server
-// would accept writes in the meantime.
+// Stop sends SHUTDOWN NOSAVE, kills the process after shutdownTimeout at the latest, and waits
+// until it has exited. It never waits for a snapshot or for systemd. With a full disk neither
+// finishes, and the server would accept writes in the meantime.
 func (s *server) Stop(ctx context.Context) error {
-	pid, err := s.pid(ctx)
+	pid, err := s.findPID(ctx)
 	if err != nil || pid == 0 {
 		return err
 	}
-	fd, err := unix.PidfdOpen(pid, 0) // From here on, the ID cannot be reused by another process.
+	// With a pidfd, the signal cannot reach another process that reuses the ID later.
+	fd, err := unix.PidfdOpen(pid, 0)
 	if errors.Is(err, unix.ESRCH) {
 		return nil
 	} else if err != nil {
@@ -151,19 +157,23 @@ func (s *server) Stop(ctx context.Context) error {
 	defer unix.Close(fd)
 	brief, cancel := context.WithTimeout(ctx, shutdownTimeout)
 	defer cancel()
-	_, _, _ = s.control.send(brief, anyRun, command{"SHUTDOWN", "NOSAVE", "NOW", "FORCE"}) // Success has no reply.
+	// Success has no reply.
+	_, _, _ = s.control.sendOnce(brief, anyRunID, command{"SHUTDOWN", "NOSAVE", "NOW", "FORCE"})
 	if err := unix.PidfdSendSignal(fd, unix.SIGKILL, nil, 0); err != nil && !errors.Is(err, unix.ESRCH) {
 		return fmt.Errorf("cannot kill the server's process %d: %w", pid, err)
 	}
-	return waitUntil(ctx, fmt.Sprintf("the server's process %d was killed but has not exited", pid), func() (bool, error) {
-		exited, _ := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, 0) // An interrupted poll is repeated.
-		return exited > 0, nil
-	})
+	return waitUntil(ctx, fmt.Sprintf("the server's process %d was killed but has not exited", pid),
+		func() (bool, error) {
+			// An interrupted poll is repeated.
+			exited, _ := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, 0)
+			return exited > 0, nil
+		})
 }
 
-// pid returns the process that listens on the socket, or 0 if there is certainly none. It asks the
-// kernel, so it also works for a hung server. A PID file could be stale.
-func (s *server) pid(ctx context.Context) (int, error) {
+// findPID returns the process that listens on the configured socket or address, or 0 if there is
+// certainly none. It asks the kernel, so it also works for a hung server. A PID file could be
+// stale.
+func (s *server) findPID(ctx context.Context) (int, error) {
 	if s.Socket == "" {
 		return findTCPListener(s.Address)
 	}
@@ -174,7 +184,8 @@ func (s *server) pid(ctx context.Context) (int, error) {
 	defer conn.Close()
 	pid, err := peerPID(conn)
 	if err != nil || pid == 0 {
-		hidden := fmt.Errorf("the process at %s is not visible to the agent. Run the server and the agent outside of containers", s.Socket)
+		hidden := fmt.Errorf("the process at %s is not visible to the agent. "+
+			"Run the server and the agent outside of containers", s.Socket)
 		return 0, errors.Join(hidden, err)
 	}
 	return pid, nil
@@ -200,8 +211,9 @@ func peerPID(conn net.Conn) (int, error) {
 	return int(peer.Pid), nil
 }
 
-// findListener searches for the owner of a socket that accepts no connection. The server may still
-// be running, if its backlog is full or the socket file was removed.
+// findListener searches /proc for the process that owns the Unix socket, after connecting has
+// failed with dialErr. The server may still be running, if its backlog is full or the socket file
+// was removed. The result is 0 and nil only if there is certainly no server.
 func (s *server) findListener(dialErr error) (int, error) {
 	table, err := os.ReadFile("/proc/net/unix")
 	if err != nil {
@@ -209,6 +221,7 @@ func (s *server) findListener(dialErr error) (int, error) {
 	}
 	for line := range strings.Lines(string(table)) {
 		const listening = "00010000"
+		// The columns are Num, RefCount, Protocol, Flags, Type, St, Inode and Path.
 		if f := strings.Fields(line); len(f) == 8 && f[3] == listening && f[7] == s.Socket {
 			files, _ := filepath.Glob("/proc/[0-9]*/fd/*") // The pattern is valid.
 			for _, file := range files {
@@ -217,7 +230,8 @@ func (s *server) findListener(dialErr error) (int, error) {
 				}
 			}
 			return 0, fmt.Errorf("the agent cannot identify the process that listens on %s. "+
-				"Run the agent as root, and run the server and the agent outside of containers. Cause: %w", s.Socket, dialErr)
+				"Run the agent as root, and run the server and the agent outside of containers. Cause: %w",
+				s.Socket, dialErr)
 		}
 	}
 	if errors.Is(dialErr, unix.ENOENT) || errors.Is(dialErr, unix.ECONNREFUSED) {
@@ -226,14 +240,15 @@ func (s *server) findListener(dialErr error) (int, error) {
 	return 0, dialErr
 }
 
-// activity is a sample of the scheduler's data for the server's main thread.
-type activity struct {
-	state    string // As in ps: R is running, S is sleeping, D is waiting for I/O, and T is stopped.
-	switches string // How often the thread has gone to sleep.
+// threadActivity is a sample of the scheduler's data for the server's main thread.
+type threadActivity struct {
+	state    string // state is as in ps: R is running, S is sleeping, D is waiting for I/O, and T is stopped.
+	switches string // switches counts how often the thread has gone to sleep.
 }
 
-// activity returns nil if the server's process is unknown or gone.
-func (c *client) activity() *activity {
+// sampleActivity reads the scheduler's data for the connected server from /proc. It returns nil if
+// the server's process is unknown or gone.
+func (c *client) sampleActivity() *threadActivity {
 	conn := c.conn.Load()
 	if conn == nil {
 		return nil
@@ -244,13 +259,14 @@ func (c *client) activity() *activity {
 	}
 	status := parseFields(string(text), "\n", ":\t")
 	state, _, _ := strings.Cut(status["State"], " ")
-	return &activity{state: state, switches: status["voluntary_ctxt_switches"]}
+	return &threadActivity{state: state, switches: status["voluntary_ctxt_switches"]}
 }
 
-// progressedSince tells a busy server from a hung one. A server that executes a slow command is
-// running. A paused server sleeps, but wakes up several times a second for its timers. A server
-// that is stopped, deadlocked or stuck on its disk does neither.
-func (a *activity) progressedSince(before *activity) bool {
+// progressedSince reports whether the thread is running or has run since the sample before, which
+// distinguishes a busy server from a hung one. A server that executes a slow command is running. A
+// paused server sleeps, but wakes up several times a second for its timers. A server that is
+// stopped, deadlocked or stuck on its disk does neither.
+func (a *threadActivity) progressedSince(before *threadActivity) bool {
 	if a == nil || strings.EqualFold(a.state, "T") {
 		return false
 	}

@@ -20,17 +20,20 @@ const (
 	startSucceeded = "Ready to accept connections"
 )
 
-// raiseAfterRestart raises the position of a former primary that has restarted from its
-// append-only file. Its mark is up to a second older than its data, so its replicas would appear to
-// be ahead. No member could then be promoted in maintenance mode, or if the primary was alone.
+// raiseAfterRestart raises, in place, the position of a former primary that has restarted from its
+// append-only file. That position comes from the mark, the key in which a primary records its
+// offset. The mark is up to a second older than the data, so the replicas would appear to be ahead.
+// No member could then be promoted in maintenance mode, or if the primary was running without a
+// synchronous replica.
 //
 // A primary that synced every write or was shut down cleanly has on disk all that it ever sent, and
-// therefore has reached the offset of each replica. Comparing the marks rules out that an older file
-// was put in its place.
+// therefore has reached the offset of each replica. Comparing the marks rules out that an older
+// file was put in its place.
 //
-// The result reports whether the server is such a primary. The caller holds s.mu.
-func (s *server) raiseAfterRestart(st state, at api.Position, self string) (hasAllWrites bool) {
-	isFromMark := at[st.beyond()] > 0 && st.hasAOF()
+// The result reports whether the server is such a primary. self is this member's name. The caller
+// holds s.mu.
+func (s *server) raiseAfterRestart(st serverState, position api.Position, self string) (hasAllWrites bool) {
+	isFromMark := position[st.afterMarkHistory()] > 0 && st.hasAOF()
 	if !isFromMark || st.mark.By != self {
 		return false
 	}
@@ -38,29 +41,30 @@ func (s *server) raiseAfterRestart(st state, at api.Position, self string) (hasA
 		return false
 	}
 	// A replica that restarts forgets its offset, but a position must never go back.
-	if s.raised.Covers(at) {
-		maps.Copy(at, s.raised)
+	if s.raised.Covers(position) {
+		maps.Copy(position, s.raised)
 	}
-	for _, p := range s.peers {
-		if p.state.isPrimary() || p.state.mark.By != self || !at.Covers(p.state.mark.Position) {
+	for _, other := range s.peers {
+		if other.state.isPrimary() || other.state.mark.By != self || !position.Covers(other.state.mark.Position) {
 			continue
 		}
-		if theirs := p.state.live(); p.state.mark.Position[theirs.history] > 0 {
-			at[theirs.history] = max(at[theirs.history], theirs.offset)
-		} else if p.state.info.number("master_repl_offset") == 0 {
+		if theirs := other.state.currentPoint(); other.state.mark.Position[theirs.history] > 0 {
+			position[theirs.history] = max(position[theirs.history], theirs.offset)
+		} else if other.state.info.number("master_repl_offset") == 0 {
 			// The replica has restarted too. Whatever it has after its mark came from this server.
-			at[p.state.beyond()] = 1
+			position[other.state.afterMarkHistory()] = 1
 		}
 	}
-	if len(at) <= maxHistories {
-		s.raised = maps.Clone(at)
+	if len(position) <= maxHistories {
+		s.raised = maps.Clone(position)
 	}
 	return true
 }
 
 // readLogTail returns the end of the server's log file, or "" if there is none.
-func readLogTail(st state) string {
-	f, err := os.OpenFile(st.path(st.settings["logfile"]), os.O_RDONLY|syscall.O_NONBLOCK, 0) // It may be a FIFO.
+func readLogTail(st serverState) string {
+	// It may be a FIFO.
+	f, err := os.OpenFile(st.resolvePath(st.settings["logfile"]), os.O_RDONLY|syscall.O_NONBLOCK, 0)
 	if err != nil {
 		return ""
 	}
@@ -82,13 +86,18 @@ func wasShutDownAsPrimary(log, runningPID string) bool {
 	var flushed, exited, failing, repairing bool
 	lastPID := ""
 	for _, line := range logLine.FindAllStringSubmatch(log, -1) {
-		pid, role, text := line[1], line[2], line[3]
+		pid := line[1]
+		role := line[2]
+		text := line[3]
 		switch {
 		case pid == runningPID:
 		case strings.Contains(text, " # WARNING"): // Valkey logs warnings about the system before it daemonizes.
 		case pid != lastPID: // The first line of a process is about its start.
 			lastPID = pid
-			flushed, exited, failing, repairing = false, false, false, false
+			flushed = false
+			exited = false
+			failing = false
+			repairing = false
 		case strings.Contains(text, "Calling fsync() on the AOF file"):
 			flushed = role == "M"
 		case strings.Contains(text, "AOF write error looks solved"):
@@ -119,5 +128,7 @@ func lastLoadFailure(log string) string {
 	return failures[len(failures)-1]
 }
 
-var loadFailure = regexp.MustCompile(`(Bad file format|Unrecoverable error|Unexpected end of file|Unknown command '.*') ` +
-	`reading the append only file.*|Fatal error loading the DB.*`)
+var loadFailure = regexp.MustCompile(
+	`(Bad file format|Unrecoverable error|Unexpected end of file|Unknown command '.*') ` +
+		`reading the append only file.*|Fatal error loading the DB.*`,
+)

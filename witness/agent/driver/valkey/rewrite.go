@@ -1,17 +1,17 @@
 package valkey
 
 import (
-	"cmp"
 	"context"
 	"strings"
 )
 
-// rewriteAfterFullDisk has the server rewrite its append-only file when it can write again. After a
-// partial write, Redis and Valkey leave a gap of zeros in the file and report no further error. The
-// server would then refuse to start (findings/redis-full-disk-corrupts-aof.sh).
+// rewriteAfterFullDisk makes the server rewrite its append-only file once it can write again after
+// a full disk. After a partial write, Redis and Valkey leave a gap of zeros in the file and report
+// no further error. The server would then refuse to start
+// (findings/redis-full-disk-corrupts-aof.sh).
 //
 // The repair is also made in maintenance mode, because that is when servers are restarted.
-func (s *server) rewriteAfterFullDisk(ctx context.Context, st state, r *report) {
+func (s *server) rewriteAfterFullDisk(ctx context.Context, st serverState, findings *report) {
 	if !st.hasAOF() {
 		return
 	}
@@ -21,10 +21,10 @@ func (s *server) rewriteAfterFullDisk(ctx context.Context, st state, r *report) 
 	// The disk may have been full only between two checks, or while the agent was not running.
 	isNewInLog := solved != "" && solved != s.solvedLine
 	if isFailing || isNewInLog {
-		s.damagedRun = st.run()
+		s.damagedRunID = st.runID()
 	}
 	s.solvedLine = solved
-	isDamaged := s.damagedRun == st.run()
+	isDamaged := s.damagedRunID == st.runID()
 	s.mu.Unlock()
 	// A rewrite that is already running may have started before the damage.
 	isRewriting := st.info["aof_rewrite_in_progress"] == "1"
@@ -33,14 +33,18 @@ func (s *server) rewriteAfterFullDisk(ctx context.Context, st state, r *report) 
 	}
 	rewrite := command{"BGREWRITEAOF"}
 	reply, err := s.queryStale(ctx, st, rewrite)
-	if err := cmp.Or(err, rejection(rewrite, reply)); err != nil {
-		r.warn("the server may fail to restart, because a full disk may have corrupted its append-only file. "+
+	if err == nil {
+		err = replyError(rewrite, reply)
+	}
+	if err != nil {
+		findings.addWarning("the server may fail to restart, "+
+			"because a full disk may have corrupted its append-only file. "+
 			"Run BGREWRITEAOF to repair the file. The agent's own attempt failed: %v", err)
 		return
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.damagedRun = ""
+	s.damagedRunID = ""
 }
 
 // unrepairedWriteError returns the last line of a log in which the server reports that it can write

@@ -21,7 +21,7 @@ import (
 // fields are named values from INFO, CONFIG GET or CLIENT LIST.
 type fields map[string]string
 
-// number returns 0 for a value that is missing or negative.
+// number returns a value as an integer, or 0 if it is missing or negative.
 func (f fields) number(name string) uint64 {
 	n, _ := strconv.ParseUint(f[name], 10, 64)
 	return n
@@ -43,13 +43,13 @@ func parseInfo(reply any) fields {
 	return parseFields(string(text), "\n", ":")
 }
 
-// parseSettings returns nil if CONFIG GET has failed.
+// parseSettings parses the reply to CONFIG GET. It returns nil if the command has failed.
 func parseSettings(reply any) fields {
 	settings, _ := redis.StringMap(reply, nil)
 	return settings
 }
 
-// parseClients returns nil if CLIENT LIST has failed.
+// parseClients parses the reply to CLIENT LIST. It returns nil if the command has failed.
 func parseClients(reply any) (clients []fields) {
 	text, _ := reply.([]byte)
 	for line := range strings.Lines(string(text)) {
@@ -58,15 +58,16 @@ func parseClients(reply any) (clients []fields) {
 	return clients
 }
 
-// state is one observation of a server. Its methods have no side effects.
-type state struct {
+// serverState is one observation of a server. Its methods have no side effects.
+type serverState struct {
 	info     fields
-	settings fields   // Empty if the agent cannot run CONFIG GET.
-	source   fields   // A replica's connection to its source, if CLIENT LIST shows one.
-	clients  []fields // The connections of the server's replicas, if CLIENT LIST shows them.
-	mark     mark
-	markErr  error // The server's reply if the position key could not be read.
-	pingErr  error // The server's reply if PING has failed.
+	settings fields   // settings is empty if the agent cannot run CONFIG GET.
+	source   fields   // source is a replica's connection to its source, if CLIENT LIST shows one.
+	clients  []fields // clients lists the connections of the server's replicas, if CLIENT LIST shows them.
+	// mark is the value of the position key, in which a primary records its position.
+	mark    positionMark
+	markErr error // markErr is the server's reply if the position key could not be read.
+	pingErr error // pingErr is the server's reply if PING has failed.
 
 	// restored is the exact position of a restarted replica, if a checkpoint has recorded it.
 	restored api.Position
@@ -91,16 +92,16 @@ var (
 )
 
 // readState queries the local server and changes nothing.
-func (s *server) readState(ctx context.Context) (state, error) {
+func (s *server) readState(ctx context.Context) (serverState, error) {
 	// The position key is read before INFO, so that it is never ahead of the offset in INFO.
 	replies, err := s.queryLocal(ctx, command{"PING"}, getMark, getInfo, getSettings, listSource, listReplicas)
 	if err != nil {
-		return state{}, err
+		return serverState{}, err
 	}
-	if err := rejection(getInfo, replies[2]); err != nil {
-		return state{}, err
+	if err := replyError(getInfo, replies[2]); err != nil {
+		return serverState{}, err
 	}
-	st := state{
+	st := serverState{
 		info:     parseInfo(replies[2]),
 		settings: parseSettings(replies[3]),
 		clients:  parseClients(replies[5]),
@@ -113,9 +114,10 @@ func (s *server) readState(ctx context.Context) (state, error) {
 	return st, nil
 }
 
-// look is like readState, but also determines the position of a disconnected replica. That may
-// require a checkpoint, or a change of `replica-serve-stale-data` for one command.
-func (s *server) look(ctx context.Context) (state, error) {
+// readStateWithPosition is like readState, but also determines the position of a disconnected
+// replica. That may require reading the checkpoint file, or changing `replica-serve-stale-data` for
+// one command.
+func (s *server) readStateWithPosition(ctx context.Context) (serverState, error) {
 	st, err := s.readState(ctx)
 	if err != nil {
 		return st, err
@@ -135,16 +137,17 @@ func (s *server) look(ctx context.Context) (state, error) {
 
 // queryStale runs a command that a disconnected replica rejects if it has
 // `replica-serve-stale-data no`. The setting is changed and restored in one pipeline.
-func (s *server) queryStale(ctx context.Context, st state, c command) (reply any, err error) {
+func (s *server) queryStale(ctx context.Context, st serverState, c command) (reply any, err error) {
 	const setting = "replica-serve-stale-data"
 	commands := []command{c}
 	if st.settings[setting] == "no" {
 		commands = []command{{"CONFIG", "SET", setting, "yes"}, c, {"CONFIG", "SET", setting, "no"}}
 	}
-	replies, err := s.control.query(ctx, st.run(), commands...)
+	replies, err := s.control.query(ctx, st.runID(), commands...)
 	if err != nil {
 		return nil, err
 	}
+	// The reply to c is the middle one, with or without the two CONFIG SET commands.
 	return replies[len(replies)/2], nil
 }
 
@@ -152,31 +155,39 @@ func (s *server) queryStale(ctx context.Context, st state, c command) (reply any
 // thread makes progress, the error wraps [driver.ErrBusy].
 func (s *server) queryLocal(ctx context.Context, commands ...command) ([]any, error) {
 	const settle = 50 * time.Millisecond // By then, the connection and its process are known.
-	var before atomic.Pointer[activity]
-	timer := time.AfterFunc(settle, func() { before.Store(s.control.activity()) })
+	var before atomic.Pointer[threadActivity]
+	timer := time.AfterFunc(settle, func() { before.Store(s.control.sampleActivity()) })
 	defer timer.Stop()
-	replies, err := s.control.query(ctx, anyRun, commands...)
-	if errors.Is(err, context.DeadlineExceeded) && s.control.activity().progressedSince(before.Load()) {
+	replies, err := s.control.query(ctx, anyRunID, commands...)
+	if errors.Is(err, context.DeadlineExceeded) && s.control.sampleActivity().progressedSince(before.Load()) {
 		return nil, fmt.Errorf("%w. Its process is running but does not respond, "+
 			"which happens during a slow command or CLIENT PAUSE. Check SLOWLOG GET afterward", driver.ErrBusy)
 	}
 	return replies, err
 }
 
-func (st state) run() string      { return st.info["run_id"] }
-func (st state) isPrimary() bool  { return st.info["role"] == "master" }
-func (st state) hasAOF() bool     { return st.info["aof_enabled"] == "1" }
-func (st state) isLoading() bool  { return st.info["loading"] == "1" || st.info["async_loading"] == "1" }
-func (st state) isLinkUp() bool   { return st.info["master_link_status"] == "up" }
-func (st state) isSyncing() bool  { return st.info["master_sync_in_progress"] == "1" }
-func (st state) isParked() bool   { return !st.isPrimary() && st.info["master_port"] == "0" }
-func (st state) isWritable() bool { return st.isPrimary() || st.info["slave_read_only"] == "0" }
+// runID returns the random identifier that the server chooses at each start.
+func (st serverState) runID() string   { return st.info["run_id"] }
+func (st serverState) isPrimary() bool { return st.info["role"] == "master" }
+func (st serverState) hasAOF() bool    { return st.info["aof_enabled"] == "1" }
+func (st serverState) isLoading() bool {
+	return st.info["loading"] == "1" || st.info["async_loading"] == "1"
+}
+func (st serverState) isLinkUp() bool  { return st.info["master_link_status"] == "up" }
+func (st serverState) isSyncing() bool { return st.info["master_sync_in_progress"] == "1" }
+
+// isParked reports whether the server is a replica of port 0, at which nothing can listen. A parked
+// server neither accepts writes nor replicates.
+func (st serverState) isParked() bool   { return !st.isPrimary() && st.info["master_port"] == "0" }
+func (st serverState) isWritable() bool { return st.isPrimary() || st.info["slave_read_only"] == "0" }
 
 // hasBacklog reports whether the offset grows with the writes. It does not before the first replica
 // has connected, or after most restarts.
-func (st state) hasBacklog() bool { return st.info["repl_backlog_active"] == "1" }
+func (st serverState) hasBacklog() bool { return st.info["repl_backlog_active"] == "1" }
 
-func (st state) isEmpty() bool {
+// isEmpty reports whether the server has no keys. INFO has a "dbN" entry for each database with
+// keys.
+func (st serverState) isEmpty() bool {
 	for name := range st.info {
 		if strings.HasPrefix(name, "db") {
 			return false
@@ -185,19 +196,19 @@ func (st state) isEmpty() bool {
 	return true
 }
 
-// target returns the host and port from which a replica is configured to replicate.
-func (st state) target() string {
+// configuredSource returns the host and port from which a replica is configured to replicate.
+func (st serverState) configuredSource() string {
 	return net.JoinHostPort(st.info["master_host"], st.info["master_port"])
 }
 
 // sourceAddress returns the IP address of a replica's source, even if it is configured by name.
-func (st state) sourceAddress() string {
+func (st serverState) sourceAddress() string {
 	return cmp.Or(hostOf(st.source["addr"]), st.info["master_host"])
 }
 
 // isApplyBlocked reports whether a replica has received commands that it may not execute yet,
 // because it is paused. A command that has only arrived in part does not count.
-func (st state) isApplyBlocked() bool {
+func (st serverState) isApplyBlocked() bool {
 	if st.source != nil {
 		return strings.Contains(st.source["flags"], "b")
 	}
@@ -205,39 +216,41 @@ func (st state) isApplyBlocked() bool {
 	return unapplied && st.info.number("blocked_clients") > 0
 }
 
-// calls returns how often the server has executed a command, such as "config|set".
-func (st state) calls(name string) uint64 {
+// commandCalls returns how often the server has executed a command, such as "config|set".
+func (st serverState) commandCalls(name string) uint64 {
 	return parseFields(st.info["cmdstat_"+name], ",", "=").number("calls")
 }
 
 // syncCount returns how often a replica has connected to the server.
-func (st state) syncCount() uint64 {
+func (st serverState) syncCount() uint64 {
 	return st.info.number("sync_full") + st.info.number("sync_partial_ok")
 }
 
-// path resolves a file name of the server's configuration. An empty name stays empty.
-func (st state) path(name string) string {
+// resolvePath resolves a file name of the server's configuration. An empty name stays empty.
+func (st serverState) resolvePath(name string) string {
 	if name == "" || filepath.IsAbs(name) {
 		return name
 	}
 	return filepath.Join(st.settings["dir"], name)
 }
 
-// plainPort and tlsPort return 0 if the server does not listen with that protocol.
-func (st state) tlsPort() uint16 { return uint16(st.settings.number("tls-port")) }
+// tlsPort returns the server's TLS port, or 0 if it has none.
+func (st serverState) tlsPort() uint16 { return uint16(st.settings.number("tls-port")) }
 
-func (st state) plainPort() uint16 {
+// plainPort returns the server's unencrypted port, or 0 if it has none. It falls back to INFO if
+// the settings are unknown.
+func (st serverState) plainPort() uint16 {
 	if len(st.settings) == 0 {
 		return uint16(st.info.number("tcp_port"))
 	}
 	return uint16(st.settings.number("port"))
 }
 
-func (st state) listensOn(port uint16) bool {
+func (st serverState) listensOn(port uint16) bool {
 	return port != 0 && (port == st.plainPort() || port == st.tlsPort())
 }
 
-func (st state) replicatesWithTLS() bool { return st.settings["tls-replication"] == "yes" }
+func (st serverState) replicatesWithTLS() bool { return st.settings["tls-replication"] == "yes" }
 
 // release is a product and its version without the patch level.
 type release struct {
@@ -245,6 +258,7 @@ type release struct {
 	major, minor int
 }
 
+// releaseOf returns the product and version that a server reports in INFO.
 func releaseOf(info fields) release {
 	r := release{product: "Redis"}
 	version := info["redis_version"] // Valkey always reports 7.2.4 here.
@@ -258,8 +272,12 @@ func releaseOf(info fields) release {
 
 func (r release) String() string { return fmt.Sprintf("%s %d.%d", r.product, r.major, r.minor) }
 
+// isAtLeast reports whether r has the same or a later version than other. It ignores the product.
 func (r release) isAtLeast(other release) bool {
-	return cmp.Or(cmp.Compare(r.major, other.major), cmp.Compare(r.minor, other.minor)) >= 0
+	if r.major != other.major {
+		return r.major > other.major
+	}
+	return r.minor >= other.minor
 }
 
 // checkCanReplicate returns an error if this release may be unable to read the primary's snapshots.
@@ -273,7 +291,8 @@ func (r release) checkCanReplicate(primary release) error {
 	if r.product == "Valkey" && primary.product == "Redis" && fork.isAtLeast(primary) {
 		return nil
 	}
-	return fmt.Errorf("this server (%s) cannot replicate from the primary (%s). An attempt could erase this server's data. "+
+	return fmt.Errorf("this server (%s) cannot replicate from the primary (%s). "+
+		"An attempt could erase this server's data. "+
 		"Install the primary's version on this host", r, primary)
 }
 
@@ -287,7 +306,8 @@ func checkSupported(info fields) error {
 	case strings.Contains(filepath.Base(info["executable"]), "keydb"):
 		return errors.New("this server is KeyDB, which is not supported. " + supported)
 	case mode == "sentinel":
-		return errors.New("the socket belongs to a Sentinel. Set `socket` in agent.yaml to the unixsocket of the data server")
+		return errors.New("the socket belongs to a Sentinel. " +
+			"Set `socket` in agent.yaml to the unixsocket of the data server")
 	case mode == "cluster":
 		return errors.New("cluster mode (cluster-enabled yes) is not supported, because it has its own failover")
 	case r.major < 7:
@@ -297,7 +317,7 @@ func checkSupported(info fields) error {
 }
 
 // isAtMaxClients reports whether the server rejects new connections. Replicas count as clients.
-func (st state) isAtMaxClients() bool {
+func (st serverState) isAtMaxClients() bool {
 	limit := st.info.number("maxclients")
 	return limit > 0 && st.info.number("connected_clients")+st.info.number("connected_slaves") >= limit
 }

@@ -6,7 +6,7 @@ import (
 )
 
 func TestCheckCanReplicate(t *testing.T) {
-	runs := func(text string) release {
+	parseRelease := func(text string) release {
 		product, version, _ := strings.Cut(text, " ")
 		info := fields{"redis_version": "7.2.4"}
 		info[product+"_version"] = version
@@ -25,13 +25,15 @@ func TestCheckCanReplicate(t *testing.T) {
 		{"valkey 9.1.2", "redis 8.0.2", false},
 		{"redis 8.0.2", "valkey 9.1.2", false},
 	} {
-		if err := runs(c.replica).checkCanReplicate(runs(c.primary)); (err == nil) != c.may {
+		if err := parseRelease(c.replica).checkCanReplicate(parseRelease(c.primary)); (err == nil) != c.may {
 			t.Errorf("%+v: %v", c, err)
 		}
 	}
 }
 
-func TestMarkOfAClient(t *testing.T) {
+// TestParseMarkRejectsInvalidHistory checks that a position key is ignored if a client has written
+// a history name to it that is not a replication ID.
+func TestParseMarkRejectsInvalidHistory(t *testing.T) {
 	for length, want := range map[int]int{40: 1, 129: 0} {
 		if m := parseMark([]byte(`{"position":{"` + strings.Repeat("a", length) + `":7}}`)); len(m.Position) != want {
 			t.Errorf("a history of %d bytes: %v", length, m)
@@ -46,7 +48,8 @@ func TestNewReportsAllErrors(t *testing.T) {
 	}
 }
 
-// The integration tests cover Sentinel and cluster mode. Debian packages none of these servers.
+// TestUnsupportedServersAreNamed checks the errors for servers that Debian does not package. The
+// integration tests cover Sentinel and cluster mode.
 func TestUnsupportedServersAreNamed(t *testing.T) {
 	for want, info := range map[string]fields{
 		"Redis 6.2": {"redis_version": "6.2.14", "redis_mode": "standalone"},
@@ -59,7 +62,9 @@ func TestUnsupportedServersAreNamed(t *testing.T) {
 	}
 }
 
-// A log on the full disk lacks the line which reports that the server can write again.
+// TestCleanShutdownAfterAFullDisk checks that a rewrite repairs a write error only if it starts
+// after the error and finishes. A log on the full disk lacks the line which reports that the server
+// can write again.
 func TestCleanShutdownAfterAFullDisk(t *testing.T) {
 	const (
 		full     = "Short write while writing to the AOF file: (nwritten=23, expected=34)"

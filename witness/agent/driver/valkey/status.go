@@ -13,20 +13,22 @@ import (
 // report collects the findings of one check.
 type report struct{ driver.Status }
 
-func (r *report) warn(format string, args ...any) {
+func (r *report) addWarning(format string, args ...any) {
 	r.Warnings = append(r.Warnings, fmt.Sprintf(format, args...))
 }
 
-// blockWrites records that a primary rejects writes although it stays fit.
+// blockWrites records that a primary rejects writes for a reason that a failover would not fix. The
+// server stays eligible as the primary.
 func (r *report) blockWrites(format string, args ...any) {
 	r.WritesBlocked = fmt.Sprintf(format, args...)
-	r.warn(format, args...)
+	r.addWarning(format, args...)
 }
 
-// reject marks the server as unfit. Any reason after the first becomes a warning.
-func (r *report) reject(format string, args ...any) {
+// markIneligible records why the server cannot be the primary. Any reason after the first becomes a
+// warning.
+func (r *report) markIneligible(format string, args ...any) {
 	if r.IneligibleReason != "" {
-		r.warn(format, args...)
+		r.addWarning(format, args...)
 		return
 	}
 	r.IneligibleReason = fmt.Sprintf(format, args...)
@@ -41,28 +43,29 @@ func Inspect(ctx context.Context, c Config, cluster driver.Cluster) (driver.Stat
 	s.SetCluster(cluster)
 	st, err := s.readState(ctx)
 	if err != nil {
-		return s.stoppedOr(ctx, err)
+		return s.statusAfterError(ctx, err)
 	}
 	s.refreshPeers(ctx, st)
 	s.refreshLinkCheck(ctx, st)
 	var r report
-	if err := s.checkCommands(ctx, st, &r, r.reject); err != nil {
+	if err := s.checkCommands(ctx, st, &r, r.markIneligible); err != nil {
 		return driver.Status{}, err
 	}
-	s.describe(ctx, st, &r)
+	s.completeReport(ctx, st, &r)
 	return r.Status, nil
 }
 
-// Status checks the server. On a primary it writes the position key. On a replica it restores
-// `replica-read-only yes`.
+// Status checks the server and returns its role, position and problems. On a primary it writes the
+// position key as a test. On a replica it restores `replica-read-only yes`. It demotes a server
+// that was restarted as a primary.
 func (s *server) Status(ctx context.Context) (driver.Status, error) {
 	generation := s.syncGeneration()
-	st, err := s.look(ctx)
+	st, err := s.readStateWithPosition(ctx)
 	if err != nil {
-		return s.stoppedOr(ctx, err)
+		return s.statusAfterError(ctx, err)
 	}
-	if restarted := s.observe(st); restarted {
-		return s.closeRestartedPrimary(ctx, st)
+	if restarted := s.recordObservation(st); restarted {
+		return s.demoteRestartedPrimary(ctx, st)
 	}
 	var r report
 	if st.isPrimary() {
@@ -71,22 +74,23 @@ func (s *server) Status(ctx context.Context) (driver.Status, error) {
 		err = s.checkReplica(ctx, st, &r)
 	}
 	if err != nil {
-		return s.stoppedOr(ctx, err)
+		return s.statusAfterError(ctx, err)
 	}
 	s.rewriteAfterFullDisk(ctx, st, &r)
-	s.describe(ctx, st, &r)
+	s.completeReport(ctx, st, &r)
 	if st.isPrimary() && s.Synchronous {
 		r.Sync = s.updateSync(st, generation)
 	}
 	return r.Status, nil
 }
 
-// stoppedOr returns the status of a stopped server if no process listens on the socket, or else err.
-func (s *server) stoppedOr(ctx context.Context, err error) (driver.Status, error) {
+// statusAfterError returns the result of a check that failed with err. That is the status of a
+// stopped server if certainly no process listens on the socket, and err otherwise.
+func (s *server) statusAfterError(ctx context.Context, err error) (driver.Status, error) {
 	if errors.Is(err, driver.ErrRefused) || errors.Is(err, driver.ErrBusy) {
 		return driver.Status{}, err
 	}
-	if pid, pidErr := s.pid(ctx); pidErr != nil || pid != 0 {
+	if pid, pidErr := s.findPID(ctx); pidErr != nil || pid != 0 {
 		return driver.Status{}, err
 	}
 	s.mu.Lock()
@@ -95,106 +99,125 @@ func (s *server) stoppedOr(ctx context.Context, err error) (driver.Status, error
 	return driver.Status{Role: driver.RoleStopped}, nil
 }
 
-// closeRestartedPrimary demotes at once, because a replica is about to copy the server.
-func (s *server) closeRestartedPrimary(ctx context.Context, st state) (driver.Status, error) {
+// demoteRestartedPrimary demotes a server that was restarted as a primary, and reports it as
+// ineligible. It acts at once, because a replica is about to copy the server's data, which may be
+// empty.
+func (s *server) demoteRestartedPrimary(ctx context.Context, st serverState) (driver.Status, error) {
 	const problem = "the server was restarted as a primary, possibly without its data. " + startAdvice
 	if err := s.Demote(ctx); err != nil {
 		// The cause is not wrapped: the agent must stop this server even if it is only busy.
 		return driver.Status{}, fmt.Errorf("%s. The server could not be demoted: %s", problem, err.Error())
 	}
-	return driver.Status{Role: driver.RolePrimary, Position: st.position(), Instance: st.run(), IneligibleReason: problem}, nil
+	return driver.Status{
+		Role:             driver.RolePrimary,
+		Position:         st.position(),
+		Instance:         st.runID(),
+		IneligibleReason: problem,
+	}, nil
 }
 
-func (s *server) checkPrimary(ctx context.Context, st *state, r *report) error {
+// checkPrimary runs the checks that apply only to a primary, including the test write, and adds the
+// findings to r. It returns an error if the server is busy or does not respond.
+func (s *server) checkPrimary(ctx context.Context, st *serverState, r *report) error {
 	if st.isLoading() {
 		return fmt.Errorf("%w loading its data", driver.ErrBusy)
 	}
-	// A missing command is only a warning on a running primary. Replacing that primary would require
-	// killing it, which can lose writes.
-	if err := s.checkCommands(ctx, *st, r, r.warn); err != nil {
+	// A missing command is only a warning on a running primary. Replacing that primary would
+	// require killing it, which can lose writes.
+	if err := s.checkCommands(ctx, *st, r, r.addWarning); err != nil {
 		return err
 	}
 	s.mu.Lock()
-	stray := s.strayHistory == st.live().history
+	promotedManually := s.manualPromotionID == st.currentPoint().history
 	s.mu.Unlock()
-	if stray { // The test write would make the data differ from that of the real primary.
+	if promotedManually { // The test write would make the data differ from that of the real primary.
 		return nil
 	}
 	s.disconnectStaleReplicas(ctx, *st)
 	return s.testWrite(ctx, st, r)
 }
 
-func (s *server) checkReplica(ctx context.Context, st state, r *report) error {
+// checkReplica makes a writable replica read-only again, records its position in the checkpoint
+// file, and checks that the agent can run the commands for a promotion. It adds the findings to r.
+func (s *server) checkReplica(ctx context.Context, st serverState, r *report) error {
 	if st.isWritable() { // Safety requires this repair, so it is also made in maintenance mode.
-		if err := s.control.do(ctx, anyRun, setReadOnly); err != nil {
-			r.reject("the replica accepts writes. Set replica-read-only yes. The agent's own attempt failed: %v", err)
+		if err := s.control.execAll(ctx, anyRunID, setReadOnly); err != nil {
+			r.markIneligible("the replica accepts writes. Set replica-read-only yes. "+
+				"The agent's own attempt failed: %v", err)
 		}
 	}
 	if err := writeCheckpoint(st); err != nil {
-		r.warn("the agent cannot write %s. Without that file, the server may appear to have lost writes after a restart",
-			st.path(CheckpointFile))
+		r.addWarning("the agent cannot write %s. "+
+			"Without that file, the server may appear to have lost writes after a restart",
+			st.resolvePath(CheckpointFile))
 	}
 	s.keepWriterOpen(ctx)
-	return s.checkCommands(ctx, st, r, r.reject)
+	return s.checkCommands(ctx, st, r, r.markIneligible)
 }
 
-// describe completes a report with the findings that change nothing on the server.
-func (s *server) describe(ctx context.Context, st state, r *report) {
-	r.Instance = st.run()
+// completeReport adds the role, the position and the results of all checks that change nothing on
+// the server.
+func (s *server) completeReport(ctx context.Context, st serverState, findings *report) {
+	findings.Instance = st.runID()
 	if st.isPrimary() {
-		r.Role = driver.RolePrimary
-		r.Position = st.durablePosition()
-		r.Unreachable = s.reachability.Unreachable()
-		s.warnOfOtherReplicas(st, r)
+		findings.Role = driver.RolePrimary
+		findings.Position = st.durablePosition()
+		findings.Unreachable = s.reachability.Unreachable()
+		s.warnOfOtherReplicas(st, findings)
 	} else {
-		r.Role = driver.RoleReplica
-		r.Position, r.HasAllWrites = s.replicaPosition(st)
-		s.describeReplica(st, r)
+		findings.Role = driver.RoleReplica
+		findings.Position, findings.HasAllWrites = s.replicaPosition(st)
+		s.describeReplica(st, findings)
 	}
 	if cmp.Or(st.info["slave_priority"], st.settings["replica-priority"]) == "0" {
-		r.NoFailover = "the server has replica-priority 0, which excludes it from failover"
+		findings.NoFailover = "the server has replica-priority 0, which excludes it from failover"
 	}
-	checkPersistence(st, r)
-	s.checkAddress(ctx, st, r)
-	s.checkSettings(st, r)
-	s.checkSentinels(ctx, st, r)
+	checkPersistence(st, findings)
+	s.checkAddress(ctx, st, findings)
+	s.checkSettings(st, findings)
+	s.checkSentinels(ctx, st, findings)
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	r.StartsReadOnly = s.replicaRun == st.run()
+	findings.StartsReadOnly = s.replicaRunID == st.runID()
 }
 
-func (s *server) describeReplica(st state, r *report) {
+// describeReplica adds the state of replication to findings: the source or the reason why the link
+// is down, the apply lag, and any reason not to promote the replica.
+func (s *server) describeReplica(st serverState, findings *report) {
 	if st.isLoading() {
-		r.reject("the server is loading its data")
+		findings.markIneligible("the server is loading its data")
 	} else if st.isSyncing() {
-		r.reject("the replica is receiving a full copy of the data")
+		findings.markIneligible("the replica is receiving a full copy of the data")
 	}
 	if st.settings["replica-ignore-maxmemory"] == "no" && st.info.number("evicted_keys") > 0 {
-		r.NoFailover = "the replica has evicted keys that the primary may still have. " +
+		findings.NoFailover = "the replica has evicted keys that the primary may still have. " +
 			"Set replica-ignore-maxmemory yes and restart the replica"
 	}
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.blockedSince.IsZero() {
-		r.ApplyLag = time.Since(s.blockedSince)
-		r.warn("the replica is paused and does not apply changes. To end the pause, run CLIENT UNPAUSE")
+		findings.ApplyLag = time.Since(s.blockedSince)
+		findings.addWarning("the replica is paused and does not apply changes. To end the pause, run CLIENT UNPAUSE")
 	}
 	switch {
 	case s.hasForeignSource(st):
-		r.LinkError = fmt.Sprintf("the server replicates from %s, which is not a member of the cluster", st.target())
-		r.reject("%s", r.LinkError)
+		findings.LinkError = fmt.Sprintf("the server replicates from %s, which is not a member of the cluster",
+			st.configuredSource())
+		findings.markIneligible("%s", findings.LinkError)
 	case s.divergence.reason != "":
-		r.LinkError = "the replica's data may differ from the primary's until a full resync has finished. Cause: " + s.divergence.reason
-		r.NoFailover = r.LinkError
+		findings.LinkError = "the replica's data may differ from the primary's until a full resync has " +
+			"finished. Cause: " + s.divergence.reason
+		findings.NoFailover = findings.LinkError
 	case st.isLinkUp():
-		r.Source = st.sourceAddress()
-	case s.wasStoppedByAdministrator(st):
-		r.LinkError = "An operator stopped replication. To resume it, run REPLICAOF with the primary's address and port"
+		findings.Source = st.sourceAddress()
+	case s.wasStoppedByOperator(st):
+		findings.LinkError = "An operator stopped replication. " +
+			"To resume it, run REPLICAOF with the primary's address and port"
 	case st.isParked() && s.wasRedirected(st):
-		r.LinkError = "replication was stopped with REPLICAOF"
-	case s.linkCheck.target == st.target():
-		r.LinkError = s.linkCheck.problem
+		findings.LinkError = "replication was stopped with REPLICAOF"
+	case s.linkCheck.target == st.configuredSource():
+		findings.LinkError = s.linkCheck.problem
 	}
 }

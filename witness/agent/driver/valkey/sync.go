@@ -14,8 +14,8 @@ import (
 const (
 	// defaultMaxLag replaces `min-replicas-max-lag 0`, which would disable min-replicas-to-write.
 	defaultMaxLag = 2
-	// maxReplicaSilence is the number of seconds after which a silent replica no longer counts,
-	// whatever min-replicas-max-lag allows.
+	// maxReplicaSilence is the number of seconds without an acknowledgment after which a replica no
+	// longer counts, whatever min-replicas-max-lag allows.
 	maxReplicaSilence = 10
 	// ackDelay is the time within which a healthy replica acknowledges an offset.
 	ackDelay = 2 * time.Second
@@ -23,17 +23,19 @@ const (
 
 // replica is a connection that receives the replication stream, as its primary sees it.
 type replica struct {
-	host       string // The real source address if it is known, or else the announced one.
-	port       uint16 // The port that the replica announces.
-	connection string // The source address and port, if CLIENT LIST shows them.
-	online     bool   // The full synchronization has finished.
-	offset     uint64 // What the replica has acknowledged.
-	lag        uint64 // Seconds since the last acknowledgement.
+	host       string // host is the real source address if it is known, or else the announced one.
+	port       uint16 // port is the port that the replica announces.
+	connection string // connection is the source address and port, if CLIENT LIST shows them.
+	online     bool   // online means that the full synchronization has finished.
+	offset     uint64 // offset is the last offset that the replica has acknowledged.
+	lag        uint64 // lag is the number of seconds since the last acknowledgment.
 }
 
-// replicas combines INFO, which has the offsets, with CLIENT LIST, which has the real addresses.
-// INFO shows replica-announce-ip instead, and any server can announce a member's address.
-func (st state) replicas() []replica {
+// connectedReplicas returns the replicas of a primary. It combines INFO, which has the offsets,
+// with CLIENT LIST, which has the real addresses. INFO shows replica-announce-ip instead, and any
+// server can announce a member's address. Entries are paired by address first, and the rest by
+// their order.
+func (st serverState) connectedReplicas() []replica {
 	replicas := make([]replica, st.info.number("connected_slaves"))
 	unmatched := slices.Clone(st.clients)
 	match := func(r *replica, i int) {
@@ -50,7 +52,8 @@ func (st state) replicas() []replica {
 			offset: f.number("offset"),
 			lag:    f.number("lag"),
 		}
-		if at := slices.IndexFunc(unmatched, func(c fields) bool { return sameHost(hostOf(c["addr"]), f["ip"]) }); at >= 0 {
+		hasAnnouncedAddress := func(c fields) bool { return sameHost(hostOf(c["addr"]), f["ip"]) }
+		if at := slices.IndexFunc(unmatched, hasAnnouncedAddress); at >= 0 {
 			match(&replicas[i], at)
 		}
 	}
@@ -62,15 +65,15 @@ func (st state) replicas() []replica {
 	return replicas
 }
 
-func (st state) hasOnlineReplica() bool {
-	return slices.ContainsFunc(st.replicas(), func(r replica) bool { return r.online })
+func (st serverState) hasOnlineReplica() bool {
+	return slices.ContainsFunc(st.connectedReplicas(), func(r replica) bool { return r.online })
 }
 
-// splitReplicas returns the replicas that are members, and the others that WAIT or
+// splitReplicas returns the online replicas that are members, and the others that WAIT or
 // min-replicas-to-write can count. A backup with `redis-cli --rdb` is in neither list, because it
-// never comes online. It requires s.mu.
-func (s *server) splitReplicas(st state) (members, others []replica) {
-	for _, r := range st.replicas() {
+// never comes online. The caller holds s.mu.
+func (s *server) splitReplicas(st serverState) (members, others []replica) {
+	for _, r := range st.connectedReplicas() {
 		switch {
 		case !r.online:
 		case s.isMember(st, r):
@@ -82,8 +85,8 @@ func (s *server) splitReplicas(st state) (members, others []replica) {
 	return members, others
 }
 
-// isMember requires s.mu.
-func (s *server) isMember(st state, r replica) bool {
+// isMember reports whether a connected replica is a member of the cluster. The caller holds s.mu.
+func (s *server) isMember(st serverState, r replica) bool {
 	if s.cluster == nil {
 		return false
 	}
@@ -100,7 +103,9 @@ func (s *server) isMember(st state, r replica) bool {
 	return false
 }
 
-func (s *server) warnOfOtherReplicas(st state, r *report) {
+// warnOfOtherReplicas adds a warning for each replica outside the cluster that could acknowledge
+// the writes of a synchronous primary.
+func (s *server) warnOfOtherReplicas(st serverState, r *report) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.Synchronous || s.cluster == nil || len(s.cluster.Peers) == 0 {
@@ -108,8 +113,9 @@ func (s *server) warnOfOtherReplicas(st state, r *report) {
 	}
 	_, others := s.splitReplicas(st)
 	for _, other := range others {
-		r.warn("replication is not synchronous, because the replica at %s is not a member of the cluster. "+
-			"That replica can acknowledge writes but cannot be promoted. Add it to the cluster or disconnect it", net.JoinHostPort(other.host, fmt.Sprint(other.port)))
+		r.addWarning("replication is not synchronous, because the replica at %s is not a member of the cluster. "+
+			"That replica can acknowledge writes but cannot be promoted. Add it to the cluster or disconnect it",
+			net.JoinHostPort(other.host, fmt.Sprint(other.port)))
 	}
 }
 
@@ -117,28 +123,39 @@ func (s *server) warnOfOtherReplicas(st state, r *report) {
 // replica and all replicas are members, that holds for each new write. The tracker records the
 // offset at which those conditions began, and requires a member to reach it.
 type syncTracker struct {
-	generation uint64 // Changes with SetAlone, which invalidates observations from before.
-	required   point  // Empty unless the conditions held at the last observation.
+	generation uint64 // generation changes with SetAlone, which invalidates earlier observations.
+	// required is the point that a member must reach. It is empty unless the conditions held at the
+	// last observation.
+	required streamPoint
 
 	// The conditions may also have been interrupted between two observations, by CONFIG SET or by a
-	// replica that has left again. A member must then reach the offset suspect within ackDelay.
+	// replica that has left again. events counts both causes. When it changes, suspect is set to
+	// the current offset, which a member must then reach within ackDelay.
 	events       [2]uint64
 	suspect      uint64
 	suspectSince time.Time
 }
 
+// syncGeneration returns the current generation. Status reads it before it queries the server, so
+// that updateSync can detect a concurrent SetAlone.
 func (s *server) syncGeneration() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.sync.generation
 }
 
-// updateSync returns the state of synchronous replication. The generation is from before st was read.
-func (s *server) updateSync(st state, generation uint64) driver.SyncState {
+// updateSync returns the state of synchronous replication on a primary. generation is the result of
+// syncGeneration from before st was read.
+//
+// The result is [driver.InSync] only if the primary requires a replica, all replicas are members,
+// and a member has reached the tracker's required offset. Otherwise a failover could lose
+// acknowledged writes.
+func (s *server) updateSync(st serverState, generation uint64) driver.SyncState {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	members, others := s.splitReplicas(st)
 	hasMember := func(matches func(replica) bool) bool { return slices.ContainsFunc(members, matches) }
+	// INFO has this field only while the primary requires a replica for writes.
 	_, waits := st.info["min_slaves_good_slaves"]
 	verifiable := waits && len(others) == 0 && generation == s.sync.generation
 	s.sync.update(st, verifiable, time.Now())
@@ -158,9 +175,12 @@ func (s *server) updateSync(st state, generation uint64) driver.SyncState {
 	return driver.SyncCatchingUp
 }
 
-func (t *syncTracker) update(st state, verifiable bool, now time.Time) {
-	live := st.live()
-	events := [2]uint64{st.calls("config|set"), st.syncCount()}
+// update advances the offset that a member must reach. verifiable reports that the primary waits
+// for a replica and that all replicas are members. The tracker starts over if that is not the case,
+// or if the replication ID has changed.
+func (t *syncTracker) update(st serverState, verifiable bool, now time.Time) {
+	live := st.currentPoint()
+	events := [2]uint64{st.commandCalls("config|set"), st.syncCount()}
 	if !verifiable {
 		*t = syncTracker{generation: t.generation}
 		return
@@ -180,24 +200,28 @@ func (t *syncTracker) update(st state, verifiable bool, now time.Time) {
 	}
 }
 
+// resetSync discards the tracker's state, and invalidates observations that are in progress.
 func (s *server) resetSync() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.sync = syncTracker{generation: s.sync.generation + 1}
 }
 
-// SetAlone sets min-replicas-to-write. Clients see in INFO whether it is set, and so know whether
-// they have to WAIT.
+// SetAlone implements [driver.Synchronous]. It sets min-replicas-to-write to 0 if alone is true, so
+// that the primary accepts writes without a replica, and to 1 otherwise. Clients see in INFO
+// whether the setting is on, and so know whether they have to WAIT.
 func (s synchronous) SetAlone(ctx context.Context, alone bool) error {
 	s.resetSync()
 	defer s.resetSync()
 	if alone {
-		return s.control.do(ctx, anyRun, command{"CONFIG", "SET", "min-replicas-to-write", 0})
+		return s.control.execAll(ctx, anyRunID, command{"CONFIG", "SET", "min-replicas-to-write", 0})
 	}
 	st, err := s.readState(ctx)
 	if err != nil {
 		return err
 	}
 	maxLag := cmp.Or(st.settings.number("min-replicas-max-lag"), defaultMaxLag)
-	return s.control.do(ctx, anyRun, command{"CONFIG", "SET", "min-replicas-to-write", 1, "min-replicas-max-lag", maxLag})
+	return s.control.execAll(ctx, anyRunID, command{
+		"CONFIG", "SET", "min-replicas-to-write", 1, "min-replicas-max-lag", maxLag,
+	})
 }

@@ -47,6 +47,8 @@ func isBoundTo(entry string, address *net.TCPAddr) bool {
 	return port == fmt.Sprintf("%04X", address.Port) && (ip.IsUnspecified() || ip.Equal(address.IP))
 }
 
+// findSocketOwner searches /proc for the process that has the socket with the given inode open.
+// address is used only in the error.
 func findSocketOwner(inode, address string) (int, error) {
 	files, _ := filepath.Glob("/proc/[0-9]*/fd/*") // The pattern is valid.
 	for _, file := range files {
@@ -54,5 +56,6 @@ func findSocketOwner(inode, address string) (int, error) {
 			return strconv.Atoi(strings.Split(file, "/")[2])
 		}
 	}
-	return 0, fmt.Errorf("the agent cannot identify the process that listens at %s. Run the agent as root and outside of containers", address)
+	return 0, fmt.Errorf("the agent cannot identify the process that listens at %s. "+
+		"Run the agent as root and outside of containers", address)
 }

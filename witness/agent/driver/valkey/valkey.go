@@ -25,7 +25,8 @@ type Config struct {
 	Socket string `yaml:"socket"`
 	// Address is the server's local IP address and port. It is used if there is no Socket.
 	Address string `yaml:"address"`
-	// StartCommand is a command that starts the server with `--replicaof 127.0.0.1 0` and then exits.
+	// StartCommand is a command that starts the server with `--replicaof 127.0.0.1 0` and then
+	// exits.
 	StartCommand []string `yaml:"start"`
 	// User and the password in PasswordFile must be valid on all members. The default user is
 	// `default`. Without a file, the agent does not authenticate.
@@ -36,7 +37,8 @@ type Config struct {
 	// Synchronous makes the primary refuse writes without a replica, until the witnesses have
 	// recorded that it is alone.
 	Synchronous bool `yaml:"synchronous"`
-	// DiscardDivergedData lets a former primary replicate without first saving the data that its successor lacks.
+	// DiscardDivergedData lets a former primary replicate without first saving the data that its
+	// successor lacks.
 	DiscardDivergedData bool `yaml:"discard_diverged_data"`
 }
 
@@ -50,6 +52,7 @@ func (c *Config) commandName(original string) string {
 	return original
 }
 
+// validate returns an error that lists all invalid settings, or nil.
 func (c *Config) validate() error {
 	var errs []error
 	if c.Address == "" && !filepath.IsAbs(c.Socket) {
@@ -82,36 +85,44 @@ type server struct {
 
 	reachability driver.Reachability
 
-	mu      sync.Mutex      // Guards the fields below. It is never held while waiting for a server.
-	cluster *driver.Cluster // Nil until the witnesses have answered.
-	last    *state          // The latest observation by Status, or nil if the server is stopped.
+	mu      sync.Mutex      // mu guards the fields below. It is never held while waiting for a server.
+	cluster *driver.Cluster // cluster is nil until the witnesses have responded.
+	last    *serverState    // last is the latest observation by Status, or nil if the server is stopped.
 
-	// knownRun is the run_id of the process that the agent last saw in a legitimate role. A primary
-	// with another run_id was restarted as a primary.
-	knownRun string
-	// replicaRun is the run_id of a process that Start launched and that came up as a replica. The
-	// command line of a server that was started in another way is unknown.
-	replicaRun      string
-	startsAsPrimary bool // Start has launched a server that came up as a primary.
-	promoted        bool // Promote has been called, and Demote has not been called since.
+	// knownRunID is the run_id of the process that the agent last saw in a legitimate role. A
+	// primary with another run_id was restarted as a primary.
+	knownRunID string
+	// replicaRunID is the run_id of a process that Start launched and that came up as a replica.
+	// The command line of a server that was started in another way is unknown.
+	replicaRunID    string
+	startsAsPrimary bool // startsAsPrimary means that Start has launched a server that came up as a primary.
+	promoted        bool // promoted means that Promote has been called, and Demote has not been called since.
 
 	// raised is the last result of raiseAfterRestart. It names the run_id to which it applies.
 	raised api.Position
 
-	upstream      upstream
-	divergence    divergence
-	strayHistory  string    // The replication ID of a promotion that did not come from the agent.
-	staleReplicas bool      // The replicas still use a replication ID that the primary has replaced.
-	blockedSince  time.Time // When a replica was first seen not to apply what it receives.
-	damagedRun    string    // The run_id of a process whose disk was full since its last BGREWRITEAOF.
-	solvedLine    string    // The last result of unrepairedWriteError, so that it causes one rewrite.
-	snapshot      snapshot
-	sync          syncTracker
-	commands      commandCheck
-	address       addressCheck
-	peers         map[string]*peer // By member.
-	peersPaused   time.Time        // Tend opens no connection to a peer before this time.
-	linkCheck     linkCheck
+	upstream   upstream
+	divergence divergence
+	// manualPromotionID is the replication ID of a promotion that did not come from the agent.
+	manualPromotionID string
+	// staleReplicas means that the replicas still use a replication ID that the primary has
+	// replaced.
+	staleReplicas bool
+	// blockedSince is when a replica was first seen not to apply the commands that it receives.
+	blockedSince time.Time
+	// damagedRunID is the run_id of a process whose disk was full since its last BGREWRITEAOF.
+	damagedRunID string
+	// solvedLine is the last result of unrepairedWriteError, so that each log line causes only one
+	// rewrite.
+	solvedLine string
+	snapshot   snapshot
+	sync       syncTracker
+	commands   commandCheck
+	address    addressCheck
+	peers      map[string]*peer // peers is indexed by member name.
+	// peersPaused is the time before which Reconcile opens no connection to a peer.
+	peersPaused time.Time
+	linkCheck   linkCheck
 }
 
 // synchronous is a server with `synchronous: true`.
@@ -146,8 +157,9 @@ func (s *server) SetCluster(c driver.Cluster) {
 	s.cluster = &c
 }
 
-// members returns the configuration of the cluster. It is empty until the witnesses have answered.
-func (s *server) members() driver.Cluster {
+// clusterConfig returns the configuration of the cluster. It is empty until the witnesses have
+// responded.
+func (s *server) clusterConfig() driver.Cluster {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.cluster == nil {
