@@ -14,78 +14,86 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-// agent carries out one action.
+// agent performs one fence agent action.
 //
-// The fencer starts a new process for each, and may start the next on another node. So the
-// agent keeps nothing: what ties attempts together is the key of the order.
+// Pacemaker's fencer starts a new process for each action, and may start the next one on another
+// node. The agent therefore stores no state. Only the idempotency key of a fencing request ties the
+// attempts together.
 type agent struct {
 	options
-	client *quorumClient
-	out    io.Writer
-	errs   io.Writer
-	now    func() time.Time
-	node   string         // the name of this machine
-	tried  map[string]int // orders of this incident that are over and do not hold, for each operation
+	client    *quorumClient
+	out       io.Writer
+	errOut    io.Writer
+	now       func() time.Time
+	localName string // localName is the host name of this machine.
+	// nextAttempt maps an operation ("on" or "off") to the first attempt number that is still worth
+	// submitting. The requests with lower numbers have finished, and their results cannot be
+	// reused.
+	nextAttempt map[string]int
 }
 
-// do carries the action out and returns the exit code.
-func (a *agent) do(ctx context.Context) (int, error) {
-	// Every action begins here, so none succeeds without witnesses that have a quorum.
-	view, err := a.look(ctx)
+// runAction performs the configured action and returns the exit code. If the error is not nil, the
+// action has failed and the caller must ignore the exit code.
+func (a *agent) runAction(ctx context.Context) (int, error) {
+	// Every action starts with this read, so no action succeeds unless the witnesses have a quorum.
+	hosts, err := a.readHosts(ctx)
 	if err != nil {
 		return exitFail, err
 	}
 	switch a.action {
 	case "list", "list-status":
-		a.list(view)
+		a.printNodes(hosts)
 		return exitOK, nil
 	case "monitor":
-		return exitOK, a.monitor(ctx, view)
+		return exitOK, a.checkFencingReady(ctx, hosts)
 	}
-	host, err := a.find(view, a.plug)
+	host, err := a.findHost(hosts, a.plug)
 	if err != nil {
 		return exitFail, err
 	}
 	if a.action == "status" {
-		// A fence agent has only on and off. Off lets Pacemaker start the node's services
-		// elsewhere, so all that is not proven is on.
+		// A fence agent can report only "on" or "off". "Off" lets Pacemaker start the node's
+		// services elsewhere, so a host must be reported as on unless it is confirmed off.
 		if host.Fenced {
 			return exitOff, nil
 		}
 		return exitOK, nil
 	}
 	if a.action == "on" {
-		return exitOK, a.power(ctx, view, host)
+		return exitOK, a.runPowerAction(ctx, hosts, host)
 	}
-	return exitOK, a.fence(ctx, view, host)
+	return exitOK, a.fenceHost(ctx, hosts, host)
 }
 
-// view is the witnesses' knowledge of the hosts, from a quorum.
-type view struct {
+// hostList is the state of the hosts, as reported by a witness that has a quorum.
+type hostList struct {
 	api.Meta
 	Hosts []api.Host `json:"hosts"`
 }
 
-// look reads the hosts; with a cluster named, only those of its members.
-func (a *agent) look(ctx context.Context) (*view, error) {
-	var v view
+// readHosts reads the state of the hosts from the witnesses. If the cluster option is set, it
+// returns only the hosts of that cluster, and fails if there are none.
+func (a *agent) readHosts(ctx context.Context) (*hostList, error) {
+	var v hostList
 	if err := a.client.get(ctx, "/v1/fences", nil, 0, &v); err != nil {
 		return nil, err
 	}
-	// Two clusters may call their nodes alike: with this, neither can name one of the
-	// other.
+	// Two clusters may use the same node names. This filter prevents one cluster from fencing a
+	// node of the other.
 	if a.cluster != "" {
 		v.Hosts = slices.DeleteFunc(v.Hosts, func(h api.Host) bool { return h.Cluster != a.cluster })
 		if len(v.Hosts) == 0 {
-			return nil, fmt.Errorf("the witnesses have no cluster %q with configured hosts. Check the name with `witnessctl cluster list`", a.cluster)
+			return nil, fmt.Errorf("the witnesses have no cluster %q with configured hosts. "+
+				"Check the name with `witnessctl cluster list`", a.cluster)
 		}
 	}
 	return &v, nil
 }
 
-// name is what Pacemaker calls a host: the member's name, unless two clusters
-// have members of that name.
-func (v *view) name(h *api.Host) string {
+// nodeName returns the name under which Pacemaker knows a host. That is the name of the cluster
+// member on the host, unless the host has no member or the member name also identifies another
+// host. In those cases it is the host name.
+func (v *hostList) nodeName(h *api.Host) string {
 	if h.Member == "" {
 		return h.Name
 	}
@@ -97,44 +105,49 @@ func (v *view) name(h *api.Host) string {
 	return h.Member
 }
 
-// find returns the host that is meant by the name of a host or of a member.
-func (a *agent) find(v *view, name string) (*api.Host, error) {
+// findHost returns the host with the given host name or member name. It fails if the name is
+// unknown, or if members on several hosts have that name.
+func (a *agent) findHost(v *hostList, name string) (*api.Host, error) {
 	var known []string
 	var members []*api.Host
 	for i := range v.Hosts {
 		h := &v.Hosts[i]
-		// Names of hosts are unique and those of members are not, so a host wins.
+		// Host names are unique and member names are not, so a host name takes precedence.
 		if h.Name == name {
 			return h, nil
 		}
 		if h.Member == name {
 			members = append(members, h)
 		}
-		known = append(known, v.name(h))
+		known = append(known, v.nodeName(h))
 	}
 	switch len(members) {
 	case 1:
 		return members[0], nil
 	case 0:
 		return nil, fmt.Errorf("the witnesses have no node %q%s. The known nodes are: %s. "+
-			"If Pacemaker uses different names, set pcmk_host_map", name, a.within(), strings.Join(known, ", "))
+			"If Pacemaker uses different names, set pcmk_host_map", name, a.clusterSuffix(), strings.Join(known, ", "))
 	}
-	return nil, fmt.Errorf("%d clusters have a member named %q. Select a cluster with the cluster= parameter", len(members), name)
+	return nil, fmt.Errorf("%d clusters have a member named %q. Select a cluster with the cluster= parameter",
+		len(members), name)
 }
 
-func (a *agent) within() string {
+// clusterSuffix returns " in cluster NAME" for an error message, or "" if the cluster option is not
+// set.
+func (a *agent) clusterSuffix() string {
 	if a.cluster == "" {
 		return ""
 	}
 	return " in cluster " + a.cluster
 }
 
-// list is what the fencer reads to learn which nodes this device can fence, unless it has
-// a pcmk_host_list.
-func (a *agent) list(v *view) {
+// printNodes performs the actions list and list-status. It prints one CSV line for each host, with
+// the node name, an alias and, for list-status, the power state. Pacemaker's fencer reads the list
+// to learn which nodes this device can fence, unless pcmk_host_list is set.
+func (a *agent) printNodes(v *hostList) {
 	for i := range v.Hosts {
 		h := &v.Hosts[i]
-		name, alias := v.name(h), ""
+		name, alias := v.nodeName(h), ""
 		if name != h.Name {
 			alias = h.Name
 		}
@@ -142,13 +155,13 @@ func (a *agent) list(v *view) {
 			fmt.Fprintln(a.out, escape.CSV(name, alias))
 			continue
 		}
-		fmt.Fprintln(a.out, escape.CSV(name, alias, state(h)))
+		fmt.Fprintln(a.out, escape.CSV(name, alias, powerState(h)))
 	}
 }
 
-// state is on, off or unknown: off is proven; on means that some witness sees a
-// sign of life.
-func state(h *api.Host) string {
+// powerState returns "off" if the host is confirmed off, "on" if at least one witness sees a sign
+// of life, and "unknown" otherwise.
+func powerState(h *api.Host) string {
 	if h.Fenced {
 		return "off"
 	}
@@ -158,43 +171,44 @@ func state(h *api.Host) string {
 	return "unknown"
 }
 
-// monitor fails when the witnesses could not fence a node, so that Pacemaker
-// shows it before it is needed.
-func (a *agent) monitor(ctx context.Context, v *view) error {
-	var faults []error
+// checkFencingReady performs the monitor action. It returns an error if the witnesses would be
+// unable to fence a node, so that Pacemaker shows the problem before fencing is needed.
+func (a *agent) checkFencingReady(ctx context.Context, v *hostList) error {
+	var problems []error
 	armed := a.reportSBD(ctx, v)
 	for i := range v.Hosts {
 		h := &v.Hosts[i]
-		// A host that is no member of any cluster is none of Pacemaker's business.
+		// A host that belongs to no cluster is not a Pacemaker node.
 		isNode := a.cluster != "" || h.Member != ""
-		// SBD replaces a device. Each node checks its own, because the others may not have reported yet.
+		// Self-fencing by an SBD watchdog replaces a fence device. Each node checks only its own
+		// SBD status, because the other nodes may not have reported theirs yet.
 		if len(h.Devices) == 0 && isNode && !armed {
-			faults = append(faults, fmt.Errorf("%s cannot be fenced, because it has no fence device. "+
+			problems = append(problems, fmt.Errorf("%s cannot be fenced, because it has no fence device. "+
 				"Add a fence device to the host's configuration, and run `witnessctl apply`", h.Name))
 		}
 	}
 	if a.cluster != "" {
-		// Every order needs the epoch for its key: a principal that may not read it could
-		// fence nobody.
-		if _, err := a.epoch(ctx, a.cluster); err != nil {
-			faults = append(faults, err)
+		// The idempotency key of every fencing request contains the epoch. An account that is not
+		// allowed to read the epoch could therefore not fence any node.
+		if _, err := a.readEpoch(ctx, a.cluster); err != nil {
+			problems = append(problems, err)
 		}
 	}
-	return errors.Join(faults...)
+	return errors.Join(problems...)
 }
 
-// reportSBD tells the witnesses whether this node fences itself, and returns their assessment. A
-// failed report does not fail the monitor operation: fencing by a device still works, and the
-// previous report expires.
-func (a *agent) reportSBD(ctx context.Context, v *view) (armed bool) {
-	self, err := a.find(v, a.requester(v))
+// reportSBD sends the status of this node's SBD watchdog daemon to the witnesses, and returns
+// whether they consider the node able to fence itself. A failed report does not fail the monitor
+// operation: fencing by a device still works, and the previous report expires.
+func (a *agent) reportSBD(ctx context.Context, v *hostList) (armed bool) {
+	self, err := a.findHost(v, a.requesterName(v))
 	if err != nil || self.SelfFencing == nil {
 		return false
 	}
 	var body api.SBDBody
 	path := "/v1/hosts/" + url.PathEscape(self.Name) + "/sbd"
 	if err := a.client.post(ctx, path, thisNode.inspectSBD(ctx), &body); err != nil {
-		fmt.Fprintln(a.errs, "fence_witness: cannot report the SBD status to the witnesses. "+
+		fmt.Fprintln(a.errOut, "fence_witness: cannot report the SBD status to the witnesses. "+
 			"They need these reports to accept an SBD watchdog reset as fencing. Cause:", err)
 		return false
 	}
@@ -202,8 +216,9 @@ func (a *agent) reportSBD(ctx context.Context, v *view) (armed bool) {
 	return body.SelfFencing.Armed
 }
 
-// epoch counts the changes of a cluster's holder.
-func (a *agent) epoch(ctx context.Context, cluster string) (uint64, error) {
+// readEpoch returns the epoch of a cluster, which is a counter that increases whenever the cluster
+// gets a new primary.
+func (a *agent) readEpoch(ctx context.Context, cluster string) (uint64, error) {
 	var c struct {
 		Cluster api.Cluster `json:"cluster"`
 	}

@@ -14,61 +14,71 @@ import (
 )
 
 const (
-	// stagger is how long a witness may think before the next one is asked too.
-	stagger = 400 * time.Millisecond
-	// pause is how long the agent waits before it asks all witnesses again, when
-	// none could answer: perhaps they are electing a leader.
-	pause = 250 * time.Millisecond
+	// hedgeDelay is how long the agent waits for one witness before it also queries the next.
+	hedgeDelay = 400 * time.Millisecond
+	// retryInterval is how long the agent waits before it queries all witnesses again after none
+	// could respond, for example during a leader election.
+	retryInterval = 250 * time.Millisecond
 )
 
-// quorumClient asks the witnesses. Only an answer with a quorum behind it counts.
+// quorumClient sends requests to the witnesses. It accepts only responses from a witness that has a
+// quorum.
 type quorumClient struct{ *client.Client }
 
 func newClient(o options) (*quorumClient, error) {
-	// A new connection each time: one that was open when the network broke would cost an attempt.
-	w, err := client.New(o.urls, client.Identity{CA: o.caFile, Cert: o.certFile, Key: o.keyFile, TokenFile: o.tokenFile}, client.Options{HedgeDelay: stagger})
+	// Keep-alive stays off, because a connection that was open when the network failed would waste
+	// an attempt.
+	w, err := client.New(o.urls,
+		client.Identity{CA: o.caFile, Cert: o.certFile, Key: o.keyFile, TokenFile: o.tokenFile},
+		client.Options{HedgeDelay: hedgeDelay})
 	return &quorumClient{w}, err
 }
 
-// errNobody wraps why no witness could answer.
-var errNobody = errors.New("no witness with a quorum responded")
+// errNoQuorum is returned, together with the last failure, if no witness could respond in time.
+var errNoQuorum = errors.New("no witness with a quorum responded")
 
-// get reads from whichever witness answers first. It goes on until the context
-// ends, because witnesses that elect a leader answer soon.
+// get performs a consistent read and decodes the first response into out. wait is the extra time
+// for which a witness may hold back its response in a long poll. get retries until the context
+// ends, because a leader election ends soon.
 func (c *quorumClient) get(ctx context.Context, path string, query url.Values, wait time.Duration, out any) error {
 	if query == nil {
 		query = url.Values{}
 	}
-	// A witness that is cut off may still show a node as off that has been started since.
+	// An isolated witness may still report a node as off although the node has been started again.
 	query.Set("consistent", "1")
-	return c.until(ctx, func(ctx context.Context) ([]byte, error) {
+	return c.retryAndDecode(ctx, func(ctx context.Context) ([]byte, error) {
 		return c.DoHedged(ctx, http.MethodGet, path+"?"+query.Encode(), nil, wait)
 	}, out)
 }
 
-// post sends an order to one witness after the other until one takes it. The
-// order's key makes that safe when an answer was lost on its way.
-func (c *quorumClient) post(ctx context.Context, path string, order, out any) error {
-	body, err := json.Marshal(order)
+// post sends a request to one witness after another until one accepts it, and decodes the response
+// into out. The idempotency key of a fencing request makes it safe to repeat the request after a
+// response was lost.
+func (c *quorumClient) post(ctx context.Context, path string, request, out any) error {
+	body, err := json.Marshal(request)
 	if err != nil {
 		return err
 	}
-	return c.until(ctx, func(ctx context.Context) ([]byte, error) {
-		// No race here: the read before has put a witness that answers in front.
+	return c.retryAndDecode(ctx, func(ctx context.Context) ([]byte, error) {
+		// Hedging is not needed, because the preceding read has moved a responsive witness to the
+		// front.
 		return c.DoSequential(ctx, http.MethodPost, path, body)
 	}, out)
 }
 
-// until repeats try until it succeeds, fails for good, or the time is over.
-func (c *quorumClient) until(ctx context.Context, try func(context.Context) ([]byte, error), out any) error {
-	var last error
+// retryAndDecode calls try until it succeeds, and decodes the JSON response into out. It gives up
+// if the error is final, if every witness rejects the credentials, or if the context ends.
+func (c *quorumClient) retryAndDecode(ctx context.Context, try func(context.Context) ([]byte, error), out any) error {
+	var lastErr error
 	for {
 		raw, err := try(ctx)
-		if last == nil || ctx.Err() == nil { // what our own end did says nothing
-			last = err
+		// An error that the end of the context caused would hide the real failure.
+		if lastErr == nil || ctx.Err() == nil {
+			lastErr = err
 		}
 		if err == nil {
-			// Names and messages end up in Pacemaker's log and on terminals.
+			// Strings are escaped, because names and messages end up in Pacemaker's log and on
+			// terminals.
 			if err := json.Unmarshal(escape.JSONStrings(raw), out); err != nil {
 				return fmt.Errorf("the response is not from a witness. Check the url parameter. Cause: %w", err)
 			}
@@ -80,11 +90,11 @@ func (c *quorumClient) until(ctx context.Context, try func(context.Context) ([]b
 		select {
 		case <-ctx.Done():
 			if errors.Is(context.Cause(ctx), context.DeadlineExceeded) {
-				return fmt.Errorf("%w within the time limit: %w", errNobody, last)
+				return fmt.Errorf("%w within the time limit: %w", errNoQuorum, lastErr)
 			}
 			return fmt.Errorf("fence_witness was interrupted. If the witnesses have already accepted a request, "+
-				"they still carry it out. Last error: %w", last)
-		case <-time.After(pause):
+				"they still carry it out. Last error: %w", lastErr)
+		case <-time.After(retryInterval):
 		}
 	}
 }

@@ -24,40 +24,42 @@ import (
 	"github.com/quorate/quorate/witness/httpapi"
 )
 
-// cutOff is a witness without its quorum, until it has one.
-type cutOff struct {
+// isolatedWitness is a witness that has no quorum until elected is set.
+type isolatedWitness struct {
 	*memapi.Backend
 	elected atomic.Bool
 }
 
-func (c *cutOff) NodeInfo() httpapi.NodeInfo {
+func (c *isolatedWitness) NodeInfo() httpapi.NodeInfo {
 	n := c.Backend.NodeInfo()
 	n.HasQuorum = c.elected.Load()
 	return n
 }
 
-func (c *cutOff) Barrier(ctx context.Context) error {
+func (c *isolatedWitness) Barrier(ctx context.Context) error {
 	if !c.elected.Load() {
 		return entry.ErrNoQuorum
 	}
 	return c.Backend.Barrier(ctx)
 }
 
-// silent accepts connections and never answers.
-func silent(t *testing.T) string {
+// silentURL returns the URL of a server that accepts connections and never responds.
+func silentURL(t *testing.T) string {
 	t.Helper()
 	l := must.Get(net.Listen("tcp", "127.0.0.1:0"))(t)
 	t.Cleanup(func() { _ = l.Close() })
 	return "http://" + l.Addr().String()
 }
 
-func refused(t *testing.T) string {
+// refusedURL returns a URL at which no server listens.
+func refusedURL(t *testing.T) string {
 	t.Helper()
 	return "http://" + ports.Addr(t)
 }
 
-// unfriendly is a witness that does not know the agent. It counts who asks.
-func unfriendly(t *testing.T, asked *atomic.Int64) string {
+// unauthorizedURL returns the URL of a witness that rejects the agent's credentials and counts the
+// requests in asked.
+func unauthorizedURL(t *testing.T, asked *atomic.Int64) string {
 	t.Helper()
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		asked.Add(1)
@@ -68,10 +70,12 @@ func unfriendly(t *testing.T, asked *atomic.Int64) string {
 	return s.URL
 }
 
-// TestNobodyLetsTheAgentIn: when all say so, asking them again does not help.
-func TestNobodyLetsTheAgentIn(t *testing.T) {
+// TestAllWitnessesRejectCredentials checks that the agent does not retry after every witness has
+// rejected it.
+func TestAllWitnessesRejectCredentials(t *testing.T) {
 	var asked atomic.Int64
-	code, _, errs := call(t, "action=off\nplug=pg2\nurl="+unfriendly(t, &asked)+","+unfriendly(t, &asked))
+	code, _, errs := runWithInput(t,
+		"action=off\nplug=pg2\nurl="+unauthorizedURL(t, &asked)+","+unauthorizedURL(t, &asked))
 	if code != exitFail || !strings.Contains(errs, "nobody knows this token") || asked.Load() != 2 {
 		t.Errorf("code %d after %d questions: %s", code, asked.Load(), errs)
 	}
@@ -79,31 +83,35 @@ func TestNobodyLetsTheAgentIn(t *testing.T) {
 
 func TestEveryWitnessIsTried(t *testing.T) {
 	w := newFixture(t)
-	alone := httptest.NewServer(httpapi.New(httpapi.Options{Backend: &cutOff{Backend: w.mem}}))
+	alone := httptest.NewServer(httpapi.New(httpapi.Options{Backend: &isolatedWitness{Backend: w.mem}}))
 	t.Cleanup(alone.Close)
 	wrong := httptest.NewServer(http.NotFoundHandler())
 	t.Cleanup(wrong.Close)
 	for name, first := range map[string]string{
-		"refused": refused(t), "silent": silent(t), "without a quorum": alone.URL, "no witness": wrong.URL, "lets nobody in yet": unfriendly(t, new(atomic.Int64)),
+		"refused":            refusedURL(t),
+		"silent":             silentURL(t),
+		"without a quorum":   alone.URL,
+		"no witness":         wrong.URL,
+		"lets nobody in yet": unauthorizedURL(t, new(atomic.Int64)),
 	} {
-		code, out, errs := call(t, "action=off\nplug=pg2\nurl="+first+","+w.server.URL)
+		code, out, errs := runWithInput(t, "action=off\nplug=pg2\nurl="+first+","+w.server.URL)
 		if code != exitOK || !strings.HasPrefix(out, "db2: ") {
 			t.Errorf("%s: code %d, %q, %q", name, code, out, errs)
 		}
 	}
 }
 
-func TestNobodyAnswers(t *testing.T) {
-	code, _, errs := call(t, "action=off\nplug=pg2\ntimeout=1\nurl="+refused(t)+","+silent(t))
+func TestNoWitnessResponds(t *testing.T) {
+	code, _, errs := runWithInput(t, "action=off\nplug=pg2\ntimeout=1\nurl="+refusedURL(t)+","+silentURL(t))
 	if code != exitFail || !strings.Contains(errs, "no witness with a quorum responded within the time limit") {
 		t.Errorf("code %d: %s", code, errs)
 	}
 }
 
-// Witnesses that elect a leader answer soon: the agent waits for it.
+// TestWaitsForALeader checks that the agent keeps trying while the witnesses elect a leader.
 func TestWaitsForALeader(t *testing.T) {
 	w := newFixture(t)
-	alone := &cutOff{Backend: w.mem}
+	alone := &isolatedWitness{Backend: w.mem}
 	asked := make(chan struct{}, 1)
 	api := httpapi.New(httpapi.Options{Backend: alone})
 	server := httptest.NewServer(http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
@@ -115,39 +123,42 @@ func TestWaitsForALeader(t *testing.T) {
 	}))
 	t.Cleanup(server.Close)
 	go func() {
-		<-asked // and was turned away
+		<-asked // The first request has been rejected.
 		alone.elected.Store(true)
 	}()
-	if code, _, errs := call(t, "action=off\nplug=pg2\nurl="+server.URL); code != exitOK {
+	if code, _, errs := runWithInput(t, "action=off\nplug=pg2\nurl="+server.URL); code != exitOK {
 		t.Errorf("code %d: %s", code, errs)
 	}
 }
 
 func TestTLS(t *testing.T) {
 	w, dir := newFixture(t), t.TempDir()
-	own, clients := must.Get(pki.NewIssuer(pkix.Name{CommonName: "cluster"}, nil, time.Hour, time.Now()))(t), x509.NewCertPool()
+	own, clients := must.Get(pki.NewIssuer(pkix.Name{CommonName: "cluster"}, nil, time.Hour, time.Now()))(t),
+		x509.NewCertPool()
 	clients.AddCert(own.Cert)
 	cert := must.WriteFile(t, filepath.Join(dir, "cluster.crt"), own.PEM())
 	key := must.WriteFile(t, filepath.Join(dir, "cluster.key"), must.Get(own.KeyPEM())(t))
 	server := httptest.NewUnstartedServer(w.server.Config.Handler)
-	server.Config.ErrorLog = log.New(io.Discard, "", 0) // it is meant to turn clients away
+	server.Config.ErrorLog = log.New(io.Discard, "", 0) // Rejected clients are expected.
 	server.TLS = &tls.Config{ClientAuth: tls.RequireAndVerifyClientCert, ClientCAs: clients}
 	server.StartTLS()
 	serverCert := must.WriteFile(t, filepath.Join(dir, "witness.crt"), pki.EncodeCert(server.Certificate().Raw))
 	t.Cleanup(server.Close)
 	base := "action=list\ntimeout=2\nurl=" + server.URL
-	if code, out, errs := call(t, base+"\nca_file="+serverCert+"\ncert_file="+cert+"\nkey_file="+key); code != exitOK || out == "" {
+	if code, out, errs := runWithInput(t, base+"\nca_file="+serverCert+"\ncert_file="+cert+"\nkey_file="+key); code !=
+		exitOK || out == "" {
 		t.Errorf("code %d, %q, %s", code, out, errs)
 	}
 	for name, options := range map[string]string{
 		"nobody vouches for the witness": "\ncert_file=" + cert + "\nkey_file=" + key,
 		"no certificate of ours":         "\nca_file=" + serverCert,
 	} {
-		if code, _, errs := call(t, base+options); code != exitFail || !strings.Contains(errs, "certificate") {
+		if code, _, errs := runWithInput(t, base+options); code != exitFail || !strings.Contains(errs, "certificate") {
 			t.Errorf("%s: code %d: %s", name, code, errs)
 		}
 	}
-	if code, _, errs := call(t, base+"\nca_file="+key); code != exitFail || !strings.Contains(errs, "contains no certificate") {
+	if code, _, errs := runWithInput(t, base+"\nca_file="+key); code != exitFail ||
+		!strings.Contains(errs, "contains no certificate") {
 		t.Errorf("code %d: %s", code, errs)
 	}
 }

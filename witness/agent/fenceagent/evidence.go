@@ -8,48 +8,53 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-// evidencePoll is how often the agent looks for other evidence while it tries to power a node off.
+// evidencePoll is how often the agent checks for other evidence while it tries to power a node off.
+// Evidence is the reason why the witnesses consider a host fenced.
 var evidencePoll = time.Second
 
-// replacesPowerOff reports whether evidence ends a fence action without any request to a device.
-// A reboot does not power such a node on: an operator wants it off, or it boots automatically.
-func replacesPowerOff(g api.Evidence) bool {
-	return g == api.EvidenceOperator || g == api.EvidenceSelfFenced
+// replacesPowerOff reports whether the evidence ends a fence action without any request to a
+// device. This applies to an operator's confirmation and to self-fencing. The reboot action does
+// not power such a node on, because either an operator wants it off or it boots automatically.
+func replacesPowerOff(evidence api.Evidence) bool {
+	return evidence == api.EvidenceOperator || evidence == api.EvidenceSelfFenced
 }
 
-// fence performs the actions off and reboot. It requests a power-off and, in parallel, waits for
-// an operator's confirmation or for self-fencing. Whichever comes first ends the action.
-func (a *agent) fence(ctx context.Context, v *view, h *api.Host) error {
-	if replacesPowerOff(h.Evidence) {
-		return a.acceptEvidence(h.Name, h.Evidence)
+// fenceHost performs the actions off and reboot. It requests a power-off and, in parallel, waits
+// for an operator's confirmation or for self-fencing. Whichever comes first ends the action.
+func (a *agent) fenceHost(ctx context.Context, hosts *hostList, host *api.Host) error {
+	if replacesPowerOff(host.Evidence) {
+		return a.acceptEvidence(host.Name, host.Evidence)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	found := make(chan api.Evidence, 1)
 	go func() {
-		found <- a.awaitEvidence(ctx, h.Name)
+		found <- a.awaitEvidence(ctx, host.Name)
 		cancel()
 	}()
-	err := a.power(ctx, v, h)
+	err := a.runPowerAction(ctx, hosts, host)
 	if err == nil {
 		return nil
 	}
-	// Without SBD there is nothing more to wait for, and Pacemaker may have another fencing level.
-	selfFences := h.SelfFencing != nil && h.SelfFencing.Armed
-	if a.byHand || !selfFences {
+	// The power-off has failed. Keep waiting only if Pacemaker is the caller and the node has an
+	// armed SBD watchdog. Without SBD there is nothing more to wait for, and Pacemaker may have
+	// another fencing level to try.
+	selfFences := host.SelfFencing != nil && host.SelfFencing.Armed
+	if a.interactive || !selfFences {
 		cancel()
 	}
-	if grade := <-found; grade != "" {
-		return a.acceptEvidence(h.Name, grade)
+	if evidence := <-found; evidence != "" {
+		return a.acceptEvidence(host.Name, evidence)
 	}
 	if selfFences {
-		return fmt.Errorf("%w. The node could also fence itself with its SBD watchdog. Self-fencing by SBD is not confirmed yet either: %s", err, h.SelfFencing.Reason)
+		return fmt.Errorf("%w. The node could also fence itself with its SBD watchdog. "+
+			"Self-fencing by SBD is not confirmed yet either: %s", err, host.SelfFencing.Reason)
 	}
 	return err
 }
 
-// awaitEvidence returns the first evidence that makes our own power-off unnecessary, or "" when
-// the context ends.
+// awaitEvidence polls the named host until it has evidence that makes a power-off unnecessary, and
+// returns that evidence. It returns "" when the context ends.
 func (a *agent) awaitEvidence(ctx context.Context, name string) api.Evidence {
 	for {
 		select {
@@ -57,18 +62,21 @@ func (a *agent) awaitEvidence(ctx context.Context, name string) api.Evidence {
 			return ""
 		case <-time.After(evidencePoll):
 		}
-		v, err := a.look(ctx)
+		v, err := a.readHosts(ctx)
 		if err != nil {
 			continue
 		}
-		h, err := a.find(v, name)
+		h, err := a.findHost(v, name)
 		if err == nil && replacesPowerOff(h.Evidence) {
 			return h.Evidence
 		}
 	}
 }
 
-func (a *agent) acceptEvidence(name string, grade api.Evidence) error {
-	_, err := fmt.Fprintf(a.out, "%s is already fenced (evidence: %s), so this call did not power it off\n", name, grade)
+// acceptEvidence prints that the host is already fenced. It fails only if it cannot write the
+// message.
+func (a *agent) acceptEvidence(name string, evidence api.Evidence) error {
+	_, err := fmt.Fprintf(a.out, "%s is already fenced (evidence: %s), so this call did not power it off\n",
+		name, evidence)
 	return err
 }

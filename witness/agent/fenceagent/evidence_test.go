@@ -28,15 +28,15 @@ func newPair(t *testing.T, edits ...func(*witness.Config)) *pair {
 	for _, edit := range edits {
 		p.mem.Configure(t, edit)
 	}
-	p.silent.Store(math.MaxInt64)
+	p.bmcFailuresLeft.Store(math.MaxInt64)
 	for _, node := range []uint32{1, 2} {
-		p.send(node, corosync.QnetdOp{
+		p.applyQnetdOp(node, corosync.QnetdOp{
 			Kind:       corosync.QnetdInit,
 			Algorithm:  vote.FFSplit,
 			Heartbeat:  4000,
 			TieBreaker: vote.TieBreaker{Mode: vote.TieLowest},
 		})
-		p.send(node, corosync.QnetdOp{Kind: corosync.QnetdConfig, Nodes: []uint32{1, 2}, Initial: true})
+		p.applyQnetdOp(node, corosync.QnetdOp{Kind: corosync.QnetdConfig, Nodes: []uint32{1, 2}, Initial: true})
 	}
 	p.rings++
 	p.reportRing(1, 1, 2)
@@ -44,8 +44,8 @@ func newPair(t *testing.T, edits ...func(*witness.Config)) *pair {
 	return p
 }
 
-// send applies one message of a node's qdevice.
-func (p *pair) send(node uint32, op corosync.QnetdOp) {
+// applyQnetdOp applies one message of a node's qdevice.
+func (p *pair) applyQnetdOp(node uint32, op corosync.QnetdOp) {
 	p.ops++
 	op.Cluster = "pair"
 	op.Node = node
@@ -56,11 +56,11 @@ func (p *pair) send(node uint32, op corosync.QnetdOp) {
 
 func (p *pair) reportRing(node uint32, members ...uint32) {
 	ring := vote.Ring{Node: members[0], Seq: p.rings}
-	p.send(node, corosync.QnetdOp{Kind: corosync.QnetdMembership, Ring: ring, Nodes: members})
-	p.send(node, corosync.QnetdOp{Kind: corosync.QnetdQuorum, Quorate: true})
+	p.applyQnetdOp(node, corosync.QnetdOp{Kind: corosync.QnetdMembership, Ring: ring, Nodes: members})
+	p.applyQnetdOp(node, corosync.QnetdOp{Kind: corosync.QnetdQuorum, Quorate: true})
 }
 
-// formRing makes n2 report a new membership.
+// formRing makes n2 report a new corosync membership.
 func (p *pair) formRing(members ...uint32) {
 	p.rings++
 	p.reportRing(2, members...)
@@ -68,20 +68,22 @@ func (p *pair) formRing(members ...uint32) {
 
 // loseNode1 lets the session of n1 expire, and leaves n2 alone with the vote.
 func (p *pair) loseNode1() {
-	p.send(1, corosync.QnetdOp{Kind: corosync.QnetdDown, Cause: corosync.EndExpired})
+	p.applyQnetdOp(1, corosync.QnetdOp{Kind: corosync.QnetdDown, Cause: corosync.EndExpired})
 	p.formRing(2)
 }
 
+// confirmOff confirms as an operator that a host is off, and waits until the confirmation is
+// applied.
 func (w *fixture) confirmOff(name string) {
 	w.t.Helper()
 	request := cluster.Request{Kind: cluster.RequestConfirmOff, Host: name, By: "anna", Reason: "the site is dark"}
 	w.mem.Do(w.t, cluster.RequestCmd{Request: request})
-	w.await("the confirmation", func() bool { return w.mem.State().Host(name).Evidence == host.EvidenceOperator })
+	w.waitUntil("the confirmation", func() bool { return w.mem.State().Host(name).Evidence == host.EvidenceOperator })
 }
 
-func (w *fixture) await(what string, holds func() bool) {
+func (w *fixture) waitUntil(what string, condition func() bool) {
 	w.t.Helper()
-	for end := time.Now().Add(time.Minute); !holds(); time.Sleep(time.Millisecond) {
+	for end := time.Now().Add(time.Minute); !condition(); time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
 			w.t.Fatal("timed out waiting for " + what)
 		}
@@ -101,7 +103,7 @@ func (w *fixture) countRequests(kind string) (count int) {
 func (w *fixture) startAgent(input string) func() string {
 	result := make(chan string, 1)
 	go func() {
-		code, out, errs := w.agent(input)
+		code, out, errs := w.runAgent(input)
 		result <- fmt.Sprintf("exit %d: %s%s", code, out, errs)
 	}()
 	return func() string { return <-result }
@@ -131,14 +133,16 @@ func TestConfirmationReleasesPacemaker(t *testing.T) {
 			p := newPair(t)
 			p.loseNode1()
 			wait := p.startAgent(input)
-			p.await("a request", func() bool { return p.countRequests(cluster.RequestFenceOff) > 0 })
+			p.waitUntil("a request", func() bool { return p.countRequests(cluster.RequestFenceOff) > 0 })
 			p.confirmOff("n1")
 			check(t, p, wait())
 		})
 	}
 }
 
-// The node rejoins corosync without its qdevice, so the witnesses still have its host marked as off.
+// TestStaleConfirmationDoesNotCount checks that a confirmation is void once the node has rejoined
+// corosync. The node rejoins without its qdevice, so the witnesses still have its host marked as
+// off.
 func TestStaleConfirmationDoesNotCount(t *testing.T) {
 	p := newPair(t)
 	p.loseNode1()
@@ -146,14 +150,16 @@ func TestStaleConfirmationDoesNotCount(t *testing.T) {
 	for _, members := range [][]uint32{{1, 2}, {2}} {
 		p.formRing(members...)
 		for _, action := range []string{"off", "reboot"} {
-			if result := p.startAgent("timeout=0.2\nplug=n1\naction=" + action)(); !strings.HasPrefix(result, "exit 1") {
+			if result := p.startAgent("timeout=0.2\nplug=n1\naction=" + action)(); !strings.HasPrefix(result,
+				"exit 1") {
 				t.Errorf("%s with the members %v: %s", action, members, result)
 			}
 		}
 	}
 }
 
-// Nothing tells the witnesses when a host outside a corosync cluster returns.
+// TestConfirmationExpiresWithoutQuorumDevice checks that a confirmation expires for a host outside
+// a corosync cluster, because nothing tells the witnesses when such a host returns.
 func TestConfirmationExpiresWithoutQuorumDevice(t *testing.T) {
 	for name, passTime := range map[string]func(*fixture){
 		"with a leader":    func(w *fixture) { w.mem.Advance(time.Minute); w.mem.Do(t, entry.Noop{}) },

@@ -1,7 +1,6 @@
 package fenceagent
 
 import (
-	"cmp"
 	"flag"
 	"os"
 	"path/filepath"
@@ -13,10 +12,13 @@ import (
 
 var manDir = flag.String("man", "", "write the manual page to this folder")
 
-// TestManPage makes the manual page; `make release` keeps it.
+// TestManPage generates the manual page. `make release` uses the -man flag to keep it.
 func TestManPage(t *testing.T) {
-	dir := cmp.Or(*manDir, t.TempDir())
-	must.NoError(t, image.WriteManPageFromHelp("fence_witness", "8", help(), dir))
+	dir := t.TempDir()
+	if *manDir != "" {
+		dir = *manDir
+	}
+	must.NoError(t, image.WriteManPageFromHelp("fence_witness", "8", formatHelp(), dir))
 	page, err := os.ReadFile(filepath.Join(dir, "fence_witness.8"))
 	if err != nil || len(page) < 500 {
 		t.Fatalf("%d bytes, %v", len(page), err)

@@ -2,73 +2,87 @@ package fenceagent
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/quorate/quorate/internal/escape"
 )
 
-// parameter is one option of the agent, for standard input, the command line and
-// the metadata alike.
+// parameter describes one option of the agent. The same description is used for standard input, the
+// command line and the metadata.
 type parameter struct {
-	name       string // in the input and the metadata
-	short      string // flag of one letter, or ""
-	long       string
-	value      string // what it takes, for the help; "" for a switch
-	kind       string // string, second, boolean
-	preset     string // only shown; see defaults and defaultTimeout
-	required   bool
-	deprecated bool
-	obsoletes  string // name of the deprecated one that it replaces
-	text       string
-	set        func(*options, string)
+	name        string // name is the key on standard input and in the metadata.
+	short       string // short is the one-letter flag, or "".
+	long        string
+	placeholder string // placeholder names the value in the help. It is "" for a boolean flag.
+	kind        string // kind is "string", "second" or "boolean".
+	// defaultValue is only displayed. The effective defaults are in defaultOptions and
+	// defaultTimeout.
+	defaultValue string
+	required     bool
+	deprecated   bool
+	obsoletes    string // obsoletes names the deprecated parameter that this one replaces.
+	text         string
+	set          func(*options, string)
 }
 
-// The names are those of the other fence agents, where they have one. port is the former
-// name of plug, and the fencer still sends it.
+// parameters lists all options. They have the same names as in other fence agents, where those have
+// the option. port is the former name of plug, and Pacemaker's fencer still sends it.
 var parameters = []parameter{
 	{
-		name: "action", short: "o", long: "action", value: "action", kind: "string", preset: "reboot", required: true,
-		text: "Fencing action", set: func(o *options, v string) { o.action = v },
+		name:         "action",
+		short:        "o",
+		long:         "action",
+		placeholder:  "action",
+		kind:         "string",
+		defaultValue: "reboot",
+		required:     true,
+		text:         "Fencing action",
+		set:          func(o *options, v string) { o.action = v },
 	},
 	{
-		name: "url", short: "u", long: "url", value: "url,url,url", kind: "string", required: true,
+		name: "url", short: "u", long: "url", placeholder: "url,url,url", kind: "string", required: true,
 		text: "Comma-separated URLs of the HTTP API of the witnesses. The agent tries all of them",
 		set:  func(o *options, v string) { o.urls = splitURLs(v) },
 	},
 	{
-		name: "port", long: "port", value: "node", kind: "string", deprecated: true,
+		name: "port", long: "port", placeholder: "node", kind: "string", deprecated: true,
 		text: "Node to fence (deprecated, use plug)", set: func(o *options, v string) { o.plug = v },
 	},
 	{
-		name: "plug", short: "n", long: "plug", value: "node", kind: "string", obsoletes: "port",
+		name: "plug", short: "n", long: "plug", placeholder: "node", kind: "string", obsoletes: "port",
 		text: "Node to fence, by its host name or member name in the Quorate configuration",
 		set:  func(o *options, v string) { o.plug = v },
 	},
 	{
-		name: "cluster", short: "c", long: "cluster", value: "name", kind: "string",
+		name: "cluster", short: "c", long: "cluster", placeholder: "name", kind: "string",
 		text: "Name of the cluster in the Quorate configuration. Limits fencing to the nodes of that cluster",
 		set:  func(o *options, v string) { o.cluster = v },
 	},
 	{
-		name: "ca_file", long: "ca-file", value: "file", kind: "string",
+		name: "ca_file", long: "ca-file", placeholder: "file", kind: "string",
 		text: "PEM file with the CA certificate of the witnesses. Default: the system's CAs",
 		set:  func(o *options, v string) { o.caFile = v },
 	},
 	{
-		name: "cert_file", long: "cert-file", value: "file", kind: "string",
-		text: "PEM file with the client certificate of this cluster", set: func(o *options, v string) { o.certFile = v },
+		name:        "cert_file",
+		long:        "cert-file",
+		placeholder: "file",
+		kind:        "string",
+		text:        "PEM file with the client certificate of this cluster",
+		set:         func(o *options, v string) { o.certFile = v },
 	},
 	{
-		name: "key_file", long: "key-file", value: "file", kind: "string",
+		name: "key_file", long: "key-file", placeholder: "file", kind: "string",
 		text: "PEM file with the private key for cert_file", set: func(o *options, v string) { o.keyFile = v },
 	},
 	{
-		name: "token_file", long: "token-file", value: "file", kind: "string",
+		name: "token_file", long: "token-file", placeholder: "file", kind: "string",
 		text: "File with the access token of this cluster's service account, instead of a client certificate",
 		set:  func(o *options, v string) { o.tokenFile = v },
 	},
 	{
-		name: "timeout", short: "t", long: "timeout", value: "seconds", kind: "second", preset: "50",
+		name: "timeout", short: "t", long: "timeout", placeholder: "seconds", kind: "second", defaultValue: "50",
 		text: "Time limit in seconds. Keep it a few seconds below Pacemaker's stonith-timeout",
 		set:  func(o *options, v string) { o.timeout = v },
 	},
@@ -82,14 +96,14 @@ var parameters = []parameter{
 	},
 }
 
-// isTrue takes whatever is no plain no for yes.
-func isTrue(v string) bool { return v != "0" && v != "no" && v != "false" && v != "off" }
+// isTrue parses a boolean option. Every value is true unless it is an explicit negative.
+func isTrue(v string) bool { return !slices.Contains([]string{"0", "no", "false", "off"}, v) }
 
-// action is what the agent can do.
+// action describes one action of the agent, with its extra XML attributes and its help text.
 type action struct{ name, attributes, text string }
 
-// The fencer reads from this list what it may ask for. automatic="0" says that a node
-// needs no unfencing before it joins.
+// allActions is published in the metadata, from which Pacemaker's fencer learns which actions it
+// may request. automatic="0" means that a node needs no unfencing before it joins.
 var allActions = []action{
 	{"on", ` automatic="0"`, "power the node on"},
 	{"off", "", "power the node off and confirm that it is off"},
@@ -103,7 +117,7 @@ var allActions = []action{
 	{"validate-all", "", "check the options"},
 }
 
-func actions() []string {
+func actionNames() []string {
 	names := make([]string, len(allActions))
 	for i, a := range allActions {
 		names[i] = a.name
@@ -120,12 +134,13 @@ a Raft leader election and retries after temporary errors, such as a busy device
 not fence the node twice.`
 )
 
-// metadata describes the agent as fence-agents' metadata.rng wants it. It must
-// work for any user, without configuration, network or a writable disk.
+// formatMetadata returns the XML description of the agent, in the format of metadata.rng in the
+// fence-agents project. It must work for any user, without configuration, network or a writable
+// disk.
 //
-// Pacemaker calls it when a device is registered, and pcs to check the options of a new
-// one.
-func metadata() string {
+// Pacemaker requests the metadata when a device is registered, and pcs requests it to check the
+// options of a new device.
+func formatMetadata() string {
 	var b strings.Builder
 	add := func(format string, args ...any) { fmt.Fprintf(&b, format+"\n", args...) }
 	add(`<?xml version="1.0" ?>`)
@@ -141,10 +156,10 @@ func metadata() string {
 		if p.obsoletes != "" {
 			extra += fmt.Sprintf(` obsoletes="%s"`, p.obsoletes)
 		}
-		add(`	<parameter name="%s" unique="0" required="%d"%s>`, p.name, bit(p.required), extra)
-		add(`		<getopt mixed="%s" />`, escape.HTML(p.flags()))
-		if p.preset != "" {
-			add(`		<content type="%s" default="%s" />`, p.kind, p.preset)
+		add(`	<parameter name="%s" unique="0" required="%d"%s>`, p.name, boolToInt(p.required), extra)
+		add(`		<getopt mixed="%s" />`, escape.HTML(p.flagSyntax()))
+		if p.defaultValue != "" {
+			add(`		<content type="%s" default="%s" />`, p.kind, p.defaultValue)
 		} else {
 			add(`		<content type="%s" />`, p.kind)
 		}
@@ -159,18 +174,18 @@ func metadata() string {
 	return b.String()
 }
 
-func bit(b bool) int {
+func boolToInt(b bool) int {
 	if b {
 		return 1
 	}
 	return 0
 }
 
-// flags is how the option is written on the command line.
-func (p *parameter) flags() string {
+// flagSyntax returns the command line syntax of the option, such as "-n, --plug=[node]".
+func (p *parameter) flagSyntax() string {
 	s := "--" + p.long
-	if p.value != "" {
-		s += "=[" + p.value + "]"
+	if p.placeholder != "" {
+		s += "=[" + p.placeholder + "]"
 	}
 	if p.short != "" {
 		s = "-" + p.short + ", " + s
@@ -178,26 +193,31 @@ func (p *parameter) flags() string {
 	return s
 }
 
-// help is for people.
-func help() string {
+// formatHelp returns the help text for --help and the manpage action.
+func formatHelp() string {
 	var b strings.Builder
 	add := func(format string, args ...any) { fmt.Fprintf(&b, format+"\n", args...) }
 	add("%s\n\n%s\n\nUsage:\n  fence_witness [options]\n", shortDescription, longDescription)
-	add("Without arguments, the options are read from standard input, one key=value per line, as Pacemaker sends them.\n\nOptions:")
+	add("Without arguments, the options are read from standard input, one key=value per line, " +
+		"as Pacemaker sends them.\n\nOptions:")
 	for _, p := range parameters {
 		text := p.text
-		if p.preset != "" {
-			text += " (default: " + p.preset + ")"
+		if p.defaultValue != "" {
+			text += " (default: " + p.defaultValue + ")"
 		}
-		add("  %-28s %s", p.flags(), text)
+		add("  %-28s %s", p.flagSyntax(), text)
 	}
 	add("\nActions:")
 	for _, a := range allActions {
 		add("  %-28s %s", a.name, a.text)
 	}
-	add("\nExample:\n  fence_witness -u http://10.0.1.11:8080,http://10.0.2.11:8080,http://10.0.3.11:8080 -o status -n node2")
-	add("  pcs stonith create witness fence_witness url=http://10.0.1.11:8080,http://10.0.2.11:8080,http://10.0.3.11:8080 cluster=mycluster \\\n    pcmk_host_list=\"node1 node2\" meta failure-timeout=60s")
+	add("\nExample:\n  fence_witness -u http://10.0.1.11:8080,http://10.0.2.11:8080,http://10.0.3.11:8080 -o " +
+		"status -n node2")
+	add("  pcs stonith create witness fence_witness " +
+		"url=http://10.0.1.11:8080,http://10.0.2.11:8080,http://10.0.3.11:8080 cluster=mycluster \\\n    " +
+		"pcmk_host_list=\"node1 node2\" meta failure-timeout=60s")
 	add("\nExit codes:\n  0  the action succeeded (for the status action: the node is not confirmed off)\n" +
-		"  1  the action failed, or its result is unconfirmed\n  2  only for the status action: the node is confirmed off")
+		"  1  the action failed, or its result is unconfirmed\n" +
+		"  2  only for the status action: the node is confirmed off")
 	return b.String()
 }

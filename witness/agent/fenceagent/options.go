@@ -14,20 +14,22 @@ import (
 )
 
 const (
-	// defaultTimeout ends the agent before the fencer does: its stonith-timeout is
-	// 60 s, and a killed agent tells nobody why.
+	// defaultTimeout makes the agent exit before Pacemaker's fencer kills it at the stonith-timeout
+	// of 60 s. A killed agent cannot report why it failed.
 	defaultTimeout = 50 * time.Second
-	// monitorTimeout does the same for the monitor, whose operation is usually given 20 s.
+	// monitorTimeout does the same for the monitor operation, which usually has a timeout of 20 s.
 	monitorTimeout = 15 * time.Second
-	// maxInput bounds the options on standard input.
+	// maxInput is the maximum size in bytes of the options on standard input.
 	maxInput = 64 << 10
 )
 
-// options is what the agent is told.
+// options holds the settings from the command line or from standard input.
 type options struct {
-	action    string
-	urls      []string
-	plug      string // the best of plug, port, nodename
+	action string
+	urls   []string
+	// plug is the node to act on. It comes from plug, port or nodename, in that order of
+	// preference.
+	plug      string
 	cluster   string
 	caFile    string
 	certFile  string
@@ -36,18 +38,21 @@ type options struct {
 	timeout   string
 	help      bool
 	version   bool
-	byHand    bool // called with arguments: somebody waits for the answer, and will not ask 40 times
+	// interactive is true if the agent was called with arguments. The caller is then an operator,
+	// who waits for the result and does not retry many times as Pacemaker does.
+	interactive bool
 }
 
-// defaults has the action that the fence agent API prescribes when none is named.
-func defaults() options { return options{action: "reboot"} }
+// defaultOptions returns options with the action that the fence agent API prescribes as the
+// default.
+func defaultOptions() options { return options{action: "reboot"} }
 
-// parseInput reads one key=value per line, as Pacemaker writes them. Unknown keys
-// and lines without "=" are ignored; of a repeated key the last counts.
+// parseInput reads one key=value pair per line, as Pacemaker writes them. It ignores unknown keys
+// and lines without "=". If a key is repeated, the last value applies.
 func (o *options) parseInput(in io.Reader) error {
 	values := map[string]string{}
-	// Keys that are not ours must pass: the fencer hands on its own pcmk_… and CRM_meta_…
-	// as well.
+	// Unknown keys must be accepted, because the fencer also passes its own pcmk_* and CRM_meta_*
+	// keys.
 	lines := bufio.NewScanner(io.LimitReader(in, maxInput))
 	lines.Buffer(nil, maxInput)
 	for lines.Scan() {
@@ -63,13 +68,13 @@ func (o *options) parseInput(in io.Reader) error {
 		return fmt.Errorf("cannot read the options from standard input: %w", err)
 	}
 	for _, p := range parameters {
-		// An empty value is an option that was cleared, and leaves the default.
+		// An empty value means that the option was cleared, so the default applies.
 		if value, given := values[p.name]; given && value != "" {
 			p.set(o, value)
 		}
 	}
-	// In the order of preference, the best last. nodename always comes with an
-	// action of the fencer; it is not one that people configure.
+	// Later keys override earlier ones. The fencer always sends nodename with an action, and
+	// operators do not configure it.
 	for _, key := range []string{"nodename", "port", "plug"} {
 		if values[key] != "" {
 			o.plug = values[key]
@@ -78,17 +83,20 @@ func (o *options) parseInput(in io.Reader) error {
 	return nil
 }
 
-// parseArgs reads a command line: -n n2, -nn2, --plug n2 and --plug=n2.
+// parseArgs parses a command line. It accepts the forms -n n2, -nn2, --plug n2 and --plug=n2.
 //
-// That is getopt, which the metadata promises and package flag does not speak.
+// The metadata promises this getopt syntax, which package flag does not support.
 func (o *options) parseArgs(argv []string) error {
 	for len(argv) > 0 {
 		arg := argv[0]
 		argv = argv[1:]
 		name, value, attached := strings.Cut(arg, "=")
 		p := findFlag(name)
-		if p == nil && len(arg) > 2 && arg[0] == '-' && arg[1] != '-' {
-			p, value, attached = findFlag(arg[:2]), arg[2:], true
+		isShortWithValue := len(arg) > 2 && arg[0] == '-' && arg[1] != '-'
+		if p == nil && isShortWithValue {
+			p = findFlag(arg[:2])
+			value = arg[2:]
+			attached = true
 		}
 		switch {
 		case p == nil:
@@ -102,13 +110,15 @@ func (o *options) parseArgs(argv []string) error {
 			if len(argv) == 0 {
 				return fmt.Errorf("option %q requires a value. See --help", arg)
 			}
-			value, argv = argv[0], argv[1:]
+			value = argv[0]
+			argv = argv[1:]
 		}
 		p.set(o, value)
 	}
 	return nil
 }
 
+// findFlag returns the parameter for a flag such as "-n" or "--plug", or nil.
 func findFlag(flag string) *parameter {
 	for i := range parameters {
 		p := &parameters[i]
@@ -119,37 +129,42 @@ func findFlag(flag string) *parameter {
 	return nil
 }
 
-// targeted are the actions on one node.
-var targeted = []string{"off", "on", "reboot", "status"}
+// nodeActions lists the actions that apply to one node.
+var nodeActions = []string{"off", "on", "reboot", "status"}
 
-// validate returns every fault of the options at once.
+// validate checks the options, and returns all errors at once.
 func (o *options) validate() error {
-	var faults []error
-	add := func(format string, args ...any) { faults = append(faults, fmt.Errorf(format, args...)) }
-	if !slices.Contains(actions(), o.action) {
-		add("unknown action %q. Use one of: %s", o.action, strings.Join(actions(), ", "))
+	var problems []error
+	add := func(format string, args ...any) { problems = append(problems, fmt.Errorf(format, args...)) }
+	if !slices.Contains(actionNames(), o.action) {
+		add("unknown action %q. Use one of: %s", o.action, strings.Join(actionNames(), ", "))
 	}
 	if len(o.urls) == 0 {
-		add("url is missing. Set it to the URLs of the witnesses, such as url=http://10.0.1.11:8080,http://10.0.2.11:8080")
+		add("url is missing. Set it to the URLs of the witnesses, " +
+			"such as url=http://10.0.1.11:8080,http://10.0.2.11:8080")
 	}
 	for _, u := range o.urls {
-		parsed, err := url.Parse(u)
-		if err != nil || parsed.Host == "" || parsed.Scheme != "http" && parsed.Scheme != "https" {
+		if !isHTTPURL(u) {
 			add("url: %q is not a valid witness URL. Use a URL such as http://10.0.1.11:8080", u)
 		}
 	}
-	if o.plug == "" && slices.Contains(targeted, o.action) {
+	if o.plug == "" && slices.Contains(nodeActions, o.action) {
 		add("plug is missing. The action %s requires the name of a node in the option `plug`", o.action)
 	}
 	if (o.certFile == "") != (o.keyFile == "") {
 		add("cert_file and key_file must be set together")
 	}
-	for name, path := range map[string]string{"ca_file": o.caFile, "cert_file": o.certFile, "key_file": o.keyFile, "token_file": o.tokenFile} {
+	for name, path := range map[string]string{
+		"ca_file":    o.caFile,
+		"cert_file":  o.certFile,
+		"key_file":   o.keyFile,
+		"token_file": o.tokenFile,
+	} {
 		if path == "" {
 			continue
 		}
-		// Opened, not only looked for: the fencer may run as another user than who made
-		// the file.
+		// The file is opened to check its permissions, because the fencer may not run as the user
+		// who created the file.
 		if f, err := os.Open(path); err != nil {
 			add("%s: cannot read the file: %w", name, err)
 		} else {
@@ -157,38 +172,53 @@ func (o *options) validate() error {
 		}
 	}
 	if o.timeout != "" {
-		if d, err := seconds(o.timeout); err != nil || d <= 0 {
+		if d, err := parseSeconds(o.timeout); err != nil || d <= 0 {
 			add("timeout: %q is not a positive number of seconds", o.timeout)
 		}
 	}
-	// The files come out of a map; the same fault shall read the same in each log line.
-	slices.SortFunc(faults, func(a, b error) int { return strings.Compare(a.Error(), b.Error()) })
-	return errors.Join(faults...)
+	// Map iteration has a random order. Sorting makes the same errors read the same in every log
+	// line.
+	slices.SortFunc(problems, func(a, b error) int { return strings.Compare(a.Error(), b.Error()) })
+	return errors.Join(problems...)
 }
 
-// budget is how long the agent may take in all.
-func (o *options) budget() time.Duration {
-	// A bad value is for validate to report, and that takes time, too; see Run.
-	d, err := seconds(o.timeout)
+// isHTTPURL reports whether text is an http or https URL with a host.
+func isHTTPURL(text string) bool {
+	parsed, err := url.Parse(text)
+	if err != nil || parsed.Host == "" {
+		return false
+	}
+	return parsed.Scheme == "http" || parsed.Scheme == "https"
+}
+
+// timeLimit returns how long the whole action may take. The monitor action, and interactive actions
+// that do not switch the power, get at most monitorTimeout.
+func (o *options) timeLimit() time.Duration {
+	// An invalid timeout is reported by validate. A limit is still needed in that case, because Run
+	// delays the failure.
+	d, err := parseSeconds(o.timeout)
 	if err != nil || d <= 0 {
 		d = defaultTimeout
 	}
-	if o.action == "monitor" || o.byHand && !o.powers() {
+	if o.action == "monitor" || o.interactive && !o.isPowerAction() {
 		d = min(d, monitorTimeout)
 	}
 	return d
 }
 
-// powers says whether the action switches a node.
-func (o *options) powers() bool { return slices.Contains([]string{"off", "on", "reboot"}, o.action) }
+// isPowerAction reports whether the action switches the power of a node.
+func (o *options) isPowerAction() bool {
+	return slices.Contains([]string{"off", "on", "reboot"}, o.action)
+}
 
-// seconds reads a time as Pacemaker users write it: 40 or 40s.
-func seconds(text string) (time.Duration, error) {
+// parseSeconds parses a number of seconds as Pacemaker users write it, such as "40" or "40s".
+func parseSeconds(text string) (time.Duration, error) {
 	n, err := strconv.ParseFloat(strings.TrimSuffix(text, "s"), 64)
 	return time.Duration(n * float64(time.Second)), err
 }
 
-// splitURLs accepts commas and spaces between addresses, and bare host:port.
+// splitURLs splits a list of URLs at commas, spaces and tabs. It adds "http://" to a bare
+// host:port, and removes trailing slashes.
 func splitURLs(text string) []string {
 	var urls []string
 	for u := range strings.FieldsFuncSeq(text, func(r rune) bool { return r == ',' || r == ' ' || r == '\t' }) {

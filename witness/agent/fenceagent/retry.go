@@ -11,31 +11,34 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-// Pacemaker 2.1.5 asks for a power-off ten times, and calls the agent twice each time. Then it gives up, until something else
-// makes it look again: after 15 minutes, by default. An agent that fails at once is through in 20 s. So it fails late.
-// Tests do not wait.
+// These durations make the agent fail slowly. Pacemaker 2.1.5 requests a power-off ten times, and
+// calls the agent twice each time. It then gives up until something else triggers a new check,
+// which by default happens after 15 minutes. An agent that failed at once would use up all attempts
+// in 20 s. The durations are variables so that tests can shorten them.
 var (
-	// settledTime is how long the agent takes at least to report what only people can change. Twenty calls last over
-	// three minutes then, and a second fence level does not wait long.
-	settledTime = 10 * time.Second
-	// firstPause and lastPause are between two orders of which the first was not carried out.
+	// minFailureTime is the minimum time that the agent takes to report a failure that only an
+	// operator can fix. Twenty calls then last over three minutes, and a second fencing level still
+	// does not wait long.
+	minFailureTime = 10 * time.Second
+	// firstPause and maxPause are the bounds of the backoff after an unsuccessful request.
 	firstPause = time.Second
-	lastPause  = 8 * time.Second
+	maxPause   = 8 * time.Second
 )
 
-// settled are the rules whose refusal stands until somebody changes a declaration, or for minutes.
-var settled = []string{"fence.device", "fence.policy", "fence.rate", ruleDenied}
+// permanentRules lists the rules whose refusal lasts for minutes, or until an operator changes the
+// configuration. The agent does not retry after such a refusal.
+var permanentRules = []string{"fence.device", "fence.policy", "fence.rate", ruleDenied}
 
-// ruleDenied refuses what a second person did not agree to.
+// ruleDenied is the rule that refuses a request that an approver has denied.
 const ruleDenied = "approval.denied"
 
-// endedError is an order that is over, and was not carried out.
-type endedError struct {
+// unsuccessfulRequestError describes a fencing request that has finished without success.
+type unsuccessfulRequestError struct {
 	request *api.Request
-	explain string // command that shows the whole reason
+	explain string // explain is a command that shows the full reason.
 }
 
-func (e *endedError) Error() string {
+func (e *unsuccessfulRequestError) Error() string {
 	text := e.request.Message
 	switch e.request.Status {
 	case api.StatusRefused:
@@ -49,56 +52,68 @@ func (e *endedError) Error() string {
 	return text
 }
 
-// passing says whether an order that was not carried out may be in a moment: a device was busy, the vote was elsewhere,
-// another host was being powered off.
-func (e *endedError) passing() bool { return !slices.Contains(settled, e.request.Rule) }
+// isTemporary reports whether a new request may succeed soon, for example because a device was
+// busy, another partition had the quorum vote, or another host was being powered off.
+func (e *unsuccessfulRequestError) isTemporary() bool {
+	return !slices.Contains(permanentRules, e.request.Rule)
+}
 
-// power carries out off, on and reboot. It goes on trying as long as it has time and that may help.
-func (a *agent) power(ctx context.Context, v *view, h *api.Host) error {
-	var before error
-	for pause := firstPause; ; pause = retry.Backoff(pause, lastPause) {
-		err := a.carryOut(ctx, v, h)
-		var ended *endedError
-		switch {
-		case err != nil && !errors.As(err, &ended) && before != nil: // the time was over in the middle of an attempt
-			return fmt.Errorf("%w. The previous attempt also failed: %w", err, before)
-		// ended is nil after a success, too.
-		case a.byHand || ended == nil || !ended.passing():
-			return err
+// runPowerAction performs the action off, on or reboot. After a temporary refusal or failure, it
+// retries with a backoff until the context ends. An interactive call makes only one attempt.
+func (a *agent) runPowerAction(ctx context.Context, hosts *hostList, host *api.Host) error {
+	var previousErr error
+	for pause := firstPause; ; pause = retry.Backoff(pause, maxPause) {
+		err := a.attemptPowerAction(ctx, hosts, host)
+		var unsuccessful *unsuccessfulRequestError
+		isUnsuccessful := errors.As(err, &unsuccessful)
+		if err != nil && !isUnsuccessful && previousErr != nil {
+			// The retry has no result, typically because the time ran out in the middle of it.
+			return fmt.Errorf("%w. The previous attempt also failed: %w", err, previousErr)
 		}
-		before = err
-		// One pause at least. After a refusal, dry runs until the rules would agree: each
-		// real order is an entry and an event.
-		for wait := true; wait; wait = ended.request.Status == api.StatusRefused && !a.wouldAccept(ctx, v, h) {
+		shouldRetry := !a.interactive && isUnsuccessful && unsuccessful.isTemporary()
+		if !shouldRetry {
+			return err // The error is nil after a success.
+		}
+		previousErr = err
+		// Pause at least once. After a refusal, use dry runs until the rules would accept the
+		// request, because each real request adds a Raft log entry and an event.
+		for {
 			select {
 			case <-ctx.Done():
 				return err
 			case <-time.After(pause):
 			}
+			if unsuccessful.request.Status != api.StatusRefused || a.wouldAccept(ctx, hosts, host) {
+				break
+			}
 		}
-		// The next attempt judges by the present: the node may be off by now, or the vote
-		// have moved.
-		now, lost := a.look(ctx)
-		if lost != nil { // the time is over
+		// The next attempt needs the current state, because the node may be off by now, or the
+		// quorum vote may have moved.
+		current, readErr := a.readHosts(ctx)
+		if readErr != nil { // Typically the time has run out, so report the failure of the last attempt.
 			return err
 		}
-		if h, lost = a.find(now, h.Name); lost != nil {
-			return lost
+		if host, readErr = a.findHost(current, host.Name); readErr != nil {
+			return readErr
 		}
-		v = now
+		hosts = current
 	}
 }
 
-// wouldAccept says whether an order that was refused would not be now. It leaves no trace in the history.
-func (a *agent) wouldAccept(ctx context.Context, v *view, h *api.Host) bool {
+// wouldAccept uses a dry run to find out whether the witnesses would now accept a request that they
+// refused earlier. A dry run leaves no trace in the history.
+func (a *agent) wouldAccept(ctx context.Context, v *hostList, h *api.Host) bool {
 	op := a.action
 	if op == "reboot" {
 		op = "off"
 	}
-	order := a.fenceOrder(h, a.requester(v), op)
-	order.DryRun = true
+	request := a.newFenceRequest(h, a.requesterName(v), op)
+	request.DryRun = true
 	var body api.RequestStatusBody
-	err := a.client.post(ctx, "/v1/fences", order, &body)
-	// In doubt yes: the real order is judged anyway.
-	return err != nil || body.Preview == nil || body.Preview.Decision == nil || !body.Preview.Decision.Refuse
+	err := a.client.post(ctx, "/v1/fences", request, &body)
+	// If in doubt, return true. The witnesses check the real request anyway.
+	if err != nil || body.Preview == nil || body.Preview.Decision == nil {
+		return true
+	}
+	return !body.Preview.Decision.Refuse
 }

@@ -1,9 +1,12 @@
-// Package fenceagent is fence_witness, a fence agent for Pacemaker (FenceAgentAPI): it asks the witnesses to power a node off
-// or on, waits for the proof, and passes their refusal on to the side that lost the vote. It runs on the nodes, speaks to no
-// device and decides nothing.
+// Package fenceagent implements fence_witness, a fence agent for Pacemaker (see FenceAgentAPI). The
+// agent asks the witnesses to power a node off or on, and waits for the confirmation. It passes
+// their refusal on to the partition that lost the quorum vote. It runs on the cluster nodes, talks
+// to no fence device and makes no decisions.
 //
-// Start at Run, then agent.do. order.go makes all attempts of one incident one order; retry.go says what is tried again.
-// evidence.go accepts a confirmation or self-fencing instead of a power-off, and sbd.go inspects the local node.
+// Start reading at [Run], and continue with agent.runAction. request.go merges all attempts of one
+// incident into one request, and retry.go decides what is retried. evidence.go accepts an
+// operator's confirmation or self-fencing instead of a power-off, and sbd.go inspects the local
+// node.
 package fenceagent
 
 import (
@@ -16,81 +19,96 @@ import (
 	"github.com/quorate/quorate/internal/escape"
 )
 
-// The exit codes of a fence agent.
+// These are the exit codes of a fence agent.
 const (
 	exitOK   = 0
 	exitFail = 1
-	exitOff  = 2 // of status: the node is off
+	exitOff  = 2 // The status action returns exitOff if the node is confirmed off.
 )
 
 // hostname is replaced in tests.
 var hostname = os.Hostname
 
-// Run does what the command line, or without one the input, asks for, and returns the exit code.
+// Run runs the fence agent and returns its exit code. It takes the options from argv or, if argv is
+// empty, from in. The exit code is 0 for success, 1 for a failure, and 2 if the status action finds
+// that the node is confirmed off.
 func Run(ctx context.Context, version string, argv []string, in io.Reader, out, errs io.Writer) int {
-	out, errs = escape.NewWriter(out, escape.Lines), escape.NewWriter(errs, escape.Lines) // Pacemaker logs both
+	// Pacemaker logs both streams, so both are escaped.
+	out = escape.NewWriter(out, escape.Lines)
+	errs = escape.NewWriter(errs, escape.Lines)
 	fail := func(err error) int {
 		fmt.Fprintln(errs, "fence_witness:", err)
 		return exitFail
 	}
-	o := defaults()
+	opts := defaultOptions()
 	var err error
-	// The fencer never passes arguments: those would show secrets in the list of
-	// processes.
+	// Pacemaker's fencer never passes arguments, because they would expose secrets in the process
+	// list.
 	if len(argv) > 0 {
-		o.byHand = true
-		err = o.parseArgs(argv)
+		opts.interactive = true
+		err = opts.parseArgs(argv)
 	} else {
-		err = o.parseInput(in)
+		err = opts.parseInput(in)
 	}
 	if err != nil {
 		return fail(err)
 	}
-	// Before validate: these are asked for without any options.
+	// These requests come without other options, so they are handled before validation.
 	switch {
-	case o.help, o.action == "manpage":
-		fmt.Fprint(out, help())
+	case opts.help, opts.action == "manpage":
+		fmt.Fprint(out, formatHelp())
 		return exitOK
-	case o.version:
+	case opts.version:
 		fmt.Fprintln(out, version)
 		return exitOK
-	case o.action == "metadata":
-		fmt.Fprint(out, metadata())
+	case opts.action == "metadata":
+		fmt.Fprint(out, formatMetadata())
 		return exitOK
 	}
-	// Counted from here, so that a failure that took long by itself is not delayed again.
-	slow := time.After(min(settledTime, o.budget()))
-	late := func(err error) int {
-		if o.powers() && !o.byHand {
-			select { // or Pacemaker has spent its attempts before anybody can mend what is wrong
-			case <-slow:
+	// The timer starts here, so that a failure that was slow anyway is not delayed further.
+	minTimeElapsed := time.After(min(minFailureTime, opts.timeLimit()))
+	failAfterDelay := func(err error) int {
+		if opts.isPowerAction() && !opts.interactive {
+			// Without this delay, Pacemaker would use up its attempts before an operator can fix
+			// the problem.
+			select {
+			case <-minTimeElapsed:
 			case <-ctx.Done():
 			}
 		}
 		return fail(err)
 	}
-	if err := o.validate(); err != nil {
-		return late(err)
+	if err := opts.validate(); err != nil {
+		return failAfterDelay(err)
 	}
-	// Without the network: a device may be configured while the witnesses are away.
-	if o.action == "validate-all" {
+	// This action does not use the network, so that a device can be configured while the witnesses
+	// are unreachable.
+	if opts.action == "validate-all" {
 		return exitOK
 	}
-	c, err := newClient(o)
+	c, err := newClient(opts)
 	if err != nil {
-		return late(err)
+		return failAfterDelay(err)
 	}
-	a := agent{options: o, client: c, out: out, errs: errs, now: time.Now, node: "an unknown host", tried: map[string]int{}}
-	// The fencer does not say on which node it runs, and the witnesses ask on whose side
-	// that is.
+	a := agent{
+		options:     opts,
+		client:      c,
+		out:         out,
+		errOut:      errs,
+		now:         time.Now,
+		localName:   "an unknown host",
+		nextAttempt: map[string]int{},
+	}
+	// The witnesses need to know which partition a request comes from, and the fencer does not pass
+	// the name of the node on which it runs.
 	if node, err := hostname(); err == nil {
-		a.node = node
+		a.localName = node
 	}
-	within, cancel := context.WithTimeout(ctx, o.budget())
+	actionCtx, cancel := context.WithTimeout(ctx, opts.timeLimit())
 	defer cancel()
-	code, err := a.do(within)
+	code, err := a.runAction(actionCtx)
 	if err != nil {
-		return late(err)
+		return failAfterDelay(err)
 	}
 	return code
 }

@@ -22,14 +22,15 @@ const inspectTime = 5 * time.Second
 
 // localNode is the cluster node on which the agent runs.
 type localNode struct {
-	root string // prefix of /proc, /sys and /etc
+	root string // root is the prefix of /proc, /sys and /etc.
 	run  func(ctx context.Context, argv ...string) (string, error)
 }
 
 // thisNode is replaced in tests.
 var thisNode = localNode{root: "/", run: runTool}
 
-// runTool runs a program of corosync or Pacemaker. The fencer starts agents without a PATH.
+// runTool runs a corosync or Pacemaker program from /usr/sbin and returns its standard output. It
+// uses an absolute path because Pacemaker's fencer starts agents without a PATH.
 func runTool(ctx context.Context, argv ...string) (string, error) {
 	out, err := exec.CommandContext(ctx, filepath.Join("/usr/sbin", argv[0]), argv[1:]...).Output()
 	if err != nil {
@@ -38,13 +39,16 @@ func runTool(ctx context.Context, argv ...string) (string, error) {
 	return string(out), nil
 }
 
-func (n localNode) read(path ...string) string {
-	raw, _ := os.ReadFile(filepath.Join(n.root, filepath.Join(path...))) // a missing file reads as empty
+// readFile returns the content of a file below the node's root, without surrounding white space.
+func (n localNode) readFile(path ...string) string {
+	raw, _ := os.ReadFile(filepath.Join(n.root, filepath.Join(path...))) // A missing file reads as empty.
 	return strings.TrimSpace(string(raw))
 }
 
-// inspectSBD finds out whether this node resets itself when it loses quorum. It reads the running
-// processes, the kernel and the running cluster, because configuration files may be newer than those.
+// inspectSBD finds out whether the SBD watchdog daemon resets this node when the node loses quorum.
+// It returns the timeouts that limit the time until the reset, or a status whose Problem explains
+// why a reset is not certain. It inspects the running processes, the kernel and the running
+// cluster, because configuration files may contain changes that are not in effect yet.
 func (n localNode) inspectSBD(ctx context.Context) api.SBDStatus {
 	ctx, cancel := context.WithTimeout(ctx, inspectTime)
 	defer cancel()
@@ -65,14 +69,14 @@ func (n localNode) inspectSBD(ctx context.Context) api.SBDStatus {
 // sbdProcesses returns the process IDs of sbd by their titles, such as "inquisitor".
 func (n localNode) sbdProcesses() map[string]string {
 	found := map[string]string{}
-	entries, _ := os.ReadDir(filepath.Join(n.root, "proc")) // without /proc, sbd counts as not running
+	entries, _ := os.ReadDir(filepath.Join(n.root, "proc")) // Without /proc, sbd counts as not running.
 	for _, e := range entries {
 		// Any user can choose a process title, so the executable must be sbd too.
 		program, _ := os.Readlink(filepath.Join(n.root, "proc", e.Name(), "exe"))
 		if !strings.HasPrefix(program, "/usr/sbin/sbd") {
 			continue
 		}
-		title, _, _ := strings.Cut(n.read("proc", e.Name(), "cmdline"), "\x00")
+		title, _, _ := strings.Cut(n.readFile("proc", e.Name(), "cmdline"), "\x00")
 		if role, ok := strings.CutPrefix(title, "sbd: "); ok {
 			found[strings.TrimSpace(role)] = e.Name()
 		}
@@ -88,9 +92,9 @@ var (
 
 // openWatchdog returns the name in sysfs of the watchdog that a process has open, or "".
 func (n localNode) openWatchdog(pid string) string {
-	files, _ := filepath.Glob(filepath.Join(n.root, "proc", pid, "fd", "*")) // the pattern is valid
+	files, _ := filepath.Glob(filepath.Join(n.root, "proc", pid, "fd", "*")) // The pattern is valid.
 	for _, file := range files {
-		target, _ := os.Readlink(file) // a file that was closed meanwhile does not match
+		target, _ := os.Readlink(file) // A file that was closed in the meantime does not match.
 		switch match := watchdogPath.FindStringSubmatch(target); {
 		case match == nil:
 		case match[1] == "":
@@ -102,16 +106,20 @@ func (n localNode) openWatchdog(pid string) string {
 	return ""
 }
 
+// inspectWatchdog checks that sbd runs without a shared disk, watches Pacemaker and corosync, and
+// has an active watchdog that is not softdog. It stores the watchdog's timeout in status. An error
+// explains why the node might keep running after it has lost quorum.
 func (n localNode) inspectWatchdog(status *api.SBDStatus) error {
 	processes := n.sbdProcesses()
-	config := n.read("etc/default/sbd") + "\n" + n.read("etc/sysconfig/sbd")
+	config := n.readFile("etc/default/sbd") + "\n" + n.readFile("etc/sysconfig/sbd")
 	switch {
 	case processes["inquisitor"] == "":
 		return errors.New("sbd is not running")
 	case processes["watcher: Pacemaker"] == "" || processes["watcher: Cluster"] == "":
 		return errors.New("sbd does not watch Pacemaker and corosync. Set SBD_PACEMAKER=yes")
 	case len(processes) > 3 || sbdDisk.MatchString(config):
-		return errors.New("sbd uses a shared disk. A node that loses quorum is not reset as long as it reaches the disk")
+		return errors.New("sbd uses a shared disk. " +
+			"A node that loses quorum is not reset as long as it reaches the disk")
 	case sbdDebugMode.MatchString(config):
 		return errors.New("sbd runs in debug mode. Remove -Z from SBD_OPTS")
 	}
@@ -119,14 +127,14 @@ func (n localNode) inspectWatchdog(status *api.SBDStatus) error {
 	if name == "" {
 		return errors.New("sbd has no watchdog device open. Set SBD_WATCHDOG_DEV")
 	}
-	timeout, err := strconv.ParseUint(n.read("sys/class/watchdog", name, "timeout"), 10, 16)
+	timeout, err := strconv.ParseUint(n.readFile("sys/class/watchdog", name, "timeout"), 10, 16)
 	switch {
-	case err != nil || n.read("sys/class/watchdog", name, "state") != "active":
+	case err != nil || n.readFile("sys/class/watchdog", name, "state") != "active":
 		return fmt.Errorf("the kernel does not report the watchdog %s as active in /sys/class/watchdog", name)
-	case n.read("sys/class/watchdog", name, "identity") == "Software Watchdog":
+	case n.readFile("sys/class/watchdog", name, "identity") == "Software Watchdog":
 		return errors.New("sbd uses softdog, which cannot reset a hung kernel. Use a hardware or hypervisor watchdog")
 	}
-	status.WatchdogTimeout = milliseconds(uint32(timeout) * 1000)
+	status.WatchdogTimeout = fromMilliseconds(uint32(timeout) * 1000)
 	return nil
 }
 
@@ -136,6 +144,8 @@ const defaultSyncTimeout = 30_000
 // cmapLine matches a line of corosync-cmapctl, such as "quorum.two_node (u8) = 1".
 var cmapLine = regexp.MustCompile(`(?m)^(\S+) \(\w+\) = (.*)$`)
 
+// inspectCorosync checks that corosync uses a quorum device, and has no option that lets a node
+// keep quorum without the witnesses. It stores corosync's membership and sync timeouts in status.
 func (n localNode) inspectCorosync(ctx context.Context, status *api.SBDStatus) error {
 	out, err := n.run(ctx, "corosync-cmapctl", "quorum.", "runtime.config.totem.")
 	if err != nil {
@@ -146,7 +156,7 @@ func (n localNode) inspectCorosync(ctx context.Context, status *api.SBDStatus) e
 		values[match[1]] = match[2]
 	}
 	number := func(key string) uint32 {
-		value, _ := strconv.ParseUint(values[key], 10, 31) // an unset key counts as 0
+		value, _ := strconv.ParseUint(values[key], 10, 31) // An unset key counts as 0.
 		return uint32(value)
 	}
 	for _, option := range []string{"two_node", "last_man_standing", "auto_tie_breaker"} {
@@ -157,15 +167,19 @@ func (n localNode) inspectCorosync(ctx context.Context, status *api.SBDStatus) e
 	if values["quorum.device.model"] != "net" {
 		return errors.New("corosync has no quorum device")
 	}
-	status.MembershipTimeout = milliseconds(number("runtime.config.totem.token") + number("runtime.config.totem.consensus"))
-	status.SyncTimeout = milliseconds(defaultSyncTimeout)
+	status.MembershipTimeout = fromMilliseconds(
+		number("runtime.config.totem.token") + number("runtime.config.totem.consensus"),
+	)
+	status.SyncTimeout = fromMilliseconds(defaultSyncTimeout)
 	if configured := number("quorum.device.sync_timeout"); configured != 0 {
-		status.SyncTimeout = milliseconds(configured)
+		status.SyncTimeout = fromMilliseconds(configured)
 	}
 	return nil
 }
 
-// inspectPacemaker checks every value of the cluster properties, whichever rule selects it.
+// inspectPacemaker returns an error if a cluster property would let resources run on a node that
+// has lost quorum or is not yet fenced. A property can have several values that Pacemaker rules
+// select from, so every value is checked.
 func (n localNode) inspectPacemaker(ctx context.Context) error {
 	out, err := n.run(ctx, "cibadmin", "--query", "--scope", "crm_config")
 	if err != nil {
@@ -185,7 +199,9 @@ func (n localNode) inspectPacemaker(ctx context.Context) error {
 		enabled := slices.Contains([]string{"true", "on", "yes", "y", "1"}, value)
 		switch {
 		case p.Name == "no-quorum-policy" && value == "ignore":
-			return errors.New("no-quorum-policy is ignore, so a node that was reset can start resources again without quorum")
+			return errors.New(
+				"no-quorum-policy is ignore, so a node that was reset can start resources again without quorum",
+			)
 		case p.Name == "maintenance-mode" && enabled:
 			return errors.New("maintenance-mode is on, so Pacemaker can shut down while its resources keep running")
 		case (p.Name == "stonith-enabled" || p.Name == "fencing-enabled") && !enabled:
@@ -195,4 +211,6 @@ func (n localNode) inspectPacemaker(ctx context.Context) error {
 	return nil
 }
 
-func milliseconds(n uint32) api.Duration { return api.Duration(time.Duration(n) * time.Millisecond) }
+func fromMilliseconds(n uint32) api.Duration {
+	return api.Duration(time.Duration(n) * time.Millisecond)
+}

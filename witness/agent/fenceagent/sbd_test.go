@@ -28,7 +28,7 @@ var armedNode = map[string]string{
 	"etc/default/sbd":                      "#SBD_DEVICE=\"/dev/sda1\"\nSBD_OPTS=\n",
 	"sys/class/watchdog/watchdog0/state":   "active\n",
 	"sys/class/watchdog/watchdog0/timeout": "20\n",
-	"cibadmin":                             property("no-quorum-policy", "stop"),
+	"cibadmin":                             propertyXML("no-quorum-policy", "stop"),
 	"corosync-cmapctl":                     armedCmap,
 }
 
@@ -38,7 +38,7 @@ runtime.config.totem.consensus (u32) = 3600
 runtime.config.totem.token (u32) = 3000
 `
 
-func property(name, value string) string {
+func propertyXML(name, value string) string {
 	return `<crm_config><cluster_property_set><nvpair name="` + name + `" value="` + value +
 		`"/></cluster_property_set></crm_config>`
 }
@@ -61,27 +61,34 @@ func nodeWith(t *testing.T, changes map[string]string) localNode {
 }
 
 func TestInspectSBD(t *testing.T) {
-	want := api.SBDStatus{WatchdogTimeout: milliseconds(20_000), SyncTimeout: milliseconds(15_000), MembershipTimeout: milliseconds(6600)}
+	want := api.SBDStatus{
+		WatchdogTimeout:   fromMilliseconds(20_000),
+		SyncTimeout:       fromMilliseconds(15_000),
+		MembershipTimeout: fromMilliseconds(6600),
+	}
 	if got := nodeWith(t, nil).inspectSBD(t.Context()); got != want {
 		t.Errorf("an armed node: %+v", got)
 	}
 	for problem, changes := range map[string]map[string]string{
 		"sbd is not running": {"proc/7/exe": "->/tmp/impostor"},
 		"SBD_PACEMAKER":      {"proc/8/cmdline": ""},
-		"shared disk":        {"proc/10/exe": "->/usr/sbin/sbd", "proc/10/cmdline": "sbd: watcher: /dev/sda1 - slot: 0"},
-		"reaches the disk":   {"etc/default/sbd": `SBD_DEVICE="/dev/sda1"`},
-		"debug mode":         {"etc/default/sbd": `SBD_OPTS="-v -ZZ"`},
-		"SBD_WATCHDOG_DEV":   {"proc/7/fd/4": "->/dev/null"},
-		"watchdog1 as":       {"proc/7/fd/4": "->/dev/watchdog1"},
-		"watchdog0 as":       {"sys/class/watchdog/watchdog0/state": "inactive"},
-		"softdog":            {"sys/class/watchdog/watchdog0/identity": "Software Watchdog"},
-		"two_node":           {"corosync-cmapctl": armedCmap + "quorum.two_node (u8) = 1\n"},
-		"last_man_standing":  {"corosync-cmapctl": armedCmap + "quorum.last_man_standing (u8) = 1\n"},
-		"no quorum device":   {"corosync-cmapctl": ""},
-		"no-quorum-policy":   {"cibadmin": property("no-quorum-policy", "ignore")},
-		"maintenance-mode":   {"cibadmin": property("maintenance-mode", "TRUE")},
-		"stonith-enabled":    {"cibadmin": property("stonith-enabled", "false")},
-		"cannot be read":     {"cibadmin": ""},
+		"shared disk": {
+			"proc/10/exe":     "->/usr/sbin/sbd",
+			"proc/10/cmdline": "sbd: watcher: /dev/sda1 - slot: 0",
+		},
+		"reaches the disk":  {"etc/default/sbd": `SBD_DEVICE="/dev/sda1"`},
+		"debug mode":        {"etc/default/sbd": `SBD_OPTS="-v -ZZ"`},
+		"SBD_WATCHDOG_DEV":  {"proc/7/fd/4": "->/dev/null"},
+		"watchdog1 as":      {"proc/7/fd/4": "->/dev/watchdog1"},
+		"watchdog0 as":      {"sys/class/watchdog/watchdog0/state": "inactive"},
+		"softdog":           {"sys/class/watchdog/watchdog0/identity": "Software Watchdog"},
+		"two_node":          {"corosync-cmapctl": armedCmap + "quorum.two_node (u8) = 1\n"},
+		"last_man_standing": {"corosync-cmapctl": armedCmap + "quorum.last_man_standing (u8) = 1\n"},
+		"no quorum device":  {"corosync-cmapctl": ""},
+		"no-quorum-policy":  {"cibadmin": propertyXML("no-quorum-policy", "ignore")},
+		"maintenance-mode":  {"cibadmin": propertyXML("maintenance-mode", "TRUE")},
+		"stonith-enabled":   {"cibadmin": propertyXML("stonith-enabled", "false")},
+		"cannot be read":    {"cibadmin": ""},
 	} {
 		must.Contain(t, nodeWith(t, changes).inspectSBD(t.Context()).Problem, problem)
 	}
@@ -108,11 +115,12 @@ func TestSelfFencingReleasesPacemaker(t *testing.T) {
 			must.Contain(t, p.startAgent("action=monitor\ncluster=pair")(), "exit 0", "SBD resets n1 within")
 			p.loseNode1()
 			runOn(t, "n2", nodeWith(t, nil))
-			must.Contain(t, p.startAgent("timeout=0.3\naction=reboot\nplug=n1")(), "exit 1", "Self-fencing by SBD is not confirmed yet")
+			must.Contain(t, p.startAgent("timeout=0.3\naction=reboot\nplug=n1")(), "exit 1",
+				"Self-fencing by SBD is not confirmed yet")
 
 			before := p.mem.State().Index
 			wait := p.startAgent("action=reboot\nplug=n1")
-			p.await("a request", func() bool { return p.mem.State().Index > before })
+			p.waitUntil("a request", func() bool { return p.mem.State().Index > before })
 			p.mem.Advance(time.Minute)
 			p.mem.Do(t, entry.Noop{})
 			must.Contain(t, wait(), "exit 0", "n1 is already fenced (evidence: self-fenced)")
