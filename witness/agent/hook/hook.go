@@ -1,4 +1,5 @@
-// Package hook runs the commands of operators: the hooks of a lease, and the verbs of the script driver.
+// Package hook runs commands that operators have configured: the hooks of a lease, and the commands
+// of the script driver.
 package hook
 
 import (
@@ -23,13 +24,15 @@ import (
 	"github.com/quorate/quorate/witness/agent/driver"
 )
 
-// Scope is on whose behalf commands run.
+// Scope describes the cluster member and the lease for which commands run.
 type Scope struct {
-	Member string // on this machine
+	Member string // Member is the name of the member on this machine.
 	Holder driver.Holder
-	More   []string `json:",omitempty"` // variables of the environment, each NAME=value
-	// Watch, if not nil, is given the process group of a command before that may begin, and 0 after its end. So the guard can
-	// end a command that would open the service after the lease, even if the agent is stopped.
+	More   []string `json:",omitempty"` // More holds additional environment variables, each as NAME=value.
+	// Watch, if not nil, is called with the process group ID of a command before the command may
+	// start, and with 0 after it has exited. If the first call fails, the command does not run.
+	// This lets the self-fencing process kill a command that would open the service after the lease
+	// has expired, even if the agent is stopped.
 	Watch func(ctx context.Context, group int) error `json:"-"`
 }
 
@@ -40,30 +43,38 @@ func WithScope(ctx context.Context, s Scope) context.Context {
 	return context.WithValue(ctx, scopeKey{}, s)
 }
 
-// Env is the scope as variables of the environment. docs/guides/custom-services.md lists them.
+// Env returns the scope as environment variables. docs/guides/custom-services.md lists them.
 func (s Scope) Env() []string {
-	h, port := s.Holder, ""
+	h := s.Holder
+	port := ""
 	if h.Port != 0 {
 		port = strconv.Itoa(int(h.Port))
 	}
 	return append([]string{
-		"QUORATE_LEASE=" + h.Lease, "QUORATE_MEMBER=" + s.Member, "QUORATE_EPOCH=" + strconv.FormatUint(h.Epoch, 10), "QUORATE_EPOCH_TOKEN=" + h.Token,
-		"QUORATE_PRIMARY=" + h.Member, "QUORATE_PRIMARY_ADDRESS=" + h.Address, "QUORATE_PRIMARY_PORT=" + port,
+		"QUORATE_LEASE=" + h.Lease,
+		"QUORATE_MEMBER=" + s.Member,
+		"QUORATE_EPOCH=" + strconv.FormatUint(h.Epoch, 10),
+		"QUORATE_EPOCH_TOKEN=" + h.Token,
+		"QUORATE_PRIMARY=" + h.Member,
+		"QUORATE_PRIMARY_ADDRESS=" + h.Address,
+		"QUORATE_PRIMARY_PORT=" + port,
 	}, s.More...)
 }
 
-// ExitError is a command that ended by itself, but not with 0.
+// ExitError reports that a command exited with a code other than 0. A command that was killed by a
+// signal does not cause an ExitError.
 type ExitError struct {
 	Code   int
-	Stderr string // the end of its standard error
+	Stderr string // Stderr is the end of the command's standard error.
 }
 
-// Error has the code, and what the command said.
+// Error returns the exit code and the end of the command's standard error.
 func (e *ExitError) Error() string {
 	return strings.TrimSuffix(fmt.Sprintf("exit code %d: %s", e.Code, e.Stderr), ": ")
 }
 
-// ExitCode returns the exit code that an error of [Run] stands for: 0 for nil, -1 if the command did not end by itself.
+// ExitCode returns the exit code for an error from [Run]. It returns 0 for nil, and -1 if the
+// command could not start or was killed.
 func ExitCode(err error) int {
 	if e, ok := errors.AsType[*ExitError](err); ok {
 		return e.Code
@@ -73,7 +84,7 @@ func ExitCode(err error) int {
 	return 0
 }
 
-// RunShell runs a line with /bin/sh. An empty one succeeds.
+// RunShell runs a command line with /bin/sh. An empty line succeeds without running anything.
 func RunShell(ctx context.Context, line string) error {
 	if line == "" {
 		return nil
@@ -82,25 +93,34 @@ func RunShell(ctx context.Context, line string) error {
 	return err
 }
 
-// Run runs a command in a process group of its own and returns its standard output. When the context ends the group is killed.
-// What a command leaves running when it ends by itself stays: that may be the service.
-func Run(ctx context.Context, argv ...string) (string, error) { return capture(ctx, 64<<10, argv) }
-
-// Output is Run for a program whose output is needed whole, and not only its last 64 KiB.
-func Output(ctx context.Context, argv ...string) (string, error) {
-	return capture(ctx, math.MaxInt64, argv)
+// Run runs a command in its own process group, and returns the last 64 KiB of its standard output.
+// It returns an [*ExitError] if the command exits with a code other than 0. If the context ends
+// first, the whole group is killed. If the command exits normally, the processes that it started
+// keep running, because they may be the service.
+func Run(ctx context.Context, argv ...string) (string, error) {
+	return runAndCapture(ctx, 64<<10, argv)
 }
 
-func capture(ctx context.Context, most int64, argv []string) (string, error) {
+// Output is like [Run], but returns the complete standard output.
+func Output(ctx context.Context, argv ...string) (string, error) {
+	return runAndCapture(ctx, math.MaxInt64, argv)
+}
+
+// runAndCapture runs a command in the scope of the context, and returns the last maxOutput bytes of
+// its standard output.
+func runAndCapture(ctx context.Context, maxOutput int64, argv []string) (string, error) {
 	scope, _ := ctx.Value(scopeKey{}).(Scope)
 	if scope.Watch != nil {
+		// This shell waits for a line on standard input before it executes the command, so that
+		// runWatched can register the process group first.
 		argv = append([]string{"/bin/sh", "-c", `read -r _ && exec "$@" </dev/null`, "gate"}, argv...)
 	}
 	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
 	cmd.Env = append(os.Environ(), scope.Env()...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
-	// No pipes: a daemon that inherits one would keep us waiting, or die of SIGPIPE once we have closed it.
+	// The output goes to in-memory files instead of pipes. A daemon that inherited a pipe would
+	// keep this function waiting, or would die of SIGPIPE after the pipe was closed.
 	var files [2]*os.File
 	for i := range files {
 		fd, err := unix.MemfdCreate("hook", unix.MFD_CLOEXEC)
@@ -110,63 +130,76 @@ func capture(ctx context.Context, most int64, argv []string) (string, error) {
 		files[i] = os.NewFile(uintptr(fd), "hook")
 		defer files[i].Close()
 	}
-	cmd.Stdout, cmd.Stderr = files[0], files[1]
-	err := run(ctx, cmd, scope)
-	out := tail(files[0], most)
-	exit, ended := errors.AsType[*exec.ExitError](err)
+	cmd.Stdout = files[0]
+	cmd.Stderr = files[1]
+	err := runWatched(ctx, cmd, scope)
+	out := readTail(files[0], maxOutput)
+	exit, isExitError := errors.AsType[*exec.ExitError](err)
 	switch {
-	case ended && exit.Exited():
-		err = &ExitError{exit.ExitCode(), escape.Line(strings.TrimSpace(tail(files[1], 300)))}
+	case isExitError && exit.Exited():
+		err = &ExitError{exit.ExitCode(), escape.Line(strings.TrimSpace(readTail(files[1], 300)))}
 	case err != nil && ctx.Err() != nil:
 		err = fmt.Errorf("the command did not finish in time: %w", ctx.Err())
 	}
 	return out, err
 }
 
-func run(ctx context.Context, cmd *exec.Cmd, scope Scope) error {
+// runWatched runs cmd and waits for it to exit. If the scope has a Watch function, cmd is the shell
+// wrapper from runAndCapture, and the real command starts only after Watch has accepted its process
+// group. No command can therefore run without Watch knowing how to kill it.
+func runWatched(ctx context.Context, cmd *exec.Cmd, scope Scope) error {
 	if scope.Watch == nil {
 		return cmd.Run()
 	}
-	gate, err := cmd.StdinPipe()
+	startSignal, err := cmd.StdinPipe()
 	if err != nil {
 		return err
 	}
 	if err := cmd.Start(); err != nil {
 		return err
 	}
-	refused := scope.Watch(ctx, cmd.Process.Pid)
-	if refused == nil {
-		_, refused = io.WriteString(gate, "\n")
+	startErr := scope.Watch(ctx, cmd.Process.Pid)
+	if startErr == nil {
+		_, startErr = io.WriteString(startSignal, "\n")
 	}
-	_ = gate.Close()
-	if err = cmd.Wait(); err != nil && ctx.Err() != nil { // for as long as it takes: the guard has the deadline
+	_ = startSignal.Close()
+	err = cmd.Wait()
+	if err != nil && ctx.Err() != nil {
+		// The group was killed. This wait has no limit, because the self-fencing process enforces
+		// the deadline.
 		_ = WaitForGroupExit(context.Background(), cmd.Process.Pid)
 	}
 	_ = scope.Watch(context.WithoutCancel(ctx), 0)
-	if refused != nil {
-		return refused
+	if startErr != nil {
+		return startErr
 	}
 	return err
 }
 
-// WaitForGroupExit waits until a process group that was killed has nothing but zombies: a mount, say, goes on inside the kernel.
+// WaitForGroupExit waits until a killed process group contains nothing but zombies, and returns an
+// error if the context ends first. The wait is needed because a system call, such as mount, can
+// continue in the kernel after the kill.
 func WaitForGroupExit(ctx context.Context, group int) error {
-	member := func(file string) bool {
+	isLiveMember := func(file string) bool {
 		raw, _ := os.ReadFile(file)
-		f := bytes.Fields(raw[bytes.LastIndexByte(raw, ')')+1:])
-		return len(f) > 2 && string(f[0]) != "Z" && string(f[2]) == strconv.Itoa(group)
+		// In /proc/PID/stat, the state, the parent and the process group follow the command name.
+		fields := bytes.Fields(raw[bytes.LastIndexByte(raw, ')')+1:])
+		return len(fields) > 2 && string(fields[0]) != "Z" && string(fields[2]) == strconv.Itoa(group)
 	}
 	for ; !errors.Is(syscall.Kill(-group, 0), syscall.ESRCH); time.Sleep(10 * time.Millisecond) {
-		if files, _ := filepath.Glob("/proc/[0-9]*/stat"); !slices.ContainsFunc(files, member) {
+		files, _ := filepath.Glob("/proc/[0-9]*/stat")
+		if !slices.ContainsFunc(files, isLiveMember) {
 			break
-		} else if ctx.Err() != nil {
+		}
+		if ctx.Err() != nil {
 			return fmt.Errorf("a hook or script (process group %d) was killed but has not exited", group)
 		}
 	}
 	return nil
 }
 
-func tail(f *os.File, n int64) string {
+// readTail returns the last n bytes of a file, or "" if the file cannot be read.
+func readTail(f *os.File, n int64) string {
 	info, err := f.Stat()
 	if err != nil {
 		return ""
