@@ -12,91 +12,116 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-// A program with many leases, such as shards, asks for all of them in one request: one each would cost the witnesses several
-// times as much, and a connection each.
+// A program with many leases, such as one for each shard, combines their calls into one batch
+// request. Separate requests would cost the witnesses several times as much, and would need one
+// connection each.
 const (
+	// gatherTime is how long a batch collects calls before it is sent.
 	gatherTime = 10 * time.Millisecond
-	batchBytes = 40 << 10              // what a witness takes of a connection, whatever others hold
-	perCall    = 10 * time.Millisecond // that a witness gets before the next one is asked, too
+	// maxBatchBytes is the request size that a witness accepts on one connection, regardless of
+	// what other connections use.
+	maxBatchBytes = 40 << 10
+	// hedgeDelayPerCall is the time that a witness gets for each call in a batch before the next
+	// witness is queried too.
+	hedgeDelayPerCall = 10 * time.Millisecond
 )
 
+// batcher detects whether a client uses several leases, and holds the batch that is being
+// collected.
 type batcher struct {
-	mu    sync.Mutex
-	first string    // lease that was asked about
-	since time.Time // when another one was; zero while there is only one
-	next  *batch    // that still takes calls
+	mu            sync.Mutex
+	firstLease    string    // firstLease is the lease of the client's first call.
+	batchingSince time.Time // batchingSince is when a second lease was first used. It is zero until then.
+	pending       *batch    // pending is the batch that still accepts calls, or nil.
 }
 
-// batch is one request. answers and err may be read once done is closed.
+// batch is one request that carries several calls. results and err may be read after done is
+// closed.
 type batch struct {
 	calls   []json.RawMessage
 	bytes   int
 	done    chan struct{}
-	answers []api.BatchResult
+	results []api.BatchResult
 	err     error
 }
 
-// many says whether this client has several leases, and since when.
-func (b *batcher) many(name string) (time.Time, bool) {
+// recordLease records a call for the named lease. It returns the time at which the client first
+// used a second lease, and whether it has done so.
+func (b *batcher) recordLease(name string) (time.Time, bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.first == "" {
-		b.first = name
-	} else if name != b.first && b.since.IsZero() {
-		b.since = time.Now()
+	if b.firstLease == "" {
+		b.firstLease = name
+	} else if name != b.firstLease && b.batchingSince.IsZero() {
+		b.batchingSince = time.Now()
 	}
-	return b.since, !b.since.IsZero()
+	return b.batchingSince, !b.batchingSince.IsZero()
 }
 
-// together makes a call with the others of this moment. It shortens the pause so that those of one ttl fall into step.
-func (c *Client) together(ctx context.Context, since time.Time, call api.BatchCall) (api.LeaseResponse, error) {
+// callInBatch adds a call to the pending batch, or starts a new batch if there is none with enough
+// space, and waits for the call's result.
+//
+// It shortens NextCallIn in the response so that the next call falls on a multiple of that
+// interval, counted from since. Leases with the same TTL therefore make their next calls at the
+// same time, and share a batch.
+func (c *Client) callInBatch(ctx context.Context, since time.Time, call api.BatchCall) (api.LeaseResponse, error) {
 	sent := time.Now()
 	raw, err := json.Marshal(call)
 	if err != nil {
 		return api.LeaseResponse{}, err
 	}
 	c.batcher.mu.Lock()
-	b := c.batcher.next
-	if b == nil || len(b.calls) == api.MaxBatch || b.bytes+len(raw) > batchBytes {
-		b = &batch{done: make(chan struct{})}
-		c.batcher.next = b
-		time.AfterFunc(gatherTime, func() { c.send(b) })
+	current := c.batcher.pending
+	if current == nil || len(current.calls) == api.MaxBatch || current.bytes+len(raw) > maxBatchBytes {
+		current = &batch{done: make(chan struct{})}
+		c.batcher.pending = current
+		time.AfterFunc(gatherTime, func() { c.sendBatch(current) })
 	}
-	i := len(b.calls)
-	b.calls, b.bytes = append(b.calls, raw), b.bytes+len(raw)
+	index := len(current.calls)
+	current.calls = append(current.calls, raw)
+	current.bytes += len(raw)
 	c.batcher.mu.Unlock()
 	select {
-	case <-b.done:
+	case <-current.done:
 	case <-ctx.Done():
 		return api.LeaseResponse{}, ctx.Err()
 	}
+	var result api.BatchResult
+	if index < len(current.results) {
+		result = current.results[index]
+	}
 	switch {
-	case b.err != nil:
-		return api.LeaseResponse{}, b.err
-	case i < len(b.answers) && b.answers[i].Error != nil:
-		e := b.answers[i].Error
+	case current.err != nil:
+		return api.LeaseResponse{}, current.err
+	case result.Error != nil:
+		e := result.Error
 		return api.LeaseResponse{}, &api.Error{Code: e.Code, Rule: e.Rule, Message: e.Message}
-	case i >= len(b.answers) || b.answers[i].Response == nil || b.answers[i].Response.Lease != call.Lease:
-		return api.LeaseResponse{}, fmt.Errorf("the response does not mention the requested lease %s. Check that the URL points to a witness", call.Lease)
+	case result.Response == nil || result.Response.Lease != call.Lease:
+		return api.LeaseResponse{}, fmt.Errorf("the response does not mention the requested lease %s. "+
+			"Check that the URL points to a witness", call.Lease)
 	}
-	a := *b.answers[i].Response
-	if pause := time.Duration(a.NextCallIn * float64(time.Second)); pause > 0 {
-		a.NextCallIn = (pause - sent.Sub(since)%pause).Seconds()
+	response := *result.Response
+	if pause := time.Duration(response.NextCallIn * float64(time.Second)); pause > 0 {
+		response.NextCallIn = (pause - sent.Sub(since)%pause).Seconds()
 	}
-	return a, nil
+	return response, nil
 }
 
-func (c *Client) send(b *batch) {
+// sendBatch closes a batch to further calls, sends it, stores the results and wakes the waiting
+// callers.
+func (c *Client) sendBatch(b *batch) {
 	defer close(b.done)
 	c.batcher.mu.Lock()
-	if c.batcher.next == b {
-		c.batcher.next = nil
+	if c.batcher.pending == b {
+		c.batcher.pending = nil
 	}
 	c.batcher.mu.Unlock()
 	var out api.BatchResponse
 	raw, _ := json.Marshal(map[string]any{"calls": b.calls})
-	if raw, b.err = c.witnesses.DoHedgedWithBackoff(http.MethodPost, "/v1/leases/renew", raw, time.Duration(len(b.calls))*perCall); b.err == nil {
+	hedgeAllowance := time.Duration(len(b.calls)) * hedgeDelayPerCall
+	raw, b.err = c.witnesses.DoHedgedWithBackoff(http.MethodPost, "/v1/leases/renew", raw, hedgeAllowance)
+	if b.err == nil {
 		b.err = json.Unmarshal(escape.JSONStrings(raw), &out)
 	}
-	b.answers = out.Results
+	b.results = out.Results
 }

@@ -17,36 +17,56 @@ import (
 	"github.com/quorate/quorate/witness/client"
 )
 
-// hedge is how long a witness may think before the next one is asked too: a small part of the shortest lease.
-const hedge = 200 * time.Millisecond
+// hedgeDelay is how long the client waits for one witness before it also queries the next. It is a
+// small fraction of the shortest lease.
+const hedgeDelay = 200 * time.Millisecond
 
-// Config says where the witnesses are, and who asks.
+// Config holds the addresses of the witnesses and the credentials of the client.
 type Config struct {
-	Witnesses       []string `yaml:"witnesses"` // URLs
+	Witnesses       []string `yaml:"witnesses"` // Witnesses lists the URLs of the witnesses.
 	client.Identity `yaml:",inline"`
 
-	Dial func(ctx context.Context, network, address string) (net.Conn, error) `yaml:"-" json:"-"` // nil = from this machine
+	// Dial opens a connection to a witness. If it is nil, the client connects directly from this
+	// machine.
+	Dial func(ctx context.Context, network, address string) (net.Conn, error) `yaml:"-" json:"-"`
 }
 
-// Client asks the witness that answered last, and the others if that one is slow. It may be used by many at once.
+// Client calls the lease API. It queries the witness that responded last, and the others if that
+// one is slow. It is safe for concurrent use.
 type Client struct {
 	witnesses *client.Client
 	batcher   batcher
 }
 
-// New reads the files of the configuration, and returns all its faults at once. It calls nobody.
+// New returns a client. It reads the files that the configuration names, and returns all
+// configuration errors at once. It does not contact a witness.
 func New(c Config) (*Client, error) {
-	w, err := client.New(c.Witnesses, c.Identity, client.Options{HedgeDelay: hedge, RetryInterval: 2 * hedge, KeepAlive: true, Dial: c.Dial})
+	w, err := client.New(c.Witnesses, c.Identity, client.Options{
+		HedgeDelay:    hedgeDelay,
+		RetryInterval: 2 * hedgeDelay,
+		KeepAlive:     true,
+		Dial:          c.Dial,
+	})
 	if err != nil {
 		return nil, err
 	}
 	return &Client{witnesses: w}, nil
 }
 
-// Call sends acquire, renew or release. It may arrive more than once. [Rule] tells refusals apart.
-func (c *Client) Call(ctx context.Context, name, verb string, call api.ReleaseRequest) (a api.LeaseResponse, err error) {
-	if since, many := c.batcher.many(name); many && verb != "release" {
-		return c.together(ctx, since, api.BatchCall{Lease: name, Acquire: verb == "acquire", LeaseRequest: call.LeaseRequest})
+// Call sends a request for the named lease. verb is "acquire", "renew" or "release", and only a
+// release uses the fields of call outside LeaseRequest. The request may reach the witnesses more
+// than once. Use [RefusalRule] to find out why a call was refused.
+//
+// Once the client has been used for several leases, it sends acquisitions and renewals in batches.
+func (c *Client) Call(
+	ctx context.Context, name, verb string, call api.ReleaseRequest,
+) (response api.LeaseResponse, err error) {
+	if since, hasManyLeases := c.batcher.recordLease(name); hasManyLeases && verb != "release" {
+		return c.callInBatch(ctx, since, api.BatchCall{
+			Lease:        name,
+			Acquire:      verb == "acquire",
+			LeaseRequest: call.LeaseRequest,
+		})
 	}
 	var body any = call.LeaseRequest
 	if verb == "release" {
@@ -54,19 +74,23 @@ func (c *Client) Call(ctx context.Context, name, verb string, call api.ReleaseRe
 	}
 	raw, err := json.Marshal(body)
 	if err == nil {
-		err = c.do(ctx, http.MethodPost, "/v1/leases/"+url.PathEscape(name)+"/"+verb, raw, &a)
+		err = c.doJSON(ctx, http.MethodPost, "/v1/leases/"+url.PathEscape(name)+"/"+verb, raw, &response)
 	}
-	if err == nil && a.Lease != name {
-		return api.LeaseResponse{}, fmt.Errorf("the response does not mention the requested lease %s. Check that the URL points to a witness", name)
+	if err == nil && response.Lease != name {
+		return api.LeaseResponse{}, fmt.Errorf("the response does not mention the requested lease %s. "+
+			"Check that the URL points to a witness", name)
 	}
-	return a, err
+	return response, err
 }
 
-// EpochToken returns the signed token of the member, if that holds the lease in this epoch.
+// EpochToken returns a signed token that names the member as the holder of the lease in the given
+// epoch. The epoch is a counter that increases with every promotion. EpochToken fails if the member
+// does not hold the lease in that epoch.
 func (c *Client) EpochToken(ctx context.Context, name, member string, epoch uint64) (string, error) {
 	var body api.EpochTokenBody
 	query := url.Values{"member": {member}, "nonce": {rand.Text()}}
-	if err := c.do(ctx, http.MethodGet, "/v1/clusters/"+url.PathEscape(name)+"/token?"+query.Encode(), nil, &body); err != nil {
+	path := "/v1/clusters/" + url.PathEscape(name) + "/token?" + query.Encode()
+	if err := c.doJSON(ctx, http.MethodGet, path, nil, &body); err != nil {
 		return "", err
 	}
 	if body.Epoch != epoch {
@@ -76,17 +100,19 @@ func (c *Client) EpochToken(ctx context.Context, name, member string, epoch uint
 	return body.Token, nil
 }
 
-// AloneHolder returns the holder if a quorum knows that it acknowledges writes by itself, so that all other copies are behind; else "".
+// AloneHolder returns the lease holder if a quorum of witnesses knows that the holder acknowledges
+// writes without a replica, so that all replicas are behind. Otherwise it returns "".
 func (c *Client) AloneHolder(ctx context.Context, name string) (string, error) {
 	var body struct{ Cluster api.Cluster }
-	err := c.do(ctx, http.MethodGet, "/v1/clusters/"+url.PathEscape(name)+"?consistent=true", nil, &body)
+	err := c.doJSON(ctx, http.MethodGet, "/v1/clusters/"+url.PathEscape(name)+"?consistent=true", nil, &body)
 	if err != nil || body.Cluster.Mode != api.ModeAlone {
 		return "", err
 	}
 	return body.Cluster.Primary, nil
 }
 
-func (c *Client) do(ctx context.Context, method, path string, body []byte, out any) error {
+// doJSON sends a hedged request, and decodes the JSON response into out with its strings escaped.
+func (c *Client) doJSON(ctx context.Context, method, path string, body []byte, out any) error {
 	raw, err := c.witnesses.DoHedged(ctx, method, path, body, 0)
 	if err != nil {
 		return err
@@ -94,9 +120,9 @@ func (c *Client) do(ctx context.Context, method, path string, body []byte, out a
 	return json.Unmarshal(escape.JSONStrings(raw), out)
 }
 
-// RefusalRule returns the rule by which the witnesses refused a call, such as [lease.RuleEnded], or "".
-// A refusal of the caller's address counts only if every witness has given it, because the caller may
-// reach each witness from another address.
+// RefusalRule returns the rule by which the witnesses refused a call, such as [api.RuleLeaseEnded],
+// or "". A refusal of the caller's address counts only if every witness has given it, because the
+// caller may reach each witness from another address.
 func RefusalRule(err error) string {
 	first, ok := errors.AsType[*api.Error](err)
 	if !ok {
