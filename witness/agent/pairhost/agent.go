@@ -45,6 +45,7 @@ type agentConfig struct {
 	Leases    []agentLease `yaml:"leases"`
 }
 
+// agentLease is one entry under "leases" in the agent's configuration file.
 type agentLease struct {
 	Name   string                    `yaml:"name"`
 	Member string                    `yaml:"member"`
@@ -62,25 +63,28 @@ func (p *plan) addSecret(path, content string) string {
 	return path
 }
 
-func planAgent(ctx context.Context, r *pairproto.Request, server *unit, p *plan) error {
-	u, err := showUnit(ctx, agentUnit)
+// planAgent adds the configuration, the credentials and the systemd drop-in of witness-agent to the
+// plan. It records a problem if the agent is not installed or is already configured. server is the
+// database's systemd unit. The driver's section of the plan must already be filled in.
+func planAgent(ctx context.Context, request *pairproto.Request, server *unit, p *plan) error {
+	agentService, err := showUnit(ctx, agentUnit)
 	if err != nil {
 		return err
 	}
-	if !u.isLoaded {
+	if !agentService.isLoaded {
 		p.Problemf("The systemd unit %s is missing or masked. Install the package quorate-agent.", agentUnit)
 	}
-	if _, err := os.Lstat(agentConfigPath); err == nil || u.isRunning() {
+	if _, err := os.Lstat(agentConfigPath); err == nil || agentService.isRunning() {
 		p.Problemf("The agent is already configured in %s. The adoption would restart the agent, and a restart "+
 			"moves this host's primaries to other hosts. Add this pair to the file manually. If the file "+
 			"is not in use, remove it instead.", agentConfigPath)
 	}
 	config := agentConfig{
-		Witnesses: r.Witnesses,
-		CA:        p.addSecret(clusterFile(r, "-ca.pem"), r.CA),
-		Cert:      p.addSecret(clusterFile(r, ".pem"), r.Credential.Certificate),
-		Key:       p.addSecret(clusterFile(r, ".key"), r.Credential.Key),
-		Watchdog:  planWatchdog(r, p),
+		Witnesses: request.Witnesses,
+		CA:        p.addSecret(clusterFile(request, "-ca.pem"), request.CA),
+		Cert:      p.addSecret(clusterFile(request, ".pem"), request.Credential.Certificate),
+		Key:       p.addSecret(clusterFile(request, ".key"), request.Credential.Key),
+		Watchdog:  planWatchdog(request, p),
 	}
 	if selffence.InContainer() {
 		config.Reset = "none"
@@ -88,8 +92,8 @@ func planAgent(ctx context.Context, r *pairproto.Request, server *unit, p *plan)
 			"reboot (sysrq) as a last resort when it cannot stop the database server.")
 	}
 	p.driver["start"] = []string{"systemctl", "start", server.name}
-	sections := map[string]map[string]any{string(r.Engine): p.driver}
-	config.Leases = []agentLease{{Name: r.Cluster, Member: r.Self.Name, Driver: sections}}
+	sections := map[string]map[string]any{string(request.Engine): p.driver}
+	config.Leases = []agentLease{{Name: request.Cluster, Member: request.Self.Name, Driver: sections}}
 	text := bytes.NewBufferString(fileHeader)
 	encoder := yaml.NewEncoder(text)
 	encoder.SetIndent(2)
@@ -97,20 +101,23 @@ func planAgent(ctx context.Context, r *pairproto.Request, server *unit, p *plan)
 		return err
 	}
 	// At a shutdown, the agent must hand over before the server stops.
-	order := dropIn(agentUnit, "[Unit]\nAfter="+server.name+"\n")
-	p.files = append(p.files, order)
+	startOrder := dropIn(agentUnit, "[Unit]\nAfter="+server.name+"\n")
+	p.files = append(p.files, startOrder)
 	p.addSecret(agentConfigPath, text.String()) // The names of renamed commands are secrets.
-	p.touched = append(p.touched, filepath.Join(agentStateDir, r.Cluster+".json"))
-	p.change(nil, "Write %s and the agent's credentials, and enable and start the agent.", agentConfigPath)
+	p.touched = append(p.touched, filepath.Join(agentStateDir, request.Cluster+".json"))
+	p.addChange(nil, "Write %s and the agent's credentials, and enable and start the agent.", agentConfigPath)
 	return nil
 }
 
-// planWatchdog returns the device that the agent will arm, or "".
+// planWatchdog returns the watchdog device that the agent will arm. If none is usable, it returns
+// "" and adds a warning to the plan, or a problem if the request requires a watchdog.
 func planWatchdog(r *pairproto.Request, p *plan) string {
 	device, err := findWatchdog(hw.Root("/"))
 	switch {
 	case err == nil:
-		p.change(nil, "Arm the watchdog %s. The watchdog resets the host if a primary has lost its lease and cannot be stopped.", device)
+		p.addChange(nil,
+			"Arm the watchdog %s. The watchdog resets the host if a primary has lost its lease and cannot be stopped.",
+			device)
 	case r.RequireWatchdog:
 		p.Problemf("--fencing self requires a hardware watchdog, and none is usable. Cause: %s.", err)
 	default:
@@ -120,7 +127,8 @@ func planWatchdog(r *pairproto.Request, p *plan) string {
 	return device
 }
 
-// findWatchdog returns a hardware watchdog that is free. It does not open the device, which would arm it.
+// findWatchdog returns the path of an unused hardware watchdog, or an error that explains why none
+// is usable. It does not open the device, because that would arm the watchdog.
 func findWatchdog(root hw.Root) (string, error) {
 	devices, _ := filepath.Glob(filepath.Join(string(root), "dev/watchdog[0-9]*")) // The pattern is valid.
 	known := map[string]hw.Watchdog{}
@@ -130,12 +138,14 @@ func findWatchdog(root hw.Root) (string, error) {
 	obstacle := errors.New("the host has no watchdog device. Load a watchdog driver, such as iTCO_wdt or ipmi_watchdog")
 	for _, path := range devices {
 		name := filepath.Base(path)
-		nowayout, _ := os.ReadFile(filepath.Join(string(root), "sys/class/watchdog", name, "nowayout")) // Optional.
+		// The file is optional.
+		nowayout, _ := os.ReadFile(filepath.Join(string(root), "sys/class/watchdog", name, "nowayout"))
 		switch w := known[name]; {
 		case w.Soft:
 			obstacle = fmt.Errorf("/dev/%s is softdog, which does not fire when the kernel hangs", name)
 		case w.Active:
-			obstacle = fmt.Errorf("another program uses /dev/%s. Check whether RuntimeWatchdogSec is set in the systemd configuration", name)
+			obstacle = fmt.Errorf("another program uses /dev/%s. "+
+				"Check whether RuntimeWatchdogSec is set in the systemd configuration", name)
 		case strings.TrimSpace(string(nowayout)) == "1":
 			obstacle = fmt.Errorf("/dev/%s has the option nowayout, so stopping the agent would reset the host", name)
 		default:
@@ -145,8 +155,10 @@ func findWatchdog(root hw.Root) (string, error) {
 	return "", obstacle
 }
 
-// verify loads the new configuration as the agent will, and runs the driver's own checks.
-func (h *host) verify(ctx context.Context, e engine) error {
+// verifyAgentConfig loads the new configuration as the agent will, and runs the driver's own
+// checks. It also checks that the witnesses and the peer are reachable, and that the server's role
+// has not changed. Failed checks are recorded as problems in the response.
+func (h *host) verifyAgentConfig(ctx context.Context, e engine) error {
 	raw, err := os.ReadFile(agentConfigPath)
 	if err != nil {
 		return err
@@ -155,25 +167,27 @@ func (h *host) verify(ctx context.Context, e engine) error {
 	if err != nil {
 		return fmt.Errorf("%s is invalid: %w", agentConfigPath, err)
 	}
-	f := &h.response.Findings
+	findings := &h.response.Findings
 	for _, witness := range config.Client.Witnesses {
 		if err := checkWitness(ctx, witness, config.Client.Identity, h.request.Cluster); err != nil {
-			f.Problemf("The agent cannot use the witness %s. Check that the firewall allows the connection. The error is: %s", witness, err)
+			findings.Problemf("The agent cannot use the witness %s. Check that the firewall allows the connection. "+
+				"The error is: %s", witness, err)
 		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*checkTimeout)
 	defer cancel()
 	cluster := driver.Cluster{Self: endpointOf(&h.request.Self), Peers: []api.Endpoint{endpointOf(&h.request.Peer)}}
-	status, err := e.inspect(ctx, config.Leases[0].Driver, cluster)
+	status, err := e.runDriverChecks(ctx, config.Leases[0].Driver, cluster)
 	if err != nil {
 		return fmt.Errorf("the agent cannot query the server: %w", err)
 	}
 	if isPrimary := status.Role == driver.RolePrimary; isPrimary != h.request.Self.IsPrimary() {
-		f.Problemf("The server's role changed to %s during the adoption. Find out why before you try again.", status.Role)
+		findings.Problemf("The server's role changed to %s during the adoption. Find out why before you try again.",
+			status.Role)
 	}
-	addStatus(f, status)
+	addStatus(findings, status)
 	if err := e.checkPeer(ctx); err != nil {
-		f.Problemf("This host cannot log in to the server on %s, so it could not replicate from that server. "+
+		findings.Problemf("This host cannot log in to the server on %s, so it could not replicate from that server. "+
 			"Check the firewall and the passwords. The error is: %s", h.request.Peer.Name, err)
 	}
 	return nil
@@ -183,13 +197,15 @@ func endpointOf(s *pairproto.Server) api.Endpoint {
 	return api.Endpoint{Member: s.Name, Addresses: []string{s.Address}, Port: s.Port}
 }
 
-// addStatus adds the result of a driver's checks.
+// addStatus converts the result of a driver's checks into problems and warnings. A condition that
+// prevents a promotion is a problem on the replica, but only a warning on the current primary.
 func addStatus(f *pairproto.Findings, status driver.Status) {
 	if status.IneligibleReason != "" {
 		f.Problemf("The server cannot be a primary: %s.", strings.TrimSuffix(status.IneligibleReason, "."))
 	}
 	if status.NoFailover != "" && status.Role == driver.RolePrimary {
-		f.Warnf("After a failover, this server could not become the primary again: %s.", strings.TrimSuffix(status.NoFailover, "."))
+		f.Warnf("After a failover, this server could not become the primary again: %s.",
+			strings.TrimSuffix(status.NoFailover, "."))
 	} else if status.NoFailover != "" {
 		f.Problemf("The server would never be promoted in a failover: %s.", strings.TrimSuffix(status.NoFailover, "."))
 	}
@@ -198,6 +214,7 @@ func addStatus(f *pairproto.Findings, status driver.Status) {
 	}
 }
 
+// checkWitness checks that the agent's credentials can read the cluster from one witness.
 func checkWitness(ctx context.Context, witness string, identity client.Identity, cluster string) error {
 	client, err := client.New([]string{witness}, identity, client.Options{})
 	if err != nil {
@@ -207,6 +224,8 @@ func checkWitness(ctx context.Context, witness string, identity client.Identity,
 	return err
 }
 
+// startAgent enables and starts witness-agent. It records the start in the journal first, so that a
+// rollback stops the agent even if this step is interrupted.
 func startAgent(ctx context.Context, j *journal) error {
 	j.AgentStarted = true
 	if err := j.write(); err != nil {
@@ -219,6 +238,7 @@ func startAgent(ctx context.Context, j *journal) error {
 	return nil
 }
 
+// stopAgent stops and disables witness-agent, but only if the adoption has started it.
 func stopAgent(ctx context.Context, j *journal) error {
 	if !j.AgentStarted {
 		return nil

@@ -21,24 +21,27 @@ const (
 	lockPath    = "/run/quorate-adopt.lock"
 )
 
-// journal is the state of a host before its adoption. It contains passwords, so only root may read it.
+// journal records the state of a host before its adoption, so that a rollback can restore that
+// state. It contains passwords, so only root may read it.
 type journal struct {
 	Request pairproto.Request `json:"request"`
 
-	Files          []file   `json:"files"`   // Files that existed, with their content.
-	Created        []string `json:"created"` // Files that did not exist.
+	Files          []file   `json:"files"`   // Files holds the files that existed, with their content.
+	Created        []string `json:"created"` // Created lists the files that did not exist.
 	UnitWasEnabled bool     `json:"unit_was_enabled"`
 
 	// Settings has the server's run-time settings.
 	Settings map[string]string `json:"settings"`
 	// Link has the replication settings of a MariaDB replica, as clauses of CHANGE MASTER.
 	Link map[string]string `json:"link,omitempty"`
-	// Sentinels is written before the pair is removed from the first of them.
+	// Sentinels lists the Redis Sentinels that monitored the pair. It is written before the pair is
+	// removed from any of them.
 	Sentinels []sentinel `json:"sentinels,omitempty"`
 	// AgentStarted is written before the agent is started.
 	AgentStarted bool `json:"agent_started"`
 }
 
+// file is the content, mode and owner of a file to write or to restore.
 type file struct {
 	Path    string      `json:"path"`
 	Content []byte      `json:"content"`
@@ -47,6 +50,7 @@ type file struct {
 	GID     int         `json:"gid"`
 }
 
+// write replaces the file atomically, and creates its directory if necessary.
 func (f file) write() error {
 	if err := atomicfile.MkdirAll(filepath.Dir(f.Path), 0o755); err != nil {
 		return err
@@ -56,8 +60,9 @@ func (f file) write() error {
 	})
 }
 
-// readFile does not follow a symbolic link. Some directories belong to the database's user, who
-// could otherwise have a rollback copy any file of root.
+// readFile returns the content, mode and owner of a file. It does not follow a symbolic link. Some
+// directories belong to the database's user, who could otherwise make a rollback copy any file of
+// root.
 func readFile(path string) (file, error) {
 	opened, err := os.OpenFile(path, os.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0)
 	if err != nil {
@@ -94,6 +99,8 @@ func (j *journal) saveFiles(p *plan) error {
 	return nil
 }
 
+// restoreFiles rewrites the saved files and removes those that the adoption created. It continues
+// after a failure, and returns all errors.
 func (j *journal) restoreFiles() error {
 	var failures []error
 	for _, f := range j.Files {
@@ -113,7 +120,7 @@ func (j *journal) write() error {
 	return atomicfile.Write(journalPath, raw, 0o600)
 }
 
-// readJournal returns nil if no adoption is in progress.
+// readJournal reads the journal from disk. It returns nil if no adoption is in progress.
 func readJournal() (*journal, error) {
 	raw, err := os.ReadFile(journalPath)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -131,7 +138,8 @@ func readJournal() (*journal, error) {
 
 func removeJournal() error { return atomicfile.Remove(journalPath) }
 
-// lockJournal waits until no other step that changes the host is running.
+// lockJournal takes an exclusive file lock, and so waits until no other step that changes the host
+// is running.
 func lockJournal() (unlock func(), err error) {
 	lock, err := os.OpenFile(lockPath, os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {

@@ -20,7 +20,8 @@ import (
 	"github.com/quorate/quorate/witness/agent/pairproto"
 )
 
-// mariadbUnits includes the names of MySQL's units, so that MySQL is found and refused by its name.
+// mariadbUnits lists the usual systemd units of the server. It includes MySQL's units, so that a
+// MySQL server is found and refused with a message that names it.
 var mariadbUnits = []string{"mariadb.service", "mysql.service", "mysqld.service"}
 
 var usualSockets = []string{"/run/mysqld/mysqld.sock", "/var/lib/mysql/mysql.sock"}
@@ -32,12 +33,14 @@ type mariadbServer struct {
 	db      *sql.DB
 
 	socket       string
-	defaultsFile string // It is empty if the server reads the usual option files.
+	defaultsFile string // defaultsFile is empty if the server reads the usual option files.
 
 	variables map[string]string
-	links     []map[string]string // One row for each replication source.
+	links     []map[string]string // links has one status row for each replication source.
 }
 
+// openMariaDB logs in to the server that runs in the unit u, through its Unix socket. The session
+// does not write to the binary log. A failed login is returned as an unsupportedError.
 func openMariaDB(ctx context.Context, r *pairproto.Request, u *unit) (engine, error) {
 	s := &mariadbServer{request: r, unit: u}
 	command := readCommandLine(u.pid)
@@ -78,7 +81,7 @@ func openDatabase(config *mysql.Config) (*sql.DB, error) {
 
 func (s *mariadbServer) close() { _ = s.db.Close() }
 
-// findOption returns the last value of an option, or "".
+// findOption returns the value of the last --name=value among the arguments, or "".
 func findOption(arguments []string, name string) (value string) {
 	for _, argument := range arguments {
 		if rest, ok := strings.CutPrefix(argument, "--"+name+"="); ok {
@@ -88,6 +91,8 @@ func findOption(arguments []string, name string) (value string) {
 	return value
 }
 
+// findSocket returns the path of the server's Unix socket. It prefers the server's command line,
+// then its option files, and then the usual paths.
 func (s *mariadbServer) findSocket(ctx context.Context, command []string) string {
 	arguments := []string{"--mysqld"}
 	if s.defaultsFile != "" {
@@ -101,6 +106,7 @@ func (s *mariadbServer) findSocket(ctx context.Context, command []string) string
 	return cmp.Or(firstExisting(usualSockets), usualSockets[0])
 }
 
+// firstExisting returns the first of the paths that exists, or "".
 func firstExisting(paths []string) string {
 	for _, path := range paths {
 		if _, err := os.Stat(path); err == nil {
@@ -110,7 +116,8 @@ func firstExisting(paths []string) string {
 	return ""
 }
 
-// describeProgram identifies a server that refuses the login by the version of its package.
+// describeProgram returns the version text of /usr/sbin/mysqld if the command line runs that
+// program, and "" otherwise. The text identifies a server that refuses the login.
 func describeProgram(ctx context.Context, command []string) string {
 	if len(command) == 0 || command[0] != "/usr/sbin/mysqld" {
 		return ""
@@ -120,6 +127,7 @@ func describeProgram(ctx context.Context, command []string) string {
 	return version
 }
 
+// unsupportedServer returns the error for a server that is MySQL instead of MariaDB.
 func unsupportedServer(version string) error {
 	return unsupportedf("This server is MySQL %s. Oracle MySQL and Percona Server are not supported, because their "+
 		"GTIDs differ from MariaDB's. Quorate requires MariaDB 10.11 or later.", version)
@@ -185,7 +193,9 @@ func (s *mariadbServer) readLinks(ctx context.Context) (err error) {
 	return err
 }
 
-func (s *mariadbServer) read(ctx context.Context) error {
+// readStatus reads the server's variables and replication status into s. It fails if the server is
+// not supported.
+func (s *mariadbServer) readStatus(ctx context.Context) error {
 	if err := s.readVariables(ctx); err != nil {
 		return err
 	}
@@ -209,6 +219,7 @@ func checkMariaDBSupported(variables map[string]string) error {
 	return nil
 }
 
+// isOlder reports whether a version such as "10.6.18" is lower than major.minor.
 func isOlder(version string, major, minor int) bool {
 	parsed := make([]int, 2)
 	_, _ = fmt.Sscanf(version, "%d.%d", &parsed[0], &parsed[1]) // An unknown format counts as old.
@@ -220,8 +231,11 @@ func parsePort(text string) uint16 {
 	return uint16(port)
 }
 
-func (s *mariadbServer) discover(ctx context.Context, _ *pairproto.Findings) (*pairproto.Server, error) {
-	if err := s.read(ctx); err != nil {
+// describeServer returns the server's version, port, ID and replication source, and the settings
+// that the peer's host needs for its plan. It fails for an unsupported server, such as one with
+// several sources.
+func (s *mariadbServer) describeServer(ctx context.Context, _ *pairproto.Findings) (*pairproto.Server, error) {
+	if err := s.readStatus(ctx); err != nil {
 		return nil, err
 	}
 	if len(s.links) > 1 {
@@ -249,19 +263,24 @@ func (s *mariadbServer) discover(ctx context.Context, _ *pairproto.Findings) (*p
 	return server, nil
 }
 
-// roles returns the primary and the replica.
-func roles(r *pairproto.Request) (primary, replica *pairproto.Server) {
+// primaryAndReplica returns the two servers of a request by their roles.
+func primaryAndReplica(r *pairproto.Request) (primary, replica *pairproto.Server) {
 	if r.Self.IsPrimary() {
 		return &r.Self, &r.Peer
 	}
 	return &r.Peer, &r.Self
 }
 
-func (s *mariadbServer) inspect(ctx context.Context, d driver.Driver, cluster driver.Cluster) (driver.Status, error) {
+// runDriverChecks returns the status that the agent's MariaDB driver reports for this server.
+func (s *mariadbServer) runDriverChecks(
+	ctx context.Context, d driver.Driver, cluster driver.Cluster,
+) (driver.Status, error) {
 	d.(driver.ClusterAware).SetCluster(cluster)
 	return d.Status(ctx)
 }
 
+// checkPeer logs in to the other server with the replication account, and checks that the account
+// may read the replication status.
 func (s *mariadbServer) checkPeer(ctx context.Context) error {
 	config := mysql.NewConfig()
 	config.Net = "tcp"
@@ -278,8 +297,9 @@ func (s *mariadbServer) checkPeer(ctx context.Context) error {
 	return err
 }
 
-// save records every variable that can be set, because the agent changes some of them too.
-func (s *mariadbServer) save(ctx context.Context, j *journal) (err error) {
+// saveState records the server's settings and, on a replica, its replication connection in the
+// journal. It records every variable that can be set, because the agent changes some of them too.
+func (s *mariadbServer) saveState(ctx context.Context, j *journal) (err error) {
 	if j.Settings, err = s.readSettings(ctx); err != nil || len(s.links) == 0 {
 		return err
 	}
@@ -307,7 +327,8 @@ func sqlBool(yesOrNo string) string {
 	return "0"
 }
 
-// readSettings leaves out the variables that describe the data rather than configure the server.
+// readSettings returns the global variables that can be set, by their lowercase names. It leaves
+// out the variables that describe the data rather than configure the server.
 func (s *mariadbServer) readSettings(ctx context.Context) (map[string]string, error) {
 	rows, err := s.query(ctx, `SELECT LOWER(VARIABLE_NAME) AS name, GLOBAL_VALUE AS value
 		FROM information_schema.SYSTEM_VARIABLES
@@ -320,7 +341,8 @@ func (s *mariadbServer) readSettings(ctx context.Context) (map[string]string, er
 	return settings, err
 }
 
-// readLinkPassword returns the replica's present password, which SQL does not reveal.
+// readLinkPassword returns the replica's current replication password. It reads the master.info
+// file, because SQL does not reveal the password.
 func (s *mariadbServer) readLinkPassword() (string, error) {
 	const passwordLine = 5
 	path := cmp.Or(s.variables["master_info_file"], "master.info")
@@ -345,14 +367,18 @@ func (s *mariadbServer) setGlobal(ctx context.Context, name, value string) error
 	return s.exec(ctx, "SET GLOBAL "+name+" = ?", value)
 }
 
-func (s *mariadbServer) restore(ctx context.Context, j *journal, _ *pairproto.Findings) error {
-	now, err := s.readSettings(ctx)
+// restoreState undoes the adoption's changes to the running server. It restores the saved
+// variables, undoes the agent's changes, restores the replication connection, and drops the
+// replication account. Once it has read the current settings, it continues after a failure and
+// returns all errors.
+func (s *mariadbServer) restoreState(ctx context.Context, j *journal, _ *pairproto.Findings) error {
+	current, err := s.readSettings(ctx)
 	if err = errors.Join(err, s.readVariables(ctx)); err != nil {
 		return err
 	}
 	var failures []error
 	for name, value := range j.Settings {
-		if now[name] != value {
+		if current[name] != value {
 			failures = append(failures, s.setGlobal(ctx, name, value))
 		}
 	}
@@ -365,7 +391,9 @@ func (s *mariadbServer) restore(ctx context.Context, j *journal, _ *pairproto.Fi
 	return errors.Join(append(failures, s.exec(ctx, "DROP USER IF EXISTS "+replicationAccount))...)
 }
 
-// restoreLink keeps the replica on GTIDs, so that no binary log position has to be guessed.
+// restoreLink makes the replica replicate with its original connection settings again. If the agent
+// has not replaced the account, it only starts replication. The replica keeps using GTIDs, so that
+// no binary log position has to be guessed.
 func (s *mariadbServer) restoreLink(ctx context.Context, j *journal) error {
 	if err := s.readLinks(ctx); err != nil {
 		return err
@@ -392,16 +420,17 @@ func (s *mariadbServer) restoreLink(ctx context.Context, j *journal) error {
 	return s.startReplication(ctx)
 }
 
+// numericClauses lists the clauses of CHANGE MASTER whose values must not be quoted.
 var numericClauses = []string{
 	"master_connect_retry", "master_heartbeat_period", "master_ssl", "master_ssl_verify_server_cert",
 }
 
-// startReplication returns when both replication threads run.
+// startReplication starts replication, and waits until both replication threads run.
 func (s *mariadbServer) startReplication(ctx context.Context) error {
 	if err := s.exec(ctx, "START SLAVE"); err != nil {
 		return err
 	}
-	return poll(ctx, 3*checkTimeout, func() error {
+	return pollUntilSuccess(ctx, 3*checkTimeout, func() error {
 		if err := s.readLinks(ctx); err != nil {
 			return err
 		}
@@ -412,6 +441,8 @@ func (s *mariadbServer) startReplication(ctx context.Context) error {
 	})
 }
 
+// checkLinkRunning returns an error unless a row of SHOW SLAVE STATUS shows that both replication
+// threads run.
 func checkLinkRunning(link map[string]string) error {
 	if link["Slave_IO_Running"] == "Yes" && link["Slave_SQL_Running"] == "Yes" {
 		return nil

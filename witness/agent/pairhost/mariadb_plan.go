@@ -14,7 +14,7 @@ import (
 	"github.com/quorate/quorate/witness/agent/driver/mariadb"
 )
 
-// The account with which each member logs in to the other. It has a random password.
+// Each member of the pair logs in to the other with this account. It has a random password.
 const (
 	replicationUser    = "quorate_replica"
 	replicationAccount = replicationUser + "@'%'"
@@ -31,7 +31,7 @@ var optionDirs = []string{"/etc/mysql/mariadb.conf.d", "/etc/my.cnf.d"}
 // optionFileName sorts after the usual names, so that its settings override theirs.
 const optionFileName = "zz-quorate.cnf"
 
-// runtimeOptions are set at once, and in the option file.
+// runtimeOptions are set both on the running server and in the option file.
 var runtimeOptions = map[string]string{
 	"gtid_strict_mode":               "ON",
 	"sync_binlog":                    "1",
@@ -50,8 +50,11 @@ var startOptions = map[string]string{
 	"event_scheduler":              "OFF",
 }
 
-func (s *mariadbServer) plan(ctx context.Context, p *plan) error {
-	if err := s.read(ctx); err != nil {
+// planChanges adds to the plan everything that the MariaDB server needs before the agent can manage
+// it. It then runs the driver's checks against the planned settings. It changes nothing on the
+// host.
+func (s *mariadbServer) planChanges(ctx context.Context, p *plan) error {
+	if err := s.readStatus(ctx); err != nil {
 		return err
 	}
 	options := maps.Clone(startOptions)
@@ -83,9 +86,10 @@ func (s *mariadbServer) plan(ctx context.Context, p *plan) error {
 	return err
 }
 
-// driverConfig returns the agent's settings for this server, without its accounts and its start command.
+// driverConfig returns the agent's settings for this server, without its accounts and its start
+// command.
 func (s *mariadbServer) driverConfig() mariadb.Config {
-	primary, _ := roles(s.request)
+	primary, _ := primaryAndReplica(s.request)
 	return mariadb.Config{
 		Socket:         s.socket,
 		DataDir:        filepath.Clean(s.variables["datadir"]),
@@ -95,7 +99,8 @@ func (s *mariadbServer) driverConfig() mariadb.Config {
 	}
 }
 
-// checkSessions reports the other replicas of the primary, and the clients that the replica will reject.
+// checkSessions reports the other replicas of the primary, and the clients that the replica will
+// reject.
 func (s *mariadbServer) checkSessions(ctx context.Context, p *plan) error {
 	sessions, err := s.query(ctx, "SELECT USER, HOST, COMMAND FROM information_schema.PROCESSLIST")
 	if err != nil {
@@ -112,7 +117,7 @@ func (s *mariadbServer) checkSessions(ctx context.Context, p *plan) error {
 		}
 	}
 	if !s.request.Self.IsPrimary() {
-		planClosedReplica(p, s.request.ReplicaClients, clients)
+		planReplicaAccess(p, s.request.ReplicaClients, clients)
 		return nil
 	}
 	if replicas <= 1 {
@@ -130,24 +135,32 @@ func (s *mariadbServer) checkSessions(ctx context.Context, p *plan) error {
 	return nil
 }
 
-func planClosedReplica(p *plan, admitted, connected []string) {
+// planReplicaAccess tells the operator that the replica will reject all clients except the admitted
+// ones. If no clients are admitted, it warns about those that are connected now.
+func planReplicaAccess(p *plan, admitted, connected []string) {
 	if len(admitted) > 0 {
-		p.change(nil, "Block all client connections to the replica except from %s.", strings.Join(admitted, ", "))
+		p.addChange(nil, "Block all client connections to the replica except from %s.", strings.Join(admitted, ", "))
 		return
 	}
-	p.change(nil, "Block all client connections to the replica. Use --replica-clients to allow readers, backups and monitoring.")
+	p.addChange(nil,
+		"Block all client connections to the replica. Use --replica-clients to allow readers, backups and monitoring.")
 	if len(connected) > 0 {
 		slices.Sort(connected)
 		p.Warnf("These clients of the replica will be disconnected: %s.", strings.Join(slices.Compact(connected), ", "))
 	}
 }
 
+// planPrimary records a problem if the primary is read-only.
 func (s *mariadbServer) planPrimary(p *plan) {
 	if s.variables["read_only"] != "OFF" {
 		p.Problemf("The primary is read-only. Run SET GLOBAL read_only = OFF if it should accept writes.")
 	}
 }
 
+// planReplica checks that the replica has a healthy, undelayed default replication connection. It
+// plans to make the replica read-only, to switch it to GTIDs and to restart it, where necessary. It
+// may add entries to options, which go into the option file, and to planned, which holds the
+// variables as they will be when the agent starts.
 func (s *mariadbServer) planReplica(p *plan, options, planned map[string]string) {
 	link := s.links[0]
 	if name := link["Connection_name"]; name != "" {
@@ -161,20 +174,23 @@ func (s *mariadbServer) planReplica(p *plan, options, planned map[string]string)
 		p.Problemf("Repair the replica before you adopt the pair. Cause: %s.", err)
 	}
 	if link["SQL_Delay"] != "0" {
-		p.Problemf("The replica is delayed by %s s, so it could not take over in time. Set master_delay = 0 with CHANGE MASTER.",
+		p.Problemf("The replica is delayed by %s s, so it could not take over in time. "+
+			"Set master_delay = 0 with CHANGE MASTER.",
 			link["SQL_Delay"])
 	}
 	if s.variables["read_only"] == "OFF" {
-		p.change(func(ctx context.Context) error { return s.setGlobal(ctx, "read_only", "ON") }, "Set read_only = ON.")
+		p.addChange(func(ctx context.Context) error { return s.setGlobal(ctx, "read_only", "ON") },
+			"Set read_only = ON.")
 	}
 	if link["Using_Gtid"] == "No" {
-		p.change(s.switchToGTIDs, "Switch replication to GTIDs. A rollback does not undo this.")
+		p.addChange(s.switchToGTIDs, "Switch replication to GTIDs. A rollback does not undo this.")
 	}
 	s.planRestart(p, options, planned)
-	p.change(nil, "Replicate with the account %s instead of %s.", replicationUser, link["Master_User"])
+	p.addChange(nil, "Replicate with the account %s instead of %s.", replicationUser, link["Master_User"])
 }
 
-// switchToGTIDs relies on gtid_slave_pos, which a replica maintains even while it does not use GTIDs.
+// switchToGTIDs restarts replication with GTID positioning. It relies on gtid_slave_pos, which a
+// replica maintains even while it does not use GTIDs.
 func (s *mariadbServer) switchToGTIDs(ctx context.Context) error {
 	if err := s.execAll(ctx, "STOP SLAVE", "CHANGE MASTER TO master_use_gtid = slave_pos"); err != nil {
 		return err
@@ -182,7 +198,9 @@ func (s *mariadbServer) switchToGTIDs(ctx context.Context) error {
 	return s.startReplication(ctx)
 }
 
-// planRestart restarts a replica whose settings cannot be changed while it runs.
+// planRestart plans a restart of the replica if it needs settings that cannot be changed at run
+// time: the binary log, log_slave_updates, or an additional bind address. It adds those settings to
+// options and planned.
 func (s *mariadbServer) planRestart(p *plan, options, planned map[string]string) {
 	var reasons []string
 	if s.variables["log_bin"] != "ON" {
@@ -194,7 +212,9 @@ func (s *mariadbServer) planRestart(p *plan, options, planned map[string]string)
 		planned["log_slave_updates"] = "ON"
 		reasons = append(reasons, "log_slave_updates")
 	}
-	if bound, own := s.variables["bind_address"], s.request.Self.Address; !listensOn(strings.Split(bound, ","), own) {
+	bound := s.variables["bind_address"]
+	own := s.request.Self.Address
+	if !listensOn(strings.Split(bound, ","), own) {
 		options["bind_address"] = bound + "," + own
 		planned["bind_address"] = options["bind_address"]
 		reasons = append(reasons, "connections to the address "+own)
@@ -211,10 +231,11 @@ func (s *mariadbServer) planRestart(p *plan, options, planned map[string]string)
 		}
 		return s.startReplication(ctx)
 	}
-	p.change(restart, "Restart the replica to turn on %s. The primary keeps running.", strings.Join(reasons, ", "))
+	p.addChange(restart, "Restart the replica to turn on %s. The primary keeps running.", strings.Join(reasons, ", "))
 }
 
-// listensOn reports whether a list of bind addresses covers an address. A host name might.
+// listensOn reports whether a list of bind addresses covers an IP address. Host names are not
+// resolved, and any name other than localhost is assumed to cover the address.
 func listensOn(bound []string, address string) bool {
 	return slices.ContainsFunc(bound, func(entry string) bool {
 		entry = strings.TrimPrefix(strings.TrimSpace(entry), "-")
@@ -225,11 +246,12 @@ func listensOn(bound []string, address string) bool {
 	})
 }
 
+// planRuntimeOptions plans a SET GLOBAL for each of the runtimeOptions that has another value now.
 func (s *mariadbServer) planRuntimeOptions(p *plan) {
 	for _, name := range slices.Sorted(maps.Keys(runtimeOptions)) {
 		value := runtimeOptions[name]
 		if s.variables[name] != value {
-			p.change(func(ctx context.Context) error { return s.setGlobal(ctx, name, value) },
+			p.addChange(func(ctx context.Context) error { return s.setGlobal(ctx, name, value) },
 				"Set %s = %s.", name, value)
 		}
 	}
@@ -238,6 +260,8 @@ func (s *mariadbServer) planRuntimeOptions(p *plan) {
 	}
 }
 
+// planOptionFile plans a new option file with the given options. It records a problem if the server
+// does not read one of the usual option directories.
 func (s *mariadbServer) planOptionFile(p *plan, options map[string]string) {
 	dir := firstExisting(optionDirs)
 	if dir == "" || s.defaultsFile != "" {
@@ -252,10 +276,11 @@ func (s *mariadbServer) planOptionFile(p *plan, options map[string]string) {
 	}
 	path := filepath.Join(dir, optionFileName)
 	p.files = append(p.files, file{Path: path, Content: []byte(text), Mode: 0o644})
-	p.change(nil, "Write %s, so that the server always starts read-only.", path)
+	p.addChange(nil, "Write %s, so that the server always starts read-only.", path)
 }
 
-// managerAccounts maps parts of account names to the failover managers that usually have them.
+// managerAccounts maps prefixes of account names to the failover managers that usually have such
+// accounts.
 var managerAccounts = map[string]string{
 	"orchestrator": "orchestrator",
 	"orc_":         "orchestrator",
@@ -264,6 +289,8 @@ var managerAccounts = map[string]string{
 	"repman":       "replication-manager",
 }
 
+// planAccounts plans the creation of the replication account, and records a problem if the account
+// already exists. It also warns about accounts that suggest another failover manager.
 func (s *mariadbServer) planAccounts(ctx context.Context, p *plan) error {
 	accounts, err := s.query(ctx, "SELECT DISTINCT User FROM mysql.user ORDER BY User")
 	if err != nil {
@@ -281,20 +308,26 @@ func (s *mariadbServer) planAccounts(ctx context.Context, p *plan) error {
 			}
 		}
 	}
-	p.change(s.createAccount, "Create the account %s, without writing to the binary log.", replicationAccount)
+	p.addChange(s.createAccount, "Create the account %s, without writing to the binary log.", replicationAccount)
 	return nil
 }
 
+// createAccount creates the replication account and grants its privileges. It stops at the first
+// error.
 func (s *mariadbServer) createAccount(ctx context.Context) error {
 	err := s.exec(ctx, "CREATE USER "+replicationAccount+" IDENTIFIED BY ?", s.request.ReplicationPassword)
+	if err != nil {
+		return err
+	}
 	for _, grant := range replicationGrants {
-		if err == nil {
-			err = s.exec(ctx, "GRANT "+grant+" TO "+replicationAccount)
+		if err := s.exec(ctx, "GRANT "+grant+" TO "+replicationAccount); err != nil {
+			return err
 		}
 	}
-	return err
+	return nil
 }
 
+// planDriver plans the MariaDB section of agent.yaml and the password files that it names.
 func (s *mariadbServer) planDriver(p *plan) {
 	r := s.request
 	config := s.driverConfig()

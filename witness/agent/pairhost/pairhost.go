@@ -1,5 +1,6 @@
 // Package pairhost is the part of `witnessctl cluster adopt` that runs on the hosts of a MariaDB or
-// Redis pair, inside witness-agent. Start at [Run]. docs/guides/database-pairs.md lists the changes.
+// Redis pair, inside witness-agent. Start at [Run]. docs/guides/database-pairs.md lists the
+// changes.
 //
 // Before the first change, the present state of the host is saved in a journal. A rollback restores
 // that state, so it works after a failure at any point and may be repeated.
@@ -19,18 +20,20 @@ import (
 
 // engine is the part of an adoption that depends on the database.
 type engine interface {
-	// discover describes the server. It returns nil, and records a problem, for an unsupported server.
-	discover(ctx context.Context, f *pairproto.Findings) (*pairproto.Server, error)
-	// plan adds the server's problems, warnings and changes. It changes nothing.
-	plan(ctx context.Context, p *plan) error
-	// save records the state of the server that the plan or the agent may change.
-	save(ctx context.Context, j *journal) error
-	// inspect runs the checks of the agent's driver. It changes nothing.
-	inspect(ctx context.Context, d driver.Driver, cluster driver.Cluster) (driver.Status, error)
+	// describeServer returns the server's version, role and settings. It returns an
+	// unsupportedError if the server cannot be adopted.
+	describeServer(ctx context.Context, f *pairproto.Findings) (*pairproto.Server, error)
+	// planChanges adds the server's problems, warnings and changes to the plan. It changes nothing.
+	planChanges(ctx context.Context, p *plan) error
+	// saveState records in the journal the state of the server that the plan or the agent may
+	// change.
+	saveState(ctx context.Context, j *journal) error
+	// runDriverChecks runs the checks of the agent's driver. It changes nothing.
+	runDriverChecks(ctx context.Context, d driver.Driver, cluster driver.Cluster) (driver.Status, error)
 	// checkPeer logs in to the other server in the way that the agent will.
 	checkPeer(ctx context.Context) error
-	// restore returns the server to the saved state. The files have been restored by then.
-	restore(ctx context.Context, j *journal, f *pairproto.Findings) error
+	// restoreState returns the server to the saved state. The files have been restored by then.
+	restoreState(ctx context.Context, j *journal, f *pairproto.Findings) error
 	close()
 }
 
@@ -46,31 +49,35 @@ type plan struct {
 	driver map[string]any
 }
 
-// change adds a change that is shown to the operator. The action is nil if it only writes files.
-func (p *plan) change(action func(context.Context) error, format string, args ...any) {
+// addChange adds a change to the plan, with a description for the operator. The action may be nil
+// if the change only writes files or is made by a later step.
+func (p *plan) addChange(action func(context.Context) error, format string, args ...any) {
 	p.Changes = append(p.Changes, fmt.Sprintf(format, args...))
 	if action != nil {
 		p.actions = append(p.actions, action)
 	}
 }
 
-// reportOtherReplicas reports that the primary has more replicas than the one that is adopted.
+// reportOtherReplicas reports that the primary has more replicas than the one that is adopted. That
+// is a problem if such a replica can acknowledge synchronous writes, and a warning otherwise.
 func (p *plan) reportOtherReplicas(canAcknowledge bool) {
 	if canAcknowledge {
 		p.Problemf("Replication would not be synchronous, because a replica outside the pair can acknowledge " +
 			"writes. A failover could lose those writes. Disconnect that replica, or use --replication async.")
 		return
 	}
-	p.Warnf("The primary has replicas outside the pair. After a failover, you must point them to the new primary yourself.")
+	p.Warnf("The primary has replicas outside the pair. " +
+		"After a failover, you must point them to the new primary yourself.")
 }
 
-// host is this machine during one step.
+// host holds the request and the response of one adoption step on this machine.
 type host struct {
 	request  *pairproto.Request
 	response pairproto.Response
 }
 
-// Run runs one step of an adoption.
+// Run runs one step of an adoption on this host, and must be called as root. A failure is returned
+// in the Error field of the response.
 func Run(ctx context.Context, step pairproto.Step, request *pairproto.Request) *pairproto.Response {
 	h := &host{request: request}
 	if err := h.run(ctx, step); err != nil {
@@ -79,15 +86,17 @@ func Run(ctx context.Context, step pairproto.Step, request *pairproto.Request) *
 	return &h.response
 }
 
+// run dispatches a step. All steps except discovery and planning take the journal lock. The steps
+// after the preparation use the request that is saved in the journal.
 func (h *host) run(ctx context.Context, step pairproto.Step) error {
 	switch {
 	case os.Geteuid() != 0:
 		return errors.New("witness-agent must run as root")
 	case step == pairproto.StepDiscover:
-		return h.discover(ctx)
+		return h.discoverServer(ctx)
 	case step == pairproto.StepPlan:
 		return h.withEngine(ctx, func(e engine, u *unit) error {
-			p, err := h.plan(ctx, e, u)
+			p, err := h.buildPlan(ctx, e, u)
 			h.response.Findings = p.Findings
 			return err
 		})
@@ -99,7 +108,7 @@ func (h *host) run(ctx context.Context, step pairproto.Step) error {
 	}
 	defer unlock()
 	if step == pairproto.StepPrepare {
-		return h.withEngine(ctx, func(e engine, u *unit) error { return h.prepare(ctx, e, u) })
+		return h.withEngine(ctx, func(e engine, u *unit) error { return h.applyPlan(ctx, e, u) })
 	}
 	j, err := readJournal()
 	if err != nil {
@@ -119,7 +128,7 @@ func (h *host) run(ctx context.Context, step pairproto.Step) error {
 func (h *host) runPrepared(ctx context.Context, step pairproto.Step, j *journal) error {
 	switch step {
 	case pairproto.StepVerify:
-		return h.withEngine(ctx, func(e engine, _ *unit) error { return h.verify(ctx, e) })
+		return h.withEngine(ctx, func(e engine, _ *unit) error { return h.verifyAgentConfig(ctx, e) })
 	case pairproto.StepLeaveSentinels:
 		return h.withEngine(ctx, func(e engine, _ *unit) error {
 			if server, ok := e.(*redisServer); ok {
@@ -132,7 +141,7 @@ func (h *host) runPrepared(ctx context.Context, step pairproto.Step, j *journal)
 	case pairproto.StepStopAgent:
 		return stopAgent(ctx, j)
 	case pairproto.StepRestore:
-		return h.restore(ctx, j)
+		return h.rollBack(ctx, j)
 	case pairproto.StepFinish:
 		return removeJournal()
 	}
@@ -149,15 +158,18 @@ func unsupportedf(format string, args ...any) error {
 	return unsupportedError(fmt.Sprintf(format, args...))
 }
 
-// withEngine finds the running server, logs in, and calls use.
+// withEngine finds the running database server, logs in, and calls use with the connection and the
+// server's systemd unit.
 func (h *host) withEngine(ctx context.Context, use func(engine, *unit) error) error {
 	var open func(context.Context, *pairproto.Request, *unit) (engine, error)
 	var units []string
 	switch h.request.Engine {
 	case pairproto.MariaDB:
-		open, units = openMariaDB, mariadbUnits
+		open = openMariaDB
+		units = mariadbUnits
 	case pairproto.Redis:
-		open, units = openRedis, redisUnits
+		open = openRedis
+		units = redisUnits
 	default:
 		return fmt.Errorf("unknown database engine %q", h.request.Engine)
 	}
@@ -176,13 +188,16 @@ func (h *host) withEngine(ctx context.Context, use func(engine, *unit) error) er
 	return use(e, u)
 }
 
-func (h *host) discover(ctx context.Context) error {
+// discoverServer adds a description of the server and its host to the response. An unsupported
+// server, or an earlier adoption that was interrupted, is recorded as a problem instead.
+func (h *host) discoverServer(ctx context.Context) error {
 	j, err := readJournal()
 	if err != nil {
 		return err
 	}
 	if j != nil {
-		h.response.Problemf("An adoption of %s was interrupted on this host. Undo it first, by repeating your `witnessctl "+
+		h.response.Problemf("An adoption of %s was interrupted on this host. "+
+			"Undo it first, by repeating your `witnessctl "+
 			"cluster adopt` command with --name %[1]s --rollback.", j.Request.Cluster)
 		if self := &j.Request.Self; j.Request.Cluster == h.request.Cluster {
 			h.response.Unfinished = &pairproto.Unfinished{
@@ -192,7 +207,7 @@ func (h *host) discover(ctx context.Context) error {
 		return nil
 	}
 	err = h.withEngine(ctx, func(e engine, _ *unit) error {
-		server, err := e.discover(ctx, &h.response.Findings)
+		server, err := e.describeServer(ctx, &h.response.Findings)
 		if err != nil || server == nil {
 			return err
 		}
@@ -228,7 +243,8 @@ func describeHost(ctx context.Context, server *pairproto.Server) (err error) {
 	return nil
 }
 
-// findOwnAddress returns the source address of the route to the peer. It sends no packet.
+// findOwnAddress returns the source address of the route to the peer. Dialing UDP selects the route
+// without sending a packet.
 func (h *host) findOwnAddress() (string, error) {
 	peer := h.request.Peer.Address
 	if source := h.request.Self.Source; peer == "" && source != nil {
@@ -247,7 +263,10 @@ func joinPort(address string, port uint16) string {
 	return net.JoinHostPort(address, strconv.Itoa(int(port)))
 }
 
-func (h *host) plan(ctx context.Context, e engine, u *unit) (*plan, error) {
+// buildPlan returns the changes, warnings and problems of adopting this host. It also determines
+// the host's own address if the request has none. It changes nothing on the host, and returns a
+// non-nil plan even with an error.
+func (h *host) buildPlan(ctx context.Context, e engine, u *unit) (*plan, error) {
 	p := &plan{}
 	if h.request.Self.Address == "" {
 		address, err := h.findOwnAddress()
@@ -257,37 +276,41 @@ func (h *host) plan(ctx context.Context, e engine, u *unit) (*plan, error) {
 		h.request.Self.Address = address
 	}
 	h.response.Address = h.request.Self.Address
-	if err := e.plan(ctx, p); err != nil {
+	if err := e.planChanges(ctx, p); err != nil {
 		return p, err
 	}
 	if u.isEnabled {
-		p.change(func(ctx context.Context) error { return systemctl(ctx, "disable", u.name) },
+		p.addChange(func(ctx context.Context) error { return systemctl(ctx, "disable", u.name) },
 			"Disable the start of %s at boot. The agent will start the server instead.", u.name)
 	}
 	warnOfOtherManagers(p)
 	return p, planAgent(ctx, h.request, u, p)
 }
 
-func (h *host) prepare(ctx context.Context, e engine, u *unit) error {
+// applyPlan builds the plan again and executes it, unless the plan has problems or the server's
+// role has changed. It writes the journal before the first change, so that a rollback works after a
+// failure at any point.
+func (h *host) applyPlan(ctx context.Context, e engine, u *unit) error {
 	if j, err := readJournal(); err != nil {
 		return fmt.Errorf("cannot check whether another adoption is in progress on this host: %w", err)
 	} else if j != nil {
 		return errors.New("another adoption is in progress on this host")
 	}
-	now, err := e.discover(ctx, &h.response.Findings)
+	current, err := e.describeServer(ctx, &h.response.Findings)
 	if err != nil {
 		return err
 	}
-	if now == nil || now.IsPrimary() != h.request.Self.IsPrimary() {
+	if current == nil || current.IsPrimary() != h.request.Self.IsPrimary() {
 		return errors.New("the server's role (primary or replica) has changed since the adoption checked it")
 	}
-	p, err := h.plan(ctx, e, u)
-	if h.response.Add(p.Findings); err != nil || len(h.response.Problems) > 0 {
+	p, err := h.buildPlan(ctx, e, u)
+	h.response.Add(p.Findings)
+	if err != nil || len(h.response.Problems) > 0 {
 		return err
 	}
 	j := &journal{Request: *h.request, UnitWasEnabled: u.isEnabled}
 	j.Request.Unit = u.name
-	if err := errors.Join(j.saveFiles(p), e.save(ctx, j)); err != nil {
+	if err := errors.Join(j.saveFiles(p), e.saveState(ctx, j)); err != nil {
 		return err
 	}
 	if err := j.write(); err != nil {
@@ -309,7 +332,9 @@ func (h *host) prepare(ctx context.Context, e engine, u *unit) error {
 	return nil
 }
 
-func (h *host) restore(ctx context.Context, j *journal) error {
+// rollBack stops the agent, and restores the files, the systemd unit and the server's settings from
+// the journal. It removes the journal last, so that a failed rollback can be repeated.
+func (h *host) rollBack(ctx context.Context, j *journal) error {
 	if err := stopAgent(ctx, j); err != nil {
 		return err
 	}
@@ -330,7 +355,7 @@ func (h *host) restore(ctx context.Context, j *journal) error {
 			return err
 		}
 	}
-	err := h.withEngine(ctx, func(e engine, _ *unit) error { return e.restore(ctx, j, &h.response.Findings) })
+	err := h.withEngine(ctx, func(e engine, _ *unit) error { return e.restoreState(ctx, j, &h.response.Findings) })
 	if err != nil {
 		return err
 	}

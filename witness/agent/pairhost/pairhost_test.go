@@ -10,8 +10,11 @@ import (
 
 func TestUnsupportedServersAreNamed(t *testing.T) {
 	for want, variables := range map[string]map[string]string{
-		"MySQL 8.4.3 (MySQL Community Server - GPL)": {"version": "8.4.3", "version_comment": "MySQL Community Server - GPL"},
-		"MariaDB 10.6.18-MariaDB is not supported":   {"version": "10.6.18-MariaDB"},
+		"MySQL 8.4.3 (MySQL Community Server - GPL)": {
+			"version":         "8.4.3",
+			"version_comment": "MySQL Community Server - GPL",
+		},
+		"MariaDB 10.6.18-MariaDB is not supported": {"version": "10.6.18-MariaDB"},
 		"Galera": {"version": "11.8.3-MariaDB", "wsrep_on": "ON"},
 	} {
 		if err := checkMariaDBSupported(variables); !strings.Contains(fmt.Sprint(err), want) {

@@ -34,14 +34,17 @@ type redisServer struct {
 	unit    *unit
 	conn    redis.Conn
 
-	network, address string // How this host reaches the server.
+	network, address string // network and address are how this host reaches the server.
 	login            pairproto.Login
-	renamed          map[string]string // The new names of commands, by their original names.
+	renamed          map[string]string // renamed maps the original names of commands to their new names.
 
 	info     map[string]string
 	settings map[string]string
 }
 
+// openRedis logs in to the server that runs in the unit u, at the address in its configuration
+// file. Unless the operator has given a login, it tries no login, then requirepass, and then the
+// replication login.
 func openRedis(ctx context.Context, r *pairproto.Request, u *unit) (engine, error) {
 	s := &redisServer{request: r, unit: u}
 	config, err := readRedisConfig(u.command)
@@ -100,13 +103,15 @@ func dialWithAnyLogin(
 			}
 			_ = conn.Close()
 		}
-		if failure = err; !errors.As(err, new(redis.Error)) {
+		failure = err
+		if !errors.As(err, new(redis.Error)) {
 			break // Another login does not help against a network error.
 		}
 	}
 	return nil, pairproto.Login{}, failure
 }
 
+// dialLocal opens another connection to this host's server, with the login that is known to work.
 func (s *redisServer) dialLocal(ctx context.Context) (redis.Conn, error) {
 	conn, _, err := dialWithAnyLogin(ctx, s.network, s.address, []pairproto.Login{s.login}, s.renamed)
 	return conn, err
@@ -122,7 +127,9 @@ func (s *redisServer) do(command string, args ...any) (any, error) {
 	return reply, nil
 }
 
-func (s *redisServer) read() error {
+// readStatus reads the server's INFO fields and settings into s. It fails if the server's mode or
+// version is not supported.
+func (s *redisServer) readStatus() error {
 	info, err := redis.String(s.do("INFO", "default"))
 	if err != nil {
 		return err
@@ -133,7 +140,8 @@ func (s *redisServer) read() error {
 		return unsupportedf("This server runs in cluster mode (cluster-enabled yes). Redis Cluster has its own " +
 			"failover and is not supported.")
 	case mode != "standalone":
-		return unsupportedf("%s runs in %s mode, and is not a data server. Specify the systemd unit of the data server with --unit.", s.unit.name, mode)
+		return unsupportedf("%s runs in %s mode, and is not a data server. "+
+			"Specify the systemd unit of the data server with --unit.", s.unit.name, mode)
 	case isOlder(s.info["redis_version"], 7, 0):
 		return unsupportedf("Redis %s is not supported. Upgrade to 7.0 or later.", s.info["redis_version"])
 	}
@@ -141,8 +149,10 @@ func (s *redisServer) read() error {
 	return err
 }
 
-func (s *redisServer) discover(_ context.Context, _ *pairproto.Findings) (*pairproto.Server, error) {
-	if err := s.read(); err != nil {
+// describeServer returns the server's version, port, replication ID and source, and the settings
+// that the peer's host needs for its plan. These settings include passwords.
+func (s *redisServer) describeServer(_ context.Context, _ *pairproto.Findings) (*pairproto.Server, error) {
+	if err := s.readStatus(); err != nil {
 		return nil, err
 	}
 	server := &pairproto.Server{
@@ -169,25 +179,32 @@ func (s *redisServer) discover(_ context.Context, _ *pairproto.Findings) (*pairp
 	return server, nil
 }
 
+// checkPeer logs in to the other server with this server's login.
 func (s *redisServer) checkPeer(ctx context.Context) error {
 	peer := &s.request.Peer
-	conn, _, err := dialWithAnyLogin(ctx, "tcp", joinPort(peer.Address, peer.Port), []pairproto.Login{s.login}, s.renamed)
+	conn, _, err := dialWithAnyLogin(ctx, "tcp", joinPort(peer.Address, peer.Port), []pairproto.Login{s.login},
+		s.renamed)
 	if err != nil {
 		return err
 	}
 	return conn.Close()
 }
 
-func (s *redisServer) save(_ context.Context, j *journal) error {
+// saveState records the server's settings in the journal.
+func (s *redisServer) saveState(_ context.Context, j *journal) error {
 	j.Settings = maps.Clone(s.settings)
-	// REPLICAOF restores the source.
+	// A rollback restores the replication source with REPLICAOF instead.
 	delete(j.Settings, "replicaof")
 	delete(j.Settings, "slaveof")
 	return nil
 }
 
-func (s *redisServer) restore(ctx context.Context, j *journal, _ *pairproto.Findings) error {
-	if err := s.read(); err != nil {
+// restoreState undoes the adoption's changes to the running server. It restores the saved settings
+// and the replication source, deletes the agent's position key on the original primary, and has the
+// Sentinels monitor the pair again. Once it has read the server's status, it continues after a
+// failure and returns all errors.
+func (s *redisServer) restoreState(ctx context.Context, j *journal, _ *pairproto.Findings) error {
+	if err := s.readStatus(); err != nil {
 		return err
 	}
 	source := []any{"NO", "ONE"}
@@ -218,7 +235,8 @@ type redisConfig struct {
 func readRedisConfig(command []string) (*redisConfig, error) {
 	c := &redisConfig{directives: map[string][]string{}, renamed: map[string]string{}}
 	if len(command) < 2 || !filepath.IsAbs(command[1]) {
-		return nil, fmt.Errorf("the command %q in the server's systemd unit does not name a configuration file", strings.Join(command, " "))
+		return nil, fmt.Errorf("the command %q in the server's systemd unit does not name a configuration file",
+			strings.Join(command, " "))
 	}
 	if err := c.readFile(command[1], 0); err != nil {
 		return nil, err
@@ -226,6 +244,7 @@ func readRedisConfig(command []string) (*redisConfig, error) {
 	return c, c.parse(strings.ReplaceAll(" "+strings.Join(command[2:], " "), " --", "\n"), 0)
 }
 
+// readFile parses a configuration file. depth is the number of include directives that led to it.
 func (c *redisConfig) readFile(path string, depth int) error {
 	const maxDepth = 8
 	if depth > maxDepth {
@@ -241,6 +260,8 @@ func (c *redisConfig) readFile(path string, depth int) error {
 // redisWord matches a word in double quotes, in single quotes, or without quotes.
 var redisWord = regexp.MustCompile(`"(\\.|[^"\\])*"|'(\\.|[^'\\])*'|\S+`)
 
+// parse adds the directives in text to c, and follows include directives. A later directive
+// replaces an earlier one with the same name.
 func (c *redisConfig) parse(text string, depth int) error {
 	for line := range strings.Lines(text) {
 		words := redisWord.FindAllString(line, -1)
@@ -267,6 +288,8 @@ func (c *redisConfig) parse(text string, depth int) error {
 	return nil
 }
 
+// unquote removes the single or double quotes around a word of a Redis configuration file, and
+// resolves its escapes.
 func unquote(word string) string {
 	if len(word) > 1 && word[0] == '\'' {
 		return strings.ReplaceAll(word[1:len(word)-1], `\'`, "'")
@@ -279,7 +302,8 @@ func unquote(word string) string {
 
 func (c *redisConfig) value(name string) string { return strings.Join(c.directives[name], " ") }
 
-// renamedCommands returns the new names of the commands that the agent runs.
+// renamedCommands returns the new names of the commands that the agent runs. It fails if a required
+// command is disabled.
 func (c *redisConfig) renamedCommands() (map[string]string, error) {
 	renamed := map[string]string{}
 	for _, command := range slices.Concat(requiredCommands, optionalCommands) {
@@ -287,19 +311,24 @@ func (c *redisConfig) renamedCommands() (map[string]string, error) {
 		if name != "" {
 			renamed[command] = name
 		} else if isRenamed && slices.Contains(requiredCommands, command) {
-			return nil, unsupportedf("The agent needs the command %s, but rename-command has disabled it. In rename-command, "+
+			return nil, unsupportedf("The agent needs the command %s, but rename-command has disabled it. "+
+				"In rename-command, "+
 				"replace the empty name with a name that is hard to guess. Then restart the server.", command)
 		}
 	}
 	return renamed, nil
 }
 
-// localAddress prefers the Unix socket, then the loopback address.
+// localAddress returns how this host can reach the server. It prefers the Unix socket, then the
+// loopback address, and then the first bind address. It fails for a server that replicates over TLS
+// or has no unencrypted port.
 func (c *redisConfig) localAddress() (network, address string, err error) {
 	port := cmp.Or(c.value("port"), "6379")
 	if port == "0" || c.value("tls-replication") == "yes" {
-		return "", "", unsupportedf("`witnessctl cluster adopt` does not support servers that replicate over TLS or have no unencrypted " +
-			"port. Configure the agent manually (docs/guides/redis.md).")
+		return "", "", unsupportedf(
+			"`witnessctl cluster adopt` does not support servers that replicate over TLS or have no unencrypted " +
+				"port. Configure the agent manually (docs/guides/redis.md).",
+		)
 	}
 	if socket := c.value("unixsocket"); socket != "" && firstExisting([]string{socket}) != "" {
 		return "unix", socket, nil

@@ -20,11 +20,13 @@ import (
 // redisSetting is a setting that the adoption changes while the server runs.
 type redisSetting struct {
 	name, value string
-	reason      string // It completes the sentence "Set NAME to VALUE, ...".
+	reason      string // reason completes the sentence "Set NAME to VALUE, ...".
 }
 
-func (s *redisServer) plan(ctx context.Context, p *plan) error {
-	if err := s.read(); err != nil {
+// planChanges adds to the plan everything that the Redis server needs before the agent can manage
+// it, and then runs the driver's checks. It changes nothing on the host.
+func (s *redisServer) planChanges(ctx context.Context, p *plan) error {
+	if err := s.readStatus(); err != nil {
 		return err
 	}
 	s.checkLogins(p)
@@ -33,7 +35,8 @@ func (s *redisServer) plan(ctx context.Context, p *plan) error {
 			return err
 		}
 	} else if s.info["master_link_status"] != "up" {
-		p.Problemf("Repair the replica first, because it is not connected to its primary. See the replica's log for the cause.")
+		p.Problemf("Repair the replica first, because it is not connected to its primary. " +
+			"See the replica's log for the cause.")
 	}
 	if s.settings["appendonly"] != "yes" {
 		p.Warnf("appendonly is off. If both servers restart, the writes since the last snapshot are lost.")
@@ -45,7 +48,7 @@ func (s *redisServer) plan(ctx context.Context, p *plan) error {
 	s.planDriver(p)
 	p.touched = append(p.touched, filepath.Join(s.settings["dir"], valkey.CheckpointFile))
 	s.checkOtherReplicas(p)
-	return s.preview(ctx, p)
+	return s.previewDriverChecks(ctx, p)
 }
 
 // checkOtherReplicas reports the replicas of the primary that will not be members.
@@ -56,10 +59,10 @@ func (s *redisServer) checkOtherReplicas(p *plan) {
 	}
 }
 
-// preview runs the agent's checks, and leaves out what the plan corrects. The addresses are checked
-// only after the changes.
-func (s *redisServer) preview(ctx context.Context, p *plan) error {
-	status, err := s.inspect(ctx, nil, driver.Cluster{})
+// previewDriverChecks adds the results of the agent's checks to the plan, without the warnings
+// about settings that the plan corrects. The addresses are checked only after the changes.
+func (s *redisServer) previewDriverChecks(ctx context.Context, p *plan) error {
+	status, err := s.runDriverChecks(ctx, nil, driver.Cluster{})
 	for _, setting := range s.listSettings() {
 		status.Warnings = slices.DeleteFunc(status.Warnings, func(warning string) bool {
 			return strings.Contains(warning, setting.name)
@@ -69,9 +72,12 @@ func (s *redisServer) preview(ctx context.Context, p *plan) error {
 	return err
 }
 
-// inspect does not call the driver's Status, which would write a key. It leaves out the warning about
-// Sentinels, because the adoption removes them.
-func (s *redisServer) inspect(ctx context.Context, _ driver.Driver, cluster driver.Cluster) (driver.Status, error) {
+// runDriverChecks returns the status that the agent's driver would report. It does not call the
+// driver's Status method, which would write a key. It leaves out the warning about Sentinels,
+// because the adoption removes the pair from them.
+func (s *redisServer) runDriverChecks(
+	ctx context.Context, _ driver.Driver, cluster driver.Cluster,
+) (driver.Status, error) {
 	config := valkey.Config{User: s.login.User, RenameCommands: s.renamed, Synchronous: s.request.Synchronous}
 	if s.network == "unix" {
 		config.Socket = s.address
@@ -89,7 +95,9 @@ func (s *redisServer) inspect(ctx context.Context, _ driver.Driver, cluster driv
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	status, err := valkey.Inspect(ctx, config, cluster)
-	status.Warnings = slices.DeleteFunc(status.Warnings, func(text string) bool { return text == valkey.SentinelWarning })
+	status.Warnings = slices.DeleteFunc(status.Warnings, func(text string) bool {
+		return text == valkey.SentinelWarning
+	})
 	return status, err
 }
 
@@ -106,7 +114,8 @@ func memoryFile(content string) (*os.File, error) {
 	return f, nil
 }
 
-// checkLogins requires one login for both servers. Clients need that after a failover, too.
+// checkLogins records a problem unless both servers have the same login and the same command names.
+// The agent requires that, and so do clients after a failover.
 func (s *redisServer) checkLogins(p *plan) {
 	self, peer := s.request.Self.Settings, s.request.Peer.Settings
 	if self["user"] != peer["user"] || self["password"] != peer["password"] {
@@ -119,9 +128,9 @@ func (s *redisServer) checkLogins(p *plan) {
 	}
 }
 
-// listSettings returns the settings that this server needs to work in either role.
+// listSettings returns the settings that must change so that this server can work in either role.
 func (s *redisServer) listSettings() []redisSetting {
-	primary, replica := roles(s.request)
+	primary, replica := primaryAndReplica(s.request)
 	const forRejoin = "so that the server can replicate from its peer after a failover"
 	settings := []redisSetting{
 		{"replica-read-only", "yes", "so that a replica accepts no writes"},
@@ -129,12 +138,22 @@ func (s *redisServer) listSettings() []redisSetting {
 		{"masterauth", replica.Settings["masterauth"], forRejoin},
 	}
 	if s.request.Synchronous && s.settings["min-replicas-max-lag"] == "0" {
-		settings = append(settings, redisSetting{"min-replicas-max-lag", "2", "so that the primary detects an unreachable replica"})
+		settings = append(settings, redisSetting{
+			"min-replicas-max-lag",
+			"2",
+			"so that the primary detects an unreachable replica",
+		})
 	}
 	if !s.request.Synchronous {
-		settings = append(settings, redisSetting{"min-replicas-to-write", "0", "so that a new primary accepts writes while it has no replica"})
+		settings = append(settings, redisSetting{
+			"min-replicas-to-write",
+			"0",
+			"so that a new primary accepts writes while it has no replica",
+		})
 	}
-	if bound, own := s.settings["bind"], s.request.Self.Address; bound != "" && !listensOn(strings.Fields(bound), own) {
+	bound := s.settings["bind"]
+	own := s.request.Self.Address
+	if bound != "" && !listensOn(strings.Fields(bound), own) {
 		settings = append(settings, redisSetting{"bind", bound + " " + own, "so that clients and the peer can connect"})
 	}
 	// Protected mode rejects remote clients only while the default user has no password.
@@ -147,6 +166,8 @@ func (s *redisServer) listSettings() []redisSetting {
 	})
 }
 
+// planSettings plans a CONFIG SET for each setting that must change, followed by a CONFIG REWRITE
+// that saves the settings. The replication password is not shown to the operator.
 func (s *redisServer) planSettings(p *plan) error {
 	path, err := filepath.EvalSymlinks(s.info["config_file"])
 	if err != nil {
@@ -162,7 +183,7 @@ func (s *redisServer) planSettings(p *plan) error {
 			_, err := s.do("CONFIG", "SET", setting.name, setting.value)
 			return err
 		}
-		p.change(set, "Set %s to %s, %s.", setting.name, cmp.Or(shown, `""`), setting.reason)
+		p.addChange(set, "Set %s to %s, %s.", setting.name, cmp.Or(shown, `""`), setting.reason)
 	}
 	if len(settings) > 0 {
 		rewrite := func(context.Context) error {
@@ -170,21 +191,22 @@ func (s *redisServer) planSettings(p *plan) error {
 			return err
 		}
 		p.touched = append(p.touched, path)
-		p.change(rewrite, "Save these settings in %s with CONFIG REWRITE.", path)
+		p.addChange(rewrite, "Save these settings in %s with CONFIG REWRITE.", path)
 	}
 	return nil
 }
 
-// planUnit makes every start that of a replica without a source. A primary that restarted empty
-// would otherwise erase its replica. The option is on the command line, because CONFIG REWRITE on a
-// primary would remove it from the configuration file.
+// planUnit plans a systemd drop-in that makes the server always start as a replica without a
+// source. A primary that restarted empty would otherwise erase its replica. The option is on the
+// command line, because CONFIG REWRITE on a primary would remove it from the configuration file.
 func (s *redisServer) planUnit(p *plan) {
 	command := strings.Join(s.unit.command, " ") + " --replicaof 127.0.0.1 0"
 	override := dropIn(s.unit.name, "[Service]\nExecStart=\nExecStart="+command+"\nRestart=no\n")
 	p.files = append(p.files, override)
-	p.change(nil, "Write %s, so that the server always starts as a replica.", override.Path)
+	p.addChange(nil, "Write %s, so that the server always starts as a replica.", override.Path)
 }
 
+// planDriver plans the Redis section of agent.yaml and the password file that it names.
 func (s *redisServer) planDriver(p *plan) {
 	p.driver = map[string]any{"synchronous": s.request.Synchronous}
 	if s.network == "unix" {

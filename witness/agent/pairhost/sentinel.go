@@ -24,7 +24,7 @@ const (
 // sentinel is one Sentinel that monitors the pair.
 type sentinel struct {
 	Address string `json:"address"`
-	Name    string `json:"name"` // The Sentinel's name for the pair.
+	Name    string `json:"name"` // Name is the Sentinel's name for the pair.
 	// Master is the response to SENTINEL MASTER. A rollback recreates the monitoring from it.
 	Master map[string]string `json:"master"`
 }
@@ -45,7 +45,8 @@ func listSentinelClients(conn redis.Conn) ([]string, error) {
 	return addresses, nil
 }
 
-// listenForSentinels returns the Sentinels that announce themselves, until it has heard enough of them.
+// listenForSentinels collects the Sentinels that announce themselves on the server's hello channel.
+// It returns when it has found the expected number, or when no more have appeared in time.
 func (s *redisServer) listenForSentinels(ctx context.Context, expected int) ([]sentinel, error) {
 	conn, err := s.dialLocal(ctx)
 	if err != nil {
@@ -60,7 +61,8 @@ func (s *redisServer) listenForSentinels(ctx context.Context, expected int) ([]s
 	for deadline := time.Now().Add(helloWait); len(found) < expected && time.Now().Before(deadline); {
 		switch message := subscription.ReceiveWithTimeout(helloWait).(type) {
 		case redis.Message:
-			// The fields begin with the Sentinel's address, port, ID and epoch, and the pair's name.
+			// The fields begin with the Sentinel's address, port, ID and epoch, and the pair's
+			// name.
 			if fields := strings.Split(string(message.Data), ","); len(fields) >= 5 {
 				found = addSentinel(found, net.JoinHostPort(fields[0], fields[1]), fields[4])
 			}
@@ -73,6 +75,7 @@ func (s *redisServer) listenForSentinels(ctx context.Context, expected int) ([]s
 	return found, nil
 }
 
+// addSentinel appends a Sentinel to the list, unless the list already contains it.
 func addSentinel(list []sentinel, address, name string) []sentinel {
 	if slices.ContainsFunc(list, func(s sentinel) bool { return s.Address == address && s.Name == name }) {
 		return list
@@ -81,7 +84,8 @@ func addSentinel(list []sentinel, address, name string) []sentinel {
 }
 
 // findSentinels returns every Sentinel that monitors the pair, including those that only other
-// Sentinels know. One that cannot be queried is a problem, because it would stay in charge.
+// Sentinels know. A Sentinel that cannot be queried is recorded as a problem in f, because it would
+// keep managing the pair.
 func (s *redisServer) findSentinels(ctx context.Context, f *pairproto.Findings) ([]sentinel, error) {
 	clients, err := listSentinelClients(s.conn)
 	if err != nil || len(clients) == 0 {
@@ -112,7 +116,8 @@ func (s *redisServer) findSentinels(ctx context.Context, f *pairproto.Findings) 
 	return found, nil
 }
 
-// dialSentinel tries the operator's login, no login, and the login of the server.
+// dialSentinel connects to a Sentinel with the operator's Sentinel login. If there is none, it
+// tries no login and then the login of the server.
 func (s *redisServer) dialSentinel(ctx context.Context, address string) (conn redis.Conn, err error) {
 	logins := []pairproto.Login{{}, s.login}
 	if s.request.SentinelLogin.Password != "" {
@@ -122,7 +127,9 @@ func (s *redisServer) dialSentinel(ctx context.Context, address string) (conn re
 	return conn, err
 }
 
-// querySentinel reads a Sentinel's settings for the pair, and returns the addresses of its peers.
+// querySentinel stores a Sentinel's settings for the pair in target.Master, and returns the
+// addresses of the other Sentinels that it knows. Master stays nil if the Sentinel no longer
+// monitors the pair.
 func (s *redisServer) querySentinel(ctx context.Context, target *sentinel) (peers []string, err error) {
 	conn, err := s.dialSentinel(ctx, target.Address)
 	if err != nil {
@@ -147,10 +154,13 @@ func (s *redisServer) querySentinel(ctx context.Context, target *sentinel) (peer
 	return peers, err
 }
 
+// isUnknownMaster reports whether err means that a Sentinel does not monitor the named pair.
 func isUnknownMaster(err error) bool {
 	return err != nil && strings.Contains(err.Error(), "No such master")
 }
 
+// planSentinels tells the operator from which Sentinels the pair will be removed, and warns about
+// the consequences. It records a problem if a Sentinel is running a failover.
 func (s *redisServer) planSentinels(ctx context.Context, p *plan) error {
 	sentinels, err := s.findSentinels(ctx, &p.Findings)
 	if err != nil {
@@ -164,10 +174,12 @@ func (s *redisServer) planSentinels(ctx context.Context, p *plan) error {
 		addresses = append(addresses, found.Address)
 		names = append(names, found.Name)
 		if strings.Contains(found.Master["flags"], "failover_in_progress") {
-			p.Problemf("The Sentinel at %s is running a failover of this pair. Wait until the failover has finished.", found.Address)
+			p.Problemf("The Sentinel at %s is running a failover of this pair. Wait until the failover has finished.",
+				found.Address)
 		}
 		if script := cmp.Or(found.Master["client-reconfig-script"], found.Master["notification-script"]); script != "" {
-			p.Warnf("The Sentinel at %s will no longer run the script %s. A rollback does not restore that setting.", found.Address, script)
+			p.Warnf("The Sentinel at %s will no longer run the script %s. A rollback does not restore that setting.",
+				found.Address, script)
 		}
 	}
 	if len(addresses) == 0 {
@@ -175,13 +187,15 @@ func (s *redisServer) planSentinels(ctx context.Context, p *plan) error {
 	}
 	slices.Sort(names)
 	name := strings.Join(slices.Compact(names), " and ")
-	p.change(nil, "Remove %s from the Sentinels at %s.", name, strings.Join(addresses, ", "))
-	p.Warnf("Clients that ask Sentinel for the address of %s will no longer find the primary. First give those clients "+
+	p.addChange(nil, "Remove %s from the Sentinels at %s.", name, strings.Join(addresses, ", "))
+	p.Warnf("Clients that ask Sentinel for the address of %s will no longer find the primary. "+
+		"First give those clients "+
 		"another route, such as DNS, a load balancer or a virtual IP (docs/guides/client-routing.md).", name)
 	return nil
 }
 
-// leaveSentinels removes the pair from every Sentinel, and confirms that none stays connected.
+// leaveSentinels removes the pair from every Sentinel, and confirms that none stays connected. It
+// first saves the Sentinels' settings in the journal for a rollback.
 func (s *redisServer) leaveSentinels(ctx context.Context, j *journal) error {
 	var f pairproto.Findings
 	sentinels, err := s.findSentinels(ctx, &f)
@@ -196,12 +210,12 @@ func (s *redisServer) leaveSentinels(ctx context.Context, j *journal) error {
 		return err
 	}
 	for _, target := range j.Sentinels {
-		err := s.tellSentinel(ctx, target.Address, "REMOVE", target.Name)
+		err := s.runSentinelCommand(ctx, target.Address, "REMOVE", target.Name)
 		if err != nil && !isUnknownMaster(err) {
 			return err
 		}
 	}
-	return poll(ctx, checkTimeout, func() error {
+	return pollUntilSuccess(ctx, checkTimeout, func() error {
 		clients, err := listSentinelClients(s.conn)
 		if len(clients) > 0 {
 			return fmt.Errorf("a Sentinel is still connected from %s. Run SENTINEL REMOVE on that Sentinel", clients[0])
@@ -210,7 +224,8 @@ func (s *redisServer) leaveSentinels(ctx context.Context, j *journal) error {
 	})
 }
 
-func (s *redisServer) tellSentinel(ctx context.Context, address, command string, args ...any) error {
+// runSentinelCommand runs a subcommand of SENTINEL on the Sentinel at the given address.
+func (s *redisServer) runSentinelCommand(ctx context.Context, address, command string, args ...any) error {
 	conn, err := s.dialSentinel(ctx, address)
 	if err == nil {
 		defer conn.Close()
@@ -222,13 +237,14 @@ func (s *redisServer) tellSentinel(ctx context.Context, address, command string,
 	return nil
 }
 
-// rejoinSentinels has the Sentinels monitor the pair again. A Sentinel does not reveal its login
-// for the servers, so it gets the login and the command names of the adoption.
+// rejoinSentinels makes the Sentinels monitor the pair again, with their saved settings. A Sentinel
+// does not reveal its login for the servers, so it gets the login and the command names that the
+// adoption used.
 func (s *redisServer) rejoinSentinels(ctx context.Context, sentinels []sentinel) error {
 	var failures []error
 	for _, target := range sentinels {
 		master := target.Master
-		err := s.tellSentinel(ctx, target.Address, "MONITOR",
+		err := s.runSentinelCommand(ctx, target.Address, "MONITOR",
 			target.Name, master["ip"], master["port"], master["quorum"])
 		if err != nil && !strings.Contains(err.Error(), "Duplicate") {
 			failures = append(failures, err)
@@ -247,13 +263,13 @@ func (s *redisServer) rejoinSentinels(ctx context.Context, sentinels []sentinel)
 		if s.login.User != "" {
 			settings = append(settings, "auth-user", s.login.User)
 		}
-		failures = append(failures, s.tellSentinel(ctx, target.Address, "SET", settings...))
+		failures = append(failures, s.runSentinelCommand(ctx, target.Address, "SET", settings...))
 	}
 	return errors.Join(failures...)
 }
 
-// poll calls check until it succeeds, and returns its last error after the timeout.
-func poll(ctx context.Context, timeout time.Duration, check func() error) error {
+// pollUntilSuccess calls check until it succeeds, and returns its last error after the timeout.
+func pollUntilSuccess(ctx context.Context, timeout time.Duration, check func() error) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for {

@@ -15,8 +15,8 @@ type unit struct {
 	name      string
 	isLoaded  bool
 	isEnabled bool
-	pid       string   // It is "0" if the service does not run.
-	command   []string // From ExecStart. Variables are not expanded.
+	pid       string   // pid is "0" if the service does not run.
+	command   []string // command comes from ExecStart. Variables are not expanded.
 }
 
 func (u *unit) isRunning() bool { return u.pid != "0" && u.pid != "" }
@@ -24,16 +24,19 @@ func (u *unit) isRunning() bool { return u.pid != "0" && u.pid != "" }
 func runSystemctl(ctx context.Context, args ...string) (string, error) {
 	out, err := exec.CommandContext(ctx, "systemctl", args...).CombinedOutput()
 	if err != nil {
-		return "", fmt.Errorf("`systemctl %s` failed (%w): %s", strings.Join(args, " "), err, strings.TrimSpace(string(out)))
+		command := strings.Join(args, " ")
+		return "", fmt.Errorf("`systemctl %s` failed (%w): %s", command, err, strings.TrimSpace(string(out)))
 	}
 	return string(out), nil
 }
 
+// systemctl is like runSystemctl, but discards the output.
 func systemctl(ctx context.Context, args ...string) error {
 	_, err := runSystemctl(ctx, args...)
 	return err
 }
 
+// showUnit returns the state of a systemd unit, as `systemctl show` reports it.
 func showUnit(ctx context.Context, name string) (*unit, error) {
 	out, err := runSystemctl(ctx, "show", "--property=Id,LoadState,UnitFileState,MainPID,ExecStart", "--", name)
 	if err != nil {
@@ -55,13 +58,15 @@ func showUnit(ctx context.Context, name string) (*unit, error) {
 	}, nil
 }
 
-// findRunningUnit returns the only one of some units that is running. Aliases count once.
+// findRunningUnit returns the running unit among the named ones. It returns an unsupportedError
+// unless exactly one is running. Aliases of the same unit count once.
 func findRunningUnit(ctx context.Context, names []string) (*unit, error) {
 	var running []*unit
 	for _, name := range names {
 		u, err := showUnit(ctx, name)
 		if err != nil {
-			return nil, unsupportedf("`witnessctl cluster adopt` requires systemd, but cannot query it on this host. If the host "+
+			return nil, unsupportedf("`witnessctl cluster adopt` requires systemd, but cannot query it on this host. "+
+				"If the host "+
 				"does not use systemd, configure the agent manually. The error is: %s", err)
 		}
 		if u.isRunning() && !slices.ContainsFunc(running, func(other *unit) bool { return other.name == u.name }) {
@@ -75,10 +80,11 @@ func findRunningUnit(ctx context.Context, names []string) (*unit, error) {
 	case 1:
 		return running[0], nil
 	}
-	return nil, unsupportedf("Both %s and %s are running. Use --unit to choose the server to adopt.", running[0].name, running[1].name)
+	return nil, unsupportedf("Both %s and %s are running. Use --unit to choose the server to adopt.",
+		running[0].name, running[1].name)
 }
 
-// dropIn returns a file that overrides settings of a unit.
+// dropIn returns a systemd drop-in file that overrides settings of a unit.
 func dropIn(unitName, settings string) file {
 	path := filepath.Join("/etc/systemd/system", unitName+".d", "quorate.conf")
 	return file{Path: path, Content: []byte(fileHeader + settings), Mode: 0o644}
@@ -102,9 +108,11 @@ var otherManagers = map[string]string{
 	"pacemakerd":          "Pacemaker",
 }
 
-const otherManagerAdvice = "Stop that tool from failing over this pair before you continue. Two failover managers for " +
+const otherManagerAdvice = "Stop that tool from failing over this pair before you continue. " +
+	"Two failover managers for " +
 	"one pair can cause split-brain."
 
+// warnOfOtherManagers adds a warning for each other failover manager that runs on this host.
 func warnOfOtherManagers(p *plan) {
 	processes, _ := filepath.Glob("/proc/[0-9]*") // The pattern is valid.
 	var found []string
