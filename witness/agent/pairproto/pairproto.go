@@ -1,5 +1,5 @@
-// Package pairproto defines the messages between `witnessctl cluster adopt` and `witness-agent adopt`,
-// which together take over a running MariaDB or Redis pair.
+// Package pairproto defines the messages between `witnessctl cluster adopt` and `witness-agent
+// adopt`, which together take over a running MariaDB or Redis pair.
 package pairproto
 
 import (
@@ -10,7 +10,7 @@ import (
 // Engine is the kind of database that a pair runs.
 type Engine string
 
-// The engines. Redis includes Valkey.
+// These are the supported engines. Redis includes Valkey.
 const (
 	MariaDB Engine = "mariadb"
 	Redis   Engine = "redis"
@@ -20,7 +20,7 @@ const (
 // database host, writes a [Request] to its standard input, and reads a [Response].
 type Step string
 
-// The steps, in the order in which they run.
+// These are the steps, in the order in which they run. The last two run only in a rollback.
 const (
 	// StepDiscover finds the server and its role. It changes nothing.
 	StepDiscover Step = "discover"
@@ -28,7 +28,8 @@ const (
 	StepPlan Step = "plan"
 	// StepPrepare saves the present state for a rollback, and makes the planned changes.
 	StepPrepare Step = "prepare"
-	// StepVerify checks that the agent would accept the server and can reach the witnesses and the peer.
+	// StepVerify checks that the agent would accept the server and can reach the witnesses and the
+	// peer.
 	StepVerify Step = "verify"
 	// StepLeaveSentinels removes the pair from every Sentinel.
 	StepLeaveSentinels Step = "leave-sentinels"
@@ -37,7 +38,8 @@ const (
 	// StepFinish deletes the saved state.
 	StepFinish Step = "finish"
 
-	// StepStopAgent stops an agent that the adoption has started. A rollback runs it on the replica first.
+	// StepStopAgent stops an agent that the adoption has started. A rollback runs it on the replica
+	// first.
 	StepStopAgent Step = "stop-agent"
 	// StepRestore stops that agent too, and restores the saved state.
 	StepRestore Step = "restore"
@@ -64,8 +66,8 @@ type Request struct {
 
 	// ReplicationPassword is the password of the MariaDB account that the adoption creates.
 	ReplicationPassword string     `json:"replication_password,omitempty"`
-	Witnesses           []string   `json:"witnesses,omitempty"` // URLs
-	CA                  string     `json:"authority,omitempty"` // The CA certificate, in PEM.
+	Witnesses           []string   `json:"witnesses,omitempty"` // Witnesses lists the URLs of the witnesses.
+	CA                  string     `json:"authority,omitempty"` // CA is the CA certificate, in PEM.
 	Credential          Credential `json:"credential,omitzero"`
 }
 
@@ -80,14 +82,15 @@ type Response struct {
 	Findings
 	// Server is set by [StepDiscover] if the server is supported.
 	Server *Server `json:"server,omitempty"`
-	// Unfinished is set by [StepDiscover] if an adoption of the cluster was interrupted on the host.
+	// Unfinished is set by [StepDiscover] if an adoption of the cluster was interrupted on the
+	// host.
 	Unfinished *Unfinished `json:"unfinished,omitempty"`
 	// Address is set by [StepPlan]. It is the address from which the host reaches its peer.
 	Address string `json:"address,omitempty"`
 	Error   string `json:"error,omitempty"`
 }
 
-// Unfinished describes how far an interrupted adoption came on one host.
+// Unfinished describes how far an interrupted adoption got on one host.
 type Unfinished struct {
 	Member       string `json:"member"`
 	WasPrimary   bool   `json:"was_primary"`
@@ -127,8 +130,8 @@ func (f *Findings) Add(other Findings) {
 
 // Server describes one database server of a pair. It contains passwords and must not be printed.
 type Server struct {
-	Name    string `json:"name"`    // The name of its host and of its member.
-	Version string `json:"version"` // For example "MariaDB 10.11.14".
+	Name    string `json:"name"`    // Name is the name of both the host and the member.
+	Version string `json:"version"` // Version is a text such as "MariaDB 10.11.14".
 	Port    uint16 `json:"port"`
 	// Address is the address at which the peer and the clients reach the server.
 	Address string `json:"address,omitempty"`
@@ -150,14 +153,15 @@ func (s *Server) IsPrimary() bool { return s.Source == nil }
 
 // Upstream is the server from which a replica replicates.
 type Upstream struct {
-	Host      string   `json:"host"`      // As it is configured.
-	Addresses []string `json:"addresses"` // What Host resolves to.
+	Host      string   `json:"host"`      // Host is the name or address in the replica's configuration.
+	Addresses []string `json:"addresses"` // Addresses lists the IP addresses that Host resolves to.
 	Port      uint16   `json:"port"`
 	// ID is the [Server.ID] of the source. It is empty while the replica is not connected.
 	ID string `json:"id,omitempty"`
 }
 
-// AddressOf returns an address of the source that belongs to a server's host, or "" if there is none.
+// AddressOf returns an address of the source that belongs to a server's host, or "" if there is
+// none.
 func (u *Upstream) AddressOf(server *Server) string {
 	for _, address := range u.Addresses {
 		if slices.Contains(server.Interfaces, address) {
@@ -167,7 +171,8 @@ func (u *Upstream) AddressOf(server *Server) string {
 	return ""
 }
 
-// FindPrimary returns the index of the primary. It fails unless the other server replicates from it.
+// FindPrimary returns the index of the primary. It fails unless the hosts have different names,
+// exactly one server is a primary, and the other server replicates directly from it.
 func FindPrimary(servers [2]*Server) (int, error) {
 	a, b := servers[0], servers[1]
 	switch {
@@ -190,7 +195,8 @@ func FindPrimary(servers [2]*Server) (int, error) {
 			replica.Name, source.Host, source.Port, primary.Name, primary.Port)
 	}
 	if source.ID != "" && source.ID != primary.ID {
-		return 0, fmt.Errorf("the two servers are not a replication pair. %s replicates from the server with the ID %s, but %s has the ID %s",
+		return 0, fmt.Errorf("the two servers are not a replication pair. "+
+			"%s replicates from the server with the ID %s, but %s has the ID %s",
 			replica.Name, source.ID, primary.Name, primary.ID)
 	}
 	return index, nil
