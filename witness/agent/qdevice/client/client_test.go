@@ -20,8 +20,9 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// signed makes a certificate; parent nil signs itself, as an authority.
-func signed(t *testing.T, name string, parent *tls.Certificate, from, to time.Time) tls.Certificate {
+// newCertificate returns a certificate that is signed by parent, or a self-signed CA certificate if
+// parent is nil.
+func newCertificate(t *testing.T, name string, parent *tls.Certificate, from, to time.Time) tls.Certificate {
 	t.Helper()
 	key := must.Get(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))(t)
 	template := &x509.Certificate{
@@ -40,8 +41,8 @@ func signed(t *testing.T, name string, parent *tls.Certificate, from, to time.Ti
 func TestVerify(t *testing.T) {
 	now := time.Now()
 	year := 365 * 24 * time.Hour
-	ca := signed(t, "QNet CA", nil, now.Add(-year), now.Add(year))
-	other := signed(t, "QNet CA", nil, now.Add(-year), now.Add(year))
+	ca := newCertificate(t, "QNet CA", nil, now.Add(-year), now.Add(year))
+	other := newCertificate(t, "QNet CA", nil, now.Add(-year), now.Add(year))
 	pool := x509.NewCertPool()
 	pool.AddCert(ca.Leaf)
 	for _, c := range []struct {
@@ -49,38 +50,58 @@ func TestVerify(t *testing.T) {
 		cert     tls.Certificate
 		warn, ok bool
 	}{
-		{"good", signed(t, wire.ServerName, &ca, now.Add(-time.Hour), now.Add(time.Hour)), false, true},
-		{"expired", signed(t, wire.ServerName, &ca, now.Add(-2*time.Hour), now.Add(-time.Hour)), true, true},
-		{"not yet valid", signed(t, wire.ServerName, &ca, now.Add(time.Hour), now.Add(2*time.Hour)), true, true},
-		{"of another name", signed(t, "labcluster", &ca, now.Add(-time.Hour), now.Add(time.Hour)), false, false},
-		{"of another authority", signed(t, wire.ServerName, &other, now.Add(-time.Hour), now.Add(time.Hour)), false, false},
-		{"expired, of another authority", signed(t, wire.ServerName, &other, now.Add(-2*time.Hour), now.Add(-time.Hour)), true, false},
+		{"good", newCertificate(t, wire.ServerName, &ca, now.Add(-time.Hour), now.Add(time.Hour)), false, true},
+		{"expired", newCertificate(t, wire.ServerName, &ca, now.Add(-2*time.Hour), now.Add(-time.Hour)), true, true},
+		{
+			"not yet valid",
+			newCertificate(t, wire.ServerName, &ca, now.Add(time.Hour), now.Add(2*time.Hour)),
+			true,
+			true,
+		},
+		{
+			"of another name",
+			newCertificate(t, "labcluster", &ca, now.Add(-time.Hour), now.Add(time.Hour)),
+			false,
+			false,
+		},
+		{
+			"of another authority",
+			newCertificate(t, wire.ServerName, &other, now.Add(-time.Hour), now.Add(time.Hour)),
+			false,
+			false,
+		},
+		{
+			"expired, of another authority",
+			newCertificate(t, wire.ServerName, &other, now.Add(-2*time.Hour), now.Add(-time.Hour)),
+			true,
+			false,
+		},
 	} {
 		warned := false
-		err := verify([]*x509.Certificate{c.cert.Leaf}, pool, now, func(string) { warned = true })
+		err := verifyServerCert([]*x509.Certificate{c.cert.Leaf}, pool, now, func(string) { warned = true })
 		if (err == nil) != c.ok || warned != c.warn {
 			t.Errorf("%s: %v, warned %t", c.name, err, warned)
 		}
 	}
-	if verify(nil, pool, now, func(string) {}) == nil {
+	if verifyServerCert(nil, pool, now, func(string) {}) == nil {
 		t.Error("no certificate is good enough")
 	}
 }
 
-// against runs a handshake, and INIT, with a server that answers as told.
-func against(t *testing.T, config *tls.Config, answers ...wire.Message) error {
+// handshakeWithReplies runs Handshake and Init against a server that sends the given replies.
+func handshakeWithReplies(t *testing.T, config *tls.Config, replies ...wire.Message) error {
 	t.Helper()
 	near, far := net.Pipe()
 	go func() {
 		r := wire.NewReader(far, wire.MaxMessage)
-		for _, a := range answers {
+		for _, a := range replies {
 			if _, err := r.Next(); err != nil {
 				return
 			}
 			raw, _ := wire.Append(nil, a)
 			_, _ = far.Write(raw)
 		}
-		_, _ = r.Next() // what more is asked is not answered
+		_, _ = r.Next() // Further requests get no reply.
 		_, _ = r.Next()
 	}()
 	defer far.Close()
@@ -92,14 +113,22 @@ func against(t *testing.T, config *tls.Config, answers ...wire.Message) error {
 	}
 	defer c.Close()
 	_, err = c.Init(ctx, wire.Init{
-		NodeID: 1, Algorithm: wire.AlgorithmFFSplit, HeartbeatMS: 8000, TieBreaker: wire.TieBreaker{Mode: wire.TieLowest},
+		NodeID:      1,
+		Algorithm:   wire.AlgorithmFFSplit,
+		HeartbeatMS: 8000,
+		TieBreaker:  wire.TieBreaker{Mode: wire.TieLowest},
 	})
 	return err
 }
 
 func TestHandshake(t *testing.T) {
 	plain := wire.PreinitReply{Seq: 1}
-	reply := wire.InitReply{Seq: 2, MaxRequest: wire.MaxMessage, MaxReply: wire.MaxMessage, Algorithms: []wire.Algorithm{wire.AlgorithmFFSplit}}
+	reply := wire.InitReply{
+		Seq:        2,
+		MaxRequest: wire.MaxMessage,
+		MaxReply:   wire.MaxMessage,
+		Algorithms: []wire.Algorithm{wire.AlgorithmFFSplit},
+	}
 	with := func(edit func(*wire.InitReply)) wire.Message {
 		r := reply
 		edit(&r)
@@ -109,7 +138,7 @@ func TestHandshake(t *testing.T) {
 		name    string
 		config  *tls.Config
 		answers []wire.Message
-		want    string // in the error; "" = none
+		want    string // want is a part of the expected error, or "" for success.
 	}{
 		{"good", nil, []wire.Message{plain, reply}, ""},
 		{"no answer", nil, nil, "deadline"},
@@ -119,17 +148,44 @@ func TestHandshake(t *testing.T) {
 		{"refused", nil, []wire.Message{wire.ServerError{Code: wire.InternalError}}, "INTERNAL_ERROR"},
 		{"TLS is required", nil, []wire.Message{wire.PreinitReply{Seq: 1, TLS: wire.TLSRequired}}, "requires TLS"},
 		{"TLS is not offered", &tls.Config{}, []wire.Message{plain}, "does not offer TLS"},
-		{"TLS does not come", &tls.Config{ServerName: "x"}, []wire.Message{wire.PreinitReply{Seq: 1, TLS: wire.TLSSupported}}, "deadline"},
-		{"INIT refused", nil, []wire.Message{plain, with(func(r *wire.InitReply) { r.Code = wire.DuplicateNodeID })}, "DUPLICATE_NODE_ID"},
+		{
+			"TLS does not come",
+			&tls.Config{ServerName: "x"},
+			[]wire.Message{wire.PreinitReply{Seq: 1, TLS: wire.TLSSupported}},
+			"deadline",
+		},
+		{
+			"INIT refused",
+			nil,
+			[]wire.Message{plain, with(func(r *wire.InitReply) { r.Code = wire.DuplicateNodeID })},
+			"DUPLICATE_NODE_ID",
+		},
 		{"INIT number", nil, []wire.Message{plain, with(func(r *wire.InitReply) { r.Seq = 3 })}, "sequence number 3"},
-		{"small requests", nil, []wire.Message{plain, with(func(r *wire.InitReply) { r.MaxRequest = 32767 })}, "size limits"},
-		{"huge replies", nil, []wire.Message{plain, with(func(r *wire.InitReply) { r.MaxReply = wire.MaxClientMessage + 1 })}, "size limits"},
-		{"no such algorithm", nil, []wire.Message{plain, with(func(r *wire.InitReply) { r.Algorithms = nil })}, "does not support the quorum device algorithm"},
+		{
+			"small requests",
+			nil,
+			[]wire.Message{plain, with(func(r *wire.InitReply) { r.MaxRequest = 32767 })},
+			"size limits",
+		},
+		{
+			"huge replies",
+			nil,
+			[]wire.Message{plain, with(func(r *wire.InitReply) { r.MaxReply = wire.MaxClientMessage + 1 })},
+			"size limits",
+		},
+		{
+			"no such algorithm",
+			nil,
+			[]wire.Message{plain, with(func(r *wire.InitReply) { r.Algorithms = nil })},
+			"does not support the quorum device algorithm",
+		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				err := against(t, c.config, c.answers...)
-				if c.want == "" && err != nil || c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want)) {
+				err := handshakeWithReplies(t, c.config, c.answers...)
+				hasUnexpectedError := c.want == "" && err != nil
+				lacksExpectedError := c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want))
+				if hasUnexpectedError || lacksExpectedError {
 					t.Errorf("%v, want %q", err, c.want)
 				}
 				if errors.As(err, new(*RefusedError)) != strings.Contains(c.name, "refused") {

@@ -13,44 +13,47 @@ import (
 	"github.com/quorate/quorate/internal/qnetd/wire"
 )
 
-// writeTime is how long one message may take to leave. A peer that does not read
-// for so long is as good as gone: a client that waits longer has lost its vote.
-const writeTime = 5 * time.Second
+// writeTimeout limits the time to send one message. A peer that does not read for so long is
+// treated as gone, because a client that waits longer has lost its quorum vote.
+const writeTimeout = 5 * time.Second
 
-// RefusedError is a server that answered, and said no.
+// RefusedError reports that the server responded to a message with an error code.
 type RefusedError struct {
 	Code   wire.ErrorCode
-	During wire.Type // the message that was refused
+	During wire.Type // During is the type of the message that was refused.
 }
 
 func (e *RefusedError) Error() string {
 	return fmt.Sprintf("the witness rejected the qnetd message %v with the error %v", e.During, e.Code)
 }
 
-// Conn is a connection after its handshake. One goroutine receives; any may send.
+// Conn is a qnetd connection that has completed its handshake. Only one goroutine may receive, but
+// any number may send.
 type Conn struct {
 	net    net.Conn
 	reader *wire.Reader
 
-	mu  sync.Mutex
-	seq uint32 // the next one; one counter for all requests but echoes, as in corosync-qdevice
-	buf []byte // reused for encoding
+	mu sync.Mutex
+	// seq is the next sequence number. As in corosync-qdevice, all requests except echo requests
+	// share one counter.
+	seq uint32
+	buf []byte // buf is reused for encoding.
 }
 
-// Handshake makes nc a connection of the cluster: PREINIT and, unless config is
-// nil, STARTTLS and TLS. There is no falling back: with a config the server must
-// offer TLS, without one it must not require it. firstSeq is the first sequence
-// number to use, 1 for a new client. The context bounds the handshake alone. On
-// error nc is closed.
+// Handshake performs the qnetd handshake for a cluster on nc. It sends PREINIT and, unless config
+// is nil, sends STARTTLS and starts TLS. There is no fallback: with a config the server must offer
+// TLS, and without one the server must not require it. firstSeq is the first sequence number to
+// use, which is 1 for a new client. The context limits only the handshake. On error, nc is closed.
 func Handshake(ctx context.Context, nc net.Conn, cluster string, config *tls.Config, firstSeq uint32) (*Conn, error) {
 	c := &Conn{net: nc, reader: wire.NewReader(nc, wire.MaxMessage), seq: firstSeq}
-	// A deadline in the past is how a blocked read is interrupted.
+	// A deadline in the past interrupts a blocked read.
 	stop := context.AfterFunc(ctx, func() { _ = nc.SetDeadline(time.Unix(1, 0)) })
-	err := c.preinit(cluster, config != nil)
+	err := c.exchangePreinit(cluster, config != nil)
 	if err == nil && config != nil {
 		err = c.startTLS(ctx, config)
 	}
-	// Too late, though it went well: the deadline is set, or about to be.
+	// If the context has ended, the deadline is set or about to be set, so the connection is
+	// unusable even after a successful handshake.
 	if !stop() && err == nil {
 		err = ctx.Err()
 	}
@@ -64,14 +67,15 @@ func Handshake(ctx context.Context, nc net.Conn, cluster string, config *tls.Con
 	return c, nil
 }
 
-// preinit is stricter than corosync-qdevice with "tls: on", which goes on in plain text if
-// the server offers nothing else: whoever sits in between could ask for that.
-func (c *Conn) preinit(cluster string, withTLS bool) error {
+// exchangePreinit sends PREINIT, and checks that the server's TLS support matches withTLS. It is
+// stricter than corosync-qdevice with "tls: on", which continues in plaintext if the server offers
+// nothing else. A man in the middle could force that downgrade.
+func (c *Conn) exchangePreinit(cluster string, withTLS bool) error {
 	seq := c.NextSeq()
 	if err := c.Send(wire.Preinit{Seq: seq, Cluster: cluster}); err != nil {
 		return err
 	}
-	reply, err := receive[wire.PreinitReply](c, wire.TypePreinit)
+	reply, err := receiveReply[wire.PreinitReply](c, wire.TypePreinit)
 	switch {
 	case err != nil:
 		return err
@@ -85,6 +89,7 @@ func (c *Conn) preinit(cluster string, withTLS bool) error {
 	return nil
 }
 
+// startTLS sends STARTTLS and switches the connection to TLS.
 func (c *Conn) startTLS(ctx context.Context, config *tls.Config) error {
 	// STARTTLS has no reply; the ClientHello follows at once.
 	if err := c.Send(wire.StartTLS{Seq: c.NextSeq()}); err != nil {
@@ -94,14 +99,15 @@ func (c *Conn) startTLS(ctx context.Context, config *tls.Config) error {
 	if err := secure.HandshakeContext(ctx); err != nil {
 		return fmt.Errorf("the TLS handshake with the witness failed: %w", err)
 	}
-	// The old reader holds no bytes: a Reader never reads ahead.
-	c.net, c.reader = secure, wire.NewReader(secure, wire.MaxMessage)
+	// No data is lost with the old reader, because a wire.Reader never reads ahead.
+	c.net = secure
+	c.reader = wire.NewReader(secure, wire.MaxMessage)
 	return nil
 }
 
-// Init makes the connection a session and fills in the message's sequence
-// number. It fails with [*RefusedError] if the server says no, and as a real
-// client does for sizes and algorithms that it cannot work with.
+// Init starts a session by sending m with the next sequence number, and returns the server's reply.
+// It fails with [*RefusedError] if the server refuses the session. Like corosync-qdevice, it also
+// fails if the server's message size limits or algorithms are incompatible.
 func (c *Conn) Init(ctx context.Context, m wire.Init) (wire.InitReply, error) {
 	stop := context.AfterFunc(ctx, func() { _ = c.net.SetDeadline(time.Unix(1, 0)) })
 	defer stop()
@@ -109,26 +115,30 @@ func (c *Conn) Init(ctx context.Context, m wire.Init) (wire.InitReply, error) {
 	if err := c.Send(m); err != nil {
 		return wire.InitReply{}, err
 	}
-	reply, err := receive[wire.InitReply](c, wire.TypeInit)
+	reply, err := receiveReply[wire.InitReply](c, wire.TypeInit)
 	switch {
 	case err != nil:
 	case reply.Seq != m.Seq:
 		err = fmt.Errorf("the witness replied to INIT %d with the wrong sequence number %d", m.Seq, reply.Seq)
 	case reply.Code != wire.NoError:
 		err = &RefusedError{Code: reply.Code, During: wire.TypeInit}
-	// corosync-qdevice gives up here as well, so a server that passes this passes with it.
 	case reply.MaxRequest < wire.MaxMessage || reply.MaxReply > wire.MaxClientMessage:
-		err = fmt.Errorf("the witness has incompatible message size limits. It allows %d bytes for requests and %d bytes for replies", reply.MaxRequest, reply.MaxReply)
+		// corosync-qdevice has the same check, so a server that this client accepts also works with
+		// corosync-qdevice.
+		err = fmt.Errorf("the witness has incompatible message size limits. "+
+			"It allows %d bytes for requests and %d bytes for replies", reply.MaxRequest, reply.MaxReply)
 	case !slices.Contains(reply.Algorithms, m.Algorithm):
-		err = fmt.Errorf("the witness does not support the quorum device algorithm %v. Check `algorithm` in corosync.conf", m.Algorithm)
+		err = fmt.Errorf("the witness does not support the quorum device algorithm %v. "+
+			"Check `algorithm` in corosync.conf", m.Algorithm)
 	}
 	return reply, err
 }
 
-// receive takes one message, which must be a T.
+// receiveReply reads the reply to a request of the given type. It fails unless the reply is a T,
+// and returns a SERVER_ERROR as a [*RefusedError].
 //
-// In the handshake the server speaks only when asked, so the next message is the answer.
-func receive[T wire.Message](c *Conn, request wire.Type) (T, error) {
+// During the handshake the server sends only replies, so the next message must be the reply.
+func receiveReply[T wire.Message](c *Conn, request wire.Type) (T, error) {
 	var none T
 	m, err := c.Receive()
 	if err != nil {
@@ -143,7 +153,7 @@ func receive[T wire.Message](c *Conn, request wire.Type) (T, error) {
 	return none, fmt.Errorf("the witness replied to %v with the unexpected message %v", request, m.Type())
 }
 
-// NextSeq takes the next sequence number.
+// NextSeq returns the next sequence number and advances the counter.
 func (c *Conn) NextSeq() uint32 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -160,16 +170,16 @@ func (c *Conn) Send(m wire.Message) error {
 		return err
 	}
 	c.buf = raw
-	_ = c.net.SetWriteDeadline(time.Now().Add(writeTime))
+	_ = c.net.SetWriteDeadline(time.Now().Add(writeTimeout))
 	if _, err := c.net.Write(raw); err != nil {
 		return fmt.Errorf("cannot send the qnetd message %v to the witness: %w", m.Type(), err)
 	}
-	_ = c.net.SetWriteDeadline(time.Time{}) // TLS writes of its own accord, too
+	_ = c.net.SetWriteDeadline(time.Time{}) // Clear the deadline, because TLS also writes outside of Send.
 	return nil
 }
 
-// Receive waits for one message from the server. Any error ends the connection:
-// a message that only a client sends is one.
+// Receive waits for one message from the server. A message that only a client may send is an error.
+// After any error, the connection must not be used again.
 func (c *Conn) Receive() (wire.Message, error) {
 	m, err := c.reader.ReadMessage()
 	if err != nil {
@@ -181,19 +191,19 @@ func (c *Conn) Receive() (wire.Message, error) {
 	return m, nil
 }
 
-// IsTLS tells whether the connection is encrypted.
+// IsTLS reports whether the connection is encrypted.
 func (c *Conn) IsTLS() bool { _, is := c.net.(*tls.Conn); return is }
 
-// RemoteAddr is the server's address.
+// RemoteAddr returns the server's address.
 func (c *Conn) RemoteAddr() net.Addr { return c.net.RemoteAddr() }
 
-// Close closes the connection; a [Conn.Receive] under way returns.
+// Close closes the connection, and makes a blocked [Conn.Receive] return.
 //
-// Under TLS a witness takes this for a client that was killed, and reckons with its vote
-// a while longer.
+// With TLS, a witness treats this like a client that was killed, and assumes for a while longer
+// that the client still uses its quorum vote.
 func (c *Conn) Close() error {
 	if secure, is := c.net.(*tls.Conn); is {
-		// No close_notify: it would wait for a peer that may be gone.
+		// Skip close_notify, because sending it would wait for a peer that may be gone.
 		return secure.NetConn().Close()
 	}
 	return c.net.Close()

@@ -1,6 +1,6 @@
-// Package client is the client's side of the qnetd protocol: the handshake with
-// TLS, and messages on a connection. What a client then does with a vote is not
-// in here; test/qdevice and witness/agent/qdevice/proxy have their own answers.
+// Package client implements the client side of the qnetd protocol: the handshake with TLS, and
+// sending and receiving messages. It does not decide what to do with a vote. test/qdevice and
+// witness/agent/qdevice/proxy each have their own logic for that.
 //
-// Start with [Handshake], then [Conn.Init].
+// Call [Handshake], and then [Conn.Init].
 package client

@@ -11,25 +11,28 @@ import (
 	"github.com/quorate/quorate/internal/qnetd/wire"
 )
 
-// TLSConfig verifies a server as corosync-qdevice does: its certificate must be
-// signed by one of the authorities and be made out to [wire.ServerName], be it as
-// common name or as alternative name. A certificate that is out of date is
-// accepted, after a call of warn: a cluster that loses its witness for a date
-// is worse off. cert identifies the client's cluster by its common name.
-func TLSConfig(authorities *x509.CertPool, cert tls.Certificate, warn func(string)) *tls.Config {
+// TLSConfig returns a configuration that verifies a server as corosync-qdevice does. The server's
+// certificate must be signed by one of the roots, and must have [wire.ServerName] as its common
+// name or as an alternative name. A certificate outside its validity period is accepted after a
+// call of warn, because it would be worse for a cluster to lose its witness over a date. The common
+// name of cert identifies the client's cluster.
+func TLSConfig(roots *x509.CertPool, cert tls.Certificate, warn func(string)) *tls.Config {
 	return &tls.Config{
 		Certificates: []tls.Certificate{cert},
 		MinVersion:   tls.VersionTLS12,
-		// The standard check wants the name as an alternative name, which the
-		// certificates of corosync-qnetd-certutil do not have: verify does it all.
+		// The standard verification requires an alternative name, which the certificates of
+		// corosync-qnetd-certutil do not have. verifyServerCert replaces it.
 		InsecureSkipVerify: true,
 		VerifyConnection: func(state tls.ConnectionState) error {
-			return verify(state.PeerCertificates, authorities, time.Now(), warn)
+			return verifyServerCert(state.PeerCertificates, roots, time.Now(), warn)
 		},
 	}
 }
 
-func verify(chain []*x509.Certificate, authorities *x509.CertPool, now time.Time, warn func(string)) error {
+// verifyServerCert checks that the first certificate of the chain is issued to [wire.ServerName]
+// and is signed by one of the roots. If now is outside the certificate's validity period, it calls
+// warn and does not fail for that reason.
+func verifyServerCert(chain []*x509.Certificate, roots *x509.CertPool, now time.Time, warn func(string)) error {
 	if len(chain) == 0 {
 		return errors.New("the witness presented no certificate")
 	}
@@ -39,8 +42,11 @@ func verify(chain []*x509.Certificate, authorities *x509.CertPool, now time.Time
 			"must be issued to %q", leaf.Subject.CommonName, wire.ServerName)
 	}
 	options := x509.VerifyOptions{
-		// Any usage: stock certificates name none.
-		Roots: authorities, Intermediates: x509.NewCertPool(), CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny},
+		// Any key usage is accepted, because corosync's stock certificates specify none.
+		Roots:         roots,
+		Intermediates: x509.NewCertPool(),
+		CurrentTime:   now,
+		KeyUsages:     []x509.ExtKeyUsage{x509.ExtKeyUsageAny},
 	}
 	for _, c := range chain[1:] {
 		options.Intermediates.AddCert(c)
@@ -49,7 +55,7 @@ func verify(chain []*x509.Certificate, authorities *x509.CertPool, now time.Time
 		warn(fmt.Sprintf("the certificate of the witness has expired or is not valid yet (valid from %s to %s). "+
 			"This does not prevent the connection. Check the clock, or replace the certificate",
 			leaf.NotBefore.Format(time.DateOnly), leaf.NotAfter.Format(time.DateOnly)))
-		// The chain is still checked, for the middle of the certificate's life.
+		// The chain is still verified, as of the middle of the certificate's validity period.
 		options.CurrentTime = leaf.NotBefore.Add(leaf.NotAfter.Sub(leaf.NotBefore) / 2)
 	}
 	if _, err := leaf.Verify(options); err != nil {
