@@ -8,78 +8,83 @@ import (
 	"github.com/quorate/quorate/internal/qnetd/wire"
 )
 
-// Config is what a core needs to know.
+// Config holds the settings of a [Core].
 type Config struct {
-	Cluster   string        // the name that the certificate is made out to
-	Witnesses int           // how many there are to choose from
-	Lease     time.Duration // how long the session is kept without a confirmation
+	Cluster   string        // Cluster is the cluster name to which the client certificate is issued.
+	Witnesses int           // Witnesses is the number of witnesses to choose from.
+	Lease     time.Duration // Lease is how long the session lasts without a confirmation from a witness.
 }
 
-// DefaultLease is enough for a witness to be missed (2 s), another one to be found
-// and, if the lost one was the leader, a leader to be elected, on a machine that
-// has other things to do.
+// DefaultLease is long enough to detect the failure of a witness (2 s), to connect to another one
+// and, if the failed witness was the Raft leader, to elect a new leader, even on a busy machine.
 const DefaultLease = 8 * time.Second
 
-// Bounds of a lease.
+// MinLease and MaxLease are the limits of [Config.Lease].
 const (
 	MinLease = time.Second
 	MaxLease = 30 * time.Second
 )
 
-// echoDelay is how long the answer to an echo request of qdevice is held back.
-// qdevice sends a request every heartbeat interval and gives up when it wants to
-// send one and the last is not answered. What it holds after an answer, should
-// the proxy stop right then, is two intervals from its request on: the later the
-// answer, the less is left. A second remains for qdevice to get it in time.
+// echoDelay returns how long the proxy holds back its reply to an echo request from
+// corosync-qdevice.
+//
+// qdevice sends a request every heartbeat interval, and gives up its vote if the previous request
+// is still unanswered when the next is due. If the proxy stops right after a reply, qdevice
+// therefore keeps its vote for two intervals, counted from the request. The later the reply, the
+// less of that time remains. At least one second is left for the reply to reach qdevice in time.
 func echoDelay(heartbeat time.Duration) time.Duration {
 	return max(0, min(heartbeat*3/4, heartbeat-time.Second))
 }
 
-// margin covers timers and the way of messages on one machine.
-const margin = time.Second
+// safetyMargin covers timer inaccuracy and the delivery of messages within one machine.
+const safetyMargin = time.Second
 
-// prompt is how old a confirmation may be with which a session of qdevice begins.
-// Before its first echo request qdevice holds a vote for two intervals.
-const prompt = margin / 2
+// maxInitialConfirmationAge is the maximum age of the witness's confirmation with which a session
+// of qdevice may start. The limit is needed because qdevice keeps a vote for two heartbeat
+// intervals before it depends on a reply to its first echo request.
+const maxInitialConfirmationAge = safetyMargin / 2
 
-// UpstreamHeartbeat is the interval that the proxy announces to the witnesses for a
-// qdevice with the given one: twice the announced interval is never less than
-// qdevice may hold a vote after the last request that a witness has received.
+// UpstreamHeartbeat returns the heartbeat interval that the proxy announces to the witnesses, for a
+// qdevice with the interval local.
+//
+// Twice the announced interval is never less than the time for which qdevice may keep a vote after
+// the last request that a witness received. The witnesses wait longer than that before they give
+// the vote to another partition, so two partitions never have the vote at once.
 func UpstreamHeartbeat(local, lease time.Duration) time.Duration {
-	// The worst case: an echo is answered in the last moment of the lease, and the proxy
-	// stops. qdevice gives up two intervals after that request, which is echoDelay old.
-	hold := 2*local + max(0, lease-echoDelay(local)) + margin
+	// In the worst case, the proxy replies to an echo request in the last moment of the lease and
+	// then stops. qdevice gives up two intervals after that request, which is then echoDelay old.
+	hold := 2*local + max(0, lease-echoDelay(local)) + safetyMargin
 	return (hold + 1) / 2
 }
 
-// handshake is how long qdevice may take from its connection to its INIT.
-const handshake = 30 * time.Second
+// handshakeTimeout is how long qdevice may stay silent before it has sent INIT.
+const handshakeTimeout = 30 * time.Second
 
-// silence is how long qdevice may say nothing. Witnesses grant a client as much.
+// idleTimeout returns how long qdevice may send nothing before the proxy ends the session.
 //
-// That is 2.25 heartbeats. A qdevice that hangs casts no votes, and the proxy must not
-// keep its session alive.
-func (c *Core) silence() time.Duration {
+// After INIT that is 2.25 heartbeat intervals, which the witnesses also allow a client. A hung
+// qdevice casts no votes, so the proxy must not keep its session alive.
+func (c *Core) idleTimeout() time.Duration {
 	if c.local.init == nil {
-		return handshake
+		return handshakeTimeout
 	}
 	return c.local.heartbeat * 9 / 4
 }
 
-// Event is something that happened: one of the structs below, or nil if only
-// time has passed.
+// Event is an input to [Core.Step]. It is one of the structs below, or nil if only time has passed.
 type Event interface{ event() }
 
-// Events. ID is the number of a connection to a witness, given out by [Dial].
+// These are the events. "Local" refers to the connection from qdevice, and "upstream" to a
+// connection to a witness. ID is the number that [DialUpstream] assigned to that connection.
 type (
 	LocalMessage    struct{ Message wire.Message }
 	LocalClosed     struct{ Reason string }
-	UpstreamReady   struct{ ID int } // connected, and through PREINIT and TLS
+	UpstreamReady   struct{ ID int } // The connection has completed PREINIT and TLS.
 	UpstreamMessage struct {
 		ID      int
 		Message wire.Message
 	}
-	UpstreamClosed struct { // also: not connected at all
+	UpstreamClosed struct { // UpstreamClosed also reports a connection attempt that failed.
 		ID     int
 		Reason string
 	}
@@ -91,20 +96,21 @@ func (UpstreamReady) event()   {}
 func (UpstreamMessage) event() {}
 func (UpstreamClosed) event()  {}
 
-// Action is something to do: one of the structs below.
+// Action is an output of [Core.Step] that the caller must perform. It is one of the structs below.
 type Action interface{ action() }
 
-// Actions.
+// These are the actions. "Local" refers to the connection from qdevice, and "upstream" to a
+// connection to a witness.
 type (
 	SendLocal    struct{ Message wire.Message }
-	CloseLocal   struct{ Cause string } // the core is done after this step
+	CloseLocal   struct{ Cause string } // The core is done after this step.
 	DialUpstream struct{ ID, Witness int }
 	SendUpstream struct {
 		ID      int
 		Message wire.Message
 	}
 	CloseUpstream struct{ ID int }
-	LogMessage    struct { // for the log
+	LogMessage    struct {
 		Text    string
 		Warning bool
 	}
@@ -117,187 +123,216 @@ func (SendUpstream) action()  {}
 func (CloseUpstream) action() {}
 func (LogMessage) action()    {}
 
-// Core is one connection of qdevice, from its beginning to its end. Time is a
-// duration since any fixed moment, and never goes back.
+// Core is the state machine for one connection from corosync-qdevice. It performs no I/O. All times
+// are durations since an arbitrary fixed moment, and never decrease.
 type Core struct {
-	config Config
-	now    time.Duration
-	out    []Action // of the step under way
-	done   bool
+	config  Config
+	now     time.Duration
+	actions []Action // actions collects the output of the current step.
+	done    bool
 
-	local local
-	links []*link   // at most one is live, and at most one initing
-	next  int       // id of the next link
-	peers []witness // to choose from
+	local localSession
+	// links holds the connections to witnesses. At most one is live, and at most one is
+	// initializing.
+	links      []*link
+	nextLinkID int
+	witnesses  []witnessState // witnesses is indexed like the configured list of witnesses.
 
-	established bool          // qdevice has a session
-	promised    bool          // the witness reckons with the vote being held
-	confirmed   time.Duration // when the last confirmed request was sent
+	established bool // established is true once qdevice has received a successful INIT_REPLY.
+	// voteReserved is true if the witness has promised to keep the vote reserved for this node
+	// after the connection is lost ([wire.OptHold]).
+	voteReserved bool
+	// confirmedAt is when the newest request that a witness has confirmed was sent. The lease
+	// counts from this time.
+	confirmedAt time.Duration
 }
 
-// New makes a core at a moment.
+// New returns the core for a connection from qdevice that was accepted at the time now.
 func New(config Config, now time.Duration) *Core {
-	return &Core{config: config, now: now, peers: make([]witness, config.Witnesses), local: local{heard: now}}
+	return &Core{
+		config:    config,
+		now:       now,
+		witnesses: make([]witnessState, config.Witnesses),
+		local:     localSession{lastMessageAt: now},
+	}
 }
 
-// witness is one to choose from.
-type witness struct {
-	again time.Duration // not to be dialled before
-	why   string        // it was last lost
+// witnessState records the connection attempts to one witness.
+type witnessState struct {
+	nextDialAt  time.Duration // nextDialAt is the earliest time of the next attempt.
+	lastFailure string        // lastFailure is the reason for the last failure that was logged.
 }
 
-// Done says that the core has ended.
+// Done reports whether the session has ended.
 func (c *Core) Done() bool { return c.done }
 
-// Step takes an event at a time, and returns what to do, in this order.
+// Step advances the time to now and handles the event, which may be nil. It returns the actions
+// that the caller must perform in order. After the session has ended, it returns nil.
 func (c *Core) Step(now time.Duration, e Event) []Action {
 	if c.done {
 		return nil
 	}
-	// A caller's clock that steps back must not make a lease longer.
-	c.now, c.out = max(now, c.now), nil
-	// What has expired has expired, whatever comes in now: after a pause of the
-	// process the answer of a witness may lie here, and be as old as the pause.
-	c.expire()
+	// A caller's clock that steps back must not extend the lease.
+	c.now = max(now, c.now)
+	c.actions = nil
+	// Timeouts are checked before the event is handled. If the process was paused, the event may be
+	// a witness's reply that is as old as the pause, and it must not revive an expired lease.
+	c.checkTimeouts()
 	if !c.done && e != nil {
-		c.take(e)
+		c.handleEvent(e)
 	}
 	if !c.done {
-		c.work()
+		c.runDueWork()
 	}
-	return c.out
+	return c.actions
 }
 
-func (c *Core) take(e Event) {
+// handleEvent passes an event to its handler.
+func (c *Core) handleEvent(e Event) {
 	switch e := e.(type) {
 	case LocalMessage:
-		c.local.heard = c.now
-		c.fromLocal(e.Message)
+		c.local.lastMessageAt = c.now
+		c.handleLocalMessage(e.Message)
 	case LocalClosed:
-		c.end(e.Reason)
+		c.endSession(e.Reason)
 	case UpstreamReady:
-		// Here and below: events of a link that was dropped may still be on their way.
-		if l := c.link(e.ID); l != nil && l.state == dialling {
-			l.state = ready
+		// In this case and the following ones, the event may belong to a link that is already
+		// closed.
+		if l := c.linkByID(e.ID); l != nil && l.state == linkDialing {
+			l.state = linkReady
 		}
 	case UpstreamMessage:
-		if l := c.link(e.ID); l != nil {
-			c.fromWitness(l, e.Message)
+		if l := c.linkByID(e.ID); l != nil {
+			c.handleWitnessMessage(l, e.Message)
 		}
 	case UpstreamClosed:
-		if l := c.link(e.ID); l != nil {
-			c.lost(l, e.Reason)
+		if l := c.linkByID(e.ID); l != nil {
+			c.handleLinkFailure(l, e.Reason)
 		}
 	}
 }
 
-// expire ends what must not go on.
-func (c *Core) expire() {
+// checkTimeouts ends the session if no witness has confirmed it within the lease, or if qdevice has
+// been silent for too long. Ending the session makes qdevice give up its vote before the witnesses
+// can give the vote to another partition.
+func (c *Core) checkTimeouts() {
 	switch {
-	case c.established && c.now-c.confirmed > c.config.Lease:
-		c.end(fmt.Sprintf("the quorum device session has expired. For %v (--grace-period), no witness has confirmed "+
+	case c.established && c.now-c.confirmedAt > c.config.Lease:
+		c.endSession(fmt.Sprintf("the quorum device session has expired. "+
+			"For %v (--grace-period), no witness has confirmed "+
 			"that the session is still alive", c.config.Lease))
-	case c.now-c.local.heard > c.silence():
-		c.end("corosync-qdevice sent no message within the heartbeat timeout")
+	case c.now-c.local.lastMessageAt > c.idleTimeout():
+		c.endSession("corosync-qdevice sent no message within the heartbeat timeout")
 	}
 }
 
-// work does what is due.
-func (c *Core) work() {
-	// No check of the lease is needed: expire has run in this very step.
+// runDueWork sends the echo replies and echo requests that are due. It also starts, continues or
+// stops the search for another witness.
+func (c *Core) runDueWork() {
+	// The lease is valid here, because checkTimeouts has run in the same step.
 	for len(c.local.echoes) > 0 && c.local.echoes[0].due <= c.now {
 		c.sendLocal(c.local.echoes[0].reply)
 		c.local.echoes = c.local.echoes[1:]
 	}
-	l := c.live()
+	l := c.liveLink()
 	if l != nil {
-		c.beat(l)
+		c.sendEchoIfDue(l)
 	}
 	switch {
-	// A suspected witness that answers after all keeps the session, and the race is off.
-	case l != nil && !c.suspect(l):
-		c.stopRace()
-	case c.racing(l):
-		c.race(l)
+	// If a suspect witness replies after all, it keeps the session and the search ends.
+	case l != nil && !c.isSuspect(l):
+		c.closeUnusedLinks()
+	case c.needsNewWitness(l):
+		c.seekWitness(l)
 	}
 }
 
-// racing says that another witness is wanted, the present one, if any, being
-// suspected. A vote that may not outlive its connection stays with it.
-func (c *Core) racing(suspected *link) bool {
-	return c.local.cluster && (suspected == nil || c.promised)
+// needsNewWitness reports whether the proxy should search for a witness. suspected is the live
+// link, which is too slow, or nil if there is none. The search starts only after qdevice's PREINIT.
+// The proxy does not leave a slow witness that has not reserved the vote, because that vote must
+// not outlive its connection.
+func (c *Core) needsNewWitness(suspected *link) bool {
+	return c.local.preinitDone && (suspected == nil || c.voteReserved)
 }
 
-// end ends everything, qdevice's connection first: it casts a NACK then.
-func (c *Core) end(why string) {
-	c.do(CloseLocal{Cause: why})
+// endSession closes all connections and marks the core as done. It closes the connection to qdevice
+// first, which makes qdevice give up its vote (cast a NACK).
+func (c *Core) endSession(reason string) {
+	c.addAction(CloseLocal{Cause: reason})
 	for _, l := range c.links {
-		c.do(CloseUpstream{ID: l.id})
+		c.addAction(CloseUpstream{ID: l.id})
 	}
 	c.links = nil
 	c.done = true
 }
 
-// NextDeadline is when Step must be called at the latest, event or not.
+// NextDeadline returns the latest time at which [Core.Step] must be called, even without an event.
 func (c *Core) NextDeadline() time.Duration {
-	// This mirrors expire and work, case by case. The + 1 is for their strict comparisons:
-	// a step at the limit itself would do nothing, and be asked for again.
-	next := c.local.heard + c.silence() + 1
-	at := func(t time.Duration) { next = min(next, t) }
+	// This mirrors checkTimeouts and runDueWork case by case. The + 1 accounts for their strict
+	// comparisons: a step at the limit itself would do nothing, and would be requested again.
+	next := c.local.lastMessageAt + c.idleTimeout() + 1
+	addDeadline := func(t time.Duration) { next = min(next, t) }
 	if c.established {
-		at(c.confirmed + c.config.Lease + 1)
+		addDeadline(c.confirmedAt + c.config.Lease + 1)
 	}
 	if len(c.local.echoes) > 0 {
-		at(c.local.echoes[0].due)
+		addDeadline(c.local.echoes[0].due)
 	}
-	l := c.live()
+	l := c.liveLink()
 	if l != nil {
-		at(l.beaten + c.echoInterval())
+		addDeadline(l.echoSentAt + c.echoInterval())
 	}
 	switch {
-	case l != nil && !c.suspect(l):
-		if len(l.echoes) > 0 {
-			at(l.echoes[0].at + c.patience())
+	case l != nil && !c.isSuspect(l):
+		if len(l.pendingEchoes) > 0 {
+			addDeadline(l.pendingEchoes[0].sentAt + c.echoTimeout())
 		}
-	case c.racing(l):
-		for w := range c.peers {
-			if c.wanted(w, l) {
-				at(c.peers[w].again)
+	case c.needsNewWitness(l):
+		for w := range c.witnesses {
+			if c.needsDial(w, l) {
+				addDeadline(c.witnesses[w].nextDialAt)
 			}
 		}
-		if l := c.initing(); l != nil {
-			at(l.asked + c.initPatience())
+		if l := c.initializingLink(); l != nil {
+			addDeadline(l.initSentAt + c.initTimeout())
 		}
 	}
 	return max(next, c.now)
 }
 
-func (c *Core) do(a Action)              { c.out = append(c.out, a) }
-func (c *Core) sendLocal(m wire.Message) { c.do(SendLocal{Message: m}) }
-func (c *Core) note(f string, a ...any)  { c.do(LogMessage{Text: fmt.Sprintf(f, a...)}) }
-func (c *Core) warn(f string, a ...any)  { c.do(LogMessage{Text: fmt.Sprintf(f, a...), Warning: true}) }
-func (c *Core) link(id int) *link        { return c.find(func(l *link) bool { return l.id == id }) }
+// addAction appends an action to those that the current call of Step returns.
+func (c *Core) addAction(a Action)         { c.actions = append(c.actions, a) }
+func (c *Core) sendLocal(m wire.Message)   { c.addAction(SendLocal{Message: m}) }
+func (c *Core) logInfo(f string, a ...any) { c.addAction(LogMessage{Text: fmt.Sprintf(f, a...)}) }
+func (c *Core) logWarning(f string, a ...any) {
+	c.addAction(LogMessage{Text: fmt.Sprintf(f, a...), Warning: true})
+}
+func (c *Core) linkByID(id int) *link { return c.findLink(func(l *link) bool { return l.id == id }) }
 
-func (c *Core) live() *link { return c.find(func(l *link) bool { return l.state == live }) }
+// liveLink returns the link that has the session, or nil.
+func (c *Core) liveLink() *link { return c.findLink(func(l *link) bool { return l.state == linkLive }) }
 
-func (c *Core) initing() *link { return c.find(func(l *link) bool { return l.state == initing }) }
+// initializingLink returns the link that is waiting for its INIT_REPLY, or nil.
+func (c *Core) initializingLink() *link {
+	return c.findLink(func(l *link) bool { return l.state == linkInitializing })
+}
 
-// echoInterval is how often the proxy asks a witness: so often that a lease is nearly
-// whole when the witness is lost.
+// echoInterval returns how often the proxy sends an echo request to its witness. The interval is
+// short, so that most of the lease remains when the witness fails.
 func (c *Core) echoInterval() time.Duration { return c.config.Lease / 12 }
 
-// patience is how long a witness may take to answer an echo request before others
-// are tried; it answers that by itself.
+// echoTimeout returns how long a witness may take to reply to an echo request before the proxy
+// tries others. A witness replies to echo requests without involving the Raft leader.
 //
-// With the default lease that is 1.3 s, and 6 s or more are left to find another.
-func (c *Core) patience() time.Duration { return c.config.Lease / 6 }
+// With the default lease the timeout is 1.3 s, which leaves at least 6 s to find another witness.
+func (c *Core) echoTimeout() time.Duration { return c.config.Lease / 6 }
 
-// initPatience is the same for INIT, which needs a leader: whoever else is asked
-// needs the same one.
-func (c *Core) initPatience() time.Duration { return c.config.Lease * 2 / 3 }
+// initTimeout returns how long a witness may take to reply to INIT. It is longer than echoTimeout,
+// because INIT needs the Raft leader, and any other witness would depend on the same leader.
+func (c *Core) initTimeout() time.Duration { return c.config.Lease * 2 / 3 }
 
-func (c *Core) find(is func(*link) bool) *link {
-	if i := slices.IndexFunc(c.links, is); i >= 0 {
+func (c *Core) findLink(matches func(*link) bool) *link {
+	if i := slices.IndexFunc(c.links, matches); i >= 0 {
 		return c.links[i]
 	}
 	return nil

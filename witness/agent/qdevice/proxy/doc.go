@@ -1,23 +1,22 @@
-// Package proxy stands between corosync-qdevice on a cluster node and the
-// witnesses, on the same node. It keeps qdevice's connection when a witness is
-// lost, and takes the session to another one, so that a node that is alone with
-// the vote of the device does not lose quorum meanwhile.
+// Package proxy runs on a cluster node, between the local corosync-qdevice and the witnesses. When
+// a witness fails, the proxy keeps qdevice's connection open and moves the session to another
+// witness. A node that depends on the vote of the quorum device therefore does not lose quorum in
+// the meantime.
 //
-// It is never a quorum of its own. Four rules see to that:
+// The proxy never provides quorum on its own. Four rules ensure that:
 //
-//   - Every vote that qdevice gets was given by a witness in this session; a
-//     NACK is passed on at once, also by a witness that is being left.
-//   - An echo request of qdevice is answered only while a witness has confirmed
-//     the session within the lease, counted from when the confirmed request was
-//     sent. When the lease ends, so does qdevice's connection, and qdevice casts
-//     a NACK.
-//   - What holds if the proxy itself stops at the worst moment is announced to
-//     the witnesses as the heartbeat interval ([Heartbeat]): they wait longer
-//     than twice that before they give the vote to others.
-//   - The vote outlives a connection only if the witness has promised to reckon
-//     with that ([wire.OptHold]). Without the promise it ends with it.
+//   - Every vote that qdevice receives was given by a witness in this session. A NACK is forwarded
+//     at once, even from a witness that the proxy is leaving.
+//   - The proxy replies to an echo request from qdevice only if a witness has confirmed the session
+//     within the lease, counted from when the confirmed request was sent. When the lease expires,
+//     the proxy closes qdevice's connection, and qdevice casts a NACK.
+//   - The heartbeat interval that is announced to the witnesses ([UpstreamHeartbeat]) covers the
+//     time for which qdevice keeps its vote if the proxy stops at the worst moment. The witnesses
+//     wait longer than twice that interval before they give the vote to other nodes.
+//   - The vote outlives a connection only if the witness has promised to keep it reserved
+//     ([wire.OptHold]). Without that promise, the vote ends with the connection.
 //
-// [Core] is all of it but sockets: it takes events and the time, and returns
-// what to do. [Proxy] does it. Start with [Core.Step]; local.go is the side of qdevice,
-// link.go that of the witnesses. "Up" is towards a witness.
+// [Core] contains all logic and no sockets: it takes events and the time, and returns actions.
+// [Proxy] performs those actions. Start reading at [Core.Step]. local.go handles qdevice, and
+// link.go handles the witnesses. "Upstream" means toward a witness.
 package proxy

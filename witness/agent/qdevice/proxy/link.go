@@ -8,269 +8,305 @@ import (
 	"github.com/quorate/quorate/internal/qnetd/wire"
 )
 
-// link is a connection to a witness.
+// link is a connection to a witness. The proxy's session is on at most one link at a time. The
+// lease is the time for which that session stays valid after a witness has confirmed it.
 type link struct {
 	id, witness int
 	state       linkState
-	seq         uint32        // of the last request; the witness never sees the numbers of qdevice
-	asked       time.Duration // when INIT was sent
-	beaten      time.Duration // when the last echo request was sent
-	echoSeq     uint32
-	echoes      []sent              // requests that are not answered, oldest first
-	replies     map[uint32]*waiting // by sequence number: whose answer it will be; nil = nobody's
+	// seq is the number of the last request. The witness never sees qdevice's own numbers.
+	seq           uint32
+	initSentAt    time.Duration // initSentAt is when INIT was sent.
+	echoSentAt    time.Duration // echoSentAt is when the last echo request was sent.
+	echoSeq       uint32
+	pendingEchoes []sentEcho // pendingEchoes holds the unanswered echo requests, oldest first.
+	// pendingReplies maps the sequence number of each unanswered request to the request of qdevice
+	// that the reply will answer. The value is nil if only the proxy has asked.
+	pendingReplies map[uint32]*pendingRequest
 }
 
-// sent is an echo request to a witness. Its answer confirms the session as of at, not as
-// of its arrival: it may have lain in a buffer for any time.
-type sent struct {
-	seq uint32
-	at  time.Duration
+// sentEcho is an echo request to a witness. Its reply confirms the session as of sentAt, not as of
+// its arrival, because the reply may have waited in a buffer for any length of time.
+type sentEcho struct {
+	seq    uint32
+	sentAt time.Duration
 }
 
 type linkState int
 
 const (
-	dialling linkState = iota
-	ready              // could be asked for a session
-	initing            // was asked
-	live               // has the session
-	draining           // had it: only a NACK counts
+	linkDialing      linkState = iota
+	linkReady                  // The handshake is complete, so INIT can be sent.
+	linkInitializing           // INIT was sent and is not answered yet.
+	linkLive                   // The link has the session.
+	linkDraining               // The link had the session, and only its NACKs still count.
 )
 
-// redial is the time between two attempts at one witness.
-const redial = 500 * time.Millisecond
+// redialInterval is the time between two connection attempts to the same witness.
+const redialInterval = 500 * time.Millisecond
 
 func (l *link) nextSeq() uint32 { l.seq++; return l.seq }
 
-func (c *Core) sendUp(l *link, m wire.Message) { c.do(SendUpstream{ID: l.id, Message: m}) }
+func (c *Core) sendUpstream(l *link, m wire.Message) { c.addAction(SendUpstream{ID: l.id, Message: m}) }
 
-// beat asks the witness for a confirmation now and then.
+// sendEchoIfDue sends an echo request to the witness once per echoInterval. The reply confirms the
+// session and so extends the lease.
 //
-// It does not wait for the last answer: the age of the oldest request is what makes a
-// witness suspect.
-func (c *Core) beat(l *link) {
-	if c.now-l.beaten < c.echoInterval() {
+// It does not wait for the previous reply, because isSuspect uses the age of the oldest request.
+func (c *Core) sendEchoIfDue(l *link) {
+	if c.now-l.echoSentAt < c.echoInterval() {
 		return
 	}
-	l.beaten = c.now
+	l.echoSentAt = c.now
 	l.echoSeq++
-	l.echoes = append(l.echoes, sent{seq: l.echoSeq, at: c.now})
-	c.sendUp(l, wire.NewEchoRequest(l.echoSeq))
+	l.pendingEchoes = append(l.pendingEchoes, sentEcho{seq: l.echoSeq, sentAt: c.now})
+	c.sendUpstream(l, wire.NewEchoRequest(l.echoSeq))
 }
 
-// suspect says that a witness takes too long.
-func (c *Core) suspect(l *link) bool {
-	return len(l.echoes) > 0 && c.now-l.echoes[0].at >= c.patience()
+// isSuspect reports whether the witness has left an echo request unanswered for at least
+// echoTimeout.
+func (c *Core) isSuspect(l *link) bool {
+	return len(l.pendingEchoes) > 0 && c.now-l.pendingEchoes[0].sentAt >= c.echoTimeout()
 }
 
-// wanted says that a witness should be dialled. The suspected one is tried by
-// another connection as well: it may be only the old one that is broken.
-func (c *Core) wanted(w int, suspected *link) bool {
-	return !slices.ContainsFunc(c.links, func(l *link) bool { return l.witness == w && l.state != draining && l != suspected })
+// needsDial reports whether the witness with the index w has no usable link. The suspected link and
+// draining links do not count. A suspect witness is therefore dialed again too, because only the
+// old connection may be broken.
+func (c *Core) needsDial(w int, suspected *link) bool {
+	isUsable := func(l *link) bool { return l.witness == w && l.state != linkDraining && l != suspected }
+	return !slices.ContainsFunc(c.links, isUsable)
 }
 
-// race tries all witnesses at once and asks the first that is ready for a
-// session. The one that is suspected stays until it is replaced.
-func (c *Core) race(suspected *link) {
-	if l := c.initing(); l != nil && c.now-l.asked >= c.initPatience() {
-		c.lost(l, "the witness did not reply to the request for a quorum device session (INIT)")
+// seekWitness dials all witnesses in parallel, and sends INIT to the first that is ready in order
+// to move the session there. suspected is the live link, which is too slow, or nil. It stays open
+// until it has been replaced.
+func (c *Core) seekWitness(suspected *link) {
+	if l := c.initializingLink(); l != nil && c.now-l.initSentAt >= c.initTimeout() {
+		c.handleLinkFailure(l, "the witness did not reply to the request for a quorum device session (INIT)")
 	}
-	for w := range c.peers {
-		if c.now >= c.peers[w].again && c.wanted(w, suspected) {
-			// Every attempt has an id of its own, so that late events of the last one fit
-			// nothing.
-			c.peers[w].again = c.now + redial
-			l := &link{id: c.next, witness: w, seq: 2} // the handshake has used up 1 and 2
-			c.next++
+	for w := range c.witnesses {
+		if c.now >= c.witnesses[w].nextDialAt && c.needsDial(w, suspected) {
+			// Every attempt has its own ID, so that late events of an earlier attempt match no
+			// link.
+			c.witnesses[w].nextDialAt = c.now + redialInterval
+			l := &link{id: c.nextLinkID, witness: w, seq: 2} // The handshake uses the numbers 1 and 2.
+			c.nextLinkID++
 			c.links = append(c.links, l)
-			c.do(DialUpstream{ID: l.id, Witness: w})
+			c.addAction(DialUpstream{ID: l.id, Witness: w})
 		}
 	}
-	l := c.find(func(l *link) bool { return l.state == ready })
-	// One INIT at a time: each takes the place of the node's session, so two would end
-	// each other.
-	if l == nil || c.initing() != nil || c.local.init == nil {
+	l := c.findLink(func(l *link) bool { return l.state == linkReady })
+	// Only one INIT may be pending. Each INIT replaces the node's session, so two would end each
+	// other.
+	if l == nil || c.initializingLink() != nil || c.local.init == nil {
 		return
 	}
-	// The new INIT ends its session, and an ACK of it may be older than what the new one
-	// says. A NACK is safe whenever it comes.
+	// The new INIT ends the session of the suspected link. An ACK from that link may be older than
+	// the vote of the new session, so it is ignored from now on. A NACK is safe at any time.
 	if suspected != nil {
-		suspected.state = draining
+		suspected.state = linkDraining
 	}
-	// Node, algorithm and tie breaker are qdevice's; only the timing is the proxy's.
+	// The node ID, the algorithm and the tie breaker come from qdevice. Only the timing is the
+	// proxy's.
 	init := *c.local.init
-	init.Seq, init.Hold = l.nextSeq(), true
+	init.Seq = l.nextSeq()
+	init.Hold = true
 	init.HeartbeatMS = uint32(UpstreamHeartbeat(c.local.heartbeat, c.config.Lease).Milliseconds())
-	// The ring of qdevice's own INIT may be long gone.
+	// The ring (corosync membership) in qdevice's own INIT may be out of date.
 	if c.local.membership != nil {
 		init.Ring = c.local.membership.Ring
 	}
-	l.state, l.asked = initing, c.now
-	c.sendUp(l, init)
+	l.state = linkInitializing
+	l.initSentAt = c.now
+	c.sendUpstream(l, init)
 }
 
-// stopRace closes what is not needed any more.
-func (c *Core) stopRace() {
+// closeUnusedLinks closes every link except the live one.
+func (c *Core) closeUnusedLinks() {
 	for _, l := range slices.Clone(c.links) {
-		if l.state != live {
-			c.drop(l)
+		if l.state != linkLive {
+			c.closeLink(l)
 		}
 	}
 }
 
-func (c *Core) drop(l *link) {
-	c.do(CloseUpstream{ID: l.id})
+func (c *Core) closeLink(l *link) {
+	c.addAction(CloseUpstream{ID: l.id})
 	c.links = slices.DeleteFunc(c.links, func(x *link) bool { return x == l })
 }
 
-// lost is the end of a connection, from either side.
-func (c *Core) lost(l *link, why string) {
-	peer := &c.peers[l.witness]
-	peer.again = c.now + redial
-	c.drop(l)
-	// An INIT_REPLY that still waits was of this session.
-	if l.state == live {
-		c.local.welcome = nil
+// handleLinkFailure closes a link that has failed or that the witness has closed, and delays the
+// next attempt to dial that witness. If the link had the session and its witness has not reserved
+// the vote, the session with qdevice ends too.
+func (c *Core) handleLinkFailure(l *link, reason string) {
+	peer := &c.witnesses[l.witness]
+	peer.nextDialAt = c.now + redialInterval
+	c.closeLink(l)
+	// An INIT_REPLY that has not been sent to qdevice yet belongs to the session that was just
+	// lost.
+	if l.state == linkLive {
+		c.local.pendingInitReply = nil
 	}
-	// Such a witness takes a closed connection for a vote given up, and may pass it on at
-	// once.
-	if l.state == live && c.established && !c.promised {
-		c.end(fmt.Sprintf("lost the connection to the witness at index %d of --witness (%s). The proxy cannot switch to another "+
+	// A witness that does not reserve the vote treats a closed connection as a vote that was given
+	// up, and may give it to another partition at once. This node must therefore stop using the
+	// vote.
+	if l.state == linkLive && c.established && !c.voteReserved {
+		c.endSession(fmt.Sprintf("lost the connection to the witness at index %d of --witness (%s). "+
+			"The proxy cannot switch to another "+
 			"witness, because the lost witness does not keep the quorum device's vote reserved for a "+
-			"disconnected node", l.witness, why))
+			"disconnected node", l.witness, reason))
 		return
 	}
-	if l.state != draining && peer.why != why { // an attempt every half second fails for the same reason
-		peer.why = why
-		c.warn("no connection to the witness at index %d of --witness: %s", l.witness, why)
+	// Log each reason only once, because the attempt is repeated every half second.
+	if l.state != linkDraining && peer.lastFailure != reason {
+		peer.lastFailure = reason
+		c.logWarning("no connection to the witness at index %d of --witness: %s", l.witness, reason)
 	}
 }
 
-func (c *Core) fromWitness(l *link, m wire.Message) {
-	// Never passed on: qdevice would exit, while another witness may do.
+// handleWitnessMessage handles a message from a witness according to the state of its link. A
+// draining link may only withdraw the vote. An error, or a message that violates the protocol,
+// closes the link.
+func (c *Core) handleWitnessMessage(l *link, m wire.Message) {
+	// A SERVER_ERROR is never forwarded. qdevice would exit, although another witness may work.
 	if e, is := m.(wire.ServerError); is {
-		c.lost(l, "the witness returned SERVER_ERROR "+e.Code.String())
+		c.handleLinkFailure(l, "the witness returned SERVER_ERROR "+e.Code.String())
 		return
 	}
 	switch l.state {
-	case initing:
+	case linkInitializing:
 		if reply, is := m.(wire.InitReply); is {
-			c.initReply(l, reply)
+			c.handleInitReply(l, reply)
 		} else {
-			c.lost(l, "protocol error: the witness replied to INIT with "+m.Type().String())
+			c.handleLinkFailure(l, "protocol error: the witness replied to INIT with "+m.Type().String())
 		}
-	case draining:
+	case linkDraining:
 		if v, is := m.(wire.VoteInfo); is && v.Vote == wire.NACK {
-			c.vote(l, v.Vote, v.Ring, &v.Seq)
+			c.forwardVote(l, v.Vote, v.Ring, &v.Seq)
 		}
-	case live:
-		c.fromLive(l, m)
+	case linkLive:
+		c.handleSessionMessage(l, m)
 	default:
-		c.lost(l, "protocol error: the witness sent an unexpected "+m.Type().String()+" before INIT")
+		c.handleLinkFailure(l, "protocol error: the witness sent an unexpected "+m.Type().String()+" before INIT")
 	}
 }
 
-func (c *Core) initReply(l *link, m wire.InitReply) {
+// handleInitReply handles a witness's reply to INIT. On success, the link becomes the live one. If
+// qdevice already has a session, its state is replayed to the new witness. Otherwise the reply is
+// kept for qdevice until the witness has given a recent confirmation. A refusal is forwarded only
+// if qdevice has no session yet.
+func (c *Core) handleInitReply(l *link, m wire.InitReply) {
 	switch {
 	case m.Seq != l.seq:
-		c.lost(l, "protocol error: the witness sent an INIT_REPLY for a different request")
+		c.handleLinkFailure(l, "protocol error: the witness sent an INIT_REPLY for a different request")
 		return
-	case c.now-l.asked >= c.initPatience(): // the process stood still
-		c.lost(l, "the witness replied too late to the request for a quorum device session (INIT)")
+	case c.now-l.initSentAt >= c.initTimeout(): // The process was paused.
+		c.handleLinkFailure(l, "the witness replied too late to the request for a quorum device session (INIT)")
 		return
-	// qdevice has its session and cannot be told. The lease ends it if all refuse.
 	case m.Code != wire.NoError && c.established:
-		c.lost(l, "the witness refused the quorum device session: "+m.Code.String())
+		// qdevice already has a session, so the refusal cannot be forwarded. If all witnesses
+		// refuse, the lease expires and ends the session.
+		c.handleLinkFailure(l, "the witness refused the quorum device session: "+m.Code.String())
 		return
 	case m.Code != wire.NoError:
-		c.sendLocal(c.asLocal(m))
-		c.end(fmt.Sprintf("the witness at index %d of --witness refused the quorum device session: %v", l.witness, m.Code))
+		c.sendLocal(c.toLocalInitReply(m))
+		c.endSession(fmt.Sprintf("the witness at index %d of --witness refused the quorum device session: %v",
+			l.witness, m.Code))
 		return
 	}
-	// Backdated, so that the first echo request leaves in this step.
-	l.state, l.beaten = live, c.now-c.echoInterval()
-	l.replies = map[uint32]*waiting{}
-	c.peers[l.witness].why = ""
-	// The answer to INIT confirms like an echo: as of when it was asked for.
-	c.confirmed = max(c.confirmed, l.asked)
-	// Asked of each witness anew: during an upgrade they differ.
-	c.promised = slices.Contains(m.Options, wire.OptHold)
-	if !c.promised {
-		c.warn("the proxy cannot switch to another witness if the witness at index %d of --witness fails. "+
+	// echoSentAt is backdated, so that the first echo request is sent in this step.
+	l.state = linkLive
+	l.echoSentAt = c.now - c.echoInterval()
+	l.pendingReplies = map[uint32]*pendingRequest{}
+	c.witnesses[l.witness].lastFailure = ""
+	// Like an echo reply, the reply to INIT confirms the session as of when the request was sent.
+	c.confirmedAt = max(c.confirmedAt, l.initSentAt)
+	// The option is checked for each witness, because witnesses can differ during an upgrade.
+	c.voteReserved = slices.Contains(m.Options, wire.OptHold)
+	if !c.voteReserved {
+		c.logWarning("the proxy cannot switch to another witness if the witness at index %d of --witness fails. "+
 			"That witness does not keep the quorum device's vote reserved for a disconnected node, so "+
 			"corosync-qdevice would be disconnected", l.witness)
 	}
-	c.note("established a quorum device session with the witness at index %d of --witness", l.witness)
+	c.logInfo("established a quorum device session with the witness at index %d of --witness", l.witness)
 	if c.established {
-		c.replay(l)
+		c.replaySession(l)
 		return
 	}
-	c.local.welcome = new(c.asLocal(m)) // INIT may have taken long, and with it the confirmation is old
+	// INIT may have taken long, so its confirmation may be too old to start qdevice's session.
+	c.local.pendingInitReply = new(c.toLocalInitReply(m))
 }
 
-// asLocal makes the answer of a witness one to the INIT of qdevice, which has not asked for HOLD.
-func (c *Core) asLocal(m wire.InitReply) wire.InitReply {
+// toLocalInitReply converts a witness's INIT_REPLY into the reply to qdevice's own INIT. It
+// restores qdevice's sequence number and removes the HOLD option, which qdevice did not request.
+func (c *Core) toLocalInitReply(m wire.InitReply) wire.InitReply {
 	m.Seq = c.local.init.Seq
 	m.Options = slices.DeleteFunc(slices.Clone(m.Options), func(o wire.Option) bool { return o == wire.OptHold })
 	return m
 }
 
-func (c *Core) fromLive(l *link, m wire.Message) {
+// handleSessionMessage handles a message on the live link. An echo reply extends the lease. Votes
+// and other replies are forwarded to qdevice. Any other message closes the link.
+func (c *Core) handleSessionMessage(l *link, m wire.Message) {
 	switch m := m.(type) {
 	case wire.EchoReply:
 		seq, _ := m.Seq()
-		// A reply that matches no request has no time that it could confirm.
-		if len(l.echoes) == 0 || l.echoes[0].seq != seq {
-			c.lost(l, fmt.Sprintf("the witness replied to echo request %d out of order", seq))
+		// A reply that matches no request has no send time, so it cannot confirm the session.
+		if len(l.pendingEchoes) == 0 || l.pendingEchoes[0].seq != seq {
+			c.handleLinkFailure(l, fmt.Sprintf("the witness replied to echo request %d out of order", seq))
 			return
 		}
-		at := l.echoes[0].at
-		c.confirmed = max(c.confirmed, at)
-		l.echoes = l.echoes[1:]
-		// Only now does qdevice get its INIT_REPLY, see prompt. Before that it asks for no
-		// vote.
-		if c.local.welcome != nil && c.now-at <= prompt {
+		sentAt := l.pendingEchoes[0].sentAt
+		c.confirmedAt = max(c.confirmedAt, sentAt)
+		l.pendingEchoes = l.pendingEchoes[1:]
+		// qdevice gets its INIT_REPLY only after a recent confirmation (see
+		// maxInitialConfirmationAge). Until then, it does not ask for a vote.
+		if c.local.pendingInitReply != nil && c.now-sentAt <= maxInitialConfirmationAge {
 			c.established = true
-			c.sendLocal(*c.local.welcome)
-			c.local.welcome = nil
+			c.sendLocal(*c.local.pendingInitReply)
+			c.local.pendingInitReply = nil
 		}
 	case wire.VoteInfo:
-		c.vote(l, m.Vote, m.Ring, &m.Seq)
-	// Replies get the number under which qdevice has asked; vote and ring are the
-	// witness's.
+		c.forwardVote(l, m.Vote, m.Ring, &m.Seq)
 	case wire.NodeListReply:
-		c.reply(l, m.Seq, wire.TypeNodeList, m.Vote, m.Ring, func(w waiting) wire.Message {
+		// In this case and the following ones, the forwarded reply gets the sequence number of
+		// qdevice's request. The vote and the ring come from the witness.
+		c.handleReply(l, m.Seq, wire.TypeNodeList, m.Vote, m.Ring, func(w pendingRequest) wire.Message {
 			return wire.NodeListReply{Seq: w.seq, List: w.list, Ring: m.Ring, Vote: m.Vote}
 		})
 	case wire.HeuristicsChangeReply:
-		c.reply(l, m.Seq, wire.TypeHeuristicsChange, m.Vote, m.Ring, func(w waiting) wire.Message {
+		c.handleReply(l, m.Seq, wire.TypeHeuristicsChange, m.Vote, m.Ring, func(w pendingRequest) wire.Message {
 			return wire.HeuristicsChangeReply{Seq: w.seq, Vote: m.Vote, Ring: m.Ring, Heuristics: m.Heuristics}
 		})
 	case wire.AskForVoteReply:
-		c.reply(l, m.Seq, wire.TypeAskForVote, m.Vote, m.Ring, func(w waiting) wire.Message {
+		c.handleReply(l, m.Seq, wire.TypeAskForVote, m.Vote, m.Ring, func(w pendingRequest) wire.Message {
 			return wire.AskForVoteReply{Seq: w.seq, Vote: m.Vote, Ring: m.Ring}
 		})
 	case wire.SetOptionReply:
-		c.reply(l, m.Seq, wire.TypeSetOption, 0, wire.RingID{}, func(w waiting) wire.Message {
+		c.handleReply(l, m.Seq, wire.TypeSetOption, 0, wire.RingID{}, func(w pendingRequest) wire.Message {
 			return wire.SetOptionReply{Seq: w.seq, KeepActive: m.KeepActive}
 		})
 	default:
-		c.lost(l, "protocol error: the witness sent an unexpected "+m.Type().String()+" during a session")
+		c.handleLinkFailure(l, "protocol error: the witness sent an unexpected "+m.Type().String()+" during a session")
 	}
 }
 
-// reply passes an answer on to the request of qdevice that it belongs to. If it
-// belongs to none, because the proxy itself has asked, an ACK or NACK in it is a
-// vote, and anything else leaves the vote as it is.
-func (c *Core) reply(l *link, seq uint32, kind wire.Type, v wire.Vote, ring wire.RingID, as func(waiting) wire.Message) {
-	w, known := l.replies[seq]
-	delete(l.replies, seq)
+// handleReply handles a witness's reply to the request with the number seq. If qdevice is waiting
+// for the reply, it gets the message that buildReply returns. Otherwise, as after a request that
+// the proxy replayed, an ACK or NACK in the reply is forwarded as a separate vote, and any other
+// value leaves the vote unchanged. A reply that matches no request closes the link.
+func (c *Core) handleReply(
+	l *link, seq uint32, kind wire.Type, vote wire.Vote, ring wire.RingID, buildReply func(pendingRequest) wire.Message,
+) {
+	request, known := l.pendingReplies[seq]
+	delete(l.pendingReplies, seq)
 	switch {
-	case !known || w != nil && w.kind != kind:
-		c.lost(l, fmt.Sprintf("protocol error: the witness replied to the request %v %d, which the proxy did not send", kind, seq))
-	case w != nil && c.answered(*w):
-		c.sendLocal(as(*w))
-	case v == wire.ACK || v == wire.NACK:
-		c.vote(l, v, ring, nil)
+	case !known || request != nil && request.kind != kind:
+		c.handleLinkFailure(l, fmt.Sprintf(
+			"protocol error: the witness replied to the request %v %d, which the proxy did not send", kind, seq,
+		))
+	case request != nil && c.removePendingRequest(*request):
+		c.sendLocal(buildReply(*request))
+	case vote == wire.ACK || vote == wire.NACK:
+		c.forwardVote(l, vote, ring, nil)
 	}
 }

@@ -7,214 +7,240 @@ import (
 	"github.com/quorate/quorate/internal/qnetd/wire"
 )
 
-// local is what corosync-qdevice has said. It is what a new witness is told.
-type local struct {
-	heard     time.Duration   // when it last said something
-	cluster   bool            // PREINIT was taken
-	init      *wire.Init      // nil until qdevice has sent one that is in order
-	welcome   *wire.InitReply // waits for a prompt confirmation
-	heartbeat time.Duration
+// localSession holds the state that corosync-qdevice has reported, and the messages that are
+// pending on its connection. The reported state is replayed to each new witness.
+type localSession struct {
+	lastMessageAt time.Duration // lastMessageAt is when qdevice last sent a message.
+	preinitDone   bool          // preinitDone is true once PREINIT was accepted.
+	init          *wire.Init    // init is nil until qdevice has sent a valid INIT.
+	// pendingInitReply is held back until a witness has given a recent confirmation.
+	pendingInitReply *wire.InitReply
+	heartbeat        time.Duration
 
-	// The newest of each kind. A witness decides on these alone, so they are the whole
-	// session.
+	// These fields hold the newest message of each kind. A witness decides on these alone, so they
+	// describe the whole session.
 	keepActive *bool
 	config     *wire.NodeList
 	membership *wire.NodeList
 	quorum     *wire.NodeList
-	heuristics wire.Heuristics // the newest result
+	heuristics wire.Heuristics // heuristics is the newest result of qdevice's heuristics.
 
-	echoes  []echo
-	waiting []waiting // requests of qdevice that are not answered
-	voteSeq uint32    // of the last VOTE_INFO to qdevice
-	votes   []vote    // those whose answer a witness waits for
+	echoes          []delayedEcho
+	pendingRequests []pendingRequest // pendingRequests holds the unanswered requests of qdevice.
+	voteSeq         uint32           // voteSeq is the number of the last VOTE_INFO that was sent to qdevice.
+	pendingVotes    []pendingVote    // pendingVotes holds the votes for which a witness awaits qdevice's reply.
 }
 
-// echo is a request of qdevice that will be answered.
-type echo struct {
+// delayedEcho is the reply to an echo request of qdevice, with the time at which to send it.
+type delayedEcho struct {
 	reply wire.EchoReply
 	due   time.Duration
 }
 
-// waiting is a request of qdevice that a witness has to answer.
-type waiting struct {
+// pendingRequest is a request of qdevice that a witness has to answer.
+type pendingRequest struct {
 	seq  uint32
 	kind wire.Type
 	list wire.ListType
 }
 
-// vote is a VOTE_INFO on its way.
-type vote struct {
-	local    uint32 // its number to qdevice
-	link     int
-	upstream uint32 // its number from the witness
+// pendingVote is a VOTE_INFO that was forwarded to qdevice and is not answered yet.
+type pendingVote struct {
+	localSeq    uint32 // localSeq is the sequence number that qdevice sees.
+	linkID      int
+	upstreamSeq uint32 // upstreamSeq is the sequence number that the witness used.
 }
 
-// Bounds of what qdevice can make the proxy hold. The real one has at most one
-// echo request and a handful of others under way.
+// These limits bound the memory that qdevice can make the proxy use. The real corosync-qdevice has
+// at most one echo request and a few other requests pending.
 const (
-	maxEchoes  = 4
-	maxWaiting = 32
-	maxVotes   = 32
+	maxEchoes          = 4
+	maxPendingRequests = 32
+	maxVotes           = 32
 )
 
-// Limits of corosync-qnetd on heartbeat intervals.
+// These are the limits that corosync-qnetd puts on heartbeat intervals.
 const (
 	minHeartbeat = time.Second
 	maxHeartbeat = 2 * time.Minute
 )
 
-// fromLocal takes a message of qdevice. Whatever is wrong ends the connection without a
-// SERVER_ERROR: after that qdevice would exit, after a close it comes back.
-func (c *Core) fromLocal(m wire.Message) {
+// handleLocalMessage handles a message from qdevice. A protocol violation closes the connection
+// without a SERVER_ERROR, because qdevice exits after a SERVER_ERROR but reconnects after a close.
+func (c *Core) handleLocalMessage(m wire.Message) {
 	if m.Type().FromServer() {
-		c.end("corosync-qdevice sent a message that only a server may send: " + m.Type().String())
+		c.endSession("corosync-qdevice sent a message that only a server may send: " + m.Type().String())
 		return
 	}
 	switch m := m.(type) {
 	case wire.Preinit:
-		c.preinit(m)
+		c.handlePreinit(m)
 		return
 	case wire.StartTLS:
-		c.end("corosync-qdevice requested TLS. Set tls: off in corosync.conf, because the proxy handles TLS to the witnesses")
+		c.endSession("corosync-qdevice requested TLS. " +
+			"Set tls: off in corosync.conf, because the proxy handles TLS to the witnesses")
 		return
 	case wire.Init:
-		c.localInit(m)
+		c.handleInit(m)
 		return
 	}
-	// qdevice says nothing between INIT and its reply.
+	// qdevice sends nothing between INIT and the reply to it.
 	if !c.established {
-		c.end("corosync-qdevice sent " + m.Type().String() + " before its quorum device session was established")
+		c.endSession("corosync-qdevice sent " + m.Type().String() + " before its quorum device session was established")
 		return
 	}
 	switch m := m.(type) {
 	case wire.EchoRequest:
 		if len(c.local.echoes) == maxEchoes {
-			c.end("corosync-qdevice sent too many echo requests without waiting for replies")
+			c.endSession("corosync-qdevice sent too many echo requests without waiting for replies")
 			return
 		}
-		// Answered here and not sent on: the proxy asks the witness at its own, quicker
-		// pace.
-		c.local.echoes = append(c.local.echoes, echo{reply: m.Reply(), due: c.now + echoDelay(c.local.heartbeat)})
+		// The proxy answers echo requests itself and does not forward them. It sends its own echo
+		// requests to the witness, at a shorter interval.
+		c.local.echoes = append(c.local.echoes, delayedEcho{
+			reply: m.Reply(),
+			due:   c.now + echoDelay(c.local.heartbeat),
+		})
 	case wire.VoteInfoReply:
-		c.voteAnswered(m)
+		c.forwardVoteReply(m)
 	default:
-		c.request(m)
+		c.handleRequest(m)
 	}
 }
 
-func (c *Core) preinit(m wire.Preinit) {
+// handlePreinit accepts qdevice's PREINIT and replies that TLS is not supported, because the proxy
+// handles TLS to the witnesses. It ends the session if qdevice names another cluster or has already
+// sent INIT.
+func (c *Core) handlePreinit(m wire.Preinit) {
 	switch {
 	case c.local.init != nil:
-		c.end("corosync-qdevice sent the handshake message PREINIT although it already has a session")
-	// The witnesses would see the certificate's cluster, and count this node into it.
+		c.endSession("corosync-qdevice sent the handshake message PREINIT although it already has a session")
 	case m.Cluster != c.config.Cluster:
-		c.end("corosync-qdevice belongs to cluster \"" + m.Cluster + "\", but this proxy is configured for cluster \"" + c.config.Cluster + "\"")
+		// The witnesses would count this node as a member of the cluster in the proxy's
+		// certificate.
+		c.endSession("corosync-qdevice belongs to cluster \"" + m.Cluster +
+			"\", but this proxy is configured for cluster \"" + c.config.Cluster + "\"")
 	default:
-		// From here on witnesses are dialled, so that TLS is done when INIT comes.
-		c.local.cluster = true
+		// From now on the witnesses are dialed, so that the TLS handshake is complete when INIT
+		// arrives.
+		c.local.preinitDone = true
 		c.sendLocal(wire.PreinitReply{Seq: m.Seq, TLS: wire.TLSUnsupported})
 	}
 }
 
-func (c *Core) localInit(m wire.Init) {
+// handleInit validates qdevice's INIT and stores it. qdevice gets a successful reply only after a
+// witness has accepted the session.
+func (c *Core) handleInit(m wire.Init) {
 	heartbeat := time.Duration(m.HeartbeatMS) * time.Millisecond
 	switch {
-	case !c.local.cluster:
-		c.refuse(m, wire.PreinitRequired)
+	case !c.local.preinitDone:
+		c.refuseInit(m, wire.PreinitRequired)
 	case c.local.init != nil:
-		c.end("corosync-qdevice sent the handshake message INIT twice")
-	// The upper limit is for what the witnesses will be told, which is longer.
+		c.endSession("corosync-qdevice sent the handshake message INIT twice")
 	case heartbeat < minHeartbeat || UpstreamHeartbeat(heartbeat, c.config.Lease) > maxHeartbeat:
-		c.refuse(m, wire.InvalidHeartbeatInterval)
+		// The upper limit applies to the longer interval that is announced to the witnesses.
+		c.refuseInit(m, wire.InvalidHeartbeatInterval)
 	default:
-		c.local.init, c.local.heartbeat = &m, heartbeat
+		c.local.init = &m
+		c.local.heartbeat = heartbeat
 	}
 }
 
-// refuse answers INIT as a server would, and ends.
-func (c *Core) refuse(m wire.Init, code wire.ErrorCode) {
+// refuseInit replies to INIT with an error code, as a server would, and ends the session.
+func (c *Core) refuseInit(m wire.Init, code wire.ErrorCode) {
 	c.sendLocal(wire.NewInitReply(m.Seq, code))
-	c.end("the proxy refused the INIT message of corosync-qdevice: " + code.String())
+	c.endSession("the proxy refused the INIT message of corosync-qdevice: " + code.String())
 }
 
-// request remembers what a new witness must be told, and tells the present one.
-func (c *Core) request(m wire.Message) {
-	if len(c.local.waiting) == maxWaiting {
-		c.end("corosync-qdevice sent too many requests without waiting for replies")
+// handleRequest records a request of qdevice so that it can be replayed to a new witness, and
+// forwards it to the current witness if there is one. It ends the session if too many requests are
+// pending, or if qdevice tries to change its heartbeat interval.
+func (c *Core) handleRequest(m wire.Message) {
+	if len(c.local.pendingRequests) == maxPendingRequests {
+		c.endSession("corosync-qdevice sent too many requests without waiting for replies")
 		return
 	}
-	w := waiting{kind: m.Type()}
+	request := pendingRequest{kind: m.Type()}
 	switch m := m.(type) {
 	case wire.SetOption:
-		w.seq = m.Seq
-		// The witnesses have been told a bound that was computed from the old one.
+		request.seq = m.Seq
+		// The interval that was announced to the witnesses was computed from the original
+		// heartbeat.
 		if m.HeartbeatMS != nil {
-			c.end("corosync-qdevice tried to change its heartbeat interval, which the proxy does not support")
+			c.endSession("corosync-qdevice tried to change its heartbeat interval, which the proxy does not support")
 			return
 		}
 		if m.KeepActive != nil {
 			c.local.keepActive = m.KeepActive
 		}
 	case wire.NodeList:
-		w.seq, w.list = m.Seq, m.List
+		request.seq = m.Seq
+		request.list = m.List
 		switch m.List {
 		case wire.ListInitialConfig, wire.ListChangedConfig:
 			c.local.config = &m
 		case wire.ListMembership:
-			c.local.membership, c.local.heuristics = &m, m.Heuristics
+			c.local.membership = &m
+			c.local.heuristics = m.Heuristics
 		case wire.ListQuorum:
 			c.local.quorum = &m
 		}
 	case wire.HeuristicsChange:
-		w.seq, c.local.heuristics = m.Seq, m.Heuristics
+		request.seq = m.Seq
+		c.local.heuristics = m.Heuristics
 	case wire.AskForVote:
-		w.seq = m.Seq
+		request.seq = m.Seq
 	}
-	c.local.waiting = append(c.local.waiting, w)
-	// Without a witness it waits for the replay.
-	if l := c.live(); l != nil {
-		c.forward(l, m, &w)
+	c.local.pendingRequests = append(c.local.pendingRequests, request)
+	// Without a live link, the request waits until the session is replayed to a new witness.
+	if l := c.liveLink(); l != nil {
+		c.forwardRequest(l, m, &request)
 	}
 }
 
-// vote gives qdevice a vote of a witness. answer is the number under which the
-// witness waits for it to be answered; a vote out of a reply has none.
-func (c *Core) vote(l *link, v wire.Vote, ring wire.RingID, answer *uint32) {
-	// Witnesses number their votes by session, and qdevice has one session with several.
+// forwardVote sends a witness's vote to qdevice as a VOTE_INFO. upstreamSeq is the sequence number
+// under which the witness awaits qdevice's reply. It is nil for a vote that came in a reply,
+// because the witness expects no answer to such a vote.
+func (c *Core) forwardVote(l *link, v wire.Vote, ring wire.RingID, upstreamSeq *uint32) {
+	// The vote gets a new number, because each witness numbers its own votes, and one session of
+	// qdevice can span several witnesses.
 	c.local.voteSeq++
-	if answer != nil {
-		if len(c.local.votes) == maxVotes {
-			// A lost answer is safe: the witness goes on waiting, and gives nobody the
-			// vote.
-			c.local.votes = c.local.votes[1:]
+	if upstreamSeq != nil {
+		if len(c.local.pendingVotes) == maxVotes {
+			// Dropping a reply is safe: the witness keeps waiting, and gives the vote to no other
+			// node.
+			c.local.pendingVotes = c.local.pendingVotes[1:]
 		}
-		c.local.votes = append(c.local.votes, vote{local: c.local.voteSeq, link: l.id, upstream: *answer})
+		c.local.pendingVotes = append(c.local.pendingVotes, pendingVote{
+			localSeq:    c.local.voteSeq,
+			linkID:      l.id,
+			upstreamSeq: *upstreamSeq,
+		})
 	}
 	c.sendLocal(wire.VoteInfo{Seq: c.local.voteSeq, Vote: v, Ring: ring})
 }
 
-// voteAnswered passes the answer on to the witness that gave the vote, and to no
-// other. The proxy never answers in its place: the answer to a NACK says that the node has
-// cast it, and lets the other side have the vote.
-func (c *Core) voteAnswered(m wire.VoteInfoReply) {
-	i := slices.IndexFunc(c.local.votes, func(v vote) bool { return v.local == m.Seq })
-	// The vote came out of a reply, and nobody waits for an answer to it.
+// forwardVoteReply forwards qdevice's reply to a vote to the witness that gave the vote, and to no
+// other. The proxy must never reply in place of qdevice. The reply to a NACK confirms that the node
+// has given up the vote, and allows the witness to give it to the other partition.
+func (c *Core) forwardVoteReply(m wire.VoteInfoReply) {
+	i := slices.IndexFunc(c.local.pendingVotes, func(v pendingVote) bool { return v.localSeq == m.Seq })
+	// No witness awaits this reply, typically because the vote came in a reply.
 	if i < 0 {
 		return
 	}
-	if l := c.link(c.local.votes[i].link); l != nil {
-		c.sendUp(l, wire.VoteInfoReply{Seq: c.local.votes[i].upstream})
+	if l := c.linkByID(c.local.pendingVotes[i].linkID); l != nil {
+		c.sendUpstream(l, wire.VoteInfoReply{Seq: c.local.pendingVotes[i].upstreamSeq})
 	}
-	c.local.votes = slices.Delete(c.local.votes, i, i+1)
+	c.local.pendingVotes = slices.Delete(c.local.pendingVotes, i, i+1)
 }
 
-// answered takes a request of qdevice off the list; false = it is not there.
-//
-// A request that two witnesses were asked is so answered only once.
-func (c *Core) answered(w waiting) bool {
-	i := slices.Index(c.local.waiting, w)
+// removePendingRequest removes a request from qdevice's unanswered requests, and reports whether it
+// was among them. A request that was sent to two witnesses is therefore answered only once.
+func (c *Core) removePendingRequest(w pendingRequest) bool {
+	i := slices.Index(c.local.pendingRequests, w)
 	if i >= 0 {
-		c.local.waiting = slices.Delete(c.local.waiting, i, i+1)
+		c.local.pendingRequests = slices.Delete(c.local.pendingRequests, i, i+1)
 	}
 	return i >= 0
 }

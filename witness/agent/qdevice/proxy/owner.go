@@ -13,9 +13,10 @@ import (
 	"strings"
 )
 
-// CheckPeerUser takes a connection only from a process of root, or of the user
-// that the proxy itself runs as. A local connection speaks for the node: with
-// TLS the key for that is readable by root alone, and it shall stay so.
+// CheckPeerUser returns an error unless the loopback connection nc comes from a process of root, or
+// of the user that runs the proxy. A local connection acts on behalf of the node. With TLS, only
+// root can read the key that allows this, and the proxy must not extend that ability to other
+// users.
 func CheckPeerUser(nc net.Conn) error {
 	remote, err := netip.ParseAddrPort(nc.RemoteAddr().String())
 	if err != nil {
@@ -25,7 +26,7 @@ func CheckPeerUser(nc net.Conn) error {
 	if err != nil {
 		return err
 	}
-	// self, for the network namespace of this process.
+	// /proc/self selects the network namespace of this process.
 	table := "/proc/self/net/tcp"
 	if remote.Addr().Is6() && !remote.Addr().Is4In6() {
 		table = "/proc/self/net/tcp6"
@@ -35,9 +36,9 @@ func CheckPeerUser(nc net.Conn) error {
 		return fmt.Errorf("cannot determine which user opened the connection: %w", err)
 	}
 	defer f.Close()
-	// TCP has no SO_PEERCRED. But on loopback the other end is in this machine's table,
-	// with the two addresses the other way round.
-	uid, err := owner(f, remote, local)
+	// TCP has no SO_PEERCRED. On loopback, however, the peer's socket is in this machine's socket
+	// table, with the two addresses swapped.
+	uid, err := findSocketOwner(f, remote, local)
 	if err != nil {
 		return fmt.Errorf("cannot determine which user opened the connection: %w", err)
 	}
@@ -47,22 +48,23 @@ func CheckPeerUser(nc net.Conn) error {
 	return nil
 }
 
-// owner finds the user of the socket from local to remote in a table as proc(5)
-// describes it.
-func owner(table io.Reader, local, remote netip.AddrPort) (int, error) {
+// findSocketOwner returns the user ID of the socket that is connected from local to remote. table
+// has the format of /proc/net/tcp, as described in proc(5).
+func findSocketOwner(table io.Reader, local, remote netip.AddrPort) (int, error) {
 	lines := bufio.NewScanner(table)
-	lines.Scan() // the heading
+	lines.Scan() // Skip the heading.
 	for lines.Scan() {
 		fields := strings.Fields(lines.Text())
-		// sl, local_address, rem_address, st, the queues, the timer, retrnsmt, uid.
+		// The fields are sl, local_address, rem_address, st, the queues, the timer, retrnsmt and
+		// uid.
 		if len(fields) < 8 {
 			continue
 		}
-		l, err := procAddr(fields[1])
-		if err != nil || l != unmap(local) {
+		l, err := parseProcAddr(fields[1])
+		if err != nil || l != unmapIPv4(local) {
 			continue
 		}
-		if r, err := procAddr(fields[2]); err == nil && r == unmap(remote) {
+		if r, err := parseProcAddr(fields[2]); err == nil && r == unmapIPv4(remote) {
 			return strconv.Atoi(fields[7])
 		}
 	}
@@ -72,14 +74,19 @@ func owner(table io.Reader, local, remote netip.AddrPort) (int, error) {
 	return 0, fmt.Errorf("found no socket from %v to %v", local, remote)
 }
 
-func unmap(a netip.AddrPort) netip.AddrPort { return netip.AddrPortFrom(a.Addr().Unmap(), a.Port()) }
+// unmapIPv4 converts an IPv4-mapped IPv6 address to plain IPv4, so that addresses can be compared.
+func unmapIPv4(a netip.AddrPort) netip.AddrPort {
+	return netip.AddrPortFrom(a.Addr().Unmap(), a.Port())
+}
 
-// procAddr reads an address: words of 32 bits in the byte order of the machine,
-// which is little endian on all that Quorate is built for, and a port.
-func procAddr(s string) (netip.AddrPort, error) {
+// parseProcAddr parses a hexadecimal address and port from /proc/net/tcp, such as "0100007F:151B".
+// The address consists of 32-bit words in the machine's byte order, which is little endian on all
+// platforms that Quorate is built for.
+func parseProcAddr(s string) (netip.AddrPort, error) {
 	addr, port, ok := strings.Cut(s, ":")
 	raw, err := hex.DecodeString(addr)
-	if !ok || err != nil || len(raw) != 4 && len(raw) != 16 {
+	hasIPLength := len(raw) == 4 || len(raw) == 16
+	if !ok || err != nil || !hasIPLength {
 		return netip.AddrPort{}, fmt.Errorf("%q is not a valid socket address", s)
 	}
 	for word := range slices.Chunk(raw, 4) {

@@ -28,7 +28,8 @@ func TestOwner(t *testing.T) {
 		{"127.0.0.1:41395", "127.0.0.1:5403", -1},
 		{"127.0.0.1:41394", "127.0.0.1:5404", -1},
 	} {
-		uid, err := owner(strings.NewReader(procTable), netip.MustParseAddrPort(c.from), netip.MustParseAddrPort(c.to))
+		uid, err := findSocketOwner(strings.NewReader(procTable), netip.MustParseAddrPort(c.from),
+			netip.MustParseAddrPort(c.to))
 		if err != nil {
 			uid = -1
 		}
@@ -38,11 +39,11 @@ func TestOwner(t *testing.T) {
 	}
 }
 
-func TestOwnerIsRoot(t *testing.T) {
+func TestCheckPeerUser(t *testing.T) {
 	for _, address := range []string{"127.0.0.1:0", "[::1]:0"} {
 		l, err := net.Listen("tcp", address)
 		if err != nil {
-			t.Logf("%s: %v", address, err) // a machine without IPv6
+			t.Logf("%s: %v", address, err) // The machine may have no IPv6.
 			continue
 		}
 		defer l.Close()

@@ -14,47 +14,55 @@ import (
 // Proxy serves the corosync-qdevice of this machine. Fill in the exported
 // fields, then call Open and Run once each.
 type Proxy struct {
-	Listen    string        // loopback host:port
-	Witnesses []string      // host:port of each
-	Cluster   string        // corosync's cluster_name; the common name of the certificate
-	TLS       *tls.Config   // towards the witnesses, see client.TLSConfig; nil = plain text
-	Lease     time.Duration // see [DefaultLease]; longer bridges more, and delays a failover
-	Log       *slog.Logger
+	Listen    string   // Listen is a loopback IP address and port.
+	Witnesses []string // Witnesses has the host:port of each witness.
+	Cluster   string   // Cluster is corosync's cluster_name, and the common name of the client certificate.
+	// TLS secures the connections to the witnesses (see client.TLSConfig). If it is nil, they use
+	// plaintext.
+	TLS *tls.Config
+	// Lease is how long a session lasts without a confirmation from a witness (see [DefaultLease]).
+	// A longer lease bridges longer outages, but delays a failover.
+	Lease time.Duration
+	Log   *slog.Logger
 
-	// Authorize says whether a connection may be that of qdevice; nil is
-	// [CheckPeerUser].
+	// Authorize returns an error if a local connection must not be accepted as qdevice's. The
+	// default is [CheckPeerUser].
 	Authorize func(net.Conn) error
-	// Dial connects to a witness; nil is TCP.
+	// Dial connects to a witness. The default is a TCP connection.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
 
 	listener net.Listener
 }
 
-// Open checks the settings and listens.
+// Open validates the settings, fills in the defaults and starts listening. It returns all
+// validation errors at once.
 func (p *Proxy) Open() error {
-	var faults []error
+	var problems []error
 	if len(p.Witnesses) == 0 {
-		faults = append(faults, errors.New("no witness is specified. Use --witness"))
+		problems = append(problems, errors.New("no witness is specified. Use --witness"))
 	}
 	for _, w := range p.Witnesses {
 		if _, _, err := net.SplitHostPort(w); err != nil {
-			faults = append(faults, fmt.Errorf("--witness %q must have the form host:port: %w", w, err))
+			problems = append(problems, fmt.Errorf("--witness %q must have the form host:port: %w", w, err))
 		}
 	}
 	if p.Cluster == "" {
-		faults = append(faults, errors.New("the cluster name is missing. Use a certificate whose common name is the cluster name, "+
-			"or specify --cluster if you use --plaintext"))
+		problems = append(problems,
+			errors.New("the cluster name is missing. Use a certificate whose common name is the cluster name, "+
+				"or specify --cluster if you use --plaintext"))
 	}
 	if p.Lease < MinLease || p.Lease > MaxLease {
-		faults = append(faults, fmt.Errorf("--grace-period is %v, but must be between %v and %v", p.Lease, MinLease, MaxLease))
+		problems = append(problems,
+			fmt.Errorf("--grace-period is %v, but must be between %v and %v", p.Lease, MinLease, MaxLease))
 	}
-	// A name is refused, also localhost: what it resolves to is not ours to know.
+	// Host names are refused, even localhost, because the proxy cannot know what they resolve to.
 	host, _, err := net.SplitHostPort(p.Listen)
 	if ip := net.ParseIP(host); err != nil || ip == nil || !ip.IsLoopback() {
-		faults = append(faults, fmt.Errorf("--listen %q must be a loopback IP address and port. Otherwise other hosts could obtain this node's quorum vote", p.Listen))
+		problems = append(problems, fmt.Errorf("--listen %q must be a loopback IP address and port. "+
+			"Otherwise other hosts could obtain this node's quorum vote", p.Listen))
 	}
-	if len(faults) > 0 {
-		return errors.Join(faults...)
+	if len(problems) > 0 {
+		return errors.Join(problems...)
 	}
 	if p.Authorize == nil {
 		p.Authorize = CheckPeerUser
@@ -70,18 +78,19 @@ func (p *Proxy) Open() error {
 	return nil
 }
 
-// Addr is the address that is listened on, once Open has returned.
+// Addr returns the address on which the proxy listens. It may be called only after Open has
+// succeeded.
 func (p *Proxy) Addr() string { return p.listener.Addr().String() }
 
-// Run serves until the context ends. There is one qdevice: a new connection of
-// it takes the place of the old one.
+// Run accepts and serves connections until the context ends. A node has only one qdevice, so a new
+// authorized connection replaces the previous one.
 func (p *Proxy) Run(ctx context.Context) error {
 	stop := context.AfterFunc(ctx, func() { _ = p.listener.Close() })
 	defer stop()
 	var sessions sync.WaitGroup
 	defer sessions.Wait()
-	end := func() {}
-	defer func() { end() }()
+	cancelSession := func() {}
+	defer func() { cancelSession() }()
 	for {
 		nc, err := p.listener.Accept()
 		if ctx.Err() != nil {
@@ -91,23 +100,24 @@ func (p *Proxy) Run(ctx context.Context) error {
 			p.Log.Warn("cannot accept a connection from corosync-qdevice", "err", err)
 			select {
 			case <-ctx.Done():
-			case <-time.After(100 * time.Millisecond): // out of file descriptors, for example
+			case <-time.After(100 * time.Millisecond): // The process may be out of file descriptors.
 			}
 			continue
 		}
-		// Before the old session is touched, or any user of the machine could end it by
-		// connecting.
+		// The connection is authorized before the old session ends. Otherwise any user of the
+		// machine could end that session by connecting.
 		if err := p.Authorize(nc); err != nil {
-			p.Log.Warn("refused a local connection that could not be verified as coming from corosync-qdevice", "remote", nc.RemoteAddr(), "err", err)
+			p.Log.Warn("refused a local connection that could not be verified as coming from corosync-qdevice",
+				"remote", nc.RemoteAddr(), "err", err)
 			_ = nc.Close()
 			continue
 		}
-		// The old session ends first: two of one node would take each other's place at the
-		// witnesses.
-		end()
+		// The old session must end first, because two sessions of one node would replace each other
+		// at the witnesses.
+		cancelSession()
 		sessions.Wait()
 		session, cancel := context.WithCancel(ctx)
-		end = cancel
+		cancelSession = cancel
 		sessions.Go(func() { p.Serve(session, nc) })
 	}
 }

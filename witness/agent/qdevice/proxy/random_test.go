@@ -11,16 +11,14 @@ import (
 
 var seed = flag.Uint64("seed", 0, "replay one schedule of TestRandom")
 
-// TestRandom drives a core through random events and holds it to the rules of
-// the package at each step:
+// TestRandom feeds random events to a core, and checks these rules after each step:
 //
-//   - an ACK reaches qdevice only as a witness that has the session gives it;
-//   - a NACK of the witness that has, or had, the session is passed on at once;
-//   - an echo request is answered only within the lease;
-//   - the answer to a vote goes to the witness that gave it, once qdevice has
-//     answered;
-//   - beyond the lease there is no connection;
-//   - nothing happens after the end, and the core does not spin.
+//   - An ACK reaches qdevice only when the witness that has the session gives it.
+//   - A NACK from a witness that has or had the session is forwarded at once.
+//   - An echo request is answered only within the lease.
+//   - The reply to a vote goes to the witness that gave the vote, after qdevice has replied.
+//   - qdevice is disconnected when the lease has expired.
+//   - Nothing happens after the session has ended, and the core does not spin.
 func TestRandom(t *testing.T) {
 	first, n := uint64(1), uint64(3000)
 	if *seed != 0 {
@@ -28,7 +26,7 @@ func TestRandom(t *testing.T) {
 	}
 	ends := map[bool]int{}
 	for s := first; s < first+n; s++ {
-		ends[schedule(t, s)]++
+		ends[runSchedule(t, s)]++
 		if t.Failed() {
 			t.Fatalf("replay with -run TestRandom -seed %d", s)
 		}
@@ -38,48 +36,59 @@ func TestRandom(t *testing.T) {
 	}
 }
 
-// watched is what the test itself knows, apart from the core.
-type watched struct {
+// checkedRig is a rig with the test's own model of the session, which is independent of the core.
+type checkedRig struct {
 	*rig
 	rnd *rand.Rand
 
 	echo, request uint32
-	state         map[int]string // of each connection: dialled, ready, asked, session, had
-	inits         map[int]wire.Init
-	askedAt       map[int]time.Duration
-	beats         map[int][]sent
-	pending       map[int][]wire.Message // requests to a witness that are not answered
-	gave          map[uint32]vote        // VOTE_INFO to qdevice → from whom
-	told          []uint32
-	session       bool
-	confirmed     time.Duration
-	voteSeq       uint32
+	// state maps each connection to "dialled", "ready", "asked", "session" or "had" (it had the
+	// session).
+	state           map[int]string
+	inits           map[int]wire.Init
+	askedAt         map[int]time.Duration
+	echoes          map[int][]sentEcho
+	pending         map[int][]wire.Message // pending holds the unanswered requests to each witness.
+	voteSources     map[uint32]pendingVote // voteSources maps each VOTE_INFO to qdevice to its origin.
+	unansweredVotes []uint32
+	session         bool
+	confirmed       time.Duration
+	voteSeq         uint32
 }
 
-func schedule(t *testing.T, seed uint64) (ended bool) {
-	w := &watched{
-		rig: newRig(t, 3), rnd: rand.New(rand.NewPCG(seed, 4)),
-		state: map[int]string{}, inits: map[int]wire.Init{}, askedAt: map[int]time.Duration{}, beats: map[int][]sent{},
-		pending: map[int][]wire.Message{}, gave: map[uint32]vote{},
+// runSchedule runs the random events for one seed. It reports whether the session ended or the test
+// failed.
+func runSchedule(t *testing.T, seed uint64) (ended bool) {
+	w := &checkedRig{
+		rig:         newRig(t, 3),
+		rnd:         rand.New(rand.NewPCG(seed, 4)),
+		state:       map[int]string{},
+		inits:       map[int]wire.Init{},
+		askedAt:     map[int]time.Duration{},
+		echoes:      map[int][]sentEcho{},
+		pending:     map[int][]wire.Message{},
+		voteSources: map[uint32]pendingVote{},
 	}
-	w.local(wire.Preinit{Seq: 1, Cluster: "lab"})
-	w.look(nil, false)
-	w.local(clientInit())
-	w.look(nil, false)
+	w.receiveLocal(wire.Preinit{Seq: 1, Cluster: "lab"})
+	w.checkStep(nil, false)
+	w.receiveLocal(clientInit())
+	w.checkStep(nil, false)
 	for range 150 {
 		if w.c.Done() || t.Failed() {
 			break
 		}
-		w.random()
+		w.stepRandomly()
 	}
 	return w.c.Done() || t.Failed()
 }
 
-func (w *watched) random() {
+// stepRandomly simulates a pause, the passing of time, a message from qdevice or an event from a
+// witness.
+func (w *checkedRig) stepRandomly() {
 	switch k := w.rnd.IntN(20); {
-	case k == 0 && w.rnd.IntN(8) == 0: // the process stands still: the next event finds it late
+	case k == 0 && w.rnd.IntN(8) == 0: // The process is paused, so the next event is handled late.
 		w.now += time.Duration(w.rnd.Int64N(int64(12 * time.Second)))
-	case k < 6: // time, mostly short
+	case k < 6: // Time passes, usually only a little.
 		step := time.Duration(w.rnd.Int64N(int64(600 * time.Millisecond)))
 		if w.rnd.IntN(40) == 0 {
 			step = time.Duration(w.rnd.Int64N(int64(9 * time.Second)))
@@ -87,23 +96,24 @@ func (w *watched) random() {
 		for end := w.now + step; !w.c.Done(); {
 			w.now = min(end, w.c.NextDeadline())
 			w.step(nil)
-			w.look(nil, false)
+			w.checkStep(nil, false)
 			if w.now >= end {
 				break
 			}
 		}
 	case k < 8:
-		w.fromLocal()
+		w.sendRandomLocalMessage()
 	default:
-		if id, ok := w.pick(); ok {
-			w.fromWitness(id)
+		if id, ok := w.pickConnection(); ok {
+			w.sendRandomWitnessEvent(id)
 		}
 	}
 }
 
-func (w *watched) pick() (int, bool) {
+// pickConnection returns the ID of a random open connection, or false if there is none.
+func (w *checkedRig) pickConnection() (int, bool) {
 	var ids []int
-	for id := range w.c.next {
+	for id := range w.c.nextLinkID {
 		if w.state[id] != "" {
 			ids = append(ids, id)
 		}
@@ -114,7 +124,9 @@ func (w *watched) pick() (int, bool) {
 	return ids[w.rnd.IntN(len(ids))], true
 }
 
-func (w *watched) fromLocal() {
+// sendRandomLocalMessage sends a random message from qdevice if qdevice has a session, and checks
+// the step.
+func (w *checkedRig) sendRandomLocalMessage() {
 	if !w.session {
 		return
 	}
@@ -124,23 +136,30 @@ func (w *watched) fromLocal() {
 		w.echo++
 		m = wire.NewEchoRequest(w.echo)
 	case 1:
-		if len(w.told) == 0 {
+		if len(w.unansweredVotes) == 0 {
 			return
 		}
-		m = wire.VoteInfoReply{Seq: w.told[0]}
-		w.told = w.told[1:]
+		m = wire.VoteInfoReply{Seq: w.unansweredVotes[0]}
+		w.unansweredVotes = w.unansweredVotes[1:]
 	case 2:
 		w.request++
-		m = wire.NodeList{Seq: w.request, List: wire.ListType(w.rnd.IntN(4)), Ring: ring2, Nodes: []wire.NodeInfo{{NodeID: 1}}}
+		m = wire.NodeList{
+			Seq:   w.request,
+			List:  wire.ListType(w.rnd.IntN(4)),
+			Ring:  ring2,
+			Nodes: []wire.NodeInfo{{NodeID: 1}},
+		}
 	default:
 		w.request++
 		m = wire.HeuristicsChange{Seq: w.request, Heuristics: wire.HeuristicsPass}
 	}
-	w.local(m)
-	w.look(LocalMessage{m}, false)
+	w.receiveLocal(m)
+	w.checkStep(LocalMessage{m}, false)
 }
 
-func (w *watched) fromWitness(id int) {
+// sendRandomWitnessEvent delivers a random event that fits the state of the connection id, updates
+// the model, and checks the step.
+func (w *checkedRig) sendRandomWitnessEvent(id int) {
 	var e Event
 	switch state := w.state[id]; {
 	case w.rnd.IntN(60) == 0:
@@ -150,7 +169,7 @@ func (w *watched) fromWitness(id int) {
 		e = UpstreamReady{id}
 		w.state[id] = "ready"
 	case state == "asked":
-		m := reply(w.inits[id].Seq, w.rnd.IntN(20) != 0)
+		m := newInitReply(w.inits[id].Seq, w.rnd.IntN(20) != 0)
 		if w.rnd.IntN(30) == 0 {
 			m.Code = wire.DuplicateNodeID
 		} else {
@@ -160,12 +179,12 @@ func (w *watched) fromWitness(id int) {
 	case state == "session" && w.rnd.IntN(4) == 0, state == "had":
 		w.voteSeq++
 		e = UpstreamMessage{id, wire.VoteInfo{Seq: w.voteSeq, Vote: wire.Vote(1 + w.rnd.IntN(5)), Ring: ring2}}
-	case state == "session" && len(w.beats[id]) > 0 && w.rnd.IntN(2) == 0:
-		w.confirmed = max(w.confirmed, w.beats[id][0].at)
-		e = UpstreamMessage{id, wire.NewEchoRequest(w.beats[id][0].seq).Reply()}
-		w.beats[id] = w.beats[id][1:]
+	case state == "session" && len(w.echoes[id]) > 0 && w.rnd.IntN(2) == 0:
+		w.confirmed = max(w.confirmed, w.echoes[id][0].sentAt)
+		e = UpstreamMessage{id, wire.NewEchoRequest(w.echoes[id][0].seq).Reply()}
+		w.echoes[id] = w.echoes[id][1:]
 	case state == "session" && len(w.pending[id]) > 0:
-		e = UpstreamMessage{id, w.answer(w.pending[id][0])}
+		e = UpstreamMessage{id, w.randomReply(w.pending[id][0])}
 		w.pending[id] = w.pending[id][1:]
 	default:
 		return
@@ -175,17 +194,19 @@ func (w *watched) fromWitness(id int) {
 			w.confirmed = max(w.confirmed, w.askedAt[id])
 		}
 	}
-	// What the core may still take for a session is what was one before the step.
+	// A vote counts if the connection had the session before the step, and the lease had not
+	// expired.
 	was := w.state[id]
-	late := w.c.established && w.now-w.c.confirmed > w.c.config.Lease
+	late := w.c.established && w.now-w.c.confirmedAt > w.c.config.Lease
 	w.step(e)
-	if w.c.link(id) == nil {
-		delete(w.state, id) // it was closed in this step
+	if w.c.linkByID(id) == nil {
+		delete(w.state, id) // The core closed the connection in this step.
 	}
-	w.look(e, !late && (was == "session" || was == "had"))
+	w.checkStep(e, !late && (was == "session" || was == "had"))
 }
 
-func (w *watched) answer(m wire.Message) wire.Message {
+// randomReply returns a witness's reply to the request m, with a random vote.
+func (w *checkedRig) randomReply(m wire.Message) wire.Message {
 	v := wire.Vote(1 + w.rnd.IntN(5))
 	switch m := m.(type) {
 	case wire.NodeList:
@@ -196,10 +217,12 @@ func (w *watched) answer(m wire.Message) wire.Message {
 	panic(m)
 }
 
-// look holds the last step, caused by e, to the rules, and follows it.
-func (w *watched) look(e Event, given bool) {
+// checkStep checks the actions of the last step against the rules, and updates the model. e is the
+// event that caused the step. fromSession is true if e came within the lease from a connection that
+// has or had the session.
+func (w *checkedRig) checkStep(e Event, fromSession bool) {
 	w.t.Helper()
-	said, from := voteOf(e)
+	witnessVote, from := voteOf(e)
 	var nacked bool
 	for _, a := range w.out {
 		switch a := a.(type) {
@@ -208,26 +231,27 @@ func (w *watched) look(e Event, given bool) {
 		case CloseUpstream:
 			delete(w.state, a.ID)
 		case SendUpstream:
-			w.sent(a, e)
+			w.recordUpstreamMessage(a, e)
 		case SendLocal:
 			if m, is := a.Message.(wire.InitReply); is && m.Code == wire.NoError {
 				w.session = true
 			}
 			got := voteIn(a.Message)
-			if got == wire.ACK && (said != wire.ACK || !given || w.state[from] == "had") {
+			if got == wire.ACK && (witnessVote != wire.ACK || !fromSession || w.state[from] == "had") {
 				w.t.Errorf("at %v an ACK that no witness gave: %+v after %+v (%s)", w.now, a.Message, e, w.state[from])
 			}
 			nacked = nacked || got == wire.NACK
 			switch m := a.Message.(type) {
 			case wire.EchoReply:
 				if w.now-w.confirmed > w.c.config.Lease {
-					w.t.Errorf("at %v an echo request is answered, but the last confirmation is of %v", w.now, w.confirmed)
+					w.t.Errorf("at %v an echo request is answered, but the last confirmation is of %v",
+						w.now, w.confirmed)
 				}
 			case wire.VoteInfo:
-				w.told = append(w.told, m.Seq)
+				w.unansweredVotes = append(w.unansweredVotes, m.Seq)
 				if up, is := e.(UpstreamMessage); is {
 					if info, is := up.Message.(wire.VoteInfo); is {
-						w.gave[m.Seq] = vote{link: up.ID, upstream: info.Seq}
+						w.voteSources[m.Seq] = pendingVote{linkID: up.ID, upstreamSeq: info.Seq}
 					}
 				}
 			case wire.ServerError:
@@ -235,7 +259,9 @@ func (w *watched) look(e Event, given bool) {
 			}
 		}
 	}
-	if said == wire.NACK && given && !nacked && !w.c.Done() && w.state[from] != "" {
+	receivedNACK := witnessVote == wire.NACK && fromSession
+	isStillConnected := !w.c.Done() && w.state[from] != ""
+	if receivedNACK && isStillConnected && !nacked {
 		w.t.Errorf("at %v a NACK is not passed on: %+v", w.now, e)
 	}
 	if !w.c.Done() && w.session && w.now-w.confirmed > w.c.config.Lease {
@@ -243,7 +269,9 @@ func (w *watched) look(e Event, given bool) {
 	}
 }
 
-func (w *watched) sent(a SendUpstream, e Event) {
+// recordUpstreamMessage updates the model for a message to a witness. It checks that the reply to a
+// vote was caused by qdevice, and goes to the witness that gave the vote.
+func (w *checkedRig) recordUpstreamMessage(a SendUpstream, e Event) {
 	switch m := a.Message.(type) {
 	case wire.Init:
 		for id, s := range w.state {
@@ -251,10 +279,12 @@ func (w *watched) sent(a SendUpstream, e Event) {
 				w.state[id] = "had"
 			}
 		}
-		w.inits[a.ID], w.askedAt[a.ID], w.state[a.ID] = m, w.now, "asked"
+		w.inits[a.ID] = m
+		w.askedAt[a.ID] = w.now
+		w.state[a.ID] = "asked"
 	case wire.EchoRequest:
 		seq, _ := m.Seq()
-		w.beats[a.ID] = append(w.beats[a.ID], sent{seq, w.now})
+		w.echoes[a.ID] = append(w.echoes[a.ID], sentEcho{seq, w.now})
 	case wire.NodeList, wire.HeuristicsChange:
 		w.pending[a.ID] = append(w.pending[a.ID], m)
 	case wire.VoteInfoReply:
@@ -263,14 +293,16 @@ func (w *watched) sent(a SendUpstream, e Event) {
 			w.t.Errorf("a vote is answered after %+v, not by qdevice", e)
 			return
 		}
-		want := w.gave[local.Message.(wire.VoteInfoReply).Seq]
-		if want.link != a.ID || want.upstream != m.Seq {
-			w.t.Errorf("the answer to vote %d of connection %d goes to connection %d as %d", want.upstream, want.link, a.ID, m.Seq)
+		want := w.voteSources[local.Message.(wire.VoteInfoReply).Seq]
+		if want.linkID != a.ID || want.upstreamSeq != m.Seq {
+			w.t.Errorf("the answer to vote %d of connection %d goes to connection %d as %d",
+				want.upstreamSeq, want.linkID, a.ID, m.Seq)
 		}
 	}
 }
 
-// voteOf is the vote in an event, and the connection it came by.
+// voteOf returns the vote in an event and the ID of its connection. It returns 0 and -1 if the
+// event is not a message from a witness.
 func voteOf(e Event) (wire.Vote, int) {
 	if up, is := e.(UpstreamMessage); is {
 		return voteIn(up.Message), up.ID
@@ -278,6 +310,7 @@ func voteOf(e Event) (wire.Vote, int) {
 	return 0, -1
 }
 
+// voteIn returns the vote in a message, or 0 if it has none.
 func voteIn(m wire.Message) wire.Vote {
 	switch m := m.(type) {
 	case wire.VoteInfo:

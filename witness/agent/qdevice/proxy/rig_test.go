@@ -13,7 +13,7 @@ var (
 	ring2 = wire.RingID{NodeID: 2, Seq: 13}
 )
 
-// rig is a core, the time, and what it wanted in the last step.
+// rig drives a core with a simulated clock, and keeps the actions of the last step in out.
 type rig struct {
 	t   *testing.T
 	c   *Core
@@ -25,6 +25,7 @@ func newRig(t *testing.T, witnesses int) *rig {
 	return &rig{t: t, c: New(Config{Cluster: "lab", Witnesses: witnesses, Lease: DefaultLease}, 0)}
 }
 
+// step delivers an event at the current time, and fails the test if the core would spin afterward.
 func (r *rig) step(e Event) {
 	r.t.Helper()
 	r.out = r.c.Step(r.now, e)
@@ -33,8 +34,9 @@ func (r *rig) step(e Event) {
 	}
 }
 
-// pass lets time pass, with the steps that the core wants.
-func (r *rig) pass(d time.Duration) {
+// advanceTime advances the clock by d, and steps the core at each of its deadlines. It collects the
+// actions of all those steps.
+func (r *rig) advanceTime(d time.Duration) {
 	r.t.Helper()
 	var all []Action
 	for end := r.now + d; ; {
@@ -51,15 +53,17 @@ func (r *rig) pass(d time.Duration) {
 	}
 }
 
-func (r *rig) local(m wire.Message) { r.t.Helper(); r.step(LocalMessage{m}) }
+// receiveLocal delivers a message from qdevice to the core.
+func (r *rig) receiveLocal(m wire.Message) { r.t.Helper(); r.step(LocalMessage{m}) }
 
-func (r *rig) up(id int, m wire.Message) {
+// receiveUpstream delivers a message from the witness connection id to the core.
+func (r *rig) receiveUpstream(id int, m wire.Message) {
 	r.t.Helper()
 	r.step(UpstreamMessage{id, m})
 }
 
-// toLocal are the messages to qdevice of the last step or pass.
-func (r *rig) toLocal() []wire.Message {
+// sentLocal returns the messages to qdevice from the last step or advanceTime.
+func (r *rig) sentLocal() []wire.Message {
 	var out []wire.Message
 	for _, a := range r.out {
 		if s, is := a.(SendLocal); is {
@@ -69,8 +73,8 @@ func (r *rig) toLocal() []wire.Message {
 	return out
 }
 
-// toUp are the messages to a connection.
-func (r *rig) toUp(id int) []wire.Message {
+// sentUpstream returns the messages to the witness connection id from the last step or advanceTime.
+func (r *rig) sentUpstream(id int) []wire.Message {
 	var out []wire.Message
 	for _, a := range r.out {
 		if s, is := a.(SendUpstream); is && s.ID == id {
@@ -80,7 +84,9 @@ func (r *rig) toUp(id int) []wire.Message {
 	return out
 }
 
-func (r *rig) dialled() map[int]int { // witness → id
+// dialedLinks maps each witness that was dialed in the last step or advanceTime to its connection
+// ID.
+func (r *rig) dialedLinks() map[int]int {
 	out := map[int]int{}
 	for _, a := range r.out {
 		if d, is := a.(DialUpstream); is {
@@ -90,7 +96,9 @@ func (r *rig) dialled() map[int]int { // witness → id
 	return out
 }
 
-func (r *rig) closed() string {
+// closeCause returns why the last step or advanceTime closed the connection to qdevice, or "" if it
+// did not.
+func (r *rig) closeCause() string {
 	for _, a := range r.out {
 		if cl, is := a.(CloseLocal); is {
 			return cl.Cause
@@ -101,12 +109,20 @@ func (r *rig) closed() string {
 
 func clientInit() wire.Init {
 	return wire.Init{
-		Seq: 2, Messages: wire.Types(), Options: wire.Options(), NodeID: 1, Algorithm: wire.AlgorithmFFSplit, HeartbeatMS: 8000,
-		TieBreaker: wire.TieBreaker{Mode: wire.TieLowest}, Ring: ring1,
+		Seq:         2,
+		Messages:    wire.Types(),
+		Options:     wire.Options(),
+		NodeID:      1,
+		Algorithm:   wire.AlgorithmFFSplit,
+		HeartbeatMS: 8000,
+		TieBreaker:  wire.TieBreaker{Mode: wire.TieLowest},
+		Ring:        ring1,
 	}
 }
 
-func reply(seq uint32, hold bool) wire.InitReply {
+// newInitReply returns a successful INIT_REPLY. With hold, the witness promises to keep the vote
+// reserved.
+func newInitReply(seq uint32, hold bool) wire.InitReply {
 	m := wire.NewInitReply(seq, wire.NoError)
 	if hold {
 		m.Options = append(m.Options, wire.OptHold)
@@ -114,8 +130,8 @@ func reply(seq uint32, hold bool) wire.InitReply {
 	return m
 }
 
-// inits returns the INIT among messages.
-func inits(t *testing.T, messages []wire.Message) wire.Init {
+// findInit returns the first INIT among the messages, and fails the test if there is none.
+func findInit(t *testing.T, messages []wire.Message) wire.Init {
 	t.Helper()
 	for _, m := range messages {
 		if i, is := m.(wire.Init); is {
@@ -126,34 +142,36 @@ func inits(t *testing.T, messages []wire.Message) wire.Init {
 	return wire.Init{}
 }
 
-// ask brings it so far that the first witness was asked for a session.
-func (r *rig) ask() (id int, init wire.Init) {
+// requestSession runs the handshake until the proxy has sent INIT to the first witness. It returns
+// the connection ID and that INIT.
+func (r *rig) requestSession() (id int, init wire.Init) {
 	r.t.Helper()
-	r.local(wire.Preinit{Seq: 1, Cluster: "lab"})
-	id, ok := r.dialled()[0]
+	r.receiveLocal(wire.Preinit{Seq: 1, Cluster: "lab"})
+	id, ok := r.dialedLinks()[0]
 	if !ok {
 		r.t.Fatalf("no witness is dialled: %+v", r.out)
 	}
-	r.local(clientInit())
+	r.receiveLocal(clientInit())
 	r.step(UpstreamReady{id})
-	return id, inits(r.t, r.toUp(id))
+	return id, findInit(r.t, r.sentUpstream(id))
 }
 
-// start brings a session up, with the first witness, and everything that the
-// client says at its beginning; it returns the connection.
-func (r *rig) start(hold bool) int {
+// startSession establishes a session with the first witness, and sends the messages that qdevice
+// sends at the start of a session. It returns the connection ID.
+func (r *rig) startSession(hold bool) int {
 	r.t.Helper()
-	r.local(wire.Preinit{Seq: 1, Cluster: "lab"})
-	id := r.dialled()[0]
-	r.step(UpstreamReady{id}) // before INIT, unlike in ask
-	r.local(clientInit())
-	init := inits(r.t, r.toUp(id))
-	r.up(id, reply(init.Seq, hold))
-	if got := r.toLocal(); len(got) != 0 {
+	r.receiveLocal(wire.Preinit{Seq: 1, Cluster: "lab"})
+	id := r.dialedLinks()[0]
+	r.step(UpstreamReady{id}) // Unlike in requestSession, the witness is ready before INIT.
+	r.receiveLocal(clientInit())
+	init := findInit(r.t, r.sentUpstream(id))
+	r.receiveUpstream(id, newInitReply(init.Seq, hold))
+	if got := r.sentLocal(); len(got) != 0 {
 		r.t.Fatalf("without a prompt confirmation the client is answered %+v", got)
 	}
 	r.answerEchoes(id)
-	if got := r.toLocal(); len(got) != 1 || got[0].(wire.InitReply).Seq != 2 || slices.Contains(got[0].(wire.InitReply).Options, wire.OptHold) {
+	if got := r.sentLocal(); len(got) != 1 || got[0].(wire.InitReply).Seq != 2 ||
+		slices.Contains(got[0].(wire.InitReply).Options, wire.OptHold) {
 		r.t.Fatalf("the client is answered %+v", got)
 	}
 	nodes := []wire.NodeInfo{{NodeID: 1}, {NodeID: 2}}
@@ -163,38 +181,38 @@ func (r *rig) start(hold bool) int {
 		wire.NodeList{Seq: 5, List: wire.ListMembership, Ring: ring1, Nodes: nodes},
 		wire.NodeList{Seq: 6, List: wire.ListQuorum, Quorate: true, Nodes: nodes},
 	} {
-		r.local(m)
-		sent := r.toUp(id)
+		r.receiveLocal(m)
+		sent := r.sentUpstream(id)
 		if len(sent) != 1 || sent[0].Type() != m.Type() {
 			r.t.Fatalf("%+v is passed on as %+v: %+v", m, sent, r.out)
 		}
 		if list, is := sent[0].(wire.NodeList); is {
-			r.up(id, wire.NodeListReply{Seq: list.Seq, List: list.List, Ring: ring1, Vote: wire.NoChange})
-			if got := r.toLocal(); len(got) != 1 || got[0].(wire.NodeListReply).Seq != m.(wire.NodeList).Seq {
+			r.receiveUpstream(id, wire.NodeListReply{Seq: list.Seq, List: list.List, Ring: ring1, Vote: wire.NoChange})
+			if got := r.sentLocal(); len(got) != 1 || got[0].(wire.NodeListReply).Seq != m.(wire.NodeList).Seq {
 				r.t.Fatalf("%+v is answered %+v", m, got)
 			}
 		} else {
-			r.up(id, wire.SetOptionReply{Seq: sent[0].(wire.SetOption).Seq, KeepActive: new(true)})
+			r.receiveUpstream(id, wire.SetOptionReply{Seq: sent[0].(wire.SetOption).Seq, KeepActive: new(true)})
 		}
 	}
 	return id
 }
 
-// answerEchoes answers the echo requests of the last step or pass.
+// answerEchoes answers the echo requests of the last step or advanceTime.
 func (r *rig) answerEchoes(id int) {
 	r.t.Helper()
-	for _, m := range r.toUp(id) {
+	for _, m := range r.sentUpstream(id) {
 		if e, is := m.(wire.EchoRequest); is {
-			r.up(id, e.Reply())
+			r.receiveUpstream(id, e.Reply())
 		}
 	}
 }
 
-// idle passes time with a client that beats and a witness that answers.
-func (r *rig) idle(id int, d time.Duration) {
+// runIdle advances the clock by d while the witness answers the proxy's echo requests.
+func (r *rig) runIdle(id int, d time.Duration) {
 	r.t.Helper()
 	for end := r.now + d; r.now < end; {
-		r.pass(min(end-r.now, 500*time.Millisecond))
+		r.advanceTime(min(end-r.now, 500*time.Millisecond))
 		r.answerEchoes(id)
 	}
 }

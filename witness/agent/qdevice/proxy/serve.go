@@ -12,57 +12,67 @@ import (
 	"github.com/quorate/quorate/witness/agent/qdevice/client"
 )
 
-// A peer that does not read is closed after this time, or this many messages. The
-// session does not wait for it: its lease may end meanwhile.
+// The connection to a peer that does not read is closed after writeTimeout, or when maxQueue
+// messages are waiting. The session never waits for such a peer, because its lease may expire in
+// the meantime.
 const (
-	writeTime = 5 * time.Second
-	lastTime  = 200 * time.Millisecond // for what is left when the session ends
-	maxQueue  = 32
+	writeTimeout = 5 * time.Second
+	// flushTimeout limits each write of the messages that remain when the session ends.
+	flushTimeout = 200 * time.Millisecond
+	maxQueue     = 32
 )
 
-// connected brings a connection to a witness to the session that dialled it.
-type connected struct {
+// upstreamConnected is the event that hands a new witness connection to the session that dialed it.
+type upstreamConnected struct {
 	UpstreamReady
 	conn *client.Conn
 }
 
-// serving is one connection of qdevice: the core, and the sockets for it.
+// sessionRunner runs the [Core] for one connection from qdevice, and owns the sockets.
 //
-// One goroutine steps the core and never blocks on a socket: reading, writing and dialling
-// are done by others, which report as events. So the lease ends on time whoever hangs.
-type serving struct {
-	p      *Proxy
+// One goroutine steps the core and never blocks on a socket. Other goroutines read, write and dial,
+// and report the results as events. The lease therefore expires on time even if a peer hangs.
+type sessionRunner struct {
+	proxy  *Proxy
 	core   *Core
 	start  time.Time
 	local  net.Conn
-	ctx    context.Context // ends with the session; its goroutines with it
+	ctx    context.Context // ctx ends with the session, and stops its goroutines.
 	events chan Event
-	late   []Event // of the session's own making: handled before others
-	out    chan wire.Message
-	ups    map[int]*up
+	// internalEvents holds events that the runner itself has caused. They are handled before all
+	// others.
+	internalEvents []Event
+	localQueue     chan wire.Message
+	upstreams      map[int]*upstreamConn
 
-	mu    sync.Mutex
-	limit time.Duration // of one write to qdevice
+	mu                sync.Mutex
+	localWriteTimeout time.Duration // localWriteTimeout limits one write to qdevice. It is guarded by mu.
 }
 
-// up is a connection to a witness, or one on its way.
-type up struct {
-	cancel context.CancelFunc // ends what the connection has of goroutines
+// upstreamConn is a connection to a witness. Its conn is nil while the witness is being dialed.
+type upstreamConn struct {
+	cancel context.CancelFunc // cancel stops the goroutines of the connection.
 	ctx    context.Context
 	conn   *client.Conn
-	out    chan wire.Message
+	queue  chan wire.Message
 }
 
-// Serve serves one connection of qdevice until it, the lease or the context
-// ends, and closes it.
+// Serve serves one connection from qdevice until the connection fails, the lease expires or the
+// context ends. It then closes nc and all connections to witnesses.
 func (p *Proxy) Serve(ctx context.Context, nc net.Conn) {
 	ctx, cancel := context.WithCancel(ctx)
-	s := &serving{
-		p: p, core: New(Config{Cluster: p.Cluster, Witnesses: len(p.Witnesses), Lease: p.Lease}, 0), start: time.Now(),
-		local: nc, ctx: ctx, events: make(chan Event, 16), out: make(chan wire.Message, maxQueue), ups: map[int]*up{},
-		limit: writeTime,
+	s := &sessionRunner{
+		proxy:             p,
+		core:              New(Config{Cluster: p.Cluster, Witnesses: len(p.Witnesses), Lease: p.Lease}, 0),
+		start:             time.Now(),
+		local:             nc,
+		ctx:               ctx,
+		events:            make(chan Event, 16),
+		localQueue:        make(chan wire.Message, maxQueue),
+		upstreams:         map[int]*upstreamConn{},
+		localWriteTimeout: writeTimeout,
 	}
-	// It ends when nc is closed.
+	// This goroutine ends when nc is closed.
 	go s.readLocal()
 	written := make(chan struct{})
 	go func() {
@@ -70,16 +80,16 @@ func (p *Proxy) Serve(ctx context.Context, nc net.Conn) {
 		s.writeLocal()
 	}()
 	defer func() {
-		// qdevice first: it gives the vote up when it notices.
+		// The connection to qdevice is closed first, because qdevice then gives up its vote.
 		cancel()
 		s.mu.Lock()
-		s.limit = lastTime
-		_ = nc.SetWriteDeadline(time.Now().Add(lastTime))
+		s.localWriteTimeout = flushTimeout
+		_ = nc.SetWriteDeadline(time.Now().Add(flushTimeout))
 		s.mu.Unlock()
-		close(s.out)
+		close(s.localQueue)
 		<-written
 		_ = nc.Close()
-		for _, u := range s.ups {
+		for _, u := range s.upstreams {
 			u.close()
 		}
 	}()
@@ -88,8 +98,9 @@ func (p *Proxy) Serve(ctx context.Context, nc net.Conn) {
 	for !s.core.Done() {
 		timer.Reset(s.core.NextDeadline() - time.Since(s.start))
 		var e Event
-		if len(s.late) > 0 {
-			e, s.late = s.late[0], s.late[1:]
+		if len(s.internalEvents) > 0 {
+			e = s.internalEvents[0]
+			s.internalEvents = s.internalEvents[1:]
 		} else {
 			select {
 			case <-ctx.Done():
@@ -98,57 +109,66 @@ func (p *Proxy) Serve(ctx context.Context, nc net.Conn) {
 			case e = <-s.events:
 			}
 		}
-		if c, is := e.(connected); is {
-			u := s.ups[c.ID]
-			if u == nil { // not wanted any more
+		if c, is := e.(upstreamConnected); is {
+			u := s.upstreams[c.ID]
+			if u == nil { // The core has closed this link in the meantime.
 				_ = c.conn.Close()
 				continue
 			}
-			u.conn, e = c.conn, c.UpstreamReady
-			go s.readUp(c.ID, c.conn)
-			go s.writeUp(c.ID, u)
+			u.conn = c.conn
+			e = c.UpstreamReady
+			go s.readUpstream(c.ID, c.conn)
+			go s.writeUpstream(c.ID, u)
 		}
-		// The time is read now, after the wait: a pause of the process must show in this
-		// step.
+		// The time is read after the wait, so that this step notices a pause of the process.
 		for _, a := range s.core.Step(time.Since(s.start), e) {
-			s.do(a)
+			s.performAction(a)
 		}
 	}
 }
 
-func (s *serving) do(a Action) {
+// performAction performs one action of the core without blocking. If a peer's send queue is full,
+// it schedules an event that closes the connection to that peer.
+func (s *sessionRunner) performAction(a Action) {
 	switch a := a.(type) {
 	case SendLocal:
-		// The core is within its step, and cannot be told now.
-		if !queue(s.out, a.Message) {
-			s.late = append(s.late, LocalClosed{"corosync-qdevice is not reading the proxy's messages"})
+		// The actions of this step are still being performed, so the core learns of a failure in
+		// its next step.
+		if !tryEnqueue(s.localQueue, a.Message) {
+			s.internalEvents = append(s.internalEvents, LocalClosed{
+				"corosync-qdevice is not reading the proxy's messages",
+			})
 		}
 	case CloseLocal:
-		s.p.Log.Info("closing the connection to corosync-qdevice", "reason", a.Cause)
+		s.proxy.Log.Info("closing the connection to corosync-qdevice", "reason", a.Cause)
 	case DialUpstream:
 		ctx, cancel := context.WithCancel(s.ctx)
-		s.ups[a.ID] = &up{cancel: cancel, ctx: ctx, out: make(chan wire.Message, maxQueue)}
-		go s.dial(ctx, a)
+		s.upstreams[a.ID] = &upstreamConn{cancel: cancel, ctx: ctx, queue: make(chan wire.Message, maxQueue)}
+		go s.dialUpstream(ctx, a)
 	case SendUpstream:
-		if u := s.ups[a.ID]; u != nil && !queue(u.out, a.Message) {
-			s.late = append(s.late, UpstreamClosed{a.ID, "the witness is not reading the proxy's messages"})
+		if u := s.upstreams[a.ID]; u != nil && !tryEnqueue(u.queue, a.Message) {
+			s.internalEvents = append(s.internalEvents, UpstreamClosed{
+				a.ID,
+				"the witness is not reading the proxy's messages",
+			})
 		}
 	case CloseUpstream:
-		if u := s.ups[a.ID]; u != nil {
+		if u := s.upstreams[a.ID]; u != nil {
 			u.close()
-			delete(s.ups, a.ID)
+			delete(s.upstreams, a.ID)
 		}
 	case LogMessage:
 		if a.Warning {
-			s.p.Log.Warn(a.Text, "witnesses", s.p.Witnesses)
+			s.proxy.Log.Warn(a.Text, "witnesses", s.proxy.Witnesses)
 		} else {
-			s.p.Log.Info(a.Text, "witnesses", s.p.Witnesses)
+			s.proxy.Log.Info(a.Text, "witnesses", s.proxy.Witnesses)
 		}
 	}
 }
 
-// queue is false if too much is waiting already.
-func queue(to chan<- wire.Message, m wire.Message) bool {
+// tryEnqueue adds a message to a send queue without blocking. It returns false if the queue is
+// full.
+func tryEnqueue(to chan<- wire.Message, m wire.Message) bool {
 	select {
 	case to <- m:
 		return true
@@ -157,51 +177,54 @@ func queue(to chan<- wire.Message, m wire.Message) bool {
 	}
 }
 
-// writeUp sends what is queued for a witness, and reports the first failure.
-func (s *serving) writeUp(id int, u *up) {
+// writeUpstream sends the queued messages to a witness until the connection is closed. It reports
+// the first failure as an event.
+func (s *sessionRunner) writeUpstream(id int, u *upstreamConn) {
 	for {
 		select {
 		case <-u.ctx.Done():
 			return
-		case m := <-u.out:
+		case m := <-u.queue:
 			if err := u.conn.Send(m); err != nil {
-				s.post(UpstreamClosed{id, err.Error()})
+				s.postEvent(UpstreamClosed{id, err.Error()})
 				return
 			}
 		}
 	}
 }
 
-// writeLocal sends what is queued for qdevice until the queue is closed.
+// writeLocal sends the queued messages to qdevice until the queue is closed. It reports the first
+// failure as an event.
 //
-// It outlives the session's context, so that a last NACK or refusal still reaches qdevice.
-func (s *serving) writeLocal() {
-	for m := range s.out {
+// It outlives the session's context, so that a final NACK or refusal still reaches qdevice.
+func (s *sessionRunner) writeLocal() {
+	for m := range s.localQueue {
 		raw, err := wire.Append(nil, m)
 		if err == nil {
 			s.mu.Lock()
-			_ = s.local.SetWriteDeadline(time.Now().Add(s.limit))
+			_ = s.local.SetWriteDeadline(time.Now().Add(s.localWriteTimeout))
 			s.mu.Unlock()
 			_, err = s.local.Write(raw)
 		}
 		if err != nil {
-			s.post(LocalClosed{"cannot write to corosync-qdevice: " + err.Error()})
-			for range s.out { // nothing more can be said
+			s.postEvent(LocalClosed{"cannot write to corosync-qdevice: " + err.Error()})
+			for range s.localQueue { // Discard the remaining messages.
 			}
 			return
 		}
 	}
 }
 
-func (u *up) close() {
+func (u *upstreamConn) close() {
 	u.cancel()
 	if u.conn != nil {
 		_ = u.conn.Close()
 	}
 }
 
-// post hands an event to the session, unless that has ended.
-func (s *serving) post(e Event) bool {
+// postEvent hands an event to the goroutine that steps the core. It returns false if the session
+// has ended.
+func (s *sessionRunner) postEvent(e Event) bool {
 	select {
 	case s.events <- e:
 		return true
@@ -210,50 +233,55 @@ func (s *serving) post(e Event) bool {
 	}
 }
 
-func (s *serving) readLocal() {
+// readLocal posts each message from qdevice as an event, until the connection fails or the session
+// ends.
+func (s *sessionRunner) readLocal() {
 	r := wire.NewReader(s.local, wire.MaxMessage)
 	for {
 		m, err := r.ReadMessage()
 		switch {
 		case errors.Is(err, io.EOF):
-			s.post(LocalClosed{"corosync-qdevice closed the connection"})
+			s.postEvent(LocalClosed{"corosync-qdevice closed the connection"})
 			return
 		case err != nil:
-			s.post(LocalClosed{"cannot read from corosync-qdevice: " + err.Error()})
+			s.postEvent(LocalClosed{"cannot read from corosync-qdevice: " + err.Error()})
 			return
 		}
-		if !s.post(LocalMessage{m}) {
+		if !s.postEvent(LocalMessage{m}) {
 			return
 		}
 	}
 }
 
-// dial gives up after a lease: a witness that takes longer is of no use to this session.
-func (s *serving) dial(ctx context.Context, a DialUpstream) {
-	ctx, cancel := context.WithTimeout(ctx, s.p.Lease)
+// dialUpstream connects to a witness, performs the handshake and posts the result as an event. It
+// gives up after one lease, because a slower witness is of no use to this session.
+func (s *sessionRunner) dialUpstream(ctx context.Context, a DialUpstream) {
+	ctx, cancel := context.WithTimeout(ctx, s.proxy.Lease)
 	defer cancel()
-	nc, err := s.p.Dial(ctx, s.p.Witnesses[a.Witness])
+	nc, err := s.proxy.Dial(ctx, s.proxy.Witnesses[a.Witness])
 	var conn *client.Conn
 	if err == nil {
-		conn, err = client.Handshake(ctx, nc, s.p.Cluster, s.p.TLS, 1)
+		conn, err = client.Handshake(ctx, nc, s.proxy.Cluster, s.proxy.TLS, 1)
 	}
 	if err != nil {
-		s.post(UpstreamClosed{a.ID, err.Error()})
+		s.postEvent(UpstreamClosed{a.ID, err.Error()})
 		return
 	}
-	if !s.post(connected{UpstreamReady{a.ID}, conn}) {
+	if !s.postEvent(upstreamConnected{UpstreamReady{a.ID}, conn}) {
 		_ = conn.Close()
 	}
 }
 
-func (s *serving) readUp(id int, conn *client.Conn) {
+// readUpstream posts each message from a witness as an event, until the connection fails or the
+// session ends.
+func (s *sessionRunner) readUpstream(id int, conn *client.Conn) {
 	for {
 		m, err := conn.Receive()
 		if err != nil {
-			s.post(UpstreamClosed{id, err.Error()})
+			s.postEvent(UpstreamClosed{id, err.Error()})
 			return
 		}
-		if !s.post(UpstreamMessage{id, m}) {
+		if !s.postEvent(UpstreamMessage{id, m}) {
 			return
 		}
 	}

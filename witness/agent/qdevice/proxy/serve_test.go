@@ -18,31 +18,31 @@ import (
 	"github.com/quorate/quorate/test/qdevice"
 )
 
-// scripted is a witness that has the vote of one node in its hand: it answers as
-// the protocol asks, and gives what the test tells it to. The real one is met in
-// test/qdevice, where time is real as well.
-type scripted struct {
-	mu    sync.Mutex
-	mode  mode
-	vote  wire.Vote
-	conns []net.Conn
-	inits int
-	told  []wire.VoteInfoReply
+// fakeWitness is a witness for a single node. It follows the protocol, and gives the vote that the
+// test has set. The tests in test/qdevice use a real witness and real time.
+type fakeWitness struct {
+	mu          sync.Mutex
+	mode        mode
+	vote        wire.Vote
+	conns       []net.Conn
+	inits       int
+	voteReplies []wire.VoteInfoReply
 }
 
 type mode int
 
 const (
-	works   mode = iota
-	refuses      // its process is gone
-	silent       // it is behind a black hole: nothing is answered, nothing ends
+	modeWorking  mode = iota
+	modeRefusing      // The witness's process is gone.
+	modeSilent        // The network drops all packets, so nothing is answered or closed.
 )
 
-func (s *scripted) set(m mode) {
+// setMode changes how the witness behaves. modeRefusing also closes its connections.
+func (s *fakeWitness) setMode(m mode) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mode = m
-	if m == refuses {
+	if m == modeRefusing {
 		for _, c := range s.conns {
 			_ = c.Close()
 		}
@@ -50,17 +50,17 @@ func (s *scripted) set(m mode) {
 	}
 }
 
-func (s *scripted) is() (mode, wire.Vote) {
+func (s *fakeWitness) modeAndVote() (mode, wire.Vote) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.mode, s.vote
 }
 
-func (s *scripted) dial(ctx context.Context) (net.Conn, error) {
-	switch m, _ := s.is(); m {
-	case refuses:
+func (s *fakeWitness) dial(ctx context.Context) (net.Conn, error) {
+	switch m, _ := s.modeAndVote(); m {
+	case modeRefusing:
 		return nil, syscall.ECONNREFUSED
-	case silent:
+	case modeSilent:
 		<-ctx.Done()
 		return nil, ctx.Err()
 	}
@@ -72,7 +72,8 @@ func (s *scripted) dial(ctx context.Context) (net.Conn, error) {
 	return near, nil
 }
 
-func (s *scripted) serve(nc net.Conn) {
+// serve replies to the qnetd messages on one connection, and sends a vote after each membership.
+func (s *fakeWitness) serve(nc net.Conn) {
 	defer nc.Close()
 	r := wire.NewReader(nc, wire.MaxMessage)
 	var ring wire.RingID
@@ -82,8 +83,8 @@ func (s *scripted) serve(nc net.Conn) {
 		if err != nil {
 			return
 		}
-		mode, vote := s.is()
-		if mode == silent {
+		mode, vote := s.modeAndVote()
+		if mode == modeSilent {
 			continue
 		}
 		var out []wire.Message
@@ -95,7 +96,7 @@ func (s *scripted) serve(nc net.Conn) {
 			s.inits++
 			s.mu.Unlock()
 			ring = m.Ring
-			out = append(out, reply(m.Seq, m.Hold))
+			out = append(out, newInitReply(m.Seq, m.Hold))
 		case wire.SetOption:
 			out = append(out, wire.SetOptionReply(m))
 		case wire.EchoRequest:
@@ -111,7 +112,7 @@ func (s *scripted) serve(nc net.Conn) {
 			}
 		case wire.VoteInfoReply:
 			s.mu.Lock()
-			s.told = append(s.told, m)
+			s.voteReplies = append(s.voteReplies, m)
 			s.mu.Unlock()
 		}
 		for _, o := range out {
@@ -126,14 +127,15 @@ func (s *scripted) serve(nc net.Conn) {
 // node is a qdevice, a proxy, and three witnesses.
 type node struct {
 	device    *qdevice.Device
-	witnesses [3]*scripted
+	witnesses [3]*fakeWitness
 }
 
-// setUp must be called in a bubble.
+// setUp starts a qdevice, a proxy and three witnesses that give the specified vote. It must be
+// called in a synctest bubble.
 func setUp(t *testing.T, vote wire.Vote) *node {
 	n := &node{}
 	for i := range n.witnesses {
-		n.witnesses[i] = &scripted{vote: vote}
+		n.witnesses[i] = &fakeWitness{vote: vote}
 	}
 	names := []string{"w1:1", "w2:1", "w3:1"}
 	p := &Proxy{
@@ -156,23 +158,24 @@ func setUp(t *testing.T, vote wire.Vote) *node {
 			t.Error(err)
 		}
 	})
-	t.Cleanup(func() { // the context has ended
+	t.Cleanup(func() { // The test's context has ended by now.
 		for _, w := range n.witnesses {
-			w.set(refuses)
+			w.setMode(modeRefusing)
 		}
 		work.Wait()
 	})
 	return n
 }
 
-// at tells which witness has the session: the one that was asked last.
-func (n *node) at() int {
+// sessionWitness returns the index of a working witness that has received an INIT since the last
+// call, and so has the session. It returns -1 if there is none.
+func (n *node) sessionWitness() int {
 	for i, w := range n.witnesses {
 		w.mu.Lock()
 		inits, mode := w.inits, w.mode
 		w.inits = 0
 		w.mu.Unlock()
-		if inits > 0 && mode == works {
+		if inits > 0 && mode == modeWorking {
 			return i
 		}
 	}
@@ -180,22 +183,22 @@ func (n *node) at() int {
 }
 
 func TestWitnessDies(t *testing.T) {
-	for name, how := range map[string]mode{"refused": refuses, "black-holed": silent} {
+	for name, how := range map[string]mode{"refused": modeRefusing, "black-holed": modeSilent} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				n := setUp(t, wire.ACK)
 				time.Sleep(20 * time.Second)
-				for range 20 { // each time the witness that has the session, at another moment
+				for range 20 { // Each round fails the witness that has the session, at a different moment.
 					if got := n.device.CurrentVote(); got.Vote != wire.ACK || n.device.SessionCount() != 1 {
 						t.Fatalf("%+v, %d sessions", got, n.device.SessionCount())
 					}
-					lost := n.at()
+					lost := n.sessionWitness()
 					if lost < 0 {
 						t.Fatal("no witness has the session")
 					}
-					n.witnesses[lost].set(how)
+					n.witnesses[lost].setMode(how)
 					time.Sleep(15*time.Second + 321*time.Millisecond)
-					n.witnesses[lost].set(works)
+					n.witnesses[lost].setMode(modeWorking)
 				}
 			})
 		})
@@ -203,21 +206,21 @@ func TestWitnessDies(t *testing.T) {
 }
 
 func TestAllWitnessesDie(t *testing.T) {
-	for name, how := range map[string]mode{"refused": refuses, "black-holed": silent} {
+	for name, how := range map[string]mode{"refused": modeRefusing, "black-holed": modeSilent} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				n := setUp(t, wire.ACK)
 				time.Sleep(20 * time.Second)
 				for _, w := range n.witnesses {
-					w.set(how)
+					w.setMode(how)
 				}
-				time.Sleep(DefaultLease + time.Millisecond) // counted from a request before
+				time.Sleep(DefaultLease + time.Millisecond) // The lease counts from an earlier request.
 				synctest.Wait()
 				if got := n.device.CurrentVote(); got.Vote != wire.NACK {
 					t.Errorf("beyond the lease: %+v", got)
 				}
 				for _, w := range n.witnesses {
-					w.set(works)
+					w.setMode(modeWorking)
 				}
 				time.Sleep(10 * time.Second)
 				if got := n.device.CurrentVote(); got.Vote != wire.ACK || n.device.SessionCount() != 2 {
@@ -228,38 +231,39 @@ func TestAllWitnessesDie(t *testing.T) {
 	}
 }
 
-// TestNACKReachesTheNode over a take-over, and its answer reaches the witness.
+// TestNACKReachesTheNode checks that a NACK from the new witness reaches qdevice after a switch of
+// witnesses, and that qdevice's reply reaches the witness.
 func TestNACKReachesTheNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := setUp(t, wire.ACK)
 		time.Sleep(20 * time.Second)
-		lost := n.at()
+		lost := n.sessionWitness()
 		for i, w := range n.witnesses {
 			w.mu.Lock()
-			w.told = nil
+			w.voteReplies = nil
 			if i != lost {
 				w.vote = wire.NACK
 			}
 			w.mu.Unlock()
 		}
-		n.witnesses[lost].set(refuses)
+		n.witnesses[lost].setMode(modeRefusing)
 		time.Sleep(time.Second)
 		synctest.Wait()
 		if got := n.device.CurrentVote(); got.Vote != wire.NACK || n.device.SessionCount() != 1 {
 			t.Errorf("%+v, %d sessions", got, n.device.SessionCount())
 		}
-		told := 0
+		replies := 0
 		for _, w := range n.witnesses {
-			told += len(w.told)
+			replies += len(w.voteReplies)
 		}
-		if told != 1 {
-			t.Errorf("the NACK was answered %d times", told)
+		if replies != 1 {
+			t.Errorf("the NACK was answered %d times", replies)
 		}
 	})
 }
 
-// TestAbuse: what a local process may send does not stop the proxy, and ends at
-// its own connection.
+// TestAbuse checks that invalid input from a local process ends only that connection, and does not
+// stop the proxy.
 func TestAbuse(t *testing.T) {
 	huge, _ := wire.Append(nil, wire.Preinit{Seq: 1, Cluster: "lab"})
 	for name, raw := range map[string][]byte{
@@ -274,20 +278,26 @@ func TestAbuse(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				p := &Proxy{
-					Witnesses: []string{"w1:1"}, Cluster: "lab", Lease: DefaultLease, Log: slog.New(slog.DiscardHandler),
-					Dial: func(context.Context, string) (net.Conn, error) { return nil, errors.New("not in this test") },
+					Witnesses: []string{"w1:1"},
+					Cluster:   "lab",
+					Lease:     DefaultLease,
+					Log:       slog.New(slog.DiscardHandler),
+					Dial: func(context.Context, string) (net.Conn, error) {
+						return nil, errors.New("not in this test")
+					},
 				}
 				near, far := net.Pipe()
 				go func() { _, _ = io.Copy(io.Discard, near) }()
 				go func() { _, _ = near.Write(raw) }()
-				p.Serve(t.Context(), far) // it ends within the time that a handshake may take, or the bubble is stuck
+				// Serve must return within the handshake timeout, or the bubble deadlocks.
+				p.Serve(t.Context(), far)
 				_ = near.Close()
 			})
 		})
 	}
 }
 
-func TestOpenNamesAllFaults(t *testing.T) {
+func TestOpenReportsAllErrors(t *testing.T) {
 	p := &Proxy{Listen: "0.0.0.0:5403", Witnesses: []string{"w1"}, Lease: time.Hour}
 	err := p.Open()
 	if err == nil {
