@@ -13,205 +13,305 @@ import (
 	"github.com/quorate/quorate/witness/agent/hook"
 )
 
-// StopFunc takes the service of a lease down, and returns nil only if it can surely not write.
+// StopFunc stops the service of the named lease. It returns nil only if the service certainly
+// cannot accept writes anymore.
 type StopFunc func(ctx context.Context, lease string) error
 
-// Serve is the life of the process that [Start] has started. It ends when the agent has, and nothing is armed any more.
+// Serve is the main function of the self-fencing process that [Start] starts. It passes the agent's
+// setup data to prepare, and then enforces the deadlines that the agent sends. It returns when the
+// agent has exited and no service is armed anymore. Errors during the setup are sent to the agent
+// instead of being returned.
 func Serve(prepare func(setup []byte) (Config, StopFunc, error), log *slog.Logger) error {
-	for fd := ordersFile; fd <= lockFile; fd++ {
+	for fd := requestsFD; fd <= lockFD; fd++ {
 		syscall.CloseOnExec(fd)
 	}
 	_ = os.WriteFile("/proc/self/comm", []byte("witness-guard"), 0)
-	// Whoever ends the agent does not end its guard. Notify, since commands would inherit Ignore.
-	signal.Notify(make(chan os.Signal, 1), syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP, syscall.SIGPIPE, syscall.SIGCONT)
-	in, out := json.NewDecoder(os.NewFile(ordersFile, "orders")), json.NewEncoder(os.NewFile(repliesFile, "replies"))
+	// A signal that ends the agent must not end this process. The signals are caught instead of
+	// ignored, because child commands would inherit the ignoring.
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP, syscall.SIGPIPE,
+		syscall.SIGCONT)
+	decoder := json.NewDecoder(os.NewFile(requestsFD, "orders"))
+	encoder := json.NewEncoder(os.NewFile(repliesFD, "replies"))
 	var setup []byte
-	if err := in.Decode(&setup); err != nil {
+	if err := decoder.Decode(&setup); err != nil {
 		return errors.New("do not run this command manually. `witness-agent run` starts the self-fencing process")
 	}
 	config, stop, err := prepare(setup)
-	var m *machine
+	var host *machine
 	if err == nil {
-		m, err = openMachine(config)
+		host, err = openMachine(config)
 	}
 	if err != nil {
-		return out.Encode(reply{Err: err.Error()})
+		return encoder.Encode(reply{Err: err.Error()})
 	}
-	// Neither a stopped agent nor a full log may hold the guard up: what does not fit is dropped, and the agent steps down.
-	orders, replies := make(chan request), make(chan reply, 1<<14)
-	replies <- reply{Promise: &m.promise}
+	// A stopped agent must not block this process, so replies are buffered. A reply that does not
+	// fit is dropped. The agent then misses the confirmation and steps down.
+	requests := make(chan numberedRequest)
+	replies := make(chan reply, 1<<14)
+	replies <- reply{Promise: &host.guarantee}
 	go func() {
 		for r := range replies {
-			_ = out.Encode(r)
+			_ = encoder.Encode(r)
 		}
 	}()
 	go func() {
-		defer close(orders)
-		for r := (request{}); in.Decode(&r) == nil; r = (request{}) {
-			orders <- r
+		defer close(requests)
+		for {
+			var request numberedRequest
+			if decoder.Decode(&request) != nil {
+				return
+			}
+			requests <- request
 		}
 	}()
-	w := newWatch(stop, config.StopTimeout, replies, log)
-	w.run(orders, m)
-	return m.close()
+	monitor := newDeadlineMonitor(stop, config.StopTimeout, replies, log)
+	monitor.run(requests, host)
+	return host.close()
 }
 
-// watch has the deadlines.
-type watch struct {
-	stop    StopFunc
-	limit   time.Duration
-	posts   map[string]*post
-	struck  chan *post
-	replies chan<- reply
-	log     *slog.Logger
+// deadlineMonitor tracks the deadline of each lease, and stops a service whose deadline passes.
+type deadlineMonitor struct {
+	stop StopFunc
+	// stopTimeout is how long a stop may take before the host is reset.
+	stopTimeout time.Duration
+	// terms holds the latest term of each lease, by lease name.
+	terms map[string]*termState
+	// stopFinished receives a term when an attempt to stop its service has finished.
+	stopFinished chan *termState
+	replies      chan<- reply
+	log          *slog.Logger
 }
 
-// post is the last term of a lease.
-type post struct {
+// termState is the state of one term (one promotion) of a lease. The embedded Request holds the
+// term's number, its deadline (Strike) and the scope of its stop commands.
+type termState struct {
 	Request
-	group    int
-	over     bool          // it takes no more orders
-	danger   bool          // the service may write
-	striking bool          // stop is running
-	next     time.Duration // not again before
-	err      error         // of the last stop
-	waiting  []uint64      // orders to disarm
+	// group is the process group of a running command, or 0.
+	group       int
+	ended       bool          // ended means that the term cannot be armed again.
+	mayWrite    bool          // mayWrite means that the service may be accepting writes.
+	stopping    bool          // stopping means that an attempt to stop the service is running.
+	nextAttempt time.Duration // nextAttempt is the earliest time for another attempt.
+	lastStopErr error         // lastStopErr is the result of the latest attempt.
+	// pendingDisarms has the IDs of the disarm requests that wait for the running attempt.
+	pendingDisarms []uint64
 }
 
-func newWatch(stop StopFunc, limit time.Duration, replies chan<- reply, log *slog.Logger) *watch {
-	return &watch{stop: stop, limit: limit, posts: map[string]*post{}, struck: make(chan *post), replies: replies, log: log}
+func newDeadlineMonitor(
+	stop StopFunc, stopTimeout time.Duration, replies chan<- reply, log *slog.Logger,
+) *deadlineMonitor {
+	return &deadlineMonitor{
+		stop:         stop,
+		stopTimeout:  stopTimeout,
+		terms:        map[string]*termState{},
+		stopFinished: make(chan *termState),
+		replies:      replies,
+		log:          log,
+	}
 }
 
-// kernel is what a watch needs of its machine.
+// kernel is the part of the host that a deadlineMonitor uses. Tests replace it with a fake.
 type kernel interface {
 	now() time.Duration
-	feed()
-	reset()
+	feedWatchdog()
+	resetHost()
 	wakeAt(time.Duration)
 }
 
 const (
-	tick  = 100 * time.Millisecond // Go's timers stand still while the machine sleeps
-	again = 200 * time.Millisecond // between two attempts to stop
+	// pollInterval is the longest time between two checks of the deadlines. Polling is necessary
+	// because Go's timers do not advance while the host is suspended.
+	pollInterval = 100 * time.Millisecond
+	// stopRetryDelay is the time between two attempts to stop a service.
+	stopRetryDelay = 200 * time.Millisecond
 )
 
-func (w *watch) run(orders <-chan request, k kernel) {
+// run handles requests and enforces deadlines. The requests channel is closed when the agent exits.
+// run then stops every armed service, and returns when all of them are down.
+//
+// The watchdog is fed only while no service that may write is past its deadline. A service that
+// cannot be stopped therefore causes a reset, instead of writing alongside a new primary.
+func (w *deadlineMonitor) run(requests <-chan numberedRequest, k kernel) {
 	for {
-		now, first, late, busy := k.now(), time.Duration(0), false, false
-		for _, p := range w.posts {
-			if p.danger && !p.striking && now >= p.next && (orders == nil || now >= p.Strike) {
-				w.strike(p, now)
-			}
-			if busy = busy || p.danger || p.striking; !p.danger {
-				continue
-			}
-			if late = late || now >= p.Strike; first == 0 || p.Strike < first {
-				first = p.Strike
-			}
-			if now >= p.Strike+w.limit {
-				k.reset()
-			}
-		}
-		if orders == nil && !busy {
+		now := k.now()
+		agentExited := requests == nil
+		status := w.enforceDeadlines(k, now, agentExited)
+		if agentExited && !status.busy {
 			return
 		}
-		if k.wakeAt(first); !late {
-			k.feed()
+		k.wakeAt(status.earliestDeadline)
+		if !status.overdue {
+			k.feedWatchdog()
 		}
-		pause := tick
-		if first > now {
-			pause = min(pause, first-now)
+
+		pause := pollInterval
+		if status.earliestDeadline > now {
+			pause = min(pause, status.earliestDeadline-now)
 		}
 		select {
-		case r, ok := <-orders:
-			if !ok {
-				orders = nil
+		case request, ok := <-requests:
+			if ok {
+				w.handleRequest(request, k.now())
 			} else {
-				w.take(r, k.now())
+				requests = nil
 			}
-		case p := <-w.struck:
-			p.striking, p.danger, p.next = false, p.danger && p.err != nil, k.now()+again
-			for _, id := range p.waiting {
-				w.reply(id, "")
-			}
-			p.waiting = nil
+		case term := <-w.stopFinished:
+			w.finishStop(term, k.now())
 		case <-time.After(pause):
 		}
 	}
 }
 
-func (w *watch) reply(id uint64, refusal string) {
+// deadlineStatus summarizes the terms of all leases.
+type deadlineStatus struct {
+	// earliestDeadline is the first deadline of a service that may write, or 0 if there is none.
+	earliestDeadline time.Duration
+	// overdue means that a service that may write is past its deadline.
+	overdue bool
+	// busy means that a service may write or is being stopped.
+	busy bool
+}
+
+// enforceDeadlines starts to stop each service whose deadline has passed, or each armed service if
+// the agent has exited. It resets the host if a service may still write stopTimeout after its
+// deadline, because the witnesses may then promote another member.
+func (w *deadlineMonitor) enforceDeadlines(k kernel, now time.Duration, agentExited bool) deadlineStatus {
+	var status deadlineStatus
+	for _, term := range w.terms {
+		deadlinePassed := now >= term.Strike
+		mustStop := term.mayWrite && (agentExited || deadlinePassed)
+		canAttempt := !term.stopping && now >= term.nextAttempt
+		if mustStop && canAttempt {
+			w.startStop(term, now)
+		}
+
+		if term.mayWrite || term.stopping {
+			status.busy = true
+		}
+		if !term.mayWrite {
+			continue
+		}
+		if deadlinePassed {
+			status.overdue = true
+		}
+		if status.earliestDeadline == 0 || term.Strike < status.earliestDeadline {
+			status.earliestDeadline = term.Strike
+		}
+		if now >= term.Strike+w.stopTimeout {
+			k.resetHost()
+		}
+	}
+	return status
+}
+
+// finishStop records the end of an attempt to stop a service, and confirms the disarm requests that
+// waited for it. After a failed attempt, an armed term stays armed, so that the stop is retried.
+func (w *deadlineMonitor) finishStop(term *termState, now time.Duration) {
+	term.stopping = false
+	if term.lastStopErr == nil {
+		term.mayWrite = false
+	}
+	term.nextAttempt = now + stopRetryDelay
+	for _, id := range term.pendingDisarms {
+		w.sendReply(id, "")
+	}
+	term.pendingDisarms = nil
+}
+
+// sendReply queues the reply to a request. An empty refusal confirms the request. If the queue is
+// full, the reply is dropped, so that a stopped agent cannot delay a deadline.
+func (w *deadlineMonitor) sendReply(id uint64, refusal string) {
 	select {
 	case w.replies <- reply{ID: id, Err: refusal}:
 	default:
 	}
 }
 
-func (w *watch) take(r request, now time.Duration) {
-	p := w.posts[r.Lease]
-	if p == nil || p.Term < r.Term && !p.striking {
-		// The agent begins a term only when the last one is down, even if that order was overtaken.
-		p = &post{Request: Request{Lease: r.Lease, Term: r.Term}}
-		w.posts[r.Lease] = p
+// handleRequest applies a request from the agent to the term of its lease, and replies to it.
+//
+// A deadline is never extended after it has passed or its term has ended. The lease may have
+// expired by then, so a late renewal must not let the service continue to write.
+func (w *deadlineMonitor) handleRequest(request numberedRequest, now time.Duration) {
+	term := w.terms[request.Lease]
+	if term == nil || term.Term < request.Term && !term.stopping {
+		// The agent starts a new term only after the service of the previous term is down. The old
+		// state can therefore be replaced, even if this request has overtaken the disarm request.
+		term = &termState{Request: Request{Lease: request.Lease, Term: request.Term}}
+		w.terms[request.Lease] = term
 	}
 	switch {
-	case r.Term != p.Term:
-		w.reply(r.ID, "the self-fencing process rejected the request. "+
+	case request.Term != term.Term:
+		w.sendReply(request.ID, "the self-fencing process rejected the request. "+
 			"It is tracking an earlier or later promotion of this service")
 		return
-	case r.Disarm:
-		if p.over, p.danger = true, false; p.striking {
-			p.waiting = append(p.waiting, r.ID)
+	case request.Disarm:
+		term.ended = true
+		term.mayWrite = false
+		if term.stopping {
+			term.pendingDisarms = append(term.pendingDisarms, request.ID)
 			return
 		}
-	case r.Group != nil && *r.Group == 0:
-		p.group = 0
-	case p.over || p.danger && now >= p.Strike:
-		w.reply(r.ID, "the service is not allowed to accept writes. The self-fencing deadline has already passed or the service "+
+	case request.Group != nil && *request.Group == 0:
+		// The command has exited. Its group is cleared even if the term has ended.
+		term.group = 0
+	case term.ended || term.mayWrite && now >= term.Strike:
+		w.sendReply(request.ID, "the service is not allowed to accept writes. "+
+			"The self-fencing deadline has already passed or the service "+
 			"was demoted, so this member can no longer rely on its lease")
 		return
-	case r.Group != nil:
-		p.group = *r.Group
+	case request.Group != nil:
+		term.group = *request.Group
 	}
-	if r.Scope != nil {
-		p.Scope = r.Scope
+	if request.Scope != nil {
+		term.Scope = request.Scope
 	}
-	if r.Strike > p.Strike {
-		p.Strike, p.danger = r.Strike, true
+	if request.Strike > term.Strike {
+		term.Strike = request.Strike
+		term.mayWrite = true
 	}
-	w.reply(r.ID, "")
+	w.sendReply(request.ID, "")
 }
 
-func (w *watch) strike(p *post, now time.Duration) {
-	group := p.group
-	if group > 1 && !p.over {
-		_ = syscall.Kill(-p.group, syscall.SIGKILL)
+// startStop ends the term and starts one attempt to stop its service in the background. The term is
+// sent to stopFinished when the attempt is over. The first attempt also kills the term's running
+// command, which might otherwise make the service writable after the stop.
+func (w *deadlineMonitor) startStop(term *termState, now time.Duration) {
+	group := term.group
+	if group > 1 && !term.ended {
+		_ = syscall.Kill(-term.group, syscall.SIGKILL)
 	}
-	first, before, ctx := !p.over, p.err, context.Background()
-	if p.Scope != nil {
-		ctx = hook.WithScope(ctx, *p.Scope)
+	isFirstAttempt := !term.ended
+	previousErr := term.lastStopErr
+	ctx := context.Background()
+	if term.Scope != nil {
+		ctx = hook.WithScope(ctx, *term.Scope)
 	}
-	p.over, p.striking = true, true
-	why := "the agent did not report a lease renewal in time"
-	if now < p.Strike {
-		why = "the agent has exited"
+	term.ended = true
+	term.stopping = true
+	reason := "the agent did not report a lease renewal in time"
+	if now < term.Strike {
+		reason = "the agent has exited"
 	}
 	go func() {
-		if first {
-			go w.log.Error("self-fencing is stopping the service, because "+why, "lease", p.Lease)
+		// Logging has its own goroutines, so that a blocked log cannot delay the stop.
+		if isFirstAttempt {
+			go w.log.Error("self-fencing is stopping the service, because "+reason, "lease", term.Lease)
 		}
-		ctx, cancel := context.WithTimeout(ctx, w.limit)
+		ctx, cancel := context.WithTimeout(ctx, w.stopTimeout)
 		defer cancel()
 		var err error
-		if group > 1 { // else it could open the service after the stop, which is worth a try all the same
-			half, cancel := context.WithTimeout(ctx, w.limit/2)
+		// Until the killed command has exited, it could still make the service writable. If it does
+		// not exit in time, the attempt fails, but stopping the service is still worth trying.
+		if group > 1 {
+			waitCtx, cancel := context.WithTimeout(ctx, w.stopTimeout/2)
 			defer cancel()
-			err = hook.WaitForGroupExit(half, group)
+			err = hook.WaitForGroupExit(waitCtx, group)
 		}
-		err = errors.Join(err, w.stop(ctx, p.Lease))
-		if p.err = err; err != nil && before == nil {
-			go w.log.Error("self-fencing could not stop the service, and keeps trying", "lease", p.Lease, "err", err)
+		err = errors.Join(err, w.stop(ctx, term.Lease))
+		term.lastStopErr = err
+		if err != nil && previousErr == nil {
+			go w.log.Error("self-fencing could not stop the service, and keeps trying", "lease", term.Lease, "err", err)
 		}
-		w.struck <- p
+		w.stopFinished <- term
 	}()
 }
