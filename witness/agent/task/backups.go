@@ -16,28 +16,32 @@ import (
 )
 
 const (
-	// reportEvery need not be short: the witnesses let a backup grow old by themselves.
-	reportEvery = 5 * time.Minute
-	lookTime    = 2 * time.Minute
+	// backupReportInterval can be long, because the witnesses advance the age of a backup
+	// themselves between reports.
+	backupReportInterval = 5 * time.Minute
+	backupQueryTimeout   = 2 * time.Minute
 )
 
-// Barman says how Barman is asked on this machine. Called by root, it becomes its own user.
+// Barman configures how the agent queries Barman for its backups on this host. When root runs
+// Barman, Barman switches to its own user.
 type Barman struct {
 	Server     string `yaml:"server"`
-	ConfigFile string `yaml:"config"` // default: Barman's own
+	ConfigFile string `yaml:"config"` // ConfigFile defaults to Barman's own default.
 }
 
-func (b *Barman) faults() (faults []string) {
+// validationErrors returns one message for each invalid setting.
+func (b *Barman) validationErrors() (errs []string) {
 	if !textutil.IsValidName(b.Server) || b.Server[0] == '-' || b.Server == "all" {
-		faults = append(faults, "barman.server: must be the name of a single Barman server")
+		errs = append(errs, "barman.server: must be the name of a single Barman server")
 	}
 	if b.ConfigFile != "" && !filepath.IsAbs(b.ConfigFile) {
-		faults = append(faults, "barman.config: must be an absolute path")
+		errs = append(errs, "barman.config: must be an absolute path")
 	}
-	return faults
+	return errs
 }
 
-// LatestBackup returns the last backup that can be restored, and when it ended. One that still waits for its WAL cannot.
+// LatestBackup returns the ID and the end time of the newest backup that can be restored. A backup
+// that still waits for its WAL does not count. It returns an error if there is no such backup.
 func (b *Barman) LatestBackup(ctx context.Context) (label string, ended time.Time, err error) {
 	argv := []string{"barman", "--format=json"}
 	if b.ConfigFile != "" {
@@ -47,7 +51,8 @@ func (b *Barman) LatestBackup(ctx context.Context) (label string, ended time.Tim
 	if err != nil {
 		return "", ended, fmt.Errorf("`barman list-backups %s` failed: %w", b.Server, err)
 	}
-	var servers map[string]json.RawMessage // and its warnings
+	// The output has one key for each server, and may also contain warnings.
+	var servers map[string]json.RawMessage
 	var backups []struct {
 		ID     string      `json:"backup_id"`
 		End    json.Number `json:"end_time_timestamp"`
@@ -56,31 +61,39 @@ func (b *Barman) LatestBackup(ctx context.Context) (label string, ended time.Tim
 	if json.Unmarshal([]byte(raw), &servers) != nil || json.Unmarshal(servers[b.Server], &backups) != nil {
 		return "", ended, fmt.Errorf("`barman list-backups` returned no data for the server %s", b.Server)
 	}
-	for _, one := range backups {
-		if end, _ := one.End.Int64(); one.Status == "DONE" && time.Unix(end, 0).After(ended) {
-			label, ended = one.ID, time.Unix(end, 0)
+	for _, backup := range backups {
+		if end, _ := backup.End.Int64(); backup.Status == "DONE" && time.Unix(end, 0).After(ended) {
+			label, ended = backup.ID, time.Unix(end, 0)
 		}
 	}
 	if label == "" {
-		return "", ended, fmt.Errorf("no backup can be restored. The Barman server %s has %s, and none has the status DONE. Run `barman check %[1]s`", b.Server, textutil.FormatCount(len(backups), "backup"))
+		return "", ended, fmt.Errorf("no backup can be restored. "+
+			"The Barman server %s has %s, and none has the status DONE. Run `barman check %[1]s`",
+			b.Server, textutil.FormatCount(len(backups), "backup"))
 	}
 	return label, ended, nil
 }
 
-// reportBackups tells the witnesses of the newest backup until ctx ends, for their checks. They keep that out of their log.
-func (w *Worker) reportBackups(ctx context.Context, newest func(context.Context) (string, time.Time, error)) {
+// reportBackups periodically reports the age of the newest backup to the witnesses, until ctx ends.
+// The witnesses use the reports for their checks, and do not write them to the Raft log. A report
+// that could not be delivered is sent again after 10 s.
+func (w *Worker) reportBackups(ctx context.Context, latestBackup func(context.Context) (string, time.Time, error)) {
 	for ctx.Err() == nil {
-		look, cancel := context.WithTimeout(ctx, lookTime)
-		label, ended, fault := newest(look)
+		queryCtx, cancel := context.WithTimeout(ctx, backupQueryTimeout)
+		label, ended, queryErr := latestBackup(queryCtx)
 		cancel()
-		for next := time.Now().Add(reportEvery); ctx.Err() == nil && time.Now().Before(next); {
-			r := api.BackupReport{Host: w.Host, Label: label, Age: max(0, time.Since(ended).Seconds())}
-			if fault != nil {
-				r = api.BackupReport{Host: w.Host, Error: textutil.TruncateDetail(fault.Error())}
+		for next := time.Now().Add(backupReportInterval); ctx.Err() == nil && time.Now().Before(next); {
+			report := api.BackupReport{Host: w.Host, Label: label, Age: max(0, time.Since(ended).Seconds())}
+			if queryErr != nil {
+				report = api.BackupReport{Host: w.Host, Error: textutil.TruncateDetail(queryErr.Error())}
 			}
-			body, _ := json.Marshal(r) // of texts and a number
+			body, _ := json.Marshal(report) // The report contains only strings and a number.
 			_, err := w.witnesses.DoHedged(ctx, http.MethodPost, "/v1/clusters/"+w.Cluster+"/backups", body, 0)
-			retry.Sleep(ctx, textutil.Either(err == nil || client.IsFinal(err), time.Until(next), 10*time.Second))
+			delay := 10 * time.Second
+			if err == nil || client.IsFinal(err) {
+				delay = time.Until(next)
+			}
+			retry.Sleep(ctx, delay)
 		}
 	}
 }

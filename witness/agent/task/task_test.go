@@ -27,158 +27,204 @@ import (
 	"github.com/quorate/quorate/witness/recovery"
 )
 
-// machine is an agent on n1 with the real API before it. Its command `job` notes its process in the file `ran`, then runs a script.
-type machine struct {
+// testAgent runs workers for host n1 against the real HTTP API.
+type testAgent struct {
 	*testing.T
-	log      *memapi.Backend
+	backend  *memapi.Backend
 	url, dir string
 	confirm  map[string][]string
 }
 
-func newMachine(t *testing.T) *machine {
-	m := &machine{T: t, log: memapi.NewThreeWitnesses(7400), dir: t.TempDir()}
-	m.log.BootstrapFromFile(t, must.WriteFile(t, m.dir+"/quorate.yaml", `hosts: [{name: n1, addresses: [10.0.0.1]}, {name: n2, addresses: [10.0.0.2]}, {name: n3, addresses: [10.0.0.3]}, {name: n4, addresses: [10.0.0.4]}]
+func newTestAgent(t *testing.T) *testAgent {
+	m := &testAgent{T: t, backend: memapi.NewThreeWitnesses(7400), dir: t.TempDir()}
+	m.backend.BootstrapFromFile(t, must.WriteFile(t, m.dir+"/quorate.yaml",
+		`hosts: [{name: n1, addresses: [10.0.0.1]}, {name: n2, addresses: [10.0.0.2]}, {name: n3, addresses: [10.0.0.3]}, {name: n4, addresses: [10.0.0.4]}]
 clusters:
 - {name: web, kind: corosync, members: [{name: a, host: n1, node_id: 1}, {name: b, host: n2, node_id: 2}]}
 - {name: other, kind: corosync, members: [{name: a, host: n3, node_id: 1}, {name: b, host: n4, node_id: 2}]}`))
-	server := httptest.NewServer(httpapi.New(httpapi.Options{Backend: m.log}))
+	server := httptest.NewServer(httpapi.New(httpapi.Options{Backend: m.backend}))
 	t.Cleanup(server.Close)
 	m.url = server.URL
 	return m
 }
 
-func (m *machine) worker(script string) *Worker {
-	c := &Config{Cluster: "web", Host: "n1", Commands: map[string][]string{"job": {"/bin/sh", "-c", "cd " + m.dir + "; echo $$ >>ran; " + script}}}
+// openWorker returns a worker whose command `job` appends its PID to the file `ran` and then runs
+// the script.
+func (m *testAgent) openWorker(script string) *Worker {
+	c := &Config{
+		Cluster:  "web",
+		Host:     "n1",
+		Commands: map[string][]string{"job": {"/bin/sh", "-c", "cd " + m.dir + "; echo $$ >>ran; " + script}},
+	}
 	c.Confirm = m.confirm
-	return must.Get(Open(c, m.dir, must.Get(client.New([]string{m.url}, client.Identity{}, client.Options{}))(m), slog.New(slog.DiscardHandler)))(m)
+	witnesses := must.Get(client.New([]string{m.url}, client.Identity{}, client.Options{}))(m)
+	return must.Get(Open(c, m.dir, witnesses, slog.New(slog.DiscardHandler)))(m)
 }
 
-func (m *machine) start(script string) (stop func()) {
-	w := m.worker(script)
+func (m *testAgent) startWorker(script string) (stop func()) {
+	w := m.openWorker(script)
 	return must.Run(m, func(ctx context.Context) error { w.Run(ctx); return nil })
 }
 
-// hook begins an execution with the one step "s".
-func (m *machine) hook(command string, limit time.Duration) uint64 {
-	e, refused := m.log.View().Recovery(time.Now()).BuildExecution(recovery.StartRequest{Who: entry.Attribution{By: "anna", Reason: "test"}, Spec: &recovery.PlanSpec{
-		Name: "p", Clusters: []string{"web"}, Steps: []recovery.StepSpec{{ID: "s", Kind: recovery.StepHook, Cluster: "web", Host: "n1", Command: command, Timeout: entry.Duration(limit)}},
-	}})
+// startHookExecution starts an execution whose only step, "s", runs the command. It returns the ID
+// of the execution.
+func (m *testAgent) startHookExecution(command string, timeout time.Duration) uint64 {
+	e, refused := m.backend.View().Recovery(time.Now()).BuildExecution(recovery.StartRequest{
+		Who: entry.Attribution{By: "anna", Reason: "test"},
+		Spec: &recovery.PlanSpec{
+			Name:     "p",
+			Clusters: []string{"web"},
+			Steps: []recovery.StepSpec{
+				{
+					ID:      "s",
+					Kind:    recovery.StepHook,
+					Cluster: "web",
+					Host:    "n1",
+					Command: command,
+					Timeout: entry.Duration(timeout),
+				},
+			},
+		},
+	})
 	if refused != nil {
 		m.Fatal(refused)
 	}
-	id := must.Get(m.log.Apply(recovery.StartCommand{Execution: *e}))(m).ID
-	m.log.Do(m, m.log.View().Recovery(time.Now()).DueCommands()...)
+	id := must.Get(m.backend.Apply(recovery.StartCommand{Execution: *e}))(m).ID
+	m.backend.Do(m, m.backend.View().Recovery(time.Now()).DueCommands()...)
 	return id
 }
 
-func (m *machine) ends(id uint64, state, says string) {
+// expectStepEnds waits for the execution's step to end, and checks its state and its text. The text
+// must not contain the secret that the test scripts print.
+func (m *testAgent) expectStepEnds(id uint64, state, wantText string) {
 	m.Helper()
-	lab.WaitFor(m, lab.DefaultTimeout, "the end of the step", func() bool { return m.log.State().Execution(id).Steps[0].HasEnded() })
-	if s := m.log.State().Execution(id).Steps[0]; s.State != state || !strings.Contains(s.Outcome.Text, says) || strings.Contains(s.Outcome.Text, "hunter2") {
-		m.Errorf("it is %s: %s; want %s: %s", s.State, s.Outcome.Text, state, says)
+	lab.WaitFor(m, lab.DefaultTimeout, "the end of the step", func() bool {
+		return m.backend.State().Execution(id).Steps[0].HasEnded()
+	})
+	s := m.backend.State().Execution(id).Steps[0]
+	if s.State != state || !strings.Contains(s.Outcome.Text, wantText) || strings.Contains(s.Outcome.Text, "hunter2") {
+		m.Errorf("it is %s: %s; want %s: %s", s.State, s.Outcome.Text, state, wantText)
 	}
 }
 
-func (m *machine) ran() []string {
+// commandPIDs returns one PID for each time that the command `job` has run.
+func (m *testAgent) commandPIDs() []string {
 	raw, _ := os.ReadFile(filepath.Join(m.dir, "ran"))
 	return strings.Fields(string(raw))
 }
 
-func (m *machine) waitBegun() {
-	lab.WaitFor(m, lab.DefaultTimeout, "the command", func() bool { return len(m.ran()) > 0 })
+func (m *testAgent) waitForCommandStart() {
+	lab.WaitFor(m, lab.DefaultTimeout, "the command", func() bool { return len(m.commandPIDs()) > 0 })
 }
 
-// waitKilled waits until the one run of the command is gone.
-func (m *machine) waitKilled() {
+// waitForCommandExit checks that the command was started exactly once, and waits until it has
+// exited.
+func (m *testAgent) waitForCommandExit() {
 	m.Helper()
-	if len(m.ran()) != 1 {
-		m.Fatalf("runs: %v", m.ran())
+	if len(m.commandPIDs()) != 1 {
+		m.Fatalf("runs: %v", m.commandPIDs())
 	}
-	lab.WaitFor(m, lab.DefaultTimeout, "the end of the command", func() bool { return birth(must.Get(strconv.Atoi(m.ran()[0]))(m)) == "" })
+	lab.WaitFor(m, lab.DefaultTimeout, "the end of the command", func() bool {
+		pid := must.Get(strconv.Atoi(m.commandPIDs()[0]))(m)
+		return processIdentity(pid) == ""
+	})
 }
 
 func TestCommands(t *testing.T) {
 	t.Parallel()
-	m := newMachine(t)
-	m.start(`echo hunter2 >&2; test ! -e fail && test "$QUORATE_STEP $QUORATE_CLUSTER $QUORATE_MEMBER ${QUORATE_KEY#*-}" = "s web a $QUORATE_EXECUTION-s"`)
-	m.ends(m.hook("job", time.Hour), recovery.Done, "job ran on n1")
-	m.ends(m.hook("reboot", time.Hour), recovery.Failed, "has no command reboot. It has only job")
+	m := newTestAgent(t)
+	m.startWorker(`echo hunter2 >&2; test ! -e fail && test "$QUORATE_STEP $QUORATE_CLUSTER $QUORATE_MEMBER ` +
+		`${QUORATE_KEY#*-}" = "s web a $QUORATE_EXECUTION-s"`)
+	m.expectStepEnds(m.startHookExecution("job", time.Hour), recovery.Done, "job ran on n1")
+	m.expectStepEnds(m.startHookExecution("reboot", time.Hour), recovery.Failed,
+		"has no command reboot. It has only job")
 	must.WriteFile(t, m.dir+"/fail", "")
-	m.ends(m.hook("job", time.Hour), recovery.Failed, "exit code 1")
+	m.expectStepEnds(m.startHookExecution("job", time.Hour), recovery.Failed, "exit code 1")
 }
 
 func TestCommandWithoutEffect(t *testing.T) {
 	t.Parallel()
-	m := newMachine(t)
+	m := newTestAgent(t)
 	m.confirm = map[string][]string{"job": {"/bin/sh", "-c", "echo hunter2 >&2; test -e " + m.dir + "/$QUORATE_KEY"}}
-	m.start(`test -e ignore || touch $QUORATE_KEY`)
-	m.ends(m.hook("job", time.Hour), recovery.Done, "its effect is confirmed")
+	m.startWorker(`test -e ignore || touch $QUORATE_KEY`)
+	m.expectStepEnds(m.startHookExecution("job", time.Hour), recovery.Done, "its effect is confirmed")
 	must.WriteFile(t, m.dir+"/ignore", "")
-	m.ends(m.hook("job", time.Hour), recovery.Failed, "the check of its effect failed with exit code 1")
+	m.expectStepEnds(m.startHookExecution("job", time.Hour), recovery.Failed,
+		"the check of its effect failed with exit code 1")
 }
 
 func TestTimeLimit(t *testing.T) {
 	t.Parallel()
-	m := newMachine(t)
-	m.start("sleep 600")
-	m.ends(m.hook("job", time.Second), recovery.Failed, "time")
+	m := newTestAgent(t)
+	m.startWorker("sleep 600")
+	m.expectStepEnds(m.startHookExecution("job", time.Second), recovery.Failed, "time")
 }
 
 func TestAbortKills(t *testing.T) {
 	t.Parallel()
-	m := newMachine(t)
-	m.start("sleep 600")
-	id := m.hook("job", time.Hour)
-	m.waitBegun()
-	m.log.Do(t, recovery.Abort{Execution: id, By: "anna", Reason: "enough"})
-	m.waitKilled()
+	m := newTestAgent(t)
+	m.startWorker("sleep 600")
+	id := m.startHookExecution("job", time.Hour)
+	m.waitForCommandStart()
+	m.backend.Do(t, recovery.Abort{Execution: id, By: "anna", Reason: "enough"})
+	m.waitForCommandExit()
 }
 
-// The agent ends while no witness can take its word: the next one tells it, and runs nothing.
-func TestNeverTwice(t *testing.T) {
-	for script, want := range map[string][2]string{"sleep 600": {recovery.Failed, "was interrupted"}, "until [ -e go ]; do sleep 0.01; done": {recovery.Done, "ran on"}} {
+// TestStepNeverRunsTwice stops the agent while the witnesses cannot accept its outcome. The next
+// agent must report the outcome without running the command again.
+func TestStepNeverRunsTwice(t *testing.T) {
+	for script, want := range map[string][2]string{
+		"sleep 600":                            {recovery.Failed, "was interrupted"},
+		"until [ -e go ]; do sleep 0.01; done": {recovery.Done, "ran on"},
+	} {
 		t.Run(want[0], func(t *testing.T) {
 			t.Parallel()
-			m := newMachine(t)
-			stop, id := m.start(script), m.hook("job", time.Hour)
-			m.waitBegun()
-			m.log.UpdateNodeInfo(func(n *httpapi.NodeInfo) { n.HasQuorum = false })
-			if must.WriteFile(t, m.dir+"/go", ""); want[0] == recovery.Done {
-				m.waitKilled()
+			m := newTestAgent(t)
+			stop := m.startWorker(script)
+			id := m.startHookExecution("job", time.Hour)
+			m.waitForCommandStart()
+			m.backend.UpdateNodeInfo(func(n *httpapi.NodeInfo) { n.HasQuorum = false })
+			must.WriteFile(t, m.dir+"/go", "")
+			if want[0] == recovery.Done {
+				m.waitForCommandExit()
 			}
 			stop()
-			m.log.UpdateNodeInfo(func(n *httpapi.NodeInfo) { n.HasQuorum = true })
-			m.start(script)
-			m.ends(id, want[0], want[1])
-			m.waitKilled()
+			m.backend.UpdateNodeInfo(func(n *httpapi.NodeInfo) { n.HasQuorum = true })
+			m.startWorker(script)
+			m.expectStepEnds(id, want[0], want[1])
+			m.waitForCommandExit()
 		})
 	}
 }
 
-// An agent that was killed has left its command running.
+// TestOrphan checks that a new agent kills the command that a killed agent left running, and does
+// not run it again.
 func TestOrphan(t *testing.T) {
 	t.Parallel()
-	m := newMachine(t)
-	id, old := m.hook("job", time.Hour), m.worker("")
+	m := newTestAgent(t)
+	id := m.startHookExecution("job", time.Hour)
+	old := m.openWorker("")
 	orphan := exec.CommandContext(t.Context(), "sh", "-c", "exec sleep 600")
 	orphan.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	must.NoError(t, orphan.Start())
-	key := recovery.StepKey(m.log.State().ClusterID, id, "s")
-	must.NoError(t, errors.Join(old.journal.write(&record{Key: key, Job: "job"}), old.journal.note(key, orphan.Process.Pid)))
+	key := recovery.StepKey(m.backend.State().ClusterID, id, "s")
+	must.NoError(t, errors.Join(old.journal.writeRecord(&record{Key: key, Job: "job"}),
+		old.journal.recordProcessGroup(key, orphan.Process.Pid)))
 	if _, err := openJournal(old.journal.dir); err == nil {
 		t.Error("two agents have one journal")
 	}
 	must.NoError(t, old.journal.close())
-	m.start("")
-	if m.ends(id, recovery.Failed, "was interrupted"); orphan.Wait() == nil || len(m.ran()) > 0 {
+	m.startWorker("")
+	m.expectStepEnds(id, recovery.Failed, "was interrupted")
+	if orphan.Wait() == nil || len(m.commandPIDs()) > 0 {
 		t.Error("it was not killed, or has run again")
 	}
 }
 
-func TestOutcomesOfOthers(t *testing.T) {
+func TestOutcomeIsAcceptedOnceAndOnlyFromAssignedHost(t *testing.T) {
 	t.Parallel()
-	m := newMachine(t)
-	id := m.hook("job", time.Hour)
+	m := newTestAgent(t)
+	id := m.startHookExecution("job", time.Hour)
 	for _, c := range [][3]string{
 		{"other", `"host":"n1"`, "has no step"},
 		{"web", `"host":"n2"`, "has no step"},
@@ -186,17 +232,22 @@ func TestOutcomesOfOthers(t *testing.T) {
 		{"web", `"host":"n1"`, `"accepted":true`},
 		{"web", `"host":"n1"`, `"accepted":false`},
 	} {
-		_, text, err := lab.APIClient{Client: http.DefaultClient}.Call(t.Context(), "POST", fmt.Sprintf("%s/v1/clusters/%s/tasks/%d/s", m.url, c[0], id), `{"ok":true,"text":"x",`+c[1]+"}", nil)
+		_, text, err := lab.APIClient{Client: http.DefaultClient}.Call(t.Context(), "POST",
+			fmt.Sprintf("%s/v1/clusters/%s/tasks/%d/s", m.url, c[0], id), `{"ok":true,"text":"x",`+c[1]+"}", nil)
 		if !strings.Contains(strings.ReplaceAll(text, ": ", ":"), c[2]) {
 			t.Errorf("%v: %s %v", c, text, err)
 		}
 	}
 }
 
-func TestAllFaultsAtOnce(t *testing.T) {
+func TestValidateConfigsReportsAllErrors(t *testing.T) {
 	err := ValidateConfigs([]*Config{nil, {
-		Cluster: "web", Commands: map[string][]string{"a b": {"ls"}}, Pacemaker: &pacemaker.Config{Resources: []string{`a"`}},
+		Cluster:    "web",
+		Commands:   map[string][]string{"a b": {"ls"}},
+		Pacemaker:  &pacemaker.Config{Resources: []string{`a"`}},
 		PgBackRest: &pgbackrest.Config{ScratchDir: "/a b", Settings: map[string]string{"archive_mode": "on"}},
 	}})
-	must.NoError(t, lab.CheckContains(fmt.Sprint(err), "task 1: cluster:", "at least one of the keys `commands`", `"a b" is not a valid name`, "absolute path of a program", "valid resource ID", "stanza:", "scratch_dir:", `"archive_mode"`))
+	must.NoError(t, lab.CheckContains(fmt.Sprint(err), "task 1: cluster:", "at least one of the keys `commands`",
+		`"a b" is not a valid name`, "absolute path of a program", "valid resource ID", "stanza:", "scratch_dir:",
+		`"archive_mode"`))
 }
