@@ -1,7 +1,8 @@
-// Package pacemaker moves resources of Pacemaker 2.1 or 3.0 to the node that it runs on, and leaves no constraint behind.
+// Package pacemaker moves resources of Pacemaker 2.1 or 3.0 to the local node, and leaves no
+// constraint behind. Start reading at [Config.Move].
 //
-// It does not use `crm_resource --move` and `--clear`: they take an operator's bans away, and promote an instance that its own
-// resource agent has not called fit. Start at [Config.Move].
+// The package does not use `crm_resource --move` and `--clear`. Those commands remove an operator's
+// bans, and promote an instance even if its resource agent has not declared it fit for promotion.
 package pacemaker
 
 import (
@@ -18,205 +19,271 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-// prefix begins the id of each constraint of a move.
-const prefix = "quorate-move-"
+// constraintIDPrefix starts the ID of every temporary constraint that a move creates.
+const constraintIDPrefix = "quorate-move-"
 
-// Config says what a move is made of.
+// Config defines which resources a move covers.
 type Config struct {
-	Resources []string `yaml:"resources"` // ids of primitives, groups or promotable clones; what is colocated with them follows
+	// Resources lists the IDs of primitives, groups or promotable clones. Resources that are
+	// colocated with them follow.
+	Resources []string `yaml:"resources"`
 }
 
 var resourceID = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9._-]*$`)
 
-// ValidationErrors returns what is wrong with it.
-func (c *Config) ValidationErrors() (faults []string) {
+// ValidationErrors returns one message for each invalid setting.
+func (c *Config) ValidationErrors() (errs []string) {
 	if len(c.Resources) == 0 {
-		faults = append(faults, "pacemaker.resources: must list the primitives, groups or promotable clones to move")
+		errs = append(errs, "pacemaker.resources: must list the primitives, groups or promotable clones to move")
 	}
 	for i, id := range c.Resources {
 		if !resourceID.MatchString(id) {
-			faults = append(faults, fmt.Sprintf("pacemaker.resources: %q must be a valid resource ID", id))
+			errs = append(errs, fmt.Sprintf("pacemaker.resources: %q must be a valid resource ID", id))
 		} else if slices.Contains(c.Resources[:i], id) {
-			faults = append(faults, fmt.Sprintf("pacemaker.resources: %q must be listed only once", id))
+			errs = append(errs, fmt.Sprintf("pacemaker.resources: %q must be listed only once", id))
 		}
 	}
-	return faults
+	return errs
 }
 
-// Move brings the resources to this node, and returns when they run here and would stay without its constraints, which
-// [Config.PlaintextPorts] then takes away. Pacemaker's scheduler is asked first: what it would not do, or would take back, is not begun.
-// For a check that is all.
-func (c *Config) Move(ctx context.Context, w api.Task) (out api.TaskOutcome, err error) {
-	until := time.Now().Add(w.TimeLeft())
-	m, err := c.prepare(ctx, w, until)
-	// After a power-off Pacemaker needs a moment to miss the node, and to have a quorum again.
-	for patience := time.Now().Add(w.TimeLeft() / 2); err != nil && w.Mode == api.ExecutionFailover && time.Now().Before(patience) && retry.Sleep(ctx, pollInterval); {
-		m, err = c.prepare(ctx, w, until)
+// Move moves the resources to the local node by adding temporary location constraints. It succeeds
+// when the resources run here and would stay without these constraints. The caller then removes the
+// constraints with [Config.ClearConstraints].
+//
+// Move first simulates the move with Pacemaker's scheduler, and changes nothing if Pacemaker would
+// refuse or revert it. A check step ends after this simulation.
+func (c *Config) Move(ctx context.Context, task api.Task) (out api.TaskOutcome, err error) {
+	expiry := time.Now().Add(task.TimeLeft())
+	move, err := c.prepareMove(ctx, task, expiry)
+	// After a power-off, Pacemaker needs some time to notice the lost node and to regain quorum.
+	// A failover therefore retries for up to half of the step's remaining time.
+	retryUntil := time.Now().Add(task.TimeLeft() / 2)
+	for err != nil && task.Mode == api.ExecutionFailover && time.Now().Before(retryUntil) {
+		if !retry.Sleep(ctx, pollInterval) {
+			break
+		}
+		move, err = c.prepareMove(ctx, task, expiry)
 	}
-	all := strings.Join(c.Resources, ", ")
-	switch out.From = m.from; {
+	resourceList := strings.Join(c.Resources, ", ")
+	out.From = move.fromMember
+	switch {
 	case err != nil:
 		return api.TaskOutcome{}, fmt.Errorf("nothing was moved: %w", err)
-	case m.constraints == "":
-		out.Text = "Pacemaker already runs " + all + " on " + m.self
+	case move.constraints == "":
+		out.Text = "Pacemaker already runs " + resourceList + " on " + move.localNode
 		return out, nil
-	case w.Step.Kind == api.StepCheck:
-		out.Text = "Pacemaker would move " + all + " to " + m.self
+	case task.Step.Kind == api.StepCheck:
+		out.Text = "Pacemaker would move " + resourceList + " to " + move.localNode
 		return out, nil
 	}
-	if _, err := tool(ctx, "cibadmin", "--modify", "--allow-create", "--scope=constraints", "--xml-text=<constraints>"+m.constraints+"</constraints>"); err != nil {
+	xmlFlag := "--xml-text=<constraints>" + move.constraints + "</constraints>"
+	if _, err := runTool(ctx, "cibadmin", "--modify", "--allow-create", "--scope=constraints", xmlFlag); err != nil {
 		return out, err
 	}
-	cib, err := c.arrive(ctx, m.self)
+	cib, err := c.waitForResources(ctx, move.localNode)
 	if err != nil {
 		return out, err
 	}
-	out.Text = fmt.Sprintf("Pacemaker moved %s to %s", all, m.self)
-	return out, c.stays(ctx, cib, m.self)
+	out.Text = fmt.Sprintf("Pacemaker moved %s to %s", resourceList, move.localNode)
+	return out, c.checkResourcesStay(ctx, cib, move.localNode)
 }
 
-// move is one that can be made.
-type move struct {
-	self        string // this node
-	from        string // the member that has the first resource; "" if it runs nowhere
-	constraints string // "" if all are here
+// preparedMove describes a move before it is carried out.
+type preparedMove struct {
+	localNode   string // localNode is the Pacemaker name of this node.
+	fromMember  string // fromMember is the member that runs the first resource, or "" if none does.
+	constraints string // constraints is the XML to add, or "" if all resources already run here.
 }
 
-func (c *Config) prepare(ctx context.Context, w api.Task, until time.Time) (m move, err error) {
-	if m.self, err = tool(ctx, "crm_node", "--name"); err != nil {
-		return m, err
+// prepareMove checks that this node is the step's target and that Pacemaker would carry out the
+// move. It returns the constraints to add, which stop applying at expiry. It changes nothing in the
+// cluster.
+func (c *Config) prepareMove(ctx context.Context, task api.Task, expiry time.Time) (move preparedMove, err error) {
+	if move.localNode, err = runTool(ctx, "crm_node", "--name"); err != nil {
+		return move, err
 	}
-	cib, s, err := look(ctx)
+	cib, sim, err := queryAndSimulate(ctx)
 	if err != nil {
-		return m, err
+		return move, err
 	}
-	if s.now.member(m.self, w.Members) != w.Target.Member {
-		return m, fmt.Errorf("this host is the Pacemaker node %s, but the step must run on the member %s. Correct `host` "+
-			"in agent.yaml, or the member's `node_id` in the Quorate configuration", m.self, w.Target.Member)
+	if sim.before.memberForNode(move.localNode, task.Members) != task.Target.Member {
+		return move, fmt.Errorf("this host is the Pacemaker node %s, but the step must run on the member %s. "+
+			"Correct `host` "+
+			"in agent.yaml, or the member's `node_id` in the Quorate configuration", move.localNode, task.Target.Member)
 	}
-	if err := c.known(s.now); err != nil {
-		return m, err
+	if err := c.checkResourcesMovable(sim.before); err != nil {
+		return move, err
 	}
-	if from := s.now.find(c.Resources[0]).nodes(); len(from) > 0 {
-		m.from = s.now.member(from[0], w.Members)
+	if from := sim.before.findResource(c.Resources[0]).activeNodes(); len(from) > 0 {
+		move.fromMember = sim.before.memberForNode(from[0], task.Members)
 	}
-	if len(c.elsewhere(s.now, m.self))+len(c.elsewhere(s.then, m.self)) == 0 {
-		return m, nil
+	runHere := len(c.resourcesNotOn(sim.before, move.localNode)) == 0
+	stayHere := len(c.resourcesNotOn(sim.after, move.localNode)) == 0
+	if runHere && stayHere {
+		return move, nil
 	}
-	m.constraints = c.constraints(s.now, "INFINITY", "eq", m.self, until)
-	return m, c.foresee(ctx, cib, s.now, m.self, until)
+	move.constraints = c.buildConstraints(sim.before, "INFINITY", "eq", move.localNode, expiry)
+	return move, c.simulateMove(ctx, cib, sim.before, move.localNode, expiry)
 }
 
-// ClearConstraints takes away the constraints by which a move has drawn resources to this node. They end by themselves with its time limit.
+// ClearConstraints removes the constraints with which a move pulled resources to this node. If that
+// fails, the constraints still expire when the step's timeout has passed.
 func (c *Config) ClearConstraints(ctx context.Context) error {
-	self, err := tool(ctx, "crm_node", "--name")
-	if err == nil { // those to another node are of a later move
-		_, err = tool(ctx, "cibadmin", "--delete-all", "--force", fmt.Sprintf("--xpath=//rsc_location[starts-with(@id,'%s')][rule/expression/@value='%s']", prefix, self))
+	localNode, err := runTool(ctx, "crm_node", "--name")
+	if err == nil { // Constraints that point to another node belong to a later move, and must stay.
+		_, err = runTool(ctx, "cibadmin", "--delete-all", "--force", fmt.Sprintf(
+			"--xpath=//rsc_location[starts-with(@id,'%s')][rule/expression/@value='%s']", constraintIDPrefix, localNode,
+		))
 	}
-	if err != nil && hook.ExitCode(err) != 105 { // CRM_EX_NOSUCH
+	// Exit code 105 (CRM_EX_NOSUCH) means that no such constraint exists.
+	if err != nil && hook.ExitCode(err) != 105 {
 		return fmt.Errorf("cannot remove the temporary Pacemaker constraints %s*. They expire when the timeout of the "+
-			"recovery plan step has passed. Cause: %w", prefix, err)
+			"recovery plan step has passed. Cause: %w", constraintIDPrefix, err)
 	}
 	return nil
 }
 
-func (c *Config) known(now *element) (faults error) {
+// checkResourcesMovable returns an error for each configured resource that does not exist in
+// Pacemaker, or is a clone that cannot be promoted.
+func (c *Config) checkResourcesMovable(status *element) (errs error) {
 	for _, id := range c.Resources {
-		if r := now.find(id); r == nil {
-			faults = errors.Join(faults, fmt.Errorf("there is no resource %s in Pacemaker. Fix `resources` in agent.yaml", id))
-		} else if r.XMLName.Local == "clone" && !r.promotable() {
-			faults = errors.Join(faults, fmt.Errorf("%s cannot be moved, because it is a clone that is not promotable. Remove it from `resources` in agent.yaml", id))
+		if r := status.findResource(id); r == nil {
+			errs = errors.Join(errs,
+				fmt.Errorf("there is no resource %s in Pacemaker. Fix `resources` in agent.yaml", id))
+		} else if r.XMLName.Local == "clone" && !r.isPromotable() {
+			errs = errors.Join(errs, fmt.Errorf("%s cannot be moved, because it is a clone that is not promotable. "+
+				"Remove it from `resources` in agent.yaml", id))
 		}
 	}
-	return faults
+	return errs
 }
 
-// foresee plays the move on a copy of the cluster's state.
-func (c *Config) foresee(ctx context.Context, cib string, now *element, self string, until time.Time) error {
-	// A score of INFINITY promotes whatever it points at. So first: would this node be chosen if the others were out?
-	tries := [][2]string{{"-INFINITY", "ne"}, {"INFINITY", "eq"}}
-	plain := slices.DeleteFunc(slices.Clone(c.Resources), func(id string) bool { return now.find(id).promotable() })
-	if len(plain) == len(c.Resources) {
-		tries = tries[1:]
+// simulateMove tries the move on a copy of the CIB (Pacemaker's configuration and status). It
+// returns an error if a resource would not reach localNode, or would not stay there.
+func (c *Config) simulateMove(
+	ctx context.Context, cib string, status *element, localNode string, expiry time.Time,
+) error {
+	// A score of INFINITY promotes an instance whether or not it is fit. For promotable clones, a
+	// first trial therefore bans all other nodes, to see whether Pacemaker would choose this node.
+	type trial struct{ score, operation string }
+	trials := []trial{{"-INFINITY", "ne"}, {"INFINITY", "eq"}}
+	isPromotable := func(id string) bool { return status.findResource(id).isPromotable() }
+	unpromotable := slices.DeleteFunc(slices.Clone(c.Resources), isPromotable)
+	if len(unpromotable) == len(c.Resources) {
+		trials = trials[1:]
 	}
-	for _, how := range tries {
-		s, err := simulate(ctx, with(cib, c.constraints(now, how[0], how[1], self, until)))
+	for _, t := range trials {
+		constraints := c.buildConstraints(status, t.score, t.operation, localNode, expiry)
+		sim, err := simulateScheduler(ctx, replaceMoveConstraints(cib, constraints))
 		if err != nil {
 			return err
 		}
-		if left := c.elsewhere(s.then, self); len(left) > 0 {
+		if misplaced := c.resourcesNotOn(sim.after, localNode); len(misplaced) > 0 {
 			return fmt.Errorf("a simulation shows that Pacemaker would not run %s on %s. Run `crm_mon -1A "+
 				"--include=bans`, and look for standby or maintenance mode, bans, failures and missing "+
 				"promotion scores. Run `cibadmin -Q -o constraints` to check the constraints",
-				strings.Join(left, ", "), self)
+				strings.Join(misplaced, ", "), localNode)
 		}
-		// Promotion scores are set by resource agents as they promote, so for those only the real move tells.
-		if how[1] == "eq" && len(plain) > 0 {
-			return (&Config{plain}).stays(ctx, s.after, self)
+		// Resource agents set promotion scores while they promote. Only the real move can therefore
+		// show whether a promotable clone stays.
+		if t.operation == "eq" && len(unpromotable) > 0 {
+			subset := &Config{Resources: unpromotable}
+			return subset.checkResourcesStay(ctx, sim.resultingCIB, localNode)
 		}
 	}
 	return nil
 }
 
-// stays fails if the resources would leave this node once the constraints of the move are gone.
-func (c *Config) stays(ctx context.Context, cib, self string) error {
-	s, err := simulate(ctx, with(cib, ""))
+// checkResourcesStay returns an error if a simulation shows that a resource would leave localNode
+// once the temporary constraints of the move are removed from the CIB.
+func (c *Config) checkResourcesStay(ctx context.Context, cib, localNode string) error {
+	sim, err := simulateScheduler(ctx, replaceMoveConstraints(cib, ""))
 	if err != nil {
 		return err
 	}
-	if left := c.elsewhere(s.then, self); len(left) > 0 {
-		return fmt.Errorf("after the move, Pacemaker would not keep %s on %s once the agent removes its constraint. Set "+
-			"resource-stickiness higher than every location score (`crm_simulate -Ls` shows the scores)", strings.Join(left, ", "), self)
+	if misplaced := c.resourcesNotOn(sim.after, localNode); len(misplaced) > 0 {
+		return fmt.Errorf("after the move, Pacemaker would not keep %s on %s once the agent removes its "+
+			"constraint. Set "+
+			"resource-stickiness higher than every location score (`crm_simulate -Ls` shows the scores)", strings.Join(
+			misplaced, ", ",
+		), localNode)
 	}
 	return nil
 }
 
-// arrive waits until the resources run here, and returns the state then. It fails when Pacemaker has given up.
-func (c *Config) arrive(ctx context.Context, self string) (string, error) {
-	for last, judged, at := "", "", time.Now(); ; retry.Sleep(ctx, pollInterval) {
-		cib, err := tool(ctx, "cibadmin", "--query")
+// waitForResources waits until all resources run on localNode and Pacemaker plans to keep them
+// there. It returns the CIB (Pacemaker's configuration and status) of that moment, or an error if
+// Pacemaker has given up.
+func (c *Config) waitForResources(ctx context.Context, localNode string) (string, error) {
+	var previousCIB, simulatedCIB string
+	simulatedAt := time.Now()
+	for ; ; retry.Sleep(ctx, pollInterval) {
+		cib, err := runTool(ctx, "cibadmin", "--query")
 		if err != nil {
 			return "", err
 		}
-		// The scheduler is costly, and Pacemaker needs the processor now: it is asked when the state stands still, or seldom.
-		if cib == judged || cib != last && time.Since(at) < 3*time.Second {
-			last = cib
+		// A simulation is expensive, and Pacemaker needs the CPU during a move. Each CIB is
+		// simulated at most once, and a CIB that keeps changing only every 3 s.
+		stillChanging := cib != previousCIB && time.Since(simulatedAt) < 3*time.Second
+		if cib == simulatedCIB || stillChanging {
+			previousCIB = cib
 			continue
 		}
-		judged, at = cib, time.Now()
-		s, err := simulate(ctx, cib)
+		simulatedCIB = cib
+		simulatedAt = time.Now()
+		sim, err := simulateScheduler(ctx, cib)
 		if err != nil {
 			return "", err
 		}
-		left, never := c.elsewhere(s.now, self), c.elsewhere(s.then, self)
-		if len(left)+len(never) == 0 {
+		notHereYet := c.resourcesNotOn(sim.before, localNode)
+		notPlannedHere := c.resourcesNotOn(sim.after, localNode)
+		if len(notHereYet) == 0 && len(notPlannedHere) == 0 {
 			return cib, nil
 		}
-		if len(never) > 0 && !slices.ContainsFunc(c.Resources, func(id string) bool { return !slices.Equal(s.now.find(id).nodes(), s.then.find(id).nodes()) }) {
-			return "", fmt.Errorf("the move is incomplete, because Pacemaker failed to start %s on %s. Run `crm_mon -1` to see the failures and where the resources run now", strings.Join(never, ", "), self)
+		if len(notPlannedHere) > 0 && !c.hasPendingChanges(sim) {
+			return "", fmt.Errorf("the move is incomplete, because Pacemaker failed to start %s on %s. "+
+				"Run `crm_mon -1` to see the failures and where the resources run now",
+				strings.Join(notPlannedHere, ", "), localNode)
 		}
 	}
+}
+
+// hasPendingChanges reports whether the scheduler still plans to change where one of the configured
+// resources is active.
+func (c *Config) hasPendingChanges(sim simulation) bool {
+	for _, id := range c.Resources {
+		current := sim.before.findResource(id).activeNodes()
+		planned := sim.after.findResource(id).activeNodes()
+		if !slices.Equal(current, planned) {
+			return true
+		}
+	}
+	return false
 }
 
 // pollInterval is the time between two queries of Pacemaker's state.
 const pollInterval = 200 * time.Millisecond
 
-// elsewhere returns the resources that do not run on a node.
-func (c *Config) elsewhere(status *element, node string) []string {
-	return slices.DeleteFunc(slices.Clone(c.Resources), func(id string) bool { return slices.Contains(status.find(id).nodes(), node) })
+// resourcesNotOn returns the configured resources that are not active on the node, according to the
+// given cluster status.
+func (c *Config) resourcesNotOn(status *element, node string) []string {
+	isOnNode := func(id string) bool { return slices.Contains(status.findResource(id).activeNodes(), node) }
+	return slices.DeleteFunc(slices.Clone(c.Resources), isOnNode)
 }
 
-// constraints gives the resources a score on one node (eq) or on the others (ne), for a time.
-func (c *Config) constraints(now *element, score, operation, node string, until time.Time) (xml string) {
+// buildConstraints returns the XML of one location constraint for each resource. The score applies
+// to the given node if operation is "eq", and to all other nodes if it is "ne". The constraints
+// stop applying at expiry.
+func (c *Config) buildConstraints(status *element, score, operation, node string, expiry time.Time) (xml string) {
 	for _, id := range c.Resources {
 		role := ""
-		if now.find(id).promotable() {
+		if status.findResource(id).isPromotable() {
 			role = ` role="Promoted"`
 		}
 		xml += fmt.Sprintf(`<rsc_location id="%[1]s" rsc="%s"><rule id="%[1]s-rule" score="%[3]s" boolean-op="and"%s>`+
 			`<expression id="%[1]s-node" attribute="#uname" operation="%[5]s" value="%s"/>`+
 			`<date_expression id="%[1]s-end" operation="lt" end="%[7]s"/></rule></rsc_location>`,
-			prefix+id, id, score, role, operation, node, until.UTC().Format("2006-01-02 15:04:05Z"))
+			constraintIDPrefix+id, id, score, role, operation, node, expiry.UTC().Format("2006-01-02 15:04:05Z"))
 	}
 	return xml
 }

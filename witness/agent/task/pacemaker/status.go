@@ -15,72 +15,86 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-func tool(ctx context.Context, argv ...string) (string, error) {
+// runTool runs a Pacemaker command-line tool and returns its trimmed standard output.
+func runTool(ctx context.Context, argv ...string) (string, error) {
 	out, err := hook.Output(ctx, argv...)
 	if err != nil {
-		return "", fmt.Errorf("%s failed. The agent must run as root on a running Pacemaker node. Cause: %w", argv[0], err)
+		return "", fmt.Errorf("%s failed. The agent must run as root on a running Pacemaker node. Cause: %w",
+			argv[0], err)
 	}
 	return strings.TrimSpace(out), nil
 }
 
-// look returns the cluster's state, and what its scheduler makes of it.
-func look(ctx context.Context) (cib string, f forecast, err error) {
-	if cib, err = tool(ctx, "cibadmin", "--query"); err == nil {
-		f, err = simulate(ctx, cib)
+// queryAndSimulate returns the current CIB (Pacemaker's configuration and status), and a simulation
+// of what the scheduler would do with it.
+func queryAndSimulate(ctx context.Context) (cib string, sim simulation, err error) {
+	if cib, err = runTool(ctx, "cibadmin", "--query"); err == nil {
+		sim, err = simulateScheduler(ctx, cib)
 	}
-	return cib, f, err
+	return cib, sim, err
 }
 
 var (
-	ours  = regexp.MustCompile(`(?s)<rsc_location [^>]*\bid="` + prefix + `.*?</rsc_location>`)
-	empty = regexp.MustCompile(`<constraints\s*/>`)
+	moveConstraintPattern = regexp.MustCompile(
+		`(?s)<rsc_location [^>]*\bid="` + constraintIDPrefix + `.*?</rsc_location>`,
+	)
+	emptyConstraintsPattern = regexp.MustCompile(`<constraints\s*/>`)
 )
 
-// with returns a CIB that has these constraints in the place of those of any move.
-func with(cib, constraints string) string {
-	cib = empty.ReplaceAllString(ours.ReplaceAllString(cib, ""), "<constraints></constraints>")
+// replaceMoveConstraints returns the CIB without the temporary constraints of any move, and with
+// the given constraints added.
+func replaceMoveConstraints(cib, constraints string) string {
+	cib = emptyConstraintsPattern.ReplaceAllString(moveConstraintPattern.ReplaceAllString(cib, ""),
+		"<constraints></constraints>")
 	return strings.Replace(cib, "</constraints>", constraints+"</constraints>", 1)
 }
 
-// forecast is what the scheduler makes of a CIB.
-type forecast struct {
-	now, then *element // before and after what it would do
-	after     string   // the CIB then
+// simulation is the result of running Pacemaker's scheduler on a CIB.
+type simulation struct {
+	before, after *element // before and after are the cluster status before and after the scheduled actions.
+	resultingCIB  string   // resultingCIB is the CIB after the scheduled actions.
 }
 
-func simulate(ctx context.Context, cib string) (f forecast, err error) {
-	dir, err := os.MkdirTemp("", "quorate-move") // only we may read it: a CIB has passwords
+// simulateScheduler runs crm_simulate on the given CIB. It does not affect the cluster.
+func simulateScheduler(ctx context.Context, cib string) (sim simulation, err error) {
+	// Only this user may read the directory, because a CIB contains passwords.
+	dir, err := os.MkdirTemp("", "quorate-move")
 	if err != nil {
-		return f, err
+		return sim, err
 	}
 	defer os.RemoveAll(dir)
-	before, after := filepath.Join(dir, "before.xml"), filepath.Join(dir, "after.xml")
-	if err := os.WriteFile(before, []byte(cib), 0o600); err != nil {
-		return f, err
+	inputFile := filepath.Join(dir, "before.xml")
+	outputFile := filepath.Join(dir, "after.xml")
+	if err := os.WriteFile(inputFile, []byte(cib), 0o600); err != nil {
+		return sim, err
 	}
-	out, err := tool(ctx, "crm_simulate", "--xml-file="+before, "--simulate", "--save-output="+after, "--output-as=xml")
+	out, err := runTool(ctx, "crm_simulate", "--xml-file="+inputFile, "--simulate", "--save-output="+outputFile,
+		"--output-as=xml")
 	if err != nil {
-		return f, err
+		return sim, err
 	}
 	var result element
 	err = xml.Unmarshal([]byte(out), &result)
 	for i, c := range result.Children {
 		switch c.XMLName.Local {
 		case "cluster_status":
-			f.now = &result.Children[i]
+			sim.before = &result.Children[i]
 		case "revised_cluster_status":
-			f.then = &result.Children[i]
+			sim.after = &result.Children[i]
 		}
 	}
-	if f.now == nil || f.then == nil {
-		return f, errors.Join(errors.New("crm_simulate returned no cluster status. Pacemaker 2.1 or later is required"), err)
+	if sim.before == nil || sim.after == nil {
+		return sim, errors.Join(
+			errors.New("crm_simulate returned no cluster status. Pacemaker 2.1 or later is required"), err,
+		)
 	}
-	raw, err := os.ReadFile(after)
-	f.after = string(raw)
-	return f, err
+	raw, err := os.ReadFile(outputFile)
+	sim.resultingCIB = string(raw)
+	return sim, err
 }
 
-// element is any one of crm_simulate's XML: resources lie in groups and clones at any depth.
+// element is any XML element in the output of crm_simulate. One generic type is used, because
+// resources are nested in groups and clones at any depth.
 type element struct {
 	XMLName    xml.Name
 	ID         string    `xml:"id,attr"`
@@ -92,43 +106,51 @@ type element struct {
 	Children   []element `xml:",any"`
 }
 
-// all returns the elements of some kinds in it, itself too.
-func (e *element) all(kinds ...string) (out []*element) {
+// findByTag returns e and its descendants, as far as they have one of the given XML tags. e may be
+// nil.
+func (e *element) findByTag(tags ...string) (out []*element) {
 	if e == nil {
 		return nil
 	}
-	if slices.Contains(kinds, e.XMLName.Local) {
+	if slices.Contains(tags, e.XMLName.Local) {
 		out = append(out, e)
 	}
 	for i := range e.Children {
-		out = append(out, e.Children[i].all(kinds...)...)
+		out = append(out, e.Children[i].findByTag(tags...)...)
 	}
 	return out
 }
 
-// find returns the resource with an id, or nil. What is inside a clone stands for that clone.
-func (e *element) find(id string) *element {
-	named := func(r *element) bool { return strings.Split(r.ID, ":")[0] == id }
-	for _, r := range e.all("clone", "group", "resource") {
-		if named(r) || r.XMLName.Local == "clone" && slices.ContainsFunc(r.all("group", "resource"), named) {
+// findResource returns the resource, group or clone with the given ID, or nil. For an ID inside a
+// clone, it returns the clone.
+func (e *element) findResource(id string) *element {
+	hasID := func(r *element) bool { return strings.Split(r.ID, ":")[0] == id }
+	for _, r := range e.findByTag("clone", "group", "resource") {
+		if hasID(r) || r.XMLName.Local == "clone" && slices.ContainsFunc(r.findByTag("group", "resource"), hasID) {
 			return r
 		}
 	}
 	return nil
 }
 
-func (e *element) promotable() bool { return e != nil && e.MultiState }
+// isPromotable reports whether e is a promotable clone. e may be nil.
+func (e *element) isPromotable() bool { return e != nil && e.MultiState }
 
-// nodes returns where a resource is at work: where it is promoted, or where all of it is started.
-func (e *element) nodes() (out []string) {
-	for i, r := range e.all("resource") {
+// activeNodes returns the nodes on which the resource e is active. A promotable clone is active
+// where an instance is promoted. Any other resource is active where all its primitives are started.
+// Failed primitives and those with a pending operation do not count.
+func (e *element) activeNodes() (out []string) {
+	for i, r := range e.findByTag("resource") {
 		var on []string
-		if r.Pending == "" && !r.Failed && (r.Role == "Promoted" || r.Role == "Master" || r.Role == "Started" && !e.promotable()) {
-			for _, n := range r.all("node") {
+		isSettled := r.Pending == "" && !r.Failed
+		isPromoted := r.Role == "Promoted" || r.Role == "Master"
+		hasActiveRole := isPromoted || r.Role == "Started" && !e.isPromotable()
+		if isSettled && hasActiveRole {
+			for _, n := range r.findByTag("node") {
 				on = append(on, n.Name)
 			}
 		}
-		if i == 0 || e.promotable() {
+		if i == 0 || e.isPromotable() {
 			out = append(out, on...)
 		} else {
 			out = slices.DeleteFunc(out, func(n string) bool { return !slices.Contains(on, n) })
@@ -137,9 +159,10 @@ func (e *element) nodes() (out []string) {
 	return out
 }
 
-// member returns the declared member that a node is, by corosync's nodeid; "" if there is none.
-func (e *element) member(node string, members []api.TaskMember) string {
-	for _, n := range e.all("node") {
+// memberForNode returns the name of the configured member that has the same corosync node ID as the
+// Pacemaker node, or "" if there is none.
+func (e *element) memberForNode(node string, members []api.TaskMember) string {
+	for _, n := range e.findByTag("node") {
 		for _, m := range members {
 			if n.Name == node && n.ID == fmt.Sprint(m.Node) {
 				return m.Member
