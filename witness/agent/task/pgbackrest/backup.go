@@ -1,7 +1,8 @@
-// Package pgbackrest takes a backup of PostgreSQL by pgBackRest, and proves one by a restore that is kept away from production.
+// Package pgbackrest takes PostgreSQL backups with pgBackRest, and tests a backup by restoring it
+// in isolation from production. Start reading at [Config.Backup] and [Config.Restore].
 //
-// Both count the files of the archive, since `pgbackrest info` and `check` pass over a hole in it, and a restore ends there with
-// exit code 0. Start at [Config.Backup] and [Config.Restore].
+// Both operations check the WAL archive for missing files. `pgbackrest info` and `pgbackrest check`
+// do not notice a gap, and a restore stops at the gap with exit code 0.
 package pgbackrest
 
 import (
@@ -21,94 +22,117 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-// Config says how pgBackRest is called on this machine.
+// Config defines how the agent runs pgBackRest on this host.
 type Config struct {
 	Stanza     string `yaml:"stanza"`
-	ConfigFile string `yaml:"config"` // default: pgBackRest's own
-	Repo       int    `yaml:"repo"`   // default 1
-	User       string `yaml:"user"`   // of this machine, and PostgreSQL's superuser; default postgres
+	ConfigFile string `yaml:"config"` // ConfigFile defaults to pgBackRest's own default.
+	Repo       int    `yaml:"repo"`   // Repo is the repository number. The default is 1.
+	// User is both the system user and the PostgreSQL superuser. The default is postgres.
+	User string `yaml:"user"`
 
-	ScratchDir string            `yaml:"scratch_dir"` // a folder with room for a copy of the database; without it there is no restore
-	BinDir     string            `yaml:"bin_dir"`     // of PostgreSQL; default: where Debian or the PGDG's RPMs have the backup's version
-	Database   string            `yaml:"database"`    // that Check is asked in; default postgres
-	CheckQuery string            `yaml:"check_query"` // SQL that has to give true in the copy
-	Settings   map[string]string `yaml:"settings"`    // of the copy's PostgreSQL, which has none of production's
+	// ScratchDir is a directory with enough space for a copy of the database. Without it, the
+	// restore test is not available.
+	ScratchDir string `yaml:"scratch_dir"`
+	// BinDir contains the PostgreSQL programs. It defaults to the directory in which the Debian or
+	// PGDG RPM packages install the backup's version.
+	BinDir string `yaml:"bin_dir"`
+	// Database is the database in which CheckQuery runs. The default is postgres.
+	Database string `yaml:"database"`
+	// CheckQuery is an SQL query that must return true in the restored copy.
+	CheckQuery string `yaml:"check_query"`
+	// Settings are PostgreSQL settings for the restored copy, which inherits none from production.
+	Settings map[string]string `yaml:"settings"`
 }
 
-// ValidationErrors fills in the defaults, and returns what is wrong with it.
-func (c *Config) ValidationErrors() (faults []string) {
-	c.Repo, c.User, c.Database = cmp.Or(c.Repo, 1), cmp.Or(c.User, "postgres"), cmp.Or(c.Database, "postgres")
+// ValidationErrors fills in the defaults and returns one message for each invalid setting.
+func (c *Config) ValidationErrors() (errs []string) {
+	c.Repo = cmp.Or(c.Repo, 1)
+	c.User = cmp.Or(c.User, "postgres")
+	c.Database = cmp.Or(c.Database, "postgres")
 	if !textutil.IsValidName(c.Stanza) {
-		faults = append(faults, "pgbackrest.stanza: must be the name of a stanza")
+		errs = append(errs, "pgbackrest.stanza: must be the name of a stanza")
 	}
 	if c.Repo < 1 {
-		faults = append(faults, "pgbackrest.repo: must be a repository number of 1 or higher")
+		errs = append(errs, "pgbackrest.repo: must be a repository number of 1 or higher")
 	}
 	for _, p := range [][2]string{{"config", c.ConfigFile}, {"scratch_dir", c.ScratchDir}, {"bin_dir", c.BinDir}} {
 		if p[1] != "" && !plainPath.MatchString(p[1]) {
-			faults = append(faults, "pgbackrest."+p[0]+": must be an absolute path that contains only letters, digits and the characters / . _ + -")
+			errs = append(errs, "pgbackrest."+p[0]+": must be an absolute path that contains only letters, "+
+				"digits and the characters / . _ + -")
 		}
 	}
 	for _, name := range textutil.SortedKeys(c.Settings) {
-		if _, fixed := sealed[name]; fixed || strings.HasPrefix(name, "include") {
-			faults = append(faults, fmt.Sprintf("pgbackrest.settings: %q is not allowed. "+
+		if _, fixed := isolationSettings[name]; fixed || strings.HasPrefix(name, "include") {
+			errs = append(errs, fmt.Sprintf("pgbackrest.settings: %q is not allowed. "+
 				"It could override the settings that isolate the restore test from production", name))
 		} else if !settingName.MatchString(name) {
-			faults = append(faults, fmt.Sprintf("pgbackrest.settings: %q is not allowed. "+
+			errs = append(errs, fmt.Sprintf("pgbackrest.settings: %q is not allowed. "+
 				"Use the lowercase name of a PostgreSQL setting", name))
 		}
 	}
-	return faults
+	return errs
 }
 
-// Backup takes a full backup. A hole in the chain before it is a finding and no failure: the new backup is the cure.
+// Backup takes a full backup. It fails if no new backup appears, or if the backup has corrupt
+// pages. A gap in the WAL archive since the previous backup is reported as a finding and is not a
+// failure, because the new backup fixes it.
 func (c *Config) Backup(ctx context.Context, _ api.Task) (out api.TaskOutcome, err error) {
-	// It ends a segment and waits until that is archived: what is missing before it will not come.
-	if _, err := c.pgbackrest(ctx, "check"); err != nil {
+	// `pgbackrest check` switches to a new WAL segment and waits until the old one is archived. An
+	// earlier segment that is still missing afterward will never arrive.
+	if _, err := c.runPgBackRest(ctx, "check"); err != nil {
 		return out, err
 	}
 	var note, oldLabel string
-	if old, err := c.latest(ctx); err == nil {
+	if old, err := c.fetchLatestBackup(ctx); err == nil {
 		oldLabel = old.Label
-		// Before the backup, which may expire the old one. Whatever is wrong with that must not stand in the way of a new one.
-		chain, _, err := c.chain(ctx, old)
+		// The archive is checked first, because the new backup may expire the old one. A problem
+		// with the old backup must not prevent the new one.
+		chain, _, err := c.checkWALChain(ctx, old)
 		if err != nil {
-			chain = api.TaskFinding{Rule: ruleChain, Verdict: api.VerdictNo, Text: "the WAL archive could not be checked for gaps: " + err.Error()}
+			chain = api.TaskFinding{
+				Rule:    ruleChain,
+				Verdict: api.VerdictNo,
+				Text:    "the WAL archive could not be checked for gaps: " + err.Error(),
+			}
 		}
-		if out.Findings = append(out.Findings, chain); chain.Verdict == api.VerdictNo {
+		out.Findings = append(out.Findings, chain)
+		if chain.Verdict == api.VerdictNo {
 			note = ". Before this backup, " + chain.Text
 		}
 	}
 	began := time.Now()
-	if _, err := c.pgbackrest(ctx, "backup", c.repo(), "--type=full", "--start-fast"); err != nil {
+	if _, err := c.runPgBackRest(ctx, "backup", c.repoFlag(), "--type=full", "--start-fast"); err != nil {
 		return out, err
 	}
-	b, err := c.latest(ctx)
+	latest, err := c.fetchLatestBackup(ctx)
 	if err != nil {
 		return out, err
 	}
-	if b.Label == oldLabel {
+	if latest.Label == oldLabel {
 		return out, fmt.Errorf("no backup was taken. pgbackrest exited with 0, but the newest backup is still %s. "+
-			"Check the log of pgBackRest, and any wrapper script around it", b.Label)
+			"Check the log of pgBackRest, and any wrapper script around it", latest.Label)
 	}
-	if b.Error {
+	if latest.Error {
 		return out, fmt.Errorf("the full backup %s was taken, but the database has corrupt pages. "+
-			"To list the files, run `pgbackrest info --stanza=%s --set=%[1]s`", b.Label, c.Stanza)
+			"To list the files, run `pgbackrest info --stanza=%s --set=%[1]s`", latest.Label, c.Stanza)
 	}
 	took := time.Since(began)
-	out.Text = fmt.Sprintf("took the full backup %s (%s) in %s%s", b.Label, size(b.Info.Size), textutil.FormatAge(took), note)
+	out.Text = fmt.Sprintf("took the full backup %s (%s) in %s%s",
+		latest.Label, formatSize(latest.Info.Size), textutil.FormatAge(took), note)
 	out.Findings = append(out.Findings, api.TaskFinding{
-		Rule: "backup.taken", Verdict: api.VerdictYes, Text: b.Label + " is a full backup",
-		Inputs: fmt.Sprintf("bytes=%d stored=%d seconds=%.1f", b.Info.Size, b.Info.Repository.Delta, took.Seconds()),
+		Rule: "backup.taken", Verdict: api.VerdictYes, Text: latest.Label + " is a full backup",
+		Inputs: fmt.Sprintf("bytes=%d stored=%d seconds=%.1f",
+			latest.Info.Size, latest.Info.Repository.Delta, took.Seconds()),
 	})
 	return out, nil
 }
 
-// backup is one of `pgbackrest info --output=json`.
+// backup is one backup in the output of `pgbackrest info --output=json`.
 type backup struct {
-	Label    string
-	Error    bool                         // a page had a wrong checksum; the exit code does not tell
-	Archive  struct{ Start, Stop string } // segments
+	Label string
+	// Error means that a page had a wrong checksum. The exit code of pgBackRest does not show this.
+	Error    bool
+	Archive  struct{ Start, Stop string } // Archive names the first and the last WAL segment.
 	LSN      struct{ Start, Stop string }
 	Database struct{ ID int }
 	Info     struct {
@@ -117,11 +141,12 @@ type backup struct {
 	}
 	Timestamp struct{ Stop int64 }
 
-	version string // of PostgreSQL
+	version string // version is the PostgreSQL version.
 }
 
-func (c *Config) latest(ctx context.Context) (*backup, error) {
-	raw, err := c.pgbackrest(ctx, "info", c.repo(), "--output=json")
+// fetchLatestBackup returns the newest backup of the stanza, or an error if there is none.
+func (c *Config) fetchLatestBackup(ctx context.Context) (*backup, error) {
+	raw, err := c.runPgBackRest(ctx, "info", c.repoFlag(), "--output=json")
 	if err != nil {
 		return nil, err
 	}
@@ -138,7 +163,8 @@ func (c *Config) latest(ctx context.Context) (*backup, error) {
 	}
 	s := stanzas[0]
 	if len(s.Backup) == 0 {
-		return nil, fmt.Errorf("the stanza %s has no backup (%s). Take a backup first", c.Stanza, textutil.TruncateDetail(s.Status.Message))
+		return nil, fmt.Errorf("the stanza %s has no backup (%s). Take a backup first",
+			c.Stanza, textutil.TruncateDetail(s.Status.Message))
 	}
 	b := s.Backup[len(s.Backup)-1]
 	for _, db := range s.DB {
@@ -149,19 +175,20 @@ func (c *Config) latest(ctx context.Context) (*backup, error) {
 	return b, nil
 }
 
-// LatestBackup returns the last backup of any type, and when it ended.
+// LatestBackup returns the label and the end time of the newest backup of any type.
 func (c *Config) LatestBackup(ctx context.Context) (label string, ended time.Time, err error) {
-	b, err := c.latest(ctx)
+	b, err := c.fetchLatestBackup(ctx)
 	if err != nil {
 		return "", ended, err
 	}
 	return b.Label, time.Unix(b.Timestamp.Stop, 0), nil
 }
 
-func (c *Config) repo() string { return fmt.Sprint("--repo=", c.Repo) }
+func (c *Config) repoFlag() string { return fmt.Sprint("--repo=", c.Repo) }
 
-// common is how each call of pgBackRest begins. Its errors go to standard error, whatever its configuration says.
-func (c *Config) common() []string {
+// baseCommand returns the program name and the options that every call of pgBackRest starts with.
+// They send errors to standard error, regardless of pgBackRest's configuration.
+func (c *Config) baseCommand() []string {
 	argv := []string{"pgbackrest", "--stanza=" + c.Stanza, "--log-level-console=off", "--log-level-stderr=error"}
 	if c.ConfigFile != "" {
 		argv = append(argv, "--config="+c.ConfigFile)
@@ -169,22 +196,29 @@ func (c *Config) common() []string {
 	return argv
 }
 
-func (c *Config) pgbackrest(ctx context.Context, command string, args ...string) (string, error) {
-	out, err := c.run(ctx, slices.Concat(c.common(), []string{command}, args)...)
+// runPgBackRest runs a pgBackRest command as the configured user and returns its standard output.
+func (c *Config) runPgBackRest(ctx context.Context, command string, args ...string) (string, error) {
+	out, err := c.runAsUser(ctx, slices.Concat(c.baseCommand(), []string{command}, args)...)
 	if err != nil {
 		err = fmt.Errorf("%s: %w", command, err)
 	}
 	return out, err
 }
 
-// run runs a program as the user. runuser would put it into a session of its own, out of reach of the kill at the time limit.
-func (c *Config) run(ctx context.Context, argv ...string) (string, error) {
-	return c.runIn(ctx, nil, argv...)
+// runAsUser runs a program and returns its standard output. If the agent is root, the program runs
+// as the configured user.
+func (c *Config) runAsUser(ctx context.Context, argv ...string) (string, error) {
+	return c.runAsUserWithWrapper(ctx, nil, argv...)
 }
 
-// runIn is run inside another command, which has the agent's rights.
-func (c *Config) runIn(ctx context.Context, outer []string, argv ...string) (string, error) {
-	name, env := filepath.Base(argv[0]), []string{"env", "--chdir=/"}
+// runAsUserWithWrapper is like runAsUser, but starts the program through a wrapper command, which
+// keeps the agent's privileges. The PGBACKREST_* variables are removed from the environment.
+//
+// The user is switched with setpriv. runuser would start a new session, where the kill at the
+// step's timeout could not reach the program.
+func (c *Config) runAsUserWithWrapper(ctx context.Context, wrapper []string, argv ...string) (string, error) {
+	name := filepath.Base(argv[0])
+	env := []string{"env", "--chdir=/"}
 	for _, v := range os.Environ() {
 		if key, _, _ := strings.Cut(v, "="); strings.HasPrefix(key, "PGBACKREST_") {
 			env = append(env, "--unset="+key)
@@ -192,20 +226,22 @@ func (c *Config) runIn(ctx context.Context, outer []string, argv ...string) (str
 	}
 	argv = append(env, argv...)
 	if os.Geteuid() == 0 {
-		u, err := c.account()
+		u, err := c.lookUpUser()
 		if err != nil {
 			return "", err
 		}
-		argv = append([]string{"setpriv", "--reuid=" + u.Uid, "--regid=" + u.Gid, "--init-groups", "--reset-env"}, argv...)
+		argv = append([]string{"setpriv", "--reuid=" + u.Uid, "--regid=" + u.Gid, "--init-groups", "--reset-env"},
+			argv...)
 	}
-	out, err := hook.Output(ctx, slices.Concat(outer, argv)...)
+	out, err := hook.Output(ctx, slices.Concat(wrapper, argv)...)
 	if err != nil {
 		err = fmt.Errorf("%s failed: %w", name, err)
 	}
 	return out, err
 }
 
-func size(bytes int64) string {
+// formatSize formats a number of bytes in MiB, or in GiB from 10 GiB upward.
+func formatSize(bytes int64) string {
 	if bytes >= 10<<30 {
 		return fmt.Sprintf("%.1f GiB", float64(bytes)/(1<<30))
 	}

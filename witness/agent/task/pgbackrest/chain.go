@@ -16,19 +16,22 @@ import (
 const ruleChain = "backup.chain"
 
 var (
-	segmentFile = regexp.MustCompile(`^([0-9A-F]{24})-[0-9a-f]{40}`) // neither .partial nor .backup
+	// segmentFile matches complete WAL segments, but no .partial or .backup files.
+	segmentFile = regexp.MustCompile(`^([0-9A-F]{24})-[0-9a-f]{40}`)
 	historyFile = regexp.MustCompile(`^[0-9A-F]{8}\.history$`)
 )
 
-// archive is the names in the archive that a backup belongs to, sorted.
+// archive lists the sorted names of the WAL segments and timeline history files in one directory of
+// the WAL archive.
 type archive struct {
 	dir                 string
 	segments, histories []string
 }
 
-func (c *Config) archive(ctx context.Context, b *backup) (archive, error) {
+// listArchive lists the WAL archive of the database to which the backup belongs.
+func (c *Config) listArchive(ctx context.Context, b *backup) (archive, error) {
 	a := archive{dir: fmt.Sprintf("archive/%s/%s-%d", c.Stanza, b.version, b.Database.ID)}
-	out, err := c.pgbackrest(ctx, "repo-ls", c.repo(), "--recurse", a.dir)
+	out, err := c.runPgBackRest(ctx, "repo-ls", c.repoFlag(), "--recurse", a.dir)
 	for file := range strings.FieldsSeq(out) {
 		if m := segmentFile.FindStringSubmatch(path.Base(file)); m != nil {
 			a.segments = append(a.segments, m[1])
@@ -41,110 +44,141 @@ func (c *Config) archive(ctx context.Context, b *backup) (archive, error) {
 	return a, err
 }
 
-// chain says whether the archive has each segment from a backup on, up to the last of the newest timeline, which it names.
-func (c *Config) chain(ctx context.Context, b *backup) (f api.TaskFinding, last string, err error) {
-	a, err := c.archive(ctx, b)
+// checkWALChain checks that the archive has every WAL segment from the start of the backup to the
+// end of the newest timeline. It returns the result as a finding, and the name of the last required
+// segment. A gap is reported in the finding, not as an error.
+func (c *Config) checkWALChain(
+	ctx context.Context, b *backup,
+) (finding api.TaskFinding, lastSegment string, err error) {
+	a, err := c.listArchive(ctx, b)
 	history := ""
 	if err == nil && len(a.histories) > 0 {
-		history, err = c.pgbackrest(ctx, "repo-get", c.repo(), a.dir+"/"+a.histories[len(a.histories)-1])
+		history, err = c.runPgBackRest(ctx, "repo-get", c.repoFlag(), a.dir+"/"+a.histories[len(a.histories)-1])
 	}
 	if err != nil {
-		return f, "", err
+		return finding, "", err
 	}
-	needed, err := a.needed(b, history)
+	needed, err := a.requiredSegments(b, history)
 	if err != nil {
-		return f, "", err
+		return finding, "", err
 	}
-	all, last := len(needed), needed[len(needed)-1]
-	missing := slices.DeleteFunc(needed, func(name string) bool { _, has := slices.BinarySearch(a.segments, name); return has })
-	f = api.TaskFinding{
-		Rule: ruleChain, Inputs: fmt.Sprintf("backup=%s segments=%d missing=%d", b.Label, all, len(missing)), Verdict: api.VerdictYes,
-		Text: fmt.Sprintf("the WAL archive has all %s since the backup %s", textutil.FormatCount(all, "segment"), b.Label),
+	total := len(needed)
+	lastSegment = needed[len(needed)-1]
+	missing := slices.DeleteFunc(needed, func(name string) bool {
+		_, has := slices.BinarySearch(a.segments, name)
+		return has
+	})
+	finding = api.TaskFinding{
+		Rule:    ruleChain,
+		Inputs:  fmt.Sprintf("backup=%s segments=%d missing=%d", b.Label, total, len(missing)),
+		Verdict: api.VerdictYes,
+		Text: fmt.Sprintf("the WAL archive has all %s since the backup %s",
+			textutil.FormatCount(total, "segment"), b.Label),
 	}
 	if len(missing) > 0 {
-		f.Verdict = api.VerdictNo
-		f.Text = fmt.Sprintf("the WAL archive has a gap. %s after the backup %s %s missing (%s). "+
+		finding.Verdict = api.VerdictNo
+		count := textutil.FormatCount(len(missing), "segment")
+		examples := textutil.JoinFirst(missing, 3)
+		finding.Text = fmt.Sprintf("the WAL archive has a gap. %s after the backup %s %s missing (%s). "+
 			"A restore of that backup stops at the gap without an error",
-			textutil.FormatCount(len(missing), "segment"), b.Label, textutil.IsOrAre(len(missing)), textutil.JoinFirst(missing, 3))
+			count, b.Label, textutil.IsOrAre(len(missing)), examples)
 	}
-	return f, last, nil
+	return finding, lastSegment, nil
 }
 
-// needed returns the segments that a recovery reads, by the history file of the newest timeline.
-func (a archive) needed(b *backup, history string) (names []string, err error) {
-	bytes := b.segmentBytes()
-	if bytes == 0 {
-		return nil, errors.New("`pgbackrest info` does not report where the backup starts. pgBackRest 2.38 or later is required")
+// requiredSegments returns the names of the WAL segments that a recovery from the backup reads, in
+// order. history is the content of the newest timeline's history file. It returns an error if that
+// timeline does not descend from the backup.
+func (a archive) requiredSegments(b *backup, history string) (names []string, err error) {
+	segmentSize := b.segmentBytes()
+	if segmentSize == 0 {
+		return nil, errors.New("`pgbackrest info` does not report where the backup starts. " +
+			"pgBackRest 2.38 or later is required")
 	}
-	number := func(name string) (timeline, n uint64) {
+	parseName := func(name string) (timeline, number uint64) {
 		var high, low uint64
 		_, _ = fmt.Sscanf(name, "%8X%8X%8X", &timeline, &high, &low)
-		return timeline, high*(1<<32/bytes) + low
+		return timeline, high*(1<<32/segmentSize) + low
 	}
-	first, n := number(b.Archive.Start)
-	newest, descends := first, true
+	backupTimeline, next := parseName(b.Archive.Start)
+	newest := backupTimeline
+	descends := true
 	if len(a.histories) > 0 {
-		newest, _ = number(a.histories[len(a.histories)-1][:8])
-		descends = newest == first
+		newest, _ = parseName(a.histories[len(a.histories)-1][:8])
+		descends = newest == backupTimeline
 	}
-	for line := range strings.Lines(history) { // parent, the place at which it was left, a reason
+	// Each line has an ancestor timeline, the LSN at which its child forked off, and a reason.
+	for line := range strings.Lines(history) {
 		var timeline uint64
-		var end string
-		if _, err := fmt.Sscan(line, &timeline, &end); err != nil || timeline < first {
+		var forkLSN string
+		if _, err := fmt.Sscan(line, &timeline, &forkLSN); err != nil || timeline < backupTimeline {
 			continue
 		}
-		descends = descends || timeline == first && lsn(end) >= lsn(b.LSN.Stop)
-		// The segment that has the fork is read from the child, which begins with a copy of it.
-		for ; n < lsn(end)/bytes; n++ {
-			names = append(names, segment(timeline, n, bytes))
+		if timeline == backupTimeline && parseLSN(forkLSN) >= parseLSN(b.LSN.Stop) {
+			descends = true
+		}
+		// The segment that contains the fork is read from the child timeline, which starts with a
+		// copy of that segment.
+		for ; next < parseLSN(forkLSN)/segmentSize; next++ {
+			names = append(names, segmentName(timeline, next, segmentSize))
 		}
 	}
-	if !descends && newest > first {
-		return nil, fmt.Errorf("the latest backup is on an abandoned timeline. PostgreSQL has moved on to timeline %d, which "+
+	if !descends && newest > backupTimeline {
+		return nil, fmt.Errorf("the latest backup is on an abandoned timeline. "+
+			"PostgreSQL has moved on to timeline %d, which "+
 			"does not descend from the backup %s. A restore of that backup cannot reach the current data. "+
 			"Take a new backup", newest, b.Label)
 	}
-	newest = max(newest, first)
-	_, last := number(b.Archive.Stop)
+	newest = max(newest, backupTimeline)
+	_, last := parseName(b.Archive.Stop)
 	for _, name := range a.segments {
-		if timeline, at := number(name); timeline == newest {
-			last = max(last, at)
+		if timeline, number := parseName(name); timeline == newest {
+			last = max(last, number)
 		}
 	}
-	for ; n <= last; n++ {
-		names = append(names, segment(newest, n, bytes))
+	for ; next <= last; next++ {
+		names = append(names, segmentName(newest, next, segmentSize))
 	}
 	return names, nil
 }
 
-// segmentBytes returns the size of a segment, or 0.
-func (b *backup) segmentBytes() (bytes uint64) {
-	start := lsn(b.LSN.Start)
-	// The size of a segment is told nowhere, but only one fits the names of the backup's first and last.
+// segmentBytes returns the size of a WAL segment in bytes, or 0 if it cannot be determined.
+// pgBackRest does not report the size, but only one size maps the backup's start and stop LSNs to
+// the names of its first and last segments.
+func (b *backup) segmentBytes() uint64 {
+	firstByte := parseLSN(b.LSN.Start)
+	lastByte := parseLSN(b.LSN.Stop) - 1
 	for _, shift := range []int{24, 20, 21, 22, 23, 25, 26, 27, 28, 29, 30} {
-		if s := uint64(1) << shift; bytes == 0 && strings.HasSuffix(b.Archive.Start, segment(0, start/s, s)[8:]) && strings.HasSuffix(b.Archive.Stop, segment(0, (lsn(b.LSN.Stop)-1)/s, s)[8:]) {
-			bytes = s
+		size := uint64(1) << shift
+		// The first eight characters of a name are the timeline, which is not compared.
+		firstMatches := strings.HasSuffix(b.Archive.Start, segmentName(0, firstByte/size, size)[8:])
+		lastMatches := strings.HasSuffix(b.Archive.Stop, segmentName(0, lastByte/size, size)[8:])
+		if firstMatches && lastMatches {
+			return size
 		}
 	}
-	return bytes
+	return 0
 }
 
-// fork returns the last segment that a timeline has anything of from its parent, by its history file.
-func (b *backup) fork(history string) string {
+// lastParentSegment returns the name of the last WAL segment from which a timeline inherited data
+// from its parent. history is the content of that timeline's history file, whose last line names
+// the parent and the LSN of the fork.
+func (b *backup) lastParentSegment(history string) string {
 	var timeline uint64
 	var end string
 	for line := range strings.Lines(history) {
 		_, _ = fmt.Sscan(line, &timeline, &end)
 	}
-	return segment(timeline, (max(lsn(end), 1)-1)/b.segmentBytes(), b.segmentBytes())
+	return segmentName(timeline, (max(parseLSN(end), 1)-1)/b.segmentBytes(), b.segmentBytes())
 }
 
-// segment is PostgreSQL's XLogFileName.
-func segment(timeline, n, bytes uint64) string {
-	return fmt.Sprintf("%08X%08X%08X", timeline, n/(1<<32/bytes), n%(1<<32/bytes))
+// segmentName returns the file name of a WAL segment, like XLogFileName in PostgreSQL.
+func segmentName(timeline, number, segmentSize uint64) string {
+	return fmt.Sprintf("%08X%08X%08X", timeline, number/(1<<32/segmentSize), number%(1<<32/segmentSize))
 }
 
-func lsn(text string) uint64 {
+// parseLSN converts a log sequence number such as "0/FE000028" to a byte position in the WAL.
+func parseLSN(text string) uint64 {
 	var high, low uint64
 	_, _ = fmt.Sscanf(text, "%X/%X", &high, &low)
 	return high<<32 | low
