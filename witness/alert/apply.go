@@ -10,24 +10,27 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// Revision is the leader's word on an alert: it raises, changes or ends one.
+// Revision is the command with which the Raft leader raises, updates or resolves an alert.
 type Revision struct {
-	ID      uint64 `json:"id,omitempty"`      // 0 raises one
-	Version uint64 `json:"version,omitempty"` // that the leader has looked at
+	ID uint64 `json:"id,omitempty"` // ID identifies the alert to update. Zero raises a new alert.
+	// Version is the version of the alert on which the leader based this revision.
+	Version uint64 `json:"version,omitempty"`
 	Assessment
-	NotificationType string   `json:"why,omitempty"` // of a new notice; "" = none
-	Receivers        []string `json:"to,omitempty"`  // receivers to which the newest notice is owed from now on
+	// NotificationType is the type of the new notification, or "" if the revision creates none.
+	NotificationType string `json:"why,omitempty"`
+	// Receivers names the receivers that must get the alert's latest notification from now on.
+	Receivers []string `json:"to,omitempty"`
 }
 
-// Delivered says that a receiver has taken a notice.
+// Delivered is the command that records that a receiver has accepted a notification.
 type Delivered struct {
 	Alert        uint64 `json:"alert"`
 	Notification int    `json:"notice"`
 	Receiver     string `json:"receiver"`
-	Via          string `json:"via"` // the witness that sent it
+	Via          string `json:"via"` // Via is the witness that sent the notification.
 }
 
-// Acknowledge says that a person sees to an alert, or has.
+// Acknowledge is the command that records that an operator is handling an alert, or has handled it.
 type Acknowledge struct {
 	Alert uint64            `json:"alert"`
 	Who   entry.Attribution `json:"who"`
@@ -42,81 +45,96 @@ func (c Acknowledge) Requester() (by string, what message.Message) {
 	return c.Who.By, message.New("command.acknowledge", "alert", c.Alert)
 }
 
-// Tx is one entry while it is applied to the board.
+// Tx is the context in which one Raft log entry is applied to the alert state.
 type Tx struct {
 	*entry.Tx
 	Alerts *State
 	Drills DrillHooks
 }
 
-// DrillHooks is what a test alert causes in the drill that it belongs to, in the same entry. Neither fails.
+// DrillHooks reports the progress of a test alert to the drill that raised it, within the same Raft
+// log entry. Neither method can fail.
 type DrillHooks interface {
-	RecordTestAlertDelivery(execution uint64, receiver, via string) // via is "" for one that has not taken it
+	// RecordTestAlertDelivery records that the witness via delivered the test alert to a receiver.
+	// An empty via means that the receiver has not accepted the alert.
+	RecordTestAlertDelivery(execution uint64, receiver, via string)
+	// AcknowledgeTestAlert records who acknowledged the test alert.
 	AcknowledgeTestAlert(execution uint64, who entry.Attribution)
 }
 
-// Commands are those of this room.
+// Commands lists the handlers for the commands of this package.
 var Commands = []entry.Handler[Tx]{
-	entry.NewHandler(Tx.revise),
-	entry.NewHandler(Tx.delivered),
-	entry.NewHandler(Tx.acknowledge),
+	entry.NewHandler(Tx.applyRevision),
+	entry.NewHandler(Tx.applyDelivered),
+	entry.NewHandler(Tx.applyAcknowledge),
 }
 
-// Timestamp is when something is done to a board.
+// Timestamp is the time at which a change is applied to a [State].
 type Timestamp struct {
-	Index   uint64 // rises with each; never 0
-	Wall    int64  // Unix milliseconds
+	Index uint64 // Index increases with every change, and is never 0.
+	Wall  int64  // Wall is the wall time in Unix milliseconds.
+	// Elapsed is the time on a monotonic clock, such as that of the Raft log.
 	Elapsed entry.Time
 }
 
-func (tx Tx) revise(c Revision) {
+// applyRevision applies a revision, and emits an event if the revision creates a notification.
+func (tx Tx) applyRevision(c Revision) {
 	a, err := tx.Alerts.ApplyRevision(c, Timestamp{tx.Entry.Index, tx.State.Wall, tx.State.Elapsed()})
-	if tx.Err = err; err != nil || c.NotificationType == "" {
+	tx.Err = err
+	if err != nil || c.NotificationType == "" {
 		return
 	}
 	if !a.IsOpen() {
-		open := time.Duration(a.ResolvedAt-a.Since) * time.Millisecond
-		tx.say(a, c.NotificationType, entry.SeverityInfo, message.New("alert.closed",
-			"alert", a.ID, "root", a.RootCause, "change", c.NotificationType, "open_seconds", open))
+		openFor := time.Duration(a.ResolvedAt-a.Since) * time.Millisecond
+		tx.emitEvent(a, c.NotificationType, entry.SeverityInfo, message.New("alert.closed",
+			"alert", a.ID, "root", a.RootCause, "change", c.NotificationType, "open_seconds", openFor))
 		return
 	}
-	level := entry.SeverityWarn
+	eventSeverity := entry.SeverityWarn
 	if a.Severity == Info {
-		level = entry.SeverityInfo
+		eventSeverity = entry.SeverityInfo
 	}
-	lead := a.WorstCondition()
-	tx.say(a, c.NotificationType, level, message.New("alert.changed",
+	worst := a.WorstCondition()
+	tx.emitEvent(a, c.NotificationType, eventSeverity, message.New("alert.changed",
 		"alert", a.ID, "root", a.RootCause, "change", c.NotificationType, "severity", a.Severity,
-		"subject", lead.unnamedSubject(), "text", lead.Text))
+		"subject", worst.unnamedSubject(), "text", worst.Text))
 }
 
-func (tx Tx) delivered(c Delivered) {
+// applyDelivered records a delivery and emits an event. The delivery of an open test alert is also
+// reported to its drill.
+func (tx Tx) applyDelivered(c Delivered) {
 	a, err := tx.Alerts.RecordDelivery(c, tx.State.Wall)
-	if tx.Err = err; err != nil {
+	tx.Err = err
+	if err != nil {
 		return
 	}
-	tx.say(a, "delivered", entry.SeverityInfo, message.New("alert.delivered",
+	tx.emitEvent(a, "delivered", entry.SeverityInfo, message.New("alert.delivered",
 		"alert", a.ID, "root", a.RootCause, "notice", c.Notification, "receiver", c.Receiver,
 		"witness", textutil.TruncateName(c.Via)))
-	if execution, ok := a.drill(); ok && a.IsOpen() {
+	if execution, ok := a.drillExecution(); ok && a.IsOpen() {
 		tx.Drills.RecordTestAlertDelivery(execution, c.Receiver, textutil.TruncateName(c.Via))
 	}
 }
 
-func (tx Tx) acknowledge(c Acknowledge) {
+// applyAcknowledge marks an alert as acknowledged and emits an event. For a test alert, it also
+// tells the drill which receivers never accepted the alert, and who acknowledged it.
+func (tx Tx) applyAcknowledge(c Acknowledge) {
 	old := tx.Alerts.Alert(c.Alert)
 	switch {
 	case old == nil:
-		tx.Err = entry.Errorf(entry.CodeNotFound, "alert %d does not exist. Run `witnessctl alert list` to see the open alerts", c.Alert)
-	case old.IsAcknowledged(): // the first has it
+		tx.Err = entry.Errorf(entry.CodeNotFound,
+			"alert %d does not exist. Run `witnessctl alert list` to see the open alerts", c.Alert)
+	case old.IsAcknowledged():
+		// The first acknowledgment stays in effect.
 	default:
 		a := *old
-		a.Version, a.Ack = tx.Entry.Index, &Ack{Who: c.Who.Truncated(), Wall: tx.State.Wall, Notification: a.Notification}
-		tx.Alerts.put(&a)
-		tx.say(&a, "acknowledged", entry.SeverityInfo, message.New("alert.acknowledged",
+		a.Version = tx.Entry.Index
+		a.Ack = &Ack{Who: c.Who.Truncated(), Wall: tx.State.Wall, Notification: a.Notification}
+		tx.Alerts.putAlert(&a)
+		tx.emitEvent(&a, "acknowledged", entry.SeverityInfo, message.New("alert.acknowledged",
 			"alert", a.ID, "root", a.RootCause, "by", a.Ack.Who.String(),
 			"after_seconds", time.Duration(a.Ack.Wall-a.RaisedAt)*time.Millisecond, "reason", a.Ack.Who.Reason))
-		if execution, ok := a.drill(); ok {
+		if execution, ok := a.drillExecution(); ok {
 			for _, d := range a.Deliveries {
 				if d.LastDelivered == 0 {
 					tx.Drills.RecordTestAlertDelivery(execution, d.Receiver, "")
@@ -127,69 +145,119 @@ func (tx Tx) acknowledge(c Acknowledge) {
 	}
 }
 
-// say records an event. It names a cluster only if the alert is about nothing else: readers of one see no other.
-func (tx Tx) say(a *Alert, what, level string, text message.Message) {
-	ev := entry.Event{Kind: "alert-" + what, Severity: level, Message: text}
+// emitEvent emits an event of the kind "alert-" + action. The event names a cluster only if the
+// alert concerns nothing else, so that a user who may read one cluster learns nothing about others.
+func (tx Tx) emitEvent(a *Alert, action, severity string, text message.Message) {
+	ev := entry.Event{Kind: "alert-" + action, Severity: severity, Message: text}
 	if len(a.Scope()) == 1 {
 		ev.Cluster = a.Clusters[0]
 	}
 	tx.Emit(ev)
 }
 
-// ApplyRevision applies c, and returns the alert as it is then. It refuses what was concluded from another version.
+// isWellFormed reports whether a revision is within the size limits and has a known severity and
+// notification type. isNew says that no alert is open for its root cause: exactly in that case, the
+// revision must raise one.
+func (c Revision) isWellFormed(isNew bool) bool {
+	if len(c.Conditions) == 0 || len(c.Conditions) > maxListedConditions {
+		return false
+	}
+	if severityIndex(c.Severity) < 0 || len(c.Receivers) > maxReceivers {
+		return false
+	}
+	switch c.NotificationType {
+	case NotificationRaised:
+		return isNew
+	case "", NotificationWorsened, NotificationEscalated, NotificationFlapping, NotificationReminder,
+		NotificationResolved:
+		return !isNew
+	}
+	return false
+}
+
+// ApplyRevision raises, updates or resolves the alert for the root cause of c, and returns the
+// resulting alert.
+//
+// It returns a conflict error if c is based on another version of the alert, so that an outdated
+// revision cannot overwrite a newer change. It returns an invalid error if c is malformed.
 func (b *State) ApplyRevision(c Revision, now Timestamp) (*Alert, *entry.Error) {
 	old, _ := b.open.Get(c.RootCause)
 	a := *cmp.Or(old, &Alert{})
 	switch {
 	case a.ID != c.ID || a.Version != c.Version:
-		return nil, entry.Errorf(entry.CodeConflict, "the Raft leader's update to an alert was ignored. The update is based on an outdated version "+
-			"of the alert")
-	case len(c.Conditions) == 0 || len(c.Conditions) > maxWorst || level(c.Severity) < 0 || len(c.Receivers) > maxReceivers || (old == nil) != (c.NotificationType == NotificationRaised),
-		!slices.Contains([]string{"", NotificationRaised, NotificationWorsened, NotificationEscalated, NotificationFlapping, NotificationReminder, NotificationResolved}, c.NotificationType):
+		return nil, entry.Errorf(entry.CodeConflict,
+			"the Raft leader's update to an alert was ignored. The update is based on an outdated version "+
+				"of the alert")
+	case !c.isWellFormed(old == nil):
 		return nil, entry.Errorf(entry.CodeInvalid, "the Raft leader's update to an alert is malformed and was ignored")
 	}
-	a.Assessment, a.Version = c.Assessment, now.Index
+	a.Assessment = c.Assessment
+	a.Version = now.Index
 	if c.NotificationType != "" {
-		a.Notification, a.NotificationType, a.LastNotifiedAt = a.Notification+1, c.NotificationType, now.Elapsed
+		a.Notification++
+		a.NotificationType = c.NotificationType
+		a.LastNotifiedAt = now.Elapsed
 	}
-	switch lead := a.WorstCondition(); c.NotificationType {
+	switch worst := a.WorstCondition(); c.NotificationType {
 	case NotificationRaised:
-		a.ID, a.RaisedAt = now.Index, now.Wall
+		a.ID = now.Index
+		a.RaisedAt = now.Wall
 		fallthrough
 	case NotificationWorsened, NotificationEscalated:
 		if old == nil || old.IsAcknowledged() {
 			a.AwaitingAckSince = now.Elapsed
 		}
-		stage := Stage{Kind: lead.Kind, Severity: lead.Severity, Cluster: lead.Cluster, Site: lead.Site, Tier: lead.Tier, Notification: a.Notification, Wall: now.Wall}
-		a.Stages, a.PhaseStartedAt = append(slices.Clone(a.Stages[:min(len(a.Stages), MaxStages-1)]), stage), now.Elapsed
+		stage := Stage{
+			Kind:         worst.Kind,
+			Severity:     worst.Severity,
+			Cluster:      worst.Cluster,
+			Site:         worst.Site,
+			Tier:         worst.Tier,
+			Notification: a.Notification,
+			Wall:         now.Wall,
+		}
+		// If the history is full, the new stage replaces the last one.
+		keptStages := a.Stages[:min(len(a.Stages), MaxStages-1)]
+		a.Stages = append(slices.Clone(keptStages), stage)
+		a.PhaseStartedAt = now.Elapsed
 	case NotificationResolved:
-		a.ResolvedAt, a.PhaseStartedAt, a.Subjects = now.Wall, now.Elapsed, nil
+		a.ResolvedAt = now.Wall
+		a.PhaseStartedAt = now.Elapsed
+		a.Subjects = nil
 	}
 	for _, receiver := range c.Receivers {
 		d := a.Delivery(receiver)
 		d.LastDue = a.Notification
 		a.setDelivery(d)
 	}
-	b.put(&a)
-	b.forget()
+	b.putAlert(&a)
+	b.evictResolvedAlerts()
 	return &a, nil
 }
 
-// RecordDelivery applies c at a wall time, and returns the alert as it is then.
+// RecordDelivery records that a receiver accepted a notification at the given wall time, in Unix
+// milliseconds, and returns the updated alert. It returns a conflict error if that notification is
+// not waiting for delivery to the receiver.
 func (b *State) RecordDelivery(c Delivered, wall int64) (*Alert, *entry.Error) {
 	a := *cmp.Or(b.Alert(c.Alert), &Alert{})
 	d := a.Delivery(c.Receiver)
 	if c.Notification <= d.LastDelivered || c.Notification > a.Notification || d.LastDue == 0 {
-		return nil, entry.Errorf(entry.CodeConflict, "cannot mark notification %d of alert %d as delivered to receiver %s. The notification is not "+
-			"waiting for delivery to that receiver", c.Notification, c.Alert, textutil.TruncateName(c.Receiver))
+		return nil, entry.Errorf(entry.CodeConflict,
+			"cannot mark notification %d of alert %d as delivered to receiver %s. The notification is not "+
+				"waiting for delivery to that receiver", c.Notification, c.Alert, textutil.TruncateName(c.Receiver))
 	}
 	d.FirstDelivered = cmp.Or(d.FirstDelivered, c.Notification)
-	d.LastDelivered, d.FirstDeliveredAt, d.LastDeliveredAt, d.Via = c.Notification, cmp.Or(d.FirstDeliveredAt, wall), wall, textutil.TruncateName(c.Via)
+	d.LastDelivered = c.Notification
+	d.FirstDeliveredAt = cmp.Or(d.FirstDeliveredAt, wall)
+	d.LastDeliveredAt = wall
+	d.Via = textutil.TruncateName(c.Via)
 	a.setDelivery(d)
-	b.put(&a)
+	b.putAlert(&a)
 	return &a, nil
 }
 
+// setDelivery adds or replaces the delivery record for the receiver of d. It copies the list first,
+// because older versions of the alert share it.
 func (a *Alert) setDelivery(d Delivery) {
 	a.Deliveries = slices.Clone(a.Deliveries)
 	if i := slices.IndexFunc(a.Deliveries, func(o Delivery) bool { return o.Receiver == d.Receiver }); i >= 0 {

@@ -11,38 +11,51 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-// The severities, as the rules of a Prometheus mixin name them.
+// These are the severities, named as in the alerting rules of a Prometheus mixin.
 const (
-	Info     = "info"     // to be seen; nobody is told who has not asked for it
-	Warning  = "warning"  // a ticket
-	Critical = "critical" // a page
+	Info     = "info"     // Info is only displayed, and sent only to receivers that ask for it.
+	Warning  = "warning"  // Warning calls for a ticket.
+	Critical = "critical" // Critical calls for paging an operator.
 )
 
-// Severities has them all, the mildest first.
+// Severities lists all severities, least severe first.
 var Severities = []string{Info, Warning, Critical}
 
-func level(severity string) int { return slices.Index(Severities, severity) }
+// severityIndex returns the position of a severity in [Severities], or -1 if it is unknown. A
+// higher index is more severe.
+func severityIndex(severity string) int { return slices.Index(Severities, severity) }
 
-// Kind is a row of the table of conditions.
+// Kind describes one type of condition, including its runbook. [Kinds] lists all kinds.
 type Kind struct {
-	ID           string        `json:"id"`                     // stable: it is in labels, in rules of the configuration and in the log
-	Topic        string        `json:"topic,omitempty"`        // kinds of one topic are states of one thing, and follow each other within one alert; default ID
-	Severity     string        `json:"severity"`               // unless a [SeverityRule] says otherwise
-	Weight       int           `json:"weight,omitempty"`       // 0, [Notable] or [Outage]. A higher weight is notified again.
-	NotifyAfter  time.Duration `json:"notify_after,omitempty"` // that it has to last before anybody is told
-	Escalates    bool          `json:"escalates,omitempty"`    // something is unprotected: it gets more severe while nobody acknowledges it
-	SkipResolved bool          `json:"once,omitempty"`         // Operators are not notified when this condition resolves.
-	Title        string        `json:"title"`                  // what is wrong, in a few words without names
-	IfIgnored    string        `json:"if_ignored"`             // what will happen if nobody does anything
+	// ID must stay stable, because it appears in labels, configuration rules and the Raft log.
+	ID string `json:"id"`
+	// Topic groups kinds that are states of the same thing, and that therefore follow each other
+	// within one alert. The default is the ID.
+	Topic    string `json:"topic,omitempty"`
+	Severity string `json:"severity"` // Severity applies unless a [SeverityRule] overrides it.
+	// Weight is 0, [WeightNotable] or [WeightOutage]. Receivers are notified again when the weight
+	// increases.
+	Weight int `json:"weight,omitempty"`
+	// NotifyAfter is how long a condition must last before any receiver is notified.
+	NotifyAfter time.Duration `json:"notify_after,omitempty"`
+	// Escalates means that the condition leaves something unprotected, so its severity is raised if
+	// no operator acknowledges it.
+	Escalates bool `json:"escalates,omitempty"`
+	// SkipResolved means that operators are not notified when the condition resolves.
+	SkipResolved bool `json:"once,omitempty"`
+	// Title describes the problem in a few words, without naming the affected object.
+	Title     string `json:"title"`
+	IfIgnored string `json:"if_ignored"` // IfIgnored describes what happens if no action is taken.
 
-	// The rest of its runbook.
-	Impact       string `json:"impact"`        // This describes the impact in full sentences.
-	LikelyCauses string `json:"likely_causes"` // This is shown after "Likely causes:".
-	Clears       string `json:"clears"`        // This completes the sentence "The condition clears".
-	Steps        string `json:"steps"`         // Each line is one step.
+	// The remaining fields appear in the runbook.
+	Impact       string `json:"impact"`        // Impact describes the impact in full sentences.
+	LikelyCauses string `json:"likely_causes"` // LikelyCauses is shown after "Likely causes:".
+	Clears       string `json:"clears"`        // Clears completes the sentence "The condition clears".
+	Steps        string `json:"steps"`         // Steps lists what an operator should do, one step per line.
 }
 
-// Runbook returns all that a person has to know of the kind, as text that is Markdown too.
+// Runbook returns the operator's instructions for the kind, as plain text that is also valid
+// Markdown.
 func (k *Kind) Runbook() string {
 	notified := "Receivers are notified immediately."
 	switch {
@@ -57,20 +70,22 @@ func (k *Kind) Runbook() string {
 		notified += " The severity is raised if the alert stays unacknowledged for `alerts.escalate_after` " +
 			"(1 hour by default)."
 	}
-	var b strings.Builder
-	fmt.Fprintf(&b, "## %s\n%s%s.\n\n", k.ID, strings.ToUpper(k.Title[:1]), k.Title[1:])
-	fmt.Fprintf(&b, "- Impact: %s\n- Likely causes: %s\n- If no action is taken: %s.\n", k.Impact, k.LikelyCauses, k.IfIgnored)
-	fmt.Fprintf(&b, "- Default severity: %s. %s\n- The condition clears %s.\n\nSteps:\n\n", k.Severity, notified, k.Clears)
+	var text strings.Builder
+	fmt.Fprintf(&text, "## %s\n%s%s.\n\n", k.ID, strings.ToUpper(k.Title[:1]), k.Title[1:])
+	fmt.Fprintf(&text, "- Impact: %s\n- Likely causes: %s\n- If no action is taken: %s.\n",
+		k.Impact, k.LikelyCauses, k.IfIgnored)
+	fmt.Fprintf(&text, "- Default severity: %s. %s\n- The condition clears %s.\n\nSteps:\n\n",
+		k.Severity, notified, k.Clears)
 	for i, step := range strings.Split(k.Steps, "\n") {
-		fmt.Fprintf(&b, "%d. %s\n", i+1, step)
+		fmt.Fprintf(&text, "%d. %s\n", i+1, step)
 	}
-	return b.String()
+	return text.String()
 }
 
-// The weights of a kind.
+// These are the values of [Kind.Weight], which orders conditions of the same severity.
 const (
-	WeightNotable = 1 // the witnesses have acted
-	WeightOutage  = 2 // a service is down, and needs a person
+	WeightNotable = 1 // WeightNotable means that the witnesses have taken action.
+	WeightOutage  = 2 // WeightOutage means that a service is down and needs an operator.
 )
 
 var kindsByID = func() map[string]*Kind {
@@ -81,7 +96,8 @@ var kindsByID = func() map[string]*Kind {
 	return out
 }()
 
-// KindOf returns the row of a kind. One that only a newer witness knows is a warning like any other.
+// KindOf returns the kind with the given ID. For an unknown ID, which a newer witness may have
+// reported, it returns a generic kind with the severity [Warning].
 func KindOf(id string) *Kind {
 	if k := kindsByID[id]; k != nil {
 		return k
@@ -89,7 +105,8 @@ func KindOf(id string) *Kind {
 	return &Kind{ID: id, Severity: Warning, Title: id}
 }
 
-// Condition is one thing that is wrong now. Whoever finds it makes it by [New], and adds what it is about.
+// Condition is one current problem. The code that detects the problem calls [NewCondition], and
+// then sets the fields that name the affected objects.
 type Condition struct {
 	Kind    string `json:"kind" doc:"kind of problem, such as site-down; 'witnessctl explain KIND' shows its runbook"`
 	Subject string `json:"subject" doc:"identifier of the problem, such as site-down/north, which does not change while the problem lasts"`
@@ -112,18 +129,21 @@ type Condition struct {
 	Causes       []string `json:"causes,omitempty" doc:"identifiers of other problems that could cause this problem, the most direct last; this problem is grouped into the alert of the first active cause"`
 	SuppressedBy string   `json:"suppressed_by,omitempty" doc:"why notifications are suppressed, such as a running plan or a maintenance window"`
 
-	// [Tracker.Annotate] adds these, and Next and Held where they follow from the kind and the policy.
+	// [Tracker.Annotate] sets the following fields. It also sets IfIgnored and SuppressedBy where
+	// they follow from the kind and the policy.
 	Severity string `json:"severity,omitempty" enum:"info,warning,critical"`
 	Since    int64  `json:"since,omitempty" doc:"time at which the condition was first detected, in Unix milliseconds"`
 	Alert    uint64 `json:"alert,omitempty" doc:"ID of the open alert that contains this condition"`
 }
 
-// NewCondition returns a condition of a kind. name tells it from others of its topic, and holds nothing that changes while it lasts.
+// NewCondition returns a condition of the given kind with a formatted text. The name distinguishes
+// the condition from others of the same topic, and must not change while the problem lasts.
 func NewCondition(kind, name, format string, args ...any) Condition {
 	return Condition{Kind: kind, Subject: Subject(kind, name), Text: fmt.Sprintf(format, args...)}
 }
 
-// Subject returns that of the conditions of a kind and a name, for [Condition.Causes].
+// Subject returns the identifier of the conditions with the given kind and name, for use in
+// [Condition.Causes]. It has the form "topic/name", or "topic" if the name is empty.
 func Subject(kind, name string) string {
 	if topic := KindOf(kind).Topic; topic != "" {
 		kind = topic
@@ -134,18 +154,23 @@ func Subject(kind, name string) string {
 	return kind + "/" + name
 }
 
-// Describe returns the text after the name of what it is about.
+// Describe returns the text of the condition, prefixed with the name of the affected object unless
+// the text already starts with that name.
 func (c *Condition) Describe() string {
-	if of := c.unnamedSubject(); of != "" {
-		return of + ": " + c.Text
+	if name := c.unnamedSubject(); name != "" {
+		return name + ": " + c.Text
 	}
 	return c.Text
 }
 
-// Rank orders conditions by how much they need a person: the highest most.
-func (c *Condition) Rank() int { return level(c.Severity)*(WeightOutage+1) + KindOf(c.Kind).Weight }
+// Rank returns the urgency of the condition as a number. A higher rank is more urgent. The severity
+// counts first, and then the weight of the kind.
+func (c *Condition) Rank() int {
+	return severityIndex(c.Severity)*(WeightOutage+1) + KindOf(c.Kind).Weight
+}
 
-// unnamedSubject returns what the condition is about, or "" if its text already starts with that name.
+// unnamedSubject returns the name of the affected cluster, host, witness or DNS name, or "" if the
+// text of the condition already starts with that name.
 func (c *Condition) unnamedSubject() string {
 	if subject := cmp.Or(c.Cluster, c.Host, c.Witness, c.DNS); !strings.HasPrefix(c.Text, subject) {
 		return subject

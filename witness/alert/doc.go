@@ -1,6 +1,10 @@
-// Package alert decides who is told of what, and remembers it. It does not find out what is wrong, and it sends nothing:
-// package condition does the first, package send the second. Nothing that decides a failover reads it.
+// Package alert decides which receivers are notified of which problems, and records the
+// notifications. It neither detects problems nor sends anything: the packages condition and notify
+// do that. No failover decision depends on this package.
 //
-// A [Condition] is one thing that is wrong now, of a row of [Kinds]. A [Tracker] watches them come and go, and concludes
-// an [Alert] for each cause; the [Board] keeps those in the log, with who was told. Start at [Tracker.DueRevisions]. docs/guides/alerts.md is the page.
+// A [Condition] is one current problem, of one of the [Kinds]. A [Tracker] observes conditions over
+// time, and groups them into one [Alert] for each root cause. [State] keeps the alerts and their
+// deliveries in the replicated state.
+//
+// Start reading at [Tracker.DueRevisions]. The user guide is docs/guides/alerts.md.
 package alert

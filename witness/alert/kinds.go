@@ -5,10 +5,11 @@ import (
 	"time"
 )
 
-// The kinds that several packages name.
+// These are the IDs of the kinds that other packages refer to.
 const (
-	SiteDown                = "site-down"
-	NoQuorum                = "no-quorum" // the only one that a witness tells by itself
+	SiteDown = "site-down"
+	// NoQuorum is the only kind that a witness sends without the Raft leader.
+	NoQuorum                = "no-quorum"
 	WitnessDown             = "witness-down"
 	WitnessDisk             = "witness-disk"
 	WitnessRolledBack       = "witness-rolled-back"
@@ -62,10 +63,11 @@ const (
 	AlertsUnacknowledged    = "alerts-unacknowledged"
 )
 
-// Kinds is the table of all conditions. `go test ./witness/alert/condition -update` writes docs/troubleshooting/runbooks.md from it.
-var Kinds = slices.Concat(witnessKinds, serviceKinds, tried, DoctorKinds)
+// Kinds lists all kinds of condition. `go test ./witness/alert/condition -update` generates
+// docs/troubleshooting/runbooks.md from it.
+var Kinds = slices.Concat(witnessKinds, serviceKinds, checkKinds, DoctorKinds)
 
-// witnessKinds are the conditions of sites and witnesses.
+// witnessKinds lists the kinds of condition for sites and witnesses.
 var witnessKinds = []Kind{
 	{
 		ID:          SiteDown,
@@ -85,7 +87,8 @@ var witnessKinds = []Kind{
 			"confirm-off`. Do not assume that an unreachable host is off. It may still accept writes.",
 	},
 	{
-		// Later than a leader tells of a lost witness, by which one that is merely cut off knows to keep quiet.
+		// NotifyAfter is longer than for WitnessDown. A witness that is merely isolated can
+		// therefore find out that a leader has already reported it, and send nothing itself.
 		ID:          NoQuorum,
 		Severity:    Critical,
 		Weight:      WeightOutage,
@@ -95,7 +98,8 @@ var witnessKinds = []Kind{
 		Impact: "This witness cannot reach a majority of the witnesses, so its status output may be out of " +
 			"date. The other witnesses may still have a quorum. If they do not, no cluster can fail over " +
 			"and no host can be fenced.",
-		LikelyCauses: "A network partition has isolated this witness from the majority, or at least half of the witnesses are " +
+		LikelyCauses: "A network partition has isolated this witness from the majority, " +
+			"or at least half of the witnesses are " +
 			"down.",
 		Clears: "when the witness can reach a Raft leader again",
 		Steps: "Run `witnessctl doctor` to find out whether the other witnesses have a quorum.\n" +
@@ -110,7 +114,8 @@ var witnessKinds = []Kind{
 		Title:       "a witness is down",
 		IfIgnored:   "the loss of another witness may break the quorum and stop all failovers",
 		Impact:      "The witness does not count toward the quorum, so the witness cluster tolerates fewer failures.",
-		LikelyCauses: "The witness is stopped, unreachable or rejected by the other witnesses, or it is not storing Raft " +
+		LikelyCauses: "The witness is stopped, unreachable or rejected by the other witnesses, " +
+			"or it is not storing Raft " +
 			"log entries.",
 		Clears: "when all witnesses respond and store new Raft log entries",
 		Steps: "Run `witnessctl status` to see which witness is affected and why.\n" +
@@ -159,7 +164,8 @@ var witnessKinds = []Kind{
 		Impact: "The witness does not count toward the quorum. Without its Raft log, it has forgotten its votes and " +
 			"could vote twice in one election. To prevent a second vote, the other witnesses do not let it rejoin " +
 			"under the same name.",
-		LikelyCauses: "The witness started with an empty or different data directory, for example because its disk is " +
+		LikelyCauses: "The witness started with an empty or different data directory, " +
+			"for example because its disk is " +
 			"not mounted.",
 		Clears: "when the witness has its Raft log again, or is removed",
 		Steps: "Check whether the data disk is mounted. If it is not, mount it and restart the witness.\n" +
@@ -176,7 +182,8 @@ var witnessKinds = []Kind{
 		IfIgnored:   "the witness does not count toward the quorum until an operator runs `witnessd confirm-move`",
 		Impact: "The witness does not count toward the quorum, because another copy of it may still be " +
 			"running. If both copies voted, the witnesses could form two separate quorums.",
-		LikelyCauses: "The witness was started on another machine or from another directory, or a copy of it is running.",
+		LikelyCauses: "The witness was started on another machine or from another directory, " +
+			"or a copy of it is running.",
 		Clears: "when an operator runs `witnessd confirm-move`, or the witness runs in its original location " +
 			"again",
 		Steps: "Shut down all copies of the witness except one.\n" +
@@ -192,7 +199,8 @@ var witnessKinds = []Kind{
 		IfIgnored:   "the affected witness does not serve clients and does not vote",
 		Impact: "The affected witness no longer serves clients or counts toward the quorum, so the witness cluster " +
 			"tolerates fewer failures.",
-		LikelyCauses: "The witnesses computed different states from the same Raft log, because of faulty memory, a faulty " +
+		LikelyCauses: "The witnesses computed different states from the same Raft log, because of faulty memory, " +
+			"a faulty " +
 			"disk, an edited file, or a bug in Quorate.",
 		Clears: "when the affected witness is removed",
 		Steps: "Keep a copy of the data directory of the affected witness for a bug report.\n" +
@@ -283,7 +291,8 @@ var witnessKinds = []Kind{
 		IfIgnored: "the witness keeps running and restarts the job, but the job may crash again",
 		Impact: "The crashed job may not do its work. Automatic failover may be unavailable if the crashed job is " +
 			"responsible for failover decisions or fencing.",
-		LikelyCauses: "A bug in Quorate caused a panic in a background job or a request. The alert names the Go function " +
+		LikelyCauses: "A bug in Quorate caused a panic in a background job or a request. " +
+			"The alert names the Go function " +
 			"that crashed.",
 		Clears: "ten minutes after the last panic",
 		Steps: "Find the stack trace in the log of the witness, and report it as a bug.\n" +
@@ -310,7 +319,8 @@ var witnessKinds = []Kind{
 		IfIgnored: "the witness continues to reject the client",
 		Impact: "The rejected client cannot use this witness. This alert has the severity `warning` if the rejected " +
 			"client is a corosync node, and `info` for any other client.",
-		LikelyCauses: "A corosync node's settings do not match its cluster's configuration in Quorate. Other causes are an " +
+		LikelyCauses: "A corosync node's settings do not match its cluster's configuration in Quorate. " +
+			"Other causes are an " +
 			"unauthorized DNS update or an untrusted client certificate.",
 		Clears: "ten minutes after the last rejection",
 		Steps: "Run `witnessctl status` to see which client is rejected and why.\n" +
@@ -360,7 +370,8 @@ var witnessKinds = []Kind{
 		Title:     "the clocks of the witnesses differ",
 		IfIgnored: "certificate checks, signatures and timestamps may be wrong, but failover is not affected",
 		Impact:    "Certificate checks, signatures and timestamps may be wrong. Failover decisions are not affected.",
-		LikelyCauses: "A witness has no reachable NTP server, so its clock differs from another witness's clock by more " +
+		LikelyCauses: "A witness has no reachable NTP server, " +
+			"so its clock differs from another witness's clock by more " +
 			"than one second.",
 		Clears: "within a minute after the clocks agree",
 		Steps:  "Configure a reachable NTP server on the affected witness.",
@@ -371,7 +382,8 @@ var witnessKinds = []Kind{
 		Title:     "the witnesses differ in software version or network setup",
 		IfIgnored: "clients may see different behavior from different witnesses",
 		Impact:    "A client may see different behavior, depending on which witness it connects to.",
-		LikelyCauses: "The witnesses differ in software version, open ports or firewall rules. This alert is also raised if " +
+		LikelyCauses: "The witnesses differ in software version, open ports or firewall rules. " +
+			"This alert is also raised if " +
 			"a witness does not report these details.",
 		Clears: "within a minute after all witnesses report the same version, open ports and firewall rules",
 		Steps: "Run `witnessctl doctor` to list the differences.\n" +

@@ -2,7 +2,7 @@ package alert
 
 import "time"
 
-// The kinds of checks and baselines.
+// These are the IDs of the kinds for health checks and baselines.
 const (
 	CheckFailing       = "check-failing"
 	CheckPartlyFailing = "check-partly-failing"
@@ -13,8 +13,9 @@ const (
 	BaselineAnomaly    = "baseline-anomaly"
 )
 
-// tried are the kinds that the witnesses find by trying and measuring.
-var tried = []Kind{
+// checkKinds lists the kinds of condition that the witnesses detect by running health checks and
+// taking measurements.
+var checkKinds = []Kind{
 	{
 		ID:          CheckFailing,
 		Topic:       "check",
@@ -64,8 +65,10 @@ var tried = []Kind{
 		Escalates:   true,
 		Title:       "a cluster has no recent backup",
 		IfIgnored:   "a restore would take longer or lose more data",
-		Impact:      "Without a recent backup, restoring the database could take longer, lose more data or be impossible.",
-		LikelyCauses: "Backups are failing or not scheduled, or witness-agent is not reporting them. This alert is raised " +
+		Impact: "Without a recent backup, restoring the database could take longer, " +
+			"lose more data or be impossible.",
+		LikelyCauses: "Backups are failing or not scheduled, or witness-agent is not reporting them. " +
+			"This alert is raised " +
 			"when the newest reported backup is older than the `max_age` setting of the backup check.",
 		Clears: "within five minutes after a new backup",
 		Steps: "Run `pgbackrest info` or `barman check`, and take a backup if there is no recent backup.\n" +
@@ -98,7 +101,8 @@ var tried = []Kind{
 		IfIgnored:   "the lag is expected to exceed its limit within 15 minutes",
 		Impact: "At the current rate, the replica's lag will exceed its limit within 15 minutes. A failover would " +
 			"then skip this replica, or lose more data than the RPO allows.",
-		LikelyCauses: "The write load on the primary is high, or the replica's disk or network is slow. This alert is " +
+		LikelyCauses: "The write load on the primary is high, or the replica's disk or network is slow. " +
+			"This alert is " +
 			"raised when the lag has grown steadily for more than two minutes.",
 		Clears: "when the lag stops growing",
 		Steps: "Reduce the write load on the primary.\n" +
@@ -112,7 +116,8 @@ var tried = []Kind{
 		Impact: "Clients may see slow responses, and the slowdown may be an early sign of a failure. The " +
 			"alert names the affected value: a round-trip time, connection time, check duration, " +
 			"replication lag or lease renewal interval.",
-		LikelyCauses: "Network routing, disk performance or load has changed. This alert is raised when a measurement was " +
+		LikelyCauses: "Network routing, disk performance or load has changed. " +
+			"This alert is raised when a measurement was " +
 			"unusually high during 15 of the last 20 minutes.",
 		Clears: "when the value returns to normal. If the value stays high for three weeks, Quorate treats it " +
 			"as the new normal",

@@ -1,6 +1,7 @@
 package alert
 
-// DoctorKinds are those that no running witness can see. Only the doctor finds them, so nobody is told.
+// DoctorKinds lists the kinds of problem that a running witness cannot detect. Only the doctor
+// command finds them, so no receiver is notified.
 var DoctorKinds = []Kind{
 	{
 		ID:        "witness-reachability",
@@ -55,7 +56,8 @@ var DoctorKinds = []Kind{
 		Impact:       "Other users may be able to read the witness's keys, or the witness cannot start.",
 		LikelyCauses: "The path is not a directory, belongs to another user, or is accessible to other users.",
 		Clears:       "when only the user that runs witnessd can access the data directory",
-		Steps:        "Make the data directory belong to the user that runs witnessd, and remove access for all other users.",
+		Steps: "Make the data directory belong to the user that runs witnessd, " +
+			"and remove access for all other users.",
 	},
 	{
 		ID:           "secret-permissions",
@@ -86,7 +88,8 @@ var DoctorKinds = []Kind{
 		IfIgnored: "slow disk writes delay every decision",
 		Impact: "A slow disk delays failovers, because every decision must be written to disk. A witness that cannot " +
 			"write at all does not count toward the quorum.",
-		LikelyCauses: "The disk is slow, failing, or shared with another busy workload. The `doctor` command detects this " +
+		LikelyCauses: "The disk is slow, failing, or shared with another busy workload. " +
+			"The `doctor` command detects this " +
 			"with a small test write and fsync.",
 		Clears: "when a test write to the disk succeeds quickly enough",
 		Steps:  "Move the data directory to a faster or dedicated disk.",
@@ -130,7 +133,8 @@ var DoctorKinds = []Kind{
 		Title:     "another witness is unreachable or has high latency",
 		IfIgnored: "the Raft leader may change frequently",
 		Impact:    "The quorum may be at risk, or the Raft leader may change frequently.",
-		LikelyCauses: "The other witness is stopped, its peer port is blocked, or the round-trip time is high compared " +
+		LikelyCauses: "The other witness is stopped, its peer port is blocked, " +
+			"or the round-trip time is high compared " +
 			"with the Raft heartbeat.",
 		Clears: "when the other witness responds quickly enough on its peer port",
 		Steps: "Start the other witness, or open its peer port in the firewall.\n" +

@@ -2,9 +2,10 @@ package alert
 
 import "time"
 
-// serviceKinds are the conditions of clusters, fence devices, plans, DNS and alerting.
+// serviceKinds lists the kinds of condition for clusters, fence devices, plans, DNS and alerting.
 var serviceKinds = []Kind{
-	// Clusters. A lost site is known within their For, so that it is told first.
+	// These kinds concern clusters. A site failure is detected within their NotifyAfter, so that it
+	// is notified first.
 	{
 		ID:          ClusterDown,
 		Topic:       "cluster",
@@ -13,7 +14,8 @@ var serviceKinds = []Kind{
 		NotifyAfter: 5 * time.Second,
 		Title:       "a cluster is down",
 		IfIgnored:   "the cluster stays down until an operator intervenes",
-		Impact:      "The service is down. The cluster has no working primary, and Quorate cannot fail it over automatically.",
+		Impact: "The service is down. The cluster has no working primary, " +
+			"and Quorate cannot fail it over automatically.",
 		LikelyCauses: "Quorate cannot confirm that the old primary's host is off, a safety rule blocks the " +
 			"failover, or no replica can be promoted.",
 		Clears: "when the cluster has a primary and all other members are back",
@@ -41,16 +43,17 @@ var serviceKinds = []Kind{
 			"back on automatically. If Quorate will not, power the host on with `witnessctl fence on HOST`.",
 	},
 	{
-		ID:           Unprotected,
-		Topic:        "cluster",
-		Severity:     Warning,
-		NotifyAfter:  5 * time.Second,
-		Escalates:    true,
-		Title:        "automatic failover is unavailable for a cluster",
-		IfIgnored:    "if the primary fails, the cluster stays down until an operator intervenes",
-		Impact:       "The cluster is running, but it would not fail over automatically if its primary failed.",
-		LikelyCauses: "No replica can be promoted, the cluster is in maintenance mode, or the primary cannot be fenced.",
-		Clears:       "when the cluster would survive the failure of its primary",
+		ID:          Unprotected,
+		Topic:       "cluster",
+		Severity:    Warning,
+		NotifyAfter: 5 * time.Second,
+		Escalates:   true,
+		Title:       "automatic failover is unavailable for a cluster",
+		IfIgnored:   "if the primary fails, the cluster stays down until an operator intervenes",
+		Impact:      "The cluster is running, but it would not fail over automatically if its primary failed.",
+		LikelyCauses: "No replica can be promoted, the cluster is in maintenance mode, " +
+			"or the primary cannot be fenced.",
+		Clears: "when the cluster would survive the failure of its primary",
 		Steps: "Run `witnessctl status` to see the cause, and follow the steps shown. See also " +
 			"docs/troubleshooting/symptoms.md.",
 	},
@@ -61,7 +64,8 @@ var serviceKinds = []Kind{
 		IfIgnored: "some kinds of failure may cause an outage that lasts until an operator intervenes",
 		Impact: "The cluster fails over automatically if just the primary's host fails. After a larger failure, such " +
 			"as a site outage, the failover may need an operator or may risk split-brain.",
-		LikelyCauses: "Automatic failover might not work if the primary's BMC or whole site fails. An untested fence device " +
+		LikelyCauses: "Automatic failover might not work if the primary's BMC or whole site fails. " +
+			"An untested fence device " +
 			"also raises this alert. So does a configuration that allows a failover without proof that the old " +
 			"primary has stopped.",
 		Clears: "when the cluster would fail over automatically and safely after a host, BMC or site failure",
@@ -94,7 +98,8 @@ var serviceKinds = []Kind{
 		IfIgnored:   "a failure of the primary's site would need an operator and could lose acknowledged commits",
 		Impact: "A failure of the primary's site can lose acknowledged commits, because no other site is guaranteed " +
 			"to have them.",
-		LikelyCauses: "No standby at another site is synchronous. If all members of the cluster are at one site, this alert " +
+		LikelyCauses: "No standby at another site is synchronous. " +
+			"If all members of the cluster are at one site, this alert " +
 			"has only the severity `info`.",
 		Clears: "when a standby at another site is synchronous",
 		Steps: "If you use Patroni, make it choose a synchronous standby at another site. To do so, set the `nosync` " +
@@ -123,7 +128,8 @@ var serviceKinds = []Kind{
 		Title:       "the primary of a cluster may have failed",
 		IfIgnored:   "the cluster fails over if the primary's lease expires",
 		Impact:      "Clients may be unable to use the primary. No failover has started yet.",
-		LikelyCauses: "The primary is late in renewing its lease, is unreachable, or reports that its database is not " +
+		LikelyCauses: "The primary is late in renewing its lease, is unreachable, " +
+			"or reports that its database is not " +
 			"running.",
 		Clears: "when the primary recovers or a failover starts",
 		Steps: "Check the database and the host of the primary.\n" +
@@ -183,7 +189,7 @@ var serviceKinds = []Kind{
 			"delete the whole prefix, because it contains Patroni's keys.",
 	},
 
-	// Fence devices.
+	// These kinds concern fence devices.
 	{
 		ID:          Unfenceable,
 		Topic:       "fence",
@@ -210,7 +216,8 @@ var serviceKinds = []Kind{
 		IfIgnored:   "Quorate does not accept this device's power state as confirmation of fencing",
 		Impact: "The fence device may power off the wrong machine. Quorate does not trust the power state that it " +
 			"reports, so a failover may be blocked.",
-		LikelyCauses: "The configuration names the wrong BMC or PDU outlet, or the cabling has changed. This alert is " +
+		LikelyCauses: "The configuration names the wrong BMC or PDU outlet, or the cabling has changed. " +
+			"This alert is " +
 			"raised when a fence device reports a running host as powered off.",
 		Clears: "when the correct fence device is configured",
 		Steps: "Configure the correct BMC or outlet for the host.\n" +
@@ -236,9 +243,11 @@ var serviceKinds = []Kind{
 		IfIgnored: "Quorate could fence the wrong host if an agent is configured with another member's name",
 		Impact: "Quorate cannot verify which cluster member a request comes from. If a witness-agent is configured " +
 			"with another member's name by mistake, Quorate could fence the wrong host.",
-		LikelyCauses: "A member connects from an IP address that is not configured for the member's host. Alternatively, a " +
+		LikelyCauses: "A member connects from an IP address that is not configured for the member's host. " +
+			"Alternatively, a " +
 			"member uses a credential that other members can also use.",
-		Clears: "when every member has reconnected with its own credential, from an IP address that is configured for " +
+		Clears: "when every member has reconnected with its own credential, " +
+			"from an IP address that is configured for " +
 			"its host",
 		Steps: "Add the IP address that the member connects from to its host's `addresses`. If the address " +
 			"belongs to a NAT gateway or a proxy, add it to `nat_addresses` instead.\n" +
@@ -258,16 +267,17 @@ var serviceKinds = []Kind{
 			"one standby node at a time with `witnessctl fence reboot HOST` instead.",
 	},
 
-	// Orders, plans and drills.
+	// These kinds concern requests, plans and drills.
 	{
-		ID:           ApprovalPending,
-		Severity:     Warning,
-		NotifyAfter:  2 * time.Second,
-		Title:        "a request is waiting for approval",
-		IfIgnored:    "the request expires without being executed",
-		Impact:       "A power action, a switchover or a recovery plan cannot continue until it is approved.",
-		LikelyCauses: "A second user must approve this kind of request, or a recovery plan has reached an approval step.",
-		Clears:       "when the request is approved or denied, or expires",
+		ID:          ApprovalPending,
+		Severity:    Warning,
+		NotifyAfter: 2 * time.Second,
+		Title:       "a request is waiting for approval",
+		IfIgnored:   "the request expires without being executed",
+		Impact:      "A power action, a switchover or a recovery plan cannot continue until it is approved.",
+		LikelyCauses: "A second user must approve this kind of request, " +
+			"or a recovery plan has reached an approval step.",
+		Clears: "when the request is approved or denied, or expires",
 		Steps: "Run `witnessctl status` to review the request and see the exact command that approves it.\n" +
 			"Approve the request with `witnessctl fence approve` or `witnessctl execution approve`. To deny the " +
 			"request, use `deny` instead of `approve`.",
@@ -293,8 +303,10 @@ var serviceKinds = []Kind{
 		NotifyAfter: 3 * time.Second,
 		Title:       "a drill did not pass",
 		IfIgnored:   "the drill runs again at its next scheduled time",
-		Impact:      "Recovery may not work in a real outage, because the procedure that this drill tests has not passed.",
-		LikelyCauses: "The last run of the drill failed or was aborted. Alternatively, the drill missed its scheduled " +
+		Impact: "Recovery may not work in a real outage, " +
+			"because the procedure that this drill tests has not passed.",
+		LikelyCauses: "The last run of the drill failed or was aborted. " +
+			"Alternatively, the drill missed its scheduled " +
 			"time or was not allowed to start.",
 		Clears: "when the drill passes, or an operator accepts the result",
 		Steps: "Fix the cause that the alert names, and repeat the drill with `witnessctl drill run`.\n" +
@@ -309,13 +321,14 @@ var serviceKinds = []Kind{
 		Title:       "a drill is overdue",
 		IfIgnored:   "the Raft leader records the drill as missed",
 		Impact:      "The recovery procedure that this drill covers has not been tested on schedule.",
-		LikelyCauses: "The witnesses have no quorum and cannot start the drill. Alternatively, the drill is not due yet, " +
+		LikelyCauses: "The witnesses have no quorum and cannot start the drill. " +
+			"Alternatively, the drill is not due yet, " +
 			"but this witness's clock is ahead of the other witnesses' clocks.",
 		Clears: "when the drill has run or has been recorded as missed",
 		Steps:  "Run `witnessctl doctor` to check that the witnesses have a quorum and that their clocks agree.",
 	},
 
-	// DNS.
+	// These kinds concern DNS.
 	{
 		ID:          PoolDown,
 		Topic:       "pool",
@@ -349,9 +362,11 @@ var serviceKinds = []Kind{
 		Severity:  Info,
 		Title:     "a manual override is active on a DNS pool",
 		IfIgnored: "the override stays active until an operator removes it",
-		Impact: "DNS responses for the pool may include a failed target or omit a healthy target, because the override " +
+		Impact: "DNS responses for the pool may include a failed target or omit a healthy target, " +
+			"because the override " +
 			"takes precedence over the health checks.",
-		LikelyCauses: "An operator has forced one of the pool's servers (targets) up or down, or has frozen the pool's DNS " +
+		LikelyCauses: "An operator has forced one of the pool's servers (targets) up or down, " +
+			"or has frozen the pool's DNS " +
 			"responses. The override has no expiry time.",
 		Clears: "when the override is removed",
 		Steps: "When the override is no longer needed, remove it with `witnessctl dns override`. Pass `clear` to " +
@@ -375,7 +390,8 @@ var serviceKinds = []Kind{
 		Severity:  Warning,
 		Title:     "a DNS update key is close to its record quota",
 		IfIgnored: "dynamic DNS updates that exceed the key's quota are rejected",
-		Impact: "A TSIG key for dynamic DNS updates has used at least 75% of its quota of DNS records. When the quota " +
+		Impact: "A TSIG key for dynamic DNS updates has used at least 75% of its quota of DNS records. " +
+			"When the quota " +
 			"is full, the client that uses the key cannot add more records.",
 		LikelyCauses: "The client that uses the key adds records without deleting old records.",
 		Clears:       "when usage falls below 75%",
@@ -394,7 +410,7 @@ var serviceKinds = []Kind{
 			"Update the glue records in the parent zone.",
 	},
 
-	// Alerts themselves.
+	// These kinds concern alerting itself.
 	{
 		ID:          ReceiverFailing,
 		Severity:    Warning,
@@ -403,7 +419,8 @@ var serviceKinds = []Kind{
 		Title:       "alerts cannot be delivered to a receiver",
 		IfIgnored:   "the witnesses keep retrying the delivery",
 		Impact:      "The receiver is missing notifications, so operators may not learn about other problems.",
-		LikelyCauses: "The receiver is unreachable or rejects the notifications, for example because of a wrong address " +
+		LikelyCauses: "The receiver is unreachable or rejects the notifications, " +
+			"for example because of a wrong address " +
 			"or credential.",
 		Clears: "when the receiver has accepted all pending notifications",
 		Steps: "Run `witnessctl alert list` to see the alerts that the receiver may have missed.\n" +

@@ -9,16 +9,18 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
-// Check declares a synthetic check, which every witness makes.
+// Check configures a synthetic health check, which every witness runs.
 type Check struct {
-	Name     string            `json:"name" yaml:"name"`
-	Driver   string            `json:"driver" yaml:"driver"`
-	Cluster  string            `json:"cluster,omitempty" yaml:"cluster,omitempty"`   // whose service it looks at
-	Interval entry.Duration    `json:"interval,omitempty" yaml:"interval,omitempty"` // see [Check.EffectiveInterval]
+	Name   string `json:"name" yaml:"name"`
+	Driver string `json:"driver" yaml:"driver"`
+	// Cluster is the cluster whose service is checked.
+	Cluster string `json:"cluster,omitempty" yaml:"cluster,omitempty"`
+	// Interval is the time between attempts; see [Check.EffectiveInterval].
+	Interval entry.Duration    `json:"interval,omitempty" yaml:"interval,omitempty"`
 	Settings map[string]string `json:"settings,omitempty" yaml:"settings,omitempty"`
 }
 
-// The drivers of checks.
+// These are the drivers for checks.
 const (
 	CheckTCP      = "tcp"
 	CheckTLS      = "tls"
@@ -31,18 +33,20 @@ const (
 	CheckBackup   = "backup"
 )
 
-// CheckDrivers has them all.
+// CheckDrivers lists all drivers for checks.
 var CheckDrivers = []string{
 	CheckTCP, CheckTLS, CheckHTTP, CheckDNS, CheckPostgres, CheckMariaDB, CheckRedis, CheckLag, CheckBackup,
 }
 
-// maxChecks bounds the connections that checks have open, too: each has one at a time.
+// maxChecks limits the number of checks. It also limits their open connections, because each check
+// uses one connection at a time.
 const maxChecks = 1000
 
-// SecretScope returns what its secrets are sealed for.
+// SecretScope returns the scope to which the encrypted settings of the check are bound.
 func (c *Check) SecretScope() string { return "check " + c.Name }
 
-// EffectiveInterval is the time between two attempts while it passes: by default 10s, and 10m for a certificate.
+// EffectiveInterval returns the time between two attempts while the check passes. The default is
+// 10s, or 10m for a TLS check.
 func (c *Check) EffectiveInterval() time.Duration {
 	if c.Driver == CheckTLS {
 		return cmp.Or(time.Duration(c.Interval), 10*time.Minute)
@@ -50,30 +54,36 @@ func (c *Check) EffectiveInterval() time.Duration {
 	return cmp.Or(time.Duration(c.Interval), 10*time.Second)
 }
 
+// validateChecks reports errors in the names, drivers, intervals and clusters of the checks to v.
+// It does not check the settings of the drivers.
 func validateChecks(v *host.Validator, checks []Check) {
-	atMost(v, "checks", len(checks), maxChecks)
-	limits := map[string]string{} // the check of lag, by cluster
+	validateMaxLength(v, "checks", len(checks), maxChecks)
+	lagCheckByCluster := map[string]string{}
 	for i, c := range checks {
-		at := fmt.Sprintf("checks[%d]", i)
-		v.CheckName(v.DefinedNames("check"), at+".name", c.Name, "check")
-		oneOf(v, at+".driver", c.Driver, CheckDrivers)
-		if every := c.EffectiveInterval(); every < time.Second || every > 24*time.Hour {
-			v.Add(at+".interval", "the interval must be between 1s and 24h, but is %s", every)
+		path := fmt.Sprintf("checks[%d]", i)
+		v.CheckName(v.DefinedNames("check"), path+".name", c.Name, "check")
+		validateOneOf(v, path+".driver", c.Driver, CheckDrivers)
+		if interval := c.EffectiveInterval(); interval < time.Second || interval > 24*time.Hour {
+			v.Add(path+".interval", "the interval must be between 1s and 24h, but is %s", interval)
 		}
 		switch {
 		case c.Cluster == "" && (c.Driver == CheckLag || c.Driver == CheckBackup):
-			v.Add(at+".cluster", "check %q must set `cluster`, because the %s driver monitors a cluster", c.Name, c.Driver)
+			v.Add(path+".cluster", "check %q must set `cluster`, because the %s driver monitors a cluster",
+				c.Name, c.Driver)
 		case c.Cluster != "" && !v.DefinedNames("cluster")[c.Cluster]:
-			v.AddMissing("cluster", c.Cluster, at+".cluster", "cluster %q is not configured", c.Cluster)
-		case c.Driver == CheckLag && limits[c.Cluster] != "":
-			v.Add(at+".cluster", "check %q already sets the lag limits for cluster %q. A cluster can have only one lag check", limits[c.Cluster], c.Cluster)
+			v.AddMissing("cluster", c.Cluster, path+".cluster", "cluster %q is not configured", c.Cluster)
+		case c.Driver == CheckLag && lagCheckByCluster[c.Cluster] != "":
+			v.Add(path+".cluster",
+				"check %q already sets the lag limits for cluster %q. A cluster can have only one lag check",
+				lagCheckByCluster[c.Cluster], c.Cluster)
 		case c.Driver == CheckLag:
-			limits[c.Cluster] = c.Name
+			lagCheckByCluster[c.Cluster] = c.Name
 		}
 	}
 }
 
-// CheckResult is the last attempt of one witness at a check. It is never in the log.
+// CheckResult is the result of one witness's latest attempt at a check. It is never stored in the
+// Raft log.
 type CheckResult struct {
 	Witness string `json:"witness"`
 	OK      bool   `json:"ok"`
@@ -89,7 +99,7 @@ type CheckResult struct {
 	Refused      bool  `json:"refused,omitempty" doc:"true if the service rejects the credentials, or lacks the table or privileges that the check needs"`
 }
 
-// CheckStatus is what the witnesses find of one check.
+// CheckStatus combines the results of all witnesses for one check.
 type CheckStatus struct {
 	Name    string        `json:"name"`
 	Driver  string        `json:"driver"`
@@ -98,13 +108,14 @@ type CheckStatus struct {
 	Results []CheckResult `json:"results" doc:"recent results from the reachable witnesses"`
 }
 
-// LagHistory is how far the standbys of one cluster were behind. It is in the memory of one witness, and never in the log.
+// LagHistory is the recent replication lag of the standbys of one cluster. It is kept in the memory
+// of one witness, and never stored in the Raft log.
 type LagHistory struct {
 	Step   int64       `json:"step" doc:"interval between data points in seconds; it grows from 2 to 32 during the first hour of recording"`
 	Series []LagSeries `json:"series"`
 }
 
-// LagSeries is that of one member.
+// LagSeries is the lag history of one member.
 type LagSeries struct {
 	Member string     `json:"member"`
 	Points [][2]int64 `json:"points" doc:"[time, lag] pairs, oldest first, with the start of each interval in Unix milliseconds and the highest lag in that interval (accurate to 1%); there are no points for times when the member was not a running replica"`

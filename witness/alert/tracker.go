@@ -6,111 +6,138 @@ import (
 	"slices"
 	"time"
 
-	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// View is what alerts are concluded from.
+// View is the input from which a [Tracker] derives alerts.
 type View struct {
 	State *State
 	Config
-	Now  entry.Time // the elapsed time of the log, or any other that never steps
-	Wall time.Time  // for hours and windows
+	Now  entry.Time // Now is the elapsed time of the Raft log, or of any other clock that never jumps.
+	Wall time.Time  // Wall is the wall time, for time windows such as office hours.
 }
 
-// Tracker remembers since when each condition holds, which is no part of the state: what does not last costs no entry. Its
-// zero value is ready. It is not safe for concurrent use.
+// Tracker remembers since when each condition (a current problem) has been present. This history is
+// not replicated, so a short-lived condition causes no Raft log entry.
+//
+// The zero value is ready to use. A Tracker is not safe for concurrent use.
 type Tracker struct {
-	present []Condition          // at the last look
-	order   []*sighting          // of present
-	seen    map[string]*sighting // by subject
-	watched map[uint64]*watch    // by open alert
+	present []Condition // present holds the conditions of the last call to Observe.
+	// orderedHistories holds the history of each element of present, at the same index.
+	orderedHistories []*subjectHistory
+	histories        map[string]*subjectHistory // histories holds the history of each recently seen subject.
+	// activities holds the leader's record of each open alert, by ID.
+	activities map[uint64]*alertActivity
 }
 
-// sighting is what is remembered of a subject.
-type sighting struct {
-	subject     string
-	since, last entry.Time   // of its present appearance
-	wall        int64        // Unix milliseconds at since
-	free        entry.Time   // since when nothing holds it back
-	there       bool         // at the last look
-	comings     []entry.Time // within blipWindow
+// subjectHistory is what a Tracker remembers about one subject, which identifies a problem.
+type subjectHistory struct {
+	subject string
+	// since and lastSeen are the first and the latest observation of the current appearance.
+	since, lastSeen entry.Time
+	sinceWall       int64 // sinceWall is since in Unix milliseconds.
+	// unsuppressedSince is when the subject appeared or was last suppressed, whichever is later.
+	unsuppressedSince entry.Time
+	present           bool // present is true if the last observation included the subject.
+	// appearances holds the start times of the last intermittentAppearances appearances.
+	appearances []entry.Time
 
-	downSince, downLast entry.Time // of its present appearance as an [Outage]
-	down                bool       // at the last look
+	// outageSince and outageLastSeen are the first and the latest observation of the subject's
+	// current appearance with [WeightOutage].
+	outageSince, outageLastSeen entry.Time
+	isOutage                    bool // isOutage is true if the subject was an outage in the last observation.
 }
 
-// What never lasts long enough to prove itself is told as flapping, if it comes so often; or within Policy.FlapWindow, if that is shorter.
+// A condition that never lasts long enough to be notified is still reported as flapping if it
+// appears intermittentAppearances times within intermittentWindow, or within [Policy.FlapWindow] if
+// that is shorter.
 const (
-	blips      = 5
-	blipWindow = 15 * time.Minute
+	intermittentAppearances = 5
+	intermittentWindow      = 15 * time.Minute
 )
 
-// Observe takes all conditions that hold now. It is called about once a second, on followers too.
+// Observe records the complete set of conditions that are present now. It is called about once a
+// second, on followers too.
 func (t *Tracker) Observe(v View, conditions []Condition) {
-	if t.seen == nil {
-		t.seen = map[string]*sighting{}
+	if t.histories == nil {
+		t.histories = map[string]*subjectHistory{}
 	}
-	grade := v.Policy.grader(v.Wall)
+	classify := v.Policy.newClassifier(v.Wall)
 	t.present = append(t.present[:0], conditions...)
 	for i := range t.present {
 		c := &t.present[i]
-		grade(c)
-		s := t.sighting(i, c.Subject)
-		if !s.there {
-			s.since, s.free, s.wall, s.there = v.Now, v.Now, v.Wall.UnixMilli(), true
-			s.comings = append(s.comings[max(0, len(s.comings)-blips+1):], v.Now)
+		classify(c)
+		history := t.historyAt(i, c.Subject)
+		if !history.present {
+			history.since = v.Now
+			history.unsuppressedSince = v.Now
+			history.sinceWall = v.Wall.UnixMilli()
+			history.present = true
+			firstKept := max(0, len(history.appearances)-intermittentAppearances+1)
+			history.appearances = append(history.appearances[firstKept:], v.Now)
 		}
-		if c.SuppressedBy != "" { // what a plan leaves behind has its whole time to go away
-			s.free, s.comings = v.Now, nil
+		if c.SuppressedBy != "" {
+			// A condition that a plan leaves behind gets its full NotifyAfter time to clear.
+			history.unsuppressedSince = v.Now
+			history.appearances = nil
 		}
 		if KindOf(c.Kind).Weight == WeightOutage {
-			s.downSince, s.downLast, s.down = textutil.Either(s.down, s.downSince, v.Now), v.Now, true
+			if !history.isOutage {
+				history.outageSince = v.Now
+			}
+			history.outageLastSeen = v.Now
+			history.isOutage = true
 		}
-		s.last, c.Since = v.Now, s.wall
+		history.lastSeen = v.Now
+		c.Since = history.sinceWall
 	}
-	t.order = t.order[:len(t.present)]
-	for subject, s := range t.seen {
-		s.down = s.down && s.downLast == v.Now
-		if s.there = s.last == v.Now; v.Now.Sub(s.last) > blipWindow {
-			delete(t.seen, subject)
+	t.orderedHistories = t.orderedHistories[:len(t.present)]
+	for subject, history := range t.histories {
+		history.isOutage = history.isOutage && history.outageLastSeen == v.Now
+		history.present = history.lastSeen == v.Now
+		if v.Now.Sub(history.lastSeen) > intermittentWindow {
+			delete(t.histories, subject)
 		}
 	}
 }
 
-// sighting returns that of the i-th condition. Most stand where they stood: no need to look 10,000 of them up.
-func (t *Tracker) sighting(i int, subject string) *sighting {
-	if i == len(t.order) {
-		t.order = append(t.order, nil)
+// historyAt returns the history of the i-th present condition, and creates it if necessary. Most
+// conditions keep their position between observations, so the history at the same index is tried
+// first. That saves up to 10,000 map lookups.
+func (t *Tracker) historyAt(i int, subject string) *subjectHistory {
+	if i == len(t.orderedHistories) {
+		t.orderedHistories = append(t.orderedHistories, nil)
 	}
-	if s := t.order[i]; s == nil || s.subject != subject {
-		t.order[i] = cmp.Or(t.seen[subject], &sighting{subject: subject})
-		t.seen[subject] = t.order[i]
+	if s := t.orderedHistories[i]; s == nil || s.subject != subject {
+		t.orderedHistories[i] = cmp.Or(t.histories[subject], &subjectHistory{subject: subject})
+		t.histories[subject] = t.orderedHistories[i]
 	}
-	return t.order[i]
+	return t.orderedHistories[i]
 }
 
-// Annotate adds to conditions how severe they are, since when they hold, and which alert they belong to.
+// Annotate sets the severity, the start time and the open alert of each condition.
 func (t *Tracker) Annotate(v View, conditions []Condition) {
-	grade, owners := v.Policy.grader(v.Wall), v.State.owners()
+	classify := v.Policy.newClassifier(v.Wall)
+	alertBySubject := v.State.openAlertsBySubject()
 	for i := range conditions {
 		c := &conditions[i]
-		grade(c)
+		classify(c)
 		c.Since = v.Wall.UnixMilli()
-		if s := t.seen[c.Subject]; s != nil && s.there {
-			c.Since = s.wall
+		if history := t.histories[c.Subject]; history != nil && history.present {
+			c.Since = history.sinceWall
 		}
-		if a := owners[c.Subject]; a != nil {
+		if a := alertBySubject[c.Subject]; a != nil {
 			c.Alert = a.ID
-			if j := slices.IndexFunc(a.Conditions, func(o Condition) bool { return o.Subject == c.Subject }); j >= 0 {
-				c.Since = min(c.Since, a.Conditions[j].Since) // this witness may have been started since
+			if j := indexOfSubject(a.Conditions, c.Subject); j >= 0 {
+				// This witness may have started after the condition appeared.
+				c.Since = min(c.Since, a.Conditions[j].Since)
 			}
 		}
 	}
 }
 
-// owners returns the open alerts by the subjects that belong to them.
-func (b *State) owners() map[string]*Alert {
+// openAlertsBySubject maps the root cause and each subject of every open alert to that alert.
+func (b *State) openAlertsBySubject() map[string]*Alert {
 	out := map[string]*Alert{}
 	for root, a := range b.OpenAlerts() {
 		out[root] = a
@@ -121,99 +148,140 @@ func (b *State) owners() map[string]*Alert {
 	return out
 }
 
-// blinks says whether a subject comes too often.
-func (s *sighting) blinks(v View) bool {
-	return len(s.comings) == blips && v.Now.Sub(s.comings[0]) <= min(blipWindow, v.Policy.flapWindow())
+// isIntermittent reports whether the subject has appeared so often within a short time that it
+// counts as flapping.
+func (s *subjectHistory) isIntermittent(v View) bool {
+	window := min(intermittentWindow, v.Policy.flapWindow())
+	return len(s.appearances) == intermittentAppearances && v.Now.Sub(s.appearances[0]) <= window
 }
 
-// group is what holds now of one cause.
-type group struct {
-	proven   []*Condition // those that may be told
-	subjects []string     // of all
-	blinks   bool
-	storm    bool // it has just got what would have been alerts of their own
+// conditionGroup holds the present conditions that have one root cause.
+type conditionGroup struct {
+	confirmed []*Condition // confirmed holds the conditions that have lasted long enough to be notified.
+	subjects  []string     // subjects holds the subjects of all conditions, confirmed or not.
+	// intermittent is true if a confirmed condition keeps appearing and disappearing.
+	intermittent bool
+	// mergedStorm is true if groups that would have been separate alerts were just merged into this
+	// one.
+	mergedStorm bool
 }
 
-// More alerts of one kind than storm within stormWindow have a cause that nobody has named, and are one.
+// More than stormThreshold alerts of one kind within stormWindow are a storm. They are assumed to
+// have a common, unidentified cause, and are merged into one alert.
 const (
-	storm       = 5
-	stormWindow = 2 * time.Minute
+	stormThreshold = 5
+	stormWindow    = 2 * time.Minute
 )
 
-// groups sorts the present conditions by the root of the alert that they belong to, or would.
-func (t *Tracker) groups(v View) map[string]*group {
-	floor := len(Severities)
+// groupConditions groups the present conditions by the root cause of the alert that they belong to,
+// or would belong to. A condition that is suppressed, or that is too mild for any receiver, is left
+// out unless it is already part of an open alert.
+func (t *Tracker) groupConditions(v View) map[string]*conditionGroup {
+	minSeverity := severityIndex(Warning)
 	for i := range v.Receivers {
-		floor = min(floor, v.Receivers[i].least())
+		minSeverity = min(minSeverity, v.Receivers[i].minSeverityIndex())
 	}
-	floor = min(floor, level(Warning))
-	owners, wrong, proven := v.State.owners(), map[string]*Condition{}, map[string]bool{}
-	tellable := func(c *Condition) bool { return c.SuppressedBy == "" && level(c.Severity) >= floor }
-	isProven := func(c *Condition) bool {
-		s, kind := t.seen[c.Subject], KindOf(c.Kind)
-		since := textutil.Either(kind.Weight == WeightOutage, max(s.free, s.downSince), s.free) // what was wrong before proves no outage
-		return tellable(c) && (v.Now.Sub(since) >= kind.NotifyAfter || s.blinks(v))
-	}
+	isNotifiable := func(c *Condition) bool { return c.SuppressedBy == "" && severityIndex(c.Severity) >= minSeverity }
+	isConfirmed := func(c *Condition) bool { return isNotifiable(c) && t.hasLastedLongEnough(v, c) }
+
+	notifiable := map[string]*Condition{}
+	confirmedSubjects := map[string]bool{}
 	for i := range t.present {
-		if c := &t.present[i]; tellable(c) {
-			wrong[c.Subject], proven[c.Subject] = c, proven[c.Subject] || isProven(c)
+		if c := &t.present[i]; isNotifiable(c) {
+			notifiable[c.Subject] = c
+			confirmedSubjects[c.Subject] = confirmedSubjects[c.Subject] || isConfirmed(c)
 		}
 	}
-	// A subject stays with its alert for as long as that is open: what a lost site leaves behind is no news.
-	rootOf := func(c *Condition) string {
-		for range 4 { // causes of causes
-			if a := owners[c.Subject]; a != nil {
-				return a.RootCause
-			}
-			i := slices.IndexFunc(c.Causes, func(cause string) bool { return wrong[cause] != nil })
-			if i < 0 {
-				break
-			}
-			c = wrong[c.Causes[i]]
-		}
-		return c.Subject
-	}
-	out := map[string]*group{}
+
+	alertBySubject := v.State.openAlertsBySubject()
+	groups := map[string]*conditionGroup{}
 	for i := range t.present {
 		c := &t.present[i]
-		if !tellable(c) && owners[c.Subject] == nil {
+		if !isNotifiable(c) && alertBySubject[c.Subject] == nil {
 			continue
 		}
-		root := rootOf(c)
-		g := cmp.Or(out[root], &group{})
-		out[root], g.subjects = g, append(g.subjects, c.Subject)
-		if isProven(c) && (owners[root] != nil || proven[root]) { // an effect waits until its cause has proven itself
-			g.proven, g.blinks = append(g.proven, c), g.blinks || t.seen[c.Subject].blinks(v)
+		root := findRootCause(c, alertBySubject, notifiable)
+		group := cmp.Or(groups[root], &conditionGroup{})
+		groups[root] = group
+		group.subjects = append(group.subjects, c.Subject)
+		// An effect is not notified until its cause has an alert or is confirmed too.
+		if isConfirmed(c) && (alertBySubject[root] != nil || confirmedSubjects[root]) {
+			group.confirmed = append(group.confirmed, c)
+			group.intermittent = group.intermittent || t.histories[c.Subject].isIntermittent(v)
 		}
 	}
-	v.mergeStorms(out, owners)
-	return out
+	v.mergeStorms(groups, alertBySubject)
+	return groups
 }
 
-// mergeStorms makes one group of the new ones of a kind, if they are many, or the board is full.
-func (v View) mergeStorms(groups map[string]*group, owners map[string]*Alert) {
-	fresh := map[string][]string{}
+// hasLastedLongEnough reports whether a present condition has been unsuppressed for the NotifyAfter
+// time of its kind, or appears often enough to count as flapping.
+func (t *Tracker) hasLastedLongEnough(v View, c *Condition) bool {
+	history := t.histories[c.Subject]
+	kind := KindOf(c.Kind)
+	since := history.unsuppressedSince
+	if kind.Weight == WeightOutage {
+		// The time that the subject spent as a milder problem does not count toward an outage.
+		since = max(since, history.outageSince)
+	}
+	return v.Now.Sub(since) >= kind.NotifyAfter || history.isIntermittent(v)
+}
+
+// findRootCause returns the root cause of the alert that c belongs to. It follows the chain of
+// notifiable causes for at most four steps.
+//
+// A subject stays with its alert for as long as that alert is open. A problem that remains after a
+// site failure therefore raises no new alert.
+func findRootCause(c *Condition, alertBySubject map[string]*Alert, notifiable map[string]*Condition) string {
+	for range 4 {
+		if a := alertBySubject[c.Subject]; a != nil {
+			return a.RootCause
+		}
+		i := slices.IndexFunc(c.Causes, func(cause string) bool { return notifiable[cause] != nil })
+		if i < 0 {
+			break
+		}
+		c = notifiable[c.Causes[i]]
+	}
+	return c.Subject
+}
+
+// mergeStorms replaces the groups that would raise new alerts of one kind by a single group with
+// the root cause "many/KIND". It does so if those groups and the recent alerts of that kind exceed
+// stormThreshold, or if [MaxOpen] alerts are already open.
+func (v View) mergeStorms(groups map[string]*conditionGroup, alertBySubject map[string]*Alert) {
+	newRootsByStorm := map[string][]string{}
 	for _, root := range slices.Sorted(maps.Keys(groups)) {
-		if g := groups[root]; owners[root] == nil && len(g.proven) > 0 {
-			many := "many/" + slices.MaxFunc(g.proven, func(a, b *Condition) int { return a.Rank() - b.Rank() }).Kind
-			fresh[many] = append(fresh[many], root)
+		if g := groups[root]; alertBySubject[root] == nil && len(g.confirmed) > 0 {
+			stormRoot := "many/" +
+				slices.MaxFunc(g.confirmed, func(a, b *Condition) int { return a.Rank() - b.Rank() }).Kind
+			newRootsByStorm[stormRoot] = append(newRootsByStorm[stormRoot], root)
 		}
 	}
-	lately := map[string]int{}
+	recentAlerts := map[string]int{}
 	for root, a := range v.State.OpenAlerts() {
-		if many := "many/" + a.Stages[0].Kind; v.Now.Sub(a.PhaseStartedAt) < stormWindow {
-			lately[many] += textutil.Either(root == many, storm, 1)
-		}
-	}
-	for many, roots := range fresh {
-		if len(roots)+lately[many] <= storm && v.State.open.Len() < MaxOpen {
+		stormRoot := "many/" + a.Stages[0].Kind
+		if v.Now.Sub(a.PhaseStartedAt) >= stormWindow {
 			continue
 		}
-		all := cmp.Or(groups[many], &group{})
+		if root == stormRoot {
+			// A recent storm alert reaches the threshold by itself, so it absorbs every new group.
+			recentAlerts[stormRoot] += stormThreshold
+		} else {
+			recentAlerts[stormRoot]++
+		}
+	}
+	for stormRoot, roots := range newRootsByStorm {
+		if len(roots)+recentAlerts[stormRoot] <= stormThreshold && v.State.open.Len() < MaxOpen {
+			continue
+		}
+		merged := cmp.Or(groups[stormRoot], &conditionGroup{})
 		for _, root := range roots {
-			all.proven, all.subjects = append(all.proven, groups[root].proven...), append(all.subjects, groups[root].subjects...)
+			merged.confirmed = append(merged.confirmed, groups[root].confirmed...)
+			merged.subjects = append(merged.subjects, groups[root].subjects...)
 			delete(groups, root)
 		}
-		groups[many], all.storm = all, true
+		merged.mergedStorm = true
+		groups[stormRoot] = merged
 	}
 }

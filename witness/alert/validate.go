@@ -13,103 +13,123 @@ import (
 
 const (
 	maxReceivers = 50
-	maxRules     = 200 // of severities, and of windows
+	maxRules     = 200 // maxRules limits the severity rules, and separately the maintenance windows.
 )
 
-// Validate checks what is declared about alerts. Clusters and tiers come before it.
-func Validate(v *host.Validator, d Config) {
-	p := &d.Policy
-	link(v, "alerts.external_url", p.ExternalURL)
-	link(v, "alerts.runbook_url", p.RunbookURL)
-	notNegative(v, "alerts.resolve_after", p.ResolveAfter)
-	notNegative(v, "alerts.flap_window", p.FlapWindow)
-	notNegative(v, "alerts.escalate_after", p.EscalateAfter)
-	atMost(v, "alerts.severities", len(p.Severities), maxRules)
-	for i, r := range p.Severities {
-		at := fmt.Sprintf("alerts.severities[%d]", i)
-		oneOf(v, at+".severity", r.Severity, Severities)
-		matcher(v, at, r.Tiers, r.Clusters, r.During)
+// Validate reports all errors in the alert configuration to v. Clusters and tiers must be validated
+// first, so that v knows their names.
+func Validate(v *host.Validator, config Config) {
+	policy := &config.Policy
+	validateLinkURL(v, "alerts.external_url", policy.ExternalURL)
+	validateLinkURL(v, "alerts.runbook_url", policy.RunbookURL)
+	validateNotNegative(v, "alerts.resolve_after", policy.ResolveAfter)
+	validateNotNegative(v, "alerts.flap_window", policy.FlapWindow)
+	validateNotNegative(v, "alerts.escalate_after", policy.EscalateAfter)
+	validateMaxLength(v, "alerts.severities", len(policy.Severities), maxRules)
+	for i, r := range policy.Severities {
+		path := fmt.Sprintf("alerts.severities[%d]", i)
+		validateOneOf(v, path+".severity", r.Severity, Severities)
+		validateFilters(v, path, r.Tiers, r.Clusters, r.During)
 	}
-	atMost(v, "alerts.maintenance_windows", len(p.MaintenanceWindows), maxRules)
-	for i, w := range p.MaintenanceWindows {
-		at := fmt.Sprintf("alerts.maintenance_windows[%d]", i)
-		v.CheckName(v.DefinedNames("window"), at+".name", w.Name, "window")
+	validateMaxLength(v, "alerts.maintenance_windows", len(policy.MaintenanceWindows), maxRules)
+	for i, w := range policy.MaintenanceWindows {
+		path := fmt.Sprintf("alerts.maintenance_windows[%d]", i)
+		v.CheckName(v.DefinedNames("window"), path+".name", w.Name, "window")
 		if len(w.During) == 0 {
-			v.Add(at+".during", "maintenance window %q has no times. Set `during`, for example to [\"Sat 22:00-04:00 Europe/Dublin\"]", w.Name)
+			v.Add(path+".during",
+				"maintenance window %q has no times. Set `during`, for example to [\"Sat 22:00-04:00 Europe/Dublin\"]",
+				w.Name)
 		}
-		matcher(v, at, w.Tiers, w.Clusters, w.During)
+		validateFilters(v, path, w.Tiers, w.Clusters, w.During)
 	}
-	atMost(v, "receivers", len(d.Receivers), maxReceivers)
-	for i, r := range d.Receivers {
-		at := fmt.Sprintf("receivers[%d]", i)
-		v.CheckName(v.DefinedNames("receiver"), at+".name", r.Name, "receiver")
-		oneOf(v, at+".driver", r.Driver, Drivers)
+	validateMaxLength(v, "receivers", len(config.Receivers), maxReceivers)
+	for i, r := range config.Receivers {
+		path := fmt.Sprintf("receivers[%d]", i)
+		v.CheckName(v.DefinedNames("receiver"), path+".name", r.Name, "receiver")
+		validateOneOf(v, path+".driver", r.Driver, Drivers)
 		if r.MinSeverity != "" {
-			oneOf(v, at+".min_severity", r.MinSeverity, Severities)
+			validateOneOf(v, path+".min_severity", r.MinSeverity, Severities)
 		}
-		notNegative(v, at+".escalation_delay", r.EscalationDelay)
-		matcher(v, at, r.Tiers, r.Clusters, r.During)
+		validateNotNegative(v, path+".escalation_delay", r.EscalationDelay)
+		validateFilters(v, path, r.Tiers, r.Clusters, r.During)
 	}
-	validateChecks(v, d.Checks)
+	validateChecks(v, config.Checks)
 }
 
-// UnknownKinds returns the alert kinds that this version does not know. [Validate] cannot check them,
-// because its result is part of the state and later versions add kinds.
-func UnknownKinds(d Config) (out []host.ValidationError) {
-	look := func(at string, kinds []string) {
+// UnknownKinds returns an error for each alert kind in the configuration that this version does not
+// know. [Validate] cannot check the kinds, because its result is part of the replicated state and
+// later versions add kinds.
+func UnknownKinds(config Config) (out []host.ValidationError) {
+	checkKindIDs := func(at string, kinds []string) {
 		for j, id := range kinds {
 			if kindsByID[id] == nil {
-				out = append(out, host.ValidationError{Path: fmt.Sprintf("%s.kinds[%d]", at, j), Msg: fmt.Sprintf("unknown alert kind %q. Run `witnessctl alert kinds` to list the valid kinds", id)})
+				out = append(out, host.ValidationError{
+					Path: fmt.Sprintf("%s.kinds[%d]", at, j),
+					Msg: fmt.Sprintf("unknown alert kind %q. Run `witnessctl alert kinds` to list the valid kinds",
+						id),
+				})
 			}
 		}
 	}
-	for i, r := range d.Policy.Severities {
-		look(fmt.Sprintf("alerts.severities[%d]", i), r.Kinds)
+	for i, r := range config.Policy.Severities {
+		checkKindIDs(fmt.Sprintf("alerts.severities[%d]", i), r.Kinds)
 	}
-	for i, w := range d.Policy.MaintenanceWindows {
-		look(fmt.Sprintf("alerts.maintenance_windows[%d]", i), w.Kinds)
+	for i, w := range config.Policy.MaintenanceWindows {
+		checkKindIDs(fmt.Sprintf("alerts.maintenance_windows[%d]", i), w.Kinds)
 	}
 	return out
 }
 
-func matcher(v *host.Validator, at string, tiers, clusters, times []string) {
-	declared(v, at+".tiers", "tier", tiers)
-	declared(v, at+".clusters", "cluster", clusters)
+// validateFilters checks that the tiers and clusters of a rule, window or receiver are configured,
+// and that its time windows are valid.
+func validateFilters(v *host.Validator, path string, tiers, clusters, times []string) {
+	validateDefinedNames(v, path+".tiers", "tier", tiers)
+	validateDefinedNames(v, path+".clusters", "cluster", clusters)
 	for j, text := range times {
 		if err := calendar.Validate(text); err != nil {
-			v.Add(fmt.Sprintf("%s.during[%d]", at, j), "%v", err)
+			v.Add(fmt.Sprintf("%s.during[%d]", path, j), "%v", err)
 		}
 	}
 }
 
-func declared(v *host.Validator, at, sort string, names []string) {
+// validateDefinedNames reports each name that is not configured as an object of the given type,
+// such as "tier" or "cluster".
+func validateDefinedNames(v *host.Validator, path, objectType string, names []string) {
 	for j, name := range names {
-		if !v.DefinedNames(sort)[name] {
-			v.AddMissing(sort, name, fmt.Sprintf("%s[%d]", at, j), "%s %q is not configured", sort, name)
+		if !v.DefinedNames(objectType)[name] {
+			v.AddMissing(objectType, name, fmt.Sprintf("%s[%d]", path, j), "%s %q is not configured", objectType, name)
 		}
 	}
 }
 
-func oneOf(v *host.Validator, at, got string, allowed []string) {
+func validateOneOf(v *host.Validator, path, got string, allowed []string) {
 	if !slices.Contains(allowed, got) {
-		v.Add(at, "%q is not one of %s", got, strings.Join(allowed, ", "))
+		v.Add(path, "%q is not one of %s", got, strings.Join(allowed, ", "))
 	}
 }
 
-func atMost(v *host.Validator, at string, n, most int) {
-	if n > most {
-		v.Add(at, "the list has %d entries, but the limit is %d", n, most)
+func validateMaxLength(v *host.Validator, path string, n, limit int) {
+	if n > limit {
+		v.Add(path, "the list has %d entries, but the limit is %d", n, limit)
 	}
 }
 
-func notNegative(v *host.Validator, at string, d entry.Duration) {
+func validateNotNegative(v *host.Validator, path string, d entry.Duration) {
 	if d < 0 {
-		v.Add(at, "the duration must not be negative")
+		v.Add(path, "the duration must not be negative")
 	}
 }
 
-func link(v *host.Validator, at, text string) {
-	if u, err := url.Parse(text); text != "" && (err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.User != nil) {
-		v.Add(at, "the URL must have the form https://HOST/PATH. It appears in every notification, so it must not contain credentials")
+// validateLinkURL reports an error unless text is empty, or is an HTTP or HTTPS URL with a host and
+// without credentials.
+func validateLinkURL(v *host.Validator, path, text string) {
+	if text == "" {
+		return
+	}
+	u, err := url.Parse(text)
+	isHTTP := err == nil && (u.Scheme == "http" || u.Scheme == "https")
+	if !isHTTP || u.Host == "" || u.User != nil {
+		v.Add(path, "the URL must have the form https://HOST/PATH. "+
+			"It appears in every notification, so it must not contain credentials")
 	}
 }

@@ -12,8 +12,11 @@ import (
 	"github.com/quorate/quorate/witness/kv"
 )
 
-// Alert is all that is wrong for one cause, from when it has proven itself until it has been well for a while. It is never
-// changed, only replaced. Wall times are Unix milliseconds by the clock of a leader.
+// Alert groups all conditions (current problems) that have one root cause. It is raised once the
+// problem has lasted long enough, and resolved once the problem has been gone for a while.
+//
+// A stored Alert is never modified, only replaced. Wall times are Unix milliseconds on the clock of
+// the Raft leader.
 type Alert struct {
 	ID      uint64 `json:"id" doc:"Raft log index of the entry that raised the alert"`
 	Version uint64 `json:"version" doc:"Raft log index of the last update or acknowledgment"`
@@ -32,7 +35,7 @@ type Alert struct {
 	Deliveries       []Delivery `json:"deliveries,omitempty"`
 }
 
-// Assessment is what the leader says is wrong.
+// Assessment is the part of an alert that describes the problem, as the Raft leader last saw it.
 type Assessment struct {
 	RootCause  string      `json:"root" doc:"identifier of the problem that is the root cause of the alert, such as site-down/north"`
 	Severity   string      `json:"severity" enum:"info,warning,critical" doc:"highest severity that the alert has reached"`
@@ -45,7 +48,8 @@ type Assessment struct {
 	Tiers      []string    `json:"tiers,omitempty"`
 }
 
-// Stage is an alert at one severity. For an Alertmanager each is an alert with labels of its own, and all end together.
+// Stage is one entry in the severity history of an alert. For an Alertmanager, each stage is a
+// separate alert with its own labels, and all stages resolve together.
 type Stage struct {
 	Kind         string `json:"kind"`
 	Severity     string `json:"severity"`
@@ -56,7 +60,7 @@ type Stage struct {
 	Wall         int64  `json:"wall" doc:"Unix milliseconds"`
 }
 
-// What a notice says.
+// These are the types of notification.
 const (
 	NotificationRaised    = "raised"
 	NotificationWorsened  = "worsened"
@@ -66,14 +70,16 @@ const (
 	NotificationResolved  = "resolved"
 )
 
-// Ack says that a person sees to an alert. It then gets no louder, and the next in line is left alone, unless it gets worse.
+// Ack records that an operator is handling an alert. Unless the problem gets worse, an acknowledged
+// alert is not escalated, and receivers with an escalation delay are not notified.
 type Ack struct {
 	Who          entry.Attribution `json:"who"`
 	Wall         int64             `json:"wall" doc:"Unix milliseconds"`
 	Notification int               `json:"notification" doc:"sequence number of the latest notification at the time of the acknowledgment"`
 }
 
-// Delivery is how far one receiver is with an alert. It has something to get while Told < Owed; only the newest notice is sent.
+// Delivery is the progress of one receiver through the notifications of an alert. A notification is
+// pending while LastDelivered < LastDue. Only the latest notification is sent.
 type Delivery struct {
 	Receiver         string `json:"receiver"`
 	LastDue          int    `json:"last_due" doc:"sequence number of the latest notification that this receiver should get"`
@@ -84,35 +90,40 @@ type Delivery struct {
 	Via              string `json:"via,omitempty" doc:"witness that made the latest delivery"`
 }
 
-// WorstCondition returns the worst of its conditions.
+// WorstCondition returns the most severe condition of the alert.
 func (a *Alert) WorstCondition() *Condition { return &a.Conditions[0] }
 
-// IsOpen says whether it has not ended.
+// IsOpen reports whether the alert has not been resolved.
 func (a *Alert) IsOpen() bool { return a.NotificationType != NotificationResolved }
 
-// IsTest says whether it is a drill of the pager.
+// IsTest reports whether the alert was raised by a drill that tests alert delivery.
 func (a *Alert) IsTest() bool { return a.Stages[0].Kind == AlertDrill }
 
-// Scope returns the clusters for which somebody needs a right; none if it is about more than clusters, and takes one for everything.
+// Scope returns the clusters for which a user needs permission to access the alert. It returns nil
+// if the alert concerns more than clusters, in which case the user needs permission for everything.
 func (a *Alert) Scope() []string {
-	if slices.ContainsFunc(a.Stages, func(s Stage) bool { return s.Cluster == "" }) || slices.ContainsFunc(a.Conditions, func(c Condition) bool { return c.Cluster == "" }) {
+	hasGlobalStage := slices.ContainsFunc(a.Stages, func(s Stage) bool { return s.Cluster == "" })
+	hasGlobalCondition := slices.ContainsFunc(a.Conditions, func(c Condition) bool { return c.Cluster == "" })
+	if hasGlobalStage || hasGlobalCondition {
 		return nil
 	}
 	return a.Clusters
 }
 
-// drill returns the execution of the drill that a test alert belongs to, whose number is the name of its subject.
-func (a *Alert) drill() (execution uint64, ok bool) {
+// drillExecution returns the ID of the drill execution that raised a test alert. The root cause of
+// such an alert is "alert-drill/ID". For any other alert, ok is false.
+func (a *Alert) drillExecution() (execution uint64, ok bool) {
 	execution, err := strconv.ParseUint(strings.TrimPrefix(a.RootCause, AlertDrill+"/"), 10, 64)
 	return execution, err == nil && a.IsTest()
 }
 
-// IsAcknowledged says whether somebody has acknowledged it since it last got worse.
+// IsAcknowledged reports whether an operator has acknowledged the alert since it last got worse.
 func (a *Alert) IsAcknowledged() bool {
 	return a.Ack != nil && a.Ack.Notification >= a.Stages[len(a.Stages)-1].Notification
 }
 
-// Delivery returns that to a receiver; its Owed is 0 if there is none.
+// Delivery returns the delivery record for a receiver. Its LastDue is 0 if no notification was ever
+// due for that receiver.
 func (a *Alert) Delivery(receiver string) Delivery {
 	if i := slices.IndexFunc(a.Deliveries, func(d Delivery) bool { return d.Receiver == receiver }); i >= 0 {
 		return a.Deliveries[i]
@@ -120,48 +131,59 @@ func (a *Alert) Delivery(receiver string) Delivery {
 	return Delivery{Receiver: receiver}
 }
 
-// State is the state of this room. Its zero value is empty, and a copy is independent.
+// State holds the open alerts and the most recent resolved ones. The zero value is empty, and a
+// copy is independent of the original.
 type State struct {
+	// alerts holds all stored alerts by ID.
 	alerts kv.Map[uint64, *Alert]
-	open   kv.Map[string, *Alert] // by root
-	last   kv.Map[string, *Alert] // by root, the one that ended last
+	open   kv.Map[string, *Alert] // open holds the open alerts by root cause.
+	// lastResolved holds the most recently resolved alert for each root cause.
+	lastResolved kv.Map[string, *Alert]
 }
 
-// Bounds of the board.
+// These constants limit the size of a [State].
 const (
-	MaxOpen   = 200  // what comes beyond is one alert for each kind
-	maxKept   = 2000 // the oldest that have ended go
-	maxWorst  = 10
-	MaxStages = 10 // one more takes the place of the last
+	// MaxOpen is the number of open alerts from which new problems are merged into one alert per
+	// kind.
+	MaxOpen = 200
+	// maxStoredAlerts is the number of alerts above which old resolved alerts are evicted.
+	maxStoredAlerts = 2000
+	// maxListedConditions is the maximum length of [Assessment.Conditions].
+	maxListedConditions = 10
+	// MaxStages is the maximum length of [Alert.Stages]. A further stage replaces the last one.
+	MaxStages = 10
 )
 
-// Alert returns the one of an ID, or nil.
+// Alert returns the alert with the given ID, or nil.
 func (b *State) Alert(id uint64) *Alert {
 	a, _ := b.alerts.Get(id)
 	return a
 }
 
-// All returns those that are kept, the oldest first.
+// All returns all stored alerts by ID, oldest first.
 func (b *State) All() iter.Seq2[uint64, *Alert] { return b.alerts.All() }
 
-// OpenAlerts returns those that have not ended, by root.
+// OpenAlerts returns the unresolved alerts by root cause.
 func (b *State) OpenAlerts() iter.Seq2[string, *Alert] { return b.open.All() }
 
-// Save returns the stored form.
+// Save returns all alerts, oldest first, for storage in a snapshot.
 func (b *State) Save() []*Alert { return textutil.CollectValues(b.alerts.All()) }
 
-// Load takes what Save has returned.
+// Load adds alerts that [State.Save] returned. It returns an error if an alert is nil, or has no
+// conditions or no stages.
 func (b *State) Load(stored []*Alert) error {
 	for _, a := range stored {
 		if a == nil || len(a.Conditions) == 0 || len(a.Stages) == 0 {
-			return entry.Errorf(entry.CodeInvalid, "cannot load the stored alerts, because one alert has no conditions or no severity history")
+			return entry.Errorf(entry.CodeInvalid,
+				"cannot load the stored alerts, because one alert has no conditions or no severity history")
 		}
-		b.put(a)
+		b.putAlert(a)
 	}
 	return nil
 }
 
-func (b *State) put(a *Alert) {
+// putAlert stores an alert, and updates the indexes of open and resolved alerts.
+func (b *State) putAlert(a *Alert) {
 	b.alerts = b.alerts.Set(a.ID, a)
 	if a.IsOpen() {
 		b.open = b.open.Set(a.RootCause, a)
@@ -170,32 +192,35 @@ func (b *State) put(a *Alert) {
 	if open, _ := b.open.Get(a.RootCause); open != nil && open.ID == a.ID {
 		b.open = b.open.Delete(a.RootCause)
 	}
-	if last, _ := b.last.Get(a.RootCause); last == nil || last.ID <= a.ID {
-		b.last = b.last.Set(a.RootCause, a)
+	if last, _ := b.lastResolved.Get(a.RootCause); last == nil || last.ID <= a.ID {
+		b.lastResolved = b.lastResolved.Set(a.RootCause, a)
 	}
 }
 
-// forget drops a resolved alert if there are too many. It takes the oldest one of the clusters that
-// have the most, so that an unstable cluster cannot push out the history of the others.
-func (b *State) forget() {
-	for b.alerts.Len() > maxKept {
+// evictResolvedAlerts drops resolved alerts while too many alerts are stored. It takes the oldest
+// one of the clusters that have the most, so that an unstable cluster cannot push out the history
+// of the others.
+func (b *State) evictResolvedAlerts() {
+	for b.alerts.Len() > maxStoredAlerts {
 		resolved := slices.DeleteFunc(textutil.CollectValues(b.alerts.All()), (*Alert).IsOpen)
 		if len(resolved) == 0 {
 			return
 		}
 		a := textutil.OfLargestOwners(resolved, func(a *Alert) string { return strings.Join(a.Clusters, " ") })[0]
 		b.alerts = b.alerts.Delete(a.ID)
-		if last, _ := b.last.Get(a.RootCause); last == a {
-			b.last = b.last.Delete(a.RootCause)
+		if last, _ := b.lastResolved.Get(a.RootCause); last == a {
+			b.lastResolved = b.lastResolved.Delete(a.RootCause)
 		}
 	}
 }
 
-// Outbox is a board whose alerts are to be sent from here: that of the log while this witness leads, or the one on which a
-// witness keeps that it has no quorum.
+// Outbox is a source of alerts that this witness must send. One outbox holds the replicated alerts
+// while this witness is the Raft leader. Another is local, and holds the alert that this witness
+// has lost quorum.
 type Outbox interface {
-	// State returns the present one, or nil while nothing is to be sent from here.
+	// State returns the current alerts, or nil while this witness has nothing to send from the
+	// outbox.
 	State() *State
-	// RecordDelivery keeps that a receiver has taken a notice.
+	// RecordDelivery records that a receiver has accepted a notification.
 	RecordDelivery(ctx context.Context, d Delivered) error
 }
