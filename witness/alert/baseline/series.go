@@ -1,7 +1,8 @@
-// Package baseline is a small picture of what is normal for a path or a database, and of how late holders have renewed. It has no
-// clock: package learner measures, and keeps it on disk. None of it is in the log.
+// Package baseline models the usual values of latencies and replication lag, and records how late
+// primaries have renewed their leases. The package has no clock: package learner takes the
+// measurements and stores the models on disk. None of this data is in the Raft log.
 //
-// Start at [Series] and [Silences]. docs/guides/monitoring.md is the page.
+// Start reading at [Series] and [RenewalDelays]. The user guide is docs/guides/monitoring.md.
 package baseline
 
 import (
@@ -12,18 +13,23 @@ import (
 	"time"
 )
 
-// Metric says what a series is of.
+// Metric describes the quantity that a [Series] measures.
 type Metric struct {
 	Name        string
-	Unit        string // seconds or bytes
-	Description string // stands before the name of a series
-	MaxSeries   int    // series
-	least       float64
-	floor       float64 // below it nothing is abnormal, however calm it was before
-	above       int     // codes by which a value has to exceed the usual high
+	Unit        string // Unit is "seconds" or "bytes".
+	Description string // Description precedes the name of a series in a sentence.
+	MaxSeries   int    // MaxSeries is the maximum number of series for this metric.
+	// minValue is the value of code 1, the smallest that can be represented.
+	minValue float64
+	// minThreshold is the value below which nothing is abnormal, however low the baseline is.
+	minThreshold float64
+	// marginCodes is the number of codes by which a value must exceed the usual high to be
+	// abnormal.
+	marginCodes int
 }
 
-// The measures, by their place in [Measures]. The numbers are on disk.
+// These are the indexes of the metrics in [Metrics]. They are stored on disk, so they must not
+// change.
 const (
 	MetricRoundTrip = iota
 	MetricConnect
@@ -32,107 +38,139 @@ const (
 	MetricRenewal
 )
 
-// Metrics has them all. A pause between renewals is steady and not far from its limit, so less than twice is abnormal there.
+// Metrics lists all metrics. A value is abnormal at twice its usual high. The interval between
+// lease renewals has a smaller margin, because it is steady and not far from its limit.
 var Metrics = [...]Metric{
-	MetricRoundTrip: {"round-trip", "seconds", "the round-trip time to witness", 20, 1e-5, 0.02, octave},
-	MetricConnect:   {"connect", "seconds", "the connection time to host", 2000, 1e-5, 0.02, octave},
-	MetricCheck:     {"check", "seconds", "the duration of check", 1000, 1e-5, 0.1, octave},
-	MetricLag:       {"lag", "bytes", "the replication lag of", 10_000, 1, 256 << 10, octave},
-	MetricRenewal:   {"renewal", "seconds", "the lease renewal interval of", 10_000, 1e-5, 1, octave / 2},
+	MetricRoundTrip: {"round-trip", "seconds", "the round-trip time to witness", 20, 1e-5, 0.02, codesPerDoubling},
+	MetricConnect:   {"connect", "seconds", "the connection time to host", 2000, 1e-5, 0.02, codesPerDoubling},
+	MetricCheck:     {"check", "seconds", "the duration of check", 1000, 1e-5, 0.1, codesPerDoubling},
+	MetricLag:       {"lag", "bytes", "the replication lag of", 10_000, 1, 256 << 10, codesPerDoubling},
+	MetricRenewal:   {"renewal", "seconds", "the lease renewal interval of", 10_000, 1e-5, 1, codesPerDoubling / 2},
 }
 
-// A value is kept as a code of one byte, its logarithm in steps of 9 %; 0 is none.
-const octave = 8
+// codesPerDoubling sets the resolution of stored values. A value is stored as a one-byte code,
+// which is its logarithm in steps of 9%. Code 0 means that there is no value.
+const codesPerDoubling = 8
 
-func (m *Metric) code(value float64) uint8 {
-	return uint8(min(255, 1+math.Round(octave*math.Log2(max(value/m.least, 1)))))
+// encodeValue returns the logarithmic code of a value, between 1 and 255.
+func (m *Metric) encodeValue(value float64) uint8 {
+	return uint8(min(255, 1+math.Round(codesPerDoubling*math.Log2(max(value/m.minValue, 1)))))
 }
 
-// Decode returns what a code stands for; 0 for none.
+// Decode returns the value that a one-byte code represents, in the metric's unit. It returns 0 for
+// code 0, which means that there is no value.
 func (m *Metric) Decode(code uint8) float64 {
 	if code == 0 {
 		return 0
 	}
-	return m.least * math.Exp2(float64(code-1)/octave)
+	return m.minValue * math.Exp2(float64(code-1)/codesPerDoubling)
 }
 
 const (
-	// HoursPerWeek are those of a week, from Monday 00:00 UTC.
+	// HoursPerWeek is the number of hours in a week. Hour 0 starts on Monday at 00:00 UTC.
 	HoursPerWeek = 7 * 24
 
-	leastSamples = 30 // that an hour needs to be learned from
-	leastHours   = 24 // that stand in for an hour of which nothing is known
-	pace         = 2  // codes by which the normal moves in a week, at most
+	// minSamplesPerHour is the number of samples that an hour needs to update the baseline.
+	minSamplesPerHour = 30
+	// minKnownHours is the number of hours that must have a baseline before they are used for an
+	// hour that has none.
+	minKnownHours = 24
+	// maxWeeklyDrift is the number of codes by which a baseline gradually moves in one week, at
+	// most.
+	maxWeeklyDrift = 2
 
-	// It is abnormal when so many of the last samples were beyond the limit, until only so few are.
-	window, onset, offset = 20, 15, 5
-	stale                 = 10 // minutes without a sample, after which nothing is said
+	// A series becomes abnormal when abnormalStartCount of the last recentSamples samples exceed
+	// the threshold. It stays abnormal until at most abnormalEndCount do.
+	recentSamples      = 20
+	abnormalStartCount = 15
+	abnormalEndCount   = 5
+	// staleAfterMinutes is the time without a sample after which a series has no current value.
+	staleAfterMinutes = 10
 )
 
-// Series is what is normal for one thing, by hour of the week. The zero value knows nothing. Its fields are exported to be
-// stored, and their layout is that of the file.
+// Series is the baseline of one measured object: its usual values for each hour of the week, as
+// logarithmic codes. The zero value has no data. The fields are exported so that they can be
+// stored, and their layout is the file format.
 type Series struct {
-	// Of each hour: the median, and the value that a tenth of its minutes reach. The second is the spread: the deviation from the
-	// median would not see a batch job of twenty minutes.
-	Median, High   [HoursPerWeek]uint8
-	DeviatingWeeks [HoursPerWeek / 4]uint8 // two bits an hour: in how many weeks in a row it was unlike that
+	// Median and High hold the median and the 90th percentile of each hour. High measures the
+	// spread, because the deviation from the median would miss a batch job of twenty minutes.
+	Median, High [HoursPerWeek]uint8
+	// DeviatingWeeks has two bits for each hour, which count the consecutive weeks in which that
+	// hour differed from its baseline.
+	DeviatingWeeks [HoursPerWeek / 4]uint8
 
-	Minutes       [60]uint8 // of the hour that runs
-	LastMinute    int64     // minute of the newest sample, since 1970
-	OverLimitBits uint32    // a bit for each of the last samples
+	Minutes    [60]uint8 // Minutes holds the samples of the current hour.
+	LastMinute int64     // LastMinute is the time of the newest sample, in minutes since 1970.
+	// OverLimitBits has one bit for each recent sample, set if the sample exceeded the threshold.
+	OverLimitBits uint32
 	Abnormal      bool
-	SetupID       uint32 // of what is measured, such as the settings of a check
+	SetupID       uint32 // SetupID identifies how the value is measured, such as the settings of a check.
 }
 
-func minuteOf(t time.Time) int64 { return max(0, t.Unix()/60) }
+// unixMinute returns the number of minutes from 1970 to t, or 0 if t is earlier.
+func unixMinute(t time.Time) int64 { return max(0, t.Unix()/60) }
 
-// hourOf knows that 1970 began on a Thursday.
-func hourOf(minute int64) int { return int((minute/60 + 3*24) % HoursPerWeek) }
+// hourOfWeek converts minutes since 1970 to the hour of the week, counted from Monday. The offset
+// of three days is needed because 1970 began on a Thursday.
+func hourOfWeek(minute int64) int { return int((minute/60 + 3*24) % HoursPerWeek) }
 
-// Add takes the sample of a minute. Under another setup nothing of what was learned holds.
+// Add records the sample of one minute, in the metric's unit, and updates s.Abnormal. The first
+// sample of a new hour merges the previous hour into the baseline. If setup differs from s.SetupID,
+// all earlier data is discarded, because it is no longer comparable.
 func (s *Series) Add(m *Metric, t time.Time, setup uint32, value float64) {
-	minute, code := minuteOf(t), m.code(value)
+	minute, code := unixMinute(t), m.encodeValue(value)
 	if setup != s.SetupID {
 		*s = Series{SetupID: setup}
 	}
 	if minute/60 != s.LastMinute/60 {
-		s.learn(m, hourOf(s.LastMinute))
+		s.learnHour(m, hourOfWeek(s.LastMinute))
 	}
-	if minute-s.LastMinute > stale {
+	if minute-s.LastMinute > staleAfterMinutes {
 		s.OverLimitBits = 0
 	}
-	s.Minutes[minute%60], s.LastMinute, s.OverLimitBits = code, minute, s.OverLimitBits<<1&(1<<window-1)
-	if limit := s.limit(m, hourOf(minute)); limit > 0 && code > limit {
+	s.Minutes[minute%60] = code
+	s.LastMinute = minute
+	s.OverLimitBits = (s.OverLimitBits << 1) & (1<<recentSamples - 1)
+	if threshold := s.thresholdCode(m, hourOfWeek(minute)); threshold > 0 && code > threshold {
 		s.OverLimitBits |= 1
 	}
-	n := bits.OnesCount32(s.OverLimitBits)
-	s.Abnormal = n >= onset || s.Abnormal && n > offset
+	overLimit := bits.OnesCount32(s.OverLimitBits)
+	s.Abnormal = overLimit >= abnormalStartCount || s.Abnormal && overLimit > abnormalEndCount
 }
 
-func (s *Series) odd(hour int) int { return int(s.DeviatingWeeks[hour/4] >> (hour % 4 * 2) & 3) }
+// deviatingWeekCount returns the number of consecutive weeks, from 0 to 3, in which an hour
+// differed from its baseline.
+func (s *Series) deviatingWeekCount(hour int) int {
+	return int(s.DeviatingWeeks[hour/4] >> (hour % 4 * 2) & 3)
+}
 
-func (s *Series) setOdd(hour, n int) {
+// setDeviatingWeekCount stores n, from 0 to 3, in the two bits of an hour in s.DeviatingWeeks.
+func (s *Series) setDeviatingWeekCount(hour, n int) {
 	s.DeviatingWeeks[hour/4] = s.DeviatingWeeks[hour/4]&^(3<<(hour%4*2)) | uint8(n)<<(hour%4*2)
 }
 
-// limit returns the highest code that is normal in an hour, or 0. The hours beside it count too: jobs come late, and clocks are put
-// forward. An hour that is not known has the limit of the highest one that is.
-func (s *Series) limit(m *Metric, hour int) uint8 {
+// thresholdCode returns the highest code that is normal in an hour of the week, or 0 if there is
+// too little data. The two adjacent hours count too, because jobs can start late and daylight
+// saving time shifts them. An hour without a baseline uses the highest baseline of all hours that
+// are not deviating.
+func (s *Series) thresholdCode(m *Metric, hour int) uint8 {
 	high := max(s.High[(hour+HoursPerWeek-1)%HoursPerWeek], s.High[hour], s.High[(hour+1)%HoursPerWeek])
 	if s.High[hour] == 0 {
-		if high = 0; s.known() < leastHours {
+		if s.countKnownHours() < minKnownHours {
 			return 0
 		}
+		high = 0
 		for h, code := range s.High {
-			if s.odd(h) == 0 {
+			if s.deviatingWeekCount(h) == 0 {
 				high = max(high, code)
 			}
 		}
 	}
-	return max(uint8(min(255, int(high)+m.above)), m.code(m.floor))
+	return max(uint8(min(255, int(high)+m.marginCodes)), m.encodeValue(m.minThreshold))
 }
 
-func (s *Series) known() (n int) {
+// countKnownHours returns the number of hours of the week that have a baseline.
+func (s *Series) countKnownHours() (n int) {
 	for _, code := range s.High {
 		if code != 0 {
 			n++
@@ -141,40 +179,59 @@ func (s *Series) known() (n int) {
 	return n
 }
 
-// learn ends an hour. One that is unlike its normal changes nothing, unless it is so for the third week in a row; the fourth if it
-// is lower, so that a job which has moved to another hour is known there before it is forgotten here.
-func (s *Series) learn(m *Metric, hour int) {
-	all := s.Minutes
+// learnHour merges the samples of a finished hour into the baseline for that hour of the week, and
+// clears the samples. An hour that is close to its baseline moves it gradually.
+//
+// An hour that is far above its baseline replaces it only in the third consecutive week. One that
+// is far below replaces it in the fourth, so that a job that has moved to another hour is learned
+// there before it is forgotten here.
+func (s *Series) learnHour(m *Metric, hour int) {
+	samples := s.Minutes
 	clear(s.Minutes[:])
-	codes := slices.DeleteFunc(all[:], func(code uint8) bool { return code == 0 })
-	if len(codes) < leastSamples {
+	codes := slices.DeleteFunc(samples[:], func(code uint8) bool { return code == 0 })
+	if len(codes) < minSamplesPerHour {
 		return
 	}
 	slices.Sort(codes)
 	median, high := codes[len(codes)/2], codes[len(codes)*9/10]
-	by, odd := int(high)-int(s.High[hour]), 0
-	switch limit := s.limit(m, hour); {
+	change := int(high) - int(s.High[hour])
+	deviatingWeeks := s.deviatingWeekCount(hour)
+	isRecentRise := change > m.marginCodes && deviatingWeeks < 2
+	isRecentDrop := change < -m.marginCodes && deviatingWeeks < 3
+	newDeviatingWeeks := 0
+	switch threshold := s.thresholdCode(m, hour); {
 	case s.High[hour] == 0:
-		if limit > 0 && high > limit { // it may be a weekly job, so it is kept; but it is no measure for other hours
-			odd = 1
+		// An unusually high first value may come from a weekly job, so it is kept. It is marked as
+		// deviating, so that it does not raise the threshold of hours without a baseline.
+		if threshold > 0 && high > threshold {
+			newDeviatingWeeks = 1
 		}
-	case by > m.above && s.odd(hour) < 2, by < -m.above && s.odd(hour) < 3:
-		s.setOdd(hour, s.odd(hour)+1)
+	case isRecentRise || isRecentDrop:
+		s.setDeviatingWeekCount(hour, deviatingWeeks+1)
 		return
-	case max(by, -by) <= m.above:
-		toward := func(old, seen uint8) uint8 { return uint8(int(old) + max(-pace, min(pace, int(seen)-int(old)))) }
-		median, high = toward(s.Median[hour], median), toward(s.High[hour], high)
+	case max(change, -change) <= m.marginCodes:
+		median = driftToward(s.Median[hour], median)
+		high = driftToward(s.High[hour], high)
 	}
-	s.Median[hour], s.High[hour] = median, high
-	s.setOdd(hour, odd)
+	s.Median[hour] = median
+	s.High[hour] = high
+	s.setDeviatingWeekCount(hour, newDeviatingWeeks)
 }
 
-// IsAbnormalAt says whether it is abnormal, and that is known of now.
+// driftToward moves the code old toward the code observed, by at most maxWeeklyDrift.
+func driftToward(old, observed uint8) uint8 {
+	drift := max(-maxWeeklyDrift, min(maxWeeklyDrift, int(observed)-int(old)))
+	return uint8(int(old) + drift)
+}
+
+// IsAbnormalAt reports whether the series is abnormal, and its newest sample is still recent at the
+// given time.
 func (s *Series) IsAbnormalAt(now time.Time) bool {
-	return s.Abnormal && minuteOf(now)-s.LastMinute <= stale
+	return s.Abnormal && unixMinute(now)-s.LastMinute <= staleAfterMinutes
 }
 
-// SeriesSummary is a series as people see it. Its values are in its unit, to 5 %; 0 = not known.
+// SeriesSummary describes a series for display. Its values are in Unit and accurate to 5%. A value
+// of 0 means unknown.
 type SeriesSummary struct {
 	Metric    string    `json:"measure" enum:"round-trip,connect,check,lag,renewal"`
 	Name      string    `json:"name" doc:"name of the witness, host, check or cluster"`
@@ -187,34 +244,39 @@ type SeriesSummary struct {
 	Week      []float64 `json:"week,omitempty" doc:"median for each hour of the week, starting on Monday at 00:00 UTC"`
 }
 
-// Summarize describes it at a time. The caller knows its name.
+// Summarize describes the series as of the given time. The caller must set Name and Cluster.
 func (s *Series) Summarize(m *Metric, now time.Time) SeriesSummary {
-	hour, all := hourOf(minuteOf(now)), s.Median
-	p := SeriesSummary{Metric: m.Name, Unit: m.Unit, Median: m.Decode(s.Median[hour]), Threshold: m.Decode(s.limit(m, hour)), Abnormal: s.IsAbnormalAt(now)}
-	if minuteOf(now)-s.LastMinute <= stale {
-		p.Latest = m.Decode(s.Minutes[s.LastMinute%60])
+	hour, medians := hourOfWeek(unixMinute(now)), s.Median
+	summary := SeriesSummary{Metric: m.Name, Unit: m.Unit}
+	summary.Median = m.Decode(s.Median[hour])
+	summary.Threshold = m.Decode(s.thresholdCode(m, hour))
+	summary.Abnormal = s.IsAbnormalAt(now)
+	if unixMinute(now)-s.LastMinute <= staleAfterMinutes {
+		summary.Latest = m.Decode(s.Minutes[s.LastMinute%60])
 	}
-	for _, code := range all {
-		p.Week = append(p.Week, m.Decode(code))
+	for _, code := range medians {
+		summary.Week = append(summary.Week, m.Decode(code))
 	}
-	if known := slices.DeleteFunc(all[:], func(code uint8) bool { return code == 0 }); p.Median == 0 && len(known) > 0 {
+	// If this hour has no baseline, use the median of all hours that have one.
+	known := slices.DeleteFunc(medians[:], func(code uint8) bool { return code == 0 })
+	if summary.Median == 0 && len(known) > 0 {
 		slices.Sort(known)
-		p.Median = m.Decode(known[len(known)/2])
+		summary.Median = m.Decode(known[len(known)/2])
 	}
-	return p
+	return summary
 }
 
-// FormatValue writes a value of a unit for people.
+// FormatValue formats a value in "bytes" or "seconds" with a suitable prefix, such as "7.9 ms".
 func FormatValue(unit string, value float64) string {
-	names, base := []string{"µs", "ms", "s"}, 1e-6
+	units, base := []string{"µs", "ms", "s"}, 1e-6
 	if unit == "bytes" {
-		names, base = []string{"B", "kB", "MB", "GB"}, 1
+		units, base = []string{"B", "kB", "MB", "GB"}, 1
 	}
-	for value /= base; value >= 995 && len(names) > 1; names = names[1:] {
+	for value /= base; value >= 995 && len(units) > 1; units = units[1:] {
 		value /= 1000
 	}
-	if value < 9.95 && names[0] != "B" {
-		return fmt.Sprintf("%.1f %s", value, names[0])
+	if value < 9.95 && units[0] != "B" {
+		return fmt.Sprintf("%.1f %s", value, units[0])
 	}
-	return fmt.Sprintf("%.0f %s", value, names[0])
+	return fmt.Sprintf("%.0f %s", value, units[0])
 }
