@@ -13,32 +13,38 @@ import (
 	"github.com/quorate/quorate/witness/alert/baseline"
 )
 
-// The file is gzip, for its checksum too. After its first line come records: a byte for the measure or for ofSilences, a byte for
-// the length of the name, the name, and the value as encoding/binary writes it.
+// The baseline file is compressed with gzip, which also provides a checksum. It starts with
+// fileHeader, followed by records. Each record has one byte with the index of a metric or
+// renewalDelaysRecord, one byte with the length of the name, the name, and the value in the format
+// of encoding/binary.
 const (
-	firstLine  = "quorate baselines 1\n"
-	ofSilences = 255
+	fileHeader          = "quorate baselines 1\n"
+	renewalDelaysRecord = 255
 )
 
-func (l *Learner) clear() {
+// resetBaselines replaces all series and renewal delays with empty maps.
+func (l *Learner) resetBaselines() {
 	for i := range l.series {
 		l.series[i] = map[string]*baseline.Series{}
 	}
-	l.silences = map[string]*baseline.RenewalDelays{}
+	l.renewalDelays = map[string]*baseline.RenewalDelays{}
 }
 
-// load never fails: what is lost is learned again.
-func (l *Learner) load() {
+// loadBaselines reads the baselines from l.File. If the file is missing or damaged, it starts with
+// empty baselines and does not fail, because the values can be learned again.
+func (l *Learner) loadBaselines() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.clear()
-	if err := l.read(); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		l.clear()
-		l.Log.Warn("cannot read the file of latency baselines; anomaly detection will learn the usual values again", "file", l.File, "err", err)
+	l.resetBaselines()
+	if err := l.readFile(); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		l.resetBaselines()
+		l.Log.Warn("cannot read the file of latency baselines; anomaly detection will learn the usual values again",
+			"file", l.File, "err", err)
 	}
 }
 
-func (l *Learner) read() error {
+// readFile adds the records of l.File to the baselines. The caller must hold l.mu.
+func (l *Learner) readFile() error {
 	f, err := os.Open(l.File)
 	if err != nil {
 		return err
@@ -48,13 +54,14 @@ func (l *Learner) read() error {
 	if err != nil {
 		return err
 	}
-	first := make([]byte, len(firstLine))
-	if _, err := io.ReadFull(r, first); err != nil || string(first) != firstLine {
+	header := make([]byte, len(fileHeader))
+	if _, err := io.ReadFull(r, header); err != nil || string(header) != fileHeader {
 		return errors.New("the file has an unsupported format version")
 	}
 	for {
 		var head [2]byte
-		if _, err := io.ReadFull(r, head[:]); err == io.EOF { // and the checksum is right
+		// The gzip reader returns io.EOF only if the checksum is correct.
+		if _, err := io.ReadFull(r, head[:]); err == io.EOF {
 			return nil
 		} else if err != nil {
 			return err
@@ -63,13 +70,15 @@ func (l *Learner) read() error {
 		if _, err := io.ReadFull(r, name); err != nil {
 			return err
 		}
-		switch of := int(head[0]); {
-		case of == ofSilences:
+		switch recordType := int(head[0]); {
+		case recordType == renewalDelaysRecord:
 			s := new(baseline.RenewalDelays)
-			l.silences[string(name)], err = s, binary.Read(r, binary.LittleEndian, s)
-		case of < len(l.series):
+			err = binary.Read(r, binary.LittleEndian, s)
+			l.renewalDelays[string(name)] = s
+		case recordType < len(l.series):
 			s := new(baseline.Series)
-			l.series[of][string(name)], err = s, binary.Read(r, binary.LittleEndian, s)
+			err = binary.Read(r, binary.LittleEndian, s)
+			l.series[recordType][string(name)] = s
 		default:
 			err = errors.New("the file is corrupt")
 		}
@@ -79,25 +88,30 @@ func (l *Learner) read() error {
 	}
 }
 
-func (l *Learner) save() {
-	var packed bytes.Buffer
-	w, _ := gzip.NewWriterLevel(&packed, gzip.BestSpeed) // nothing here can fail: the level is one, the sizes are fixed, and it is memory
-	put := func(of int, name string, value any) {
-		record, _ := binary.Append(append([]byte{byte(of), byte(len(name))}, name...), binary.LittleEndian, value)
+// saveBaselines replaces l.File with the current baselines. It only logs a failure.
+func (l *Learner) saveBaselines() {
+	var compressed bytes.Buffer
+	// Encoding cannot fail: the compression level is valid, the values have fixed sizes, and the
+	// output goes to memory.
+	w, _ := gzip.NewWriterLevel(&compressed, gzip.BestSpeed)
+	writeRecord := func(recordType int, name string, value any) {
+		prefix := append([]byte{byte(recordType), byte(len(name))}, name...)
+		record, _ := binary.Append(prefix, binary.LittleEndian, value)
 		_, _ = w.Write(record)
 	}
-	_, _ = io.WriteString(w, firstLine)
+	_, _ = io.WriteString(w, fileHeader)
 	l.mu.Lock()
-	for measure, all := range l.series {
+	for metric, all := range l.series {
 		for name, s := range all {
-			put(measure, name, s)
+			writeRecord(metric, name, s)
 		}
 	}
-	for name, s := range l.silences {
-		put(ofSilences, name, s)
+	for name, s := range l.renewalDelays {
+		writeRecord(renewalDelaysRecord, name, s)
 	}
 	l.mu.Unlock()
-	if err := errors.Join(w.Close(), pki.ReplaceFile(l.File, packed.Bytes(), 0o600)); err != nil {
-		l.Log.Warn("cannot save the latency baselines for anomaly detection; a restart would lose recent measurements", "err", err)
+	if err := errors.Join(w.Close(), pki.ReplaceFile(l.File, compressed.Bytes(), 0o600)); err != nil {
+		l.Log.Warn("cannot save the latency baselines for anomaly detection; a restart would lose recent measurements",
+			"err", err)
 	}
 }

@@ -1,6 +1,8 @@
-// Package learner measures for the baselines of one witness, keeps them on its disk, and tells what is abnormal.
+// Package learner takes the measurements for the baselines of one witness, stores the baselines on
+// its disk, and reports anomalies.
 //
-// Start at [Learner]. renewals.go watches the holders on the leader, peers.go asks the other witnesses, file.go is the disk.
+// Start reading at [Learner]. renewals.go observes lease renewals on the Raft leader, peers.go
+// queries the other witnesses, and file.go reads and writes the file.
 package learner
 
 import (
@@ -21,133 +23,157 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// saveEvery is long for the sake of SD cards: a loss of power loses that much of what was learned.
-const saveEvery = 6 * time.Hour
+// saveInterval is long in order to spare SD cards. A power failure loses at most this much data.
+const saveInterval = 6 * time.Hour
 
-// Checker knows of the synthetic checks, and how far standbys are behind.
+// Checker provides the results of the synthetic health checks, and the replication lag of standbys.
 type Checker interface {
 	Statuses(witness.View) []alert.CheckStatus
 	ForEachLag(each func(cluster, member string, bytes int64, delay time.Duration))
 }
 
-// Learner is that part of one witness. The exported fields are set before it is used.
+// Learner maintains the baselines of one witness, which are the usual values of latencies and
+// replication lag. The exported fields must be set before first use.
 type Learner struct {
-	Node           witness.Node
-	Checker        Checker
-	RoundTripTimes func() map[string]time.Duration // to the other witnesses that answer
+	Node    witness.Node
+	Checker Checker
+	// RoundTripTimes returns the round-trip time to each other witness that responds.
+	RoundTripTimes func() map[string]time.Duration
 	File           string
 	Log            *slog.Logger
 
-	// Probes and the table of conditions have a lock of their own, and never wait for the work of a minute.
-	quick    sync.Mutex
-	connects map[string]time.Duration // of this minute, by host
-	findings map[string]findings      // by witness
+	// quickMu guards connectTimes and anomalies. It is separate from mu, so that host probes and
+	// the evaluation of conditions never wait for the sampling that runs every minute.
+	quickMu sync.Mutex
+	// connectTimes holds the latest connection time of the current minute, by host.
+	connectTimes map[string]time.Duration
+	// anomalies holds the latest anomalies, by the witness that found them.
+	anomalies map[string]witnessAnomalies
 
-	mu       sync.Mutex
-	series   [len(baseline.Metrics)]map[string]*baseline.Series // by measure and name
-	silences map[string]*baseline.RenewalDelays                 // by cluster
+	mu sync.Mutex
+	// series is indexed by metric, and then by name.
+	series        [len(baseline.Metrics)]map[string]*baseline.Series
+	renewalDelays map[string]*baseline.RenewalDelays // renewalDelays is indexed by cluster.
 
-	holders map[string]*holder // by cluster; of Run alone, as is polled
-	polled  time.Time
+	// primaries is indexed by cluster. Only the goroutine of Run uses primaries and lastPolledAt.
+	primaries    map[string]*primaryRenewals
+	lastPolledAt time.Time
 }
 
-// RecordConnectTime notes how long a host took to accept a probe.
+// RecordConnectTime records how long a host took to accept the connection of a probe.
 func (l *Learner) RecordConnectTime(host string, took time.Duration) {
-	l.quick.Lock()
-	defer l.quick.Unlock()
-	if l.connects == nil {
-		l.connects = map[string]time.Duration{}
+	l.quickMu.Lock()
+	defer l.quickMu.Unlock()
+	if l.connectTimes == nil {
+		l.connectTimes = map[string]time.Duration{}
 	}
-	l.connects[host] = took
+	l.connectTimes[host] = took
 }
 
-// Run learns until ctx ends, and saves then.
+// Run loads the baselines, and adds a sample to each of them every minute until ctx is canceled. It
+// saves them periodically and before it returns.
 func (l *Learner) Run(ctx context.Context) error {
-	l.load()
-	defer l.save()
-	var asking panics.Jobs
-	defer asking.Wait()
+	l.loadBaselines()
+	defer l.saveBaselines()
+	var fetches panics.Jobs
+	defer fetches.Wait()
 	started := time.Now()
 	sampled, saved := started, started
-	l.note(l.Node.Name(), l.abnormal(started)) // a new start ends no alert
+	// Publish the stored anomalies at once, so that a restart does not resolve their alerts.
+	l.recordAnomalies(l.Node.Name(), l.findAnomalies(started))
 	return panics.Restart(ctx, func() error {
 		for retry.Sleep(ctx, time.Second) {
 			v, now := l.Node.View(), time.Now()
-			l.watchRenewals(v.State, now)
+			l.pollRenewals(v.State, now)
 			if now.Unix()/60 != sampled.Unix()/60 {
 				sampled = now
-				l.sample(v, now)
-				l.note(l.Node.Name(), l.abnormal(now))
+				l.addSamples(v, now)
+				l.recordAnomalies(l.Node.Name(), l.findAnomalies(now))
 			}
-			if sampled.Equal(now) || now.Sub(started) < time.Minute { // at first the others may not be reached yet
-				asking.Go(func() { l.fetchFindings(ctx, v.Voters) })
+			// Fetch after every sample. In the first minute, fetch every second, because the other
+			// witnesses may not be reachable yet.
+			if sampled.Equal(now) || now.Sub(started) < time.Minute {
+				fetches.Go(func() { l.fetchAnomalies(ctx, v.Voters) })
 			}
-			if now.Sub(saved) >= saveEvery {
+			if now.Sub(saved) >= saveInterval {
 				saved = now
-				l.forget(v)
-				l.save()
+				l.dropObsoleteSeries(v)
+				l.saveBaselines()
 			}
 		}
 		return nil
 	})
 }
 
-// sample gives each series its value of this minute.
-func (l *Learner) sample(v witness.View, now time.Time) {
-	l.quick.Lock()
-	connects := l.connects
-	l.connects = nil
-	l.quick.Unlock()
-	trips, checks, lags := l.RoundTripTimes(), l.Checker.Statuses(v), map[string]int64{}
-	l.Checker.ForEachLag(func(cluster, _ string, bytes int64, _ time.Duration) { lags[cluster] = max(lags[cluster], bytes) })
+// addSamples adds the value of the current minute to each series. It creates missing series, up to
+// the limit of their metric.
+func (l *Learner) addSamples(v witness.View, now time.Time) {
+	l.quickMu.Lock()
+	connects := l.connectTimes
+	l.connectTimes = nil
+	l.quickMu.Unlock()
+	roundTrips := l.RoundTripTimes()
+	checks := l.Checker.Statuses(v)
+	lags := map[string]int64{}
+	l.Checker.ForEachLag(func(cluster, _ string, bytes int64, _ time.Duration) {
+		lags[cluster] = max(lags[cluster], bytes)
+	})
 
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	add := func(measure int, name string, setup uint32, value float64) {
-		m, s := &baseline.Metrics[measure], l.series[measure][name]
-		if s == nil && len(l.series[measure]) < m.MaxSeries {
-			s = new(baseline.Series)
-			l.series[measure][name] = s
+	add := func(metric int, name string, setup uint32, value float64) {
+		definition, series := &baseline.Metrics[metric], l.series[metric][name]
+		if series == nil && len(l.series[metric]) < definition.MaxSeries {
+			series = new(baseline.Series)
+			l.series[metric][name] = series
 		}
-		if s != nil {
-			s.Add(m, now, setup, value)
+		if series != nil {
+			series.Add(definition, now, setup, value)
 		}
 	}
-	for name, took := range trips {
+	for name, took := range roundTrips {
 		add(baseline.MetricRoundTrip, name, 0, took.Seconds())
 	}
 	for name, took := range connects {
 		add(baseline.MetricConnect, name, 0, took.Seconds())
 	}
 	for i, c := range checks {
+		if c.Driver == alert.CheckLag || c.Driver == alert.CheckBackup {
+			continue
+		}
 		for _, r := range c.Results {
-			if r.Witness == l.Node.Name() && r.OK && r.Age < 60+r.Duration && c.Driver != alert.CheckLag && c.Driver != alert.CheckBackup {
-				add(baseline.MetricCheck, c.Name, setupOf(v.State.Config.Checks[i]), r.Duration)
+			endedInLastMinute := r.Age < 60+r.Duration
+			if r.Witness == l.Node.Name() && r.OK && endedInLastMinute {
+				add(baseline.MetricCheck, c.Name, checkSetupID(v.State.Config.Checks[i]), r.Duration)
 			}
 		}
 	}
 	for name, bytes := range lags {
 		add(baseline.MetricLag, name, 0, float64(bytes))
 	}
-	for name, h := range l.holders {
-		if h.longest > 0 {
-			add(baseline.MetricRenewal, name, uint32(h.pause.Milliseconds()), h.longest.Seconds())
-			h.longest = 0
+	for name, primary := range l.primaries {
+		if primary.longestGap > 0 {
+			setupID := uint32(primary.renewInterval.Milliseconds())
+			add(baseline.MetricRenewal, name, setupID, primary.longestGap.Seconds())
+			primary.longestGap = 0
 		}
 	}
 }
 
-// setupOf changes with what a check does, and not with its secrets.
-func setupOf(c alert.Check) uint32 {
-	c.Settings, c.Interval = maps.Clone(c.Settings), 0
+// checkSetupID returns a checksum of the configuration of a check, without its secrets and its
+// interval. The checksum therefore changes only when the check measures something else.
+func checkSetupID(c alert.Check) uint32 {
+	c.Settings = maps.Clone(c.Settings)
+	c.Interval = 0
 	maps.DeleteFunc(c.Settings, func(name, _ string) bool { return entry.IsSecretSetting(name) })
-	raw, _ := json.Marshal(c) // of texts
+	raw, _ := json.Marshal(c) // A Check holds only strings and numbers, so encoding cannot fail.
 	return crc32.ChecksumIEEE(raw)
 }
 
-// clusterOf says whether what a series is of is declared, and to which cluster it belongs.
-func clusterOf(cfg *witness.Config, measure int, name string) (cluster string, declared bool) {
-	switch measure {
+// clusterOfSeries returns the cluster that a series belongs to, if any, and whether the host, check
+// or cluster that it measures is still configured. A witness always counts as configured.
+func clusterOfSeries(cfg *witness.Config, metric int, name string) (cluster string, configured bool) {
+	switch metric {
 	case baseline.MetricConnect:
 		return "", cfg.Host(name) != nil
 	case baseline.MetricCheck:
@@ -161,16 +187,24 @@ func clusterOf(cfg *witness.Config, measure int, name string) (cluster string, d
 	return "", true
 }
 
-// forget makes room: it drops what is declared no more, and witnesses that have left.
-func (l *Learner) forget(v witness.View) {
+// dropObsoleteSeries deletes the data of hosts, checks and clusters that are no longer configured,
+// and of witnesses that have left. This frees capacity for new series.
+func (l *Learner) dropObsoleteSeries(v witness.View) {
 	cfg := v.State.Config
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for measure, all := range l.series {
+	for metric, all := range l.series {
 		maps.DeleteFunc(all, func(name string, _ *baseline.Series) bool {
-			_, declared := clusterOf(cfg, measure, name)
-			return !declared || measure == baseline.MetricRoundTrip && !slices.Contains(v.Voters, name) && !slices.Contains(v.NonVoters, name)
+			if _, configured := clusterOfSeries(cfg, metric, name); !configured {
+				return true
+			}
+			if metric != baseline.MetricRoundTrip {
+				return false
+			}
+			return !slices.Contains(v.Voters, name) && !slices.Contains(v.NonVoters, name)
 		})
 	}
-	maps.DeleteFunc(l.silences, func(name string, _ *baseline.RenewalDelays) bool { return cfg.Cluster(name) == nil })
+	maps.DeleteFunc(l.renewalDelays, func(name string, _ *baseline.RenewalDelays) bool {
+		return cfg.Cluster(name) == nil
+	})
 }

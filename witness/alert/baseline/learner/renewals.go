@@ -11,30 +11,35 @@ import (
 	"github.com/quorate/quorate/witness/cluster/lease"
 )
 
-// holder is when the holder of a cluster has last renewed.
-type holder struct {
-	epoch   uint64
-	pause   time.Duration // that it means to make
-	renewed time.Time
-	longest time.Duration // gap of this minute
-	polled  time.Time
+// primaryRenewals tracks the lease renewals of the current primary of one cluster.
+type primaryRenewals struct {
+	// epoch identifies the primary, because it increases with every promotion.
+	epoch         uint64
+	renewInterval time.Duration // renewInterval is the intended time between renewals.
+	renewedAt     time.Time
+	longestGap    time.Duration // longestGap is the longest time between renewals in the current minute.
+	polledAt      time.Time
 }
 
-// jitter is by how much two readings of one renewal may differ, since the lease has a reading of the clock of its own.
-const jitter = 200 * time.Millisecond
+// renewalJitter is how much two polls may disagree about the time of one renewal, because the lease
+// reads the clock separately.
+const renewalJitter = 200 * time.Millisecond
 
-// watchRenewals reads, once a second, when each holder has renewed: the way of a renewal does nothing for it. A gap counts when the
-// same holder ends it.
-func (l *Learner) watchRenewals(s *witness.State, now time.Time) {
-	// A witness that stood still gives all leases their time anew, which would look like renewals that came late.
-	if stalled := now.Sub(l.polled) > 2*time.Second; stalled || !l.Node.IsLeader() {
-		l.holders = nil
+// pollRenewals records the gaps between the lease renewals of each primary. It is called once a
+// second, and does nothing on a follower. Polling keeps this work out of the code path that renews
+// a lease. A gap counts only if the same primary renews again.
+func (l *Learner) pollRenewals(s *witness.State, now time.Time) {
+	// A witness that was stalled restarts the time of all leases, which would look like late
+	// renewals.
+	if stalled := now.Sub(l.lastPolledAt) > 2*time.Second; stalled || !l.Node.IsLeader() {
+		l.primaries = nil
 	}
-	if l.polled = now; !l.Node.IsLeader() {
+	l.lastPolledAt = now
+	if !l.Node.IsLeader() {
 		return
 	}
-	if l.holders == nil {
-		l.holders = map[string]*holder{}
+	if l.primaries == nil {
+		l.primaries = map[string]*primaryRenewals{}
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -47,39 +52,46 @@ func (l *Learner) watchRenewals(s *witness.State, now time.Time) {
 		if !ok {
 			continue
 		}
-		h, renewed, pause := l.holders[name], before.Add(-since), timing(c).RenewInterval
-		if h == nil || h.epoch != c.Epoch || h.pause != pause {
-			h = &holder{epoch: c.Epoch, pause: pause, renewed: renewed}
-			l.holders[name] = h
+		primary := l.primaries[name]
+		renewedAt := before.Add(-since)
+		renewInterval := currentLeaseTiming(c).RenewInterval
+		if primary == nil || primary.epoch != c.Epoch || primary.renewInterval != renewInterval {
+			primary = &primaryRenewals{epoch: c.Epoch, renewInterval: renewInterval, renewedAt: renewedAt}
+			l.primaries[name] = primary
 		}
-		if gap := renewed.Sub(h.renewed); gap > jitter {
-			if l.silences[name] == nil && len(l.silences) < baseline.Metrics[baseline.MetricRenewal].MaxSeries {
-				l.silences[name] = new(baseline.RenewalDelays)
+		if gap := renewedAt.Sub(primary.renewedAt); gap > renewalJitter {
+			maxClusters := baseline.Metrics[baseline.MetricRenewal].MaxSeries
+			if l.renewalDelays[name] == nil && len(l.renewalDelays) < maxClusters {
+				l.renewalDelays[name] = new(baseline.RenewalDelays)
 			}
-			if seen := l.silences[name]; seen != nil {
-				seen.Add(renewed, gap, pause)
+			if delays := l.renewalDelays[name]; delays != nil {
+				delays.Add(renewedAt, gap, renewInterval)
 			}
-			h.renewed, h.longest = renewed, max(h.longest, gap)
+			primary.renewedAt = renewedAt
+			primary.longestGap = max(primary.longestGap, gap)
 		}
-		h.polled = now
+		primary.polledAt = now
 	}
-	maps.DeleteFunc(l.holders, func(_ string, h *holder) bool { return h.polled != now })
+	maps.DeleteFunc(l.primaries, func(_ string, primary *primaryRenewals) bool { return primary.polledAt != now })
 }
 
-// timing returns that of a cluster with a lease. The defaults are Patroni's.
-func timing(c *cluster.Cluster) baseline.LeaseTiming {
+// currentLeaseTiming returns the TTL and the renewal interval of a cluster that uses a lease. An
+// agent renews three times per TTL. Other clusters use their reported settings, or Patroni's
+// defaults.
+func currentLeaseTiming(c *cluster.Cluster) baseline.LeaseTiming {
 	if c.Traits().AgentSessions {
 		return baseline.LeaseTiming{TTL: lease.TTL(c.Spec), RenewInterval: lease.TTL(c.Spec) / 3}
 	}
-	seconds := func(n, usual int64) time.Duration {
-		return time.Duration(cmp.Or(min(max(n, 0), 3600), usual)) * time.Second
+	seconds := func(n, fallback int64) time.Duration {
+		return time.Duration(cmp.Or(min(max(n, 0), 3600), fallback)) * time.Second
 	}
 	return baseline.LeaseTiming{TTL: seconds(c.Settings.TTL, 30), RenewInterval: seconds(c.Settings.RenewInterval, 10)}
 }
 
-// candidates returns other timings that a cluster could have. Recent Patroni versions reject a ttl under 20, and all require that loop_wait +
-// 2 retry_timeout ≤ ttl: a quarter for the loop leaves room for that.
-func candidates(c *cluster.Cluster) (out []baseline.LeaseTiming) {
+// candidateLeaseTimings returns alternative lease timings to evaluate for a cluster. Recent Patroni
+// versions reject a ttl under 20, and all versions require that loop_wait + 2*retry_timeout ≤ ttl.
+// A renewal interval of at most a quarter of the TTL allows for that.
+func candidateLeaseTimings(c *cluster.Cluster) (out []baseline.LeaseTiming) {
 	if c.Traits().AgentSessions {
 		for _, ttl := range []time.Duration{2, 3, 5, 10, 20, 30} {
 			out = append(out, baseline.LeaseTiming{TTL: ttl * time.Second, RenewInterval: ttl * time.Second / 3})
@@ -87,7 +99,10 @@ func candidates(c *cluster.Cluster) (out []baseline.LeaseTiming) {
 		return out
 	}
 	for _, ttl := range []time.Duration{20, 30, 45, 60} {
-		out = append(out, baseline.LeaseTiming{TTL: ttl * time.Second, RenewInterval: min(timing(c).RenewInterval, ttl/4*time.Second)})
+		out = append(out, baseline.LeaseTiming{
+			TTL:           ttl * time.Second,
+			RenewInterval: min(currentLeaseTiming(c).RenewInterval, ttl/4*time.Second),
+		})
 	}
 	return out
 }
