@@ -13,86 +13,116 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-// agentSilence is three of the times between two reports of an agent.
-const agentSilence = 15 * time.Minute
+// agentReportTimeout is the time without a backup report after which an agent counts as
+// unreachable. It is three reporting intervals.
+const agentReportTimeout = 15 * time.Minute
 
-// report is the last of one agent.
-type report struct {
+// agentReport is the latest backup report of one agent.
+type agentReport struct {
 	api.BackupReport
-	at  time.Time // when a witness got it
-	got time.Time // when this one did
+	firstReceivedAt time.Time // firstReceivedAt is when any witness received the report from the agent.
+	storedAt        time.Time // storedAt is when this witness stored the report.
 }
 
-// RecordBackupReport takes what an agent says of the backups of a cluster. The other witnesses fetch it from here.
+// RecordBackupReport stores an agent's report on the backups of a cluster. The other witnesses
+// fetch the report from this witness.
 func (c *Checker) RecordBackupReport(cluster string, r api.BackupReport) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	r.Label, r.Error = textutil.TruncateDetail(r.Label), textutil.TruncateDetail(r.Error)
-	c.keep(cluster, r, time.Now())
+	r.Label = textutil.TruncateDetail(r.Label)
+	r.Error = textutil.TruncateDetail(r.Error)
+	c.storeBackupReport(cluster, r, time.Now())
 }
 
-// keep takes a report if it is news. The lock is held.
-func (c *Checker) keep(cluster string, r api.BackupReport, at time.Time) {
-	all := c.reports[cluster]
-	i := slices.IndexFunc(all, func(o report) bool { return o.Host == r.Host })
+// storeBackupReport stores a report if it is newer than the stored one from the same host, and then
+// triggers the backup checks of the cluster. The caller must hold c.mu.
+func (c *Checker) storeBackupReport(cluster string, r api.BackupReport, receivedAt time.Time) {
+	all := c.backupReports[cluster]
+	i := slices.IndexFunc(all, func(o agentReport) bool { return o.Host == r.Host })
 	if i < 0 {
-		i, all = len(all), append(all, report{})
+		i = len(all)
+		all = append(all, agentReport{})
 	}
-	if !at.After(all[i].at) {
+	if !receivedAt.After(all[i].firstReceivedAt) {
 		return
 	}
-	if c.reports == nil {
-		c.reports = map[string][]report{}
+	if c.backupReports == nil {
+		c.backupReports = map[string][]agentReport{}
 	}
-	all[i], c.reports[cluster] = report{r, at, time.Now()}, all
-	for _, w := range c.watches {
+	all[i] = agentReport{r, receivedAt, time.Now()}
+	c.backupReports[cluster] = all
+	for _, w := range c.running {
 		if w.spec.Driver == alert.CheckBackup && w.spec.Cluster == cluster {
-			w.doubt()
+			w.triggerAttempt()
 		}
 	}
 }
 
-func (c *Checker) backup(s *settings) probe {
-	most := 26 * time.Hour
-	s.Parse(s.given, options.Fields{"max_age": &most})
+// newBackupProbe returns a probe that fails if the newest reported backup of the cluster is older
+// than the setting max_age. Without any report, the probe has no verdict until the agents have had
+// time to send one.
+func (c *Checker) newBackupProbe(s *settingsParser) probe {
+	maxAge := 26 * time.Hour
+	s.Parse(s.values, options.Fields{"max_age": &maxAge})
 	return func(_ context.Context, r *alert.CheckResult) error {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		if w := c.watches[s.spec.Name]; len(c.reports[s.spec.Cluster]) == 0 && (w == nil || time.Since(w.started) < agentSilence) {
+		reports := c.backupReports[s.spec.Cluster]
+		check := c.running[s.spec.Name]
+		justStarted := check == nil || time.Since(check.started) < agentReportTimeout
+		if len(reports) == 0 && justStarted {
 			return errNoVerdict
 		}
-		return judgeBackups(c.reports[s.spec.Cluster], most, time.Now(), r)
+		return evaluateBackups(reports, maxAge, time.Now(), r)
 	}
 }
 
-// judgeBackups goes by the newest backup that any agent knows of. An agent that falls silent is no fault by itself: its backup
-// grows old. But if one that still reports finds a fault, the word of a silent one does not count against it.
-func judgeBackups(reports []report, most time.Duration, now time.Time, r *alert.CheckResult) error {
-	fault := errors.New("no agent has reported a backup. In agent.yaml on the backup host, add `pgbackrest` or `barman` to the cluster's task")
-	faulty := false
-	for _, o := range reports {
-		if o.Label == "" {
-			fault, faulty = fmt.Errorf("the agent on %s found no backup: %s", o.Host, o.Error), faulty || now.Sub(o.at) < agentSilence
+// evaluateBackups finds the newest backup in the agents' reports, and describes it in result. It
+// returns an error if there is no backup, or if the newest one is older than maxAge.
+//
+// An agent that stops reporting is not an error in itself, because its last backup simply ages. But
+// if an agent that still reports finds no backup, the reports of unreachable agents are ignored.
+func evaluateBackups(reports []agentReport, maxAge time.Duration, now time.Time, result *alert.CheckResult) error {
+	noBackupErr := errors.New("no agent has reported a backup. " +
+		"In agent.yaml on the backup host, add `pgbackrest` or `barman` to the cluster's task")
+	hasRecentFailure := false
+	for _, report := range reports {
+		if report.Label != "" {
+			continue
+		}
+		noBackupErr = fmt.Errorf("the agent on %s found no backup: %s", report.Host, report.Error)
+		if now.Sub(report.firstReceivedAt) < agentReportTimeout {
+			hasRecentFailure = true
 		}
 	}
-	var age time.Duration
-	for _, o := range reports {
-		silence := now.Sub(o.at)
-		if a := silence + span(o.Age); o.Label != "" && (r.LastBackupAt == 0 || a < age) && (!faulty || silence < agentSilence) {
-			age, r.LastBackupAt = a, now.Add(-a).Unix()
-			r.Text = fmt.Sprintf("the newest backup (%s) finished %s ago", o.Label, textutil.FormatAge(a))
-			if silence >= agentSilence {
-				r.Text += fmt.Sprintf(", and the agent on %s has not reported for %s", o.Host, textutil.FormatAge(silence))
+	var newestAge time.Duration
+	for _, report := range reports {
+		reportAge := now.Sub(report.firstReceivedAt)
+		isStale := reportAge >= agentReportTimeout
+		if report.Label == "" || isStale && hasRecentFailure {
+			continue
+		}
+		backupAge := reportAge + secondsToDuration(report.Age)
+		if result.LastBackupAt == 0 || backupAge < newestAge {
+			newestAge = backupAge
+			result.LastBackupAt = now.Add(-backupAge).Unix()
+			result.Text = fmt.Sprintf("the newest backup (%s) finished %s ago",
+				report.Label, textutil.FormatAge(backupAge))
+			if isStale {
+				result.Text += fmt.Sprintf(", and the agent on %s has not reported for %s",
+					report.Host, textutil.FormatAge(reportAge))
 			}
 		}
 	}
 	switch {
-	case r.LastBackupAt == 0:
-		return fault
-	case age > most:
-		return fmt.Errorf("%s. The check's `max_age` is %s", r.Text, textutil.FormatAge(most))
+	case result.LastBackupAt == 0:
+		return noBackupErr
+	case newestAge > maxAge:
+		return fmt.Errorf("%s. The check's `max_age` is %s", result.Text, textutil.FormatAge(maxAge))
 	}
 	return nil
 }
 
-func span(seconds float64) time.Duration { return time.Duration(seconds * float64(time.Second)) }
+func secondsToDuration(seconds float64) time.Duration {
+	return time.Duration(seconds * float64(time.Second))
+}

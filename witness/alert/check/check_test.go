@@ -26,12 +26,16 @@ import (
 	"github.com/quorate/quorate/witness/recovery/synthetic"
 )
 
-func checker(n witness.Node, dial func(context.Context, string, string) (net.Conn, error)) *Checker {
-	return &Checker{Env: synthetic.Env{Node: n, Dial: dial}, DecryptSettings: func(_ string, s map[string]string) (map[string]string, error) { return s, nil }}
+// newTestChecker returns a Checker that uses dial and treats all settings as unencrypted.
+func newTestChecker(n witness.Node, dial func(context.Context, string, string) (net.Conn, error)) *Checker {
+	return &Checker{
+		Env:             synthetic.Env{Node: n, Dial: dial},
+		DecryptSettings: func(_ string, s map[string]string) (map[string]string, error) { return s, nil },
+	}
 }
 
-// spec reads "driver name=value; …".
-func spec(text string) alert.Check {
+// parseCheck builds a check named "c" from a text of the form "driver name=value; name=value".
+func parseCheck(text string) alert.Check {
 	driver, rest, _ := strings.Cut(text, " ")
 	c := alert.Check{Name: "c", Driver: driver, Settings: map[string]string{}}
 	for pair := range strings.SplitSeq(rest, "; ") {
@@ -41,13 +45,15 @@ func spec(text string) alert.Check {
 	return c
 }
 
-type names struct{}
+// fakeResolver serves fixed addresses with a TTL of 30 seconds. The name "stale." changed a minute
+// ago, and all others have just changed.
+type fakeResolver struct{}
 
-func (names) Addresses(name string) []string {
+func (fakeResolver) Addresses(name string) []string {
 	return map[string][]string{"good.": {"192.0.2.1"}, "moved.": {"192.0.2.2"}, "stale.": {"192.0.2.2"}}[name]
 }
 
-func (names) ForEachChange(name string, each func(time.Time, time.Duration)) {
+func (fakeResolver) ForEachChange(name string, each func(time.Time, time.Duration)) {
 	each(time.Now().Add(-map[string]time.Duration{"stale.": time.Minute}[name]), 30*time.Second)
 }
 
@@ -59,8 +65,9 @@ func TestProbes(t *testing.T) {
 		fmt.Fprint(w, "all is well")
 	}))
 	defer web.Close()
-	mute, udp := must.Get(net.Listen("tcp", "127.0.0.1:0"))(t), must.Get(net.ListenPacket("udp", "127.0.0.1:0"))(t)
-	defer mute.Close()
+	unresponsive := must.Get(net.Listen("tcp", "127.0.0.1:0"))(t)
+	udp := must.Get(net.ListenPacket("udp", "127.0.0.1:0"))(t)
+	defer unresponsive.Close()
 	defer udp.Close()
 	go dns.ActivateAndServe(nil, udp, dns.HandlerFunc(func(w dns.ResponseWriter, q *dns.Msg) {
 		answer := new(dns.Msg).SetReply(q)
@@ -69,10 +76,16 @@ func TestProbes(t *testing.T) {
 		}
 		_ = w.WriteMsg(answer)
 	}))
-	fill := strings.NewReplacer("WEB", web.Listener.Addr().String(), "MUTE", mute.Addr().String()+"; timeout=50ms", "DOWN", ports.Addr(t), "DNS", udp.LocalAddr().String(),
-		"PEM", string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: web.Certificate().Raw})))
-	c := checker(memlog.New("w1"), new(net.Dialer).DialContext)
-	c.Resolver = names{}
+	caPEM := string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: web.Certificate().Raw}))
+	fill := strings.NewReplacer(
+		"WEB", web.Listener.Addr().String(),
+		"MUTE", unresponsive.Addr().String()+"; timeout=50ms",
+		"DOWN", ports.Addr(t),
+		"DNS", udp.LocalAddr().String(),
+		"PEM", caPEM,
+	)
+	c := newTestChecker(memlog.New("w1"), new(net.Dialer).DialContext)
+	c.Resolver = fakeResolver{}
 	for text, want := range map[string]string{
 		"tcp address=WEB":         "ok: ",
 		"tcp address=DOWN":        "refused",
@@ -81,68 +94,87 @@ func TestProbes(t *testing.T) {
 
 		"tls address=WEB; ca=PEM; server_name=other.org": "not other.org",
 
-		"tls address=MUTE":                                             "no response within 50ms",
-		"tls starttls=postgres; address=MUTE":                          "no response within 50ms",
-		"http url=https://WEB; ca=PEM; body_contains=well":             "ok: ",
-		"http url=https://WEB; insecure=true; body_contains=ill":       `does not contain "ill"`,
-		"http url=https://WEB; ca=PEM; status=204":                     "status 200",
-		"http url=https://WEB":                                         "unknown authority",
-		"http url=https://MUTE":                                        "no response within 50ms",
-		"http url=https://WEB/private; ca=PEM; token=righ":             "Refused: ",
-		"http url=https://WEB/private; ca=PEM; token=right":            "ok: ",
-		"postgres database=d; address=MUTE":                            "did not respond in time",
-		"dns resolvers=DNS; name=good":                                 "ok: ",
-		"dns resolvers=DNS; name=stale":                                "returned 192.0.2.1 for stale. (expected 192.0.2.2)",
+		"tls address=MUTE":                                       "no response within 50ms",
+		"tls starttls=postgres; address=MUTE":                    "no response within 50ms",
+		"http url=https://WEB; ca=PEM; body_contains=well":       "ok: ",
+		"http url=https://WEB; insecure=true; body_contains=ill": `does not contain "ill"`,
+		"http url=https://WEB; ca=PEM; status=204":               "status 200",
+		"http url=https://WEB":                                   "unknown authority",
+		"http url=https://MUTE":                                  "no response within 50ms",
+		"http url=https://WEB/private; ca=PEM; token=righ":       "Refused: ",
+		"http url=https://WEB/private; ca=PEM; token=right":      "ok: ",
+		"postgres database=d; address=MUTE":                      "did not respond in time",
+		"dns resolvers=DNS; name=good":                           "ok: ",
+		"dns resolvers=DNS; name=stale": "returned 192.0.2.1 for stale. " +
+			"(expected 192.0.2.2)",
 		"dns resolvers=DNS; name=moved":                                "no verdict",
 		"dns resolvers=DNS; name=foreign":                              "set `expect`",
 		"dns resolvers=DNS; name=foreign; expect=192.0.2.1, 192.0.2.9": "ok: ",
 		"dns resolvers=DNS; name=none; expect=192.0.2.1":               "returned no address",
 	} {
-		r, known := c.RunOnce(t.Context(), []alert.Check{spec(fill.Replace(text))})["c"]
-		got := map[bool]string{true: "ok: "}[r.OK] + map[bool]string{true: "Refused: "}[r.Refused] + map[bool]string{false: "no verdict"}[known] + r.Text
+		r, known := c.RunOnce(t.Context(), []alert.Check{parseCheck(fill.Replace(text))})["c"]
+		var got string
+		if r.OK {
+			got += "ok: "
+		}
+		if r.Refused {
+			got += "Refused: "
+		}
+		if !known {
+			got += "no verdict"
+		}
+		got += r.Text
 		if !strings.Contains(got, want) || r.OK != (want == "ok: " || want == "expires on 2084") {
 			t.Errorf("%s: %q, want %q", text, got, want)
 		}
 	}
 }
 
-func TestAllFaultsAtOnce(t *testing.T) {
+func TestAllSettingErrorsAreReported(t *testing.T) {
 	for text, want := range map[string][]string{
-		"tls address=db; warn_days=x; ca=y; starttls=ftp; tmeout=1s": {"HOST:PORT", "warn_days", "PEM", "starttls", "tmeout"},
+		"tls address=db; warn_days=x; ca=y; starttls=ftp; tmeout=1s": {
+			"HOST:PORT", "warn_days", "PEM", "starttls", "tmeout",
+		},
 		"tls server_name=db":                             {"HOST:PORT"},
 		"http url=https://a:b@c; token=a\nb; timeout=2m": {"must not contain credentials", "line break", "at most 1m"},
 		"dns resolvers=dns.google; expect=x":             {"name:", "resolvers", "expect"},
 		"postgres tables=a; tls=yes":                     {"tables", "database", "address", "tls"},
 		"lag max_lag=1MB; max_lag_time=5":                {"max_lag", "max_lag_time"},
 	} {
-		must.Contain(t, fmt.Sprint(Validate(new(spec(text)))), want...)
+		must.Contain(t, fmt.Sprint(Validate(new(parseCheck(text)))), want...)
 	}
 }
 
-// trio is three checkers in simulated time, whose target hangs for some.
-type trio struct {
+// checkerCluster runs the checkers of three witnesses in simulated time.
+type checkerCluster struct {
 	*memlog.Node
-	all   map[string]*Checker
-	stops map[string]func()
-	hangs sync.Map // by witness
+	checkers map[string]*Checker
+	stops    map[string]func()
+	hangs    sync.Map // hangs holds the names of the witnesses whose connections to the target hang.
 }
 
-func newTrio(t *testing.T, check alert.Check) *trio {
-	tr := &trio{Node: memlog.New("w1", "w2", "w3"), all: map[string]*Checker{}, stops: map[string]func(){}}
+// newCheckerCluster configures the check for the cluster "demo", starts three checkers, and lets
+// them run for five seconds.
+func newCheckerCluster(t *testing.T, check alert.Check) *checkerCluster {
+	tr := &checkerCluster{
+		Node:     memlog.New("w1", "w2", "w3"),
+		checkers: map[string]*Checker{},
+		stops:    map[string]func(){},
+	}
 	tr.SetUpPatroni(t, "")
 	cfg := *tr.State().Config
 	check.Cluster = "demo"
 	cfg.Checks = []alert.Check{check}
 	tr.Must(t, witness.Configure{Config: cfg, BaseVersion: tr.State().ConfigVersion})
 	for _, name := range []string{"w1", "w2", "w3"} {
-		tr.start(t, name)
+		tr.startChecker(t, name)
 	}
 	time.Sleep(5 * time.Second)
 	return tr
 }
 
-func (tr *trio) start(t *testing.T, name string) {
-	c := checker(tr.Witness(name), func(ctx context.Context, _, _ string) (net.Conn, error) {
+func (tr *checkerCluster) startChecker(t *testing.T, name string) {
+	c := newTestChecker(tr.Witness(name), func(ctx context.Context, _, _ string) (net.Conn, error) {
 		if _, hangs := tr.hangs.Load(name); hangs {
 			<-ctx.Done()
 			return nil, ctx.Err()
@@ -150,21 +182,28 @@ func (tr *trio) start(t *testing.T, name string) {
 		conn, _ := net.Pipe()
 		return conn, nil
 	})
-	tr.Witness(name).SetCallHandler(func(ctx context.Context, _ string, req []byte) ([]byte, error) { return c.HandleRPC(ctx, "", req) })
-	tr.all[name], tr.stops[name] = c, memlog.Go(t, c.Run)
+	tr.Witness(name).SetCallHandler(func(ctx context.Context, _ string, req []byte) ([]byte, error) {
+		return c.HandleRPC(ctx, "", req)
+	})
+	tr.checkers[name] = c
+	tr.stops[name] = memlog.Go(t, c.Run)
 }
 
-func (tr *trio) silence(name string) {
+// stopWitness stops the checker of a witness, and makes all calls to that witness fail.
+func (tr *checkerCluster) stopWitness(name string) {
 	tr.stops[name]()
-	tr.Witness(name).SetCallHandler(func(context.Context, string, []byte) ([]byte, error) { return nil, errors.New("gone") })
+	tr.Witness(name).SetCallHandler(func(context.Context, string, []byte) ([]byte, error) {
+		return nil, errors.New("gone")
+	})
 }
 
-// sees returns the kinds that w1 finds within some time, each once in a row.
-func (tr *trio) sees(d time.Duration) string {
+// observeKinds polls the conditions of w1 for the duration d, and returns the sequence of kinds
+// without consecutive repeats. A "-" stands for no condition.
+func (tr *checkerCluster) observeKinds(d time.Duration) string {
 	var all []string
 	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(250 * time.Millisecond) {
 		kind := "-"
-		for _, c := range tr.all["w1"].Conditions(tr.View()) {
+		for _, c := range tr.checkers["w1"].Conditions(tr.View()) {
 			kind = c.Kind
 		}
 		if len(all) == 0 || all[len(all)-1] != kind {
@@ -174,78 +213,99 @@ func (tr *trio) sees(d time.Duration) string {
 	return strings.Join(all, " ")
 }
 
+// A failure on one witness is blamed on its network path, and a failure on a majority on the
+// service.
 func TestServiceOrPath(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		check := spec("tcp address=db:1")
+		check := parseCheck("tcp address=db:1")
 		check.Interval = entry.Duration(2 * time.Second)
-		tr := newTrio(t, check)
+		tr := newCheckerCluster(t, check)
 		index := tr.State().Index
 		tr.hangs.Store("w2", true)
-		must.Equal(t, tr.sees(10*time.Second), "- check-partly-failing")
+		must.Equal(t, tr.observeKinds(10*time.Second), "- check-partly-failing")
 		tr.hangs.Clear()
-		must.Equal(t, tr.sees(10*time.Second), "check-partly-failing -")
-		for name := range tr.all {
+		must.Equal(t, tr.observeKinds(10*time.Second), "check-partly-failing -")
+		for name := range tr.checkers {
 			tr.hangs.Store(name, true)
 		}
-		must.Equal(t, tr.sees(6*time.Second), "- check-failing", "and never a path's fault")
-		c := tr.all["w1"].Conditions(tr.View())[0]
+		must.Equal(t, tr.observeKinds(6*time.Second), "- check-failing", "and never a path's fault")
+		c := tr.checkers["w1"].Conditions(tr.View())[0]
 		must.Contain(t, fmt.Sprint(c.Text, c.Causes), "no response within 2s", "cluster/demo")
-		tr.silence("w3")
-		must.Equal(t, tr.sees(10*time.Second), "check-failing")
-		tr.silence("w2")
-		must.Equal(t, tr.sees(10*time.Second), "check-failing -", "one witness has no verdict")
+		tr.stopWitness("w3")
+		must.Equal(t, tr.observeKinds(10*time.Second), "check-failing")
+		tr.stopWitness("w2")
+		must.Equal(t, tr.observeKinds(10*time.Second), "check-failing -", "one witness has no verdict")
 		must.Equal(t, tr.State().Index, index, "entries")
 	})
 }
 
-func TestOthersLookAtOnce(t *testing.T) {
+func TestNewFailureTriggersOtherWitnesses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		check := spec("tcp address=db:1")
+		check := parseCheck("tcp address=db:1")
 		check.Interval = entry.Duration(time.Hour)
-		tr := newTrio(t, check)
-		for name := range tr.all {
+		tr := newCheckerCluster(t, check)
+		for name := range tr.checkers {
 			tr.hangs.Store(name, true)
 		}
 		tr.stops["w3"]()
-		tr.start(t, "w3")
-		must.Equal(t, tr.sees(10*time.Second), "- check-failing")
+		tr.startChecker(t, "w3")
+		must.Equal(t, tr.observeKinds(10*time.Second), "- check-failing")
 	})
 }
 
 func TestBackups(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		tr := newTrio(t, spec("backup max_age=1h"))
-		must.Equal(t, tr.sees(16*time.Minute), "- cluster-backup-stale", "nobody reports")
-		tr.all["w3"].RecordBackupReport("demo", api.BackupReport{Host: "h1", Label: "F1", Age: 40 * 60})
-		must.Equal(t, tr.sees(5*time.Second), "cluster-backup-stale -")
-		tr.silence("w3")
+		tr := newCheckerCluster(t, parseCheck("backup max_age=1h"))
+		must.Equal(t, tr.observeKinds(16*time.Minute), "- cluster-backup-stale", "nobody reports")
+		tr.checkers["w3"].RecordBackupReport("demo", api.BackupReport{Host: "h1", Label: "F1", Age: 40 * 60})
+		must.Equal(t, tr.observeKinds(5*time.Second), "cluster-backup-stale -")
+		tr.stopWitness("w3")
 		tr.stops["w1"]()
-		tr.start(t, "w1") // it has the report from w2
-		must.Equal(t, tr.sees(19*time.Minute), "-")
-		must.Equal(t, tr.sees(2*time.Minute), "- cluster-backup-stale")
-		must.Contain(t, tr.all["w1"].Conditions(tr.View())[0].Text, "(F1) finished 1h", "agent on h1 has not reported")
-		tr.all["w2"].RecordBackupReport("demo", api.BackupReport{Host: "h2", Error: "the repository is gone"})
+		tr.startChecker(t, "w1") // The restarted witness gets the report from w2.
+		must.Equal(t, tr.observeKinds(19*time.Minute), "-")
+		must.Equal(t, tr.observeKinds(2*time.Minute), "- cluster-backup-stale")
+		must.Contain(t, tr.checkers["w1"].Conditions(tr.View())[0].Text, "(F1) finished 1h",
+			"agent on h1 has not reported")
+		tr.checkers["w2"].RecordBackupReport("demo", api.BackupReport{Host: "h2", Error: "the repository is gone"})
 		time.Sleep(3 * time.Second)
-		must.Contain(t, tr.all["w1"].Conditions(tr.View())[0].Text, "h2 found no backup: the repository is gone")
+		must.Contain(t, tr.checkers["w1"].Conditions(tr.View())[0].Text, "h2 found no backup: the repository is gone")
 	})
 }
 
-func TestNoVerdictEndsNothing(t *testing.T) {
+func TestUnknownVerdictResolvesNoAlert(t *testing.T) {
 	l := memlog.NewBootstrapped(t)
 	c := alert.NewCondition(alert.CheckFailing, "c", "it fails")
-	l.Must(alert.Revision{NotificationType: alert.NotificationRaised, Assessment: alert.Assessment{RootCause: c.Subject, Severity: alert.Critical, Conditions: []alert.Condition{c}}})
-	for verdict, want := range map[string]int{unknown: 1, passing: 0} {
-		must.Equal(t, len(conditions(l.State(), []alert.CheckStatus{{Name: "c", Verdict: verdict}}, nil)), want, verdict)
+	l.Must(alert.Revision{
+		NotificationType: alert.NotificationRaised,
+		Assessment: alert.Assessment{
+			RootCause:  c.Subject,
+			Severity:   alert.Critical,
+			Conditions: []alert.Condition{c},
+		},
+	})
+	for verdict, want := range map[string]int{verdictUnknown: 1, verdictPassing: 0} {
+		must.Equal(t, len(buildConditions(l.State(), []alert.CheckStatus{{Name: "c", Verdict: verdict}}, nil)), want,
+			verdict)
 	}
 }
 
-func TestAFailureRenewsNoCertificate(t *testing.T) {
+func TestFailingCheckKeepsExpiryAlert(t *testing.T) {
 	l := memlog.NewBootstrapped(t)
 	c := alert.NewCondition(alert.TLSExpiring, "c", "it ends soon")
-	l.Must(alert.Revision{NotificationType: alert.NotificationRaised, Assessment: alert.Assessment{RootCause: c.Subject, Severity: alert.Warning, Conditions: []alert.Condition{c}}})
-	must.Contain(t, fmt.Sprint(conditions(l.State(), []alert.CheckStatus{{Name: "c", Verdict: failing}}, nil)), alert.CheckFailing, alert.TLSExpiring)
+	l.Must(alert.Revision{
+		NotificationType: alert.NotificationRaised,
+		Assessment: alert.Assessment{
+			RootCause:  c.Subject,
+			Severity:   alert.Warning,
+			Conditions: []alert.Condition{c},
+		},
+	})
+	must.Contain(t,
+		fmt.Sprint(buildConditions(l.State(), []alert.CheckStatus{{Name: "c", Verdict: verdictFailing}}, nil)),
+		alert.CheckFailing, alert.TLSExpiring)
 }
 
+// withoutQuorum is a witness that reports that it has lost quorum.
 type withoutQuorum struct{ *memlog.Node }
 
 func (n withoutQuorum) View() witness.View {
@@ -254,11 +314,14 @@ func (n withoutQuorum) View() witness.View {
 	return v
 }
 
-// The holder that it knows may be one no more, and a write would make it diverge.
+// A witness without a quorum must not write to the primary that it knows. That member may have been
+// replaced, and a write would make it diverge.
 func TestNoWriteWithoutAQuorum(t *testing.T) {
-	n, write := memlog.New("w1", "w2", "w3"), spec("postgres database=d")
+	n, write := memlog.New("w1", "w2", "w3"), parseCheck("postgres database=d")
 	n.SetUpPatroni(t, "")
 	write.Cluster = "demo"
-	c := checker(withoutQuorum{n}, func(context.Context, string, string) (net.Conn, error) { return nil, errors.New("dialled") })
+	c := newTestChecker(withoutQuorum{n}, func(context.Context, string, string) (net.Conn, error) {
+		return nil, errors.New("dialled")
+	})
 	must.Equal(t, fmt.Sprint(c.RunOnce(t.Context(), []alert.Check{write})), "map[]")
 }

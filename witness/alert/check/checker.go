@@ -1,8 +1,10 @@
-// Package check makes the synthetic checks from one witness, and judges them together with what the others find. It also watches
-// the replication lag that members report. Nothing of it is in the log, and nothing here decides a failover.
+// Package check runs the synthetic health checks on one witness, and combines their results with
+// those of the other witnesses. It also monitors the replication lag that members report. None of
+// this data is in the Raft log, and no failover decision depends on it.
 //
-// Start at [Checker]. probe.go, dns.go and backup.go make attempts, peers.go fetches those of the others; judge.go and trend.go
-// have no clock and no socket. docs/guides/monitoring.md is the page.
+// Start reading at [Checker]. probe.go, dns.go and backup.go make the attempts, and peers.go
+// fetches the results of the other witnesses. verdict.go and trend.go use no clock and no network.
+// The user guide is docs/guides/monitoring.md.
 package check
 
 import (
@@ -27,214 +29,262 @@ import (
 	"github.com/quorate/quorate/witness/recovery/synthetic"
 )
 
-// A failure is tried again at once for some times, since it has seconds to prove itself, and then soon enough to see its end.
+// A failed check is retried quickRetries times after quickRetryDelay, because a failure must be
+// confirmed within seconds. After that it is retried at least every slowRetryDelay, so that a
+// recovery is noticed soon.
 const (
-	quickTries = 5
-	quickPause = time.Second
-	slowPause  = time.Minute
+	quickRetries    = 5
+	quickRetryDelay = time.Second
+	slowRetryDelay  = time.Minute
 )
 
-// Checker is that part of one witness. The exported fields are set before it is used.
+// Checker runs the health checks and monitors the replication lag on one witness. The exported
+// fields must be set before first use.
 type Checker struct {
 	synthetic.Env
-	DialResolver    func(ctx context.Context, network, address string) (net.Conn, error) // to the resolvers of this machine
+	// DialResolver connects to the system's DNS resolvers.
+	DialResolver func(ctx context.Context, network, address string) (net.Conn, error)
+	// DecryptSettings returns the settings of a check with their secrets decrypted.
 	DecryptSettings func(place string, settings map[string]string) (map[string]string, error)
 
-	mu      sync.Mutex
-	watches map[string]*watch    // by check
-	peers   map[string]*peer     // by witness
-	reports map[string][]report  // by cluster
-	limits  map[string]lagLimits // that checks declare, by cluster
-	lags    map[string]*trend    // by cluster
-	lagging []lagging            // at the last look
+	mu            sync.Mutex
+	running       map[string]*runningCheck // running is indexed by the name of the check.
+	peers         map[string]*peer         // peers is indexed by witness.
+	backupReports map[string][]agentReport // backupReports is indexed by cluster.
+	lagLimits     map[string]lagLimits     // lagLimits holds the limits that lag checks configure, by cluster.
+	lagTrends     map[string]*lagTrend     // lagTrends is indexed by cluster.
+	lagFindings   []lagFinding             // lagFindings is the result of the last updateLag.
 
-	histories map[string]*history // of lag, by cluster; they outlast epochs
+	// histories holds the lag history by cluster. Unlike lagTrends, it survives a change of
+	// primary.
+	histories map[string]*lagHistory
 
-	group panics.Jobs
+	jobs panics.Jobs
 }
 
-// watch is one check. Each has a goroutine of its own, so one that hangs holds up no other.
-type watch struct {
-	spec    *alert.Check
-	sum     uint32 // of the spec: what was found under another says nothing
-	started time.Time
-	cancel  context.CancelFunc
-	soon    chan struct{}
-	results map[string]result // by witness; under the checker's lock
+// runningCheck is the state of one configured check. Each check has its own goroutine, so a check
+// that hangs does not delay the others.
+type runningCheck struct {
+	spec     *alert.Check
+	checksum uint32 // checksum identifies spec. Results that were obtained with another spec are ignored.
+	started  time.Time
+	cancel   context.CancelFunc
+	// runNow requests an immediate attempt.
+	runNow  chan struct{}
+	results map[string]timedResult // results holds the latest result of each witness. Checker.mu guards it.
 }
 
-// result has the times of an attempt by the clock of this process.
-type result struct {
+// timedResult is the result of an attempt, with its times on the clock of this process.
+type timedResult struct {
 	alert.CheckResult
-	began, failed time.Time
+	startedAt, failingSince time.Time
 }
 
-func (r result) at(now time.Time) alert.CheckResult {
-	if r.Age = now.Sub(r.began).Seconds(); !r.OK {
-		r.FailingFor = now.Sub(r.failed).Seconds()
+// withAges returns the result with Age and FailingFor computed for the given time.
+func (r timedResult) withAges(now time.Time) alert.CheckResult {
+	r.Age = now.Sub(r.startedAt).Seconds()
+	if !r.OK {
+		r.FailingFor = now.Sub(r.failingSince).Seconds()
 	}
 	return r.CheckResult
 }
 
-// doubt has the check made now.
-func (w *watch) doubt() {
+// triggerAttempt makes the check run now instead of at the end of its interval. It never blocks.
+func (w *runningCheck) triggerAttempt() {
 	select {
-	case w.soon <- struct{}{}:
-	default: // it was told already
+	case w.runNow <- struct{}{}:
+	default: // An attempt has already been requested.
 	}
 }
 
-// Run checks until ctx ends.
+// Run runs the configured checks until ctx is canceled. Once a second, it applies configuration
+// changes, updates the replication lag, and fetches the results of the other witnesses.
 func (c *Checker) Run(ctx context.Context) error {
-	defer c.group.Wait()
+	defer c.jobs.Wait()
 	return panics.Restart(ctx, func() error {
 		for version := uint64(0); ctx.Err() == nil; retry.Sleep(ctx, time.Second) {
 			v := c.Node.View()
 			if v.State.ConfigVersion != version {
-				c.follow(ctx, v.State)
+				c.applyConfig(ctx, v.State)
 				version = v.State.ConfigVersion
 			}
-			c.lookAtLag(v)
-			c.fetchAll(ctx, v.Voters)
+			c.updateLag(v)
+			c.fetchFromPeers(ctx, v.Voters)
 		}
 		return nil
 	})
 }
 
-// follow starts and stops checks as the configuration says.
-func (c *Checker) follow(ctx context.Context, s *witness.State) {
+// applyConfig starts new and changed checks, stops the checks that were changed or removed, and
+// drops the data of clusters that no longer exist.
+func (c *Checker) applyConfig(ctx context.Context, s *witness.State) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	old := c.watches
-	c.watches, c.limits, c.peers = map[string]*watch{}, map[string]lagLimits{}, renewed(c.peers)
+	old := c.running
+	c.running = map[string]*runningCheck{}
+	c.lagLimits = map[string]lagLimits{}
+	c.peers = resetPeers(c.peers)
 	for _, spec := range s.Config.Checks {
-		raw, _ := json.Marshal(spec) // of texts and numbers
-		w := old[spec.Name]
-		if sum := crc32.ChecksumIEEE(raw); w == nil || w.sum != sum {
+		raw, _ := json.Marshal(spec) // A Check holds only strings and numbers, so encoding cannot fail.
+		check := old[spec.Name]
+		if checksum := crc32.ChecksumIEEE(raw); check == nil || check.checksum != checksum {
 			ctx, cancel := context.WithCancel(ctx)
-			w = &watch{spec: &spec, sum: sum, started: time.Now(), cancel: cancel, soon: make(chan struct{}, 1), results: map[string]result{}}
-			c.group.Loop(ctx, func() { c.watch(ctx, w) })
+			check = &runningCheck{
+				spec:     &spec,
+				checksum: checksum,
+				started:  time.Now(),
+				cancel:   cancel,
+				runNow:   make(chan struct{}, 1),
+				results:  map[string]timedResult{},
+			}
+			c.jobs.Loop(ctx, func() { c.runCheckLoop(ctx, check) })
 		}
-		if c.watches[spec.Name] = w; spec.Driver == alert.CheckLag {
-			c.limits[spec.Cluster] = readLimits(&settings{given: spec.Settings})
+		c.running[spec.Name] = check
+		if spec.Driver == alert.CheckLag {
+			c.lagLimits[spec.Cluster] = parseLagLimits(&settingsParser{values: spec.Settings})
 		}
 	}
-	for name, w := range old {
-		if c.watches[name] != w {
-			w.cancel()
+	for name, check := range old {
+		if c.running[name] != check {
+			check.cancel()
 		}
 	}
-	maps.DeleteFunc(c.reports, func(name string, _ []report) bool { return s.Cluster(name) == nil })
-	maps.DeleteFunc(c.histories, func(name string, _ *history) bool { return s.Cluster(name) == nil })
-	maps.DeleteFunc(c.lags, func(name string, _ *trend) bool { return s.Cluster(name) == nil })
+	maps.DeleteFunc(c.backupReports, func(name string, _ []agentReport) bool { return s.Cluster(name) == nil })
+	maps.DeleteFunc(c.histories, func(name string, _ *lagHistory) bool { return s.Cluster(name) == nil })
+	maps.DeleteFunc(c.lagTrends, func(name string, _ *lagTrend) bool { return s.Cluster(name) == nil })
 }
 
-// watch makes attempts, never in step with other witnesses or checks.
-func (c *Checker) watch(ctx context.Context, w *watch) {
-	every, failures, failed := w.spec.EffectiveInterval(), 0, time.Time{}
-	for pause := rand.N(min(every, 2*time.Second)); ; {
+// runCheckLoop runs one check repeatedly and stores its results, until ctx is canceled. The pauses
+// are randomized, so that witnesses and checks do not run in lockstep.
+func (c *Checker) runCheckLoop(ctx context.Context, check *runningCheck) {
+	interval := check.spec.EffectiveInterval()
+	failures := 0
+	var failingSince time.Time
+	for pause := rand.N(min(interval, 2*time.Second)); ; {
 		select {
 		case <-ctx.Done():
 			return
 		case <-time.After(pause):
-		case <-w.soon:
+		case <-check.runNow:
 		}
 		began := time.Now()
-		r, known := c.attempt(ctx, w.spec)
-		switch pause = every - rand.N(every/10); {
+		r, known := c.runAttempt(ctx, check.spec)
+		pause = interval - rand.N(interval/10)
+		switch {
 		case !known:
-			pause = quickPause
+			pause = quickRetryDelay
 			continue
 		case r.OK:
 			failures = 0
 		default:
-			if failures++; failures == 1 {
-				failed = time.Now()
+			failures++
+			if failures == 1 {
+				failingSince = time.Now()
 			}
-			pause = min(pause, textutil.Either(failures <= quickTries, quickPause, slowPause))
+			if failures <= quickRetries {
+				pause = min(pause, quickRetryDelay)
+			} else {
+				pause = min(pause, slowRetryDelay)
+			}
 		}
 		c.mu.Lock()
-		w.results[r.Witness] = result{r, began, failed}
+		check.results[r.Witness] = timedResult{r, began, failingSince}
 		c.mu.Unlock()
 		pause -= time.Since(began)
 	}
 }
 
-// attempt makes a check once. Its secrets are open for no longer than that.
-func (c *Checker) attempt(ctx context.Context, spec *alert.Check) (r alert.CheckResult, known bool) {
-	var p probe
+// runAttempt runs a check once. known is false if the probe has no verdict yet or ctx was canceled.
+// The secrets of the check are decrypted only for the duration of the attempt.
+func (c *Checker) runAttempt(ctx context.Context, spec *alert.Check) (result alert.CheckResult, known bool) {
+	var runProbe probe
 	var timeout time.Duration
-	given, err := c.DecryptSettings(spec.SecretScope(), spec.Settings)
+	decrypted, err := c.DecryptSettings(spec.SecretScope(), spec.Settings)
 	if err == nil {
-		p, timeout, err = c.open(spec, given)
+		runProbe, timeout, err = c.newProbe(spec, decrypted)
 	}
 	if err == nil {
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
 		began := time.Now()
-		err = p(ctx, &r)
-		r.Duration = time.Since(began).Seconds()
+		err = runProbe(ctx, &result)
+		result.Duration = time.Since(began).Seconds()
 	}
-	if r.Witness, r.OK = c.Node.Name(), err == nil; err != nil {
-		late := "no response within " + timeout.String()
-		r.Text = strings.NewReplacer(context.DeadlineExceeded.Error(), late, os.ErrDeadlineExceeded.Error(), late).Replace(err.Error())
+	result.Witness = c.Node.Name()
+	result.OK = err == nil
+	if err != nil {
+		timeoutText := "no response within " + timeout.String()
+		replacer := strings.NewReplacer(context.DeadlineExceeded.Error(), timeoutText, os.ErrDeadlineExceeded.Error(),
+			timeoutText)
+		result.Text = replacer.Replace(err.Error())
 	}
-	for name, value := range given { // a server may repeat what it was told
-		if entry.IsSecretSetting(name) && value != "" && !r.OK {
-			r.Text = strings.ReplaceAll(r.Text, value, "********")
+	// Mask the secrets, because a server may repeat them in its error message.
+	for name, value := range decrypted {
+		if entry.IsSecretSetting(name) && value != "" && !result.OK {
+			result.Text = strings.ReplaceAll(result.Text, value, "********")
 		}
 	}
-	r.Text = textutil.TruncateDetail(r.Text)
-	return r, !errors.Is(err, errNoVerdict) && ctx.Err() == nil
+	result.Text = textutil.TruncateDetail(result.Text)
+	return result, !errors.Is(err, errNoVerdict) && ctx.Err() == nil
 }
 
-// RunOnce makes checks that need not be declared, each once and all at a time. It leaves out lag and backups, which ask nobody.
+// RunOnce runs each of the checks once, in parallel, and returns the results by name. The checks
+// need not be configured. It skips lag and backup checks, which contact no service, and omits
+// checks that have no verdict.
 func (c *Checker) RunOnce(ctx context.Context, checks []alert.Check) map[string]alert.CheckResult {
 	out := map[string]alert.CheckResult{}
 	var mu sync.Mutex
-	var all panics.Group
+	var attempts panics.Group
 	for _, spec := range checks {
 		if spec.Driver == alert.CheckLag || spec.Driver == alert.CheckBackup {
 			continue
 		}
-		all.Go(func() {
-			if r, known := c.attempt(ctx, &spec); known {
+		attempts.Go(func() {
+			if r, known := c.runAttempt(ctx, &spec); known {
 				mu.Lock()
 				defer mu.Unlock()
 				out[spec.Name] = r
 			}
 		})
 	}
-	all.Wait()
+	attempts.Wait()
 	return out
 }
 
-// Statuses returns the declared checks with what each voter finds, in the order of the configuration.
+// Statuses returns each configured check with the recent results of the voters and their combined
+// verdict, in the order of the configuration.
 func (c *Checker) Statuses(v witness.View) []alert.CheckStatus {
 	out, now := make([]alert.CheckStatus, len(v.State.Config.Checks)), time.Now()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for i, spec := range v.State.Config.Checks {
 		results := make([]alert.CheckResult, 0, len(v.Voters))
-		if w := c.watches[spec.Name]; w != nil {
+		if w := c.running[spec.Name]; w != nil {
 			for _, name := range v.Voters {
 				r, tried := w.results[name]
-				// A minute is the longest that an attempt takes.
-				if tried && now.Sub(r.began) < spec.EffectiveInterval()+2*time.Minute && (name == c.Node.Name() || c.peers[name].heard(now)) {
-					results = append(results, r.at(now))
+				// The margin allows for the attempts themselves, which take at most a minute each.
+				isRecent := tried && now.Sub(r.startedAt) < spec.EffectiveInterval()+2*time.Minute
+				if isRecent && (name == c.Node.Name() || c.peers[name].isResponsive(now)) {
+					results = append(results, r.withAges(now))
 				}
 			}
 		}
-		out[i] = alert.CheckStatus{Name: spec.Name, Driver: spec.Driver, Cluster: spec.Cluster, Verdict: verdict(results, len(v.Voters)), Results: results}
+		out[i] = alert.CheckStatus{
+			Name:    spec.Name,
+			Driver:  spec.Driver,
+			Cluster: spec.Cluster,
+			Verdict: combineResults(results, len(v.Voters)),
+			Results: results,
+		}
 	}
 	return out
 }
 
-// Conditions is a source of the table of conditions.
+// Conditions returns the current alert conditions for failing checks and replication lag.
 func (c *Checker) Conditions(v witness.View) []alert.Condition {
 	statuses := c.Statuses(v)
 	c.mu.Lock()
-	lagging := c.lagging
+	findings := c.lagFindings
 	c.mu.Unlock()
-	return conditions(v.State, statuses, lagging)
+	return buildConditions(v.State, statuses, findings)
 }

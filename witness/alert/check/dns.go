@@ -21,16 +21,19 @@ import (
 
 const maxResolvers = 5
 
-func (c *Checker) dns(s *settings) probe {
+// newDNSProbe returns a probe that checks that every resolver returns only expected addresses for a
+// name. By default, it checks the name of the cluster's primary, expects the addresses that this
+// witness serves for it, and queries the system's resolvers.
+func (c *Checker) newDNSProbe(s *settingsParser) probe {
 	var name string
 	var resolvers, expect []string
-	s.read(options.Fields{
+	s.parseFields(options.Fields{
 		"name": &name,
-		"expect": list(&expect, "is not an IP address", func(text string) (string, error) {
+		"expect": listParser(&expect, "is not an IP address", func(text string) (string, error) {
 			ip, err := netip.ParseAddr(text)
 			return ip.String(), err
 		}),
-		"resolvers": list(&resolvers, "is not an IP address or IP:PORT", func(text string) (string, error) {
+		"resolvers": listParser(&resolvers, "is not an IP address or IP:PORT", func(text string) (string, error) {
 			if _, err := netip.ParseAddr(text); err == nil {
 				return net.JoinHostPort(text, "53"), nil
 			}
@@ -39,16 +42,24 @@ func (c *Checker) dns(s *settings) probe {
 		}),
 	})
 	if _, ok := dns.IsDomainName(name); !ok && (name != "" || s.spec.Cluster == "") {
-		s.Add("name: must be a DNS name such as db.example.org. To check the DNS name of a cluster's primary, set `cluster` instead")
+		s.Add("name: must be a DNS name such as db.example.org. " +
+			"To check the DNS name of a cluster's primary, set `cluster` instead")
 	}
 	if len(resolvers) > maxResolvers {
 		s.Add("resolvers: at most %d resolvers are allowed", maxResolvers)
 	}
 	return func(ctx context.Context, r *alert.CheckResult) (err error) {
-		name, want, resolvers, dial := name, expect, resolvers, c.Dial
-		if cl := c.Node.State().Cluster(s.spec.Cluster); name == "" && (cl == nil || cl.Spec.Zone == "") {
-			return errors.New("there is no DNS name to check, because the cluster has no zone. Set `name` in the check's settings")
-		} else if name == "" {
+		// Copy the settings, because the defaults are determined again for each attempt.
+		name := name
+		want := expect
+		resolvers := resolvers
+		dial := c.Dial
+		cl := c.Node.State().Cluster(s.spec.Cluster)
+		if name == "" {
+			if cl == nil || cl.Spec.Zone == "" {
+				return errors.New("there is no DNS name to check, because the cluster has no zone. " +
+					"Set `name` in the check's settings")
+			}
 			name = "primary." + cl.Name + "." + cl.Spec.Zone
 		}
 		name = textutil.FQDN(name)
@@ -56,44 +67,65 @@ func (c *Checker) dns(s *settings) probe {
 			want = c.Resolver.Addresses(name)
 		}
 		if len(want) == 0 {
-			return fmt.Errorf("the check does not know which address to expect for %s. If Quorate does not serve this name, set `expect`", name)
+			return fmt.Errorf("the check does not know which address to expect for %s. "+
+				"If Quorate does not serve this name, set `expect`", name)
 		}
-		if len(resolvers) == 0 { // those of the machine may well be on it
+		if len(resolvers) == 0 {
 			if resolvers, err = parent.SystemResolvers(); err != nil {
-				return fmt.Errorf("cannot find the system's DNS resolvers. Set `resolvers` in the check's settings. Cause: %w", err)
+				return fmt.Errorf("cannot find the system's DNS resolvers. Set `resolvers` in the check's settings. "+
+					"Cause: %w", err)
 			}
+			// The system's resolvers may run on this machine, so they have their own dialer.
 			dial = c.DialResolver
 		}
-		typ := textutil.Either(slices.ContainsFunc(want, func(ip string) bool { return !strings.Contains(ip, ":") }), dns.TypeA, dns.TypeAAAA)
+		queryType := dns.TypeAAAA
+		isIPv4 := func(ip string) bool { return !strings.Contains(ip, ":") }
+		if slices.ContainsFunc(want, isIPv4) {
+			queryType = dns.TypeA
+		}
+		isUnexpected := func(ip string) bool { return !slices.Contains(want, ip) }
 		for _, resolver := range resolvers {
-			got, err := resolve(ctx, dial, resolver, name, typ)
+			got, err := queryResolver(ctx, dial, resolver, name, queryType)
 			if err != nil {
 				return fmt.Errorf("resolver %s failed to resolve %s: %w", resolver, name, err)
 			}
-			wrong := len(got) == 0 || slices.ContainsFunc(got, func(ip string) bool { return !slices.Contains(want, ip) })
-			if wrong && len(expect) == 0 && c.mayBeCached(name) {
-				return errNoVerdict
-			} else if wrong {
-				return fmt.Errorf("resolver %s returned %s for %s (expected %s)", resolver, cmp.Or(textutil.JoinFirst(got, 3), "no address"), name, textutil.JoinFirst(want, 3))
+			if len(got) > 0 && !slices.ContainsFunc(got, isUnexpected) {
+				continue
 			}
+			if len(expect) == 0 && c.mayBeCached(name) {
+				return errNoVerdict
+			}
+			returned := cmp.Or(textutil.JoinFirst(got, 3), "no address")
+			return fmt.Errorf("resolver %s returned %s for %s (expected %s)",
+				resolver, returned, name, textutil.JoinFirst(want, 3))
 		}
-		r.Text = fmt.Sprintf("%s resolves to %s on %s", name, textutil.JoinFirst(want, 3), textutil.FormatCount(len(resolvers), "resolver"))
+		resolverCount := textutil.FormatCount(len(resolvers), "resolver")
+		r.Text = fmt.Sprintf("%s resolves to %s on %s", name, textutil.JoinFirst(want, 3), resolverCount)
 		return nil
 	}
 }
 
-// mayBeCached says whether a resolver may still have the answer before this one. A TTL is counted in whole seconds.
+// mayBeCached reports whether the name changed so recently that a resolver may still have the
+// previous response in its cache. It allows one extra second, because a TTL is counted in whole
+// seconds.
 func (c *Checker) mayBeCached(name string) (may bool) {
-	c.Resolver.ForEachChange(name, func(at time.Time, ttl time.Duration) { may = may || time.Since(at) < ttl+time.Second })
+	c.Resolver.ForEachChange(name, func(changedAt time.Time, ttl time.Duration) {
+		if time.Since(changedAt) < ttl+time.Second {
+			may = true
+		}
+	})
 	return may
 }
 
-func list(to *[]string, fault string, parse func(string) (string, error)) func(string) error {
+// listParser returns a parser for a setting whose items are separated by commas or spaces. The
+// parser converts each item with parse and appends it to *to. For an invalid item, it returns an
+// error that consists of the item and problem.
+func listParser(to *[]string, problem string, parse func(string) (string, error)) func(string) error {
 	return func(text string) error {
-		for _, word := range strings.Fields(strings.ReplaceAll(text, ",", " ")) {
-			parsed, err := parse(word)
+		for _, item := range strings.Fields(strings.ReplaceAll(text, ",", " ")) {
+			parsed, err := parse(item)
 			if err != nil {
-				return fmt.Errorf("%q %s", textutil.TruncateName(word), fault)
+				return fmt.Errorf("%q %s", textutil.TruncateName(item), problem)
 			}
 			*to = append(*to, parsed)
 		}
@@ -101,8 +133,15 @@ func list(to *[]string, fault string, parse func(string) (string, error)) func(s
 	}
 }
 
-// resolve asks as an application does: over UDP, and over TCP if the answer is cut (RFC 7766).
-func resolve(ctx context.Context, dial func(context.Context, string, string) (net.Conn, error), resolver, name string, typ uint16) (out []string, err error) {
+// queryResolver returns the addresses of the given type that a resolver reports for a name. Like an
+// application, it queries over UDP, and then over TCP if the response is truncated (RFC 7766). A
+// name that does not exist is not an error.
+func queryResolver(
+	ctx context.Context,
+	dial func(context.Context, string, string) (net.Conn, error),
+	resolver, name string,
+	queryType uint16,
+) (out []string, err error) {
 	var answer *dns.Msg
 	for _, network := range []string{"udp", "tcp"} {
 		conn, err := dial(ctx, network, resolver)
@@ -110,9 +149,11 @@ func resolve(ctx context.Context, dial func(context.Context, string, string) (ne
 			return nil, err
 		}
 		stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
-		answer, _, err = (&dns.Client{Timeout: time.Minute}).ExchangeWithConn(new(dns.Msg).SetQuestion(name, typ), &dns.Conn{Conn: conn})
+		answer, _, err = (&dns.Client{Timeout: time.Minute}).ExchangeWithConn(new(dns.Msg).SetQuestion(name, queryType),
+			&dns.Conn{Conn: conn})
 		stop()
-		if _ = conn.Close(); err != nil {
+		_ = conn.Close()
+		if err != nil {
 			return nil, cmp.Or(ctx.Err(), err)
 		}
 		if !answer.Truncated {
@@ -123,7 +164,7 @@ func resolve(ctx context.Context, dial func(context.Context, string, string) (ne
 		return nil, errors.New("the response code is " + dns.RcodeToString[answer.Rcode])
 	}
 	for _, rr := range answer.Answer {
-		if rr.Header().Rrtype == typ {
+		if rr.Header().Rrtype == queryType {
 			out = append(out, dns.Field(rr, 1))
 		}
 	}

@@ -17,19 +17,22 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// lagLimits are how far a standby may be behind; 0 = any.
+// lagLimits defines how far a standby may be behind, in bytes and in time. Zero means no limit.
 type lagLimits struct {
 	bytes int64
 	delay time.Duration
 }
 
-func readLimits(s *settings) (l lagLimits) {
-	s.Parse(s.given, options.Fields{"max_lag": number(&l.bytes, 1, math.MaxInt64), "max_lag_time": &l.delay})
+// parseLagLimits reads the settings max_lag and max_lag_time of a lag check, and adds any errors to
+// s.
+func parseLagLimits(s *settingsParser) (l lagLimits) {
+	s.Parse(s.values, options.Fields{"max_lag": intParser(&l.bytes, 1, math.MaxInt64), "max_lag_time": &l.delay})
 	return l
 }
 
-// orOwn completes limits by those that a cluster has anyway.
-func (l lagLimits) orOwn(cfg *witness.Config, c *cluster.Cluster) lagLimits {
+// withClusterDefaults fills in the limits that no check has set. The limit in bytes defaults to the
+// maximum lag of the cluster, and the limit in time to the RPO of its tier.
+func (l lagLimits) withClusterDefaults(cfg *witness.Config, c *cluster.Cluster) lagLimits {
 	l.bytes = cmp.Or(l.bytes, int64(c.Spec.MaxLag), c.Settings.MaxLag, c.Traits().DefaultMaxLag)
 	if tier := cfg.Tier(c.Spec.Tier); tier != nil && tier.RPO != nil {
 		// A delay of 0 would mean no limit, and reported positions cannot show less than a second.
@@ -38,131 +41,175 @@ func (l lagLimits) orOwn(cfg *witness.Config, c *cluster.Cluster) lagLimits {
 	return l
 }
 
-// lagging is a standby that is too far behind, or will be. Without a kind it is not known yet whether it is.
-type lagging struct{ cluster, member, host, kind, text string }
+// lagFinding describes a standby that is too far behind, or soon will be. kind is the alert kind,
+// or "" if it is not yet known whether the standby lags.
+type lagFinding struct{ cluster, member, host, kind, text string }
 
-// look notes the positions that the members of a cluster report, and judges them.
-func (t *trend) look(c *cluster.Cluster, now entry.Time, l lagLimits) (out []lagging) {
-	if t.epoch != c.Epoch || now < t.first {
-		*t = trend{epoch: c.Epoch, first: now}
+// evaluateLag records the replication positions that the members of a cluster report, and returns
+// the standbys that exceed the limits, are about to, or cannot be evaluated yet. The trend starts
+// again in each epoch, that is, after each promotion.
+func (t *lagTrend) evaluateLag(c *cluster.Cluster, now entry.Time, limits lagLimits) (out []lagFinding) {
+	if t.epoch != c.Epoch || now < t.startedAt {
+		*t = lagTrend{epoch: c.Epoch, startedAt: now}
 	}
-	// A member that is down is the cluster's own condition, and one that may never take over may be late on purpose.
-	counts := func(m *cluster.Member) bool {
-		return m != nil && m.Name != c.Primary && m.Healthy() && m.Position > 0 && !m.NoFailover
+	// A member that is down has its own alert condition, and a member that may never be promoted
+	// may be delayed on purpose.
+	isTracked := func(member *cluster.Member) bool {
+		if member == nil || member.Name == c.Primary {
+			return false
+		}
+		return member.Healthy() && member.Position > 0 && !member.NoFailover
 	}
-	t.standbys = slices.DeleteFunc(t.standbys, func(s standby) bool { return !counts(c.MemberNamed(s.name)) })
-	reached := c.Position
+	t.standbys = slices.DeleteFunc(t.standbys, func(standby standbyLag) bool {
+		return !isTracked(c.MemberNamed(standby.name))
+	})
+	lowestPosition := c.Position
 	for i := range c.Members {
-		if m := &c.Members[i]; counts(m) {
-			reached = min(reached, m.Position)
+		if member := &c.Members[i]; isTracked(member) {
+			lowestPosition = min(lowestPosition, member.Position)
 		}
 	}
-	t.hold(now, c.Position, reached)
+	t.recordPrimaryPosition(now, c.Position, lowestPosition)
 	for i := range c.Members {
-		m := &c.Members[i]
-		if !counts(m) {
+		member := &c.Members[i]
+		if !isTracked(member) {
 			continue
 		}
-		late := cluster.RenewalTimeout(c.Settings)
-		s := t.follow(now, m.Name, m.Position, c.MinLag(m, now), late)
-		// Near a limit each report would cross it anew, so a finding outlasts some of them, unless the standby has caught up.
-		over := s.bytes.now == 0 && s.delay == 0 || now.Sub(s.found) > 3*late
-		if kind, why := s.judge(l); over || kind == alert.LagHigh || kind != "" && s.kind != alert.LagHigh {
-			s.kind, s.why, s.found = kind, why, now
+		reportDelay := cluster.RenewalTimeout(c.Settings)
+		standby := t.updateStandby(now, member.Name, member.Position, c.MinLag(member, now), reportDelay)
+		// Near a limit, the lag would cross it back and forth with each report. A finding is
+		// therefore replaced by a milder one only after several reports, or when the standby has
+		// caught up.
+		caughtUp := standby.bytes.current == 0 && standby.delay == 0
+		findingExpired := caughtUp || now.Sub(standby.foundAt) > 3*reportDelay
+		kind, detail := standby.checkLimits(limits)
+		isAtLeastAsSevere := kind == alert.LagHigh || kind != "" && standby.kind != alert.LagHigh
+		if findingExpired || isAtLeastAsSevere {
+			standby.kind = kind
+			standby.detail = detail
+			standby.foundAt = now
 		}
-		if s.kind != "" {
-			out = append(out, lagging{c.Name, m.Name, m.Host, s.kind, fmt.Sprintf("%s is %s behind %s%s", m.Name, s.behind(), c.Primary, s.why)})
-		} else if s.unsure {
-			out = append(out, lagging{cluster: c.Name, member: m.Name})
+		if standby.kind != "" {
+			out = append(out, lagFinding{
+				c.Name,
+				member.Name,
+				member.Host,
+				standby.kind,
+				fmt.Sprintf("%s is %s behind %s%s", member.Name, standby.formatLag(), c.Primary, standby.detail),
+			})
+		} else if standby.undecided {
+			out = append(out, lagFinding{cluster: c.Name, member: member.Name})
 		}
 	}
 	return out
 }
 
-func (s *standby) behind() string {
-	return textutil.FormatCount(uint64(s.bytes.now), "byte") + textutil.Either(s.delay == 0, "", " and at least "+textutil.FormatAge(s.delay))
+// formatLag describes the lag in bytes and, if it is known, in time.
+func (s *standbyLag) formatLag() string {
+	text := textutil.FormatCount(uint64(s.bytes.current), "byte")
+	if s.delay != 0 {
+		text += " and at least " + textutil.FormatAge(s.delay)
+	}
+	return text
 }
 
-func (s *standby) judge(l lagLimits) (kind, text string) {
-	if l.bytes > 0 && s.bytes.now > l.bytes {
-		return alert.LagHigh, fmt.Sprintf(" (the limit is %d bytes)", l.bytes)
+// checkLimits classifies the lag of a standby. The kind is [alert.LagHigh] if the lag exceeds a
+// limit, [alert.LagRising] if it is expected to do so soon, and otherwise "". The text completes
+// the sentence that describes the lag.
+func (s *standbyLag) checkLimits(limits lagLimits) (kind, text string) {
+	if limits.bytes > 0 && s.bytes.current > limits.bytes {
+		return alert.LagHigh, fmt.Sprintf(" (the limit is %d bytes)", limits.bytes)
 	}
-	if l.delay > 0 && s.delay > l.delay {
-		return alert.LagHigh, " (the limit is " + textutil.FormatAge(l.delay) + ")"
+	if limits.delay > 0 && s.delay > limits.delay {
+		return alert.LagHigh, " (the limit is " + textutil.FormatAge(limits.delay) + ")"
 	}
-	if in, soon := s.bytes.reaches(float64(l.bytes)); soon {
-		return alert.LagRising, fmt.Sprintf(". At this rate, the lag will exceed %d bytes in %s", l.bytes, textutil.FormatAge(in))
+	if timeLeft, soon := s.bytes.timeToReach(float64(limits.bytes)); soon {
+		return alert.LagRising, fmt.Sprintf(". At this rate, the lag will exceed %d bytes in %s",
+			limits.bytes, textutil.FormatAge(timeLeft))
 	}
-	// The delay is known only to a loop, too coarse for a pace of its own: it is taken to grow as the bytes do.
-	if in, soon := s.bytes.reaches(float64(s.bytes.now) * float64(l.delay) / float64(max(s.delay, 1))); soon {
-		return alert.LagRising, fmt.Sprintf(". At this rate, the lag will exceed %s in %s", textutil.FormatAge(l.delay), textutil.FormatAge(in))
+	// The delay is accurate only to one reporting interval, which is too coarse to compute its own
+	// growth rate. It is assumed to grow in proportion to the bytes.
+	bytesAtDelayLimit := float64(s.bytes.current) * float64(limits.delay) / float64(max(s.delay, 1))
+	if timeLeft, soon := s.bytes.timeToReach(bytesAtDelayLimit); soon {
+		return alert.LagRising, fmt.Sprintf(". At this rate, the lag will exceed %s in %s",
+			textutil.FormatAge(limits.delay), textutil.FormatAge(timeLeft))
 	}
 	return "", ""
 }
 
-// lookAtLag looks at every cluster that has a holder with a position.
-func (c *Checker) lookAtLag(v witness.View) {
+// updateLag updates the lag trends, histories and findings for every cluster that has a live
+// primary with a known position.
+func (c *Checker) updateLag(v witness.View) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if v.NoQuorumFor > 0 { // the positions stand still for this witness only
-		c.lags = nil
+	// Without a quorum, the positions stop advancing on this witness only, so they show no trend.
+	if v.NoQuorumFor > 0 {
+		c.lagTrends = nil
 		return
 	}
-	if c.lagging = nil; c.lags == nil {
-		c.lags = map[string]*trend{}
+	c.lagFindings = nil
+	if c.lagTrends == nil {
+		c.lagTrends = map[string]*lagTrend{}
 	}
 	if c.histories == nil {
-		c.histories = map[string]*history{}
+		c.histories = map[string]*lagHistory{}
 	}
 	now := time.Now()
 	for name, cl := range v.State.Clusters() {
 		if cl.LacksLivePrimary() || cl.Position == 0 {
-			delete(c.lags, name)
+			delete(c.lagTrends, name)
 			continue
 		}
-		t := c.lags[name]
-		if t == nil {
-			t = &trend{}
-			c.lags[name] = t
+		trend := c.lagTrends[name]
+		if trend == nil {
+			trend = &lagTrend{}
+			c.lagTrends[name] = trend
 		}
-		h := c.histories[name]
-		if h == nil {
-			h = &history{}
-			c.histories[name] = h
+		history := c.histories[name]
+		if history == nil {
+			history = &lagHistory{}
+			c.histories[name] = history
 		}
-		h.note(now, cl, cl.RequiredPosition(v.Now))
-		c.lagging = append(c.lagging, t.look(cl, v.Now, c.limits[name].orOwn(v.State.Config, cl))...)
+		history.recordLag(now, cl, cl.RequiredPosition(v.Now))
+		c.lagFindings = append(c.lagFindings,
+			trend.evaluateLag(cl, v.Now, c.lagLimits[name].withClusterDefaults(v.State.Config, cl))...)
 	}
 }
 
-// ForEachLag calls each with how far each standby is behind, at least. It must not call the checker.
+// ForEachLag calls each with a lower bound for the lag of every monitored standby. The callback
+// runs under the checker's lock, and must not call the checker.
 func (c *Checker) ForEachLag(each func(cluster, member string, bytes int64, delay time.Duration)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for name, t := range c.lags {
+	for name, t := range c.lagTrends {
 		for i := range t.standbys {
 			s := &t.standbys[i]
-			each(name, s.name, s.bytes.now, s.delay)
+			each(name, s.name, s.bytes.current, s.delay)
 		}
 	}
 }
 
-func (c *Checker) lag(s *settings) probe {
-	readLimits(s)
+// newLagProbe returns a probe that fails while a standby of the cluster exceeds its lag limits. The
+// probe only reads the findings of updateLag, and has no verdict while no standby is monitored.
+func (c *Checker) newLagProbe(s *settingsParser) probe {
+	// This call only validates the settings.
+	parseLagLimits(s)
 	return func(_ context.Context, r *alert.CheckResult) error {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		t := c.lags[s.spec.Cluster]
+		t := c.lagTrends[s.spec.Cluster]
 		if t == nil || len(t.standbys) == 0 {
 			return errNoVerdict
 		}
-		for _, l := range c.lagging {
+		for _, l := range c.lagFindings {
 			if l.cluster == s.spec.Cluster && l.kind == alert.LagHigh {
 				return errors.New(l.text)
 			}
 		}
-		last := slices.MaxFunc(t.standbys, func(a, b standby) int { return cmp.Compare(a.bytes.now, b.bytes.now) })
-		r.Text = last.name + " is " + last.behind() + " behind"
+		furthest := slices.MaxFunc(t.standbys, func(a, b standbyLag) int {
+			return cmp.Compare(a.bytes.current, b.bytes.current)
+		})
+		r.Text = furthest.name + " is " + furthest.formatLag() + " behind"
 		return nil
 	}
 }

@@ -10,69 +10,85 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-// RPCMethod is the call by which a witness fetches what another has found.
+// RPCMethod names the call with which one witness fetches the check results and backup reports of
+// another.
 const RPCMethod = "check.results"
 
 const (
-	callTime    = 2 * time.Second
-	peerSilence = 5 * time.Second // after it the results of a witness do not count
+	callTimeout = 2 * time.Second
+	// peerTimeout is the time without a response after which the results of a witness are ignored.
+	peerTimeout = 5 * time.Second
 )
 
-// peer is another witness.
+// peer is the state of fetching results from one other witness.
 type peer struct {
-	asked    time.Time // of the last call that it has answered; zero = ask for everything
-	answered time.Time
-	busy     bool
+	// askedAt is the start of the last successful call. The zero value requests all results.
+	askedAt    time.Time
+	answeredAt time.Time
+	// busy is true while a call is in progress.
+	busy bool
 }
 
-func (p *peer) heard(now time.Time) bool { return p != nil && now.Sub(p.answered) < peerSilence }
+// isResponsive reports whether the peer has responded within peerTimeout. A nil peer has not.
+func (p *peer) isResponsive(now time.Time) bool {
+	return p != nil && now.Sub(p.answeredAt) < peerTimeout
+}
 
-// renewed returns peers that are asked for everything again: what they said of a check that was not known here is lost.
-func renewed(old map[string]*peer) map[string]*peer {
+// resetPeers returns copies of the peers that will be asked for all of their results again. This is
+// needed after a configuration change, because results for checks that this witness did not know
+// yet were discarded.
+func resetPeers(old map[string]*peer) map[string]*peer {
 	out := map[string]*peer{}
 	for name, p := range old {
-		out[name] = &peer{answered: p.answered}
+		out[name] = &peer{answeredAt: p.answeredAt}
 	}
 	return out
 }
 
-// news is the answer to [Method], whose request is a number: of how many seconds back. All times are ages, since clocks differ.
-type news struct {
-	Results []newsOfCheck  `json:"results,omitempty"`
-	Reports []newsOfBackup `json:"reports,omitempty"`
+// rpcResponse is the response to [RPCMethod]. All times in it are ages, because the clocks of the
+// witnesses may differ.
+type rpcResponse struct {
+	Results []peerResult       `json:"results,omitempty"`
+	Reports []peerBackupReport `json:"reports,omitempty"`
 }
 
-type newsOfCheck struct {
+// peerResult is the result of one check, with the checksum of the configuration that produced it.
+type peerResult struct {
 	Check    string `json:"check"`
 	Checksum uint32 `json:"sum"`
 	alert.CheckResult
 }
 
-type newsOfBackup struct {
+// peerBackupReport is the backup report of an agent, with the seconds since a witness received it.
+type peerBackupReport struct {
 	Cluster     string  `json:"cluster"`
 	ReceivedAgo float64 `json:"heard"`
 	api.BackupReport
 }
 
-// HandleRPC answers [Method].
+// HandleRPC serves [RPCMethod]. The request is a JSON number of seconds. The response holds the
+// results that this witness obtained, and the backup reports that it stored, within that time. A
+// backup check that started within that time includes all reports for its cluster.
 func (c *Checker) HandleRPC(_ context.Context, _ string, req []byte) ([]byte, error) {
-	var back float64
-	if err := json.Unmarshal(req, &back); err != nil {
+	var maxAgeSeconds float64
+	if err := json.Unmarshal(req, &maxAgeSeconds); err != nil {
 		return nil, err
 	}
-	var out news
+	var out rpcResponse
 	c.mu.Lock()
 	now := time.Now()
-	for name, w := range c.watches {
-		if r, tried := w.results[c.Node.Name()]; tried && now.Sub(r.began).Seconds()-r.Duration <= back {
-			out.Results = append(out.Results, newsOfCheck{name, w.sum, r.at(now)})
+	for name, w := range c.running {
+		if r, tried := w.results[c.Node.Name()]; tried && now.Sub(r.startedAt).Seconds()-r.Duration <= maxAgeSeconds {
+			out.Results = append(out.Results, peerResult{name, w.checksum, r.withAges(now)})
 		}
 		if w.spec.Driver != alert.CheckBackup {
 			continue
 		}
-		for _, r := range c.reports[w.spec.Cluster] {
-			if now.Sub(r.got).Seconds() <= back || now.Sub(w.started).Seconds() <= back {
-				out.Reports = append(out.Reports, newsOfBackup{w.spec.Cluster, now.Sub(r.at).Seconds(), r.BackupReport})
+		for _, r := range c.backupReports[w.spec.Cluster] {
+			if now.Sub(r.storedAt).Seconds() <= maxAgeSeconds || now.Sub(w.started).Seconds() <= maxAgeSeconds {
+				out.Reports = append(out.Reports, peerBackupReport{
+					w.spec.Cluster, now.Sub(r.firstReceivedAt).Seconds(), r.BackupReport,
+				})
 			}
 		}
 	}
@@ -80,56 +96,67 @@ func (c *Checker) HandleRPC(_ context.Context, _ string, req []byte) ([]byte, er
 	return json.Marshal(out)
 }
 
-// fetchAll asks each of the others that is not being asked, and waits for none.
-func (c *Checker) fetchAll(ctx context.Context, voters []string) {
+// fetchFromPeers starts a call to every other voter that has no call in progress. It does not wait
+// for the responses.
+func (c *Checker) fetchFromPeers(ctx context.Context, voters []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, name := range voters {
-		if name == c.Node.Name() || len(c.watches) == 0 {
+		if name == c.Node.Name() || len(c.running) == 0 {
 			continue
 		}
 		if c.peers[name] == nil {
 			c.peers[name] = &peer{}
 		}
 		if p := c.peers[name]; !p.busy {
-			// A second more, for the time that the call takes and that a result needs to be stored.
-			back := math.Ceil(time.Since(p.asked).Seconds()) + 1
+			// Add one second for the time that the call takes and that a result needs to be stored.
+			maxAgeSeconds := math.Ceil(time.Since(p.askedAt).Seconds()) + 1
 			p.busy = true
-			c.group.Loop(ctx, func() { c.fetch(ctx, name, p, back) })
+			c.jobs.Loop(ctx, func() { c.fetchFromPeer(ctx, name, p, maxAgeSeconds) })
 		}
 	}
 }
 
-func (c *Checker) fetch(ctx context.Context, name string, p *peer, back float64) {
-	ctx, cancel := context.WithTimeout(ctx, callTime)
+// fetchFromPeer asks the named witness for its check results and backup reports of the last
+// maxAgeSeconds, and stores them.
+func (c *Checker) fetchFromPeer(ctx context.Context, name string, p *peer, maxAgeSeconds float64) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	// Ages are counted back from before the call: a report that goes to and fro must never seem newer than it is.
-	asked, got := time.Now(), news{}
-	req, _ := json.Marshal(back) // a number
+	// Ages are subtracted from the time before the call, so that a report that is passed back and
+	// forth between witnesses never appears newer than it is.
+	askedAt := time.Now()
+	var response rpcResponse
+	req, _ := json.Marshal(maxAgeSeconds) // Encoding a number cannot fail.
 	raw, err := c.Node.Call(ctx, name, RPCMethod, req)
 	if err == nil {
-		err = json.Unmarshal(raw, &got)
+		err = json.Unmarshal(raw, &response)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if p.busy = false; err != nil {
+	p.busy = false
+	if err != nil {
 		return
 	}
-	p.asked, p.answered = asked, time.Now()
-	for _, n := range got.Results {
-		w := c.watches[n.Check]
-		if w == nil || w.sum != n.Checksum {
+	p.askedAt = askedAt
+	p.answeredAt = time.Now()
+	for _, received := range response.Results {
+		check := c.running[received.Check]
+		if check == nil || check.checksum != received.Checksum {
 			continue
 		}
-		// Who finds something new has the others look at once, however seldom they would.
-		differs := func(r result) bool { return r.OK != n.OK || r.Expiring != n.Expiring }
-		if before, tried := w.results[name]; (!tried || differs(before)) && differs(w.results[c.Node.Name()]) {
-			w.doubt()
+		// If the peer has a new outcome that differs from this witness's, run the check at once,
+		// however long its interval is.
+		differs := func(r timedResult) bool { return r.OK != received.OK || r.Expiring != received.Expiring }
+		if before, tried := check.results[name]; (!tried || differs(before)) && differs(check.results[c.Node.Name()]) {
+			check.triggerAttempt()
 		}
-		n.Witness = name
-		w.results[name] = result{n.CheckResult, asked.Add(-span(n.Age)), asked.Add(-span(n.FailingFor))}
+		received.Witness = name
+		startedAt := askedAt.Add(-secondsToDuration(received.Age))
+		failingSince := askedAt.Add(-secondsToDuration(received.FailingFor))
+		check.results[name] = timedResult{received.CheckResult, startedAt, failingSince}
 	}
-	for _, n := range got.Reports {
-		c.keep(n.Cluster, n.BackupReport, asked.Add(-span(n.ReceivedAgo)))
+	for _, received := range response.Reports {
+		c.storeBackupReport(received.Cluster, received.BackupReport,
+			askedAt.Add(-secondsToDuration(received.ReceivedAgo)))
 	}
 }

@@ -27,95 +27,136 @@ import (
 	"github.com/quorate/quorate/witness/recovery/synthetic"
 )
 
-// probe makes one attempt, and returns soon after ctx ends. It fills in what it finds beside success or failure.
+// probe makes one attempt at a check, and returns an error if the check fails. It stores further
+// details in r, and returns soon after ctx is canceled.
 type probe func(ctx context.Context, r *alert.CheckResult) error
 
-// errNoVerdict is the answer of a probe that cannot know yet.
+// errNoVerdict is returned by a probe that cannot tell yet whether the check passes.
 var errNoVerdict = errors.New("no result is available yet")
 
-// settings are those of a check while they are read.
-type settings struct {
+// settingsParser parses the settings of one check, and collects all errors in them.
+type settingsParser struct {
 	options.Errors
 	spec    *alert.Check
-	given   map[string]string
+	values  map[string]string
 	timeout time.Duration
 }
 
-func (s *settings) read(fields options.Fields) {
+// parseFields parses the settings into fields. It also accepts the setting "timeout", which all
+// network probes share.
+func (s *settingsParser) parseFields(fields options.Fields) {
 	fields["timeout"] = &s.timeout
-	if s.Parse(s.given, fields); s.timeout > time.Minute {
+	s.Parse(s.values, fields)
+	if s.timeout > time.Minute {
 		s.Add("timeout: must be at most 1m")
 	}
 }
 
-func (s *settings) hostPort(address string) (host string) {
+// parseHost returns the host of a HOST:PORT address, and records an error if the address is
+// invalid.
+func (s *settingsParser) parseHost(address string) (host string) {
 	host, port, err := net.SplitHostPort(address)
-	if n, bad := strconv.ParseUint(port, 10, 16); err != nil || bad != nil || n == 0 || host == "" {
+	portNumber, portErr := strconv.ParseUint(port, 10, 16)
+	hasValidPort := portErr == nil && portNumber != 0
+	if err != nil || !hasValidPort || host == "" {
 		s.Add("address: is required, in the form HOST:PORT")
 	}
 	return host
 }
 
-// trust returns how a certificate is judged. The authority is a text, as with endpoints: an appliance has no files to name.
-func (s *settings) trust(ca string, insecure bool) *tls.Config {
+// newTLSConfig returns the TLS configuration for the settings "ca" and "insecure", and records
+// errors in them. As for recovery endpoints, ca is PEM text and not a path, because an appliance
+// has no files to refer to.
+func (s *settingsParser) newTLSConfig(ca string, insecure bool) *tls.Config {
 	config := &tls.Config{InsecureSkipVerify: insecure}
 	if ca == "" {
 		return config
 	}
-	if config.RootCAs = x509.NewCertPool(); !config.RootCAs.AppendCertsFromPEM([]byte(ca)) {
+	config.RootCAs = x509.NewCertPool()
+	if !config.RootCAs.AppendCertsFromPEM([]byte(ca)) {
 		s.Add("ca: must contain a PEM certificate")
 	}
 	if insecure {
-		s.Add("insecure: cannot be combined with `ca`, because it turns certificate verification off. Remove one of the two settings")
+		s.Add("insecure: cannot be combined with `ca`, because it turns certificate verification off. " +
+			"Remove one of the two settings")
 	}
 	return config
 }
 
-func number(to *int64, least, most int64) func(string) error {
+// intParser returns a parser that stores a decimal integer in *to, and rejects values outside the
+// range from lowest to highest, inclusive.
+func intParser(to *int64, lowest, highest int64) func(string) error {
 	return func(text string) (err error) {
-		if *to, err = strconv.ParseInt(text, 10, 64); err != nil || *to < least || *to > most {
-			return fmt.Errorf("must be a number from %d to %d", least, most)
+		if *to, err = strconv.ParseInt(text, 10, 64); err != nil || *to < lowest || *to > highest {
+			return fmt.Errorf("must be a number from %d to %d", lowest, highest)
 		}
 		return nil
 	}
 }
 
-// Validate returns every fault in the settings of a check, one a line. It connects to nothing.
+// Validate returns an error that lists every problem in the settings of a check, one per line. It
+// makes no connection.
 func Validate(spec *alert.Check) error {
-	_, _, err := new(Checker).open(spec, spec.Settings)
+	_, _, err := new(Checker).newProbe(spec, spec.Settings)
 	return err
 }
 
-func (c *Checker) open(spec *alert.Check, given map[string]string) (p probe, timeout time.Duration, err error) {
-	s := &settings{Errors: options.Errors{Driver: spec.Driver}, spec: spec, given: given, timeout: 2 * time.Second}
-	open := map[string]func(*settings) probe{
-		alert.CheckTCP: c.tcp, alert.CheckTLS: c.tls, alert.CheckHTTP: c.http, alert.CheckDNS: c.dns,
-		alert.CheckPostgres: c.postgres, alert.CheckMariaDB: c.mariadb, alert.CheckRedis: c.redis,
-		alert.CheckLag: c.lag, alert.CheckBackup: c.backup,
+// newProbe returns the probe for the driver of a check, and the timeout for one attempt. values
+// holds the settings of the check. The error lists all problems in them.
+func (c *Checker) newProbe(spec *alert.Check, values map[string]string) (p probe, timeout time.Duration, err error) {
+	s := &settingsParser{
+		Errors:  options.Errors{Driver: spec.Driver},
+		spec:    spec,
+		values:  values,
+		timeout: 2 * time.Second,
+	}
+	construct := map[string]func(*settingsParser) probe{
+		alert.CheckTCP:      c.newTCPProbe,
+		alert.CheckTLS:      c.newTLSProbe,
+		alert.CheckHTTP:     c.newHTTPProbe,
+		alert.CheckDNS:      c.newDNSProbe,
+		alert.CheckPostgres: c.newPostgresProbe,
+		alert.CheckMariaDB:  c.newMariaDBProbe,
+		alert.CheckRedis:    c.newRedisProbe,
+		alert.CheckLag:      c.newLagProbe,
+		alert.CheckBackup:   c.newBackupProbe,
 	}[spec.Driver]
-	if open == nil { // alert.Validate says so
+	if construct == nil { // alert.Validate reports an unknown driver.
 		return func(context.Context, *alert.CheckResult) error { return errNoVerdict }, s.timeout, nil
 	}
-	p = open(s)
+	p = construct(s)
 	return p, s.timeout, s.Err()
 }
 
-func (c *Checker) tcp(s *settings) probe {
+// newTCPProbe returns a probe that passes if the configured address accepts a TCP connection.
+func (c *Checker) newTCPProbe(s *settingsParser) probe {
 	var address string
-	s.read(options.Fields{"address": &address})
-	s.hostPort(address)
+	s.parseFields(options.Fields{"address": &address})
+	s.parseHost(address)
 	return func(ctx context.Context, r *alert.CheckResult) error {
 		r.Text = address + " accepts connections"
 		return healthcheck.ProbeTCP(ctx, c.Dial, address)
 	}
 }
 
-func (c *Checker) tls(s *settings) probe {
-	var address, name, ca, start string
-	insecure, days := false, int64(14)
-	s.read(options.Fields{"address": &address, "server_name": &name, "ca": &ca, "insecure": &insecure, "starttls": &start, "warn_days": number(&days, 0, 3650)})
-	config := s.trust(ca, insecure)
-	if config.ServerName = cmp.Or(name, s.hostPort(address)); start != "" && start != "postgres" {
+// newTLSProbe returns a probe that makes a TLS handshake, optionally after PostgreSQL's SSLRequest.
+// The probe marks the result as expiring if the certificate expires within warn_days, and fails if
+// it has expired.
+func (c *Checker) newTLSProbe(s *settingsParser) probe {
+	var address, serverName, ca, startTLS string
+	insecure, warnDays := false, int64(14)
+	s.parseFields(options.Fields{
+		"address":     &address,
+		"server_name": &serverName,
+		"ca":          &ca,
+		"insecure":    &insecure,
+		"starttls":    &startTLS,
+		"warn_days":   intParser(&warnDays, 0, 3650),
+	})
+	config := s.newTLSConfig(ca, insecure)
+	host := s.parseHost(address)
+	config.ServerName = cmp.Or(serverName, host)
+	if startTLS != "" && startTLS != "postgres" {
 		s.Add("starttls: the only supported protocol is postgres")
 	}
 	return func(ctx context.Context, r *alert.CheckResult) error {
@@ -125,9 +166,10 @@ func (c *Checker) tls(s *settings) probe {
 		}
 		defer raw.Close()
 		defer context.AfterFunc(ctx, func() { _ = raw.Close() })()
-		if start != "" { // SSLRequest, in the "Frontend/Backend Protocol" of PostgreSQL's manual
+		if startTLS != "" { // Send an SSLRequest; see "Frontend/Backend Protocol" in the PostgreSQL manual.
 			answer := []byte{0}
-			_, _ = raw.Write([]byte{0, 0, 0, 8, 4, 210, 22, 47}) // else the answer does not come
+			// If the write fails, the read below fails too.
+			_, _ = raw.Write([]byte{0, 0, 0, 8, 4, 210, 22, 47})
 			if _, err := io.ReadFull(raw, answer); err != nil || answer[0] != 'S' {
 				return cmp.Or(ctx.Err(), err, errors.New("the server does not offer TLS"))
 			}
@@ -136,36 +178,52 @@ func (c *Checker) tls(s *settings) probe {
 		if err := conn.HandshakeContext(ctx); err != nil {
 			return cmp.Or(ctx.Err(), err)
 		}
-		first := firstToEnd(conn.ConnectionState())
-		left := time.Until(first.NotAfter)
-		r.Expires, r.Expiring = first.NotAfter.Unix(), left < time.Duration(days)*24*time.Hour
-		r.Text = fmt.Sprintf("the certificate %q of %s expires on %s", textutil.TruncateName(first.Subject.CommonName), address, first.NotAfter.UTC().Format("2006-01-02 15:04 MST"))
+		cert := limitingCertificate(conn.ConnectionState())
+		left := time.Until(cert.NotAfter)
+		r.Expires = cert.NotAfter.Unix()
+		r.Expiring = left < time.Duration(warnDays)*24*time.Hour
+		commonName := textutil.TruncateName(cert.Subject.CommonName)
+		expiry := cert.NotAfter.UTC().Format("2006-01-02 15:04 MST")
+		r.Text = fmt.Sprintf("the certificate %q of %s expires on %s", commonName, address, expiry)
 		if left < 0 {
-			return fmt.Errorf("the certificate %q of %s expired on %s", textutil.TruncateName(first.Subject.CommonName), address, first.NotAfter.UTC().Format("2006-01-02 15:04 MST"))
+			return fmt.Errorf("the certificate %q of %s expired on %s", commonName, address, expiry)
 		}
 		return nil
 	}
 }
 
-// firstToEnd returns the certificate with which the last chain to hold ends; the server's own where none was verified.
-func firstToEnd(s tls.ConnectionState) *x509.Certificate {
-	byEnd := func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) }
-	var ends []*x509.Certificate
+// limitingCertificate returns the certificate whose expiry leaves the server without a valid chain:
+// the first to expire in the verified chain that lasts longest. If no chain was verified, it
+// returns the server's own certificate.
+func limitingCertificate(s tls.ConnectionState) *x509.Certificate {
+	byExpiry := func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) }
+	var earliestPerChain []*x509.Certificate
 	for _, chain := range s.VerifiedChains {
-		ends = append(ends, slices.MinFunc(chain, byEnd))
+		earliestPerChain = append(earliestPerChain, slices.MinFunc(chain, byExpiry))
 	}
-	if len(ends) == 0 {
+	if len(earliestPerChain) == 0 {
 		return s.PeerCertificates[0]
 	}
-	return slices.MaxFunc(ends, byEnd)
+	return slices.MaxFunc(earliestPerChain, byExpiry)
 }
 
-func (c *Checker) http(s *settings) probe {
-	var address, text, token, ca string
+// newHTTPProbe returns a probe that sends a GET request to the configured URL, and checks the
+// status and the body of the response. A status of 401 or 403 marks a failure as refused.
+func (c *Checker) newHTTPProbe(s *settingsParser) probe {
+	var address, bodyContains, token, ca string
 	insecure, status := false, int64(0)
-	s.read(options.Fields{"url": &address, "status": number(&status, 100, 599), "body_contains": &text, "token": &token, "ca": &ca, "insecure": &insecure})
-	switch u, err := url.Parse(address); {
-	case err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "":
+	s.parseFields(options.Fields{
+		"url":           &address,
+		"status":        intParser(&status, 100, 599),
+		"body_contains": &bodyContains,
+		"token":         &token,
+		"ca":            &ca,
+		"insecure":      &insecure,
+	})
+	u, err := url.Parse(address)
+	isHTTP := err == nil && (u.Scheme == "http" || u.Scheme == "https")
+	switch {
+	case !isHTTP || u.Hostname() == "":
 		s.Add("url: is required, in the form https://HOST/PATH or http://HOST/PATH")
 	case u.User != nil:
 		s.Add("url: must not contain credentials, because the URL is stored unencrypted. Use the `token` setting")
@@ -173,7 +231,7 @@ func (c *Checker) http(s *settings) probe {
 	if strings.ContainsFunc(token, func(r rune) bool { return r < ' ' || r > '~' }) {
 		s.Add("token: contains a line break or another character that is not allowed in an HTTP header")
 	}
-	config := s.trust(ca, insecure)
+	config := s.newTLSConfig(ca, insecure)
 	return func(ctx context.Context, r *alert.CheckResult) error {
 		req, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
 		if err != nil {
@@ -182,7 +240,8 @@ func (c *Checker) http(s *settings) probe {
 		if token != "" {
 			req.Header.Set("Authorization", "Bearer "+token)
 		}
-		// The transport would let a connection be tried, and a handshake hang, beyond the end of the request.
+		// Bind the connection to ctx. Otherwise the transport would let a dial or a handshake
+		// continue after the request has ended.
 		dial := func(_ context.Context, network, address string) (net.Conn, error) {
 			conn, err := c.Dial(ctx, network, address)
 			if err == nil {
@@ -190,7 +249,7 @@ func (c *Checker) http(s *settings) probe {
 			}
 			return conn, err
 		}
-		got, err := healthcheck.ProbeHTTP(dial, config, req, int(status), text)
+		got, err := healthcheck.ProbeHTTP(dial, config, req, int(status), bodyContains)
 		r.Text = fmt.Sprintf("%s returned HTTP status %d", req.URL.Host, got)
 		if err != nil {
 			r.Refused = got == http.StatusUnauthorized || got == http.StatusForbidden
@@ -200,34 +259,43 @@ func (c *Checker) http(s *settings) probe {
 	}
 }
 
-func (c *Checker) postgres(s *settings) probe { return databaseProbe(c, s, postgres.Open) }
-func (c *Checker) mariadb(s *settings) probe  { return databaseProbe(c, s, mariadb.Open) }
-func (c *Checker) redis(s *settings) probe    { return databaseProbe(c, s, redis.Open) }
+func (c *Checker) newPostgresProbe(s *settingsParser) probe {
+	return newDatabaseProbe(c, s, postgres.Open)
+}
+func (c *Checker) newMariaDBProbe(s *settingsParser) probe {
+	return newDatabaseProbe(c, s, mariadb.Open)
+}
+func (c *Checker) newRedisProbe(s *settingsParser) probe { return newDatabaseProbe(c, s, redis.Open) }
 
 // database is an endpoint driver that can test a commit.
 type database interface {
 	WriteAndRead(ctx context.Context, row string) (through string, err error)
 }
 
-// databaseProbe returns a probe that commits a write in a new session and reads it back.
-func databaseProbe[D database](
-	c *Checker, s *settings, open func(synthetic.Env, *recovery.EndpointSpec, map[string]string) (D, error),
+// newDatabaseProbe returns a probe that commits a write in a new session and reads it back. Without
+// an address in the settings, the probe connects to the primary of the check's cluster.
+func newDatabaseProbe[D database](
+	c *Checker, s *settingsParser, open func(synthetic.Env, *recovery.EndpointSpec, map[string]string) (D, error),
 ) probe {
-	fields, own := options.Fields{}, map[string]string{}
+	fields, driverSettings := options.Fields{}, map[string]string{}
 	for _, name := range []string{"address", "port", "database", "user", "password", "tls", "ca", "server_name"} {
-		fields[name] = func(text string) error { own[name] = text; return nil }
+		fields[name] = func(text string) error { driverSettings[name] = text; return nil }
 	}
-	if s.read(fields); own["address"] == "" && s.spec.Cluster == "" {
-		s.Add("address: is required unless the check sets `cluster`, in which case it connects to that cluster's primary")
+	s.parseFields(fields)
+	if driverSettings["address"] == "" && s.spec.Cluster == "" {
+		s.Add("address: is required unless the check sets `cluster`, " +
+			"in which case it connects to that cluster's primary")
 	}
-	db, err := open(c.Env, &recovery.EndpointSpec{Cluster: s.spec.Cluster}, own)
+	db, err := open(c.Env, &recovery.EndpointSpec{Cluster: s.spec.Cluster}, driverSettings)
 	if err != nil {
 		for line := range strings.SplitSeq(err.Error(), "\n") {
 			s.Add("%s", line)
 		}
 	}
 	return func(ctx context.Context, r *alert.CheckResult) error {
-		if own["address"] == "" && c.Node.View().NoQuorumFor > 0 { // the holder that it knows may be one no more
+		// Without a quorum, the primary that this witness knows may have been replaced. A write
+		// would make the old primary diverge.
+		if driverSettings["address"] == "" && c.Node.View().NoQuorumFor > 0 {
 			return errNoVerdict
 		}
 		through, err := db.WriteAndRead(ctx, c.Node.Name()+"/"+s.spec.Name)
