@@ -1,7 +1,6 @@
 package condition
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -17,199 +16,309 @@ import (
 )
 
 const (
-	linger     = 10 * time.Second // for which a failover is shown after its end: longer than it has to prove itself
-	rejoin     = time.Minute      // within which the old holder is back after a switchover
-	nearlyFull = 0.75
+	// failoverDisplayTime is how long a failover remains a condition after it has completed. It is
+	// longer than the time for which that condition must last to raise an alert.
+	failoverDisplayTime = 10 * time.Second
+	// rejoinTime is the time within which the old primary is expected back after a switchover.
+	rejoinTime = time.Minute
+	// quotaWarningRatio is the share of a quota from which its usage is a condition.
+	quotaWarningRatio = 0.75
 )
 
-var kindOfWord = map[health.Status]string{
+// kindByStatus maps the health status of a cluster to the kind of its condition.
+var kindByStatus = map[health.Status]string{
 	health.Unprotected: alert.Unprotected, health.Switchover: alert.Switchover, health.Suspect: alert.Suspect,
 	health.Failover: alert.Failover, health.Down: alert.ClusterDown,
 }
 
-// ofCluster has all about one cluster and its hosts.
-func ofCluster(v witness.View, c *cluster.Cluster, h health.Health) []alert.Condition {
-	s := v.State
-	out := ofService(v, c, &h)
+// clusterConditions returns all conditions (current problems) of one cluster and its hosts. h is
+// the health of the cluster.
+func clusterConditions(v witness.View, c *cluster.Cluster, h health.Health) []alert.Condition {
+	state := v.State
+	out := serviceConditions(v, c, &h)
 	for i := range out {
-		o := &out[i]
+		condition := &out[i]
 		for _, m := range c.Spec.Members {
-			o.Causes = append(o.Causes, lostSite(siteOf(s, m.Host))...)
+			condition.Causes = append(condition.Causes, siteDownCauses(siteOf(state, m.Host))...)
 		}
-		o.Causes, o.SuppressedBy = distinct(o.Causes), cmp.Or(o.SuppressedBy, expected(v, c, o.Kind))
+		condition.Causes = sortedUnique(condition.Causes)
+		if condition.SuppressedBy == "" {
+			condition.SuppressedBy = suppressionReason(v, c, condition.Kind)
+		}
 	}
 	for _, m := range c.Spec.Members {
-		told := func(o alert.Condition) bool { return o.Subject == alert.Subject(alert.Unfenceable, m.Host) }
-		if s.Placements[m.Host].Cluster == c.Name && !slices.ContainsFunc(out, told) {
-			out = append(out, ofHost(v, m.Host)...)
+		isAlreadyReported := func(condition alert.Condition) bool {
+			return condition.Subject == alert.Subject(alert.Unfenceable, m.Host)
+		}
+		if state.Placements[m.Host].Cluster == c.Name && !slices.ContainsFunc(out, isAlreadyReported) {
+			out = append(out, fenceDeviceConditions(v, m.Host)...)
 		}
 	}
-	if hosts, cost, do := s.UntestedHosts(c.Name); len(hosts) > 0 {
-		out = append(out, with(alert.NewCondition(alert.UntestedDevice, c.Name, "the fence devices of %s are untested: %s", strings.Join(hosts, ", "), cost), do...))
+	if hosts, cost, remedies := state.UntestedHosts(c.Name); len(hosts) > 0 {
+		untested := alert.NewCondition(alert.UntestedDevice, c.Name, "the fence devices of %s are untested: %s",
+			strings.Join(hosts, ", "), cost)
+		out = append(out, withSteps(untested, remedies...))
 	}
-	out = append(out, ofIdentity(v, c)...)
-	out = append(out, ofProtection(s, c, &h, out)...)
-	if key, used := s.QuotaUsage(c); used >= nearlyFull {
-		what, do := "non-Patroni keys under the cluster's etcd prefix use", api.Remedy{Text: "stop the client that writes the non-Patroni keys, and delete those keys one by one. Never delete the whole prefix, " +
-			"which also contains Patroni's keys. To list the keys, run this with Patroni's etcd endpoints and certificate:", Command: "etcdctl get --keys-only --prefix " + c.Spec.Prefix()}
-		if key != "" {
-			what, do = "the etcd key "+key+" uses", api.Remedy{Text: "reduce the size of the key's value. For Patroni's history key, set `max_timelines_history` in Patroni. To see the value, run:", Command: "etcdctl get " + key}
-		}
-		out = append(out, with(alert.NewCondition(alert.ClusterQuotaHigh, c.Name, "%s %.0f%% of the %d KiB quota. Writes that exceed the quota are rejected", what, 100*used, cluster.ClusterQuota>>10), do))
+	out = append(out, identityConditions(v, c)...)
+	out = append(out, protectionConditions(state, c, &h, out)...)
+	if key, used := state.QuotaUsage(c); used >= quotaWarningRatio {
+		out = append(out, clusterQuotaCondition(c, key, used))
 	}
 	for i := range out {
-		out[i].Cluster, out[i].Tier, out[i].Site = c.Name, c.Spec.Tier, siteOf(s, out[i].Host)
+		out[i].Cluster = c.Name
+		out[i].Tier = c.Spec.Tier
+		out[i].Site = siteOf(state, out[i].Host)
 	}
 	return out
 }
 
-// ofService turns the health of a cluster into conditions.
-func ofService(v witness.View, c *cluster.Cluster, h *health.Health) (out []alert.Condition) {
-	s := v.State
-	kind, name := kindOfWord[h.Status], c.Name
+// clusterQuotaCondition returns the condition for a cluster that has used the given share of an
+// etcd quota. key is the Patroni key whose quota is affected, or "" for the quota of all other
+// keys.
+func clusterQuotaCondition(c *cluster.Cluster, key string, used float64) alert.Condition {
+	usage := "non-Patroni keys under the cluster's etcd prefix use"
+	remedy := api.Remedy{
+		Text: "stop the client that writes the non-Patroni keys, and delete those keys one by one. " +
+			"Never delete the whole prefix, " +
+			"which also contains Patroni's keys. " +
+			"To list the keys, run this with Patroni's etcd endpoints and certificate:",
+		Command: "etcdctl get --keys-only --prefix " + c.Spec.Prefix(),
+	}
+	if key != "" {
+		usage = "the etcd key " + key + " uses"
+		remedy = api.Remedy{
+			Text: "reduce the size of the key's value. " +
+				"For Patroni's history key, set `max_timelines_history` in Patroni. To see the value, run:",
+			Command: "etcdctl get " + key,
+		}
+	}
+	condition := alert.NewCondition(alert.ClusterQuotaHigh, c.Name,
+		"%s %.0f%% of the %d KiB quota. Writes that exceed the quota are rejected",
+		usage, 100*used, cluster.ClusterQuota>>10)
+	return withSteps(condition, remedy)
+}
+
+// serviceConditions returns the conditions for the availability of a cluster: an unhealthy status,
+// members that are down, and a failover that has just completed.
+func serviceConditions(v witness.View, c *cluster.Cluster, h *health.Health) (out []alert.Condition) {
+	state := v.State
+	kind, name := kindByStatus[h.Status], c.Name
 	switch {
 	case h.Cause == health.CauseNoPrimaryYet, h.Cause == health.CauseNoVote && c.Epoch == 0:
 		kind = alert.NoPrimaryYet
-	case h.Cause == health.CauseWrongDevice: // it stays one alert when another member takes over
-		kind, name = alert.WrongDevice, c.PrimaryHost
-	case h.Cause == health.CauseDeviceUnreachable && s.NoWitnessCanFence(c.PrimaryHost):
-		kind, name = alert.Unfenceable, c.PrimaryHost
+	case h.Cause == health.CauseWrongDevice:
+		// Name the condition after the host, so that it stays one alert when another member is
+		// promoted.
+		kind = alert.WrongDevice
+		name = c.PrimaryHost
+	case h.Cause == health.CauseDeviceUnreachable && state.NoWitnessCanFence(c.PrimaryHost):
+		kind = alert.Unfenceable
+		name = c.PrimaryHost
 	}
 	if !h.Status.OK() {
-		o := ofHealth(kind, name, h)
-		o.Host = c.PrimaryHost
+		condition := healthCondition(kind, name, h)
+		condition.Host = c.PrimaryHost
 		if kind == alert.Unfenceable {
-			o.Causes = deviceCauses(v, c.PrimaryHost)
-		} else if h.Cause == health.CauseDeviceUnreachable { // those that could are away
-			o.Causes, o.SuppressedBy = []string{theWitnesses}, practised(v)
+			condition.Causes = fenceDeviceCauses(v, c.PrimaryHost)
+		} else if h.Cause == health.CauseDeviceUnreachable {
+			// The witnesses that could fence the host are unavailable.
+			condition.Causes = []string{witnessesSubject}
+			condition.SuppressedBy = drillSuppressionReason(v)
 		}
-		out = append(out, o)
+		out = append(out, condition)
 	}
 	if h.Status.OK() || kind == alert.Unfenceable || kind == alert.WrongDevice {
-		if way := witness.Remediation(v, c.Name); len(way.IneligibleMembers) > 0 {
-			o := alert.NewCondition(alert.Degraded, c.Name, "%s", strings.Join(way.IneligibleMembers, ", "))
-			if h.Status.OK() { // else the health has these steps
-				o.NextSteps = way.NextSteps
-			}
-			out = append(out, o)
-		} else if i := slices.IndexFunc(c.Spec.Members, func(m cluster.MemberSpec) bool { return m.Name != c.Primary && gone(v, m.Host) }); i >= 0 {
-			m := c.Spec.Members[i]
-			out = append(out, with(alert.NewCondition(alert.Degraded, c.Name, "%s is unreachable and has no connection to the witnesses", m.Name), api.Remedy{Text: "check host " + m.Host + " and its network connection"}))
-		}
+		out = append(out, degradedConditions(v, c, h)...)
 	}
-	if run := endedWithin(v, c, linger); run != nil && !inGoodOrder(c, run) && run.From != run.To && h.Status.Rank() < health.Failover.Rank() {
-		o := alert.NewCondition(alert.Failover, c.Name, "%s has replaced %s as primary", run.To, run.From)
-		o.Host, o.IfIgnored = c.PrimaryHost, run.To+" remains the primary"
-		out = append(out, o)
+	transition := recentlyCompletedTransition(v, c, failoverDisplayTime)
+	justFailedOver := transition != nil && !isGracefulTransition(c, transition) && transition.From != transition.To
+	if justFailedOver && h.Status.Rank() < health.Failover.Rank() {
+		condition := alert.NewCondition(alert.Failover, c.Name, "%s has replaced %s as primary",
+			transition.To, transition.From)
+		condition.Host = c.PrimaryHost
+		condition.IfIgnored = transition.To + " remains the primary"
+		out = append(out, condition)
 	}
 	return out
 }
 
-// gone says of a standby's host what the end of its lease would say a TTL later. One behind a firewall is still connected.
-func gone(v witness.View, name string) bool {
-	most, connected := unreached(v, name)
-	return most && !connected
+// degradedConditions returns one condition if members of a cluster cannot be promoted, or else if
+// the host of a standby is lost. Otherwise it returns nil.
+func degradedConditions(v witness.View, c *cluster.Cluster, h *health.Health) []alert.Condition {
+	if remediation := witness.Remediation(v, c.Name); len(remediation.IneligibleMembers) > 0 {
+		condition := alert.NewCondition(alert.Degraded, c.Name, "%s", strings.Join(remediation.IneligibleMembers, ", "))
+		// If the status is not OK, its own condition already lists these steps.
+		if h.Status.OK() {
+			condition.NextSteps = remediation.NextSteps
+		}
+		return []alert.Condition{condition}
+	}
+	for _, m := range c.Spec.Members {
+		if m.Name != c.Primary && isHostLost(v, m.Host) {
+			condition := alert.NewCondition(alert.Degraded, c.Name,
+				"%s is unreachable and has no connection to the witnesses", m.Name)
+			return []alert.Condition{
+				withSteps(condition, api.Remedy{Text: "check host " + m.Host + " and its network connection"}),
+			}
+		}
+	}
+	return nil
 }
 
-// endedWithin returns the last run of a cluster, if it was completed so lately.
-func endedWithin(v witness.View, c *cluster.Cluster, d time.Duration) *cluster.Transition {
+// isHostLost reports whether most witnesses cannot reach a host, and the host has no connection to
+// any witness. This detects a lost standby one TTL before its lease expires. A host that is merely
+// behind a firewall is still connected.
+func isHostLost(v witness.View, name string) bool {
+	unreachable, connected := hostReachability(v, name)
+	return unreachable && !connected
+}
+
+// recentlyCompletedTransition returns the last change of primary in a cluster if it completed less
+// than d ago, and otherwise nil.
+func recentlyCompletedTransition(v witness.View, c *cluster.Cluster, d time.Duration) *cluster.Transition {
 	if len(c.Transitions) == 0 {
 		return nil
 	}
-	run := c.Transitions[len(c.Transitions)-1]
-	if n := len(run.Phases); run.State != cluster.TransitionCompleted || n == 0 || elapsed(v).Sub(run.Phases[n-1].At) >= d {
+	transition := c.Transitions[len(c.Transitions)-1]
+	if transition.State != cluster.TransitionCompleted || len(transition.Phases) == 0 {
 		return nil
 	}
-	return run
+	completedAt := transition.Phases[len(transition.Phases)-1].At
+	if elapsedTime(v).Sub(completedAt) >= d {
+		return nil
+	}
+	return transition
 }
 
-// inGoodOrder says whether a run has lost nobody. A switchover by patronictl is known only as a handover by a member that stays.
-func inGoodOrder(c *cluster.Cluster, run *cluster.Transition) bool {
-	return run.Kind == cluster.TransitionSwitchover ||
-		run.Kind == cluster.TransitionHandover && (!c.Traits().SinglePrimary || run.Reason == string(host.EvidenceClean) && c.MemberNamed(run.From) != nil)
+// isGracefulTransition reports whether a change of primary happened without the loss of a member. A
+// switchover with patronictl is visible only as a clean handover by a member that stays in the
+// cluster.
+func isGracefulTransition(c *cluster.Cluster, transition *cluster.Transition) bool {
+	switch transition.Kind {
+	case cluster.TransitionSwitchover:
+		return true
+	case cluster.TransitionHandover:
+		if !c.Traits().SinglePrimary {
+			return true
+		}
+		return transition.Reason == string(host.EvidenceClean) && c.MemberNamed(transition.From) != nil
+	}
+	return false
 }
 
-// expected says which plan or switchover causes a condition of a cluster, or "". None expects it to be down, or to lose a holder
-// that it has not powered off itself.
-func expected(v witness.View, c *cluster.Cluster, kind string) string {
-	run, e := c.CurrentTransition(), v.State.OpenExecutionFor(c.Name)
+// suppressionReason returns the text for [alert.Condition.SuppressedBy] if a plan or a switchover
+// is expected to cause a condition of the given kind in a cluster, and otherwise "". No plan
+// expects a cluster to be down, or to lose a primary that the plan did not power off itself.
+func suppressionReason(v witness.View, c *cluster.Cluster, kind string) string {
+	transition := c.CurrentTransition()
+	execution := v.State.OpenExecutionFor(c.Name)
+	isSwitchingOver := transition != nil && transition.Kind == cluster.TransitionSwitchover
+	isPlanRunning := execution != nil && execution.Mode != recovery.ModeAfterFailover
+	explainsCondition := func(step *recovery.Step) bool { return stepExplains(step, c, kind) }
 	switch {
-	case !slices.Contains([]string{alert.Failover, alert.Switchover, alert.Suspect, alert.Unprotected, alert.Degraded}, kind):
+	case !slices.Contains([]string{alert.Failover, alert.Switchover, alert.Suspect, alert.Unprotected, alert.Degraded},
+		kind):
 		return ""
-	case run != nil && run.Kind == cluster.TransitionSwitchover, run == nil && c.IsSwitchoverDue(v.State.Wall):
+	case isSwitchingOver, transition == nil && c.IsSwitchoverDue(v.State.Wall):
 		return "a switchover is in progress"
-	case e != nil && e.Mode != recovery.ModeAfterFailover && slices.ContainsFunc(e.Steps, func(st *recovery.Step) bool { return explains(st, c, kind) }):
-		return fmt.Sprintf("execution %d of plan %s is running", e.ID, e.Plan)
+	case isPlanRunning && slices.ContainsFunc(execution.Steps, explainsCondition):
+		return fmt.Sprintf("execution %d of plan %s is running", execution.ID, execution.Plan)
 	case kind == alert.Failover:
 		return ""
 	}
-	if run = endedWithin(v, c, rejoin); run != nil && c.Traits().SinglePrimary && inGoodOrder(c, run) {
-		return run.From + " is rejoining after a switchover"
+	transition = recentlyCompletedTransition(v, c, rejoinTime)
+	if transition != nil && c.Traits().SinglePrimary && isGracefulTransition(c, transition) {
+		return transition.From + " is rejoining after a switchover"
 	}
 	return ""
 }
 
-// explains says whether a step of a plan has done what leads to a condition of a cluster.
-func explains(st *recovery.Step, c *cluster.Cluster, kind string) bool {
-	off := c.Spec.MemberOn(st.FencedHost)
+// stepExplains reports whether a step of a plan has done something that causes a condition of the
+// given kind in a cluster. A disruptive step that has started explains any such condition, except
+// that it explains only the failover that it caused itself.
+func stepExplains(step *recovery.Step, c *cluster.Cluster, kind string) bool {
+	fenced := c.Spec.MemberOn(step.FencedHost)
+	affectsCluster := step.Cluster == c.Name || fenced != nil
 	switch {
-	case !st.Dispatched || !st.IsDisruptive() || st.Cluster != c.Name && off == nil:
+	case !step.Dispatched || !step.IsDisruptive() || !affectsCluster:
 		return false
 	case kind != alert.Failover:
 		return true
-	case off != nil:
-		return off.Name == c.Primary || len(c.Transitions) > 0 && off.Name == c.Transitions[len(c.Transitions)-1].From
+	case fenced != nil:
+		wasLastPrimary := len(c.Transitions) > 0 && fenced.Name == c.Transitions[len(c.Transitions)-1].From
+		return fenced.Name == c.Primary || wasLastPrimary
 	}
-	found := st.Epoch == c.Epoch || st.Epoch+1 == c.Epoch && !c.LacksLivePrimary() // it is about the holder whom the step has found
-	return found && (st.Kind == recovery.StepFailover || st.ChangesPrimary() && !st.HasEnded())
+	// The failover must concern the primary that the step found when it started. The epoch
+	// increases with every promotion.
+	wasJustReplaced := step.Epoch+1 == c.Epoch && !c.LacksLivePrimary()
+	if step.Epoch != c.Epoch && !wasJustReplaced {
+		return false
+	}
+	return step.Kind == recovery.StepFailover || step.ChangesPrimary() && !step.HasEnded()
 }
 
-// ofUndeclared names the Patroni clusters that keep their keys here, and stand in no configuration.
-func ofUndeclared(s *witness.State) (out []alert.Condition) {
+// unconfiguredClusterConditions returns a condition for each Patroni cluster that stores its keys
+// on the witnesses but is not in the configuration.
+func unconfiguredClusterConditions(s *witness.State) (out []alert.Condition) {
 	for _, u := range s.UnconfiguredClusters() {
-		c := with(alert.NewCondition(alert.ClusterNotConfigured, u.Namespace+"/"+u.Scope, "%s", u), u.NextSteps()...)
+		c := withSteps(alert.NewCondition(alert.ClusterNotConfigured, u.Namespace+"/"+u.Scope, "%s", u),
+			u.NextSteps()...)
 		c.Cluster = u.Scope
 		out = append(out, c)
 	}
 	return out
 }
 
-// ofHost says why a host could not be proven off.
-func ofHost(v witness.View, name string) []alert.Condition {
+// fenceDeviceConditions returns a condition if fencing the named host could not be confirmed,
+// because a fence device controls the wrong machine or no witness can use the devices.
+func fenceDeviceConditions(v witness.View, name string) []alert.Condition {
 	s := v.State
 	var c alert.Condition
 	switch wrong := s.WrongDevices(name); {
 	case len(wrong) > 0:
-		c = with(alert.NewCondition(alert.WrongDevice, name, "fence device %s reports %s as off, but the host is running: %s", wrong[0].Device, name, wrong[0].WrongReason), host.WrongDeviceSteps(name, wrong...)...)
+		c = withSteps(alert.NewCondition(alert.WrongDevice, name,
+			"fence device %s reports %s as off, but the host is running: %s",
+			wrong[0].Device, name, wrong[0].WrongReason),
+			host.WrongDeviceSteps(name, wrong...)...)
 		c.Severe = len(s.ReadyWitnesses(name)) == 0
 	case s.NoWitnessCanFence(name):
-		var faults []string
+		var failures []string
 		for _, p := range s.Host(name).FencePaths {
-			if text := "device " + p.Device + ": " + p.Detail; !p.Ready && !slices.Contains(faults, text) {
-				faults = append(faults, text)
+			if text := "device " + p.Device + ": " + p.Detail; !p.Ready && !slices.Contains(failures, text) {
+				failures = append(failures, text)
 			}
 		}
-		c = with(alert.NewCondition(alert.Unfenceable, name, "%s cannot be fenced. Its fence devices have failed on every witness that checked them. Cause: %s", name, strings.Join(faults, "; ")),
-			api.Remedy{Text: "fix the fence device or its configuration, and test it again:", Command: "witnessctl fence test " + name})
-		c.Severe, c.Causes = true, deviceCauses(v, name)
+		c = withSteps(alert.NewCondition(alert.Unfenceable, name,
+			"%s cannot be fenced. Its fence devices have failed on every witness that checked them. Cause: %s",
+			name, strings.Join(failures, "; ")),
+			api.Remedy{
+				Text:    "fix the fence device or its configuration, and test it again:",
+				Command: "witnessctl fence test " + name,
+			})
+		c.Severe = true
+		c.Causes = fenceDeviceCauses(v, name)
 	default:
 		return nil
 	}
-	c.Host, c.Site = name, siteOf(s, name)
+	c.Host = name
+	c.Site = siteOf(s, name)
 	return []alert.Condition{c}
 }
 
-// deviceCauses returns what would explain that the devices of a host do not answer: a BMC goes with the power of its machine.
-func deviceCauses(v witness.View, name string) []string {
+// fenceDeviceCauses returns the subjects of the problems that would explain why the fence devices
+// of a host do not respond: the loss of a site, or a failure in the host's cluster. A BMC stops
+// when its machine loses power.
+func fenceDeviceCauses(v witness.View, name string) []string {
 	s := v.State
-	causes := lostSite(siteOf(s, name))
+	causes := siteDownCauses(siteOf(s, name))
 	for _, step := range s.HostSpec(name).Fence {
 		if d := s.Config.Device(step.Device); d != nil {
-			causes = append(causes, lostSite(d.Site)...)
+			causes = append(causes, siteDownCauses(d.Site)...)
 		}
 	}
-	if on, _, placed := s.MemberOn(name); placed && (silent(v, name) || s.Cluster(on).LacksLivePrimary()) {
-		causes = append(causes, alert.Subject(alert.Failover, on))
+	clusterName, _, placed := s.MemberOn(name)
+	if placed && (isHostUnresponsive(v, name) || s.Cluster(clusterName).LacksLivePrimary()) {
+		causes = append(causes, alert.Subject(alert.Failover, clusterName))
 	}
 	return causes
 }

@@ -10,8 +10,9 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// ofIdentity returns the conditions about machines that act, or could act, as another member.
-func ofIdentity(v witness.View, c *cluster.Cluster) (out []alert.Condition) {
+// identityConditions returns the conditions about machines that act, or could act, as another
+// member.
+func identityConditions(v witness.View, c *cluster.Cluster) (out []alert.Condition) {
 	var weaknesses []string
 	for _, m := range c.Spec.Members {
 		known := c.Identity(m.Name, v.Now)
@@ -25,7 +26,9 @@ func ofIdentity(v witness.View, c *cluster.Cluster) (out []alert.Condition) {
 		}
 		address := known.Address
 		if address != "" && !v.State.SourceOf(m.Host, address).IsConfigured() {
-			weaknesses = append(weaknesses, fmt.Sprintf("%s connects from %s, which is not a configured address of host %s", m.Name, address, m.Host))
+			weaknesses = append(weaknesses, fmt.Sprintf(
+				"%s connects from %s, which is not a configured address of host %s", m.Name, address, m.Host,
+			))
 		}
 	}
 	if len(weaknesses) > 0 && c.ProtectsLeaderKey() {

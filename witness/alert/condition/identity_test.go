@@ -15,19 +15,28 @@ import (
 func TestIdentityConditions(t *testing.T) {
 	l := memlog.NewBootstrapped(t)
 	l.Must(witness.Configure{Config: witness.Config{
-		Hosts: []host.Host{{Name: "h1", Addresses: []string{"10.0.0.1"}}, {Name: "h2", Addresses: []string{"10.0.0.2"}}},
+		Hosts: []host.Host{
+			{Name: "h1", Addresses: []string{"10.0.0.1"}},
+			{Name: "h2", Addresses: []string{"10.0.0.2"}},
+		},
 		Clusters: []cluster.ClusterSpec{{
 			Name: "job", Kind: lease.Name, Fencing: cluster.FencingSelf,
 			Members: []cluster.MemberSpec{{Name: "a", Host: "h1"}, {Name: "b", Host: "h2"}},
 		}},
 	}})
 	call := func(member string, session int64, from string) lease.MemberUpdate {
-		return lease.MemberUpdate{Lease: "job", Member: member, Session: session, Acquire: true, Origin: lease.Origin{Address: from}}
+		return lease.MemberUpdate{
+			Lease:   "job",
+			Member:  member,
+			Session: session,
+			Acquire: true,
+			Origin:  lease.Origin{Address: from},
+		}
 	}
 	want := func(kinds ...string) {
 		t.Helper()
 		var got []string
-		for _, c := range ofIdentity(l.View(), l.State().Cluster("job")) {
+		for _, c := range identityConditions(l.View(), l.State().Cluster("job")) {
 			got = append(got, c.Kind)
 		}
 		if strings.Join(got, " ") != strings.Join(kinds, " ") {

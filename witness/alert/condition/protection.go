@@ -10,18 +10,24 @@ import (
 	"github.com/quorate/quorate/witness/health"
 )
 
-// ofProtection returns the conditions about the failure scenarios of a running cluster. known are
-// its other conditions.
-func ofProtection(s *witness.State, c *cluster.Cluster, h *health.Health, known []alert.Condition) (out []alert.Condition) {
+// protectionConditions returns the conditions about the failure scenarios that a running cluster
+// would not survive. known holds the other conditions of the cluster, so that no problem is
+// reported twice.
+func protectionConditions(
+	s *witness.State, c *cluster.Cluster, h *health.Health, known []alert.Condition,
+) (out []alert.Condition) {
 	if !h.Status.OK() && h.Status != health.Unprotected {
 		return nil
 	}
-	// Evidence can be lost only if the cluster was set up for some.
+	// Evidence is a way to know that a lost primary can no longer commit, such as a watchdog or
+	// synchronous replication. It can be lost only if the cluster was set up for some.
 	if len(c.ExpectedEvidence) > 0 {
 		for _, e := range s.Evidence(c) {
 			if e.Lost {
-				lost := alert.NewCondition(alert.EvidenceLost, c.Name+"/"+string(e.Kind), "failover can no longer rely on %s as evidence that the old primary has stopped. Cause: %s", e.Kind, e.Reason)
-				out = append(out, with(lost, e.NextSteps...))
+				lost := alert.NewCondition(alert.EvidenceLost, c.Name+"/"+string(e.Kind),
+					"failover can no longer rely on %s as evidence that the old primary has stopped. Cause: %s",
+					e.Kind, e.Reason)
+				out = append(out, withSteps(lost, e.NextSteps...))
 			}
 		}
 	}
@@ -31,12 +37,15 @@ func ofProtection(s *witness.State, c *cluster.Cluster, h *health.Health, known 
 		if !slices.ContainsFunc(c.Spec.Members, elsewhere) {
 			placement.Severity = alert.Info
 		}
-		out = append(out, with(placement, api.Remedy{Text: "make a standby at another site synchronous. For instructions, run:", Command: "witnessctl explain " + alert.SyncAtOneSite}))
+		out = append(out, withSteps(placement, api.Remedy{
+			Text:    "make a standby at another site synchronous. For instructions, run:",
+			Command: "witnessctl explain " + alert.SyncAtOneSite,
+		}))
 	}
 	untested := slices.ContainsFunc(known, func(o alert.Condition) bool { return o.Kind == alert.UntestedDevice })
 	reported := h.Cause == health.CauseEvidenceLost || h.Cause == health.CauseUntestedDevice && untested
 	if h.Status == health.Partial && !reported {
-		out = append(out, with(alert.NewCondition(alert.Partial, c.Name, "%s", h.Reason), h.NextSteps...))
+		out = append(out, withSteps(alert.NewCondition(alert.Partial, c.Name, "%s", h.Reason), h.NextSteps...))
 	}
 	return out
 }

@@ -14,38 +14,43 @@ import (
 	"github.com/quorate/quorate/witness/alert"
 )
 
-// RPCMethod is the call between witnesses that [Reports.HandleRPC] answers.
+// RPCMethod names the call between witnesses that [Collector.HandleRPC] serves.
 const RPCMethod = "alert.own"
 
 const (
-	askEvery = 2 * time.Second
-	maxOwn   = 50 // conditions in one report
+	refreshInterval       = 2 * time.Second
+	maxReportedConditions = 50 // maxReportedConditions limits the conditions in the report of one witness.
 )
 
-// Collector asks all witnesses what only they know. Followers do so too, and keep the last word of one that falls silent, so that
-// a new leader knows as much as the old one. The fields are set before Run.
+// Collector fetches from all witnesses the conditions that only they can detect. Followers do this
+// too, and keep the last report of a witness that becomes unreachable, so that a new Raft leader
+// knows as much as the old one. The exported fields must be set before Run is called.
 type Collector struct {
 	Node        witness.Node
 	LocalStatus func() LocalStatus
 
-	mu     sync.Mutex
-	said   map[string][]alert.Condition // replaced, never changed
+	mu sync.Mutex
+	// reports holds the last report of each witness. The map is replaced, never modified.
+	reports map[string][]alert.Condition
+	// hashes holds the SHA-256 hash of each encoded report.
 	hashes map[string][]byte
 }
 
-// HandleRPC gives the conditions of this witness, or nothing to whoever shows their hash.
-func (r *Collector) HandleRPC(_ context.Context, _ string, known []byte) ([]byte, error) {
+// HandleRPC serves [RPCMethod], and returns the local conditions of this witness as JSON. The
+// response is empty if the request is the SHA-256 hash of that JSON, which means that the caller is
+// up to date.
+func (r *Collector) HandleRPC(_ context.Context, _ string, knownHash []byte) ([]byte, error) {
 	all := new(r.LocalStatus()).Conditions(time.Now())
-	raw, err := json.Marshal(all[:min(len(all), maxOwn)])
-	if sum := sha256.Sum256(raw); bytes.Equal(sum[:], known) {
+	raw, err := json.Marshal(all[:min(len(all), maxReportedConditions)])
+	if sum := sha256.Sum256(raw); bytes.Equal(sum[:], knownHash) {
 		return nil, nil
 	}
 	return raw, err
 }
 
-// Run asks until ctx ends.
+// Run refreshes the reports of all witnesses periodically, until ctx is canceled.
 func (r *Collector) Run(ctx context.Context) error {
-	tick := time.NewTicker(askEvery)
+	tick := time.NewTicker(refreshInterval)
 	defer tick.Stop()
 	for {
 		var wg panics.Jobs
@@ -64,30 +69,35 @@ func (r *Collector) Run(ctx context.Context) error {
 	}
 }
 
-// Refresh renews the report of one witness, which may be this one. Without an answer the last one stays.
+// Refresh fetches the report of the named witness, which may be this one. If the call fails or
+// nothing has changed, the previous report is kept.
 func (r *Collector) Refresh(ctx context.Context, name string) {
-	ctx, cancel := context.WithTimeout(ctx, askEvery)
+	ctx, cancel := context.WithTimeout(ctx, refreshInterval)
 	defer cancel()
 	r.mu.Lock()
-	known := r.hashes[name]
+	knownHash := r.hashes[name]
 	r.mu.Unlock()
-	var said []alert.Condition
-	raw, err := r.Node.Call(ctx, name, RPCMethod, known)
-	if err != nil || len(raw) == 0 || json.Unmarshal(raw, &said) != nil {
+	var reported []alert.Condition
+	raw, err := r.Node.Call(ctx, name, RPCMethod, knownHash)
+	if err != nil || len(raw) == 0 || json.Unmarshal(raw, &reported) != nil {
 		return
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.said = maps.Clone(r.said); r.said == nil {
-		r.said, r.hashes = map[string][]alert.Condition{}, map[string][]byte{}
+	r.reports = maps.Clone(r.reports)
+	if r.reports == nil {
+		r.reports = map[string][]alert.Condition{}
+		r.hashes = map[string][]byte{}
 	}
 	sum := sha256.Sum256(raw)
-	r.said[name], r.hashes[name] = said, sum[:]
+	r.reports[name] = reported
+	r.hashes[name] = sum[:]
 }
 
-// Reports returns the last report of each witness that has given one. It must not be changed.
+// Reports returns the last report of each witness that has given one. The caller must not modify
+// the result.
 func (r *Collector) Reports() map[string][]alert.Condition {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.said
+	return r.reports
 }

@@ -25,7 +25,8 @@ func TestRunbooks(t *testing.T) {
 	page.WriteString(preface)
 	for i := range alert.Kinds {
 		k := &alert.Kinds[i]
-		if slices.Contains([]string{k.Title, k.IfIgnored, k.Impact, k.LikelyCauses, k.Clears, k.Steps}, "") || alert.KindOf(k.ID) != k {
+		if slices.Contains([]string{k.Title, k.IfIgnored, k.Impact, k.LikelyCauses, k.Clears, k.Steps}, "") ||
+			alert.KindOf(k.ID) != k {
 			t.Errorf("%s lacks one of Title, Next, Means, Causes, Ends and Do, or is there twice", k.ID)
 		}
 		page.WriteString("\n" + k.Runbook())

@@ -11,25 +11,28 @@ import (
 	"github.com/quorate/quorate/witness/membership"
 )
 
-// hostIndex sorts the hosts of one configuration.
+// hostIndex groups the hosts of one configuration.
 type hostIndex struct {
-	alone  []string            // those of no cluster, which no witness looks after
-	bySite map[string][]string // the others
+	standalone []string            // standalone lists the hosts that belong to no cluster, which no witness monitors.
+	bySite     map[string][]string // bySite lists the hosts of cluster members, by site.
 }
 
+// indexHosts builds the index for the configured hosts. A cluster member's host without a site is
+// left out.
 func indexHosts(s *witness.State) hostIndex {
-	x := hostIndex{bySite: map[string][]string{}}
+	index := hostIndex{bySite: map[string][]string{}}
 	for i := range s.Config.Hosts {
 		h := &s.Config.Hosts[i]
 		if _, _, placed := s.MemberOn(h.Name); !placed {
-			x.alone = append(x.alone, h.Name)
+			index.standalone = append(index.standalone, h.Name)
 		} else if h.Site != "" {
-			x.bySite[h.Site] = append(x.bySite[h.Site], h.Name)
+			index.bySite[h.Site] = append(index.bySite[h.Site], h.Name)
 		}
 	}
-	return x
+	return index
 }
 
+// siteOf returns the site of a host, or "" if the host is unknown or has no site.
 func siteOf(s *witness.State, host string) string {
 	if h := s.HostSpec(host); h != nil {
 		return h.Site
@@ -37,76 +40,95 @@ func siteOf(s *witness.State, host string) string {
 	return ""
 }
 
-// lostSite returns the cause of whatever is at a site; none for "".
-func lostSite(site string) []string {
+// siteDownCauses returns the subject of a site's failure, as a possible cause for any problem at
+// that site. It returns nil if site is "".
+func siteDownCauses(site string) []string {
 	if site == "" {
 		return nil
 	}
 	return []string{alert.Subject(alert.SiteDown, site)}
 }
 
-// unreached says whether most witnesses cannot reach a host, and whether it has a connection to one all the same. Unlike a
-// decision it takes signals of an earlier term: a lost site may take the leader with it.
-func unreached(v witness.View, name string) (most, connected bool) {
-	n := 0
+// hostReachability reports whether a majority of the voters cannot reach a host, and whether the
+// host nevertheless has a connection to some witness. Unlike a failover decision, it accepts
+// signals from an earlier Raft term, because the Raft leader may have been at the lost site.
+func hostReachability(v witness.View, name string) (unreachable, connected bool) {
+	downCount := 0
 	for _, sig := range v.State.Host(name).Signals {
 		if sig.Kind == host.SignalReach && sig.IsEvidence(sig.Term, v.Now, 0) {
-			n++
+			downCount++
 		}
 		connected = connected || sig.Kind == host.SignalSession && !sig.Down
 	}
-	return n > len(v.Voters)/2, connected
+	return downCount > len(v.Voters)/2, connected
 }
 
-// silent says whether a host is off, cannot be reached by most witnesses, or has no member that talks to them.
-func silent(v witness.View, name string) bool {
+// isHostUnresponsive reports whether a host is fenced, is unreachable for most witnesses, or has no
+// member that is connected to the witnesses. A primary that has lost its lease does not count as
+// connected.
+func isHostUnresponsive(v witness.View, name string) bool {
 	s := v.State
-	if most, _ := unreached(v, name); most || s.Host(name).Fenced {
+	if unreachable, _ := hostReachability(v, name); unreachable || s.Host(name).Fenced {
 		return true
 	}
 	for c, member := range s.MembersOnHost(name) {
-		if c.Kind().MemberStatus(&s.Registry, c, member).Connected && (c.PendingFence == nil || c.Primary != member) {
+		hasLostLease := c.PendingFence != nil && c.Primary == member
+		if c.Kind().MemberStatus(&s.Registry, c, member).Connected && !hasLostLease {
 			return false
 		}
 	}
 	return true
 }
 
-// ofSites finds those whose witnesses and hosts are all silent. One machine alone is no site.
-func ofSites(v witness.View, o *Observed, hosts *hostIndex) (out []alert.Condition) {
+// siteConditions returns a condition for each site at which no witness and no host responds. The
+// site must have at least two machines, because the failure of one is not a site failure, and a
+// member of a cluster that has had a primary.
+func siteConditions(v witness.View, o *Observed, hosts *hostIndex) (out []alert.Condition) {
 	s := v.State
 	for _, site := range s.Config.Sites {
-		there := slices.DeleteFunc(slices.Clone(o.Witnesses), func(m membership.WitnessInfo) bool { return m.EffectiveSite(s.Config.Witnesses) != site.Name })
-		if slices.ContainsFunc(there, func(m membership.WitnessInfo) bool { return m.Alive }) || slices.ContainsFunc(hosts.bySite[site.Name], func(h string) bool { return !silent(v, h) }) {
+		siteWitnesses := slices.DeleteFunc(slices.Clone(o.Witnesses), func(m membership.WitnessInfo) bool {
+			return m.EffectiveSite(s.Config.Witnesses) != site.Name
+		})
+		isAlive := func(m membership.WitnessInfo) bool { return m.Alive }
+		isResponsive := func(name string) bool { return !isHostUnresponsive(v, name) }
+		if slices.ContainsFunc(siteWitnesses, isAlive) || slices.ContainsFunc(hosts.bySite[site.Name], isResponsive) {
 			continue
 		}
 		var names, clusters, tiers []string
-		for _, m := range there {
+		for _, m := range siteWitnesses {
 			names = append(names, "witness "+m.Name)
 		}
 		names = append(names, hosts.bySite[site.Name]...)
-		planned := len(there) == 0
+		planned := len(siteWitnesses) == 0
 		for _, h := range hosts.bySite[site.Name] {
 			for c := range s.MembersOnHost(h) {
-				if c.Epoch > 0 { // else nobody has begun there
-					clusters, tiers = append(clusters, c.Name), append(tiers, c.Spec.Tier)
-					planned = planned && expected(v, c, alert.Degraded) != ""
+				if c.Epoch > 0 { // A cluster in epoch 0 has never had a primary.
+					clusters = append(clusters, c.Name)
+					tiers = append(tiers, c.Spec.Tier)
+					planned = planned && suppressionReason(v, c, alert.Degraded) != ""
 				}
 			}
 		}
 		if len(clusters) == 0 || len(names) < 2 {
 			continue
 		}
-		clusters = distinct(clusters)
-		c := alert.NewCondition(alert.SiteDown, site.Name, "site %s is down (no response from %s). Affected clusters: %s", site.Name, textutil.JoinFirst(names, 5), textutil.JoinFirst(clusters, 20))
-		c.Site, c.Severe, c.Affects, c.AffectsTiers = site.Name, true, clusters, distinct(tiers)
+		clusters = sortedUnique(clusters)
+		c := alert.NewCondition(alert.SiteDown, site.Name,
+			"site %s is down (no response from %s). Affected clusters: %s",
+			site.Name, textutil.JoinFirst(names, 5), textutil.JoinFirst(clusters, 20))
+		c.Site = site.Name
+		c.Severe = true
+		c.Affects = clusters
+		c.AffectsTiers = sortedUnique(tiers)
 		c.NextSteps = []api.Remedy{{Text: "find out whether the site has lost power or only its network connection"}}
 		if planned {
 			c.SuppressedBy = "a plan or switchover is in progress for all clusters at the site"
 		}
+		// Hosts that no witness probes are missed later than a witness. If the lost witness already
+		// has an alert, the site failure worsens that alert instead of raising another.
 		for root := range s.Alerts.OpenAlerts() {
-			if root == theWitnesses && len(there) > 0 { // hosts that nobody probes are missed later than a witness: it is that alert, worse
-				c.Causes = []string{theWitnesses}
+			if root == witnessesSubject && len(siteWitnesses) > 0 {
+				c.Causes = []string{witnessesSubject}
 			}
 		}
 		out = append(out, c)
@@ -114,8 +136,8 @@ func ofSites(v witness.View, o *Observed, hosts *hostIndex) (out []alert.Conditi
 	return out
 }
 
-// distinct sorts names, each once, and no empty one.
-func distinct(names []string) []string {
+// sortedUnique sorts names in place, and returns them without duplicates or empty names.
+func sortedUnique(names []string) []string {
 	slices.Sort(names)
 	return slices.DeleteFunc(slices.Compact(names), func(name string) bool { return name == "" })
 }

@@ -15,110 +15,167 @@ import (
 	"github.com/quorate/quorate/witness/zone"
 )
 
-// theWitnesses is the one subject of all that keeps witnesses from their part: a link that flaps blames now one, now another.
-var theWitnesses = alert.Subject(alert.WitnessDown, "")
+// witnessesSubject is the subject that all failures of witnesses share. They form one alert,
+// because a flapping link makes first one witness and then another appear down.
+var witnessesSubject = alert.Subject(alert.WitnessDown, "")
 
-var kindOfImpairment = map[string]string{
+// kindByImpairment maps the cause of a witness's impairment to the kind of its condition.
+var kindByImpairment = map[string]string{
 	health.ImpairedDiskFull: alert.WitnessDisk, health.ImpairedDiskError: alert.WitnessDisk,
 	health.ImpairedRolledBack: alert.WitnessRolledBack, health.ImpairedWiped: alert.WitnessWiped,
 	health.ImpairedMovedOrCopied: alert.WitnessMoved,
 	health.ImpairedDiverged:      alert.WitnessDiverged, health.ImpairedDisputed: alert.WitnessDiverged,
 }
 
-// ofWitnesses has what a person should know of the witnesses together.
-func ofWitnesses(v witness.View, o *Observed) (out []alert.Condition) {
-	s, h := v.State, v.WitnessHealth()
-	kind, causes := "", []string(nil)
-	for _, m := range o.Witnesses {
+// witnessConditions returns the conditions of the witness cluster: witnesses that are down or
+// impaired, unfinished membership changes, a lost quorum, and risks in the number and placement of
+// the voters.
+//
+// If the witness cluster as a whole is unhealthy, one condition describes it, and the failed
+// witnesses get none of their own.
+func witnessConditions(v witness.View, o *Observed) (out []alert.Condition) {
+	s, witnessHealth := v.State, v.WitnessHealth()
+	// kind and causes collect the failures of voters, for the condition of the whole witness
+	// cluster.
+	var kind string
+	var causes []string
+	for _, info := range o.Witnesses {
 		var c alert.Condition
 		switch {
-		case s.WitnessRemovalIndex(m.Name) != 0:
-			c = with(alert.NewCondition(alert.MembershipChangePending, m.Name, "the removal of this witness has not finished"),
-				api.Remedy{Text: "finish the removal:", Command: "witnessctl witness remove " + m.Name + " --reason 'finish the removal'"})
-		case !m.IsHealthy():
-			c = with(alert.NewCondition(alert.WitnessDown, "", "this witness is unreachable from the other witnesses"), health.UnreachableWitnessSteps(m.Name)...)
-			if i := m.Impaired; i != nil {
-				c = with(alert.NewCondition(cmp.Or(kindOfImpairment[i.Cause], alert.WitnessDown), "", "%s", i.Reason), i.NextSteps()...)
-			}
-			c.Site, c.SuppressedBy = m.EffectiveSite(s.Config.Witnesses), practised(v)
-			if c.Causes = lostSite(c.Site); !h.Status.OK() { // it is told of as the reason
-				if m.Voter {
-					kind, causes = textutil.Either(c.Kind == alert.WitnessDown, cmp.Or(kind, c.Kind), c.Kind), append(causes, c.Causes...)
+		case s.WitnessRemovalIndex(info.Name) != 0:
+			c = withSteps(alert.NewCondition(alert.MembershipChangePending, info.Name,
+				"the removal of this witness has not finished"),
+				api.Remedy{
+					Text:    "finish the removal:",
+					Command: "witnessctl witness remove " + info.Name + " --reason 'finish the removal'",
+				})
+		case !info.IsHealthy():
+			c = unhealthyWitnessCondition(v, info)
+			if !witnessHealth.Status.OK() {
+				if info.Voter {
+					// A specific kind takes precedence over WitnessDown.
+					if kind == "" || c.Kind != alert.WitnessDown {
+						kind = c.Kind
+					}
+					causes = append(causes, c.Causes...)
 				}
 				continue
 			}
-		case !m.Voter && h.Status.OK():
-			c = with(alert.NewCondition(alert.MembershipChangePending, m.Name, "this witness has joined but is not a voter, so it does not count toward the quorum"), health.PromoteWitnessStep(m.Name))
+		case !info.Voter && witnessHealth.Status.OK():
+			c = withSteps(alert.NewCondition(alert.MembershipChangePending, info.Name,
+				"this witness has joined but is not a voter, so it does not count toward the quorum"),
+				health.PromoteWitnessStep(info.Name))
 		default:
 			continue
 		}
-		c.Witness = m.Name
+		c.Witness = info.Name
 		out = append(out, c)
 	}
 	switch n := len(v.Voters); {
 	case v.NoQuorumFor > 0:
-		c := ofHealth(alert.NoQuorum, "", &h)
-		c.SuppressedBy = practised(v)
+		c := healthCondition(alert.NoQuorum, "", &witnessHealth)
+		c.SuppressedBy = drillSuppressionReason(v)
 		out = slices.Insert(out, 0, c)
-	case !h.Status.OK():
-		c := ofHealth(cmp.Or(kind, alert.WitnessCount), "", &h)
-		c.Causes, c.SuppressedBy = causes, practised(v)
-		if h.Status == health.Down && kind != "" { // a leader is left to say so, but hardly for long
+	case !witnessHealth.Status.OK():
+		c := healthCondition(cmp.Or(kind, alert.WitnessCount), "", &witnessHealth)
+		c.Causes = causes
+		c.SuppressedBy = drillSuppressionReason(v)
+		// There is still a Raft leader to report this, but probably not for long.
+		if witnessHealth.Status == health.Down && kind != "" {
 			c.Severity = alert.Critical
 		}
 		out = slices.Insert(out, 0, c)
 	case n%2 == 0:
-		out = append(out, with(alert.NewCondition(alert.WitnessCount, "", "%d voting witnesses tolerate no more failures than %d", n, n-1), api.Remedy{Text: "add or remove one witness to get an odd number"}))
+		out = append(out, withSteps(alert.NewCondition(alert.WitnessCount, "",
+			"%d voting witnesses tolerate no more failures than %d", n, n-1), api.Remedy{
+			Text: "add or remove one witness to get an odd number",
+		}))
 	}
-	for _, r := range membership.VoterPlacementRisks(o.Witnesses, s.Config.Witnesses, o.HeartbeatTimeout) {
-		if r.Fatal {
-			out = append(out, alert.NewCondition(alert.WitnessPlacement, r.Kind+"/"+r.Name, "%s", r.Text))
+	for _, risk := range membership.VoterPlacementRisks(o.Witnesses, s.Config.Witnesses, o.HeartbeatTimeout) {
+		if risk.Fatal {
+			out = append(out, alert.NewCondition(alert.WitnessPlacement, risk.Kind+"/"+risk.Name, "%s", risk.Text))
 		}
 	}
 	return out
 }
 
-// practised names the drill for which a witness is away, if no other is; else "".
-func practised(v witness.View) string {
-	run := v.State.Drills.Running
-	if run == nil || run.Kind != drill.KindWitnessLoss {
-		return ""
+// unhealthyWitnessCondition returns the condition for a witness that is impaired or unreachable.
+func unhealthyWitnessCondition(v witness.View, info membership.WitnessInfo) alert.Condition {
+	c := alert.NewCondition(alert.WitnessDown, "", "this witness is unreachable from the other witnesses")
+	c.NextSteps = health.UnreachableWitnessSteps(info.Name)
+	if impairment := info.Impaired; impairment != nil {
+		kind := cmp.Or(kindByImpairment[impairment.Cause], alert.WitnessDown)
+		c = alert.NewCondition(kind, "", "%s", impairment.Reason)
+		c.NextSteps = impairment.NextSteps()
 	}
-	other := slices.ContainsFunc(v.Voters, func(w string) bool { able, _ := v.Availability(w); return !able && w != run.Subject })
-	if v.NoQuorumFor > 0 { // whoever stays away does not learn that the drill is over
-		spec := v.State.Config.Drill(run.Drill)
-		other = v.Self() != run.Subject || spec == nil || v.NoQuorumFor > spec.EffectiveTimeout()
-	}
-	return textutil.Either(other, "", "drill "+run.Drill+" is running")
+	c.Site = info.EffectiveSite(v.State.Config.Witnesses)
+	c.SuppressedBy = drillSuppressionReason(v)
+	c.Causes = siteDownCauses(c.Site)
+	return c
 }
 
-// remindFor is how long files are recalled that no witness can read.
-const remindFor = 24 * time.Hour
+// drillSuppressionReason returns the text for [alert.Condition.SuppressedBy] if a running drill
+// simulates the loss of a witness and no other witness is unavailable. Otherwise it returns "".
+func drillSuppressionReason(v witness.View) string {
+	running := v.State.Drills.Running
+	if running == nil || running.Kind != drill.KindWitnessLoss {
+		return ""
+	}
+	hasOtherFailure := slices.ContainsFunc(v.Voters, func(name string) bool {
+		available, _ := v.Availability(name)
+		return !available && name != running.Subject
+	})
+	if v.NoQuorumFor > 0 {
+		// Only the witness that the drill isolates is expected to lose quorum. While it is
+		// isolated, it cannot learn that the drill is over, so the drill's timeout limits the
+		// suppression.
+		spec := v.State.Config.Drill(running.Drill)
+		hasOtherFailure = v.Self() != running.Subject || spec == nil || v.NoQuorumFor > spec.EffectiveTimeout()
+	}
+	if hasOtherFailure {
+		return ""
+	}
+	return "drill " + running.Drill + " is running"
+}
 
-// ofFormer names the addresses that a witness has left, and that others may still use. An address in a zone that is of no witness
-// may be right: a router in front of one, or a secondary.
-func ofFormer(s *witness.State, o *Observed, wall time.Time) (out []alert.Condition) {
-	for _, f := range s.FormerAddresses(membership.PeerAddresses(o.Witnesses)) {
-		if len(s.Config.Clusters) > 0 && !f.Reverted && wall.Sub(time.UnixMilli(f.ChangedAt)) < remindFor {
-			out = append(out, with(alert.NewCondition(alert.StaleWitnessAddress, f.Peer, "clients may still be configured to use %s", f), api.Remedy{
-				Text: "remove the old witness address from `etcd3.hosts` in Patroni, the quorum device's `host` in corosync.conf, " +
+// formerAddressReminderTime is how long operators are reminded to update the configuration files of
+// clients, which no witness can read.
+const formerAddressReminderTime = 24 * time.Hour
+
+// formerAddressConditions returns the conditions for addresses that a witness no longer has, but
+// that clients or DNS zones may still use. Only former addresses are reported: another address in a
+// zone may rightly belong to a router in front of a witness, or to a secondary name server.
+func formerAddressConditions(s *witness.State, o *Observed, wall time.Time) (out []alert.Condition) {
+	for _, former := range s.FormerAddresses(membership.PeerAddresses(o.Witnesses)) {
+		isRecent := wall.Sub(time.UnixMilli(former.ChangedAt)) < formerAddressReminderTime
+		if len(s.Config.Clusters) > 0 && !former.Reverted && isRecent {
+			out = append(out, withSteps(alert.NewCondition(alert.StaleWitnessAddress, former.Peer,
+				"clients may still be configured to use %s", former), api.Remedy{
+				Text: "remove the old witness address from `etcd3.hosts` in Patroni, " +
+					"the quorum device's `host` in corosync.conf, " +
 					"the server lists of witness-agent and fence_witness, and any DNS forwarders. " +
 					"Quorate cannot read these files, so it shows this reminder for one day",
 			}))
 		}
 		var zones []string
+		usesFormerAddress := func(ns zone.NameServer) bool { return former.MatchesHost(ns.Address) }
 		for i := range s.Config.Zones {
-			if z := &s.Config.Zones[i]; slices.ContainsFunc(z.NS, func(ns zone.NameServer) bool { return f.MatchesHost(ns.Address) }) {
-				zones = append(zones, under("@", z.Name))
+			if z := &s.Config.Zones[i]; slices.ContainsFunc(z.NS, usesFormerAddress) {
+				zones = append(zones, fullRecordName("@", z.Name))
 			}
 		}
 		if len(zones) == 0 {
 			continue
 		}
-		c := with(alert.NewCondition(alert.StaleNameServer, f.Peer, "the zone's `ns` setting still lists %s. DNS queries to the old address time out", f),
-			api.Remedy{Text: "replace the old address in the zone's `ns` setting and in the parent zone's glue records. " +
-				"Then apply the configuration:", Command: "witnessctl apply -f quorate.yaml"})
-		if c.DNS = zones[0]; len(zones) > 1 {
+		c := withSteps(alert.NewCondition(alert.StaleNameServer, former.Peer,
+			"the zone's `ns` setting still lists %s. DNS queries to the old address time out", former),
+			api.Remedy{
+				Text: "replace the old address in the zone's `ns` setting and in the parent zone's glue records. " +
+					"Then apply the configuration:",
+				Command: "witnessctl apply -f quorate.yaml",
+			})
+		c.DNS = zones[0]
+		if len(zones) > 1 {
 			c.Text += ". The same applies to " + textutil.FormatCount(len(zones)-1, "other zone")
 		}
 		out = append(out, c)
@@ -126,19 +183,31 @@ func ofFormer(s *witness.State, o *Observed, wall time.Time) (out []alert.Condit
 	return out
 }
 
-// ofRecords has what the state says of access, collectors and certificates.
-func ofRecords(s *witness.State, o *Observed) (out []alert.Condition) {
+// securityConditions returns the conditions for disabled access control, failing audit log
+// collectors and expiring certificates.
+func securityConditions(s *witness.State, o *Observed) (out []alert.Condition) {
 	if o.SupportsAuth && s.Index > 0 && !s.HasPrincipals() {
-		out = append(out, with(alert.NewCondition(alert.AccessControlDisabled, "", "access control is disabled. Anyone who can reach an unencrypted port has full access"),
-			api.Remedy{Text: "create the first administrator. The command prints a token, and all clients must authenticate from then on:", Command: `witnessctl access grant "$USER" admin --reason 'first administrator'`}))
+		out = append(out, withSteps(alert.NewCondition(alert.AccessControlDisabled, "",
+			"access control is disabled. Anyone who can reach an unencrypted port has full access"),
+			api.Remedy{
+				Text: "create the first administrator. " +
+					"The command prints a token, and all clients must authenticate from then on:",
+				Command: `witnessctl access grant "$USER" admin --reason 'first administrator'`,
+			}))
 	}
 	for _, text := range s.CollectorWarnings() {
 		out = append(out, alert.NewCondition(alert.AuditLogFailing, "collectors", "%s", text))
 	}
 	for _, c := range s.Certificates() {
-		if c.WarningDays != 0 {
-			out = append(out, with(alert.NewCondition(alert.CertificateExpiring, textutil.Either(c.Kind == "witness", ownCertificates, c.Kind+"/"+c.Name), "%s", c.ExpiryMessage()), c.RenewalRemedies()...))
+		if c.WarningDays == 0 {
+			continue
 		}
+		name := c.Kind + "/" + c.Name
+		if c.Kind == "witness" {
+			name = witnessCertificatesName
+		}
+		expiring := alert.NewCondition(alert.CertificateExpiring, name, "%s", c.ExpiryMessage())
+		out = append(out, withSteps(expiring, c.RenewalRemedies()...))
 	}
 	return out
 }
