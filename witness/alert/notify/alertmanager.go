@@ -17,48 +17,64 @@ import (
 	"github.com/quorate/quorate/witness/recovery/webhook"
 )
 
-// alertmanager is one instance, by its API v2. It forgets what is not sent again, and shares no alert with its peers: so it
-// gets no notices, but all that is on the board, again and again, as from Prometheus.
+// alertmanager sends alerts to one Alertmanager instance through its API v2. An Alertmanager
+// forgets an alert that is not sent again, and does not share alerts with its peers. So instead of
+// single notifications, it repeatedly gets all alerts, as it would from Prometheus.
 type alertmanager struct {
-	client    *webhook.Client
-	url       *url.URL
-	resend    time.Duration
-	instances int // of its receiver
+	client         *webhook.Client
+	url            *url.URL
+	resendInterval time.Duration
+	instances      int // instances is the number of instances that the receiver lists.
 
 	mu        sync.Mutex
-	inhibited map[uint64]inhibition // by alert that has ended
+	inhibited map[uint64]inhibition // inhibited is indexed by the ID of a resolved alert.
 }
 
 const (
-	tail         = 15              // times that an end is sent again: by default for 15 minutes, as by Prometheus
-	silencesKept = 120 * time.Hour // Alertmanager's default retention: by then it has forgotten whom it told
-	leastLife    = time.Minute     // of an alert that is not sent again: an election must not end it
-	batch        = 64
-	maxInstances = 9
+	// resolutionRepeats is how often a resolution is sent again. By default that takes 15 minutes,
+	// as in Prometheus.
+	resolutionRepeats = 15
+	// silenceRetention is Alertmanager's default retention, after which it has forgotten whom it
+	// notified.
+	silenceRetention = 120 * time.Hour
+	// minAlertLifetime is the minimum time for which an alert fires without being sent again, so
+	// that a Raft election does not resolve it.
+	minAlertLifetime = time.Minute
+	postBatchSize    = 64
+	maxInstances     = 9
 )
 
-func openAlertmanagers(o *opening) (out []target) {
-	addresses, resend := "", time.Minute
-	o.readLogin(options.Fields{"url": &addresses, "resend_interval": &resend})
-	if resend < time.Second || resend > 3*time.Minute {
+// openAlertmanagers parses the settings of an Alertmanager receiver, and returns one target for
+// each of its URLs.
+func openAlertmanagers(o *receiverBuilder) (out []target) {
+	addresses, resendInterval := "", time.Minute
+	o.parseSettingsWithLogin(options.Fields{"url": &addresses, "resend_interval": &resendInterval})
+	if resendInterval < time.Second || resendInterval > 3*time.Minute {
 		o.Add("resend_interval: must be between 1s and 3m")
 	}
-	all := list(addresses)
-	if len(all) == 0 || len(all) > maxInstances {
-		o.Add("url: must list every Alertmanager instance (at most %d), such as http://am1:9093, http://am2:9093", maxInstances)
+	urls := splitList(addresses)
+	if len(urls) == 0 || len(urls) > maxInstances {
+		o.Add("url: must list every Alertmanager instance (at most %d), such as http://am1:9093, http://am2:9093",
+			maxInstances)
 	}
-	for _, text := range all {
-		u := o.address("url", text)
+	for _, text := range urls {
+		u := o.parseURL("url", text)
 		if strings.Contains(u.Path, "/api/v") {
 			o.Add("url: must not include the API path (/api/v2). Use the base URL, such as http://am1:9093")
 		}
-		out = append(out, &alertmanager{client: &o.client, url: u, resend: resend, instances: len(all), inhibited: map[uint64]inhibition{}})
+		out = append(out, &alertmanager{
+			client:         &o.client,
+			url:            u,
+			resendInterval: resendInterval,
+			instances:      len(urls),
+			inhibited:      map[uint64]inhibition{},
+		})
 	}
 	return out
 }
 
-// posted is an alert of the API. The last three fields are only read.
-type posted struct {
+// apiAlert is an alert in the Alertmanager API. The last three fields are only read, never posted.
+type apiAlert struct {
 	Labels       map[string]string `json:"labels"`
 	Annotations  map[string]string `json:"annotations"`
 	StartsAt     time.Time         `json:"startsAt"`
@@ -72,139 +88,213 @@ type posted struct {
 	} `json:"status,omitzero"`
 }
 
-// labels identify a stage. That of a lone alert has none that differs between witnesses.
-func labels(m *message, s alert.Stage) map[string]string {
+// stageLabels returns the labels that identify one stage (an entry of the severity history) of an
+// alert. A local alert, which a witness without a quorum sends by itself, has no label that differs
+// between witnesses.
+func stageLabels(m *message, s alert.Stage) map[string]string {
 	name := "Quorate"
 	for word := range strings.FieldsFuncSeq(s.Kind, func(r rune) bool { return r == '-' }) {
 		name += strings.ToUpper(word[:1]) + word[1:]
 	}
-	out := map[string]string{"alertname": name, "severity": s.Severity, "kind": s.Kind, "subject": textutil.TruncateName(m.alert.RootCause), "witness_cluster": m.trio}
-	if !m.lone {
-		maps.Copy(out, map[string]string{"cluster": s.Cluster, "site": s.Site, "tier": s.Tier, "alert_id": fmt.Sprint(m.alert.ID), "stage": fmt.Sprint(s.Notification)})
+	out := map[string]string{
+		"alertname":       name,
+		"severity":        s.Severity,
+		"kind":            s.Kind,
+		"subject":         textutil.TruncateName(m.alert.RootCause),
+		"witness_cluster": m.witnessCluster,
+	}
+	if !m.isLocal {
+		maps.Copy(out, map[string]string{
+			"cluster":  s.Cluster,
+			"site":     s.Site,
+			"tier":     s.Tier,
+			"alert_id": fmt.Sprint(m.alert.ID),
+			"stage":    fmt.Sprint(s.Notification),
+		})
 	}
 	if m.alert.IsTest() || s.Kind == testKind {
 		out["test"] = "true"
-	} else if m.brief {
-		out["late"] = "true" // or the end of the alert itself would end this one unseen
+	} else if m.isOneShot {
+		// Without this label, the resolution of the alert itself would resolve this one unseen.
+		out["late"] = "true"
 	}
 	maps.DeleteFunc(out, func(_, value string) bool { return value == "" })
 	return out
 }
 
-// alerts returns one for each stage of a message.
-func (m *message) alerts(now, ends time.Time) (out []posted) {
-	notes := map[string]string{"summary": m.title, "description": m.body, "witness": m.witness}
+// alertmanagerAlerts returns one Alertmanager alert for each stage of the message. The alerts fire
+// until ends.
+func (m *message) alertmanagerAlerts(now, ends time.Time) (out []apiAlert) {
+	annotations := map[string]string{"summary": m.title, "description": m.body, "witness": m.witness}
 	if m.runbook != "" {
-		notes["runbook_url"] = m.runbook
+		annotations["runbook_url"] = m.runbook
 	}
 	for _, s := range m.stages {
-		starts := time.UnixMilli(min(s.Wall, now.UnixMilli(), ends.UnixMilli())) // it may be by the clock of another leader
-		out = append(out, posted{Labels: labels(m, s), Annotations: notes, StartsAt: starts.UTC(), EndsAt: ends.UTC(), GeneratorURL: m.link})
+		// The time of the stage may come from the clock of another leader, so it is capped.
+		starts := time.UnixMilli(min(s.Wall, now.UnixMilli(), ends.UnixMilli()))
+		labels := stageLabels(m, s)
+		out = append(out, apiAlert{
+			Labels:       labels,
+			Annotations:  annotations,
+			StartsAt:     starts.UTC(),
+			EndsAt:       ends.UTC(),
+			GeneratorURL: m.link,
+		})
 	}
 	return out
 }
 
-// send takes what is brief: Alertmanager says nothing of an alert that comes resolved, so it fires for a while.
+// send posts a one-shot message, for which no resolution will follow. Alertmanager notifies no one
+// of an alert that arrives already resolved, so the message fires for four resend intervals.
 func (am *alertmanager) send(ctx context.Context, m *message) error {
 	now := time.Now()
-	return am.post(ctx, m.alerts(now, now.Add(4*am.resend)))
+	return am.postAlerts(ctx, m.alertmanagerAlerts(now, now.Add(4*am.resendInterval)))
 }
 
-// sync posts those of a receiver's alerts that are open or have ended lately.
-func (am *alertmanager) sync(ctx context.Context, s sender, receiver string, all []*alert.Alert) error {
-	var out []posted
+// syncAlerts posts all alerts of a receiver that are open or were resolved recently. all holds the
+// receiver's alerts, oldest first.
+//
+// Alertmanager drops a resolution that arrives during a silence or an inhibition. A resolution is
+// therefore repeated for a while, and for longer if it may have been muted.
+func (am *alertmanager) syncAlerts(ctx context.Context, s sender, receiver string, all []*alert.Alert) error {
+	var out []apiAlert
 	now := time.Now()
-	life := now.Add(max(4*am.resend, leastLife))
-	active := sync.OnceValue(func() []posted { return get[posted](ctx, am, "alerts") })
-	silences := sync.OnceValue(func() []silence { return get[silence](ctx, am, "silences") })
-	if s.lone { // all have the same labels
+	expiresAt := now.Add(max(4*am.resendInterval, minAlertLifetime))
+	active := sync.OnceValue(func() []apiAlert { return getList[apiAlert](ctx, am, "alerts") })
+	silences := sync.OnceValue(func() []silence { return getList[silence](ctx, am, "silences") })
+	if s.isLocal { // All local no-quorum alerts have the same labels, so only the newest is sent.
 		all = all[max(0, len(all)-1):]
 	}
 	for _, a := range slices.Backward(all) {
-		d, ended := a.Delivery(receiver), time.UnixMilli(a.ResolvedAt)
-		switch owed := d.LastDelivered < d.LastDue; {
-		case a.IsOpen() && !s.lone:
-			out = append(out, s.word(a, d).alerts(now, life)...)
+		d := a.Delivery(receiver)
+		resolvedAt := time.UnixMilli(a.ResolvedAt)
+		switch isPending := d.LastDelivered < d.LastDue; {
+		case a.IsOpen() && !s.isLocal:
+			out = append(out, s.buildMessage(a, d).alertmanagerAlerts(now, expiresAt)...)
 		case a.IsOpen():
-			// A knock first: if the way opened between the question and the post, no answer would pass for no leader.
-			if _, err := am.client.Do(ctx, postJSON(am.url.JoinPath("api/v2/alerts"), []posted{})); err != nil {
+			// This witness has no quorum. Test the connection with an empty post first. Otherwise
+			// the query for the active alerts could fail just before the route comes back, and the
+			// missing response would be mistaken for the absence of a leader.
+			if _, err := am.client.Do(ctx, newJSONPost(am.url.JoinPath("api/v2/alerts"), []apiAlert{})); err != nil {
 				return err
 			}
-			if logged := fromLog(active(), s.trio); !am.overruled(logged, s, a, now) {
-				out = append(s.word(a, d).alerts(now, life), prolonged(logged, life)...)
+			replicated := filterReplicated(active(), s.witnessCluster)
+			if !am.hasLeaderPostedSince(replicated, s, a, now) {
+				noQuorumAlerts := s.buildMessage(a, d).alertmanagerAlerts(now, expiresAt)
+				out = append(noQuorumAlerts, extendAlerts(replicated, expiresAt)...)
 			}
-		case late(a, d), !owed && d.FirstDeliveredAt == d.LastDeliveredAt: // it goes as a brief message
-		case owed || now.Sub(ended) < silencesKept:
-			stages, fresh := s.word(a, d).alerts(now, ended), owed || now.Sub(time.UnixMilli(d.LastDeliveredAt)) < tail*am.resend
+		case isResolvedUndelivered(a, d), !isPending && d.FirstDeliveredAt == d.LastDeliveredAt:
+			// The alert is, or was, sent as a one-shot message instead.
+		case isPending || now.Sub(resolvedAt) < silenceRetention:
+			repeatTime := resolutionRepeats * am.resendInterval
+			stages := s.buildMessage(a, d).alertmanagerAlerts(now, resolvedAt)
+			fresh := isPending || now.Sub(time.UnixMilli(d.LastDeliveredAt)) < repeatTime
 			inhibited := am.wasInhibited(a.ID, stages, fresh, active, now)
-			for _, p := range stages {
-				anew := s.lone && slices.ContainsFunc(active(), func(o posted) bool { return maps.Equal(o.Labels, p.Labels) && o.StartsAt.After(ended) })
-				if !anew && (fresh || inhibited || slices.ContainsFunc(silences(), func(o silence) bool { return o.hid(&p, tail*am.resend, now) })) {
-					out = append(out, p)
+			for _, stage := range stages {
+				// Do not resolve a later no-quorum alert that fires with the same labels.
+				firesAgain := func(other apiAlert) bool {
+					return maps.Equal(other.Labels, stage.Labels) && other.StartsAt.After(resolvedAt)
+				}
+				if s.isLocal && slices.ContainsFunc(active(), firesAgain) {
+					continue
+				}
+				mutesStage := func(candidate silence) bool {
+					return candidate.mayHaveMutedResolution(&stage, repeatTime, now)
+				}
+				if fresh || inhibited || slices.ContainsFunc(silences(), mutesStage) {
+					out = append(out, stage)
 				}
 			}
 		}
 	}
-	return am.post(ctx, out)
+	return am.postAlerts(ctx, out)
 }
 
-// fromLog returns those of the active alerts that a leader keeps alive.
-func fromLog(active []posted, trio string) []posted {
-	return slices.DeleteFunc(slices.Clone(active), func(o posted) bool {
-		return o.Labels["witness_cluster"] != trio || o.Labels["alert_id"] == "" || o.Labels["test"]+o.Labels["late"] != ""
+// filterReplicated returns the active alerts that the Raft leader of the named witness cluster
+// keeps firing. It leaves out local, test and one-shot alerts.
+func filterReplicated(active []apiAlert, witnessCluster string) []apiAlert {
+	return slices.DeleteFunc(slices.Clone(active), func(o apiAlert) bool {
+		isOneShot := o.Labels["test"] != "" || o.Labels["late"] != ""
+		return o.Labels["witness_cluster"] != witnessCluster || o.Labels["alert_id"] == "" || isOneShot
 	})
 }
 
-// prolonged keeps alerts alive while there is no leader: a cluster that is down is not mended by a lost majority.
-func prolonged(logged []posted, life time.Time) (out []posted) {
-	for _, o := range logged {
-		delete(o.Annotations, "witness") // it proves no leader any more
-		out = append(out, posted{Labels: o.Labels, Annotations: o.Annotations, StartsAt: o.StartsAt, EndsAt: life.UTC(), GeneratorURL: o.GeneratorURL})
+// extendAlerts returns the leader's alerts with a new expiry time, to keep them firing while there
+// is no leader. Otherwise a lost quorum would resolve the alert for a cluster that is still down.
+func extendAlerts(replicated []apiAlert, expiresAt time.Time) (out []apiAlert) {
+	for _, o := range replicated {
+		// Without this annotation, the alert no longer counts as proof that a leader exists.
+		delete(o.Annotations, "witness")
+		out = append(out, apiAlert{
+			Labels:       o.Labels,
+			Annotations:  o.Annotations,
+			StartsAt:     o.StartsAt,
+			EndsAt:       expiresAt.UTC(),
+			GeneratorURL: o.GeneratorURL,
+		})
 	}
 	return out
 }
 
-// overruled says whether a leader, which proves its majority before it sends, has sent an alert since this witness lost
-// its own. This one is then merely cut off, and that is the leader's to tell.
-func (am *alertmanager) overruled(logged []posted, s sender, a *alert.Alert, now time.Time) bool {
-	return slices.ContainsFunc(logged, func(o posted) bool {
-		by := o.Annotations["witness"]
-		return by != "" && by != s.witness && o.UpdatedAt.UnixMilli() > a.Since && now.Sub(o.UpdatedAt) < 2*am.resend+attemptTime
+// hasLeaderPostedSince reports whether another witness has posted an alert recently, and after this
+// witness lost quorum, which is when the local alert a began. A leader confirms its quorum before
+// it posts. This witness is then merely isolated, and reporting that is up to the leader.
+func (am *alertmanager) hasLeaderPostedSince(replicated []apiAlert, s sender, a *alert.Alert, now time.Time) bool {
+	return slices.ContainsFunc(replicated, func(o apiAlert) bool {
+		postedBy := o.Annotations["witness"]
+		isFromOtherWitness := postedBy != "" && postedBy != s.witness
+		isRecent := now.Sub(o.UpdatedAt) < 2*am.resendInterval+attemptTimeout
+		return isFromOtherWitness && o.UpdatedAt.UnixMilli() > a.Since && isRecent
 	})
 }
 
-func (am *alertmanager) post(ctx context.Context, all []posted) error {
-	for some := range slices.Chunk(all, batch) {
-		if _, err := am.client.Do(ctx, postJSON(am.url.JoinPath("api/v2/alerts"), some)); err != nil {
+// postAlerts posts the alerts in batches, and stops at the first error.
+func (am *alertmanager) postAlerts(ctx context.Context, all []apiAlert) error {
+	for batch := range slices.Chunk(all, postBatchSize) {
+		if _, err := am.client.Do(ctx, newJSONPost(am.url.JoinPath("api/v2/alerts"), batch)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// get returns a list, or nothing: what it tells only refines what is posted, and must not keep that from being posted.
-func get[T any](ctx context.Context, am *alertmanager, what string) (out []T) {
-	ctx, cancel := context.WithTimeout(ctx, attemptTime/5)
+// getList fetches a list from the Alertmanager API, and ignores errors. The list only refines what
+// is posted, so a failure must not prevent the post.
+func getList[T any](ctx context.Context, am *alertmanager, resource string) (out []T) {
+	ctx, cancel := context.WithTimeout(ctx, attemptTimeout/5)
 	defer cancel()
-	_, _ = am.client.Do(ctx, webhook.Request{Method: http.MethodGet, URL: am.url.JoinPath("api/v2", what), Response: &out})
+	_, _ = am.client.Do(ctx, webhook.Request{
+		Method:   http.MethodGet,
+		URL:      am.url.JoinPath("api/v2", resource),
+		Response: &out,
+	})
 	return out
 }
 
+// probe checks that the URL is an Alertmanager, and that the receiver lists as many instances as
+// that Alertmanager's cluster has.
 func (am *alertmanager) probe(ctx context.Context) error {
 	var status struct {
 		VersionInfo struct{ Version string }
 		Cluster     struct{ Peers []struct{} }
 	}
-	if _, err := am.client.Do(ctx, webhook.Request{Method: http.MethodGet, URL: am.url.JoinPath("api/v2/status"), Response: &status}); err != nil {
+	request := webhook.Request{Method: http.MethodGet, URL: am.url.JoinPath("api/v2/status"), Response: &status}
+	if _, err := am.client.Do(ctx, request); err != nil {
 		return err
 	}
 	if status.VersionInfo.Version == "" {
-		return &webhook.Failure{Text: am.url.Host + " responded, but is not an Alertmanager. Check the URL", Final: true}
+		return &webhook.Failure{
+			Text:  am.url.Host + " responded, but is not an Alertmanager. Check the URL",
+			Final: true,
+		}
 	}
 	if n := max(1, len(status.Cluster.Peers)); n != am.instances {
-		return &webhook.Failure{Text: fmt.Sprintf("notifications may be duplicated or lost. %s is in an Alertmanager cluster of size %d, but "+
-			"the receiver's `url` lists %s. In `url`, list every instance of that Alertmanager cluster "+
-			"and no other instance", am.url.Host, n, textutil.FormatCount(am.instances, "instance"))}
+		return &webhook.Failure{
+			Text: fmt.Sprintf("notifications may be duplicated or lost. "+
+				"%s is in an Alertmanager cluster of size %d, but "+
+				"the receiver's `url` lists %s. In `url`, list every instance of that Alertmanager cluster "+
+				"and no other instance", am.url.Host, n, textutil.FormatCount(am.instances, "instance")),
+		}
 	}
 	return nil
 }

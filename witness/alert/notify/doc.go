@@ -1,6 +1,10 @@
-// Package notify delivers what an [alert.State] owes to receivers. It decides nothing: who is told of what is on the board.
+// Package notify delivers the notifications that are pending in an [alert.State]. It makes no
+// decisions: that state already says which receiver gets which notification.
 //
-// A [Courier] has a lane for each receiver, which words a message, hands it to the receiver's driver, here or on another
-// witness, and records that it was taken. A message comes at least once: twice if a leader dies between sending and
-// recording, and then with the same key. Start at [Courier.Run]. docs/guides/alerts.md is the page.
+// A [Notifier] runs delivery workers for each receiver. A worker builds a message, passes it to the
+// receiver's driver on this or another witness, and records the delivery. Delivery is at least
+// once: if a Raft leader fails between sending and recording, the message is sent again with the
+// same key.
+//
+// Start reading at [Notifier.Run]. The user guide is docs/guides/alerts.md.
 package notify

@@ -20,11 +20,11 @@ import (
 
 // mailer sends alerts through an SMTP server.
 type mailer struct {
-	client    *webhook.Client // It holds the login and the TLS settings.
+	client    *webhook.Client // client holds the login and the TLS settings.
 	dial      Dial
 	server    *url.URL
 	cleartext bool
-	ehlo      string // If it is empty, the witness greets with its IP address.
+	ehlo      string // ehlo is the name for the greeting. If it is empty, the witness uses its IP address.
 	from      *mail.Address
 	to        []*mail.Address
 	queue     mailQueue
@@ -33,10 +33,11 @@ type mailer struct {
 // ehloName matches a domain name or an address literal (RFC 5321, section 4.1.1.1).
 var ehloName = regexp.MustCompile(`^([A-Za-z0-9][A-Za-z0-9.-]{0,254}|\[(IPv6:)?[0-9A-Fa-f:.]+\])$`)
 
-func openMail(o *opening) []target {
+// openMail parses the settings of an email receiver, and returns its target.
+func openMail(o *receiverBuilder) []target {
 	s := &mailer{client: &o.client, dial: o.dial}
 	var address, from, to string
-	o.read(options.Fields{
+	o.parseSettings(options.Fields{
 		"url": &address, "from": &from, "to": &to, "user": &o.client.User, "password": &o.client.Password,
 		"plaintext": &s.cleartext, "ehlo": &s.ehlo,
 	})
@@ -62,35 +63,37 @@ func openMail(o *opening) []target {
 	return []target{s}
 }
 
+// isMailServer reports whether u is an smtp or smtps URL with a host and without credentials.
 func isMailServer(u *url.URL) bool {
 	return slices.Contains([]string{"smtp", "smtps"}, u.Scheme) && u.Hostname() != "" && u.User == nil
 }
 
+// probe checks that the server accepts the login, the sender and all recipients. It sends no mail.
 func (s *mailer) probe(ctx context.Context) error {
-	_, err := s.transact(ctx, nil, s.to)
+	_, err := s.runTransaction(ctx, nil, s.to)
 	return err
 }
 
 // send succeeds if the server accepts the message for at least one recipient. The message is
 // queued for the other recipients, so that one bad mailbox does not delay alerts for everyone.
 func (s *mailer) send(ctx context.Context, m *message) error {
-	rejected, err := s.transact(ctx, m, s.to)
+	rejected, err := s.runTransaction(ctx, m, s.to)
 	if err != nil {
 		return err
 	}
 	for _, to := range s.to {
 		if failure := rejected[to]; failure != nil {
-			s.queue.add(to, m, failure)
+			s.queue.addRejected(to, m, failure)
 		} else {
-			s.queue.supersede(to, m)
+			s.queue.supersedeMail(to, m)
 		}
 	}
 	return nil
 }
 
-// compose builds the mail for a message. All mails about one alert refer to the same message ID,
-// so that mail clients show them as a thread.
-func (s *mailer) compose(m *message, now time.Time) *gomail.Msg {
+// composeMail builds the mail for a message. All mails about one alert refer to the same message
+// ID, so that mail clients show them as a thread.
+func (s *mailer) composeMail(m *message, now time.Time) *gomail.Msg {
 	domain := s.from.Address[strings.LastIndex(s.from.Address, "@")+1:]
 	id := func(key string) string {
 		sum := sha256.Sum256([]byte(key))
@@ -106,6 +109,6 @@ func (s *mailer) compose(m *message, now time.Time) *gomail.Msg {
 	msg.SetGenHeader(gomail.HeaderInReplyTo, id(m.key))
 	msg.SetGenHeader(gomail.HeaderReferences, id(m.key))
 	msg.SetGenHeader("Auto-Submitted", "auto-generated") // RFC 3834 suppresses automatic replies.
-	msg.SetBodyString(gomail.TypeTextPlain, m.body+"\n\n"+m.links()+"\n")
+	msg.SetBodyString(gomail.TypeTextPlain, m.body+"\n\n"+m.linkLines()+"\n")
 	return msg
 }

@@ -22,7 +22,7 @@ type mailQueue struct {
 	backlogs []*backlog
 }
 
-// backlog is what one recipient has not received yet.
+// backlog holds the mails that one recipient has not received yet.
 type backlog struct {
 	to      *mail.Address
 	mails   []*message // Only the newest mail about each alert is kept.
@@ -31,20 +31,24 @@ type backlog struct {
 	retryAt time.Time
 }
 
-func (b *backlog) postpone(f *webhook.Failure) {
+// postponeRetry records a failure and schedules the next retry. The pause doubles up to maxBackoff,
+// and is rejectedRetryDelay after a permanent rejection.
+func (b *backlog) postponeRetry(f *webhook.Failure) {
 	b.failure = f.Text
-	b.pause = min(max(2*b.pause, time.Second), maxPause)
+	b.pause = min(max(2*b.pause, time.Second), maxBackoff)
 	if f.Final {
-		b.pause = refusedFor
+		b.pause = rejectedRetryDelay
 	}
 	b.retryAt = time.Now().Add(b.pause)
 }
 
+// dropAlert removes the queued mail about the alert with the given key.
 func (b *backlog) dropAlert(key string) {
 	b.mails = slices.DeleteFunc(b.mails, func(m *message) bool { return m.key == key })
 }
 
-// backlogOf requires the lock.
+// backlogOf returns the backlog of a recipient, and creates it if necessary. The caller must hold
+// q.mu.
 func (q *mailQueue) backlogOf(to *mail.Address) *backlog {
 	i := slices.IndexFunc(q.backlogs, func(b *backlog) bool { return b.to == to })
 	if i < 0 {
@@ -54,20 +58,21 @@ func (q *mailQueue) backlogOf(to *mail.Address) *backlog {
 	return q.backlogs[i]
 }
 
-// add queues a mail that was rejected for a recipient.
-func (q *mailQueue) add(to *mail.Address, m *message, f *webhook.Failure) {
+// addRejected queues a mail that was rejected for a recipient. It replaces an older mail about the
+// same alert.
+func (q *mailQueue) addRejected(to *mail.Address, m *message, f *webhook.Failure) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	b := q.backlogOf(to)
 	b.dropAlert(m.key)
 	b.mails = append(b.mails, m)
 	b.mails = b.mails[max(0, len(b.mails)-maxQueuedMails):]
-	b.postpone(f)
+	b.postponeRetry(f)
 }
 
-// supersede records that a recipient received a new mail. An older mail about the same alert is
+// supersedeMail records that a recipient received a new mail. An older mail about the same alert is
 // dropped, and the others are retried at once.
-func (q *mailQueue) supersede(to *mail.Address, m *message) {
+func (q *mailQueue) supersedeMail(to *mail.Address, m *message) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	b := q.backlogOf(to)
@@ -76,8 +81,8 @@ func (q *mailQueue) supersede(to *mail.Address, m *message) {
 	b.retryAt = time.Time{}
 }
 
-// due returns the oldest queued mail of a recipient if it is time to retry it, or nil.
-func (q *mailQueue) due(to *mail.Address) *message {
+// nextDueMail returns the oldest queued mail of a recipient if it is time to retry it, or nil.
+func (q *mailQueue) nextDueMail(to *mail.Address) *message {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if b := q.backlogOf(to); len(b.mails) > 0 && !time.Now().Before(b.retryAt) {
@@ -86,21 +91,22 @@ func (q *mailQueue) due(to *mail.Address) *message {
 	return nil
 }
 
-// finishRetry records the result of a retry.
+// finishRetry removes a mail from the queue if err is nil, and otherwise postpones the recipient's
+// next retry.
 func (q *mailQueue) finishRetry(to *mail.Address, m *message, err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	b := q.backlogOf(to)
 	if err != nil {
-		b.postpone(failure(err))
+		b.postponeRetry(asFailure(err))
 		return
 	}
 	b.mails = slices.DeleteFunc(b.mails, func(queued *message) bool { return queued == m })
 	b.pause = 0
 }
 
-// failures returns the last error of each recipient that has queued mails.
-func (q *mailQueue) failures() (out []string) {
+// lastFailures returns the last error of each recipient that has queued mails.
+func (q *mailQueue) lastFailures() (out []string) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, b := range q.backlogs {
@@ -111,17 +117,18 @@ func (q *mailQueue) failures() (out []string) {
 	return out
 }
 
-// retryQueued sends the queued mails until ctx ends. It calls failed after each failed attempt.
+// retryQueued sends the queued mails until ctx is canceled, and drops those that are outdated. It
+// calls failed after each failed attempt.
 func (s *mailer) retryQueued(ctx context.Context, isOutdated func(*message) bool, failed func(error)) {
-	for retry.Sleep(ctx, every) {
+	for retry.Sleep(ctx, pollInterval) {
 		for _, to := range s.to {
-			m := s.queue.due(to)
+			m := s.queue.nextDueMail(to)
 			if m == nil {
 				continue
 			}
 			var err error
 			if !isOutdated(m) {
-				_, err = s.transact(ctx, m, []*mail.Address{to})
+				_, err = s.runTransaction(ctx, m, []*mail.Address{to})
 			}
 			s.queue.finishRetry(to, m, err)
 			if err != nil && ctx.Err() == nil {
@@ -134,7 +141,8 @@ func (s *mailer) retryQueued(ctx context.Context, isOutdated func(*message) bool
 // isOutdated reports whether any witness has sent a later message about the same alert. A queued
 // mail must not announce a problem after its resolution.
 func (c *Notifier) isOutdated(receiver string, m *message) bool {
-	if m.lone || m.brief || alert.KindOf(m.stage().Kind).SkipResolved { // The Raft log records no later mail for these.
+	// The Raft log records no later mail for these messages.
+	if m.isLocal || m.isOneShot || alert.KindOf(m.currentStage().Kind).SkipResolved {
 		return false
 	}
 	current := c.Node.State().Alerts.Alert(m.alert.ID)

@@ -27,8 +27,8 @@ import (
 
 // Time limits of an SMTP session. The first two are from RFC 5321, section 4.5.3.2.
 const (
-	smtpReplyTimeout   = 5 * time.Minute  // For the greeting and for each command.
-	smtpDataTimeout    = 10 * time.Minute // For the reply to the end of the message.
+	smtpReplyTimeout   = 5 * time.Minute  // smtpReplyTimeout applies to the greeting and to each command.
+	smtpDataTimeout    = 10 * time.Minute // smtpDataTimeout applies to the reply to the end of the message.
 	smtpQuitTimeout    = 2 * time.Second
 	smtpSessionTimeout = 30 * time.Minute
 )
@@ -41,10 +41,10 @@ type smtpSession struct {
 	smtp *smtp.Client
 }
 
-// transact sends a message, and returns the recipients that the server rejected. It returns an
-// error if no recipient received the message. A test message requires all recipients, and so does
-// a nil message, which ends the session before DATA.
-func (s *mailer) transact(
+// runTransaction sends a message, and returns the recipients that the server rejected. It returns
+// an error if no recipient received the message. A test message requires all recipients, and so
+// does a nil message, which ends the session before DATA.
+func (s *mailer) runTransaction(
 	ctx context.Context, m *message, recipients []*mail.Address,
 ) (map[*mail.Address]*webhook.Failure, error) {
 	port := "587"
@@ -66,21 +66,23 @@ func (s *mailer) transact(
 	rejected := map[*mail.Address]*webhook.Failure{}
 	var failures []*webhook.Failure
 	for _, to := range recipients {
-		if f := session.step("the recipient "+to.Address, func() error { return session.smtp.Rcpt(path(to)) }); f != nil {
+		addRecipient := func() error { return session.smtp.Rcpt(smtpPath(to)) }
+		if f := session.runExchange("the recipient "+to.Address, addRecipient); f != nil {
 			rejected[to] = f
 			failures = append(failures, f)
 		}
 	}
-	needsAll := m == nil || m.stage().Kind == testKind
+	needsAll := m == nil || m.currentStage().Kind == testKind
 	if len(failures) == len(recipients) || needsAll && len(failures) > 0 {
 		return nil, joinFailures(failures)
 	}
 	if m == nil {
 		return nil, nil
 	}
-	if f := session.step("the message", func() error { return session.write(m) }); f != nil {
+	if f := session.runExchange("the message", func() error { return session.writeMessage(m) }); f != nil {
 		if f.Final {
-			f.Status = http.StatusBadRequest // The server may still accept other messages. See refused.
+			// The server may still accept other messages; see isMessageRejected.
+			f.Status = http.StatusBadRequest
 		}
 		return nil, f
 	}
@@ -91,22 +93,26 @@ func (s *mailer) transact(
 func (s *smtpSession) start() *webhook.Failure {
 	host, conn := s.server.Hostname(), s.conn
 	if s.server.Scheme == "smtps" {
-		conn = tls.Client(conn, tlsFor(s.client, host))
+		conn = tls.Client(conn, tlsConfigFor(s.client, host))
 	}
 	connect := func() (err error) {
 		s.smtp, err = smtp.NewClient(conn, host)
 		return err
 	}
-	if f := s.step("the connection", connect); f != nil {
+	if f := s.runExchange("the connection", connect); f != nil {
 		return f
 	}
-	name := cmp.Or(s.ehlo, addressLiteral(conn.LocalAddr()))
-	if f := s.step("EHLO "+name+" (see the ehlo setting)", func() error { return s.smtp.Hello(name) }); f != nil {
+	name := s.ehlo
+	if name == "" {
+		name = addressLiteral(conn.LocalAddr())
+	}
+	greet := func() error { return s.smtp.Hello(name) }
+	if f := s.runExchange("EHLO "+name+" (see the ehlo setting)", greet); f != nil {
 		return f
 	}
 	if s.server.Scheme == "smtp" && !s.cleartext {
-		startTLS := func() error { return s.smtp.StartTLS(tlsFor(s.client, host)) }
-		if f := s.step("STARTTLS (see the plaintext setting)", startTLS); f != nil {
+		startTLS := func() error { return s.smtp.StartTLS(tlsConfigFor(s.client, host)) }
+		if f := s.runExchange("STARTTLS (see the plaintext setting)", startTLS); f != nil {
 			return f
 		}
 	}
@@ -115,14 +121,16 @@ func (s *smtpSession) start() *webhook.Failure {
 	}
 	// A message that is marked SMTPUTF8 without need can bounce at a later server that lacks it.
 	s.smtp.SkipSMTPUTF8(!needsUTF8(s.from) && !slices.ContainsFunc(s.to, needsUTF8))
-	return s.step("the sender "+s.from.Address, func() error { return s.smtp.Mail(path(s.from)) })
+	return s.runExchange("the sender "+s.from.Address, func() error { return s.smtp.Mail(smtpPath(s.from)) })
 }
 
 // login uses the first mechanism that the server offers. A login always runs over verified TLS.
 // PLAIN and LOGIN come first, because servers often offer the others for accounts whose stored
 // password hash cannot support them.
 func (s *smtpSession) login() *webhook.Failure {
-	user, password, host := s.client.User, s.client.Password, s.server.Hostname()
+	user := s.client.User
+	password := s.client.Password
+	host := s.server.Hostname()
 	if user == "" {
 		return nil
 	}
@@ -139,23 +147,24 @@ func (s *smtpSession) login() *webhook.Failure {
 		{"CRAM-MD5", smtp.CRAMMD5Auth(user, password)},
 	} {
 		if slices.Contains(strings.Fields(strings.ToUpper(offered)), mechanism.name) {
-			return s.step("the login with "+mechanism.name, func() error { return s.smtp.Auth(mechanism.auth) })
+			return s.runExchange("the login with "+mechanism.name, func() error { return s.smtp.Auth(mechanism.auth) })
 		}
 		supported = append(supported, mechanism.name)
 	}
 	return &webhook.Failure{Final: true, Text: fmt.Sprintf(
 		"cannot log in to %s. The server offers %s, but Quorate supports %s. "+
 			"Use another SMTP port, or remove `user` and `password` to send without a login",
-		s.server.Host, cmp.Or(s.quote(offered), "no authentication mechanism"), strings.Join(supported, ", "))}
+		s.server.Host, cmp.Or(s.sanitizeReply(offered), "no authentication mechanism"), strings.Join(supported, ", "))}
 }
 
-func (s *smtpSession) write(m *message) error {
+// writeMessage sends DATA and the mail for m, and waits for the server to accept it.
+func (s *smtpSession) writeMessage(m *message) error {
 	w, err := s.smtp.Data()
 	if err != nil {
 		return err
 	}
 	_ = s.conn.SetDeadline(time.Now().Add(smtpDataTimeout))
-	if _, err := s.compose(m, time.Now()).WriteTo(w); err != nil {
+	if _, err := s.composeMail(m, time.Now()).WriteTo(w); err != nil {
 		return err
 	}
 	return w.Close()
@@ -167,15 +176,16 @@ func (s *smtpSession) quit() {
 	_ = s.smtp.Quit()
 }
 
-// step runs one exchange with the server, and describes its failure.
-func (s *smtpSession) step(what string, exchange func() error) *webhook.Failure {
+// runExchange runs one exchange with the server under a deadline, and returns its failure or nil.
+// what names the exchange in the failure's text. A 5xx reply is a final failure.
+func (s *smtpSession) runExchange(what string, exchange func() error) *webhook.Failure {
 	_ = s.conn.SetDeadline(time.Now().Add(smtpReplyTimeout))
 	err := exchange()
 	if err == nil {
 		return nil
 	}
 	if reply, ok := errors.AsType[*textproto.Error](err); ok {
-		text := fmt.Sprintf("%s rejected %s: %d %s", s.server.Host, what, reply.Code, s.quote(reply.Msg))
+		text := fmt.Sprintf("%s rejected %s: %d %s", s.server.Host, what, reply.Code, s.sanitizeReply(reply.Msg))
 		return &webhook.Failure{Text: text, Final: reply.Code >= 500}
 	}
 	// The connection is closed on this side when the caller's time limit expires.
@@ -185,9 +195,9 @@ func (s *smtpSession) step(what string, exchange func() error) *webhook.Failure 
 	return webhook.ConnectionFailure(s.server.Host, err)
 }
 
-// quote returns text from the server as one short line. It masks the password in each form in which
-// it was sent, because a server may repeat a command that it rejects.
-func (s *mailer) quote(text string) string {
+// sanitizeReply returns text from the server as one short line. It masks the password in each form
+// in which it was sent, because a server may repeat a command that it rejects.
+func (s *mailer) sanitizeReply(text string) string {
 	if password := s.client.Password; password != "" {
 		encode := base64.RawStdEncoding.EncodeToString
 		plain := "\x00" + s.client.User + "\x00" + password
@@ -222,8 +232,9 @@ func addressLiteral(local net.Addr) string {
 	return "[" + ip.String() + "]"
 }
 
-// path returns an address as MAIL FROM and RCPT TO require it: in angle brackets, without a name.
-func path(a *mail.Address) string { return (&mail.Address{Address: a.Address}).String() }
+// smtpPath returns an address as MAIL FROM and RCPT TO require it: in angle brackets, without a
+// name.
+func smtpPath(a *mail.Address) string { return (&mail.Address{Address: a.Address}).String() }
 
 func needsUTF8(a *mail.Address) bool {
 	return strings.ContainsFunc(a.Address, func(r rune) bool { return r > unicode.MaxASCII })

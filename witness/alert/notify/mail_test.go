@@ -21,8 +21,8 @@ type slowRelay struct {
 	greetAfter time.Duration
 
 	mu       sync.Mutex
-	replies  map[string]string // The reply to RCPT TO by recipient. The default is 250.
-	received []string          // The recipients of all accepted mails, in order.
+	replies  map[string]string // replies holds the reply to RCPT TO by recipient. The default is 250.
+	received []string          // received holds the recipients of all accepted mails, in order.
 }
 
 func (r *slowRelay) dial(context.Context, string, string) (net.Conn, error) {
@@ -61,13 +61,15 @@ func (r *slowRelay) recipients() string {
 	return strings.Join(r.received, "")
 }
 
-func startWithRelay(t *testing.T, r *slowRelay, recipients string) *trio {
-	return start(t, r.dial,
-		to("mail", alert.DriverEmail, "url", "smtp://mx", "plaintext", "true", "from", "q@a.org", "to", recipients))
+func startWithRelay(t *testing.T, r *slowRelay, recipients string) *testCluster {
+	return startCluster(t, r.dial,
+		newReceiver("mail", alert.DriverEmail, "url", "smtp://mx", "plaintext", "true", "from", "q@a.org", "to",
+			recipients))
 }
 
-func deliveryErrors(x *trio) (text string) {
-	for _, c := range x.couriers["w1"].Conditions(x.View()) {
+// deliveryErrors returns the text of all delivery failures that w1 reports.
+func deliveryErrors(x *testCluster) (text string) {
+	for _, c := range x.notifiers["w1"].Conditions(x.View()) {
 		text += c.Describe()
 	}
 	return text
@@ -77,7 +79,7 @@ func TestMailWaitsForASlowGreeting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		relay := &slowRelay{greetAfter: 4 * time.Minute}
 		x := startWithRelay(t, relay, "a@a.org")
-		x.see(3*time.Minute, gone("shop"))
+		x.setConditions(3*time.Minute, goneCondition("shop"))
 		must.Contain(t, deliveryErrors(x), "still waiting")
 		time.Sleep(2 * time.Minute)
 		must.Equal(t, relay.recipients(), "<a@a.org>")
@@ -92,7 +94,7 @@ func TestMailIsRetriedForEachRecipient(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		relay := &slowRelay{replies: map[string]string{"<b@a.org>": "450 greylisted", "<c@a.org>": "550 no such user"}}
 		x := startWithRelay(t, relay, "a@a.org, b@a.org, c@a.org")
-		x.see(10*time.Second, gone("shop")) // The retries are after 1, 3, 7, 15 and 31 seconds.
+		x.setConditions(10*time.Second, goneCondition("shop")) // The retries are after 1, 3, 7, 15 and 31 seconds.
 		must.Equal(t, relay.recipients(), "<a@a.org>")
 		must.Contain(t, deliveryErrors(x), "b@a.org: 450 greylisted", "c@a.org: 550 no such user")
 
@@ -110,20 +112,20 @@ func TestQueuedMailDoesNotFollowItsResolution(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		relay := &slowRelay{replies: map[string]string{"<b@a.org>": "550 mailbox disabled"}}
 		x := startWithRelay(t, relay, "a@a.org, b@a.org")
-		x.see(5*time.Second, gone("shop"))
+		x.setConditions(5*time.Second, goneCondition("shop"))
 		relay.mu.Lock()
 		clear(relay.replies)
 		relay.mu.Unlock()
 		x.SetLeader("w2")
-		x.see(refusedFor + time.Minute)
+		x.setConditions(rejectedRetryDelay + time.Minute)
 		// A retry goes to one recipient, and all other mails go to both.
 		must.Equal(t, strings.ReplaceAll(relay.recipients(), "<a@a.org><b@a.org>", ""), "<a@a.org>")
 	})
 }
 
 func TestQuotedReplyHasNoPassword(t *testing.T) {
-	s := must.Get(open(alert.DriverEmail, examples[len(examples)-1].Settings, nil))(t)[0].(*mailer)
+	s := must.Get(openTargets(alert.DriverEmail, examples[len(examples)-1].Settings, nil))(t)[0].(*mailer)
 	encode := base64.StdEncoding.EncodeToString
 	reply := "bad\nlogin hush " + encode([]byte("hush")) + " " + encode([]byte("\x00q\x00hush"))
-	must.Equal(t, s.quote(reply), "bad login *** ***== ***==")
+	must.Equal(t, s.sanitizeReply(reply), "bad login *** ***== ***==")
 }

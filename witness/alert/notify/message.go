@@ -12,141 +12,219 @@ import (
 	"github.com/quorate/quorate/witness/alert"
 )
 
-// sender is the witness that words a message, with what it knows beside the alert.
+// sender describes the witness that builds a message, and holds what the message needs in addition
+// to the alert.
 type sender struct {
-	trio, witness string
-	api           string // its URL
-	policy        *alert.Policy
-	lone          bool // the alert is not in the log
+	witnessCluster, witness string
+	apiURL                  string // apiURL is the URL of the witness.
+	policy                  *alert.Policy
+	isLocal                 bool // isLocal is true for the no-quorum alert, which is not in the Raft log.
 }
 
-func (s sender) base() string { return strings.TrimSuffix(cmp.Or(s.policy.ExternalURL, s.api), "/") }
+// baseURL returns the prefix for links, without a trailing slash.
+func (s sender) baseURL() string {
+	return strings.TrimSuffix(cmp.Or(s.policy.ExternalURL, s.apiURL), "/")
+}
 
-// message is the newest notice of an alert in words, for one receiver. Its texts have no control character but the line
-// breaks of the body; what a format takes for markup is that format's to escape.
+// message is the text of an alert's latest notification, for one receiver. Its texts contain no
+// control characters, except for the line breaks in the body. Each driver must escape whatever its
+// format treats as markup.
 type message struct {
 	sender
-	alert  *alert.Alert
-	stages []alert.Stage // that the receiver has or gets, the present one last
+	alert *alert.Alert
+	// stages is the part of the severity history that the receiver has or will get, with the
+	// current stage last.
+	stages []alert.Stage
 
-	key           string // of the alert, the same from every witness
-	id            string // of the notice, the same whenever it is repeated
-	title, body   string // the body says first what matters most: it may be clipped
+	key           string // key identifies the alert, and is the same on every witness.
+	id            string // id identifies the notification, and stays the same when it is repeated.
+	title, body   string // The body starts with the most important facts, because it may be truncated.
 	link, runbook string
-	brief         bool // no end will follow: where something is opened for it, that is closed at once
+	// isOneShot means that no resolution will follow. A driver that opens an incident for the
+	// message must close it at once.
+	isOneShot bool
 }
 
-// late says whether an alert has ended before a receiver has heard of it.
-func late(a *alert.Alert, d alert.Delivery) bool { return !a.IsOpen() && d.LastDelivered == 0 }
+// isResolvedUndelivered reports whether an alert was resolved before the receiver got any of its
+// notifications.
+func isResolvedUndelivered(a *alert.Alert, d alert.Delivery) bool {
+	return !a.IsOpen() && d.LastDelivered == 0
+}
 
-// word returns the message about an alert for a receiver.
-func (s sender) word(a *alert.Alert, d alert.Delivery) *message {
-	lead, base := a.WorstCondition(), s.base()
-	m := &message{sender: s, alert: a, stages: stagesFor(a, d), brief: late(a, d), key: fmt.Sprintf("quorate/%s/%d", s.trio, a.ID)}
-	m.id, m.link = fmt.Sprintf("%s/%d", m.key, a.Notification), fmt.Sprintf("%s/#/alerts/%d", base, a.ID)
-	if s.lone {
-		m.key, m.id, m.link = "quorate/"+s.trio+"/"+alert.NoQuorum, m.id+"/"+s.witness, base+"/#/"
+// buildMessage returns the message for an alert's latest notification. d is the delivery record of
+// the receiver.
+func (s sender) buildMessage(a *alert.Alert, d alert.Delivery) *message {
+	worst, base := a.WorstCondition(), s.baseURL()
+	m := &message{
+		sender:    s,
+		alert:     a,
+		stages:    stagesFor(a, d),
+		isOneShot: isResolvedUndelivered(a, d),
+		key:       fmt.Sprintf("quorate/%s/%d", s.witnessCluster, a.ID),
 	}
-	m.runbook = strings.ReplaceAll(cmp.Or(s.policy.RunbookURL, base+"/v1/runbooks/{kind}"), "{kind}", lead.Kind)
+	m.id = fmt.Sprintf("%s/%d", m.key, a.Notification)
+	m.link = fmt.Sprintf("%s/#/alerts/%d", base, a.ID)
+	if s.isLocal {
+		m.key = "quorate/" + s.witnessCluster + "/" + alert.NoQuorum
+		m.id += "/" + s.witness
+		m.link = base + "/#/"
+	}
+	m.runbook = strings.ReplaceAll(cmp.Or(s.policy.RunbookURL, base+"/v1/runbooks/{kind}"), "{kind}", worst.Kind)
 
-	what := alert.KindOf(lead.Kind).Title
-	_, name, _ := strings.Cut(lead.Subject, "/")
-	if told := m.stage(); !a.IsOpen() && told.Kind != lead.Kind { // an end has the title of what was told
-		what, name = alert.KindOf(told.Kind).Title, cmp.Or(told.Cluster, told.Site)
+	summary := alert.KindOf(worst.Kind).Title
+	_, name, _ := strings.Cut(worst.Subject, "/")
+	// A resolution has the title that the receiver was last notified of.
+	if notified := m.currentStage(); !a.IsOpen() && notified.Kind != worst.Kind {
+		summary = alert.KindOf(notified.Kind).Title
+		name = cmp.Or(notified.Cluster, notified.Site)
 	}
 	if strings.HasPrefix(a.RootCause, "many/") {
-		what += ": " + textutil.TruncateName(name) + " and others"
-	} else if name != "" && lead.Kind != alert.AlertDrill { // whose name is the number of its execution
-		what += ": " + textutil.TruncateName(name)
+		summary += ": " + textutil.TruncateName(name) + " and others"
+	} else if name != "" && worst.Kind != alert.AlertDrill {
+		// The name of a test alert is left out, because it is only the ID of the drill's execution.
+		summary += ": " + textutil.TruncateName(name)
 	}
-	marks := []string{a.Severity}
+	tags := []string{a.Severity}
 	switch {
-	case m.brief:
-		marks = append(marks, "already resolved")
+	case m.isOneShot:
+		tags = append(tags, "already resolved")
 	case !a.IsOpen():
-		marks[0] = alert.NotificationResolved
+		tags[0] = alert.NotificationResolved
 	case a.Flapping:
-		marks = append(marks, alert.NotificationFlapping)
+		tags = append(tags, alert.NotificationFlapping)
 	case a.NotificationType != alert.NotificationRaised:
-		marks = append(marks, a.NotificationType)
+		tags = append(tags, a.NotificationType)
 	}
 	if a.IsTest() {
-		marks = slices.Insert(marks, 0, "TEST")
+		tags = slices.Insert(tags, 0, "TEST")
 	}
-	m.say(marks, what, s.lines(a))
+	m.setText(tags, summary, s.bodyLines(a))
 	return m
 }
 
-func (m *message) say(marks []string, what string, lines []string) {
+// setText sets the title to "[tags] summary (witness cluster)", and the body to the lines. It
+// escapes control characters in both.
+func (m *message) setText(tags []string, summary string, lines []string) {
 	for i := range lines {
 		lines[i] = escape.Line(lines[i])
 	}
-	m.title, m.body = escape.Line(fmt.Sprintf("[%s] %s (%s)", strings.Join(marks, ", "), what, m.trio)), strings.Join(lines, "\n")
+	m.title = escape.Line(fmt.Sprintf("[%s] %s (%s)", strings.Join(tags, ", "), summary, m.witnessCluster))
+	m.body = strings.Join(lines, "\n")
 }
 
-func (s sender) lines(a *alert.Alert) (out []string) {
-	add := func(when bool, format string, args ...any) {
-		if when {
-			out = append(out, fmt.Sprintf(format, args...))
-		}
+// bodyLines returns the body of the message for an alert: its worst condition, its times and
+// status, the next steps, and the related conditions.
+func (s sender) bodyLines(a *alert.Alert) (out []string) {
+	worst := a.WorstCondition()
+	isOpen := a.IsOpen()
+	if a.IsTest() {
+		out = append(out, "This is a TEST. Nothing is wrong.")
 	}
-	lead, open := a.WorstCondition(), a.IsOpen()
-	add(a.IsTest(), "This is a TEST. Nothing is wrong.")
-	add(true, "%s%s", textutil.Either(open, "", "Resolved: "), textutil.TruncateDetail(lead.Describe()))
-	add(s.lone && open, "Witness %s sent this alert on its own. The other witnesses may still have a quorum.", s.witness)
-	add(len(a.Clusters) > 0, "Affected clusters: %s", textutil.JoinFirst(a.Clusters, 20))
-	add(true, "Started: %s", stamp(a.Since))
-	add(!open, "Ended: %s", stamp(a.ResolvedAt))
-	if open {
-		add(a.Flapping, "This alert is flapping. It stays open until the problem has stopped recurring.")
-		add(lead.IfIgnored != "", "If no action is taken: %s", lead.IfIgnored)
-		if a.IsAcknowledged() {
-			add(true, "Acknowledged by %s at %s", textutil.OrUnnamedUser(a.Ack.Who.String()), stamp(a.Ack.Wall))
-		} else {
-			add(!s.lone, "Acknowledge: witnessctl alert ack %d", a.ID)
-		}
+	description := textutil.TruncateDetail(worst.Describe())
+	if !isOpen {
+		description = "Resolved: " + description
 	}
-	advise := open // with the steps of the worst condition that has any
+	out = append(out, description)
+	if s.isLocal && isOpen {
+		out = append(out, fmt.Sprintf("Witness %s sent this alert on its own. "+
+			"The other witnesses may still have a quorum.", s.witness))
+	}
+	if len(a.Clusters) > 0 {
+		out = append(out, fmt.Sprintf("Affected clusters: %s", textutil.JoinFirst(a.Clusters, 20)))
+	}
+	out = append(out, fmt.Sprintf("Started: %s", formatWallTime(a.Since)))
+	if isOpen {
+		out = append(out, s.openStatusLines(a)...)
+	} else {
+		out = append(out, fmt.Sprintf("Ended: %s", formatWallTime(a.ResolvedAt)))
+	}
+
+	// An open alert shows the steps of the worst condition that has any.
+	needsSteps := isOpen
 	for i, c := range a.Conditions {
-		add(i > 0, "Related: %s", textutil.TruncateDetail(c.Describe()))
-		for _, r := range c.NextSteps {
-			add(advise, "Action: %s", strings.TrimSpace(r.Text+" "+r.FormatCommand()))
+		if i > 0 {
+			out = append(out, fmt.Sprintf("Related: %s", textutil.TruncateDetail(c.Describe())))
 		}
-		advise = advise && len(c.NextSteps) == 0
+		if needsSteps && len(c.NextSteps) > 0 {
+			for _, step := range c.NextSteps {
+				out = append(out, fmt.Sprintf("Action: %s", strings.TrimSpace(step.Text+" "+step.FormatCommand())))
+			}
+			needsSteps = false
+		}
 	}
 	return out
 }
 
-// digest returns one message for several alerts, the oldest first, that have ended before a receiver has heard of them.
-func (s sender) digest(all []*alert.Alert) *message {
+// openStatusLines returns the lines that say whether an open alert is flapping, what happens if it
+// is ignored, and who acknowledged it or how to do so. A local alert cannot be acknowledged.
+func (s sender) openStatusLines(a *alert.Alert) (out []string) {
+	if a.Flapping {
+		out = append(out, "This alert is flapping. It stays open until the problem has stopped recurring.")
+	}
+	if ifIgnored := a.WorstCondition().IfIgnored; ifIgnored != "" {
+		out = append(out, fmt.Sprintf("If no action is taken: %s", ifIgnored))
+	}
+	if a.IsAcknowledged() {
+		user := textutil.OrUnnamedUser(a.Ack.Who.String())
+		out = append(out, fmt.Sprintf("Acknowledged by %s at %s", user, formatWallTime(a.Ack.Wall)))
+	} else if !s.isLocal {
+		out = append(out, fmt.Sprintf("Acknowledge: witnessctl alert ack %d", a.ID))
+	}
+	return out
+}
+
+// buildDigest returns one message for several alerts that were resolved before the receiver got
+// them. all must be ordered oldest first. The message lists the 20 most recent alerts.
+func (s sender) buildDigest(all []*alert.Alert) *message {
 	worst := slices.MaxFunc(all, func(a, b *alert.Alert) int { return cmp.Or(a.Rank-b.Rank, cmp.Compare(a.ID, b.ID)) })
-	m := s.word(worst, alert.Delivery{LastDue: worst.Notification})
-	m.key, m.id = m.key+"/missed", m.id+"/missed"
+	m := s.buildMessage(worst, alert.Delivery{LastDue: worst.Notification})
+	m.key += "/missed"
+	m.id += "/missed"
 	lines := []string{"These alerts were raised and resolved while this receiver was unreachable. " +
 		"Run `witnessctl alert show ID` for details. Most recent alerts:"}
 	for _, a := range slices.Backward(all[max(0, len(all)-20):]) {
-		lines = append(lines, fmt.Sprintf("Alert %d (%s): %s, started %s", a.ID, a.Severity, textutil.TruncateName(a.RootCause), stamp(a.Since)))
+		rootCause := textutil.TruncateName(a.RootCause)
+		lines = append(lines,
+			fmt.Sprintf("Alert %d (%s): %s, started %s", a.ID, a.Severity, rootCause, formatWallTime(a.Since)))
 	}
-	m.say([]string{worst.Severity, "already resolved"}, textutil.FormatCount(len(all), "alert")+" could not be delivered", lines)
+	m.setText([]string{worst.Severity, "already resolved"},
+		textutil.FormatCount(len(all), "alert")+" could not be delivered", lines)
 	return m
 }
 
-// testKind is that of a test message. It is no condition, and no row of [alert.Kinds].
+// testKind is the kind of a test message. It is not a condition, and is not in [alert.Kinds].
 const testKind = "receiver-test"
 
-// test returns a message that proves the way from this witness to a receiver, at the least severity that it takes.
-func (s sender) test(to *alert.Receiver, now time.Time) *message {
-	wall, severity := now.UnixMilli(), cmp.Or(to.MinSeverity, alert.Warning)
-	a := &alert.Alert{ID: uint64(wall), RaisedAt: wall, ResolvedAt: wall, Notification: 1, NotificationType: alert.NotificationResolved, Stages: []alert.Stage{{Kind: testKind, Severity: severity, Notification: 1, Wall: wall}}}
-	a.RootCause, a.Severity, a.Since, a.Conditions = testKind+"/"+s.witness, severity, wall, []alert.Condition{{Kind: testKind}}
-	m := s.word(a, alert.Delivery{LastDue: 1})
-	m.key = "quorate/" + s.trio + "/" + a.RootCause + "/" + fmt.Sprint(wall)
-	m.id, m.link, m.runbook = m.key, s.base()+"/#/", ""
-	m.say([]string{"TEST"}, s.witness+" can send alerts to "+to.Name, []string{"This is a TEST sent by `witnessctl alert test`. Nothing is wrong, and no action is required."})
+// buildTestMessage returns a one-shot message that tests the delivery from this witness to a
+// receiver. It has the lowest severity that the receiver accepts.
+func (s sender) buildTestMessage(spec *alert.Receiver, now time.Time) *message {
+	wall, severity := now.UnixMilli(), cmp.Or(spec.MinSeverity, alert.Warning)
+	a := &alert.Alert{
+		ID:               uint64(wall),
+		RaisedAt:         wall,
+		ResolvedAt:       wall,
+		Notification:     1,
+		NotificationType: alert.NotificationResolved,
+		Stages:           []alert.Stage{{Kind: testKind, Severity: severity, Notification: 1, Wall: wall}},
+	}
+	a.RootCause = testKind + "/" + s.witness
+	a.Severity = severity
+	a.Since = wall
+	a.Conditions = []alert.Condition{{Kind: testKind}}
+	m := s.buildMessage(a, alert.Delivery{LastDue: 1})
+	m.key = "quorate/" + s.witnessCluster + "/" + a.RootCause + "/" + fmt.Sprint(wall)
+	m.id = m.key
+	m.link = s.baseURL() + "/#/"
+	m.runbook = ""
+	m.setText([]string{"TEST"}, s.witness+" can send alerts to "+spec.Name, []string{
+		"This is a TEST sent by `witnessctl alert test`. Nothing is wrong, and no action is required.",
+	})
 	return m
 }
 
-// stagesFor returns the stages of an alert that a receiver has or is to get: not one that was over when it first heard of the alert.
+// stagesFor returns the stages (entries of the severity history) of an alert that a receiver has
+// got or is due to get. It leaves out stages that were already over when the receiver got its first
+// notification, and always returns at least one.
 func stagesFor(a *alert.Alert, d alert.Delivery) []alert.Stage {
 	out := a.Stages
 	for len(out) > 1 && out[len(out)-1].Notification > d.LastDue {
@@ -158,15 +236,22 @@ func stagesFor(a *alert.Alert, d alert.Delivery) []alert.Stage {
 	return out
 }
 
-// stage is the present one.
-func (m *message) stage() alert.Stage { return m.stages[len(m.stages)-1] }
+// currentStage returns the latest stage that the receiver gets.
+func (m *message) currentStage() alert.Stage { return m.stages[len(m.stages)-1] }
 
-// ends says whether it tells of the end of something that the receiver knows.
-func (m *message) ends() bool { return !m.alert.IsOpen() && !m.brief }
+// isResolution reports whether the message resolves an alert that the receiver already knows.
+func (m *message) isResolution() bool { return !m.alert.IsOpen() && !m.isOneShot }
 
-// links returns the lines for a format that has no place of its own for them.
-func (m *message) links() string {
-	return "Details: " + m.link + textutil.Either(m.runbook == "", "", "\nRunbook: "+m.runbook)
+// linkLines returns the links as lines of text, for formats that have no field for them.
+func (m *message) linkLines() string {
+	text := "Details: " + m.link
+	if m.runbook != "" {
+		text += "\nRunbook: " + m.runbook
+	}
+	return text
 }
 
-func stamp(wall int64) string { return time.UnixMilli(wall).UTC().Format("2006-01-02 15:04:05 UTC") }
+// formatWallTime formats a time in Unix milliseconds as UTC.
+func formatWallTime(wall int64) string {
+	return time.UnixMilli(wall).UTC().Format("2006-01-02 15:04:05 UTC")
+}

@@ -23,17 +23,28 @@ import (
 
 var update = flag.Bool("update", false, "write testdata/messages.txt anew")
 
-var w1 = sender{trio: "prod", witness: "w1", api: "https://w1:7443", policy: &alert.Policy{}}
+var w1 = sender{witnessCluster: "prod", witness: "w1", apiURL: "https://w1:7443", policy: &alert.Policy{}}
 
 const noon = 1_800_014_400_000
 
-// raised returns an alert that has just been raised, after some changes.
-func raised(c alert.Condition, changes ...func(*alert.Alert)) *alert.Alert {
+// raisedAlert returns a newly raised alert for a condition, with the given changes applied.
+func raisedAlert(c alert.Condition, changes ...func(*alert.Alert)) *alert.Alert {
 	kind := alert.KindOf(c.Kind)
 	c.IfIgnored = "it goes on"
 	a := &alert.Alert{
-		ID: 4711, Notification: 1, NotificationType: alert.NotificationRaised, Stages: []alert.Stage{{Kind: c.Kind, Severity: kind.Severity, Site: c.Site, Notification: 1, Wall: noon}},
-		Assessment: alert.Assessment{RootCause: c.Subject, Severity: kind.Severity, Since: noon - 3000, Conditions: []alert.Condition{c}, Clusters: c.Affects},
+		ID:               4711,
+		Notification:     1,
+		NotificationType: alert.NotificationRaised,
+		Stages: []alert.Stage{
+			{Kind: c.Kind, Severity: kind.Severity, Site: c.Site, Notification: 1, Wall: noon},
+		},
+		Assessment: alert.Assessment{
+			RootCause:  c.Subject,
+			Severity:   kind.Severity,
+			Since:      noon - 3000,
+			Conditions: []alert.Condition{c},
+			Clusters:   c.Affects,
+		},
 	}
 	for _, change := range changes {
 		change(a)
@@ -41,31 +52,38 @@ func raised(c alert.Condition, changes ...func(*alert.Alert)) *alert.Alert {
 	return a
 }
 
-func ended(a *alert.Alert) {
-	a.NotificationType, a.Notification, a.ResolvedAt = alert.NotificationResolved, 2, noon+90_000
+func resolveAlert(a *alert.Alert) {
+	a.NotificationType = alert.NotificationResolved
+	a.Notification = 2
+	a.ResolvedAt = noon + 90_000
 }
 
-// examples has a receiver of each driver that sends one message at a time; all its secrets say hush.
+// examples has a receiver for each driver that sends one message at a time. All of their secrets
+// contain "hush".
 var examples = []alert.Receiver{
-	to("", alert.DriverPagerDuty, "token", strings.Repeat("hush", 8)),
-	to("", alert.DriverSlack, "secret", "https://slack/hush"),
-	to("", alert.DriverTeams, "secret", "https://teams/hush"),
-	to("", alert.DriverNtfy, "url", "https://ntfy/ops", "token", "hush"),
-	to("", alert.DriverEmail, "url", "smtp://mx", "from", "Quorate <q@example.org>", "to", "a@example.org, b@example.org", "user", "q", "password", "hush"),
+	newReceiver("", alert.DriverPagerDuty, "token", strings.Repeat("hush", 8)),
+	newReceiver("", alert.DriverSlack, "secret", "https://slack/hush"),
+	newReceiver("", alert.DriverTeams, "secret", "https://teams/hush"),
+	newReceiver("", alert.DriverNtfy, "url", "https://ntfy/ops", "token", "hush"),
+	newReceiver("", alert.DriverEmail, "url", "smtp://mx", "from", "Quorate <q@example.org>", "to",
+		"a@example.org, b@example.org", "user", "q", "password", "hush"),
 }
 
-// formats returns by driver what is sent for a message.
-func formats(t *testing.T, m *message) map[string][]byte {
-	out := map[string][]byte{alert.DriverAlertmanager: postJSON(nil, m.alerts(time.UnixMilli(noon), time.UnixMilli(noon+240_000))).Body}
+// formatForAllDrivers returns the body that each driver sends for a message.
+func formatForAllDrivers(t *testing.T, m *message) map[string][]byte {
+	out := map[string][]byte{
+		alert.DriverAlertmanager: newJSONPost(nil,
+			m.alertmanagerAlerts(time.UnixMilli(noon), time.UnixMilli(noon+240_000))).Body,
+	}
 	for _, r := range examples {
-		switch target := must.Get(open(r.Driver, r.Settings, nil))(t)[0].(type) {
+		switch target := must.Get(openTargets(r.Driver, r.Settings, nil))(t)[0].(type) {
 		case *mailer:
 			var text bytes.Buffer
-			must.Get(target.compose(m, time.UnixMilli(noon)).WriteTo(&text))(t)
+			must.Get(target.composeMail(m, time.UnixMilli(noon)).WriteTo(&text))(t)
 			out[r.Driver] = text.Bytes()
 		case *pagerDuty:
 			out[r.Driver] = target.format(m)[0].Body
-		case *poster:
+		case *httpTarget:
 			out[r.Driver] = target.format(m)[0].Body
 		}
 	}
@@ -75,30 +93,43 @@ func formats(t *testing.T, m *message) map[string][]byte {
 func TestWording(t *testing.T) {
 	site := alert.NewCondition(alert.SiteDown, "north", "site north is lost: nothing there answers")
 	site.Site, site.Affects = "north", []string{"mail", "shop"}
-	site.NextSteps = []api.Remedy{{Text: "once you have seen that it is off:", Command: "witnessctl fence confirm-off db1"}}
+	site.NextSteps = []api.Remedy{
+		{Text: "once you have seen that it is off:", Command: "witnessctl fence confirm-off db1"},
+	}
 	shop := alert.NewCondition(alert.Failover, "shop", "pg1 is lost, pg2 takes over")
 	shop.Cluster = "shop"
 	first, told := alert.Delivery{LastDue: 1}, alert.Delivery{LastDue: 2, LastDelivered: 1}
 	lone, linked := w1, w1
-	lone.lone, linked.policy = true, &alert.Policy{ExternalURL: "https://witness/", RunbookURL: "https://wiki/{kind}.html"}
-	lost := w1.word(raised(site, func(a *alert.Alert) { a.Conditions = append(a.Conditions, shop) }), first)
+	lone.isLocal = true
+	linked.policy = &alert.Policy{ExternalURL: "https://witness/", RunbookURL: "https://wiki/{kind}.html"}
+	lost := w1.buildMessage(raisedAlert(site, func(a *alert.Alert) { a.Conditions = append(a.Conditions, shop) }),
+		first)
 	var got bytes.Buffer
 	for _, m := range []*message{
 		lost,
-		w1.word(raised(site, ended), told),
-		w1.word(raised(shop, ended), first),
-		linked.word(raised(shop, func(a *alert.Alert) {
-			a.Flapping, a.Ack = true, &alert.Ack{Who: entry.Attribution{By: "anna"}, Wall: noon, Notification: 1}
+		w1.buildMessage(raisedAlert(site, resolveAlert), told),
+		w1.buildMessage(raisedAlert(shop, resolveAlert), first),
+		linked.buildMessage(raisedAlert(shop, func(a *alert.Alert) {
+			a.Flapping = true
+			a.Ack = &alert.Ack{Who: entry.Attribution{By: "anna"}, Wall: noon, Notification: 1}
 		}), first),
-		w1.word(raised(shop, func(a *alert.Alert) { a.RootCause, a.Clusters = "many/failover", []string{"mail", "shop"} }), first),
-		w1.word(raised(alert.NewCondition(alert.AlertDrill, "pager", "drill pager asks for an acknowledgement")), first),
-		lone.word(raised(noQuorum[0]), first),
-		w1.digest([]*alert.Alert{raised(shop, ended), raised(site, ended, func(a *alert.Alert) { a.ID = 4800 })}),
-		w1.test(&alert.Receiver{Name: "pager"}, time.UnixMilli(noon)),
+		w1.buildMessage(raisedAlert(shop, func(a *alert.Alert) {
+			a.RootCause, a.Clusters = "many/failover", []string{"mail", "shop"}
+		}), first),
+		w1.buildMessage(
+			raisedAlert(alert.NewCondition(alert.AlertDrill, "pager", "drill pager asks for an acknowledgement")),
+			first,
+		),
+		lone.buildMessage(raisedAlert(noQuorum[0]), first),
+		w1.buildDigest([]*alert.Alert{
+			raisedAlert(shop, resolveAlert),
+			raisedAlert(site, resolveAlert, func(a *alert.Alert) { a.ID = 4800 }),
+		}),
+		w1.buildTestMessage(&alert.Receiver{Name: "pager"}, time.UnixMilli(noon)),
 	} {
-		fmt.Fprintf(&got, "== %s\n%s\n%s\n%s\n\n", m.id, m.title, m.body, m.links())
+		fmt.Fprintf(&got, "== %s\n%s\n%s\n%s\n\n", m.id, m.title, m.body, m.linkLines())
 	}
-	all := formats(t, lost)
+	all := formatForAllDrivers(t, lost)
 	for _, driver := range alert.Drivers {
 		if all[driver] != nil {
 			fmt.Fprintf(&got, "== %s\n%s\n", driver, bytes.ReplaceAll(all[driver], []byte("\r"), nil))
@@ -110,18 +141,21 @@ func TestWording(t *testing.T) {
 	must.Equal(t, got.String(), string(must.ReadFile(t, "testdata/messages.txt")), "-update writes it anew")
 }
 
-// hostile returns a message that is as long as can be, of names that try to be markup.
-func hostile(filler string) *message {
-	text := "<!channel> [a](http://evil) =?utf-8?q?x?= \r\nBcc: x@evil\r\n.\r\n\x1b[2J\xff" + strings.Repeat(filler, 2000)
+// hostileMessage returns a message of maximum length, whose names attempt to inject markup and
+// headers.
+func hostileMessage(filler string) *message {
+	text := "<!channel> [a](http://evil) =?utf-8?q?x?= \r\nBcc: x@evil\r\n.\r\n\x1b[2J\xff" +
+		strings.Repeat(filler, 2000)
 	c := alert.NewCondition(alert.ClusterDown, text, "%s", text)
 	c.NextSteps = slices.Repeat([]api.Remedy{{Text: text}}, 20)
-	return w1.word(raised(c, func(a *alert.Alert) { a.Conditions = slices.Repeat(a.Conditions, 10) }), alert.Delivery{LastDue: 1})
+	return w1.buildMessage(raisedAlert(c, func(a *alert.Alert) { a.Conditions = slices.Repeat(a.Conditions, 10) }),
+		alert.Delivery{LastDue: 1})
 }
 
 // The limits are those that the services document.
 func TestHostileNamesStayTextWithinLimits(t *testing.T) {
 	for _, filler := range []string{"&", `"`, "🔥"} {
-		all := formats(t, hostile(filler))
+		all := formatForAllDrivers(t, hostileMessage(filler))
 		var body struct {
 			Payload        struct{ Summary string }
 			Title, Message string
@@ -131,8 +165,13 @@ func TestHostileNamesStayTextWithinLimits(t *testing.T) {
 			must.NoError(t, json.Unmarshal(all[driver], &body))
 		}
 		for text, most := range map[*string]int{
-			&body.Payload.Summary: 1024, &body.Title: 1000, &body.Message: 4096, &body.Blocks[0].Text.Text: 150, &body.Blocks[1].Text.Text: 3000,
-			new(string(all[alert.DriverTeams])): 28_000, new(string(all[alert.DriverNtfy])): 8192,
+			&body.Payload.Summary:               1024,
+			&body.Title:                         1000,
+			&body.Message:                       4096,
+			&body.Blocks[0].Text.Text:           150,
+			&body.Blocks[1].Text.Text:           3000,
+			new(string(all[alert.DriverTeams])): 28_000,
+			new(string(all[alert.DriverNtfy])):  8192,
 		} {
 			must.Equal(t, *text != "" && len(*text) <= most, true, len(*text), most)
 		}
@@ -149,31 +188,40 @@ func TestHostileNamesStayTextWithinLimits(t *testing.T) {
 	}
 }
 
-func TestAnEchoBetraysNoSecret(t *testing.T) {
+func TestEchoedRequestLeaksNoSecret(t *testing.T) {
 	echo := func(context.Context, string, string) (net.Conn, error) {
 		near, far := net.Pipe()
 		go func() { _, _ = io.Copy(far, far) }()
 		return near, nil
 	}
-	err := must.Get(open(alert.DriverSlack, map[string]string{"secret": "http://slack/hush"}, echo))(t)[0].send(t.Context(), w1.test(&alert.Receiver{}, time.Now()))
+	slack := must.Get(openTargets(alert.DriverSlack, map[string]string{"secret": "http://slack/hush"}, echo))(t)[0]
+	err := slack.send(t.Context(), w1.buildTestMessage(&alert.Receiver{}, time.Now()))
 	must.Equal(t, err == nil || strings.Contains(err.Error(), "hush"), false, err)
 }
 
-func TestAllFaultsOfSettingsAtOnce(t *testing.T) {
+func TestAllSettingErrorsAreReported(t *testing.T) {
 	for _, c := range []struct {
 		faults int
 		alert.Receiver
 	}{
-		{4, to("", alert.DriverAlertmanager, "url", "am1:9093,http://am2/api/v2", "resend_interval", "1h", "password", "hush")},
-		{1, to("", alert.DriverAlertmanager)},
-		{2, to("", alert.DriverPagerDuty, "token", "hush", "url", "https://me:hush@pd")},
-		{2, to("", alert.DriverSlack, "url", "https://slack/hush")},
-		{1, to("", alert.DriverTeams, "secret", "hush")},
-		{0, to("", alert.DriverTeams, "secret", "***", "ca_file", "/only/on/witnesses")},
-		{0, to("", alert.DriverNtfy, "secret", entry.SealedPrefix+"1:x")},
-		{2, to("", alert.DriverNtfy, "url", "https://ntfy/ops", "secret", "https://ntfy/hush/x")},
-		{3, to("", alert.DriverWebhook, "token", "hush\n", "colour", "red")},
-		{5, to("", alert.DriverEmail, "url", "mx:25", "ehlo", "a b", "user", "q", "password", "hush", "plaintext", "true")},
+		{
+			4,
+			newReceiver("", alert.DriverAlertmanager, "url", "am1:9093,http://am2/api/v2", "resend_interval", "1h",
+				"password", "hush"),
+		},
+		{1, newReceiver("", alert.DriverAlertmanager)},
+		{2, newReceiver("", alert.DriverPagerDuty, "token", "hush", "url", "https://me:hush@pd")},
+		{2, newReceiver("", alert.DriverSlack, "url", "https://slack/hush")},
+		{1, newReceiver("", alert.DriverTeams, "secret", "hush")},
+		{0, newReceiver("", alert.DriverTeams, "secret", "***", "ca_file", "/only/on/witnesses")},
+		{0, newReceiver("", alert.DriverNtfy, "secret", entry.SealedPrefix+"1:x")},
+		{2, newReceiver("", alert.DriverNtfy, "url", "https://ntfy/ops", "secret", "https://ntfy/hush/x")},
+		{3, newReceiver("", alert.DriverWebhook, "token", "hush\n", "colour", "red")},
+		{
+			5,
+			newReceiver("", alert.DriverEmail, "url", "mx:25", "ehlo", "a b",
+				"user", "q", "password", "hush", "plaintext", "true"),
+		},
 	} {
 		text := ""
 		if err := ValidateReceiver(&c.Receiver, "***"); err != nil {
@@ -188,24 +236,39 @@ func TestAllFaultsOfSettingsAtOnce(t *testing.T) {
 
 func TestAStageThatWasSentIsKeptThoughRecordedLate(t *testing.T) {
 	var b alert.State
-	v := alert.Assessment{RootCause: "cluster/shop", Severity: alert.Warning, Conditions: []alert.Condition{slow("shop")}}
-	_, _ = b.ApplyRevision(alert.Revision{Assessment: v, NotificationType: alert.NotificationRaised, Receivers: []string{"a"}}, alert.Timestamp{Index: 1, Wall: 1})
-	_, _ = b.ApplyRevision(alert.Revision{ID: 1, Version: 1, Assessment: v, NotificationType: alert.NotificationWorsened, Receivers: []string{"a"}}, alert.Timestamp{Index: 2, Wall: 2})
+	v := alert.Assessment{
+		RootCause:  "cluster/shop",
+		Severity:   alert.Warning,
+		Conditions: []alert.Condition{slowCondition("shop")},
+	}
+	_, _ = b.ApplyRevision(
+		alert.Revision{Assessment: v, NotificationType: alert.NotificationRaised, Receivers: []string{"a"}},
+		alert.Timestamp{Index: 1, Wall: 1},
+	)
+	_, _ = b.ApplyRevision(alert.Revision{
+		ID:               1,
+		Version:          1,
+		Assessment:       v,
+		NotificationType: alert.NotificationWorsened,
+		Receivers:        []string{"a"},
+	}, alert.Timestamp{Index: 2, Wall: 2})
 	a, _ := b.RecordDelivery(alert.Delivered{Alert: 1, Notification: 1, Receiver: "a"}, 3)
 	must.Equal(t, len(stagesFor(a, a.Delivery("a"))), 2)
 }
 
-// A failover that has succeeded needs nothing; the host that it left off does.
+// A successful failover needs no action, but the host that it left powered off does.
 func TestTheStepsAreThoseOfTheWorstThatHasAny(t *testing.T) {
 	left := alert.NewCondition(alert.Unprotected, "shop", "db1 is off")
 	left.NextSteps = []api.Remedy{{Command: "witnessctl fence on db1"}}
-	a := raised(alert.NewCondition(alert.Failover, "shop", "pg2 has taken over"), func(a *alert.Alert) { a.Conditions = append(a.Conditions, left) })
-	must.Contain(t, w1.word(a, alert.Delivery{}).body, "db1 is off\nAction: $ witnessctl fence on db1")
-	ended(a)
-	must.Equal(t, strings.Contains(w1.word(a, alert.Delivery{}).body, "Action:"), false)
+	a := raisedAlert(alert.NewCondition(alert.Failover, "shop", "pg2 has taken over"), func(a *alert.Alert) {
+		a.Conditions = append(a.Conditions, left)
+	})
+	must.Contain(t, w1.buildMessage(a, alert.Delivery{}).body, "db1 is off\nAction: $ witnessctl fence on db1")
+	resolveAlert(a)
+	must.Equal(t, strings.Contains(w1.buildMessage(a, alert.Delivery{}).body, "Action:"), false)
 }
 
 func TestTheTitleOfADrillHasNoNumberToMistakeForThatOfTheAlert(t *testing.T) {
-	m := w1.word(raised(alert.NewCondition(alert.AlertDrill, "230", "nothing is wrong")), alert.Delivery{})
+	m := w1.buildMessage(raisedAlert(alert.NewCondition(alert.AlertDrill, "230", "nothing is wrong")), alert.Delivery{})
 	must.Equal(t, m.title, "[TEST, critical] test alert from a drill, nothing is wrong (prod)")
 }

@@ -15,45 +15,49 @@ import (
 // Dial opens a connection from this witness.
 type Dial = func(ctx context.Context, network, address string) (net.Conn, error)
 
-// target is one address of a receiver. Only Alertmanagers have several. Errors are [*webhook.Failure], and have no secret.
+// target is one address of a receiver. Only an Alertmanager receiver has several. The methods
+// return errors of the type [*webhook.Failure], which contain no secrets.
 type target interface {
-	// send returns nil once the message was taken.
+	// send returns nil once the receiver has accepted the message.
 	send(ctx context.Context, m *message) error
-	// probe finds out what it can without telling anybody anything.
+	// probe tests the target as far as possible without notifying anyone.
 	probe(ctx context.Context) error
 }
 
-// opening is a receiver while its settings are read.
-type opening struct {
+// receiverBuilder parses the settings of one receiver, and collects all errors in them.
+type receiverBuilder struct {
 	options.Errors
 	dial     Dial
 	settings map[string]string
 	client   webhook.Client
 }
 
-var drivers = map[string]func(*opening) []target{
+// drivers maps the name of each driver to the function that creates its targets.
+var drivers = map[string]func(*receiverBuilder) []target{
 	alert.DriverAlertmanager: openAlertmanagers,
 	alert.DriverPagerDuty:    openPagerDuty,
-	alert.DriverSlack:        openChat(slack),
-	alert.DriverTeams:        openChat(teams),
+	alert.DriverSlack:        openChat(formatSlack),
+	alert.DriverTeams:        openChat(formatTeams),
 	alert.DriverNtfy:         openNtfy,
 	alert.DriverWebhook:      openWebhook,
 	alert.DriverEmail:        openMail,
 }
 
-// open reads the settings of a receiver, and connects to nothing. The error has all their faults; with one, the targets
-// are only good for counting.
-func open(driver string, settings map[string]string, dial Dial) ([]target, error) {
-	if drivers[driver] == nil { // [alert.Validate] says so
+// openTargets parses the settings of a receiver, and returns its targets. It makes no connection.
+// The error lists all problems in the settings. If there is one, the targets may only be counted,
+// not used.
+func openTargets(driver string, settings map[string]string, dial Dial) ([]target, error) {
+	if drivers[driver] == nil { // alert.Validate reports an unknown driver.
 		return nil, nil
 	}
-	o := &opening{Errors: options.Errors{Driver: driver}, dial: dial, settings: settings}
+	o := &receiverBuilder{Errors: options.Errors{Driver: driver}, dial: dial, settings: settings}
 	targets := drivers[driver](o)
 	return targets, o.Err()
 }
 
-// ValidateReceiver returns all faults of the settings of a receiver that can be found without a witness, one on each line. A secret
-// that is sealed, or is mask, passes; so does ca_file, which is on the witnesses.
+// ValidateReceiver returns an error that lists, one per line, all problems in the settings of a
+// receiver that can be found without a witness. It accepts a secret that is encrypted or equals
+// mask. It does not read ca_file, which exists only on the witnesses.
 func ValidateReceiver(r *alert.Receiver, mask string) error {
 	settings := options.WithoutFiles(r.Settings)
 	for name, value := range settings {
@@ -61,30 +65,37 @@ func ValidateReceiver(r *alert.Receiver, mask string) error {
 			settings[name] = entry.SealedPrefix
 		}
 	}
-	_, err := open(r.Driver, settings, nil)
+	_, err := openTargets(r.Driver, settings, nil)
 	return err
 }
 
-func (o *opening) read(fields options.Fields) {
+// parseSettings parses the driver's fields and the settings of the HTTP client, and configures
+// o.client.
+func (o *receiverBuilder) parseSettings(fields options.Fields) {
 	o.client.Configure(&o.Errors, o.dial, o.settings, fields)
 }
 
-// readLogin is read for a receiver that takes a token, or a user with a password.
-func (o *opening) readLogin(fields options.Fields) {
+// parseSettingsWithLogin is like parseSettings, and also accepts either a token or a user with a
+// password.
+func (o *receiverBuilder) parseSettingsWithLogin(fields options.Fields) {
 	c := &o.client
-	fields["token"], fields["user"], fields["password"] = &c.Token, &c.User, &c.Password
-	o.read(fields)
+	fields["token"] = &c.Token
+	fields["user"] = &c.User
+	fields["password"] = &c.Password
+	o.parseSettings(fields)
 	if (c.User == "") != (c.Password == "") || c.User != "" && c.Token != "" {
 		o.Add("set either token, or both user and password. If the receiver needs no authentication, set none of them")
 	}
 }
 
-func (o *opening) address(setting, text string) *url.URL {
+// parseURL parses the URL in the named setting, and records an error if it is invalid. A secret
+// that is still encrypted cannot be checked, and yields an empty URL.
+func (o *receiverBuilder) parseURL(setting, text string) *url.URL {
 	if entry.IsSealed(text) && entry.IsSecretSetting(setting) {
 		return &url.URL{}
 	}
 	return webhook.ParseURL(&o.Errors, setting, text)
 }
 
-// list returns what is separated by commas or spaces.
-func list(text string) []string { return strings.Fields(strings.ReplaceAll(text, ",", " ")) }
+// splitList splits a text at commas and spaces.
+func splitList(text string) []string { return strings.Fields(strings.ReplaceAll(text, ",", " ")) }

@@ -25,8 +25,8 @@ func TestWebhookPassesTheOfficialVerifier(t *testing.T) {
 	defer server.Close()
 	for secret, accepted := range map[string]bool{"whsec_" + key: true, key: true, "whsec_AAAA" + key: false} {
 		settings := map[string]string{"url": server.URL, "secret": secret}
-		receiver := must.Get(open(alert.DriverWebhook, settings, new(net.Dialer).DialContext))(t)[0]
-		err := receiver.send(t.Context(), hostile("ü"))
+		receiver := must.Get(openTargets(alert.DriverWebhook, settings, new(net.Dialer).DialContext))(t)[0]
+		err := receiver.send(t.Context(), hostileMessage("ü"))
 		must.Equal(t, err == nil, accepted, secret, err)
 	}
 }
