@@ -1,5 +1,6 @@
-// Package watch gives the tracker of alerts its clock: it looks at the conditions on every witness, and on the leader proposes
-// what follows. A witness without a quorum cannot propose, and keeps that one alert on a board in its memory.
+// Package watch drives the alert tracker with a clock. It polls the conditions on every witness,
+// and on the Raft leader proposes the resulting changes to the alerts. A witness without a quorum
+// cannot propose, so it keeps its no-quorum alert in memory.
 package watch
 
 import (
@@ -15,47 +16,55 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// PollInterval is the time between two looks.
+// PollInterval is the time between two evaluations of the conditions.
 const PollInterval = 500 * time.Millisecond
 
-// Watcher is the tracker of one witness. The fields are set before Run.
+// Watcher turns the conditions (current problems) that one witness sees into alerts. The exported
+// fields must be set before Run is called.
 type Watcher struct {
 	Node witness.Node
-	// Conditions returns all that hold now. It does not wait for the network, and what it returns is not changed.
+	// Conditions returns all current conditions. It must not wait for the network. The watcher does
+	// not modify the result.
 	Conditions func(witness.View) []alert.Condition
 
 	mu      sync.Mutex
 	tracker alert.Tracker
-	lone    alert.Tracker
-	board   alert.State // of lone
-	index   uint64      // of its last revision: the time, so that a new start repeats none, but never lower than before
-	started time.Time
+	// localTracker tracks only the no-quorum condition, for localAlerts.
+	localTracker alert.Tracker
+	localAlerts  alert.State // localAlerts holds the no-quorum alerts, which are not in the Raft log.
+	// localIndex is the index of the last revision of localAlerts. It follows the wall time, so
+	// that a restart repeats no index, but it never decreases.
+	localIndex uint64
+	started    time.Time
 }
 
-// Run looks until ctx ends.
+// Run evaluates the conditions once per [PollInterval], until ctx is canceled.
 func (w *Watcher) Run(ctx context.Context) error {
 	w.started = time.Now()
 	for pause := time.Duration(0); retry.Sleep(ctx, pause); pause = PollInterval {
-		_ = panics.Catch(func() { w.turn(ctx) }) // The next turn tries again.
+		_ = panics.Catch(func() { w.evaluateAndPropose(ctx) }) // After a panic, the next poll tries again.
 	}
 	return nil
 }
 
-// turn evaluates the conditions once, and proposes the resulting changes to the alerts.
-func (w *Watcher) turn(ctx context.Context) {
-	for _, r := range w.look() {
+// evaluateAndPropose evaluates the conditions once, and proposes the resulting changes to the
+// alerts.
+func (w *Watcher) evaluateAndPropose(ctx context.Context) {
+	for _, r := range w.updateTrackers() {
 		pctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 		_, err := w.Node.ProposeLocal(pctx, r)
 		cancel()
-		if err != nil && !w.Node.IsLeader() { // else the next look makes it again
+		// Stop if this witness is no longer the leader. After any other error, the next poll
+		// produces the revision again.
+		if err != nil && !w.Node.IsLeader() {
 			break
 		}
 	}
 }
 
-// conditions returns the current conditions. If evaluating them panics, it returns a condition for
-// that panic, and those of the open alerts so that these are not resolved by mistake.
-func (w *Watcher) conditions(v witness.View) (conditions []alert.Condition) {
+// currentConditions returns the current conditions. If evaluating them panics, it returns a
+// condition for that panic, and those of the open alerts so that these are not resolved by mistake.
+func (w *Watcher) currentConditions(v witness.View) (conditions []alert.Condition) {
 	err := panics.Catch(func() { conditions = w.Conditions(v) })
 	if err == nil {
 		return conditions
@@ -67,29 +76,34 @@ func (w *Watcher) conditions(v witness.View) (conditions []alert.Condition) {
 			}
 		}
 	}
-	crashed := alert.NewCondition(alert.JobPanic, "", "alert evaluation has crashed, so no other alert can be raised or resolved. Report this as a bug. Cause: %s", err)
+	crashed := alert.NewCondition(alert.JobPanic, "",
+		"alert evaluation has crashed, so no other alert can be raised or resolved. Report this as a bug. Cause: %s",
+		err)
 	crashed.Witness = w.Node.Name()
 	return append(conditions, crashed)
 }
 
-func (w *Watcher) view(s *witness.State) alert.View {
+// newAlertView returns the input for a tracker, from the given state and the current time.
+func (w *Watcher) newAlertView(s *witness.State) alert.View {
 	now := time.Now()
 	return alert.View{State: &s.Alerts, Config: s.Config.AlertConfig(), Now: w.Node.ElapsedAt(now), Wall: now}
 }
 
-func (w *Watcher) look() []alert.Revision {
+// updateTrackers passes the current conditions to both trackers, and returns the revisions to
+// propose. It returns none unless this witness is the Raft leader and has a quorum.
+func (w *Watcher) updateTrackers() []alert.Revision {
 	v := w.Node.View()
-	conditions := w.conditions(v)
+	conditions := w.currentConditions(v)
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	view := w.view(v.State)
+	view := w.newAlertView(v.State)
 	if i := slices.IndexFunc(conditions, func(c alert.Condition) bool { return c.Kind == alert.NoQuorum }); i >= 0 {
-		w.lookAlone(view, conditions[i:i+1])
+		w.updateLocalAlerts(view, conditions[i:i+1])
 		w.tracker.Observe(view, conditions)
 		w.tracker.ResetLeaderState()
 		return nil
 	}
-	w.lookAlone(view, nil)
+	w.updateLocalAlerts(view, nil)
 	w.tracker.Observe(view, conditions)
 	if !w.Node.IsLeader() {
 		w.tracker.ResetLeaderState()
@@ -98,55 +112,67 @@ func (w *Watcher) look() []alert.Revision {
 	return w.tracker.DueRevisions(view)
 }
 
-func (w *Watcher) lookAlone(v alert.View, conditions []alert.Condition) {
-	v.State, v.Now = &w.board, entry.Time(time.Since(w.started))
-	w.lone.Observe(v, conditions)
-	for _, r := range w.lone.DueRevisions(v) {
+// updateLocalAlerts raises, updates or resolves the in-memory no-quorum alert. conditions holds the
+// no-quorum condition, or is empty. The caller must hold w.mu.
+func (w *Watcher) updateLocalAlerts(v alert.View, conditions []alert.Condition) {
+	v.State = &w.localAlerts
+	v.Now = entry.Time(time.Since(w.started))
+	w.localTracker.Observe(v, conditions)
+	for _, r := range w.localTracker.DueRevisions(v) {
 		wall := v.Wall.UnixMilli()
-		w.index = max(w.index+1, uint64(wall))
-		_, _ = w.board.ApplyRevision(r, alert.Timestamp{Index: w.index, Wall: wall, Elapsed: v.Now}) // nobody else revises it
+		w.localIndex = max(w.localIndex+1, uint64(wall))
+		// The revision cannot conflict, because nothing else revises the local alerts.
+		_, _ = w.localAlerts.ApplyRevision(r, alert.Timestamp{Index: w.localIndex, Wall: wall, Elapsed: v.Now})
 	}
 }
 
-// Annotate adds to conditions what [alert.Tracker.Annotate] knows.
+// Annotate sets the severity, the start time and the open alert of each condition; see
+// [alert.Tracker.Annotate].
 func (w *Watcher) Annotate(s *witness.State, conditions []alert.Condition) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.tracker.Annotate(w.view(s), conditions)
+	w.tracker.Annotate(w.newAlertView(s), conditions)
 }
 
-// ReplicatedOutbox returns the outbox of the alerts in the log.
-func (w *Watcher) ReplicatedOutbox() alert.Outbox { return logOutbox{w.Node} }
+// ReplicatedOutbox returns the outbox of the alerts in the Raft log. It has alerts only while this
+// witness is the leader.
+func (w *Watcher) ReplicatedOutbox() alert.Outbox { return replicatedOutbox{w.Node} }
 
-// LocalOutbox returns the outbox of the alert that this witness has no quorum.
-func (w *Watcher) LocalOutbox() alert.Outbox { return loneOutbox{w} }
+// LocalOutbox returns the outbox of the in-memory alert that this witness has lost quorum.
+func (w *Watcher) LocalOutbox() alert.Outbox { return localOutbox{w} }
 
-type logOutbox struct{ node witness.Node }
+type replicatedOutbox struct{ node witness.Node }
 
-func (o logOutbox) State() *alert.State {
+// State returns the replicated alerts, or nil if this witness is not the Raft leader.
+func (o replicatedOutbox) State() *alert.State {
 	if !o.node.IsLeader() {
 		return nil
 	}
 	return &o.node.State().Alerts
 }
 
-func (o logOutbox) RecordDelivery(ctx context.Context, d alert.Delivered) error {
-	_, err := o.node.Propose(ctx, d) // through the next leader, if need be: it would send it again
+// RecordDelivery commits a delivery to the Raft log.
+func (o replicatedOutbox) RecordDelivery(ctx context.Context, d alert.Delivered) error {
+	// Propose goes through a new leader if necessary, which would otherwise send the notification
+	// again.
+	_, err := o.node.Propose(ctx, d)
 	return err
 }
 
-type loneOutbox struct{ w *Watcher }
+type localOutbox struct{ w *Watcher }
 
-func (o loneOutbox) State() *alert.State {
+// State returns a copy of the local alerts.
+func (o localOutbox) State() *alert.State {
 	o.w.mu.Lock()
 	defer o.w.mu.Unlock()
-	return new(o.w.board)
+	return new(o.w.localAlerts)
 }
 
-func (o loneOutbox) RecordDelivery(_ context.Context, d alert.Delivered) error {
+// RecordDelivery records a delivery in the local alerts.
+func (o localOutbox) RecordDelivery(_ context.Context, d alert.Delivered) error {
 	o.w.mu.Lock()
 	defer o.w.mu.Unlock()
-	if _, err := o.w.board.RecordDelivery(d, time.Now().UnixMilli()); err != nil {
+	if _, err := o.w.localAlerts.RecordDelivery(d, time.Now().UnixMilli()); err != nil {
 		return err
 	}
 	return nil

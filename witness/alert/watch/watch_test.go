@@ -15,17 +15,21 @@ import (
 	"github.com/quorate/quorate/witness/secret"
 )
 
-// An Alertmanager gets only the last of the lone alerts.
+// The newest local alert must come last even if the clock is set back, because an Alertmanager gets
+// only the last one.
 func TestTheNewestIsLastThoughTheClockIsSetBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, lost := &Watcher{started: time.Now()}, []alert.Condition{alert.NewCondition(alert.NoQuorum, "", "1 of 3")}
 		for i, conditions := range [][]alert.Condition{lost, nil, lost} {
 			for range 100 {
 				time.Sleep(time.Second)
-				w.lookAlone(alert.View{Config: alert.Config{Receivers: []alert.Receiver{{Name: "ops"}}}, Wall: time.Now().Add(time.Duration(-i) * time.Hour)}, conditions)
+				w.updateLocalAlerts(alert.View{
+					Config: alert.Config{Receivers: []alert.Receiver{{Name: "ops"}}},
+					Wall:   time.Now().Add(time.Duration(-i) * time.Hour),
+				}, conditions)
 			}
 		}
-		must.Equal(t, w.board.Save()[1].IsOpen(), true)
+		must.Equal(t, w.localAlerts.Save()[1].IsOpen(), true)
 	})
 }
 
@@ -46,7 +50,8 @@ func TestPanicInTheConditionsRaisesAnAlert(t *testing.T) {
 	})
 }
 
-// A witness that has just joined gets the key to the receivers' secrets after the receivers.
+// A witness that has just joined gets the data key for the receivers' secrets later than the
+// receivers, so the key needs another snapshot.
 func TestANewDataKeyIsKept(t *testing.T) {
 	memlog.RunInVirtualTime(t, func(t *testing.T, n *memlog.Node) {
 		snapshots := 0
@@ -57,7 +62,10 @@ func TestANewDataKeyIsKept(t *testing.T) {
 			return SnapshotOnConfigChange(ctx, n, func(context.Context) error { snapshots++; return nil })
 		})
 		synctest.Wait()
-		n.Must(t, membership.NodeKey{Node: "w1", PublicKey: "key"}, secret.DataKey{Version: 1, Wrapped: []secret.WrappedKey{{Node: "w1", Key: "box"}}})
+		n.Must(t, membership.NodeKey{Node: "w1", PublicKey: "key"}, secret.DataKey{
+			Version: 1,
+			Wrapped: []secret.WrappedKey{{Node: "w1", Key: "box"}},
+		})
 		synctest.Wait()
 		stop()
 		must.Equal(t, snapshots, 2)
