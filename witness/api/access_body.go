@@ -2,7 +2,8 @@ package api
 
 import "time"
 
-// AccessBody is who may do what.
+// AccessBody lists the principals (users and service accounts) and their roles, and shows whether
+// access control is enforced.
 type AccessBody struct {
 	Meta
 	Now                   time.Time       `json:"now" doc:"the time of the last Raft log entry"`
@@ -12,7 +13,8 @@ type AccessBody struct {
 	BreakGlassCodes       int             `json:"break_glass_codes" doc:"the number of unused break-glass codes"`
 }
 
-// PrincipalView is a principal without anything that could be guessed from.
+// PrincipalView describes a user or a service account. It contains no secrets and no hashes of
+// secrets.
 type PrincipalView struct {
 	Name         string      `json:"name"`
 	Kind         string      `json:"kind" enum:"user,service-account"`
@@ -21,26 +23,31 @@ type PrincipalView struct {
 	Tokens       []TokenView `json:"tokens"`
 	Certificates []string    `json:"certificates,omitempty" doc:"additional common names that identify this principal in certificates from your own CA"`
 	Logins       []string    `json:"logins,omitempty" doc:"verified email addresses at the identity provider, or sub:SUBJECT"`
-	Disabled     bool        `json:"disabled,omitempty"`
-	Version      uint64      `json:"version" doc:"changes with every update; send it as base when you update the principal"`
-	Created      time.Time   `json:"created"`
-	LastUsed     time.Time   `json:"last_used,omitzero" doc:"the time of the last login, rounded down to the hour"`
-	Reviewed     time.Time   `json:"reviewed,omitzero"`
-	Reviewer     string      `json:"reviewer,omitempty"`
+	// Disabled is true if the principal is blocked from using the API.
+	Disabled bool      `json:"disabled,omitempty"`
+	Version  uint64    `json:"version" doc:"changes with every update; send it as base when you update the principal"`
+	Created  time.Time `json:"created"`
+	LastUsed time.Time `json:"last_used,omitzero" doc:"the time of the last login, rounded down to the hour"`
+	// Reviewed is the time of the last access review, and Reviewer is the user who did it.
+	Reviewed time.Time `json:"reviewed,omitzero"`
+	Reviewer string    `json:"reviewer,omitempty"`
 }
 
-// TokenView is a token without its secret, which nobody has but its owner.
+// TokenView describes a token without its secret, which only the token's owner has.
 type TokenView struct {
-	ID          string    `json:"id"`
-	Roles       []Grant   `json:"roles,omitempty" doc:"restricts the token to a subset of the principal's roles"`
-	Expires     time.Time `json:"expires,omitzero" doc:"absent if the token never expires"`
-	By          string    `json:"by"`
-	Created     time.Time `json:"created"`
+	ID      string    `json:"id"`
+	Roles   []Grant   `json:"roles,omitempty" doc:"restricts the token to a subset of the principal's roles"`
+	Expires time.Time `json:"expires,omitzero" doc:"absent if the token never expires"`
+	// By is the user who created the token.
+	By      string    `json:"by"`
+	Created time.Time `json:"created"`
+	// LastUsed is the time of the last login with the token, rounded down to the hour.
 	LastUsed    time.Time `json:"last_used,omitzero"`
 	Description string    `json:"description,omitempty"`
 }
 
-// PrincipalRequest declares a principal as it shall be.
+// PrincipalRequest creates or replaces a user or a service account. The fields give the complete
+// desired state, and have the same meaning as in [PrincipalView].
 type PrincipalRequest struct {
 	Kind         string   `json:"kind" enum:"user,service-account"`
 	Owner        string   `json:"owner,omitempty" maxLength:"63"`
@@ -49,19 +56,22 @@ type PrincipalRequest struct {
 	Logins       []string `json:"logins,omitempty" maxItems:"20"`
 	Disabled     bool     `json:"disabled,omitempty"`
 	BaseVersion  uint64   `json:"base,omitempty" doc:"the version on which this update is based; 0 for a new principal"`
-	By           string   `json:"by,omitempty" maxLength:"200"`
-	Reason       string   `json:"reason,omitempty" maxLength:"200"`
+	// By and Reason are the author of the change and the reason for it, for the audit log.
+	By     string `json:"by,omitempty" maxLength:"200"`
+	Reason string `json:"reason,omitempty" maxLength:"200"`
 }
 
-// TokenRequest asks for a token.
+// TokenRequest creates a token for a principal.
 type TokenRequest struct {
 	Roles       []Grant `json:"roles,omitempty" maxItems:"100" doc:"restricts the token to a subset of the principal's roles"`
 	TTL         string  `json:"ttl,omitempty" doc:"how long the token is valid, such as 720h; by default it never expires"`
 	Description string  `json:"description,omitempty" maxLength:"200" doc:"what the token is for"`
-	By          string  `json:"by,omitempty" maxLength:"200"`
+	// By is the author of the request, for the audit log.
+	By string `json:"by,omitempty" maxLength:"200"`
 }
 
-// TokenBody has a new token. It is shown once and kept nowhere.
+// TokenBody is the response to a [TokenRequest]. The witnesses store only a hash of the token, so
+// the secret cannot be retrieved again.
 type TokenBody struct {
 	Meta
 	Principal string    `json:"principal"`
@@ -69,57 +79,62 @@ type TokenBody struct {
 	Info      TokenView `json:"info"`
 }
 
-// ReasonRequest is a change that needs nothing but a reason.
+// ReasonRequest is the body of a change that needs only an author and a reason for the audit log.
 type ReasonRequest struct {
 	By     string `json:"by,omitempty" maxLength:"200"`
 	Reason string `json:"reason" minLength:"1" maxLength:"200"`
 }
 
-// AccessReviewRequest certifies what principals may do.
+// AccessReviewRequest records that the roles of the named principals have been reviewed.
 type AccessReviewRequest struct {
 	Principals []string `json:"principals" minItems:"1" maxItems:"10000"`
 	ReasonRequest
 }
 
-// BreakGlassCodesRequest asks for new break-glass codes.
+// BreakGlassCodesRequest replaces the break-glass codes, which are one-time codes for emergency
+// access.
 type BreakGlassCodesRequest struct {
-	Count int    `json:"count" minimum:"0" maximum:"50" doc:"how many codes to create; all earlier codes become invalid"`
-	By    string `json:"by,omitempty" maxLength:"200"`
+	Count int `json:"count" minimum:"0" maximum:"50" doc:"how many codes to create; all earlier codes become invalid"`
+	// By is the author of the request, for the audit log.
+	By string `json:"by,omitempty" maxLength:"200"`
 }
 
-// BreakGlassCodesBody has new break-glass codes. They are shown once and kept nowhere.
+// BreakGlassCodesBody contains new break-glass codes. The codes are not stored, so they cannot be
+// retrieved again.
 type BreakGlassCodesBody struct {
 	Meta
 	Codes []string `json:"codes"`
 }
 
-// BreakGlassRequest opens the door when nothing else does.
+// BreakGlassRequest exchanges a break-glass code for an emergency session, for use when no other
+// authentication method works.
 type BreakGlassRequest struct {
 	Code   string `json:"code" maxLength:"200"`
 	By     string `json:"by" minLength:"1" maxLength:"200" doc:"the name of the operator who uses the code"`
 	Reason string `json:"reason" minLength:"1" maxLength:"200" doc:"recorded in the audit log"`
 }
 
-// BreakGlassSession is what a code gives.
+// BreakGlassSession is the emergency session that a valid [BreakGlassRequest] opens.
 type BreakGlassSession struct {
-	Token    string    `json:"token" doc:"send it in the header Authorization: Bearer"`
+	Token string `json:"token" doc:"send it in the header Authorization: Bearer"`
+	// Expires is when the session ends.
 	Expires  time.Time `json:"expires"`
 	ReadOnly bool      `json:"read_only_session" doc:"this witness has no quorum, so the token allows only reads, and only on this witness"`
 }
 
-// CallerBody says who asks.
+// CallerBody contains the identity of the client that sent the request.
 type CallerBody struct {
 	Meta
 	Caller Caller `json:"who"`
 }
 
-// PrincipalBody is one principal.
+// PrincipalBody is a response that contains one user or service account.
 type PrincipalBody struct {
 	Meta
 	Principal PrincipalView `json:"principal"`
 }
 
-// AuthMethods are those that can work at this witness.
+// AuthMethods reports which sign-in methods are available on this witness.
 type AuthMethods struct {
 	Token       bool   `json:"token"`
 	BreakGlass  bool   `json:"break_glass"`
@@ -127,7 +142,8 @@ type AuthMethods struct {
 	Provider    string `json:"provider,omitempty" doc:"the host name of the identity provider; a browser signs in there through /v1/session/provider"`
 }
 
-// SignInRequest has a token, or a break-glass code with who uses it and why.
+// SignInRequest starts a browser session. It contains either a token, or a break-glass code with
+// the operator's name and a reason.
 type SignInRequest struct {
 	Token  string `json:"token,omitempty" maxLength:"16384"`
 	Code   string `json:"code,omitempty" maxLength:"200"`

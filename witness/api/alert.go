@@ -6,53 +6,65 @@ import (
 	"time"
 )
 
-// Alert groups the conditions that have one cause.
+// Alert groups the conditions (detected problems) that have the same root cause. The witnesses
+// notify receivers of alerts, and not of single conditions.
 type Alert struct {
-	ID               uint64          `json:"id" doc:"the Raft log index at which the alert was raised"`
-	Version          uint64          `json:"version" doc:"the Raft log index of the alert's last update or acknowledgment"`
-	RootCause        string          `json:"root" doc:"the subject of the condition that is the root cause"`
-	Severity         string          `json:"severity" enum:"info,warning,critical" doc:"the highest severity that the alert has had"`
-	Rank             int             `json:"rank" doc:"ranks the worst recent condition; a condition with a higher rank causes a new notification"`
-	Flapping         bool            `json:"flapping,omitempty" doc:"the problem keeps appearing and disappearing, and the alert stays open meanwhile"`
-	Conditions       []Condition     `json:"conditions" doc:"up to ten conditions as of the last update, most severe first"`
-	Subjects         []string        `json:"subjects,omitempty" doc:"the subjects of all conditions that have belonged to the alert; absent once it is resolved"`
-	Clusters         []string        `json:"clusters,omitempty" doc:"all affected clusters"`
-	Tiers            []string        `json:"tiers,omitempty"`
-	Since            time.Time       `json:"since,omitzero"`
-	RaisedAt         time.Time       `json:"raised,omitzero"`
-	ResolvedAt       time.Time       `json:"resolved,omitzero"`
-	Notification     int             `json:"notification" doc:"the number of the latest notification; it increases with each change that receivers are notified of"`
-	NotificationType string          `json:"notification_type" enum:"raised,worsened,escalated,flapping,reminder,resolved" doc:"the type of the latest notification"`
-	Stages           []AlertStage    `json:"stages" doc:"one entry for when the alert was raised, and one for each time it worsened or was escalated"`
-	Ack              *AlertAck       `json:"acknowledged,omitempty"`
-	Deliveries       []AlertDelivery `json:"deliveries,omitempty"`
+	ID         uint64      `json:"id" doc:"the Raft log index at which the alert was raised"`
+	Version    uint64      `json:"version" doc:"the Raft log index of the alert's last update or acknowledgment"`
+	RootCause  string      `json:"root" doc:"the subject of the condition that is the root cause"`
+	Severity   string      `json:"severity" enum:"info,warning,critical" doc:"the highest severity that the alert has had"`
+	Rank       int         `json:"rank" doc:"ranks the worst recent condition; a condition with a higher rank causes a new notification"`
+	Flapping   bool        `json:"flapping,omitempty" doc:"the problem keeps appearing and disappearing, and the alert stays open meanwhile"`
+	Conditions []Condition `json:"conditions" doc:"up to ten conditions as of the last update, most severe first"`
+	Subjects   []string    `json:"subjects,omitempty" doc:"the subjects of all conditions that have belonged to the alert; absent once it is resolved"`
+	Clusters   []string    `json:"clusters,omitempty" doc:"all affected clusters"`
+	// Tiers lists the tiers of the affected clusters.
+	Tiers []string `json:"tiers,omitempty"`
+	// Since is when the problem was first detected.
+	Since time.Time `json:"since,omitzero"`
+	// RaisedAt is when the alert was raised.
+	RaisedAt time.Time `json:"raised,omitzero"`
+	// ResolvedAt is when the alert was resolved. It is zero while the alert is open.
+	ResolvedAt       time.Time    `json:"resolved,omitzero"`
+	Notification     int          `json:"notification" doc:"the number of the latest notification; it increases with each change that receivers are notified of"`
+	NotificationType string       `json:"notification_type" enum:"raised,worsened,escalated,flapping,reminder,resolved" doc:"the type of the latest notification"`
+	Stages           []AlertStage `json:"stages" doc:"one entry for when the alert was raised, and one for each time it worsened or was escalated"`
+	// Ack is nil if the alert was never acknowledged. See [Alert.IsAcknowledged].
+	Ack *AlertAck `json:"acknowledged,omitempty"`
+	// Deliveries has the notification progress of each receiver.
+	Deliveries []AlertDelivery `json:"deliveries,omitempty"`
 }
 
 // Condition is a problem that the witnesses have detected.
 type Condition struct {
-	Kind         string    `json:"kind" doc:"the kind of problem; witnessctl explain KIND shows its runbook"`
-	Subject      string    `json:"subject" doc:"identifies the problem as topic/name, and does not change while the problem lasts"`
-	Cluster      string    `json:"cluster,omitempty"`
-	Host         string    `json:"host,omitempty"`
-	Witness      string    `json:"witness,omitempty"`
-	DNS          string    `json:"dns,omitempty" doc:"the affected DNS name of a pool or an external record"`
-	Site         string    `json:"site,omitempty"`
-	Tier         string    `json:"tier,omitempty" doc:"the tier of the cluster"`
-	Affects      []string  `json:"affects,omitempty" doc:"the affected clusters, if the problem is wider than one cluster, such as a site failure"`
-	AffectsTiers []string  `json:"affects_tiers,omitempty" doc:"the tiers of the affected clusters"`
-	Severe       bool      `json:"severe,omitempty" doc:"a service is down, or would be down after the next failure"`
-	Text         string    `json:"text"`
-	IfIgnored    string    `json:"if_ignored,omitempty" doc:"what will happen if no operator acts"`
-	NextSteps    []Remedy  `json:"next_steps,omitempty" doc:"the steps that fix the problem; absent if no action is needed"`
-	Causes       []string  `json:"causes,omitempty" doc:"subjects that could be the cause, the most direct one last; the condition joins the alert of the first one that also has a problem"`
-	SuppressedBy string    `json:"suppressed_by,omitempty" doc:"why notifications are suppressed, such as a running plan or a maintenance window"`
-	Severity     string    `json:"severity,omitempty" enum:"info,warning,critical"`
-	Alert        uint64    `json:"alert,omitempty" doc:"the ID of the open alert that includes this condition"`
-	Since        time.Time `json:"since,omitzero"`
+	Kind    string `json:"kind" doc:"the kind of problem; witnessctl explain KIND shows its runbook"`
+	Subject string `json:"subject" doc:"identifies the problem as topic/name, and does not change while the problem lasts"`
+	// Cluster, Host, Witness and Site name the affected objects. Those that do not apply are empty.
+	Cluster      string   `json:"cluster,omitempty"`
+	Host         string   `json:"host,omitempty"`
+	Witness      string   `json:"witness,omitempty"`
+	DNS          string   `json:"dns,omitempty" doc:"the affected DNS name of a pool or an external record"`
+	Site         string   `json:"site,omitempty"`
+	Tier         string   `json:"tier,omitempty" doc:"the tier of the cluster"`
+	Affects      []string `json:"affects,omitempty" doc:"the affected clusters, if the problem is wider than one cluster, such as a site failure"`
+	AffectsTiers []string `json:"affects_tiers,omitempty" doc:"the tiers of the affected clusters"`
+	Severe       bool     `json:"severe,omitempty" doc:"a service is down, or would be down after the next failure"`
+	// Text describes the problem for operators.
+	Text         string   `json:"text"`
+	IfIgnored    string   `json:"if_ignored,omitempty" doc:"what will happen if no operator acts"`
+	NextSteps    []Remedy `json:"next_steps,omitempty" doc:"the steps that fix the problem; absent if no action is needed"`
+	Causes       []string `json:"causes,omitempty" doc:"subjects that could be the cause, the most direct one last; the condition joins the alert of the first one that also has a problem"`
+	SuppressedBy string   `json:"suppressed_by,omitempty" doc:"why notifications are suppressed, such as a running plan or a maintenance window"`
+	Severity     string   `json:"severity,omitempty" enum:"info,warning,critical"`
+	Alert        uint64   `json:"alert,omitempty" doc:"the ID of the open alert that includes this condition"`
+	// Since is when the problem was first detected.
+	Since time.Time `json:"since,omitzero"`
 }
 
 // AlertStage records when an alert was raised or became more severe.
 type AlertStage struct {
+	// Kind, Severity, Cluster, Site and Tier describe the problem at the start of this stage. They
+	// have the same meaning as in [Condition].
 	Kind         string    `json:"kind"`
 	Severity     string    `json:"severity"`
 	Cluster      string    `json:"cluster,omitempty"`
@@ -62,7 +74,7 @@ type AlertStage struct {
 	Time         time.Time `json:"time"`
 }
 
-// AlertAck is the acknowledgment of an alert.
+// AlertAck records that an operator has acknowledged an alert, which stops its escalation.
 type AlertAck struct {
 	Who          Attribution `json:"who"`
 	Notification int         `json:"notification" doc:"the number of the latest notification when the alert was acknowledged"`
@@ -82,7 +94,9 @@ type AlertDelivery struct {
 
 // CheckStatus combines the results of one health check from all witnesses.
 type CheckStatus struct {
-	Name    string        `json:"name"`
+	// Name is the name of the check in the configuration.
+	Name string `json:"name"`
+	// Driver is the type of the check.
 	Driver  string        `json:"driver"`
 	Cluster string        `json:"cluster,omitempty"`
 	Verdict string        `json:"verdict" enum:"passing,expiring,path,failing,unknown" doc:"failing: the check fails from most witnesses. path: it fails from some witnesses and passes from another"`
@@ -91,7 +105,8 @@ type CheckStatus struct {
 
 // CheckResult is one witness's latest result of a health check.
 type CheckResult struct {
-	Witness      string    `json:"witness"`
+	Witness string `json:"witness"`
+	// OK is true if the check passed.
 	OK           bool      `json:"ok"`
 	Text         string    `json:"text" doc:"a description of the result"`
 	Age          float64   `json:"age" doc:"seconds since the attempt started"`
@@ -115,13 +130,14 @@ type LagSeries struct {
 	Points []LagPoint `json:"points" doc:"oldest first"`
 }
 
-// LagPoint is one sample of replication lag. The response gives the unit.
+// LagPoint is one sample of replication lag. [LagBody.Unit] gives the unit of Lag.
 type LagPoint struct {
 	Time time.Time `json:"time"`
 	Lag  int64     `json:"lag"`
 }
 
-// WorstCondition returns the most severe condition of the alert.
+// WorstCondition returns the most severe condition of the alert. It panics if the alert has no
+// conditions.
 func (a *Alert) WorstCondition() *Condition { return &a.Conditions[0] }
 
 // IsOpen reports whether the alert is not resolved yet.
@@ -132,9 +148,11 @@ func (a *Alert) IsAcknowledged() bool {
 	return a.Ack != nil && a.Ack.Notification >= a.Stages[len(a.Stages)-1].Notification
 }
 
-// Describe returns the text of the condition, starting with the name of what it is about.
+// Describe returns the text of the condition. It adds the name of the affected cluster, host,
+// witness or DNS name as a prefix, unless the text already starts with that name.
 func (c *Condition) Describe() string {
-	if subject := cmp.Or(c.Cluster, c.Host, c.Witness, c.DNS); !strings.HasPrefix(c.Text, subject) {
+	subject := cmp.Or(c.Cluster, c.Host, c.Witness, c.DNS)
+	if !strings.HasPrefix(c.Text, subject) {
 		return subject + ": " + c.Text
 	}
 	return c.Text

@@ -1,6 +1,6 @@
 package api
 
-// AlertsBody are the alerts that the reader may see, the newest first.
+// AlertsBody lists the alerts that the caller may see, newest first.
 type AlertsBody struct {
 	Meta
 	Pagination
@@ -8,46 +8,49 @@ type AlertsBody struct {
 	Receivers int      `json:"receivers" doc:"the number of configured receivers; without a receiver, no alert is raised"`
 }
 
-// AlertBody is one alert.
+// AlertBody is a response that contains one alert.
 type AlertBody struct {
 	Meta
 	Alert *Alert `json:"alert"`
 }
 
-// AcknowledgeRequest says who sees to an alert.
+// AcknowledgeRequest acknowledges an alert, which stops its escalation.
 type AcknowledgeRequest struct {
 	By     string `json:"by,omitempty" doc:"the author of the request; an authenticated principal is recorded under its own name"`
 	Reason string `json:"reason,omitempty" doc:"a comment for the audit log"`
 }
 
-// ChecksBody is the checks that its reader may see.
+// ChecksBody lists the health checks that the caller may see.
 type ChecksBody struct {
 	Meta
 	Witnesses []string      `json:"witnesses" doc:"the witnesses whose results count; if a check has no result from one of them, that witness is unreachable or has not run the check yet"`
 	Checks    []CheckStatus `json:"checks"`
 }
 
-// BackupReportResponse is the answer to an agent's report, which is kept in memory only.
+// BackupReportResponse is the response to a [BackupReport]. The witness keeps the report only in
+// memory.
 type BackupReportResponse struct {
 	Meta
 }
 
-// ConditionsBody is all that is wrong now, as far as the reader may see it.
+// ConditionsBody lists the current problems that the caller may see.
 type ConditionsBody struct {
 	Meta
 	Conditions []Condition `json:"conditions" doc:"severe problems first, recommendations last"`
 }
 
-// ReceiverTestBody says what has become of the test messages to a receiver.
+// ReceiverTestBody contains the results of sending a test message from each witness to an alert
+// receiver.
 type ReceiverTestBody struct {
 	Meta
 	Receiver string               `json:"receiver"`
 	Messages []ReceiverTestResult `json:"messages" doc:"one result for each witness"`
 }
 
-// ReceiverTestResult is that of one witness.
+// ReceiverTestResult is the result of the test message that one witness sent.
 type ReceiverTestResult struct {
 	Witness  string `json:"witness"`
 	Accepted bool   `json:"accepted" doc:"the receiver accepted the message; this does not show that a person has received it"`
-	Error    string `json:"error,omitempty"`
+	// Error explains why the message was not delivered.
+	Error string `json:"error,omitempty"`
 }

@@ -2,8 +2,9 @@ package api
 
 // Cluster is the field "cluster" of the response to GET /v1/clusters/{name}.
 type Cluster struct {
-	Name    string          `json:"name"`
-	Epoch   uint64          `json:"epoch"`             // It increases with every promotion.
-	Primary string          `json:"primary,omitempty"` // The primary, if there is one.
-	Mode    ReplicationMode `json:"mode,omitempty"`    // Only lease clusters have this.
+	Name  string `json:"name"`
+	Epoch uint64 `json:"epoch"` // Epoch is a counter that increases with every promotion.
+	// Primary is the name of the primary member, or "" if there is none.
+	Primary string          `json:"primary,omitempty"`
+	Mode    ReplicationMode `json:"mode,omitempty"` // Mode is set only for lease clusters.
 }

@@ -2,10 +2,11 @@ package api
 
 import "time"
 
-// ConfigOutcomeTimeout is how long a witness tries to learn what became of an entry of a configuration.
+// ConfigOutcomeTimeout is how long a witness tries to learn whether a configuration change that it
+// proposed to the Raft log was committed.
 const ConfigOutcomeTimeout = 30 * time.Second
 
-// SecretsBody tells how the secrets of devices are kept.
+// SecretsBody reports how the stored secrets, such as fence device passwords, are encrypted.
 type SecretsBody struct {
 	Meta
 	Version             uint64   `json:"version" doc:"the version of the newest data key; 0 if there is none"`

@@ -2,25 +2,25 @@ package api
 
 import "time"
 
-// PoolBody is a pool of DNS targets as the witnesses see it.
+// PoolBody is the state of a DNS pool, which is a DNS name that returns its healthy targets.
 type PoolBody struct {
 	*Pool
 	Zone   string `json:"zone"`
 	Record string `json:"record" doc:"the name of the pool's record in the zone"`
-	// Served is Chosen, or what when_empty makes of none.
+	// Served equals Pool.Chosen. If no target is chosen, the pool's when_empty setting determines
+	// it.
 	Served []string `json:"answered" doc:"the targets in current DNS responses, including unhealthy ones that are returned because no target is healthy"`
 }
 
-// PoolsBody are all pools.
+// PoolsBody lists the DNS pools.
 type PoolsBody struct {
 	Meta
-	Now   time.Time  `json:"now" doc:"the current time, for comparison with since and expires; time without a Raft leader does not count"`
-	Pools []PoolBody `json:"pools"`
-	// UnreachableWitnesses witnesses have no say: what they saw last is old.
-	UnreachableWitnesses []string `json:"unreachable_witnesses,omitempty" doc:"the witnesses that are unreachable; their health check results are ignored"`
+	Now                  time.Time  `json:"now" doc:"the current time, for comparison with since and expires; time without a Raft leader does not count"`
+	Pools                []PoolBody `json:"pools"`
+	UnreachableWitnesses []string   `json:"unreachable_witnesses,omitempty" doc:"the witnesses that are unreachable; their health check results are ignored"`
 }
 
-// PoolOverrideRequest is what somebody says about a pool.
+// PoolOverrideRequest sets or clears an operator's override of the health checks of a DNS pool.
 type PoolOverrideRequest struct {
 	State    string `json:"state" enum:"up,down,primary,prepare,hold,release,clear" doc:"up and down override the health of a target, and primary selects it. prepare lowers the TTL before a change. hold freezes the DNS responses until release. clear removes an override"`
 	Target   string `json:"target,omitempty" maxLength:"63" doc:"a target of the pool; omit it for prepare, hold and release, and to clear all overrides"`
@@ -31,7 +31,7 @@ type PoolOverrideRequest struct {
 	DryRun   bool   `json:"dry_run,omitempty" doc:"show the resulting DNS response without changing anything"`
 }
 
-// OverrideResponse answers an order for a pool, or for the names of a cluster.
+// OverrideResponse is the response to a [PoolOverrideRequest] or a [DNSPrepareRequest].
 type OverrideResponse struct {
 	Meta
 	ID            uint64   `json:"id,omitempty" doc:"the Raft log index of the request"`
@@ -39,14 +39,16 @@ type OverrideResponse struct {
 	DryRunSummary string   `json:"dry_run_summary,omitempty" doc:"for a dry run: what DNS would return, and why"`
 }
 
-// DNSPreparation is the word of somebody that a cluster will change hands.
+// DNSPreparation records that an operator has lowered the TTL of a cluster's DNS names before a
+// planned change of the primary.
 type DNSPreparation struct {
 	SecondsLeft float64 `json:"seconds_left,omitempty" doc:"seconds until the TTL returns to normal; absent if it stays low until it is cleared"`
 	By          string  `json:"by"`
 	Reason      string  `json:"reason"`
 }
 
-// DNSPrepareRequest is what somebody says about a coming change of a cluster.
+// DNSPrepareRequest lowers or restores the TTL of a cluster's DNS names, so that clients follow a
+// planned change of the primary sooner.
 type DNSPrepareRequest struct {
 	State    string `json:"state" enum:"prepare,clear" doc:"prepare lowers the TTL of the cluster's DNS names before a change, and clear restores it"`
 	Duration string `json:"for,omitempty" doc:"how long the TTL stays low, such as 30m; by default, until it is cleared"`
@@ -54,11 +56,13 @@ type DNSPrepareRequest struct {
 	Reason   string `json:"reason" doc:"recorded in the audit log"`
 }
 
-// DNSTrace tells how this witness answers a DNS question, and why.
+// DNSTrace shows how this witness responds to a DNS query, and why.
 type DNSTrace struct {
 	Meta
-	Question      string         `json:"question"`
-	Rcode         string         `json:"rcode"`
+	Question string `json:"question"`
+	// Rcode is the DNS response code, such as NOERROR.
+	Rcode string `json:"rcode"`
+	// Answer and Authority have the records of those sections of the DNS response.
 	Answer        []string       `json:"answer"`
 	Authority     []string       `json:"authority"`
 	ExtendedError string         `json:"notice,omitempty" doc:"the extended DNS error in the response (RFC 8914)"`
@@ -66,7 +70,7 @@ type DNSTrace struct {
 	Steps         []DNSTraceStep `json:"steps" doc:"one step for each name that was looked up"`
 }
 
-// DNSTraceStep is one name on the way to an answer.
+// DNSTraceStep is the lookup of one name in a [DNSTrace].
 type DNSTraceStep struct {
 	Name   string `json:"name"`
 	Zone   string `json:"zone,omitempty"`
@@ -75,29 +79,31 @@ type DNSTraceStep struct {
 	Index  uint64 `json:"entry,omitempty" doc:"the Raft log index of that decision"`
 }
 
-// DNSPropagation is one change of a DNS answer and who has fetched the new one from this witness.
+// DNSPropagation describes one change of a DNS response, and lists the resolvers that have fetched
+// the new response from this witness.
 type DNSPropagation struct {
-	Name      string          `json:"name"`
-	Index     uint64          `json:"index" doc:"the Raft log index of the change"`
+	Name  string `json:"name"`
+	Index uint64 `json:"index" doc:"the Raft log index of the change"`
+	// Time is when the response changed.
 	Time      time.Time       `json:"time"`
 	TTL       uint32          `json:"ttl" doc:"seconds for which resolvers may cache the previous response"`
 	Resolvers []ResolverFetch `json:"resolvers"`
 	Omitted   int             `json:"more,omitempty" doc:"the number of further resolvers that are not listed"`
 }
 
-// ResolverFetch is the first question of a resolver after a change.
+// ResolverFetch records a resolver's first query after a change of a DNS response.
 type ResolverFetch struct {
 	Resolver string  `json:"resolver"`
 	After    float64 `json:"after" doc:"seconds after the change"`
 }
 
-// DNSPropagationsBody are the latest changes, newest first.
+// DNSPropagationsBody lists the latest changes of DNS responses, newest first.
 type DNSPropagationsBody struct {
 	Meta
 	Changes []DNSPropagation `json:"changes"`
 }
 
-// ZoneKey is a key of a DNS zone without its private half.
+// ZoneKey describes a DNSSEC key of a zone. It does not contain the private key.
 type ZoneKey struct {
 	Zone        string  `json:"zone"`
 	ID          string  `json:"id" doc:"the key tag"`
@@ -107,13 +113,14 @@ type ZoneKey struct {
 	SecondsLeft float64 `json:"seconds_left,omitempty" doc:"seconds until the key can move to the next stage"`
 }
 
-// ZoneKeysBody are the keys of all zones.
+// ZoneKeysBody lists the DNSSEC keys of all zones.
 type ZoneKeysBody struct {
 	Meta
 	Keys []ZoneKey `json:"keys"`
 }
 
-// ZoneKeyRequest makes a key, says that the parent zone names it, or lets the zone leave DNSSEC.
+// ZoneKeyRequest generates a DNSSEC key, confirms that the parent zone has published its DS record,
+// or disables DNSSEC for the zone.
 type ZoneKeyRequest struct {
 	ZSK         bool   `json:"zsk,omitempty" doc:"generate a zone signing key"`
 	DSPublished bool   `json:"ds_published,omitempty" doc:"confirms that the parent zone has the DS record of the newest key. Without ds_published or disable, a new key is generated"`

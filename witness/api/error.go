@@ -7,10 +7,10 @@ import (
 	"github.com/quorate/quorate/internal/escape"
 )
 
-// Code classifies an [Error].
+// Code classifies an [Error], so that a client can react without parsing the message.
 type Code string
 
-// The error codes.
+// These are the values of [Error.Code].
 const (
 	CodeInvalid            Code = "invalid"              // The request is invalid, and nothing has changed.
 	CodeNotFound           Code = "not-found"            // The request names something that does not exist.
@@ -19,7 +19,7 @@ const (
 	CodeForbidden          Code = "forbidden"            // The caller lacks a permission.
 	CodeUnauthenticated    Code = "unauthenticated"      // The caller has no valid credentials.
 	CodeLeaderKeyProtected Code = "leader-key-protected" // The leader key belongs to a primary that is not fenced yet.
-	CodeNoQuorum           Code = "no-quorum"            // This witness cannot reach a leader.
+	CodeNoQuorum           Code = "no-quorum"            // This witness cannot reach a Raft leader.
 	CodeUnconfirmed        Code = "unconfirmed"          // Fencing was not confirmed. Treat the host as running.
 	CodeInDoubt            Code = "in-doubt"             // A request without an idempotency key may have been accepted.
 	CodeKV                 Code = "kv"                   // The key-value store returned an etcd error.
@@ -31,17 +31,22 @@ const (
 type Error struct {
 	Meta
 	RequestOutcome
-	Code    Code         `json:"code"`
-	Rule    string       `json:"rule,omitempty"` // The ID of the rule that refused the request.
-	Message string       `json:"message"`
-	Explain string       `json:"explain,omitempty"` // A command that shows the full reason.
-	Request uint64       `json:"request,omitempty"` // The ID of the request that failed.
-	Errors  ConfigErrors `json:"errors,omitempty"`
-	Losses  []ConfigLoss `json:"losses,omitempty"`
-	Key     string       `json:"key,omitempty"` // The idempotency key of a request whose effect is unknown.
+	Code Code   `json:"code"`
+	Rule string `json:"rule,omitempty"` // Rule is the ID of the rule that refused the request.
+	// Message describes the error for operators.
+	Message string `json:"message"`
+	Explain string `json:"explain,omitempty"` // Explain is a command that shows the full reason.
+	Request uint64 `json:"request,omitempty"` // Request is the ID of the request that failed.
+	// Errors lists the validation errors of a rejected configuration.
+	Errors ConfigErrors `json:"errors,omitempty"`
+	// Losses lists the effects of a configuration that the operator must confirm.
+	Losses []ConfigLoss `json:"losses,omitempty"`
+	// Key is the idempotency key of a request whose effect is unknown.
+	Key string `json:"key,omitempty"`
 }
 
-// RuleConfigConfirm refuses a configuration that causes an unconfirmed [Loss].
+// RuleConfigConfirm is the ID of the rule that refuses a configuration with an unconfirmed
+// [ConfigLoss].
 const RuleConfigConfirm = "config.confirm"
 
 // Error returns the message, with control characters escaped.
@@ -52,13 +57,14 @@ func (e *Error) Error() string {
 	return escape.Line(e.Message)
 }
 
-// ConfigLoss is something that a new configuration would take from a running service.
+// ConfigLoss is a harmful effect of a new configuration on a running service: the service would
+// lose its quorum vote, its failover protection or its DNS names.
 type ConfigLoss struct {
-	Kind         string `json:"kind"`          // One of cluster, zone, pool and external_record.
-	Name         string `json:"name"`          // The operator confirms the loss with this name.
-	What         string `json:"what"`          // One of vote, protection and names.
-	CurrentState string `json:"current_state"` // What is running now.
-	Text         string `json:"text"`          // What would happen to it.
+	Kind         string `json:"kind"`          // Kind is cluster, zone, pool or external_record.
+	Name         string `json:"name"`          // Name is the name with which the operator confirms the loss.
+	What         string `json:"what"`          // What is the thing that is lost: vote, protection or names.
+	CurrentState string `json:"current_state"` // CurrentState describes the service that is running now.
+	Text         string `json:"text"`          // Text describes what would happen to the service.
 }
 
 // ConfigError is one validation error in a configuration.
@@ -71,7 +77,7 @@ type ConfigError struct {
 	Missing string `json:"missing,omitempty" doc:"an object that is referenced but not configured, such as: site north"`
 }
 
-// String returns "file:line: message".
+// String returns "file:line: message", or "file: message" if the error concerns the whole file.
 func (f ConfigError) String() string {
 	if f.Line == 0 {
 		return f.File + ": " + f.Message
@@ -91,5 +97,6 @@ func (f ConfigErrors) Error() string {
 	return strings.Join(lines, "\n")
 }
 
-// RuleRequestKeys refuses an order for whose key there is no room.
+// RuleRequestKeys is the ID of the rule that refuses a request because the quota for stored
+// idempotency keys is exhausted.
 const RuleRequestKeys = "request.keys"

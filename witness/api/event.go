@@ -1,33 +1,42 @@
 package api
 
 import (
-	"cmp"
 	"time"
 )
 
 // EventsBody is the response to GET /v1/events.
 type EventsBody struct {
 	Meta
-	LastSeq uint64  `json:"last"`   // The sequence number of the newest event.
-	Gap     bool    `json:"gap"`    // The events after the requested one are no longer kept, or it never existed.
-	Events  []Event `json:"events"` // The oldest comes first.
+	LastSeq uint64 `json:"last"` // LastSeq is the sequence number of the newest event.
+	// Gap is true if the events after the requested event are no longer stored, or if the requested
+	// event never existed.
+	Gap    bool    `json:"gap"`
+	Events []Event `json:"events"` // Events are ordered oldest first.
 }
 
-// Event is one record in the history of the witnesses.
+// Event is one record in the audit log of the witnesses. The fields Cluster to Action identify what
+// the event is about, and are zero if they do not apply.
 type Event struct {
-	Seq         uint64         `json:"seq" doc:"increases by one with each event, and is the same on every witness"`
-	Index       uint64         `json:"index" doc:"the Raft log entry that caused the event"`
-	Time        time.Time      `json:"time"`
-	Kind        string         `json:"kind"`
-	Severity    string         `json:"level"`
-	Cluster     string         `json:"cluster,omitempty"`
-	Host        string         `json:"host,omitempty"`
-	Epoch       uint64         `json:"epoch,omitempty"`
-	Rule        string         `json:"rule,omitempty"`
-	Request     uint64         `json:"request,omitempty"`
-	Execution   uint64         `json:"execution,omitempty"`
-	Action      string         `json:"action,omitempty"`
-	By          string         `json:"by,omitempty"`
+	Seq   uint64    `json:"seq" doc:"increases by one with each event, and is the same on every witness"`
+	Index uint64    `json:"index" doc:"the Raft log entry that caused the event"`
+	Time  time.Time `json:"time"`
+	// Kind is the category of the event.
+	Kind string `json:"kind"`
+	// Severity is info, warn or alert.
+	Severity string `json:"level"`
+	Cluster  string `json:"cluster,omitempty"`
+	Host     string `json:"host,omitempty"`
+	// Epoch is the cluster's promotion counter.
+	Epoch uint64 `json:"epoch,omitempty"`
+	// Rule, Request, Execution and Action are the IDs of the related rule, request, recovery plan
+	// execution and power action.
+	Rule      string `json:"rule,omitempty"`
+	Request   uint64 `json:"request,omitempty"`
+	Execution uint64 `json:"execution,omitempty"`
+	Action    string `json:"action,omitempty"`
+	// By is the user in whose name the change was made.
+	By string `json:"by,omitempty"`
+	// Attribution has details about the author of the request that caused the event.
 	Attribution *Attribution   `json:"who,omitempty"`
 	Code        string         `json:"code" doc:"identifies the message, whatever its wording"`
 	Fields      map[string]any `json:"fields,omitempty" doc:"the values in the message"`
@@ -49,16 +58,24 @@ type Attribution struct {
 // CollectorStatus is the progress of forwarding the audit log to one syslog collector.
 type CollectorStatus struct {
 	Collector string `json:"collector"`
-	Seq       uint64 `json:"seq"`
-	Stage     int    `json:"stage,omitempty"`
-	Text      string `json:"text,omitempty"`
+	// Seq is the sequence number of the newest event that the collector has accepted.
+	Seq uint64 `json:"seq"`
+	// Stage is 0 if forwarding works, 1 if it is stalled, 2 if undelivered events will soon be
+	// deleted from the archive, and 3 if that has happened.
+	Stage int `json:"stage,omitempty"`
+	// Text explains a Stage other than 0.
+	Text string `json:"text,omitempty"`
 }
 
-// String returns the principal, followed by the name that the client gave if that differs.
-// The state machine stores the result in events, so changing its form requires a feature level.
+// String returns the principal, followed by the name that the client gave if that differs. The
+// state machine stores the result in events, so changing its form requires a new feature level (a
+// version of the state machine that all witnesses support).
 func (a Attribution) String() string {
-	if a.By == "" || a.Principal == "" || a.By == a.Principal {
-		return cmp.Or(a.Principal, a.By)
+	if a.Principal == "" {
+		return a.By
+	}
+	if a.By == "" || a.By == a.Principal {
+		return a.Principal
 	}
 	return a.Principal + " (" + a.By + ")"
 }

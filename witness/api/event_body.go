@@ -2,7 +2,7 @@ package api
 
 import "time"
 
-// AuditBody tells how far the history is archived and signed.
+// AuditBody reports up to which event the audit log is archived, signed and forwarded.
 type AuditBody struct {
 	Meta
 	LastSeq     uint64            `json:"last" doc:"the sequence number of the newest event"`
@@ -15,26 +15,29 @@ type AuditBody struct {
 	Collectors []*CollectorStatus `json:"collectors" doc:"the newest event that each collector has accepted"`
 }
 
-// AuditCheckpoint is the newest signed checkpoint of a witness.
+// AuditCheckpoint describes a witness's newest signature over the audit log.
 type AuditCheckpoint struct {
-	Witness string    `json:"witness"`
-	Key     string    `json:"key,omitempty" doc:"the ID of the witness's current signing key"`
-	Seq     uint64    `json:"seq" doc:"the newest event that the witness has archived and signed"`
-	Time    time.Time `json:"time,omitzero"`
+	Witness string `json:"witness"`
+	Key     string `json:"key,omitempty" doc:"the ID of the witness's current signing key"`
+	Seq     uint64 `json:"seq" doc:"the newest event that the witness has archived and signed"`
+	// Time is when the witness signed the event.
+	Time time.Time `json:"time,omitzero"`
 }
 
-// AuditKeysBody has every public key with which a witness signs or has signed.
+// AuditKeysBody lists the current and retired public keys with which the witnesses sign the audit
+// log.
 type AuditKeysBody struct {
 	Meta
 	Cluster string     `json:"cluster" doc:"the ID of the witness cluster"`
 	Keys    []AuditKey `json:"keys"`
 }
 
-// AuditKey is one public key.
+// AuditKey is a public key that verifies a witness's signatures.
 type AuditKey struct {
 	Witness string `json:"witness"`
-	ID      string `json:"id"`
-	Public  string `json:"public" doc:"the Ed25519 public key, in base64"`
-	Since   uint64 `json:"since" doc:"the Raft log index at which the key came into use"`
-	Until   uint64 `json:"until,omitempty" doc:"the Raft log index at which the key was retired; absent while it is in use"`
+	// ID is the first 16 hexadecimal digits of the SHA-256 hash of the public key.
+	ID     string `json:"id"`
+	Public string `json:"public" doc:"the Ed25519 public key, in base64"`
+	Since  uint64 `json:"since" doc:"the Raft log index at which the key came into use"`
+	Until  uint64 `json:"until,omitempty" doc:"the Raft log index at which the key was retired; absent while it is in use"`
 }

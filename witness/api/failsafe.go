@@ -1,7 +1,8 @@
 package api
 
-// FailsafeReport is what a member reports about failsafe mode. It is empty for a client that does
-// not take part.
+// FailsafeReport is a member's report about failsafe mode. In this mode, a primary that cannot
+// reach the witnesses keeps running while every standby promises not to take over. The report is
+// empty for a client that does not take part.
 type FailsafeReport struct {
 	Port uint16 `json:"port,omitempty" doc:"the UDP port on which the member's agent accepts failsafe requests. Absent if the member does not use failsafe mode"`
 
@@ -14,19 +15,22 @@ type FailsafeReport struct {
 	Remaining Duration `json:"remaining,omitempty" minimum:"0" maximum:"86400" doc:"for a standby that has stopped promising: seconds until its last promise expires, including the primary's self-fencing time"`
 }
 
-// FailsafeResponse tells a member how to take part in failsafe mode. Each answer replaces the one before.
+// FailsafeResponse tells a member how to take part in failsafe mode. Each response replaces the
+// previous one.
 type FailsafeResponse struct {
 	Generation uint64         `json:"generation" doc:"changes with the epoch and with the members of the cluster"`
 	Peers      []FailsafePeer `json:"peers,omitempty" doc:"for the primary: it may keep running without the witnesses only while all of these standbys promise not to take over"`
 	Key        string         `json:"key,omitempty" doc:"for a standby: the secret that authenticates the primary's failsafe requests. If it is absent, do not promise anything"`
 	Stop       bool           `json:"stop,omitempty" doc:"for a standby: the primary's lease has expired. Stop promising not to take over, and report that in stopped"`
 
-	Standby string `json:"-"` // The member for which the witness derives Key. It is not sent.
+	Standby string `json:"-"` // Standby is the member for which the witness derives Key. It is not sent.
 }
 
-// FailsafePeer is a standby whose promise the primary needs.
+// FailsafePeer is a standby that must promise not to take over, so that the primary may keep
+// running without the witnesses.
 type FailsafePeer struct {
-	Member    string   `json:"member"`
+	Member string `json:"member"`
+	// Addresses lists the addresses of the standby's host.
 	Addresses []string `json:"addresses"`
 	Port      uint16   `json:"port" doc:"a UDP port"`
 	Key       string   `json:"key" doc:"the secret that the primary shares with this standby"`

@@ -2,9 +2,10 @@ package api
 
 import "time"
 
-// FenceRequest asks for a host to be powered off or on, or off and on.
+// FenceRequest asks the witnesses to power a host off, power it on, or reboot it.
 type FenceRequest struct {
-	Op             string   `json:"op" enum:"off,on,reboot"`
+	Op string `json:"op" enum:"off,on,reboot"`
+	// Host is the name of the host in the configuration.
 	Host           string   `json:"host" maxLength:"63"`
 	By             string   `json:"by,omitempty" doc:"the author of the request; an authenticated principal is recorded under its own name, and a service account can name the user for whom it acts"`
 	Reason         string   `json:"reason" doc:"recorded in the audit log"`
@@ -24,14 +25,14 @@ type FailoverTarget struct {
 	Epoch   uint64 `json:"epoch" doc:"the epoch of the cluster when the client decided on the failover"`
 }
 
-// The values of FenceRequest.Op.
+// These are the values of [FenceRequest.Op].
 const (
 	OpOff    = "off"
 	OpOn     = "on"
 	OpReboot = "reboot"
 )
 
-// The values of Request.Status.
+// These are the values of [Request.Status].
 const (
 	StatusPending          = "pending"
 	StatusAwaitingApproval = "approval" // A second user has to approve the request.
@@ -45,12 +46,16 @@ const (
 type RequestStatusBody struct {
 	Meta
 	RequestOutcome
-	Request       *Request `json:"request"`
-	Action        *Action  `json:"action,omitempty"`
-	PowerOff      *Action  `json:"off,omitempty"`             // The power-off of a reboot, once Action is its power-on.
-	Explain       string   `json:"explain,omitempty"`         // A command that shows why the request was refused or failed.
-	Preview       *Preview `json:"preview,omitempty"`         // The result of a dry run.
-	DryRunSummary string   `json:"dry_run_summary,omitempty"` // What a dry run would do, in one sentence.
+	Request *Request `json:"request"`
+	// Action is the power action that carries out the request, if there is one.
+	Action *Action `json:"action,omitempty"`
+	// PowerOff is the power-off of a reboot, once Action is its power-on.
+	PowerOff *Action `json:"off,omitempty"`
+	// Explain is a command that shows why the request was refused or failed.
+	Explain string   `json:"explain,omitempty"`
+	Preview *Preview `json:"preview,omitempty"` // Preview is the result of a dry run.
+	// DryRunSummary states in one sentence what the request would do without the dry run.
+	DryRunSummary string `json:"dry_run_summary,omitempty"`
 }
 
 // IsOpen reports whether the request is still in progress.
@@ -58,14 +63,16 @@ func (r *Request) IsOpen() bool {
 	return r.Status == StatusPending || r.Status == StatusAwaitingApproval || r.Status == StatusRunning
 }
 
-// Evidence is the kind of evidence that a host is fenced.
+// Evidence is the kind of evidence that a host is fenced, which means that it can no longer commit
+// writes.
 type Evidence string
 
-// The grades that a host can have.
+// These are the kinds of evidence that the API reports for a host.
 const (
-	EvidenceObservedOff     Evidence = "observed-off"          // A device reported the power state as off.
-	EvidenceFeedsOff        Evidence = "feeds-off"             // Every power outlet of the host was reported as off.
-	EvidenceSyncReplication Evidence = "sync-replication"      // The old primary cannot commit without its synchronous standby.
+	EvidenceObservedOff Evidence = "observed-off" // A device reported the power state as off.
+	EvidenceFeedsOff    Evidence = "feeds-off"    // Every power outlet of the host was reported as off.
+	// The old primary cannot commit without its synchronous standby.
+	EvidenceSyncReplication Evidence = "sync-replication"
 	EvidenceUnknown         Evidence = "unknown"               // There is no evidence.
 	EvidenceSelfFenced      Evidence = "self-fenced"           // An armed watchdog has had time to reset the host.
 	EvidenceOperator        Evidence = "confirmed-by-operator" // An operator confirmed that the host is off.
@@ -74,31 +81,37 @@ const (
 // IsPowerOff reports whether a fence device confirmed the power-off.
 func (g Evidence) IsPowerOff() bool { return g == EvidenceObservedOff || g == EvidenceFeedsOff }
 
-// Host is one element of the response to GET /v1/fences.
+// Host is the fencing status of one host. It is an element of the response to GET /v1/fences.
 type Host struct {
-	Name        string       `json:"name"`
-	Cluster     string       `json:"cluster,omitempty"`
-	Member      string       `json:"member,omitempty"`
-	Fenced      bool         `json:"fenced"` // The host is confirmed off, and has not been seen running since.
-	Devices     []DeviceView `json:"devices"`
-	Signals     []Signal     `json:"signals"`
-	Evidence    Evidence     `json:"evidence,omitempty"`     // Why Pacemaker may treat the host as fenced now.
-	SelfFencing *SelfFencing `json:"self_fencing,omitempty"` // Only corosync nodes have this.
+	Name string `json:"name"`
+	// Cluster and Member identify the database node that runs on the host, if any.
+	Cluster string `json:"cluster,omitempty"`
+	Member  string `json:"member,omitempty"`
+	// Fenced is true if the host is confirmed off, and has not been seen running since.
+	Fenced  bool         `json:"fenced"`
+	Devices []DeviceView `json:"devices"`
+	// Signals has the witnesses' latest observations of the host.
+	Signals []Signal `json:"signals"`
+	// Evidence is the reason why Pacemaker may treat the host as fenced now.
+	Evidence    Evidence     `json:"evidence,omitempty"`
+	SelfFencing *SelfFencing `json:"self_fencing,omitempty"` // SelfFencing is set only for corosync nodes.
 }
 
-// Effect is what an order has done to the world, and what it may still do.
+// Effect reports what a request has changed so far, and whether it may still change anything.
 type Effect string
 
-// The effects.
+// These are the values of [RequestOutcome.Effect].
 const (
-	EffectNone    Effect = "none"    // nothing was done, and nothing will be
-	EffectPending Effect = "pending" // nothing was done yet; it may be begun until its deadline, and can be taken back
-	EffectStarted Effect = "started" // a device was told; the outcome follows
+	EffectNone Effect = "none" // Nothing was changed, and nothing will be.
+	// Nothing was changed yet. The request may start until its deadline, and can be canceled.
+	EffectPending Effect = "pending"
+	EffectStarted Effect = "started" // A command was sent to a device, and the result is not known yet.
+	// The request succeeded.
 	EffectDone    Effect = "done"
-	EffectUnknown Effect = "unknown" // something may have been done, and there is no proof of all of it
+	EffectUnknown Effect = "unknown" // Something may have changed, but success is not confirmed.
 )
 
-// RequestOutcome is what an order has done, and may still do.
+// RequestOutcome reports what a request has changed so far, and until when it may still start.
 type RequestOutcome struct {
 	Effect   Effect    `json:"effect,omitempty" enum:"none,pending,started,done,unknown" doc:"none: nothing was changed, and nothing will be. pending: no command was sent to a device yet, and the request can be canceled. started: the result is not known yet. done: the request succeeded. unknown: something may have changed, or may still change until the deadline. Absent if the request was not evaluated"`
 	Deadline time.Time `json:"deadline,omitzero" doc:"the request will not start after this time; absent if it can no longer start"`
@@ -106,7 +119,10 @@ type RequestOutcome struct {
 
 // DeviceView is a fence device of a host, without its settings.
 type DeviceView struct {
+	// Level is the fencing level. Levels are tried in ascending order, and a level succeeds only if
+	// all of its devices succeed.
 	Level  int    `json:"level"`
 	Device string `json:"device"`
+	// Driver is the type of the fence device.
 	Driver string `json:"driver"`
 }

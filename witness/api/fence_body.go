@@ -1,30 +1,33 @@
 package api
 
-// FenceRecord is one power action with the request that led to it, if any did.
+// FenceRecord is one power action, with the request that caused it. Request is nil if there was no
+// request.
 type FenceRecord struct {
 	Action  *Action  `json:"action"`
 	Request *Request `json:"request,omitempty"`
 }
 
-// FenceHistoryBody has the power actions that are kept.
+// FenceHistoryBody lists the power actions that are still stored.
 type FenceHistoryBody struct {
 	Meta
 	Pagination
 	Records []FenceRecord `json:"records" doc:"newest first; the default limit is 100"`
 }
 
-// FenceTest is what one witness found out about the fence devices of a host.
+// FenceTest is the result of one witness's check of the fence devices of a host.
 type FenceTest struct {
 	Host    string       `json:"host"`
 	State   string       `json:"state" doc:"the power state of the host, if its fence devices agree"`
 	Devices []DeviceTest `json:"devices"`
 }
 
-// DeviceTest is one device's part of it.
+// DeviceTest is the result for one fence device in a [FenceTest].
 type DeviceTest struct {
-	Device      string   `json:"device"`
-	Level       int      `json:"level"`
-	Ready       bool     `json:"ready" doc:"whether a power-off through this device is expected to work"`
+	Device string `json:"device"`
+	// Level is the fencing level of the device. Levels are tried in ascending order.
+	Level int  `json:"level"`
+	Ready bool `json:"ready" doc:"whether a power-off through this device is expected to work"`
+	// State is the power state that the device reported.
 	State       string   `json:"state"`
 	Identity    string   `json:"found,omitempty" doc:"the identity that the device reported, such as its model and serial number"`
 	Definitive  bool     `json:"permanent,omitempty" doc:"the device itself reported the error, so a retry would not help"`

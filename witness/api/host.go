@@ -2,29 +2,39 @@ package api
 
 // Signal is one witness's latest observation of a host.
 type Signal struct {
+	// Kind is the type of observation, such as reach (the witness can connect to the host) or
+	// session (the host is connected to the witness).
 	Kind    string `json:"kind"`
 	Witness string `json:"witness"`
-	Down    bool   `json:"down"`
-	Index   uint64 `json:"index"`
-	Detail  string `json:"detail,omitempty"`
+	// Down is true if the observation indicates a failure.
+	Down bool `json:"down"`
+	// Index is the Raft log index at which Down last changed.
+	Index uint64 `json:"index"`
+	// Detail describes the observation for operators.
+	Detail string `json:"detail,omitempty"`
 }
 
-// FencePath reports whether one witness can use one fence device.
+// FencePath reports whether one witness can power a host off with one fence device.
 type FencePath struct {
-	Device      string `json:"device"`
-	Witness     string `json:"witness"`
-	Ready       bool   `json:"ready"`
-	Index       uint64 `json:"index"`
+	Device  string `json:"device"`
+	Witness string `json:"witness"`
+	Ready   bool   `json:"ready"`
+	// Index is the Raft log index of the last change.
+	Index uint64 `json:"index"`
+	// Detail describes the result of the witness's check for operators.
 	Detail      string `json:"detail,omitempty"`
 	FromAttempt bool   `json:"power_off_failed,omitempty" doc:"a power-off failed although the periodic check passes"`
 }
 
-// DeviceTrust is the evidence that a fence device controls the configured host.
+// DeviceTrust is the evidence that a fence device controls the configured host. A miswired device
+// would confirm a power-off while the host keeps running.
 type DeviceTrust struct {
 	Device      string `json:"device"`
 	ReportedOn  bool   `json:"reported_on,omitempty" doc:"the device reported power on while the host was running"`
 	FollowsHost bool   `json:"tested,omitempty" doc:"the device reported power off when the host stopped"`
 	WrongReason string `json:"distrust_reason,omitempty" doc:"why the device is not trusted"`
-	Witness     string `json:"witness,omitempty"`
-	Index       uint64 `json:"index"`
+	// Witness is the witness that reported the last change.
+	Witness string `json:"witness,omitempty"`
+	// Index is the Raft log index of the last change.
+	Index uint64 `json:"index"`
 }

@@ -1,12 +1,14 @@
 package api
 
-// LeaseRequest is the body of acquire, renew and release.
+// LeaseRequest is the body of the calls that acquire, renew and release a lease. Only the member
+// that holds the lease of a cluster may run as its primary.
 type LeaseRequest struct {
 	Member  string       `json:"member" minLength:"1" maxLength:"63" doc:"the name of the member in the configuration"`
 	Session string       `json:"session" minLength:"8" maxLength:"128" doc:"a random string that identifies one run of the client. Keep it secret and store it on disk, because it is required to release the lease"`
 	Report  MemberReport `json:"report"`
 
-	// These fields are optional. They let the witnesses tell a copy of a machine from the original.
+	// The remaining fields are optional. They let the witnesses distinguish a clone of a machine
+	// from the original.
 	MachineID string   `json:"machine,omitempty" maxLength:"64" doc:"identifies the caller's machine across reboots. A session accepts calls only from the machine that started it"`
 	BootID    string   `json:"boot,omitempty" maxLength:"64" doc:"identifies the current boot of that machine. After a reboot, the client can only release the session, and only after it has expired"`
 	Uptime    Duration `json:"uptime,omitempty" minimum:"0" doc:"seconds since that boot when the call is sent. A call that was sent before the latest call of its session is refused"`
@@ -16,8 +18,11 @@ type LeaseRequest struct {
 // MemberName returns the member in whose name the call is made.
 func (c LeaseRequest) MemberName() string { return c.Member }
 
-// ReleaseRequest says that the service has stopped taking writes, and will never again in this epoch. It is taken after the end of
-// the session, too, which spares the host its power-off; and it may be repeated.
+// ReleaseRequest gives up the lease. It promises that the service has stopped accepting writes, and
+// will accept no more in this epoch (the period from one promotion to the next).
+//
+// The witnesses accept a release even after the session has ended, which avoids a power-off of the
+// host. The call may be repeated.
 type ReleaseRequest struct {
 	LeaseRequest
 	Epoch      uint64 `json:"epoch,omitempty" doc:"the epoch to release. If it is omitted, leave must be true, and the session releases any epoch that it holds"`
@@ -25,7 +30,8 @@ type ReleaseRequest struct {
 	EndSession bool   `json:"leave,omitempty" doc:"also end the session"`
 }
 
-// MemberReport is what a member says of itself.
+// MemberReport is the status that a member sends with each lease call. The witnesses use it to
+// decide which member may become the primary.
 type MemberReport struct {
 	Ready   bool   `json:"ready,omitempty" doc:"the member is a healthy primary, or a replica that can be promoted"`
 	Primary bool   `json:"primary,omitempty" doc:"the service accepts writes. DNS returns the lease holder only after it has reported this"`
@@ -66,47 +72,58 @@ type MemberReport struct {
 	StartsReadOnly bool `json:"starts_read_only,omitempty" doc:"after a boot the service accepts no writes until it acquires the lease. Required for automatic power-on"`
 }
 
-// MaxAddresses is the limit of [Call.Addresses].
+// MaxAddresses is the maximum number of entries in [LeaseRequest.Addresses].
 const MaxAddresses = 32
 
-// Limits of a [MemberReport].
+// These are the limits of a [MemberReport].
 const (
-	MaxWarnings    = 8
+	// MaxWarnings is the maximum number of entries in Warnings.
+	MaxWarnings = 8
+	// MaxUnreachable is the maximum number of entries in Unreachable.
 	MaxUnreachable = 8
-	MaxReportText  = 500      // The length of each text, in bytes.
-	MaxApplyLag    = 31536000 // One year, in seconds.
+	MaxReportText  = 500      // MaxReportText is the maximum length of each text, in bytes.
+	MaxApplyLag    = 31536000 // MaxApplyLag is the maximum ApplyLag in seconds, which is one year.
 )
 
-// ReplicationMode is what a holder promises of the writes that it acknowledges.
+// ReplicationMode is the guarantee that a primary gives for the writes that it acknowledges.
 type ReplicationMode string
 
-// The modes; "" is asynchronous.
+// These are the replication modes. The empty mode means asynchronous replication.
 const (
-	ModeSync  ReplicationMode = "sync"
+	// ModeSync means that every acknowledged write is also on another member.
+	ModeSync ReplicationMode = "sync"
+	// ModeAlone means that the primary no longer waits for replicas, so no other member may be
+	// promoted.
 	ModeAlone ReplicationMode = "alone"
 )
 
-// SelfFencingMethod is what ends a service whose agent cannot.
+// SelfFencingMethod is the mechanism that stops a service if its agent hangs and cannot stop it.
 type SelfFencingMethod string
 
-// The guards; "" is none.
+// These are the self-fencing methods. The empty method means that the member has none.
 const (
+	// SelfFencingWatchdog is a hardware watchdog.
 	SelfFencingWatchdog SelfFencingMethod = "watchdog"
+	// SelfFencingSoftware is a process, a kernel timer or softdog.
 	SelfFencingSoftware SelfFencingMethod = "software"
 )
 
-// LeaseResponse is what a member is told.
+// LeaseResponse is the response to a [LeaseRequest]. It tells the member whether it holds the
+// lease, and what it must do next.
 type LeaseResponse struct {
+	// Lease is the name of the lease cluster.
 	Lease      string      `json:"lease"`
 	Epoch      uint64      `json:"epoch" doc:"the epoch of the current lease holder, or the last epoch if there is none"`
 	HoldsLease bool        `json:"holds" doc:"this session holds the lease. The lease lasts for ttl, counted from just before the call was sent"`
 	TTL        int64       `json:"ttl" doc:"seconds for which the session is valid; 0 if it has ended"`
 	Action     LeaseAction `json:"action" enum:"serve,release,follow,acquire,wait" doc:"what the client must do. serve: run as the primary. release: stop accepting writes, then release the lease. follow: replicate from the lease holder. acquire: the lease is free, so try to acquire it. wait: change nothing"`
-	Reason     string      `json:"reason"`
-	NextCallIn float64     `json:"next_call_in" doc:"seconds between sending this call and sending the next. It is at most a third of ttl, and shorter for a standby and while the lease holder may change"`
+	// Reason explains Action for operators.
+	Reason     string  `json:"reason"`
+	NextCallIn float64 `json:"next_call_in" doc:"seconds between sending this call and sending the next. It is at most a third of ttl, and shorter for a standby and while the lease holder may change"`
 
 	Failsafe *FailsafeResponse `json:"failsafe,omitempty" doc:"only for members that take part in failsafe mode"`
 
+	// Holder is the member that holds the lease, or "" if there is none.
 	Holder    string          `json:"holder,omitempty"`
 	Addresses []string        `json:"addresses,omitempty" doc:"the addresses of the lease holder's host"`
 	Port      uint16          `json:"port,omitempty" doc:"the port of the lease holder's service, if one is configured"`
@@ -122,22 +139,30 @@ type LeaseResponse struct {
 // LeaseAction is what a member has to do next.
 type LeaseAction string
 
-// All advice.
+// These are the values of [LeaseResponse.Action].
 const (
-	LeaseActionServe   LeaseAction = "serve"
+	// LeaseActionServe tells the member to run as the primary.
+	LeaseActionServe LeaseAction = "serve"
+	// LeaseActionRelease tells the member to stop accepting writes, and then to release the lease.
 	LeaseActionRelease LeaseAction = "release"
-	LeaseActionFollow  LeaseAction = "follow"
+	// LeaseActionFollow tells the member to replicate from the lease holder.
+	LeaseActionFollow LeaseAction = "follow"
+	// LeaseActionAcquire tells the member to try to acquire the lease, which is free.
 	LeaseActionAcquire LeaseAction = "acquire"
-	LeaseActionWait    LeaseAction = "wait"
+	// LeaseActionWait tells the member to change nothing.
+	LeaseActionWait LeaseAction = "wait"
 )
 
-// The rules of refusals that a caller has to tell apart.
+// These values of [Error.Rule] identify refusals that a lease client must handle differently.
 const (
-	// RuleLeaseEnded: the session is over. Stop the service, release with this session, and acquire with a new one.
+	// RuleLeaseEnded means that the session has ended. Stop the service, release the lease with
+	// this session, and acquire it with a new session.
 	RuleLeaseEnded = "lease.ended"
-	// RuleLeaseTaken: the member has another session, which lives or still holds the lease. Ask again later.
+	// RuleLeaseTaken means that the member has another session, which is still valid or still holds
+	// the lease. Retry later.
 	RuleLeaseTaken = "lease.taken"
-	// RuleLeaseDeferred: the session began in another boot and has not expired yet. Repeat the release.
+	// RuleLeaseDeferred means that the session started during another boot of the machine and has
+	// not expired yet. Repeat the release.
 	RuleLeaseDeferred = "lease.deferred"
 )
 
@@ -148,13 +173,16 @@ type Endpoint struct {
 	Port      uint16   `json:"port,omitempty" doc:"the port of the member's service, if one is configured"`
 }
 
-// RuleMemberAddress is the rule that refuses a call from an address that is not the member's.
+// RuleMemberAddress is the ID of the rule that refuses a call from an address that is not the
+// member's.
 const RuleMemberAddress = "member.address"
 
-// EpochTokenBody is an epoch token with what it says.
+// EpochTokenBody contains an epoch token, which is a signed statement that names the primary and
+// its epoch.
 type EpochTokenBody struct {
 	Meta
-	Token    string   `json:"token" doc:"the signed epoch token; see docs/concepts/leases.md"`
+	Token string `json:"token" doc:"the signed epoch token; see docs/concepts/leases.md"`
+	// Epoch is the cluster's promotion counter, as the token states it.
 	Epoch    uint64   `json:"epoch"`
 	ValidFor Duration `json:"valid" doc:"seconds for which the token is valid, counted from just before it was requested"`
 }

@@ -1,28 +1,30 @@
 package api
 
-// MaxBatch is how many calls one request may have.
+// MaxBatch is the maximum number of calls in a [BatchRequest].
 const MaxBatch = 200
 
-// BatchCall is a renewal among others.
+// BatchCall renews a session or acquires a lease as part of a [BatchRequest].
 type BatchCall struct {
+	// Lease is the name of the lease cluster.
 	Lease   string `json:"lease" maxLength:"63"`
 	Acquire bool   `json:"acquire,omitempty" doc:"acquire the lease instead of only renewing the session"`
 	LeaseRequest
 }
 
-// BatchResponse has one for each call, in their order.
+// BatchResponse has one result for each call of a [BatchRequest], in the same order.
 type BatchResponse struct {
 	Meta
 	Results []BatchResult `json:"answers"`
 }
 
-// BatchResult has one of the two.
+// BatchResult is the result of one [BatchCall]. Exactly one of its fields is set.
 type BatchResult struct {
 	Response *LeaseResponse `json:"answer,omitempty"`
 	Error    *BatchError    `json:"error,omitempty"`
 }
 
-// BatchError is what the call by itself would have been refused with.
+// BatchError is the error that a [BatchCall] would have returned as a separate request. Its fields
+// have the same meaning as in [Error].
 type BatchError struct {
 	Code    Code   `json:"code"`
 	Rule    string `json:"rule,omitempty"`

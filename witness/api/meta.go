@@ -14,8 +14,8 @@ func (m *Meta) Metadata() *Meta { return m }
 // HeaderIdempotencyKey carries the idempotency key, which makes it safe to repeat a request.
 const HeaderIdempotencyKey = "Idempotency-Key"
 
-// These headers name the author of a change and give the reason. They take precedence over the fields
-// and query parameters of the same meaning.
+// These headers give the author of a change, the reason, and the related ticket. They take
+// precedence over the fields and query parameters of the same meaning.
 const (
 	HeaderBy     = "Quorate-By"
 	HeaderReason = "Quorate-Reason"

@@ -7,11 +7,16 @@ import (
 	"github.com/quorate/quorate/internal/textutil"
 )
 
-// Position is how far a copy of the data is: a number for each history, such as a GTID domain or a replication ID. Numbers of
-// different histories never compare. A service without data has none; an empty copy has a history at 0.
+// Position describes how much data a member has. It maps each replication history, such as a GTID
+// domain or a replication ID, to the member's offset in that history. Offsets of different
+// histories are not comparable.
+//
+// A service without data has an empty Position. A member whose database is empty has a history with
+// the offset 0.
 type Position map[string]uint64
 
-// Covers says whether p has all that q has.
+// Covers reports whether p has all the data that q has, which means that p is not behind q in any
+// history.
 func (p Position) Covers(q Position) bool {
 	for history, n := range q {
 		if p[history] < n {
@@ -21,18 +26,20 @@ func (p Position) Covers(q Position) bool {
 	return true
 }
 
-// Lag returns how much of q is missing in p, summed over all histories.
+// Lag returns how far p is behind q, summed over all histories, in the unit of the offsets. A
+// history in which p is ahead counts as 0.
 func (p Position) Lag(q Position) (sum uint64) {
 	for history, n := range q {
-		sum += min(n-min(n, p[history]), 1<<56) // so that the sum of all histories fits
+		missing := n - min(n, p[history])
+		sum += min(missing, 1<<56) // The cap keeps the sum of all histories from overflowing.
 	}
 	return sum
 }
 
-// Sum adds the numbers of all histories. It is 0 for an empty replica.
+// Sum adds the offsets of all histories. It is 0 for an empty replica.
 func (p Position) Sum() uint64 { return Position{}.Lag(p) }
 
-// String writes history:number, with commas between.
+// String returns sorted, comma-separated history:offset pairs, or "nothing" if p has no history.
 func (p Position) String() string {
 	var parts []string
 	for _, history := range textutil.SortedKeys(p) {

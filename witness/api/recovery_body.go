@@ -2,22 +2,23 @@ package api
 
 import "time"
 
-// PlanView is a plan in a list.
+// PlanView is the summary of a recovery plan in a list.
 type PlanView struct {
-	Name          string   `json:"name"`
+	Name string `json:"name"`
+	// Clusters lists the clusters that the plan moves.
 	Clusters      []string `json:"clusters"`
 	Generated     bool     `json:"generated" doc:"the steps were generated, because none are configured"`
 	LastExecution uint64   `json:"last,omitempty" doc:"the ID of the plan's latest execution"`
 }
 
-// PlansBody has the declared plans, and that of each cluster.
+// PlansBody lists the configured recovery plans, and the generated plan of each cluster.
 type PlansBody struct {
 	Meta
 	Pagination
 	Plans []PlanView `json:"plans"`
 }
 
-// StartExecutionRequest asks for an execution.
+// StartExecutionRequest starts an execution of a recovery plan, or a dry run of it.
 type StartExecutionRequest struct {
 	To       string   `json:"to,omitempty" maxLength:"63" doc:"the site or member to move the clusters to; by default, the best replica of each cluster"`
 	Mode     string   `json:"mode,omitempty" enum:"planned,failover" doc:"failover powers off the primaries that are not at the target, and loses any writes that have not reached a replica"`
@@ -28,53 +29,57 @@ type StartExecutionRequest struct {
 	Hash     string   `json:"hash,omitempty" maxLength:"64" doc:"the hash from a dry run; the execution is refused if the plan, the primaries or the targets have changed since"`
 }
 
-// DrillView is one declared drill.
+// DrillView is the status of a configured drill, which is a scheduled or manual test of recovery.
 type DrillView struct {
-	Name          string       `json:"name"`
-	Kind          string       `json:"kind"`
-	Clusters      []string     `json:"clusters"`
-	Interval      string       `json:"interval,omitempty" doc:"how often the drill runs; absent if it only runs manually"`
-	From          time.Time    `json:"from,omitzero" doc:"the earliest start of the next scheduled run; absent if none is scheduled"`
-	Until         time.Time    `json:"until,omitzero" doc:"the latest start of the next scheduled run, after which it counts as missed"`
-	BlockedReason string       `json:"blocked_by,omitempty" doc:"why the drill could not start at its scheduled time"`
-	Running       uint64       `json:"running,omitempty" doc:"the ID of the drill's execution while it runs"`
-	LastResult    *DrillResult `json:"last,omitempty"`
+	Name string `json:"name"`
+	// Kind is the type of the drill, such as dry-run, switchover or fence-test.
+	Kind          string    `json:"kind"`
+	Clusters      []string  `json:"clusters"`
+	Interval      string    `json:"interval,omitempty" doc:"how often the drill runs; absent if it only runs manually"`
+	From          time.Time `json:"from,omitzero" doc:"the earliest start of the next scheduled run; absent if none is scheduled"`
+	Until         time.Time `json:"until,omitzero" doc:"the latest start of the next scheduled run, after which it counts as missed"`
+	BlockedReason string    `json:"blocked_by,omitempty" doc:"why the drill could not start at its scheduled time"`
+	Running       uint64    `json:"running,omitempty" doc:"the ID of the drill's execution while it runs"`
+	// LastResult is nil if the drill has no result yet.
+	LastResult *DrillResult `json:"last,omitempty"`
 }
 
-// DrillsBody are all drills that the reader may see.
+// DrillsBody lists the drills that the caller may see.
 type DrillsBody struct {
 	Meta
 	Drills []DrillView `json:"drills"`
 }
 
-// DrillHistoryBody is what came of drills.
+// DrillHistoryBody contains the results and trends of past drills.
 type DrillHistoryBody struct {
 	Meta
-	Results   []*DrillResult `json:"results" doc:"oldest first"`
-	Drills    []DrillSummary `json:"drills"`
-	Year      int            `json:"year" doc:"the year that not_tested refers to"`
-	NotTested []string       `json:"not_tested"`
+	Results []*DrillResult `json:"results" doc:"oldest first"`
+	Drills  []DrillSummary `json:"drills"`
+	Year    int            `json:"year" doc:"the year that not_tested refers to"`
+	// NotTested describes the tests that were not run in Year, or that never passed. Dry runs do
+	// not count as tests.
+	NotTested []string `json:"not_tested"`
 }
 
-// DrillRequest says who wants something of a drill.
+// DrillRequest gives the author and the reason of an operation on a drill, such as starting it.
 type DrillRequest struct {
 	By     string `json:"by,omitempty" doc:"the author of the request; an authenticated principal is recorded under its own name"`
 	Reason string `json:"reason" doc:"recorded in the audit log"`
 }
 
-// DrillSkipRequest says who leaves which date out.
+// DrillSkipRequest skips one scheduled run of a drill.
 type DrillSkipRequest struct {
 	DrillRequest
 	ScheduledAt time.Time `json:"from,omitzero" doc:"the start time of the scheduled run to skip; by default, the next run"`
 }
 
-// CommitResponse answers what has made an entry.
+// CommitResponse is the response to a change that was committed to the Raft log.
 type CommitResponse struct {
 	Meta
 	ID uint64 `json:"id" doc:"the Raft log index of the change; for a drill that was started, this is the ID of its execution"`
 }
 
-// ExecutionBody is one execution, and how far it is.
+// ExecutionBody contains one execution of a recovery plan and its progress.
 type ExecutionBody struct {
 	Meta
 	Execution         *Execution        `json:"execution" doc:"for a dry run, the execution has no ID, is pending, and contains the results of its initial checks"`
@@ -85,14 +90,14 @@ type ExecutionBody struct {
 	PreviousDurations []Duration        `json:"previous_durations,omitempty" doc:"for a dry run: the durations of the plan's last three executions in seconds, newest first, without the time spent waiting for operators"`
 }
 
-// ExecutionsBody has the executions that are kept.
+// ExecutionsBody lists the executions that are still stored.
 type ExecutionsBody struct {
 	Meta
 	Pagination
 	Executions []*Execution `json:"executions" doc:"newest first; the default limit is 20"`
 }
 
-// StepApprovalRequest is the word of a person at a gate.
+// StepApprovalRequest approves or denies an approval step of an execution.
 type StepApprovalRequest struct {
 	Step   string `json:"step,omitempty" maxLength:"200" doc:"the ID of the approval step; required only if several are waiting"`
 	By     string `json:"by,omitempty" doc:"the user who approves or denies, who must not be the user who started the execution; an authenticated principal is recorded under its own name"`
@@ -106,13 +111,13 @@ type AbortRequest struct {
 	Reason   string `json:"reason" minLength:"1" doc:"recorded in the audit log"`
 }
 
-// PauseRequest pauses an execution, or lets it go on.
+// PauseRequest pauses or resumes an execution.
 type PauseRequest struct {
 	By     string `json:"by,omitempty" doc:"the author of the request; an authenticated principal is recorded under its own name"`
 	Reason string `json:"reason" minLength:"1" doc:"recorded in the audit log"`
 }
 
-// ReportNoteRequest is something for a report that only people know.
+// ReportNoteRequest adds a note to a report, for information that only an operator can supply.
 type ReportNoteRequest struct {
 	Kind   string `json:"kind" enum:"scenario,assumption,third-party,observation,action,done,accepted" doc:"done records the result of an action item. accepted records that the author accepts the result of the report"`
 	Text   string `json:"text" maxLength:"500"`
@@ -122,13 +127,14 @@ type ReportNoteRequest struct {
 	Reason string `json:"reason,omitempty" doc:"recorded in the audit log"`
 }
 
-// TasksBody is the running steps that are for one agent.
+// TasksBody lists the running steps that one agent has to perform.
 type TasksBody struct {
 	Meta
 	Tasks []Task `json:"tasks" doc:"start or stop a task only after a read with consistent=true, and run each key at most once"`
 }
 
-// TaskOutcomeResponse says how the step stands in the log, where only the first outcome counts.
+// TaskOutcomeResponse is the response to a [TaskOutcome]. Only the first outcome of a step is
+// recorded.
 type TaskOutcomeResponse struct {
 	Meta
 	Accepted bool `json:"accepted" doc:"false if the step had already ended"`

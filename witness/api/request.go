@@ -8,107 +8,156 @@ import (
 // Request is a request to fence, power on or reboot a host, to confirm that it is off, or to switch
 // over.
 type Request struct {
-	ID                uint64     `json:"id,omitempty" doc:"the index of its entry in the Raft log"`
-	Kind              string     `json:"kind"`
-	Host              string     `json:"host,omitempty"`
-	Cluster           string     `json:"cluster,omitempty"`
-	To                string     `json:"to,omitempty"`
-	By                string     `json:"by"`
-	Principal         string     `json:"principal,omitempty"`
-	OnBehalfOf        string     `json:"on_behalf_of,omitempty"`
-	Requester         string     `json:"requester,omitempty"`
-	Reason            string     `json:"reason"`
-	Ticket            string     `json:"ticket,omitempty"`
-	IdempotencyKey    string     `json:"key,omitempty"`
-	Override          []string   `json:"override,omitempty"`
-	Status            string     `json:"status,omitempty"`
-	Rule              string     `json:"rule,omitempty" doc:"the rule that refused the request"`
-	Message           string     `json:"message,omitempty"`
-	Action            string     `json:"action,omitempty" doc:"the power action that the request waits for"`
-	PowerOffAction    string     `json:"off,omitempty" doc:"the action that powered the host off during a reboot"`
-	Approvals         []Approval `json:"approvals,omitempty"`
-	Execution         uint64     `json:"execution,omitempty"`
-	Started           bool       `json:"dispatched,omitempty"`
-	Timeout           Duration   `json:"timeout,omitempty"`
-	Time              time.Time  `json:"time,omitzero" doc:"when the request was recorded"`
-	EndedAt           time.Time  `json:"ended,omitzero"`
-	ApprovalExpiresAt time.Time  `json:"expires,omitzero" doc:"the deadline for an approval; any time without a Raft leader is added to it"`
+	ID uint64 `json:"id,omitempty" doc:"the index of its entry in the Raft log"`
+	// Kind is fence-off, fence-on, reboot, confirm-off or switchover.
+	Kind string `json:"kind"`
+	// Host is the target of every kind except a switchover, which names a Cluster.
+	Host    string `json:"host,omitempty"`
+	Cluster string `json:"cluster,omitempty"`
+	// To is the member that a switchover promotes, or "" for the best replica.
+	To string `json:"to,omitempty"`
+	// By names the author for display.
+	By string `json:"by"`
+	// Principal is the authenticated identity of the author.
+	Principal string `json:"principal,omitempty"`
+	// OnBehalfOf is the user for whom a service account claims to act.
+	OnBehalfOf string `json:"on_behalf_of,omitempty"`
+	// Requester is the host or member on whose behalf a client sent the request.
+	Requester string `json:"requester,omitempty"`
+	Reason    string `json:"reason"`
+	// Ticket refers to a change or an incident in another system.
+	Ticket string `json:"ticket,omitempty"`
+	// IdempotencyKey lets a client repeat the request without executing it twice.
+	IdempotencyKey string `json:"key,omitempty"`
+	// Override lists the IDs of the rules that may fail without refusing the request.
+	Override []string `json:"override,omitempty"`
+	// Status is one of the Status constants, such as [StatusPending].
+	Status string `json:"status,omitempty"`
+	Rule   string `json:"rule,omitempty" doc:"the rule that refused the request"`
+	// Message explains the status for operators.
+	Message        string     `json:"message,omitempty"`
+	Action         string     `json:"action,omitempty" doc:"the power action that the request waits for"`
+	PowerOffAction string     `json:"off,omitempty" doc:"the action that powered the host off during a reboot"`
+	Approvals      []Approval `json:"approvals,omitempty"`
+	// Execution is the ID of the recovery plan execution that submitted the request, or 0.
+	Execution uint64 `json:"execution,omitempty"`
+	// Started is true once the request can no longer be canceled.
+	Started bool `json:"dispatched,omitempty"`
+	// Timeout is the time after which the request is abandoned. With 0, the default applies.
+	Timeout Duration  `json:"timeout,omitempty"`
+	Time    time.Time `json:"time,omitzero" doc:"when the request was recorded"`
+	// EndedAt is zero while the request is open.
+	EndedAt           time.Time `json:"ended,omitzero"`
+	ApprovalExpiresAt time.Time `json:"expires,omitzero" doc:"the deadline for an approval; any time without a Raft leader is added to it"`
 }
 
 // Approval is a second user's approval of a request.
 type Approval struct {
-	By        string    `json:"by"`
-	Principal string    `json:"principal,omitempty"`
-	Reason    string    `json:"reason"`
-	Index     uint64    `json:"index"`
-	Time      time.Time `json:"time"`
+	// By names the approver for display, and Principal is the approver's authenticated identity.
+	By        string `json:"by"`
+	Principal string `json:"principal,omitempty"`
+	Reason    string `json:"reason"`
+	// Index is the Raft log index of the approval.
+	Index uint64    `json:"index"`
+	Time  time.Time `json:"time"`
 }
 
 // Action is one attempt to change the power state of a host.
 type Action struct {
-	ID             string          `json:"id"`
-	Index          uint64          `json:"index"`
-	Kind           string          `json:"kind"`
-	Host           string          `json:"host,omitempty"`
-	Cluster        string          `json:"cluster,omitempty"`
-	Epoch          uint64          `json:"epoch,omitempty"`
-	Executor       string          `json:"executor,omitempty" doc:"the witness that was assigned to run the action; absent if the Raft leader runs it"`
-	ExecutedBy     string          `json:"by,omitempty" doc:"the witness that ran the action"`
-	Request        uint64          `json:"request,omitempty" doc:"the ID of the request; absent if the witnesses started the action automatically"`
-	Rule           string          `json:"rule,omitempty"`
-	DecisionReason string          `json:"decision_reason,omitempty"`
-	Outcome        string          `json:"outcome" doc:"only confirmed means that the action succeeded"`
-	EvidenceKind   Evidence        `json:"grade,omitempty"`
-	Reason         string          `json:"reason,omitempty"`
-	Evidence       json.RawMessage `json:"evidence,omitempty" doc:"the readings of the fence devices"`
-	PlannedAt      time.Time       `json:"planned"`
-	EndedAt        time.Time       `json:"ended,omitzero"`
-	Cancelable     bool            `json:"revocable,omitempty" doc:"no command has been sent to a device yet"`
-	DeferIf        string          `json:"defer_if,omitempty"`
+	ID string `json:"id"`
+	// Index is the Raft log index of the decision that created the action.
+	Index uint64 `json:"index"`
+	// Kind is fence-off or fence-on.
+	Kind    string `json:"kind"`
+	Host    string `json:"host,omitempty"`
+	Cluster string `json:"cluster,omitempty"`
+	// Epoch is the cluster's promotion counter at the time of the decision.
+	Epoch      uint64 `json:"epoch,omitempty"`
+	Executor   string `json:"executor,omitempty" doc:"the witness that was assigned to run the action; absent if the Raft leader runs it"`
+	ExecutedBy string `json:"by,omitempty" doc:"the witness that ran the action"`
+	Request    uint64 `json:"request,omitempty" doc:"the ID of the request; absent if the witnesses started the action automatically"`
+	// Rule is the ID of the rule that led to the action.
+	Rule string `json:"rule,omitempty"`
+	// DecisionReason explains why the action was started.
+	DecisionReason string `json:"decision_reason,omitempty"`
+	Outcome        string `json:"outcome" doc:"only confirmed means that the action succeeded"`
+	// EvidenceKind is the kind of evidence that confirmed a power-off.
+	EvidenceKind Evidence `json:"grade,omitempty"`
+	// Reason explains Outcome.
+	Reason   string          `json:"reason,omitempty"`
+	Evidence json.RawMessage `json:"evidence,omitempty" doc:"the readings of the fence devices"`
+	// PlannedAt is the time of the decision.
+	PlannedAt time.Time `json:"planned"`
+	// EndedAt is zero while the action is pending.
+	EndedAt    time.Time `json:"ended,omitzero"`
+	Cancelable bool      `json:"revocable,omitempty" doc:"no command has been sent to a device yet"`
+	// DeferIf names a condition under which a power-off ends without a command to the device:
+	// host-answers, device-answers, or "" for none.
+	DeferIf string `json:"defer_if,omitempty"`
 }
 
 // Preview is the result of a dry run.
 type Preview struct {
-	Subject      string    `json:"subject"`
-	Summary      string    `json:"summary"`
-	DecisiveRule string    `json:"deciding_rule"`
-	Findings     []Finding `json:"findings"`
-	Decision     *Decision `json:"plan,omitempty" doc:"absent if the request would have to wait"`
+	// Subject is the name of the cluster, or a text such as "request 12".
+	Subject string `json:"subject"`
+	// Summary states the result in one sentence.
+	Summary string `json:"summary"`
+	// DecisiveRule is the ID of the rule that determined the result.
+	DecisiveRule string `json:"deciding_rule"`
+	// Findings lists the rules in the order of evaluation.
+	Findings []Finding `json:"findings"`
+	Decision *Decision `json:"plan,omitempty" doc:"absent if the request would have to wait"`
 }
 
-// Decision is what the witnesses decide to do about a cluster or a request.
+// Decision describes the actions that the Raft leader has chosen for a cluster or a request. A
+// decision without actions records that a rule blocks a failover, or responds to a request.
 type Decision struct {
-	Cluster       string          `json:"cluster"`
-	Epoch         uint64          `json:"epoch"`
-	Rule          string          `json:"rule"`
-	Reason        string          `json:"reason"`
-	Findings      []Finding       `json:"rules,omitempty"`
-	Actions       []PlannedAction `json:"actions,omitempty"`
-	Request       uint64          `json:"request,omitempty"`
-	Refuse        bool            `json:"refuse,omitempty"`
-	AwaitApproval bool            `json:"needs_approval,omitempty" doc:"the request needs an approval"`
-	JoinAction    string          `json:"joins_action,omitempty" doc:"a pending action that already does what the request asks for"`
+	// Cluster is empty if the target host belongs to no cluster.
+	Cluster string `json:"cluster"`
+	// Epoch is the cluster's promotion counter at the time of the decision.
+	Epoch uint64 `json:"epoch"`
+	// Rule is the ID of the rule that led to the decision.
+	Rule   string `json:"rule"`
+	Reason string `json:"reason"`
+	// Findings lists all rules that were evaluated.
+	Findings []Finding       `json:"rules,omitempty"`
+	Actions  []PlannedAction `json:"actions,omitempty"`
+	// Request is the ID of the request to which the decision responds, or 0.
+	Request uint64 `json:"request,omitempty"`
+	// Refuse is true if Rule refuses the request.
+	Refuse        bool   `json:"refuse,omitempty"`
+	AwaitApproval bool   `json:"needs_approval,omitempty" doc:"the request needs an approval"`
+	JoinAction    string `json:"joins_action,omitempty" doc:"a pending action that already does what the request asks for"`
 }
 
 // PlannedAction is one action of a decision.
 type PlannedAction struct {
-	Kind     string   `json:"kind"`
-	Host     string   `json:"host,omitempty"`
-	Member   string   `json:"member,omitempty"`
-	To       string   `json:"to,omitempty"`
-	Executor string   `json:"executor,omitempty"`
+	// Kind is fence-off, fence-on, release (end the primary's epoch without a power-off), revoke
+	// (end its lease early) or switchover.
+	Kind   string `json:"kind"`
+	Host   string `json:"host,omitempty"`
+	Member string `json:"member,omitempty"`
+	// To is the member that a switchover promotes.
+	To string `json:"to,omitempty"`
+	// Executor is the witness that must run the action, or "" for the Raft leader.
+	Executor string `json:"executor,omitempty"`
+	// Evidence is the reason why a release is safe.
 	Evidence Evidence `json:"grade,omitempty"`
 }
 
 // Finding is the result of evaluating one rule.
 type Finding struct {
-	Rule    string `json:"rule"`
-	Inputs  string `json:"inputs,omitempty"`
+	// Rule is the ID of the rule.
+	Rule string `json:"rule"`
+	// Inputs shows the values on which the rule was evaluated.
+	Inputs string `json:"inputs,omitempty"`
+	// Verdict is yes, no, wait or overridden.
 	Verdict string `json:"verdict"`
-	Text    string `json:"text"`
+	// Text states the result in one sentence.
+	Text string `json:"text"`
 }
 
-// The outcomes of an action.
+// These are the values of [Action.Outcome]. Only OutcomeConfirmed means that the action succeeded.
 const (
 	OutcomePending   = "pending"
 	OutcomeConfirmed = "confirmed"

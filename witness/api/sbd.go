@@ -1,19 +1,22 @@
 package api
 
-// SelfFencing says whether a lost node is known to fence itself, and how long the witnesses wait.
+// SelfFencing reports whether a corosync node is known to reset itself when it loses quorum, and
+// how long the witnesses wait for that reset.
 type SelfFencing struct {
 	Armed   bool    `json:"armed" doc:"whether the node is known to reset itself when it loses quorum"`
 	Seconds float64 `json:"seconds,omitempty" doc:"how long the witnesses wait for that reset after the vote has moved"`
 	Reason  string  `json:"reason" doc:"the reason in one sentence"`
 }
 
-// SBDBody is how the witnesses assess a node after its report.
+// SBDBody is the response to an [SBDStatus] report. It shows whether the witnesses rely on the node
+// to fence itself.
 type SBDBody struct {
 	Meta
 	SelfFencing SelfFencing `json:"self_fencing"`
 }
 
-// SBDStatus is what fence_witness finds out about diskless SBD on the node where it runs.
+// SBDStatus is the report of the fence agent fence_witness about diskless SBD (Pacemaker's
+// watchdog-based self-fencing) on its node. The timeouts are encoded in seconds.
 type SBDStatus struct {
 	Problem           string   `json:"problem,omitempty" maxLength:"300" doc:"why the node would not fence itself when it loses quorum; absent if SBD is armed"`
 	WatchdogTimeout   Duration `json:"watchdog,omitempty" minimum:"0" maximum:"4294967" doc:"the timeout of the watchdog that sbd has open, as the kernel reports it"`

@@ -9,7 +9,8 @@ type RoundTrip struct {
 	RTT  float64 `json:"rtt" doc:"the shortest round-trip time of the last half minute in either direction, in seconds, rounded to two significant digits and to 0.1 ms"`
 }
 
-// LastDrill is what a drill has measured. Of several clusters it has the worst.
+// LastDrill is the result of the latest drill. If the drill moved several clusters, it has the
+// worst of their measurements.
 type LastDrill struct {
 	Name      string    `json:"name"`
 	Execution uint64    `json:"execution,omitempty" doc:"the ID of the drill's execution, while that is still stored"`
@@ -19,7 +20,7 @@ type LastDrill struct {
 	RPO       *float64  `json:"rpo,omitempty" doc:"seconds of writes that were lost; absent if not measured"`
 }
 
-// OpenAlert is an alert on one line.
+// OpenAlert is the summary of an unresolved [Alert].
 type OpenAlert struct {
 	ID             uint64 `json:"id"`
 	Text           string `json:"text" doc:"the most severe condition of the alert"`
@@ -29,21 +30,26 @@ type OpenAlert struct {
 
 // PendingApproval is a step of an execution, or a request, that waits for an approval.
 type PendingApproval struct {
-	Execution   uint64   `json:"execution,omitempty"`
-	Step        string   `json:"step,omitempty" doc:"the ID of the approval step in the execution"`
-	Request     uint64   `json:"request,omitempty"`
-	Text        string   `json:"text" doc:"what needs approval, and the reason that its author gave"`
-	By          string   `json:"by" doc:"the author, who cannot give the approval"`
+	// Execution and Request are the IDs of the waiting execution and request. The one that does not
+	// apply is 0.
+	Execution uint64 `json:"execution,omitempty"`
+	Step      string `json:"step,omitempty" doc:"the ID of the approval step in the execution"`
+	Request   uint64 `json:"request,omitempty"`
+	Text      string `json:"text" doc:"what needs approval, and the reason that its author gave"`
+	By        string `json:"by" doc:"the author, who cannot give the approval"`
+	// Clusters lists the affected clusters.
 	Clusters    []string `json:"clusters"`
 	SecondsLeft float64  `json:"seconds_left" doc:"seconds until the wait for approval times out"`
 	CanApprove  bool     `json:"can_approve" doc:"the caller can approve now; while access control is disabled, this depends on the name that the caller gives"`
 }
 
-// Activity is an execution, or a run of a cluster, that is under way.
+// Activity is a recovery plan execution, a failover or a switchover that is in progress.
 type Activity struct {
+	// Execution is the ID of the execution, or 0.
 	Execution  uint64 `json:"execution,omitempty"`
 	Cluster    string `json:"cluster,omitempty"`
 	Transition uint64 `json:"run,omitempty" doc:"the ID of the failover or switchover in the cluster's history"`
 	Paused     bool   `json:"paused,omitempty" doc:"the execution is waiting for an operator to resume or abort it"`
-	Text       string `json:"text"`
+	// Text describes the activity for operators.
+	Text string `json:"text"`
 }

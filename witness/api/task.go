@@ -2,7 +2,8 @@ package api
 
 import "time"
 
-// BackupReport is what an agent says of the backups of a cluster. It is never in the log.
+// BackupReport is an agent's report about the database backups of a cluster. It is not stored in
+// the Raft log.
 type BackupReport struct {
 	Host  string  `json:"host" minLength:"1" maxLength:"63" doc:"the host of the reporting agent"`
 	Label string  `json:"label,omitempty" maxLength:"100" doc:"the label of the newest complete backup; absent if there is an error"`
@@ -10,37 +11,44 @@ type BackupReport struct {
 	Error string  `json:"error,omitempty" maxLength:"2000" doc:"why the agent found no backup"`
 }
 
-// Values in a [Task] that an agent has to recognize.
+// These are the values in a [Task] that an agent has to recognize.
 const (
 	StepHook  = "hook"  // The step runs one of the agent's commands.
 	StepCheck = "check" // The step only checks whether the resources could move.
 
 	ExecutionFailover = "failover" // The mode of an execution whose primary is down.
 
-	CommandBackup  = "backup"
+	// CommandBackup is the built-in command that makes a database backup.
+	CommandBackup = "backup"
+	// CommandRestore is the built-in command that tests a restore.
 	CommandRestore = "restore"
 )
 
 // Task is a running step of a recovery plan that an agent has to perform.
 type Task struct {
-	Key         string       `json:"key" doc:"identifies this run of the step. Run each key at most once"`
-	Execution   uint64       `json:"execution"`
-	Plan        string       `json:"plan"`
-	Mode        string       `json:"mode"`
-	Step        TaskStep     `json:"step"`
-	Epoch       uint64       `json:"epoch" doc:"the epoch of the cluster when the step started"`
-	SecondsLeft float64      `json:"seconds_left" doc:"seconds until the step times out"`
-	Primary     TaskMember   `json:"primary,omitzero" doc:"the current primary"`
-	Target      TaskMember   `json:"target,omitzero" doc:"the member to which the resources move"`
-	Members     []TaskMember `json:"members,omitempty"`
+	Key string `json:"key" doc:"identifies this run of the step. Run each key at most once"`
+	// Execution is the ID of the execution that contains the step.
+	Execution uint64 `json:"execution"`
+	// Plan is the name of the recovery plan.
+	Plan string `json:"plan"`
+	// Mode is the mode of the execution, such as [ExecutionFailover].
+	Mode        string     `json:"mode"`
+	Step        TaskStep   `json:"step"`
+	Epoch       uint64     `json:"epoch" doc:"the epoch of the cluster when the step started"`
+	SecondsLeft float64    `json:"seconds_left" doc:"seconds until the step times out"`
+	Primary     TaskMember `json:"primary,omitzero" doc:"the current primary"`
+	Target      TaskMember `json:"target,omitzero" doc:"the member to which the resources move"`
+	// Members lists the members of the cluster.
+	Members []TaskMember `json:"members,omitempty"`
 }
 
 // TimeLeft returns the time until the step times out, counted from the response.
 func (t Task) TimeLeft() time.Duration { return time.Duration(t.SecondsLeft * float64(time.Second)) }
 
-// TaskStep is the definition of the step behind a [Task].
+// TaskStep is the definition of the step that a [Task] performs.
 type TaskStep struct {
-	ID      string `json:"id"`
+	ID string `json:"id"`
+	// Kind is the type of the step, such as [StepHook] or [StepCheck].
 	Kind    string `json:"kind"`
 	Command string `json:"command,omitempty" doc:"for a hook: the name of a command in the agent's configuration"`
 }
@@ -51,13 +59,15 @@ type TaskMember struct {
 	Host    string `json:"host"`
 	Site    string `json:"site,omitempty"`
 	Address string `json:"address" doc:"the first address of the host"`
-	Port    uint16 `json:"port,omitempty"`
-	Node    uint32 `json:"node,omitempty" doc:"the corosync node ID"`
+	// Port is the port of the member's service, or 0 if none is configured.
+	Port uint16 `json:"port,omitempty"`
+	Node uint32 `json:"node,omitempty" doc:"the corosync node ID"`
 }
 
 // TaskOutcome is the result of a [Task].
 type TaskOutcome struct {
-	Host     string        `json:"host" minLength:"1" maxLength:"63" doc:"the host of the agent"`
+	Host string `json:"host" minLength:"1" maxLength:"63" doc:"the host of the agent"`
+	// OK is true if the task succeeded.
 	OK       bool          `json:"ok,omitempty"`
 	Text     string        `json:"text" doc:"one sentence. After a failure, it gives the next step"`
 	From     string        `json:"from,omitempty" maxLength:"200" doc:"for a move: the member that ran the resources before"`
@@ -66,13 +76,16 @@ type TaskOutcome struct {
 
 // TaskFinding is the result of one check within a task.
 type TaskFinding struct {
-	Rule    string `json:"rule"`
+	// Rule is the ID of the check.
+	Rule string `json:"rule"`
+	// Inputs shows the values that were checked.
 	Inputs  string `json:"inputs,omitempty"`
 	Verdict string `json:"verdict" enum:"yes,no"`
-	Text    string `json:"text"`
+	// Text states the result in one sentence.
+	Text string `json:"text"`
 }
 
-// The values of TaskFinding.Verdict.
+// These are the values of [TaskFinding.Verdict].
 const (
 	VerdictYes = "yes"
 	VerdictNo  = "no"

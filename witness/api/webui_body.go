@@ -2,7 +2,8 @@ package api
 
 import "time"
 
-// LiveEvent is the data of an event in the stream of reads: what one of them answers now, or without read a pulse.
+// LiveEvent is the data of one event in a stream that follows API reads, which the web UI uses. It
+// contains the current response to one of those reads. An event without Read is a heartbeat.
 type LiveEvent struct {
 	Meta
 	Time   time.Time `json:"time" doc:"the current time on this witness"`
