@@ -18,7 +18,7 @@ func Grant(in access.Grant) api.Grant {
 	}
 }
 
-// Caller converts a stored value to [api.Caller].
+// Caller converts an authenticated caller to [api.Caller].
 func Caller(in access.Caller) api.Caller {
 	return api.Caller{
 		Name:                  in.Name,
@@ -31,7 +31,8 @@ func Caller(in access.Caller) api.Caller {
 	}
 }
 
-// Certificate converts a stored value to [api.Certificate].
+// Certificate converts a stored value to [api.Certificate]. The stored validity period is in Unix
+// seconds.
 func Certificate(in *membership.Certificate) *api.Certificate {
 	if in == nil {
 		return nil
@@ -71,5 +72,6 @@ func FormerAddress(in membership.FormerAddress) api.FormerAddress {
 	}
 }
 
-// StoredGrant converts a grant from a request.
+// StoredGrant converts a role grant from an API request to the type that the replicated state
+// stores.
 func StoredGrant(in api.Grant) access.Grant { return access.Grant(in) }

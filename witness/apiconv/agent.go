@@ -30,7 +30,7 @@ func StoredReport(in api.MemberReport) lease.MemberReport {
 		NoFailover:         in.NoFailover,
 		Unreplicated:       in.Unreplicated,
 		HasAllWrites:       in.HasAllWrites,
-		Failsafe:           storedFailsafeReport(in.Failsafe),
+		Failsafe:           convertFailsafeReport(in.Failsafe),
 		Mode:               in.Mode,
 		Seq:                in.Seq,
 		SelfFencing:        in.SelfFencing,
@@ -39,7 +39,9 @@ func StoredReport(in api.MemberReport) lease.MemberReport {
 	}
 }
 
-func storedFailsafeReport(in api.FailsafeReport) lease.FailsafeReport {
+// convertFailsafeReport converts the failsafe part of a member's report for the Raft log, which
+// stores the remaining time in milliseconds.
+func convertFailsafeReport(in api.FailsafeReport) lease.FailsafeReport {
 	return lease.FailsafeReport{
 		Port:       in.Port,
 		Generation: in.Generation,
@@ -47,19 +49,21 @@ func storedFailsafeReport(in api.FailsafeReport) lease.FailsafeReport {
 		Error:      in.Error,
 		Active:     in.Active,
 		Stopped:    in.Stopped,
-		Remaining:  millisecondsUp(in.Remaining),
+		Remaining:  ceilMilliseconds(in.Remaining),
 	}
 }
 
-// StoredSBDStatus converts the SBD report of a corosync node for the Raft log.
+// StoredSBDStatus converts a corosync node's report about SBD (watchdog-based self-fencing) for the
+// Raft log, which stores the timeouts in milliseconds.
 func StoredSBDStatus(in api.SBDStatus) corosync.SBDStatus {
 	return corosync.SBDStatus{
 		Problem:      in.Problem,
-		WatchdogMS:   uint32(millisecondsUp(in.WatchdogTimeout)),
-		SyncMS:       uint32(millisecondsUp(in.SyncTimeout)),
-		MembershipMS: uint32(millisecondsUp(in.MembershipTimeout)),
+		WatchdogMS:   uint32(ceilMilliseconds(in.WatchdogTimeout)),
+		SyncMS:       uint32(ceilMilliseconds(in.SyncTimeout)),
+		MembershipMS: uint32(ceilMilliseconds(in.MembershipTimeout)),
 	}
 }
 
-// millisecondsUp rounds up, because the witnesses wait for these durations before they promote a replica.
-func millisecondsUp(d api.Duration) int64 { return (d.Std() + time.Millisecond - 1).Milliseconds() }
+// ceilMilliseconds returns d in milliseconds, rounded up. The witnesses wait for these durations
+// before they promote a replica, so rounding down could end the wait too early.
+func ceilMilliseconds(d api.Duration) int64 { return (d.Std() + time.Millisecond - 1).Milliseconds() }

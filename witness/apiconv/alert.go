@@ -106,7 +106,7 @@ func CheckStatus(in alert.CheckStatus) api.CheckStatus {
 	}
 }
 
-// CheckResult converts a stored value to [api.CheckResult].
+// CheckResult converts a stored value to [api.CheckResult]. The stored times are in Unix seconds.
 func CheckResult(in alert.CheckResult) api.CheckResult {
 	return api.CheckResult{
 		Witness:      in.Witness,
@@ -134,8 +134,9 @@ func LagHistory(in alert.LagHistory) api.LagHistory {
 func LagSeries(in alert.LagSeries) api.LagSeries {
 	return api.LagSeries{
 		Member: in.Member,
-		Points: Slice(in.Points, lagPoint),
+		Points: Slice(in.Points, convertLagPoint),
 	}
 }
 
-func lagPoint(in [2]int64) api.LagPoint { return api.LagPoint{Time: Time(in[0]), Lag: in[1]} }
+// convertLagPoint converts a stored pair of a time in Unix milliseconds and a replication lag.
+func convertLagPoint(in [2]int64) api.LagPoint { return api.LagPoint{Time: Time(in[0]), Lag: in[1]} }

@@ -1,6 +1,7 @@
 // Package apiconv converts the types of the replicated state to those of the HTTP API. It renders
-// messages, converts times, and leaves out internal fields. A function that accepts a pointer returns
-// nil for nil. The results may share slices with the state, so callers must not modify them.
+// messages, converts times, and leaves out internal fields. A function that accepts a pointer
+// returns nil for nil. The results may share slices with the state, so callers must not modify
+// them.
 package apiconv
 
 import (
@@ -26,14 +27,16 @@ func UnixMilli(t time.Time) int64 {
 	return t.UnixMilli()
 }
 
-// Clock converts the monotonic time of the Raft log to wall-clock time. Both fields describe the same
-// moment. Prefer a moment from the record itself, so that its times are the same in every response.
+// Clock converts the monotonic time of the Raft log to wall-clock time. Both fields describe the
+// same moment. Prefer a moment from the record itself, so that its times are the same in every
+// response.
 type Clock struct {
 	UnixMilli int64
 	LogTime   entry.Time
 }
 
-// Time converts t. It returns the zero time for 0, which the state uses for "not set".
+// Time converts the log time t to a time in UTC. It returns the zero time for 0, which the state
+// uses for "not set".
 func (c Clock) Time(t entry.Time) time.Time {
 	if t == 0 {
 		return time.Time{}
@@ -55,11 +58,13 @@ func Durations(in []time.Duration) []api.Duration {
 	return Slice(in, func(d time.Duration) api.Duration { return api.Duration(d) })
 }
 
-func eachAt[From, To any](items []From, clock Clock, convert func(From, Clock) To) []To {
+// convertSliceWithClock is like [Slice] for conversions that need a [Clock].
+func convertSliceWithClock[From, To any](items []From, clock Clock, convert func(From, Clock) To) []To {
 	return Slice(items, func(item From) To { return convert(item, clock) })
 }
 
-func optional[From, To any](in *From, convert func(From) To) *To {
+// convertOptional converts the value that in points to, and returns nil if in is nil.
+func convertOptional[From, To any](in *From, convert func(From) To) *To {
 	if in == nil {
 		return nil
 	}

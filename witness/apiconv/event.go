@@ -6,7 +6,7 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// Event converts a stored value to [api.Event].
+// Event converts a stored audit event to [api.Event], and renders its message as text.
 func Event(in *entry.Event) *api.Event {
 	if in == nil {
 		return nil
@@ -25,7 +25,7 @@ func Event(in *entry.Event) *api.Event {
 		Execution:   in.Execution,
 		Action:      in.Action,
 		By:          in.By,
-		Attribution: optional(in.Attribution, Attribution),
+		Attribution: convertOptional(in.Attribution, Attribution),
 		Code:        in.Message.Code(),
 		Fields:      in.Message.Fields(),
 		Text:        in.Text(),

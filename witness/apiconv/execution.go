@@ -7,7 +7,8 @@ import (
 	"github.com/quorate/quorate/witness/recovery/drill"
 )
 
-// Execution converts a stored value to [api.Execution].
+// Execution converts a stored recovery plan execution to [api.Execution]. For a drill that has
+// ended, it also computes the verdict.
 func Execution(in *recovery.Execution) *api.Execution {
 	if in == nil {
 		return nil
@@ -32,7 +33,7 @@ func Execution(in *recovery.Execution) *api.Execution {
 		ConfigVersion:  in.ConfigVersion,
 		Targets:        Slice(in.Targets, ClusterTarget),
 		Preconditions:  Slice(in.Preconditions, Finding),
-		Steps:          eachAt(in.Steps, clock, ExecutionStep),
+		Steps:          convertSliceWithClock(in.Steps, clock, ExecutionStep),
 		State:          in.State,
 		FinalState:     in.FinalState,
 		Reason:         in.Reason.String(),
@@ -64,7 +65,8 @@ func ClusterTarget(in recovery.ClusterTarget) api.ClusterTarget {
 	}
 }
 
-// ExecutionStep converts a stored value to [api.ExecutionStep].
+// ExecutionStep converts a stored step to [api.ExecutionStep]. The clock converts its log times to
+// wall-clock times.
 func ExecutionStep(in *recovery.Step, clock Clock) *api.ExecutionStep {
 	if in == nil {
 		return nil
@@ -103,13 +105,14 @@ func ExecutionStep(in *recovery.Step, clock Clock) *api.ExecutionStep {
 		FencedHost:        in.FencedHost,
 		Request:           in.Request,
 		Preconditions:     Slice(in.Preconditions, Finding),
-		Approvals:         eachAt(in.Approvals, clock, StepApproval),
+		Approvals:         convertSliceWithClock(in.Approvals, clock, StepApproval),
 		ApproversNotified: in.ApproversNotified,
 		Outcome:           StepOutcome(in.Outcome),
 	}
 }
 
-// StepApproval converts a stored value to [api.StepApproval].
+// StepApproval converts a stored approval to [api.StepApproval]. The clock converts its log time to
+// wall-clock time.
 func StepApproval(in recovery.Approval, clock Clock) api.StepApproval {
 	return api.StepApproval{
 		Who:        Attribution(in.Who),
@@ -120,7 +123,8 @@ func StepApproval(in recovery.Approval, clock Clock) api.StepApproval {
 	}
 }
 
-// Pause converts a stored value to [api.Pause].
+// Pause converts a stored pause to [api.Pause]. The clock converts its log times to wall-clock
+// times.
 func Pause(in *recovery.Pause, clock Clock) *api.Pause {
 	if in == nil {
 		return nil

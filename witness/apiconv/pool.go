@@ -6,7 +6,8 @@ import (
 	"github.com/quorate/quorate/witness/pool"
 )
 
-// Pool converts a stored value to [api.Pool].
+// Pool converts the stored state of a DNS pool to [api.Pool]. The clock converts its log times to
+// wall-clock times.
 func Pool(in *pool.Pool, clock Clock) *api.Pool {
 	if in == nil {
 		return nil
@@ -14,13 +15,13 @@ func Pool(in *pool.Pool, clock Clock) *api.Pool {
 	return &api.Pool{
 		Name:       in.Name,
 		Version:    in.Version,
-		Targets:    eachAt(in.Targets, clock, PoolTarget),
+		Targets:    convertSliceWithClock(in.Targets, clock, PoolTarget),
 		Chosen:     in.Chosen,
 		LastChosen: in.LastChosen,
 		Index:      in.Index,
 		Reason:     in.Reason,
 		LowTTL:     in.LowTTL,
-		Overrides:  eachAt(in.Overrides, clock, Override),
+		Overrides:  convertSliceWithClock(in.Overrides, clock, Override),
 		Since:      clock.Time(in.Since),
 	}
 }
@@ -31,7 +32,7 @@ func PoolTarget(in pool.TargetState, clock Clock) api.PoolTarget {
 		Name:      in.Name,
 		Up:        in.Up,
 		Evaluated: in.Evaluated,
-		Results:   eachAt(in.Results, clock, ProbeResult),
+		Results:   convertSliceWithClock(in.Results, clock, ProbeResult),
 		Since:     clock.Time(in.Since),
 	}
 }

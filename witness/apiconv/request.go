@@ -79,7 +79,7 @@ func Action(in *cluster.Action) *api.Action {
 	}
 }
 
-// Preview converts a stored value to [api.Preview].
+// Preview converts the result of evaluating the rules for a dry run to [api.Preview].
 func Preview(in *cluster.Verdict) *api.Preview {
 	if in == nil {
 		return nil

@@ -51,12 +51,13 @@ func Maintenance(in *lease.Maintenance) *api.Maintenance {
 	}
 }
 
-// Transition converts a stored value to [api.Transition].
+// Transition converts a stored failover or switchover to [api.Transition], and computes its
+// durations.
 func Transition(in *cluster.Transition) *api.Transition {
 	if in == nil {
 		return nil
 	}
-	outage, within, _ := in.Outage()
+	outage, uncertainty, _ := in.Outage()
 	return &api.Transition{
 		ID:                in.ID,
 		Kind:              in.Kind,
@@ -69,15 +70,16 @@ func Transition(in *cluster.Transition) *api.Transition {
 		Reason:            in.Reason,
 		Ticket:            in.Ticket,
 		Request:           in.Request,
-		Phases:            phases(in.Phases),
+		Phases:            convertPhases(in.Phases),
 		Blackout:          in.Blackout,
 		Outage:            api.Duration(outage),
-		OutageUncertainty: api.Duration(within),
+		OutageUncertainty: api.Duration(uncertainty),
 		Duration:          api.Duration(in.Duration()),
 	}
 }
 
-// Phase converts a stored value to [api.Phase].
+// Phase converts a stored phase to [api.Phase]. The offset is counted from start, which is the log
+// time of the transition's first phase.
 func Phase(in cluster.Phase, start entry.Time) api.Phase {
 	return api.Phase{
 		Name:        in.Name,
@@ -91,6 +93,7 @@ func Phase(in cluster.Phase, start entry.Time) api.Phase {
 	}
 }
 
-func phases(in []cluster.Phase) []api.Phase {
+// convertPhases converts the phases of one transition, with offsets counted from the first phase.
+func convertPhases(in []cluster.Phase) []api.Phase {
 	return Slice(in, func(p cluster.Phase) api.Phase { return Phase(p, in[0].At) })
 }
