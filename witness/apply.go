@@ -19,92 +19,114 @@ import (
 	"github.com/quorate/quorate/witness/zone"
 )
 
-// Apply returns the state after e, the answer for whoever proposed it, and the
-// events that it caused. It is deterministic and never changes s. An entry
-// that breaks a safety rule of the state machine itself makes it panic: a
-// witness that stops is safer than one that goes on wrongly.
+// Apply applies one committed Raft log entry. It returns the next state, the result for the
+// proposer, and the events that the entry caused. A refused command is reported in [Result.Err].
+//
+// Apply is deterministic and never modifies s, so every witness computes the same state from the
+// same log. It panics if the entry has an unknown command or breaks a safety rule of the state
+// machine itself. A witness that stops is safer than one that continues with a wrong state.
 func (s *State) Apply(e entry.Entry) (*State, Result, []entry.Event) {
 	next := *s
-	next.wire()
-	a := &applier{Tx: entry.Tx{State: &next.Log, Entry: e}, State: &next}
-	a.Hooks = a
+	next.linkFeatures()
+	tx := &applier{Tx: entry.Tx{State: &next.Log, Entry: e}, State: &next}
+	tx.Hooks = tx
 	if c, ok := e.Cmd.(AttributedCommand); ok {
-		a.Entry.Cmd, a.Attribution = c.Cmd, &c.Attribution
+		tx.Entry.Cmd = c.Cmd
+		tx.Attribution = &c.Attribution
 	}
-	next.Index, next.Term = e.Index, e.Term
+	next.Index = e.Index
+	next.Term = e.Term
 	next.Now = max(s.Now, e.Stamp.Time)
 	next.Wall = e.Stamp.Wall
 
-	row, known := commands[a.Entry.Cmd.CommandName()]
+	handler, known := commands[tx.Entry.Cmd.CommandName()]
 	if !known {
 		panic(fmt.Sprintf("witness: Raft log entry %d has the command %T, which this version does not support", e.Index,
-			a.Entry.Cmd))
+			tx.Entry.Cmd))
 	}
-	if a.chargeQuota() {
-		row.Apply(a, a.Entry.Cmd)
-		a.refusal()
+	if tx.chargeQuota() {
+		handler.Apply(tx, tx.Entry.Cmd)
+		tx.recordRefusal()
 	}
-	a.forgetDrafts(s)
-	if len(a.Events) > 0 {
-		a.trail().WarnLaggingArchives()
+	tx.dropAbandonedDrafts(s)
+	if len(tx.Events) > 0 {
+		tx.auditTx().WarnLaggingArchives()
 	}
+	// If the entry changed a DNS response, the zone serials must increase. A restore starts a new
+	// incarnation and sets the serials itself.
 	if next.DNSIndex != s.DNSIndex {
 		next.DNSWall = next.Wall
 		if next.Incarnation == s.Incarnation {
 			next.Serials.Increment(next.ConfigVersion != s.ConfigVersion)
 		}
 	}
-	res := Result{Index: e.Index, Revision: next.KV.Revision(), ID: a.ID, Err: a.Err}
-	res.Txn, _ = a.Reply.(*kv.TxnResult)
-	res.Qnetd, _ = a.Reply.([]corosync.QnetdReply)
-	next.digest = a.mix(s.digest)
-	return &next, res, a.Events
+	res := Result{Index: e.Index, Revision: next.KV.Revision(), ID: tx.ID, Err: tx.Err}
+	res.Txn, _ = tx.Reply.(*kv.TxnResult)
+	res.Qnetd, _ = tx.Reply.([]corosync.QnetdReply)
+	next.digest = tx.nextDigest(s.digest)
+	return &next, res, tx.Events
 }
 
-// Result is what applying an entry answers to whoever proposed it. It travels
-// from the leader to a forwarding follower, so it is plain data.
+// Result is the response to the proposer of a Raft log entry. It is plain data, because the leader
+// sends it to the follower that forwarded the command.
 type Result struct {
-	Index    uint64                `json:"index"`
-	Revision int64                 `json:"rev,omitempty"` // key space revision after it
-	Txn      *kv.TxnResult         `json:"txn,omitempty"`
-	ID       uint64                `json:"id,omitempty"`    // of the request or plan that it made
-	Qnetd    []corosync.QnetdReply `json:"qnetd,omitempty"` // for each message of a QnetdCmd
-	Err      *entry.Error          `json:"err,omitempty"`
+	// Index is the Raft log index of the entry.
+	Index uint64 `json:"index"`
+	// Revision is the revision of the etcd key-value store after the entry.
+	Revision int64 `json:"rev,omitempty"`
+	// Txn is the result of an etcd transaction.
+	Txn *kv.TxnResult `json:"txn,omitempty"`
+	// ID identifies what the entry created, such as a request or a configuration version.
+	ID uint64 `json:"id,omitempty"`
+	// Qnetd has one reply for each message of a [corosync.QnetdCmd].
+	Qnetd []corosync.QnetdReply `json:"qnetd,omitempty"`
+	// Err is set if the command was refused.
+	Err *entry.Error `json:"err,omitempty"`
 }
 
-// applier is the transaction of the whole state.
+// applier is the transaction that applies one entry to the whole state. It implements
+// [entry.Hooks], through which one feature package queries or affects another.
 type applier struct {
 	entry.Tx
 	State *State
 }
 
-// Archived, WitnessRemoved, Resealed, WitnessMoved and CausedBy are what one room may cause in another: see [Rooms].
+// ArchivedSeq implements [entry.Hooks]. It returns the sequence number up to which all signing
+// witnesses have archived the events.
 func (tx *applier) ArchivedSeq() uint64 { return tx.State.MinArchivedSeq() }
 
+// WitnessRemoved implements [entry.Hooks]. It drops the removed witness's health check results for
+// DNS pools.
 func (tx *applier) WitnessRemoved(name string) {
-	tx.pools().DropProbeResults(func(w string) bool { return w == name })
+	tx.poolTx().DropProbeResults(func(w string) bool { return w == name })
 }
 
-func (tx *applier) SecretsResealed() { tx.secrets().DropUnusedDataKeys() }
+// SecretsResealed implements [entry.Hooks]. It drops the old data keys that no secret is encrypted
+// with anymore.
+func (tx *applier) SecretsResealed() { tx.secretTx().DropUnusedDataKeys() }
 
-// WitnessMoved lets `ns` follow a witness, and returns in how many zones. That is a new
-// version of the configuration, so that a change that was planned before does not undo it.
-func (tx *applier) WitnessMoved(from, now string) (zones int) {
-	f := membership.FormerAddress{Peer: from, CurrentPeer: now}
-	to, err := netip.ParseAddr(membership.CanonicalHost(f.CurrentPeer))
-	if err != nil || f.MatchesHost(f.CurrentPeer) {
+// WitnessMoved implements [entry.Hooks]. It replaces a witness's old IP address in the name servers
+// (`ns`) of all zones, and returns the number of changed zones. Both addresses have the form
+// host:port.
+//
+// The change creates a new configuration version, so that an update that is based on the earlier
+// version cannot undo it.
+func (tx *applier) WitnessMoved(oldAddress, newAddress string) (zones int) {
+	former := membership.FormerAddress{Peer: oldAddress, CurrentPeer: newAddress}
+	newIP, err := netip.ParseAddr(membership.CanonicalHost(former.CurrentPeer))
+	if err != nil || former.MatchesHost(former.CurrentPeer) {
 		return 0
 	}
 	cfg := *tx.State.Config
 	cfg.Zones = slices.Clone(cfg.Zones)
 	for i, z := range cfg.Zones {
-		if !slices.ContainsFunc(z.NS, func(ns zone.NameServer) bool { return f.MatchesHost(ns.Address) }) {
+		if !slices.ContainsFunc(z.NS, func(ns zone.NameServer) bool { return former.MatchesHost(ns.Address) }) {
 			continue
 		}
 		var servers []zone.NameServer
 		for _, ns := range z.NS {
-			if f.MatchesHost(ns.Address) {
-				ns.Address = to.String()
+			if former.MatchesHost(ns.Address) {
+				ns.Address = newIP.String()
 			}
 			if !slices.Contains(servers, ns) {
 				servers = append(servers, ns)
@@ -120,38 +142,41 @@ func (tx *applier) WitnessMoved(from, now string) (zones int) {
 	return zones
 }
 
-// observe takes the edges that a witness saw into the state.
-func (tx *applier) observe(o host.Observe) {
+// applyObservations records the changes that one witness has observed, and passes each to the
+// feature that it concerns.
+func (tx *applier) applyObservations(o host.Observe) {
 	for _, item := range o.Items {
 		if item.Kind == host.SignalRenewal {
-			tx.clusters().ObserveRenewal(o.Witness, item)
+			tx.clusterTx().ObserveRenewal(o.Witness, item)
 			continue
 		}
 		switch {
 		case item.Kind == host.SignalCheck:
-			tx.pools().ObservePool(o.Witness, item)
+			tx.poolTx().ObservePool(o.Witness, item)
 		case tx.State.HostSpec(item.Host) == nil:
+			// Observations of a host that is not configured are ignored.
 		case item.Kind == host.SignalFence:
-			tx.hosts().ObservePath(o.Witness, item)
+			tx.hostTx().ObservePath(o.Witness, item)
 		case item.Kind == host.SignalPower:
-			tx.hosts().ObservePower(o.Witness, item)
-			tx.clusters().RefuteIfDeviceWrong(item.Host)
+			tx.hostTx().ObservePower(o.Witness, item)
+			tx.clusterTx().RefuteIfDeviceWrong(item.Host)
 		default:
-			tx.clusters().ObserveMember(o.Witness, item)
+			tx.clusterTx().ObserveMember(o.Witness, item)
 		}
 	}
 }
 
-// refusal records a command of a person or a program that was refused and left no other trace.
-func (tx *applier) refusal() {
-	p, ok := tx.Entry.Cmd.(entry.Attributable)
+// recordRefusal emits an event if the command of an operator or a client was refused and has
+// emitted no event itself. The refusal would otherwise be missing from the history.
+func (tx *applier) recordRefusal() {
+	attributable, ok := tx.Entry.Cmd.(entry.Attributable)
 	if !ok || tx.Err == nil || len(tx.Events) > 0 {
 		return
 	}
 	if _, ok := tx.Entry.Cmd.(Configure); ok && tx.Err.Code == entry.CodeConflict {
-		return // somebody else was faster, and it is asked again
+		return // Another change was applied first, and the caller tries again.
 	}
-	by, what := p.Requester()
+	by, what := attributable.Requester()
 	tx.Emit(entry.Event{
 		Kind: "refused", Severity: entry.SeverityWarn, Rule: tx.Err.Rule,
 		Message: message.New("log.command-refused",
@@ -159,15 +184,19 @@ func (tx *applier) refusal() {
 	})
 }
 
-// EventOwner returns who can make an event happen as often as they like; "" for what always is recorded: power actions, proofs,
-// what people do, configuration and access.
+// EventOwner implements [entry.Hooks]. It names the principal, DNS key or cluster that can cause
+// the event arbitrarily often, so that the event counts against that owner's rate limit. It returns
+// "" for events that are always recorded: power actions, fencing evidence, actions of operators,
+// and changes of the configuration or of access control.
+//
 // The result is a key in the state, so it must not be reworded.
 func (tx *applier) EventOwner(ev entry.Event) string {
 	if r := tx.State.Request(ev.Request); r != nil {
 		if strings.HasPrefix(ev.Kind, "requested-") || ev.Kind == "request-"+cluster.StatusRefused {
 			return tx.State.EventQuotaOwner(r.Principal)
 		}
-		// A member's requests use no quota, so all events about the requests themselves have a budget.
+		// A member's requests use no command quota, so all events about such requests are rate
+		// limited.
 		if r.Requester != "" && (strings.HasPrefix(ev.Kind, "request-") || ev.Kind == "approval-required") {
 			return tx.State.EventQuotaOwner(r.Principal)
 		}
@@ -186,19 +215,26 @@ func (tx *applier) EventOwner(ev entry.Event) string {
 		if ev.Kind != "signal" {
 			return ""
 		}
-	case cluster.Txn, cluster.LeaseRevoke, cluster.LeaseExpire, corosync.QnetdCmd, corosync.QnetdExpire, corosync.QnetdAlert, cluster.WriteObservation, zone.ExternalUpdate, zone.ExternalUpdateResult,
+	case cluster.Txn, cluster.LeaseRevoke, cluster.LeaseExpire, corosync.QnetdCmd, corosync.QnetdExpire,
+		corosync.QnetdAlert, cluster.WriteObservation, zone.ExternalUpdate, zone.ExternalUpdateResult,
 		lease.MemberUpdate, lease.PositionBatch, cluster.MemberProbe, corosync.SBDReport:
+	// The events of these commands count against their cluster.
 	default:
 		return ""
 	}
 	if ev.Kind == "unconfigured-cluster" {
 		return "unconfigured"
 	}
-	return textutil.Either(ev.Cluster == "", "", "cluster "+ev.Cluster)
+	if ev.Cluster == "" {
+		return ""
+	}
+	return "cluster " + ev.Cluster
 }
 
-// mix folds this entry into the rolling fingerprint.
-func (tx *applier) mix(digest uint64) uint64 {
+// nextDigest returns the rolling fingerprint of the state after this entry, given the previous one.
+// It hashes the main counters of the state and the entry's events. Witnesses compare their digests
+// to detect that their states have diverged.
+func (tx *applier) nextDigest(digest uint64) uint64 {
 	h := fnv.New64a()
 	var buf [48]byte
 	put := func(i int, v uint64) {

@@ -20,14 +20,15 @@ import (
 // commands are never left out. So the commands themselves have a quota, for each principal and
 // cluster, whether they succeed or not. Admins have no quota, because they can change everything.
 
-// RuleQuota refuses a command whose principal has used up its quota.
+// RuleQuota is the rule name in the error for a command whose principal has used up its quota.
 const RuleQuota = "quota.commands"
 
 // maxOpenVoteRequests is how many open requests for one host a member may have without using quota.
 const maxOpenVoteRequests = 10
 
 // CheckQuota returns the error with which [State.Apply] would refuse a principal's command for lack
-// of quota at the cluster time now. The API calls it first, so that the command stays out of the log.
+// of quota at the cluster time now, or nil. The API calls it before proposing, so that the command
+// stays out of the Raft log.
 func (s *State) CheckQuota(principal string, cmd entry.Command, now entry.Time) *entry.Error {
 	owner, limited := s.quotaOwner(principal, cmd)
 	if !limited {
@@ -52,7 +53,8 @@ func (tx *applier) chargeQuota() bool {
 	if !limited {
 		return true
 	}
-	if tx.Err = tx.State.CheckQuota(tx.Attribution.Principal, tx.Entry.Cmd, tx.State.Now); tx.Err != nil {
+	tx.Err = tx.State.CheckQuota(tx.Attribution.Principal, tx.Entry.Cmd, tx.State.Now)
+	if tx.Err != nil {
 		return false
 	}
 	tx.PruneRateLimits()
@@ -60,8 +62,11 @@ func (tx *applier) chargeQuota() bool {
 	return true
 }
 
-// quotaOwner names the quota that pays for a command. A command that stops something in progress
-// is free: it must never be refused, and it succeeds at most once for each command that was paid.
+// quotaOwner returns the name of the quota that a principal's command counts against. limited is
+// false if the command needs no quota.
+//
+// A command that stops something in progress is free. It must never be refused, and it succeeds at
+// most once for each command that did count against a quota.
 func (s *State) quotaOwner(principal string, cmd entry.Command) (owner string, limited bool) {
 	if p := s.Principal(principal); principal == "" || p != nil && p.IsAdmin() {
 		return "", false
@@ -106,15 +111,19 @@ func (s *State) quotaOwner(principal string, cmd entry.Command) (owner string, l
 			return "", false
 		}
 	case drill.Start, drill.Skip, drill.AddNote:
+		// These commands count against the principal's general quota.
 	default: // The other commands need an admin.
 		return "", false
 	}
 	return textutil.TruncateName(principal) + subject, true
 }
 
-// isVoteRequest reports whether a cluster member asks to fence a peer. All nodes of a cluster share
-// a principal, so a quota would let a faulty node prevent its own fencing. The API limits the rate
-// of these requests for each address instead, and their events have a budget.
+// isVoteRequest reports whether r is a cluster member's request to fence a peer that is exempt from
+// the quota. At most maxOpenVoteRequests open requests per host and principal are exempt.
+//
+// All nodes of a cluster share a principal, so a quota would let a faulty node prevent its own
+// fencing. The API limits the rate of these requests for each address instead, and their events are
+// rate limited too.
 func (s *State) isVoteRequest(r *cluster.Request) bool {
 	powersOff := r.Kind == cluster.RequestFenceOff || r.Kind == cluster.RequestReboot
 	if !powersOff || r.Requester == "" || !s.CanActForMember(r.Principal) {
@@ -129,7 +138,8 @@ func (s *State) isVoteRequest(r *cluster.Request) bool {
 	return open < maxOpenVoteRequests
 }
 
-// clusterSubject returns "" for an unknown name, so that inventing names creates no new quota.
+// clusterSubject returns the suffix that gives a principal a separate quota for the named cluster.
+// It returns "" for an unknown name, so that inventing names creates no new quota.
 func (s *State) clusterSubject(name string) string {
 	if s.Cluster(name) == nil {
 		return ""
@@ -137,6 +147,8 @@ func (s *State) clusterSubject(name string) string {
 	return " for cluster " + name
 }
 
+// requestSubject returns the quota suffix for the cluster that a request names, or else for the
+// cluster of its host. r may be nil.
 func (s *State) requestSubject(r *cluster.Request) string {
 	if r == nil {
 		return ""
@@ -144,6 +156,8 @@ func (s *State) requestSubject(r *cluster.Request) string {
 	return s.clusterSubject(cmp.Or(r.Cluster, s.Placements[r.Host].Cluster))
 }
 
+// executionSubject returns the quota suffix for the first cluster that a plan execution targets. e
+// may be nil.
 func (s *State) executionSubject(e *recovery.Execution) string {
 	if e == nil || len(e.Targets) == 0 {
 		return ""

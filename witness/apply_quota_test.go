@@ -37,7 +37,8 @@ func TestCommandsHaveAQuota(t *testing.T) {
 		drill.AddNote{},
 	} {
 		l := memlog.NewTwoSites(t)
-		l.Must(l.SetPrincipalCommand("ann", access.KindUser, "operator"), l.SetPrincipalCommand("bob", access.KindUser, "operator"))
+		l.Must(l.SetPrincipalCommand("ann", access.KindUser, "operator"),
+			l.SetPrincipalCommand("bob", access.KindUser, "operator"))
 		overQuota := func(principal string, cmd entry.Command) bool {
 			err := l.Do(witness.AttributedCommand{Attribution: entry.Attribution{Principal: principal}, Cmd: cmd}).Err
 			return err != nil && err.Rule == witness.RuleQuota
@@ -48,7 +49,8 @@ func TestCommandsHaveAQuota(t *testing.T) {
 		events := l.State().LastEventSeq()
 		must.Equal(t, overQuota("ann", cmd), true, cmd)
 		must.Equal(t, l.State().LastEventSeq(), events, cmd)
-		must.Equal(t, overQuota("root", cmd) || overQuota("bob", cmd) || overQuota("ann", switchover("pay")), false, cmd)
+		must.Equal(t, overQuota("root", cmd) || overQuota("bob", cmd) || overQuota("ann", switchover("pay")), false,
+			cmd)
 		l.AdvanceTo(l.Now().Add(time.Minute))
 		must.Equal(t, overQuota("ann", cmd), false, cmd)
 	}
@@ -65,7 +67,9 @@ func TestUsedUpQuotaDoesNotPreventFencingOrCancelling(t *testing.T) {
 			Kind: cluster.RequestFenceOff, Host: host, Requester: requester, Principal: "nodes", By: "x", Reason: "x",
 		}}
 	}
-	l.Must(cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestFenceOff, Host: "n3", By: "x", Reason: "x"}})
+	l.Must(cluster.RequestCmd{
+		Request: cluster.Request{Kind: cluster.RequestFenceOff, Host: "n3", By: "x", Reason: "x"},
+	})
 	first := l.State().Index
 	for range 200 {
 		_ = send(off("n2", "n1"))

@@ -9,17 +9,18 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// CommandName returns the name under which a command stands in the log.
+// CommandName returns the name that identifies the command's type in the Raft log.
 func CommandName(c entry.Command) string { return c.CommandName() }
 
-// envelope is the log form of a command.
+// envelope is the JSON form of a command in the Raft log.
 type envelope struct {
 	Kind  string          `json:"k"`
 	Stamp *entry.Stamp    `json:"s,omitempty"`
 	Cmd   json.RawMessage `json:"c"`
 }
 
-// What EncodeCommand writes around kind, stamp and command.
+// These are the fixed parts of an envelope, which EncodeCommand writes around the kind, the stamp
+// and the command.
 const (
 	beforeKind  = `{"k":"`
 	beforeStamp = `","s":`
@@ -27,8 +28,8 @@ const (
 	afterCmd    = `}`
 )
 
-// EncodeCommand returns the log form of a command: JSON with a fixed order of
-// fields, so that the log can be read without this program.
+// EncodeCommand encodes a command and its time stamp for the Raft log. The result is JSON with a
+// fixed order of fields, so that the log can be read without this program.
 func EncodeCommand(c entry.Command, s entry.Stamp) ([]byte, error) {
 	cmd, err := json.Marshal(c)
 	if err != nil {
@@ -38,7 +39,7 @@ func EncodeCommand(c entry.Command, s entry.Stamp) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("cannot encode the command %s: %w", c.CommandName(), err)
 	}
-	// As json.Marshal of an envelope, which would read and copy cmd once more.
+	// The result equals json.Marshal of an envelope, but avoids scanning and copying cmd again.
 	raw := make([]byte, 0, len(cmd)+len(stamp)+64)
 	raw = append(append(raw, beforeKind...), c.CommandName()...)
 	raw = append(append(raw, beforeStamp...), stamp...)
@@ -46,20 +47,22 @@ func EncodeCommand(c entry.Command, s entry.Stamp) ([]byte, error) {
 	return append(raw, afterCmd...), nil
 }
 
-// DecodeCommand reads what [EncodeCommand] wrote. It returns an error, and
-// never panics, on any other bytes.
+// DecodeCommand decodes the output of [EncodeCommand]. It returns an error for invalid input or an
+// unknown kind of command, and never panics.
 func DecodeCommand(raw []byte) (entry.Command, entry.Stamp, error) {
-	if c, s, ok := decodePlain(raw); ok {
+	if c, s, ok := decodeCanonical(raw); ok {
 		return c, s, nil
 	}
-	return decodeAny(raw)
+	return decodeEnvelope(raw)
 }
 
-// decodePlain reads exactly what EncodeCommand writes, and the command in it
-// once; decodeAny reads it twice and copies it. What decodePlain accepts,
-// decodeAny reads in the same way: the command is one JSON value that reaches to
-// the end, so there is nothing else to read.
-func decodePlain(raw []byte) (entry.Command, entry.Stamp, bool) {
+// decodeCanonical is the fast path of DecodeCommand. It accepts only the exact layout that
+// EncodeCommand writes, and returns false for anything else. It parses the command once, whereas
+// decodeEnvelope parses it twice and copies it.
+//
+// Both functions give the same result for any input that decodeCanonical accepts. The command is a
+// single JSON value that extends to the end of the envelope, so no other field can follow it.
+func decodeCanonical(raw []byte) (entry.Command, entry.Stamp, bool) {
 	rest, ok := bytes.CutPrefix(raw, []byte(beforeKind))
 	if !ok {
 		return nil, entry.Stamp{}, false
@@ -68,11 +71,11 @@ func decodePlain(raw []byte) (entry.Command, entry.Stamp, bool) {
 	if !ok {
 		return nil, entry.Stamp{}, false
 	}
-	row, ok := commands[string(kind)]
+	handler, ok := commands[string(kind)]
 	if !ok {
 		return nil, entry.Stamp{}, false
 	}
-	end := bytes.IndexByte(rest, '}') + 1 // a stamp has two numbers and no braces
+	end := bytes.IndexByte(rest, '}') + 1 // A stamp contains two numbers and no nested braces.
 	var s entry.Stamp
 	if end == 0 || json.Unmarshal(rest[:end], &s) != nil {
 		return nil, entry.Stamp{}, false
@@ -84,22 +87,24 @@ func decodePlain(raw []byte) (entry.Command, entry.Stamp, bool) {
 	if cmd, ok = bytes.CutSuffix(cmd, []byte(afterCmd)); !ok {
 		return nil, entry.Stamp{}, false
 	}
-	c, err := row.Decode(cmd)
+	c, err := handler.Decode(cmd)
 	return c, s, err == nil
 }
 
-func decodeAny(raw []byte) (entry.Command, entry.Stamp, error) {
+// decodeEnvelope is the general path of DecodeCommand. It decodes an envelope in any JSON layout,
+// and returns an error that explains invalid input.
+func decodeEnvelope(raw []byte) (entry.Command, entry.Stamp, error) {
 	var env envelope
 	if err := json.Unmarshal(raw, &env); err != nil {
 		return nil, entry.Stamp{}, fmt.Errorf("cannot decode a Raft log entry: %w", err)
 	}
-	row, ok := commands[env.Kind]
+	handler, ok := commands[env.Kind]
 	if !ok {
 		return nil, entry.Stamp{}, fmt.Errorf("cannot decode a Raft log entry of the unknown kind %q. "+
 			"A newer version of Quorate wrote the entry. Upgrade this witness",
 			env.Kind)
 	}
-	c, err := row.Decode(env.Cmd)
+	c, err := handler.Decode(env.Cmd)
 	if err != nil {
 		return nil, entry.Stamp{}, fmt.Errorf("cannot decode a Raft log entry of kind %s: %w", env.Kind, err)
 	}
@@ -110,16 +115,18 @@ func decodeAny(raw []byte) (entry.Command, entry.Stamp, error) {
 	return c, s, nil
 }
 
-// AttributedCommand is a command together with who gave it, and why. Each of its events
-// has both.
+// AttributedCommand wraps a command with its author and the author's reason. Every event that the
+// command causes records both.
 type AttributedCommand struct {
 	Attribution entry.Attribution
-	Cmd         entry.Command // an entry.Attributable
+	Cmd         entry.Command // Cmd must implement [entry.Attributable].
 }
 
+// CommandName implements [entry.Command].
 func (AttributedCommand) CommandName() string { return "attributed" }
 
-// Attribute adds the author in ctx to a command that an operator can give. It returns other commands unchanged.
+// Attribute adds the author in ctx to a command that an operator can give. It returns other
+// commands unchanged.
 func Attribute(ctx context.Context, c entry.Command) entry.Command {
 	who := entry.AttributionFromContext(ctx)
 	if _, ok := c.(entry.Attributable); !ok || who == nil || *who == (entry.Attribution{}) {
@@ -128,13 +135,14 @@ func Attribute(ctx context.Context, c entry.Command) entry.Command {
 	return AttributedCommand{who.Truncated(), c}
 }
 
+// attributedJSON is the form of an AttributedCommand in the Raft log.
 type attributedJSON struct {
 	Who  entry.Attribution `json:"who"`
 	Kind string            `json:"kind"`
 	Cmd  json.RawMessage   `json:"cmd"`
 }
 
-// MarshalJSON writes the command with its kind.
+// MarshalJSON encodes the attribution and the wrapped command, together with the command's kind.
 func (c AttributedCommand) MarshalJSON() ([]byte, error) {
 	raw, err := json.Marshal(c.Cmd)
 	if err != nil {
@@ -143,29 +151,31 @@ func (c AttributedCommand) MarshalJSON() ([]byte, error) {
 	return json.Marshal(attributedJSON{c.Attribution, c.Cmd.CommandName(), raw})
 }
 
-// UnmarshalJSON reads it, and refuses what people do not command.
+// UnmarshalJSON decodes the output of MarshalJSON. It returns an error if the wrapped command is
+// unknown, or is not one that an operator or a client can give.
 func (c *AttributedCommand) UnmarshalJSON(raw []byte) error {
 	var in attributedJSON
 	if err := json.Unmarshal(raw, &in); err != nil {
 		return err
 	}
-	row, known := commands[in.Kind]
+	handler, known := commands[in.Kind]
 	if !known {
 		return fmt.Errorf("unknown command kind %q. A newer version of Quorate wrote it. Upgrade this witness", in.Kind)
 	}
-	cmd, err := row.Decode(in.Cmd)
+	cmd, err := handler.Decode(in.Cmd)
 	if err != nil {
 		return err
 	}
 	if _, ok := cmd.(entry.Attributable); !ok {
 		return fmt.Errorf("a command of kind %q cannot have an author", in.Kind)
 	}
-	c.Attribution, c.Cmd = in.Who, cmd
+	c.Attribution = in.Who
+	c.Cmd = cmd
 	return nil
 }
 
-// IsAttributable says whether a command is in the name of a person or a program, who waits
-// for the answer.
+// IsAttributable reports whether a command is given on behalf of an operator or a client that waits
+// for the result. It looks inside an [AttributedCommand].
 func IsAttributable(c entry.Command) bool {
 	if a, ok := c.(AttributedCommand); ok {
 		c = a.Cmd

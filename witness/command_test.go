@@ -13,20 +13,34 @@ import (
 	"github.com/quorate/quorate/witness/membership"
 )
 
-func putOf(size int) cluster.Txn {
-	return cluster.Txn{Req: kv.TxnRequest{Success: []kv.Op{{Put: &kv.PutRequest{Key: []byte("/bench/0001"), Value: []byte(strings.Repeat("v", size))}}}}}
+func putWithValueSize(size int) cluster.Txn {
+	return cluster.Txn{
+		Req: kv.TxnRequest{
+			Success: []kv.Op{
+				{Put: &kv.PutRequest{Key: []byte("/bench/0001"), Value: []byte(strings.Repeat("v", size))}},
+			},
+		},
+	}
 }
 
-// corpus is commands of many shapes, with characters that JSON escapes.
-func corpus() []entry.Command {
+// sampleCommands returns commands of many shapes, including characters that JSON escapes.
+func sampleCommands() []entry.Command {
 	return []entry.Command{
 		entry.Noop{},
 		entry.Noop{Leaderless: 5},
 		membership.ReachabilityChange{Unreachable: "w2", Since: 5, Alive: 2, Voters: 3},
 		membership.ReachabilityChange{QuorumGap: &entry.QuorumGap{From: 5, To: 9}},
-		cluster.WriteObservation{Witness: "w1", Cluster: "demo", Epoch: 3, Member: "pg1", Started: true, After: 5, Before: 9},
+		cluster.WriteObservation{
+			Witness: "w1",
+			Cluster: "demo",
+			Epoch:   3,
+			Member:  "pg1",
+			Started: true,
+			After:   5,
+			Before:  9,
+		},
 		entry.Bootstrap{},
-		putOf(0), putOf(256),
+		putWithValueSize(0), putWithValueSize(256),
 		cluster.LeaseGrant{ID: 1, TTL: 2},
 		cluster.LeaseRevoke{},
 		cluster.LeaseExpire{},
@@ -36,13 +50,17 @@ func corpus() []entry.Command {
 		host.Observe{},
 		cluster.RequestCmd{},
 		cluster.DecisionCmd{},
-		cluster.ActionResult{Action: `a"b}<&>\u2028,"c":`, Reason: "ü\x00\xff", Evidence: json.RawMessage(`{ "k" : "<}" , "c" : [ 1 ] }`)},
+		cluster.ActionResult{
+			Action:   `a"b}<&>\u2028,"c":`,
+			Reason:   "ü\x00\xff",
+			Evidence: json.RawMessage(`{ "k" : "<}" , "c" : [ 1 ] }`),
+		},
 	}
 }
 
 var someStamp = entry.Stamp{Time: 12345, Wall: -7}
 
-func logForm(t testing.TB, c entry.Command) []byte {
+func mustEncode(t testing.TB, c entry.Command) []byte {
 	raw, err := EncodeCommand(c, someStamp)
 	if err != nil {
 		t.Fatal(err)
@@ -50,24 +68,25 @@ func logForm(t testing.TB, c entry.Command) []byte {
 	return raw
 }
 
-// The log form is that of an envelope, byte by byte: witnesses of all versions
-// read and write the same log.
+// TestEncodeCommandIsAnEnvelope checks that EncodeCommand writes exactly the JSON of an envelope,
+// because witnesses of all versions share one Raft log.
 func TestEncodeCommandIsAnEnvelope(t *testing.T) {
-	for _, c := range corpus() {
-		cmd, _ := json.Marshal(c) // logForm would fail too
+	for _, c := range sampleCommands() {
+		cmd, _ := json.Marshal(c) // An error here would also make mustEncode fail.
 		want, _ := json.Marshal(envelope{Kind: c.CommandName(), Stamp: &someStamp, Cmd: cmd})
-		if got := logForm(t, c); string(got) != string(want) {
+		if got := mustEncode(t, c); string(got) != string(want) {
 			t.Errorf("got  %s\nwant %s", got, want)
-		} else if _, _, ok := decodePlain(got); !ok {
+		} else if _, _, ok := decodeCanonical(got); !ok {
 			t.Errorf("the short way does not read %s", got)
 		}
 	}
 }
 
-// FuzzDecodeBothWays: what the short way reads, the long way reads alike.
+// FuzzDecodeBothWays checks that decodeEnvelope gives the same result for every input that the fast
+// path, decodeCanonical, accepts.
 func FuzzDecodeBothWays(f *testing.F) {
-	for _, c := range corpus() {
-		f.Add(logForm(f, c))
+	for _, c := range sampleCommands() {
+		f.Add(mustEncode(f, c))
 	}
 	for _, odd := range []string{
 		`{"k":"touch","s":{"t":1,"w":2},"c":{},"k":"compact"}`,
@@ -82,11 +101,11 @@ func FuzzDecodeBothWays(f *testing.F) {
 		f.Add([]byte(odd))
 	}
 	f.Fuzz(func(t *testing.T, raw []byte) {
-		c, s, ok := decodePlain(raw)
+		c, s, ok := decodeCanonical(raw)
 		if !ok {
 			return
 		}
-		c2, s2, err := decodeAny(raw)
+		c2, s2, err := decodeEnvelope(raw)
 		if err != nil || s != s2 || !reflect.DeepEqual(c, c2) {
 			t.Errorf("%q\nshort %#v %v\nlong  %#v %v %v", raw, c, s, c2, s2, err)
 		}
@@ -94,8 +113,11 @@ func FuzzDecodeBothWays(f *testing.F) {
 }
 
 func BenchmarkDecodeCommand(b *testing.B) {
-	raw := logForm(b, putOf(256))
-	for name, decode := range map[string]func([]byte) (entry.Command, entry.Stamp, error){"plain": DecodeCommand, "any": decodeAny} {
+	raw := mustEncode(b, putWithValueSize(256))
+	for name, decode := range map[string]func([]byte) (entry.Command, entry.Stamp, error){
+		"plain": DecodeCommand,
+		"any":   decodeEnvelope,
+	} {
 		b.Run(name, func(b *testing.B) {
 			for b.Loop() {
 				if _, _, err := decode(raw); err != nil {
@@ -107,8 +129,8 @@ func BenchmarkDecodeCommand(b *testing.B) {
 }
 
 func BenchmarkEncodeCommand(b *testing.B) {
-	c := entry.Command(putOf(256))
+	c := entry.Command(putWithValueSize(256))
 	for b.Loop() {
-		logForm(b, c)
+		mustEncode(b, c)
 	}
 }

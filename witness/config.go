@@ -18,8 +18,9 @@ import (
 	"github.com/quorate/quorate/witness/zone"
 )
 
-// Config is what operators declare: who is there and which policy holds. It is
-// applied as a whole, versioned in the log, and the same on every witness.
+// Config is the configuration that operators define: the sites, hosts and clusters, and the
+// policies for them. It is applied as a whole, versioned in the Raft log, and the same on every
+// witness.
 type Config struct {
 	Sites           []host.Site           `json:"sites,omitempty" yaml:"sites,omitempty"`
 	Devices         []host.Device         `json:"devices,omitempty" yaml:"devices,omitempty"`
@@ -30,24 +31,28 @@ type Config struct {
 	Pools           []pool.PoolSpec       `json:"pools,omitempty" yaml:"pools,omitempty"`
 	ExternalRecords []zone.ExternalSpec   `json:"external_records,omitempty" yaml:"external_records,omitempty"`
 
-	Providers []zone.Provider `json:"providers,omitempty" yaml:"providers,omitempty"` // who serve the zones of external records
+	// Providers are the DNS services that host the zones of ExternalRecords.
+	Providers []zone.Provider `json:"providers,omitempty" yaml:"providers,omitempty"`
 
 	Witnesses []membership.WitnessSpec `json:"witnesses,omitempty" yaml:"witnesses,omitempty"`
 	Backup    BackupSpec               `json:"backup,omitzero" yaml:"backup,omitempty"`
 
-	Collectors []audit.Collector `json:"collectors,omitempty" yaml:"collectors,omitempty"` // that are sent every event
+	// Collectors receive every event.
+	Collectors []audit.Collector `json:"collectors,omitempty" yaml:"collectors,omitempty"`
 
-	Endpoints []recovery.EndpointSpec `json:"endpoints,omitempty" yaml:"endpoints,omitempty"` // that steps of plans speak to
+	// Endpoints are the external systems that the steps of recovery plans call.
+	Endpoints []recovery.EndpointSpec `json:"endpoints,omitempty" yaml:"endpoints,omitempty"`
 	Plans     []recovery.PlanSpec     `json:"plans,omitempty" yaml:"plans,omitempty"`
 	Freezes   []recovery.FreezeSpec   `json:"freezes,omitempty" yaml:"freezes,omitempty"`
 	Rules     []recovery.RuleSpec     `json:"rules,omitempty" yaml:"rules,omitempty"`
 	Drills    []drill.Spec            `json:"drills,omitempty" yaml:"drills,omitempty"`
 
-	Alerts    alert.Policy     `json:"alerts,omitzero" yaml:"alerts,omitempty"`
-	Receivers []alert.Receiver `json:"receivers,omitempty" yaml:"receivers,omitempty"` // who are told of alerts
+	Alerts alert.Policy `json:"alerts,omitzero" yaml:"alerts,omitempty"`
+	// Receivers are notified of alerts.
+	Receivers []alert.Receiver `json:"receivers,omitempty" yaml:"receivers,omitempty"`
 	Checks    []alert.Check    `json:"checks,omitempty" yaml:"checks,omitempty"`
 
-	index *configIndex // see Indexed
+	index *configIndex // index is set by [Config.Indexed].
 }
 
 func hostName(h *host.Host) string { return h.Name }
@@ -60,56 +65,68 @@ func zoneName(z *zone.ZoneSpec) string { return z.Name }
 
 func poolName(p *pool.PoolSpec) string { return p.Name }
 
-// HasZone says whether a zone is declared; its name is in lower case, with a final dot.
+// HasZone reports whether a DNS zone is configured. The name must be in lowercase and end with a
+// dot.
 func (c *Config) HasZone(name string) bool {
 	return slices.ContainsFunc(c.Zones, func(z zone.ZoneSpec) bool { return textutil.FQDN(z.Name) == name })
 }
 
-// HasDNSNames says whether DNS answers for anything, here or elsewhere.
+// HasDNSNames reports whether any DNS zone or any record at an external provider is configured.
 func (c *Config) HasDNSNames() bool { return len(c.Zones)+len(c.ExternalRecords) > 0 }
 
-// configIndex finds the things of one configuration by name.
+// configIndex maps names to their positions in the lists of one Config.
 type configIndex struct {
-	of *Config // a copy is made to be changed, so the index does not hold for it
+	// owner is the Config for which the index was built. A copy of a Config may be modified, so the
+	// index is not valid for the copy.
+	owner *Config
 
 	hosts, devices, clusters, pools map[string]int32
 }
 
-// Indexed returns the same configuration, in which things are found by name without a search. It
-// must not be changed; a copy of it may, and is searched again. That of a [State] is indexed.
+// Indexed returns an equal configuration in which lookups by name use an index. It returns c itself
+// if c is already indexed. The configuration of a [State] is always indexed.
+//
+// The result must not be modified. A copy of it may be modified, and falls back to linear searches.
 func (c *Config) Indexed() *Config {
-	if c.lookup().of != nil {
+	if c.validIndex().owner != nil {
 		return c
 	}
 	out := *c
 	out.index = &configIndex{
-		of: &out, hosts: positions(c.Hosts, hostName), devices: positions(c.Devices, deviceName),
-		clusters: positions(c.Clusters, clusterName), pools: positions(c.Pools, poolName),
+		owner: &out, hosts: indexByName(c.Hosts, hostName), devices: indexByName(c.Devices, deviceName),
+		clusters: indexByName(c.Clusters, clusterName), pools: indexByName(c.Pools, poolName),
 	}
 	return &out
 }
 
-func (c *Config) lookup() configIndex {
-	if c.index == nil || c.index.of != c {
+// validIndex returns the index of c. It returns an index with nil maps if c has none, or if c is a
+// copy of the Config for which the index was built.
+func (c *Config) validIndex() configIndex {
+	if c.index == nil || c.index.owner != c {
 		return configIndex{}
 	}
 	return *c.index
 }
 
-// positions says where each name stands first.
-func positions[T any](list []T, key func(*T) string) map[string]int32 {
-	at := make(map[string]int32, len(list))
+// indexByName maps each name to the position of the first item with that name.
+func indexByName[T any](list []T, key func(*T) string) map[string]int32 {
+	index := make(map[string]int32, len(list))
 	for i := len(list) - 1; i >= 0; i-- {
-		at[key(&list[i])] = int32(i)
+		index[key(&list[i])] = int32(i)
 	}
-	return at
+	return index
 }
 
-func findNamed[T any](list []T, at map[string]int32, key func(*T) string, name string) *T {
-	if i, ok := at[name]; ok {
+// findNamed returns the first item with the given name, or nil. It uses the index, or searches the
+// list if the index is nil.
+func findNamed[T any](list []T, index map[string]int32, key func(*T) string, name string) *T {
+	if i, ok := index[name]; ok {
 		return &list[i]
 	}
-	for i := 0; at == nil && i < len(list); i++ {
+	if index != nil {
+		return nil
+	}
+	for i := range list {
 		if key(&list[i]) == name {
 			return &list[i]
 		}
@@ -117,27 +134,27 @@ func findNamed[T any](list []T, at map[string]int32, key func(*T) string, name s
 	return nil
 }
 
-// Host returns the declared host called name, or nil.
+// Host returns the configured host with the given name, or nil.
 func (c *Config) Host(name string) *host.Host {
-	return findNamed(c.Hosts, c.lookup().hosts, hostName, name)
+	return findNamed(c.Hosts, c.validIndex().hosts, hostName, name)
 }
 
-// Device returns the declared device called name, or nil.
+// Device returns the configured fence device with the given name, or nil.
 func (c *Config) Device(name string) *host.Device {
-	return findNamed(c.Devices, c.lookup().devices, deviceName, name)
+	return findNamed(c.Devices, c.validIndex().devices, deviceName, name)
 }
 
-// Cluster returns the declared cluster called name, or nil.
+// Cluster returns the configured cluster with the given name, or nil.
 func (c *Config) Cluster(name string) *cluster.ClusterSpec {
-	return findNamed(c.Clusters, c.lookup().clusters, clusterName, name)
+	return findNamed(c.Clusters, c.validIndex().clusters, clusterName, name)
 }
 
-// Pool returns the declared pool called name, or nil.
+// Pool returns the configured DNS pool with the given name, or nil.
 func (c *Config) Pool(name string) *pool.PoolSpec {
-	return findNamed(c.Pools, c.lookup().pools, poolName, name)
+	return findNamed(c.Pools, c.validIndex().pools, poolName, name)
 }
 
-// Provider returns the declared provider called name, or nil.
+// Provider returns the configured DNS provider with the given name, or nil.
 func (c *Config) Provider(name string) *zone.Provider {
 	for i := range c.Providers {
 		if c.Providers[i].Name == name {
@@ -147,7 +164,7 @@ func (c *Config) Provider(name string) *zone.Provider {
 	return nil
 }
 
-// Collector returns the declared collector called name, or nil.
+// Collector returns the configured event collector with the given name, or nil.
 func (c *Config) Collector(name string) *audit.Collector {
 	for i := range c.Collectors {
 		if c.Collectors[i].Name == name {
@@ -157,16 +174,17 @@ func (c *Config) Collector(name string) *audit.Collector {
 	return nil
 }
 
-// AlertConfig returns what is declared about alerts.
+// AlertConfig returns the parts of the configuration that concern alerts.
 func (c *Config) AlertConfig() alert.Config {
 	return alert.Config{Policy: c.Alerts, Receivers: c.Receivers, Checks: c.Checks}
 }
 
-// HasReceivers says whether anybody is told of alerts.
+// HasReceivers reports whether any receiver of alerts is configured.
 func (c *Config) HasReceivers() bool { return len(c.Receivers) > 0 }
 
-// Settings returns all settings that may have secrets, by the place that they are sealed for:
-// the name of a device, or the place of anything else. They must not be changed.
+// Settings iterates over all settings maps that may contain secrets. The key is the scope for which
+// the secrets are encrypted: the name of a fence device, or the SecretScope of any other object.
+// The maps must not be modified.
 func (c *Config) Settings() iter.Seq2[string, map[string]string] {
 	return func(yield func(string, map[string]string) bool) {
 		for i := range c.Devices {
@@ -197,9 +215,12 @@ func (c *Config) Settings() iter.Seq2[string, map[string]string] {
 	}
 }
 
-// WithSettings returns a copy in which the settings of every place are what change returns.
-func (c Config) WithSettings(change func(place string, settings map[string]string) map[string]string) Config {
-	c.Devices, c.Providers, c.Endpoints = slices.Clone(c.Devices), slices.Clone(c.Providers), slices.Clone(c.Endpoints)
+// WithSettings returns a copy of the configuration in which each settings map is replaced by the
+// result of change. The scopes are those of [Config.Settings].
+func (c Config) WithSettings(change func(scope string, settings map[string]string) map[string]string) Config {
+	c.Devices = slices.Clone(c.Devices)
+	c.Providers = slices.Clone(c.Providers)
+	c.Endpoints = slices.Clone(c.Endpoints)
 	for i := range c.Devices {
 		c.Devices[i].Settings = change(c.Devices[i].Name, c.Devices[i].Settings)
 	}
@@ -209,7 +230,8 @@ func (c Config) WithSettings(change func(place string, settings map[string]strin
 	for i := range c.Endpoints {
 		c.Endpoints[i].Settings = change(c.Endpoints[i].SecretScope(), c.Endpoints[i].Settings)
 	}
-	c.Receivers, c.Checks = slices.Clone(c.Receivers), slices.Clone(c.Checks)
+	c.Receivers = slices.Clone(c.Receivers)
+	c.Checks = slices.Clone(c.Checks)
 	for i := range c.Receivers {
 		c.Receivers[i].Settings = change(c.Receivers[i].SecretScope(), c.Receivers[i].Settings)
 	}
@@ -233,9 +255,9 @@ func (c Config) Redacted() Config {
 	})
 }
 
-// Validate returns every fault of the configuration, in the order of the
-// document, or nothing when it can be applied. drivers are the fence drivers
-// that this program has; nil accepts any.
+// Validate returns all validation errors in the order of the document, or none if the configuration
+// is valid. drivers is the set of fence drivers that this program supports. If it is nil, any
+// driver name is accepted.
 func (c *Config) Validate(drivers map[string]bool) []host.ValidationError {
 	c = c.Indexed()
 	v := &host.Validator{Config: c, Drivers: drivers}
@@ -249,7 +271,7 @@ func (c *Config) Validate(drivers map[string]bool) []host.ValidationError {
 	cluster.Validate(v, c.Clusters, AllKinds)
 	validateTiers(v, c)
 	recovery.Validate(v, c, c.Clusters)
-	drill.Validate(v, c, c.Drills, c.leased)
+	drill.Validate(v, c, c.Drills, c.isPrimaryTracked)
 	alert.Validate(v, c.AlertConfig())
 	audit.ValidateCollectors(v, c.Collectors)
 	pool.Validate(v, c.Pools)
@@ -268,18 +290,19 @@ func (c *Config) WitnessSite(name string) string {
 	return ""
 }
 
-// FencingRisks returns, by host, what a single failure would take away from its fencing.
+// FencingRisks returns, for each host, the single failures that would impair its fencing.
 func (c *Config) FencingRisks() map[string][]host.Risk {
-	powers := map[string][]string{} // device → witnesses
+	witnessesByDevice := map[string][]string{} // This maps each device to the witnesses that it powers.
 	for _, w := range c.Witnesses {
 		for _, d := range w.PoweredBy {
-			powers[d] = append(powers[d], w.Name)
+			witnessesByDevice[d] = append(witnessesByDevice[d], w.Name)
 		}
 	}
-	return host.Risks(c.Devices, c.Hosts, powers)
+	return host.Risks(c.Devices, c.Hosts, witnessesByDevice)
 }
 
-// Warnings returns the risks as places in the document.
+// Warnings returns the problems that do not make the configuration invalid, each with its path in
+// the document. They cover insecure devices, the placement of the witnesses and fencing risks.
 func (c *Config) Warnings() []host.ValidationError {
 	risks := c.FencingRisks()
 	out := append(host.InsecureDeviceWarnings(c.Devices), membership.PlacementWarnings(c.Witnesses)...)

@@ -1,7 +1,6 @@
 package witness
 
 import (
-	"cmp"
 	"maps"
 	"strings"
 
@@ -14,21 +13,27 @@ import (
 	"github.com/quorate/quorate/witness/secret"
 )
 
-// Configure replaces the declared configuration. Base is the version that
-// the author saw; zero means "whatever is there". Confirmed has the names of
-// everything that loses something by it while it runs: see State.ConfigLosses.
+// Configure is the command that replaces the configuration.
 type Configure struct {
-	Config          Config   `json:"config"`
-	BaseVersion     uint64   `json:"base,omitempty"`
-	By              string   `json:"by,omitempty"`
+	Config Config `json:"config"`
+	// BaseVersion is the configuration version that the author saw. The command is refused if
+	// another version is current. Zero skips this check.
+	BaseVersion uint64 `json:"base,omitempty"`
+	By          string `json:"by,omitempty"`
+	// ConfirmedLosses names the running services whose disruption or weaker protection the author
+	// accepts. See [State.ConfigLosses].
 	ConfirmedLosses []string `json:"confirmed,omitempty"`
 
-	// LastPart ends an edit that stands for the long lists of Config: see State.ConfigCommands.
+	// LastPart, if set, is the final part of an edit that replaces the long lists of Config. See
+	// [State.ConfigCommands].
 	LastPart *ConfigPart `json:"last,omitempty"`
 }
 
+// CommandName implements [entry.Command].
 func (Configure) CommandName() string { return "configure" }
 
+// Requester implements [entry.Attributable]. It returns the author and a description of the
+// command.
 func (c Configure) Requester() (by string, what message.Message) {
 	return c.By, message.New("command.configure",
 		"clusters", len(c.Config.Clusters), "hosts", len(c.Config.Hosts))
@@ -41,31 +46,41 @@ var (
 	_ entry.Attributable = secret.DataKey{}
 )
 
-// configure replaces the configuration as a whole, or changes nothing.
-func (tx *applier) configure(cmd Configure) {
+// applyConfigure applies a Configure command, which carries either the full configuration or the
+// last part of an edit. The configuration is replaced as a whole or not at all.
+func (tx *applier) applyConfigure(cmd Configure) {
 	if cmd.LastPart != nil {
-		tx.configureEdited(cmd)
+		tx.applyEditedConfig(cmd)
 	} else {
 		tx.replaceConfig(cmd)
 	}
 }
 
+// replaceConfig makes cmd.Config the current configuration and lets every feature adapt to it. It
+// sets tx.Err and changes nothing if the command is based on an outdated version, is invalid, is
+// unsafe in the current state, or has unconfirmed losses.
 func (tx *applier) replaceConfig(cmd Configure) {
 	if cmd.BaseVersion != 0 && cmd.BaseVersion != tx.State.ConfigVersion {
-		tx.Err = tx.State.staleBase(cmd.BaseVersion)
+		tx.Err = tx.State.staleBaseError(cmd.BaseVersion)
 		return
 	}
 	cfg := cmd.Config.Indexed()
-	if faults := cfg.Validate(nil); len(faults) > 0 {
-		text := faults[0].String()
-		if more := len(faults) - 1; more > 0 {
+	if errs := cfg.Validate(nil); len(errs) > 0 {
+		text := errs[0].String()
+		if more := len(errs) - 1; more > 0 {
 			text += " (and " + textutil.FormatCount(more, "more error") + ")"
 		}
 		tx.Err = entry.Errorf(entry.CodeInvalid, "%s", text)
 		return
 	}
-	if err := cmp.Or(tx.clusters().CheckReconfigure(cfg, cfg.Clusters), tx.State.State.CheckConfigChange(cfg)); err != nil {
-		tx.Err = err
+	clusterErr := tx.clusterTx().CheckReconfigure(cfg, cfg.Clusters)
+	recoveryErr := tx.State.State.CheckConfigChange(cfg)
+	if clusterErr != nil {
+		tx.Err = clusterErr
+		return
+	}
+	if recoveryErr != nil {
+		tx.Err = recoveryErr
 		return
 	}
 	if names := host.UnconfirmedLosses(tx.State.ConfigLosses(cfg), cmd.ConfirmedLosses); len(names) > 0 {
@@ -77,11 +92,12 @@ func (tx *applier) replaceConfig(cmd Configure) {
 	}
 	before := tx.State.Config
 	tx.PruneRateLimits()
-	tx.State.ConfigVersion, tx.State.DNSIndex = tx.Entry.Index, tx.Entry.Index
-	tx.State.declare(cfg)
-	for _, s := range subjects {
-		if s.configure != nil {
-			s.configure(tx, before)
+	tx.State.ConfigVersion = tx.Entry.Index
+	tx.State.DNSIndex = tx.Entry.Index
+	tx.State.installConfig(cfg)
+	for _, f := range features {
+		if f.configure != nil {
+			f.configure(tx, before)
 		}
 	}
 	tx.ID = tx.Entry.Index
@@ -93,8 +109,9 @@ func (tx *applier) replaceConfig(cmd Configure) {
 	})
 }
 
-// ConfigLosses returns what services that run now would lose by a configuration, clusters first. It
-// looks at nothing else that changes, nor at what [State.Apply] would refuse in any case.
+// ConfigLosses returns the ways in which the configuration next would disrupt running services or
+// weaken their protection, with clusters first. It ignores all other changes, and those that
+// [State.Apply] would refuse anyway.
 func (s *State) ConfigLosses(next *Config) []host.Loss {
 	var l host.LossCollector
 	next = next.Indexed()
@@ -105,32 +122,38 @@ func (s *State) ConfigLosses(next *Config) []host.Loss {
 	return l.Losses
 }
 
-// setConfig makes a new version of a copy of the configuration whose hosts and clusters are where they were.
+// setConfig stores a modified copy of the configuration as a new version. The hosts and clusters
+// must be at the same positions as before, because their lookup tables are not rebuilt.
 func (tx *applier) setConfig(cfg *Config) {
-	tx.State.Config, tx.State.ConfigVersion = cfg.Indexed(), tx.Entry.Index
-	tx.State.wire()
+	tx.State.Config = cfg.Indexed()
+	tx.State.ConfigVersion = tx.Entry.Index
+	tx.State.linkFeatures()
 }
 
-func (tx *applier) reseal(c secret.Reseal) {
-	if c.BaseVersion != tx.State.ConfigVersion {
+// applyReseal replaces secrets in the configuration with values that are encrypted with the latest
+// data key, and creates a new configuration version. It sets tx.Err and changes nothing if the
+// configuration has changed since the command was made, or if any item is invalid.
+func (tx *applier) applyReseal(cmd secret.Reseal) {
+	if cmd.BaseVersion != tx.State.ConfigVersion {
 		tx.Err = entry.Errorf(entry.CodeConflict, "the device secrets were not re-encrypted. "+
 			"The configuration has changed in the meantime, and is now at version %d",
 			tx.State.ConfigVersion)
 		return
 	}
-	changed := make(map[string]bool, len(c.Settings))
-	for _, item := range c.Settings {
+	changed := make(map[string]bool, len(cmd.Settings))
+	for _, item := range cmd.Settings {
 		changed[item.Device] = true
 	}
-	cfg := tx.State.Config.WithSettings(func(place string, settings map[string]string) map[string]string {
-		if changed[place] {
+	// The maps that will be modified are cloned, because earlier states share them.
+	cfg := tx.State.Config.WithSettings(func(scope string, settings map[string]string) map[string]string {
+		if changed[scope] {
 			return maps.Clone(settings)
 		}
 		return settings
 	})
-	at := maps.Collect(cfg.Settings())
-	for _, item := range c.Settings {
-		settings, ok := at[item.Device]
+	settingsByScope := maps.Collect(cfg.Settings())
+	for _, item := range cmd.Settings {
+		settings, ok := settingsByScope[item.Device]
 		if !ok || entry.SealedVersion(item.Value) != tx.State.DataKeyVersion() || tx.State.DataKeyVersion() == 0 {
 			tx.Err = entry.Errorf(entry.CodeInvalid,
 				"setting %s of device %s is not encrypted with the latest data key", item.Setting, item.Device)
@@ -142,7 +165,7 @@ func (tx *applier) reseal(c secret.Reseal) {
 		}
 		settings[item.Setting] = item.Value
 	}
-	if len(c.Settings) == 0 {
+	if len(cmd.Settings) == 0 {
 		return
 	}
 	tx.setConfig(&cfg)
@@ -151,6 +174,6 @@ func (tx *applier) reseal(c secret.Reseal) {
 	tx.Emit(entry.Event{
 		Kind: "resealed",
 		Message: message.New("config.resealed",
-			"version", tx.Entry.Index, "secrets", len(c.Settings), "key", tx.State.DataKeyVersion()),
+			"version", tx.Entry.Index, "secrets", len(cmd.Settings), "key", tx.State.DataKeyVersion()),
 	})
 }

@@ -9,25 +9,34 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
-// BackupSpec declares who can open the backups of the witnesses, and when each of
-// them writes one to its own disk.
+// BackupSpec configures the backups of the witnesses' state: who can decrypt them, and how often
+// each witness writes one to its own disk.
 type BackupSpec struct {
-	Recipients []string       `json:"recipients" yaml:"recipients"`                       // public keys of age
-	Interval   entry.Duration `json:"interval,omitempty" yaml:"interval,omitempty"`       // default 24h
-	Keep       int            `json:"keep,omitempty" yaml:"keep,omitempty"`               // newest copies on each witness; default 7
-	MaxAge     entry.Duration `json:"max_age,omitempty" yaml:"max_age,omitempty"`         // of a copy; default: none is too old
-	AlertAfter entry.Duration `json:"alert_after,omitempty" yaml:"alert_after,omitempty"` // without a success; default: three times every
+	// Recipients are the age public keys for which the backups are encrypted.
+	Recipients []string `json:"recipients" yaml:"recipients"`
+	// Interval is the time between two backups. The default is 24 hours.
+	Interval entry.Duration `json:"interval,omitempty" yaml:"interval,omitempty"`
+	// Keep is the number of backups that each witness keeps. The default is 7.
+	Keep int `json:"keep,omitempty" yaml:"keep,omitempty"`
+	// MaxAge is how long a backup is kept. By default, there is no limit.
+	MaxAge entry.Duration `json:"max_age,omitempty" yaml:"max_age,omitempty"`
+	// AlertAfter is the time without a successful backup after which an alert is raised. The
+	// default is three times the interval.
+	AlertAfter entry.Duration `json:"alert_after,omitempty" yaml:"alert_after,omitempty"`
 }
 
-// Defaults of a BackupSpec.
+// These are the defaults and limits of a BackupSpec.
 const (
-	defaultBackupEvery = 24 * time.Hour
-	defaultBackupKeep  = 7
-	minBackupEvery     = time.Minute // an SD card takes a limited number of writes
+	defaultBackupInterval = 24 * time.Hour
+	defaultBackupKeep     = 7
+	minBackupInterval     = time.Minute // An SD card survives only a limited number of writes.
 )
 
-func (b *BackupSpec) declared() bool {
-	return len(b.Recipients) > 0 || b.Interval != 0 || b.Keep != 0 || b.MaxAge != 0 || b.AlertAfter != 0
+// isConfigured reports whether any backup setting is present.
+func (b *BackupSpec) isConfigured() bool {
+	hasSchedule := b.Interval != 0 || b.AlertAfter != 0
+	hasRetention := b.Keep != 0 || b.MaxAge != 0
+	return len(b.Recipients) > 0 || hasSchedule || hasRetention
 }
 
 // EffectiveInterval returns how often a backup is written.
@@ -35,7 +44,7 @@ func (b *BackupSpec) EffectiveInterval() time.Duration {
 	if b.Interval > 0 {
 		return time.Duration(b.Interval)
 	}
-	return defaultBackupEvery
+	return defaultBackupInterval
 }
 
 // EffectiveKeep returns how many backups each witness keeps.
@@ -46,7 +55,7 @@ func (b *BackupSpec) EffectiveKeep() int {
 	return defaultBackupKeep
 }
 
-// EffectiveAlertAfter returns how old the newest backup may get before that is an alarm.
+// EffectiveAlertAfter returns how old the newest backup may become before an alert is raised.
 func (b *BackupSpec) EffectiveAlertAfter() time.Duration {
 	if b.AlertAfter > 0 {
 		return time.Duration(b.AlertAfter)
@@ -54,23 +63,26 @@ func (b *BackupSpec) EffectiveAlertAfter() time.Duration {
 	return 3 * b.EffectiveInterval()
 }
 
+// validateBackup adds the errors in the backup settings to v. Backups are optional, so empty
+// settings are valid.
 func validateBackup(v *host.Validator, b *BackupSpec) {
-	if !b.declared() {
+	if !b.isConfigured() {
 		return
 	}
 	if len(b.Recipients) == 0 {
 		v.Add("backup.recipients",
-			"backups are encrypted, so `recipients` must list at least one public key. Create a key with `witnessctl backup key create`")
+			"backups are encrypted, so `recipients` must list at least one public key. "+
+				"Create a key with `witnessctl backup key create`")
 	}
 	for i, r := range b.Recipients {
-		if !ageRecipient(r) {
+		if !isValidAgeRecipient(r) {
 			v.Add(fmt.Sprintf("backup.recipients[%d]", i),
 				"%q is not a valid age public key. Check for typos: a key starts with age1 and has 62 characters", r)
 		}
 	}
 	switch {
-	case b.Interval != 0 && time.Duration(b.Interval) < minBackupEvery:
-		v.Add("backup", "the backup `interval` must be at least %s", minBackupEvery)
+	case b.Interval != 0 && time.Duration(b.Interval) < minBackupInterval:
+		v.Add("backup", "the backup `interval` must be at least %s", minBackupInterval)
 	case b.Keep < 0 || b.Keep > 1000:
 		v.Add("backup", "`keep`, the number of backups to keep, must be at most 1000 and must not be negative")
 	case b.MaxAge < 0:
@@ -80,16 +92,17 @@ func validateBackup(v *host.Validator, b *BackupSpec) {
 	}
 }
 
-const bech32 = "qpzry9x8gf2tvdw0s3jn54khce6mua7l"
+const bech32Alphabet = "qpzry9x8gf2tvdw0s3jn54khce6mua7l"
 
-// ageRecipient checks the form and the checksum of a public key of age, which is
-// written in Bech32 (BIP 173) with the prefix "age".
-func ageRecipient(text string) bool {
+// isValidAgeRecipient reports whether text has the form and the checksum of an age public key. Such
+// a key is encoded in Bech32 (BIP 173) with the prefix "age".
+func isValidAgeRecipient(text string) bool {
 	data, ok := strings.CutPrefix(text, "age1")
 	if !ok || len(text) != 62 {
 		return false
 	}
 	sum := uint32(1)
+	// step adds one 5-bit value to the checksum, like bech32_polymod in BIP 173.
 	step := func(v uint32) {
 		top := sum >> 25
 		sum = sum&0x1ffffff<<5 ^ v
@@ -107,7 +120,7 @@ func ageRecipient(text string) bool {
 		step(uint32(c) & 31)
 	}
 	for _, c := range data {
-		i := strings.IndexRune(bech32, c)
+		i := strings.IndexRune(bech32Alphabet, c)
 		if i < 0 {
 			return false
 		}

@@ -14,8 +14,8 @@ import (
 	"github.com/quorate/quorate/witness/zone"
 )
 
-// ConfigEdit makes the long lists of a configuration out of those of the one before, so that the
-// log carries what changes and not what exists.
+// ConfigEdit describes how to build the long lists of a configuration from those of the previous
+// version. The Raft log therefore carries only the changes, not the whole configuration.
 type ConfigEdit struct {
 	Devices  []Splice[host.Device]         `json:"devices,omitempty"`
 	Hosts    []Splice[host.Host]           `json:"hosts,omitempty"`
@@ -24,224 +24,308 @@ type ConfigEdit struct {
 	Pools    []Splice[pool.PoolSpec]       `json:"pools,omitempty"`
 }
 
-// Splice is the next stretch of a list: Keep things of the old one, beginning at From, and then Add.
+// Splice is the next section of a new list. It copies Keep items from the old list, starting at
+// index From, and then appends Add if that is not nil.
 type Splice[T any] struct {
 	From int `json:"from,omitempty"`
 	Keep int `json:"keep,omitempty"`
 	Add  *T  `json:"add,omitempty"`
 }
 
-// Sizes in the log, in bytes.
+// These are sizes in the Raft log, in bytes.
 const (
-	partBytes   = 256 << 10 // after which an entry is full: others wait while it is sent, stored and read
-	spliceBytes = 32        // of a splice without what it adds, at most
+	// maxPartBytes is the size at which one part of an edit is full. Other entries must wait while
+	// a part is sent, stored and read.
+	maxPartBytes = 256 << 10
+	spliceBytes  = 32 // spliceBytes is the largest size of a splice, without the item that it adds.
 )
 
-// ConfigCommands returns the commands that do what c does to this state, in their order; the last one
-// puts all of it into effect. They have only what differs, and each may be proposed again if its
-// answer was lost: id, which nobody has used, makes it count once.
+// ConfigCommands converts c into commands that carry only the differences from the current
+// configuration. They must be proposed in order. The last command is a [Configure] that puts the
+// whole change into effect.
+//
+// id must not have been used before. It makes the commands idempotent, so each may be proposed
+// again if its response was lost.
 func (s *State) ConfigCommands(c Configure, id string) []entry.Command {
-	old, next, e := s.Config.Indexed(), &c.Config, &editor{}
-	at := old.lookup()
-	editList(e, &e.last.Devices, old.Devices, next.Devices, at.devices, deviceName)
-	editList(e, &e.last.Hosts, old.Hosts, next.Hosts, at.hosts, hostName)
-	editList(e, &e.last.Clusters, old.Clusters, next.Clusters, at.clusters, clusterName)
-	editList(e, &e.last.Zones, old.Zones, next.Zones, positions(old.Zones, zoneName), zoneName)
-	editList(e, &e.last.Pools, old.Pools, next.Pools, at.pools, poolName)
-	next.Devices, next.Hosts, next.Clusters, next.Zones, next.Pools, next.index = nil, nil, nil, nil, nil, nil
+	old := s.Config.Indexed()
+	next := &c.Config
+	index := old.validIndex()
+	builder := &editBuilder{}
+	appendListEdit(builder, &builder.currentPart.Devices, old.Devices, next.Devices, index.devices, deviceName)
+	appendListEdit(builder, &builder.currentPart.Hosts, old.Hosts, next.Hosts, index.hosts, hostName)
+	appendListEdit(builder, &builder.currentPart.Clusters, old.Clusters, next.Clusters, index.clusters, clusterName)
+	appendListEdit(builder, &builder.currentPart.Zones, old.Zones, next.Zones, indexByName(old.Zones, zoneName),
+		zoneName)
+	appendListEdit(builder, &builder.currentPart.Pools, old.Pools, next.Pools, index.pools, poolName)
+
+	// The edit replaces these lists, so the final command does not carry them.
+	next.Devices = nil
+	next.Hosts = nil
+	next.Clusters = nil
+	next.Zones = nil
+	next.Pools = nil
+	next.index = nil
 	var out []entry.Command
-	for i, edit := range e.full {
+	for i, edit := range builder.fullParts {
 		out = append(out, ConfigPart{ID: id, BaseVersion: s.ConfigVersion, Number: i, Edit: edit})
 	}
-	c.BaseVersion, c.LastPart = s.ConfigVersion, &ConfigPart{ID: id, BaseVersion: s.ConfigVersion, Number: len(e.full), Edit: e.last}
+	c.BaseVersion = s.ConfigVersion
+	c.LastPart = &ConfigPart{
+		ID:          id,
+		BaseVersion: s.ConfigVersion,
+		Number:      len(builder.fullParts),
+		Edit:        builder.currentPart,
+	}
 	return append(out, c)
 }
 
-// editor cuts an edit into parts.
-type editor struct {
-	full []ConfigEdit
-	last ConfigEdit
-	size int // of last
+// editBuilder splits an edit into parts of about maxPartBytes.
+type editBuilder struct {
+	fullParts   []ConfigEdit
+	currentPart ConfigEdit
+	size        int // size is the estimated size of currentPart in bytes.
 }
 
-// editList adds what makes next of old to a list of e.last.
-func editList[T any](e *editor, to *[]Splice[T], old, next []T, at map[string]int32, key func(*T) string) {
+// appendListEdit appends the splices that turn the list old into the list next. splices must point
+// to one of the lists in builder.currentPart, and oldIndex maps names to positions in old. When the
+// current part is full, the function starts a new one.
+func appendListEdit[T any](
+	builder *editBuilder, splices *[]Splice[T], old, next []T, oldIndex map[string]int32, key func(*T) string,
+) {
 	for i := range next {
-		sp, size := Splice[T]{Add: &next[i]}, spliceBytes
-		if j, ok := at[key(&next[i])]; ok && reflect.DeepEqual(&old[j], &next[i]) {
-			if n := len(*to) - 1; n >= 0 && (*to)[n].Add == nil && (*to)[n].From+(*to)[n].Keep == int(j) {
-				(*to)[n].Keep++
-				continue
+		splice := Splice[T]{Add: &next[i]}
+		size := spliceBytes
+		if j, ok := oldIndex[key(&next[i])]; ok && reflect.DeepEqual(&old[j], &next[i]) {
+			// The item is unchanged. Extend the last splice if it ends right before this item.
+			if n := len(*splices); n > 0 {
+				last := &(*splices)[n-1]
+				if last.Add == nil && last.From+last.Keep == int(j) {
+					last.Keep++
+					continue
+				}
 			}
-			sp = Splice[T]{From: int(j), Keep: 1}
+			splice = Splice[T]{From: int(j), Keep: 1}
 		} else {
-			raw, _ := json.Marshal(sp.Add) // whoever proposes it is told of an error
+			raw, _ := json.Marshal(splice.Add) // An encoding error is reported when the command is proposed.
 			size += len(raw)
 		}
-		if e.size > 0 && e.size+size > partBytes {
-			*e = editor{full: append(e.full, e.last)}
+		if builder.size > 0 && builder.size+size > maxPartBytes {
+			// This resets currentPart in place, so splices now points into the new, empty part.
+			*builder = editBuilder{fullParts: append(builder.fullParts, builder.currentPart)}
 		}
-		*to, e.size = append(*to, sp), e.size+size
+		*splices = append(*splices, splice)
+		builder.size += size
 	}
 }
 
-// edited returns c with the long lists that edits make of those of old; ok is false if they do not fit it.
-func (c Config) edited(old *Config, edits []ConfigEdit) (_ Config, ok bool) {
-	ok = len(c.Devices)+len(c.Hosts)+len(c.Clusters)+len(c.Zones)+len(c.Pools) == 0 &&
-		splice(&c.Devices, old.Devices, edits, func(e ConfigEdit) []Splice[host.Device] { return e.Devices }) &&
-		splice(&c.Hosts, old.Hosts, edits, func(e ConfigEdit) []Splice[host.Host] { return e.Hosts }) &&
-		splice(&c.Clusters, old.Clusters, edits, func(e ConfigEdit) []Splice[cluster.ClusterSpec] { return e.Clusters }) &&
-		splice(&c.Zones, old.Zones, edits, func(e ConfigEdit) []Splice[zone.ZoneSpec] { return e.Zones }) &&
-		splice(&c.Pools, old.Pools, edits, func(e ConfigEdit) []Splice[pool.PoolSpec] { return e.Pools })
-	return c, ok
+// applyEdits returns c with its long lists built by applying the edits to the lists of old. ok is
+// false if c already has items in these lists, or if the edits do not fit old.
+func (c Config) applyEdits(old *Config, edits []ConfigEdit) (_ Config, ok bool) {
+	if len(c.Devices)+len(c.Hosts)+len(c.Clusters)+len(c.Zones)+len(c.Pools) != 0 {
+		return c, false
+	}
+	if !applySplices(&c.Devices, old.Devices, edits, func(e ConfigEdit) []Splice[host.Device] { return e.Devices }) {
+		return c, false
+	}
+	if !applySplices(&c.Hosts, old.Hosts, edits, func(e ConfigEdit) []Splice[host.Host] { return e.Hosts }) {
+		return c, false
+	}
+	if !applySplices(&c.Clusters, old.Clusters, edits, func(e ConfigEdit) []Splice[cluster.ClusterSpec] {
+		return e.Clusters
+	}) {
+		return c, false
+	}
+	if !applySplices(&c.Zones, old.Zones, edits, func(e ConfigEdit) []Splice[zone.ZoneSpec] { return e.Zones }) {
+		return c, false
+	}
+	if !applySplices(&c.Pools, old.Pools, edits, func(e ConfigEdit) []Splice[pool.PoolSpec] { return e.Pools }) {
+		return c, false
+	}
+	return c, true
 }
 
-// splice makes one list. No more is kept than there was, so a short entry cannot make a long list.
-func splice[T any](to *[]T, old []T, edits []ConfigEdit, list func(ConfigEdit) []Splice[T]) bool {
+// applySplices builds one list in *result from old and the splices that splicesOf selects from each
+// edit. It returns false if a splice is out of range, or if the splices together keep more items
+// than old has. The second limit prevents a small log entry from creating a huge list.
+func applySplices[T any](result *[]T, old []T, edits []ConfigEdit, splicesOf func(ConfigEdit) []Splice[T]) bool {
 	var all []Splice[T]
 	for _, e := range edits {
-		all = append(all, list(e)...)
+		all = append(all, splicesOf(e)...)
 	}
 	if len(all) == 1 && all[0] == (Splice[T]{Keep: len(old)}) {
-		*to = old
+		*result = old
 		return true
 	}
 	kept := 0
-	for _, sp := range all {
-		if sp.From < 0 || sp.Keep < 0 || sp.Keep > len(old)-max(sp.From, kept) {
+	for _, splice := range all {
+		if splice.From < 0 || splice.Keep < 0 || splice.Keep > len(old)-max(splice.From, kept) {
 			return false
 		}
-		kept += sp.Keep
+		kept += splice.Keep
 	}
-	*to = slices.Grow([]T(nil), kept+len(all))
-	for _, sp := range all {
-		*to = append(*to, old[sp.From:sp.From+sp.Keep]...)
-		if sp.Add != nil {
-			*to = append(*to, *sp.Add)
+	*result = slices.Grow([]T(nil), kept+len(all))
+	for _, splice := range all {
+		*result = append(*result, old[splice.From:splice.From+splice.Keep]...)
+		if splice.Add != nil {
+			*result = append(*result, *splice.Add)
 		}
 	}
-	*to = slices.Clip(*to)
+	*result = slices.Clip(*result)
 	return true
 }
 
-// ConfigPart is a piece of a change of the configuration. It has no effect until a [Configure] brings
-// the last one; see [State.ConfigCommands].
+// ConfigPart is the command that uploads one part of a large configuration change. It has no effect
+// until a [Configure] command delivers the last part. See [State.ConfigCommands].
 type ConfigPart struct {
-	ID          string     `json:"id"`               // of the change
-	BaseVersion uint64     `json:"base,omitempty"`   // the version that is edited; 0 = none was ever set
-	Number      int        `json:"number,omitempty"` // how many parts came before
+	ID string `json:"id"` // ID identifies the change to which the part belongs.
+	// BaseVersion is the configuration version that is edited. It is 0 if no configuration was ever
+	// applied.
+	BaseVersion uint64     `json:"base,omitempty"`
+	Number      int        `json:"number,omitempty"` // Number is the position of the part, starting at 0.
 	Edit        ConfigEdit `json:"edit"`
 }
 
+// CommandName implements [entry.Command].
 func (ConfigPart) CommandName() string { return "config-part" }
 
-// configChanges is what a state knows of changes by their ids. Its lists are replaced, never changed.
+// configChanges tracks unfinished and recently applied configuration changes by their IDs. Its
+// slices are replaced and never modified, because earlier states share them.
 type configChanges struct {
-	Drafts  []configDraft   `json:"config_drafts,omitempty"` // the one that has waited longest first
-	Applied []configReceipt `json:"config_taken,omitempty"`  // the latest ones that took effect
+	// Drafts are the unfinished changes. The one that has waited longest for its next part is
+	// first.
+	Drafts []configDraft `json:"config_drafts,omitempty"`
+	// Applied lists the latest changes that took effect, so that a repeated command is recognized.
+	Applied []configReceipt `json:"config_taken,omitempty"`
 }
 
+// configDraft holds the parts of an unfinished change that have arrived so far.
 type configDraft struct {
 	ID    string       `json:"id"`
-	At    entry.Time   `json:"at"` // of its latest part
+	At    entry.Time   `json:"at"` // At is when the latest part arrived.
 	Edits []ConfigEdit `json:"edits"`
 }
 
+// configReceipt records the configuration version that an applied change created.
 type configReceipt struct {
 	ID      string `json:"id"`
 	Version uint64 `json:"version"`
 }
 
 const (
-	maxDrafts    = 4
-	maxParts     = 512         // of one change: the largest file that is read, with its secrets sealed
-	draftTime    = time.Minute // without a further part: its author has given up
-	keepReceipts = 256
+	maxDrafts = 4
+	// maxParts limits the parts of one change. It is enough for the largest accepted configuration
+	// file with its secrets encrypted.
+	maxParts = 512
+	// draftTimeout is the time without a new part after which a change counts as abandoned.
+	draftTimeout = time.Minute
+	maxReceipts  = 256
 )
 
-// partsBefore returns the parts that have come of the change that p belongs to.
-func (s *State) partsBefore(p *ConfigPart) (edits []ConfigEdit, err *entry.Error) {
+// earlierParts returns the edits that have already arrived for the change to which part belongs. It
+// returns an error if part is invalid, if it is based on an outdated configuration, or if an
+// earlier part is missing.
+func (s *State) earlierParts(part *ConfigPart) (edits []ConfigEdit, err *entry.Error) {
 	for _, d := range s.changes.Drafts {
-		if d.ID == p.ID {
+		if d.ID == part.ID {
 			edits = d.Edits
 		}
 	}
 	switch {
-	case !textutil.IsValidName(p.ID) || p.Number < 0:
+	case !textutil.IsValidName(part.ID) || part.Number < 0:
 		return nil, entry.Errorf(entry.CodeInvalid,
 			"the configuration was not applied, because its upload has an invalid ID or part number")
-	case p.Number >= maxParts:
+	case part.Number >= maxParts:
 		return nil, entry.Errorf(entry.CodeInvalid,
 			"the configuration change is too large (more than %d upload parts). Apply fewer files at a time",
 			maxParts)
-	case p.BaseVersion != s.ConfigVersion:
-		return nil, s.staleBase(p.BaseVersion)
-	case p.Number > len(edits):
+	case part.BaseVersion != s.ConfigVersion:
+		return nil, s.staleBaseError(part.BaseVersion)
+	case part.Number > len(edits):
 		return nil, entry.Errorf(entry.CodeConflict,
 			"the configuration was not applied, because its upload timed out. Apply it again")
 	}
 	return slices.Clip(edits), nil
 }
 
-func (s *State) staleBase(base uint64) *entry.Error {
+// staleBaseError returns the conflict error for a change that is based on an outdated configuration
+// version.
+func (s *State) staleBaseError(base uint64) *entry.Error {
 	return entry.Errorf(entry.CodeConflict,
 		"the configuration is now at version %d, but your change is based on version %d. "+
 			"Review the change with `witnessctl apply --dry-run`, and apply it again",
 		s.ConfigVersion, base)
 }
 
-func (tx *applier) configPart(p ConfigPart) {
-	edits, err := tx.State.partsBefore(&p)
+// applyConfigPart adds one part to the draft of its change, and moves that draft to the end of the
+// list. It sets tx.Err if the part is not acceptable, or if there are too many drafts.
+func (tx *applier) applyConfigPart(part ConfigPart) {
+	edits, err := tx.State.earlierParts(&part)
 	switch {
 	case err != nil:
 		tx.Err = err
-	case p.Number < len(edits): // it came twice
-	case p.Number == 0 && len(tx.State.changes.Drafts) >= maxDrafts:
+	case part.Number < len(edits):
+		// The part was proposed twice and is already stored.
+	case part.Number == 0 && len(tx.State.changes.Drafts) >= maxDrafts:
 		tx.Err = entry.Errorf(entry.CodeExhausted,
 			"the configuration was not applied, because %d other large uploads are in progress. Try again in a minute",
 			maxDrafts)
 	default:
-		tx.dropDraft(p.ID)
-		tx.State.changes.Drafts = append(tx.State.changes.Drafts, configDraft{p.ID, tx.State.Now, append(edits, p.Edit)})
+		tx.dropDraft(part.ID)
+		tx.State.changes.Drafts = append(tx.State.changes.Drafts, configDraft{
+			part.ID, tx.State.Now, append(edits, part.Edit),
+		})
 	}
 }
 
-// configureEdited puts a change together, and applies it as if it had come whole.
-func (tx *applier) configureEdited(c Configure) {
-	p, taken := c.LastPart, tx.State.changes.Applied
-	if i := slices.IndexFunc(taken, func(r configReceipt) bool { return r.ID == p.ID }); i >= 0 {
-		tx.ID = taken[i].Version
+// applyEditedConfig assembles a configuration from the uploaded parts and c.LastPart, and applies
+// it like a complete one. If the change was already applied, it only reports the version that the
+// change created.
+func (tx *applier) applyEditedConfig(c Configure) {
+	part := c.LastPart
+	receipts := tx.State.changes.Applied
+	if i := slices.IndexFunc(receipts, func(r configReceipt) bool { return r.ID == part.ID }); i >= 0 {
+		tx.ID = receipts[i].Version
 		return
 	}
-	edits, err := tx.State.partsBefore(p)
-	tx.dropDraft(p.ID)
+	edits, err := tx.State.earlierParts(part)
+	tx.dropDraft(part.ID)
 	if err != nil {
 		tx.Err = err
 		return
 	}
 	var fits bool
-	if c.Config, fits = c.Config.edited(tx.State.Config, append(edits, p.Edit)); !fits || p.Number != len(edits) {
+	c.Config, fits = c.Config.applyEdits(tx.State.Config, append(edits, part.Edit))
+	if !fits || part.Number != len(edits) {
 		tx.Err = entry.Errorf(entry.CodeInvalid,
 			"the configuration was not applied. "+
-				"The uploaded change is incomplete or does not match version %d of the stored configuration", p.BaseVersion)
+				"The uploaded change is incomplete or does not match version %d of the stored configuration",
+			part.BaseVersion)
 		return
 	}
-	tx.Entry.Cmd = c // a refusal tells of all that was asked for
-	if tx.replaceConfig(c); tx.Err == nil {
-		tx.State.changes.Applied = append(slices.Clone(taken[max(0, len(taken)-keepReceipts+1):]), configReceipt{p.ID, tx.ID})
+	tx.Entry.Cmd = c // If the change is refused, the event describes the complete configuration.
+	tx.replaceConfig(c)
+	if tx.Err == nil {
+		oldestKept := max(0, len(receipts)-maxReceipts+1)
+		tx.State.changes.Applied = append(slices.Clone(receipts[oldestKept:]), configReceipt{part.ID, tx.ID})
 	}
 }
 
+// dropDraft removes the uploaded parts of a change, without modifying the slice that earlier states
+// share.
 func (tx *applier) dropDraft(id string) {
-	tx.State.changes.Drafts = slices.DeleteFunc(slices.Clone(tx.State.changes.Drafts), func(d configDraft) bool { return d.ID == id })
+	tx.State.changes.Drafts = slices.DeleteFunc(slices.Clone(tx.State.changes.Drafts), func(d configDraft) bool {
+		return d.ID == id
+	})
 }
 
-// forgetDrafts drops the parts of changes that will not be finished.
-func (tx *applier) forgetDrafts(before *State) {
+// dropAbandonedDrafts removes the parts of changes that will never be finished. It runs after every
+// entry, and before is the state before that entry. A new configuration version or a restore
+// invalidates all drafts. Otherwise the oldest draft is dropped if it has timed out.
+func (tx *applier) dropAbandonedDrafts(before *State) {
 	if tx.State.ConfigVersion != before.ConfigVersion || tx.State.Incarnation != before.Incarnation {
 		tx.State.changes.Drafts = nil
 	}
-	if d := tx.State.changes.Drafts; len(d) > 0 && tx.State.Now.Sub(d[0].At) > draftTime {
+	if d := tx.State.changes.Drafts; len(d) > 0 && tx.State.Now.Sub(d[0].At) > draftTimeout {
 		tx.dropDraft(d[0].ID)
 	}
 }

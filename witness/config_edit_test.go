@@ -13,20 +13,35 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
-func manyClusters(n int) (cfg Config) {
+// configWithClusters returns a configuration with n Patroni clusters. Each has two hosts with their
+// own fence devices.
+func configWithClusters(n int) (cfg Config) {
 	for i := range 2 * n {
 		name := fmt.Sprint("h", i)
-		cfg.Devices = append(cfg.Devices, host.Device{Name: name, Driver: "redfish", Settings: map[string]string{"url": "https://" + name, "password": fmt.Sprintf("%0200d", i)}})
-		cfg.Hosts = append(cfg.Hosts, host.Host{Name: name, Addresses: []string{fmt.Sprintf("fd00::%x", i)}, Fence: []host.FenceStep{{Level: 1, Device: name}}})
+		cfg.Devices = append(cfg.Devices, host.Device{
+			Name:     name,
+			Driver:   "redfish",
+			Settings: map[string]string{"url": "https://" + name, "password": fmt.Sprintf("%0200d", i)},
+		})
+		cfg.Hosts = append(cfg.Hosts, host.Host{
+			Name:      name,
+			Addresses: []string{fmt.Sprintf("fd00::%x", i)},
+			Fence:     []host.FenceStep{{Level: 1, Device: name}},
+		})
 		if i%2 == 1 {
-			cfg.Clusters = append(cfg.Clusters, cluster.ClusterSpec{Name: fmt.Sprint("c", i/2), Kind: patroni.Name, Members: []cluster.MemberSpec{{Name: "a", Host: cfg.Hosts[i-1].Name}, {Name: "b", Host: name}}})
+			cfg.Clusters = append(cfg.Clusters, cluster.ClusterSpec{
+				Name:    fmt.Sprint("c", i/2),
+				Kind:    patroni.Name,
+				Members: []cluster.MemberSpec{{Name: "a", Host: cfg.Hosts[i-1].Name}, {Name: "b", Host: name}},
+			})
 		}
 	}
 	return cfg
 }
 
-// logged applies commands as they come out of a log, in which none may be longer than limit.
-func logged(t testing.TB, s *State, limit int, cmds ...entry.Command) *State {
+// applyEncoded encodes, decodes and applies each command, and returns the final state. It fails the
+// test if a command is refused, or if its encoding is longer than limit bytes.
+func applyEncoded(t testing.TB, s *State, limit int, cmds ...entry.Command) *State {
 	t.Helper()
 	for _, c := range cmds {
 		raw, _ := EncodeCommand(c, entry.Stamp{})
@@ -42,43 +57,49 @@ func logged(t testing.TB, s *State, limit int, cmds ...entry.Command) *State {
 	return s
 }
 
-func withClusters(t testing.TB, n int) *State {
-	s := logged(t, New(), 100, entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel})
-	return logged(t, s, partBytes, s.ConfigCommands(Configure{Config: manyClusters(n)}, "first")...)
+// stateWithClusters returns a bootstrapped state with n configured clusters.
+func stateWithClusters(t testing.TB, n int) *State {
+	s := applyEncoded(t, New(), 100, entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel})
+	return applyEncoded(t, s, maxPartBytes, s.ConfigCommands(Configure{Config: configWithClusters(n)}, "first")...)
 }
 
-func TestTheLogCarriesWhatChanges(t *testing.T) {
-	s, cfg := withClusters(t, 2000), manyClusters(2000)
+func TestConfigEntryContainsOnlyChanges(t *testing.T) {
+	s, cfg := stateWithClusters(t, 2000), configWithClusters(2000)
 	cfg.Clusters[700].FastFailover = cluster.FastFailoverObserve
-	if s = logged(t, s, 500, s.ConfigCommands(Configure{Config: cfg}, "next")[0]); s.Cluster("c700").Spec.FastFailover != cluster.FastFailoverObserve {
+	cmds := s.ConfigCommands(Configure{Config: cfg}, "next")
+	s = applyEncoded(t, s, 500, cmds[0])
+	if s.Cluster("c700").Spec.FastFailover != cluster.FastFailoverObserve {
 		t.Error("it is not changed")
 	}
 }
 
-// Whatever is added, dropped or moved, with a restart and a repetition after each part.
-func TestAnEditDoesWhatTheWholeDoes(t *testing.T) {
-	s, rng := withClusters(t, 0), rand.New(rand.NewPCG(1, 1))
+// TestConfigEditEqualsFullReplacement checks that an edit gives the same state as a full
+// configuration when items are added, removed or reordered. Each part is applied twice and is
+// followed by a restart from a snapshot.
+func TestConfigEditEqualsFullReplacement(t *testing.T) {
+	s, rng := stateWithClusters(t, 0), rand.New(rand.NewPCG(1, 1))
 	for i, n := range []int{600, 20, 400, 400, 0, 3} {
-		cfg, before := manyClusters(n), s.ConfigVersion
+		cfg, before := configWithClusters(n), s.ConfigVersion
 		rng.Shuffle(n, func(a, b int) { cfg.Hosts[a], cfg.Hosts[b] = cfg.Hosts[b], cfg.Hosts[a] })
 		cfg.Clusters = slices.DeleteFunc(cfg.Clusters, func(cluster.ClusterSpec) bool { return rng.IntN(9) == 0 })
 		cmds := s.ConfigCommands(Configure{Config: cfg}, fmt.Sprint(i))
 		for _, part := range cmds[:len(cmds)-1] {
-			raw, _ := logged(t, s, partBytes, part, part).Marshal()
+			raw, _ := applyEncoded(t, s, maxPartBytes, part, part).Marshal()
 			if s, _ = Unmarshal(raw); s.ConfigVersion != before {
 				t.Fatal("a part took effect")
 			}
 		}
-		whole := logged(t, s, 8<<20, Configure{Config: cfg})
-		s = logged(t, s, partBytes, cmds[len(cmds)-1])
-		if whole.changes.Applied = s.changes.Applied; whole.Hash() != s.Hash() {
+		whole := applyEncoded(t, s, 8<<20, Configure{Config: cfg})
+		s = applyEncoded(t, s, maxPartBytes, cmds[len(cmds)-1])
+		whole.changes.Applied = s.changes.Applied
+		if whole.Hash() != s.Hash() {
 			t.Fatalf("change %d ends in another state", i)
 		}
 	}
 }
 
 func TestAnEditThatDoesNotFitChangesNothing(t *testing.T) {
-	s := withClusters(t, 1)
+	s := stateWithClusters(t, 1)
 	hosts := func(list ...Splice[host.Host]) ConfigPart {
 		return ConfigPart{ID: "x", BaseVersion: s.ConfigVersion, Edit: ConfigEdit{Hosts: list}}
 	}
@@ -86,58 +107,73 @@ func TestAnEditThatDoesNotFitChangesNothing(t *testing.T) {
 		{ID: "x"},
 		{BaseVersion: s.ConfigVersion},
 		{ID: "x", BaseVersion: s.ConfigVersion, Number: 1},
-		hosts(Splice[host.Host]{From: 3}), hosts(Splice[host.Host]{From: -1}), hosts(Splice[host.Host]{Keep: -1}), hosts(Splice[host.Host]{Keep: 2}, Splice[host.Host]{Keep: 2}),
+		hosts(Splice[host.Host]{From: 3}),
+		hosts(Splice[host.Host]{From: -1}),
+		hosts(Splice[host.Host]{Keep: -1}),
+		hosts(Splice[host.Host]{Keep: 2}, Splice[host.Host]{Keep: 2}),
 	} {
-		if next, res, _ := s.Apply(entry.Entry{Index: s.Index + 1, Cmd: Configure{LastPart: &p}}); res.Err == nil || next.Config != s.Config {
+		if next, res, _ := s.Apply(entry.Entry{Index: s.Index + 1, Cmd: Configure{LastPart: &p}}); res.Err == nil ||
+			next.Config != s.Config {
 			t.Errorf("%+v is taken", p)
 		}
 	}
-	s = logged(t, s, 200, hosts())
-	if s, _, _ = s.Apply(entry.Entry{Index: s.Index + 1, Stamp: entry.Stamp{Time: entry.Time(2 * draftTime)}, Cmd: entry.Noop{}}); len(s.changes.Drafts) > 0 {
+	s = applyEncoded(t, s, 200, hosts())
+	afterTimeout := entry.Stamp{Time: entry.Time(2 * draftTimeout)}
+	s, _, _ = s.Apply(entry.Entry{Index: s.Index + 1, Stamp: afterTimeout, Cmd: entry.Noop{}})
+	if len(s.changes.Drafts) > 0 {
 		t.Error("a part that nobody finishes is kept")
 	}
 }
 
-func TestAStateFindsWithoutSearching(t *testing.T) {
-	s := withClusters(t, 2)
+func TestStateConfigIsIndexed(t *testing.T) {
+	s := stateWithClusters(t, 2)
 	raw, _ := s.Marshal()
 	again, _ := Unmarshal(raw)
 	if s.Config.Indexed() != s.Config || again.Config.Indexed() != again.Config {
 		t.Error("the configuration of a state has no index")
 	}
 	cfg := *s.Config
-	if cfg.Hosts = cfg.Hosts[1:]; cfg.Host("h0") != nil || cfg.Host("h3").Name != "h3" {
+	cfg.Hosts = cfg.Hosts[1:]
+	if cfg.Host("h0") != nil || cfg.Host("h3").Name != "h3" {
 		t.Error("a changed copy uses the index of the original")
 	}
 }
 
-func TestAccessCostsLittleAmongThousands(t *testing.T) {
+func TestAccessControlScalesToThousandsOfPrincipals(t *testing.T) {
 	declare := func(i int) entry.Command {
-		return access.SetPrincipal{Principal: access.Principal{Name: fmt.Sprint("p", i), Kind: access.KindUser, Roles: []access.Grant{{Role: access.RoleAdmin}}, Logins: []string{fmt.Sprint("l", i)}}}
+		return access.SetPrincipal{
+			Principal: access.Principal{
+				Name:   fmt.Sprint("p", i),
+				Kind:   access.KindUser,
+				Roles:  []access.Grant{{Role: access.RoleAdmin}},
+				Logins: []string{fmt.Sprint("l", i)},
+			},
+		}
 	}
-	s := withClusters(t, 1000)
+	s := stateWithClusters(t, 1000)
 	for i := range 2000 {
-		s = logged(t, s, 500, declare(i))
+		s = applyEncoded(t, s, 500, declare(i))
 	}
 	if n := testing.AllocsPerRun(5, func() { s.Apply(entry.Entry{Index: s.Index + 1, Cmd: declare(2000)}) }); n > 300 {
 		t.Errorf("one more principal takes %v allocations", n)
 	}
-	s = logged(t, s, 500, access.CloseClusterAccess{Cluster: "c5"}, access.RemovePrincipal{Name: "p7"})
+	s = applyEncoded(t, s, 500, access.CloseClusterAccess{Cluster: "c5"}, access.RemovePrincipal{Name: "p7"})
 	if _, known := s.Lookup.Logins.Get("l7"); known || s.Lookup.AdminCount != 1999 {
 		t.Error("a principal that was dropped is in the directory")
 	}
 	who, _ := s.AnonymousCaller()
 	for name := range s.Clusters() {
-		if got := s.Authorize(who, access.PermissionKeys, access.Target{Cluster: name}); got.Allowed != (name != "c5") || len(fmt.Sprint(got)) > 300 {
+		if got := s.Authorize(who, access.PermissionKeys, access.Target{Cluster: name}); got.Allowed != (name !=
+			"c5") || len(fmt.Sprint(got)) > 300 {
 			t.Fatalf("%s: %.400v", name, got)
 		}
 	}
 }
 
 func BenchmarkOneChangeOfTenThousand(b *testing.B) {
-	s, cfg := withClusters(b, 10000), manyClusters(10001)
+	s, cfg := stateWithClusters(b, 10000), configWithClusters(10001)
 	cmds := s.ConfigCommands(Configure{Config: cfg}, "next")
 	for b.Loop() {
-		logged(b, s, partBytes, cmds...)
+		applyEncoded(b, s, maxPartBytes, cmds...)
 	}
 }

@@ -12,24 +12,27 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
-// Tier says how much a kind of cluster matters: what is promised of it, and who
-// has to agree to what is done to it.
+// Tier is a class of clusters of equal importance. It sets their recovery objectives, and defines
+// who may act on them and which actions need approval.
 type Tier struct {
 	Name string         `json:"name" yaml:"name"`
-	RTO  entry.Duration `json:"rto,omitempty" yaml:"rto,omitempty"` // how long a failover may take
+	RTO  entry.Duration `json:"rto,omitempty" yaml:"rto,omitempty"` // RTO is how long a failover may take.
 	// RPO is the span of writes that may be lost. 0 allows no loss, and nil sets no objective.
 	RPO *entry.Duration `json:"rpo,omitempty" yaml:"rpo,omitempty"`
 
-	Approval        string         `json:"approval,omitempty" yaml:"approval,omitempty"`                 // of its clusters, unless they say otherwise
-	ApprovalTimeout entry.Duration `json:"approval_timeout,omitempty" yaml:"approval_timeout,omitempty"` // as of a cluster
+	// Approval is the approval policy for the tier's clusters that do not set their own.
+	Approval string `json:"approval,omitempty" yaml:"approval,omitempty"`
+	// ApprovalTimeout is how long a request waits for approval, unless its cluster sets a timeout.
+	ApprovalTimeout entry.Duration `json:"approval_timeout,omitempty" yaml:"approval_timeout,omitempty"`
 
-	// Roles that may do it; empty = all that can. An admin always may.
+	// These lists restrict fencing, switchovers and approvals to the given roles. An empty list
+	// allows every role that has the permission. Admins are always allowed.
 	FenceRoles      []string `json:"fence_roles,omitempty" yaml:"fence_roles,omitempty"`
 	SwitchoverRoles []string `json:"switchover_roles,omitempty" yaml:"switchover_roles,omitempty"`
 	ApproveRoles    []string `json:"approve_roles,omitempty" yaml:"approve_roles,omitempty"`
 }
 
-// Tier returns the declared tier called name, or nil.
+// Tier returns the configured tier with the given name, or nil.
 func (c *Config) Tier(name string) *Tier {
 	for i := range c.Tiers {
 		if c.Tiers[i].Name == name {
@@ -39,10 +42,12 @@ func (c *Config) Tier(name string) *Tier {
 	return nil
 }
 
-// ApprovalPolicy returns which orders for a cluster need a second person, and how
-// long they wait for one: as the cluster says, else as its tier does.
+// ApprovalPolicy returns which requests for a cluster need the approval of a second person, and how
+// long they wait for it. Each value comes from the cluster, or else from its tier, or else from the
+// default.
 func (c *Config) ApprovalPolicy(spec *cluster.ClusterSpec) (policy string, wait time.Duration) {
-	policy, wait = spec.Approval, time.Duration(spec.ApprovalTimeout)
+	policy = spec.Approval
+	wait = time.Duration(spec.ApprovalTimeout)
 	if t := c.Tier(spec.Tier); t != nil {
 		if policy == "" {
 			policy = t.Approval
@@ -60,53 +65,63 @@ func (c *Config) ApprovalPolicy(spec *cluster.ClusterSpec) (policy string, wait 
 	return policy, min(wait, entry.Forever)
 }
 
-// TierAllows says whether the tier of a cluster lets a role do something to it.
-func (s *State) TierAllows(name, role string, p access.Permission) bool {
+// TierAllows reports whether the tier of the named cluster lets a role use a permission on that
+// cluster. A tier only restricts permissions, so the result is true if there is no such cluster or
+// tier. The caller must check separately that the role has the permission.
+func (s *State) TierAllows(name, role string, permission access.Permission) bool {
 	spec := s.Config.Cluster(name)
 	if spec == nil {
 		return true
 	}
-	t := s.Config.Tier(spec.Tier)
-	if t == nil || role == access.RoleAdmin {
+	tier := s.Config.Tier(spec.Tier)
+	if tier == nil || role == access.RoleAdmin {
 		return true
 	}
-	var only []string
-	switch p {
+	var allowedRoles []string
+	switch permission {
 	case access.PermissionFence, access.PermissionConfirmOff:
-		only = t.FenceRoles
+		allowedRoles = tier.FenceRoles
 	case access.PermissionSwitchover:
-		only = t.SwitchoverRoles
+		allowedRoles = tier.SwitchoverRoles
 	case access.PermissionApprove:
-		only = t.ApproveRoles
+		allowedRoles = tier.ApproveRoles
 	}
-	return len(only) == 0 || slices.Contains(only, role)
+	return len(allowedRoles) == 0 || slices.Contains(allowedRoles, role)
 }
 
+// validateTiers adds to v the errors in the tiers, and an error for each cluster that refers to an
+// unknown tier.
 func validateTiers(v *host.Validator, cfg *Config) {
 	seen := v.DefinedNames("tier")
 	for i := range cfg.Tiers {
-		t := &cfg.Tiers[i]
-		p := fmt.Sprintf("tiers[%d]", i)
-		v.CheckName(seen, p+".name", t.Name, "tier")
-		v.OneOf(p+".approval", t.Approval, "", cluster.ApprovalNone, cluster.ApprovalOverrides, cluster.ApprovalTwoPerson)
-		for _, d := range [...]struct {
+		tier := &cfg.Tiers[i]
+		path := fmt.Sprintf("tiers[%d]", i)
+		v.CheckName(seen, path+".name", tier.Name, "tier")
+		v.OneOf(path+".approval", tier.Approval, "", cluster.ApprovalNone, cluster.ApprovalOverrides,
+			cluster.ApprovalTwoPerson)
+		for _, duration := range [...]struct {
 			name string
 			n    *entry.Duration
-		}{{"rto", &t.RTO}, {"rpo", t.RPO}, {"approval_timeout", &t.ApprovalTimeout}} {
-			if d.n != nil && *d.n < 0 {
-				v.Add(p+"."+d.name, "%s of tier %q must not be negative", d.name, t.Name)
+		}{{"rto", &tier.RTO}, {"rpo", tier.RPO}, {"approval_timeout", &tier.ApprovalTimeout}} {
+			if duration.n != nil && *duration.n < 0 {
+				v.Add(path+"."+duration.name, "%s of tier %q must not be negative", duration.name, tier.Name)
 			}
 		}
-		for _, l := range [...]struct {
+		for _, list := range [...]struct {
 			name  string
 			roles []string
 			p     access.Permission
-		}{{"fence_roles", t.FenceRoles, access.PermissionFence}, {"switchover_roles", t.SwitchoverRoles, access.PermissionSwitchover}, {"approve_roles", t.ApproveRoles, access.PermissionApprove}} {
-			for j, role := range l.roles {
-				if !(access.Grant{Role: role}).Allows(l.p) {
-					v.Add(fmt.Sprintf("%s.%s[%d]", p, l.name, j),
-						"role %q cannot be listed here. A tier cannot give a role a permission that the role lacks. Use one of %s", role,
-						strings.Join(access.RolesWithPermission(l.p), ", "))
+		}{
+			{"fence_roles", tier.FenceRoles, access.PermissionFence},
+			{"switchover_roles", tier.SwitchoverRoles, access.PermissionSwitchover},
+			{"approve_roles", tier.ApproveRoles, access.PermissionApprove},
+		} {
+			for j, role := range list.roles {
+				if !(access.Grant{Role: role}).Allows(list.p) {
+					v.Add(fmt.Sprintf("%s.%s[%d]", path, list.name, j),
+						"role %q cannot be listed here. A tier cannot give a role a permission that the role lacks. "+
+							"Use one of %s", role,
+						strings.Join(access.RolesWithPermission(list.p), ", "))
 				}
 			}
 		}

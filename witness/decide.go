@@ -13,8 +13,8 @@ import (
 	"github.com/quorate/quorate/witness/recovery/drill"
 )
 
-// View is what the leader decides from: the agreed state, the cluster time at
-// which it looks, and which witnesses there are.
+// View is the input for the Raft leader's decisions: the replicated state, the current cluster
+// time, and which witnesses exist and are reachable.
 type View struct {
 	State *State
 	host.Presence
@@ -25,91 +25,116 @@ func (v View) Clusters() cluster.View {
 	return cluster.View{State: &v.State.Registry, Presence: v.Presence}
 }
 
-// Drills returns the view of drills, on top of one that [View.Recovery] has made.
+// Drills returns the view that the rules about drills need. plans must come from [View.Recovery].
 func (v View) Drills(plans recovery.View) drill.View {
-	return drill.View{View: plans, DrillState: &v.State.Drills, Drills: v.State.Config.Drills, Witnesses: v.WitnessHealth, Health: v.Health}
+	return drill.View{
+		View:       plans,
+		DrillState: &v.State.Drills,
+		Drills:     v.State.Config.Drills,
+		Witnesses:  v.WitnessHealth,
+		Health:     v.Health,
+	}
 }
 
-func (v View) pools() pool.View { return pool.View{State: &v.State.Table, Presence: v.Presence} }
+// poolView returns the part of the view that the rules about DNS pools need.
+func (v View) poolView() pool.View { return pool.View{State: &v.State.Table, Presence: v.Presence} }
 
-// Recovery returns the view of plans and executions at a wall time. It knows of standbys what they report: see [recovery.View].
+// Recovery returns the view of recovery plans and their executions at the given wall-clock time. It
+// knows about standbys only what they have reported. See [recovery.View].
 func (v View) Recovery(wall time.Time) recovery.View {
-	return recovery.View{State: &v.State.State, Presence: v.Presence, Wall: wall, Elapsed: max(v.Now, v.State.Now).Add(v.State.Leaderless)}
+	return recovery.View{
+		State:    &v.State.State,
+		Presence: v.Presence,
+		Wall:     wall,
+		Elapsed:  max(v.Now, v.State.Now).Add(v.State.Leaderless),
+	}
 }
 
-// Decide returns the next plan, or nil when there is nothing to do. It looks
-// only at clusters and requests that can need one. A plan that Check would
-// refuse as things are, for example because another action on the host is
-// pending, is left for later, so that it does not hold up other clusters.
+// Decide returns the leader's next decision, or nil if there is nothing to do. It evaluates only
+// the clusters and requests that may need a decision.
+//
+// A decision that [State.Apply] would currently refuse, for example because another action on the
+// host is pending, is postponed so that it does not block other clusters.
 func Decide(v View) *cluster.Decision {
-	if plans := DecideBatch(v, 1, func(judge func()) { judge() }); len(plans) > 0 {
-		return plans[0]
+	runDirectly := func(evaluate func()) { evaluate() }
+	if decisions := DecideBatch(v, 1, runDirectly); len(decisions) > 0 {
+		return decisions[0]
 	}
 	return nil
 }
 
-// DecideBatch is Decide for up to most plans that may be proposed side by side.
-// See [cluster.View.DecideBatch] for isolate.
-func DecideBatch(v View, most int, isolate func(func())) []*cluster.Decision {
-	return v.Clusters().DecideBatch(most, isolate)
+// DecideBatch is like [Decide], but returns up to limit decisions that may be proposed
+// concurrently. Each cluster and request is evaluated inside a call of isolate, which may recover
+// from a panic. See [cluster.View.DecideBatch].
+func DecideBatch(v View, limit int, isolate func(func())) []*cluster.Decision {
+	return v.Clusters().DecideBatch(limit, isolate)
 }
 
-// Job is something that a subject wants the leader to propose beside the plans of [Decide], and that follows from a view
-// alone. A command that comes too late is refused by the log, and made again for the newer state.
+// Job is a periodic task of a feature that the Raft leader runs in addition to [Decide]. It derives
+// commands from a view alone. The state machine refuses a command that has become outdated, and the
+// job then derives it again from the newer state.
 type Job struct {
 	Name        string
-	Interval    time.Duration // between two looks
-	RunOnChange bool          // look after each change of the state as well
+	Interval    time.Duration // Interval is the time between two runs.
+	RunOnChange bool          // RunOnChange also runs the job after every change of the state.
+	// DueCommands returns the commands to propose.
 	DueCommands func(View) []entry.Command
 }
 
-// Jobs returns those of all subjects. None may wait for another.
+// Jobs returns the leader jobs of all features. The caller must run them so that no job waits for
+// another.
 func Jobs() (all []Job) {
-	for _, s := range subjects {
-		all = append(all, s.duties...)
+	for _, f := range features {
+		all = append(all, f.jobs...)
 	}
 	return all
 }
 
-func asCommands[C entry.Command](of []C) (out []entry.Command) {
-	for _, c := range of {
+// asCommands converts a slice of a concrete command type to a slice of [entry.Command].
+func asCommands[C entry.Command](typed []C) (out []entry.Command) {
+	for _, c := range typed {
 		out = append(out, c)
 	}
 	return out
 }
 
-// AbandonedActions returns the actions that are overdue, and that nobody else may take over.
+// AbandonedActions returns the pending actions that are overdue and that no other witness may take
+// over.
 func AbandonedActions(v View) []*cluster.Action { return v.Clusters().AbandonedActions() }
 
-// DecidePools returns the verdicts on pools that the state lacks.
-func DecidePools(v View) []pool.Decision { return v.pools().DecidePools() }
+// DecidePools returns the decisions about the targets of DNS pools that are not yet recorded in the
+// state.
+func DecidePools(v View) []pool.Decision { return v.poolView().DecidePools() }
 
-// Evaluate evaluates all rules for one cluster, for decisions and for non-decisions alike.
+// Evaluate evaluates all failover rules for the named cluster. The verdict explains the result,
+// whether or not it contains a decision.
 func Evaluate(v View, name string) cluster.Verdict { return v.Clusters().Evaluate(name) }
 
-// EvaluateRequest is the same for a pending request.
+// EvaluateRequest evaluates all rules for a pending request, such as a power action or a
+// switchover.
 func EvaluateRequest(v View, r *cluster.Request) cluster.Verdict {
 	return v.Clusters().EvaluateRequest(r)
 }
 
-// PreviewRequest is the same for one that nobody has made; the error is for one that would not be taken at all.
+// PreviewRequest returns the verdict that a request would get if it were made now, and changes
+// nothing. It returns an error if the request would not be accepted at all.
 func PreviewRequest(v View, r cluster.Request) (cluster.Verdict, *entry.Error) {
 	return v.Clusters().PreviewRequest(r)
 }
 
-// Remediation says what a person has to do for a cluster.
+// Remediation returns what an operator has to do for the named cluster.
 func Remediation(v View, name string) cluster.Remediation { return v.Clusters().Remediation(name) }
 
-// Health says how protected a cluster is now.
+// Health returns how well the named cluster is currently protected.
 func (v View) Health(name string) health.Health { return v.Clusters().Health(name) }
 
-// WitnessHealth says how protected the witnesses themselves are.
+// WitnessHealth returns the health status of the witness cluster itself.
 func (v View) WitnessHealth() health.Health {
 	return membership.View{State: &v.State.Roster, Presence: v.Presence}.WitnessHealth()
 }
 
-// PreviewConfigure says why a configuration would be refused if it were applied now, or nil. That
-// something is lost by it is no reason; see State.ConfigLosses.
+// PreviewConfigure returns the error with which a configuration would be refused if it were applied
+// now, or nil. It changes nothing. It treats all losses (see [State.ConfigLosses]) as confirmed.
 func PreviewConfigure(s *State, cfg *Config) *entry.Error {
 	cmd := Configure{Config: *cfg}
 	if need := RequiredFeatureLevel(cmd); s.FeatureLevel > 0 && need > s.FeatureLevel {
@@ -121,17 +146,27 @@ func PreviewConfigure(s *State, cfg *Config) *entry.Error {
 	for _, l := range s.ConfigLosses(cfg) {
 		cmd.ConfirmedLosses = append(cmd.ConfirmedLosses, l.Name)
 	}
-	_, res, _ := s.Apply(entry.Entry{Index: s.Index + 1, Term: s.Term, Stamp: entry.Stamp{Time: s.Now, Wall: s.Wall}, Cmd: cmd})
+	_, res, _ := s.Apply(entry.Entry{
+		Index: s.Index + 1,
+		Term:  s.Term,
+		Stamp: entry.Stamp{Time: s.Now, Wall: s.Wall},
+		Cmd:   cmd,
+	})
 	return res.Err
 }
 
-// PreviewPool returns the verdict on a pool that would follow an order, and changes nothing. It returns an
-// error for an order that would be refused.
+// PreviewPool returns the decision about a DNS pool that would follow an operator's override, and
+// changes nothing. It returns an error if the override would be refused.
 func PreviewPool(v View, c pool.OverrideRequest) (pool.Decision, *entry.Error) {
-	next, res, _ := v.State.Apply(entry.Entry{Index: v.State.Index + 1, Term: v.State.Term, Stamp: entry.Stamp{Time: v.Now, Wall: v.State.Wall}, Cmd: c})
+	next, res, _ := v.State.Apply(entry.Entry{
+		Index: v.State.Index + 1,
+		Term:  v.State.Term,
+		Stamp: entry.Stamp{Time: v.Now, Wall: v.State.Wall},
+		Cmd:   c,
+	})
 	if res.Err != nil {
 		return pool.Decision{}, res.Err
 	}
 	v.State = next
-	return pool.Decide(v.pools(), next.Pool(c.Pool)), nil
+	return pool.Decide(v.poolView(), next.Pool(c.Pool)), nil
 }

@@ -1,5 +1,5 @@
-// Package witness is the replicated state machine. It combines the features in its subdirectories into
-// one [State] and one [Config], and has no rules of its own about clusters, hosts or DNS.
+// Package witness is the replicated state machine. It combines the features in its subdirectories
+// into one [State] and one [Config], and has no rules of its own about clusters, hosts or DNS.
 //
 // It is deterministic: it uses no clock, goroutine, randomness or I/O. It has two entry points.
 //
@@ -8,7 +8,8 @@
 //   - [Decide] returns the next decision for a state, if there is one. Only the leader runs it. The
 //     decision becomes a log entry, and Apply rejects it if it is stale or unsafe.
 //
-// A State is immutable. Consecutive states share everything that the entry between them did not change.
+// A State is immutable. Consecutive states share everything that the entry between them did not
+// change.
 //
 // Read the files in this order:
 //

@@ -20,30 +20,38 @@ import (
 	"github.com/quorate/quorate/witness/zone"
 )
 
-// AllKinds are the kinds of cluster. A new one is a folder beside these, and a row here.
+// AllKinds lists the supported kinds of cluster. To add a kind, create a package under
+// witness/cluster and add an entry here.
 var AllKinds = cluster.Kinds{
 	patroni.Kind{},
 	corosync.Kind{},
 	lease.Kind{},
 }
 
-// subject is one room, as far as something happens to all of them. Each part may be missing.
-type subject struct {
-	commands  []entry.Handler[*applier]
-	configure func(a *applier, before *Config) // follows a new configuration
-	restore   func(a *applier, c *Restore)     // follows a restore
-	duties    []Job
+// feature connects one feature package, such as clusters or DNS zones, to the state machine. Every
+// field is optional.
+type feature struct {
+	// commands are the handlers of the feature's commands.
+	commands []entry.Handler[*applier]
+	// configure adapts the feature's state after the configuration has been replaced.
+	configure func(a *applier, before *Config)
+	// restore adapts the feature's state after a restore from a backup.
+	restore func(a *applier, c *Restore)
+	// jobs are run periodically by the Raft leader.
+	jobs []Job
 }
 
-// subjects are told in this order. It is that of their events, which are part of the state: it never changes.
-var subjects = []subject{
-	{commands: within(func(a *applier) *entry.Tx { return &a.Tx }, entry.Commands)},
+// features lists all features in the order in which their configure and restore functions run. The
+// order must never change, because it determines the order of their events, which are part of the
+// replicated state.
+var features = []feature{
+	{commands: adaptHandlers(func(a *applier) *entry.Tx { return &a.Tx }, entry.Commands)},
 	{
-		configure: func(a *applier, before *Config) { a.hosts().Configure(before) },
-		restore:   func(a *applier, _ *Restore) { a.hosts().Restore() },
+		configure: func(a *applier, before *Config) { a.hostTx().Configure(before) },
+		restore:   func(a *applier, _ *Restore) { a.hostTx().Restore() },
 	},
 	{
-		commands:  within((*applier).secrets, secret.Commands),
+		commands:  adaptHandlers((*applier).secretTx, secret.Commands),
 		configure: func(a *applier, _ *Config) { a.SecretsResealed() },
 		restore: func(a *applier, c *Restore) {
 			if c.LostWitnesses == nil {
@@ -52,100 +60,129 @@ var subjects = []subject{
 		},
 	},
 	{
-		commands:  within((*applier).trail, audit.Commands),
-		configure: func(a *applier, _ *Config) { a.trail().Configure(a.State.Config.Collectors) },
-		restore:   func(a *applier, c *Restore) { a.trail().Restore(c.LostWitnesses) },
+		commands:  adaptHandlers((*applier).auditTx, audit.Commands),
+		configure: func(a *applier, _ *Config) { a.auditTx().Configure(a.State.Config.Collectors) },
+		restore:   func(a *applier, c *Restore) { a.auditTx().Restore(c.LostWitnesses) },
 	},
 	{
-		commands: within((*applier).members, membership.Commands),
-		restore:  func(a *applier, c *Restore) { a.members().Restore(c.LostWitnesses, c.Node, c.PublicKey) },
+		commands: adaptHandlers((*applier).membershipTx, membership.Commands),
+		restore:  func(a *applier, c *Restore) { a.membershipTx().Restore(c.LostWitnesses, c.Node, c.PublicKey) },
 	},
-	{commands: within((*applier).access, access.Commands)},
+	{commands: adaptHandlers((*applier).accessTx, access.Commands)},
 	{
-		commands:  within((*applier).clusters, cluster.Commands),
-		configure: func(a *applier, _ *Config) { a.clusters().Configure(a.State.Config.Clusters) },
-		restore:   func(a *applier, c *Restore) { a.clusters().Restore(c.Source) },
+		commands:  adaptHandlers((*applier).clusterTx, cluster.Commands),
+		configure: func(a *applier, _ *Config) { a.clusterTx().Configure(a.State.Config.Clusters) },
+		restore:   func(a *applier, c *Restore) { a.clusterTx().Restore(c.Source) },
 	},
 	{
-		commands:  within((*applier).pools, pool.Commands),
-		configure: func(a *applier, _ *Config) { a.pools().Configure(a.State.Config.Pools) },
+		commands:  adaptHandlers((*applier).poolTx, pool.Commands),
+		configure: func(a *applier, _ *Config) { a.poolTx().Configure(a.State.Config.Pools) },
 		restore: func(a *applier, c *Restore) {
-			a.pools().DropProbeResults(func(string) bool { return c.LostWitnesses == nil })
+			a.poolTx().DropProbeResults(func(string) bool { return c.LostWitnesses == nil })
 		},
-		duties: []Job{{"pools", 250 * time.Millisecond, true, func(v View) []entry.Command { return asCommands(DecidePools(v)) }}},
+		jobs: []Job{
+			{"pools", 250 * time.Millisecond, true, func(v View) []entry.Command { return asCommands(DecidePools(v)) }},
+		},
 	},
 	{
-		commands:  within((*applier).zones, zone.Commands),
-		configure: func(a *applier, before *Config) { a.zones().Configure(before, a.State.Config.ExternalRecords) },
-		restore:   func(a *applier, _ *Restore) { a.zones().Restore() },
-		duties: []Job{
-			{"external records", time.Second, true, func(v View) []entry.Command { return asCommands(v.State.DueExternalUpdates()) }},
-			{"zone keys", time.Minute, false, func(v View) []entry.Command { return asCommands(v.State.DueZoneKeySteps(v.Now)) }},
+		commands:  adaptHandlers((*applier).zoneTx, zone.Commands),
+		configure: func(a *applier, before *Config) { a.zoneTx().Configure(before, a.State.Config.ExternalRecords) },
+		restore:   func(a *applier, _ *Restore) { a.zoneTx().Restore() },
+		jobs: []Job{
+			{
+				"external records",
+				time.Second,
+				true,
+				func(v View) []entry.Command { return asCommands(v.State.DueExternalUpdates()) },
+			},
+			{
+				"zone keys",
+				time.Minute,
+				false,
+				func(v View) []entry.Command { return asCommands(v.State.DueZoneKeySteps(v.Now)) },
+			},
 		},
 	},
-	{ // what is due needs a wall clock and the databases' own word: see recovery/runner
-		commands: within((*applier).plans, recovery.Commands),
-		restore:  func(a *applier, _ *Restore) { a.plans().Restore() },
+	{
+		// Recovery plans have no job here, because their due commands depend on the wall clock and
+		// on reports from the databases. See recovery/runner.
+		commands: adaptHandlers((*applier).recoveryTx, recovery.Commands),
+		restore:  func(a *applier, _ *Restore) { a.recoveryTx().Restore() },
 	},
-	{ // likewise: see View.Drills
-		commands:  within((*applier).drills, drill.Commands),
-		configure: func(a *applier, _ *Config) { a.drills().Configure() },
+	{
+		// Drills have no job here for the same reason. See [View.Drills].
+		commands:  adaptHandlers((*applier).drillTx, drill.Commands),
+		configure: func(a *applier, _ *Config) { a.drillTx().Configure() },
 	},
-	{commands: within((*applier).alerts, alert.Commands)}, // what is due needs memory: see alert/watch
+	// Alerts have no job here, because their due commands depend on memory outside the state. See
+	// alert/watch.
+	{commands: adaptHandlers((*applier).alertTx, alert.Commands)},
 }
 
-// commands has every command by its name in the log: those that reach into several rooms, and those of each room and kind.
+// commands maps the name of each command in the Raft log to its handler. It contains the commands
+// that span several features, and those of each feature and each kind of cluster.
 var commands = func() map[string]entry.Handler[*applier] {
-	rows := []entry.Handler[*applier]{
-		entry.NewHandler((*applier).configure),
-		entry.NewHandler((*applier).configPart),
-		entry.NewHandler((*applier).reseal),
-		entry.NewHandler((*applier).observe),
-		entry.NewHandler((*applier).restore),
+	handlers := []entry.Handler[*applier]{
+		entry.NewHandler((*applier).applyConfigure),
+		entry.NewHandler((*applier).applyConfigPart),
+		entry.NewHandler((*applier).applyReseal),
+		entry.NewHandler((*applier).applyObservations),
+		entry.NewHandler((*applier).applyRestore),
+		// Apply unwraps an AttributedCommand before it looks up the handler, so this handler is
+		// needed only for decoding.
 		entry.NewHandler(func(*applier, AttributedCommand) {
 			panic("witness: an attributed command contains another attributed command")
-		}), // Apply unwraps it
+		}),
 	}
-	for _, s := range subjects {
-		rows = append(rows, s.commands...)
+	for _, f := range features {
+		handlers = append(handlers, f.commands...)
 	}
 	for _, k := range AllKinds {
-		rows = append(rows, within((*applier).clusters, k.Commands())...)
+		handlers = append(handlers, adaptHandlers((*applier).clusterTx, k.Commands())...)
 	}
 	byName := map[string]entry.Handler[*applier]{}
-	for _, row := range rows {
-		if _, twice := byName[row.Name]; twice {
-			panic("witness: duplicate command name " + row.Name)
+	for _, handler := range handlers {
+		if _, exists := byName[handler.Name]; exists {
+			panic("witness: duplicate command name " + handler.Name)
 		}
-		byName[row.Name] = row
+		byName[handler.Name] = handler
 	}
 	return byName
 }()
 
-// within lets the commands of a room be applied to the whole state.
-func within[T any](room func(*applier) T, rows []entry.Handler[T]) (out []entry.Handler[*applier]) {
-	for _, row := range rows {
-		apply := func(a *applier, c entry.Command) { row.Apply(room(a), c) }
-		out = append(out, entry.Handler[*applier]{Name: row.Name, Decode: row.Decode, Apply: apply})
+// adaptHandlers converts the handlers of one feature into handlers for the whole state. featureTx
+// derives the feature's own transaction type from the transaction of the whole state.
+func adaptHandlers[T any](featureTx func(*applier) T, handlers []entry.Handler[T]) (out []entry.Handler[*applier]) {
+	for _, handler := range handlers {
+		apply := func(a *applier, c entry.Command) { handler.Apply(featureTx(a), c) }
+		out = append(out, entry.Handler[*applier]{Name: handler.Name, Decode: handler.Decode, Apply: apply})
 	}
 	return out
 }
 
-func (tx *applier) hosts() host.Tx { return host.Tx{Tx: &tx.Tx, State: &tx.State.Inventory} }
-func (tx *applier) clusters() cluster.Tx {
-	return cluster.Tx{Tx: tx.hosts(), State: &tx.State.Registry}
+// hostTx returns the current transaction, limited to the state of the hosts. The methods below do
+// the same for the other features.
+func (tx *applier) hostTx() host.Tx { return host.Tx{Tx: &tx.Tx, State: &tx.State.Inventory} }
+func (tx *applier) clusterTx() cluster.Tx {
+	return cluster.Tx{Tx: tx.hostTx(), State: &tx.State.Registry}
 }
 
-func (tx *applier) plans() recovery.Tx     { return recovery.Tx{Tx: tx.clusters(), State: &tx.State.State} }
-func (tx *applier) pools() pool.Tx         { return pool.Tx{Tx: tx.hosts(), State: &tx.State.Table} }
-func (tx *applier) zones() zone.Tx         { return zone.Tx{Tx: tx.hosts(), State: &tx.State.Zones} }
-func (tx *applier) access() access.Tx      { return access.Tx{Tx: tx.hosts(), State: &tx.State.Directory} }
-func (tx *applier) members() membership.Tx { return membership.Tx{Tx: &tx.Tx, State: &tx.State.Roster} }
-func (tx *applier) secrets() secret.Tx     { return secret.Tx{Tx: &tx.Tx, State: &tx.State.Keyring} }
-func (tx *applier) trail() audit.Tx        { return audit.Tx{Tx: &tx.Tx, State: &tx.State.Trail} }
+func (tx *applier) recoveryTx() recovery.Tx {
+	return recovery.Tx{Tx: tx.clusterTx(), State: &tx.State.State}
+}
+func (tx *applier) poolTx() pool.Tx { return pool.Tx{Tx: tx.hostTx(), State: &tx.State.Table} }
+func (tx *applier) zoneTx() zone.Tx { return zone.Tx{Tx: tx.hostTx(), State: &tx.State.Zones} }
+func (tx *applier) accessTx() access.Tx {
+	return access.Tx{Tx: tx.hostTx(), State: &tx.State.Directory}
+}
+func (tx *applier) membershipTx() membership.Tx {
+	return membership.Tx{Tx: &tx.Tx, State: &tx.State.Roster}
+}
+func (tx *applier) secretTx() secret.Tx { return secret.Tx{Tx: &tx.Tx, State: &tx.State.Keyring} }
+func (tx *applier) auditTx() audit.Tx   { return audit.Tx{Tx: &tx.Tx, State: &tx.State.Trail} }
 
-func (tx *applier) drills() drill.Tx { return drill.Tx{Tx: tx.plans(), State: &tx.State.Drills} }
+func (tx *applier) drillTx() drill.Tx { return drill.Tx{Tx: tx.recoveryTx(), State: &tx.State.Drills} }
 
-func (tx *applier) alerts() alert.Tx {
-	return alert.Tx{Tx: &tx.Tx, Alerts: &tx.State.Alerts, Drills: tx.drills()}
+func (tx *applier) alertTx() alert.Tx {
+	return alert.Tx{Tx: &tx.Tx, Alerts: &tx.State.Alerts, Drills: tx.drillTx()}
 }

@@ -17,34 +17,40 @@ import (
 	"github.com/quorate/quorate/witness/recovery"
 )
 
-// twins are two witnesses on one log. The second may come back from a snapshot, and nobody may see that it has.
-type twins struct {
-	t        *testing.T
-	s, other *witness.State
+// statePair holds the states of two witnesses that apply the same log. The second may be restarted
+// from a snapshot, which must make no difference.
+type statePair struct {
+	t                *testing.T
+	state, restarted *witness.State
 }
 
-func (w *twins) restart() { w.other = memlog.RoundTripState(w.t, w.other) }
+func (w *statePair) restartFromSnapshot() { w.restarted = memlog.RoundTripState(w.t, w.restarted) }
 
-// apply gives an entry to both, and lets the leader decide after it.
-func (w *twins) apply(e entry.Entry) {
-	w.s, w.other = applied(w.t, w.s, e), applied(w.t, w.other, e)
-	if w.s.Digest() != w.other.Digest() {
-		w.t.Fatalf("entry %d: a witness that was restored before it has another digest\n%s", e.Index, memlog.EncodeCommand(w.t, e.Cmd, e.Stamp))
+// applyToBoth applies an entry to both states, compares their digests, and then runs the leader's
+// rules.
+func (w *statePair) applyToBoth(e entry.Entry) {
+	w.state = applyChecked(w.t, w.state, e)
+	w.restarted = applyChecked(w.t, w.restarted, e)
+	if w.state.Digest() != w.restarted.Digest() {
+		w.t.Fatalf("entry %d: a witness that was restored before it has another digest\n%s",
+			e.Index, memlog.EncodeCommand(w.t, e.Cmd, e.Stamp))
 	}
-	judgeAll(w.s)
+	evaluateAll(w.state)
 }
 
-func (w *twins) end() {
-	if w.s.Hash() != w.other.Hash() {
+func (w *statePair) checkSameHash() {
+	if w.state.Hash() != w.restarted.Hash() {
 		w.t.Fatal("a witness that was restored ends in another state")
 	}
 }
 
-// applied names the entry that panics or breaks an invariant.
-func applied(t *testing.T, s *witness.State, e entry.Entry) *witness.State {
+// applyChecked applies an entry and returns the next state. If the entry panics or breaks an
+// invariant, it fails the test and prints the entry.
+func applyChecked(t *testing.T, s *witness.State, e entry.Entry) *witness.State {
 	defer func() {
 		if p := recover(); p != nil {
-			t.Fatalf("entry %d would stop every witness: %v\n%.9000s\n%s", e.Index, p, memlog.EncodeCommand(t, e.Cmd, e.Stamp), debug.Stack())
+			t.Fatalf("entry %d would stop every witness: %v\n%.9000s\n%s",
+				e.Index, p, memlog.EncodeCommand(t, e.Cmd, e.Stamp), debug.Stack())
 		}
 	}()
 	next, _, _ := s.Apply(e)
@@ -54,9 +60,13 @@ func applied(t *testing.T, s *witness.State, e entry.Entry) *witness.State {
 	return next
 }
 
-// judgeAll asks for every decision and explanation; none may panic.
-func judgeAll(s *witness.State) {
-	v := witness.View{State: s, Presence: host.Presence{Now: s.Now, Voters: []string{"w1", "w2", "w3"}, Alive: []string{"w1", "w2"}}}
+// evaluateAll computes every decision and explanation for a state, to check that none of them
+// panics.
+func evaluateAll(s *witness.State) {
+	v := witness.View{
+		State:    s,
+		Presence: host.Presence{Now: s.Now, Voters: []string{"w1", "w2", "w3"}, Alive: []string{"w1", "w2"}},
+	}
 	if p := witness.Decide(v); p != nil {
 		_, _, _ = s.Apply(entry.Entry{Index: s.Index + 1, Term: s.Term, Cmd: cluster.DecisionCmd{Decision: *p}})
 	}
@@ -74,10 +84,9 @@ func judgeAll(s *witness.State) {
 	}
 }
 
-// FuzzApply decodes a stream of commands and applies what can be decoded, with
-// the leader's decision after each. An entry that panics would stop every
-// witness at the same place, so nothing that decodes may. It also compares
-// with a witness that is restored from a snapshot on the way.
+// FuzzApply decodes a stream of commands, applies the valid ones, and runs the leader's rules after
+// each. No decodable entry may panic, because it would stop every witness at the same index. The
+// test also compares the result with a witness that restarts from a snapshot along the way.
 func FuzzApply(f *testing.F) {
 	for _, log := range scenarioLogs(f) {
 		var stream []byte
@@ -87,7 +96,7 @@ func FuzzApply(f *testing.F) {
 		f.Add(stream, uint8(len(log)/2))
 	}
 	f.Fuzz(func(t *testing.T, stream []byte, cut uint8) {
-		w := twins{t, witness.New(), witness.New()}
+		w := statePair{t, witness.New(), witness.New()}
 		dec := json.NewDecoder(bytes.NewReader(stream))
 		for i := uint64(1); i < 120; i++ {
 			var raw json.RawMessage
@@ -99,19 +108,19 @@ func FuzzApply(f *testing.F) {
 				continue
 			}
 			if uint64(cut) == i {
-				w.restart()
+				w.restartFromSnapshot()
 			}
-			w.apply(entry.Entry{Index: i, Term: 1 + i/40, Stamp: stamp, Cmd: cmd})
+			w.applyToBoth(entry.Entry{Index: i, Term: 1 + i/40, Stamp: stamp, Cmd: cmd})
 		}
-		w.end()
+		w.checkSameHash()
 	})
 }
 
-// FuzzUnmarshal: a state that is accepted must be usable and must come back
-// unchanged from a second round.
+// FuzzUnmarshal checks that every accepted snapshot gives a usable state that survives another
+// round trip unchanged.
 func FuzzUnmarshal(f *testing.F) {
 	for _, log := range scenarioLogs(f) {
-		f.Add(memlog.Snapshot(f, replay(witness.New(), log)))
+		f.Add(memlog.Snapshot(f, replayLog(witness.New(), log)))
 	}
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		if s, err := witness.Unmarshal(raw); err == nil {
@@ -122,8 +131,17 @@ func FuzzUnmarshal(f *testing.F) {
 
 func TestUnmarshalErrors(t *testing.T) {
 	for _, raw := range []string{
-		"", "{", "null", `{"format":2}`, `{"format":1}`, `{"format":1,"config":{},"clusters":[null]}`, `{"format":1,"config":{},"clusters":[{"name":"x"}]}`,
-		`{"format":1,"config":{},"hosts":[null]}`, `{"format":1,"config":{},"actions":[null]}`, `{"format":1,"config":{},"requests":[null]}`, `{"format":1,"config":{},"events":[null]}`,
+		"",
+		"{",
+		"null",
+		`{"format":2}`,
+		`{"format":1}`,
+		`{"format":1,"config":{},"clusters":[null]}`,
+		`{"format":1,"config":{},"clusters":[{"name":"x"}]}`,
+		`{"format":1,"config":{},"hosts":[null]}`,
+		`{"format":1,"config":{},"actions":[null]}`,
+		`{"format":1,"config":{},"requests":[null]}`,
+		`{"format":1,"config":{},"events":[null]}`,
 	} {
 		if _, err := witness.Unmarshal([]byte(raw)); err == nil {
 			t.Errorf("%q is accepted as a state", raw)
@@ -131,9 +149,10 @@ func TestUnmarshalErrors(t *testing.T) {
 	}
 }
 
-// FuzzDecodeCommand: any bytes give an error, or a command that can be encoded.
+// FuzzDecodeCommand checks that any input gives either an error or a command that can be encoded
+// again.
 func FuzzDecodeCommand(f *testing.F) {
-	seen := map[string]bool{} // the scenarios begin alike
+	seen := map[string]bool{} // The scenarios start with the same commands.
 	for _, e := range slices.Concat(scenarioLogs(f)...) {
 		if raw := memlog.EncodeCommand(f, e.Cmd, e.Stamp); !seen[string(raw)] {
 			seen[string(raw)] = true
@@ -148,7 +167,9 @@ func FuzzDecodeCommand(f *testing.F) {
 }
 
 func TestDecodeCommandErrors(t *testing.T) {
-	for _, raw := range []string{"", "{", "null", `{"k":"nosuch","c":{}}`, `{"k":"txn","c":7}`, `{"k":"finished","c":{"action":7}}`} {
+	for _, raw := range []string{
+		"", "{", "null", `{"k":"nosuch","c":{}}`, `{"k":"txn","c":7}`, `{"k":"finished","c":{"action":7}}`,
+	} {
 		if _, _, err := witness.DecodeCommand([]byte(raw)); err == nil {
 			t.Errorf("%q is accepted as a log entry", raw)
 		}
@@ -156,7 +177,13 @@ func TestDecodeCommandErrors(t *testing.T) {
 }
 
 func TestEncodeDecodeRoundTrip(t *testing.T) {
-	cmds := []entry.Command{entry.Bootstrap{ClusterID: 7}, entry.Noop{}, entry.FeatureLevelCmd{Level: entry.MaxFeatureLevel}, cluster.Compact{Rev: 3}} // which no scenario has
+	// No scenario contains these commands.
+	cmds := []entry.Command{
+		entry.Bootstrap{ClusterID: 7},
+		entry.Noop{},
+		entry.FeatureLevelCmd{Level: entry.MaxFeatureLevel},
+		cluster.Compact{Rev: 3},
+	}
 	for _, e := range slices.Concat(scenarioLogs(t)...) {
 		cmds = append(cmds, e.Cmd)
 	}

@@ -7,43 +7,53 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// Node is one witness's end of the replicated log: all that a shell knows of it. witnessd hands out
-// the one of package raft, tests that of package memlog.
+// Node is one witness's interface to the Raft log. Adapters, the packages that do I/O, use the log
+// only through it. Package consensus implements it for witnessd, and package memlog for tests.
 type Node interface {
+	// Name returns the name of this witness.
 	Name() string
 	// State returns the state after the last entry that was applied here.
 	State() *State
-	// Changed is closed when a newer state than the one now returned by State is published. Take the
-	// channel before the state, or a change between the two is missed. The routine of clients (writes
-	// and leases that cause no event and change no DNS answer) need not close it.
+	// Changed returns a channel that is closed when a newer state than the current one is
+	// published. Call Changed before State, or a change between the two calls is missed. Routine
+	// client traffic (writes and leases that cause no event and change no DNS response) need not
+	// close the channel.
 	Changed() <-chan struct{}
-	// View is the state together with cluster time and the witnesses alive.
+	// View returns the state together with the cluster time and the reachable witnesses.
 	View() View
-	// ElapsedAt is [State.Elapsed] at a moment of this process.
+	// ElapsedAt returns the value of [State.Elapsed] at the time t on this process's clock.
 	ElapsedAt(t time.Time) entry.Time
 
-	// Leader names the leader as far as it is known here, or "".
+	// Leader returns the Raft leader as far as this witness knows. The name is "" if none is known.
 	Leader() (name string, id uint64)
-	// IsLeader may be out of date; VerifyLeader is not.
+	// IsLeader reports whether this witness believes that it is the leader. The result may be out
+	// of date. Use VerifyLeader to be certain.
 	IsLeader() bool
-	// VerifyLeader returns nil only if a quorum confirmed, after the call, that this node leads.
+	// VerifyLeader returns nil only if a quorum has confirmed, after the call began, that this
+	// witness is the leader.
 	VerifyLeader(ctx context.Context) error
-	// Barrier returns nil once the local state is at least as new as every entry acknowledged
-	// before the call; [ErrNoQuorum] without a leader.
+	// Barrier returns nil once the local state includes every entry that was acknowledged before
+	// the call. It returns [entry.ErrNoQuorum] if there is no leader.
 	Barrier(ctx context.Context) error
-	// SinceRenewal returns how long ago a lease was renewed or armed. Only a leader knows.
+	// SinceRenewal returns how long ago a lease was renewed or its timer was started. Only the
+	// leader tracks this, so the second result is false on other witnesses.
 	SinceRenewal(lease int64) (time.Duration, bool)
 	// LastRenewal is like SinceRenewal, but counts only renewals by a client under this leader.
 	LastRenewal(lease int64) (time.Duration, bool)
 
-	// Renew renews a lease and returns its TTL in seconds, or 0 if it is over. By then State is as new as after a Barrier.
+	// Renew renews a lease and returns its TTL in seconds, or 0 if the lease has ended. When it
+	// returns, State is as recent as after a Barrier.
 	Renew(ctx context.Context, lease int64) (ttl int64, err error)
 
-	// Propose commits a command through whoever leads. It is never sent twice, so after
-	// a no-quorum error other than [entry.ErrNoQuorum] itself it may have been applied or not. An error in the result is returned as error, too.
+	// Propose commits a command through the current leader. An error in the result is also returned
+	// as the error.
+	//
+	// The command is never sent twice. After a no-quorum error other than [entry.ErrNoQuorum]
+	// itself, it is unknown whether the command was applied.
 	Propose(ctx context.Context, c entry.Command) (Result, error)
-	// ProposeLocal is Propose for what only a leader may say: it fails on a node that does not lead.
+	// ProposeLocal is like Propose, for commands that only the leader may issue. It fails if this
+	// witness is not the leader.
 	ProposeLocal(ctx context.Context, c entry.Command) (Result, error)
-	// Call asks another witness, or this one, outside the log.
+	// Call calls a method on the named witness, which may be this one, without using the Raft log.
 	Call(ctx context.Context, node, method string, req []byte) ([]byte, error)
 }

@@ -25,9 +25,9 @@ import (
 
 var seedFlag = flag.Uint64("seed", 0, "play this seed only of TestRandomEntries or TestHostileEntries")
 
-// TestRandomEntries applies entries that are well formed and make no sense:
-// anybody who may write to the log can produce them. None may panic or break
-// an invariant, and a witness that was restored on the way must end alike.
+// TestRandomEntries applies well-formed but meaningless entries, which anyone with write access to
+// the Raft log could produce. No entry may panic or break an invariant, and a witness that restarts
+// from a snapshot must end in the same state.
 func TestRandomEntries(t *testing.T) {
 	last := uint64(400)
 	if testing.Short() {
@@ -35,137 +35,205 @@ func TestRandomEntries(t *testing.T) {
 	}
 	memlog.RunSeeds(t, *seedFlag, last, func(seed uint64) {
 		const entries = 150
-		w := &twins{t, witness.New(), witness.New()}
-		g := &nonsense{rng: rand.New(rand.NewPCG(seed, 1)), twins: w}
+		w := &statePair{t, witness.New(), witness.New()}
+		g := &commandGenerator{rng: rand.New(rand.NewPCG(seed, 1)), statePair: w}
 		cut := g.rng.IntN(entries)
 		for i := range entries {
 			if i == cut {
-				w.restart()
+				w.restartFromSnapshot()
 			}
-			w.apply(entry.Entry{Index: uint64(i + 1), Term: 1 + uint64(i)/50, Stamp: g.stamp(), Cmd: memlog.RoundTripCommand(t, g.command())})
+			stamp := g.nextStamp()
+			cmd := memlog.RoundTripCommand(t, g.randomCommand())
+			w.applyToBoth(entry.Entry{Index: uint64(i + 1), Term: 1 + uint64(i)/50, Stamp: stamp, Cmd: cmd})
 		}
-		w.end()
+		w.checkSameHash()
 	})
 }
 
-// nonsense makes random commands from a small vocabulary.
-type nonsense struct {
-	*twins
+// commandGenerator generates random commands from a small set of names and values.
+type commandGenerator struct {
+	*statePair
 	rng *rand.Rand
 	now entry.Time
 }
 
-func pick[T any](g *nonsense, of ...T) T { return of[g.rng.IntN(len(of))] }
+func pickOne[T any](g *commandGenerator, of ...T) T { return of[g.rng.IntN(len(of))] }
 
-func (g *nonsense) stamp() entry.Stamp {
+// nextStamp advances the time by up to 8 s and returns it as a stamp.
+func (g *commandGenerator) nextStamp() entry.Stamp {
 	g.now = g.now.Add(time.Duration(g.rng.IntN(8000)) * time.Millisecond)
 	return entry.Stamp{Time: g.now, Wall: g.now.Sub(0).Milliseconds()}
 }
 
-func (g *nonsense) lease() int64 { return int64(g.rng.IntN(7)) }
+func (g *commandGenerator) randomLeaseID() int64 { return int64(g.rng.IntN(7)) }
 
-func (g *nonsense) member() string { return pick(g, "pg1", "pg2", "pg3", "z1", "z2", "", "\xff") }
+func (g *commandGenerator) randomMember() string {
+	return pickOne(g, "pg1", "pg2", "pg3", "z1", "z2", "", "\xff")
+}
 
-func (g *nonsense) host() string { return pick(g, "h1", "h2", "h3", "h4", "h5", "h6", "h7", "h9") }
+func (g *commandGenerator) randomHost() string {
+	return pickOne(g, "h1", "h2", "h3", "h4", "h5", "h6", "h7", "h9")
+}
 
-func (g *nonsense) cluster() string { return pick(g, "pg", "pg", "zz", "gone", "") }
+func (g *commandGenerator) randomCluster() string { return pickOne(g, "pg", "pg", "zz", "gone", "") }
 
-func (g *nonsense) command() entry.Command {
+// randomCommand returns a command of a random kind. Some commands are derived from the current
+// state, so that they have a chance of being accepted.
+func (g *commandGenerator) randomCommand() entry.Command {
 	switch g.rng.IntN(28) {
 	case 20, 21, 22, 23, 24, 25, 26:
-		return g.qnetd()
+		return g.randomQnetdCommand()
 	case 27:
-		return g.qnetdExpire()
+		return g.randomQnetdExpire()
 	case 0:
-		return witness.Configure{Config: g.config()}
+		return witness.Configure{Config: g.randomConfig()}
 	case 1, 2, 3:
-		return cluster.LeaseGrant{ID: g.lease(), TTL: int64(g.rng.IntN(60))}
+		return cluster.LeaseGrant{ID: g.randomLeaseID(), TTL: int64(g.rng.IntN(60))}
 	case 4:
-		return cluster.LeaseRevoke{ID: g.lease()}
+		return cluster.LeaseRevoke{ID: g.randomLeaseID()}
 	case 5, 6:
-		return cluster.LeaseExpire{IDs: []int64{g.lease(), g.lease()}, Term: 1 + uint64(g.rng.IntN(4))}
+		return cluster.LeaseExpire{IDs: []int64{g.randomLeaseID(), g.randomLeaseID()}, Term: 1 + uint64(g.rng.IntN(4))}
 	case 15, 16:
-		id := g.lease()
-		lease, _ := g.s.KV.Lease(id)
+		id := g.randomLeaseID()
+		lease, _ := g.state.KV.Lease(id)
 		rest := cluster.RemainingTTL{ID: id, Epoch: uint64(g.rng.IntN(9)), RemainingMS: int64(g.rng.IntN(70000)) - 9000}
 		if lease != nil && g.rng.IntN(4) > 0 {
 			rest.Epoch = lease.Epoch
 		}
-		return cluster.LeaseCheckpoint{Remaining: []cluster.RemainingTTL{rest, {ID: g.lease(), Epoch: 1}}, Term: 1 + uint64(g.rng.IntN(4))}
+		return cluster.LeaseCheckpoint{
+			Remaining: []cluster.RemainingTTL{rest, {ID: g.randomLeaseID(), Epoch: 1}},
+			Term:      1 + uint64(g.rng.IntN(4)),
+		}
 	case 7:
-		return host.Observe{Witness: pick(g, "w1", "w2", "w3"), Items: []host.Observation{{
-			Host: g.host(), Cluster: g.cluster(), Kind: pick(g, "reach", "session", "renewal", "fence"), Down: g.rng.IntN(3) > 0,
-			Device: pick(g, "dh1", "dh2", "dh4", "no"),
+		return host.Observe{Witness: pickOne(g, "w1", "w2", "w3"), Items: []host.Observation{{
+			Host:    g.randomHost(),
+			Cluster: g.randomCluster(),
+			Kind:    pickOne(g, "reach", "session", "renewal", "fence"),
+			Down:    g.rng.IntN(3) > 0,
+			Device:  pickOne(g, "dh1", "dh2", "dh4", "no"),
 		}}}
 	case 18:
-		return pick[entry.Command](g,
-			membership.NodeKey{Node: pick(g, "w1", "w2", ""), PublicKey: pick(g, "p1", "p2")},
-			secret.DataKey{Version: uint64(g.rng.IntN(4)), Wrapped: []secret.WrappedKey{{Node: pick(g, "w1", "w2"), Key: "b"}}},
-			secret.AddWrappedKey{Version: uint64(g.rng.IntN(4)), Node: pick(g, "w1", "w2"), PublicKey: pick(g, "p1", "p2"), Key: "b"},
-			secret.Reseal{BaseVersion: g.s.ConfigVersion, Settings: []secret.ResealedItem{{Device: "dh1", Setting: "password", Value: fmt.Sprintf("sealed:v%d:x", g.rng.IntN(4))}}})
+		return pickOne[entry.Command](g,
+			membership.NodeKey{Node: pickOne(g, "w1", "w2", ""), PublicKey: pickOne(g, "p1", "p2")},
+			secret.DataKey{
+				Version: uint64(g.rng.IntN(4)),
+				Wrapped: []secret.WrappedKey{{Node: pickOne(g, "w1", "w2"), Key: "b"}},
+			},
+			secret.AddWrappedKey{
+				Version:   uint64(g.rng.IntN(4)),
+				Node:      pickOne(g, "w1", "w2"),
+				PublicKey: pickOne(g, "p1", "p2"),
+				Key:       "b",
+			},
+			secret.Reseal{
+				BaseVersion: g.state.ConfigVersion,
+				Settings: []secret.ResealedItem{
+					{Device: "dh1", Setting: "password", Value: fmt.Sprintf("sealed:v%d:x", g.rng.IntN(4))},
+				},
+			})
 	case 17:
-		return cluster.Approve{Request: g.request(), By: pick(g, "x", "z", ""), Reason: "w", Deny: g.rng.IntN(4) == 0}
+		return cluster.Approve{
+			Request: g.randomRequestID(),
+			By:      pickOne(g, "x", "z", ""),
+			Reason:  "w",
+			Deny:    g.rng.IntN(4) == 0,
+		}
 	case 8, 9:
 		return cluster.RequestCmd{Request: cluster.Request{
-			Kind: pick(g, "fence-off", "fence-on", "confirm-off", "switchover", "reboot"), Requester: pick(g, "", "", "", g.host(), "pg1"),
-			Timeout: time.Duration(g.rng.IntN(3)) * 20 * time.Second, Host: g.host(), Cluster: g.cluster(), To: g.member(),
-			By: "x", Reason: "y", IdempotencyKey: pick(g, "", "", "k1", "k2"), Override: pick(g, nil, []string{"fence.primary", "fence.blast-radius", "fence.rate"}),
+			Kind:           pickOne(g, "fence-off", "fence-on", "confirm-off", "switchover", "reboot"),
+			Requester:      pickOne(g, "", "", "", g.randomHost(), "pg1"),
+			Timeout:        time.Duration(g.rng.IntN(3)) * 20 * time.Second,
+			Host:           g.randomHost(),
+			Cluster:        g.randomCluster(),
+			To:             g.randomMember(),
+			By:             "x",
+			Reason:         "y",
+			IdempotencyKey: pickOne(g, "", "", "k1", "k2"),
+			Override:       pickOne(g, nil, []string{"fence.primary", "fence.blast-radius", "fence.rate"}),
 		}}
 	case 10, 11:
-		if p := witness.Decide(witness.View{State: g.s, Presence: host.Presence{Now: g.now, Voters: []string{"w1", "w2", "w3"}, Alive: []string{"w1"}}}); p != nil {
+		presence := host.Presence{Now: g.now, Voters: []string{"w1", "w2", "w3"}, Alive: []string{"w1"}}
+		if p := witness.Decide(witness.View{State: g.state, Presence: presence}); p != nil {
 			return cluster.DecisionCmd{Decision: *p}
 		}
-		return cluster.DecisionCmd{Decision: g.plan()}
+		return cluster.DecisionCmd{Decision: g.randomDecision()}
 	case 12:
-		return cluster.DecisionCmd{Decision: g.plan()}
+		return cluster.DecisionCmd{Decision: g.randomDecision()}
 	case 13, 14:
-		return g.finished()
+		return g.randomActionResult()
 	}
-	return cluster.Txn{Req: g.txn()}
+	return cluster.Txn{Req: g.randomTxn()}
 }
 
-func (g *nonsense) config() witness.Config {
+func (g *commandGenerator) randomConfig() witness.Config {
 	var cfg witness.Config
 	for i := 1; i <= 7; i++ {
 		h := fmt.Sprintf("h%d", i)
-		cfg.Devices = append(cfg.Devices, host.Device{Name: "d" + h, Driver: "x", Settings: map[string]string{"password": pick(g, "clear", "sealed:v1:y")}})
-		cfg.Hosts = append(cfg.Hosts, host.Host{Name: h, Addresses: []string{"10.0.0." + h[1:]}, Fence: []host.FenceStep{{Level: 1, Device: "d" + h}}})
+		cfg.Devices = append(cfg.Devices, host.Device{
+			Name:     "d" + h,
+			Driver:   "x",
+			Settings: map[string]string{"password": pickOne(g, "clear", "sealed:v1:y")},
+		})
+		cfg.Hosts = append(cfg.Hosts, host.Host{
+			Name:      h,
+			Addresses: []string{"10.0.0." + h[1:]},
+			Fence:     []host.FenceStep{{Level: 1, Device: "d" + h}},
+		})
 	}
 	spec := cluster.ClusterSpec{
-		Name: "pg", Kind: patroni.Name, Fencing: pick(g, "", "", "none"),
-		OnUnconfirmedFencing: pick(g, "block", "lease-expiry"), Approval: pick(g, "", "", "overrides", "two-person"), FenceLimit: g.rng.IntN(4), SelfFencingMargin: entry.Duration(20 * time.Second),
-		Members: []cluster.MemberSpec{{Name: "pg1", Host: "h1"}, {Name: "pg2", Host: pick(g, "h2", "h3")}},
+		Name:                 "pg",
+		Kind:                 patroni.Name,
+		Fencing:              pickOne(g, "", "", "none"),
+		OnUnconfirmedFencing: pickOne(g, "block", "lease-expiry"),
+		Approval:             pickOne(g, "", "", "overrides", "two-person"),
+		FenceLimit:           g.rng.IntN(4),
+		SelfFencingMargin:    entry.Duration(20 * time.Second),
+		Members: []cluster.MemberSpec{
+			{Name: "pg1", Host: "h1"},
+			{Name: "pg2", Host: pickOne(g, "h2", "h3")},
+		},
 	}
 	if witness.AllKinds.Of(&spec).ProtectsLeaderKey(&spec) {
-		spec.FastFailover = pick(g, "on", "observe", "off")
+		spec.FastFailover = pickOne(g, "on", "observe", "off")
 	}
 	cfg.Clusters = append(cfg.Clusters, spec)
 	if g.rng.IntN(4) > 0 {
-		cfg.Clusters = append(cfg.Clusters, g.corosync())
+		cfg.Clusters = append(cfg.Clusters, g.randomCorosyncSpec())
 	}
 	if g.rng.IntN(3) > 0 {
 		cfg.Clusters = append(cfg.Clusters, cluster.ClusterSpec{
-			Name: "zz", Kind: patroni.Name, Fencing: pick(g, "", "none"),
+			Name: "zz", Kind: patroni.Name, Fencing: pickOne(g, "", "none"),
 			Members: []cluster.MemberSpec{{Name: "z1", Host: "h4"}, {Name: "z2", Host: "h5"}},
 		})
 	}
 	return cfg
 }
 
-func (g *nonsense) plan() cluster.Decision {
-	p := cluster.Decision{Cluster: g.cluster(), Rule: "x", Reason: "y", Refuse: g.rng.IntN(9) == 0, AwaitApproval: g.rng.IntN(9) == 0}
-	if c := g.s.Cluster(p.Cluster); c != nil {
+// randomDecision returns a decision with random actions. It uses the cluster's current version and
+// epoch, so that it is not refused as outdated.
+func (g *commandGenerator) randomDecision() cluster.Decision {
+	p := cluster.Decision{
+		Cluster:       g.randomCluster(),
+		Rule:          "x",
+		Reason:        "y",
+		Refuse:        g.rng.IntN(9) == 0,
+		AwaitApproval: g.rng.IntN(9) == 0,
+	}
+	if c := g.state.Cluster(p.Cluster); c != nil {
 		p.ClusterVersion, p.Epoch = c.Version, c.Epoch
 	}
-	for id, r := range g.s.Requests() {
+	for id, r := range g.state.Requests() {
 		if r.Status == cluster.StatusPending && g.rng.IntN(2) == 0 {
 			p.Request = id
 		}
 	}
-	pending := g.s.PendingActions()
+	pending := g.state.PendingActions()
 	for range g.rng.IntN(3) {
 		item := cluster.PlannedAction{
-			Kind: pick(g, "fence-off", "fence-on", "release", "switchover", "fence-off"), Host: g.host(), Member: g.member(), To: g.member(),
+			Kind:        pickOne(g, "fence-off", "fence-on", "release", "switchover", "fence-off"),
+			Host:        g.randomHost(),
+			Member:      g.randomMember(),
+			To:          g.randomMember(),
 			RevokeLease: g.rng.IntN(3) == 0,
 		}
 		if len(pending) > 0 && g.rng.IntN(2) == 0 {
@@ -179,20 +247,26 @@ func (g *nonsense) plan() cluster.Decision {
 	return p
 }
 
-func (g *nonsense) finished() cluster.ActionResult {
+func (g *commandGenerator) randomActionResult() cluster.ActionResult {
 	f := cluster.ActionResult{
-		Action: "nosuch", Executor: "w1", Outcome: pick(g, cluster.OutcomeConfirmed, cluster.OutcomeConfirmed, cluster.OutcomeRefused, cluster.OutcomeUnknown),
-		EvidenceKind: pick(g, host.EvidenceObservedOff, host.EvidenceObservedOff, host.EvidenceUnknown, host.EvidenceFeedsOff, host.EvidenceSelfFenced, host.EvidenceOperator), Evidence: json.RawMessage(`{"power": "Off"}`),
+		Action:   "nosuch",
+		Executor: "w1",
+		Outcome: pickOne(g, cluster.OutcomeConfirmed, cluster.OutcomeConfirmed, cluster.OutcomeRefused,
+			cluster.OutcomeUnknown),
+		EvidenceKind: pickOne(g, host.EvidenceObservedOff, host.EvidenceObservedOff, host.EvidenceUnknown,
+			host.EvidenceFeedsOff, host.EvidenceSelfFenced, host.EvidenceOperator),
+		Evidence: json.RawMessage(`{"power": "Off"}`),
 	}
-	if pending := g.s.PendingActions(); len(pending) > 0 {
-		f.Action = pick(g, pending...).ID
+	if pending := g.state.PendingActions(); len(pending) > 0 {
+		f.Action = pickOne(g, pending...).ID
 	}
 	return f
 }
 
-// request returns the number of a request that waits for approval, if any does.
-func (g *nonsense) request() uint64 {
-	for id, r := range g.s.Requests() {
+// randomRequestID returns the ID of a request that awaits approval, or a random number if there is
+// none.
+func (g *commandGenerator) randomRequestID() uint64 {
+	for id, r := range g.state.Requests() {
 		if r.Status == cluster.StatusAwaitingApproval {
 			return id
 		}
@@ -200,14 +274,19 @@ func (g *nonsense) request() uint64 {
 	return uint64(g.rng.IntN(20))
 }
 
-func (g *nonsense) key() []byte {
-	return []byte("/service/" + pick(g, "pg", "pg", "zz") + "/" + pick(g, "leader", "leader", "leader", "members/"+g.member(), "failover", "config", "status", "optime/leader"))
+func (g *commandGenerator) randomKey() []byte {
+	return []byte("/service/" + pickOne(g, "pg", "pg", "zz") + "/" +
+		pickOne(g, "leader", "leader", "leader", "members/"+g.randomMember(), "failover", "config", "status",
+			"optime/leader"))
 }
 
-func (g *nonsense) txn() kv.TxnRequest {
-	key := g.key()
-	value := pick(g, g.member(), g.member(), `{"state":"running","role":"replica"}`, `{"pause":true}`, `{"optime":7}`, "7")
-	put := kv.Op{Put: &kv.PutRequest{Key: key, Value: []byte(value), Lease: g.lease(), IgnoreLease: g.rng.IntN(12) == 0}}
+func (g *commandGenerator) randomTxn() kv.TxnRequest {
+	key := g.randomKey()
+	value := pickOne(g, g.randomMember(), g.randomMember(), `{"state":"running","role":"replica"}`, `{"pause":true}`,
+		`{"optime":7}`, "7")
+	put := kv.Op{
+		Put: &kv.PutRequest{Key: key, Value: []byte(value), Lease: g.randomLeaseID(), IgnoreLease: g.rng.IntN(12) == 0},
+	}
 	if put.Put.IgnoreLease {
 		put.Put.Lease = 0
 	}
@@ -215,49 +294,80 @@ func (g *nonsense) txn() kv.TxnRequest {
 	if g.rng.IntN(10) == 0 {
 		del.Delete.RangeEnd = []byte(kv.PrefixEnd("/service/"))
 	}
-	req := kv.TxnRequest{Success: []kv.Op{pick(g, put, put, del)}}
+	req := kv.TxnRequest{Success: []kv.Op{pickOne(g, put, put, del)}}
 	if g.rng.IntN(2) == 0 {
-		req.Compare = []kv.Compare{{Key: key, Target: kv.CompareTarget(g.rng.IntN(5)), Result: kv.CompareResult(g.rng.IntN(4)), Value: []byte(g.member()), Number: int64(g.rng.IntN(4))}}
-		req.Failure = []kv.Op{pick(g, put, del)}
+		req.Compare = []kv.Compare{{
+			Key:    key,
+			Target: kv.CompareTarget(g.rng.IntN(5)),
+			Result: kv.CompareResult(g.rng.IntN(4)),
+			Value:  []byte(g.randomMember()),
+			Number: int64(g.rng.IntN(4)),
+		}}
+		req.Failure = []kv.Op{pickOne(g, put, del)}
 	}
 	return req
 }
 
-// corosync declares a cluster whose policy changes from one time to the next.
-func (g *nonsense) corosync() cluster.ClusterSpec {
+// randomCorosyncSpec returns the corosync cluster "cs" with a random policy.
+func (g *commandGenerator) randomCorosyncSpec() cluster.ClusterSpec {
 	return cluster.ClusterSpec{
-		Name:         "cs",
-		Kind:         corosync.Name,
-		Fencing:      pick(g, "", "off", "proactive", "proactive"),
-		Members:      []cluster.MemberSpec{{Name: "n1", Host: "h6", NodeID: 1}, {Name: "n2", Host: "h7", NodeID: pick(g, uint32(2), 2, 3)}},
-		CorosyncSpec: cluster.CorosyncSpec{WaitForAll: pick(g, "", "yes", "no", "no"), StrictLMS: pick(g, "", "", "yes")},
+		Name:    "cs",
+		Kind:    corosync.Name,
+		Fencing: pickOne(g, "", "off", "proactive", "proactive"),
+		Members: []cluster.MemberSpec{
+			{Name: "n1", Host: "h6", NodeID: 1},
+			{Name: "n2", Host: "h7", NodeID: pickOne(g, uint32(2), 2, 3)},
+		},
+		CorosyncSpec: cluster.CorosyncSpec{
+			WaitForAll: pickOne(g, "", "yes", "no", "no"),
+			StrictLMS:  pickOne(g, "", "", "yes"),
+		},
 	}
 }
 
-func (g *nonsense) ids() []uint32 {
-	return pick(g, []uint32{1, 2}, []uint32{1}, []uint32{2}, []uint32{1, 2, 3}, nil, []uint32{3, 0})
+func (g *commandGenerator) randomNodeIDs() []uint32 {
+	return pickOne(g, []uint32{1, 2}, []uint32{1}, []uint32{2}, []uint32{1, 2, 3}, nil, []uint32{3, 0})
 }
 
-func (g *nonsense) ring() vote.Ring {
+func (g *commandGenerator) randomRing() vote.Ring {
 	return vote.Ring{Node: uint32(g.rng.IntN(3)), Seq: uint64(g.rng.IntN(4))}
 }
 
-// qnetd makes messages of sessions that mostly exist.
-func (g *nonsense) qnetd() entry.Command {
-	cmd := corosync.QnetdCmd{Owner: pick(g, "w1", "w2"), Boot: pick(g, uint64(1), 1, 1, 2)}
+// randomQnetdCommand returns random qnetd messages, most of which belong to an existing session.
+func (g *commandGenerator) randomQnetdCommand() entry.Command {
+	cmd := corosync.QnetdCmd{Owner: pickOne(g, "w1", "w2"), Boot: pickOne(g, uint64(1), 1, 1, 2)}
 	for range 1 + g.rng.IntN(3) {
 		op := corosync.QnetdOp{
-			Kind:    pick(g, "init", "init", "option", "config", "config", "membership", "membership", "membership", "quorum", "heuristics", "ask", "answered", "answered", "down", "timer", "nonsense"),
-			Cluster: pick(g, "cs", "cs", "cs", "cs", "cs", "pg", "gone"), Node: uint32(g.rng.IntN(4)), Conn: uint64(g.rng.IntN(40)), Number: uint64(g.rng.IntN(12)),
-			Algorithm: pick(g, vote.FFSplit, vote.FFSplit, vote.LMS, vote.TwoNodeLMS, vote.Test, 9), Heartbeat: uint32(g.rng.IntN(9000)),
-			TieBreaker: vote.TieBreaker{Mode: uint8(g.rng.IntN(4)), Node: uint32(g.rng.IntN(3))}, Addr: pick(g, "10.0.0.1:1", "10.0.0.2:1", "x"),
-			Verified: g.rng.IntN(2) == 0, KeepsVote: g.rng.IntN(4) == 0, Ring: g.ring(), Nodes: g.ids(), Leaving: g.ids(), Initial: g.rng.IntN(2) == 0,
-			Heuristics: vote.Heuristics(g.rng.IntN(5)), KeepActive: g.rng.IntN(2) == 0, Quorate: g.rng.IntN(2) == 0,
-			VoteSeq: uint32(g.rng.IntN(6)), Cause: pick(g, "closed", "broken", "dropped", "expired", "power", "x"),
+			Kind: pickOne(g, "init", "init", "option", "config", "config", "membership", "membership",
+				"membership", "quorum", "heuristics", "ask", "answered", "answered", "down", "timer", "nonsense"),
+			Cluster:    pickOne(g, "cs", "cs", "cs", "cs", "cs", "pg", "gone"),
+			Node:       uint32(g.rng.IntN(4)),
+			Conn:       uint64(g.rng.IntN(40)),
+			Number:     uint64(g.rng.IntN(12)),
+			Algorithm:  pickOne(g, vote.FFSplit, vote.FFSplit, vote.LMS, vote.TwoNodeLMS, vote.Test, 9),
+			Heartbeat:  uint32(g.rng.IntN(9000)),
+			TieBreaker: vote.TieBreaker{Mode: uint8(g.rng.IntN(4)), Node: uint32(g.rng.IntN(3))},
+			Addr:       pickOne(g, "10.0.0.1:1", "10.0.0.2:1", "x"),
+			Verified:   g.rng.IntN(2) == 0,
+			KeepsVote:  g.rng.IntN(4) == 0,
+			Ring:       g.randomRing(),
+			Nodes:      g.randomNodeIDs(),
+			Leaving:    g.randomNodeIDs(),
+			Initial:    g.rng.IntN(2) == 0,
+			Heuristics: vote.Heuristics(g.rng.IntN(5)),
+			KeepActive: g.rng.IntN(2) == 0,
+			Quorate:    g.rng.IntN(2) == 0,
+			VoteSeq:    uint32(g.rng.IntN(6)),
+			Cause:      pickOne(g, "closed", "broken", "dropped", "expired", "power", "x"),
 		}
-		if c := g.s.Cluster("cs"); c != nil && corosync.QuorumOf(c) != nil {
-			if n := corosync.QuorumOf(c).Node(op.Node); n != nil && n.Session != nil && g.rng.IntN(4) > 0 { // a message that fits
-				cmd.Owner, cmd.Boot, op.Conn, op.Number, op.VoteSeq = n.Session.Owner, n.Session.Boot, n.Session.Conn, n.Session.LastOp+1, n.Session.VoteSeq
+		if c := g.state.Cluster("cs"); c != nil && corosync.QuorumOf(c) != nil {
+			// Usually make the message match the node's session.
+			if n := corosync.QuorumOf(c).Node(op.Node); n != nil && n.Session != nil && g.rng.IntN(4) > 0 {
+				cmd.Owner = n.Session.Owner
+				cmd.Boot = n.Session.Boot
+				op.Conn = n.Session.Conn
+				op.Number = n.Session.LastOp + 1
+				op.VoteSeq = n.Session.VoteSeq
 			}
 		}
 		cmd.Ops = append(cmd.Ops, op)
@@ -265,10 +375,14 @@ func (g *nonsense) qnetd() entry.Command {
 	return cmd
 }
 
-func (g *nonsense) qnetdExpire() entry.Command {
-	ref := corosync.SessionRef{Cluster: pick(g, "cs", "cs", "pg", ""), Node: uint32(g.rng.IntN(4)), Index: uint64(g.rng.IntN(150))}
-	if c := g.s.Cluster(ref.Cluster); c != nil && corosync.QuorumOf(c) != nil && g.rng.IntN(4) > 0 {
-		ref.Index = cmp.Or(scenario.SessionRef(g.s, ref.Cluster, ref.Node).Index, ref.Index)
+func (g *commandGenerator) randomQnetdExpire() entry.Command {
+	ref := corosync.SessionRef{
+		Cluster: pickOne(g, "cs", "cs", "pg", ""),
+		Node:    uint32(g.rng.IntN(4)),
+		Index:   uint64(g.rng.IntN(150)),
 	}
-	return corosync.QnetdExpire{Items: []corosync.SessionRef{ref}, Term: g.s.Term + uint64(g.rng.IntN(2))}
+	if c := g.state.Cluster(ref.Cluster); c != nil && corosync.QuorumOf(c) != nil && g.rng.IntN(4) > 0 {
+		ref.Index = cmp.Or(scenario.SessionRef(g.state, ref.Cluster, ref.Node).Index, ref.Index)
+	}
+	return corosync.QnetdExpire{Items: []corosync.SessionRef{ref}, Term: g.state.Term + uint64(g.rng.IntN(2))}
 }

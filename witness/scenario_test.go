@@ -17,20 +17,19 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// The scenarios in testdata/*.txt are the readable specification of Apply and
-// Decide. Text at the beginning of a line is an input, indented text is what
-// the state machine answers.
+// The scenarios in testdata/*.txt are the readable specification of Apply and Decide. A line
+// without indentation is an input, and the indented lines are the state machine's output.
 //
-// `go test ./witness -run TestScenarios -update` writes the answers anew.
-// Do so only when you can explain every changed line from the change that you
-// made on purpose; a changed line that you cannot explain is a bug.
+// `go test ./witness -run TestScenarios -update` rewrites the output. Use it only if your intended
+// change explains every changed line. A changed line that you cannot explain is a bug.
 var update = flag.Bool("update", false, "rewrite the answers in testdata/*.txt; see scenario_test.go for when you may")
 
-// These tests make millions of small states and keep few: at the usual pace, collecting them takes a quarter of the time.
+// init makes garbage collection less frequent. These tests create millions of short-lived states,
+// and with the default setting, collecting them takes a quarter of the run time.
 func init() { debug.SetGCPercent(400) }
 
 func TestScenarios(t *testing.T) {
-	for file, want := range transcripts(t) {
+	for file, want := range readTranscripts(t) {
 		t.Run(strings.TrimSuffix(filepath.Base(file), ".txt"), func(t *testing.T) {
 			sc := scenario.New(t)
 			got := sc.Run(want)
@@ -41,7 +40,8 @@ func TestScenarios(t *testing.T) {
 					t.Fatal(err)
 				}
 			} else if got != want {
-				t.Errorf("%s: the answers changed; if you can explain each line, run with -update\n%s", file, firstDifference(want, got))
+				t.Errorf("%s: the answers changed; if you can explain each line, run with -update\n%s",
+					file, firstDifference(want, got))
 			}
 		})
 	}
@@ -57,26 +57,28 @@ func firstDifference(want, got string) string {
 	return fmt.Sprintf("want %d lines, got %d", len(w), len(g))
 }
 
-// checkRestarts replays a log with a witness that comes back from a snapshot, at every place: all must end alike.
+// checkRestarts restarts a witness from a snapshot before each entry of the log in turn, and checks
+// that it always reaches the state end.
 func checkRestarts(t *testing.T, log []entry.Entry, end *witness.State) {
 	s, want := witness.New(), end.Hash()
 	for cut, e := range log {
-		if got := replay(memlog.RoundTripState(t, s), log[cut:]); got.Digest() != end.Digest() || got.Hash() != want {
+		if got := replayLog(memlog.RoundTripState(t, s), log[cut:]); got.Digest() != end.Digest() ||
+			got.Hash() != want {
 			t.Fatalf("a witness restored from a snapshot before entry %d ends in another state", cut+1)
 		}
 		s, _, _ = s.Apply(e)
 	}
 }
 
-func replay(s *witness.State, log []entry.Entry) *witness.State {
+func replayLog(s *witness.State, log []entry.Entry) *witness.State {
 	for _, e := range log {
 		s, _, _ = s.Apply(e)
 	}
 	return s
 }
 
-// transcripts returns the text of each, by its file.
-func transcripts(t testing.TB) iter.Seq2[string, string] {
+// readTranscripts iterates over the path and the text of each scenario file.
+func readTranscripts(t testing.TB) iter.Seq2[string, string] {
 	files, err := filepath.Glob("testdata/*.txt")
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no scenarios in testdata: %v", err)
@@ -94,17 +96,18 @@ func transcripts(t testing.TB) iter.Seq2[string, string] {
 	}
 }
 
-// played has the logs of the transcripts, once they were asked for.
-var played [][]entry.Entry
+// cachedScenarioLogs is filled by the first call of scenarioLogs.
+var cachedScenarioLogs [][]entry.Entry
 
-// scenarioLogs returns the log of each scenario that has one; they seed the other tests.
+// scenarioLogs returns the Raft log of each scenario that has entries. Other tests use these logs
+// as seeds.
 func scenarioLogs(t testing.TB) [][]entry.Entry {
-	if played == nil {
-		for _, script := range transcripts(t) {
+	if cachedScenarioLogs == nil {
+		for _, script := range readTranscripts(t) {
 			if log := scenario.Play(t, script).Entries(); len(log) > 0 {
-				played = append(played, log)
+				cachedScenarioLogs = append(cachedScenarioLogs, log)
 			}
 		}
 	}
-	return slices.Clip(played)
+	return slices.Clip(cachedScenarioLogs)
 }

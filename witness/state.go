@@ -21,8 +21,8 @@ import (
 	"github.com/quorate/quorate/witness/zone"
 )
 
-// State is all that the witnesses agree on after some entry: the states of all rooms. It is immutable, and must not be copied: its
-// rooms point to each other.
+// State is the replicated state after some Raft log entry. It combines the states of all features.
+// A State is immutable. It must not be copied, because its parts point to each other.
 type State struct {
 	entry.Log
 	host.Inventory
@@ -47,59 +47,81 @@ type State struct {
 func New() *State {
 	s := &State{Config: &Config{}}
 	s.KV = kv.New()
-	s.wire()
+	s.linkFeatures()
 	return s
 }
 
-// wire lets each room see those that it stands on, and the answers to what it asks of others. This is all that rooms know of
-// each other, beside [Rooms].
-func (s *State) wire() {
+// linkFeatures sets the pointers through which each feature's state reads the configuration and the
+// features that it depends on. Apart from [entry.Hooks], features know each other only through
+// these pointers.
+//
+// It must be called after a State is copied or its Config is replaced. Otherwise the pointers would
+// still refer to the previous state.
+func (s *State) linkFeatures() {
 	hosts := &s.Inventory
-	hosts.Log, hosts.Config = &s.Log, s.Config
-	s.Registry.Inventory, s.Registry.Config, s.Kinds, s.AccessChecker = hosts, s.Config, AllKinds, &s.Directory
+	hosts.Log = &s.Log
+	hosts.Config = s.Config
+
+	s.Registry.Inventory = hosts
+	s.Registry.Config = s.Config
+	s.Kinds = AllKinds
+	s.AccessChecker = &s.Directory
 	s.Policy = &s.State
-	s.Table.Inventory, s.Table.Config = hosts, s.Config
-	s.Zones.Inventory, s.Zones.Config, s.Sources = hosts, s.Config, s
-	s.Directory.Inventory, s.Scopes = hosts, s
+
+	s.Table.Inventory = hosts
+	s.Table.Config = s.Config
+
+	s.Zones.Inventory = hosts
+	s.Zones.Config = s.Config
+	s.Sources = s
+
+	s.Directory.Inventory = hosts
+	s.Scopes = s
+
 	s.Roster.Access = &s.Directory
-	s.Roster.Log, s.Trail.Log, s.KeyUsers = &s.Log, &s.Log, s
+	s.Roster.Log = &s.Log
+	s.Trail.Log = &s.Log
+	s.KeyUsers = s
 	s.State.SetDependencies(&s.Registry, s.Config, &s.Directory)
 	s.Drills.SetDependencies(&s.State, &s.Registry, s.Config)
 }
 
-// declare makes the look-up tables for a new configuration.
-func (s *State) declare(cfg *Config) {
+// installConfig sets the configuration and rebuilds the lookup tables for its hosts and clusters.
+func (s *State) installConfig(cfg *Config) {
 	s.Config = cfg.Indexed()
-	s.wire()
+	s.linkFeatures()
 	s.Inventory.IndexHosts(s.Config.Hosts)
 	s.Registry.IndexClusters(s.Config.Clusters)
 }
 
-// Digest is a rolling fingerprint of everything applied so far: equal on two
-// witnesses that applied the same log, and cheap enough to compare always.
+// Digest returns a rolling fingerprint of all entries applied so far. It is equal on two witnesses
+// that applied the same log, and cheap enough to compare continuously.
 func (s *State) Digest() uint64 { return s.digest }
 
-// ChangedClusters returns the names of the clusters that may differ from those of another state, or are in one of the two
-// only. The cost follows their number. Each put of a cluster's keys changes it.
+// ChangedClusters returns the names of the clusters that may differ between old and s, or that
+// exist in only one of them. Every write to a cluster's etcd keys counts as a change. The cost is
+// proportional to the number of changed clusters.
 func (s *State) ChangedClusters(old *State) iter.Seq[string] {
 	return kv.Diff(old.ClusterStates(), s.ClusterStates())
 }
 
-// ChangedHosts is the same for what is known of hosts. What is declared of them changes with ConfigVersion.
+// ChangedHosts is like [State.ChangedClusters] for the observed state of hosts. To detect changes
+// of their configuration, compare ConfigVersion.
 func (s *State) ChangedHosts(old *State) iter.Seq[string] {
 	return kv.Diff(old.HostStates(), s.HostStates())
 }
 
-// SamePools says whether nothing about pools has changed from one state to another.
+// SamePools reports whether the DNS pools are unchanged between the two states.
 func (s *State) SamePools(o *State) bool { return s.Table.SamePools(&o.Table) }
 
-// CheckInvariants checks the safety rules that can be seen in one state and in the step from prev to it. It returns one line for each
-// fault; the simulator calls it after every entry.
+// CheckInvariants checks the safety rules that are visible in the state next and in the step from
+// prev to next. It returns one line for each violation. The simulator calls it after every entry.
 func CheckInvariants(prev, next *State) []string {
 	return cluster.CheckInvariants(&prev.Registry, &next.Registry)
 }
 
-// SealedValues returns all that is sealed with a data key, and may return more.
+// SealedValues returns every value in the state that is encrypted with a data key. The result may
+// also contain values that are not encrypted.
 func (s *State) SealedValues() (texts []string) {
 	for _, settings := range s.Config.Settings() {
 		texts = slices.AppendSeq(texts, maps.Values(settings))
@@ -113,36 +135,42 @@ func (s *State) SealedValues() (texts []string) {
 	return texts
 }
 
-// CertificateStatus says whether the owner of a certificate has come since it was signed, or why
-// they cannot. Logins are known by principal and to the hour, not by certificate.
-func (s *State) CertificateStatus(c *membership.Certificate, members []string) string {
-	came := false
-	switch c.Kind {
+// CertificateStatus returns a short phrase that tells whether the owner of a certificate has
+// connected since the certificate was issued, or why the owner cannot connect. witnesses lists the
+// names of the current witnesses.
+//
+// For a principal, the result is approximate. Logins are recorded per principal and to the hour,
+// not per certificate.
+func (s *State) CertificateStatus(cert *membership.Certificate, witnesses []string) string {
+	connected := false
+	switch cert.Kind {
 	case "witness":
-		if came = slices.Contains(members, c.Name); !came && s.WitnessRemovalIndex(c.Name) != 0 {
+		connected = slices.Contains(witnesses, cert.Name)
+		if !connected && s.WitnessRemovalIndex(cert.Name) != 0 {
 			return "removed"
 		}
 	case "qdevice":
-		cluster := s.QnetdCluster(c.Name)
+		cluster := s.QnetdCluster(cert.Name)
 		if cluster == nil {
 			return "not configured"
 		}
-		came = cluster.Epoch > 0 || cluster.Kind().Status(cluster).ConnectedMembers > 0
+		connected = cluster.Epoch > 0 || cluster.Kind().Status(cluster).ConnectedMembers > 0
 	default:
-		p := s.Principal(c.Name)
+		p := s.Principal(cert.Name)
 		if p == nil {
 			return "not configured"
 		}
 		if p.Disabled {
 			return "disabled"
 		}
-		came = p.LastUsedHour > 0 && p.LastUsedHour >= c.NotBefore/int64(time.Hour/time.Second)
+		connected = p.LastUsedHour > 0 && p.LastUsedHour >= cert.NotBefore/int64(time.Hour/time.Second)
 	}
-	if came {
+	if connected {
 		return CertificateConnected
 	}
 	return "not connected yet"
 }
 
-// CertificateConnected is the one standing that needs no look.
+// CertificateConnected is the only result of [State.CertificateStatus] that needs no attention from
+// an operator.
 const CertificateConnected = "has connected"

@@ -10,31 +10,44 @@ import (
 	"github.com/quorate/quorate/witness/zone"
 )
 
-// Restore turns the state of a witness cluster, as a backup or a single survivor
-// has it, into the first one of a new cluster. It is applied before that cluster
-// has a log, and never proposed. Its index is that of [State.RestoreIndex], from which
-// all epochs and the revision of the keys go on: nobody has seen these, whatever was
-// decided since the state was written. What the state says of holders is old, so
-// nobody is one any more; docs/dev/witness-lifecycle.md has the reason for each part.
+// Restore is the command that turns the state of an old witness cluster, taken from a backup or
+// from a single surviving witness, into the first state of a new witness cluster. It is applied
+// before the new cluster has a Raft log, and is never proposed.
+//
+// The index of its entry comes from [State.RestoreIndex]. All epochs (the numbers of successive
+// primaries) and the etcd revision continue from that index. No client has seen such high values,
+// whatever was decided after the state was saved.
+//
+// The saved primaries may be out of date, so every cluster is left without a primary.
+// docs/dev/witness-lifecycle.md gives the reason for each change.
 type Restore struct {
-	ClusterID uint64 `json:"id"` // new: witnesses of the old cluster are refused
-	Level     int    `json:"level"`
-	Source    string `json:"from"` // what it was made from, in words
-	By        string `json:"by,omitempty"`
-	// LostWitnesses names the witnesses that a survivor goes on without; their names are
-	// retired. Nil: everything is new, and so are the names.
+	ClusterID uint64 `json:"id"` // ClusterID must be new, so that witnesses of the old cluster are refused.
+	// Level is the lowest feature level of the new cluster.
+	Level  int    `json:"level"`
+	Source string `json:"from"` // Source describes where the state came from, for the event.
+	By     string `json:"by,omitempty"`
+	// LostWitnesses names the witnesses without which a survivor continues. Their names are
+	// retired. It is nil if all witnesses are new, including their names.
 	LostWitnesses []string `json:"lost,omitempty"`
-	// DataKeys are the data keys, sealed to the first witness of the new cluster.
+	// DataKeys are the keys that encrypt secrets, each encrypted for the first witness of the new
+	// cluster.
 	DataKeys  []secret.DataKey `json:"keys,omitempty"`
 	Node      string           `json:"node,omitempty"`
-	PublicKey string           `json:"public,omitempty"` // key of Node
+	PublicKey string           `json:"public,omitempty"` // PublicKey is the public key of the witness Node.
 }
 
+// CommandName implements [entry.Command].
 func (Restore) CommandName() string { return "reborn" }
 
-func (tx *applier) restore(c Restore) {
+// applyRestore starts a new incarnation of the state under a new cluster ID, and lets every feature
+// reset what may be out of date.
+//
+// It refuses an entry whose index is not above every epoch and revision in the state. Otherwise the
+// epoch of an old primary could look as new as that of its successor.
+func (tx *applier) applyRestore(c Restore) {
 	if c.ClusterID == 0 || c.ClusterID == tx.State.ClusterID || tx.State.ClusterID == 0 {
-		tx.Err = entry.Errorf(entry.CodeInvalid, "a restore requires the state of a witness cluster and a new cluster ID")
+		tx.Err = entry.Errorf(entry.CodeInvalid,
+			"a restore requires the state of a witness cluster and a new cluster ID")
 		return
 	}
 	entry.MustSupportLevel(c.Level)
@@ -43,45 +56,55 @@ func (tx *applier) restore(c Restore) {
 			"a restore requires a Raft index above every epoch and revision of the restored state")
 		return
 	}
-	old := tx.State.ClusterID
-	tx.State.ClusterID, tx.State.FeatureLevel, tx.State.Incarnation = c.ClusterID, max(tx.State.FeatureLevel, c.Level), tx.State.Incarnation+1
+	oldClusterID := tx.State.ClusterID
+	tx.State.ClusterID = c.ClusterID
+	tx.State.FeatureLevel = max(tx.State.FeatureLevel, c.Level)
+	tx.State.Incarnation++
 	tx.Emit(entry.Event{
 		Kind: "restored", Severity: entry.SeverityAlert,
 		Message: message.New("log.restored",
-			"old_id", fmt.Sprintf("%016x", old), "id", fmt.Sprintf("%016x", c.ClusterID),
+			"old_id", fmt.Sprintf("%016x", oldClusterID), "id", fmt.Sprintf("%016x", c.ClusterID),
 			"incarnation", tx.State.Incarnation+1, "source", c.Source, "by", c.By, "epoch", tx.Entry.Index),
 	})
-	for _, s := range subjects {
-		if s.restore != nil {
-			s.restore(tx, &c)
+	for _, f := range features {
+		if f.restore != nil {
+			f.restore(tx, &c)
 		}
 	}
 }
 
-// firstDay is where the numbers of [Beginning] are counted from. It never changes.
-var firstDay = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
+// restoreIndexOrigin is the time from which [State.RestoreIndex] counts. It must never change.
+var restoreIndexOrigin = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 
-// RestoreIndex returns the index of the entry with which a state begins a new life, see
-// [Restore], when the wall clock says now: the revision of the keys and all epochs go
-// on from the same number. It depends on the clock alone, and not on the state: a
-// backup that is restored twice, or an older one after a newer one, has to begin
-// above what was decided meanwhile, and nothing but time is known to have risen.
-// The error says what is wrong with the clock; wall times are Unix milliseconds.
-func (s *State) RestoreIndex(now time.Time, made int64) (uint64, error) {
-	show := func(t time.Time) string { return t.UTC().Format(time.RFC3339) }
-	if last := time.UnixMilli(max(made, s.Wall)); now.Before(last.Add(-time.Minute)) { // clocks differ a little
-		return 0, fmt.Errorf("cannot restore, because the clock (%s) is too early. The backup contains a later time (%s). "+
-			"Quorate derives epochs (the numbers of successive primaries) and DNS serials from the time, and they must not go backward. "+
-			"Set the clock, or pass the time with --clock", show(now), show(last))
+// RestoreIndex returns the Raft log index for a [Restore] of this state at the wall-clock time now.
+// The etcd revision and all epochs continue from that index. backupWall is the time of the backup
+// in Unix milliseconds.
+//
+// The index depends only on the clock, not on the state. A backup may be restored twice, or an
+// older backup after a newer one. The index must still exceed everything that was decided in
+// between, and only time is known to have advanced.
+//
+// It returns an error if the clock is earlier than the state, or too early to give a high enough
+// index.
+func (s *State) RestoreIndex(now time.Time, backupWall int64) (uint64, error) {
+	format := func(t time.Time) string { return t.UTC().Format(time.RFC3339) }
+	last := time.UnixMilli(max(backupWall, s.Wall))
+	if now.Before(last.Add(-time.Minute)) { // Allow for a small difference between clocks.
+		return 0, fmt.Errorf("cannot restore, because the clock (%s) is too early. "+
+			"The backup contains a later time (%s). "+
+			"Quorate derives epochs (the numbers of successive primaries) and DNS serials from the time, "+
+			"and they must not go backward. "+
+			"Set the clock, or pass the time with --clock", format(now), format(last))
 	}
-	index := uint64(max(0, now.Sub(firstDay)/(time.Second/zone.SerialsPerSecond)))
-	top := max(s.Index, s.HighestRevisionOrEpoch())
-	if index > top {
+	index := uint64(max(0, now.Sub(restoreIndexOrigin)/(time.Second/zone.SerialsPerSecond)))
+	highest := max(s.Index, s.HighestRevisionOrEpoch())
+	if index > highest {
 		return index, nil
 	}
-	reached := firstDay.Add(time.Duration(top) * (time.Second / zone.SerialsPerSecond))
+	reached := restoreIndexOrigin.Add(time.Duration(highest) * (time.Second / zone.SerialsPerSecond))
 	return 0, fmt.Errorf("cannot restore, because the clock (%s) is too early. "+
-		"Quorate derives epochs (the numbers of successive primaries) and DNS serials from the time, and they must not go backward. "+
+		"Quorate derives epochs (the numbers of successive primaries) and DNS serials from the time, "+
+		"and they must not go backward. "+
 		"The backup has higher values, because an earlier restore ran with a clock that was ahead. "+
-		"Pass a time of %s or later with --clock", show(now), show(reached.Add(time.Second)))
+		"Pass a time of %s or later with --clock", format(now), format(reached.Add(time.Second)))
 }

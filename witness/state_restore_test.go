@@ -10,16 +10,18 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// Whichever backup is restored, and however often: a later life begins above everything that the lives before have
-// reached, and a secondary name server takes its serial for a rise (RFC 1982).
-func TestEveryLifeBeginsAboveAllBefore(t *testing.T) {
+// TestEveryRestoreStartsAboveEarlierIncarnations restores backups repeatedly and in any order. Each
+// restore must start above every earlier index, epoch and revision. A secondary name server must
+// also see its DNS serials as an increase (RFC 1982).
+func TestEveryRestoreStartsAboveEarlierIncarnations(t *testing.T) {
 	sc := scenario.New(t)
 	sc.Do(entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel})
 	now := time.UnixMilli(sc.State().Wall)
 	sc.Run("config pg=pg1@h1,pg2@h2 fencing=none\nput /service/pg/initialize 7001")
 	failovers := func(n int) {
 		for range n {
-			sc.Run(fmt.Sprintf("lease %d\nmember pg pg1 role=master lease=%[1]d\ncreate /service/pg/leader pg1 lease=%[1]d\nrevoke %[1]d", sc.State().Index))
+			sc.Run(fmt.Sprintf("lease %d\nmember pg pg1 role=master lease=%[1]d\n"+
+				"create /service/pg/leader pg1 lease=%[1]d\nrevoke %[1]d", sc.State().Index))
 		}
 	}
 	type reached struct {
@@ -27,16 +29,17 @@ func TestEveryLifeBeginsAboveAllBefore(t *testing.T) {
 		revision     int64
 		zone, list   uint32
 	}
-	top := func() reached {
-		return reached{sc.State().Index, sc.State().Cluster("pg").Epoch, sc.State().KV.Revision(), sc.State().Serial(), sc.State().CatalogSerial()}
+	currentCounters := func() reached {
+		s := sc.State()
+		return reached{s.Index, s.Cluster("pg").Epoch, s.KV.Revision(), s.Serial(), s.CatalogSerial()}
 	}
 	rises := func(a, b uint32) bool { return int32(b-a) > 0 }
 	failovers(3)
 	older := sc.State()
 	failovers(3)
 	newer := sc.State()
-	failovers(50) // nobody knows of these any more
-	last := top()
+	failovers(50) // No backup contains these failovers.
+	last := currentCounters()
 	restore := func(name string, from *witness.State) {
 		t.Helper()
 		now = now.Add(2 * time.Minute)
@@ -46,15 +49,24 @@ func TestEveryLifeBeginsAboveAllBefore(t *testing.T) {
 		}
 		sc.SetState(from)
 		sc.FreezeClocks(now)
-		if res := sc.DoAtIndex(index, witness.Restore{ClusterID: index, Level: entry.MaxFeatureLevel, Source: "a backup", Node: "n1", PublicKey: "key"}); res.Err != nil {
+		cmd := witness.Restore{
+			ClusterID: index,
+			Level:     entry.MaxFeatureLevel,
+			Source:    "a backup",
+			Node:      "n1",
+			PublicKey: "key",
+		}
+		if res := sc.DoAtIndex(index, cmd); res.Err != nil {
 			t.Fatal(name, res.Err)
 		}
-		first := top()
-		if first.index <= last.index || first.epoch <= last.epoch || first.revision <= last.revision || !rises(last.zone, first.zone) || !rises(last.list, first.list) {
+		first := currentCounters()
+		countersRose := first.index > last.index && first.epoch > last.epoch && first.revision > last.revision
+		serialsRose := rises(last.zone, first.zone) && rises(last.list, first.list)
+		if !countersRose || !serialsRose {
 			t.Errorf("%s begins with %+v; before it was %+v", name, first, last)
 		}
 		failovers(20)
-		if last = top(); last.epoch <= first.epoch || !rises(first.zone, last.zone) {
+		if last = currentCounters(); last.epoch <= first.epoch || !rises(first.zone, last.zone) {
 			t.Errorf("%s goes on from %+v to %+v", name, first, last)
 		}
 	}
@@ -66,21 +78,27 @@ func TestEveryLifeBeginsAboveAllBefore(t *testing.T) {
 	restore("the older one again", older)
 
 	for clock, s := range map[time.Time]*witness.State{
-		now.Add(-2 * time.Hour): sc.State(), // before the state was written
-		{}:                      older,      // a machine without a clock
+		now.Add(-2 * time.Hour): sc.State(), // This time is before the state was written.
+		{}:                      older,      // A host without a clock reports the zero time.
 	} {
 		if index, err := s.RestoreIndex(clock, 0); err == nil {
 			t.Errorf("at %s a life begins with %d", clock, index)
 		}
 	}
 	ahead, _ := older.RestoreIndex(now.AddDate(5, 0, 0), 0)
-	next, _, _ := older.Apply(entry.Entry{Index: ahead, Term: 9, Stamp: entry.Stamp{Wall: now.UnixMilli()}, Cmd: witness.Restore{ClusterID: 9, Level: entry.MaxFeatureLevel, Node: "n1", PublicKey: "key"}})
+	next, _, _ := older.Apply(entry.Entry{
+		Index: ahead,
+		Term:  9,
+		Stamp: entry.Stamp{Wall: now.UnixMilli()},
+		Cmd:   witness.Restore{ClusterID: 9, Level: entry.MaxFeatureLevel, Node: "n1", PublicKey: "key"},
+	})
 	if _, err := next.RestoreIndex(now, 0); err == nil {
 		t.Error("a life begins below one that had a clock ahead of time")
 	}
 }
 
-// Answers may change more often than once a second for a while, as when all clients register again.
+// TestSerialOutrunsTheClock checks that a restore increases the DNS serial even after responses
+// changed more than once per second, as they do when all clients register again.
 func TestSerialOutrunsTheClock(t *testing.T) {
 	sc := scenario.New(t)
 	sc.Do(entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel})

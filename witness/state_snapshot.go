@@ -1,7 +1,6 @@
 package witness
 
 import (
-	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
@@ -24,8 +23,8 @@ import (
 	"github.com/quorate/quorate/witness/zone"
 )
 
-// snapshot is the stored form of a State. Its fields keep their order, and
-// lists are sorted by key, so equal states have equal bytes.
+// snapshot is the stored form of a State. Its fields have a fixed order and its lists are sorted by
+// key, so equal states are encoded as equal bytes.
 type snapshot struct {
 	Format          int                         `json:"format"`
 	Index           uint64                      `json:"index"`
@@ -87,16 +86,39 @@ type snapshot struct {
 
 const snapshotFormat = 2
 
-// Marshal returns the whole state as JSON: equal states give equal bytes.
+// Marshal encodes the whole state as JSON. Equal states give equal bytes.
 func (s *State) Marshal() ([]byte, error) {
 	snap := snapshot{
-		Format: snapshotFormat, Index: s.Index, Term: s.Term, Now: s.Now, Wall: s.Wall, ClusterID: s.ClusterID, Incarnation: s.Incarnation, Level: s.FeatureLevel,
-		Digest: s.digest, ConfigVersion: s.ConfigVersion, DNSIndex: s.DNSIndex, DNSWall: s.DNSWall, Config: s.Config, configChanges: s.changes,
-		Leaderless: s.Leaderless, Blackout: s.Blackout, UnreachableWitnesses: s.UnreachableWitnesses, Majority: s.QuorumRestoredAt, RiskyChange: s.RiskyChange, Serials: s.Serials, KV: s.KV,
-		Hosts: textutil.CollectValues(s.HostStates().All()), Pools: textutil.CollectValues(s.Pools()), DataKeys: s.DataKeys(), Signers: s.Signers(), Forwards: s.AllCollectorProgress(),
+		Format:               snapshotFormat,
+		Index:                s.Index,
+		Term:                 s.Term,
+		Now:                  s.Now,
+		Wall:                 s.Wall,
+		ClusterID:            s.ClusterID,
+		Incarnation:          s.Incarnation,
+		Level:                s.FeatureLevel,
+		Digest:               s.digest,
+		ConfigVersion:        s.ConfigVersion,
+		DNSIndex:             s.DNSIndex,
+		DNSWall:              s.DNSWall,
+		Config:               s.Config,
+		configChanges:        s.changes,
+		Leaderless:           s.Leaderless,
+		Blackout:             s.Blackout,
+		UnreachableWitnesses: s.UnreachableWitnesses,
+		Majority:             s.QuorumRestoredAt,
+		RiskyChange:          s.RiskyChange,
+		Serials:              s.Serials,
+		KV:                   s.KV,
 	}
+	snap.Hosts = textutil.CollectValues(s.HostStates().All())
+	snap.Pools = textutil.CollectValues(s.Pools())
+	snap.DataKeys = s.DataKeys()
+	snap.Signers = s.Signers()
+	snap.Forwards = s.AllCollectorProgress()
 	snap.Executions, snap.Followed = s.State.Save()
-	snap.Drills, snap.Alerts = s.Drills.Save(), s.Alerts.Save()
+	snap.Drills = s.Drills.Save()
+	snap.Alerts = s.Alerts.Save()
 	snap.Events, snap.EventSeq, snap.Head, snap.Base, snap.RateLimits = s.Log.Save()
 	snap.Clusters, snap.Retired, snap.Actions, snap.Requests, snap.GrantedAt, snap.Remaining = s.Registry.Save()
 	snap.ZoneKeys, snap.Written, snap.ExternalRecords = s.Zones.Save()
@@ -105,15 +127,16 @@ func (s *State) Marshal() ([]byte, error) {
 	return json.Marshal(snap)
 }
 
-// Unmarshal reads what Marshal wrote. It returns an error, and never panics,
-// on any other bytes.
+// Unmarshal decodes the output of [State.Marshal]. It returns an error if the input is invalid, has
+// another format, or needs a higher feature level than this version supports. It never panics.
 func Unmarshal(raw []byte) (*State, error) {
 	snap := snapshot{KV: kv.New()}
 	if err := json.Unmarshal(raw, &snap); err != nil {
 		return nil, fmt.Errorf("cannot read the witness's saved state: %w", err)
 	}
 	if snap.Format != snapshotFormat {
-		return nil, fmt.Errorf("cannot read the witness's saved state. It has format %d, and this version supports format %d. "+
+		return nil, fmt.Errorf("cannot read the witness's saved state. "+
+			"It has format %d, and this version supports format %d. "+
 			"Use the version of Quorate that wrote it",
 			snap.Format, snapshotFormat)
 	}
@@ -127,13 +150,28 @@ func Unmarshal(raw []byte) (*State, error) {
 			"It must contain a configuration and a key-value store")
 	}
 	s := &State{digest: snap.Digest, changes: snap.configChanges, Log: entry.Log{
-		Index: snap.Index, Term: snap.Term, Now: snap.Now, Wall: snap.Wall, ClusterID: snap.ClusterID, Incarnation: snap.Incarnation, FeatureLevel: snap.Level,
-		ConfigVersion: snap.ConfigVersion, DNSIndex: snap.DNSIndex, DNSWall: snap.DNSWall, Leaderless: snap.Leaderless, Blackout: snap.Blackout,
+		Index:         snap.Index,
+		Term:          snap.Term,
+		Now:           snap.Now,
+		Wall:          snap.Wall,
+		ClusterID:     snap.ClusterID,
+		Incarnation:   snap.Incarnation,
+		FeatureLevel:  snap.Level,
+		ConfigVersion: snap.ConfigVersion,
+		DNSIndex:      snap.DNSIndex,
+		DNSWall:       snap.DNSWall,
+		Leaderless:    snap.Leaderless,
+		Blackout:      snap.Blackout,
 	}}
-	s.KV, s.Serials, s.UnreachableWitnesses, s.QuorumRestoredAt, s.RiskyChange = snap.KV, snap.Serials, snap.UnreachableWitnesses, snap.Majority, snap.RiskyChange
-	s.declare(snap.Config)
+	s.KV = snap.KV
+	s.Serials = snap.Serials
+	s.UnreachableWitnesses = snap.UnreachableWitnesses
+	s.QuorumRestoredAt = snap.Majority
+	s.RiskyChange = snap.RiskyChange
+	s.installConfig(snap.Config)
 	s.Keyring.Load(snap.DataKeys)
-	if err := cmp.Or(
+	// All features are loaded in this order, even if one fails. The first error is reported.
+	loadErrors := []error{
 		s.Log.Load(snap.Events, snap.EventSeq, snap.Head, snap.Base, snap.RateLimits),
 		s.Inventory.Load(snap.Hosts),
 		s.Registry.Load(snap.Clusters, snap.Retired, snap.Actions, snap.Requests, snap.GrantedAt, snap.Remaining),
@@ -145,14 +183,17 @@ func Unmarshal(raw []byte) (*State, error) {
 		s.State.Load(snap.Executions, snap.Followed),
 		s.Drills.Load(snap.Drills),
 		s.Alerts.Load(snap.Alerts),
-	); err != nil {
-		return nil, fmt.Errorf("cannot read the witness's saved state: %w", err)
+	}
+	for _, err := range loadErrors {
+		if err != nil {
+			return nil, fmt.Errorf("cannot read the witness's saved state: %w", err)
+		}
 	}
 	return s, nil
 }
 
-// Hash returns the SHA-256 of Marshal in hexadecimal: equal on two witnesses
-// that have applied the same log to the same index.
+// Hash returns the SHA-256 of the output of [State.Marshal], in hexadecimal. It is equal on two
+// witnesses that have applied the same log up to the same index.
 func (s *State) Hash() string {
 	raw, err := s.Marshal()
 	if err != nil {
@@ -161,7 +202,7 @@ func (s *State) Hash() string {
 	return HashSnapshot(raw)
 }
 
-// HashSnapshot returns the hash of the state that Marshal wrote raw for.
+// HashSnapshot returns the [State.Hash] of a state, given the output of its Marshal method.
 func HashSnapshot(raw []byte) string {
 	sum := sha256.Sum256(raw)
 	return hex.EncodeToString(sum[:])

@@ -25,12 +25,13 @@ type storedLog struct {
 		Index, Term uint64
 		Command     json.RawMessage
 	}
-	After    int // the number of entries that the snapshot contains
+	After    int // After is the number of entries that the snapshot contains.
 	Snapshot json.RawMessage
 	Hash     string
 }
 
-func (l *storedLog) replay(t *testing.T, s *witness.State, from, to int) *witness.State {
+// replayRange applies the entries l.Log[from:to] to s and returns the resulting state.
+func (l *storedLog) replayRange(t *testing.T, s *witness.State, from, to int) *witness.State {
 	for _, e := range l.Log[from:to] {
 		cmd, stamp, err := witness.DecodeCommand(e.Command)
 		must.NoError(t, err)
@@ -39,9 +40,11 @@ func (l *storedLog) replay(t *testing.T, s *witness.State, from, to int) *witnes
 	return s
 }
 
-func (l *storedLog) rewrite(t *testing.T) {
-	l.Snapshot = memlog.Snapshot(t, l.replay(t, witness.New(), 0, l.After))
-	l.Hash = l.replay(t, witness.New(), 0, len(l.Log)).Hash()
+// rewriteFile recomputes the snapshot and the hash with the current code, and saves them in
+// storedLogFile.
+func (l *storedLog) rewriteFile(t *testing.T) {
+	l.Snapshot = memlog.Snapshot(t, l.replayRange(t, witness.New(), 0, l.After))
+	l.Hash = l.replayRange(t, witness.New(), 0, len(l.Log)).Hash()
 	var packed bytes.Buffer
 	w := gzip.NewWriter(&packed)
 	must.NoError(t, json.NewEncoder(w).Encode(l))
@@ -56,10 +59,10 @@ func TestStoredFormatIsUnchanged(t *testing.T) {
 	plain := must.Get(gzip.NewReader(bytes.NewReader(must.ReadFile(t, storedLogFile))))(t)
 	must.NoError(t, json.NewDecoder(plain).Decode(&stored))
 	if *updateFormat {
-		stored.rewrite(t)
+		stored.rewriteFile(t)
 	}
 	middle := must.Get(witness.Unmarshal(stored.Snapshot))(t)
 	for from, s := range map[int]*witness.State{0: witness.New(), stored.After: middle} {
-		must.Equal(t, stored.replay(t, s, from, len(stored.Log)).Hash(), stored.Hash, "from entry", from)
+		must.Equal(t, stored.replayRange(t, s, from, len(stored.Log)).Hash(), stored.Hash, "from entry", from)
 	}
 }
