@@ -8,63 +8,81 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// chain follows the events of a file and says what is wrong with the next line.
+// chain tracks the hash chain while the lines of an archive are read or written. The hash of each
+// event covers the hash of the previous event, so a changed, removed or reordered event breaks the
+// chain.
 type chain struct {
-	start  *Header
-	seq    uint64 // last event
-	head   string // its hash
-	before string // and that of the event before it
-	index  uint64 // its log index
-	wall   int64
-	gaps   []Gap
+	// header is nil until the first line has been read.
+	header   *Header
+	seq      uint64 // seq is the sequence number of the last event.
+	head     string // head is the hash of the last event.
+	prevHash string // prevHash is the hash of the event before the last one.
+	index    uint64 // index is the Raft log index of the last event.
+	// wall is the time of the last event, in Unix milliseconds.
+	wall int64
+	gaps []Gap
 }
 
-// take checks a line of any kind but the closing ones. The event is nil if the
-// line has none.
-func (c *chain) take(l *Line) (*entry.Event, error) {
+// advance checks that line continues the chain, and moves the chain past it. It returns the line's
+// event, or nil for other kinds of line. It checks no signatures, and the caller must handle
+// trailers.
+func (c *chain) advance(line *Line) (*entry.Event, error) {
 	switch {
-	case l.Header != nil:
-		if c.start != nil {
-			return nil, fmt.Errorf("the file has a second start record, at event %d", l.Header.FirstSeq)
+	case line.Header != nil:
+		if c.header != nil {
+			return nil, fmt.Errorf("the file has a second start record, at event %d", line.Header.FirstSeq)
 		}
-		if l.Header.FirstSeq == 0 {
+		if line.Header.FirstSeq == 0 {
 			return nil, fmt.Errorf("the start record has event number 0, but events start at 1")
 		}
-		c.start, c.seq, c.head = l.Header, l.Header.FirstSeq-1, l.Header.PrevHash
-	case c.start == nil:
+		c.header = line.Header
+		c.seq = line.Header.FirstSeq - 1
+		c.head = line.Header.PrevHash
+	case c.header == nil:
 		return nil, fmt.Errorf("the start record is missing at the beginning of the file")
-	case l.Event != nil:
-		return c.event(l)
-	case l.Gap != nil:
-		g := l.Gap
-		if g.From != c.seq+1 || g.To < g.From {
-			return nil, fmt.Errorf("the file marks events %d to %d as missing, but that range cannot follow event %d", g.From, g.To, c.seq)
+	case line.Event != nil:
+		return c.advanceEvent(line)
+	case line.Gap != nil:
+		gap := line.Gap
+		if gap.From != c.seq+1 || gap.To < gap.From {
+			return nil, fmt.Errorf("the file marks events %d to %d as missing, but that range cannot follow event %d",
+				gap.From, gap.To, c.seq)
 		}
-		c.seq, c.head = g.To, g.PrevHash
-		c.gaps = append(c.gaps, *g)
-	case l.Checkpoint != nil && l.Checkpoint.Seq == c.seq && c.index == 0:
-		c.index, c.wall = l.Checkpoint.Index, l.Checkpoint.Wall // of the events before this file
+		c.seq = gap.To
+		c.head = gap.PrevHash
+		c.gaps = append(c.gaps, *gap)
+	case line.Checkpoint != nil && line.Checkpoint.Seq == c.seq && c.index == 0:
+		// No event has been read yet, so this checkpoint describes the last event before the file.
+		c.index = line.Checkpoint.Index
+		c.wall = line.Checkpoint.Wall
 	}
 	return nil, nil
 }
 
-func (c *chain) event(l *Line) (*entry.Event, error) {
+// advanceEvent decodes the event of line, checks its sequence number, hash and format, and makes it
+// the last event of the chain.
+func (c *chain) advanceEvent(line *Line) (*entry.Event, error) {
 	var ev entry.Event
-	if err := json.Unmarshal(l.Event, &ev); err != nil {
+	if err := json.Unmarshal(line.Event, &ev); err != nil {
 		return nil, fmt.Errorf("cannot read the event after event %d: %w", c.seq, err)
 	}
 	switch {
-	case ev.Seq == c.seq && c.seq >= c.start.FirstSeq:
+	case ev.Seq == c.seq && c.seq >= c.header.FirstSeq:
 		return nil, fmt.Errorf("event %d appears twice", ev.Seq)
 	case ev.Seq != c.seq+1:
 		return nil, fmt.Errorf("event %d follows event %d, so events were removed, added or reordered", ev.Seq, c.seq)
-	case entry.ChainHash(c.head, l.Event) != l.Hash:
-		return nil, fmt.Errorf("the hash of event %d does not match. The event or the hash of the previous event was changed", ev.Seq)
-	case ev.Hash != "" || bytes.ContainsAny(l.Event, "\n\r"):
-		return nil, fmt.Errorf("event %d was modified. Its line is not in the exact format that witnesses write", ev.Seq)
+	case entry.ChainHash(c.head, line.Event) != line.Hash:
+		return nil, fmt.Errorf("the hash of event %d does not match. "+
+			"The event or the hash of the previous event was changed", ev.Seq)
+	case ev.Hash != "" || bytes.ContainsAny(line.Event, "\n\r"):
+		return nil, fmt.Errorf("event %d was modified. Its line is not in the exact format that witnesses write",
+			ev.Seq)
 	}
-	c.before = c.head
-	c.seq, c.head, c.index, c.wall = ev.Seq, l.Hash, ev.Index, ev.Wall
-	ev.Hash = l.Hash
+	c.prevHash = c.head
+	c.seq = ev.Seq
+	c.head = line.Hash
+	c.index = ev.Index
+	c.wall = ev.Wall
+	ev.Hash = line.Hash
 	return &ev, nil
 }

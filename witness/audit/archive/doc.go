@@ -1,11 +1,10 @@
-// Package archive keeps the events of a witness cluster for good, and proves them.
+// Package archive stores the audit log of a witness cluster on disk, and exports and verifies it.
 //
-// The state has the newest events only. Each witness has an [Archive] of all of
-// them in its data directory: append-only files of JSON lines, bounded by size
-// and by age. An export is one such file, closed by a signature over all of it;
-// [Verify] checks it without a witness and without a network.
+// The replicated state holds only the newest events. Each witness has an [Archive] of all events in
+// its data directory. An archive consists of append-only files of JSON lines, and is limited by
+// size and by age. An export is one such file that ends with a signature over all of its content.
+// [Verify] checks an export without a witness and without a network.
 //
-// A line is an object with one member that says what it is; see [Line]. An event
-// is there byte for byte as its hash covers it (witness.Link), so two lines of
-// shell can check it as well.
+// Each line is a JSON object whose key gives its type; see [Line]. An event is stored exactly as it
+// was hashed (see entry.ChainHash), so a short shell script can also check the hash chain.
 package archive

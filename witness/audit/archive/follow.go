@@ -13,117 +13,134 @@ import (
 )
 
 const (
-	together  = 100 * time.Millisecond // events within it share one write
-	tryAgain  = 5 * time.Second        // after a failed write
-	pruneTime = time.Hour
-	noteTime  = 5 * time.Second
+	batchDelay     = 100 * time.Millisecond // Events within this time share one write.
+	retryInterval  = 5 * time.Second        // This is the delay after a failed write or proposal.
+	pruneInterval  = time.Hour
+	proposeTimeout = 5 * time.Second
 )
 
-// Follower keeps an archive up with the log.
+// Follower copies new events from the replicated state to an [Archive].
 type Follower struct {
-	Archive      *Archive
-	Node         witness.Node
-	OnWriteError func(error) // told of each failed write, and of nil when it works again; may be nil
+	Archive *Archive
+	Node    witness.Node
+	// OnWriteError is called after each failed write, and with nil when writing works again. It may
+	// be nil.
+	OnWriteError func(error)
 
-	failed bool
-	notes  []audit.Note // that are not in the log yet
-	pruned time.Time
+	// failed is true if the last write failed.
+	failed       bool
+	pendingNotes []audit.Note // pendingNotes are not in the Raft log yet.
+	lastPruned   time.Time
 }
 
-// Run archives the events of every new state until ctx ends. What is wrong with
-// the archive gets into the log, where every witness and its archive have it.
+// Run archives the events of every new state until ctx is canceled, and then closes the archive. It
+// reports problems with the archive as notes in the Raft log, so that they reach the archives of
+// all witnesses.
 func (f *Follower) Run(ctx context.Context) error {
 	defer f.Archive.Close()
 	for {
 		changed := f.Node.Changed()
-		again, wait := f.step(ctx)
+		again, wait := f.syncArchive(ctx)
 		if again {
 			continue
 		}
 		if wait > 0 {
-			changed = nil
+			changed = nil // After a failure, a new state must not shorten the delay.
 		} else {
 			wait = time.Minute
 		}
 		select {
 		case <-ctx.Done():
-			f.step(context.WithoutCancel(ctx)) // the last events of this process
+			f.syncArchive(context.WithoutCancel(ctx)) // Archive the last events before the process exits.
 			return nil
 		case <-changed:
-			retry.Sleep(ctx, together)
+			retry.Sleep(ctx, batchDelay)
 		case <-time.After(wait):
 		}
 	}
 }
 
-// step does what there is to do. again says that there is more; wait is how long
-// to leave it alone after a failure.
-func (f *Follower) step(ctx context.Context) (again bool, wait time.Duration) {
+// syncArchive appends the new events, prunes the archive periodically, and proposes pending notes.
+// If the archive belongs to a different history, as after a restore, it starts a new archive.
+//
+// The result again is true if the caller should call it again at once. The result wait is the delay
+// before a retry after a failure, or 0.
+func (f *Follower) syncArchive(ctx context.Context) (again bool, wait time.Duration) {
 	gap, err := f.Archive.Append(f.Node.State())
 	switch {
-	case errors.Is(err, errElse):
-		to, aerr := f.Archive.MoveAside(time.Now())
-		f.report(aerr)
-		if aerr != nil {
-			return false, tryAgain
+	case errors.Is(err, errHistoryMismatch):
+		movedTo, moveErr := f.Archive.MoveAside(time.Now())
+		f.reportWriteResult(moveErr)
+		if moveErr != nil {
+			return false, retryInterval
 		}
-		f.note(audit.NoteGap, "witness %s started a new audit archive. The old archive does not match the history of the witness cluster. "+
-			"This is expected after a restore. The old archive is in %s", f.Archive.opts.Witness, to)
+		f.queueNote(audit.NoteGap, "witness %s started a new audit archive. "+
+			"The old archive does not match the history of the witness cluster. "+
+			"This is expected after a restore. The old archive is in %s", f.Archive.opts.Witness, movedTo)
 		return true, 0
 	case err != nil:
-		f.report(err)
-		wait = tryAgain
+		f.reportWriteResult(err)
+		wait = retryInterval
 	case gap != nil:
-		f.note(audit.NoteGap, "the audit archive of witness %s is missing events %d to %d. Look for them in the archives of the other witnesses", f.Archive.opts.Witness, gap.From, gap.To)
+		f.queueNote(audit.NoteGap, "the audit archive of witness %s is missing events %d to %d. "+
+			"Look for them in the archives of the other witnesses", f.Archive.opts.Witness, gap.From, gap.To)
 		return true, 0
 	default:
-		f.report(nil)
+		f.reportWriteResult(nil)
 	}
-	if now := time.Now(); now.Sub(f.pruned) > pruneTime {
-		f.pruned = now
+	if now := time.Now(); now.Sub(f.lastPruned) > pruneInterval {
+		f.lastPruned = now
 		if _, err := f.Archive.Prune(now); err != nil {
-			f.report(err)
+			f.reportWriteResult(err)
 		}
 	}
-	if !f.tell(ctx) {
-		wait = max(wait, tryAgain)
+	if !f.proposeNotes(ctx) {
+		wait = max(wait, retryInterval)
 	}
 	return false, wait
 }
 
-// report notes the beginning and the end of a failure, not every attempt.
-func (f *Follower) report(err error) {
+// reportWriteResult passes the result of a write to OnWriteError. It queues a note only when writes
+// start to fail and when they work again, and not for every attempt.
+func (f *Follower) reportWriteResult(err error) {
 	if f.OnWriteError != nil && (err != nil || f.failed) {
 		f.OnWriteError(err)
 	}
 	switch {
 	case err != nil && !f.failed:
-		f.Archive.opts.Log.Error("cannot write the audit archive. Check the disk. If this lasts too long, the archive will miss events", "err", err)
-		f.note(audit.NoteDisk, "witness %s cannot write its audit archive. Cause: %v", f.Archive.opts.Witness, err)
+		f.Archive.opts.Log.Error("cannot write the audit archive. Check the disk. "+
+			"If this lasts too long, the archive will miss events", "err", err)
+		f.queueNote(audit.NoteDisk, "witness %s cannot write its audit archive. Cause: %v", f.Archive.opts.Witness, err)
 	case err == nil && f.failed:
-		f.note(audit.NoteResumed, "witness %s can write its audit archive again", f.Archive.opts.Witness)
+		f.queueNote(audit.NoteResumed, "witness %s can write its audit archive again", f.Archive.opts.Witness)
 	}
 	f.failed = err != nil
 }
 
-const maxNotes = 20
+const maxPendingNotes = 20
 
-func (f *Follower) note(kind, format string, args ...any) {
+// queueNote queues a note for the Raft log. If the queue is full, the oldest note is dropped.
+func (f *Follower) queueNote(kind, format string, args ...any) {
 	text := fmt.Sprintf(format, args...)
-	f.notes = append(f.notes, audit.Note{Node: f.Archive.opts.Witness, Kind: kind, Text: textutil.Truncate(text, 500)})
-	f.notes = f.notes[max(0, len(f.notes)-maxNotes):]
+	f.pendingNotes = append(f.pendingNotes, audit.Note{
+		Node: f.Archive.opts.Witness,
+		Kind: kind,
+		Text: textutil.Truncate(text, 500),
+	})
+	f.pendingNotes = f.pendingNotes[max(0, len(f.pendingNotes)-maxPendingNotes):]
 }
 
-// tell gets the notes into the log; false if that has to wait.
-func (f *Follower) tell(ctx context.Context) bool {
-	for len(f.notes) > 0 {
-		pctx, cancel := context.WithTimeout(ctx, noteTime)
-		_, err := f.Node.Propose(pctx, f.notes[0])
+// proposeNotes commits the pending notes to the Raft log in order. It returns false if a proposal
+// fails, and keeps the remaining notes for a retry.
+func (f *Follower) proposeNotes(ctx context.Context) bool {
+	for len(f.pendingNotes) > 0 {
+		pctx, cancel := context.WithTimeout(ctx, proposeTimeout)
+		_, err := f.Node.Propose(pctx, f.pendingNotes[0])
 		cancel()
 		if err != nil {
 			return false
 		}
-		f.notes = f.notes[1:]
+		f.pendingNotes = f.pendingNotes[1:]
 	}
 	return true
 }

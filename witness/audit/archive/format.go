@@ -10,41 +10,46 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// The formats of an event for other systems.
+// These are the formats in which events are sent to other systems.
 const (
-	FormatSyslog = "rfc5424" // text with structured data
-	FormatCEF    = "cef"     // ArcSight Common Event Format, revision 25
+	FormatSyslog = "rfc5424" // FormatSyslog is text with RFC 5424 structured data.
+	FormatCEF    = "cef"     // FormatCEF is the ArcSight Common Event Format, revision 25.
 )
 
-// Source is who speaks in messages to other systems.
+// Source identifies the sender in syslog and CEF messages.
 type Source struct {
-	Host      string // that sends
-	ClusterID string // id of the witness cluster
-	Version   string // of the program
+	Host      string // Host is the name of the sending witness.
+	ClusterID string // ClusterID is the ID of the witness cluster.
+	Version   string // Version is the version of this program.
 }
 
-// facility is "log audit", RFC 5424, table 1.
-const facility = 13
+// syslogFacility is the facility "log audit" (RFC 5424, table 1).
+const syslogFacility = 13
 
-// severities of RFC 5424, table 2, and of CEF (0 to 10).
+// severities maps an event's severity to those of syslog (RFC 5424, table 2) and of CEF (0 to 10).
 var severities = map[string]struct{ syslog, cef int }{
 	entry.SeverityInfo:  {6, 3},
 	entry.SeverityWarn:  {4, 6},
 	entry.SeverityAlert: {1, 9},
 }
 
-// FormatSyslog returns an event as a message of RFC 5424, without any framing.
+// FormatSyslog returns an event as an RFC 5424 message, without transport framing. If format is
+// [FormatCEF], the message body is a CEF record. Otherwise the event's fields are structured data.
 func (s Source) FormatSyslog(ev *entry.Event, format string) string {
-	sev := severities[ev.Severity].syslog
-	head := fmt.Sprintf("<%d>1 %s %s quorate - %s ", facility*8+sev, time.UnixMilli(ev.Wall).UTC().Format("2006-01-02T15:04:05.000Z07:00"), escape.SyslogHeader(s.Host, 255), escape.SyslogHeader(ev.Kind, 32))
+	priority := syslogFacility*8 + severities[ev.Severity].syslog
+	timestamp := time.UnixMilli(ev.Wall).UTC().Format("2006-01-02T15:04:05.000Z07:00")
+	hostname := escape.SyslogHeader(s.Host, 255)
+	messageID := escape.SyslogHeader(ev.Kind, 32)
+	head := fmt.Sprintf("<%d>1 %s %s quorate - %s ", priority, timestamp, hostname, messageID)
 	if format == FormatCEF {
 		return head + "- " + s.FormatCEF(ev)
 	}
-	// 32473 is the enterprise number that RFC 5612 reserves for documentation;
-	// there is none of our own.
+	// RFC 5612 reserves the enterprise number 32473 for documentation. The project has no number of
+	// its own.
 	var b strings.Builder
-	fmt.Fprintf(&b, `%s[quorate@32473 seq="%d" index="%d" witnesses="%s" hash="%s"`, head, ev.Seq, ev.Index, s.ClusterID, ev.Hash)
-	for _, f := range fields(ev) {
+	fmt.Fprintf(&b, `%s[quorate@32473 seq="%d" index="%d" witnesses="%s" hash="%s"`,
+		head, ev.Seq, ev.Index, s.ClusterID, ev.Hash)
+	for _, f := range eventFields(ev) {
 		if f.value != "" {
 			fmt.Fprintf(&b, ` %s="%s"`, f.name, escape.SyslogParam(f.value))
 		}
@@ -53,29 +58,35 @@ func (s Source) FormatSyslog(ev *entry.Event, format string) string {
 	return b.String()
 }
 
-type field struct{ name, cef, value string }
+// eventField is an optional field of an event, with its syslog parameter name and its CEF key.
+type eventField struct{ name, cef, value string }
 
-func fields(ev *entry.Event) []field {
-	return []field{
+// eventFields returns the optional fields of ev. The value of a field that is not set is "".
+func eventFields(ev *entry.Event) []eventField {
+	return []eventField{
 		{"by", "suser", ev.By},
 		{"host", "dhost", ev.Host},
 		{"cluster", "cs1", ev.Cluster},
 		{"rule", "cs2", ev.Rule},
-		{"epoch", "cn1", number(ev.Epoch)},
-		{"request", "cn2", number(ev.Request)},
+		{"epoch", "cn1", formatNonZero(ev.Epoch)},
+		{"request", "cn2", formatNonZero(ev.Request)},
 		{"action", "cs4", ev.Action},
 	}
 }
 
+// cefLabels has the labels that CEF requires for its custom fields.
 var cefLabels = map[string]string{"cs1": "cluster", "cs2": "rule", "cn1": "epoch", "cn2": "request", "cs4": "action"}
 
 // FormatCEF returns an event in the Common Event Format.
 func (s Source) FormatCEF(ev *entry.Event) string {
 	var b strings.Builder
-	name := strings.ReplaceAll(ev.Kind, "-", " ")
-	fmt.Fprintf(&b, "CEF:0|Quorate|witness|%s|%s|%s|%d|rt=%d externalId=%d dvchost=%s", escape.CEFHeader(s.Version), escape.CEFHeader(ev.Kind), escape.CEFHeader(name),
-		severities[ev.Severity].cef, ev.Wall, ev.Seq, escape.CEFValue(s.Host))
-	for _, f := range fields(ev) {
+	version := escape.CEFHeader(s.Version)
+	eventClass := escape.CEFHeader(ev.Kind)
+	name := escape.CEFHeader(strings.ReplaceAll(ev.Kind, "-", " "))
+	severity := severities[ev.Severity].cef
+	fmt.Fprintf(&b, "CEF:0|Quorate|witness|%s|%s|%s|%d|rt=%d externalId=%d dvchost=%s",
+		version, eventClass, name, severity, ev.Wall, ev.Seq, escape.CEFValue(s.Host))
+	for _, f := range eventFields(ev) {
 		if f.value == "" {
 			continue
 		}
@@ -88,11 +99,11 @@ func (s Source) FormatCEF(ev *entry.Event) string {
 	return b.String()
 }
 
-// ExportCEF writes a range of events, one on a line. It holds for reading: only
-// an [Archive.Export] can be checked.
+// ExportCEF writes the events of a time range in the Common Event Format, one per line. The output
+// is only for reading. Use [Archive.Export] for output that can be verified.
 func (a *Archive) ExportCEF(w io.Writer, want TimeRange, s Source) error {
 	return a.ForEach(0, func(ev *entry.Event) error {
-		if !want.holds(ev.Wall) {
+		if !want.containsTime(ev.Wall) {
 			return nil
 		}
 		_, err := io.WriteString(w, s.FormatCEF(ev)+"\n")
@@ -100,7 +111,8 @@ func (a *Archive) ExportCEF(w io.Writer, want TimeRange, s Source) error {
 	})
 }
 
-func number(n uint64) string {
+// formatNonZero returns n in decimal, or "" for 0, so that the field is omitted.
+func formatNonZero(n uint64) string {
 	if n == 0 {
 		return ""
 	}

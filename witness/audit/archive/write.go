@@ -16,132 +16,169 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// errElse says that the archive is of another history than the state.
-var errElse = errors.New("the audit archive does not match the history of the witness cluster")
+// errHistoryMismatch means that the archive and the replicated state have different hash chains, as
+// after a restore.
+var errHistoryMismatch = errors.New("the audit archive does not match the history of the witness cluster")
 
-// maxBatch bounds the events that are written at once.
-const maxBatch = 1000
+// maxBatchEvents limits the number of events in one write.
+const maxBatchEvents = 1000
 
-// Append writes what a state has and the archive has not, and waits until it is on
-// the disk. It returns the gap before it, if events were no longer kept. After an
-// error the archive is as before.
+// Append writes the events and checkpoints of s that the archive lacks, and syncs them to disk.
+//
+// If the state has already dropped events that the archive lacks, Append records the gap and
+// returns it. The caller should then call Append again for any remaining events. A batch that fails
+// to be written leaves the archive unchanged.
 func (a *Archive) Append(s *witness.State) (*Gap, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if s.HeadHash() == "" || s.LastEventSeq() == 0 {
 		return nil, nil
 	}
-	if err := a.agrees(s); err != nil {
+	if err := a.checkSameHistory(s); err != nil {
 		return nil, err
 	}
 	for {
-		gap, more, err := a.batch(s)
+		gap, more, err := a.appendBatch(s)
 		if err != nil || gap != nil || !more {
 			return gap, err
 		}
 	}
 }
 
-// agrees compares the newest archived event with the state, if it has it.
-func (a *Archive) agrees(s *witness.State) error {
-	if a.chain.start == nil {
+// checkSameHistory returns errHistoryMismatch if the archive belongs to another witness cluster, or
+// if its newest event has a different hash in s. It cannot compare an event that s does not have.
+func (a *Archive) checkSameHistory(s *witness.State) error {
+	if a.chain.header == nil {
 		return nil
 	}
-	if a.chain.start.ClusterID != fmt.Sprintf("%016x", s.ClusterID) {
-		return errElse
+	if a.chain.header.ClusterID != fmt.Sprintf("%016x", s.ClusterID) {
+		return errHistoryMismatch
 	}
-	if head, ok := s.HashBefore(a.chain.seq + 1); ok && a.chain.seq <= s.LastEventSeq() && head != a.chain.head {
-		return errElse
+	head, isKnown := s.HashBefore(a.chain.seq + 1)
+	if isKnown && a.chain.seq <= s.LastEventSeq() && head != a.chain.head {
+		return errHistoryMismatch
 	}
 	return nil
 }
 
-func (a *Archive) batch(s *witness.State) (gap *Gap, more bool, err error) {
-	next := a.chain // a copy: it counts when the lines are on the disk
+// appendBatch writes up to maxBatchEvents new events, and reports whether more remain. The last
+// batch also includes new checkpoints. The result gap describes any events that the state dropped
+// before they were archived. The caller must hold a.mu.
+func (a *Archive) appendBatch(state *witness.State) (gap *Gap, more bool, err error) {
+	next := a.chain // This copy replaces a.chain only after the lines are on disk.
 	var lines []byte
-	n := 0
-	for seq, ev := range s.Events(a.chain.seq + 1) {
-		if n++; n > maxBatch {
+	count := 0
+	for seq, ev := range state.Events(a.chain.seq + 1) {
+		count++
+		if count > maxBatchEvents {
 			more = true
 			break
 		}
-		if next.start == nil {
-			before, ok := s.HashBefore(seq)
+		if next.header == nil {
+			before, ok := state.HashBefore(seq)
 			if !ok {
-				return nil, false, errors.New("cannot start the audit archive, because the hash of the event before its first event is unknown")
+				return nil, false, errors.New(
+					"cannot start the audit archive, because the hash of the event before its first event is unknown",
+				)
 			}
-			next.start = &Header{ClusterID: fmt.Sprintf("%016x", s.ClusterID), Witness: a.opts.Witness, FirstSeq: seq, PrevHash: before}
-			next.seq, next.head = seq-1, before
+			next.header = &Header{
+				ClusterID: fmt.Sprintf("%016x", state.ClusterID),
+				Witness:   a.opts.Witness,
+				FirstSeq:  seq,
+				PrevHash:  before,
+			}
+			next.seq = seq - 1
+			next.head = before
 		} else if seq != next.seq+1 {
-			before, _ := s.HashBefore(seq)
-			gap = &Gap{From: next.seq + 1, To: seq - 1, PrevHash: before, Reason: "the witness cluster discarded these old events before this witness could archive them"}
-			lines = append(lines, encode(Line{Gap: gap})...)
-			next.seq, next.head = gap.To, gap.PrevHash
+			before, _ := state.HashBefore(seq)
+			gap = &Gap{
+				From:     next.seq + 1,
+				To:       seq - 1,
+				PrevHash: before,
+				Reason:   "the witness cluster discarded these old events before this witness could archive them",
+			}
+			lines = append(lines, encodeLine(Line{Gap: gap})...)
+			next.seq = gap.To
+			next.head = gap.PrevHash
 		}
 		record := ev.HashInput()
 		if entry.ChainHash(next.head, record) != ev.Hash {
-			return nil, false, fmt.Errorf("%w: the hash of event %d does not match", errElse, seq)
+			return nil, false, fmt.Errorf("%w: the hash of event %d does not match", errHistoryMismatch, seq)
 		}
-		lines = append(lines, eventLine(record, ev.Hash)...)
-		next.seq, next.head, next.index, next.wall = seq, ev.Hash, ev.Index, ev.Wall
+		lines = append(lines, encodeEventLine(record, ev.Hash)...)
+		next.seq = seq
+		next.head = ev.Hash
+		next.index = ev.Index
+		next.wall = ev.Wall
 	}
-	marks := map[string]uint64{}
+	checkpointSeqs := map[string]uint64{}
 	if !more {
-		for _, g := range s.Signers() {
-			if g.LastCheckpoint != nil && g.LastCheckpoint.Seq > a.last[g.Node] && next.start != nil {
-				lines = append(lines, encode(Line{Checkpoint: g.LastCheckpoint})...)
-				marks[g.Node] = g.LastCheckpoint.Seq
+		for _, signer := range state.Signers() {
+			isNew := signer.LastCheckpoint != nil && signer.LastCheckpoint.Seq > a.lastCheckpointSeq[signer.Node]
+			if isNew && next.header != nil {
+				lines = append(lines, encodeLine(Line{Checkpoint: signer.LastCheckpoint})...)
+				checkpointSeqs[signer.Node] = signer.LastCheckpoint.Seq
 			}
 		}
 	}
 	if len(lines) == 0 {
 		return nil, false, nil
 	}
-	if err := a.write(lines, &next); err != nil {
+	if err := a.writeLines(lines, &next); err != nil {
 		return nil, false, err
 	}
 	a.chain = next
-	maps.Copy(a.last, marks)
+	maps.Copy(a.lastCheckpointSeq, checkpointSeqs)
 	return gap, more, nil
 }
 
-// write adds whole lines to the newest file, or to a new one.
-func (a *Archive) write(lines []byte, next *chain) error {
-	if a.out == nil || a.files[len(a.files)-1].size >= a.opts.MaxBytes/segments {
-		if err := a.roll(next.start); err != nil {
+// writeLines appends complete lines to the newest file and syncs it. It first starts a new file if
+// none is open or the newest is full. The argument next is the hash chain after these lines.
+func (a *Archive) writeLines(lines []byte, next *chain) error {
+	if a.out == nil || a.files[len(a.files)-1].size >= a.opts.MaxBytes/segmentsPerArchive {
+		if err := a.startSegment(next.header); err != nil {
 			return err
 		}
 	}
-	at := &a.files[len(a.files)-1]
+	newest := &a.files[len(a.files)-1]
 	_, err := a.out.Write(lines)
 	if err == nil {
 		err = a.out.Sync()
 	}
-	if err != nil { // half a line must not stay before the next one
-		_, serr := a.out.Seek(at.size, io.SeekStart)
-		return errors.Join(fmt.Errorf("a disk write failed: %w", err), a.out.Truncate(at.size), serr)
+	if err != nil { // Remove any partial line, which would corrupt the next write.
+		_, seekErr := a.out.Seek(newest.size, io.SeekStart)
+		return errors.Join(fmt.Errorf("a disk write failed: %w", err), a.out.Truncate(newest.size), seekErr)
 	}
-	at.size += int64(len(lines))
-	at.wall = next.wall
+	newest.size += int64(len(lines))
+	newest.newestWall = next.wall
 	return nil
 }
 
-// roll begins a new file after the last event on the disk, with what the chain
-// had come to, signed, so that it can be proved when the older files are gone.
-func (a *Archive) roll(first *Header) error {
-	start := *first
-	if a.chain.start != nil {
-		start.FirstSeq, start.PrevHash = a.chain.seq+1, a.chain.head
+// startSegment creates a new file that continues after the last event on disk. The file starts with
+// a header and, unless it is the first file, a signed checkpoint of the chain so far. The
+// checkpoint keeps the file verifiable after the older files have been deleted.
+func (a *Archive) startSegment(template *Header) error {
+	header := *template
+	if a.chain.header != nil {
+		header.FirstSeq = a.chain.seq + 1
+		header.PrevHash = a.chain.head
 	}
-	lines := encode(Line{Header: &start})
-	if a.chain.start != nil {
-		cut := audit.Checkpoint{Witness: a.opts.Witness, ClusterID: start.ClusterID, Seq: a.chain.seq, HeadHash: a.chain.head, Index: a.chain.index, Wall: time.Now().UnixMilli()}
-		if err := a.opts.Sign(&cut); err != nil {
+	lines := encodeLine(Line{Header: &header})
+	if a.chain.header != nil {
+		checkpoint := audit.Checkpoint{
+			Witness:   a.opts.Witness,
+			ClusterID: header.ClusterID,
+			Seq:       a.chain.seq,
+			HeadHash:  a.chain.head,
+			Index:     a.chain.index,
+			Wall:      time.Now().UnixMilli(),
+		}
+		if err := a.opts.Sign(&checkpoint); err != nil {
 			return err
 		}
-		lines = append(lines, encode(Line{Checkpoint: &cut})...)
+		lines = append(lines, encodeLine(Line{Checkpoint: &checkpoint})...)
 	}
-	path := a.path(start.FirstSeq)
+	path := a.segmentPath(header.FirstSeq)
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return fmt.Errorf("a disk write failed: %w", err)
@@ -156,47 +193,51 @@ func (a *Archive) roll(first *Header) error {
 		err = a.out.Close()
 	}
 	a.out = f
-	a.files = append(a.files, segment{first: start.FirstSeq, size: int64(len(lines)), wall: time.Now().UnixMilli()})
+	created := segment{firstSeq: header.FirstSeq, size: int64(len(lines)), newestWall: time.Now().UnixMilli()}
+	a.files = append(a.files, created)
 	return err
 }
 
-// Prune removes the oldest files when there are too many, or when all that is in
-// them is too old. It returns up to which event the history is gone, or 0.
+// Prune deletes the oldest files while the archive exceeds MaxBytes, or while all events of the
+// oldest file are older than MaxAge. It never deletes the newest file. It returns the sequence
+// number of the last deleted event, or 0.
 func (a *Archive) Prune(now time.Time) (upTo uint64, err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	total := a.size()
+	total := a.totalSize()
 	for len(a.files) > 1 {
 		old := &a.files[0]
-		aged := a.opts.MaxAge > 0 && now.Sub(time.UnixMilli(old.wall)) > a.opts.MaxAge
+		aged := a.opts.MaxAge > 0 && now.Sub(time.UnixMilli(old.newestWall)) > a.opts.MaxAge
 		if total <= a.opts.MaxBytes && !aged {
 			break
 		}
-		if err := os.Remove(a.path(old.first)); err != nil && !errors.Is(err, os.ErrNotExist) {
+		if err := os.Remove(a.segmentPath(old.firstSeq)); err != nil && !errors.Is(err, os.ErrNotExist) {
 			return upTo, fmt.Errorf("cannot delete an old file of the audit archive: %w", err)
 		}
 		total -= old.size
 		a.files = a.files[1:]
-		upTo = a.files[0].first - 1
+		upTo = a.files[0].firstSeq - 1
 	}
 	return upTo, nil
 }
 
-// IsNearPruning says whether the event after seq is among the first to be cut off,
-// and that is near.
+// IsNearPruning reports whether the event after seq will soon be deleted. This is the case if the
+// event is in the oldest quarter of the files, and the archive has exceeded three quarters of its
+// size limit or age limit.
 func (a *Archive) IsNearPruning(seq uint64) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	total := a.size()
+	total := a.totalSize()
 	quarter := len(a.files) / 4
-	if len(a.files) < 2 || seq+1 >= a.files[max(quarter, 1)].first {
+	if len(a.files) < 2 || seq+1 >= a.files[max(quarter, 1)].firstSeq {
 		return false
 	}
-	aged := a.opts.MaxAge > 0 && time.Since(time.UnixMilli(a.files[0].wall)) > a.opts.MaxAge/4*3
+	aged := a.opts.MaxAge > 0 && time.Since(time.UnixMilli(a.files[0].newestWall)) > a.opts.MaxAge/4*3
 	return aged || total > a.opts.MaxBytes/4*3
 }
 
-// MoveAside moves an archive of another history away, and begins anew.
+// MoveAside moves all files to a new subdirectory, whose path it returns, and leaves the archive
+// empty. It preserves an archive that does not match the history of the witness cluster.
 func (a *Archive) MoveAside(now time.Time) (to string, err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -208,10 +249,13 @@ func (a *Archive) MoveAside(now time.Time) (to string, err error) {
 		err = a.out.Close()
 	}
 	for i := range a.files {
-		path := a.path(a.files[i].first)
+		path := a.segmentPath(a.files[i].firstSeq)
 		err = errors.Join(err, atomicfile.Rename(path, filepath.Join(to, filepath.Base(path))))
 	}
-	a.files, a.out, a.chain, a.last = nil, nil, chain{}, map[string]uint64{}
+	a.files = nil
+	a.out = nil
+	a.chain = chain{}
+	a.lastCheckpointSeq = map[string]uint64{}
 	return to, err
 }
 
@@ -229,10 +273,10 @@ func copyFile(from, to string) error {
 	return errors.Join(err, out.Sync(), out.Close())
 }
 
-func newLines(r io.Reader) *bufio.Reader { return bufio.NewReaderSize(r, 64<<10) }
+func newLineReader(r io.Reader) *bufio.Reader { return bufio.NewReaderSize(r, 64<<10) }
 
-// size is that of all files together.
-func (a *Archive) size() (total int64) {
+// totalSize returns the size of all files in bytes. The caller must hold a.mu.
+func (a *Archive) totalSize() (total int64) {
 	for _, f := range a.files {
 		total += f.size
 	}
