@@ -1,7 +1,6 @@
 package audit
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/quorate/quorate/internal/textutil"
@@ -10,75 +9,87 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// Trail is how far the events have come outside the state: into the archives, under a signature, to the collectors.
+// Trail is the replicated state of the audit log. It records up to which event each witness has
+// archived and signed the log, and up to which event each syslog collector has received it.
 type Trail struct {
 	*entry.Log
 
-	signers  kv.Map[string, *Signer]          // by witness
-	forwards kv.Map[string, *ForwardProgress] // by collector
+	signers           kv.Map[string, *Signer]          // The key is the witness name.
+	collectorProgress kv.Map[string, *ForwardProgress] // The key is the collector name.
 }
 
-// Tx is an entry about the trail.
+// Tx applies one Raft log entry to the [Trail].
 type Tx struct {
 	*entry.Tx
 	State *Trail
 }
 
-// Commands are those about the trail.
+// Commands lists the handlers of the Raft commands that change the [Trail].
 var Commands = []entry.Handler[Tx]{
-	entry.NewHandler(Tx.signKey),
-	entry.NewHandler(Tx.auditCheckpoint),
-	entry.NewHandler(Tx.auditNote),
-	entry.NewHandler(Tx.forwarded),
+	entry.NewHandler(Tx.applySetSigningKey),
+	entry.NewHandler(Tx.applyCheckpoint),
+	entry.NewHandler(Tx.applyNote),
+	entry.NewHandler(Tx.applyForwardProgress),
 }
 
-func (tx Tx) auditNote(c Note) {
-	level, ok := auditNotes[c.Kind]
-	if !ok || c.Text == "" || len(c.Text) > textutil.MaxNoteBytes || len(c.Node) > textutil.MaxNameBytes {
-		tx.Err = entry.Errorf(entry.CodeInvalid, "a witness sent an invalid note for the audit log (unknown kind or invalid length)")
+// applyNote validates a witness's note about the audit log, and emits it as an event.
+func (tx Tx) applyNote(note Note) {
+	severity, isKnownKind := noteSeverities[note.Kind]
+	hasValidText := note.Text != "" && len(note.Text) <= textutil.MaxNoteBytes
+	if !isKnownKind || !hasValidText || len(note.Node) > textutil.MaxNameBytes {
+		tx.Err = entry.Errorf(entry.CodeInvalid,
+			"a witness sent an invalid note for the audit log (unknown kind or invalid length)")
 		return
 	}
-	tx.Emit(entry.Event{Kind: c.Kind, Severity: level, Message: message.New("audit.note", "text", c.Text)})
+	tx.Emit(entry.Event{Kind: note.Kind, Severity: severity, Message: message.New("audit.note", "text", note.Text)})
 }
 
-// Restore retires the keys of the witnesses that are lost; if that is nil, of all.
+// Restore retires the signing keys of the lost witnesses when the witness cluster is restored. If
+// lost is nil, it retires the keys of all witnesses.
 func (tx Tx) Restore(lost []string) {
-	for name, g := range tx.State.signers.All() {
-		if g.ActiveKey() == nil || lost != nil && !slices.Contains(lost, name) {
+	for name, signer := range tx.State.signers.All() {
+		isLost := lost == nil || slices.Contains(lost, name)
+		if signer.ActiveKey() == nil || !isLost {
 			continue
 		}
-		next := *g
-		next.Keys = slices.Clone(g.Keys)
+		next := *signer
+		next.Keys = slices.Clone(signer.Keys)
 		next.Keys[len(next.Keys)-1].UntilIndex = tx.Entry.Index
 		tx.State.signers = tx.State.signers.Set(name, &next)
 	}
 }
 
-// Load takes the signers and collectors of a snapshot.
+// Load fills the trail with the signers and the collector progress from a snapshot. It loads both
+// lists even if one is invalid, and returns the first error.
 func (s *Trail) Load(signers []*Signer, forwards []*ForwardProgress) error {
-	return cmp.Or(
-		entry.LoadMap(&s.signers, "signer", signers, func(g *Signer) string { return g.Node }),
-		entry.LoadMap(&s.forwards, "collector", forwards, func(f *ForwardProgress) string { return f.Collector }),
-	)
+	signersErr := entry.LoadMap(&s.signers, "signer", signers, func(signer *Signer) string { return signer.Node })
+	collectorName := func(progress *ForwardProgress) string { return progress.Collector }
+	collectorsErr := entry.LoadMap(&s.collectorProgress, "collector", forwards, collectorName)
+	if signersErr != nil {
+		return signersErr
+	}
+	return collectorsErr
 }
 
-// WarnLaggingArchives tells once of each witness for whose archive half of what can be kept
-// is kept.
+// WarnLaggingArchives emits an alert for each signing witness whose archive is at least half of
+// entry.MaxUnarchivedEvents behind. At the full limit, the state drops events that the witness has
+// not archived. The alert is not repeated until the witness has signed another checkpoint.
 func (tx Tx) WarnLaggingArchives() {
 	if tx.State.LastEventSeq() < entry.MaxUnarchivedEvents/2 {
 		return
 	}
-	for name, g := range tx.State.signers.All() {
-		if g.LagNotified || g.ActiveKey() == nil || tx.State.LastEventSeq()-g.seq() < entry.MaxUnarchivedEvents/2 {
+	for name, signer := range tx.State.signers.All() {
+		lag := tx.State.LastEventSeq() - signer.archivedSeq()
+		if signer.LagNotified || signer.ActiveKey() == nil || lag < entry.MaxUnarchivedEvents/2 {
 			continue
 		}
-		next := *g
+		next := *signer
 		next.LagNotified = true
 		tx.State.signers = tx.State.signers.Set(name, &next)
 		tx.Emit(entry.Event{
 			Kind: NoteGap, Severity: entry.SeverityAlert,
 			Message: message.New("audit.archive-behind",
-				"witness", name, "behind", tx.State.LastEventSeq()-g.seq(), "kept", entry.MaxUnarchivedEvents),
+				"witness", name, "behind", lag, "kept", entry.MaxUnarchivedEvents),
 		})
 	}
 }

@@ -17,15 +17,15 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
-// configured returns a bootstrapped log with one cluster.
-func configured(t *testing.T) *scenario.Scenario {
+// newConfiguredScenario returns a bootstrapped Raft log with one cluster.
+func newConfiguredScenario(t *testing.T) *scenario.Scenario {
 	sc := scenario.New(t)
 	sc.Must(entry.Bootstrap{ClusterID: 0xabc, Level: entry.MaxFeatureLevel})
 	sc.Run("config pg=pg1@h1,pg2@h2")
 	return sc
 }
 
-// checkChain walks the kept events as somebody without our code would.
+// checkChain recomputes the hash chain of the stored events, as an external auditor would.
 func checkChain(t *testing.T, s *witness.State) {
 	t.Helper()
 	var first uint64
@@ -49,7 +49,7 @@ func checkChain(t *testing.T, s *witness.State) {
 }
 
 func TestEventsAreChained(t *testing.T) {
-	sc := configured(t)
+	sc := newConfiguredScenario(t)
 	if before, _ := sc.State().HashBefore(1); before != entry.ChainStart(0xabc) {
 		t.Errorf("the chain starts at %s", before)
 	}
@@ -66,12 +66,15 @@ func TestEventsAreChained(t *testing.T) {
 	checkChain(t, back)
 }
 
-// A refusal that left no trace is an event, one for each entry.
+// TestRefusalsAreEvents checks that each rejected command emits exactly one event of limited size.
+// A version conflict emits none, because the client retries it.
 func TestRefusalsAreEvents(t *testing.T) {
-	sc := configured(t)
+	sc := newConfiguredScenario(t)
 	long := strings.Repeat("x", 600)
 	for _, cmd := range []entry.Command{
-		cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestFenceOff, Host: "nowhere", By: "anna", Reason: "x"}},
+		cluster.RequestCmd{
+			Request: cluster.Request{Kind: cluster.RequestFenceOff, Host: "nowhere", By: "anna", Reason: "x"},
+		},
 		cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestFenceOff, Host: "h1", By: long, Reason: "x"}},
 		witness.Configure{By: "anna", Config: witness.Config{Hosts: []host.Host{{Name: "h 1"}}}},
 		cluster.Approve{Request: 99, By: "anna", Reason: "x"},
@@ -80,7 +83,8 @@ func TestRefusalsAreEvents(t *testing.T) {
 		last := sc.State().LastEventSeq()
 		sc.ExpectRejected(cmd)
 		for _, ev := range sc.State().Events(last + 1) {
-			if ev.Kind != "refused" || ev.By == "" || !strings.Contains(ev.Text(), "refused: ") || len(ev.Text()) > 1000 {
+			if ev.Kind != "refused" || ev.By == "" || !strings.Contains(ev.Text(), "refused: ") ||
+				len(ev.Text()) > 1000 {
 				t.Errorf("%+v", ev)
 			}
 		}
@@ -89,48 +93,59 @@ func TestRefusalsAreEvents(t *testing.T) {
 		}
 	}
 	last := sc.State().LastEventSeq()
-	if res := sc.Do(witness.Configure{BaseVersion: 99, By: "anna"}); res.Err == nil || sc.State().LastEventSeq() != last {
+	if res := sc.Do(witness.Configure{BaseVersion: 99, By: "anna"}); res.Err == nil ||
+		sc.State().LastEventSeq() != last {
 		t.Errorf("somebody else was faster: %+v, %d events; it is asked again", res.Err, sc.State().LastEventSeq()-last)
 	}
 	checkChain(t, sc.State())
 }
 
-// signer is the key of a witness.
-type signer struct {
+// testSigner is a witness with its private signing key.
+type testSigner struct {
 	node string
 	key  ed25519.PrivateKey
 }
 
-func newSigner(t *testing.T, node string) signer {
+func newSigner(t *testing.T, node string) testSigner {
 	t.Helper()
 	_, key, err := ed25519.GenerateKey(nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return signer{node, key}
+	return testSigner{node, key}
 }
 
-func (g signer) public() ed25519.PublicKey { return g.key.Public().(ed25519.PublicKey) }
+func (g testSigner) publicKey() ed25519.PublicKey { return g.key.Public().(ed25519.PublicKey) }
 
-func (g signer) announce() audit.SetSigningKey {
-	return audit.SetSigningKey{Node: g.node, PublicKey: base64.StdEncoding.EncodeToString(g.public())}
+func (g testSigner) publishKeyCommand() audit.SetSigningKey {
+	return audit.SetSigningKey{Node: g.node, PublicKey: base64.StdEncoding.EncodeToString(g.publicKey())}
 }
 
-func (g signer) sign(s *witness.State) audit.Checkpoint {
-	c := audit.Checkpoint{Witness: g.node, KeyID: audit.KeyID(g.public()), ClusterID: fmt.Sprintf("%016x", s.ClusterID), Seq: s.LastEventSeq(), HeadHash: s.HeadHash(), Index: s.Index}
+// signCheckpoint returns a signed checkpoint for the newest event of s.
+func (g testSigner) signCheckpoint(s *witness.State) audit.Checkpoint {
+	c := audit.Checkpoint{
+		Witness:   g.node,
+		KeyID:     audit.KeyID(g.publicKey()),
+		ClusterID: fmt.Sprintf("%016x", s.ClusterID),
+		Seq:       s.LastEventSeq(),
+		HeadHash:  s.HeadHash(),
+		Index:     s.Index,
+	}
 	c.Signature = base64.StdEncoding.EncodeToString(ed25519.Sign(g.key, c.SignedBytes()))
 	return c
 }
 
 func TestCheckpoints(t *testing.T) {
-	sc := configured(t)
+	sc := newConfiguredScenario(t)
 	w1, other := newSigner(t, "w1"), newSigner(t, "w1")
-	sc.ExpectRejected(w1.sign(sc.State())) // nobody knows its key
-	sc.Must(w1.announce())
-	good := w1.sign(sc.State())
+	sc.ExpectRejected(w1.signCheckpoint(sc.State())) // The key has not been published yet.
+	sc.Must(w1.publishKeyCommand())
+	good := w1.signCheckpoint(sc.State())
 	changed, ofW2, elsewhere := good, good, good
-	changed.Seq, ofW2.Witness, elsewhere.ClusterID = good.Seq-1, "w2", "0000000000000abd"
-	for _, bad := range []audit.Checkpoint{other.sign(sc.State()), changed, ofW2, elsewhere} {
+	changed.Seq = good.Seq - 1
+	ofW2.Witness = "w2"
+	elsewhere.ClusterID = "0000000000000abd"
+	for _, bad := range []audit.Checkpoint{other.signCheckpoint(sc.State()), changed, ofW2, elsewhere} {
 		sc.ExpectRejected(bad)
 	}
 	events := sc.State().LastEventSeq()
@@ -139,24 +154,27 @@ func TestCheckpoints(t *testing.T) {
 	if sc.State().LastEventSeq() != events {
 		t.Error("a checkpoint is an event, so there would be always one more to sign")
 	}
-	sc.Must(other.announce())
-	if g := sc.State().Signer("w1"); len(g.Keys) != 2 || g.Keys[0].UntilIndex == 0 || g.ActiveKey().ID != audit.KeyID(other.public()) {
-		t.Errorf("%+v", g)
+	sc.Must(other.publishKeyCommand())
+	rotated := sc.State().Signer("w1")
+	retiredOldKey := len(rotated.Keys) == 2 && rotated.Keys[0].UntilIndex != 0
+	if !retiredOldKey || rotated.ActiveKey().ID != audit.KeyID(other.publicKey()) {
+		t.Errorf("%+v", rotated)
 	}
-	sc.ExpectRejected(w1.announce()) // a retired key does not come back
+	sc.ExpectRejected(w1.publishKeyCommand()) // A retired key cannot be published again.
 	sc.Must(audit.SetSigningKey{Node: "w1", Retire: true, Reason: "it was taken out"})
 	if g := sc.State().Signer("w1"); g.ActiveKey() != nil || len(g.Keys) != 2 {
 		t.Errorf("%+v", g)
 	}
 }
 
-// Events wait for the slowest archive, and not for ever.
+// TestEventsWaitForArchives checks that the state keeps events for the slowest archive, but only up
+// to a limit.
 func TestEventsWaitForArchives(t *testing.T) {
-	sc := configured(t)
+	sc := newConfiguredScenario(t)
 	note := audit.Note{Node: "w1", Kind: audit.NoteResumed, Text: "x"}
 	w1, w2 := newSigner(t, "w1"), newSigner(t, "w2")
-	sc.Must(w1.announce())
-	sc.Must(w2.announce())
+	sc.Must(w1.publishKeyCommand())
+	sc.Must(w2.publishKeyCommand())
 	kept := func() uint64 {
 		for seq := range sc.State().Events(0) {
 			return sc.State().LastEventSeq() - seq + 1
@@ -175,7 +193,7 @@ func TestEventsWaitForArchives(t *testing.T) {
 		}
 	}
 	write(4000)
-	sc.Must(w1.sign(sc.State()))
+	sc.Must(w1.signCheckpoint(sc.State()))
 	if n := kept(); n < 4000 || alarms != 0 {
 		t.Errorf("%d events are kept, and w2 has archived none; %d alarms", n, alarms)
 	}
@@ -184,36 +202,44 @@ func TestEventsWaitForArchives(t *testing.T) {
 		t.Errorf("%d events are kept, %d alarms", n, alarms)
 	}
 	checkChain(t, sc.State())
-	sc.Must(w1.sign(sc.State()))
-	sc.Must(w2.sign(sc.State()))
+	sc.Must(w1.signCheckpoint(sc.State()))
+	sc.Must(w2.signCheckpoint(sc.State()))
 	if n := kept(); n != 2000 {
 		t.Errorf("%d events are kept when all are archived", n)
 	}
 	checkChain(t, sc.State())
 	write(3000)
 	sc.Must(audit.SetSigningKey{Node: "w2", Retire: true})
-	sc.Must(w1.sign(sc.State()))
+	sc.Must(w1.signCheckpoint(sc.State()))
 	if n := kept(); n != 2000 {
 		t.Errorf("%d events are kept for a witness that is gone", n)
 	}
 }
 
 func BenchmarkEvent(b *testing.B) {
-	s, _, _ := witness.New().Apply(entry.Entry{Index: 1, Term: 1, Cmd: entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel}})
+	s, _, _ := witness.New().Apply(entry.Entry{
+		Index: 1,
+		Term:  1,
+		Cmd:   entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel},
+	})
 	note := audit.Note{Kind: audit.NoteResumed, Text: "the archive of w1 is written again"}
 	for b.Loop() {
 		s, _, _ = s.Apply(entry.Entry{Index: s.Index + 1, Term: 1, Cmd: note})
 	}
 }
 
-// The reason of a refusal is in an event, and so in the state: it must not depend on
-// anything but the entry. A configuration with several faults names any of them.
+// TestRefusalsAreTheSameEverywhere checks that a configuration with several errors always causes
+// the same event. The event is part of the replicated state, so it must depend only on the log
+// entry.
 func TestRefusalsAreTheSameEverywhere(t *testing.T) {
 	bad := cluster.ClusterSpec{Name: "pg", Kind: patroni.Name, FenceLimit: -1, FenceWindow: -1, ApprovalTimeout: -1}
 	seen := map[string]bool{}
 	for range 50 {
 		l := memlog.NewBootstrapped(t)
-		if l.ExpectRejected(witness.Configure{Config: witness.Config{Clusters: []cluster.ClusterSpec{bad}}, By: "anna"}); len(l.LastEvents) != 1 {
+		if l.ExpectRejected(witness.Configure{
+			Config: witness.Config{Clusters: []cluster.ClusterSpec{bad}},
+			By:     "anna",
+		}); len(l.LastEvents) != 1 {
 			t.Fatalf("%+v", l.LastEvents)
 		}
 		seen[l.State().HeadHash()] = true

@@ -12,134 +12,153 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// Collector is a system outside that is sent every event: syslog over TLS, RFC
-// 5424 and 5425. The leader sends; the log has up to where, so another one goes
-// on from there.
+// Collector configures an external system that receives every event as syslog over TLS (RFC 5424
+// and RFC 5425). The Raft leader sends the events and records its progress in the Raft log, so that
+// the next leader can continue from there.
 type Collector struct {
-	Name       string `json:"name" yaml:"name"`
-	Address    string `json:"address" yaml:"address"`                             // host:port, usually port 6514
-	Format     string `json:"format,omitempty" yaml:"format,omitempty"`           // rfc5424 or cef; default rfc5424
-	ServerName string `json:"server_name,omitempty" yaml:"server_name,omitempty"` // in its certificate; default the host of Address
-	CA         string `json:"ca,omitempty" yaml:"ca,omitempty"`                   // PEM of who signs its certificate; default those of the system
+	Name    string `json:"name" yaml:"name"`
+	Address string `json:"address" yaml:"address"` // Address is host:port. The usual port is 6514.
+	// Format is rfc5424 (the default) or cef.
+	Format string `json:"format,omitempty" yaml:"format,omitempty"`
+	// ServerName is the name in the collector's certificate. The default is the host of Address.
+	ServerName string `json:"server_name,omitempty" yaml:"server_name,omitempty"`
+	// CA is the PEM certificate of the CA that signs the collector's certificate. By default, the
+	// system's CAs are trusted.
+	CA string `json:"ca,omitempty" yaml:"ca,omitempty"`
 }
 
 const (
 	maxCollectors = 8
-	maxCA         = 64 << 10
+	maxCABytes    = 64 << 10
 )
 
-// ValidateCollectors checks the declared collectors.
+// ValidateCollectors checks the configured collectors, and adds each error to v.
 func ValidateCollectors(v *host.Validator, list []Collector) {
 	if len(list) > maxCollectors {
 		v.Add("collectors", "%d audit collectors are configured, but the limit is %d", len(list), maxCollectors)
 	}
 	seen := map[string]bool{}
 	for i := range list {
-		c, path := &list[i], fmt.Sprintf("collectors[%d]", i)
-		v.CheckName(seen, path+".name", c.Name, "collector")
-		if host, port, err := net.SplitHostPort(c.Address); err != nil || host == "" || port == "" {
-			v.Add(path+".address", "%q must have the form host:port. Syslog over TLS usually uses port 6514", c.Address)
+		collector, path := &list[i], fmt.Sprintf("collectors[%d]", i)
+		v.CheckName(seen, path+".name", collector.Name, "collector")
+		if host, port, err := net.SplitHostPort(collector.Address); err != nil || host == "" || port == "" {
+			v.Add(path+".address", "%q must have the form host:port. Syslog over TLS usually uses port 6514",
+				collector.Address)
 		}
-		if c.Format != "" && c.Format != "rfc5424" && c.Format != "cef" {
-			v.Add(path+".format", "the format must be `rfc5424` or `cef`, not %q", c.Format)
+		if collector.Format != "" && collector.Format != "rfc5424" && collector.Format != "cef" {
+			v.Add(path+".format", "the format must be `rfc5424` or `cef`, not %q", collector.Format)
 		}
-		// What is in it, the leader sees: a parser may change between versions, and
-		// every version has to take the same configurations.
-		if c.CA != "" && (len(c.CA) > maxCA || !strings.Contains(c.CA, "-----BEGIN CERTIFICATE-----")) {
-			v.Add(path+".ca", "`ca` must be a PEM certificate of at most %d bytes", maxCA)
+		// Only the leader parses the certificate, when it connects. A parser may change between
+		// versions, and all versions must accept the same configurations.
+		isPEM := strings.Contains(collector.CA, "-----BEGIN CERTIFICATE-----")
+		if collector.CA != "" && (len(collector.CA) > maxCABytes || !isPEM) {
+			v.Add(path+".ca", "`ca` must be a PEM certificate of at most %d bytes", maxCABytes)
 		}
 	}
 }
 
-// The stages of a collector that does not keep up.
+// These are the stages of forwarding to a collector, in order of increasing severity.
 const (
 	ForwardOK      = 0
-	ForwardStalled = 1 // it takes nothing; the events wait in the archives
-	ForwardAtRisk  = 2 // the archives are about to cut off what it has not taken
-	ForwardLost    = 3 // they have
+	ForwardStalled = 1 // The collector accepts nothing, and the events wait in the archives.
+	ForwardAtRisk  = 2 // The archives will soon delete events that the collector has not received.
+	ForwardLost    = 3 // The archives have deleted events that the collector has not received.
 )
 
 type (
-	// RecordForwardProgress says up to where a collector has taken the events, and how it does.
+	// RecordForwardProgress is the command that records the newest event (Seq) that a collector has
+	// received, and the state of the forwarding.
 	RecordForwardProgress struct {
 		Collector string `json:"collector"`
 		Seq       uint64 `json:"seq"`
-		Stage     int    `json:"stage,omitempty"`
-		Reason    string `json:"text,omitempty"` // why the stage is not fine
+		// Stage is one of the Forward constants, such as [ForwardStalled].
+		Stage  int    `json:"stage,omitempty"`
+		Reason string `json:"text,omitempty"` // Reason explains a stage other than [ForwardOK].
 	}
-	// ForwardProgress is what the witnesses know of a collector.
+	// ForwardProgress is the stored progress of a collector, which is the last accepted command.
 	ForwardProgress = RecordForwardProgress
 )
 
+// CommandName returns the name of the command in the Raft log.
 func (RecordForwardProgress) CommandName() string { return "forwarded" }
 
-// CollectorProgress returns up to where a declared collector has taken the events, or nil.
+// CollectorProgress returns the progress of a collector, or nil if the collector is not configured.
 func (s *Trail) CollectorProgress(collector string) *ForwardProgress {
-	f, _ := s.forwards.Get(collector)
+	f, _ := s.collectorProgress.Get(collector)
 	return f
 }
 
-// AllCollectorProgress returns that of all collectors, by name.
+// AllCollectorProgress returns the progress of all collectors, sorted by name.
 func (s *Trail) AllCollectorProgress() []*ForwardProgress {
-	return textutil.CollectValues(s.forwards.All())
+	return textutil.CollectValues(s.collectorProgress.All())
 }
 
-// CollectorWarnings says of each that does not take the events how far it is, and why.
+// CollectorWarnings returns one warning, with the progress and the cause, for each collector whose
+// stage is not [ForwardOK].
 func (s *Trail) CollectorWarnings() (out []string) {
-	for _, f := range s.forwards.All() {
-		if f.Stage != ForwardOK {
-			out = append(out, fmt.Sprintf("audit collector %s has received the events only up to number %d of %d. Cause: %s", f.Collector, f.Seq, s.LastEventSeq(), f.Reason))
+	for _, progress := range s.collectorProgress.All() {
+		if progress.Stage != ForwardOK {
+			out = append(out, fmt.Sprintf("audit collector %s has received the events only up to number %d of %d. "+
+				"Cause: %s", progress.Collector, progress.Seq, s.LastEventSeq(), progress.Reason))
 		}
 	}
 	return out
 }
 
-// Configure follows a new configuration. A new collector is sent what happens from
-// then on; exports have what was before.
+// Configure adds and removes progress records to match a new list of collectors. A new collector
+// receives only future events. Earlier events are available through an export.
 func (tx Tx) Configure(collectors []Collector) {
-	for name := range tx.State.forwards.All() {
+	for name := range tx.State.collectorProgress.All() {
 		if !slices.ContainsFunc(collectors, func(c Collector) bool { return c.Name == name }) {
-			tx.State.forwards = tx.State.forwards.Delete(name)
+			tx.State.collectorProgress = tx.State.collectorProgress.Delete(name)
 		}
 	}
 	for i := range collectors {
 		if name := collectors[i].Name; tx.State.CollectorProgress(name) == nil {
-			tx.State.forwards = tx.State.forwards.Set(name, &ForwardProgress{Collector: name, Seq: tx.State.LastEventSeq()})
+			tx.State.collectorProgress = tx.State.collectorProgress.Set(name, &ForwardProgress{
+				Collector: name,
+				Seq:       tx.State.LastEventSeq(),
+			})
 		}
 	}
 }
 
-func (tx Tx) forwarded(c RecordForwardProgress) {
-	old := tx.State.CollectorProgress(c.Collector)
+// applyForwardProgress stores the progress of a collector, and emits an event if its stage has
+// changed. It rejects progress that goes backward or beyond the newest event.
+func (tx Tx) applyForwardProgress(progress RecordForwardProgress) {
+	old := tx.State.CollectorProgress(progress.Collector)
 	switch {
 	case old == nil:
-		tx.Err = entry.Errorf(entry.CodeNotFound, "audit collector %q is not configured", textutil.TruncateName(c.Collector))
+		tx.Err = entry.Errorf(entry.CodeNotFound, "audit collector %q is not configured",
+			textutil.TruncateName(progress.Collector))
 		return
-	case c.Seq < old.Seq || c.Seq > tx.State.LastEventSeq():
+	case progress.Seq < old.Seq || progress.Seq > tx.State.LastEventSeq():
 		tx.Err = entry.Errorf(entry.CodeConflict, "a progress report for audit collector %s was rejected. "+
-			"Its event number must be between %d (already delivered) and the latest event", c.Collector, old.Seq)
+			"Its event number must be between %d (already delivered) and the latest event", progress.Collector, old.Seq)
 		return
-	case c.Stage < ForwardOK || c.Stage > ForwardLost:
-		tx.Err = entry.Errorf(entry.CodeInvalid, "a progress report for an audit collector has the unknown status %d", c.Stage)
+	case progress.Stage < ForwardOK || progress.Stage > ForwardLost:
+		tx.Err = entry.Errorf(entry.CodeInvalid, "a progress report for an audit collector has the unknown status %d",
+			progress.Stage)
 		return
 	}
-	c.Reason = textutil.TruncateName(c.Reason)
-	tx.State.forwards = tx.State.forwards.Set(c.Collector, &c)
-	if c.Stage == old.Stage {
+	progress.Reason = textutil.TruncateName(progress.Reason)
+	tx.State.collectorProgress = tx.State.collectorProgress.Set(progress.Collector, &progress)
+	if progress.Stage == old.Stage {
 		return
 	}
 	ev := entry.Event{Kind: NoteForward, Severity: entry.SeverityAlert}
-	switch c.Stage {
+	switch progress.Stage {
 	case ForwardOK:
-		ev.Severity, ev.Message = entry.SeverityInfo, message.New("audit.collector-recovered", "collector", c.Collector)
+		ev.Severity = entry.SeverityInfo
+		ev.Message = message.New("audit.collector-recovered", "collector", progress.Collector)
 	case ForwardStalled:
 		ev.Message = message.New("audit.collector-stalled",
-			"collector", c.Collector, "seq", c.Seq, "error", c.Reason)
+			"collector", progress.Collector, "seq", progress.Seq, "error", progress.Reason)
 	case ForwardAtRisk:
 		ev.Message = message.New("audit.collector-at-risk",
-			"collector", c.Collector, "seq", c.Seq, "error", c.Reason)
+			"collector", progress.Collector, "seq", progress.Seq, "error", progress.Reason)
 	case ForwardLost:
-		ev.Message = message.New("audit.collector-missed", "collector", c.Collector, "error", c.Reason)
+		ev.Message = message.New("audit.collector-missed", "collector", progress.Collector, "error", progress.Reason)
 	}
 	tx.Emit(ev)
 }

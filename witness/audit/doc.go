@@ -1,6 +1,6 @@
-// Package audit is how far the events have come outside the state: checkpoints that each witness signs when it has archived
-// them, and what collectors have taken. The hash chain itself is in package entry. archive/ stores and verifies, signer/ signs,
-// syslog/ sends.
+// Package audit holds the replicated state of the audit log: the checkpoints that each witness
+// signs after it has archived events, and the progress of the syslog collectors.
 //
-// Start at [Checkpoint].
+// The hash chain of the events is in package entry. Package archive stores and verifies events,
+// package signer signs them, and package syslog forwards them. Start reading at [Checkpoint].
 package audit
