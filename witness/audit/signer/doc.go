@@ -1,10 +1,10 @@
-// Package signer signs in the name of one witness: checkpoints of the chain of
-// events, exports of its archive, and epoch tokens.
+// Package signer signs audit checkpoints, archive exports and epoch tokens on behalf of one
+// witness.
 //
-// The key (Ed25519) is a file in the data directory of the witness and never
-// leaves it; the public half stands in the state. A new file makes a new key, and
-// the old public one is kept, so that what it has signed can still be checked.
-// Each witness compares the checkpoints of the others with its own chain.
+// The private Ed25519 key is a file in the witness's data directory, and never leaves it. The
+// public key is published in the replicated state. Replacing the file rotates the key. The old
+// public key stays in the state, so that its signatures can still be verified. Each witness also
+// compares the checkpoints of the other witnesses with its own hash chain.
 //
-// It stores no events: that is package archive. Start at [Signer.Run].
+// Package archive stores the events. Start reading at [Signer.Run].
 package signer

@@ -14,51 +14,54 @@ import (
 	"github.com/quorate/quorate/witness/audit"
 )
 
-// keyFile holds the seed of the private key of a witness, in base64.
+// keyFile is the name of the file that holds the seed of the witness's private key, in base64.
 const keyFile = "sign.key"
 
-// pair is the key with which a witness signs.
-type pair struct {
+// keyPair is the Ed25519 key with which a witness signs, and its key ID.
+type keyPair struct {
 	private ed25519.PrivateKey
 	id      string
 }
 
-func (p *pair) public() string {
+func (p *keyPair) publicKeyBase64() string {
 	return base64.StdEncoding.EncodeToString(p.private.Public().(ed25519.PublicKey))
 }
 
-func (p *pair) sign(text []byte) string {
+func (p *keyPair) signBase64(text []byte) string {
 	return base64.StdEncoding.EncodeToString(ed25519.Sign(p.private, text))
 }
 
-func newPair(seed []byte) *pair {
+func newKeyPair(seed []byte) *keyPair {
 	private := ed25519.NewKeyFromSeed(seed)
-	return &pair{private, audit.KeyID(private.Public().(ed25519.PublicKey))}
+	return &keyPair{private, audit.KeyID(private.Public().(ed25519.PublicKey))}
 }
 
-// loadPair reads the key of a witness from its data directory; the first start
-// makes it.
-func loadPair(dir string) (*pair, error) {
+// loadKeyPair reads the witness's key from its data directory. It generates a key if the file does
+// not exist.
+func loadKeyPair(dir string) (*keyPair, error) {
 	path := filepath.Join(dir, keyFile)
 	raw, err := os.ReadFile(path)
 	if errors.Is(err, os.ErrNotExist) {
-		return makePair(dir)
+		return generateKeyPair(dir)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("cannot read the audit signing key: %w", err)
 	}
 	seed, err := base64.StdEncoding.DecodeString(strings.TrimSpace(string(raw)))
 	if err != nil || len(seed) != ed25519.SeedSize {
-		return nil, fmt.Errorf("%s contains no valid audit signing key. Delete the file, so that this witness creates and publishes a new key", path)
+		return nil, fmt.Errorf("%s contains no valid audit signing key. "+
+			"Delete the file, so that this witness creates and publishes a new key", path)
 	}
-	return newPair(seed), nil
+	return newKeyPair(seed), nil
 }
 
-func makePair(dir string) (*pair, error) {
+// generateKeyPair creates a random key and stores it in dir, where it replaces any previous key.
+func generateKeyPair(dir string) (*keyPair, error) {
 	seed := make([]byte, ed25519.SeedSize)
-	_, _ = rand.Read(seed) // never fails
-	if err := atomicfile.Write(filepath.Join(dir, keyFile), []byte(base64.StdEncoding.EncodeToString(seed)+"\n"), 0o600); err != nil {
+	_, _ = rand.Read(seed) // rand.Read never fails.
+	content := []byte(base64.StdEncoding.EncodeToString(seed) + "\n")
+	if err := atomicfile.Write(filepath.Join(dir, keyFile), content, 0o600); err != nil {
 		return nil, fmt.Errorf("cannot write the audit signing key: %w", err)
 	}
-	return newPair(seed), nil
+	return newKeyPair(seed), nil
 }

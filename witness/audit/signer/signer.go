@@ -1,7 +1,6 @@
 package signer
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,206 +16,252 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// Options is what a signer is made with. Only Dir and Node are required.
+// Options configures a [Signer]. Dir and Node are required, and [Signer.Run] also needs
+// ArchivePosition.
 type Options struct {
-	Dir  string // data directory of the witness
+	Dir  string // Dir is the data directory of the witness.
 	Node witness.Node
 	Log  *slog.Logger
-	// ArchivePosition returns the newest event that this witness has on its disk.
-	ArchivePosition  func() (seq uint64, head string, index uint64)
-	CheckpointEvents uint64 // events between two checkpoints; default 256
+	// ArchivePosition returns the sequence number, the hash and the Raft log index of the newest
+	// event in this witness's archive.
+	ArchivePosition func() (seq uint64, head string, index uint64)
+	// CheckpointEvents is the number of events between two checkpoints. The default is 256.
+	CheckpointEvents uint64
 }
 
 const (
-	defaultEvery = 256
-	daily        = 24 * time.Hour
-	proposeTime  = 5 * time.Second
-	lookEvery    = 30 * time.Second
-	goneFor      = 2 * time.Minute // after it a witness that is no member signs no more
+	defaultCheckpointEvents = 256
+	maxCheckpointInterval   = 24 * time.Hour
+	proposeTimeout          = 5 * time.Second
+	pollInterval            = 30 * time.Second
+	retireKeyAfter          = 2 * time.Minute // The key of a removed witness is retired after this time.
 )
 
-// Signer signs for one witness.
+// Signer signs on behalf of one witness. In particular, it signs checkpoints, which state that the
+// witness has archived the hash chain of audit events up to a certain event.
 type Signer struct {
 	opts Options
 
-	mu       sync.Mutex
-	pair     *pair
-	compared map[string]uint64 // checkpoints of others that were looked at
-	wrong    map[string]string // witness → what its checkpoint contradicts
+	mu          sync.Mutex
+	pair        *keyPair
+	comparedSeq map[string]uint64 // comparedSeq has each witness's newest checkpoint that was compared.
+	// mismatches describes each witness's checkpoint that contradicts the local chain.
+	mismatches map[string]string
 
-	gone map[string]time.Time // of Run alone: since when a signer is no member
+	// removedSince records when each signing witness was first seen outside the witness cluster.
+	// Only Run uses it, so it needs no lock.
+	removedSince map[string]time.Time
 }
 
-// Open reads or makes the key of the witness.
+// Open returns a signer with the witness's key, which it generates on the first start.
 func Open(o Options) (*Signer, error) {
-	p, err := loadPair(o.Dir)
+	p, err := loadKeyPair(o.Dir)
 	if err != nil {
 		return nil, err
 	}
-	o.CheckpointEvents, o.Log = cmp.Or(o.CheckpointEvents, defaultEvery), cmp.Or(o.Log, slog.New(slog.DiscardHandler))
-	return &Signer{opts: o, pair: p, compared: map[string]uint64{}, wrong: map[string]string{}, gone: map[string]time.Time{}}, nil
+	if o.CheckpointEvents == 0 {
+		o.CheckpointEvents = defaultCheckpointEvents
+	}
+	if o.Log == nil {
+		o.Log = slog.New(slog.DiscardHandler)
+	}
+	return &Signer{
+		opts:         o,
+		pair:         p,
+		comparedSeq:  map[string]uint64{},
+		mismatches:   map[string]string{},
+		removedSince: map[string]time.Time{},
+	}, nil
 }
 
-func (n *Signer) key() *pair {
+func (n *Signer) currentKey() *keyPair {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.pair
 }
 
-// Sign signs a text, which may name the key, and returns the id of the key with
-// the signature in base64.
+// Sign signs the bytes that text returns. It passes the key ID to text, so that the signed bytes
+// can include it. It returns the key ID and the signature in base64.
 func (n *Signer) Sign(text func(key string) []byte) (key, sig string) {
-	p := n.key()
-	return p.id, p.sign(text(p.id))
+	p := n.currentKey()
+	return p.id, p.signBase64(text(p.id))
 }
 
-// SignCheckpoint signs a checkpoint in the name of this witness.
+// SignCheckpoint fills in the witness, the key ID and the signature of c. It always returns nil.
 func (n *Signer) SignCheckpoint(c *audit.Checkpoint) error {
 	c.Witness = n.opts.Node.Name()
 	c.KeyID, c.Signature = n.Sign(func(string) []byte { return c.SignedBytes() })
 	return nil
 }
 
-// Run publishes the key, signs what was archived, and compares what others have
-// signed, until ctx ends.
+// Run publishes the public key, signs checkpoints for archived events, and reports checkpoints that
+// contradict this witness's hash chain. It returns when ctx is canceled.
 func (n *Signer) Run(ctx context.Context) error {
-	var unsaid entry.Command // a contradiction that is not in the log yet
+	var pendingNote entry.Command // pendingNote is a mismatch that is not in the Raft log yet.
 	for {
 		changed := n.opts.Node.Changed()
-		s := n.opts.Node.State()
-		cmd, err := n.next(s, time.Now())
+		state := n.opts.Node.State()
+		cmd, err := n.nextCommand(state, time.Now())
 		if err == nil && cmd == nil {
-			if unsaid == nil {
-				unsaid = n.compare(s)
+			if pendingNote == nil {
+				pendingNote = n.findMismatch(state)
 			}
-			cmd = unsaid
+			cmd = pendingNote
 		}
 		if cmd != nil {
-			pctx, cancel := context.WithTimeout(ctx, proposeTime)
+			pctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 			_, err = n.opts.Node.Propose(pctx, cmd)
 			cancel()
-			if cmd == unsaid && err == nil {
-				unsaid = nil
+			if cmd == pendingNote && err == nil {
+				pendingNote = nil
 			}
 		}
-		wait := lookEvery
-		if err != nil { // perhaps the leader changes: the state tells nothing of that
+		wait := pollInterval
+		if err != nil { // Retry on a timer, because a change of the Raft leader does not change the state.
 			if ctx.Err() == nil && entry.ErrorCode(err) != entry.CodeConflict && !errors.Is(err, entry.ErrNoQuorum) {
 				n.opts.Log.Warn("cannot sign the latest events in the audit log. This will be retried", "err", err)
 			}
-			changed, wait = nil, time.Second
+			changed = nil
+			wait = time.Second
 		}
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-changed:
-			retry.Sleep(ctx, 200*time.Millisecond) // the state changes often, and there is seldom something to sign
+			// Limit the rate: the state changes often, but rarely needs a signature.
+			retry.Sleep(ctx, 200*time.Millisecond)
 		case <-time.After(wait):
 		}
 	}
 }
 
-// next returns what is to be done now, or nil.
-func (n *Signer) next(s *witness.State, now time.Time) (entry.Command, error) {
-	if s.ClusterID == 0 {
+// nextCommand returns the next command to propose, or nil. In order of priority, it publishes this
+// witness's key, signs a checkpoint, or, on the Raft leader, retires the key of a removed witness.
+func (n *Signer) nextCommand(state *witness.State, now time.Time) (entry.Command, error) {
+	if state.ClusterID == 0 {
 		return nil, nil
 	}
-	own, p := s.Signer(n.opts.Node.Name()), n.key()
-	if used := own.ActiveKey(); used == nil || used.ID != p.id {
-		if own != nil && slices.ContainsFunc(own.Keys, func(k audit.SignerKey) bool { return k.ID == p.id }) {
-			next, err := makePair(n.opts.Dir) // a retired key, as from an old copy of the directory
+	own, key := state.Signer(n.opts.Node.Name()), n.currentKey()
+	if activeKey := own.ActiveKey(); activeKey == nil || activeKey.ID != key.id {
+		if own != nil && slices.ContainsFunc(own.Keys, func(k audit.SignerKey) bool { return k.ID == key.id }) {
+			// The key is retired, for example because the data directory is an old copy. The state
+			// never accepts a retired key again, so replace it.
+			newKey, err := generateKeyPair(n.opts.Dir)
 			if err != nil {
 				return nil, err
 			}
 			n.mu.Lock()
-			n.pair, p = next, next
+			n.pair = newKey
+			key = newKey
 			n.mu.Unlock()
 		}
-		return audit.SetSigningKey{Node: n.opts.Node.Name(), PublicKey: p.public()}, nil
+		return audit.SetSigningKey{Node: n.opts.Node.Name(), PublicKey: key.publicKeyBase64()}, nil
 	}
-	if c := n.due(s, own, now); c != nil {
+	if c := n.signDueCheckpoint(state, own, now); c != nil {
 		return *c, nil
 	}
 	if n.opts.Node.IsLeader() {
-		return n.retire(s, now), nil
+		return n.nextKeyRetirement(state, now), nil
 	}
 	return nil, nil
 }
 
-// due returns a checkpoint when enough was archived since the last one, or
-// anything at all for a day. Without new events there is none.
-func (n *Signer) due(s *witness.State, own *audit.Signer, now time.Time) *audit.Checkpoint {
+// signDueCheckpoint returns a signed checkpoint for the newest archived event, or nil if none is
+// due. The first checkpoint is due at once. A later one is due after CheckpointEvents new events,
+// or after a day if there is any new event.
+func (n *Signer) signDueCheckpoint(state *witness.State, own *audit.Signer, now time.Time) *audit.Checkpoint {
 	seq, head, index := n.opts.ArchivePosition()
-	if seq == 0 || seq > s.LastEventSeq() {
-		return nil // the state is still read from the log
+	if seq == 0 || seq > state.LastEventSeq() {
+		return nil // The archive is empty, or the state is still being replayed from the Raft log.
 	}
-	if last := own.LastCheckpoint; last != nil && (seq <= last.Seq || seq-last.Seq < n.opts.CheckpointEvents && now.Sub(time.UnixMilli(last.Wall)) < daily) {
-		return nil
+	if last := own.LastCheckpoint; last != nil {
+		if seq <= last.Seq {
+			return nil
+		}
+		hasFewEvents := seq-last.Seq < n.opts.CheckpointEvents
+		isRecent := now.Sub(time.UnixMilli(last.Wall)) < maxCheckpointInterval
+		if hasFewEvents && isRecent {
+			return nil
+		}
 	}
-	c := &audit.Checkpoint{ClusterID: fmt.Sprintf("%016x", s.ClusterID), Seq: seq, HeadHash: head, Index: index, Wall: now.UnixMilli()}
-	_ = n.SignCheckpoint(c) // never fails
+	c := &audit.Checkpoint{
+		ClusterID: fmt.Sprintf("%016x", state.ClusterID),
+		Seq:       seq,
+		HeadHash:  head,
+		Index:     index,
+		Wall:      now.UnixMilli(),
+	}
+	_ = n.SignCheckpoint(c) // SignCheckpoint never fails.
 	return c
 }
 
-// retire returns the end of the key of a witness that was taken out.
-func (n *Signer) retire(s *witness.State, now time.Time) entry.Command {
-	v := n.opts.Node.View()
-	members := slices.Concat(v.Voters, v.NonVoters)
-	if !slices.Contains(members, n.opts.Node.Name()) {
+// nextKeyRetirement returns a command that retires the key of a witness that has been outside the
+// Raft configuration for retireKeyAfter, or nil. Until its key is retired, the state keeps events
+// for that witness's archive.
+func (n *Signer) nextKeyRetirement(state *witness.State, now time.Time) entry.Command {
+	view := n.opts.Node.View()
+	witnesses := slices.Concat(view.Voters, view.NonVoters)
+	if !slices.Contains(witnesses, n.opts.Node.Name()) {
 		return nil
 	}
-	for _, g := range s.Signers() {
-		if g.ActiveKey() == nil || slices.Contains(members, g.Node) {
-			delete(n.gone, g.Node)
+	for _, signer := range state.Signers() {
+		if signer.ActiveKey() == nil || slices.Contains(witnesses, signer.Node) {
+			delete(n.removedSince, signer.Node)
 			continue
 		}
-		since, seen := n.gone[g.Node]
+		since, seen := n.removedSince[signer.Node]
 		switch {
 		case !seen:
-			n.gone[g.Node] = now
-		case now.Sub(since) >= goneFor:
-			delete(n.gone, g.Node)
-			return audit.SetSigningKey{Node: g.Node, Retire: true, Reason: "the witness no longer belongs to this witness cluster"}
+			n.removedSince[signer.Node] = now
+		case now.Sub(since) >= retireKeyAfter:
+			delete(n.removedSince, signer.Node)
+			return audit.SetSigningKey{
+				Node:   signer.Node,
+				Retire: true,
+				Reason: "the witness no longer belongs to this witness cluster",
+			}
 		}
 	}
 	return nil
 }
 
-// compare looks at what others have signed since the last look. The chain in the
-// state is this witness's own: it made every hash itself.
-func (n *Signer) compare(s *witness.State) entry.Command {
+// findMismatch compares the checkpoints that are new since the last call with the hash chain in
+// this witness's state. The comparison is independent, because each witness computes all hashes
+// itself. It returns a note for the first new mismatch, or nil.
+func (n *Signer) findMismatch(state *witness.State) entry.Command {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	for _, g := range s.Signers() {
-		c := g.LastCheckpoint
-		if c == nil || c.Seq <= n.compared[g.Node] {
+	for _, signer := range state.Signers() {
+		checkpoint := signer.LastCheckpoint
+		if checkpoint == nil || checkpoint.Seq <= n.comparedSeq[signer.Node] {
 			continue
 		}
-		n.compared[g.Node] = c.Seq
-		own, known := s.HashBefore(c.Seq + 1)
+		n.comparedSeq[signer.Node] = checkpoint.Seq
+		ownHash, known := state.HashBefore(checkpoint.Seq + 1)
 		if !known {
 			continue
 		}
-		if own == c.HeadHash {
-			delete(n.wrong, g.Node)
+		if ownHash == checkpoint.HeadHash {
+			delete(n.mismatches, signer.Node)
 			continue
 		}
-		if n.wrong[g.Node] != "" {
-			continue // it was said
+		if n.mismatches[signer.Node] != "" {
+			continue // The mismatch has already been reported.
 		}
 		text := fmt.Sprintf("the audit logs of two witnesses differ. Witness %s signed the hash %.16s… for event %d, "+
 			"but witness %s has %.16s… for it. Compare the output of `witnessctl audit export` from both witnesses",
-			g.Node, c.HeadHash, c.Seq, n.opts.Node.Name(), own)
-		n.wrong[g.Node] = text
+			signer.Node, checkpoint.HeadHash, checkpoint.Seq, n.opts.Node.Name(), ownHash)
+		n.mismatches[signer.Node] = text
 		n.opts.Log.Error(text)
 		return audit.Note{Node: n.opts.Node.Name(), Kind: audit.NoteMismatch, Text: text}
 	}
 	return nil
 }
 
-// Mismatches returns what the newest checkpoints of others contradict, for people.
+// Mismatches returns a sorted warning for each witness whose newest compared checkpoint contradicts
+// this witness's hash chain.
 func (n *Signer) Mismatches() []string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return slices.Sorted(maps.Values(n.wrong))
+	return slices.Sorted(maps.Values(n.mismatches))
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// cluster is witnesses on one log, of which the first leads.
+// cluster is a set of witnesses that share an in-memory Raft log. The first witness is the leader.
 type cluster struct {
 	*memlog.Node
 	t *testing.T
@@ -26,19 +26,20 @@ func newCluster(t *testing.T, members ...string) *cluster {
 	return c
 }
 
-func (c *cluster) notes(n int) {
+func (c *cluster) emitEvents(n int) {
 	for range n {
 		c.Must(c.t, audit.Note{Kind: audit.NoteResumed, Text: "x"})
 	}
 }
 
-// start runs a signer whose archive has everything at once.
-func (c *cluster) start(name, dir string) (*Signer, func()) {
+// startSigner runs a signer whose archive is always up to date. It returns the signer and a
+// function that stops it.
+func (c *cluster) startSigner(name, dir string) (*Signer, func()) {
 	c.t.Helper()
 	at := c.Witness(name)
 	n, err := Open(Options{Dir: dir, Node: at, ArchivePosition: func() (uint64, string, uint64) {
-		s := at.State()
-		return s.LastEventSeq(), s.HeadHash(), s.Index
+		state := at.State()
+		return state.LastEventSeq(), state.HeadHash(), state.Index
 	}})
 	must.NoError(c.t, err)
 	return n, must.Run(c.t, n.Run)
@@ -47,33 +48,33 @@ func (c *cluster) start(name, dir string) (*Signer, func()) {
 func TestCheckpoints(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, "w1", "w2")
-		c.start("w1", t.TempDir())
-		c.start("w2", t.TempDir())
+		c.startSigner("w1", t.TempDir())
+		c.startSigner("w2", t.TempDir())
 		time.Sleep(time.Minute)
-		at := func(name string) uint64 {
+		signedSeq := func(name string) uint64 {
 			g := c.State().Signer(name)
 			if g == nil || g.LastCheckpoint == nil {
 				return 0
 			}
 			return g.LastCheckpoint.Seq
 		}
-		first := at("w1")
-		if first == 0 || at("w2") == 0 {
+		first := signedSeq("w1")
+		if first == 0 || signedSeq("w2") == 0 {
 			t.Fatal("nobody signs")
 		}
-		c.notes(100)
+		c.emitEvents(100)
 		time.Sleep(time.Hour)
-		if at("w1") != first {
+		if signedSeq("w1") != first {
 			t.Error("a hundred events are signed already")
 		}
-		c.notes(200)
+		c.emitEvents(200)
 		time.Sleep(time.Minute)
-		if at("w1") < first+256 || at("w2") < first+256 {
-			t.Errorf("300 events are not signed: %d, %d", at("w1"), at("w2"))
+		if signedSeq("w1") < first+256 || signedSeq("w2") < first+256 {
+			t.Errorf("300 events are not signed: %d, %d", signedSeq("w1"), signedSeq("w2"))
 		}
-		c.notes(1)
+		c.emitEvents(1)
 		time.Sleep(25 * time.Hour)
-		if c.State().LastEventSeq() != at("w1") {
+		if c.State().LastEventSeq() != signedSeq("w1") {
 			t.Error("a day passes without a signature")
 		}
 		before := c.State().Index
@@ -84,25 +85,25 @@ func TestCheckpoints(t *testing.T) {
 	})
 }
 
-// A new file makes a new key; the old one stays known. A key that was retired is
-// replaced by itself, and that of a witness that is gone is retired.
+// TestRotation checks that deleting the key file rotates the key and keeps the old public key, that
+// a retired key is replaced automatically, and that the key of a removed witness is retired.
 func TestRotation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, dir := newCluster(t, "w1", "w2"), t.TempDir()
-		c.start("w1", t.TempDir())
-		_, stop2 := c.start("w2", dir)
+		c.startSigner("w1", t.TempDir())
+		_, stop2 := c.startSigner("w2", dir)
 		time.Sleep(time.Minute)
 		stop2()
 		old := must.ReadFile(t, filepath.Join(dir, keyFile))
 		must.NoError(t, os.Remove(filepath.Join(dir, keyFile)))
-		_, stop2 = c.start("w2", dir)
+		_, stop2 = c.startSigner("w2", dir)
 		time.Sleep(time.Minute)
 		stop2()
 		if g := c.State().Signer("w2"); len(g.Keys) != 2 || g.Keys[0].UntilIndex == 0 || g.ActiveKey() == nil {
 			t.Fatalf("%+v", g)
 		}
 		must.WriteFile(t, filepath.Join(dir, keyFile), old)
-		_, stop2 = c.start("w2", dir)
+		_, stop2 = c.startSigner("w2", dir)
 		time.Sleep(time.Minute)
 		stop2()
 		if g := c.State().Signer("w2"); len(g.Keys) != 3 || g.ActiveKey() == nil {
@@ -116,14 +117,14 @@ func TestRotation(t *testing.T) {
 	})
 }
 
-// A witness whose chain is another one is found by all others.
-func TestContradiction(t *testing.T) {
+// TestCheckpointMismatch checks that a checkpoint with a different hash causes exactly one alert.
+func TestCheckpointMismatch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, "w1", "w2")
-		w1, _ := c.start("w1", t.TempDir())
+		w1, _ := c.startSigner("w1", t.TempDir())
 		at := c.Witness("w2")
 		liar := must.Get(Open(Options{Dir: t.TempDir(), Node: at}))(t)
-		must.Get(at.Propose(t.Context(), audit.SetSigningKey{Node: "w2", PublicKey: liar.pair.public()}))(t)
+		must.Get(at.Propose(t.Context(), audit.SetSigningKey{Node: "w2", PublicKey: liar.pair.publicKeyBase64()}))(t)
 		time.Sleep(time.Minute)
 		lie := audit.Checkpoint{ClusterID: "0000000000000007", Seq: 2, HeadHash: strings.Repeat("0", 64)}
 		must.NoError(t, liar.SignCheckpoint(&lie))
