@@ -1,12 +1,11 @@
-// Package syslog sends every event to the declared collectors: syslog over TLS
-// (RFC 5424, RFC 5425), in order, each at least once.
+// Package syslog forwards every audit event to the configured collectors as syslog over TLS (RFC
+// 5424 and RFC 5425). Events are delivered in order and at least once.
 //
-// Syslog has no acknowledgement. An event counts as taken when the collector's
-// machine has acknowledged it and the connection has lived on for a moment; only
-// then the position gets into the log. Whatever was sent after the last position
-// is sent again on the next connection, by this leader or another one. The archive
-// of events is the queue: a collector may be away as long as the archive reaches
-// back.
+// Syslog has no acknowledgments. An event counts as delivered when the collector's host has
+// acknowledged it over TCP, and the connection has stayed open for a short time afterward. Only
+// then is the progress recorded in the Raft log. Events after the recorded position are sent again
+// on the next connection, by this Raft leader or the next. The audit archive serves as the queue,
+// so a collector may be unreachable for as long as the archive keeps events.
 //
-// It keeps nothing itself. Start at [Forwarder].
+// The package stores nothing itself. Start reading at [Forwarder].
 package syslog

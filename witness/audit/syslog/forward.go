@@ -14,62 +14,66 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// Archive has the events that the state does not have any more.
+// Archive provides the old events that the replicated state no longer has.
 type Archive interface {
-	// ForEach gives the events from seq on to f, oldest first, until it returns an error.
+	// ForEach calls f for each event from seq on, oldest first, until f returns an error.
 	ForEach(seq uint64, f func(*entry.Event) error) error
-	// IsNearPruning says whether the event after seq is about to be cut off.
+	// IsNearPruning reports whether the event after seq will soon be deleted.
 	IsNearPruning(seq uint64) bool
 }
 
-// Forwarder sends while its witness leads.
+// Forwarder sends audit events to the syslog collectors while its witness is the Raft leader.
 type Forwarder struct {
 	Node    witness.Node
 	Archive Archive
 	Source  func() archive.Source
-	// ClientCertificate is shown to collectors that ask for a certificate; may be nil.
+	// ClientCertificate returns the certificate for collectors that request one. It may be nil.
 	ClientCertificate func() *tls.Certificate
 	Log               *slog.Logger
 
 	timing timing
 }
 
-// timing is shorter in tests.
+// timing holds the delays that tests shorten.
 type timing struct {
-	settle time.Duration // how long a connection has to live after its data was acknowledged
-	stall  time.Duration // after it a collector that takes nothing is an alert
-	retry  time.Duration // first pause between two connections
+	// settle is how long a connection must stay open after TCP has acknowledged its data.
+	settle time.Duration
+	stall  time.Duration // stall is how long delivery must fail before an alert is raised.
+	retry  time.Duration // retry is the initial delay between two connection attempts.
 }
 
-var usual = timing{settle: time.Second, stall: time.Minute, retry: time.Second}
+var defaultTiming = timing{settle: time.Second, stall: time.Minute, retry: time.Second}
 
 const (
-	look      = time.Second // for a change of leader, which the state does not tell
-	maxRetry  = 30 * time.Second
-	dialTime  = 10 * time.Second
-	writeTime = 30 * time.Second
-	batchSize = 1000
+	// Polling is needed because a change of the Raft leader does not change the state.
+	pollInterval  = time.Second
+	maxRetryDelay = 30 * time.Second
+	dialTimeout   = 10 * time.Second
+	writeTimeout  = 30 * time.Second
+	batchSize     = 1000
 )
 
-// running is the worker of one collector as it was declared.
-type running struct {
+// workerHandle controls the worker of one collector. It has the configuration with which the worker
+// was started, and a function that stops the worker and waits for it.
+type workerHandle struct {
 	spec audit.Collector
 	stop func()
 }
 
-// Run sends to every declared collector while this witness leads, until ctx ends.
+// Run forwards events to all configured collectors whenever this witness is the Raft leader. It
+// returns when ctx is canceled.
 func (f *Forwarder) Run(ctx context.Context) error {
-	f.timing = cmp.Or(f.timing, usual)
-	workers := map[string]*running{}
+	f.timing = cmp.Or(f.timing, defaultTiming)
+	workers := map[string]*workerHandle{}
 	defer func() {
 		for _, w := range workers {
 			w.stop()
 		}
 	}()
-	ticker := time.NewTicker(look)
+	ticker := time.NewTicker(pollInterval)
 	defer ticker.Stop()
 	for {
-		f.adjust(ctx, workers)
+		f.reconcileWorkers(ctx, workers)
 		select {
 		case <-ctx.Done():
 			return nil
@@ -78,22 +82,23 @@ func (f *Forwarder) Run(ctx context.Context) error {
 	}
 }
 
-// adjust starts and stops workers as the configuration and the leadership say.
-func (f *Forwarder) adjust(ctx context.Context, workers map[string]*running) {
-	leads, cfg := f.Node.IsLeader(), f.Node.State().Config
+// reconcileWorkers keeps one worker running for each configured collector on the Raft leader, and
+// none on other witnesses. It restarts a worker whose configuration has changed.
+func (f *Forwarder) reconcileWorkers(ctx context.Context, workers map[string]*workerHandle) {
+	isLeader, cfg := f.Node.IsLeader(), f.Node.State().Config
 	for name, w := range workers {
-		if spec := cfg.Collector(name); !leads || spec == nil || *spec != w.spec {
+		if spec := cfg.Collector(name); !isLeader || spec == nil || *spec != w.spec {
 			w.stop()
 			delete(workers, name)
 		}
 	}
 	for _, spec := range cfg.Collectors {
-		if !leads || workers[spec.Name] != nil {
+		if !isLeader || workers[spec.Name] != nil {
 			continue
 		}
 		wctx, cancel := context.WithCancel(ctx)
 		var done panics.Jobs
 		done.Loop(wctx, func() { (&worker{Forwarder: f, spec: spec}).run(wctx) })
-		workers[spec.Name] = &running{spec, func() { cancel(); done.Wait() }}
+		workers[spec.Name] = &workerHandle{spec, func() { cancel(); done.Wait() }}
 	}
 }

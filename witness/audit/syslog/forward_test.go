@@ -25,14 +25,14 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-func write(t *testing.T, l *memlog.Node, n int) {
+func emitEvents(t *testing.T, l *memlog.Node, n int) {
 	t.Helper()
 	for range n {
 		l.Must(t, audit.Note{Kind: audit.NoteResumed, Text: "a note"})
 	}
 }
 
-// collector is a syslog server that keeps the numbers of the events it has read.
+// collector is a syslog server that records the sequence numbers of the events that it receives.
 type collector struct {
 	t    *testing.T
 	pem  string
@@ -40,7 +40,7 @@ type collector struct {
 	addr string
 
 	mu    sync.Mutex
-	seen  []uint64 // seq= of each message
+	seen  []uint64 // seen has the seq parameter of each message.
 	conns []net.Conn
 	stop  func()
 }
@@ -49,12 +49,17 @@ func newCollector(t *testing.T) *collector {
 	t.Helper()
 	ca, key := must.Get(pki.NewCA("siem", time.Hour, time.Now(), "collector"))(t), must.Get(pki.NewKey())(t)
 	cert := must.Get(ca.SignWitness("collector", []string{"collector"}, key.Public(), time.Hour, time.Now()))(t)
-	c := &collector{t: t, pem: string(ca.PEM()), cert: tls.Certificate{Certificate: [][]byte{cert.Raw}, PrivateKey: key}, addr: ports.Addr(t)}
-	t.Cleanup(func() { c.down() })
+	c := &collector{
+		t:    t,
+		pem:  string(ca.PEM()),
+		cert: tls.Certificate{Certificate: [][]byte{cert.Raw}, PrivateKey: key},
+		addr: ports.Addr(t),
+	}
+	t.Cleanup(func() { c.stopListening() })
 	return c
 }
 
-func (c *collector) up() {
+func (c *collector) startListening() {
 	c.t.Helper()
 	ln := must.Get(tls.Listen("tcp", c.addr, &tls.Config{Certificates: []tls.Certificate{c.cert}}))(c.t)
 	var wg sync.WaitGroup
@@ -67,21 +72,21 @@ func (c *collector) up() {
 			c.mu.Lock()
 			c.conns = append(c.conns, conn)
 			c.mu.Unlock()
-			wg.Go(func() { c.read(conn) })
+			wg.Go(func() { c.readMessages(conn) })
 		}
 	})
-	c.stop = func() { _ = ln.Close(); c.cut(); wg.Wait() }
+	c.stop = func() { _ = ln.Close(); c.closeConnections(); wg.Wait() }
 }
 
-func (c *collector) down() {
+func (c *collector) stopListening() {
 	if c.stop != nil {
 		c.stop()
 	}
 	c.stop = nil
 }
 
-// cut ends the connections, not the service.
-func (c *collector) cut() {
+// closeConnections closes all connections, but keeps listening.
+func (c *collector) closeConnections() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, conn := range c.conns {
@@ -90,7 +95,9 @@ func (c *collector) cut() {
 	c.conns = nil
 }
 
-func (c *collector) read(conn net.Conn) {
+// readMessages records the sequence number of each length-prefixed message until the connection
+// ends.
+func (c *collector) readMessages(conn net.Conn) {
 	in := bufio.NewReader(conn)
 	for {
 		var n int
@@ -112,37 +119,48 @@ func (c *collector) read(conn net.Conn) {
 	}
 }
 
-func (c *collector) count() int {
+func (c *collector) messageCount() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return len(c.seen)
 }
 
-func setup(t *testing.T, c *collector) (*memlog.Node, *archive.Archive) {
+// newLogAndArchive returns a Raft log in which c is the configured collector, and an empty archive.
+func newLogAndArchive(t *testing.T, c *collector) (*memlog.Node, *archive.Archive) {
 	t.Helper()
 	l := memlog.New()
 	l.Must(t, entry.Bootstrap{ClusterID: 7, Level: entry.MaxFeatureLevel})
-	cfg := witness.Config{Collectors: []audit.Collector{{Name: "siem", Address: c.addr, ServerName: "collector", CA: c.pem}}}
+	cfg := witness.Config{
+		Collectors: []audit.Collector{{Name: "siem", Address: c.addr, ServerName: "collector", CA: c.pem}},
+	}
 	l.Must(t, witness.Configure{Config: cfg, By: "anna"})
-	a := must.Get(archive.Open(archive.Options{Dir: t.TempDir(), Witness: "w1", Log: slog.New(slog.DiscardHandler), Sign: func(*audit.Checkpoint) error { return nil }}))(t)
+	a := must.Get(archive.Open(archive.Options{
+		Dir:     t.TempDir(),
+		Witness: "w1",
+		Log:     slog.New(slog.DiscardHandler),
+		Sign:    func(*audit.Checkpoint) error { return nil },
+	}))(t)
 	t.Cleanup(func() { _ = a.Close() })
 	return l, a
 }
 
-func start(t *testing.T, l *memlog.Node, a *archive.Archive) (stop func()) {
+func startForwarder(t *testing.T, l *memlog.Node, a *archive.Archive) (stop func()) {
 	t.Helper()
 	f := &Forwarder{
-		Node: l, Archive: a, Log: slog.New(slog.DiscardHandler), Source: func() archive.Source { return archive.Source{Host: "w1"} },
-		// A collector that needs longer than settle to read, and is cut off then, loses events: it must
-		// not happen to one in a busy process.
+		Node:    l,
+		Archive: a,
+		Log:     slog.New(slog.DiscardHandler),
+		Source:  func() archive.Source { return archive.Source{Host: "w1"} },
+		// A collector loses events if it needs longer than settle to read them and is then
+		// disconnected. The value must be long enough to prevent this on a busy test machine.
 		timing: timing{settle: 500 * time.Millisecond, stall: 50 * time.Millisecond, retry: 10 * time.Millisecond},
 	}
 	return must.Run(t, f.Run)
 }
 
-// complete says whether every event from first on was taken, in order, but for
-// those that came again.
-func (c *collector) complete(first, last uint64) error {
+// checkReceived returns an error unless the events from first to last arrived in order. Duplicates
+// are allowed.
+func (c *collector) checkReceived(first, last uint64) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	want := first
@@ -160,71 +178,77 @@ func (c *collector) complete(first, last uint64) error {
 	return nil
 }
 
-// Connections break, the collector is away, this witness starts anew: every event
-// comes, and in order.
+// TestForwarding checks that all events arrive in order despite broken connections, an unreachable
+// collector and a restart of the forwarder.
 func TestForwarding(t *testing.T) {
 	t.Parallel()
 	c := newCollector(t)
-	c.up()
-	l, a := setup(t, c)
-	stop := start(t, l, a)
-	taken := func() bool {
+	c.startListening()
+	l, a := newLogAndArchive(t, c)
+	stop := startForwarder(t, l, a)
+	isDelivered := func() bool {
 		s := l.State()
 		f := s.CollectorProgress("siem")
 		return f.Seq == s.LastEventSeq() && f.Stage == audit.ForwardOK
 	}
-	write(t, l, 100)
-	lab.WaitFor(t, time.Minute, "a hundred events are taken", taken)
+	emitEvents(t, l, 100)
+	lab.WaitFor(t, time.Minute, "a hundred events are taken", isDelivered)
 	for range 5 {
-		write(t, l, 50)
-		c.cut()
+		emitEvents(t, l, 50)
+		c.closeConnections()
 	}
-	lab.WaitFor(t, time.Minute, "events are taken over broken connections", taken)
-	c.down()
-	write(t, l, 10)
-	lab.WaitFor(t, time.Minute, "the absence is an alert", func() bool { return l.State().CollectorProgress("siem").Stage == audit.ForwardStalled })
+	lab.WaitFor(t, time.Minute, "events are taken over broken connections", isDelivered)
+	c.stopListening()
+	emitEvents(t, l, 10)
+	lab.WaitFor(t, time.Minute, "the absence is an alert", func() bool {
+		return l.State().CollectorProgress("siem").Stage == audit.ForwardStalled
+	})
 	stop()
-	for range 30 { // more than the state keeps
-		write(t, l, 100)
+	for range 30 { // Emit more events than the state keeps.
+		emitEvents(t, l, 100)
 		must.Get(a.Append(l.State()))(t)
 	}
-	c.up()
-	start(t, l, a)
-	lab.WaitFor(t, time.Minute, "what waited in the archive is taken", taken)
-	if err := c.complete(2, l.State().LastEventSeq()); err != nil {
+	c.startListening()
+	startForwarder(t, l, a)
+	lab.WaitFor(t, time.Minute, "what waited in the archive is taken", isDelivered)
+	if err := c.checkReceived(2, l.State().LastEventSeq()); err != nil {
 		t.Error(err)
 	}
 }
 
-// Who does not lead sends nothing, and a collector with another certificate gets
-// nothing.
+// TestNotForwarded checks that a Raft follower sends nothing, and that a collector with an
+// untrusted certificate receives nothing.
 func TestNotForwarded(t *testing.T) {
 	t.Parallel()
 	c, other := newCollector(t), newCollector(t)
-	c.up()
-	l, a := setup(t, c)
+	c.startListening()
+	l, a := newLogAndArchive(t, c)
 	l.SetLeader("w2")
-	stop := start(t, l, a)
-	write(t, l, 10)
-	time.Sleep(2 * look)
+	stop := startForwarder(t, l, a)
+	emitEvents(t, l, 10)
+	time.Sleep(2 * pollInterval)
 	stop()
-	if c.count() > 0 {
+	if c.messageCount() > 0 {
 		t.Error("a follower sends")
 	}
 	l.SetLeader("w1")
-	cfg := witness.Config{Collectors: []audit.Collector{{Name: "siem", Address: c.addr, ServerName: "collector", CA: other.pem}}}
+	cfg := witness.Config{
+		Collectors: []audit.Collector{{Name: "siem", Address: c.addr, ServerName: "collector", CA: other.pem}},
+	}
 	l.Must(t, witness.Configure{Config: cfg, By: "anna"})
-	start(t, l, a)
-	lab.WaitFor(t, time.Minute, "another certificate is an alert", func() bool { return l.State().CollectorProgress("siem").Stage == audit.ForwardStalled })
-	if c.count() > 0 {
+	startForwarder(t, l, a)
+	lab.WaitFor(t, time.Minute, "another certificate is an alert", func() bool {
+		return l.State().CollectorProgress("siem").Stage == audit.ForwardStalled
+	})
+	if c.messageCount() > 0 {
 		t.Error("events go to whoever answers")
 	}
 }
 
-// gapped is an archive that has lost its oldest events.
-type gapped struct{ from uint64 }
+// prunedArchive is an archive that has deleted the events before from.
+type prunedArchive struct{ from uint64 }
 
-func (g gapped) ForEach(first uint64, f func(*entry.Event) error) error {
+func (g prunedArchive) ForEach(first uint64, f func(*entry.Event) error) error {
 	for seq := max(first, g.from); seq < 600; seq++ {
 		if err := f(&entry.Event{Seq: seq, Severity: entry.SeverityInfo, Kind: "x"}); err != nil {
 			return err
@@ -233,19 +257,26 @@ func (g gapped) ForEach(first uint64, f func(*entry.Event) error) error {
 	return nil
 }
 
-func (gapped) IsNearPruning(uint64) bool { return true }
+func (prunedArchive) IsNearPruning(uint64) bool { return true }
 
-func TestLostEventsAreTold(t *testing.T) {
+func TestLostEventsAreReported(t *testing.T) {
 	c := newCollector(t)
-	c.up()
-	l, _ := setup(t, c)
-	write(t, l, 3000)
-	f := &Forwarder{Node: l, Archive: gapped{500}, Log: slog.New(slog.DiscardHandler), Source: func() archive.Source { return archive.Source{} }, timing: timing{settle: time.Millisecond, stall: time.Hour, retry: time.Hour}}
+	c.startListening()
+	l, _ := newLogAndArchive(t, c)
+	emitEvents(t, l, 3000)
+	f := &Forwarder{
+		Node:    l,
+		Archive: prunedArchive{500},
+		Log:     slog.New(slog.DiscardHandler),
+		Source:  func() archive.Source { return archive.Source{} },
+		timing:  timing{settle: time.Millisecond, stall: time.Hour, retry: time.Hour},
+	}
 	w := &worker{Forwarder: f, spec: l.State().Config.Collectors[0]}
 	must.Run(t, func(ctx context.Context) error { w.run(ctx); return nil })
 	lab.WaitFor(t, time.Minute, "the loss is an event", func() bool {
 		for _, ev := range l.State().Events(0) {
-			if ev.Kind == audit.NoteForward && strings.Contains(ev.Text(), "has missed events: events 2 to 499 were deleted") {
+			if ev.Kind == audit.NoteForward &&
+				strings.Contains(ev.Text(), "has missed events: events 2 to 499 were deleted") {
 				return true
 			}
 		}
@@ -254,7 +285,10 @@ func TestLostEventsAreTold(t *testing.T) {
 }
 
 func TestUnreadableCA(t *testing.T) {
-	w := &worker{Forwarder: &Forwarder{}, spec: audit.Collector{Address: "127.0.0.1:1", CA: "-----BEGIN CERTIFICATE-----"}}
+	w := &worker{
+		Forwarder: &Forwarder{},
+		spec:      audit.Collector{Address: "127.0.0.1:1", CA: "-----BEGIN CERTIFICATE-----"},
+	}
 	if _, err := w.dial(t.Context()); err == nil || errors.Is(err, context.DeadlineExceeded) {
 		t.Error(err)
 	}

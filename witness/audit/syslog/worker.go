@@ -16,59 +16,77 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// worker sends to one collector.
+// worker forwards audit events to one syslog collector.
 type worker struct {
 	*Forwarder
-	spec  audit.Collector
-	since time.Time // of the first failure after a success; zero = it works
+	spec audit.Collector
+	// failingSince is the time of the first failure after a success. It is zero while delivery
+	// works.
+	failingSince time.Time
 }
 
+// run connects to the collector and sends events until ctx is canceled. After a failure, it
+// reconnects with exponential backoff. It logs only the first of consecutive failures.
 func (w *worker) run(ctx context.Context) {
 	pause := w.timing.retry
 	for ctx.Err() == nil {
-		moved, err := w.session(ctx)
+		progressed, err := w.runSession(ctx)
 		if ctx.Err() != nil {
 			return
 		}
-		if moved || w.since.IsZero() {
-			w.since, pause = time.Now(), w.timing.retry
+		if progressed || w.failingSince.IsZero() {
+			w.failingSince = time.Now()
+			pause = w.timing.retry
 			w.Log.Warn("cannot send events to an audit collector, and will retry", "collector", w.spec.Name, "err", err)
 		}
-		w.complain(ctx, err)
+		w.reportStall(ctx, err)
 		retry.Sleep(ctx, pause)
-		pause = retry.Backoff(pause, maxRetry)
+		pause = retry.Backoff(pause, maxRetryDelay)
 	}
 }
 
-// complain gets a failure that lasts into the log, once for each stage.
-func (w *worker) complain(ctx context.Context, err error) {
-	at := w.Node.State().CollectorProgress(w.spec.Name)
-	if at == nil || time.Since(w.since) < w.timing.stall || w.Node.State().LastEventSeq() == at.Seq {
+// reportStall records in the Raft log that delivery is stalled, or that undelivered events will
+// soon be deleted from the archive. It does so once for each stage, and only if events are waiting
+// and the failure has lasted for timing.stall.
+func (w *worker) reportStall(ctx context.Context, err error) {
+	progress := w.Node.State().CollectorProgress(w.spec.Name)
+	if progress == nil || time.Since(w.failingSince) < w.timing.stall || w.Node.State().LastEventSeq() == progress.Seq {
 		return
 	}
 	stage := audit.ForwardStalled
-	if w.Archive.IsNearPruning(at.Seq) {
+	if w.Archive.IsNearPruning(progress.Seq) {
 		stage = audit.ForwardAtRisk
 	}
-	if stage > at.Stage {
-		w.record(ctx, audit.RecordForwardProgress{Collector: w.spec.Name, Seq: at.Seq, Stage: stage, Reason: err.Error()})
+	if stage > progress.Stage {
+		w.recordProgress(ctx, audit.RecordForwardProgress{
+			Collector: w.spec.Name,
+			Seq:       progress.Seq,
+			Stage:     stage,
+			Reason:    err.Error(),
+		})
 	}
 }
 
-func (w *worker) record(ctx context.Context, f audit.RecordForwardProgress) bool {
-	ctx, cancel := context.WithTimeout(ctx, dialTime)
+// recordProgress commits the collector's progress to the Raft log, and reports whether that
+// succeeded.
+func (w *worker) recordProgress(ctx context.Context, progress audit.RecordForwardProgress) bool {
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
-	_, err := w.Node.Propose(ctx, f)
+	_, err := w.Node.Propose(ctx, progress)
 	if err != nil && ctx.Err() == nil {
-		w.Log.Info("cannot record the progress of an audit collector, so it may receive some events twice", "collector", w.spec.Name, "err", err)
+		w.Log.Info("cannot record the progress of an audit collector, so it may receive some events twice",
+			"collector", w.spec.Name, "err", err)
 	}
 	return err == nil
 }
 
+// dial opens a TLS connection to the collector. It verifies the collector with the configured CA or
+// the system's CAs, and presents a client certificate on request.
 func (w *worker) dial(ctx context.Context) (*syslog.Conn, error) {
 	cfg := &tls.Config{MinVersion: tls.VersionTLS12, ServerName: w.spec.ServerName}
 	if cfg.ServerName == "" {
-		cfg.ServerName, _, _ = net.SplitHostPort(w.spec.Address) // it was checked
+		// The address was validated with the configuration.
+		cfg.ServerName, _, _ = net.SplitHostPort(w.spec.Address)
 	}
 	if w.spec.CA != "" {
 		cfg.RootCAs = x509.NewCertPool()
@@ -84,14 +102,14 @@ func (w *worker) dial(ctx context.Context) (*syslog.Conn, error) {
 		}
 		return &tls.Certificate{}, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, dialTime)
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 	return syslog.Dial(ctx, "tcp", w.spec.Address, cfg)
 }
 
-// session sends over one connection until that fails. moved says whether the
-// collector has taken anything.
-func (w *worker) session(ctx context.Context) (moved bool, err error) {
+// runSession opens one connection and sends events until it fails or ctx is canceled. It records
+// the progress in the Raft log after each delivered batch, and reports whether it has recorded any.
+func (w *worker) runSession(ctx context.Context) (progressed bool, err error) {
 	conn, err := w.dial(ctx)
 	if err != nil {
 		return false, err
@@ -99,72 +117,85 @@ func (w *worker) session(ctx context.Context) (moved bool, err error) {
 	defer conn.Close()
 	for {
 		changed := w.Node.Changed()
-		at := w.Node.State().CollectorProgress(w.spec.Name)
-		if at == nil {
-			return moved, errors.New("the audit collector is no longer configured")
+		progress := w.Node.State().CollectorProgress(w.spec.Name)
+		if progress == nil {
+			return progressed, errors.New("the audit collector is no longer configured")
 		}
-		upTo, lost, err := w.send(conn, at.Seq)
+		upTo, lost, err := w.sendBatch(conn, progress.Seq)
 		if err != nil {
-			return moved, err
+			return progressed, err
 		}
-		if upTo > at.Seq || at.Stage != audit.ForwardOK {
-			if err := w.taken(ctx, conn); err != nil {
-				return moved, err
+		if upTo > progress.Seq || progress.Stage != audit.ForwardOK {
+			if err := w.awaitDelivery(ctx, conn); err != nil {
+				return progressed, err
 			}
 			next := audit.RecordForwardProgress{Collector: w.spec.Name, Seq: upTo}
 			if lost != "" {
-				next.Stage, next.Reason = audit.ForwardLost, lost
+				next.Stage = audit.ForwardLost
+				next.Reason = lost
 			}
-			if !w.record(ctx, next) {
-				return moved, errors.New("cannot record in the Raft log which events the audit collector has received")
+			if !w.recordProgress(ctx, next) {
+				return progressed, errors.New(
+					"cannot record in the Raft log which events the audit collector has received",
+				)
 			}
-			moved, w.since = true, time.Time{}
+			progressed = true
+			w.failingSince = time.Time{}
 			continue
 		}
 		select {
 		case <-ctx.Done():
-			return moved, ctx.Err()
+			return progressed, ctx.Err()
 		case <-conn.Done():
-			return moved, conn.Err()
-		case <-changed: // which may be often, and seldom with an event
+			return progressed, conn.Err()
+		case <-changed: // Limit the rate: the state changes often, but rarely has a new event.
 			retry.Sleep(ctx, w.timing.settle/10)
 		}
 	}
 }
 
-var errEnough = errors.New("enough")
+// errBatchFull ends the iteration over events when a batch is complete.
+var errBatchFull = errors.New("enough")
 
-// send writes the next events, and returns the number of the last one. lost names
-// those that are nowhere any more.
-func (w *worker) send(conn *syslog.Conn, after uint64) (upTo uint64, lost string, err error) {
-	if err := conn.SetDeadline(time.Now().Add(writeTime)); err != nil {
+// sendBatch writes up to batchSize events that follow event after, and returns the sequence number
+// of the last one. If the next events were already deleted from the archive, it first sends an
+// alert about them to the collector, and returns the alert's text in lost.
+func (w *worker) sendBatch(conn *syslog.Conn, after uint64) (upTo uint64, lost string, err error) {
+	if err := conn.SetDeadline(time.Now().Add(writeTimeout)); err != nil {
 		return after, "", err
 	}
-	source, n := w.Source(), 0
-	one := func(ev *entry.Event) error {
-		if ev.Seq > after+1 && n == 0 {
-			lost = fmt.Sprintf("events %d to %d were deleted from the audit archive before the collector received them", after+1, ev.Seq-1)
-			gap := entry.Event{Kind: audit.NoteGap, Severity: entry.SeverityAlert, Wall: ev.Wall, Message: message.Text(lost)}
+	source, count := w.Source(), 0
+	sendEvent := func(ev *entry.Event) error {
+		if ev.Seq > after+1 && count == 0 {
+			lost = fmt.Sprintf("events %d to %d were deleted from the audit archive before the collector received them",
+				after+1, ev.Seq-1)
+			gap := entry.Event{
+				Kind:     audit.NoteGap,
+				Severity: entry.SeverityAlert,
+				Wall:     ev.Wall,
+				Message:  message.Text(lost),
+			}
 			if err := conn.Write(source.FormatSyslog(&gap, w.spec.Format)); err != nil {
 				return err
 			}
 		}
-		if n++; n > batchSize {
-			return errEnough
+		count++
+		if count > batchSize {
+			return errBatchFull
 		}
 		upTo = ev.Seq
 		return conn.Write(source.FormatSyslog(ev, w.spec.Format))
 	}
 	upTo = after
-	if err := w.each(after+1, one); err != nil && !errors.Is(err, errEnough) {
+	if err := w.forEachEvent(after+1, sendEvent); err != nil && !errors.Is(err, errBatchFull) {
 		return after, "", err
 	}
 	return upTo, lost, conn.Flush()
 }
 
-// each takes the events from the state as long as it has them: reading the
-// archive for each new one would be slow.
-func (w *worker) each(seq uint64, f func(*entry.Event) error) error {
+// forEachEvent calls f for each event from seq on. It reads the archive only if the state no longer
+// has event seq, because reading the archive for each new event would be slow.
+func (w *worker) forEachEvent(seq uint64, f func(*entry.Event) error) error {
 	s := w.Node.State()
 	if _, kept := s.HashBefore(seq); !kept && seq <= s.LastEventSeq() {
 		return w.Archive.ForEach(seq, f)
@@ -177,24 +208,25 @@ func (w *worker) each(seq uint64, f func(*entry.Event) error) error {
 	return nil
 }
 
-// taken waits until the machine of the collector has acknowledged all that was
-// sent, and then a moment longer: a collector that dies takes what it had not
-// read with it, and its connection ends.
-func (w *worker) taken(ctx context.Context, conn *syslog.Conn) error {
-	settled := time.Time{}
-	for end := time.Now().Add(writeTime); ; {
-		switch n, err := unsent(conn.Socket().(*net.TCPConn)); {
+// awaitDelivery waits until the collector's host has acknowledged all sent bytes over TCP, and then
+// for timing.settle. Syslog has no acknowledgments of its own. A collector that crashes loses the
+// data that it has not read, and the additional wait detects this by the closed connection.
+func (w *worker) awaitDelivery(ctx context.Context, conn *syslog.Conn) error {
+	acknowledgedAt := time.Time{}
+	for deadline := time.Now().Add(writeTimeout); ; {
+		switch unacknowledged, err := unacknowledgedBytes(conn.Socket().(*net.TCPConn)); {
 		case conn.Err() != nil:
 			return conn.Err()
 		case err != nil:
 			return err
-		case n > 0 && time.Now().After(end):
-			return fmt.Errorf("the audit collector has stopped reading. %d bytes are still unacknowledged after %s", n, writeTime)
-		case n > 0:
-			settled = time.Time{}
-		case settled.IsZero():
-			settled = time.Now()
-		case time.Since(settled) >= w.timing.settle:
+		case unacknowledged > 0 && time.Now().After(deadline):
+			return fmt.Errorf("the audit collector has stopped reading. %d bytes are still unacknowledged after %s",
+				unacknowledged, writeTimeout)
+		case unacknowledged > 0:
+			acknowledgedAt = time.Time{}
+		case acknowledgedAt.IsZero():
+			acknowledgedAt = time.Now()
+		case time.Since(acknowledgedAt) >= w.timing.settle:
 			return nil
 		}
 		select {

@@ -6,8 +6,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// unsent returns how many bytes the other machine has not acknowledged, tcp(7).
-func unsent(c *net.TCPConn) (int, error) {
+// unacknowledgedBytes returns the number of bytes written to c that the peer has not acknowledged
+// yet. See SIOCOUTQ in tcp(7).
+func unacknowledgedBytes(c *net.TCPConn) (int, error) {
 	raw, err := c.SyscallConn()
 	if err != nil {
 		return 0, err
