@@ -1,5 +1,5 @@
-// Package trail is the audit trail of one witness: it puts the archive, the checkpoint signer and the
-// forwarder to syslog together. What each of them does stands in its own package. Start at [Open].
+// Package trail assembles the audit log components of one witness: the archive, the checkpoint
+// signer and the syslog forwarder. Each of them has its own package. Start reading at [Open].
 package trail
 
 import (
@@ -21,43 +21,46 @@ import (
 	"github.com/quorate/quorate/witness/audit/syslog"
 )
 
-// Config is how much of the history this witness keeps.
+// Config sets how much of the audit log this witness keeps, and how often it signs the log.
 type Config struct {
-	MaxMiB           int64         `yaml:"max_mib"`           // size of the archive; default 1024, or a quarter of the disk
-	MaxAge           time.Duration `yaml:"max_age" zero:"ok"` // By default, only the size is limited.
-	CheckpointEvents uint64        `yaml:"checkpoint_events"` // events between two signatures; default 256
+	// MaxMiB limits the archive. The default is 1024, or a quarter of the disk if that is less.
+	MaxMiB int64         `yaml:"max_mib"`
+	MaxAge time.Duration `yaml:"max_age" zero:"ok"` // By default, only the size is limited.
+	// CheckpointEvents is the number of events between two signatures. The default is 256.
+	CheckpointEvents uint64 `yaml:"checkpoint_events"`
 }
 
-// maxBytes leaves room for the log on a small disk, such as that of an appliance;
-// 0 = the archive's own default.
-func (c *Config) maxBytes(_, disk uint64, known bool) int64 {
-	const usual = 1 << 30
-	if c.MaxMiB == 0 && known && disk/4 < usual {
-		return int64(disk / 4)
+// maxBytes returns the size limit of the archive, or 0 for the archive's own default. The arguments
+// are the results of hw.DiskSpace. On a small disk, such as an appliance's, the default is a
+// quarter of the disk, which leaves space for the Raft log.
+func (c *Config) maxBytes(_, diskBytes uint64, known bool) int64 {
+	const defaultMaxBytes = 1 << 30
+	if c.MaxMiB == 0 && known && diskBytes/4 < defaultMaxBytes {
+		return int64(diskBytes / 4)
 	}
 	return c.MaxMiB << 20
 }
 
-// Options is what a trail is made with.
+// Options configures a [Trail].
 type Options struct {
 	Config
 	Node     witness.Node
-	DataDir  string        // directory of the witness
-	Version  string        // of this program, for exports
-	Identity *pki.Identity // shown to collectors that ask for a certificate; nil = none
+	DataDir  string        // DataDir is the data directory of the witness.
+	Version  string        // Version is the version of this program, which appears in CEF records.
+	Identity *pki.Identity // Identity is presented to collectors that request a certificate. It may be nil.
 	Log      *slog.Logger
 }
 
-// Trail keeps, signs and exports the history for one witness.
+// Trail archives, signs, forwards and exports the audit log for one witness.
 type Trail struct {
 	Signer *signer.Signer
 
-	opts    Options
-	archive *archive.Archive
-	failed  atomic.Pointer[string] // why the archive cannot be written now
+	opts       Options
+	archive    *archive.Archive
+	writeError atomic.Pointer[string] // writeError is the warning about a failing archive, or nil.
 }
 
-// Open reads or makes the key and the archive.
+// Open opens the signing key and the archive in the data directory, and creates them if necessary.
 func Open(o Options) (*Trail, error) {
 	a := &Trail{opts: o}
 	var err error
@@ -75,20 +78,24 @@ func Open(o Options) (*Trail, error) {
 	return a, err
 }
 
-// RunArchiver writes the events of every new state to the disk until ctx ends.
+// RunArchiver writes new events to the archive until ctx is canceled. While writes fail,
+// [Trail.Warnings] reports the cause.
 func (a *Trail) RunArchiver(ctx context.Context) error {
-	return (&archive.Follower{Archive: a.archive, Node: a.opts.Node, OnWriteError: func(err error) {
+	follower := &archive.Follower{Archive: a.archive, Node: a.opts.Node}
+	follower.OnWriteError = func(err error) {
 		if err == nil {
-			a.failed.Store(nil)
+			a.writeError.Store(nil)
 			return
 		}
-		a.failed.Store(new("this witness cannot write its audit archive. Cause: " + err.Error()))
-	}}).Run(ctx)
+		a.writeError.Store(new("this witness cannot write its audit archive. Cause: " + err.Error()))
+	}
+	return follower.Run(ctx)
 }
 
-// RunForwarder sends them to the collectors, while this witness leads, until ctx ends.
+// RunForwarder sends events to the syslog collectors whenever this witness is the Raft leader. It
+// returns when ctx is canceled.
 func (a *Trail) RunForwarder(ctx context.Context) error {
-	f := &syslog.Forwarder{Node: a.opts.Node, Archive: a.archive, Source: a.source, Log: a.opts.Log}
+	f := &syslog.Forwarder{Node: a.opts.Node, Archive: a.archive, Source: a.eventSource, Log: a.opts.Log}
 	f.ClientCertificate = func() *tls.Certificate {
 		if a.opts.Identity == nil {
 			return nil
@@ -98,27 +105,30 @@ func (a *Trail) RunForwarder(ctx context.Context) error {
 	return f.Run(ctx)
 }
 
-// ArchivedRange returns the oldest and the newest event that are on the disk.
+// ArchivedRange returns the sequence numbers of the oldest and the newest event on disk.
 func (a *Trail) ArchivedRange() (first, last uint64) {
 	last, _, _ = a.archive.Position()
 	return a.archive.FirstSeq(), last
 }
 
-// Warnings returns what is wrong with the archive or with its proofs.
+// Warnings describes the current problems: checkpoints that contradict this witness's hash chain,
+// and a failure to write the archive.
 func (a *Trail) Warnings() []string {
 	out := a.Signer.Mismatches()
-	if text := a.failed.Load(); text != nil {
+	if text := a.writeError.Load(); text != nil {
 		out = append(out, *text)
 	}
 	return out
 }
 
-// Export writes the events between two times, which may be zero.
+// Export writes the events between two times to w. A zero time means no limit. The format
+// archive.FormatCEF gives unsigned CEF records. Any other format gives a signed export that
+// archive.Verify can check.
 func (a *Trail) Export(_ context.Context, w io.Writer, since, until time.Time, format string) error {
 	want := archive.TimeRange{Since: since, Until: until}
 	if format == archive.FormatCEF {
 		out := bufio.NewWriterSize(w, 64<<10)
-		if err := a.archive.ExportCEF(out, want, a.source()); err != nil {
+		if err := a.archive.ExportCEF(out, want, a.eventSource()); err != nil {
 			return err
 		}
 		return out.Flush()
@@ -130,6 +140,11 @@ func (a *Trail) Export(_ context.Context, w io.Writer, since, until time.Time, f
 	})
 }
 
-func (a *Trail) source() archive.Source {
-	return archive.Source{Host: a.opts.Node.Name(), ClusterID: fmt.Sprintf("%016x", a.opts.Node.State().ClusterID), Version: a.opts.Version}
+// eventSource identifies this witness as the sender of syslog and CEF messages.
+func (a *Trail) eventSource() archive.Source {
+	return archive.Source{
+		Host:      a.opts.Node.Name(),
+		ClusterID: fmt.Sprintf("%016x", a.opts.Node.State().ClusterID),
+		Version:   a.opts.Version,
+	}
 }

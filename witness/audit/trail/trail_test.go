@@ -2,8 +2,8 @@ package trail
 
 import "testing"
 
-// TestArchiveOnASmallDisk: the archive of an appliance could become twice as large as its
-// disk, and the witness ended with a log that nobody could write.
+// TestArchiveOnASmallDisk checks that the default size limit fits the disk. An appliance's archive
+// could once grow to twice the size of its disk, which left no space for the Raft log.
 func TestArchiveOnASmallDisk(t *testing.T) {
 	for _, c := range []struct {
 		set   int64
