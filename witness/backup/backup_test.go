@@ -18,8 +18,8 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
-// state is that of a cluster in which w1 signs with key.
-func state(t *testing.T, key ed25519.PrivateKey) *witness.State {
+// newState returns the state of a witness cluster in which w1 signs with key.
+func newState(t *testing.T, key ed25519.PrivateKey) *witness.State {
 	t.Helper()
 	l := memlog.New()
 	l.Must(t,
@@ -30,6 +30,8 @@ func state(t *testing.T, key ed25519.PrivateKey) *witness.State {
 	return l.State()
 }
 
+// newKey generates a backup key, and checks that the configuration accepts its public key but
+// rejects a mistyped one.
 func newKey(t *testing.T) (private, public string) {
 	t.Helper()
 	private, public, err := backup.GenerateKey("test")
@@ -45,7 +47,7 @@ func newKey(t *testing.T) (private, public string) {
 	return private, public
 }
 
-func signer(key ed25519.PrivateKey) backup.SignFunc {
+func newSignFunc(key ed25519.PrivateKey) backup.SignFunc {
 	return func(text func(string) []byte) (string, string) {
 		id := audit.KeyID(key.Public().(ed25519.PublicKey))
 		return id, base64.StdEncoding.EncodeToString(ed25519.Sign(key, text(id)))
@@ -54,13 +56,18 @@ func signer(key ed25519.PrivateKey) backup.SignFunc {
 
 func TestBackup(t *testing.T) {
 	key := ed25519.NewKeyFromSeed(bytes.Repeat([]byte{1}, 32))
-	s := state(t, key)
+	s := newState(t, key)
 	mine, public := newKey(t)
 	other, second := newKey(t)
-	stranger, _ := newKey(t)
+	unrelated, _ := newKey(t)
 	var file bytes.Buffer
-	content := &backup.Content{State: s, DataKeys: map[uint64][]byte{3: []byte("data key")}, Files: map[string][]byte{"witnessd.yaml": []byte("name: w1\n")}}
-	m, err := backup.Write(&file, content, backup.Manifest{Cluster: "quorate", Witness: "w1", Version: "test", Wall: 5}, []string{public, second}, signer(key))
+	content := &backup.Content{
+		State:    s,
+		DataKeys: map[uint64][]byte{3: []byte("data key")},
+		Files:    map[string][]byte{"witnessd.yaml": []byte("name: w1\n")},
+	}
+	m, err := backup.Write(&file, content, backup.Manifest{Cluster: "quorate", Witness: "w1", Version: "test", Wall: 5},
+		[]string{public, second}, newSignFunc(key))
 	if err != nil || m.Index != s.Index {
 		t.Fatal(m, err)
 	}
@@ -73,14 +80,15 @@ func TestBackup(t *testing.T) {
 	}
 	for _, k := range []string{mine, other} {
 		c, err := b.Decrypt(strings.NewReader(k))
-		if err != nil || c.State.Hash() != s.Hash() || string(c.DataKeys[3]) != "data key" || string(c.Files["witnessd.yaml"]) != "name: w1\n" {
+		if err != nil || c.State.Hash() != s.Hash() || string(c.DataKeys[3]) != "data key" ||
+			string(c.Files["witnessd.yaml"]) != "name: w1\n" {
 			t.Fatal(c, err)
 		}
 	}
-	if _, err := b.Decrypt(strings.NewReader(stranger)); err == nil || !strings.Contains(err.Error(), public) {
+	if _, err := b.Decrypt(strings.NewReader(unrelated)); err == nil || !strings.Contains(err.Error(), public) {
 		t.Errorf("a stranger's key: %v", err)
 	}
-	for i := 0; i < file.Len(); i += 97 { // no byte can be changed unseen
+	for i := 0; i < file.Len(); i += 97 { // A changed byte must never result in a different state.
 		raw := bytes.Clone(file.Bytes())
 		raw[i] ^= 1
 		b, err := backup.Read(bytes.NewReader(raw))
@@ -92,31 +100,34 @@ func TestBackup(t *testing.T) {
 			t.Fatalf("byte %d was changed, and another state is taken", i)
 		}
 	}
-	// Whoever knows the public key can make up a backup, but not sign it.
+	// An attacker who has the public key can forge a backup, but cannot sign it.
 	file.Reset()
 	forger := ed25519.NewKeyFromSeed(bytes.Repeat([]byte{2}, 32))
-	must.Get(backup.Write(&file, content, backup.Manifest{Witness: "w1"}, []string{public}, signer(forger)))(t)
+	must.Get(backup.Write(&file, content, backup.Manifest{Witness: "w1"}, []string{public}, newSignFunc(forger)))(t)
 	b = must.Get(backup.Read(&file))(t)
-	if _, err := b.Decrypt(strings.NewReader(mine)); err == nil || !strings.Contains(err.Error(), "no valid signature of witness w1") {
+	if _, err := b.Decrypt(strings.NewReader(mine)); err == nil ||
+		!strings.Contains(err.Error(), "no valid signature of witness w1") {
 		t.Errorf("a made-up backup: %v", err)
 	}
-	testMadeUp(t, key, forger, mine, public)
+	testForgedState(t, key, forger, mine, public)
 	if _, err := backup.Write(&file, content, backup.Manifest{}, nil, nil); err == nil {
 		t.Error("a backup for nobody")
 	}
 }
 
-// testMadeUp makes up a whole state with a key of its own, which the backup alone
-// cannot tell from a real one.
-func testMadeUp(t *testing.T, real, forger ed25519.PrivateKey, mine, public string) {
+// testForgedState checks that a forged state with the forger's own signing key passes Decrypt, and
+// that only VerifySigner rejects it.
+func testForgedState(t *testing.T, real, forger ed25519.PrivateKey, mine, public string) {
 	t.Helper()
 	keys := filepath.Join(t.TempDir(), "keys.json")
 	own := real.Public().(ed25519.PublicKey)
-	text := fmt.Sprintf(`{"keys":[{"witness":"w1","id":%q,"public":%q}]}`, audit.KeyID(own), base64.StdEncoding.EncodeToString(own))
+	text := fmt.Sprintf(`{"keys":[{"witness":"w1","id":%q,"public":%q}]}`, audit.KeyID(own),
+		base64.StdEncoding.EncodeToString(own))
 	must.WriteFile(t, keys, text)
 	for _, by := range []ed25519.PrivateKey{real, forger} {
 		var file bytes.Buffer
-		must.Get(backup.Write(&file, &backup.Content{State: state(t, by)}, backup.Manifest{Witness: "w1"}, []string{public}, signer(by)))(t)
+		must.Get(backup.Write(&file, &backup.Content{State: newState(t, by)}, backup.Manifest{Witness: "w1"},
+			[]string{public}, newSignFunc(by)))(t)
 		b := must.Get(backup.Read(&file))(t)
 		if _, err := b.Decrypt(strings.NewReader(mine)); err != nil {
 			t.Error(err)

@@ -1,16 +1,16 @@
 // Package backup writes and reads backups of a witness cluster.
 //
-// A backup is a tar archive of three files that need none of our programs:
+// A backup is a tar archive of three files, which standard tools can read:
 //
-//	manifest.json   what it is a backup of, readable by everybody
-//	signature.json  Ed25519 signature of manifest.json, by the witness that made it
-//	content.age     age (https://age-encryption.org/v1) around a gzipped tar archive
+//	manifest.json   unencrypted description of the backup
+//	signature.json  Ed25519 signature of manifest.json, by the witness that created it
+//	content.age     gzipped tar archive, encrypted with age (https://age-encryption.org/v1)
 //
-// The manifest has the SHA-256 of content.age, so that the signature covers all.
-// Inside are the state as its snapshot has it, with the configuration and the
-// kept events once more for people, and the data keys of the secrets: a new
-// cluster has new witnesses, to which nothing is sealed.
+// The manifest contains the SHA-256 hash of content.age, so the signature covers the whole backup.
+// The content is a snapshot of the replicated state, which includes the configuration and the
+// stored events, and the data keys that decrypt its secrets. The data keys are needed because a
+// restored cluster has new witnesses, for which no key was encrypted.
 //
-// Start at [Write] and [Backup.Decrypt]; [Maker] collects what goes in, and [Schedule] keeps copies. Nothing is
-// restored here: that is `witnessd restore`.
+// Start reading at [Write] and [Backup.Decrypt]. [Creator] collects the content, and [Scheduler]
+// keeps backups on disk. The command `witnessd restore` restores a backup.
 package backup

@@ -25,95 +25,113 @@ import (
 )
 
 const (
-	format   = 1
-	maxBytes = 512 << 20 // of a backup, and of what is in it; a state is some MB
+	formatVersion = 1
+	maxBytes      = 512 << 20 // This limits a backup and its decrypted content. A state has a few MB.
 
 	manifestName  = "manifest.json"
 	signatureName = "signature.json"
 	contentName   = "content.age"
 
-	stateName  = "state.json"
-	keyFolder  = "keys/"  // data keys by version, in base64
-	fileFolder = "files/" // what else the witness needed, by name
+	stateName = "state.json"
+	keyDir    = "keys/"  // It holds the data keys by version, in base64.
+	fileDir   = "files/" // It holds other files that the witness needs, by name.
 )
 
-// Manifest says what a backup is one of. It is not secret.
+// Manifest describes a backup. It is not encrypted.
 type Manifest struct {
-	Format       int      `json:"format"`
-	Cluster      string   `json:"cluster"`    // name of the witness cluster
-	ClusterID    string   `json:"cluster_id"` // 16 hexadecimal digits
-	Incarnation  int      `json:"incarnation,omitempty"`
-	FeatureLevel int      `json:"level"` // feature level: which versions can restore it
-	Index        uint64   `json:"index"` // log index of the state
-	StateHash    string   `json:"state_hash"`
-	Wall         int64    `json:"wall"` // Unix milliseconds when it was made
-	Witness      string   `json:"witness"`
-	Version      string   `json:"version"`
-	Recipients   []string `json:"recipients"` // public keys whose private halves open it
-	Size         int      `json:"size"`
-	SHA256       string   `json:"sha256"` // of content.age
+	// Format is the version of the file format.
+	Format  int    `json:"format"`
+	Cluster string `json:"cluster"` // Cluster is the name of the witness cluster.
+	// ClusterID identifies the witness cluster, in 16 hexadecimal digits.
+	ClusterID string `json:"cluster_id"`
+	// Incarnation counts how often the witness cluster was restored or recovered.
+	Incarnation int `json:"incarnation,omitempty"`
+	// FeatureLevel is the version of the state machine. It determines which releases can restore
+	// the backup.
+	FeatureLevel int    `json:"level"`
+	Index        uint64 `json:"index"` // Index is the Raft log index of the state.
+	StateHash    string `json:"state_hash"`
+	Wall         int64  `json:"wall"` // Wall is the creation time in Unix milliseconds.
+	// Witness is the witness that created the backup, and Version is its program version.
+	Witness string `json:"witness"`
+	Version string `json:"version"`
+	// Recipients lists the public keys whose private keys can decrypt the backup.
+	Recipients []string `json:"recipients"`
+	// Size is the size of content.age in bytes.
+	Size   int    `json:"size"`
+	SHA256 string `json:"sha256"` // SHA256 is the hash of content.age, in hexadecimal.
 }
 
-// Signature is the word of the witness that made a backup.
+// Signature is the signature of the manifest by the witness that created the backup.
 type Signature struct {
-	KeyID string `json:"key"` // id of the key
-	Sig   string `json:"sig"` // Ed25519 of [Text], in base64
+	KeyID string `json:"key"` // KeyID identifies the signing key.
+	Sig   string `json:"sig"` // Sig is the Ed25519 signature of [SignedBytes], in base64.
 }
 
-// SignedBytes returns what the signature of a manifest covers.
+// SignedBytes returns the bytes that the signature of a manifest covers.
 func SignedBytes(manifest []byte) []byte { return append([]byte("quorate backup\n"), manifest...) }
 
-// Content is what is inside.
+// Content is the encrypted part of a backup.
 type Content struct {
 	State    *witness.State
-	DataKeys map[uint64][]byte // data keys by version
-	Files    map[string][]byte // by name; for people, and for what is not in the state
+	DataKeys map[uint64][]byte // DataKeys has the keys that decrypt the secrets in State, by version.
+	Files    map[string][]byte // Files has files for operators and data that is not in State, by name.
 }
 
-// SignFunc signs a text and returns the id of the key with the signature in base64.
+// SignFunc signs the bytes that text returns for the key ID. It returns the key ID and the
+// signature in base64.
 type SignFunc func(text func(key string) []byte) (key, sig string)
 
-// Write writes a backup. It completes the manifest, of which the caller fills in
-// Cluster, Witness, Version and Wall.
-func Write(w io.Writer, c *Content, m Manifest, recipients []string, sign SignFunc) (*Manifest, error) {
-	state, err := c.State.Marshal()
+// Write writes a backup of content to w, encrypted for the age public keys in recipients. If sign
+// is nil, the backup is unsigned. The caller sets Cluster, Witness, Version and Wall in m. Write
+// fills in the other fields, and returns the complete manifest.
+func Write(w io.Writer, content *Content, m Manifest, recipients []string, sign SignFunc) (*Manifest, error) {
+	state, err := content.State.Marshal()
 	if err != nil {
 		return nil, err
 	}
-	sealed, err := seal(c, state, recipients)
+	encrypted, err := encryptContent(content, state, recipients)
 	if err != nil {
 		return nil, err
 	}
-	sum, s := sha256.Sum256(sealed), c.State
-	m.Format, m.ClusterID, m.Incarnation, m.FeatureLevel, m.Index, m.StateHash = format, fmt.Sprintf("%016x", s.ClusterID), s.Incarnation, s.FeatureLevel, s.Index, witness.HashSnapshot(state)
-	m.Recipients, m.Size, m.SHA256 = recipients, len(sealed), hex.EncodeToString(sum[:])
+	sum := sha256.Sum256(encrypted)
+	m.Format = formatVersion
+	m.ClusterID = fmt.Sprintf("%016x", content.State.ClusterID)
+	m.Incarnation = content.State.Incarnation
+	m.FeatureLevel = content.State.FeatureLevel
+	m.Index = content.State.Index
+	m.StateHash = witness.HashSnapshot(state)
+	m.Recipients = recipients
+	m.Size = len(encrypted)
+	m.SHA256 = hex.EncodeToString(sum[:])
 	manifest, err := json.MarshalIndent(m, "", "  ")
 	if err != nil {
 		return nil, err
 	}
-	t := tar.NewWriter(w)
-	if err := put(t, manifestName, manifest); err != nil {
+	archive := tar.NewWriter(w)
+	if err := writeTarFile(archive, manifestName, manifest); err != nil {
 		return nil, err
 	}
 	if sign != nil {
-		var g Signature
-		g.KeyID, g.Sig = sign(func(string) []byte { return SignedBytes(manifest) })
-		raw, err := json.Marshal(g)
+		var signature Signature
+		signature.KeyID, signature.Sig = sign(func(string) []byte { return SignedBytes(manifest) })
+		raw, err := json.Marshal(signature)
 		if err == nil {
-			err = put(t, signatureName, raw)
+			err = writeTarFile(archive, signatureName, raw)
 		}
 		if err != nil {
 			return nil, err
 		}
 	}
-	if err := put(t, contentName, sealed); err != nil {
+	if err := writeTarFile(archive, contentName, encrypted); err != nil {
 		return nil, err
 	}
-	return &m, t.Close()
+	return &m, archive.Close()
 }
 
-// seal packs and encrypts the content.
-func seal(c *Content, state []byte, recipients []string) ([]byte, error) {
+// encryptContent packs the marshaled state, the data keys and the files into a gzipped tar archive,
+// and encrypts it with age for all recipients.
+func encryptContent(content *Content, state []byte, recipients []string) ([]byte, error) {
 	if len(recipients) == 0 {
 		return nil, errors.New("no backup encryption key is configured. " +
 			"Create one with `witnessctl backup key create`, and add its public key to `backup.recipients`")
@@ -132,50 +150,55 @@ func seal(c *Content, state []byte, recipients []string) ([]byte, error) {
 		return nil, err
 	}
 	zip := gzip.NewWriter(enc)
-	t := tar.NewWriter(zip)
-	err = put(t, stateName, state)
-	for version, key := range c.DataKeys {
-		err = errors.Join(err, put(t, keyFolder+strconv.FormatUint(version, 10), []byte(base64.StdEncoding.EncodeToString(key)+"\n")))
+	archive := tar.NewWriter(zip)
+	err = writeTarFile(archive, stateName, state)
+	for version, key := range content.DataKeys {
+		name := keyDir + strconv.FormatUint(version, 10)
+		encoded := base64.StdEncoding.EncodeToString(key) + "\n"
+		err = errors.Join(err, writeTarFile(archive, name, []byte(encoded)))
 	}
-	for name, raw := range c.Files {
-		err = errors.Join(err, put(t, fileFolder+name, raw))
+	for name, raw := range content.Files {
+		err = errors.Join(err, writeTarFile(archive, fileDir+name, raw))
 	}
-	if err = errors.Join(err, t.Close(), zip.Close(), enc.Close()); err != nil {
+	if err = errors.Join(err, archive.Close(), zip.Close(), enc.Close()); err != nil {
 		return nil, fmt.Errorf("cannot create the backup archive: %w", err)
 	}
 	return out.Bytes(), nil
 }
 
-func put(t *tar.Writer, name string, raw []byte) error {
-	if err := t.WriteHeader(&tar.Header{Name: name, Mode: 0o600, Size: int64(len(raw)), Format: tar.FormatUSTAR}); err != nil {
+func writeTarFile(t *tar.Writer, name string, raw []byte) error {
+	header := &tar.Header{Name: name, Mode: 0o600, Size: int64(len(raw)), Format: tar.FormatUSTAR}
+	if err := t.WriteHeader(header); err != nil {
 		return err
 	}
 	_, err := t.Write(raw)
 	return err
 }
 
-// Backup is a backup that was read.
+// Backup is a backup that has been read, but whose content is still encrypted.
 type Backup struct {
 	Manifest
-	Signature *Signature // nil = not signed
+	Signature *Signature // Signature is nil if the backup is unsigned.
 
-	manifest, sealed []byte
+	manifest, encrypted []byte
 }
 
-// Read reads a backup without opening it, and checks that it is whole.
+// Read reads a backup, and checks its format version and the checksum of its content. It neither
+// decrypts the content nor verifies the signature.
 func Read(r io.Reader) (*Backup, error) {
-	files, err := unpack(r)
+	files, err := readTarFiles(r)
 	if err != nil {
 		return nil, fmt.Errorf("cannot read the file as a Quorate backup: %w", err)
 	}
-	b := &Backup{manifest: files[manifestName], sealed: files[contentName]}
-	if err := json.Unmarshal(b.manifest, &b.Manifest); err != nil || b.sealed == nil {
+	b := &Backup{manifest: files[manifestName], encrypted: files[contentName]}
+	if err := json.Unmarshal(b.manifest, &b.Manifest); err != nil || b.encrypted == nil {
 		return nil, errors.New("the file is not a Quorate backup, because its manifest or content is missing")
 	}
-	if b.Format != format {
-		return nil, fmt.Errorf("the backup has format %d, but this version reads only format %d. Use Quorate %s, which wrote the backup", b.Format, format, b.Version)
+	if b.Format != formatVersion {
+		return nil, fmt.Errorf("the backup has format %d, but this version reads only format %d. "+
+			"Use Quorate %s, which wrote the backup", b.Format, formatVersion, b.Version)
 	}
-	if sum := sha256.Sum256(b.sealed); hex.EncodeToString(sum[:]) != b.SHA256 {
+	if sum := sha256.Sum256(b.encrypted); hex.EncodeToString(sum[:]) != b.SHA256 {
 		return nil, errors.New("the backup is damaged, because its checksum does not match. Use another backup")
 	}
 	if raw := files[signatureName]; raw != nil {
@@ -187,7 +210,9 @@ func Read(r io.Reader) (*Backup, error) {
 	return b, nil
 }
 
-func unpack(r io.Reader) (map[string][]byte, error) {
+// readTarFiles returns the files of a tar archive by name. It fails if their total size exceeds
+// maxBytes, which limits the memory that a hostile file can use.
+func readTarFiles(r io.Reader) (map[string][]byte, error) {
 	out, left := map[string][]byte{}, int64(maxBytes)
 	for t := tar.NewReader(r); ; {
 		h, err := t.Next()
@@ -198,7 +223,8 @@ func unpack(r io.Reader) (map[string][]byte, error) {
 			return nil, err
 		}
 		raw, err := io.ReadAll(io.LimitReader(t, left+1))
-		if left -= int64(len(raw)); err == nil && left < 0 {
+		left -= int64(len(raw))
+		if err == nil && left < 0 {
 			err = fmt.Errorf("the content is larger than %d MB", maxBytes>>20)
 		}
 		if err != nil {
@@ -208,68 +234,74 @@ func unpack(r io.Reader) (map[string][]byte, error) {
 	}
 }
 
-// Decrypt decrypts a backup with a private key, as `witnessctl backup key create` or
-// age-keygen writes it, makes the state anew in memory, and compares its hash
-// with the one that the witness had. A signature must be by a key that the state
-// knows; see [Backup.VerifySigner] for what that does not prove.
+// Decrypt decrypts the backup with a private key, in the format that `witnessctl backup key create`
+// and age-keygen write. It rebuilds the state in memory, and compares its hash with the manifest.
+//
+// If the backup is signed, the signing key must be one that the decrypted state lists. This does
+// not show who created the backup; use [Backup.VerifySigner] for that.
 func (b *Backup) Decrypt(key io.Reader) (*Content, error) {
 	ids, err := age.ParseIdentities(key)
 	if err != nil {
 		return nil, fmt.Errorf("cannot read the key file: %w", err)
 	}
-	plain, err := age.Decrypt(bytes.NewReader(b.sealed), ids...)
+	plain, err := age.Decrypt(bytes.NewReader(b.encrypted), ids...)
 	if err != nil {
-		return nil, fmt.Errorf("this key cannot decrypt the backup. Use the private key that belongs to the public key %s. Cause: %w", strings.Join(b.Recipients, ", "), err)
+		return nil, fmt.Errorf("this key cannot decrypt the backup. "+
+			"Use the private key that belongs to the public key %s. Cause: %w", strings.Join(b.Recipients, ", "), err)
 	}
 	zip, err := gzip.NewReader(plain)
 	if err != nil {
 		return nil, fmt.Errorf("the backup is damaged: %w", err)
 	}
-	files, err := unpack(zip)
+	files, err := readTarFiles(zip)
 	if err != nil {
 		return nil, fmt.Errorf("the backup is damaged: %w", err)
 	}
-	c := &Content{DataKeys: map[uint64][]byte{}, Files: map[string][]byte{}}
-	if c.State, err = witness.Unmarshal(files[stateName]); err != nil {
+	content := &Content{DataKeys: map[uint64][]byte{}, Files: map[string][]byte{}}
+	if content.State, err = witness.Unmarshal(files[stateName]); err != nil {
 		return nil, err
 	}
-	if got := c.State.Hash(); got != b.StateHash {
-		return nil, fmt.Errorf("the backup is damaged, because its state does not match its manifest. Use another backup. "+
+	if got := content.State.Hash(); got != b.StateHash {
+		return nil, fmt.Errorf("the backup is damaged, because its state does not match its manifest. "+
+			"Use another backup. "+
 			"The state hash is %s, but the manifest has %s", got, b.StateHash)
 	}
 	for name, raw := range files {
-		if text, ok := strings.CutPrefix(name, keyFolder); ok {
-			version, verr := strconv.ParseUint(text, 10, 64)
-			if c.DataKeys[version], err = base64.StdEncoding.DecodeString(strings.TrimSpace(string(raw))); errors.Join(err, verr) != nil {
-				return nil, fmt.Errorf("the backup is damaged. Key %q for decrypting its secrets cannot be read: %w", text, errors.Join(err, verr))
+		if text, ok := strings.CutPrefix(name, keyDir); ok {
+			version, versionErr := strconv.ParseUint(text, 10, 64)
+			dataKey, decodeErr := base64.StdEncoding.DecodeString(strings.TrimSpace(string(raw)))
+			if err := errors.Join(decodeErr, versionErr); err != nil {
+				return nil, fmt.Errorf("the backup is damaged. Key %q for decrypting its secrets cannot be read: %w",
+					text, err)
 			}
+			content.DataKeys[version] = dataKey
 		}
-		if text, ok := strings.CutPrefix(name, fileFolder); ok {
-			c.Files[path.Clean(text)] = raw
+		if text, ok := strings.CutPrefix(name, fileDir); ok {
+			content.Files[path.Clean(text)] = raw
 		}
 	}
-	return c, b.signed(c.State)
+	return content, b.verifySignatureWithState(content.State)
 }
 
-// signed checks the signature against the keys that the state knows. That finds
-// damage; who made the backup is for [Backup.VerifySigner].
-func (b *Backup) signed(s *witness.State) error {
+// verifySignatureWithState checks the signature, if there is one, against the public keys in the
+// backup's own state. This detects damage, but not forgery. See [Backup.VerifySigner].
+func (b *Backup) verifySignatureWithState(s *witness.State) error {
 	if b.Signature == nil {
 		return nil
 	}
-	for _, g := range s.Signers() {
-		for _, k := range g.Keys {
-			if b.signedWith(g.Node, k.ID, k.PublicKey) {
+	for _, signer := range s.Signers() {
+		for _, k := range signer.Keys {
+			if b.isSignedWith(signer.Node, k.ID, k.PublicKey) {
 				return nil
 			}
 		}
 	}
-	return b.madeUp()
+	return b.invalidSignatureError()
 }
 
-// VerifySigner says whether a witness made the backup, by the public keys of the
-// witnesses that somebody has kept in a file (`witnessctl audit keys -o json`).
-// Those in the backup prove nothing: whoever makes one up puts his own there.
+// VerifySigner returns an error unless the backup is signed with one of the witness keys in file,
+// which an operator has saved from `witnessctl audit keys -o json`. The keys inside the backup
+// cannot show this, because a forger would put their own keys there.
 func (b *Backup) VerifySigner(file string) error {
 	raw, err := os.ReadFile(file)
 	if err != nil {
@@ -280,14 +312,16 @@ func (b *Backup) VerifySigner(file string) error {
 		return fmt.Errorf("%s: %w", file, err)
 	}
 	for _, k := range keys {
-		if b.signedWith(k.Witness, k.ID, k.Public) {
+		if b.isSignedWith(k.Witness, k.ID, k.Public) {
 			return nil
 		}
 	}
-	return b.madeUp()
+	return b.invalidSignatureError()
 }
 
-func (b *Backup) signedWith(node, id, key string) bool {
+// isSignedWith reports whether the manifest names the witness node, and has a valid signature by
+// the key with the given ID and base64 public key.
+func (b *Backup) isSignedWith(node, id, key string) bool {
 	if b.Signature == nil || id != b.Signature.KeyID || node != b.Witness {
 		return false
 	}
@@ -296,6 +330,6 @@ func (b *Backup) signedWith(node, id, key string) bool {
 	return errors.Join(err, perr) == nil && ed25519.Verify(public, SignedBytes(b.manifest), sig)
 }
 
-func (b *Backup) madeUp() error {
+func (b *Backup) invalidSignatureError() error {
 	return fmt.Errorf("the backup has no valid signature of witness %s. It may have been modified or forged", b.Witness)
 }

@@ -6,8 +6,9 @@ import (
 	"filippo.io/age"
 )
 
-// GenerateKey returns the text of a new private key, which opens backups and belongs
-// into a safe, and its public half, which is declared.
+// GenerateKey creates an age key pair for backups. The result private is the content of a key file
+// that starts with comment. It decrypts backups, and must be stored securely. The result public
+// belongs in the setting backup.recipients.
 func GenerateKey(comment string) (private, public string, err error) {
 	id, err := age.GenerateX25519Identity()
 	if err != nil {

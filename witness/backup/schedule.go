@@ -19,37 +19,39 @@ import (
 )
 
 const (
-	suffix     = ".backup"
-	stampForm  = "20060102T150405Z"
-	lookEvery  = time.Minute
-	retryAfter = 5 * time.Minute
+	fileSuffix      = ".backup"
+	timestampLayout = "20060102T150405Z"
+	pollInterval    = time.Minute
+	retryAfter      = 5 * time.Minute
 )
 
-// Scheduler writes backups to the disk of one witness as the configuration
-// declares, and removes old ones. It writes nothing while nothing has changed:
-// the newest copy is then as good as a new one.
+// Scheduler periodically writes backups to the disk of one witness, and deletes old backups. If the
+// state has not changed, it only updates the modification time of the newest backup, which is then
+// as good as a new one.
 type Scheduler struct {
 	Dir         string
-	ClusterName string // of the witness cluster, for the names of files
+	ClusterName string // ClusterName is the name of the witness cluster, and the prefix of the file names.
 	State       func() *witness.State
-	// Create returns a backup of now.
+	// Create returns a backup of the current state.
 	Create func() ([]byte, error)
 	Log    *slog.Logger
 
 	mu     sync.Mutex
 	status Status
-	saved  mark
-	tried  time.Time
+	// savedVersion belongs to the last backup that this process wrote.
+	savedVersion stateVersion
+	lastAttempt  time.Time
 }
 
-// mark tells whether anything worth a backup has happened.
-type mark struct {
+// stateVersion consists of the counters whose change makes a new backup necessary: the last event,
+// the revision of the key-value store and the configuration version.
+type stateVersion struct {
 	events   uint64
 	revision int64
 	config   uint64
 }
 
-// Status is what a witness knows of its own backups.
+// Status describes the backups on this witness's disk.
 type Status struct {
 	Dir          string    `json:"dir,omitempty"`
 	Copies       int       `json:"copies"`
@@ -58,67 +60,74 @@ type Status struct {
 	LastError    string    `json:"fault,omitempty" doc:"why the last attempt failed"`
 }
 
-// Status returns how the backups on this witness stand.
+// Status returns the result of the latest check. It is the zero value if backups are disabled.
 func (s *Scheduler) Status() Status {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.status
 }
 
-// Run writes what is due until ctx ends.
+// Run checks once a minute whether a backup is due, and writes it. It returns when ctx is canceled.
 func (s *Scheduler) Run(ctx context.Context) error {
 	for started := time.Now(); ; {
-		s.look(time.Now(), started)
-		if !retry.Sleep(ctx, lookEvery) {
+		s.backUpIfDue(time.Now(), started)
+		if !retry.Sleep(ctx, pollInterval) {
 			return nil
 		}
 	}
 }
 
-func (s *Scheduler) look(now, started time.Time) {
+// backUpIfDue writes a backup if the configured interval has passed, deletes old backups, and
+// updates the status. Without a recipient key, backups are disabled. While no backup exists, the
+// time until the status becomes overdue is counted from started.
+func (s *Scheduler) backUpIfDue(now, started time.Time) {
 	spec, state := &s.State().Config.Backup, s.State()
 	if len(spec.Recipients) == 0 {
-		s.set(Status{})
+		s.setStatus(Status{})
 		return
 	}
-	st := Status{Dir: s.Dir, LastError: s.Status().LastError}
-	files, err := s.copies()
+	status := Status{Dir: s.Dir, LastError: s.Status().LastError}
+	files, err := s.listBackups()
 	if err == nil && len(files) > 0 {
-		st.LastUpToDate = files[0].at
+		status.LastUpToDate = files[0].modTime
 	}
-	if err == nil && now.Sub(st.LastUpToDate) >= spec.EffectiveInterval() && now.Sub(s.tried) >= min(retryAfter, spec.EffectiveInterval()) {
-		s.tried = now
-		if err = s.write(state, files, now); err == nil {
-			st.LastUpToDate = now
+	interval := spec.EffectiveInterval()
+	isDue := now.Sub(status.LastUpToDate) >= interval
+	mayRetry := now.Sub(s.lastAttempt) >= min(retryAfter, interval)
+	if err == nil && isDue && mayRetry {
+		s.lastAttempt = now
+		if err = s.writeBackup(state, files, now); err == nil {
+			status.LastUpToDate = now
 		} else {
 			s.Log.Error("the scheduled backup failed", "dir", s.Dir, "err", err)
 		}
-		st.LastError = ""
+		status.LastError = ""
 	}
 	if err == nil {
-		files, err = s.prune(spec, now)
+		files, err = s.pruneBackups(spec, now)
 	}
 	if err != nil {
-		st.LastError = err.Error()
+		status.LastError = err.Error()
 	}
-	st.Copies = len(files)
-	st.Overdue = now.Sub(cmp.Or(st.LastUpToDate, started)) > spec.EffectiveAlertAfter()
-	s.set(st)
+	status.Copies = len(files)
+	status.Overdue = now.Sub(cmp.Or(status.LastUpToDate, started)) > spec.EffectiveAlertAfter()
+	s.setStatus(status)
 }
 
-func (s *Scheduler) set(st Status) {
+func (s *Scheduler) setStatus(st Status) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.status = st
 }
 
-type stored struct {
-	path string
-	at   time.Time
+// backupFile is a backup on disk. Its modification time is when it was last known to be up to date.
+type backupFile struct {
+	path    string
+	modTime time.Time
 }
 
-// copies returns the backups in the directory, newest first.
-func (s *Scheduler) copies() ([]stored, error) {
+// listBackups returns the backups of this witness cluster in the directory, newest first.
+func (s *Scheduler) listBackups() ([]backupFile, error) {
 	entries, err := os.ReadDir(s.Dir)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, nil
@@ -126,19 +135,23 @@ func (s *Scheduler) copies() ([]stored, error) {
 	if err != nil {
 		return nil, fmt.Errorf("cannot read the backup directory: %w", err)
 	}
-	var out []stored
+	var out []backupFile
 	for _, e := range entries {
-		if info, err := e.Info(); err == nil && strings.HasPrefix(e.Name(), s.ClusterName+"-") && strings.HasSuffix(e.Name(), suffix) {
-			out = append(out, stored{filepath.Join(s.Dir, e.Name()), info.ModTime()})
+		info, err := e.Info()
+		isBackup := strings.HasPrefix(e.Name(), s.ClusterName+"-") && strings.HasSuffix(e.Name(), fileSuffix)
+		if err == nil && isBackup {
+			out = append(out, backupFile{filepath.Join(s.Dir, e.Name()), info.ModTime()})
 		}
 	}
-	slices.SortFunc(out, func(a, b stored) int { return b.at.Compare(a.at) })
+	slices.SortFunc(out, func(a, b backupFile) int { return b.modTime.Compare(a.modTime) })
 	return out, nil
 }
 
-func (s *Scheduler) write(state *witness.State, files []stored, now time.Time) error {
-	m := mark{state.LastEventSeq(), state.KV.Revision(), state.ConfigVersion}
-	if len(files) > 0 && m == s.saved {
+// writeBackup writes a new backup file. If the state has not changed since the last backup, it only
+// sets the modification time of the newest file, files[0], to now.
+func (s *Scheduler) writeBackup(state *witness.State, files []backupFile, now time.Time) error {
+	version := stateVersion{state.LastEventSeq(), state.KV.Revision(), state.ConfigVersion}
+	if len(files) > 0 && version == s.savedVersion {
 		return os.Chtimes(files[0].path, now, now)
 	}
 	raw, err := s.Create()
@@ -148,23 +161,26 @@ func (s *Scheduler) write(state *witness.State, files []stored, now time.Time) e
 	if err := os.MkdirAll(s.Dir, 0o700); err != nil {
 		return err
 	}
-	path := filepath.Join(s.Dir, s.ClusterName+"-"+now.UTC().Format(stampForm)+suffix)
+	path := filepath.Join(s.Dir, s.ClusterName+"-"+now.UTC().Format(timestampLayout)+fileSuffix)
 	if err := atomicfile.Write(path, raw, 0o600); err != nil {
 		return err
 	}
-	s.saved = m
-	return os.Chtimes(path, now, now) // that of its state, not of the disk
+	s.savedVersion = version
+	return os.Chtimes(path, now, now) // The time is that of the state, and not that of the disk write.
 }
 
-// prune removes what is too much or too old, but never the newest copy.
-func (s *Scheduler) prune(spec *witness.BackupSpec, now time.Time) ([]stored, error) {
-	files, err := s.copies()
+// pruneBackups deletes the backups that exceed the configured number or age, but never the newest
+// one. It returns the backups that it keeps.
+func (s *Scheduler) pruneBackups(spec *witness.BackupSpec, now time.Time) ([]backupFile, error) {
+	files, err := s.listBackups()
 	if err != nil {
 		return nil, err
 	}
 	kept := files[:0:0]
 	for i, f := range files {
-		if i > 0 && (i >= spec.EffectiveKeep() || spec.MaxAge > 0 && now.Sub(f.at) > time.Duration(spec.MaxAge)) {
+		isSurplus := i >= spec.EffectiveKeep()
+		isTooOld := spec.MaxAge > 0 && now.Sub(f.modTime) > time.Duration(spec.MaxAge)
+		if i > 0 && (isSurplus || isTooOld) {
 			err = errors.Join(err, os.Remove(f.path))
 			continue
 		}

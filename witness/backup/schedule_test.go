@@ -22,16 +22,26 @@ func TestSchedule(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := memlog.New()
 		apply := func(cmd entry.Command) { _, _ = l.Apply(cmd) }
-		spec := witness.BackupSpec{Recipients: []string{"age1zvkyg2lqzraa2lnjvqej32nkuu0ues2s82hzrye869xeexvn73equnujwj"}, Interval: entry.Duration(time.Hour), Keep: 3}
+		spec := witness.BackupSpec{
+			Recipients: []string{"age1zvkyg2lqzraa2lnjvqej32nkuu0ues2s82hzrye869xeexvn73equnujwj"},
+			Interval:   entry.Duration(time.Hour),
+			Keep:       3,
+		}
 		made := 0
 		var broken atomic.Bool
-		s := &Scheduler{Dir: dir, ClusterName: "c", State: l.State, Log: slog.New(slog.DiscardHandler), Create: func() ([]byte, error) {
-			if broken.Load() {
-				return nil, errors.New("no key")
-			}
-			made++
-			return []byte("x"), nil
-		}}
+		s := &Scheduler{
+			Dir:         dir,
+			ClusterName: "c",
+			State:       l.State,
+			Log:         slog.New(slog.DiscardHandler),
+			Create: func() ([]byte, error) {
+				if broken.Load() {
+					return nil, errors.New("no key")
+				}
+				made++
+				return []byte("x"), nil
+			},
+		}
 		must.Run(t, s.Run)
 		wait := func(d time.Duration) { time.Sleep(d); synctest.Wait() }
 		wait(2 * time.Hour)
@@ -44,7 +54,8 @@ func TestSchedule(t *testing.T) {
 			t.Errorf("nothing changes: %d were written, %+v", made, st)
 		}
 		for range 6 {
-			apply(membership.RecordChange{Op: membership.OpDemote, Name: "x"}) // anything with an event
+			// Any command that emits an event would do.
+			apply(membership.RecordChange{Op: membership.OpDemote, Name: "x"})
 			wait(time.Hour + time.Minute)
 		}
 		if st := s.Status(); made != 7 || st.Copies != 3 {

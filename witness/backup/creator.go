@@ -9,17 +9,20 @@ import (
 	"github.com/quorate/quorate/witness"
 )
 
-// Creator makes backups of what one witness knows.
+// Creator creates backups from the replicated state of one witness.
 type Creator struct {
+	// Cluster, Witness and Version are copied to the [Manifest].
 	Cluster, Witness, Version string
 
-	State       func() *witness.State
+	State func() *witness.State
+	// DataKeys returns the keys that decrypt the secrets in a state, by version.
 	DataKeys    func(*witness.State) (map[uint64][]byte, error)
 	Sign        SignFunc
-	DNSKeyFiles []string // files with which the witnesses sign zones: the state does not have them
+	DNSKeyFiles []string // DNSKeyFiles lists the files with DNSSEC keys, which are not part of the state.
 }
 
-// Create returns a backup of the present state.
+// Create returns an encrypted backup of the current state. The backup is signed if this witness has
+// an active signing key in that state.
 func (k *Creator) Create() ([]byte, error) {
 	s := k.State()
 	keys, err := k.DataKeys(s)
@@ -35,26 +38,28 @@ func (k *Creator) Create() ([]byte, error) {
 	var out bytes.Buffer
 	m := Manifest{Cluster: k.Cluster, Witness: k.Witness, Version: k.Version, Wall: time.Now().UnixMilli()}
 	sign := k.Sign
-	if s.Signer(k.Witness).ActiveKey() == nil { // nobody could check it yet
+	// Without a published key, the signature could not be verified.
+	if s.Signer(k.Witness).ActiveKey() == nil {
 		sign = nil
 	}
 	_, err = Write(&out, content, m, s.Config.Backup.Recipients, sign)
 	return out.Bytes(), err
 }
 
-// DecryptFile opens a backup with the private key in a file. keys has the public
-// keys of the witnesses that may have made it; "" = anybody.
-func DecryptFile(path, key, keys string) (*Backup, *Content, error) {
+// DecryptFile reads the backup at path, and decrypts it with the private key in keyFile. If
+// trustedKeysFile is not "", the backup must be signed with one of the witness keys in that file;
+// see [Backup.VerifySigner].
+func DecryptFile(path, keyFile, trustedKeysFile string) (*Backup, *Content, error) {
 	b, err := ReadFile(path)
 	if err != nil {
 		return nil, nil, err
 	}
-	if keys != "" {
-		if err := b.VerifySigner(keys); err != nil {
+	if trustedKeysFile != "" {
+		if err := b.VerifySigner(trustedKeysFile); err != nil {
 			return nil, nil, err
 		}
 	}
-	k, err := os.Open(key)
+	k, err := os.Open(keyFile)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -63,7 +68,7 @@ func DecryptFile(path, key, keys string) (*Backup, *Content, error) {
 	return b, c, err
 }
 
-// ReadFile is [Read] for a file.
+// ReadFile calls [Read] for the file at path.
 func ReadFile(path string) (*Backup, error) {
 	f, err := os.Open(path)
 	if err != nil {
