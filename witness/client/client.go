@@ -1,9 +1,10 @@
-// Package client calls the HTTP API of the witnesses. It depends on no server package, and other modules
-// may import it.
+// Package client calls the HTTP API of the witnesses. It depends on no server package, and other
+// modules may import it.
 //
-// A [Client] knows all witnesses, and uses whichever one has a quorum. [Client.Fence] and [Client.Events]
-// cover the common tasks. [Client.DoHedged] and [Client.DoSequential] call any other operation, and [Client.Send]
-// calls one particular witness. A refusal by the witnesses is an [*api.Error].
+// A [Client] knows all witnesses, and uses whichever one has a quorum. [Client.Fence] and
+// [Client.Events] cover the common tasks. [Client.DoHedged] and [Client.DoSequential] call any
+// other operation, and [Client.Send] calls one particular witness. A refusal by the witnesses is an
+// [*api.Error].
 package client
 
 import (
@@ -23,8 +24,9 @@ import (
 	"time"
 )
 
-// connectTime limits a TCP or TLS handshake, so that an unreachable witness leaves time for the others.
-const connectTime = 3 * time.Second
+// handshakeTimeout limits a TCP or TLS handshake, so that an unreachable witness leaves time for
+// the others.
+const handshakeTimeout = 3 * time.Second
 
 // Identity holds the credentials of a client. Every field is optional.
 type Identity struct {
@@ -37,11 +39,12 @@ type Identity struct {
 
 // Options tune a [Client]. The zero value is usable.
 type Options struct {
-	// HedgeDelay is how long [Client.DoHedged] waits for one witness before it also calls the next one. With 0,
-	// it calls the next witness only after a failure.
+	// HedgeDelay is how long [Client.DoHedged] waits for one witness before it also calls the next
+	// one. With 0, it calls the next witness only after a failure.
 	HedgeDelay time.Duration
-	// RetryInterval is the interval at which [Client.DoHedged] calls the witnesses again while a request is still
-	// pending, because an election may have ended meanwhile. With 0, each witness is called once.
+	// RetryInterval is the interval at which [Client.DoHedged] calls the witnesses again while a
+	// request is still pending, because an election may have ended meanwhile. With 0, each witness
+	// is called once.
 	RetryInterval time.Duration
 	// KeepAlive reuses connections.
 	KeepAlive bool
@@ -55,72 +58,79 @@ type Options struct {
 
 // Client calls a cluster of witnesses. It is safe for concurrent use.
 type Client struct {
-	urls         atomic.Pointer[[]string] // The witness that responded last comes first.
-	http         *http.Client
-	token        string
-	hedge, again time.Duration
+	urls          atomic.Pointer[[]string] // The witness that responded last comes first.
+	http          *http.Client
+	token         string
+	hedgeDelay    time.Duration // See Options.HedgeDelay.
+	retryInterval time.Duration // See Options.RetryInterval.
 }
 
-// New returns a client for the witnesses at the given URLs, such as https://10.0.1.11:8080. It opens no
-// connection. The error lists every URL and file that cannot be used.
-func New(urls []string, id Identity, o Options) (*Client, error) {
-	var faults []error
-	c := &Client{hedge: o.HedgeDelay, again: o.RetryInterval, token: id.Token}
-	config := cmp.Or(o.TLS.Clone(), &tls.Config{MinVersion: tls.VersionTLS12})
+// New returns a client for the witnesses at the given URLs, such as https://10.0.1.11:8080. It
+// opens no connection. The error lists every URL and file that cannot be used.
+func New(urls []string, id Identity, opts Options) (*Client, error) {
+	var errs []error
+	c := &Client{hedgeDelay: opts.HedgeDelay, retryInterval: opts.RetryInterval, token: id.Token}
+	config := cmp.Or(opts.TLS.Clone(), &tls.Config{MinVersion: tls.VersionTLS12})
 	if id.CA != "" {
 		config.RootCAs = x509.NewCertPool()
 		if pem, err := os.ReadFile(id.CA); err != nil {
-			faults = append(faults, fmt.Errorf("cannot read the CA certificate of the witnesses: %w", err))
+			errs = append(errs, fmt.Errorf("cannot read the CA certificate of the witnesses: %w", err))
 		} else if !config.RootCAs.AppendCertsFromPEM(pem) {
-			faults = append(faults, fmt.Errorf("the CA file %s contains no certificate in PEM format", id.CA))
+			errs = append(errs, fmt.Errorf("the CA file %s contains no certificate in PEM format", id.CA))
 		}
 	}
 	if id.Cert != "" || id.Key != "" {
-		first, err := tls.LoadX509KeyPair(id.Cert, id.Key)
+		initialCert, err := tls.LoadX509KeyPair(id.Cert, id.Key)
 		if err != nil {
-			faults = append(faults, fmt.Errorf("cannot load the client certificate and its key: %w", err))
+			errs = append(errs, fmt.Errorf("cannot load the client certificate and its key: %w", err))
 		}
-		// Read for each connection: a restart for a renewed certificate would cost an agent its leases.
+		// The files are read again for each connection, because restarting an agent to load a
+		// renewed certificate would cost the agent its leases. If the files cannot be read, the
+		// initial certificate is used.
 		config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
 			if cert, err := tls.LoadX509KeyPair(id.Cert, id.Key); err == nil {
 				return &cert, nil
 			}
-			return &first, nil
+			return &initialCert, nil
 		}
 	}
 	if id.TokenFile != "" {
 		raw, err := os.ReadFile(id.TokenFile)
 		if err != nil {
-			faults = append(faults, fmt.Errorf("cannot read the token file: %w", err))
+			errs = append(errs, fmt.Errorf("cannot read the token file: %w", err))
 		}
 		c.token = strings.TrimSpace(string(raw))
 	}
 	if len(urls) == 0 {
-		faults = append(faults, errors.New("no witness is specified. Provide the URL of each witness, such as https://10.0.1.11:8080"))
+		errs = append(errs,
+			errors.New("no witness is specified. Provide the URL of each witness, such as https://10.0.1.11:8080"))
 	}
-	var bases []string
+	var baseURLs []string
 	for _, u := range urls {
 		if !isHTTPURL(u) {
-			faults = append(faults, fmt.Errorf("%q is not a valid witness URL. Use a URL such as https://10.0.1.11:8080", u))
+			errs = append(errs,
+				fmt.Errorf("%q is not a valid witness URL. Use a URL such as https://10.0.1.11:8080", u))
 		}
-		bases = append(bases, strings.TrimSuffix(u, "/"))
+		baseURLs = append(baseURLs, strings.TrimSuffix(u, "/"))
 	}
-	c.urls.Store(&bases)
-	if o.Dial == nil {
-		o.Dial = (&net.Dialer{Timeout: connectTime}).DialContext
+	c.urls.Store(&baseURLs)
+	if opts.Dial == nil {
+		opts.Dial = (&net.Dialer{Timeout: handshakeTimeout}).DialContext
 	}
-	// HTTP/1.1 closes the connection of a cancelled request, so a dead connection is not used again.
+	// The transport uses HTTP/1.1, which closes the connection of a canceled request, so a dead
+	// connection is not used again.
 	c.http = &http.Client{Transport: &http.Transport{
-		DialContext:         o.Dial,
-		Proxy:               o.Proxy,
-		TLSHandshakeTimeout: connectTime,
+		DialContext:         opts.Dial,
+		Proxy:               opts.Proxy,
+		TLSHandshakeTimeout: handshakeTimeout,
 		TLSClientConfig:     config,
-		DisableKeepAlives:   !o.KeepAlive,
+		DisableKeepAlives:   !opts.KeepAlive,
 		MaxIdleConnsPerHost: 32,
-		MaxConnsPerHost:     32, // a witness closes the oldest of more than 64 that have not said who they are
-		IdleConnTimeout:     time.Minute,
+		// A witness closes the oldest unauthenticated connection when it has more than 64 of them.
+		MaxConnsPerHost: 32,
+		IdleConnTimeout: time.Minute,
 	}}
-	return c, errors.Join(faults...)
+	return c, errors.Join(errs...)
 }
 
 func isHTTPURL(text string) bool {

@@ -22,29 +22,37 @@ import (
 	"github.com/quorate/quorate/witness/httpapi"
 )
 
-// witnesses serves the real API on a state machine in memory.
-type witnesses struct {
+// testWitnesses serves the real API on a state machine in memory.
+type testWitnesses struct {
 	*memapi.Backend
 	handler   http.Handler
 	powerOffs atomic.Int32
 }
 
-// newWitnesses returns witnesses with the hosts h1 to h3. Every power action ends with the given outcome.
-func newWitnesses(t *testing.T, outcome cluster.Outcome) *witnesses {
-	w := &witnesses{Backend: memapi.NewThreeWitnesses(8080)}
+// newWitnesses returns witnesses with the hosts h1 to h3. Every power action ends with the given
+// outcome.
+func newWitnesses(t *testing.T, outcome cluster.Outcome) *testWitnesses {
+	w := &testWitnesses{Backend: memapi.NewThreeWitnesses(8080)}
 	w.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel})
 	w.SetUpPatroni(t, cluster.FastFailoverOff)
 	w.handler = httpapi.New(httpapi.Options{Backend: w.Backend})
 	t.Cleanup(w.RunOnChange(func() {
 		w.RunLeaderUntilIdle(t, func(a *cluster.Action) cluster.ActionResult {
 			w.powerOffs.Add(1)
-			return cluster.ActionResult{Action: a.ID, Executor: "w1", Outcome: outcome, EvidenceKind: host.EvidenceObservedOff}
+			return cluster.ActionResult{
+				Action:       a.ID,
+				Executor:     "w1",
+				Outcome:      outcome,
+				EvidenceKind: host.EvidenceObservedOff,
+			}
 		})
 	}))
 	return w
 }
 
-func connect(t *testing.T, handlers ...http.Handler) *client.Client {
+// newTestClient starts a server for each handler, and returns a client that treats them as
+// witnesses.
+func newTestClient(t *testing.T, handlers ...http.Handler) *client.Client {
 	var urls []string
 	for _, h := range handlers {
 		server := httptest.NewServer(h)
@@ -54,13 +62,13 @@ func connect(t *testing.T, handlers ...http.Handler) *client.Client {
 	return must.Get(client.New(urls, client.Identity{}, client.Options{}))(t)
 }
 
-func bounded(t *testing.T) context.Context {
+func contextWithTimeout(t *testing.T) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	t.Cleanup(cancel)
 	return ctx
 }
 
-func powerOff(name string) api.FenceRequest {
+func newPowerOffRequest(name string) api.FenceRequest {
 	return api.FenceRequest{Op: api.OpOff, Host: name, By: "anna", Reason: "test"}
 }
 
@@ -73,16 +81,21 @@ func TestFenceRunsOnceAfterALostResponse(t *testing.T) {
 		_ = json.Unmarshal(lost.Body.Bytes(), &first)
 		out.WriteHeader(http.StatusBadGateway)
 	})
-	result := must.Get(connect(t, losesResponses, w.handler).Fence(bounded(t), powerOff("h3")))(t)
+	c := newTestClient(t, losesResponses, w.handler)
+	result := must.Get(c.Fence(contextWithTimeout(t), newPowerOffRequest("h3")))(t)
 	must.Equal(t, result.Action.EvidenceKind, api.EvidenceObservedOff)
 	must.Equal(t, result.Request.ID, first.Request.ID)
 	must.Equal(t, w.powerOffs.Load(), 1)
 }
 
 func TestFenceFailsUnlessConfirmed(t *testing.T) {
-	c := connect(t, newWitnesses(t, cluster.OutcomeUnknown).handler)
-	for name, want := range map[string]api.Code{"h1": api.CodeRefused, "h3": api.CodeUnconfirmed, "h9": api.CodeNotFound} {
-		_, err := c.Fence(bounded(t), powerOff(name))
+	c := newTestClient(t, newWitnesses(t, cluster.OutcomeUnknown).handler)
+	for name, want := range map[string]api.Code{
+		"h1": api.CodeRefused,
+		"h3": api.CodeUnconfirmed,
+		"h9": api.CodeNotFound,
+	} {
+		_, err := c.Fence(contextWithTimeout(t), newPowerOffRequest(name))
 		if refusal, ok := errors.AsType[*api.Error](err); !ok || refusal.Code != want {
 			t.Errorf("%s: %#v, want %s", name, err, want)
 		}
@@ -104,31 +117,31 @@ func TestEventsArriveOnceAndInOrder(t *testing.T) {
 		}
 		w.handler.ServeHTTP(out, r)
 	})
-	c := connect(t, unreliable, unreliable)
-	last := must.Get(c.LastEvent(bounded(t)))(t)
+	c := newTestClient(t, unreliable, unreliable)
+	last := must.Get(c.LastEvent(contextWithTimeout(t)))(t)
 	for range 1100 {
 		w.Do(t, note)
 	}
 	end := last + 1103
-	for event, err := range c.Events(bounded(t), last) {
+	for event, err := range c.Events(contextWithTimeout(t), last) {
 		must.NoError(t, err)
 		must.Equal(t, event.Seq, last+1)
 		if last++; last == end {
 			break
 		}
 	}
-	for _, err := range c.Events(bounded(t), end+100) {
+	for _, err := range c.Events(contextWithTimeout(t), end+100) {
 		must.Equal(t, err, client.ErrEventGap)
 	}
 }
 
 func TestFenceRejectsRequestsThatWouldNotPowerOff(t *testing.T) {
-	c := connect(t, newWitnesses(t, cluster.OutcomeConfirmed).handler)
-	dryRun, keyed := powerOff("h3"), powerOff("h3")
+	c := newTestClient(t, newWitnesses(t, cluster.OutcomeConfirmed).handler)
+	dryRun, keyed := newPowerOffRequest("h3"), newPowerOffRequest("h3")
 	dryRun.DryRun = true
 	keyed.IdempotencyKey = "used before"
 	for _, request := range []api.FenceRequest{dryRun, keyed} {
-		_, err := c.Fence(bounded(t), request)
+		_, err := c.Fence(contextWithTimeout(t), request)
 		must.Contain(t, fmt.Sprint(err), "the request was not sent")
 	}
 }
@@ -136,7 +149,7 @@ func TestFenceRejectsRequestsThatWouldNotPowerOff(t *testing.T) {
 func TestUntrustedCertificateIsNotRetried(t *testing.T) {
 	server := httptest.NewTLSServer(http.NotFoundHandler())
 	defer server.Close()
-	ctx := bounded(t)
+	ctx := contextWithTimeout(t)
 	_, err := must.Get(client.New([]string{server.URL}, client.Identity{}, client.Options{}))(t).LastEvent(ctx)
 	must.Contain(t, fmt.Sprint(err), "certificate")
 	must.NoError(t, ctx.Err())

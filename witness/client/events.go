@@ -11,35 +11,38 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-// eventPoll is how long a witness waits for a new event before it responds.
-const eventPoll = 10 * time.Second
+// eventPollWait is how long a witness waits for a new event before it responds.
+const eventPollWait = 10 * time.Second
 
-// ErrEventGap means that the next event is no longer kept, or that the witnesses have fewer events than
-// the caller has seen. Call [Client.LastEvent], read the current state again, and continue from there.
-var ErrEventGap = errors.New("some events cannot be delivered. They are no longer kept, or the witnesses were restored from a backup")
+// ErrEventGap means that the next event is no longer kept, or that the witnesses have fewer events
+// than the caller has seen. Call [Client.LastEvent], read the current state again, and continue
+// from there.
+var ErrEventGap = errors.New("some events cannot be delivered. " +
+	"They are no longer kept, or the witnesses were restored from a backup")
 
 // LastEvent returns the sequence number of the newest event.
 func (c *Client) LastEvent(ctx context.Context) (uint64, error) {
 	var page api.EventsBody
-	err := c.call(ctx, Request{Method: http.MethodGet, Path: "/v1/events?consistent=1&since=-1"}, 0, &page)
+	err := c.callWithRetry(ctx, Request{Method: http.MethodGet, Path: "/v1/events?consistent=1&since=-1"}, 0, &page)
 	return page.LastSeq, err
 }
 
-// Events yields each event after the given sequence number once and in order, and waits for new ones. It
-// moves to another witness if one fails or loses its quorum.
+// Events yields each event after the given sequence number once and in order, and waits for new
+// ones. It moves to another witness if one fails or loses its quorum.
 //
-// After a restore from backup, the witnesses reuse the sequence numbers that followed the backup. Events
-// does not always detect that, so read the current state again after a restore.
+// After a restore from backup, the witnesses reuse the sequence numbers that followed the backup.
+// Events does not always detect that, so read the current state again after a restore.
 //
 // The sequence ends with one error: that of ctx, [ErrEventGap], or a refusal by the witnesses.
 func (c *Client) Events(ctx context.Context, after uint64) iter.Seq2[api.Event, error] {
-	// This uses long polling, because the event stream of a partitioned witness stays open and empty.
+	// This uses long polling, because the event stream of a partitioned witness stays open and
+	// empty.
 	return func(yield func(api.Event, error) bool) {
 		since, index := after, uint64(0) // With index 0, a witness responds at once.
 		for {
 			var page api.EventsBody
-			path := fmt.Sprintf("/v1/events?since=%d&index=%d&wait=%s", since, index, eventPoll)
-			err := c.call(ctx, Request{Method: http.MethodGet, Path: path}, eventPoll, &page)
+			path := fmt.Sprintf("/v1/events?since=%d&index=%d&wait=%s", since, index, eventPollWait)
+			err := c.callWithRetry(ctx, Request{Method: http.MethodGet, Path: path}, eventPollWait, &page)
 			if err == nil && page.Gap {
 				err = ErrEventGap
 			}

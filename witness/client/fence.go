@@ -13,23 +13,26 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-// requestPoll is how long a witness waits for the end of a request before it responds.
-const requestPoll = 5 * time.Second
+// requestPollWait is how long a witness waits for a fence request to finish before it responds.
+const requestPollWait = 5 * time.Second
 
-// Fence powers a host off or on, or reboots it, and waits for the result. That includes the wait for
-// approval by a second user, if the cluster requires one. It ignores the field Wait, and
-// rejects DryRun and Key.
+// Fence powers a host off or on, or reboots it, and waits for the result. That includes the wait
+// for approval by a second user, if the cluster requires one. It ignores the field Wait, and
+// rejects DryRun and IdempotencyKey.
 //
-// A nil error means that the request is done: for [api.OpOff] and [api.OpReboot], the host was confirmed
-// off. After any error, treat the host as running. The code of an [*api.Error] is [api.CodeRefused] if a
-// rule forbids the request, and [api.CodeUnconfirmed] if the result could not be confirmed.
+// A nil error means that the request is done: for [api.OpOff] and [api.OpReboot], the host was
+// confirmed off. After any error, treat the host as running. The code of an [*api.Error] is
+// [api.CodeRefused] if a rule forbids the request, and [api.CodeUnconfirmed] if the result could
+// not be confirmed.
 //
-// Fence moves to another witness after a failure. An idempotency key ensures that the request runs only
-// once. Cancelling ctx ends the wait, but does not cancel the request.
+// Fence moves to another witness after a failure. An idempotency key ensures that the request runs
+// only once. Canceling ctx ends the wait, but does not cancel the request.
 func (c *Client) Fence(ctx context.Context, request api.FenceRequest) (*api.RequestStatusBody, error) {
-	// A dry run, or the replay of an old request with the same key, would look like a confirmed power-off.
+	// A dry run, or the replay of an old request with the same key, would look like a confirmed
+	// power-off.
 	if request.DryRun || request.IdempotencyKey != "" {
-		return nil, errors.New("the request was not sent, because Client.Fence does not support the fields DryRun and Key. " +
+		return nil, errors.New("the request was not sent, " +
+			"because Client.Fence does not support the fields DryRun and Key. " +
 			"To use them, call POST /v1/fences with Client.InTurn")
 	}
 	request.Wait = ""
@@ -45,23 +48,30 @@ func (c *Client) Fence(ctx context.Context, request api.FenceRequest) (*api.Requ
 			retry.Sleep(ctx, time.Second)
 		}
 		id := result.Request.ID
-		poll := Request{Method: http.MethodGet, Path: fmt.Sprintf("/v1/requests/%d?consistent=1&wait=%s", id, requestPoll)}
-		if result, err = c.callForRequest(ctx, poll, requestPoll); err != nil {
-			err = fmt.Errorf("the result of request %d is unknown. The request may still be carried out. Cause: %w", id, err)
+		poll := Request{
+			Method: http.MethodGet,
+			Path:   fmt.Sprintf("/v1/requests/%d?consistent=1&wait=%s", id, requestPollWait),
+		}
+		if result, err = c.callForRequest(ctx, poll, requestPollWait); err != nil {
+			err = fmt.Errorf("the result of request %d is unknown. The request may still be carried out. Cause: %w",
+				id, err)
 		}
 	}
 	if err != nil {
 		return nil, err
 	}
 	if result.Request.Status != api.StatusDone {
-		return nil, failureOf(result)
+		return nil, newFailureError(result)
 	}
 	return result, nil
 }
 
+// callForRequest calls an operation that returns the status of a fence request. On success, the
+// Request field of the result is not nil. For a long poll, wait is the time that the path tells a
+// witness to wait.
 func (c *Client) callForRequest(ctx context.Context, r Request, wait time.Duration) (*api.RequestStatusBody, error) {
 	var result api.RequestStatusBody
-	if err := c.call(ctx, r, wait, &result); err != nil {
+	if err := c.callWithRetry(ctx, r, wait, &result); err != nil {
 		return nil, err
 	}
 	if result.Request == nil {
@@ -70,8 +80,8 @@ func (c *Client) callForRequest(ctx context.Context, r Request, wait time.Durati
 	return &result, nil
 }
 
-// failureOf returns the error for a request that was refused or has failed.
-func failureOf(result *api.RequestStatusBody) *api.Error {
+// newFailureError returns the error for a fence request that was refused or has failed.
+func newFailureError(result *api.RequestStatusBody) *api.Error {
 	code := api.CodeUnconfirmed
 	if result.Request.Status == api.StatusRefused {
 		code = api.CodeRefused

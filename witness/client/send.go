@@ -18,8 +18,8 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-// maxResponse limits the body of a response, in bytes.
-const maxResponse = 16 << 20
+// maxResponseBytes limits how much of a response body is read.
+const maxResponseBytes = 16 << 20
 
 // Request is one HTTP request to the API.
 type Request struct {
@@ -29,8 +29,8 @@ type Request struct {
 	Header http.Header
 }
 
-// Send sends one request to the witness at a URL, and returns its response whatever the status is. The
-// caller must close the body.
+// Send sends one request to the witness at a URL, and returns its response whatever the status is.
+// The caller must close the body.
 func (c *Client) Send(ctx context.Context, witness string, r Request) (*http.Response, error) {
 	req, err := http.NewRequestWithContext(ctx, r.Method, witness+r.Path, bytes.NewReader(r.Body))
 	if err != nil {
@@ -50,38 +50,42 @@ func (c *Client) Send(ctx context.Context, witness string, r Request) (*http.Res
 	return res, err
 }
 
-// CheckResponse returns nil for a 2xx status. Otherwise it reads the body, and returns an [*api.Error] if
-// a witness sent it.
+// CheckResponse returns nil for a 2xx status. Otherwise it reads the body, and returns an
+// [*api.Error] if a witness sent it.
 func CheckResponse(res *http.Response) error {
 	if res.StatusCode/100 == 2 {
 		return nil
 	}
-	body, err := io.ReadAll(io.LimitReader(res.Body, maxResponse))
+	body, err := io.ReadAll(io.LimitReader(res.Body, maxResponseBytes))
 	if err != nil {
 		return err
 	}
 	return decodeError(res.StatusCode, body)
 }
 
+// decodeError returns the [*api.Error] in the body of a failed response, or a plain error if the
+// body does not contain one.
 func decodeError(status int, body []byte) error {
 	var refusal api.Error
 	// An error page of a load balancer must not count as a refusal, which would stop all retries.
 	if json.Unmarshal(body, &refusal) != nil || refusal.Code == "" {
-		return fmt.Errorf("the response is not from a witness. Check the URL. The server returned status %d: %.200q", status, body)
+		return fmt.Errorf("the response is not from a witness. Check the URL. The server returned status %d: %.200q",
+			status, body)
 	}
 	return &refusal
 }
 
-// attempt calls one witness once. A response from a witness without a quorum is an error.
-func (c *Client) attempt(ctx context.Context, witness string, r Request, wait time.Duration) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, attemptTime+wait)
+// callWitness calls one witness once and returns the response body. A response from a witness
+// without a quorum is an error. For a long poll, wait extends the timeout.
+func (c *Client) callWitness(ctx context.Context, witness string, r Request, wait time.Duration) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, attemptTimeout+wait)
 	defer cancel()
 	res, err := c.Send(ctx, witness, r)
 	if err != nil {
 		return nil, err
 	}
 	defer res.Body.Close()
-	body, err := io.ReadAll(io.LimitReader(res.Body, maxResponse))
+	body, err := io.ReadAll(io.LimitReader(res.Body, maxResponseBytes))
 	if err != nil {
 		return nil, err
 	}
@@ -95,23 +99,23 @@ func (c *Client) attempt(ctx context.Context, witness string, r Request, wait ti
 	return body, nil
 }
 
-// call repeats a request until a witness with a quorum responds, all witnesses fail permanently,
-// or ctx is done. It decodes the response into out.
-func (c *Client) call(ctx context.Context, r Request, wait time.Duration, out any) error {
-	var last error
+// callWithRetry repeats a request until a witness with a quorum responds, all witnesses fail
+// permanently, or ctx is done. It decodes the response into out.
+func (c *Client) callWithRetry(ctx context.Context, r Request, wait time.Duration, out any) error {
+	var lastErr error
 	for delay := 100 * time.Millisecond; ; delay = retry.Backoff(delay, 2*time.Second) {
-		body, err := c.ask(ctx, r, wait, 0)
+		body, err := c.hedgeAtInterval(ctx, r, wait, 0)
 		if err == nil {
 			return json.Unmarshal(body, out)
 		}
 		if IsFinal(err) || AllErrorsMatch(err, isPermanent) {
 			return err
 		}
-		if last == nil || ctx.Err() == nil { // Otherwise err would only repeat the error of ctx.
-			last = err
+		if lastErr == nil || ctx.Err() == nil { // Otherwise err would only repeat the error of ctx.
+			lastErr = err
 		}
 		if !retry.Sleep(ctx, delay) {
-			return errors.Join(context.Cause(ctx), last)
+			return errors.Join(context.Cause(ctx), lastErr)
 		}
 	}
 }

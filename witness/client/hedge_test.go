@@ -15,10 +15,12 @@ import (
 	"github.com/quorate/quorate/witness/client"
 )
 
-// The leader has lost its power, and the other one has no quorum at first.
-func TestASilentWitnessDoesNotHoldUpTheRace(t *testing.T) {
+// The leader has lost power and never responds, and the other witness has no quorum at first.
+func TestUnresponsiveWitnessDoesNotBlockHedgedRequest(t *testing.T) {
 	var asked atomic.Int32
-	silent := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }))
+	silent := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		<-r.Context().Done()
+	}))
 	defer silent.Close()
 	electing := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		if asked.Add(1) == 1 {
@@ -26,7 +28,10 @@ func TestASilentWitnessDoesNotHoldUpTheRace(t *testing.T) {
 		}
 	}))
 	defer electing.Close()
-	w := must.Get(client.New([]string{silent.URL, electing.URL}, client.Identity{}, client.Options{HedgeDelay: time.Millisecond, RetryInterval: 50 * time.Millisecond}))(t)
+	w := must.Get(client.New([]string{silent.URL, electing.URL}, client.Identity{}, client.Options{
+		HedgeDelay:    time.Millisecond,
+		RetryInterval: 50 * time.Millisecond,
+	}))(t)
 	must.Get(w.DoHedged(t.Context(), http.MethodGet, "/", nil, 0))(t)
 }
 
@@ -41,8 +46,8 @@ func TestHeavyRequestsBackOff(t *testing.T) {
 			time.AfterFunc(5*time.Second, func() { _, _ = io.WriteString(server, "HTTP/1.1 204 No Content\r\n\r\n") })
 			return client, nil
 		}
-		manner := client.Options{HedgeDelay: 200 * time.Millisecond, RetryInterval: 400 * time.Millisecond, Dial: dial}
-		w := must.Get(client.New([]string{"http://w1", "http://w2", "http://w3"}, client.Identity{}, manner))(t)
+		opts := client.Options{HedgeDelay: 200 * time.Millisecond, RetryInterval: 400 * time.Millisecond, Dial: dial}
+		w := must.Get(client.New([]string{"http://w1", "http://w2", "http://w3"}, client.Identity{}, opts))(t)
 		must.Get(w.DoHedgedWithBackoff(http.MethodGet, "/", nil, time.Second))(t)
 		must.Equal(t, requests.Load(), 3, "as the number of requests")
 		time.Sleep(time.Minute) // The slower requests must end before the test does.
