@@ -10,84 +10,108 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// Outcome is how an action ended.
+// Outcome is the result of an action, or OutcomePending while the action has no result.
 type Outcome string
 
-// The outcomes. Only Confirmed unlocks anything.
+// The outcomes of an action. Only OutcomeConfirmed allows a failover to continue.
 const (
-	OutcomePending   Outcome = "pending"
-	OutcomeConfirmed Outcome = "confirmed" // done and read back independently
-	OutcomeRefused   Outcome = "refused"   // the device or a rule said no
-	OutcomeUnknown   Outcome = "unknown"   // a time-out, a lie, a vanished device
+	OutcomePending Outcome = "pending"
+	// The action was executed, and an independent read confirmed its effect.
+	OutcomeConfirmed Outcome = "confirmed"
+	OutcomeRefused   Outcome = "refused" // The device or a rule refused the action.
+	// The effect is not known, because the device timed out, gave a false answer or disappeared.
+	OutcomeUnknown Outcome = "unknown"
 )
 
-// The kinds of action.
+// The kinds of action. A witness executes the power actions through a fence device. The other kinds
+// take effect within the Raft log entry of their decision.
 const (
 	ActionFenceOff   = "fence-off"
 	ActionFenceOn    = "fence-on"
-	ActionRelease    = "release"    // effect in the log only
-	ActionRevoke     = "revoke"     // effect in the log only: the primary's lease ends early
-	ActionSwitchover = "switchover" // effect in the log only
+	ActionRelease    = "release"    // ActionRelease ends the primary's epoch without a confirmed power-off.
+	ActionRevoke     = "revoke"     // ActionRevoke ends the primary's lease before it expires.
+	ActionSwitchover = "switchover" // ActionSwitchover asks the primary to hand its role to another member.
 )
 
-// Action is one intended deed. Its id is the index of the entry that made it
-// and its place in the plan.
+// Action is a power-off or a power-on that was decided in the Raft log, together with its result.
+// The ID consists of the index of the decision's entry and the position of the action in that
+// decision.
 type Action struct {
-	ID             string          `json:"id"`
-	Index          uint64          `json:"index"` // of that entry
-	Kind           string          `json:"kind"`
-	Host           string          `json:"host,omitempty"`
-	Cluster        string          `json:"cluster,omitempty"`
-	Epoch          uint64          `json:"epoch,omitempty"`    // of the cluster when it was planned
-	Executor       string          `json:"executor,omitempty"` // a witness; "" = whoever leads
-	Request        uint64          `json:"request,omitempty"`  // the first that asked for it; 0 = the witnesses decided it themselves
-	Outcome        Outcome         `json:"outcome"`
-	EvidenceKind   host.Evidence   `json:"grade,omitempty"`
-	Reason         message.Message `json:"reason,omitzero"`
-	Evidence       json.RawMessage `json:"evidence,omitempty"` // what the devices said; kept for people, and read by no rule
-	PlannedAt      entry.Time      `json:"planned"`
-	Wall           int64           `json:"wall"`                 // Unix milliseconds at Planned
-	EndedWall      int64           `json:"ended_wall,omitempty"` // Unix milliseconds at Ended
-	EndedAt        entry.Time      `json:"ended,omitempty"`
-	ExecutedBy     string          `json:"by,omitempty"`    // the witness that did it
-	Rule           string          `json:"rule,omitempty"`  // that led to it
-	DecisionReason string          `json:"why,omitempty"`   // as the plan said
-	Timeout        time.Duration   `json:"limit,omitempty"` // how long it may take, if the order said so
+	ID      string `json:"id"`
+	Index   uint64 `json:"index"` // Index is the Raft index of the decision.
+	Kind    string `json:"kind"`
+	Host    string `json:"host,omitempty"`
+	Cluster string `json:"cluster,omitempty"`
+	// Epoch is the cluster's epoch at the time of the decision.
+	Epoch uint64 `json:"epoch,omitempty"`
+	// Executor is the witness that must execute the action, or "" for the current Raft leader.
+	Executor string `json:"executor,omitempty"`
+	// Request is the ID of the first request for the action, or 0 if the witnesses decided on it
+	// automatically.
+	Request      uint64          `json:"request,omitempty"`
+	Outcome      Outcome         `json:"outcome"`
+	EvidenceKind host.Evidence   `json:"grade,omitempty"`
+	Reason       message.Message `json:"reason,omitzero"`
+	// Evidence contains the responses of the fence devices. It is kept for operators, and no rule
+	// reads it.
+	Evidence  json.RawMessage `json:"evidence,omitempty"`
+	PlannedAt entry.Time      `json:"planned"`
+	Wall      int64           `json:"wall"`                 // Wall is PlannedAt in Unix milliseconds.
+	EndedWall int64           `json:"ended_wall,omitempty"` // EndedWall is EndedAt in Unix milliseconds.
+	EndedAt   entry.Time      `json:"ended,omitempty"`
+	// ExecutedBy is the witness that executed the action.
+	ExecutedBy string `json:"by,omitempty"`
+	// Rule is the ID of the rule that led to the action.
+	Rule           string `json:"rule,omitempty"`
+	DecisionReason string `json:"why,omitempty"` // DecisionReason is copied from Decision.Reason.
+	// Timeout limits how long the action may take. It is 0 unless the request has a timeout.
+	Timeout time.Duration `json:"limit,omitempty"`
 
-	Leaderless time.Duration `json:"leaderless,omitempty"` // State.Leaderless when it was planned
-	Cancelable bool          `json:"revocable,omitempty"`  // no device was told, and none is before the entry Begin
+	// Leaderless is the total time without a Raft leader (entry.Log.Leaderless) at the time of the
+	// decision.
+	Leaderless time.Duration `json:"leaderless,omitempty"`
+	// Cancelable reports that no device has received a command, and that none will before a
+	// [StartAction] entry is committed.
+	Cancelable bool `json:"revocable,omitempty"`
 
 	// DeferIf is copied from the PlannedAction.
 	DeferIf string `json:"defer_if,omitempty"`
 }
 
-// Decision is a decision: what shall happen, why, and on which state it rests.
+// Decision records what the Raft leader has decided, why, and for which version of a cluster.
 //
-// Decision and intent are one entry, so whoever leads next needs no hand-over. A plan without actions records that a rule holds.
+// The decision and the intent to execute it are a single Raft log entry, so a new Raft leader needs
+// no handover. A decision without actions records that a rule blocks the failover, or answers a
+// request.
 type Decision struct {
-	ID             uint64           `json:"id,omitempty"` // index of its entry
-	Cluster        string           `json:"cluster"`      // "" for a host that is in none
-	ClusterVersion uint64           `json:"parent"`       // Cluster.Version that it was made for
+	ID uint64 `json:"id,omitempty"` // ID is the Raft index of the decision.
+	// Cluster is empty if the target host belongs to no cluster.
+	Cluster string `json:"cluster"`
+	// ClusterVersion is the Cluster.Version for which the decision was made.
+	ClusterVersion uint64           `json:"parent"`
 	Epoch          uint64           `json:"epoch"`
-	Rule           string           `json:"rule"`            // the rule that led to it
-	Reason         string           `json:"why"`             // becomes the text of its event
-	Findings       []health.Finding `json:"rules,omitempty"` // all rules that were evaluated
+	Rule           string           `json:"rule"`            // Rule is the ID of the rule that led to the decision.
+	Reason         string           `json:"why"`             // Reason becomes the text of the decision's event.
+	Findings       []health.Finding `json:"rules,omitempty"` // Findings lists all rules that were evaluated.
 	Actions        []PlannedAction  `json:"actions,omitempty"`
 	Request        uint64           `json:"request,omitempty"`
-	Refuse         bool             `json:"refuse,omitempty"` // the request is refused by Rule
-	AwaitApproval  bool             `json:"await,omitempty"`  // the request waits for a second person
-	JoinAction     string           `json:"join,omitempty"`   // pending action that already does what the request asks
+	Refuse         bool             `json:"refuse,omitempty"` // Refuse means that Rule refuses the request.
+	// AwaitApproval means that the request must wait for approval by a second user.
+	AwaitApproval bool `json:"await,omitempty"`
+	// JoinAction is the ID of a pending action that already does what the request asks for.
+	JoinAction string `json:"join,omitempty"`
 }
 
-// PlannedAction is one action of a plan.
+// PlannedAction is one action of a [Decision].
 type PlannedAction struct {
 	Kind        string `json:"kind"`
 	Host        string `json:"host,omitempty"`
 	Member      string `json:"member,omitempty"`
 	To          string `json:"to,omitempty"`
 	Executor    string `json:"executor,omitempty"`
-	RevokeLease bool   `json:"condemn,omitempty"`  // the holder's lease dies with this entry
-	Replaces    string `json:"replaces,omitempty"` // pending action that this one takes over
+	RevokeLease bool   `json:"condemn,omitempty"` // RevokeLease ends the primary's lease in the same entry.
+	// Replaces is the ID of a pending action that this action takes over.
+	Replaces string `json:"replaces,omitempty"`
 
 	// Evidence is the evidence on which an ActionRelease rests.
 	Evidence host.Evidence `json:"grade,omitempty"`
@@ -96,15 +120,16 @@ type PlannedAction struct {
 	DeferIf string `json:"defer_if,omitempty"`
 }
 
-// DecisionCmd is a decision together with the intent to carry it out.
+// DecisionCmd is the Raft log command that records a decision and starts its actions.
 type DecisionCmd struct {
 	Decision Decision `json:"plan"`
 }
 
+// CommandName returns the name of the command in the Raft log.
 func (DecisionCmd) CommandName() string { return "plan" }
 
-// ActionResult reports how an action ended.
-// Outcome and Grade are the executor's claim: Apply may still find that they prove nothing.
+// ActionResult is the Raft log command that reports how an action ended. Outcome and EvidenceKind
+// are only the executor's claim. Apply may still find that they do not confirm a power-off.
 type ActionResult struct {
 	Action       string          `json:"action"`
 	Executor     string          `json:"executor"`
@@ -112,10 +137,11 @@ type ActionResult struct {
 	EvidenceKind host.Evidence   `json:"grade,omitempty"`
 	Reason       string          `json:"reason"`
 	Evidence     json.RawMessage `json:"evidence,omitempty"`
-	// Paths says which devices did their part in a power-off, and which did not.
+	// Paths reports which fence devices succeeded in a power-off, and which failed.
 	Paths []host.Observation `json:"paths,omitempty"`
 	// Deferred reports that no command was sent because the action's DeferIf condition was met.
 	Deferred bool `json:"deferred,omitempty"`
 }
 
+// CommandName returns the name of the command in the Raft log.
 func (ActionResult) CommandName() string { return "finished" }

@@ -42,8 +42,9 @@ func (s *Registry) CheckNotOtherHost(c *Cluster, member, address string) *entry.
 		"caller", other, "member", member, "cluster", c.Name, "host", own, "address", address))
 }
 
-// CheckAddressUnchanged refuses a call from an unknown address if the member has used another address
-// before. The caller may be a copy of the member's machine, which no fence device would stop.
+// CheckAddressUnchanged refuses a call from an unknown address if the member has used another
+// address before. The caller may be a copy of the member's machine, which no fence device would
+// stop.
 func (s *Registry) CheckAddressUnchanged(c *Cluster, member, before, address string) *entry.Error {
 	own := hostOf(c.Spec, member)
 	canCompare := before != "" && address != ""
@@ -54,18 +55,20 @@ func (s *Registry) CheckAddressUnchanged(c *Cluster, member, before, address str
 		"address", address, "member", member, "cluster", c.Name, "previous", before, "host", own))
 }
 
-// CheckPrimaryAddress checks that no primary that is configured on a host calls from another host.
-// Powering the configured host off would not stop such a primary. This can only be the case if the
-// primary was running before its cluster or its hosts were configured as they are now.
+// CheckPrimaryAddress checks that no primary that is configured on the named host calls from
+// another host. Powering the configured host off would not stop such a primary. This can only be
+// the case if the primary was running before its cluster or its hosts were configured as they are
+// now.
 func (s *Registry) CheckPrimaryAddress(name string) (bool, health.Finding) {
-	if cause := s.primaryElsewhere(name); cause != message.None {
+	if cause := s.describeMisplacedPrimary(name); cause != message.None {
 		return false, health.Finding{Rule: api.RuleMemberAddress, Verdict: health.No, Text: cause.String()}
 	}
 	return true, health.Finding{}
 }
 
-// primaryElsewhere describes a primary that is configured on the host but calls from another one.
-func (s *Registry) primaryElsewhere(name string) message.Message {
+// describeMisplacedPrimary describes a primary that is configured on the named host but calls from
+// another one. It returns message.None if there is no such primary.
+func (s *Registry) describeMisplacedPrimary(name string) message.Message {
 	for c, member := range s.MembersOnHost(name) {
 		if c.Primary != member || !c.ProtectsLeaderKey() {
 			continue
@@ -80,7 +83,8 @@ func (s *Registry) primaryElsewhere(name string) message.Message {
 }
 
 // runningActualHost returns the host from which the failed primary of a cluster called, if that is
-// not its configured host and has not been recorded as off since the failure. Otherwise it returns "".
+// not its configured host and has not been recorded as off since the failure. Otherwise it returns
+// "".
 func (s *Registry) runningActualHost(c *Cluster) string {
 	if c.PendingFence == nil {
 		return ""
@@ -105,14 +109,16 @@ func (s *Registry) checkActualHostOff(c *Cluster, name string) *entry.Error {
 		"host", name, "cluster", c.Name, "address", c.PrimaryAddress, "actual_host", actual))
 }
 
-// adviseActualHost adds the steps that release a primary on the wrong host, and reports whether it did.
+// adviseActualHost adds the steps that let a failover continue when the failed primary ran on
+// another host than its configured one. It reports whether it added any steps.
 func (w *RemediationBuilder) adviseActualHost() bool {
 	c := w.Cluster
 	actual := w.State.runningActualHost(c)
 	if actual == "" {
 		return false
 	}
-	w.AddIneligible(&MemberSpec{Name: c.Primary, Host: c.PrimaryHost}, "ran on "+actual+" instead of its configured host")
+	w.AddIneligible(&MemberSpec{Name: c.Primary, Host: c.PrimaryHost},
+		"ran on "+actual+" instead of its configured host")
 	w.AddStep("power off the host on which the primary actually runs:", "",
 		"witnessctl fence off "+actual+" --reason 'it runs the failed primary'")
 	w.AddStep(fmt.Sprintf("then verify that no primary runs on %s, and confirm this:", c.PrimaryHost), "",

@@ -6,9 +6,10 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// AffectedClusters returns every cluster that is affected by an action on a host or, if host is empty, by a
-// change of the named cluster's primary. A power action affects each cluster with a member on the
-// host. A change of primary affects the cluster's whole group, because a group moves together.
+// AffectedClusters returns every cluster that is affected by an action on a host or, if host is
+// empty, by a change of the named cluster's primary. A power action affects each cluster with a
+// member on the host. A change of primary affects the cluster's whole group, because a group moves
+// together.
 //
 // This is the only place that computes the effect of a request. Permissions, freezes and rules must
 // be applied to all of these clusters, or a role for one cluster could take down another one.
@@ -44,17 +45,20 @@ func (s *Registry) AffectedClusterNames(name, host string) iter.Seq[string] {
 	}
 }
 
-// RequiredPermissions returns the permissions that the author of a request must have. The first is the
-// permission for this kind of request. An override can add a permission, but never replaces one.
-func (s *Registry) RequiredPermissions(r *Request) []entry.RequiredPermission {
-	needs := r.ownNeeds()
-	for _, name := range s.Policy.RuleClusters(r.Override) {
+// RequiredPermissions returns the permissions that the author of a request must have. The first is
+// the permission for this kind of request. An override can add a permission, but never replaces
+// one.
+func (s *Registry) RequiredPermissions(request *Request) []entry.RequiredPermission {
+	needs := request.basePermissions()
+	for _, name := range s.Policy.RuleClusters(request.Override) {
 		needs = append(needs, entry.RequiredPermission{Permission: needs[0].Permission, Cluster: name})
 	}
 	return needs
 }
 
-func (r *Request) ownNeeds() []entry.RequiredPermission {
+// basePermissions returns the permissions that the kind of the request requires, without those for
+// overriding configured rules. The result is never empty.
+func (r *Request) basePermissions() []entry.RequiredPermission {
 	switch r.Kind {
 	case RequestSwitchover:
 		needs := []entry.RequiredPermission{{Permission: entry.PermissionSwitchover, Cluster: r.Cluster}}

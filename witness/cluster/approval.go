@@ -10,34 +10,38 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// The policies of approval by a second person.
+// The approval policies. They determine which requests need approval by a second user.
 const (
-	ApprovalNone      = "none"       // nobody is asked; the default
-	ApprovalOverrides = "overrides"  // for orders that override a rule, and for confirmations
-	ApprovalTwoPerson = "two-person" // for every power-off and every confirmation
+	ApprovalNone      = "none"       // No request needs approval. This is the default.
+	ApprovalOverrides = "overrides"  // Overrides of a rule and confirmations of a power-off need approval.
+	ApprovalTwoPerson = "two-person" // Every power-off and every confirmation needs approval.
 )
 
-// DefaultApprovalTimeout is how long an order waits for a second person.
-const DefaultApprovalTimeout = 15 * time.Minute // by default; older approvals would be of another situation
+// DefaultApprovalTimeout is how long a request waits for approval unless the configuration sets
+// another limit. A later approval would apply to a different situation.
+const DefaultApprovalTimeout = 15 * time.Minute
 
-// Approve is the word of a second person on a request that waits for it.
+// Approve is the Raft log command with which a second user approves or denies a waiting request.
 type Approve struct {
 	Request uint64 `json:"request"`
 	By      string `json:"by"`
 	Reason  string `json:"reason"`
-	Deny    bool   `json:"deny,omitempty"` // anybody who may approve may deny, the author too
+	// Deny refuses the request. Any user who may approve may also deny, including the author.
+	Deny bool `json:"deny,omitempty"`
 
-	Principal  string `json:"principal,omitempty"` // whose identity was checked
-	OnBehalfOf string `json:"for,omitempty"`       // of a break-glass session: the person, as they said
+	Principal string `json:"principal,omitempty"` // Principal is the authenticated identity of the approver.
+	// OnBehalfOf is the unverified name that the user of a break-glass session gave.
+	OnBehalfOf string `json:"for,omitempty"`
 
-	Accounts entry.Accounts `json:"accounts,omitempty"` // see entry.Actor
+	Accounts entry.Accounts `json:"accounts,omitempty"` // Accounts has the same meaning as in entry.Actor.
 
 	Credential entry.Credential `json:"credential,omitzero"`
 }
 
+// CommandName returns the name of the command in the Raft log.
 func (Approve) CommandName() string { return "approve" }
 
-// Approval records who agreed to a request, and when.
+// Approval records which user approved a request, and when.
 type Approval struct {
 	By     string     `json:"by"`
 	Reason string     `json:"reason"`
@@ -50,58 +54,65 @@ type Approval struct {
 	Credential entry.Credential `json:"credential,omitzero"`
 }
 
-// wantsApproval says whether the policy of the host's cluster asks for a second
-// person, and nobody has agreed yet. A program that asks for a member which
-// holds the vote is authorised by that vote, as long as it overrides nothing.
-func (s *Registry) wantsApproval(r *Request) bool {
-	ref, ok := s.about(r)
-	if !ok || len(r.Approvals) > 0 {
+// needsApproval reports whether the approval policy requires a second user for a request that has
+// no approval yet. A service account that acts for a member with the cluster's vote is authorized
+// by that vote, as long as it overrides no rule.
+func (s *Registry) needsApproval(request *Request) bool {
+	placement, ok := s.approvalScope(request)
+	if !ok || len(request.Approvals) > 0 {
 		return false
 	}
-	grave := r.Kind == RequestConfirmOff || len(r.Override) > 0
-	policy, _ := s.Config.ApprovalPolicy(s.Cluster(ref.Cluster).Spec)
+	isHighRisk := request.Kind == RequestConfirmOff || len(request.Override) > 0
+	policy, _ := s.Config.ApprovalPolicy(s.Cluster(placement.Cluster).Spec)
 	switch policy {
 	case ApprovalOverrides:
-		return grave
+		return isHighRisk
 	case ApprovalTwoPerson:
-		return grave || !s.byVote(r) && r.powersOff()
+		return isHighRisk || (!s.isAuthorizedByVote(request) && request.powersOff())
 	}
 	return false
 }
 
-// about returns whose policy of approval holds for a request. Of switchovers only one that accepts a loss has any.
-func (s *Registry) about(r *Request) (host.Placement, bool) {
-	if c := s.Cluster(r.Cluster); c != nil && r.acceptsLoss(c) {
+// approvalScope returns the placement whose cluster sets the approval policy for a request, or
+// false if no policy applies. A switchover is subject to a policy only if it accepts data loss.
+func (s *Registry) approvalScope(request *Request) (host.Placement, bool) {
+	if c := s.Cluster(request.Cluster); c != nil && request.acceptsLoss(c) {
 		return host.Placement{Cluster: c.Name}, true
 	}
-	ref, ok := s.Placements[r.Host]
-	return ref, ok
+	placement, ok := s.Placements[request.Host]
+	return placement, ok
 }
 
-// byVote says whether a request stands on the vote of a member. Anybody could
-// name the holder as requester; of a person whose identity was checked it takes
-// nothing away.
-func (s *Registry) byVote(r *Request) bool {
-	return r.Requester != "" && s.AccessChecker.CanActForMember(r.Principal)
+// isAuthorizedByVote reports whether a request relies on the vote of the member that it names as
+// its requester, as the request of a fence agent does. Any user could name the primary as the
+// requester, so this does not exempt an authenticated user from any rule.
+func (s *Registry) isAuthorizedByVote(request *Request) bool {
+	return request.Requester != "" && s.AccessChecker.CanActForMember(request.Principal)
 }
 
-// approvalTime is how long a request waits for a second person.
-func (s *Registry) approvalTime(r *Request) time.Duration {
+// approvalTimeout returns how long a request waits for approval by a second user.
+func (s *Registry) approvalTimeout(request *Request) time.Duration {
 	wait := DefaultApprovalTimeout
-	if ref, ok := s.about(r); ok {
-		_, wait = s.Config.ApprovalPolicy(s.Cluster(ref.Cluster).Spec)
+	if placement, ok := s.approvalScope(request); ok {
+		_, wait = s.Config.ApprovalPolicy(s.Cluster(placement.Cluster).Spec)
 	}
 	return wait
 }
 
-// awaitApproval lets a request wait for a second person.
+// awaitApproval puts a request into StatusAwaitingApproval, sets the time at which the wait ends,
+// and emits an event that asks for the approval.
 func (tx Tx) awaitApproval(id uint64) {
 	r := tx.State.Request(id)
-	wait := tx.State.approvalTime(r)
-	if r.Deadline != 0 { // nobody is asked to agree to what could not be begun any more
+	wait := tx.State.approvalTimeout(r)
+	// The wait ends at the request's deadline at the latest, because the request could not start
+	// after that.
+	if r.Deadline != 0 {
 		wait = min(wait, max(r.Deadline.Sub(tx.State.Elapsed()), 0).Round(time.Second))
 	}
-	tx.editRequest(id, func(r *Request) { r.Status, r.ApprovalExpiresAt = StatusAwaitingApproval, tx.State.Now.Add(wait) })
+	tx.editRequest(id, func(r *Request) {
+		r.Status = StatusAwaitingApproval
+		r.ApprovalExpiresAt = tx.State.Now.Add(wait)
+	})
 	tx.Emit(entry.Event{
 		Kind: "approval-required", Severity: entry.SeverityWarn, Cluster: r.Cluster, Host: r.Host, Request: id,
 		Rule: "approval.two-person",
@@ -111,49 +122,56 @@ func (tx Tx) awaitApproval(id uint64) {
 	})
 }
 
-// approve takes the word of a second person.
-// It only makes the request pending again; the leader's plan carries it out.
-func (tx Tx) approve(c Approve) {
-	if err := c.validate(); err != nil {
+// applyApprove applies an approval or a denial. An approval only makes the request pending again.
+// The Raft leader then decides whether to execute it.
+func (tx Tx) applyApprove(cmd Approve) {
+	if err := cmd.validate(); err != nil {
 		tx.Err = err
 		return
 	}
-	if tx.Err = tx.State.AccessChecker.CheckPrincipalExists(c.Principal); tx.Err != nil {
+	if tx.Err = tx.State.AccessChecker.CheckPrincipalExists(cmd.Principal); tx.Err != nil {
 		return
 	}
-	r := tx.State.Request(c.Request)
+	request := tx.State.Request(cmd.Request)
 	switch {
-	case r == nil:
-		tx.Err = entry.Errorf(entry.CodeNotFound, "request %d does not exist or is no longer stored", c.Request)
-	case r.Status != StatusAwaitingApproval:
-		tx.Err = entry.Errorf(entry.CodeConflict, "request %d is not waiting for approval. Its status is %s", r.ID, r.Status)
-	case tx.State.Now >= r.ApprovalExpiresAt:
-		tx.Err = entry.Refusedf("approval.expired", "request %d expired before it was approved. Submit the request again", r.ID)
-		tx.endRequest(r.ID, StatusRefused, "approval.expired", message.New("request.approval-expired"))
-	case c.Deny:
-		tx.endRequest(r.ID, StatusRefused, "approval.denied", message.New("request.denied", "by", c.By, "reason", c.Reason))
-	case tx.State.recheck(r) != nil:
-		tx.Err = tx.State.recheck(r)
-		tx.endRequest(r.ID, StatusRefused, tx.Err.Rule, tx.Err.Cause())
-	case tx.State.IsSelfApproval(r, &c):
+	case request == nil:
+		tx.Err = entry.Errorf(entry.CodeNotFound, "request %d does not exist or is no longer stored", cmd.Request)
+	case request.Status != StatusAwaitingApproval:
+		tx.Err = entry.Errorf(entry.CodeConflict, "request %d is not waiting for approval. Its status is %s",
+			request.ID, request.Status)
+	case tx.State.Now >= request.ApprovalExpiresAt:
+		tx.Err = entry.Refusedf("approval.expired",
+			"request %d expired before it was approved. Submit the request again", request.ID)
+		tx.endRequest(request.ID, StatusRefused, "approval.expired", message.New("request.approval-expired"))
+	case cmd.Deny:
+		tx.endRequest(request.ID, StatusRefused, "approval.denied",
+			message.New("request.denied", "by", cmd.By, "reason", cmd.Reason))
+	case tx.State.recheckRequest(request) != nil:
+		// The target or the permissions have changed while the request waited.
+		tx.Err = tx.State.recheckRequest(request)
+		tx.endRequest(request.ID, StatusRefused, tx.Err.Rule, tx.Err.Cause())
+	case tx.State.IsSelfApproval(request, &cmd):
 		tx.Err = entry.Refuse("approval.two-person", message.New("approval.own-request",
-			"author", r.By, "request", r.ID, "explanation", tx.State.SelfApprovalReason(r, &c)))
+			"author", request.By, "request", request.ID, "explanation", tx.State.SelfApprovalReason(request, &cmd)))
 	default:
-		tx.agree(r.ID, c)
+		tx.recordApproval(request.ID, cmd)
 	}
-	tx.ID = c.Request
+	tx.ID = cmd.Request
 }
 
-// agree makes the request pending again, not planned: things may have changed while it waited.
-func (tx Tx) agree(id uint64, c Approve) {
+// recordApproval adds an approval to a request and makes the request pending again. It starts no
+// action, because the state may have changed while the request waited, so the rules must be
+// evaluated again.
+func (tx Tx) recordApproval(id uint64, cmd Approve) {
 	tx.editRequest(id, func(r *Request) {
-		r.Status, r.Leaderless = StatusPending, tx.State.Leaderless // and its rules are looked at again
+		r.Status = StatusPending
+		r.Leaderless = tx.State.Leaderless
 		if r.Timeout == 0 {
 			r.Deadline = min(r.Deadline, tx.State.Elapsed().Add(DefaultStartTimeout))
 		}
 		r.Approvals = append(append([]Approval(nil), r.Approvals...), Approval{
-			By: c.By, Reason: c.Reason, At: tx.State.Now, Wall: tx.State.Wall, Index: tx.Entry.Index,
-			Principal: c.Principal, Credential: c.Credential,
+			By: cmd.By, Reason: cmd.Reason, At: tx.State.Now, Wall: tx.State.Wall, Index: tx.Entry.Index,
+			Principal: cmd.Principal, Credential: cmd.Credential,
 		})
 	})
 	r := tx.State.Request(id)
@@ -161,27 +179,29 @@ func (tx Tx) agree(id uint64, c Approve) {
 		Kind: "approved", Severity: entry.SeverityWarn, Cluster: r.Cluster, Host: r.Host, Request: id,
 		Rule: "approval.two-person",
 		Message: message.New("request.approved",
-			"by", c.By, "request", id, "requester", r.By, "kind", r.Kind, "host", r.Host, "reason", c.Reason),
+			"by", cmd.By, "request", id, "requester", r.By, "kind", r.Kind, "host", r.Host, "reason", cmd.Reason),
 	})
 }
 
+// validate returns one error that lists all missing or oversized fields, or nil.
 func (c *Approve) validate() *entry.Error {
-	var faults []string
+	var problems []string
 	if strings.TrimSpace(c.By) == "" {
-		faults = append(faults, "the name of the approver is required (--by)")
+		problems = append(problems, "the name of the approver is required (--by)")
 	}
 	if strings.TrimSpace(c.Reason) == "" {
-		faults = append(faults, "a reason is required (--reason)")
+		problems = append(problems, "a reason is required (--reason)")
 	}
 	if len(c.By) > 500 || len(c.Reason) > 500 {
-		faults = append(faults, "--by and --reason can have at most 500 characters each")
+		problems = append(problems, "--by and --reason can have at most 500 characters each")
 	}
-	if len(faults) > 0 {
-		return entry.Errorf(entry.CodeInvalid, "%s", strings.Join(faults, "; "))
+	if len(problems) > 0 {
+		return entry.Errorf(entry.CodeInvalid, "%s", strings.Join(problems, "; "))
 	}
 	return nil
 }
 
+// Requester returns the author and a description of the command for the audit log.
 func (c Approve) Requester() (by string, what message.Message) {
 	if c.Deny {
 		return c.By, message.New("command.deny", "request", c.Request)

@@ -8,25 +8,35 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// IsSelfApproval reports whether the approver may be the author of the request. The names that the two
-// gave are compared only while access control is disabled.
-func (s *Registry) IsSelfApproval(r *Request, c *Approve) bool {
-	same, _ := s.comparePeople(r, c)
+// IsSelfApproval reports whether the approver may be the author of the request. The names that the
+// two gave are compared only while access control is disabled.
+func (s *Registry) IsSelfApproval(request *Request, cmd *Approve) bool {
+	same, _ := s.compareUsers(request, cmd)
 	return same
 }
 
-// SelfApprovalReason explains a refusal by [Registry.IsSelfApproval]. The message is empty if the two names
-// are explanation enough.
-func (s *Registry) SelfApprovalReason(r *Request, c *Approve) message.Message {
-	_, why := s.comparePeople(r, c)
-	return why
+// SelfApprovalReason explains a refusal by [Registry.IsSelfApproval]. The message is empty if the
+// two names are explanation enough.
+func (s *Registry) SelfApprovalReason(request *Request, cmd *Approve) message.Message {
+	_, reason := s.compareUsers(request, cmd)
+	return reason
 }
 
-func (s *Registry) comparePeople(r *Request, c *Approve) (same bool, why message.Message) {
-	if r.Principal == "" && c.Principal == "" {
-		return strings.EqualFold(strings.TrimSpace(r.By), strings.TrimSpace(c.By)), message.None
+// compareUsers reports whether the author and the approver of a request may be the same user, and
+// explains why. If neither was authenticated, it compares the names that they gave, ignoring case.
+func (s *Registry) compareUsers(request *Request, cmd *Approve) (same bool, reason message.Message) {
+	if request.Principal == "" && cmd.Principal == "" {
+		return strings.EqualFold(strings.TrimSpace(request.By), strings.TrimSpace(cmd.By)), message.None
 	}
-	author := entry.Actor{Principal: cmp.Or(r.Principal, r.By), OnBehalfOf: r.OnBehalfOf, Accounts: r.Accounts}
-	approver := entry.Actor{Principal: cmp.Or(c.Principal, c.By), OnBehalfOf: c.OnBehalfOf, Accounts: c.Accounts}
+	author := entry.Actor{
+		Principal:  cmp.Or(request.Principal, request.By),
+		OnBehalfOf: request.OnBehalfOf,
+		Accounts:   request.Accounts,
+	}
+	approver := entry.Actor{
+		Principal:  cmp.Or(cmd.Principal, cmd.By),
+		OnBehalfOf: cmd.OnBehalfOf,
+		Accounts:   cmd.Accounts,
+	}
 	return s.AccessChecker.MayBeSameUser(author, approver)
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
-// The same person must not agree to what they asked, however they come.
+// A user must not approve their own request, whichever identity they use.
 func TestSecondPersonIsAnother(t *testing.T) {
 	for name, tc := range map[string]struct {
 		asks, agrees       string
@@ -41,10 +41,21 @@ func TestSecondPersonIsAnother(t *testing.T) {
 			l.Must(l.SetPrincipalCommand("chat", access.KindServiceAccount, "admin"))
 			hash := strings.Repeat("c", 64)
 			l.Must(access.SetBreakGlassCodes{Codes: []access.BreakGlassCode{{ID: "g1", Hash: hash}}, By: "anna"})
-			l.Must(access.UseBreakGlassCode{ID: "g1", By: "x", Reason: "y", Token: access.Token{ID: "s1", Hash: hash, ExpiresAt: 1, CreatedBy: "x"}})
+			l.Must(access.UseBreakGlassCode{
+				ID:     "g1",
+				By:     "x",
+				Reason: "y",
+				Token:  access.Token{ID: "s1", Hash: hash, ExpiresAt: 1, CreatedBy: "x"},
+			})
 			l.Must(cluster.RequestCmd{Request: cluster.Request{
-				Kind: cluster.RequestFenceOff, Host: "s1", By: "x", Reason: "y", Principal: tc.asks, OnBehalfOf: tc.asksFor,
-				Credential: entry.Credential{Roles: []string{"admin"}}, // for users of the identity provider
+				Kind:       cluster.RequestFenceOff,
+				Host:       "s1",
+				By:         "x",
+				Reason:     "y",
+				Principal:  tc.asks,
+				OnBehalfOf: tc.asksFor,
+				// Users of the identity provider get their roles from the credential.
+				Credential: entry.Credential{Roles: []string{"admin"}},
 			}})
 			id := l.State().Index
 			plan := witness.Decide(l.View())
@@ -52,7 +63,13 @@ func TestSecondPersonIsAnother(t *testing.T) {
 				t.Fatalf("the tier wants a second person, the plan is %+v", plan)
 			}
 			l.Must(cluster.DecisionCmd{Decision: *plan})
-			err := l.Do(cluster.Approve{Request: id, By: "somebody", Principal: tc.agrees, OnBehalfOf: tc.agreesFor, Reason: "looks right"}).Err
+			err := l.Do(cluster.Approve{
+				Request:    id,
+				By:         "somebody",
+				Principal:  tc.agrees,
+				OnBehalfOf: tc.agreesFor,
+				Reason:     "looks right",
+			}).Err
 			if (err == nil) != tc.ok || err != nil && err.Rule != "approval.two-person" {
 				t.Errorf("agreed: %v, want %v", err, tc.ok)
 			}
@@ -60,8 +77,8 @@ func TestSecondPersonIsAnother(t *testing.T) {
 	}
 }
 
-// Naming the holder as requester takes the second person away from a program
-// alone: a person could always do that.
+// Naming the primary as the requester exempts only a service account from approval, because any
+// user could name it.
 func TestRequesterIsNoWayAroundApproval(t *testing.T) {
 	l := memlog.NewTwoSites(t)
 	cfg := l.Config()
@@ -70,9 +87,17 @@ func TestRequesterIsNoWayAroundApproval(t *testing.T) {
 	l.Must(l.SetPrincipalCommand("anna", access.KindUser, "fencer"))
 	l.Must(l.SetPrincipalCommand("pacemaker", access.KindServiceAccount, "fencer cluster=crm"))
 	l.Must(cluster.LeaseGrant{ID: 1, TTL: 30})
-	l.Must(memlog.PutTxn("/service/crm/members/pg-n1", `{"role":"master"}`, 1), memlog.CreateTxn("/service/crm/leader", "pg-n1", 1))
+	l.Must(memlog.PutTxn("/service/crm/members/pg-n1", `{"role":"master"}`, 1),
+		memlog.CreateTxn("/service/crm/leader", "pg-n1", 1))
 	for name, waits := range map[string]bool{"anna": true, "pacemaker": false} {
-		ver, err := witness.PreviewRequest(l.View(), cluster.Request{Kind: cluster.RequestFenceOff, Host: "n2", By: name, Reason: "y", Principal: name, Requester: "n1"})
+		ver, err := witness.PreviewRequest(l.View(), cluster.Request{
+			Kind:      cluster.RequestFenceOff,
+			Host:      "n2",
+			By:        name,
+			Reason:    "y",
+			Principal: name,
+			Requester: "n1",
+		})
 		if err != nil || ver.Decision == nil || ver.Decision.Refuse || ver.Decision.AwaitApproval != waits {
 			t.Errorf("%s: %v, %+v", name, err, ver.Decision)
 		}
@@ -82,8 +107,15 @@ func TestRequesterIsNoWayAroundApproval(t *testing.T) {
 // A mistyped approval policy must be refused, because it would otherwise mean no approval.
 func TestApprovalOfCorosyncClusters(t *testing.T) {
 	cfg := witness.Config{
-		Hosts:    []host.Host{{Name: "n1", Addresses: []string{"10.0.0.1"}}},
-		Clusters: []cluster.ClusterSpec{{Name: "ha", Kind: corosync.Name, Approval: "two-persons", Members: []cluster.MemberSpec{{Name: "n1", Host: "n1", NodeID: 1}}}},
+		Hosts: []host.Host{{Name: "n1", Addresses: []string{"10.0.0.1"}}},
+		Clusters: []cluster.ClusterSpec{
+			{
+				Name:     "ha",
+				Kind:     corosync.Name,
+				Approval: "two-persons",
+				Members:  []cluster.MemberSpec{{Name: "n1", Host: "n1", NodeID: 1}},
+			},
+		},
 	}
 	memlog.ExpectOneValidationError(t, cfg, "clusters[0].approval: ")
 	now := memlog.NewEmpty(t)
@@ -91,8 +123,8 @@ func TestApprovalOfCorosyncClusters(t *testing.T) {
 	now.ExpectRejected(witness.Configure{Config: cfg})
 }
 
-// An order does not outlive the access of whoever gave it: nobody is left who could
-// be the first of two.
+// A request cannot be approved after its author has lost access, because it would then rely on one
+// user alone.
 func TestSecondPersonAfterTheFirstIsOut(t *testing.T) {
 	for name, out := range map[string]func(l *memlog.Log){
 		"dropped":       func(l *memlog.Log) { l.Must(access.RemovePrincipal{Name: "eve", By: "root"}) },
@@ -105,7 +137,15 @@ func TestSecondPersonAfterTheFirstIsOut(t *testing.T) {
 	} {
 		l := memlog.NewTwoSites(t)
 		l.Must(l.SetPrincipalCommand("eve", access.KindUser, "admin"))
-		l.Must(cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestConfirmOff, Host: "s1", By: "eve", Reason: "y", Principal: "eve"}})
+		l.Must(cluster.RequestCmd{
+			Request: cluster.Request{
+				Kind:      cluster.RequestConfirmOff,
+				Host:      "s1",
+				By:        "eve",
+				Reason:    "y",
+				Principal: "eve",
+			},
+		})
 		id := l.State().Index
 		if r := l.State().Request(id); r.Status != cluster.StatusAwaitingApproval {
 			t.Fatalf("%+v", r)
@@ -118,6 +158,8 @@ func TestSecondPersonAfterTheFirstIsOut(t *testing.T) {
 	}
 }
 
+// A negative approval timeout of a tier is rejected.
 func TestApprovalTimeOfATier(t *testing.T) {
-	memlog.ExpectOneValidationError(t, witness.Config{Tiers: []witness.Tier{{Name: "gold", ApprovalTimeout: -1}}}, "tiers[0].approval_timeout: ")
+	memlog.ExpectOneValidationError(t, witness.Config{Tiers: []witness.Tier{{Name: "gold", ApprovalTimeout: -1}}},
+		"tiers[0].approval_timeout: ")
 }

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/quorate/quorate/internal/textutil"
@@ -8,8 +9,9 @@ import (
 	"github.com/quorate/quorate/witness/health"
 )
 
-// RequesterHost returns the host on whose behalf a program asks. It may be
-// named as a host, by an address, or as a member of the target's cluster.
+// RequesterHost resolves the requester of a power action to a host, and reports whether it is
+// known. The name may be that of a host, an address of a host, or the name of a member of a cluster
+// on the target host.
 func (s *Registry) RequesterHost(name, target string) (string, bool) {
 	if s.HostSpec(name) != nil {
 		return name, true
@@ -25,35 +27,48 @@ func (s *Registry) RequesterHost(name, target string) (string, bool) {
 	return "", false
 }
 
-// ruleVote: may the side that asks have this host powered off or on? It cannot
-// be overridden by the side that it is about.
-func ruleVote(s *Registry, r *Request) (bool, health.Finding) {
-	ok, text := judgeVote(s, r)
-	return ok, health.Finding{Rule: "fence.vote", Verdict: health.VerdictOf(ok), Inputs: "requester=" + r.Requester, Text: text}
+// checkRequesterVote returns the result of evaluateRequesterVote as a finding of the rule
+// fence.vote. The rule cannot be overridden, because the override would come from the partition
+// that the rule restricts.
+func checkRequesterVote(s *Registry, request *Request) (bool, health.Finding) {
+	ok, text := evaluateRequesterVote(s, request)
+	return ok, health.Finding{
+		Rule:    "fence.vote",
+		Verdict: health.VerdictOf(ok),
+		Inputs:  "requester=" + request.Requester,
+		Text:    text,
+	}
 }
 
-// judgeVote says whether the requester of an order is on the side that holds the vote of the target's cluster. Two halves
-// of a split cluster each ask for the other to go off, and only one of them may be obeyed.
-func judgeVote(s *Registry, r *Request) (bool, string) {
-	host, known := s.RequesterHost(r.Requester, r.Host)
+// evaluateRequesterVote reports whether the requester of a power action is in the partition that
+// has the vote in each affected cluster, and returns an explanation in either case. The vote is the
+// primary's lease, or the vote of the quorum device for corosync.
+//
+// After a network partition, each half of a cluster asks for the other half to be powered off. Only
+// one of these requests may be executed, or both halves would go down.
+func evaluateRequesterVote(s *Registry, request *Request) (bool, string) {
+	host, known := s.RequesterHost(request.Requester, request.Host)
 	switch {
 	case !known:
-		return false, fmt.Sprintf("the request names %q as its requester, but no configured host, address or member has that name. "+
+		return false, fmt.Sprintf("the request names %q as its requester, but no configured host, "+
+			"address or member has that name. "+
 			"Add it to the configuration, or omit the requester",
-			r.Requester)
+			request.Requester)
 	case s.Host(host).Fenced:
 		return false, fmt.Sprintf("%s is fenced, so it is not allowed to request a power action", host)
 	}
-	about := r.Host // each cluster that the power-off would hit; without any, those of whoever asks
-	if _, aims := s.Placements[about]; !aims {
-		about = host
+	// Check each cluster on the target host. If there is none, check those of the requester.
+	checkedHost := request.Host
+	if _, targetInCluster := s.Placements[request.Host]; !targetInCluster {
+		checkedHost = host
 	}
-	text := fmt.Sprintf("%[1]s is allowed to make this request. Neither %[1]s nor %[2]s belongs to a cluster", host, r.Host)
-	for c := range s.MembersOnHost(about) {
+	text := fmt.Sprintf("%[1]s is allowed to make this request. Neither %[1]s nor %[2]s belongs to a cluster",
+		host, request.Host)
+	for c := range s.MembersOnHost(checkedHost) {
 		if c.Spec.MemberOn(host) == nil {
 			return false, fmt.Sprintf("%[1]s is not allowed to request a power action on %[3]s. "+
 				"%[1]s is not a member of cluster %[2]s",
-				host, c.Name, r.Host)
+				host, c.Name, request.Host)
 		}
 		var ok bool
 		if ok, text = c.kind.HasVote(s, c, host); !ok {
@@ -65,63 +80,87 @@ func judgeVote(s *Registry, r *Request) (bool, string) {
 	return true, text
 }
 
-// ObsoleteReason says why a power action that is pending must not be begun any more, or "".
-// Nobody may wait for it any more; or the
-// vote may have moved while its executor was away. Its cause is gone if nobody
-// asked for it and the node has the vote again, or if everybody who asked for it
-// has lost the vote.
-func (s *Registry) ObsoleteReason(a *Action) string {
-	if why := s.late(a); why != "" {
-		return why
+// ObsoleteReason returns the reason why a pending power action must not start any more, or "" if it
+// may start. The request may have expired, or the vote may have moved while the executor was
+// unavailable.
+//
+// An automatic power-off is obsolete once its cause is gone, for example because the node has the
+// vote again. A requested power-off is obsolete once all its requesters have lost the vote.
+func (s *Registry) ObsoleteReason(action *Action) string {
+	if err := s.checkActionNotExpired(action); err != nil {
+		return err.Error()
 	}
-	if a.Kind != ActionFenceOff {
-		return s.whyPowerOnObsolete(a)
-	}
-	if a.Request == 0 {
-		if c := s.Cluster(a.Cluster); c != nil {
-			if c.Traits().SinglePrimary && s.firstOn(a.Host, func(o *Cluster, _ string) bool { return o.awaitsPowerOff(a.Host) }) == nil {
-				return "the primary on " + a.Host + " has stopped accepting writes"
-			}
-			return c.kind.ObsoleteReason(c, a.Host)
+	if action.Kind != ActionFenceOff {
+		if err := s.checkPowerOnStillAllowed(action); err != nil {
+			return err.Error()
 		}
 		return ""
 	}
-	// Several requests may share one action. It goes on as long as one of them could still ask for it.
-	why := ""
-	for _, r := range s.waitingFor(a.ID) {
-		ok := r.Requester == ""
-		if !ok {
-			ok, why = judgeVote(s, r)
-		}
-		if ok {
+	if action.Request == 0 {
+		c := s.Cluster(action.Cluster)
+		if c == nil {
 			return ""
 		}
+		needsPowerOff := func(other *Cluster, _ string) bool { return other.awaitsPowerOff(action.Host) }
+		if c.Traits().SinglePrimary && s.findClusterOnHost(action.Host, needsPowerOff) == nil {
+			return "the primary on " + action.Host + " has stopped accepting writes"
+		}
+		return c.kind.ObsoleteReason(c, action.Host)
 	}
-	return why
+	// Several requests may share one action. It continues as long as one of them is still allowed.
+	reason := ""
+	for _, r := range s.requestsWaitingFor(action.ID) {
+		if r.Requester == "" {
+			return ""
+		}
+		hasVote, explanation := evaluateRequesterVote(s, r)
+		if hasVote {
+			return ""
+		}
+		reason = explanation
+	}
+	return reason
 }
 
-// late says why a power action must not be begun any more because nobody waits for it, or
-// "". What a failover needs, or the second half of a reboot, goes on whenever it can; for one that is revocable [Begin] decides.
-func (s *Registry) late(a *Action) string {
-	if c := s.Cluster(a.Cluster); a.Request == 0 || a.Cancelable || s.ofReboot(a) && a.Kind == ActionFenceOn || c != nil && c.PendingFence != nil && c.PendingFence.Action == a.ID {
-		return ""
+// checkActionNotExpired returns an error if a requested power action must not start any more,
+// because the witnesses were without a Raft leader for so long that its author has stopped waiting.
+//
+// An automatic action, an action that a failover depends on, and the power-on of a reboot never
+// expire. The deadline of a cancelable action is checked when its [StartAction] entry is applied.
+func (s *Registry) checkActionNotExpired(action *Action) error {
+	if action.Request == 0 || action.Cancelable {
+		return nil
 	}
-	// A device that was told has probably obeyed. While the order has time it gets its proof, or its author could not know.
-	r := s.Request(a.Request)
-	proving := r != nil && r.Started && s.Elapsed() <= r.Deadline && !s.HadBlackoutSince(a.Leaderless)
-	if absence, yes := s.LeaderlessTooLong(a.Leaderless); yes && !proving {
-		return absence.String() + " after the request was made, so the request has expired. Repeat it if it is still needed"
+	c := s.Cluster(action.Cluster)
+	completesReboot := s.isRebootStep(action) && action.Kind == ActionFenceOn
+	blocksFailover := c != nil && c.PendingFence != nil && c.PendingFence.Action == action.ID
+	if completesReboot || blocksFailover {
+		return nil
 	}
-	if gap := s.Leaderless - a.Leaderless; a.Timeout > 0 && gap > 0 && s.Now.Sub(a.PlannedAt)+gap > a.Timeout {
-		return fmt.Sprintf("the request did not start within its timeout of %s. Repeat it if it is still needed",
-			textutil.FormatAge(a.Timeout))
+	// A device that has received a command has probably executed it. Until the request's deadline,
+	// the action continues so that it can be confirmed. Otherwise the author would not learn the
+	// result.
+	r := s.Request(action.Request)
+	startedAndInTime := r != nil && r.Started && s.Elapsed() <= r.Deadline
+	mayStillConfirm := startedAndInTime && !s.HadBlackoutSince(action.Leaderless)
+	if absence, tooLong := s.LeaderlessTooLong(action.Leaderless); tooLong && !mayStillConfirm {
+		return errors.New(absence.String() + " after the request was made, so the request has expired. " +
+			"Repeat it if it is still needed")
 	}
-	return ""
+	// Cluster time stands still without a Raft leader, so that gap is added to the action's age.
+	gap := s.Leaderless - action.Leaderless
+	age := s.Now.Sub(action.PlannedAt) + gap
+	if action.Timeout > 0 && gap > 0 && age > action.Timeout {
+		return fmt.Errorf("the request did not start within its timeout of %s. Repeat it if it is still needed",
+			textutil.FormatAge(action.Timeout))
+	}
+	return nil
 }
 
-// ActivePrimaryHost says whether a member holds a cluster in this state, and on which host
-// it runs. Nobody holds whose lease is dead, whose host is fenced, or is being
-// powered off: its epoch may end at any moment. The error says why not.
+// ActivePrimaryHost returns the host of a member if that member is the active primary of the
+// cluster, and otherwise an error that explains why it is not. A primary does not count as active
+// if its lease has ended, or if its host is fenced or being powered off, because its epoch may then
+// end at any moment.
 func (s *Registry) ActivePrimaryHost(cluster, member string) (host string, err error) {
 	c := s.Cluster(cluster)
 	if c == nil {
@@ -132,11 +171,14 @@ func (s *Registry) ActivePrimaryHost(cluster, member string) (host string, err e
 	if spec == nil {
 		return "", entry.Errorf(entry.CodeNotFound, "%q is not a configured member of %s", member, cluster)
 	}
-	if ok, why := c.kind.HasVote(s, c, spec.Host); !ok {
-		return "", entry.Refusedf("token.primary", "%s is not the primary of %s: %s", member, cluster, why)
+	if ok, reason := c.kind.HasVote(s, c, spec.Host); !ok {
+		return "", entry.Refusedf("token.primary", "%s is not the primary of %s: %s", member, cluster, reason)
 	}
-	if lease, ok := s.KV.Lease(c.PrimaryLease); c.Traits().SinglePrimary && (!ok || lease.Dead || c.Primary != member) {
-		return "", entry.Refusedf("token.lease", "%s is not the primary of %s, because it has no valid lease", member, cluster)
+	lease, ok := s.KV.Lease(c.PrimaryLease)
+	holdsValidLease := ok && !lease.Dead && c.Primary == member
+	if c.Traits().SinglePrimary && !holdsValidLease {
+		return "", entry.Refusedf("token.lease", "%s is not the primary of %s, because it has no valid lease",
+			member, cluster)
 	}
 	if s.Host(spec.Host).Fenced {
 		return "", entry.Refusedf("token.fenced", "%s, the host of %s, was fenced and has not been seen running since",

@@ -5,59 +5,71 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// CheckDecision refuses a plan that is stale or unsafe in state s. It runs inside
-// Apply, on every witness, and stays small: the rules of Decide may change
-// between versions, these may not.
-func (s *Registry) CheckDecision(p *Decision) *entry.Error {
+// CheckDecision returns an error if a decision of the Raft leader is stale or unsafe in the current
+// state.
+//
+// It runs inside Apply on every witness, because the leader may have decided on an older state. It
+// is deliberately small: the rules with which the leader decides may change between versions, but
+// these checks must not.
+func (s *Registry) CheckDecision(decision *Decision) *entry.Error {
 	var c *Cluster
-	if p.Cluster != "" {
-		if c = s.Cluster(p.Cluster); c == nil {
-			return entry.Errorf(entry.CodeConflict, "the Raft leader's decision was discarded, because cluster %s is not configured", p.Cluster)
+	if decision.Cluster != "" {
+		if c = s.Cluster(decision.Cluster); c == nil {
+			return entry.Errorf(entry.CodeConflict,
+				"the Raft leader's decision was discarded, because cluster %s is not configured", decision.Cluster)
 		}
-		// Compare and swap: whatever a rule has read of the cluster raises its version when it changes.
-		if p.ClusterVersion != c.Version || p.Epoch != c.Epoch {
+		// This is a compare-and-swap. The cluster's version increases whenever an input of the
+		// decision rules changes.
+		if decision.ClusterVersion != c.Version || decision.Epoch != c.Epoch {
 			return entry.Errorf(entry.CodeConflict,
 				"the Raft leader's decision for %s is outdated and was discarded. "+
 					"It was made for version %d and epoch %d, but the cluster is at version %d and epoch %d",
-				c.Name, p.ClusterVersion, p.Epoch, c.Version, c.Epoch)
+				c.Name, decision.ClusterVersion, decision.Epoch, c.Version, c.Epoch)
 		}
 	}
-	if p.Request != 0 {
-		if err := checkRequest(s, p); err != nil {
+	if decision.Request != 0 {
+		if err := checkDecisionRequest(s, decision); err != nil {
 			return err
 		}
 	}
-	if err := checkForm(s, c, p); err != nil {
+	if err := checkDecisionShape(s, c, decision); err != nil {
 		return err
 	}
-	for i := range p.Actions {
-		if err := checkItem(s, c, p, &p.Actions[i]); err != nil {
+	for i := range decision.Actions {
+		if err := checkPlannedAction(s, c, decision, &decision.Actions[i]); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// checkForm refuses plans that say nothing, or two things at once. The items of
-// a plan are checked on one state, so no item may change what another rests on.
-func checkForm(s *Registry, c *Cluster, p *Decision) *entry.Error {
-	answer := p.Refuse || p.JoinAction != "" || p.AwaitApproval
+// checkDecisionShape refuses a decision that is empty or contradicts itself. All actions of a
+// decision are checked against the same state, so no action may change a fact that another one
+// depends on. The cluster c is nil if the decision names none.
+func checkDecisionShape(s *Registry, c *Cluster, decision *Decision) *entry.Error {
+	answersRequest := decision.Refuse || decision.JoinAction != "" || decision.AwaitApproval
+	// A decision without actions may also record why nothing is done for a cluster.
+	recordsInaction := decision.Request == 0 && c != nil
 	switch {
-	case answer && (p.Request == 0 || len(p.Actions) > 0):
+	case answersRequest && (decision.Request == 0 || len(decision.Actions) > 0):
 		return entry.Errorf(entry.CodeInvalid,
 			"the Raft leader's decision is invalid. It refuses or merges a request, "+
 				"but has no request ID or also starts an action. Report this as a bug")
-	case !answer && len(p.Actions) == 0 && (p.Request != 0 || c == nil):
-		return entry.Errorf(entry.CodeInvalid, "the Raft leader's decision is invalid. It has no action and answers no request")
+	case !answersRequest && len(decision.Actions) == 0 && !recordsInaction:
+		return entry.Errorf(entry.CodeInvalid,
+			"the Raft leader's decision is invalid. It has no action and answers no request")
 	}
-	if p.JoinAction != "" {
-		if a := s.Action(p.JoinAction); a == nil || a.Outcome != OutcomePending {
-			return entry.Errorf(entry.CodeConflict, "cannot merge the request into power action %s, which has already ended", p.JoinAction)
+	if decision.JoinAction != "" {
+		if a := s.Action(decision.JoinAction); a == nil || a.Outcome != OutcomePending {
+			return entry.Errorf(entry.CodeConflict,
+				"cannot merge the request into power action %s, which has already ended", decision.JoinAction)
 		}
 	}
-	for i := range p.Actions {
+	for i := range decision.Actions {
 		for j := range i {
-			if p.Actions[i].Host == p.Actions[j].Host || p.Actions[i].Host == "" || p.Actions[i].Kind == ActionRelease {
+			later := &decision.Actions[i]
+			earlier := &decision.Actions[j]
+			if later.Host == earlier.Host || later.Host == "" || later.Kind == ActionRelease {
 				return entry.Errorf(entry.CodeInvalid,
 					"the Raft leader's decision is invalid. It contains actions that cannot run together, "+
 						"such as two actions on one host. Report this as a bug")
@@ -67,136 +79,170 @@ func checkForm(s *Registry, c *Cluster, p *Decision) *entry.Error {
 	return nil
 }
 
-// checkRequest refuses an answer to a request that has one, and a plan that skips the second person or the vote. Both were
-// judged by the leader, but on a state that may be some entries older.
-func checkRequest(s *Registry, p *Decision) *entry.Error {
-	if _, ok := s.openRequests.Get(p.Request); !ok {
-		return entry.Errorf(entry.CodeConflict, "request %d has already ended", p.Request)
+// checkDecisionRequest refuses a decision about a request that has already been answered or may no
+// longer start, and a decision that skips the approval or the requester's vote. The vote shows that
+// the requester is in the active partition of its cluster. The Raft leader has evaluated these
+// rules too, but on a state that may be several entries older.
+func checkDecisionRequest(s *Registry, decision *Decision) *entry.Error {
+	if _, ok := s.openRequests.Get(decision.Request); !ok {
+		return entry.Errorf(entry.CodeConflict, "request %d has already ended", decision.Request)
 	}
-	// An action that only changes hands was judged when it was planned, and its request is running already.
-	replaces := len(p.Actions) > 0 && p.Actions[0].Replaces != ""
-	r := s.Request(p.Request)
-	rule, why := s.tooLate(r, s.Now)
-	late := rule != "" && (r.Deadline != 0 || s.recheck(r) != nil)
-	withdraws := p.Refuse && r.Effect() == api.EffectPending
+	// An action that only gets a new executor was checked when it was first decided, and its
+	// request is already running.
+	replaces := len(decision.Actions) > 0 && decision.Actions[0].Replaces != ""
+	r := s.Request(decision.Request)
+	rule, reason := s.startRefusal(r, s.Now)
+	mustNotStart := rule != "" && (r.Deadline != 0 || s.recheckRequest(r) != nil)
+	withdraws := decision.Refuse && r.Effect() == api.EffectPending
+	startsAction := len(decision.Actions) > 0 && !replaces
+	// The power-on of a reboot follows its confirmed power-off even if the vote has moved.
+	needsVote := r.Requester != "" && r.PowerOffAction == ""
 	switch {
-	case late && !p.Refuse && !replaces: // the leader has stalled since it decided
-		return entry.Errorf(entry.CodeConflict, "cannot start request %d: %s", r.ID, why)
+	case mustNotStart && !decision.Refuse && !replaces: // The Raft leader has stalled since it decided.
+		return entry.Errorf(entry.CodeConflict, "cannot start request %d: %s", r.ID, reason)
 	case r.Status != StatusPending && !replaces && !withdraws:
-		return entry.Errorf(entry.CodeConflict, "request %d has already been accepted or refused", p.Request)
-	case p.AwaitApproval && !s.wantsApproval(r):
-		return entry.Unsafef("request %d does not need approval", p.Request)
-	case len(p.Actions) > 0 && !replaces && s.wantsApproval(r):
-		return entry.Unsafef("request %d needs approval from a second user", p.Request)
-	case (len(p.Actions) > 0 && !replaces || p.JoinAction != "") && r.Requester != "" && r.PowerOffAction == "":
-		if ok, f := ruleVote(s, r); !ok {
-			return entry.Unsafef("%s", f.Text)
+		return entry.Errorf(entry.CodeConflict, "request %d has already been accepted or refused", decision.Request)
+	case decision.AwaitApproval && !s.needsApproval(r):
+		return entry.Unsafef("request %d does not need approval", decision.Request)
+	case startsAction && s.needsApproval(r):
+		return entry.Unsafef("request %d needs approval from a second user", decision.Request)
+	case (startsAction || decision.JoinAction != "") && needsVote:
+		if ok, finding := checkRequesterVote(s, r); !ok {
+			return entry.Unsafef("%s", finding.Text)
 		}
 	}
 	return nil
 }
 
-// checkItem refuses one action whose cause the state does not show. A switchover always needs a request.
-func checkItem(s *Registry, c *Cluster, p *Decision, item *PlannedAction) *entry.Error {
-	switch item.Kind {
+// checkPlannedAction refuses an action of a decision unless the state shows a cause for it. The
+// cluster c is nil if the decision names none.
+func checkPlannedAction(s *Registry, c *Cluster, decision *Decision, planned *PlannedAction) *entry.Error {
+	switch planned.Kind {
 	case ActionFenceOff:
-		return checkFence(s, c, p, item)
+		return checkPowerOff(s, c, decision, planned)
 	case ActionFenceOn:
-		if p.Request == 0 {
-			if err := checkAutoPowerOn(s, item); err != nil {
-				return err
-			}
-		} else if !asked(s, p, item) {
-			return entry.Unsafef("the power-on was not started, because it does not match the request")
-		}
-		if item.RevokeLease {
-			return entry.Unsafef("the Raft leader's decision is invalid, because a power-on cannot revoke a lease")
-		}
-		// An on that overtakes the off would make the proof one about a machine that is running again.
-		if s.pendingFenceOf(item.Host) != nil {
-			return entry.Unsafef("cannot power %s on yet. A failover is waiting for confirmation that it is off", item.Host)
-		}
-		return checkAction(s, item)
+		return checkPowerOn(s, decision, planned)
 	case ActionRelease:
-		return checkRelease(s, c, item)
+		return checkRelease(s, c, planned)
 	case ActionRevoke:
 		return checkRevoke(s, c)
 	case ActionSwitchover:
-		if c != nil && p.Request != 0 && asked(s, p, item) && s.Request(p.Request).acceptsLoss(c) && c.LacksLivePrimary() {
+		return checkSwitchover(s, c, decision, planned)
+	case ActionSelfFenced:
+		return checkSelfFenced(s, c, decision, planned)
+	case RequestConfirmOff:
+		if decision.Request == 0 || !isRequested(s, decision, planned) || s.HostSpec(planned.Host) == nil {
+			return entry.Unsafef("no operator has confirmed that %s is off", planned.Host)
+		}
+		return nil
+	}
+	return entry.Errorf(entry.CodeInvalid, "unknown action %q", planned.Kind)
+}
+
+// checkPowerOn refuses a power-on that is neither requested nor due automatically, and one that
+// would interfere with a failover or with another power action.
+func checkPowerOn(s *Registry, decision *Decision, planned *PlannedAction) *entry.Error {
+	if decision.Request == 0 {
+		if err := checkAutoPowerOn(s, planned); err != nil {
+			return err
+		}
+	} else if !isRequested(s, decision, planned) {
+		return entry.Unsafef("the power-on was not started, because it does not match the request")
+	}
+	if planned.RevokeLease {
+		return entry.Unsafef("the Raft leader's decision is invalid, because a power-on cannot revoke a lease")
+	}
+	// If a power-on overtook the power-off that a failover waits for, the confirmation would be
+	// about a machine that is running again.
+	if s.clusterAwaitingFence(planned.Host) != nil {
+		return entry.Unsafef("cannot power %s on yet. A failover is waiting for confirmation that it is off",
+			planned.Host)
+	}
+	return checkNoConflictingAction(s, planned)
+}
+
+// checkSwitchover refuses a switchover that was not requested. It also requires that the named
+// member is the running primary and that no other change of primary is in progress, unless the
+// request accepts data loss in order to replace a primary that is down.
+func checkSwitchover(s *Registry, c *Cluster, decision *Decision, planned *PlannedAction) *entry.Error {
+	if c != nil && decision.Request != 0 && isRequested(s, decision, planned) {
+		replacesLostPrimary := s.Request(decision.Request).acceptsLoss(c) && c.LacksLivePrimary()
+		primaryIsStable := c.PendingFence == nil && c.Primary == planned.Member && c.CurrentTransition() == nil
+		if replacesLostPrimary || primaryIsStable {
 			return nil
 		}
-		if c == nil || p.Request == 0 || !asked(s, p, item) || c.PendingFence != nil || c.Primary != item.Member || c.CurrentTransition() != nil {
-			return entry.Unsafef("the switchover was not started. It requires a request, a running primary, " +
-				"and no other failover or switchover in progress")
-		}
-		return nil
-	case ActionSelfFenced:
-		return checkSelfFenced(s, c, p, item)
-	case RequestConfirmOff:
-		if p.Request == 0 || !asked(s, p, item) || s.HostSpec(item.Host) == nil {
-			return entry.Unsafef("no operator has confirmed that %s is off", item.Host)
-		}
-		return nil
 	}
-	return entry.Errorf(entry.CodeInvalid, "unknown action %q", item.Kind)
+	return entry.Unsafef("the switchover was not started. It requires a request, a running primary, " +
+		"and no other failover or switchover in progress")
 }
 
-// asked says whether the request of a plan, which is open, asks for the item.
-// A reboot asks for two things, one after the other: off until that is proven, then on.
-func asked(s *Registry, p *Decision, item *PlannedAction) bool {
-	r := s.Request(p.Request)
-	reboots := r.Kind == RequestReboot && (item.Kind == ActionFenceOff && r.PowerOffAction == "" || item.Kind == ActionFenceOn && r.PowerOffAction != "")
-	if r.Kind != item.Kind && !reboots {
+// isRequested reports whether an action matches the request of its decision. That request must be
+// open. A reboot requests two actions in sequence: a power-off until that is confirmed, and then a
+// power-on.
+func isRequested(s *Registry, decision *Decision, planned *PlannedAction) bool {
+	r := s.Request(decision.Request)
+	nextRebootStep := ActionFenceOff
+	if r.PowerOffAction != "" {
+		nextRebootStep = ActionFenceOn
+	}
+	continuesReboot := r.Kind == RequestReboot && planned.Kind == nextRebootStep
+	if r.Kind != planned.Kind && !continuesReboot {
 		return false
 	}
-	if item.Kind == ActionSwitchover {
-		return r.Cluster == p.Cluster
+	if planned.Kind == ActionSwitchover {
+		return r.Cluster == decision.Cluster
 	}
-	return r.Host == item.Host
+	return r.Host == planned.Host
 }
 
-// checkAction refuses a second action on a host while one is pending.
-// Devices do not order what they are told: an on and an off at the same time could end either way.
-func checkAction(s *Registry, item *PlannedAction) *entry.Error {
-	if s.HostSpec(item.Host) == nil {
-		return entry.Errorf(entry.CodeConflict, "host %s is not configured", item.Host)
+// checkNoConflictingAction refuses a power action on a host that is not configured or already has
+// another pending action. Fence devices do not order their commands, so a concurrent power-on and
+// power-off could leave the host in either state.
+func checkNoConflictingAction(s *Registry, planned *PlannedAction) *entry.Error {
+	if s.HostSpec(planned.Host) == nil {
+		return entry.Errorf(entry.CodeConflict, "host %s is not configured", planned.Host)
 	}
 	for id := range s.pendingActions.All() {
-		if a := s.Action(id); a.Host == item.Host && id != item.Replaces {
-			return entry.Errorf(entry.CodeConflict, "another power action (%s) on %s is still pending", id, item.Host)
+		if a := s.Action(id); a.Host == planned.Host && id != planned.Replaces {
+			return entry.Errorf(entry.CodeConflict, "another power action (%s) on %s is still pending",
+				id, planned.Host)
 		}
 	}
 	return nil
 }
 
-// checkFence refuses a power-off without a cause that the state itself shows.
-func checkFence(s *Registry, c *Cluster, p *Decision, item *PlannedAction) *entry.Error {
-	if err := checkAction(s, item); err != nil {
+// checkPowerOff refuses a power-off unless the state shows its cause: a matching request, a former
+// primary that may still run, or a cause that the cluster's kind accepts.
+func checkPowerOff(s *Registry, c *Cluster, decision *Decision, planned *PlannedAction) *entry.Error {
+	if err := checkNoConflictingAction(s, planned); err != nil {
 		return err
 	}
-	if p.Request != 0 {
-		if item.RevokeLease || !asked(s, p, item) {
-			return entry.Unsafef("the power-off was not started, because it does not match request %d", p.Request)
+	if decision.Request != 0 {
+		if planned.RevokeLease || !isRequested(s, decision, planned) {
+			return entry.Unsafef("the power-off was not started, because it does not match request %d",
+				decision.Request)
 		}
-		return checkAsked(s, p, item) // asked for by name, and judged by the rules that it may override
+		// The Raft leader has evaluated the other rules, which the request may override.
+		return checkRequestedBlastRadius(s, decision, planned)
 	}
 	if c == nil {
-		return entry.Unsafef("%s is not powered off, because no request or failover requires that", item.Host)
+		return entry.Unsafef("%s is not powered off, because no request or failover requires that", planned.Host)
 	}
-	if c.FormerPrimaryOn(item.Host) != nil {
-		return checkFormerFence(s, c, item)
+	if c.FormerPrimaryOn(planned.Host) != nil {
+		return checkFormerFence(s, c, planned)
 	}
-	return c.kind.CheckFence(s, c, p, item)
+	return c.kind.CheckFence(s, c, decision, planned)
 }
 
-// checkAsked looks once more at the caps on a power-off that somebody asked
-// for: between the decision and its entry another one may have been planned.
-func checkAsked(s *Registry, p *Decision, item *PlannedAction) *entry.Error {
-	if item.Replaces != "" {
+// checkRequestedBlastRadius checks again that a requested power-off leaves enough hosts of each
+// cluster running, unless the request overrides that rule. Another power-off may have been decided
+// between this decision and its entry.
+func checkRequestedBlastRadius(s *Registry, decision *Decision, planned *PlannedAction) *entry.Error {
+	if planned.Replaces != "" {
 		return nil
 	}
-	for c := range s.AffectedClusters("", item.Host) {
-		if ok, f := CheckBlastRadius(s, c, item.Host); !ok && !s.Request(p.Request).Overrides(f.Rule) {
+	for c := range s.AffectedClusters("", planned.Host) {
+		if ok, f := CheckBlastRadius(s, c, planned.Host); !ok && !s.Request(decision.Request).Overrides(f.Rule) {
 			return entry.Unsafef("%s", f.Text)
 		}
 	}

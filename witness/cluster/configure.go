@@ -11,36 +11,40 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// IndexClusters makes the look-up tables for the clusters of a configuration.
-// They are plain maps, made anew each time: configurations are rare, and each key that is written is looked up.
+// IndexClusters builds the lookup tables that find a configured cluster by host, group, key prefix
+// or corosync name. They are plain maps that are rebuilt each time, because the configuration
+// rarely changes, while every key that is written needs a lookup.
 func (s *Registry) IndexClusters(specs []ClusterSpec) {
-	s.Placements, s.bind = make(map[string]host.Placement, 2*len(specs)), make(map[string]string, len(specs))
-	s.above, s.qnetd = map[string]bool{}, map[string]string{}
-	s.shared, s.groups = map[string][]host.Placement{}, map[string][]string{}
+	s.Placements = make(map[string]host.Placement, 2*len(specs))
+	s.clusterByPrefix = make(map[string]string, len(specs))
+	s.ancestorPrefixes = map[string]bool{}
+	s.clusterByQnetdName = map[string]string{}
+	s.extraPlacements = map[string][]host.Placement{}
+	s.groups = map[string][]string{}
 	for i := range specs {
 		c := &specs[i]
-		s.place(c)
+		s.indexPlacements(c)
 		prefix := s.Kinds.Prefix(c)
 		if prefix == "" {
-			s.qnetd[c.QnetdName()] = c.Name
+			s.clusterByQnetdName[c.QnetdName()] = c.Name
 			continue
 		}
-		s.bind[prefix] = c.Name
+		s.clusterByPrefix[prefix] = c.Name
 		for end := 1; end < len(prefix)-1; end++ {
 			if prefix[end] == '/' {
-				s.above[prefix[:end+1]] = true
+				s.ancestorPrefixes[prefix[:end+1]] = true
 			}
 		}
 	}
 }
 
-// CheckReconfigure refuses to take away what a holder or a running failover stands
-// on.
-// It runs before anything is changed, so that a configuration is taken whole or not at all.
+// CheckReconfigure refuses a configuration that removes or changes something that a primary or a
+// running failover depends on. It runs before any change is made, so that a configuration is
+// applied completely or not at all.
 func (tx Tx) CheckReconfigure(cfg Config, specs []ClusterSpec) *entry.Error {
 	for name, c := range tx.State.clusters.All() {
 		spec := cfg.Cluster(name)
-		if err := tx.State.mayRedeclare(c, spec); err != nil {
+		if err := tx.State.checkSuccessionPreserved(c, spec); err != nil {
 			return err
 		}
 		if err := tx.State.checkNamedEvidence(c, spec); err != nil {
@@ -66,22 +70,46 @@ func (tx Tx) CheckReconfigure(cfg Config, specs []ClusterSpec) *entry.Error {
 				"cannot change the `namespace` or `scope` of cluster %s. Its etcd keys would move from %s to %s. "+
 					"Configure a new cluster with another name instead",
 				name, c.Spec.Prefix(), spec.Prefix())
-		case c.PendingFence != nil && (spec == nil || !tx.State.guarded(spec) || hostOf(spec, c.Primary) != c.PrimaryHost):
+		case c.PendingFence != nil && !tx.State.keepsPrimaryFenceable(c, spec):
 			return entry.Refusedf("config.failover-in-progress",
 				"cannot apply this change while cluster %s is failing over. "+
 					"Keep its fencing and its primary %s in the configuration until the failover has finished",
 				name, c.Primary)
-		case c.Primary != "" && (tx.State.guarded(spec) || c.Traits().AgentSessions) && (hostOf(spec, c.Primary) == "" || c.PrimaryHost != "" && hostOf(spec, c.Primary) != c.PrimaryHost):
+		case tx.State.displacesPrimary(c, spec):
 			return entry.Refusedf("config.primary",
 				"cannot remove %s or move it to another host, because it is the primary of %s. Switch over first",
 				c.Primary, name)
 		}
 	}
-	return cmp.Or(tx.mayGuard(specs), tx.mayAdopt(specs))
+	if err := tx.checkLeaderKeysProtectable(specs); err != nil {
+		return err
+	}
+	return tx.checkAdoptions(specs)
 }
 
-// mayAdopt lets the kind of each new cluster refuse the keys that already exist below its prefix.
-func (tx Tx) mayAdopt(specs []ClusterSpec) *entry.Error {
+// keepsPrimaryFenceable reports whether the next configuration of a cluster still uses fencing and
+// keeps the primary on its current host. The argument next is nil if the cluster is being removed.
+func (s *Registry) keepsPrimaryFenceable(c *Cluster, next *ClusterSpec) bool {
+	return next != nil && s.protectsLeaderKey(next) && hostOf(next, c.Primary) == c.PrimaryHost
+}
+
+// displacesPrimary reports whether the next configuration removes the primary or moves it to
+// another host, in a cluster that uses fencing or agents. The argument next must not be nil.
+func (s *Registry) displacesPrimary(c *Cluster, next *ClusterSpec) bool {
+	if c.Primary == "" {
+		return false
+	}
+	if !s.protectsLeaderKey(next) && !c.Traits().AgentSessions {
+		return false
+	}
+	nextHost := hostOf(next, c.Primary)
+	isMoved := c.PrimaryHost != "" && nextHost != c.PrimaryHost
+	return nextHost == "" || isMoved
+}
+
+// checkAdoptions lets the kind of each new cluster refuse the keys that already exist below its
+// prefix.
+func (tx Tx) checkAdoptions(specs []ClusterSpec) *entry.Error {
 	for i := range specs {
 		spec := &specs[i]
 		kind, checks := tx.State.Kinds.Of(spec).(interface {
@@ -96,14 +124,15 @@ func (tx Tx) mayAdopt(specs []ClusterSpec) *entry.Error {
 	return nil
 }
 
-// mayGuard refuses fencing for clusters whose leader key, as it stands now,
-// the witnesses could not guard.
-func (tx Tx) mayGuard(specs []ClusterSpec) *entry.Error {
-	leads := map[int64]string{}
+// checkLeaderKeysProtectable refuses to enable fencing for a cluster whose existing leader key
+// could not be protected. The key must name a configured member whose host is not fenced, and it
+// must have a lease of its own, because the end of that lease is what starts a failover.
+func (tx Tx) checkLeaderKeysProtectable(specs []ClusterSpec) *entry.Error {
+	clusterByLease := map[int64]string{}
 	for i := range specs {
 		spec := &specs[i]
 		leader := tx.State.KV.Get(spec.Prefix() + "leader")
-		if !tx.State.guarded(spec) || leader == nil || len(leader.Value) == 0 {
+		if !tx.State.protectsLeaderKey(spec) || leader == nil || len(leader.Value) == 0 {
 			continue
 		}
 		host := hostOf(spec, textutil.ToValidUTF8(leader.Value))
@@ -114,47 +143,49 @@ func (tx Tx) mayGuard(specs []ClusterSpec) *entry.Error {
 				spec.Name, textutil.ToValidUTF8(leader.Value))
 		}
 		c := tx.State.Cluster(spec.Name)
-		if lease, ok := tx.State.KV.Lease(leader.Lease); !ok || lease.Dead && (c == nil || c.PendingFence == nil) {
+		lease, hasLease := tx.State.KV.Lease(leader.Lease)
+		awaitsFence := c != nil && c.PendingFence != nil // Only then is a dead lease expected.
+		if !hasLease || (lease.Dead && !awaitsFence) {
 			return entry.Refusedf("config.no-lease",
 				"cannot enable fencing for cluster %s. Its leader key has no valid lease and would never expire. "+
 					"Let Patroni rewrite the key, or delete it", spec.Name)
 		}
-		if tx.State.Host(host).Fenced && !tx.youngerThanProof(host, leader.Lease) {
+		if tx.State.Host(host).Fenced && !tx.isLeaseNewerThanFence(host, leader.Lease) {
 			return entry.Refusedf("config.fenced-primary",
 				"cannot enable fencing for cluster %s yet. Its leader key names %s as the primary, "+
 					"but that member's host %s is fenced. Wait until the leader key has expired",
 				spec.Name, textutil.ToValidUTF8(leader.Value), host)
 		}
-		if other, shared := leads[leader.Lease]; shared {
+		if other, shared := clusterByLease[leader.Lease]; shared {
 			return entry.Refusedf("config.shared-lease",
 				"cannot enable fencing, because the leader keys of clusters %s and %s share a lease. "+
 					"A failover of one cluster would revoke the lease of the other", other, spec.Name)
 		}
-		leads[leader.Lease] = spec.Name
+		clusterByLease[leader.Lease] = spec.Name
 	}
 	return nil
 }
 
-// Configure gives every declared cluster its new spec, adds new ones from the
-// keys that are there already, and drops those that are declared no more.
+// Configure applies a new configuration. It removes the clusters that are no longer configured,
+// creates new clusters from the keys that already exist, and gives all others their new spec.
 func (tx Tx) Configure(specs []ClusterSpec) {
-	tx.State.answered = kv.Map[string, uint64]{}
+	tx.State.dnsChangedAt = kv.Map[string, uint64]{}
 	for name, c := range tx.State.clusters.All() {
 		if tx.State.Config.Cluster(name) == nil {
-			tx.endCluster(c)
+			tx.removeCluster(c)
 		}
 	}
-	tx.forgetRuns()
+	tx.pruneRemovedHistories()
 	for i := range specs {
 		spec := &specs[i]
 		old := tx.State.Cluster(spec.Name)
 		if old == nil {
-			tx.adopt(spec)
+			tx.adoptCluster(spec)
 			continue
 		}
 		c := *old
 		c.Spec = spec
-		// A member may have been declared, or moved, since it wrote its key.
+		// A member may have been configured or moved since it wrote its key.
 		c.Members = append([]Member(nil), old.Members...)
 		for j := range c.Members {
 			c.Members[j].Host = ""
@@ -162,74 +193,88 @@ func (tx Tx) Configure(specs []ClusterSpec) {
 				c.Members[j].Host = m.Host
 			}
 		}
-		c.redeclareEvidence()
+		c.dropObsoleteEvidence()
 		c.kind.Reconfigure(tx, &c)
 		tx.Put(&c, true)
 	}
 }
 
-// adopt starts to manage a cluster. Keys that Patroni wrote before are taken
-// over as they are; the epochs go on where an earlier life of the name ended.
-func (tx Tx) adopt(spec *ClusterSpec) {
+// adoptCluster starts to manage a newly configured cluster. Keys that Patroni wrote earlier are
+// taken over unchanged. If a cluster of this name was removed before, its epochs and history
+// continue.
+func (tx Tx) adoptCluster(spec *ClusterSpec) {
 	c := &Cluster{Name: spec.Name, Spec: spec, kind: tx.State.Kinds.Of(spec)}
 	if old := tx.State.RemovedCluster(spec.Name); old != nil {
-		// Somebody may still hold a token of the earlier life, and must not find it valid again.
-		c.Epoch, c.Transitions = old.Epoch, old.Transitions
-		c.LastRelease = &Release{Epoch: old.Epoch, Evidence: host.EvidenceUnfenced, Index: tx.Entry.Index, At: tx.State.Now, Reason: message.New("release.unmanaged")}
-		tx.State.retired = tx.State.retired.Delete(spec.Name)
+		// A token from before the removal may still exist, and must not become valid again.
+		c.Epoch = old.Epoch
+		c.Transitions = old.Transitions
+		c.LastRelease = &Release{
+			Epoch:    old.Epoch,
+			Evidence: host.EvidenceUnfenced,
+			Index:    tx.Entry.Index,
+			At:       tx.State.Now,
+			Reason:   message.New("release.unmanaged"),
+		}
+		tx.State.removed = tx.State.removed.Delete(spec.Name)
 	}
 	c.kind.Adopt(tx, c)
 }
 
-// RemovedCluster is what is kept of a cluster that is declared no more, so that its history still
-// answers, and its epochs go on if it is declared again. It is immutable.
+// RemovedCluster is what remains of a cluster that is no longer configured. It keeps the history
+// available, and lets the epochs continue if the cluster is configured again. It is immutable.
 type RemovedCluster struct {
 	Name  string `json:"name"`
 	Epoch uint64 `json:"epoch"`
 
-	Transitions []*Transition   `json:"runs,omitempty"`  // newest last
-	Index       uint64          `json:"index,omitempty"` // of the entry that took it away
-	Wall        int64           `json:"wall,omitempty"`  // Unix milliseconds of that
-	By          message.Message `json:"by,omitzero"`     // who did it
+	Transitions []*Transition `json:"runs,omitempty"`  // Transitions has the newest item last.
+	Index       uint64        `json:"index,omitempty"` // Index is the Raft index of the removal.
+	// Wall is the time of the removal in Unix milliseconds.
+	Wall int64           `json:"wall,omitempty"`
+	By   message.Message `json:"by,omitzero"` // By names the author of the removal.
 }
 
-// maxRetired bounds the clusters of the past whose runs are kept. Their epochs are kept for ever.
-const maxRetired = 1000
+// maxRemovedHistories limits the number of removed clusters whose transitions are kept. Their
+// epochs are kept forever.
+const maxRemovedHistories = 1000
 
-// RemovedCluster returns what is kept of a cluster that is declared no more, or nil.
-func (s *Registry) RemovedCluster(name string) *RemovedCluster { r, _ := s.retired.Get(name); return r }
+// RemovedCluster returns what remains of a cluster that is no longer configured, or nil.
+func (s *Registry) RemovedCluster(name string) *RemovedCluster { r, _ := s.removed.Get(name); return r }
 
-// endCluster takes a cluster out of the state. A change that was under way has failed.
-// Its keys stay, and behave as in etcd from here on.
-func (tx Tx) endCluster(old *Cluster) {
+// removeCluster replaces a cluster by a [RemovedCluster], and marks a transition in progress as
+// failed. The cluster's keys stay, and behave like ordinary etcd keys from now on.
+func (tx Tx) removeCluster(old *Cluster) {
 	r := &RemovedCluster{Name: old.Name, Epoch: old.Epoch}
 	c := *old
 	if c.CurrentTransition() != nil {
 		tx.AddPhase(&c, "removed", message.New("phase.removed"))
-		tx.editRun(&c, func(run *Transition) { run.State = TransitionFailed })
+		tx.editTransition(&c, func(transition *Transition) { transition.State = TransitionFailed })
 	}
-	r.Transitions, r.Index, r.Wall, r.By = c.Transitions, tx.Entry.Index, tx.State.Wall, message.New("log.requester", "by", tx.Author(), "reason", tx.ReasonSuffix(""))
+	r.Transitions = c.Transitions
+	r.Index = tx.Entry.Index
+	r.Wall = tx.State.Wall
+	r.By = message.New("log.requester", "by", tx.Author(), "reason", tx.ReasonSuffix(""))
 	tx.Emit(entry.Event{
 		Kind: "cluster-removed", Severity: entry.SeverityWarn, Cluster: c.Name, Epoch: c.Epoch,
-		Message: message.New("cluster.removed", "cluster", c.Name, "by", r.By, "state", old.briefly()),
+		Message: message.New("cluster.removed", "cluster", c.Name, "by", r.By, "state", old.summaryMessage()),
 	})
-	tx.State.retired = tx.State.retired.Set(old.Name, r)
+	tx.State.removed = tx.State.removed.Set(old.Name, r)
 	tx.State.clusters = tx.State.clusters.Delete(old.Name)
 	tx.State.dirty = tx.State.dirty.Delete(old.Name)
 }
 
-// forgetRuns lets the runs of those clusters go that ended first, if there are too many.
-func (tx Tx) forgetRuns() {
-	var with []*RemovedCluster
-	for _, r := range tx.State.retired.All() {
+// pruneRemovedHistories drops the transitions of the clusters that were removed first, until at
+// most maxRemovedHistories removed clusters have any.
+func (tx Tx) pruneRemovedHistories() {
+	var withHistory []*RemovedCluster
+	for _, r := range tx.State.removed.All() {
 		if len(r.Transitions) > 0 {
-			with = append(with, r)
+			withHistory = append(withHistory, r)
 		}
 	}
-	slices.SortStableFunc(with, func(a, b *RemovedCluster) int { return cmp.Compare(a.Index, b.Index) })
-	for _, r := range with[:max(0, len(with)-maxRetired)] {
+	slices.SortStableFunc(withHistory, func(a, b *RemovedCluster) int { return cmp.Compare(a.Index, b.Index) })
+	for _, r := range withHistory[:max(0, len(withHistory)-maxRemovedHistories)] {
 		next := *r
 		next.Transitions = nil
-		tx.State.retired = tx.State.retired.Set(next.Name, &next)
+		tx.State.removed = tx.State.removed.Set(next.Name, &next)
 	}
 }

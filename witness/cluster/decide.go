@@ -12,46 +12,57 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// View is what a cluster is judged from: the agreed state, and what whoever looks knows of the witnesses.
+// View is the input of the decision rules: the replicated state, and what the local witness knows
+// about the other witnesses.
 type View struct {
 	State *Registry
 	host.Presence
 }
 
-// Hosts returns the part that rules about hosts need.
+// Hosts returns the part of the view that the rules about hosts need.
 func (v View) Hosts() host.View {
 	return host.View{State: v.State.Inventory, Presence: v.Presence}
 }
 
-// at returns the state as it will be when a plan is applied that is proposed now.
-// Check reads the clock of the state, which stands at the last entry: by that a wait would never be over.
-func (s *Registry) at(now entry.Time) *Registry {
-	log, hosts, soon := *s.Log, *s.Inventory, *s
-	log.Now, hosts.Log, soon.Inventory = max(log.Now, now), &log, &hosts
-	return &soon
+// advancedTo returns a shallow copy of the state whose clock is at least now. This is the state in
+// which a decision that is proposed now will be checked. The clock of the original stands at the
+// last entry, so [Registry.CheckDecision] would never see a wait end.
+func (s *Registry) advancedTo(now entry.Time) *Registry {
+	log := *s.Log
+	log.Now = max(log.Now, now)
+	inventory := *s.Inventory
+	inventory.Log = &log
+	advanced := *s
+	advanced.Inventory = &inventory
+	return &advanced
 }
 
-// Verdict is the leader's judgement of one cluster or request: the plan that
-// follows, if any, and every rule that led to it or kept it away.
+// Verdict is the result of evaluating the rules for one cluster or request. It contains the
+// resulting decision, if any, and every rule that led to the decision or prevented one.
 type Verdict struct {
-	Subject      string           `json:"subject"`        // the name of the cluster, or "request 12"
-	Summary      string           `json:"sentence"`       // the outcome in one sentence
-	DecisiveRule string           `json:"decisive"`       // the rule that settled it
-	Findings     []health.Finding `json:"findings"`       // in the order in which they were evaluated
-	Decision     *Decision        `json:"plan,omitempty"` // nil if there is nothing to do
+	// Subject is the name of the cluster, or a text such as "request 12".
+	Subject      string           `json:"subject"`
+	Summary      string           `json:"sentence"`       // Summary states the outcome in one sentence.
+	DecisiveRule string           `json:"decisive"`       // DecisiveRule is the rule that determined the outcome.
+	Findings     []health.Finding `json:"findings"`       // Findings are in the order of evaluation.
+	Decision     *Decision        `json:"plan,omitempty"` // Decision is nil if there is nothing to do.
 }
 
-// How long decisions wait. All are cluster time.
+// These timeouts and delays are measured in cluster time.
 const (
-	actionTimeout = 90 * time.Second // after it another executor takes over
-	abandonTime   = 10 * time.Second // after that an action ends that no executor may take over
-	minBackoff    = 2 * time.Second
-	maxBackoff    = 30 * time.Second
-	MaxWriteDelay = time.Minute // no write of a program that has been powered off arrives later
+	// actionTimeout is how long an executor has before another witness takes its action over.
+	actionTimeout = 90 * time.Second
+	// abandonTime is how long an action that cannot be reassigned is kept before it is abandoned.
+	abandonTime = 10 * time.Second
+	minBackoff  = 2 * time.Second
+	maxBackoff  = 30 * time.Second
+	// MaxWriteDelay is the longest time after a power-off at which a write from that host can still
+	// arrive.
+	MaxWriteDelay = time.Minute
 )
 
-// FenceBackoff is the pause after the nth fence that proved nothing.
-// It doubles from 2 s to 30 s: a BMC that is asked without pause may lock the account.
+// FenceBackoff returns the pause after the nth unconfirmed power-off. It doubles from 2 s to 30 s,
+// because a BMC that is called without a pause may lock the account.
 func FenceBackoff(n int) time.Duration {
 	d := minBackoff
 	for i := 1; i < n && d < maxBackoff; i++ {
@@ -60,62 +71,70 @@ func FenceBackoff(n int) time.Duration {
 	return min(d, maxBackoff)
 }
 
-// DecideBatch is Decide for up to most plans that may be proposed side by side: each is of another cluster, and no rule
-// looks from one cluster to the next. The answer to a request comes alone.
-// Each cluster and each request is judged inside a call of isolate, which may recover from a panic.
-func (v View) DecideBatch(most int, isolate func(func())) (plans []*Decision) {
-	soon := v.State.at(v.Now)
-	possible := func(judge func() *Decision) (plan *Decision) {
+// DecideBatch returns up to limit decisions that the Raft leader may propose concurrently. Each is
+// about a different cluster, and no rule looks from one cluster to the next. The answer to a
+// request, a reassignment and an automatic power-on are always returned alone. Decisions that Apply
+// would refuse are left out.
+//
+// Each cluster and each request is evaluated inside a call of isolate, which may recover from a
+// panic.
+func (v View) DecideBatch(limit int, isolate func(func())) (decisions []*Decision) {
+	advanced := v.State.advancedTo(v.Now)
+	decideIfValid := func(decide func() *Decision) (decision *Decision) {
 		isolate(func() {
-			if p := judge(); p != nil && soon.CheckDecision(p) == nil {
-				plan = p
+			if candidate := decide(); candidate != nil && advanced.CheckDecision(candidate) == nil {
+				decision = candidate
 			}
 		})
-		return plan
+		return decision
 	}
-	// Orders first: somebody waits for them, and a plan for the same cluster would make theirs stale.
+	// Requests come first, because their authors are waiting, and a decision for the same cluster
+	// would make their answer stale.
 	for id := range v.State.openRequests.All() {
-		if plan := possible(func() *Decision { return v.answer(v.State.Request(id)) }); plan != nil {
-			return []*Decision{plan}
+		decision := decideIfValid(func() *Decision { return v.decideRequest(v.State.Request(id)) })
+		if decision != nil {
+			return []*Decision{decision}
 		}
 	}
 	for name := range v.State.dirty.All() {
-		if plan := possible(func() *Decision { return v.nextPlan(name) }); plan != nil {
-			if plans = append(plans, plan); len(plans) == most {
+		if decision := decideIfValid(func() *Decision { return v.decideCluster(name) }); decision != nil {
+			if decisions = append(decisions, decision); len(decisions) == limit {
 				break
 			}
 		}
 	}
-	// Last and alone, since that is rare and can wait for a round.
+	// Reassignments and power-ons come last and alone, because they are rare and can wait for a
+	// round.
 	for id := range v.State.pendingActions.All() {
-		if len(plans) > 0 {
+		if len(decisions) > 0 {
 			break
 		}
-		if plan := possible(func() *Decision { return reassign(v, v.State.Action(id)) }); plan != nil {
-			return []*Decision{plan}
+		decision := decideIfValid(func() *Decision { return reassignAction(v, v.State.Action(id)) })
+		if decision != nil {
+			return []*Decision{decision}
 		}
 	}
 	for name := range v.State.AwaitingPowerOn() {
-		if len(plans) > 0 {
+		if len(decisions) > 0 {
 			break
 		}
-		if plan := possible(func() *Decision { return v.planPowerOn(name) }); plan != nil {
-			return []*Decision{plan}
+		if decision := decideIfValid(func() *Decision { return v.decidePowerOn(name) }); decision != nil {
+			return []*Decision{decision}
 		}
 	}
-	return plans
+	return decisions
 }
 
-// answer returns the plan for an open request, or nil if it needs none now.
-func (v View) answer(r *Request) *Decision {
-	if !v.needsAnswer(r) {
+// decideRequest returns the decision for an open request, or nil if it needs none now.
+func (v View) decideRequest(request *Request) *Decision {
+	if !v.needsDecision(request) {
 		return nil
 	}
-	return v.EvaluateRequest(r).Decision
+	return v.EvaluateRequest(request).Decision
 }
 
-// nextPlan returns the plan for a cluster, or nil if it needs none now.
-func (v View) nextPlan(name string) *Decision {
+// decideCluster returns the decision for a cluster, or nil if it needs none now.
+func (v View) decideCluster(name string) *Decision {
 	c := v.State.Cluster(name)
 	if c == nil || len(c.FormerPrimaries) == 0 && c.kind.IsIdle(v, c) {
 		return nil
@@ -123,17 +142,18 @@ func (v View) nextPlan(name string) *Decision {
 	return v.Evaluate(name).Decision
 }
 
-// needsAnswer reports whether the leader has to plan or to refuse an open request now.
-func (v View) needsAnswer(r *Request) bool {
-	if r.Status == StatusPending || r.Status == StatusAwaitingApproval && v.Now >= r.ApprovalExpiresAt {
+// needsDecision reports whether the Raft leader has to accept or to refuse an open request now.
+func (v View) needsDecision(request *Request) bool {
+	approvalExpired := request.Status == StatusAwaitingApproval && v.Now >= request.ApprovalExpiresAt
+	if request.Status == StatusPending || approvalExpired {
 		return true
 	}
-	late, _ := v.State.tooLate(r, v.Now)
-	return late != "" || v.frozenWhileWaiting(r)
+	refusingRule, _ := v.State.startRefusal(request, v.Now)
+	return refusingRule != "" || v.isFrozenWhileWaiting(request)
 }
 
-// HasPendingWork says whether Decide can come to a plan by the passing of time alone.
-// If not, the leader looks less often.
+// HasPendingWork reports whether a decision can become due merely because time passes. If not, the
+// Raft leader evaluates the state less often.
 func (s *Registry) HasPendingWork() bool {
 	if s.AnyAwaitsPowerOn() {
 		return true
@@ -141,8 +161,8 @@ func (s *Registry) HasPendingWork() bool {
 	return s.dirty.Len() > 0 || s.pendingActions.Len() > 0 || s.openRequests.Len() > 0
 }
 
-// Evaluate evaluates all rules for one cluster. It is what `explain` shows, for
-// decisions and for non-decisions alike.
+// Evaluate evaluates all rules for one cluster. The `explain` command shows the result, whether or
+// not it contains a decision.
 func (v View) Evaluate(cluster string) Verdict {
 	c := v.State.Cluster(cluster)
 	if c == nil {
@@ -151,7 +171,7 @@ func (v View) Evaluate(cluster string) Verdict {
 	j := &Evaluator{View: v, Cluster: c, Verdict: Verdict{Subject: cluster}}
 	c.kind.Evaluate(j)
 	j.explainRunning()
-	j.judgeFormerPrimaries()
+	j.evaluateFormerPrimaries()
 	j.explainPowerOns()
 	return j.Verdict
 }
@@ -163,17 +183,25 @@ type Evaluator struct {
 	Verdict Verdict
 }
 
-// AddFinding notes that a rule was evaluated. inputs are name=value pairs, text is one sentence.
+// AddFinding records that a rule was evaluated. The inputs are name=value pairs, and the text is
+// one sentence.
 func (j *Evaluator) AddFinding(rule, verdict, inputs, text string) {
-	j.Verdict.Findings = append(j.Verdict.Findings, health.Finding{Rule: rule, Verdict: verdict, Inputs: inputs, Text: text})
+	j.Verdict.Findings = append(j.Verdict.Findings, health.Finding{
+		Rule:    rule,
+		Verdict: verdict,
+		Inputs:  inputs,
+		Text:    text,
+	})
 }
 
-// Conclude says which rule decides, and the outcome in one sentence. The last call counts.
+// Conclude sets the decisive rule and the one-sentence summary of the verdict. A later call
+// replaces both.
 func (j *Evaluator) Conclude(rule, format string, args ...any) {
-	j.Verdict.DecisiveRule, j.Verdict.Summary = rule, fmt.Sprintf(format, args...)
+	j.Verdict.DecisiveRule = rule
+	j.Verdict.Summary = fmt.Sprintf(format, args...)
 }
 
-// Require adds a finding and, when it says no, settles the verdict by it.
+// Require adds a finding and returns ok. If ok is false, the finding also concludes the verdict.
 func (j *Evaluator) Require(ok bool, f health.Finding) bool {
 	j.Verdict.Findings = append(j.Verdict.Findings, f)
 	if !ok {
@@ -182,35 +210,40 @@ func (j *Evaluator) Require(ok bool, f health.Finding) bool {
 	return ok
 }
 
-// RequireQuietly is a gate that is mentioned only when it says no.
+// RequireQuietly is like [Evaluator.Require], but adds the finding only if ok is false.
 func (j *Evaluator) RequireQuietly(ok bool, f health.Finding) bool { return ok || j.Require(ok, f) }
 
-// Propose makes the plan, with all findings so far; without items it only records why nothing is done.
-func (j *Evaluator) Propose(rule, why string, items ...PlannedAction) {
+// Propose sets the verdict's decision, with all findings so far. A decision without actions only
+// records why nothing is done.
+func (j *Evaluator) Propose(rule, reason string, items ...PlannedAction) {
 	j.Verdict.Decision = &Decision{
-		Cluster: j.Cluster.Name, ClusterVersion: j.Cluster.Version, Epoch: j.Cluster.Epoch, Rule: rule, Reason: why,
+		Cluster: j.Cluster.Name, ClusterVersion: j.Cluster.Version, Epoch: j.Cluster.Epoch, Rule: rule, Reason: reason,
 		Findings: j.Verdict.Findings, Actions: items,
 	}
 }
 
-// ExecutorFor returns the executor of the nth attempt on a host, from 0: the best of
-// those that have tried least often. "" is the leader, whoever that is.
-// So attempts go round: the device may be well, and one witness's way to it broken.
+// ExecutorFor returns the witness that should make the nth attempt, counted from 0, to power off
+// the named host. It returns "" for the Raft leader.
+//
+// It picks the best-ranked witness among those that have made the fewest of the previous attempts.
+// The witnesses take turns, because the device may work while one witness's path to it is broken.
 func ExecutorFor(v View, name string, n int) string {
 	list := host.RankExecutors(v.Hosts(), name)
 	if len(list) == 0 {
 		return ""
 	}
-	tried := v.State.triedBy(name, n)
+	tried := v.State.countAttemptsByWitness(name, n)
 	sort.SliceStable(list, func(i, j int) bool { return tried[list[i]] < tried[list[j]] })
+	// The first live witness is the Raft leader itself.
 	if list[0] == v.Alive[0] {
 		return ""
 	}
 	return list[0]
 }
 
-// triedBy counts who made the latest n power-offs of a host.
-func (s *Registry) triedBy(host string, n int) map[string]int {
+// countAttemptsByWitness returns how many of the latest n finished power-offs of a host each
+// witness executed.
+func (s *Registry) countAttemptsByWitness(host string, n int) map[string]int {
 	var by []string
 	for _, a := range s.actions.All() {
 		if a.Host == host && a.Kind == ActionFenceOff && a.Outcome != OutcomePending {
@@ -224,58 +257,79 @@ func (s *Registry) triedBy(host string, n int) map[string]int {
 	return out
 }
 
-// reassign gives an action to somebody else when its executor is silent.
-// The old executor stops only when it learns of that, and may still act. Off is idempotent.
-func reassign(v View, a *Action) *Decision {
-	late := v.Now.Sub(a.PlannedAt) > actionTimeout
-	// A new action would know nothing of the time without a majority, and be done though nobody waits for it.
-	if !late && !v.executorGone(a) || v.State.late(a) != "" {
+// reassignAction returns a decision that gives a pending action to another witness, because its
+// executor is overdue or unavailable. Otherwise it returns nil.
+//
+// The old executor stops only when it learns of the decision, so it may still act. That is harmless
+// for a power-off, which is idempotent.
+func reassignAction(v View, action *Action) *Decision {
+	isOverdue := v.Now.Sub(action.PlannedAt) > actionTimeout
+	if !isOverdue && !v.isExecutorGone(action) {
 		return nil
 	}
-	p := &Decision{
-		Cluster: a.Cluster, Epoch: a.Epoch, Request: a.Request, Rule: "fence.executor",
+	// A replacement would not know about the time without a quorum, so it would be executed
+	// although its request has expired.
+	if v.State.checkActionNotExpired(action) != nil {
+		return nil
 	}
-	next := host.BestExecutor(v.Hosts(), a.Host, a.Executor)
-	if a.Kind == ActionFenceOn {
-		next = host.PowerOnExecutor(v.Hosts(), a.Host, a.Executor)
+	decision := &Decision{
+		Cluster: action.Cluster, Epoch: action.Epoch, Request: action.Request, Rule: "fence.executor",
 	}
-	p.Reason = fmt.Sprintf("%s did not report a result in time. The %s of %s is reassigned to %s",
-		orLeader(a.Executor), message.ActionName(a.Kind), a.Host, orTheLeader(next))
-	p.Actions = []PlannedAction{{Kind: a.Kind, Host: a.Host, Executor: next, Replaces: a.ID, DeferIf: a.DeferIf}}
-	if c := v.State.Cluster(a.Cluster); c != nil {
-		p.ClusterVersion, p.Epoch = c.Version, c.Epoch
+	next := host.BestExecutor(v.Hosts(), action.Host, action.Executor)
+	if action.Kind == ActionFenceOn {
+		next = host.PowerOnExecutor(v.Hosts(), action.Host, action.Executor)
+	}
+	decision.Reason = fmt.Sprintf("%s did not report a result in time. The %s of %s is reassigned to %s",
+		describeOldExecutor(action.Executor), message.ActionName(action.Kind), action.Host, describeNewExecutor(next))
+	decision.Actions = []PlannedAction{
+		{Kind: action.Kind, Host: action.Host, Executor: next, Replaces: action.ID, DeferIf: action.DeferIf},
+	}
+	if c := v.State.Cluster(action.Cluster); c != nil {
+		decision.ClusterVersion = c.Version
+		decision.Epoch = c.Epoch
 	} else {
-		p.Cluster = "" // declared no more
+		decision.Cluster = "" // The cluster is no longer configured.
 	}
-	return p
+	return decision
 }
 
-// executorGone says whether an action need not wait for its executor: a witness that gets nothing of the log never learns of it.
-// Off may be done twice. On may not come after a later off: nobody else begins before the time of the first executor is surely over.
-func (v View) executorGone(a *Action) bool {
-	return a.Executor != "" && a.Kind != ActionFenceOn && !slices.Contains(v.Available(), a.Executor)
+// isExecutorGone reports whether an action can be reassigned early because its executor is
+// unavailable. A witness that does not receive the Raft log never learns of its action.
+//
+// This applies only to a power-off, which may safely be executed twice. A delayed power-on must not
+// arrive after a later power-off, so it is not reassigned before the first executor has certainly
+// run out of time.
+func (v View) isExecutorGone(action *Action) bool {
+	return action.Executor != "" && action.Kind != ActionFenceOn && !slices.Contains(v.Available(), action.Executor)
 }
 
-// AbandonedActions returns the actions that are overdue and were given to nobody else, because Check does not let them be
-// planned anew or nobody waits for them. An executor that comes back with the majority has time to bring its proof.
+// AbandonedActions returns the pending actions that are overdue and were not reassigned, because
+// [Registry.CheckDecision] refuses a replacement or because their request has expired. The delay of
+// abandonTime lets an executor that returns with the quorum still report its result.
 func (v View) AbandonedActions() []*Action {
 	var out []*Action
 	for _, a := range v.State.PendingActions() {
-		if age := v.Now.Sub(a.PlannedAt); age > actionTimeout+abandonTime || age > abandonTime && v.executorGone(a) && v.State.late(a) != "" {
+		age := v.Now.Sub(a.PlannedAt)
+		isOverdue := age > actionTimeout+abandonTime
+		isOrphaned := age > abandonTime && v.isExecutorGone(a)
+		if isOverdue || (isOrphaned && v.State.checkActionNotExpired(a) != nil) {
 			out = append(out, a)
 		}
 	}
 	return out
 }
 
-func orTheLeader(executor string) string {
+// describeNewExecutor names the witness that receives a reassigned action, for a message.
+func describeNewExecutor(executor string) string {
 	if executor == "" {
 		return "the Raft leader"
 	}
 	return executor
 }
 
-func orLeader(executor string) string {
+// describeOldExecutor names the witness that failed to finish an action, for a message. An empty
+// name stands for the Raft leader at that time.
+func describeOldExecutor(executor string) string {
 	if executor == "" {
 		return "the responsible witness"
 	}

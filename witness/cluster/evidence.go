@@ -11,8 +11,9 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
-// EvidenceStatus describes one way, other than a confirmed power-off, to know that the current primary
-// can no longer commit once it has lost its lease. docs/concepts/site-failures.md explains each kind.
+// EvidenceStatus describes one way, other than a confirmed power-off, to know that the current
+// primary can no longer commit once it has lost its lease. docs/concepts/site-failures.md explains
+// each kind.
 type EvidenceStatus struct {
 	// Kind is host.EvidenceSyncReplication, host.EvidenceSelfFenced or host.EvidenceAssumed.
 	Kind host.Evidence
@@ -21,22 +22,23 @@ type EvidenceStatus struct {
 	// Lost reports that the cluster was set up for this evidence earlier and no longer is. A
 	// temporary gap, such as a synchronous standby that is restarting, does not count as lost.
 	Lost bool
-	// UnreachedStandbys names the standbys that the witnesses would have to query during the failover, and
-	// that have not answered a witness yet. The failover may then never complete.
+	// UnreachedStandbys names the standbys that the witnesses would have to query during the
+	// failover, and that have not answered a witness yet. The failover may then never complete.
 	UnreachedStandbys []string
-	// Reason is one sentence that explains Holds.
+	// Reason is one sentence that explains Available.
 	Reason string
-	// NextSteps lists the steps that would make the evidence hold.
+	// NextSteps lists the steps that would make the evidence available.
 	NextSteps []api.Remedy
-	// ReadyAt is the cluster time from which the primary may be released. It has a meaning only
-	// while the evidence holds and the cluster has a PendingFence.
+	// ReadyAt is the cluster time from which the primary may be released, which means that its
+	// leader key is deleted. It has a meaning only while the evidence is available and the cluster
+	// has a PendingFence.
 	ReadyAt entry.Time
 }
 
 // EvidenceSource is implemented by the kinds that know evidence other than a power-off.
 type EvidenceSource interface {
 	// Evidence returns one item for each kind of evidence, the strongest first, without regard to
-	// the cluster's unlock policy. It runs inside Apply and must be deterministic.
+	// the cluster's accepted_evidence setting. It runs inside Apply and must be deterministic.
 	Evidence(s *Registry, c *Cluster) []EvidenceStatus
 }
 
@@ -46,11 +48,12 @@ type EvidenceTracker interface {
 	TrackEvidence(tx Tx, c *Cluster)
 }
 
-// EvidenceRule returns the ID of the rule that releases a primary on evidence of this grade.
-func EvidenceRule(g host.Evidence) string { return "evidence." + string(g) }
+// EvidenceRule returns the ID of the rule that releases a primary on this kind of evidence.
+func EvidenceRule(evidence host.Evidence) string { return "evidence." + string(evidence) }
 
-// Evidence returns the kinds of evidence of a cluster, the strongest first. It returns nil if the
-// cluster has no primary or does not use fencing.
+// Evidence returns the status of each kind of evidence for a cluster, the strongest first. Evidence
+// that the cluster does not accept is reported as unavailable. It returns nil if the cluster has no
+// primary or does not use fencing.
 func (s *Registry) Evidence(c *Cluster) []EvidenceStatus {
 	source, ok := c.kind.(EvidenceSource)
 	if !ok {
@@ -71,8 +74,9 @@ func (s *Registry) Evidence(c *Cluster) []EvidenceStatus {
 			fix := fmt.Sprintf("to rely on %s, make sure that it is set up, "+
 				"and add %s to `accepted_evidence` in the configuration of %s", safeguard, e.Kind, c.Name)
 			*e = EvidenceStatus{
-				Kind:      e.Kind,
-				Reason:    fmt.Sprintf("%s does not accept %s as evidence that a failed member has stopped. See `accepted_evidence`", c.Name, e.Kind),
+				Kind: e.Kind,
+				Reason: fmt.Sprintf("%s does not accept %s as evidence that a failed member has stopped. "+
+					"See `accepted_evidence`", c.Name, e.Kind),
 				NextSteps: []api.Remedy{{Text: fix}},
 			}
 		}
@@ -87,14 +91,14 @@ func (s *Registry) Evidence(c *Cluster) []EvidenceStatus {
 	return all
 }
 
-// EvidenceOf returns the evidence of one grade, and whether it holds.
-func (s *Registry) EvidenceOf(c *Cluster, g host.Evidence) (EvidenceStatus, bool) {
+// EvidenceOf returns the status of one kind of evidence, and whether it is available.
+func (s *Registry) EvidenceOf(c *Cluster, evidence host.Evidence) (EvidenceStatus, bool) {
 	for _, e := range s.Evidence(c) {
-		if e.Kind == g {
+		if e.Kind == evidence {
 			return e, e.Available
 		}
 	}
-	return EvidenceStatus{Kind: g}, false
+	return EvidenceStatus{Kind: evidence}, false
 }
 
 // HasEvidence reports whether the primary can be replaced without a confirmed power-off.
@@ -103,26 +107,26 @@ func (s *Registry) HasEvidence(c *Cluster) bool {
 }
 
 // ExpectEvidence records, in a copied cluster, that it is set up for a kind of evidence.
-func (c *Cluster) ExpectEvidence(g host.Evidence) {
-	if !c.ExpectsEvidence(g) && c.Spec.AcceptsEvidence(g) {
-		c.ExpectedEvidence = append(slices.Clone(c.ExpectedEvidence), g)
+func (c *Cluster) ExpectEvidence(evidence host.Evidence) {
+	if !c.ExpectsEvidence(evidence) && c.Spec.AcceptsEvidence(evidence) {
+		c.ExpectedEvidence = append(slices.Clone(c.ExpectedEvidence), evidence)
 	}
 }
 
-// ExpectsEvidence reports whether the cluster has been set up for a kind of evidence at any time since its
-// unlock policy last excluded that kind.
-func (c *Cluster) ExpectsEvidence(g host.Evidence) bool {
-	return slices.Contains(c.ExpectedEvidence, g)
+// ExpectsEvidence reports whether the cluster has been set up for a kind of evidence at any time
+// since its configuration last excluded that kind.
+func (c *Cluster) ExpectsEvidence(evidence host.Evidence) bool {
+	return slices.Contains(c.ExpectedEvidence, evidence)
 }
 
-// UsesFastFailover reports whether a primary may lose its lease before the lease expires. That is the
-// default for clusters that use fencing.
+// UsesFastFailover reports whether a primary may lose its lease before the lease expires. That is
+// the default for clusters that use fencing.
 func (s *Registry) UsesFastFailover(spec *ClusterSpec) bool {
 	if spec.FastFailover != "" {
 		return spec.FastFailover == FastFailoverOn
 	}
 	_, leased := s.Kinds.Of(spec).(KeyedKind)
-	return leased && s.guarded(spec)
+	return leased && s.protectsLeaderKey(spec)
 }
 
 // LeaseEnd returns the cluster time at which a full TTL has passed since the last renewal by a
@@ -148,7 +152,7 @@ func (s *Registry) AwaitsExpiry(id int64) bool {
 	if !ok || !lease.Dead {
 		return false
 	}
-	c := s.guardedBy(lease)
+	c := s.protectedClusterOf(lease)
 	if c == nil || c.PendingFence == nil {
 		return false
 	}
@@ -198,23 +202,33 @@ func (j *Evaluator) ExplainEvidence() (ready *EvidenceStatus) {
 func (j *Evaluator) ProposeRelease(e *EvidenceStatus) {
 	c, rule := j.Cluster, EvidenceRule(e.Kind)
 	j.Conclude(rule, "%s is failing over without waiting for %s to be fenced: %s", c.Name, c.PrimaryHost, e.Reason)
-	j.Propose(rule, j.Verdict.Summary, PlannedAction{Kind: ActionRelease, Host: c.PrimaryHost, Member: c.Primary, Evidence: e.Kind})
+	j.Propose(rule, j.Verdict.Summary, PlannedAction{
+		Kind:     ActionRelease,
+		Host:     c.PrimaryHost,
+		Member:   c.Primary,
+		Evidence: e.Kind,
+	})
 }
 
-// checkRelease refuses a release whose evidence the state does not show. This is the only way to
-// end an epoch without a power-off or the word of the primary or an operator (safety rule 2).
-func checkRelease(s *Registry, c *Cluster, item *PlannedAction) *entry.Error {
+// checkRelease refuses to release a primary unless its lease has ended, and the state shows the
+// named evidence and its waiting time has passed.
+//
+// This is the only way to end an epoch without a power-off, a step-down by the primary, or an
+// operator's confirmation. It prevents a promotion while the old primary can still commit (safety
+// rule 2 in docs/dev/architecture.md).
+func checkRelease(s *Registry, c *Cluster, planned *PlannedAction) *entry.Error {
 	if c == nil || c.PendingFence == nil {
 		return entry.Unsafef("a failover without fencing cannot start, because the primary has not lost its lease")
 	}
-	e, holds := s.EvidenceOf(c, item.Evidence)
+	e, holds := s.EvidenceOf(c, planned.Evidence)
 	switch {
 	case !holds:
 		return entry.Unsafef("the failover cannot continue without fencing. "+
-			"There is no evidence of type %q that the primary of %s has stopped", item.Evidence, c.Name)
+			"There is no evidence of type %q that the primary of %s has stopped", planned.Evidence, c.Name)
 	case s.Now < e.ReadyAt:
 		return entry.Unsafef("the failover has to wait another %s. "+
-			"Only then does the primary of %s count as stopped (evidence type %q)", e.ReadyAt.Sub(s.Now), c.Name, item.Evidence)
+			"Only then does the primary of %s count as stopped (evidence type %q)",
+			e.ReadyAt.Sub(s.Now), c.Name, planned.Evidence)
 	}
 	return nil
 }
@@ -228,32 +242,34 @@ func checkRevoke(s *Registry, c *Cluster) *entry.Error {
 	if !s.UsesFastFailover(c.Spec) {
 		return entry.Unsafef("fast failover cannot start, because it is disabled for %s", c.Name)
 	}
-	if !suspected(s, c) {
+	if !hasTwoFailureSignals(s, c) {
 		return entry.Unsafef("fast failover requires two independent signals that %s is down", c.PrimaryHost)
 	}
 	if _, holds := s.EvidenceOf(c, host.EvidenceSyncReplication); !holds {
-		return entry.Unsafef("fast failover without fencing is not possible, because %s has no synchronous standby", c.Name)
+		return entry.Unsafef("fast failover without fencing is not possible, because %s has no synchronous standby",
+			c.Name)
 	}
 	return nil
 }
 
-// checkNamedEvidence refuses an unlock policy that newly names evidence which the settings of the
-// running cluster rule out. An unchanged policy passes, so that it does not block other changes.
+// checkNamedEvidence refuses a configuration whose accepted_evidence newly names evidence that the
+// settings of the running cluster rule out. An unchanged list passes, so that it does not block
+// other changes.
 func (s *Registry) checkNamedEvidence(c *Cluster, next *ClusterSpec) *entry.Error {
 	rules, ok := c.kind.(interface {
-		CheckEvidenceSettings(s *Registry, c *Cluster, g host.Evidence) error
+		CheckEvidenceSettings(s *Registry, c *Cluster, evidence host.Evidence) error
 	})
 	if !ok || next == nil {
 		return nil
 	}
-	for _, g := range next.AcceptedEvidence {
-		if slices.Contains(c.Spec.AcceptedEvidence, g) {
+	for _, evidence := range next.AcceptedEvidence {
+		if slices.Contains(c.Spec.AcceptedEvidence, evidence) {
 			continue
 		}
-		if err := rules.CheckEvidenceSettings(s, c, g); err != nil {
+		if err := rules.CheckEvidenceSettings(s, c, evidence); err != nil {
 			return entry.Refusedf("config.evidence",
 				"cluster %s cannot use %s as evidence that a failed primary has stopped. "+
-					"Reason: %v. Alternatively, remove %[2]s from `accepted_evidence`", c.Name, g, err)
+					"Reason: %v. Alternatively, remove %[2]s from `accepted_evidence`", c.Name, evidence, err)
 		}
 	}
 	return nil

@@ -12,9 +12,9 @@ import (
 
 // The failure scenarios for which every cluster is assessed.
 const (
-	ScenarioHost       = "host"         // the primary's host stops; its fence devices keep working
-	ScenarioHostAndBMC = "host-and-bmc" // its BMC stops too; a PDU keeps working
-	ScenarioSite       = "site"         // its site is lost, with all hosts, devices and witnesses there
+	ScenarioHost       = "host"         // The primary's host stops, and its fence devices keep working.
+	ScenarioHostAndBMC = "host-and-bmc" // The host's BMC stops too, but a PDU keeps working.
+	ScenarioSite       = "site"         // The host's site is lost, with all hosts, devices and witnesses there.
 )
 
 // Scenarios lists the failure scenarios in the order in which they are shown.
@@ -24,9 +24,9 @@ var Scenarios = []string{ScenarioHost, ScenarioHostAndBMC, ScenarioSite}
 type Failure struct {
 	Scenario  string
 	Host      string
-	Site      string   // the lost site; "" in the other scenarios, or if Host has no site
-	Hosts     []string // all lost hosts of the cluster, starting with Host
-	Witnesses []string // the lost voting witnesses
+	Site      string   // Site is the lost site. It is "" in the other scenarios, or if Host has no site.
+	Hosts     []string // Hosts lists all lost hosts of the cluster, starting with Host.
+	Witnesses []string // Witnesses lists the lost voting witnesses.
 
 	// HostsWithoutSite and WitnessesWithoutSite may or may not be at the lost site.
 	HostsWithoutSite     []string
@@ -91,38 +91,44 @@ func (f *Failure) losesDevice(h *host.Host, d *host.Device) bool {
 }
 
 // SurvivingWitnesses returns the witnesses that can still be relied on after the failure.
-func (f *Failure) SurvivingWitnesses(p host.Presence) []string {
-	return slices.DeleteFunc(p.Available(), func(name string) bool { return slices.Contains(f.Witnesses, name) })
+func (f *Failure) SurvivingWitnesses(presence host.Presence) []string {
+	return slices.DeleteFunc(presence.Available(), func(name string) bool { return slices.Contains(f.Witnesses, name) })
 }
 
 // LosesQuorum reports whether a site failure leaves too few witnesses to decide anything. It
 // assumes that the witnesses without a site survive.
-func (f *Failure) LosesQuorum(p host.Presence) bool {
-	return f.Site != "" && len(f.SurvivingWitnesses(p)) <= len(p.Voters)/2
+func (f *Failure) LosesQuorum(presence host.Presence) bool {
+	return f.Site != "" && len(f.SurvivingWitnesses(presence)) <= len(presence.Voters)/2
 }
 
-// MissingSites explains which sites must be configured before a site failure can be called
-// automatic. It reports false if enough is configured.
-func (f *Failure) MissingSites(p host.Presence) (why string, fix []api.Remedy, missing bool) {
+// MissingSites reports whether sites must be configured before the failover after a site failure
+// can be called automatic. If so, it also returns the reason and the steps that fix it.
+func (f *Failure) MissingSites(presence host.Presence) (reason string, fix []api.Remedy, missing bool) {
 	if len(f.HostsWithoutSite) > 0 {
-		fix = []api.Remedy{{Text: "list your `sites`, set `site` for each host, and apply the configuration:", Command: applyConfig}}
+		fix = []api.Remedy{
+			{Text: "list your `sites`, set `site` for each host, and apply the configuration:", Command: applyConfig},
+		}
 		return "no site is configured for " + strings.Join(f.HostsWithoutSite, ", "), fix, true
 	}
-	elsewhere := slices.DeleteFunc(f.SurvivingWitnesses(p), func(name string) bool {
+	elsewhere := slices.DeleteFunc(f.SurvivingWitnesses(presence), func(name string) bool {
 		return slices.Contains(f.WitnessesWithoutSite, name)
 	})
-	if len(f.WitnessesWithoutSite) == 0 || len(elsewhere) > len(p.Voters)/2 {
+	if len(f.WitnessesWithoutSite) == 0 || len(elsewhere) > len(presence.Voters)/2 {
 		return "", nil, false
 	}
-	fix = []api.Remedy{{Text: "set `site` for each entry of `witnesses`, and apply the configuration:", Command: applyConfig}}
+	fix = []api.Remedy{
+		{Text: "set `site` for each entry of `witnesses`, and apply the configuration:", Command: applyConfig},
+	}
 	return "no site is configured for witness " + strings.Join(f.WitnessesWithoutSite, ", "), fix, true
 }
 
 const applyConfig = "witnessctl apply -f quorate.yaml"
 
 // DescribeQuorumLoss explains why no failover follows if [Failure.LosesQuorum] is true.
-func (f *Failure) DescribeQuorumLoss(p host.Presence) string {
-	return fmt.Sprintf("only %d of %d witnesses would be left, which is not a quorum", len(f.SurvivingWitnesses(p)), len(p.Voters))
+func (f *Failure) DescribeQuorumLoss(presence host.Presence) string {
+	survivors := f.SurvivingWitnesses(presence)
+	return fmt.Sprintf("only %d of %d witnesses would be left, which is not a quorum",
+		len(survivors), len(presence.Voters))
 }
 
 // usesFenceDevices reports whether the policy lets the witnesses power a host off.
@@ -130,21 +136,26 @@ func (c *ClusterSpec) usesFenceDevices() bool {
 	return !slices.Contains([]string{FencingNone, FencingSelf, FencingOff}, c.Fencing)
 }
 
-// SurvivingFenceLevel describes the fencing level that would power a lost host off.
+// SurvivingLevel describes the fencing level that would power a lost host off. A fencing level is a
+// set of devices that are used together, and the levels of a host are tried in order.
 type SurvivingLevel struct {
-	Evidence          host.Evidence
-	Tested            bool // a test has shown that each device of the level switches this host
-	UnreachableLevels int  // earlier levels that are lost, each of which has to time out first
+	Evidence host.Evidence
+	// Tested reports that a test has shown that each device of the level switches this host.
+	Tested bool
+	// UnreachableLevels counts the earlier levels that are lost. Each of them has to time out
+	// first.
+	UnreachableLevels int
 }
 
-// SurvivingFenceLevel returns the first fencing level of a lost host that still works after the failure, and
-// whose evidence the cluster accepts. A device that no witness has checked yet is taken to work.
-func (v View) SurvivingFenceLevel(c *Cluster, f *Failure, name string) (off SurvivingLevel, possible bool) {
+// SurvivingFenceLevel returns the first fencing level of a lost host that still works after the
+// failure, and whose evidence the cluster accepts. A device that no witness has checked yet is
+// taken to work.
+func (v View) SurvivingFenceLevel(c *Cluster, failure *Failure, name string) (off SurvivingLevel, possible bool) {
 	s, spec := v.State, v.State.HostSpec(name)
 	if spec == nil || !c.Spec.usesFenceDevices() {
 		return off, false
 	}
-	survivors := f.SurvivingWitnesses(v.Presence)
+	survivors := failure.SurvivingWitnesses(v.Presence)
 	for _, level := range spec.FenceLevels() {
 		lost, passive := false, false
 		off.Evidence = host.EvidenceObservedOff
@@ -154,12 +165,13 @@ func (v View) SurvivingFenceLevel(c *Cluster, f *Failure, name string) (off Surv
 			}
 			d := s.Config.Device(step.Device)
 			passive = passive || d.IsPassive()
-			lost = lost || f.losesDevice(spec, d)
+			lost = lost || failure.losesDevice(spec, d)
 			if d.SwitchesOutlet() {
 				off.Evidence = host.EvidenceFeedsOff
 			}
 		}
 		switch {
+		// A level with a passive device cannot switch the host off.
 		case passive:
 		case lost:
 			off.UnreachableLevels++

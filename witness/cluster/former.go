@@ -23,7 +23,7 @@ type FormerPrimary struct {
 	LeaseEnd entry.Time `json:"lease_end"`
 	// WatchdogArmed reports that the member's watchdog was known to be armed.
 	WatchdogArmed bool `json:"watchdog,omitempty"`
-	// Succession restricts the next grant. It is nil after that grant, and for kinds whose
+	// Succession restricts the next promotion. It is nil after that promotion, and for kinds whose
 	// evidence is complete at the release.
 	Succession *Succession `json:"succession,omitempty"`
 
@@ -43,13 +43,13 @@ type FormerPrimary struct {
 // evidence is complete depends on which standby asks for the leader key. It is immutable.
 type Succession struct {
 	// Standbys and Quorum are the contents of Patroni's /sync key, which is frozen until the next
-	// grant. Standbys is empty if synchronous replication is not evidence.
+	// promotion. Standbys is empty if synchronous replication is not evidence.
 	Standbys []string `json:"standbys,omitempty"`
 	Quorum   int      `json:"quorum,omitempty"`
 	// Detached has the final WAL position, in bytes, of each standby that has stopped replicating.
 	Detached map[string]int64 `json:"detached,omitempty"`
 
-	// WatchdogAt and AssumedAt are the cluster times from which those kinds of evidence hold.
+	// WatchdogAt and AssumedAt are the cluster times from which those kinds of evidence are valid.
 	// Zero means never.
 	WatchdogAt entry.Time `json:"watchdog_at,omitempty"`
 	AssumedAt  entry.Time `json:"assumed_at,omitempty"`
@@ -61,7 +61,8 @@ type SuccessionKind interface {
 	Succession(s *Registry, c *Cluster) *Succession
 	// SuccessorEvidence returns the evidence that allows a member to succeed the former primary.
 	SuccessorEvidence(s *Registry, c *Cluster, former *FormerPrimary, member string) (host.Evidence, *entry.Error)
-	// CheckKeyChange refuses a change to a key that the evidence depends on. A nil value is a deletion.
+	// CheckKeyChange refuses a change to a key that the evidence depends on. A nil value is a
+	// deletion.
 	CheckKeyChange(c *Cluster, key string, value []byte) *entry.Error
 	// PrimaryLeaseChanged is called after a client has put the leader key with another lease.
 	PrimaryLeaseChanged(tx Tx, cluster string)
@@ -80,10 +81,11 @@ func (c *Cluster) FormerPrimaryOn(host string) *FormerPrimary {
 // awaitsPowerOff reports whether a current or former primary on a host may still accept writes
 // without a lease.
 func (c *Cluster) awaitsPowerOff(host string) bool {
-	return c.fences(host) || c.FormerPrimaryOn(host) != nil
+	return c.awaitsFenceOf(host) || c.FormerPrimaryOn(host) != nil
 }
 
-// FormerPrimaryAwaitingSuccessor returns the former primary whose Succession restricts the next grant, or nil.
+// FormerPrimaryAwaitingSuccessor returns the former primary whose Succession restricts the next
+// promotion, or nil.
 func (c *Cluster) FormerPrimaryAwaitingSuccessor() *FormerPrimary {
 	for i := range c.FormerPrimaries {
 		if c.FormerPrimaries[i].Succession != nil {
@@ -103,21 +105,24 @@ func (c *Cluster) EditFormerPrimary(host string, edit func(*FormerPrimary)) {
 
 // forgetFormerPrimary removes the former primary on a host from a copied cluster.
 func (c *Cluster) forgetFormerPrimary(host string) {
-	c.FormerPrimaries = slices.DeleteFunc(slices.Clone(c.FormerPrimaries), func(f FormerPrimary) bool { return f.Host == host })
+	c.FormerPrimaries = slices.DeleteFunc(slices.Clone(c.FormerPrimaries), func(f FormerPrimary) bool {
+		return f.Host == host
+	})
 	if len(c.FormerPrimaries) == 0 {
 		c.FormerPrimaries = nil
 	}
 }
 
-// releaseOnEvidence ends the epoch of a primary whose host is not confirmed off.
-func (tx Tx) releaseOnEvidence(p *Decision, item *PlannedAction) {
-	c := tx.CopyCluster(p.Cluster)
+// releaseOnEvidence ends the epoch of a primary whose host is not confirmed off, and starts to
+// track that member as a [FormerPrimary].
+func (tx Tx) releaseOnEvidence(decision *Decision, planned *PlannedAction) {
+	c := tx.CopyCluster(decision.Cluster)
 	_, watchdog := tx.State.EvidenceOf(c, host.EvidenceSelfFenced)
 	former := FormerPrimary{
 		Member:        c.Primary,
 		Host:          c.PrimaryHost,
 		Epoch:         c.Epoch,
-		Evidence:      item.Evidence,
+		Evidence:      planned.Evidence,
 		LeaseEnd:      LeaseEnd(tx.State, c),
 		WatchdogArmed: watchdog,
 		Attempts:      c.PendingFence.Attempts,
@@ -127,32 +132,36 @@ func (tx Tx) releaseOnEvidence(p *Decision, item *PlannedAction) {
 		former.Succession = kind.Succession(tx.State, c)
 	}
 	c.FormerPrimaries = append(slices.Clone(c.FormerPrimaries), former)
-	tx.planned(c, PhaseEvidence, p)
-	tx.editRun(c, func(r *Transition) { r.State = TransitionRunning })
+	tx.addDecisionPhase(c, PhaseEvidence, decision)
+	tx.editTransition(c, func(r *Transition) { r.State = TransitionRunning })
 	tx.Put(c, true)
-	tx.release(c.Name, Release{Evidence: item.Evidence, Reason: message.Text(p.Reason)})
+	tx.releasePrimary(c.Name, Release{Evidence: planned.Evidence, Reason: message.Text(decision.Reason)})
 }
 
 // PhaseEvidence is the phase of a failover in which evidence other than a power-off was accepted.
 const PhaseEvidence = "evidence"
 
-// maySucceed refuses a grant for which the evidence about a former primary is not complete.
-func (s *Registry) maySucceed(c *Cluster, member *MemberSpec) *entry.Error {
+// checkSuccession refuses to promote a member while the evidence that a former primary cannot
+// commit is incomplete for that member. It also refuses a member that is being powered off
+// automatically, and a former primary that has already had a successor.
+func (s *Registry) checkSuccession(c *Cluster, member *MemberSpec) *entry.Error {
 	kind, ok := c.kind.(SuccessionKind)
 	if !ok {
 		return nil
 	}
-	// The command may already have reached the device. An operator's request for a spare is
-	// withdrawn by a grant instead, until it has begun.
+	// The command may already have reached the device. An operator's request to power off a standby
+	// is different: until that request has started, the promotion withdraws it.
 	if a := s.PendingPowerOff(member.Host); a != nil {
 		if a.Request == 0 || c.FormerPrimaryOn(member.Host) != nil {
-			return entry.Refuse("promotion.fenced", message.New("promotion.powering-off", "member", member.Name, "host", member.Host))
+			return entry.Refuse("promotion.fenced",
+				message.New("promotion.powering-off", "member", member.Name, "host", member.Host))
 		}
 	}
 	if former := c.FormerPrimaryOn(member.Host); former != nil {
 		// A former primary lacks everything that a successor has committed.
 		if former.Epoch != c.Epoch {
-			return entry.Refuse("promotion.former-primary", message.New("promotion.former-primary", "member", member.Name, "cluster", c.Name))
+			return entry.Refuse("promotion.former-primary",
+				message.New("promotion.former-primary", "member", member.Name, "cluster", c.Name))
 		}
 		return nil
 	}
@@ -163,26 +172,29 @@ func (s *Registry) maySucceed(c *Cluster, member *MemberSpec) *entry.Error {
 	return nil
 }
 
-// endSuccession updates the former primaries of a copied cluster that is being granted to a member.
+// endSuccession updates the former primaries of a copied cluster in which a member is being
+// promoted. It records the evidence that actually allowed this member to take over, and lifts the
+// restriction on further promotions.
 func (tx Tx) endSuccession(c *Cluster, member string) {
 	c.forgetFormerPrimary(hostOf(c.Spec, member))
 	former := c.FormerPrimaryAwaitingSuccessor()
 	if former == nil {
 		return
 	}
-	grade, err := c.kind.(SuccessionKind).SuccessorEvidence(tx.State, c, former, member)
-	if err == nil && grade != c.LastRelease.Evidence {
+	evidence, err := c.kind.(SuccessionKind).SuccessorEvidence(tx.State, c, former, member)
+	if err == nil && evidence != c.LastRelease.Evidence {
 		release := *c.LastRelease
-		release.Evidence = grade
+		release.Evidence = evidence
 		c.LastRelease = &release
 		tx.AddPhase(c, PhaseEvidence, message.New("phase.evidence-changed",
-			"member", member, "grade", grade, "previous", former.Evidence))
+			"member", member, "grade", evidence, "previous", former.Evidence))
 	}
 	c.EditFormerPrimary(former.Host, func(f *FormerPrimary) { f.Succession = nil })
 }
 
-// RecordFormerPrimaryStopped ends the tracking of a former primary, in a copied cluster, once it is known
-// that it cannot accept writes. The reason completes a sentence that starts with the member's name.
+// RecordFormerPrimaryStopped ends the tracking of a former primary, in a copied cluster, once it is
+// known that it cannot accept writes. The reason completes a sentence that starts with the member's
+// name.
 func (tx Tx) RecordFormerPrimaryStopped(c *Cluster, host string, reason message.Message) {
 	former := c.FormerPrimaryOn(host)
 	if former == nil {
@@ -215,7 +227,8 @@ const probeLifetime = 3 * ProbeRefreshInterval
 type MemberProbe struct {
 	Witness string `json:"from"`
 	Cluster string `json:"cluster"`
-	// Epoch is the cluster's epoch at the start of the probe. A result from another epoch is ignored.
+	// Epoch is the cluster's epoch at the start of the probe. A result from another epoch is
+	// ignored.
 	Epoch   uint64 `json:"epoch"`
 	Member  string `json:"member"`
 	Finding string `json:"finding"`
@@ -226,24 +239,29 @@ type MemberProbe struct {
 // CommandName returns the name of the command in the Raft log.
 func (MemberProbe) CommandName() string { return "member-probe" }
 
-func (tx Tx) memberProbe(p MemberProbe) {
-	c := tx.State.Cluster(p.Cluster)
-	if c == nil || c.Epoch != p.Epoch || c.Spec.Member(p.Member) == nil {
+// applyMemberProbe records the result of a probe, unless it is from another epoch or about an
+// unknown member.
+func (tx Tx) applyMemberProbe(probe MemberProbe) {
+	c := tx.State.Cluster(probe.Cluster)
+	if c == nil || c.Epoch != probe.Epoch || c.Spec.Member(probe.Member) == nil {
 		return
 	}
 	c = tx.CopyCluster(c.Name)
-	if p.Finding == ProbeWritable {
-		tx.recordWritable(c, p)
+	if probe.Finding == ProbeWritable {
+		tx.recordWritable(c, probe)
 	} else if kind, ok := c.kind.(ProbeRecorder); ok {
-		kind.RecordProbe(tx, c, p)
+		kind.RecordProbe(tx, c, probe)
 	}
-	// Check repeats every rule that these findings affect, so pending plans stay valid.
+	// CheckDecision repeats every rule that these findings affect, so pending decisions stay valid.
 	tx.Put(c, false)
 }
 
-func (tx Tx) recordWritable(c *Cluster, p MemberProbe) {
+// recordWritable records in a copied cluster that a probe found a former primary that may accept
+// writes. The first of a series of such probes raises an alert, starts the grace period for
+// stepping down, and ends any pause between power-off attempts.
+func (tx Tx) recordWritable(c *Cluster, probe MemberProbe) {
 	now := max(tx.State.Now, 1)
-	c.EditFormerPrimary(hostOf(c.Spec, p.Member), func(f *FormerPrimary) {
+	c.EditFormerPrimary(hostOf(c.Spec, probe.Member), func(f *FormerPrimary) {
 		if !f.MayWrite(now) {
 			f.WritableSince = now
 			f.RetryAt = min(f.RetryAt, now)
@@ -251,7 +269,7 @@ func (tx Tx) recordWritable(c *Cluster, p MemberProbe) {
 				Kind: "former-primary-writable", Severity: entry.SeverityAlert, Cluster: c.Name, Host: f.Host,
 				Epoch: c.Epoch,
 				Message: message.New("cluster.former-primary-writable",
-					"member", f.Member, "witness", p.Witness, "grace_seconds", ReturnGrace(c.Settings)),
+					"member", f.Member, "witness", probe.Witness, "grace_seconds", ReturnGrace(c.Settings)),
 			})
 		}
 		f.WritableAt = now
@@ -263,13 +281,14 @@ func (f *FormerPrimary) MayWrite(now entry.Time) bool {
 	return f.WritableAt != 0 && now.Sub(f.WritableAt) <= probeLifetime
 }
 
-// mayRedeclare refuses a configuration that would drop the restrictions on the next grant.
-func (s *Registry) mayRedeclare(c *Cluster, next *ClusterSpec) *entry.Error {
+// checkSuccessionPreserved refuses a configuration that would drop the restrictions on the next
+// promotion, by removing the cluster, disabling fencing, or moving the former primary.
+func (s *Registry) checkSuccessionPreserved(c *Cluster, next *ClusterSpec) *entry.Error {
 	former := c.FormerPrimaryAwaitingSuccessor()
 	if former == nil {
 		return nil
 	}
-	if next == nil || !s.guarded(next) || hostOf(next, former.Member) != former.Host {
+	if next == nil || !s.protectsLeaderKey(next) || hostOf(next, former.Member) != former.Host {
 		return entry.Refusedf("config.failover-in-progress",
 			"cannot apply this change while cluster %s is failing over. "+
 				"Until a replica is promoted, do not disable fencing, and do not remove or move member %s",
@@ -278,8 +297,9 @@ func (s *Registry) mayRedeclare(c *Cluster, next *ClusterSpec) *entry.Error {
 	return nil
 }
 
-// redeclareEvidence drops the state that a new configuration has made meaningless from a copied cluster.
-func (c *Cluster) redeclareEvidence() {
+// dropObsoleteEvidence removes from a copied cluster the former primaries, fenced primaries and
+// expected evidence that its new configuration has made meaningless.
+func (c *Cluster) dropObsoleteEvidence() {
 	for _, former := range c.FormerPrimaries {
 		if !c.ProtectsLeaderKey() || hostOf(c.Spec, former.Member) != former.Host {
 			c.forgetFormerPrimary(former.Host)
@@ -289,5 +309,7 @@ func (c *Cluster) redeclareEvidence() {
 		isUnguarded := c.Traits().SinglePrimary && !c.ProtectsLeaderKey()
 		return isUnguarded || hostOf(c.Spec, f.Member) != f.Host
 	})
-	c.ExpectedEvidence = slices.DeleteFunc(slices.Clone(c.ExpectedEvidence), func(g host.Evidence) bool { return !c.Spec.AcceptsEvidence(g) })
+	c.ExpectedEvidence = slices.DeleteFunc(slices.Clone(c.ExpectedEvidence), func(g host.Evidence) bool {
+		return !c.Spec.AcceptsEvidence(g)
+	})
 }

@@ -11,14 +11,17 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// Health says how protected a cluster is now, from all that is known.
-// A witness without a quorum never calls anything protected: it says what it knew last, and how old that is.
+// Health reports how well a cluster is protected now, and what an operator can do about it. A
+// witness without a quorum never reports a cluster as protected. It reports the last known status
+// and its age instead.
 func (v View) Health(cluster string) health.Health {
 	c := v.State.Cluster(cluster)
 	if c == nil {
 		return health.New(cluster, health.CauseNoPrimaryYet, "", "cluster %q does not exist", cluster)
 	}
-	if v.NoQuorumFor > 0 { // as it was: who lives is not known any more
+	// Without a quorum it is unknown which witnesses are alive, so the last status is computed as
+	// if all were.
+	if v.NoQuorumFor > 0 {
 		v.Alive = append(slices.Clone(v.Alive), v.Voters...)
 	}
 	h, blocked := v.blockedHealth(c)
@@ -41,7 +44,9 @@ func (v View) Health(cluster string) health.Health {
 	}
 	if h.Status == health.Down {
 		for id := range v.State.openRequests.All() {
-			if r := v.State.Request(id); r.Status == StatusAwaitingApproval && (r.Cluster == cluster || c.Spec.MemberOn(r.Host) != nil) {
+			r := v.State.Request(id)
+			concernsCluster := r.Cluster == cluster || c.Spec.MemberOn(r.Host) != nil
+			if r.Status == StatusAwaitingApproval && concernsCluster {
 				h.NextSteps = health.ApprovalSteps(id)
 				h.Reason += fmt.Sprintf(". Request %d by %s (%s of %s) needs approval from a second user",
 					id, r.By, message.ActionName(r.Kind), r.Host+r.Cluster)
@@ -53,7 +58,8 @@ func (v View) Health(cluster string) health.Health {
 }
 
 // lostSite returns the site of a primary that has lost its lease, if every witness at that site is
-// unreachable too. It returns "" if the site has no witness, because one host is no sign for a site.
+// unreachable too. It returns "" if the site has no witness, because one host is no sign for a
+// site.
 func (v View) lostSite(c *Cluster) string {
 	if c.PendingFence == nil {
 		return ""
@@ -66,22 +72,24 @@ func (v View) lostSite(c *Cluster) string {
 	return f.Site
 }
 
-// PowerOffHealth asks the gates of an automatic power-off beforehand, for a holder that is well and has a successor.
+// PowerOffHealth reports whether the primary could be fenced automatically if it failed now, by
+// evaluating the rules for a power-off in advance. It assumes that the primary is healthy and has a
+// successor.
 func (v View) PowerOffHealth(c *Cluster) health.Health {
 	s, name := v.State, c.PrimaryHost
-	device, noDevice := s.CheckHasDevice(name)
-	blast, tooMany := CheckBlastRadius(s, c, name)
-	rate, tooOften := CheckFenceRate(s, v.Now, name, false)
+	hasDevice, noDevice := s.CheckHasDevice(name)
+	withinBlastRadius, tooMany := CheckBlastRadius(s, c, name)
+	withinRateLimit, tooOften := CheckFenceRate(s, v.Now, name, false)
 	rightHost, wrongHost := s.CheckPrimaryAddress(name)
-	unavailable := func(cause, do, format string, args ...any) health.Health {
+	unavailable := func(cause, nextStep, format string, args ...any) health.Health {
 		reason := fmt.Sprintf(format, args...)
-		return health.New(c.Name, cause, do, "automatic failover is unavailable. %s", reason)
+		return health.New(c.Name, cause, nextStep, "automatic failover is unavailable. %s", reason)
 	}
 	switch {
 	case !rightHost:
 		return unavailable(health.CauseWrongHost, "correct the host of each member in the configuration",
 			"The primary is not on its configured host, so %s", wrongHost.Text)
-	case !device:
+	case !hasDevice:
 		return unavailable(health.CauseNoDevice, "configure a fence device for "+textutil.OrDefault(name, c.Primary),
 			"The primary's host %s", noDevice.Text)
 	case len(s.PathWitnesses(name)) == 0:
@@ -93,11 +101,12 @@ func (v View) PowerOffHealth(c *Cluster) health.Health {
 		h.NextSteps = host.WrongDeviceSteps(name, s.WrongDevices(name)...)
 		return h
 	case len(v.Hosts().AvailableFencers(name)) == 0:
-		return unavailable(health.CauseDeviceUnreachable, "witnessctl fence test "+name, "No witness can fence the primary's host %s%s",
+		return unavailable(health.CauseDeviceUnreachable, "witnessctl fence test "+name,
+			"No witness can fence the primary's host %s%s",
 			name, textutil.ReasonSuffix(v.Hosts().DescribeBrokenPaths(name)))
-	case !blast:
+	case !withinBlastRadius:
 		return unavailable(health.CauseFenceLimit, "", "A safety limit blocks the next power-off: %s", tooMany.Text)
-	case !rate:
+	case !withinRateLimit:
 		return unavailable(health.CauseFenceLimit, "wait until `fence_window` has passed, or raise `fence_limit`",
 			"A safety limit blocks the next power-off: %s", tooOften.Text)
 	}
@@ -105,14 +114,16 @@ func (v View) PowerOffHealth(c *Cluster) health.Health {
 		"%s is the primary of %s. If it fails, %s is fenced and a replica is promoted", c.Primary, c.Name, name)
 }
 
-// Remediation is what keeps a cluster from being whole, and the steps that end it.
+// Remediation describes what keeps a cluster from being fully healthy, and the steps that fix it.
 type Remediation struct {
-	IneligibleMembers []string // members that could not take over, each with the reason
+	// IneligibleMembers lists the members that could not take over, each with the reason.
+	IneligibleMembers []string
 	NextSteps         []api.Remedy
 }
 
-// Remediation says what a person has to do for a cluster: nothing for one that is whole,
-// and for one whose change goes on by itself. It is a pure function of what Judge sees.
+// Remediation returns what an operator has to do for a cluster. The result is empty if the cluster
+// is healthy, or if its failover or switchover continues automatically. It depends only on the
+// view.
 func (v View) Remediation(cluster string) Remediation {
 	c := v.State.Cluster(cluster)
 	if c == nil {
@@ -125,21 +136,24 @@ func (v View) Remediation(cluster string) Remediation {
 	return w.Remediation
 }
 
-// RemediationBuilder collects the [Way] of one cluster.
+// RemediationBuilder collects the [Remediation] of one cluster.
 type RemediationBuilder struct {
 	State   *Registry
 	Cluster *Cluster
 	Remediation
 }
 
-// AddStep appends a step: what to know, on which host, and the command. Each may be "".
-func (w *RemediationBuilder) AddStep(text, on, run string) {
-	w.NextSteps = append(w.NextSteps, api.Remedy{Text: text, Host: on, Command: run})
+// AddStep appends a step that consists of an explanation, the host on which to act, and the command
+// to run. Each of them may be empty.
+func (w *RemediationBuilder) AddStep(text, on, command string) {
+	w.NextSteps = append(w.NextSteps, api.Remedy{Text: text, Host: on, Command: command})
 }
 
-// AddConfirmOffStep adds the manual step for a primary that cannot be fenced, and how to avoid that step.
+// AddConfirmOffStep adds the manual step for a primary that cannot be fenced, and how to avoid that
+// step.
 func (w *RemediationBuilder) AddConfirmOffStep(name string) {
-	w.AddStep(fmt.Sprintf("%[1]s may be running behind a network partition and still accept writes. Verify that it has no power, or that its database "+
+	w.AddStep(fmt.Sprintf("%[1]s may be running behind a network partition and still accept writes. "+
+		"Verify that it has no power, or that its database "+
 		"is stopped and cannot start, for example by asking the staff or the provider at its site. "+
 		"A wrong confirmation causes split-brain and loses writes. When you are sure, confirm that it is off:", name),
 		"", "witnessctl fence confirm-off "+name+" --reason 'verified that it is off'")
@@ -151,12 +165,14 @@ func (w *RemediationBuilder) AddConfirmOffStep(name string) {
 		"run `witnessctl cluster show %s` for instructions", evidence, w.Cluster.Name), "", "")
 }
 
-// AddIneligible notes a member that could not take over; why completes a sentence about it.
-func (w *RemediationBuilder) AddIneligible(spec *MemberSpec, why string) {
-	w.IneligibleMembers = append(w.IneligibleMembers, spec.Name+" on "+spec.Host+" "+why)
+// AddIneligible records a member that could not take over. The reason completes a sentence that
+// starts with the member and its host.
+func (w *RemediationBuilder) AddIneligible(spec *MemberSpec, reason string) {
+	w.IneligibleMembers = append(w.IneligibleMembers, spec.Name+" on "+spec.Host+" "+reason)
 }
 
-// AddStepsIfHostOff has the way back of a member whose host is off.
+// AddStepsIfHostOff reports whether the host of a member is fenced. If so, it records the member as
+// ineligible and adds the steps that bring the host back.
 func (w *RemediationBuilder) AddStepsIfHostOff(spec *MemberSpec) bool {
 	if !w.State.Host(spec.Host).Fenced {
 		return false
@@ -164,7 +180,7 @@ func (w *RemediationBuilder) AddStepsIfHostOff(spec *MemberSpec) bool {
 	w.AddIneligible(spec, "is powered off")
 	for id := range w.State.pendingActions.All() {
 		if w.State.Action(id).Host == spec.Host {
-			return true // somebody is at it
+			return true // A power action on the host is already in progress.
 		}
 	}
 	if w.advisePowerOn(spec.Host) {

@@ -1,70 +1,117 @@
 package cluster
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/quorate/quorate/witness/host"
 )
 
-// assertStep panics when one entry would break a safety rule of docs/dev/architecture.md
-// for one cluster. It protects against our own bugs: a witness that stops is safer than one that
-// continues with a wrong state.
+// assertStep panics if the change from old to next would break a safety rule of
+// docs/dev/architecture.md. It protects against our own bugs: a witness that stops is safer than
+// one that continues with a wrong state.
 func assertStep(old, next *Cluster) {
-	if fault := stepFault(old, next); fault != "" {
-		panic("witness: invariant broken: " + fault)
+	if err := checkStep(old, next); err != nil {
+		panic("witness: invariant broken: " + err.Error())
 	}
 }
 
-// stepFault returns what is wrong with the step from old to next, or "".
-// It sees every Put, and an entry may have several: a release and a grant are two steps.
-func stepFault(old, next *Cluster) string {
+// checkStep returns an error if the change of a cluster from old to next breaks a safety rule. The
+// argument old is nil for a new cluster.
+//
+// Invariant: each epoch has at most one primary, and each promotion increases the epoch by exactly
+// one. Otherwise the epoch could not serve as a fencing token.
+//
+// Every call of [Tx.Put] is one step, and an entry may have several. A release and the following
+// promotion are two steps.
+func checkStep(old, next *Cluster) error {
 	if old == nil {
-		return ""
+		return nil
 	}
-	if fault := next.kind.StepViolation(old, next); fault != "" {
-		return fault
+	if violation := next.kind.StepViolation(old, next); violation != "" {
+		return errors.New(violation)
 	}
-	granted := next.Epoch != old.Epoch
+	startsEpoch := next.Epoch != old.Epoch
 	switch {
 	case next.Epoch < old.Epoch:
-		return fmt.Sprintf("the epoch of %s decreases from %d to %d", next.Name, old.Epoch, next.Epoch)
+		return fmt.Errorf("the epoch of %s decreases from %d to %d", next.Name, old.Epoch, next.Epoch)
 	case next.Epoch > old.Epoch+1:
-		return fmt.Sprintf("the epoch of %s jumps from %d to %d", next.Name, old.Epoch, next.Epoch)
-	case next.Primary != "" && next.Primary != old.Primary && !granted:
-		return fmt.Sprintf("%s becomes the primary of %s without a new epoch", next.Primary, next.Name)
+		return fmt.Errorf("the epoch of %s jumps from %d to %d", next.Name, old.Epoch, next.Epoch)
+	case next.Primary != "" && next.Primary != old.Primary && !startsEpoch:
+		return fmt.Errorf("%s becomes the primary of %s without a new epoch", next.Primary, next.Name)
 	case next.Primary != "" && next.PendingFence != nil && next.PendingFence.Host != next.PrimaryHost:
-		return fmt.Sprintf("the failover of %s waits for %s to be fenced, but its primary is on %s", next.Name,
+		return fmt.Errorf("the failover of %s waits for %s to be fenced, but its primary is on %s", next.Name,
 			next.PendingFence.Host, next.PrimaryHost)
 	case next.Primary == "" && next.PendingFence != nil:
-		return fmt.Sprintf("%s waits for fencing but has no primary", next.Name)
+		return fmt.Errorf("%s waits for fencing but has no primary", next.Name)
 	}
-	// What follows is safety rule 2. With fencing: none a cluster has declared that it does without.
+	// A cluster with `fencing: none` has opted out of the remaining rules.
 	if !next.ProtectsLeaderKey() {
-		return ""
+		return nil
 	}
-	if granted && old.Primary != "" {
-		return fmt.Sprintf("%[2]s is promoted in %[1]s while %[3]s is still the primary", next.Name, next.Primary, old.Primary)
+	if err := checkPromotionStep(old, next); err != nil {
+		return err
 	}
-	if granted && old.Epoch > 0 && (next.LastRelease == nil || next.LastRelease.Epoch != old.Epoch || next.LastRelease.Evidence == host.EvidenceUnknown || next.LastRelease.Evidence == "") {
-		return fmt.Sprintf("%s starts epoch %d without a record of how epoch %d ended", next.Name, next.Epoch, old.Epoch)
-	}
-	if old.Primary != "" && next.Primary == "" && (next.LastRelease == nil || next.LastRelease.Epoch != old.Epoch) {
-		return fmt.Sprintf("%s loses its primary %s without a recorded release", next.Name, old.Primary)
-	}
-	// Anybody can delete a key, but only the holder knows its session: see Tx.StepDown.
-	stoodDown := next.LastRelease != nil && next.LastRelease.Evidence == host.EvidenceClean && next.LastRelease.By == old.Primary
-	if old.PendingFence != nil && next.Primary == "" && next.LastRelease.Evidence == host.EvidenceClean && !stoodDown {
-		return fmt.Sprintf("%s is recorded as having stepped down from %s while it waits to be fenced", old.Primary, next.Name)
-	}
-	if old.PendingFence != nil && next.Primary == "" && !stoodDown && !next.Spec.AcceptsEvidence(next.LastRelease.Evidence) {
-		return fmt.Sprintf("%s is released from %s on the evidence %s, which the policy does not accept", old.Primary,
-			next.Name, next.LastRelease.Evidence)
-	}
-	return ""
+	return checkReleaseStep(old, next)
 }
 
-// outgrows says whether a step has added to keys of a cluster that have no room left.
-func outgrows(prev, next *Registry, c *Cluster) bool {
+// checkPromotionStep checks a step that starts a new epoch, and returns nil for any other step.
+//
+// Invariant (safety rule 2): a member is promoted only after the previous primary was released on
+// known evidence that it has stopped. Otherwise two primaries could acknowledge commits.
+func checkPromotionStep(old, next *Cluster) error {
+	if next.Epoch == old.Epoch {
+		return nil
+	}
+	if old.Primary != "" {
+		return fmt.Errorf("%[2]s is promoted in %[1]s while %[3]s is still the primary",
+			next.Name, next.Primary, old.Primary)
+	}
+	release := next.LastRelease
+	isRecorded := release != nil && release.Epoch == old.Epoch
+	hasEvidence := isRecorded && release.Evidence != host.EvidenceUnknown && release.Evidence != ""
+	if old.Epoch > 0 && !hasEvidence {
+		return fmt.Errorf("%s starts epoch %d without a record of how epoch %d ended", next.Name, next.Epoch, old.Epoch)
+	}
+	return nil
+}
+
+// checkReleaseStep checks a step that leaves a cluster without a primary, and returns nil for any
+// other step.
+//
+// Invariant (safety rule 2): every release is recorded, and a primary that has lost its lease is
+// released only if it stepped down itself, or on evidence that the cluster accepts. Otherwise it
+// could still be running when its successor is promoted.
+func checkReleaseStep(old, next *Cluster) error {
+	if next.Primary != "" {
+		return nil
+	}
+	release := next.LastRelease
+	isRecorded := release != nil && release.Epoch == old.Epoch
+	if old.Primary != "" && !isRecorded {
+		return fmt.Errorf("%s loses its primary %s without a recorded release", next.Name, old.Primary)
+	}
+	if old.PendingFence == nil {
+		return nil
+	}
+	if release.Evidence == host.EvidenceClean {
+		// Any client can delete a key, but only the primary knows its session. See Tx.StepDown.
+		if release.By != old.Primary {
+			return fmt.Errorf("%s is recorded as having stepped down from %s while it waits to be fenced",
+				old.Primary, next.Name)
+		}
+		return nil
+	}
+	if !next.Spec.AcceptsEvidence(release.Evidence) {
+		return fmt.Errorf("%s is released from %s on the evidence %s, which the policy does not accept", old.Primary,
+			next.Name, release.Evidence)
+	}
+	return nil
+}
+
+// growsBeyondQuota reports whether the keys of a cluster grew between two states and now exceed
+// their quota. QuotaUsage returns 1 for a full quota.
+func growsBeyondQuota(prev, next *Registry, c *Cluster) bool {
 	if prev.KV == next.KV || next.KV.Size() <= ClusterQuota {
 		return false
 	}
@@ -73,23 +120,25 @@ func outgrows(prev, next *Registry, c *Cluster) bool {
 	return after > max(before, 1)
 }
 
-// CheckInvariants checks the safety rules that can be seen in one state and in the
-// step from prev to it. It returns one line per fault; the simulator calls it
-// after every entry.
+// CheckInvariants checks the safety rules that are visible in the state next and in the change from
+// prev to next. It returns one line for each violation. The simulator calls it after every entry.
 func CheckInvariants(prev, next *Registry) []string {
 	var out []string
 	for name, c := range next.clusters.All() {
 		old := prev.Cluster(name)
-		if old != nil && old.Spec == c.Spec && outgrows(prev, next, c) {
+		if old != nil && old.Spec == c.Spec && growsBeyondQuota(prev, next, c) {
 			out = append(out, name+" grows beyond its quota")
 		}
 		if old == c {
 			continue
 		}
-		if old != nil && next.Incarnation != prev.Incarnation { // see Restore
+		// A restore must leave the cluster vacant, with the entry's index as its new epoch. See
+		// Tx.Restore.
+		if old != nil && next.Incarnation != prev.Incarnation {
 			if c.Epoch != next.Index || c.Epoch <= old.Epoch || c.Primary != "" {
 				out = append(out,
-					fmt.Sprintf("%s is restored with epoch %d after epoch %d, and with the primary %q", name, c.Epoch, old.Epoch, c.Primary))
+					fmt.Sprintf("%s is restored with epoch %d after epoch %d, and with the primary %q",
+						name, c.Epoch, old.Epoch, c.Primary))
 			}
 			old = nil
 		}
@@ -97,7 +146,8 @@ func CheckInvariants(prev, next *Registry) []string {
 	}
 	for id := range next.remaining.All() {
 		if _, ok := next.RemainingTTL(id); !ok {
-			out = append(out, fmt.Sprintf("lease %d has ended or was replaced, but its remaining TTL is still stored", id))
+			out = append(out,
+				fmt.Sprintf("lease %d has ended or was replaced, but its remaining TTL is still stored", id))
 		}
 	}
 	if next.Now < prev.Now {

@@ -10,14 +10,21 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// Txn changes the key space through the etcd API.
+// This file applies the key changes of etcd clients such as Patroni. The key "leader" below a
+// cluster's prefix is its leader key, and names the primary. In a cluster that uses fencing, the
+// leader key is protected: no client can hand it to another member before the primary is known to
+// have stopped.
+
+// Txn is the Raft log command that changes keys through the etcd API.
 type Txn struct {
-	Req kv.TxnRequest `json:"req"` // a put or a delete is a transaction without comparisons
+	// Req is the transaction. A put or a delete is a transaction without comparisons.
+	Req kv.TxnRequest `json:"req"`
 
 	// Remote marks a request from a client, which may have stopped waiting for it. Such a request
-	// deletes a guarded leader key only after an announcement; release.go explains why.
+	// deletes a protected leader key only after an announcement. See release.go for the reason.
 	Remote bool `json:"remote,omitempty"`
-	// AnnouncedIndex is the index of the entry that announced this request, or 0 for the first attempt.
+	// AnnouncedIndex is the index of the entry that announced this request, or 0 for the first
+	// attempt.
 	AnnouncedIndex uint64 `json:"announced,omitempty"`
 	// SourceAddress is the client's source address, or "" if it is not known.
 	SourceAddress string `json:"from,omitempty"`
@@ -25,22 +32,27 @@ type Txn struct {
 	AllowedMembers map[string][]string `json:"members,omitempty"`
 }
 
+// CommandName returns the name of the command in the Raft log.
 func (Txn) CommandName() string { return "txn" }
 
-// txn applies a change of the key space, unless the guard forbids it.
-// It is tried first, on the immutable key space, and judged by what it would change: a range or a nested transaction
-// reaches the leader key without naming it.
-func (tx Tx) txn(c Txn) {
-	next, res, evs, err := tx.State.KV.Txn(c.Req)
-	if err == nil && !tx.State.fits(next, evs) {
+// applyTxn applies a transaction, unless it exceeds a quota or a rate limit, or breaks a rule about
+// the keys of a cluster.
+//
+// The transaction first runs on the immutable store, and the rules then examine the changes that it
+// would make. Examining the request would not be enough, because a range or a nested transaction
+// can reach the leader key without naming it.
+func (tx Tx) applyTxn(cmd Txn) {
+	next, res, events, err := tx.State.KV.Txn(cmd.Req)
+	if err == nil && !tx.State.fitsQuota(next, events) {
 		err = kv.ErrNoSpace
 	}
 	if err != nil {
 		tx.Err = entry.KVError(err)
 		return
 	}
-	if refusal := tx.guard(&change{txn: &c, req: &c.Req, done: res.Succeeded, next: next, evs: evs}); refusal != nil {
-		if isLostRace(refusal, &c.Req) {
+	change := &keyChange{txn: &cmd, req: &cmd.Req, comparisonsHeld: res.Succeeded, next: next, events: events}
+	if refusal := tx.checkKeyChanges(change); refusal != nil {
+		if isLostRace(refusal, &cmd.Req) {
 			tx.Reply = &kv.TxnResult{Revision: tx.State.KV.Revision()}
 			return
 		}
@@ -48,23 +60,30 @@ func (tx Tx) txn(c Txn) {
 		return
 	}
 	var released []int64
-	if c.Remote {
-		released = tx.State.releasedLeases(evs)
+	if cmd.Remote {
+		released = tx.State.releasedLeases(events)
 	}
-	if tx.Err = tx.checkAnnounced(c, released); tx.Err != nil {
+	if tx.Err = tx.checkAnnounced(cmd, released); tx.Err != nil {
 		return
 	}
-	log, hosts, before := *tx.State.Log, *tx.State.Inventory, *tx.State // all that commit writes to: only afterwards is it known whether it can be paid for
-	tx.commit(next, evs, Release{Evidence: host.EvidenceClean})
-	if tx.State.DNSIndex != log.DNSIndex { // most writes change no answer, and are free
-		if tx.Err = tx.payAnswers(evs); tx.Err != nil {
-			*tx.State.Log, *tx.State.Inventory, *tx.State, tx.Events = log, hosts, before, nil
+	// Only the commit shows whether the DNS rate limit applies, so save all that it writes to.
+	savedLog := *tx.State.Log
+	savedInventory := *tx.State.Inventory
+	savedRegistry := *tx.State
+	tx.commitKeys(next, events, Release{Evidence: host.EvidenceClean})
+	// Most writes change no DNS answer, and are not rate limited.
+	if tx.State.DNSIndex != savedLog.DNSIndex {
+		if tx.Err = tx.chargeDNSChanges(events); tx.Err != nil {
+			*tx.State.Log = savedLog
+			*tx.State.Inventory = savedInventory
+			*tx.State = savedRegistry
+			tx.Events = nil
 			return
 		}
 	}
 	tx.markReleased(released)
-	if c.SourceAddress != "" {
-		tx.recordAddresses(c.SourceAddress, evs)
+	if cmd.SourceAddress != "" {
+		tx.recordAddresses(cmd.SourceAddress, events)
 	}
 	tx.Reply = &res
 	tx.trimHistory()
@@ -80,32 +99,38 @@ func isLostRace(refusal *entry.Error, req *kv.TxnRequest) bool {
 	return refusal != nil && refusal.Rule == RuleStandbysAttached && isConditionalPut
 }
 
-// commit makes next the key space and lets the clusters see what changed. how
-// says under which grade a leader key that is now gone was given up.
-// Every change of the key space goes through here, or holder and keys would differ.
-func (tx Tx) commit(next *kv.Store, evs []kv.Event, how Release) {
+// commitKeys installs next as the key-value store, and updates the clusters whose keys have
+// changed. If a leader key was deleted, the release says on which evidence.
+//
+// Every change of a key must go through this method. Otherwise Cluster.Primary and the leader key
+// could disagree.
+func (tx Tx) commitKeys(next *kv.Store, events []kv.Event, release Release) {
 	tx.State.KV = next
-	for i := range evs {
-		if name, rest := tx.State.ClusterOfKey(string(evs[i].KV.Key)); name != "" {
-			tx.keyChanged(name, rest, &evs[i], how)
+	for i := range events {
+		if name, rest := tx.State.ClusterOfKey(string(events[i].KV.Key)); name != "" {
+			tx.onKeyChanged(name, rest, &events[i], release)
 		} else {
-			tx.undeclaredLeads(&evs[i])
+			tx.reportUnconfiguredLeader(&events[i])
 		}
 	}
 }
 
-// keyChanged follows a key of a cluster; rest is its name below the prefix.
-func (tx Tx) keyChanged(name, rest string, ev *kv.Event, how Release) {
+// onKeyChanged updates the named cluster after one of its keys has changed. The argument rest is
+// the name of the key below the cluster's prefix. An empty leader key counts as deleted.
+func (tx Tx) onKeyChanged(name, rest string, ev *kv.Event, release Release) {
 	switch {
 	case rest != "leader":
 		tx.State.Cluster(name).kind.(KeyedKind).KeyChanged(tx, name, rest, ev)
 	case ev.Type != kv.Put:
-		tx.leaderGone(name, how)
+		tx.onLeaderKeyDeleted(name, release)
 	case len(ev.KV.Value) == 0:
-		tx.leaderGone(name, Release{Evidence: host.EvidenceUnfenced, Reason: message.New("release.key-emptied")})
+		tx.onLeaderKeyDeleted(name, Release{
+			Evidence: host.EvidenceUnfenced,
+			Reason:   message.New("release.key-emptied"),
+		})
 	default:
 		before := tx.State.Cluster(name)
-		tx.leaderPut(name, textutil.ToValidUTF8(ev.KV.Value), ev.KV.Lease)
+		tx.onLeaderKeyPut(name, textutil.ToValidUTF8(ev.KV.Value), ev.KV.Lease)
 		kind, ok := before.kind.(SuccessionKind)
 		adopting := before.Version == tx.Entry.Index && before.Primary == ""
 		if ok && !adopting && before.PrimaryLease != ev.KV.Lease {
@@ -114,20 +139,21 @@ func (tx Tx) keyChanged(name, rest string, ev *kv.Event, how Release) {
 	}
 }
 
-// change is a transaction that would take effect.
-type change struct {
-	txn  *Txn
-	req  *kv.TxnRequest
-	done bool      // its comparisons held
-	next *kv.Store // the key space after it
-	evs  []kv.Event
+// keyChange is a transaction that has run on a copy of the store, and is not committed yet.
+type keyChange struct {
+	txn             *Txn
+	req             *kv.TxnRequest
+	comparisonsHeld bool      // comparisonsHeld reports that all comparisons succeeded.
+	next            *kv.Store // next is the store after the transaction.
+	events          []kv.Event
 }
 
-// guard refuses a change of the leader key of a guarded cluster by which
-// somebody could become holder before the present one is known to be gone.
-func (tx Tx) guard(ch *change) *entry.Error {
-	for i := range ch.evs {
-		name, rest := tx.State.ClusterOfKey(string(ch.evs[i].KV.Key))
+// checkKeyChanges refuses a transaction that writes read-only keys, acts in the name of another
+// member, or would let a member become primary before the current primary is known to have stopped.
+// The last two refusals emit an event, unless they are reported as a lost race.
+func (tx Tx) checkKeyChanges(change *keyChange) *entry.Error {
+	for i := range change.events {
+		name, rest := tx.State.ClusterOfKey(string(change.events[i].KV.Key))
 		if name == "" {
 			continue
 		}
@@ -135,18 +161,19 @@ func (tx Tx) guard(ch *change) *entry.Error {
 		if !c.Traits().ClientsWriteKeys {
 			return &entry.Error{
 				Code: entry.CodeGuarded, Rule: "leader-key.read-only",
-				Msg: fmt.Sprintf("the etcd keys of %s are read-only. Its members acquire and release the lease through /v1/leases/%[1]s", name),
+				Msg: fmt.Sprintf("the etcd keys of %s are read-only. "+
+					"Its members acquire and release the lease through /v1/leases/%[1]s", name),
 			}
 		}
-		err := tx.State.checkSender(c, ch.txn, rest, &ch.evs[i])
-		switch kind, guardsKeys := c.kind.(SuccessionKind); {
-		case err != nil, !c.ProtectsLeaderKey():
-		case rest == "leader":
-			err = tx.guardKey(c, ch, &ch.evs[i])
-		case guardsKeys:
-			err = kind.CheckKeyChange(c, rest, ch.evs[i].KV.Value)
+		err := tx.State.checkSender(c, change.txn, rest, &change.events[i])
+		if err == nil && c.ProtectsLeaderKey() {
+			if rest == "leader" {
+				err = tx.checkLeaderKeyChange(c, change, &change.events[i])
+			} else if kind, ok := c.kind.(SuccessionKind); ok {
+				err = kind.CheckKeyChange(c, rest, change.events[i].KV.Value)
+			}
 		}
-		if isLostRace(err, ch.req) {
+		if isLostRace(err, change.req) {
 			return err
 		}
 		if err != nil {
@@ -161,27 +188,36 @@ func (tx Tx) guard(ch *change) *entry.Error {
 	return nil
 }
 
-// guardKey judges one change of a leader key. It does not trust clients to compare: Patroni 3.0.2 puts the key without.
-func (tx Tx) guardKey(c *Cluster, ch *change, ev *kv.Event) *entry.Error {
+// checkLeaderKeyChange checks one change of a protected leader key. While the cluster has a
+// primary, only that member may be written to the key, and the key may be deleted only by a
+// compare-and-delete while its lease is valid. This prevents two primaries.
+//
+// It does not rely on clients to compare before a put, because Patroni 3.0.2 puts the key without a
+// comparison.
+func (tx Tx) checkLeaderKeyChange(c *Cluster, change *keyChange, ev *kv.Event) *entry.Error {
 	if ev.Type == kv.Delete {
 		switch {
 		case c.Primary == "":
 			return nil
-		case c.PendingFence != nil: // whoever deletes it cannot know that the holder has stopped
-			return entry.Refuse("leader-key.fencing", message.New("promotion.awaits-fencing", "cluster", c.Name, "member", c.Primary))
-		case !ch.done || !compares(ch.req, ev.KV.Key):
-			return entry.Refuse("leader-key.unconditional-delete", message.New("promotion.unconditional-delete", "cluster", c.Name, "member", c.Primary))
+		case c.PendingFence != nil: // The client cannot know that the primary has stopped.
+			return entry.Refuse("leader-key.fencing",
+				message.New("promotion.awaits-fencing", "cluster", c.Name, "member", c.Primary))
+		case !change.comparisonsHeld || !comparesKey(change.req, ev.KV.Key):
+			return entry.Refuse("leader-key.unconditional-delete",
+				message.New("promotion.unconditional-delete", "cluster", c.Name, "member", c.Primary))
 		}
 		return nil
 	}
 	value := textutil.ToValidUTF8(ev.KV.Value)
-	// The end of the lease is what starts a failover, so the key needs one, and one of its own.
-	lease, ok := ch.next.Lease(ev.KV.Lease)
+	// The end of the lease starts a failover, so the key needs a valid lease that no other leader
+	// key shares.
+	lease, ok := change.next.Lease(ev.KV.Lease)
 	if !ok || lease.Dead {
 		return entry.Refuse("leader-key.no-lease", message.New("promotion.no-lease", "cluster", c.Name))
 	}
 	if other := tx.State.OtherClusterOfLease(lease, c.Name); other != "" {
-		return entry.Refuse("leader-key.shared-lease", message.New("promotion.shared-lease", "cluster", c.Name, "other", other))
+		return entry.Refuse("leader-key.shared-lease",
+			message.New("promotion.shared-lease", "cluster", c.Name, "other", other))
 	}
 	if c.Primary == "" {
 		return tx.State.CheckPromotion(c, value)
@@ -190,19 +226,24 @@ func (tx Tx) guardKey(c *Cluster, ch *change, ev *kv.Event) *entry.Error {
 	case value != c.Primary:
 		return entry.Refuse("leader-key.taken", message.New("promotion.key-taken",
 			"primary", c.Primary, "cluster", c.Name, "epoch", c.Epoch, "member", value))
-	// The order may have reached the device: a holder that came back now would be switched off while it writes.
+		// The command may have reached the device. A primary that returned now would be powered off
+		// while it accepts writes.
 	case c.PendingFence != nil && c.PendingFence.Action != "":
-		return entry.Refuse("leader-key.fencing", message.New("promotion.primary-powering-off", "member", c.Primary, "cluster", c.Name))
+		return entry.Refuse("leader-key.fencing",
+			message.New("promotion.primary-powering-off", "member", c.Primary, "cluster", c.Name))
 	}
 	return nil
 }
 
-// CheckPromotion says whether a member may take the vacant leader key.
-// The rules of the grant are few, on purpose: who is best is for the members to find out.
+// CheckPromotion returns an error if a member must not take the vacant leader key. The member must
+// be configured, its host must not be fenced or being powered off, and no earlier primary may still
+// be able to commit. There are deliberately few rules, because the members choose the best
+// candidate among themselves.
 func (s *Registry) CheckPromotion(c *Cluster, member string) *entry.Error {
 	spec := c.Spec.Member(member)
 	if spec == nil {
-		return entry.Refuse("promotion.unknown-member", message.New("promotion.unknown-member", "member", member, "cluster", c.Name))
+		return entry.Refuse("promotion.unknown-member",
+			message.New("promotion.unknown-member", "member", member, "cluster", c.Name))
 	}
 	if h := s.Host(spec.Host); h.Fenced {
 		return entry.Refuse("promotion.fenced", message.New("promotion.fenced", "member", member, "host", spec.Host))
@@ -213,70 +254,87 @@ func (s *Registry) CheckPromotion(c *Cluster, member string) *entry.Error {
 	if err := s.checkNotPoweringOff(member, spec.Host); err != nil {
 		return err
 	}
-	if err := s.maySucceed(c, spec); err != nil {
+	if err := s.checkSuccession(c, spec); err != nil {
 		return err
 	}
 	return c.kind.(KeyedKind).CheckPromotion(s, c, member)
 }
 
-// compares says whether a transaction depends on the present content of a key.
-// A version does not count: it begins at 1 again with each holder.
-func compares(req *kv.TxnRequest, key []byte) bool {
+// comparesKey reports whether a transaction depends on the current content of a key. A comparison
+// of the version does not count, because the version starts at 1 again with each primary.
+func comparesKey(req *kv.TxnRequest, key []byte) bool {
 	for i := range req.Compare {
 		c := &req.Compare[i]
-		if string(c.Key) == string(key) && len(c.RangeEnd) == 0 && c.Result == kv.Equal && c.Target != kv.CompareVersion {
+		targetsKey := string(c.Key) == string(key) && len(c.RangeEnd) == 0
+		if targetsKey && c.Result == kv.Equal && c.Target != kv.CompareVersion {
 			return true
 		}
 	}
 	return false
 }
 
-// OtherClusterOfLease names a guarded cluster other than name whose leader key hangs on
-// the lease.
+// OtherClusterOfLease returns a cluster, other than the named one, whose protected leader key is
+// attached to the lease. It returns "" if there is none.
 func (s *Registry) OtherClusterOfLease(lease *kv.Lease, name string) string {
 	for _, key := range lease.Keys() {
-		if other, rest := s.ClusterOfKey(key); other != "" && other != name && rest == "leader" && s.Cluster(other).ProtectsLeaderKey() {
+		other, rest := s.ClusterOfKey(key)
+		isOtherLeaderKey := other != "" && other != name && rest == "leader"
+		if isOtherLeaderKey && s.Cluster(other).ProtectsLeaderKey() {
 			return other
 		}
 	}
 	return ""
 }
 
-// payAnswers charges clusters for keys that have changed what DNS answers. The end of a lease is free: it only takes back
-// what was paid for. The code is the one refusal that Patroni never takes for a success, and asks again after.
-func (tx Tx) payAnswers(evs []kv.Event) *entry.Error {
-	for i := range evs {
-		if name, rest := tx.State.ClusterOfKey(string(evs[i].KV.Key)); name != "" {
-			return tx.ChargeDNSChange(name, rest == "leader") // once for all its keys, or many of them could never be deleted together
+// chargeDNSChanges counts a transaction that changed a DNS answer against the rate limit of the
+// first cluster whose keys it touched. The end of a lease is never charged, because it only undoes
+// writes that were charged before.
+func (tx Tx) chargeDNSChanges(events []kv.Event) *entry.Error {
+	for i := range events {
+		if name, rest := tx.State.ClusterOfKey(string(events[i].KV.Key)); name != "" {
+			// One charge covers all keys. Otherwise many keys could never be deleted together.
+			return tx.ChargeDNSChange(name, rest == "leader")
 		}
 	}
 	return nil
 }
 
-// ChargeDNSChange charges a cluster for one change of its holder, or of something else, or refuses that.
-func (tx Tx) ChargeDNSChange(name string, holder bool) *entry.Error {
+// ChargeDNSChange counts one change of a DNS answer against a cluster's rate limit, and returns an
+// error if the limit is exceeded. Changes of the primary have a separate limit from other changes.
+//
+// The error has entry.CodeGuarded, which is the only refusal that Patroni never mistakes for a
+// success, and that it retries.
+func (tx Tx) ChargeDNSChange(name string, changesPrimary bool) *entry.Error {
 	if !tx.State.Config.HasDNSNames() {
 		return nil
 	}
-	if budget, ok := tx.TakeToken(textutil.Either(holder, entry.LeaderChangeLimit, entry.MemberChangeLimit), "cluster "+name); !ok {
+	limit := entry.MemberChangeLimit
+	if changesPrimary {
+		limit = entry.LeaderChangeLimit
+	}
+	if limitName, ok := tx.TakeToken(limit, "cluster "+name); !ok {
 		return &entry.Error{
 			Code: entry.CodeGuarded, Rule: "budget.answers",
 			Msg: fmt.Sprintf("the write was refused by a rate limit. There are too many %s. "+
-				"The limit is one per second, because each change updates DNS. Find out which client is writing these keys", budget),
+				"The limit is one per second, because each change updates DNS. "+
+				"Find out which client is writing these keys",
+				limitName),
 		}
 	}
 	return nil
 }
 
-// Compact drops key history below Rev.
+// Compact is the Raft log command that drops the key history below Rev.
 type Compact struct {
-	Rev int64 `json:"rev"` // the oldest revision that can still be read
+	Rev int64 `json:"rev"` // Rev is the oldest revision that can still be read.
 }
 
+// CommandName returns the name of the command in the Raft log.
 func (Compact) CommandName() string { return "compact" }
 
-func (tx Tx) compact(c Compact) {
-	next, err := tx.State.KV.Compact(c.Rev)
+// applyCompact drops the key history below the given revision, as etcd's compaction does.
+func (tx Tx) applyCompact(cmd Compact) {
+	next, err := tx.State.KV.Compact(cmd.Rev)
 	if tx.Err = entry.KVError(err); err == nil {
 		tx.State.KV = next
 	}

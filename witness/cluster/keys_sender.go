@@ -43,7 +43,7 @@ func (s *Registry) checkSender(c *Cluster, txn *Txn, rest string, ev *kv.Event) 
 	}
 	// The running primary is never refused, because it could then not step down. If it calls from
 	// another host, CheckPrimaryAddress blocks the power-off instead.
-	if !c.ProtectsLeaderKey() || isFromHolder(c, member, txn.SourceAddress, ev) {
+	if !c.ProtectsLeaderKey() || isFromPrimary(c, member, txn.SourceAddress, ev) {
 		return nil
 	}
 	if err := s.CheckNotOtherHost(c, member, txn.SourceAddress); err != nil {
@@ -62,8 +62,8 @@ func (s *Registry) checkSender(c *Cluster, txn *Txn, rest string, ev *kv.Event) 
 // that witness through localhost, and the other witnesses from its own address.
 func isLocalhost(address string) bool { return address == "127.0.0.1" || address == "::1" }
 
-// isFromHolder reports whether a change comes from the process that holds the leader key.
-func isFromHolder(c *Cluster, member, from string, ev *kv.Event) bool {
+// isFromPrimary reports whether a change comes from the process that holds the leader key.
+func isFromPrimary(c *Cluster, member, from string, ev *kv.Event) bool {
 	if member != c.Primary {
 		return false
 	}
@@ -75,17 +75,17 @@ func isFromHolder(c *Cluster, member, from string, ev *kv.Event) bool {
 
 // recordAddresses stores the source address of the members that have written keys. For a primary
 // it keeps the first address of an epoch, unless a configured address follows.
-func (tx Tx) recordAddresses(from string, evs []kv.Event) {
-	for i := range evs {
-		name, rest := tx.State.ClusterOfKey(string(evs[i].KV.Key))
-		if name == "" || evs[i].Type != kv.Put {
+func (tx Tx) recordAddresses(from string, events []kv.Event) {
+	for i := range events {
+		name, rest := tx.State.ClusterOfKey(string(events[i].KV.Key))
+		if name == "" || events[i].Type != kv.Put {
 			continue
 		}
-		if c := tx.CopyCluster(name); tx.State.RememberAddress(c, actingMember(c, rest, &evs[i]), from) {
+		if c := tx.CopyCluster(name); tx.State.RememberAddress(c, actingMember(c, rest, &events[i]), from) {
 			tx.Put(c, false)
 		}
 		c := tx.State.Cluster(name)
-		usesHolderLease := c.Primary != "" && evs[i].KV.Lease == c.PrimaryLease
+		usesHolderLease := c.Primary != "" && events[i].KV.Lease == c.PrimaryLease
 		if !usesHolderLease || from == c.PrimaryAddress {
 			continue
 		}

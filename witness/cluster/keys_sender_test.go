@@ -19,11 +19,13 @@ const (
 	crmMembers = "/service/crm/members/"
 )
 
+// sentFrom returns the transaction with the given source address.
 func sentFrom(address string, txn cluster.Txn) cluster.Txn {
 	txn.SourceAddress = address
 	return txn
 }
 
+// deleteLeader returns the compare-and-delete with which a member releases the leader key of crm.
 func deleteLeader(member string) cluster.Txn {
 	req := kv.DeleteTxn(kv.DeleteRequest{Key: []byte(crmLeader)})
 	req.Compare = []kv.Compare{{Key: []byte(crmLeader), Target: kv.CompareValue, Value: []byte(member)}}
@@ -41,9 +43,11 @@ func crmLedFrom(t *testing.T, address string) *memlog.Log {
 
 func TestAPatroniCannotUseTheNameOfAnotherHost(t *testing.T) {
 	l := crmLedFrom(t, "10.0.0.1")
-	l.ExpectRejectedAs(entry.CodeGuarded, api.RuleMemberAddress, sentFrom("10.0.0.5", memlog.PutTxn(crmMembers+"pg-n2", "{}", 2)))
+	l.ExpectRejectedAs(entry.CodeGuarded, api.RuleMemberAddress,
+		sentFrom("10.0.0.5", memlog.PutTxn(crmMembers+"pg-n2", "{}", 2)))
 	l.Must(sentFrom("10.0.0.1", deleteLeader("pg-n1")))
-	l.ExpectRejectedAs(entry.CodeGuarded, api.RuleMemberAddress, sentFrom("10.0.0.5", memlog.CreateTxn(crmLeader, "pg-n2", 2)))
+	l.ExpectRejectedAs(entry.CodeGuarded, api.RuleMemberAddress,
+		sentFrom("10.0.0.5", memlog.CreateTxn(crmLeader, "pg-n2", 2)))
 	l.Must(sentFrom("10.0.0.2", memlog.CreateTxn(crmLeader, "pg-n2", 2)))
 }
 
@@ -55,7 +59,8 @@ func TestACopyOfAPatroniPrimaryCannotTouchItsKeys(t *testing.T) {
 		} {
 			l.ExpectRejectedAs(entry.CodeGuarded, api.RuleMemberAddress, sentFrom(copyAt, txn))
 		}
-		l.Must(sentFrom(copyAt, memlog.PutTxn("/service/crm/config", "{}", 0))) // as patronictl does
+		// Any host may write the config key, as patronictl does.
+		l.Must(sentFrom(copyAt, memlog.PutTxn("/service/crm/config", "{}", 0)))
 	}
 }
 
@@ -83,17 +88,21 @@ func TestACopyOfAPatroniStandbyCannotTakeTheLeaderKey(t *testing.T) {
 	const copyAt = "192.0.2.99"
 	l := crmLedFrom(t, "10.0.0.1")
 	l.Must(sentFrom("10.0.0.2", memlog.PutTxn(crmMembers+"pg-n2", "{}", 2)))
-	l.ExpectRejectedAs(entry.CodeGuarded, api.RuleMemberAddress, sentFrom(copyAt, memlog.PutTxn(crmMembers+"pg-n2", "{}", 2)))
+	l.ExpectRejectedAs(entry.CodeGuarded, api.RuleMemberAddress,
+		sentFrom(copyAt, memlog.PutTxn(crmMembers+"pg-n2", "{}", 2)))
 
 	l.ExpireLease(t, 2) // The original has stopped, and its key is gone.
 	l.Must(sentFrom("10.0.0.1", deleteLeader("pg-n1")), cluster.LeaseGrant{ID: 3, TTL: 30})
-	l.ExpectRejectedAs(entry.CodeGuarded, api.RuleMemberAddress, sentFrom(copyAt, memlog.CreateTxn(crmLeader, "pg-n2", 3)))
+	l.ExpectRejectedAs(entry.CodeGuarded, api.RuleMemberAddress,
+		sentFrom(copyAt, memlog.CreateTxn(crmLeader, "pg-n2", 3)))
 	l.Must(sentFrom("10.0.0.2", memlog.CreateTxn(crmLeader, "pg-n2", 3)))
 }
 
 func TestAMemberCredentialCannotDeleteAnotherMember(t *testing.T) {
 	l := crmLedFrom(t, "10.0.0.1")
-	remove := sentFrom("192.0.2.99", cluster.Txn{Req: kv.DeleteTxn(kv.DeleteRequest{Key: []byte(crmMembers + "pg-n1")})})
+	remove := sentFrom("192.0.2.99", cluster.Txn{
+		Req: kv.DeleteTxn(kv.DeleteRequest{Key: []byte(crmMembers + "pg-n1")}),
+	})
 	asN2 := remove
 	asN2.AllowedMembers = map[string][]string{"crm": {"pg-n2"}}
 	l.ExpectRejectedAs(entry.CodeGuarded, cluster.RuleCredential, asN2)

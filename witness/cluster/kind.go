@@ -11,10 +11,11 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// Kind is the behaviour that differs between kinds of cluster. A kind has no state of its own: it keeps
-// what it needs in Cluster.KindState. A member that is passed by name is always a configured one.
+// Kind is the behavior that differs between kinds of cluster. A kind has no state of its own: it
+// keeps what it needs in Cluster.KindState. A member that is passed by name is always a configured
+// one.
 //
-// A kind whose primary holds a lease embeds [Leased], and then needs only nine methods. Package
+// A kind whose primary holds a lease embeds [LeaseBase], and then needs only nine methods. Package
 // cluster/example shows them.
 type Kind interface {
 	// Name returns the value of `kind:` in the configuration.
@@ -27,8 +28,8 @@ type Kind interface {
 	Reporter
 }
 
-// StateMachine has the methods on which Apply depends. Every witness must get the same result from them,
-// so they must be deterministic, and may change only with a new feature level.
+// StateMachine has the methods on which Apply depends. Every witness must get the same result from
+// them, so they must be deterministic, and may change only with a new feature level.
 type StateMachine interface {
 	Lifecycle
 	FencingRules
@@ -48,10 +49,11 @@ type Lifecycle interface {
 	Reconfigure(tx Tx, c *Cluster)
 	// CheckRemoval returns an error if the cluster must not be removed now.
 	CheckRemoval(c *Cluster) *entry.Error
-	// Restore updates a copy of a cluster after a restore from backup, when any member may be the primary.
+	// Restore updates a copy of a cluster after a restore from backup, when any member may be the
+	// primary.
 	Restore(tx Tx, c *Cluster)
-	// Load decodes Cluster.KindState from a snapshot. The data may be empty. Load returns false if the data
-	// belongs to another kind.
+	// Load decodes Cluster.KindState from a snapshot. The data may be empty. Load returns false if
+	// the data belongs to another kind.
 	Load(c *Cluster, own []byte) bool
 }
 
@@ -65,9 +67,11 @@ type FencingRules interface {
 	CheckFence(s *Registry, c *Cluster, p *Decision, item *PlannedAction) *entry.Error
 	// ObsoleteReason returns why a planned automatic power-off is no longer needed, or "".
 	ObsoleteReason(c *Cluster, host string) string
-	// OnFenceConfirmed runs in the entry that confirms that a member's host is off. It must copy c to change it.
+	// OnFenceConfirmed runs in the entry that confirms that a member's host is off. It must copy c
+	// to change it.
 	OnFenceConfirmed(tx Tx, c *Cluster, member string, how Release)
-	// OnFenceUnconfirmed runs after a power-off that was not confirmed. It must copy c to change it.
+	// OnFenceUnconfirmed runs after a power-off that was not confirmed. It must copy c to change
+	// it.
 	OnFenceUnconfirmed(tx Tx, c *Cluster, member string)
 }
 
@@ -79,33 +83,37 @@ type Inspector interface {
 	MemberStatus(s *Registry, c *Cluster, member string) MemberStatus
 	// Connection describes the connection of a member, if the kind tracks connections.
 	Connection(c *Cluster, member string) Connection
-	// HasVote reports whether a host is in the partition that has the vote. Only that partition may request
-	// a power-off, which prevents a fence race.
+	// HasVote reports whether a host is in the partition that has the vote. Only that partition may
+	// request a power-off, which prevents a fence race.
 	HasVote(s *Registry, c *Cluster, host string) (holds bool, why string)
 	// RemainingPrimaryTime returns how long an unreachable member may still act as the primary.
 	RemainingPrimaryTime(s *Registry, c *Cluster, member string, now entry.Time) time.Duration
-	// NeedsEvaluation reports whether the leader has to evaluate the cluster although no lease is late or expired.
+	// NeedsEvaluation reports whether the leader has to evaluate the cluster although no lease is
+	// late or expired.
 	NeedsEvaluation(s *Registry, c *Cluster) bool
 }
 
 // Invariants checks the safety rules of a kind. It is part of [StateMachine].
 type Invariants interface {
-	// StepViolation returns the rule that a change would violate, or "". A violation stops the witness.
+	// StepViolation returns the rule that a change would violate, or "". A violation stops the
+	// witness.
 	StepViolation(old, next *Cluster) string
-	// Violations returns the violations after a complete entry, for the simulator. The argument old may be nil.
+	// Violations returns the violations after a complete entry, for the simulator. The argument old
+	// may be nil.
 	Violations(s *Registry, old, c *Cluster) []string
 }
 
 // Decider has the methods with which the leader decides. Their result goes into the Raft log, where
 // [StateMachine] checks it, so they may change in any release.
 type Decider interface {
-	// IsIdle reports that Judge would propose nothing now. It is a cheap test that avoids calling Judge.
+	// IsIdle reports that Evaluate would propose nothing now. It is a cheap test that avoids
+	// calling Evaluate.
 	IsIdle(v View, c *Cluster) bool
 	// Evaluate evaluates the failover rules, and proposes the actions that follow from them.
 	Evaluate(j *Evaluator)
 	// EvaluatePowerOff evaluates the rules for a requested power-off.
 	EvaluatePowerOff(q *RequestEvaluator, c *Cluster, member string) bool
-	// EvaluateSwitchover plans or refuses a requested switchover.
+	// EvaluateSwitchover accepts or refuses a requested switchover.
 	EvaluateSwitchover(q *RequestEvaluator, c *Cluster)
 }
 
@@ -113,26 +121,30 @@ type Decider interface {
 type Reporter interface {
 	// Health reports how well the cluster is protected.
 	Health(v View, c *Cluster) health.Health
-	// Remediation adds the steps that an operator has to take.
+	// Remediate adds the steps that an operator has to take.
 	Remediate(v View, w *RemediationBuilder)
-	// UntestedDeviceEffect describes how an untested fence device affects a failover, or returns "".
+	// UntestedDeviceEffect describes how an untested fence device affects a failover, or returns
+	// "".
 	UntestedDeviceEffect(c *Cluster) string
 	// RemovalEffect describes what happens to the members if the cluster is removed.
 	RemovalEffect(s *Registry, c *Cluster) string
 }
 
-// KeyedKind is a kind whose members keep keys below Spec.Prefix, and whose primary holds a lease. Its
-// additional methods must be deterministic, like those of [StateMachine].
+// KeyedKind is a kind whose members keep keys below Spec.Prefix, and whose primary holds a lease.
+// Its additional methods must be deterministic, like those of [StateMachine].
 type KeyedKind interface {
 	Kind
 	Roles
-	// KeyChanged follows any key but the leader key; rest is its name below the prefix.
+	// KeyChanged is called after any key but the leader key has changed. The argument name is the
+	// cluster, and rest is the name of the key below its prefix.
 	KeyChanged(tx Tx, name, rest string, ev *kv.Event)
-	// CheckPromotion says why a declared member whose host is not fenced may not take the vacant leader key, or returns nil.
+	// CheckPromotion returns an error if a member must not take the vacant leader key. The member
+	// is configured, and its host is not fenced.
 	CheckPromotion(s *Registry, c *Cluster, member string) *entry.Error
 }
 
-// Roles says which member clients are sent to. The methods of [Registry] with these names say what each means.
+// Roles determines to which members clients are directed. The methods of [Registry] with the same
+// names document each method.
 type Roles interface {
 	CurrentPrimary(s *Registry, c *Cluster) string
 	IsStandbyCluster(s *Registry, c *Cluster) bool
@@ -140,39 +152,53 @@ type Roles interface {
 	IneligibleReason(s *Registry, c *Cluster, m *Member) string
 }
 
-// Status is how things are with a cluster, as far as that follows from the state alone.
+// Status describes a cluster, as far as that follows from the replicated state alone.
 type Status struct {
-	MembershipUnstable bool // its members do not agree yet who is with whom
-	VoteMoving         bool // the vote is being withdrawn from the holder: nobody is named
-	Degraded           bool // it has no holder, or lacks a member
-	InUse              bool // anybody holds it, or could
-	ConnectedMembers   int  // members that talk to the witnesses, declared or not
+	// MembershipUnstable reports that the members do not agree on their partitions yet.
+	MembershipUnstable bool
+	// VoteMoving reports that the vote is being withdrawn from a partition. No member is named as
+	// primary in the meantime.
+	VoteMoving bool
+	Degraded   bool // Degraded reports that the cluster has no primary or lacks a member.
+	InUse      bool // InUse reports that a member is the primary or could become it.
+	// ConnectedMembers counts the members that are in contact with the witnesses, configured or
+	// not.
+	ConnectedMembers int
 }
 
-// MemberStatus is how things are with one member.
+// MemberStatus describes one member.
 type MemberStatus struct {
-	IsPrimary     bool // it is the holder, or a part of it; its lease may be dead
-	Connected     bool
-	SinceIndex    uint64 // entry with which its present life began to report: a proof from before is of another life; 0 = none
-	FenceAttempts int    // power-offs that proved nothing, if it has no pending fence to count them
+	// IsPrimary reports that the member is the primary, or is in the partition that has the vote.
+	// Its lease may have ended.
+	IsPrimary bool
+	Connected bool
+	// SinceIndex is the Raft index at which the member's current process began to report, or 0. A
+	// power-off from before that index says nothing about this process.
+	SinceIndex uint64
+	// FenceAttempts counts the unconfirmed power-offs of a member that has no PendingFence to count
+	// them.
+	FenceAttempts int
 }
 
-// Connection is the connection of a member to the witnesses, for people.
+// Connection describes the connection of a member to the witnesses, for operators.
 type Connection struct {
-	State            string
-	IneligibleReason string          // why it could not take over without one
-	SignOfLife       message.Message // Alive describes the connection that proves that the host is on. It is empty without one.
+	State string
+	// IneligibleReason explains why the member cannot take over if it is not connected.
+	IneligibleReason string
+	// SignOfLife describes the connection that proves that the host is on. It is empty without one.
+	SignOfLife message.Message
 }
 
-// Kinds are all kinds that there are.
+// Kinds lists all supported kinds of cluster.
 type Kinds []Kind
 
-// Of returns the kind of a declared cluster. One that does not exist is checked as if it were the first.
+// Of returns the kind that a spec names. For an unknown name it returns the first kind, so that the
+// rest of the spec can still be validated.
 func (all Kinds) Of(spec *ClusterSpec) Kind {
 	return all[max(0, slices.IndexFunc(all, func(k Kind) bool { return k.Name() == spec.Kind }))]
 }
 
-// Names returns what `kind:` may say.
+// Names returns the valid values of `kind:` in the configuration.
 func (all Kinds) Names() (names []string) {
 	for _, k := range all {
 		names = append(names, k.Name())
@@ -180,7 +206,7 @@ func (all Kinds) Names() (names []string) {
 	return names
 }
 
-// Prefix returns below which prefix the keys of a cluster lie; "" if its kind has none.
+// Prefix returns the prefix of a cluster's etcd keys, or "" if its kind has no keys.
 func (all Kinds) Prefix(spec *ClusterSpec) string {
 	if _, keyed := all.Of(spec).(KeyedKind); !keyed {
 		return ""
@@ -188,15 +214,21 @@ func (all Kinds) Prefix(spec *ClusterSpec) string {
 	return spec.Prefix()
 }
 
-func (s *Registry) guarded(spec *ClusterSpec) bool { return s.Kinds.Of(spec).ProtectsLeaderKey(spec) }
+// protectsLeaderKey reports whether a cluster with this spec keeps its leader key until the primary
+// is known to have stopped.
+func (s *Registry) protectsLeaderKey(spec *ClusterSpec) bool {
+	return s.Kinds.Of(spec).ProtectsLeaderKey(spec)
+}
 
-// ProtectsLeaderKey says whether the leader key is kept until its holder is proven off.
+// ProtectsLeaderKey reports whether the leader key, which names the primary, outlives its lease
+// until the primary is known to have stopped.
 func (c *Cluster) ProtectsLeaderKey() bool { return c.kind.ProtectsLeaderKey(c.Spec) }
 
-// IsVoteMoving says whether the vote is being withdrawn from the holder.
+// IsVoteMoving reports whether the quorum device is withdrawing its vote from a partition. It is
+// always false for a cluster with a single primary.
 func (c *Cluster) IsVoteMoving() bool {
 	return !c.Traits().SinglePrimary && c.kind.Status(c).VoteMoving
 }
 
-// Kind returns its kind.
+// Kind returns the implementation of the cluster's kind.
 func (c *Cluster) Kind() Kind { return c.kind }

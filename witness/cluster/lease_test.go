@@ -8,22 +8,27 @@ import (
 	"github.com/quorate/quorate/witness/cluster"
 )
 
-// leases returns a log in term 3 with the leases 1 and 2.
-func leases(t *testing.T) *memlog.Log {
+// newLogWithLeases returns a log in term 3 with the leases 1 and 2.
+func newLogWithLeases(t *testing.T) *memlog.Log {
 	l := memlog.NewEmpty(t)
 	l.SetTerm(3)
 	l.Must(cluster.LeaseGrant{ID: 1, TTL: 20}, cluster.LeaseGrant{ID: 2, TTL: 20})
 	return l
 }
 
-// mark records how many milliseconds a lease has left.
-func mark(l *memlog.Log, id, rest int64) {
+// checkpointLease records how many milliseconds a lease has left.
+func checkpointLease(l *memlog.Log, id, rest int64) {
 	lease, _ := l.State().KV.Lease(id)
-	l.Must(cluster.LeaseCheckpoint{Term: 3, Remaining: []cluster.RemainingTTL{{ID: id, Epoch: lease.Epoch, RemainingMS: rest}}})
+	l.Must(cluster.LeaseCheckpoint{
+		Term:      3,
+		Remaining: []cluster.RemainingTTL{{ID: id, Epoch: lease.Epoch, RemainingMS: rest}},
+	})
 }
 
+// A checkpoint survives a restart, is ignored if it is invalid, and ends with a renewal or with its
+// lease.
 func TestLeaseCheckpoint(t *testing.T) {
-	l := leases(t)
+	l := newLogWithLeases(t)
 	left := func(id int64, want time.Duration) {
 		t.Helper()
 		if got, ok := l.State().RemainingTTL(id); got != want || ok != (want != 0) {
@@ -31,7 +36,7 @@ func TestLeaseCheckpoint(t *testing.T) {
 		}
 	}
 	left(1, 0)
-	mark(l, 1, 7500)
+	checkpointLease(l, 1, 7500)
 	left(1, 7500*time.Millisecond)
 	left(2, 0)
 
@@ -40,38 +45,50 @@ func TestLeaseCheckpoint(t *testing.T) {
 
 	lease, _ := l.State().KV.Lease(1)
 	for name, c := range map[string]cluster.LeaseCheckpoint{
-		"another term":        {Term: 2, Remaining: []cluster.RemainingTTL{{ID: 1, Epoch: lease.Epoch, RemainingMS: 1}}},
-		"another incarnation": {Term: 3, Remaining: []cluster.RemainingTTL{{ID: 1, Epoch: lease.Epoch + 1, RemainingMS: 1}}},
-		"a negative rest":     {Term: 3, Remaining: []cluster.RemainingTTL{{ID: 1, Epoch: lease.Epoch, RemainingMS: -1}}},
-		"a rest beyond a TTL": {Term: 3, Remaining: []cluster.RemainingTTL{{ID: 1, Epoch: lease.Epoch, RemainingMS: 20000}}},
-		"no such lease":       {Term: 3, Remaining: []cluster.RemainingTTL{{ID: 9, Epoch: 1, RemainingMS: 1}}},
+		"another term": {
+			Term:      2,
+			Remaining: []cluster.RemainingTTL{{ID: 1, Epoch: lease.Epoch, RemainingMS: 1}},
+		},
+		"another incarnation": {
+			Term:      3,
+			Remaining: []cluster.RemainingTTL{{ID: 1, Epoch: lease.Epoch + 1, RemainingMS: 1}},
+		},
+		"a negative rest": {
+			Term:      3,
+			Remaining: []cluster.RemainingTTL{{ID: 1, Epoch: lease.Epoch, RemainingMS: -1}},
+		},
+		"a rest beyond a TTL": {
+			Term:      3,
+			Remaining: []cluster.RemainingTTL{{ID: 1, Epoch: lease.Epoch, RemainingMS: 20000}},
+		},
+		"no such lease": {Term: 3, Remaining: []cluster.RemainingTTL{{ID: 9, Epoch: 1, RemainingMS: 1}}},
 	} {
 		l.Do(c)
 		if got, _ := l.State().RemainingTTL(1); got != 7500*time.Millisecond {
 			t.Fatalf("%s: %s left", name, got)
 		}
 	}
-	// A renewal takes the mark back, whatever the term.
+	// A renewal removes the checkpoint in any term.
 	l.Do(cluster.LeaseCheckpoint{Term: 1, Remaining: []cluster.RemainingTTL{{ID: 1, Epoch: lease.Epoch}}})
 	left(1, 0)
 
-	// The mark of an incarnation does not outlive it.
-	mark(l, 2, 100)
+	// A checkpoint does not apply to a later lease with the same ID.
+	checkpointLease(l, 2, 100)
 	l.Do(cluster.LeaseRevoke{ID: 2})
 	l.Do(cluster.LeaseGrant{ID: 2, TTL: 20})
 	left(2, 0)
 	lease, _ = l.State().KV.Lease(2)
-	mark(l, 2, 100)
+	checkpointLease(l, 2, 100)
 	l.Do(cluster.LeaseExpire{IDs: []int64{2}, Epochs: []uint64{lease.Epoch}, Term: 3})
 	l.Do(cluster.LeaseGrant{ID: 2, TTL: 20})
 	left(2, 0)
 }
 
-// Two witnesses that disagree about a mark have to notice.
+// Two witnesses with different checkpoints must have different digests.
 func TestCheckpointIsPartOfTheDigest(t *testing.T) {
-	a, b := leases(t), leases(t)
-	mark(a, 1, 5000)
-	mark(b, 1, 5001)
+	a, b := newLogWithLeases(t), newLogWithLeases(t)
+	checkpointLease(a, 1, 5000)
+	checkpointLease(b, 1, 5001)
 	if a.State().Digest() == b.State().Digest() {
 		t.Error("different marks, the same digest")
 	}

@@ -10,25 +10,30 @@ import (
 	"github.com/quorate/quorate/witness/health"
 )
 
-// How often one host may be powered off within a window, unless the policy of
-// its cluster says otherwise. Retries of one power-off count once.
+// These limits restrict how often one host may be powered off within a window, unless its cluster
+// configures other values. The retries of one power-off count once.
 const (
-	askedLimit     = 3  // of orders by people and programs
-	automaticLimit = 10 // counting those of the witnesses themselves too
-	rateWindow     = 10 * time.Minute
-	keepOffs       = 64
+	requestedFenceLimit = 3 // requestedFenceLimit applies to requests by operators and clients.
+	// automaticFenceLimit applies to automatic power-offs. Both limits count all power-offs.
+	automaticFenceLimit = 10
+	defaultFenceWindow  = 10 * time.Minute
+	// maxPowerOffTimes is how many power-off times are stored for each host.
+	maxPowerOffTimes = 64
 )
 
-// CheckFenceRate: has the host been powered off too often lately? It ends death
-// matches: a machine that boots, asks, and is shot again.
-// The limit for orders is lower than that for the witnesses themselves: a program that asks in a loop must not use up a failover.
-func CheckFenceRate(s *Registry, now entry.Time, host string, asked bool) (bool, health.Finding) {
-	limit, window := automaticLimit, rateWindow
-	if asked {
-		limit = askedLimit
+// CheckFenceRate passes unless the host has been powered off too often within the fence window.
+// This ends a fence loop, in which a machine boots, requests fencing, and is fenced again.
+//
+// The default limit for a requested power-off is lower than that for an automatic one, so that a
+// client that repeats its request cannot use up the power-offs that a failover needs.
+func CheckFenceRate(s *Registry, now entry.Time, host string, requested bool) (bool, health.Finding) {
+	limit := automaticFenceLimit
+	window := defaultFenceWindow
+	if requested {
+		limit = requestedFenceLimit
 	}
-	if ref, ok := s.Placements[host]; ok {
-		spec := s.Cluster(ref.Cluster).Spec
+	if placement, ok := s.Placements[host]; ok {
+		spec := s.Cluster(placement.Cluster).Spec
 		if spec.FenceLimit > 0 {
 			limit = spec.FenceLimit
 		}
@@ -36,107 +41,119 @@ func CheckFenceRate(s *Registry, now entry.Time, host string, asked bool) (bool,
 			window = min(time.Duration(spec.FenceWindow), entry.Forever)
 		}
 	}
-	n := 0
+	powerOffs := 0
 	for _, at := range s.Host(host).PowerOffTimes {
 		if now.Sub(at) < window {
-			n++
+			powerOffs++
 		}
 	}
-	ok := n < limit
+	ok := powerOffs < limit
 	return ok, health.Finding{
-		Rule: "fence.rate", Verdict: health.VerdictOf(ok), Inputs: fmt.Sprintf("offs=%d limit=%d window=%s", n, limit, window),
+		Rule:    "fence.rate",
+		Verdict: health.VerdictOf(ok),
+		Inputs:  fmt.Sprintf("offs=%d limit=%d window=%s", powerOffs, limit, window),
 		Text: fmt.Sprintf("%s was powered off %s in the last %s, and the limit is %d (`fence_limit`)",
-			host, textutil.FormatCount(n, "time"), window, limit),
+			host, textutil.FormatCount(powerOffs, "time"), window, limit),
 	}
 }
 
-// ruleSpread: were too many hosts of the cluster powered off lately? What is off now
-// is not all: whoever goes from host to host, and waits for each to be back, never
-// has two of them down, and takes the whole cluster through a crash. Two hosts are
-// always allowed: with two nodes either may fail within the same minutes.
-func ruleSpread(s *Registry, c *Cluster, now entry.Time, host string) (bool, health.Finding) {
-	window := rateWindow
+// checkFenceSpread passes unless too many different hosts of a cluster, including this one, would
+// have been powered off within the fence window.
+//
+// Counting only the hosts that are off now is not enough. A client that goes from host to host, and
+// waits for each to return, never has two of them down but still crashes the whole cluster. Two
+// hosts are always allowed, because both nodes of a two-node cluster may fail within minutes.
+func checkFenceSpread(s *Registry, c *Cluster, now entry.Time, host string) (bool, health.Finding) {
+	window := defaultFenceWindow
 	if c.Spec.FenceWindow > 0 {
 		window = min(time.Duration(c.Spec.FenceWindow), entry.Forever)
 	}
-	hit := 1
+	hostsPoweredOff := 1
 	for _, m := range c.Spec.Members {
 		offs := s.Host(m.Host).PowerOffTimes
-		if n := len(offs); m.Host != host && n > 0 && now.Sub(offs[n-1]) < window {
-			hit++
+		if memberCount := len(offs); m.Host != host && memberCount > 0 && now.Sub(offs[memberCount-1]) < window {
+			hostsPoweredOff++
 		}
 	}
-	n := len(c.Spec.Members)
-	ok := hit <= max(n/2, 2)
+	memberCount := len(c.Spec.Members)
+	ok := hostsPoweredOff <= max(memberCount/2, 2)
 	return ok, health.Finding{
-		Rule: "fence.blast-radius", Verdict: health.VerdictOf(ok), Inputs: fmt.Sprintf("hosts=%d members=%d window=%s", hit, n, window),
-		Text: fmt.Sprintf("if %s were powered off too, %d of the %d hosts of %s would have been powered off within %s. The limit is %d",
-			host, hit, n, c.Name, window, max(n/2, 2)),
+		Rule:    "fence.blast-radius",
+		Verdict: health.VerdictOf(ok),
+		Inputs:  fmt.Sprintf("hosts=%d members=%d window=%s", hostsPoweredOff, memberCount, window),
+		Text: fmt.Sprintf("if %s were powered off too, "+
+			"%d of the %d hosts of %s would have been powered off within %s. The limit is %d",
+			host, hostsPoweredOff, memberCount, c.Name, window, max(memberCount/2, 2)),
 	}
 }
 
-// countOff notes that a power-off of a host begins. The next attempt of a guard
-// that had no proof, and an action that changes hands, begin nothing new.
-func (tx Tx) countOff(item *PlannedAction) {
-	if item.Kind != ActionFenceOff || item.Replaces != "" {
+// countPowerOff records the start of a power-off for the rate limits. A retry after an unconfirmed
+// attempt and the reassignment of an action do not count again.
+func (tx Tx) countPowerOff(planned *PlannedAction) {
+	if planned.Kind != ActionFenceOff || planned.Replaces != "" {
 		return
 	}
-	if tx.State.firstOn(item.Host, func(c *Cluster, member string) bool {
-		return c.fences(item.Host) && c.PendingFence.Attempts > 0 || c.kind.MemberStatus(tx.State, c, member).FenceAttempts > 0
-	}) != nil {
+	isRetry := func(c *Cluster, member string) bool {
+		retriesFailover := c.awaitsFenceOf(planned.Host) && c.PendingFence.Attempts > 0
+		return retriesFailover || c.kind.MemberStatus(tx.State, c, member).FenceAttempts > 0
+	}
+	if tx.State.findClusterOnHost(planned.Host, isRetry) != nil {
 		return
 	}
-	h := *tx.State.Host(item.Host)
+	h := *tx.State.Host(planned.Host)
 	offs := append([]entry.Time(nil), h.PowerOffTimes...)
-	h.PowerOffTimes = append(offs[max(0, len(offs)-keepOffs+1):], tx.State.Now)
+	h.PowerOffTimes = append(offs[max(0, len(offs)-maxPowerOffTimes+1):], tx.State.Now)
 	tx.SetHost(&h)
 }
 
-// uncountOff takes back that a power-off began which no device took: the host was not off for a moment. Else a BMC that
-// lets nobody in for a minute would use up all orders of the next ten.
-func (tx Tx) uncountOff(act *Action) {
-	h := *tx.State.Host(act.Host)
-	i := slices.Index(h.PowerOffTimes, act.PlannedAt)
-	if act.Outcome != OutcomeRefused || i < 0 {
+// uncountPowerOff removes a refused power-off from the rate limits, because the host was never off.
+// Otherwise a BMC that rejects logins for one minute would use up all requests for the next ten
+// minutes.
+func (tx Tx) uncountPowerOff(action *Action) {
+	h := *tx.State.Host(action.Host)
+	i := slices.Index(h.PowerOffTimes, action.PlannedAt)
+	if action.Outcome != OutcomeRefused || i < 0 {
 		return
 	}
 	h.PowerOffTimes = slices.Delete(slices.Clone(h.PowerOffTimes), i, i+1)
 	tx.SetHost(&h)
 }
 
-// offPending counts the other hosts of a cluster that are being powered off.
-func offPending(s *Registry, c *Cluster, host string) int {
+// countPendingPowerOffs counts the hosts of a cluster, other than the given one, that are being
+// powered off and are not fenced yet.
+func countPendingPowerOffs(s *Registry, c *Cluster, host string) int {
 	n := 0
 	for id := range s.pendingActions.All() {
 		a := s.Action(id)
-		if c.Spec.MemberOn(a.Host) != nil && a.Kind == ActionFenceOff && a.Host != host && !s.Host(a.Host).Fenced {
+		targetsOtherMember := c.Spec.MemberOn(a.Host) != nil && a.Host != host
+		if a.Kind == ActionFenceOff && targetsOtherMember && !s.Host(a.Host).Fenced {
 			n++
 		}
 	}
 	return n
 }
 
-// CheckBlastRadius reports whether a host can be fenced without leaving more than half of its cluster powered
-// off. Pending power-offs count, and one host may always be fenced. If more hosts appear to be down, the
-// witnesses are more likely at fault than all of those hosts.
+// CheckBlastRadius reports whether a host can be fenced without leaving more than half of its
+// cluster powered off. Pending power-offs count, and one host may always be fenced. If more hosts
+// appear to be down, the witnesses are more likely at fault than all of those hosts.
 func CheckBlastRadius(s *Registry, c *Cluster, host string) (bool, health.Finding) {
-	fenced := offPending(s, c, host)
+	fenced := countPendingPowerOffs(s, c, host)
 	for _, m := range c.Spec.Members {
 		if m.Host != host && s.Host(m.Host).Fenced {
 			fenced++
 		}
 	}
-	n := len(c.Spec.Members)
-	ok := fenced+1 <= max(n/2, 1)
+	memberCount := len(c.Spec.Members)
+	ok := fenced+1 <= max(memberCount/2, 1)
 	return ok, health.Finding{
 		Rule: "fence.blast-radius", Verdict: health.VerdictOf(ok),
-		Inputs: fmt.Sprintf("off_now=%d members=%d", fenced, n),
+		Inputs: fmt.Sprintf("off_now=%d members=%d", fenced, memberCount),
 		Text:   FormatBlastRadius(ok, c, host, fenced),
 	}
 }
 
-// FormatBlastRadius explains the verdict of a blast-radius rule. off counts the other hosts of the cluster that
-// are off or being powered off.
+// FormatBlastRadius explains the verdict of a blast-radius rule. off counts the other hosts of the
+// cluster that are off or being powered off.
 func FormatBlastRadius(ok bool, c *Cluster, host string, off int) string {
 	total := len(c.Spec.Members)
 	if ok {

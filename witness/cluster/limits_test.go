@@ -20,8 +20,9 @@ import (
 	"github.com/quorate/quorate/witness/zone"
 )
 
-// neighbours are pg, led by pg1, and b. The lease of pg2 is that of the program patroni.
-func neighbours(t *testing.T) *scenario.Scenario {
+// newTwoClusterScenario returns the clusters pg, whose primary is pg1, and b. The lease of pg2
+// belongs to the service account patroni.
+func newTwoClusterScenario(t *testing.T) *scenario.Scenario {
 	sc := scenario.Play(t, "config pg=pg1@h1,pg2@h2 b=b1@h3 zone=db.test\nlease 1")
 	sc.Do(sc.SetPrincipalCommand("anna", access.KindUser, "admin"))
 	sc.Do(sc.SetPrincipalCommand("patroni", access.KindServiceAccount, "cluster:pg"))
@@ -31,6 +32,7 @@ func neighbours(t *testing.T) *scenario.Scenario {
 	return sc
 }
 
+// A failover is blocked exactly if the successor would be unable to write the leader key.
 func TestSuccessorCanBeGranted(t *testing.T) {
 	var fill []entry.Command
 	for i := range 65 {
@@ -38,7 +40,7 @@ func TestSuccessorCanBeGranted(t *testing.T) {
 	}
 	for name, c := range map[string]struct {
 		cmds  []entry.Command
-		roles []string // "program role"
+		roles []string // Each item has the form "principal role".
 		after time.Duration
 		held  bool
 	}{
@@ -48,62 +50,95 @@ func TestSuccessorCanBeGranted(t *testing.T) {
 		"its lease lives on all the same": {nil, []string{"patroni viewer"}, time.Minute, false},
 		"another has its role":            {nil, []string{"patroni viewer", "new cluster:pg"}, 0, false},
 	} {
-		sc := neighbours(t)
+		sc := newTwoClusterScenario(t)
 		sc.Must(c.cmds...)
 		for _, text := range c.roles {
 			name, role, _ := strings.Cut(text, " ")
 			sc.Must(sc.SetPrincipalCommand(name, access.KindServiceAccount, role))
 		}
 		sc.Must(cluster.LeaseRevoke{ID: 1})
-		if ver := witness.Evaluate(witness.View{State: sc.State(), Presence: host.Presence{Now: entry.Time(c.after)}}, "pg"); (ver.DecisiveRule == "candidate.promotable") != c.held {
+		view := witness.View{State: sc.State(), Presence: host.Presence{Now: entry.Time(c.after)}}
+		ver := witness.Evaluate(view, "pg")
+		isBlocked := ver.DecisiveRule == "candidate.promotable"
+		if isBlocked != c.held {
 			t.Errorf("%s: [%s] %s", name, ver.DecisiveRule, ver.Summary)
 		}
 	}
 }
 
-// Whatever one owner repeats, the history of before stays, and the next failover takes place and is recorded.
+// A flood of commands from one client does not push out the earlier history, and the next failover
+// still takes place and is recorded.
 func TestFloodLeavesTheHistory(t *testing.T) {
 	for name, flood := range map[string]func(s *witness.State, i int) entry.Command{
-		"refused keys": func(*witness.State, int) entry.Command { return memlog.PutTxn("/service/pg/leader", "pg2", 2) },
+		"refused keys": func(*witness.State, int) entry.Command {
+			return memlog.PutTxn("/service/pg/leader", "pg2", 2)
+		},
 		"a holder that flaps": func(s *witness.State, i int) entry.Command {
-			return []entry.Command{cluster.LeaseRevoke{ID: s.Cluster("pg").PrimaryLease}, cluster.LeaseGrant{ID: int64(i + 11), TTL: 30}, memlog.PutTxn("/service/pg/leader", "pg1", int64(i+10))}[i%3]
+			return []entry.Command{
+				cluster.LeaseRevoke{ID: s.Cluster("pg").PrimaryLease},
+				cluster.LeaseGrant{ID: int64(i + 11), TTL: 30},
+				memlog.PutTxn("/service/pg/leader", "pg1", int64(i+10)),
+			}[i%3]
 		},
 		"signals": func(_ *witness.State, i int) entry.Command {
-			return host.Observe{Witness: "w1", Items: []host.Observation{{Kind: host.SignalSession, Host: "h1", Down: i%2 == 0}}}
+			return host.Observe{
+				Witness: "w1",
+				Items:   []host.Observation{{Kind: host.SignalSession, Host: "h1", Down: i%2 == 0}},
+			}
 		},
 		"no cluster": func(_ *witness.State, i int) entry.Command {
 			return memlog.PutTxn("/service/x/leader", fmt.Sprint(i), 2)
 		},
 		"a DNS key": func(s *witness.State, _ int) entry.Command {
-			return zone.WriteRecords{DynamicRecords: zone.DynamicRecords{Zone: "db.test.", Key: "k"}, BaseIndex: s.DNSIndex}
+			return zone.WriteRecords{
+				DynamicRecords: zone.DynamicRecords{Zone: "db.test.", Key: "k"},
+				BaseIndex:      s.DNSIndex,
+			}
 		},
 		"orders": func(s *witness.State, i int) entry.Command {
 			if i%2 == 1 {
 				return cluster.DecisionCmd{Decision: cluster.Decision{Request: s.Index, Refuse: true}}
 			}
-			return cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestFenceOff, Host: "h2", By: "x", Reason: "x", Principal: "patroni"}}
+			return cluster.RequestCmd{
+				Request: cluster.Request{
+					Kind:      cluster.RequestFenceOff,
+					Host:      "h2",
+					By:        "x",
+					Reason:    "x",
+					Principal: "patroni",
+				},
+			}
 		},
 	} {
-		sc := neighbours(t)
-		asked := sc.Do(cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "b", By: "anna", Reason: "x"}}).ID
+		sc := newTwoClusterScenario(t)
+		asked := sc.Do(cluster.RequestCmd{
+			Request: cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "b", By: "anna", Reason: "x"},
+		}).ID
 		sc.Run("decide")
 		for i := range 2400 {
 			sc.Do(flood(sc.State(), i))
 		}
 		sc.Restart()
-		sc.Run(fmt.Sprintf("expire %d\nrequest confirm-off h1\ndecide\ncreate /service/pg/leader pg2 lease=2", sc.State().Cluster("pg").PrimaryLease))
+		sc.Run(fmt.Sprintf("expire %d\nrequest confirm-off h1\ndecide\ncreate /service/pg/leader pg2 lease=2",
+			sc.State().Cluster("pg").PrimaryLease))
 		all := ""
 		for _, ev := range sc.State().Events(0) {
 			all += ev.Text() + "\n"
 		}
-		if sc.State().LastEventSeq() > 350 || sc.State().Request(asked) == nil || strings.Count(all, "now record one of these events per minute") != 1 || !strings.Contains(all, "pg2 became the primary of pg") {
-			t.Errorf("%s: %d events, request %v, and last\n%s", name, sc.State().LastEventSeq(), sc.State().Request(asked), all[len(all)-600:])
+		state := sc.State()
+		historyKept := state.LastEventSeq() <= 350 && state.Request(asked) != nil
+		limitReportedOnce := strings.Count(all, "now record one of these events per minute") == 1
+		failoverRecorded := strings.Contains(all, "pg2 became the primary of pg")
+		if !historyKept || !limitReportedOnce || !failoverRecorded {
+			t.Errorf("%s: %d events, request %v, and last\n%s",
+				name, state.LastEventSeq(), state.Request(asked), all[len(all)-600:])
 		}
 	}
 }
 
-// A cluster that runs wild fills its own room, and not even the keys by which it is decided itself.
-func TestRoomOfACluster(t *testing.T) {
+// A cluster that writes too much fills only its own quota, and can still write the keys that
+// Patroni needs.
+func TestClusterQuota(t *testing.T) {
 	sc := scenario.Play(t, "config pg=pg1@h1,pg2@h2")
 	put := func(key string, size int) *entry.Error {
 		return sc.Do(memlog.PutTxn("/service/pg/"+key, string(make([]byte, size)), 0)).Err
@@ -112,10 +147,14 @@ func TestRoomOfACluster(t *testing.T) {
 	for i, size := 0, 200<<10; full == nil && i < 2000; i, size = i+1, 0 {
 		full = put(fmt.Sprint(i), size)
 	}
-	if key, used := sc.State().QuotaUsage(sc.State().Cluster("pg")); full == nil || !errors.Is(full, kv.ErrNoSpace) || key != "" || used < 0.99 || used > 1 {
+	key, used := sc.State().QuotaUsage(sc.State().Cluster("pg"))
+	wasRefused := full != nil && errors.Is(full, kv.ErrNoSpace)
+	isNotFull := used < 0.99 || used > 1
+	if !wasRefused || key != "" || isNotFull {
 		t.Fatalf("%v with %q at %f", full, key, used)
 	}
-	if put("members/pg2", 1000) != nil || put("members/nobody", 1000) == nil || put("history", cluster.ClusterQuota) == nil {
+	if put("members/pg2", 1000) != nil || put("members/nobody", 1000) == nil ||
+		put("history", cluster.ClusterQuota) == nil {
 		t.Error("a declared member has room of its own, nobody else has, and none is without a bound")
 	}
 	sc.Do(cluster.LeaseGrant{ID: 1, TTL: 30, Owner: "patroni"})
@@ -127,25 +166,40 @@ func TestRoomOfACluster(t *testing.T) {
 			t.Fatalf("overwriting: %v, with %d bytes", err, sc.State().KV.Size())
 		}
 	}
-	if sc.Do(cluster.Compact{Rev: sc.State().HistoryCompactionRevision()}); sc.State().HistoryCompactionRevision() != 0 || sc.State().KV.HistorySize() < cluster.MaxClusterHistory/2 || sc.State().KV.HistorySize() > cluster.MaxClusterHistory*2/3 {
+	sc.Do(cluster.Compact{Rev: sc.State().HistoryCompactionRevision()})
+	historySize := sc.State().KV.HistorySize()
+	keptAboutHalf := historySize >= cluster.MaxClusterHistory/2 && historySize <= cluster.MaxClusterHistory*2/3
+	if sc.State().HistoryCompactionRevision() != 0 || !keptAboutHalf {
 		t.Errorf("a history of %d bytes is left", sc.State().KV.HistorySize())
 	}
-	var restored kv.Store // what Apply counts has to be the same after a snapshot
+	var restored kv.Store // The usage that Apply counts must be the same after a snapshot.
 	small := sc.State().KV.TrimHistory(1 << 20)
 	raw, err := json.Marshal(small)
-	if err = errors.Join(err, json.Unmarshal(raw, &restored)); err != nil || restored.HistorySize() != small.HistorySize() || restored.LeaseCount("patroni") != 1 {
-		t.Errorf("%v: history of %d bytes, was %d; %d leases", err, restored.HistorySize(), small.HistorySize(), restored.LeaseCount("patroni"))
+	err = errors.Join(err, json.Unmarshal(raw, &restored))
+	if err != nil || restored.HistorySize() != small.HistorySize() || restored.LeaseCount("patroni") != 1 {
+		t.Errorf("%v: history of %d bytes, was %d; %d leases",
+			err, restored.HistorySize(), small.HistorySize(), restored.LeaseCount("patroni"))
 	}
 }
 
-// TestKeysApart: the keys of one cluster must not lie within another's, or one
-// leader key would belong to both and be guarded by neither.
+// The key prefix of one cluster must not be inside that of another. A leader key would otherwise
+// belong to both clusters, and be protected by neither.
 func TestKeysApart(t *testing.T) {
 	fenced := func(n, ip string) host.Host {
 		return host.Host{Name: n, Addresses: []string{ip}, Fence: []host.FenceStep{{Level: 1, Device: "bmc"}}}
 	}
-	outer := cluster.ClusterSpec{Name: "a", Kind: patroni.Name, Members: []cluster.MemberSpec{{Name: "pg1", Host: "h1"}}}
-	for namespace, want := range map[string]bool{"/service/a/": false, "/service/a/x": false, "/service/b": true, "/other": true, "/x//y": false} {
+	outer := cluster.ClusterSpec{
+		Name:    "a",
+		Kind:    patroni.Name,
+		Members: []cluster.MemberSpec{{Name: "pg1", Host: "h1"}},
+	}
+	for namespace, want := range map[string]bool{
+		"/service/a/":  false,
+		"/service/a/x": false,
+		"/service/b":   true,
+		"/other":       true,
+		"/x//y":        false,
+	} {
 		inner := cluster.ClusterSpec{
 			Name:        "b",
 			Kind:        patroni.Name,
@@ -153,25 +207,32 @@ func TestKeysApart(t *testing.T) {
 			PatroniSpec: cluster.PatroniSpec{Namespace: namespace, Scope: "b"},
 		}
 		for _, clusters := range [][]cluster.ClusterSpec{{outer, inner}, {inner, outer}} {
-			cfg := witness.Config{Devices: []host.Device{{Name: "bmc", Driver: "redfish"}}, Hosts: []host.Host{fenced("h1", "10.0.0.1"), fenced("h2", "10.0.0.2")}, Clusters: clusters}
-			faults := cfg.Validate(nil)
-			if ok := len(faults) == 0; ok != want || !ok && !strings.Contains(faults[0].Path, "scope") {
-				t.Errorf("namespace %s beside /service/a/: faults %v, want accepted=%v", namespace, faults, want)
+			cfg := witness.Config{
+				Devices:  []host.Device{{Name: "bmc", Driver: "redfish"}},
+				Hosts:    []host.Host{fenced("h1", "10.0.0.1"), fenced("h2", "10.0.0.2")},
+				Clusters: clusters,
+			}
+			problems := cfg.Validate(nil)
+			if ok := len(problems) == 0; ok != want || !ok && !strings.Contains(problems[0].Path, "scope") {
+				t.Errorf("namespace %s beside /service/a/: faults %v, want accepted=%v", namespace, problems, want)
 			}
 		}
 	}
 	slash := outer
 	slash.Scope = "a/b"
-	if faults := (&witness.Config{Clusters: []cluster.ClusterSpec{slash}}).Validate(nil); !strings.Contains(faults[0].Msg, "must not contain a slash") {
-		t.Errorf("a scope with a slash: %v", faults)
+	problems := (&witness.Config{Clusters: []cluster.ClusterSpec{slash}}).Validate(nil)
+	if !strings.Contains(problems[0].Msg, "must not contain a slash") {
+		t.Errorf("a scope with a slash: %v", problems)
 	}
-	// A group of Citus is a cluster of its own, and Patroni shows it as "shop/0".
+	// A Citus group is a separate cluster, and Patroni shows it as "shop/0".
 	citus := outer
 	citus.Scope = "shop/0"
-	if faults := (&witness.Config{Clusters: []cluster.ClusterSpec{citus}}).Validate(nil); !strings.Contains(faults[0].Msg, "`namespace: service/shop` and `scope: \"0\"`") {
-		t.Errorf("a group of Citus: %v", faults)
+	problems = (&witness.Config{Clusters: []cluster.ClusterSpec{citus}}).Validate(nil)
+	if !strings.Contains(problems[0].Msg, "`namespace: service/shop` and `scope: \"0\"`") {
+		t.Errorf("a group of Citus: %v", problems)
 	}
-	citus.Namespace, citus.Scope = "service/shop", "0"
+	citus.Namespace = "service/shop"
+	citus.Scope = "0"
 	if citus.Prefix() != "/service/shop/0/" {
 		t.Errorf("a group of Citus has the keys %s", citus.Prefix())
 	}

@@ -6,107 +6,129 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// Losses adds what clusters that are in use would lose by the next configuration, which has these clusters.
+// Losses adds to the collector what the clusters that are in use would lose under the next
+// configuration, such as members, fencing or DNS names. The specs are the clusters of that
+// configuration.
 func (s *Registry) Losses(to *host.LossCollector, next Config, specs []ClusterSpec) {
 	l := clusterLosses{to, s, next}
 	for name, c := range s.clusters.All() {
 		if !c.kind.Status(c).InUse {
 			continue
 		}
-		l.Kind, l.Name, l.CurrentState = "cluster", name, c.briefly().String()
+		l.Kind = "cluster"
+		l.Name = name
+		l.CurrentState = c.summaryMessage().String()
 		if spec := next.Cluster(name); spec == nil {
-			l.removed(c)
+			l.addRemovalLosses(c)
 		} else {
-			l.changed(c, spec)
+			l.addChangeLosses(c, spec)
 		}
 	}
-	l.renamed(specs)
+	l.addRenameLosses(specs)
 }
 
+// clusterLosses compares the current state with the next configuration, and collects the losses.
 type clusterLosses struct {
 	*host.LossCollector
-	s    *Registry
-	next Config
+	registry *Registry
+	next     Config
 }
 
-// briefly says who holds a cluster and how many members are in touch.
-func (c *Cluster) briefly() message.Message {
+// summaryMessage describes the primary and the epoch of a cluster, and how many members are
+// connected.
+func (c *Cluster) summaryMessage() message.Message {
 	return message.New("cluster.summary",
 		"primary", c.Primary, "epoch", c.Epoch, "connected", c.kind.Status(c).ConnectedMembers,
 		"members", len(c.Spec.Members))
 }
 
-func (c *Cluster) lastHolder() string {
+// describePrimary returns the name of the primary for a message, or a generic phrase if there is
+// none.
+func (c *Cluster) describePrimary() string {
 	if c.Primary != "" {
 		return c.Primary
 	}
 	return "the last primary"
 }
 
-// levels counts the ways to power a host off.
-func levels(h *host.Host) int {
+// countFenceLevels returns the number of fencing levels of a host, or 0 if h is nil.
+func countFenceLevels(h *host.Host) int {
 	if h == nil {
 		return 0
 	}
 	return len(h.FenceLevels())
 }
 
-// removed says what the members meet when their cluster is declared no more.
-func (l clusterLosses) removed(c *Cluster) {
-	l.Add(host.LossVote, "%s", c.kind.RemovalEffect(l.s, c))
-	if l.s.Kinds.Of(c.Spec).UsesFenceDevices(c.Spec) {
+// addRemovalLosses adds what a cluster loses when it is removed from the configuration.
+func (l clusterLosses) addRemovalLosses(c *Cluster) {
+	l.Add(host.LossVote, "%s", c.kind.RemovalEffect(l.registry, c))
+	if l.registry.Kinds.Of(c.Spec).UsesFenceDevices(c.Spec) {
 		l.Add(host.LossProtection, "the witnesses will no longer fence the cluster's hosts")
 	}
-	l.names(c.Spec)
+	l.addDNSLoss(c.Spec)
 }
 
-// renamed finds databases that run here undeclared, and whose programs have the role of their
-// scope: under another name that opens their keys no more.
-func (l clusterLosses) renamed(specs []ClusterSpec) {
-	for _, u := range l.s.UnconfiguredClusters() {
+// addRenameLosses adds a loss for each running, unconfigured Patroni cluster that is about to be
+// configured under a name other than its scope. If Patroni's credential only has the role for the
+// scope, it loses access to its keys.
+func (l clusterLosses) addRenameLosses(specs []ClusterSpec) {
+	for _, u := range l.registry.UnconfiguredClusters() {
 		own := &ClusterSpec{Name: u.Scope}
 		for i := range specs {
 			c := &specs[i]
-			if c.Name == u.Scope || c.Scope != u.Scope || l.s.Kinds.Prefix(c) != own.Prefix() || !u.keeps(own.Prefix()) || !l.s.AccessChecker.RenameLosesAccess(u.Scope, c.Name) {
+			isRenamed := c.Name != u.Scope && c.Scope == u.Scope
+			if !isRenamed {
 				continue
 			}
-			l.Kind, l.Name, l.CurrentState = "cluster", c.Name, u.Leader+" is primary, and the cluster is not configured yet"
+			hasSameKeys := l.registry.Kinds.Prefix(c) == own.Prefix() && u.usesPrefix(own.Prefix())
+			if !hasSameKeys || !l.registry.AccessChecker.RenameLosesAccess(u.Scope, c.Name) {
+				continue
+			}
+			l.Kind = "cluster"
+			l.Name = c.Name
+			l.CurrentState = u.Leader + " is primary, and the cluster is not configured yet"
 			l.Add(host.LossVote,
 				"Patroni will lose access to its etcd keys and stop the primary within seconds. "+
-					"Patroni's credential has only the role cluster:%[1]s, but the new cluster requires the role cluster:%[2]s. "+
+					"Patroni's credential has only the role cluster:%[1]s, "+
+					"but the new cluster requires the role cluster:%[2]s. "+
 					"Grant that role first, or name the cluster %[1]s", u.Scope, c.Name)
 		}
 	}
 }
 
-func (l clusterLosses) names(spec *ClusterSpec) {
+// addDNSLoss adds the loss of a cluster's DNS names, if it has any.
+func (l clusterLosses) addDNSLoss(spec *ClusterSpec) {
 	if spec.Zone != "" {
 		l.Add(host.LossNames, "the DNS names under %s.%s will no longer resolve", spec.Name, textutil.FQDN(spec.Zone))
 	}
 }
 
-// changed looks only for less: fewer members in touch, fewer ways to power them off, fewer names.
-func (l clusterLosses) changed(c *Cluster, spec *ClusterSpec) {
+// addChangeLosses adds what a cluster loses under its new spec: connected members, fencing levels,
+// fencing as a whole, or DNS names.
+func (l clusterLosses) addChangeLosses(c *Cluster, spec *ClusterSpec) {
 	for i := range c.Spec.Members {
 		old := &c.Spec.Members[i]
 		m := spec.Member(old.Name)
 		if m == nil {
-			if c.kind.MemberStatus(l.s, c, old.Name).Connected {
+			if c.kind.MemberStatus(l.registry, c, old.Name).Connected {
 				l.Add(host.LossVote,
-					"%s is connected but will no longer be a member. It will not be allowed to run as the primary of %s",
+					"%s is connected but will no longer be a member. "+
+						"It will not be allowed to run as the primary of %s",
 					old.Name, spec.Name)
 			}
 			continue
 		}
-		before, after := levels(l.s.HostSpec(old.Host)), levels(l.next.Host(m.Host))
-		if l.s.Kinds.Of(spec).UsesFenceDevices(spec) && after < before {
-			l.Add(host.LossProtection, "host %s has %s now, but will have only %d after this change", m.Host, textutil.FormatCount(before, "fencing level"), after)
+		before := countFenceLevels(l.registry.HostSpec(old.Host))
+		after := countFenceLevels(l.next.Host(m.Host))
+		if l.registry.Kinds.Of(spec).UsesFenceDevices(spec) && after < before {
+			l.Add(host.LossProtection, "host %s has %s now, but will have only %d after this change",
+				m.Host, textutil.FormatCount(before, "fencing level"), after)
 		}
 	}
-	if l.s.Kinds.Of(c.Spec).UsesFenceDevices(c.Spec) && !l.s.Kinds.Of(spec).UsesFenceDevices(spec) {
+	if l.registry.Kinds.Of(c.Spec).UsesFenceDevices(c.Spec) && !l.registry.Kinds.Of(spec).UsesFenceDevices(spec) {
 		l.Add(host.LossProtection, "the witnesses will no longer fence the cluster's hosts")
 	}
 	if c.Spec.Zone != "" && (spec.Zone == "" || textutil.FQDN(spec.Zone) != textutil.FQDN(c.Spec.Zone)) {
-		l.names(c.Spec)
+		l.addDNSLoss(c.Spec)
 	}
 }

@@ -9,44 +9,56 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// The phases of a run that say when clients could write; docs/reference/health.md defines
-// these and the others.
+// These phases of a [Transition], which is the record of a failover or switchover, mark the period
+// in which clients could not write. docs/reference/health.md defines all phases.
 const (
-	PhaseLastWrite = "last-write" // the old primary took writes until here
-	PhaseWritable  = "writable"   // the new primary takes writes from here on
+	PhaseLastWrite = "last-write" // The old primary accepted writes until this time.
+	PhaseWritable  = "writable"   // The new primary accepts writes from this time on.
 )
 
-// TransitionInterruption is the kind of a run in which the holder took no writes for a while
-// and remained the holder: PostgreSQL was started again, by Patroni or by a person.
+// TransitionInterruption is the kind of transition in which the primary accepted no writes for a
+// while but remained the primary, because Patroni or an operator restarted PostgreSQL.
 const TransitionInterruption = "interruption"
 
 const (
-	shortOutage = time.Second            // a shorter interruption is not worth a run
-	clockError  = 300 * time.Millisecond // by which the clocks of witnesses may differ, at most
-	flutter     = 3 * time.Second        // writes for a shorter time between two outages are none to a client: Patroni restarts a crashed primary as a standby first
-	staleOutage = 2 * time.Minute        // what a single witness said so long before a run is about its own network
+	// minInterruption is the shortest interruption that is recorded as a transition.
+	minInterruption = time.Second
+	// maxClockSkew is the largest expected difference between the clocks of two witnesses.
+	maxClockSkew = 300 * time.Millisecond
+	// minWritablePeriod is how long writes must work to separate two outages. A shorter period is
+	// of no use to clients, and occurs because Patroni first restarts a crashed primary as a
+	// standby.
+	minWritablePeriod = 3 * time.Second
+	// maxSingleReportAge is how long before a transition the report of a single witness still
+	// counts. An older report is about that witness's own network.
+	maxSingleReportAge = 2 * time.Minute
 )
 
-// WriteObservation is what a witness found out by asking Patroni again and again whether
-// the holder of an epoch takes writes: the moment at which that changed lies between
-// two answers. Times are as State.Elapsed counts. Reports use it; no decision does.
+// WriteObservation is the Raft log command with which a witness reports that the primary of an
+// epoch has started or stopped accepting writes. The witness polls Patroni, so it only knows that
+// the change happened between two polls. Times are on the scale of entry.Log.Elapsed. Observations
+// are used for reports, and no decision depends on them.
 type WriteObservation struct {
-	Witness string     `json:"from"`
-	Cluster string     `json:"cluster"`
-	Epoch   uint64     `json:"epoch"`
-	Member  string     `json:"member"`
-	Started bool       `json:"began,omitempty"` // it began to take writes; otherwise it ended
-	After   entry.Time `json:"after"`           // the last answer before the change
-	Before  entry.Time `json:"before"`          // the first one after it, or the first that did not come
+	Witness string `json:"from"`
+	Cluster string `json:"cluster"`
+	Epoch   uint64 `json:"epoch"`
+	Member  string `json:"member"`
+	// Started is true if writes started, and false if they stopped.
+	Started bool       `json:"began,omitempty"`
+	After   entry.Time `json:"after"` // After is the time of the last response before the change.
+	// Before is the time of the first response, or the first missing response, after the change.
+	Before entry.Time `json:"before"`
 
 	// Isolated is set if the witness had no contact with a quorum when it last saw writes. It was
-	// probably cut off together with the primary, and saw writes that outside clients could not make.
+	// probably cut off together with the primary, and saw writes that outside clients could not
+	// make.
 	Isolated bool `json:"isolated,omitempty"`
 }
 
+// CommandName returns the name of the command in the Raft log.
 func (WriteObservation) CommandName() string { return "writes-seen" }
 
-// Phase returns the named phase of the run, the last one if there are several, or nil.
+// Phase returns the last phase of the transition that has the given name, or nil.
 func (r *Transition) Phase(name string) *Phase {
 	for i := len(r.Phases) - 1; i >= 0; i-- {
 		if r.Phases[i].Name == name {
@@ -56,10 +68,11 @@ func (r *Transition) Phase(name string) *Phase {
 	return nil
 }
 
-// Outage returns how long clients could not write: from the last moment at which a
-// witness saw the old primary take writes to the first at which one saw the new one
-// do so. It may have been shorter by within. ok is false while one end is not known.
-func (r *Transition) Outage() (length, within time.Duration, ok bool) {
+// Outage returns how long clients could not write. It is measured from the last time a witness saw
+// the old primary accept writes to the first time one saw the new primary do so. The real outage
+// may have been shorter by up to the returned uncertainty. The result ok is false while either end
+// is unknown.
+func (r *Transition) Outage() (length, uncertainty time.Duration, ok bool) {
 	last, first := r.Phase(PhaseLastWrite), r.Phase(PhaseWritable)
 	if last == nil || first == nil {
 		return 0, 0, false
@@ -67,12 +80,15 @@ func (r *Transition) Outage() (length, within time.Duration, ok bool) {
 	return max(first.At.Sub(last.At), 0), last.Uncertainty + first.Uncertainty, true
 }
 
-// AcceptsWrites is false while at least two witnesses have heard that the holder takes
-// no writes, or cannot ask it.
-func (c *Cluster) AcceptsWrites() bool { return c.Primary != "" && len(c.quiet(c.Epoch)) < 2 }
+// AcceptsWrites reports whether the cluster has a primary that appears to accept writes. It is
+// false while at least two witnesses report that the primary accepts none or cannot be queried.
+func (c *Cluster) AcceptsWrites() bool {
+	return c.Primary != "" && len(c.writeStopReports(c.Epoch)) < 2
+}
 
-// quiet returns who says that the holder of an epoch takes no writes any more.
-func (c *Cluster) quiet(epoch uint64) []WriteObservation {
+// writeStopReports returns the reports that the primary of an epoch has stopped accepting writes,
+// one for each witness.
+func (c *Cluster) writeStopReports(epoch uint64) []WriteObservation {
 	var out []WriteObservation
 	for _, w := range c.WritesStopped {
 		if w.Epoch == epoch {
@@ -82,118 +98,150 @@ func (c *Cluster) quiet(epoch uint64) []WriteObservation {
 	return out
 }
 
-// writesSeen keeps what a witness saw and adds it to the run that it is about.
-func (tx Tx) writesSeen(w WriteObservation) {
-	c := tx.State.Cluster(w.Cluster)
-	if c == nil || w.After < 0 || w.Before < w.After || w.Before > tx.State.Elapsed().Add(time.Second) || w.Epoch > c.Epoch {
+// applyWriteObservation replaces a witness's previous report with a new one, and updates the
+// timeline of the transition that it concerns. It ignores reports with impossible times or a future
+// epoch.
+func (tx Tx) applyWriteObservation(report WriteObservation) {
+	c := tx.State.Cluster(report.Cluster)
+	if c == nil || report.Epoch > c.Epoch {
 		return
 	}
-	c = tx.CopyCluster(w.Cluster)
-	before := c.quiet(w.Epoch)
+	isValidInterval := report.After >= 0 && report.After <= report.Before
+	isInFuture := report.Before > tx.State.Elapsed().Add(time.Second)
+	if !isValidInterval || isInFuture {
+		return
+	}
+	c = tx.CopyCluster(report.Cluster)
+	earlierReports := c.writeStopReports(report.Epoch)
 	c.WritesStopped = slices.DeleteFunc(slices.Clone(c.WritesStopped), func(old WriteObservation) bool {
-		return old.Epoch+1 < c.Epoch || old.Epoch == w.Epoch && old.Witness == w.Witness
+		isOutdated := old.Epoch+1 < c.Epoch
+		isReplaced := old.Epoch == report.Epoch && old.Witness == report.Witness
+		return isOutdated || isReplaced
 	})
-	if !w.Started {
-		c.WritesStopped = append(c.WritesStopped, w)
-		tx.lastWrite(c, w.Epoch)
-		if len(before) == 1 && !c.AcceptsWrites() && c.Primary == w.Member {
+	if !report.Started {
+		c.WritesStopped = append(c.WritesStopped, report)
+		tx.markLastWrite(c, report.Epoch)
+		if len(earlierReports) == 1 && !c.AcceptsWrites() && c.Primary == report.Member {
 			tx.Emit(entry.Event{
 				Kind: "no-writes", Severity: entry.SeverityWarn, Cluster: c.Name, Host: c.PrimaryHost, Epoch: c.Epoch,
 				Message: message.New("cluster.no-writes",
-					"member", w.Member, "first_witness", before[0].Witness, "witness", w.Witness),
+					"member", report.Member, "first_witness", earlierReports[0].Witness, "witness", report.Witness),
 			})
 		}
 		tx.Put(c, false)
 		return
 	}
-	if len(before) > 1 && c.CurrentTransition() == nil && c.Primary == w.Member && c.Epoch == w.Epoch {
-		tx.interruption(c, before, w.Before)
+	isSamePrimary := c.Primary == report.Member && c.Epoch == report.Epoch
+	if len(earlierReports) > 1 && c.CurrentTransition() == nil && isSamePrimary {
+		tx.recordInterruption(c, earlierReports, report.Before)
 	}
-	tx.writable(c, w)
+	tx.markWritable(c, report)
 	tx.Put(c, false)
 }
 
-// interruption makes a run of an outage after which the holder is the same.
-// So a crash that Patroni mends by a restart is in the history too, though the witnesses decided nothing.
-func (tx Tx) interruption(c *Cluster, quiet []WriteObservation, end entry.Time) {
-	after, _ := lastOf(quiet)
-	if end.Sub(after) < shortOutage {
+// recordInterruption adds a transition to a copied cluster for an outage that ended with the same
+// primary. A crash that Patroni repairs by a restart thus appears in the history, although the
+// witnesses decided nothing.
+func (tx Tx) recordInterruption(c *Cluster, stopReports []WriteObservation, end entry.Time) {
+	after, _ := mergeStopIntervals(stopReports)
+	if end.Sub(after) < minInterruption {
 		return
 	}
-	if tx.goesOn(c, after) {
+	if tx.mergeIntoLastTransition(c, after) {
 		return
 	}
 	tx.StartTransition(c, Transition{Kind: TransitionInterruption, From: c.Primary})
 	tx.EndTransition(c, TransitionCompleted, c.Primary)
-	c.WritesStopped = quiet
-	tx.lastWrite(c, c.Epoch)
+	c.WritesStopped = stopReports
+	tx.markLastWrite(c, c.Epoch)
 	c.WritesStopped = nil
 }
 
-// goesOn says whether an outage that began after a moment belongs to the last run: the
-// holder took writes between for an instant only, or came back in the middle of it.
-func (tx Tx) goesOn(c *Cluster, after entry.Time) bool {
+// mergeIntoLastTransition reports whether an outage that began at the given time is part of the
+// last completed transition of a copied cluster. That is so if the outage began during the
+// transition, or if the primary accepted writes only briefly in between. In the second case it
+// removes the transition's writable phase, so that the recorded outage continues.
+func (tx Tx) mergeIntoLastTransition(c *Cluster, after entry.Time) bool {
 	i := len(c.Transitions) - 1
-	if i < 0 || c.Transitions[i].State != TransitionCompleted || c.Transitions[i].To != c.Primary || c.Transitions[i].NewEpoch != c.Epoch || len(c.Transitions[i].Phases) == 0 {
+	if i < 0 {
 		return false
 	}
-	run := *c.Transitions[i]
-	if p := run.Phase(PhaseWritable); p == nil {
-		return after <= run.Phases[len(run.Phases)-1].At
-	} else if after.Sub(p.At) > flutter {
+	transition := *c.Transitions[i]
+	if !transition.completedWith(c.Primary, c.Epoch) || len(transition.Phases) == 0 {
 		return false
 	}
-	run.Phases = slices.DeleteFunc(slices.Clone(run.Phases), func(p Phase) bool { return p.Name == PhaseWritable })
+	writable := transition.Phase(PhaseWritable)
+	if writable == nil {
+		return after <= transition.Phases[len(transition.Phases)-1].At
+	}
+	if after.Sub(writable.At) > minWritablePeriod {
+		return false
+	}
+	transition.Phases = slices.DeleteFunc(slices.Clone(transition.Phases), func(p Phase) bool {
+		return p.Name == PhaseWritable
+	})
 	c.Transitions = slices.Clone(c.Transitions)
-	c.Transitions[i] = &run
+	c.Transitions[i] = &transition
 	return true
 }
 
-// lastWrite marks the end of writes in the last run that began with this epoch.
-func (tx Tx) lastWrite(c *Cluster, epoch uint64) {
-	quiet := c.quiet(epoch)
+// completedWith reports whether the transition completed with the given primary and epoch.
+func (r *Transition) completedWith(primary string, epoch uint64) bool {
+	return r.State == TransitionCompleted && r.To == primary && r.NewEpoch == epoch
+}
+
+// markLastWrite sets the last-write phase of the last transition that began in the given epoch, in
+// a copied cluster. It combines the witnesses' reports, and does nothing if they are about another
+// outage.
+func (tx Tx) markLastWrite(c *Cluster, epoch uint64) {
+	stopReports := c.writeStopReports(epoch)
 	i := len(c.Transitions) - 1
 	for i >= 0 && c.Transitions[i].Epoch != epoch {
 		i--
 	}
-	if i < 0 || len(quiet) == 0 {
+	if i < 0 || len(stopReports) == 0 {
 		return
 	}
-	r := c.Transitions[i]
-	after, before := lastOf(r.credibleEnds(quiet))
-	if released := r.Phase("released"); released != nil {
-		// A former primary may keep running after a failover without a power-off. Its standbys leave
-		// it from the release on, and its later commits do not reach the new primary.
+	transition := c.Transitions[i]
+	after, before := mergeStopIntervals(transition.credibleStopReports(stopReports))
+	if released := transition.Phase("released"); released != nil {
+		// A former primary may keep running after a failover without a power-off. Its standbys
+		// leave it from the release on, and its later commits do not reach the new primary.
 		after = min(after, released.At)
-		if granted := r.Phase("promoted"); granted != nil {
-			before = min(before, granted.At)
+		if promoted := transition.Phase("promoted"); promoted != nil {
+			before = min(before, promoted.At)
 		}
 	}
-	if p := r.Phase(PhaseWritable); p != nil && before > p.At {
-		return // another end, after writes had begun again
+	if p := transition.Phase(PhaseWritable); p != nil && before > p.At {
+		return // The reports are about a later outage, after writes had started again.
 	}
-	first, end := tx.State.Elapsed(), entry.Time(0)
-	for _, p := range r.Phases {
+	// Find the period of the transition. An end of 0 means that it is still open.
+	first := tx.State.Elapsed()
+	var end entry.Time
+	for _, p := range transition.Phases {
 		if p.Name != PhaseLastWrite {
-			first, end = min(first, p.At), max(end, p.At)
+			first = min(first, p.At)
+			end = max(end, p.At)
 		}
 	}
-	if p := r.Phase("released"); p != nil {
+	if p := transition.Phase("released"); p != nil {
 		end = p.At
-	} else if r == c.CurrentTransition() {
+	} else if transition == c.CurrentTransition() {
 		end = 0
 	}
-	if end > 0 && after > end.Add(clockError) {
-		return // that run was over
+	if end > 0 && after > end.Add(maxClockSkew) {
+		return // Writes stopped only after the transition had ended.
 	}
-	if len(quiet) == 1 && first.Sub(before) > staleOutage {
+	if len(stopReports) == 1 && first.Sub(before) > maxSingleReportAge {
 		return
 	}
-	tx.mark(c, i, Phase{Name: PhaseLastWrite, Text: message.New("phase.last-write", "member", r.From)}, after, before)
+	tx.insertPhase(c, i, Phase{Name: PhaseLastWrite, Text: message.New("phase.last-write", "member", transition.From)},
+		after, before)
 }
 
-// credibleEnds drops the reports about the end of writes that two other witnesses contradict.
-func (r *Transition) credibleEnds(reports []WriteObservation) []WriteObservation {
+// credibleStopReports returns the reports about the end of writes, without those that two other
+// witnesses contradict.
+func (r *Transition) credibleStopReports(reports []WriteObservation) []WriteObservation {
 	inQuorum := slices.DeleteFunc(slices.Clone(reports), func(w WriteObservation) bool { return w.Isolated })
 	if len(inQuorum) > 1 {
 		reports = inQuorum
@@ -211,51 +259,67 @@ func (r *Transition) credibleEnds(reports []WriteObservation) []WriteObservation
 	return reports
 }
 
-// writable marks the moment from which the new primary takes writes.
-func (tx Tx) writable(c *Cluster, w WriteObservation) {
+// markWritable records in the last transition of a copied cluster when the new primary started to
+// accept writes. The first report emits an event, and later reports refine the time.
+func (tx Tx) markWritable(c *Cluster, report WriteObservation) {
 	i := len(c.Transitions) - 1
-	if i < 0 || c.Transitions[i].State != TransitionCompleted || c.Transitions[i].To != w.Member || c.Transitions[i].NewEpoch != w.Epoch {
+	if i < 0 || !c.Transitions[i].completedWith(report.Member, report.Epoch) {
 		return
 	}
-	after, before, known := w.After, w.Before, c.Transitions[i].Phase(PhaseWritable)
+	after := report.After
+	before := report.Before
+	known := c.Transitions[i].Phase(PhaseWritable)
 	if known != nil {
-		after, before = firstOf(known.At.Add(-known.Uncertainty), known.At, after, before)
+		after, before = mergeStartIntervals(known.At.Add(-known.Uncertainty), known.At, after, before)
 	}
-	tx.mark(c, i, Phase{Name: PhaseWritable, Text: message.New("phase.writable", "member", w.Member)}, after, before)
+	tx.insertPhase(c, i, Phase{Name: PhaseWritable, Text: message.New("phase.writable", "member", report.Member)},
+		after, before)
 	if known == nil {
 		length, _, measured := c.Transitions[i].Outage()
 		text := message.New("cluster.writable",
-			"member", w.Member, "cluster", c.Name, "measured", measured, "outage_seconds", length)
-		tx.Emit(entry.Event{Kind: "writable", Cluster: c.Name, Host: c.PrimaryHost, Epoch: w.Epoch, Message: text})
+			"member", report.Member, "cluster", c.Name, "measured", measured, "outage_seconds", length)
+		tx.Emit(entry.Event{Kind: "writable", Cluster: c.Name, Host: c.PrimaryHost, Epoch: report.Epoch, Message: text})
 	}
 }
 
-// mark puts a phase that lies between two times into a run, in the order of time. An
-// outage is shown as long as it may have been.
-func (tx Tx) mark(c *Cluster, i int, p Phase, after, before entry.Time) {
-	p.Uncertainty, p.At = before.Sub(after), before
-	if p.Name == PhaseLastWrite {
-		p.At = after
+// insertPhase inserts a phase that happened between two times into transition i of a copied
+// cluster, in chronological order. It replaces any phase of the same name. The last write gets the
+// earlier time and any other phase the later one, so that an outage is never shown shorter than it
+// was.
+func (tx Tx) insertPhase(c *Cluster, i int, phase Phase, after, before entry.Time) {
+	phase.Uncertainty = before.Sub(after)
+	phase.At = before
+	if phase.Name == PhaseLastWrite {
+		phase.At = after
 	}
-	p.Index = cmp.Or(p.Index, tx.Entry.Index)
-	p.Wall = tx.State.Wall - tx.State.Elapsed().Sub(p.At).Milliseconds()
-	run := *c.Transitions[i]
-	run.Phases = slices.DeleteFunc(slices.Clone(run.Phases), func(q Phase) bool { return q.Name == p.Name })
-	at := len(run.Phases)
-	for at > 0 && (run.Phases[at-1].At > p.At || run.Phases[at-1].At == p.At && p.Name == PhaseLastWrite) {
+	phase.Index = cmp.Or(phase.Index, tx.Entry.Index)
+	phase.Wall = tx.State.Wall - tx.State.Elapsed().Sub(phase.At).Milliseconds()
+	transition := *c.Transitions[i]
+	transition.Phases = slices.DeleteFunc(slices.Clone(transition.Phases), func(q Phase) bool {
+		return q.Name == phase.Name
+	})
+	// The last write goes before other phases with the same time, and any other phase after them.
+	goesBefore := func(other *Phase) bool {
+		return other.At > phase.At || (other.At == phase.At && phase.Name == PhaseLastWrite)
+	}
+	at := len(transition.Phases)
+	for at > 0 && goesBefore(&transition.Phases[at-1]) {
 		at--
 	}
-	run.Phases = slices.Insert(run.Phases, at, p)
-	run.Blackout = run.Blackout || tx.State.Blackout.Spans(run.Phases[0].At, run.Phases[len(run.Phases)-1].At)
+	transition.Phases = slices.Insert(transition.Phases, at, phase)
+	start := transition.Phases[0].At
+	end := transition.Phases[len(transition.Phases)-1].At
+	transition.Blackout = transition.Blackout || tx.State.Blackout.Spans(start, end)
 	c.Transitions = slices.Clone(c.Transitions)
-	c.Transitions[i] = &run
+	c.Transitions[i] = &transition
 }
 
-// lastOf joins what several witnesses saw of the end of writes: the last answer that
-// somebody got counts, and the first refusal after it.
-func lastOf(seen []WriteObservation) (after, before entry.Time) {
+// mergeStopIntervals combines the reports of several witnesses into one interval in which writes
+// stopped. It runs from the last success that any witness saw to the first failure after that.
+func mergeStopIntervals(seen []WriteObservation) (after, before entry.Time) {
 	for _, w := range seen {
-		after, before = max(after, w.After), max(before, w.Before)
+		after = max(after, w.After)
+		before = max(before, w.Before)
 	}
 	for _, w := range seen {
 		if w.Before >= after {
@@ -265,12 +329,12 @@ func lastOf(seen []WriteObservation) (after, before entry.Time) {
 	return after, before
 }
 
-// firstOf joins two spans in which writes were seen to begin: the first answer that
-// somebody got counts, and the last refusal before it.
-func firstOf(a1, b1, a2, b2 entry.Time) (after, before entry.Time) {
-	before = min(b1, b2)
-	after = min(a1, a2)
-	if high := max(a1, a2); high <= before {
+// mergeStartIntervals combines two intervals in which writes were seen to start. The result ends at
+// the first success that either witness saw, and begins at the last failure before that.
+func mergeStartIntervals(after1, before1, after2, before2 entry.Time) (after, before entry.Time) {
+	before = min(before1, before2)
+	after = min(after1, after2)
+	if high := max(after1, after2); high <= before {
 		after = high
 	}
 	return after, before

@@ -10,10 +10,14 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
-// This file assesses the failure scenarios without playing them, so that the health of 10,000
-// clusters stays cheap. TestOutlookEqualsTrial in package forecast compares it with the trial.
+// This file assesses the failure scenarios without simulating them, so that computing the health of
+// 10,000 clusters stays cheap. Package forecast simulates them, and its tests compare the results.
+//
+// Evidence is a way to know that a lost primary can no longer commit, such as a watchdog or
+// synchronous replication. An assumption is evidence that is not verified.
 
-// FailureModel is implemented by the kinds that know who is left when several members fail.
+// FailureModel is implemented by the kinds that can tell which members remain when several members
+// fail.
 type FailureModel interface {
 	// CheckSuccessor returns an error if no member that survives the failure could take over.
 	CheckSuccessor(v View, c *Cluster, f *Failure) error
@@ -21,7 +25,7 @@ type FailureModel interface {
 	SynchronousStandbys(s *Registry, c *Cluster) []string
 }
 
-// Assessment says how a cluster would come through one failure.
+// Assessment describes how a cluster would survive one failure.
 type Assessment struct {
 	Outcome health.Outcome
 	// Cause is the health cause that keeps the cluster from being protected, or "" if this failure
@@ -38,8 +42,9 @@ var partialCauses = []string{
 	health.CauseUntestedDevice, health.CauseUnknownSite,
 }
 
-// rank is lower for a more important cause, and highest if there is none.
-func (a *Assessment) rank() int {
+// causeRank returns the sort key of the assessment's cause. It is lower for a more important cause,
+// and highest if there is none.
+func (a *Assessment) causeRank() int {
 	if a.Cause == "" {
 		return len(partialCauses)
 	}
@@ -71,12 +76,16 @@ func (v View) NextFailureHealth(c *Cluster) health.Health {
 	}
 	for _, e := range evidence {
 		if e.Lost {
-			why := fmt.Sprintf("a failover can no longer rely on %s evidence to prevent split-brain. "+
+			reason := fmt.Sprintf("a failover can no longer rely on %s evidence to prevent split-brain. "+
 				"Reason: %s", e.Kind, e.Reason)
-			assessments = append(assessments, Assessment{Cause: health.CauseEvidenceLost, Reason: why, NextSteps: e.NextSteps})
+			assessments = append(assessments, Assessment{
+				Cause:     health.CauseEvidenceLost,
+				Reason:    reason,
+				NextSteps: e.NextSteps,
+			})
 		}
 	}
-	worst := slices.MinFunc(assessments, func(a, b Assessment) int { return a.rank() - b.rank() })
+	worst := slices.MinFunc(assessments, func(a, b Assessment) int { return a.causeRank() - b.causeRank() })
 	// The first scenario that needs an operator is reported, which would hide the site failure.
 	isHostAndBMC := worst.Outcome == health.OutcomeManual && worst.Reason == assessments[1].Reason
 	if isHostAndBMC && outlook.Site == health.OutcomeManual {
@@ -98,7 +107,8 @@ func (v View) NextFailureHealth(c *Cluster) health.Health {
 	return h
 }
 
-// defaultOutlook returns the outlook for a health status that [View.NextFailureHealth] did not produce.
+// defaultOutlook returns the outcome of each failure scenario for a health status that
+// [View.NextFailureHealth] did not produce.
 func (v View) defaultOutlook(c *Cluster, h *health.Health) (outlook health.ScenarioOutcomes) {
 	all := health.OutcomeManual
 	switch {
@@ -120,7 +130,9 @@ func (v View) assessAll(c *Cluster, evidence []EvidenceStatus) (health.ScenarioO
 		for i, scenario := range Scenarios {
 			f := v.Failure(c, scenario, name)
 			a := v.AssessFailure(c, &f, evidence)
-			if out[i].Outcome == "" || a.Outcome.WorseThan(out[i].Outcome) || out[i].Cause == "" && a.Cause != "" {
+			isFirst := out[i].Outcome == ""
+			addsCause := out[i].Cause == "" && a.Cause != ""
+			if isFirst || a.Outcome.WorseThan(out[i].Outcome) || addsCause {
 				out[i] = a
 			}
 		}
@@ -142,133 +154,167 @@ func (s *Registry) servingHosts(c *Cluster) []string {
 	return hosts
 }
 
-// AssessFailure says how a running cluster that has a successor would come through one failure.
-// evidence is the result of [Registry.Evidence].
-func (v View) AssessFailure(c *Cluster, f *Failure, evidence []EvidenceStatus) Assessment {
-	if f.Scenario == ScenarioSite && f.Site == "" {
-		return v.assessSites(f)
+// AssessFailure returns how a running cluster that has a successor would survive one failure. The
+// argument evidence is the result of [Registry.Evidence].
+func (v View) AssessFailure(c *Cluster, failure *Failure, evidence []EvidenceStatus) Assessment {
+	if failure.Scenario == ScenarioSite && failure.Site == "" {
+		return v.assessSites(failure)
 	}
-	if f.LosesQuorum(v.Presence) {
+	if failure.LosesQuorum(v.Presence) {
 		return Assessment{
-			Outcome:   health.OutcomeManual,
-			Cause:     health.CauseQuorumAtOneSite,
-			Reason:    fmt.Sprintf("%s would need a manual failover. Reason: %s", f, f.DescribeQuorumLoss(v.Presence)),
-			NextSteps: []api.Remedy{{Text: "keep a majority of the witnesses running outside site " + f.Site + ". A small third site is enough"}},
+			Outcome: health.OutcomeManual,
+			Cause:   health.CauseQuorumAtOneSite,
+			Reason: fmt.Sprintf("%s would need a manual failover. Reason: %s",
+				failure, failure.DescribeQuorumLoss(v.Presence)),
+			NextSteps: []api.Remedy{
+				{
+					Text: "keep a majority of the witnesses running outside site " + failure.Site +
+						". A small third site is enough",
+				},
+			},
 		}
 	}
-	if model, ok := c.kind.(FailureModel); ok && (len(f.Hosts) > 1 || !c.Traits().SinglePrimary) {
-		if err := model.CheckSuccessor(v, c, f); err != nil {
+	if model, ok := c.kind.(FailureModel); ok && (len(failure.Hosts) > 1 || !c.Traits().SinglePrimary) {
+		if err := model.CheckSuccessor(v, c, failure); err != nil {
 			return Assessment{
 				Outcome:   health.OutcomeManual,
 				Cause:     health.CauseManualFailover,
-				Reason:    fmt.Sprintf("%s would need a manual failover. Reason: %v", f, err),
-				NextSteps: f.placementFix(c),
+				Reason:    fmt.Sprintf("%s would need a manual failover. Reason: %v", failure, err),
+				NextSteps: failure.placementSteps(c),
 			}
 		}
 	}
-	a := v.assessEvidence(c, f, evidence)
-	if sites := v.assessSites(f); sites.Cause != "" && a.Outcome.IsAutomatic() {
+	a := v.assessEvidence(c, failure, evidence)
+	if sites := v.assessSites(failure); sites.Cause != "" && a.Outcome.IsAutomatic() {
 		return sites
 	}
 	return a
 }
 
-func (f *Failure) placementFix(c *Cluster) []api.Remedy {
+// placementSteps returns the advice for a failure that would leave no member able to take over.
+func (f *Failure) placementSteps(c *Cluster) []api.Remedy {
 	switch {
 	case len(f.Hosts) == 1:
-		return []api.Remedy{{Text: "use `algorithm: ffsplit` in corosync.conf, so that a failed node loses the quorum device's vote automatically"}}
+		return []api.Remedy{
+			{
+				Text: "use `algorithm: ffsplit` in corosync.conf, " +
+					"so that a failed node loses the quorum device's vote automatically",
+			},
+		}
 	case c.Traits().SinglePrimary:
-		return []api.Remedy{{Text: "run a replica outside site " + f.Site + ", and keep the synchronous standbys outside that site"}}
+		return []api.Remedy{
+			{Text: "run a replica outside site " + f.Site + ", and keep the synchronous standbys outside that site"},
+		}
 	}
 	return []api.Remedy{{Text: "run at least half of the nodes outside site " + f.Site}}
 }
 
-// assessSites returns the zero value if all sites that matter are configured.
-func (v View) assessSites(f *Failure) Assessment {
-	why, fix, missing := f.MissingSites(v.Presence)
+// assessSites returns an unknown outcome if the effect of a failure depends on sites that are not
+// configured. Otherwise it returns the zero value.
+func (v View) assessSites(failure *Failure) Assessment {
+	reason, fix, missing := failure.MissingSites(v.Presence)
 	if !missing {
 		return Assessment{}
 	}
 	return Assessment{
 		Outcome:   health.OutcomeUnknown,
 		Cause:     health.CauseUnknownSite,
-		Reason:    "the effect of a site failure is unknown. Reason: " + why,
+		Reason:    "the effect of a site failure is unknown. Reason: " + reason,
 		NextSteps: fix,
 	}
 }
 
-// assessEvidence says what would show that the lost primary, or the lost nodes, cannot commit.
-func (v View) assessEvidence(c *Cluster, f *Failure, evidence []EvidenceStatus) Assessment {
+// assessEvidence assesses whether the witnesses could establish that the lost primary, or the lost
+// nodes, can no longer commit. They can do so by verified evidence, by an assumption or by a
+// power-off.
+func (v View) assessEvidence(c *Cluster, failure *Failure, evidence []EvidenceStatus) Assessment {
 	verified := false
 	assumed := c.Traits().SinglePrimary && !c.ProtectsLeaderKey()
 	var unreached []string
 	for _, e := range evidence {
 		unreached = append(unreached, e.UnreachedStandbys...)
-		verified = verified || e.Available && e.Kind != host.EvidenceAssumed && len(e.UnreachedStandbys) == 0
-		assumed = assumed || e.Available && e.Kind == host.EvidenceAssumed
+		switch {
+		case !e.Available:
+		case e.Kind == host.EvidenceAssumed:
+			assumed = true
+		case len(e.UnreachedStandbys) == 0:
+			verified = true
+		}
 	}
-	off, canPowerOff := v.fenceLostHosts(c, f)
-	hasDevice := v.State.hasSwitchingDevice(c, f.Host)
-	a := Assessment{Outcome: health.OutcomeAutomatic}
+	level, canPowerOff := v.weakestFenceLevel(c, failure)
+	hasDevice := v.State.hasSwitchingDevice(c, failure.Host)
+	assessment := Assessment{Outcome: health.OutcomeAutomatic}
 	switch {
+	// The failover is automatic even without a power-off.
 	case verified:
 	case assumed:
 		// A tested device that answers at once is faster than the assumption.
-		if !canPowerOff || !off.Tested || off.UnreachableLevels > 0 {
-			a.Outcome = health.OutcomeAssumed
+		if !canPowerOff || !level.Tested || level.UnreachableLevels > 0 {
+			assessment.Outcome = health.OutcomeAssumed
 		}
-		a.Cause = health.CauseAssumed
-		a.Reason = "a failover risks split-brain if fencing fails. " +
+		assessment.Cause = health.CauseAssumed
+		assessment.Reason = "a failover risks split-brain if fencing fails. " +
 			"A replica would then be promoted without confirmation that the primary has stopped"
-		a.NextSteps = EvidenceNextSteps(evidence)
-		return a
+		assessment.NextSteps = EvidenceNextSteps(evidence)
+		return assessment
 	case !canPowerOff && len(unreached) > 0:
-		a.Outcome = health.OutcomeUnknown
-		a.Cause = health.CauseReplicaAPIUnreachable
-		a.Reason = "a failover may not complete. With quorum commit, the witnesses need Patroni's REST API to fail over. " +
+		assessment.Outcome = health.OutcomeUnknown
+		assessment.Cause = health.CauseReplicaAPIUnreachable
+		assessment.Reason = "a failover may not complete. " +
+			"With quorum commit, the witnesses need Patroni's REST API to fail over. " +
 			"No witness has reached that API on " + strings.Join(unreached, ", ")
-		a.NextSteps = []api.Remedy{{Text: "let the witnesses send GET /patroni to every member without a client certificate, or set up a watchdog"}}
-		return a
+		assessment.NextSteps = []api.Remedy{
+			{
+				Text: "let the witnesses send GET /patroni to every member without a client certificate, " +
+					"or set up a watchdog",
+			},
+		}
+		return assessment
 	case !canPowerOff && !hasDevice && !c.Traits().SinglePrimary:
-		a.Outcome = health.OutcomeUnknown
-		a.Cause = health.CauseUnknownFencing
-		a.Reason = fmt.Sprintf("it is unknown whether %s can be fenced. "+
-			"The witnesses do not fence it, and cannot see Pacemaker's own fence devices", f.Host)
-		a.NextSteps = append(EvidenceNextSteps(evidence), api.Remedy{Text: "configure a fence device for " + f.Host})
-		return a
+		assessment.Outcome = health.OutcomeUnknown
+		assessment.Cause = health.CauseUnknownFencing
+		assessment.Reason = fmt.Sprintf("it is unknown whether %s can be fenced. "+
+			"The witnesses do not fence it, and cannot see Pacemaker's own fence devices", failure.Host)
+		assessment.NextSteps = append(EvidenceNextSteps(evidence), api.Remedy{
+			Text: "configure a fence device for " + failure.Host,
+		})
+		return assessment
 	case !canPowerOff:
-		a.Outcome = health.OutcomeManual
-		a.Cause = health.CauseManualFailover
-		a.Reason = fmt.Sprintf("%s would need a manual failover. "+
+		assessment.Outcome = health.OutcomeManual
+		assessment.Cause = health.CauseManualFailover
+		assessment.Reason = fmt.Sprintf("%s would need a manual failover. "+
 			"The witnesses would be unable to fence %s, and would have no other evidence that it has stopped",
-			f, f.Host)
-		a.NextSteps = f.fencingFix(c, evidence)
-		return a
-	case !off.Tested:
-		a.Outcome = health.OutcomeUntested
+			failure, failure.Host)
+		assessment.NextSteps = failure.fencingSteps(c, evidence)
+		return assessment
+	case !level.Tested:
+		assessment.Outcome = health.OutcomeUntested
 	}
 	switch {
-	case canPowerOff && !off.Tested:
-		a.Cause = health.CauseUntestedDevice
-		a.Reason = fmt.Sprintf("a fence device of %s is untested. It may be connected to the wrong machine", f.Host)
-		_, a.NextSteps = v.State.untestedDevices(c)
-	case !canPowerOff && hasDevice && f.Scenario == ScenarioHost:
-		a.Cause = health.CauseFenceUnavailable
-		a.Reason = fmt.Sprintf("no witness can fence %s at the moment. Failover is still automatic without fencing", f.Host)
-		a.NextSteps = []api.Remedy{{Command: "witnessctl fence test " + f.Host}}
+	case canPowerOff && !level.Tested:
+		assessment.Cause = health.CauseUntestedDevice
+		assessment.Reason = fmt.Sprintf("a fence device of %s is untested. It may be connected to the wrong machine",
+			failure.Host)
+		_, assessment.NextSteps = v.State.untestedDevices(c)
+	case !canPowerOff && hasDevice && failure.Scenario == ScenarioHost:
+		assessment.Cause = health.CauseFenceUnavailable
+		assessment.Reason = fmt.Sprintf("no witness can fence %s at the moment. "+
+			"Failover is still automatic without fencing", failure.Host)
+		assessment.NextSteps = []api.Remedy{{Command: "witnessctl fence test " + failure.Host}}
 	}
-	return a
+	return assessment
 }
 
-// fenceLostHosts returns the weakest of the power-offs that a failover needs: that of the primary,
-// or those of all lost nodes of a corosync cluster.
-func (v View) fenceLostHosts(c *Cluster, f *Failure) (weakest SurvivingLevel, possible bool) {
+// weakestFenceLevel returns the weakest fencing level among the power-offs that a failover needs,
+// and whether all of them are possible. A failover needs the power-off of the primary, or those of
+// all lost nodes of a corosync cluster.
+func (v View) weakestFenceLevel(c *Cluster, failure *Failure) (weakest SurvivingLevel, possible bool) {
 	if c.Traits().SinglePrimary {
-		off, possible := v.SurvivingFenceLevel(c, f, f.Host)
-		return off, possible && v.withinFenceLimits(c, f.Host)
+		off, possible := v.SurvivingFenceLevel(c, failure, failure.Host)
+		return off, possible && v.withinFenceLimits(c, failure.Host)
 	}
-	for i, name := range f.Hosts {
-		off, possible := v.SurvivingFenceLevel(c, f, name)
+	for i, name := range failure.Hosts {
+		off, possible := v.SurvivingFenceLevel(c, failure, name)
 		if !possible {
 			return off, false
 		}
@@ -279,6 +325,8 @@ func (v View) fenceLostHosts(c *Cluster, f *Failure) (weakest SurvivingLevel, po
 	return weakest, true
 }
 
+// withinFenceLimits reports whether the blast radius and the rate limit allow an automatic
+// power-off of the named host now.
 func (v View) withinFenceLimits(c *Cluster, name string) bool {
 	fewOff, _ := CheckBlastRadius(v.State, c, name)
 	fewLately, _ := CheckFenceRate(v.State, v.Now, name, false)
@@ -291,11 +339,13 @@ func (s *Registry) hasSwitchingDevice(c *Cluster, name string) bool {
 	if spec == nil || !c.Spec.usesFenceDevices() {
 		return false
 	}
-	return slices.ContainsFunc(spec.Fence, func(step host.FenceStep) bool { return !s.Config.Device(step.Device).IsPassive() })
+	return slices.ContainsFunc(spec.Fence, func(step host.FenceStep) bool {
+		return !s.Config.Device(step.Device).IsPassive()
+	})
 }
 
-// fencingFix lists what would make a failover automatic when the fence devices are lost.
-func (f *Failure) fencingFix(c *Cluster, evidence []EvidenceStatus) []api.Remedy {
+// fencingSteps lists what would make a failover automatic when the fence devices are lost.
+func (f *Failure) fencingSteps(c *Cluster, evidence []EvidenceStatus) []api.Remedy {
 	fix := EvidenceNextSteps(evidence)
 	if len(evidence) == 0 && !c.Traits().SinglePrimary {
 		fix = []api.Remedy{{Text: "set up SBD with a watchdog on every node, as described in docs/guides/pacemaker.md"}}
@@ -310,14 +360,16 @@ func (f *Failure) fencingFix(c *Cluster, evidence []EvidenceStatus) []api.Remedy
 	return fix
 }
 
-// EvidenceNextSteps returns the steps that would make a verified kind of evidence hold. It never
-// advises an assumption.
+// EvidenceNextSteps returns the steps that would make a verified kind of evidence available. It
+// never advises an assumption.
 func EvidenceNextSteps(evidence []EvidenceStatus) (fix []api.Remedy) {
 	for _, e := range evidence {
 		switch {
 		case e.Available || e.Kind == host.EvidenceAssumed:
 		case len(e.NextSteps) == 0:
-			fix = append(fix, api.Remedy{Text: fmt.Sprintf("a failover cannot rely on %s evidence at the moment: %s", e.Kind, e.Reason)})
+			fix = append(fix, api.Remedy{
+				Text: fmt.Sprintf("a failover cannot rely on %s evidence at the moment: %s", e.Kind, e.Reason),
+			})
 		default:
 			fix = append(fix, e.NextSteps...)
 		}
@@ -325,8 +377,9 @@ func EvidenceNextSteps(evidence []EvidenceStatus) (fix []api.Remedy) {
 	return fix
 }
 
-// SyncPlacementWarning warns if all synchronous standbys are at the site of the primary. A site failure
-// then takes every copy of the latest commits. It returns "" if there is nothing to warn about.
+// SyncPlacementWarning warns if all synchronous standbys are at the site of the primary. A site
+// failure then takes every copy of the latest commits. It returns "" if there is nothing to warn
+// about.
 func (s *Registry) SyncPlacementWarning(c *Cluster) string {
 	site := s.SiteOf(c.PrimaryHost)
 	model, ok := c.kind.(FailureModel)

@@ -20,11 +20,11 @@ import (
 
 // The values of ClusterSpec.PowerOn.
 const (
-	PowerOnAuto   = "auto" // the default
+	PowerOnAuto   = "auto" // PowerOnAuto is the default.
 	PowerOnManual = "manual"
 )
 
-// RulePowerOn is the rule of the plan that powers a host on automatically.
+// RulePowerOn is the rule of the decision that powers a host on automatically.
 const RulePowerOn = "power-on.auto"
 
 // The rules that delay or prevent an automatic power-on.
@@ -75,18 +75,19 @@ func (s *Registry) CheckStartsReadOnly(name string) error {
 }
 
 // validatePowerOn checks the setting power_on.
-func validatePowerOn(v *host.Validator, path string, c *ClusterSpec, kind Kind) {
-	v.OneOf(path+".power_on", c.PowerOn, "", PowerOnAuto, PowerOnManual)
-	if _, keyed := kind.(KeyedKind); !keyed && c.PowerOn == PowerOnAuto {
+func validatePowerOn(v *host.Validator, path string, spec *ClusterSpec, kind Kind) {
+	v.OneOf(path+".power_on", spec.PowerOn, "", PowerOnAuto, PowerOnManual)
+	if _, keyed := kind.(KeyedKind); !keyed && spec.PowerOn == PowerOnAuto {
 		v.Add(path+".power_on", "hosts of %q cannot be powered on automatically. The witnesses cannot see "+
-			"whether Pacemaker's resources run. Remove `power_on`, and use stonith-action=reboot in Pacemaker", c.Name)
+			"whether Pacemaker's resources run. Remove `power_on`, and use stonith-action=reboot in Pacemaker",
+			spec.Name)
 	}
 }
 
 // powerOnBlocker is the reason why a fenced host is not powered on now.
 type powerOnBlocker struct {
-	rule string
-	why  string
+	rule   string
+	reason string
 
 	// temporary is true if the power-on will follow without an operator.
 	temporary bool
@@ -96,40 +97,47 @@ type powerOnBlocker struct {
 func (s *Registry) checkPowerOnPolicy(name string) *powerOnBlocker {
 	for c := range s.MembersOnHost(name) {
 		if c.Spec.PowerOn == PowerOnManual {
-			return &powerOnBlocker{rule: rulePowerOnPolicy, why: c.Name + " has `power_on: manual`"}
+			return &powerOnBlocker{rule: rulePowerOnPolicy, reason: c.Name + " has `power_on: manual`"}
 		}
 		// A Pacemaker node that boots during a partition may fence the survivor, depending on
 		// corosync settings (two_node, wait_for_all) that the witnesses cannot see.
 		if !c.Traits().SinglePrimary {
-			return &powerOnBlocker{rule: rulePowerOnPolicy, why: "Pacemaker manages when a node of " + c.Name + " is powered on"}
+			return &powerOnBlocker{
+				rule:   rulePowerOnPolicy,
+				reason: "Pacemaker manages when a node of " + c.Name + " is powered on",
+			}
 		}
 	}
 	return nil
 }
 
-// checkPowerOnSafe returns a blocker unless the host may be powered on, at some time, in this state.
+// checkPowerOnSafe returns a blocker unless the host may be powered on, at some time, in this
+// state.
 func (s *Registry) checkPowerOnSafe(name string) *powerOnBlocker {
 	h := s.Host(name)
 	if blocker := s.checkPowerOnPolicy(name); blocker != nil {
 		return blocker
 	}
 	if h.PowerOn.KeepOff {
-		return &powerOnBlocker{rule: rulePowerOnOperator, why: "an operator requested or confirmed the power-off"}
+		return &powerOnBlocker{rule: rulePowerOnOperator, reason: "an operator requested or confirmed the power-off"}
 	}
 	if h.PowerOn.Attempts >= maxPowerOnAttempts {
-		why := fmt.Sprintf("%d attempts failed. Last error: %s", h.PowerOn.Attempts, h.PowerOn.LastError)
-		return &powerOnBlocker{rule: rulePowerOnAttempts, why: why}
+		reason := fmt.Sprintf("%d attempts failed. Last error: %s", h.PowerOn.Attempts, h.PowerOn.LastError)
+		return &powerOnBlocker{rule: rulePowerOnAttempts, reason: reason}
 	}
 	if err := s.CheckStartsReadOnly(name); err != nil {
-		return &powerOnBlocker{rule: rulePowerOnReadOnly, why: err.Error()}
+		return &powerOnBlocker{rule: rulePowerOnReadOnly, reason: err.Error()}
 	}
 	if !h.AwaitsPowerOn() {
-		return &powerOnBlocker{rule: rulePowerOnPolicy, why: "no automatic power-on was scheduled at the time the host was fenced"}
+		return &powerOnBlocker{
+			rule:   rulePowerOnPolicy,
+			reason: "no automatic power-on was scheduled at the time the host was fenced",
+		}
 	}
 	for c := range s.MembersOnHost(name) {
 		if !hasPromotedPrimary(c, name) {
-			why := "no new primary of " + c.Name + " has completed its promotion yet"
-			return &powerOnBlocker{rule: rulePowerOnSuccessor, why: why, temporary: true}
+			reason := "no new primary of " + c.Name + " has completed its promotion yet"
+			return &powerOnBlocker{rule: rulePowerOnSuccessor, reason: reason, temporary: true}
 		}
 	}
 	return nil
@@ -151,7 +159,7 @@ func (s *Registry) checkPowerOnDue(name string, now entry.Time) *powerOnBlocker 
 		return blocker
 	}
 	state := s.Host(name).PowerOn
-	window := rateWindow
+	window := defaultFenceWindow
 	if spec := s.Cluster(s.Placements[name].Cluster).Spec; spec.FenceWindow > 0 {
 		window = min(time.Duration(spec.FenceWindow), entry.Forever)
 	}
@@ -159,30 +167,32 @@ func (s *Registry) checkPowerOnDue(name string, now entry.Time) *powerOnBlocker 
 	switch {
 	case state.LastSuccess != 0 && now.Sub(state.LastSuccess) < window:
 		blocker.rule = rulePowerOnRate
-		blocker.why = fmt.Sprintf("a host is powered on automatically at most once in %s (`fence_window`)", window)
+		blocker.reason = fmt.Sprintf("a host is powered on automatically at most once in %s (`fence_window`)", window)
 	case now >= state.NotBefore:
 		return nil
 	case state.Attempts == 0:
-		blocker.why = fmt.Sprintf("a fenced host stays off for at least %s", minOffTime)
+		blocker.reason = fmt.Sprintf("a fenced host stays off for at least %s", minOffTime)
 	default:
-		blocker.why = fmt.Sprintf("attempt %d of %d failed. Cause: %s", state.Attempts, maxPowerOnAttempts, state.LastError)
+		blocker.reason = fmt.Sprintf("attempt %d of %d failed. Cause: %s",
+			state.Attempts, maxPowerOnAttempts, state.LastError)
 	}
 	return blocker
 }
 
-func (b *powerOnBlocker) finding(name string) health.Finding {
+// toFinding explains the blocker for the named host. A temporary blocker has the verdict Wait.
+func (b *powerOnBlocker) toFinding(name string) health.Finding {
 	if b.temporary {
-		text := fmt.Sprintf("%s will be powered on automatically, but not yet: %s", name, b.why)
+		text := fmt.Sprintf("%s will be powered on automatically, but not yet: %s", name, b.reason)
 		return health.Finding{Rule: b.rule, Verdict: health.Wait, Text: text}
 	}
-	text := fmt.Sprintf("%s is not powered on automatically: %s", name, b.why)
+	text := fmt.Sprintf("%s is not powered on automatically: %s", name, b.reason)
 	return health.Finding{Rule: b.rule, Verdict: health.No, Text: text}
 }
 
 // explainPowerOn returns why a fenced host is, or is not, powered on automatically.
 func (s *Registry) explainPowerOn(name string, now entry.Time) health.Finding {
 	if blocker := s.checkPowerOnDue(name, now); blocker != nil {
-		return blocker.finding(name)
+		return blocker.toFinding(name)
 	}
 	text := name + " is being powered on automatically. A new primary was promoted, and the host will start read-only"
 	return health.Finding{Rule: RulePowerOn, Verdict: health.Yes, Text: text}
@@ -193,14 +203,14 @@ func (j *Evaluator) explainPowerOns() {
 	s := j.View.State
 	for _, m := range j.Cluster.Spec.Members {
 		if s.Host(m.Host).Fenced {
-			// The plan shares the findings, so they are clipped before the append.
+			// The decision shares the findings, so they are clipped before the append.
 			j.Verdict.Findings = append(slices.Clip(j.Verdict.Findings), s.explainPowerOn(m.Host, j.View.Now))
 		}
 	}
 }
 
-// planPowerOn returns the plan that powers the host on, or nil if that is not due.
-func (v View) planPowerOn(name string) *Decision {
+// decidePowerOn returns the decision that powers the host on, or nil if that is not due.
+func (v View) decidePowerOn(name string) *Decision {
 	s := v.State
 	if v.Now < s.Host(name).PowerOn.NotBefore || s.checkPowerOnDue(name, v.Now) != nil {
 		return nil
@@ -214,30 +224,34 @@ func (v View) planPowerOn(name string) *Decision {
 		Rule:           RulePowerOn,
 		Reason:         finding.Text,
 		Findings:       []health.Finding{finding},
-		Actions:        []PlannedAction{{Kind: ActionFenceOn, Host: name, Executor: host.PowerOnExecutor(v.Hosts(), name, "")}},
+		Actions: []PlannedAction{
+			{Kind: ActionFenceOn, Host: name, Executor: host.PowerOnExecutor(v.Hosts(), name, "")},
+		},
 	}
 }
 
-// checkAutoPowerOn is the part of Check for a power-on that has no request.
-func checkAutoPowerOn(s *Registry, item *PlannedAction) *entry.Error {
-	if !s.Host(item.Host).Fenced {
+// checkAutoPowerOn is the part of [Registry.CheckDecision] for a power-on that has no request. It
+// refuses the power-on unless the host is fenced and the power-on is safe and due.
+func checkAutoPowerOn(s *Registry, planned *PlannedAction) *entry.Error {
+	if !s.Host(planned.Host).Fenced {
 		return entry.Unsafef("the host is not powered on automatically, because it is not fenced")
 	}
-	if blocker := s.checkPowerOnDue(item.Host, s.Now); blocker != nil {
-		return entry.Unsafef("%s", blocker.finding(item.Host).Text)
+	if blocker := s.checkPowerOnDue(planned.Host, s.Now); blocker != nil {
+		return entry.Unsafef("%s", blocker.toFinding(planned.Host).Text)
 	}
 	return nil
 }
 
-// whyPowerOnObsolete returns why a planned automatic power-on must not start any more, or "".
-func (s *Registry) whyPowerOnObsolete(a *Action) string {
-	if a.Request != 0 || len(s.waitingFor(a.ID)) > 0 {
-		return ""
+// checkPowerOnStillAllowed returns an error if a pending automatic power-on must not start any
+// more. It always allows a power-on that a request started or has joined.
+func (s *Registry) checkPowerOnStillAllowed(action *Action) error {
+	if action.Request != 0 || len(s.requestsWaitingFor(action.ID)) > 0 {
+		return nil
 	}
-	if blocker := s.checkPowerOnSafe(a.Host); blocker != nil {
-		return blocker.why
+	if blocker := s.checkPowerOnSafe(action.Host); blocker != nil {
+		return errors.New(blocker.reason)
 	}
-	return ""
+	return nil
 }
 
 // advisePowerOn adds the advice for a fenced host. It returns false if an operator has to act.
@@ -249,7 +263,7 @@ func (w *RemediationBuilder) advisePowerOn(name string) bool {
 	case blocker.rule == rulePowerOnSuccessor && w.Cluster.LacksLivePrimary():
 		return false // Without a successor, the fenced host may be the only member that can be primary.
 	case blocker.temporary, blocker.rule == rulePowerOnReadOnly, blocker.rule == rulePowerOnAttempts:
-		w.AddStep(blocker.finding(name).Text, "", "")
+		w.AddStep(blocker.toFinding(name).Text, "", "")
 		return blocker.temporary
 	default:
 		return false
@@ -267,12 +281,14 @@ func (tx Tx) editPowerOn(name string, edit func(*host.AutoPowerOn)) {
 	}
 }
 
-// schedulePowerOn follows a confirmed power-off. The successor may have been promoted already.
-func (tx Tx) schedulePowerOn(act *Action) {
+// schedulePowerOn resets the power-on state of a host after a confirmed power-off. It schedules an
+// automatic power-on if the power-off was automatic and the policy allows it. The successor may
+// have been promoted already.
+func (tx Tx) schedulePowerOn(action *Action) {
 	s := tx.State
-	automatic := act.Request == 0 && !s.Host(act.Host).PowerOn.KeepOff
-	allowed := automatic && s.checkPowerOnPolicy(act.Host) == nil && s.mayStartReadOnlyLater(act.Host)
-	tx.editPowerOn(act.Host, func(state *host.AutoPowerOn) {
+	automatic := action.Request == 0 && !s.Host(action.Host).PowerOn.KeepOff
+	allowed := automatic && s.checkPowerOnPolicy(action.Host) == nil && s.mayStartReadOnlyLater(action.Host)
+	tx.editPowerOn(action.Host, func(state *host.AutoPowerOn) {
 		*state = host.AutoPowerOn{LastSuccess: state.LastSuccess, KeepOff: state.KeepOff}
 		if allowed {
 			state.FencedIndex = tx.Entry.Index
@@ -288,18 +304,20 @@ func (s *Registry) mayStartReadOnlyLater(name string) bool {
 	return c != nil && (c.Settings.Pause || s.CheckStartsReadOnly(name) == nil)
 }
 
-// recordPowerOn follows the end of a power-on action.
-func (tx Tx) recordPowerOn(act *Action) {
-	if act.Request != 0 {
+// recordPowerOn updates the power-on state of a host after an automatic power-on has ended. After a
+// failure it schedules a retry with exponential backoff, until maxPowerOnAttempts is reached.
+func (tx Tx) recordPowerOn(action *Action) {
+	if action.Request != 0 {
 		return
 	}
-	tx.editPowerOn(act.Host, func(state *host.AutoPowerOn) {
-		if act.Outcome == OutcomeConfirmed {
+	tx.editPowerOn(action.Host, func(state *host.AutoPowerOn) {
+		if action.Outcome == OutcomeConfirmed {
 			*state = host.AutoPowerOn{LastSuccess: max(tx.State.Now, 1), KeepOff: state.KeepOff}
 			return
 		}
-		state.LastError = act.Reason.Truncate(textutil.MaxNoteBytes)
-		state.NotBefore = tx.State.Now.Add(min(firstPowerOnBackoff<<min(state.Attempts, maxPowerOnAttempts), maxPowerOnBackoff))
+		state.LastError = action.Reason.Truncate(textutil.MaxNoteBytes)
+		state.NotBefore = tx.State.Now.Add(min(firstPowerOnBackoff<<min(state.Attempts, maxPowerOnAttempts),
+			maxPowerOnBackoff))
 		state.Attempts++
 		if state.Attempts >= maxPowerOnAttempts {
 			state.FencedIndex = 0
@@ -308,34 +326,35 @@ func (tx Tx) recordPowerOn(act *Action) {
 }
 
 // recordPowerRequest lets the latest request about the power of a host decide whether it stays off.
-func (tx Tx) recordPowerRequest(r *Request) {
-	switch r.Kind {
+func (tx Tx) recordPowerRequest(request *Request) {
+	switch request.Kind {
 	case RequestFenceOff, RequestConfirmOff:
 		hasHadPrimary := func(c *Cluster, _ string) bool { return c.Traits().SinglePrimary && c.Epoch > 0 }
-		if tx.State.firstOn(r.Host, hasHadPrimary) == nil || tx.State.protectsPrimaryFrom(r) {
+		if tx.State.findClusterOnHost(request.Host, hasHadPrimary) == nil || tx.State.protectsPrimaryFrom(request) {
 			return
 		}
-		tx.editPowerOn(r.Host, func(state *host.AutoPowerOn) {
+		tx.editPowerOn(request.Host, func(state *host.AutoPowerOn) {
 			state.KeepOff = true
 			state.FencedIndex = 0
 		})
 	case RequestFenceOn:
-		tx.clearKeepOff(r.Host)
+		tx.clearKeepOff(request.Host)
 	}
 }
 
 // protectsPrimaryFrom reports whether the request is aimed at a healthy primary and lacks the
 // override for that. Such a request is refused, and must not affect a failover months later.
-func (s *Registry) protectsPrimaryFrom(r *Request) bool {
+func (s *Registry) protectsPrimaryFrom(request *Request) bool {
 	healthyPrimary := func(c *Cluster, member string) bool {
 		return c.Primary == member && !c.LacksLivePrimary() && c.OverdueRenewal == nil
 	}
-	if r.Overrides("fence.primary") || len(s.UnreachableFrom(s.Now, r.Host, 0)) > 0 {
+	if request.Overrides("fence.primary") || len(s.UnreachableFrom(s.Now, request.Host, 0)) > 0 {
 		return false
 	}
-	return s.firstOn(r.Host, healthyPrimary) != nil
+	return s.findClusterOnHost(request.Host, healthyPrimary) != nil
 }
 
+// clearKeepOff allows automatic power-ons again for a host that an operator wanted to stay off.
 func (tx Tx) clearKeepOff(name string) {
 	tx.editPowerOn(name, func(state *host.AutoPowerOn) { state.KeepOff = false })
 }

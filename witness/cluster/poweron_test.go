@@ -16,7 +16,7 @@ import (
 // failover is the Patroni cluster demo, whose primary pg1 on h1 has just lost its lease.
 type failover struct {
 	*memlog.Log
-	lease int64 // the last one that was granted
+	lease int64 // lease is the ID of the last lease that was granted.
 }
 
 func startFailover(t *testing.T) *failover {
@@ -27,8 +27,8 @@ func startFailover(t *testing.T) *failover {
 	return f
 }
 
-// decide applies the next plan, and returns the action that it starts, or nil.
-func (f *failover) decide() *cluster.Action {
+// applyDecisions applies all decisions that are due, and returns the first pending action, or nil.
+func (f *failover) applyDecisions() *cluster.Action {
 	for plan := witness.Decide(f.View()); plan != nil; plan = witness.Decide(f.View()) {
 		f.Must(cluster.DecisionCmd{Decision: *plan})
 	}
@@ -38,60 +38,74 @@ func (f *failover) decide() *cluster.Action {
 	return nil
 }
 
-func (f *failover) execute(kind string, outcome cluster.Outcome) {
+// finishAction expects the leader to start an action of the given kind, and reports its outcome.
+func (f *failover) finishAction(kind string, outcome cluster.Outcome) {
 	f.T.Helper()
-	a := f.decide()
+	a := f.applyDecisions()
 	if a == nil || a.Kind != kind {
 		f.T.Fatalf("want %s, got %+v: %+v", kind, a, witness.Evaluate(f.View(), "demo"))
 	}
-	f.Must(cluster.ActionResult{Action: a.ID, Executor: "w1", Outcome: outcome, EvidenceKind: host.EvidenceObservedOff, Reason: "no power"})
+	f.Must(cluster.ActionResult{
+		Action:       a.ID,
+		Executor:     "w1",
+		Outcome:      outcome,
+		EvidenceKind: host.EvidenceObservedOff,
+		Reason:       "no power",
+	})
 }
 
-func (f *failover) report(member, role string) {
+// reportRole writes the key of a running member with a new lease.
+func (f *failover) reportRole(member, role string) {
 	f.lease++
 	f.Must(cluster.LeaseGrant{ID: f.lease, TTL: 30})
 	f.Must(memlog.PutDemoKey("members/"+member, `{"role":"`+role+`","state":"running"}`, f.lease))
 }
 
-func (f *failover) promote(member string) {
-	f.report(member, "primary")
+// promoteMember lets a member report that it is primary and take the leader key.
+func (f *failover) promoteMember(member string) {
+	f.reportRole(member, "primary")
 	f.Must(memlog.PutDemoKey("leader", member, f.lease))
 }
 
-func (f *failover) wait(d time.Duration) { f.AdvanceTo(f.Now().Add(d)) }
+func (f *failover) advanceTime(d time.Duration) { f.AdvanceTo(f.Now().Add(d)) }
 
-func (f *failover) request(kind string) {
+func (f *failover) submitRequest(kind string) {
 	f.Must(cluster.RequestCmd{Request: cluster.Request{Kind: kind, Host: "h1", By: "anna", Reason: "maintenance"}})
 }
 
-func (f *failover) advice() string {
+func (f *failover) nextStepsText() string {
 	return fmt.Sprint(witness.Remediation(f.View(), "demo").NextSteps)
 }
 
-// staysOff requires that the leader plans no power-on, that explain names the rule, and that the
-// Raft log refuses the plan of a leader that disagrees.
-func (f *failover) staysOff(rule string) {
+// expectStaysOff requires that the leader decides on no power-on, that the findings name the rule,
+// and that Apply refuses a power-on from a leader that disagrees.
+func (f *failover) expectStaysOff(rule string) {
 	f.T.Helper()
-	if a := f.decide(); a != nil {
+	if a := f.applyDecisions(); a != nil {
 		f.T.Fatalf("want no action, got %+v", a)
 	}
 	must.Contain(f.T, fmt.Sprint(witness.Evaluate(f.View(), "demo").Findings), rule)
-	plan := cluster.Decision{Cluster: "demo", ClusterVersion: f.DemoCluster().Version, Epoch: f.DemoCluster().Epoch, Rule: cluster.RulePowerOn}
+	plan := cluster.Decision{
+		Cluster:        "demo",
+		ClusterVersion: f.DemoCluster().Version,
+		Epoch:          f.DemoCluster().Epoch,
+		Rule:           cluster.RulePowerOn,
+	}
 	plan.Actions = []cluster.PlannedAction{{Kind: cluster.ActionFenceOn, Host: "h1"}}
 	f.ExpectRejected(cluster.DecisionCmd{Decision: plan}, "automatically")
 }
 
 func TestFencedHostIsPoweredOnAfterThePromotion(t *testing.T) {
 	f := startFailover(t)
-	f.execute(cluster.ActionFenceOff, cluster.OutcomeConfirmed)
-	f.wait(10 * time.Second)
-	f.staysOff("power-on.successor")
+	f.finishAction(cluster.ActionFenceOff, cluster.OutcomeConfirmed)
+	f.advanceTime(10 * time.Second)
+	f.expectStaysOff("power-on.successor")
 	f.Must(memlog.PutDemoKey("leader", "pg2", 2))
-	f.staysOff("power-on.successor") // pg2 has the lease, but is still a standby.
-	f.report("pg2", "primary")
-	must.Contain(t, f.advice(), "h1 will be powered on automatically")
-	must.Equal(t, strings.Contains(f.advice(), "fence on"), false, f.advice())
-	f.execute(cluster.ActionFenceOn, cluster.OutcomeConfirmed)
+	f.expectStaysOff("power-on.successor") // pg2 has the lease, but is still a standby.
+	f.reportRole("pg2", "primary")
+	must.Contain(t, f.nextStepsText(), "h1 will be powered on automatically")
+	must.Equal(t, strings.Contains(f.nextStepsText(), "fence on"), false, f.nextStepsText())
+	f.finishAction(cluster.ActionFenceOn, cluster.OutcomeConfirmed)
 	must.Equal(t, f.State().Host("h1").Fenced, false)
 	must.Equal(t, f.State().AnyAwaitsPowerOn(), false)
 }
@@ -102,50 +116,50 @@ func TestPowerOnFollowsALatePowerOff(t *testing.T) {
 	cfg := f.Config()
 	cfg.Clusters[0].OnUnconfirmedFencing = "lease-expiry"
 	f.Must(witness.Configure{Config: cfg})
-	f.wait(time.Minute)
-	f.decide()
-	f.promote("pg2")
+	f.advanceTime(time.Minute)
+	f.applyDecisions()
+	f.promoteMember("pg2")
 	must.Equal(t, f.State().Host("h1").Fenced, false)
-	f.execute(cluster.ActionFenceOff, cluster.OutcomeConfirmed)
-	f.wait(10 * time.Second)
-	f.execute(cluster.ActionFenceOn, cluster.OutcomeConfirmed)
+	f.finishAction(cluster.ActionFenceOff, cluster.OutcomeConfirmed)
+	f.advanceTime(10 * time.Second)
+	f.finishAction(cluster.ActionFenceOn, cluster.OutcomeConfirmed)
 }
 
 func TestPowerOnIsRateLimited(t *testing.T) {
 	f := startFailover(t)
 	for _, successor := range []string{"pg2", "pg1"} {
-		f.execute(cluster.ActionFenceOff, cluster.OutcomeConfirmed)
-		f.promote(successor)
-		f.wait(10 * time.Second)
-		f.execute(cluster.ActionFenceOn, cluster.OutcomeConfirmed)
-		f.report("pg1", "replica")
+		f.finishAction(cluster.ActionFenceOff, cluster.OutcomeConfirmed)
+		f.promoteMember(successor)
+		f.advanceTime(10 * time.Second)
+		f.finishAction(cluster.ActionFenceOn, cluster.OutcomeConfirmed)
+		f.reportRole("pg1", "replica")
 		f.ExpireLease(t, f.DemoCluster().PrimaryLease)
 	}
-	f.execute(cluster.ActionFenceOff, cluster.OutcomeConfirmed)
-	f.promote("pg3")
-	f.wait(9 * time.Minute)
-	f.staysOff("power-on.rate")
-	f.wait(time.Minute)
-	f.execute(cluster.ActionFenceOn, cluster.OutcomeConfirmed)
+	f.finishAction(cluster.ActionFenceOff, cluster.OutcomeConfirmed)
+	f.promoteMember("pg3")
+	f.advanceTime(9 * time.Minute)
+	f.expectStaysOff("power-on.rate")
+	f.advanceTime(time.Minute)
+	f.finishAction(cluster.ActionFenceOn, cluster.OutcomeConfirmed)
 }
 
 func TestPowerOnIsRetriedAndThenLeftToTheOperator(t *testing.T) {
 	f := startFailover(t)
-	f.execute(cluster.ActionFenceOff, cluster.OutcomeConfirmed)
-	f.promote("pg2")
+	f.finishAction(cluster.ActionFenceOff, cluster.OutcomeConfirmed)
+	f.promoteMember("pg2")
 	for range 10 {
-		f.staysOff("power-on.backoff")
-		must.Equal(t, strings.Contains(f.advice(), "fence on"), false, f.advice())
-		f.wait(5 * time.Minute)
-		f.execute(cluster.ActionFenceOn, cluster.OutcomeUnknown)
+		f.expectStaysOff("power-on.backoff")
+		must.Equal(t, strings.Contains(f.nextStepsText(), "fence on"), false, f.nextStepsText())
+		f.advanceTime(5 * time.Minute)
+		f.finishAction(cluster.ActionFenceOn, cluster.OutcomeUnknown)
 	}
-	f.wait(time.Hour)
-	f.staysOff("power-on.attempts")
-	must.Contain(t, f.advice(), "no power", "witnessctl fence on h1")
+	f.advanceTime(time.Hour)
+	f.expectStaysOff("power-on.attempts")
+	must.Contain(t, f.nextStepsText(), "no power", "witnessctl fence on h1")
 }
 
 func TestHostStaysOff(t *testing.T) {
-	fence := func(f *failover) { f.execute(cluster.ActionFenceOff, cluster.OutcomeConfirmed) }
+	fence := func(f *failover) { f.finishAction(cluster.ActionFenceOff, cluster.OutcomeConfirmed) }
 	for name, c := range map[string]struct {
 		rule string
 		play func(*failover)
@@ -157,28 +171,28 @@ func TestHostStaysOff(t *testing.T) {
 			fence(f)
 		}},
 		"an operator confirms the power-off": {"power-on.operator", func(f *failover) {
-			f.request(cluster.RequestConfirmOff)
-			f.decide()
+			f.submitRequest(cluster.RequestConfirmOff)
+			f.applyDecisions()
 		}},
 		"an operator requests the power-off": {"power-on.operator", func(f *failover) {
-			f.request(cluster.RequestFenceOff)
+			f.submitRequest(cluster.RequestFenceOff)
 			fence(f)
 		}},
 		"a request joins the automatic power-off": {"power-on.operator", func(f *failover) {
-			f.decide()
-			f.request(cluster.RequestFenceOff)
+			f.applyDecisions()
+			f.submitRequest(cluster.RequestFenceOff)
 			fence(f)
 		}},
 		"a request fails before the automatic power-off": {"power-on.operator", func(f *failover) {
-			f.request(cluster.RequestFenceOff)
-			f.execute(cluster.ActionFenceOff, cluster.OutcomeRefused)
-			f.wait(time.Minute)
+			f.submitRequest(cluster.RequestFenceOff)
+			f.finishAction(cluster.ActionFenceOff, cluster.OutcomeRefused)
+			f.advanceTime(time.Minute)
 			fence(f)
 		}},
 		"a request fails after the automatic power-off": {"power-on.operator", func(f *failover) {
 			fence(f)
-			f.request(cluster.RequestFenceOff)
-			f.execute(cluster.ActionFenceOff, cluster.OutcomeRefused)
+			f.submitRequest(cluster.RequestFenceOff)
+			f.finishAction(cluster.ActionFenceOff, cluster.OutcomeRefused)
 		}},
 		"Patroni is paused": {"power-on.read-only", func(f *failover) {
 			fence(f)
@@ -188,21 +202,21 @@ func TestHostStaysOff(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			f := startFailover(t)
 			c.play(f)
-			f.promote("pg2")
-			f.wait(time.Hour)
-			f.staysOff(c.rule)
-			must.Contain(t, f.advice(), "witnessctl fence on h1")
+			f.promoteMember("pg2")
+			f.advanceTime(time.Hour)
+			f.expectStaysOff(c.rule)
+			must.Contain(t, f.nextStepsText(), "witnessctl fence on h1")
 		})
 	}
 }
 
 func TestPlannedPowerOnYieldsToAnOperator(t *testing.T) {
 	f := startFailover(t)
-	f.execute(cluster.ActionFenceOff, cluster.OutcomeConfirmed)
-	f.promote("pg2")
-	f.wait(time.Minute)
-	on := f.decide()
+	f.finishAction(cluster.ActionFenceOff, cluster.OutcomeConfirmed)
+	f.promoteMember("pg2")
+	f.advanceTime(time.Minute)
+	on := f.applyDecisions()
 	must.Equal(t, f.State().ObsoleteReason(on), "")
-	f.request(cluster.RequestFenceOff)
+	f.submitRequest(cluster.RequestFenceOff)
 	must.Contain(t, f.State().ObsoleteReason(on), "an operator requested")
 }

@@ -3,37 +3,43 @@ package cluster
 import (
 	"fmt"
 
-	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/message"
 )
 
-// A reboot is a sequence in the log: off, proven, on. Each step is an action of
-// its own, so that whoever carries on knows what was proven: the machine is
-// never switched on before its off is an entry.
+// A reboot is a sequence in the Raft log: a power-off, its confirmation, and a power-on. Each step
+// is a separate action, so that a new Raft leader knows what was confirmed. The machine is never
+// powered on before its power-off is recorded.
 
-// reboot judges a request for it: first for the power-off, and when that is
-// proven once more, for the power-on.
-func (q *RequestEvaluator) reboot() {
+// evaluateReboot decides on a reboot request. It is called twice: first for the power-off, and
+// after that is confirmed, for the power-on.
+func (q *RequestEvaluator) evaluateReboot() {
 	name := q.Request.Host
-	if q.Request.PowerOffAction != "" { // whoever has the vote by now: a machine that is left off serves nobody
-		if q.join(ActionFenceOn) || !q.Require(ruleUnfence(q.State, name)) {
+	// The requester's vote is not checked again, because leaving the machine off would help neither
+	// partition.
+	if q.Request.PowerOffAction != "" {
+		if q.joinPendingAction(ActionFenceOn) || !q.Require(checkNoFailoverWaiting(q.State, name)) {
 			return
 		}
 		q.Decide("reboot.on",
-			fmt.Sprintf("%[1]s is being powered on to complete the reboot that %[3]s requested. Its power-off (action %[2]s) is confirmed", name, q.Request.PowerOffAction, q.Request.By),
+			fmt.Sprintf("%[1]s is being powered on to complete the reboot that %[3]s requested. "+
+				"Its power-off (action %[2]s) is confirmed", name, q.Request.PowerOffAction, q.Request.By),
 			PlannedAction{Kind: ActionFenceOn, Host: name, Executor: host.PowerOnExecutor(q.View.Hosts(), name, "")})
 		return
 	}
-	held := q.State.Host(name).Fenced
-	if !q.mayAsk() || q.joinReboot() || !q.Require(!held, health.Finding{
-		Rule: "reboot.kept-off", Verdict: health.VerdictOf(!held),
-		Text: textutil.Either(held,
-			name+" is fenced and is meant to stay off, so it cannot be rebooted. Use `witnessctl fence on` to power it on",
-			name+" is not fenced, so it may be rebooted"),
-	}) || !q.mayOff(name) {
+	if !q.requireVote() || q.joinReboot() {
+		return
+	}
+	isFenced := q.State.Host(name).Fenced
+	text := name + " is not fenced, so it may be rebooted"
+	if isFenced {
+		text = name + " is fenced and is meant to stay off, so it cannot be rebooted. " +
+			"Use `witnessctl fence on` to power it on"
+	}
+	finding := health.Finding{Rule: "reboot.kept-off", Verdict: health.VerdictOf(!isFenced), Text: text}
+	if !q.Require(!isFenced, finding) || !q.requirePowerOffRules(name) {
 		return
 	}
 	q.Decide("reboot.off",
@@ -42,42 +48,53 @@ func (q *RequestEvaluator) reboot() {
 		PlannedAction{Kind: ActionFenceOff, Host: name, Executor: host.BestExecutor(q.View.Hosts(), name, "")})
 }
 
-// joinReboot makes the request share a reboot that is under way. A power-off
-// that somebody wants to last is another thing, and is waited for.
+// joinReboot makes the request share a reboot of the same host that is in progress, and reports
+// whether it did. It does not join a plain power-off, which is meant to last. The request waits for
+// that to end.
 func (q *RequestEvaluator) joinReboot() bool {
 	for id := range q.State.pendingActions.All() {
-		if a := q.State.Action(id); a.Host == q.Request.Host && q.State.ofReboot(a) {
-			q.Decide("fence.dedupe", fmt.Sprintf("a reboot of %s is already in progress (action %s)", a.Host, id)).JoinAction = id
+		if a := q.State.Action(id); a.Host == q.Request.Host && q.State.isRebootStep(a) {
+			q.Decide("fence.dedupe", fmt.Sprintf("a reboot of %s is already in progress (action %s)", a.Host,
+				id)).JoinAction = id
 			return true
 		}
 	}
 	return false
 }
 
-// ofReboot says whether an action is a step of a reboot.
-func (s *Registry) ofReboot(a *Action) bool {
-	r := s.Request(a.Request)
+// isRebootStep reports whether an action belongs to a reboot request.
+func (s *Registry) isRebootStep(action *Action) bool {
+	r := s.Request(action.Request)
 	return r != nil && r.Kind == RequestReboot
 }
 
-// actionOver tells a request that its action is over.
-// A reboot goes on after its off. It has succeeded even if the on fails: what a cluster waits for is the off.
-func (tx Tx) actionOver(r *Request, act *Action) {
+// advanceRequest updates a request after its action has ended. A reboot becomes pending again after
+// its confirmed power-off, and every other request ends. A reboot succeeds even if its power-on
+// fails, because a cluster only waits for the power-off.
+func (tx Tx) advanceRequest(request *Request, action *Action) {
 	switch {
-	case r.Kind == RequestReboot && act.Kind == ActionFenceOff && act.Outcome == OutcomeConfirmed:
-		tx.editRequest(r.ID, func(r *Request) { r.Status, r.PowerOffAction, r.Action = StatusPending, act.ID, "" })
-	case r.Kind == RequestReboot && act.Kind == ActionFenceOn && act.Outcome != OutcomeConfirmed:
-		// The fence has succeeded; that the machine is not back is told beside it.
-		text := message.New("fencing.reboot-not-on", "host", act.Host, "reason", act.Reason)
-		tx.Emit(entry.Event{
-			Kind: "reboot-not-on", Severity: entry.SeverityAlert, Cluster: act.Cluster, Host: act.Host, Request: r.ID,
-			Action:  act.ID,
-			Message: text,
+	case request.Kind == RequestReboot && action.Kind == ActionFenceOff && action.Outcome == OutcomeConfirmed:
+		tx.editRequest(request.ID, func(request *Request) {
+			request.Status = StatusPending
+			request.PowerOffAction = action.ID
+			request.Action = ""
 		})
-		tx.endRequest(r.ID, StatusDone, "", text)
-	case act.Outcome == OutcomeConfirmed:
-		tx.endRequest(r.ID, StatusDone, "", act.Reason)
+	case request.Kind == RequestReboot && action.Kind == ActionFenceOn && action.Outcome != OutcomeConfirmed:
+		// Fencing has succeeded. A separate alert reports that the machine is still off.
+		text := message.New("fencing.reboot-not-on", "host", action.Host, "reason", action.Reason)
+		tx.Emit(entry.Event{
+			Kind:     "reboot-not-on",
+			Severity: entry.SeverityAlert,
+			Cluster:  action.Cluster,
+			Host:     action.Host,
+			Request:  request.ID,
+			Action:   action.ID,
+			Message:  text,
+		})
+		tx.endRequest(request.ID, StatusDone, "", text)
+	case action.Outcome == OutcomeConfirmed:
+		tx.endRequest(request.ID, StatusDone, "", action.Reason)
 	default:
-		tx.endRequest(r.ID, StatusFailed, "", act.Reason)
+		tx.endRequest(request.ID, StatusFailed, "", action.Reason)
 	}
 }

@@ -11,7 +11,8 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// Registry is what the witnesses know of all clusters, with the keys that these keep here and the orders about them.
+// Registry is the replicated state of all clusters, including their etcd keys and the requests and
+// actions that concern them.
 type Registry struct {
 	*host.Inventory
 	Config        Config
@@ -19,53 +20,71 @@ type Registry struct {
 	AccessChecker AccessChecker
 	Policy        Policy
 
-	KV *kv.Store // the key space served over the etcd API
+	KV *kv.Store // KV is the key-value store behind the etcd API.
 
 	clusters  kv.Map[string, *Cluster]
-	retired   kv.Map[string, *RemovedCluster] // clusters that are declared no more
-	actions   kv.Map[string, *Action]         // pending and the latest finished ones
-	requests  kv.Map[uint64, *Request]        // pending and the latest finished ones
-	grantedAt kv.Map[int64, uint64]           // lease → index of its grant
-	remaining kv.Map[int64, RemainingTTL]     // leases that nobody renewed for a while
-	releasing kv.Map[int64, uint64]           // lease → index of the latest entry of its release
+	removed   kv.Map[string, *RemovedCluster] // removed has the clusters that are no longer configured.
+	actions   kv.Map[string, *Action]         // actions has the pending and the latest finished actions.
+	requests  kv.Map[uint64, *Request]        // requests has the open and the latest finished requests.
+	grantedAt kv.Map[int64, uint64]           // grantedAt maps a lease to the Raft index of its creation.
+	// remaining has the checkpoints of leases that were not renewed for a while.
+	remaining kv.Map[int64, RemainingTTL]
+	// releasing maps a lease to the latest entry of its release. See release.go.
+	releasing kv.Map[int64, uint64]
 
-	// What follows is in no snapshot. It lets costs follow what changes, and not what exists.
-	dirty          kv.Map[string, struct{}] // clusters that Decide has to look at
-	pendingActions kv.Map[string, struct{}] // actions without an outcome
-	openRequests   kv.Map[uint64, struct{}] // requests that are not over
-	answered       kv.Map[string, uint64]   // cluster → the last entry that moved its DNS answers
+	// The following indexes are not stored in snapshots. They make the cost of an operation depend
+	// on what changes, and not on how much exists.
+	dirty          kv.Map[string, struct{}] // The Raft leader has to evaluate these clusters.
+	pendingActions kv.Map[string, struct{}] // These actions have no outcome yet.
+	openRequests   kv.Map[uint64, struct{}] // These requests have not ended.
+	dnsChangedAt   kv.Map[string, uint64]   // This is the last entry that changed each cluster's DNS answers.
 
-	// These are replaced with each configuration, and never changed.
-	bind  map[string]string // key prefix → cluster
-	above map[string]bool   // the prefixes that those lie below
-	qnetd map[string]string // what a cluster without keys calls itself → cluster
+	// The following lookup tables are replaced with each configuration, and are never modified.
+	clusterByPrefix    map[string]string // The key is a cluster's etcd key prefix.
+	ancestorPrefixes   map[string]bool   // The set has every path above such a prefix.
+	clusterByQnetdName map[string]string // The key is corosync's cluster_name.
 
-	shared map[string][]host.Placement // host → the members on it beside that of Placed
-	groups map[string][]string         // group → its clusters
+	// extraPlacements has the members on a host besides the one in Placements.
+	extraPlacements map[string][]host.Placement
+	groups          map[string][]string // groups maps a colocation group to its clusters.
 }
 
-// Config is what clusters have to know of the configuration.
+// Config is the part of the configuration that this package needs.
 type Config interface {
 	host.Config
 	Cluster(name string) *ClusterSpec
-	// ApprovalPolicy returns which orders need a second person, and how long they wait for one.
+	// ApprovalPolicy returns which requests need approval by a second user, and how long they wait
+	// for it.
 	ApprovalPolicy(spec *ClusterSpec) (policy string, wait time.Duration)
-	// HasDNSNames says whether DNS answers for anything.
+	// HasDNSNames reports whether the witnesses serve any DNS name.
 	HasDNSNames() bool
 	// WitnessSite returns the configured site of a witness, or "".
 	WitnessSite(name string) string
 }
 
-// AccessChecker is what the rules for orders have to know of those who give them. The room of access answers.
+// AccessChecker provides what the rules for requests need to know about principals, which are users
+// and service accounts. Package access implements it.
 type AccessChecker interface {
+	// HasPrincipals reports whether any principal exists, and thus whether access control is
+	// enabled.
 	HasPrincipals() bool
+	// CheckPrincipalExists returns an error if the principal has lost its access since it was
+	// authenticated.
 	CheckPrincipalExists(principal string) *entry.Error
 	// Reauthorize returns a refusal unless the principal still has the required permissions.
 	Reauthorize(principal string, c entry.Credential, needs ...entry.RequiredPermission) *entry.Error
+	// CanActForMember reports whether the principal is believed when it names a member as the
+	// requester.
 	CanActForMember(principal string) bool
+	// MayBeSameUser reports whether two actors may be the same person, and why.
 	MayBeSameUser(a, b entry.Actor) (same bool, why message.Message)
+	// UserOf returns the person behind a principal.
 	UserOf(name string) string
+	// LostKeyAccess reports whether a principal has lost access to a cluster's keys without a
+	// replacement.
 	LostKeyAccess(owner, cluster string) bool
+	// RenameLosesAccess reports whether a principal has the role for one cluster name but lacks it
+	// for the other.
 	RenameLosesAccess(has, lacks string) bool
 }
 
@@ -81,38 +100,39 @@ type Policy interface {
 	RuleClusters(overrides []string) []string
 }
 
-// How much history is kept. What falls out stays in the archives; the limits bound memory and snapshots.
+// These limits on the history bound the memory use and the size of snapshots. Older items remain in
+// the archives.
 const (
-	keepActions  = 500
-	keepRequests = 500
-	keepRuns     = 50 // of each cluster
-	keepRules    = 10 // of those, with the rules of their plans
+	keepActions     = 500
+	keepRequests    = 500
+	keepTransitions = 50 // The limit applies to each cluster.
+	keepFindings    = 10 // Only this many of the latest transitions keep their findings.
 )
 
-// Tx is an entry that changes clusters.
+// Tx is the application of one Raft log entry to the clusters.
 type Tx struct {
 	host.Tx
 	State *Registry
 }
 
-// Commands are those that all kinds of cluster share.
+// Commands lists the Raft log commands that all kinds of cluster share.
 var Commands = []entry.Handler[Tx]{
-	entry.NewHandler(Tx.txn),
-	entry.NewHandler(Tx.releaseDone),
-	entry.NewHandler(Tx.compact),
-	entry.NewHandler(Tx.leaseGrant),
-	entry.NewHandler(Tx.leaseRevoke),
-	entry.NewHandler(Tx.leaseExpire),
-	entry.NewHandler(Tx.checkpoint),
-	entry.NewHandler(Tx.request),
-	entry.NewHandler(Tx.approve),
-	entry.NewHandler(Tx.plan),
-	entry.NewHandler(Tx.finished),
-	entry.NewHandler(Tx.begin),
-	entry.NewHandler(Tx.cancel),
-	entry.NewHandler(Tx.writesSeen),
-	entry.NewHandler(Tx.prepareCluster),
-	entry.NewHandler(Tx.memberProbe),
+	entry.NewHandler(Tx.applyTxn),
+	entry.NewHandler(Tx.applyReleaseDone),
+	entry.NewHandler(Tx.applyCompact),
+	entry.NewHandler(Tx.applyLeaseGrant),
+	entry.NewHandler(Tx.applyLeaseRevoke),
+	entry.NewHandler(Tx.applyLeaseExpire),
+	entry.NewHandler(Tx.applyLeaseCheckpoint),
+	entry.NewHandler(Tx.applyRequest),
+	entry.NewHandler(Tx.applyApprove),
+	entry.NewHandler(Tx.applyDecision),
+	entry.NewHandler(Tx.applyActionResult),
+	entry.NewHandler(Tx.applyStartAction),
+	entry.NewHandler(Tx.applyCancelRequest),
+	entry.NewHandler(Tx.applyWriteObservation),
+	entry.NewHandler(Tx.applyPrepareCluster),
+	entry.NewHandler(Tx.applyMemberProbe),
 }
 
 // ClusterStates returns all clusters as a map, to be compared with that of another state.
@@ -145,57 +165,72 @@ func (s *Registry) Request(id uint64) *Request { r, _ := s.requests.Get(id); ret
 // Requests returns the pending and the recently finished requests by id.
 func (s *Registry) Requests() iter.Seq2[uint64, *Request] { return s.requests.All() }
 
-// ClusterOfKey returns the cluster that a key belongs to, and the rest of the key.
-// Both are "" for a key of no declared cluster. Prefixes never lie below each other, so the first that fits is the only one.
+// ClusterOfKey returns the cluster that a key belongs to, and the rest of the key below its prefix.
+// Both are "" if the key belongs to no configured cluster. Prefixes are never nested, so the first
+// match is the only one.
 func (s *Registry) ClusterOfKey(key string) (cluster, rest string) {
 	for i := 1; i < len(key); i++ {
 		if key[i] != '/' {
 			continue
 		}
-		if c, ok := s.bind[key[:i+1]]; ok {
+		if c, ok := s.clusterByPrefix[key[:i+1]]; ok {
 			return c, key[i+1:]
 		}
 	}
 	return "", ""
 }
 
-// declaredBelow says whether a declared cluster has keys below prefix: one whose scope is
-// the name of another, or whose namespace ends there.
-func (s *Registry) declaredBelow(prefix string) bool {
-	return s.bind[prefix] != "" || s.above[prefix]
+// hasClusterBelow reports whether a configured cluster has keys at or below a prefix. For the
+// default prefix of another name, this happens if a cluster uses that name as its scope or as part
+// of its namespace.
+func (s *Registry) hasClusterBelow(prefix string) bool {
+	return s.clusterByPrefix[prefix] != "" || s.ancestorPrefixes[prefix]
 }
 
-// QnetdCluster returns the cluster that is known to corosync by a name, or nil.
+// QnetdCluster returns the cluster that has the given corosync cluster_name, or nil.
 func (s *Registry) QnetdCluster(name string) *Cluster {
-	own, ok := s.qnetd[name]
+	own, ok := s.clusterByQnetdName[name]
 	if !ok {
 		return nil
 	}
 	return s.Cluster(own)
 }
 
-// Put publishes a changed copy of a cluster. decision marks changes that a
-// pending decision must not ignore: they make plans for the old version stale.
-// It panics at a step that breaks a safety rule. Positions and reports are no decision: they come every few seconds, and no
-// plan would ever be taken.
-func (tx Tx) Put(c *Cluster, decision bool) {
+// Put publishes a changed copy of a cluster. It panics if the change breaks a safety rule.
+//
+// Set affectsDecisions for a change that a proposed decision must not ignore. The cluster then gets
+// a new Version, which makes decisions for the old version stale. Do not set it for positions and
+// routine reports. They arrive every few seconds, so no decision would ever be accepted.
+func (tx Tx) Put(c *Cluster, affectsDecisions bool) {
 	old := tx.State.Cluster(c.Name)
-	if decision {
+	if affectsDecisions {
 		c.Version = tx.Entry.Index
 	}
 	if tracker, ok := c.kind.(EvidenceTracker); ok {
 		tracker.TrackEvidence(tx, c)
 	}
 	assertStep(old, c)
-	if old == nil || !sameAnswers(old, c) || (c.Spec.PrimaryDNSPolicy.IsSet() || c.Spec.ReplicaDNSPolicy.IsSet()) && old.IsDegraded() != c.IsDegraded() {
+	if changesDNSAnswers(old, c) {
 		tx.MarkDNSChanged(c.Name)
 	}
 	tx.State.clusters = tx.State.clusters.Set(c.Name, c)
-	tx.attend(c)
+	tx.updateDirtySet(c)
 }
 
-// attend keeps the list of clusters that Decide has to look at.
-func (tx Tx) attend(c *Cluster) {
+// changesDNSAnswers reports whether replacing old with next may change the cluster's DNS answers.
+// The argument old is nil for a new cluster.
+func changesDNSAnswers(old, next *Cluster) bool {
+	if old == nil || !haveSameDNSAnswers(old, next) {
+		return true
+	}
+	// A DNS policy can give a degraded cluster a different TTL.
+	hasDNSPolicy := next.Spec.PrimaryDNSPolicy.IsSet() || next.Spec.ReplicaDNSPolicy.IsSet()
+	return hasDNSPolicy && old.IsDegraded() != next.IsDegraded()
+}
+
+// updateDirtySet adds a cluster to, or removes it from, the set of clusters that the Raft leader
+// has to evaluate.
+func (tx Tx) updateDirtySet(c *Cluster) {
 	failingOver := c.PendingFence != nil || c.OverdueRenewal != nil || len(c.FormerPrimaries) > 0
 	need := failingOver || c.kind.NeedsEvaluation(tx.State, c)
 	_, has := tx.State.dirty.Get(c.Name)
@@ -207,8 +242,8 @@ func (tx Tx) attend(c *Cluster) {
 	}
 }
 
-// CopyCluster returns a copy of a cluster that may be changed and put back.
-// It is shallow: a slice or a pointer in it has to be replaced, never written through.
+// CopyCluster returns a copy of a cluster that may be changed and then published with [Tx.Put]. The
+// copy is shallow, so its slices, maps and pointers must be replaced and never modified in place.
 func (tx Tx) CopyCluster(name string) *Cluster {
 	c := *tx.State.Cluster(name)
 	return &c

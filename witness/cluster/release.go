@@ -23,8 +23,8 @@ import (
 // A late release is therefore an expired lease. The primary either reclaims its key with a new
 // lease, or it is fenced when the old lease runs out.
 
-// ReleaseTimeout is the time from the arrival of a release within which it counts as prompt. Patroni
-// sleeps for 2 s after its request has ended, and only then starts PostgreSQL again.
+// ReleaseTimeout is the time from the arrival of a release within which it counts as prompt.
+// Patroni sleeps for 2 s after its request has ended, and only then starts PostgreSQL again.
 const ReleaseTimeout = 1500 * time.Millisecond
 
 // RuleReleaseAnnounced is the rule of the error that the first entry of a release returns.
@@ -46,7 +46,8 @@ func (s *Registry) IsReleasing(lease int64) bool {
 	return marked
 }
 
-// releasedLeases returns the leases of the guarded leader keys that a transaction would delete.
+// releasedLeases returns the leases of the protected leader keys that a transaction would delete. A
+// leader key is protected if its cluster uses fencing.
 func (s *Registry) releasedLeases(events []kv.Event) (leases []int64) {
 	for i := range events {
 		if events[i].Type != kv.Delete {
@@ -66,18 +67,19 @@ func (s *Registry) releasedLeases(events []kv.Event) (leases []int64) {
 // checkAnnounced returns nil if a transaction from a client may delete the leader keys that have
 // these leases. Otherwise it announces the release, unless the transaction is already the second
 // entry of a release that the primary has since taken back.
-func (tx Tx) checkAnnounced(c Txn, leases []int64) *entry.Error {
+func (tx Tx) checkAnnounced(cmd Txn, leases []int64) *entry.Error {
 	var err *entry.Error
 	for _, lease := range leases {
 		since, marked := tx.State.releasing.Get(lease)
-		if marked && since <= c.AnnouncedIndex {
+		if marked && since <= cmd.AnnouncedIndex {
 			continue
 		}
-		if c.AnnouncedIndex != 0 {
+		if cmd.AnnouncedIndex != 0 {
 			return &entry.Error{
 				Code: entry.CodeGuarded,
 				Rule: "release.late",
-				Msg:  "the leader key was not deleted, because the primary reclaimed it before the deletion took effect",
+				Msg: "the leader key was not deleted, " +
+					"because the primary reclaimed it before the deletion took effect",
 			}
 		}
 		if !marked {
@@ -99,9 +101,11 @@ func (tx Tx) markReleased(leases []int64) {
 	}
 }
 
-func (tx Tx) releaseDone(c ReleaseDone) {
+// applyReleaseDone applies the third entry of a release. It makes the leases renewable again whose
+// leader keys were deleted by the named entry.
+func (tx Tx) applyReleaseDone(cmd ReleaseDone) {
 	for lease, index := range tx.State.releasing.All() {
-		if index == c.Index {
+		if index == cmd.Index {
 			tx.State.releasing = tx.State.releasing.Delete(lease)
 		}
 	}

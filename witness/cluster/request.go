@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -12,53 +11,80 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// Request is what a person or a program asked for.
+// Request is an operator's or a client's demand for a power action or a switchover, or a
+// confirmation that a host is off. It also records the progress and the result.
 type Request struct {
-	ID             uint64          `json:"id,omitempty"` // index of its entry
-	Kind           string          `json:"kind"`
-	Host           string          `json:"host,omitempty"` // of all kinds but a switchover, which names Cluster
-	Cluster        string          `json:"cluster,omitempty"`
-	To             string          `json:"to,omitempty"` // of a switchover; "" = the best member
-	By             string          `json:"by"`           // for people; Principal and For decide
-	Reason         string          `json:"reason"`
-	Ticket         string          `json:"ticket,omitempty"`   // of the change or incident elsewhere
-	IdempotencyKey string          `json:"key,omitempty"`      // idempotency key
-	Override       []string        `json:"override,omitempty"` // ids of rules whose no does not count; see Overridable
-	Status         string          `json:"status,omitempty"`   // set by Apply, like Rule, Msg, Action and the times
-	Rule           string          `json:"rule,omitempty"`     // that refused it
-	Message        message.Message `json:"msg,omitzero"`
-	Action         string          `json:"action,omitempty"` // that it waits for; several requests may share one
-	At             entry.Time      `json:"at,omitempty"`
-	Wall           int64           `json:"wall,omitempty"`
-	EndedAt        entry.Time      `json:"ended,omitempty"`
-	EndedWall      int64           `json:"ended_wall,omitempty"` // Unix milliseconds at Ended
+	ID   uint64 `json:"id,omitempty"` // ID is the Raft index of the request.
+	Kind string `json:"kind"`
+	// Host is the target of every kind but a switchover, which names a Cluster.
+	Host    string `json:"host,omitempty"`
+	Cluster string `json:"cluster,omitempty"`
+	// To is the target member of a switchover, or "" for the best candidate.
+	To string `json:"to,omitempty"`
+	// By names the author for display. Access control uses Principal and OnBehalfOf.
+	By     string `json:"by"`
+	Reason string `json:"reason"`
+	// Ticket refers to a change or an incident in another system.
+	Ticket string `json:"ticket,omitempty"`
+	// IdempotencyKey lets a client repeat the request without executing it twice.
+	IdempotencyKey string `json:"key,omitempty"`
+	// Override lists the IDs of the rules that may fail without refusing the request. See
+	// [OverridableRules].
+	Override []string `json:"override,omitempty"`
+	// Status is set by Apply, as are Rule, Message, Action and the times.
+	Status  string          `json:"status,omitempty"`
+	Rule    string          `json:"rule,omitempty"` // Rule is the rule that refused the request.
+	Message message.Message `json:"msg,omitzero"`
+	// Action is the action that the request waits for. Several requests may share one.
+	Action    string     `json:"action,omitempty"`
+	At        entry.Time `json:"at,omitempty"`
+	Wall      int64      `json:"wall,omitempty"`
+	EndedAt   entry.Time `json:"ended,omitempty"`
+	EndedWall int64      `json:"ended_wall,omitempty"` // EndedWall is EndedAt in Unix milliseconds.
 
-	Requester         string        `json:"requester,omitempty"` // host or member on whose behalf a program asks
-	Timeout           time.Duration `json:"timeout,omitempty"`   // after which it is given up; 0 = see Deadline
-	ApprovalExpiresAt entry.Time    `json:"expires,omitempty"`   // of the wait for a second person
-	Approvals         []Approval    `json:"approvals,omitempty"` // one is enough
-	PowerOffAction    string        `json:"off,omitempty"`       // of a reboot: the action that proved the host off
+	// Requester is the host or member on whose behalf a client asks.
+	Requester string `json:"requester,omitempty"`
+	// Timeout is the time after which the request is given up. With 0, only the default Deadline
+	// applies.
+	Timeout time.Duration `json:"timeout,omitempty"`
+	// ApprovalExpiresAt is the end of the wait for approval.
+	ApprovalExpiresAt entry.Time `json:"expires,omitempty"`
+	Approvals         []Approval `json:"approvals,omitempty"` // One approval is enough.
+	// PowerOffAction is the action that confirmed the power-off of a reboot.
+	PowerOffAction string `json:"off,omitempty"`
 
-	Principal  string `json:"principal,omitempty"` // whose identity was checked
-	OnBehalfOf string `json:"for,omitempty"`       // the person for whom a program says that it asks
+	Principal string `json:"principal,omitempty"` // Principal is the authenticated identity of the author.
+	// OnBehalfOf is the user for whom a service account claims to act.
+	OnBehalfOf string `json:"for,omitempty"`
 
-	Accounts entry.Accounts `json:"accounts,omitempty"` // see entry.Actor
+	Accounts entry.Accounts `json:"accounts,omitempty"` // Accounts has the same meaning as in entry.Actor.
 
 	// Credential and Preconditions are checked again until the request starts. Apply sets the
 	// preconditions, and drops them when the request ends.
 	Credential    entry.Credential `json:"credential,omitzero"`
 	Preconditions []Precondition   `json:"preconditions,omitempty"`
 
-	Leaderless time.Duration `json:"leaderless,omitempty"` // State.Leaderless when it was given, or last agreed to
+	// Leaderless is the total time without a Raft leader (entry.Log.Leaderless) when the request
+	// was made or last approved.
+	Leaderless time.Duration `json:"leaderless,omitempty"`
 
-	Deadline        entry.Time `json:"deadline,omitempty"` // State.Elapsed after which it is not begun; 0 = it has none, and Begun says nothing
-	Started         bool       `json:"begun,omitempty"`    // see Begin
-	SpareOnly       bool       `json:"spare,omitempty"`    // it is only for a host that holds nothing: see NotSpareReason
-	KeyPerPrincipal bool       `json:"own_key,omitempty"`  // Key is one of Principal, and not of the cluster
+	// Deadline is the time, on the scale of entry.Log.Elapsed, after which the request must not
+	// start. If it is 0, there is no deadline, and Started has no meaning.
+	Deadline entry.Time `json:"deadline,omitempty"`
+	// Started reports that the request can no longer be canceled. See [StartAction].
+	Started bool `json:"begun,omitempty"`
+	// SpareOnly restricts the request to a host that runs no primary. See
+	// [Registry.NotSpareReason].
+	SpareOnly bool `json:"spare,omitempty"`
+	// KeyPerPrincipal scopes IdempotencyKey to Principal instead of the cluster.
+	KeyPerPrincipal bool `json:"own_key,omitempty"`
 
-	Execution uint64 `json:"execution,omitempty"` // of the plan whose step it is; its gates were judged there
+	// Execution is the recovery plan execution of which this request is a step. The plan's approval
+	// steps were evaluated there.
+	Execution uint64 `json:"execution,omitempty"`
 
-	// Failover is set if the purpose of a power-off is to replace a primary. See [RuleFailoverTarget].
+	// Failover is set if the purpose of a power-off is to replace a primary. See
+	// [RuleFailoverTarget].
 	Failover *FailoverTarget `json:"failover,omitempty"`
 }
 
@@ -71,160 +97,198 @@ const (
 	RequestReboot     = "reboot"
 
 	StatusPending          = "pending"
-	StatusAwaitingApproval = "approval" // it waits for a second person
+	StatusAwaitingApproval = "approval" // The request waits for a second user.
 	StatusRunning          = "running"
 	StatusDone             = "done"
 	StatusRefused          = "refused"
 	StatusFailed           = "failed"
 )
 
-// RequestCmd asks for something on behalf of a person or a program.
+// RequestCmd is the Raft log command that submits a request for an operator or a client.
 type RequestCmd struct {
 	Request Request `json:"request"`
-	// ArrivedAt is State.Elapsed when it came to a witness, by the clock of that one: from then on its time runs. 0 gives it no deadline.
+	// ArrivedAt is when the request reached a witness, by that witness's clock and on the scale of
+	// entry.Log.Elapsed. The request's timeout runs from then. With 0, the request gets no
+	// deadline.
 	ArrivedAt entry.Time `json:"arrived,omitempty"`
 }
 
+// CommandName returns the name of the command in the Raft log.
 func (RequestCmd) CommandName() string { return "request" }
 
+// Requester returns the author and a description of the command for the audit log.
 func (c RequestCmd) Requester() (by string, what message.Message) {
 	return c.Request.By, message.New("command.request",
 		"kind", c.Request.Kind, "host", c.Request.Host, "cluster", c.Request.Cluster)
 }
 
-// request records an operator's request, which then waits for the leader's decision.
-func (tx Tx) request(c RequestCmd) {
-	r := c.Request
-	if err := r.validate(tx.State); err != nil {
+// applyRequest validates, authorizes and stores a request, which then waits for the Raft leader's
+// decision. It sets tx.ID to the ID of the request, or to that of an earlier request with the same
+// idempotency key.
+func (tx Tx) applyRequest(cmd RequestCmd) {
+	request := cmd.Request
+	if err := request.validate(tx.State); err != nil {
 		tx.Err = err
 		return
 	}
-	if tx.Err = tx.State.AccessChecker.Reauthorize(r.Principal, r.Credential, tx.State.RequiredPermissions(&r)...); tx.Err != nil {
+	permissions := tx.State.RequiredPermissions(&request)
+	tx.Err = tx.State.AccessChecker.Reauthorize(request.Principal, request.Credential, permissions...)
+	if tx.Err != nil {
 		return
 	}
-	if old := tx.State.FindByIdempotencyKey(&r); old != nil {
-		tx.ID = old.ID // the same wish again
-		if !r.repeats(old) {
+	if old := tx.State.FindByIdempotencyKey(&request); old != nil {
+		tx.ID = old.ID // A repeated request gets the ID of the original.
+		if !request.isRepeatOf(old) {
 			tx.Err = entry.Errorf(entry.CodeConflict,
 				"the idempotency key %q belongs to request %d (%s of %s%s). Use a new key for a different request",
-				r.IdempotencyKey, old.ID, message.ActionName(old.Kind), old.Host, old.Cluster)
+				request.IdempotencyKey, old.ID, message.ActionName(old.Kind), old.Host, old.Cluster)
 		}
 		return
 	}
-	r.Approvals = nil
-	if tx.Err = tx.State.checkRoomToWait(&r); tx.Err != nil {
+	request.Approvals = nil
+	if tx.Err = tx.State.checkApprovalQuota(&request); tx.Err != nil {
 		return
 	}
-	if r.KeyPerPrincipal {
-		if tx.Err = tx.roomForKey(r.Principal); tx.Err != nil {
+	if request.KeyPerPrincipal {
+		if tx.Err = tx.reserveIdempotencyKey(request.Principal); tx.Err != nil {
 			return
 		}
 	}
-	// Whatever the author wrote into the fields that are ours, such as approvals, is dropped.
-	r.ID, r.Status, r.Message, r.Rule, r.Action = tx.Entry.Index, StatusPending, message.None, "", ""
-	r.At, r.Wall, r.EndedAt, r.ApprovalExpiresAt, r.Approvals, r.PowerOffAction, r.Leaderless = tx.State.Now, tx.State.Wall, 0, 0, nil, "", tx.State.Leaderless
-	r.EndedWall = 0
-	r.Ticket, r.Deadline, r.Started = "", 0, false
-	r.Preconditions = tx.State.preconditions(&r)
-	var underWay time.Duration
-	if c.ArrivedAt > 0 {
-		underWay = max(tx.State.Elapsed().Sub(c.ArrivedAt), 0)
-		r.Deadline = tx.State.Elapsed().Add(-underWay).Add(tx.State.StartTimeout(&r))
+	tx.resetManagedFields(&request)
+	request.Preconditions = tx.State.currentPreconditions(&request)
+	var transitTime time.Duration
+	if cmd.ArrivedAt > 0 {
+		transitTime = max(tx.State.Elapsed().Sub(cmd.ArrivedAt), 0)
+		request.Deadline = tx.State.Elapsed().Add(-transitTime).Add(tx.State.StartTimeout(&request))
 	}
 	if tx.Attribution != nil {
-		r.Ticket = tx.Attribution.Ticket
+		request.Ticket = tx.Attribution.Ticket
 	}
-	tx.ID = r.ID
-	tx.State.requests = tx.State.requests.Set(r.ID, &r)
-	tx.State.openRequests = tx.State.openRequests.Set(r.ID, struct{}{})
+	tx.ID = request.ID
+	tx.State.requests = tx.State.requests.Set(request.ID, &request)
+	tx.State.openRequests = tx.State.openRequests.Set(request.ID, struct{}{})
 	tx.pruneRequests()
-	tx.recordPowerRequest(&r)
+	tx.recordPowerRequest(&request)
 	tx.Emit(entry.Event{
-		Kind: "requested-" + r.Kind, Cluster: r.Cluster, Host: r.Host, Request: r.ID,
+		Kind: "requested-" + request.Kind, Cluster: request.Cluster, Host: request.Host, Request: request.ID,
 		Message: message.New("request.created",
-			"by", r.By, "kind", r.Kind, "target", r.Host+r.Cluster, "reason", r.Reason),
+			"by", request.By, "kind", request.Kind, "target", request.Host+request.Cluster, "reason", request.Reason),
 	})
 	switch {
-	case underWay > entry.MaxLeaderlessDelay: // it hung in a connection or in a stopped process, and its author was answered long ago
-		tx.endRequest(r.ID, StatusRefused, "request.late", message.New("request.arrived-late", "delay_seconds", underWay))
-	case r.Kind == RequestConfirmOff && tx.State.wantsApproval(&r):
-		if !tx.refuseContradicted(&r) { // Nobody is asked to approve what is known to be wrong.
-			tx.awaitApproval(r.ID)
+	// The request was stuck in a connection or in a stopped process, and its author got a response
+	// long ago.
+	case transitTime > entry.MaxLeaderlessDelay:
+		tx.endRequest(request.ID, StatusRefused, "request.late",
+			message.New("request.arrived-late", "delay_seconds", transitTime))
+	case request.Kind == RequestConfirmOff && tx.State.needsApproval(&request):
+		// No user is asked to approve a confirmation that is known to be wrong.
+		if !tx.refuseContradicted(&request) {
+			tx.awaitApproval(request.ID)
 		}
 	}
 }
 
-// maxTimeout is how long a request may say that it is of interest.
+// resetManagedFields initializes the fields of a new request that the state machine manages. It
+// discards whatever the author wrote into them, so that a request cannot bring its own approvals.
+func (tx Tx) resetManagedFields(request *Request) {
+	request.ID = tx.Entry.Index
+	request.Status = StatusPending
+	request.Message = message.None
+	request.Rule = ""
+	request.Action = ""
+	request.At = tx.State.Now
+	request.Wall = tx.State.Wall
+	request.EndedAt = 0
+	request.EndedWall = 0
+	request.ApprovalExpiresAt = 0
+	request.Approvals = nil
+	request.PowerOffAction = ""
+	request.Leaderless = tx.State.Leaderless
+	request.Ticket = ""
+	request.Deadline = 0
+	request.Started = false
+}
+
+// maxTimeout is the largest Timeout that a request may have.
 const maxTimeout = 24 * time.Hour
 
-// validate returns all faults at once, sorted: one of the loops runs over a map.
+// validate returns one error that lists all problems of the request, or nil. The problems are
+// sorted, because one loop iterates over a map and Apply must be deterministic.
 func (r *Request) validate(s *Registry) *entry.Error {
-	var faults []string
+	var problems []string
 	if strings.TrimSpace(r.By) == "" {
-		faults = append(faults, "the name of the requester is required (--by)")
+		problems = append(problems, "the name of the requester is required (--by)")
 	}
 	if strings.TrimSpace(r.Reason) == "" {
-		faults = append(faults, "a reason is required (--reason)")
+		problems = append(problems, "a reason is required (--reason)")
 	}
 	for name, v := range map[string]string{"by": r.By, "reason": r.Reason, "key": r.IdempotencyKey} {
 		if len(v) > 500 {
-			faults = append(faults, "the field "+name+" is longer than 500 characters")
+			problems = append(problems, "the field "+name+" is longer than 500 characters")
 		}
 	}
 	if r.Timeout < 0 || r.Timeout > maxTimeout {
-		faults = append(faults, fmt.Sprintf("timeout must be between 0s and %s", maxTimeout))
+		problems = append(problems, fmt.Sprintf("timeout must be between 0s and %s", maxTimeout))
 	}
 	if len(r.Requester) > 200 {
-		faults = append(faults, "the field requester is longer than 200 characters")
+		problems = append(problems, "the field requester is longer than 200 characters")
 	}
 	if r.Host != "" && r.Cluster != "" {
-		faults = append(faults, "a request must name a host or a cluster, not both")
+		problems = append(problems, "a request must name a host or a cluster, not both")
 	}
-	faults = append(faults, s.OverrideErrors(r)...)
+	problems = append(problems, s.OverrideErrors(r)...)
 	missing := false
 	switch r.Kind {
 	case RequestFenceOff, RequestFenceOn, RequestConfirmOff, RequestReboot:
 		if s.HostSpec(r.Host) == nil {
 			missing = true
-			faults = append(faults,
+			problems = append(problems,
 				fmt.Sprintf("host %q does not exist. Run `witnessctl fence status` to list the hosts", r.Host))
 		}
 	case RequestSwitchover:
 		if s.Cluster(r.Cluster) == nil {
 			missing = true
-			faults = append(faults,
+			problems = append(problems,
 				fmt.Sprintf("cluster %q does not exist. Run `witnessctl cluster list` to list the clusters", r.Cluster))
 		}
 	default:
-		faults = append(faults, fmt.Sprintf("unknown request kind %q", r.Kind))
+		problems = append(problems, fmt.Sprintf("unknown request kind %q", r.Kind))
 	}
-	if len(faults) == 0 {
+	if len(problems) == 0 {
 		return nil
 	}
-	slices.Sort(faults)
+	slices.Sort(problems)
 	code := entry.CodeInvalid
-	if missing && len(faults) == 1 {
+	if missing && len(problems) == 1 {
 		code = entry.CodeNotFound
 	}
-	return entry.Errorf(code, "%s", strings.Join(faults, "; "))
+	return entry.Errorf(code, "%s", strings.Join(problems, "; "))
 }
 
 // refuseContradicted refuses a confirmation that the state contradicts or that a cluster's policy
 // does not accept, and reports whether it did. The operator may have looked at the wrong machine.
-func (tx Tx) refuseContradicted(r *Request) bool {
-	if h := tx.State.Host(r.Host); h.SignOfLifeIndex > r.ID {
-		tx.endRequest(r.ID, StatusRefused, RuleHostRunning, message.New("confirm.found-running", "host", r.Host, "sign", h.SignOfLife))
+func (tx Tx) refuseContradicted(request *Request) bool {
+	if h := tx.State.Host(request.Host); h.SignOfLifeIndex > request.ID {
+		tx.endRequest(request.ID, StatusRefused, RuleHostRunning,
+			message.New("confirm.found-running", "host", request.Host, "sign", h.SignOfLife))
 		return true
 	}
-	for c, member := range tx.State.MembersOnHost(r.Host) {
-		if err := cmp.Or(checkConfirmation(c, member, r.Host), tx.State.checkActualHostOff(c, r.Host)); err != nil {
-			tx.endRequest(r.ID, StatusRefused, err.Rule, err.Cause())
+	for c, member := range tx.State.MembersOnHost(request.Host) {
+		err := checkConfirmation(c, member, request.Host)
+		if err == nil {
+			err = tx.State.checkActualHostOff(c, request.Host)
+		}
+		if err != nil {
+			tx.endRequest(request.ID, StatusRefused, err.Rule, err.Cause())
 			return true
 		}
 	}
 	return false
 }
 
+// checkConfirmation refuses an operator's confirmation that the named host is off if its member is
+// still connected, is a primary with a valid lease, or is a failed primary whose cluster does not
+// accept such confirmations.
 func checkConfirmation(c *Cluster, member, name string) *entry.Error {
 	if msg := c.kind.Connection(c, member).SignOfLife; msg != message.None {
 		return entry.Refuse("confirm.live-session", msg)
@@ -233,43 +297,48 @@ func checkConfirmation(c *Cluster, member, name string) *entry.Error {
 		return nil
 	}
 	if c.ProtectsLeaderKey() && c.PendingFence == nil {
-		return entry.Refuse("confirm.live-lease", message.New("confirm.live-lease", "host", name, "member", c.Primary, "cluster", c.Name))
+		return entry.Refuse("confirm.live-lease",
+			message.New("confirm.live-lease", "host", name, "member", c.Primary, "cluster", c.Name))
 	}
-	if accepted, f := ruleUnlock(c.Spec, host.EvidenceOperator); c.PendingFence != nil && !accepted {
-		return entry.Refuse(f.Rule, message.New("confirm.not-accepted", "cause", gradeNotAccepted(c.Spec, host.EvidenceOperator)))
+	if accepted, f := checkEvidenceAccepted(c.Spec, host.EvidenceOperator); c.PendingFence != nil && !accepted {
+		return entry.Refuse(f.Rule,
+			message.New("confirm.not-accepted", "cause", evidenceNotAcceptedMessage(c.Spec, host.EvidenceOperator)))
 	}
 	return nil
 }
 
-// confirmOff records an operator's confirmation that a host is off, unless the state contradicts it.
-func (tx Tx) confirmOff(r *Request) {
-	if tx.refuseContradicted(r) {
-		refused := tx.State.Request(r.ID)
+// recordConfirmOff records an operator's confirmation that a host is off, unless the state
+// contradicts it. It ends any power-off that a failover is waiting for, and marks the host as
+// fenced.
+func (tx Tx) recordConfirmOff(request *Request) {
+	if tx.refuseContradicted(request) {
+		refused := tx.State.Request(request.ID)
 		tx.Err = entry.Refuse(refused.Rule, refused.Message)
 		return
 	}
-	for c := range tx.State.MembersOnHost(r.Host) {
-		if g := c.PendingFence; g != nil && g.Host == r.Host && g.Action != "" {
-			tx.closeAction(tx.State.Action(g.Action), ActionResult{
-				Action: g.Action, Outcome: OutcomeUnknown, EvidenceKind: host.EvidenceUnknown,
-			}, message.New("confirm.superseded-fencing", "by", r.By))
+	for c := range tx.State.MembersOnHost(request.Host) {
+		if pending := c.PendingFence; pending != nil && pending.Host == request.Host && pending.Action != "" {
+			tx.closeAction(tx.State.Action(pending.Action), ActionResult{
+				Action: pending.Action, Outcome: OutcomeUnknown, EvidenceKind: host.EvidenceUnknown,
+			}, message.New("confirm.superseded-fencing", "by", request.By))
 		}
 	}
-	how := Release{Evidence: host.EvidenceOperator, By: r.By, Reason: message.Text(r.Reason)}
+	release := Release{Evidence: host.EvidenceOperator, By: request.By, Reason: message.Text(request.Reason)}
 	tx.Emit(entry.Event{
-		Kind: "confirmed-off", Severity: entry.SeverityAlert, Host: r.Host,
-		Message: message.New("confirm.confirmed", "by", r.By, "host", r.Host, "reason", r.Reason),
+		Kind: "confirmed-off", Severity: entry.SeverityAlert, Host: request.Host,
+		Message: message.New("confirm.confirmed", "by", request.By, "host", request.Host, "reason", request.Reason),
 	})
-	tx.provenOff(r.Host, how)
-	tx.endRequest(r.ID, StatusDone, "", message.New("confirm.recorded", "host", r.Host, "by", r.By))
+	tx.markFenced(request.Host, release)
+	tx.endRequest(request.ID, StatusDone, "", message.New("confirm.recorded", "host", request.Host, "by", request.By))
 }
 
-// IsOpen says whether a request is not over.
+// IsOpen reports whether the request has not ended yet.
 func (r *Request) IsOpen() bool {
 	return r.Status == StatusPending || r.Status == StatusAwaitingApproval || r.Status == StatusRunning
 }
 
-// editRequest changes a copy; a request that is forgotten already is no fault.
+// editRequest replaces a request with an edited copy. It does nothing if the request is no longer
+// stored.
 func (tx Tx) editRequest(id uint64, edit func(*Request)) {
 	old := tx.State.Request(id)
 	if old == nil {
@@ -280,14 +349,17 @@ func (tx Tx) editRequest(id uint64, edit func(*Request)) {
 	tx.State.requests = tx.State.requests.Set(id, &r)
 }
 
-// endRequest closes a request and says how it ended.
-// Only the first end counts: several things in one entry may come to it.
+// endRequest closes a request with its final status, and emits an event. It does nothing if the
+// request has already ended, because several causes within one entry may try to end it.
 func (tx Tx) endRequest(id uint64, status, rule string, msg message.Message) {
 	if _, ok := tx.State.openRequests.Get(id); !ok {
 		return
 	}
 	tx.editRequest(id, func(r *Request) {
-		r.Status, r.Rule, r.Message, r.EndedAt = status, rule, msg, tx.State.Now
+		r.Status = status
+		r.Rule = rule
+		r.Message = msg
+		r.EndedAt = tx.State.Now
 		r.EndedWall = tx.State.Wall
 		r.Preconditions = nil
 	})

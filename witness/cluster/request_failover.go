@@ -32,6 +32,9 @@ func (q *RequestEvaluator) leadsToFailover() bool {
 	return q.Require(q.State.CheckPrimaryAddress(q.Request.Host))
 }
 
+// checkFailoverTarget returns an error unless powering the host off would lead to the requested
+// failover. The host must still run the same primary and no other, and a replica must be able to
+// take over.
 func (v View) checkFailoverTarget(target FailoverTarget, hostName string) error {
 	c := v.State.Cluster(target.Cluster)
 	isSamePrimary := c != nil && c.Epoch == target.Epoch && c.PrimaryHost == hostName

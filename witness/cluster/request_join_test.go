@@ -11,10 +11,12 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// planPowerOff makes a request and lets the leader answer it. No device receives a command.
+// planPowerOff submits a power-off request, lets the leader accept it, and returns its ID. No
+// device receives a command.
 func planPowerOff(l *memlog.Log, r cluster.Request) uint64 {
 	l.T.Helper()
-	r.Kind, r.Reason = cluster.RequestFenceOff, "test"
+	r.Kind = cluster.RequestFenceOff
+	r.Reason = "test"
 	r.By = "anna"
 	if r.Requester != "" {
 		r.By = "robot"
@@ -28,9 +30,12 @@ func planPowerOff(l *memlog.Log, r cluster.Request) uint64 {
 	return id
 }
 
+// crmWithStandby returns a log with the primary pg-n1, the standby pg-n2, and the principals anna
+// and robot.
 func crmWithStandby(t *testing.T) *memlog.Log {
 	l := crmLedFrom(t, "")
-	l.Must(l.SetPrincipalCommand("anna", access.KindUser, "admin"), l.SetPrincipalCommand("robot", access.KindServiceAccount, "fencer"))
+	l.Must(l.SetPrincipalCommand("anna", access.KindUser, "admin"),
+		l.SetPrincipalCommand("robot", access.KindServiceAccount, "fencer"))
 	l.Must(memlog.PutTxn(crmMembers+"pg-n2", `{"role":"replica","state":"running"}`, 2))
 	return l
 }

@@ -11,45 +11,63 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// A request with a key of its principal's own is kept for IdempotencyKeyTTL, whatever others send. Each principal has room for MaxIdempotencyKeys.
+// A request whose idempotency key is scoped to its principal is kept for IdempotencyKeyTTL,
+// whatever other principals send. Each principal may have MaxIdempotencyKeys such keys.
 const (
 	IdempotencyKeyTTL  = 24 * time.Hour
 	MaxIdempotencyKeys = 2000
 )
 
-// FindByIdempotencyKey returns the request that has the idempotency key of r, or nil. A key that is not a principal's own belongs to a
-// cluster, so that the fence agents of all its nodes give one order; these keys can be foreseen, and a neighbour who
-// could use them first would have the orders of that cluster refused.
-func (s *Registry) FindByIdempotencyKey(r *Request) *Request {
-	if r.IdempotencyKey == "" {
+// FindByIdempotencyKey returns the stored request that has the same idempotency key as the given
+// one, or nil.
+//
+// A key is scoped either to its principal or to the target cluster. The cluster scope merges the
+// requests that the fence agents on several nodes send. Such keys are predictable, so without the
+// scope another tenant could use them first and have this cluster's requests refused.
+func (s *Registry) FindByIdempotencyKey(request *Request) *Request {
+	if request.IdempotencyKey == "" {
 		return nil
 	}
-	cluster := func(r *Request) string { return cmp.Or(r.Cluster, s.Placements[r.Host].Cluster) }
+	cluster := func(request *Request) string { return cmp.Or(request.Cluster, s.Placements[request.Host].Cluster) }
 	for _, old := range s.requests.All() {
 		switch {
-		case old.IdempotencyKey != r.IdempotencyKey || old.KeyPerPrincipal != r.KeyPerPrincipal:
-		case r.KeyPerPrincipal && old.Principal == r.Principal, !r.KeyPerPrincipal && cluster(old) == cluster(r):
+		case old.IdempotencyKey != request.IdempotencyKey || old.KeyPerPrincipal != request.KeyPerPrincipal:
+		case request.KeyPerPrincipal && old.Principal == request.Principal:
+			return old
+		case !request.KeyPerPrincipal && cluster(old) == cluster(request):
 			return old
 		}
 	}
 	return nil
 }
 
-// repeats says whether r asks for the same as old. The time may differ: a client may send what is left of its own.
-func (r *Request) repeats(old *Request) bool {
-	same := old.Kind == r.Kind && old.Host == r.Host && old.Cluster == r.Cluster && old.To == r.To
-	return same && (!r.KeyPerPrincipal || old.Requester == r.Requester && old.Reason == r.Reason && slices.Equal(old.Override, r.Override))
+// isRepeatOf reports whether r asks for the same thing as old. The timeout may differ, because a
+// client may send the time that it has left.
+func (r *Request) isRepeatOf(old *Request) bool {
+	sameTarget := old.Host == r.Host && old.Cluster == r.Cluster && old.To == r.To
+	if old.Kind != r.Kind || !sameTarget {
+		return false
+	}
+	if !r.KeyPerPrincipal {
+		return true
+	}
+	return old.Requester == r.Requester && old.Reason == r.Reason && slices.Equal(old.Override, r.Override)
 }
 
-// kept says whether a request has to stay for its key.
-func (s *Registry) kept(r *Request) bool {
-	return r.KeyPerPrincipal && s.Elapsed().Sub(r.At)-r.Leaderless < IdempotencyKeyTTL
+// isRetainedForKey reports whether a request must stay stored, because its idempotency key is
+// scoped to its principal and is younger than IdempotencyKeyTTL.
+func (s *Registry) isRetainedForKey(request *Request) bool {
+	return request.KeyPerPrincipal && s.Elapsed().Sub(request.At)-request.Leaderless < IdempotencyKeyTTL
 }
 
-// roomForKey makes room for one more key of a principal, or says that there is none. Only an order that did nothing is
-// forgotten early: to repeat it cannot do anything twice, and a program that was refused in a loop is not shut out for a day.
-func (tx Tx) roomForKey(principal string) *entry.Error {
-	own := slices.DeleteFunc(textutil.CollectValues(tx.State.requests.All()), func(r *Request) bool { return r.Principal != principal || !tx.State.kept(r) })
+// reserveIdempotencyKey ensures that a principal can store one more idempotency key, or returns an
+// error if its quota is used up.
+//
+// Only a request that had no effect is dropped early. Repeating it cannot do anything twice, and a
+// client whose requests were refused in a loop is then not locked out for a day.
+func (tx Tx) reserveIdempotencyKey(principal string) *entry.Error {
+	isOutsideQuota := func(r *Request) bool { return r.Principal != principal || !tx.State.isRetainedForKey(r) }
+	own := slices.DeleteFunc(textutil.CollectValues(tx.State.requests.All()), isOutsideQuota)
 	if len(own) < MaxIdempotencyKeys {
 		return nil
 	}
@@ -57,7 +75,8 @@ func (tx Tx) roomForKey(principal string) *entry.Error {
 	if i < 0 {
 		return &entry.Error{
 			Code: entry.CodeExhausted, Rule: api.RuleRequestKeys,
-			Msg: "the request was refused, because you have used too many Idempotency-Key values in the last 24 hours. " +
+			Msg: "the request was refused, " +
+				"because you have used too many Idempotency-Key values in the last 24 hours. " +
 				"Try again later, or set the `key` field in the request body instead of the header",
 		}
 	}
@@ -65,20 +84,22 @@ func (tx Tx) roomForKey(principal string) *entry.Error {
 	return nil
 }
 
-// maxAwaitingApproval is how many requests of one principal for one cluster may wait for an approval.
+// maxAwaitingApproval is how many requests of one principal for one cluster may wait for an
+// approval.
 const maxAwaitingApproval = 20
 
-// checkRoomToWait refuses a request that needs an approval if too many of its kind are waiting.
-// Such a request can stay in the state for a day.
-func (s *Registry) checkRoomToWait(r *Request) *entry.Error {
-	if r.Principal == "" || !s.wantsApproval(r) {
+// checkApprovalQuota refuses a request that needs approval if its principal already has too many
+// open requests for the same cluster. Such a request can stay in the state for a day.
+func (s *Registry) checkApprovalQuota(request *Request) *entry.Error {
+	if request.Principal == "" || !s.needsApproval(request) {
 		return nil
 	}
-	subject, _ := s.about(r)
+	subject, _ := s.approvalScope(request)
 	waiting := 0
 	for id := range s.openRequests.All() {
 		other := s.Request(id)
-		if about, _ := s.about(other); other.Principal == r.Principal && about.Cluster == subject.Cluster {
+		scope, _ := s.approvalScope(other)
+		if other.Principal == request.Principal && scope.Cluster == subject.Cluster {
 			waiting++
 		}
 	}
@@ -86,27 +107,29 @@ func (s *Registry) checkRoomToWait(r *Request) *entry.Error {
 		return nil
 	}
 	return entry.Refuse("quota.approvals", message.New("request.too-many-waiting",
-		"count", waiting, "principal", r.Principal, "cluster", subject.Cluster))
+		"count", waiting, "principal", request.Principal, "cluster", subject.Cluster))
 }
 
-// pruneRequests forgets finished requests when there are too many: those whose key has had its time, and the oldest of the
-// principal who has most.
+// pruneRequests drops finished requests if too many are stored. It drops all whose per-principal
+// idempotency key has expired. If too many others remain, it also drops the oldest request of the
+// principal that has the most.
 func (tx Tx) pruneRequests() {
 	if tx.State.requests.Len() <= keepRequests {
 		return
 	}
-	var over []*Request
+	var finished []*Request
 	for id, r := range tx.State.requests.All() {
 		switch {
-		case tx.State.kept(r), r.IsOpen():
+		case tx.State.isRetainedForKey(r), r.IsOpen():
 		case r.KeyPerPrincipal:
 			tx.State.requests = tx.State.requests.Delete(id)
 		default:
-			over = append(over, r)
+			finished = append(finished, r)
 		}
 	}
-	most := textutil.LargestOwner(over, func(r *Request) string { return r.Principal })
-	if i := slices.IndexFunc(over, func(r *Request) bool { return r.Principal == most }); i >= 0 && len(over) > keepRequests {
-		tx.State.requests = tx.State.requests.Delete(over[i].ID)
+	busiestPrincipal := textutil.LargestOwner(finished, func(r *Request) string { return r.Principal })
+	oldest := slices.IndexFunc(finished, func(r *Request) bool { return r.Principal == busiestPrincipal })
+	if oldest >= 0 && len(finished) > keepRequests {
+		tx.State.requests = tx.State.requests.Delete(finished[oldest].ID)
 	}
 }

@@ -13,42 +13,57 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
+// An idempotency key that is scoped to a principal is kept for a day, whatever others send, and
+// counts against that principal's quota.
 func TestOwnKeys(t *testing.T) {
 	l := memlog.NewTwoSites(t)
-	l.Must(l.SetPrincipalCommand("anna", access.KindUser, "admin"), l.SetPrincipalCommand("bert", access.KindUser, "admin"))
-	order := func(who, key, reason string) witness.Result {
-		return l.Do(cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestFenceOn, Host: "n1", By: who, Principal: who, Reason: reason, IdempotencyKey: key, KeyPerPrincipal: key != ""}})
+	l.Must(l.SetPrincipalCommand("anna", access.KindUser, "admin"),
+		l.SetPrincipalCommand("bert", access.KindUser, "admin"))
+	submit := func(who, key, reason string) witness.Result {
+		return l.Do(cluster.RequestCmd{
+			Request: cluster.Request{
+				Kind:            cluster.RequestFenceOn,
+				Host:            "n1",
+				By:              who,
+				Principal:       who,
+				Reason:          reason,
+				IdempotencyKey:  key,
+				KeyPerPrincipal: key != "",
+			},
+		})
 	}
-	first := order("anna", "k", "x").ID
-	if order("bert", "k", "x").ID == first || order("anna", "k", "y").Err == nil {
+	first := submit("anna", "k", "x").ID
+	if submit("bert", "k", "x").ID == first || submit("anna", "k", "y").Err == nil {
 		t.Error("a key is that of one principal, for one order")
 	}
-	cancelled := order("bert", "cancelled", "x").ID
+	cancelled := submit("bert", "cancelled", "x").ID
 	l.Must(cluster.CancelRequest{Request: cancelled, By: "bert", Reason: "x"})
-	for i := range cluster.MaxIdempotencyKeys - 1 { // the last one takes the place of the one that did nothing
-		if res := order("bert", fmt.Sprint(i), "x"); res.Err != nil {
+	// The last key replaces that of the canceled request, which had no effect.
+	for i := range cluster.MaxIdempotencyKeys - 1 {
+		if res := submit("bert", fmt.Sprint(i), "x"); res.Err != nil {
 			t.Fatal(i, res.Err)
 		}
-		settle(l)
+		runUntilIdle(l)
 	}
-	if err := order("bert", "one more", "x").Err; entry.ErrorCode(err) != entry.CodeExhausted || l.State().Request(cancelled) != nil {
+	if err := submit("bert", "one more", "x").Err; entry.ErrorCode(err) != entry.CodeExhausted ||
+		l.State().Request(cancelled) != nil {
 		t.Errorf("with a full room: %v", err)
 	}
 	for range 501 {
-		order("anna", "", "x")
-		settle(l)
+		submit("anna", "", "x")
+		runUntilIdle(l)
 	}
 	l.Advance(cluster.IdempotencyKeyTTL - time.Minute)
-	if order("anna", "other", "x").Err != nil || order("anna", "k", "x").ID != first {
+	if submit("anna", "other", "x").Err != nil || submit("anna", "k", "x").ID != first {
 		t.Error("what others send, or orders without a key, have taken a key or its room")
 	}
 	l.Advance(2 * time.Minute)
-	if order("bert", "one more", "x").Err != nil || l.State().Request(first) != nil {
+	if submit("bert", "one more", "x").Err != nil || l.State().Request(first) != nil {
 		t.Error("keys outlive their day")
 	}
 }
 
-// The wait for a second person is no part of the default limit, but of a timeout.
+// The wait for approval counts against an explicit timeout, but not against the default one.
 func TestDeadlineAndApproval(t *testing.T) {
 	for then, want := range map[string]string{
 		"age=0s\ndecide\nwait 14m\napprove\nwait 29s": cluster.StatusRunning,
@@ -58,7 +73,8 @@ func TestDeadlineAndApproval(t *testing.T) {
 		"age=0s\ndecide\nunled 16m\napprove":          cluster.StatusRefused,
 		"age=0s\ndecide\ncancel":                      cluster.StatusRefused,
 	} {
-		sc := scenario.Play(t, "config pg=pg1@h1,pg2@h2 approval=two-person\nwait 1s\nrequest fence-off h2 "+then+"\ndecide")
+		sc := scenario.Play(t,
+			"config pg=pg1@h1,pg2@h2 approval=two-person\nwait 1s\nrequest fence-off h2 "+then+"\ndecide")
 		for _, r := range sc.State().Requests() {
 			if r.Status != want {
 				t.Errorf("%q: %s: %s", then, r.Status, r.Message)

@@ -12,13 +12,13 @@ const (
 	// RuleBehind keeps a lease from a member that may lack data. A switchover that overrides this
 	// rule accepts the loss.
 	RuleBehind = "lease.behind"
-	// RuleSharedHost refuses to power off a shared host while it runs the healthy primary of another
-	// lease that has no successor.
+	// RuleSharedHost refuses to power off a shared host while it runs the healthy primary of
+	// another lease that has no successor.
 	RuleSharedHost = "lease.shared-host"
 )
 
-// OverridableRules lists the built-in rules that a power-off or a reboot may override by name. The other
-// built-in rules protect the safety rules and cannot be overridden.
+// OverridableRules lists the built-in rules that a power-off or a reboot may override by name. The
+// other built-in rules protect the safety rules and cannot be overridden.
 var OverridableRules = []string{"fence.blast-radius", "fence.primary", "fence.rate", RuleSharedHost, "reboot.kept-off"}
 
 // Overrides reports whether the request overrides a rule.
@@ -28,19 +28,21 @@ func (r *Request) Overrides(rule string) bool { return slices.Contains(r.Overrid
 // their own successors.
 func (c *Cluster) CanAcceptLoss() bool { return c.Traits().AcceptsLoss }
 
+// acceptsLoss reports whether the request is a switchover that may promote a replica that lacks
+// data.
 func (r *Request) acceptsLoss(c *Cluster) bool {
 	return r.Kind == RequestSwitchover && c.CanAcceptLoss() && r.Overrides(RuleBehind)
 }
 
 func (r *Request) powersOff() bool { return r.Kind == RequestFenceOff || r.Kind == RequestReboot }
 
-// overridable returns the rules that a request may override.
-func (s *Registry) overridable(r *Request) []string {
-	if r.powersOff() {
+// overridableRules returns the rules that a request may override.
+func (s *Registry) overridableRules(request *Request) []string {
+	if request.powersOff() {
 		return slices.Concat(OverridableRules, s.Policy.RuleIDs())
 	}
-	c := s.Cluster(r.Cluster)
-	if r.Kind == RequestSwitchover && c != nil && c.CanAcceptLoss() {
+	c := s.Cluster(request.Cluster)
+	if request.Kind == RequestSwitchover && c != nil && c.CanAcceptLoss() {
 		return []string{RuleBehind}
 	}
 	return nil
@@ -63,14 +65,14 @@ func UnknownOverrides(overrides, known []string, subject string) (errs []string)
 }
 
 // OverrideErrors returns a validation error for each override that does not apply to a request.
-func (s *Registry) OverrideErrors(r *Request) []string {
-	if len(r.Override) > maxOverrides {
+func (s *Registry) OverrideErrors(request *Request) []string {
+	if len(request.Override) > maxOverrides {
 		return []string{fmt.Sprintf("a request can override at most %d rules", maxOverrides)}
 	}
-	if len(r.Override) == 0 {
+	if len(request.Override) == 0 {
 		return nil
 	}
-	return UnknownOverrides(r.Override, s.overridable(r), "this request")
+	return UnknownOverrides(request.Override, s.overridableRules(request), "this request")
 }
 
 const maxOverrides = 20

@@ -12,9 +12,10 @@ import (
 
 // A request can wait for an approval, for another action, or for a fence device to answer. It must
 // never be carried out in a situation that its author did not see (safety rule 12). The request
-// therefore records its preconditions, and recheck compares them with the state until it starts.
+// therefore records its preconditions, and recheckRequest compares them with the state until it
+// starts. Each precondition contains the cluster's epoch, which increases with every promotion.
 
-// RuleStale refuses a request or stops a plan whose target changed while it waited.
+// RuleStale refuses a request or stops a recovery plan whose target changed while it waited.
 const RuleStale = "request.stale"
 
 // The roles that a [Precondition] records.
@@ -50,45 +51,50 @@ func (s *Registry) PreconditionOf(c *Cluster, host string) Precondition {
 	return p
 }
 
-func (s *Registry) preconditions(r *Request) (all []Precondition) {
-	for c := range s.AffectedClusters(r.Cluster, r.Host) {
-		all = append(all, s.PreconditionOf(c, r.Host))
+// currentPreconditions returns the current epoch and role for every cluster that a request affects.
+func (s *Registry) currentPreconditions(request *Request) (all []Precondition) {
+	for c := range s.AffectedClusters(request.Cluster, request.Host) {
+		all = append(all, s.PreconditionOf(c, request.Host))
 	}
 	return all
 }
 
-// recheck returns a refusal if a request that has not started must not start any more.
-func (s *Registry) recheck(r *Request) *entry.Error {
-	isDryRun := r.ID == 0
-	if isDryRun || r.Effect() != api.EffectPending {
+// recheckRequest returns a refusal if a request that has not started must not start any more,
+// because a permission, its target or its requester's vote has changed.
+func (s *Registry) recheckRequest(request *Request) *entry.Error {
+	isDryRun := request.ID == 0
+	if isDryRun || request.Effect() != api.EffectPending {
 		return nil
 	}
-	if err := s.recheckPermissions(r); err != nil {
+	if err := s.recheckPermissions(request); err != nil {
 		return entry.Refuse(err.Rule, message.New("request.permission-lost", "cause", err.Cause()))
 	}
-	if change := s.changeSince(r); change != message.None {
+	if change := s.changeSince(request); change != message.None {
 		return staleError(change)
 	}
-	// Before a request is planned, it waits for the vote instead. See RequestEvaluator.mayAsk.
-	if r.Status == StatusRunning && r.Requester != "" {
-		if holdsVote, f := ruleVote(s, r); !holdsVote {
-			return entry.Refuse(f.Rule, message.New("request.vote-lost", "requester", r.Requester, "host", r.Host))
+	// Until a request is accepted, it waits for the vote instead. See RequestEvaluator.requireVote.
+	if request.Status == StatusRunning && request.Requester != "" {
+		if holdsVote, f := checkRequesterVote(s, request); !holdsVote {
+			return entry.Refuse(f.Rule,
+				message.New("request.vote-lost", "requester", request.Requester, "host", request.Host))
 		}
 	}
-	return s.Policy.RecheckExecution(r.Execution)
+	return s.Policy.RecheckExecution(request.Execution)
 }
 
+// staleError returns the refusal of a request whose target has changed in the described way.
 func staleError(change message.Message) *entry.Error {
 	return entry.Refuse(RuleStale, message.New("request.stale", "change", change))
 }
 
 // recheckPermissions checks the author of a request and everyone who approved it.
-func (s *Registry) recheckPermissions(r *Request) *entry.Error {
-	if err := s.AccessChecker.Reauthorize(r.Principal, r.Credential, s.RequiredPermissions(r)...); err != nil {
+func (s *Registry) recheckPermissions(request *Request) *entry.Error {
+	permissions := s.RequiredPermissions(request)
+	if err := s.AccessChecker.Reauthorize(request.Principal, request.Credential, permissions...); err != nil {
 		return err
 	}
-	need := entry.RequiredPermission{Permission: entry.PermissionApprove, Cluster: r.Cluster, Host: r.Host}
-	for _, a := range r.Approvals {
+	need := entry.RequiredPermission{Permission: entry.PermissionApprove, Cluster: request.Cluster, Host: request.Host}
+	for _, a := range request.Approvals {
 		if err := s.AccessChecker.Reauthorize(a.Principal, a.Credential, need); err != nil {
 			return err
 		}
@@ -96,99 +102,114 @@ func (s *Registry) recheckPermissions(r *Request) *entry.Error {
 	return nil
 }
 
-// changeSince describes the first change that makes a request stale, or returns "" if there is none.
-func (s *Registry) changeSince(r *Request) message.Message {
-	// A fence agent's request rests on the vote, which recheck checks itself. The vote is
+// changeSince describes the first change that makes a request stale, or returns message.None if
+// there is none.
+func (s *Registry) changeSince(request *Request) message.Message {
+	// A fence agent's request relies on the vote, which recheckRequest checks itself. The vote is
 	// expected to move while the request waits.
-	restsOnVote := s.byVote(r) && len(r.Override) == 0
-	if restsOnVote || r.Kind == RequestFenceOff && s.Host(r.Host).Fenced {
+	restsOnVote := s.isAuthorizedByVote(request) && len(request.Override) == 0
+	if restsOnVote || (request.Kind == RequestFenceOff && s.Host(request.Host).Fenced) {
 		return message.None
 	}
-	before := make(map[string]Precondition, len(r.Preconditions))
-	for _, p := range r.Preconditions {
+	before := make(map[string]Precondition, len(request.Preconditions))
+	for _, p := range request.Preconditions {
 		before[p.Cluster] = p
 	}
-	for c := range s.AffectedClusters(r.Cluster, r.Host) {
+	for c := range s.AffectedClusters(request.Cluster, request.Host) {
 		was, known := before[c.Name]
 		if !known {
 			return message.New("change.cluster-added", "cluster", c.Name)
 		}
-		if change := s.clusterChange(r, c, was); change != message.None {
+		if change := s.clusterChange(request, c, was); change != message.None {
 			return change
 		}
 	}
 	return message.None
 }
 
-func (s *Registry) clusterChange(r *Request, c *Cluster, was Precondition) message.Message {
-	now := s.PreconditionOf(c, r.Host)
-	switch r.Kind {
+// clusterChange describes a change of one cluster, since the precondition was recorded, that makes
+// the request stale. It returns message.None if there is none. Which changes matter depends on the
+// kind of request.
+func (s *Registry) clusterChange(request *Request, c *Cluster, was Precondition) message.Message {
+	now := s.PreconditionOf(c, request.Host)
+	switch request.Kind {
 	case RequestSwitchover:
-		return switchoverChange(r, c, was, now)
+		return switchoverChange(request, c, was, now)
 	case RequestConfirmOff:
-		return s.confirmationChange(r, c, was, now)
+		return s.confirmationChange(request, c, was, now)
 	case RequestFenceOn:
-		if c.fences(r.Host) && was.Role != RoleFailedPrimary {
-			return message.New("change.primary-host-failed", "cluster", c.Name, "host", r.Host)
+		if c.awaitsFenceOf(request.Host) && was.Role != RoleFailedPrimary {
+			return message.New("change.primary-host-failed", "cluster", c.Name, "host", request.Host)
 		}
 		return message.None
 	}
-	return powerOffChange(r, c, was, now)
+	return powerOffChange(request, c, was, now)
 }
 
-func newEpoch(was, now Precondition) message.Message {
+// newEpochMessage says that the cluster has had a promotion since the request was made.
+func newEpochMessage(was, now Precondition) message.Message {
 	return message.New("change.new-primary",
 		"cluster", now.Cluster, "old_epoch", was.Epoch, "epoch", now.Epoch)
 }
 
 // failedAfter reports whether the current failure of the cluster's primary began after the request.
-func (c *Cluster) failedAfter(r *Request) bool {
-	return c.PendingFence != nil && c.PendingFence.Index > r.ID
+func (c *Cluster) failedAfter(request *Request) bool {
+	return c.PendingFence != nil && c.PendingFence.Index > request.ID
 }
 
-func switchoverChange(r *Request, c *Cluster, was, now Precondition) message.Message {
+// switchoverChange describes a change that makes a switchover stale: the cluster has a new primary,
+// or its primary has failed or recovered. Otherwise it returns message.None.
+func switchoverChange(request *Request, c *Cluster, was, now Precondition) message.Message {
 	switch {
 	case !c.Traits().SinglePrimary:
 		return message.None
 	case now.Epoch != was.Epoch:
-		return newEpoch(was, now)
+		return newEpochMessage(was, now)
 	case now.Role == RolePrimary && was.Role != RolePrimary:
 		return message.New("change.primary-recovered", "cluster", c.Name)
-	case now.Role != was.Role, c.failedAfter(r): // Nobody has accepted the data loss of this failure.
+	case now.Role != was.Role, c.failedAfter(request): // No user has accepted the data loss of this failure.
 		return message.New("change.primary-lost", "cluster", c.Name)
 	}
 	return message.None
 }
 
-func powerOffChange(r *Request, c *Cluster, was, now Precondition) message.Message {
-	if former := c.FormerPrimaryOn(r.Host); former != nil && former.Epoch <= was.Epoch {
+// powerOffChange describes a change that makes a power-off or a reboot stale: the target's role or
+// the cluster's epoch is not the one that the author saw. Otherwise it returns message.None. The
+// failure of a primary that was the target anyway does not count.
+func powerOffChange(request *Request, c *Cluster, was, now Precondition) message.Message {
+	if former := c.FormerPrimaryOn(request.Host); former != nil && former.Epoch <= was.Epoch {
 		return message.None // The failover went ahead, but this host may still accept writes.
 	}
-	awaitedApproval := r.Status == StatusAwaitingApproval || len(r.Approvals) > 0
-	// The steps of a plan change epochs themselves, and a corosync epoch changes whenever a node
+	awaitedApproval := request.Status == StatusAwaitingApproval || len(request.Approvals) > 0
+	// Recovery plans change epochs themselves, and a corosync epoch changes whenever a node
 	// leaves. There, the epoch matters only for the primary, or if a second person was involved.
-	epochMatters := awaitedApproval || c.Traits().SinglePrimary && (r.Execution == 0 || now.Role != RoleStandby)
+	epochMayChange := !c.Traits().SinglePrimary || (request.Execution != 0 && now.Role == RoleStandby)
+	epochMatters := awaitedApproval || !epochMayChange
 	failedAsExpected := was.Role == RolePrimary && (now.Role == RoleFailedPrimary || !c.Traits().SinglePrimary)
 	switch {
 	case now.Role != was.Role && !failedAsExpected:
 		return message.New("change.role",
-			"host", r.Host, "cluster", c.Name, "old_role", was.Role, "role", now.Role)
+			"host", request.Host, "cluster", c.Name, "old_role", was.Role, "role", now.Role)
 	case now.Epoch != was.Epoch && epochMatters:
-		return newEpoch(was, now)
+		return newEpochMessage(was, now)
 	}
 	return message.None
 }
 
-// confirmationChange voids a confirmation once its host has shown that it is running.
-func (s *Registry) confirmationChange(r *Request, c *Cluster, was, now Precondition) message.Message {
-	member := c.Spec.MemberOn(r.Host).Name
-	reconnected := c.kind.MemberStatus(s, c, member).SinceIndex > r.ID
-	heldLeaseAgain := now.Role == RolePrimary && was.Role != RolePrimary || c.Primary == member && c.failedAfter(r)
+// confirmationChange describes a change that voids an operator's confirmation that a host is off:
+// the host has shown that it is running, or the cluster has a new primary. Otherwise it returns
+// message.None.
+func (s *Registry) confirmationChange(request *Request, c *Cluster, was, now Precondition) message.Message {
+	member := c.Spec.MemberOn(request.Host).Name
+	reconnected := c.kind.MemberStatus(s, c, member).SinceIndex > request.ID
+	becamePrimary := now.Role == RolePrimary && was.Role != RolePrimary
+	lostLeaseAgain := c.Primary == member && c.failedAfter(request)
+	heldLeaseAgain := becamePrimary || lostLeaseAgain
 	switch {
-	case reconnected, heldLeaseAgain, s.renewedSince(c, member, r.At):
-		return message.New("change.member-connected", "host", r.Host, "member", member)
+	case reconnected, heldLeaseAgain, s.renewedSince(c, member, request.At):
+		return message.New("change.member-connected", "host", request.Host, "member", member)
 	case now.Epoch != was.Epoch:
-		return newEpoch(was, now)
+		return newEpochMessage(was, now)
 	}
 	return message.None
 }
@@ -209,7 +230,7 @@ func (s *Registry) renewedSince(c *Cluster, member string, since entry.Time) boo
 }
 
 // voidConfirmations refuses the waiting confirmations for a host that has just shown that it is
-// running. This cannot be left to recheck, because the state keeps only the latest signal.
+// running. This cannot be left to recheckRequest, because the state keeps only the latest signal.
 func (tx Tx) voidConfirmations(host string, sign message.Message) {
 	for id := range tx.State.openRequests.All() {
 		if r := tx.State.Request(id); r.Kind == RequestConfirmOff && r.Host == host {
@@ -220,6 +241,7 @@ func (tx Tx) voidConfirmations(host string, sign message.Message) {
 }
 
 // passesPolicy applies the configured freezes and rules to every cluster that the request affects.
+// It refuses the request and returns false at the first one that the request does not override.
 func (q *RequestEvaluator) passesPolicy() bool {
 	for _, f := range q.View.policyRefusals(q.Request) {
 		if !q.Require(false, f) {
@@ -229,19 +251,22 @@ func (q *RequestEvaluator) passesPolicy() bool {
 	return true
 }
 
-// frozenWhileWaiting reports whether a freeze began after a power-off was planned, but before its
+// isFrozenWhileWaiting reports whether a freeze began after a power-off was decided, but before its
 // device received a command.
-func (v View) frozenWhileWaiting(r *Request) bool {
-	if r.Status != StatusRunning || r.Effect() != api.EffectPending {
+func (v View) isFrozenWhileWaiting(request *Request) bool {
+	if request.Status != StatusRunning || request.Effect() != api.EffectPending {
 		return false
 	}
-	return slices.ContainsFunc(v.policyRefusals(r), func(f health.Finding) bool { return !r.Overrides(f.Rule) })
+	return slices.ContainsFunc(v.policyRefusals(request), func(f health.Finding) bool {
+		return !request.Overrides(f.Rule)
+	})
 }
 
-func (v View) policyRefusals(r *Request) []health.Finding {
+// policyRefusals returns the configured freezes and rules that forbid a request now.
+func (v View) policyRefusals(request *Request) []health.Finding {
 	// A member that holds the vote asks for fencing as part of a failover, which no freeze stops.
-	if v.State.byVote(r) && len(r.Override) == 0 {
+	if v.State.isAuthorizedByVote(request) && len(request.Override) == 0 {
 		return nil
 	}
-	return v.State.Policy.Refusals(v.Presence, r)
+	return v.State.Policy.Refusals(v.Presence, request)
 }

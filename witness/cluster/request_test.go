@@ -13,19 +13,22 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
-func TestKeyOfAnOrderIsItsClusters(t *testing.T) {
+func TestIdempotencyKeyIsScopedToItsCluster(t *testing.T) {
 	sc := scenario.Play(t, "config a=a1@h1,a2@h2 b=b1@h3,b2@h4")
-	order := func(name string) witness.Result {
-		return sc.Do(cluster.RequestCmd{Request: cluster.Request{Kind: "fence-on", Host: name, By: "test", Reason: "test", IdempotencyKey: "k"}})
+	submit := func(name string) witness.Result {
+		return sc.Do(cluster.RequestCmd{
+			Request: cluster.Request{Kind: "fence-on", Host: name, By: "test", Reason: "test", IdempotencyKey: "k"},
+		})
 	}
-	first, neighbour := order("h1"), order("h3")
-	if neighbour.Err != nil || order("h3").ID != neighbour.ID || order("h1").ID != first.ID || order("h2").Err == nil {
-		t.Errorf("the first cluster: %v; the second cluster: %v", first.Err, neighbour.Err)
+	first, other := submit("h1"), submit("h3")
+	if other.Err != nil || submit("h3").ID != other.ID || submit("h1").ID != first.ID || submit("h2").Err == nil {
+		t.Errorf("the first cluster: %v; the second cluster: %v", first.Err, other.Err)
 	}
 }
 
-// settle lets the leader decide, and every action succeed, until nothing is left.
-func settle(l *memlog.Log) {
+// runUntilIdle applies the leader's decisions and confirms every action until nothing is left to
+// do.
+func runUntilIdle(l *memlog.Log) {
 	l.T.Helper()
 	for {
 		plan := witness.Decide(l.View())
@@ -34,7 +37,12 @@ func settle(l *memlog.Log) {
 		}
 		pending := l.State().PendingActions()
 		for _, a := range pending {
-			f := cluster.ActionResult{Action: a.ID, Executor: "w1", Outcome: cluster.OutcomeConfirmed, Reason: "read back"}
+			f := cluster.ActionResult{
+				Action:   a.ID,
+				Executor: "w1",
+				Outcome:  cluster.OutcomeConfirmed,
+				Reason:   "read back",
+			}
 			if a.Kind == cluster.ActionFenceOff {
 				f.EvidenceKind = host.EvidenceObservedOff
 			}
@@ -46,37 +54,53 @@ func settle(l *memlog.Log) {
 	}
 }
 
-// Whoever goes from host to host, and waits for each to be back, never has two of
-// them off, and would still take the whole cluster through a crash.
+// Rebooting one host after another is limited too. It never has two hosts off at once, but would
+// still crash the whole cluster.
 func TestWalkThroughACluster(t *testing.T) {
 	l := memlog.NewTwoSites(t)
 	l.Must(l.SetPrincipalCommand("anna", access.KindUser, "admin"))
-	order := func(name string, override ...string) *cluster.Request {
+	reboot := func(name string, override ...string) *cluster.Request {
 		t.Helper()
-		l.Must(cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestReboot, Host: name, By: "anna", Principal: "anna", Reason: "update", Override: override}})
+		l.Must(cluster.RequestCmd{
+			Request: cluster.Request{
+				Kind:      cluster.RequestReboot,
+				Host:      name,
+				By:        "anna",
+				Principal: "anna",
+				Reason:    "update",
+				Override:  override,
+			},
+		})
 		id := l.State().Index
-		settle(l)
+		runUntilIdle(l)
 		return l.State().Request(id)
 	}
 	for _, name := range []string{"n1", "n2", "n1"} {
-		if r := order(name); r.Status != cluster.StatusDone {
+		if r := reboot(name); r.Status != cluster.StatusDone {
 			t.Fatalf("%s: %+v", name, r)
 		}
 	}
-	if r := order("n3"); r.Status != cluster.StatusRefused || r.Rule != "fence.blast-radius" {
+	if r := reboot("n3"); r.Status != cluster.StatusRefused || r.Rule != "fence.blast-radius" {
 		t.Errorf("the third of three hosts: %+v", r)
 	}
-	if r := order("n3", "fence.blast-radius"); r.Status != cluster.StatusDone {
+	if r := reboot("n3", "fence.blast-radius"); r.Status != cluster.StatusDone {
 		t.Errorf("with the override: %+v", r)
 	}
 }
 
+// A preparation is validated, leaves the cluster's version unchanged, and expires exactly once.
 func TestPrepareCluster(t *testing.T) {
 	sc := scenario.Play(t, "config pg=pg1@h1 bare=x@h2 fencing=none zone=a.test")
 	cfg := sc.Config()
 	cfg.Clusters[1].Zone = ""
 	sc.Must(witness.Configure{Config: cfg, ConfirmedLosses: []string{"bare"}})
-	good := cluster.PrepareCluster{Cluster: "pg", State: entry.OverridePrepare, Duration: time.Minute, By: "anna", Reason: "new disk"}
+	good := cluster.PrepareCluster{
+		Cluster:  "pg",
+		State:    entry.OverridePrepare,
+		Duration: time.Minute,
+		By:       "anna",
+		Reason:   "new disk",
+	}
 	for _, tt := range []struct {
 		edit func(*cluster.PrepareCluster)
 		want string
@@ -98,8 +122,9 @@ func TestPrepareCluster(t *testing.T) {
 		t.Fatalf("%+v: it is recorded, and no decision is made anew for it", c)
 	}
 
-	// What the leader says too early, or twice, changes nothing and is no event.
-	over, last := cluster.PrepareCluster{Cluster: "pg", State: entry.OverrideClear, Expired: true}, sc.State().LastEventSeq()
+	// An expiry that is reported too early or twice changes nothing and emits no event.
+	over := cluster.PrepareCluster{Cluster: "pg", State: entry.OverrideClear, Expired: true}
+	last := sc.State().LastEventSeq()
 	sc.Must(over)
 	if sc.State().Cluster("pg").PreparedChange == nil || sc.State().LastEventSeq() != last {
 		t.Fatal("it ended before its time")

@@ -8,37 +8,42 @@ import (
 	"github.com/quorate/quorate/witness/kv"
 )
 
-// roles returns who says which member is named for what. Without keys a cluster has a holder and no replicas.
-func (c *Cluster) roles() Roles {
+// roleProvider returns the implementation that determines to which members clients are directed. A
+// kind without keys uses that of [LeaseBase], which knows a primary but no replicas.
+func (c *Cluster) roleProvider() Roles {
 	if k, ok := c.kind.(KeyedKind); ok {
 		return k
 	}
 	return LeaseBase{}
 }
 
-// IsServing says whether a member is among those who hold a cluster, and that is not being changed.
+// IsServing reports whether a member is the primary, or is in the corosync partition that has the
+// vote while that vote is not being withdrawn.
 func (s *Registry) IsServing(c *Cluster, member string) bool {
 	return !c.IsVoteMoving() && c.kind.MemberStatus(s, c, member).IsPrimary
 }
 
-// IsDegraded says whether something about a cluster is not as it should be, or is changing:
-// its names have the TTL for bad days then. It is no word of [View.Health]: that needs the
-// present time and who is alive, which differ between witnesses, and DNS answers, signed
-// and compared, must follow from the state alone.
+// IsDegraded reports whether a cluster lacks its primary or a member, or is changing its primary.
+// Its DNS names then have their short TTL.
+//
+// This is not the status of [View.Health], which depends on the current time and on the live
+// witnesses. Those differ between witnesses, while DNS answers are signed and compared, and must
+// therefore follow from the replicated state alone.
 func (c *Cluster) IsDegraded() bool { return c.CurrentTransition() != nil || c.kind.Status(c).Degraded }
 
-// CurrentPrimary returns the member that leads a cluster for its clients, or "".
+// CurrentPrimary returns the member that clients should treat as the cluster's primary, or "".
 func (s *Registry) CurrentPrimary(c *Cluster) string {
-	return c.roles().CurrentPrimary(s, c)
+	return c.roleProvider().CurrentPrimary(s, c)
 }
 
-// IsStandbyCluster says whether a whole cluster follows another one: then nobody in it takes writes.
+// IsStandbyCluster reports whether the whole cluster replicates from another one, so that none of
+// its members accepts writes.
 func (s *Registry) IsStandbyCluster(c *Cluster) bool {
-	return c.roles().IsStandbyCluster(s, c)
+	return c.roleProvider().IsStandbyCluster(s, c)
 }
 
-// WritablePrimary returns the member that takes writes, or "": the one that leads, but not that of
-// a standby cluster.
+// WritablePrimary returns the member that accepts writes, or "". That is the current primary,
+// except in a standby cluster.
 func (s *Registry) WritablePrimary(c *Cluster) string {
 	if s.IsStandbyCluster(c) {
 		return ""
@@ -46,24 +51,29 @@ func (s *Registry) WritablePrimary(c *Cluster) string {
 	return s.CurrentPrimary(c)
 }
 
-// ReplicaFilter says of each member whether it is a replica for load balancers.
+// ReplicaFilter returns a function that reports whether load balancers should treat a member as a
+// replica.
 func (s *Registry) ReplicaFilter(c *Cluster) func(member string) bool {
 	return s.HealthCheckFilter(c, "replica")
 }
 
-// HealthCheckFilter says whether Patroni itself would answer a health check of load balancers, such
-// as "replica" or "read-only", with 200 on a member. One whose host is fenced has no answer.
+// HealthCheckFilter returns a function that reports whether Patroni on a member would answer a load
+// balancer's health check, such as "replica" or "read-only", with status 200. A member on a fenced
+// host never passes.
 func (s *Registry) HealthCheckFilter(c *Cluster, check string) func(member string) bool {
-	return c.roles().HealthCheckFilter(s, c, check)
+	return c.roleProvider().HealthCheckFilter(s, c, check)
 }
 
-// IneligibleReason says why a member cannot become holder when the present one is lost, or "".
+// IneligibleReason returns why a member could not be promoted if the primary failed, or "" if it
+// could.
 func (s *Registry) IneligibleReason(c *Cluster, m *Member) string {
-	return c.roles().IneligibleReason(s, c, m)
+	return c.roleProvider().IneligibleReason(s, c, m)
 }
 
-// PrimaryAddresses returns the addresses of whoever holds a cluster, and those of its policy for when nobody does.
-func (s *Registry) PrimaryAddresses(name string) (now, otherwise []string) {
+// PrimaryAddresses returns the addresses of the cluster's live primary, and the fallback addresses
+// that its DNS policy selects while there is none. For corosync, the first result covers all nodes
+// that have the vote.
+func (s *Registry) PrimaryAddresses(name string) (current, fallback []string) {
 	c := s.Cluster(name)
 	if c == nil {
 		return nil, nil
@@ -71,58 +81,68 @@ func (s *Registry) PrimaryAddresses(name string) (now, otherwise []string) {
 	if !c.Traits().SinglePrimary {
 		for _, m := range c.Spec.Members {
 			if s.IsServing(c, m.Name) {
-				now = append(now, s.HostAddresses(m.Host)...)
+				current = append(current, s.HostAddresses(m.Host)...)
 			}
 		}
 	} else if c.PendingFence == nil {
-		now = s.HostAddresses(c.PrimaryHost)
+		current = s.HostAddresses(c.PrimaryHost)
 	}
 	switch cmp.Or(c.Spec.PrimaryDNSPolicy.WhenEmpty, c.Spec.DNSWhenNoPrimary) {
 	case "last-good":
-		otherwise = s.HostAddresses(hostOf(c.Spec, cmp.Or(c.Primary, c.LastPrimary)))
+		fallback = s.HostAddresses(hostOf(c.Spec, cmp.Or(c.Primary, c.LastPrimary)))
 	case "fixed":
-		otherwise = c.Spec.PrimaryDNSPolicy.Fixed
+		fallback = c.Spec.PrimaryDNSPolicy.Fixed
 	}
-	return now, otherwise
+	return current, fallback
 }
 
-// sameAnswers says whether two versions of a cluster give the same DNS answers.
-// It may say no when they are the same, which costs a new view; never yes when they differ.
-func sameAnswers(x, y *Cluster) bool {
-	if x.Primary != y.Primary || x.LastPrimary != y.LastPrimary || (x.PendingFence == nil) != (y.PendingFence == nil) || x.Epoch != y.Epoch ||
-		len(x.Members) != len(y.Members) || x.IsVoteMoving() != y.IsVoteMoving() {
+// haveSameDNSAnswers reports whether two versions of a cluster give the same DNS answers. It may
+// return false for equal answers, which only causes an unnecessary rebuild. It must never return
+// true for different answers.
+func haveSameDNSAnswers(x, y *Cluster) bool {
+	if x.Primary != y.Primary || x.LastPrimary != y.LastPrimary || x.Epoch != y.Epoch {
+		return false
+	}
+	sameFenceState := (x.PendingFence == nil) == (y.PendingFence == nil)
+	if !sameFenceState || len(x.Members) != len(y.Members) || x.IsVoteMoving() != y.IsVoteMoving() {
 		return false
 	}
 	for i := range x.Members {
 		m, n := &x.Members[i], &y.Members[i]
-		if m.Name != n.Name || m.Healthy() != n.Healthy() || m.Role != n.Role || m.ConnURL != n.ConnURL {
+		sameEndpoint := m.Name == n.Name && m.ConnURL == n.ConnURL
+		sameState := m.Healthy() == n.Healthy() && m.Role == n.Role
+		if !sameEndpoint || !sameState {
 			return false
 		}
 	}
 	return true
 }
 
-// DNSCheckpoint is as much of a state as DNSChangesSince needs: who keeps it does not keep old keys and clusters in memory.
+// DNSCheckpoint is the part of a state that [Registry.DNSChangesSince] needs. Keeping it does not
+// keep old keys and clusters in memory.
 type DNSCheckpoint struct {
-	config      Config // another one after a snapshot was read, which has no answered
-	level, life int
-	answered    kv.Map[string, uint64]
-	hosts       kv.Map[string, *host.HostState]
+	// config also differs after a snapshot was loaded. That is needed, because snapshots lack
+	// dnsChangedAt.
+	config                    Config
+	featureLevel, incarnation int
+	dnsChangedAt              kv.Map[string, uint64]
+	hosts                     kv.Map[string, *host.HostState]
 }
 
-// DNSCheckpoint returns the mark of this state.
+// DNSCheckpoint returns the checkpoint of the current state.
 func (s *Registry) DNSCheckpoint() DNSCheckpoint {
-	return DNSCheckpoint{s.Config, s.FeatureLevel, s.Incarnation, s.answered, s.HostStates()}
+	return DNSCheckpoint{s.Config, s.FeatureLevel, s.Incarnation, s.dnsChangedAt, s.HostStates()}
 }
 
-// DNSChangesSince returns the clusters whose DNS answers may differ from those at a mark of the same log, and the hosts
-// that are fenced in only one of the two; or all, if anything may differ. Unlike ChangedClusters it leaves out the
-// clusters that have only renewed their keys, as each does every few seconds.
+// DNSChangesSince returns the clusters whose DNS answers may have changed since a checkpoint of the
+// same Raft log, and the hosts that were fenced or unfenced since then. It sets all instead if any
+// answer may have changed. It leaves out the clusters that have only renewed their keys, which each
+// of them does every few seconds.
 func (s *Registry) DNSChangesSince(since DNSCheckpoint) (clusters []string, hosts []*host.Host, all bool) {
-	if since.config != s.Config || since.level != s.FeatureLevel || since.life != s.Incarnation {
+	if since.config != s.Config || since.featureLevel != s.FeatureLevel || since.incarnation != s.Incarnation {
 		return nil, nil, true
 	}
-	clusters = slices.Collect(kv.Diff(since.answered, s.answered))
+	clusters = slices.Collect(kv.Diff(since.dnsChangedAt, s.dnsChangedAt))
 	for name := range kv.Diff(since.hosts, s.HostStates()) {
 		if was, _ := since.hosts.Get(name); (was != nil && was.Fenced) == s.Host(name).Fenced {
 			continue
@@ -137,10 +157,11 @@ func (s *Registry) DNSChangesSince(since DNSCheckpoint) (clusters []string, host
 	return clusters, hosts, false
 }
 
-// MarkDNSChanged notes that this entry changes what the names of a cluster answer.
+// MarkDNSChanged records that the current entry changes the DNS answers for a cluster.
 func (tx Tx) MarkDNSChanged(cluster string) {
 	tx.State.DNSIndex = tx.Entry.Index
-	if tx.State.ConfigVersion != tx.Entry.Index { // else all do
-		tx.State.answered = tx.State.answered.Set(cluster, tx.Entry.Index)
+	// An entry that changes the configuration counts as a change of all clusters anyway.
+	if tx.State.ConfigVersion != tx.Entry.Index {
+		tx.State.dnsChangedAt = tx.State.dnsChangedAt.Set(cluster, tx.Entry.Index)
 	}
 }

@@ -59,6 +59,7 @@ func (c *Cluster) ForgetFenced(member string) {
 	c.dropFenced(func(f FencedPrimary) bool { return f.Member == member })
 }
 
+// dropFenced removes the matching fenced primaries from a copied cluster.
 func (c *Cluster) dropFenced(drop func(FencedPrimary) bool) {
 	if !slices.ContainsFunc(c.FencedPrimaries, drop) {
 		return
@@ -76,13 +77,13 @@ func (s *Registry) ReliesOnPowerOff(hostName string) bool {
 	if s.Host(hostName).SignOfLife != message.None {
 		return false
 	}
-	return s.firstOn(hostName, func(c *Cluster, member string) bool {
+	return s.findClusterOnHost(hostName, func(c *Cluster, member string) bool {
 		return slices.Contains(c.FencedPrimaries, FencedPrimary{Member: member, Host: hostName})
 	}) != nil
 }
 
-// RefuteIfDeviceWrong calls [Tx.RefutePowerOff] if the current entry has shown that one of the host's fence
-// devices reports Off while the host is running.
+// RefuteIfDeviceWrong calls [Tx.RefutePowerOff] if the current entry has shown that one of the
+// host's fence devices reports Off while the host is running.
 func (tx Tx) RefuteIfDeviceWrong(hostName string) {
 	if tx.State.Host(hostName).Evidence == host.EvidenceOperator {
 		return // A wrong device does not contradict an operator's confirmation.
@@ -110,13 +111,15 @@ func (s *Registry) isPoweringOn(hostName string) bool {
 	})
 }
 
-// observeAnswer follows a probe that a host has answered after a silence. The probe counts only if
-// it started after the host was reported off. An older probe may be late, and proves nothing.
-func (tx Tx) observeAnswer(from string, item host.Observation) {
-	if item.AfterFencedIndex == 0 || item.AfterFencedIndex != tx.State.Host(item.Host).FencedIndex {
+// observeProbeAnswer handles a probe that a host has answered after being unreachable. The probe
+// counts as a sign of life only if it started after the host was reported off. An older probe may
+// be late, and proves nothing.
+func (tx Tx) observeProbeAnswer(from string, observation host.Observation) {
+	fencedIndex := tx.State.Host(observation.Host).FencedIndex
+	if observation.AfterFencedIndex == 0 || observation.AfterFencedIndex != fencedIndex {
 		return
 	}
-	tx.reportRunning(item.Host, message.New("host.accepts-connections", "witness", from))
+	tx.reportRunning(observation.Host, message.New("host.accepts-connections", "witness", from))
 }
 
 // InFlightTime is how long after a power-off a call that the host sent before it may still arrive.
@@ -141,7 +144,8 @@ func (tx Tx) RecordSignOfLife(hostName string, sign message.Message) {
 	tx.reportRunning(hostName, sign)
 }
 
-// noteRunning records a sign of life of a host that counts as off, and reports whether it is news.
+// noteRunning records a sign of life of a host that counts as off, and reports whether it did. It
+// ignores the sign while Quorate is powering the host on.
 func (tx Tx) noteRunning(hostName string, sign message.Message) bool {
 	if !tx.State.Host(hostName).IsOff() || tx.State.isPoweringOn(hostName) {
 		return false
@@ -150,6 +154,7 @@ func (tx Tx) noteRunning(hostName string, sign message.Message) bool {
 	return true
 }
 
+// setRunning stores a sign of life in the state of a host.
 func (tx Tx) setRunning(hostName string, sign message.Message) {
 	h := *tx.State.Host(hostName)
 	h.SignOfLife = sign
@@ -169,9 +174,13 @@ func (tx Tx) reportBlock(hostName string) {
 	for c := range tx.State.MembersOnHost(hostName) {
 		if err := tx.State.CheckFencedHosts(c, ""); err != nil {
 			tx.Emit(entry.Event{
-				Kind: "fenced-host-alive", Severity: entry.SeverityWarn, Cluster: c.Name, Host: hostName, Epoch: c.Epoch,
-				Rule:    RuleHostRunning,
-				Message: err.Cause(),
+				Kind:     "fenced-host-alive",
+				Severity: entry.SeverityWarn,
+				Cluster:  c.Name,
+				Host:     hostName,
+				Epoch:    c.Epoch,
+				Rule:     RuleHostRunning,
+				Message:  err.Cause(),
 			})
 			return
 		}
@@ -205,7 +214,7 @@ func (j *Evaluator) explainRunning() {
 	if err == nil {
 		return
 	}
-	// The plan shares the findings, so they are clipped before the append.
+	// The decision shares the findings, so they are clipped before the append.
 	j.Verdict.Findings = slices.Clip(j.Verdict.Findings)
 	j.AddFinding(err.Rule, health.No, "", err.Msg)
 	if j.Cluster.Primary == "" {
@@ -226,14 +235,16 @@ func (v View) blockedHealth(c *Cluster) (h health.Health, blocked bool) {
 	return health.New(c.Name, cause, "", "%s", err.Msg), true
 }
 
-// adviseRunning adds the steps that end the block, and reports whether there is one.
+// adviseRunning reports whether the running host of a fenced primary blocks promotions, and if so
+// adds the steps that end the block.
 func (w *RemediationBuilder) adviseRunning() bool {
 	f := w.State.runningFenced(w.Cluster, w.Cluster.Primary)
 	if f == nil {
 		return false
 	}
 	w.AddIneligible(&MemberSpec{Name: f.Member, Host: f.Host}, "is running although it was reported off")
-	w.AddStep(fmt.Sprintf("stop the service on %s, then let %s rejoin as a replica. The failover continues after that member has rejoined",
+	w.AddStep(fmt.Sprintf("stop the service on %s, then let %s rejoin as a replica. "+
+		"The failover continues after that member has rejoined",
 		f.Host, f.Member), "", "")
 	if len(w.State.ReadyWitnesses(f.Host)) > 0 {
 		w.AddStep("or power the host off with a fence device that works:", "",

@@ -16,6 +16,8 @@ import (
 // fencedDemo is the Patroni cluster "demo" after the lease of its primary pg1 on h1 has expired.
 type fencedDemo struct{ *memlog.Log }
 
+// losePrimary sets up the cluster with two fencing levels for h1, and lets the lease of its primary
+// expire.
 func losePrimary(t *testing.T) fencedDemo {
 	d := fencedDemo{memlog.NewBootstrapped(t)}
 	d.RestartAfterEachEntry = true
@@ -24,17 +26,18 @@ func losePrimary(t *testing.T) fencedDemo {
 	cfg.Devices = append(cfg.Devices, host.Device{Name: "pdu", Driver: "fake"})
 	cfg.Hosts[0].Fence = []host.FenceStep{{Level: 1, Device: "bmc"}, {Level: 2, Device: "pdu"}}
 	d.Must(witness.Configure{Config: cfg})
-	d.observe(host.Observation{Host: "h1", Kind: host.SignalReach, Down: true})
+	d.reportObservation(host.Observation{Host: "h1", Kind: host.SignalReach, Down: true})
 	d.ExpireLease(t, 1)
 	return d
 }
 
-func (d fencedDemo) observe(item host.Observation) {
+func (d fencedDemo) reportObservation(item host.Observation) {
 	d.Must(host.Observe{Witness: "w1", Items: []host.Observation{item}})
 }
 
-// execute takes the next decision, and lets a device confirm it if it needs one.
-func (d fencedDemo) execute(device string) {
+// executeDecision applies the next decision, and lets the device confirm any power action that it
+// starts.
+func (d fencedDemo) executeDecision(device string) {
 	d.T.Helper()
 	d.Must(cluster.DecisionCmd{Decision: *witness.Decide(d.View())})
 	for _, a := range d.State().PendingActions() {
@@ -45,21 +48,35 @@ func (d fencedDemo) execute(device string) {
 	}
 }
 
-func (d fencedDemo) request(kind, hostName, device string) {
+// executeRequest submits a request for a host and executes it with the given device.
+func (d fencedDemo) executeRequest(kind, hostName, device string) {
 	d.T.Helper()
 	d.Must(cluster.RequestCmd{Request: cluster.Request{Kind: kind, Host: hostName, By: "anna", Reason: "a test"}})
-	d.execute(device)
+	d.executeDecision(device)
 }
 
+// answerProbe reports that a host has answered a probe that started after its power-off.
 func (d fencedDemo) answerProbe(name string) {
-	d.observe(host.Observation{Host: name, Kind: host.SignalReach, AfterFencedIndex: d.State().Host(name).FencedIndex})
+	d.reportObservation(host.Observation{
+		Host:             name,
+		Kind:             host.SignalReach,
+		AfterFencedIndex: d.State().Host(name).FencedIndex,
+	})
 }
 
+// contradictDevice reports that the BMC of h1 shows Off while the host answers.
 func (d fencedDemo) contradictDevice() {
-	d.observe(host.Observation{Host: "h1", Kind: host.SignalPower, Device: "bmc", Down: true, Detail: "it answers"})
+	d.reportObservation(host.Observation{
+		Host:   "h1",
+		Kind:   host.SignalPower,
+		Device: "bmc",
+		Down:   true,
+		Detail: "it answers",
+	})
 }
 
-func (d fencedDemo) report(role, state string) {
+// reportMemberState writes the member key of pg1 with a new lease.
+func (d fencedDemo) reportMemberState(role, state string) {
 	d.Do(cluster.LeaseGrant{ID: 4, TTL: 30})
 	d.Must(memlog.PutDemoKey("members/pg1", fmt.Sprintf(`{"role":%q,"state":%q}`, role, state), 4))
 }
@@ -69,22 +86,22 @@ var promoteStandby = memlog.PutDemoKey("leader", "pg2", 2)
 func TestRunningHostBlocksPromotion(t *testing.T) {
 	type steps = map[string]func(fencedDemo)
 	proofs := steps{
-		"device":   func(d fencedDemo) { d.execute("bmc") },
-		"operator": func(d fencedDemo) { d.request(cluster.RequestConfirmOff, "h1", "") },
+		"device":   func(d fencedDemo) { d.executeDecision("bmc") },
+		"operator": func(d fencedDemo) { d.executeRequest(cluster.RequestConfirmOff, "h1", "") },
 	}
 	signs := steps{
 		"probe":        func(d fencedDemo) { d.answerProbe("h1") },
 		"device check": fencedDemo.contradictDevice,
-		"member key":   func(d fencedDemo) { d.report("primary", "running") },
+		"member key":   func(d fencedDemo) { d.reportMemberState("primary", "running") },
 		"power-on of another machine": func(d fencedDemo) {
 			d.contradictDevice()
-			d.request(cluster.RequestFenceOn, "h1", "bmc")
+			d.executeRequest(cluster.RequestFenceOn, "h1", "bmc")
 		},
 	}
 	ends := steps{
-		"standby":        func(d fencedDemo) { d.report("replica", "running") },
-		"stopped":        func(d fencedDemo) { d.report("primary", "start failed") },
-		"another device": func(d fencedDemo) { d.request(cluster.RequestFenceOff, "h1", "pdu") },
+		"standby":        func(d fencedDemo) { d.reportMemberState("replica", "running") },
+		"stopped":        func(d fencedDemo) { d.reportMemberState("primary", "start failed") },
+		"another device": func(d fencedDemo) { d.executeRequest(cluster.RequestFenceOff, "h1", "pdu") },
 		"confirmation":   proofs["operator"],
 	}
 	for proofName, prove := range proofs {
@@ -97,7 +114,8 @@ func TestRunningHostBlocksPromotion(t *testing.T) {
 					d.ExpectRejectedAs(entry.CodeGuarded, cluster.RuleHostRunning, promoteStandby)
 					h := d.View().Health("demo")
 					explains := strings.Contains(h.Reason, "h1 was reported off but is running")
-					if h.Status != health.Down || !explains || !strings.Contains(fmt.Sprint(h.NextSteps), "confirm-off h1") {
+					if h.Status != health.Down || !explains ||
+						!strings.Contains(fmt.Sprint(h.NextSteps), "confirm-off h1") {
 						t.Errorf("the status does not explain the block: %+v", h)
 					}
 					end(d)
@@ -111,22 +129,22 @@ func TestRunningHostBlocksPromotion(t *testing.T) {
 func TestHarmlessSignsOfLifeBlockNothing(t *testing.T) {
 	for name, step := range map[string]func(fencedDemo){
 		"a probe from before the power-off": func(d fencedDemo) {
-			d.observe(host.Observation{Host: "h1", Kind: host.SignalReach})
+			d.reportObservation(host.Observation{Host: "h1", Kind: host.SignalReach})
 		},
 		"Quorate has powered the host on": func(d fencedDemo) {
-			d.request(cluster.RequestFenceOn, "h1", "bmc")
+			d.executeRequest(cluster.RequestFenceOn, "h1", "bmc")
 			d.answerProbe("h1")
-			d.report("primary", "starting")
+			d.reportMemberState("primary", "starting")
 		},
 		"the host of a standby is running": func(d fencedDemo) {
-			d.observe(host.Observation{Host: "h3", Kind: host.SignalReach, Down: true})
-			d.request(cluster.RequestConfirmOff, "h3", "")
+			d.reportObservation(host.Observation{Host: "h3", Kind: host.SignalReach, Down: true})
+			d.executeRequest(cluster.RequestConfirmOff, "h3", "")
 			d.answerProbe("h3")
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			d := losePrimary(t)
-			d.execute("bmc")
+			d.executeDecision("bmc")
 			step(d)
 			d.Must(promoteStandby)
 		})
@@ -136,7 +154,7 @@ func TestHarmlessSignsOfLifeBlockNothing(t *testing.T) {
 func TestOlderEvidenceDoesNotEndTheBlock(t *testing.T) {
 	for _, kind := range []string{cluster.RequestConfirmOff, cluster.RequestFenceOff} {
 		d := losePrimary(t)
-		d.execute("bmc")
+		d.executeDecision("bmc")
 		d.Must(cluster.RequestCmd{Request: cluster.Request{Kind: kind, Host: "h1", By: "anna", Reason: "a test"}})
 		if kind == cluster.RequestConfirmOff {
 			id := d.State().Index
@@ -148,7 +166,11 @@ func TestOlderEvidenceDoesNotEndTheBlock(t *testing.T) {
 			d.Must(cluster.DecisionCmd{Decision: *witness.Decide(d.View())})
 			d.answerProbe("h1")
 			late := d.State().PendingPowerOff("h1")
-			d.Must(cluster.ActionResult{Action: late.ID, Outcome: cluster.OutcomeConfirmed, EvidenceKind: host.EvidenceObservedOff})
+			d.Must(cluster.ActionResult{
+				Action:       late.ID,
+				Outcome:      cluster.OutcomeConfirmed,
+				EvidenceKind: host.EvidenceObservedOff,
+			})
 		}
 		d.ExpectRejectedAs(entry.CodeGuarded, cluster.RuleHostRunning, promoteStandby)
 	}
@@ -156,18 +178,19 @@ func TestOlderEvidenceDoesNotEndTheBlock(t *testing.T) {
 
 func TestRunningPrimaryMayTakeItsKeyBack(t *testing.T) {
 	d := losePrimary(t)
-	d.execute("bmc")
-	d.report("primary", "running")
+	d.executeDecision("bmc")
+	d.reportMemberState("primary", "running")
 	d.Must(memlog.PutDemoKey("leader", "pg1", 4))
 }
 
 // If the successor is primary already, the cluster must not be shown as protected or be moved.
 func TestRunningHostAfterThePromotion(t *testing.T) {
 	d := losePrimary(t)
-	d.execute("bmc")
+	d.executeDecision("bmc")
 	d.Must(promoteStandby)
 	d.answerProbe("h1")
-	if h := d.View().Health("demo"); h.Status != health.Unprotected || !strings.Contains(h.Reason, "pg1 may still accept") {
+	if h := d.View().Health("demo"); h.Status != health.Unprotected ||
+		!strings.Contains(h.Reason, "pg1 may still accept") {
 		t.Errorf("health: %+v", h)
 	}
 	d.Must(cluster.RequestCmd{Request: cluster.Request{
@@ -184,11 +207,11 @@ func TestPowerOnDoesNotClearAFencedPrimary(t *testing.T) {
 	for name, exposeDevice := range map[string]func(fencedDemo){
 		"a device check": fencedDemo.contradictDevice,
 		"a device check after a second power-off": func(d fencedDemo) {
-			d.request(cluster.RequestFenceOff, "h1", "bmc")
+			d.executeRequest(cluster.RequestFenceOff, "h1", "bmc")
 			d.contradictDevice()
 		},
 		"a probe after a second power-off": func(d fencedDemo) {
-			d.request(cluster.RequestFenceOff, "h1", "bmc")
+			d.executeRequest(cluster.RequestFenceOff, "h1", "bmc")
 			d.answerProbe("h1")
 		},
 		"the result of a second power-off": func(d fencedDemo) {
@@ -197,23 +220,28 @@ func TestPowerOnDoesNotClearAFencedPrimary(t *testing.T) {
 			}})
 			d.Must(cluster.DecisionCmd{Decision: *witness.Decide(d.View())})
 			d.Must(cluster.ActionResult{
-				Action: d.State().PendingPowerOff("h1").ID, Executor: "w1", Outcome: cluster.OutcomeUnknown, EvidenceKind: host.EvidenceUnknown,
-				Paths: []host.Observation{{Host: "h1", Kind: host.SignalPower, Device: "bmc", Down: true, Detail: "it answers"}},
+				Action:       d.State().PendingPowerOff("h1").ID,
+				Executor:     "w1",
+				Outcome:      cluster.OutcomeUnknown,
+				EvidenceKind: host.EvidenceUnknown,
+				Paths: []host.Observation{
+					{Host: "h1", Kind: host.SignalPower, Device: "bmc", Down: true, Detail: "it answers"},
+				},
 			})
 		},
 	} {
 		for _, hasRejoined := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s/rejoined=%t", name, hasRejoined), func(t *testing.T) {
 				d := losePrimary(t)
-				d.execute("bmc")
-				d.request(cluster.RequestFenceOn, "h1", "bmc")
+				d.executeDecision("bmc")
+				d.executeRequest(cluster.RequestFenceOn, "h1", "bmc")
 				if hasRejoined {
-					d.report("replica", "running")
+					d.reportMemberState("replica", "running")
 				}
 				exposeDevice(d)
 				if !hasRejoined {
 					d.ExpectRejectedAs(entry.CodeGuarded, cluster.RuleHostRunning, promoteStandby)
-					d.report("replica", "running")
+					d.reportMemberState("replica", "running")
 				}
 				d.Must(promoteStandby)
 			})
@@ -223,8 +251,8 @@ func TestPowerOnDoesNotClearAFencedPrimary(t *testing.T) {
 
 func TestWrongDeviceDoesNotVoidAnOperatorsConfirmation(t *testing.T) {
 	d := losePrimary(t)
-	d.request(cluster.RequestConfirmOff, "h1", "")
-	d.request(cluster.RequestFenceOn, "h1", "bmc")
+	d.executeRequest(cluster.RequestConfirmOff, "h1", "")
+	d.executeRequest(cluster.RequestFenceOn, "h1", "bmc")
 	d.contradictDevice()
 	d.Must(promoteStandby)
 }

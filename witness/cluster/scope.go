@@ -2,14 +2,14 @@ package cluster
 
 import (
 	"slices"
-
-	"github.com/quorate/quorate/internal/textutil"
 )
 
-// What the room of access asks, to know whether something lies within the scope of a role.
+// Package access uses the methods in this file to determine whether a cluster or a key is within
+// the scope of a role.
 
-// TierAndSite returns the tier of a cluster, and the site that all its hosts are at, or "".
-func (s *Registry) TierAndSite(name string) (tier, site string, declared bool) {
+// TierAndSite returns the tier of a cluster, the site of its hosts, and whether the cluster is
+// configured. The site is "" unless all hosts are at the same one.
+func (s *Registry) TierAndSite(name string) (tier, site string, configured bool) {
 	c := s.Config.Cluster(name)
 	if c == nil {
 		return "", "", false
@@ -17,34 +17,39 @@ func (s *Registry) TierAndSite(name string) (tier, site string, declared bool) {
 	return c.Tier, s.onlySite(c), true
 }
 
-// ClusterKeyPrefix returns below which prefix the keys of a cluster lie; "" if it has none. One that is not declared has those that
-// Patroni has by default for that name, unless a declared one has keys there.
-func (s *Registry) ClusterKeyPrefix(name string) (prefix string, declared bool) {
+// ClusterKeyPrefix returns the prefix of a cluster's etcd keys, or "" if it has none, and whether
+// the cluster is configured. A cluster that is not configured gets Patroni's default prefix for its
+// name, unless a configured cluster has keys there.
+func (s *Registry) ClusterKeyPrefix(name string) (prefix string, configured bool) {
 	if c := s.Config.Cluster(name); c != nil {
 		return s.Kinds.Prefix(c), true
 	}
-	own := (&ClusterSpec{Name: name}).Prefix()
-	return textutil.Either(s.declaredBelow(own), "", own), false
+	defaultPrefix := (&ClusterSpec{Name: name}).Prefix()
+	if s.hasClusterBelow(defaultPrefix) {
+		return "", false
+	}
+	return defaultPrefix, false
 }
 
-// ActiveClusterNames returns the declared clusters by name, and after them the undeclared ones whose keys PrefixOf finds.
+// ActiveClusterNames returns the names of the configured clusters in sorted order, followed by the
+// scopes of the unconfigured Patroni clusters that use the default prefix for their scope.
 func (s *Registry) ActiveClusterNames() []string {
-	var open []string
+	var names []string
 	for name := range s.clusters.All() {
-		open = append(open, name)
+		names = append(names, name)
 	}
 	for _, u := range s.UnconfiguredClusters() {
-		if spec := (&ClusterSpec{Name: u.Scope}); u.keeps(spec.Prefix()) && !slices.Contains(open, u.Scope) {
-			open = append(open, u.Scope)
+		if spec := (&ClusterSpec{Name: u.Scope}); u.usesPrefix(spec.Prefix()) && !slices.Contains(names, u.Scope) {
+			names = append(names, u.Scope)
 		}
 	}
-	return open
+	return names
 }
 
-// onlySite returns the site that all hosts of a cluster are at, or "".
-func (s *Registry) onlySite(c *ClusterSpec) string {
+// onlySite returns the site of a cluster's hosts if all are at the same one, and otherwise "".
+func (s *Registry) onlySite(spec *ClusterSpec) string {
 	site := ""
-	for i, m := range c.Members {
+	for i, m := range spec.Members {
 		h := s.HostSpec(m.Host)
 		if h == nil || i > 0 && h.Site != site {
 			return ""

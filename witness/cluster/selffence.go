@@ -10,17 +10,20 @@ const ActionSelfFenced = "self-fenced"
 type SelfFencer interface {
 	// CheckSelfFenced returns an error unless the state shows that the member has fenced itself.
 	CheckSelfFenced(s *Registry, c *Cluster, member string) *entry.Error
-	// RecordSelfFenced records that conclusion. c is not a copy.
+	// RecordSelfFenced records that the member has fenced itself. It must copy c to change it.
 	RecordSelfFenced(tx Tx, c *Cluster, member string, p *Decision)
 }
 
-func checkSelfFenced(s *Registry, c *Cluster, p *Decision, item *PlannedAction) *entry.Error {
-	if c == nil || p.Request != 0 || len(p.Actions) != 1 {
-		return entry.Unsafef("the Raft leader's decision is invalid. Recording a watchdog reset must be its only action")
+// checkSelfFenced refuses a decision to record a watchdog reset, unless that is the only action of
+// an automatic decision and the cluster's kind finds evidence for it in the state.
+func checkSelfFenced(s *Registry, c *Cluster, decision *Decision, planned *PlannedAction) *entry.Error {
+	if c == nil || decision.Request != 0 || len(decision.Actions) != 1 {
+		return entry.Unsafef("the Raft leader's decision is invalid. " +
+			"Recording a watchdog reset must be its only action")
 	}
 	kind, ok := c.kind.(SelfFencer)
-	if !ok || c.Spec.Member(item.Member) == nil {
-		return entry.Unsafef("%s has no member %q that can fence itself", c.Name, item.Member)
+	if !ok || c.Spec.Member(planned.Member) == nil {
+		return entry.Unsafef("%s has no member %q that can fence itself", c.Name, planned.Member)
 	}
-	return kind.CheckSelfFenced(s, c, item.Member)
+	return kind.CheckSelfFenced(s, c, planned.Member)
 }

@@ -8,36 +8,45 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// What follows writes the keys for members that do not speak etcd. Their kind has judged it: the guard is not asked.
+// The methods in this file write keys on behalf of members that do not use the etcd API. The leader
+// key names the primary, so writing it starts an epoch and deleting it ends one. The cluster's kind
+// must have checked that the change is safe, because the checks for etcd clients in keys.go do not
+// run.
 
-// StartSession makes a lease of ttl seconds, and the key of a member with it. It sets Err if the id is taken.
+// StartSession creates a lease of ttl seconds, and the member's key with that lease. It sets tx.Err
+// if the lease ID is already in use.
 func (tx Tx) StartSession(c *Cluster, member string, id, ttl int64) {
-	if tx.leaseGrant(LeaseGrant{ID: id, TTL: ttl, Owner: "lease " + c.Name}); tx.Err == nil {
-		tx.write(kv.PutTxn(kv.PutRequest{Key: []byte(c.Spec.Prefix() + "members/" + member), Lease: id}), Release{})
-		tx.trimHistory()
+	tx.applyLeaseGrant(LeaseGrant{ID: id, TTL: ttl, Owner: "lease " + c.Name})
+	if tx.Err != nil {
+		return
 	}
+	tx.writeKeys(kv.PutTxn(kv.PutRequest{Key: []byte(c.Spec.Prefix() + "members/" + member), Lease: id}), Release{})
+	tx.trimHistory()
 }
 
-// EndSession ends a lease that holds nothing, if it is there.
+// EndSession revokes the lease of a member that is not the primary, if the lease exists.
 func (tx Tx) EndSession(id int64) {
 	if lease, ok := tx.State.KV.Lease(id); ok {
 		tx.endLease(lease, "lease-revoked")
 	}
 }
 
-// Promote begins the next epoch of a vacant cluster.
+// Promote makes a member the primary of a vacant cluster in a new epoch, by writing the leader key
+// with the member's lease.
 func (tx Tx) Promote(c *Cluster, member string, id int64) {
-	tx.write(kv.PutTxn(kv.PutRequest{Key: []byte(c.Spec.Prefix() + "leader"), Value: []byte(member), Lease: id}), Release{})
+	put := kv.PutRequest{Key: []byte(c.Spec.Prefix() + "leader"), Value: []byte(member), Lease: id}
+	tx.writeKeys(kv.PutTxn(put), Release{})
 }
 
-// StepDown ends an epoch on the word of its holder, which is as good after the death of its lease as before.
-// failed says that the holder stepped down because of a failure, which why then describes.
-func (tx Tx) StepDown(c *Cluster, why string, failed bool) {
-	how := Release{Evidence: host.EvidenceClean, By: c.Primary, Reason: message.Text(why), Failed: failed}
+// StepDown ends an epoch because the primary reports that it has stopped. That report is valid
+// evidence even after the primary's lease has ended. The argument failed means that the primary
+// stepped down because of a failure, which the reason then describes.
+func (tx Tx) StepDown(c *Cluster, reason string, failed bool) {
+	release := Release{Evidence: host.EvidenceClean, By: c.Primary, Reason: message.Text(reason), Failed: failed}
 	if c.PendingFence != nil {
-		tx.release(c.Name, how)
+		tx.releasePrimary(c.Name, release)
 	} else {
-		tx.write(kv.DeleteTxn(kv.DeleteRequest{Key: []byte(c.Spec.Prefix() + "leader")}), how)
+		tx.writeKeys(kv.DeleteTxn(kv.DeleteRequest{Key: []byte(c.Spec.Prefix() + "leader")}), release)
 	}
 }
 
@@ -52,32 +61,35 @@ func (s *Registry) CanReinstate(c *Cluster) bool {
 
 // Reinstate gives the expired lease of a copied cluster a full TTL, in the same epoch.
 func (tx Tx) Reinstate(c *Cluster) {
-	tx.reinstate(c)
+	tx.reinstatePrimary(c)
 	c.OverdueRenewal = nil
 	tx.Put(c, true)
 }
 
-// RecordWritable notes in the last run of a copied cluster that its holder says that it takes writes.
+// RecordWritable records in the last transition of a copied cluster that the primary reports that
+// it accepts writes.
 func (tx Tx) RecordWritable(c *Cluster) {
 	now := tx.State.Elapsed()
-	tx.writable(c, WriteObservation{Epoch: c.Epoch, Member: c.Primary, After: now, Before: now})
+	tx.markWritable(c, WriteObservation{Epoch: c.Epoch, Member: c.Primary, After: now, Before: now})
 }
 
 // PutKey writes a key below the prefix of a cluster in the witnesses' own name.
 func (tx Tx) PutKey(c *Cluster, key string, value []byte) {
-	tx.write(kv.PutTxn(kv.PutRequest{Key: []byte(c.Spec.Prefix() + key), Value: value}), Release{})
+	tx.writeKeys(kv.PutTxn(kv.PutRequest{Key: []byte(c.Spec.Prefix() + key), Value: value}), Release{})
 }
 
 // DeleteKey deletes a key below the prefix of a cluster in the witnesses' own name.
 func (tx Tx) DeleteKey(c *Cluster, key string) {
-	tx.write(kv.DeleteTxn(kv.DeleteRequest{Key: []byte(c.Spec.Prefix() + key)}), Release{})
+	tx.writeKeys(kv.DeleteTxn(kv.DeleteRequest{Key: []byte(c.Spec.Prefix() + key)}), Release{})
 }
 
-// write changes keys in the witnesses' own name.
-func (tx Tx) write(req kv.TxnRequest, how Release) {
-	next, _, evs, err := tx.State.KV.Txn(req)
+// writeKeys applies a transaction in the witnesses' own name, without the checks and quotas for
+// clients. If it deletes a leader key, the release says on which evidence. It panics if the
+// transaction fails.
+func (tx Tx) writeKeys(req kv.TxnRequest, release Release) {
+	next, _, events, err := tx.State.KV.Txn(req)
 	if err != nil {
 		panic(fmt.Sprintf("witness: cannot write an internal key: %v", err))
 	}
-	tx.commit(next, evs, how)
+	tx.commitKeys(next, events, release)
 }

@@ -8,55 +8,61 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
-// A host is in one cluster: a power-off for it would hit any other. Only leases share hosts, as the shards of one system do.
-// Then a proof releases all that were held there, and a rule about the host asks each of them.
+// A host normally belongs to one cluster, because fencing it would also stop any other. Only lease
+// clusters may share hosts, as the shards of one system do. A confirmed power-off then releases
+// every primary on the host, and a rule about the host is evaluated for each of its clusters.
 
-// maxShared bounds the clusters on one host: when it is lost, each looks at all others.
-const maxShared = 500
+// maxClustersPerHost limits the clusters that share a host. When the host fails, the evaluation of
+// each cluster examines all the others.
+const maxClustersPerHost = 500
 
-// place enters a cluster in the tables of hosts and groups.
-func (s *Registry) place(c *ClusterSpec) {
-	for _, m := range c.Members {
-		ref := host.Placement{Cluster: c.Name, Member: m.Name}
+// indexPlacements adds a cluster to the lookup tables for hosts and colocation groups.
+func (s *Registry) indexPlacements(spec *ClusterSpec) {
+	for _, m := range spec.Members {
+		placement := host.Placement{Cluster: spec.Name, Member: m.Name}
 		if _, taken := s.Placements[m.Host]; taken {
-			s.shared[m.Host] = append(s.shared[m.Host], ref)
+			s.extraPlacements[m.Host] = append(s.extraPlacements[m.Host], placement)
 		} else {
-			s.Placements[m.Host] = ref
+			s.Placements[m.Host] = placement
 		}
 	}
-	if c.ColocationGroup != "" {
-		s.groups[c.ColocationGroup] = append(s.groups[c.ColocationGroup], c.Name)
+	if spec.ColocationGroup != "" {
+		s.groups[spec.ColocationGroup] = append(s.groups[spec.ColocationGroup], spec.Name)
 	}
 }
 
-// MembersOnHost returns each cluster that has a member on a host, as it is when its turn comes, and that member.
+// MembersOnHost yields each cluster that has a member on the named host, and the name of that
+// member. Each cluster is read when it is yielded, so the caller sees changes that it made earlier
+// in the loop.
 func (s *Registry) MembersOnHost(name string) iter.Seq2[*Cluster, string] {
 	return func(yield func(*Cluster, string) bool) {
 		if first, ok := s.Placements[name]; !ok || !yield(s.Cluster(first.Cluster), first.Member) {
 			return
 		}
-		for _, ref := range s.shared[name] {
-			if !yield(s.Cluster(ref.Cluster), ref.Member) {
+		for _, placement := range s.extraPlacements[name] {
+			if !yield(s.Cluster(placement.Cluster), placement.Member) {
 				return
 			}
 		}
 	}
 }
 
-// firstOn returns the first cluster on a host of which something is so, or nil.
-func (s *Registry) firstOn(host string, is func(c *Cluster, member string) bool) *Cluster {
+// findClusterOnHost returns the first cluster with a member on the host for which matches returns
+// true, or nil.
+func (s *Registry) findClusterOnHost(host string, matches func(c *Cluster, member string) bool) *Cluster {
 	for c, member := range s.MembersOnHost(host) {
-		if is(c, member) {
+		if matches(c, member) {
 			return c
 		}
 	}
 	return nil
 }
 
-// ClusterCount returns the number of declared clusters.
+// ClusterCount returns the number of configured clusters.
 func (s *Registry) ClusterCount() int { return s.clusters.Len() }
 
-// ColocationGroup returns the clusters that belong together with one, itself among them.
+// ColocationGroup returns the given cluster, followed by the other clusters of its colocation
+// group. The primaries of a group always run on the same host.
 func (s *Registry) ColocationGroup(c *Cluster) []*Cluster {
 	all := []*Cluster{c}
 	for _, name := range s.groups[c.Spec.ColocationGroup] {
@@ -77,28 +83,40 @@ func (s *Registry) PendingPowerOff(host string) *Action {
 	return nil
 }
 
-// validateSharing lets only leases share a host, and only those that agree on what may be done to it.
+// validateSharing reports each host that is shared by clusters that must not share it. Only lease
+// clusters with the same fencing policy may share a host.
 func validateSharing(v *host.Validator, list []ClusterSpec, kinds Kinds) {
-	shares := func(c *ClusterSpec) bool { return kinds.Of(c).Traits().AgentSessions }
-	on := map[string][]*ClusterSpec{}
+	mayShare := func(c *ClusterSpec) bool { return kinds.Of(c).Traits().AgentSessions }
+	clustersByHost := map[string][]*ClusterSpec{}
 	for i := range list {
 		c := &list[i]
 		for j, m := range c.Members {
-			before := on[m.Host]
-			if on[m.Host] = append(before, c); len(before) == 0 || !v.DefinedNames("host")[m.Host] {
+			before := clustersByHost[m.Host]
+			clustersByHost[m.Host] = append(before, c)
+			if len(before) == 0 || !v.DefinedNames("host")[m.Host] {
 				continue
 			}
 			at := fmt.Sprintf("clusters[%d].members[%d].host", i, j)
-			switch o := before[len(before)-1]; {
-			case o == c || !shares(o) || !shares(c):
+			switch other := before[len(before)-1]; {
+			case other == c || !mayShare(other) || !mayShare(c):
 				v.Add(at, "host %q already belongs to cluster %q. Fencing it for one cluster would also stop the other",
-					m.Host, o.Name)
-			case o.Tier != c.Tier || o.Approval != c.Approval || o.ApprovalTimeout != c.ApprovalTimeout || o.FenceLimit != c.FenceLimit || o.FenceWindow != c.FenceWindow || !slices.Equal(o.AcceptedEvidence, c.AcceptedEvidence):
+					m.Host, other.Name)
+			case !haveSameFencingPolicy(other, c):
 				v.Add(at, "clusters %q and %q share host %q, so they need the same fencing policy. "+
-					"Give them the same `tier`, `approval`, `approval_timeout`, `fence_limit`, `fence_window` and `accepted_evidence`", o.Name, c.Name, m.Host)
-			case len(before) == maxShared:
-				v.Add(at, "host %q belongs to more than %d lease clusters", m.Host, maxShared)
+					"Give them the same `tier`, `approval`, `approval_timeout`, `fence_limit`, "+
+					"`fence_window` and `accepted_evidence`",
+					other.Name, c.Name, m.Host)
+			case len(before) == maxClustersPerHost:
+				v.Add(at, "host %q belongs to more than %d lease clusters", m.Host, maxClustersPerHost)
 			}
 		}
 	}
+}
+
+// haveSameFencingPolicy reports whether two clusters agree on all settings that govern the
+// power-off of a host.
+func haveSameFencingPolicy(a, b *ClusterSpec) bool {
+	sameApproval := a.Tier == b.Tier && a.Approval == b.Approval && a.ApprovalTimeout == b.ApprovalTimeout
+	sameRateLimit := a.FenceLimit == b.FenceLimit && a.FenceWindow == b.FenceWindow
+	return sameApproval && sameRateLimit && slices.Equal(a.AcceptedEvidence, b.AcceptedEvidence)
 }

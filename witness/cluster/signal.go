@@ -6,73 +6,88 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// ObserveRenewal notes that the leader misses, or got, the holder's renewal.
-// Only the leader says so, as only it hears renewals. That is one kind of signal, and never enough by itself.
-func (tx Tx) ObserveRenewal(from string, item host.Observation) {
-	c := tx.State.Cluster(item.Cluster)
-	if c == nil || c.Primary == "" || item.Down == (c.OverdueRenewal != nil) {
+// ObserveRenewal records that the primary's lease renewal is overdue, or has arrived after all.
+// Only the Raft leader reports this, because only it receives renewals. An overdue renewal is one
+// kind of failure signal, and is never enough for a failover by itself.
+func (tx Tx) ObserveRenewal(from string, observation host.Observation) {
+	c := tx.State.Cluster(observation.Cluster)
+	if c == nil || c.Primary == "" || observation.Down == (c.OverdueRenewal != nil) {
 		return
 	}
-	c = tx.CopyCluster(item.Cluster)
+	c = tx.CopyCluster(observation.Cluster)
 	c.OverdueRenewal = nil
-	if item.Down {
-		c.OverdueRenewal = &host.Signal{Kind: host.SignalRenewal, Witness: from, Down: true, Since: tx.State.Now, Index: tx.Entry.Index, At: tx.State.Now, Term: tx.Entry.Term, Detail: item.Detail, ObservedAt: tx.ObservedAt(item)}
+	if observation.Down {
+		c.OverdueRenewal = &host.Signal{
+			Kind:       host.SignalRenewal,
+			Witness:    from,
+			Down:       true,
+			Since:      tx.State.Now,
+			Index:      tx.Entry.Index,
+			At:         tx.State.Now,
+			Term:       tx.Entry.Term,
+			Detail:     observation.Detail,
+			ObservedAt: tx.ObservedAt(observation),
+		}
 	} else {
 		c.DryRunEntry = 0
 	}
 	tx.Emit(entry.Event{
 		Kind: "signal", Cluster: c.Name, Host: c.PrimaryHost, Epoch: c.Epoch,
-		Message: host.SignalMessage(from, item),
+		Message: host.SignalMessage(from, observation),
 	})
 	tx.Put(c, true)
 }
 
-// ObserveMember takes a sign of life of a host, and lets its cluster see it.
-// An edge makes plans stale, since they rest on it; its repetition every few seconds does not.
-func (tx Tx) ObserveMember(from string, item host.Observation) {
-	edge := tx.ObserveHost(from, item)
-	if edge {
-		tx.observeAnswer(from, item)
+// ObserveMember records a witness's report that a host is up or down, and updates the clusters on
+// that host. A report that changes the signal makes proposed decisions stale, because they depend
+// on it. Its repetition every few seconds does not.
+func (tx Tx) ObserveMember(from string, observation host.Observation) {
+	changed := tx.ObserveHost(from, observation)
+	if changed {
+		tx.observeProbeAnswer(from, observation)
 	}
-	if cameUp := edge && !item.Down; cameUp && !host.IsOverloadSignal(item.Kind) {
-		tx.voidConfirmations(item.Host, message.New("host.responded", "witness", from))
+	if cameUp := changed && !observation.Down; cameUp && !host.IsOverloadSignal(observation.Kind) {
+		tx.voidConfirmations(observation.Host, message.New("host.responded", "witness", from))
 	}
-	ref, ok := tx.State.Placements[item.Host]
+	placement, ok := tx.State.Placements[observation.Host]
 	if !ok {
 		return
 	}
-	c := tx.CopyCluster(ref.Cluster)
-	if edge && item.Kind != host.SignalOverloaded { // that is said of all hosts at once
-		if !item.Down && c.Primary == ref.Member {
+	c := tx.CopyCluster(placement.Cluster)
+	// An overload is reported for all hosts at once, so it gets no event for each host.
+	if changed && observation.Kind != host.SignalOverloaded {
+		if !observation.Down && c.Primary == placement.Member {
 			c.DryRunEntry = 0
 		}
 		tx.Emit(entry.Event{
-			Kind: "signal", Cluster: ref.Cluster, Host: item.Host, Epoch: c.Epoch,
-			Message: host.SignalMessage(from, item),
+			Kind: "signal", Cluster: placement.Cluster, Host: observation.Host, Epoch: c.Epoch,
+			Message: host.SignalMessage(from, observation),
 		})
 	}
-	tx.Put(c, edge)
-	if !edge || item.Kind == host.SignalOverloaded {
+	tx.Put(c, changed)
+	if !changed || observation.Kind == host.SignalOverloaded {
 		return
 	}
 	// The other leases on a shared host can fail over fast too.
-	for _, other := range tx.State.shared[item.Host] {
+	for _, other := range tx.State.extraPlacements[observation.Host] {
 		if tx.State.Cluster(other.Cluster).Primary != other.Member {
 			continue
 		}
 		c := tx.CopyCluster(other.Cluster)
-		if !item.Down {
+		if !observation.Down {
 			c.DryRunEntry = 0
 		}
 		tx.Put(c, true)
 	}
 }
 
-// suspected says whether the state shows two kinds of signal against a holder:
-// at least two witnesses cannot reach it, and a session or a renewal is
-// missing. How many witnesses make a majority is for Decide to know.
-func suspected(s *Registry, c *Cluster) bool {
-	reach, session := 0, false
+// hasTwoFailureSignals reports whether the state shows two independent kinds of signal that the
+// primary is down, which fast failover requires. At least two witnesses must be unable to reach its
+// host, and either a session is lost or the lease renewal is overdue. Whether enough witnesses
+// agree for a majority is checked by the Raft leader when it decides.
+func hasTwoFailureSignals(s *Registry, c *Cluster) bool {
+	reach := 0
+	session := false
 	signals := s.Host(c.PrimaryHost).Signals
 	for i := range signals {
 		sig := &signals[i]

@@ -13,7 +13,7 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// LeaseGrantedAt is the entry that granted a lease, as a snapshot has it.
+// LeaseGrantedAt is the snapshot record of the Raft index at which a lease was granted.
 type LeaseGrantedAt struct {
 	ID    int64  `json:"id"`
 	Index uint64 `json:"index"`
@@ -21,35 +21,50 @@ type LeaseGrantedAt struct {
 	Releasing uint64 `json:"releasing,omitempty"`
 }
 
-// Save returns what a snapshot keeps beside the key space.
+// Save returns the state that a snapshot stores in addition to the key-value store.
 func (s *Registry) Save() ([]*Cluster, []*RemovedCluster, []*Action, []*Request, []LeaseGrantedAt, []RemainingTTL) {
-	var births []LeaseGrantedAt
+	var grants []LeaseGrantedAt
 	for id, index := range s.grantedAt.All() {
 		releasing, _ := s.releasing.Get(id)
-		births = append(births, LeaseGrantedAt{ID: id, Index: index, Releasing: releasing})
+		grants = append(grants, LeaseGrantedAt{ID: id, Index: index, Releasing: releasing})
 	}
-	return textutil.CollectValues(s.clusters.All()), textutil.CollectValues(s.retired.All()), textutil.CollectValues(s.actions.All()), textutil.CollectValues(s.requests.All()), births, textutil.CollectValues(s.remaining.All())
+	clusters := textutil.CollectValues(s.clusters.All())
+	removed := textutil.CollectValues(s.removed.All())
+	actions := textutil.CollectValues(s.actions.All())
+	requests := textutil.CollectValues(s.requests.All())
+	checkpoints := textutil.CollectValues(s.remaining.All())
+	return clusters, removed, actions, requests, grants, checkpoints
 }
 
-// Load takes back what Save returned. The hosts must be there.
-func (s *Registry) Load(clusters []*Cluster, retired []*RemovedCluster, actions []*Action, requests []*Request, births []LeaseGrantedAt, rests []RemainingTTL) error {
+// Load restores the state that [Registry.Save] returned, and rebuilds the indexes. The hosts must
+// be loaded first. It returns an error if the snapshot contains a nil item or does not match the
+// configuration.
+func (s *Registry) Load(
+	clusters []*Cluster,
+	removed []*RemovedCluster,
+	actions []*Action,
+	requests []*Request,
+	grants []LeaseGrantedAt,
+	checkpoints []RemainingTTL,
+) error {
 	for _, c := range clusters {
 		if c == nil || s.Config.Cluster(c.Name) == nil {
 			return fmt.Errorf("the snapshot contains a cluster that is not configured")
 		}
 		c.Spec = s.Config.Cluster(c.Name)
 		c.kind = s.Kinds.Of(c.Spec)
-		var own json.RawMessage
+		var kindState json.RawMessage
 		if raw, ok := c.KindState.(*json.RawMessage); ok {
-			own = *raw
+			kindState = *raw
 		}
-		if c.KindState = nil; !c.kind.Load(c, own) {
+		c.KindState = nil
+		if !c.kind.Load(c, kindState) {
 			return fmt.Errorf("the stored state of cluster %s does not match its kind", c.Name)
 		}
 		s.clusters = s.clusters.Set(c.Name, c)
-		Tx{State: s}.attend(c)
+		Tx{State: s}.updateDirtySet(c)
 	}
-	// The lists of what is open are not stored: they follow from the rest.
+	// The sets of pending actions and open requests are not stored, because they can be derived.
 	for _, a := range actions {
 		if a != nil && a.Outcome == OutcomePending {
 			s.pendingActions = s.pendingActions.Set(a.ID, struct{}{})
@@ -60,91 +75,127 @@ func (s *Registry) Load(clusters []*Cluster, retired []*RemovedCluster, actions 
 			s.openRequests = s.openRequests.Set(r.ID, struct{}{})
 		}
 	}
-	for _, b := range births {
+	for _, b := range grants {
 		s.grantedAt = s.grantedAt.Set(b.ID, b.Index)
 		if b.Releasing != 0 {
 			s.releasing = s.releasing.Set(b.ID, b.Releasing)
 		}
 	}
-	for _, r := range rests {
+	for _, r := range checkpoints {
 		s.remaining = s.remaining.Set(r.ID, r)
 	}
-	return cmp.Or(
-		entry.LoadMap(&s.actions, "action", actions, func(a *Action) string { return a.ID }),
-		entry.LoadMap(&s.requests, "request", requests, func(r *Request) uint64 { return r.ID }),
-		entry.LoadMap(&s.retired, "removed cluster", retired, func(r *RemovedCluster) string { return r.Name }),
-	)
+	// All three lists are loaded, and the first error is returned.
+	actionsErr := entry.LoadMap(&s.actions, "action", actions, func(a *Action) string { return a.ID })
+	requestsErr := entry.LoadMap(&s.requests, "request", requests, func(r *Request) uint64 { return r.ID })
+	removedErr := entry.LoadMap(&s.removed, "removed cluster", removed, func(r *RemovedCluster) string {
+		return r.Name
+	})
+	return cmp.Or(actionsErr, requestsErr, removedErr)
 }
 
-// Restore ends all that spoke of a moment: orders, leases, holders. Every epoch goes on from the index of this entry. from says
-// in words what the state was made of.
+// Restore resets the state after it was restored, for example from a backup. It ends everything
+// that may have changed since then: requests, actions, leases and primaries. The argument from
+// describes the source of the state for messages.
+//
+// The epoch of each cluster, which is its fencing token, continues from the index of this entry, so
+// that no earlier epoch is used again.
 func (tx Tx) Restore(from string) {
-	tx.forgetOrders()
-	tx.State.KV = tx.State.KV.Restore(int64(tx.Entry.Index), tx.State.stale)
-	tx.State.grantedAt, tx.State.remaining = kv.Map[int64, uint64]{}, kv.Map[int64, RemainingTTL]{}
+	tx.abortPendingWork()
+	tx.State.KV = tx.State.KV.Restore(int64(tx.Entry.Index), tx.State.isTransientKey)
+	tx.State.grantedAt = kv.Map[int64, uint64]{}
+	tx.State.remaining = kv.Map[int64, RemainingTTL]{}
 	tx.State.releasing = kv.Map[int64, uint64]{}
 	for name, old := range tx.State.clusters.All() {
 		next := *old
-		tx.vacate(&next, from)
-		tx.State.clusters = tx.State.clusters.Set(name, &next) // no step of a cluster that assertStep knows
-		tx.attend(&next)
+		tx.resetAfterRestore(&next, from)
+		// This bypasses Tx.Put, because assertStep would reject the jump of the epoch.
+		tx.State.clusters = tx.State.clusters.Set(name, &next)
+		tx.updateDirtySet(&next)
 	}
-	for name, old := range tx.State.retired.All() {
+	for name, old := range tx.State.removed.All() {
 		next := *old
 		next.Epoch = tx.Entry.Index
-		tx.State.retired = tx.State.retired.Set(name, &next)
+		tx.State.removed = tx.State.removed.Set(name, &next)
 	}
 }
 
-// forgetOrders ends what was under way: it is not known whether it was done, and
-// nobody does it now.
-func (tx Tx) forgetOrders() {
-	why := message.New("request.restored")
+// abortPendingWork ends all pending actions and open requests after a restore. It is not known
+// whether they were executed, and no witness may execute them now.
+func (tx Tx) abortPendingWork() {
+	reason := message.New("request.restored")
 	for _, act := range tx.State.PendingActions() {
 		next := *act
 		next.EndedWall = tx.State.Wall
-		next.Outcome, next.EvidenceKind, next.Reason, next.EndedAt, next.Cancelable = OutcomeUnknown, host.EvidenceUnknown, why, tx.State.Now, false
+		next.Outcome = OutcomeUnknown
+		next.EvidenceKind = host.EvidenceUnknown
+		next.Reason = reason
+		next.EndedAt = tx.State.Now
+		next.Cancelable = false
 		tx.State.actions = tx.State.actions.Set(next.ID, &next)
 		tx.State.pendingActions = tx.State.pendingActions.Delete(next.ID)
 	}
 	for id := range tx.State.openRequests.All() {
-		tx.markBegun(id) // perhaps, after the backup was made
-		tx.endRequest(id, StatusFailed, "", why)
+		tx.markStarted(id) // The request may have started after the backup was made.
+		tx.endRequest(id, StatusFailed, "", reason)
 	}
 }
 
-// stale names keys of Patroni that speak of a moment: an order to switch over, who
-// was in sync, who took part in failsafe mode. Whoever leads writes them anew; old
-// ones would keep the best replica from taking over, or move the primary.
-func (s *Registry) stale(key string) bool {
+// isTransientKey reports whether a key of a configured cluster must be dropped by a restore,
+// because it describes a past moment: the primary, the members, a requested switchover, the
+// synchronous standbys, or the failsafe topology. Patroni writes these keys again. Outdated values
+// could keep the best replica from taking over, or move the primary.
+func (s *Registry) isTransientKey(key string) bool {
 	name, rest := s.ClusterOfKey(key)
-	return name != "" && (rest == "failover" || rest == "sync" || rest == "failsafe" || rest == "leader" || strings.HasPrefix(rest, "members/"))
+	if name == "" {
+		return false
+	}
+	switch rest {
+	case "failover", "sync", "failsafe", "leader":
+		return true
+	}
+	return strings.HasPrefix(rest, "members/")
 }
 
-// vacate makes a cluster that nobody holds, under an epoch that nobody has seen.
-func (tx Tx) vacate(c *Cluster, from string) {
-	if run := c.CurrentTransition(); run != nil {
+// resetAfterRestore leaves a copied cluster without a primary, in an epoch that has never been
+// used. It marks a transition in progress as failed.
+func (tx Tx) resetAfterRestore(c *Cluster, from string) {
+	if transition := c.CurrentTransition(); transition != nil {
 		tx.AddPhase(c, "restored", message.New("release.restored", "source", from))
-		tx.editRun(c, func(r *Transition) { r.State = TransitionFailed })
+		tx.editTransition(c, func(r *Transition) { r.State = TransitionFailed })
 	}
-	c.Epoch, c.Version = tx.Entry.Index, tx.Entry.Index
-	c.LastRelease = &Release{Epoch: c.Epoch, Member: c.Primary, Evidence: host.EvidenceRestored, Index: tx.Entry.Index, At: tx.State.Now, Reason: message.New("release.restored", "source", from)}
+	c.Epoch = tx.Entry.Index
+	c.Version = tx.Entry.Index
+	c.LastRelease = &Release{
+		Epoch:    c.Epoch,
+		Member:   c.Primary,
+		Evidence: host.EvidenceRestored,
+		Index:    tx.Entry.Index,
+		At:       tx.State.Now,
+		Reason:   message.New("release.restored", "source", from),
+	}
 	if c.Primary != "" {
 		c.LastPrimary = c.Primary
 	}
-	c.Primary, c.PrimaryHost, c.PrimaryLease, c.PrimarySince = "", "", 0, 0
-	c.PendingFence, c.OverdueRenewal, c.DryRunEntry, c.Members = nil, nil, 0, nil
+	c.Primary = ""
+	c.PrimaryHost = ""
+	c.PrimaryLease = 0
+	c.PrimarySince = 0
+	c.PendingFence = nil
+	c.OverdueRenewal = nil
+	c.DryRunEntry = 0
+	c.Members = nil
 	c.FormerPrimaries = nil
 	c.kind.Restore(tx, c)
 }
 
-// HighestRevisionOrEpoch returns the highest revision or epoch.
+// HighestRevisionOrEpoch returns the largest of the store's revision and the epochs of all current
+// and removed clusters.
 func (s *Registry) HighestRevisionOrEpoch() uint64 {
 	top := uint64(s.KV.Revision())
 	for _, c := range s.clusters.All() {
 		top = max(top, c.Epoch)
 	}
-	for _, c := range s.retired.All() {
+	for _, c := range s.removed.All() {
 		top = max(top, c.Epoch)
 	}
 	return top

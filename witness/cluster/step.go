@@ -7,31 +7,43 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// What the steps of a recovery plan do here, within their own entry.
+// The steps of a recovery plan call the methods in this file, within their own Raft log entry.
 
-// SubmitRequest places a request in somebody's name, and returns its id. It is judged like any other. One entry has room for one.
+// SubmitRequest submits a request on behalf of the given author, and returns its ID or the refusal.
+// The request is evaluated like any other. It leaves tx.Err nil. An entry can submit only one
+// request, because the ID of a request is the index of its entry.
 func (tx Tx) SubmitRequest(r Request, who entry.Attribution) (id uint64, err *entry.Error) {
 	before := tx.Attribution
-	tx.Attribution, tx.ID = &who, 0
-	tx.request(RequestCmd{Request: r, ArrivedAt: max(tx.State.Elapsed(), 1)})
-	id, err = tx.ID, tx.Err
-	tx.Attribution, tx.Err = before, nil
+	tx.Attribution = &who
+	tx.ID = 0
+	tx.applyRequest(RequestCmd{Request: r, ArrivedAt: max(tx.State.Elapsed(), 1)})
+	id = tx.ID
+	err = tx.Err
+	tx.Attribution = before
+	tx.Err = nil
 	return id, err
 }
 
-// CancelRequest takes a request back, unless it is begun or over.
-func (tx Tx) CancelRequest(id uint64, why message.Message) {
+// CancelRequest cancels a request, unless it has started or ended.
+func (tx Tx) CancelRequest(id uint64, reason message.Message) {
 	if r := tx.State.Request(id); r != nil && r.Effect() == api.EffectPending {
-		tx.withdraw(r, RuleCanceled, why)
+		tx.withdrawRequest(r, RuleCanceled, reason)
 	}
 }
 
-// SetLowTTL lowers the TTL of a cluster's names, or raises it again. What somebody else has prepared stays.
+// SetLowTTL lowers the TTL of a cluster's DNS names ahead of a change of primary, or restores it.
+// It does not replace or clear a preparation by another author.
 func (tx Tx) SetLowTTL(c *Cluster, by, reason string, low bool) {
 	switch {
 	case low && c.PreparedChange == nil:
-		f := entry.Override{State: entry.OverridePrepare, By: by, Reason: textutil.TruncateName(reason), Wall: tx.State.Wall}
-		tx.setPrepared(c, &f, entry.SeverityInfo, message.New("dns.prepared-by-plan", "by", by, "reason", f.Reason))
+		override := entry.Override{
+			State:  entry.OverridePrepare,
+			By:     by,
+			Reason: textutil.TruncateName(reason),
+			Wall:   tx.State.Wall,
+		}
+		tx.setPrepared(c, &override, entry.SeverityInfo,
+			message.New("dns.prepared-by-plan", "by", by, "reason", override.Reason))
 	case !low && c.PreparedChange != nil && c.PreparedChange.By == by:
 		tx.setPrepared(c, nil, entry.SeverityInfo, message.New("dns.preparation-cleared-by-plan", "by", by))
 	}

@@ -12,8 +12,8 @@ import (
 // that it needs, and never the name of a kind.
 type Traits struct {
 	// SinglePrimary means that one member is the primary, and that it holds a lease. The kind must
-	// implement [Keyed]. Otherwise a partition of the members has the vote, and a resource manager
-	// such as Pacemaker decides where the service runs.
+	// implement [KeyedKind]. Otherwise a partition of the members has the vote, and a resource
+	// manager such as Pacemaker decides where the service runs.
 	SinglePrimary bool
 	// ClientsWriteKeys means that the members write the cluster's keys through the etcd API.
 	// Otherwise those keys are read-only.
@@ -53,8 +53,8 @@ type ExternalSwitchovers interface {
 // SwitchoverRequested reports whether the members have a request for a switchover, now or later.
 func (c *Cluster) SwitchoverRequested() bool { return c.IsSwitchoverDue(math.MaxInt64) }
 
-// IsSwitchoverDue reports whether the members have a request for a switchover that is due at the given
-// time, in Unix milliseconds. No failover depends on the result.
+// IsSwitchoverDue reports whether the members have a request for a switchover that is due at the
+// given time, in Unix milliseconds. No failover depends on the result.
 func (c *Cluster) IsSwitchoverDue(wall int64) bool {
 	kind, ok := c.kind.(ExternalSwitchovers)
 	if !ok {

@@ -17,207 +17,244 @@ const (
 	maxMembers  = 32
 )
 
-// Validate checks what all clusters have, and lets the kind of each check the rest.
+// Validate checks the settings that all clusters have, and lets the kind of each cluster check the
+// rest. It adds all errors to v.
 func Validate(v *host.Validator, list []ClusterSpec, kinds Kinds) {
 	seen := v.DefinedNames("cluster")
 	if len(list) > maxClusters {
 		v.Add("clusters", "the configuration has %d clusters, but the limit is %d", len(list), maxClusters)
 	}
 	for i := range list {
-		c := &list[i]
-		p := fmt.Sprintf("clusters[%d]", i)
-		v.CheckName(seen, p+".name", c.Name, "cluster")
-		v.CheckDNSPolicy(p+".primary_dns_policy", &c.PrimaryDNSPolicy, "last-good")
-		replicas := c.ReplicaDNSPolicy
+		spec := &list[i]
+		path := fmt.Sprintf("clusters[%d]", i)
+		v.CheckName(seen, path+".name", spec.Name, "cluster")
+		v.CheckDNSPolicy(path+".primary_dns_policy", &spec.PrimaryDNSPolicy, "last-good")
+		replicas := spec.ReplicaDNSPolicy
 		if replicas.WhenEmpty == "last-good" {
-			v.Add(p+".replica_dns_policy.when_empty",
+			v.Add(path+".replica_dns_policy.when_empty",
 				"`last-good` is not supported for replicas. The witnesses do not record which replicas were healthy. "+
 					"Use `fixed` instead, and list servers that clients may read from even if the data there is stale")
 			replicas.WhenEmpty = ""
 		}
-		v.CheckDNSPolicy(p+".replica_dns_policy", &replicas)
-		kind := kinds.Of(c)
-		if kind.Name() != c.Kind {
-			v.Add(p+".kind", "cluster %q has the unknown kind %q. Use one of %s", c.Name, c.Kind,
+		v.CheckDNSPolicy(path+".replica_dns_policy", &replicas)
+		kind := kinds.Of(spec)
+		if kind.Name() != spec.Kind {
+			v.Add(path+".kind", "cluster %q has the unknown kind %q. Use one of %s", spec.Name, spec.Kind,
 				strings.Join(kinds.Names(), ", "))
 		}
-		kind.Validate(v, p, c)
-		validatePowerOn(v, p, c, kind)
+		kind.Validate(v, path, spec)
+		validatePowerOn(v, path, spec, kind)
 	}
 	validateSharing(v, list, kinds)
 }
 
-// ValidateRequestPolicy checks the policies of fence orders.
-func ValidateRequestPolicy(v *host.Validator, p string, c *ClusterSpec) {
-	v.OneOf(p+".approval", c.Approval, "", ApprovalNone, ApprovalOverrides, ApprovalTwoPerson)
-	for name, n := range map[string]int64{"fence_limit": int64(c.FenceLimit), "fence_window": int64(c.FenceWindow), "approval_timeout": int64(c.ApprovalTimeout)} {
+// ValidateRequestPolicy checks the approval and rate limit settings of a cluster. The path is the
+// position of the cluster in the configuration.
+func ValidateRequestPolicy(v *host.Validator, path string, spec *ClusterSpec) {
+	v.OneOf(path+".approval", spec.Approval, "", ApprovalNone, ApprovalOverrides, ApprovalTwoPerson)
+	for name, n := range map[string]int64{
+		"fence_limit":      int64(spec.FenceLimit),
+		"fence_window":     int64(spec.FenceWindow),
+		"approval_timeout": int64(spec.ApprovalTimeout),
+	} {
 		if n < 0 {
-			v.Add(p+"."+name, "%s of cluster %q must not be negative", name, c.Name)
+			v.Add(path+"."+name, "%s of cluster %q must not be negative", name, spec.Name)
 		}
 	}
 }
 
-// ValidatePrefix refuses clusters whose keys cannot be told apart: the same prefix, or
-// one below the other, where a leader key would belong to two clusters.
-func ValidatePrefix(v *host.Validator, p string, c *ClusterSpec) {
+// ValidatePrefix rejects a cluster whose etcd key prefix is malformed, equals that of an earlier
+// cluster, or is nested with it. A leader key could otherwise belong to two clusters.
+func ValidatePrefix(v *host.Validator, path string, spec *ClusterSpec) {
 	seen := v.Owners("prefix")
-	own := c.Prefix()
-	if above, group, ok := strings.Cut(strings.Trim(c.Scope, "/"), "/"); ok && above != "" && group != "" && !strings.Contains(group, "/") {
-		ns := strings.Trim(c.Namespace, "/")
-		v.Add(p+".scope",
-			"the scope of cluster %q must not contain a slash. For a Citus group, use `namespace: %s/%s` and `scope: %q`",
-			c.Name, textutil.Either(ns != "", ns, "service"), above, group)
+	prefix := spec.Prefix()
+	// Patroni shows a Citus group as "<scope>/<group>", so a scope of that form gets specific
+	// advice.
+	scope, group, hasSlash := strings.Cut(strings.Trim(spec.Scope, "/"), "/")
+	hasTwoSegments := hasSlash && scope != "" && group != ""
+	if hasTwoSegments && !strings.Contains(group, "/") {
+		namespace := strings.Trim(spec.Namespace, "/")
+		if namespace == "" {
+			namespace = "service"
+		}
+		v.Add(path+".scope",
+			"the scope of cluster %q must not contain a slash. "+
+				"For a Citus group, use `namespace: %s/%s` and `scope: %q`",
+			spec.Name, namespace, scope, group)
 		return
 	}
-	if strings.Contains(c.Scope, "/") || strings.Contains(own, "//") || strings.HasPrefix(own, "/./") || strings.Contains(own, "/../") {
+	hasDotSegment := strings.HasPrefix(prefix, "/./") || strings.Contains(prefix, "/../")
+	hasBadSegment := strings.Contains(prefix, "//") || hasDotSegment
+	if strings.Contains(spec.Scope, "/") || hasBadSegment {
 		advice := "The prefix must not have an empty segment or a segment of dots. Check `namespace` and `scope`"
-		if strings.Contains(c.Scope, "/") {
+		if strings.Contains(spec.Scope, "/") {
 			advice = "`scope` must not contain a slash"
 		}
-		v.Add(p+".scope", "cluster %q has the invalid etcd key prefix %s. %s", c.Name, own, advice)
+		v.Add(path+".scope", "cluster %q has the invalid etcd key prefix %s. %s", spec.Name, prefix, advice)
 		return
 	}
-	if other, dup := seen[own]; dup {
-		v.Add(p+".scope", "cluster %q has the same etcd key prefix %s as cluster %q. Give the clusters different scopes", c.Name, own, other)
+	if other, dup := seen[prefix]; dup {
+		v.Add(path+".scope",
+			"cluster %q has the same etcd key prefix %s as cluster %q. Give the clusters different scopes",
+			spec.Name, prefix, other)
 		return
 	}
-	// Every proper prefix of the key path that ends in a slash is looked up both
-	// ways, so that many clusters cost little.
-	for i := 1; i < len(own)-1; i++ {
-		if own[i] != '/' {
+	// The map contains the prefix of each earlier cluster, and each ancestor of such a prefix with
+	// "<" in front. Nesting in either direction is thus found with a few lookups, even among many
+	// clusters.
+	for i := 1; i < len(prefix)-1; i++ {
+		if prefix[i] != '/' {
 			continue
 		}
-		if other, ok := seen[own[:i+1]]; ok {
-			v.Add(p+".scope",
-				"the key prefix %s of cluster %q is inside the prefix of cluster %q. Give the clusters different scopes",
-				own, c.Name, other)
+		if other, ok := seen[prefix[:i+1]]; ok {
+			v.Add(path+".scope",
+				"the key prefix %s of cluster %q is inside the prefix of cluster %q. "+
+					"Give the clusters different scopes",
+				prefix, spec.Name, other)
 			return
 		}
 	}
-	if below, ok := seen["<"+own]; ok {
-		v.Add(p+".scope",
+	if below, ok := seen["<"+prefix]; ok {
+		v.Add(path+".scope",
 			"the key prefix of cluster %q is inside the prefix %s of cluster %q. Give the clusters different scopes",
-			below, own, c.Name)
+			below, prefix, spec.Name)
 		return
 	}
-	seen[own] = c.Name
-	for i := 1; i < len(own)-1; i++ {
-		if own[i] == '/' {
-			seen["<"+own[:i+1]] = c.Name
+	seen[prefix] = spec.Name
+	for i := 1; i < len(prefix)-1; i++ {
+		if prefix[i] == '/' {
+			seen["<"+prefix[:i+1]] = spec.Name
 		}
 	}
 }
 
-// ValidateMembers checks who is in a cluster, and the zone in which they are named. In a guarded one each needs a fence device.
-func ValidateMembers(v *host.Validator, p string, c *ClusterSpec, guarded bool) {
-	if c.Zone != "" && !v.DefinedNames("zone")[textutil.FQDN(c.Zone)] {
-		v.AddMissing("zone", textutil.FQDN(c.Zone), p+".zone", "cluster %q refers to zone %s, which is not configured",
-			c.Name, textutil.FQDN(c.Zone))
+// ValidateMembers checks the members and the DNS zone of a cluster. If needsFenceDevices is set,
+// the host of each member must have a fence device.
+func ValidateMembers(v *host.Validator, path string, spec *ClusterSpec, needsFenceDevices bool) {
+	if spec.Zone != "" && !v.DefinedNames("zone")[textutil.FQDN(spec.Zone)] {
+		v.AddMissing("zone", textutil.FQDN(spec.Zone), path+".zone",
+			"cluster %q refers to zone %s, which is not configured",
+			spec.Name, textutil.FQDN(spec.Zone))
 	}
-	if len(c.Members) == 0 {
-		v.Add(p+".members", "cluster %q has no members", c.Name)
+	if len(spec.Members) == 0 {
+		v.Add(path+".members", "cluster %q has no members", spec.Name)
 	}
-	if len(c.Members) > maxMembers {
-		v.Add(p+".members", "cluster %q has %d members, but the limit is %d", c.Name, len(c.Members), maxMembers)
+	if len(spec.Members) > maxMembers {
+		v.Add(path+".members", "cluster %q has %d members, but the limit is %d",
+			spec.Name, len(spec.Members), maxMembers)
 	}
 	seen := map[string]bool{}
-	for j, m := range c.Members {
-		mp := fmt.Sprintf("%s.members[%d]", p, j)
-		v.CheckName(seen, mp+".name", m.Name, "member")
+	for j, m := range spec.Members {
+		memberPath := fmt.Sprintf("%s.members[%d]", path, j)
+		v.CheckName(seen, memberPath+".name", m.Name, "member")
 		if !v.DefinedNames("host")[m.Host] {
-			v.AddMissing("host", m.Host, mp+".host", "member %q refers to host %q, which is not configured", m.Name, m.Host)
+			v.AddMissing("host", m.Host, memberPath+".host", "member %q refers to host %q, which is not configured",
+				m.Name, m.Host)
 			continue
 		}
-		if h := v.Config.Host(m.Host); guarded && len(h.Fence) == 0 {
-			v.Add(mp+".host", "cluster %q has `fencing: required`, but host %q has no fence device", c.Name, m.Host)
+		if h := v.Config.Host(m.Host); needsFenceDevices && len(h.Fence) == 0 {
+			v.Add(memberPath+".host", "cluster %q has `fencing: required`, but host %q has no fence device",
+				spec.Name, m.Host)
 		}
 	}
 }
 
-// RejectInapplicable reports settings that mean nothing for the kind of a cluster.
-func RejectInapplicable(v *host.Validator, p string, c *ClusterSpec, set map[string]string) {
+// RejectInapplicable reports each setting that has a value although it does not apply to the
+// cluster's kind. The map contains the values by their configuration key.
+func RejectInapplicable(v *host.Validator, path string, spec *ClusterSpec, set map[string]string) {
 	for _, key := range textutil.SortedKeys(set) {
 		if set[key] != "" {
-			v.Add(p+"."+key, "%s does not apply to a cluster of kind %s", key, c.Kind)
+			v.Add(path+"."+key, "%s does not apply to a cluster of kind %s", key, spec.Kind)
 		}
 	}
 }
 
-// ValidateAcceptedEvidence checks which evidence a cluster accepts.
-func ValidateAcceptedEvidence(v *host.Validator, p string, c *ClusterSpec, traits Traits) {
+// ValidateAcceptedEvidence checks the list accepted_evidence, which names the ways to establish
+// that a failed primary has stopped. It also rejects a list with which no failover could be
+// automatic.
+func ValidateAcceptedEvidence(v *host.Validator, path string, spec *ClusterSpec, traits Traits) {
 	seen := map[host.Evidence]bool{}
-	for i, g := range c.AcceptedEvidence {
-		at := fmt.Sprintf("%s.accepted_evidence[%d]", p, i)
+	for i, evidence := range spec.AcceptedEvidence {
+		at := fmt.Sprintf("%s.accepted_evidence[%d]", path, i)
 		switch {
-		case !slices.Contains(unlockable, g):
-			v.Add(at, "in `accepted_evidence`, %q is not one of %s, %s, %s, %s, %s", g, host.EvidenceObservedOff, host.EvidenceFeedsOff, host.EvidenceSyncReplication, host.EvidenceSelfFenced, host.EvidenceOperator)
-		case seen[g]:
-			v.Add(at, "%q is listed twice in `accepted_evidence`", g)
-		case g == host.EvidenceSyncReplication && !traits.SyncEvidence:
-			v.Add(at, "the evidence %s is supported only for Patroni clusters. Remove it", g)
+		case !slices.Contains(configurableEvidence, evidence):
+			v.Add(at, "in `accepted_evidence`, %q is not one of %s, %s, %s, %s, %s", evidence, host.EvidenceObservedOff,
+				host.EvidenceFeedsOff, host.EvidenceSyncReplication, host.EvidenceSelfFenced, host.EvidenceOperator)
+		case seen[evidence]:
+			v.Add(at, "%q is listed twice in `accepted_evidence`", evidence)
+		case evidence == host.EvidenceSyncReplication && !traits.SyncEvidence:
+			v.Add(at, "the evidence %s is supported only for Patroni clusters. Remove it", evidence)
 		}
-		seen[g] = true
+		seen[evidence] = true
 	}
-	if len(c.AcceptedEvidence) == 0 {
+	if len(spec.AcceptedEvidence) == 0 {
 		return
 	}
-	if c.Fencing == FencingNone {
-		v.Add(p+".accepted_evidence", "`accepted_evidence` has no effect, because cluster %q has `fencing: none`. Remove `accepted_evidence`", c.Name)
+	if spec.Fencing == FencingNone {
+		v.Add(path+".accepted_evidence",
+			"`accepted_evidence` has no effect, because cluster %q has `fencing: none`. Remove `accepted_evidence`",
+			spec.Name)
 	}
 	byPowerOff := seen[host.EvidenceObservedOff] || seen[host.EvidenceFeedsOff]
-	withoutPowerOff := seen[host.EvidenceSelfFenced] || seen[host.EvidenceSyncReplication] || c.AllowsAssumption()
+	withoutPowerOff := seen[host.EvidenceSelfFenced] || seen[host.EvidenceSyncReplication] || spec.AllowsAssumption()
 	switch {
 	case withoutPowerOff:
-	case c.Fencing == FencingSelf:
-		v.Add(p+".accepted_evidence",
-			"with these settings, cluster %q can never fail over. With `fencing: self`, no fence device confirms that the primary is off. "+
+	case spec.Fencing == FencingSelf:
+		v.Add(path+".accepted_evidence",
+			"with these settings, cluster %q can never fail over. "+
+				"With `fencing: self`, no fence device confirms that the primary is off. "+
 				"Add %s to `accepted_evidence`",
-			c.Name, host.EvidenceSelfFenced)
+			spec.Name, host.EvidenceSelfFenced)
 	case !byPowerOff:
-		v.Add(p+".accepted_evidence",
+		v.Add(path+".accepted_evidence",
 			"with these settings, every failover of cluster %q needs an operator's confirmation. "+
-				"To fail over automatically after a fence device powers the primary off, add %s or %s to `accepted_evidence`",
-			c.Name, host.EvidenceObservedOff, host.EvidenceFeedsOff)
+				"To fail over automatically after a fence device powers the primary off, "+
+				"add %s or %s to `accepted_evidence`",
+			spec.Name, host.EvidenceObservedOff, host.EvidenceFeedsOff)
 	}
 }
 
-// ValidateTimedEvidence checks on_unconfirmed_fencing and self_fencing_margin of a Patroni or lease cluster.
-func ValidateTimedEvidence(v *host.Validator, p string, c *ClusterSpec) {
-	if c.OnUnconfirmedFencing == "release-after" {
-		v.Add(p+".on_unconfirmed_fencing",
+// ValidateTimedEvidence checks on_unconfirmed_fencing and self_fencing_margin of a Patroni or lease
+// cluster.
+func ValidateTimedEvidence(v *host.Validator, path string, spec *ClusterSpec) {
+	if spec.OnUnconfirmedFencing == "release-after" {
+		v.Add(path+".on_unconfirmed_fencing",
 			"`release-after` is not supported, because a delay does not show that the primary has stopped. "+
 				"Remove `on_unconfirmed_fencing` to rely on a watchdog or synchronous replication, "+
 				"or set it to `%s` to accept the risk of split-brain", UnconfirmedLeaseExpiry)
 		return
 	}
-	v.OneOf(p+".on_unconfirmed_fencing", c.OnUnconfirmedFencing, "", UnconfirmedBlock, UnconfirmedLeaseExpiry)
-	delay := time.Duration(c.SelfFencingMargin)
+	v.OneOf(path+".on_unconfirmed_fencing", spec.OnUnconfirmedFencing, "", UnconfirmedBlock, UnconfirmedLeaseExpiry)
+	delay := time.Duration(spec.SelfFencingMargin)
 	if delay < 0 || delay > time.Hour {
-		v.Add(p+".self_fencing_margin", "self_fencing_margin of cluster %q must be between 0s and 1h", c.Name)
+		v.Add(path+".self_fencing_margin", "self_fencing_margin of cluster %q must be between 0s and 1h", spec.Name)
 	}
-	usesTime := c.AllowsAssumption() || c.AcceptsEvidence(host.EvidenceSelfFenced)
+	usesTime := spec.AllowsAssumption() || spec.AcceptsEvidence(host.EvidenceSelfFenced)
 	switch {
-	case c.Fencing == FencingNone && (c.AllowsAssumption() || delay != 0):
-		v.Add(p+".fencing", "cluster %q has `fencing: none`, so it fails over as soon as its lease expires. "+
-			"Remove `on_unconfirmed_fencing`, `self_fencing` and `self_fencing_margin`, which have no effect", c.Name)
+	case spec.Fencing == FencingNone && (spec.AllowsAssumption() || delay != 0):
+		v.Add(path+".fencing", "cluster %q has `fencing: none`, so it fails over as soon as its lease expires. "+
+			"Remove `on_unconfirmed_fencing`, `self_fencing` and `self_fencing_margin`, which have no effect",
+			spec.Name)
 	case delay != 0 && !usesTime:
-		v.Add(p+".self_fencing_margin",
+		v.Add(path+".self_fencing_margin",
 			"`self_fencing_margin` has no effect, because cluster %q never waits for self-fencing. "+
 				"Remove the setting, or add %s to `accepted_evidence`",
-			c.Name, host.EvidenceSelfFenced)
-	case c.OnUnconfirmedFencing == UnconfirmedLeaseExpiry:
-		if on, timeout := longestWatchdog(v.Config, c); delay < timeout {
-			v.Add(p+".self_fencing_margin",
-				"cluster %q could promote a replica before the old primary is reset. It would wait %s after the lease expires, "+
+			spec.Name, host.EvidenceSelfFenced)
+	case spec.OnUnconfirmedFencing == UnconfirmedLeaseExpiry:
+		if on, timeout := longestWatchdog(v.Config, spec); delay < timeout {
+			v.Add(path+".self_fencing_margin",
+				"cluster %q could promote a replica before the old primary is reset. "+
+					"It would wait %s after the lease expires, "+
 					"but the watchdog of %s needs %s. Set `self_fencing_margin` to at least %[4]s",
-				c.Name, delay, on, timeout)
+				spec.Name, delay, on, timeout)
 		}
 	}
 }
 
-// longestWatchdog returns the host with the longest timeout among the devices with driver "watchdog".
-func longestWatchdog(cfg host.Config, c *ClusterSpec) (on string, longest time.Duration) {
-	for _, m := range c.Members {
+// longestWatchdog returns the longest timeout among the cluster's devices with the driver
+// "watchdog", and the host of that device.
+func longestWatchdog(cfg host.Config, spec *ClusterSpec) (on string, longest time.Duration) {
+	for _, m := range spec.Members {
 		h := cfg.Host(m.Host)
 		if h == nil {
 			continue
@@ -236,16 +273,16 @@ func longestWatchdog(cfg host.Config, c *ClusterSpec) (on string, longest time.D
 	return on, longest
 }
 
-// RejectOtherKinds reports each setting that belongs to another kind. The argument own is the part of
-// the ClusterSpec that belongs to the caller's kind, or nil.
-func RejectOtherKinds(v *host.Validator, path string, c *ClusterSpec, own any) {
-	for _, part := range []any{c.PatroniSpec, c.CorosyncSpec, c.LeaseSpec} {
+// RejectOtherKinds reports each setting that belongs to another kind. The argument own is the part
+// of the ClusterSpec that belongs to the caller's kind, or nil.
+func RejectOtherKinds(v *host.Validator, path string, spec *ClusterSpec, own any) {
+	for _, part := range []any{spec.PatroniSpec, spec.CorosyncSpec, spec.LeaseSpec} {
 		if part == own || reflect.ValueOf(part).IsZero() {
 			continue
 		}
 		for field, value := range reflect.ValueOf(part).Fields() {
 			if key, _, _ := strings.Cut(field.Tag.Get("yaml"), ","); !value.IsZero() {
-				RejectInapplicable(v, path, c, map[string]string{key: "set"})
+				RejectInapplicable(v, path, spec, map[string]string{key: "set"})
 			}
 		}
 	}

@@ -9,15 +9,21 @@ import (
 // The sentences in this file describe a failover. The kinds share them, so that
 // an operator reads the same words for the same situation.
 
-// FormatFencing says that the host of the failed primary is being fenced.
+// FormatFencing says that the host of the failed primary is being fenced. The cluster must have a
+// PendingFence.
 func FormatFencing(c *Cluster) string {
-	ended := textutil.Either(c.PendingFence.Cause == causeExpired, "expired", "was revoked")
+	ended := "was revoked"
+	if c.PendingFence.Cause == causeExpired {
+		ended = "expired"
+	}
 	return fmt.Sprintf("%s is being fenced, because the lease of primary %s %s", c.PendingFence.Host, c.Primary, ended)
 }
 
-// FormatUnconfirmed says that a failover is blocked after the given number of attempts to fence the primary.
+// FormatUnconfirmed says that a failover is blocked after the given number of attempts to fence the
+// primary.
 func FormatUnconfirmed(c *Cluster, attempts int) string {
-	return fmt.Sprintf("%s is down and failover is blocked. Fencing of %s, the host of primary %s, is unconfirmed after %s",
+	return fmt.Sprintf("%s is down and failover is blocked. "+
+		"Fencing of %s, the host of primary %s, is unconfirmed after %s",
 		c.Name, c.PendingFence.Host, c.Primary, textutil.FormatCount(attempts, "attempt"))
 }
 
@@ -29,7 +35,7 @@ func RetryingText(c *Cluster, attempts int) string {
 // FormatIneligible names a member together with the reason why it cannot be promoted.
 func FormatIneligible(member, reason string) string { return member + " (" + reason + ")" }
 
-// FormatIneligibleList returns a sentence that lists results of [Ineligible].
+// FormatIneligibleList returns a sentence that lists results of [FormatIneligible].
 func FormatIneligibleList(members []string) string {
 	if len(members) == 0 {
 		return "The cluster has no other member"
@@ -39,5 +45,6 @@ func FormatIneligibleList(members []string) string {
 
 // FormatBlocked says that a failover is blocked for the given reason.
 func FormatBlocked(c *Cluster, reason string) string {
-	return fmt.Sprintf("primary %s has lost its lease, and the failover of %s is blocked: %s", c.Primary, c.Name, reason)
+	return fmt.Sprintf("primary %s has lost its lease, and the failover of %s is blocked: %s",
+		c.Primary, c.Name, reason)
 }
