@@ -18,26 +18,27 @@ import (
 type Corosync struct {
 	Cluster
 	Name  string
-	Nodes []uint32 // ids, rising
+	Nodes []uint32 // Nodes holds the node IDs in ascending order.
 
 	raw     []byte
 	lines   []string
-	top     *section // the lines, parsed
-	version int      // config_version
+	top     *section // top is the root section of the parsed file.
+	version int      // version is the value of totem.config_version.
 }
 
-// section is one of corosync.conf, with the numbers of its lines.
+// section is a block of corosync.conf, such as totem { ... }. Line numbers start at 0.
 type section struct {
-	name        string
-	first, last int
-	values      map[string]string
-	at          map[string]int // line of each key
-	parts       []*section
+	name                string
+	firstLine, lastLine int
+	values              map[string]string
+	keyLines            map[string]int // keyLines maps each key to its line number.
+	children            []*section
 }
 
-func (s *section) all(name string) []*section {
+// childrenNamed returns the direct subsections with the given name.
+func (s *section) childrenNamed(name string) []*section {
 	var out []*section
-	for _, p := range s.parts {
+	for _, p := range s.children {
 		if p.name == name {
 			out = append(out, p)
 		}
@@ -45,78 +46,87 @@ func (s *section) all(name string) []*section {
 	return out
 }
 
-func (s *section) one(name string) *section {
-	if list := s.all(name); len(list) > 0 {
+// firstChild returns the first direct subsection with the given name. If there is none, it returns
+// an empty section whose firstLine is -1, so that calls can be chained.
+func (s *section) firstChild(name string) *section {
+	if list := s.childrenNamed(name); len(list) > 0 {
 		return list[0]
 	}
-	return &section{first: -1}
+	return &section{firstLine: -1}
 }
 
-// parse reads the syntax of corosync.conf(5).
-func parse(lines []string) (*section, error) {
-	open := []*section{{last: len(lines), values: map[string]string{}, at: map[string]int{}}}
+// parseCorosyncConf parses the syntax of corosync.conf(5), and returns an unnamed root section.
+func parseCorosyncConf(lines []string) (*section, error) {
+	stack := []*section{{lastLine: len(lines), values: map[string]string{}, keyLines: map[string]int{}}}
 	for i, line := range lines {
-		text, now := strings.TrimSpace(line), open[len(open)-1]
+		text, current := strings.TrimSpace(line), stack[len(stack)-1]
 		key, value, isValue := strings.Cut(text, ":")
 		switch {
 		case text == "" || text[0] == '#':
 		case strings.HasSuffix(text, "{"):
-			s := &section{name: strings.TrimSpace(strings.TrimSuffix(text, "{")), first: i, values: map[string]string{}, at: map[string]int{}}
-			now.parts, open = append(now.parts, s), append(open, s)
+			child := &section{
+				name:      strings.TrimSpace(strings.TrimSuffix(text, "{")),
+				firstLine: i,
+				values:    map[string]string{},
+				keyLines:  map[string]int{},
+			}
+			current.children, stack = append(current.children, child), append(stack, child)
 		case text == "}":
-			if len(open) == 1 {
+			if len(stack) == 1 {
 				return nil, fmt.Errorf("line %d: } has no matching {", i+1)
 			}
-			now.last, open = i, open[:len(open)-1]
+			current.lastLine, stack = i, stack[:len(stack)-1]
 		case isValue:
 			key = strings.TrimSpace(key)
-			now.values[key], now.at[key] = strings.TrimSpace(value), i
+			current.values[key], current.keyLines[key] = strings.TrimSpace(value), i
 		default:
 			return nil, fmt.Errorf("line %d: %q is neither a section nor a setting", i+1, text)
 		}
 	}
-	if len(open) > 1 {
-		return nil, fmt.Errorf("line %d: the section %s is not closed", open[len(open)-1].first+1, open[len(open)-1].name)
+	if len(stack) > 1 {
+		return nil, fmt.Errorf("line %d: the section %s is not closed",
+			stack[len(stack)-1].firstLine+1, stack[len(stack)-1].name)
 	}
-	return open[0], nil
+	return stack[0], nil
 }
 
-// ReadCorosync reads corosync.conf. lookup finds the addresses of nodes that are named
-// there by host name. All that is wrong is reported at once.
+// ReadCorosync derives the configuration of a cluster from its corosync.conf. The lookup function
+// resolves nodes that the file identifies by host name. A syntax error is returned alone. All other
+// errors are joined, so that the operator can fix them at once.
 func ReadCorosync(file Source, lookup func(string) ([]string, error)) (*Corosync, error) {
 	out := &Corosync{raw: file.Data, lines: strings.Split(strings.TrimRight(string(file.Data), "\n"), "\n")}
-	top, err := parse(out.lines)
+	top, err := parseCorosyncConf(out.lines)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", file.Name, err)
 	}
 	out.top = top
-	var faults []error
-	fault := func(format string, args ...any) {
-		faults = append(faults, fmt.Errorf("%s: "+format, append([]any{file.Name}, args...)...))
+	var errs []error
+	addError := func(format string, args ...any) {
+		errs = append(errs, fmt.Errorf("%s: "+format, append([]any{file.Name}, args...)...))
 	}
-	totem := top.one("totem")
+	totem := top.firstChild("totem")
 	if out.Name = totem.values["cluster_name"]; out.Name == "" {
-		fault("totem.cluster_name is missing. The witnesses identify the cluster by that name")
+		addError("totem.cluster_name is missing. The witnesses identify the cluster by that name")
 	}
 	out.version, _ = strconv.Atoi(totem.values["config_version"])
 	spec := cluster.ClusterSpec{Name: out.Name, Kind: corosync.Name}
-	for _, n := range top.one("nodelist").all("node") {
-		id, err := strconv.ParseUint(n.values["nodeid"], 10, 32)
+	for _, nodeSection := range top.firstChild("nodelist").childrenNamed("node") {
+		id, err := strconv.ParseUint(nodeSection.values["nodeid"], 10, 32)
 		if err != nil || id == 0 {
-			fault("line %d: this node has no nodeid, which the quorum device requires", n.first+1)
+			addError("line %d: this node has no nodeid, which the quorum device requires", nodeSection.firstLine+1)
 			continue
 		}
-		name := cmp.Or(n.values["name"], n.values["ring0_addr"])
+		name := cmp.Or(nodeSection.values["name"], nodeSection.values["ring0_addr"])
 		host := host.Host{Name: name}
 		for i := range 8 {
-			addr := n.values[fmt.Sprintf("ring%d_addr", i)]
+			addr := nodeSection.values[fmt.Sprintf("ring%d_addr", i)]
 			if addr == "" {
 				continue
 			}
 			found := []string{addr}
 			if net.ParseIP(addr) == nil {
 				if found, err = lookup(addr); err != nil {
-					fault("line %d: cannot resolve ring%d_addr %s: %w", n.first+1, i, addr, err)
+					addError("line %d: cannot resolve ring%d_addr %s: %w", nodeSection.firstLine+1, i, addr, err)
 				}
 			}
 			for _, ip := range found {
@@ -130,53 +140,64 @@ func ReadCorosync(file Source, lookup func(string) ([]string, error)) (*Corosync
 		spec.Members = append(spec.Members, cluster.MemberSpec{Name: name, Host: name, NodeID: uint32(id)})
 	}
 	if len(spec.Members) < 2 {
-		fault("a quorum device requires at least two nodes, but nodelist has %d", len(spec.Members))
+		addError("a quorum device requires at least two nodes, but nodelist has %d", len(spec.Members))
 	}
 	slices.Sort(out.Nodes)
 	out.Config.Clusters = []cluster.ClusterSpec{spec}
-	if model := top.one("quorum").one("device").one("net").values["host"]; model != "" {
+	oldDevice := top.firstChild("quorum").firstChild("device")
+	if oldDeviceHost := oldDevice.firstChild("net").values["host"]; oldDeviceHost != "" {
 		out.Notes = append(out.Notes,
-			"the witnesses replace the quorum device at "+model+". Its certificates are kept on the nodes as a backup")
+			"the witnesses replace the quorum device at "+oldDeviceHost+
+				". Its certificates are kept on the nodes as a backup")
 	}
-	return out, errors.Join(faults...)
+	return out, errors.Join(errs...)
 }
 
-// excluded are settings of quorum that shut a quorum device out: corosync takes the
-// file, and then lets no device in, or gives both sides a quorum (votequorum(5)).
-var excluded = []string{"two_node", "auto_tie_breaker", "auto_tie_breaker_node", "last_man_standing", "last_man_standing_window", "expected_votes"}
+// incompatibleQuorumKeys are the settings in the quorum section that conflict with a quorum device.
+// Corosync accepts a file that has both, but then either rejects the device or gives quorum to both
+// partitions (votequorum(5)).
+var incompatibleQuorumKeys = []string{
+	"two_node", "auto_tie_breaker", "auto_tie_breaker_node", "last_man_standing", "last_man_standing_window",
+	"expected_votes",
+}
 
-// WithQuorumDevice returns corosync.conf with the witnesses as quorum device, and its new
-// config_version. Everything else stays as it is.
+// WithQuorumDevice returns the text of corosync.conf with the witnesses as the quorum device, and
+// the incremented config_version. It removes the previous device and all settings that conflict
+// with a quorum device, and keeps the rest of the file unchanged.
 func (c *Corosync) WithQuorumDevice(host, algorithm string) (text string, version int) {
 	lines, drop := slices.Clone(c.lines), map[int]bool{}
 	version = c.version + 1
-	totem, quorum := c.top.one("totem"), c.top.one("quorum")
+	totem, quorum := c.top.firstChild("totem"), c.top.firstChild("quorum")
 	setting := fmt.Sprintf("  config_version: %d", version)
-	if at, there := totem.at["config_version"]; there {
+	if at, found := totem.keyLines["config_version"]; found {
 		lines[at] = setting
 	} else {
-		lines[totem.first] += "\n" + setting
+		lines[totem.firstLine] += "\n" + setting
 	}
-	for _, key := range excluded {
-		if at, there := quorum.at[key]; there {
+	for _, key := range incompatibleQuorumKeys {
+		if at, found := quorum.keyLines[key]; found {
 			drop[at] = true
 		}
 	}
-	if old := quorum.one("device"); old.first >= 0 {
-		for i := old.first; i <= old.last; i++ {
+	if old := quorum.firstChild("device"); old.firstLine >= 0 {
+		for i := old.firstLine; i <= old.lastLine; i++ {
 			drop[i] = true
 		}
 	}
 	device := "  device {\n    model: net\n"
-	device += fmt.Sprintf("    timeout: %d\n    sync_timeout: %d\n", DeviceTimeout.Milliseconds(), SyncTimeout.Milliseconds())
-	if algorithm != "lms" { // which counts the nodes itself
+	device += fmt.Sprintf("    timeout: %d\n    sync_timeout: %d\n",
+		DeviceTimeout.Milliseconds(), SyncTimeout.Milliseconds())
+	if algorithm != "lms" { // With lms, the device derives its votes from the number of nodes.
 		device += "    votes: 1\n"
 	}
-	device += fmt.Sprintf("    net {\n      host: %s\n      algorithm: %s\n      tls: required\n      tie_breaker: lowest\n    }\n  }", host, algorithm)
-	if quorum.first < 0 {
+	device += fmt.Sprintf(
+		"    net {\n      host: %s\n      algorithm: %s\n      tls: required\n      tie_breaker: lowest\n    }\n  }",
+		host, algorithm,
+	)
+	if quorum.firstLine < 0 {
 		lines = append(lines, "quorum {", "  provider: corosync_votequorum", device, "}")
 	} else {
-		lines[quorum.last] = device + "\n" + lines[quorum.last]
+		lines[quorum.lastLine] = device + "\n" + lines[quorum.lastLine]
 	}
 	var b strings.Builder
 	for i, line := range lines {

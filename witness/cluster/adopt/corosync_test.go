@@ -42,7 +42,7 @@ quorum {
 }
 `
 
-func lookup(name string) ([]string, error) {
+func fakeLookup(name string) ([]string, error) {
 	if name == "n2" {
 		return []string{"10.1.0.2"}, nil
 	}
@@ -50,7 +50,7 @@ func lookup(name string) ([]string, error) {
 }
 
 func TestCorosync(t *testing.T) {
-	c := must.Get(ReadCorosync(Source{"corosync.conf", []byte(twoNodes)}, lookup))(t)
+	c := must.Get(ReadCorosync(Source{"corosync.conf", []byte(twoNodes)}, fakeLookup))(t)
 	text := must.Get(manifest.Render(&c.Config))(t)
 	const want = `hosts:
   - name: n1
@@ -78,7 +78,8 @@ clusters:
 		t.Errorf("notes: %q", c.Notes)
 	}
 
-	// two_node shuts a quorum device out, and nobody says so: it goes. The rest stays.
+	// The setting two_node silently disables a quorum device, so it is removed. The other settings
+	// stay.
 	conf, version := c.WithQuorumDevice("witness", "ffsplit")
 	head, _, _ := strings.Cut(twoNodes, "quorum {")
 	const quorum = `quorum {
@@ -98,11 +99,18 @@ clusters:
   }
 }
 `
-	if want := strings.Replace(head, "config_version: 7", "config_version: 8", 1) + quorum; conf != want || version != 8 {
+	if want := strings.Replace(head, "config_version: 7", "config_version: 8", 1) + quorum; conf != want ||
+		version != 8 {
 		t.Errorf("version %d, got\n%s", version, conf)
 	}
 
-	script := c.NodeScript(QuorumDevice{Host: "witness", Addresses: []string{"10.0.1.11", "10.0.2.11"}, Algorithm: "ffsplit", CACert: []byte("CA\n"), ClientPKCS12: []byte("P12")})
+	script := c.NodeScript(QuorumDevice{
+		Host:         "witness",
+		Addresses:    []string{"10.0.1.11", "10.0.2.11"},
+		Algorithm:    "ffsplit",
+		CACert:       []byte("CA\n"),
+		ClientPKCS12: []byte("P12"),
+	})
 	if i := strings.IndexByte(string(script), '@'); i >= 0 && strings.Contains(string(script), "@NAME@") {
 		t.Error("a placeholder is left")
 	}
@@ -117,7 +125,7 @@ clusters:
 }
 
 func TestNodesAvoidTheWitnessAtAnotherNodesSite(t *testing.T) {
-	c := must.Get(ReadCorosync(Source{"corosync.conf", []byte(twoNodes)}, lookup))(t)
+	c := must.Get(ReadCorosync(Source{"corosync.conf", []byte(twoNodes)}, fakeLookup))(t)
 	c.SetSite(c.Config.Hosts[0].Name, "south")
 	c.SetSite(c.Config.Hosts[1].Name, "north")
 	script := c.NodeScript(QuorumDevice{
@@ -127,15 +135,23 @@ func TestNodesAvoidTheWitnessAtAnotherNodesSite(t *testing.T) {
 	must.Contain(t, string(script), "1) witnesses='w2 w3 w1'", "2) witnesses='w1 w3 w2'")
 }
 
-func TestCorosyncFaults(t *testing.T) {
-	_, err := ReadCorosync(Source{"c", []byte("nodelist {\n node {\n  ring0_addr: nobody\n  nodeid: 1\n }\n node {\n  ring0_addr: 10.0.0.1\n }\n}\n")}, lookup)
-	for _, want := range []string{"cluster_name", "line 2: cannot resolve ring0_addr nobody", "line 6: this node has no nodeid", "nodelist has 1"} {
+func TestCorosyncErrors(t *testing.T) {
+	_, err := ReadCorosync(Source{
+		"c",
+		[]byte("nodelist {\n node {\n  ring0_addr: nobody\n  nodeid: 1\n }\n node {\n  ring0_addr: 10.0.0.1\n }\n}\n"),
+	}, fakeLookup)
+	for _, want := range []string{
+		"cluster_name",
+		"line 2: cannot resolve ring0_addr nobody",
+		"line 6: this node has no nodeid",
+		"nodelist has 1",
+	} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("nothing about %q in\n%v", want, err)
 		}
 	}
 	for _, text := range []string{"}", "totem {", "totem", "a {\n}\n}"} {
-		if _, err := ReadCorosync(Source{"c", []byte(text)}, lookup); err == nil {
+		if _, err := ReadCorosync(Source{"c", []byte(text)}, fakeLookup); err == nil {
 			t.Errorf("%q is taken", text)
 		}
 	}

@@ -7,7 +7,8 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
-// PairCluster returns the configuration of a pair. Each member has the name of its host.
+// PairCluster returns the configuration of a MariaDB or Redis pair as a lease cluster. Each member
+// has the name of its host.
 func PairCluster(name string, servers [2]*pairproto.Server) *Cluster {
 	out := &Cluster{}
 	spec := cluster.ClusterSpec{Name: name, Kind: lease.Name}

@@ -34,8 +34,8 @@ type keyLocation struct {
 
 const defaultNamespace = "service"
 
-// path returns the prefix of the keys without leading, trailing or repeated slashes.
-func (l keyLocation) path() string {
+// keyPrefix returns the prefix of the keys without leading, trailing or repeated slashes.
+func (l keyLocation) keyPrefix() string {
 	return joinSegments("/", cmp.Or(l.namespace, defaultNamespace), l.scope, l.citusGroup)
 }
 
@@ -44,8 +44,8 @@ func joinSegments(separator string, paths ...string) string {
 	return strings.Join(strings.FieldsFunc(strings.Join(paths, "/"), func(r rune) bool { return r == '/' }), separator)
 }
 
-// ParsePatroniResponses reads a member's responses to GET /cluster, GET /patroni and GET /config. The REST
-// API does not report the namespace.
+// ParsePatroniResponses reads a member's responses to GET /cluster, GET /patroni and GET /config.
+// The REST API does not report the namespace.
 func ParsePatroniResponses(cluster, patroniStatus, config []byte, namespace string) (*Cluster, error) {
 	var status struct {
 		Patroni struct {
@@ -70,9 +70,10 @@ func ParsePatroniResponses(cluster, patroniStatus, config []byte, namespace stri
 	for _, m := range list.Members {
 		port, err := strconv.ParseUint(m.Port.String(), 10, 16)
 		if err != nil || m.Host == "" {
-			return nil, fmt.Errorf("Patroni member %s has not published its address. Adopt the cluster when all members are running", m.Name)
+			return nil, fmt.Errorf("Patroni member %s has not published its address. "+
+				"Adopt the cluster when all members are running", m.Name)
 		}
-		nodes = append(nodes, node{name: m.Name, host: m.Host, port: standard(port), watchdog: m.Tags.Watchdog})
+		nodes = append(nodes, node{name: m.Name, host: m.Host, port: omitDefaultPort(port), watchdog: m.Tags.Watchdog})
 	}
 	settings := defaultDynamicConfig()
 	_ = yaml.Unmarshal(config, &settings) // JSON is YAML. A value of an unexpected type keeps its default.
@@ -85,7 +86,7 @@ func newPatroniCluster(location keyLocation, nodes []node, config *dynamicConfig
 		return nil, fmt.Errorf("the cluster %s has no members", location.scope)
 	}
 	// The witnesses' scope is the last segment of the prefix, and their namespace is the rest.
-	namespace, scope := path.Split(location.path())
+	namespace, scope := path.Split(location.keyPrefix())
 	namespace = strings.TrimSuffix(namespace, "/")
 	if namespace == "" {
 		return nil, errors.New("the witnesses do not support Patroni's namespace /. Configure the cluster manually, " +
@@ -96,7 +97,7 @@ func newPatroniCluster(location keyLocation, nodes []node, config *dynamicConfig
 	}
 	slices.SortFunc(nodes, func(a, b node) int { return strings.Compare(a.name, b.name) })
 	out := &Cluster{
-		Notes:        config.advice(),
+		Notes:        config.configWarnings(),
 		IsCitus:      location.citusGroup != "",
 		SiteFailover: availableFailover(config, nodes),
 		patroniScope: location.scope,
@@ -108,15 +109,23 @@ func newPatroniCluster(location keyLocation, nodes []node, config *dynamicConfig
 		PatroniSpec:  cluster.PatroniSpec{Namespace: namespace, Scope: scope},
 	}
 	hostNames := map[string]string{}
-	for _, n := range nodes {
-		if spec.Member(n.name) != nil {
-			return nil, fmt.Errorf("two Patroni configurations have the member name %s. Pass one configuration for each member", n.name)
+	for _, member := range nodes {
+		if spec.Member(member.name) != nil {
+			return nil, fmt.Errorf("two Patroni configurations have the member name %s. "+
+				"Pass one configuration for each member", member.name)
 		}
-		if hostNames[n.host] == "" {
-			hostNames[n.host] = hostName(n, nodes)
-			out.Config.Hosts = append(out.Config.Hosts, host.Host{Name: hostNames[n.host], Addresses: []string{n.host}})
+		if hostNames[member.host] == "" {
+			hostNames[member.host] = hostName(member, nodes)
+			out.Config.Hosts = append(out.Config.Hosts, host.Host{
+				Name:      hostNames[member.host],
+				Addresses: []string{member.host},
+			})
 		}
-		spec.Members = append(spec.Members, cluster.MemberSpec{Name: n.name, Host: hostNames[n.host], Port: n.port})
+		spec.Members = append(spec.Members, cluster.MemberSpec{
+			Name: member.name,
+			Host: hostNames[member.host],
+			Port: member.port,
+		})
 	}
 	out.Config.Clusters = []cluster.ClusterSpec{spec}
 	return out, nil
@@ -135,8 +144,9 @@ func hostName(n node, nodes []node) string {
 	return label
 }
 
-// standard is 0 for PostgreSQL's own port.
-func standard(port uint64) uint16 {
+// omitDefaultPort returns 0 for PostgreSQL's default port, so that the generated configuration
+// omits it. Any other port is returned unchanged.
+func omitDefaultPort(port uint64) uint16 {
 	if port == 5432 {
 		return 0
 	}

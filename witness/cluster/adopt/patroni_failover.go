@@ -9,35 +9,39 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
-// SiteFailover says what allows a failover when the primary cannot be fenced, as after the loss of
-// its site.
+// SiteFailover selects the evidence that allows a failover when the primary cannot be fenced, for
+// example after the loss of its site.
 type SiteFailover string
 
 // The choices for a site failover.
 const (
-	FailoverSync        SiteFailover = "sync"         // synchronous replication
-	FailoverWatchdog    SiteFailover = "watchdog"     // a verified hardware watchdog on every host
-	FailoverLeaseExpiry SiteFailover = "lease-expiry" // the assumption that the primary has stepped down
-	FailoverManual      SiteFailover = "manual"       // an operator confirms that the primary is off
+	FailoverSync SiteFailover = "sync" // FailoverSync relies on synchronous replication.
+	// FailoverWatchdog relies on a verified hardware watchdog on every host.
+	FailoverWatchdog SiteFailover = "watchdog"
+	// FailoverLeaseExpiry assumes that the primary has stepped down when its lease has expired.
+	FailoverLeaseExpiry SiteFailover = "lease-expiry"
+	// FailoverManual waits until an operator confirms that the primary is off.
+	FailoverManual SiteFailover = "manual"
 )
 
 // SiteFailovers lists all choices, the safest automatic one first.
 var SiteFailovers = []SiteFailover{FailoverSync, FailoverWatchdog, FailoverLeaseExpiry, FailoverManual}
 
-// powerOffGrades is the evidence that a cluster with manual site failover accepts.
-var powerOffGrades = []host.Evidence{host.EvidenceObservedOff, host.EvidenceFeedsOff, host.EvidenceOperator}
+// powerOffEvidence is the evidence that a cluster with manual site failover accepts.
+var powerOffEvidence = []host.Evidence{host.EvidenceObservedOff, host.EvidenceFeedsOff, host.EvidenceOperator}
 
-// Apply sets the policy of a cluster, and takes back the policy of any earlier choice.
+// Apply writes the fencing policy for this choice to spec, and undoes the policy of any earlier
+// choice.
 func (f SiteFailover) Apply(spec *cluster.ClusterSpec) {
 	spec.OnUnconfirmedFencing = ""
-	if slices.Equal(spec.AcceptedEvidence, powerOffGrades) {
+	if slices.Equal(spec.AcceptedEvidence, powerOffEvidence) {
 		spec.AcceptedEvidence = nil
 	}
 	switch f {
 	case FailoverLeaseExpiry:
 		spec.OnUnconfirmedFencing = cluster.UnconfirmedLeaseExpiry
 	case FailoverManual:
-		spec.AcceptedEvidence = slices.Clone(powerOffGrades)
+		spec.AcceptedEvidence = slices.Clone(powerOffEvidence)
 	case FailoverSync, FailoverWatchdog:
 	}
 }
@@ -58,7 +62,7 @@ func ConfiguredFailover(spec *cluster.ClusterSpec) SiteFailover {
 	switch {
 	case spec.OnUnconfirmedFencing == cluster.UnconfirmedLeaseExpiry:
 		return FailoverLeaseExpiry
-	case slices.Equal(spec.AcceptedEvidence, powerOffGrades):
+	case slices.Equal(spec.AcceptedEvidence, powerOffEvidence):
 		return FailoverManual
 	}
 	return ""
@@ -77,7 +81,7 @@ type dynamicConfig struct {
 	} `yaml:"postgresql"`
 }
 
-// isOn interprets a switch as Patroni does.
+// isOn reports whether Patroni treats the value of a boolean setting as enabled.
 func isOn(value any) bool {
 	return slices.Contains([]string{"on", "true", "yes", "1", "quorum"}, strings.ToLower(fmt.Sprint(value)))
 }
@@ -97,8 +101,8 @@ func (w watchdogSection) isEnabled() bool {
 	return slices.Contains([]string{"auto", "automatic", "require", "required"}, mode)
 }
 
-// availableFailover returns the safe evidence that a cluster is already set up for, or "". The
-// script verifies it on each host.
+// availableFailover returns the safe kind of site failover that a cluster is already set up for, or
+// "" if there is none. The script from [Cluster.PatroniScript] verifies the setup on each host.
 func availableFailover(config *dynamicConfig, nodes []node) SiteFailover {
 	switch {
 	case isOn(config.SynchronousMode):
@@ -109,8 +113,8 @@ func availableFailover(config *dynamicConfig, nodes []node) SiteFailover {
 	return ""
 }
 
-// advice returns notes on the settings that the script leaves unchanged.
-func (c *dynamicConfig) advice() []string {
+// configWarnings returns a note for each risky setting that the adoption script leaves unchanged.
+func (c *dynamicConfig) configWarnings() []string {
 	var notes []string
 	if least := c.LoopWait + 2*c.RetryTimeout; least > c.TTL {
 		notes = append(notes, fmt.Sprintf("the primary can lose its lease if the witnesses respond slowly. "+

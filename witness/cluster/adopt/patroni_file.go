@@ -40,9 +40,11 @@ type patroniFile struct {
 const environmentAdvice = "If this setting comes from a PATRONI_* environment variable, " +
 	"pass the URL of Patroni's REST API instead of files"
 
+// memberName returns the top-level name, or postgresql.name if the top-level name is not set.
 func (p *patroniFile) memberName() string { return cmp.Or(p.Name, p.PostgreSQL.Name) }
 
-func (p *patroniFile) location() keyLocation {
+// keyLocation returns the settings that determine where Patroni keeps the cluster's keys.
+func (p *patroniFile) keyLocation() keyLocation {
 	location := keyLocation{namespace: p.Namespace, scope: p.Scope}
 	if p.Citus.Group != nil {
 		location.citusGroup = strconv.Itoa(*p.Citus.Group)
@@ -50,8 +52,8 @@ func (p *patroniFile) location() keyLocation {
 	return location
 }
 
-// node returns the member that a file configures, or all errors of the file.
-func (p *patroniFile) node() (node, []error) {
+// toNode returns the member that the file configures, and all errors in the file.
+func (p *patroniFile) toNode() (node, []error) {
 	var errs []error
 	if p.Scope == "" {
 		errs = append(errs, errors.New("scope is missing. "+environmentAdvice))
@@ -59,16 +61,16 @@ func (p *patroniFile) node() (node, []error) {
 	if p.memberName() == "" {
 		errs = append(errs, errors.New("name is missing. "+environmentAdvice))
 	}
-	host, port, err := p.address()
+	host, port, err := p.postgresAddress()
 	if err != nil {
 		errs = append(errs, err)
 	}
 	return node{name: p.memberName(), host: host, port: port, watchdog: p.Watchdog}, errs
 }
 
-// address returns where other hosts reach PostgreSQL. Without connect_address, Patroni publishes
-// the first address in listen.
-func (p *patroniFile) address() (string, uint16, error) {
+// postgresAddress returns the host and port at which other hosts reach PostgreSQL. The default port
+// is returned as 0. Without connect_address, Patroni publishes the first address in listen.
+func (p *patroniFile) postgresAddress() (string, uint16, error) {
 	text := cmp.Or(p.PostgreSQL.ConnectAddress, p.PostgreSQL.Listen)
 	hosts, port := text, "5432"
 	if i := strings.LastIndex(text, ":"); i > strings.LastIndex(text, "]") {
@@ -83,17 +85,17 @@ func (p *patroniFile) address() (string, uint16, error) {
 	if strings.Trim(host, "*") == "" || net.ParseIP(host).IsUnspecified() {
 		return "", 0, errors.New("postgresql.connect_address is missing. " + environmentAdvice)
 	}
-	return host, standard(number), nil
+	return host, omitDefaultPort(number), nil
 }
 
-// ParsePatroniFiles reads the configuration of one cluster from one source for each member. It reports
-// all errors at once. Host names are left in the addresses for the caller to resolve.
+// ParsePatroniFiles reads the configuration of one cluster from one source for each member. It
+// reports all errors at once. Host names are left in the addresses for the caller to resolve.
 func ParsePatroniFiles(files []Source) (*Cluster, error) {
 	return ParsePatroniFilesInNamespace(files, "")
 }
 
-// ParsePatroniFilesInNamespace is like ParsePatroniFiles, but a namespace that is not empty overrides the
-// files, as PATRONI_NAMESPACE does.
+// ParsePatroniFilesInNamespace is like ParsePatroniFiles, but a namespace that is not empty
+// overrides the files, as PATRONI_NAMESPACE does.
 func ParsePatroniFilesInNamespace(files []Source, namespace string) (*Cluster, error) {
 	if len(files) == 0 {
 		return nil, errors.New("no Patroni configuration was found: the files must end in .yml or .yaml")
@@ -102,26 +104,27 @@ func ParsePatroniFilesInNamespace(files []Source, namespace string) (*Cluster, e
 	var errs []error
 	var location keyLocation
 	config := defaultDynamicConfig()
-	for _, f := range files {
-		var p patroniFile
-		if err := unmarshalPatroni(f.Data, &p); err != nil {
-			errs = append(errs, fmt.Errorf("%s: %w", f.Name, err))
+	for _, file := range files {
+		var parsed patroniFile
+		if err := unmarshalPatroni(file.Data, &parsed); err != nil {
+			errs = append(errs, fmt.Errorf("%s: %w", file.Name, err))
 			continue
 		}
-		p.Namespace = cmp.Or(namespace, p.Namespace)
-		n, fileErrs := p.node()
+		parsed.Namespace = cmp.Or(namespace, parsed.Namespace)
+		member, fileErrs := parsed.toNode()
 		if location.scope == "" {
-			location = p.location()
+			location = parsed.keyLocation()
 		}
-		if p.Scope != "" && p.location().path() != location.path() {
-			fileErrs = append(fileErrs, fmt.Errorf("this file is for the Patroni cluster /%s, but the first file is for /%s. "+
-				"Adopt one cluster at a time", p.location().path(), location.path()))
+		if parsed.Scope != "" && parsed.keyLocation().keyPrefix() != location.keyPrefix() {
+			fileErrs = append(fileErrs,
+				fmt.Errorf("this file is for the Patroni cluster /%s, but the first file is for /%s. "+
+					"Adopt one cluster at a time", parsed.keyLocation().keyPrefix(), location.keyPrefix()))
 		}
 		for _, err := range fileErrs {
-			errs = append(errs, fmt.Errorf("%s: %w", f.Name, err))
+			errs = append(errs, fmt.Errorf("%s: %w", file.Name, err))
 		}
-		nodes = append(nodes, n)
-		_ = p.Bootstrap.DCS.Decode(&config) // A value of an unexpected type keeps its default.
+		nodes = append(nodes, member)
+		_ = parsed.Bootstrap.DCS.Decode(&config) // A value of an unexpected type keeps its default.
 	}
 	if err := errors.Join(errs...); err != nil {
 		return nil, err
@@ -129,20 +132,23 @@ func ParsePatroniFilesInNamespace(files []Source, namespace string) (*Cluster, e
 	return newPatroniCluster(location, nodes, &config)
 }
 
-// SourcesFromPatroniDir returns one source for each member in the files of a directory, which must be in
-// alphabetical order. If every file configures a different member, the files are returned as they
-// are. Otherwise they are merged, as Patroni does when it is started with a directory.
+// SourcesFromPatroniDir returns one source for each member in the files of a directory, which must
+// be in alphabetical order. If every file configures a different member, the files are returned as
+// they are. Otherwise they are merged, as Patroni does when it is started with a directory.
 func SourcesFromPatroniDir(name string, files []Source) ([]Source, error) {
 	merged := map[string]any{}
 	members := map[string]bool{}
-	for _, f := range files {
-		var p patroniFile
+	for _, file := range files {
+		var parsed patroniFile
 		var settings map[string]any
-		if err := cmp.Or(unmarshalPatroni(f.Data, &p), unmarshalPatroni(f.Data, &settings)); err != nil {
-			return nil, fmt.Errorf("%s: %w", f.Name, err)
+		if err := unmarshalPatroni(file.Data, &parsed); err != nil {
+			return nil, fmt.Errorf("%s: %w", file.Name, err)
 		}
-		if p.Scope != "" && p.memberName() != "" {
-			members[p.Scope+"/"+p.memberName()] = true
+		if err := unmarshalPatroni(file.Data, &settings); err != nil {
+			return nil, fmt.Errorf("%s: %w", file.Name, err)
+		}
+		if parsed.Scope != "" && parsed.memberName() != "" {
+			members[parsed.Scope+"/"+parsed.memberName()] = true
 		}
 		mergeSettings(merged, settings)
 	}
@@ -157,7 +163,7 @@ func SourcesFromPatroniDir(name string, files []Source) ([]Source, error) {
 	return []Source{{Name: name, Data: data}}, err
 }
 
-// mergeSettings merges mappings recursively. A null value removes its key.
+// mergeSettings merges patch into settings recursively. A null value in patch removes its key.
 func mergeSettings(settings, patch map[string]any) {
 	for key, value := range patch {
 		section, isSection := settings[key].(map[string]any)
@@ -184,6 +190,7 @@ func unmarshalPatroni(data []byte, out any) error {
 	return document.Decode(out)
 }
 
+// removeRepeatedKeys keeps only the last occurrence of each key in every mapping of the YAML tree.
 func removeRepeatedKeys(n *yaml.Node) {
 	for _, child := range n.Content {
 		removeRepeatedKeys(child)

@@ -25,16 +25,17 @@ var (
 	watchdogScript string
 )
 
-// PatroniStore is the witnesses as the store of one Patroni cluster.
+// PatroniStore describes how one Patroni cluster uses the witnesses as its distributed
+// configuration store (DCS).
 type PatroniStore struct {
-	Addresses []string // of the witnesses
-	CACert    string   // the CA certificate of the witnesses, in PEM
+	Addresses []string // Addresses are the addresses of the witnesses.
+	CACert    string   // CACert is the CA certificate of the witnesses in PEM format.
 	// Credentials has the client certificate of each member, by its name.
 	Credentials map[string]pairproto.Credential
 }
 
-// endpoints returns the host and port of each witness's etcd API.
-func (s *PatroniStore) endpoints() []string {
+// etcdEndpoints returns the host and port of each witness's etcd API.
+func (s *PatroniStore) etcdEndpoints() []string {
 	var endpoints []string
 	for _, address := range s.Addresses {
 		endpoints = append(endpoints, net.JoinHostPort(address, "2379"))
@@ -42,12 +43,13 @@ func (s *PatroniStore) endpoints() []string {
 	return endpoints
 }
 
-// section returns the part of Patroni's configuration that names the witnesses.
+// etcdConfigSection returns the etcd3 section of Patroni's configuration, which names the
+// witnesses.
 //
-// It leaves use_proxies off, so that Patroni discovers new witnesses and can start with any of them.
-// The witnesses themselves keep a standby away from the witness at its primary's site.
-func (s *PatroniStore) section() string {
-	hosts := strings.Join(s.endpoints(), ",")
+// The section leaves use_proxies off, so that Patroni discovers new witnesses and can start with
+// any of them. The witnesses themselves keep a standby away from the witness at its primary's site.
+func (s *PatroniStore) etcdConfigSection() string {
+	hosts := strings.Join(s.etcdEndpoints(), ",")
 	if strings.HasPrefix(hosts, "[") { // YAML would read an IPv6 address as the start of a list.
 		hosts = strconv.Quote(hosts)
 	}
@@ -58,17 +60,22 @@ func (s *PatroniStore) section() string {
 `
 }
 
-// PatroniScript returns the program that each host of an adopted cluster runs once. It
-// is in Python, since Patroni is.
-func (c *Cluster) PatroniScript(s *PatroniStore) ([]byte, error) {
+// PatroniScript returns the program that each host of an adopted cluster runs once to move Patroni
+// to the witnesses. It embeds the members' private keys. The program is written in Python because
+// Patroni already requires Python.
+func (c *Cluster) PatroniScript(store *PatroniStore) ([]byte, error) {
 	spec := &c.Config.Clusters[0]
 	files := map[string]map[string]string{}
 	var members, addresses []string
 	for _, m := range spec.Members {
 		members = append(members, m.Name)
 		addresses = append(addresses, c.Host(m.Host).Addresses...)
-		own := s.Credentials[m.Name]
-		files[m.Name] = map[string]string{"ca.pem": s.CACert, "patroni.pem": own.Certificate, "patroni.key": own.Key}
+		credential := store.Credentials[m.Name]
+		files[m.Name] = map[string]string{
+			"ca.pem":      store.CACert,
+			"patroni.pem": credential.Certificate,
+			"patroni.key": credential.Key,
+		}
 	}
 	raw, err := json.Marshal(map[string]any{
 		"cluster":       spec.Name,
@@ -76,9 +83,9 @@ func (c *Cluster) PatroniScript(s *PatroniStore) ([]byte, error) {
 		"prefix":        spec.Prefix(),
 		"members":       members,
 		"addresses":     addresses,
-		"witnesses":     s.Addresses,
-		"endpoints":     s.endpoints(),
-		"section":       s.section(),
+		"witnesses":     store.Addresses,
+		"endpoints":     store.etcdEndpoints(),
+		"section":       store.etcdConfigSection(),
 		"files":         files,
 		"site_failover": c.SiteFailover,
 		"enable_sync":   c.isChosen && c.SiteFailover == FailoverSync,
@@ -86,7 +93,7 @@ func (c *Cluster) PatroniScript(s *PatroniStore) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	quoted, err := json.Marshal(string(raw)) // a JSON string is one of Python, too
+	quoted, err := json.Marshal(string(raw)) // A JSON string is also a valid Python string literal.
 	parts := strings.Join([]string{findScript, readersScript, healthScript, watchdogScript}, "\n\n")
 	return []byte(strings.NewReplacer("@HANDOUT@", string(quoted), "@PARTS@", parts).Replace(patroniScript)), err
 }

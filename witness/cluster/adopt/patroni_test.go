@@ -41,24 +41,28 @@ clusters:
 	}
 }
 
-// The answers are those of Patroni 3.0.2, shortened.
-func TestPatroniAnswers(t *testing.T) {
+// The responses are shortened copies of real responses from Patroni 3.0.2.
+func TestPatroniResponses(t *testing.T) {
 	got, err := ParsePatroniResponses(
-		[]byte(`{"members": [{"name": "pg1", "role": "leader", "state": "running", "api_url": "http://10.77.0.21:8008/patroni", "host": "10.77.0.21", "port": 5432, "timeline": 1}]}`),
-		[]byte(`{"state": "running", "role": "master", "database_system_identifier": "7721691964068915709", "patroni": {"version": "3.0.2", "scope": "demo"}}`),
+		[]byte(`{"members": [{"name": "pg1", "role": "leader", "state": "running", `+
+			`"api_url": "http://10.77.0.21:8008/patroni", "host": "10.77.0.21", "port": 5432, "timeline": 1}]}`),
+		[]byte(`{"state": "running", "role": "master", "database_system_identifier": "7721691964068915709", `+
+			`"patroni": {"version": "3.0.2", "scope": "demo"}}`),
 		[]byte(`{"ttl": 20, "loop_wait": 10, "retry_timeout": 10, "failsafe_mode": false}`), "/db/")
 	must.NoError(t, err)
 	c := got.Config.Clusters[0]
 	if c.Prefix() != "/db/demo/" || c.Member("pg1") == nil || got.Config.Hosts[0].Addresses[0] != "10.77.0.21" {
 		t.Errorf("got %+v", got)
 	}
-	if notes := strings.Join(got.Notes, "; "); !strings.Contains(notes, "ttl=30") || !strings.Contains(notes, "failsafe_mode is off") {
+	if notes := strings.Join(got.Notes, "; "); !strings.Contains(notes, "ttl=30") ||
+		!strings.Contains(notes, "failsafe_mode is off") {
 		t.Errorf("notes: %s", notes)
 	}
 }
 
-// describe returns the name and key prefix of a cluster, and the host and port of each member.
-func describe(c *Cluster) string {
+// describeCluster returns the name and key prefix of a cluster, and the host and port of each
+// member.
+func describeCluster(c *Cluster) string {
 	spec := &c.Config.Clusters[0]
 	text := spec.Name + " " + spec.Prefix()
 	for _, m := range spec.Members {
@@ -67,7 +71,8 @@ func describe(c *Cluster) string {
 	return text
 }
 
-func sources(texts ...string) []Source {
+// makeSources wraps each text in a Source with a numbered file name.
+func makeSources(texts ...string) []Source {
 	var files []Source
 	for i, text := range texts {
 		files = append(files, Source{Name: fmt.Sprintf("%d.yml", i), Data: []byte(text)})
@@ -96,7 +101,7 @@ func TestPatroniFilesFollowPatronisRules(t *testing.T) {
 			pg1 + "postgresql: {connect_address: 'db.north:1'}", pg2 + "postgresql: {connect_address: 'db.north:2'}",
 		},
 	} {
-		must.Equal(t, describe(must.Get(ParsePatroniFiles(sources(texts...)))(t)), want, texts)
+		must.Equal(t, describeCluster(must.Get(ParsePatroniFiles(makeSources(texts...)))(t)), want, texts)
 	}
 	for want, texts := range map[string][]string{
 		"name is missing":                            {at},
@@ -107,7 +112,7 @@ func TestPatroniFilesFollowPatronisRules(t *testing.T) {
 		"is for the Patroni cluster /db/shop":        {pg1 + at, pg2 + at + "namespace: db"},
 		"is for the Patroni cluster /service/shop/2": {pg1 + at + "citus: {group: 1}", pg2 + at + "citus: {group: 2}"},
 	} {
-		_, err := ParsePatroniFiles(sources(texts...))
+		_, err := ParsePatroniFiles(makeSources(texts...))
 		must.Contain(t, fmt.Sprint(err), want)
 	}
 }
@@ -123,7 +128,7 @@ func TestPatroniDirectory(t *testing.T) {
 			"scope: shop\nname: pg2\npostgresql: {listen: 10.0.0.2}",
 		},
 	} {
-		members := must.Get(SourcesFromPatroniDir("conf.d", sources(texts...)))(t)
-		must.Equal(t, describe(must.Get(ParsePatroniFiles(members))(t)), want, texts)
+		members := must.Get(SourcesFromPatroniDir("conf.d", makeSources(texts...)))(t)
+		must.Equal(t, describeCluster(must.Get(ParsePatroniFiles(members))(t)), want, texts)
 	}
 }

@@ -20,7 +20,8 @@ func TestWatchdogOnARealKernel(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Minute)
 	defer cancel()
-	raw, err := exec.CommandContext(ctx, "testdata/watchdog-vm.sh", newScriptHost(t, FailoverWatchdog, "").dir).CombinedOutput()
+	raw, err := exec.CommandContext(ctx, "testdata/watchdog-vm.sh", newScriptHost(t, FailoverWatchdog, "").dir).
+		CombinedOutput()
 	out := string(raw)
 	t.Log(out)
 	if err != nil || strings.Contains(out, "CASE control") {
