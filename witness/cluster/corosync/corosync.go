@@ -16,26 +16,29 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// Name is what `kind:` says in the configuration.
+// Name is the value of `kind:` in the configuration of a corosync cluster.
 const Name = "corosync"
 
-// Kind is a corosync cluster whose quorum device the witnesses are. Its holder is the partition with their vote.
+// Kind implements [cluster.Kind] for corosync clusters that use the witnesses as their quorum
+// device. The primary of such a cluster is the partition that has the device's vote. An ACK gives
+// the vote to a node, and a NACK withdraws it.
 type Kind struct{}
 
-// QuorumOf returns the sessions and the vote of a cluster; nil for one of another kind.
+// QuorumOf returns the sessions and the vote of a cluster, or nil if it is not a corosync cluster.
 func QuorumOf(c *cluster.Cluster) *Quorum {
 	q, _ := c.KindState.(*Quorum)
 	return q
 }
 
-// copyOf returns a copy of a cluster whose sessions and vote may be changed, and that is then put.
-func copyOf(tx cluster.Tx, name string) *cluster.Cluster {
+// copyCluster returns a copy of a cluster whose Quorum may be modified. The caller stores the copy
+// with tx.Put.
+func copyCluster(tx cluster.Tx, name string) *cluster.Cluster {
 	c := tx.CopyCluster(name)
 	c.KindState = QuorumOf(c).clone()
 	return c
 }
 
-// Clusters returns the clusters of this kind by name.
+// Clusters iterates over the corosync clusters and their names.
 func Clusters(s *cluster.Registry) iter.Seq2[string, *cluster.Cluster] {
 	return func(yield func(string, *cluster.Cluster) bool) {
 		for name, c := range s.Clusters() {
@@ -57,39 +60,45 @@ func (Kind) RemovalEffect(*cluster.Registry, *cluster.Cluster) string {
 	return "the witnesses will refuse the cluster's nodes, which then lose the vote of the quorum device"
 }
 
-// Commands are what clients said, and what the leader concludes from their silence.
+// Commands returns the handlers for this kind's Raft commands: qdevice messages, the expiries and
+// alerts that the Raft leader proposes, and SBD reports.
 func (Kind) Commands() []entry.Handler[cluster.Tx] {
 	return []entry.Handler[cluster.Tx]{
 		entry.NewHandler(applyMessages),
-		entry.NewHandler(qnetdExpire),
-		entry.NewHandler(qnetdAlert),
+		entry.NewHandler(applyExpiry),
+		entry.NewHandler(applyVotingAlert),
 		entry.NewHandler(applySBDReport),
 	}
 }
 
-// ProtectsLeaderKey is never so: there is no key to keep. What protects is that losers are told first.
+// ProtectsLeaderKey returns false, because a corosync cluster has no leader key. Split-brain is
+// prevented by withdrawing the vote from the losing nodes first.
 func (Kind) ProtectsLeaderKey(*cluster.ClusterSpec) bool { return false }
 
-// UsesFenceDevices is so unless fencing is off.
+// UsesFenceDevices returns true unless the cluster has `fencing: off`.
 func (Kind) UsesFenceDevices(spec *cluster.ClusterSpec) bool {
 	return spec.Fencing != cluster.FencingOff
 }
 
-// Adopt begins without sessions: nodes of a cluster that is not declared are turned away.
+// Adopt stores a newly configured cluster with an empty Quorum. No session can exist yet, because
+// the witnesses reject the nodes of unconfigured clusters.
 func (Kind) Adopt(tx cluster.Tx, c *cluster.Cluster) {
 	c.KindState = &Quorum{}
 	tx.Put(c, true)
 }
 
-// Reconfigure may let time end an ACK that only a proof could before.
+// Reconfigure applies a changed configuration. With `wait_for_all: no`, the ACK of a disconnected
+// node that previously required fencing can expire instead.
 func (Kind) Reconfigure(_ cluster.Tx, c *cluster.Cluster) {
 	c.KindState = QuorumOf(c).clone()
-	QuorumOf(c).declared(c.Spec)
+	QuorumOf(c).applyWaitForAll(c.Spec)
 }
 
-// CheckRemoval refuses while a node may count an ACK: declared again, the cluster would not know of it.
+// CheckRemoval returns an error while a node may still count an ACK. If the cluster were removed
+// and configured again, the witnesses would have forgotten that ACK, and could give the vote to a
+// second partition.
 func (Kind) CheckRemoval(c *cluster.Cluster) *entry.Error {
-	if node := QuorumOf(c).counted(); node != "" {
+	if node := QuorumOf(c).nodeThatMayCountACK(); node != "" {
 		return entry.Refusedf("config.voting",
 			"cannot remove cluster %[2]s, because %[1]s may still use the quorum device's vote. "+
 				"Stop corosync-qdevice on all nodes of the cluster first",
@@ -98,15 +107,16 @@ func (Kind) CheckRemoval(c *cluster.Cluster) *entry.Error {
 	return nil
 }
 
-// Restore takes every node for one that may count an ACK.
+// Restore resets the vote after a restore from a backup. It assumes that every node may still count
+// an ACK, because the backup does not show the votes that were sent later.
 func (Kind) Restore(tx cluster.Tx, c *cluster.Cluster) {
-	c.KindState = QuorumOf(c).restored(c.Spec, tx.Entry.Index)
+	c.KindState = QuorumOf(c).afterRestore(c.Spec, tx.Entry.Index)
 }
 
-// Load reads the Quorum.
-func (Kind) Load(c *cluster.Cluster, own []byte) bool {
+// Load decodes the cluster's Quorum from a snapshot, and reports whether that succeeded.
+func (Kind) Load(c *cluster.Cluster, data []byte) bool {
 	c.KindState = &Quorum{}
-	return json.Unmarshal(own, c.KindState) == nil
+	return json.Unmarshal(data, c.KindState) == nil
 }
 
 // NeedsEvaluation reports whether a node awaits self-fencing or a proactive power-off.
@@ -120,19 +130,25 @@ func (Kind) NeedsEvaluation(_ *cluster.Registry, c *cluster.Cluster) bool {
 	return fencingPolicy(c.Spec) == cluster.FencingProactive && len(nodesToFence(c)) > 0
 }
 
-// IsIdle is never so: few clusters are dirty at a time.
+// IsIdle always returns false. A shortcut is unnecessary, because few clusters need evaluation at
+// the same time.
 func (Kind) IsIdle(cluster.View, *cluster.Cluster) bool { return false }
 
-// EvaluateSwitchover refuses: that is for Pacemaker.
+// EvaluateSwitchover refuses every switchover, because Pacemaker moves the resources.
 func (Kind) EvaluateSwitchover(q *cluster.RequestEvaluator, c *cluster.Cluster) {
 	q.Decide("switchover.kind",
-		fmt.Sprintf("cannot switch over %s, because Pacemaker manages its resources. Use `crm_resource --move` instead", c.Name)).Refuse = true
+		fmt.Sprintf("cannot switch over %s, because Pacemaker manages its resources. Use `crm_resource --move` instead",
+			c.Name)).Refuse = true
 }
 
-// Status: the vote moves from the moment at which the losers are told until the winners are.
+// Status summarizes the vote and the sessions. The vote counts as moving from the NACKs for the
+// losing nodes until the ACKs for the winning nodes.
 func (Kind) Status(c *cluster.Cluster) cluster.Status {
 	q := QuorumOf(c)
-	out := cluster.Status{VoteMoving: q.Phase == PhaseNACK && !slices.Equal(q.Selected, q.Partition), MembershipUnstable: q.Phase == PhaseWaiting}
+	out := cluster.Status{
+		VoteMoving:         q.Phase == PhaseNACK && !slices.Equal(q.Selected, q.Partition),
+		MembershipUnstable: q.Phase == PhaseWaiting,
+	}
 	out.Degraded = out.VoteMoving || len(q.Partition) < len(c.Spec.Members)
 	for i := range q.Nodes {
 		if q.Nodes[i].Session != nil {
@@ -143,7 +159,8 @@ func (Kind) Status(c *cluster.Cluster) cluster.Status {
 	return out
 }
 
-// MemberStatus counts the life of a node from the start of its session.
+// MemberStatus reports whether a node has the vote and is connected. SinceIndex is the log entry
+// that started the node's current session.
 func (Kind) MemberStatus(_ *cluster.Registry, c *cluster.Cluster, member string) cluster.MemberStatus {
 	id := c.Spec.Member(member).NodeID
 	out := cluster.MemberStatus{IsPrimary: slices.Contains(QuorumOf(c).Partition, id)}
@@ -151,25 +168,30 @@ func (Kind) MemberStatus(_ *cluster.Registry, c *cluster.Cluster, member string)
 	if n == nil {
 		return out
 	}
-	if out.FenceAttempts = n.FenceAttempts; n.Session != nil {
-		out.Connected, out.SinceIndex = true, n.Session.Index
+	out.FenceAttempts = n.FenceAttempts
+	if n.Session != nil {
+		out.Connected = true
+		out.SinceIndex = n.Session.Index
 	}
 	return out
 }
 
-// Connection names the witness that has the session of a node, and what it was last told.
+// Connection describes a node's session: the witness that owns it, the node's ring, and the last
+// vote that the node was sent.
 func (Kind) Connection(c *cluster.Cluster, member string) cluster.Connection {
 	n := QuorumOf(c).Node(c.Spec.Member(member).NodeID)
 	if n == nil || n.Session == nil {
 		return cluster.Connection{State: "not connected", IneligibleReason: "its corosync-qdevice is not connected"}
 	}
 	return cluster.Connection{
-		State:      "connected to " + n.Session.Owner + ", ring " + n.Session.Ring.String() + ", " + n.Session.Vote.String(),
+		State: "connected to " + n.Session.Owner + ", ring " + n.Session.Ring.String() + ", " +
+			n.Session.Vote.String(),
 		SignOfLife: message.New("confirm.qdevice-connected", "member", member, "witness", n.Session.Owner),
 	}
 }
 
-// RemainingPrimaryTime is for ever while the node may count an ACK: it may keep that without the witnesses.
+// RemainingPrimaryTime returns entry.Forever while the node may count an ACK, because the node may
+// keep that ACK without the witnesses. Otherwise it returns 0.
 func (Kind) RemainingPrimaryTime(_ *cluster.Registry, c *cluster.Cluster, member string, _ entry.Time) time.Duration {
 	if n := QuorumOf(c).Node(c.Spec.Member(member).NodeID); n != nil && n.MayCountACK {
 		return entry.Forever
@@ -177,54 +199,63 @@ func (Kind) RemainingPrimaryTime(_ *cluster.Registry, c *cluster.Cluster, member
 	return 0
 }
 
-// UntestedDeviceEffect is a person's word, where no time ends an ACK.
+// UntestedDeviceEffect describes the effect of an untested fence device on a cluster whose ACKs
+// never expire: a failover needs an operator's confirmation. It returns "" for other clusters.
 func (k Kind) UntestedDeviceEffect(c *cluster.Cluster) string {
-	return textutil.Either(k.UsesFenceDevices(c.Spec) && ackWithoutExpiry(c.Spec, QuorumOf(c).Algorithm),
-		"a failed node keeps the quorum device's vote until an operator confirms that it is off", "")
+	if k.UsesFenceDevices(c.Spec) && ackWithoutExpiry(c.Spec, QuorumOf(c).Algorithm) {
+		return "a failed node keeps the quorum device's vote until an operator confirms that it is off"
+	}
+	return ""
 }
 
-// Validate checks the policies, and that nodes and clusters can be told apart on the wire.
-func (Kind) Validate(v *host.Validator, p string, c *cluster.ClusterSpec) {
+// Validate adds the errors in spec to v. It checks the policies, and that the corosync cluster name
+// and the node IDs are unique, because the qnetd protocol identifies clients by them.
+func (Kind) Validate(v *host.Validator, path string, spec *cluster.ClusterSpec) {
 	names := v.Owners("cluster_name")
-	v.OneOf(p+".fencing", c.Fencing, "", cluster.FencingOff, cluster.FencingOnRequest, cluster.FencingProactive)
-	v.OneOf(p+".dns_when_no_primary", c.DNSWhenNoPrimary, "", "nodata", "servfail", "last-good")
-	v.OneOf(p+".wait_for_all", c.WaitForAll, "", "yes", "no")
-	v.OneOf(p+".strict_lms", c.StrictLMS, "", "yes", "no")
-	foreign := map[string]string{"fast_failover": c.FastFailover, "on_unconfirmed_fencing": c.OnUnconfirmedFencing}
-	if c.SelfFencingMargin != 0 {
-		foreign["self_fencing_margin"] = "set"
+	v.OneOf(path+".fencing", spec.Fencing, "", cluster.FencingOff, cluster.FencingOnRequest, cluster.FencingProactive)
+	v.OneOf(path+".dns_when_no_primary", spec.DNSWhenNoPrimary, "", "nodata", "servfail", "last-good")
+	v.OneOf(path+".wait_for_all", spec.WaitForAll, "", "yes", "no")
+	v.OneOf(path+".strict_lms", spec.StrictLMS, "", "yes", "no")
+	inapplicable := map[string]string{
+		"fast_failover":          spec.FastFailover,
+		"on_unconfirmed_fencing": spec.OnUnconfirmedFencing,
 	}
-	cluster.RejectInapplicable(v, p, c, foreign)
-	cluster.RejectOtherKinds(v, p, c, c.CorosyncSpec)
-	if c.CorosyncClusterName != "" && !textutil.IsValidName(c.CorosyncClusterName) {
-		v.Add(p+".corosync_cluster_name",
-			"the corosync cluster name %q is invalid. Use at most 63 letters, digits, '-', '_' and '.'", c.CorosyncClusterName)
-	} else if other, dup := names[c.QnetdName()]; dup {
-		v.Add(p+".corosync_cluster_name",
-			"cluster %q has the same corosync cluster name %q as cluster %q. The witnesses could not tell their nodes apart",
-			c.Name, c.QnetdName(), other)
+	if spec.SelfFencingMargin != 0 {
+		inapplicable["self_fencing_margin"] = "set"
 	}
-	names[c.QnetdName()] = c.Name
-	cluster.ValidateMembers(v, p, c, false)
-	node := map[uint32]string{}
-	for i, m := range c.Members {
-		at := fmt.Sprintf("%s.members[%d]", p, i)
-		switch other, dup := node[m.NodeID]; {
+	cluster.RejectInapplicable(v, path, spec, inapplicable)
+	cluster.RejectOtherKinds(v, path, spec, spec.CorosyncSpec)
+	if spec.CorosyncClusterName != "" && !textutil.IsValidName(spec.CorosyncClusterName) {
+		v.Add(path+".corosync_cluster_name",
+			"the corosync cluster name %q is invalid. Use at most 63 letters, digits, '-', '_' and '.'",
+			spec.CorosyncClusterName)
+	} else if other, dup := names[spec.QnetdName()]; dup {
+		v.Add(path+".corosync_cluster_name",
+			"cluster %q has the same corosync cluster name %q as cluster %q. "+
+				"The witnesses could not tell their nodes apart",
+			spec.Name, spec.QnetdName(), other)
+	}
+	names[spec.QnetdName()] = spec.Name
+	cluster.ValidateMembers(v, path, spec, false)
+	memberByNodeID := map[uint32]string{}
+	for i, m := range spec.Members {
+		at := fmt.Sprintf("%s.members[%d]", path, i)
+		switch other, dup := memberByNodeID[m.NodeID]; {
 		case m.NodeID == 0:
 			v.Add(at+".node_id", "member %q has no node_id. Use its nodeid from corosync.conf", m.Name)
 		case dup:
 			v.Add(at+".node_id", "member %q has the same node_id %d as member %q", m.Name, m.NodeID, other)
 		}
-		node[m.NodeID] = m.Name
-		if h := v.Config.Host(m.Host); c.Fencing == cluster.FencingProactive && h != nil && len(h.Fence) == 0 {
-			v.Add(at+".host", "cluster %q has `fencing: proactive`, but host %q has no fence device", c.Name, m.Host)
+		memberByNodeID[m.NodeID] = m.Name
+		if h := v.Config.Host(m.Host); spec.Fencing == cluster.FencingProactive && h != nil && len(h.Fence) == 0 {
+			v.Add(at+".host", "cluster %q has `fencing: proactive`, but host %q has no fence device", spec.Name, m.Host)
 		}
 	}
-	cluster.ValidateRequestPolicy(v, p, c)
+	cluster.ValidateRequestPolicy(v, path, spec)
 }
 
-// fencingPolicy returns the fencing policy of a corosync cluster.
-// By default Pacemaker asks: it knows whether a loser had anything running.
+// fencingPolicy returns the fencing policy of a corosync cluster. By default, a node is fenced only
+// when Pacemaker requests it, because Pacemaker knows whether the node was running any resources.
 func fencingPolicy(c *cluster.ClusterSpec) string {
 	if c.Fencing == "" {
 		return cluster.FencingOnRequest
@@ -232,8 +263,8 @@ func fencingPolicy(c *cluster.ClusterSpec) string {
 	return c.Fencing
 }
 
-// NodeName returns the declared name of a node, or one made of its id.
-// A node that is not declared may vote all the same; it only cannot be powered off.
+// NodeName returns the configured name of a node, or "node-<id>" for an unconfigured node. An
+// unconfigured node can still vote, but it cannot be powered off.
 func NodeName(c *cluster.ClusterSpec, id uint32) string {
 	for i := range c.Members {
 		if c.Members[i].NodeID == id {
@@ -243,7 +274,7 @@ func NodeName(c *cluster.ClusterSpec, id uint32) string {
 	return fmt.Sprintf("node-%d", id)
 }
 
-// NodeHost returns the declared host of a node, or "".
+// NodeHost returns the configured host of a node, or "" if the node is not configured.
 func NodeHost(c *cluster.ClusterSpec, id uint32) string {
 	for i := range c.Members {
 		if c.Members[i].NodeID == id {
@@ -253,7 +284,7 @@ func NodeHost(c *cluster.ClusterSpec, id uint32) string {
 	return ""
 }
 
-// nodeNames joins the names of nodes as a holder's name has them.
+// nodeNames joins the names of nodes with commas, which is the format of Cluster.Primary.
 func nodeNames(c *cluster.ClusterSpec, ids []uint32) string {
 	names := make([]string, len(ids))
 	for i, id := range ids {
@@ -262,9 +293,9 @@ func nodeNames(c *cluster.ClusterSpec, ids []uint32) string {
 	return strings.Join(names, ",")
 }
 
-// ackWithoutExpiry says whether a client of the cluster keeps its ACK when it loses the
-// witnesses: 2nodelms always does; lms does with wait_for_all, which nobody can
-// see on the wire, so it is assumed unless the declaration says otherwise.
+// ackWithoutExpiry reports whether a node keeps its ACK after it loses contact with the witnesses.
+// That is always true for the algorithm 2nodelms, and true for lms with wait_for_all. The protocol
+// does not reveal wait_for_all, so it is assumed to be on unless the configuration turns it off.
 func ackWithoutExpiry(c *cluster.ClusterSpec, a vote.Algorithm) bool {
 	return a == vote.TwoNodeLMS || a == vote.LMS && c.WaitForAll != "no"
 }

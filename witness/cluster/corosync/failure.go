@@ -10,34 +10,35 @@ import (
 )
 
 // CheckSuccessor returns an error if the nodes that survive a failure would not become quorate.
-func (Kind) CheckSuccessor(v cluster.View, c *cluster.Cluster, f *cluster.Failure) error {
-	q, left := QuorumOf(c), 0
-	for _, node := range q.ConnectedNodes() {
-		name := NodeHost(c.Spec, node.ID)
+func (Kind) CheckSuccessor(v cluster.View, c *cluster.Cluster, failure *cluster.Failure) error {
+	quorum := QuorumOf(c)
+	survivors := 0
+	for _, node := range quorum.ConnectedNodes() {
+		hostName := NodeHost(c.Spec, node.ID)
 		switch {
-		case !slices.Contains(q.Partition, node.ID):
-		case !f.LosesHost(name):
-			left++
-		case ackWithoutExpiry(c.Spec, q.Algorithm):
-			if _, possible := v.SurvivingFenceLevel(c, f, name); !possible {
-				return fmt.Errorf("%s would keep the quorum device's vote until it is confirmed off", name)
+		case !slices.Contains(quorum.Partition, node.ID):
+		case !failure.LosesHost(hostName):
+			survivors++
+		case ackWithoutExpiry(c.Spec, quorum.Algorithm):
+			if _, possible := v.SurvivingFenceLevel(c, failure, hostName); !possible {
+				return fmt.Errorf("%s would keep the quorum device's vote until it is confirmed off", hostName)
 			}
 		}
 	}
-	if !isQuorate(c, left) {
+	if !isQuorate(c, survivors) {
 		return errors.New("the remaining nodes would have no quorum")
 	}
 	return nil
 }
 
-// isQuorate reports whether so many nodes are quorate together with the quorum device. The device
-// has one vote with ffsplit, and one vote less than the number of nodes with lms.
+// isQuorate reports whether the given number of nodes is quorate together with the quorum device.
+// The device has one vote with ffsplit, and one vote less than the number of nodes with lms.
 func isQuorate(c *cluster.Cluster, nodes int) bool {
-	all, device := len(c.Spec.Members), 1
+	totalNodes, deviceVotes := len(c.Spec.Members), 1
 	if QuorumOf(c).Algorithm != vote.FFSplit {
-		device = max(all-1, 1)
+		deviceVotes = max(totalNodes-1, 1)
 	}
-	return nodes > 0 && nodes+device > (all+device)/2
+	return nodes > 0 && nodes+deviceVotes > (totalNodes+deviceVotes)/2
 }
 
 // SynchronousStandbys returns nil, because the witnesses do not know what Pacemaker replicates.

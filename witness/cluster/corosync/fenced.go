@@ -14,32 +14,36 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// ruleSelfFenced is the rule by which a lost node counts as fenced without a power-off.
+// ruleSelfFenced names the rule by which a lost node counts as fenced without a power-off, because
+// SBD must have reset it. SBD is the daemon that lets the watchdog reset a node that has lost
+// quorum.
 const ruleSelfFenced = "evidence.self-fenced"
 
 // recentConfirmation is how long an operator's confirmation counts for a host whose return the
 // witnesses would not notice. No machine boots, joins its cluster and fails again in that time.
 const recentConfirmation = 15 * time.Second
 
-// RingRecord says when a node first reported its present corosync membership.
+// RingRecord records when a node first reported its current ring (corosync membership). At is the
+// cluster time, and Index is the Raft log index.
 type RingRecord struct {
 	Ring  vote.Ring  `json:"ring"`
 	At    entry.Time `json:"at,omitempty"`
 	Index uint64     `json:"index"`
 }
 
-// noteRing keeps the record across sessions, so that a reconnection does not void any evidence.
-func (n *QuorumNode) noteRing(tx cluster.Tx, ring vote.Ring) {
+// recordRing updates LastRing if the node reports a different ring. The record outlives sessions,
+// so that a reconnection does not invalidate any fencing evidence.
+func (n *QuorumNode) recordRing(tx cluster.Tx, ring vote.Ring) {
 	if n.LastRing == nil || n.LastRing.Ring != ring {
 		n.LastRing = &RingRecord{Ring: ring, At: tx.State.Now, Index: tx.Entry.Index}
 	}
 }
 
-// ringWithout returns the present membership of the partition that has the vote. It reports false
-// unless that partition is connected, settled, and does not include the given node.
+// ringWithout returns the current membership of the partition that has the vote. It reports false
+// unless that partition is connected, has been sent its ACKs, and does not include the given node.
 //
-// Evidence about a node counts only if it is newer than this membership. After any change of
-// membership the node may have rejoined and started resources, even without its qdevice.
+// Evidence that a node is fenced counts only if it is newer than this membership. After any change
+// of membership, the node may have rejoined and started resources, even without its qdevice.
 func (q *Quorum) ringWithout(id uint32) (newest RingRecord, ok bool) {
 	if q.Phase != PhaseACK || slices.Contains(q.Partition, id) {
 		return newest, false
@@ -58,14 +62,15 @@ func (q *Quorum) ringWithout(id uint32) (newest RingRecord, ok bool) {
 	return newest, newest.Index > 0
 }
 
-// isQuorate reports whether a connected node of the partition with the vote says that it has quorum.
+// isQuorate reports whether a connected node of the partition with the vote claims to have quorum.
 func (q *Quorum) isQuorate() bool {
 	return slices.ContainsFunc(q.ConnectedNodes(), func(n *QuorumNode) bool {
 		return n.Quorate && slices.Contains(q.Partition, n.ID)
 	})
 }
 
-// claimsQuorum reports whether a connected node says that it has quorum, and so may run resources.
+// claimsQuorum reports whether the node is connected and claims to have quorum, in which case it
+// may run resources.
 func (n *QuorumNode) claimsQuorum() bool { return n.Session != nil && n.Quorate }
 
 // isSelfFenced reports whether the node was reset by its watchdog and shows no sign of running
@@ -74,16 +79,20 @@ func (n *QuorumNode) isSelfFenced() bool { return n.SelfFencedIndex > 0 && !n.cl
 
 // FenceEvidence returns the evidence by which Pacemaker may treat a host as fenced at the cluster
 // time now, or "" if there is none.
-func FenceEvidence(s *cluster.Registry, hostName string, now entry.Time) host.Evidence {
-	h := s.Host(hostName)
-	c, n := NodeOn(s, hostName)
+//
+// If the partition with the vote has formed a membership without the host, only evidence that is
+// newer than this membership counts. Otherwise the witnesses might not notice the host's return, so
+// only a recent confirmation by an operator counts.
+func FenceEvidence(state *cluster.Registry, hostName string, now entry.Time) host.Evidence {
+	hostState := state.Host(hostName)
+	c, node := NodeOn(state, hostName)
 	if c != nil {
 		ring, absent := QuorumOf(c).ringWithout(c.Spec.MemberOn(hostName).NodeID)
 		switch {
 		case !absent:
-		case h.IsOff() && h.FencedIndex > ring.Index && c.Spec.AcceptsEvidence(h.Evidence):
-			return h.Evidence
-		case n != nil && n.isSelfFenced() && n.SelfFencedIndex > ring.Index:
+		case hostState.IsOff() && hostState.FencedIndex > ring.Index && c.Spec.AcceptsEvidence(hostState.Evidence):
+			return hostState.Evidence
+		case node != nil && node.isSelfFenced() && node.SelfFencedIndex > ring.Index:
 			return host.EvidenceSelfFenced
 		default:
 			return ""
@@ -92,7 +101,7 @@ func FenceEvidence(s *cluster.Registry, hostName string, now entry.Time) host.Ev
 			return ""
 		}
 	}
-	if isRecentlyConfirmed(s, h, now) && !isRingMember(c, hostName) {
+	if isRecentlyConfirmed(state, hostState, now) && !isRingMember(c, hostName) {
 		return host.EvidenceOperator
 	}
 	return ""
@@ -105,14 +114,17 @@ func isRingMember(c *cluster.Cluster, hostName string) bool {
 	})
 }
 
-func isRecentlyConfirmed(s *cluster.Registry, h *host.HostState, now entry.Time) bool {
+// isRecentlyConfirmed reports whether an operator has confirmed within recentConfirmation that the
+// host is off.
+func isRecentlyConfirmed(state *cluster.Registry, h *host.HostState, now entry.Time) bool {
 	if !h.IsOff() || h.Evidence != host.EvidenceOperator || now.Sub(h.FencedAt) >= recentConfirmation {
 		return false
 	}
-	for _, r := range s.Requests() {
-		confirmed := r.Kind == cluster.RequestConfirmOff && r.Status == cluster.StatusDone && r.Host == h.Name
+	for _, request := range state.Requests() {
+		isForHost := request.Kind == cluster.RequestConfirmOff && request.Host == h.Name
+		confirmed := isForHost && request.Status == cluster.StatusDone
 		// The cluster clock stands still while there is no Raft leader, so that time is added.
-		if confirmed && now.Sub(r.EndedAt)+s.Leaderless-r.Leaderless < recentConfirmation {
+		if confirmed && now.Sub(request.EndedAt)+state.Leaderless-request.Leaderless < recentConfirmation {
 			return true
 		}
 	}
@@ -130,23 +142,24 @@ func (q *Quorum) awaitsSelfFencing(n *QuorumNode) bool {
 //
 // The invariant: the node has had no quorum for the whole wait. Another partition has had the vote
 // and quorum with an unchanged membership all that time, and two partitions are never both quorate.
-func selfFencedAt(s *cluster.Registry, c *cluster.Cluster, n *QuorumNode) (entry.Time, error) {
-	q, name := QuorumOf(c), NodeName(c.Spec, n.ID)
-	ring, _ := q.ringWithout(n.ID)
-	if err := checkArmed(s, c, n.ID, ring.At); err != nil {
+func selfFencedAt(state *cluster.Registry, c *cluster.Cluster, node *QuorumNode) (entry.Time, error) {
+	quorum, name := QuorumOf(c), NodeName(c.Spec, node.ID)
+	ring, _ := quorum.ringWithout(node.ID)
+	if err := checkSBDArmed(state, c, node.ID, ring.At); err != nil {
 		return 0, err
 	}
-	if !q.isQuorate() {
+	if !quorum.isQuorate() {
 		return 0, fmt.Errorf("%[2]s might still be quorate, in which case SBD does not reset it. "+
 			"The other partition (%[1]s) is not quorate, although it has the quorum device's vote",
 			c.Primary, name)
 	}
 	// A later report shows that Pacemaker still ran on the node, so the wait starts again.
-	return max(ring.At, c.PrimarySince, n.SBD.At).Add(n.SBD.Status.SelfFencingTime()), nil
+	return max(ring.At, c.PrimarySince, node.SBD.At).Add(node.SBD.Status.SelfFencingTime()), nil
 }
 
-// checkReset returns an error if a node shows that its watchdog has not reset it.
-func checkReset(c *cluster.Cluster, n *QuorumNode) error {
+// checkWatchdogReset returns an error if the node's session shows that its watchdog has not reset
+// it.
+func checkWatchdogReset(c *cluster.Cluster, n *QuorumNode) error {
 	if n.Session == nil {
 		return nil
 	}
@@ -163,41 +176,49 @@ func checkReset(c *cluster.Cluster, n *QuorumNode) error {
 func selfFencingLeft(s *cluster.Registry, c *cluster.Cluster, n *QuorumNode, now entry.Time) (time.Duration, error) {
 	at, err := selfFencedAt(s, c, n)
 	if err == nil && now >= at {
-		err = checkReset(c, n)
+		err = checkWatchdogReset(c, n)
 	}
 	return at.Sub(now), err
 }
 
-// judgeSelfFencing proposes to record the first node whose watchdog must have reset it.
-func judgeSelfFencing(j *cluster.Evaluator) {
-	c, q := j.Cluster, QuorumOf(j.Cluster)
-	for _, m := range c.Spec.Members {
-		n := q.Node(m.NodeID)
-		if n == nil || !q.awaitsSelfFencing(n) {
+// evaluateSelfFencing adds a finding for each node that awaits self-fencing. It stops at the first
+// node whose watchdog must have reset it, and proposes to record that node as self-fenced.
+func evaluateSelfFencing(eval *cluster.Evaluator) {
+	c, quorum := eval.Cluster, QuorumOf(eval.Cluster)
+	for _, member := range c.Spec.Members {
+		node := quorum.Node(member.NodeID)
+		if node == nil || !quorum.awaitsSelfFencing(node) {
 			continue
 		}
-		left, err := selfFencingLeft(j.View.State, c, n, j.View.Now)
+		left, err := selfFencingLeft(eval.View.State, c, node, eval.View.Now)
 		switch {
 		case err != nil:
-			j.AddFinding(ruleSelfFenced, health.No, "", err.Error())
+			eval.AddFinding(ruleSelfFenced, health.No, "", err.Error())
 		case left > 0:
-			j.AddFinding(ruleSelfFenced, health.Wait, "left="+left.Round(100*time.Millisecond).String(),
-				m.Name+" has lost quorum, and SBD is armed on that node")
+			eval.AddFinding(ruleSelfFenced, health.Wait, "left="+left.Round(100*time.Millisecond).String(),
+				member.Name+" has lost quorum, and SBD is armed on that node")
 		default:
-			why := fmt.Sprintf("%s is considered self-fenced. It has had no quorum for %s, so SBD must have reset it (no power-off was confirmed)",
-				m.Name, textutil.FormatAge(n.SBD.Status.SelfFencingTime()))
-			j.AddFinding(ruleSelfFenced, health.Yes, "", why)
-			j.Propose(ruleSelfFenced, why, cluster.PlannedAction{Kind: cluster.ActionSelfFenced, Host: m.Host, Member: m.Name})
+			why := fmt.Sprintf("%s is considered self-fenced. "+
+				"It has had no quorum for %s, so SBD must have reset it (no power-off was confirmed)",
+				member.Name, textutil.FormatAge(node.SBD.Status.SelfFencingTime()))
+			eval.AddFinding(ruleSelfFenced, health.Yes, "", why)
+			eval.Propose(ruleSelfFenced, why, cluster.PlannedAction{
+				Kind:   cluster.ActionSelfFenced,
+				Host:   member.Host,
+				Member: member.Name,
+			})
 			return
 		}
 	}
 }
 
-// CheckSelfFenced repeats the decision of the Raft leader on the state of this witness.
+// CheckSelfFenced returns an error unless the member's watchdog must have reset it by now. Every
+// witness repeats this check on its own state before it applies the Raft leader's decision.
 func (Kind) CheckSelfFenced(s *cluster.Registry, c *cluster.Cluster, member string) *entry.Error {
 	n := QuorumOf(c).Node(c.Spec.Member(member).NodeID)
 	if n == nil || !QuorumOf(c).awaitsSelfFencing(n) {
-		return entry.Unsafef("%s does not count as self-fenced. It has not dropped out of %s with SBD armed", member, c.Name)
+		return entry.Unsafef("%s does not count as self-fenced. It has not dropped out of %s with SBD armed",
+			member, c.Name)
 	}
 	left, err := selfFencingLeft(s, c, n, s.Now)
 	switch {
@@ -209,14 +230,15 @@ func (Kind) CheckSelfFenced(s *cluster.Registry, c *cluster.Cluster, member stri
 	return nil
 }
 
-// RecordSelfFenced lets fence_witness report success for the node, and ends proactive power-offs.
+// RecordSelfFenced marks the member as reset by SBD. Pacemaker's fence agent, fence_witness, can
+// then report success for the node, and proactive power-offs of the node stop.
 func (Kind) RecordSelfFenced(tx cluster.Tx, c *cluster.Cluster, member string, p *cluster.Decision) {
-	c = copyOf(tx, c.Name)
+	c = copyCluster(tx, c.Name)
 	spec := c.Spec.Member(member)
 	n := QuorumOf(c).Node(spec.NodeID)
 	n.SelfFencedIndex = tx.Entry.Index
 	n.SBD = nil
-	n.Quorate = false // what the node last reported is from before its reset
+	n.Quorate = false // The node's last report predates its reset.
 	tx.Emit(entry.Event{
 		Kind: "self-fenced", Severity: entry.SeverityWarn, Cluster: c.Name, Host: spec.Host, Epoch: c.Epoch,
 		Rule:    p.Rule,

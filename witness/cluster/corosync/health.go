@@ -12,54 +12,61 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
-// Health is what the quorum device knows of a cluster, which may run by its own votes while the device is silent.
+// Health assesses a cluster from the view of the quorum device, and returns the first problem that
+// applies. A cluster without the device's vote is not necessarily down, because the nodes' own
+// votes may be enough for quorum.
 func (Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
-	q := QuorumOf(c)
-	silent := 0
+	quorum := QuorumOf(c)
+	downCount := 0
 	for _, m := range c.Spec.Members {
-		if gone, _, _ := host.CheckUnreachable(v.Hosts(), m.Host, 0); gone || v.State.Host(m.Host).Fenced {
-			silent++
+		isUnreachable, _, _ := host.CheckUnreachable(v.Hosts(), m.Host, 0)
+		if isUnreachable || v.State.Host(m.Host).Fenced {
+			downCount++
 		}
 	}
 	why := DescribeNoVote(v.State, c)
-	fit, unfit := q.fit()
+	eligible, failing := quorum.countEligibleNodes()
 	unconfigured := unconfiguredNodes(c)
-	lost, awaitsFencing := lostNodesHealth(v, c)
+	lostHealth, awaitsFencing := lostNodesHealth(v, c)
 	switch {
-	case len(c.Spec.Members) > 0 && silent == len(c.Spec.Members): // the one case in which it surely runs nowhere
-		return health.New(c.Name, health.CauseNoSuccessor, "", "%s is down. All its nodes are unreachable or fenced", c.Name)
+	// Only in this case is it certain that the cluster runs nowhere.
+	case len(c.Spec.Members) > 0 && downCount == len(c.Spec.Members):
+		return health.New(c.Name, health.CauseNoSuccessor, "", "%s is down. All its nodes are unreachable or fenced",
+			c.Name)
 	case c.IsVoteMoving():
-		return movingHealth(v, c)
+		return voteMovingHealth(v, c)
 	case awaitsFencing:
-		return lost
-	case len(q.ConnectedNodes()) == 0 || c.Primary == "":
+		return lostHealth
+	case len(quorum.ConnectedNodes()) == 0 || c.Primary == "":
 		return health.New(c.Name, health.CauseNoVote, "", "the quorum device is not voting for %s: %s", c.Name, why)
-	case q.Phase == PhaseWaiting:
+	case quorum.Phase == PhaseWaiting:
 		return health.New(c.Name, health.CauseMembershipUnstable, "", "%s", v.Evaluate(c.Name).Summary)
 	case len(unconfigured) > 0:
 		return unconfiguredHealth(c, unconfigured)
-	case !sparesNode(c):
+	case !toleratesNodeLoss(c):
 		return health.New(c.Name, health.CauseNoVote, "",
 			"%[2]s would lose quorum if one more node failed. The quorum device votes for %[1]s", c.Primary, c.Name)
-	case fit < 2 && len(unfit) > 0:
+	case eligible < 2 && len(failing) > 0:
 		h := health.New(c.Name, health.CauseNoCandidate, "",
 			"no node of %[2]s could take over, because the qdevice heuristics fail on %[3]s. "+
 				"The quorum device votes for %[1]s",
-			c.Primary, c.Name, nodeNames(c.Spec, unfit))
+			c.Primary, c.Name, nodeNames(c.Spec, failing))
 		h.NextSteps = []api.Remedy{{
 			Text: "in Pacemaker, take the node out of standby or maintenance mode, and clear any ban. " +
 				"To see the heuristics commands, run:",
-			Host: NodeHost(c.Spec, unfit[0]), Command: "grep exec_ /etc/corosync/corosync.conf",
+			Host: NodeHost(c.Spec, failing[0]), Command: "grep exec_ /etc/corosync/corosync.conf",
 		}}
 		return h
-	case keepsVote(v, c):
+	case needsOperatorToMoveVote(v, c):
 		h := health.New(c.Name, health.CauseVoteNotTransferable, "",
 			"a node failure in %[2]s would need a manual failover. The failed node would keep "+
 				"the quorum device's vote until an operator fences the node. The quorum device now votes for %[1]s",
 			c.Primary, c.Name)
-		h.NextSteps = []api.Remedy{{Text: "set `fencing: proactive` and test the fence devices, or use the ffsplit algorithm. " +
-			"If corosync.conf uses the lms algorithm and turns wait_for_all off, " +
-			"it is enough to set `wait_for_all: no` in Quorate"}}
+		h.NextSteps = []api.Remedy{
+			{Text: "set `fencing: proactive` and test the fence devices, or use the ffsplit algorithm. " +
+				"If corosync.conf uses the lms algorithm and turns wait_for_all off, " +
+				"it is enough to set `wait_for_all: no` in Quorate"},
+		}
 		return h
 	case fencingPolicy(c.Spec) == cluster.FencingOff:
 		return health.New(c.Name, health.CauseUnfenced, "",
@@ -73,133 +80,159 @@ func (Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 	return h
 }
 
-// keepsVote says whether the loss of some node with the vote would take a person: no time ends its ACK, and the witnesses would not
-// prove it off unasked.
-func keepsVote(v cluster.View, c *cluster.Cluster) bool {
+// needsOperatorToMoveVote reports whether the failure of some node with the vote would require an
+// operator. That is the case if the node's ACK (its granted vote) never expires, and the witnesses
+// would not or could not power the node off automatically.
+func needsOperatorToMoveVote(v cluster.View, c *cluster.Cluster) bool {
 	q := QuorumOf(c)
-	return ackWithoutExpiry(c.Spec, q.Algorithm) && slices.ContainsFunc(q.Partition, func(id uint32) bool {
-		name := NodeHost(c.Spec, id)
-		return !offUnasked(v, c, name) || len(v.State.PathWitnesses(name)) > 0 && len(v.Hosts().AvailableFencers(name)) == 0
+	if !ackWithoutExpiry(c.Spec, q.Algorithm) {
+		return false
+	}
+	return slices.ContainsFunc(q.Partition, func(id uint32) bool {
+		hostName := NodeHost(c.Spec, id)
+		if !canFenceAutomatically(v, c, hostName) {
+			return true
+		}
+		devicesWereProbed := len(v.State.PathWitnesses(hostName)) > 0
+		return devicesWereProbed && len(v.Hosts().AvailableFencers(hostName)) == 0
 	})
 }
 
-// offUnasked says whether policy and proof let the witnesses power off a node that keeps its ACK.
-func offUnasked(v cluster.View, c *cluster.Cluster, host string) bool {
+// canFenceAutomatically reports whether the witnesses may power off a host that keeps its ACK
+// without a request. That requires proactive fencing and a tested fence device.
+func canFenceAutomatically(v cluster.View, c *cluster.Cluster, host string) bool {
 	return fencingPolicy(c.Spec) == cluster.FencingProactive && host != "" && v.State.IsFencingTested(host)
 }
 
-// sparesNode reports whether the partition with the vote is quorate with one node less.
-func sparesNode(c *cluster.Cluster) bool {
-	q, left := QuorumOf(c), -1
+// toleratesNodeLoss reports whether the partition with the vote stays quorate if one of its
+// connected nodes fails.
+func toleratesNodeLoss(c *cluster.Cluster) bool {
+	q := QuorumOf(c)
+	survivors := -1 // One node is assumed to fail.
 	for _, node := range q.ConnectedNodes() {
 		if slices.Contains(q.Partition, node.ID) {
-			left++
+			survivors++
 		}
 	}
-	return isQuorate(c, left)
+	return isQuorate(c, survivors)
 }
 
-// movingHealth is for a vote that is being withdrawn from its holder.
-// That is a failover while time or a power-off will end it, and down when only a person can.
-func movingHealth(v cluster.View, c *cluster.Cluster) health.Health {
+// voteMovingHealth assesses a cluster whose vote is being withdrawn from a partition. It reports a
+// failover if a timeout or an automatic power-off will complete the move, and an outage if only an
+// operator can.
+func voteMovingHealth(v cluster.View, c *cluster.Cluster) health.Health {
 	for _, n := range QuorumOf(c).WithdrawingNodes() {
-		if !QuorumOf(c).stuck(n) {
+		if !QuorumOf(c).blocksVoteUntilFenced(n) {
 			continue
 		}
-		if fit, _ := QuorumOf(c).fit(); fit > 0 && n.FenceAttempts == 0 && offUnasked(v, c, NodeHost(c.Spec, n.ID)) {
-			break // it is powered off without anybody
+		eligible, _ := QuorumOf(c).countEligibleNodes()
+		if eligible > 0 && n.FenceAttempts == 0 && canFenceAutomatically(v, c, NodeHost(c.Spec, n.ID)) {
+			break // The witnesses power the node off without an operator.
 		}
 		return health.New(c.Name, health.CauseFencingUnconfirmed, "", "%s", v.Evaluate(c.Name).Summary)
 	}
 	return health.New(c.Name, health.CauseVoteMoving, "", "%s", v.Evaluate(c.Name).Summary)
 }
 
-// NoVoteReason says why the quorum device of a cluster gives no full vote, or "".
+// NoVoteReason describes why the quorum device does not vote for all nodes of a cluster. It returns
+// "" if all nodes are connected and a partition has the vote.
 func NoVoteReason(c *cluster.Cluster) string {
 	q := QuorumOf(c)
-	var away []string
+	var disconnected []string
 	for _, m := range c.Spec.Members {
 		if n := q.Node(m.NodeID); n == nil || n.Session == nil {
-			away = append(away, m.Name)
+			disconnected = append(disconnected, m.Name)
 		}
 	}
 	switch {
-	case len(away) == len(c.Spec.Members):
+	case len(disconnected) == len(c.Spec.Members):
 		return "no node is connected"
-	case len(away) > 0:
-		return fmt.Sprintf("%s %s not connected", strings.Join(away, ", "), textutil.IsOrAre(len(away)))
+	case len(disconnected) > 0:
+		return fmt.Sprintf("%s %s not connected", strings.Join(disconnected, ", "), textutil.IsOrAre(len(disconnected)))
 	case c.Primary == "":
 		return "no partition has the vote"
 	}
 	return ""
 }
 
-// livesOn says whether a node has left the membership of those that have the vote, while its
-// machine is neither proven off nor missed by any witness. Pacemaker ends itself and corosync on
-// a node that was fenced and lives, and leaves there what it had started.
-func livesOn(s *cluster.Registry, c *cluster.Cluster, m *cluster.MemberSpec) bool {
-	q := QuorumOf(c)
-	if n := q.Node(m.NodeID); n == nil || n.Session != nil || s.Host(m.Host).Fenced || len(s.UnreachableFrom(s.Now, m.Host, 0)) > 0 {
+// isRunningOutsideCluster reports whether a node has left the membership of the partition with the
+// vote, although its host is neither confirmed off nor unreachable from any witness. This is
+// dangerous: on a node that was fenced but kept running, Pacemaker stops itself and corosync, and
+// leaves its resources running.
+func isRunningOutsideCluster(state *cluster.Registry, c *cluster.Cluster, member *cluster.MemberSpec) bool {
+	quorum := QuorumOf(c)
+	node := quorum.Node(member.NodeID)
+	if node == nil || node.Session != nil {
 		return false
 	}
-	if n := q.Node(m.NodeID); n.Unreachable || n.isSelfFenced() {
+	if state.Host(member.Host).Fenced || len(state.UnreachableFrom(state.Now, member.Host, 0)) > 0 {
 		return false
 	}
-	with := 0 // nodes that have the vote, and say who is with them
-	for _, n := range q.ConnectedNodes() {
-		if !slices.Contains(q.Partition, n.ID) || len(n.Session.Members) == 0 {
+	if node.Unreachable || node.isSelfFenced() {
+		return false
+	}
+	reporters := 0 // Count the nodes with the vote that have reported a membership.
+	for _, n := range quorum.ConnectedNodes() {
+		if !slices.Contains(quorum.Partition, n.ID) || len(n.Session.Members) == 0 {
 			continue
 		}
-		if slices.Contains(n.Session.Members, m.NodeID) {
-			return false // corosync runs there, and only its quorum device is away
+		if slices.Contains(n.Session.Members, member.NodeID) {
+			return false // Corosync runs on the node, and only its qdevice is disconnected.
 		}
-		with++
+		reporters++
 	}
-	return with > 0
+	return reporters > 0
 }
 
-// DescribeNoVote says why the quorum device gives a cluster no full vote, and which nodes may run
-// on without it; "" if all is well.
+// DescribeNoVote returns the text of [NoVoteReason], followed by a warning for each node that may
+// still run resources outside the cluster. It returns "" if there is no problem.
 func DescribeNoVote(s *cluster.Registry, c *cluster.Cluster) string {
 	why := NoVoteReason(c)
 	for i := range c.Spec.Members {
-		if m := &c.Spec.Members[i]; livesOn(s, c, m) {
-			why += fmt.Sprintf(". Node %s has left the cluster, but its host is still running. If it was fenced, its resources may be running on two nodes",
+		if m := &c.Spec.Members[i]; isRunningOutsideCluster(s, c, m) {
+			why += fmt.Sprintf(". Node %s has left the cluster, but its host is still running. "+
+				"If it was fenced, its resources may be running on two nodes",
 				m.Name)
 		}
 	}
 	return why
 }
 
-// Remediate has the way back of the nodes that are away.
-func (Kind) Remediate(v cluster.View, w *cluster.RemediationBuilder) {
-	twoNode := "" // a node whose device may be shut out
-	for i := range w.Cluster.Spec.Members {
-		spec := &w.Cluster.Spec.Members[i]
-		n := QuorumOf(w.Cluster).Node(spec.NodeID)
+// Remediate adds the steps by which an operator brings back the nodes that are off or disconnected.
+func (Kind) Remediate(v cluster.View, builder *cluster.RemediationBuilder) {
+	disconnectedHost := "" // On this host, two_node may have disabled the quorum device.
+	for i := range builder.Cluster.Spec.Members {
+		spec := &builder.Cluster.Spec.Members[i]
+		node := QuorumOf(builder.Cluster).Node(spec.NodeID)
 		switch {
-		case adviseOnLostNode(v, w, spec):
-		case w.AddStepsIfHostOff(spec) || n != nil && n.Session != nil:
-		case n != nil && QuorumOf(w.Cluster).stuck(n):
-			w.AddIneligible(spec, "is disconnected but keeps the quorum device's vote")
-			w.AddStep("", "", "witnessctl fence off "+spec.Host+" --reason 'it keeps the quorum vote'")
-			if !w.State.IsFencingTested(spec.Host) {
-				w.AddStep(fmt.Sprintf("the fence device of %s is untested, so verify that the host is off, and then confirm it:", spec.Host), "",
+		case adviseOnLostNode(v, builder, spec):
+		case builder.AddStepsIfHostOff(spec) || node != nil && node.Session != nil:
+		case node != nil && QuorumOf(builder.Cluster).blocksVoteUntilFenced(node):
+			builder.AddIneligible(spec, "is disconnected but keeps the quorum device's vote")
+			builder.AddStep("", "", "witnessctl fence off "+spec.Host+" --reason 'it keeps the quorum vote'")
+			if !builder.State.IsFencingTested(spec.Host) {
+				builder.AddStep(fmt.Sprintf(
+					"the fence device of %s is untested, so verify that the host is off, and then confirm it:",
+					spec.Host,
+				), "",
 					"witnessctl fence confirm-off "+spec.Host+" --reason 'verified that it is off'")
 			}
-		case livesOn(w.State, w.Cluster, spec):
-			w.AddIneligible(spec, "has left the cluster, but its host is still reachable")
-			w.AddStep(fmt.Sprintf("if %s was only restarted, start Pacemaker there. If it was fenced but kept running, a virtual IP or a database may be "+
+		case isRunningOutsideCluster(builder.State, builder.Cluster, spec):
+			builder.AddIneligible(spec, "has left the cluster, but its host is still reachable")
+			builder.AddStep(fmt.Sprintf("if %s was only restarted, start Pacemaker there. "+
+				"If it was fenced but kept running, a virtual IP or a database may be "+
 				"active on two nodes. Stop those resources there, or power the host off:", spec.Name), "",
 				"witnessctl fence off "+spec.Host+" --reason 'it is running outside the cluster'")
 		default:
-			w.AddIneligible(spec, "is not connected")
-			w.AddStep("", spec.Host, "systemctl restart corosync-qdevice")
-			twoNode = spec.Host
+			builder.AddIneligible(spec, "is not connected")
+			builder.AddStep("", spec.Host, "systemctl restart corosync-qdevice")
+			disconnectedHost = spec.Host
 		}
 	}
-	if twoNode != "" {
-		w.AddStep("if corosync-qdevice stops again, check every node for `two_node: 1`, which disables the quorum device. "+
-			"Remove that line, run `corosync-cfgtool -R`, and restart corosync-qdevice. To check, run:", twoNode, "grep two_node /etc/corosync/corosync.conf")
+	if disconnectedHost != "" {
+		builder.AddStep("if corosync-qdevice stops again, check every node for `two_node: 1`, "+
+			"which disables the quorum device. "+
+			"Remove that line, run `corosync-cfgtool -R`, and restart corosync-qdevice. To check, run:",
+			disconnectedHost, "grep two_node /etc/corosync/corosync.conf")
 	}
 }

@@ -8,55 +8,70 @@ import (
 	"github.com/quorate/quorate/witness/cluster/corosync/vote"
 )
 
-// Violations returns what is wrong with the vote. One entry may have many steps, each of which was asserted as it was made.
+// Violations returns the invariants of the vote that the cluster violates after a complete log
+// entry. The argument old is the previous state, and may be nil. One entry can contain many steps,
+// and StepViolation has already checked each of them.
 func (Kind) Violations(_ *cluster.Registry, old, c *cluster.Cluster) []string {
 	var out []string
 	if old != nil && c.Epoch < old.Epoch {
 		out = append(out, fmt.Sprintf("the epoch of %s decreases from %d to %d", c.Name, old.Epoch, c.Epoch))
 	}
-	q := QuorumOf(c)
-	if (c.Primary != "") != (len(q.Partition) > 0) {
-		out = append(out, fmt.Sprintf("%s records the vote for %q, but its partition is %v", c.Name, c.Primary, q.Partition))
+	quorum := QuorumOf(c)
+	if (c.Primary != "") != (len(quorum.Partition) > 0) {
+		out = append(out,
+			fmt.Sprintf("%s records the vote for %q, but its partition is %v", c.Name, c.Primary, quorum.Partition))
 	}
-	for i := range q.Nodes {
-		n := &q.Nodes[i]
-		if n.Session == nil {
-			if n.MayCountACK != (n.SessionEnd != nil) {
+	for i := range quorum.Nodes {
+		node := &quorum.Nodes[i]
+		if node.Session == nil {
+			if node.MayCountACK != (node.SessionEnd != nil) {
 				out = append(out,
-					fmt.Sprintf("node %d of %s is disconnected (may count an ACK: %t), but its expiry record does not match", n.ID, c.Name, n.MayCountACK))
+					fmt.Sprintf(
+						"node %d of %s is disconnected (may count an ACK: %t), but its expiry record does not match",
+						node.ID, c.Name, node.MayCountACK,
+					))
 			}
 			continue
 		}
-		if n.Session.Vote == vote.ACK && !n.MayCountACK {
-			out = append(out, fmt.Sprintf("node %d of %s has an ACK that is not tracked", n.ID, c.Name))
+		if node.Session.Vote == vote.ACK && !node.MayCountACK {
+			out = append(out, fmt.Sprintf("node %d of %s has an ACK that is not tracked", node.ID, c.Name))
 		}
-		if q.Phase == PhaseACK && n.Session.WantedVote == vote.ACK && !slices.Contains(q.Partition, n.ID) {
-			out = append(out, fmt.Sprintf("node %d of %s has an ACK outside the partition %v", n.ID, c.Name, q.Partition))
+		wasGivenACK := quorum.Phase == PhaseACK && node.Session.WantedVote == vote.ACK
+		if wasGivenACK && !slices.Contains(quorum.Partition, node.ID) {
+			out = append(out,
+				fmt.Sprintf("node %d of %s has an ACK outside the partition %v", node.ID, c.Name, quorum.Partition))
 		}
 	}
 	return out
 }
 
-// StepFault: no ACK may go out while somebody of another partition may still count one.
+// StepViolation describes how the change from old to next violates the safety of the vote, or
+// returns "".
+//
+// Invariant: no ACK (a granted vote) is sent while a node of another partition may still count an
+// earlier ACK, or has not answered its NACK. Otherwise two partitions could be quorate at once.
 func (Kind) StepViolation(old, next *cluster.Cluster) string {
 	for i := range QuorumOf(next).Nodes {
-		n := &QuorumOf(next).Nodes[i]
-		if n.Session == nil || n.Session.Vote != vote.ACK {
+		node := &QuorumOf(next).Nodes[i]
+		if node.Session == nil || node.Session.Vote != vote.ACK {
 			continue
 		}
-		// Only a new ACK is judged: an old one stands beside others while the nodes form a new ring.
-		before := QuorumOf(old).Node(n.ID)
-		if before != nil && before.Session != nil && before.Session.Index == n.Session.Index && before.Session.VoteSeq == n.Session.VoteSeq {
-			continue // an ACK of before
+		// Only a new ACK is checked. An old ACK can coexist with other votes while the nodes form a
+		// new ring.
+		before := QuorumOf(old).Node(node.ID)
+		isSameSession := before != nil && before.Session != nil && before.Session.Index == node.Session.Index
+		if isSameSession && before.Session.VoteSeq == node.Session.VoteSeq {
+			continue
 		}
 		for j := range QuorumOf(next).Nodes {
-			m := &QuorumOf(next).Nodes[j]
-			if m.MayCountACK && (m.Session == nil || m.Session.Vote != vote.ACK) {
-				return fmt.Sprintf("node %d of %s is sent an ACK while node %d may still use an earlier ACK", n.ID,
-					next.Name, m.ID)
+			other := &QuorumOf(next).Nodes[j]
+			if other.MayCountACK && (other.Session == nil || other.Session.Vote != vote.ACK) {
+				return fmt.Sprintf("node %d of %s is sent an ACK while node %d may still use an earlier ACK", node.ID,
+					next.Name, other.ID)
 			}
-			if s := m.Session; s != nil && s.WantedVote == vote.NACK && (s.Vote != vote.NACK || !s.NACKAnswered) {
-				return fmt.Sprintf("node %d of %s is sent an ACK before node %d has answered its NACK", n.ID, next.Name, m.ID)
+			if other.awaitsNACKAnswer() {
+				return fmt.Sprintf("node %d of %s is sent an ACK before node %d has answered its NACK",
+					node.ID, next.Name, other.ID)
 			}
 		}
 	}

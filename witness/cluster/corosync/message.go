@@ -8,253 +8,312 @@ import (
 	"github.com/quorate/quorate/witness/cluster/corosync/vote"
 )
 
-// QnetdCmd has what clients of one witness said to the quorum device, in
-// the order of each session. It may be proposed again when its fate is not
-// known: messages are numbered, and none counts twice.
+// QnetdCmd is the Raft command that carries messages from the corosync-qdevice clients of one
+// witness, in the order of each session. Owner is that witness, and Boot identifies its process.
+// The command may be proposed again when its outcome is unknown: messages are numbered, so none is
+// applied twice.
 type QnetdCmd struct {
 	Owner string    `json:"owner"`
 	Boot  uint64    `json:"boot"`
 	Ops   []QnetdOp `json:"ops"`
 }
 
-// QnetdExpire ends sessions, and the ACKs of ended ones, that have surely
-// ended for their clients, too. Only the leader that watched the time may say
-// so: it is void when Term is not the term of its entry.
+// QnetdExpire is the Raft command that ends sessions, and the ACKs (granted votes) of ended
+// sessions, after their clients have certainly given them up. Only the Raft leader that measured
+// the timeout may decide this, so the command is rejected if Term is not the term of its log entry.
 type QnetdExpire struct {
 	Items []SessionRef `json:"items"`
 	Term  uint64       `json:"term"`
 }
 
-// QnetdAlert marks clusters whose quorum device gives no full vote.
+// QnetdAlert is the Raft command that raises or clears the alert for clusters in which the quorum
+// device does not vote for all nodes.
 type QnetdAlert struct {
 	Items []VotingStatus `json:"items"`
 }
 
-func (QnetdCmd) CommandName() string    { return "qnetd" }
-func (QnetdExpire) CommandName() string { return "qnetd-expire" }
-func (QnetdAlert) CommandName() string  { return "qnetd-alert" }
+// CommandName returns the name of the command in the Raft log.
+func (QnetdCmd) CommandName() string { return "qnetd" }
 
-// QnetdOp is one thing that a client of the quorum device said, or that became
-// of its connection.
+// CommandName returns the name of the command in the Raft log.
+func (QnetdExpire) CommandName() string { return "qnetd-expire" }
+
+// CommandName returns the name of the command in the Raft log.
+func (QnetdAlert) CommandName() string { return "qnetd-alert" }
+
+// QnetdOp is one message from a corosync-qdevice client, or an event on its connection. Kind
+// determines which fields are set.
 type QnetdOp struct {
 	Kind    string `json:"k"`
-	Cluster string `json:"c"`    // as declared here, not corosync's name for it
-	Node    uint32 `json:"n"`    // node id
-	Conn    uint64 `json:"conn"` // number of the connection at its witness
-	Number  uint64 `json:"op"`   // number of this message in its session, from 1
+	Cluster string `json:"c"`    // Cluster is the configured name, which may differ from corosync's name.
+	Node    uint32 `json:"n"`    // Node is the corosync node ID.
+	Conn    uint64 `json:"conn"` // Conn is the number of the connection on its witness.
+	Number  uint64 `json:"op"`   // Number counts the messages of a session, starting at 1.
 
-	Algorithm  vote.Algorithm  `json:"alg,omitempty"` // of init, like the fields down to Hold
+	// Algorithm and the following fields up to KeepsVote are set for QnetdInit.
+	Algorithm  vote.Algorithm  `json:"alg,omitempty"`
 	TieBreaker vote.TieBreaker `json:"tie"`
-	Heartbeat  uint32          `json:"hb,omitempty"`   // ms
-	Addr       string          `json:"addr,omitempty"` // of the client, ip:port
+	Heartbeat  uint32          `json:"hb,omitempty"`   // Heartbeat is the heartbeat interval in milliseconds.
+	Addr       string          `json:"addr,omitempty"` // Addr is the client's address as ip:port.
 	TLS        bool            `json:"tls,omitempty"`
-	Verified   bool            `json:"verified,omitempty"` // its certificate names the cluster
-	KeepsVote  bool            `json:"hold,omitempty"`     // a proxy: its vote does not end with its connection
+	// Verified is set if the client's certificate names the cluster.
+	Verified bool `json:"verified,omitempty"`
+	// KeepsVote is set for a qdevice proxy, whose vote outlives its connection.
+	KeepsVote bool `json:"hold,omitempty"`
 
-	Ring       vote.Ring       `json:"ring"`              // of the membership; init has one too
-	Nodes      []uint32        `json:"nodes,omitempty"`   // as configured, or in the membership: by Kind
-	Leaving    []uint32        `json:"leaving,omitempty"` // nodes that leave in good order
-	Initial    bool            `json:"initial,omitempty"` // the first list of configured nodes in a session
-	Version    uint64          `json:"version,omitempty"` // config_version of corosync.conf
-	Heuristics vote.Heuristics `json:"heur,omitempty"`    // result of the node's own checks; none if it has none
+	// Ring identifies the client's corosync membership. QnetdInit also sets it.
+	Ring vote.Ring `json:"ring"`
+	// Nodes lists the configured nodes for QnetdConfig, and the members for QnetdMembership.
+	Nodes []uint32 `json:"nodes,omitempty"`
+	// Leaving lists the nodes that are leaving the cluster gracefully.
+	Leaving []uint32 `json:"leaving,omitempty"`
+	// Initial marks the first list of configured nodes in a session.
+	Initial bool   `json:"initial,omitempty"`
+	Version uint64 `json:"version,omitempty"` // Version is the config_version of corosync.conf.
+	// Heuristics is the result of the node's own health checks, if it has any.
+	Heuristics vote.Heuristics `json:"heur,omitempty"`
 	KeepActive bool            `json:"kap,omitempty"`
 	Quorate    bool            `json:"quorate,omitempty"`
-	VoteSeq    uint32          `json:"seq,omitempty"`   // of the vote that is answered
-	Cause      string          `json:"cause,omitempty"` // of down: how the session ended, as its witness saw it
+	// VoteSeq identifies the vote that QnetdAnswered confirms.
+	VoteSeq uint32 `json:"seq,omitempty"`
+	// Cause is set for QnetdDown, and says how the witness saw the session end.
+	Cause string `json:"cause,omitempty"`
 }
 
 // The kinds of QnetdOp.
 const (
-	QnetdInit       = "init"
-	QnetdOption     = "option"     // keep_active_partition_tie_breaker or a new heartbeat
-	QnetdConfig     = "config"     // configured nodes
-	QnetdMembership = "membership" // nodes of the membership, its ring, heuristics
-	QnetdQuorum     = "quorum"     // whether it is quorate
+	QnetdInit = "init"
+	// QnetdOption sets keep_active_partition_tie_breaker or a new heartbeat interval.
+	QnetdOption     = "option"
+	QnetdConfig     = "config"     // QnetdConfig reports the nodes in corosync.conf.
+	QnetdMembership = "membership" // QnetdMembership reports the members, the ring and the heuristics.
+	QnetdQuorum     = "quorum"     // QnetdQuorum reports whether the node is quorate.
 	QnetdHeuristics = "heuristics"
-	QnetdAsk        = "ask"      // for the vote
-	QnetdAnswered   = "answered" // a NACK
-	QnetdDown       = "down"     // the session ended
-	QnetdTimer      = "timer"    // stock lms looks again at a client that waits
+	QnetdAsk        = "ask"      // QnetdAsk requests the vote.
+	QnetdAnswered   = "answered" // QnetdAnswered confirms a NACK (a withdrawn vote).
+	QnetdDown       = "down"     // QnetdDown reports the end of the session.
+	QnetdTimer      = "timer"    // QnetdTimer reevaluates a waiting client, as the timer of upstream lms does.
 )
 
-// QnetdReply is what a client is answered.
+// QnetdReply is the immediate reply to one QnetdOp.
 type QnetdReply struct {
-	Code        uint16    `json:"code,omitempty"` // reply error code of the protocol; nothing was stored then
-	Vote        vote.Vote `json:"vote,omitempty"` // never ACK or NACK: those follow from the state, as messages of their own
-	Ring        vote.Ring `json:"ring"`
-	SessionGone bool      `json:"gone,omitempty"` // there is no such session: close the connection
-	Reason      string    `json:"why,omitempty"`
+	// Code is a reply error code of the qnetd protocol. If it is not 0, the message was rejected.
+	Code uint16 `json:"code,omitempty"`
+	// Vote is never ACK or NACK. Those follow from the state, and are sent as separate messages.
+	Vote vote.Vote `json:"vote,omitempty"`
+	Ring vote.Ring `json:"ring"`
+	// SessionGone tells the witness to close the connection, because the session does not exist.
+	SessionGone bool   `json:"gone,omitempty"`
+	Reason      string `json:"why,omitempty"`
 }
 
-// SessionRef names a session, or one that ended, by the entry that made or ended it.
+// SessionRef identifies a session by the index of the log entry that created it, or an ended
+// session by the index of the entry that ended it.
 type SessionRef struct {
 	Cluster string `json:"c"`
 	Node    uint32 `json:"n"`
 	Index   uint64 `json:"i"`
 }
 
-// VotingStatus says why the quorum device of a cluster gives no full vote; "" = it
-// does again.
+// VotingStatus holds the reason why the quorum device does not vote for all nodes of a cluster. An
+// empty Reason clears the alert.
 type VotingStatus struct {
 	Cluster string `json:"c"`
 	Reason  string `json:"why,omitempty"`
 }
 
-// Reply error codes of the protocol that only the replicated state can tell.
+// These reply error codes of the qnetd protocol can only be determined from the replicated state.
 const (
 	qnetdTieBreakerDiffers = 15
 	qnetdAlgorithmDiffers  = 16
 	qnetdDuplicateNode     = 17
 )
 
-// MaxQuorumNodes bounds the nodes of a corosync cluster, and every list of them.
+// MaxQuorumNodes limits the number of nodes in a corosync cluster, and in every node list.
 const MaxQuorumNodes = 64
 
-// Bounds of what a client can make the state hold.
+// A node's session may be taken over from another address at most maxTakeovers times within
+// takeoverWindow.
 const (
-	maxSwaps   = 3           // sessions of one node id from another address
-	swapWindow = time.Minute // within this time
+	maxTakeovers   = 3
+	takeoverWindow = time.Minute
 )
 
-// applyMessages answers each message in its order. The answers go into the digest, as they are in no event.
+// applyMessages applies the messages in order, and returns their replies in tx.Reply. The replies
+// appear in no event, so they are added to the state digest explicitly.
 func applyMessages(tx cluster.Tx, cmd QnetdCmd) {
 	var replies []QnetdReply
 	for i := range cmd.Ops {
 		op := &cmd.Ops[i]
-		reply := qnetdOp(tx, &cmd, op)
+		reply := applyOp(tx, &cmd, op)
 		replies = append(replies, reply)
-		tx.DigestExtra = fmt.Appendf(tx.DigestExtra, "%s %s %d %d %d %d %t;", op.Kind, op.Cluster, op.Node, op.Number, reply.Code, reply.Vote, reply.SessionGone)
+		tx.DigestExtra = fmt.Appendf(tx.DigestExtra, "%s %s %d %d %d %d %t;",
+			op.Kind, op.Cluster, op.Node, op.Number, reply.Code, reply.Vote, reply.SessionGone)
 	}
 	tx.Reply = replies
 }
 
-// gone has the witness close the connection. The client then connects anew, and says everything again.
-var gone = QnetdReply{SessionGone: true}
+// replySessionGone makes the witness close the connection. The client then reconnects, and reports
+// its whole state again.
+var replySessionGone = QnetdReply{SessionGone: true}
 
-// qnetdOp applies one message to a copy of its cluster.
-func qnetdOp(tx cluster.Tx, cmd *QnetdCmd, op *QnetdOp) QnetdReply {
+// applyOp applies one message to a copy of its cluster, and returns the reply. A repeated message
+// has no effect.
+func applyOp(tx cluster.Tx, cmd *QnetdCmd, op *QnetdOp) QnetdReply {
 	c := tx.State.Cluster(op.Cluster)
 	if c == nil || QuorumOf(c) == nil {
 		return QnetdReply{SessionGone: true, Reason: "unknown corosync cluster " + op.Cluster}
 	}
-	c = copyOf(tx, op.Cluster)
+	c = copyCluster(tx, op.Cluster)
 	if op.Kind == QnetdInit {
-		return qnetdInit(tx, cmd, op, c)
+		return applyInit(tx, cmd, op, c)
 	}
-	n := QuorumOf(c).Node(op.Node)
-	// The node may have moved to another witness while this was on its way: only its newest connection speaks for it.
-	if n == nil || n.Session == nil || n.Session.Owner != cmd.Owner || n.Session.Boot != cmd.Boot || n.Session.Conn != op.Conn {
-		return gone
+	node := QuorumOf(c).Node(op.Node)
+	// The node may have moved to another witness while this message was in flight. Only its newest
+	// connection counts.
+	if node == nil || node.Session == nil || !node.Session.usesConn(cmd.Owner, cmd.Boot, op.Conn) {
+		return replySessionGone
 	}
-	s := n.Session
+	session := node.Session
 	if op.Kind == QnetdDown {
-		endSession(tx, c, n, s.downCause(op.Cause))
+		endSession(tx, c, node, session.effectiveEndCause(op.Cause))
 		tx.Put(c, true)
-		return gone
+		return replySessionGone
 	}
-	if op.Number <= s.LastOp {
-		return QnetdReply{Vote: vote.NoChange, Ring: s.Ring} // the same message again
+	if op.Number <= session.LastOp {
+		return QnetdReply{Vote: vote.NoChange, Ring: session.Ring} // The message was already applied.
 	}
-	s.LastOp, s.Stale = op.Number, false // it speaks on this session, so this is the one that lives
-	told := s.VoteSeq
-	reply := qnetdMessage(tx, op, c, n)
-	if reply.Code == 0 && reply.Vote != vote.None && s.VoteSeq == told { // a vote of its own follows the answer
-		s.LastSent = reply.Vote
+	session.LastOp = op.Number
+	session.Stale = false // A new message shows that this is the node's live session.
+	voteSeqBefore := session.VoteSeq
+	reply := applySessionMessage(tx, op, c, node)
+	// If a new vote was assigned, it is sent after the reply, and LastSent already holds it.
+	if reply.Code == 0 && reply.Vote != vote.None && session.VoteSeq == voteSeqBefore {
+		session.LastSent = reply.Vote
 	}
-	reply.Ring = s.Ring
-	// A report of quorum follows every vote, and must not make the plan for its losers stale.
+	reply.Ring = session.Ring
+	// A quorum report follows every vote. It must not count as a decision, which would invalidate
+	// the planned fencing of the losing nodes.
 	tx.Put(c, op.Kind != QnetdQuorum)
 	return reply
 }
 
-// qnetdMessage takes what a connected client said.
-func qnetdMessage(tx cluster.Tx, op *QnetdOp, c *cluster.Cluster, n *QuorumNode) QnetdReply {
-	s, alg := n.Session, QuorumOf(c).Algorithm
+// applySessionMessage applies a message of an established session, runs the vote if the message can
+// affect it, and returns the immediate reply.
+func applySessionMessage(tx cluster.Tx, op *QnetdOp, c *cluster.Cluster, node *QuorumNode) QnetdReply {
+	session, alg := node.Session, QuorumOf(c).Algorithm
 	switch op.Kind {
 	case QnetdOption:
-		s.KeepActive, s.KeepsVote = op.KeepActive, op.KeepsVote
+		session.KeepActive = op.KeepActive
+		session.KeepsVote = op.KeepsVote
 		if op.Heartbeat != 0 {
-			s.Heartbeat = op.Heartbeat
+			session.Heartbeat = op.Heartbeat
 		}
 	case QnetdConfig:
-		if code := alg.CheckConfig(n.ID, op.Nodes); code != 0 || len(op.Nodes) > MaxQuorumNodes {
+		if code := alg.CheckConfig(node.ID, op.Nodes); code != 0 || len(op.Nodes) > MaxQuorumNodes {
 			return QnetdReply{Code: max(code, vote.CodeInvalidConfigList)}
 		}
-		s.ConfigNodes, s.ConfigVersion = op.Nodes, op.Version
+		session.ConfigNodes = op.Nodes
+		session.ConfigVersion = op.Version
 		switch {
-		case alg != vote.FFSplit: // only ffsplit counts the configured nodes
+		case alg != vote.FFSplit: // Only ffsplit uses the configured nodes.
 			return QnetdReply{Vote: vote.NoChange}
-		case op.Initial || len(s.Members) == 0:
+		case op.Initial || len(session.Members) == 0:
 			return QnetdReply{Vote: vote.AskLater}
 		}
-		return cast(tx, c, n)
+		return voteAndReply(tx, c, node)
 	case QnetdMembership:
-		return qnetdMembership(tx, op, c, n)
+		return applyMembership(tx, op, c, node)
 	case QnetdQuorum:
-		n.Quorate = op.Quorate
-		for _, id := range op.Leaving { // the word of those who saw it go ends its ACK without a wait
-			nodeLeft(tx, c, id)
-		}
-		if strict(c) && len(s.Members) > 0 {
-			return castStrict(tx, c, n, QuorumOf(c).Ballot(), s.Ring)
-		}
-		// corosync has been seen to count an ACK of before once more after a NACK,
-		// until its qdevice casts the NACK again: half a timeout later by itself,
-		// at once if it is told.
-		if op.Quorate && s.WantedVote == vote.NACK && s.Vote == vote.NACK && s.NACKAnswered {
-			tell(tx, n, vote.NACK)
-		}
-		return QnetdReply{Vote: vote.NoChange}
+		return applyQuorumReport(tx, op, c, node)
 	case QnetdHeuristics:
-		s.RegularHeuristics, s.Heuristics = op.Heuristics, op.Heuristics
+		session.RegularHeuristics = op.Heuristics
+		session.Heuristics = op.Heuristics
 		switch {
 		case alg != vote.FFSplit:
 			return QnetdReply{Vote: vote.NoChange}
-		case len(s.ConfigNodes) == 0 || len(s.Members) == 0:
+		case len(session.ConfigNodes) == 0 || len(session.Members) == 0:
 			return QnetdReply{Vote: vote.AskLater}
 		}
-		return cast(tx, c, n)
+		return voteAndReply(tx, c, node)
 	case QnetdTimer:
-		if strict(c) && s.WantedVote == vote.WaitForReply {
-			return castStrict(tx, c, n, QuorumOf(c).Ballot(), s.Ring)
+		if isStrictLMS(c) && session.WantedVote == vote.WaitForReply {
+			return voteStrictLMS(tx, c, node, QuorumOf(c).Ballot(), session.Ring)
 		}
 	case QnetdAsk:
 		if alg == vote.FFSplit {
-			// A message that the algorithm does not support, as the stock server answers.
+			// Upstream corosync-qnetd also replies that the algorithm does not support this
+			// message.
 			return QnetdReply{Code: 14}
 		}
-		if n.LastVote == vote.None {
+		if node.LastVote == vote.None {
 			return QnetdReply{Vote: vote.AskLater}
 		}
 		return QnetdReply{Vote: vote.NoChange}
 	case QnetdAnswered:
-		if op.VoteSeq == s.VoteSeq && s.Vote == vote.NACK && !s.NACKAnswered { // the answer to an earlier vote says nothing of this one
-			s.NACKAnswered = true
-			if s.VoteRing == s.Ring { // it heeds a vote for another ring as no vote
-				n.MayCountACK, n.SessionEnd = false, nil
-			}
-			advance(tx, c)
-		}
+		applyNACKAnswer(tx, op, c, node)
 	}
 	return QnetdReply{}
 }
 
-// qnetdMembership takes the list that a client sends whenever corosync has formed a new ring.
-func qnetdMembership(tx cluster.Tx, op *QnetdOp, c *cluster.Cluster, n *QuorumNode) QnetdReply {
-	s, q := n.Session, QuorumOf(c)
-	if code := q.Algorithm.CheckMembers(n.ID, op.Nodes); code != 0 || len(op.Nodes) > MaxQuorumNodes {
+// applyQuorumReport records whether the node is quorate, and which nodes it saw leave gracefully.
+func applyQuorumReport(tx cluster.Tx, op *QnetdOp, c *cluster.Cluster, node *QuorumNode) QnetdReply {
+	session := node.Session
+	node.Quorate = op.Quorate
+	// The report that a node has left ends the ACK of that node without a timeout.
+	for _, id := range op.Leaving {
+		recordNodeLeft(tx, c, id)
+	}
+	if isStrictLMS(c) && len(session.Members) > 0 {
+		return voteStrictLMS(tx, c, node, QuorumOf(c).Ballot(), session.Ring)
+	}
+	// Corosync has been observed to count an earlier ACK again after a NACK, until its qdevice
+	// casts the NACK again. The qdevice does that by itself after half a timeout, or at once if it
+	// is sent another NACK.
+	hasConfirmedNACK := session.WantedVote == vote.NACK && session.Vote == vote.NACK && session.NACKAnswered
+	if op.Quorate && hasConfirmedNACK {
+		assignVote(tx, node, vote.NACK)
+	}
+	return QnetdReply{Vote: vote.NoChange}
+}
+
+// applyNACKAnswer records that the node has confirmed its latest NACK. This may allow the ACKs for
+// the winning partition.
+func applyNACKAnswer(tx cluster.Tx, op *QnetdOp, c *cluster.Cluster, node *QuorumNode) {
+	session := node.Session
+	// The answer to an earlier vote proves nothing about the latest one.
+	answersLatestNACK := op.VoteSeq == session.VoteSeq && session.Vote == vote.NACK
+	if !answersLatestNACK || session.NACKAnswered {
+		return
+	}
+	session.NACKAnswered = true
+	// The client ignores a vote for another ring, so such a NACK does not end its ACK.
+	if session.VoteRing == session.Ring {
+		node.MayCountACK = false
+		node.SessionEnd = nil
+	}
+	advanceRound(tx, c)
+}
+
+// applyMembership stores the member list that a client sends whenever corosync has formed a new
+// ring, and runs the vote.
+func applyMembership(tx cluster.Tx, op *QnetdOp, c *cluster.Cluster, node *QuorumNode) QnetdReply {
+	session, quorum := node.Session, QuorumOf(c)
+	if code := quorum.Algorithm.CheckMembers(node.ID, op.Nodes); code != 0 || len(op.Nodes) > MaxQuorumNodes {
 		return QnetdReply{Code: max(code, vote.CodeInvalidMembershipList)}
 	}
-	// The stock lms decides before it stores the message.
-	before := q.Ballot()
-	s.Members, s.Ring = op.Nodes, op.Ring
-	n.noteRing(tx, op.Ring)
-	s.MembershipHeuristics, s.Heuristics = op.Heuristics, op.Heuristics
-	if strict(c) {
-		return castStrict(tx, c, n, before, op.Ring)
+	// Upstream lms decides before it stores the message.
+	before := quorum.Ballot()
+	session.Members = op.Nodes
+	session.Ring = op.Ring
+	node.recordRing(tx, op.Ring)
+	session.MembershipHeuristics = op.Heuristics
+	session.Heuristics = op.Heuristics
+	if isStrictLMS(c) {
+		return voteStrictLMS(tx, c, node, before, op.Ring)
 	}
-	if q.Algorithm == vote.FFSplit && len(s.ConfigNodes) == 0 {
+	if quorum.Algorithm == vote.FFSplit && len(session.ConfigNodes) == 0 {
 		return QnetdReply{Vote: vote.AskLater}
 	}
-	return cast(tx, c, n)
+	return voteAndReply(tx, c, node)
 }

@@ -21,11 +21,11 @@ import (
 
 var seedFlag = flag.Uint64("seed", 0, "play this seed only")
 
-// TestVotesOfModelledClients plays clusters whose clients behave as those of
-// corosync-qdevice do: they lose sight of each other and of the witnesses, they
-// are killed, they come back at once or late; messages wait in every queue, the
-// leader changes. After every step all clients that count an ACK must be in one
-// partition: it is looked at what clients count, not at what the state says.
+// TestVotesOfModelledClients simulates clusters whose clients behave like corosync-qdevice. Nodes
+// lose contact with each other and with the witnesses, are killed, and return early or late.
+// Messages are delayed in every queue, and the Raft leader changes. After every step, all clients
+// that count an ACK must be in one partition. The test checks the clients' view, not the replicated
+// state.
 func TestVotesOfModelledClients(t *testing.T) {
 	last := uint64(300)
 	if testing.Short() {
@@ -33,50 +33,50 @@ func TestVotesOfModelledClients(t *testing.T) {
 	}
 	moves := 0
 	memlog.RunSeeds(t, *seedFlag, last, func(seed uint64) {
-		g := newGame(t, seed)
-		g.play()
-		moves += int(g.State().Cluster("lab").Epoch)
+		sim := newSimulation(t, seed)
+		sim.run()
+		moves += int(sim.State().Cluster("lab").Epoch)
 	})
 	if *seedFlag == 0 && !t.Failed() && moves < int(last)*5 {
 		t.Errorf("the vote moved only %d times in %d games: nothing was tested", moves, last)
 	}
 }
 
-// game is one cluster and the witnesses' state.
-type game struct {
+// simulation is one randomized run of a corosync cluster against the witnesses' state machine.
+type simulation struct {
 	*memlog.Log
-	rng     *rand.Rand
-	alg     vote.Algorithm
-	keep    bool // keep-active-partition
-	sticky  bool // clients keep their ACK when they lose the witnesses
-	clients []*modelClient
-	seq     uint64 // of rings
-	conns   uint64
-	trace   []func() string // few are ever read
+	rng        *rand.Rand
+	alg        vote.Algorithm
+	keepActive bool // The clients request keep_active_partition.
+	keepsACK   bool // The clients keep their ACK when they lose the witnesses.
+	clients    []*modelClient
+	ringSeq    uint64 // This is the sequence number of the next ring.
+	conns      uint64
+	trace      []func() string // Lines are formatted lazily, because few are ever printed.
 }
 
 // modelClient is one node with its qdevice.
 type modelClient struct {
-	id      uint32
-	group   int       // nodes with the same number see each other
-	ring    vote.Ring // of its corosync
-	members []uint32
-	counts  vote.Vote // the vote that its corosync counts for ring; None = it waits
-	off     bool
-	conn    *modelConn
-	killed  bool         // its qdevice was killed: corosync counts its vote for a while
-	old     []*modelConn // connections that the witnesses may still hold
+	id          uint32
+	group       int       // Nodes in the same group can reach each other.
+	ring        vote.Ring // This is the node's current corosync ring.
+	members     []uint32
+	countedVote vote.Vote // Corosync counts this vote for ring. None means that it is waiting.
+	off         bool
+	conn        *modelConn
+	killed      bool         // The qdevice was killed, but corosync still counts its vote.
+	oldConns    []*modelConn // The witnesses may still hold these abandoned connections.
 }
 
-// modelConn is one connection with what is under way on it.
+// modelConn is one connection with the messages in flight on it.
 type modelConn struct {
-	conn   uint64
-	op     uint64
-	init   bool // the client has the answer to its INIT
-	dead   bool // the witnesses know that it is over
-	toward []corosync.QnetdOp
-	back   []wireVote
-	sent   uint32 // what the owner has put on the wire
+	conn        uint64
+	op          uint64
+	initialized bool // The client has received the reply to its INIT.
+	dead        bool // The witnesses know that the connection has ended.
+	toWitness   []corosync.QnetdOp
+	toClient    []wireVote
+	sentVoteSeq uint32 // This is the last vote that the witness has sent.
 }
 
 type wireVote struct {
@@ -85,344 +85,382 @@ type wireVote struct {
 	ring vote.Ring
 }
 
-func newGame(t *testing.T, seed uint64) *game {
+// newSimulation creates a cluster of two to five nodes with a random algorithm and options.
+func newSimulation(t *testing.T, seed uint64) *simulation {
 	sc := scenario.New(t)
-	g := &game{Log: sc.Log, rng: rand.New(rand.NewPCG(seed, 7)), seq: 8}
-	n := 2 + g.rng.IntN(4)
-	g.alg = []vote.Algorithm{vote.FFSplit, vote.FFSplit, vote.LMS}[g.rng.IntN(3)]
-	if n == 2 && g.rng.IntN(5) == 0 {
-		g.alg = vote.TwoNodeLMS
+	sim := &simulation{Log: sc.Log, rng: rand.New(rand.NewPCG(seed, 7)), ringSeq: 8}
+	n := 2 + sim.rng.IntN(4)
+	sim.alg = []vote.Algorithm{vote.FFSplit, vote.FFSplit, vote.LMS}[sim.rng.IntN(3)]
+	if n == 2 && sim.rng.IntN(5) == 0 {
+		sim.alg = vote.TwoNodeLMS
 	}
-	waitForAll := []string{"", "no"}[g.rng.IntN(2)]
-	g.sticky = g.alg == vote.TwoNodeLMS || g.alg == vote.LMS && waitForAll == ""
+	waitForAll := []string{"", "no"}[sim.rng.IntN(2)]
+	sim.keepsACK = sim.alg == vote.TwoNodeLMS || sim.alg == vote.LMS && waitForAll == ""
 	for i := range n {
-		g.clients = append(g.clients, &modelClient{id: uint32(i + 1)})
+		sim.clients = append(sim.clients, &modelClient{id: uint32(i + 1)})
 	}
-	sc.Run("corosync devices=no lab=" + strings.Join([]string{"n1", "n2", "n3", "n4", "n5"}[:n], ",") + " wait_for_all=" + waitForAll)
-	g.keep = g.rng.IntN(2) == 0
-	g.rings()
-	return g
+	sc.Run("corosync devices=no lab=" + strings.Join([]string{"n1", "n2", "n3", "n4", "n5"}[:n], ",") +
+		" wait_for_all=" + waitForAll)
+	sim.keepActive = sim.rng.IntN(2) == 0
+	sim.formRings()
+	return sim
 }
 
-// play ends with what led to a failure.
-func (g *game) play() {
+// run executes random steps and checks the invariant after each one. On failure, it logs the last
+// steps.
+func (sim *simulation) run() {
 	defer func() {
-		for _, line := range g.trace[max(0, len(g.trace)-60):] {
-			if g.T.Failed() {
-				g.T.Log(line())
+		for _, line := range sim.trace[max(0, len(sim.trace)-60):] {
+			if sim.T.Failed() {
+				sim.T.Log(line())
 			}
 		}
 	}()
-	for i := 0; i < 1200 && !g.T.Failed(); i++ {
-		g.step()
-		g.check()
+	for i := 0; i < 1200 && !sim.T.Failed(); i++ {
+		sim.randomStep()
+		sim.checkSinglePartitionHasVote()
 	}
-	g.settle()
+	sim.checkConvergence()
 }
 
-func (g *game) apply(cmd entry.Command) witness.Result {
-	g.Advance(time.Duration(g.rng.IntN(300)) * time.Millisecond)
-	return g.Do(memlog.RoundTripCommand(g.T, cmd))
+// applyCommand advances the clock randomly, and applies the command after an encoding round trip.
+func (sim *simulation) applyCommand(cmd entry.Command) witness.Result {
+	sim.Advance(time.Duration(sim.rng.IntN(300)) * time.Millisecond)
+	return sim.Do(memlog.RoundTripCommand(sim.T, cmd))
 }
 
-func (g *game) note(format string, args ...any) {
-	g.trace = append(g.trace, func() string { return fmt.Sprintf(format, args...) })
+func (sim *simulation) tracef(format string, args ...any) {
+	sim.trace = append(sim.trace, func() string { return fmt.Sprintf(format, args...) })
 }
 
-// rings lets corosync form new memberships by the present groups; every node
-// that sees a change tells it, and counts no vote until it is answered.
-func (g *game) rings() {
-	for _, c := range g.clients {
+// formRings forms new corosync memberships from the current groups. Each node whose membership
+// changes reports it, and counts no vote until it receives a new one.
+func (sim *simulation) formRings() {
+	for _, client := range sim.clients {
 		var members []uint32
-		for _, o := range g.clients {
-			if !c.off && !o.off && o.group == c.group {
-				members = append(members, o.id)
+		for _, other := range sim.clients {
+			if !client.off && !other.off && other.group == client.group {
+				members = append(members, other.id)
 			}
 		}
-		if c.off || slices.Equal(members, c.members) && c.ring.Seq != 0 {
+		if client.off || slices.Equal(members, client.members) && client.ring.Seq != 0 {
 			continue
 		}
-		c.members = members
-		c.ring = vote.Ring{Node: members[0], Seq: g.seq}
-		c.counts = vote.None
-		g.note("node %d: ring %s %v", c.id, c.ring, members)
-		g.tellMembers(c)
+		client.members = members
+		client.ring = vote.Ring{Node: members[0], Seq: sim.ringSeq}
+		client.countedVote = vote.None
+		sim.tracef("node %d: ring %s %v", client.id, client.ring, members)
+		sim.sendMembership(client)
 	}
-	g.seq += 4
+	sim.ringSeq += 4
 }
 
-func (g *game) tellMembers(c *modelClient) {
-	if c.conn != nil && c.conn.init {
-		g.say(c.conn, corosync.QnetdOp{Kind: corosync.QnetdMembership, Ring: c.ring, Nodes: c.members, Heuristics: vote.Heuristics(g.rng.IntN(3))})
+func (sim *simulation) sendMembership(client *modelClient) {
+	if client.conn != nil && client.conn.initialized {
+		sim.enqueueOp(client.conn, corosync.QnetdOp{
+			Kind:       corosync.QnetdMembership,
+			Ring:       client.ring,
+			Nodes:      client.members,
+			Heuristics: vote.Heuristics(sim.rng.IntN(3)),
+		})
 	}
 }
 
-func (g *game) say(k *modelConn, op corosync.QnetdOp) { k.toward = append(k.toward, op) }
-
-// connect makes a new connection; the client has let go of any other.
-func (g *game) connect(c *modelClient) {
-	g.conns++
-	c.conn = &modelConn{conn: g.conns}
-	g.note("node %d: connection %d", c.id, g.conns)
-	g.say(c.conn, corosync.QnetdOp{Kind: corosync.QnetdInit, Algorithm: g.alg, TieBreaker: vote.TieBreaker{Mode: vote.TieLowest}, Heartbeat: 8000, Ring: c.ring, Addr: fmt.Sprintf("10.0.0.%d:1", c.id)})
+func (sim *simulation) enqueueOp(conn *modelConn, op corosync.QnetdOp) {
+	conn.toWitness = append(conn.toWitness, op)
 }
 
-// introduce is what a client says once its INIT was answered.
-func (g *game) introduce(c *modelClient) {
+// openConn opens a new connection and queues its INIT. The client must have abandoned any earlier
+// connection.
+func (sim *simulation) openConn(client *modelClient) {
+	sim.conns++
+	client.conn = &modelConn{conn: sim.conns}
+	sim.tracef("node %d: connection %d", client.id, sim.conns)
+	sim.enqueueOp(client.conn, corosync.QnetdOp{
+		Kind:       corosync.QnetdInit,
+		Algorithm:  sim.alg,
+		TieBreaker: vote.TieBreaker{Mode: vote.TieLowest},
+		Heartbeat:  8000,
+		Ring:       client.ring,
+		Addr:       fmt.Sprintf("10.0.0.%d:1", client.id),
+	})
+}
+
+// sendInitialState queues the messages that a client sends after the reply to its INIT.
+func (sim *simulation) sendInitialState(client *modelClient) {
 	var all []uint32
-	for _, o := range g.clients {
-		all = append(all, o.id)
+	for _, other := range sim.clients {
+		all = append(all, other.id)
 	}
-	g.say(c.conn, corosync.QnetdOp{Kind: corosync.QnetdOption, KeepActive: g.keep})
-	g.say(c.conn, corosync.QnetdOp{Kind: corosync.QnetdConfig, Nodes: all, Initial: true})
-	c.conn.init = true
-	g.tellMembers(c)
+	sim.enqueueOp(client.conn, corosync.QnetdOp{Kind: corosync.QnetdOption, KeepActive: sim.keepActive})
+	sim.enqueueOp(client.conn, corosync.QnetdOp{Kind: corosync.QnetdConfig, Nodes: all, Initial: true})
+	client.conn.initialized = true
+	sim.sendMembership(client)
 }
 
-// lose ends a client's connection at its side: ffsplit casts NACK, lms with
-// wait_for_all and 2nodelms keep what they have.
-func (g *game) lose(c *modelClient) {
-	if c.conn == nil {
+// abandonConn ends a connection on the client's side. With ffsplit, the client casts a NACK. With
+// 2nodelms, or lms with wait_for_all, it keeps its vote.
+func (sim *simulation) abandonConn(client *modelClient) {
+	if client.conn == nil {
 		return
 	}
-	c.old = append(c.old, c.conn)
-	c.conn = nil
-	if !g.sticky {
-		c.counts = vote.NACK
+	client.oldConns = append(client.oldConns, client.conn)
+	client.conn = nil
+	if !sim.keepsACK {
+		client.countedVote = vote.NACK
 	}
 }
 
-func (g *game) pick() *modelClient { return g.clients[g.rng.IntN(len(g.clients))] }
+func (sim *simulation) randomClient() *modelClient {
+	return sim.clients[sim.rng.IntN(len(sim.clients))]
+}
 
-// step does one thing that can happen.
-func (g *game) step() {
-	c := g.pick()
-	switch g.rng.IntN(30) {
-	case 0: // the network between the nodes changes
-		groups := 1 + g.rng.IntN(3)
-		for _, o := range g.clients {
-			o.group = g.rng.IntN(groups)
+// randomStep simulates one random event.
+func (sim *simulation) randomStep() {
+	client := sim.randomClient()
+	switch sim.rng.IntN(30) {
+	case 0: // The network between the nodes changes.
+		groups := 1 + sim.rng.IntN(3)
+		for _, other := range sim.clients {
+			other.group = sim.rng.IntN(groups)
 		}
-		g.note("groups change")
-		g.rings()
-	case 1: // it ends its session in good order
-		if k := c.conn; k != nil && g.rng.IntN(2) == 0 {
-			g.note("node %d: closes", c.id)
-			g.lose(c)
-			g.say(k, corosync.QnetdOp{Kind: corosync.QnetdDown, Cause: corosync.EndClosed})
+		sim.tracef("groups change")
+		sim.formRings()
+	case 1: // The client ends its session gracefully.
+		if conn := client.conn; conn != nil && sim.rng.IntN(2) == 0 {
+			sim.tracef("node %d: closes", client.id)
+			sim.abandonConn(client)
+			sim.enqueueOp(conn, corosync.QnetdOp{Kind: corosync.QnetdDown, Cause: corosync.EndClosed})
 		}
-	case 2: // it notices that the witnesses are silent; they will find out by time
-		if c.conn != nil {
-			g.note("node %d: gives up", c.id)
-			g.lose(c)
+	case 2: // The client times out. The witnesses notice only by their own timeout.
+		if client.conn != nil {
+			sim.tracef("node %d: gives up", client.id)
+			sim.abandonConn(client)
 		}
-	case 3: // its witness ends the connection, and the client finds out later
-		if k := c.conn; k != nil && !k.dead {
-			g.note("node %d: dropped", c.id)
-			k.toward = nil
-			k.back = nil
-			g.tell(c, k, corosync.QnetdOp{Kind: corosync.QnetdDown, Cause: corosync.EndDropped})
+	case 3: // The witness drops the connection, and the client notices later.
+		if conn := client.conn; conn != nil && !conn.dead {
+			sim.tracef("node %d: dropped", client.id)
+			conn.toWitness = nil
+			conn.toClient = nil
+			sim.commitOp(client, conn, corosync.QnetdOp{Kind: corosync.QnetdDown, Cause: corosync.EndDropped})
 		}
-	case 4: // its qdevice is killed: the kernel resets the connection
-		if k := c.conn; k != nil && g.rng.IntN(2) == 0 {
-			g.note("node %d: qdevice killed", c.id)
-			counts := c.counts
-			g.lose(c)
-			c.counts, c.killed = counts, true
-			g.say(k, corosync.QnetdOp{Kind: corosync.QnetdDown, Cause: corosync.EndBroken})
+	case 4: // The qdevice is killed, and the kernel resets the connection.
+		if conn := client.conn; conn != nil && sim.rng.IntN(2) == 0 {
+			sim.tracef("node %d: qdevice killed", client.id)
+			counts := client.countedVote
+			sim.abandonConn(client)
+			client.countedVote, client.killed = counts, true
+			sim.enqueueOp(conn, corosync.QnetdOp{Kind: corosync.QnetdDown, Cause: corosync.EndBroken})
 		}
-	case 28: // votequorum misses its polls
-		if c.killed {
-			c.counts, c.killed = vote.None, false
+	case 28: // Votequorum drops the vote of a killed qdevice after missing its polls.
+		if client.killed {
+			client.countedVote, client.killed = vote.None, false
 		}
 	case 29:
-		if c.conn != nil && c.conn.init {
-			g.say(c.conn, corosync.QnetdOp{Kind: corosync.QnetdHeuristics, Heuristics: vote.Heuristics(1 + g.rng.IntN(2))})
+		if client.conn != nil && client.conn.initialized {
+			sim.enqueueOp(client.conn, corosync.QnetdOp{
+				Kind:       corosync.QnetdHeuristics,
+				Heuristics: vote.Heuristics(1 + sim.rng.IntN(2)),
+			})
 		}
 	case 5:
-		g.SetTerm(g.Term() + 1)
-	case 6: // power loss; the proof follows at some time
-		if !c.off && g.rng.IntN(4) == 0 {
-			g.note("node %d: power loss", c.id)
-			c.off, c.counts, c.members, c.ring = true, vote.None, nil, vote.Ring{}
-			if c.conn != nil {
-				c.old = append(c.old, c.conn)
-				c.conn = nil
+		sim.SetTerm(sim.Term() + 1)
+	case 6: // The node loses power. The confirmation follows later.
+		if !client.off && sim.rng.IntN(4) == 0 {
+			sim.tracef("node %d: power loss", client.id)
+			client.off = true
+			client.countedVote = vote.None
+			client.members = nil
+			client.ring = vote.Ring{}
+			if client.conn != nil {
+				client.oldConns = append(client.oldConns, client.conn)
+				client.conn = nil
 			}
-			g.rings()
+			sim.formRings()
 		}
 	case 7:
-		if c.off && g.State().Host(fmt.Sprintf("h-n%d", c.id)).Fenced {
-			g.note("node %d: boots", c.id)
-			c.off, c.old = false, nil
-			g.rings()
+		if client.off && sim.State().Host(fmt.Sprintf("h-n%d", client.id)).Fenced {
+			sim.tracef("node %d: boots", client.id)
+			client.off, client.oldConns = false, nil
+			sim.formRings()
 		}
 	case 8, 9:
-		g.expire(c)
+		sim.expireSession(client)
 	case 10:
-		if c.off {
-			g.confirmOff(c)
+		if client.off {
+			sim.confirmOff(client)
 		}
 	case 11, 12, 13:
-		if c.conn == nil && !c.off && !c.killed {
-			g.connect(c)
+		if client.conn == nil && !client.off && !client.killed {
+			sim.openConn(client)
 		}
 	case 14, 15, 16, 17, 18, 19, 20, 21, 22:
-		g.deliver(c)
+		sim.deliverOp(client)
 	default:
-		g.votes(c)
+		sim.deliverVotes(client)
 	}
 }
 
-// deliver puts the oldest message of a connection, now and then one of an older
-// connection, into the log.
-func (g *game) deliver(c *modelClient) {
-	k := c.conn
-	if len(c.old) > 0 && (k == nil || g.rng.IntN(3) == 0) {
-		k = c.old[g.rng.IntN(len(c.old))]
+// deliverOp commits the oldest queued message of the client's connection, or sometimes of an
+// abandoned connection.
+func (sim *simulation) deliverOp(client *modelClient) {
+	conn := client.conn
+	if len(client.oldConns) > 0 && (conn == nil || sim.rng.IntN(3) == 0) {
+		conn = client.oldConns[sim.rng.IntN(len(client.oldConns))]
 	}
-	if k == nil || len(k.toward) == 0 {
+	if conn == nil || len(conn.toWitness) == 0 {
 		return
 	}
-	op := k.toward[0]
-	k.toward = k.toward[1:]
-	g.tell(c, k, op)
-	if g.rng.IntN(8) == 0 && op.Kind != corosync.QnetdInit {
-		k.op -= min(k.op, 1)
-		g.tell(c, k, op) // the same entry again, after a change of leader
+	op := conn.toWitness[0]
+	conn.toWitness = conn.toWitness[1:]
+	sim.commitOp(client, conn, op)
+	if sim.rng.IntN(8) == 0 && op.Kind != corosync.QnetdInit {
+		conn.op -= min(conn.op, 1)
+		sim.commitOp(client, conn, op) // The entry is repeated, as after a change of leader.
 	}
 }
 
-func (g *game) tell(c *modelClient, k *modelConn, op corosync.QnetdOp) {
-	if k.dead {
+// commitOp numbers and applies one message, and lets the connection react to the reply.
+func (sim *simulation) commitOp(client *modelClient, conn *modelConn, op corosync.QnetdOp) {
+	if conn.dead {
 		return
 	}
-	op.Cluster, op.Node, op.Conn = "lab", c.id, k.conn
+	op.Cluster, op.Node, op.Conn = "lab", client.id, conn.conn
 	if op.Kind != corosync.QnetdInit && op.Kind != corosync.QnetdDown {
-		k.op++
-		op.Number = k.op
+		conn.op++
+		op.Number = conn.op
 	}
-	res := g.apply(corosync.QnetdCmd{Owner: fmt.Sprintf("w%d", 1+k.conn%3), Boot: 1, Ops: []corosync.QnetdOp{op}})
+	res := sim.applyCommand(corosync.QnetdCmd{
+		Owner: fmt.Sprintf("w%d", 1+conn.conn%3),
+		Boot:  1,
+		Ops:   []corosync.QnetdOp{op},
+	})
 	r := res.Qnetd[0]
-	g.note("  log %d: node %d connection %d %s %s %v: %v", g.State().Index, c.id, k.conn, op.Kind, op.Ring, op.Nodes, r)
+	sim.tracef("  log %d: node %d connection %d %s %s %v: %v",
+		sim.State().Index, client.id, conn.conn, op.Kind, op.Ring, op.Nodes, r)
 	if r.SessionGone || r.Code != 0 || op.Kind == corosync.QnetdDown {
-		k.dead = true
-	} else if op.Kind == corosync.QnetdInit && c.conn == k {
-		g.introduce(c)
+		conn.dead = true
+	} else if op.Kind == corosync.QnetdInit && client.conn == conn {
+		sim.sendInitialState(client)
 	}
 }
 
-// votes takes votes to the clients: the owner puts the newest on the wire, the
-// client heeds it if it is for the ring that it has.
-func (g *game) votes(c *modelClient) {
-	k := c.conn
-	if k == nil {
+// deliverVotes moves votes toward the client. The witness sends the newest vote, and the client
+// counts a vote only if it is for its current ring.
+func (sim *simulation) deliverVotes(client *modelClient) {
+	conn := client.conn
+	if conn == nil {
 		return
 	}
-	n := corosync.QuorumOf(g.State().Cluster("lab")).Node(c.id)
-	mine := n != nil && n.Session != nil && n.Session.Conn == k.conn
-	k.dead = k.dead || k.init && !mine // its owner sees that it is void
-	if !k.dead && mine && n.Session.VoteSeq > k.sent {
-		k.sent = n.Session.VoteSeq
-		k.back = append(k.back, wireVote{n.Session.VoteSeq, n.Session.Vote, n.Session.VoteRing})
+	n := corosync.QuorumOf(sim.State().Cluster("lab")).Node(client.id)
+	mine := n != nil && n.Session != nil && n.Session.Conn == conn.conn
+	conn.dead = conn.dead || conn.initialized && !mine // The witness notices that the session has ended.
+	if !conn.dead && mine && n.Session.VoteSeq > conn.sentVoteSeq {
+		conn.sentVoteSeq = n.Session.VoteSeq
+		conn.toClient = append(conn.toClient, wireVote{n.Session.VoteSeq, n.Session.Vote, n.Session.VoteRing})
 	}
-	if len(k.back) > 0 && g.rng.IntN(2) == 0 {
-		v := k.back[0]
-		k.back = k.back[1:]
-		if v.ring == c.ring {
-			c.counts = v.vote
-			g.note("node %d: counts %s for %s", c.id, v.vote, v.ring)
+	if len(conn.toClient) > 0 && sim.rng.IntN(2) == 0 {
+		v := conn.toClient[0]
+		conn.toClient = conn.toClient[1:]
+		if v.ring == client.ring {
+			client.countedVote = v.vote
+			sim.tracef("node %d: counts %s for %s", client.id, v.vote, v.ring)
 		}
 		if v.vote == vote.NACK {
-			g.say(k, corosync.QnetdOp{Kind: corosync.QnetdAnswered, VoteSeq: v.seq})
+			sim.enqueueOp(conn, corosync.QnetdOp{Kind: corosync.QnetdAnswered, VoteSeq: v.seq})
 		}
 		return
 	}
-	if k.dead && len(k.back) == 0 && g.rng.IntN(3) == 0 { // the client reads the end of its connection
-		g.lose(c)
+	// The client notices that its connection has ended.
+	if conn.dead && len(conn.toClient) == 0 && sim.rng.IntN(3) == 0 {
+		sim.abandonConn(client)
 	}
 }
 
-// expire is the leader's clock. It never ends anything before the client has
-// given up, or has lost its power.
-func (g *game) expire(c *modelClient) {
-	ref := scenario.SessionRef(g.State(), "lab", c.id)
-	if ref.Index == 0 || c.conn != nil && c.conn.init || c.killed {
-		return // it has not noticed anything yet, or counts its vote for a while
+// expireSession simulates a timeout on the Raft leader, sometimes from an old term. A timeout never
+// passes before the client has given up or has lost power.
+func (sim *simulation) expireSession(client *modelClient) {
+	ref := scenario.SessionRef(sim.State(), "lab", client.id)
+	if ref.Index == 0 || client.conn != nil && client.conn.initialized || client.killed {
+		return // The client has not noticed anything yet, or still counts its vote.
 	}
-	term := g.Term()
-	if g.rng.IntN(6) == 0 {
+	term := sim.Term()
+	if sim.rng.IntN(6) == 0 {
 		term--
 	}
-	g.note("  expire node %d in term %d of %d", c.id, term, g.Term())
-	g.apply(corosync.QnetdExpire{Items: []corosync.SessionRef{ref}, Term: term})
+	sim.tracef("  expire node %d in term %d of %d", client.id, term, sim.Term())
+	sim.applyCommand(corosync.QnetdExpire{Items: []corosync.SessionRef{ref}, Term: term})
 }
 
-// check: all clients that count an ACK are in one membership.
-func (g *game) check() {
-	var who *modelClient
-	for _, c := range g.clients {
-		if c.counts != vote.ACK || c.off {
+// checkSinglePartitionHasVote fails the test if clients in different rings count an ACK.
+func (sim *simulation) checkSinglePartitionHasVote() {
+	var holder *modelClient
+	for _, client := range sim.clients {
+		if client.countedVote != vote.ACK || client.off {
 			continue
 		}
-		if who != nil && who.ring != c.ring {
-			g.T.Fatalf("nodes %d in ring %s and %d in ring %s both count an ACK (%s, sticky %t)", who.id, who.ring, c.id, c.ring, g.alg, g.sticky)
+		if holder != nil && holder.ring != client.ring {
+			sim.T.Fatalf("nodes %d in ring %s and %d in ring %s both count an ACK (%s, sticky %t)",
+				holder.id, holder.ring, client.id, client.ring, sim.alg, sim.keepsACK)
 		}
-		who = c
+		holder = client
 	}
 }
 
-// settle lets everything under way arrive with all nodes together: then all of
-// them must have the vote.
-func (g *game) settle() {
-	for _, c := range g.clients {
-		if c.off {
-			g.confirmOff(c)
-			c.off, c.old = false, nil
+// checkConvergence heals the network and delivers all messages. All nodes must then have the vote.
+func (sim *simulation) checkConvergence() {
+	for _, client := range sim.clients {
+		if client.off {
+			sim.confirmOff(client)
+			client.off, client.oldConns = false, nil
 		}
-		c.group = 0
+		client.group = 0
 	}
-	g.note("settle")
-	g.rings()
+	sim.tracef("settle")
+	sim.formRings()
 	for range 400 {
-		for _, c := range g.clients {
-			if c.conn != nil && c.conn.dead {
-				g.lose(c)
+		for _, client := range sim.clients {
+			if client.conn != nil && client.conn.dead {
+				sim.abandonConn(client)
 			}
-			if c.conn == nil {
-				c.killed = false
-				g.connect(c)
+			if client.conn == nil {
+				client.killed = false
+				sim.openConn(client)
 			}
-			g.deliver(c)
-			g.votes(c)
-			g.check()
+			sim.deliverOp(client)
+			sim.deliverVotes(client)
+			sim.checkSinglePartitionHasVote()
 		}
 	}
-	for _, c := range g.clients {
-		if c.counts != vote.ACK {
-			g.T.Fatalf("all nodes are together and connected, and node %d counts %s: %s", c.id, c.counts, witness.Evaluate(witness.View{State: g.State(), Presence: host.Presence{Now: g.Now()}}, "lab").Summary)
+	for _, client := range sim.clients {
+		if client.countedVote != vote.ACK {
+			sim.T.Fatalf("all nodes are together and connected, and node %d counts %s: %s", client.id,
+				client.countedVote, witness.Evaluate(
+					witness.View{State: sim.State(), Presence: host.Presence{Now: sim.Now()}}, "lab",
+				).Summary)
 		}
 	}
 }
 
-// TestNodeIDsOfThePast: ids that were used once take no place from those of today.
+// TestNodeIDsOfThePast checks that node IDs that are no longer used do not keep configured nodes
+// from connecting.
 func TestNodeIDsOfThePast(t *testing.T) {
 	l := scenario.Play(t, "corosync cs=n1,n2 devices=no")
 	cfg := l.Config()
 	cfg.Clusters[0].Members = []cluster.MemberSpec{cfg.Clusters[0].Members[0], {Name: "n2", Host: "h-n2", NodeID: 900}}
 	l.Must(witness.Configure{Config: cfg})
-	say := func(node uint32, op corosync.QnetdOp) corosync.QnetdReply {
+	send := func(node uint32, op corosync.QnetdOp) corosync.QnetdReply {
 		op.Cluster, op.Node, op.Conn = "cs", node, uint64(node)
 		return l.Do(corosync.QnetdCmd{Owner: "w1", Boot: 1, Ops: []corosync.QnetdOp{op}}).Qnetd[0]
 	}
 	hello := corosync.QnetdOp{Kind: corosync.QnetdInit, Algorithm: vote.FFSplit, Heartbeat: 8000}
 	for node := uint32(1); node <= 200; node++ {
-		if r := say(node, hello); r.SessionGone {
+		if r := send(node, hello); r.SessionGone {
 			t.Fatalf("node %d is refused: %s", node, r.Reason)
 		}
-		say(node, corosync.QnetdOp{Kind: corosync.QnetdDown, Cause: corosync.EndClosed})
+		send(node, corosync.QnetdOp{Kind: corosync.QnetdDown, Cause: corosync.EndClosed})
 	}
-	if r := say(900, hello); r.SessionGone {
+	if r := send(900, hello); r.SessionGone {
 		t.Errorf("a declared node is refused: %s", r.Reason)
 	}
 	if n := len(corosync.QuorumOf(l.State().Cluster("cs")).Nodes); n > corosync.MaxQuorumNodes {
@@ -431,11 +469,16 @@ func TestNodeIDsOfThePast(t *testing.T) {
 }
 
 // confirmOff has an operator confirm that a node is off, and applies the leader's decision.
-func (g *game) confirmOff(c *modelClient) {
-	request := cluster.Request{Kind: cluster.RequestConfirmOff, Host: fmt.Sprintf("h-n%d", c.id), By: "x", Reason: "y"}
-	g.apply(cluster.RequestCmd{Request: request})
-	presence := host.Presence{Now: g.State().Now, Voters: []string{"w1"}, Alive: []string{"w1"}}
-	if plan := witness.Decide(witness.View{State: g.State(), Presence: presence}); plan != nil {
-		g.apply(cluster.DecisionCmd{Decision: *plan})
+func (sim *simulation) confirmOff(client *modelClient) {
+	request := cluster.Request{
+		Kind:   cluster.RequestConfirmOff,
+		Host:   fmt.Sprintf("h-n%d", client.id),
+		By:     "x",
+		Reason: "y",
+	}
+	sim.applyCommand(cluster.RequestCmd{Request: request})
+	presence := host.Presence{Now: sim.State().Now, Voters: []string{"w1"}, Alive: []string{"w1"}}
+	if plan := witness.Decide(witness.View{State: sim.State(), Presence: presence}); plan != nil {
+		sim.applyCommand(cluster.DecisionCmd{Decision: *plan})
 	}
 }

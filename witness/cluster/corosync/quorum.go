@@ -10,71 +10,92 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// Quorum is what the witnesses know of a corosync cluster: its sessions, and
-// where the vote of the quorum device is. It is immutable.
+// Quorum is the replicated state of a corosync cluster: the sessions of its nodes, and the
+// partition that has the vote of the quorum device. An ACK gives the vote to a node, and a NACK
+// withdraws it. A stored Quorum is immutable.
 //
-// Selected is whom the algorithm wants, Partition who has been told so. They differ while the losers are being told, and
-// only Partition is ever named in DNS.
+// Selected is the partition that the algorithm has chosen, and Partition is the one that has been
+// given the vote. The two differ while the vote is withdrawn from the losing nodes. DNS only ever
+// names Partition.
 type Quorum struct {
-	Algorithm    vote.Algorithm  `json:"algorithm"`            // as the clients ask for it; it is not declared here
-	TieBreaker   vote.TieBreaker `json:"tie_breaker"`          // the same for all nodes
-	Nodes        []QuorumNode    `json:"nodes,omitempty"`      // by id: those that were ever connected
-	Selected     []uint32        `json:"selected,omitempty"`   // what the last run that could decide selected
-	Phase        string          `json:"phase,omitempty"`      // of the present run
-	RoundIndex   uint64          `json:"run,omitempty"`        // index of the entry that began the present run
-	Partition    []uint32        `json:"partition,omitempty"`  // nodes of the holder; nil while nobody has the vote
-	SessionCount uint64          `json:"orders,omitempty"`     // sessions so far
-	NoVoteReason string          `json:"not_voting,omitempty"` // why the device gives no full vote, once that was an alert
+	// Algorithm is requested by the clients. It is not part of the witnesses' configuration.
+	Algorithm  vote.Algorithm  `json:"algorithm"`
+	TieBreaker vote.TieBreaker `json:"tie_breaker"` // TieBreaker must be the same for all nodes.
+	// Nodes holds the nodes that have ever connected, sorted by ID.
+	Nodes []QuorumNode `json:"nodes,omitempty"`
+	// Selected holds the node IDs chosen by the last round that reached a decision.
+	Selected []uint32 `json:"selected,omitempty"`
+	Phase    string   `json:"phase,omitempty"` // Phase is the phase of the current round.
+	// RoundIndex is the index of the log entry that started the current round.
+	RoundIndex uint64 `json:"run,omitempty"`
+	// Partition holds the IDs of the nodes that have the vote, or nil if no partition has it.
+	Partition []uint32 `json:"partition,omitempty"`
+	// SessionCount is the number of sessions created so far.
+	SessionCount uint64 `json:"orders,omitempty"`
+	// NoVoteReason is the text of the active alert that the device does not vote for all nodes.
+	NoVoteReason string `json:"not_voting,omitempty"`
 }
 
-// The phases of a run. An ACK is sent in PhaseACK only.
+// These are the phases of a voting round. An ACK is sent only in PhaseACK.
 const (
-	PhaseIdle    = ""        // nobody is connected
-	PhaseWaiting = "waiting" // the nodes do not agree on their memberships yet
-	PhaseNACK    = "nack"    // those that lose are told first
-	PhaseACK     = "ack"     // those that win have been told
+	PhaseIdle    = ""        // No node is connected.
+	PhaseWaiting = "waiting" // The nodes do not agree on their memberships yet.
+	PhaseNACK    = "nack"    // The vote is being withdrawn from the losing nodes.
+	PhaseACK     = "ack"     // The winning nodes have been given the vote.
 )
 
 // QuorumNode is one node of a corosync cluster.
 type QuorumNode struct {
-	ID       uint32         `json:"id"`                // corosync's nodeid; it need not be declared
-	Session  *QuorumSession `json:"session,omitempty"` // nil = not connected
-	LastVote vote.Vote      `json:"last,omitempty"`    // the last ACK or NACK that counts
-	// MayCountACK says that the node may still count an ACK: it was sent one and has not
-	// answered a NACK since, nor is its session known to be over for it.
-	MayCountACK bool        `json:"may,omitempty"`
-	SessionEnd  *SessionEnd `json:"gone,omitempty"`    // how its session ended, while MayCountACK
-	Left        bool        `json:"left,omitempty"`    // it ended its session itself
-	Quorate     bool        `json:"quorate,omitempty"` // what it last said of itself
-	// LostVoteEpoch is the epoch with which it lost the vote to others; 0 = it did not,
-	// or has been proven off since.
-	LostVoteEpoch uint64       `json:"lost,omitempty"`
-	FenceAttempts int          `json:"attempts,omitempty"` // power-offs that proved nothing
-	RetryAt       entry.Time   `json:"retry_at,omitempty"` // no further attempt before
-	TakeoverTimes []entry.Time `json:"swaps,omitempty"`    // when sessions of another address took over, lately
-	// LastConns is the newest connection that the node had at each life of a witness. The
-	// start of an older one that gets here late, or twice, is void.
+	// ID is corosync's nodeid. The node need not be a configured member.
+	ID      uint32         `json:"id"`
+	Session *QuorumSession `json:"session,omitempty"` // Session is nil while the node is not connected.
+	// LastVote is the last ACK or NACK that was not transient.
+	LastVote vote.Vote `json:"last,omitempty"`
+	// MayCountACK is set while the node may still count an ACK toward its quorum. The node was sent
+	// an ACK, has not answered a NACK since, and is not known to have given up its session.
+	MayCountACK bool `json:"may,omitempty"`
+	// SessionEnd is set while the node is disconnected and MayCountACK is set.
+	SessionEnd *SessionEnd `json:"gone,omitempty"`
+	// Left is set if the node disconnected or left the cluster gracefully.
+	Left bool `json:"left,omitempty"`
+	// Quorate is the quorum state that the node last reported.
+	Quorate bool `json:"quorate,omitempty"`
+	// LostVoteEpoch is the cluster epoch in which the node lost the vote to another partition. It
+	// is 0 if the node has not lost the vote, or has been confirmed off since.
+	LostVoteEpoch uint64 `json:"lost,omitempty"`
+	FenceAttempts int    `json:"attempts,omitempty"` // FenceAttempts counts the unconfirmed power-offs.
+	// RetryAt is the earliest cluster time for the next power-off.
+	RetryAt entry.Time `json:"retry_at,omitempty"`
+	// TakeoverTimes holds the recent times at which a connection from another address replaced the
+	// session.
+	TakeoverTimes []entry.Time `json:"swaps,omitempty"`
+	// LastConns holds the node's newest connection to each witness process. It lets the state
+	// reject an INIT that arrives late or twice.
 	LastConns []LastConn `json:"past,omitempty"`
 
-	LastRing        *RingRecord `json:"last_ring,omitempty"`
-	SBD             *SBDRecord  `json:"sbd,omitempty"`
-	SelfFencedIndex uint64      `json:"self_fenced,omitempty"` // entry that recorded its reset by SBD
-	Unreachable     bool        `json:"unreachable,omitempty"` // its last session ended in silence
+	LastRing *RingRecord `json:"last_ring,omitempty"`
+	SBD      *SBDRecord  `json:"sbd,omitempty"`
+	// SelfFencedIndex is the index of the log entry that recorded the node's reset by SBD.
+	SelfFencedIndex uint64 `json:"self_fenced,omitempty"`
+	// Unreachable is set if the last session ended without a close by the node and without fencing.
+	Unreachable bool `json:"unreachable,omitempty"`
 }
 
-// LastConn is the newest connection of a node at one life of a witness.
+// LastConn is the newest connection of a node to one witness process. Owner is the witness, and
+// Boot identifies the process.
 type LastConn struct {
 	Owner string `json:"owner"`
 	Boot  uint64 `json:"boot"`
 	Conn  uint64 `json:"conn"`
 }
 
-// maxPast bounds the lives of witnesses that are remembered for a node.
-const maxPast = 8
+// maxLastConns limits the number of witness processes that are remembered for a node.
+const maxLastConns = 8
 
-// meet notes a connection, or says that it is not newer than one of before.
-// Connections are numbered by each life of a witness, so numbers of different ones cannot be compared.
-func (n *QuorumNode) meet(owner string, boot, conn uint64) bool {
+// recordConnIfNewer records a connection and returns true, unless the node has already made the
+// same or a later connection to that witness process. Each process numbers its own connections, so
+// the numbers of different processes cannot be compared.
+func (n *QuorumNode) recordConnIfNewer(owner string, boot, conn uint64) bool {
 	for i, p := range n.LastConns {
 		if p.Owner != owner || p.Boot != boot {
 			continue
@@ -86,122 +107,154 @@ func (n *QuorumNode) meet(owner string, boot, conn uint64) bool {
 		break
 	}
 	n.LastConns = append(slices.Clone(n.LastConns), LastConn{owner, boot, conn})
-	if len(n.LastConns) > maxPast {
+	if len(n.LastConns) > maxLastConns {
 		n.LastConns = n.LastConns[1:]
 	}
 	return true
 }
 
-// QuorumSession is one connection of a node's qdevice, wherever it ends.
+// QuorumSession is one connection from a node's corosync-qdevice to any of the witnesses.
 type QuorumSession struct {
-	Owner     string     `json:"owner"`          // the witness that has the connection
-	Boot      uint64     `json:"boot"`           // the life of that witness
-	Conn      uint64     `json:"conn"`           // its number there
-	Index     uint64     `json:"index"`          // of the entry that made it
-	Order     uint64     `json:"order"`          // in which the sessions of the cluster were made
-	Since     entry.Time `json:"since"`          // cluster time of its start
-	Wall      int64      `json:"wall"`           // Unix milliseconds of its start, for people
-	Addr      string     `json:"addr"`           // of the client, with port
-	TLS       bool       `json:"tls"`            // the connection is encrypted
-	Verified  bool       `json:"verified"`       // its certificate names the cluster
-	Heartbeat uint32     `json:"heartbeat"`      // ms
-	KeepsVote bool       `json:"hold,omitempty"` // a proxy: its vote does not end with its connection
-	LastOp    uint64     `json:"ops"`            // number of the last message that was applied
+	Owner     string     `json:"owner"`     // Owner is the witness that has the connection.
+	Boot      uint64     `json:"boot"`      // Boot identifies the process of that witness.
+	Conn      uint64     `json:"conn"`      // Conn is the number of the connection in that process.
+	Index     uint64     `json:"index"`     // Index is the index of the log entry that created the session.
+	Order     uint64     `json:"order"`     // Order numbers the cluster's sessions in order of creation.
+	Since     entry.Time `json:"since"`     // Since is the cluster time at which the session started.
+	Wall      int64      `json:"wall"`      // Wall is the start time in Unix milliseconds, for display.
+	Addr      string     `json:"addr"`      // Addr is the client's address and port.
+	TLS       bool       `json:"tls"`       // TLS is set if the connection is encrypted.
+	Verified  bool       `json:"verified"`  // Verified is set if the client's certificate names the cluster.
+	Heartbeat uint32     `json:"heartbeat"` // Heartbeat is the heartbeat interval in milliseconds.
+	// KeepsVote is set for a qdevice proxy, whose vote outlives its connection.
+	KeepsVote bool   `json:"hold,omitempty"`
+	LastOp    uint64 `json:"ops"` // LastOp is the number of the last applied message.
 
-	// Stale: it took the place of another session, and nothing was heard on it
-	// since. It may be the older of the two, whose start was late to get here.
+	// Stale is set if this session replaced another one and has carried no message since. It may
+	// really be the older of the two, if its INIT reached the log late.
 	Stale bool `json:"stale,omitempty"`
 
-	ConfigNodes          []uint32        `json:"config,omitempty"` // node ids in its corosync.conf
-	ConfigVersion        uint64          `json:"config_version,omitempty"`
-	Members              []uint32        `json:"members,omitempty"`     // node ids that it sees, itself included
-	Ring                 vote.Ring       `json:"ring"`                  // names that membership; a client ignores a vote for another ring
-	KeepActive           bool            `json:"keep_active,omitempty"` // keep_active_partition_tie_breaker of corosync-qdevice(8)
-	Heuristics           vote.Heuristics `json:"heuristics,omitempty"`  // what counts: the newest of the next two
+	// ConfigNodes holds the node IDs in the node's corosync.conf.
+	ConfigNodes   []uint32 `json:"config,omitempty"`
+	ConfigVersion uint64   `json:"config_version,omitempty"`
+	// Members holds the node IDs in the node's membership, including its own.
+	Members []uint32 `json:"members,omitempty"`
+	// Ring identifies that membership. A client ignores a vote for another ring.
+	Ring vote.Ring `json:"ring"`
+	// KeepActive is keep_active_partition_tie_breaker of corosync-qdevice(8).
+	KeepActive bool `json:"keep_active,omitempty"`
+	// Heuristics is the newer of MembershipHeuristics and RegularHeuristics. The algorithms use
+	// only this value.
+	Heuristics           vote.Heuristics `json:"heuristics,omitempty"`
 	MembershipHeuristics vote.Heuristics `json:"at_membership,omitempty"`
 	RegularHeuristics    vote.Heuristics `json:"regular,omitempty"`
 
-	WantedVote   vote.Vote `json:"want,omitempty"`     // of the present run
-	Vote         vote.Vote `json:"vote,omitempty"`     // the last VOTE_INFO
-	VoteSeq      uint32    `json:"vote_seq,omitempty"` // its number
-	VoteRing     vote.Ring `json:"vote_ring"`          // the membership that it was decided for
-	NACKAnswered bool      `json:"answered,omitempty"` // it was answered, if it was a NACK
-	LastSent     vote.Vote `json:"said,omitempty"`     // the last vote of any message, for people
+	// WantedVote is the result of the current round for this node. An ACK may still be held back.
+	WantedVote vote.Vote `json:"want,omitempty"`
+	// Vote is the last vote that was assigned for a VOTE_INFO message.
+	Vote     vote.Vote `json:"vote,omitempty"`
+	VoteSeq  uint32    `json:"vote_seq,omitempty"` // VoteSeq is the sequence number of Vote.
+	VoteRing vote.Ring `json:"vote_ring"`          // VoteRing is the ring for which Vote was decided.
+	// NACKAnswered is set if Vote is a NACK that the client has confirmed.
+	NACKAnswered bool      `json:"answered,omitempty"`
+	LastSent     vote.Vote `json:"said,omitempty"` // LastSent is the last vote in any message, for display.
 }
 
-// SessionEnd says how the last session of a node ended that may still count an
-// ACK. Its witnesses cannot know when the client noticed; the leader waits.
+// usesConn reports whether the session belongs to the given connection of a witness process.
+func (s *QuorumSession) usesConn(owner string, boot, conn uint64) bool {
+	return s.Owner == owner && s.Boot == boot && s.Conn == conn
+}
+
+// SessionEnd records how the last session of a node ended, while that node may still count an ACK.
+// The witnesses cannot know when the client noticed the end, so the Raft leader waits for
+// ACKLifetime.
 type SessionEnd struct {
-	Index     uint64 `json:"index"` // of the entry that ended the session
-	Cause     string `json:"cause"` // one of the constants below
+	Index     uint64 `json:"index"` // Index is the index of the log entry that ended the session.
+	Cause     string `json:"cause"` // Cause is one of the constants below.
 	Heartbeat uint32 `json:"heartbeat"`
-	// NoExpiry: no time makes the ACK void, since the client keeps it when it loses
-	// the witnesses. Only a proof that the node is off does.
+	// NoExpiry is set if the client keeps its ACK after losing the witnesses. No timeout ends such
+	// an ACK, so the node must be confirmed off.
 	NoExpiry bool `json:"sticky,omitempty"`
 }
 
-// How a session ended.
+// These are the causes for the end of a session.
 const (
-	EndClosed  = "closed"  // the client ended it in good order; ffsplit has cast a NACK
-	EndBroken  = "broken"  // the client's machine ended it without a goodbye: qdevice was killed
-	EndDropped = "dropped" // the witness or the network ended it, and the client may not know yet
-	EndExpired = "expired" // silent for longer than any client waits
-	goneStale  = "stale"   // it took the place of another, and nothing was heard on it since
-	goneHeld   = "held"    // a proxy lost its connection and takes the vote along
-	gonePower  = "power"   // the node was proven off
+	EndClosed    = "closed"  // The client closed gracefully. With ffsplit, it has cast a NACK.
+	EndBroken    = "broken"  // The client's host closed without a shutdown: qdevice was killed.
+	EndDropped   = "dropped" // The witness or the network ended it. The client may not know yet.
+	EndExpired   = "expired" // The session was idle for longer than any client waits.
+	endStale     = "stale"   // The session replaced another one, and carried no message.
+	endProxyLost = "held"    // A qdevice proxy lost its connection, and keeps the vote.
+	endFenced    = "power"   // The node was confirmed off.
 )
 
-// ACKLifetime returns how long after a session ended like that an ACK of it may still
-// count, so that the leader waits longer.
-// 0 means that it is over with the session. HB is the heartbeat, T corosync's quorum.device.timeout.
-func (g *SessionEnd) ACKLifetime() time.Duration {
-	hb := time.Duration(g.Heartbeat) * time.Millisecond
-	switch g.Cause {
-	case EndBroken: // a killed qdevice: votequorum drops its vote after T = 1.25 HB
-		return hb*5/4 + goneMargin(hb)
-	case EndDropped, goneStale:
-		return 2*hb + goneMargin(hb)
-	case goneHeld:
-		return PeerTimeout(g.Heartbeat)
+// ACKLifetime returns how long the node may still count its ACK after the session has ended. The
+// Raft leader must wait longer than this before another partition gets the vote. A result of 0
+// means that the ACK ended with the session.
+func (end *SessionEnd) ACKLifetime() time.Duration {
+	hb := time.Duration(end.Heartbeat) * time.Millisecond
+	switch end.Cause {
+	// After qdevice is killed, votequorum drops its vote after quorum.device.timeout, which is 1.25
+	// heartbeat intervals.
+	case EndBroken:
+		return hb*5/4 + timingMargin(hb)
+	case EndDropped, endStale:
+		return 2*hb + timingMargin(hb)
+	case endProxyLost:
+		return PeerTimeout(end.Heartbeat)
 	}
 	return 0
 }
 
-// IsStale says that the other session of the node may be the one that lives: its
-// witness has to notice first, which takes it as long as it does without contact.
-func (g *SessionEnd) IsStale() bool { return g.Cause == goneStale }
+// IsStale reports whether the node may still be using the session that the ended one replaced. The
+// witness of that session has to notice the replacement first, which can take as long as its
+// contact timeout.
+func (end *SessionEnd) IsStale() bool { return end.Cause == endStale }
 
-// goneMargin covers clocks of different speed, timers and the way of messages.
-func goneMargin(hb time.Duration) time.Duration { return hb/50 + 250*time.Millisecond }
+// timingMargin returns the safety margin for the heartbeat interval hb. It covers clock drift,
+// timer delays and message latency.
+func timingMargin(hb time.Duration) time.Duration { return hb/50 + 250*time.Millisecond }
 
-// SessionTimeout is how long the leader may miss reports of a session's witness,
-// which answers echoes for at most contact after the last report that was
-// acknowledged, before the client has surely given up: it does so after 2 HB.
+// SessionTimeout returns how long the Raft leader must miss the reports of a session's witness
+// before the client has certainly given up its vote. The witness answers heartbeats for at most
+// contact after its last acknowledged report, and the client gives up two heartbeat intervals
+// later. The heartbeat interval is in milliseconds.
 func SessionTimeout(heartbeat uint32, contact time.Duration) time.Duration {
 	hb := time.Duration(heartbeat) * time.Millisecond
-	return 2*hb + contact + goneMargin(hb)
+	return 2*hb + contact + timingMargin(hb)
 }
 
-// PeerTimeout is how long a witness waits for a message of a client. Stock
-// corosync-qnetd waits 1.5 HB, less than its client: that is how two sides come
-// to be quorate. The margin covers a qdevice that was killed just before its next
-// heartbeat, and whose end got lost: votequorum counts its vote for T = 1.25 HB.
+// PeerTimeout returns how long a witness waits for a message from a client whose heartbeat interval
+// (HB) is given in milliseconds.
+//
+// Upstream corosync-qnetd waits only 1.5 HB, which is less than its client waits, so two partitions
+// can be quorate at once. This timeout also covers a qdevice that was killed just before its next
+// heartbeat and whose disconnect was lost: votequorum counts its vote for another 1.25 HB
+// (quorum.device.timeout).
 func PeerTimeout(heartbeat uint32) time.Duration {
 	hb := time.Duration(heartbeat) * time.Millisecond
-	return hb*9/4 + goneMargin(hb)
+	return hb*9/4 + timingMargin(hb)
 }
 
-// Node returns the node with an id, or nil.
+// Node returns the node with the given ID, or nil.
 func (q *Quorum) Node(id uint32) *QuorumNode {
-	i, ok := slices.BinarySearchFunc(q.Nodes, id, func(n QuorumNode, id uint32) int { return int(int64(n.ID) - int64(id)) })
+	i, ok := q.searchNode(id)
 	if !ok {
 		return nil
 	}
 	return &q.Nodes[i]
 }
 
-// clone returns a copy that may be changed.
-// Sessions are copied too; their slices, and Gone, are shared and have to be replaced.
+// searchNode returns the position of a node in the sorted q.Nodes, and whether the node exists. For
+// a missing node, the position is where it would be inserted.
+func (q *Quorum) searchNode(id uint32) (int, bool) {
+	return slices.BinarySearchFunc(q.Nodes, id, func(n QuorumNode, id uint32) int {
+		return int(int64(n.ID) - int64(id))
+	})
+}
+
+// clone returns a copy whose nodes and sessions may be modified. Their slices and other records,
+// such as SessionEnd, are shared with the original, and must be replaced instead of modified.
 func (q *Quorum) clone() *Quorum {
 	out := *q
 	out.Nodes = slices.Clone(q.Nodes)
@@ -214,18 +267,18 @@ func (q *Quorum) clone() *Quorum {
 	return &out
 }
 
-// grow returns the node with an id, added if need be.
-// Pointers to other nodes are void afterwards.
-func (q *Quorum) grow(id uint32) *QuorumNode {
-	i, ok := slices.BinarySearchFunc(q.Nodes, id, func(n QuorumNode, id uint32) int { return int(int64(n.ID) - int64(id)) })
+// ensureNode returns the node with the given ID, and adds it if necessary. Adding a node
+// invalidates all pointers to other nodes.
+func (q *Quorum) ensureNode(id uint32) *QuorumNode {
+	i, ok := q.searchNode(id)
 	if !ok {
 		q.Nodes = slices.Insert(q.Nodes, i, QuorumNode{ID: id})
 	}
 	return &q.Nodes[i]
 }
 
-// ConnectedNodes returns the connected nodes in the order of their sessions.
-// The stock server walks its clients in that order, and some ties go by it.
+// ConnectedNodes returns the connected nodes, oldest session first. Upstream corosync-qnetd visits
+// its clients in this order, and the order decides some ties.
 func (q *Quorum) ConnectedNodes() []*QuorumNode {
 	var out []*QuorumNode
 	for i := range q.Nodes {
@@ -239,37 +292,55 @@ func (q *Quorum) ConnectedNodes() []*QuorumNode {
 	return out
 }
 
-// Ballot returns what the algorithm decides on.
-// Nodes that are not connected have no say, though they may still count an ACK: advance waits for those.
+// Ballot returns the input for the voting algorithm. It omits disconnected nodes. Those may still
+// count an ACK, so advanceRound waits for them separately.
 func (q *Quorum) Ballot() *vote.Ballot {
 	b := &vote.Ballot{Algorithm: q.Algorithm, TieBreaker: q.TieBreaker, Selected: q.Selected}
 	for _, n := range q.ConnectedNodes() {
 		s := n.Session
 		b.Clients = append(b.Clients, vote.Client{
-			ID: n.ID, ConfigNodes: s.ConfigNodes, Members: s.Members, Ring: s.Ring, Heuristics: s.Heuristics, KeepActive: s.KeepActive, LastVote: n.LastVote,
+			ID:          n.ID,
+			ConfigNodes: s.ConfigNodes,
+			Members:     s.Members,
+			Ring:        s.Ring,
+			Heuristics:  s.Heuristics,
+			KeepActive:  s.KeepActive,
+			LastVote:    n.LastVote,
 		})
 	}
 	return b
 }
 
-// WithdrawingNodes lists the nodes outside the wanted partition that must answer a
-// NACK, or be surely gone, before anybody gets an ACK.
-// A NACK that was sent is not enough: until it is answered, corosync there may count the vote.
+// WithdrawingNodes returns the nodes that block the ACKs of the current round. Each of them must
+// first answer a NACK, or must certainly have given up its ACK.
+//
+// Sending a NACK is not enough: until the node answers, its corosync may still count the vote, and
+// two partitions could be quorate at once.
 func (q *Quorum) WithdrawingNodes() []*QuorumNode {
 	var out []*QuorumNode
 	for i := range q.Nodes {
 		n := &q.Nodes[i]
-		s := n.Session
-		told := s != nil && s.WantedVote == vote.NACK && (s.Vote != vote.NACK || !s.NACKAnswered)
-		if told || n.MayCountACK && (s == nil || s.WantedVote != vote.ACK) {
+		isConnectedWinner := n.Session != nil && n.Session.WantedVote == vote.ACK
+		if n.awaitsNACKAnswer() || (n.MayCountACK && !isConnectedWinner) {
 			out = append(out, n)
 		}
 	}
 	return out
 }
 
-// counted names a node that may count an ACK, or "".
-func (q *Quorum) counted() string {
+// awaitsNACKAnswer reports whether the node is connected, has lost the current round, and has not
+// confirmed its NACK yet.
+func (n *QuorumNode) awaitsNACKAnswer() bool {
+	session := n.Session
+	if session == nil || session.WantedVote != vote.NACK {
+		return false
+	}
+	return session.Vote != vote.NACK || !session.NACKAnswered
+}
+
+// nodeThatMayCountACK returns a label such as "node 2" for the first node that may still count an
+// ACK, or "" if there is none.
+func (q *Quorum) nodeThatMayCountACK() string {
 	for i := range q.Nodes {
 		if q.Nodes[i].MayCountACK {
 			return fmt.Sprintf("node %d", q.Nodes[i].ID)
@@ -278,40 +349,41 @@ func (q *Quorum) counted() string {
 	return ""
 }
 
-// declared follows a new declaration: one that is free of wait_for_all lets time
-// end what only a proof could before. Another algorithm, which the nodes that are
-// connected have come to use, says nothing of those that are gone.
-func (q *Quorum) declared(spec *cluster.ClusterSpec) {
+// applyWaitForAll lets the ACKs of disconnected nodes expire if the cluster uses lms and its new
+// configuration turns wait_for_all off. Other algorithms clear nothing: the connected nodes may
+// have changed their algorithm, which proves nothing about the disconnected ones.
+func (q *Quorum) applyWaitForAll(spec *cluster.ClusterSpec) {
 	for i := range q.Nodes {
 		if n := &q.Nodes[i]; n.SessionEnd != nil && q.Algorithm == vote.LMS && !ackWithoutExpiry(spec, vote.LMS) {
-			g := *n.SessionEnd
-			g.NoExpiry = false
-			n.SessionEnd = &g
+			end := *n.SessionEnd
+			end.NoExpiry = false
+			n.SessionEnd = &end
 		}
 	}
 }
 
-// defaultHeartbeat is corosync's own quorum.device.timeout, in ms.
+// defaultHeartbeat is corosync's default quorum.device.timeout in milliseconds.
 const defaultHeartbeat = 10_000
 
-// restored returns the vote as if the connections of all nodes had just been
-// dropped: each may count an ACK of before, until it answers, or its client has
-// surely given up, or it is proven off.
-// Its declared members count, and not the nodes of the old state: others may have been given an ACK since.
-func (q *Quorum) restored(spec *cluster.ClusterSpec, index uint64) *Quorum {
+// afterRestore returns the state to use after a restore from a backup, as if all connections had
+// just been dropped in the log entry index. Every node may count an earlier ACK until it answers a
+// NACK, its client has certainly given up, or it is confirmed off. This applies to all configured
+// members and not to the nodes in the backup, because other nodes may have been given an ACK since.
+func (q *Quorum) afterRestore(spec *cluster.ClusterSpec, index uint64) *Quorum {
 	next := &Quorum{Algorithm: q.Algorithm, TieBreaker: q.TieBreaker, SessionCount: q.SessionCount}
 	slowest := uint32(defaultHeartbeat)
 	for i := range q.Nodes {
-		if s, g := q.Nodes[i].Session, q.Nodes[i].SessionEnd; s != nil {
+		if s, end := q.Nodes[i].Session, q.Nodes[i].SessionEnd; s != nil {
 			slowest = max(slowest, s.Heartbeat)
-		} else if g != nil {
-			slowest = max(slowest, g.Heartbeat)
+		} else if end != nil {
+			slowest = max(slowest, end.Heartbeat)
 		}
 	}
-	sticky := ackWithoutExpiry(spec, q.Algorithm) || q.Algorithm == vote.Test
+	noExpiry := ackWithoutExpiry(spec, q.Algorithm) || q.Algorithm == vote.Test
 	for i := range spec.Members {
-		n := next.grow(spec.Members[i].NodeID)
-		n.MayCountACK, n.SessionEnd = true, &SessionEnd{Index: index, Cause: EndDropped, Heartbeat: slowest, NoExpiry: sticky}
+		n := next.ensureNode(spec.Members[i].NodeID)
+		n.MayCountACK = true
+		n.SessionEnd = &SessionEnd{Index: index, Cause: EndDropped, Heartbeat: slowest, NoExpiry: noExpiry}
 	}
 	return next
 }

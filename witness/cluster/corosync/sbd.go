@@ -1,7 +1,6 @@
 package corosync
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -14,11 +13,14 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
+// SBD is the daemon that lets the watchdog reset a node that has lost quorum. Pacemaker's fence
+// agent, fence_witness, reports the state of SBD on each node. With a fresh report, the witnesses
+// can treat a lost node as fenced after a wait, without a power-off.
 const (
-	// SBDReportLifetime is how long an SBD report counts. It covers two missed monitor operations at
-	// the documented interval of 30 s, and the time until the other nodes notice a failure.
+	// SBDReportLifetime is how long an SBD report counts. It covers two missed monitor operations
+	// at the documented interval of 30 s, and the time until the other nodes notice a failure.
 	SBDReportLifetime = 2 * time.Minute
-	// reportRefresh is the age from which on an unchanged report is written to the Raft log again.
+	// reportRefresh is the age at which an unchanged report is written to the Raft log again.
 	reportRefresh = 20 * time.Second
 	// sbdMargin covers the 4 s for which sbd keeps feeding the watchdog after the last healthy
 	// message from Pacemaker, and the difference between the clocks.
@@ -37,15 +39,16 @@ type SBDStatus struct {
 
 func milliseconds(ms uint32) time.Duration { return time.Duration(ms) * time.Millisecond }
 
-// SelfFencingTime returns how long a node can keep running after it was cut off from the quorate partition.
-// Corosync needs token plus consensus to notice that. It then waits for the quorum device for up
-// to sync_timeout, and reports its old quorum meanwhile. Only then does sbd stop feeding the watchdog.
+// SelfFencingTime returns how long a node can keep running after it was cut off from the quorate
+// partition. Corosync needs token plus consensus to notice that. It then waits for the quorum
+// device for up to sync_timeout, and reports its old quorum meanwhile. Only then does sbd stop
+// feeding the watchdog.
 func (s SBDStatus) SelfFencingTime() time.Duration {
 	return milliseconds(s.MembershipMS) + milliseconds(s.SyncMS) + sbdMargin + milliseconds(s.WatchdogMS)
 }
 
-// checkTimeouts returns an error if the timeouts do not fit together. heartbeat is that of the
-// node's qdevice in milliseconds, or 0 if it is not known.
+// checkTimeouts describes why the reported timeouts are unsafe, or returns message.None if they are
+// safe. The heartbeat interval of the node's qdevice is in milliseconds, or 0 if it is unknown.
 func (s SBDStatus) checkTimeouts(heartbeat uint32) message.Message {
 	watchdog, sync := milliseconds(s.WatchdogMS), milliseconds(s.SyncMS)
 	longest := max(watchdog, sync, milliseconds(s.MembershipMS))
@@ -68,12 +71,14 @@ type SBDRecord struct {
 	// Problem says why the node does not fence itself: the reported problem, or an unsafe timeout.
 	Problem message.Message `json:"problem,omitzero"`
 
-	Status     SBDStatus     `json:"status"`
-	At         entry.Time    `json:"at,omitempty"`
-	Leaderless time.Duration `json:"leaderless,omitempty"` // State.Leaderless at that time
+	Status SBDStatus  `json:"status"`
+	At     entry.Time `json:"at,omitempty"`
+	// Leaderless is the value of Registry.Leaderless at the time At.
+	Leaderless time.Duration `json:"leaderless,omitempty"`
 }
 
-// ageAt includes all time without a Raft leader, during which the cluster clock stands still.
+// ageAt returns the age of the report at a cluster time. The age includes all time without a Raft
+// leader, during which the cluster clock stands still.
 func (r *SBDRecord) ageAt(s *cluster.Registry, at entry.Time) time.Duration {
 	return at.Sub(r.At) + s.Leaderless - r.Leaderless
 }
@@ -98,47 +103,52 @@ func NodeOn(s *cluster.Registry, hostName string) (*cluster.Cluster, *QuorumNode
 	return c, QuorumOf(c).Node(c.Spec.Member(member).NodeID)
 }
 
-// judged returns the reported status, with a problem added if the timeouts do not fit together.
-func (r SBDReport) judged(n *QuorumNode) (SBDStatus, message.Message) {
+// assessStatus returns the reported status and the reason why the node cannot fence itself. That
+// reason is the reported problem, or else an unsafe timeout, or else message.None.
+func (r SBDReport) assessStatus(n *QuorumNode) (SBDStatus, message.Message) {
 	status := r.Status
 	status.Problem = textutil.Truncate(status.Problem, 300)
 	var heartbeat uint32
 	if n.Session != nil {
 		heartbeat = n.Session.Heartbeat
 	}
-	return status, cmp.Or(message.Text(status.Problem), status.checkTimeouts(heartbeat))
+	if problem := message.Text(status.Problem); problem != message.None {
+		return status, problem
+	}
+	return status, status.checkTimeouts(heartbeat)
 }
 
-// NeedsLogEntry reports whether the report is worth an entry in the Raft log at the cluster time now. A
-// report of a problem never expires, so it is not repeated.
+// NeedsLogEntry reports whether the report is worth an entry in the Raft log at the cluster time
+// now. A report of a problem never expires, so it is not repeated.
 func (r SBDReport) NeedsLogEntry(s *cluster.Registry, now entry.Time) bool {
 	_, n := NodeOn(s, r.Host)
 	if n == nil {
 		return false
 	}
-	status, problem := r.judged(n)
+	status, problem := r.assessStatus(n)
 	if n.SBD == nil || n.SBD.Status != status || n.SBD.Problem != problem {
 		return true
 	}
 	return n.SBD.Problem == message.None && n.SBD.ageAt(s, now) >= reportRefresh
 }
 
+// applySBDReport stores a node's SBD report, and emits an event if SBD became armed or disarmed.
 func applySBDReport(tx cluster.Tx, cmd SBDReport) {
-	c, n := NodeOn(tx.State, cmd.Host)
-	if n == nil {
+	c, node := NodeOn(tx.State, cmd.Host)
+	if node == nil {
 		tx.Err = entry.Errorf(entry.CodeNotFound,
 			"cannot record the SBD status, because %q is not a corosync node that uses the quorum device", cmd.Host)
 		return
 	}
-	c = copyOf(tx, c.Name)
-	n = QuorumOf(c).Node(n.ID)
-	status, problem := cmd.judged(n)
-	name := NodeName(c.Spec, n.ID)
-	wasArmed := n.hasArmedSBD()
-	n.SBD = &SBDRecord{Status: status, Problem: problem, At: tx.State.Now, Leaderless: tx.State.Leaderless}
-	n.SelfFencedIndex = 0 // Pacemaker runs resources on a node that reports
+	c = copyCluster(tx, c.Name)
+	node = QuorumOf(c).Node(node.ID)
+	status, problem := cmd.assessStatus(node)
+	name := NodeName(c.Spec, node.ID)
+	wasArmed := node.hasArmedSBD()
+	node.SBD = &SBDRecord{Status: status, Problem: problem, At: tx.State.Now, Leaderless: tx.State.Leaderless}
+	node.SelfFencedIndex = 0 // A node that reports is running Pacemaker resources again.
 	event := entry.Event{Cluster: c.Name, Host: cmd.Host, Epoch: c.Epoch}
-	switch armed := n.hasArmedSBD(); {
+	switch armed := node.hasArmedSBD(); {
 	case armed && !wasArmed:
 		event.Kind = "sbd-armed"
 		event.Message = message.New("corosync.sbd-armed",
@@ -156,23 +166,28 @@ func applySBDReport(tx cluster.Tx, cmd SBDReport) {
 	tx.Put(c, false)
 }
 
+// hasArmedSBD reports whether the node's last SBD report shows no problem. It ignores the age of
+// the report.
 func (n *QuorumNode) hasArmedSBD() bool { return n.SBD != nil && n.SBD.Problem == message.None }
 
-// checkArmed returns an error unless the node was known to fence itself at the given cluster time.
-func checkArmed(s *cluster.Registry, c *cluster.Cluster, id uint32, at entry.Time) error {
-	n, name := QuorumOf(c).Node(id), NodeName(c.Spec, id)
+// checkSBDArmed returns an error unless the node was known to fence itself at the given cluster
+// time.
+func checkSBDArmed(state *cluster.Registry, c *cluster.Cluster, id uint32, at entry.Time) error {
+	node, name := QuorumOf(c).Node(id), NodeName(c.Spec, id)
 	switch {
 	case !c.Spec.AcceptsEvidence(host.EvidenceSelfFenced):
-		return fmt.Errorf("%s does not accept %s as evidence that a failed node has stopped. See `accepted_evidence`", c.Name, host.EvidenceSelfFenced)
-	case n != nil && n.isSelfFenced():
+		return fmt.Errorf("%s does not accept %s as evidence that a failed node has stopped. See `accepted_evidence`",
+			c.Name, host.EvidenceSelfFenced)
+	case node != nil && node.isSelfFenced():
 		return fmt.Errorf("%s has not rejoined since SBD reset it", name)
-	case n == nil || n.SBD == nil:
+	case node == nil || node.SBD == nil:
 		return fmt.Errorf("fence_witness has not reported the state of SBD on %s. "+
 			"It is therefore unknown whether that node resets itself when it loses quorum", name)
-	case n.SBD.Problem != message.None:
-		return fmt.Errorf("self-fencing (SBD) does not work on %s: %s", name, n.SBD.Problem)
-	case n.SBD.ageAt(s, at) > SBDReportLifetime:
-		return fmt.Errorf("the last SBD report of %s is older than %s. Either Pacemaker does not monitor fence_witness there, "+
+	case node.SBD.Problem != message.None:
+		return fmt.Errorf("self-fencing (SBD) does not work on %s: %s", name, node.SBD.Problem)
+	case node.SBD.ageAt(state, at) > SBDReportLifetime:
+		return fmt.Errorf("the last SBD report of %s is older than %s. "+
+			"Either Pacemaker does not monitor fence_witness there, "+
 			"or the node is in maintenance mode", name, textutil.FormatAge(SBDReportLifetime))
 	case ackWithoutExpiry(c.Spec, QuorumOf(c).Algorithm):
 		return fmt.Errorf("SBD would not reset %s, because the node would not lose quorum. "+
@@ -182,13 +197,14 @@ func checkArmed(s *cluster.Registry, c *cluster.Cluster, id uint32, at entry.Tim
 	return nil
 }
 
-// NodeSelfFencing assesses one node at the cluster time now. A node that is already outside the
-// partition with the vote is assessed for the moment at which it dropped out.
+// NodeSelfFencing reports whether SBD is armed on a node at the cluster time now, and how long the
+// reset takes. A node that is already outside the partition with the vote is assessed for the
+// moment at which it dropped out.
 func NodeSelfFencing(s *cluster.Registry, c *cluster.Cluster, id uint32, now entry.Time) api.SelfFencing {
 	if ring, absent := QuorumOf(c).ringWithout(id); absent {
 		now = ring.At
 	}
-	if err := checkArmed(s, c, id, now); err != nil {
+	if err := checkSBDArmed(s, c, id, now); err != nil {
 		return api.SelfFencing{Reason: err.Error()}
 	}
 	wait := QuorumOf(c).Node(id).SBD.Status.SelfFencingTime()
@@ -200,33 +216,40 @@ func NodeSelfFencing(s *cluster.Registry, c *cluster.Cluster, id uint32, now ent
 	}
 }
 
-// Evidence says whether every node of the partition with the vote is known to fence itself.
-// [NodeSelfFencing] says how long that takes.
-func (Kind) Evidence(s *cluster.Registry, c *cluster.Cluster) []cluster.EvidenceStatus {
-	q := QuorumOf(c)
-	e := cluster.EvidenceStatus{Kind: host.EvidenceSelfFenced, Available: len(q.Partition) > 0, Reason: "SBD is armed on " + c.Primary}
-	if !e.Available {
-		e.Reason = "no partition has the quorum device's vote"
+// Evidence reports whether every node of the partition with the vote is known to fence itself. The
+// result always has one element. [NodeSelfFencing] reports how long self-fencing takes.
+func (Kind) Evidence(state *cluster.Registry, c *cluster.Cluster) []cluster.EvidenceStatus {
+	quorum := QuorumOf(c)
+	status := cluster.EvidenceStatus{
+		Kind:      host.EvidenceSelfFenced,
+		Available: len(quorum.Partition) > 0,
+		Reason:    "SBD is armed on " + c.Primary,
 	}
-	for _, id := range q.Partition {
-		err := checkArmed(s, c, id, s.Now)
+	if !status.Available {
+		status.Reason = "no partition has the quorum device's vote"
+	}
+	for _, id := range quorum.Partition {
+		err := checkSBDArmed(state, c, id, state.Now)
 		if err == nil {
 			continue
 		}
 		// A node that has just rejoined has no report yet, which is not worth an alert.
-		hasReport := q.Node(id) != nil && q.Node(id).SBD != nil
-		if e.Available || hasReport {
-			e.Reason = err.Error()
+		hasReport := quorum.Node(id) != nil && quorum.Node(id).SBD != nil
+		if status.Available || hasReport {
+			status.Reason = err.Error()
 		}
-		e.Available = false
-		e.Lost = e.Lost || hasReport && c.ExpectsEvidence(host.EvidenceSelfFenced)
-		e.NextSteps = []api.Remedy{{Text: "run diskless SBD and fence_witness on every node, as described in docs/guides/pacemaker.md"}}
+		status.Available = false
+		status.Lost = status.Lost || hasReport && c.ExpectsEvidence(host.EvidenceSelfFenced)
+		status.NextSteps = []api.Remedy{
+			{Text: "run diskless SBD and fence_witness on every node, as described in docs/guides/pacemaker.md"},
+		}
 	}
-	return []cluster.EvidenceStatus{e}
+	return []cluster.EvidenceStatus{status}
 }
 
-// HasExpiredSBDReport reports whether an SBD report has expired between the last entry of the Raft log
-// and the cluster time now. The state shows that only after another entry has advanced its clock.
+// HasExpiredSBDReport reports whether an SBD report has expired between the last entry of the Raft
+// log and the cluster time now. The state shows that only after another entry has advanced its
+// clock.
 func HasExpiredSBDReport(s *cluster.Registry, c *cluster.Cluster, now entry.Time) bool {
 	return slices.ContainsFunc(QuorumOf(c).Nodes, func(n QuorumNode) bool {
 		return n.hasArmedSBD() && n.SBD.ageAt(s, s.Now) <= SBDReportLifetime && n.SBD.ageAt(s, now) > SBDReportLifetime

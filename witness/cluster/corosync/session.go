@@ -13,13 +13,16 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// qnetdInit takes a new session, in place of one that the same node had.
-// The stock server refuses a second session of a node. Here it is the rule: a client whose witness is lost turns to another.
-func qnetdInit(tx cluster.Tx, cmd *QnetdCmd, op *QnetdOp, c *cluster.Cluster) QnetdReply {
-	q := QuorumOf(c)
-	old := q.Node(op.Node)
-	if old != nil && old.Session != nil && old.Session.Owner == cmd.Owner && old.Session.Boot == cmd.Boot && old.Session.Conn == op.Conn {
-		return QnetdReply{Ring: old.Session.Ring} // the same message again
+// applyInit starts a session for a node, and replaces any session that the node already has.
+//
+// Upstream corosync-qnetd refuses a second session. Here a second session is normal, because a
+// client that loses its witness connects to another one. An ACK (a granted vote) that the node may
+// still count carries over to the new session.
+func applyInit(tx cluster.Tx, cmd *QnetdCmd, op *QnetdOp, c *cluster.Cluster) QnetdReply {
+	quorum := QuorumOf(c)
+	old := quorum.Node(op.Node)
+	if old != nil && old.Session != nil && old.Session.usesConn(cmd.Owner, cmd.Boot, op.Conn) {
+		return QnetdReply{Ring: old.Session.Ring} // The message was already applied.
 	}
 	if !op.Algorithm.IsSupported() {
 		return QnetdReply{Code: vote.CodeUnsupportedAlgorithm}
@@ -32,55 +35,90 @@ func qnetdInit(tx cluster.Tx, cmd *QnetdCmd, op *QnetdOp, c *cluster.Cluster) Qn
 		})
 		return QnetdReply{Code: qnetdDuplicateNode, Reason: err.Msg}
 	}
-	// All nodes have to ask for the same algorithm and tie breaker, or their votes could not be compared.
-	for _, n := range q.ConnectedNodes() {
+	// All nodes must request the same algorithm and tie breaker, or their votes would not be
+	// comparable.
+	for _, node := range quorum.ConnectedNodes() {
 		switch {
-		case n.ID == op.Node:
-		case q.TieBreaker != op.TieBreaker:
+		case node.ID == op.Node:
+		case quorum.TieBreaker != op.TieBreaker:
 			return QnetdReply{Code: qnetdTieBreakerDiffers}
-		case q.Algorithm != op.Algorithm:
+		case quorum.Algorithm != op.Algorithm:
 			return QnetdReply{Code: qnetdAlgorithmDiffers}
 		}
 	}
-	if old == nil && len(q.Nodes) >= MaxQuorumNodes { // ids of the past make room
-		q.Nodes = slices.DeleteFunc(q.Nodes, func(n QuorumNode) bool {
-			return n.Session == nil && !n.MayCountACK && n.LostVoteEpoch == 0 && NodeHost(c.Spec, n.ID) == ""
+	// Free the slots of unconfigured nodes that no longer matter.
+	if old == nil && len(quorum.Nodes) >= MaxQuorumNodes {
+		quorum.Nodes = slices.DeleteFunc(quorum.Nodes, func(node QuorumNode) bool {
+			isInactive := node.Session == nil && !node.MayCountACK && node.LostVoteEpoch == 0
+			return isInactive && NodeHost(c.Spec, node.ID) == ""
 		})
 	}
-	if old == nil && len(q.Nodes) >= MaxQuorumNodes {
-		return QnetdReply{SessionGone: true, Reason: fmt.Sprintf("%s already has the maximum of %d nodes", c.Name, len(q.Nodes))}
+	if old == nil && len(quorum.Nodes) >= MaxQuorumNodes {
+		return QnetdReply{
+			SessionGone: true,
+			Reason:      fmt.Sprintf("%s already has the maximum of %d nodes", c.Name, len(quorum.Nodes)),
+		}
 	}
-	n := q.grow(op.Node)
-	// Its ACK of before may still count, so the end of this session alone must not clear it: see Stale.
-	second := n.Session != nil || n.MayCountACK
-	if !n.meet(cmd.Owner, cmd.Boot, op.Conn) { // a proposal whose fate was unknown may arrive after a later one
+	node := quorum.ensureNode(op.Node)
+	// The node may still count an ACK from its previous session, so the end of the new session
+	// alone must not clear that ACK. See QuorumSession.Stale.
+	replacesSession := node.Session != nil || node.MayCountACK
+	// A proposal with an unknown outcome may be committed after a later one.
+	if !node.recordConnIfNewer(cmd.Owner, cmd.Boot, op.Conn) {
 		return QnetdReply{SessionGone: true, Reason: "the node has already made a newer connection to this witness"}
 	}
-	// What meet has noted is kept, though the session is refused.
-	if n.Session != nil && !supersede(tx, c, n, op) {
+	// The recorded connection is stored even if the session is refused.
+	if node.Session != nil && !authorizeTakeover(tx, c, node, op) {
 		tx.Put(c, false)
 		return QnetdReply{
 			Code:   qnetdDuplicateNode,
-			Reason: fmt.Sprintf("node %d of %s is already connected from %s", n.ID, c.Name, n.Session.Addr),
+			Reason: fmt.Sprintf("node %d of %s is already connected from %s", node.ID, c.Name, node.Session.Addr),
 		}
 	}
-	if n.Session == nil && (n.Left || !slices.Contains(q.Partition, n.ID)) {
-		n.LastVote = vote.None // a newcomer; a holder whose witness was lost is none
+	if node.Session == nil && (node.Left || !slices.Contains(quorum.Partition, node.ID)) {
+		// The node counts as a newcomer. A node with the vote that only lost its witness does not.
+		node.LastVote = vote.None
 	}
-	q.SessionCount++
-	q.Algorithm, q.TieBreaker = op.Algorithm, op.TieBreaker // differs only if no other node is connected
-	n.Left, n.SessionEnd = false, nil                       // what it may still count is the new session's to answer for
-	n.Session = &QuorumSession{
-		Owner: cmd.Owner, Boot: cmd.Boot, Conn: op.Conn, Index: tx.Entry.Index, Order: q.SessionCount, Since: tx.State.Now, Wall: tx.State.Wall,
-		Addr: op.Addr, TLS: op.TLS, Verified: op.Verified, Heartbeat: op.Heartbeat, Ring: op.Ring, KeepsVote: op.KeepsVote, Stale: second,
+	quorum.SessionCount++
+	// These values can change only if no other node is connected.
+	quorum.Algorithm = op.Algorithm
+	quorum.TieBreaker = op.TieBreaker
+	node.Left = false
+	node.SessionEnd = nil // The new session takes over any ACK that the node may still count.
+	node.Session = &QuorumSession{
+		Owner:     cmd.Owner,
+		Boot:      cmd.Boot,
+		Conn:      op.Conn,
+		Index:     tx.Entry.Index,
+		Order:     quorum.SessionCount,
+		Since:     tx.State.Now,
+		Wall:      tx.State.Wall,
+		Addr:      op.Addr,
+		TLS:       op.TLS,
+		Verified:  op.Verified,
+		Heartbeat: op.Heartbeat,
+		Ring:      op.Ring,
+		KeepsVote: op.KeepsVote,
+		Stale:     replacesSession,
 	}
-	// From here on the vote decides about the node, as for any other that is connected.
-	if spec := c.Spec.MemberOn(NodeHost(c.Spec, n.ID)); spec != nil {
+	recordNodeConnected(tx, cmd, op, c, node)
+	revoteAfterSessionChange(tx, c)
+	tx.Put(c, true)
+	return QnetdReply{Ring: op.Ring}
+}
+
+// recordNodeConnected applies the effects of a new session outside the Quorum: the node's host no
+// longer counts as fenced, its address is remembered, and an event is emitted.
+func recordNodeConnected(tx cluster.Tx, cmd *QnetdCmd, op *QnetdOp, c *cluster.Cluster, node *QuorumNode) {
+	// The node no longer needs to be tracked as fenced, because the vote now controls it like any
+	// other connected node.
+	if spec := c.Spec.MemberOn(NodeHost(c.Spec, node.ID)); spec != nil {
 		c.ForgetFenced(spec.Name)
 		tx.State.RememberAddress(c, spec.Name, host.CanonicalAddress(op.Addr))
 	}
-	// The proof has ended its old session, so only a machine that is on again can begin one.
-	if host := NodeHost(c.Spec, n.ID); host != "" && tx.State.Host(host).Fenced {
+	// The confirmed power-off ended the old session, so a new session shows that the host is on
+	// again.
+	if host := NodeHost(c.Spec, node.ID); host != "" && tx.State.Host(host).Fenced {
 		tx.MarkPoweredOn(host)
 		tx.Emit(entry.Event{
 			Kind: "host-returned", Host: host, Cluster: c.Name,
@@ -88,71 +126,76 @@ func qnetdInit(tx cluster.Tx, cmd *QnetdCmd, op *QnetdOp, c *cluster.Cluster) Qn
 		})
 	}
 	tx.Emit(entry.Event{
-		Kind: "qnetd-connected", Cluster: c.Name, Host: NodeHost(c.Spec, n.ID), Epoch: c.Epoch,
+		Kind: "qnetd-connected", Cluster: c.Name, Host: NodeHost(c.Spec, node.ID), Epoch: c.Epoch,
 		Message: message.New("corosync.connected",
-			"node", NodeName(c.Spec, n.ID), "cluster", c.Name, "witness", cmd.Owner, "address", op.Addr,
+			"node", NodeName(c.Spec, node.ID), "cluster", c.Name, "witness", cmd.Owner, "address", op.Addr,
 			"algorithm", op.Algorithm.String()),
 	})
-	rerun(tx, c)
-	tx.Put(c, true)
-	return QnetdReply{Ring: op.Ring}
 }
 
-// checkNodeAddress refuses a session in the name of a node that comes from another host, or from an
-// unknown address after a configured one. The witnesses would otherwise give the vote to one machine
-// and fence another.
-func checkNodeAddress(s *cluster.Registry, c *cluster.Cluster, op *QnetdOp) *entry.Error {
+// checkNodeAddress returns an error if a session for a node comes from another host, or from an
+// unknown address after a configured one. The witnesses would otherwise give the vote to one
+// machine and fence another.
+func checkNodeAddress(state *cluster.Registry, c *cluster.Cluster, op *QnetdOp) *entry.Error {
 	name, from := NodeHost(c.Spec, op.Node), host.CanonicalAddress(op.Addr)
 	if name == "" {
 		return nil
 	}
 	member := c.Spec.MemberOn(name).Name
-	if err := s.CheckNotOtherHost(c, member, from); err != nil {
+	if err := state.CheckNotOtherHost(c, member, from); err != nil {
 		return err
 	}
 	// The address of the current session may have been configured only after it began.
 	if node := QuorumOf(c).Node(op.Node); node != nil && node.Session != nil {
-		if before := host.CanonicalAddress(node.Session.Addr); s.SourceOf(name, before).IsConfigured() {
-			return s.CheckAddressUnchanged(c, member, before, from)
+		if before := host.CanonicalAddress(node.Session.Addr); state.SourceOf(name, before).IsConfigured() {
+			return state.CheckAddressUnchanged(c, member, before, from)
 		}
 	}
-	return s.CheckKnownAddress(c, member, from)
+	return state.CheckKnownAddress(c, member, from)
 }
 
-// supersede says whether a session may take the place of the one that its node
-// has: over TLS with the cluster's certificate, or from the same address. The
-// ACK that the node may count goes over to the new session. Two machines with
-// one node id would take turns for ever: that is noticed.
-func supersede(tx cluster.Tx, c *cluster.Cluster, n *QuorumNode, op *QnetdOp) bool {
-	moved := addressOf(op.Addr) != addressOf(n.Session.Addr)
-	if moved && !op.Verified { // in clear, an address is all that tells a node from a stranger
+// authorizeTakeover reports whether a new session may replace the node's current session, and
+// records the takeover. The new session must come from the same address, or use TLS with the
+// cluster's certificate.
+//
+// Two machines with the same node ID would replace each other forever. Frequent changes of address
+// are therefore refused with an alert.
+func authorizeTakeover(tx cluster.Tx, c *cluster.Cluster, node *QuorumNode, op *QnetdOp) bool {
+	addressChanged := stripPort(op.Addr) != stripPort(node.Session.Addr)
+	// Without a verified certificate, only the address distinguishes the node from an impostor.
+	if addressChanged && !op.Verified {
 		return false
 	}
-	if moved {
-		n.TakeoverTimes = slices.DeleteFunc(slices.Clone(n.TakeoverTimes), func(t entry.Time) bool { return tx.State.Now.Sub(t) > swapWindow })
-		if len(n.TakeoverTimes) >= maxSwaps {
+	if addressChanged {
+		node.TakeoverTimes = slices.DeleteFunc(slices.Clone(node.TakeoverTimes), func(t entry.Time) bool {
+			return tx.State.Now.Sub(t) > takeoverWindow
+		})
+		if len(node.TakeoverTimes) >= maxTakeovers {
 			tx.Emit(entry.Event{
-				Kind: "qnetd-duplicate", Severity: entry.SeverityAlert, Cluster: c.Name, Host: NodeHost(c.Spec, n.ID),
-				Rule: "qnetd.duplicate",
+				Kind:     "qnetd-duplicate",
+				Severity: entry.SeverityAlert,
+				Cluster:  c.Name,
+				Host:     NodeHost(c.Spec, node.ID),
+				Rule:     "qnetd.duplicate",
 				Message: message.New("corosync.duplicate-node",
-					"node_id", n.ID, "cluster", c.Name, "first_address", addressOf(n.Session.Addr),
-					"address", addressOf(op.Addr)),
+					"node_id", node.ID, "cluster", c.Name, "first_address", stripPort(node.Session.Addr),
+					"address", stripPort(op.Addr)),
 			})
 			return false
 		}
-		n.TakeoverTimes = append(n.TakeoverTimes, tx.State.Now)
+		node.TakeoverTimes = append(node.TakeoverTimes, tx.State.Now)
 	}
 	tx.Emit(entry.Event{
-		Kind: "qnetd-superseded", Cluster: c.Name, Host: NodeHost(c.Spec, n.ID), Epoch: c.Epoch,
+		Kind: "qnetd-superseded", Cluster: c.Name, Host: NodeHost(c.Spec, node.ID), Epoch: c.Epoch,
 		Message: message.New("corosync.reconnected",
-			"node", NodeName(c.Spec, n.ID), "cluster", c.Name, "witness", n.Session.Owner),
+			"node", NodeName(c.Spec, node.ID), "cluster", c.Name, "witness", node.Session.Owner),
 	})
 	return true
 }
 
-// addressOf returns the address of a client without its port.
-// The port differs with each connection, and a dual-stack socket shows IPv4 in two ways.
-func addressOf(addr string) string {
+// stripPort returns the IP address of a client in a form that can be compared. The port differs for
+// each connection, and a dual-stack socket can show an IPv4 address in two ways.
+func stripPort(addr string) string {
 	ap, err := netip.ParseAddrPort(addr)
 	if err != nil {
 		return addr
@@ -160,56 +203,65 @@ func addressOf(addr string) string {
 	return ap.Addr().Unmap().String()
 }
 
-// endSession ends a node's session and lets the others vote anew.
-// The node loses its ACK only if the way in which the session ended proves that its client has dropped it.
-func endSession(tx cluster.Tx, c *cluster.Cluster, n *QuorumNode, cause string) {
-	s, q := n.Session, QuorumOf(c)
-	if s == nil {
+// endSession ends a node's session, and runs the vote for the remaining nodes. The node's ACK ends
+// only if the cause proves that the client has dropped it. Otherwise SessionEnd is set, and the ACK
+// blocks other partitions until it expires or the node is confirmed off.
+func endSession(tx cluster.Tx, c *cluster.Cluster, node *QuorumNode, cause string) {
+	session, quorum := node.Session, QuorumOf(c)
+	if session == nil {
 		return
 	}
-	sticky := ackWithoutExpiry(c.Spec, q.Algorithm) && cause != gonePower
-	n.Session = nil
-	n.Left = cause == EndClosed // who leaves has lost nothing, and is not powered off for it
-	if n.Left {
-		n.SBD = nil
+	noExpiry := ackWithoutExpiry(c.Spec, quorum.Algorithm) && cause != endFenced
+	node.Session = nil
+	// A node that leaves gracefully has not lost the vote, and is not powered off.
+	node.Left = cause == EndClosed
+	if node.Left {
+		node.SBD = nil
 	}
-	n.Unreachable = !slices.Contains([]string{EndClosed, EndBroken, gonePower}, cause)
-	g := &SessionEnd{Index: tx.Entry.Index, Cause: cause, Heartbeat: s.Heartbeat, NoExpiry: sticky}
+	node.Unreachable = !slices.Contains([]string{EndClosed, EndBroken, endFenced}, cause)
+	end := &SessionEnd{Index: tx.Entry.Index, Cause: cause, Heartbeat: session.Heartbeat, NoExpiry: noExpiry}
 	switch {
-	case !n.MayCountACK: // it had no ACK, so there is nothing to wait for
-	case sticky || g.ACKLifetime() > 0: // it may not know yet, or may keep the ACK anyway: the leader watches the time
-		n.SessionEnd = g
+	case !node.MayCountACK: // The node had no ACK, so there is nothing to wait for.
+		// The client may not have noticed the end yet, or may keep the ACK regardless.
+	case noExpiry || end.ACKLifetime() > 0:
+		node.SessionEnd = end
 	default:
-		n.MayCountACK, n.SessionEnd = false, nil
+		node.MayCountACK = false
+		node.SessionEnd = nil
 	}
-	level := entry.SeverityWarn
-	if n.Left {
-		level = entry.SeverityInfo
+	severity := entry.SeverityWarn
+	if node.Left {
+		severity = entry.SeverityInfo
 	}
 	tx.Emit(entry.Event{
-		Kind: "qnetd-disconnected", Severity: level, Cluster: c.Name, Host: NodeHost(c.Spec, n.ID),
+		Kind: "qnetd-disconnected", Severity: severity, Cluster: c.Name, Host: NodeHost(c.Spec, node.ID),
 		Epoch: c.Epoch,
 		Message: message.New("corosync.disconnected",
-			"node", NodeName(c.Spec, n.ID), "cluster", c.Name, "cause", goneText(cause)),
+			"node", NodeName(c.Spec, node.ID), "cluster", c.Name, "cause", describeEndCause(cause)),
 	})
-	rerun(tx, c)
+	revoteAfterSessionChange(tx, c)
 }
 
-// downCause is what the end of a session, as its witness saw it, says of the vote.
-func (s *QuorumSession) downCause(seen string) string {
+// effectiveEndCause converts the cause that the session's witness has seen into the cause that
+// determines how long the node's ACK may still count.
+func (s *QuorumSession) effectiveEndCause(seen string) string {
 	switch {
-	case s.Stale: // nothing: the other session may be the one that lives
-		return goneStale
-	case s.KeepsVote && seen != EndExpired: // a proxy goes on telling its qdevice ACK while it looks for another witness
-		return goneHeld
-	case seen == EndClosed || seen == EndBroken || seen == EndExpired: // any other word gets the careful default
+	// The end proves nothing, because the node may still be using the session that this one
+	// replaced.
+	case s.Stale:
+		return endStale
+		// A proxy keeps giving its qdevice the ACK while it looks for another witness.
+	case s.KeepsVote && seen != EndExpired:
+		return endProxyLost
+	case seen == EndClosed || seen == EndBroken || seen == EndExpired:
 		return seen
 	}
+	// Any other cause gets the cautious default.
 	return EndDropped
 }
 
-// goneText words a cause for events.
-func goneText(cause string) message.Message {
+// describeEndCause returns the text for events that explains why a session ended.
+func describeEndCause(cause string) message.Message {
 	switch cause {
 	case EndClosed:
 		return message.New("corosync.session-closed")
@@ -217,42 +269,47 @@ func goneText(cause string) message.Message {
 		return message.New("corosync.session-broken")
 	case EndExpired:
 		return message.New("corosync.session-expired")
-	case gonePower:
+	case endFenced:
 		return message.New("corosync.session-fenced")
-	case goneStale:
+	case endStale:
 		return message.New("corosync.session-stale")
-	case goneHeld:
+	case endProxyLost:
 		return message.New("corosync.session-moved")
 	}
 	return message.New("corosync.session-dropped")
 }
 
-// nodeLeft notes that the others saw a node leave in good order: its votes are gone.
-func nodeLeft(tx cluster.Tx, c *cluster.Cluster, id uint32) {
+// recordNodeLeft records that another node saw this node leave the cluster gracefully, which ends
+// its ACK. It ignores a node that is still connected.
+func recordNodeLeft(tx cluster.Tx, c *cluster.Cluster, id uint32) {
 	n := QuorumOf(c).Node(id)
 	if n == nil || n.Session != nil {
-		return // it still talks to us itself
+		return
 	}
 	n.Left = true
 	n.SBD = nil
-	voidACK(tx, c, n)
+	clearACK(tx, c, n)
 }
 
-// voidACK takes the ACK from a node that is not connected.
-// The caller has the reason why that is safe: time, a proof, or the word of the other nodes.
-func voidACK(tx cluster.Tx, c *cluster.Cluster, n *QuorumNode) {
+// clearACK records that a disconnected node no longer counts its ACK, which may let the vote move.
+// The caller must know that this is safe: the ACK has expired, the host is confirmed off, or other
+// nodes saw the node leave.
+func clearACK(tx cluster.Tx, c *cluster.Cluster, n *QuorumNode) {
 	if !n.MayCountACK {
 		return
 	}
-	n.MayCountACK, n.SessionEnd = false, nil
-	advance(tx, c)
+	n.MayCountACK = false
+	n.SessionEnd = nil
+	advanceRound(tx, c)
 }
 
-// qnetdExpire ends what the leader saw expire.
-func qnetdExpire(tx cluster.Tx, cmd QnetdExpire) {
-	if cmd.Term != tx.Entry.Term { // another leader may have heard of them in between
+// applyExpiry ends the sessions and ACKs whose timeouts have passed on the Raft leader. It rejects
+// a command from another Raft term.
+func applyExpiry(tx cluster.Tx, cmd QnetdExpire) {
+	if cmd.Term != tx.Entry.Term { // Another leader may have heard from the witnesses in the meantime.
 		tx.Err = entry.Errorf(entry.CodeConflict,
-			"the expiry of a qdevice session was discarded, because the Raft leader has changed (term %d, now %d)", cmd.Term, tx.Entry.Term)
+			"the expiry of a qdevice session was discarded, because the Raft leader has changed (term %d, now %d)",
+			cmd.Term, tx.Entry.Term)
 		return
 	}
 	for _, ref := range cmd.Items {
@@ -260,16 +317,20 @@ func qnetdExpire(tx cluster.Tx, cmd QnetdExpire) {
 		if c == nil || QuorumOf(c) == nil {
 			continue
 		}
-		c = copyOf(tx, ref.Cluster)
-		n := QuorumOf(c).Node(ref.Node)
-		switch {
-		case n == nil:
+		c = copyCluster(tx, ref.Cluster)
+		node := QuorumOf(c).Node(ref.Node)
+		if node == nil {
 			continue
-		// By index: a session that was made since the leader looked is another one.
-		case n.Session != nil && n.Session.Index == ref.Index:
-			endSession(tx, c, n, EndExpired)
-		case n.Session == nil && n.SessionEnd != nil && n.SessionEnd.Index == ref.Index && !n.SessionEnd.NoExpiry:
-			voidACK(tx, c, n)
+		}
+		// The index distinguishes the expired session from one that was created after the leader's
+		// check.
+		isSameSession := node.Session != nil && node.Session.Index == ref.Index
+		isSameEnd := node.Session == nil && node.SessionEnd != nil && node.SessionEnd.Index == ref.Index
+		switch {
+		case isSameSession:
+			endSession(tx, c, node, EndExpired)
+		case isSameEnd && !node.SessionEnd.NoExpiry:
+			clearACK(tx, c, node)
 		default:
 			continue
 		}
@@ -278,16 +339,17 @@ func qnetdExpire(tx cluster.Tx, cmd QnetdExpire) {
 	}
 }
 
-// qnetdAlert marks clusters whose device gives no full vote, or does again.
-// It is for people only. The leader waits before it says so, and a restart is no alert.
-func qnetdAlert(tx cluster.Tx, cmd QnetdAlert) {
+// applyVotingAlert raises or clears the alert that the quorum device does not vote for all nodes of
+// a cluster. The alert only informs operators. The Raft leader delays it, so that a restart raises
+// no alert.
+func applyVotingAlert(tx cluster.Tx, cmd QnetdAlert) {
 	for _, item := range cmd.Items {
 		c := tx.State.Cluster(item.Cluster)
 		why := textutil.ToValidUTF8([]byte(item.Reason))
 		if c == nil || QuorumOf(c) == nil || QuorumOf(c).NoVoteReason == why {
 			continue
 		}
-		c = copyOf(tx, item.Cluster)
+		c = copyCluster(tx, item.Cluster)
 		QuorumOf(c).NoVoteReason = why
 		if why == "" {
 			tx.Emit(entry.Event{
@@ -305,34 +367,40 @@ func qnetdAlert(tx cluster.Tx, cmd QnetdAlert) {
 	}
 }
 
-// OnFenceConfirmed ends the session of the node and its ACK, which others may have waited for.
+// OnFenceConfirmed ends the session and the ACK of a node whose host is confirmed off. This may
+// release the vote to a waiting partition.
 func (Kind) OnFenceConfirmed(tx cluster.Tx, c *cluster.Cluster, member string, _ cluster.Release) {
-	c = copyOf(tx, c.Name)
+	c = copyCluster(tx, c.Name)
 	spec := c.Spec.Member(member)
-	n := QuorumOf(c).Node(spec.NodeID)
-	if n == nil { // The node has never connected, but its running host may have blocked the vote.
+	node := QuorumOf(c).Node(spec.NodeID)
+	if node == nil { // The node has never connected, but its running host may have blocked the vote.
 		if QuorumOf(c).Phase == PhaseNACK {
-			advance(tx, c)
+			advanceRound(tx, c)
 			tx.Put(c, true)
 		}
 		return
 	}
 	tx.AddPhase(c, "fenced", message.New("corosync.node-fenced", "host", spec.Host))
-	if n.Session != nil {
-		endSession(tx, c, n, gonePower)
+	if node.Session != nil {
+		endSession(tx, c, node, endFenced)
 	}
-	voidACK(tx, c, n)
+	clearACK(tx, c, node)
 	if QuorumOf(c).Phase == PhaseNACK {
-		advance(tx, c) // The vote may have been blocked because this host was running.
+		advanceRound(tx, c) // The vote may have been blocked because this host was running.
 	}
-	n.LostVoteEpoch, n.FenceAttempts, n.RetryAt = 0, 0, 0 // also if the vote went to others by this very proof
-	n.SBD = nil
+	// These fields are reset last, because this very confirmation may have moved the vote and
+	// marked the node as a loser.
+	node.LostVoteEpoch = 0
+	node.FenceAttempts = 0
+	node.RetryAt = 0
+	node.SBD = nil
 	tx.Put(c, true)
 }
 
-// OnFenceUnconfirmed sends a loser into its next attempt, later each time.
+// OnFenceUnconfirmed counts a failed power-off, and schedules the next attempt with a growing
+// delay.
 func (Kind) OnFenceUnconfirmed(tx cluster.Tx, c *cluster.Cluster, member string) {
-	c = copyOf(tx, c.Name)
+	c = copyCluster(tx, c.Name)
 	n := QuorumOf(c).Node(c.Spec.Member(member).NodeID)
 	if n == nil {
 		return

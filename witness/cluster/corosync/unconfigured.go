@@ -33,7 +33,7 @@ func unconfiguredHealth(c *cluster.Cluster, ids []uint32) health.Health {
 	for _, id := range ids {
 		name := fmt.Sprint("node ", id)
 		if n := QuorumOf(c).Node(id); n != nil && n.Session != nil {
-			name += " at " + addressOf(n.Session.Addr)
+			name += " at " + stripPort(n.Session.Addr)
 		}
 		names = append(names, name)
 	}
@@ -41,9 +41,12 @@ func unconfiguredHealth(c *cluster.Cluster, ids []uint32) health.Health {
 		"the witnesses cannot fence some corosync nodes of %s. These nodes vote but are not configured: %s",
 		c.Name, textutil.JoinFirst(names, 5))
 	h.NextSteps = []api.Remedy{{
-		Text: fmt.Sprintf("add the host of each node, and a member such as {name: NAME, host: HOST, node_id: %d}, to the "+
-			"configuration of %s. If the node is retired, remove it from corosync.conf instead. Then apply the file:",
-			ids[0], c.Name),
+		Text: fmt.Sprintf(
+			"add the host of each node, and a member such as {name: NAME, host: HOST, node_id: %d}, to the "+
+				"configuration of %s. If the node is retired, remove it from corosync.conf instead. "+
+				"Then apply the file:",
+			ids[0], c.Name,
+		),
 		Command: "witnessctl apply -f FILE",
 	}}
 	return h
