@@ -1,8 +1,9 @@
-// Package expiry is the leader's watch over the sessions of the quorum device: it says which have to end
-// because their witness has been silent for too long, and when the ACK of one that has ended counts no more.
+// Package expiry tracks the timeouts of quorum device sessions on the Raft leader. It determines
+// which sessions must end because their witness has stopped reporting, and when the ACK (the
+// granted vote) of an ended session no longer counts.
 //
-// It reads no clock and proposes nothing: qnetd's keeper does both, and so does the simulator. The limits
-// themselves are rules of the state machine. Start at [Watch.Advance].
+// The package reads no clock and proposes no commands. Package qnetd and the simulator do both. The
+// timeouts themselves are defined in package corosync. Start with [Tracker.Advance].
 package expiry
 
 import (
@@ -16,123 +17,146 @@ import (
 )
 
 const (
-	TickInterval = 200 * time.Millisecond // between two looks
-	pause        = time.Second            // a gap between two looks that is a pause
-	maxItems     = 512                    // of one entry
-	alertEvery   = time.Second            // how often a missing vote is looked for
-	alertAfter   = 30 * time.Second       // how long it is missing before that is an alert
+	// TickInterval is the time between two calls of [Tracker.Advance].
+	TickInterval = 200 * time.Millisecond
+	// pauseThreshold is the gap between two ticks above which the process counts as paused.
+	pauseThreshold     = time.Second
+	maxItems           = 512         // maxItems limits the number of items in one command.
+	alertCheckInterval = time.Second // alertCheckInterval is the time between two checks for a missing vote.
+	// alertDelay is how long a vote must be missing before an alert is raised.
+	alertDelay = 30 * time.Second
 )
 
-// Tracker counts by the monotonic clock of one process. Heard may be called at any time; all else is for one goroutine.
+// Tracker measures timeouts with the monotonic clock of one process. RecordAlive is safe for
+// concurrent use. All other methods must be called from one goroutine.
 type Tracker struct {
-	ContactTimeout time.Duration // for how long an owner that has not said so answers echoes after a report
+	// ContactTimeout is how long a witness is assumed to answer heartbeats after a report, if it
+	// has not reported its own value.
+	ContactTimeout time.Duration
 
 	mu     sync.Mutex
-	owners map[owner]report
+	owners map[ownerID]aliveReport
 
-	term   uint64 // of the last turn
-	last   time.Time
-	since  map[corosync.SessionRef]time.Time // when a session, or the end of one, was seen first
-	silent map[string]time.Time              // cluster → since when its device gives no full vote
-	looked time.Time                         // for a missing vote
+	term     uint64 // term is the Raft term at the last tick.
+	lastTick time.Time
+	// firstSeen holds when each session, or the end of one, was first seen.
+	firstSeen map[corosync.SessionRef]time.Time
+	// noVoteSince holds, by cluster, since when the device has not voted for all nodes.
+	noVoteSince    map[string]time.Time
+	lastAlertCheck time.Time
 
-	index     uint64    // of the last entry of the Raft log that Alert has seen
-	indexSeen time.Time // when it saw that entry first
+	index     uint64    // index is the last Raft log index that expireSBDReports has seen.
+	indexSeen time.Time // indexSeen is when that index was first seen.
 }
 
-// owner is one run of a witness's process.
-type owner struct {
+// ownerID identifies one process of a witness that owns sessions.
+type ownerID struct {
 	name string
 	boot uint64
 }
 
-type report struct {
-	at      time.Time
-	contact time.Duration
+// aliveReport is the last liveness report of a witness process.
+type aliveReport struct {
+	at             time.Time
+	contactTimeout time.Duration
 }
 
-// RecordAlive notes that an owner lived when its report came, and for how long it answers echoes after it.
+// RecordAlive records that the process boot of the witness from was alive at the given time, and
+// that it answers heartbeats for at most contact after this report.
 func (w *Tracker) RecordAlive(from string, boot uint64, contact time.Duration, at time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.owners == nil {
-		w.owners = map[owner]report{}
+		w.owners = map[ownerID]aliveReport{}
 	}
-	maps.DeleteFunc(w.owners, func(o owner, r report) bool { // a former run of it reports no more
+	// Forget earlier processes of the same witness, which no longer report.
+	maps.DeleteFunc(w.owners, func(o ownerID, r aliveReport) bool {
 		return o.name == from && o.boot != boot && at.Sub(r.at) > 10*time.Minute
 	})
-	w.owners[owner{from, boot}] = report{at, max(contact, 0)}
+	w.owners[ownerID{from, boot}] = aliveReport{at, max(contact, 0)}
 }
 
-func (w *Tracker) lastReport(s *corosync.QuorumSession) report {
+// lastReport returns the last report of the witness process that owns the session. Without a
+// report, it returns the zero time and the default contact timeout.
+func (w *Tracker) lastReport(s *corosync.QuorumSession) aliveReport {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if r, ok := w.owners[owner{s.Owner, s.Boot}]; ok {
+	if r, ok := w.owners[ownerID{s.Owner, s.Boot}]; ok {
 		return r
 	}
-	return report{contact: w.ContactTimeout}
+	return aliveReport{contactTimeout: w.ContactTimeout}
 }
 
-// Advance is called at each Tick, before Waits, with the term in which this witness leads, or 0. A new
-// leader, or one that was paused, has heard nothing for a while, so it gives everybody the full time.
+// Advance must be called at each tick, before Timers. The term is the Raft term in which this
+// witness leads, or 0 if it does not lead.
+//
+// A new leader, or one that was paused, may have missed reports, so Advance then restarts all
+// timers. Otherwise a session could expire while its client still counts the vote.
 func (w *Tracker) Advance(term uint64, now time.Time) {
-	if term != w.term || now.Sub(w.last) > pause {
-		w.since, w.silent = nil, nil
+	if term != w.term || now.Sub(w.lastTick) > pauseThreshold {
+		w.firstSeen = nil
+		w.noVoteSince = nil
 	}
-	w.term, w.last = term, now
+	w.term = term
+	w.lastTick = now
 }
 
-// Timer is a session, or the ACK of one that has ended. It expires when its age is beyond its limit.
+// Timer tracks a session, or the ACK of an ended session. It expires when Age exceeds Timeout.
 type Timer struct {
 	Ref          corosync.SessionRef
-	Owner        string // of the session; "" if that has ended
+	Owner        string // Owner is the session's witness, or "" if the session has ended.
 	Age, Timeout time.Duration
 }
 
-// Timers returns all that can expire.
+// Timers returns a timer for each session and for each ACK that can expire. A timer starts when
+// this method first sees it, and each report of the session's witness restarts it.
 func (w *Tracker) Timers(s *witness.State, now time.Time) (out []Timer) {
-	kept := map[corosync.SessionRef]time.Time{}
+	firstSeen := map[corosync.SessionRef]time.Time{}
 	for name, c := range s.Clusters() {
-		q := corosync.QuorumOf(c)
-		if q == nil {
+		quorum := corosync.QuorumOf(c)
+		if quorum == nil {
 			continue
 		}
-		for i := range q.Nodes {
-			n := &q.Nodes[i]
-			wait := Timer{Ref: corosync.SessionRef{Cluster: name, Node: n.ID}}
-			var heard report
+		for i := range quorum.Nodes {
+			node := &quorum.Nodes[i]
+			timer := Timer{Ref: corosync.SessionRef{Cluster: name, Node: node.ID}}
+			var report aliveReport
 			switch {
-			case n.Session != nil:
-				heard = w.lastReport(n.Session)
-				wait.Ref.Index, wait.Owner = n.Session.Index, n.Session.Owner
-				wait.Timeout = corosync.SessionTimeout(n.Session.Heartbeat, heard.contact)
-			case n.SessionEnd != nil && !n.SessionEnd.NoExpiry:
-				wait.Ref.Index, wait.Timeout = n.SessionEnd.Index, n.SessionEnd.ACKLifetime()
-				if n.SessionEnd.IsStale() {
-					wait.Timeout += w.ContactTimeout
+			case node.Session != nil:
+				report = w.lastReport(node.Session)
+				timer.Ref.Index = node.Session.Index
+				timer.Owner = node.Session.Owner
+				timer.Timeout = corosync.SessionTimeout(node.Session.Heartbeat, report.contactTimeout)
+			case node.SessionEnd != nil && !node.SessionEnd.NoExpiry:
+				timer.Ref.Index = node.SessionEnd.Index
+				timer.Timeout = node.SessionEnd.ACKLifetime()
+				if node.SessionEnd.IsStale() {
+					timer.Timeout += w.ContactTimeout
 				}
 			default:
 				continue
 			}
-			since, ok := w.since[wait.Ref]
+			since, ok := w.firstSeen[timer.Ref]
 			if !ok {
 				since = now
 			}
-			kept[wait.Ref] = since
-			wait.Age = min(now.Sub(since), now.Sub(heard.at)) // a report of before it was there says nothing of it
-			out = append(out, wait)
+			firstSeen[timer.Ref] = since
+			// A report that is older than the timer says nothing about this session.
+			timer.Age = min(now.Sub(since), now.Sub(report.at))
+			out = append(out, timer)
 		}
 	}
-	w.since = kept
+	w.firstSeen = firstSeen
 	return out
 }
 
-// ExpireCommand returns the entry that ends what has expired, or nil. Only the leader of this term may commit it.
-func ExpireCommand(waits []Timer, term uint64) entry.Command {
+// ExpireCommand returns the command that ends the expired sessions and ACKs, or nil if no timer has
+// expired. Only the leader of the given term may commit the command.
+func ExpireCommand(timers []Timer, term uint64) entry.Command {
 	cmd := corosync.QnetdExpire{Term: term}
-	for _, wait := range waits {
-		if wait.Age > wait.Timeout && len(cmd.Items) < maxItems {
-			cmd.Items = append(cmd.Items, wait.Ref)
+	for _, timer := range timers {
+		if timer.Age > timer.Timeout && len(cmd.Items) < maxItems {
+			cmd.Items = append(cmd.Items, timer.Ref)
 		}
 	}
 	if len(cmd.Items) == 0 {
@@ -141,46 +165,48 @@ func ExpireCommand(waits []Timer, term uint64) entry.Command {
 	return cmd
 }
 
-// AlertCommand returns the entry, or nil, that makes it an alert when a declared cluster has no full vote of its
-// quorum device for a while: nobody else would notice.
+// AlertCommand returns the command that raises or clears alerts for clusters in which the quorum
+// device has not voted for all nodes for alertDelay. Such a problem would otherwise go unnoticed.
+// If no alert changes, it returns the result of expireSBDReports, which is usually nil.
 func (w *Tracker) AlertCommand(s *witness.State, now time.Time) entry.Command {
-	if now.Sub(w.looked) < alertEvery {
+	if now.Sub(w.lastAlertCheck) < alertCheckInterval {
 		return nil
 	}
-	w.looked = now
+	w.lastAlertCheck = now
 	var items []corosync.VotingStatus
-	silent := map[string]time.Time{}
+	noVoteSince := map[string]time.Time{}
 	for name, c := range s.Clusters() {
-		q := corosync.QuorumOf(c)
-		if q == nil {
+		quorum := corosync.QuorumOf(c)
+		if quorum == nil {
 			continue
 		}
-		why := corosync.DescribeNoVote(&s.Registry, c)
-		if why == "" {
-			if q.NoVoteReason != "" {
+		reason := corosync.DescribeNoVote(&s.Registry, c)
+		if reason == "" {
+			if quorum.NoVoteReason != "" {
 				items = append(items, corosync.VotingStatus{Cluster: name})
 			}
 			continue
 		}
-		since, ok := w.silent[name]
+		since, ok := w.noVoteSince[name]
 		if !ok {
 			since = now
 		}
-		silent[name] = since
-		if q.NoVoteReason != why && now.Sub(since) > alertAfter {
-			items = append(items, corosync.VotingStatus{Cluster: name, Reason: why})
+		noVoteSince[name] = since
+		if quorum.NoVoteReason != reason && now.Sub(since) > alertDelay {
+			items = append(items, corosync.VotingStatus{Cluster: name, Reason: reason})
 		}
 	}
-	w.silent = silent
+	w.noVoteSince = noVoteSince
 	if len(items) == 0 {
-		return w.expireReports(s, now)
+		return w.expireSBDReports(s, now)
 	}
 	return corosync.QnetdAlert{Items: items[:min(len(items), maxItems)]}
 }
 
-// expireReports returns an entry that advances the cluster clock when an SBD report has expired, or
-// nil. Without it, idle witnesses would keep showing a cluster as protected by SBD.
-func (w *Tracker) expireReports(s *witness.State, now time.Time) entry.Command {
+// expireSBDReports returns a no-op command that advances the cluster clock when a report on SBD
+// (watchdog self-fencing) has expired, or nil. Without that command, idle witnesses would keep
+// showing the cluster as protected by SBD.
+func (w *Tracker) expireSBDReports(s *witness.State, now time.Time) entry.Command {
 	if s.Index != w.index {
 		w.index = s.Index
 		w.indexSeen = now
