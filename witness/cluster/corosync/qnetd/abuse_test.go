@@ -10,19 +10,18 @@ import (
 	"github.com/quorate/quorate/witness"
 )
 
-// A list that no cluster has is refused before it gets into an entry: many of them
-// together would be too long for the log, and the messages of other clusters that
-// happen to be in the same entry would be lost with them.
+// An oversized node list is refused before it enters the Raft log. Many such lists would make an
+// entry too large, and the messages of other clusters in the same entry would be lost.
 func TestLongListsStayOutOfTheLog(t *testing.T) {
-	s, n := serve(t, nil)
+	s, n := startServer(t, nil)
 	for _, list := range []wire.ListType{wire.ListInitialConfig, wire.ListMembership, wire.ListQuorum} {
-		p := join(t, s, 1)
+		p := connectNode(t, s, 1)
 		long := wire.NodeList{Seq: 3, List: list, Ring: wire.RingID{NodeID: 1, Seq: 9}}
 		for id := range uint32(1500) {
 			long.Nodes = append(long.Nodes, wire.NodeInfo{NodeID: 4e9 + id, State: wire.NodeLeaving})
 		}
-		p.say(long)
-		for m := p.hear(); m != nil; m = p.hear() {
+		p.send(long)
+		for m := p.receive(); m != nil; m = p.receive() {
 			if _, ok := m.(wire.ServerError); ok {
 				break
 			}
@@ -40,63 +39,68 @@ func TestLongListsStayOutOfTheLog(t *testing.T) {
 	}
 }
 
-// A client whose INIT was refused has no session: it must not keep a place that
-// others need, however lively it is.
+// A client whose INIT was refused has no session, and must not keep a connection slot, even if it
+// stays active.
 func TestRefusedInitKeepsNoPlace(t *testing.T) {
 	t.Parallel()
-	s, _ := serve(t, nil)
-	join(t, s, 1)
-	p := dial(t, s)
-	other := initOf(2)
+	s, _ := startServer(t, nil)
+	connectNode(t, s, 1)
+	p := dialServer(t, s)
+	other := initMessage(2)
 	other.TieBreaker.Mode = wire.TieHighest
-	p.say(preinit(), other)
-	if r := hearUntil[wire.InitReply](p); r.Code != wire.TieBreakerDiffersFromOtherNodes {
+	p.send(preinitMessage(), other)
+	if r := receiveUntil[wire.InitReply](p); r.Code != wire.TieBreakerDiffersFromOtherNodes {
 		t.Fatalf("INIT is answered %v", r.Code)
 	}
-	if m := p.hear(); m != nil {
+	if m := p.receive(); m != nil {
 		t.Errorf("after that comes %v", m)
 	}
-	until(t, "it is forgotten", func() bool { return len(s.list()) == 1 })
+	waitUntil(t, "it is forgotten", func() bool { return len(s.listSessions()) == 1 })
 }
 
-// A reset may come from a firewall on the way, of which the client knows nothing:
-// it counts its ACK until it gives up by itself.
+// A TCP reset may come from a firewall without the client's knowledge. The client then counts its
+// ACK until its own timeout, so the witnesses must wait that long.
 func TestResetProvesNothing(t *testing.T) {
-	s, n := serve(t, nil)
-	p := join(t, s, 1)
-	p.say(config(3), members(4, wire.RingID{NodeID: 1, Seq: 9}, 1))
-	p.voted()
+	s, n := startServer(t, nil)
+	p := connectNode(t, s, 1)
+	p.send(configList(3), membershipList(4, wire.RingID{NodeID: 1, Seq: 9}, 1))
+	p.expectACK()
 	_ = p.conn.(*net.TCPConn).SetLinger(0)
 	_ = p.conn.Close()
-	if g := n.ended(t).SessionEnd; g == nil || g.ACKLifetime() < 2*8*time.Second {
+	if g := n.waitForSessionEnd(t).SessionEnd; g == nil || g.ACKLifetime() < 2*8*time.Second {
 		t.Errorf("its vote is taken for void too early: %+v", g)
 	}
 }
 
-// A node that asks too much is cut off, and the echoes of the others are answered.
+// A node that exceeds the message rate is disconnected, and other nodes still get echo replies.
 func TestTooManyMessages(t *testing.T) {
-	s, _ := serve(t, func(s *Server) { s.pace.Rate, s.pace.Burst = 0.001, 3 })
-	calm, wild := join(t, s, 1), join(t, s, 2)
-	hearUntil[wire.NodeListReply](wild.say(config(3)))
-	if m := wild.say(config(4)).hear(); m != nil {
+	s, _ := startServer(t, func(s *Server) { s.messageLimiter.Rate, s.messageLimiter.Burst = 0.001, 3 })
+	normal, flooding := connectNode(t, s, 1), connectNode(t, s, 2)
+	receiveUntil[wire.NodeListReply](flooding.send(configList(3)))
+	if m := flooding.send(configList(4)).receive(); m != nil {
 		t.Errorf("beyond the budget of its connection it gets %v", m)
 	}
-	hearUntil[wire.EchoReply](calm.say(wire.NewEchoRequest(1)))
+	receiveUntil[wire.EchoReply](normal.send(wire.NewEchoRequest(1)))
 }
 
-type refusals struct{ atomic.Int32 }
+type rejectionCounter struct{ atomic.Int32 }
 
-func (r *refusals) RecordRejection(_, _, _ string) { r.Add(1) }
-func (*refusals) RecordError(error) bool           { return false }
+func (r *rejectionCounter) RecordRejection(_, _, _ string) { r.Add(1) }
+func (*rejectionCounter) RecordError(error) bool           { return false }
 
-// Neither messages nor new sessions of a host beyond its budget get into the log, and the witness owns up to both.
-func TestHostBeyondItsBudget(t *testing.T) {
-	var told refusals
-	s, _ := serve(t, func(s *Server) { s.Overload, s.entries.Rate, s.entries.Burst = &told, 0.001, 1 })
-	first := join(t, s, 1)
-	second := dial(t, s).say(preinit())
-	second.hear()
-	if a, b := first.say(config(3)).hear(), second.say(initOf(2)).hear(); a != nil || b != nil || told.Load() != 2 {
-		t.Errorf("answers %v and %v, %d turned away", a, b, told.Load())
+// Neither the messages nor the new sessions of a host over its rate limit enter the Raft log, and
+// the witness records both rejections.
+func TestHostOverRateLimit(t *testing.T) {
+	var rejections rejectionCounter
+	s, _ := startServer(t, func(s *Server) {
+		s.Overload, s.logLimiter.Rate, s.logLimiter.Burst = &rejections, 0.001, 1
+	})
+	first := connectNode(t, s, 1)
+	second := dialServer(t, s).send(preinitMessage())
+	second.receive()
+	a := first.send(configList(3)).receive()
+	b := second.send(initMessage(2)).receive()
+	if a != nil || b != nil || rejections.Load() != 2 {
+		t.Errorf("answers %v and %v, %d turned away", a, b, rejections.Load())
 	}
 }

@@ -10,14 +10,16 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// contact is when the newest report was sent that a leader acknowledged. The
-// time counts from the sending: what the leader knows is as old as that.
-type contact struct {
+// leaderContact holds the send time of the newest liveness report that a Raft leader has
+// acknowledged. The age counts from sending, because the leader's knowledge of this witness may be
+// that old.
+type leaderContact struct {
 	limit time.Duration
 	at    atomic.Pointer[time.Time]
 }
 
-func (c *contact) age() (time.Duration, bool) {
+// age returns the time since the last confirmed contact, or false if there has been none.
+func (c *leaderContact) age() (time.Duration, bool) {
 	at := c.at.Load()
 	if at == nil {
 		return 0, false
@@ -25,30 +27,34 @@ func (c *contact) age() (time.Duration, bool) {
 	return time.Since(*at), true
 }
 
-// fresh says whether echoes may be answered. A process that was paused finds
-// its contact old, since the monotonic clock went on.
-func (c *contact) fresh() bool {
+// isFresh reports whether this witness may answer heartbeats (echo requests), which renew a
+// client's vote. Without recent contact, the leader may already have given that vote to another
+// partition. A process that was paused finds its contact stale, because the monotonic clock kept
+// running.
+func (c *leaderContact) isFresh() bool {
 	age, ok := c.age()
 	return ok && age < c.limit
 }
 
-// aliveReport is what an owner tells the leader.
+// aliveReport is the liveness report that each witness sends to the Raft leader.
 type aliveReport struct {
-	Boot    uint64        `json:"boot"`
-	Contact time.Duration `json:"contact"` // how long it answers echoes after this report
+	Boot uint64 `json:"boot"`
+	// Contact is how long the witness answers heartbeats after this report.
+	Contact time.Duration `json:"contact"`
 }
 
-// reportEvery is the time between two reports of a witness that is content.
-func (s *Server) reportEvery() time.Duration { return min(time.Second, s.ContactTimeout/4) }
+// reportInterval returns the time between two successful liveness reports.
+func (s *Server) reportInterval() time.Duration { return min(time.Second, s.ContactTimeout/4) }
 
-// report tells the leader again and again that this witness lives.
-func (s *Server) report(ctx context.Context) error {
+// runAliveReports sends liveness reports to the Raft leader until ctx ends, so that the leader does
+// not expire this witness's sessions. It retries a failed report quickly.
+func (s *Server) runAliveReports(ctx context.Context) error {
 	raw, err := json.Marshal(aliveReport{Boot: s.boot, Contact: s.ContactTimeout})
 	if err != nil {
 		return err
 	}
 	for {
-		wait := s.reportEvery()
+		wait := s.reportInterval()
 		if !s.reportOnce(ctx, raw) {
 			wait = 50 * time.Millisecond
 		}
@@ -60,6 +66,8 @@ func (s *Server) report(ctx context.Context) error {
 	}
 }
 
+// reportOnce sends one liveness report, and returns whether the leader acknowledged it. On success,
+// it refreshes the leader contact.
 func (s *Server) reportOnce(ctx context.Context, raw []byte) bool {
 	leader, _ := s.Node.Leader()
 	if leader == "" {
@@ -67,7 +75,7 @@ func (s *Server) reportOnce(ctx context.Context, raw []byte) bool {
 	}
 	ctx, cancel := context.WithTimeout(ctx, max(s.ContactTimeout/3, 300*time.Millisecond))
 	defer cancel()
-	panics.Go(func() { s.whileLeads(ctx, leader, cancel) })
+	panics.Go(func() { s.cancelOnLeaderChange(ctx, leader, cancel) })
 	sent := time.Now()
 	if _, err := s.Node.Call(ctx, leader, AliveMethod, raw); err != nil {
 		return false
@@ -76,9 +84,9 @@ func (s *Server) reportOnce(ctx context.Context, raw []byte) bool {
 	return true
 }
 
-// whileLeads gives a report up as soon as another leader is known: the answer of
-// one that is cut off may never come, and the contact grows old.
-func (s *Server) whileLeads(ctx context.Context, leader string, giveUp context.CancelFunc) {
+// cancelOnLeaderChange cancels a report as soon as a different leader is known. An isolated leader
+// may never respond, and the contact would become stale during the wait.
+func (s *Server) cancelOnLeaderChange(ctx context.Context, leader string, cancel context.CancelFunc) {
 	tick := time.NewTicker(50 * time.Millisecond)
 	defer tick.Stop()
 	for {
@@ -87,19 +95,23 @@ func (s *Server) whileLeads(ctx context.Context, leader string, giveUp context.C
 			return
 		case <-tick.C:
 		}
-		if now, _ := s.Node.Leader(); now != leader && now != "" {
-			giveUp()
+		if current, _ := s.Node.Leader(); current != leader && current != "" {
+			cancel()
 			return
 		}
 	}
 }
 
-// HandleAlive answers [AliveMethod] on the leader. It notes when the report came, and
-// then proves that this node leads: whoever leads later begins to count later.
+// HandleAlive serves [AliveMethod] on the Raft leader, and returns an error on any other witness.
+// It takes the time of the report first, and verifies its leadership afterwards. Any later leader
+// therefore starts its timeouts after that time.
 func (s *Server) HandleAlive(ctx context.Context, from string, req []byte) ([]byte, error) {
 	var r aliveReport
 	if err := json.Unmarshal(req, &r); err != nil {
-		return nil, &entry.Error{Code: entry.CodeInvalid, Msg: "cannot decode the liveness report of a witness: " + err.Error()}
+		return nil, &entry.Error{
+			Code: entry.CodeInvalid,
+			Msg:  "cannot decode the liveness report of a witness: " + err.Error(),
+		}
 	}
 	if !s.Node.IsLeader() {
 		return nil, entry.ErrNoQuorum
@@ -108,6 +120,6 @@ func (s *Server) HandleAlive(ctx context.Context, from string, req []byte) ([]by
 	if err := s.Node.VerifyLeader(ctx); err != nil {
 		return nil, err
 	}
-	s.keeper.RecordAlive(from, r.Boot, r.Contact, now)
+	s.expirer.RecordAlive(from, r.Boot, r.Contact, now)
 	return []byte("{}"), nil
 }

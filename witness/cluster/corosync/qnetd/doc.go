@@ -1,16 +1,14 @@
-// Package qnetd is the server for corosync-qdevice: it speaks the protocol of
-// corosync-qnetd over the replicated log, on every witness.
+// Package qnetd is the server for corosync-qdevice. It implements the protocol of corosync-qnetd on
+// every witness, on top of the Raft log.
 //
-// A session belongs to the witness that has its connection, its owner. What a
-// client says becomes entries of the log, many in one; the votes come out of the
-// state, and the owner sends them. Heartbeats are not logged: the owner answers
-// them while it is in confirmed contact with the leader, and tells the leader
-// once a second that it lives. How long each side waits before it takes the
-// other for gone is chosen so that no client holds a vote that was given away:
-// see docs/dev/corosync.md and docs/dev/design.md.
+// A session belongs to the witness that has its connection, which is called its owner. Client
+// messages are batched into log entries. The state machine computes the votes, and the owner sends
+// them. Heartbeats are not logged: the owner answers them while it has confirmed contact with the
+// Raft leader, to which it reports once a second. The timeouts are chosen so that no client keeps a
+// vote that was given to another partition. See docs/dev/corosync.md and docs/dev/design.md.
 //
-// No vote is decided here: that is the state machine, with package vote. To follow a
-// message, read session.go, handle.go, pipeline.go and watch.go, in this order; contact.go
-// and keeper.go are the two sides of the timing. HB in comments is the client's heartbeat
-// interval, 8 s unless corosync.conf says otherwise.
+// This package decides no vote. The state machine does that with package vote. To follow a message,
+// read session.go, handle.go, pipeline.go and watch.go in this order. The files contact.go and
+// expirer.go implement the owner's and the leader's side of the timeouts. In comments, HB is the
+// client's heartbeat interval, which is 8 s unless corosync.conf changes it.
 package qnetd

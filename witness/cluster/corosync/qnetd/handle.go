@@ -10,32 +10,35 @@ import (
 	"github.com/quorate/quorate/witness/cluster/corosync/vote"
 )
 
-// serverError refuses a message. A client that gets it exits for good.
+// sendServerError rejects a message with SERVER_ERROR. It returns nil, so the connection stays
+// open.
 //
-// So it is kept for what corosync-qnetd answers so, faults of the client that no second
-// attempt would mend. Whatever may pass, or is ours, closes the connection: dropped.
-func (c *session) serverError(code wire.ErrorCode, seq *uint32) *ending {
+// A client that receives SERVER_ERROR exits permanently. The reply is therefore used only where
+// corosync-qnetd uses it, for client errors that a retry would not fix. Temporary problems and
+// problems of the witness close the connection with droppedEnd instead.
+func (c *session) sendServerError(code wire.ErrorCode, seq *uint32) *connEnd {
 	c.send(wire.ServerError{Seq: seq, Code: code})
 	return nil
 }
 
-// dropped is an end of which the client may know nothing, so its vote counts on for a
-// while.
-func dropped(format string, args ...any) *ending {
-	return &ending{corosync.EndDropped, fmt.Sprintf(format, args...)}
+// droppedEnd returns a connection end that the client may not notice, so its vote is assumed to
+// count for a while longer.
+func droppedEnd(format string, args ...any) *connEnd {
+	return &connEnd{corosync.EndDropped, fmt.Sprintf(format, args...)}
 }
 
-// handle takes one message; it returns why the connection shall end, or nil.
+// handleFrame handles one message. It returns why the connection must end, or nil.
 //
-// The checks come in the order of corosync-qnetd, so that a message with two faults gets
-// the same code. Only echoes are answered here; all else is answered from the log.
-func (c *session) handle(f wire.Frame) *ending {
-	if f.Type.FromServer() {
-		return c.serverError(wire.UnexpectedMessage, nil)
+// The checks run in the same order as in corosync-qnetd, so that a message with two errors gets the
+// same code. In an established session, only heartbeats (echo requests) are answered locally. All
+// other messages are answered from the Raft log.
+func (c *session) handleFrame(frame wire.Frame) *connEnd {
+	if frame.Type.FromServer() {
+		return c.sendServerError(wire.UnexpectedMessage, nil)
 	}
-	m, err := wire.Decode(f)
+	m, err := wire.Decode(frame)
 	if err != nil {
-		return c.undecoded(f, err)
+		return c.handleDecodeError(frame, err)
 	}
 	switch m := m.(type) {
 	case wire.Preinit:
@@ -45,26 +48,26 @@ func (c *session) handle(f wire.Frame) *ending {
 	case wire.Init:
 		return c.onInit(m)
 	}
-	if !c.init {
-		return c.serverError(wire.InitRequired, seqOf(m))
+	if !c.initSubmitted {
+		return c.sendServerError(wire.InitRequired, seqOf(m))
 	}
-	// The queue to the log is shared: one client must not fill it for all.
-	if c.waiting.Load() > inMax {
-		return dropped("more than %d messages are waiting for a reply", inMax)
+	// The queue to the Raft log is shared, so one client must not be able to fill it.
+	if c.pendingOps.Load() > maxPendingOps {
+		return droppedEnd("more than %d messages are waiting for a reply", maxPendingOps)
 	}
-	// Echoes cost no entry, and holding one back would cost the client its vote.
-	if f.Type != wire.TypeEchoRequest {
-		if end := c.pace(c.cluster); end != nil {
+	// An echo request needs no log entry, and delaying it could cost the client its vote.
+	if frame.Type != wire.TypeEchoRequest {
+		if end := c.limitLogWrites(c.cluster); end != nil {
 			return end
 		}
 	}
 	switch m := m.(type) {
 	case wire.EchoRequest:
-		c.noteHeartbeat()
-		// An echo renews the client's lease on its vote. A witness that is cut off must
-		// not give it, while the others pass the vote on.
-		if !c.s.contact.fresh() {
-			return dropped("no contact with the Raft leader")
+		c.reportHeartbeat()
+		// An echo reply renews the client's lease on its vote. An isolated witness must not send
+		// one, because the other witnesses may be giving the vote to another partition.
+		if !c.server.contact.isFresh() {
+			return droppedEnd("no contact with the Raft leader")
 		}
 		c.send(m.Reply())
 		return nil
@@ -72,189 +75,216 @@ func (c *session) handle(f wire.Frame) *ending {
 		return c.onSetOption(m)
 	case wire.NodeList:
 		return c.onNodeList(m)
-	// Answered from the log like all else, since this witness's state may be behind.
+		// This request also goes through the Raft log, because the local state may be outdated.
 	case wire.AskForVote:
-		c.submit(corosync.QnetdOp{Kind: corosync.QnetdAsk}, func(r corosync.QnetdReply) {
-			if !c.refused(r, m.Seq) {
-				c.send(wire.AskForVoteReply{Seq: m.Seq, Vote: wire.Vote(r.Vote), Ring: ringOut(r.Ring)})
+		c.submitOp(corosync.QnetdOp{Kind: corosync.QnetdAsk}, func(r corosync.QnetdReply) {
+			if !c.sendErrorIfRejected(r, m.Seq) {
+				c.send(wire.AskForVoteReply{Seq: m.Seq, Vote: wire.Vote(r.Vote), Ring: ringToWire(r.Ring)})
 			}
 		})
 	case wire.VoteInfoReply:
 		c.mu.Lock()
-		nacked := m.Seq == c.sent && c.sentAs == vote.NACK
+		nacked := m.Seq == c.sentVoteSeq && c.sentVote == vote.NACK
 		c.mu.Unlock()
-		// Only the answer to the newest NACK frees the vote for others. That to an ACK or
-		// to an overtaken vote changes nothing, and is not worth an entry.
+		// Only the answer to the newest NACK frees the vote for another partition. The answer to an
+		// ACK or to a superseded vote changes nothing, and needs no log entry.
 		if nacked {
-			c.submit(corosync.QnetdOp{Kind: corosync.QnetdAnswered, VoteSeq: m.Seq}, func(corosync.QnetdReply) {})
+			c.submitOp(corosync.QnetdOp{Kind: corosync.QnetdAnswered, VoteSeq: m.Seq}, func(corosync.QnetdReply) {})
 		}
 	case wire.HeuristicsChange:
-		c.submit(corosync.QnetdOp{Kind: corosync.QnetdHeuristics, Heuristics: vote.Heuristics(m.Heuristics)}, func(r corosync.QnetdReply) {
-			if !c.refused(r, m.Seq) {
-				c.send(wire.HeuristicsChangeReply{Seq: m.Seq, Vote: wire.Vote(r.Vote), Ring: ringOut(r.Ring), Heuristics: m.Heuristics})
-			}
-		})
+		c.submitOp(corosync.QnetdOp{Kind: corosync.QnetdHeuristics, Heuristics: vote.Heuristics(m.Heuristics)},
+			func(r corosync.QnetdReply) {
+				if !c.sendErrorIfRejected(r, m.Seq) {
+					c.send(wire.HeuristicsChangeReply{
+						Seq:        m.Seq,
+						Vote:       wire.Vote(r.Vote),
+						Ring:       ringToWire(r.Ring),
+						Heuristics: m.Heuristics,
+					})
+				}
+			})
 	default:
-		return c.serverError(wire.UnexpectedMessage, seqOf(m))
+		return c.sendServerError(wire.UnexpectedMessage, seqOf(m))
 	}
 	return nil
 }
 
-// undecoded answers a message that does not decode, or lacks something.
-func (c *session) undecoded(f wire.Frame, err error) *ending {
+// handleDecodeError replies to a message that is malformed or lacks required options. It returns
+// why the connection must end, or nil.
+func (c *session) handleDecodeError(frame wire.Frame, err error) *connEnd {
 	code, ok := wire.CodeOf(err)
 	if !ok {
-		return dropped("%v", err)
+		return droppedEnd("%v", err)
 	}
 	var missing *wire.MissingOptionsError
-	// Nothing of it is believed, not even its sequence number.
+	// No part of a malformed message is trusted, not even its sequence number.
 	if !errors.As(err, &missing) {
-		return c.serverError(code, nil)
+		return c.sendServerError(code, nil)
 	}
 	var seq *uint32
 	if missing.HasSeq {
 		seq = &missing.Seq
 	}
 	switch {
-	case f.Type == wire.TypePreinit:
-		return c.serverError(code, seq)
-	case f.Type != wire.TypeInit:
-		if !c.init {
+	case frame.Type == wire.TypePreinit:
+		return c.sendServerError(code, seq)
+	case frame.Type != wire.TypeInit:
+		if !c.initSubmitted {
 			code = wire.InitRequired
 		}
-		return c.serverError(code, seq)
+		return c.sendServerError(code, seq)
 	}
-	// An INIT that lacks something is refused in an INIT_REPLY, like one with a bad value.
-	if end, ok := c.mayInit(seq); !ok {
+	// An incomplete INIT is refused in an INIT_REPLY, like an INIT with an invalid value.
+	if end, ok := c.checkInitAllowed(seq); !ok {
 		return end
 	}
-	if !c.preinit {
+	if !c.preinitDone {
 		code = wire.PreinitRequired
 	}
-	c.initReply(missing.Seq, code, false)
+	c.sendInitReply(missing.Seq, code, false)
 	return nil
 }
 
-func (c *session) onPreinit(m wire.Preinit) *ending {
-	// The name is what the certificate was checked against, so it cannot change any more.
-	if c.init {
-		return dropped("unexpected PREINIT message in an established session")
+// onPreinit handles the first message of a connection, which names the cluster. The reply tells the
+// client whether to start TLS.
+func (c *session) onPreinit(m wire.Preinit) *connEnd {
+	// The certificate was checked against the cluster name, so the name must not change after INIT.
+	if c.initSubmitted {
+		return droppedEnd("unexpected PREINIT message in an established session")
 	}
-	c.asked = m.Cluster
-	// corosync-qnetd serves any name. Here the client is closed, and keeps trying until
-	// somebody declares its cluster.
-	if c.s.Node.State().QnetdCluster(m.Cluster) == nil {
-		return dropped("cluster %.64q is not configured. Add it to the configuration with `kind: corosync`", m.Cluster)
+	c.requestedCluster = m.Cluster
+	// Upstream corosync-qnetd serves any cluster name. Here the connection is closed, and the
+	// client retries until an operator configures its cluster.
+	if c.server.Node.State().QnetdCluster(m.Cluster) == nil {
+		return droppedEnd("cluster %.64q is not configured. Add it to the configuration with `kind: corosync`",
+			m.Cluster)
 	}
-	c.preinit, c.name = true, m.Cluster
-	c.send(wire.PreinitReply{Seq: m.Seq, TLS: c.s.TLS.supported(), CertRequired: c.s.TLS.CertRequired})
+	c.preinitDone = true
+	c.corosyncName = m.Cluster
+	c.send(wire.PreinitReply{Seq: m.Seq, TLS: c.server.TLS.wireMode(), CertRequired: c.server.TLS.CertRequired})
 	return nil
 }
 
-func (c *session) onStartTLS(m wire.StartTLS) *ending {
+// onStartTLS upgrades the connection to TLS. That is allowed once, between PREINIT and INIT.
+func (c *session) onStartTLS(m wire.StartTLS) *connEnd {
+	isTLSAvailable := c.server.TLS.Mode != TLSOff && c.server.TLS.Config != nil
 	switch {
-	// Without the name there is nothing to hold the client's certificate against.
-	case !c.preinit:
-		return c.serverError(wire.PreinitRequired, &m.Seq)
-	case c.s.TLS.Mode == TLSOff || c.s.TLS.Config == nil || c.tls != nil || c.init:
-		return c.serverError(wire.UnexpectedMessage, &m.Seq)
+	// The client's certificate cannot be checked without the cluster name from PREINIT.
+	case !c.preinitDone:
+		return c.sendServerError(wire.PreinitRequired, &m.Seq)
+	case !isTLSAvailable || c.tls != nil || c.initSubmitted:
+		return c.sendServerError(wire.UnexpectedMessage, &m.Seq)
 	}
 	// STARTTLS has no reply, and after a failed handshake there is no stream to send an
 	// error on.
 	if err := c.startTLS(); err != nil {
-		return dropped("TLS handshake failed: %v", err)
+		return droppedEnd("TLS handshake failed: %v", err)
 	}
 	return nil
 }
 
-// mayInit checks what comes before an INIT is looked at.
+// checkInitAllowed reports whether the connection may send an INIT: it must be the first one, and
+// the TLS and certificate requirements must be met. If the result is false and the connEnd is nil,
+// the client was sent an error, and the connection stays open.
 //
-// corosync-qnetd asks about TLS again with every message; here no session begins without
-// it, and none can leave it. If this says no without an ending, the client was answered
-// and the connection stays.
-func (c *session) mayInit(seq *uint32) (*ending, bool) {
-	if c.init {
-		return dropped("unexpected second INIT message"), false
+// Upstream corosync-qnetd checks TLS for every message. One check is enough here, because every
+// session starts with INIT, and a connection cannot leave TLS.
+func (c *session) checkInitAllowed(seq *uint32) (*connEnd, bool) {
+	if c.initSubmitted {
+		return droppedEnd("unexpected second INIT message"), false
 	}
-	if c.tls == nil && c.s.TLS.Mode == TLSRequired {
-		c.deny("no TLS")
-		return c.serverError(wire.TLSIsRequired, seq), false
+	if c.tls == nil && c.server.TLS.Mode == TLSRequired {
+		c.denyClient("no TLS")
+		return c.sendServerError(wire.TLSIsRequired, seq), false
 	}
-	// One authority signs for all clusters: the handshake alone would let each vote as any
-	// other.
-	if c.tls != nil && c.s.TLS.CertRequired {
-		if err := certificate(c.tls, c.name); err != nil {
-			return dropped("%v, but a certificate for %q is required", err, c.name), false
+	// One CA signs the certificates of all clusters. With only the handshake, any cluster could
+	// vote in the name of another.
+	if c.tls != nil && c.server.TLS.CertRequired {
+		if err := checkClientCert(c.tls, c.corosyncName); err != nil {
+			return droppedEnd("%v, but a certificate for %q is required", err, c.corosyncName), false
 		}
 	}
 	return nil, true
 }
 
-// onInit checks what one witness can tell. Whether algorithm and tie breaker agree with
-// the other nodes, which may be connected elsewhere, is for the log to say.
-func (c *session) onInit(m wire.Init) *ending {
-	if end, ok := c.mayInit(&m.Seq); !ok {
+// onInit validates an INIT as far as one witness can, and submits it to the Raft log to start the
+// session. The state machine checks that the algorithm and the tie breaker match those of the other
+// nodes, which may be connected to other witnesses.
+func (c *session) onInit(msg wire.Init) *connEnd {
+	if end, ok := c.checkInitAllowed(&msg.Seq); !ok {
 		return end
 	}
-	refuse := func(code wire.ErrorCode) *ending {
-		c.initReply(m.Seq, code, m.Hold)
+	refuse := func(code wire.ErrorCode) *connEnd {
+		c.sendInitReply(msg.Seq, code, msg.Hold)
 		return nil
 	}
-	alg := vote.Algorithm(m.Algorithm)
+	alg := vote.Algorithm(msg.Algorithm)
 	switch {
-	case !c.preinit:
+	case !c.preinitDone:
 		return refuse(wire.PreinitRequired)
-	// Every wait before a vote is passed on is a multiple of it: the client chooses how
-	// long others wait.
-	case m.HeartbeatMS < heartbeatMin || m.HeartbeatMS > heartbeatMax:
+		// Every wait before the vote moves is a multiple of the heartbeat interval, so the client
+		// determines how long other nodes wait.
+	case msg.HeartbeatMS < minHeartbeatMS || msg.HeartbeatMS > maxHeartbeatMS:
 		return refuse(wire.InvalidHeartbeatInterval)
 	case !alg.IsSupported():
 		return refuse(wire.UnsupportedAlgorithm)
-	// corosync has no node 0.
-	case m.NodeID == 0:
+		// Corosync has no node 0.
+	case msg.NodeID == 0:
 		return refuse(wire.DoesntContainRequiredOption)
 	}
-	cl := c.s.Node.State().QnetdCluster(c.name)
+	cl := c.server.Node.State().QnetdCluster(c.corosyncName)
 	if cl == nil {
-		return dropped("cluster %q is no longer configured", c.name)
+		return droppedEnd("cluster %q is no longer configured", c.corosyncName)
 	}
-	if end := c.pace(cl.Name); end != nil {
+	if end := c.limitLogWrites(cl.Name); end != nil {
 		return end
 	}
-	if !c.s.contact.fresh() {
-		return dropped("no contact with the Raft leader")
+	if !c.server.contact.isFresh() {
+		return droppedEnd("no contact with the Raft leader")
 	}
-	// Before the answer of the log: the entry may be committed whatever becomes of this
-	// connection, and then its end has to follow it there.
-	c.init, c.cluster, c.node, c.hold = true, cl.Name, m.NodeID, m.Hold
-	c.hb.Store(m.HeartbeatMS)
-	c.alive()
-	c.s.lobby.Identify(c.raw.RemoteAddr().String(), cl.Name)
-	// No longer a stranger: a flood of idle connections cannot push it out.
-	c.guest.Release()
+	// These fields are set before the log replies. The INIT may be committed whatever happens to
+	// this connection, and the end of the session must then be submitted too.
+	c.initSubmitted = true
+	c.cluster = cl.Name
+	c.node = msg.NodeID
+	c.isProxy = msg.Hold
+	c.heartbeatMS.Store(msg.HeartbeatMS)
+	c.extendReadDeadline()
+	c.server.connLimiter.Identify(c.raw.RemoteAddr().String(), cl.Name)
+	// The connection no longer counts as unauthenticated, so a flood of idle connections cannot
+	// evict it.
+	c.limiterSlot.Release()
+	isVerified := c.tls != nil && checkClientCert(c.tls, c.corosyncName) == nil
 	op := corosync.QnetdOp{
-		Kind: corosync.QnetdInit, Algorithm: alg, TieBreaker: vote.TieBreaker{Mode: uint8(m.TieBreaker.Mode), Node: m.TieBreaker.NodeID},
-		Heartbeat: m.HeartbeatMS, Ring: ringIn(m.Ring), Addr: c.addr, TLS: c.tls != nil, Verified: c.tls != nil && certificate(c.tls, c.name) == nil,
-		KeepsVote: m.Hold,
+		Kind:       corosync.QnetdInit,
+		Algorithm:  alg,
+		TieBreaker: vote.TieBreaker{Mode: uint8(msg.TieBreaker.Mode), Node: msg.TieBreaker.NodeID},
+		Heartbeat:  msg.HeartbeatMS,
+		Ring:       ringFromWire(msg.Ring),
+		Addr:       c.addr,
+		TLS:        c.tls != nil,
+		Verified:   isVerified,
+		KeepsVote:  msg.Hold,
 	}
-	c.submit(op, func(r corosync.QnetdReply) {
-		// By listing HOLD the witness promises to reckon with a vote that outlives the
-		// connection, which it can only after the log has it.
-		c.initReply(m.Seq, wire.ErrorCode(r.Code), m.Hold)
-		if r.Code != 0 { // it is no session; the client leaves by itself
-			c.hb.Store(0)
-			_ = c.raw.SetReadDeadline(time.Now().Add(refusedMax))
+	c.submitOp(op, func(r corosync.QnetdReply) {
+		// By listing the HOLD option, the witness promises to account for a vote that outlives the
+		// connection. It can promise that only after the log has recorded the option.
+		c.sendInitReply(msg.Seq, wire.ErrorCode(r.Code), msg.Hold)
+		if r.Code != 0 { // The session was refused, and the client disconnects by itself.
+			c.heartbeatMS.Store(0)
+			_ = c.raw.SetReadDeadline(time.Now().Add(refusalReadTimeout))
 		} else {
-			c.known.Store(true)
-			c.s.Log.Info("qdevice client connected", "cluster", c.cluster, "node", c.node, "remote", c.addr, "tls",
+			c.established.Store(true)
+			c.server.Log.Info("qdevice client connected", "cluster", c.cluster, "node", c.node, "remote", c.addr, "tls",
 				op.TLS, "algorithm", alg.String())
 		}
 	})
 	return nil
 }
 
-// initReply answers an INIT. It lists the option of the proxy only to a proxy.
-func (c *session) initReply(seq uint32, code wire.ErrorCode, hold bool) {
+// sendInitReply answers an INIT. It lists the private HOLD option only if the client, a qdevice
+// proxy, has requested it.
+func (c *session) sendInitReply(seq uint32, code wire.ErrorCode, hold bool) {
 	reply := wire.NewInitReply(seq, code)
 	if hold {
 		reply.Options = append(reply.Options, wire.OptHold)
@@ -262,71 +292,83 @@ func (c *session) initReply(seq uint32, code wire.ErrorCode, hold bool) {
 	c.send(reply)
 }
 
-func (c *session) onSetOption(m wire.SetOption) *ending {
+// onSetOption submits a new heartbeat interval or keep_active_partition setting to the Raft log,
+// and replies after the commit.
+func (c *session) onSetOption(m wire.SetOption) *connEnd {
 	op := corosync.QnetdOp{Kind: corosync.QnetdOption}
 	if hb := m.HeartbeatMS; hb != nil {
-		if *hb < heartbeatMin || *hb > heartbeatMax {
-			return c.serverError(wire.InvalidHeartbeatInterval, &m.Seq)
+		if *hb < minHeartbeatMS || *hb > maxHeartbeatMS {
+			return c.sendServerError(wire.InvalidHeartbeatInterval, &m.Seq)
 		}
 		op.Heartbeat = *hb
 	}
 	if m.KeepActive != nil {
 		c.keepActive = *m.KeepActive
 	}
-	// The entry has no way to say "unchanged", so it carries the values in force.
-	op.KeepActive, op.KeepsVote = c.keepActive, c.hold
-	c.submit(op, func(r corosync.QnetdReply) {
-		// Only now: owner and leader have to count with the same interval.
+	// The log entry cannot express "unchanged", so it carries the current values.
+	op.KeepActive = c.keepActive
+	op.KeepsVote = c.isProxy
+	c.submitOp(op, func(r corosync.QnetdReply) {
+		// The interval changes only after the commit, because this witness and the Raft leader must
+		// use the same value.
 		if op.Heartbeat != 0 {
-			c.hb.Store(op.Heartbeat)
+			c.heartbeatMS.Store(op.Heartbeat)
 		}
 		c.send(wire.SetOptionReply(m))
 	})
 	return nil
 }
 
-func (c *session) onNodeList(m wire.NodeList) *ending {
-	if len(m.Nodes) > corosync.MaxQuorumNodes { // it would not be taken, and is too much for the log
-		return dropped("the node list has %d nodes, but the limit is %d", len(m.Nodes), corosync.MaxQuorumNodes)
+// onNodeList submits a configuration, membership or quorum list to the Raft log, and replies after
+// the commit.
+func (c *session) onNodeList(msg wire.NodeList) *connEnd {
+	// The state machine would reject the list, and it is too large for the log.
+	if len(msg.Nodes) > corosync.MaxQuorumNodes {
+		return droppedEnd("the node list has %d nodes, but the limit is %d", len(msg.Nodes), corosync.MaxQuorumNodes)
 	}
-	op := corosync.QnetdOp{Ring: ringIn(m.Ring), Heuristics: vote.Heuristics(m.Heuristics), Quorate: m.Quorate}
-	for _, n := range m.Nodes {
+	op := corosync.QnetdOp{
+		Ring:       ringFromWire(msg.Ring),
+		Heuristics: vote.Heuristics(msg.Heuristics),
+		Quorate:    msg.Quorate,
+	}
+	for _, n := range msg.Nodes {
 		op.Nodes = append(op.Nodes, n.NodeID)
-		// A node that leaves in good order is no loser to be fenced.
+		// A node that leaves gracefully must not be fenced as a loser of the vote.
 		if n.State == wire.NodeLeaving {
 			op.Leaving = append(op.Leaving, n.NodeID)
 		}
 	}
-	// config_version is optional in corosync.conf.
-	if m.ConfigVersion != nil {
-		op.Version = *m.ConfigVersion
+	// The config_version setting is optional in corosync.conf.
+	if msg.ConfigVersion != nil {
+		op.Version = *msg.ConfigVersion
 	}
-	// One message of the protocol, three meanings: who is configured, whom the node sees,
-	// and whether votequorum calls that quorate.
-	switch m.List {
+	// This protocol message has three meanings: the configured nodes, the current membership, and
+	// whether votequorum considers that membership quorate.
+	switch msg.List {
 	case wire.ListInitialConfig, wire.ListChangedConfig:
-		op.Kind, op.Initial = corosync.QnetdConfig, m.List == wire.ListInitialConfig
+		op.Kind = corosync.QnetdConfig
+		op.Initial = msg.List == wire.ListInitialConfig
 	case wire.ListMembership:
 		op.Kind = corosync.QnetdMembership
 	default:
-		// No algorithm looks at the nodes of a quorum list.
-		op.Kind, op.Nodes = corosync.QnetdQuorum, nil
+		op.Kind = corosync.QnetdQuorum
+		op.Nodes = nil // No algorithm uses the nodes of a quorum list.
 	}
-	c.submit(op, func(r corosync.QnetdReply) {
-		if !c.refused(r, m.Seq) {
-			// The ring is the one that the state has decided for: the client ignores a
-			// vote for another.
-			c.send(wire.NodeListReply{Seq: m.Seq, List: m.List, Ring: ringOut(r.Ring), Vote: wire.Vote(r.Vote)})
+	c.submitOp(op, func(r corosync.QnetdReply) {
+		if !c.sendErrorIfRejected(r, msg.Seq) {
+			// The reply names the ring for which the state machine decided, because the client
+			// ignores a vote for another ring.
+			c.send(wire.NodeListReply{Seq: msg.Seq, List: msg.List, Ring: ringToWire(r.Ring), Vote: wire.Vote(r.Vote)})
 		}
 	})
 	return nil
 }
 
-// refused answers a message that the algorithm does not take.
+// sendErrorIfRejected sends SERVER_ERROR and returns true if the state machine rejected a message.
 //
-// That is a list without the sender, or 2nodelms with other than two nodes: a fault of
-// corosync.conf, which connecting again would not mend.
-func (c *session) refused(r corosync.QnetdReply, seq uint32) bool {
+// Examples are a node list without the sender, and 2nodelms with a node count other than two. These
+// are errors in corosync.conf, which reconnecting would not fix.
+func (c *session) sendErrorIfRejected(r corosync.QnetdReply, seq uint32) bool {
 	if r.Code == 0 {
 		return false
 	}
@@ -334,10 +376,11 @@ func (c *session) refused(r corosync.QnetdReply, seq uint32) bool {
 	return true
 }
 
-func ringIn(r wire.RingID) vote.Ring  { return vote.Ring{Node: r.NodeID, Seq: r.Seq} }
-func ringOut(r vote.Ring) wire.RingID { return wire.RingID{NodeID: r.Node, Seq: r.Seq} }
+func ringFromWire(r wire.RingID) vote.Ring { return vote.Ring{Node: r.NodeID, Seq: r.Seq} }
+func ringToWire(r vote.Ring) wire.RingID   { return wire.RingID{NodeID: r.Node, Seq: r.Seq} }
 
-// seqOf returns the sequence number of a client's message, for the answer.
+// seqOf returns the sequence number of a client's message for use in the reply, or nil if the
+// message has none.
 func seqOf(m wire.Message) *uint32 {
 	switch m := m.(type) {
 	case wire.SetOption:

@@ -19,17 +19,22 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
-// soleNode is a log of one witness.
-type soleNode struct {
+// singleNode is an in-memory Raft log with one witness.
+type singleNode struct {
 	*memlog.Node
-	late atomic.Int64 // nanoseconds between a new state and the answer to who proposed it
+	// replyDelay is the time in nanoseconds between applying a proposal and replying to it.
+	replyDelay atomic.Int64
 }
 
-// newSoleNode knows the cluster "lab" of nodes 1 and 2, which corosync calls "labcluster".
-func newSoleNode(t *testing.T) *soleNode {
-	n := &soleNode{Node: memlog.New()}
+// newSingleNode returns a log with the cluster "lab" of nodes 1 and 2, which corosync calls
+// "labcluster".
+func newSingleNode(t *testing.T) *singleNode {
+	n := &singleNode{Node: memlog.New()}
 	must.Get(n.Propose(t.Context(), witness.Configure{By: "test", Config: witness.Config{
-		Hosts: []host.Host{{Name: "h1", Addresses: []string{"10.0.0.1"}}, {Name: "h2", Addresses: []string{"10.0.0.2"}}},
+		Hosts: []host.Host{
+			{Name: "h1", Addresses: []string{"10.0.0.1"}},
+			{Name: "h2", Addresses: []string{"10.0.0.2"}},
+		},
 		Clusters: []cluster.ClusterSpec{{
 			Name: "lab",
 			Kind: corosync.Name,
@@ -42,22 +47,25 @@ func newSoleNode(t *testing.T) *soleNode {
 	return n
 }
 
-func (n *soleNode) quorum() *corosync.Quorum { return corosync.QuorumOf(n.State().Cluster("lab")) }
-
-// ended waits until the session of node 1 is over, and returns the node.
-func (n *soleNode) ended(t *testing.T) *corosync.QuorumNode {
-	t.Helper()
-	until(t, "its session is over", func() bool { return n.quorum().Node(1).Session == nil })
-	return n.quorum().Node(1)
+func (n *singleNode) quorumState() *corosync.Quorum {
+	return corosync.QuorumOf(n.State().Cluster("lab"))
 }
 
-func (n *soleNode) Propose(ctx context.Context, c entry.Command) (witness.Result, error) {
-	defer time.Sleep(time.Duration(n.late.Load()))
+// waitForSessionEnd waits until the session of node 1 has ended, and returns that node.
+func (n *singleNode) waitForSessionEnd(t *testing.T) *corosync.QuorumNode {
+	t.Helper()
+	waitUntil(t, "its session is over", func() bool { return n.quorumState().Node(1).Session == nil })
+	return n.quorumState().Node(1)
+}
+
+// Propose applies the command at once, and delays the reply by replyDelay.
+func (n *singleNode) Propose(ctx context.Context, c entry.Command) (witness.Result, error) {
+	defer time.Sleep(time.Duration(n.replyDelay.Load()))
 	return n.Node.Propose(ctx, c)
 }
 
-// lead makes the witness the leader of a new term, or of none.
-func (n *soleNode) lead(on bool) {
+// setLeading makes the witness the leader of a new term, or leaves the log without a leader.
+func (n *singleNode) setLeading(on bool) {
 	if !on {
 		n.SetLeader("")
 		return
@@ -66,22 +74,32 @@ func (n *soleNode) lead(on bool) {
 	_, _ = n.Apply(entry.Noop{})
 }
 
-// serve runs a server on loopback.
-func serve(t *testing.T, edit func(*Server)) (*Server, *soleNode) {
+// startServer runs a server on the loopback interface, and waits until it accepts connections. The
+// function edit, if not nil, can change the server before it starts.
+func startServer(t *testing.T, edit func(*Server)) (*Server, *singleNode) {
 	t.Helper()
-	n := newSoleNode(t)
-	s := &Server{Listen: "127.0.0.1:0", Node: n, Log: slog.New(slog.DiscardHandler), TLS: TLS{Mode: TLSOff}, ContactTimeout: 2 * time.Second}
+	n := newSingleNode(t)
+	s := &Server{
+		Listen:         "127.0.0.1:0",
+		Node:           n,
+		Log:            slog.New(slog.DiscardHandler),
+		TLS:            TLS{Mode: TLSOff},
+		ContactTimeout: 2 * time.Second,
+	}
 	if edit != nil {
 		edit(s)
 	}
 	must.NoError(t, s.Open())
-	n.SetCallHandler(func(ctx context.Context, _ string, req []byte) ([]byte, error) { return s.HandleAlive(ctx, "w1", req) })
+	n.SetCallHandler(func(ctx context.Context, _ string, req []byte) ([]byte, error) {
+		return s.HandleAlive(ctx, "w1", req)
+	})
 	must.Run(t, s.Run)
-	until(t, "the port is open", func() bool { return knock(s) == nil })
+	waitUntil(t, "the port is open", func() bool { return probePort(s) == nil })
 	return s, n
 }
 
-func knock(s *Server) error {
+// probePort returns an error if the server does not accept a TCP connection.
+func probePort(s *Server) error {
 	c, err := net.Dial("tcp", s.Addr())
 	if err == nil {
 		_ = c.Close()
@@ -89,8 +107,9 @@ func knock(s *Server) error {
 	return err
 }
 
-// until waits for something; a minute is enough on the busiest machine.
-func until(t *testing.T, what string, ok func() bool) {
+// waitUntil polls ok until it returns true, and fails the test after a minute. That is enough even
+// on a very busy machine.
+func waitUntil(t *testing.T, what string, ok func() bool) {
 	t.Helper()
 	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); time.Sleep(5 * time.Millisecond) {
 		if ok() {
@@ -100,37 +119,37 @@ func until(t *testing.T, what string, ok func() bool) {
 	t.Fatalf("not within a minute: %s", what)
 }
 
-// peer is a client that says what it likes.
-type peer struct {
+// testClient is a client that can send arbitrary messages and bytes.
+type testClient struct {
 	t    *testing.T
 	conn net.Conn
 	r    *wire.Reader
 }
 
-func dial(t *testing.T, s *Server) *peer {
+func dialServer(t *testing.T, s *Server) *testClient {
 	t.Helper()
 	c := must.Get(net.Dial("tcp", s.Addr()))(t)
 	t.Cleanup(func() { _ = c.Close() })
 	_ = c.SetDeadline(time.Now().Add(time.Minute))
-	return &peer{t: t, conn: c, r: wire.NewReader(c, wire.MaxMessage)}
+	return &testClient{t: t, conn: c, r: wire.NewReader(c, wire.MaxMessage)}
 }
 
-func (p *peer) raw(b ...byte) *peer {
+func (p *testClient) sendRaw(b ...byte) *testClient {
 	p.t.Helper()
 	must.Get(p.conn.Write(b))(p.t)
 	return p
 }
 
-func (p *peer) say(ms ...wire.Message) *peer {
+func (p *testClient) send(ms ...wire.Message) *testClient {
 	p.t.Helper()
 	for _, m := range ms {
-		p.raw(must.Get(wire.Append(nil, m))(p.t)...)
+		p.sendRaw(must.Get(wire.Append(nil, m))(p.t)...)
 	}
 	return p
 }
 
-// hear returns the next message, or nil at the end of the connection.
-func (p *peer) hear() wire.Message {
+// receive returns the next message, or nil at the end of the connection.
+func (p *testClient) receive() wire.Message {
 	p.t.Helper()
 	f, err := p.r.Next()
 	if err != nil {
@@ -143,29 +162,30 @@ func (p *peer) hear() wire.Message {
 	return must.Get(wire.Decode(f))(p.t)
 }
 
-// cutOff waits for the end of the connection. A SERVER_ERROR would make the client exit for good.
-func (p *peer) cutOff() {
+// expectClose waits for the end of the connection. It fails the test on SERVER_ERROR, which would
+// make a real client exit permanently.
+func (p *testClient) expectClose() {
 	p.t.Helper()
-	for m := p.hear(); m != nil; m = p.hear() {
+	for m := p.receive(); m != nil; m = p.receive() {
 		if e, ok := m.(wire.ServerError); ok {
 			p.t.Errorf("the server says %v", e.Code)
 		}
 	}
 }
 
-// voted waits for the vote of a node that is alone.
-func (p *peer) voted() {
+// expectACK waits for the next vote, which must be an ACK because the node is alone.
+func (p *testClient) expectACK() {
 	p.t.Helper()
-	if m := hearUntil[wire.VoteInfo](p); m.Vote != wire.ACK {
+	if m := receiveUntil[wire.VoteInfo](p); m.Vote != wire.ACK {
 		p.t.Fatalf("a lone node is told %v", m.Vote)
 	}
 }
 
-// hearUntil drops messages until one of a type comes.
-func hearUntil[M wire.Message](p *peer) M {
+// receiveUntil discards messages until one of type M arrives, and returns that message.
+func receiveUntil[M wire.Message](p *testClient) M {
 	p.t.Helper()
 	for {
-		switch m := p.hear().(type) {
+		switch m := p.receive().(type) {
 		case M:
 			return m
 		case nil:
@@ -174,27 +194,33 @@ func hearUntil[M wire.Message](p *peer) M {
 	}
 }
 
-func preinit() wire.Message { return wire.Preinit{Seq: 1, Cluster: "labcluster"} }
+func preinitMessage() wire.Message { return wire.Preinit{Seq: 1, Cluster: "labcluster"} }
 
-func initOf(node uint32) wire.Init {
+func initMessage(node uint32) wire.Init {
 	return wire.Init{
-		Seq: 2, Messages: wire.Types(), Options: wire.Options(), NodeID: node, Algorithm: wire.AlgorithmFFSplit, HeartbeatMS: 8000,
-		TieBreaker: wire.TieBreaker{Mode: wire.TieLowest}, Ring: wire.RingID{NodeID: 1, Seq: 9},
+		Seq:         2,
+		Messages:    wire.Types(),
+		Options:     wire.Options(),
+		NodeID:      node,
+		Algorithm:   wire.AlgorithmFFSplit,
+		HeartbeatMS: 8000,
+		TieBreaker:  wire.TieBreaker{Mode: wire.TieLowest},
+		Ring:        wire.RingID{NodeID: 1, Seq: 9},
 	}
 }
 
-// join makes a whole session of a node.
-func join(t *testing.T, s *Server, node uint32) *peer {
+// connectNode establishes a session for a node with PREINIT and INIT.
+func connectNode(t *testing.T, s *Server, node uint32) *testClient {
 	t.Helper()
-	p := dial(t, s).say(preinit(), initOf(node))
-	hearUntil[wire.PreinitReply](p)
-	if r := hearUntil[wire.InitReply](p); r.Code != wire.NoError {
+	p := dialServer(t, s).send(preinitMessage(), initMessage(node))
+	receiveUntil[wire.PreinitReply](p)
+	if r := receiveUntil[wire.InitReply](p); r.Code != wire.NoError {
 		t.Fatalf("INIT of node %d: %v", node, r.Code)
 	}
 	return p
 }
 
-func members(seq uint32, ring wire.RingID, ids ...uint32) wire.NodeList {
+func membershipList(seq uint32, ring wire.RingID, ids ...uint32) wire.NodeList {
 	l := wire.NodeList{Seq: seq, List: wire.ListMembership, Ring: ring}
 	for _, id := range ids {
 		l.Nodes = append(l.Nodes, wire.NodeInfo{NodeID: id})
@@ -202,6 +228,6 @@ func members(seq uint32, ring wire.RingID, ids ...uint32) wire.NodeList {
 	return l
 }
 
-func config(seq uint32) wire.NodeList {
+func configList(seq uint32) wire.NodeList {
 	return wire.NodeList{Seq: seq, List: wire.ListInitialConfig, Nodes: []wire.NodeInfo{{NodeID: 1}, {NodeID: 2}}}
 }

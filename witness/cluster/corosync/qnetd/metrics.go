@@ -6,9 +6,8 @@ import (
 	"github.com/quorate/quorate/internal/connlimit"
 )
 
-// metrics of one witness's clients.
-//
-// Who has the vote is state, and the same everywhere: it is not counted here.
+// metrics holds the Prometheus metrics for the clients of one witness. It omits which partition has
+// the vote, because that is replicated state and the same on every witness.
 type metrics struct {
 	accepted, received, sent prometheus.Counter
 	batch, commit            prometheus.Histogram
@@ -23,48 +22,59 @@ func newMetrics(s *Server) metrics {
 	gauge := func(name, help string, f func() float64) prometheus.GaugeFunc {
 		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "quorate_qnetd_" + name, Help: help}, f)
 	}
-	waiting := func() float64 { n, _, _ := s.lobby.Stats(); return float64(n) }
+	countUnauthenticated := func() float64 { n, _, _ := s.connLimiter.Stats(); return float64(n) }
 	return metrics{
 		accepted: counter("connections_total", "Number of accepted qnetd connections."),
 		received: counter("messages_received_total", "Number of messages received from corosync-qdevice clients."),
 		sent:     counter("messages_sent_total", "Number of messages sent to corosync-qdevice clients."),
 		batch: prometheus.NewHistogram(prometheus.HistogramOpts{
-			Name: "quorate_qnetd_batch_messages", Help: "Number of client messages in each Raft log entry.", Buckets: prometheus.ExponentialBuckets(1,
-				2, 9), // 1 to batchMax
+			Name: "quorate_qnetd_batch_messages",
+			Help: "Number of client messages in each Raft log entry.",
+			Buckets: prometheus.ExponentialBuckets(1,
+				2, 9), // This covers 1 to maxBatchSize.
 		}),
 		commit: prometheus.NewHistogram(prometheus.HistogramOpts{
-			Name: "quorate_qnetd_commit_duration_seconds", Help: "Time from proposing a batch of client messages to the Raft leader until the result arrives.", Buckets: prometheus.ExponentialBuckets(0.001,
-				2, 13), // 1 ms to proposeMax
+			Name: "quorate_qnetd_commit_duration_seconds",
+			Help: "Time from proposing a batch of client messages to the Raft leader until the result arrives.",
+			Buckets: prometheus.ExponentialBuckets(0.001,
+				2, 13), // This covers 1 ms to proposeTimeout.
 		}),
-		clients:         gauge("clients", "Number of corosync-qdevice clients with a session on this witness.", func() float64 { return float64(s.ClientCount()) }),
-		unauthenticated: gauge("unauthenticated_connections", "Number of qnetd connections that have no session yet.", waiting),
-		contact: gauge("contact_age_seconds", "Time since the last confirmed contact with the Raft leader. -1 if there has been no contact.", func() float64 {
-			age, ok := s.contact.age()
-			if !ok {
-				return -1
-			}
-			return age.Seconds()
-		}),
+		clients: gauge("clients", "Number of corosync-qdevice clients with a session on this witness.",
+			func() float64 { return float64(s.ClientCount()) }),
+		unauthenticated: gauge("unauthenticated_connections", "Number of qnetd connections that have no session yet.",
+			countUnauthenticated),
+		contact: gauge("contact_age_seconds",
+			"Time since the last confirmed contact with the Raft leader. -1 if there has been no contact.",
+			func() float64 {
+				age, ok := s.contact.age()
+				if !ok {
+					return -1
+				}
+				return age.Seconds()
+			}),
 	}
 }
 
-// Describe implements prometheus.Collector, once Open has returned.
+// Describe implements prometheus.Collector. It must not be called before Open has returned.
 func (s *Server) Describe(ch chan<- *prometheus.Desc) {
-	for _, c := range s.metrics.all() {
+	for _, c := range s.metrics.allCollectors() {
 		c.Describe(ch)
 	}
 }
 
 // Collect implements prometheus.Collector.
 func (s *Server) Collect(ch chan<- prometheus.Metric) {
-	for _, c := range s.metrics.all() {
+	for _, c := range s.metrics.allCollectors() {
 		c.Collect(ch)
 	}
 }
 
-func (m *metrics) all() []prometheus.Collector {
-	return []prometheus.Collector{m.accepted, m.received, m.sent, m.batch, m.commit, m.clients, m.unauthenticated, m.contact}
+func (m *metrics) allCollectors() []prometheus.Collector {
+	return []prometheus.Collector{
+		m.accepted, m.received, m.sent, m.batch, m.commit, m.clients, m.unauthenticated, m.contact,
+	}
 }
 
-// ConnUsage says how many places are taken.
-func (s *Server) ConnUsage() []connlimit.Usage { return s.lobby.Usage()[:2] }
+// ConnUsage returns how much of the limits for unauthenticated and authenticated connections is in
+// use.
+func (s *Server) ConnUsage() []connlimit.Usage { return s.connLimiter.Usage()[:2] }

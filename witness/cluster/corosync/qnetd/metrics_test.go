@@ -7,9 +7,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-func TestFormerNameOfAMetric(t *testing.T) {
+func TestUnauthenticatedConnectionsMetricName(t *testing.T) {
 	var names string
-	for _, c := range new(newMetrics(&Server{})).all() {
+	for _, c := range new(newMetrics(&Server{})).allCollectors() {
 		names += c.(prometheus.Metric).Desc().String()
 	}
 	for _, name := range []string{"quorate_qnetd_unauthenticated_connections"} {

@@ -9,102 +9,111 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// Bounds of what waits for the log.
+// These limits apply to messages that wait for the Raft log.
 const (
-	batchMax = 256  // messages in one entry
-	queueMax = 8192 // messages that wait; a client that adds more is cut off
-	// Well within the 30 s for which corosync waits for a vote, so that the client has
-	// time to try another witness.
-	answerMax   = 10 * time.Second      // an answer that takes longer is none: the client is cut off
-	proposeMax  = 4 * time.Second       // for one attempt
-	proposeWait = 50 * time.Millisecond // between two attempts
+	maxBatchSize      = 256  // maxBatchSize limits the messages in one log entry.
+	maxQueuedMessages = 8192 // maxQueuedMessages limits the queue. A client that exceeds it is disconnected.
+	// replyTimeout is how long a message may wait before its client is disconnected. It is well
+	// within the 30 s for which corosync waits for a vote, so that the client has time to try
+	// another witness.
+	replyTimeout      = 10 * time.Second
+	proposeTimeout    = 4 * time.Second       // proposeTimeout limits one attempt.
+	proposeRetryDelay = 50 * time.Millisecond // proposeRetryDelay separates two attempts.
 )
 
-// pending is a message on its way through the log.
-type pending struct {
-	op    corosync.QnetdOp
-	since time.Time                                            // when it was queued
-	done  func(r corosync.QnetdReply, index uint64, err error) // must not block
+// pendingOp is a client message that waits to be committed to the Raft log.
+type pendingOp struct {
+	op       corosync.QnetdOp
+	queuedAt time.Time
+	done     func(r corosync.QnetdReply, index uint64, err error) // done must not block.
 }
 
-// pipeline puts the messages of all clients of this witness into the log: those
-// that come while an entry is on its way go together into the next.
+// pipeline commits the messages of all clients of this witness to the Raft log. Messages that
+// arrive while one entry is in flight are batched into the next entry.
 //
-// One entry is under way at a time. That keeps the order of each session, and when a
-// switch fails under hundreds of clusters they share a few syncs of the disk.
+// Only one entry is in flight at a time, which preserves the order within each session. When a
+// network switch failure affects hundreds of clusters, their messages also share a few disk syncs.
 type pipeline struct {
-	s  *Server
-	in chan *pending
+	server *Server
+	queue  chan *pendingOp
 }
 
 var errBusy = errors.New("too many messages are waiting for the Raft log")
 
-// put queues a message. Messages of one session keep their order.
-//
-// It never waits: the caller holds a lock of its session.
-func (p *pipeline) put(op corosync.QnetdOp, done func(corosync.QnetdReply, uint64, error)) error {
+// enqueueOp queues a message, or returns errBusy if the queue is full. It never blocks, because the
+// caller holds a lock of its session. The messages of one session keep their order.
+func (p *pipeline) enqueueOp(op corosync.QnetdOp, done func(corosync.QnetdReply, uint64, error)) error {
 	select {
-	case p.in <- &pending{op: op, since: time.Now(), done: done}:
+	case p.queue <- &pendingOp{op: op, queuedAt: time.Now(), done: done}:
 		return nil
 	default:
 		return errBusy
 	}
 }
 
+// run commits the queued messages in batches until ctx ends.
 func (p *pipeline) run(ctx context.Context) error {
 	for {
-		var batch []*pending
+		var batch []*pendingOp
 		select {
 		case <-ctx.Done():
 			return nil
-		case first := <-p.in:
+		case first := <-p.queue:
 			batch = append(batch, first)
 		}
-		for len(batch) < batchMax && len(p.in) > 0 { // nobody else receives
-			batch = append(batch, <-p.in)
+		// This cannot block, because there is no other receiver.
+		for len(batch) < maxBatchSize && len(p.queue) > 0 {
+			batch = append(batch, <-p.queue)
 		}
-		p.commit(ctx, batch)
+		p.commitBatch(ctx, batch)
 	}
 }
 
-// commit proposes a batch until its fate is known. Proposing it again is safe:
-// messages are numbered, and none counts twice.
-func (p *pipeline) commit(ctx context.Context, batch []*pending) {
-	cmd := corosync.QnetdCmd{Owner: p.s.Node.Name(), Boot: p.s.boot, Ops: make([]corosync.QnetdOp, len(batch))}
-	for i, m := range batch {
-		cmd.Ops[i] = m.op
+// commitBatch proposes a batch, and passes each message's reply or the error to its callback. While
+// there is no quorum, it retries for up to replyTimeout. Retrying is safe, because messages are
+// numbered and none is applied twice.
+func (p *pipeline) commitBatch(ctx context.Context, batch []*pendingOp) {
+	cmd := corosync.QnetdCmd{
+		Owner: p.server.Node.Name(),
+		Boot:  p.server.boot,
+		Ops:   make([]corosync.QnetdOp, len(batch)),
 	}
-	p.s.metrics.batch.Observe(float64(len(batch)))
+	for i, pending := range batch {
+		cmd.Ops[i] = pending.op
+	}
+	p.server.metrics.batch.Observe(float64(len(batch)))
 	for {
-		// The same entry each time. Newer messages wait, or they could overtake it.
-		pctx, cancel := context.WithTimeout(ctx, proposeMax)
+		// Every attempt proposes the same entry. Newer messages wait, so that they cannot overtake
+		// it.
+		pctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 		start := time.Now()
-		res, err := p.s.Node.Propose(pctx, cmd)
+		res, err := p.server.Node.Propose(pctx, cmd)
 		cancel()
-		// Answers come by position, one for each message.
+		// The replies are in the order of the messages.
 		if err == nil && len(res.Qnetd) == len(batch) {
-			p.s.metrics.commit.Observe(time.Since(start).Seconds())
-			for i, m := range batch {
-				m.done(res.Qnetd[i], res.Index, nil)
+			p.server.metrics.commit.Observe(time.Since(start).Seconds())
+			for i, pending := range batch {
+				pending.done(res.Qnetd[i], res.Index, nil)
 			}
 			return
 		}
 		if err == nil {
 			err = errors.New("the Raft log returned the wrong number of replies")
 		}
-		// Only the lack of a leader passes by itself. The entry may be committed after
-		// all; the sessions end either way, and reconcile clears what is left of them.
-		if ctx.Err() != nil || time.Since(batch[0].since) > answerMax || !errors.Is(err, entry.ErrNoQuorum) {
-			p.s.Log.Warn("cannot commit qdevice messages to the Raft log; closing their connections", "messages",
+		// Only a missing leader is a temporary error. The entry may still be committed after a
+		// failure. The connections end in either case, and runReconciler removes their sessions
+		// from the state.
+		if ctx.Err() != nil || time.Since(batch[0].queuedAt) > replyTimeout || !errors.Is(err, entry.ErrNoQuorum) {
+			p.server.Log.Warn("cannot commit qdevice messages to the Raft log; closing their connections", "messages",
 				len(batch), "err", err)
-			for _, m := range batch {
-				m.done(corosync.QnetdReply{}, 0, err)
+			for _, pending := range batch {
+				pending.done(corosync.QnetdReply{}, 0, err)
 			}
 			return
 		}
 		select {
 		case <-ctx.Done():
-		case <-time.After(proposeWait):
+		case <-time.After(proposeRetryDelay):
 		}
 	}
 }

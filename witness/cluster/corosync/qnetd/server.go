@@ -20,71 +20,80 @@ import (
 	"github.com/quorate/quorate/witness/cluster/corosync"
 )
 
-// AliveMethod is the internal call by which an owner tells the leader that it
-// lives. Whoever makes a Server has [Server.HandleAlive] answer it.
+// AliveMethod names the internal call by which a witness reports to the Raft leader that it is
+// alive. The code that creates a Server must route this call to [Server.HandleAlive].
 const AliveMethod = "qnetd.alive"
 
-// Limits bound what clients can make a witness hold; zero means the default.
+// Limits bounds the number of client connections. A zero value selects the default.
 type Limits struct {
-	Clients         int // connections in all; default 20000
-	Unauthenticated int // connections without a session, see connlimit.Limiter; default 2048
+	Clients int // Clients limits all connections. The default is 20000.
+	// Unauthenticated limits the connections without a session (see connlimit.Limiter). The default
+	// is 2048.
+	Unauthenticated int
 }
 
-// Server serves the clients of one witness. Fill in the exported fields, then
-// call Open and Run once each.
+// Server serves the corosync-qdevice clients of one witness. Set the exported fields, and then call
+// Open and Run once each.
 type Server struct {
-	Listen string // host:port
+	Listen string // Listen is the address to listen on, as host:port.
 	Node   witness.Node
 	Log    *slog.Logger
 	TLS    TLS
 	Limits Limits
-	// ContactTimeout is how old the last confirmed contact with the leader may be for
-	// echoes to be answered. It must be longer than an election.
+	// ContactTimeout is how long after the last confirmed contact with the Raft leader this witness
+	// still answers heartbeats. It must be longer than an election.
 	ContactTimeout time.Duration
-	// OnConnect is told of every connection; nil = nobody.
+	// OnConnect, if set, is called for every accepted connection.
 	OnConnect func(net.Conn)
-	// OnRefused is told of every client that named a cluster and got no session for a
-	// reason that its owner can end; nil = nobody.
+	// OnRefused, if set, is called when a client named a cluster but got no session, for a reason
+	// that the cluster's operator can fix.
 	OnRefused func(cluster, remote, why string)
-	// OnDenied is told of every client that is cut off for who it is, or for what it asks; nil = nobody.
+	// OnDenied, if set, is called when a client is disconnected because of its identity or its
+	// requests.
 	OnDenied func(who, reason, from string)
-	// OnHeartbeat is told that the node on a host has sent a heartbeat, and within which time it sends the
-	// next one; nil = nobody.
+	// OnHeartbeat, if set, is called when the node on a host sends a heartbeat. The next heartbeat
+	// is due within the given time.
 	OnHeartbeat func(host string, within time.Duration)
-	// Overload is told of clients for which this witness had no place, budget or time, and of errors of accept; nil = nobody.
+	// Overload, if set, is notified of accept errors, and of clients that this witness rejected
+	// because of a connection limit, a rate limit or a timeout.
 	Overload interface {
 		RecordRejection(remote, principal, why string)
 		RecordError(error) bool
 	}
 
-	pace     connlimit.RateLimiter // by connection
-	entries  connlimit.RateLimiter // by cluster and host
-	boot     uint64                // random, of this process: tells its sessions from those of an earlier one
-	addr     string                // with the port that Open was given, so that each new listener has the same
+	messageLimiter connlimit.RateLimiter // messageLimiter limits the messages of each connection.
+	logLimiter     connlimit.RateLimiter // logLimiter limits the log writes of each cluster and host.
+	// boot is a random ID that distinguishes this process's sessions from those of earlier
+	// processes.
+	boot uint64
+	// addr includes the port that Open obtained, so that every new listener uses the same port.
+	addr     string
 	pipe     *pipeline
-	keeper   keeper
-	contact  contact
+	expirer  expirer
+	contact  leaderContact
 	started  time.Time
 	metrics  metrics
 	sessions struct {
 		sync.Mutex
-		next uint64              // number of the last connection; never used twice within a boot
-		over bool                // no more are taken
-		all  map[uint64]*session // every connection
+		next   uint64              // next is the last connection number. A process never reuses one.
+		closed bool                // closed is set when no more connections are accepted.
+		all    map[uint64]*session // all holds every connection by its number.
 	}
-	lobby connlimit.Limiter
-	quiet quiet
-	work  panics.Jobs
+	connLimiter connlimit.Limiter
+	warnings    warningLimiter
+	work        panics.Jobs
 }
 
-// Open checks that the address can be listened on. Nothing is served before Run,
-// and then only while the witness has a leader: a client that is refused turns to
-// the next witness, one that waits does not.
+// Open initializes the server, and returns an error if it cannot listen on the address. Clients are
+// served only during Run, and only while the witness has contact with a Raft leader. A refused
+// client tries the next witness, whereas a waiting client does not.
 func (s *Server) Open() error {
-	// Only a trial, so that a wrong address stops the start and is not just logged later.
+	// This listener is only a test, so that a wrong address fails the start instead of being logged
+	// later.
 	l, err := net.Listen("tcp", s.Listen)
 	if err != nil {
-		return fmt.Errorf("qnetd cannot listen on %s. Check that this machine has that address and that no other program uses the port. Cause: %w",
+		return fmt.Errorf("qnetd cannot listen on %s. "+
+			"Check that this machine has that address and that no other program uses the port. Cause: %w",
 			s.Listen, err)
 	}
 	s.addr = l.Addr().String()
@@ -92,58 +101,62 @@ func (s *Server) Open() error {
 		return err
 	}
 	var b [8]byte
-	_, _ = rand.Read(b[:]) // it never fails
-	// Never 0, and it fits an int64.
+	_, _ = rand.Read(b[:]) // This never fails.
+	// The ID is never 0, and it fits into an int64.
 	s.boot = binary.LittleEndian.Uint64(b[:])>>1 | 1
 	s.sessions.all = map[uint64]*session{}
-	s.pipe = &pipeline{s: s, in: make(chan *pending, queueMax)}
+	s.pipe = &pipeline{server: s, queue: make(chan *pendingOp, maxQueuedMessages)}
 	s.Limits.Clients = cmp.Or(s.Limits.Clients, 20000)
-	s.lobby.MaxUnauthenticated, s.lobby.MaxAuthenticated = cmp.Or(s.Limits.Unauthenticated, 2048), s.Limits.Clients
-	s.lobby.OnReject = func(remote, _, why string) { s.turnAway(remote, why) }
-	s.keeper.node, s.keeper.log, s.keeper.ContactTimeout = s.Node, s.Log, s.ContactTimeout
+	s.connLimiter.MaxUnauthenticated = cmp.Or(s.Limits.Unauthenticated, 2048)
+	s.connLimiter.MaxAuthenticated = s.Limits.Clients
+	s.connLimiter.OnReject = func(remote, _, why string) { s.recordRejection(remote, why) }
+	s.expirer.node = s.Node
+	s.expirer.log = s.Log
+	s.expirer.ContactTimeout = s.ContactTimeout
 	s.contact.limit = s.ContactTimeout
-	s.pace.Rate, s.entries.Rate = cmp.Or(s.pace.Rate, messageRate), cmp.Or(s.entries.Rate, entryRate)
+	s.messageLimiter.Rate = cmp.Or(s.messageLimiter.Rate, messageRate)
+	s.logLimiter.Rate = cmp.Or(s.logLimiter.Rate, entryRate)
 	s.metrics = newMetrics(s)
 	return nil
 }
 
-// Addr returns the address that is listened on, once Open has returned.
+// Addr returns the listening address. It is valid after Open has returned.
 func (s *Server) Addr() string { return s.addr }
 
 // Run serves until ctx ends.
 func (s *Server) Run(ctx context.Context) error {
 	g, ctx := panics.NewSupervisor(ctx)
 	s.started = time.Now()
-	// All of these run on every witness; the keeper acts only while this one leads.
-	g.Go(func() error { return s.report(ctx) })
-	g.Go(func() error { return s.gate(ctx) })
+	// All of these run on every witness. The expirer acts only on the Raft leader.
+	g.Go(func() error { return s.runAliveReports(ctx) })
+	g.Go(func() error { return s.listenWhileInContact(ctx) })
 	g.Go(func() error { return s.pipe.run(ctx) })
-	g.Go(func() error { return s.watch(ctx) })
-	g.Go(func() error { return s.reconcile(ctx) })
-	g.Go(func() error { return s.keeper.run(ctx) })
+	g.Go(func() error { return s.watchVotes(ctx) })
+	g.Go(func() error { return s.runReconciler(ctx) })
+	g.Go(func() error { return s.expirer.run(ctx) })
 	err := g.Wait()
 	s.sessions.Lock()
-	// First, or a connection that was just accepted would slip in behind dropAll.
-	s.sessions.over = true
+	// This must precede dropAll, which would miss a connection that is being accepted.
+	s.sessions.closed = true
 	s.sessions.Unlock()
-	// The pipeline has ended, so these ends do not reach the log: the sessions are taken
-	// over when their nodes connect elsewhere, or ended by the leader in time.
+	// The pipeline has stopped, so these disconnects do not reach the Raft log. Each session is
+	// replaced when its node connects to another witness, or is expired by the leader.
 	s.dropAll("this witness is shutting down")
 	s.work.Wait()
 	return err
 }
 
-// gateTick is how often the age of the contact is looked at.
-const gateTick = 50 * time.Millisecond
+// contactCheckInterval is how often the age of the leader contact is checked.
+const contactCheckInterval = 50 * time.Millisecond
 
-// gate listens while this witness is in contact with the leader, and neither
-// listens nor keeps a connection otherwise.
+// listenWhileInContact accepts connections while this witness has fresh contact with the Raft
+// leader. When the contact becomes stale, it closes the listener and all connections.
 //
-// The listener is really closed, so that the kernel refuses: corosync-qdevice tries the
-// next address of its host name only then. One that accepts and says nothing, or closes,
-// would be dialled for ever.
-func (s *Server) gate(ctx context.Context) error {
-	tick := time.NewTicker(gateTick)
+// The listener must really be closed, so that the kernel refuses connections. Only then does
+// corosync-qdevice try the next address of its host name. It would keep dialing a witness that
+// accepts a connection and then stays silent or closes it.
+func (s *Server) listenWhileInContact(ctx context.Context) error {
+	tick := time.NewTicker(contactCheckInterval)
 	defer tick.Stop()
 	var l net.Listener
 	stop := func() {
@@ -154,21 +167,22 @@ func (s *Server) gate(ctx context.Context) error {
 	}
 	defer stop()
 	for {
-		switch fresh := s.contact.fresh(); {
+		switch fresh := s.contact.isFresh(); {
 		case fresh && l == nil:
 			opened, err := net.Listen("tcp", s.addr)
 			if err != nil {
-				s.quiet.warn(s.Log, "listen", "qnetd cannot listen; retrying", "addr", s.addr, "err", err)
+				s.warnings.warnThrottled(s.Log, "listen", "qnetd cannot listen; retrying", "addr", s.addr, "err", err)
 				break
 			}
 			l = opened
 			s.Log.Info("qnetd is listening", "addr", s.addr, "tls", s.TLS.Mode)
-			s.work.Loop(ctx, func() { s.accept(opened) })
+			s.work.Loop(ctx, func() { s.acceptConns(opened) })
 		case !fresh && l != nil:
 			stop()
 			s.Log.Warn("qnetd has no contact with the Raft leader; closing its sessions and refusing connections",
 				"limit", s.ContactTimeout)
-			// An ffsplit client casts a NACK at once then, rather than after up to 2 HB.
+			// An ffsplit client then gives up its vote at once, instead of after up to two
+			// heartbeat intervals.
 			s.dropAll("no contact with the Raft leader")
 		}
 		select {
@@ -179,27 +193,27 @@ func (s *Server) gate(ctx context.Context) error {
 	}
 }
 
-// accept runs until gate closes the listener; each new listener gets a goroutine of its
-// own.
-func (s *Server) accept(l net.Listener) {
+// acceptConns serves the connections of one listener until listenWhileInContact closes it. Each
+// listener has its own goroutine.
+func (s *Server) acceptConns(l net.Listener) {
 	for {
 		conn, err := l.Accept()
 		if err != nil {
 			if errors.Is(err, net.ErrClosed) {
 				return
 			}
-			s.quiet.warn(s.Log, "accept", "qnetd cannot accept a connection", "err", err)
+			s.warnings.warnThrottled(s.Log, "accept", "qnetd cannot accept a connection", "err", err)
 			if s.Overload != nil {
 				s.Overload.RecordError(err)
 			}
-			time.Sleep(20 * time.Millisecond) // out of file descriptors, for example
+			time.Sleep(20 * time.Millisecond) // The process may be out of file descriptors, for example.
 			continue
 		}
 		s.metrics.accepted.Inc()
 		if s.OnConnect != nil {
 			s.OnConnect(conn)
 		}
-		ses, ok := s.admit(conn)
+		ses, ok := s.registerSession(conn)
 		if !ok {
 			_ = conn.Close()
 			continue
@@ -208,48 +222,51 @@ func (s *Server) accept(l net.Listener) {
 	}
 }
 
-// admit makes a session of a connection, or says that there are too many.
-func (s *Server) admit(conn net.Conn) (*session, bool) {
+// registerSession creates the session object for a connection. It returns false if the server is
+// shutting down or has reached its connection limit.
+func (s *Server) registerSession(conn net.Conn) (*session, bool) {
 	s.sessions.Lock()
 	defer s.sessions.Unlock()
-	if s.sessions.over {
+	if s.sessions.closed {
 		return nil, false
 	}
 	if len(s.sessions.all) >= s.Limits.Clients {
-		s.quiet.warn(s.Log, "clients", "qnetd is refusing connections, because the connection limit is reached",
+		s.warnings.warnThrottled(s.Log, "clients",
+			"qnetd is refusing connections, because the connection limit is reached",
 			"limit", s.Limits.Clients)
-		s.turnAway(conn.RemoteAddr().String(), "connection limit reached")
+		s.recordRejection(conn.RemoteAddr().String(), "connection limit reached")
 		return nil, false
 	}
 	s.sessions.next++
 	ses := newSession(s, conn, s.sessions.next)
-	s.sessions.all[ses.conn] = ses
-	// The lobby may push another stranger out from within this call, under our lock.
-	ses.guest = s.lobby.Admit(conn.RemoteAddr(), func() {
-		panics.Go(func() { ses.drop(corosync.EndDropped, "too many connections without a session") })
+	s.sessions.all[ses.connID] = ses
+	// Admit may evict another unauthenticated connection while this lock is held, so the callback
+	// uses a goroutine.
+	ses.limiterSlot = s.connLimiter.Admit(conn.RemoteAddr(), func() {
+		panics.Go(func() { ses.dropConn(corosync.EndDropped, "too many connections without a session") })
 	})
 	return ses, true
 }
 
-// forget ends the life of a session here. One that the log knows is kept until the log
-// knows of its end, or reconcile would report that end first, and with a worse cause.
-func (s *Server) forget(ses *session) {
-	ses.guest.Release()
+// removeSession removes a closed connection from the server. A session that is in the Raft log must
+// stay registered until its end is committed. Otherwise runReconciler would report the end first,
+// with a less precise cause.
+func (s *Server) removeSession(ses *session) {
+	ses.limiterSlot.Release()
 	s.sessions.Lock()
-	delete(s.sessions.all, ses.conn)
+	delete(s.sessions.all, ses.connID)
 	s.sessions.Unlock()
 }
 
-// list returns all sessions.
-//
-// It is a copy, so that nobody holds the server's lock while taking that of a session.
-func (s *Server) list() []*session {
+// listSessions returns a copy of the session list, so that callers do not hold the server's lock
+// while they take the lock of a session.
+func (s *Server) listSessions() []*session {
 	s.sessions.Lock()
 	defer s.sessions.Unlock()
 	return slices.Collect(maps.Values(s.sessions.all))
 }
 
-func (s *Server) has(conn uint64) bool {
+func (s *Server) hasSession(conn uint64) bool {
 	s.sessions.Lock()
 	defer s.sessions.Unlock()
 	_, ok := s.sessions.all[conn]
@@ -257,41 +274,41 @@ func (s *Server) has(conn uint64) bool {
 }
 
 func (s *Server) dropAll(why string) {
-	for _, ses := range s.list() {
-		ses.drop(corosync.EndDropped, why)
+	for _, ses := range s.listSessions() {
+		ses.dropConn(corosync.EndDropped, why)
 	}
 }
 
-// ClientCount returns how many clients have a session here.
-//
-// Connections before or without INIT are not counted; see the gauge of strangers.
+// ClientCount returns the number of clients with an established session on this witness.
+// Connections without an accepted INIT are not counted.
 func (s *Server) ClientCount() int {
 	n := 0
-	for _, ses := range s.list() {
-		if ses.known.Load() {
+	for _, ses := range s.listSessions() {
+		if ses.established.Load() {
 			n++
 		}
 	}
 	return n
 }
 
-// quiet keeps a message that repeats to one a minute.
-type quiet struct {
+// warningLimiter limits repeated log warnings to one per minute.
+type warningLimiter struct {
 	mu   sync.Mutex
 	last map[string]time.Time
 }
 
-const quietTime = time.Minute
+const warningInterval = time.Minute
 
-func (q *quiet) warn(log *slog.Logger, key, msg string, args ...any) {
+// warnThrottled logs a warning, unless one with the same key was logged within warningInterval.
+func (q *warningLimiter) warnThrottled(log *slog.Logger, key, msg string, args ...any) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	now := time.Now()
-	// Keys contain addresses, which strangers choose.
+	// The map must be bounded, because keys contain addresses that unauthenticated clients choose.
 	if q.last == nil || len(q.last) > 1000 {
 		q.last = map[string]time.Time{}
 	}
-	if at, ok := q.last[key]; ok && now.Sub(at) < quietTime {
+	if at, ok := q.last[key]; ok && now.Sub(at) < warningInterval {
 		return
 	}
 	q.last[key] = now

@@ -21,216 +21,244 @@ import (
 	"github.com/quorate/quorate/witness/cluster/corosync/vote"
 )
 
-// Bounds of one connection.
+// These limits apply to each connection.
 const (
-	strangerMax  = 30 * time.Second // a connection without a session lives no longer
-	handshakeMax = 10 * time.Second // of TLS
-	refusedMax   = 2 * time.Second  // to read why INIT was refused
-	writeMax     = 5 * time.Second  // for one message
-	outMax       = 32               // messages to a client that does not read; as in corosync-qnetd
-	inMax        = 32               // messages of a client that wait for the log
-	heartbeatMin = 1000             // ms; both bounds are those of corosync-qnetd
-	heartbeatMax = 120000           // ms
+	// initTimeout limits the lifetime of a connection without a session.
+	initTimeout      = 30 * time.Second
+	handshakeTimeout = 10 * time.Second // handshakeTimeout limits the TLS handshake.
+	// refusalReadTimeout is the time that a client has to read why its INIT was refused.
+	refusalReadTimeout = 2 * time.Second
+	writeTimeout       = 5 * time.Second // writeTimeout limits the writing of one message.
+	// maxOutgoing limits the messages queued for a client that does not read, as in corosync-qnetd.
+	maxOutgoing    = 32
+	maxPendingOps  = 32   // maxPendingOps limits the messages of one client that wait for the Raft log.
+	minHeartbeatMS = 1000 // The bounds of the heartbeat interval (HB) are those of corosync-qnetd.
+	maxHeartbeatMS = 120000
 )
 
-// session is one connection of a client.
+// session is one connection of a corosync-qdevice client.
 //
-// Four goroutines meet in it: its reader, its writer, the pipeline with the answers of the
-// log, and the server's watch with votes. The groups of fields say whose they are.
+// Four goroutines use a session: its reader, its writer, the pipeline, which delivers replies from
+// the Raft log, and watchVotes, which delivers votes. The fields are grouped by the goroutine or
+// lock that owns them.
 type session struct {
-	asked      string // cluster that the client has named; of the reader
-	turnedAway bool   // and got no session for; of the reader
+	requestedCluster string // requestedCluster is the name in the client's PREINIT. The reader owns it.
+	// wasRefused is set if the client got no session for that cluster. The reader owns it.
+	wasRefused bool
 
-	s      *Server
-	conn   uint64 // its number; with owner and boot, the session's name in the log
-	remote netip.Addr
-	addr   string
-	guest  *connlimit.Conn
+	server *Server
+	// connID identifies the session in the Raft log, together with the witness's name and boot ID.
+	connID      uint64
+	remote      netip.Addr
+	addr        string
+	limiterSlot *connlimit.Conn
 
-	// Of the goroutine that reads.
-	raw        net.Conn
-	tls        *tls.Conn
-	under      *finConn // below tls
-	preinit    bool
-	name       string // corosync's name of the cluster
-	init       bool   // an INIT was sent on to the log
-	keepActive bool   // as last set by SET_OPTION
-	hold       bool   // the client is a proxy, see wire.OptHold
+	// The reader owns these fields.
+	raw           net.Conn
+	tls           *tls.Conn
+	tlsTransport  *finConn // tlsTransport is the connection underneath tls.
+	preinitDone   bool
+	corosyncName  string // corosyncName is corosync's name for the cluster.
+	initSubmitted bool   // initSubmitted is set once an INIT was submitted to the Raft log.
+	keepActive    bool   // keepActive is the last value from SET_OPTION.
+	isProxy       bool   // isProxy is set for a qdevice proxy (see wire.OptHold).
 
-	cluster string // as declared; set before known
-	node    uint32
-	known   atomic.Bool   // the log has the session
-	born    atomic.Uint64 // the entry that made it
-	hb      atomic.Uint32 // HB in ms; 0 = no session, and messages extend no deadline
-	waiting atomic.Int32  // messages in the pipeline
+	cluster     string // cluster is the configured name. It is set before established.
+	node        uint32
+	established atomic.Bool   // established is set once the Raft log has the session.
+	initIndex   atomic.Uint64 // initIndex is the index of the log entry that created the session.
+	// heartbeatMS is 0 without a session, and messages then do not extend the read deadline.
+	heartbeatMS atomic.Uint32
+	pendingOps  atomic.Int32 // pendingOps counts the messages in the pipeline.
 
-	out     chan outgoing // to the writer
+	out     chan outgoing // out is the writer's queue.
 	closing sync.Once
-	ended   atomic.Pointer[ending]
+	ended   atomic.Pointer[connEnd]
 
-	queue sync.Mutex // held while a message is numbered and queued
-	op    uint64     // its last number
+	submitMu sync.Mutex // submitMu is held while a message is numbered and queued.
+	lastOp   uint64     // lastOp is the number of the last submitted message.
 
-	mu      sync.Mutex
-	sent    uint32           // number of the last VOTE_INFO that was sent
-	sentAs  vote.Vote        // and what it was
-	heardAt time.Time        // last message
-	looked  *cluster.Cluster // as of the last look; states are immutable, so the same pointer is no news
-	answers uint64           // number of the newest message whose answer is on its way
-	timing  bool             // a timer of stock lms runs
+	mu          sync.Mutex
+	sentVoteSeq uint32    // sentVoteSeq is the number of the last VOTE_INFO that was sent.
+	sentVote    vote.Vote // sentVote is the vote in that message.
+	heardAt     time.Time // heardAt is the time of the client's last message.
+	// lastCluster is the state that syncWithState last saw. States are immutable, so an equal
+	// pointer means that nothing has changed.
+	lastCluster     *cluster.Cluster
+	lastRepliedOp   uint64 // lastRepliedOp is the newest message whose reply was queued.
+	lmsTimerRunning bool   // lmsTimerRunning is set while the timer for strict lms is pending.
 }
 
+// outgoing is an encoded message in the writer's queue.
 type outgoing struct {
-	raw  []byte
-	echo bool // to be sent only while the contact with the leader is fresh
+	raw         []byte
+	isEchoReply bool // An echo reply is sent only while the leader contact is fresh.
 }
 
-// ending says how a connection ended. cause is one of witness.Gone…, goes into the log,
-// and decides for how long the node's ACK is reckoned with; why is for people.
-type ending struct{ cause, why string }
+// connEnd describes how a connection ended. The cause is one of the corosync.End constants. It is
+// written to the Raft log, and determines how long the node is assumed to keep its vote. The reason
+// is text for operators.
+type connEnd struct{ cause, reason string }
 
 func newSession(s *Server, conn net.Conn, number uint64) *session {
-	ses := &session{s: s, conn: number, raw: conn, addr: conn.RemoteAddr().String(), out: make(chan outgoing, outMax), heardAt: time.Now()}
+	ses := &session{
+		server:  s,
+		connID:  number,
+		raw:     conn,
+		addr:    conn.RemoteAddr().String(),
+		out:     make(chan outgoing, maxOutgoing),
+		heardAt: time.Now(),
+	}
 	if ap, err := netip.ParseAddrPort(ses.addr); err == nil {
-		// As hosts are declared: a listener on both families shows IPv4 as ::ffff:a.b.c.d.
+		// Use the form in which hosts are configured. A dual-stack listener shows IPv4 as
+		// ::ffff:a.b.c.d.
 		ses.remote = ap.Addr().Unmap().WithZone("")
 	}
 	return ses
 }
 
-// drop ends the connection for a reason of ours. The first reason counts.
-func (c *session) drop(cause, why string) {
+// dropConn closes the connection, and records the cause and the reason. Only the first call has an
+// effect.
+func (c *session) dropConn(cause, why string) {
 	c.closing.Do(func() {
-		c.ended.Store(&ending{cause, why})
-		_ = c.raw.Close() // ends the reader
+		c.ended.Store(&connEnd{cause, why})
+		_ = c.raw.Close() // This stops the reader.
 	})
 }
 
-// serve reads until the connection ends, and tells the log how it ended.
+// serve runs the reader and the writer until the connection ends. It then submits the end of the
+// session to the Raft log, or reports a client that never had a session.
 func (c *session) serve() {
 	done := make(chan struct{})
 	var writer panics.Jobs
 	writer.Go(func() {
-		if err := panics.Catch(func() { c.write(done) }); err != nil {
-			c.drop(corosync.EndDropped, err.Error())
+		if err := panics.Catch(func() { c.writeLoop(done) }); err != nil {
+			c.dropConn(corosync.EndDropped, err.Error())
 		}
 	})
-	// If we have dropped it, the reader only sees a closed socket: our reason came first,
-	// and stays.
-	if err := panics.Catch(func() { c.drop(c.read()) }); err != nil {
-		c.drop(corosync.EndDropped, err.Error())
+	// If the witness has dropped the connection, the reader only sees a closed socket. The earlier
+	// cause is kept in that case.
+	if err := panics.Catch(func() { c.dropConn(c.readLoop()) }); err != nil {
+		c.dropConn(corosync.EndDropped, err.Error())
 	}
 	close(done)
 	writer.Wait()
 	end := c.ended.Load()
-	if c.init { // it stays known here until the log knows of its end
-		c.s.Log.Info("qdevice client disconnected", "cluster", c.cluster, "node", c.node, "remote", c.addr, "cause",
-			end.cause, "reason", end.why)
-		c.submit(corosync.QnetdOp{Kind: corosync.QnetdDown, Cause: end.cause}, nil)
+	if c.initSubmitted { // The session stays registered until its end is committed.
+		c.server.Log.Info("qdevice client disconnected",
+			"cluster", c.cluster, "node", c.node, "remote", c.addr, "cause",
+			end.cause, "reason", end.reason)
+		c.submitOp(corosync.QnetdOp{Kind: corosync.QnetdDown, Cause: end.cause}, nil)
 		return
 	}
-	c.s.forget(c)
-	// Only a client that has named a cluster counts as refused: a port scan is none.
-	if c.turnedAway {
-		c.deny("unknown cluster or certificate")
+	c.server.removeSession(c)
+	// Only a client that has named a cluster counts as refused. A port scan does not.
+	if c.wasRefused {
+		c.denyClient("unknown cluster or certificate")
 	}
-	if c.turnedAway && c.s.OnRefused != nil {
-		c.s.OnRefused(c.asked, c.addr, end.why)
+	if c.wasRefused && c.server.OnRefused != nil {
+		c.server.OnRefused(c.requestedCluster, c.addr, end.reason)
 	}
-	if end.why != "" {
-		c.s.quiet.warn(c.s.Log, "stranger "+c.remote.String()+end.why,
-			"qdevice client disconnected before it had a session", "remote", c.addr, "cluster", c.name, "reason",
-			end.why)
+	if end.reason != "" {
+		c.server.warnings.warnThrottled(c.server.Log, "stranger "+c.remote.String()+end.reason,
+			"qdevice client disconnected before it had a session", "remote", c.addr, "cluster", c.corosyncName,
+			"reason",
+			end.reason)
 	}
 }
 
-// read returns how the connection ended.
-func (c *session) read() (cause, why string) {
-	// One deadline for all that comes before INIT, so trickling bytes keep no place.
-	_ = c.raw.SetReadDeadline(time.Now().Add(strangerMax))
-	r := wire.NewReader(c.raw, wire.MaxMessage)
+// readLoop reads and handles messages until the connection ends, and returns how it ended.
+func (c *session) readLoop() (cause, why string) {
+	// One deadline covers everything before INIT, so a client cannot hold a slot by trickling
+	// bytes.
+	_ = c.raw.SetReadDeadline(time.Now().Add(initTimeout))
+	reader := wire.NewReader(c.raw, wire.MaxMessage)
 	for {
-		f, err := r.Next()
+		frame, err := reader.Next()
 		if _, refused := wire.CodeOf(err); err == nil || refused {
-			if end := c.admit(err); end != nil {
-				return end.cause, end.why
+			if end := c.screenMessage(err); end != nil {
+				return end.cause, end.reason
 			}
 		}
 		if err != nil {
-			if code, ok := wire.CodeOf(err); ok { // too long, or of an unknown type
+			if code, ok := wire.CodeOf(err); ok { // The message is too long, or has an unknown type.
 				c.send(wire.ServerError{Code: code})
-				// The header gave its length, so the stream is still in step:
-				// corosync-qnetd goes on, too.
-				if r.Skip() == nil {
-					c.alive()
+				// The header contains the length, so the message can be skipped. Upstream
+				// corosync-qnetd also continues.
+				if reader.Skip() == nil {
+					c.extendReadDeadline()
 					continue
 				}
 			}
-			// The kernel sends a FIN for a killed process, too, and corosync counts the
-			// last vote of that for another 1.25 HB. Only close_notify is the client's own
-			// word.
-			if c.under != nil && c.under.fin.Load() {
-				return corosync.EndBroken, "the connection closed without a TLS shutdown, so the client was probably killed"
+			// The kernel also sends a FIN for a killed process, and corosync counts the last vote
+			// of that process for another 1.25 HB. Only a TLS close_notify shows a graceful
+			// shutdown.
+			if c.tlsTransport != nil && c.tlsTransport.fin.Load() {
+				return corosync.EndBroken, "the connection closed without a TLS shutdown, " +
+					"so the client was probably killed"
 			}
-			return endOf(err)
+			return classifyReadError(err)
 		}
-		c.alive()
-		c.s.metrics.received.Inc()
-		end := c.handle(f)
+		c.extendReadDeadline()
+		c.server.metrics.received.Inc()
+		end := c.handleFrame(frame)
 		if end != nil {
-			// Without contact the fault is ours, and nothing that the cluster's owner
-			// could mend.
-			c.turnedAway = !c.init && c.asked != "" && end.why != "" && c.s.contact.fresh()
-			return end.cause, end.why
+			// Without leader contact, the problem lies with the witness, and the cluster's operator
+			// cannot fix it.
+			lacksRequestedSession := !c.initSubmitted && c.requestedCluster != ""
+			c.wasRefused = lacksRequestedSession && end.reason != "" && c.server.contact.isFresh()
+			return end.cause, end.reason
 		}
-		if f.Type == wire.TypeStartTLS && c.tls != nil {
-			// Nothing is lost by the change: a Reader never reads ahead.
-			r = wire.NewReader(c.tls, wire.MaxMessage)
+		if frame.Type == wire.TypeStartTLS && c.tls != nil {
+			// Replacing the reader loses no data, because a wire.Reader never reads ahead.
+			reader = wire.NewReader(c.tls, wire.MaxMessage)
 		}
 	}
 }
 
-// endOf says how a connection ended from the error of reading it.
-func endOf(err error) (cause, why string) {
+// classifyReadError returns the cause and the reason for a connection that ended with a read error.
+func classifyReadError(err error) (cause, why string) {
 	switch {
 	case err == io.EOF: //nolint:errorlint // Only a bare EOF is a clean shutdown; under TLS it follows close_notify.
 		return corosync.EndClosed, ""
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		return corosync.EndExpired, "the client timed out"
-	// Closed within a message, as no client in good order does.
+		// A graceful client never closes the connection in the middle of a message.
 	case errors.Is(err, io.ErrUnexpectedEOF):
 		return corosync.EndBroken, err.Error()
 	}
-	// A reset may be of a firewall, a bad record is our word alone: the client may
-	// know nothing of it.
+	// A reset may come from a firewall, and only the witness sees a bad TLS record. In both cases,
+	// the client may not know that the connection has ended.
 	return corosync.EndDropped, err.Error()
 }
 
-// alive restarts the time after which a silent client is dead.
+// extendReadDeadline restarts the timeout after which an idle client counts as dead.
 //
-// That time is longer than the client's own patience. corosync-qnetd waits 1.5 HB where
-// its client waits 2, and so has two quorate sides for up to 4 s.
-func (c *session) alive() {
+// The timeout must be longer than the client's own, so that the client gives up its vote first.
+// Upstream corosync-qnetd waits 1.5 HB while its client waits 2 HB, so two partitions can be
+// quorate for up to 4 s.
+func (c *session) extendReadDeadline() {
 	now := time.Now()
 	c.mu.Lock()
 	c.heardAt = now
 	c.mu.Unlock()
-	if hb := c.hb.Load(); hb != 0 {
+	if hb := c.heartbeatMS.Load(); hb != 0 {
 		_ = c.raw.SetReadDeadline(now.Add(corosync.PeerTimeout(hb)))
 	}
 }
 
-// write sends what is queued until done is closed.
-func (c *session) write(done <-chan struct{}) {
+// writeLoop sends queued messages until done is closed or the connection is dropped.
+func (c *session) writeLoop(done <-chan struct{}) {
 	for {
 		select {
 		case <-done:
 			return
 		case o := <-c.out:
-			// Asked a second time: the reply may have waited here, or the process been
-			// paused, since handle has asked.
-			if o.echo && !c.s.contact.fresh() {
-				c.drop(corosync.EndDropped, "no contact with the Raft leader")
+			// An echo reply renews the client's vote, so the leader contact is checked again. Since
+			// handleFrame checked it, the reply may have waited in the queue, or the process may
+			// have been paused.
+			if o.isEchoReply && !c.server.contact.isFresh() {
+				c.dropConn(corosync.EndDropped, "no contact with the Raft leader")
 				return
 			}
 			c.mu.Lock()
@@ -239,41 +267,38 @@ func (c *session) write(done <-chan struct{}) {
 				conn = c.tls
 			}
 			c.mu.Unlock()
-			_ = c.raw.SetWriteDeadline(time.Now().Add(writeMax))
+			_ = c.raw.SetWriteDeadline(time.Now().Add(writeTimeout))
 			if _, err := conn.Write(o.raw); err != nil {
-				c.drop(corosync.EndDropped, err.Error())
+				c.dropConn(corosync.EndDropped, err.Error())
 				return
 			}
 		}
 	}
 }
 
-// send queues a message; a client that does not read is cut off.
-//
-// It never waits, since one such client would hold up the answers and votes of all.
+// send queues a message, and disconnects a client whose queue is full. It never blocks, because one
+// client that does not read would delay the replies and votes of all others.
 func (c *session) send(m wire.Message) {
 	raw, err := wire.Append(nil, m)
 	if err != nil {
-		c.drop(corosync.EndDropped, "cannot encode a message: "+err.Error())
+		c.dropConn(corosync.EndDropped, "cannot encode a message: "+err.Error())
 		return
 	}
 	_, echo := m.(wire.EchoReply)
 	select {
 	case c.out <- outgoing{raw, echo}:
-		c.s.metrics.sent.Inc()
+		c.server.metrics.sent.Inc()
 	default:
-		c.drop(corosync.EndDropped, "the client is not reading its messages")
+		c.dropConn(corosync.EndDropped, "the client is not reading its messages")
 	}
 }
 
-// startTLS makes the connection a TLS server on the same socket.
-//
-// It runs on the reader, so nothing else reads meanwhile; the writer changes over under
-// mu.
+// startTLS performs the server side of a TLS handshake on the existing socket. It runs on the
+// reader goroutine, so nothing else reads meanwhile. The writer switches to TLS under mu.
 func (c *session) startTLS() error {
-	c.under = &finConn{Conn: c.raw}
-	conn := tls.Server(c.under, c.s.TLS.Config)
-	ctx, cancel := context.WithTimeout(context.Background(), handshakeMax)
+	c.tlsTransport = &finConn{Conn: c.raw}
+	conn := tls.Server(c.tlsTransport, c.server.TLS.Config)
+	ctx, cancel := context.WithTimeout(context.Background(), handshakeTimeout)
 	defer cancel()
 	if err := conn.HandshakeContext(ctx); err != nil {
 		return err
@@ -284,52 +309,56 @@ func (c *session) startTLS() error {
 	return nil
 }
 
-// submit sends something on to the log; done may be nil.
+// submitOp numbers a message and queues it for the Raft log. A failure drops the connection.
 //
-// done runs on the pipeline's goroutine, in the order of submission, and only if the
-// session still counts.
-func (c *session) submit(op corosync.QnetdOp, done func(corosync.QnetdReply)) {
-	c.queue.Lock()
-	defer c.queue.Unlock()
-	op.Cluster, op.Node, op.Conn = c.cluster, c.node, c.conn
-	// By its number the state knows a message that is proposed again. Beginning and end
-	// need none: the number of the connection makes them unique.
+// The callback done may be nil. It runs on the pipeline's goroutine in the order of submission, and
+// only if the session is still valid.
+func (c *session) submitOp(op corosync.QnetdOp, done func(corosync.QnetdReply)) {
+	c.submitMu.Lock()
+	defer c.submitMu.Unlock()
+	op.Cluster = c.cluster
+	op.Node = c.node
+	op.Conn = c.connID
+	// The state machine recognizes a repeated message by its number. The start and the end of a
+	// session need no number, because the connection number makes them unique.
 	if op.Kind != corosync.QnetdInit && op.Kind != corosync.QnetdDown {
-		c.op++
-		op.Number = c.op
+		c.lastOp++
+		op.Number = c.lastOp
 	}
-	c.waiting.Add(1)
-	err := c.s.pipe.put(op, func(r corosync.QnetdReply, index uint64, err error) {
-		c.waiting.Add(-1)
-		// Before done, which sets known: look reads the two in the other order.
+	c.pendingOps.Add(1)
+	err := c.server.pipe.enqueueOp(op, func(r corosync.QnetdReply, index uint64, err error) {
+		c.pendingOps.Add(-1)
+		// This must precede done, which sets established. The method syncWithState reads the two
+		// fields in the opposite order.
 		if op.Kind == corosync.QnetdInit {
-			c.born.Store(index)
+			c.initIndex.Store(index)
 		}
-		// Also if it failed: reconcile then finds the session in the log and not here.
+		// The session is removed even after an error. The reconciler then finds it only in the
+		// replicated state, and ends it there.
 		if op.Kind == corosync.QnetdDown {
-			c.s.forget(c)
+			c.server.removeSession(c)
 			return
 		}
 		switch {
 		case err != nil:
-			c.s.turnAway(c.addr, "cannot commit to the Raft log")
-			c.drop(corosync.EndDropped, "cannot commit to the Raft log: "+err.Error())
+			c.server.recordRejection(c.addr, "cannot commit to the Raft log")
+			c.dropConn(corosync.EndDropped, "cannot commit to the Raft log: "+err.Error())
 		case done == nil:
-		// Another connection of the node has taken over, or the leader has given this one
-		// up.
+			// A newer connection of the node has replaced the session, or the leader has expired
+			// it.
 		case r.SessionGone:
-			c.drop(corosync.EndDropped, "the session is no longer valid"+textutil.ReasonSuffix(r.Reason))
+			c.dropConn(corosync.EndDropped, "the session is no longer valid"+textutil.ReasonSuffix(r.Reason))
 		default:
 			done(r)
-			c.replied(op.Number)
+			c.recordReply(op.Number)
 		}
 	})
 	if err != nil {
-		c.waiting.Add(-1)
-		c.s.turnAway(c.addr, err.Error())
-		c.drop(corosync.EndDropped, err.Error())
+		c.pendingOps.Add(-1)
+		c.server.recordRejection(c.addr, err.Error())
+		c.dropConn(corosync.EndDropped, err.Error())
 		if op.Kind == corosync.QnetdDown {
-			c.s.forget(c)
+			c.server.removeSession(c)
 		}
 	}
 }

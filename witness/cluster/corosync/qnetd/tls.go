@@ -10,24 +10,24 @@ import (
 	"github.com/quorate/quorate/internal/qnetd/wire"
 )
 
-// The modes of TLS.
+// These are the values of TLS.Mode.
 const (
 	TLSOff      = "off"
-	TLSOn       = "on" // a client that never starts TLS is let in without a certificate
+	TLSOn       = "on" // TLSOn also admits a client that never starts TLS, without a certificate.
 	TLSRequired = "required"
 )
 
-// TLS says how connections are protected. Config must have a certificate that is
-// valid for "Qnetd Server", and ask for client certificates if CertRequired.
+// TLS configures the encryption of connections. Config must have a certificate that is valid for
+// the name "Qnetd Server", and must request client certificates if CertRequired is set.
 type TLS struct {
 	Mode         string
-	CertRequired bool // a client must show the certificate of its cluster
+	CertRequired bool // CertRequired makes each client present the certificate of its cluster.
 	Config       *tls.Config
 }
 
-// supported is what PREINIT_REPLY says, in plain text. It is the client that decides by it
-// whether to start TLS; mayInit holds it to that.
-func (t *TLS) supported() wire.TLS {
+// wireMode returns the TLS mode to announce in the unencrypted PREINIT_REPLY. The client uses it to
+// decide whether to start TLS, and checkInitAllowed enforces the mode.
+func (t *TLS) wireMode() wire.TLS {
 	switch t.Mode {
 	case TLSRequired:
 		return wire.TLSRequired
@@ -37,8 +37,9 @@ func (t *TLS) supported() wire.TLS {
 	return wire.TLSUnsupported
 }
 
-// finConn notes whether the end of the TCP connection was read. crypto/tls takes
-// it for the end of the TLS connection, also without a close_notify.
+// finConn records whether a read has reached the end of the TCP connection. Package crypto/tls
+// reports that as a normal end even without a close_notify, so it cannot distinguish a killed
+// client from a graceful shutdown.
 type finConn struct {
 	net.Conn
 	fin atomic.Bool
@@ -53,14 +54,14 @@ func (c *finConn) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// certificate checks that a client shows the certificate of its cluster: its
-// chain was verified in the handshake, its common name is the cluster's.
+// checkClientCert returns an error unless the client presented a certificate whose chain was
+// verified in the handshake and whose common name is the cluster's name.
 //
-// That proves the cluster and not the node: all nodes share the key, and any of them can
-// claim the id of another.
-func certificate(conn *tls.Conn, cluster string) error {
+// This authenticates the cluster but not the node. All nodes share the key, and any of them can
+// claim the ID of another.
+func checkClientCert(conn *tls.Conn, cluster string) error {
 	state := conn.ConnectionState()
-	// The verified chains, not the certificates: anybody can present one with the right
+	// Only a verified chain counts, because any client can present a certificate with the right
 	// name.
 	if len(state.VerifiedChains) == 0 {
 		return errors.New("the client presented no certificate")

@@ -12,21 +12,23 @@ import (
 )
 
 const (
-	watchPause     = 2 * time.Millisecond // changes that follow each other are looked at together
-	reconcileEvery = time.Second
+	// watchPause batches state changes that follow each other closely.
+	watchPause        = 2 * time.Millisecond
+	reconcileInterval = time.Second
 )
 
-// watch sends the votes that the state has for the clients of this witness.
+// watchVotes sends the votes in the replicated state to the clients of this witness, until ctx
+// ends.
 //
-// Votes are state, not messages: a witness sends what its sessions should have heard, so a
-// change of leader between NACK and ACK loses nothing, and states may be skipped.
-func (s *Server) watch(ctx context.Context) error {
+// Votes are state and not messages: the witness sends each session its newest vote. A change of
+// leader between a NACK and an ACK therefore loses nothing, and intermediate states may be skipped.
+func (s *Server) watchVotes(ctx context.Context) error {
 	for {
-		// The channel first, or a change between the two would be missed.
+		// Get the channel before the state, so that a change between the two calls is not missed.
 		changed := s.Node.Changed()
 		state := s.Node.State()
-		for _, c := range s.list() {
-			c.look(state)
+		for _, c := range s.listSessions() {
+			c.syncWithState(state)
 		}
 		select {
 		case <-ctx.Done():
@@ -37,87 +39,96 @@ func (s *Server) watch(ctx context.Context) error {
 	}
 }
 
-// look sends the newest vote of a session if it was not sent yet. A session that
-// the state gave to another connection of the same node ends.
-func (c *session) look(state *witness.State) {
-	// The leader's answer to INIT may come before this witness has applied the entry: an
-	// older state lacks the session, and that is not its end.
-	if !c.known.Load() || state.Index < c.born.Load() {
+// syncWithState sends the session's newest vote if it has not been sent yet. It drops the
+// connection if the state shows that the session has ended or was replaced by another connection.
+func (c *session) syncWithState(state *witness.State) {
+	// The leader's reply to INIT may arrive before this witness has applied the entry. An older
+	// state lacks the session, which does not mean that the session has ended.
+	if !c.established.Load() || state.Index < c.initIndex.Load() {
 		return
 	}
 	cl := state.Cluster(c.cluster)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if cl == c.looked {
+	if cl == c.lastCluster {
 		return
 	}
-	c.looked = cl
-	var own *corosync.QuorumSession
+	c.lastCluster = cl
+	var stored *corosync.QuorumSession
 	if cl != nil && corosync.QuorumOf(cl) != nil {
-		if n := corosync.QuorumOf(cl).Node(c.node); n != nil && c.s.owns(n.Session, c.conn) {
-			own = n.Session
+		if n := corosync.QuorumOf(cl).Node(c.node); n != nil && c.server.ownsSession(n.Session, c.connID) {
+			stored = n.Session
 		}
 	}
-	if own == nil {
+	if stored == nil {
 		panics.Go(func() {
-			c.drop(corosync.EndDropped, "the session has ended, or a newer connection of the node has replaced it")
+			c.dropConn(corosync.EndDropped, "the session has ended, or a newer connection of the node has replaced it")
 		})
 		return
 	}
-	// Stock lms judges by stored values, and gets out of a wait only by asking again after
-	// HB/4.
-	if own.WantedVote == vote.WaitForReply && cl.Spec.StrictLMS == "yes" && corosync.QuorumOf(cl).Algorithm == vote.LMS && !c.timing {
-		c.timing = true
-		panics.AfterFunc(time.Duration(own.Heartbeat)*time.Millisecond/4, c.lookAgain)
+	// Upstream lms decides on stored values, and ends a wait only by evaluating the client again
+	// after a quarter of the heartbeat interval.
+	isStrictLMS := cl.Spec.StrictLMS == "yes" && corosync.QuorumOf(cl).Algorithm == vote.LMS
+	if stored.WantedVote == vote.WaitForReply && isStrictLMS && !c.lmsTimerRunning {
+		c.lmsTimerRunning = true
+		panics.AfterFunc(time.Duration(stored.Heartbeat)*time.Millisecond/4, c.onLMSTimer)
 	}
-	// A vote is sent once on a connection. TCP does the repeating, and a new connection is
-	// a new session.
-	if own.VoteSeq == c.sent || own.Vote == vote.None {
+	// Each vote is sent once on a connection. TCP retransmits it, and a new connection is a new
+	// session.
+	if stored.VoteSeq == c.sentVoteSeq || stored.Vote == vote.None {
 		return
 	}
-	// The state has seen messages that the client has no answer to yet.
-	if own.LastOp > c.answers {
-		c.looked = nil // replied looks again
+	// The vote must not overtake the replies to messages that the state already includes.
+	if stored.LastOp > c.lastRepliedOp {
+		c.lastCluster = nil // This lets recordReply check the same state again.
 		return
 	}
-	c.sent, c.sentAs = own.VoteSeq, own.Vote
-	c.send(wire.VoteInfo{Seq: own.VoteSeq, Vote: wire.Vote(own.Vote), Ring: ringOut(own.VoteRing)})
+	c.sentVoteSeq = stored.VoteSeq
+	c.sentVote = stored.Vote
+	c.send(wire.VoteInfo{Seq: stored.VoteSeq, Vote: wire.Vote(stored.Vote), Ring: ringToWire(stored.VoteRing)})
 }
 
-// replied notes that a message was answered. A vote of the state waits for the
-// answers to what the state knows: ASK_LATER or WAIT_FOR_REPLY after an ACK would
-// make the client cast nothing for good.
-func (c *session) replied(op uint64) {
+// recordReply records that the message with the number op was answered, and sends a vote that was
+// waiting for this reply. A vote must follow the replies, because a client that receives ASK_LATER
+// or WAIT_FOR_REPLY after its ACK stops casting the vote permanently.
+func (c *session) recordReply(op uint64) {
 	if op == 0 {
 		return
 	}
 	c.mu.Lock()
-	c.answers = op
+	c.lastRepliedOp = op
 	c.mu.Unlock()
-	c.look(c.s.Node.State())
+	c.syncWithState(c.server.Node.State())
 }
 
-// lookAgain has a client that waits judged again, as the timer of stock lms does.
-func (c *session) lookAgain() {
+// onLMSTimer asks the state machine to evaluate a waiting client again, as the timer of upstream
+// lms does.
+func (c *session) onLMSTimer() {
 	c.mu.Lock()
-	c.timing, c.looked = false, nil
+	c.lmsTimerRunning = false
+	c.lastCluster = nil
 	c.mu.Unlock()
 	if c.ended.Load() == nil {
-		c.submit(corosync.QnetdOp{Kind: corosync.QnetdTimer}, func(corosync.QnetdReply) {})
+		c.submitOp(corosync.QnetdOp{Kind: corosync.QnetdTimer}, func(corosync.QnetdReply) {})
 	}
 }
 
-func (s *Server) owns(q *corosync.QuorumSession, conn uint64) bool {
-	return q != nil && q.Owner == s.Node.Name() && q.Boot == s.boot && q.Conn == conn
+// ownsSession reports whether a session in the replicated state, which may be nil, belongs to the
+// given connection of this process.
+func (s *Server) ownsSession(stored *corosync.QuorumSession, conn uint64) bool {
+	if stored == nil {
+		return false
+	}
+	return stored.Owner == s.Node.Name() && stored.Boot == s.boot && stored.Conn == conn
 }
 
-// reconcile ends sessions in the state that this witness does not have: those of
-// its former life, and those whose end did not get into the log.
+// runReconciler periodically ends the sessions that the state assigns to this witness but that have
+// no connection here. They belong to an earlier process, or their end was never committed.
 //
-// The leader would end them by time only if this witness were silent, but it reports for
-// all sessions at once. The cause is "dropped", as nobody knows what the client has seen.
-func (s *Server) reconcile(ctx context.Context) error {
-	tick := time.NewTicker(reconcileEvery)
+// The leader would not expire a session of this process, because one liveness report renews all of
+// its sessions. The cause is EndDropped, because it is unknown what the client has noticed.
+func (s *Server) runReconciler(ctx context.Context) error {
+	tick := time.NewTicker(reconcileInterval)
 	defer tick.Stop()
 	for {
 		select {
@@ -125,36 +136,52 @@ func (s *Server) reconcile(ctx context.Context) error {
 			return nil
 		case <-tick.C:
 		}
-		// The state may be old, and a proposal would only time out.
-		if !s.contact.fresh() {
+		// Without leader contact, the state may be outdated, and a proposal would only time out.
+		if !s.contact.isFresh() {
 			continue
 		}
-		former := map[uint64][]corosync.QnetdOp{}
-		for name, c := range s.Node.State().Clusters() {
-			if corosync.QuorumOf(c) == nil {
-				continue
-			}
-			for i := range corosync.QuorumOf(c).Nodes {
-				q := corosync.QuorumOf(c).Nodes[i].Session
-				// A session is here before it is in the log, so one that is just beginning
-				// is never taken for a leftover.
-				if q == nil || q.Owner != s.Node.Name() || q.Boot == s.boot && s.has(q.Conn) {
-					continue
-				}
-				former[q.Boot] = append(former[q.Boot], corosync.QnetdOp{
-					Kind: corosync.QnetdDown, Cluster: name, Node: corosync.QuorumOf(c).Nodes[i].ID, Conn: q.Conn, Cause: corosync.EndDropped,
-				})
-			}
-		}
-		// In the name of the boot that had them, since the state ends a session only for
-		// its owner. What does not fit goes with the next tick.
-		for boot, ops := range former {
-			pctx, cancel := context.WithTimeout(ctx, proposeMax)
-			_, err := s.Node.Propose(pctx, corosync.QnetdCmd{Owner: s.Node.Name(), Boot: boot, Ops: ops[:min(len(ops), batchMax)]})
+		// Each command names the boot ID of the process that had the sessions, because the state
+		// machine ends a session only for its owner. Sessions beyond one batch wait for the next
+		// tick.
+		for boot, ops := range s.findOrphanedSessions() {
+			batch := ops[:min(len(ops), maxBatchSize)]
+			pctx, cancel := context.WithTimeout(ctx, proposeTimeout)
+			_, err := s.Node.Propose(pctx, corosync.QnetdCmd{Owner: s.Node.Name(), Boot: boot, Ops: batch})
 			cancel()
 			if err != nil {
 				s.Log.Debug("cannot end stale qdevice sessions yet", "sessions", len(ops), "err", err)
 			}
 		}
 	}
+}
+
+// findOrphanedSessions returns a QnetdDown message for each session that the state assigns to this
+// witness but that has no connection in this process. The messages are grouped by boot ID.
+func (s *Server) findOrphanedSessions() map[uint64][]corosync.QnetdOp {
+	orphans := map[uint64][]corosync.QnetdOp{}
+	for name, c := range s.Node.State().Clusters() {
+		quorum := corosync.QuorumOf(c)
+		if quorum == nil {
+			continue
+		}
+		for i := range quorum.Nodes {
+			stored := quorum.Nodes[i].Session
+			if stored == nil || stored.Owner != s.Node.Name() {
+				continue
+			}
+			// A connection is registered here before its session enters the log, so a new session
+			// is never mistaken for an orphan.
+			if stored.Boot == s.boot && s.hasSession(stored.Conn) {
+				continue
+			}
+			orphans[stored.Boot] = append(orphans[stored.Boot], corosync.QnetdOp{
+				Kind:    corosync.QnetdDown,
+				Cluster: name,
+				Node:    quorum.Nodes[i].ID,
+				Conn:    stored.Conn,
+				Cause:   corosync.EndDropped,
+			})
+		}
+	}
+	return orphans
 }

@@ -12,8 +12,9 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// keeper is what the leader does for all sessions: it gives an [expiry.Tracker] the time, and the log what that finds.
-type keeper struct {
+// expirer runs the timeouts of all sessions while this witness is the Raft leader. It drives an
+// [expiry.Tracker] with the local clock, and proposes the resulting expiries and alerts.
+type expirer struct {
 	expiry.Tracker
 	node witness.Node
 	log  *slog.Logger
@@ -22,7 +23,8 @@ type keeper struct {
 	work panics.Jobs
 }
 
-func (k *keeper) run(ctx context.Context) error {
+// run checks the timeouts at every tick until ctx ends.
+func (k *expirer) run(ctx context.Context) error {
 	tick := time.NewTicker(expiry.TickInterval)
 	defer tick.Stop()
 	defer k.work.Wait()
@@ -32,27 +34,28 @@ func (k *keeper) run(ctx context.Context) error {
 			return nil
 		case <-tick.C:
 		}
-		now := time.Now() // not the tick's own time, which is as old as a pause
+		now := time.Now() // The tick's own timestamp would be outdated after a process pause.
 		if !k.node.IsLeader() {
 			k.Advance(0, now)
 			continue
 		}
 		s := k.node.State()
 		k.Advance(s.Term, now)
-		k.propose(ctx, expiry.ExpireCommand(k.Timers(s, now), s.Term))
-		k.propose(ctx, k.AlertCommand(s, now))
+		k.proposeAsync(ctx, expiry.ExpireCommand(k.Timers(s, now), s.Term))
+		k.proposeAsync(ctx, k.AlertCommand(s, now))
 	}
 }
 
-// propose commits a command, if any, beside the loop, which must go on watching itself.
-// While one is under way others are left for the next look.
-func (k *keeper) propose(ctx context.Context, cmd entry.Command) {
+// proposeAsync commits a command in the background, so that the loop keeps ticking and can detect a
+// pause of the process. It does nothing if cmd is nil or another proposal is in flight. A later
+// tick produces a skipped command again.
+func (k *expirer) proposeAsync(ctx context.Context, cmd entry.Command) {
 	if cmd == nil || !k.busy.CompareAndSwap(false, true) {
 		return
 	}
 	k.work.Go(func() {
 		defer k.busy.Store(false)
-		pctx, cancel := context.WithTimeout(ctx, proposeMax)
+		pctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 		defer cancel()
 		if _, err := k.node.ProposeLocal(pctx, cmd); err != nil {
 			k.log.Debug("cannot commit a qnetd command to the Raft log", "what", witness.CommandName(cmd), "err", err)
