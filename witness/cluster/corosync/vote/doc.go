@@ -1,13 +1,13 @@
-// Package vote has the decision algorithms of corosync-qnetd 3.0.3: which
-// partition of a cluster gets the vote of the quorum device. It is pure: the
+// Package vote implements the decision algorithms of corosync-qnetd 3.0.3, which choose the
+// partition of a cluster that gets the vote of the quorum device. The package is deterministic: the
 // same ballot always gives the same result.
 //
-// Names and behaviour follow corosync-qnetd(8) and corosync-qdevice(8). Where
-// the stock server is known to be wrong the difference is named at the function;
-// [StrictLMS] has the stock behaviour of lms.
+// Names and behavior follow corosync-qnetd(8) and corosync-qdevice(8). Where this package deviates
+// from a known upstream bug, the function's comment says so. [StrictLMS] reproduces the upstream
+// behavior of lms.
 //
-// A result only says which votes are wanted. Whoever sends them must send every
-// NACK first, and an ACK only after each NACK was answered.
+// A result only contains the desired votes. The caller must send every NACK first, and may send an
+// ACK only after each NACK was answered.
 //
-// Start with [Ballot] and [Run] in types.go, then ffsplit.go.
+// Start with [Ballot] and [Decide] in types.go, and then read ffsplit.go.
 package vote

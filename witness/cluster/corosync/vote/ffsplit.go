@@ -6,84 +6,98 @@ import (
 	"strings"
 )
 
-// ffsplit gives the vote to a majority, and of equal halves to the better one.
-// Other than the stock server it scores with the newest heuristics of every
-// client, and a client that has left counts no more.
-func (b *Ballot) ffsplit(r *Result) {
-	if why := b.unstable(); why != "" {
-		for i := range r.Votes {
-			r.Votes[i] = WaitForReply
+// decideFFSplit implements the fifty-fifty split algorithm. It gives the vote to the partition with
+// a majority of the configured nodes, or to the better of two equal halves. Unlike upstream
+// corosync-qnetd, it uses the newest heuristics of every client, and ignores clients that have
+// disconnected.
+func (b *Ballot) decideFFSplit(result *Result) {
+	if err := b.checkStable(); err != nil {
+		for i := range result.Votes {
+			result.Votes[i] = WaitForReply
 		}
-		r.step("vote.stable", false, "%s", why)
+		result.addStep("vote.stable", false, "%s", err.Error())
 		return
 	}
-	r.Stable = true
-	r.step("vote.stable", true, "all connected nodes agree on the configuration and on their membership")
-	// In the order of connection, as the stock server walks them: better is no total
-	// order.
+	result.Stable = true
+	result.addStep("vote.stable", true, "all connected nodes agree on the configuration and on their membership")
+	// Clients are visited in the order of connection, as upstream does. The order matters, because
+	// isBetterPartition is not a total order.
 	best := -1
 	for i := range b.Clients {
-		better, rule, why := b.better(i, best)
-		// A partition is not compared with itself in the explanation.
-		if best < 0 || !b.same(i, best) {
-			r.step(rule, better, "%s", why)
+		better, rule, why := b.isBetterPartition(i, best)
+		// The explanation omits comparisons of a partition with itself.
+		if best < 0 || !b.inSamePartition(i, best) {
+			result.addStep(rule, better, "%s", why)
 		}
 		if better {
 			best = i
 		}
 	}
 	if best < 0 {
-		r.step("vote.selected", false, "no partition is eligible for the vote")
+		result.addStep("vote.selected", false, "no partition is eligible for the vote")
 	} else {
-		r.Selected = sorted(b.Clients[best].Members)
-		r.step("vote.selected", true, "the partition of nodes %s is selected", list(r.Selected))
+		result.Selected = sortedUnique(b.Clients[best].Members)
+		result.addStep("vote.selected", true, "the partition of nodes %s is selected", formatNodeIDs(result.Selected))
 	}
 	for i := range b.Clients {
-		// These are wishes. The state machine holds the ACKs back until every NACK is
-		// answered.
-		r.Votes[i] = NACK
-		if slices.Contains(r.Selected, b.Clients[i].ID) {
-			r.Votes[i] = ACK
+		// These are only the desired votes. The state machine holds the ACKs back until every NACK
+		// is answered.
+		result.Votes[i] = NACK
+		if slices.Contains(result.Selected, b.Clients[i].ID) {
+			result.Votes[i] = ACK
 		}
 	}
 }
 
-// unstable says why nothing can be decided yet, or "".
+// checkStable returns an error unless all clients have reported their configuration and membership,
+// and these reports agree. No decision is possible until then.
 //
-// The stock server asks this only once the client that spoke last has told its
-// membership, and gives a NACK to others that have not. Here a connection alone
-// leads to a vote; it must not cost a node the vote that it takes along.
-func (b *Ballot) unstable() string {
+// Upstream checks this only after the latest client has reported its membership, and sends a NACK
+// to other clients that have not. Here a new connection alone triggers a vote, and that must not
+// take the vote from a node that is only reconnecting.
+func (b *Ballot) checkStable() error {
 	for i := range b.Clients {
-		x := &b.Clients[i]
-		if len(x.ConfigNodes) == 0 || len(x.Members) == 0 {
-			return fmt.Sprintf("node %d has not reported its configuration and membership yet", x.ID)
+		client := &b.Clients[i]
+		if len(client.ConfigNodes) == 0 || len(client.Members) == 0 {
+			return fmt.Errorf("node %d has not reported its configuration and membership yet", client.ID)
 		}
 		for j := range b.Clients {
-			y := &b.Clients[j]
-			// Asked for both orders of each pair, so subset comes to equality.
-			if i != j && !subset(x.ConfigNodes, y.ConfigNodes) {
-				return fmt.Sprintf("the node lists in corosync.conf differ. Node %d has nodes %s, and node %d has nodes %s",
-					x.ID, list(x.ConfigNodes), y.ID, list(y.ConfigNodes))
+			if i == j {
+				continue
 			}
-			// Nodes report a new ring one after the other. Deciding between the reports
-			// would set a partition against its own past.
-			if i != j && slices.Contains(x.Members, y.ID) && (x.Ring != y.Ring || !subset(x.Members, y.Members)) {
-				return fmt.Sprintf("the membership is still changing. Node %d sees node %d in ring %s (nodes %s), but that node reports ring %s (nodes %s)",
-					x.ID, y.ID, x.Ring, list(x.Members), y.Ring, list(y.Members))
+			other := &b.Clients[j]
+			// Each pair is visited in both orders, so the subset test amounts to equality.
+			if !isSubset(client.ConfigNodes, other.ConfigNodes) {
+				return fmt.Errorf("the node lists in corosync.conf differ. "+
+					"Node %d has nodes %s, and node %d has nodes %s",
+					client.ID, formatNodeIDs(client.ConfigNodes), other.ID, formatNodeIDs(other.ConfigNodes))
+			}
+			if !slices.Contains(client.Members, other.ID) {
+				continue
+			}
+			// Nodes report a new ring one after the other. A decision between these reports would
+			// let a partition compete with its own previous membership.
+			if client.Ring != other.Ring || !isSubset(client.Members, other.Members) {
+				return fmt.Errorf("the membership is still changing. "+
+					"Node %d sees node %d in ring %s (nodes %s), but that node reports ring %s (nodes %s)",
+					client.ID, other.ID, client.Ring, formatNodeIDs(client.Members), other.Ring, formatNodeIDs(
+						other.Members,
+					))
 			}
 		}
 	}
-	return ""
+	return nil
 }
 
-// same says whether two clients are in the same partition.
-func (b *Ballot) same(i, j int) bool { return slices.Equal(b.Clients[i].Members, b.Clients[j].Members) }
+// inSamePartition reports whether the clients at indexes i and j report the same members.
+func (b *Ballot) inSamePartition(i, j int) bool {
+	return slices.Equal(b.Clients[i].Members, b.Clients[j].Members)
+}
 
-// score counts the connected nodes of a client's partition and their heuristics.
-//
-// Members that are not connected add nothing: the device cannot tell whether they live.
-func (b *Ballot) score(i int) (score, active int) {
+// partitionScore returns the total heuristics score and the number of connected nodes in the
+// partition of client i. Both are 0 if i is negative. Disconnected members add nothing, because the
+// quorum device cannot tell whether they are running.
+func (b *Ballot) partitionScore(i int) (score, active int) {
 	if i < 0 {
 		return 0, 0
 	}
@@ -97,24 +111,29 @@ func (b *Ballot) score(i int) (score, active int) {
 	return score, active
 }
 
-// better says whether the partition of client i is to be preferred to that of
-// the best client so far (-1 = none), by which rule and why.
-func (b *Ballot) better(i, best int) (bool, string, string) {
-	c := &b.Clients[i]
-	n, half := len(c.Members), len(c.ConfigNodes)/2
-	part := "the partition of nodes " + list(c.Members)
-	// A minority gets nothing even if it is the only one connected: the majority may run
-	// on without the device.
-	if len(c.ConfigNodes)%2 == 1 || n != half {
-		return n > half, "vote.majority", fmt.Sprintf("%s has %d of %d configured nodes", part, n, len(c.ConfigNodes))
+// isBetterPartition reports whether the partition of client i beats that of the best client so far,
+// which is -1 if there is none. It also returns the deciding rule and an explanation.
+//
+// A majority always wins, and a minority always loses. Exact halves are compared by score,
+// connected nodes, keep_active_partition and the tie breaker, in this order.
+func (b *Ballot) isBetterPartition(i, best int) (bool, string, string) {
+	client := &b.Clients[i]
+	size, half := len(client.Members), len(client.ConfigNodes)/2
+	part := "the partition of nodes " + formatNodeIDs(client.Members)
+	// A minority gets no vote even if no other partition is connected, because the majority may
+	// keep running without the quorum device.
+	if len(client.ConfigNodes)%2 == 1 || size != half {
+		return size > half, "vote.majority", fmt.Sprintf("%s has %d of %d configured nodes",
+			part, size, len(client.ConfigNodes))
 	}
-	score, active := b.score(i)
-	// Against nobody these are zero, so a lone half wins, with failed heuristics and
-	// without the tie breaker, too.
-	bestScore, bestActive := b.score(best)
+	score, active := b.partitionScore(i)
+	// Without a rival, these values are zero. A lone half therefore wins, even with failed
+	// heuristics and without the tie breaker node.
+	bestScore, bestActive := b.partitionScore(best)
 	switch {
 	case score != bestScore:
-		return score > bestScore, "vote.score", fmt.Sprintf("%s has half of the nodes and a score of %d, against %d for the other half. "+
+		return score > bestScore, "vote.score", fmt.Sprintf("%s has half of the nodes and a score of %d, "+
+			"against %d for the other half. "+
 			"The score counts connected nodes and their heuristics",
 			part, score, bestScore)
 	case active != bestActive:
@@ -122,23 +141,29 @@ func (b *Ballot) better(i, best int) (bool, string, string) {
 			"It has %d connected to the quorum device, and the other half has %d",
 			part, active, bestActive)
 	}
-	// keep_active_partition: services stay where they run, instead of following the tie
-	// breaker when its node is back. It counts only if all nodes ask for it.
-	if best >= 0 && !slices.ContainsFunc(b.Clients, func(c Client) bool { return !c.KeepActive }) {
-		mine, other := slices.Contains(b.Selected, c.ID), slices.Contains(b.Selected, b.Clients[best].ID)
-		if mine != other {
-			return mine, "vote.keep-active", fmt.Sprintf("%s is tied with the other half, so the vote stays with nodes %s",
-				part, list(b.Selected))
+	// With keep_active_partition, services stay where they run, instead of moving to the tie
+	// breaker node when it returns. The option counts only if all nodes request it.
+	allKeepActive := !slices.ContainsFunc(b.Clients, func(c Client) bool { return !c.KeepActive })
+	if best >= 0 && allKeepActive {
+		wasSelected := slices.Contains(b.Selected, client.ID)
+		bestWasSelected := slices.Contains(b.Selected, b.Clients[best].ID)
+		if wasSelected != bestWasSelected {
+			return wasSelected, "vote.keep-active", fmt.Sprintf(
+				"%s is tied with the other half, so the vote stays with nodes %s",
+				part, formatNodeIDs(b.Selected),
+			)
 		}
 	}
-	// Of the configured nodes, where lms takes the connected ones.
-	preferred := b.TieBreaker.among(c.ConfigNodes)
-	ok := slices.Contains(c.Members, preferred)
-	return ok, "vote.tie-breaker", fmt.Sprintf("%s is tied with the other half, and the tie breaker is node %d", part, preferred)
+	// This algorithm picks the tie breaker from the configured nodes, whereas lms picks it from the
+	// connected nodes.
+	preferred := b.TieBreaker.preferredNode(client.ConfigNodes)
+	ok := slices.Contains(client.Members, preferred)
+	return ok, "vote.tie-breaker", fmt.Sprintf("%s is tied with the other half, and the tie breaker is node %d",
+		part, preferred)
 }
 
-// list writes node ids as corosync-qnetd-tool does.
-func list(ids []uint32) string {
+// formatNodeIDs formats node IDs as corosync-qnetd-tool does.
+func formatNodeIDs(ids []uint32) string {
 	if len(ids) == 0 {
 		return "(none)"
 	}

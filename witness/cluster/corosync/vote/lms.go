@@ -2,43 +2,47 @@ package vote
 
 import "slices"
 
-// lms gives the vote to the last man standing: the partition with the best
-// score, or of equals the largest, or that of the tie breaker. Other than the
-// stock server it uses the newest values of every client, a tie breaker that
-// names a node means that node, and it is run after a disconnect as well.
-func (b *Ballot) lms(r *Result) {
-	if b.silent(r) {
+// decideLMS implements the last man standing algorithm. It gives the vote (an ACK) to the partition
+// that chooseWinningRing selects, and a NACK to the other partitions.
+//
+// Unlike upstream corosync-qnetd, it uses the newest values of every client, honors a tie breaker
+// that names a node, and also runs after a disconnect.
+func (b *Ballot) decideLMS(result *Result) {
+	if b.waitForMissingMembership(result) {
 		return
 	}
-	winner, parts := b.winner(r)
-	r.Stable = true
+	winner, partitionCount := b.chooseWinningRing(result)
+	result.Stable = true
 	for i := range b.Clients {
-		c := &b.Clients[i]
+		client := &b.Clients[i]
 		switch {
-		case b.waits(i, c.Ring):
-			r.Stable = false
-			r.Votes[i] = WaitForReply
-			r.step("vote.stable", false,
-				"the corosync membership is still changing. Node %d and another node in its membership report different ring IDs", c.ID)
-		// A partition is known by its ring here, where ffsplit goes by lists of nodes. Its
-		// size does not matter: one node and the device are a quorum.
-		case parts > 0 && c.Ring == winner:
-			r.Votes[i] = ACK
-		// A node that boots alone must not take the vote from one that runs the services.
-		// It stays a newcomer, or its next message would win the tie break.
-		case parts > 1 && b.newcomer(i, c.Ring):
-			r.Votes[i], r.Transient[i] = NACK, true
-			r.step("vote.newcomer", false, "node %d has just joined, and another partition already has the vote", c.ID)
-		case parts > 0:
-			r.Votes[i] = NACK
+		case b.hasRingConflict(i, client.Ring):
+			result.Stable = false
+			result.Votes[i] = WaitForReply
+			result.addStep("vote.stable", false,
+				"the corosync membership is still changing. "+
+					"Node %d and another node in its membership report different ring IDs", client.ID)
+			// This algorithm identifies a partition by its ring, whereas ffsplit uses node lists.
+			// No minimum size applies, because one node and the quorum device form a quorum.
+		case partitionCount > 0 && client.Ring == winner:
+			result.Votes[i] = ACK
+			// A node that boots alone must not take the vote from a node that runs the services.
+			// The NACK is transient so that the node stays a newcomer. Otherwise its next message
+			// could win the tie.
+		case partitionCount > 1 && b.isNewcomer(i, client.Ring):
+			result.Votes[i], result.Transient[i] = NACK, true
+			result.addStep("vote.newcomer", false,
+				"node %d has just joined, and another partition already has the vote", client.ID)
+		case partitionCount > 0:
+			result.Votes[i] = NACK
 		}
 	}
-	b.collect(r)
+	b.selectACKedNodes(result)
 }
 
-// silent lets everybody wait while a client has not told its membership: it does
-// so in the same moment in which it connects.
-func (b *Ballot) silent(r *Result) bool {
+// waitForMissingMembership makes all clients wait and returns true if a client has not reported its
+// membership yet. The wait is short, because a client reports right after it connects.
+func (b *Ballot) waitForMissingMembership(r *Result) bool {
 	i := slices.IndexFunc(b.Clients, func(c Client) bool { return len(c.Members) == 0 })
 	if i < 0 {
 		return false
@@ -46,42 +50,45 @@ func (b *Ballot) silent(r *Result) bool {
 	for j := range r.Votes {
 		r.Votes[j] = WaitForReply
 	}
-	r.step("vote.stable", false, "node %d has not reported its membership yet", b.Clients[i].ID)
+	r.addStep("vote.stable", false, "node %d has not reported its membership yet", b.Clients[i].ID)
 	return true
 }
 
-// collect sets what is selected: the nodes of the clients with an ACK.
-func (b *Ballot) collect(r *Result) {
+// selectACKedNodes sets r.Selected to the clients with an ACK and the members that they see.
+func (b *Ballot) selectACKedNodes(r *Result) {
 	for i := range b.Clients {
 		if r.Votes[i] == ACK {
 			r.Selected = append(append(r.Selected, b.Clients[i].ID), b.Clients[i].Members...)
 		}
 	}
-	r.Selected = sorted(r.Selected)
+	r.Selected = sortedUnique(r.Selected)
 	if len(r.Selected) == 0 {
 		r.Selected = nil
-		r.step("vote.selected", false, "no partition is eligible for the vote now")
+		r.addStep("vote.selected", false, "no partition is eligible for the vote now")
 		return
 	}
-	r.step("vote.selected", true, "the partition of nodes %s is selected", list(r.Selected))
+	r.addStep("vote.selected", true, "the partition of nodes %s is selected", formatNodeIDs(r.Selected))
 }
 
-// waits says whether a client in ring shares a membership with one that is in
-// another ring.
-//
-// One naming the other is enough: of two nodes that part, one notices first.
-func (b *Ballot) waits(i int, ring Ring) bool {
+// hasRingConflict reports whether client i, which is in ring, shares a membership with a client in
+// another ring. That means that the membership is still changing. It is enough that one of the two
+// lists the other, because one node always notices a split first.
+func (b *Ballot) hasRingConflict(i int, ring Ring) bool {
 	for j := range b.Clients {
 		c, other := &b.Clients[i], &b.Clients[j]
-		if i != j && other.Ring != ring && (slices.Contains(c.Members, other.ID) || slices.Contains(other.Members, c.ID)) {
+		if i == j || other.Ring == ring {
+			continue
+		}
+		if slices.Contains(c.Members, other.ID) || slices.Contains(other.Members, c.ID) {
 			return true
 		}
 	}
 	return false
 }
 
-// newcomer says whether a client never had a vote while one in another ring has.
-func (b *Ballot) newcomer(i int, ring Ring) bool {
+// isNewcomer reports whether client i, which is in ring, has had neither an ACK nor a lasting NACK,
+// while a client in another ring has an ACK.
+func (b *Ballot) isNewcomer(i int, ring Ring) bool {
 	if b.Clients[i].LastVote != None {
 		return false
 	}
@@ -93,17 +100,18 @@ func (b *Ballot) newcomer(i int, ring Ring) bool {
 	return false
 }
 
-// partition is one ring with what speaks for it.
+// partition summarizes the connected clients in one ring (corosync membership).
 type partition struct {
-	ring       Ring
-	num, score int // connected clients; the sum of their Heuristics.score
+	ring             Ring
+	connected, score int // score is the sum of the clients' heuristics scores.
 }
 
-func (b *Ballot) partitions() []partition {
+// groupByRing returns one partition for each ring that the clients report.
+func (b *Ballot) groupByRing() []partition {
 	var parts []partition
 	for i := range b.Clients {
 		c := &b.Clients[i]
-		// corosync has formed no ring yet.
+		// Corosync has not formed a ring on this node yet.
 		if c.Ring.Seq == 0 {
 			continue
 		}
@@ -112,14 +120,14 @@ func (b *Ballot) partitions() []partition {
 			k = len(parts)
 			parts = append(parts, partition{ring: c.Ring})
 		}
-		parts[k].num++
+		parts[k].connected++
 		parts[k].score += c.Heuristics.score()
 	}
 	return parts
 }
 
-// leading returns the partitions with the highest value.
-func leading(parts []partition, value func(partition) int) []partition {
+// highestBy returns all partitions that share the highest value.
+func highestBy(parts []partition, value func(partition) int) []partition {
 	var out []partition
 	for _, p := range parts {
 		if len(out) > 0 && value(p) > value(out[0]) {
@@ -132,39 +140,45 @@ func leading(parts []partition, value func(partition) int) []partition {
 	return out
 }
 
-// winner returns the ring that gets the vote, and how many rings there are.
-func (b *Ballot) winner(r *Result) (Ring, int) {
-	parts := b.partitions()
+// chooseWinningRing returns the ring that gets the vote, and the total number of rings. The ring is
+// zero if no partition is eligible. Partitions are compared by score, then by the number of
+// connected nodes, and then by the tie breaker. The reasons are added to r.
+func (b *Ballot) chooseWinningRing(result *Result) (Ring, int) {
+	parts := b.groupByRing()
 	switch len(parts) {
 	case 0:
-		r.step("vote.partitions", false, "no node has reported its membership yet")
+		result.addStep("vote.partitions", false, "no node has reported its membership yet")
 		return Ring{}, 0
 	case 1:
-		r.step("vote.partitions", true, "all %d connected nodes are in ring %s", parts[0].num, parts[0].ring)
+		result.addStep("vote.partitions", true, "all %d connected nodes are in ring %s",
+			parts[0].connected, parts[0].ring)
 		return parts[0].ring, 1
 	}
 	for _, p := range parts {
-		r.step("vote.partitions", true, "ring %s has %d connected nodes and a score of %d, including heuristics",
-			p.ring, p.num, p.score)
+		result.addStep("vote.partitions", true,
+			"ring %s has %d connected nodes and a score of %d, including heuristics",
+			p.ring, p.connected, p.score)
 	}
 	count := len(parts)
-	// Newcomers by themselves take nothing away: they get a NACK, and the stock
-	// server lets those that have the vote keep it until these speak themselves.
+	// A partition that consists only of newcomers cannot take the vote. Its nodes get a NACK, and
+	// upstream also lets the nodes with the vote keep it until they send a message themselves.
 	parts = slices.DeleteFunc(parts, func(p partition) bool {
-		return !slices.ContainsFunc(b.Clients, func(c Client) bool { return c.Ring == p.ring && !b.newcomer(b.find(c.ID), c.Ring) })
+		return !slices.ContainsFunc(b.Clients, func(c Client) bool {
+			return c.Ring == p.ring && !b.isNewcomer(b.clientIndex(c.ID), c.Ring)
+		})
 	})
-	if len(parts) == 0 { // they are new to one that has the vote, but is in no ring that counts
+	if len(parts) == 0 { // All partitions are newcomers, and the client with the vote is in no valid ring.
 		return Ring{}, count
 	}
-	best := leading(parts, func(p partition) int { return p.score })
+	best := highestBy(parts, func(p partition) int { return p.score })
 	if len(best) == 1 {
-		r.step("vote.score", true, "ring %s has the best score", best[0].ring)
+		result.addStep("vote.score", true, "ring %s has the best score", best[0].ring)
 		return best[0].ring, count
 	}
-	// Of all partitions, not of those that share the best score: so does the stock server.
-	best = leading(parts, func(p partition) int { return p.num })
+	// As upstream does, this compares all partitions, and not only those with the best score.
+	best = highestBy(parts, func(p partition) int { return p.connected })
 	if len(best) == 1 {
-		r.step("vote.active", true, "ring %s has the most connected nodes", best[0].ring)
+		result.addStep("vote.active", true, "ring %s has the most connected nodes", best[0].ring)
 		return best[0].ring, count
 	}
 	var ids []uint32
@@ -173,55 +187,58 @@ func (b *Ballot) winner(r *Result) (Ring, int) {
 			ids = append(ids, c.ID)
 		}
 	}
-	preferred := b.TieBreaker.among(ids)
-	if !slices.Contains(ids, preferred) { // it is not connected, or new: the lowest one stands in
+	preferred := b.TieBreaker.preferredNode(ids)
+	// The preferred node is disconnected or a newcomer, so the lowest ID replaces it.
+	if !slices.Contains(ids, preferred) {
 		preferred = slices.Min(ids)
 	}
-	ring := b.Clients[b.find(preferred)].Ring
-	r.step("vote.tie-breaker", true, "the partitions are tied, and the tie breaker is node %d in ring %s", preferred, ring)
+	ring := b.Clients[b.clientIndex(preferred)].Ring
+	result.addStep("vote.tie-breaker", true, "the partitions are tied, and the tie breaker is node %d in ring %s",
+		preferred, ring)
 	return ring, count
 }
 
-// StrictLMS is what stock corosync-qnetd decides for client i with the new ring,
-// its faults included: all other values are those stored before, a tie breaker
-// that names a node looks at the asking client, and the answer is for that
-// client alone. fleeting is a NACK that is not to be remembered as its last.
+// StrictLMS returns the vote that upstream corosync-qnetd gives to client i when it reports ring.
+// The result transient marks a NACK that must not be stored as the client's last vote.
 //
-// It is for clusters with strict_lms, whose owners want no decision to differ from the
-// stock server's.
-func StrictLMS(b *Ballot, i int, ring Ring) (v Vote, fleeting bool) {
-	if b.waits(i, ring) {
+// The function reproduces the upstream bugs: all other values are those stored before the message,
+// a tie breaker that names a node is compared only with the requesting client, and only that client
+// gets a vote. It serves clusters with strict_lms, whose operators want exactly the upstream
+// decisions.
+func StrictLMS(ballot *Ballot, i int, ring Ring) (v Vote, transient bool) {
+	if ballot.hasRingConflict(i, ring) {
 		return WaitForReply, false
 	}
-	parts := b.partitions()
+	parts := ballot.groupByRing()
 	switch {
 	case len(parts) == 0:
 		return WaitForReply, false
 	case len(parts) == 1:
 		return ACK, false
-	case b.newcomer(i, ring):
+	case ballot.isNewcomer(i, ring):
 		return NACK, true
 	}
-	best := leading(parts, func(p partition) int { return p.score })
+	best := highestBy(parts, func(p partition) int { return p.score })
 	if len(best) > 1 {
-		best = leading(parts, func(p partition) int { return p.num })
+		best = highestBy(parts, func(p partition) int { return p.connected })
 	}
 	if len(best) > 1 {
-		// The stock fault: a tie breaker that names another node falls to the last client.
-		k := len(b.Clients) - 1
-		if b.TieBreaker.Mode != TieNode {
+		// This reproduces an upstream bug: if the tie breaker names another node, the last client
+		// wins.
+		preferredIndex := len(ballot.Clients) - 1
+		if ballot.TieBreaker.Mode != TieNode {
 			var ids []uint32
-			for j := range b.Clients {
-				ids = append(ids, b.Clients[j].ID)
+			for j := range ballot.Clients {
+				ids = append(ids, ballot.Clients[j].ID)
 			}
-			k = b.find(b.TieBreaker.among(ids))
-		} else if b.Clients[i].ID == b.TieBreaker.Node {
+			preferredIndex = ballot.clientIndex(ballot.TieBreaker.preferredNode(ids))
+		} else if ballot.Clients[i].ID == ballot.TieBreaker.Node {
 			return ACK, false
 		}
-		if k == i {
+		if preferredIndex == i {
 			return ACK, false
 		}
-		best = []partition{{ring: b.Clients[k].Ring}}
+		best = []partition{{ring: ballot.Clients[preferredIndex].Ring}}
 	}
 	if best[0].ring == ring {
 		return ACK, false
@@ -229,54 +246,59 @@ func StrictLMS(b *Ballot, i int, ring Ring) (v Vote, fleeting bool) {
 	return NACK, false
 }
 
-// twoNodes gives the vote to a pair that sees each other, to a lone node, or of
-// two apart to the one with the better heuristics. Other than the stock server
-// it waits while one of two connected nodes still sees the other.
-func (b *Ballot) twoNodes(r *Result) {
-	if b.silent(r) {
+// decideTwoNodeLMS implements the 2nodelms algorithm. It gives the vote to two nodes that see each
+// other, or to the only connected node. After a split, breakTwoNodeSplit picks one node. Unlike
+// upstream, it waits while only one of two connected nodes still sees the other.
+func (b *Ballot) decideTwoNodeLMS(result *Result) {
+	if b.waitForMissingMembership(result) {
 		return
 	}
-	r.Stable = true
+	result.Stable = true
 	for i := range b.Clients {
-		c := &b.Clients[i]
-		k := slices.IndexFunc(b.Clients, func(o Client) bool { return o.ID != c.ID })
+		client := &b.Clients[i]
+		otherIndex := slices.IndexFunc(b.Clients, func(o Client) bool { return o.ID != client.ID })
 		switch {
-		case b.waits(i, c.Ring):
-			r.Stable = false
-			r.Votes[i] = WaitForReply
-			r.step("vote.stable", false, "node %d and the other node do not see the same membership yet", c.ID)
-		case k >= 0 && b.newcomer(i, c.Ring):
-			r.Votes[i], r.Transient[i] = NACK, true
-			r.step("vote.newcomer", false, "node %d has just joined, and the other node already has the vote", c.ID)
-		// Heuristics only choose between two that are apart; a pair or a lone node gets
-		// the vote though they fail.
-		case len(c.Members) == 2:
-			r.Votes[i] = ACK
-			r.step("vote.majority", true, "node %d sees both nodes", c.ID)
-		case k < 0:
-			r.Votes[i] = ACK
-			r.step("vote.active", true, "node %d is the only connected node", c.ID)
-		case b.newcomer(k, b.Clients[k].Ring): // it is refused, and takes nothing away
-			r.Votes[i] = ACK
+		case b.hasRingConflict(i, client.Ring):
+			result.Stable = false
+			result.Votes[i] = WaitForReply
+			result.addStep("vote.stable", false, "node %d and the other node do not see the same membership yet",
+				client.ID)
+		case otherIndex >= 0 && b.isNewcomer(i, client.Ring):
+			result.Votes[i], result.Transient[i] = NACK, true
+			result.addStep("vote.newcomer", false, "node %d has just joined, and the other node already has the vote",
+				client.ID)
+			// Heuristics only decide between two separated nodes. A pair or a lone node gets the
+			// vote even if its heuristics fail.
+		case len(client.Members) == 2:
+			result.Votes[i] = ACK
+			result.addStep("vote.majority", true, "node %d sees both nodes", client.ID)
+		case otherIndex < 0:
+			result.Votes[i] = ACK
+			result.addStep("vote.active", true, "node %d is the only connected node", client.ID)
+			// The other node is a newcomer, so it gets a NACK and cannot take the vote.
+		case b.isNewcomer(otherIndex, b.Clients[otherIndex].Ring):
+			result.Votes[i] = ACK
 		default:
-			r.Votes[i] = b.duel(r, c, &b.Clients[k])
+			result.Votes[i] = b.breakTwoNodeSplit(result, client, &b.Clients[otherIndex])
 		}
 	}
-	b.collect(r)
+	b.selectACKedNodes(result)
 }
 
-// rank orders heuristics: pass, undefined, fail.
-func (h Heuristics) rank() int { return [...]int{1, 2, 0}[min(h, 2)] }
+// preferenceRank orders heuristics results from best to worst: pass (2), undefined (1), fail (0).
+func (h Heuristics) preferenceRank() int { return [...]int{1, 2, 0}[min(h, 2)] }
 
-// duel decides between two nodes that do not see each other, for the first.
-func (b *Ballot) duel(r *Result, c, other *Client) Vote {
-	ok := c.Heuristics.rank() > other.Heuristics.rank()
-	if c.Heuristics.rank() == other.Heuristics.rank() {
-		preferred := b.TieBreaker.among([]uint32{c.ID, other.ID})
+// breakTwoNodeSplit returns the vote for c when c and other do not see each other. The better
+// heuristics result wins, and the tie breaker decides between equal results.
+func (b *Ballot) breakTwoNodeSplit(r *Result, c, other *Client) Vote {
+	ok := c.Heuristics.preferenceRank() > other.Heuristics.preferenceRank()
+	if c.Heuristics.preferenceRank() == other.Heuristics.preferenceRank() {
+		preferred := b.TieBreaker.preferredNode([]uint32{c.ID, other.ID})
 		ok = preferred == c.ID
-		r.step("vote.tie-breaker", ok, "the nodes are partitioned and tied, and the tie breaker is node %d", preferred)
+		r.addStep("vote.tie-breaker", ok, "the nodes are partitioned and tied, and the tie breaker is node %d",
+			preferred)
 	} else {
-		r.step("vote.score", ok,
+		r.addStep("vote.score", ok,
 			"the nodes are partitioned. The heuristics result is %[2]s on node %[1]d and %[4]s on node %[3]d", c.ID,
 			c.Heuristics, other.ID, other.Heuristics)
 	}

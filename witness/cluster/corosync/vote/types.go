@@ -5,17 +5,17 @@ import (
 	"slices"
 )
 
-// Vote is what a client is told. The numbers are those of the protocol.
+// Vote is the quorum device's answer to a client. The values are those of the qnetd protocol.
 type Vote uint8
 
-// The votes. None is never on the wire.
+// These are the possible votes. None is never sent.
 const (
 	None         Vote = 0
-	ACK          Vote = 1 // cast the device's votes
-	NACK         Vote = 2 // do not cast them
-	AskLater     Vote = 3 // no decision; the client asks again
-	WaitForReply Vote = 4 // no decision; a VOTE_INFO will bring it
-	NoChange     Vote = 5 // the last one holds
+	ACK          Vote = 1 // The client casts the quorum device's votes.
+	NACK         Vote = 2 // The client does not cast them.
+	AskLater     Vote = 3 // There is no decision yet, and the client asks again.
+	WaitForReply Vote = 4 // There is no decision yet, and a VOTE_INFO message will bring it.
+	NoChange     Vote = 5 // The previous vote remains valid.
 )
 
 // String returns the name that corosync-qnetd-tool prints.
@@ -35,10 +35,11 @@ func (v Vote) String() string {
 	return "Undefined"
 }
 
-// Algorithm is a decision algorithm. The numbers are those of the protocol.
+// Algorithm is a decision algorithm. The values are those of the qnetd protocol.
 type Algorithm uint16
 
-// The algorithms. Test can make two partitions quorate and is never offered.
+// These are the algorithms of corosync-qnetd(8). Test is not supported, because it can make two
+// partitions quorate.
 const (
 	Test       Algorithm = 0
 	FFSplit    Algorithm = 1
@@ -64,7 +65,8 @@ func (a Algorithm) String() string {
 // Heuristics is the result of a node's own health checks.
 type Heuristics uint8
 
-// The results. Undefined: the node runs none, or has not said.
+// These are the heuristics results. Undefined means that the node runs no checks, or has not
+// reported a result.
 const (
 	Undefined Heuristics = 0
 	Pass      Heuristics = 1
@@ -74,8 +76,8 @@ const (
 // String returns the name that corosync-qnetd-tool prints.
 func (h Heuristics) String() string { return [...]string{"Undefined", "Pass", "Fail"}[min(h, 2)] }
 
-// score is what a connected node adds to its partition: one for being there, and one more
-// or less for its heuristics.
+// score returns the points that a connected node adds to its partition. A node counts one point,
+// plus one if its heuristics pass, or minus one if they fail.
 func (h Heuristics) score() int {
 	switch h {
 	case Pass:
@@ -88,18 +90,18 @@ func (h Heuristics) score() int {
 
 // TieBreaker names the node that decides between equal halves.
 type TieBreaker struct {
-	Mode uint8  `json:"mode"`           // 1 lowest, 2 highest, 3 Node
-	Node uint32 `json:"node,omitempty"` // 0 unless Mode is 3
+	Mode uint8  `json:"mode"`           // Mode is TieLowest, TieHighest or TieNode.
+	Node uint32 `json:"node,omitempty"` // Node is 0 unless Mode is TieNode.
 }
 
-// The modes of a tie breaker.
+// These are the values of TieBreaker.Mode.
 const (
 	TieLowest  = 1
 	TieHighest = 2
 	TieNode    = 3
 )
 
-// String returns the words of corosync-qnetd-tool.
+// String returns the description that corosync-qnetd-tool prints.
 func (t TieBreaker) String() string {
 	switch t.Mode {
 	case TieHighest:
@@ -110,8 +112,9 @@ func (t TieBreaker) String() string {
 	return "Node with lowest node ID"
 }
 
-// among returns the preferred one of some node ids; 0 if there are none.
-func (t TieBreaker) among(ids []uint32) uint32 {
+// preferredNode returns the node ID that wins a tie. With TieNode, that is the configured node,
+// even if it is not in ids. Otherwise it is the lowest or highest of ids, or 0 if ids is empty.
+func (t TieBreaker) preferredNode(ids []uint32) uint32 {
 	switch {
 	case t.Mode == TieNode:
 		return t.Node
@@ -123,10 +126,10 @@ func (t TieBreaker) among(ids []uint32) uint32 {
 	return slices.Min(ids)
 }
 
-// Ring identifies a membership of corosync.
+// Ring identifies a corosync membership.
 //
-// Node is the representative that formed it. Two partitions may reach the same Seq, so
-// it takes both to name a ring.
+// Node is the representative that formed the membership. Two partitions can reach the same Seq, so
+// both fields are needed to identify a ring.
 type Ring struct {
 	Node uint32 `json:"node"`
 	Seq  uint64 `json:"seq"`
@@ -135,81 +138,89 @@ type Ring struct {
 // String returns the ring as corosync prints it, such as 1.5d.
 func (r Ring) String() string { return fmt.Sprintf("%d.%x", r.Node, r.Seq) }
 
-// Client is one connected client of a cluster with what it last said.
+// Client is a connected node with the values that it last reported.
 type Client struct {
-	ID          uint32
-	ConfigNodes []uint32 // configured nodes; empty = not said yet
-	Members     []uint32 // nodes of its membership; empty = not said yet
-	Ring        Ring     // of its membership; before the first, of its start
-	Heuristics  Heuristics
-	KeepActive  bool // ffsplit: it asks for keep_active_partition
-	LastVote    Vote // lms and 2nodelms: the last ACK or NACK that counts; None = a newcomer
+	ID uint32
+	// ConfigNodes lists the nodes in corosync.conf. It is empty until the client reports them.
+	ConfigNodes []uint32
+	// Members lists the nodes in the client's membership. It is empty until the client reports
+	// them.
+	Members []uint32
+	// Ring is the ring of the last membership report, or that of the INIT before the first report.
+	Ring       Ring
+	Heuristics Heuristics
+	KeepActive bool // KeepActive requests keep_active_partition. Only ffsplit uses it.
+	// LastVote is the last ACK or NACK that was not transient, or None for a newcomer. Only lms and
+	// 2nodelms use it.
+	LastVote Vote
 }
 
-// Ballot is what an algorithm decides on.
+// Ballot is the input of an algorithm.
 type Ballot struct {
 	Algorithm  Algorithm
 	TieBreaker TieBreaker
-	Clients    []Client // the connected ones, in the order in which they connected
-	Selected   []uint32 // ffsplit: what was selected last
+	Clients    []Client // Clients holds the connected nodes in order of connection.
+	Selected   []uint32 // Selected is the previous selection. Only ffsplit uses it.
 }
 
-// Result is what an algorithm wants.
+// Result is the output of an algorithm.
 type Result struct {
-	// Votes are in the order of the clients: ACK, NACK, WaitForReply for one whose
-	// surroundings do not agree with it yet, None for one that has not said enough.
+	// Votes holds the desired vote for each element of Ballot.Clients. It is ACK or NACK,
+	// WaitForReply if the memberships do not agree yet, or None if the client has not reported
+	// enough.
 	Votes []Vote
-	// Transient marks a NACK that is not to be remembered as the client's Last.
+	// Transient marks each NACK that must not be stored as the client's LastVote.
 	Transient []bool
-	// Selected are the nodes of the winning partition, ascending; nil if there
-	// is none, or if nothing can be decided yet.
+	// Selected holds the nodes of the winning partition in ascending order. It is nil if no
+	// partition wins, or if no decision is possible yet.
 	Selected []uint32
-	// Stable says that no client waits for another.
+	// Stable is set if no client is waiting for another one.
 	Stable bool
 	Steps  []Step
 }
 
-// Step is one thing that led to a result, for people.
+// Step is one reason for a result, as shown to operators.
 type Step struct {
 	Rule   string `json:"rule"`
 	Passed bool   `json:"yes"`
 	Text   string `json:"text"`
 }
 
-func (r *Result) step(rule string, yes bool, format string, args ...any) {
-	r.Steps = append(r.Steps, Step{Rule: rule, Passed: yes, Text: fmt.Sprintf(format, args...)})
+func (r *Result) addStep(rule string, passed bool, format string, args ...any) {
+	r.Steps = append(r.Steps, Step{Rule: rule, Passed: passed, Text: fmt.Sprintf(format, args...)})
 }
 
-// Decide decides a ballot. An algorithm that is not offered gives no votes.
+// Decide runs the ballot's algorithm. For an unsupported algorithm, all votes are None.
 //
-// It runs inside the state machine, on every witness and at every replay: other votes
-// for the same ballot would part the states of two versions.
+// Decide runs inside the state machine, on every witness and at every replay of the log. If a new
+// version returned different votes for the same ballot, the states of the witnesses would diverge.
 func Decide(b *Ballot) Result {
 	r := Result{Votes: make([]Vote, len(b.Clients)), Transient: make([]bool, len(b.Clients))}
 	switch b.Algorithm {
 	case FFSplit:
-		b.ffsplit(&r)
+		b.decideFFSplit(&r)
 	case LMS:
-		b.lms(&r)
+		b.decideLMS(&r)
 	case TwoNodeLMS:
-		b.twoNodes(&r)
+		b.decideTwoNodeLMS(&r)
 	default:
-		r.step("vote.algorithm", false, "the algorithm %s is not supported", b.Algorithm)
+		r.addStep("vote.algorithm", false, "the algorithm %s is not supported", b.Algorithm)
 	}
 	return r
 }
 
-// IsSupported says whether an algorithm may be used.
+// IsSupported reports whether clients may use the algorithm.
 func (a Algorithm) IsSupported() bool { return a == FFSplit || a == LMS || a == TwoNodeLMS }
 
-// The faults of lists, as reply error codes of the protocol.
+// These reply error codes of the qnetd protocol reject an algorithm or a node list.
 const (
 	CodeUnsupportedAlgorithm  = 12
 	CodeInvalidConfigList     = 18
 	CodeInvalidMembershipList = 19
 )
 
-// CheckConfig returns the error code for a configuration list, or 0.
+// CheckConfig returns the protocol error code for the list of configured nodes that the node id has
+// sent, or 0 if the list is valid.
 func (a Algorithm) CheckConfig(id uint32, list []uint32) uint16 {
 	switch {
 	case a == FFSplit && !slices.Contains(list, id):
@@ -220,7 +231,8 @@ func (a Algorithm) CheckConfig(id uint32, list []uint32) uint16 {
 	return 0
 }
 
-// CheckMembers returns the error code for a membership list, or 0.
+// CheckMembers returns the protocol error code for the membership list that the node id has sent,
+// or 0 if the list is valid.
 func (a Algorithm) CheckMembers(id uint32, list []uint32) uint16 {
 	if a == FFSplit && !slices.Contains(list, id) {
 		return CodeInvalidMembershipList
@@ -228,11 +240,12 @@ func (a Algorithm) CheckMembers(id uint32, list []uint32) uint16 {
 	return 0
 }
 
-func (b *Ballot) find(id uint32) int {
+// clientIndex returns the index in b.Clients of the node with the given ID, or -1.
+func (b *Ballot) clientIndex(id uint32) int {
 	return slices.IndexFunc(b.Clients, func(c Client) bool { return c.ID == id })
 }
 
-func subset(small, big []uint32) bool {
+func isSubset(small, big []uint32) bool {
 	for _, id := range small {
 		if !slices.Contains(big, id) {
 			return false
@@ -241,7 +254,7 @@ func subset(small, big []uint32) bool {
 	return true
 }
 
-func sorted(ids []uint32) []uint32 {
+func sortedUnique(ids []uint32) []uint32 {
 	out := slices.Clone(ids)
 	slices.Sort(out)
 	return slices.Compact(out)
