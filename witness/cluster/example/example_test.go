@@ -19,39 +19,50 @@ import (
 	"github.com/quorate/quorate/witness/zone/view"
 )
 
-// The one row.
+// This is the only registration that a new kind needs.
 func init() { witness.AllKinds = append(witness.AllKinds, example.Kind{}) }
 
-// bmc proves a host off when it is told to.
-type bmc chan struct{}
+// fakeBMC is a fencing executor that confirms a power-off once the channel is closed.
+type fakeBMC chan struct{}
 
-func (b bmc) Execute(context.Context, *witness.State, *cluster.Action, func() error) cluster.ActionResult {
+func (b fakeBMC) Execute(context.Context, *witness.State, *cluster.Action, func() error) cluster.ActionResult {
 	<-b
 	return cluster.ActionResult{Outcome: cluster.OutcomeConfirmed, EvidenceKind: host.EvidenceObservedOff}
 }
 
 type backend struct{ witness.Node }
 
-type described struct{ backend }
+type backendWithInfo struct{ backend }
 
-func (described) NodeInfo() httpapi.NodeInfo {
+func (backendWithInfo) NodeInfo() httpapi.NodeInfo {
 	return httpapi.NodeInfo{Name: "w1", Leader: "w1", HasQuorum: true}
 }
 
-// TestAnotherKind takes a kind that nothing else knows through a failover, with the real loop, API and DNS view.
+// TestAnotherKind runs a failover for a kind that no other package knows, with the real leader
+// loop, HTTP API and DNS view.
 func TestAnotherKind(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n, off := memlog.New(), make(bmc)
+		n, off := memlog.New(), make(fakeBMC)
 		fence := []host.FenceStep{{Level: 1, Device: "bmc"}}
 		n.Must(t, witness.Configure{Config: witness.Config{
-			Devices:  []host.Device{{Name: "bmc", Driver: "fake"}},
-			Hosts:    []host.Host{{Name: "h1", Addresses: []string{"10.0.0.1"}, Fence: fence}, {Name: "h2", Addresses: []string{"10.0.0.2"}, Fence: fence}},
-			Zones:    []zone.ZoneSpec{{Name: "a.test", NS: []zone.NameServer{{Name: "ns", Address: "10.0.0.53"}}}},
-			Clusters: []cluster.ClusterSpec{{Name: "demo", Kind: "example", Zone: "a.test", Members: []cluster.MemberSpec{{Name: "a", Host: "h1"}, {Name: "b", Host: "h2"}}}},
+			Devices: []host.Device{{Name: "bmc", Driver: "fake"}},
+			Hosts: []host.Host{
+				{Name: "h1", Addresses: []string{"10.0.0.1"}, Fence: fence},
+				{Name: "h2", Addresses: []string{"10.0.0.2"}, Fence: fence},
+			},
+			Zones: []zone.ZoneSpec{{Name: "a.test", NS: []zone.NameServer{{Name: "ns", Address: "10.0.0.53"}}}},
+			Clusters: []cluster.ClusterSpec{
+				{
+					Name:    "demo",
+					Kind:    "example",
+					Zone:    "a.test",
+					Members: []cluster.MemberSpec{{Name: "a", Host: "h1"}, {Name: "b", Host: "h2"}},
+				},
+			},
 		}}, cluster.LeaseGrant{ID: 1, TTL: 30}, cluster.LeaseGrant{ID: 2, TTL: 30}, memlog.PutDemoKey("leader", "a", 1))
 		memlog.Go(t, (&leader.Loop{Node: n, Executor: off, Log: slog.New(slog.DiscardHandler)}).Run)
-		api, names := httpapi.New(httpapi.Options{Backend: described{backend{n}}}), new(view.Builder)
-		shows := func(primary string, want ...string) {
+		api, names := httpapi.New(httpapi.Options{Backend: backendWithInfo{backend{n}}}), new(view.Builder)
+		expectState := func(primary string, want ...string) {
 			t.Helper()
 			synctest.Wait()
 			got := httptest.NewRecorder()
@@ -70,16 +81,16 @@ func TestAnotherKind(t *testing.T) {
 				}
 			}
 		}
-		shows("10.0.0.1", `"kind":"example"`, `"status":"protected"`, `"epoch":1`)
+		expectState("10.0.0.1", `"kind":"example"`, `"status":"protected"`, `"epoch":1`)
 
 		n.ExpireLease(t, 1)
-		shows("", `"status":"failover"`, "h1 is being fenced")
+		expectState("", `"status":"failover"`, "h1 is being fenced")
 		if _, err := n.Apply(memlog.PutDemoKey("leader", "b", 2)); err == nil {
 			t.Error("b is granted before a is proven off")
 		}
 		close(off)
-		shows("", "demo has no primary", `"grade":"observed-off"`)
+		expectState("", "demo has no primary", `"grade":"observed-off"`)
 		n.Must(t, memlog.PutDemoKey("leader", "b", 2))
-		shows("10.0.0.2", "b is the primary of demo", `"epoch":2`)
+		expectState("10.0.0.2", "b is the primary of demo", `"epoch":2`)
 	})
 }
