@@ -1,7 +1,11 @@
-// Package forecast says what would happen if the holder of a cluster failed now. It has no rule of its own: it lets the host fail
-// in a copy of the state, applies what the leader would decide, and looks who is granted. It is pure, and changes nothing.
+// Package forecast predicts what would happen if the primary of a cluster failed now.
 //
-// Start at [Of]. trial.go plays the failure, figures.go has time and loss. docs/concepts/architecture.md is the page.
+// The package has no failover rules of its own. It runs a trial: it simulates the failure on a copy
+// of the state, applies the decisions that the Raft leader would make, and checks which members
+// could be promoted. The real state is never changed.
+//
+// Start reading at [Compute]. trial.go simulates the failure, and estimate.go estimates the time
+// and the data loss. docs/concepts/architecture.md is the user documentation.
 package forecast
 
 import (
@@ -19,7 +23,7 @@ import (
 	"github.com/quorate/quorate/witness/recovery"
 )
 
-// Forecast is what would happen if the host of the holder stopped dead, and nothing else failed.
+// Forecast describes what would happen if the primary's host lost power and nothing else failed.
 type Forecast struct {
 	Summary           string   `json:"summary"`
 	Outcome           string   `json:"outcome" enum:"failover,down,in-progress,already-down,unknown" doc:"failover: a replica is promoted automatically. down: no replica is promoted automatically. in-progress: a failover or switchover is running. already-down: the cluster is down and needs an operator"`
@@ -37,31 +41,33 @@ type Forecast struct {
 	Scenarios []Scenario `json:"scenarios" doc:"the scenarios host, host-and-bmc and site. The other fields of the forecast describe the host scenario"`
 	Warnings  []string   `json:"warnings,omitempty" doc:"additional risks, for example that all synchronous standbys are at the primary's site"`
 
-	lossText string // the expected data loss in words
+	lossText string // lossText is the expected data loss as text.
 }
 
-// The outcomes.
+// These are the values of [Forecast.Outcome].
 const (
-	Failover    = "failover"     // another member would take over without a person
-	Down        = "down"         // nobody would
-	InProgress  = "in-progress"  // the holder changes at this moment
-	AlreadyDown = "already-down" // it is lost already, and needs a person
-	Unknown     = "unknown"      // this witness cannot tell
+	Failover    = "failover"     // Another member would take over without an operator.
+	Down        = "down"         // No member would take over automatically.
+	InProgress  = "in-progress"  // A failover or switchover is running.
+	AlreadyDown = "already-down" // The cluster is already down and needs an operator.
+	Unknown     = "unknown"      // This witness cannot predict the outcome.
 )
 
-// Compute returns the forecast for a declared cluster. standbys are what its database says of them, or nil.
+// Compute returns the forecast for a configured cluster. The top-level fields describe the failure
+// of the primary's host, and Scenarios also covers larger failures. standbys is the replication lag
+// that was measured in the cluster's database, and may be nil.
 func Compute(v witness.View, c *cluster.Cluster, standbys []recovery.StandbyLag) Forecast {
-	now := v.Health(c.Name)
-	first, t := forScenario(v, c, &now, cluster.ScenarioHost, standbys)
-	scenarios := []Scenario{first.summarize(cluster.ScenarioHost, t, standbys)}
+	current := v.Health(c.Name)
+	first, t := forecastScenario(v, c, &current, cluster.ScenarioHost, standbys)
+	scenarios := []Scenario{first.toScenario(cluster.ScenarioHost, t, standbys)}
 	for _, id := range cluster.Scenarios[1:] {
 		if hostOnly := scenarios[0]; hostOnly.Outcome == Manual { // A larger failure cannot end better.
 			hostOnly.ID = id
 			scenarios = append(scenarios, hostOnly)
 			continue
 		}
-		f, t := forScenario(v, c, &now, id, standbys)
-		scenarios = append(scenarios, f.summarize(id, t, standbys))
+		f, t := forecastScenario(v, c, &current, id, standbys)
+		scenarios = append(scenarios, f.toScenario(id, t, standbys))
 	}
 	first.Scenarios = scenarios
 	if warning := v.State.SyncPlacementWarning(c); warning != "" {
@@ -70,101 +76,125 @@ func Compute(v witness.View, c *cluster.Cluster, standbys []recovery.StandbyLag)
 	return first
 }
 
-// forScenario returns the forecast for one scenario, and its trial if one was played.
-func forScenario(v witness.View, c *cluster.Cluster, now *health.Health, scenario string, standbys []recovery.StandbyLag) (Forecast, *trial) {
+// forecastScenario returns the forecast for one failure scenario, and the trial (simulation) behind
+// it. The trial is nil if the current health of the cluster already determines the outcome.
+func forecastScenario(
+	v witness.View, c *cluster.Cluster, current *health.Health, scenario string, standbys []recovery.StandbyLag,
+) (Forecast, *trial) {
 	var t *trial
 	f := Forecast{Outcome: Unknown, Candidates: []string{}, Findings: []api.Finding{}, NextSteps: []api.Remedy{}}
-	if now.Status != health.Partial { // Those steps belong to one scenario, which lists them itself.
-		f.NextSteps = append(f.NextSteps, now.NextSteps...)
+	// The steps of a partially protected cluster belong to one scenario, which lists them itself.
+	if current.Status != health.Partial {
+		f.NextSteps = append(f.NextSteps, current.NextSteps...)
 	}
+	isTransitioning := current.Status == health.Failover || current.Status == health.Switchover
 	switch {
 	case v.NoQuorumFor > 0:
 		f.Summary = fmt.Sprintf("No forecast is available, because %s has no contact with a quorum of the witnesses. "+
 			"Without a quorum, no failover is possible.",
 			v.Self())
-	case now.Status == health.Down:
-		f.Outcome, f.Summary = AlreadyDown, "The cluster is already down. Status: "+strings.TrimSuffix(now.Reason, ".")+"."
-	case now.Status == health.Failover || now.Status == health.Switchover || now.Cause == health.CauseMembershipUnstable:
-		f.Outcome, f.Summary = InProgress, "A failover or switchover is in progress. Status: "+now.Reason+"."
+	case current.Status == health.Down:
+		f.Outcome = AlreadyDown
+		f.Summary = "The cluster is already down. Status: " + strings.TrimSuffix(current.Reason, ".") + "."
+	case isTransitioning || current.Cause == health.CauseMembershipUnstable:
+		f.Outcome = InProgress
+		f.Summary = "A failover or switchover is in progress. Status: " + current.Reason + "."
 	case c.IsPrimaryDown():
-		f.Outcome, f.Summary = Down, "No replica would be promoted. Status: "+now.Reason+"."
+		f.Outcome = Down
+		f.Summary = "No replica would be promoted. Status: " + current.Reason + "."
 	case c.Traits().SinglePrimary:
-		t = play(v, c, scenario, c.Primary)
-	case len(voters(c)) == 0:
-		f.Summary = "After a failure, the cluster would depend on the votes of its own nodes. Status: " + now.Reason + "."
-	case now.Cause == health.CauseNoVote || now.Cause == health.CauseNoCandidate: // the nodes count the votes and run the service: no trial would show that they cannot
-		f.Outcome, f.Summary = Down, "If one more node failed now, the service might stop. "+
-			textutil.Either(now.Cause == health.CauseNoVote, "The remaining nodes would have no quorum.",
-				"The qdevice heuristics fail on the remaining nodes.")
+		t = runTrial(v, c, scenario, c.Primary)
+	case len(votingNodes(c)) == 0:
+		f.Summary = "After a failure, the cluster would depend on the votes of its own nodes. Status: " +
+			current.Reason + "."
+	case current.Cause == health.CauseNoVote || current.Cause == health.CauseNoCandidate:
+		// The corosync nodes count the votes and run the service themselves, so a trial of the
+		// witnesses' decisions would not reveal these two problems.
+		f.Outcome = Down
+		f.Summary = "If one more node failed now, the service might stop. "
+		if current.Cause == health.CauseNoVote {
+			f.Summary += "The remaining nodes would have no quorum."
+		} else {
+			f.Summary += "The qdevice heuristics fail on the remaining nodes."
+		}
 	default:
-		t = worst(v, c, scenario)
+		t = runWorstTrial(v, c, scenario)
 	}
 	if t != nil {
-		f.tell(t, standbys)
+		f.describeTrial(t, standbys)
 	}
 	return f, t
 }
 
-// tell words a trial.
-func (f *Forecast) tell(t *trial, standbys []recovery.StandbyLag) {
-	f.Outcome, f.FailedMember = t.outcome, t.member
-	f.note("forecast.failure", "",
+// describeTrial fills in the forecast from a finished trial: the outcome, the candidates, the
+// estimates of time and data loss, and the summary.
+func (f *Forecast) describeTrial(t *trial, standbys []recovery.StandbyLag) {
+	f.Outcome = t.outcome
+	f.FailedMember = t.member
+	f.addFinding("forecast.failure", "",
 		"the forecast assumes that %s loses power. "+
 			"Its fence devices, the witnesses and the other members are assumed to keep working",
 		textutil.OrDefault(t.host, t.member))
 	f.Findings = append(f.Findings, apiconv.Slice(t.verdict.Findings, apiconv.Finding)...)
-	would := "the outcome would be unknown"
+	prediction := "the outcome would be unknown"
 	switch t.outcome {
 	case Down:
-		would = "there would be no automatic failover. Reason: " + t.hindrance()
+		prediction = "there would be no automatic failover. Reason: " + t.describeBlocker()
 	case Failover:
 		if f.Candidates = t.successors; len(t.successors) == 1 {
 			f.Successor = t.successors[0]
 		}
-		who := strings.Join(t.successors, " or ") + " would take over"
+		takeover := strings.Join(t.successors, " or ") + " would take over"
 		if t.endedBySBD() {
-			who = strings.Join(t.successors, " and ") + " would take over"
-		} else if !t.was.Traits().SinglePrimary {
-			who = strings.Join(t.successors, " and ") + " would have the quorum device's vote"
+			takeover = strings.Join(t.successors, " and ") + " would take over"
+		} else if !t.original.Traits().SinglePrimary {
+			takeover = strings.Join(t.successors, " and ") + " would have the quorum device's vote"
 		} else if len(t.successors) > 3 {
-			who = fmt.Sprintf("one of %d members would take over", len(t.successors))
+			takeover = fmt.Sprintf("one of %d members would take over", len(t.successors))
 		}
-		duration, basis := f.time(t)
-		would = who + " in " + duration + ". " + f.loss(t, standbys) + t.way() + ". " + basis
-		if len(t.was.Members) > 2 && len(t.State.ColocationGroup(t.was)) > 1 && t.model.hasData(t) {
-			would += ". The clusters in the colocation group fail over together. " +
+		duration, basis := f.estimateTime(t)
+		prediction = takeover + " in " + duration + ". " + f.estimateLoss(t, standbys) + t.describeWait() + ". " + basis
+		if len(t.original.Members) > 2 && len(t.State.ColocationGroup(t.original)) > 1 && t.model.hasData(t) {
+			prediction += ". The clusters in the colocation group fail over together. " +
 				"This requires one host that has the newest data of all of them"
 		}
-		if t.waitsForProof() {
-			_, _, do := t.before.State.UntestedHosts(t.was.Name)
-			f.NextSteps = append(f.NextSteps, do...)
+		if t.waitsForDeviceTest() {
+			_, _, steps := t.before.State.UntestedHosts(t.original.Name)
+			f.NextSteps = append(f.NextSteps, steps...)
 		}
 	}
-	f.Summary = fmt.Sprintf("If %s failed now, %s.", t.subject(), would)
+	f.Summary = fmt.Sprintf("If %s failed now, %s.", t.describeFailure(), prediction)
 }
 
-func (f *Forecast) note(rule, inputs, format string, args ...any) {
-	f.Findings = append(f.Findings, api.Finding{Rule: rule, Inputs: inputs, Verdict: health.Yes, Text: fmt.Sprintf(format, args...)})
+// addFinding records an assumption of the forecast or the basis of an estimate.
+func (f *Forecast) addFinding(rule, inputs, format string, args ...any) {
+	f.Findings = append(f.Findings, api.Finding{
+		Rule:    rule,
+		Inputs:  inputs,
+		Verdict: health.Yes,
+		Text:    fmt.Sprintf(format, args...),
+	})
 }
 
-// hindrance says why a trial ended without a successor.
-func (t *trial) hindrance() string {
+// describeBlocker returns the reason why a trial ended without a successor. It prefers a specific
+// cause to the text of the rule that decided the last verdict.
+func (t *trial) describeBlocker() string {
 	i := slices.IndexFunc(t.verdict.Findings, func(f health.Finding) bool { return f.Rule == t.verdict.DecisiveRule })
 	var noSuccessor error
-	if model, ok := t.was.Kind().(cluster.FailureModel); ok && len(t.failure.Hosts) > 1 {
-		noSuccessor = model.CheckSuccessor(t.before.Clusters(), t.was, &t.failure)
+	if model, ok := t.original.Kind().(cluster.FailureModel); ok && len(t.failure.Hosts) > 1 {
+		noSuccessor = model.CheckSuccessor(t.before.Clusters(), t.original, &t.failure)
 	}
-	switch c := t.cluster(); {
+	switch c := t.currentCluster(); {
 	case t.failure.LosesQuorum(t.before.Presence):
 		return t.failure.DescribeQuorumLoss(t.before.Presence)
 	case noSuccessor != nil:
 		return noSuccessor.Error()
 	case c.Settings.Pause:
 		return "the cluster is in maintenance mode"
-	case t.verdict.DecisiveRule == ruleGate:
+	case t.verdict.DecisiveRule == ruleUnfencedNode:
 		return "the failed node would keep the quorum device's vote until an operator fences it"
 	case c.Primary == "":
-		return "no member could be promoted" + t.unfitMembers()
+		return "no member could be promoted" + t.describeIneligibleMembers()
 	case !c.LacksLivePrimary():
 		return "the leader key has no lease, so it would never expire"
 	case i < 0 || t.verdict.DecisiveRule == "fence.unconfirmed":
@@ -173,13 +203,14 @@ func (t *trial) hindrance() string {
 	return t.verdict.Findings[i].Text
 }
 
-// unfitMembers lists, in a further sentence, why each surviving member could not be promoted.
-func (t *trial) unfitMembers() string {
+// describeIneligibleMembers returns text to append to a sentence, which lists why each surviving
+// member could not be promoted. It returns "" if there is no such member.
+func (t *trial) describeIneligibleMembers() string {
 	var reasons []string
-	c := t.cluster()
+	c := t.currentCluster()
 	for i := range c.Members {
 		m := &c.Members[i]
-		if reason := t.State.IneligibleReason(c, m); reason != "" && !t.loses(m.Name) {
+		if reason := t.State.IneligibleReason(c, m); reason != "" && !t.losesMember(m.Name) {
 			reasons = append(reasons, cluster.FormatIneligible(m.Name, reason))
 		}
 	}
@@ -189,38 +220,45 @@ func (t *trial) unfitMembers() string {
 	return ". " + cluster.FormatIneligibleList(reasons)
 }
 
-// way says what the successor waits for.
-func (t *trial) way() string {
+// describeWait returns a sentence that names what the simulated failover waits for before a
+// successor can take over, such as the expiry of the lease or a power-off.
+func (t *trial) describeWait() string {
 	if t.endedBySBD() {
 		return "Pacemaker would wait until SBD has reset " + t.member
 	}
 	lease := fmt.Sprintf("the %.0f s lease", t.ttl.Seconds())
-	unchecked := textutil.Either(len(t.before.State.PathWitnesses(t.host)) == 0,
-		" (no witness has checked its fence device yet)", "")
+	unchecked := ""
+	if len(t.before.State.PathWitnesses(t.host)) == 0 {
+		unchecked = " (no witness has checked its fence device yet)"
+	}
 	switch {
-	case t.rule == "" && !t.was.Traits().SinglePrimary:
+	case t.rule == "" && !t.original.Traits().SinglePrimary:
 		return "The failover would wait for the quorum device session of " + t.member + " to time out"
 	case t.rule == "":
 		return "The failover would wait for " + lease + " to expire, and no host would be fenced"
-	case t.grade() == host.EvidenceSyncReplication && t.fast:
-		return "The failover would not wait for fencing, because " + t.member + " cannot commit without its synchronous standby"
-	case t.grade() == host.EvidenceSyncReplication:
-		return "Primary " + t.member + " cannot commit without its synchronous standby, but " + lease + " would have to expire first"
-	case t.grade() == host.EvidenceSelfFenced:
+	case t.releaseEvidence() == host.EvidenceSyncReplication && t.fast:
+		return "The failover would not wait for fencing, because " + t.member +
+			" cannot commit without its synchronous standby"
+	case t.releaseEvidence() == host.EvidenceSyncReplication:
+		return "Primary " + t.member + " cannot commit without its synchronous standby, but " + lease +
+			" would have to expire first"
+	case t.releaseEvidence() == host.EvidenceSelfFenced:
 		return "The failover would wait for " + lease + " and the watchdog timeout to expire"
-	case t.grade() == host.EvidenceAssumed:
+	case t.releaseEvidence() == host.EvidenceAssumed:
 		return "Primary " + t.member + " would be assumed to have stopped when " + lease + " has expired"
 	case t.rule == ruleFast:
 		return "Host " + t.host + " would be fenced as soon as its failure is detected" + unchecked
-	case !t.was.Traits().SinglePrimary:
+	case !t.original.Traits().SinglePrimary:
 		return "Host " + t.host + " would be fenced first" + unchecked
-	case t.waitsForProof():
-		return "The failover would wait for " + lease + " to expire, because the fence device of " + t.host + " is untested"
+	case t.waitsForDeviceTest():
+		return "The failover would wait for " + lease + " to expire, because the fence device of " + t.host +
+			" is untested"
 	}
 	return "Host " + t.host + " would be fenced when " + lease + " has expired" + unchecked
 }
 
-// waitsForProof says whether fast fencing is declared, and only the lack of a proven device keeps it from acting.
-func (t *trial) waitsForProof() bool {
-	return t.before.State.UsesFastFailover(t.was.Spec) && !t.fast && !t.before.State.IsFencingTested(t.host)
+// waitsForDeviceTest reports whether fast failover is enabled, but was not used in the trial
+// because the fence device of the failed host is untested.
+func (t *trial) waitsForDeviceTest() bool {
+	return t.before.State.UsesFastFailover(t.original.Spec) && !t.fast && !t.before.State.IsFencingTested(t.host)
 }

@@ -12,16 +12,17 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
-// model describes how the members of one kind of cluster behave during a failure.
+// model describes how the members of one kind of cluster behave during a trial, which is a failure
+// that is simulated on a copy of the state.
 type model interface {
-	// fail schedules the signals by which the witnesses notice the failure.
-	fail(t *trial)
+	// scheduleFailure schedules the events by which the witnesses notice the failure.
+	scheduleFailure(t *trial)
 	// epochEnded runs when the primary's lease has expired, and when a power-off has ended.
 	epochEnded(t *trial)
-	// released runs once, when the cluster has no primary.
-	released(t *trial)
-	// successors returns the members that can take over now.
-	successors(t *trial) []string
+	// primaryReleased runs once, when the cluster first has no primary.
+	primaryReleased(t *trial)
+	// findSuccessors returns the members that can take over now.
+	findSuccessors(t *trial) []string
 	// promotionTime returns the time from the release until a successor accepts writes.
 	promotionTime(t *trial) time.Duration
 	// applyLag returns how long a successor needs for changes that it has received but not applied.
@@ -34,65 +35,83 @@ type model interface {
 	isLagKnown(t *trial, member string) bool
 }
 
-// models has the kinds that differ from defaultModel.
+// models maps the name of a cluster kind to its model. Other kinds use defaultModel.
 var models = map[string]model{
 	patroni.Name:  patroniModel{},
 	lease.Name:    leaseModel{},
 	corosync.Name: corosyncModel{},
 }
 
+// modelOf returns the model for the kind of a cluster.
 func modelOf(c *cluster.Cluster) model { return cmp.Or[model](models[c.Spec.Kind], defaultModel{}) }
 
-// defaultModel is a cluster whose primary holds a lease, and whose standbys wait for the leader key.
+// defaultModel models a cluster whose primary holds a lease, and whose standbys wait until the
+// leader key, which names the primary, is deleted.
 type defaultModel struct{}
 
 func (defaultModel) epochEnded(*trial)                  {}
-func (defaultModel) released(*trial)                    {}
+func (defaultModel) primaryReleased(*trial)             {}
 func (defaultModel) promotionTime(*trial) time.Duration { return promoteTime }
 func (defaultModel) applyLag(*trial) time.Duration      { return 0 }
 func (defaultModel) hasData(*trial) bool                { return true }
 func (defaultModel) isLagKnown(*trial, string) bool     { return true }
 
-// fail lets the primary's host fail halfway between two renewals.
-func (defaultModel) fail(t *trial) {
-	c := t.was
+// scheduleFailure assumes that the primary's host fails halfway between two lease renewals. It
+// schedules three events: the host becomes unreachable, the renewal is overdue, and the lease
+// expires.
+func (defaultModel) scheduleFailure(t *trial) {
+	c := t.original
 	if l, ok := t.State.KV.Lease(c.PrimaryLease); ok {
 		t.ttl = time.Duration(min(l.TTL, 24*3600)) * time.Second
 	}
 	half := min(time.Duration(cmp.Or(c.Settings.RenewInterval, 10))*time.Second, t.ttl) / 2
-	t.signs = []sign{
-		{t.DetectionTime(t.host), t.fallSilent},
-		{cluster.RenewalTimeout(c.Settings) - half, func() { t.observe(t.Self(), host.Observation{Cluster: c.Name, Kind: host.SignalRenewal}) }},
-		{t.ttl - half, t.expire},
+	t.events = []scheduledEvent{
+		{t.DetectionTime(t.host), t.reportHostsUnreachable},
+		{
+			cluster.RenewalTimeout(c.Settings) - half,
+			func() { t.reportDown(t.Self(), host.Observation{Cluster: c.Name, Kind: host.SignalRenewal}) },
+		},
+		{t.ttl - half, t.expireLeases},
 	}
-	slices.SortStableFunc(t.signs, func(a, b sign) int { return cmp.Compare(a.after, b.after) })
+	slices.SortStableFunc(t.events, func(a, b scheduledEvent) int { return cmp.Compare(a.after, b.after) })
 }
 
-func (defaultModel) successors(t *trial) (out []string) {
-	c := t.cluster()
+// findSuccessors returns the surviving members that could become the primary now. It returns nil
+// while the cluster still has a primary or is in maintenance mode.
+func (defaultModel) findSuccessors(t *trial) (out []string) {
+	c := t.currentCluster()
 	if c.Primary != "" || c.Settings.Pause {
 		return nil
 	}
 	hosts := host.View{State: &t.State.Inventory, Presence: t.Presence}
 	for i := range c.Members {
 		m := &c.Members[i]
-		silent, _, _ := host.CheckUnreachable(hosts, m.Host, 0)
-		cut, _ := host.CheckSessionsLost(hosts, m.Host)
-		isDown := t.loses(m.Name) || silent && cut
+		isUnreachable, _, _ := host.CheckUnreachable(hosts, m.Host, 0)
+		hasLostSessions, _ := host.CheckSessionsLost(hosts, m.Host)
+		isDown := t.losesMember(m.Name) || isUnreachable && hasLostSessions
 		if isDown || t.State.IneligibleReason(c, m) != "" {
 			continue
 		}
-		if actsAsEtcd := !c.ProtectsLeaderKey() && c.Traits().ClientsWriteKeys; actsAsEtcd || t.State.CheckPromotion(c, m.Name) == nil {
+		// If the leader key is not protected, the witnesses act as a plain etcd and let any member
+		// create the key.
+		actsAsEtcd := !c.ProtectsLeaderKey() && c.Traits().ClientsWriteKeys
+		if actsAsEtcd || t.State.CheckPromotion(c, m.Name) == nil {
 			out = append(out, m.Name)
 		}
 	}
 	return out
 }
 
+// isSynchronous reports whether the cluster replicates synchronously, and one of the successors is
+// a synchronous or quorum standby.
 func (defaultModel) isSynchronous(t *trial) bool {
 	s := t.before.State
-	if model, ok := t.was.Kind().(cluster.FailureModel); !ok || len(model.SynchronousStandbys(&s.Registry, t.was)) == 0 {
+	failureModel, ok := t.original.Kind().(cluster.FailureModel)
+	if !ok || len(failureModel.SynchronousStandbys(&s.Registry, t.original)) == 0 {
 		return false // With synchronous_commit: local, a standby in /sync may lack commits.
 	}
-	return slices.ContainsFunc(t.successors, s.HealthCheckFilter(t.was, "synchronous")) || slices.ContainsFunc(t.successors, s.HealthCheckFilter(t.was, "quorum"))
+	if slices.ContainsFunc(t.successors, s.HealthCheckFilter(t.original, "synchronous")) {
+		return true
+	}
+	return slices.ContainsFunc(t.successors, s.HealthCheckFilter(t.original, "quorum"))
 }

@@ -11,56 +11,76 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
+// corosyncModel simulates the failure of nodes in a corosync cluster, for which the witnesses are
+// the quorum device.
 type corosyncModel struct{ defaultModel }
 
 func (corosyncModel) hasData(*trial) bool { return false }
 
-// successors returns the nodes that have the vote, once none of them is a lost node.
-func (corosyncModel) successors(t *trial) (out []string) {
-	c := t.cluster()
+// findSuccessors returns the nodes that have the quorum device's vote. It returns nil while a
+// failed node is among them, or has yet to be reset by its SBD watchdog.
+func (corosyncModel) findSuccessors(t *trial) (out []string) {
+	c := t.currentCluster()
 	for _, id := range corosync.QuorumOf(c).Partition {
 		out = append(out, corosync.NodeName(c.Spec, id))
 	}
-	if slices.ContainsFunc(out, t.loses) || t.awaitsSBD() {
+	if slices.ContainsFunc(out, t.losesMember) || t.awaitsSBD() {
 		return nil
 	}
 	return out
 }
 
-// fail lets the sessions of the lost corosync nodes time out, halfway between two heartbeats.
-// The other nodes then form a ring without them.
-func (corosyncModel) fail(t *trial) {
-	lost := func(id uint32) bool { return t.loses(corosync.NodeName(t.was.Spec, id)) }
+// scheduleFailure schedules the timeout of the failed nodes' sessions, assuming that the nodes fail
+// halfway between two heartbeats. The other nodes then form a ring without them.
+func (corosyncModel) scheduleFailure(t *trial) {
+	lost := func(id uint32) bool { return t.losesMember(corosync.NodeName(t.original.Spec, id)) }
 	expire := corosync.QnetdExpire{Term: t.State.Term}
 	var after time.Duration
 	var seq uint64
-	for _, n := range corosync.QuorumOf(t.was).ConnectedNodes() {
-		if beat := n.Session.Heartbeat; lost(n.ID) {
-			expire.Items = append(expire.Items, corosync.SessionRef{Cluster: t.was.Name, Node: n.ID, Index: n.Session.Index})
-			after = max(after, corosync.PeerTimeout(beat)-time.Duration(beat)*time.Millisecond/2)
-			seq = max(seq, n.Session.Ring.Seq)
+	for _, node := range corosync.QuorumOf(t.original).ConnectedNodes() {
+		if heartbeat := node.Session.Heartbeat; lost(node.ID) {
+			expire.Items = append(expire.Items, corosync.SessionRef{
+				Cluster: t.original.Name,
+				Node:    node.ID,
+				Index:   node.Session.Index,
+			})
+			after = max(after, corosync.PeerTimeout(heartbeat)-time.Duration(heartbeat)*time.Millisecond/2)
+			seq = max(seq, node.Session.Ring.Seq)
 		}
 	}
-	t.signs = []sign{{after, func() {
+	t.events = []scheduledEvent{{after, func() {
 		t.apply(expire)
-		for range 2 { // stock lms decides for one node at a time, by what the others have said before
-			for _, n := range corosync.QuorumOf(t.cluster()).ConnectedNodes() {
-				s := n.Session
-				left := slices.DeleteFunc(slices.Clone(s.Members), lost)
-				ring := vote.Ring{Node: slices.Min(append(left, n.ID)), Seq: seq + 1}
-				t.apply(corosync.QnetdCmd{Owner: s.Owner, Boot: s.Boot, Ops: []corosync.QnetdOp{
-					{Kind: corosync.QnetdMembership, Cluster: t.was.Name, Node: n.ID, Conn: s.Conn, Number: s.LastOp + 1, Nodes: left, Ring: ring, Heuristics: s.Heuristics},
+		// Two rounds are needed, because the standard lms (last man standing) algorithm decides for
+		// one node at a time, based on the earlier reports of the other nodes.
+		for range 2 {
+			for _, node := range corosync.QuorumOf(t.currentCluster()).ConnectedNodes() {
+				session := node.Session
+				remaining := slices.DeleteFunc(slices.Clone(session.Members), lost)
+				ring := vote.Ring{Node: slices.Min(append(remaining, node.ID)), Seq: seq + 1}
+				t.apply(corosync.QnetdCmd{Owner: session.Owner, Boot: session.Boot, Ops: []corosync.QnetdOp{
+					{
+						Kind:       corosync.QnetdMembership,
+						Cluster:    t.original.Name,
+						Node:       node.ID,
+						Conn:       session.Conn,
+						Number:     session.LastOp + 1,
+						Nodes:      remaining,
+						Ring:       ring,
+						Heuristics: session.Heuristics,
+					},
 				}})
 			}
 		}
 	}}}
 }
 
-// maxTrials bounds the nodes of a corosync cluster that fail in turn.
+// maxTrials limits the number of corosync nodes whose failure is simulated.
 const maxTrials = 16
 
-// voters returns the connected nodes that have the vote. One that has it by the word of the others is missed less than any of them.
-func voters(c *cluster.Cluster) (out []uint32) {
+// votingNodes returns up to maxTrials connected nodes that have the quorum device's vote. A node
+// that has the vote only because other nodes report it as a member is skipped: its failure matters
+// less than that of any connected node.
+func votingNodes(c *cluster.Cluster) (out []uint32) {
 	q := corosync.QuorumOf(c)
 	for _, id := range q.Partition {
 		if n := q.Node(id); n != nil && n.Session != nil && len(out) < maxTrials {
@@ -70,26 +90,28 @@ func voters(c *cluster.Cluster) (out []uint32) {
 	return out
 }
 
-// worst lets each of the voters fail, and returns the failure with the worst outcome.
-func worst(v witness.View, c *cluster.Cluster, scenario string) (first *trial) {
-	for _, id := range voters(c) {
-		t := play(v, c, scenario, corosync.NodeName(c.Spec, id))
+// runWorstTrial simulates the failure of each voting node, and returns the trial with the worst
+// outcome. It returns nil if no node has the vote.
+func runWorstTrial(v witness.View, c *cluster.Cluster, scenario string) (first *trial) {
+	for _, id := range votingNodes(c) {
+		t := runTrial(v, c, scenario, corosync.NodeName(c.Spec, id))
 		if t.outcome != Failover {
 			return t
 		}
-		if first == nil || t.assess().Outcome.WorseThan(first.assess().Outcome) {
+		if first == nil || t.assessFailure().Outcome.WorseThan(first.assessFailure().Outcome) {
 			first = t
 		}
 	}
 	return first
 }
 
-// awaitsSBD reports whether a lost corosync node cannot be powered off, and will fence itself later.
+// awaitsSBD reports whether a failed corosync node cannot be powered off, and will be reset later
+// by SBD, the self-fencing daemon of Pacemaker.
 func (t *trial) awaitsSBD() bool {
 	s := &t.State.Registry
 	return slices.ContainsFunc(t.failure.Hosts, func(name string) bool {
 		c, n := corosync.NodeOn(s, name)
-		if _, possible := t.powerOff(name); possible || n == nil {
+		if _, possible := t.survivingFenceLevel(name); possible || n == nil {
 			return false
 		}
 		return corosync.NodeSelfFencing(s, c, n.ID, t.Now).Armed
@@ -98,5 +120,5 @@ func (t *trial) awaitsSBD() bool {
 
 // endedBySBD reports whether the trial of a corosync cluster has waited for self-fencing.
 func (t *trial) endedBySBD() bool {
-	return !t.was.Traits().SinglePrimary && t.rule == cluster.EvidenceRule(host.EvidenceSelfFenced)
+	return !t.original.Traits().SinglePrimary && t.rule == cluster.EvidenceRule(host.EvidenceSelfFenced)
 }

@@ -3,53 +3,87 @@ package forecast
 import (
 	"time"
 
-	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/lease"
 )
 
+// leaseModel simulates a failure in a lease cluster, where the witnesses choose the new primary
+// from the replication positions that the members report.
 type leaseModel struct{ defaultModel }
 
-func (leaseModel) hasData(t *trial) bool { return lease.StateOf(t.was).Latest.Epoch > 0 }
+func (leaseModel) hasData(t *trial) bool { return lease.StateOf(t.original).Latest.Epoch > 0 }
 
-func (leaseModel) isLagKnown(t *trial, member string) bool { return lease.IsLagKnown(t.was, member) }
-
-func (leaseModel) isSynchronous(t *trial) bool {
-	return lease.StateOf(t.was).Latest.Mode == api.ModeSync
+func (leaseModel) isLagKnown(t *trial, member string) bool {
+	return lease.IsLagKnown(t.original, member)
 }
 
+func (leaseModel) isSynchronous(t *trial) bool {
+	return lease.StateOf(t.original).Latest.Mode == api.ModeSync
+}
+
+// applyLag returns the longest time that any successor needs to apply the changes it has received.
 func (leaseModel) applyLag(t *trial) (longest time.Duration) {
 	for _, member := range t.successors {
-		longest = max(longest, lease.ApplyLag(t.was, member))
+		longest = max(longest, lease.ApplyLag(t.original, member))
 	}
 	return longest
 }
 
-// epochEnded lets the standbys of the lease and of its group report their positions.
+// epochEnded makes the standbys of the cluster, and of all clusters in its colocation group, report
+// their positions. The promotion rules wait for these reports.
 func (leaseModel) epochEnded(t *trial) {
-	for _, c := range t.before.State.ColocationGroup(t.was) {
-		t.reportAnew(c)
+	for _, c := range t.before.State.ColocationGroup(t.original) {
+		t.reportFinalPositions(c)
 	}
 }
 
-// reportAnew has the standbys of a lease read their positions once its epoch is over. The log gets those once in a TTL, each at
-// another moment, so of fit ones that move nobody knows which is ahead: each is taken to have all that anybody had.
-func (t *trial) reportAnew(c *cluster.Cluster) {
+// reportFinalPositions simulates the report that each surviving standby sends after the primary's
+// epoch (its term as primary) has ended.
+func (t *trial) reportFinalPositions(c *cluster.Cluster) {
 	for _, m := range lease.StateOf(c).Replicas {
-		if m.Session == 0 || m.Member == c.Primary || t.loses(m.Member) {
+		if m.Session == 0 || m.Member == c.Primary || t.losesMember(m.Member) {
 			continue
 		}
-		if t.before.Now.Sub(m.ReportedAt) < 2*lease.TTL(c.Spec) && len(m.HighWaterMark) > 0 && t.before.State.IneligibleReason(c, c.MemberNamed(m.Member)) == "" {
-			m.Report.Position = api.Position{}
-			for _, o := range lease.StateOf(c).Replicas {
-				for history, n := range textutil.Either(o.LastFollowedEpoch >= m.LastFollowedEpoch, o.HighWaterMark, nil) {
-					m.Report.Position[history] = max(m.Report.Position[history], n)
-				}
-			}
+		if t.isActiveCandidate(c, &m) {
+			m.Report.Position = highestPositionSince(c, m.LastFollowedEpoch)
 		}
 		m.Report.After = c.Epoch
 		m.Report.Failsafe.Stopped = lease.StateOf(c).Failsafe.Generation // A dead primary has asked for no promise.
-		t.apply(lease.MemberUpdate{Lease: c.Name, Member: m.Member, Session: m.Session, Report: m.Report, Origin: m.Origin})
+		t.apply(lease.MemberUpdate{
+			Lease:   c.Name,
+			Member:  m.Member,
+			Session: m.Session,
+			Report:  m.Report,
+			Origin:  m.Origin,
+		})
 	}
+}
+
+// isActiveCandidate reports whether a replica was eligible for promotion before the failure, has
+// data, and has reported within the last two TTLs.
+//
+// Positions are written to the Raft log only once per TTL, each at a different moment, so the state
+// does not show which of these replicas is ahead. The trial assumes that each one is up to date.
+func (t *trial) isActiveCandidate(c *cluster.Cluster, replica *lease.Replica) bool {
+	reportedRecently := t.before.Now.Sub(replica.ReportedAt) < 2*lease.TTL(c.Spec)
+	if !reportedRecently || len(replica.HighWaterMark) == 0 {
+		return false
+	}
+	return t.before.State.IneligibleReason(c, c.MemberNamed(replica.Member)) == ""
+}
+
+// highestPositionSince returns, for each replication history, the highest position reached by any
+// member that has replicated or been the primary in the given epoch or a later one.
+func highestPositionSince(c *cluster.Cluster, epoch uint64) api.Position {
+	highest := api.Position{}
+	for _, replica := range lease.StateOf(c).Replicas {
+		if replica.LastFollowedEpoch < epoch {
+			continue
+		}
+		for history, n := range replica.HighWaterMark {
+			highest[history] = max(highest[history], n)
+		}
+	}
+	return highest
 }

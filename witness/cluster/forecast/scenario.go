@@ -30,55 +30,57 @@ type Scenario struct {
 	NextSteps         []api.Remedy  `json:"next_steps" doc:"how to improve this scenario"`
 }
 
-// The outcomes of a scenario, beside [Unknown].
+// These are the values of [Scenario.Outcome], in addition to [Unknown].
 const (
 	Automatic = "automatic"
 	Manual    = "manual"
 )
 
-// summarize turns the forecast for one scenario into its public form. t is nil if no trial was
-// played.
-func (f *Forecast) summarize(id string, t *trial, standbys []recovery.StandbyLag) Scenario {
-	s := Scenario{ID: id, Outcome: Unknown, Summary: f.Summary, Candidates: []string{}, NextSteps: f.NextSteps}
+// toScenario converts the forecast for the failure scenario id into a [Scenario]. t is the trial
+// (simulation) behind the forecast, or nil if none was run.
+func (f *Forecast) toScenario(id string, t *trial, standbys []recovery.StandbyLag) Scenario {
+	scenario := Scenario{ID: id, Outcome: Unknown, Summary: f.Summary, Candidates: []string{}, NextSteps: f.NextSteps}
 	if f.Outcome == Down || f.Outcome == AlreadyDown {
-		s.Outcome = Manual
+		scenario.Outcome = Manual
 	}
 	if t == nil {
-		return s
+		return scenario
 	}
-	s.Site = t.failure.Site
-	why, fix, missing := t.failure.MissingSites(t.before.Presence)
-	if missing && (s.Site == "" || f.Outcome == Failover) {
-		s.Outcome = Unknown
-		s.Summary = fmt.Sprintf("The effect of a site failure is unknown, because %s.", why)
-		s.NextSteps = fix
-		return s
+	scenario.Site = t.failure.Site
+	reason, steps, missing := t.failure.MissingSites(t.before.Presence)
+	if missing && (scenario.Site == "" || f.Outcome == Failover) {
+		scenario.Outcome = Unknown
+		scenario.Summary = fmt.Sprintf("The effect of a site failure is unknown, because %s.", reason)
+		scenario.NextSteps = steps
+		return scenario
 	}
-	assessment := t.assess()
-	if t.before.Health(t.was.Name).Status.OK() {
-		s.NextSteps = t.improvements(&assessment, f.NextSteps)
+	assessment := t.assessFailure()
+	if t.before.Health(t.original.Name).Status.OK() {
+		scenario.NextSteps = t.improvementSteps(&assessment, f.NextSteps)
 	}
 	switch {
 	case assessment.Cause == health.CauseReplicaAPIUnreachable:
-		s.Outcome = Unknown
-		s.Summary = "The outcome is unknown: " + assessment.Reason + "."
-		return s
+		scenario.Outcome = Unknown
+		scenario.Summary = "The outcome is unknown: " + assessment.Reason + "."
+		return scenario
 	case f.Outcome == Down:
-		t.successors = t.survivors() // An operator would promote one of them.
-		f.loss(t, standbys)
+		t.successors = t.eligibleSurvivors() // An operator would promote one of them.
+		f.estimateLoss(t, standbys)
 	case f.Outcome != Failover:
-		return s
-	case t.was.Traits().SinglePrimary:
-		s.setAutomatic(f, t, t.grade())
+		return scenario
+	case t.original.Traits().SinglePrimary:
+		scenario.setAutomatic(f, t, t.releaseEvidence())
 	default:
-		s.fenceNodes(f, t, &assessment)
+		scenario.addCorosyncFencing(f, t, &assessment)
 	}
-	s.Loss = f.Loss
-	s.Lag = f.Lag
-	s.LossText = f.lossText
-	return s
+	scenario.Loss = f.Loss
+	scenario.Lag = f.Lag
+	scenario.LossText = f.lossText
+	return scenario
 }
 
+// setAutomatic marks the scenario as an automatic failover and copies the estimates from f. The
+// evidence is how the witnesses would know that the old primary has stopped.
 func (s *Scenario) setAutomatic(f *Forecast, t *trial, evidence host.Evidence) {
 	s.Outcome = Automatic
 	s.Candidates = f.Candidates
@@ -86,42 +88,44 @@ func (s *Scenario) setAutomatic(f *Forecast, t *trial, evidence host.Evidence) {
 	s.MeasuredFailovers = f.MeasuredFailovers
 	s.Evidence = evidence
 	s.Assumption = evidence == host.EvidenceUnfenced || evidence == host.EvidenceAssumed
-	if off, _ := t.powerOff(t.host); evidence.ConfirmsPowerOff() {
+	if off, _ := t.survivingFenceLevel(t.host); evidence.ConfirmsPowerOff() {
 		s.Untested = !off.Tested
 	}
 }
 
-// fenceNodes completes the scenario of a corosync cluster. The trial ends when the vote has moved,
-// but Pacemaker recovers resources only after the lost nodes are fenced.
-func (s *Scenario) fenceNodes(f *Forecast, t *trial, a *cluster.Assessment) {
-	if !a.Outcome.IsAutomatic() {
-		s.Outcome = string(a.Outcome)
-		s.Summary += " However, " + a.Reason + "."
+// addCorosyncFencing completes the scenario of a corosync cluster. The trial ends when the vote has
+// moved, but Pacemaker recovers resources only after the failed nodes are fenced.
+func (s *Scenario) addCorosyncFencing(f *Forecast, t *trial, assessment *cluster.Assessment) {
+	if !assessment.Outcome.IsAutomatic() {
+		s.Outcome = string(assessment.Outcome)
+		s.Summary += " However, " + assessment.Reason + "."
 		return
 	}
-	off, possible := t.powerOff(t.host)
+	off, possible := t.survivingFenceLevel(t.host)
 	if !possible {
 		s.setAutomatic(f, t, host.EvidenceSelfFenced)
 		return
 	}
 	s.setAutomatic(f, t, off.Evidence)
 	if !t.State.Host(t.host).Fenced {
-		fenced := t.endOf(&cluster.Action{Host: t.host, PlannedAt: t.Now}).after
+		fenced := t.powerOffEndEvent(&cluster.Action{Host: t.host, PlannedAt: t.Now}).after
 		s.Seconds = fenced.Round(100 * time.Millisecond).Seconds()
 	}
-	s.Summary += fmt.Sprintf(" Pacemaker can start to recover resources after about %.0f s, when %s is fenced.", s.Seconds, t.host)
+	s.Summary += fmt.Sprintf(" Pacemaker can start to recover resources after about %.0f s, when %s is fenced.",
+		s.Seconds, t.host)
 }
 
-// assess returns the assessment of the trial's failure, which has the reasons and the advice.
-func (t *trial) assess() cluster.Assessment {
-	return t.before.Clusters().AssessFailure(t.was, &t.failure, t.before.State.Evidence(t.was))
+// assessFailure returns the assessment that the health status uses for the trial's failure. Unlike
+// the trial, the assessment includes reasons and advice.
+func (t *trial) assessFailure() cluster.Assessment {
+	return t.before.Clusters().AssessFailure(t.original, &t.failure, t.before.State.Evidence(t.original))
 }
 
-// improvements returns the steps that would make a scenario automatic, verified, faster or free of
-// data loss.
-func (t *trial) improvements(a *cluster.Assessment, faster []api.Remedy) []api.Remedy {
-	sync, holds := t.before.State.EvidenceOf(t.was, host.EvidenceSyncReplication)
-	if holds {
+// improvementSteps returns, without duplicates, the steps that would make a scenario automatic,
+// verified, faster or free of data loss.
+func (t *trial) improvementSteps(a *cluster.Assessment, faster []api.Remedy) []api.Remedy {
+	sync, isAvailable := t.before.State.EvidenceOf(t.original, host.EvidenceSyncReplication)
+	if isAvailable {
 		sync.NextSteps = nil
 	}
 	steps := []api.Remedy{}
@@ -133,19 +137,20 @@ func (t *trial) improvements(a *cluster.Assessment, faster []api.Remedy) []api.R
 	return steps
 }
 
-// survivors returns the members that are fit to take over and are not lost in the trial.
-func (t *trial) survivors() (names []string) {
-	for i := range t.was.Members {
-		m := &t.was.Members[i]
-		if !t.loses(m.Name) && t.before.State.IneligibleReason(t.was, m) == "" {
+// eligibleSurvivors returns the members that survive the simulated failure and were eligible for
+// promotion before it.
+func (t *trial) eligibleSurvivors() (names []string) {
+	for i := range t.original.Members {
+		m := &t.original.Members[i]
+		if !t.losesMember(m.Name) && t.before.State.IneligibleReason(t.original, m) == "" {
 			names = append(names, m.Name)
 		}
 	}
 	return names
 }
 
-// subject names what fails in a trial.
-func (t *trial) subject() string {
+// describeFailure names the member, devices or site that fail in the trial, for use in a sentence.
+func (t *trial) describeFailure() string {
 	switch t.failure.Scenario {
 	case cluster.ScenarioHostAndBMC:
 		return t.member + " and its host's BMC"

@@ -17,7 +17,7 @@ const (
 	powerOffTime = 2 * time.Second
 	promoteTime  = time.Second
 
-	// raceTime is how long a Patroni candidate waits for the REST API of the dead primary.
+	// raceTime is how long a Patroni candidate waits for the REST API of the failed primary.
 	raceTime = 2 * time.Second
 	// deviceTimeout is how long a witness tries a fence device that does not answer.
 	deviceTimeout = 5 * time.Second
@@ -26,43 +26,51 @@ const (
 	lingerTime = 20 * time.Second
 )
 
-// The rules by which the ways of a failover are told apart.
+// These IDs of decision rules tell the kinds of failover apart.
 const (
-	ruleFast = "fast.agree"
-	ruleGate = "vote.unfenced-node"
+	ruleFast         = "fast.agree"
+	ruleUnfencedNode = "vote.unfenced-node"
 )
 
-// maxTurns is enough for an hour of self_fencing_margin, with all attempts at a power-off meanwhile.
-const maxTurns = 2000
+// maxSteps limits the length of a trial. It is enough for a self_fencing_margin of one hour,
+// including all power-off attempts during that hour.
+const maxSteps = 2000
 
-// trial is one failure, played on a copy of the state.
+// trial is one failure that is simulated on a copy of the state, with the real decision rules.
 type trial struct {
-	witness.View // as it is now in the trial
-	before       witness.View
-	was          *cluster.Cluster
-	model        model
-	failure      cluster.Failure
-	member, host string // that fail
-	ttl          time.Duration
-	racing       bool   // the primary has been released
-	signs        []sign // that are still to come, in the order of time
+	witness.View // The simulated state and time, which advance during the trial.
 
-	outcome    string
-	successors []string
-	rule       string          // of the last plan that did something; "" if none was needed
-	fast       bool            // the lease was revoked before it expired
-	verdict    cluster.Verdict // that led to it, or else the last one
+	before   witness.View     // The real state, from which the trial started.
+	original *cluster.Cluster // The cluster as it is in the real state.
+	model    model            // The behavior of the cluster's members.
+	failure  cluster.Failure  // All hosts and witnesses that fail.
+	member   string           // The member that fails.
+	host     string           // The host of that member.
+	ttl      time.Duration    // The TTL of the primary's lease.
+
+	wasReleased bool             // The cluster has been without a primary during the trial.
+	events      []scheduledEvent // The events that are still to come, in order of time.
+
+	outcome    string          // Failover, Down or Unknown.
+	successors []string        // The members that can take over.
+	rule       string          // The rule of the last decision with an action, or "" if none was needed.
+	fast       bool            // The lease was revoked before it expired.
+	verdict    cluster.Verdict // The verdict behind rule, or the last one if there is none or the trial is blocked.
 }
 
-// sign is something that the witnesses notice of the failure, so long after it.
-type sign struct {
+// scheduledEvent is an effect of the failure that the witnesses notice at a certain time.
+type scheduledEvent struct {
+	// after is the time since the failure.
 	after time.Duration
-	comes func()
+	// run applies the event to the simulated state.
+	run func()
 }
 
-// play does what the leader does, until a successor can take over or an operator is needed.
-func play(v witness.View, c *cluster.Cluster, scenario, member string) *trial {
-	t := &trial{View: v, before: v, was: c, model: modelOf(c), member: member, outcome: Unknown}
+// runTrial simulates the failure of a member in the given scenario. It makes the decisions that the
+// Raft leader would make, until a successor can take over (Failover) or an operator is needed
+// (Down). The outcome is Unknown if neither happens within maxSteps.
+func runTrial(v witness.View, c *cluster.Cluster, scenario, member string) *trial {
+	t := &trial{View: v, before: v, original: c, model: modelOf(c), member: member, outcome: Unknown}
 	if m := c.Spec.Member(member); m != nil {
 		t.host = m.Host
 	}
@@ -74,122 +82,151 @@ func play(v witness.View, c *cluster.Cluster, scenario, member string) *trial {
 	if t.failure.Site != "" {
 		t.Alive = t.failure.SurvivingWitnesses(v.Presence)
 	}
-	t.model.fail(t)
-	for range maxTurns {
-		ver := witness.Evaluate(t.View, c.Name)
+	t.model.scheduleFailure(t)
+	for range maxSteps {
+		verdict := witness.Evaluate(t.View, c.Name)
 		if t.rule == "" {
-			t.verdict = ver
+			t.verdict = verdict
 		}
-		released := c.Traits().SinglePrimary && t.cluster().Primary == ""
-		if released && !t.racing {
-			t.racing = true
-			t.model.released(t)
+		released := c.Traits().SinglePrimary && t.currentCluster().Primary == ""
+		if released && !t.wasReleased {
+			t.wasReleased = true
+			t.model.primaryReleased(t)
 		}
-		if t.successors = t.model.successors(t); len(t.successors) > 0 {
+		if t.successors = t.model.findSuccessors(t); len(t.successors) > 0 {
 			t.outcome = Failover
 			break
 		}
-		switch {
-		case ver.Decision != nil && t.apply(cluster.DecisionCmd{Decision: *ver.Decision}):
-			t.fast = t.fast || ver.Decision.Rule == ruleFast
-			if len(ver.Decision.Actions) > 0 && !released {
-				t.rule, t.verdict = ver.Decision.Rule, ver
+		if verdict.Decision != nil && t.apply(cluster.DecisionCmd{Decision: *verdict.Decision}) {
+			t.fast = t.fast || verdict.Decision.Rule == ruleFast
+			if len(verdict.Decision.Actions) > 0 && !released {
+				t.rule = verdict.Decision.Rule
+				t.verdict = verdict
 			}
-		case slices.ContainsFunc(t.State.ColocationGroup(c)[1:], t.decide): // they move together
-		case !t.advance():
-			t.outcome, t.verdict = Down, ver
+			continue
+		}
+		if t.applyGroupDecision(c) {
+			continue
+		}
+		if !t.advance() {
+			t.outcome = Down
+			t.verdict = verdict
 			return t
 		}
 	}
 	return t
 }
 
-// advance moves on to the next sign or to the end of a pending power-off, whichever comes first.
-// While the failover waits for a timer, it moves in small steps, so that the first evidence that
-// holds is the one that is used. It returns false if nothing more will happen without an operator.
+// advance moves the simulated time to the next event or to the end of a pending power-off,
+// whichever comes first. While the failover waits for a timer, time moves in small steps, so that
+// the trial uses the earliest evidence that the primary has stopped. advance returns false if
+// nothing more will happen without an operator.
 func (t *trial) advance() bool {
-	next := sign{after: entry.Forever}
-	if len(t.signs) > 0 {
-		next = sign{t.signs[0].after, t.deliverSign}
+	next := scheduledEvent{after: entry.Forever}
+	if len(t.events) > 0 {
+		next = scheduledEvent{t.events[0].after, t.runNextEvent}
 	}
 	for _, name := range t.failure.Hosts {
 		if act := t.State.PendingPowerOff(name); act != nil {
-			if end := t.endOf(act); end.after < next.after {
+			if end := t.powerOffEndEvent(act); end.after < next.after {
 				next = end
 			}
 		}
 	}
-	inProgress := t.Health(t.was.Name).Status == health.Failover
-	isBlocked := !inProgress && t.cluster().IsPrimaryDown()
-	if isBlocked && len(t.signs) == 0 {
+	inProgress := t.Health(t.original.Name).Status == health.Failover
+	isBlocked := !inProgress && t.currentCluster().IsPrimaryDown()
+	if isBlocked && len(t.events) == 0 {
 		return false
 	}
-	step := max(t.spent()/16, 250*time.Millisecond) // the steps grow, because a wait may take an hour
+	step := max(t.elapsedTime()/16, 250*time.Millisecond) // The steps grow, because a wait may take an hour.
 	switch {
-	case inProgress && t.spent()+step < next.after:
-		t.wait(step)
-	case next.comes == nil:
+	case inProgress && t.elapsedTime()+step < next.after:
+		t.advanceClock(step)
+	case next.run == nil:
 		return false
 	default:
-		t.wait(next.after - t.spent())
-		next.comes()
+		t.advanceClock(next.after - t.elapsedTime())
+		next.run()
 	}
 	return true
 }
 
-func (t *trial) deliverSign() {
-	first := t.signs[0]
-	t.signs = t.signs[1:]
-	first.comes()
+// runNextEvent removes the earliest scheduled event and runs it.
+func (t *trial) runNextEvent() {
+	first := t.events[0]
+	t.events = t.events[1:]
+	first.run()
 }
 
-func (t *trial) cluster() *cluster.Cluster { return t.State.Cluster(t.was.Name) }
+// currentCluster returns the cluster as it is in the simulated state.
+func (t *trial) currentCluster() *cluster.Cluster { return t.State.Cluster(t.original.Name) }
 
-func (t *trial) spent() time.Duration { return t.Now.Sub(t.before.Now) }
+// elapsedTime returns the simulated time since the failure.
+func (t *trial) elapsedTime() time.Duration { return t.Now.Sub(t.before.Now) }
 
-// decide says whether a plan for another cluster was taken.
-func (t *trial) decide(c *cluster.Cluster) bool {
-	plan := witness.Evaluate(t.View, c.Name).Decision
-	return plan != nil && t.apply(cluster.DecisionCmd{Decision: *plan})
+// applyGroupDecision applies the first decision that is due for another cluster in the colocation
+// group of c, and reports whether there was one. The clusters of a group fail over together.
+func (t *trial) applyGroupDecision(c *cluster.Cluster) bool {
+	for _, other := range t.State.ColocationGroup(c)[1:] { // The first element is c itself.
+		decision := witness.Evaluate(t.View, other.Name).Decision
+		if decision != nil && t.apply(cluster.DecisionCmd{Decision: *decision}) {
+			return true
+		}
+	}
+	return false
 }
 
-// apply says whether the command was taken.
+// apply applies a command to the simulated state as the next log entry, and reports whether the
+// state machine accepted it.
 func (t *trial) apply(cmd entry.Command) bool {
 	s := t.State
-	next, res, _ := s.Apply(entry.Entry{Index: s.Index + 1, Term: s.Term, Stamp: entry.Stamp{Time: t.Now, Wall: s.Wall + t.Now.Sub(s.Now).Milliseconds()}, Cmd: cmd})
+	next, res, _ := s.Apply(entry.Entry{
+		Index: s.Index + 1,
+		Term:  s.Term,
+		Stamp: entry.Stamp{Time: t.Now, Wall: s.Wall + t.Now.Sub(s.Now).Milliseconds()},
+		Cmd:   cmd,
+	})
 	t.State = next
 	return res.Err == nil
 }
 
-// wait lets time pass, in which the witnesses go on saying what they say of the hosts.
-func (t *trial) wait(d time.Duration) {
+// advanceClock moves the simulated time forward by d. The surviving witnesses repeat their current
+// reports of failures, as they would in reality, so that these reports do not become outdated.
+func (t *trial) advanceClock(d time.Duration) {
 	s, then := t.State, t.Now
 	t.Now = t.Now.Add(max(d, 0))
 	t.apply(entry.Noop{})
-	for _, m := range t.was.Spec.Members {
+	for _, m := range t.original.Spec.Members {
 		for _, sig := range s.Host(m.Host).Signals {
 			if sig.IsEvidence(s.Term, then, 0) && !slices.Contains(t.failure.Witnesses, sig.Witness) {
-				t.observe(sig.Witness, host.Observation{Host: m.Host, Kind: sig.Kind, Detail: sig.Detail})
+				t.reportDown(sig.Witness, host.Observation{Host: m.Host, Kind: sig.Kind, Detail: sig.Detail})
 			}
 		}
 	}
 }
 
-func (t *trial) observe(by string, down host.Observation) {
-	down.Down = true
-	t.apply(host.Observe{Witness: by, Items: []host.Observation{down}})
+// reportDown applies an observation as a witness's report of a failure.
+func (t *trial) reportDown(witnessName string, observation host.Observation) {
+	observation.Down = true
+	t.apply(host.Observe{Witness: witnessName, Items: []host.Observation{observation}})
 }
 
-// powerOff returns the fencing level that would power a lost host off.
-func (t *trial) powerOff(name string) (cluster.SurvivingLevel, bool) {
-	return t.before.Clusters().SurvivingFenceLevel(t.was, &t.failure, name)
+// survivingFenceLevel returns the fencing level that could still power off the named host after the
+// failure, or false if there is none.
+func (t *trial) survivingFenceLevel(name string) (cluster.SurvivingLevel, bool) {
+	return t.before.Clusters().SurvivingFenceLevel(t.original, &t.failure, name)
 }
 
-// endOf returns when and how a pending power-off ends. The host is taken to have lost its power,
-// which is the slower case with an untested BMC.
-func (t *trial) endOf(act *cluster.Action) sign {
-	off, possible := t.powerOff(act.Host)
-	end := cluster.ActionResult{Action: act.ID, Executor: t.Self(), Outcome: cluster.OutcomeConfirmed, EvidenceKind: off.Evidence}
+// powerOffEndEvent returns the event that ends a pending power-off, with its time and result. The
+// host is assumed to have lost its power, which is the slower case with an untested BMC.
+func (t *trial) powerOffEndEvent(act *cluster.Action) scheduledEvent {
+	off, possible := t.survivingFenceLevel(act.Host)
+	end := cluster.ActionResult{
+		Action:       act.ID,
+		Executor:     t.Self(),
+		Outcome:      cluster.OutcomeConfirmed,
+		EvidenceKind: off.Evidence,
+	}
 	after := act.PlannedAt.Sub(t.before.Now) + time.Duration(off.UnreachableLevels)*deviceTimeout
 	if possible {
 		after += cmp.Or(t.before.State.Host(act.Host).MedianPowerOffTime(), powerOffTime)
@@ -202,41 +239,45 @@ func (t *trial) endOf(act *cluster.Action) sign {
 	if possible && off.Evidence == host.EvidenceObservedOff && !off.Tested {
 		after = max(after, t.DetectionTime(act.Host)+lingerTime)
 	}
-	return sign{after, func() {
+	return scheduledEvent{after, func() {
 		t.apply(end)
 		t.model.epochEnded(t) // After a fast failover, no lease has expired yet.
 	}}
 }
 
-// grade returns the evidence on which the primary was released in the trial, or "".
-func (t *trial) grade() host.Evidence {
-	if c := t.cluster(); c.Traits().SinglePrimary && c.Primary == "" && c.LastRelease != nil {
+// releaseEvidence returns the evidence by which the witnesses concluded in the trial that the
+// primary has stopped. It returns "" if the primary has not been released.
+func (t *trial) releaseEvidence() host.Evidence {
+	if c := t.currentCluster(); c.Traits().SinglePrimary && c.Primary == "" && c.LastRelease != nil {
 		return c.LastRelease.Evidence
 	}
 	return ""
 }
 
-func (t *trial) fallSilent() {
+// reportHostsUnreachable makes every surviving witness report that it cannot reach the failed
+// hosts, and reports their sessions with the witnesses as lost.
+func (t *trial) reportHostsUnreachable() {
 	for _, name := range t.failure.Hosts {
 		for _, w := range t.Alive {
-			t.observe(w, host.Observation{Host: name, Kind: host.SignalReach})
+			t.reportDown(w, host.Observation{Host: name, Kind: host.SignalReach})
 		}
 		for _, sig := range t.State.Host(name).Signals {
 			switch lost := (host.Observation{Host: name, Kind: host.SignalSession}); {
 			case sig.Kind != host.SignalSession:
 			case slices.Contains(t.Alive, sig.Witness):
-				t.observe(sig.Witness, lost)
-			case !sig.Down && len(t.Alive) > 0: // The leader reports for a witness that is lost too.
-				t.observe(t.Alive[0], lost)
+				t.reportDown(sig.Witness, lost)
+				// The Raft leader reports on behalf of a witness that has failed too.
+			case !sig.Down && len(t.Alive) > 0:
+				t.reportDown(t.Alive[0], lost)
 			}
 		}
 	}
 }
 
-// expire ends the leases of everything that runs on the lost hosts. That includes a lease that was
-// revoked early, because its end starts the time of a watchdog.
-func (t *trial) expire() {
-	ids := []int64{t.was.PrimaryLease}
+// expireLeases expires the leases of all members on the failed hosts. This includes a lease that
+// was revoked early, because the wait for a watchdog starts when the lease expires.
+func (t *trial) expireLeases() {
+	ids := []int64{t.original.PrimaryLease}
 	for _, name := range t.failure.Hosts {
 		for c, member := range t.State.MembersOnHost(name) {
 			if m := c.MemberNamed(member); m != nil {
@@ -248,8 +289,8 @@ func (t *trial) expire() {
 	t.model.epochEnded(t)
 }
 
-// loses reports whether a member of the cluster is lost in the trial.
-func (t *trial) loses(member string) bool {
-	m := t.was.Spec.Member(member)
+// losesMember reports whether a member of the cluster fails in the trial.
+func (t *trial) losesMember(member string) bool {
+	m := t.original.Spec.Member(member)
 	return member == t.member || m != nil && t.failure.LosesHost(m.Host)
 }
