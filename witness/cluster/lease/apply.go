@@ -9,7 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
@@ -17,48 +16,65 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// MemberUpdate is a call of a member that changes something. A renewal by itself is no entry.
+// MemberUpdate is the Raft command for a member's request to acquire, renew or release a lease. A
+// renewal that changes nothing is not written to the log; see [MemberUpdate.Urgency].
 type MemberUpdate struct {
-	Lease   string       `json:"lease"`
-	Member  string       `json:"member"`
-	Session int64        `json:"session"` // see SessionID
+	// Lease is the name of the cluster.
+	Lease  string `json:"lease"`
+	Member string `json:"member"`
+	// Session identifies one run of the member's agent; see [SessionID].
+	Session int64        `json:"session"`
 	Report  MemberReport `json:"report"`
 	Origin  Origin       `json:"origin,omitzero"`
 
 	// SharedCredential reports that the caller's credential is valid for other members too.
 	SharedCredential bool `json:"shared_credential,omitempty"`
-	// Uptime is [Call.Uptime]. The witness that receives the call checks it, so it is not in the log.
+	// Uptime is [api.LeaseRequest.Uptime]. The witness that receives the request checks it, so it
+	// is not in the log.
 	Uptime int64 `json:"-"`
 
+	// Acquire asks for the lease if it is free, and allows the request to start a session.
 	Acquire bool `json:"acquire,omitempty"`
 
-	// As in ReleaseCall:
-	Release bool   `json:"release,omitempty"`
-	Epoch   uint64 `json:"epoch,omitempty"`
-	Unused  bool   `json:"unused,omitempty"`
-	Leave   bool   `json:"leave,omitempty"`
+	// Release states that the service has stopped accepting writes; see [api.ReleaseRequest].
+	Release bool `json:"release,omitempty"`
+	// Epoch is the epoch (term as primary) to release. 0 with Leave means any epoch of this
+	// session.
+	Epoch uint64 `json:"epoch,omitempty"`
+	// Unused states that the service accepted no write in the released epoch.
+	Unused bool `json:"unused,omitempty"`
+	// Leave also ends the session after a release.
+	Leave bool `json:"leave,omitempty"`
 }
 
-// PositionBatch are renewals in which nothing else is new, of many leases. Nobody waits for them.
+// PositionBatch is the Raft command that combines renewals, of any number of leases, in which only
+// the replication position is new. No response waits for this command.
 type PositionBatch struct {
 	Items []MemberUpdate `json:"items"`
 }
 
-func (MemberUpdate) CommandName() string  { return "lease-said" }
+// CommandName identifies the command in the Raft log.
+func (MemberUpdate) CommandName() string { return "lease-said" }
+
+// CommandName identifies the command in the Raft log.
 func (PositionBatch) CommandName() string { return "lease-positions" }
 
 // Commands returns the commands that lease clusters add to the Raft log.
 func (Kind) Commands() []entry.Handler[cluster.Tx] {
-	return []entry.Handler[cluster.Tx]{entry.NewHandler(said), entry.NewHandler(positions), entry.NewHandler(setMaintenance)}
+	return []entry.Handler[cluster.Tx]{
+		entry.NewHandler(applyMemberUpdate), entry.NewHandler(applyPositionBatch), entry.NewHandler(setMaintenance),
+	}
 }
 
-// SessionID returns the id of a session's lease in the key space. Who reads it there does not learn the session from it.
+// SessionID returns the ID of the key-value lease that represents a member's session in the named
+// cluster. The ID is a hash, so a client that reads it does not learn the secret session string.
 func SessionID(name string, c *api.LeaseRequest) int64 {
 	sum := sha256.Sum256([]byte(name + "\x00" + c.Member + "\x00" + c.Session))
 	return int64(binary.BigEndian.Uint64(sum[:])>>2 | 1<<62)
 }
 
-// FindCluster returns the lease that a call is about, or a not-found error.
+// FindCluster returns the lease cluster that the update is for. It returns a not-found error if
+// there is no such cluster, or if the member is not configured in it.
 func (m *MemberUpdate) FindCluster(s *cluster.Registry) (*cluster.Cluster, *entry.Error) {
 	c := s.Cluster(m.Lease)
 	switch {
@@ -73,7 +89,7 @@ func (m *MemberUpdate) FindCluster(s *cluster.Registry) (*cluster.Cluster, *entr
 	return c, nil
 }
 
-// SessionEndedError is the refusal of a session that is over.
+// SessionEndedError returns the refusal for a request whose session has ended.
 func (m *MemberUpdate) SessionEndedError() *entry.Error {
 	return entry.Refusedf(api.RuleLeaseEnded,
 		"the session of %s in cluster %s has ended. Stop the service, and release the lease with the old session. "+
@@ -81,16 +97,27 @@ func (m *MemberUpdate) SessionEndedError() *entry.Error {
 		m.Member, m.Lease)
 }
 
-func (m *MemberUpdate) holds(c *cluster.Cluster) bool {
+// holdsLease reports whether the update comes from the session that is recorded as the lease
+// holder. This remains true after the lease has expired, until it is released.
+func (m *MemberUpdate) holdsLease(c *cluster.Cluster) bool {
 	return c.Primary == m.Member && c.PrimaryLease == m.Session
 }
 
-// CheckSession says why a call that is no release cannot be taken, or returns nil.
+// CheckSession returns a refusal if an acquire or renew request must not use its session.
+//
+// Invariant: a member has at most one session, and a session that has ended never starts again.
+// Otherwise a delayed request or a second agent could act as the primary.
 func (m *MemberUpdate) CheckSession(c *cluster.Cluster) *entry.Error {
-	switch session := StateOf(c).Replica(m.Member).Session; {
-	case m.holds(c) && c.PendingFence != nil, session != m.Session && (!m.Acquire || m.Session == StateOf(c).Replica(m.Member).EndedSession):
+	replica := StateOf(c).Replica(m.Member)
+	isCurrentSession := replica.Session == m.Session
+	hasLostLease := m.holdsLease(c) && c.PendingFence != nil
+	mayStartSession := m.Acquire && m.Session != replica.EndedSession
+	hasOtherSession := !isCurrentSession && replica.Session != 0
+	otherSessionHoldsLease := c.Primary == m.Member && !m.holdsLease(c)
+	switch {
+	case hasLostLease, !isCurrentSession && !mayStartSession:
 		return m.SessionEndedError()
-	case session != m.Session && session != 0, c.Primary == m.Member && !m.holds(c):
+	case hasOtherSession, otherSessionHoldsLease:
 		return entry.Refusedf(api.RuleLeaseTaken,
 			"%s has another session in cluster %s that is still active or not released yet. "+
 				"Make sure that only one agent runs as this member, and try again",
@@ -99,194 +126,290 @@ func (m *MemberUpdate) CheckSession(c *cluster.Cluster) *entry.Error {
 	return nil
 }
 
-func said(tx cluster.Tx, m MemberUpdate) {
-	c, err := m.FindCluster(tx.State)
+// applyMemberUpdate applies a member's request to the state. After checking its origin, it handles
+// a release, or else starts or continues the session, stores the report, and promotes the member if
+// it asks for a free lease and passes the promotion rules. A refusal is returned in tx.Err.
+func applyMemberUpdate(tx cluster.Tx, update MemberUpdate) {
+	c, err := update.FindCluster(tx.State)
 	if tx.Err = err; err != nil {
 		return
 	}
-	if refusal := m.CheckOrigin(tx.State, c, tx.State.Now); refusal != nil {
-		recordRefusal(tx, &m, refusal)
+	if refusal := update.CheckOrigin(tx.State, c, tx.State.Now); refusal != nil {
+		recordRefusal(tx, &update, refusal)
 		tx.Err = refusal
 		return
 	}
-	if m.Release {
-		release(tx, c, &m)
+	if update.Release {
+		applyRelease(tx, c, &update)
 		return
 	}
-	if m.refutesReboot(c) {
-		refuteReboot(tx, &m)
+	if update.refutesReboot(c) {
+		refuteReboot(tx, &update)
 	}
-	if m.ReinstatesLease(tx.State, c, tx.State.Now) {
-		resume(tx, c.Name)
+	if update.ReinstatesLease(tx.State, c, tx.State.Now) {
+		reinstateLease(tx, c.Name)
 		c = tx.State.Cluster(c.Name)
 	}
-	if refusal := m.CheckSession(c); refusal != nil {
-		if m.ContradictsOff(tx.State, c, tx.State.Now) {
-			recordCallOfFencedHost(tx, c, &m)
+	if refusal := update.CheckSession(c); refusal != nil {
+		if update.ContradictsOff(tx.State, c, tx.State.Now) {
+			recordCallOfFencedHost(tx, c, &update)
 		}
 		tx.Err = refusal
 		return
 	}
-	own := StateOf(c).Replica(m.Member)
-	if _, known := tx.State.KV.Lease(m.Session); known && own.Session == 0 { // its member was declared anew since
-		tx.Err = m.SessionEndedError()
+	own := StateOf(c).Replica(update.Member)
+	// The session exists, but is not recorded for the member, which was configured again since
+	// then.
+	if _, known := tx.State.KV.Lease(update.Session); known && own.Session == 0 {
+		tx.Err = update.SessionEndedError()
 		return
 	}
-	on := c.Spec.Member(m.Member).Host
-	if own.Session == 0 && tx.State.PendingPowerOff(on) != nil { // it would void the proof, for which other leases may wait
-		tx.Err = entry.Refusedf("lease.fencing", "cannot start a session, because %s is being powered off. Try again when the power-off has finished", on)
+	hostName := c.Spec.Member(update.Member).Host
+	// A new session would invalidate the result of the power-off, for which other leases may wait.
+	if own.Session == 0 && tx.State.PendingPowerOff(hostName) != nil {
+		tx.Err = entry.Refusedf("lease.fencing",
+			"cannot start a session, because %s is being powered off. Try again when the power-off has finished",
+			hostName)
 		return
 	}
-	// The holder has a budget of its own: a standby that flaps must not cost it its lease.
-	takes := m.Acquire && c.Primary == "" && tx.State.CheckPromotion(c, m.Member) == nil
-	if takes || own.Session == 0 || own.Report.Ready != m.Report.Ready || own.Report.Primary != m.Report.Primary {
-		if err := tx.ChargeDNSChange(c.Name, takes || m.holds(c)); err != nil {
+	// Changes that affect DNS are rate limited. The primary has a separate limit, so that a
+	// flapping standby cannot make it lose its lease.
+	acquiresLease := update.Acquire && c.Primary == "" && tx.State.CheckPromotion(c, update.Member) == nil
+	changesStatus := own.Report.Ready != update.Report.Ready || own.Report.Primary != update.Report.Primary
+	if acquiresLease || own.Session == 0 || changesStatus {
+		if err := tx.ChargeDNSChange(c.Name, acquiresLease || update.holdsLease(c)); err != nil {
 			tx.Err = entry.Refusedf(err.Rule, "%s", err.Msg)
 			return
 		}
 	}
 	if own.Session == 0 {
-		if tx.StartSession(c, m.Member, m.Session, int64(TTL(c.Spec)/time.Second)); tx.Err != nil {
+		if tx.StartSession(c, update.Member, update.Session, int64(TTL(c.Spec)/time.Second)); tx.Err != nil {
 			return
 		}
-		bindSession(tx, &m)
-	} else if m.needsRebinding(tx.State, c) {
-		bindSession(tx, &m)
+		bindSession(tx, &update)
+	} else if update.needsRebinding(tx.State, c) {
+		bindSession(tx, &update)
 	}
-	tx.RecordHostRunning(on, m.Session)
-	report(tx, &m)
-	if c = tx.State.Cluster(m.Lease); m.Acquire && c.Primary == "" && tx.State.CheckPromotion(c, m.Member) == nil {
-		grant(tx, c, &m)
+	tx.RecordHostRunning(hostName, update.Session)
+	storeReport(tx, &update)
+	// The promotion rules are checked again, now with the new report.
+	c = tx.State.Cluster(update.Lease)
+	if update.Acquire && c.Primary == "" && tx.State.CheckPromotion(c, update.Member) == nil {
+		promoteMember(tx, c, &update)
 	}
 }
 
-// positions takes those that have not been overtaken by anything new.
-func positions(tx cluster.Tx, all PositionBatch) {
+// applyPositionBatch stores the positions in a batch. A batch may be applied late, so it skips
+// every item that newer information has overtaken. It also skips clusters without a live primary.
+func applyPositionBatch(tx cluster.Tx, all PositionBatch) {
 	for _, m := range all.Items {
-		if c, err := m.FindCluster(tx.State); err == nil && !c.LacksLivePrimary() && m.CheckSession(c) == nil && !m.Acquire {
-			if known := StateOf(c).Replica(m.Member).Report; same(known, m.Report) && !(known.Position.Covers(m.Report.Position) && len(known.Position) > 0) {
-				report(tx, &m)
-			}
+		c, err := m.FindCluster(tx.State)
+		if err != nil || c.LacksLivePrimary() {
+			continue
+		}
+		if m.CheckSession(c) != nil || m.Acquire {
+			continue
+		}
+		stored := StateOf(c).Replica(m.Member).Report
+		isAlreadyKnown := len(stored.Position) > 0 && stored.Position.Covers(m.Report.Position)
+		if equalExceptProgress(stored, m.Report) && !isAlreadyKnown {
+			storeReport(tx, &m)
 		}
 	}
 }
 
-// same says whether two reports differ by the numbers of their position at most.
-func same(a, b MemberReport) bool {
+// equalExceptProgress reports whether two reports are equal apart from the numbers in their
+// positions. The positions must have the same replication histories.
+func equalExceptProgress(a, b MemberReport) bool {
 	histories := maps.EqualFunc(a.Position, b.Position, func(_, _ uint64) bool { return true })
-	a.Position, b.Position = nil, nil
+	a.Position = nil
+	b.Position = nil
 	return histories && reflect.DeepEqual(a, b)
 }
 
-// report keeps what a member says in its session.
-func report(tx cluster.Tx, m *MemberUpdate) {
+// storeReport stores a member's report and updates everything that is derived from it: the data
+// that the member is known to have, its lag, and what is known about the latest primary's writes. A
+// report with a lower sequence number than the stored one is outdated and is ignored.
+func storeReport(tx cluster.Tx, m *MemberUpdate) {
 	c := tx.CopyCluster(m.Lease)
-	r, now := edit(c), m.Report
-	own := r.note(m.Member)
-	was, holds := own.Report, m.holds(c)
-	if now.Seq < was.Seq {
+	state := editState(c)
+	replica := state.ensureReplica(m.Member)
+	report := m.Report
+	previous := replica.Report
+	holdsLease := m.holdsLease(c)
+	if report.Seq < previous.Seq {
 		return
 	}
-	own.Report, own.ReportedAt = now, tx.State.Now
-	// The release ended the member's old session, so this report is from after it.
-	if !now.Primary && now.Ready {
+	replica.Report = report
+	replica.ReportedAt = tx.State.Now
+	// If the member is a former primary, the release of its lease ended its old session. This
+	// report is therefore from after the release.
+	if !report.Primary && report.Ready {
 		tx.RecordFormerPrimaryStopped(c, c.Spec.Member(m.Member).Host, message.New("cluster.former-primary-demoted"))
 	}
-	if !now.Primary && !now.MayBePrimary {
+	if !report.Primary && !report.MayBePrimary {
 		c.ForgetFenced(m.Member)
 	}
-	follows := !holds && now.Follows != 0 && now.Follows == r.Latest.Epoch
-	if follows && own.LastFollowedEpoch < now.Follows {
-		own.LastFollowedEpoch, own.HighWaterMark = now.Follows, nil
-		own.Lag.retarget(r.Replica(r.Latest.Member).HighWaterMark, tx.State.Now)
+	follows := !holdsLease && report.Follows != 0 && report.Follows == state.Latest.Epoch
+	if follows && replica.LastFollowedEpoch < report.Follows {
+		// The replica has switched to a newer primary, so its earlier positions no longer count.
+		replica.LastFollowedEpoch = report.Follows
+		replica.HighWaterMark = nil
+		replica.Lag.replaceTarget(state.Replica(state.Latest.Member).HighWaterMark, tx.State.Now)
 	}
-	// Only under a living holder may it leave a history, and enter one only if the report is surely not late: else that may be
-	// the copy that it had before it was made anew.
-	goesOn := now.Position.Covers(own.HighWaterMark) && (len(now.Position) == len(own.HighWaterMark) || now.After == c.Epoch)
-	emptied := now.Position.Sum() < own.HighWaterMark.Sum() && (now.Position.Sum() == 0 || holds && !now.Primary)
-	if len(now.Position) > 0 && (!c.LacksLivePrimary() && (holds || follows) && !emptied || own.LastFollowedEpoch > 0 && goesOn) {
-		own.reach(now.Position)
+	if countsForHighWaterMark(c, replica, holdsLease, follows) {
+		replica.raiseHighWaterMark(report.Position)
 	}
-	if !holds {
-		trackReplica(c, own, follows, tx.State.Now)
+	if holdsLease {
+		trackPrimaryReport(tx, c, previous)
+	} else {
+		trackReplica(c, replica, follows, tx.State.Now)
+		if reportsFinalPosition(c, replica) {
+			state.Latest.FinalPosition = report.Position
+			state.Latest.Graceful = state.Latest.Graceful || m.Release
+		}
 	}
-	switch {
-	case holds:
-		holderSays(tx, c, was)
-	case c.Primary == "" && m.Member == r.Latest.Member && own.LastFollowedEpoch >= r.Latest.Epoch && now.Ready && now.After == c.Epoch && now.Position.Covers(own.HighWaterMark):
-		r.Latest.FinalPosition, r.Latest.Graceful = now.Position, r.Latest.Graceful || m.Release
-	}
-	if now.LostWrites != "" && now.LostWrites != was.LostWrites {
+	if report.LostWrites != "" && report.LostWrites != previous.LostWrites {
 		tx.Emit(entry.Event{
 			Kind: "data-lost", Severity: entry.SeverityAlert, Cluster: c.Name, Host: c.Spec.Member(m.Member).Host,
 			Epoch:   c.Epoch,
-			Message: message.New("lease.data-lost", "member", m.Member, "cluster", c.Name, "loss", now.LostWrites),
+			Message: message.New("lease.data-lost", "member", m.Member, "cluster", c.Name, "loss", report.LostWrites),
 		})
 	}
-	show(c)
-	tx.Put(c, now.Ready != was.Ready || r.Latest.Mode != StateOf(tx.State.Cluster(c.Name)).Latest.Mode)
+	publishMembers(c)
+	// A change of readiness or of the replication mode invalidates pending decisions.
+	modeChanged := state.Latest.Mode != StateOf(tx.State.Cluster(c.Name)).Latest.Mode
+	tx.Put(c, report.Ready != previous.Ready || modeChanged)
 }
 
-// holderSays follows the report of a holder, in a copied cluster with an edited record.
-func holderSays(tx cluster.Tx, c *cluster.Cluster, was MemberReport) {
-	r := StateOf(c)
-	own := r.Replica(c.Primary)
-	now, mode := own.Report, r.Latest.Mode
-	if len(now.Position) > 0 {
-		r.Latest.Epoch, own.LastFollowedEpoch = c.Epoch, c.Epoch
+// countsForHighWaterMark reports whether the position in a member's stored report may be merged
+// into its high-water mark, the highest position that it is known to have reached. follows is
+// whether the member replicates from the latest primary.
+//
+// Invariant: the mark drops a replication history only while the cluster has a live primary, and
+// never because the member has become empty. Otherwise the promotion rules would miss lost data.
+func countsForHighWaterMark(c *cluster.Cluster, replica *Replica, holdsLease, follows bool) bool {
+	report := &replica.Report
+	position := report.Position
+	mark := replica.HighWaterMark
+	if len(position) == 0 {
+		return false
 	}
-	if now.Mode != "" || now.Primary && !r.Latest.ModeReported { // a promise does not end by silence
-		r.Latest.Mode, r.Latest.ModeReported = now.Mode, now.Mode != ""
+
+	// A live primary and its followers may add and drop histories, unless their data was wiped.
+	isInactiveHolder := holdsLease && !report.Primary
+	wasEmptied := position.Sum() < mark.Sum() && (position.Sum() == 0 || isInactiveHolder)
+	isInLiveEpoch := !c.LacksLivePrimary() && (holdsLease || follows)
+	if isInLiveEpoch && !wasEmptied {
+		return true
 	}
-	if r.Latest.Mode != mode && r.Latest.Mode != "" {
-		tx.Emit(entry.Event{
-			Kind:     "lease-" + string(now.Mode),
-			Severity: textutil.Either(now.Mode == api.ModeAlone, entry.SeverityWarn, entry.SeverityInfo), Cluster: c.Name,
-			Host: c.PrimaryHost, Epoch: c.Epoch,
-			Message: message.New("lease.replication-mode",
-				"member", c.Primary, "synchronous", now.Mode != api.ModeAlone),
-		})
+
+	// Any other position must extend the mark. It may add a history only if it was read after the
+	// epoch ended, because a delayed report may describe the data from before the member was
+	// rebuilt.
+	if replica.LastFollowedEpoch == 0 || !position.Covers(mark) {
+		return false
 	}
-	r.Latest.Promoted = r.Latest.Promoted || now.Primary
-	if now.Primary && now.Ready && !now.Maintenance {
-		r.ResumedAt = 0 // The primary has survived the maintenance, so any later failure is a real one.
+	return len(position) == len(mark) || report.After == c.Epoch
+}
+
+// reportsFinalPosition reports whether a member's stored report gives the final position of the
+// latest primary. The member must be that primary, must be ready, must have read the position after
+// its epoch ended, and must still have all data that it is known to have had.
+func reportsFinalPosition(c *cluster.Cluster, replica *Replica) bool {
+	latest := &StateOf(c).Latest
+	report := &replica.Report
+	isLatestPrimary := replica.Member == latest.Member && replica.LastFollowedEpoch >= latest.Epoch
+	isAfterEpoch := c.Primary == "" && report.After == c.Epoch
+	isIntact := report.Ready && report.Position.Covers(replica.HighWaterMark)
+	return isLatestPrimary && isAfterEpoch && isIntact
+}
+
+// trackPrimaryReport updates the cluster after a report of the lease holder has been stored. It
+// tracks the replication mode, the staleness of the replicas and the primary's self-fencing, and
+// abandons a switchover that the primary ignores. previous is the report before this one. The
+// cluster and its state must have been copied for editing.
+func trackPrimaryReport(tx cluster.Tx, c *cluster.Cluster, previous MemberReport) {
+	state := StateOf(c)
+	primary := state.Replica(c.Primary)
+	report := primary.Report
+	if len(report.Position) > 0 {
+		state.Latest.Epoch = c.Epoch
+		primary.LastFollowedEpoch = c.Epoch
+	}
+	trackReplicationMode(tx, c, &report)
+	state.Latest.Promoted = state.Latest.Promoted || report.Primary
+	if report.Primary && report.Ready && !report.Maintenance {
+		state.ResumedAt = 0 // The primary has survived the maintenance, so any later failure is a real one.
 	}
 	trackUnreplicated(tx, c)
 	markStaleReplicas(c, tx.State.Now)
-	if now.Primary && guardRank(now.SelfFencing) < guardRank(r.SelfFencing) {
-		r.SelfFencing = now.SelfFencing
+	// A failover may rely only on the weakest and slowest self-fencing reported in this epoch.
+	if report.Primary && selfFencingRank(report.SelfFencing) < selfFencingRank(state.SelfFencing) {
+		state.SelfFencing = report.SelfFencing
 	}
-	r.SelfFencingTimeout = max(r.SelfFencingTimeout, now.SelfFencingTimeout)
-	if now.Primary && !was.Primary {
+	state.SelfFencingTimeout = max(state.SelfFencingTimeout, report.SelfFencingTimeout)
+	if report.Primary && !previous.Primary {
 		tx.RecordWritable(c)
 	}
-	if ignored(c, tx.State.Now) {
+	if isSwitchoverIgnored(c, tx.State.Now) {
 		tx.AddPhase(c, "abandoned", message.New("lease.switchover-abandoned", "member", c.Primary))
 		tx.EndTransition(c, cluster.TransitionFailed, "")
 	}
 }
 
-// trackUnreplicated follows the primary's [Report.Unreplicated], in an edited record. Only a report
-// with a position withdraws it, so that a primary that crashes cannot make its replicas look complete.
+// trackReplicationMode stores the replication mode from the primary's report, and emits an event if
+// it changes to ModeSync or ModeAlone. The cluster's state must have been copied with editState.
+//
+// Invariant: once the primary has reported a mode, a report without one does not make the cluster
+// asynchronous. That would lift the promotion rules that protect acknowledged writes.
+func trackReplicationMode(tx cluster.Tx, c *cluster.Cluster, report *MemberReport) {
+	latest := &StateOf(c).Latest
+	previousMode := latest.Mode
+	if report.Mode != "" || (report.Primary && !latest.ModeReported) {
+		latest.Mode = report.Mode
+		latest.ModeReported = report.Mode != ""
+	}
+	if latest.Mode == previousMode || latest.Mode == "" {
+		return
+	}
+	severity := entry.SeverityInfo
+	if report.Mode == api.ModeAlone {
+		severity = entry.SeverityWarn
+	}
+	tx.Emit(entry.Event{
+		Kind:     "lease-" + string(report.Mode),
+		Severity: severity, Cluster: c.Name,
+		Host: c.PrimaryHost, Epoch: c.Epoch,
+		Message: message.New("lease.replication-mode",
+			"member", c.Primary, "synchronous", report.Mode != api.ModeAlone),
+	})
+}
+
+// trackUnreplicated records whether the primary reports writes that bypassed replication, which
+// block a failover. Only a healthy primary's report with a position withdraws that statement, so
+// that a primary that crashes cannot make its replicas look complete. The cluster's state must have
+// been copied with editState.
 func trackUnreplicated(tx cluster.Tx, c *cluster.Cluster) {
-	r := StateOf(c)
-	primary := r.Replica(c.Primary)
+	state := StateOf(c)
+	primary := state.Replica(c.Primary)
 	reason := primary.Report.Unreplicated
-	isWithdrawn := r.Latest.Unreplicated != "" && isHealthyPrimary(&primary.Report)
+	isWithdrawn := state.Latest.Unreplicated != "" && isHealthyPrimary(&primary.Report)
 	if reason == "" && !isWithdrawn {
 		return
 	}
-	if r.Latest.Unreplicated == "" {
+	if state.Latest.Unreplicated == "" {
 		tx.Emit(entry.Event{
 			Kind: "replication-broken", Severity: entry.SeverityAlert, Cluster: c.Name, Host: c.PrimaryHost,
 			Epoch:   c.Epoch,
 			Message: message.New("lease.replication-broken", "member", c.Primary, "reason", reason),
 		})
 	}
-	r.Latest.Unreplicated = reason
-	// Positions may have started again from zero, so the highest ones so far no longer compare.
-	for i := range r.Replicas {
-		if replica := &r.Replicas[i]; replica != primary {
+	state.Latest.Unreplicated = reason
+	// Positions may have restarted from zero, so the earlier high-water marks are no longer
+	// comparable.
+	for i := range state.Replicas {
+		if replica := &state.Replicas[i]; replica != primary {
 			replica.HighWaterMark = nil
 		}
 	}
@@ -295,95 +418,139 @@ func trackUnreplicated(tx cluster.Tx, c *cluster.Cluster) {
 	}
 }
 
-// ignored says whether a holder goes on long after it was asked to move.
-func ignored(c *cluster.Cluster, now entry.Time) bool {
-	m := move(c)
-	return m != nil && !c.LacksLivePrimary() && now.Sub(m.Since) > 6*TTL(c.Spec)
+// isSwitchoverIgnored reports whether the primary still holds a live lease more than six TTLs after
+// a switchover was requested.
+func isSwitchoverIgnored(c *cluster.Cluster, now entry.Time) bool {
+	switchover := activeSwitchover(c)
+	return switchover != nil && !c.LacksLivePrimary() && now.Sub(switchover.Since) > 6*TTL(c.Spec)
 }
 
-// grant begins an epoch. From here on the data is the new holder's: it may write before its next report comes.
-func grant(tx cluster.Tx, c *cluster.Cluster, m *MemberUpdate) {
-	accepted := accepts(c, m.Member)
+// promoteMember gives the lease to a member that has passed the promotion rules, which starts a new
+// epoch. The member counts as having the newest data from this moment, because it may accept writes
+// before its next report arrives.
+func promoteMember(tx cluster.Tx, c *cluster.Cluster, m *MemberUpdate) {
+	lossAccepted := isLossAccepted(c, m.Member)
 	tx.Promote(c, m.Member, m.Session)
 	c = tx.CopyCluster(c.Name)
-	r := edit(c)
-	own := r.note(m.Member)
-	if accepted { // what others had is lost, also if this epoch stays unused
-		r.Latest = LatestWrites{Epoch: min(r.Latest.Epoch, 1) * c.Epoch, Member: m.Member, Mode: r.Latest.Mode}
+	state := editState(c)
+	primary := state.ensureReplica(m.Member)
+	if lossAccepted {
+		// The writes that only other members had are given up, even if this epoch remains unused
+		// and Previous becomes Latest again.
+		accepted := LatestWrites{Member: m.Member, Mode: state.Latest.Mode}
+		if state.Latest.Epoch > 0 {
+			accepted.Epoch = c.Epoch
+		}
+		state.Latest = accepted
 	}
-	r.Previous, r.Latest = r.Latest, LatestWrites{Member: m.Member, Mode: textutil.Either(r.Latest.Mode == "", "", api.ModeAlone)}
-	if r.Previous.Member == m.Member {
-		r.Latest.Unreplicated = r.Previous.Unreplicated
+	state.Previous = state.Latest
+	state.Latest = LatestWrites{Member: m.Member}
+	if state.Previous.Mode != "" {
+		// Until the new primary reports its mode, assume that it does not wait for a replica.
+		state.Latest.Mode = api.ModeAlone
 	}
-	own.Lag = Lag{}
-	if r.Previous.Epoch > 0 || len(own.Report.Position) > 0 {
-		r.Latest.Epoch, own.LastFollowedEpoch, own.HighWaterMark = c.Epoch, c.Epoch, own.Report.Position
+	isSamePrimary := state.Previous.Member == m.Member
+	if isSamePrimary {
+		state.Latest.Unreplicated = state.Previous.Unreplicated
 	}
-	for i := range r.Replicas {
-		// A server without its agent goes on following the one that it did.
-		if o := &r.Replicas[i]; o.Session != 0 || r.Previous.Member == m.Member && o.LastSessionEpoch > 0 && o.LastSessionEpoch >= r.Previous.Epoch {
-			o.LastSessionEpoch = c.Epoch
+	primary.Lag = Lag{}
+	if state.Previous.Epoch > 0 || len(primary.Report.Position) > 0 { // The service has data.
+		state.Latest.Epoch = c.Epoch
+		primary.LastFollowedEpoch = c.Epoch
+		primary.HighWaterMark = primary.Report.Position
+	}
+	for i := range state.Replicas {
+		replica := &state.Replicas[i]
+		// A server whose agent is down keeps replicating from the same primary as before.
+		hadSession := replica.LastSessionEpoch > 0 && replica.LastSessionEpoch >= state.Previous.Epoch
+		if replica.Session != 0 || (isSamePrimary && hadSession) {
+			replica.LastSessionEpoch = c.Epoch
 		}
 	}
-	r.PromotionPosition, r.SelfFencing, r.SelfFencingTimeout, r.Switchover = own.Report.Position, own.Report.SelfFencing, own.Report.SelfFencingTimeout, nil
-	r.PrimaryOrigin = own.Origin
-	r.RebootClaim = ""
-	c.PrimaryAddress = own.Origin.Address
-	show(c)
+	state.PromotionPosition = primary.Report.Position
+	state.SelfFencing = primary.Report.SelfFencing
+	state.SelfFencingTimeout = primary.Report.SelfFencingTimeout
+	state.Switchover = nil
+	state.PrimaryOrigin = primary.Origin
+	state.RebootClaim = ""
+	c.PrimaryAddress = primary.Origin.Address
+	publishMembers(c)
 	tx.Put(c, true)
 }
 
-// release is never refused: the caller has to be able to repeat it until it knows that it holds nothing.
-func release(tx cluster.Tx, c *cluster.Cluster, m *MemberUpdate) {
-	holds := m.holds(c) && (m.Epoch == c.Epoch || m.Epoch == 0 && m.Leave)
-	if holds {
-		unused := m.acceptedNoWrite(c)
-		m.Report.After, m.Report.Primary = c.Epoch, false
-		if seq := StateOf(c).Replica(m.Member).Report.Seq; m.Report.Seq < seq { // this is its last word all the same
-			m.Report.Seq, m.Report.Mode = seq, ""
+// applyRelease ends the member's epoch if its session holds the lease in that epoch, and ends the
+// session if the member asks to leave. It never refuses, because the caller must be able to repeat
+// a release until it knows that it no longer holds the lease.
+func applyRelease(tx cluster.Tx, c *cluster.Cluster, update *MemberUpdate) {
+	matchesEpoch := update.Epoch == c.Epoch || (update.Epoch == 0 && update.Leave)
+	if update.holdsLease(c) && matchesEpoch {
+		unused := update.acceptedNoWrite(c)
+		update.Report.After = c.Epoch
+		update.Report.Primary = false
+		if seq := StateOf(c).Replica(update.Member).Report.Seq; update.Report.Seq < seq {
+			// A release is the primary's last report even if its sequence number is outdated. Only
+			// its replication mode is discarded.
+			update.Report.Seq = seq
+			update.Report.Mode = ""
 		}
-		noteReleaseAfterReboot(tx, m)
-		report(tx, m) // its last promise
-		failed := m.Report.Failure != ""
+		noteReleaseAfterReboot(tx, update)
+		// While the member still holds the lease, this records its last replication mode.
+		storeReport(tx, update)
+		failed := update.Report.Failure != ""
 		if failed {
-			recordFailure(tx, m)
+			recordFailure(tx, update)
 		}
-		tx.StepDown(tx.State.Cluster(c.Name), cmp.Or(m.Report.Failure, m.Report.Reason), failed)
-		if c = tx.CopyCluster(c.Name); unused {
-			r := edit(c)
-			r.Latest = r.Previous
+		tx.StepDown(tx.State.Cluster(c.Name), cmp.Or(update.Report.Failure, update.Report.Reason), failed)
+		c = tx.CopyCluster(c.Name)
+		if unused {
+			// The member accepted no write, so the previous primary still has the newest data.
+			state := editState(c)
+			state.Latest = state.Previous
 			tx.Put(c, true)
 		}
-		report(tx, m) // and all that it wrote
+		storeReport(tx, update) // Now that the epoch has ended, the same report records the final position.
 	}
-	if m.Leave && !m.holds(tx.State.Cluster(c.Name)) && StateOf(c).Replica(m.Member).Session == m.Session {
-		tx.EndSession(m.Session)
+	isCurrentSession := StateOf(c).Replica(update.Member).Session == update.Session
+	if update.Leave && !update.holdsLease(tx.State.Cluster(c.Name)) && isCurrentSession {
+		tx.EndSession(update.Session)
 	}
 }
 
-// KeyChanged follows the sessions, which end with their keys, and the key by which a plan asks for a switchover.
+// KeyChanged updates the state of the named cluster after one of its keys has changed. rest is the
+// key without the cluster's prefix. A key under "members/" is created when a session starts, and
+// deleted when it ends. The key "failover" is written by a decision that starts a switchover.
 func (Kind) KeyChanged(tx cluster.Tx, name, rest string, ev *kv.Event) {
 	c := tx.CopyCluster(name)
-	r, run := edit(c), c.CurrentTransition()
+	state := editState(c)
+	transition := c.CurrentTransition()
 	member, isMember := strings.CutPrefix(rest, "members/")
+	startsSwitchover := rest == "failover" && ev.Type == kv.Put
 	switch spec := c.Spec.Member(member); {
-	case rest == "failover" && ev.Type == kv.Put && run != nil && tx.State.Request(run.Request) != nil:
-		r.Switchover = &Switchover{Request: run.Request, To: run.To, Since: tx.State.Now, AcceptLoss: tx.State.Request(run.Request).Overrides(cluster.RuleBehind)}
+	case startsSwitchover && transition != nil && tx.State.Request(transition.Request) != nil:
+		state.Switchover = &Switchover{
+			Request:    transition.Request,
+			To:         transition.To,
+			Since:      tx.State.Now,
+			AcceptLoss: tx.State.Request(transition.Request).Overrides(cluster.RuleBehind),
+		}
 	case !isMember || spec == nil:
 		return
 	case ev.Type == kv.Put:
-		if !r.hasHadSession() {
-			r.FirstMemberAt = tx.State.Now
+		if !state.hasHadSession() {
+			state.FirstMemberAt = tx.State.Now
 		}
-		own := r.note(member)
-		own.Session, own.Report = ev.KV.Lease, MemberReport{LostWrites: own.Report.LostWrites}
+		replica := state.ensureReplica(member)
+		replica.Session = ev.KV.Lease
+		// LostWrites is kept, so that the new session does not report the same loss as a new event.
+		replica.Report = MemberReport{LostWrites: replica.Report.LostWrites}
 		if !c.LacksLivePrimary() {
-			own.LastSessionEpoch = c.Epoch
+			replica.LastSessionEpoch = c.Epoch
 		}
 	default:
-		own := r.note(member)
-		own.Session, own.EndedSession = 0, own.Session
+		replica := state.ensureReplica(member)
+		replica.EndedSession = replica.Session
+		replica.Session = 0
 	}
-	show(c)
+	publishMembers(c)
 	tx.Put(c, true)
 }

@@ -8,7 +8,9 @@ import (
 
 var _ cluster.BootChecker = Kind{}
 
-// CheckStartsReadOnly uses the last report of the member, which outlives its session.
+// CheckStartsReadOnly returns an error unless the member has reported that its service accepts no
+// writes after a boot, which an automatic power-on requires. It uses the member's last report,
+// which outlives its session.
 func (Kind) CheckStartsReadOnly(c *cluster.Cluster, member string) error {
 	if !StateOf(c).Replica(member).Report.StartsReadOnly {
 		return fmt.Errorf("member %s has not reported that the service of %s starts read-only", member, c.Name)

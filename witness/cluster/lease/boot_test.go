@@ -12,24 +12,24 @@ import (
 // A shared host is powered on only if every lease on it starts read-only and has a new primary.
 func TestPowerOnOfASharedHost(t *testing.T) {
 	for _, secondStartsReadOnly := range []bool{true, false} {
-		w := open(t, spec("one", "ab"), spec("two", "ab"))
+		env := newTestEnv(t, leaseSpec("one", "ab"), leaseSpec("two", "ab"))
 		for name, readOnly := range map[string]bool{"one": true, "two": secondStartsReadOnly} {
 			report := serving
 			report.StartsReadOnly = readOnly
-			w.asks(name+"/a", ready, "holds")
-			w.renews(name+"/a", report, api.LeaseActionServe)
-			w.asks(name+"/b", ready, "")
+			env.expectAcquire(name+"/a", ready, "holds")
+			env.expectRenewal(name+"/a", report, api.LeaseActionServe)
+			env.expectAcquire(name+"/b", ready, "")
 		}
-		w.silent("one/a", "two/a")
-		w.decide(cluster.OutcomeConfirmed)
+		env.expireSessions("one/a", "two/a")
+		env.runDecisions(cluster.OutcomeConfirmed)
 		for _, member := range []string{"one/b", "two/b"} {
-			w.asks(member, ready, "holds")
-			w.wait(6 * time.Second)
-			w.decide(cluster.OutcomeConfirmed)
-			must.Equal(t, w.State().Host("a").Fenced, true, "before", member, "accepts writes")
-			w.renews(member, serving, api.LeaseActionServe)
+			env.expectAcquire(member, ready, "holds")
+			env.advanceTime(6 * time.Second)
+			env.runDecisions(cluster.OutcomeConfirmed)
+			must.Equal(t, env.State().Host("a").Fenced, true, "before", member, "accepts writes")
+			env.expectRenewal(member, serving, api.LeaseActionServe)
 		}
-		w.decide(cluster.OutcomeConfirmed)
-		must.Equal(t, w.State().Host("a").Fenced, !secondStartsReadOnly)
+		env.runDecisions(cluster.OutcomeConfirmed)
+		must.Equal(t, env.State().Host("a").Fenced, !secondStartsReadOnly)
 	}
 }

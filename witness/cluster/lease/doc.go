@@ -1,6 +1,11 @@
-// Package lease is the kind of cluster for all that runs in pairs and speaks neither etcd nor qnetd: members acquire, renew and
-// release a lease over HTTP, and say with each call how they are. docs/concepts/leases.md has it for users.
+// Package lease implements lease clusters, the cluster kind for services that use neither the etcd
+// nor the qnetd protocol. Members acquire, renew and release a lease over HTTP, and report their
+// status with each request. The member that holds the lease is the primary. docs/concepts/leases.md
+// is the user documentation.
 //
-// It keeps what members reported, and has the rules for who may be granted. That a holder is gone before the next one comes is not
-// its doing, but that of [cluster.LeaseBase]. Start at [Call] and [Answer], then [Kind.MayGrant]. The folders below run on the members.
+// This package stores the members' reports and decides which member may be promoted.
+// [cluster.LeaseBase] ensures that the previous primary has stopped before that happens.
+//
+// Start reading at [api.LeaseRequest] and [api.LeaseResponse], and continue with [State] and
+// [Kind.CheckPromotion]. The code that runs on the members is in witness/agent.
 package lease

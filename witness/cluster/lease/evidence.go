@@ -11,31 +11,45 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
-// needsGuard reports whether the agent's guard is the only evidence that the cluster can have.
-func needsGuard(spec *cluster.ClusterSpec) bool {
+// requiresSelfFencing reports whether only the agent's self-fencing can show that a failed primary
+// has stopped. This is the case if the cluster uses no fence devices and does not rely on lease
+// expiry.
+func requiresSelfFencing(spec *cluster.ClusterSpec) bool {
 	return spec.Fencing == cluster.FencingSelf && spec.OnUnconfirmedFencing != cluster.UnconfirmedLeaseExpiry
 }
 
-// Evidence returns the state of the primary's hardware watchdog and of the assumptions that the
-// operator has chosen. It uses the weakest guard that the primary has reported in its epoch.
+// Evidence returns the two ways in which elapsed time can show that a failed primary has stopped:
+// its hardware watchdog, and an assumption that the operator has chosen. Each status says whether
+// the evidence is available and, after the lease is lost, from when it counts. The result is based
+// on the weakest self-fencing that the primary has reported since its promotion.
 func (Kind) Evidence(s *cluster.Registry, c *cluster.Cluster) []cluster.EvidenceStatus {
-	r := StateOf(c)
-	watchdog := cluster.EvidenceStatus{Kind: host.EvidenceSelfFenced, Available: r.SelfFencing == api.SelfFencingWatchdog}
+	state := StateOf(c)
+	watchdog := cluster.EvidenceStatus{
+		Kind:      host.EvidenceSelfFenced,
+		Available: state.SelfFencing == api.SelfFencingWatchdog,
+	}
 	if watchdog.Available {
-		watchdog.Reason = fmt.Sprintf("the watchdog of %s stops the service within %d s after its lease expires", c.Primary, r.SelfFencingTimeout)
+		watchdog.Reason = fmt.Sprintf("the watchdog of %s stops the service within %d s after its lease expires",
+			c.Primary, state.SelfFencingTimeout)
 	} else {
 		watchdog.Reason = fmt.Sprintf("the agent of %s does not report a hardware watchdog", c.Primary)
 		watchdog.Lost = c.ExpectsEvidence(host.EvidenceSelfFenced)
-		watchdog.NextSteps = []api.Remedy{{Text: "set `watchdog: /dev/watchdog0` in /etc/quorate/agent.yaml on every member, then restart the agents one at a time"}}
+		watchdog.NextSteps = []api.Remedy{
+			{
+				Text: "set `watchdog: /dev/watchdog0` in /etc/quorate/agent.yaml on every member, " +
+					"then restart the agents one at a time",
+			},
+		}
 	}
 
 	assumed := cluster.EvidenceStatus{Kind: host.EvidenceAssumed}
 	switch {
-	case c.Spec.SelfFencing == string(api.SelfFencingSoftware) && r.SelfFencing != "":
+	case c.Spec.SelfFencing == string(api.SelfFencingSoftware) && state.SelfFencing != "":
 		assumed.Available = true
-		assumed.Reason = fmt.Sprintf("software self-fencing on %s is assumed to stop the service within %d s after its lease expires. "+
+		assumed.Reason = fmt.Sprintf("software self-fencing on %s is assumed to stop the service within %d s after "+
+			"its lease expires. "+
 			"This is not verified",
-			c.Primary, r.SelfFencingTimeout)
+			c.Primary, state.SelfFencingTimeout)
 	case c.Spec.OnUnconfirmedFencing == cluster.UnconfirmedLeaseExpiry:
 		assumed.Available = true
 		assumed.Reason = fmt.Sprintf("%s is assumed to stop before its lease expires, which is not verified", c.Primary)
@@ -49,7 +63,7 @@ func (Kind) Evidence(s *cluster.Registry, c *cluster.Cluster) []cluster.Evidence
 
 	if c.PendingFence != nil {
 		margin := min(cmp.Or(time.Duration(c.Spec.SelfFencingMargin), defaultMargin), entry.Forever)
-		watchdog.ReadyAt = guardDeadline(s, c).Add(margin)
+		watchdog.ReadyAt = selfFencingDeadline(s, c).Add(margin)
 		assumed.ReadyAt = watchdog.ReadyAt
 	}
 	limitByPromises(s, c, &watchdog)
@@ -57,8 +71,8 @@ func (Kind) Evidence(s *cluster.Registry, c *cluster.Cluster) []cluster.Evidence
 	return []cluster.EvidenceStatus{watchdog, assumed}
 }
 
-// TrackEvidence updates the failsafe state, and records that the cluster has had a primary with a
-// hardware watchdog.
+// TrackEvidence updates the failsafe state whenever the cluster is stored. It also records that the
+// cluster has had a primary with a hardware watchdog, so that a later lack of one can be reported.
 func (Kind) TrackEvidence(tx cluster.Tx, c *cluster.Cluster) {
 	trackFailsafe(tx, c)
 	if c.Primary != "" && StateOf(c).SelfFencing == api.SelfFencingWatchdog {

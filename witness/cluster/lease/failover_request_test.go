@@ -10,38 +10,39 @@ import (
 // Each case changes the cluster after the client has checked it, and before the witnesses decide.
 func TestAFailoverRequestIsCheckedByTheWitnesses(t *testing.T) {
 	for name, c := range map[string]struct {
-		change  func(*world, *cluster.Request)
+		change  func(*testEnv, *cluster.Request)
 		refusal string
 	}{
-		"nothing changes": {change: func(*world, *cluster.Request) {}},
+		"nothing changes": {change: func(*testEnv, *cluster.Request) {}},
 		"a later epoch": {
-			func(_ *world, r *cluster.Request) { r.Failover.Epoch-- },
+			func(_ *testEnv, r *cluster.Request) { r.Failover.Epoch-- },
 			"the primary of job has changed",
 		},
 		"the host is a replica's": {
-			func(_ *world, r *cluster.Request) { r.Host = "b" },
+			func(_ *testEnv, r *cluster.Request) { r.Host = "b" },
 			"the primary of job has changed",
 		},
 		"the last replica fails": {
-			func(w *world, _ *cluster.Request) { w.ExpireLease(w.T, w.said("job/b", ready).Session) },
+			func(env *testEnv, _ *cluster.Request) { env.ExpireLease(env.T, env.newUpdate("job/b", ready).Session) },
 			"no replica of job could be promoted",
 		},
 		"another primary moves to the host": {
-			func(w *world, _ *cluster.Request) {
-				w.Must(w.acquireFrom("other/a", originAt(addressA), serving))
+			func(env *testEnv, _ *cluster.Request) {
+				env.Must(env.acquireFrom("other/a", originAt(addressA), serving))
 			},
 			"also runs the primary of another cluster",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := open(t, spec("job", "ab"), spec("other", "ab"))
-			w.Must(w.acquireFrom("job/a", originAt(addressA), serving), w.acquireFrom("job/b", originAt(addressB), ready))
+			env := newTestEnv(t, leaseSpec("job", "ab"), leaseSpec("other", "ab"))
+			env.Must(env.acquireFrom("job/a", originAt(addressA), serving),
+				env.acquireFrom("job/b", originAt(addressB), ready))
 			request := cluster.Request{
 				Kind: cluster.RequestFenceOff, Host: "a", Override: []string{"fence.primary"},
-				Failover: &cluster.FailoverTarget{Cluster: "job", Epoch: w.State().Cluster("job").Epoch},
+				Failover: &cluster.FailoverTarget{Cluster: "job", Epoch: env.State().Cluster("job").Epoch},
 			}
-			c.change(w, &request)
-			result := w.order(request)
+			c.change(env, &request)
+			result := env.submitRequest(request)
 			must.Equal(t, result.Status == cluster.StatusRefused, c.refusal != "", result.Message.String())
 			if c.refusal != "" {
 				must.Equal(t, result.Rule, cluster.RuleFailoverTarget)

@@ -13,25 +13,29 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// In failsafe mode, a primary that cannot renew its lease continues while every standby promises
-// not to take over. The witnesses do not see those promises, so an expired lease no longer shows
-// that the primary is stopping.
+// In failsafe mode, a primary that cannot renew its lease keeps running while every standby
+// promises not to take over. The witnesses do not see those promises, so an expired lease no longer
+// shows that the primary is stopping. The promises are authenticated with keys that the witnesses
+// hand out. A generation is one set of these keys, within one epoch (the term of one primary).
 //
-// Invariant: elapsed time is evidence against a primary only after a standby that the primary
-// depends on has reported that it gives no more promises, and after its last promise has expired.
-// One such standby is enough, because the primary needs the promises of all of them.
+// Invariant: elapsed time is evidence that a primary has stopped only after a standby that the
+// primary depends on has reported that it gives no more promises, and after its last promise has
+// expired. One such standby is enough, because the primary needs the promises of all of them.
+// Without this rule, a replica could be promoted while the old primary still accepts writes.
 
 // RuleFailsafe blocks a failover while the primary may be running on promises.
 const RuleFailsafe = "lease.failsafe"
 
 // Failsafe is what the witnesses know about failsafe mode in one epoch. Its slices are immutable.
 type Failsafe struct {
+	// Epoch is the epoch that the other fields describe.
 	Epoch uint64 `json:"epoch"`
 
 	// Generation is the Raft index at which the epoch began, Standbys changed or the lease was
 	// reinstated. The keys change with it.
-	Generation uint64            `json:"generation"`
-	Standbys   []FailsafeStandby `json:"standbys,omitempty"`
+	Generation uint64 `json:"generation"`
+	// Standbys lists all members of this generation except the primary.
+	Standbys []FailsafeStandby `json:"standbys,omitempty"`
 
 	// Offered reports that the keys of this generation may have been handed out.
 	Offered bool `json:"offered,omitempty"`
@@ -44,7 +48,7 @@ type Failsafe struct {
 	Required []string `json:"required,omitempty"`
 
 	// EndsAt is the cluster time by which the promises of a required standby have expired and the
-	// primary's guard has acted. It is 0 until such a standby has stopped giving promises.
+	// primary's self-fencing has acted. It is 0 until such a standby has stopped giving promises.
 	EndsAt entry.Time `json:"ends_at,omitempty"`
 
 	// Active is the primary's last report of [FailsafeReport.Active].
@@ -71,38 +75,42 @@ func (r *State) nonParticipant(spec *cluster.ClusterSpec) string {
 	return ""
 }
 
-// trackFailsafe updates the failsafe state of a copied cluster.
+// trackFailsafe updates the failsafe state of a cluster that was copied for editing. The state is
+// reset in each epoch, and starts once every member takes part in failsafe mode. An event is
+// emitted when the primary first reports that it is running on promises.
 func trackFailsafe(tx cluster.Tx, c *cluster.Cluster) {
-	r := StateOf(c)
-	f := r.Failsafe
-	if f.Epoch != c.Epoch {
-		f = Failsafe{}
+	state := StateOf(c)
+	failsafe := state.Failsafe
+	if failsafe.Epoch != c.Epoch {
+		failsafe = Failsafe{}
 	}
-	canOffer := !c.LacksLivePrimary() && len(c.Spec.Members) > 1 && r.nonParticipant(c.Spec) == ""
-	if f.Generation != 0 || canOffer {
-		f.Epoch = c.Epoch
-		f.trackStandbys(c, tx.Entry.Index)
+	canOffer := !c.LacksLivePrimary() && len(c.Spec.Members) > 1 && state.nonParticipant(c.Spec) == ""
+	if failsafe.Generation != 0 || canOffer {
+		failsafe.Epoch = c.Epoch
+		failsafe.trackStandbys(c, tx.Entry.Index)
 		if c.LacksLivePrimary() {
-			f.trackPromises(r)
+			failsafe.trackPromises(state)
 		} else {
-			f.trackPrimary(r.Replica(c.Primary).Report.Failsafe, canOffer)
+			failsafe.trackPrimary(state.Replica(c.Primary).Report.Failsafe, canOffer)
 		}
 	}
-	if f.Active && !r.Failsafe.Active {
+	if failsafe.Active && !state.Failsafe.Active {
 		tx.Emit(entry.Event{
 			Kind: "failsafe-used", Severity: entry.SeverityWarn, Cluster: c.Name, Host: c.PrimaryHost, Epoch: c.Epoch,
 			Message: message.New("lease.failsafe-used", "member", c.Primary, "cluster", c.Name),
 		})
 	}
-	if !reflect.DeepEqual(f, r.Failsafe) {
-		// The caller may still use its own pointer to the record, and the record may be published.
-		next := *r
-		next.Failsafe = f
+	if !reflect.DeepEqual(failsafe, state.Failsafe) {
+		// The State is replaced and not modified: the caller may still use its own pointer to it,
+		// and it may already be visible to readers.
+		next := *state
+		next.Failsafe = failsafe
 		c.KindState = &next
 	}
 }
 
-// trackStandbys begins a new generation if the standbys have changed.
+// trackStandbys starts a new generation at the given Raft index if there is none yet or the
+// standbys have changed. Only the unchanged standbys remain required.
 func (f *Failsafe) trackStandbys(c *cluster.Cluster, index uint64) {
 	primary := c.Primary
 	if primary == "" {
@@ -129,10 +137,12 @@ func (f *Failsafe) trackStandbys(c *cluster.Cluster, index uint64) {
 	f.Offered = false
 }
 
-// trackPrimary follows the report of a primary whose lease is alive.
+// trackPrimary updates the failsafe state from the report of a primary whose lease is alive.
+// canOffer is whether keys can be handed out now. All standbys become required when failsafe mode
+// is first enabled, and whenever the primary confirms the current generation.
 //
-// A primary that confirms a generation no longer asks for promises under an earlier one. The call
-// that carries the confirmation renews the lease, which then outlasts the earlier promises.
+// A primary that confirms a generation no longer asks for promises under an earlier one. The
+// request that carries the confirmation renews the lease, which then outlasts the earlier promises.
 func (f *Failsafe) trackPrimary(report FailsafeReport, canOffer bool) {
 	f.Active = report.Active
 	f.Offered = f.Offered || canOffer
@@ -148,8 +158,9 @@ func (f *Failsafe) trackPrimary(report FailsafeReport, canOffer bool) {
 	}
 }
 
-// trackPromises sets EndsAt from the standbys that have stopped giving promises. A report arrives
-// after it was made, so a delay can only make the failover wait longer.
+// trackPromises sets EndsAt to the earliest time at which the last promise of a required standby
+// expires, among the standbys that have stopped giving promises. A report arrives after it was
+// made, so a delay can only make the failover wait longer.
 func (f *Failsafe) trackPromises(r *State) {
 	for _, member := range f.Required {
 		standby := r.Replica(member)
@@ -173,12 +184,13 @@ func awaitsPromises(c *cluster.Cluster) bool {
 	case c.Primary != "":
 		return true
 	}
-	// Every other end of an epoch has already waited for the promises, or does not rest on time.
+	// Every other end of an epoch has already waited for the promises, or does not depend on
+	// elapsed time.
 	return f.ReleasedAfterReboot || c.LastRelease != nil && c.LastRelease.Evidence == host.EvidenceUnfenced
 }
 
 // promisesEnd returns the cluster time from which no promise keeps the primary running. It returns
-// [entry.Never] while that time is unknown.
+// 0 if there are no promises to wait for, and [entry.Never] while the time is unknown.
 func promisesEnd(c *cluster.Cluster) entry.Time {
 	switch f := &StateOf(c).Failsafe; {
 	case !awaitsPromises(c):
@@ -204,15 +216,20 @@ func checkPromisesCanEnd(c *cluster.Cluster) error {
 		return nil
 	case len(f.Required) == 0:
 		return fmt.Errorf("%[1]s could keep running in failsafe mode. In that mode, it accepts writes as long as "+
-			"the replicas that it knows allow it. Those replicas were all replaced, and %[1]s may not know the new ones", c.Primary)
+			"the replicas that it knows allow it. "+
+			"Those replicas were all replaced, and %[1]s may not know the new ones",
+			c.Primary)
 	case c.LacksLivePrimary() && !hasReportingStandby(c):
 		return fmt.Errorf("%s may be running in failsafe mode. In that mode, it accepts writes as long as "+
-			"its replicas allow it. The witnesses cannot check this, because the replicas are disconnected too", c.Primary)
+			"its replicas allow it. The witnesses cannot check this, because the replicas are disconnected too",
+			c.Primary)
 	}
 	return nil
 }
 
-// limitByPromises corrects evidence that rests on elapsed time.
+// limitByPromises adjusts evidence that depends on elapsed time for failsafe mode. The evidence
+// becomes unavailable if the witnesses cannot learn when the promises end. If the promises only
+// delay the failover, the reason in e is extended to say so.
 func limitByPromises(s *cluster.Registry, c *cluster.Cluster, e *cluster.EvidenceStatus) {
 	if !e.Available {
 		return
@@ -227,13 +244,14 @@ func limitByPromises(s *cluster.Registry, c *cluster.Cluster, e *cluster.Evidenc
 		e.Reason += fmt.Sprintf(". In failsafe mode, the primary keeps running as long as its replicas allow it. "+
 			"The failover waits until %s reports that it no longer allows this",
 			strings.Join(StateOf(c).Failsafe.Required, " or "))
-	case end != 0 && end > leaseGuardDeadline(s, c):
+	case end != 0 && end > leaseSelfFencingDeadline(s, c):
 		e.Reason += ". The failover waits longer than that, because the primary may have kept running in failsafe mode"
 	}
 }
 
-// checkPromisesExpired refuses to promote a successor in a cluster that became vacant without a
-// wait for the promises, which happens with `fencing: none` and after a release from another boot.
+// checkPromisesExpired returns an error if the former primary may still be running on promises, so
+// that promoting another member could cause split-brain. This can happen if the lease became free
+// without a wait for the promises: with `fencing: none`, and after a release from another boot.
 func checkPromisesExpired(s *cluster.Registry, c *cluster.Cluster, member string, now entry.Time) error {
 	if c.Primary != "" || member == c.LastPrimary || now >= promisesEnd(c) {
 		return nil
@@ -248,12 +266,16 @@ func checkPromisesExpired(s *cluster.Registry, c *cluster.Cluster, member string
 		return nil
 	}
 	return fmt.Errorf("the former primary %s may be running in failsafe mode. "+
-		"In that mode, its replicas allow it to accept writes for a limited time. The failover waits until that time is over",
+		"In that mode, its replicas allow it to accept writes for a limited time. "+
+		"The failover waits until that time is over",
 		c.LastPrimary)
 }
 
-// RemainingPrimaryTime returns for how long a member may still act as the primary, including failsafe mode.
-func (k Kind) RemainingPrimaryTime(s *cluster.Registry, c *cluster.Cluster, member string, now entry.Time) time.Duration {
+// RemainingPrimaryTime returns for how long a member may still act as the primary, including
+// failsafe mode.
+func (k Kind) RemainingPrimaryTime(
+	s *cluster.Registry, c *cluster.Cluster, member string, now entry.Time,
+) time.Duration {
 	byLease := k.LeaseBase.RemainingPrimaryTime(s, c, member, now)
 	if c.Primary != member || c.PendingFence == nil {
 		return byLease
@@ -261,46 +283,49 @@ func (k Kind) RemainingPrimaryTime(s *cluster.Registry, c *cluster.Cluster, memb
 	return max(byLease, promisesEnd(c).Sub(now))
 }
 
-// returnsAlone reports whether a release from another boot is accepted although no standby has
-// reported on its promises. Otherwise a cluster that lost power as a whole would stay down until a
-// standby returns. Only the former primary can then be promoted: see checkPromisesExpired. A
-// caller behind NAT is not trusted, because it could be a copy of a primary that is still running.
+// returnsAlone reports whether a release from another boot of the primary's machine is accepted
+// although no standby has reported on its promises. Otherwise a cluster that lost power as a whole
+// would stay down until a standby returns. Only the former primary can then be promoted; see
+// checkPromisesExpired. A caller behind NAT is not trusted, because it could be a clone of a
+// primary that is still running.
 func (m *MemberUpdate) returnsAlone(s *cluster.Registry, c *cluster.Cluster, now entry.Time) bool {
 	if promisesEnd(c) != entry.Never || hasReportingStandby(c) {
 		return false
 	}
 	isBehindNAT := s.SourceOf(c.PrimaryHost, m.Origin.Address) == host.SourceNAT
-	return !isBehindNAT && now >= leaseGuardDeadline(s, c)
+	return !isBehindNAT && now >= leaseSelfFencingDeadline(s, c)
 }
 
-// noteReleaseAfterReboot records that the primary's release comes from another boot.
+// noteReleaseAfterReboot sets Failsafe.ReleasedAfterReboot if failsafe mode is enabled and the
+// primary's release comes from another boot. Other members must then still wait for the promises.
 func noteReleaseAfterReboot(tx cluster.Tx, m *MemberUpdate) {
 	c := tx.CopyCluster(m.Lease)
 	if r := StateOf(c); r.Failsafe.Enabled && !m.isSameBoot(r.PrimaryOrigin) {
-		edit(c).Failsafe.ReleasedAfterReboot = true
+		editState(c).Failsafe.ReleasedAfterReboot = true
 		tx.Put(c, false)
 	}
 }
 
-// ReinstatesLease reports whether a call reinstates the expired lease of a primary that has kept running
-// in failsafe mode. That is safe because no other member has been promoted, and it saves the
-// clients an outage when the network of the witnesses has been repaired.
+// ReinstatesLease reports whether a call reinstates the expired lease of a primary that has kept
+// running in failsafe mode. That is safe because no other member has been promoted, and it saves
+// the clients an outage when the network of the witnesses has been repaired.
 func (m *MemberUpdate) ReinstatesLease(s *cluster.Registry, c *cluster.Cluster, now entry.Time) bool {
-	if m.Release || !m.holds(c) || !s.CanReinstate(c) {
+	if m.Release || !m.holdsLease(c) || !s.CanReinstate(c) {
 		return false
 	}
 	r := StateOf(c)
 	isLatest := m.Report.Seq >= r.Replica(m.Member).Report.Seq
 	isServing := m.Report.Primary && m.Report.Failsafe.Active && r.Failsafe.Enabled
-	isDisputed := r.RebootClaim != "" || move(c) != nil || s.IsBelievedOff(c.PrimaryHost, now)
+	isDisputed := r.RebootClaim != "" || activeSwitchover(c) != nil || s.IsBelievedOff(c.PrimaryHost, now)
 	return isLatest && isServing && !isDisputed
 }
 
-// resume reinstates the lease. It begins a new generation, so that a late report of a standby that
-// stopped its promises does not count when the lease expires again.
-func resume(tx cluster.Tx, name string) {
+// reinstateLease makes the expired lease of the named cluster's primary valid again. It starts a
+// new generation, so that a late report of a standby that stopped its promises does not count when
+// the lease expires again.
+func reinstateLease(tx cluster.Tx, name string) {
 	c := tx.CopyCluster(name)
-	r := edit(c)
+	r := editState(c)
 	r.Failsafe.Generation = tx.Entry.Index
 	r.Failsafe.Offered = false
 	r.Failsafe.EndsAt = 0
@@ -320,22 +345,35 @@ type FailsafeStatus struct {
 
 // FailsafeStatusOf returns the status of failsafe mode, as far as the primary has observed it.
 func FailsafeStatusOf(c *cluster.Cluster) FailsafeStatus {
-	r := StateOf(c)
-	report := r.Replica(c.Primary).Report.Failsafe
-	absent := slices.IndexFunc(c.Spec.Members, func(m cluster.MemberSpec) bool { return r.Replica(m.Name).Session == 0 })
+	state := StateOf(c)
+	report := state.Replica(c.Primary).Report.Failsafe
+	absent := slices.IndexFunc(c.Spec.Members, func(m cluster.MemberSpec) bool {
+		return state.Replica(m.Name).Session == 0
+	})
 	switch {
 	case c.LacksLivePrimary():
 		return FailsafeStatus{Reason: "there is no primary with a valid lease"}
 	case len(c.Spec.Members) == 1:
 		return FailsafeStatus{Reason: "the cluster has no replica"}
 	case absent >= 0:
-		return FailsafeStatus{Reason: c.Spec.Members[absent].Name + " is not connected to the witnesses, and failsafe mode needs every replica"}
-	case r.nonParticipant(c.Spec) != "":
-		return FailsafeStatus{Reason: r.nonParticipant(c.Spec) + " does not take part in failsafe mode. Every member must use `witness-agent run` with failsafe enabled"}
+		return FailsafeStatus{
+			Reason: c.Spec.Members[absent].Name + " is not connected to the witnesses, " +
+				"and failsafe mode needs every replica",
+		}
+	case state.nonParticipant(c.Spec) != "":
+		return FailsafeStatus{
+			Reason: state.nonParticipant(c.Spec) + " does not take part in failsafe mode. " +
+				"Every member must use `witness-agent run` with failsafe enabled",
+		}
 	case report.Error != "":
 		return FailsafeStatus{Reason: report.Error}
-	case !report.Reached || report.Generation != r.Failsafe.Generation:
-		return FailsafeStatus{Reason: c.Primary + " has not contacted all its replicas directly yet, which failsafe mode requires"}
+	case !report.Reached || report.Generation != state.Failsafe.Generation:
+		return FailsafeStatus{
+			Reason: c.Primary + " has not contacted all its replicas directly yet, which failsafe mode requires",
+		}
 	}
-	return FailsafeStatus{Available: true, Reason: c.Primary + " can reach every replica, and keeps running if the witnesses fail"}
+	return FailsafeStatus{
+		Available: true,
+		Reason:    c.Primary + " can reach every replica, and keeps running if the witnesses fail",
+	}
 }

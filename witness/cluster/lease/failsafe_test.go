@@ -12,150 +12,164 @@ import (
 	"github.com/quorate/quorate/witness/cluster/lease"
 )
 
+// withFailsafe returns r with the failsafe report f, for a member that takes part in failsafe mode.
 func withFailsafe(r lease.MemberReport, f lease.FailsafeReport) lease.MemberReport {
 	f.Port = 7402
 	r.Failsafe = f
 	return r
 }
 
-func (w *world) generation() uint64 {
-	return lease.StateOf(w.State().Cluster("job")).Failsafe.Generation
+func (env *testEnv) failsafeGeneration() uint64 {
+	return lease.StateOf(env.State().Cluster("job")).Failsafe.Generation
 }
 
 func selfFencing(c *cluster.ClusterSpec) { c.Fencing = cluster.FencingSelf }
 
 // failsafeCluster returns a cluster whose primary a has the failsafe keys.
-func failsafeCluster(t *testing.T, members string) *world {
+func failsafeCluster(t *testing.T, members string) *testEnv {
 	return failsafeClusterWith(t, members, selfFencing)
 }
 
-func failsafeClusterWith(t *testing.T, members string, edits ...func(*cluster.ClusterSpec)) *world {
-	w := open(t, spec("job", members, edits...))
-	w.asks("job/a", withFailsafe(ready, lease.FailsafeReport{}), "holds")
+func failsafeClusterWith(t *testing.T, members string, edits ...func(*cluster.ClusterSpec)) *testEnv {
+	env := newTestEnv(t, leaseSpec("job", members, edits...))
+	env.expectAcquire("job/a", withFailsafe(ready, lease.FailsafeReport{}), "holds")
 	for _, m := range members[1:] {
-		w.asks("job/"+string(m), withFailsafe(ready, lease.FailsafeReport{}), "a is the primary")
+		env.expectAcquire("job/"+string(m), withFailsafe(ready, lease.FailsafeReport{}), "a is the primary")
 	}
-	w.renews("job/a", withFailsafe(serving, lease.FailsafeReport{Generation: w.generation(), Reached: true}), api.LeaseActionServe)
-	return w
+	env.expectRenewal("job/a",
+		withFailsafe(serving, lease.FailsafeReport{Generation: env.failsafeGeneration(), Reached: true}),
+		api.LeaseActionServe)
+	return env
 }
 
-// expirePrimary ends the lease of a, which keeps its session.
-func (w *world) expirePrimary() { w.ExpireLease(w.T, w.said("job/a", ready).Session) }
+// expirePrimary expires the lease of member a, whose next request still uses the same session.
+func (env *testEnv) expirePrimary() { env.ExpireLease(env.T, env.newUpdate("job/a", ready).Session) }
 
 // stopsPromising lets a standby report how long its last promise lasts.
-func (w *world) stopsPromising(who string, remaining time.Duration) {
-	w.T.Helper()
-	w.Must(w.said(who, withFailsafe(ready, lease.FailsafeReport{Stopped: w.generation(), Remaining: remaining.Milliseconds()})))
+func (env *testEnv) stopsPromising(who string, remaining time.Duration) {
+	env.T.Helper()
+	env.Must(env.newUpdate(who, withFailsafe(ready, lease.FailsafeReport{
+		Stopped:   env.failsafeGeneration(),
+		Remaining: remaining.Milliseconds(),
+	})))
 }
 
-func (w *world) primaryAfter(d time.Duration, holder, says string) {
-	w.T.Helper()
-	w.wait(d)
-	w.decide("")
-	w.stands("job", holder, says)
+// expectPrimaryAfter advances the time by d, runs the decisions that are due, and checks the
+// primary.
+func (env *testEnv) expectPrimaryAfter(d time.Duration, holder, wantText string) {
+	env.T.Helper()
+	env.advanceTime(d)
+	env.runDecisions("")
+	env.expectPrimary("job", holder, wantText)
 }
 
 func TestFailoverWaitsForTheShortestPromise(t *testing.T) {
-	w := failsafeCluster(t, "abc")
-	w.expirePrimary()
-	w.primaryAfter(time.Hour, "a", "")
-	w.stopsPromising("job/b", 30*time.Second)
-	w.stopsPromising("job/c", 14*time.Second)
-	w.primaryAfter(14*time.Second, "a", "")
-	w.primaryAfter(time.Second, "", "")
+	env := failsafeCluster(t, "abc")
+	env.expirePrimary()
+	env.expectPrimaryAfter(time.Hour, "a", "")
+	env.stopsPromising("job/b", 30*time.Second)
+	env.stopsPromising("job/c", 14*time.Second)
+	env.expectPrimaryAfter(14*time.Second, "a", "")
+	env.expectPrimaryAfter(time.Second, "", "")
 }
 
 // An untested device may switch another machine off, so it proves nothing while a promise lasts.
 func TestUntestedDeviceWaitsForThePromises(t *testing.T) {
-	w := failsafeClusterWith(t, "ab")
-	w.expirePrimary()
-	w.stopsPromising("job/b", time.Minute)
+	env := failsafeClusterWith(t, "ab")
+	env.expirePrimary()
+	env.stopsPromising("job/b", time.Minute)
 	for _, step := range []struct {
 		wait   time.Duration
 		holder string
 	}{{59 * time.Second, "a"}, {2 * time.Second, ""}} {
-		w.wait(step.wait)
-		w.decide(cluster.OutcomeConfirmed)
-		w.stands("job", step.holder, "")
+		env.advanceTime(step.wait)
+		env.runDecisions(cluster.OutcomeConfirmed)
+		env.expectPrimary("job", step.holder, "")
 	}
 }
 
 func TestFailoverWithoutAPromiseIsNotDelayed(t *testing.T) {
-	w := failsafeCluster(t, "ab")
-	w.expirePrimary()
-	w.wait(time.Second)
-	w.stopsPromising("job/b", 0)
-	w.primaryAfter(4*time.Second, "", "") // The guard's 4 s and self_fencing_margin have passed.
+	env := failsafeCluster(t, "ab")
+	env.expirePrimary()
+	env.advanceTime(time.Second)
+	env.stopsPromising("job/b", 0)
+	// The self-fencing timeout of 4 s and self_fencing_margin have passed.
+	env.expectPrimaryAfter(4*time.Second, "", "")
 }
 
 func TestAStandbyThatThePrimaryDoesNotKnowCannotEndThePromises(t *testing.T) {
-	w := failsafeCluster(t, "ab")
-	w.expirePrimary()
-	w.Must(witness.Configure{Config: config(spec("job", "ac", selfFencing)), ConfirmedLosses: []string{"job"}})
-	w.asks("job/c", withFailsafe(ready, lease.FailsafeReport{}), "has lost its lease")
-	w.stopsPromising("job/c", 0)
-	w.primaryAfter(time.Hour, "a", "replicas were all replaced")
+	env := failsafeCluster(t, "ab")
+	env.expirePrimary()
+	env.Must(witness.Configure{
+		Config:          newConfig(leaseSpec("job", "ac", selfFencing)),
+		ConfirmedLosses: []string{"job"},
+	})
+	env.expectAcquire("job/c", withFailsafe(ready, lease.FailsafeReport{}), "has lost its lease")
+	env.stopsPromising("job/c", 0)
+	env.expectPrimaryAfter(time.Hour, "a", "replicas were all replaced")
 }
 
 func TestAReinstalledStandbyCannotEndThePromises(t *testing.T) {
-	w := failsafeCluster(t, "ab")
-	w.expirePrimary()
-	w.silent("job/b")
-	m := w.said("job/b", withFailsafe(ready, lease.FailsafeReport{}))
+	env := failsafeCluster(t, "ab")
+	env.expirePrimary()
+	env.expireSessions("job/b")
+	m := env.newUpdate("job/b", withFailsafe(ready, lease.FailsafeReport{}))
 	m.Acquire = true
 	m.Origin.Machine = "another state directory"
-	w.Must(m)
-	m.Report.Failsafe.Stopped = w.generation()
-	w.Must(m)
-	w.primaryAfter(time.Hour, "a", "replicas were all replaced")
+	env.Must(m)
+	m.Report.Failsafe.Stopped = env.failsafeGeneration()
+	env.Must(m)
+	env.expectPrimaryAfter(time.Hour, "a", "replicas were all replaced")
 }
 
 func TestAnEarlierStopDoesNotCountAfterAReinstatement(t *testing.T) {
-	w := failsafeCluster(t, "ab")
-	w.expirePrimary()
-	w.stopsPromising("job/b", 14*time.Second)
-	w.renews("job/a", withFailsafe(serving, lease.FailsafeReport{Generation: w.generation(), Active: true}), api.LeaseActionServe)
-	w.expirePrimary()
-	w.primaryAfter(time.Hour, "a", "")
+	env := failsafeCluster(t, "ab")
+	env.expirePrimary()
+	env.stopsPromising("job/b", 14*time.Second)
+	env.expectRenewal("job/a",
+		withFailsafe(serving, lease.FailsafeReport{Generation: env.failsafeGeneration(), Active: true}),
+		api.LeaseActionServe)
+	env.expirePrimary()
+	env.expectPrimaryAfter(time.Hour, "a", "")
 }
 
 func TestReleaseFromAnotherBootWaitsForThePromises(t *testing.T) {
-	release := func(w *world) bool {
-		m := w.release("job/a", lease.MemberReport{})
+	release := func(env *testEnv) bool {
+		m := env.newRelease("job/a", lease.MemberReport{})
 		m.Origin.Boot = "the next boot"
-		return w.Do(m).Err == nil
+		return env.Do(m).Err == nil
 	}
-	w := failsafeCluster(t, "ab")
-	w.expirePrimary()
-	w.wait(time.Minute)
-	if release(w) {
+	env := failsafeCluster(t, "ab")
+	env.expirePrimary()
+	env.advanceTime(time.Minute)
+	if release(env) {
 		t.Fatal("the release was accepted before the standby had reported")
 	}
-	w.stopsPromising("job/b", 14*time.Second)
-	if w.wait(13 * time.Second); release(w) {
+	env.stopsPromising("job/b", 14*time.Second)
+	if env.advanceTime(13 * time.Second); release(env) {
 		t.Fatal("the release was accepted during the promise")
 	}
-	if w.wait(time.Second); !release(w) {
+	if env.advanceTime(time.Second); !release(env) {
 		t.Fatal("the release was refused after the promise")
 	}
 
 	// If the standby is down, the release is accepted, and the standby waits when it returns.
-	w = failsafeCluster(t, "ab")
-	w.expirePrimary()
-	w.silent("job/b")
-	if w.wait(time.Minute); !release(w) {
+	env = failsafeCluster(t, "ab")
+	env.expirePrimary()
+	env.expireSessions("job/b")
+	if env.advanceTime(time.Minute); !release(env) {
 		t.Fatal("a primary that returns alone cannot release")
 	}
-	standby := withFailsafe(ready, lease.FailsafeReport{Stopped: w.generation(), Remaining: 14_000})
-	w.asks("job/b", standby, "may be running in failsafe mode")
-	w.wait(14 * time.Second)
-	w.asks("job/b", standby, "holds")
+	standby := withFailsafe(ready, lease.FailsafeReport{Stopped: env.failsafeGeneration(), Remaining: 14_000})
+	env.expectAcquire("job/b", standby, "may be running in failsafe mode")
+	env.advanceTime(14 * time.Second)
+	env.expectAcquire("job/b", standby, "holds")
 }
 
 func TestFailsafeKeys(t *testing.T) {
-	w := failsafeCluster(t, "abc")
+	env := failsafeCluster(t, "abc")
 	keys := func(who string) *api.FailsafeResponse {
-		answer := w.answer(w.said(who, withFailsafe(ready, lease.FailsafeReport{})))
+		answer := env.responseTo(env.newUpdate(who, withFailsafe(ready, lease.FailsafeReport{})))
 		lease.AddFailsafeKeys(&answer, []byte("secret"))
 		return answer.Failsafe
 	}
@@ -166,18 +180,19 @@ func TestFailsafeKeys(t *testing.T) {
 	if b.Key == c.Key || len(b.Peers) > 0 {
 		t.Errorf("one standby could answer for the other: %+v, %+v", b, c)
 	}
-	if record, _ := json.Marshal(lease.StateOf(w.State().Cluster("job"))); strings.Contains(string(record), b.Key) {
+	if record, _ := json.Marshal(lease.StateOf(env.State().Cluster("job"))); strings.Contains(string(record), b.Key) {
 		t.Error("a key is part of the replicated state")
 	}
 }
 
 func TestAClientWithoutFailsafeDelaysNothing(t *testing.T) {
-	w := open(t, spec("job", "ab", selfFencing))
-	w.asks("job/a", withFailsafe(ready, lease.FailsafeReport{}), "holds")
-	w.asks("job/b", ready, "a is the primary")
-	if status := lease.FailsafeStatusOf(w.State().Cluster("job")); status.Available || !strings.Contains(status.Reason, "b does not take part") {
+	env := newTestEnv(t, leaseSpec("job", "ab", selfFencing))
+	env.expectAcquire("job/a", withFailsafe(ready, lease.FailsafeReport{}), "holds")
+	env.expectAcquire("job/b", ready, "a is the primary")
+	if status := lease.FailsafeStatusOf(env.State().Cluster("job")); status.Available ||
+		!strings.Contains(status.Reason, "b does not take part") {
 		t.Errorf("the status is %+v", status)
 	}
-	w.expirePrimary()
-	w.primaryAfter(5*time.Second, "", "")
+	env.expirePrimary()
+	env.expectPrimaryAfter(5*time.Second, "", "")
 }

@@ -9,11 +9,13 @@ import (
 )
 
 // CheckSuccessor returns an error if no member that survives a failure could acquire the lease.
+// That is also the case if a synchronous standby fails too, because it may have had the only
+// replicated copy of an acknowledged write.
 func (k Kind) CheckSuccessor(v cluster.View, c *cluster.Cluster, f *cluster.Failure) error {
 	lost := func(member string) bool { return f.LosesHost(c.Spec.Member(member).Host) }
-	fit, _ := candidates(v.State, c)
+	eligible, _ := findCandidates(v.State, c)
 	survivors := 0
-	for _, member := range fit {
+	for _, member := range eligible {
 		if !lost(member) {
 			survivors++
 		}
@@ -29,8 +31,8 @@ func (k Kind) CheckSuccessor(v cluster.View, c *cluster.Cluster, f *cluster.Fail
 	return nil
 }
 
-// SynchronousStandbys returns the members that may acknowledge a write. Any one of them is enough
-// for the primary.
+// SynchronousStandbys returns the members that may acknowledge a synchronous write, or nil if
+// replication is not synchronous. The primary needs the acknowledgment of only one of them.
 func (Kind) SynchronousStandbys(_ *cluster.Registry, c *cluster.Cluster) (names []string) {
 	r := StateOf(c)
 	if r.Latest.Mode != api.ModeSync {

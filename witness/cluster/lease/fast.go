@@ -10,10 +10,11 @@ import (
 )
 
 // Fast failover powers off the primary's host before its lease expires. Only a confirmed power-off
-// can save time, because self-fencing counts from the last renewal in any case. So the lease is
-// revoked early only together with a power-off by a tested device.
+// can save time, because self-fencing counts from the last renewal in any case. The lease is
+// therefore revoked early only together with a power-off by a tested device.
 
-// watchesHosts reports whether the reach of a cluster's hosts can lead to a plan.
+// watchesHosts reports whether an unreachable host can lead to a decision before the lease expires.
+// This requires fence devices, and fast failover that is enabled or in observe mode.
 func watchesHosts(s *cluster.Registry, spec *cluster.ClusterSpec) bool {
 	enabled := s.UsesFastFailover(spec) || spec.FastFailover == cluster.FastFailoverObserve
 	return enabled && Kind{}.UsesFenceDevices(spec)
@@ -38,54 +39,60 @@ func unreachableSignal(s *cluster.Registry, c *cluster.Cluster) (latest *host.Si
 	return latest
 }
 
-// judgeFast proposes to power off a primary whose lease is alive if two independent kinds of signal
-// say that its host is gone. It leaves the verdict alone while a majority can reach the host.
-func judgeFast(j *cluster.Evaluator) {
-	s, c, name := j.View.State, j.Cluster, j.Cluster.PrimaryHost
-	majority, all, reach := host.CheckUnreachable(j.View.Hosts(), name, c.PrimarySince)
+// evaluateFastFailover proposes to power off a primary whose lease is still alive, if two
+// independent signals show that its host is down. A majority of the witnesses must be unable to
+// reach the host, and either its connections are lost or its lease renewal is overdue. Without that
+// majority, the verdict is left unchanged. In observe mode, the decision is only recorded.
+func evaluateFastFailover(eval *cluster.Evaluator) {
+	s, c := eval.View.State, eval.Cluster
+	name := c.PrimaryHost
+	majority, all, reach := host.CheckUnreachable(eval.View.Hosts(), name, c.PrimarySince)
 	if !majority || !watchesHosts(s, c.Spec) {
 		return
 	}
-	sessionLost, session := host.CheckSessionsLost(j.View.Hosts(), name)
-	j.Verdict.Findings = append(j.Verdict.Findings, reach, session)
-	// While one witness still reaches the host, its agent can move there.
+	sessionLost, session := host.CheckSessionsLost(eval.View.Hosts(), name)
+	eval.Verdict.Findings = append(eval.Verdict.Findings, reach, session)
+	// While one witness still reaches the host, the agent can reconnect to that witness.
 	sessionLost = sessionLost && all
 	second := "its connections have stopped responding"
 	if !sessionLost {
 		second = "its lease renewal is overdue"
 	}
 	if !sessionLost && c.OverdueRenewal == nil {
-		j.AddFinding("fast.agree", health.No, "",
+		eval.AddFinding("fast.agree", health.No, "",
 			name+" is unreachable, but fast failover needs a second sign of a failure. "+
 				"The primary still renews its lease on time, and its connections may still be working")
 		return
 	}
-	j.AddFinding("fast.agree", health.Yes, "", name+" is unreachable from a majority of the witnesses, and "+second)
-	if !passesFastGates(j) {
-		j.Conclude(j.Verdict.DecisiveRule, "%s appears to be down, but is not fenced before its lease expires: %s", name,
-			j.Verdict.Summary)
+	eval.AddFinding("fast.agree", health.Yes, "", name+" is unreachable from a majority of the witnesses, and "+second)
+	if !passesFastFailoverRules(eval) {
+		eval.Conclude(eval.Verdict.DecisiveRule,
+			"%s appears to be down, but is not fenced before its lease expires: %s", name,
+			eval.Verdict.Summary)
 		return
 	}
 	if !s.UsesFastFailover(c.Spec) {
-		j.Conclude("fast.policy",
+		eval.Conclude("fast.policy",
 			"%s appears to be down. With `fast_failover: on`, it would be fenced now and %s would fail over", name,
 			c.Name)
 		if c.DryRunEntry == 0 {
-			j.Propose("fast.observe", j.Verdict.Summary)
+			eval.Propose("fast.observe", eval.Verdict.Summary)
 		}
 		return
 	}
-	j.Conclude("fast.agree",
+	eval.Conclude("fast.agree",
 		"%[1]s is being fenced for a fast failover of %[3]s. A majority of the witnesses cannot reach it, and %[2]s",
 		name, second, c.Name)
-	j.Propose("fast.agree", j.Verdict.Summary,
+	eval.Propose("fast.agree", eval.Verdict.Summary,
 		cluster.PlannedAction{Kind: cluster.ActionFenceOff, Host: name, Member: c.Primary, RevokeLease: true})
 }
 
-// passesFastGates applies the rules for a power-off after an expired lease, and those that only an
-// early one needs. The first rule that fails settles the verdict.
-func passesFastGates(j *cluster.Evaluator) bool {
-	s, c, name := j.View.State, j.Cluster, j.Cluster.PrimaryHost
+// passesFastFailoverRules reports whether the primary's host may be powered off early. It applies
+// the rules for a power-off after an expired lease, and those that only an early power-off needs.
+// The first rule that fails decides the verdict.
+func passesFastFailoverRules(eval *cluster.Evaluator) bool {
+	s, c := eval.View.State, eval.Cluster
+	name := c.PrimaryHost
 	for _, rule := range []func() (bool, health.Finding){
 		func() (bool, health.Finding) { return ruleNotPoweringOff(s, name) },
 		func() (bool, health.Finding) { return s.CheckHasDevice(name) },
@@ -93,56 +100,68 @@ func passesFastGates(j *cluster.Evaluator) bool {
 		func() (bool, health.Finding) { return s.CheckDevicesTested(name) },
 		func() (bool, health.Finding) { return ruleFastAllowed(s, c) },
 		func() (bool, health.Finding) { return ruleCandidate(s, c) },
-		func() (bool, health.Finding) { return ruleInTouch(j.View, c) },
-		func() (bool, health.Finding) { return ruleNeighbours(s, c) },
-		func() (bool, health.Finding) { return ruleBlast(s, name) },
-		func() (bool, health.Finding) { return cluster.CheckFenceRate(s, j.View.Now, name, false) },
-		func() (bool, health.Finding) { return host.CheckNotRejected(j.View.Hosts(), name) },
+		func() (bool, health.Finding) { return ruleCandidateReachable(eval.View, c) },
+		func() (bool, health.Finding) { return ruleSharedHost(s, c) },
+		func() (bool, health.Finding) { return ruleBlastRadius(s, name) },
+		func() (bool, health.Finding) { return cluster.CheckFenceRate(s, eval.View.Now, name, false) },
+		func() (bool, health.Finding) { return host.CheckNotRejected(eval.View.Hosts(), name) },
 	} {
-		if !j.RequireQuietly(rule()) {
+		if !eval.RequireQuietly(rule()) {
 			return false
 		}
 	}
 	return true
 }
 
+// ruleNotPoweringOff requires that no power-off of the named host is in progress. The finding is
+// meaningful only if the rule fails.
 func ruleNotPoweringOff(s *cluster.Registry, name string) (bool, health.Finding) {
 	return s.PendingPowerOff(name) == nil,
 		health.Finding{Rule: "fence.pending", Verdict: health.Wait, Text: "a power-off is already in progress"}
 }
 
-// ruleFastAllowed requires that every lease held on the host accepts an early power-off, because the
-// power-off ends all of them. A grace period promises the primary time after its lease has expired.
+// ruleFastAllowed requires that every lease held on the host accepts an early power-off, because
+// the power-off ends all of them. A grace period promises the primary time after its lease has
+// expired.
 func ruleFastAllowed(s *cluster.Registry, c *cluster.Cluster) (bool, health.Finding) {
 	for other, member := range s.MembersOnHost(c.PrimaryHost) {
 		if other.Primary != member {
 			continue
 		}
 		if other.Spec.GracePeriod > 0 {
-			return false, health.Finding{Rule: "lease.grace", Verdict: health.Wait, Text: other.Name + " has a grace period (`grace_period`), which rules out a fast failover"}
+			return false, health.Finding{
+				Rule:    "lease.grace",
+				Verdict: health.Wait,
+				Text:    other.Name + " has a grace period (`grace_period`), which rules out a fast failover",
+			}
 		}
 		allowed := s.UsesFastFailover(other.Spec) && Kind{}.UsesFenceDevices(other.Spec)
 		if other != c && !allowed {
-			text := fmt.Sprintf("%s also runs the primary of %s, which does not use fast failover", c.PrimaryHost, other.Name)
+			text := fmt.Sprintf("%s also runs the primary of %s, which does not use fast failover",
+				c.PrimaryHost, other.Name)
 			return false, health.Finding{Rule: "fast.policy", Verdict: health.No, Text: text}
 		}
 	}
 	return true, health.Finding{}
 }
 
-// ruleInTouch requires a candidate that the witnesses have been able to reach for a while. If their
-// own network fails, every host looks down, and the hosts come back one by one when it recovers.
-func ruleInTouch(v cluster.View, c *cluster.Cluster) (bool, health.Finding) {
+// ruleCandidateReachable requires a candidate for promotion that the witnesses have been able to
+// reach for a while. This prevents fencing a healthy primary: if the network of the witnesses
+// fails, every host appears to be down, and the hosts come back one by one when it recovers.
+func ruleCandidateReachable(v cluster.View, c *cluster.Cluster) (bool, health.Finding) {
 	s := v.State
 	// A host that has never answered a probe is reported only once, so the age does not matter.
 	isUnreachable := func(sig host.Signal) bool {
 		return sig.Kind == host.SignalReach && sig.Down && slices.Contains(v.Alive, sig.Witness)
 	}
-	fit, _ := candidates(s, c)
-	for _, member := range fit {
+	eligible, _ := findCandidates(s, c)
+	for _, member := range eligible {
 		name := c.Spec.Member(member).Host
 		_, late := s.RemainingTTL(StateOf(c).Replica(member).Session)
-		if !late && !s.WasRecentlyUnreachable(v.Now, name) && !slices.ContainsFunc(s.Host(name).Signals, isUnreachable) {
+		if late || s.WasRecentlyUnreachable(v.Now, name) {
+			continue
+		}
+		if !slices.ContainsFunc(s.Host(name).Signals, isUnreachable) {
 			return true, health.Finding{}
 		}
 	}

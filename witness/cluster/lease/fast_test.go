@@ -13,158 +13,184 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
-func (w *world) reportDown(name, kind string, witnesses ...string) {
+// reportDown makes each of the witnesses report one kind of failure signal for the named host.
+func (env *testEnv) reportDown(name, kind string, witnesses ...string) {
 	for _, from := range witnesses {
-		w.Must(host.Observe{Witness: from, Items: []host.Observation{{Host: name, Kind: kind, Down: true}}})
+		env.Must(host.Observe{Witness: from, Items: []host.Observation{{Host: name, Kind: kind, Down: true}}})
 	}
 }
 
-// fallSilent reports both kinds of signal against a host.
-func (w *world) fallSilent(name string) {
-	w.reportDown(name, host.SignalReach, "w1", "w2", "w3")
-	w.reportDown(name, host.SignalSession, "w1")
+// reportHostDown reports that a host is unreachable and that its connections are lost.
+func (env *testEnv) reportHostDown(name string) {
+	env.reportDown(name, host.SignalReach, "w1", "w2", "w3")
+	env.reportDown(name, host.SignalSession, "w1")
 }
 
-func (w *world) testDevice(name string) {
-	w.Must(host.Observe{Witness: "w1", Items: []host.Observation{{Kind: host.SignalPower, Host: name, Device: "bmc", FollowsHost: true}}})
+// testDevice records that the fence device of the named host has passed a power-off test.
+func (env *testEnv) testDevice(name string) {
+	env.Must(host.Observe{
+		Witness: "w1",
+		Items:   []host.Observation{{Kind: host.SignalPower, Host: name, Device: "bmc", FollowsHost: true}},
+	})
 }
 
-// explains requires that no power-off is planned, for a reason that contains why.
-func (w *world) explains(name, why string) {
-	w.T.Helper()
-	w.decide("")
-	verdict := witness.Evaluate(w.View(), name)
-	if len(w.State().PendingActions()) > 0 || !strings.Contains(verdict.Summary, why) {
-		w.T.Fatalf("want no power-off because %q, got %+v", why, verdict)
+// expectNoPowerOff requires that no power-off is planned, for a reason that contains why.
+func (env *testEnv) expectNoPowerOff(name, why string) {
+	env.T.Helper()
+	env.runDecisions("")
+	verdict := witness.Evaluate(env.View(), name)
+	if len(env.State().PendingActions()) > 0 || !strings.Contains(verdict.Summary, why) {
+		env.T.Fatalf("want no power-off because %q, got %+v", why, verdict)
 	}
 }
 
 func TestFastFailover(t *testing.T) {
-	for name, signals := range map[string]func(*world){
-		"lost sessions": func(w *world) { w.fallSilent("a") },
-		"a late renewal": func(w *world) {
-			w.reportDown("a", host.SignalReach, "w1", "w2")
-			w.Must(host.Observe{Witness: "w1", Items: []host.Observation{{Cluster: "db", Kind: host.SignalRenewal, Down: true}}})
+	for name, signals := range map[string]func(*testEnv){
+		"lost sessions": func(env *testEnv) { env.reportHostDown("a") },
+		"a late renewal": func(env *testEnv) {
+			env.reportDown("a", host.SignalReach, "w1", "w2")
+			env.Must(host.Observe{
+				Witness: "w1",
+				Items:   []host.Observation{{Cluster: "db", Kind: host.SignalRenewal, Down: true}},
+			})
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := database(t, "ab", "")
-			w.testDevice("a")
-			signals(w)
-			w.decide("")
-			if late := w.said("db/a", writing(11, "", 1)); late.CheckSession(w.State().Cluster("db")) == nil {
+			env := newDatabase(t, "ab", "")
+			env.testDevice("a")
+			signals(env)
+			env.runDecisions("")
+			if late := env.newUpdate("db/a", primaryReport(11, "", 1)); late.CheckSession(
+				env.State().Cluster("db"),
+			) == nil {
 				t.Fatal("the primary can renew while it is being powered off")
 			}
-			w.asks("db/b", at(10, 1, 0), "has lost its lease")
-			w.decide(cluster.OutcomeConfirmed)
-			w.asks("db/b", at(10, 0, 1), "holds")
+			env.expectAcquire("db/b", replicaReport(10, 1, 0), "has lost its lease")
+			env.runDecisions(cluster.OutcomeConfirmed)
+			env.expectAcquire("db/b", replicaReport(10, 0, 1), "holds")
 		})
 	}
 }
 
 func TestFastFailoverIsWithheld(t *testing.T) {
-	silent := func(w *world) {
-		w.testDevice("a")
-		w.fallSilent("a")
+	silent := func(env *testEnv) {
+		env.testDevice("a")
+		env.reportHostDown("a")
 	}
-	with := func(more func(*world)) func(*world) {
-		return func(w *world) {
-			silent(w)
-			more(w)
+	with := func(more func(*testEnv)) func(*testEnv) {
+		return func(env *testEnv) {
+			silent(env)
+			more(env)
 		}
 	}
 	for name, c := range map[string]struct {
 		edit   func(*cluster.ClusterSpec)
-		events func(*world)
+		events func(*testEnv)
 		why    string
 	}{
-		"one kind of signal": {why: "no failover is needed", events: func(w *world) {
-			w.testDevice("a")
-			w.reportDown("a", host.SignalReach, "w1", "w2", "w3")
+		"one kind of signal": {why: "no failover is needed", events: func(env *testEnv) {
+			env.testDevice("a")
+			env.reportDown("a", host.SignalReach, "w1", "w2", "w3")
 		}},
-		"one witness still connects": {why: "no failover is needed", events: func(w *world) {
-			w.testDevice("a")
-			w.reportDown("a", host.SignalReach, "w1", "w2")
-			w.reportDown("a", host.SignalSession, "w1")
+		"one witness still connects": {why: "no failover is needed", events: func(env *testEnv) {
+			env.testDevice("a")
+			env.reportDown("a", host.SignalReach, "w1", "w2")
+			env.reportDown("a", host.SignalSession, "w1")
 		}},
-		"an untested device": {why: "cluster test-fencing", events: func(w *world) { w.fallSilent("a") }},
-		"fast off":           {why: "no failover is needed", events: silent, edit: func(c *cluster.ClusterSpec) { c.FastFailover = cluster.FastFailoverOff }},
-		"fast observe":       {why: "With `fast_failover: on`", events: silent, edit: func(c *cluster.ClusterSpec) { c.FastFailover = cluster.FastFailoverObserve }},
-		"a grace period":     {why: "grace period", events: silent, edit: func(c *cluster.ClusterSpec) { c.GracePeriod = entry.Duration(time.Second) }},
-		"no candidate":       {why: "no replica of db can take over", events: with(func(w *world) { w.silent("db/b") })},
-		"the host was turned away": {why: "may still be healthy", events: with(func(w *world) {
-			w.reportDown("a", host.SignalRejected, "w2")
+		"an untested device": {why: "cluster test-fencing", events: func(env *testEnv) { env.reportHostDown("a") }},
+		"fast off": {
+			why:    "no failover is needed",
+			events: silent,
+			edit:   func(c *cluster.ClusterSpec) { c.FastFailover = cluster.FastFailoverOff },
+		},
+		"fast observe": {
+			why:    "With `fast_failover: on`",
+			events: silent,
+			edit:   func(c *cluster.ClusterSpec) { c.FastFailover = cluster.FastFailoverObserve },
+		},
+		"a grace period": {
+			why:    "grace period",
+			events: silent,
+			edit:   func(c *cluster.ClusterSpec) { c.GracePeriod = entry.Duration(time.Second) },
+		},
+		"no candidate": {
+			why:    "no replica of db can take over",
+			events: with(func(env *testEnv) { env.expireSessions("db/b") }),
+		},
+		"the host was turned away": {why: "may still be healthy", events: with(func(env *testEnv) {
+			env.reportDown("a", host.SignalRejected, "w2")
 		})},
-		"the standby is unreachable too": {why: "network of the witnesses", events: with(func(w *world) {
-			w.reportDown("b", host.SignalReach, "w2")
+		"the standby is unreachable too": {why: "network of the witnesses", events: with(func(env *testEnv) {
+			env.reportDown("b", host.SignalReach, "w2")
 		})},
-		"the standby was never reachable": {why: "network of the witnesses", events: func(w *world) {
-			w.reportDown("b", host.SignalReach, "w2")
-			w.wait(time.Minute)
-			silent(w)
+		"the standby was never reachable": {why: "network of the witnesses", events: func(env *testEnv) {
+			env.reportDown("b", host.SignalReach, "w2")
+			env.advanceTime(time.Minute)
+			silent(env)
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := database(t, "ab", "", func(spec *cluster.ClusterSpec) {
+			env := newDatabase(t, "ab", "", func(spec *cluster.ClusterSpec) {
 				if c.edit != nil {
 					c.edit(spec)
 				}
 			})
-			w.SetVoters("w1", "w2", "w3")
-			w.SetAlive("w1", "w2", "w3")
-			c.events(w)
-			w.explains("db", c.why)
+			env.SetVoters("w1", "w2", "w3")
+			env.SetAlive("w1", "w2", "w3")
+			c.events(env)
+			env.expectNoPowerOff("db", c.why)
 		})
 	}
 }
 
 func TestFastFailoverOnSharedHost(t *testing.T) {
 	t.Run("one power-off releases all", func(t *testing.T) {
-		w := shards(t)
-		w.testDevice("a")
-		w.renews("one/b", lease.MemberReport{}, api.LeaseActionFollow)
-		w.fallSilent("a")
-		w.explains("two", "also runs the healthy primary of one")
-		w.renews("one/b", ready, api.LeaseActionFollow)
-		w.decide(cluster.OutcomeConfirmed)
-		w.asks("one/b", ready, "holds")
-		w.asks("two/b", ready, "holds")
-		if offs := w.State().Host("a").PowerOffTimes; len(offs) != 1 {
+		env := newShards(t)
+		env.testDevice("a")
+		env.expectRenewal("one/b", lease.MemberReport{}, api.LeaseActionFollow)
+		env.reportHostDown("a")
+		env.expectNoPowerOff("two", "also runs the healthy primary of one")
+		env.expectRenewal("one/b", ready, api.LeaseActionFollow)
+		env.runDecisions(cluster.OutcomeConfirmed)
+		env.expectAcquire("one/b", ready, "holds")
+		env.expectAcquire("two/b", ready, "holds")
+		if offs := env.State().Host("a").PowerOffTimes; len(offs) != 1 {
 			t.Errorf("power-offs: %v", offs)
 		}
 	})
 	t.Run("the first lease is held elsewhere", func(t *testing.T) {
-		w := shards(t)
-		w.Must(w.release("one/a", ready))
-		w.asks("one/b", ready, "holds")
-		w.testDevice("a")
-		w.fallSilent("a")
-		w.decide(cluster.OutcomeConfirmed)
-		w.asks("two/b", ready, "holds")
+		env := newShards(t)
+		env.Must(env.newRelease("one/a", ready))
+		env.expectAcquire("one/b", ready, "holds")
+		env.testDevice("a")
+		env.reportHostDown("a")
+		env.runDecisions(cluster.OutcomeConfirmed)
+		env.expectAcquire("two/b", ready, "holds")
 	})
 	t.Run("one lease opts out", func(t *testing.T) {
-		w := shards(t, func(c *cluster.ClusterSpec) {
+		env := newShards(t, func(c *cluster.ClusterSpec) {
 			if c.Name == "two" {
 				c.FastFailover = cluster.FastFailoverOff
 			}
 		})
-		w.testDevice("a")
-		w.fallSilent("a")
-		w.explains("one", "two, which does not use fast failover")
+		env.testDevice("a")
+		env.reportHostDown("a")
+		env.expectNoPowerOff("one", "two, which does not use fast failover")
 	})
 	t.Run("the group cannot move", func(t *testing.T) {
-		w := shards(t, func(c *cluster.ClusterSpec) { c.ColocationGroup = "shop" })
-		w.testDevice("a")
-		w.renews("two/b", lease.MemberReport{}, api.LeaseActionFollow)
-		w.fallSilent("a")
-		w.explains("one", "in the same colocation group")
+		env := newShards(t, func(c *cluster.ClusterSpec) { c.ColocationGroup = "shop" })
+		env.testDevice("a")
+		env.expectRenewal("two/b", lease.MemberReport{}, api.LeaseActionFollow)
+		env.reportHostDown("a")
+		env.expectNoPowerOff("one", "in the same colocation group")
 	})
 }
 
 func TestStandbyCallsSoonerForFastFailover(t *testing.T) {
-	w := database(t, "ab", "")
+	env := newDatabase(t, "ab", "")
 	again := func(who string) time.Duration {
-		return time.Duration(w.answer(w.said(who, lease.MemberReport{})).NextCallIn * float64(time.Second)).Round(time.Millisecond)
+		return time.Duration(env.responseTo(env.newUpdate(who, lease.MemberReport{})).NextCallIn *
+			float64(time.Second)).Round(time.Millisecond)
 	}
 	expect := func(when string, want time.Duration) {
 		t.Helper()
@@ -173,10 +199,10 @@ func TestStandbyCallsSoonerForFastFailover(t *testing.T) {
 		}
 	}
 	expect("with an untested device", 3333*time.Millisecond)
-	w.testDevice("a")
+	env.testDevice("a")
 	expect("with a tested device", time.Second)
-	w.reportDown("a", host.SignalReach, "w1")
+	env.reportDown("a", host.SignalReach, "w1")
 	expect("after the first sign", 100*time.Millisecond)
-	w.wait(time.Minute)
+	env.advanceTime(time.Minute)
 	expect("long after the first sign", time.Second)
 }

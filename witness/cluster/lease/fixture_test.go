@@ -16,14 +16,18 @@ import (
 
 const ttl = 10 * time.Second
 
-// world is a log with leases whose members a, b, c run on hosts of the same names, at the sites site-a and so on.
-type world struct {
+// testEnv is an in-memory Raft log with lease clusters. The members a, b and c run on hosts of the
+// same names, at the sites site-a, site-b and site-c. Its methods identify a member as
+// "cluster/member".
+type testEnv struct {
 	*memlog.Log
-	lives map[string]int // by lease/member: which session
+	// sessionNumbers has the number of the current session of each "cluster/member".
+	sessionNumbers map[string]int
 }
 
-// spec declares a lease on the members that are the letters of a text.
-func spec(name, members string, edits ...func(*cluster.ClusterSpec)) cluster.ClusterSpec {
+// leaseSpec returns the configuration of a lease cluster with one member for each letter in
+// members.
+func leaseSpec(name, members string, edits ...func(*cluster.ClusterSpec)) cluster.ClusterSpec {
 	c := cluster.ClusterSpec{Name: name, Kind: lease.Name}
 	for _, m := range strings.Split(members, "") {
 		c.Members = append(c.Members, cluster.MemberSpec{Name: m, Host: m})
@@ -39,136 +43,172 @@ func spec(name, members string, edits ...func(*cluster.ClusterSpec)) cluster.Clu
 	return c
 }
 
-func config(specs ...cluster.ClusterSpec) witness.Config {
+// newConfig returns a configuration with the given clusters and three hosts that have a fence
+// device.
+func newConfig(specs ...cluster.ClusterSpec) witness.Config {
 	cfg := witness.Config{Devices: []host.Device{{Name: "bmc", Driver: "redfish"}}, Clusters: specs}
 	for i, name := range []string{"a", "b", "c"} {
 		cfg.Sites = append(cfg.Sites, host.Site{Name: "site-" + name})
-		cfg.Hosts = append(cfg.Hosts, host.Host{Name: name, Site: "site-" + name, Addresses: []string{fmt.Sprint("10.0.0.", i+1)}, Fence: []host.FenceStep{{Level: 1, Device: "bmc"}}})
+		cfg.Hosts = append(cfg.Hosts, host.Host{
+			Name:      name,
+			Site:      "site-" + name,
+			Addresses: []string{fmt.Sprint("10.0.0.", i+1)},
+			Fence:     []host.FenceStep{{Level: 1, Device: "bmc"}},
+		})
 	}
 	return cfg
 }
 
-// open begins a story, in which each entry is followed by a restart from a snapshot.
-func open(t *testing.T, specs ...cluster.ClusterSpec) *world {
-	w := &world{Log: memlog.NewBootstrapped(t), lives: map[string]int{}}
-	w.RestartAfterEachEntry = true
-	w.Must(witness.Configure{Config: config(specs...)})
-	return w
+// newTestEnv returns an environment with the given clusters. The state is restored from a snapshot
+// after each entry, which checks that nothing is lost in a restart.
+func newTestEnv(t *testing.T, specs ...cluster.ClusterSpec) *testEnv {
+	env := &testEnv{Log: memlog.NewBootstrapped(t), sessionNumbers: map[string]int{}}
+	env.RestartAfterEachEntry = true
+	env.Must(witness.Configure{Config: newConfig(specs...)})
+	return env
 }
 
-// said makes a call of lease/member in its present session.
-func (w *world) said(who string, r lease.MemberReport) lease.MemberUpdate {
+// newUpdate returns a renewal with the report r in the member's current session. It does not apply
+// it.
+func (env *testEnv) newUpdate(who string, r lease.MemberReport) lease.MemberUpdate {
 	name, member, _ := strings.Cut(who, "/")
-	return lease.MemberUpdate{Lease: name, Member: member, Report: r, Session: lease.SessionID(name, &api.LeaseRequest{Member: member, Session: fmt.Sprint(w.lives[who])})}
+	return lease.MemberUpdate{
+		Lease:   name,
+		Member:  member,
+		Report:  r,
+		Session: lease.SessionID(name, &api.LeaseRequest{Member: member, Session: fmt.Sprint(env.sessionNumbers[who])}),
+	}
 }
 
-func (w *world) answer(m lease.MemberUpdate) api.LeaseResponse {
-	return m.Response(&w.State().Registry, w.State().Cluster(m.Lease), w.Now(), 10)
+// responseTo returns the response to an update whose session was renewed for 10 seconds.
+func (env *testEnv) responseTo(m lease.MemberUpdate) api.LeaseResponse {
+	return m.Response(&env.State().Registry, env.State().Cluster(m.Lease), env.Now(), 10)
 }
 
-// asks acquires, and wants "holds" or a part of why not.
-func (w *world) asks(who string, r lease.MemberReport, want string) {
-	w.T.Helper()
-	m := w.said(who, r)
+// expectAcquire tries to acquire the lease. If want is "holds", the member must get the lease.
+// Otherwise it must not, for a reason that contains want.
+func (env *testEnv) expectAcquire(who string, r lease.MemberReport, want string) {
+	env.T.Helper()
+	m := env.newUpdate(who, r)
 	m.Acquire = true
-	w.Must(m)
+	env.Must(m)
 	holds := want == "holds"
 	if holds {
 		want = m.Member + " is the primary of " + m.Lease
 	}
-	if a := w.answer(m); a.HoldsLease != holds || !strings.Contains(a.Reason, want) {
-		w.T.Fatalf("%s: want %q, got %+v", who, want, a)
+	if a := env.responseTo(m); a.HoldsLease != holds || !strings.Contains(a.Reason, want) {
+		env.T.Fatalf("%s: want %q, got %+v", who, want, a)
 	}
 }
 
-// renews wants advice.
-func (w *world) renews(who string, r lease.MemberReport, want api.LeaseAction) {
-	w.T.Helper()
-	m := w.said(who, r)
-	if w.Must(m); w.answer(m).Action != want {
-		w.T.Fatalf("%s: want %s, got %+v", who, want, w.answer(m))
+// expectRenewal renews the member's session, and requires the action want in the response.
+func (env *testEnv) expectRenewal(who string, r lease.MemberReport, want api.LeaseAction) {
+	env.T.Helper()
+	m := env.newUpdate(who, r)
+	if env.Must(m); env.responseTo(m).Action != want {
+		env.T.Fatalf("%s: want %s, got %+v", who, want, env.responseTo(m))
 	}
 }
 
-func (w *world) release(who string, r lease.MemberReport) lease.MemberUpdate {
-	m := w.said(who, r)
-	m.Release, m.Epoch = true, w.State().Cluster(m.Lease).Epoch
-	return m
+// newRelease returns a release of the current epoch. It does not apply it.
+func (env *testEnv) newRelease(who string, r lease.MemberReport) lease.MemberUpdate {
+	update := env.newUpdate(who, r)
+	update.Release = true
+	update.Epoch = env.State().Cluster(update.Lease).Epoch
+	return update
 }
 
-// silent ends sessions, and the next calls are of new ones.
-func (w *world) silent(all ...string) {
+// expireSessions expires the sessions of the members. Their next requests use new sessions.
+func (env *testEnv) expireSessions(all ...string) {
 	for _, who := range all {
-		w.ExpireLease(w.T, w.said(who, lease.MemberReport{}).Session)
-		w.lives[who]++
+		env.ExpireLease(env.T, env.newUpdate(who, lease.MemberReport{}).Session)
+		env.sessionNumbers[who]++
 	}
 }
 
-// decide takes all plans that are due; devices answer with an outcome, or with "" not yet.
-func (w *world) decide(outcome cluster.Outcome) {
-	w.T.Helper()
+// runDecisions applies all decisions that are due. Fence actions end with the given outcome, or
+// remain pending if it is "".
+func (env *testEnv) runDecisions(outcome cluster.Outcome) {
+	env.T.Helper()
 	for range 20 {
-		if plan := witness.Decide(w.View()); plan != nil {
-			w.Must(cluster.DecisionCmd{Decision: *plan})
-		} else if pending := w.State().PendingActions(); len(pending) > 0 && outcome != "" {
-			w.Must(cluster.ActionResult{Action: pending[0].ID, Executor: "w1", Outcome: outcome, EvidenceKind: host.EvidenceObservedOff})
+		if plan := witness.Decide(env.View()); plan != nil {
+			env.Must(cluster.DecisionCmd{Decision: *plan})
+		} else if pending := env.State().PendingActions(); len(pending) > 0 && outcome != "" {
+			env.Must(cluster.ActionResult{
+				Action:       pending[0].ID,
+				Executor:     "w1",
+				Outcome:      outcome,
+				EvidenceKind: host.EvidenceObservedOff,
+			})
 		} else {
 			return
 		}
 	}
-	w.T.Fatal("the decisions do not end")
+	env.T.Fatal("the decisions do not end")
 }
 
-// stands wants a holder, or none, and a part of what people are told.
-func (w *world) stands(name, holder, says string) {
-	w.T.Helper()
-	h := w.View().Health(name)
-	if got := fmt.Sprint(h); w.State().Cluster(name).Primary != holder || !strings.Contains(got, says) {
-		w.T.Fatalf("%s is held by %q, want %q and %q: %s", name, w.State().Cluster(name).Primary, holder, says, got)
+// expectPrimary requires that holder is the primary of the named cluster ("" for none), and that
+// the health status contains wantText.
+func (env *testEnv) expectPrimary(name, holder, wantText string) {
+	env.T.Helper()
+	h := env.View().Health(name)
+	if got := fmt.Sprint(h); env.State().Cluster(name).Primary != holder || !strings.Contains(got, wantText) {
+		env.T.Fatalf("%s is held by %q, want %q and %q: %s",
+			name, env.State().Cluster(name).Primary, holder, wantText, got)
 	}
 }
 
-func (w *world) order(r cluster.Request) *cluster.Request {
-	w.T.Helper()
-	r.By, r.Reason = "anna", "a test"
-	id := w.Do(cluster.RequestCmd{Request: r}).ID
-	w.decide(cluster.OutcomeConfirmed)
-	return w.State().Request(id)
+// submitRequest submits an operator's request, runs the decisions, and returns the request's
+// status.
+func (env *testEnv) submitRequest(r cluster.Request) *cluster.Request {
+	env.T.Helper()
+	r.By = "anna"
+	r.Reason = "a test"
+	id := env.Do(cluster.RequestCmd{Request: r}).ID
+	env.runDecisions(cluster.OutcomeConfirmed)
+	return env.State().Request(id)
 }
 
-func (w *world) wait(d time.Duration) { w.AdvanceTo(w.Now().Add(d)) }
+func (env *testEnv) advanceTime(d time.Duration) { env.AdvanceTo(env.Now().Add(d)) }
 
 var (
 	ready   = lease.MemberReport{Ready: true, SelfFencing: api.SelfFencingWatchdog, SelfFencingTimeout: 4}
-	serving = lease.MemberReport{Ready: true, Primary: true, SelfFencing: api.SelfFencingWatchdog, SelfFencingTimeout: 4}
+	serving = lease.MemberReport{
+		Ready:              true,
+		Primary:            true,
+		SelfFencing:        api.SelfFencingWatchdog,
+		SelfFencingTimeout: 4,
+	}
 )
 
-// at is the report of a member that has n of one history.
-func at(n, follows, after uint64) lease.MemberReport {
+// replicaReport returns the report of a ready replica at position n. follows is the epoch that it
+// replicates from, and after is the epoch that had ended when it read its position.
+func replicaReport(n, follows, after uint64) lease.MemberReport {
 	return lease.MemberReport{Ready: true, Position: api.Position{"h": n}, Follows: follows, After: after, Seq: 1}
 }
 
-func writing(n uint64, mode api.ReplicationMode, seq uint64) lease.MemberReport {
+// primaryReport returns the report of a writable primary at position n.
+func primaryReport(n uint64, mode api.ReplicationMode, seq uint64) lease.MemberReport {
 	return lease.MemberReport{Ready: true, Primary: true, Position: api.Position{"h": n}, Mode: mode, Seq: seq}
 }
 
-// database has a write in epoch 1 of db, which the others follow at 10.
-func database(t *testing.T, members string, mode api.ReplicationMode, edits ...func(*cluster.ClusterSpec)) *world {
-	w := open(t, spec("db", members, edits...))
+// newDatabase returns the cluster db with the primary a in epoch 1. All members are at position 10.
+func newDatabase(t *testing.T, members string, mode api.ReplicationMode, edits ...func(*cluster.ClusterSpec)) *testEnv {
+	env := newTestEnv(t, leaseSpec("db", members, edits...))
 	for _, m := range members[1:] {
-		w.asks("db/"+string(m), at(0, 0, 0), "has not reported")
+		env.expectAcquire("db/"+string(m), replicaReport(0, 0, 0), "has not reported")
 	}
-	w.asks("db/a", at(0, 0, 0), "holds")
-	w.renews("db/a", writing(10, mode, 1), api.LeaseActionServe)
+	env.expectAcquire("db/a", replicaReport(0, 0, 0), "holds")
+	env.expectRenewal("db/a", primaryReport(10, mode, 1), api.LeaseActionServe)
 	for _, m := range members[1:] {
-		w.renews("db/"+string(m), at(10, 1, 0), api.LeaseActionFollow)
+		env.expectRenewal("db/"+string(m), replicaReport(10, 1, 0), api.LeaseActionFollow)
 	}
-	return w
+	return env
 }
 
-// loses ends the session of a holder, and its host is proven off.
-func (w *world) loses(who string) {
-	w.T.Helper()
-	w.silent(who)
-	w.decide(cluster.OutcomeConfirmed)
+// expireAndFence expires the session of a primary and runs the decisions. Any power-off succeeds.
+func (env *testEnv) expireAndFence(who string) {
+	env.T.Helper()
+	env.expireSessions(who)
+	env.runDecisions(cluster.OutcomeConfirmed)
 }

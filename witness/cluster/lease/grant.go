@@ -2,6 +2,7 @@ package lease
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -12,297 +13,615 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// All here runs inside Apply, and changes with a feature level only.
+// This file decides whether a member may be promoted, which means that it acquires the lease and
+// becomes the primary. It uses these terms:
+//
+//   - An epoch is the term of one primary. Its number increases with every promotion.
+//   - The latest primary (State.Latest) is the last member that may have accepted writes.
+//   - A position says how much data a member has, as one number for each replication history. A
+//     position covers another if it is at least as high in every history.
+//   - The high-water mark of a member is the highest position that it is known to have reached.
+//   - In ModeSync, every acknowledged write is also on at least one replica. In ModeAlone, the
+//     primary has stopped waiting for replicas. Without a mode, replication is asynchronous.
+//   - A colocation group is a set of clusters whose primaries must run on the same host.
+//
+// Each check function returns nil if its rule is satisfied. Otherwise the error tells an operator
+// why not, and refers to the member as "it".
+//
+// These rules run inside Apply, so all witnesses must compute the same result. A rule may change
+// only together with a feature level, which is the version of the rules that all witnesses support.
 
-// CheckPromotion has three questions: is the member fit, does it have the data, and is it its turn.
+// CheckPromotion returns nil if the member may acquire the lease now. Otherwise it returns a
+// refusal that names the first rule that fails. The member must be able to serve, must have the
+// data, and must not take the turn of a preferred member.
 func (Kind) CheckPromotion(s *cluster.Registry, c *cluster.Cluster, member string) *entry.Error {
-	return mayGrant(s, c, member, s.Now)
+	return checkPromotionAt(s, c, member, s.Now)
 }
 
-func mayGrant(s *cluster.Registry, c *cluster.Cluster, member string, now entry.Time) *entry.Error {
-	for _, rule := range []struct {
-		id  string
-		why func() string
-	}{
-		{"lease.ready", func() string { return unready(s, c, member) }},
-		{RuleMaintenance, func() string { return maintenanceReason(s, c, member, now) }},
-		{"promotion.migrating", func() string { return unheard(s, c, member) }},
-		{cluster.RuleBehind, func() string { return cmp.Or(behind(c, member), unsettled(s, c, member, now)) }},
-		{"lease.group", func() string { return apart(s, c, member) }},
-		{"lease.turn", func() string { return headStart(s, c, member, now) }},
-	} {
-		if why := rule.why(); why != "" {
-			return entry.Refusedf(rule.id, "%s", why)
-		}
+// checkPromotionAt applies all promotion rules at the given time, and returns the first refusal.
+// The rules do not check that the previous primary has been fenced: [cluster.LeaseBase] keeps the
+// lease occupied until then.
+func checkPromotionAt(s *cluster.Registry, c *cluster.Cluster, member string, now entry.Time) *entry.Error {
+	// The member must be able and allowed to serve.
+	if err := checkReady(s, c, member); err != nil {
+		return entry.Refusedf("lease.ready", "%s", err)
 	}
+	if err := checkMaintenance(s, c, member, now); err != nil {
+		return entry.Refusedf(RuleMaintenance, "%s", err)
+	}
+
+	// The member must have the data.
+	if err := checkAllMembersReported(s, c, member); err != nil {
+		return entry.Refusedf("promotion.migrating", "%s", err)
+	}
+	if err := checkReplicaCaughtUp(c, member); err != nil {
+		return entry.Refusedf(cluster.RuleBehind, "%s", err)
+	}
+	if err := checkPositionsFinal(s, c, member, now); err != nil {
+		return entry.Refusedf(cluster.RuleBehind, "%s", err)
+	}
+
+	// The member must be on the right host.
+	if err := checkColocation(s, c, member); err != nil {
+		return entry.Refusedf("lease.group", "%s", err)
+	}
+	if err := checkHeadStart(s, c, member, now); err != nil {
+		return entry.Refusedf("lease.turn", "%s", err)
+	}
+
+	// The former primary must not be running in failsafe mode, which needs no lease.
 	if err := checkPromisesExpired(s, c, member, now); err != nil {
 		return entry.Refusedf(RuleFailsafe, "%v", err)
 	}
 	return nil
 }
 
-// IneligibleReason says why a member could not take over if the holder were lost, or "".
+// IneligibleReason returns why a member could not take over if the primary failed, or "" if it
+// could.
 func (Kind) IneligibleReason(s *cluster.Registry, c *cluster.Cluster, m *cluster.Member) string {
-	return unfit(s, c, m.Name)
-}
-
-func unfit(s *cluster.Registry, c *cluster.Cluster, member string) string {
-	return cmp.Or(unready(s, c, member), behind(c, member))
-}
-
-func guardRank(g api.SelfFencingMethod) int {
-	return slices.Index([]api.SelfFencingMethod{api.SelfFencingSoftware, api.SelfFencingWatchdog}, g) + 1
-}
-
-// isTrustedGuard says whether the policy of a lease takes a guard for enough.
-func isTrustedGuard(g api.SelfFencingMethod, spec *cluster.ClusterSpec) bool {
-	return guardRank(g) >= guardRank(cmp.Or(api.SelfFencingMethod(spec.SelfFencing), api.SelfFencingWatchdog))
-}
-
-// unready says why a member could not serve, whatever data it has.
-func unready(s *cluster.Registry, c *cluster.Cluster, member string) string {
-	m, spec := StateOf(c).Replica(member), c.Spec.Member(member)
-	switch {
-	case spec == nil:
-		return "it is not a configured member"
-	case s.Host(spec.Host).Fenced:
-		return "its host is fenced"
-	case m.Session == 0:
-		return "it is not connected to the witnesses"
-	case s.PendingPowerOff(spec.Host) != nil:
-		return "its host is being powered off"
-	case !m.Report.Ready:
-		return textutil.OrDefault(m.Report.Reason, "it does not report that it is ready")
-	case needsGuard(c.Spec) && !isTrustedGuard(m.Report.SelfFencing, c.Spec):
-		return untrustedGuardReason(c, m.Report.SelfFencing)
-	}
-	if err := s.CheckFencedHosts(c, member); err != nil {
-		return err.Msg
+	if err := checkEligible(s, c, m.Name); err != nil {
+		return err.Error()
 	}
 	return ""
 }
 
-// untrustedGuardReason explains why the self-fencing that a member reports is not enough for its cluster.
-func untrustedGuardReason(c *cluster.Cluster, reported api.SelfFencingMethod) string {
-	if reported == "" {
-		return fmt.Sprintf("it has no self-fencing, which %s requires. Configure a watchdog for its agent", c.Name)
+// checkEligible returns an error if a member is not ready or lacks data. Unlike checkPromotionAt,
+// it can be used while a primary is running, to find the members that could take over.
+func checkEligible(s *cluster.Registry, c *cluster.Cluster, member string) error {
+	if err := checkReady(s, c, member); err != nil {
+		return err
 	}
-	return fmt.Sprintf("it has only software self-fencing, and %s requires a hardware watchdog. "+
+	return checkReplicaCaughtUp(c, member)
+}
+
+// checkReady returns an error if a member could not serve as the primary, whatever data it has.
+//
+// Invariant: a new primary is connected, reports that it is ready, and is on a host that is neither
+// fenced nor being powered off. If self-fencing is the only way to stop a failed primary, the
+// member has the required kind. Otherwise the next failover could not rule out two primaries.
+func checkReady(s *cluster.Registry, c *cluster.Cluster, member string) error {
+	candidate := StateOf(c).Replica(member)
+	spec := c.Spec.Member(member)
+	switch {
+	case spec == nil:
+		return errors.New("it is not a configured member")
+	case s.Host(spec.Host).Fenced:
+		return errors.New("its host is fenced")
+	case candidate.Session == 0:
+		return errors.New("it is not connected to the witnesses")
+	case s.PendingPowerOff(spec.Host) != nil:
+		return errors.New("its host is being powered off")
+	case !candidate.Report.Ready:
+		return errors.New(textutil.OrDefault(candidate.Report.Reason, "it does not report that it is ready"))
+	case requiresSelfFencing(c.Spec) && !isTrustedSelfFencing(candidate.Report.SelfFencing, c.Spec):
+		return untrustedSelfFencingError(c, candidate.Report.SelfFencing)
+	}
+	// A former primary may still be running on a host that was wrongly reported off.
+	if refusal := s.CheckFencedHosts(c, member); refusal != nil {
+		return errors.New(refusal.Msg)
+	}
+	return nil
+}
+
+// selfFencingRank orders the methods by which a host stops its own service, from weakest to
+// strongest: 0 for none, 1 for software and 2 for a hardware watchdog.
+func selfFencingRank(method api.SelfFencingMethod) int {
+	return slices.Index([]api.SelfFencingMethod{api.SelfFencingSoftware, api.SelfFencingWatchdog}, method) + 1
+}
+
+// isTrustedSelfFencing reports whether a self-fencing method is at least as strong as the one that
+// the cluster requires, which is a hardware watchdog by default.
+func isTrustedSelfFencing(method api.SelfFencingMethod, spec *cluster.ClusterSpec) bool {
+	required := cmp.Or(api.SelfFencingMethod(spec.SelfFencing), api.SelfFencingWatchdog)
+	return selfFencingRank(method) >= selfFencingRank(required)
+}
+
+// untrustedSelfFencingError explains why the self-fencing that a member reports is not enough for
+// its cluster.
+func untrustedSelfFencingError(c *cluster.Cluster, reported api.SelfFencingMethod) error {
+	if reported == "" {
+		return fmt.Errorf("it has no self-fencing, which %s requires. Configure a watchdog for its agent", c.Name)
+	}
+	return fmt.Errorf("it has only software self-fencing, and %s requires a hardware watchdog. "+
 		"Configure a watchdog for its agent, or set `self_fencing: software`", c.Name)
 }
 
-func accepts(c *cluster.Cluster, member string) bool {
-	m := move(c)
-	return m != nil && m.AcceptLoss && m.To == member
+// isLossAccepted reports whether an operator has requested a switchover to the member and has
+// accepted the loss of any writes that it lacks. This overrides the rules that compare data.
+func isLossAccepted(c *cluster.Cluster, member string) bool {
+	switchover := activeSwitchover(c)
+	return switchover != nil && switchover.AcceptLoss && switchover.To == member
 }
 
-// complete says whether a copy is known to have all that the last holder wrote. A position that counts nothing shows nothing.
-func (r *State) complete(m *Replica) bool {
-	return r.Latest.FinalPosition.Sum() > 0 && m.Report.Position.Covers(r.Latest.FinalPosition)
+// hasFinalPosition reports whether a replica covers the position that the latest primary reported
+// after its epoch had ended. A final position of zero proves nothing, because some services, such
+// as DRBD, do not count their writes.
+func (r *State) hasFinalPosition(replica *Replica) bool {
+	return r.Latest.FinalPosition.Sum() > 0 && replica.Report.Position.Covers(r.Latest.FinalPosition)
 }
 
-// behind says why a member may lack what was acknowledged.
-func behind(c *cluster.Cluster, member string) string {
-	r := StateOf(c)
-	m, d := r.Replica(member), r.Latest
-	at, last := m.Report.Position, r.Replica(d.Member)
-	replacesPrimary := member != d.Member && !m.Report.Primary
-	switch {
-	case accepts(c, member):
-		return ""
-	case replacesPrimary && d.Unreplicated != "":
-		return fmt.Sprintf("it may be missing writes from %s: %s", d.Member, d.Unreplicated)
-	case replacesPrimary && m.Report.NoFailover != "":
-		return m.Report.NoFailover
-	case m.LastFollowedEpoch < d.Epoch:
-		return fmt.Sprintf("it has not yet replicated from the latest primary %s (epoch %d)%s",
-			d.Member, d.Epoch, textutil.ReasonSuffix(m.Report.LinkError))
-	case replacesPrimary && staleReason(c, m) != "":
-		return staleReason(c, m)
-	case d.Mode == api.ModeAlone && member != d.Member && !r.complete(m):
-		return d.Member + " acknowledged writes without a replica"
-	case c.Spec.MaxLag > 0 && at.Lag(last.HighWaterMark) > c.Spec.MaxLag:
-		return fmt.Sprintf("its replication position is %d behind %s, and `max_lag` is %d", at.Lag(last.HighWaterMark), d.Member, c.Spec.MaxLag)
+// isProvenComplete reports whether a replica certainly has every write of the latest primary. The
+// final position must have come with the primary's release: a position that was read after a crash
+// may lack writes that the primary had already sent to another replica.
+func (r *State) isProvenComplete(replica *Replica) bool {
+	return r.Latest.Graceful && r.hasFinalPosition(replica)
+}
+
+// checkReplicaCaughtUp returns an error if promoting the member could lose more data than the
+// cluster's replication mode allows. checkPositionsFinal ensures that the positions that are
+// compared here are recent enough.
+//
+// Invariant: unless an operator has accepted the loss, a promotion in ModeSync or ModeAlone loses
+// no acknowledged write. With asynchronous replication, the loss is limited by max_lag_time and
+// max_lag. The six rules below enforce this, as far as the members' reports show.
+func checkReplicaCaughtUp(c *cluster.Cluster, member string) error {
+	if isLossAccepted(c, member) {
+		return nil
 	}
-	if d.Epoch == 0 {
-		return ""
+	state := StateOf(c)
+	latest := state.Latest
+	candidate := state.Replica(member)
+	isLatestPrimary := member == latest.Member
+	replacesPrimary := !isLatestPrimary && !candidate.Report.Primary
+
+	// Rule 1: No member replaces a primary that has reported writes which bypassed replication,
+	// because positions do not reveal them. A member that excludes itself is not promoted either.
+	if replacesPrimary && latest.Unreplicated != "" {
+		return fmt.Errorf("it may be missing writes from %s: %s", latest.Member, latest.Unreplicated)
 	}
-	for i := range r.Replicas {
-		if why := behindCopy(c, m, &r.Replicas[i]); why != "" {
-			return why
+	if replacesPrimary && candidate.Report.NoFailover != "" {
+		return errors.New(candidate.Report.NoFailover)
+	}
+
+	// Rule 2: The member has replicated from the latest primary, or was that primary. Otherwise it
+	// may lack the whole epoch or have diverged, however high its position is.
+	if candidate.LastFollowedEpoch < latest.Epoch {
+		return fmt.Errorf("it has not yet replicated from the latest primary %s (epoch %d)%s",
+			latest.Member, latest.Epoch, textutil.ReasonSuffix(candidate.Report.LinkError))
+	}
+
+	// Rule 3: The member has not been disconnected or lagging for longer than max_lag_time.
+	if replacesPrimary {
+		if err := checkNotStale(c, candidate); err != nil {
+			return err
 		}
 	}
-	return ""
-}
 
-// behindCopy returns why the member m may lack writes that another copy has or had, or "". If both
-// are the same, it checks that m has lost nothing.
-func behindCopy(c *cluster.Cluster, m, other *Replica) string {
-	r := StateOf(c)
-	d, at, theirs := r.Latest, m.Report.Position, other.Report.Position
-	hadMore := other.LastFollowedEpoch >= d.Epoch && !at.Covers(other.HighWaterMark)
-	switch {
-	case other == m && hadMore:
-		return fmt.Sprintf("it may have lost data, because its replication position went back to %s from %s", at, m.HighWaterMark)
-	case other == m:
-		return ""
-	case other.Member == d.Member: // Asynchronous replication may lose what only the primary had.
-		return ""
-	case d.Unreplicated != "": // The position of a replica no longer compares with the primary's.
-		return ""
-	case d.Mode == "" && other.Report.NoFailover != "": // Waiting for it would block the failover forever.
-		return ""
-	case hadMore && c.LacksLivePrimary() && !r.hasSentAllOf(m, other):
-		return fmt.Sprintf("its replication position is %s, but %s had reached %s", at, other.Member, other.HighWaterMark)
+	// Rule 4: In ModeAlone, an acknowledged write may exist only on the latest primary. Any other
+	// member must therefore have reached that primary's final position.
+	if latest.Mode == api.ModeAlone && !isLatestPrimary && !state.hasFinalPosition(candidate) {
+		return errors.New(latest.Member + " acknowledged writes without a replica")
 	}
 
-	// Any replica may have acknowledged a write, even before it has reported that it replicates.
-	mayHaveAcknowledged := d.Mode == api.ModeSync && other.LastSessionEpoch >= d.Epoch
-	hasEverything := m.Member == d.Member || d.Graceful && r.complete(m)
-	reportedAfterLoss := c.LacksLivePrimary() && other.Report.After == c.Epoch
-	isPositionKnown := len(theirs) > 0 && (other.Session != 0 || reportedAfterLoss)
-	switch {
-	case !mayHaveAcknowledged || hasEverything:
-	case !isPositionKnown:
-		return other.Member + " has not reported its position, and may be the only replica that has an acknowledged write"
-	case c.LacksLivePrimary() && theirs.Covers(at) && !at.Covers(theirs):
-		return fmt.Sprintf("its replication position is %s, but %s is at %s", at, other.Member, theirs)
+	// Rule 5: If max_lag is set, the member is at most that far behind the latest primary.
+	if c.Spec.MaxLag > 0 {
+		lag := candidate.Report.Position.Lag(state.Replica(latest.Member).HighWaterMark)
+		if lag > c.Spec.MaxLag {
+			return fmt.Errorf("its replication position is %d behind %s, and `max_lag` is %d",
+				lag, latest.Member, c.Spec.MaxLag)
+		}
 	}
-	return ""
+
+	// Rule 6: The member has not lost data, and lacks no write that another replica has received.
+	if latest.Epoch == 0 {
+		return nil // No primary is known to have had data, so there is nothing to compare.
+	}
+	for i := range state.Replicas {
+		if err := checkAgainstReplica(c, candidate, &state.Replicas[i]); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
-// hasSentAllOf reports whether m is the last primary and still has everything that a replica ever
-// received, even if both have forgotten their exact positions in a restart. The replica's current
-// position must be covered, because the primary cannot tell if its files were replaced by a backup.
-func (r *State) hasSentAllOf(m, replica *Replica) bool {
-	isDurablePrimary := m.Member == r.Latest.Member && m.Report.HasAllWrites
+// checkAgainstReplica returns an error if the candidate may lack writes that the member other has,
+// or once had. If other is the candidate itself, it checks that the candidate has lost nothing.
+func checkAgainstReplica(c *cluster.Cluster, candidate, other *Replica) error {
+	state := StateOf(c)
+	if other == candidate {
+		return state.checkNoDataLost(candidate)
+	}
+	if state.isExemptFromComparison(other) {
+		return nil
+	}
+	if err := checkHasReceivedWrites(c, candidate, other); err != nil {
+		return err
+	}
+	return checkHasAcknowledgedWrites(c, candidate, other)
+}
+
+// isBelowHighWaterMark reports whether the candidate lacks data that other is known to have had.
+// The mark of a member that has not followed the latest primary is ignored, because it may have
+// diverged.
+func (r *State) isBelowHighWaterMark(candidate, other *Replica) bool {
+	followedLatestPrimary := other.LastFollowedEpoch >= r.Latest.Epoch
+	return followedLatestPrimary && !candidate.Report.Position.Covers(other.HighWaterMark)
+}
+
+// checkNoDataLost returns an error if the candidate's position has gone back.
+//
+// Invariant: a new primary still has everything that it has reported before. A server that restarts
+// forgets the writes that it had received but not applied, and those may have been acknowledged.
+func (r *State) checkNoDataLost(candidate *Replica) error {
+	if r.isBelowHighWaterMark(candidate, candidate) {
+		return fmt.Errorf("it may have lost data, because its replication position went back to %s from %s",
+			candidate.Report.Position, candidate.HighWaterMark)
+	}
+	return nil
+}
+
+// isExemptFromComparison reports whether a candidate may be promoted even if other is ahead of it.
+func (r *State) isExemptFromComparison(other *Replica) bool {
+	switch {
+	case other.Member == r.Latest.Member:
+		// A failover may lose writes that only the primary had. They are asynchronous or were not
+		// acknowledged, except in ModeAlone, which rule 4 of checkReplicaCaughtUp covers.
+		return true
+	case r.Latest.Unreplicated != "":
+		// The positions of the replicas can no longer be compared with the primary's position.
+		return true
+	case r.Latest.Mode == "" && other.Report.NoFailover != "":
+		// Replication is asynchronous, and other is never promoted automatically. Waiting for it
+		// would block the failover forever.
+		return true
+	}
+	return false
+}
+
+// checkHasReceivedWrites returns an error if the candidate is below the high-water mark of other.
+//
+// Invariant: a failover discards no write that another replica is known to have received, even if
+// that replica is now down or has forgotten the write. The rule does not apply while the primary
+// has a live lease, because the replicas are still receiving writes and report at different
+// moments.
+func checkHasReceivedWrites(c *cluster.Cluster, candidate, other *Replica) error {
+	state := StateOf(c)
+	if !c.LacksLivePrimary() {
+		return nil
+	}
+	if state.isBelowHighWaterMark(candidate, other) && !state.hasSentAllOf(candidate, other) {
+		return fmt.Errorf("its replication position is %s, but %s had reached %s",
+			candidate.Report.Position, other.Member, other.HighWaterMark)
+	}
+	return nil
+}
+
+// checkHasAcknowledgedWrites returns an error if other may be the only replica that has a
+// synchronously acknowledged write.
+//
+// Invariant: in ModeSync, the position of every replica that may have acknowledged a write is
+// known, and none is ahead of the new primary. One acknowledgment is enough for the primary, so
+// ignoring a single replica could lose a write that a client was told is committed.
+func checkHasAcknowledgedWrites(c *cluster.Cluster, candidate, other *Replica) error {
+	state := StateOf(c)
+	if !state.mayHaveAcknowledged(other) {
+		return nil
+	}
+	hasEveryWrite := candidate.Member == state.Latest.Member || state.isProvenComplete(candidate)
+	if hasEveryWrite {
+		return nil
+	}
+
+	// The last report of a disconnected replica counts only if it was read after the epoch ended.
+	position := candidate.Report.Position
+	otherPosition := other.Report.Position
+	reportedAfterEpoch := c.LacksLivePrimary() && other.Report.After == c.Epoch
+	isPositionKnown := len(otherPosition) > 0 && (other.Session != 0 || reportedAfterEpoch)
+	if !isPositionKnown {
+		return errors.New(other.Member + " has not reported its position, " +
+			"and may be the only replica that has an acknowledged write")
+	}
+
+	isOtherAhead := otherPosition.Covers(position) && !position.Covers(otherPosition)
+	if c.LacksLivePrimary() && isOtherAhead {
+		return fmt.Errorf("its replication position is %s, but %s is at %s", position, other.Member, otherPosition)
+	}
+	return nil
+}
+
+// mayHaveAcknowledged reports whether a replica may have acknowledged a synchronous write of the
+// latest primary. A session in that epoch is enough, because a replica can acknowledge writes
+// before it has reported that it replicates.
+func (r *State) mayHaveAcknowledged(replica *Replica) bool {
+	return r.Latest.Mode == api.ModeSync && replica.LastSessionEpoch >= r.Latest.Epoch
+}
+
+// hasSentAllOf reports whether the candidate is the latest primary and still has everything that a
+// replica ever received, even if both have forgotten their exact positions in a restart. The
+// candidate must cover the replica's current position, because the primary cannot tell whether its
+// own files were replaced by a backup.
+func (r *State) hasSentAllOf(candidate, replica *Replica) bool {
+	isDurablePrimary := candidate.Member == r.Latest.Member && candidate.Report.HasAllWrites
 	isReporting := replica.Session != 0 && len(replica.Report.Position) > 0
-	return isDurablePrimary && isReporting && m.Report.Position.Covers(replica.Report.Position)
+	return isDurablePrimary && isReporting && candidate.Report.Position.Covers(replica.Report.Position)
 }
 
-// unheard says whose word is missing while the witnesses do not know who wrote last: before the first grant, and after a restore.
-func unheard(s *cluster.Registry, c *cluster.Cluster, member string) string {
-	r := StateOf(c)
-	own := r.Replica(member).Report
-	if c.SettleUntil == 0 && (r.Latest.Epoch > 0 || len(own.Position) == 0 && c.Epoch > 0) {
-		return ""
+// checkPositionsFinal returns an error if it is too early to know that the member has the most
+// data.
+//
+// Invariant: positions decide a promotion only if they were read after the last epoch ended.
+// Replicas receive writes until the primary has stopped, so earlier positions could favor a replica
+// that has been overtaken since. Some waits below end after one TTL, so that one slow member cannot
+// block the failover. The wait for a replica that may have acknowledged a synchronous write has no
+// time limit.
+func checkPositionsFinal(s *cluster.Registry, c *cluster.Cluster, member string, now entry.Time) error {
+	state := StateOf(c)
+	latest := state.Latest
+	candidate := state.Replica(member)
+	if latest.Epoch == 0 {
+		return nil // No primary is known to have had data.
 	}
-	for _, spec := range c.Spec.Members {
-		switch o := r.Replica(spec.Name); {
-		case spec.Name == member || surelyOff(s, c, spec.Host):
-		case o.Session == 0 && (c.SettleUntil != 0 || len(own.Position) > 0 && !accepts(c, member)):
-			return fmt.Sprintf("%s has not reported, and may be running or have newer data. Start its agent. "+
-				"If you cannot, run `witnessctl fence off %s`. "+
-				"If you have verified that the host is already off, run `witnessctl fence confirm-off %[2]s`", spec.Name, spec.Host)
-		case o.Session != 0 && o.Report.Primary:
-			return spec.Name + " is running as the primary"
-		case accepts(c, member):
-		case o.Session != 0 && o.Report.MayBePrimary:
-			return fmt.Sprintf("%s may be running as the primary (%s). If this persists, repair its service or run `witnessctl fence off %s`",
-				spec.Name, textutil.OrDefault(o.Report.Reason, "its agent has not checked yet"), spec.Host)
-		case len(own.Position) > 0 && len(o.Report.Position) == 0:
-			return spec.Name + " has not reported its position" + textutil.Either(o.Report.Reason == "", "", ": "+o.Report.Reason)
-		case !own.Position.Covers(o.Report.Position) && !(own.Primary && sameHistories(own.Position, o.Report.Position)):
-			return fmt.Sprintf("its replication position is %s, but %s is at %s", own.Position, spec.Name, o.Report.Position)
+	if isLossAccepted(c, member) || state.isProvenComplete(candidate) {
+		return nil
+	}
+
+	// Rule 1: The member has read its own position after the epoch ended.
+	if candidate.Report.After != c.Epoch {
+		return fmt.Errorf("its replication position may be outdated. "+
+			"It was read before the last primary (epoch %d) lost its role. "+
+			"The member's agent must read the position again, and report it with `after: %[1]d`",
+			c.Epoch)
+	}
+
+	// Rule 2: The member has reached the latest primary's final position, if that is known. After
+	// one TTL, this is required only if that primary could take over again without any loss.
+	isWithinTTL := vacantFor(s, c, now) < TTL(c.Spec)
+	if !candidate.Report.Position.Covers(latest.FinalPosition) {
+		if isWithinTTL || checkEligible(s, c, latest.Member) == nil {
+			return fmt.Errorf("its replication position is %s, but %s wrote up to %s",
+				candidate.Report.Position, latest.Member, latest.FinalPosition)
 		}
 	}
-	return ""
+
+	// Rule 3: Every connected replica that may be ahead has reported after the epoch ended.
+	// checkHasAcknowledgedWrites covers the disconnected replicas.
+	for i := range state.Replicas {
+		other := &state.Replicas[i]
+		isConnectedReplica := other.Session != 0 && other.Member != latest.Member
+		if !isConnectedReplica || other.Report.After == c.Epoch {
+			continue
+		}
+		followedLatestPrimary := other.LastFollowedEpoch >= latest.Epoch
+		if (isWithinTTL && followedLatestPrimary) || state.mayHaveAcknowledged(other) {
+			return errors.New(other.Member + " has not reported its final replication position yet")
+		}
+	}
+	return nil
 }
 
-// surelyOff does not believe a proof that came with a restore: the host may have been back for months.
-func surelyOff(s *cluster.Registry, c *cluster.Cluster, host string) bool {
-	h := s.Host(host)
-	return h.Fenced && (c.SettleUntil == 0 || h.FencedIndex > c.LastRelease.Index)
-}
-
-// sameHistories is all that can be asked of a primary that writes on: the report of its replica may be the later one.
-func sameHistories(primary, replica api.Position) bool {
-	return !slices.ContainsFunc(textutil.SortedKeys(replica), func(history string) bool { return replica[history] > 0 && primary[history] == 0 })
-}
-
-// vacantFor returns how long ago the last lease of a group became free.
+// vacantFor returns how long ago a lease in the cluster's colocation group last became free. Before
+// the first promotion, a lease counts as free from the time at which its first member connected.
 func vacantFor(s *cluster.Registry, c *cluster.Cluster, now entry.Time) time.Duration {
 	var since entry.Time
-	for _, o := range s.ColocationGroup(c) {
-		if since = max(since, StateOf(o).FirstMemberAt); o.LastRelease != nil {
-			since = max(since, o.LastRelease.At)
+	for _, grouped := range s.ColocationGroup(c) {
+		since = max(since, StateOf(grouped).FirstMemberAt)
+		if grouped.LastRelease != nil {
+			since = max(since, grouped.LastRelease.At)
 		}
 	}
 	return now.Sub(since)
 }
 
-// unsettled says why it is too early to know that a member is as far as any: replicas receive until the holder has stopped.
-func unsettled(s *cluster.Registry, c *cluster.Cluster, member string, now entry.Time) string {
-	r := StateOf(c)
-	m, d, patient := r.Replica(member), r.Latest, vacantFor(s, c, now) < TTL(c.Spec)
-	switch {
-	case d.Epoch == 0 || accepts(c, member) || d.Graceful && r.complete(m):
-		return ""
-	case m.Report.After != c.Epoch:
-		return fmt.Sprintf("its replication position may be outdated. It was read before the last primary (epoch %d) lost its role. "+
-			"The member's agent must read the position again, and report it with `after: %[1]d`",
-			c.Epoch)
-	case !m.Report.Position.Covers(d.FinalPosition) && (patient || unfit(s, c, d.Member) == ""):
-		return fmt.Sprintf("its replication position is %s, but %s wrote up to %s", m.Report.Position, d.Member, d.FinalPosition)
+// checkAllMembersReported applies while the witnesses do not know which member wrote last: before
+// the first promotion, and after the witnesses were restored from a backup. It compares the member
+// with every other member whose host is not confirmed off.
+//
+// Invariant: the witnesses do not promote a member while another one, of which they have no
+// history, may be running as the primary or may have newer data. That would cause split-brain or
+// data loss.
+func checkAllMembersReported(s *cluster.Registry, c *cluster.Cluster, member string) error {
+	state := StateOf(c)
+	hasData := len(state.Replica(member).Report.Position) > 0
+	// Latest.Epoch stays 0 for a service without data, so any earlier promotion counts there.
+	knowsLatestPrimary := state.Latest.Epoch > 0 || (!hasData && c.Epoch > 0)
+	if knowsLatestPrimary && !isRestored(c) {
+		return nil
 	}
-	for i := range r.Replicas {
-		if o := &r.Replicas[i]; o.Session != 0 && o.Member != d.Member && o.Report.After != c.Epoch && (patient && o.LastFollowedEpoch >= d.Epoch || d.Mode == api.ModeSync && o.LastSessionEpoch >= d.Epoch) {
-			return o.Member + " has not reported its final replication position yet"
+	for i := range c.Spec.Members {
+		spec := &c.Spec.Members[i]
+		if spec.Name == member || isConfirmedOff(s, c, spec.Host) {
+			continue
+		}
+		if err := checkOtherMemberReport(c, member, spec); err != nil {
+			return err
 		}
 	}
-	return ""
+	return nil
 }
 
-// apart says why a grant would tear a group apart, or would begin one that cannot become whole.
-func apart(s *cluster.Registry, c *cluster.Cluster, member string) string {
-	group, host := s.ColocationGroup(c), c.Spec.Member(member).Host
-	for _, o := range group {
-		if o.Primary != "" && o.PrimaryHost != host {
-			return fmt.Sprintf("%s is in the same colocation group and has its primary on %s", o.Name, o.PrimaryHost)
+// checkOtherMemberReport applies the invariant of checkAllMembersReported to one other member. It
+// returns an error if that member may be running as the primary, or may have newer data.
+func checkOtherMemberReport(c *cluster.Cluster, member string, otherSpec *cluster.MemberSpec) error {
+	own := &StateOf(c).Replica(member).Report
+	other := StateOf(c).Replica(otherSpec.Name)
+	isConnected := other.Session != 0
+	hasData := len(own.Position) > 0
+	lossAccepted := isLossAccepted(c, member)
+
+	// Rule 1: The other member is connected. After a restore, there is no exception. Before the
+	// first promotion, the rule applies only if data is at stake and its loss was not accepted.
+	mustBeConnected := isRestored(c) || (hasData && !lossAccepted)
+	if mustBeConnected && !isConnected {
+		return fmt.Errorf("%s has not reported, and may be running or have newer data. Start its agent. "+
+			"If you cannot, run `witnessctl fence off %s`. "+
+			"If you have verified that the host is already off, run `witnessctl fence confirm-off %[2]s`",
+			otherSpec.Name, otherSpec.Host)
+	}
+
+	// Rule 2: The other member does not report that it is the primary.
+	if isConnected && other.Report.Primary {
+		return errors.New(otherSpec.Name + " is running as the primary")
+	}
+
+	// An operator who accepts data loss overrides the remaining rules.
+	if lossAccepted {
+		return nil
+	}
+
+	// Rule 3: The other member's agent has verified that its service accepts no writes.
+	if isConnected && other.Report.MayBePrimary {
+		return fmt.Errorf("%s may be running as the primary (%s). "+
+			"If this persists, repair its service or run `witnessctl fence off %s`",
+			otherSpec.Name, textutil.OrDefault(other.Report.Reason, "its agent has not checked yet"), otherSpec.Host)
+	}
+
+	// Rule 4: If the service has data, the other member has reported its position.
+	if hasData && len(other.Report.Position) == 0 {
+		detail := ""
+		if other.Report.Reason != "" {
+			detail = ": " + other.Report.Reason
+		}
+		return errors.New(otherSpec.Name + " has not reported its position" + detail)
+	}
+
+	// Rule 5: The member has all data of the other member. A member that is already running as the
+	// primary keeps writing, so its replica may have reported later and appear to be ahead. Such a
+	// member only needs to have the replica's histories.
+	mayBeReplicaOfMember := own.Primary && hasAllHistories(own.Position, other.Report.Position)
+	if !own.Position.Covers(other.Report.Position) && !mayBeReplicaOfMember {
+		return fmt.Errorf("its replication position is %s, but %s is at %s",
+			own.Position, otherSpec.Name, other.Report.Position)
+	}
+	return nil
+}
+
+// isRestored reports whether the witnesses were restored from a backup, and no member of the
+// cluster has been promoted since.
+func isRestored(c *cluster.Cluster) bool { return c.SettleUntil != 0 }
+
+// isConfirmedOff reports whether a host is known to be off. After a restore, the host must have
+// been fenced again: a confirmation from the backup is not trusted, because the host may have been
+// running for months since then.
+func isConfirmedOff(s *cluster.Registry, c *cluster.Cluster, host string) bool {
+	h := s.Host(host)
+	return h.Fenced && (!isRestored(c) || h.FencedIndex > c.LastRelease.Index)
+}
+
+// hasAllHistories reports whether the primary has data in every replication history in which the
+// replica has data. It does not compare the amounts.
+func hasAllHistories(primary, replica api.Position) bool {
+	for _, history := range textutil.SortedKeys(replica) {
+		if replica[history] > 0 && primary[history] == 0 {
+			return false
 		}
 	}
-	if slices.ContainsFunc(group, func(o *cluster.Cluster) bool { return o.Primary != "" }) {
-		return ""
-	}
-	return unfitForAll(s, c, host)
+	return true
 }
 
-// unfitForAll says why a host could not take over a lease together with its group.
-func unfitForAll(s *cluster.Registry, c *cluster.Cluster, host string) string {
-	for _, o := range s.ColocationGroup(c) {
-		if why := unfit(s, o, o.Spec.MemberOn(host).Name); why != "" {
-			return textutil.Either(o == c, why, "it cannot take over "+o.Name+", which is in the same colocation group: "+why)
+// checkColocation returns an error if promoting the member would split its colocation group.
+//
+// Invariant: a new primary is on the same host as the other primaries of its group. The first
+// primary of a group must be on a host that can take over all of the group's clusters. Otherwise
+// the remaining clusters could not follow, and would stay without a primary.
+func checkColocation(s *cluster.Registry, c *cluster.Cluster, member string) error {
+	host := c.Spec.Member(member).Host
+	for _, grouped := range s.ColocationGroup(c) {
+		if grouped.Primary != "" && grouped.PrimaryHost != host {
+			return fmt.Errorf("%s is in the same colocation group and has its primary on %s",
+				grouped.Name, grouped.PrimaryHost)
 		}
 	}
-	return ""
+	if groupHasPrimary(s, c) {
+		return nil
+	}
+	return checkEligibleForGroup(s, c, host)
 }
 
-// wished returns the host to which somebody wants a lease or its group, and since when; "" also while that could not serve.
-func wished(s *cluster.Registry, c *cluster.Cluster) (host string, since entry.Time) {
-	for _, o := range s.ColocationGroup(c) {
-		if m := move(o); m != nil && unready(s, o, m.To) == "" {
-			return o.Spec.Member(m.To).Host, m.Since
+// groupHasPrimary reports whether c or another cluster in its colocation group has a primary.
+func groupHasPrimary(s *cluster.Registry, c *cluster.Cluster) bool {
+	return slices.ContainsFunc(s.ColocationGroup(c), func(grouped *cluster.Cluster) bool {
+		return grouped.Primary != ""
+	})
+}
+
+// checkEligibleForGroup returns an error unless the members on a host are eligible to take over c
+// and every other cluster in its colocation group.
+func checkEligibleForGroup(s *cluster.Registry, c *cluster.Cluster, host string) error {
+	for _, grouped := range s.ColocationGroup(c) {
+		err := checkEligible(s, grouped, grouped.Spec.MemberOn(host).Name)
+		if err == nil {
+			continue
+		}
+		if grouped == c {
+			return err
+		}
+		return errors.New(
+			"it cannot take over " + grouped.Name + ", which is in the same colocation group: " + err.Error(),
+		)
+	}
+	return nil
+}
+
+// switchoverTarget returns the host to which a switchover of c, or of another cluster in its
+// colocation group, was requested, and when that switchover began. The host is "" if there is no
+// switchover, or while its target is not ready.
+func switchoverTarget(s *cluster.Registry, c *cluster.Cluster) (host string, since entry.Time) {
+	for _, grouped := range s.ColocationGroup(c) {
+		switchover := activeSwitchover(grouped)
+		if switchover != nil && checkReady(s, grouped, switchover.To) == nil {
+			return grouped.Spec.Member(switchover.To).Host, switchover.Since
 		}
 	}
 	return "", 0
 }
 
-// headStart says who may ask first, for one ttl: the target of a switchover, else those at the preferred site.
-func headStart(s *cluster.Registry, c *cluster.Cluster, member string, now entry.Time) string {
-	own := c.Spec.Member(member).Host
-	to, _ := wished(s, c)
-	first := func(host string) bool {
-		return textutil.Either(to != "", host == to, c.Spec.PreferredSite != "" && s.HostSpec(host).Site == c.Spec.PreferredSite)
+// checkHeadStart returns an error if the member has to let a preferred member acquire the lease
+// first. The head start lasts for one TTL after the lease became free, so an absent preferred
+// member delays a promotion but never blocks it. This rule affects placement, and not safety.
+func checkHeadStart(s *cluster.Registry, c *cluster.Cluster, member string, now entry.Time) error {
+	state := StateOf(c)
+	targetHost, _ := switchoverTarget(s, c)
+	isSwitchover := targetHost != ""
+	switch {
+	case isPreferredHost(s, c, c.Spec.Member(member).Host, targetHost):
+		return nil
+	case !isSwitchover && groupHasPrimary(s, c): // The group has already chosen its host.
+		return nil
+	case state.Replica(member).Report.Primary: // The member is already running as the primary.
+		return nil
+	case vacantFor(s, c, now) >= TTL(c.Spec): // The head start is over.
+		return nil
 	}
-	placed := to == "" && slices.ContainsFunc(s.ColocationGroup(c), func(o *cluster.Cluster) bool { return o.Primary != "" })
-	if first(own) || placed || StateOf(c).Replica(member).Report.Primary || vacantFor(s, c, now) >= TTL(c.Spec) {
-		return ""
-	}
-	for _, m := range c.Spec.Members {
-		starting := StateOf(c).Latest.Member == "" && !s.Host(m.Host).Fenced // all come at about the same time
-		if first(m.Host) && (starting || unready(s, c, m.Name) == "" && to != "" || unfitForAll(s, c, m.Host) == "") {
-			return fmt.Sprintf("%s is preferred, and has up to %s to acquire the lease first", m.Name, TTL(c.Spec))
+	for _, other := range c.Spec.Members {
+		if !isPreferredHost(s, c, other.Host, targetHost) {
+			continue
+		}
+		// The members of a new cluster all connect at about the same time, so a preferred member is
+		// expected even if it has not connected yet.
+		isExpected := state.Latest.Member == "" && !s.Host(other.Host).Fenced
+		isReadyTarget := isSwitchover && checkReady(s, c, other.Name) == nil
+		if isExpected || isReadyTarget || checkEligibleForGroup(s, c, other.Host) == nil {
+			return fmt.Errorf("%s is preferred, and has up to %s to acquire the lease first", other.Name, TTL(c.Spec))
 		}
 	}
-	return ""
+	return nil
+}
+
+// isPreferredHost reports whether a host gets a head start. During a switchover, only targetHost
+// does. If targetHost is "", every host at the cluster's preferred site does.
+func isPreferredHost(s *cluster.Registry, c *cluster.Cluster, host, targetHost string) bool {
+	if targetHost != "" {
+		return host == targetHost
+	}
+	return c.Spec.PreferredSite != "" && s.HostSpec(host).Site == c.Spec.PreferredSite
 }

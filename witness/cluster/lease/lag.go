@@ -13,25 +13,32 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// Lag is measured in time, because the unit of a position differs between services.
+// This file detects stale replicas, which have been disconnected or behind for longer than
+// max_lag_time and are not promoted automatically. Lag is measured in time, because the unit of a
+// position differs between services: the witnesses take a position of the primary as the replica's
+// target, and check whether the replica reaches it in time.
 //
-// A replica is marked as stale only by a report of a healthy primary. The failure of the primary
-// disconnects every replica, and must not make them stale. The mark is part of the state, so the
-// forecast before a failure and the decision after it read the same value.
+// Invariant: only a report of a healthy primary marks a replica as stale. The failure of the
+// primary disconnects every replica, and must not make them all ineligible. The mark is part of the
+// state, so the forecast before a failure and the decision after it read the same value.
 
 // minMaxLagTime leaves a healthy replica enough time to report a position.
 const minMaxLagTime = 5 * time.Second
 
 // MaxLagTime returns how long a replica may be disconnected or behind and still be promoted.
 func MaxLagTime(spec *cluster.ClusterSpec) time.Duration {
-	return cmp.Or(time.Duration(spec.MaxLagTime), max(TTL(spec), defaultTTL))
+	if spec.MaxLagTime != 0 {
+		return time.Duration(spec.MaxLagTime)
+	}
+	return max(TTL(spec), defaultTTL)
 }
 
 // Lag records how well a replica keeps up with the primary.
 type Lag struct {
-	// Target is a position that the primary reported at TargetAt and the replica has not reported yet.
-	Target   api.Position `json:"target,omitempty"`
-	TargetAt entry.Time   `json:"target_at,omitempty"`
+	// Target is a position of the primary that the replica has not reported yet, or nil.
+	Target api.Position `json:"target,omitempty"`
+	// TargetAt is the cluster time at which Target was set.
+	TargetAt entry.Time `json:"target_at,omitempty"`
 	// Behind reports that the replica did not reach a target in time, and has reached none since.
 	Behind bool `json:"behind,omitempty"`
 
@@ -44,9 +51,9 @@ type Lag struct {
 // isHealthyPrimary reports whether a report shows that replicas could be receiving writes.
 func isHealthyPrimary(r *MemberReport) bool { return r.Primary && r.Ready && len(r.Position) > 0 }
 
-// reaches reports whether a replica's position covers a target. It ignores the histories that the
-// primary has dropped since, because its replicas drop them too.
-func reaches(replica, target, primary api.Position) bool {
+// coversTarget reports whether a replica's position has reached a target. It ignores the
+// replication histories that the primary has dropped since, because its replicas drop them too.
+func coversTarget(replica, target, primary api.Position) bool {
 	for history, n := range target {
 		if _, current := primary[history]; current && replica[history] < n {
 			return false
@@ -55,6 +62,7 @@ func reaches(replica, target, primary api.Position) bool {
 	return true
 }
 
+// missesTarget reports whether the replica has failed to reach its target within the limit.
 func (l *Lag) missesTarget(now entry.Time, limit time.Duration) bool {
 	return l.Target != nil && now.Sub(l.TargetAt) >= limit
 }
@@ -63,15 +71,17 @@ func (l *Lag) isLinkDownTooLong(now entry.Time, limit time.Duration) bool {
 	return l.LinkDownAt != 0 && now.Sub(l.LinkDownAt) >= limit
 }
 
-// markStaleReplicas updates the other members after a report of the primary, in an edited record.
+// markStaleReplicas updates the lag of the other members after a report of the primary. It marks
+// those that have exceeded max_lag_time, and gives a new target to those that are behind. The
+// cluster's state must have been copied with editState.
 func markStaleReplicas(c *cluster.Cluster, now entry.Time) {
-	r, limit := StateOf(c), MaxLagTime(c.Spec)
-	primary := &r.Replica(c.Primary).Report
+	state, limit := StateOf(c), MaxLagTime(c.Spec)
+	primary := &state.Replica(c.Primary).Report
 	if c.LacksLivePrimary() || !isHealthyPrimary(primary) {
 		return
 	}
-	for i := range r.Replicas {
-		replica := &r.Replicas[i]
+	for i := range state.Replicas {
+		replica := &state.Replicas[i]
 		if replica.Member == c.Primary {
 			continue
 		}
@@ -88,16 +98,20 @@ func markStaleReplicas(c *cluster.Cluster, now entry.Time) {
 	}
 }
 
+// clearTarget records that the replica has caught up.
 func (l *Lag) clearTarget() {
 	l.Target = nil
 	l.TargetAt = 0
 	l.Behind = false
 }
 
-// trackReplica updates a member that is not the primary after its own report, in an edited record.
+// trackReplica updates the lag of a replica after its own report. follows is whether the replica
+// reports that it replicates from the latest primary. The cluster's state must have been copied
+// with editState.
 func trackReplica(c *cluster.Cluster, replica *Replica, follows bool, now entry.Time) {
 	r, lag := StateOf(c), &replica.Lag
-	if lag.Target != nil && reaches(replica.Report.Position, lag.Target, r.Replica(r.Latest.Member).HighWaterMark) {
+	primaryMark := r.Replica(r.Latest.Member).HighWaterMark
+	if lag.Target != nil && coversTarget(replica.Report.Position, lag.Target, primaryMark) {
 		lag.clearTarget()
 	}
 	switch {
@@ -105,12 +119,14 @@ func trackReplica(c *cluster.Cluster, replica *Replica, follows bool, now entry.
 		lag.LinkDownAt = 0
 		lag.Disconnected = false
 	case lag.LinkDownAt == 0 && r.Latest.Epoch > 0:
+		// A value of 0 would mean that the link is up.
 		lag.LinkDownAt = max(now, 1)
 	}
 }
 
-// retarget replaces a target from an earlier epoch, whose last writes may exist nowhere any more.
-func (l *Lag) retarget(primary api.Position, now entry.Time) {
+// replaceTarget replaces a target from an earlier primary with the position of the new primary. The
+// last writes of the earlier primary may be lost, so its target might never be reached.
+func (l *Lag) replaceTarget(primary api.Position, now entry.Time) {
 	if l.Target != nil && len(primary) > 0 {
 		l.Target = primary
 		l.TargetAt = now
@@ -119,7 +135,7 @@ func (l *Lag) retarget(primary api.Position, now entry.Time) {
 
 // marksStaleReplica reports whether a call of the primary would mark a replica as stale.
 func (m *MemberUpdate) marksStaleReplica(c *cluster.Cluster, now entry.Time) bool {
-	if !m.holds(c) || !isHealthyPrimary(&m.Report) {
+	if !m.holdsLease(c) || !isHealthyPrimary(&m.Report) {
 		return false
 	}
 	limit := MaxLagTime(c.Spec)
@@ -135,36 +151,43 @@ func (m *MemberUpdate) marksStaleReplica(c *cluster.Cluster, now entry.Time) boo
 func (m *MemberUpdate) reachesTarget(c *cluster.Cluster) bool {
 	r := StateOf(c)
 	target := r.Replica(m.Member).Lag.Target
-	return target != nil && reaches(m.Report.Position, target, r.Replica(r.Latest.Member).HighWaterMark)
+	return target != nil && coversTarget(m.Report.Position, target, r.Replica(r.Latest.Member).HighWaterMark)
 }
 
-// staleReason returns why a replica is too far behind to be promoted automatically, or "".
-func staleReason(c *cluster.Cluster, replica *Replica) string {
-	limit, cause := MaxLagTime(c.Spec), textutil.ReasonSuffix(replica.Report.LinkError)
+// checkNotStale returns an error if a replica is marked as disconnected or behind for longer than
+// max_lag_time. This limits the writes that an asynchronous failover can lose.
+func checkNotStale(c *cluster.Cluster, replica *Replica) error {
+	limit := MaxLagTime(c.Spec)
+	cause := textutil.ReasonSuffix(replica.Report.LinkError)
 	switch {
 	case replica.Lag.Disconnected:
-		return fmt.Sprintf("its replication link has been down for more than %s (max_lag_time)%s", limit, cause)
+		return fmt.Errorf("its replication link has been down for more than %s (max_lag_time)%s", limit, cause)
 	case replica.Lag.Behind:
-		return fmt.Sprintf("it is more than %s behind the primary (max_lag_time)%s", limit, cause)
+		return fmt.Errorf("it is more than %s behind the primary (max_lag_time)%s", limit, cause)
 	}
-	return ""
+	return nil
 }
 
-// isDisconnected reports whether a replica that is still a candidate has lost its link. A switchover
-// to it would close the primary and then wait in vain for the last writes.
+// isDisconnected reports whether a replica that is still a candidate has lost its replication link.
+// A switchover to that replica would stop the primary, and then wait in vain for the last writes.
 func isDisconnected(c *cluster.Cluster, member string) bool {
 	replica := StateOf(c).Replica(member)
 	isLinkDown := replica.Lag.LinkDownAt != 0 && len(replica.Report.Position) > 0
 	hasPrimary := c.Primary != "" && StateOf(c).Replica(c.Primary).Report.Primary
-	return isLinkDown && hasPrimary && behind(c, member) == ""
+	return isLinkDown && hasPrimary && checkReplicaCaughtUp(c, member) == nil
 }
 
-// unreachableReason explains why clients may be unable to connect to a member, or returns "".
-func unreachableReason(c *cluster.Cluster, member string) string {
-	if c.Primary == "" || c.LacksLivePrimary() || !slices.Contains(StateOf(c).Replica(c.Primary).Report.Unreachable, member) {
-		return ""
+// checkServiceReachable returns an error if the primary reports that it cannot connect to a
+// member's service, which suggests that clients cannot either. Without a live primary, it returns
+// nil.
+func checkServiceReachable(c *cluster.Cluster, member string) error {
+	if c.LacksLivePrimary() {
+		return nil
 	}
-	return fmt.Sprintf("%s cannot connect to the address and port of %s. Clients may be unable to connect as well. "+
+	if !slices.Contains(StateOf(c).Replica(c.Primary).Report.Unreachable, member) {
+		return nil
+	}
+	return fmt.Errorf("%s cannot connect to the address and port of %s. Clients may be unable to connect as well. "+
 		"Check the firewall of %s", c.Primary, member, c.Spec.Member(member).Host)
 }
 
@@ -174,7 +197,8 @@ func ApplyLag(c *cluster.Cluster, member string) time.Duration {
 	return time.Duration(min(max(StateOf(c).Replica(member).Report.ApplyLag, 0), api.MaxApplyLag)) * time.Second
 }
 
-// Warnings returns what an operator should know about a member. None of it blocks a failover.
+// Warnings returns the problems of a connected member that an operator should know about. None of
+// them blocks a failover.
 func Warnings(c *cluster.Cluster, member string) []string {
 	own := StateOf(c).Replica(member)
 	if own.Session == 0 {
@@ -182,10 +206,11 @@ func Warnings(c *cluster.Cluster, member string) []string {
 	}
 	warnings := slices.Clone(own.Report.Warnings)
 	if lag := ApplyLag(c, member); lag > 0 {
-		warnings = append(warnings, fmt.Sprintf("it applies changes at least %s after receiving them, which delays a failover", lag))
+		warnings = append(warnings,
+			fmt.Sprintf("it applies changes at least %s after receiving them, which delays a failover", lag))
 	}
-	if reason := unreachableReason(c, member); reason != "" && own.Report.Ready {
-		warnings = append(warnings, reason)
+	if err := checkServiceReachable(c, member); err != nil && own.Report.Ready {
+		warnings = append(warnings, err.Error())
 	}
 	if own.Report.LinkError != "" {
 		warnings = append(warnings, "its replication link is down: "+own.Report.LinkError)
@@ -194,18 +219,21 @@ func Warnings(c *cluster.Cluster, member string) []string {
 }
 
 // IsLagKnown reports whether a member has reported every history that the primary has written to.
-// Around a promotion, a missing history would count from zero, although its numbers continue those of
-// the previous history. The result is only for display, and no promotion rule uses it.
+// Around a promotion, a missing history would count from zero, although its numbers continue those
+// of the previous history. The result is only for display, and no promotion rule uses it.
 func IsLagKnown(c *cluster.Cluster, member string) bool {
-	r := StateOf(c)
-	return member == r.Latest.Member || sameHistories(r.Replica(member).Report.Position, r.Replica(r.Latest.Member).HighWaterMark)
+	state := StateOf(c)
+	return member == state.Latest.Member ||
+		hasAllHistories(state.Replica(member).Report.Position, state.Replica(state.Latest.Member).HighWaterMark)
 }
 
-// sortByData orders members so that the one with the newest data comes first.
+// sortByData sorts members so that the one with the newest data comes first. In order of priority,
+// it prefers a member that has any data, that followed a later primary, that lacks less of all
+// known data, and that was the latest primary.
 func sortByData(c *cluster.Cluster, members []string) {
-	r := StateOf(c)
+	state := StateOf(c)
 	all := api.Position{}
-	for _, m := range r.Replicas {
+	for _, m := range state.Replicas {
 		for _, position := range []api.Position{m.HighWaterMark, m.Report.Position} {
 			for history, n := range position {
 				all[history] = max(all[history], n)
@@ -219,12 +247,12 @@ func sortByData(c *cluster.Cluster, members []string) {
 		return 1
 	}
 	slices.SortStableFunc(members, func(first, second string) int {
-		a, b := r.Replica(first), r.Replica(second)
+		a, b := state.Replica(first), state.Replica(second)
 		return cmp.Or(
 			rank(a.Report.Position.Sum() > 0)-rank(b.Report.Position.Sum() > 0),
 			cmp.Compare(b.LastFollowedEpoch, a.LastFollowedEpoch),
 			cmp.Compare(a.Report.Position.Lag(all), b.Report.Position.Lag(all)),
-			rank(first == r.Latest.Member)-rank(second == r.Latest.Member),
+			rank(first == state.Latest.Member)-rank(second == state.Latest.Member),
 		)
 	})
 }

@@ -13,19 +13,22 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
-// Name is what `kind:` says in the configuration.
+// Name is the value of `kind:` that selects a lease cluster in the configuration.
 const Name = "lease"
 
-// Kind is anything that may run only once, or write only in one place.
+// Kind implements [cluster.Kind] for lease clusters. A lease cluster protects any service that may
+// run, or accept writes, on only one host at a time.
 type Kind struct{ cluster.LeaseBase }
 
-// Defaults and limits of a declaration.
+// These are the defaults and limits of a lease cluster's configuration.
 const (
-	defaultTTL    = 10 * time.Second
-	minTTL        = 2 * time.Second // it has to outlive an election of the witnesses
-	maxTTL        = 10 * time.Minute
+	defaultTTL = 10 * time.Second
+	minTTL     = 2 * time.Second // A lease must outlast a leader election among the witnesses.
+	maxTTL     = 10 * time.Minute
+	// This is the default of self_fencing_margin.
 	defaultMargin = time.Second
-	maxGroup      = 16
+	// This limits the clusters in a colocation group.
+	maxGroupSize = 16
 )
 
 // Name returns [Name].
@@ -44,105 +47,136 @@ func (Kind) RemovalEffect(*cluster.Registry, *cluster.Cluster) string {
 // TTL returns how long a session lives after its last renewal.
 func TTL(spec *cluster.ClusterSpec) time.Duration { return cmp.Or(time.Duration(spec.TTL), defaultTTL) }
 
-// Validate checks the times, the policy of fencing, and that a group can be held in one place.
-func (k Kind) Validate(v *host.Validator, p string, c *cluster.ClusterSpec) {
-	cluster.RejectOtherKinds(v, p, c, c.LeaseSpec)
-	v.OneOf(p+".fencing", c.Fencing, "", cluster.FencingRequired, cluster.FencingSelf, cluster.FencingNone)
-	cluster.ValidateTimedEvidence(v, p, c)
-	v.OneOf(p+".fast_failover", c.FastFailover, "", cluster.FastFailoverOff, cluster.FastFailoverObserve, cluster.FastFailoverOn)
-	if !k.UsesFenceDevices(c) && c.FastFailover != "" {
-		v.Add(p+".fast_failover", "cluster %q has `fencing: %s`, so no host is powered off. Remove `fast_failover`, which has no effect", c.Name,
-			c.Fencing)
+// Validate adds an error to v for each invalid setting of a lease cluster. It checks the durations,
+// the fencing policy, the members and their placement. path locates the cluster in the
+// configuration.
+func (k Kind) Validate(v *host.Validator, path string, spec *cluster.ClusterSpec) {
+	cluster.RejectOtherKinds(v, path, spec, spec.LeaseSpec)
+	v.OneOf(path+".fencing", spec.Fencing, "", cluster.FencingRequired, cluster.FencingSelf, cluster.FencingNone)
+	cluster.ValidateTimedEvidence(v, path, spec)
+	v.OneOf(path+".fast_failover", spec.FastFailover, "", cluster.FastFailoverOff, cluster.FastFailoverObserve,
+		cluster.FastFailoverOn)
+	if !k.UsesFenceDevices(spec) && spec.FastFailover != "" {
+		v.Add(path+".fast_failover",
+			"cluster %q has `fencing: %s`, so no host is powered off. Remove `fast_failover`, which has no effect",
+			spec.Name,
+			spec.Fencing)
 	}
-	v.OneOf(p+".self_fencing", c.SelfFencing, "", string(api.SelfFencingWatchdog), string(api.SelfFencingSoftware))
-	v.OneOf(p+".dns_when_no_primary", c.DNSWhenNoPrimary, "", "nodata", "servfail", "last-good")
-	if d := TTL(c); d < minTTL || d > maxTTL || d%time.Second != 0 {
-		v.Add(p+".ttl", "the ttl of cluster %q is %s, but must be whole seconds between %s and %s", c.Name, d, minTTL, maxTTL)
+	v.OneOf(path+".self_fencing", spec.SelfFencing, "", string(api.SelfFencingWatchdog),
+		string(api.SelfFencingSoftware))
+	v.OneOf(path+".dns_when_no_primary", spec.DNSWhenNoPrimary, "", "nodata", "servfail", "last-good")
+	if d := TTL(spec); d < minTTL || d > maxTTL || d%time.Second != 0 {
+		v.Add(path+".ttl", "the ttl of cluster %q is %s, but must be whole seconds between %s and %s",
+			spec.Name, d, minTTL, maxTTL)
 	}
-	if least := max(TTL(c), minMaxLagTime); MaxLagTime(c) < least {
-		v.Add(p+".max_lag_time",
+	if least := max(TTL(spec), minMaxLagTime); MaxLagTime(spec) < least {
+		v.Add(path+".max_lag_time",
 			"max_lag_time of cluster %q is %s, so a healthy replica could count as stale. Set it to at least %s",
-			c.Name, MaxLagTime(c), least)
+			spec.Name, MaxLagTime(spec), least)
 	}
-	if PromoteTimeout(c) < TTL(c) {
-		v.Add(p+".promote_timeout", "promote_timeout of cluster %q is %s. Set it to at least the ttl, which is %s",
-			c.Name, PromoteTimeout(c), TTL(c))
+	if PromoteTimeout(spec) < TTL(spec) {
+		v.Add(path+".promote_timeout", "promote_timeout of cluster %q is %s. Set it to at least the ttl, which is %s",
+			spec.Name, PromoteTimeout(spec), TTL(spec))
 	}
-	if c.GracePeriod < 0 || time.Duration(c.GracePeriod) > time.Hour {
-		v.Add(p+".grace_period", "grace_period of cluster %q must be between 0s and 1h", c.Name)
+	if spec.GracePeriod < 0 || time.Duration(spec.GracePeriod) > time.Hour {
+		v.Add(path+".grace_period", "grace_period of cluster %q must be between 0s and 1h", spec.Name)
 	}
-	if !k.UsesFenceDevices(c) && c.GracePeriod != 0 {
-		v.Add(p+".fencing", "cluster %q has `fencing: %s`, so no host is powered off. Remove `grace_period`, which has no effect", c.Name, c.Fencing)
+	if !k.UsesFenceDevices(spec) && spec.GracePeriod != 0 {
+		v.Add(path+".fencing",
+			"cluster %q has `fencing: %s`, so no host is powered off. Remove `grace_period`, which has no effect",
+			spec.Name, spec.Fencing)
 	}
-	if c.SRVService != "" {
-		v.CheckName(map[string]bool{}, p+".srv_service", c.SRVService, "service")
-		if c.Zone == "" || slices.ContainsFunc(c.Members, func(m cluster.MemberSpec) bool { return m.Port == 0 }) {
-			v.Add(p+".srv_service", "`srv_service` of cluster %q requires a `zone` for the SRV record, and a `port` for each member", c.Name)
+	if spec.SRVService != "" {
+		v.CheckName(map[string]bool{}, path+".srv_service", spec.SRVService, "service")
+		lacksPort := slices.ContainsFunc(spec.Members, func(m cluster.MemberSpec) bool { return m.Port == 0 })
+		if spec.Zone == "" || lacksPort {
+			v.Add(path+".srv_service",
+				"`srv_service` of cluster %q requires a `zone` for the SRV record, and a `port` for each member",
+				spec.Name)
 		}
 	}
-	cluster.ValidateAcceptedEvidence(v, p, c, k.Traits())
-	cluster.ValidateRequestPolicy(v, p, c)
-	cluster.ValidatePrefix(v, p, c)
-	cluster.ValidateMembers(v, p, c, k.UsesFenceDevices(c))
-	validatePlaces(v, p, c)
+	cluster.ValidateAcceptedEvidence(v, path, spec, k.Traits())
+	cluster.ValidateRequestPolicy(v, path, spec)
+	cluster.ValidatePrefix(v, path, spec)
+	cluster.ValidateMembers(v, path, spec, k.UsesFenceDevices(spec))
+	validatePlacement(v, path, spec)
 }
 
-func validatePlaces(v *host.Validator, p string, c *cluster.ClusterSpec) {
+// validatePlacement checks that the preferred site has a member, and that all clusters in a
+// colocation group have the same hosts and preferred site, so that their primaries can share a
+// host. It also limits the size of the group.
+func validatePlacement(v *host.Validator, path string, spec *cluster.ClusterSpec) {
 	var hosts, sites []string
-	for _, m := range c.Members {
+	for _, m := range spec.Members {
 		if h := v.Config.Host(m.Host); h != nil {
-			hosts, sites = append(hosts, m.Host), append(sites, h.Site)
+			hosts = append(hosts, m.Host)
+			sites = append(sites, h.Site)
 		}
 	}
-	if c.PreferredSite != "" && !slices.Contains(sites, c.PreferredSite) {
-		v.Add(p+".preferred_site", "cluster %q has no member at its preferred_site %q", c.Name, c.PreferredSite)
+	if spec.PreferredSite != "" && !slices.Contains(sites, spec.PreferredSite) {
+		v.Add(path+".preferred_site", "cluster %q has no member at its preferred_site %q",
+			spec.Name, spec.PreferredSite)
 	}
-	if c.ColocationGroup == "" {
+	if spec.ColocationGroup == "" {
 		return
 	}
-	v.CheckName(map[string]bool{}, p+".colocation_group", c.ColocationGroup, "group")
+	v.CheckName(map[string]bool{}, path+".colocation_group", spec.ColocationGroup, "group")
 	slices.Sort(hosts)
-	places, size, own := v.Owners("group places"), v.Owners("group size"), textutil.JoinFirst(hosts, len(hosts))+" preferred_site: "+c.PreferredSite
-	if other, ok := places[c.ColocationGroup]; ok && other != own {
-		v.Add(p+".colocation_group",
-			"the clusters in colocation group %q must have the same hosts and the same preferred_site", c.ColocationGroup)
+	// The validator keeps these maps from one cluster to the next. Their values are strings, so the
+	// size of a group is counted as one character for each cluster.
+	places := v.Owners("group places")
+	size := v.Owners("group size")
+	own := textutil.JoinFirst(hosts, len(hosts)) + " preferred_site: " + spec.PreferredSite
+	if other, ok := places[spec.ColocationGroup]; ok && other != own {
+		v.Add(path+".colocation_group",
+			"the clusters in colocation group %q must have the same hosts and the same preferred_site",
+			spec.ColocationGroup)
 	}
-	places[c.ColocationGroup] = own
-	if size[c.ColocationGroup] += "."; len(size[c.ColocationGroup]) == maxGroup+1 {
-		v.Add(p+".colocation_group", "colocation group %q has more than %d clusters", c.ColocationGroup, maxGroup)
+	places[spec.ColocationGroup] = own
+	size[spec.ColocationGroup] += "."
+	if len(size[spec.ColocationGroup]) == maxGroupSize+1 {
+		v.Add(path+".colocation_group", "colocation group %q has more than %d clusters",
+			spec.ColocationGroup, maxGroupSize)
 	}
 }
 
-// Adopt begins with an empty record.
+// Adopt initializes a newly configured cluster with an empty state, and deletes any leftover keys
+// under its prefix.
 func (k Kind) Adopt(tx cluster.Tx, c *cluster.Cluster) {
-	c.KindState, c.Settings = &State{}, settings(c.Spec)
+	c.KindState = &State{}
+	c.Settings = renewalSettings(c.Spec)
 	dropLeftoverKeys(tx, c.Spec)
 	k.LeaseBase.Adopt(tx, c)
 }
 
-// Reconfigure forgets members that are declared no more, or on another host: their copy is not that of before.
+// Reconfigure applies a changed configuration. It forgets members that were removed or moved to
+// another host, because what the witnesses know about their data no longer applies.
 func (k Kind) Reconfigure(tx cluster.Tx, c *cluster.Cluster) {
 	k.LeaseBase.Reconfigure(tx, c)
-	before, r := tx.State.Cluster(c.Name).Spec, edit(c)
+	before, r := tx.State.Cluster(c.Name).Spec, editState(c)
 	r.Replicas = slices.DeleteFunc(r.Replicas, func(m Replica) bool {
 		old, next := before.Member(m.Member), c.Spec.Member(m.Member)
 		return old == nil || next == nil || old.Host != next.Host
 	})
-	if m := r.Switchover; m != nil && r.Replica(m.To).Session == 0 { // whose loss was accepted may be another copy now
+	// The operator accepted the loss for the data that the target had then. A target without a
+	// session may have been replaced, so AcceptLoss is dropped.
+	if m := r.Switchover; m != nil && r.Replica(m.To).Session == 0 {
 		r.Switchover = &Switchover{Request: m.Request, To: m.To, Since: m.Since}
 	}
-	c.Settings = settings(c.Spec)
+	c.Settings = renewalSettings(c.Spec)
 	c.Settings.Pause = r.Maintenance != nil
-	show(c)
+	publishMembers(c)
 }
 
-// settings tell the leader when a renewal is late.
-func settings(spec *cluster.ClusterSpec) cluster.Settings {
+// renewalSettings returns the TTL and the renewal interval in seconds, from which the Raft leader
+// tells that a renewal is overdue. The interval is a third of the TTL, rounded up.
+func renewalSettings(spec *cluster.ClusterSpec) cluster.Settings {
 	seconds := int64(TTL(spec) / time.Second)
 	return cluster.Settings{TTL: seconds, RenewInterval: (seconds + 2) / 3}
 }
 
-// CheckRemoval refuses while somebody holds it: declared again, nobody would know.
+// CheckRemoval refuses to remove a cluster that has a primary. If the cluster were configured
+// again, the witnesses would not know that this primary may still be running.
 func (Kind) CheckRemoval(c *cluster.Cluster) *entry.Error {
 	if c.Primary == "" {
 		return nil
@@ -151,32 +185,46 @@ func (Kind) CheckRemoval(c *cluster.Cluster) *entry.Error {
 		"cannot remove %[2]s while %[1]s is its primary. Stop the agents of its members first", c.Primary, c.Name)
 }
 
-// Restore forgets what the copies were, which may be long ago. The next holder waits for the word of all members.
+// Restore discards the members' state after the witnesses were restored from a backup, because that
+// state may be long outdated. No member is promoted until all members have reported or are
+// confirmed off; see checkAllMembersReported.
 func (Kind) Restore(_ cluster.Tx, c *cluster.Cluster) {
 	c.KindState = &State{}
 	c.SettleUntil = entry.Never
 	c.Settings.Pause = false
 }
 
-// Load reads the record.
+// Load decodes the cluster's [State] from the JSON in a snapshot, and reports whether it succeeded.
 func (Kind) Load(c *cluster.Cluster, own []byte) bool {
 	r := new(State)
 	c.KindState = r
 	return json.Unmarshal(own, r) == nil
 }
 
-// CurrentPrimary returns the holder once it says that it takes writes.
+// CurrentPrimary returns the lease holder if its lease is alive and it has reported that it accepts
+// writes. Otherwise it returns "".
 func (Kind) CurrentPrimary(_ *cluster.Registry, c *cluster.Cluster) string {
-	return textutil.Either(!c.LacksLivePrimary() && StateOf(c).Replica(c.Primary).Report.Primary, c.Primary, "")
+	if c.LacksLivePrimary() || !StateOf(c).Replica(c.Primary).Report.Primary {
+		return ""
+	}
+	return c.Primary
 }
 
-// HealthCheckFilter knows the primary, and the replicas that follow it.
+// HealthCheckFilter returns a function that reports whether a member passes the named health check.
+// A writable primary passes "primary", "leader", "read-write" and "read-only". A healthy replica
+// that has followed the latest primary, on a host that is not fenced, passes "replica" and
+// "read-only".
 func (k Kind) HealthCheckFilter(s *cluster.Registry, c *cluster.Cluster, check string) func(member string) bool {
 	return func(member string) bool {
 		m := c.MemberNamed(member)
 		if member == c.Primary {
-			return member == k.CurrentPrimary(s, c) && slices.Contains([]string{"primary", "leader", "read-write", "read-only"}, check)
+			primaryChecks := []string{"primary", "leader", "read-write", "read-only"}
+			return member == k.CurrentPrimary(s, c) && slices.Contains(primaryChecks, check)
 		}
-		return m != nil && m.Role == "replica" && m.Healthy() && !s.Host(m.Host).Fenced && (check == "replica" || check == "read-only")
+		if check != "replica" && check != "read-only" {
+			return false
+		}
+		isHealthyReplica := m != nil && m.Role == "replica" && m.Healthy()
+		return isHealthyReplica && !s.Host(m.Host).Fenced
 	}
 }

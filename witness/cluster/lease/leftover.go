@@ -13,14 +13,17 @@ import (
 // A lease cluster starts without keys. Only the witnesses write its keys, so an older key would
 // pass for a primary or a session that never existed, and no client could delete that key again.
 
-// CheckAdoption refuses a new lease cluster whose prefix has keys that another program may still use.
-// Keys that an earlier lease cluster can have left are accepted, and dropLeftoverKeys deletes them.
+// CheckAdoption refuses a new lease cluster whose prefix has keys that another program may still
+// use. Keys that an earlier lease cluster can have left are accepted, and dropLeftoverKeys deletes
+// them.
 func (Kind) CheckAdoption(s *cluster.Registry, spec *cluster.ClusterSpec) *entry.Error {
 	prefix := spec.Prefix()
 	for key := range s.KV.WithPrefix(prefix) {
 		if rest := key[len(prefix):]; rest != "failover" && !strings.HasPrefix(rest, "members/") {
-			return entry.Refusedf("config.leftover-keys", "lease %s cannot be created, because the etcd key %s already "+
-				"exists. Choose another name, or stop the program that writes the key and run `etcdctl del --prefix %s`",
+			return entry.Refusedf("config.leftover-keys",
+				"lease %s cannot be created, because the etcd key %s already "+
+					"exists. Choose another name, "+
+					"or stop the program that writes the key and run `etcdctl del --prefix %s`",
 				spec.Name, textutil.TruncateName(key), prefix)
 		}
 	}

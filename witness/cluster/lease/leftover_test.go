@@ -22,7 +22,8 @@ func TestLeaseStartsWithoutOlderKeys(t *testing.T) {
 				Members: []cluster.MemberSpec{{Name: "a", Host: "lone"}},
 			})
 			if refused {
-				l.ExpectRejectedAs(entry.CodeRefused, "config.leftover-keys", witness.Configure{Config: cfg}, "/service/jobs/"+key)
+				l.ExpectRejectedAs(entry.CodeRefused, "config.leftover-keys", witness.Configure{Config: cfg},
+					"/service/jobs/"+key)
 				continue
 			}
 			l.Must(witness.Configure{Config: cfg})

@@ -10,116 +10,132 @@ import (
 	"github.com/quorate/quorate/witness/cluster/lease"
 )
 
-// Ways by which a copy that lacks writes might pass for complete, or nobody be granted ever again.
+// These tests cover ways in which a replica that lacks writes could be mistaken for complete, or in
+// which no member could ever be promoted again.
 
-func accept(to string) cluster.Request {
-	return cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "db", To: to, Override: []string{cluster.RuleBehind}}
+// acceptLossRequest returns a request for a switchover of db that accepts data loss.
+func acceptLossRequest(to string) cluster.Request {
+	return cluster.Request{
+		Kind:     cluster.RequestSwitchover,
+		Cluster:  "db",
+		To:       to,
+		Override: []string{cluster.RuleBehind},
+	}
 }
 
-func TestAProofFromBeforeARestore(t *testing.T) {
-	w := database(t, "ab", "")
-	w.loses("db/a")
-	w.DoAtIndex(1<<40, w.RestoreCommand("w1"))
-	w.asks("db/b", at(10, 0, 0), "a has not reported")
-	w.wait(2 * ttl)
-	w.stands("db", "", "confirm-off a")
-	w.order(cluster.Request{Kind: cluster.RequestConfirmOff, Host: "a"})
-	w.asks("db/b", at(10, 0, 0), "holds")
+func TestFencingFromBeforeARestoreIsNotTrusted(t *testing.T) {
+	env := newDatabase(t, "ab", "")
+	env.expireAndFence("db/a")
+	env.DoAtIndex(1<<40, env.RestoreCommand("w1"))
+	env.expectAcquire("db/b", replicaReport(10, 0, 0), "a has not reported")
+	env.advanceTime(2 * ttl)
+	env.expectPrimary("db", "", "confirm-off a")
+	env.submitRequest(cluster.Request{Kind: cluster.RequestConfirmOff, Host: "a"})
+	env.expectAcquire("db/b", replicaReport(10, 0, 0), "holds")
 }
 
-func TestAMemberOnAnotherHostIsAnotherCopy(t *testing.T) {
-	w := database(t, "ab", api.ModeAlone)
-	w.silent("db/a")
-	w.order(cluster.Request{Kind: cluster.RequestConfirmOff, Host: "a"})
-	w.Must(witness.Configure{Config: config(spec("db", "ab", func(c *cluster.ClusterSpec) { c.Members[0].Host = "c" }))})
-	w.asks("db/a", at(5, 0, 1), "it has not yet replicated from")
-	w.asks("db/b", at(10, 0, 1), "without a replica")
+func TestAMemberOnAnotherHostIsANewReplica(t *testing.T) {
+	env := newDatabase(t, "ab", api.ModeAlone)
+	env.expireSessions("db/a")
+	env.submitRequest(cluster.Request{Kind: cluster.RequestConfirmOff, Host: "a"})
+	env.Must(witness.Configure{
+		Config: newConfig(leaseSpec("db", "ab", func(c *cluster.ClusterSpec) { c.Members[0].Host = "c" })),
+	})
+	env.expectAcquire("db/a", replicaReport(5, 0, 1), "it has not yet replicated from")
+	env.expectAcquire("db/b", replicaReport(10, 0, 1), "without a replica")
 }
 
-func TestAHolderThatHasLostItsTail(t *testing.T) {
-	w := database(t, "abc", api.ModeSync)
-	w.Must(w.release("db/a", lease.MemberReport{Reason: "it has crashed"}))
-	w.asks("db/a", at(15, 0, 1), "b has not reported its final replication position")
+func TestACrashedPrimaryWaitsForItsReplicas(t *testing.T) {
+	env := newDatabase(t, "abc", api.ModeSync)
+	env.Must(env.newRelease("db/a", lease.MemberReport{Reason: "it has crashed"}))
+	env.expectAcquire("db/a", replicaReport(15, 0, 1), "b has not reported its final replication position")
 }
 
-func TestAReplicaWithoutItsAgentFollowsOn(t *testing.T) {
-	w := database(t, "abc", api.ModeSync)
-	w.silent("db/c")
-	w.Must(w.release("db/a", at(10, 0, 0)))
-	w.asks("db/a", at(10, 0, 1), "holds")
-	w.renews("db/a", writing(11, api.ModeSync, 2), api.LeaseActionServe)
-	w.renews("db/b", at(11, 2, 1), api.LeaseActionFollow)
-	w.stands("db", "a", "c has not reported its position, and may be")
+func TestAReplicaWithoutItsAgentMayStillReplicate(t *testing.T) {
+	env := newDatabase(t, "abc", api.ModeSync)
+	env.expireSessions("db/c")
+	env.Must(env.newRelease("db/a", replicaReport(10, 0, 0)))
+	env.expectAcquire("db/a", replicaReport(10, 0, 1), "holds")
+	env.expectRenewal("db/a", primaryReport(11, api.ModeSync, 2), api.LeaseActionServe)
+	env.expectRenewal("db/b", replicaReport(11, 2, 1), api.LeaseActionFollow)
+	env.expectPrimary("db", "a", "c has not reported its position, and may be")
 }
 
-func TestAHolderThatStartsAgainEmpty(t *testing.T) {
-	w, empty := database(t, "ab", ""), lease.MemberReport{Ready: true, Position: api.Position{"empty": 0}, After: 1, Seq: 1}
-	w.silent("db/b")
-	w.Must(w.release("db/a", empty))
-	if own := lease.StateOf(w.State().Cluster("db")).Replica("a"); own.HighWaterMark["h"] != 10 {
+func TestAnEmptyPrimaryKeepsItsHighWaterMark(t *testing.T) {
+	env, empty := newDatabase(t, "ab", ""), lease.MemberReport{
+		Ready:    true,
+		Position: api.Position{"empty": 0},
+		After:    1,
+		Seq:      1,
+	}
+	env.expireSessions("db/b")
+	env.Must(env.newRelease("db/a", empty))
+	if own := lease.StateOf(env.State().Cluster("db")).Replica("a"); own.HighWaterMark["h"] != 10 {
 		t.Errorf("%+v", own)
 	}
 }
 
-func TestAnOrderThatFailedAcceptsNothing(t *testing.T) {
-	w := database(t, "ab", api.ModeAlone)
-	r := w.order(accept("b"))
-	w.loses("db/a")
-	if w.stands("db", "a", "without a replica"); w.State().Request(r.ID).Status != cluster.StatusFailed {
-		t.Errorf("%+v", w.State().Request(r.ID))
+func TestAFailedRequestAcceptsNoLoss(t *testing.T) {
+	env := newDatabase(t, "ab", api.ModeAlone)
+	r := env.submitRequest(acceptLossRequest("b"))
+	env.expireAndFence("db/a")
+	if env.expectPrimary("db", "a", "without a replica"); env.State().Request(r.ID).Status != cluster.StatusFailed {
+		t.Errorf("%+v", env.State().Request(r.ID))
 	}
 }
 
-func TestAnOrderWhoseTargetIsLost(t *testing.T) {
-	w := database(t, "abc", api.ModeAlone)
-	w.Must(w.release("db/a", lease.MemberReport{}))
-	first := w.order(accept("b"))
-	w.silent("db/b")
-	w.order(accept("c"))
-	if w.asks("db/c", at(10, 0, 1), "holds"); w.State().Request(first.ID).Status != cluster.StatusFailed {
-		t.Errorf("%+v", w.State().Request(first.ID))
+func TestARequestWhoseTargetIsDownCanBeReplaced(t *testing.T) {
+	env := newDatabase(t, "abc", api.ModeAlone)
+	env.Must(env.newRelease("db/a", lease.MemberReport{}))
+	first := env.submitRequest(acceptLossRequest("b"))
+	env.expireSessions("db/b")
+	env.submitRequest(acceptLossRequest("c"))
+	if env.expectAcquire("db/c", replicaReport(10, 0, 1), "holds"); env.State().Request(first.ID).Status !=
+		cluster.StatusFailed {
+		t.Errorf("%+v", env.State().Request(first.ID))
 	}
 }
 
 func TestAStandbyThatWasWronglyConfirmedOff(t *testing.T) {
-	w := database(t, "ab", "")
-	w.order(cluster.Request{Kind: cluster.RequestConfirmOff, Host: "b"})
-	w.wait(2 * time.Minute)
-	m := w.said("db/b", at(10, 1, 0))
-	if m.Urgency(&w.State().Registry, w.State().Cluster("db"), w.Now()) != lease.UrgencyImmediate {
+	env := newDatabase(t, "ab", "")
+	env.submitRequest(cluster.Request{Kind: cluster.RequestConfirmOff, Host: "b"})
+	env.advanceTime(2 * time.Minute)
+	m := env.newUpdate("db/b", replicaReport(10, 1, 0))
+	if m.Urgency(&env.State().Registry, env.State().Cluster("db"), env.Now()) != lease.UrgencyImmediate {
 		t.Error("its renewal is no news")
 	}
-	w.Must(m)
-	w.ExpectEvent("host-returned", "b is running again")
+	env.Must(m)
+	env.ExpectEvent("host-returned", "b is running again")
 }
 
-func TestLossesHaveABudget(t *testing.T) {
-	w := single(t)
-	w.RestartAfterEachEntry = false
-	before := w.State().LastEventSeq()
+func TestDataLossEventsAreRateLimited(t *testing.T) {
+	env := newJobCluster(t)
+	env.RestartAfterEachEntry = false
+	before := env.State().LastEventSeq()
 	for i := range 2000 {
-		w.Must(w.said("job/b", lease.MemberReport{Ready: true, LostWrites: time.Duration(i).String()}))
+		env.Must(env.newUpdate("job/b", lease.MemberReport{Ready: true, LostWrites: time.Duration(i).String()}))
 	}
-	if n := w.State().LastEventSeq() - before; n > 1000 {
+	if n := env.State().LastEventSeq() - before; n > 1000 {
 		t.Errorf("%d events", n)
 	}
 }
 
 // Both servers restart, and report lower positions than the replica had before.
 func TestARestartedPrimaryThatHasAllWrites(t *testing.T) {
-	w := database(t, "ab", api.ModeSync)
-	w.renews("db/b", at(15, 1, 0), api.LeaseActionFollow)
-	w.loses("db/a")
-	w.silent("db/b")
-	w.order(cluster.Request{Kind: cluster.RequestFenceOn, Host: "a"})
+	env := newDatabase(t, "ab", api.ModeSync)
+	env.expectRenewal("db/b", replicaReport(15, 1, 0), api.LeaseActionFollow)
+	env.expireAndFence("db/a")
+	env.expireSessions("db/b")
+	env.submitRequest(cluster.Request{Kind: cluster.RequestFenceOn, Host: "a"})
 	durable := func(n uint64) lease.MemberReport {
-		r := at(n, 0, 1)
+		r := replicaReport(n, 0, 1)
 		r.HasAllWrites = true
 		return r
 	}
-	w.asks("db/a", durable(12), "b had reached h:15") // Its files may have been restored from a recent backup.
-	w.asks("db/b", durable(13), "went back")
-	w.asks("db/a", durable(12), "b had reached h:15")
-	w.asks("db/a", at(13, 0, 1), "b had reached h:15")
-	w.asks("db/a", durable(13), "holds")
+	// Its files may have been restored from a recent backup.
+	env.expectAcquire("db/a", durable(12), "b had reached h:15")
+	env.expectAcquire("db/b", durable(13), "went back")
+	env.expectAcquire("db/a", durable(12), "b had reached h:15")
+	env.expectAcquire("db/a", replicaReport(13, 0, 1), "b had reached h:15")
+	env.expectAcquire("db/a", durable(13), "holds")
 }

@@ -17,7 +17,7 @@ import (
 // RuleMaintenance refuses a promotion in maintenance mode.
 const RuleMaintenance = "lease.maintenance"
 
-// Maintenance says who put a cluster into maintenance mode, and why.
+// Maintenance records which operator put a cluster into maintenance mode, and why.
 type Maintenance struct {
 	By     string `json:"by"`
 	Reason string `json:"reason"`
@@ -44,7 +44,9 @@ func (m SetMaintenance) Requester() (by string, what message.Message) {
 	return m.By, message.New("command.resume", "cluster", m.Cluster)
 }
 
-func (m SetMaintenance) check(c *cluster.Cluster) *entry.Error {
+// validateFor returns an error unless c is an existing lease cluster and the command has an author
+// and a reason.
+func (m SetMaintenance) validateFor(c *cluster.Cluster) *entry.Error {
 	switch {
 	case c == nil:
 		return entry.Errorf(entry.CodeNotFound, "cluster %q does not exist", m.Cluster)
@@ -57,26 +59,29 @@ func (m SetMaintenance) check(c *cluster.Cluster) *entry.Error {
 	return nil
 }
 
-func setMaintenance(tx cluster.Tx, m SetMaintenance) {
-	old := tx.State.Cluster(m.Cluster)
-	if tx.Err = m.check(old); tx.Err != nil {
+// setMaintenance applies a [SetMaintenance] command, and emits an event if the mode changes. An
+// invalid command is refused in tx.Err.
+func setMaintenance(tx cluster.Tx, cmd SetMaintenance) {
+	old := tx.State.Cluster(cmd.Cluster)
+	if tx.Err = cmd.validateFor(old); tx.Err != nil {
 		return
 	}
 	tx.ID = tx.Entry.Index
-	if old.Settings.Pause == m.Enabled {
+	if old.Settings.Pause == cmd.Enabled {
 		return
 	}
-	c := tx.CopyCluster(m.Cluster)
-	r := edit(c)
-	by, reason := textutil.TruncateName(m.By), textutil.TruncateName(m.Reason)
+	c := tx.CopyCluster(cmd.Cluster)
+	state := editState(c)
+	by, reason := textutil.TruncateName(cmd.By), textutil.TruncateName(cmd.Reason)
 	event := entry.Event{Kind: "maintenance", Severity: entry.SeverityWarn, Cluster: c.Name, Epoch: c.Epoch}
-	c.Settings.Pause = m.Enabled
-	if m.Enabled {
-		r.Maintenance = &Maintenance{By: by, Reason: reason}
+	c.Settings.Pause = cmd.Enabled
+	if cmd.Enabled {
+		state.Maintenance = &Maintenance{By: by, Reason: reason}
 		event.Message = message.New("lease.paused", "by", by, "cluster", c.Name, "reason", reason)
 	} else {
-		r.Maintenance = nil
-		r.ResumedAt = max(tx.State.Now, 1)
+		state.Maintenance = nil
+		// A value of 0 would mean that there was no resume.
+		state.ResumedAt = max(tx.State.Now, 1)
 		event.Severity = entry.SeverityInfo
 		event.Message = message.New("lease.resumed", "by", by, "cluster", c.Name, "reason", reason)
 	}
@@ -84,32 +89,36 @@ func setMaintenance(tx cluster.Tx, m SetMaintenance) {
 	tx.Put(c, true)
 }
 
-// keepsPrimary reports whether maintenance mode reserves the lease for the last primary. That lasts
-// for up to one TTL after a resume, until its agent has confirmed that the service runs as the primary.
+// keepsPrimary reports whether maintenance mode reserves the lease for the last primary. If that
+// member is connected, the reservation continues for up to one TTL after a resume, until its agent
+// has confirmed that the service runs as the primary.
 func keepsPrimary(c *cluster.Cluster, now entry.Time) bool {
 	r := StateOf(c)
 	justResumed := r.ResumedAt != 0 && now < r.ResumedAt.Add(TTL(c.Spec))
 	return c.Settings.Pause || justResumed && r.Replica(r.Latest.Member).Session != 0
 }
 
-// maintenanceReason returns why maintenance mode keeps a member from acquiring the lease, or "".
-func maintenanceReason(s *cluster.Registry, c *cluster.Cluster, member string, now entry.Time) string {
+// checkMaintenance returns an error if maintenance mode reserves the lease for another member. The
+// last primary and the target of a switchover may always acquire the lease.
+func checkMaintenance(s *cluster.Registry, c *cluster.Cluster, member string, now entry.Time) error {
 	last := StateOf(c).Latest.Member
 	if last == "" || last == member {
-		return ""
+		return nil
 	}
-	if target, _ := wished(s, c); !keepsPrimary(c, now) || target == c.Spec.Member(member).Host {
-		return ""
+	if target, _ := switchoverTarget(s, c); !keepsPrimary(c, now) || target == c.Spec.Member(member).Host {
+		return nil
 	}
-	return fmt.Sprintf("maintenance mode reserves the lease for %s", last)
+	return fmt.Errorf("maintenance mode reserves the lease for %s", last)
 }
 
-// describeMaintenance is the sentence for a cluster that is in maintenance mode.
+// describeMaintenance returns the status text for a cluster, which must be in maintenance mode.
 func describeMaintenance(c *cluster.Cluster) string {
 	m := StateOf(c).Maintenance
-	return fmt.Sprintf("%s is in maintenance mode and does not fail over (paused by %s, reason: %s)", c.Name, m.By, m.Reason)
+	return fmt.Sprintf("%s is in maintenance mode and does not fail over (paused by %s, reason: %s)",
+		c.Name, m.By, m.Reason)
 }
 
+// resumeCommand returns the command line with which an operator ends maintenance mode.
 func resumeCommand(c *cluster.Cluster) string {
 	return "witnessctl cluster resume " + c.Name + " --reason 'maintenance is finished'"
 }

@@ -8,16 +8,19 @@ import (
 // maxHistory limits the length of the name of a history in a position, in bytes.
 const maxHistory = 128
 
-// ValidateReport checks the limits that the struct tags cannot express.
+// ValidateReport returns an error with [entry.CodeInvalid] if a warning, a member name or a history
+// name in the report is too long. The struct tags of the API cannot express these limits.
 func ValidateReport(r *MemberReport) *entry.Error {
 	for _, warning := range r.Warnings {
 		if len(warning) > api.MaxReportText {
-			return entry.Errorf(entry.CodeInvalid, "a warning in the member's report has %d bytes, but the limit is %d", len(warning), api.MaxReportText)
+			return entry.Errorf(entry.CodeInvalid, "a warning in the member's report has %d bytes, but the limit is %d",
+				len(warning), api.MaxReportText)
 		}
 	}
 	for _, member := range r.Unreachable {
 		if len(member) > api.MaxReportText {
-			return entry.Errorf(entry.CodeInvalid, "a member name in the report has %d bytes, but the limit is %d", len(member), api.MaxReportText)
+			return entry.Errorf(entry.CodeInvalid, "a member name in the report has %d bytes, but the limit is %d",
+				len(member), api.MaxReportText)
 		}
 	}
 	for history := range r.Position {

@@ -12,27 +12,32 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// A session is a secret in a file, so a copy of the machine knows it too. The rules in this file
-// bind each session to the origin of the call that began it. Without them, a copy could renew the
-// lease alongside the original, or release it while the original still accepts writes.
+// A session is a secret in a file, so a copy (clone) of the machine knows it too. The rules in this
+// file bind each session to the origin of the call that started it.
+//
+// Invariant: only the machine that started a session can renew or release it. Otherwise a copy
+// could renew the lease alongside the original, or release it while the original still accepts
+// writes.
 
 // Origin identifies the sender of a call. A field is empty if it is not known.
 type Origin struct {
-	// Address is the source address that the witness saw. See [Said.SetAddress].
+	// Address is the source address that the witness saw. See [MemberUpdate.SetAddress].
 	Address string `json:"address,omitempty"`
-	// Machine and Boot are the caller's own statements. See [Call].
+	// Machine is the machine ID that the caller reports. See [api.LeaseRequest].
 	Machine string `json:"machine,omitempty"`
-	Boot    string `json:"boot,omitempty"`
+	// Boot is the ID that the caller reports for the current boot of its machine.
+	Boot string `json:"boot,omitempty"`
 	// Configured reports, for the origin of a session, that Address was configured for the member's
 	// host at that time. The session then survives a change of the host's addresses.
 	Configured bool `json:"configured,omitempty"`
 }
 
-// RebootClaim is what is known about a claim that the holder's machine has rebooted.
+// RebootClaim is the status of a claim that the lease holder's machine has rebooted. It is empty if
+// there has been no such claim since the promotion.
 type RebootClaim string
 
 const (
-	// RebootClaimed means that a release has come from another boot of the holder's machine, and
+	// RebootClaimed means that a release has come from another boot of the primary's machine, and
 	// that the original boot has not called since.
 	RebootClaimed RebootClaim = "claimed"
 	// RebootRefuted means that the original boot has called after such a release. The release came
@@ -71,7 +76,9 @@ func (m *MemberUpdate) SetAddress(s *cluster.Registry, source string, local []st
 	known := last.Address
 	isOtherMachine := last.Machine != "" && last.Machine != m.Origin.Machine
 	own := slices.IndexFunc(local, func(address string) bool { return s.HostsByAddress[address] == name })
-	other := slices.IndexFunc(local, func(address string) bool { return c.Spec.MemberOn(s.HostsByAddress[address]) != nil })
+	other := slices.IndexFunc(local, func(address string) bool {
+		return c.Spec.MemberOn(s.HostsByAddress[address]) != nil
+	})
 	switch {
 	case own < 0 && other >= 0:
 		m.Origin.Address = local[other]
@@ -86,7 +93,7 @@ func (m *MemberUpdate) SetAddress(s *cluster.Registry, source string, local []st
 // sessionOrigin returns the origin to which the session of a call is bound. It returns false if the
 // session is neither the member's current one nor holds the lease.
 func (m *MemberUpdate) sessionOrigin(c *cluster.Cluster) (Origin, bool) {
-	if m.holds(c) {
+	if m.holdsLease(c) {
 		return StateOf(c).PrimaryOrigin, true
 	}
 	own := StateOf(c).Replica(m.Member)
@@ -112,7 +119,8 @@ func (m *MemberUpdate) CheckOrigin(s *cluster.Registry, c *cluster.Cluster, now 
 	return m.checkReleaseAfterReboot(s, c, now)
 }
 
-// checkNewSession refuses a session that would make the witnesses fence the wrong host.
+// checkNewSession refuses a new session from another host's address, or from an unexpected new
+// address. Such a session would make the witnesses fence the wrong host.
 func (m *MemberUpdate) checkNewSession(s *cluster.Registry, c *cluster.Cluster) *entry.Error {
 	err := s.CheckNotOtherHost(c, m.Member, m.Origin.Address)
 	if err == nil {
@@ -132,8 +140,9 @@ func (m *MemberUpdate) isSameMachine(s *cluster.Registry, c *cluster.Cluster, bo
 	return sameHost && bound.Machine == m.Origin.Machine
 }
 
-// needsRebinding reports whether a call comes from a configured address, while its session is
-// recorded with an address that was or is not configured.
+// needsRebinding reports whether the stored origin of a session should be replaced by that of the
+// call. This is the case if a valid call comes from a configured address of the host, while the
+// stored address was not configured at the time, or no longer is.
 func (m *MemberUpdate) needsRebinding(s *cluster.Registry, c *cluster.Cluster) bool {
 	name := c.Spec.Member(m.Member).Host
 	bound, _ := m.sessionOrigin(c)
@@ -144,7 +153,8 @@ func (m *MemberUpdate) needsRebinding(s *cluster.Registry, c *cluster.Cluster) b
 // isSameBoot reports whether a call comes from the boot that began its session.
 func (m *MemberUpdate) isSameBoot(bound Origin) bool { return bound.Boot == m.Origin.Boot }
 
-// refuseCopy uses [RuleEnded], on which every client stops its service and abandons the session.
+// refuseCopy returns the refusal for a call that seems to come from a copy of the machine. It uses
+// [api.RuleLeaseEnded], on which every client stops its service and abandons the session.
 func (m *MemberUpdate) refuseCopy(bound Origin) *entry.Error {
 	onlyAddressDiffers := bound.Machine == m.Origin.Machine && bound.Address != m.Origin.Address
 	err := entry.Refuse(api.RuleLeaseEnded, message.New("identity.copied-session",
@@ -154,50 +164,56 @@ func (m *MemberUpdate) refuseCopy(bound Origin) *entry.Error {
 	return err
 }
 
-// checkReleaseAfterReboot judges a release from another boot of what seems to be the same machine.
-// A copy behind the same NAT gateway can look exactly like that. The release therefore counts only
-// when the original would have stopped by itself, and only if the original has not called since.
+// checkReleaseAfterReboot decides whether to accept a release from another boot of what seems to be
+// the same machine. A copy behind the same NAT gateway can look exactly like that. The release is
+// therefore deferred until the original would have stopped through self-fencing, and is refused if
+// the original has called since.
 func (m *MemberUpdate) checkReleaseAfterReboot(s *cluster.Registry, c *cluster.Cluster, now entry.Time) *entry.Error {
-	if m.holds(c) && StateOf(c).RebootClaim == RebootRefuted {
+	if m.holdsLease(c) && StateOf(c).RebootClaim == RebootRefuted {
 		return m.refuseCopy(StateOf(c).PrimaryOrigin)
 	}
-	if m.holds(c) && m.hasHadTimeToStop(s, c, now) {
+	if m.holdsLease(c) && m.hasHadTimeToStop(s, c, now) {
 		return nil
 	}
 	return entry.Refusedf(api.RuleLeaseDeferred, "the session of %s in cluster %s is not released yet. "+
-		"A session from before the host's last reboot can be released only after it has expired. Try again shortly", m.Member, m.Lease)
+		"A session from before the host's last reboot can be released only after it has expired. Try again shortly",
+		m.Member, m.Lease)
 }
 
-// hasHadTimeToStop reports whether the holder's lease, the failsafe promises and the time of its
-// guard have passed.
+// hasHadTimeToStop reports whether the primary's lease, its self-fencing timeout and any promises
+// that keep it running in failsafe mode have all expired. returnsAlone is the one exception to the
+// wait for promises.
 func (m *MemberUpdate) hasHadTimeToStop(s *cluster.Registry, c *cluster.Cluster, now entry.Time) bool {
-	return c.PendingFence != nil && (now >= guardDeadline(s, c) || m.returnsAlone(s, c, now))
+	return c.PendingFence != nil && (now >= selfFencingDeadline(s, c) || m.returnsAlone(s, c, now))
 }
 
-// guardDeadline returns when the guard of a holder with a dead lease has stopped the service.
-func guardDeadline(s *cluster.Registry, c *cluster.Cluster) entry.Time {
-	return max(leaseGuardDeadline(s, c), promisesEnd(c))
+// selfFencingDeadline returns the cluster time by which self-fencing has stopped a primary that has
+// lost its lease. It is [entry.Never] while failsafe mode may keep the primary running
+// indefinitely.
+func selfFencingDeadline(s *cluster.Registry, c *cluster.Cluster) entry.Time {
+	return max(leaseSelfFencingDeadline(s, c), promisesEnd(c))
 }
 
-// leaseGuardDeadline is guardDeadline for a holder that has received no failsafe promise.
-func leaseGuardDeadline(s *cluster.Registry, c *cluster.Cluster) entry.Time {
+// leaseSelfFencingDeadline returns the end of the lost lease plus the primary's self-fencing
+// timeout, which is limited to one hour. Unlike selfFencingDeadline, it ignores failsafe mode.
+func leaseSelfFencingDeadline(s *cluster.Registry, c *cluster.Cluster) entry.Time {
 	return cluster.LeaseEnd(s, c).Add(time.Duration(min(max(StateOf(c).SelfFencingTimeout, 0), 3600)) * time.Second)
 }
 
-// awaitsReleaseAfterReboot reports whether the power-off of a holder with a dead lease has to wait,
-// because its host has rebooted and its deferred release is about to be accepted.
+// awaitsReleaseAfterReboot reports whether the power-off of a primary that has lost its lease has
+// to wait, because its host has rebooted and its deferred release is about to be accepted.
 func awaitsReleaseAfterReboot(s *cluster.Registry, c *cluster.Cluster, now entry.Time) bool {
-	deadline := guardDeadline(s, c)
+	deadline := selfFencingDeadline(s, c)
 	if deadline == entry.Never { // No standby has reported on its promises.
-		deadline = leaseGuardDeadline(s, c)
+		deadline = leaseSelfFencingDeadline(s, c)
 	}
 	return StateOf(c).RebootClaim == RebootClaimed && now < deadline.Add(cluster.SettleTime(c.Settings))
 }
 
-// refutesReboot reports whether a call that has passed [Said.CheckOrigin] shows that the holder's
-// machine has not rebooted, although a release has claimed so.
+// refutesReboot reports whether a call that has passed [MemberUpdate.CheckOrigin] shows that the
+// lease holder's machine has not rebooted, although a release has claimed so.
 func (m *MemberUpdate) refutesReboot(c *cluster.Cluster) bool {
-	return StateOf(c).RebootClaim == RebootClaimed && m.holds(c) && !m.Release
+	return StateOf(c).RebootClaim == RebootClaimed && m.holdsLease(c) && !m.Release
 }
 
 // IsSignOfLife reports whether a call shows that the member's host is running. The call of a copy
@@ -209,8 +225,8 @@ func (m *MemberUpdate) IsSignOfLife(s *cluster.Registry, c *cluster.Cluster) boo
 	return m.isFromEndedSession(s, c) || m.IsFromSessionOrigin(s, c)
 }
 
-// isFromEndedSession reports whether a call comes from the machine and the boot of the member's last
-// session, which has ended.
+// isFromEndedSession reports whether a call comes from the machine and the boot of the member's
+// last session, which has ended.
 func (m *MemberUpdate) isFromEndedSession(s *cluster.Registry, c *cluster.Cluster) bool {
 	own := StateOf(c).Replica(m.Member)
 	isLastSession := own.Session == 0 && own.EndedSession == m.Session
@@ -231,7 +247,8 @@ func (m *MemberUpdate) survivedPowerOff(s *cluster.Registry, c *cluster.Cluster,
 }
 
 // ContradictsOff reports whether a call comes from a host that is recorded as off, or is about to
-// be, or that has survived its power-off. Such a call needs an entry even if its session has ended.
+// be, or that has survived its power-off. Such a call needs a Raft log entry even if its session
+// has ended.
 func (m *MemberUpdate) ContradictsOff(s *cluster.Registry, c *cluster.Cluster, now entry.Time) bool {
 	if m.survivedPowerOff(s, c, now) {
 		return true
@@ -239,7 +256,8 @@ func (m *MemberUpdate) ContradictsOff(s *cluster.Registry, c *cluster.Cluster, n
 	return s.IsBelievedOff(c.Spec.Member(m.Member).Host, now) && m.IsSignOfLife(s, c)
 }
 
-// recordCallOfFencedHost records a call for which [Said.ContradictsOff] is true.
+// recordCallOfFencedHost records that a host is running although it is believed to be off. It is
+// used for a call for which [MemberUpdate.ContradictsOff] is true.
 func recordCallOfFencedHost(tx cluster.Tx, c *cluster.Cluster, m *MemberUpdate) {
 	name := c.Spec.Member(m.Member).Host
 	sign := message.New("host.member-calls", "member", m.Member)
@@ -255,22 +273,25 @@ func (m *MemberUpdate) IsFromSessionOrigin(s *cluster.Registry, c *cluster.Clust
 	return isBound && m.isSameMachine(s, c, bound) && m.isSameBoot(bound)
 }
 
-// RefusalNeedsLogEntry reports whether a call that [Said.CheckOrigin] refuses needs an entry all the same.
+// RefusalNeedsLogEntry reports whether a call that [MemberUpdate.CheckOrigin] refuses must still be
+// written to the Raft log. This applies to the lease holder's first claim of a reboot, and to a
+// conflict once per [ConflictRefreshInterval].
 func (m *MemberUpdate) RefusalNeedsLogEntry(c *cluster.Cluster, refusal *entry.Error, now entry.Time) bool {
 	if refusal.Rule == api.RuleLeaseDeferred {
-		return m.holds(c) && StateOf(c).RebootClaim == ""
+		return m.holdsLease(c) && StateOf(c).RebootClaim == ""
 	}
 	last := StateOf(c).Replica(m.Member).Conflict
 	return last.Text == message.None || now.Sub(last.At) >= ConflictRefreshInterval
 }
 
-// recordRefusal stores what a call that was refused for its origin has revealed.
+// recordRefusal stores the claim of a reboot or the conflict that a call with a refused origin has
+// revealed.
 func recordRefusal(tx cluster.Tx, m *MemberUpdate, refusal *entry.Error) {
 	if !m.RefusalNeedsLogEntry(tx.State.Cluster(m.Lease), refusal, tx.State.Now) {
 		return
 	}
 	c := tx.CopyCluster(m.Lease)
-	if r := edit(c); refusal.Rule == api.RuleLeaseDeferred {
+	if r := editState(c); refusal.Rule == api.RuleLeaseDeferred {
 		r.RebootClaim = RebootClaimed
 	} else {
 		recordConflict(tx, c, m.Member, refusal.Cause())
@@ -278,18 +299,19 @@ func recordRefusal(tx cluster.Tx, m *MemberUpdate, refusal *entry.Error) {
 	tx.Put(c, refusal.Rule == api.RuleLeaseDeferred)
 }
 
-// refuteReboot stores that the release from another boot came from a copy.
+// refuteReboot records that an earlier release from another boot came from a copy of the machine,
+// because the original boot has called again.
 func refuteReboot(tx cluster.Tx, m *MemberUpdate) {
 	c := tx.CopyCluster(m.Lease)
-	edit(c).RebootClaim = RebootRefuted
+	editState(c).RebootClaim = RebootRefuted
 	recordConflict(tx, c, m.Member, message.New("identity.copy-released", "member", m.Member, "cluster", m.Lease))
 	tx.Put(c, true)
 }
 
-// recordConflict changes a copied cluster with an edited record. It records an event unless the same
-// conflict continues.
+// recordConflict stores a conflict for a member, and emits an alert event unless the same conflict
+// continues. The cluster and its state must have been copied for editing.
 func recordConflict(tx cluster.Tx, c *cluster.Cluster, member string, text message.Message) {
-	own := StateOf(c).note(member)
+	own := StateOf(c).ensureReplica(member)
 	continues := own.Conflict.Text == text && own.Conflict.IsCurrent(tx.State.Now)
 	own.Conflict = Conflict{At: tx.State.Now, Text: text}
 	if !continues {
@@ -307,29 +329,30 @@ func (c Conflict) IsCurrent(now entry.Time) bool {
 }
 
 // bindSession stores the origin of a session that has just begun, or that needs rebinding.
-func bindSession(tx cluster.Tx, m *MemberUpdate) {
-	c := tx.CopyCluster(m.Lease)
-	own := edit(c).note(m.Member)
-	name := c.Spec.Member(m.Member).Host
-	isOtherMachine := own.Origin.Machine != "" && own.Origin.Machine != m.Origin.Machine
-	if isOtherMachine && tx.State.SourceOf(name, m.Origin.Address) != host.SourceOwn {
+func bindSession(tx cluster.Tx, update *MemberUpdate) {
+	c := tx.CopyCluster(update.Lease)
+	own := editState(c).ensureReplica(update.Member)
+	name := c.Spec.Member(update.Member).Host
+	isOtherMachine := own.Origin.Machine != "" && own.Origin.Machine != update.Origin.Machine
+	if isOtherMachine && tx.State.SourceOf(name, update.Origin.Address) != host.SourceOwn {
 		tx.Emit(entry.Event{
 			Kind: "member-machine-changed", Severity: entry.SeverityWarn, Cluster: c.Name, Host: name, Epoch: c.Epoch,
 			Message: message.New("identity.machine-changed",
-				"member", m.Member, "cluster", c.Name, "address", m.Origin.Address, "host", name),
+				"member", update.Member, "cluster", c.Name, "address", update.Origin.Address, "host", name),
 		})
 	}
-	own.Origin = m.Origin
-	own.Origin.Configured = tx.State.SourceOf(name, m.Origin.Address).IsConfigured()
-	if m.holds(c) {
+	own.Origin = update.Origin
+	own.Origin.Configured = tx.State.SourceOf(name, update.Origin.Address).IsConfigured()
+	if update.holdsLease(c) {
 		StateOf(c).PrimaryOrigin = own.Origin
 		c.PrimaryAddress = own.Origin.Address
 	}
-	own.SharedCredential = m.SharedCredential
+	own.SharedCredential = update.SharedCredential
 	tx.Put(c, false)
 }
 
-// Identity implements [cluster.IdentityTracker].
+// Identity implements [cluster.IdentityTracker]. It returns the address and the kind of credential
+// of the member's latest session, and any current conflict with a suspected copy.
 func (Kind) Identity(c *cluster.Cluster, member string, now entry.Time) cluster.Identity {
 	known := StateOf(c).Replica(member)
 	identity := cluster.Identity{Address: known.Origin.Address, SharedCredential: known.SharedCredential}

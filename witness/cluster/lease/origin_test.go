@@ -26,154 +26,166 @@ func originAt(address string) lease.Origin {
 	return lease.Origin{Address: address, Machine: "machine", Boot: "first"}
 }
 
-func rebooted(o lease.Origin) lease.Origin {
+func afterReboot(o lease.Origin) lease.Origin {
 	o.Boot = "second"
 	return o
 }
 
-func (w *world) acquireFrom(who string, o lease.Origin, r lease.MemberReport) lease.MemberUpdate {
-	m := w.said(who, r)
-	m.Acquire, m.Origin = true, o
+func (env *testEnv) acquireFrom(who string, o lease.Origin, r lease.MemberReport) lease.MemberUpdate {
+	m := env.newUpdate(who, r)
+	m.Acquire = true
+	m.Origin = o
 	return m
 }
 
-func (w *world) releaseFrom(who string, o lease.Origin) lease.MemberUpdate {
-	m := w.said(who, lease.MemberReport{})
-	m.Release, m.Leave, m.Origin = true, true, o
+func (env *testEnv) releaseFrom(who string, o lease.Origin) lease.MemberUpdate {
+	m := env.newUpdate(who, lease.MemberReport{})
+	m.Release = true
+	m.Leave = true
+	m.Origin = o
 	return m
 }
 
-// heldFrom returns the lease job, which member a holds from an origin and member b could take over.
-func heldFrom(t *testing.T, o lease.Origin) *world {
-	w := open(t, spec("job", "ab"))
-	w.Must(w.acquireFrom("job/a", o, serving), w.acquireFrom("job/b", originAt(addressB), ready))
-	w.stands("job", "a", "")
-	return w
+// heldFrom returns the cluster job, whose primary a calls from the origin o. Member b could take
+// over.
+func heldFrom(t *testing.T, o lease.Origin) *testEnv {
+	env := newTestEnv(t, leaseSpec("job", "ab"))
+	env.Must(env.acquireFrom("job/a", o, serving), env.acquireFrom("job/b", originAt(addressB), ready))
+	env.expectPrimary("job", "a", "")
+	return env
 }
 
-func (w *world) expireHolder() { w.ExpireLease(w.T, w.State().Cluster("job").PrimaryLease) }
+func (env *testEnv) expireHolder() { env.ExpireLease(env.T, env.State().Cluster("job").PrimaryLease) }
 
-func (w *world) wantPowerOff(want bool) {
-	w.T.Helper()
-	w.decide("")
-	if got := w.State().PendingPowerOff("a") != nil; got != want {
-		w.T.Fatalf("power-off of a: %t, want %t: %s", got, want, w.View().Health("job").Reason)
+// wantPowerOff runs the decisions that are due, and checks whether a power-off of host a is
+// pending.
+func (env *testEnv) wantPowerOff(want bool) {
+	env.T.Helper()
+	env.runDecisions("")
+	if got := env.State().PendingPowerOff("a") != nil; got != want {
+		env.T.Fatalf("power-off of a: %t, want %t: %s", got, want, env.View().Health("job").Reason)
 	}
 }
 
 func TestACopyCanNeitherRenewNorRelease(t *testing.T) {
 	for name, c := range map[string]struct{ original, copy lease.Origin }{
-		"a disk copy":                   {originAt(addressA), rebooted(originAt(unknown))},
-		"a memory copy":                 {originAt(addressA), originAt(unknown)},
-		"a copy on another member":      {originAt(addressA), originAt(addressB)},
-		"a copy of a host behind NAT":   {originAt(gateway), originAt(unknown)},
-		"a copy at the host's address":  {originAt(gateway), originAt(addressA)},
-		"another machine, same gateway": {originAt(gateway), lease.Origin{Address: gateway, Machine: "other", Boot: "first"}},
+		"a disk copy":                  {originAt(addressA), afterReboot(originAt(unknown))},
+		"a memory copy":                {originAt(addressA), originAt(unknown)},
+		"a copy on another member":     {originAt(addressA), originAt(addressB)},
+		"a copy of a host behind NAT":  {originAt(gateway), originAt(unknown)},
+		"a copy at the host's address": {originAt(gateway), originAt(addressA)},
+		"another machine, same gateway": {
+			originAt(gateway),
+			lease.Origin{Address: gateway, Machine: "other", Boot: "first"},
+		},
 		"a client that sends no origin": {lease.Origin{Address: addressA}, lease.Origin{Address: unknown}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := heldFrom(t, c.original)
-			w.ExpectRejectedAs(entry.CodeForbidden, api.RuleLeaseEnded, w.acquireFrom("job/a", c.copy, serving))
-			w.ExpectEvent("member-conflict", "may be a clone")
-			w.ExpectRejectedAs(entry.CodeForbidden, api.RuleLeaseEnded, w.releaseFrom("job/a", c.copy))
+			env := heldFrom(t, c.original)
+			env.ExpectRejectedAs(entry.CodeForbidden, api.RuleLeaseEnded, env.acquireFrom("job/a", c.copy, serving))
+			env.ExpectEvent("member-conflict", "may be a clone")
+			env.ExpectRejectedAs(entry.CodeForbidden, api.RuleLeaseEnded, env.releaseFrom("job/a", c.copy))
 
 			// The original may hang and keep writing, so the copy's release never replaces fencing.
-			w.expireHolder()
-			w.wait(time.Minute)
-			w.ExpectRejectedAs(entry.CodeForbidden, api.RuleLeaseEnded, w.releaseFrom("job/a", c.copy))
-			w.wantPowerOff(true)
+			env.expireHolder()
+			env.advanceTime(time.Minute)
+			env.ExpectRejectedAs(entry.CodeForbidden, api.RuleLeaseEnded, env.releaseFrom("job/a", c.copy))
+			env.wantPowerOff(true)
 		})
 	}
 }
 
 func TestACopyCannotEndTheSessionOfAStandby(t *testing.T) {
-	w := heldFrom(t, originAt(addressA))
-	w.ExpectRejectedAs(entry.CodeForbidden, api.RuleLeaseEnded, w.releaseFrom("job/b", originAt(unknown)))
-	w.ExpectRejectedAs(entry.CodeRefused, api.RuleLeaseDeferred, w.releaseFrom("job/b", rebooted(originAt(addressB))))
-	w.Must(w.acquireFrom("job/b", originAt(addressB), ready))
+	env := heldFrom(t, originAt(addressA))
+	env.ExpectRejectedAs(entry.CodeForbidden, api.RuleLeaseEnded, env.releaseFrom("job/b", originAt(unknown)))
+	env.ExpectRejectedAs(entry.CodeRefused, api.RuleLeaseDeferred,
+		env.releaseFrom("job/b", afterReboot(originAt(addressB))))
+	env.Must(env.acquireFrom("job/b", originAt(addressB), ready))
 }
 
 func TestARebootedPrimaryIsNotFenced(t *testing.T) {
-	w := heldFrom(t, originAt(addressA))
-	release := w.releaseFrom("job/a", rebooted(originAt(addressA)))
-	w.ExpectRejectedAs(entry.CodeForbidden, api.RuleLeaseEnded, w.acquireFrom("job/a", release.Origin, serving))
-	w.ExpectRejectedAs(entry.CodeRefused, api.RuleLeaseDeferred, release)
-	w.expireHolder()
-	w.wantPowerOff(false)
-	w.ExpectRejectedAs(entry.CodeRefused, api.RuleLeaseDeferred, release)
-	w.wait(time.Duration(serving.SelfFencingTimeout) * time.Second)
-	w.wantPowerOff(false)
-	w.Must(release)
-	w.stands("job", "", "")
+	env := heldFrom(t, originAt(addressA))
+	release := env.releaseFrom("job/a", afterReboot(originAt(addressA)))
+	env.ExpectRejectedAs(entry.CodeForbidden, api.RuleLeaseEnded, env.acquireFrom("job/a", release.Origin, serving))
+	env.ExpectRejectedAs(entry.CodeRefused, api.RuleLeaseDeferred, release)
+	env.expireHolder()
+	env.wantPowerOff(false)
+	env.ExpectRejectedAs(entry.CodeRefused, api.RuleLeaseDeferred, release)
+	env.advanceTime(time.Duration(serving.SelfFencingTimeout) * time.Second)
+	env.wantPowerOff(false)
+	env.Must(release)
+	env.expectPrimary("job", "", "")
 }
 
 func TestARebootedPrimaryThatFallsSilentIsFenced(t *testing.T) {
-	w := heldFrom(t, originAt(addressA))
-	w.ExpectRejectedAs(entry.CodeRefused, api.RuleLeaseDeferred, w.releaseFrom("job/a", rebooted(originAt(addressA))))
-	w.expireHolder()
-	w.wait(2 * ttl)
-	w.wantPowerOff(true)
+	env := heldFrom(t, originAt(addressA))
+	env.ExpectRejectedAs(entry.CodeRefused, api.RuleLeaseDeferred,
+		env.releaseFrom("job/a", afterReboot(originAt(addressA))))
+	env.expireHolder()
+	env.advanceTime(2 * ttl)
+	env.wantPowerOff(true)
 }
 
 func TestARenewalExposesACopyThatClaimsAReboot(t *testing.T) {
-	w := heldFrom(t, originAt(gateway))
-	release := w.releaseFrom("job/a", rebooted(originAt(gateway)))
-	w.ExpectRejectedAs(entry.CodeRefused, api.RuleLeaseDeferred, release)
-	renewal := w.acquireFrom("job/a", originAt(gateway), serving)
-	if renewal.Urgency(&w.State().Registry, w.State().Cluster("job"), w.Now()) != lease.UrgencyImmediate {
+	env := heldFrom(t, originAt(gateway))
+	release := env.releaseFrom("job/a", afterReboot(originAt(gateway)))
+	env.ExpectRejectedAs(entry.CodeRefused, api.RuleLeaseDeferred, release)
+	renewal := env.acquireFrom("job/a", originAt(gateway), serving)
+	if renewal.Urgency(&env.State().Registry, env.State().Cluster("job"), env.Now()) != lease.UrgencyImmediate {
 		t.Fatal("the renewal would not be written to the log")
 	}
-	w.Must(renewal)
-	w.ExpectEvent("member-conflict", "still renews")
-	w.expireHolder()
-	w.wantPowerOff(true)
-	w.wait(time.Minute)
-	w.ExpectRejectedAs(entry.CodeForbidden, api.RuleLeaseEnded, release)
+	env.Must(renewal)
+	env.ExpectEvent("member-conflict", "still renews")
+	env.expireHolder()
+	env.wantPowerOff(true)
+	env.advanceTime(time.Minute)
+	env.ExpectRejectedAs(entry.CodeForbidden, api.RuleLeaseEnded, release)
 }
 
 func TestAMemberNameFromAnotherHostIsRefused(t *testing.T) {
-	w := open(t, spec("job", "ab"))
-	cfg := w.Config()
+	env := newTestEnv(t, leaseSpec("job", "ab"))
+	cfg := env.Config()
 	cfg.Hosts[0].NATAddresses = []string{"10.0.0.0/24"} // A network does not cover the addresses of other hosts.
 	cfg.Hosts[1].NATAddresses = []string{gateway}
-	w.Must(witness.Configure{Config: cfg})
+	env.Must(witness.Configure{Config: cfg})
 	for _, address := range []string{addressB, addressC, gateway} {
-		w.ExpectRejectedAs(entry.CodeForbidden, api.RuleMemberAddress, w.acquireFrom("job/a", originAt(address), ready))
+		env.ExpectRejectedAs(entry.CodeForbidden, api.RuleMemberAddress,
+			env.acquireFrom("job/a", originAt(address), ready))
 	}
-	w.stands("job", "", "no agent has connected")
+	env.expectPrimary("job", "", "no agent has connected")
 }
 
 func TestACopyCannotSucceedTheOriginalAsMember(t *testing.T) {
-	w := heldFrom(t, originAt(addressA))
-	w.Must(w.releaseFrom("job/a", originAt(addressA)))
-	w.lives["job/a"]++
-	moved := w.acquireFrom("job/a", originAt(unknown), ready)
-	w.ExpectRejectedAs(entry.CodeForbidden, api.RuleMemberAddress, moved)
+	env := heldFrom(t, originAt(addressA))
+	env.Must(env.releaseFrom("job/a", originAt(addressA)))
+	env.sessionNumbers["job/a"]++
+	moved := env.acquireFrom("job/a", originAt(unknown), ready)
+	env.ExpectRejectedAs(entry.CodeForbidden, api.RuleMemberAddress, moved)
 
-	cfg := w.Config()
+	cfg := env.Config()
 	cfg.Hosts[0].NATAddresses = []string{"192.0.2.0/24"}
-	w.Must(witness.Configure{Config: cfg}, moved)
+	env.Must(witness.Configure{Config: cfg}, moved)
 	for _, address := range []string{addressA, gateway} { // The session may now use all of these.
-		w.Must(w.acquireFrom("job/a", originAt(address), serving))
+		env.Must(env.acquireFrom("job/a", originAt(address), serving))
 	}
 }
 
 func TestAPrimaryOnAnotherHostBlocksThePowerOff(t *testing.T) {
-	w := heldFrom(t, originAt(unknown))
-	cfg := w.Config()
+	env := heldFrom(t, originAt(unknown))
+	cfg := env.Config()
 	cfg.Hosts[2].Addresses = []string{unknown}
-	w.Must(witness.Configure{Config: cfg}, w.acquireFrom("job/a", originAt(unknown), serving))
-	w.stands("job", "a", "would not stop a")
-	w.expireHolder()
-	w.wantPowerOff(false)
-	w.order(cluster.Request{Kind: cluster.RequestFenceOff, Host: "a"})
-	w.stands("job", "a", "witnessctl fence off c")
+	env.Must(witness.Configure{Config: cfg}, env.acquireFrom("job/a", originAt(unknown), serving))
+	env.expectPrimary("job", "a", "would not stop a")
+	env.expireHolder()
+	env.wantPowerOff(false)
+	env.submitRequest(cluster.Request{Kind: cluster.RequestFenceOff, Host: "a"})
+	env.expectPrimary("job", "a", "witnessctl fence off c")
 
 	confirmA := cluster.Request{Kind: cluster.RequestConfirmOff, Host: "a"}
-	must.Equal(t, w.order(confirmA).Rule, api.RuleMemberAddress)
-	w.order(cluster.Request{Kind: cluster.RequestFenceOff, Host: "c"})
-	w.order(confirmA)
-	w.stands("job", "", "")
+	must.Equal(t, env.submitRequest(confirmA).Rule, api.RuleMemberAddress)
+	env.submitRequest(cluster.Request{Kind: cluster.RequestFenceOff, Host: "c"})
+	env.submitRequest(confirmA)
+	env.expectPrimary("job", "", "")
 }
 
 func TestASessionSurvivesANewAddressOfItsHost(t *testing.T) {
@@ -183,64 +195,65 @@ func TestASessionSurvivesANewAddressOfItsHost(t *testing.T) {
 		"at once":                    {{newAddress}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := heldFrom(t, originAt(addressA))
+			env := heldFrom(t, originAt(addressA))
 			for _, addresses := range steps {
-				cfg := w.Config()
+				cfg := env.Config()
 				cfg.Hosts[0].Addresses = addresses
-				w.Must(witness.Configure{Config: cfg}, w.acquireFrom("job/a", originAt(newAddress), serving))
+				env.Must(witness.Configure{Config: cfg}, env.acquireFrom("job/a", originAt(newAddress), serving))
 			}
-			must.Equal(t, w.State().Cluster("job").PrimaryAddress, newAddress)
-			w.ExpectRejectedAs(entry.CodeForbidden, api.RuleLeaseEnded, w.acquireFrom("job/a", originAt(addressA), serving))
+			must.Equal(t, env.State().Cluster("job").PrimaryAddress, newAddress)
+			env.ExpectRejectedAs(entry.CodeForbidden, api.RuleLeaseEnded,
+				env.acquireFrom("job/a", originAt(addressA), serving))
 		})
 	}
 }
 
 func TestAnotherMachineCannotClaimTheAddressOfTheHost(t *testing.T) {
-	w := heldFrom(t, originAt(addressA))
-	w.Must(w.releaseFrom("job/a", originAt(addressA)))
-	w.lives["job/a"]++
-	clone := w.acquireFrom("job/a", lease.Origin{Machine: "clone"}, ready)
-	clone.SetAddress(&w.State().Registry, unknown, []string{unknown, addressA})
-	w.ExpectRejectedAs(entry.CodeForbidden, api.RuleMemberAddress, clone)
+	env := heldFrom(t, originAt(addressA))
+	env.Must(env.releaseFrom("job/a", originAt(addressA)))
+	env.sessionNumbers["job/a"]++
+	clone := env.acquireFrom("job/a", lease.Origin{Machine: "clone"}, ready)
+	clone.SetAddress(&env.State().Registry, unknown, []string{unknown, addressA})
+	env.ExpectRejectedAs(entry.CodeForbidden, api.RuleMemberAddress, clone)
 }
 
 func TestACallWithAnEndedSessionShowsThatItsHostRuns(t *testing.T) {
 	for _, address := range []string{addressA, gateway} {
-		w := heldFrom(t, originAt(address))
-		call := w.acquireFrom("job/a", originAt(address), serving)
-		w.expireHolder()
-		w.order(cluster.Request{Kind: cluster.RequestConfirmOff, Host: "a"})
-		w.ExpectRejected(call) // It may have been sent before the power-off.
-		must.Equal(t, w.State().Host("a").IsOff(), true)
+		env := heldFrom(t, originAt(address))
+		call := env.acquireFrom("job/a", originAt(address), serving)
+		env.expireHolder()
+		env.submitRequest(cluster.Request{Kind: cluster.RequestConfirmOff, Host: "a"})
+		env.ExpectRejected(call) // It may have been sent before the power-off.
+		must.Equal(t, env.State().Host("a").IsOff(), true)
 
-		w.wait(5 * time.Second)
-		w.ExpectRejected(call)
-		w.Must(w.acquireFrom("job/b", originAt(addressB), ready))
-		w.stands("job", "", "a was reported off but is running")
+		env.advanceTime(5 * time.Second)
+		env.ExpectRejected(call)
+		env.Must(env.acquireFrom("job/b", originAt(addressB), ready))
+		env.expectPrimary("job", "", "a was reported off but is running")
 	}
 }
 
-// A device of another machine confirms both a power-off and a power-on. A call from the boot before
-// them then shows that the former primary has never stopped.
+// A fence device that controls the wrong machine confirms both a power-off and a power-on. A call
+// from the same boot as before then shows that the former primary has never stopped.
 func TestACallFromTheSameBootRefutesAPowerCycle(t *testing.T) {
 	for _, hasRebooted := range []bool{false, true} {
-		w := heldFrom(t, originAt(addressA))
-		call := w.acquireFrom("job/a", originAt(addressA), serving)
-		w.expireHolder()
-		w.decide(cluster.OutcomeConfirmed)
-		w.order(cluster.Request{Kind: cluster.RequestFenceOn, Host: "a"})
-		must.Equal(t, w.State().Host("a").Fenced, false)
+		env := heldFrom(t, originAt(addressA))
+		call := env.acquireFrom("job/a", originAt(addressA), serving)
+		env.expireHolder()
+		env.runDecisions(cluster.OutcomeConfirmed)
+		env.submitRequest(cluster.Request{Kind: cluster.RequestFenceOn, Host: "a"})
+		must.Equal(t, env.State().Host("a").Fenced, false)
 
-		w.wait(5 * time.Second)
+		env.advanceTime(5 * time.Second)
 		if hasRebooted {
-			call.Origin = rebooted(call.Origin)
+			call.Origin = afterReboot(call.Origin)
 		}
-		w.ExpectRejected(call)
-		w.Must(w.acquireFrom("job/b", originAt(addressB), ready))
+		env.ExpectRejected(call)
+		env.Must(env.acquireFrom("job/b", originAt(addressB), ready))
 		if hasRebooted {
-			w.stands("job", "b", "")
+			env.expectPrimary("job", "b", "")
 		} else {
-			w.stands("job", "", "a was reported off but is running")
+			env.expectPrimary("job", "", "a was reported off but is running")
 		}
 	}
 }
@@ -248,48 +261,48 @@ func TestACallFromTheSameBootRefutesAPowerCycle(t *testing.T) {
 // After a real power cycle, the agent opens a session in the new boot. If that session expires too,
 // its next call says nothing about the power-off.
 func TestASessionFromAfterThePowerOffDoesNotRefuteIt(t *testing.T) {
-	w := heldFrom(t, originAt(addressA))
-	w.expireHolder()
-	w.decide(cluster.OutcomeConfirmed)
-	w.order(cluster.Request{Kind: cluster.RequestFenceOn, Host: "a"})
-	w.wait(5 * time.Second)
+	env := heldFrom(t, originAt(addressA))
+	env.expireHolder()
+	env.runDecisions(cluster.OutcomeConfirmed)
+	env.submitRequest(cluster.Request{Kind: cluster.RequestFenceOn, Host: "a"})
+	env.advanceTime(5 * time.Second)
 
-	call := w.acquireFrom("job/a", rebooted(originAt(addressA)), lease.MemberReport{MayBePrimary: true})
+	call := env.acquireFrom("job/a", afterReboot(originAt(addressA)), lease.MemberReport{MayBePrimary: true})
 	call.Session += 1000
-	w.Must(call)
-	w.ExpireLease(w.T, call.Session)
-	w.ExpectRejected(call)
-	w.Must(w.acquireFrom("job/b", originAt(addressB), ready))
-	w.stands("job", "b", "")
+	env.Must(call)
+	env.ExpireLease(env.T, call.Session)
+	env.ExpectRejected(call)
+	env.Must(env.acquireFrom("job/b", originAt(addressB), ready))
+	env.expectPrimary("job", "b", "")
 }
 
 // An operator confirms the wrong machine and then requests a power-on, which changes nothing.
 func TestACallFromTheSameBootRefutesAConfirmation(t *testing.T) {
-	w := heldFrom(t, originAt(addressA))
-	call := w.acquireFrom("job/a", originAt(addressA), serving)
-	w.expireHolder()
-	w.order(cluster.Request{Kind: cluster.RequestConfirmOff, Host: "a"})
-	w.order(cluster.Request{Kind: cluster.RequestFenceOn, Host: "a"})
-	must.Equal(t, w.State().Host("a").Fenced, false)
-	must.Equal(t, w.State().Host("a").Evidence, host.EvidenceOperator)
+	env := heldFrom(t, originAt(addressA))
+	call := env.acquireFrom("job/a", originAt(addressA), serving)
+	env.expireHolder()
+	env.submitRequest(cluster.Request{Kind: cluster.RequestConfirmOff, Host: "a"})
+	env.submitRequest(cluster.Request{Kind: cluster.RequestFenceOn, Host: "a"})
+	must.Equal(t, env.State().Host("a").Fenced, false)
+	must.Equal(t, env.State().Host("a").Evidence, host.EvidenceOperator)
 
-	w.wait(5 * time.Second)
-	w.ExpectRejected(call)
-	w.Must(w.acquireFrom("job/b", originAt(addressB), ready))
-	w.stands("job", "", "a was reported off but is running")
+	env.advanceTime(5 * time.Second)
+	env.ExpectRejected(call)
+	env.Must(env.acquireFrom("job/b", originAt(addressB), ready))
+	env.expectPrimary("job", "", "a was reported off but is running")
 }
 
 func TestACallWithAnEndedSessionVoidsAWaitingConfirmation(t *testing.T) {
-	w := heldFrom(t, originAt(addressA))
-	w.expireHolder()
+	env := heldFrom(t, originAt(addressA))
+	env.expireHolder()
 	confirmation := cluster.Request{Kind: cluster.RequestConfirmOff, Host: "a", By: "anna", Reason: "test"}
-	id := w.Do(cluster.RequestCmd{Request: confirmation}).ID
-	w.ExpectRejected(w.acquireFrom("job/a", originAt(addressA), serving))
-	must.Equal(t, w.State().Request(id).Rule, cluster.RuleStale)
+	id := env.Do(cluster.RequestCmd{Request: confirmation}).ID
+	env.ExpectRejected(env.acquireFrom("job/a", originAt(addressA), serving))
+	must.Equal(t, env.State().Request(id).Rule, cluster.RuleStale)
 }
 
 func TestTheAddressesOfTheCallerRefineItsSource(t *testing.T) {
-	w := open(t, spec("job", "ab"))
+	env := newTestEnv(t, leaseSpec("job", "ab"))
 	for _, c := range []struct{ name, source, local, want string }{
 		{"a virtual IP", unknown, addressA + " " + unknown, addressA},
 		{"localhost", "127.0.0.1", addressA, addressA},
@@ -297,8 +310,8 @@ func TestTheAddressesOfTheCallerRefineItsSource(t *testing.T) {
 		{"another member behind NAT", gateway, addressB, addressB},
 		{"another host, whatever it reports", addressB, addressA + " " + addressB, addressB},
 	} {
-		m := w.said("job/a", ready)
-		m.SetAddress(&w.State().Registry, c.source, strings.Fields(c.local))
+		m := env.newUpdate("job/a", ready)
+		m.SetAddress(&env.State().Registry, c.source, strings.Fields(c.local))
 		if m.Origin.Address != c.want {
 			t.Errorf("%s: the address is %s, want %s", c.name, m.Origin.Address, c.want)
 		}

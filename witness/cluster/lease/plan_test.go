@@ -13,24 +13,24 @@ import (
 )
 
 func TestAPlanDoesNotAcceptTheLossOfALaterFailure(t *testing.T) {
-	w := database(t, "ab", api.ModeAlone)
-	cfg := w.Config()
+	env := newDatabase(t, "ab", api.ModeAlone)
+	cfg := env.Config()
 	cfg.Plans = []recovery.PlanSpec{{Name: "p", Clusters: []string{"db"}, Steps: []recovery.StepSpec{
 		{ID: "wait", Kind: recovery.StepWait, Duration: entry.Duration(time.Hour)},
 		{ID: "move", Kind: recovery.StepSwitchover, Cluster: "db"},
 	}}}
-	w.Must(witness.Configure{Config: cfg})
-	wish := recovery.StartRequest{Plan: "p", To: "b", Override: []string{cluster.RuleBehind}}
-	wish.Who = entry.Attribution{By: "anna", Reason: "test"}
-	e, err := w.View().Recovery(time.Time{}).BuildExecution(wish)
+	env.Must(witness.Configure{Config: cfg})
+	request := recovery.StartRequest{Plan: "p", To: "b", Override: []string{cluster.RuleBehind}}
+	request.Who = entry.Attribution{By: "anna", Reason: "test"}
+	e, err := env.View().Recovery(time.Time{}).BuildExecution(request)
 	if err != nil {
 		t.Fatal(err)
 	}
-	id := w.Do(recovery.StartCommand{Execution: *e}).ID
-	w.Must(recovery.Stop{Execution: id})
-	must.Equal(t, w.State().Execution(id).State, recovery.Running)
+	id := env.Do(recovery.StartCommand{Execution: *e}).ID
+	env.Must(recovery.Stop{Execution: id})
+	must.Equal(t, env.State().Execution(id).State, recovery.Running)
 
-	w.silent("db/a")
-	w.Must(recovery.Stop{Execution: id})
-	must.Contain(t, w.State().Execution(id).Reason.String(), "the primary of db failed")
+	env.expireSessions("db/a")
+	env.Must(recovery.Stop{Execution: id})
+	must.Contain(t, env.State().Execution(id).Reason.String(), "the primary of db failed")
 }

@@ -10,25 +10,25 @@ import (
 // When one member shows that a fenced host is running, every lease that was held there is blocked
 // until its own member has reported that it accepts no writes.
 func TestRunningHostBlocksEveryLeaseOnIt(t *testing.T) {
-	w := open(t, spec("cache", "ab"), spec("orders", "ab"))
+	env := newTestEnv(t, leaseSpec("cache", "ab"), leaseSpec("orders", "ab"))
 	for _, name := range []string{"cache", "orders"} {
-		w.asks(name+"/a", ready, "holds")
-		w.renews(name+"/a", serving, api.LeaseActionServe)
-		w.asks(name+"/b", ready, "a is the primary")
+		env.expectAcquire(name+"/a", ready, "holds")
+		env.expectRenewal(name+"/a", serving, api.LeaseActionServe)
+		env.expectAcquire(name+"/b", ready, "a is the primary")
 	}
-	w.silent("orders/a")
-	w.loses("cache/a")
+	env.expireSessions("orders/a")
+	env.expireAndFence("cache/a")
 	const blocked = "a was reported off but is running"
 
-	w.asks("cache/a", lease.MemberReport{MayBePrimary: true}, "has no primary")
-	w.asks("cache/b", ready, blocked)
-	w.asks("orders/b", ready, blocked)
-	w.stands("orders", "", blocked)
+	env.expectAcquire("cache/a", lease.MemberReport{MayBePrimary: true}, "has no primary")
+	env.expectAcquire("cache/b", ready, blocked)
+	env.expectAcquire("orders/b", ready, blocked)
+	env.expectPrimary("orders", "", blocked)
 
-	w.asks("cache/a", lease.MemberReport{}, "has no primary")
-	w.asks("cache/b", ready, "holds")
-	w.asks("orders/b", ready, blocked)
+	env.expectAcquire("cache/a", lease.MemberReport{}, "has no primary")
+	env.expectAcquire("cache/b", ready, "holds")
+	env.expectAcquire("orders/b", ready, blocked)
 
-	w.asks("orders/a", lease.MemberReport{}, "has no primary")
-	w.asks("orders/b", ready, "holds")
+	env.expectAcquire("orders/a", lease.MemberReport{}, "has no primary")
+	env.expectAcquire("orders/b", ready, "holds")
 }

@@ -25,108 +25,140 @@ var (
 	schedules = flag.Uint64("schedules", 60, "how many to play")
 )
 
-// server is a database with an agent that keeps the rules of docs/guides/custom-services.md. Its position is its data: rows of each epoch.
+// server simulates a database with an agent that follows the rules in
+// docs/guides/custom-services.md.
 type server struct {
-	who, host    string
-	rows         api.Position
-	epoch, spent uint64     // that it serves or has to release; the last one that it has given up
-	writes       bool       // it is the primary
-	until        entry.Time // of its lease
-	alone        bool       // it does not wait for a replica
-	hung         bool       // the agent, not the database
-	stalled      bool       // A promotion does not finish, because the server is applying its backlog.
-	opened       uint64     // The last epoch in which it accepted writes.
-	report       lease.MemberReport
+	id                string // The name in the form "cluster/member".
+	host              string
+	rows              api.Position // The data, as the number of rows that were written in each epoch.
+	epoch             uint64       // The epoch that the server serves or has to release, or 0.
+	givenUpEpoch      uint64       // The last epoch in which the server stopped serving.
+	writes            bool         // The server is running as the primary.
+	leaseEnd          entry.Time   // The time at which its lease expires.
+	alone             bool         // The server does not wait for a replica.
+	hung              bool         // The agent hangs, but the database keeps running.
+	stalled           bool         // A promotion does not finish, because the server is applying its backlog.
+	lastWritableEpoch uint64       // The last epoch in which the server accepted writes.
+	report            lease.MemberReport
 }
 
+// clusterName returns "one" or "two".
+func (srv *server) clusterName() string { return srv.id[:3] }
+
+// schedule is one random sequence of faults in the clusters one and two, which share their hosts.
 type schedule struct {
-	*world
+	*testEnv
 	*rand.Rand
 	spec    cluster.ClusterSpec
-	sync    bool
+	sync    bool // Replication is synchronous.
 	servers []*server
-	down    map[string]string // by host: off, cut (from the witnesses), apart (from the other hosts)
-	renewed map[int64]entry.Time
-	late    []lease.MemberUpdate    // entries on their way
-	acked   map[string]api.Position // by lease
+	// down has the fault of each host: "off", "cut" (cannot reach the witnesses), or "apart"
+	// (cannot reach the other hosts).
+	down    map[string]string
+	renewed map[int64]entry.Time    // The last renewal of each live session.
+	late    []lease.MemberUpdate    // The delayed updates that have not been applied yet.
+	acked   map[string]api.Position // The acknowledged writes of each cluster.
 
-	rollbacks int // Promotions that the witnesses cancelled because they were overdue.
+	rollbacks int // The number of promotions that the witnesses canceled because they were overdue.
 }
 
-// TestSchedules runs two clusters through late and lost requests, partitions, hung agents, failing fence
-// devices, stalled promotions and maintenance mode. There must never be two primaries, a synchronous
-// primary must have every acknowledged write, and each cluster must have a primary after the repairs.
+// TestSchedules runs two clusters through late and lost requests, partitions, hung agents, failing
+// fence devices, stalled promotions and maintenance mode. There must never be two primaries, a
+// synchronous primary must have every acknowledged write, and each cluster must have a primary
+// after the repairs.
 func TestSchedules(t *testing.T) {
-	moves, forecasts := uint64(0), map[string]int{}
+	promotions, forecasts := uint64(0), map[string]int{}
 	rollbacks := 0
 	memlog.RunSeeds(t, *seed, *schedules, func(seed uint64) {
-		s := &schedule{Rand: rand.New(rand.NewPCG(seed, 1)), down: map[string]string{}, renewed: map[int64]entry.Time{}, acked: map[string]api.Position{"one": {}, "two": {}}}
-		s.spec, s.sync = spec("one", "abc"[:2+s.IntN(2)]), s.IntN(3) > 0
-		s.spec.Fencing, s.spec.ColocationGroup = []string{"", cluster.FencingSelf}[s.IntN(2)], []string{"", "g"}[s.IntN(3)/2]
+		s := &schedule{
+			Rand:    rand.New(rand.NewPCG(seed, 1)),
+			down:    map[string]string{},
+			renewed: map[int64]entry.Time{},
+			acked:   map[string]api.Position{"one": {}, "two": {}},
+		}
+		s.spec = leaseSpec("one", "abc"[:2+s.IntN(2)])
+		s.sync = s.IntN(3) > 0
+		s.spec.Fencing = []string{"", cluster.FencingSelf}[s.IntN(2)]
+		s.spec.ColocationGroup = []string{"", "g"}[s.IntN(3)/2]
 		s.spec.FenceLimit = 1000
 		if s.spec.Fencing == cluster.FencingSelf || seed%2 == 0 {
-			s.spec.AcceptedEvidence = nil // the default, which accepts the watchdog
+			s.spec.AcceptedEvidence = nil // The default accepts the watchdog.
 		}
 		two := s.spec
 		two.Name = "two"
-		s.world = open(t, s.spec, two)
+		s.testEnv = newTestEnv(t, s.spec, two)
 		s.RestartAfterEachEntry = false
 		for _, m := range s.spec.Members {
-			s.servers = append(s.servers, &server{who: "one/" + m.Name, host: m.Host, rows: api.Position{"0": 0}}, &server{who: "two/" + m.Name, host: m.Host, rows: api.Position{"0": 0}})
+			s.servers = append(s.servers, &server{id: "one/" + m.Name, host: m.Host, rows: api.Position{"0": 0}},
+				&server{id: "two/" + m.Name, host: m.Host, rows: api.Position{"0": 0}})
 		}
 		for range 400 {
-			s.fault()
-			s.step(true)
+			s.injectFault()
+			s.runStep(true)
 		}
 		for _, m := range s.servers {
-			m.hung, m.stalled = false, false
+			m.hung = false
+			m.stalled = false
 			s.setMaintenance(m, false)
 		}
 		rollbacks += s.rollbacks
 		for range 100 {
 			clear(s.down)
-			s.step(false)
+			s.runStep(false)
 		}
 		for _, name := range []string{"one", "two"} {
 			c := s.State().Cluster(name)
-			if moves += c.Epoch; s.State().CurrentPrimary(c) == "" && s.spec.ColocationGroup == "" { // the newest data of a group may be in two places
+			promotions += c.Epoch
+			// A colocation group may stay down, because its newest data can be on two different
+			// hosts.
+			if s.State().CurrentPrimary(c) == "" && s.spec.ColocationGroup == "" {
 				t.Errorf("seed %d ends with %s", seed, s.View().Health(name).Reason)
 			}
 		}
-		forecasts[s.failsAsForecast(seed)]++
+		forecasts[s.checkForecast(seed)]++
 	})
-	if t.Log(forecasts); (moves < 3**schedules || min(forecasts[forecast.Failover], forecasts[forecast.Down]) == 0) && *seed == 0 {
-		t.Errorf("only %d grants", moves)
+	t.Log(forecasts)
+	hasTooFewPromotions := promotions < 3*(*schedules)
+	lacksAnOutcome := min(forecasts[forecast.Failover], forecasts[forecast.Down]) == 0
+	if (hasTooFewPromotions || lacksAnOutcome) && *seed == 0 {
+		t.Errorf("only %d grants", promotions)
 	}
-	if t.Log(rollbacks, "rollbacks"); rollbacks == 0 && *seed == 0 {
+	t.Log(rollbacks, "rollbacks")
+	if rollbacks == 0 && *seed == 0 {
 		t.Error("no promotion was rolled back")
 	}
 }
 
-// failsAsForecast takes the forecast, perhaps while a standby is off, lets the host of the holder fail, and looks who takes over.
-func (s *schedule) failsAsForecast(seed uint64) (outcome string) {
+// checkForecast computes the forecast, possibly while a standby is off. It then powers off the
+// primary's host, checks that the result matches the forecast, and returns the predicted outcome.
+func (s *schedule) checkForecast(seed uint64) (outcome string) {
 	steps := func(n int) {
 		for range n {
-			s.step(false)
+			s.runStep(false)
 		}
 	}
 	if m := s.servers[s.IntN(len(s.servers))]; m.host != s.State().Cluster("one").PrimaryHost {
 		s.down[m.host] = "off"
-		steps(60) // it may hold the other lease: one failure at a time
+		steps(60) // The host may run the primary of the other cluster, so let that failover finish first.
 	}
 	f := forecast.Compute(s.View(), s.State().Cluster("one"), nil)
 	if f.FailedMember != "" {
 		s.down[f.FailedMember] = "off"
 		steps(100)
 		c := s.State().Cluster("one")
-		if (f.Outcome == forecast.Down) != c.LacksLivePrimary() && !strings.Contains(f.Summary, "one host that has the newest data") || !c.LacksLivePrimary() && !slices.Contains(f.Candidates, c.Primary) {
+		isDown := c.LacksLivePrimary()
+		hasGroupCaveat := strings.Contains(f.Summary, "one host that has the newest data")
+		isWrongOutcome := (f.Outcome == forecast.Down) != isDown && !hasGroupCaveat
+		isWrongSuccessor := !isDown && !slices.Contains(f.Candidates, c.Primary)
+		if isWrongOutcome || isWrongSuccessor {
 			s.T.Errorf("seed %d: %s Then %s", seed, f.Summary, s.View().Health("one").Reason)
 		}
 	}
 	return f.Outcome
 }
 
-func (s *schedule) fault() {
+// injectFault may apply a random fault, repair or operator request to a random server.
+func (s *schedule) injectFault() {
 	m := s.servers[s.IntN(len(s.servers))]
 	switch n := s.IntN(120); {
 	case n < 3 && s.down[m.host] == "":
@@ -134,7 +166,14 @@ func (s *schedule) fault() {
 	case n < 4:
 		m.hung = true
 	case n < 5:
-		s.Do(cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestSwitchover, Cluster: m.who[:3], By: "anna", Reason: "x"}})
+		s.Do(cluster.RequestCmd{
+			Request: cluster.Request{
+				Kind:    cluster.RequestSwitchover,
+				Cluster: m.clusterName(),
+				By:      "anna",
+				Reason:  "x",
+			},
+		})
 	case n < 6:
 		s.Restart()
 	case n < 14:
@@ -148,19 +187,28 @@ func (s *schedule) fault() {
 	}
 }
 
-func (s *schedule) setMaintenance(m *server, enabled bool) {
-	s.Must(lease.SetMaintenance{Cluster: m.who[:3], Enabled: enabled, By: "anna", Reason: "upgrade"})
+func (s *schedule) setMaintenance(srv *server, enabled bool) {
+	s.Must(lease.SetMaintenance{Cluster: srv.clusterName(), Enabled: enabled, By: "anna", Reason: "upgrade"})
 }
 
-func (s *schedule) step(hostile bool) {
-	s.wait(time.Second)
+// runStep simulates one second: sessions expire, delayed updates arrive, the witnesses decide and
+// fence, and each server calls the witnesses and writes. If hostile is true, some requests and
+// responses are lost or delayed.
+func (s *schedule) runStep(hostile bool) {
+	s.advanceTime(time.Second)
 	for _, id := range slices.Sorted(maps.Keys(s.renewed)) {
 		if s.Now().Sub(s.renewed[id]) >= ttl {
 			s.ExpireLease(s.T, id)
 			delete(s.renewed, id)
 		}
 	}
-	s.late = slices.DeleteFunc(s.late, func(m lease.MemberUpdate) bool { return s.IntN(6) == 0 && s.propose(m) })
+	s.late = slices.DeleteFunc(s.late, func(m lease.MemberUpdate) bool {
+		arrives := s.IntN(6) == 0
+		if arrives {
+			s.propose(m)
+		}
+		return arrives
+	})
 	if plan := witness.Decide(s.View()); plan != nil {
 		s.Must(cluster.DecisionCmd{Decision: *plan})
 	}
@@ -172,88 +220,122 @@ func (s *schedule) step(hostile bool) {
 		s.Must(cluster.ActionResult{Action: a.ID, Outcome: outcome, EvidenceKind: host.EvidenceObservedOff})
 	}
 	for _, m := range s.servers {
-		steppedDown := !m.hung && s.Now() >= m.until
-		watchdogFired := s.spec.AcceptsEvidence(host.EvidenceSelfFenced) && s.Now() >= m.until.Add(4*time.Second)
+		steppedDown := !m.hung && s.Now() >= m.leaseEnd
+		watchdogFired := s.spec.AcceptsEvidence(host.EvidenceSelfFenced) && s.Now() >= m.leaseEnd.Add(4*time.Second)
 		if s.down[m.host] == "off" || steppedDown || watchdogFired {
-			m.writes, m.spent = false, m.epoch
+			m.writes = false
+			m.givenUpEpoch = m.epoch
 		}
 	}
 	for _, i := range s.Perm(len(s.servers)) {
 		if m := s.servers[i]; s.down[m.host] != "off" && !m.hung {
-			s.call(m, hostile)
+			s.callWitnesses(m, hostile)
 		}
-		s.write(s.servers[i])
+		s.writeRow(s.servers[i])
 	}
 }
 
-// propose also begins the time of a new session, as the leader does.
-func (s *schedule) propose(m lease.MemberUpdate) bool {
+// propose applies an update. If the update starts a session, propose starts the session's timer, as
+// the Raft leader does.
+func (s *schedule) propose(m lease.MemberUpdate) {
 	s.Do(m)
 	if l, ok := s.State().KV.Lease(m.Session); ok && !l.Dead && s.renewed[m.Session] == 0 {
 		s.renewed[m.Session] = s.Now()
 	}
-	return true
 }
 
-// replicas are those that a primary reaches, and that have nothing of their own.
-func (s *schedule) replicas(of *server) []*server {
+// reachableReplicas returns the servers that follow a primary, can be reached by it, and have not
+// diverged from it.
+func (s *schedule) reachableReplicas(primary *server) []*server {
 	near := func(m *server) bool { return s.down[m.host] == "" || s.down[m.host] == "cut" }
 	return slices.DeleteFunc(slices.Clone(s.servers), func(m *server) bool {
-		return m == of || m.who[:3] != of.who[:3] || !near(m) || !near(of) || m.report.Follows != of.epoch || !of.rows.Covers(m.rows)
+		isPeer := m != primary && m.clusterName() == primary.clusterName()
+		isReachable := near(m) && near(primary)
+		isFollowing := m.report.Follows == primary.epoch && primary.rows.Covers(m.rows)
+		return !isPeer || !isReachable || !isFollowing
 	})
 }
 
-func (s *schedule) write(m *server) {
-	if !m.writes {
+// writeRow lets a primary write and replicate one row. It fails the test if the cluster has a
+// second primary, if a colocation group is split, or if a synchronous primary lacks an acknowledged
+// write.
+func (s *schedule) writeRow(srv *server) {
+	if !srv.writes {
 		return
 	}
-	for _, o := range s.servers {
-		if o != m && o.writes && (o.who[:3] == m.who[:3] || s.spec.ColocationGroup != "" && o.host != m.host) {
-			s.T.Fatalf("%s and %s write", m.who, o.who)
+	name := srv.clusterName()
+	for _, other := range s.servers {
+		if other == srv || !other.writes {
+			continue
+		}
+		splitsGroup := s.spec.ColocationGroup != "" && other.host != srv.host
+		if other.clusterName() == name || splitsGroup {
+			s.T.Fatalf("%s and %s write", srv.id, other.id)
 		}
 	}
-	if s.sync && !m.rows.Covers(s.acked[m.who[:3]]) {
-		s.T.Fatalf("%s writes with %s, and %s was acknowledged: %+v", m.who, m.rows, s.acked[m.who[:3]], lease.StateOf(s.State().Cluster(m.who[:3])))
+	if s.sync && !srv.rows.Covers(s.acked[name]) {
+		s.T.Fatalf("%s writes with %s, and %s was acknowledged: %+v",
+			srv.id, srv.rows, s.acked[name], lease.StateOf(s.State().Cluster(name)))
 	}
-	m.rows[fmt.Sprint(m.epoch)]++
-	replicas := s.replicas(m)
+	srv.rows[fmt.Sprint(srv.epoch)]++
+	replicas := s.reachableReplicas(srv)
 	if len(replicas) > 0 && (s.sync || s.IntN(2) == 0) {
-		replicas[s.IntN(len(replicas))].rows = maps.Clone(m.rows)
+		replicas[s.IntN(len(replicas))].rows = maps.Clone(srv.rows)
 	}
-	if m.alone || len(replicas) > 0 {
-		s.acked[m.who[:3]] = maps.Clone(m.rows)
+	if srv.alone || len(replicas) > 0 {
+		s.acked[name] = maps.Clone(srv.rows)
 	}
 }
 
-func (s *schedule) call(m *server, hostile bool) {
-	r := &m.report
-	r.Ready, r.SelfFencing, r.SelfFencingTimeout, r.Primary, r.Position = true, api.SelfFencingWatchdog, 4, m.writes, maps.Clone(m.rows)
-	if synced := slices.ContainsFunc(s.replicas(m), func(o *server) bool { return o.rows.Covers(m.rows) }); s.sync && m.writes && synced != (r.Mode == api.ModeSync) {
-		r.Mode, r.Seq, m.alone = map[bool]api.ReplicationMode{true: api.ModeSync, false: api.ModeAlone}[synced], r.Seq+1, m.alone && !synced
+// callWitnesses simulates one request of a server's agent, its handling by the HTTP API, and the
+// agent's reaction. If hostile is true, the request may be lost or delayed, or the response may be
+// lost.
+func (s *schedule) callWitnesses(srv *server, hostile bool) {
+	report := &srv.report
+	report.Ready = true
+	report.SelfFencing = api.SelfFencingWatchdog
+	report.SelfFencingTimeout = 4
+	report.Primary = srv.writes
+	report.Position = maps.Clone(srv.rows)
+	synced := slices.ContainsFunc(s.reachableReplicas(srv), func(o *server) bool { return o.rows.Covers(srv.rows) })
+	if s.sync && srv.writes && synced != (report.Mode == api.ModeSync) {
+		report.Seq++
+		if synced {
+			report.Mode = api.ModeSync
+			srv.alone = false
+		} else {
+			report.Mode = api.ModeAlone
+		}
 	}
-	call := s.said(m.who, *r)
-	call.Release, call.Epoch = m.epoch != 0 && m.spent == m.epoch, m.epoch
-	call.Acquire = !call.Release && !m.writes
-	call.Unused = call.Release && m.opened != m.epoch
+	call := s.newUpdate(srv.id, *report)
+	call.Release = srv.epoch != 0 && srv.givenUpEpoch == srv.epoch
+	call.Epoch = srv.epoch
+	call.Acquire = !call.Release && !srv.writes
+	call.Unused = call.Release && srv.lastWritableEpoch != srv.epoch
 	fate := s.IntN(12)
-	if s.down[m.host] == "cut" || hostile && fate == 0 {
+	if s.down[srv.host] == "cut" || hostile && fate == 0 {
 		return
 	}
 	c, left := s.State().Cluster(call.Lease), int64(0)
 	if s.renewed[call.Session] != 0 {
-		s.renewed[call.Session], left = s.Now(), 10
+		s.renewed[call.Session] = s.Now()
+		left = 10
 	}
 	if err := call.CheckSession(c); err != nil && !call.Release {
-		if m.writes, m.spent = false, m.epoch; m.epoch == 0 && err.Rule == api.RuleLeaseEnded {
-			call.Release, call.Leave, call.Report.Primary = true, true, false
+		srv.writes = false
+		srv.givenUpEpoch = srv.epoch
+		if srv.epoch == 0 && err.Rule == api.RuleLeaseEnded {
+			call.Release = true
+			call.Leave = true
+			call.Report.Primary = false
 			s.propose(call)
-			s.lives[m.who]++
+			s.sessionNumbers[srv.id]++
 		}
 		return
 	}
 	if need := call.Urgency(&s.State().Registry, c, s.Now()); need == lease.UrgencyBatched {
 		later := call
-		later.Acquire = false // as the API does, or the position of a standby would be ignored
+		later.Acquire = false // The API does the same. Otherwise the position of a standby would be ignored.
 		s.Must(lease.PositionBatch{Items: []lease.MemberUpdate{later}})
 	} else if need == lease.UrgencyImmediate && hostile && fate < 3 {
 		s.late = append(s.late, call)
@@ -262,37 +344,53 @@ func (s *schedule) call(m *server, hostile bool) {
 		s.propose(call)
 	}
 	if !hostile || fate != 3 {
-		s.obey(m, &call, call.Response(&s.State().Registry, s.State().Cluster(call.Lease), s.Now(), left))
+		s.followResponse(srv, &call, call.Response(&s.State().Registry, s.State().Cluster(call.Lease), s.Now(), left))
 	}
 }
 
-func (s *schedule) obey(m *server, call *lease.MemberUpdate, a api.LeaseResponse) {
-	r := &m.report
-	if r.Follows = 0; a.Holder == "" {
-		r.After = a.Epoch
+// followResponse updates a server as its agent would after the response to a request.
+func (s *schedule) followResponse(srv *server, call *lease.MemberUpdate, response api.LeaseResponse) {
+	report := &srv.report
+	report.Follows = 0
+	if response.Holder == "" {
+		report.After = response.Epoch
 	}
 	switch {
 	case call.Release:
-		m.epoch, r.Mode, r.Seq = 0, "", r.Seq+1
-	case a.Action == api.LeaseActionRelease:
-		if a.RollBack {
+		srv.epoch = 0
+		report.Mode = ""
+		report.Seq++
+	case response.Action == api.LeaseActionRelease:
+		if response.RollBack {
 			s.rollbacks++
 		}
-		m.writes, m.epoch, m.spent = false, a.Epoch, a.Epoch
-	case a.HoldsLease && !m.writes && m.stalled:
-		m.epoch, m.until = a.Epoch, s.Now().Add(ttl)
-	case a.HoldsLease && !m.writes:
-		m.opened = a.Epoch
-		m.writes, m.epoch, m.until, m.alone = true, a.Epoch, s.Now().Add(ttl), true
+		srv.writes = false
+		srv.epoch = response.Epoch
+		srv.givenUpEpoch = response.Epoch
+	case response.HoldsLease && !srv.writes && srv.stalled:
+		srv.epoch = response.Epoch
+		srv.leaseEnd = s.Now().Add(ttl)
+	case response.HoldsLease && !srv.writes:
+		srv.lastWritableEpoch = response.Epoch
+		srv.writes = true
+		srv.epoch = response.Epoch
+		srv.leaseEnd = s.Now().Add(ttl)
+		srv.alone = true
 		if s.sync {
-			r.Mode, r.Seq = api.ModeAlone, r.Seq+1
+			report.Mode = api.ModeAlone
+			report.Seq++
 		}
-	case a.HoldsLease:
-		m.until, m.alone = s.Now().Add(ttl), m.alone || r.Mode == api.ModeAlone && a.Mode == api.ModeAlone
-	case a.Action == api.LeaseActionFollow && s.down[m.host] == "":
-		holder := s.servers[slices.IndexFunc(s.servers, func(o *server) bool { return o.who == a.Lease+"/"+a.Holder })]
-		if r.Follows = a.Epoch; !holder.rows.Covers(m.rows) { // it is made anew
-			m.rows = api.Position{"0": 0}
+	case response.HoldsLease:
+		srv.leaseEnd = s.Now().Add(ttl)
+		isAloneConfirmed := report.Mode == api.ModeAlone && response.Mode == api.ModeAlone
+		srv.alone = srv.alone || isAloneConfirmed
+	case response.Action == api.LeaseActionFollow && s.down[srv.host] == "":
+		holder := s.servers[slices.IndexFunc(s.servers, func(o *server) bool {
+			return o.id == response.Lease+"/"+response.Holder
+		})]
+		report.Follows = response.Epoch
+		if !holder.rows.Covers(srv.rows) { // The server has diverged, and is rebuilt.
+			srv.rows = api.Position{"0": 0}
 		}
 	}
 }

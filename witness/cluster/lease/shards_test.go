@@ -10,104 +10,120 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
-// shards has one and two held on a, and standing by on b.
-func shards(t *testing.T, edits ...func(*cluster.ClusterSpec)) *world {
-	w := open(t, spec("one", "ab", edits...), spec("two", "ab", edits...))
-	w.asks("one/b", lease.MemberReport{}, "")
-	w.asks("two/a", lease.MemberReport{}, "")
-	w.renews("two/a", ready, api.LeaseActionAcquire)
+// newShards returns the clusters one and two, each with its primary on host a and a standby on host
+// b.
+func newShards(t *testing.T, edits ...func(*cluster.ClusterSpec)) *testEnv {
+	env := newTestEnv(t, leaseSpec("one", "ab", edits...), leaseSpec("two", "ab", edits...))
+	env.expectAcquire("one/b", lease.MemberReport{}, "")
+	env.expectAcquire("two/a", lease.MemberReport{}, "")
+	env.expectRenewal("two/a", ready, api.LeaseActionAcquire)
 	for _, name := range []string{"one", "two"} {
-		w.asks(name+"/a", ready, "holds")
-		w.renews(name+"/a", serving, api.LeaseActionServe)
-		w.asks(name+"/b", ready, "a is the primary")
+		env.expectAcquire(name+"/a", ready, "holds")
+		env.expectRenewal(name+"/a", serving, api.LeaseActionServe)
+		env.expectAcquire(name+"/b", ready, "a is the primary")
 	}
-	return w
+	return env
 }
 
-func TestOneProofForAllShards(t *testing.T) {
-	w := shards(t)
-	w.renews("one/b", lease.MemberReport{}, api.LeaseActionFollow)
-	w.loses("two/a")
-	w.stands("two", "a", "a is not fenced, because it also runs the healthy primary of one")
-	w.renews("one/b", ready, api.LeaseActionFollow)
-	w.decide(cluster.OutcomeConfirmed)
-	w.stands("two", "a", "the fence device of a is untested and might control another machine. Host a may") // and one may go on, if it was that of another machine
-	w.wait(ttl)
-	w.decide("")
-	w.Must(cluster.ActionResult{
-		Action: w.State().PendingActions()[0].ID, Executor: "w1", Outcome: cluster.OutcomeConfirmed, EvidenceKind: host.EvidenceObservedOff,
-		Paths: []host.Observation{{Kind: host.SignalFence, Host: "a", Device: "bmc"}, {Kind: host.SignalPower, Host: "a", Device: "bmc", FollowsHost: true}},
+func TestOnePowerOffReleasesAllShards(t *testing.T) {
+	env := newShards(t)
+	env.expectRenewal("one/b", lease.MemberReport{}, api.LeaseActionFollow)
+	env.expireAndFence("two/a")
+	env.expectPrimary("two", "a", "a is not fenced, because it also runs the healthy primary of one")
+	env.expectRenewal("one/b", ready, api.LeaseActionFollow)
+	env.runDecisions(cluster.OutcomeConfirmed)
+	// If the device controlled another machine, the primary of cluster one would keep running.
+	env.expectPrimary("two", "a", "the fence device of a is untested and might control another machine. Host a may")
+	env.advanceTime(ttl)
+	env.runDecisions("")
+	env.Must(cluster.ActionResult{
+		Action:       env.State().PendingActions()[0].ID,
+		Executor:     "w1",
+		Outcome:      cluster.OutcomeConfirmed,
+		EvidenceKind: host.EvidenceObservedOff,
+		Paths: []host.Observation{
+			{Kind: host.SignalFence, Host: "a", Device: "bmc"},
+			{Kind: host.SignalPower, Host: "a", Device: "bmc", FollowsHost: true},
+		},
 	})
-	w.stands("two", "", "")
-	w.asks("one/b", ready, "holds")
-	w.asks("two/b", ready, "holds")
+	env.expectPrimary("two", "", "")
+	env.expectAcquire("one/b", ready, "holds")
+	env.expectAcquire("two/b", ready, "holds")
 }
 
 func TestShardsShareTheirAttempts(t *testing.T) {
-	w := shards(t)
-	w.silent("one/a", "two/a")
-	w.decide(cluster.OutcomeUnknown)
-	if offs, one, two := w.State().Host("a").PowerOffTimes, w.State().Cluster("one").PendingFence, w.State().Cluster("two").PendingFence; len(offs) != 1 || one.Attempts+two.Attempts != 1 {
+	env := newShards(t)
+	env.expireSessions("one/a", "two/a")
+	env.runDecisions(cluster.OutcomeUnknown)
+	offs := env.State().Host("a").PowerOffTimes
+	one := env.State().Cluster("one").PendingFence
+	two := env.State().Cluster("two").PendingFence
+	if len(offs) != 1 || one.Attempts+two.Attempts != 1 {
 		t.Errorf("%v, %+v, %+v", offs, one, two)
 	}
 }
 
-// The first lease on the host would let each of these through.
-func TestOrdersAskEachShard(t *testing.T) {
-	w := shards(t)
-	w.Must(w.release("one/a", ready))
-	w.asks("one/b", ready, "holds")
+// Each of these requests would be allowed if only the first cluster on the host were checked.
+func TestRequestsAreCheckedAgainstEachShard(t *testing.T) {
+	env := newShards(t)
+	env.Must(env.newRelease("one/a", ready))
+	env.expectAcquire("one/b", ready, "holds")
 	for rule, r := range map[string]cluster.Request{
 		"fence.primary":      {Kind: cluster.RequestFenceOff, Host: "a"},
 		"confirm.live-lease": {Kind: cluster.RequestConfirmOff, Host: "a"},
-		"fence.vote":         {Kind: cluster.RequestFenceOff, Host: "a", Requester: "b", Override: []string{"fence.primary"}},
+		"fence.vote": {
+			Kind:      cluster.RequestFenceOff,
+			Host:      "a",
+			Requester: "b",
+			Override:  []string{"fence.primary"},
+		},
 	} {
-		if got := w.order(r); got.Rule != rule {
+		if got := env.submitRequest(r); got.Rule != rule {
 			t.Errorf("want %s, got %+v", rule, got)
 		}
 	}
 }
 
-func TestNoShardVoidsTheProofOfAnother(t *testing.T) {
-	w := shards(t)
-	stopped := w.release("two/a", ready)
-	w.silent("one/a", "two/a")
-	w.decide("")
-	w.Must(stopped)
-	again := w.said("two/a", ready)
+func TestNoSessionStartsDuringAPowerOff(t *testing.T) {
+	env := newShards(t)
+	stopped := env.newRelease("two/a", ready)
+	env.expireSessions("one/a", "two/a")
+	env.runDecisions("")
+	env.Must(stopped)
+	again := env.newUpdate("two/a", ready)
 	again.Acquire = true
-	w.ExpectRejected(again, "being powered off")
-	w.decide(cluster.OutcomeConfirmed)
-	w.asks("one/b", ready, "holds")
+	env.ExpectRejected(again, "being powered off")
+	env.runDecisions(cluster.OutcomeConfirmed)
+	env.expectAcquire("one/b", ready, "holds")
 }
 
 func TestGroupedWhileTheyRun(t *testing.T) {
-	w := shards(t)
-	w.Must(w.release("two/a", ready))
-	w.asks("two/b", ready, "holds")
+	env := newShards(t)
+	env.Must(env.newRelease("two/a", ready))
+	env.expectAcquire("two/b", ready, "holds")
 	group := func(c *cluster.ClusterSpec) { c.ColocationGroup = "web" }
-	w.Must(witness.Configure{Config: config(spec("one", "ab", group), spec("two", "ab", group))})
-	w.renews("one/a", serving, api.LeaseActionServe)
-	w.renews("two/b", serving, api.LeaseActionRelease)
+	env.Must(witness.Configure{Config: newConfig(leaseSpec("one", "ab", group), leaseSpec("two", "ab", group))})
+	env.expectRenewal("one/a", serving, api.LeaseActionServe)
+	env.expectRenewal("two/b", serving, api.LeaseActionRelease)
 }
 
 func TestAGroupStaysTogether(t *testing.T) {
-	w := shards(t, func(c *cluster.ClusterSpec) { c.ColocationGroup = "web" })
-	w.Must(w.release("one/a", lease.MemberReport{Reason: "it has crashed"}))
-	w.asks("one/b", ready, "two is in the same colocation group and has its primary on a")
-	w.renews("two/a", serving, api.LeaseActionRelease)
-	w.Must(w.release("two/a", ready))
-	w.asks("two/a", ready, "it cannot take over one, which is in the same colocation group: it has crashed")
-	w.asks("two/b", ready, "holds")
-	w.asks("one/a", ready, "has its primary on b")
-	w.asks("one/b", ready, "holds")
+	env := newShards(t, func(c *cluster.ClusterSpec) { c.ColocationGroup = "web" })
+	env.Must(env.newRelease("one/a", lease.MemberReport{Reason: "it has crashed"}))
+	env.expectAcquire("one/b", ready, "two is in the same colocation group and has its primary on a")
+	env.expectRenewal("two/a", serving, api.LeaseActionRelease)
+	env.Must(env.newRelease("two/a", ready))
+	env.expectAcquire("two/a", ready, "it cannot take over one, which is in the same colocation group: it has crashed")
+	env.expectAcquire("two/b", ready, "holds")
+	env.expectAcquire("one/a", ready, "has its primary on b")
+	env.expectAcquire("one/b", ready, "holds")
 
-	w.order(cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "two"})
-	w.wait(ttl / 3)
-	w.renews("one/b", serving, api.LeaseActionRelease)
-	w.Must(w.release("one/b", ready))
-	w.asks("one/b", ready, "a is preferred")
-	w.Must(w.release("two/b", ready))
-	w.asks("one/a", ready, "holds")
-	w.asks("two/a", ready, "holds")
+	env.submitRequest(cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "two"})
+	env.advanceTime(ttl / 3)
+	env.expectRenewal("one/b", serving, api.LeaseActionRelease)
+	env.Must(env.newRelease("one/b", ready))
+	env.expectAcquire("one/b", ready, "a is preferred")
+	env.Must(env.newRelease("two/b", ready))
+	env.expectAcquire("one/a", ready, "holds")
+	env.expectAcquire("two/a", ready, "holds")
 }

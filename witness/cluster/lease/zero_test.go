@@ -6,17 +6,18 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-// DRBD counts nothing, so the position of a holder that has stepped down says nothing of what it wrote.
+// DRBD does not count its writes, so the position of a primary that has stepped down does not show
+// what it wrote.
 func TestAPositionOfZeroIsNotFinal(t *testing.T) {
-	w := open(t, spec("db", "ab"))
-	w.asks("db/b", at(0, 0, 0), "")
-	w.asks("db/a", at(0, 0, 0), "holds")
-	w.renews("db/a", writing(0, api.ModeSync, 1), api.LeaseActionServe)
-	w.renews("db/b", at(0, 1, 0), api.LeaseActionFollow)
-	w.renews("db/a", writing(0, api.ModeAlone, 2), api.LeaseActionServe)
-	down := at(0, 0, 1)
+	env := newTestEnv(t, leaseSpec("db", "ab"))
+	env.expectAcquire("db/b", replicaReport(0, 0, 0), "")
+	env.expectAcquire("db/a", replicaReport(0, 0, 0), "holds")
+	env.expectRenewal("db/a", primaryReport(0, api.ModeSync, 1), api.LeaseActionServe)
+	env.expectRenewal("db/b", replicaReport(0, 1, 0), api.LeaseActionFollow)
+	env.expectRenewal("db/a", primaryReport(0, api.ModeAlone, 2), api.LeaseActionServe)
+	down := replicaReport(0, 0, 1)
 	down.Seq = 3
-	w.Must(w.release("db/a", down))
-	w.asks("db/b", at(0, 0, 1), "a acknowledged writes without a replica")
-	w.asks("db/a", down, "holds")
+	env.Must(env.newRelease("db/a", down))
+	env.expectAcquire("db/b", replicaReport(0, 0, 1), "a acknowledged writes without a replica")
+	env.expectAcquire("db/a", down, "holds")
 }
