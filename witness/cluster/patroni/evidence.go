@@ -16,79 +16,99 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// Evidence returns the state of synchronous replication, the watchdog and the lease-expiry assumption.
+// Evidence is a reason, other than a confirmed power-off, to conclude that a primary can no longer
+// acknowledge commits. With evidence, the witnesses can release the primary (delete its leader key)
+// without waiting for fencing. The released primary is then tracked as a former primary.
+//
+// A "copied cluster" is the result of Tx.CopyCluster, which may be modified until Tx.Put stores it.
+
+// Evidence returns the state of synchronous replication, the watchdog and the lease-expiry
+// assumption.
 func (Kind) Evidence(s *cluster.Registry, c *cluster.Cluster) []cluster.EvidenceStatus {
 	return []cluster.EvidenceStatus{syncEvidence(s, c), watchdogEvidence(s, c), assumedEvidence(s, c)}
 }
 
-// assumedEvidence is the guarantee that etcd gives: Patroni steps down before its lease expires.
+// assumedEvidence returns whether the witnesses may assume that Patroni steps down before its lease
+// expires. This is the only guarantee that Patroni has with plain etcd. Nothing verifies it, so the
+// operator must opt in.
 func assumedEvidence(s *cluster.Registry, c *cluster.Cluster) cluster.EvidenceStatus {
-	e := cluster.EvidenceStatus{Kind: host.EvidenceAssumed}
+	status := cluster.EvidenceStatus{Kind: host.EvidenceAssumed}
 	switch {
 	case c.Spec.OnUnconfirmedFencing != cluster.UnconfirmedLeaseExpiry:
-		e.Reason = "lease expiry alone does not count as evidence that the primary has stopped (`on_unconfirmed_fencing: block`)"
-		e.NextSteps = []api.Remedy{{Text: "to rely on lease expiry alone, set `on_unconfirmed_fencing: lease-expiry`. " +
-			"This risks split-brain if Patroni hangs during a network partition"}}
+		status.Reason = "lease expiry alone does not count as evidence that the primary has stopped " +
+			"(`on_unconfirmed_fencing: block`)"
+		status.NextSteps = []api.Remedy{
+			{Text: "to rely on lease expiry alone, set `on_unconfirmed_fencing: lease-expiry`. " +
+				"This risks split-brain if Patroni hangs during a network partition"},
+		}
 	case c.Settings.Pause:
-		e.Reason = "in maintenance mode, the primary keeps running without its lease"
+		status.Reason = "in maintenance mode, the primary keeps running without its lease"
 	default:
-		e.Available = true
-		e.Reason = fmt.Sprintf("%s is assumed to step down before its lease expires, which is not verified", c.Primary)
+		status.Available = true
+		status.Reason = fmt.Sprintf("%s is assumed to step down before its lease expires, which is not verified",
+			c.Primary)
 		if c.PendingFence != nil {
-			e.ReadyAt = timedEvidenceAt(s, c, 0)
+			status.ReadyAt = timedEvidenceAt(s, c, 0)
 		}
 	}
-	return e
+	return status
 }
 
-// CheckEvidenceSettings returns an error, with the fix, if the settings of a running cluster rule out a kind of
-// evidence. It returns nil while the settings are not known.
-func (Kind) CheckEvidenceSettings(s *cluster.Registry, c *cluster.Cluster, g host.Evidence) error {
-	switch g {
+// CheckEvidenceSettings returns an error, with the fix, if the settings of a running cluster rule
+// out a kind of evidence. It returns nil while the settings are not known.
+func (Kind) CheckEvidenceSettings(s *cluster.Registry, c *cluster.Cluster, evidence host.Evidence) error {
+	switch evidence {
 	case host.EvidenceSyncReplication:
 		if s.KV.Get(c.Spec.Prefix()+"config") == nil {
 			return nil
 		}
 		if err := checkSyncSettings(readKeys(s, c, "config").Settings); err != nil {
-			return fmt.Errorf("%w. Change that with `%s`", err, patronictl(c, "edit-config"))
+			return fmt.Errorf("%w. Change that with `%s`", err, patronictlCommand(c, "edit-config"))
 		}
 	case host.EvidenceSelfFenced:
 		hasWatchdog := func(m cluster.Member) bool { return StateOf(c).Members[m.Name].WatchdogMargin != 0 }
 		if len(c.Members) > 0 && !slices.ContainsFunc(c.Members, hasWatchdog) {
-			return errors.New("no member reports a watchdog with `mode: required`. Set one up as described in docs/concepts/site-failures.md")
+			return errors.New("no member reports a watchdog with `mode: required`. " +
+				"Set one up as described in docs/concepts/site-failures.md")
 		}
 	}
 	return nil
 }
 
-// Succession fixes the evidence about a primary at the moment of its release.
+// Succession returns a snapshot of the evidence about a primary at the moment of its release.
+// [Kind.SuccessorEvidence] later checks each member that asks for the leader key against it.
 func (Kind) Succession(s *cluster.Registry, c *cluster.Cluster) *cluster.Succession {
 	out := &cluster.Succession{}
-	if _, holds := s.EvidenceOf(c, host.EvidenceSyncReplication); holds {
+	if _, available := s.EvidenceOf(c, host.EvidenceSyncReplication); available {
 		frozen := readKeys(s, c, "sync").Sync
 		out.Standbys = frozen.Standbys
 		out.Quorum = frozen.Quorum
 	}
-	// A standby looks for failsafe calls when it sees that the leader key is gone. If that is
-	// before the evidence is ready, the primary may be alive and call afterwards, so another TTL
-	// has to pass.
+	// A standby checks for failsafe calls from the primary when it sees that the leader key is
+	// gone. If that happens before the evidence is ready, the primary may still be alive and call
+	// afterwards, so another TTL has to pass. The result is at least 1, because 0 means never.
 	readyAt := func(e cluster.EvidenceStatus) entry.Time {
 		if StateOf(c).Failsafe && e.ReadyAt > s.Now {
 			return e.ReadyAt.Add(leaseTTL(s, c.PrimaryLease))
 		}
 		return max(e.ReadyAt, 1)
 	}
-	if e, holds := s.EvidenceOf(c, host.EvidenceSelfFenced); holds {
+	if e, available := s.EvidenceOf(c, host.EvidenceSelfFenced); available {
 		out.WatchdogAt = readyAt(e)
 	}
-	if e, holds := s.EvidenceOf(c, host.EvidenceAssumed); holds {
+	if e, available := s.EvidenceOf(c, host.EvidenceAssumed); available {
 		out.AssumedAt = readyAt(e)
 	}
 	return out
 }
 
-// SuccessorEvidence returns the strongest evidence that allows a member to succeed a former primary.
-func (Kind) SuccessorEvidence(s *cluster.Registry, c *cluster.Cluster, former *cluster.FormerPrimary, member string) (host.Evidence, *entry.Error) {
+// SuccessorEvidence returns the strongest evidence that allows a member to succeed a former
+// primary. It tries synchronous replication, the watchdog and the lease-expiry assumption, in that
+// order. If none of them allows the promotion, it returns the first refusal. This prevents a
+// promotion while the former primary may still acknowledge commits.
+func (Kind) SuccessorEvidence(
+	registry *cluster.Registry, c *cluster.Cluster, former *cluster.FormerPrimary, member string,
+) (host.Evidence, *entry.Error) {
 	frozen := former.Succession
 	var refusals []*entry.Error
 	if len(frozen.Standbys) > 0 {
@@ -105,7 +125,7 @@ func (Kind) SuccessorEvidence(s *cluster.Registry, c *cluster.Cluster, former *c
 		if timed.readyAt == 0 {
 			continue
 		}
-		err := checkTimedSuccessor(s, c, former, member, timed.readyAt)
+		err := checkTimedSuccessor(registry, c, former, member, timed.readyAt)
 		if err == nil {
 			return timed.grade, nil
 		}
@@ -118,14 +138,16 @@ func (Kind) SuccessorEvidence(s *cluster.Registry, c *cluster.Cluster, former *c
 		"cluster", c.Name, "member", former.Member, "host", former.Host))
 }
 
-// followSettings updates the evidence in a copied cluster after a change of Patroni's /config key.
-func followSettings(tx cluster.Tx, c *cluster.Cluster, ev *kv.Event) {
+// updateEvidenceForSettings updates the evidence in a copied cluster after a change of Patroni's
+// /config key. A primary that is cut off has not seen the change, so evidence that depends on the
+// changed settings must be confirmed again.
+func updateEvidenceForSettings(tx cluster.Tx, c *cluster.Cluster, ev *kv.Event) {
 	var old, next eligibility.Cluster
 	if ev.Prev != nil {
 		old.SetKey("config", ev.Prev.Value)
 	}
 	next.SetKey("config", ev.KV.Value)
-	edit(c).QuorumCommit = next.Settings.Quorum
+	editState(c).QuorumCommit = next.Settings.Quorum
 	if changesWatchdog(old.Settings, next.Settings) {
 		resetWatchdog(c)
 	}
@@ -133,15 +155,17 @@ func followSettings(tx cluster.Tx, c *cluster.Cluster, ev *kv.Event) {
 		return
 	}
 	c.ExpectEvidence(host.EvidenceSyncReplication)
-	// A primary that is cut off has not seen this change, and still commits without waiting.
+	// Synchronous replication was just enabled. A primary that is cut off has not seen this change
+	// and still commits without waiting, so the current /sync key must not count as evidence.
 	if ev.Prev != nil && checkSyncSettings(old.Settings) != nil {
-		edit(c).StaleSyncRevision = tx.State.KV.Revision()
+		editState(c).StaleSyncRevision = tx.State.KV.Revision()
 	}
 }
 
-// followMember adds to a member what the evidence needs from its new member key. The copied cluster
-// still has the member's previous state.
-func followMember(tx cluster.Tx, c *cluster.Cluster, m *cluster.Member, value []byte) {
+// updateMemberEvidence updates the [MemberState] of m from the new value of its member key. If the
+// key shows that a former primary has become a replica, that is recorded too. The copied cluster c
+// must still contain the member's previous state.
+func updateMemberEvidence(tx cluster.Tx, c *cluster.Cluster, m *cluster.Member, value []byte) {
 	old, next := StateOf(c).Members[m.Name], MemberState{}
 	if bytes.Contains(value, []byte(eligibility.WatchdogTag)) {
 		var doc struct {
@@ -159,8 +183,9 @@ func followMember(tx cluster.Tx, c *cluster.Cluster, m *cluster.Member, value []
 	} else if StateOf(c).Failsafe {
 		next.LeaseSince = tx.State.Now
 	}
-	setMember(c, m.Name, next)
-	// The release revoked the member's old lease, so this key cannot be a delayed write from before it.
+	setMemberState(c, m.Name, next)
+	// The release revoked the member's old lease, so this key cannot be a delayed write from before
+	// it.
 	if m.Role == "replica" && m.Lease != 0 {
 		tx.RecordFormerPrimaryStopped(c, m.Host, message.New("cluster.former-primary-demoted"))
 	}

@@ -6,24 +6,26 @@ import (
 	"github.com/quorate/quorate/witness/cluster"
 )
 
-// CheckSuccessor applies Patroni's rules for the leader race to the members that survive a failure.
-func (Kind) CheckSuccessor(v cluster.View, c *cluster.Cluster, f *cluster.Failure) error {
-	race := raceOf(v.State, c)
+// CheckSuccessor returns an error if no member could be promoted after a hypothetical failure, such
+// as the loss of a site. It applies Patroni's rules for the leader race to the surviving members.
+func (Kind) CheckSuccessor(view cluster.View, c *cluster.Cluster, failure *cluster.Failure) error {
+	race := newLeaderRace(view.State, c)
 	for i := range c.Members {
 		m := &c.Members[i]
-		if p := race.p.Member(m.Name); p != nil && f.LosesHost(m.Host) {
-			p.State = "powered off" // It neither races nor votes.
+		if p := race.keys.Member(m.Name); p != nil && failure.LosesHost(m.Host) {
+			p.State = "powered off" // The member neither races nor votes.
 		}
 	}
 	for i := range c.Members {
-		if m := &c.Members[i]; !f.LosesHost(m.Host) && race.unfit(m) == "" {
+		if m := &c.Members[i]; !failure.LosesHost(m.Host) && race.checkCandidate(m) == nil {
 			return nil
 		}
 	}
 	return errors.New("no member outside the failed site could be promoted")
 }
 
-// SynchronousStandbys returns the standbys that the /sync key names.
+// SynchronousStandbys returns the standbys that Patroni's /sync key names, or nil if commits do not
+// wait for a standby with the current settings.
 func (Kind) SynchronousStandbys(s *cluster.Registry, c *cluster.Cluster) []string {
 	keys := readKeys(s, c, "config", "sync")
 	if checkSyncSettings(keys.Settings) != nil {

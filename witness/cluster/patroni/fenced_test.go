@@ -22,7 +22,11 @@ func fencePrimary(t *testing.T, deviceIsTested bool) *memlog.Log {
 	l.ExpireLease(t, 1)
 	l.Must(cluster.DecisionCmd{Decision: *witness.Decide(l.View())})
 	action := l.State().PendingActions()[0].ID
-	l.Must(cluster.ActionResult{Action: action, Outcome: cluster.OutcomeConfirmed, EvidenceKind: host.EvidenceObservedOff})
+	l.Must(cluster.ActionResult{
+		Action:       action,
+		Outcome:      cluster.OutcomeConfirmed,
+		EvidenceKind: host.EvidenceObservedOff,
+	})
 	must.Equal(t, l.DemoCluster().Primary, "", "as the primary")
 	return l
 }
@@ -50,7 +54,8 @@ func TestStandbysQueryAPrimaryThatAnUntestedDeviceFenced(t *testing.T) {
 
 func TestFencedPrimaryThatReturnsReplacesItsMarker(t *testing.T) {
 	l := fencePrimary(t, true)
-	l.Must(cluster.LeaseGrant{ID: 9, TTL: 30}, memlog.PutDemoKey("members/pg1", `{"role":"replica","state":"running"}`, 9))
+	l.Must(cluster.LeaseGrant{ID: 9, TTL: 30},
+		memlog.PutDemoKey("members/pg1", `{"role":"replica","state":"running"}`, 9))
 	l.Must(memlog.PutDemoKey("leader", "pg2", 2))
 	must.Equal(t, readOldPrimaryKey(l).Lease, 9)
 	must.Equal(t, l.State().Host("h1").Fenced, false, "for: the host is fenced")

@@ -11,164 +11,186 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
-// Health judges a cluster by the state, as if that were the present one.
-func (Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
+// Health returns the health of a cluster. It assumes that the state in the view is current.
+func (Kind) Health(view cluster.View, c *cluster.Cluster) health.Health {
 	switch {
 	case c.Primary == "":
-		return vacantHealth(v, c)
+		return healthWithoutPrimary(view, c)
 	case c.PendingFence != nil:
-		return guardHealth(v, c)
+		return healthWithDeadLease(view, c)
 	}
-	if h, sign := signsOfLoss(v, c); sign {
+	if h, sign := detectPrimaryDisruption(view, c); sign {
 		return h
 	}
-	return nextFailure(v, c)
+	return assessNextFailure(view, c)
 }
 
-// vacantHealth is for a cluster that nobody holds.
-func vacantHealth(v cluster.View, c *cluster.Cluster) health.Health {
+// healthWithoutPrimary returns the health of a cluster that has no primary. The cluster either
+// never had one, is electing one, or has no member that takes over.
+func healthWithoutPrimary(view cluster.View, c *cluster.Cluster) health.Health {
 	if c.LastPrimary == "" && c.Epoch == 0 {
 		return health.New(c.Name, health.CauseNoPrimaryYet,
 			"list the witnesses in Patroni's `etcd3.hosts`, and start Patroni",
 			"%s is configured, but no member has tried to become primary yet", c.Name)
 	}
-	fit, unfit := racers(v, c)
-	since, how := c.SettleUntil, "the witnesses were restored"
+	eligible, ineligible := listCandidates(view, c)
+	since, cause := c.SettleUntil, "the witnesses were restored"
 	if c.LastRelease != nil {
-		since, how = c.LastRelease.At, c.LastRelease.Describe().String()
+		since, cause = c.LastRelease.At, c.LastRelease.Describe().String()
 	}
 	switch {
-	case len(fit) == 0:
+	case len(eligible) == 0:
 		return health.New(c.Name, health.CauseNoSuccessor, "", "%s has no primary, and no member can be promoted. %s",
-			c.Name, unfit)
-	case v.Now.Sub(since) > electTime(c):
+			c.Name, ineligible)
+	case view.Now.Sub(since) > electionTimeout(c):
 		return health.New(c.Name, health.CauseNoSuccessor, "check the Patroni log on the eligible replicas",
-			"%s has had no primary for %s, although %s could be promoted", c.Name, textutil.FormatAge(v.Now.Sub(since)),
-			strings.Join(fit, " and "))
+			"%s has had no primary for %s, although %s could be promoted", c.Name,
+			textutil.FormatAge(view.Now.Sub(since)),
+			strings.Join(eligible, " and "))
 	}
 	return health.New(c.Name, health.CauseElecting, "",
 		"%[4]s has no primary yet, and Patroni can now promote %[3]s. The old primary was %[1]s. "+
 			"It no longer has that role (%[2]s)",
-		textutil.OrDefault(c.LastPrimary, "unknown"), how, strings.Join(fit, " or "), c.Name)
+		textutil.OrDefault(c.LastPrimary, "unknown"), cause, strings.Join(eligible, " or "), c.Name)
 }
 
-// electTime is how long healthy members may take to take over: each looks once a
-// loop_wait, and a lease lasts a ttl.
-func electTime(c *cluster.Cluster) time.Duration {
+// electionTimeout returns how long healthy members may need to elect a new primary. Each member
+// checks the leader key once per loop_wait, and a lease lasts for ttl.
+func electionTimeout(c *cluster.Cluster) time.Duration {
 	return cluster.RenewalTimeout(c.Settings) + time.Duration(min(max(c.Settings.TTL, 30), 3600))*time.Second
 }
 
-// tries says whether the holder's host may still be proven off without a person:
-// by a witness that has not tried yet. It is also true if other evidence will end the wait.
-func tries(v cluster.View, c *cluster.Cluster) bool {
-	if c.PendingFence.Attempts == 0 || v.State.HasEvidence(c) {
+// canFailOverUnattended reports whether a pending failover may still complete without an operator.
+// That is the case if some witness has not yet tried to power off the primary's host, or if other
+// evidence that the primary has stopped will end the wait. The cluster must have a PendingFence.
+func canFailOverUnattended(view cluster.View, c *cluster.Cluster) bool {
+	if c.PendingFence.Attempts == 0 || view.State.HasEvidence(c) {
 		return true
 	}
-	return c.PendingFence.Attempts < len(v.Alive) && len(v.Hosts().AvailableFencers(c.PendingFence.Host)) > 0
+	return c.PendingFence.Attempts < len(view.Alive) && len(view.Hosts().AvailableFencers(c.PendingFence.Host)) > 0
 }
 
-// guardHealth is for a holder whose lease is dead.
-// The rule that decides says whether it goes on by itself (failover) or needs a person (down).
-func guardHealth(v cluster.View, c *cluster.Cluster) health.Health {
-	g, ver := c.PendingFence, v.Evaluate(c.Name)
-	why := ver.Summary
-	switch ver.DecisiveRule {
+// healthWithDeadLease returns the health of a cluster whose primary's lease has expired or was
+// revoked, while its leader key still exists. The rule that decides the failover evaluation shows
+// whether the failover continues automatically or needs an operator.
+func healthWithDeadLease(view cluster.View, c *cluster.Cluster) health.Health {
+	pending, verdict := c.PendingFence, view.Evaluate(c.Name)
+	reason := verdict.Summary
+	switch verdict.DecisiveRule {
 	case "fence.pending", "failover.fence", "fence.unconfirmed":
-		if tries(v, c) {
-			if g.Attempts > 0 {
-				why = fmt.Sprintf("fencing of %s is unconfirmed after %s, and another witness will try next. Last error: %s", g.Host,
-					textutil.FormatCount(g.Attempts, "attempt"), g.LastError)
+		if canFailOverUnattended(view, c) {
+			if pending.Attempts > 0 {
+				reason = fmt.Sprintf("fencing of %s is unconfirmed after %s, and another witness will try next. "+
+					"Last error: %s", pending.Host,
+					textutil.FormatCount(pending.Attempts, "attempt"), pending.LastError)
 			}
-			return health.New(c.Name, health.CauseFencing, "", "%s", why)
+			return health.New(c.Name, health.CauseFencing, "", "%s", reason)
 		}
-		return health.New(c.Name, health.CauseFencingUnconfirmed, "", "%s. Last error: %s", cluster.FormatUnconfirmed(c, g.Attempts), g.LastError)
-	case cluster.EvidenceRule(host.EvidenceSyncReplication), cluster.EvidenceRule(host.EvidenceSelfFenced), cluster.EvidenceRule(host.EvidenceAssumed),
+		return health.New(c.Name, health.CauseFencingUnconfirmed, "", "%s. Last error: %s",
+			cluster.FormatUnconfirmed(c, pending.Attempts), pending.LastError)
+	case cluster.EvidenceRule(host.EvidenceSyncReplication), cluster.EvidenceRule(host.EvidenceSelfFenced),
+		cluster.EvidenceRule(host.EvidenceAssumed),
 		"fence.confirmed", cluster.RuleSettle, cluster.RuleReturned:
-		return health.New(c.Name, health.CauseFencing, "", "%s", why)
+		return health.New(c.Name, health.CauseFencing, "", "%s", reason)
 	case "fence.device":
-		return health.New(c.Name, health.CauseFencingUnconfirmed, "", "%s", why)
+		return health.New(c.Name, health.CauseFencingUnconfirmed, "", "%s", reason)
 	case "patroni.managed":
-		if silent, _, _ := host.CheckUnreachable(v.Hosts(), g.Host, 0); v.State.CurrentPrimary(c) == c.Primary && !silent {
+		unreachable, _, _ := host.CheckUnreachable(view.Hosts(), pending.Host, 0)
+		if view.State.CurrentPrimary(c) == c.Primary && !unreachable {
 			return health.New(c.Name, health.CausePaused,
 				"if Patroni is not running on the primary, start it with `systemctl restart patroni`",
 				"%s is in maintenance mode (Patroni is paused). The lease of primary %s has expired. "+
 					"Its PostgreSQL is probably still running, and no replica will be promoted", c.Name, c.Primary)
 		}
-		return health.New(c.Name, health.CauseFailoverBlocked, "", "%s", why)
-	case "candidate.exists", grantableRule, "fence.blast-radius":
-		return health.New(c.Name, health.CauseNoSuccessor, "", "%s", why)
+		return health.New(c.Name, health.CauseFailoverBlocked, "", "%s", reason)
+	case "candidate.exists", rulePromotable, "fence.blast-radius":
+		return health.New(c.Name, health.CauseNoSuccessor, "", "%s", reason)
 	}
-	return health.New(c.Name, health.CauseFailoverBlocked, "", "%s", why)
+	return health.New(c.Name, health.CauseFailoverBlocked, "", "%s", reason)
 }
 
-// signsOfLoss looks for signs that a holder with a live lease is lost, and for whoever
-// replaces it already.
-func signsOfLoss(v cluster.View, c *cluster.Cluster) (health.Health, bool) {
-	name := c.PrimaryHost
-	if a := v.State.PendingPowerOff(name); a != nil && name != "" {
+// detectPrimaryDisruption checks whether a primary with a valid lease is being powered off, is
+// switching over, appears to be down, or reports that PostgreSQL is unhealthy. It returns the
+// matching health and true, or false if none of these applies.
+func detectPrimaryDisruption(view cluster.View, c *cluster.Cluster) (health.Health, bool) {
+	primaryHost := c.PrimaryHost
+	if action := view.State.PendingPowerOff(primaryHost); action != nil && primaryHost != "" {
 		return health.New(c.Name, health.CauseFencing, "",
-			"%s, the host of primary %s, is being powered off: %s", name, c.Primary, a.DecisionReason), true
+			"%s, the host of primary %s, is being powered off: %s", primaryHost, c.Primary, action.DecisionReason), true
 	}
 	var signs []string
 	if c.OverdueRenewal != nil {
 		signs = append(signs, fmt.Sprintf("its lease renewal is overdue (%s)", c.OverdueRenewal.Detail))
 	}
-	if silent, _, _ := host.CheckUnreachable(v.Hosts(), name, c.PrimarySince); silent && name != "" {
-		signs = append(signs, strings.Join(v.State.UnreachableFrom(v.Now, name, c.PrimarySince), " and ")+" cannot reach "+name)
+	unreachable, _, _ := host.CheckUnreachable(view.Hosts(), primaryHost, c.PrimarySince)
+	if unreachable && primaryHost != "" {
+		signs = append(signs, strings.Join(view.State.UnreachableFrom(view.Now, primaryHost, c.PrimarySince), " and ")+
+			" cannot reach "+primaryHost)
 	}
-	if lost, _ := host.CheckSessionsLost(v.Hosts(), name); lost && name != "" {
-		signs = append(signs, name+" has lost its connections to the witnesses")
+	if lost, _ := host.CheckSessionsLost(view.Hosts(), primaryHost); lost && primaryHost != "" {
+		signs = append(signs, primaryHost+" has lost its connections to the witnesses")
 	}
-	m := c.MemberNamed(c.Primary)
-	run := c.CurrentTransition()
+	primary := c.MemberNamed(c.Primary)
+	transition := c.CurrentTransition()
 	switch {
-	case run != nil && run.Kind == cluster.TransitionSwitchover || c.IsSwitchoverDue(v.State.Wall):
+	case transition != nil && transition.Kind == cluster.TransitionSwitchover || c.IsSwitchoverDue(view.State.Wall):
 		to := "another member"
-		if run != nil && run.To != "" {
-			to = run.To
+		if transition != nil && transition.To != "" {
+			to = transition.To
 		}
-		return health.New(c.Name, health.CauseSwitchover, "", "%s is switching over from %s to %s", c.Name, c.Primary, to), true
+		return health.New(c.Name, health.CauseSwitchover, "", "%s is switching over from %s to %s",
+			c.Name, c.Primary, to), true
 	case len(signs) > 0:
 		return health.New(c.Name, health.CausePrimaryUnresponsive, "",
 			"primary %s may be down. Its lease is still valid, but %s", c.Primary, strings.Join(signs, ", and ")), true
-	case m != nil && !m.Healthy():
-		return health.New(c.Name, health.CausePrimaryUnhealthy, "check the Patroni log on "+textutil.OrDefault(m.Host, m.Name),
-			"primary %s reports that PostgreSQL is in the state %q", c.Primary, m.State), true
+	case primary != nil && !primary.Healthy():
+		return health.New(c.Name, health.CausePrimaryUnhealthy,
+			"check the Patroni log on "+textutil.OrDefault(primary.Host, primary.Name),
+			"primary %s reports that PostgreSQL is in the state %q", c.Primary, primary.State), true
 	}
 	return health.Health{}, false
 }
 
-// nextFailure asks what would happen if a healthy holder were lost now.
-// It asks the gates of an automatic power-off beforehand, so that a hold is known while there is time to mend it.
-func nextFailure(v cluster.View, c *cluster.Cluster) health.Health {
-	candidate, _ := ruleCandidate(v.State, c)
+// assessNextFailure returns the health of a cluster with a healthy primary, by predicting what
+// would happen if that primary failed now. It evaluates the rules for an automatic power-off in
+// advance, so that an operator can fix a problem before it blocks a failover.
+func assessNextFailure(view cluster.View, c *cluster.Cluster) health.Health {
+	candidate, _ := checkCandidateExists(view.State, c)
 	switch {
 	case c.Settings.Pause:
 		return health.New(c.Name, health.CausePaused, "",
 			"%s is in maintenance mode (Patroni is paused) and does not fail over", c.Name)
 	case !candidate:
 		return health.New(c.Name, health.CauseNoCandidate, "", "no replica could take over if primary %s failed. %s",
-			c.Primary, whyUnfit(v, c))
+			c.Primary, describeIneligibleMembers(view, c))
 	case !c.ProtectsLeaderKey():
 		return health.New(c.Name, health.CauseUnfenced, "",
 			"%s is the primary of %s. Fencing is disabled (`fencing: none`), so failover relies on lease expiry alone",
 			c.Primary, c.Name)
 	}
-	return v.NextFailureHealth(c)
+	return view.NextFailureHealth(c)
 }
 
-// whyUnfit says why nobody but the holder could take over.
-func whyUnfit(v cluster.View, c *cluster.Cluster) string {
+// describeIneligibleMembers returns a sentence that lists each configured member, other than the
+// primary, that could not take over, together with the reason.
+func describeIneligibleMembers(view cluster.View, c *cluster.Cluster) string {
 	var out []string
-	race := raceOf(v.State, c)
+	race := newLeaderRace(view.State, c)
 	for _, spec := range c.Spec.Members {
-		if m := c.MemberNamed(spec.Name); spec.Name == c.Primary {
+		if spec.Name == c.Primary {
 			continue
-		} else if m == nil {
-			why := textutil.Either(v.State.Host(spec.Host).Fenced, "its host is fenced", "it is not connected to the witnesses")
-			out = append(out, cluster.FormatIneligible(spec.Name, why))
-		} else if why := race.unfit(m); why != "" {
-			out = append(out, cluster.FormatIneligible(m.Name, why))
+		}
+		m := c.MemberNamed(spec.Name)
+		if m == nil {
+			reason := "it is not connected to the witnesses"
+			if view.State.Host(spec.Host).Fenced {
+				reason = "its host is fenced"
+			}
+			out = append(out, cluster.FormatIneligible(spec.Name, reason))
+			continue
+		}
+		if err := race.checkCandidate(m); err != nil {
+			out = append(out, cluster.FormatIneligible(m.Name, err.Error()))
 		}
 	}
 	return cluster.FormatIneligibleList(out)

@@ -15,58 +15,62 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// KeyChanged follows Patroni's own keys: the members, their
-// positions and the settings are read from what Patroni writes anyway.
-func (Kind) KeyChanged(tx cluster.Tx, name, rest string, ev *kv.Event) {
-	if movesAnswers(rest, ev) {
+// KeyChanged updates the state of the named cluster after one of Patroni's keys has changed. key is
+// relative to the cluster's prefix, such as "config" or "members/pg1". The witnesses learn the
+// members, their WAL positions and the settings from the keys that Patroni writes anyway.
+func (Kind) KeyChanged(tx cluster.Tx, name, key string, ev *kv.Event) {
+	if mayChangeDNS(key, ev) {
 		tx.MarkDNSChanged(name)
 	}
-	switch rest = textutil.ToValidUTF8([]byte(rest)); {
-	case strings.HasPrefix(rest, "members/"):
-		memberChanged(tx, name, rest[len("members/"):], ev)
+	switch key = textutil.ToValidUTF8([]byte(key)); {
+	case strings.HasPrefix(key, "members/"):
+		applyMemberKey(tx, name, key[len("members/"):], ev)
 		clearStaleSync(tx, name)
-	// Empty while a new database is being made; afterwards it has the system identifier.
-	case rest == "initialize" && ev.Type == kv.Put && len(ev.KV.Value) == 0:
-		bootstraps(tx, name, true)
-	case rest == "initialize" && ev.Type == kv.Delete:
-		bootstraps(tx, name, false)
-	case rest == "config":
+		// The initialize key is empty while Patroni creates a new database. Afterwards it contains
+		// the system identifier.
+	case key == "initialize" && ev.Type == kv.Put && len(ev.KV.Value) == 0:
+		trackBootstrap(tx, name, true)
+	case key == "initialize" && ev.Type == kv.Delete:
+		trackBootstrap(tx, name, false)
+	case key == "config":
 		c := tx.CopyCluster(name)
 		var parsed settings
 		if ev.Type == kv.Put {
 			parsed = parseSettings(ev.KV.Value)
 		}
 		c.Settings = parsed.Settings
-		edit(c).Failsafe = parsed.Failsafe
-		followSettings(tx, c, ev)
+		editState(c).Failsafe = parsed.Failsafe
+		updateEvidenceForSettings(tx, c, ev)
 		tx.Put(c, true)
 		clearStaleSync(tx, name)
-	case rest == "failsafe" && StateOf(tx.State.Cluster(name)).Watchdog != nil:
+	case key == "failsafe" && StateOf(tx.State.Cluster(name)).Watchdog != nil:
 		// A primary that missed the answer to this write keeps using its old list.
 		c := tx.CopyCluster(name)
 		resetWatchdog(c)
 		tx.Put(c, true)
-	case rest == "status" && ev.Type == kv.Put:
+	case key == "status" && ev.Type == kv.Put:
 		var status struct {
 			Optime int64 `json:"optime"`
 		}
 		if json.Unmarshal(ev.KV.Value, &status) == nil && status.Optime > 0 {
-			setOptime(tx, name, status.Optime)
+			setPrimaryPosition(tx, name, status.Optime)
 		}
-	// Older versions of Patroni write the position here, and newer ones while they see such a member.
-	case rest == "optime/leader" && ev.Type == kv.Put:
-		if v, err := strconv.ParseInt(string(ev.KV.Value), 10, 64); err == nil {
-			setOptime(tx, name, v)
+		// Older versions of Patroni write the position to this key. Newer versions do so while the
+		// cluster has a member with an older version.
+	case key == "optime/leader" && ev.Type == kv.Put:
+		if position, err := strconv.ParseInt(string(ev.KV.Value), 10, 64); err == nil {
+			setPrimaryPosition(tx, name, position)
 		}
-	case rest == "failover":
-		failoverKey(tx, name, ev)
+	case key == "failover":
+		applyFailoverKey(tx, name, ev)
 	}
 }
 
-// movesAnswers says whether a key may change what names answer, beside the state of
-// members and their roles: settings do, and the tags of a member. By which rule is not
-// known here, so that it may change.
-func movesAnswers(rest string, ev *kv.Event) bool {
+// mayChangeDNS reports whether a key change may affect the cluster's DNS answers. That is true for
+// any change of the settings, and for a change of a member's role, running state or tags. The check
+// is deliberately broad, so that the rules that select the members for DNS can change independently
+// of it.
+func mayChangeDNS(key string, ev *kv.Event) bool {
 	var before, after []byte
 	if ev.Prev != nil {
 		before = ev.Prev.Value
@@ -74,25 +78,29 @@ func movesAnswers(rest string, ev *kv.Event) bool {
 	if ev.Type == kv.Put {
 		after = ev.KV.Value
 	}
-	if rest == "config" {
+	if key == "config" {
 		return !bytes.Equal(before, after)
 	}
-	return strings.HasPrefix(rest, "members/") && !eligibility.SameReplicaStatus(before, after)
+	return strings.HasPrefix(key, "members/") && !eligibility.SameReplicaStatus(before, after)
 }
 
-// setOptime keeps the position before, too: see written.
-func setOptime(tx cluster.Tx, name string, pos int64) {
+// setPrimaryPosition records the primary's WAL position in bytes. It also keeps the previous
+// position, which [cluster.Cluster.RequiredPosition] uses until the replicas have had time to
+// report theirs.
+func setPrimaryPosition(tx cluster.Tx, name string, pos int64) {
 	c := tx.CopyCluster(name)
 	if pos != c.Position {
-		c.PreviousPosition, c.PositionAt = c.Position, tx.State.Now
+		c.PreviousPosition = c.Position
+		c.PositionAt = tx.State.Now
 	}
 	c.Position = pos
 	tx.Put(c, false)
 }
 
-// memberChanged follows a member key.
-// Each member writes its key once a loop, so this is no decision: see cluster.Tx.Put.
-func memberChanged(tx cluster.Tx, name, member string, ev *kv.Event) {
+// applyMemberKey adds, replaces or removes a member after its member key has changed. A marker that
+// the witnesses wrote for a fenced primary counts as a removal. Each member writes its key once per
+// loop, so the update does not invalidate pending decisions (see [cluster.Tx.Put]).
+func applyMemberKey(tx cluster.Tx, name, member string, ev *kv.Event) {
 	c := tx.CopyCluster(name)
 	members := make([]cluster.Member, 0, len(c.Members)+1)
 	for _, m := range c.Members {
@@ -109,11 +117,11 @@ func memberChanged(tx cluster.Tx, name, member string, ev *kv.Event) {
 		if m.Lease != 0 && isReadOnly(&m) {
 			c.ForgetFenced(member)
 		}
-		followMember(tx, c, &m, ev.KV.Value)
+		updateMemberEvidence(tx, c, &m, ev.KV.Value)
 		members = append(members, m)
 		sort.Slice(members, func(i, j int) bool { return members[i].Name < members[j].Name })
 	} else {
-		setMember(c, member, MemberState{})
+		setMemberState(c, member, MemberState{})
 	}
 	c.Members = members
 	tx.Put(c, false)
@@ -126,13 +134,15 @@ func isReadOnly(m *cluster.Member) bool {
 	return isStandby || slices.Contains([]string{"stopped", "crashed", "start failed"}, m.State)
 }
 
+// settings contains the parts of Patroni's /config key that the state machine stores.
 type settings struct {
 	cluster.Settings
 	Failsafe bool
 }
 
-// parseSettings reads Patroni's dynamic configuration as Patroni does: a switch
-// may be "on", and a number a text. What is not readable is zero: unknown.
+// parseSettings parses Patroni's dynamic configuration as leniently as Patroni does: a boolean may
+// be "on", and a number may be a string. A value that cannot be parsed is zero, which means
+// unknown.
 func parseSettings(raw []byte) settings {
 	var doc struct {
 		TTL      looseInt  `json:"ttl"`
@@ -150,19 +160,22 @@ func parseSettings(raw []byte) settings {
 	}
 }
 
+// These types accept the JSON values that Patroni accepts for a setting. Decoding never fails.
 type (
 	looseInt  int64
-	looseBool bool // patroni/utils.py, parse_bool
+	looseBool bool // looseBool follows parse_bool in patroni/utils.py.
 )
 
+// UnmarshalJSON accepts an integer with or without quotes, and ignores any other value.
 func (n *looseInt) UnmarshalJSON(raw []byte) error {
-	v, err := strconv.ParseInt(looseText(raw), 10, 64)
+	value, err := strconv.ParseInt(looseText(raw), 10, 64)
 	if err == nil {
-		*n = looseInt(v)
+		*n = looseInt(value)
 	}
 	return nil
 }
 
+// UnmarshalJSON sets b for each of Patroni's spellings of true, and ignores any other value.
 func (b *looseBool) UnmarshalJSON(raw []byte) error {
 	switch strings.ToLower(looseText(raw)) {
 	case "on", "true", "yes", "1":
@@ -180,8 +193,9 @@ func looseText(raw []byte) string {
 	return s
 }
 
-// parseMember never fails: a key that cannot be read is a member that cannot take over.
-func parseMember(name string, kvp *kv.KeyValue) cluster.Member {
+// parseMember parses a member key. It never fails: an invalid key gives a member in the state
+// "unreadable", which cannot take over.
+func parseMember(name string, key *kv.KeyValue) cluster.Member {
 	var doc struct {
 		Role     string         `json:"role"`
 		State    string         `json:"state"`
@@ -192,44 +206,52 @@ func parseMember(name string, kvp *kv.KeyValue) cluster.Member {
 		Version  string         `json:"version"`
 		Tags     map[string]any `json:"tags"`
 	}
-	m := cluster.Member{Name: name, Lease: kvp.Lease}
-	if json.Unmarshal(kvp.Value, &doc) != nil {
+	m := cluster.Member{Name: name, Lease: key.Lease}
+	if json.Unmarshal(key.Value, &doc) != nil {
 		m.State = "unreadable"
 		return m
 	}
-	m.Role, m.State, m.APIURL, m.ConnURL = doc.Role, doc.State, doc.APIURL, doc.ConnURL
-	m.Position, m.Timeline, m.Version = doc.Position, doc.Timeline, doc.Version
+	m.Role = doc.Role
+	m.State = doc.State
+	m.APIURL = doc.APIURL
+	m.ConnURL = doc.ConnURL
+	m.Position = doc.Position
+	m.Timeline = doc.Timeline
+	m.Version = doc.Version
 	m.NoFailover, _ = doc.Tags["nofailover"].(bool)
 	return m
 }
 
-// failoverKey follows the key by which a switchover is asked of Patroni.
-// That may be patronictl's doing as well as a plan's.
-func failoverKey(tx cluster.Tx, name string, ev *kv.Event) {
+// applyFailoverKey tracks the /failover key, through which patronictl or the witnesses request a
+// switchover from Patroni. If the request disappears while the old primary is still the primary,
+// Patroni has abandoned the switchover, and the switchover is recorded as failed.
+func applyFailoverKey(tx cluster.Tx, name string, ev *kv.Event) {
 	c := tx.CopyCluster(name)
-	if ev.Type == kv.Put && asksForSwitch(ev.KV.Value) {
-		edit(c).FailoverKey = textutil.ToValidUTF8(ev.KV.Value)
+	if ev.Type == kv.Put && requestsSwitchover(ev.KV.Value) {
+		editState(c).FailoverKey = textutil.ToValidUTF8(ev.KV.Value)
 		tx.Put(c, true)
 		return
 	}
-	edit(c).FailoverKey = ""
-	if run := c.CurrentTransition(); run != nil && run.Kind == cluster.TransitionSwitchover && run.From == c.Primary && run.Epoch == c.Epoch {
+	editState(c).FailoverKey = ""
+	transition := c.CurrentTransition()
+	isSwitchingOver := transition != nil && transition.Kind == cluster.TransitionSwitchover
+	if isSwitchingOver && transition.From == c.Primary && transition.Epoch == c.Epoch {
 		tx.AddPhase(c, "abandoned", message.New("patroni.switchover-abandoned", "member", c.Primary))
 		tx.EndTransition(c, cluster.TransitionFailed, "")
 	}
 	tx.Put(c, true)
 }
 
-// asksForSwitch says whether a failover key names anybody. Patroni 3.0.2 ends
-// a switchover by writing an empty document, later versions delete the key.
-func asksForSwitch(value []byte) bool {
+// requestsSwitchover reports whether a value of the /failover key names any member. Patroni 3.0.2
+// ends a switchover by writing an empty document, and later versions delete the key.
+func requestsSwitchover(value []byte) bool {
 	var doc struct {
 		Leader    string `json:"leader"`
 		Member    string `json:"member"`
 		Candidate string `json:"candidate"`
 	}
 	if json.Unmarshal(value, &doc) != nil {
-		return len(value) > 0 // Patroni's oldest form, "leader:candidate"
+		return len(value) > 0 // Patroni's oldest format is "leader:candidate".
 	}
 	return doc.Leader != "" || doc.Member != "" || doc.Candidate != ""
 }

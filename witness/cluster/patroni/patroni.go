@@ -1,7 +1,6 @@
 package patroni
 
 import (
-	"cmp"
 	"time"
 
 	"github.com/quorate/quorate/witness/cluster"
@@ -11,10 +10,10 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// Name is what `kind:` says in the configuration.
+// Name is the value of `kind:` that selects Patroni in the configuration.
 const Name = "patroni"
 
-// Kind is PostgreSQL under Patroni.
+// Kind implements [cluster.Kind] for PostgreSQL clusters that Patroni manages.
 type Kind struct{ cluster.LeaseBase }
 
 // Name returns [Name].
@@ -46,91 +45,113 @@ func (Kind) Commands() []entry.Handler[cluster.Tx] {
 	return []entry.Handler[cluster.Tx]{entry.NewHandler(confirmWatchdogs)}
 }
 
-// Validate checks the policies of fencing, and that the keys are those of no other cluster.
-func (k Kind) Validate(v *host.Validator, p string, c *cluster.ClusterSpec) {
-	cluster.RejectOtherKinds(v, p, c, c.PatroniSpec)
-	v.OneOf(p+".fencing", c.Fencing, "", cluster.FencingRequired, cluster.FencingSelf, cluster.FencingNone)
-	v.OneOf(p+".fast_failover", c.FastFailover, "", cluster.FastFailoverOff, cluster.FastFailoverObserve, cluster.FastFailoverOn)
-	v.OneOf(p+".dns_when_no_primary", c.DNSWhenNoPrimary, "", "nodata", "servfail", "last-good")
-	cluster.ValidateTimedEvidence(v, p, c)
-	if !k.ProtectsLeaderKey(c) && c.FastFailover == cluster.FastFailoverOn {
-		v.Add(p+".fast_failover", "cluster %q cannot use `fast_failover: on` with `fencing: none`. Without fencing, the lease has to expire first", c.Name)
+// Validate checks the fencing policies and the members of a cluster's configuration, and that its
+// key prefix belongs to no other cluster. It adds errors to the validator, under the configuration
+// path.
+func (k Kind) Validate(validator *host.Validator, path string, spec *cluster.ClusterSpec) {
+	cluster.RejectOtherKinds(validator, path, spec, spec.PatroniSpec)
+	validator.OneOf(path+".fencing", spec.Fencing, "", cluster.FencingRequired, cluster.FencingSelf,
+		cluster.FencingNone)
+	validator.OneOf(path+".fast_failover", spec.FastFailover, "", cluster.FastFailoverOff, cluster.FastFailoverObserve,
+		cluster.FastFailoverOn)
+	validator.OneOf(path+".dns_when_no_primary", spec.DNSWhenNoPrimary, "", "nodata", "servfail", "last-good")
+	cluster.ValidateTimedEvidence(validator, path, spec)
+	if !k.ProtectsLeaderKey(spec) && spec.FastFailover == cluster.FastFailoverOn {
+		validator.Add(path+".fast_failover", "cluster %q cannot use `fast_failover: on` with `fencing: none`. "+
+			"Without fencing, the lease has to expire first", spec.Name)
 	}
-	cluster.ValidateAcceptedEvidence(v, p, c, k.Traits())
-	cluster.ValidateRequestPolicy(v, p, c)
-	cluster.ValidatePrefix(v, p, c)
-	cluster.ValidateMembers(v, p, c, k.UsesFenceDevices(c))
+	cluster.ValidateAcceptedEvidence(validator, path, spec, k.Traits())
+	cluster.ValidateRequestPolicy(validator, path, spec)
+	cluster.ValidatePrefix(validator, path, spec)
+	cluster.ValidateMembers(validator, path, spec, k.UsesFenceDevices(spec))
 }
 
-// Adopt notes that nobody has led the cluster here yet: see mayArrive.
+// Adopt initializes a cluster that was just configured. It records that the cluster has had no
+// primary on these witnesses yet, which activates checkPromotionAfterMigration.
 func (k Kind) Adopt(tx cluster.Tx, c *cluster.Cluster) {
 	c.NeverHadPrimary = true
 	k.LeaseBase.Adopt(tx, c)
 	k.PrimaryLeaseChanged(tx, c.Name) // Restarts from before the cluster was configured are not known.
 }
 
-// Restore gives a primary that the state does not know the time to step down: see maySettle.
+// Restore resets a cluster after the witnesses were restored from a backup. A primary that the
+// backup does not know may be running, so it gets time to step down (see
+// checkPromotionAfterRestore).
 func (Kind) Restore(tx cluster.Tx, c *cluster.Cluster) {
 	old := StateOf(c)
-	c.KindState = &State{Failsafe: old.Failsafe, QuorumCommit: old.QuorumCommit, StaleSyncRevision: old.StaleSyncRevision}
+	c.KindState = &State{
+		Failsafe:          old.Failsafe,
+		QuorumCommit:      old.QuorumCommit,
+		StaleSyncRevision: old.StaleSyncRevision,
+	}
 	if c.ProtectsLeaderKey() {
-		c.SettleUntil = tx.State.Now.Add(selfDemotion(c.Settings))
+		c.SettleUntil = tx.State.Now.Add(selfDemotionTime(c.Settings))
 	}
 }
 
-// CheckPromotion refuses a replica while a primary may run that the witnesses have never granted.
+// CheckPromotion refuses to promote a replica while a primary that the witnesses do not know may be
+// running. That is possible after a migration from another etcd, and after a restore.
 func (Kind) CheckPromotion(s *cluster.Registry, c *cluster.Cluster, member string) *entry.Error {
-	return cmp.Or(mayArrive(s, c, member), maySettle(s, c, member))
+	if err := checkPromotionAfterMigration(s, c, member); err != nil {
+		return err
+	}
+	return checkPromotionAfterRestore(s, c, member)
 }
 
-// selfDemotion is how long a primary may go on that has lost the witnesses:
-// Patroni's ttl, with a margin for clocks and a slow loop.
-func selfDemotion(p cluster.Settings) time.Duration {
-	ttl := min(p.TTL, 3600)
+// selfDemotionTime returns how long a primary may keep running after it has lost contact with the
+// witnesses. This is Patroni's ttl plus a margin for clock drift and a slow loop.
+func selfDemotionTime(settings cluster.Settings) time.Duration {
+	ttl := min(settings.TTL, 3600)
 	if ttl <= 0 {
 		ttl = 30
 	}
 	return time.Duration(ttl)*time.Second*11/10 + 5*time.Second
 }
 
-// maySettle keeps replicas from taking a cluster over after a restore, as long as
-// a primary that the state does not know may still be running. Time alone proves
-// nothing: PostgreSQL may go on without its Patroni. So each other member has to
-// say itself that it is none, or its host has to be off.
-func maySettle(s *cluster.Registry, c *cluster.Cluster, member string) *entry.Error {
+// checkPromotionAfterRestore refuses to promote a replica after a restore, while a primary that the
+// restored state does not know may still be running. This prevents two primaries. A member that
+// reports itself as the primary is always accepted.
+//
+// A replica must first wait until SettleUntil. Time alone proves nothing, because PostgreSQL may
+// keep running without its Patroni. Every other member must therefore also report that it is not a
+// primary, or its host must be fenced.
+func checkPromotionAfterRestore(s *cluster.Registry, c *cluster.Cluster, member string) *entry.Error {
 	if c.SettleUntil == 0 {
 		return nil
 	}
 	if m := c.MemberNamed(member); m != nil && claimsPrimary(m) {
 		return nil
 	}
-	if s.Now >= c.SettleUntil {
-		for _, other := range c.Spec.Members {
-			m := c.MemberNamed(other.Name)
-			if other.Name != member && !s.Host(other.Host).Fenced && (m == nil || claimsPrimary(m)) {
-				return entry.Refuse("promotion.restored", message.New("promotion.restored",
-					"member", other.Name, "cluster", c.Name, "host", other.Host))
-			}
-		}
-		return nil
+	if s.Now < c.SettleUntil {
+		return entry.Refuse("promotion.restored", message.New("promotion.restored-wait",
+			"cluster", c.Name, "member", member, "wait_seconds", c.SettleUntil.Sub(s.Now).Round(time.Second)))
 	}
-	return entry.Refuse("promotion.restored", message.New("promotion.restored-wait",
-		"cluster", c.Name, "member", member, "wait_seconds", c.SettleUntil.Sub(s.Now).Round(time.Second)))
+	for _, other := range c.Spec.Members {
+		if other.Name != member && mayRunAsPrimary(s, c, other) {
+			return entry.Refuse("promotion.restored", message.New("promotion.restored",
+				"member", other.Name, "cluster", c.Name, "host", other.Host))
+		}
+	}
+	return nil
 }
 
-// mayArrive keeps a replica from leading a cluster that is new here, as long as
-// its primary may still run with the store that it comes from. Whoever moves a
-// cluster points its members here one after the other, and a replica that came
-// first would find no leader. So every other member has to say itself that it is
-// no primary, or its host has to be off. Whoever has not said what it is counts as a
-// replica: Patroni goes on when that one write fails.
-func mayArrive(s *cluster.Registry, c *cluster.Cluster, member string) *entry.Error {
-	if m := c.MemberNamed(member); !c.NeverHadPrimary || m != nil && claimsPrimary(m) {
+// checkPromotionAfterMigration refuses to promote a replica of a cluster that has had no primary on
+// these witnesses yet, while its primary may still run with the previous etcd. An operator who
+// migrates a cluster points its members at the witnesses one by one. A replica that arrived first
+// would find no leader key and become a second primary.
+//
+// Every other member must therefore report that it is not a primary, or its host must be fenced. A
+// requesting member that has not reported its role counts as a replica, because Patroni continues
+// when the write of its member key fails.
+func checkPromotionAfterMigration(s *cluster.Registry, c *cluster.Cluster, member string) *entry.Error {
+	if !c.NeverHadPrimary {
+		return nil
+	}
+	if m := c.MemberNamed(member); m != nil && claimsPrimary(m) {
 		return nil
 	}
 	for _, other := range c.Spec.Members {
-		m := c.MemberNamed(other.Name)
-		if other.Name != member && !s.Host(other.Host).Fenced && (m == nil || claimsPrimary(m)) {
+		if other.Name != member && mayRunAsPrimary(s, c, other) {
 			return entry.Refuse("promotion.migrating", message.New("promotion.migrating",
 				"primary", other.Name, "cluster", c.Name, "member", member, "host", other.Host))
 		}
@@ -138,13 +159,30 @@ func mayArrive(s *cluster.Registry, c *cluster.Cluster, member string) *entry.Er
 	return nil
 }
 
-// bootstraps notes that a member makes a new database: Patroni writes an empty
-// initialize key then, and with a database that exists it writes the identifier of
-// that. A new one has no primary elsewhere, and its members come one by one. If it
-// comes to nothing Patroni deletes the key, and all is as it was before.
-func bootstraps(tx cluster.Tx, name string, begins bool) {
+// mayRunAsPrimary reports whether a configured member could be running as a primary: its host is
+// not fenced, and it has either no member key or one that claims the primary role.
+func mayRunAsPrimary(s *cluster.Registry, c *cluster.Cluster, spec cluster.MemberSpec) bool {
+	if s.Host(spec.Host).Fenced {
+		return false
+	}
+	m := c.MemberNamed(spec.Name)
+	return m == nil || claimsPrimary(m)
+}
+
+// trackBootstrap turns checkPromotionAfterMigration off while a member creates a new database. A
+// new database has no primary elsewhere, and its members join one by one.
+//
+// begins is true if Patroni has written an empty /initialize key, which it does only for a new
+// database. For an existing database it writes the system identifier. begins is false if Patroni
+// has deleted the key because the bootstrap failed. The check is then turned on again, unless the
+// cluster has had a primary in the meantime.
+func trackBootstrap(tx cluster.Tx, name string, begins bool) {
 	c := tx.State.Cluster(name)
-	if c == nil || c.NeverHadPrimary != begins || !begins && (c.Primary != "" || c.PrimarySince != 0) {
+	if c == nil || c.NeverHadPrimary != begins {
+		return // The cluster is not configured, or the flag already has the right value.
+	}
+	hasHadPrimary := c.Primary != "" || c.PrimarySince != 0
+	if !begins && hasHadPrimary {
 		return
 	}
 	c = tx.CopyCluster(name)
@@ -152,7 +190,7 @@ func bootstraps(tx cluster.Tx, name string, begins bool) {
 	tx.Put(c, true)
 }
 
-// claimsPrimary says whether a member calls itself the primary.
+// claimsPrimary reports whether a member's key shows it in the role of the primary.
 func claimsPrimary(m *cluster.Member) bool {
 	return m.Role == "master" || m.Role == "primary" || m.Role == "standby_leader"
 }

@@ -6,8 +6,8 @@ import (
 	"github.com/quorate/quorate/witness/cluster"
 )
 
-// WatchesFromOtherSite reports whether the client at an address is a standby that should use another
-// witness: the witness is at the primary's site, and the standby is not.
+// WatchesFromOtherSite reports whether the client at an address is a standby that should use
+// another witness: the witness is at the primary's site, and the standby is not.
 //
 // Patroni uses one witness until a request to it fails. If that witness is lost together with the
 // primary, the standby learns of the failover one to five loops late.

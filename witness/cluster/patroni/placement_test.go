@@ -9,7 +9,7 @@ import (
 )
 
 func TestOnlyStandbysLeaveTheWitnessAtThePrimarysSite(t *testing.T) {
-	sc := scenario.Play(t, three)
+	sc := scenario.Play(t, threeMemberScenario)
 	sites := map[string]string{"h1": "north", "h2": "south", "h3": "north"}
 	listMoved := func(witnessSite string) (moved string) {
 		s := sc.State()
@@ -17,7 +17,8 @@ func TestOnlyStandbysLeaveTheWitnessAtThePrimarysSite(t *testing.T) {
 			s.Config.Hosts[i].Site = sites[h.Name]
 		}
 		for _, h := range s.Config.Hosts {
-			if patroni.WatchesFromOtherSite(&s.Registry, s.Cluster("pg"), netip.MustParseAddr(h.Addresses[0]), witnessSite) {
+			if patroni.WatchesFromOtherSite(&s.Registry, s.Cluster("pg"), netip.MustParseAddr(h.Addresses[0]),
+				witnessSite) {
 				moved += h.Name
 			}
 		}

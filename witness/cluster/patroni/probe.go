@@ -6,30 +6,37 @@ import (
 	"github.com/quorate/quorate/witness/cluster"
 )
 
-// NeedsAPICheck reports whether a witness should find out if the member's REST API responds.
+// NeedsAPICheck reports whether a witness should find out if the member's REST API responds. This
+// is needed once for each standby of a cluster with quorum commit, where a failover depends on that
+// API.
 func NeedsAPICheck(c *cluster.Cluster, m cluster.Member) bool {
 	isStandby := m.Host != "" && m.Name != c.Primary
 	return StateOf(c).QuorumCommit && isStandby && !StateOf(c).Members[m.Name].APIAnswered
 }
 
-// RecordProbe implements [cluster.ProbeRecorder].
-func (Kind) RecordProbe(tx cluster.Tx, c *cluster.Cluster, p cluster.MemberProbe) {
-	switch p.Finding {
+// RecordProbe implements [cluster.ProbeRecorder]. It stores, in a copied cluster, the result of a
+// witness's query to a member: the member has accepted a failsafe call from the primary, has
+// stopped replicating from the former primary, or has answered for the first time.
+func (Kind) RecordProbe(tx cluster.Tx, c *cluster.Cluster, probe cluster.MemberProbe) {
+	switch probe.Finding {
 	case cluster.ProbeFailsafe:
-		s := edit(c)
+		s := editState(c)
 		s.FailsafeAt = max(tx.State.Now, 1)
 		s.FailsafeEpoch = c.Epoch
 		forgetDetached(c)
 	case cluster.ProbeDetached:
-		recordDetached(c, p)
+		recordDetached(c, probe)
 	case cluster.ProbeAnswered:
-		m := StateOf(c).Members[p.Member]
-		m.APIAnswered = c.MemberNamed(p.Member) != nil
-		setMember(c, p.Member, m)
+		m := StateOf(c).Members[probe.Member]
+		m.APIAnswered = c.MemberNamed(probe.Member) != nil
+		setMemberState(c, probe.Member, m)
 	}
 }
 
-func recordDetached(c *cluster.Cluster, p cluster.MemberProbe) {
+// recordDetached records that a standby has stopped replicating from the former primary, together
+// with its final WAL position. With quorum commit, enough standbys must have detached before a
+// successor is promoted. The stored Succession is immutable, so it is copied.
+func recordDetached(c *cluster.Cluster, probe cluster.MemberProbe) {
 	former := c.FormerPrimaryAwaitingSuccessor()
 	if former == nil {
 		return
@@ -37,11 +44,12 @@ func recordDetached(c *cluster.Cluster, p cluster.MemberProbe) {
 	next := *former.Succession
 	next.Detached = map[string]int64{}
 	maps.Copy(next.Detached, former.Succession.Detached)
-	next.Detached[p.Member] = max(next.Detached[p.Member], p.Position)
+	next.Detached[probe.Member] = max(next.Detached[probe.Member], probe.Position)
 	c.EditFormerPrimary(former.Host, func(f *cluster.FormerPrimary) { f.Succession = &next })
 }
 
-// forgetDetached is needed after a failsafe call, because the standbys follow its sender again and
+// forgetDetached clears the list of standbys that have stopped replicating from the former primary.
+// This is needed after a failsafe call, because the standbys follow its sender again and
 // acknowledge its commits (Patroni's ha.py, load_cluster_from_dcs).
 func forgetDetached(c *cluster.Cluster) {
 	former := c.FormerPrimaryAwaitingSuccessor()

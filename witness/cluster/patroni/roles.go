@@ -1,94 +1,125 @@
 package patroni
 
 import (
+	"errors"
+
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/patroni/eligibility"
 	"github.com/quorate/quorate/witness/host"
 )
 
-// race is what Patroni's own rules say of a cluster: who may follow its holder, and what
-// each member answers to load balancers. It is read from the keys as Patroni wrote them,
-// whenever somebody asks, so that no rule of Patroni becomes part of Apply.
-type race struct {
-	s *cluster.Registry
-	c *cluster.Cluster
-	p eligibility.Cluster
+// leaderRace applies Patroni's own rules to a cluster: which members may succeed the primary, and
+// how each member answers the health checks of load balancers. It is built on demand from the keys
+// that Patroni wrote, so that none of Patroni's rules becomes part of the deterministic state
+// machine.
+type leaderRace struct {
+	registry *cluster.Registry
+	cluster  *cluster.Cluster
+	keys     eligibility.Cluster
 }
 
-// raceOf reads the keys of a cluster anew. That costs, so callers keep the result for all members.
-func raceOf(s *cluster.Registry, c *cluster.Cluster) *race {
-	r := &race{s: s, c: c}
-	r.p.SetKey("config", nil) // Patroni's defaults, while there is no such key
+// newLeaderRace parses the current keys of a cluster, and adds what the witnesses know about the
+// primary and about fenced hosts. Parsing is expensive, so callers reuse the result for all
+// members.
+func newLeaderRace(s *cluster.Registry, c *cluster.Cluster) *leaderRace {
+	r := &leaderRace{registry: s, cluster: c}
+	r.keys.SetKey("config", nil) // Patroni's defaults apply while the key does not exist.
 	for _, key := range []string{"config", "sync", "history", "failsafe"} {
 		if kv := s.KV.Get(c.Spec.Prefix() + key); kv != nil {
-			r.p.SetKey(key, kv.Value)
+			r.keys.SetKey(key, kv.Value)
 		}
 	}
 	for i := range c.Members {
 		m := &c.Members[i]
 		if kv := s.KV.Get(c.Spec.Prefix() + "members/" + m.Name); kv != nil {
-			r.p.SetKey("members/"+m.Name, kv.Value)
+			r.keys.SetKey("members/"+m.Name, kv.Value)
 		}
-		if p := r.p.Member(m.Name); p != nil && s.Host(m.Host).Fenced {
-			p.State = "powered off" // it races no more, and nobody hears its vote
+		if p := r.keys.Member(m.Name); p != nil && s.Host(m.Host).Fenced {
+			p.State = "powered off" // The member neither races nor votes.
 		}
 	}
-	r.p.Leader, r.p.LeaderDown, r.p.Optime = c.Primary, c.PendingFence != nil, c.RequiredPosition(s.Now)
+	r.keys.Leader = c.Primary
+	r.keys.LeaderDown = c.PendingFence != nil
+	r.keys.Optime = c.RequiredPosition(s.Now)
 	if c.Primary == "" {
-		r.p.Leader, r.p.LeaderDown = c.LastPrimary, true
+		r.keys.Leader = c.LastPrimary
+		r.keys.LeaderDown = true
 	}
 	return r
 }
 
-// unfit says why a member could not follow if the holder is lost, or "".
-func (r *race) unfit(m *cluster.Member) string { return r.judge(m, r.p.IneligibleReason) }
+// checkCandidate returns an error if a member could not take over after a failure of the primary.
+func (r *leaderRace) checkCandidate(m *cluster.Member) error {
+	return r.checkMember(m, r.keys.IneligibleReason)
+}
 
-// unfitNow says why the holder could not hand over to a member in good order, or "".
-func (r *race) unfitNow(m *cluster.Member) string { return r.judge(m, r.p.SwitchoverIneligibleReason) }
+// checkSwitchoverTarget returns an error if the primary could not switch over gracefully to a
+// member.
+func (r *leaderRace) checkSwitchoverTarget(m *cluster.Member) error {
+	return r.checkMember(m, r.keys.SwitchoverIneligibleReason)
+}
 
-// judge puts what only the witnesses know before a rule of Patroni.
-func (r *race) judge(m *cluster.Member, rule func(*eligibility.Member) string) string {
-	p := r.p.Member(m.Name)
+// checkMember returns an error if a member cannot be promoted. It first checks the facts that only
+// the witnesses know, and then patroniRule, which returns a reason or "" for an eligible member.
+func (r *leaderRace) checkMember(m *cluster.Member, patroniRule func(*eligibility.Member) string) error {
+	reported := r.keys.Member(m.Name)
 	switch {
 	case m.Host == "":
-		return "it is not a configured member"
-	case r.s.Host(m.Host).Fenced:
-		return "its host is fenced"
-	case p == nil: // a name that is no text
-		return "its state cannot be read"
+		return errors.New("it is not a configured member")
+	case r.registry.Host(m.Host).Fenced:
+		return errors.New("its host is fenced")
+	case reported == nil: // The name in the member key is not valid UTF-8.
+		return errors.New("its state cannot be read")
 	}
-	return rule(p)
+	if reason := patroniRule(reported); reason != "" {
+		return errors.New(reason)
+	}
+	return nil
 }
 
-// unwon says whether a race for a cluster may end with no winner, which is then recorded.
-// Nobody races in Patroni's maintenance mode.
-func unwon(s *cluster.Registry, c *cluster.Cluster) bool {
-	return c.Primary == "" && c.LastPrimary != "" && c.LastRelease != nil && !c.Settings.Pause
+// reasonText returns the text of err, or "" if err is nil.
+func reasonText(err error) string {
+	if err == nil {
+		return ""
+	}
+	return err.Error()
 }
 
-// racers returns the members that may take over from a holder that is gone, and why the
-// others may not.
-func racers(v cluster.View, c *cluster.Cluster) (fit []string, unfit string) {
-	race := raceOf(v.State, c)
+// awaitsRaceWinner reports whether a cluster has lost its primary and its members are expected to
+// race for the leader key. Such a race may end without a winner, which the witnesses then record.
+// No member races in Patroni's maintenance mode.
+func awaitsRaceWinner(s *cluster.Registry, c *cluster.Cluster) bool {
+	lostPrimary := c.Primary == "" && c.LastPrimary != "" && c.LastRelease != nil
+	return lostPrimary && !c.Settings.Pause
+}
+
+// listCandidates returns the names of the members that may take over from a lost primary, and a
+// sentence that explains why the other members may not.
+func listCandidates(view cluster.View, c *cluster.Cluster) (eligible []string, ineligible string) {
+	race := newLeaderRace(view.State, c)
 	for i := range c.Members {
-		if race.unfit(&c.Members[i]) == "" {
-			fit = append(fit, c.Members[i].Name)
+		if race.checkCandidate(&c.Members[i]) == nil {
+			eligible = append(eligible, c.Members[i].Name)
 		}
 	}
-	return fit, whyUnfit(v, c)
+	return eligible, describeIneligibleMembers(view, c)
 }
 
-// CurrentPrimary returns the member that leads a cluster for its clients, or "". A holder whose lease is dead
-// is none, except in Patroni's maintenance mode: there it runs on without a lease, and
-// nobody else can get the key, so its name must stay.
+// CurrentPrimary returns the member that clients should use as the primary, or "" if there is none.
+//
+// A primary whose lease has expired or was revoked does not count, except in Patroni's maintenance
+// mode. There the primary keeps running without a lease and no other member can acquire the leader
+// key, so DNS must keep naming it unless its host is fenced.
 func (Kind) CurrentPrimary(s *cluster.Registry, c *cluster.Cluster) string {
 	switch {
 	case c.Primary != "" && c.PendingFence == nil:
 		return c.Primary
 	case !c.Settings.Pause:
+		return ""
 	case c.Primary != "" && !s.Host(c.PrimaryHost).Fenced:
 		return c.Primary
 	case c.Primary == "" && c.LastRelease != nil && c.LastRelease.Evidence == host.EvidenceUnfenced:
+		// With `fencing: none`, the leader key was deleted together with the lease.
 		if spec := c.Spec.Member(c.LastPrimary); spec != nil && !s.Host(spec.Host).Fenced {
 			return c.LastPrimary
 		}
@@ -96,30 +127,33 @@ func (Kind) CurrentPrimary(s *cluster.Registry, c *cluster.Cluster) string {
 	return ""
 }
 
-// IsStandbyCluster is so with Patroni's standby_cluster.
+// IsStandbyCluster reports whether the cluster replicates from another cluster, which is configured
+// with Patroni's standby_cluster setting.
 func (Kind) IsStandbyCluster(s *cluster.Registry, c *cluster.Cluster) bool {
-	return raceOf(s, c).p.Settings.Standby
+	return newLeaderRace(s, c).keys.Settings.Standby
 }
 
-// IneligibleReason judges by the rules of the Patroni that runs.
+// IneligibleReason returns why a member could not take over from the primary, or "" if it could. It
+// applies the rules of the Patroni version that the member runs.
 func (Kind) IneligibleReason(s *cluster.Registry, c *cluster.Cluster, m *cluster.Member) string {
-	return raceOf(s, c).unfit(m)
+	return reasonText(newLeaderRace(s, c).checkCandidate(m))
 }
 
-// HealthCheckFilter says whether Patroni itself would answer a health check of load balancers, such
-// as "replica" or "read-only", with 200 on a member. One whose host is fenced has no answer.
+// HealthCheckFilter returns a function that reports whether Patroni on a member would answer a load
+// balancer's health check, such as "replica" or "read-only", with status 200. A member whose host
+// is fenced fails every check.
 func (Kind) HealthCheckFilter(s *cluster.Registry, c *cluster.Cluster, check string) func(member string) bool {
-	r := raceOf(s, c)
-	r.p.Leader = s.CurrentPrimary(c)
-	r.p.LeaderDown = r.p.Leader == ""
+	race := newLeaderRace(s, c)
+	race.keys.Leader = s.CurrentPrimary(c)
+	race.keys.LeaderDown = race.keys.Leader == ""
 	return func(member string) bool {
-		m := r.p.Member(member)
+		m := race.keys.Member(member)
 		if spec := c.Spec.Member(member); spec != nil && s.Host(spec.Host).Fenced {
 			return false
 		}
-		if m == nil { // the holder counts from its grant on, even before its member key is there
+		if m == nil { // The primary counts from its promotion on, even before its member key exists.
 			m = &eligibility.Member{Name: member}
 		}
-		return r.p.PassesHealthCheck(m, check)
+		return race.keys.PassesHealthCheck(m, check)
 	}
 }

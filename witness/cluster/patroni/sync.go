@@ -15,14 +15,17 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// Synchronous replication as evidence.
+// This file uses synchronous replication as evidence that a failed primary can no longer
+// acknowledge commits, so that a standby can be promoted without a confirmed power-off.
 //
 // Patroni removes a standby from the /sync key before it removes the standby from
 // synchronous_standby_names (ha.py, process_sync_replication, 3.0 to 4.1). A primary that cannot
 // change /sync therefore keeps waiting for the standbys named there. Once enough of them have
-// left it, it cannot acknowledge a commit. This needs neither a fence device nor a clock.
+// stopped replicating from it, it cannot acknowledge a commit. This needs neither a fence device
+// nor a clock.
 
-// readKeys parses some of Patroni's keys.
+// readKeys parses the given keys of a cluster, such as "config" or "sync". It skips missing keys,
+// and uses Patroni's default settings unless it reads the /config key.
 func readKeys(s *cluster.Registry, c *cluster.Cluster, keys ...string) *eligibility.Cluster {
 	var parsed eligibility.Cluster
 	parsed.SetKey("config", nil)
@@ -47,38 +50,40 @@ func checkSyncSettings(settings eligibility.Settings) error {
 	return nil
 }
 
-// syncEvidence reports whether the primary needs standbys that the witnesses know to commit.
-func syncEvidence(s *cluster.Registry, c *cluster.Cluster) cluster.EvidenceStatus {
-	e := cluster.EvidenceStatus{Kind: host.EvidenceSyncReplication}
-	keys := readKeys(s, c, "config", "sync")
+// syncEvidence returns whether synchronous replication is available as evidence, with the reason.
+// It is available if the /sync key is up to date, shows that the current primary cannot commit
+// without its standbys, and names a standby that can be promoted.
+func syncEvidence(registry *cluster.Registry, c *cluster.Cluster) cluster.EvidenceStatus {
+	status := cluster.EvidenceStatus{Kind: host.EvidenceSyncReplication}
+	keys := readKeys(registry, c, "config", "sync")
 	if err := checkSyncSettings(keys.Settings); err != nil {
-		e.Reason = err.Error()
-		e.Lost = c.ExpectsEvidence(host.EvidenceSyncReplication)
-		e.NextSteps = syncFix(c, keys.Settings)
-		return e
+		status.Reason = err.Error()
+		status.Lost = c.ExpectsEvidence(host.EvidenceSyncReplication)
+		status.NextSteps = syncSetupSteps(c, keys.Settings)
+		return status
 	}
-	key := s.KV.Get(c.Spec.Prefix() + "sync")
+	key := registry.KV.Get(c.Spec.Prefix() + "sync")
 	switch {
 	case c.Settings.Pause:
-		e.Reason = "the cluster is in maintenance mode"
+		status.Reason = "the cluster is in maintenance mode"
 	case keys.Sync.Leader != c.Primary || len(keys.Sync.Standbys) == 0:
-		e.Reason = c.Primary + " has no synchronous standby at the moment"
+		status.Reason = c.Primary + " has no synchronous standby at the moment"
 	case keys.Sync.Quorum < 0 || keys.Sync.Quorum >= len(keys.Sync.Standbys):
-		e.Reason = "the quorum in Patroni's /sync key does not guarantee that a standby has every commit"
+		status.Reason = "the quorum in Patroni's /sync key does not guarantee that a standby has every commit"
 	case key.ModRevision <= StateOf(c).StaleSyncRevision:
-		e.Reason = c.Primary + " has not updated Patroni's /sync key since a restart or a settings change, " +
+		status.Reason = c.Primary + " has not updated Patroni's /sync key since a restart or a settings change, " +
 			"so its list of synchronous standbys may be outdated"
-	case !canPromoteAny(s, c, keys.Sync.Standbys):
-		e.Reason = "no synchronous standby can be promoted at the moment"
+	case !canPromoteAny(registry, c, keys.Sync.Standbys):
+		status.Reason = "no synchronous standby can be promoted at the moment"
 	default:
-		e.Available = true
-		e.Reason = fmt.Sprintf("%s cannot acknowledge a commit without its synchronous standby (%s)",
+		status.Available = true
+		status.Reason = fmt.Sprintf("%s cannot acknowledge a commit without its synchronous standby (%s)",
 			c.Primary, strings.Join(keys.Sync.Standbys, ", "))
 		if keys.Sync.Quorum > 0 {
-			e.UnreachedStandbys = unreachedStandbys(c, keys.Sync.Standbys)
+			status.UnreachedStandbys = unreachedStandbys(c, keys.Sync.Standbys)
 		}
 	}
-	return e
+	return status
 }
 
 // unreachedStandbys returns the named standbys whose REST API has not answered a witness yet.
@@ -92,11 +97,13 @@ func unreachedStandbys(c *cluster.Cluster, standbys []string) []string {
 	return unreached
 }
 
-func syncFix(c *cluster.Cluster, settings eligibility.Settings) []api.Remedy {
+// syncSetupSteps returns the patronictl command that enables synchronous replication. It returns
+// nil for a standby cluster, which cannot replicate synchronously.
+func syncSetupSteps(c *cluster.Cluster, settings eligibility.Settings) []api.Remedy {
 	if settings.Standby {
 		return nil
 	}
-	command := patronictl(c, "edit-config")
+	command := patronictlCommand(c, "edit-config")
 	if !settings.Sync && !settings.Quorum {
 		command += " -s synchronous_mode=true"
 	}
@@ -110,7 +117,8 @@ func syncFix(c *cluster.Cluster, settings eligibility.Settings) []api.Remedy {
 	}}
 }
 
-// canPromoteAny reports whether one of the named standbys is a configured member that reports.
+// canPromoteAny reports whether one of the named standbys is a configured member that has a member
+// key and whose host is not fenced.
 func canPromoteAny(s *cluster.Registry, c *cluster.Cluster, standbys []string) bool {
 	return slices.ContainsFunc(c.Members, func(m cluster.Member) bool {
 		usable := m.Host != "" && !s.Host(m.Host).Fenced
@@ -118,7 +126,8 @@ func canPromoteAny(s *cluster.Registry, c *cluster.Cluster, standbys []string) b
 	})
 }
 
-// isNamed ignores case, as PostgreSQL does when it matches synchronous_standby_names.
+// isNamed reports whether names contains member. It ignores case, as PostgreSQL does when it
+// matches synchronous_standby_names.
 func isNamed(names []string, member string) bool {
 	return slices.ContainsFunc(names, func(name string) bool { return strings.EqualFold(name, member) })
 }
@@ -133,15 +142,16 @@ func isNamed(names []string, member string) bool {
 func checkSyncSuccessor(former *cluster.FormerPrimary, member string) *entry.Error {
 	frozen := former.Succession
 	if !isNamed(frozen.Standbys, member) {
-		return entry.Refuse("promotion.not-synchronous", message.New("promotion.not-synchronous", "member", member, "primary", former.Member))
+		return entry.Refuse("promotion.not-synchronous",
+			message.New("promotion.not-synchronous", "member", member, "primary", former.Member))
 	}
 	if frozen.Quorum == 0 {
 		return nil
 	}
-	own, detached := frozen.Detached[member]
+	successorPosition, detached := frozen.Detached[member]
 	covered := 0
 	for name, position := range frozen.Detached {
-		if isNamed(frozen.Standbys, name) && position <= own {
+		if isNamed(frozen.Standbys, name) && position <= successorPosition {
 			covered++
 		}
 	}
@@ -152,33 +162,39 @@ func checkSyncSuccessor(former *cluster.FormerPrimary, member string) *entry.Err
 		"member", member, "required", frozen.Quorum+1, "primary", former.Member))
 }
 
-// CheckKeyChange freezes /sync between a release and the next grant, and afterwards keeps a former primary
-// from writing it. A former primary that could remove a standby from /sync would stop waiting for it.
+// CheckKeyChange refuses a write to the /sync key from the deletion of a former primary's leader
+// key until the next promotion. Afterwards it refuses a value that names a former primary as the
+// leader. A former primary that could remove a standby from /sync would stop waiting for that
+// standby, and could acknowledge commits that its successor lacks.
 func (Kind) CheckKeyChange(c *cluster.Cluster, key string, value []byte) *entry.Error {
 	if key != "sync" {
 		return nil
 	}
 	if former := c.FormerPrimaryAwaitingSuccessor(); former != nil {
-		return entry.Refuse("leader-key.sync-frozen", message.New("patroni.sync-frozen", "cluster", c.Name, "member", former.Member))
+		return entry.Refuse("leader-key.sync-frozen",
+			message.New("patroni.sync-frozen", "cluster", c.Name, "member", former.Member))
 	}
 	var written eligibility.Cluster
 	written.SetKey("sync", value)
 	for _, former := range c.FormerPrimaries {
 		if written.Sync.Leader == former.Member {
-			return entry.Refuse("leader-key.sync-frozen", message.New("patroni.sync-former-primary", "member", former.Member, "cluster", c.Name))
+			return entry.Refuse("leader-key.sync-frozen",
+				message.New("patroni.sync-former-primary", "member", former.Member, "cluster", c.Name))
 		}
 	}
 	return nil
 }
 
-// PrimaryLeaseChanged distrusts the /sync key after a restart of Patroni on the primary.
+// PrimaryLeaseChanged marks the /sync key as stale after a restart of Patroni on the primary,
+// unless the primary runs Patroni 4 or later. A stale key does not count as evidence.
 //
 // If Patroni 3.0 starts while PostgreSQL is running, it removes synchronous_standby_names from
 // postgresql.conf, leaves /sync unchanged, and never repairs the difference (seen with 3.0.2; see
-// findings/patroni-restart-ends-sync-replication.sh). Patroni 4.0 reads the setting from the running
-// server. A restart always brings a new lease.
+// findings/patroni-restart-ends-sync-replication.sh). Patroni 4.0 reads the setting from the
+// running server. A restart always brings a new lease.
 //
-// It is also called for a new primary, which ends the need for the member keys of fenced primaries.
+// The method is also called for a new primary. It therefore deletes the placeholder member keys of
+// fenced primaries, which are needed only until the next promotion.
 func (Kind) PrimaryLeaseChanged(tx cluster.Tx, name string) {
 	deleteFencedMarkers(tx, tx.State.Cluster(name))
 	c := tx.State.Cluster(name)
@@ -189,7 +205,7 @@ func (Kind) PrimaryLeaseChanged(tx cluster.Tx, name string) {
 	keepsSetting := primary != nil && eligibility.ParseVersion(primary.Version)[0] >= 4
 	if !keepsSetting {
 		c = tx.CopyCluster(name)
-		edit(c).StaleSyncRevision = tx.State.KV.Revision()
+		editState(c).StaleSyncRevision = tx.State.KV.Revision()
 		tx.Put(c, true)
 	}
 	clearStaleSync(tx, name)

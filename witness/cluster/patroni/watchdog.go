@@ -13,30 +13,41 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// Patroni's watchdog as evidence.
+// This file uses Patroni's watchdog as evidence that a failed primary has stopped, so that a
+// standby can be promoted without a confirmed power-off.
 //
 // With mode "required", Patroni runs as primary only while its watchdog is armed. It feeds the
 // watchdog after each lease renewal, and after each failsafe call that every member in /failsafe
-// has accepted (ha.py and watchdog/base.py, 3.0 to 4.1). Patroni does not publish this mode, so a
-// member publishes its watchdog section as the tag eligibility.WatchdogTag.
+// has accepted (ha.py and watchdog/base.py, 3.0 to 4.1). A failsafe call is the request that a
+// primary in failsafe_mode sends to the other members when it cannot reach the witnesses. Patroni
+// does not publish the watchdog mode, so a member publishes its watchdog section as the tag
+// eligibility.WatchdogTag.
 
-// resetTime covers the reset itself and the drift between clocks.
+// resetTime is the time allowed for the reset of the host and for the drift between clocks.
 const resetTime = time.Second
 
-// TrackEvidence keeps the state of the primary's watchdog in step with what the primary publishes.
+// TrackEvidence keeps the stored state of the primary's watchdog in step with what the primary
+// publishes. A new lease or safety margin makes the watchdog unconfirmed again. The method also
+// forgets a failsafe call from before the latest promotion (from an earlier epoch). Tx.Put calls it
+// for every change of a cluster.
 func (Kind) TrackEvidence(tx cluster.Tx, c *cluster.Cluster) {
 	if s := StateOf(c); s.FailsafeAt != 0 && s.FailsafeEpoch != c.Epoch {
-		edit(c).FailsafeAt = 0
+		editState(c).FailsafeAt = 0
 	}
 	known, primary := StateOf(c).Watchdog, StateOf(c).Members[c.Primary]
 	if !runsWithWatchdog(c, c.MemberNamed(c.Primary)) {
 		if known != nil {
-			edit(c).Watchdog = nil
+			editState(c).Watchdog = nil
 		}
 		return
 	}
 	if known == nil || known.Lease != c.PrimaryLease || known.Margin != primary.WatchdogMargin {
-		edit(c).Watchdog = &Watchdog{Lease: c.PrimaryLease, Margin: primary.WatchdogMargin, Index: tx.Entry.Index, Since: tx.State.Now}
+		editState(c).Watchdog = &Watchdog{
+			Lease:  c.PrimaryLease,
+			Margin: primary.WatchdogMargin,
+			Index:  tx.Entry.Index,
+			Since:  tx.State.Now,
+		}
 	}
 	c.ExpectEvidence(host.EvidenceSelfFenced)
 }
@@ -53,10 +64,11 @@ func runsWithWatchdog(c *cluster.Cluster, primary *cluster.Member) bool {
 	return running && !paused && primary.Lease == c.PrimaryLease
 }
 
-// resetWatchdog makes the watchdog unconfirmed in a copied cluster, after a change that the primary
-// may not have seen. If the primary is already lost, the watchdog cannot be confirmed again.
+// resetWatchdog makes the watchdog unconfirmed in a cluster from Tx.CopyCluster, after a change
+// that the primary may not have seen. If the primary's leader key is already deleted, the watchdog
+// cannot be confirmed again and no longer counts as evidence.
 func resetWatchdog(c *cluster.Cluster) {
-	edit(c).Watchdog = nil
+	editState(c).Watchdog = nil
 	if former := c.FormerPrimaryAwaitingSuccessor(); former != nil {
 		next := *former.Succession
 		next.WatchdogAt = 0
@@ -70,7 +82,8 @@ func changesWatchdog(old, next eligibility.Settings) bool {
 	return timesChanged || old.Failsafe != next.Failsafe || old.Pause != next.Pause
 }
 
-// leaseTTL returns the TTL of a lease, which is what its Patroni really uses.
+// leaseTTL returns the TTL of a lease, capped at one day, or 0 if the lease does not exist. This is
+// the TTL that the lease's Patroni really uses, whatever the /config key contains.
 func leaseTTL(s *cluster.Registry, id int64) time.Duration {
 	lease, ok := s.KV.Lease(id)
 	if !ok {
@@ -79,46 +92,56 @@ func leaseTTL(s *cluster.Registry, id int64) time.Duration {
 	return time.Duration(min(lease.TTL, 24*3600)) * time.Second
 }
 
-// watchdogEvidence reports whether the primary's host resets itself if it loses the witnesses.
-func watchdogEvidence(s *cluster.Registry, c *cluster.Cluster) cluster.EvidenceStatus {
-	e := cluster.EvidenceStatus{Kind: host.EvidenceSelfFenced}
-	keys := readKeys(s, c, "config", "failsafe", "members/"+c.Primary)
+// watchdogEvidence returns whether the primary's host is known to reset itself when it loses
+// contact with the witnesses, with the reason. If the primary's lease has already ended, ReadyAt is
+// the time by which the reset must have happened.
+func watchdogEvidence(registry *cluster.Registry, c *cluster.Cluster) cluster.EvidenceStatus {
+	status := cluster.EvidenceStatus{Kind: host.EvidenceSelfFenced}
+	keys := readKeys(registry, c, "config", "failsafe", "members/"+c.Primary)
 	primary := keys.Member(c.Primary)
 	if primary == nil {
-		e.Reason = c.Primary + " has not reported its state to the witnesses yet"
-		return e
+		status.Reason = c.Primary + " has not reported its state to the witnesses yet"
+		return status
 	}
 	if _, err := primary.Tags.WatchdogMargin(); err != nil {
-		e.Reason = fmt.Sprintf("the watchdog of %s is not known to be armed: %v", c.Primary, err)
-		e.Lost = c.ExpectsEvidence(host.EvidenceSelfFenced)
-		e.NextSteps = []api.Remedy{{Text: "set `watchdog: &watchdog {mode: required}` and the tag `" +
-			eligibility.WatchdogTag + ": *watchdog` in patroni.yml on every member that has a watchdog, then restart Patroni"}}
-		return e
+		status.Reason = fmt.Sprintf("the watchdog of %s is not known to be armed: %v", c.Primary, err)
+		status.Lost = c.ExpectsEvidence(host.EvidenceSelfFenced)
+		status.NextSteps = []api.Remedy{{Text: "set `watchdog: &watchdog {mode: required}` and the tag `" +
+			eligibility.WatchdogTag + ": *watchdog` in patroni.yml on every member that has a watchdog, " +
+			"then restart Patroni"}}
+		return status
 	}
 	switch {
 	case c.Settings.Pause:
-		e.Reason = "Patroni disarms its watchdog while the cluster is paused"
+		status.Reason = "Patroni disarms its watchdog while the cluster is paused"
 	case StateOf(c).Watchdog == nil || !StateOf(c).Watchdog.Confirmed:
-		e.Reason = fmt.Sprintf("the watchdog of %s is not known to be armed yet. "+
-			"The member's role or watchdog settings changed, and Patroni has not renewed its lease since then", c.Primary)
+		status.Reason = fmt.Sprintf("the watchdog of %s is not known to be armed yet. "+
+			"The member's role or watchdog settings changed, and Patroni has not renewed its lease since then",
+			c.Primary)
 	// A primary that is alone in /failsafe feeds its watchdog without asking any other member.
 	case StateOf(c).Failsafe && len(keys.Failsafe) < 2:
-		e.Reason = "the watchdog may not fire, because failsafe_mode is on and Patroni's /failsafe key lists no standby yet"
+		status.Reason = "the watchdog may not fire, " +
+			"because failsafe_mode is on and Patroni's /failsafe key lists no standby yet"
 	default:
-		ttl := leaseTTL(s, c.PrimaryLease)
+		ttl := leaseTTL(registry, c.PrimaryLease)
 		timeout := watchdogTimeout(ttl, StateOf(c).Watchdog.Margin)
-		e.Available = true
-		e.Reason = fmt.Sprintf("the watchdog of %s resets its host after %s without a lease renewal", c.Primary, timeout)
+		status.Available = true
+		status.Reason = fmt.Sprintf("the watchdog of %s resets its host after %s without a lease renewal",
+			c.Primary, timeout)
 		if c.PendingFence != nil {
-			// Patroni writes /status between the renewal and the feed, which can take retry_timeout.
-			feedDelay := time.Duration(min(cmp.Or(max(keys.Settings.RetryTimeout, 0), 10), 3600)) * time.Second
-			e.ReadyAt = timedEvidenceAt(s, c, max(feedDelay+timeout+resetTime-ttl, 0))
+			// Patroni writes /status between the lease renewal and the feeding of the watchdog,
+			// which can take retry_timeout (10 s by default).
+			retryTimeout := cmp.Or(max(keys.Settings.RetryTimeout, 0), 10)
+			feedDelay := time.Duration(min(retryTimeout, 3600)) * time.Second
+			status.ReadyAt = timedEvidenceAt(registry, c, max(feedDelay+timeout+resetTime-ttl, 0))
 		}
 	}
-	return e
+	return status
 }
 
-// watchdogTimeout follows WatchdogConfig.timeout in Patroni's watchdog/base.py.
+// watchdogTimeout returns how long after its last feeding the watchdog resets the host. margin is
+// Patroni's safety_margin in seconds, or -1 for half of the TTL. The formula is that of
+// WatchdogConfig.timeout in Patroni's watchdog/base.py.
 func watchdogTimeout(ttl time.Duration, margin int64) time.Duration {
 	if margin == -1 {
 		return (ttl / 2).Truncate(time.Second)
@@ -126,8 +149,9 @@ func watchdogTimeout(ttl time.Duration, margin int64) time.Duration {
 	return max(ttl-time.Duration(margin)*time.Second, 0)
 }
 
-// timedEvidenceAt returns when evidence holds that needs afterLease beyond the end of the lease.
-// It counts from the last renewal or from the last known failsafe call, whichever is later.
+// timedEvidenceAt returns the time from which a primary whose lease has ended counts as stopped.
+// That is afterLease beyond the end of the lease, or one TTL after the last known failsafe call if
+// that is later. The cluster's self-fencing margin is added in both cases.
 func timedEvidenceAt(s *cluster.Registry, c *cluster.Cluster, afterLease time.Duration) entry.Time {
 	at := cluster.LeaseEnd(s, c).Add(afterLease)
 	if StateOf(c).FailsafeAt != 0 {
@@ -147,24 +171,27 @@ func failsafeEnd(c *cluster.Cluster, ttl time.Duration) entry.Time {
 // In failsafe_mode the former primary feeds its watchdog only while every member in /failsafe
 // accepts its calls. A standby that has accepted a call does not ask for the leader key for one
 // TTL, which is longer than the watchdog's timeout. The request itself therefore completes the
-// evidence, provided that the standby is in /failsafe and cannot have forgotten a call by restarting.
-func checkTimedSuccessor(s *cluster.Registry, c *cluster.Cluster, former *cluster.FormerPrimary, member string, readyAt entry.Time) *entry.Error {
+// evidence, provided that the standby is in /failsafe and cannot have forgotten a call by
+// restarting.
+func checkTimedSuccessor(
+	registry *cluster.Registry, c *cluster.Cluster, former *cluster.FormerPrimary, member string, readyAt entry.Time,
+) *entry.Error {
 	const rule = "promotion.too-early"
-	if s.Now < readyAt {
+	if registry.Now < readyAt {
 		return entry.Refuse(rule, message.New("promotion.too-early", "primary", former.Member))
 	}
 	if !StateOf(c).Failsafe {
 		return nil
 	}
 	m := c.MemberNamed(member)
-	if m == nil || !readKeys(s, c, "failsafe").Failsafe[member] {
+	if m == nil || !readKeys(registry, c, "failsafe").Failsafe[member] {
 		return entry.Refuse(rule, message.New("patroni.not-in-failsafe", "member", member, "primary", former.Member))
 	}
-	ttl := leaseTTL(s, m.Lease)
-	if ttl == 0 || s.Now < StateOf(c).Members[member].LeaseSince.Add(ttl) {
+	ttl := leaseTTL(registry, m.Lease)
+	if ttl == 0 || registry.Now < StateOf(c).Members[member].LeaseSince.Add(ttl) {
 		return entry.Refuse(rule, message.New("patroni.restarted", "member", member, "primary", former.Member))
 	}
-	if StateOf(c).FailsafeAt != 0 && s.Now < failsafeEnd(c, ttl) {
+	if StateOf(c).FailsafeAt != 0 && registry.Now < failsafeEnd(c, ttl) {
 		return entry.Refuse(rule, message.New("patroni.recent-failsafe", "primary", former.Member))
 	}
 	return nil

@@ -25,8 +25,8 @@ type Watchdog struct {
 	Confirmed bool `json:"confirmed,omitempty"`
 }
 
-// ConfirmWatchdogs records that primaries have renewed their leases after arming their watchdogs.
-// Only the Raft leader proposes it, because renewals are not in the log.
+// ConfirmWatchdogs is the command that records that primaries have renewed their leases after
+// arming their watchdogs. Only the Raft leader proposes it, because renewals are not in the log.
 type ConfirmWatchdogs struct {
 	Items []WatchdogRef `json:"items"`
 }
@@ -45,12 +45,17 @@ func AwaitsWatchdog(c *cluster.Cluster) bool {
 	return StateOf(c).Watchdog != nil && !StateOf(c).Watchdog.Confirmed && !c.LacksLivePrimary()
 }
 
-// ConfirmsWatchdog reports whether a renewal at the given cluster time confirms the watchdog.
+// ConfirmsWatchdog reports whether a lease renewal at the given cluster time confirms the watchdog,
+// because it came at least one Patroni loop (loop_wait, 10 s by default) after the settings were
+// published. The cluster must have a [Watchdog].
 func ConfirmsWatchdog(c *cluster.Cluster, renewedAt entry.Time) bool {
 	loop := time.Duration(min(cmp.Or(max(c.Settings.RenewInterval, 0), 10), 3600)) * time.Second
 	return renewedAt >= StateOf(c).Watchdog.Since.Add(loop)
 }
 
+// confirmWatchdogs applies a [ConfirmWatchdogs] command. It skips a cluster whose watchdog settings
+// have changed since the command was proposed, because the renewal does not confirm the new
+// settings.
 func confirmWatchdogs(tx cluster.Tx, cmd ConfirmWatchdogs) {
 	for _, ref := range cmd.Items {
 		c := tx.State.Cluster(ref.Cluster)
@@ -60,7 +65,7 @@ func confirmWatchdogs(tx cluster.Tx, cmd ConfirmWatchdogs) {
 		c = tx.CopyCluster(c.Name)
 		watchdog := *StateOf(c).Watchdog
 		watchdog.Confirmed = true
-		edit(c).Watchdog = &watchdog
+		editState(c).Watchdog = &watchdog
 		tx.Put(c, true)
 	}
 }
