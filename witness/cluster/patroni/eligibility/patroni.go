@@ -1,12 +1,12 @@
-// Package eligibility says of a PostgreSQL cluster under Patroni what Patroni itself would
-// say: who may follow when the leader is lost, and what each member answers to the health
-// checks of load balancers. It decides as the version does that each member runs, from
-// 3.0 to 4.1, and only by what Patroni writes into its store. Start with [Cluster.IneligibleReason]
-// and [Cluster.PassesHealthCheck]; testdata has a table of cases for each.
+// Package eligibility predicts the decisions of Patroni for a PostgreSQL cluster: which members may
+// take over when the leader fails, and how each member answers the health checks of load balancers.
+// It follows the Patroni version that each member runs, from 3.0 to 4.1, and uses only the keys
+// that Patroni writes to etcd. Start reading at [Cluster.IneligibleReason] and
+// [Cluster.PassesHealthCheck]. The testdata directory has a table of cases for each.
 //
-// It knows nothing of witnesses, hosts or fencing. What Patroni asks its members over
-// HTTP in the moment of a race (is its watchdog usable, does it answer at all) is not in
-// the store, and not looked at.
+// The package knows nothing about witnesses, hosts or fencing. It also ignores what members ask
+// each other over HTTP during a leader race, such as whether a member responds and whether its
+// watchdog is usable, because that information is not in etcd.
 package eligibility
 
 import (
@@ -16,62 +16,68 @@ import (
 	"strings"
 )
 
-// Cluster is what Patroni wrote about one cluster. Its zero value is a cluster of which
-// nothing is known yet; [Cluster.SetKey] fills it.
+// Cluster contains the parsed keys that Patroni wrote for one cluster. The zero value is a cluster
+// about which nothing is known yet. [Cluster.SetKey] fills it.
 type Cluster struct {
-	Leader     string // value of the leader key; who held it last, if that is gone
-	LeaderDown bool   // the leader is lost: what it has written is all that there will be
+	Leader     string // Leader is the value of the leader key, or the last leader if the key is gone.
+	LeaderDown bool   // LeaderDown is true if the leader has failed and will write no more WAL.
 	Settings   Settings
 	Sync       Sync
-	Optime     int64           // the leader's position in bytes of WAL, as it last wrote it
-	Forks      []Fork          // oldest first
-	Failsafe   map[string]bool // members that are listed for failsafe_mode; nil if there is no list
-	Members    []Member
+	Optime     int64  // Optime is the last WAL position, in bytes, that the leader published.
+	Forks      []Fork // Forks is the timeline history, oldest first.
+	// Failsafe is the set of members in the /failsafe key, or nil if there is no such key.
+	Failsafe map[string]bool
+	Members  []Member
 }
 
-// Settings are those of Patroni's dynamic configuration that decide who may follow.
+// Settings contains the parts of Patroni's dynamic configuration that affect a failover.
 type Settings struct {
-	Pause         bool
-	Sync          bool // synchronous_mode: on
-	Quorum        bool // synchronous_mode: quorum, which versions before 4.0 do not know
+	Pause bool
+	Sync  bool // Sync is true for `synchronous_mode: on`.
+	// Quorum is true for `synchronous_mode: quorum`, which versions before 4.0 do not support.
+	Quorum        bool
 	CheckTimeline bool
 	Failsafe      bool
-	Standby       bool  // the whole cluster follows another one: nobody in it takes writes
-	MaxLag        int64 // bytes
-	TTL           int64 // seconds; 0 if not set
-	RetryTimeout  int64 // seconds; 0 if not set
-	LocalCommit   bool  // synchronous_commit is set so that commits do not wait for a standby
+	// Standby is true if the whole cluster replicates from another one and accepts no writes.
+	Standby      bool
+	MaxLag       int64 // MaxLag is maximum_lag_on_failover in bytes.
+	TTL          int64 // TTL is in seconds, or 0 if it is not set.
+	RetryTimeout int64 // RetryTimeout is in seconds, or 0 if it is not set.
+	// LocalCommit is true if synchronous_commit is set so that commits do not wait for a standby.
+	LocalCommit bool
 }
 
-// DefaultMaxLag is Patroni's maximum_lag_on_failover where nothing is set.
+// DefaultMaxLag is Patroni's default for maximum_lag_on_failover, in bytes.
 const DefaultMaxLag = 1 << 20
 
-// Sync is Patroni's /sync key: who has all that was acknowledged.
+// Sync is Patroni's /sync key, which names the members that have the acknowledged commits.
 type Sync struct {
-	Leader   string // "" = the key is not there, and binds nobody
+	Leader   string // Leader is "" if the key does not exist, in which case it restricts no member.
 	Standbys []string
-	Quorum   int // so many others of them must be seen by who wants to lead
+	// Quorum is the number of other members in the key that a candidate must reach to be promoted.
+	Quorum int
 }
 
-// Fork is the end of a timeline: another one went on from there.
+// Fork is the end of a PostgreSQL timeline, at which the next timeline branched off.
 type Fork struct {
 	Timeline int64
-	End      int64 // in bytes of WAL
+	End      int64 // End is a WAL position in bytes.
 }
 
-// Member is what a member wrote about itself.
+// Member is the content of a member key, in which a member reports its own state.
 type Member struct {
-	Name        string
-	Role        string // replica, primary (master before 4.0), standby_leader …
-	State       string // of its PostgreSQL: running, stopped …
-	Replication string // streaming, in archive recovery, or nothing; since 3.0.4
-	Position    int64  // bytes of WAL that it has
-	Timeline    int64  // 0 = not known
+	Name  string
+	Role  string // Role is, for example, replica, primary (master before 4.0) or standby_leader.
+	State string // State is the state of PostgreSQL, such as running or stopped.
+	// Replication is "streaming", "in archive recovery" or empty. Patroni reports it since 3.0.4.
+	Replication string
+	Position    int64 // Position is the member's WAL position in bytes.
+	Timeline    int64 // Timeline is 0 if it is unknown.
 	Version     Version
 	Tags        Tags
 }
 
-// Running says whether PostgreSQL runs there.
+// Running reports whether the member's PostgreSQL is running.
 func (m *Member) Running() bool {
 	switch m.State {
 	case "running", "streaming", "in archive recovery":
@@ -90,26 +96,26 @@ func (c *Cluster) Member(name string) *Member {
 	return nil
 }
 
-// SetKey takes in one key. Its name is what follows "/<namespace>/<scope>/", such as
-// "config" or "members/pg1". Keys that decide nothing are ignored, and a value that
-// Patroni could not read counts as it does there.
+// SetKey parses one of Patroni's keys into c. key is the part of the name after
+// "/<namespace>/<scope>/", such as "config" or "members/pg1". Keys that affect no decision are
+// ignored, and an invalid value is treated as Patroni would treat it.
 func (c *Cluster) SetKey(key string, value []byte) {
 	switch {
 	case key == "leader":
 		c.Leader = string(value)
 	case key == "config":
-		c.Settings = settings(value)
+		c.Settings = parseSettings(value)
 	case key == "sync":
-		c.Sync = sync(value)
+		c.Sync = parseSync(value)
 	case key == "status":
 		var doc struct {
-			Optime loose `json:"optime"`
+			Optime looseValue `json:"optime"`
 		}
 		if json.Unmarshal(value, &doc) == nil {
-			c.Optime, _ = doc.Optime.int()
+			c.Optime, _ = doc.Optime.parseInt()
 		}
 	case key == "history":
-		c.Forks = forks(value)
+		c.Forks = parseHistory(value)
 	case key == "failsafe":
 		var doc map[string]any
 		if json.Unmarshal(value, &doc) == nil && doc != nil {
@@ -119,7 +125,7 @@ func (c *Cluster) SetKey(key string, value []byte) {
 			}
 		}
 	case strings.HasPrefix(key, "members/"):
-		m := member(key[len("members/"):], value)
+		m := parseMember(key[len("members/"):], value)
 		if old := c.Member(m.Name); old != nil {
 			*old = m
 		} else {
@@ -128,49 +134,54 @@ func (c *Cluster) SetKey(key string, value []byte) {
 	}
 }
 
-func settings(value []byte) Settings {
+// parseSettings parses the /config key as leniently as Patroni does. Missing or invalid values are
+// zero, except for MaxLag, which gets Patroni's default.
+func parseSettings(value []byte) Settings {
 	var doc struct {
-		Pause         loose `json:"pause"`
-		Sync          loose `json:"synchronous_mode"`
-		CheckTimeline loose `json:"check_timeline"`
-		Failsafe      loose `json:"failsafe_mode"`
-		MaxLag        loose `json:"maximum_lag_on_failover"`
-		Standby       loose `json:"standby_cluster"`
-		TTL           loose `json:"ttl"`
-		RetryTimeout  loose `json:"retry_timeout"`
+		Pause         looseValue `json:"pause"`
+		Sync          looseValue `json:"synchronous_mode"`
+		CheckTimeline looseValue `json:"check_timeline"`
+		Failsafe      looseValue `json:"failsafe_mode"`
+		MaxLag        looseValue `json:"maximum_lag_on_failover"`
+		Standby       looseValue `json:"standby_cluster"`
+		TTL           looseValue `json:"ttl"`
+		RetryTimeout  looseValue `json:"retry_timeout"`
 		PostgreSQL    struct {
 			Parameters struct {
-				SynchronousCommit loose `json:"synchronous_commit"`
+				SynchronousCommit looseValue `json:"synchronous_commit"`
 			} `json:"parameters"`
 		} `json:"postgresql"`
 	}
 	_ = json.Unmarshal(value, &doc)
 	s := Settings{
-		Pause: doc.Pause.on(), Sync: doc.Sync.on(), Quorum: strings.EqualFold(doc.Sync.text(), "quorum"),
-		CheckTimeline: doc.CheckTimeline.on(), Failsafe: doc.Failsafe.on(), MaxLag: DefaultMaxLag,
+		Pause: doc.Pause.isTrue(), Sync: doc.Sync.isTrue(), Quorum: strings.EqualFold(doc.Sync.asText(), "quorum"),
+		CheckTimeline: doc.CheckTimeline.isTrue(), Failsafe: doc.Failsafe.isTrue(), MaxLag: DefaultMaxLag,
 	}
-	s.TTL, _ = doc.TTL.int()
-	s.RetryTimeout, _ = doc.RetryTimeout.int()
-	switch strings.ToLower(doc.PostgreSQL.Parameters.SynchronousCommit.text()) {
+	s.TTL, _ = doc.TTL.parseInt()
+	s.RetryTimeout, _ = doc.RetryTimeout.parseInt()
+	switch strings.ToLower(doc.PostgreSQL.Parameters.SynchronousCommit.asText()) {
 	case "local", "off", "false", "no", "0":
 		s.LocalCommit = true
 	}
-	if lag, ok := doc.MaxLag.int(); ok {
+	if lag, ok := doc.MaxLag.parseInt(); ok {
 		s.MaxLag = lag
 	}
+	// A cluster is a standby cluster if its standby_cluster section names a source of WAL.
 	if standby, ok := doc.Standby.value.(map[string]any); ok {
 		for _, name := range []string{"host", "port", "restore_command"} {
-			s.Standby = s.Standby || truthy(standby[name])
+			s.Standby = s.Standby || isTruthy(standby[name])
 		}
 	}
 	return s
 }
 
-func sync(value []byte) Sync {
+// parseSync parses the /sync key. It returns the zero value if the key is invalid or names no
+// leader.
+func parseSync(value []byte) Sync {
 	var doc struct {
-		Leader   string `json:"leader"`
-		Standbys string `json:"sync_standby"`
-		Quorum   loose  `json:"quorum"`
+		Leader   string     `json:"leader"`
+		Standbys string     `json:"sync_standby"`
+		Quorum   looseValue `json:"quorum"`
 	}
 	if json.Unmarshal(value, &doc) != nil || doc.Leader == "" {
 		return Sync{}
@@ -181,12 +192,14 @@ func sync(value []byte) Sync {
 			s.Standbys = append(s.Standbys, name)
 		}
 	}
-	n, _ := doc.Quorum.int()
+	n, _ := doc.Quorum.parseInt()
 	s.Quorum = int(n)
 	return s
 }
 
-func forks(value []byte) (out []Fork) {
+// parseHistory parses the /history key, a JSON array of rows that start with a timeline and the WAL
+// position of its end. It returns nil if any row is invalid.
+func parseHistory(value []byte) (out []Fork) {
 	var lines [][]any
 	if json.Unmarshal(value, &lines) != nil {
 		return nil
@@ -195,9 +208,9 @@ func forks(value []byte) (out []Fork) {
 		if len(line) < 2 {
 			return nil
 		}
-		timeline, ok := loose{line[0]}.int()
-		end, too := loose{line[1]}.int()
-		if !ok || !too {
+		timeline, timelineOK := looseValue{line[0]}.parseInt()
+		end, endOK := looseValue{line[1]}.parseInt()
+		if !timelineOK || !endOK {
 			return nil
 		}
 		out = append(out, Fork{timeline, end})
@@ -205,7 +218,8 @@ func forks(value []byte) (out []Fork) {
 	return out
 }
 
-func member(name string, value []byte) Member {
+// parseMember parses a member key. An invalid key gives a member in the state "unreadable".
+func parseMember(name string, value []byte) Member {
 	var doc struct {
 		Role        string `json:"role"`
 		State       string `json:"state"`
@@ -220,15 +234,22 @@ func member(name string, value []byte) Member {
 		m.State = "unreadable"
 		return m
 	}
-	m.Role, m.State, m.Replication, m.Position, m.Timeline, m.Tags = doc.Role, doc.State, doc.Replication, doc.Position, doc.Timeline, doc.Tags
+	m.Role = doc.Role
+	m.State = doc.State
+	m.Replication = doc.Replication
+	m.Position = doc.Position
+	m.Timeline = doc.Timeline
+	m.Tags = doc.Tags
 	m.Version = ParseVersion(doc.Version)
 	return m
 }
 
-// Version is one of Patroni. The zero value is not known, and counts as the newest.
+// Version is a Patroni version as major, minor and patch number. The zero value means unknown, and
+// counts as the newest version.
 type Version [3]int
 
-// ParseVersion reads "3.0.2". What is no version is one that is not known.
+// ParseVersion parses a version such as "3.0.2". It stops at the first part that is not a number,
+// so text that is not a version gives the zero value.
 func ParseVersion(text string) (v Version) {
 	for i, part := range strings.SplitN(text, ".", 3) {
 		n, err := strconv.Atoi(part)
@@ -240,8 +261,9 @@ func ParseVersion(text string) (v Version) {
 	return v
 }
 
-// since says whether a version has what came with another one.
-func (v Version) since(major, minor, patch int) bool {
+// isAtLeast reports whether v is the given version or a later one. An unknown version counts as the
+// newest.
+func (v Version) isAtLeast(major, minor, patch int) bool {
 	if v == (Version{}) {
 		return true
 	}
@@ -253,8 +275,9 @@ func (v Version) since(major, minor, patch int) bool {
 	return true
 }
 
-// SameReplicaStatus says whether two values of a member's key agree in all by which it counts as a replica for load balancers.
+// SameReplicaStatus reports whether two values of a member key agree in everything that makes the
+// member a replica for load balancers: its role, whether it is running, and its tags.
 func SameReplicaStatus(before, after []byte) bool {
-	m, n := member("", before), member("", after)
+	m, n := parseMember("", before), parseMember("", after)
 	return m.Role == n.Role && m.Running() == n.Running() && reflect.DeepEqual(m.Tags, n.Tags)
 }

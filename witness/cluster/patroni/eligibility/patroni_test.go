@@ -8,32 +8,38 @@ import (
 	"testing"
 )
 
-// versions are those of the two columns of each table.
+// versions lists the Patroni versions for which each table has a column.
 var versions = []string{"3.0.2", "4.1.4"}
 
 const fork, optime = 50 << 20, 60 << 20
 
-// TestFollowers compares who may follow with the table, and the table with what real
-// clusters did.
+// TestFollowers compares the eligible members with the table, and with the member that a real
+// cluster promoted.
 func TestFollowers(t *testing.T) {
-	for _, row := range table(t, "testdata/followers.txt", 10) {
+	for _, row := range readTable(t, "testdata/followers.txt", 10) {
 		for i, version := range versions {
-			c := lab(version, row[1], row[4+i], map[string]string{"pg1": "", "pg2": row[2], "pg3": row[3]})
+			c := buildCluster(version, row[1], row[4+i], map[string]string{"pg1": "", "pg2": row[2], "pg3": row[3]})
 			c.LeaderDown = true
-			var may []string
+			var eligible []string
 			for _, name := range []string{"pg2", "pg3"} {
-				if why := c.IneligibleReason(c.Member(name)); why == "" && !c.Settings.Pause {
-					may = append(may, name)
+				if reason := c.IneligibleReason(c.Member(name)); reason == "" && !c.Settings.Pause {
+					eligible = append(eligible, name)
 				} else {
-					t.Logf("%s, %s: %s: %s", row[0], version, name, why)
+					t.Logf("%s, %s: %s: %s", row[0], version, name, reason)
 				}
 			}
-			if got := orDash(may); got != row[6+i] {
+			if got := orDash(eligible); got != row[6+i] {
 				t.Errorf("%s, Patroni %s: %s may follow, want %s", row[0], version, got, row[6+i])
 			}
-			led, _, _ := strings.Cut(row[8+i], " ") // a remark may follow
-			if led != "?" && led != "-" && !slices.Contains(may, led) && !strings.Contains(row[2], "forked") || led == "-" && len(may) > 0 {
-				t.Errorf("%s, Patroni %s: %s may follow, and really %s led", row[0], version, orDash(may), led)
+			promoted, _, _ := strings.Cut(row[8+i], " ") // A remark may follow the name.
+			promotedSomeMember := promoted != "?" && promoted != "-"
+			// Patroni promotes a diverged member, which this package deliberately calls ineligible.
+			promotedIneligible := promotedSomeMember && !slices.Contains(eligible, promoted) &&
+				!strings.Contains(row[2], "forked")
+			missedEligible := promoted == "-" && len(eligible) > 0
+			if promotedIneligible || missedEligible {
+				t.Errorf("%s, Patroni %s: %s may follow, and really %s led",
+					row[0], version, orDash(eligible), promoted)
 			}
 		}
 	}
@@ -45,34 +51,34 @@ func TestSwitchoverWaitsForSynchronousStandby(t *testing.T) {
 	c.SetKey("config", []byte(`{"synchronous_mode":true}`))
 	c.SetKey("leader", []byte("pg1"))
 	c.SetKey("members/pg2", []byte(`{"role":"replica","state":"running","version":"3.0.2"}`))
-	if why := c.SwitchoverIneligibleReason(c.Member("pg2")); why != "it is not a synchronous standby yet" {
-		t.Errorf("without a /sync key, the obstacle is %q", why)
+	if reason := c.SwitchoverIneligibleReason(c.Member("pg2")); reason != "it is not a synchronous standby yet" {
+		t.Errorf("without a /sync key, the obstacle is %q", reason)
 	}
 	c.SetKey("sync", []byte(`{"leader":"pg1","sync_standby":"pg2"}`))
-	if why := c.SwitchoverIneligibleReason(c.Member("pg2")); why != "" {
-		t.Errorf("with pg2 in /sync, the obstacle is %q", why)
+	if reason := c.SwitchoverIneligibleReason(c.Member("pg2")); reason != "" {
+		t.Errorf("with pg2 in /sync, the obstacle is %q", reason)
 	}
 }
 
-// TestAnswers compares what members answer to load balancers with the table.
+// TestAnswers compares the health checks that each member passes with the table.
 func TestAnswers(t *testing.T) {
-	for _, row := range table(t, "testdata/answers.txt", 9) {
+	for _, row := range readTable(t, "testdata/answers.txt", 9) {
 		name, what, _ := strings.Cut(row[2], " ")
 		for i, version := range versions {
 			members := map[string]string{"pg1": "", "pg2": "", "pg3": ""}
 			members[name] = what
-			c := lab(version, row[1], row[3+i], members)
-			var yes []string
+			c := buildCluster(version, row[1], row[3+i], members)
+			var passing []string
 			for _, path := range HealthCheckPaths {
 				if c.PassesHealthCheck(c.Member(name), path) {
-					yes = append(yes, path)
+					passing = append(passing, path)
 				}
 			}
 			want := strings.Fields(row[5+i])
-			slices.Sort(yes)
+			slices.Sort(passing)
 			slices.Sort(want)
-			if !slices.Equal(yes, want) {
-				t.Errorf("%s, Patroni %s: 200 for %v, want %v", row[0], version, yes, want)
+			if !slices.Equal(passing, want) {
+				t.Errorf("%s, Patroni %s: 200 for %v, want %v", row[0], version, passing, want)
 			}
 			if seen := row[7+i]; seen != "?" && seen != "yes" {
 				t.Errorf("%s, Patroni %s: really %s", row[0], version, seen)
@@ -81,7 +87,9 @@ func TestAnswers(t *testing.T) {
 	}
 }
 
-func table(t *testing.T, file string, columns int) (rows [][]string) {
+// readTable returns the rows of a file whose columns are separated by "|". It skips comments and
+// blank lines.
+func readTable(t *testing.T, file string, columns int) (rows [][]string) {
 	raw, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
@@ -102,6 +110,7 @@ func table(t *testing.T, file string, columns int) (rows [][]string) {
 	return rows
 }
 
+// orDash joins names with spaces, or returns "-" if there are none, as the tables do.
 func orDash(names []string) string {
 	if len(names) == 0 {
 		return "-"
@@ -109,11 +118,13 @@ func orDash(names []string) string {
 	return strings.Join(names, " ")
 }
 
-// lab makes a cluster of the keys that Patroni writes. members has the words of the table.
-func lab(version, words, syncs string, members map[string]string) *Cluster {
+// buildCluster returns a cluster led by pg1, built from the keys that Patroni would write for one
+// row of a table. words is the settings column and syncs is the sync column. members maps each
+// member to its column, which lists tags and conditions such as "stopped".
+func buildCluster(version, words, syncs string, members map[string]string) *Cluster {
 	settings := map[string]any{"ttl": 30, "loop_wait": 10}
 	for _, word := range strings.Fields(words) {
-		name, v := value(word)
+		name, v := parseAssignment(word)
 		settings[name] = v
 	}
 	c := &Cluster{}
@@ -137,8 +148,14 @@ func lab(version, words, syncs string, members map[string]string) *Cluster {
 	}
 	failsafe := map[string]string{}
 	for _, name := range []string{"pg1", "pg2", "pg3"} {
-		doc := map[string]any{"role": "replica", "state": "running", "version": version, "xlog_location": optime, "timeline": 2}
-		if ParseVersion(version).since(3, 0, 4) {
+		doc := map[string]any{
+			"role":          "replica",
+			"state":         "running",
+			"version":       version,
+			"xlog_location": optime,
+			"timeline":      2,
+		}
+		if ParseVersion(version).isAtLeast(3, 0, 4) {
 			doc["replication_state"] = "streaming"
 		}
 		if name == "pg1" {
@@ -146,7 +163,7 @@ func lab(version, words, syncs string, members map[string]string) *Cluster {
 			switch {
 			case c.Settings.Standby:
 				doc["role"] = "standby_leader"
-			case ParseVersion(version).since(4, 0, 0):
+			case ParseVersion(version).isAtLeast(4, 0, 0):
 				doc["role"] = "primary"
 			default:
 				doc["role"] = "master"
@@ -168,7 +185,7 @@ func lab(version, words, syncs string, members map[string]string) *Cluster {
 			case "unlisted":
 				delete(failsafe, name)
 			default:
-				tag, v := value(word)
+				tag, v := parseAssignment(word)
 				tags[tag] = v
 			}
 		}
@@ -183,7 +200,9 @@ func lab(version, words, syncs string, members map[string]string) *Cluster {
 	return c
 }
 
-func value(word string) (name string, v any) {
+// parseAssignment splits "name=value". The value is decoded as JSON if possible, and is a string
+// otherwise.
+func parseAssignment(word string) (name string, v any) {
 	name, text, _ := strings.Cut(word, "=")
 	if json.Unmarshal([]byte(text), &v) != nil {
 		v = text

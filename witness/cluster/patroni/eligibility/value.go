@@ -7,35 +7,37 @@ import (
 	"strings"
 )
 
-// Tags are those of a member, as they stand in its patroni.yml.
+// Tags contains the tags of a member, as set in its patroni.yml.
 type Tags map[string]any
 
-// NoFailover says whether the tags keep a member from leading, and by which of them.
-// Since 3.2 there is failover_priority, over which nofailover wins, even as "false".
-func (t Tags) NoFailover(v Version) (tag string, no bool) {
-	switch set, ok := t["nofailover"]; {
-	case truthy(set):
+// NoFailover reports whether the tags exclude a member from promotion, and returns the tag that
+// does so. Since Patroni 3.2, a failover_priority of 0 or less also excludes a member. The
+// nofailover tag takes precedence over the priority, even if it is false.
+func (t Tags) NoFailover(v Version) (tag string, excluded bool) {
+	switch value, ok := t["nofailover"]; {
+	case isTruthy(value):
 		return "nofailover", true
-	case !v.since(3, 2, 0), ok && set != nil:
+	case !v.isAtLeast(3, 2, 0), ok && value != nil:
 		return "", false
 	}
-	if n, ok := (loose{t["failover_priority"]}).int(); ok && n <= 0 {
+	if n, ok := (looseValue{t["failover_priority"]}).parseInt(); ok && n <= 0 {
 		return fmt.Sprintf("failover_priority %d", n), true
 	}
 	return "", false
 }
 
-// Priority is by how much a member is preferred to others that have as much; 1 unless said.
+// Priority returns the failover_priority tag, which ranks members that have the same amount of WAL.
+// It returns 1 if the tag is not set or the version is older than 3.2.
 func (t Tags) Priority(v Version) int64 {
-	if n, ok := (loose{t["failover_priority"]}).int(); ok && v.since(3, 2, 0) {
+	if n, ok := (looseValue{t["failover_priority"]}).parseInt(); ok && v.isAtLeast(3, 2, 0) {
 		return n
 	}
 	return 1
 }
 
-// truthy is what Python takes for true: it is how Patroni reads its older tags, for
-// which the text "false" is therefore true.
-func truthy(v any) bool {
+// isTruthy reports whether Python treats a decoded JSON value as true. Patroni reads its older tags
+// this way, so the string "false" counts as true.
+func isTruthy(v any) bool {
 	switch v := v.(type) {
 	case nil:
 		return false
@@ -53,12 +55,13 @@ func truthy(v any) bool {
 	return true
 }
 
-// loose is a value that may be written as a text, a number or a switch.
-type loose struct{ value any }
+// looseValue is a JSON value of a Patroni setting, which may be a string, a number or a boolean.
+type looseValue struct{ value any }
 
-func (l *loose) UnmarshalJSON(raw []byte) error { return json.Unmarshal(raw, &l.value) }
+func (l *looseValue) UnmarshalJSON(raw []byte) error { return json.Unmarshal(raw, &l.value) }
 
-func (l loose) text() string {
+// asText returns a string, boolean or number as text, and "" for any other value.
+func (l looseValue) asText() string {
 	switch v := l.value.(type) {
 	case string:
 		return v
@@ -70,17 +73,18 @@ func (l loose) text() string {
 	return ""
 }
 
-// on is patroni/utils.py, parse_bool.
-func (l loose) on() bool {
-	switch strings.ToLower(l.text()) {
+// isTrue reports whether Patroni reads the value as true (patroni/utils.py, parse_bool).
+func (l looseValue) isTrue() bool {
+	switch strings.ToLower(l.asText()) {
 	case "on", "true", "yes", "1":
 		return true
 	}
 	return false
 }
 
-// int is patroni/utils.py, parse_int, without units.
-func (l loose) int() (int64, bool) {
-	n, err := strconv.ParseInt(strings.TrimSpace(l.text()), 10, 64)
+// parseInt returns the value as an integer and reports whether it is one. It follows parse_int in
+// patroni/utils.py, but does not support units.
+func (l looseValue) parseInt() (int64, bool) {
+	n, err := strconv.ParseInt(strings.TrimSpace(l.asText()), 10, 64)
 	return n, err == nil
 }

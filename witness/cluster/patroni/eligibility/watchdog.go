@@ -16,7 +16,8 @@ const WatchdogTag = "quorate_watchdog"
 const minSafetyMargin = 5
 
 // WatchdogMargin returns the safety_margin in seconds, or -1 for half of the TTL, of a member that
-// leads only with an armed watchdog. It returns an error if the tags do not show that.
+// runs as primary only with an armed watchdog. It returns an error if the tags do not show such a
+// watchdog, or if the margin is out of range.
 func (t Tags) WatchdogMargin() (int64, error) {
 	section, ok := t[WatchdogTag].(map[string]any)
 	if !ok {
@@ -24,14 +25,14 @@ func (t Tags) WatchdogMargin() (int64, error) {
 			"Its patroni.yml needs a copy of the `watchdog` section in the tag " + WatchdogTag)
 	}
 	// Patroni accepts both spellings (watchdog/base.py, parse_mode).
-	if mode := strings.ToLower(loose{section["mode"]}.text()); mode != "required" && mode != "require" {
+	if mode := strings.ToLower(looseValue{section["mode"]}.asText()); mode != "required" && mode != "require" {
 		return 0, errors.New("watchdog.mode is not set to required, so Patroni can become primary without a watchdog")
 	}
 	value, set := section["safety_margin"]
 	if !set {
 		return minSafetyMargin, nil
 	}
-	margin, ok := loose{value}.int()
+	margin, ok := looseValue{value}.parseInt()
 	longEnough := margin == -1 || margin >= minSafetyMargin
 	if !ok || !longEnough || margin > 3600 {
 		return 0, fmt.Errorf("watchdog.safety_margin must be -1 or at least %d", minSafetyMargin)
