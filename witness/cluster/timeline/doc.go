@@ -1,4 +1,4 @@
-// Package timeline turns what the witnesses recorded into something that people
-// can read afterwards. It works on the state and its history alone: it
-// asks nobody and stores nothing. Start reading at [Timeline].
+// Package timeline presents a recorded failover or switchover in a form that an operator can read
+// afterwards. It uses only the state and its history, performs no queries and stores nothing. Start
+// reading at [Write].
 package timeline

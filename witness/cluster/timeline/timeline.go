@@ -10,87 +10,98 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// barWidth is the width of the bars in columns: all of it is the whole run.
+// barWidth is the width, in columns, of a bar that spans the whole transition.
 const barWidth = 24
 
-// Write writes the story of one failover or switchover: a heading and one
-// line for each phase with its time since the first one, how long the step to
-// it took, and that step as a bar on a common scale. docs/reference/health.md says what
-// each phase means. The cluster is named in the heading, if given. It returns the error of w.
-func Write(w io.Writer, run *api.Transition, cluster string) error {
+// Write writes the timeline of one failover or switchover to w, and returns any error from w. The
+// heading names the cluster unless cluster is empty. Each phase gets one line with its time since
+// the first phase, its time since the previous phase, and that interval as a bar on a common scale.
+// docs/reference/health.md explains the phases.
+func Write(w io.Writer, transition *api.Transition, cluster string) error {
 	var b strings.Builder
-	heading(&b, run, cluster)
-	if len(run.Phases) == 0 {
+	writeHeading(&b, transition, cluster)
+	if len(transition.Phases) == 0 {
 		b.WriteString("  no phases are recorded yet\n")
 	}
-	name := 0
-	for _, p := range run.Phases {
-		name = max(name, len(p.Name))
+	nameWidth := 0
+	for _, phase := range transition.Phases {
+		nameWidth = max(nameWidth, len(phase.Name))
 	}
-	for i := range run.Phases {
-		p := &run.Phases[i]
-		before := run.Phases[max(0, i-1)].Offset.Std()
-		fmt.Fprintf(&b, "  %10s %9s  %s  %-*s  %s\n", "+"+clock(p.Offset.Std()), step(i, p.Offset.Std()-before),
-			bar(run, before, p.Offset.Std()), name, p.Name, p.Text)
+	for i := range transition.Phases {
+		phase := &transition.Phases[i]
+		before := transition.Phases[max(0, i-1)].Offset.Std()
+		offset := phase.Offset.Std()
+		stepDuration := formatStepDuration(i, offset-before)
+		bar := drawBar(transition, before, offset)
+		fmt.Fprintf(&b, "  %10s %9s  %s  %-*s  %s\n",
+			"+"+formatOffset(offset), stepDuration, bar, nameWidth, phase.Name, phase.Text)
 	}
 	_, err := io.WriteString(w, b.String())
 	return err
 }
 
-func heading(b *strings.Builder, run *api.Transition, cluster string) {
-	fmt.Fprintf(b, "%s", run.Kind)
+// writeHeading writes the lines above the phases: the kind, members, state and epochs of the
+// transition, its start time, the outage, and the requester or the reason. The epoch is a counter
+// that increases with every promotion.
+func writeHeading(b *strings.Builder, transition *api.Transition, cluster string) {
+	fmt.Fprintf(b, "%s", transition.Kind)
 	if cluster != "" {
 		fmt.Fprintf(b, " of %s", cluster)
 	}
-	if run.From != "" {
-		fmt.Fprintf(b, " from %s", run.From)
+	if transition.From != "" {
+		fmt.Fprintf(b, " from %s", transition.From)
 	}
-	if run.To != "" {
-		fmt.Fprintf(b, " to %s", run.To)
+	if transition.To != "" {
+		fmt.Fprintf(b, " to %s", transition.To)
 	}
-	fmt.Fprintf(b, ": %s, epoch %d", run.State, run.Epoch)
-	if run.NewEpoch != 0 {
-		fmt.Fprintf(b, " → %d", run.NewEpoch)
+	fmt.Fprintf(b, ": %s, epoch %d", transition.State, transition.Epoch)
+	if transition.NewEpoch != 0 {
+		fmt.Fprintf(b, " → %d", transition.NewEpoch)
 	}
 	b.WriteString("\n")
-	if len(run.Phases) > 0 {
-		fmt.Fprintf(b, "  ID %d, started %s\n", run.ID, run.Phases[0].Time.UTC().Format("2006-01-02 15:04:05.000 MST"))
+	if len(transition.Phases) > 0 {
+		fmt.Fprintf(b, "  ID %d, started %s\n",
+			transition.ID, transition.Phases[0].Time.UTC().Format("2006-01-02 15:04:05.000 MST"))
 	}
-	if text := outageSentence(run); text != "" {
+	if text := describeOutage(transition); text != "" {
 		fmt.Fprintf(b, "  %s\n", text)
 	}
-	if run.By != "" {
-		fmt.Fprintf(b, "  requested by %s%s\n", run.By, message.Comment(run.Reason))
-	} else if run.Reason != "" {
-		fmt.Fprintf(b, "  reason: %s\n", run.Reason)
+	if transition.By != "" {
+		fmt.Fprintf(b, "  requested by %s%s\n", transition.By, message.Comment(transition.Reason))
+	} else if transition.Reason != "" {
+		fmt.Fprintf(b, "  reason: %s\n", transition.Reason)
 	}
 }
 
-// clock writes a time span in seconds, or with minutes and hours when long.
-func clock(d time.Duration) string {
+// formatOffset formats a duration in seconds with three decimals or, from ten minutes on, in whole
+// hours, minutes and seconds.
+func formatOffset(d time.Duration) string {
 	if d < 10*time.Minute {
 		return fmt.Sprintf("%.3f s", d.Seconds())
 	}
 	return d.Round(time.Second).String()
 }
 
-func step(i int, d time.Duration) string {
+// formatStepDuration formats the time d that led up to phase i. It returns "" for the first phase,
+// which has no predecessor.
+func formatStepDuration(i int, d time.Duration) string {
 	if i == 0 {
 		return ""
 	}
-	return clock(d)
+	return formatOffset(d)
 }
 
-// bar draws the step from one time to another on the scale of the whole run. A
-// step too short to see still gets one thin mark.
-func bar(run *api.Transition, from, to time.Duration) string {
+// drawBar draws the interval between two offsets as a bar of barWidth columns, scaled to the
+// duration of the whole transition. An interval that is too short to fill a column gets one thin
+// mark.
+func drawBar(transition *api.Transition, from, to time.Duration) string {
 	const full, thin = "█", "▏"
-	total := run.Duration
+	total := transition.Duration
 	if total <= 0 {
 		return thin + strings.Repeat(" ", barWidth-1)
 	}
-	at := func(t time.Duration) int { return int(int64(t) * barWidth / int64(total)) }
-	start, end := at(from), at(to)
+	column := func(t time.Duration) int { return int(int64(t) * barWidth / int64(total)) }
+	start, end := column(from), column(to)
 	if start == end {
 		start = min(start, barWidth-1)
 		return strings.Repeat(" ", start) + thin + strings.Repeat(" ", barWidth-1-start)
