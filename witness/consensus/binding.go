@@ -44,9 +44,12 @@ var errSuperseded = errors.New("this witness has stopped voting, because an oper
 // machineIdentity maps the name of an identifier to its values.
 type machineIdentity map[string][]string
 
-// changes lists the identifiers that show a different machine. An identifier that only one side
-// has is ignored: a network interface can appear late, and permissions can change.
-func (m machineIdentity) changes(current machineIdentity) []string {
+// changedIdentifiers returns the names of the identifiers which show that current is another
+// machine than the recorded one. An identifier has changed if it has no value in common with its
+// record. An identifier that only one side has is ignored, because a network interface can appear
+// late and permissions can change. However, the machine counts as changed if none of the recorded
+// machine identifiers is left.
+func (m machineIdentity) changedIdentifiers(current machineIdentity) []string {
 	var changed []string
 	recorded, common := 0, 0
 	for _, name := range slices.Sorted(maps.Keys(m)) {
@@ -67,6 +70,8 @@ func (m machineIdentity) changes(current machineIdentity) []string {
 	return changed
 }
 
+// machineIdentity returns the identifiers of this machine, including the resolved path of the data
+// directory. It returns nil if the check for moved or copied witnesses is disabled.
 func (o *Options) machineIdentity() (machineIdentity, error) {
 	if o.MachineIdentity == nil {
 		return nil, nil
@@ -83,7 +88,7 @@ func (o *Options) machineIdentity() (machineIdentity, error) {
 // binding names the copy of a witness that may vote. It is zero until the first confirmed move.
 type binding struct {
 	Count uint64 `json:"count"`
-	ID    string `json:"id"` // distinguishes two copies that were confirmed with the same count
+	ID    string `json:"id"` // ID distinguishes two copies that were confirmed with the same count.
 }
 
 // supersedes reports whether a peer that has stored b must refuse a process with the other binding.
@@ -97,13 +102,13 @@ type machineRecord struct {
 	SupersededBy uint64 `json:"superseded_by,omitempty"`
 	// DisplacedAt is when peers last preferred another process of this witness to the running one.
 	DisplacedAt time.Time `json:"displaced,omitzero"`
-	// Duplicated is set when that has happened twice within displacementWindow.
+	// Duplicated is set when peers have preferred another process twice within displacementWindow.
 	Duplicated bool `json:"duplicated,omitempty"`
 }
 
 // needsConfirmation returns the reason why the witness must not vote on this machine, if any.
-func (r *machineRecord) needsConfirmation(current machineIdentity) (why string, needed bool) {
-	switch changed := r.Machine.changes(current); {
+func (r *machineRecord) needsConfirmation(current machineIdentity) (reason string, needed bool) {
+	switch changed := r.Machine.changedIdentifiers(current); {
 	case r.SupersededBy > 0:
 		return "does not vote, because an operator has confirmed a copy of it on another machine", true
 	case r.Duplicated:
@@ -114,16 +119,17 @@ func (r *machineRecord) needsConfirmation(current machineIdentity) (why string, 
 	return "", false
 }
 
-// confirmation is what [ConfirmMove] leaves for the witness. It is valid for one machine and one
-// binding, so it cannot be used twice or be copied along.
+// confirmation is the content of the file that [ConfirmMove] writes for the witness. It is valid
+// for one machine and one binding, so it cannot be used twice or on a further copy.
 type confirmation struct {
 	Machine machineIdentity `json:"machine"`
 	Binding binding         `json:"binding"`
 	By      string          `json:"by"`
 }
 
-// ConfirmMove declares that the witness in the data directory is the one that may vote. A halted
-// witness notices that by itself. Without force, it fails if the witness needs no confirmation.
+// ConfirmMove confirms that the witness in the data directory is the copy that may vote. by names
+// the operator, for the audit log. A halted witness notices the confirmation automatically. Without
+// force, ConfirmMove fails if the witness needs no confirmation.
 func ConfirmMove(o Options, by string, force bool) error {
 	record, err := readExistingBootRecord(o.DataDir)
 	if err != nil {
@@ -141,15 +147,18 @@ func ConfirmMove(o Options, by string, force bool) error {
 	return writeRequest(o.DataDir, confirmationFile, confirmation{Machine: current, Binding: record.Binding, By: by})
 }
 
-// checkMachine halts the witness if it needs a confirmation that it does not have. Otherwise it
-// records the current machine and returns true.
+// checkMachine halts the witness if it needs an operator's confirmation that it does not have.
+// Otherwise it records the current machine and returns true. A valid confirmation creates a new
+// binding, and makes the witness compare its log with its peers as after a rollback.
 func (n *Node) checkMachine() (mayVote bool, err error) {
 	if n.opts.DataDir == "" {
 		return true, nil
 	}
 	current, err := n.opts.machineIdentity()
 	if err != nil {
-		return false, fmt.Errorf("cannot read the identifiers of this machine, which show whether the witness was moved or copied: %w", err)
+		return false, fmt.Errorf(
+			"cannot read the identifiers of this machine, which show whether the witness was moved or copied: %w", err,
+		)
 	}
 	var given confirmation
 	path := filepath.Join(n.opts.DataDir, confirmationFile)
@@ -158,34 +167,40 @@ func (n *Node) checkMachine() (mayVote bool, err error) {
 		return false, fmt.Errorf("cannot read the file that confirms the move of this witness. "+
 			"Run `witnessd confirm-move` again. Cause: %w", err)
 	}
-	last := n.stores.end().Index
+	last := n.stores.logEndBestEffort().Index
 	n.guard.mu.Lock()
 	defer n.guard.mu.Unlock()
-	m := n.guard.record
-	confirmed := found && given.Binding == m.Binding && len(given.Machine.changes(current)) == 0
-	why, needed := m.needsConfirmation(current)
+	record := n.guard.record
+	confirmed := found && given.Binding == record.Binding && len(given.Machine.changedIdentifiers(current)) == 0
+	reason, needed := record.needsConfirmation(current)
 	switch {
 	case confirmed:
-		next := binding{Count: max(m.Binding.Count, m.SupersededBy) + 1, ID: randomHex()}
-		m.machineRecord = machineRecord{Machine: current, Binding: next}
+		next := binding{Count: max(record.Binding.Count, record.SupersededBy) + 1, ID: randomHex()}
+		record.machineRecord = machineRecord{Machine: current, Binding: next}
 		// The original may have voted and stored entries after the copy was made.
-		n.guard.settled = false
-		m.note(&rollback{FoundIndex: last, Moved: true, Evidence: "confirmed by " + textutil.OrUnnamedUser(given.By)})
+		n.guard.resolved = false
+		record.startRollback(&rollback{
+			FoundIndex: last,
+			Moved:      true,
+			Evidence:   "confirmed by " + textutil.OrUnnamedUser(given.By),
+		})
 	case needed:
-		n.halt(health.ImpairedMovedOrCopied, why)
+		n.halt(health.ImpairedMovedOrCopied, reason)
 		return false, nil
-	case m.Machine == nil:
-		m.Machine = current
+	case record.Machine == nil:
+		record.Machine = current
 	default:
-		maps.Copy(m.Machine, current)
+		maps.Copy(record.Machine, current)
 	}
-	return true, errors.Join(m.save(), atomicfile.Remove(path))
+	return true, errors.Join(record.save(), atomicfile.Remove(path))
 }
 
-// awaitMachineConfirmation returns when the witness may vote on this machine.
+// awaitMachineConfirmation blocks while the witness is halted, and polls for an operator's
+// confirmation of the move. A witness that halted because its state has diverged cannot be
+// confirmed, and waits until ctx ends.
 func (n *Node) awaitMachineConfirmation(ctx context.Context) error {
 	for n.haltReason() != nil {
-		if !retry.Sleep(ctx, askAgain) {
+		if !retry.Sleep(ctx, retryInterval) {
 			return ctx.Err()
 		}
 		if n.guard.isDiverged() {
@@ -202,40 +217,42 @@ func (n *Node) awaitMachineConfirmation(ctx context.Context) error {
 	return nil
 }
 
-// checkBindings compares the bindings of both sides of a handshake with what the other side knows.
-func (n *Node) checkBindings(g *handshake) error {
-	if g.Seen != nil && g.Seen.DiskID == n.id.DiskID {
-		if err := n.checkOwnBinding(g.Seen.Binding); err != nil {
+// checkBindings returns an error if either side of a handshake is a copy that was replaced. If the
+// peer presents a higher binding, checkBindings stores it and disconnects the earlier copies.
+func (n *Node) checkBindings(remote *handshake) error {
+	if remote.Seen != nil && remote.Seen.DiskID == n.id.DiskID {
+		if err := n.checkOwnBinding(remote.Seen.Binding); err != nil {
 			return err
 		}
 	}
-	raised, err := n.peers.bind(g.From, g.DiskID, g.Binding)
+	raised, err := n.peers.recordBinding(remote.From, remote.DiskID, remote.Binding)
 	if raised {
-		n.disconnectReplaced(g.From)
+		n.disconnectReplaced(remote.From)
 	}
 	return err
 }
 
-// checkOwnBinding stops this process if a peer prefers another copy. The next process halts.
+// checkOwnBinding stops this process if the binding that a peer has stored supersedes the own one.
+// It saves that fact, so that the next process halts instead of voting.
 func (n *Node) checkOwnBinding(preferred binding) error {
 	n.guard.mu.Lock()
 	defer n.guard.mu.Unlock()
-	m := n.guard.record
-	if !preferred.supersedes(m.Binding) {
+	record := n.guard.record
+	if !preferred.supersedes(record.Binding) {
 		return nil
 	}
-	m.SupersededBy = max(m.SupersededBy, preferred.Count)
-	why, _ := m.needsConfirmation(nil)
-	n.halt(health.ImpairedMovedOrCopied, why)
-	n.guard.end(errSuperseded)
-	return errors.Join(errSuperseded, m.save())
+	record.SupersededBy = max(record.SupersededBy, preferred.Count)
+	reason, _ := record.needsConfirmation(nil)
+	n.halt(health.ImpairedMovedOrCopied, reason)
+	n.guard.signalFatal(errSuperseded)
+	return errors.Join(errSuperseded, record.save())
 }
 
 // disconnectReplaced closes the connections of all earlier processes and copies of a witness.
 func (n *Node) disconnectReplaced(name string) {
 	latest := n.peers.get(name).Seen
-	n.transport.cutPeers(func(peer *peerCredentials) bool {
-		isOlder := peer.starts <= latest.StartCount && peer.run != latest.ProcessID
+	n.transport.disconnectPeers(func(peer *peerCredentials) bool {
+		isOlder := peer.startCount <= latest.StartCount && peer.processID != latest.ProcessID
 		return peer.name == name && (isOlder || latest.Binding.supersedes(peer.binding))
 	})
 }
@@ -250,40 +267,47 @@ func (n *Node) noteDisplacement() {
 		return // Each peer reports the same displacement.
 	}
 	n.guard.displaced = true
-	m := n.guard.record
-	m.Duplicated = now.Sub(m.DisplacedAt).Abs() < displacementWindow
-	m.DisplacedAt = now // noteRollback saves the record.
+	record := n.guard.record
+	record.Duplicated = now.Sub(record.DisplacedAt).Abs() < displacementWindow
+	record.DisplacedAt = now // recordRollback saves the record.
 }
 
-// bind stores the binding of a peer if it is higher than the known one, and refuses a lower one.
-func (b *peerTable) bind(name, disk string, claimed binding) (raised bool, err error) {
+// recordBinding stores the binding of a peer if it is higher than the known one, and reports
+// whether it did. It returns an error for a binding that the known one supersedes.
+func (b *peerTable) recordBinding(name, disk string, claimed binding) (raised bool, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	p := b.known[name]
-	if p == nil || p.DiskID != disk || p.Seen.Binding == claimed {
-		return false, nil // meet handles unknown peers and other disks.
+	peer := b.known[name]
+	if peer == nil || peer.DiskID != disk || peer.Seen.Binding == claimed {
+		return false, nil // recordHandshake handles unknown peers and other disks.
 	}
-	previous := p.Seen.Binding
+	previous := peer.Seen.Binding
 	if previous.supersedes(claimed) {
-		return false, fmt.Errorf("this copy of witness %q cannot vote, because an operator has confirmed a different copy. "+
+		return false, fmt.Errorf("this copy of witness %q cannot vote, "+
+			"because an operator has confirmed a different copy. "+
 			"Shut this copy down", name)
 	}
-	p.Seen.Binding = claimed
-	if err := b.save(); err != nil {
-		p.Seen.Binding = previous // The peer must not vote until its binding would survive a restart.
+	peer.Seen.Binding = claimed
+	if err := b.saveLocked(); err != nil {
+		peer.Seen.Binding = previous // The peer must not vote until its binding would survive a restart.
 		return false, err
 	}
 	return true, nil
 }
 
-// processes returns the latest known process of each peer.
-func (b *peerTable) processes() map[string]lastSeen {
+// latestProcesses returns the latest known process of each peer.
+func (b *peerTable) latestProcesses() map[string]lastSeen {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	out := map[string]lastSeen{}
 	for name, p := range b.known {
 		if p.DiskID != "" {
-			out[name] = lastSeen{DiskID: p.DiskID, StartCount: p.Seen.StartCount, ProcessID: p.Seen.ProcessID, Binding: p.Seen.Binding}
+			out[name] = lastSeen{
+				DiskID:     p.DiskID,
+				StartCount: p.Seen.StartCount,
+				ProcessID:  p.Seen.ProcessID,
+				Binding:    p.Seen.Binding,
+			}
 		}
 	}
 	return out
@@ -294,11 +318,13 @@ func (b *peerTable) processes() map[string]lastSeen {
 func (n *Node) learnProcesses(reported map[string]lastSeen) {
 	for name, seen := range reported {
 		// An error means that the report is older than what is known, or will be repeated.
-		replaced, _ := n.peers.bind(name, seen.DiskID, seen.Binding)
-		n.peers.amend(name, func(p *peerInfo) {
+		replaced, _ := n.peers.recordBinding(name, seen.DiskID, seen.Binding)
+		n.peers.updateIfKnown(name, func(p *peerInfo) {
 			sameCopy := p.DiskID == seen.DiskID && p.Seen.Binding == seen.Binding
-			// Two copies that were each started once have the same count. All peers pick the same one.
-			isLater := cmp.Or(cmp.Compare(seen.StartCount, p.Seen.StartCount), cmp.Compare(seen.ProcessID, p.Seen.ProcessID)) > 0
+			// Two copies that were each started once have the same count. All peers pick the same
+			// one.
+			byStartCount := cmp.Compare(seen.StartCount, p.Seen.StartCount)
+			isLater := byStartCount > 0 || byStartCount == 0 && seen.ProcessID > p.Seen.ProcessID
 			if sameCopy && isLater {
 				p.Seen.StartCount = seen.StartCount
 				p.Seen.ProcessID = seen.ProcessID

@@ -15,47 +15,49 @@ import (
 	"github.com/quorate/quorate/witness/health"
 )
 
-// copies runs three witnesses, and a copy of witness c under the lab name "copy".
-type copies struct {
-	*lab
+// clusterWithCopy runs three witnesses, and a copy of witness c under the test name "copy".
+type clusterWithCopy struct {
+	*testCluster
 	copy Options
 }
 
-// newCopies makes the copy while c is stopped, and leaves both stopped. If the two are to look the
-// same, the machine check is off, because their directories would give the copy away.
-func newCopies(t *testing.T, distinguishable bool) *copies {
-	l := newLab(t, func(o *Options) {
+// newClusterWithCopy copies c while it is stopped, and leaves both stopped. Unless distinguishable
+// is set, the machine check is off, because the different directories would reveal the copy.
+func newClusterWithCopy(t *testing.T, distinguishable bool) *clusterWithCopy {
+	l := newSimulatedCluster(t, func(o *Options) {
 		if id := filepath.Base(o.DataDir); distinguishable {
 			o.MachineIdentity = func() map[string][]string { return map[string][]string{"DMI UUID": {id}} }
 		}
 	}, abc...)
 	l.put("/before", "v")
-	l.settle()
+	l.awaitConvergence()
 	l.stop("c")
 	image := l.copyOf("c")
-	must.NoError(t, os.CopyFS(filepath.Join(l.dir, "copy"), os.DirFS(image.folder)))
-	l.disks["copy"] = &disk{log: image.log, snaps: raft.NewInmemSnapshotStore()}
-	return &copies{lab: l}
+	must.NoError(t, os.CopyFS(filepath.Join(l.dir, "copy"), os.DirFS(image.dir)))
+	l.disks["copy"] = &memoryDisk{log: image.log, snaps: raft.NewInmemSnapshotStore()}
+	return &clusterWithCopy{testCluster: l}
 }
 
-// startCopy starts the copy at its own network address, from which it claims the given one.
-func (c *copies) startCopy(claims string) *running {
-	c.copy = c.options("copy", "copy")
+// startCopy starts the copy at its own network address, and makes it advertise the address claims.
+func (c *clusterWithCopy) startCopy(claims string) *runningNode {
+	c.copy = c.nodeOptions("copy", "copy")
 	c.copy.Name, c.copy.Advertise = "c", claims
 	return c.run("copy", must.Get(Open(c.copy))(c.t))
 }
 
-func (r *running) impairedBy() string {
-	if i := r.selfImpaired(); i != nil {
+// impairedBy returns the cause of the node's own impairment, or "".
+func (r *runningNode) impairedBy() string {
+	if i := r.ownImpairment(); i != nil {
 		return i.Cause
 	}
 	return ""
 }
 
-// restartEnded plays the supervisor for one witness.
-func (c *copies) restartEnded(name string, start func()) {
+// restartEnded calls start if the named witness has stopped because of a rollback or a confirmed
+// copy, as a supervisor would.
+func (c *clusterWithCopy) restartEnded(name string, start func()) {
 	select {
-	case err := <-c.live[name].done:
+	case err := <-c.nodes[name].done:
 		if !errors.Is(err, errRolledBack) && !errors.Is(err, errSuperseded) {
 			c.t.Fatalf("%s ended: %v", name, err)
 		}
@@ -66,31 +68,32 @@ func (c *copies) restartEnded(name string, start func()) {
 
 func TestMovedWitnessVotesOnlyAfterConfirmation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCopies(t, true)
+		c := newClusterWithCopy(t, true)
 		moved := c.startCopy("copy")
 		c.stop("b")
 		time.Sleep(time.Minute)
-		if c.any(func(r *running) bool { return r.IsLeader() }) || moved.rt() != nil {
+		if c.anyNode(func(r *runningNode) bool { return r.IsLeader() }) || moved.runningRaft() != nil {
 			t.Fatal("the unconfirmed copy takes part")
 		}
-		if cause := context.Cause(moved.ServingContext()); !says(cause, "DMI UUID") || !says(cause, "witnessd confirm-move") {
+		if cause := context.Cause(moved.ServingContext()); !errorContains(cause, "DMI UUID") ||
+			!errorContains(cause, "witnessd confirm-move") {
 			t.Errorf("the copy reports: %v", cause)
 		}
 
 		// The original and b could still form a majority, because b has not heard of the move.
 		must.NoError(t, ConfirmMove(c.copy, "anna", false))
 		time.Sleep(time.Minute)
-		if moved.rt() != nil {
+		if moved.runningRaft() != nil {
 			t.Fatal("the copy votes before b has recorded the move")
 		}
 		c.start("b")
-		until(t, "the move is complete", func() bool {
+		waitUntil(t, "the move is complete", func() bool {
 			at, _ := c.leader().addressOf("c")
-			return at == "copy" && len(c.events("has moved to another machine .confirmed by anna")) == 1
+			return at == "copy" && len(c.matchingEvents("has moved to another machine .confirmed by anna")) == 1
 		})
 		c.stop("a")
 		c.put("/after", "v")
-		if err := ConfirmMove(c.copy, "anna", false); !says(err, "has not moved") {
+		if err := ConfirmMove(c.copy, "anna", false); !errorContains(err, "has not moved") {
 			t.Errorf("a second confirmation returned %v", err)
 		}
 
@@ -100,43 +103,45 @@ func TestMovedWitnessVotesOnlyAfterConfirmation(t *testing.T) {
 		for range 60 {
 			time.Sleep(time.Second)
 			c.restartEnded("c", func() { c.start("c") })
-			if c.any(func(r *running) bool { return r.IsLeader() }) {
+			if c.anyNode(func(r *runningNode) bool { return r.IsLeader() }) {
 				t.Fatal("the original has voted after the confirmation")
 			}
 		}
-		must.Equal(t, c.live["c"].impairedBy(), health.ImpairedMovedOrCopied)
+		must.Equal(t, c.nodes["c"].impairedBy(), health.ImpairedMovedOrCopied)
 	})
 }
 
 func TestConfirmationDisconnectsARunningOriginal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCopies(t, true)
+		c := newClusterWithCopy(t, true)
 		original := c.start("c")
 		moved := c.startCopy("copy")
-		until(t, "the original leads", func() bool { return c.leader().TransferLeadership(t.Context(), "c") == nil })
+		waitUntil(t, "the original leads", func() bool {
+			return c.leader().TransferLeadership(t.Context(), "c") == nil
+		})
 		must.NoError(t, ConfirmMove(c.copy, "anna", false))
-		until(t, "the copy takes part", func() bool { return moved.rt() != nil })
+		waitUntil(t, "the copy takes part", func() bool { return moved.runningRaft() != nil })
 		if _, err := original.ProposeLocal(t.Context(), putCmd("/late", "v", 0)); err == nil {
 			t.Error("the original has committed an entry after the copy began to vote")
 		}
-		until(t, "the original stops", func() bool { return len(original.done) > 0 })
-		if err := c.end("c"); !errors.Is(err, errSuperseded) {
+		waitUntil(t, "the original stops", func() bool { return len(original.done) > 0 })
+		if err := c.stopAndWait("c"); !errors.Is(err, errSuperseded) {
 			t.Errorf("the original ended with %v", err)
 		}
 		c.put("/after", "v")
-		c.settle()
+		c.awaitConvergence()
 	})
 }
 
 func TestOthersReportAnUnconfirmedMove(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCopies(t, true)
-		c.tune = func(o *Options) {
+		c := newClusterWithCopy(t, true)
+		c.configure = func(o *Options) {
 			o.MachineIdentity = func() map[string][]string { return map[string][]string{"DMI UUID": {"new"}} }
 		}
 		c.start("c")
-		until(t, "the leader knows why c does not vote", func() bool {
-			i := c.leader().impairment("c", "c")
+		waitUntil(t, "the leader knows why c does not vote", func() bool {
+			i := c.leader().impairmentOf("c", "c")
 			return i != nil && i.Cause == health.ImpairedMovedOrCopied
 		})
 	})
@@ -145,20 +150,20 @@ func TestOthersReportAnUnconfirmedMove(t *testing.T) {
 // Both copies claim the same address, and each reaches only one peer.
 func TestIndistinguishableCopyIsFoundThroughThePeers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCopies(t, false)
+		c := newClusterWithCopy(t, false)
 		c.net.Cut("c", "b")
 		c.net.Cut("copy", "a")
 		original, duplicate := c.start("c"), c.startCopy("c")
-		until(t, "one of the two is displaced", func() bool { return len(original.done)+len(duplicate.done) > 0 })
+		waitUntil(t, "one of the two is displaced", func() bool { return len(original.done)+len(duplicate.done) > 0 })
 
 		c.net.Heal()
-		halted := func(r *running) bool { return r.impairedBy() == health.ImpairedMovedOrCopied }
-		until(t, "one of the two halts", func() bool {
+		halted := func(r *runningNode) bool { return r.impairedBy() == health.ImpairedMovedOrCopied }
+		waitUntil(t, "one of the two halts", func() bool {
 			c.restartEnded("c", func() { c.start("c") })
 			c.restartEnded("copy", func() { c.startCopy("c") })
-			return c.any(halted)
+			return c.anyNode(halted)
 		})
-		_, _ = c.end("c"), c.end("copy")
+		_, _ = c.stopAndWait("c"), c.stopAndWait("copy")
 	})
 }
 
@@ -168,14 +173,26 @@ func TestMachineIdentityChanges(t *testing.T) {
 		current machineIdentity
 		moved   bool
 	}{
-		"one interface replaced": {machineIdentity{directoryKey: {"/data"}, "machine ID": {"1"}, "MAC address": {"b", "c"}}, false},
-		"interfaces not up yet":  {machineIdentity{directoryKey: {"/data"}, "machine ID": {"1"}}, false},
-		"new identifier":         {machineIdentity{directoryKey: {"/data"}, "machine ID": {"1"}, "DMI UUID": {"u"}}, false},
-		"cloned virtual machine": {machineIdentity{directoryKey: {"/data"}, "machine ID": {"1"}, "MAC address": {"c"}}, true},
-		"copied directory":       {machineIdentity{directoryKey: {"/copy"}, "machine ID": {"1"}, "MAC address": {"a"}}, true},
-		"copied to a container":  {machineIdentity{directoryKey: {"/data"}}, true},
+		"one interface replaced": {
+			machineIdentity{directoryKey: {"/data"}, "machine ID": {"1"}, "MAC address": {"b", "c"}},
+			false,
+		},
+		"interfaces not up yet": {machineIdentity{directoryKey: {"/data"}, "machine ID": {"1"}}, false},
+		"new identifier": {
+			machineIdentity{directoryKey: {"/data"}, "machine ID": {"1"}, "DMI UUID": {"u"}},
+			false,
+		},
+		"cloned virtual machine": {
+			machineIdentity{directoryKey: {"/data"}, "machine ID": {"1"}, "MAC address": {"c"}},
+			true,
+		},
+		"copied directory": {
+			machineIdentity{directoryKey: {"/copy"}, "machine ID": {"1"}, "MAC address": {"a"}},
+			true,
+		},
+		"copied to a container": {machineIdentity{directoryKey: {"/data"}}, true},
 	} {
-		if changes := recorded.changes(c.current); (len(changes) > 0) != c.moved {
+		if changes := recorded.changedIdentifiers(c.current); (len(changes) > 0) != c.moved {
 			t.Errorf("%s: changes are %q", name, changes)
 		}
 	}

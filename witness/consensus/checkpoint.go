@@ -10,49 +10,56 @@ import (
 	"github.com/quorate/quorate/witness/consensus/lessor"
 )
 
-// mark commits what is left of leases that nobody renews.
-func (n *Node) mark(l *leadership, r *raft.Raft, rests []cluster.RemainingTTL) {
-	defer l.lease.FinishCheckpoints(rests)
-	// Not bounded in time: a renewal may only be answered by an entry behind this one.
-	if _, err := n.append(l.ctx, l, r, cluster.LeaseCheckpoint{Remaining: rests, Term: l.term}); err != nil {
+// commitCheckpoints commits the remaining TTLs of leases that are not being renewed. The next
+// leader continues from these checkpoints instead of restarting the full TTL, so frequent elections
+// cannot keep a lease alive forever. Renewals of these leases wait until it returns.
+func (n *Node) commitCheckpoints(lead *leadership, raftNode *raft.Raft, checkpoints []cluster.RemainingTTL) {
+	defer lead.lessor.FinishCheckpoints(checkpoints)
+	cmd := cluster.LeaseCheckpoint{Remaining: checkpoints, Term: lead.term}
+	// There is no timeout, because the outcome must be known first: a renewal may only be
+	// acknowledged after a reset that follows this entry in the log.
+	if _, err := n.commitCommand(lead.ctx, lead, raftNode, cmd); err != nil {
 		n.opts.Log.Warn("cannot record the remaining TTL of leases that are not being renewed. "+
-			"If the Raft leader changes, these leases may expire late", "leases", len(rests), "err", err)
+			"If the Raft leader changes, these leases may expire late", "leases", len(checkpoints), "err", err)
 		return
 	}
-	n.metrics.marks.Add(float64(len(rests)))
+	n.metrics.checkpoints.Add(float64(len(checkpoints)))
 }
 
-// unmarker takes marks back, many in one entry: whoever asks while an entry is
-// under way shares the next one.
-type unmarker struct {
+// checkpointResetter batches the resets of lease checkpoints. All resets that are requested while
+// one entry is being committed share the next entry.
+type checkpointResetter struct {
 	mu      sync.Mutex
-	next    *unmarking
+	next    *checkpointResetBatch
 	running bool
 }
 
-type unmarking struct {
-	backs []lessor.CheckpointReset
-	done  chan struct{}
-	err   error
+// checkpointResetBatch holds the resets of one log entry. err may be read once done is closed.
+type checkpointResetBatch struct {
+	resets []lessor.CheckpointReset
+	done   chan struct{}
+	err    error
 }
 
-// unmark takes the mark of a lease back. It returns nil when that is committed.
-func (n *Node) unmark(ctx context.Context, l *leadership, back lessor.CheckpointReset) error {
-	u := &l.unmarker
-	u.mu.Lock()
-	if u.next == nil {
-		u.next = &unmarking{done: make(chan struct{})}
+// resetCheckpoint cancels the checkpoint of a lease that is being renewed, and returns nil once the
+// reset is committed. The renewal must not be acknowledged earlier, or the next leader would count
+// down from the checkpoint and expire the lease early.
+func (n *Node) resetCheckpoint(ctx context.Context, lead *leadership, reset lessor.CheckpointReset) error {
+	resetter := &lead.resetter
+	resetter.mu.Lock()
+	if resetter.next == nil {
+		resetter.next = &checkpointResetBatch{done: make(chan struct{})}
 	}
-	batch := u.next
-	batch.backs = append(batch.backs, back)
-	if !u.running {
-		if !n.background.start(func() { n.unmarkAll(l) }) {
-			u.mu.Unlock()
+	batch := resetter.next
+	batch.resets = append(batch.resets, reset)
+	if !resetter.running {
+		if !n.background.start(func() { n.commitCheckpointResets(lead) }) {
+			resetter.mu.Unlock()
 			return errNotLeading
 		}
-		u.running = true
+		resetter.running = true
 	}
-	u.mu.Unlock()
+	resetter.mu.Unlock()
 	select {
 	case <-batch.done:
 		return batch.err
@@ -61,26 +68,27 @@ func (n *Node) unmark(ctx context.Context, l *leadership, back lessor.Checkpoint
 	}
 }
 
-func (n *Node) unmarkAll(l *leadership) {
-	u := &l.unmarker
+// commitCheckpointResets commits one entry for each batch of resets, until no batch is waiting.
+func (n *Node) commitCheckpointResets(lead *leadership) {
+	resetter := &lead.resetter
 	for {
-		u.mu.Lock()
-		batch := u.next
-		u.next = nil
+		resetter.mu.Lock()
+		batch := resetter.next
+		resetter.next = nil
 		if batch == nil {
-			u.running = false
-			u.mu.Unlock()
+			resetter.running = false
+			resetter.mu.Unlock()
 			return
 		}
-		u.mu.Unlock()
-		cmd := cluster.LeaseCheckpoint{Term: l.term}
-		for _, b := range batch.backs {
-			cmd.Remaining = append(cmd.Remaining, b.RemainingTTL)
+		resetter.mu.Unlock()
+		cmd := cluster.LeaseCheckpoint{Term: lead.term}
+		for _, reset := range batch.resets {
+			cmd.Remaining = append(cmd.Remaining, reset.RemainingTTL)
 		}
-		if _, err := n.append(l.ctx, l, n.rt(), cmd); err != nil {
+		if _, err := n.commitCommand(lead.ctx, lead, n.runningRaft(), cmd); err != nil {
 			batch.err = errNotLeading
 		} else {
-			l.lease.FinishCheckpointResets(batch.backs)
+			lead.lessor.FinishCheckpointResets(batch.resets)
 		}
 		close(batch.done)
 	}

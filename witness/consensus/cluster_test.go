@@ -15,40 +15,40 @@ import (
 )
 
 func TestElectionAndApplyOnAllNodes(t *testing.T) {
-	trio(t, func(t *testing.T, l *lab) {
+	withThreeWitnesses(t, func(t *testing.T, l *testCluster) {
 		l.leader()
 		for i := range 30 {
-			for name, n := range l.live {
+			for name, n := range l.nodes {
 				put(t, n.Node, fmt.Sprintf("/k/%s/%d", name, i), "v")
 			}
 		}
-		l.settle()
-		s := l.live["a"].State()
+		l.awaitConvergence()
+		s := l.nodes["a"].State()
 		if s.ClusterID == 0 || s.KV.Len() != 90 {
 			t.Errorf("cluster id %d, %d keys; want an id and 90 keys", s.ClusterID, s.KV.Len())
 		}
-		if s.Term == 0 || l.live["b"].Term() != s.Term {
-			t.Errorf("terms %d and %d", s.Term, l.live["b"].Term())
+		if s.Term == 0 || l.nodes["b"].Term() != s.Term {
+			t.Errorf("terms %d and %d", s.Term, l.nodes["b"].Term())
 		}
 	})
 }
 
 func TestFollowerForwardsOnce(t *testing.T) {
-	trio(t, func(t *testing.T, l *lab) {
+	withThreeWitnesses(t, func(t *testing.T, l *testCluster) {
 		f := l.follower()
 		res, err := f.Propose(t.Context(), putCmd("/k", "v", 0))
 		if err != nil || res.Revision != 2 || res.Txn == nil {
 			t.Fatalf("put through a follower: %+v, %v", res, err)
 		}
-		if got := counter(t, f.Node, "forwarded_requests_total", methodPropose); got != 1 {
+		if got := readCounter(t, f.Node, "forwarded_requests_total", methodPropose); got != 1 {
 			t.Errorf("%v forwards, want 1", got)
 		}
-		// An error of the state machine arrives as the same error.
+		// An error of the state machine reaches the follower's caller unchanged.
 		_, err = f.Propose(t.Context(), putCmd("/k", "v", 4711))
 		if entry.ErrorCode(err) != entry.CodeKV {
 			t.Errorf("put with an unknown lease: %v", err)
 		}
-		grant(t, f.Node, 7, 10)
+		grantLease(t, f.Node, 7, 10)
 		if ttl, err := f.KeepAlive(t.Context(), 7); ttl != 10 || err != nil {
 			t.Errorf("keepalive through a follower: %d, %v", ttl, err)
 		}
@@ -65,7 +65,7 @@ func TestFollowerForwardsOnce(t *testing.T) {
 }
 
 func TestLinearizableReadOnFollower(t *testing.T) {
-	trio(t, func(t *testing.T, l *lab) {
+	withThreeWitnesses(t, func(t *testing.T, l *testCluster) {
 		lead, fs := l.leader(), l.followers()
 		for i := range 50 {
 			key := fmt.Sprintf("/k/%d", i)
@@ -84,16 +84,16 @@ func TestLinearizableReadOnFollower(t *testing.T) {
 }
 
 func TestNoLeaderAnswersWithinTwoSeconds(t *testing.T) {
-	trio(t, func(t *testing.T, l *lab) {
+	withThreeWitnesses(t, func(t *testing.T, l *testCluster) {
 		f := l.follower()
 		l.isolate(abc...)
-		time.Sleep(5 * time.Second) // nobody leads any more
+		time.Sleep(5 * time.Second) // After this, there is no leader.
 		start := time.Now()
 		_, err := f.Propose(t.Context(), entry.Noop{})
 		if !errors.Is(err, entry.ErrNoQuorum) {
 			t.Errorf("proposal without a leader: %v", err)
 		}
-		if took := time.Since(start); took > requestTime {
+		if took := time.Since(start); took > requestTimeout {
 			t.Errorf("it took %s", took)
 		}
 		if c := f.ContactAge(); c < 4*time.Second {
@@ -103,16 +103,23 @@ func TestNoLeaderAnswersWithinTwoSeconds(t *testing.T) {
 }
 
 func TestExpiryIsNeverForwarded(t *testing.T) {
-	trio(t, func(t *testing.T, l *lab) {
+	withThreeWitnesses(t, func(t *testing.T, l *testCluster) {
 		lead, f := l.leader(), l.follower()
-		grant(t, lead.Node, 7, 60)
-		if _, err := f.ProposeLocal(t.Context(), cluster.LeaseExpire{IDs: []int64{7}, Term: lead.Term()}); !errors.Is(err, entry.ErrNoQuorum) {
+		grantLease(t, lead.Node, 7, 60)
+		if _, err := f.ProposeLocal(t.Context(), cluster.LeaseExpire{IDs: []int64{7}, Term: lead.Term()}); !errors.Is(
+			err, entry.ErrNoQuorum,
+		) {
 			t.Errorf("a follower proposed an expiry: %v", err)
 		}
-		if _, err := f.Propose(t.Context(), cluster.LeaseExpire{IDs: []int64{7}, Term: lead.Term()}); entry.ErrorCode(err) != entry.CodeRefused {
+		if _, err := f.Propose(t.Context(), cluster.LeaseExpire{IDs: []int64{7}, Term: lead.Term()}); entry.ErrorCode(
+			err,
+		) != entry.CodeRefused {
 			t.Errorf("the leader took an expiry from a follower: %v", err)
 		}
-		if _, err := lead.ProposeLocal(t.Context(), cluster.LeaseExpire{IDs: []int64{7}, Term: lead.Term() - 1}); err != nil {
+		if _, err := lead.ProposeLocal(t.Context(), cluster.LeaseExpire{
+			IDs:  []int64{7},
+			Term: lead.Term() - 1,
+		}); err != nil {
 			t.Error(err)
 		}
 		if !lead.hasLease(7) {
@@ -122,17 +129,17 @@ func TestExpiryIsNeverForwarded(t *testing.T) {
 }
 
 func TestVerifyLeaderSharesRounds(t *testing.T) {
-	trio(t, func(t *testing.T, l *lab) {
+	withThreeWitnesses(t, func(t *testing.T, l *testCluster) {
 		lead := l.leader()
-		before := counter(t, lead.Node, "leadership_checks_total", "ok")
+		before := readCounter(t, lead.Node, "leadership_checks_total", "ok")
 		for _, f := range l.followers() {
-			l.net.Cut(lead.name, f.name) // answers are held until all have asked
+			l.net.Cut(lead.name, f.name) // The responses are delayed until all goroutines have called.
 		}
 		var wg sync.WaitGroup
 		for range 500 {
 			wg.Go(func() {
 				called := time.Now()
-				start, err := lead.verify(t.Context(), lead.lead.Load())
+				start, err := lead.verifyLeadership(t.Context(), lead.leadership.Load())
 				if err != nil || start.Before(called) {
 					t.Errorf("round of %s for a call of %s: %v", start, called, err)
 				}
@@ -141,7 +148,7 @@ func TestVerifyLeaderSharesRounds(t *testing.T) {
 		synctest.Wait()
 		l.net.Heal()
 		wg.Wait()
-		if got := counter(t, lead.Node, "leadership_checks_total", "ok") - before; got < 1 || got > 4 {
+		if got := readCounter(t, lead.Node, "leadership_checks_total", "ok") - before; got < 1 || got > 4 {
 			t.Errorf("%v rounds for 500 concurrent calls", got)
 		}
 		if err := l.follower().VerifyLeader(t.Context()); !errors.Is(err, entry.ErrNoQuorum) {
@@ -152,38 +159,40 @@ func TestVerifyLeaderSharesRounds(t *testing.T) {
 
 func TestSnapshotRestoreAndRejoin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t, func(o *Options) {
-			o.SnapshotThreshold, o.TrailingLogs, o.HeartbeatTimeout = 16, 4, size(time.Second, o.HeartbeatTimeout)
+		l := newSimulatedCluster(t, func(o *Options) {
+			o.SnapshotThreshold, o.TrailingLogs, o.HeartbeatTimeout = 16, 4, shortOrLong(time.Second,
+				o.HeartbeatTimeout)
 		}, abc...)
 		f := l.follower().name
-		grant(t, l.leader().Node, 9, 3600)
-		l.settle()
+		grantLease(t, l.leader().Node, 9, 3600)
+		l.awaitConvergence()
 		l.crash(f)
 		for i := range 200 {
 			l.put(fmt.Sprintf("/k/%d", i%20), fmt.Sprint(i))
 		}
-		time.Sleep(size(241*time.Second, 10*time.Minute)) // snapshots are looked at every two to four minutes
-		for name := range l.live {
+		// Raft checks for a due snapshot every two to four minutes.
+		time.Sleep(shortOrLong(241*time.Second, 10*time.Minute))
+		for name := range l.nodes {
 			if first, _ := l.disks[name].log.FirstIndex(); first < 100 {
 				t.Errorf("log of %s still begins at %d: no snapshot was taken", name, first)
 			}
 		}
-		l.start(f) // has to be sent a snapshot
-		put(t, l.live[f].Node, "/after", "v")
-		l.settle()
-		time.Sleep(size(241*time.Second, 10*time.Minute))
+		l.start(f) // The follower must be sent a snapshot.
+		put(t, l.nodes[f].Node, "/after", "v")
+		l.awaitConvergence()
+		time.Sleep(shortOrLong(241*time.Second, 10*time.Minute))
 		lead := l.leader().name
-		l.outage(0, lead) // has to start from its own snapshot
-		put(t, l.live[lead].Node, "/after-restart", "v")
-		l.settle()
-		if l.live[lead].State().KV.Len() != 22 {
-			t.Errorf("%d keys, want 22", l.live[lead].State().KV.Len())
+		l.crashAndRestart(0, lead) // The leader must restart from its own snapshot.
+		put(t, l.nodes[lead].Node, "/after-restart", "v")
+		l.awaitConvergence()
+		if l.nodes[lead].State().KV.Len() != 22 {
+			t.Errorf("%d keys, want 22", l.nodes[lead].State().KV.Len())
 		}
 	})
 }
 
 func TestMembersKnowEachOthersMeta(t *testing.T) {
-	trio(t, func(t *testing.T, l *lab) {
+	withThreeWitnesses(t, func(t *testing.T, l *testCluster) {
 		l.leader()
 		knowsAll := func(n *Node) bool {
 			for _, m := range n.Witnesses() {
@@ -193,10 +202,10 @@ func TestMembersKnowEachOthersMeta(t *testing.T) {
 			}
 			return len(n.Witnesses()) == 3
 		}
-		for _, n := range l.live {
-			until(t, "every node knows the client address of the others", func() bool { return knowsAll(n.Node) })
+		for _, n := range l.nodes {
+			waitUntil(t, "every node knows the client address of the others", func() bool { return knowsAll(n.Node) })
 		}
-		// It remembers them across a restart in which nobody else is there.
+		// A witness remembers the metadata across a restart, even if it reaches no peer.
 		l.crash("a")
 		l.net.Isolate("a")
 		if a := l.start("a"); !knowsAll(a.Node) {
@@ -206,10 +215,10 @@ func TestMembersKnowEachOthersMeta(t *testing.T) {
 }
 
 func TestTransferLeadership(t *testing.T) {
-	trio(t, func(t *testing.T, l *lab) {
+	withThreeWitnesses(t, func(t *testing.T, l *testCluster) {
 		f := l.follower()
 		must.NoError(t, f.TransferLeadership(t.Context(), f.name))
-		until(t, "the follower leads", f.IsLeader)
+		waitUntil(t, "the follower leads", f.IsLeader)
 		if name, id := l.follower().Leader(); name != f.name || id != f.MemberID() {
 			t.Errorf("leader %q %d", name, id)
 		}
@@ -217,9 +226,9 @@ func TestTransferLeadership(t *testing.T) {
 }
 
 func TestInternalCalls(t *testing.T) {
-	trio(t, func(t *testing.T, l *lab) {
+	withThreeWitnesses(t, func(t *testing.T, l *testCluster) {
 		l.leader()
-		for _, n := range l.live {
+		for _, n := range l.nodes {
 			n.Handle(hosted[0], func(_ context.Context, from string, req []byte) ([]byte, error) {
 				if len(req) == 0 {
 					return nil, &entry.Error{Code: entry.CodeInvalid, Msg: "empty"}
@@ -228,14 +237,14 @@ func TestInternalCalls(t *testing.T) {
 			})
 		}
 		for _, to := range abc {
-			got, err := l.live["a"].Call(t.Context(), to, hosted[0], []byte("hi"))
+			got, err := l.nodes["a"].Call(t.Context(), to, hosted[0], []byte("hi"))
 			if string(got) != "a:hi" || err != nil {
 				t.Errorf("call to %s: %q, %v", to, got, err)
 			}
-			if _, err := l.live["a"].Call(t.Context(), to, hosted[0], nil); entry.ErrorCode(err) != entry.CodeInvalid {
+			if _, err := l.nodes["a"].Call(t.Context(), to, hosted[0], nil); entry.ErrorCode(err) != entry.CodeInvalid {
 				t.Errorf("call to %s: %v", to, err)
 			}
-			if _, err := l.live["a"].Call(t.Context(), to, "test.none", nil); err == nil {
+			if _, err := l.nodes["a"].Call(t.Context(), to, "test.none", nil); err == nil {
 				t.Errorf("unknown call to %s was answered", to)
 			}
 		}
@@ -244,33 +253,33 @@ func TestInternalCalls(t *testing.T) {
 
 func TestEventsArriveInOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := newLab(t, nil, "a").leader()
+		n := newSimulatedCluster(t, nil, "a").leader()
 		var got []uint64
 		q := newEventQueue(n.events.dropped)
 		q.handle = func(index uint64, _ []entry.Event, _ bool) { got = append(got, index) }
 		for i := range maxBatches + 10 {
-			q.put(batch{index: uint64(i)})
+			q.put(eventBatch{index: uint64(i)})
 		}
-		done, stop := background(t.Context(), func(ctx context.Context) { q.run(ctx.Done()) })
+		done, stop := startCancelable(t.Context(), func(ctx context.Context) { q.run(ctx.Done()) })
 		synctest.Wait()
-		q.put(batch{index: 1 << 40})
+		q.put(eventBatch{index: 1 << 40})
 		stop()
 		<-done
 		if len(got) != maxBatches+1 || got[0] != 10 || got[len(got)-1] != 1<<40 {
 			t.Errorf("%d batches, first %d, last %d", len(got), got[0], got[len(got)-1])
 		}
-		if n := counter(t, n.Node, "event_batches_dropped_total", ""); n != 10 {
+		if n := readCounter(t, n.Node, "event_batches_dropped_total", ""); n != 10 {
 			t.Errorf("%v dropped, want 10", n)
 		}
 	})
 }
 
-// A round asks no more voters than it needs, and turns to the others at once when one
-// of them does not answer.
+// A verification round queries only as many voters as it needs, and turns to the others when one
+// does not respond. Later rounds avoid that voter.
 func TestSilentVoterDelaysProofOnce(t *testing.T) {
-	trio(t, func(t *testing.T, l *lab) {
+	withThreeWitnesses(t, func(t *testing.T, l *testCluster) {
 		lead := l.leader()
-		late := lead.opts.ElectionTimeout / lateAnswer
+		late := lead.opts.ElectionTimeout / slowVoterDivisor
 		verify := func() time.Duration {
 			t.Helper()
 			start := time.Now()
@@ -293,7 +302,7 @@ func TestSilentVoterDelaysProofOnce(t *testing.T) {
 			if slow > 1 {
 				t.Errorf("%d of 5 proofs waited for %s, which is silent", slow, f.name)
 			}
-			l.heal()
+			l.healAndConverge()
 		}
 		for _, f := range l.followers() {
 			l.net.Cut(lead.name, f.name)
@@ -306,10 +315,10 @@ func TestSilentVoterDelaysProofOnce(t *testing.T) {
 }
 
 func TestLeaderNoticesUnresponsiveFollower(t *testing.T) {
-	trio(t, func(t *testing.T, l *lab) {
+	withThreeWitnesses(t, func(t *testing.T, l *testCluster) {
 		lead, lost := l.leader(), l.follower()
 		time.Sleep(time.Minute)
-		for _, n := range l.live {
+		for _, n := range l.nodes {
 			if got := n.View().Unresponsive; len(got) > 0 {
 				t.Errorf("%s calls %v unresponsive while all is well", n.Name(), got)
 			}
@@ -319,7 +328,7 @@ func TestLeaderNoticesUnresponsiveFollower(t *testing.T) {
 		if v := lead.View(); len(v.Unresponsive) != 1 || v.Unresponsive[0] != lost.Name() || len(v.Alive) != 3 {
 			t.Errorf("unresponsive: %v; alive: %v", v.Unresponsive, v.Alive)
 		}
-		l.heal()
-		until(t, "the follower answers again", func() bool { return len(lead.View().Unresponsive) == 0 })
+		l.healAndConverge()
+		waitUntil(t, "the follower answers again", func() bool { return len(lead.View().Unresponsive) == 0 })
 	})
 }

@@ -7,86 +7,104 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// commitNotifier tells followers at once that an entry is committed. hashicorp/raft leaves that to its next message, which on a
-// quiet cluster is 50 to 100 ms away, and a follower cannot answer its client before.
+// commitNotifier is a Raft transport that tells followers immediately that an entry is committed.
+// hashicorp/raft leaves that to its next message, which takes 50 to 100 ms on an idle cluster, and
+// a follower cannot respond to its client until then.
 //
-// What it sends is what Raft would send then: AppendEntries without entries, behind the last entry that the follower has
-// acknowledged in this term (the Raft paper, figure 2). It names only what this node has applied up to an entry of that
-// very term, so the follower has the same entries. Answers are not used, and a message that is lost costs time only.
+// A notification is the message that Raft would send later: an AppendEntries request without
+// entries, positioned after the last entry that the follower has acknowledged in this term (Raft
+// paper, figure 2). Its commit index covers only entries that this node has applied, up to an entry
+// of that same term, so the follower has the same entries. Responses are ignored, and a lost
+// notification only causes a delay.
 type commitNotifier struct {
-	*raft.NetworkTransport // itself, not its interface: or pre-vote is silently off
-	n                      *Node
+	// The concrete type is embedded, because embedding raft.Transport would silently disable
+	// pre-vote.
+	*raft.NetworkTransport
+	node *Node
 
 	mu        sync.Mutex
 	followers map[raft.ServerID]*followerProgress
 }
 
-// followerProgress is what one follower has acknowledged, and what it was told since.
+// followerProgress records which entries a follower has acknowledged, and which commit index it has
+// been sent.
 type followerProgress struct {
-	addr    raft.ServerAddress
-	next    raft.AppendEntriesRequest // behind what it has, with the commit index that it knows
-	wanted  uint64                    // index that somebody waits for
-	sending bool                      // a message is under way; what is wanted meanwhile shares the next one
+	addr raft.ServerAddress
+	// next is positioned after the last acknowledged entry, and has the commit index that the
+	// follower knows.
+	next         raft.AppendEntriesRequest
+	awaitedIndex uint64 // awaitedIndex is the highest index that a client may be waiting for on the follower.
+	sending      bool   // sending is set while a notification is in flight. Later commits share the next one.
 }
 
-// AppendEntries implements raft.Transport, and notes how far the follower is.
-func (h *commitNotifier) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest, res *raft.AppendEntriesResponse) error {
+// AppendEntries implements raft.Transport. It also records when the follower responded and which
+// entries it has acknowledged, and sends a notification if one is due.
+func (h *commitNotifier) AppendEntries(
+	id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest, res *raft.AppendEntriesResponse,
+) error {
 	err := h.NetworkTransport.AppendEntries(id, addr, req, res)
 	if err == nil {
-		h.n.peers.update(string(id), func(p *peerInfo) { p.answered = time.Now() })
+		h.node.peers.update(string(id), func(p *peerInfo) { p.lastAppendResponse = time.Now() })
 	}
-	// Only a successful append proves that the follower's log matches ours up to its last
-	// entry (log matching, thesis 3.5). Heartbeats of this library name no entry.
+	// Only a successful append proves that the follower's log matches ours up to its last entry
+	// (log matching, Raft thesis 3.5). The heartbeats of hashicorp/raft name no entry.
 	if err != nil || !res.Success || len(req.Entries) == 0 {
 		return err
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	f, last := h.followers[id], req.Entries[len(req.Entries)-1]
-	if f == nil {
-		f = new(followerProgress)
-		h.followers[id] = f
+	follower, last := h.followers[id], req.Entries[len(req.Entries)-1]
+	if follower == nil {
+		follower = new(followerProgress)
+		h.followers[id] = follower
 	}
-	f.addr, f.next = addr, *req
-	f.next.Entries, f.next.PrevLogEntry, f.next.PrevLogTerm = nil, last.Index, last.Term
-	h.send(id, f)
+	follower.addr = addr
+	follower.next = *req
+	follower.next.Entries = nil
+	follower.next.PrevLogEntry = last.Index
+	follower.next.PrevLogTerm = last.Term
+	h.sendLocked(id, follower)
 	return nil
 }
 
-// notify lets a follower, or all for "", know of the entry at index as soon as it has it.
-func (h *commitNotifier) notify(name string, index uint64) {
+// notifyCommit tells the named follower that the entry at index is committed, as soon as the
+// follower has that entry. An empty name means all followers.
+func (h *commitNotifier) notifyCommit(name string, index uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for id, f := range h.followers {
+	for id, follower := range h.followers {
 		if name == "" || name == string(id) {
-			f.wanted = max(f.wanted, index)
-			h.send(id, f)
+			follower.awaitedIndex = max(follower.awaitedIndex, index)
+			h.sendLocked(id, follower)
 		}
 	}
 }
 
-// nextCommit returns what the follower may be told by a node whose last applied entry has that index and term.
+// nextCommit returns the commit index that may be sent to the follower, given the index and the
+// term of the last entry that this node has applied. ok is false if the follower's acknowledgement
+// is from another term, or if the follower needs no notification.
 func (f *followerProgress) nextCommit(index, term uint64) (commit uint64, ok bool) {
-	// Never beyond the acknowledged entry: behind it the follower may still have entries
-	// of an older leader, which it would take for committed.
-	commit, knows := min(index, f.next.PrevLogEntry), f.next.LeaderCommitIndex
-	return commit, term == f.next.Term && knows < f.wanted && knows < commit
+	// The commit index must never exceed the acknowledged entry. After that entry, the follower may
+	// still have entries of an older leader, which it would then treat as committed.
+	commit, knownCommit := min(index, f.next.PrevLogEntry), f.next.LeaderCommitIndex
+	return commit, term == f.next.Term && knownCommit < f.awaitedIndex && knownCommit < commit
 }
 
-// send needs the lock.
-func (h *commitNotifier) send(id raft.ServerID, f *followerProgress) {
-	s := h.n.State()
-	commit, ok := f.nextCommit(s.Index, s.Term)
-	if !ok || f.sending || h.n.lead.Load() == nil {
+// sendLocked sends the follower a commit notification in the background, if one is due, none is in
+// flight and this node is the leader. The caller must hold h.mu.
+func (h *commitNotifier) sendLocked(id raft.ServerID, follower *followerProgress) {
+	s := h.node.State()
+	commit, ok := follower.nextCommit(s.Index, s.Term)
+	if !ok || follower.sending || h.node.leadership.Load() == nil {
 		return
 	}
-	f.next.LeaderCommitIndex = commit
-	req, addr := f.next, f.addr
-	f.sending = h.n.background.start(func() {
+	follower.next.LeaderCommitIndex = commit
+	req, addr := follower.next, follower.addr
+	follower.sending = h.node.background.start(func() {
 		_ = h.NetworkTransport.AppendEntries(id, addr, &req, new(raft.AppendEntriesResponse))
 		h.mu.Lock()
 		defer h.mu.Unlock()
-		f.sending = false
-		h.send(id, f)
+		follower.sending = false
+		h.sendLocked(id, follower)
 	})
 }

@@ -1,3 +1,11 @@
+// Witnesses that have applied the same entries must have the same state. They exchange two kinds of
+// fingerprint in their hellos (periodic status messages). The rolling digest is free, but covers
+// only the effects of entries. The hash covers the whole state, including damage in a snapshot or
+// in memory.
+//
+// A witness that differs from a majority of the voters halts permanently. A witness that differs
+// from a voter, and is not confirmed by a majority, is suspended until a majority agrees with one
+// side.
 package consensus
 
 import (
@@ -34,7 +42,7 @@ const (
 	// hashCostFactor limits hashing to about one hundredth of a CPU core.
 	hashCostFactor = 100
 	// tieGrace lets the other voters report before a single mismatch suspends a healthy witness.
-	tieGrace = 2 * helloEvery
+	tieGrace = 2 * helloInterval
 	// hashGrace replaces tieGrace while a majority matches by digest and its next hash is awaited.
 	hashGrace = 3 * checkpointPeriod
 
@@ -51,14 +59,18 @@ type fingerprint struct {
 
 // fingerprints holds the recent fingerprints of this witness.
 type fingerprints struct {
-	mu         sync.Mutex
-	digests    [digestHistory]fingerprint // at the index modulo the length
-	hashes     []fingerprint              // oldest first; replaced, never modified
-	checkpoint *witness.State             // the latest one that is not hashed yet
+	mu sync.Mutex
+	// digests is a ring buffer, addressed by the log index modulo its length.
+	digests [digestHistory]fingerprint
+	// hashes is ordered from oldest to newest. The slice is replaced, never modified.
+	hashes     []fingerprint
+	checkpoint *witness.State // checkpoint is the latest checkpoint state that has not been hashed yet.
 }
 
-// record is called by the state machine after each entry.
-func (f *fingerprints) record(before, after *witness.State) {
+// recordDigest stores the digest of the state after an entry. If the entry is the first of a
+// checkpointPeriod, that state becomes the next checkpoint to hash. All witnesses pick the same
+// entry, so their hashes can be compared.
+func (f *fingerprints) recordDigest(before, after *witness.State) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.digests[after.Index%digestHistory] = fingerprint{after.Index, after.Term, after.Digest()}
@@ -74,9 +86,11 @@ func (f *fingerprints) reset(s *witness.State) {
 	f.hashes = nil
 	f.checkpoint = nil
 	f.mu.Unlock()
-	f.record(s, s)
+	f.recordDigest(s, s)
 }
 
+// digestAt returns the ring buffer slot for index. The slot may hold the digest of another index,
+// so the caller must compare the Index field.
 func (f *fingerprints) digestAt(index uint64) fingerprint {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -89,6 +103,7 @@ func (f *fingerprints) recentHashes() []fingerprint {
 	return f.hashes
 }
 
+// takeCheckpoint returns and clears the state that is waiting to be hashed, or returns nil.
 func (f *fingerprints) takeCheckpoint() *witness.State {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -97,8 +112,9 @@ func (f *fingerprints) takeCheckpoint() *witness.State {
 	return s
 }
 
-// hash hashes a state that is newer than all hashed ones, and reports whether it did.
-func (f *fingerprints) hash(s *witness.State) bool {
+// hashIfNewer hashes s if it is newer than all hashed states, and reports whether it did. Only the
+// latest keptHashes hashes are kept.
+func (f *fingerprints) hashIfNewer(s *witness.State) bool {
 	if hashes := f.recentHashes(); s.Index == 0 || len(hashes) > 0 && hashes[len(hashes)-1].Index >= s.Index {
 		return false
 	}
@@ -112,11 +128,13 @@ func (f *fingerprints) hash(s *witness.State) bool {
 
 // comparison is the latest result of comparing one kind of fingerprint with one peer.
 type comparison struct {
-	index      uint64 // of the latest comparison; 0 if there was none
-	mismatchAt uint64 // index of the first mismatch since the last match; 0 if the states match
+	index uint64 // index is the log index of the latest comparison, or 0 if there was none.
+	// mismatchAt is the index of the first mismatch since the last match, or 0 if the states match.
+	mismatchAt uint64
 }
 
-// update compares two fingerprints. Different terms mean different entries, which Raft resolves.
+// update compares two fingerprints of the same entry, and ignores any other pair. Different terms
+// at one index mean different entries, which Raft resolves.
 func (c *comparison) update(own, other fingerprint) {
 	sameEntry := own.Index == other.Index && own.Term == other.Term
 	if !sameEntry || own.Index == 0 || own.Index < c.index {
@@ -134,14 +152,14 @@ func (c *comparison) update(own, other fingerprint) {
 type peerComparison struct {
 	digest, hash comparison
 
-	ahead  fingerprint   // a digest of the peer at an index that this witness had not reached
-	hashes []fingerprint // from the latest hello of the peer
+	ahead  fingerprint   // ahead is a digest of the peer at an index that this witness had not reached yet.
+	hashes []fingerprint // hashes are the hashes in the latest hello of the peer.
 }
 
 func (c *peerComparison) differs() bool { return c.digest.mismatchAt > 0 || c.hash.mismatchAt > 0 }
 
-// refresh compares the fingerprints that this witness did not have when the peer sent them.
-func (c *peerComparison) refresh(own *fingerprints, applied uint64) {
+// comparePending compares the fingerprints that this witness did not have when the peer sent them.
+func (c *peerComparison) comparePending(own *fingerprints, applied uint64) {
 	if c.ahead.Index <= applied {
 		c.digest.update(own.digestAt(c.ahead.Index), c.ahead)
 		c.ahead = fingerprint{}
@@ -153,78 +171,89 @@ func (c *peerComparison) refresh(own *fingerprints, applied uint64) {
 	}
 }
 
-// compareFingerprints processes the fingerprints in a hello.
-func (n *Node) compareFingerprints(name string, h *helloMessage) {
+// compareFingerprints compares the digest and the hashes in a peer's hello with those of this
+// witness, and stores the result with the peer. A digest of an entry that this witness has not
+// applied yet is kept for a later comparison.
+func (n *Node) compareFingerprints(name string, hello *helloMessage) {
 	own, applied := &n.fsm.fingerprints, n.State().Index
-	if h.Disputed {
+	if hello.Disputed {
 		n.peerDisputed.Store(true)
 	}
-	digest := fingerprint{h.Index, h.Term, h.Digest}
-	n.peers.amend(name, func(p *peerInfo) {
-		c := &p.comparison
-		c.hashes = nil
-		if h.Meta[MetaVersion] == n.opts.Meta[MetaVersion] { // Versions may encode a state differently.
-			c.hashes = h.Hashes[:min(len(h.Hashes), keptHashes)]
+	digest := fingerprint{hello.Index, hello.Term, hello.Digest}
+	n.peers.updateIfKnown(name, func(p *peerInfo) {
+		comparison := &p.comparison
+		comparison.hashes = nil
+		if hello.Meta[MetaVersion] == n.opts.Meta[MetaVersion] { // Versions may encode a state differently.
+			comparison.hashes = hello.Hashes[:min(len(hello.Hashes), keptHashes)]
 		}
-		c.refresh(own, applied)
-		c.digest.update(own.digestAt(digest.Index), digest)
-		if c.ahead.Index == 0 && digest.Index > applied {
-			c.ahead = digest
+		comparison.comparePending(own, applied)
+		comparison.digest.update(own.digestAt(digest.Index), digest)
+		if comparison.ahead.Index == 0 && digest.Index > applied {
+			comparison.ahead = digest
 		}
 	})
 }
 
 // stateVerdict is the result of comparing this witness with all voters.
 type stateVerdict struct {
-	differing  []string // voters whose state differs
-	outvoted   bool     // they are a majority
-	confirmed  bool     // a majority has matched this witness at or after every mismatch
-	awaitsHash bool     // a majority has done so by digest, but not yet by hash
+	differing []string // differing lists the voters whose state differs from the state of this witness.
+	outvoted  bool     // outvoted is set if the differing voters are a majority.
+	// confirmed is set if no voter differs, or if a majority has matched this witness at or after
+	// every mismatch.
+	confirmed bool
+	// awaitsHash is set if the only mismatches are in hashes, and a majority has matched by digest
+	// since. The next hash of that majority decides.
+	awaitsHash bool
 }
 
-// judgeState compares this witness with the other voters.
-func judgeState(isVoter bool, others map[string]peerComparison) (v stateVerdict) {
+// evaluateState decides from the comparisons with the other voters whether a majority confirms or
+// contradicts the state of this witness. isVoter says whether this witness counts as well.
+func evaluateState(isVoter bool, others map[string]peerComparison) (verdict stateVerdict) {
 	var digestMismatch, hashMismatch uint64
-	for name, c := range others {
-		if c.differs() {
-			v.differing = append(v.differing, name)
-			digestMismatch = max(digestMismatch, c.digest.mismatchAt)
-			hashMismatch = max(hashMismatch, c.hash.mismatchAt)
+	for name, peer := range others {
+		if peer.differs() {
+			verdict.differing = append(verdict.differing, name)
+			digestMismatch = max(digestMismatch, peer.digest.mismatchAt)
+			hashMismatch = max(hashMismatch, peer.hash.mismatchAt)
 		}
 	}
-	slices.Sort(v.differing)
+	slices.Sort(verdict.differing)
 	if digestMismatch > 0 {
-		hashMismatch = 0 // The digest alone shows who is right, and hashes are exchanged less often.
+		// The digest alone shows which state is correct, and hashes are exchanged less often.
+		hashMismatch = 0
 	}
-	voters, matching, matchingDigest := len(others), 0, 0
+	voters := len(others)
+	matching := 0
+	matchingDigest := 0
 	if isVoter {
 		voters++
 		matching++
 		matchingDigest++
 	}
-	for _, c := range others {
-		// A match before the mismatch says nothing about who is right.
-		if !c.differs() && c.digest.index >= digestMismatch && c.hash.index >= hashMismatch {
+	for _, peer := range others {
+		// A match at an index before the mismatch does not show which state is correct.
+		if !peer.differs() && peer.digest.index >= digestMismatch && peer.hash.index >= hashMismatch {
 			matching++
 		}
-		if !c.differs() && c.digest.index >= hashMismatch {
+		if !peer.differs() && peer.digest.index >= hashMismatch {
 			matchingDigest++
 		}
 	}
-	v.awaitsHash = hashMismatch > 0 && matchingDigest > voters/2
-	v.outvoted = len(v.differing) > voters/2
-	v.confirmed = len(v.differing) == 0 || matching > voters/2
-	return v
+	verdict.awaitsHash = hashMismatch > 0 && matchingDigest > voters/2
+	verdict.outvoted = len(verdict.differing) > voters/2
+	verdict.confirmed = len(verdict.differing) == 0 || matching > voters/2
+	return verdict
 }
 
-func (n *Node) currentVerdict(r *raft.Raft) stateVerdict {
+// currentVerdict updates the comparisons with all other voters, and evaluates them.
+func (n *Node) currentVerdict(raftNode *raft.Raft) stateVerdict {
 	others, applied := map[string]peerComparison{}, n.State().Index
-	for _, name := range votersOf(r) {
+	for _, name := range votersOf(raftNode) {
 		if name == n.opts.Name {
 			continue
 		}
-		n.peers.amend(name, func(p *peerInfo) {
-			p.comparison.refresh(&n.fsm.fingerprints, applied)
+		n.peers.updateIfKnown(name, func(p *peerInfo) {
+			p.comparison.comparePending(&n.fsm.fingerprints, applied)
 			// A witness that a majority has outvoted is no evidence against this one.
 			if halted, ok := errors.AsType[haltedError](p.err); ok && halted.reason.Cause == health.ImpairedDiverged {
 				p.comparison = peerComparison{}
@@ -232,15 +261,16 @@ func (n *Node) currentVerdict(r *raft.Raft) stateVerdict {
 		})
 		others[name] = n.peers.get(name).comparison
 	}
-	return judgeState(n.votes(n.opts.Name), others)
+	return evaluateState(n.isVoter(n.opts.Name), others)
 }
 
-// hashStates hashes the checkpoints, and any state that stays unchanged for a while.
+// hashStates hashes the checkpoints, and any state that stays unchanged for a while, until ctx
+// ends. If hashing is expensive, it skips checkpoints to stay within hashCostFactor.
 func (n *Node) hashStates(ctx context.Context) {
 	own := &n.fsm.fingerprints
 	var cost time.Duration
 	var hashedAt time.Time
-	for previous := n.State(); retry.Sleep(ctx, helloEvery); previous = n.State() {
+	for previous := n.State(); retry.Sleep(ctx, helloInterval); previous = n.State() {
 		if n.disputed.Load() || n.peerDisputed.Swap(false) {
 			cost = 0 // A witness is waiting for the next hash, so its cost does not matter.
 		}
@@ -250,14 +280,14 @@ func (n *Node) hashStates(ctx context.Context) {
 			stride *= 2
 		}
 		var due []*witness.State
-		if s := own.takeCheckpoint(); s != nil && s.Now.Sub(0)/checkpointPeriod%stride == 0 {
-			due = append(due, s)
+		if state := own.takeCheckpoint(); state != nil && state.Now.Sub(0)/checkpointPeriod%stride == 0 {
+			due = append(due, state)
 		}
 		if n.State() == previous && time.Since(hashedAt) >= hashCostFactor*cost {
 			due = append(due, previous)
 		}
-		for _, s := range due {
-			if started := time.Now(); own.hash(s) {
+		for _, state := range due {
+			if started := time.Now(); own.hashIfNewer(state) {
 				hashedAt = time.Now()
 				cost = hashedAt.Sub(started)
 			}
@@ -266,43 +296,45 @@ func (n *Node) hashStates(ctx context.Context) {
 }
 
 // watchDivergence suspends, resumes or halts this witness according to the comparisons.
-func (n *Node) watchDivergence(ctx context.Context, r *raft.Raft) {
+func (n *Node) watchDivergence(ctx context.Context, raftNode *raft.Raft) {
 	confirmedAt := time.Now()
-	for retry.Sleep(ctx, helloEvery/2) && n.haltReason() == nil {
-		v := n.currentVerdict(r)
-		names := strings.Join(v.differing, " and ")
-		n.disputed.Store(!v.confirmed)
+	for retry.Sleep(ctx, helloInterval/2) && n.haltReason() == nil {
+		verdict := n.currentVerdict(raftNode)
+		names := strings.Join(verdict.differing, " and ")
+		n.disputed.Store(!verdict.confirmed)
 		grace := tieGrace
-		if v.awaitsHash {
+		if verdict.awaitsHash {
 			grace = hashGrace
 		}
 		switch {
-		case v.outvoted:
+		case verdict.outvoted:
 			n.haltDiverged("has stopped serving and voting, because its state differs from the state of " + names)
-		case v.confirmed:
+		case verdict.confirmed:
 			confirmedAt = time.Now()
 			n.resume()
 		case time.Since(confirmedAt) >= grace && n.InService():
 			n.suspend(health.ImpairedDisputed, fmt.Sprintf(
 				"has stopped serving, because its state differs from the state of %s. "+
 					"It is unknown which state is correct, because no majority of the witnesses agrees on one", names))
-			n.handOver(r) // Another witness may have the majority that this one cannot see.
+			n.handOver(raftNode) // Another witness may have the majority that this one cannot see.
 		}
 	}
 }
 
 // haltDiverged halts this witness and keeps it halted across restarts.
-func (n *Node) haltDiverged(why string) {
-	n.halt(health.ImpairedDiverged, why)
+func (n *Node) haltDiverged(reason string) {
+	n.halt(health.ImpairedDiverged, reason)
 	n.guard.mu.Lock()
 	defer n.guard.mu.Unlock()
-	n.guard.record.DivergenceReason = why
+	n.guard.record.DivergenceReason = reason
 	if err := n.guard.record.save(); err != nil {
 		n.opts.Log.Error("do not restart this witness. Its copy of the replicated state is wrong. "+
-			"The witness could not mark that copy as wrong on disk, so it might serve the wrong state after a restart", "err", err)
+			"The witness could not mark that copy as wrong on disk, so it might serve the wrong state after a restart",
+			"err", err)
 	}
 }
 
+// isDiverged reports whether the state of this witness is recorded as differing from the majority.
 func (r *rollbackGuard) isDiverged() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -314,8 +346,10 @@ func (r *rollbackGuard) isDiverged() bool {
 func (h *commitNotifier) InstallSnapshot(id raft.ServerID, addr raft.ServerAddress,
 	req *raft.InstallSnapshotRequest, res *raft.InstallSnapshotResponse, data io.Reader,
 ) error {
-	if h.n.disputed.Load() {
-		return errors.New("this witness cannot send a Raft snapshot until a majority confirms that its state is correct")
+	if h.node.disputed.Load() {
+		return errors.New(
+			"this witness cannot send a Raft snapshot until a majority confirms that its state is correct",
+		)
 	}
 	return h.NetworkTransport.InstallSnapshot(id, addr, req, res, data)
 }

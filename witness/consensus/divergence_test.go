@@ -27,15 +27,17 @@ var corruptions = map[string]func(*witness.State) *witness.State{
 	},
 }
 
-func (l *lab) corrupt(r *running, change func(*witness.State) *witness.State) {
-	l.settle()
+// corruptState replaces the state of a node with the result of change, once the cluster is idle.
+func (l *testCluster) corruptState(r *runningNode, change func(*witness.State) *witness.State) {
+	l.awaitConvergence()
 	synctest.Wait()
 	wrong := change(r.State())
 	r.fsm.fingerprints.reset(wrong)
-	r.fsm.publish(wrong, true)
+	r.fsm.publishState(wrong, true)
 }
 
-func requireOutOfService(t *testing.T, r *running) {
+// requireOutOfService checks that a node neither serves clients nor acts as the leader.
+func requireOutOfService(t *testing.T, r *runningNode) {
 	t.Helper()
 	leader, _ := r.Leader()
 	_, err := r.Propose(t.Context(), putCmd("/refused", "v", 0))
@@ -53,20 +55,20 @@ func requireOutOfService(t *testing.T, r *running) {
 }
 
 func TestDivergedLeaderStopsAndIsReplaced(t *testing.T) {
-	each(t, corruptions, func(t *testing.T, change func(*witness.State) *witness.State) {
-		l := newLab(t, nil, abc...)
+	forEachCase(t, corruptions, func(t *testing.T, change func(*witness.State) *witness.State) {
+		l := newSimulatedCluster(t, nil, abc...)
 		l.put("/before", "v")
 		wrong, healthy := l.leader(), l.followers()
 		serving := []context.Context{healthy[0].ServingContext(), healthy[1].ServingContext()}
-		l.corrupt(wrong, change)
-		until(t, "the wrong witness halts", func() bool {
+		l.corruptState(wrong, change)
+		waitUntil(t, "the wrong witness halts", func() bool {
 			_, _ = healthy[0].Propose(t.Context(), putCmd("/busy", "v", 0)) // The indices keep moving.
 			time.Sleep(100 * time.Millisecond)
 			return wrong.haltReason() != nil
 		})
 		requireOutOfService(t, wrong)
-		until(t, "the others know why", func() bool {
-			i := l.leader().impairment(wrong.name, wrong.name)
+		waitUntil(t, "the others know why", func() bool {
+			i := l.leader().impairmentOf(wrong.name, wrong.name)
 			return i != nil && i.Cause == health.ImpairedDiverged
 		})
 		if serving[0].Err() != nil || serving[1].Err() != nil {
@@ -78,29 +80,34 @@ func TestDivergedLeaderStopsAndIsReplaced(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		requireOutOfService(t, restarted)
 
-		must.Get(l.leader().ChangeMembership(t.Context(), membership.Change{Op: membership.OpRemove, Name: wrong.name}))(t)
+		must.Get(l.leader().ChangeMembership(t.Context(), membership.Change{
+			Op:   membership.OpRemove,
+			Name: wrong.name,
+		}))(t)
 		l.stop(wrong.name)
 		l.start("d")
 		must.NoError(t, l.leader().AddWitness(t.Context(), "d", "d"))
 		l.put("/after", "v")
-		l.settle()
+		l.awaitConvergence()
 	})
 }
 
 func TestTwoWitnessesThatDifferWaitForTheThird(t *testing.T) {
-	each(t, corruptions, func(t *testing.T, change func(*witness.State) *witness.State) {
-		l := newLab(t, nil, abc...)
+	forEachCase(t, corruptions, func(t *testing.T, change func(*witness.State) *witness.State) {
+		l := newSimulatedCluster(t, nil, abc...)
 		l.stop("c")
 		healthy, wrong := l.leader(), l.follower()
-		grant(t, healthy.Node, 7, 40)
-		l.corrupt(wrong, change)
-		until(t, "both are suspended", func() bool { return !healthy.InService() && !wrong.InService() })
+		grantLease(t, healthy.Node, 7, 40)
+		l.corruptState(wrong, change)
+		waitUntil(t, "both are suspended", func() bool { return !healthy.InService() && !wrong.InService() })
 		time.Sleep(2 * time.Minute)
 		requireOutOfService(t, healthy)
 		requireOutOfService(t, wrong)
 
 		l.start("c")
-		until(t, "the third witness decides", func() bool { return healthy.InService() && wrong.haltReason() != nil })
+		waitUntil(t, "the third witness decides", func() bool {
+			return healthy.InService() && wrong.haltReason() != nil
+		})
 		l.put("/after", "v")
 		time.Sleep(2 * time.Second)
 		if !healthy.hasLease(7) {
@@ -114,11 +121,11 @@ func TestEarlierMatchDoesNotConfirmAWitness(t *testing.T) {
 		"b": {digest: comparison{index: 20, mismatchAt: 20}},
 		"c": {digest: comparison{index: 19}},
 	}
-	if v := judgeState(true, others); v.confirmed || v.outvoted {
+	if v := evaluateState(true, others); v.confirmed || v.outvoted {
 		t.Errorf("with a match before the mismatch: %+v", v)
 	}
 	others["c"] = peerComparison{digest: comparison{index: 20}}
-	if v := judgeState(true, others); !v.confirmed {
+	if v := evaluateState(true, others); !v.confirmed {
 		t.Errorf("with a match at the mismatch: %+v", v)
 	}
 }
@@ -129,11 +136,11 @@ func TestHealthyWitnessWaitsForASlowHash(t *testing.T) {
 		"b": {digest: comparison{index: 20}, hash: comparison{index: 20, mismatchAt: 20}},
 		"c": {digest: comparison{index: 20}, hash: comparison{index: 10}},
 	}
-	if v := judgeState(true, others); v.confirmed || !v.awaitsHash {
+	if v := evaluateState(true, others); v.confirmed || !v.awaitsHash {
 		t.Errorf("while c is up to date: %+v", v)
 	}
 	others["c"] = peerComparison{digest: comparison{index: 10}, hash: comparison{index: 10}}
-	if v := judgeState(true, others); v.awaitsHash {
+	if v := evaluateState(true, others); v.awaitsHash {
 		t.Errorf("while c is down: %+v", v)
 	}
 }

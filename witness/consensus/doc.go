@@ -1,38 +1,38 @@
-// Package consensus keeps one witness in agreement with the others: it runs
-// hashicorp/raft around the pure state machine of package witness and owns all
-// that the agreement needs: the log on disk, the peer port, the cluster clock
-// and the deadlines of leases.
+// Package consensus replicates the state of a witness to the other witnesses. It runs
+// hashicorp/raft around the deterministic state machine of package witness, and owns everything
+// that consensus needs: the log on disk, the peer port, the cluster clock and the deadlines of
+// leases.
 //
 // A [Node] is opened once and runs once:
 //
 //	n, err := consensus.Open(consensus.Options{Name: "a", DataDir: dir, …})
 //	go n.Run(ctx)
-//	res, err := n.Propose(ctx, witness.Touch{})
+//	res, err := n.Propose(ctx, entry.Noop{})
 //
-// Three rules carry the package; docs/dev/consensus.md has the reasons.
+// The package follows three rules. docs/dev/consensus.md gives the reasons.
 //
-//   - What is read is a published, immutable state ([Node.State]); nobody waits
-//     for the state machine, and the state machine waits for nobody.
-//   - A leader proves its leadership anew before every answer that must not be
-//     stale ([Node.VerifyLeader]): a majority of voters is asked, after the
-//     call, whether their Raft term has moved on.
-//   - A lease may live too long, never too short. Only the leader has deadlines;
-//     it takes no deadline from its predecessor, and a pause of its own process
-//     counts as a new election.
+//   - Readers get a published, immutable state ([Node.State]). They never block the state machine,
+//     and the state machine never blocks them.
+//   - A leader verifies its leadership before every response that must not be stale
+//     ([Node.VerifyLeader]). After the call has begun, it asks a majority of the voters whether
+//     their Raft term has advanced.
+//   - A lease may expire late, but never early. Only the leader tracks deadlines. It inherits no
+//     deadline from its predecessor, and treats a pause of its own process like a new election.
 //
-// It decides nothing about clusters or hosts: that is package leader. Nor is it an
-// implementation of Raft: elections and replication are the library's, and what stands
-// here is what the library lacks. "Thesis" in comments is Ongaro, Consensus: Bridging
-// Theory and Practice (2014).
+// The package makes no decisions about clusters or hosts; package leader does. It does not
+// implement Raft either. Elections and replication belong to the library, and this package adds
+// what the library lacks. "Raft thesis" in comments means Ongaro, Consensus: Bridging Theory and
+// Practice (2014). A "hello" is the status message that witnesses exchange every two seconds.
 //
-// Start with node.go and run.go, then follow one write: propose.go, fsm.go, read.go. The
-// rest, by subject:
+// Start with node.go and run.go, then follow one write through propose.go, fsm.go and read.go. The
+// other files cover these subjects:
 //
-//   - leading: leadership.go, verify.go, early_election.go, commit_notify.go
-//   - leases: lease.go and the files that it names
-//   - between witnesses: transport.go, handshake.go, rpc.go, links.go, hello.go
-//   - membership: members.go, member_change.go, move.go, level.go, impairment.go
-//   - safeguards: service.go, binding.go, divergence.go, skip.go, trust.go
-//   - the disk: store.go, disk.go, identity.go, rollback.go, restore.go; the log itself
-//     is package raftlog
+//   - Leadership: leadership.go, verify.go, early_election.go and commit_notify.go.
+//   - Leases: lease.go, lease_renew.go, checkpoint.go and package lessor.
+//   - Communication between witnesses: transport.go, handshake.go, rpc.go, rpc_client.go and
+//     hello.go.
+//   - Membership: members.go, member_change.go, move.go, feature_level.go and impairment.go.
+//   - Safeguards: service.go, binding.go, divergence.go, skip.go and trust.go.
+//   - Storage: store.go, disk.go, identity.go, rollback.go and restore.go. The log itself is in
+//     package raftlog.
 package consensus

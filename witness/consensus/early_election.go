@@ -11,244 +11,259 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// earlyElection makes a follower stand for election as soon as its leader is gone.
+// earlyElection makes a follower become a candidate as soon as its leader is gone.
 //
-// hashicorp/raft looks at the age of the last contact only when a timer of one
-// to two heartbeat timeouts fires, and starts that timer anew whatever it saw:
-// a dead leader is noticed after 1 to 3 timeouts. ReloadConfig with a shorter
-// HeartbeatTimeout makes the timer fire at once (raft v1.8.0, api.go 781 and
-// raft.go 211), and the age is then compared with the new timeout. This
-// does that, and takes it back as soon as there is contact.
+// hashicorp/raft checks the age of the last contact only when a timer of one to two heartbeat
+// timeouts fires, and then restarts that timer regardless of the result. It therefore notices a
+// dead leader after 1 to 3 timeouts. ReloadConfig with a shorter HeartbeatTimeout makes the timer
+// fire immediately (raft v1.8.0, api.go 781 and raft.go 211), and the age is then compared with the
+// new timeout. earlyElection shortens the timeout in this way, and restores it as soon as there is
+// contact with a leader.
 //
-// It cannot depose a leader that lives: a candidate asks for pre-votes first,
-// and whoever hears the leader refuses. It is about time only, never about
-// safety.
+// This cannot depose a live leader. A candidate first requests pre-votes, and every voter that
+// hears the leader rejects the request. The mechanism affects only speed, never safety.
 //
-// A voter that still believes in the old leader refuses as well, so in a cluster
-// of three both followers have to stand, and at the same moment they would split
-// the vote. They take turns by name: the first stands, is refused, and is a
-// candidate without a leader from then on; the next one sees that request and
-// stands in turn, until one finds a majority. Raft's own timer must not break
-// into that: two candidates whose requests cross grant each other the pre-vote
-// and then split the vote. So a follower rests with a heartbeat timeout that
-// ends after the turns of those before it.
+// A voter that still follows the dead leader also rejects the request. In a cluster of three, both
+// followers must therefore become candidates, but they would split the vote if they did so at the
+// same moment. They take turns in the order of their names. The first is rejected, and from then on
+// is a candidate without a leader. The next one sees that request and becomes a candidate in turn,
+// until one of them wins a majority. Raft's own timer must not interfere, because two candidates
+// whose requests cross grant each other the pre-vote and then split the vote. An idle follower
+// therefore has a heartbeat timeout that ends after the turns of those before it.
 type earlyElection struct {
-	n      *Node
-	r      *raft.Raft
-	normal raft.ReloadableConfig // as configured
-	set    raft.ReloadableConfig // in force
-	lease  time.Duration         // raft refuses a heartbeat timeout below it
-	every  time.Duration         // between two looks
+	node       *Node
+	raftNode   *raft.Raft
+	configured raft.ReloadableConfig // configured holds the timeouts from the options.
+	applied    raft.ReloadableConfig // applied holds the timeouts that Raft currently uses.
+	// leaseTimeout is the leader lease timeout. Raft rejects a shorter heartbeat timeout.
+	leaseTimeout time.Duration
+	interval     time.Duration // interval is the time between two checks.
 
-	last      time.Time            // the last look
-	resumed   time.Time            // end of the last pause of this process
-	leader    string               // the last one known
-	seen      map[string]time.Time // when each voter last asked for a pre-vote
-	triggered time.Time            // zero = no early election under way
+	lastCheck   time.Time
+	resumedAt   time.Time            // resumedAt is the end of the last pause of this process.
+	leader      string               // leader is the last known leader.
+	preVoteAt   map[string]time.Time // preVoteAt records when each voter last requested a pre-vote.
+	triggeredAt time.Time            // triggeredAt is zero unless an early election is in progress.
 
 	probing atomic.Bool
-	refused atomic.Pointer[refusal]
-	probed  chan struct{} // a probe has an answer
+	refused atomic.Pointer[refusedConnection]
+	probed  chan struct{} // probed is signaled when a probe was refused.
 }
 
-// refusal says that the address of a leader refused a connection: nobody
-// listens there any more. It is void as soon as the leader is heard again.
-type refusal struct {
+// refusedConnection records that the leader's address refused a connection, which means that no
+// process listens there. The record no longer applies once the leader is heard again.
+type refusedConnection struct {
 	leader  string
-	contact time.Time // the last contact when it was asked
+	contact time.Time // contact is the time of the last contact with the leader before the probe.
 }
 
 func newEarlyElection(n *Node, r *raft.Raft) *earlyElection {
 	now, normal := time.Now(), r.ReloadableConfig()
 	return &earlyElection{
-		n: n, r: r, normal: normal, set: normal, lease: n.opts.LeaderLeaseTimeout,
-		every: min(max(n.opts.HeartbeatTimeout/20, 5*time.Millisecond), 50*time.Millisecond),
-		last:  now, resumed: now, seen: map[string]time.Time{}, probed: make(chan struct{}, 1),
+		node: n, raftNode: r, configured: normal, applied: normal, leaseTimeout: n.opts.LeaderLeaseTimeout,
+		interval:  min(max(n.opts.HeartbeatTimeout/20, 5*time.Millisecond), 50*time.Millisecond),
+		lastCheck: now, resumedAt: now, preVoteAt: map[string]time.Time{}, probed: make(chan struct{}, 1),
 	}
 }
 
-// watchLeader runs an earlyElection until ctx ends.
-func (n *Node) watchLeader(ctx context.Context, r *raft.Raft) {
-	w := newEarlyElection(n, r)
-	stood := make(chan raft.Observation, 16)
-	o := raft.NewObserver(stood, false, func(o *raft.Observation) bool {
+// watchLeader runs an earlyElection until ctx ends. It checks periodically, and also whenever
+// another voter requests a pre-vote or a probe of the leader is refused.
+func (n *Node) watchLeader(ctx context.Context, raftNode *raft.Raft) {
+	election := newEarlyElection(n, raftNode)
+	preVotes := make(chan raft.Observation, 16)
+	o := raft.NewObserver(preVotes, false, func(o *raft.Observation) bool {
 		_, ok := o.Data.(raft.RequestPreVoteRequest)
 		return ok
 	})
-	r.RegisterObserver(o)
-	defer r.DeregisterObserver(o)
-	defer w.reload(w.normal)
-	timer := time.NewTimer(w.every)
+	raftNode.RegisterObserver(o)
+	defer raftNode.DeregisterObserver(o)
+	defer election.applyTimeouts(election.configured)
+	timer := time.NewTimer(election.interval)
 	defer timer.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case o := <-stood:
-			w.seen[string(o.Data.(raft.RequestPreVoteRequest).ID)] = time.Now()
-		case <-w.probed:
+		case o := <-preVotes:
+			election.preVoteAt[string(o.Data.(raft.RequestPreVoteRequest).ID)] = time.Now()
+		case <-election.probed:
 		case <-timer.C:
 		}
-		timer.Reset(w.check(ctx, time.Now()))
+		timer.Reset(election.triggerIfDue(ctx, time.Now()))
 	}
 }
 
-// check does what is due and returns when to look again.
-func (w *earlyElection) check(ctx context.Context, now time.Time) time.Duration {
-	if now.Sub(w.last) > max(4*w.every, w.normal.HeartbeatTimeout/3) {
-		w.resumed = now // it was us who did not listen
+// triggerIfDue starts an early election if the leader has been out of contact for long enough and
+// it is this node's turn. It also restores the timeouts when such an election is over. It returns
+// the time until the next check.
+func (w *earlyElection) triggerIfDue(ctx context.Context, now time.Time) time.Duration {
+	if now.Sub(w.lastCheck) > max(4*w.interval, w.configured.HeartbeatTimeout/3) {
+		w.resumedAt = now // This process was paused, so the missing contact is not the leader's fault.
 	}
-	w.last = now
-	contact, state := w.r.LastContact(), w.r.State()
-	_, leader := w.r.LeaderWithID()
+	w.lastCheck = now
+	contact, state := w.raftNode.LastContact(), w.raftNode.State()
+	_, leader := w.raftNode.LeaderWithID()
 	if leader != "" {
 		w.leader = string(leader)
 	}
-	if !w.triggered.IsZero() {
-		heard := leader != "" && now.Sub(contact) < w.normal.HeartbeatTimeout
-		if state == raft.Leader || heard || now.Sub(w.triggered) > w.normal.ElectionTimeout {
+	if !w.triggeredAt.IsZero() {
+		heard := leader != "" && now.Sub(contact) < w.configured.HeartbeatTimeout
+		if state == raft.Leader || heard || now.Sub(w.triggeredAt) > w.configured.ElectionTimeout {
 			w.reset()
 		}
-		return w.every
+		return w.interval
 	}
-	// Who starts alone has nobody to wait for. Who has heard a leader waits even when it is the
-	// last one left: that leader may still be about to leave.
-	if voters := votersOf(w.r); state == raft.Follower && contact.IsZero() && len(voters) == 1 && voters[0] == w.n.opts.Name {
-		w.trigger(false, now)
-		return w.every
+	// A sole voter that has just started has no leader to wait for. A node that has heard a leader
+	// waits even if it is the only voter left, because that leader may still be about to leave.
+	voters := votersOf(w.raftNode)
+	isSoleVoter := len(voters) == 1 && voters[0] == w.node.opts.Name
+	if state == raft.Follower && contact.IsZero() && isSoleVoter {
+		w.triggerElection(false, now)
+		return w.interval
 	}
-	rank, quorum, ok := w.rank()
+	rank, quorum, ok := w.candidateRank()
 	if state != raft.Follower || contact.IsZero() || !ok {
-		w.reload(w.normal)
-		return w.every
+		w.applyTimeouts(w.configured)
+		return w.interval
 	}
-	w.reload(w.idleTimeouts(rank))
-	// Silence counts only while this process was there to listen.
+	w.applyTimeouts(w.idleTimeouts(rank))
+	// The time without contact counts only since the last pause of this process.
 	age := now.Sub(contact)
-	if paused := now.Sub(w.resumed); paused < age {
+	if paused := now.Sub(w.resumedAt); paused < age {
 		age = paused
 	}
-	if age < w.normal.HeartbeatTimeout/4 {
-		return w.every // leaders are heard every tenth to fifth of a timeout
+	if age < w.configured.HeartbeatTimeout/4 {
+		return w.interval // This is normal: a leader is heard every tenth to fifth of a heartbeat timeout.
 	}
-	gone := w.isRefused(contact)
-	if !gone {
-		w.probe(ctx, contact)
+	processGone := w.isRefused(contact)
+	if !processGone {
+		w.probeLeader(ctx, contact)
 	}
-	wait := w.turn(gone, rank, quorum, now) - age
+	wait := w.candidacyDelay(processGone, rank, quorum, now) - age
 	if wait > 0 {
-		return min(wait, w.every)
+		return min(wait, w.interval)
 	}
-	w.trigger(gone, now)
-	return w.every
+	w.triggerElection(processGone, now)
+	return w.interval
 }
 
-// rank returns this node's turn among the voters that are left, and how many
-// votes make a leader. ok is false if it has no vote.
-func (w *earlyElection) rank() (rank, quorum int, ok bool) {
-	voters := votersOf(w.r)
+// candidateRank returns the position of this node in the order in which the voters other than the
+// last leader become candidates, and the number of votes that elect a leader. ok is false if this
+// node has no vote, or if there are fewer than two voters.
+func (w *earlyElection) candidateRank() (rank, quorum int, ok bool) {
+	voters := votersOf(w.raftNode)
 	quorum = len(voters)/2 + 1
 	if len(voters) < 2 {
 		return 0, quorum, false
 	}
-	// Every follower works out the same order from the same membership, without a message.
+	// Every follower computes the same order from the same membership, without any message.
 	slices.Sort(voters)
-	voters = slices.DeleteFunc(voters, func(v string) bool { return v == w.leader && v != w.n.opts.Name })
-	rank = slices.Index(voters, w.n.opts.Name)
+	voters = slices.DeleteFunc(voters, func(v string) bool { return v == w.leader && v != w.node.opts.Name })
+	rank = slices.Index(voters, w.node.opts.Name)
 	return rank, quorum, rank >= 0
 }
 
-// turn returns the age of the last contact at which this node stands: the
-// leader lease timeout if the leader's process is gone, else the heartbeat
-// timeout; later, if the nodes whose turn is before have not stood. Nodes beyond
-// the quorum are not needed and only stand when the others did not succeed.
-func (w *earlyElection) turn(gone bool, rank, quorum int, now time.Time) time.Duration {
-	limit := w.normal.HeartbeatTimeout
-	if gone {
-		limit = w.lease
+// candidacyDelay returns the age of the last contact at which this node becomes a candidate. That
+// is the leader lease timeout if the leader's process is known to be gone, and otherwise the
+// heartbeat timeout. The node waits longer if the nodes of lower rank have not become candidates
+// yet. Nodes whose rank is beyond the quorum are not needed, so they always wait longer, and become
+// candidates only if the others have failed.
+func (w *earlyElection) candidacyDelay(processGone bool, rank, quorum int, now time.Time) time.Duration {
+	limit := w.configured.HeartbeatTimeout
+	if processGone {
+		limit = w.leaseTimeout
 	}
-	stood := 0
-	for _, at := range w.seen {
-		if now.Sub(at) < w.normal.ElectionTimeout {
-			stood++
+	candidates := 0
+	for _, at := range w.preVoteAt {
+		if now.Sub(at) < w.configured.ElectionTimeout {
+			candidates++
 		}
 	}
-	if rank >= quorum || stood < rank {
-		limit += w.stagger(rank)
+	if rank >= quorum || candidates < rank {
+		limit += w.staggerDelay(rank)
 	}
 	return limit
 }
 
-// stagger is how much longer than the first a node waits for its turn. The last
-// contacts of two followers lie up to a fifth of a heartbeat timeout and a round
-// trip apart: it has to be more than that.
-func (w *earlyElection) stagger(rank int) time.Duration {
-	return time.Duration(rank) * w.normal.HeartbeatTimeout / 2
+// staggerDelay returns how much longer than the first node a node of the given rank waits. The step
+// must exceed the difference between the last contacts of two followers, which is up to a fifth of
+// a heartbeat timeout plus a round trip.
+func (w *earlyElection) staggerDelay(rank int) time.Duration {
+	return time.Duration(rank) * w.configured.HeartbeatTimeout / 2
 }
 
-// idleTimeouts returns the timeouts of a follower that has no reason to stand.
+// idleTimeouts returns the timeouts of a follower that has no reason to become a candidate. They
+// are extended by the stagger delay, so that Raft's own timer does not fire out of turn.
 func (w *earlyElection) idleTimeouts(rank int) raft.ReloadableConfig {
-	c := w.normal
-	c.HeartbeatTimeout += w.stagger(rank)
-	c.ElectionTimeout = max(c.ElectionTimeout, c.HeartbeatTimeout) // raft asks for that
+	c := w.configured
+	c.HeartbeatTimeout += w.staggerDelay(rank)
+	c.ElectionTimeout = max(c.ElectionTimeout, c.HeartbeatTimeout) // Raft requires this.
 	return c
 }
 
-// trigger makes Raft look at the age of the last contact now.
-func (w *earlyElection) trigger(gone bool, now time.Time) {
-	c, reason := w.normal, "silent"
-	// Any shorter value fires the timer; the age of the contact is beyond it already.
-	c.HeartbeatTimeout -= time.Millisecond
-	if gone {
+// triggerElection shortens Raft's heartbeat timeout, which makes Raft check the age of the last
+// contact immediately and start an election. processGone says that the leader's address has refused
+// a connection, which allows even shorter timeouts.
+func (w *earlyElection) triggerElection(processGone bool, now time.Time) {
+	timeouts, reason := w.configured, "silent"
+	// Any shorter value fires the timer, and the age of the last contact already exceeds it.
+	timeouts.HeartbeatTimeout -= time.Millisecond
+	if processGone {
 		reason = "refused"
-		c.HeartbeatTimeout = min(c.HeartbeatTimeout, w.lease)
-		c.ElectionTimeout = max(w.lease, c.ElectionTimeout/2) // the other's log may be newer: it stands again soon
+		timeouts.HeartbeatTimeout = min(timeouts.HeartbeatTimeout, w.leaseTimeout)
+		// The other follower may have the newer log, so the next attempt should come soon.
+		timeouts.ElectionTimeout = max(w.leaseTimeout, timeouts.ElectionTimeout/2)
 	}
-	if c.HeartbeatTimeout < w.lease {
-		return // the timeouts leave no room; Raft's own timer has to do
+	if timeouts.HeartbeatTimeout < w.leaseTimeout {
+		return // Raft would reject this timeout, so its own timer must detect the failure.
 	}
-	w.triggered = now
-	w.n.metrics.early.WithLabelValues(reason).Inc()
-	w.reload(c)
+	w.triggeredAt = now
+	w.node.metrics.earlyElections.WithLabelValues(reason).Inc()
+	w.applyTimeouts(timeouts)
 }
 
-// reset gives Raft its configured timeouts back after a trigger.
+// reset ends an early election, and restores the configured timeouts.
 func (w *earlyElection) reset() {
-	w.triggered = time.Time{}
-	clear(w.seen)
-	w.reload(w.normal)
+	w.triggeredAt = time.Time{}
+	clear(w.preVoteAt)
+	w.applyTimeouts(w.configured)
 }
 
-func (w *earlyElection) reload(c raft.ReloadableConfig) {
-	if c == w.set {
+// applyTimeouts reloads Raft's configuration, unless Raft already uses these timeouts.
+func (w *earlyElection) applyTimeouts(c raft.ReloadableConfig) {
+	if c == w.applied {
 		return
 	}
-	if err := w.r.ReloadConfig(c); err != nil {
-		w.n.opts.Log.Error("cannot adjust the Raft timeouts, so electing a new Raft leader may take longer", "err", err)
+	if err := w.raftNode.ReloadConfig(c); err != nil {
+		w.node.opts.Log.Error("cannot adjust the Raft timeouts, so electing a new Raft leader may take longer",
+			"err", err)
 		return
 	}
-	w.set = c
+	w.applied = c
 }
 
+// isRefused reports whether the leader's address has refused a connection since the given last
+// contact.
 func (w *earlyElection) isRefused(contact time.Time) bool {
 	r := w.refused.Load()
 	return r != nil && r.leader == w.leader && r.contact.Equal(contact)
 }
 
-// probe connects to the leader if there is no connection that works: a dead
-// process has lost its connections, and its host refuses new ones.
-func (w *earlyElection) probe(ctx context.Context, contact time.Time) {
+// probeLeader checks in the background whether the leader's process is gone, by connecting to it
+// unless a working connection exists. A dead process has lost its connections, and its host refuses
+// new ones. Only one probe runs at a time.
+func (w *earlyElection) probeLeader(ctx context.Context, contact time.Time) {
 	leader := w.leader
-	if leader == "" || leader == w.n.opts.Name || !w.probing.CompareAndSwap(false, true) {
+	if leader == "" || leader == w.node.opts.Name || !w.probing.CompareAndSwap(false, true) {
 		return
 	}
-	w.n.background.start(func() {
+	w.node.background.start(func() {
 		defer w.probing.Store(false)
-		ctx, cancel := context.WithTimeout(ctx, w.normal.HeartbeatTimeout)
+		ctx, cancel := context.WithTimeout(ctx, w.configured.HeartbeatTimeout)
 		defer cancel()
-		// Only a refusal counts. A timeout is what a slow network gives as well.
-		if _, err := w.n.links.connect(ctx, leader); errors.Is(err, syscall.ECONNREFUSED) {
-			w.refused.Store(&refusal{leader: leader, contact: contact})
+		// Only a refused connection counts. A slow network can also cause a timeout.
+		if _, err := w.node.rpcClient.connectTo(ctx, leader); errors.Is(err, syscall.ECONNREFUSED) {
+			w.refused.Store(&refusedConnection{leader: leader, contact: contact})
 			select {
 			case w.probed <- struct{}{}:
 			default:

@@ -8,61 +8,68 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// maxDrift is how much two clocks that nobody corrects may differ, per second.
+// maxDrift is the maximum difference per second between two uncorrected clocks.
 const maxDrift = 200 * time.Microsecond
 
-// elapsedClock estimates witness.State.Elapsed of this moment, also while nobody
-// leads. What it hears, by an entry or from another witness, was true a little
-// earlier, so it keeps the highest estimate and measures on from there by its own
-// monotonic clock. Reports use it, and orders for their arrival: one that is too low only ends them early.
+// elapsedClock estimates the current value of [witness.State.Elapsed], which is the cluster time
+// plus all periods without a leader. It also works while there is no leader.
+//
+// Every reading, from a log entry or from another witness, is slightly out of date when it arrives.
+// The clock therefore keeps the highest estimate, and advances it with the local monotonic clock.
+// The estimate is used for reports, and for the arrival time of requests. An estimate that is too
+// low only makes a request expire early.
 type elapsedClock struct {
-	mu   sync.Mutex
-	read entry.Time // at the time set
-	set  time.Time
-	sure bool // it has heard from somebody who ran on, and not only the own log
+	mu      sync.Mutex
+	reading entry.Time // reading is the estimate at the time readAt.
+	readAt  time.Time
+	// continuous is set once a reading has come from a witness that kept running, and not only from
+	// the local log.
+	continuous bool
 }
 
-// at returns the estimate for a moment, and whether it stands on a clock that
-// ran all the time.
-func (w *elapsedClock) at(t time.Time) (entry.Time, bool) {
+// estimateAt returns the estimate for the moment t, and whether it is based on a clock that ran
+// without interruption. It returns 0 and false before the first reading.
+func (w *elapsedClock) estimateAt(t time.Time) (entry.Time, bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.set.IsZero() {
+	if w.readAt.IsZero() {
 		return 0, false
 	}
-	return w.read.Add(t.Sub(w.set)), w.sure
+	return w.reading.Add(t.Sub(w.readAt)), w.continuous
 }
 
-// hear takes a reading that was true at some time before t.
-func (w *elapsedClock) hear(read entry.Time, t time.Time, sure bool) {
+// observeReading takes in a reading that was correct at some time before t. The reading replaces
+// the estimate unless it is lower by more than clock drift can explain.
+func (w *elapsedClock) observeReading(reading entry.Time, t time.Time, continuous bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	past := t.Sub(w.set)
-	// A reading that is lower by no more than the drift is taken, too: or the fastest
-	// clock of the cluster would win every time, and the estimate would run away.
-	if w.set.IsZero() || read >= w.read.Add(past-past*maxDrift/time.Second) {
-		w.read, w.set = read, t
+	past := t.Sub(w.readAt)
+	// If only higher readings were accepted, the fastest clock in the cluster would always win, and
+	// the estimate would run ahead.
+	if w.readAt.IsZero() || reading >= w.reading.Add(past-past*maxDrift/time.Second) {
+		w.reading, w.readAt = reading, t
 	}
-	w.sure = w.sure || sure
+	w.continuous = w.continuous || continuous
 }
 
-// ElapsedAt returns what witness.State.Elapsed was, or would have been, at a
-// moment of this process: the same moment on all witnesses, but for the time that
-// a message takes.
+// ElapsedAt converts a time of this process to the value that [witness.State.Elapsed] had, or would
+// have had, at that time. All witnesses get the same result for the same moment, apart from the
+// delay of a message.
 func (n *Node) ElapsedAt(t time.Time) entry.Time {
-	now, _ := n.elapsed.at(t)
+	now, _ := n.elapsed.estimateAt(t)
 	return now
 }
 
-// firstTouch is what a new leader knows of the time that has passed. If no witness
-// ran all the time that it could hear of, only the wall clock tells; one that was set
-// back tells nothing.
-func (n *Node) firstTouch(s *witness.State, now time.Time) entry.Noop {
-	passed, sure := n.elapsed.at(now)
-	// Leaderless is a total since the cluster began, not the length of this one gap.
-	if s.Wall == 0 || sure {
-		return entry.Noop{Leaderless: max(passed.Sub(s.Now), 0)}
+// newTermNoop returns the first command of a new leader, which records how long the cluster has
+// been without a leader. If the leader knows of no witness that ran the whole time, it estimates
+// the period from the wall clock and marks it as a blackout. A wall clock that was set back counts
+// as one millisecond.
+func (n *Node) newTermNoop(state *witness.State, now time.Time) entry.Noop {
+	passed, continuous := n.elapsed.estimateAt(now)
+	// Leaderless is the total since the cluster was created, not the length of this one gap.
+	if state.Wall == 0 || continuous {
+		return entry.Noop{Leaderless: max(passed.Sub(state.Now), 0)}
 	}
-	passed = max(passed, s.Elapsed().Add(max(n.opts.wall().Sub(time.UnixMilli(s.Wall)), time.Millisecond)))
-	return entry.Noop{Leaderless: passed.Sub(s.Now), Blackout: true}
+	passed = max(passed, state.Elapsed().Add(max(n.opts.wall().Sub(time.UnixMilli(state.Wall)), time.Millisecond)))
+	return entry.Noop{Leaderless: passed.Sub(state.Now), Blackout: true}
 }

@@ -18,15 +18,16 @@ import (
 )
 
 func TestIsolatedLeaderAcknowledgesNothing(t *testing.T) {
-	trio(t, func(t *testing.T, l *lab) {
-		for i := range size(3, 10) {
+	withThreeWitnesses(t, func(t *testing.T, l *testCluster) {
+		for i := range shortOrLong(3, 10) {
 			old := l.leader()
 			id := int64(100 + i)
-			grant(t, old.Node, id, 5)
+			grantLease(t, old.Node, id, 5)
 			l.net.Isolate(old.name)
 			cut := time.Now()
 			var wg sync.WaitGroup
-			// Raft itself steps down only after its lease timeout: ask at once, and go on asking.
+			// Raft itself only steps down after its leader lease timeout, so the calls start
+			// immediately and continue beyond that.
 			for time.Since(cut) < 10*time.Second {
 				wg.Go(func() {
 					if ttl, err := old.KeepAlive(t.Context(), id); !errors.Is(err, entry.ErrNoQuorum) {
@@ -49,18 +50,18 @@ func TestIsolatedLeaderAcknowledgesNothing(t *testing.T) {
 			if l.leader(old.name).hasLease(id) {
 				t.Errorf("lease %d still lives %s after its last renewal", id, time.Since(cut))
 			}
-			l.heal()
+			l.healAndConverge()
 		}
 	})
 }
 
 func TestClusterClockNeverRunsBack(t *testing.T) {
-	trio(t, func(t *testing.T, l *lab) {
+	withThreeWitnesses(t, func(t *testing.T, l *testCluster) {
 		began := time.Now()
 		var last entry.Time
-		look := func() {
+		checkClocks := func() {
 			t.Helper()
-			for _, n := range l.live {
+			for _, n := range l.nodes {
 				if n.IsLeader() && n.VerifyLeader(t.Context()) == nil {
 					now := n.Now()
 					if now < last {
@@ -80,12 +81,12 @@ func TestClusterClockNeverRunsBack(t *testing.T) {
 			old := l.leader()
 			for j := range 20 {
 				put(t, old.Node, fmt.Sprintf("/k/%d", j), fmt.Sprint(i))
-				look()
+				checkClocks()
 				time.Sleep(37 * time.Millisecond)
 			}
-			l.depose(old)
-			look()
-			l.heal()
+			l.deposeLeader(old)
+			checkClocks()
+			l.healAndConverge()
 		}
 		if last < entry.Time(10*time.Second) {
 			t.Errorf("cluster time only reached %s", last)
@@ -95,10 +96,10 @@ func TestClusterClockNeverRunsBack(t *testing.T) {
 
 func TestStalledDiskGivesUpLeadership(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t, func(o *Options) { o.DiskTimeout = 2 * time.Second }, abc...)
+		l := newSimulatedCluster(t, func(o *Options) { o.DiskTimeout = 2 * time.Second }, abc...)
 		old := l.leader()
 		name := old.name
-		grant(t, old.Node, 3, 5)
+		grantLease(t, old.Node, 3, 5)
 		l.disks[name].log.stall()
 		began := time.Now()
 		go func() { _, _ = old.Propose(context.Background(), putCmd("/stuck", "v", 0)) }()
@@ -114,9 +115,9 @@ func TestStalledDiskGivesUpLeadership(t *testing.T) {
 			t.Errorf("the stalled leader renewed a lease for %d s", ttl)
 		}
 		time.Sleep(10 * time.Second)
-		l.disks[name].log.thaw()
-		until(t, "the node follows the new leader", func() bool { return old.State().KV.Get("/after") != nil })
-		l.settle()
+		l.disks[name].log.resume()
+		waitUntil(t, "the node follows the new leader", func() bool { return old.State().KV.Get("/after") != nil })
+		l.awaitConvergence()
 		if old.State().KV.Get("/stuck") != nil {
 			t.Error("an entry of the stalled leader was applied although another leader took over before it was sent")
 		}
@@ -125,37 +126,37 @@ func TestStalledDiskGivesUpLeadership(t *testing.T) {
 
 func TestDiskLostForGoodStopsTheNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t, func(o *Options) { o.DiskTimeout = time.Second }, abc...)
+		l := newSimulatedCluster(t, func(o *Options) { o.DiskTimeout = time.Second }, abc...)
 		old := l.leader()
 		name := old.name
 		l.disks[name].log.stall()
 		go func() { _, _ = old.Propose(context.Background(), entry.Noop{}) }()
 		err := <-old.done
-		delete(l.live, name)
+		delete(l.nodes, name)
 		if !errors.Is(err, errDiskStalled) {
 			t.Errorf("Run ended with %v", err)
 		}
-		l.disks[name].log.thaw() // for the goroutines of Raft, which a real process takes with it
+		l.disks[name].log.resume() // This releases Raft's goroutines, which would end with a real process.
 	})
 }
 
 func TestHealth(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t, func(o *Options) { o.DiskTimeout = 2 * time.Second }, abc...)
-		ask := func(r *running) error {
+		l := newSimulatedCluster(t, func(o *Options) { o.DiskTimeout = 2 * time.Second }, abc...)
+		ask := func(r *runningNode) error {
 			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 			defer cancel()
 			return r.CheckHealth(ctx)
 		}
 		lead := l.leader()
-		for range 3 { // with and without entries since the last question
-			for name, r := range l.live {
+		for range 3 { // The checks run with and without new entries since the previous one.
+			for name, r := range l.nodes {
 				if err := ask(r); err != nil {
 					t.Errorf("%s: %v", name, err)
 				}
 			}
 		}
-		// Alone and well is healthy: a restart would not bring the others back.
+		// An isolated witness is healthy, because a restart would not bring the others back.
 		f := l.follower()
 		l.net.Isolate(f.name)
 		time.Sleep(10 * time.Second)
@@ -170,7 +171,7 @@ func TestHealth(t *testing.T) {
 		if err := ask(lead); err == nil {
 			t.Error("a witness whose log does not take a write says that it is healthy")
 		}
-		l.disks[lead.name].log.thaw()
+		l.disks[lead.name].log.resume()
 		time.Sleep(10 * time.Second)
 		if err := ask(lead); err != nil {
 			t.Errorf("after the stall: %v", err)
@@ -178,30 +179,30 @@ func TestHealth(t *testing.T) {
 	})
 }
 
-// lines is a log that may be read while it is written.
-type lines struct {
+// logBuffer collects log output, and may be read while it is written.
+type logBuffer struct {
 	mu sync.Mutex
 	b  bytes.Buffer
 }
 
-func (l *lines) Write(p []byte) (int, error) {
+func (l *logBuffer) Write(p []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.b.Write(p)
 }
 
-func (l *lines) count(text string) int {
+func (l *logBuffer) count(text string) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return strings.Count(l.b.String(), text)
 }
 
-// A write that takes as long as an election looks like one from outside. The log says
-// what it was, and not more than once in ten seconds.
+// From outside, a write that takes as long as an election looks like an election. The log names the
+// slow disk, at most once in ten seconds.
 func TestSlowDiskIsNamed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var log lines
-		l := newLab(t, func(o *Options) { o.Log = slog.New(slog.NewTextHandler(&log, nil)) }, abc...)
+		var log logBuffer
+		l := newSimulatedCluster(t, func(o *Options) { o.Log = slog.New(slog.NewTextHandler(&log, nil)) }, abc...)
 		lead, named := l.leader(), func() int { return log.count("the disk is slow") }
 		disk := l.disks[lead.name].log
 		slowPut := func(d time.Duration) {
@@ -209,12 +210,12 @@ func TestSlowDiskIsNamed(t *testing.T) {
 			disk.stall()
 			go func() {
 				time.Sleep(d)
-				disk.thaw()
+				disk.resume()
 			}()
 			put(t, lead.Node, "/k", "v")
 		}
 		slowPut(lead.opts.ElectionTimeout / 2)
-		time.Sleep(size(2*slowEvery, time.Minute))
+		time.Sleep(shortOrLong(2*slowDiskLogInterval, time.Minute))
 		if named() != 0 {
 			t.Error("a write of half an election timeout was called slow")
 		}
@@ -225,15 +226,15 @@ func TestSlowDiskIsNamed(t *testing.T) {
 		if got := named(); got != 1 {
 			t.Errorf("three slow writes within seconds gave %d lines", got)
 		}
-		time.Sleep(size(2*slowEvery, time.Minute))
+		time.Sleep(shortOrLong(2*slowDiskLogInterval, time.Minute))
 		if got := named(); got != 2 {
 			t.Errorf("later there are %d lines; the ones that were held back are one more", got)
 		}
 	})
 }
 
-// A witness that is alone for an hour says so sixty times, not once a second.
-func TestComplaintsAreNotRepeated(t *testing.T) {
+// A witness that is isolated for an hour logs each Raft error sixty times, not once a second.
+func TestRepeatedRaftLogMessagesAreLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out bytes.Buffer
 		log := newHCLogger(slog.New(slog.NewTextHandler(&out, nil)))
@@ -245,7 +246,8 @@ func TestComplaintsAreNotRepeated(t *testing.T) {
 		}
 		log.Error("something else")
 		lines := strings.Split(strings.TrimSpace(out.String()), "\n")
-		if len(lines) != 2*60+1 || strings.Contains(lines[0], "repeated") || !strings.Contains(lines[2], "repeated=59") {
+		if len(lines) != 2*60+1 || strings.Contains(lines[0], "repeated") ||
+			!strings.Contains(lines[2], "repeated=59") {
 			t.Errorf("%d lines:\n%s\n%s", len(lines), lines[0], lines[2])
 		}
 	})

@@ -15,45 +15,46 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// trackFreshness watches whether the local state may be shown as the present one.
+// trackFreshness runs until ctx ends, and keeps n.freshAt at the last moment at which the local
+// state was known to be current.
 //
-// To hear a leader is not enough: after a start, or after a time apart, its
-// heartbeats arrive before the entries that were committed meanwhile, and until
-// those are applied the state is an old one, empty after a first start. So each
-// time contact was lost the node asks the leader how far the log goes, and counts
-// as in touch only when it has applied that.
+// Contact with a leader is not enough for that. After a start or a partition, the leader's
+// heartbeats arrive before the entries that were committed in the meantime. Until those are
+// applied, the state is outdated, or even empty. After each loss of contact, the node therefore
+// asks the leader for its read index, and counts as current only when it has applied that index.
 func (n *Node) trackFreshness(ctx context.Context) {
-	every := n.currentTick()
-	caught := false
-	for last := time.Now(); retry.Sleep(ctx, every); last = time.Now() {
+	interval := n.freshnessInterval()
+	caughtUp := false
+	for last := time.Now(); retry.Sleep(ctx, interval); last = time.Now() {
 		if n.IsLeader() {
-			// A leader lacks nothing as of its last proof. That has to outlast the office: Raft
-			// counts it as a contact when a leader steps down, however long it was cut off or paused.
-			n.current.Store(n.verified.Load())
-			caught = false
+			// A leader's state is current as of its last leadership verification. That time must be
+			// kept beyond the leadership, because Raft counts stepping down as a contact, however
+			// long the leader was isolated or paused.
+			n.freshAt.Store(n.verifiedAt.Load())
+			caughtUp = false
 			continue
 		}
-		// The second case is a pause of this process: the last contact may be fresh again
-		// by now, and entries were missed all the same.
-		if n.heard() > n.opts.ElectionTimeout || time.Since(last) > n.opts.ElectionTimeout {
-			caught = false
+		// The second condition detects a pause of this process. The last contact may be recent
+		// again by now, although entries were missed.
+		if n.leaderContactAge() > n.opts.ElectionTimeout || time.Since(last) > n.opts.ElectionTimeout {
+			caughtUp = false
 		}
-		// Taken before the barrier, which vouches for the moment of its call and no later
-		// one.
+		// The time is taken before the barrier, which only covers what was committed before its
+		// call.
 		began := time.Now()
-		if !caught {
-			caught = n.catchUp(ctx)
+		if !caughtUp {
+			caughtUp = n.catchUp(ctx)
 		}
-		if caught {
-			n.current.Store(&began)
+		if caughtUp {
+			n.freshAt.Store(&began)
 		}
 	}
 }
 
-// catchUp says whether the state is known to hold all that was confirmed before
-// the call.
+// catchUp waits, for at most one election timeout, until the local state contains everything that
+// was committed before the call. It reports whether that succeeded.
 func (n *Node) catchUp(ctx context.Context) bool {
-	if _, leader := n.rt().LeaderWithID(); leader == "" {
+	if _, leader := n.runningRaft().LeaderWithID(); leader == "" {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, n.opts.ElectionTimeout)
@@ -61,15 +62,16 @@ func (n *Node) catchUp(ctx context.Context) bool {
 	return n.Barrier(ctx) == nil
 }
 
-// currentTick is how often it is confirmed that contact was not lost.
-func (n *Node) currentTick() time.Duration {
+// freshnessInterval returns how often trackFreshness confirms that contact was not lost.
+func (n *Node) freshnessInterval() time.Duration {
 	return min(max(n.opts.ElectionTimeout/20, 5*time.Millisecond), 50*time.Millisecond)
 }
 
-// staleness returns how old the local state may be beyond what the age of the last
-// contact says: zero as a rule, a very long time before the first contact.
-func (n *Node) staleness() time.Duration {
-	t := n.current.Load()
+// stateStaleness returns how long ago the local state was last known to be current. It returns 0 if
+// that was within one election timeout, which is the normal case, and the constant never if the
+// state has not been current since the start.
+func (n *Node) stateStaleness() time.Duration {
+	t := n.freshAt.Load()
 	if t == nil {
 		return never
 	}
@@ -79,41 +81,52 @@ func (n *Node) staleness() time.Duration {
 	return 0
 }
 
-// heard returns how long ago the leader was heard; on a leader, how long ago it
-// heard another one.
-func (n *Node) heard() time.Duration {
-	r := n.rt()
-	if r == nil || !n.InService() {
+// leaderContactAge returns how long ago this node last heard from a leader other than itself. It
+// returns the constant never if there was no contact, or if the witness is out of service.
+func (n *Node) leaderContactAge() time.Duration {
+	raftNode := n.runningRaft()
+	if raftNode == nil || !n.InService() {
 		return never
 	}
-	if t := r.LastContact(); !t.IsZero() {
+	if t := raftNode.LastContact(); !t.IsZero() {
 		return time.Since(t)
 	}
 	return never
 }
 
-// CheckReplayed returns nil unless principals may be declared in a part of the log that this witness has not applied since its
-// start, and a no-quorum error otherwise: till then a state in which nobody is declared says nothing. With a leader it waits
-// for the log. Without one it looks into its own, so that a witness where nobody ever was declared still tells what it lacks.
+// CheckReplayed returns nil if the local state can be used to authenticate clients. It returns a
+// no-quorum error if a part of the log that this witness has not applied since its start may define
+// principals. Until that part is applied, a state without principals does not show that access
+// control is off.
+//
+// If there is a leader, CheckReplayed waits until the log is applied. Otherwise it searches the
+// local log, so that a witness that never had principals can still report its problems.
 func (n *Node) CheckReplayed(ctx context.Context) error {
-	if n.current.Load() != nil {
+	if n.freshAt.Load() != nil {
 		return nil
 	}
 	if leader, _ := n.Leader(); leader != "" {
 		return n.Barrier(ctx)
 	}
-	if n.declares() {
-		return &entry.Error{Code: entry.CodeNoQuorum, Msg: "this witness cannot authenticate clients until it reaches a quorum. Start the witnesses that are down"}
+	if n.mayHavePrincipals() {
+		return &entry.Error{
+			Code: entry.CodeNoQuorum,
+			Msg: "this witness cannot authenticate clients until it reaches a quorum. " +
+				"Start the witnesses that are down",
+		}
 	}
 	return nil
 }
 
-// logDeclares says whether an entry of the log, confirmed or not, may declare a principal.
+// logMayDefinePrincipal reports whether an unapplied entry of the local log, committed or not, may
+// define a principal.
 //
-// A search in the bytes may find too much, and a log that cannot be read counts as a yes:
-// both errors keep people out for a while, the opposite one would let anybody in.
-func (n *Node) logDeclares() bool {
-	kind := []byte(strconv.Quote(witness.CommandName(access.SetPrincipal{}))) // by itself, or within a command that says by whom
+// The byte search can give false positives, and an unreadable log also counts as true. Both errors
+// only lock users out for a while, whereas a false negative would admit any client.
+func (n *Node) logMayDefinePrincipal() bool {
+	// The quoted name matches the command itself, and also the command inside an attribution
+	// wrapper.
+	kind := []byte(strconv.Quote(witness.CommandName(access.SetPrincipal{})))
 	last, err := n.cache.LastIndex()
 	for i := last; err == nil && i > n.State().Index; i-- {
 		var e raft.Log

@@ -10,18 +10,18 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// Whoever says that it is in touch with a quorum shows nothing older than what was
-// confirmed before: clients read its state without asking anybody else. Patroni
-// demotes a healthy primary when a witness that has just started shows no keys.
+// A witness that reports contact with a quorum must have all entries that were committed before,
+// because clients read its state without asking another witness. Patroni would demote a healthy
+// primary if a witness that has just started showed no keys.
 func TestContactMeansCurrent(t *testing.T) {
-	each(t, map[string]func(l *lab){
-		"all witnesses restarted": func(l *lab) { l.outage(5*time.Second, abc...) },
-		"a new leader isolated before it took office": func(l *lab) {
-			l.outage(0, abc...)
-			var elected *running
+	forEachCase(t, map[string]func(l *testCluster){
+		"all witnesses restarted": func(l *testCluster) { l.crashAndRestart(5*time.Second, abc...) },
+		"a new leader isolated before it took office": func(l *testCluster) {
+			l.crashAndRestart(0, abc...)
+			var elected *runningNode
 			for start := time.Now(); elected == nil && time.Since(start) < time.Minute; time.Sleep(time.Millisecond) {
-				for _, r := range l.live {
-					if lead := r.lead.Load(); lead != nil && !lead.isReady() {
+				for _, r := range l.nodes {
+					if lead := r.leadership.Load(); lead != nil && !lead.isReady() {
 						elected = r
 					}
 				}
@@ -30,17 +30,17 @@ func TestContactMeansCurrent(t *testing.T) {
 				l.t.Fatal("nobody was elected")
 			}
 			l.net.Isolate(elected.name)
-			until(l.t, "it steps down", func() bool { return elected.lead.Load() == nil })
+			waitUntil(l.t, "it steps down", func() bool { return elected.leadership.Load() == nil })
 			l.net.Heal()
 		},
-		"a follower restarted": func(l *lab) {
+		"a follower restarted": func(l *testCluster) {
 			name := l.follower().name
 			l.crash(name)
 			l.put("/k", "newer")
-			time.Sleep(time.Second) // the others have it, too
+			time.Sleep(time.Second) // Wait until the other witnesses have the entry too.
 			l.start(name)
 		},
-		"a follower isolated": func(l *lab) {
+		"a follower isolated": func(l *testCluster) {
 			f := l.follower()
 			l.net.Isolate(f.name)
 			time.Sleep(5 * time.Second)
@@ -50,7 +50,7 @@ func TestContactMeansCurrent(t *testing.T) {
 			time.Sleep(time.Second)
 			l.net.Heal()
 		},
-		"the leader isolated": func(l *lab) {
+		"the leader isolated": func(l *testCluster) {
 			old := l.leader()
 			l.net.Isolate(old.name)
 			time.Sleep(5 * time.Second)
@@ -60,23 +60,24 @@ func TestContactMeansCurrent(t *testing.T) {
 			time.Sleep(time.Second)
 			l.net.Heal()
 		},
-	}, func(t *testing.T, fault func(l *lab)) {
-		l := newLab(t, nil, abc...)
-		l.net.SetDelay(jitter(7, 10*time.Millisecond, 20*time.Millisecond, 0, 1))
-		l.settle()
+	}, func(t *testing.T, fault func(l *testCluster)) {
+		l := newSimulatedCluster(t, nil, abc...)
+		l.net.SetDelay(randomDelay(7, 10*time.Millisecond, 20*time.Millisecond, 0, 1))
+		l.awaitConvergence()
 		for range 100 {
 			l.put("/k", "v")
 		}
-		l.settle()
+		l.awaitConvergence()
 		fault(l)
 		var confirmed uint64
-		for _, r := range l.live {
+		for _, r := range l.nodes {
 			confirmed = max(confirmed, r.State().Index)
 		}
-		confirmed = max(confirmed, 100) // if everybody has started anew: what was confirmed before
+		// If all witnesses have restarted, use the number of entries that were committed before.
+		confirmed = max(confirmed, 100)
 		seen := map[string]bool{}
-		for range size(6000, 20_000) {
-			for name, r := range l.live {
+		for range shortOrLong(6000, 20_000) {
+			for name, r := range l.nodes {
 				if r.ContactAge() > r.opts.ElectionTimeout {
 					continue
 				}
@@ -87,32 +88,34 @@ func TestContactMeansCurrent(t *testing.T) {
 			}
 			time.Sleep(time.Millisecond)
 		}
-		if len(seen) != len(l.live) {
+		if len(seen) != len(l.nodes) {
 			t.Errorf("only %v came in touch again", seen)
 		}
 	})
 }
 
-// A witness that calls itself behind refuses writes, and fails the role checks that have a max_age.
+// A new leader reports a contact age of 0 from the start. A witness that considers itself stale
+// rejects writes, and fails the role checks that have a max_age.
 func TestLeaderIsInTouchFromTheStart(t *testing.T) {
-	each(t, map[string]func(l *lab, r *running){
-		"it leads for the second time": func(l *lab, r *running) {
+	forEachCase(t, map[string]func(l *testCluster, r *runningNode){
+		"it leads for the second time": func(l *testCluster, r *runningNode) {
 			must.NoError(l.t, r.TransferLeadership(l.t.Context(), l.follower().name))
 			time.Sleep(time.Minute)
-			go func() { _ = l.leader().TransferLeadership(l.t.Context(), r.name) }() // the test sees the outcome
+			// The test checks the outcome below.
+			go func() { _ = l.leader().TransferLeadership(l.t.Context(), r.name) }()
 		},
-		"there was no majority before": func(l *lab, _ *running) { l.partition(time.Minute, abc...) },
-	}, func(t *testing.T, before func(*lab, *running)) {
-		l := newLab(t, nil, abc...)
-		l.net.SetDelay(jitter(7, 5*time.Millisecond, 5*time.Millisecond, 0, 1))
-		before(l, l.upgraded())
-		term, seen := l.live["a"].rt().CurrentTerm(), false
+		"there was no majority before": func(l *testCluster, _ *runningNode) { l.isolateFor(time.Minute, abc...) },
+	}, func(t *testing.T, before func(*testCluster, *runningNode)) {
+		l := newSimulatedCluster(t, nil, abc...)
+		l.net.SetDelay(randomDelay(7, 5*time.Millisecond, 5*time.Millisecond, 0, 1))
+		before(l, l.awaitUpgraded())
+		term, seen := l.nodes["a"].runningRaft().CurrentTerm(), false
 		for range 3000 {
-			for _, r := range l.live {
-				if lead := r.inOffice(); lead != nil {
+			for _, r := range l.nodes {
+				if lead := r.activeLeadership(); lead != nil {
 					seen = seen || lead.term > term
 					if age := r.ContactAge(); age > 0 {
-						t.Fatalf("%s leads since %s, and is %s old", r.name, time.Since(lead.began), age)
+						t.Fatalf("%s leads since %s, and is %s old", r.name, time.Since(lead.activeSince), age)
 					}
 				}
 			}
@@ -124,13 +127,13 @@ func TestLeaderIsInTouchFromTheStart(t *testing.T) {
 	})
 }
 
-// Raft counts it as a contact when a leader steps down.
+// Raft counts stepping down as a contact, but ContactAge must not.
 func TestSteppingDownIsNoContact(t *testing.T) {
-	trio(t, func(t *testing.T, l *lab) {
-		old := l.upgraded()
+	withThreeWitnesses(t, func(t *testing.T, l *testCluster) {
+		old := l.awaitUpgraded()
 		l.isolate(old.name)
 		cut := time.Now()
-		time.Sleep(old.opts.ElectionTimeout) // less is shown as 0
+		time.Sleep(old.opts.ElectionTimeout) // A lower age is reported as 0.
 		for range 3000 {
 			time.Sleep(time.Millisecond)
 			if age := old.ContactAge(); age < time.Since(cut) {
@@ -140,23 +143,31 @@ func TestSteppingDownIsNoContact(t *testing.T) {
 	})
 }
 
-func TestNobodyIsLetInBeforeTheLogWasRead(t *testing.T) {
-	anna := access.SetPrincipal{Principal: access.Principal{Name: "anna", Kind: access.KindUser, Roles: []access.Grant{{Role: access.RoleAdmin}}}, By: "test"}
+func TestNoClientIsAdmittedBeforeTheLogIsApplied(t *testing.T) {
+	anna := access.SetPrincipal{
+		Principal: access.Principal{
+			Name:  "anna",
+			Kind:  access.KindUser,
+			Roles: []access.Grant{{Role: access.RoleAdmin}},
+		},
+		By: "test",
+	}
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t, nil, "a", "b")
+		l := newSimulatedCluster(t, nil, "a", "b")
 		for _, declared := range []bool{false, true} {
-			l.upgraded()
+			l.awaitUpgraded()
 			if declared {
-				must.Get(l.leader().Propose(entry.WithAttribution(t.Context(), &entry.Attribution{By: "anna"}), anna))(t)
+				ctx := entry.WithAttribution(t.Context(), &entry.Attribution{By: "anna"})
+				must.Get(l.leader().Propose(ctx, anna))(t)
 			}
-			l.settle()
+			l.awaitConvergence()
 			l.crash("a", "b")
 			a := l.start("a")
 			if err := a.CheckReplayed(t.Context()); (err != nil) != declared {
 				t.Errorf("alone, somebody is declared: %v: %v", declared, err)
 			}
 			l.start("b")
-			until(t, "the log is read", func() bool { return a.CheckReplayed(t.Context()) == nil })
+			waitUntil(t, "the log is read", func() bool { return a.CheckReplayed(t.Context()) == nil })
 			if a.State().HasPrincipals() != declared {
 				t.Error("it lets in before it knows whom")
 			}

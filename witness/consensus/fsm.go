@@ -18,34 +18,36 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// published is one state together with the signal that a newer one exists.
+// publishedState is one state, together with the channels that signal a newer one.
 //
-// Both are swapped in one step, so that a reader who takes the channel and then the state
-// cannot miss a change between them.
-type published struct {
-	state   *witness.State
-	changed chan struct{} // closed when the next state is published
-	news    chan struct{} // see Node.SignificantChange
+// The state and the channels are swapped in one step, so a reader that takes a channel and then the
+// state cannot miss a change in between.
+type publishedState struct {
+	state       *witness.State
+	changed     chan struct{} // changed is closed when the next state is published.
+	significant chan struct{} // See Node.SignificantChange.
 }
 
-// batch is what one round of applying caused, for the event goroutine.
-type batch struct {
+// eventBatch holds the events of one applied entry, for delivery by the event queue.
+type eventBatch struct {
 	index  uint64
 	events []entry.Event
-	late   bool // see Node.OnEvents
+	late   bool // See Node.OnEvents.
 }
 
-// fsm is the state machine as hashicorp/raft drives it: from one goroutine,
-// except for State and Changed.
+// fsm adapts the state machine to hashicorp/raft, which calls it from a single goroutine. Other
+// goroutines read the published state in current.
 type fsm struct {
-	cur     atomic.Pointer[published]
-	emit    func(batch) // must not block
-	late    func(*raft.Log, entry.Stamp) bool
-	heard   func(*witness.State)         // gets each state before anybody else can see it
-	observe func(time.Duration)          // time to apply one batch
-	urgent  func(index uint64)           // followers should not have to wait for the next entry to learn of this one
-	crash   func(l *raft.Log, cause any) // stops the process at an entry that cannot be applied
-	last    time.Time                    // of the batch before
+	current         atomic.Pointer[publishedState]
+	emit            func(eventBatch) // emit receives the events of an entry. It must not block.
+	isLate          func(*raft.Log, entry.Stamp) bool
+	beforePublish   func(*witness.State) // beforePublish receives each state before any reader can see it.
+	observeDuration func(time.Duration)  // observeDuration receives the time that applying one batch took.
+	// announceCommit tells followers of a commit, so that they need not wait for the next entry.
+	announceCommit func(index uint64)
+	// crash stops the process at an entry that cannot be applied.
+	crash       func(l *raft.Log, cause any)
+	lastBatchAt time.Time // lastBatchAt is when the previous batch began.
 
 	publishing   sync.Mutex
 	fingerprints fingerprints
@@ -53,53 +55,59 @@ type fsm struct {
 
 var _ raft.BatchingFSM = (*fsm)(nil)
 
-// newFSM returns one that tells nobody, as is needed to read a log offline. Open
-// connects it to the node.
+// newFSM returns an fsm with an empty state and no listeners, which is enough to read a log
+// offline. Open connects the hooks to the node.
 func newFSM() *fsm {
 	m := &fsm{
-		urgent:  func(uint64) {},
-		emit:    func(batch) {},
-		late:    func(*raft.Log, entry.Stamp) bool { return false },
-		heard:   func(*witness.State) {},
-		observe: func(time.Duration) {},
+		announceCommit:  func(uint64) {},
+		emit:            func(eventBatch) {},
+		isLate:          func(*raft.Log, entry.Stamp) bool { return false },
+		beforePublish:   func(*witness.State) {},
+		observeDuration: func(time.Duration) {},
 		crash: func(l *raft.Log, cause any) {
 			panic(fmt.Sprintf("cannot apply Raft log entry %d (term %d): %v", l.Index, l.Term, cause))
 		},
 	}
-	m.cur.Store(&published{state: witness.New(), news: make(chan struct{}), changed: make(chan struct{})})
+	initial := &publishedState{state: witness.New(), significant: make(chan struct{}), changed: make(chan struct{})}
+	m.current.Store(initial)
 	return m
 }
 
-func (m *fsm) publish(s *witness.State, news bool) {
+// publishState makes s the current state, and wakes the readers that wait for a change.
+func (m *fsm) publishState(s *witness.State, significant bool) {
 	m.publishing.Lock()
 	defer m.publishing.Unlock()
-	m.publishLocked(s, news)
+	m.publishLocked(s, significant)
 }
 
-// wake signals news to all readers without changing the state.
-func (m *fsm) wake() {
+// wakeReaders signals a significant change to all readers, without changing the state.
+func (m *fsm) wakeReaders() {
 	m.publishing.Lock()
 	defer m.publishing.Unlock()
-	m.publishLocked(m.cur.Load().state, true)
+	m.publishLocked(m.current.Load().state, true)
 }
 
-func (m *fsm) publishLocked(s *witness.State, news bool) {
-	old := m.cur.Load()
-	next := &published{state: s, changed: make(chan struct{}), news: old.news}
-	if news {
-		next.news = make(chan struct{})
-		defer close(old.news)
+// publishLocked makes s the current state and closes the changed channel of the previous one. It
+// closes the significant channel only for a significant change, and otherwise carries it over. The
+// caller must hold m.publishing.
+func (m *fsm) publishLocked(s *witness.State, significant bool) {
+	old := m.current.Load()
+	next := &publishedState{state: s, changed: make(chan struct{}), significant: old.significant}
+	if significant {
+		next.significant = make(chan struct{})
+		defer close(old.significant)
 	}
-	m.cur.Store(next)
+	m.current.Store(next)
 	close(old.changed)
 }
 
-// quietTime without an entry lets nobody expect the next one soon.
-const quietTime = 20 * time.Millisecond
+// idleThreshold is the time without an entry after which no further entry is expected soon.
+const idleThreshold = 20 * time.Millisecond
 
-// routine commands are the daily traffic of etcd clients. They alone do not wake those who
-// wait for [Node.SignificantChange], or the leader's loop would run for every write.
-func routine(cmd entry.Command) bool {
+// isRoutineCommand reports whether cmd is ordinary client traffic, such as an etcd write. Such a
+// command alone does not trigger [Node.SignificantChange], or the leader loop would run for every
+// write.
+func isRoutineCommand(cmd entry.Command) bool {
 	switch cmd.(type) {
 	case cluster.Txn, cluster.LeaseGrant, cluster.LeaseCheckpoint, lease.PositionBatch:
 		return true
@@ -110,89 +118,107 @@ func routine(cmd entry.Command) bool {
 // Apply implements raft.FSM.
 func (m *fsm) Apply(l *raft.Log) any { return m.ApplyBatch([]*raft.Log{l})[0] }
 
-// ApplyBatch applies committed entries in order and publishes the last state.
-// An entry that cannot be decoded stops the process: skipping it would make
-// this witness disagree with the others without anybody noticing.
+// ApplyBatch implements raft.BatchingFSM. It applies committed entries in order, publishes the
+// resulting state, and returns one result for each entry.
+//
+// An entry that cannot be decoded or applied stops the process. Skipping it would silently make
+// this witness diverge from the others.
 func (m *fsm) ApplyBatch(logs []*raft.Log) []any {
 	start := time.Now()
-	s := m.cur.Load().state
+	state := m.current.Load().state
 	out := make([]any, len(logs))
-	var batches []batch
-	news := false
+	var batches []eventBatch
+	significant := false
 	var applying *raft.Log
 	defer func() {
 		if applying != nil {
 			m.crash(applying, recover())
 		}
 	}()
-	for i, l := range logs {
-		if l.Type != raft.LogCommand {
-			continue // changes of membership are raft's own
+	for i, logEntry := range logs {
+		if logEntry.Type != raft.LogCommand {
+			continue // Raft handles membership changes itself.
 		}
-		applying = l
-		cmd, stamp, err := witness.DecodeCommand(l.Data)
+		applying = logEntry
+		cmd, stamp, err := witness.DecodeCommand(logEntry.Data)
 		if err != nil {
 			panic(err)
 		}
-		next, res, events := s.Apply(entry.Entry{Index: l.Index, Term: l.Term, Stamp: stamp, Cmd: cmd})
+		next, res, events := state.Apply(entry.Entry{
+			Index: logEntry.Index,
+			Term:  logEntry.Term,
+			Stamp: stamp,
+			Cmd:   cmd,
+		})
 		applying = nil
-		m.fingerprints.record(s, next)
-		news = news || !routine(cmd) || len(events) > 0 || next.DNSIndex != s.DNSIndex
-		s, out[i] = next, res
+		m.fingerprints.recordDigest(state, next)
+		hasVisibleEffect := len(events) > 0 || next.DNSIndex != state.DNSIndex
+		significant = significant || !isRoutineCommand(cmd) || hasVisibleEffect
+		state, out[i] = next, res
 		if len(events) > 0 {
-			batches = append(batches, batch{index: l.Index, events: events, late: m.late(l, stamp)})
+			batches = append(batches, eventBatch{
+				index:  logEntry.Index,
+				events: events,
+				late:   m.isLate(logEntry, stamp),
+			})
 		}
 	}
-	m.heard(s)
-	m.publish(s, news)
-	// Under a stream of writes the next AppendEntries carries the commit index anyway, and
-	// a message of its own would only compete with it.
-	if news || start.Sub(m.last) > quietTime {
-		m.urgent(s.Index)
+	m.beforePublish(state)
+	m.publishState(state, significant)
+	// Under a stream of writes, the next AppendEntries request carries the commit index anyway, and
+	// a separate notification would only compete with it.
+	if significant || start.Sub(m.lastBatchAt) > idleThreshold {
+		m.announceCommit(state.Index)
 	}
-	m.last = start
+	m.lastBatchAt = start
 	for _, b := range batches {
 		m.emit(b)
 	}
-	m.observe(time.Since(start))
+	m.observeDuration(time.Since(start))
 	return out
 }
 
 // snapshotHeader is the first line of a snapshot.
 //
-// The rest is witness.State.Marshal, byte for byte. Both are stored forms.
+// The rest of the snapshot is exactly the output of [witness.State.Marshal]. Both are stored
+// formats.
 type snapshotHeader struct {
 	Format int    `json:"format"`
 	Index  uint64 `json:"index"`
-	Hash   string `json:"hash"` // witness.State.Hash of what follows
+	Hash   string `json:"hash"` // Hash is the witness.State.Hash of the state that follows.
 }
 
 const snapshotFormat = 1
 
-// Snapshot implements raft.FSM: states are immutable, so the pointer is enough.
+// Snapshot implements raft.FSM. States are immutable, so it only needs to keep the pointer.
 func (m *fsm) Snapshot() (raft.FSMSnapshot, error) {
-	return snapshot{m.cur.Load().state}, nil
+	return snapshot{m.current.Load().state}, nil
 }
 
 type snapshot struct{ state *witness.State }
 
-// Persist writes the header line and the state.
+// Persist implements raft.FSMSnapshot. It writes the header line and the state.
 func (s snapshot) Persist(sink raft.SnapshotSink) error {
 	if err := panics.Try(func() error { return s.write(sink) }); err != nil {
-		_ = sink.Cancel() // the first error is the one that explains
+		_ = sink.Cancel() // The write error is the one to report.
 		return fmt.Errorf("cannot write the Raft snapshot: %w", err)
 	}
 	return sink.Close()
 }
 
-// write encodes the state once and hashes those very bytes; State.Hash would encode it
-// again. It runs on a goroutine of Raft beside the state machine, which goes on applying.
+// write writes the header line and the state to w. It encodes the state once and hashes those
+// bytes, because State.Hash would encode it again. It runs on a goroutine of Raft, while the state
+// machine continues to apply entries.
 func (s snapshot) write(w io.Writer) error {
 	body, err := s.state.Marshal()
 	if err != nil {
 		return err
 	}
-	head, err := json.Marshal(snapshotHeader{Format: snapshotFormat, Index: s.state.Index, Hash: witness.HashSnapshot(body)})
+	head, err := json.Marshal(snapshotHeader{
+		Format: snapshotFormat,
+		Index:  s.state.Index,
+		Hash:   witness.HashSnapshot(body),
+	})
 	if err != nil {
 		return err
 	}
@@ -206,18 +232,19 @@ func (s snapshot) write(w io.Writer) error {
 // Release implements raft.FSMSnapshot.
 func (snapshot) Release() {}
 
-// Restore replaces the state by a snapshot and publishes it. It refuses one
-// whose content does not have the hash that its writer recorded.
+// Restore implements raft.FSM. It replaces the state with a snapshot and publishes it. It rejects a
+// snapshot whose content does not have the hash that its writer recorded.
 func (m *fsm) Restore(rc io.ReadCloser) error {
 	s, err := readSnapshot(rc)
 	if err != nil {
 		return err
 	}
 	m.fingerprints.reset(s)
-	m.publish(s, true)
+	m.publishState(s, true)
 	return nil
 }
 
+// readSnapshot decodes a snapshot, and verifies its format and its hash.
 func readSnapshot(r io.Reader) (*witness.State, error) {
 	br := bufio.NewReader(r)
 	line, err := br.ReadBytes('\n')
@@ -229,21 +256,22 @@ func readSnapshot(r io.Reader) (*witness.State, error) {
 		return nil, fmt.Errorf("cannot read the Raft snapshot header: %w", err)
 	}
 	if head.Format != snapshotFormat {
-		return nil, fmt.Errorf("the Raft snapshot has format %d, but this version reads only format %d. Upgrade this witness", head.Format, snapshotFormat)
+		return nil, fmt.Errorf("the Raft snapshot has format %d, but this version reads only format %d. "+
+			"Upgrade this witness", head.Format, snapshotFormat)
 	}
 	body, err := io.ReadAll(br)
 	if err != nil {
 		return nil, fmt.Errorf("cannot read the Raft snapshot: %w", err)
 	}
-	s, err := witness.Unmarshal(body)
+	state, err := witness.Unmarshal(body)
 	if err != nil {
 		return nil, fmt.Errorf("the Raft snapshot is unusable: %w", err)
 	}
-	// The state is encoded again on purpose. A hash of the body would find damage, but not
-	// a field that this version does not know and has dropped in silence.
-	if got := s.Hash(); got != head.Hash {
+	// The state is deliberately encoded again. A hash of the body would detect damage, but not a
+	// field that this version does not know and has silently dropped.
+	if got := state.Hash(); got != head.Hash {
 		return nil, fmt.Errorf("the Raft snapshot at entry %d is damaged or was written by an incompatible version. "+
 			"The hash of its content is %s, but its header expects %s", head.Index, got, head.Hash)
 	}
-	return s, nil
+	return state, nil
 }

@@ -15,8 +15,8 @@ import (
 	"github.com/quorate/quorate/witness/membership"
 )
 
-// FuzzReadSnapshot: any bytes give a state or an error, and a state that is given
-// goes on: the entries after it can be applied.
+// FuzzReadSnapshot checks that any input gives a state or an error, and that further entries can be
+// applied to such a state.
 func FuzzReadSnapshot(f *testing.F) {
 	s := someState(1)
 	var whole bytes.Buffer
@@ -25,7 +25,7 @@ func FuzzReadSnapshot(f *testing.F) {
 	_, body, _ := bytes.Cut(whole.Bytes(), []byte("\n"))
 	f.Add(body, true)
 	f.Fuzz(func(t *testing.T, raw []byte, seal bool) {
-		if seal { // with a header that is right, as only a witness writes it
+		if seal { // Add a valid header, as a witness would write it.
 			s, err := witness.Unmarshal(raw)
 			if err != nil {
 				return
@@ -37,15 +37,24 @@ func FuzzReadSnapshot(f *testing.F) {
 		if err != nil {
 			return
 		}
-		for _, cmd := range []entry.Command{entry.Noop{}, putCmd("/k", "w", 0), cluster.LeaseRevoke{ID: 1}, witness.Configure{}} {
+		for _, cmd := range []entry.Command{
+			entry.Noop{},
+			putCmd("/k", "w", 0),
+			cluster.LeaseRevoke{ID: 1},
+			witness.Configure{},
+		} {
 			s, _, _ = s.Apply(entry.Entry{Index: s.Index + 1, Term: s.Term, Cmd: cmd})
 		}
 	})
 }
 
-// someState is that of a cluster with a lease, and so many keys on it.
+// someState returns a state with one lease and the given number of keys attached to it.
 func someState(keys int) *witness.State {
-	cmds := []entry.Command{entry.Bootstrap{ClusterID: 7, Level: entry.MaxFeatureLevel}, cluster.LeaseGrant{ID: 1, TTL: 9}, membership.NodeKey{Node: "a", PublicKey: "b"}}
+	cmds := []entry.Command{
+		entry.Bootstrap{ClusterID: 7, Level: entry.MaxFeatureLevel},
+		cluster.LeaseGrant{ID: 1, TTL: 9},
+		membership.NodeKey{Node: "a", PublicKey: "b"},
+	}
 	for i := range keys {
 		cmds = append(cmds, putCmd(fmt.Sprint("/k", i), strings.Repeat("v", 256), 1))
 	}
@@ -56,13 +65,14 @@ func someState(keys int) *witness.State {
 	return s
 }
 
-// A snapshot is a header and the bytes of the state, and costs one encoding of it. That is
-// counted in allocations, which a busy machine does not change.
+// A snapshot consists of a header and the encoded state, and encodes the state only once. The cost
+// is measured in allocations, which do not depend on the load of the machine.
 func TestSnapshotEncodesOnce(t *testing.T) {
 	s := someState(1000)
 	var got strings.Builder
 	must.NoError(t, snapshot{s}.write(&got))
-	if want := fmt.Sprintf("{\"format\":1,\"index\":1003,\"hash\":%q}\n%s", s.Hash(), must.Get(s.Marshal())(t)); got.String() != want {
+	want := fmt.Sprintf("{\"format\":1,\"index\":1003,\"hash\":%q}\n%s", s.Hash(), must.Get(s.Marshal())(t))
+	if got.String() != want {
 		t.Errorf("the stored form has changed: %.200s", got.String())
 	}
 	once := testing.AllocsPerRun(3, func() { _, _ = s.Marshal() })

@@ -13,22 +13,31 @@ import (
 	"github.com/quorate/quorate/witness/health"
 )
 
-// FuzzStranger sends any bytes to the peer port, before and after a handshake. It
-// lets nobody in who does not shake hands, and a call that is none costs a connection.
+// FuzzStranger sends arbitrary bytes to the peer port, before and after a handshake. No client is
+// accepted without a valid handshake, and a malformed call only closes its connection.
 func FuzzStranger(f *testing.F) {
 	var hello bytes.Buffer
-	must.NoError(f, writeHandshake(&hello, kindRPC, handshake{Version: protocolVersion, Cluster: "lab", From: "b", DiskID: "2"}))
+	must.NoError(f, writeHandshake(&hello, kindRPC, handshake{
+		Version: protocolVersion,
+		Cluster: "lab",
+		From:    "b",
+		DiskID:  "2",
+	}))
 	frame := bytes.NewBuffer(bytes.Clone(hello.Bytes()))
 	must.NoError(f, writeFrame(frame, 1, 4, []byte{0, 0, 1, 0}, []byte("echo"), []byte("x")))
 	f.Add(hello.Bytes())
 	f.Add(frame.Bytes())
 	f.Add([]byte{kindRaft, 0xff, 0xff})
 	f.Fuzz(func(t *testing.T, raw []byte) {
-		p := &transport{conns: map[*trackedConn]struct{}{}, meet: func(byte, *handshake) error { return nil }, seen: func(string) *lastSeen { return nil }}
-		p.bind = func(*handshake) error { return nil }
-		p.trusts = func(string, *x509.Certificate) error { return nil }
-		p.halted = func() *health.Impairment { return nil }
-		p.self = func() handshake {
+		p := &transport{
+			conns:      map[*trackedConn]struct{}{},
+			acceptPeer: func(byte, *handshake) error { return nil },
+			lastSeenOf: func(string) *lastSeen { return nil },
+		}
+		p.checkBindings = func(*handshake) error { return nil }
+		p.checkTrusted = func(string, *x509.Certificate) error { return nil }
+		p.haltReason = func() *health.Impairment { return nil }
+		p.ownHandshake = func() handshake {
 			return handshake{Version: protocolVersion, Cluster: "lab", From: "a", DiskID: "1"}
 		}
 		client, server := net.Pipe()
@@ -36,9 +45,9 @@ func FuzzStranger(f *testing.F) {
 			_, _ = client.Write(raw)
 			_ = client.Close()
 		}()
-		go func() { _, _ = io.Copy(io.Discard, client) }() // whatever is answered is read
-		c := must.Get(p.track(server))(t)
-		conn, kind, g, err := p.respond(c)
+		go func() { _, _ = io.Copy(io.Discard, client) }() // Discard all responses.
+		c := must.Get(p.trackConn(server))(t)
+		conn, kind, g, err := p.acceptHandshake(c)
 		if err != nil {
 			_ = c.Close()
 			return
@@ -61,7 +70,9 @@ func FuzzReadHandshake(f *testing.F) {
 	f.Add([]byte{kindRaft, 0, 2, '{', '}'})
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		kind, g, err := readHandshake(strings.NewReader(string(raw)))
-		if err == nil && (kind != kindRaft && kind != kindRPC || g.From == "" || g.DiskID == "") {
+		isKnownKind := kind == kindRaft || kind == kindRPC
+		isValid := isKnownKind && g.From != "" && g.DiskID != ""
+		if err == nil && !isValid {
 			t.Errorf("accepted %q", raw)
 		}
 	})

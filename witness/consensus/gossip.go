@@ -18,26 +18,28 @@ import (
 	"github.com/quorate/quorate/internal/retry"
 )
 
-// gossip is a memberlist. What it says is shown to people and decides nothing:
-// its key is shared, so any witness could speak for any other.
+// gossip runs hashicorp/memberlist between the witnesses. Its results are only shown to operators
+// and never affect a decision, because all witnesses share one key, so any of them could
+// impersonate another.
 type gossip struct {
 	list *memberlist.Memberlist
 	node *Node
 }
 
-// hints posts what memberlist reports; it never acts on the library's goroutine.
-type hints struct{ peers *peerTable }
+// gossipEvents records memberlist's join and leave events in the peer table. It does nothing else,
+// because it runs on the library's goroutine.
+type gossipEvents struct{ peers *peerTable }
 
-var _ memberlist.EventDelegate = hints{}
+var _ memberlist.EventDelegate = gossipEvents{}
 
 // NotifyJoin implements memberlist.EventDelegate.
-func (h hints) NotifyJoin(m *memberlist.Node) { h.peers.hint(m.Name, true) }
+func (h gossipEvents) NotifyJoin(m *memberlist.Node) { h.peers.recordGossipStatus(m.Name, true) }
 
 // NotifyLeave implements memberlist.EventDelegate.
-func (h hints) NotifyLeave(m *memberlist.Node) { h.peers.hint(m.Name, false) }
+func (h gossipEvents) NotifyLeave(m *memberlist.Node) { h.peers.recordGossipStatus(m.Name, false) }
 
 // NotifyUpdate implements memberlist.EventDelegate.
-func (h hints) NotifyUpdate(*memberlist.Node) {}
+func (h gossipEvents) NotifyUpdate(*memberlist.Node) {}
 
 // gossipFilter keeps removed witnesses out of the gossip membership, also without encryption.
 type gossipFilter struct{ node *Node }
@@ -68,7 +70,7 @@ func (n *Node) UseGossipKey(key []byte, exclusive bool) error {
 	return nil
 }
 
-// startGossip starts a memberlist if one is configured; nil means none.
+// startGossip starts memberlist and joins the seeds. It returns nil if gossip is not configured.
 func (n *Node) startGossip(ctx context.Context) (*gossip, error) {
 	if n.opts.GossipListen == "" {
 		return nil, nil
@@ -88,9 +90,9 @@ func (n *Node) startGossip(ctx context.Context) (*gossip, error) {
 	cfg.AdvertisePort = cfg.BindPort
 	cfg.Keyring = n.gossipKeys
 	cfg.Alive = gossipFilter{n}
-	cfg.Events = hints{n.peers}
-	cfg.TCPTimeout = gossipTime
-	cfg.DeadNodeReclaimTime = time.Nanosecond // a witness that was killed may come back at another address
+	cfg.Events = gossipEvents{n.peers}
+	cfg.TCPTimeout = gossipTimeout
+	cfg.DeadNodeReclaimTime = time.Nanosecond // A witness that was killed may return at another address.
 	cfg.LogOutput = gossipLog{n.opts.OnConnRejected}
 	list, err := memberlist.Create(cfg)
 	if err != nil {
@@ -103,66 +105,75 @@ func (n *Node) startGossip(ctx context.Context) (*gossip, error) {
 		}
 	}
 	g := &gossip{list: list, node: n}
-	n.background.start(func() { panics.Loop(ctx, func() { g.follow(ctx) }) })
+	n.background.start(func() { panics.Loop(ctx, func() { g.joinMissingWitnesses(ctx) }) })
 	return g, nil
 }
 
-// MetaGossip is the key in [Options.Meta] of the gossip address of a witness, at
-// which the others look for it.
+// MetaGossip is the key in [Options.Meta] for the address at which the other witnesses reach the
+// gossip port of a witness.
 const MetaGossip = "gossip"
 
 const (
-	gossipTime  = 2 * time.Second  // for one connection
-	gossipEvery = 10 * time.Second // to look for witnesses that gossip does not know
+	gossipTimeout = 2 * time.Second // gossipTimeout limits one connection.
+	// gossipJoinInterval is the time between attempts to join missing witnesses.
+	gossipJoinInterval = 10 * time.Second
 )
 
-// follow finds the gossip of witnesses that join later.
-func (g *gossip) follow(ctx context.Context) {
-	for retry.Sleep(ctx, gossipEvery) {
+// joinMissingWitnesses periodically contacts the witnesses that gossip does not list as alive, such
+// as those that were added later. It runs until ctx ends.
+func (g *gossip) joinMissingWitnesses(ctx context.Context) {
+	for retry.Sleep(ctx, gossipJoinInterval) {
 		for _, m := range g.node.Witnesses() {
 			if addr := m.Meta[MetaGossip]; addr != "" && !m.GossipAlive {
-				_, _ = g.list.Join([]string{addr}) // it stays unknown, as a hint may
+				_, _ = g.list.Join([]string{addr}) // A failure is harmless, because gossip is only a hint.
 			}
 		}
 	}
 }
 
-// gossipLog takes the log of memberlist, which is the only place where it tells of
-// messages that it refuses.
+// gossipLog receives memberlist's log output, which is the only place where the library reports the
+// messages that it rejects.
 type gossipLog struct {
 	refused func(port string, remote net.Addr, err error)
 }
 
 var errGossip = errors.New("a message on the gossip port was rejected")
 
-// How memberlist words what happens to a witness too, when one of the two is slow or gone: the
-// beginnings of lines, and the ends of errors.
+// These patterns match the lines that memberlist also logs for a legitimate witness, when one side
+// is slow or has gone. The first matches the start of a line, and the second the end of an error.
 var (
-	gossipBusy = regexp.MustCompile(`^[^\[]*\[(DEBUG\]|\w+\] memberlist: (handler queue full|Failed to (send|forward|push) ))`)
-	gossipCut  = regexp.MustCompile(`: (i/o timeout|(unexpected )?EOF|connection reset by peer|connection timed out|broken pipe|use of closed network connection) from=\S+\s*$`)
+	gossipOverloadPattern = regexp.MustCompile(
+		`^[^\[]*\[(DEBUG\]|\w+\] memberlist: (handler queue full|Failed to (send|forward|push) ))`,
+	)
+	gossipDisconnectPattern = regexp.MustCompile(`: (i/o timeout|(unexpected )?EOF|connection reset by ` +
+		`peer|connection timed out|broken pipe|use of closed network connection) from=\S+\s*$`)
 )
 
-// refusesGossip says whether a line is about what somebody has sent, and not about how it travelled.
-func refusesGossip(line string) bool {
-	return !gossipBusy.MatchString(line) && !gossipCut.MatchString(line)
+// isGossipRejection reports whether a memberlist log line is about the content of a message, and
+// not about overload or a broken connection.
+func isGossipRejection(line string) bool {
+	return !gossipOverloadPattern.MatchString(line) && !gossipDisconnectPattern.MatchString(line)
 }
 
-// Write implements io.Writer.
+// Write implements io.Writer. It reports each line about a rejected message with the sender's
+// address, and discards all other lines.
 func (l gossipLog) Write(line []byte) (int, error) {
-	if _, from, ok := strings.Cut(string(line), " from="); ok && refusesGossip(string(line)) {
+	if _, from, ok := strings.Cut(string(line), " from="); ok && isGossipRejection(string(line)) {
 		from, _, _ = strings.Cut(strings.TrimSpace(from), " ")
 		l.refused("gossip", peerAddr(from), fmt.Errorf("%w: %s", errGossip, bytes.TrimSpace(line)))
 	}
 	return len(line), nil
 }
 
-// stop may be called on nil, which is a node without gossip.
+// stop leaves the gossip cluster and shuts memberlist down. The receiver is nil if the node has no
+// gossip.
 func (g *gossip) stop() {
 	if g == nil {
 		return
 	}
-	_ = g.list.Leave(time.Second) // the others notice anyway
+	_ = g.list.Leave(time.Second) // The other witnesses notice the departure even if this fails.
 	if err := g.list.Shutdown(); err != nil {
-		g.node.opts.Log.Warn("the gossip service, which tracks which witnesses are alive, did not shut down cleanly", "err", err)
+		g.node.opts.Log.Warn("the gossip service, which tracks which witnesses are alive, did not shut down cleanly",
+			"err", err)
 	}
 }

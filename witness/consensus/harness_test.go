@@ -34,15 +34,15 @@ import (
 	"github.com/quorate/quorate/witness/kv"
 )
 
-// The laboratory of this package. A simulated cluster costs some milliseconds of processor
-// for each of its seconds, whether anything happens in it or not: its tests run one after the
-// other, and wait no longer than they have to. Those with real sockets and disks only
-// wait, and run side by side afterwards.
+// This file has the test environment of the package. A simulated cluster costs a few milliseconds
+// of CPU time for each simulated second, even when it is idle. Its tests therefore run
+// sequentially, and wait no longer than necessary. Tests with real sockets and disks mostly wait,
+// and run in parallel afterwards.
 
 var long = flag.Bool("long", false, "campaigns and quiet times at their full length")
 
-// size is short, or full with -long.
-func size[T any](short, full T) T {
+// shortOrLong returns full if the -long flag is set, and otherwise short.
+func shortOrLong[T any](short, full T) T {
 	if *long {
 		return full
 	}
@@ -50,64 +50,67 @@ func size[T any](short, full T) T {
 }
 
 func TestMain(m *testing.M) {
-	_ = flag.Set("test.parallel", "6") // the command line is read later, and wins
+	_ = flag.Set("test.parallel", "6") // The command line is parsed later, and overrides this.
 	debug.SetGCPercent(400)
 	os.Exit(m.Run())
 }
 
 var abc = []string{"a", "b", "c"}
 
-// lab is a cluster of real nodes: transport, Raft and state machine.
-type lab struct {
-	t     *testing.T
-	net   *memnet.Net // nil: loopback TCP, and logs on the disk
-	dir   string
-	peers map[string]string
-	disks map[string]*disk
-	live  map[string]*running
-	tune  func(*Options)
+// testCluster is a cluster of real nodes, each with its transport, Raft and state machine.
+type testCluster struct {
+	t         *testing.T
+	net       *memnet.Net // net is nil if the cluster uses loopback TCP and logs on disk.
+	dir       string
+	peers     map[string]string
+	disks     map[string]*memoryDisk
+	nodes     map[string]*runningNode
+	configure func(*Options)
 }
 
-// disk outlives the process of its node.
-type disk struct {
+// memoryDisk holds the in-memory stores of a node, which survive its restarts.
+type memoryDisk struct {
 	log   *stallStore
 	snaps *raft.InmemSnapshotStore
 }
 
-type running struct {
+// runningNode is a started node. done receives the result of Run.
+type runningNode struct {
 	*Node
 	name   string
 	cancel context.CancelFunc
 	done   chan error
 }
 
-// trio runs a test in virtual time, with the simulated witnesses a, b and c.
-func trio(t *testing.T, f func(*testing.T, *lab)) {
-	synctest.Test(t, func(t *testing.T) { f(t, newLab(t, nil, abc...)) })
+// withThreeWitnesses runs a test in virtual time, with the simulated witnesses a, b and c.
+func withThreeWitnesses(t *testing.T, f func(*testing.T, *testCluster)) {
+	synctest.Test(t, func(t *testing.T) { f(t, newSimulatedCluster(t, nil, abc...)) })
 }
 
-// each runs a subtest in virtual time for every case.
-func each[C any](t *testing.T, cases map[string]C, f func(*testing.T, C)) {
+// forEachCase runs a subtest in virtual time for every case.
+func forEachCase[C any](t *testing.T, cases map[string]C, f func(*testing.T, C)) {
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { f(t, c) }) })
 	}
 }
 
-// newLab starts a simulated cluster, for a synctest bubble: network and logs are in memory,
-// and the address of a witness is its name.
-func newLab(t *testing.T, tune func(*Options), names ...string) *lab {
-	l := &lab{t: t, net: memnet.New(), dir: fastDir(t), tune: tune}
-	return l.found(names, func(name string) string { return name })
+// newSimulatedCluster starts a cluster for use in a synctest bubble. The network and the logs are
+// in memory, and the address of a witness is its name.
+func newSimulatedCluster(t *testing.T, tune func(*Options), names ...string) *testCluster {
+	l := &testCluster{t: t, net: memnet.New(), dir: fastDir(t), configure: tune}
+	return l.bootstrapNodes(names, func(name string) string { return name })
 }
 
-// newReal starts a cluster in real time, with sockets and files.
-func newReal(t *testing.T, tune func(*Options), names ...string) *lab {
-	l := &lab{t: t, dir: t.TempDir(), tune: tune}
-	return l.found(names, func(string) string { return ports.Addr(t) })
+// newRealCluster starts a cluster in real time, with sockets and files.
+func newRealCluster(t *testing.T, tune func(*Options), names ...string) *testCluster {
+	l := &testCluster{t: t, dir: t.TempDir(), configure: tune}
+	return l.bootstrapNodes(names, func(string) string { return ports.Addr(t) })
 }
 
-func (l *lab) found(names []string, address func(name string) string) *lab {
-	l.peers, l.disks, l.live = map[string]string{}, map[string]*disk{}, map[string]*running{}
+// bootstrapNodes starts the named nodes as the initial voters, and stops all nodes when the test
+// ends.
+func (l *testCluster) bootstrapNodes(names []string, address func(name string) string) *testCluster {
+	l.peers, l.disks, l.nodes = map[string]string{}, map[string]*memoryDisk{}, map[string]*runningNode{}
 	for _, name := range names {
 		l.peers[name] = address(name)
 	}
@@ -116,7 +119,8 @@ func (l *lab) found(names []string, address func(name string) string) *lab {
 	return l
 }
 
-// fastDir is in memory if it can be: a witness syncs a dozen small files at each start.
+// fastDir returns a temporary directory, in memory if possible, because a witness syncs a dozen
+// small files at each start.
 func fastDir(t *testing.T) string {
 	if free, _ := freeSpace("/dev/shm"); free > 4*raftlog.MinFreeBytes {
 		if dir, err := os.MkdirTemp("/dev/shm", "quorate-"); err == nil {
@@ -127,112 +131,117 @@ func fastDir(t *testing.T) string {
 	return t.TempDir()
 }
 
-// options are those of a founder, or of a witness that joins if it is none of the peers.
-func (l *lab) options(name, addr string) Options {
+// nodeOptions returns the options of an initial witness, or of a joining witness if name is not one
+// of the initial peers.
+func (l *testCluster) nodeOptions(name, addr string) Options {
 	o := Options{
 		Name: name, Cluster: "lab", DataDir: filepath.Join(l.dir, name), Listen: addr, Advertise: addr,
 		Peers: l.peers, Bootstrap: l.peers[name] != "", Join: l.peers[name] == "",
 		Meta: map[string]string{"client": "http://" + name}, Log: testLog(l.t, name),
 	}
 	if l.net != nil {
-		d := cmp.Or(l.disks[name], &disk{log: newStallStore(), snaps: raft.NewInmemSnapshotStore()})
+		d := cmp.Or(l.disks[name], &memoryDisk{log: newStallStore(), snaps: raft.NewInmemSnapshotStore()})
 		l.disks[name] = d
 		o.Listener, o.Dial = must.Get(l.net.Listen(addr))(l.t), l.net.Dialer(addr)
 		o.LogStore, o.StableStore, o.Snapshots = d.log, d.log, d.snaps
 	}
 	UseLANTimeouts(&o)
-	if l.tune != nil {
-		l.tune(&o)
+	if l.configure != nil {
+		l.configure(&o)
 	}
 	return o
 }
 
-func (l *lab) start(name string) *running { return l.startAt(name, cmp.Or(l.peers[name], name)) }
+func (l *testCluster) start(name string) *runningNode {
+	return l.startAt(name, cmp.Or(l.peers[name], name))
+}
 
-func (l *lab) startAll(names ...string) {
+func (l *testCluster) startAll(names ...string) {
 	for _, name := range names {
 		l.start(name)
 	}
 }
 
-// startAt starts a node whose address may be another one than before.
-func (l *lab) startAt(name, addr string) *running {
-	return l.run(name, must.Get(Open(l.options(name, addr)))(l.t))
+// startAt starts a node at addr, which may differ from its previous address.
+func (l *testCluster) startAt(name, addr string) *runningNode {
+	return l.run(name, must.Get(Open(l.nodeOptions(name, addr)))(l.t))
 }
 
-func (l *lab) run(name string, n *Node) *running {
+// run runs an opened node in the background, and registers it under name.
+func (l *testCluster) run(name string, n *Node) *runningNode {
 	ctx, cancel := context.WithCancel(context.Background())
-	r := &running{Node: n, name: name, cancel: cancel, done: make(chan error, 1)}
-	l.live[name] = r
+	r := &runningNode{Node: n, name: name, cancel: cancel, done: make(chan error, 1)}
+	l.nodes[name] = r
 	go func() { r.done <- n.Run(ctx) }()
 	return r
 }
 
-// end ends a node and returns what Run said.
-func (l *lab) end(name string) error {
-	r := l.live[name]
-	delete(l.live, name)
+// stopAndWait stops a node, and returns the result of its Run.
+func (l *testCluster) stopAndWait(name string) error {
+	r := l.nodes[name]
+	delete(l.nodes, name)
 	r.cancel()
 	return <-r.done
 }
 
-// stop ends nodes in good order.
-func (l *lab) stop(names ...string) {
+// stop shuts nodes down gracefully, and fails the test if one returns an error.
+func (l *testCluster) stop(names ...string) {
 	for _, name := range names {
-		if err := l.end(name); err != nil {
+		if err := l.stopAndWait(name); err != nil {
 			l.t.Errorf("node %s: %v", name, err)
 		}
 	}
 }
 
-func (l *lab) stopAll() {
+func (l *testCluster) stopAll() {
 	if l.net != nil {
 		l.net.Heal()
 	}
-	l.stop(slices.Collect(maps.Keys(l.live))...)
+	l.stop(slices.Collect(maps.Keys(l.nodes))...)
 }
 
-// crash ends nodes that nobody reaches any more. What one sent last arrives after
-// its end: if it led, that may be Raft's TimeoutNow, and one more election follows.
-func (l *lab) crash(names ...string) {
+// crash isolates nodes and then stops them. The last messages of a node arrive after it has
+// stopped. For a leader, they may include Raft's TimeoutNow, which causes one more election.
+func (l *testCluster) crash(names ...string) {
 	for _, name := range names {
 		l.net.Isolate(name)
-		_ = l.end(name)
+		_ = l.stopAndWait(name)
 		l.net.Rejoin(name)
 	}
 }
 
-// outage crashes nodes, and starts them again after a while.
-func (l *lab) outage(length time.Duration, names ...string) {
+// crashAndRestart crashes nodes, and restarts them after length.
+func (l *testCluster) crashAndRestart(length time.Duration, names ...string) {
 	l.crash(names...)
 	time.Sleep(length)
 	l.startAll(names...)
 }
 
-// isolate cuts each of the nodes off from all others.
-func (l *lab) isolate(names ...string) {
+// isolate disconnects each of the nodes from all others.
+func (l *testCluster) isolate(names ...string) {
 	for _, name := range names {
 		l.net.Isolate(name)
 	}
 }
 
-// partition isolates nodes for a while.
-func (l *lab) partition(length time.Duration, names ...string) {
+// isolateFor isolates nodes for length, and then heals the network.
+func (l *testCluster) isolateFor(length time.Duration, names ...string) {
 	l.isolate(names...)
 	time.Sleep(length)
 	l.net.Heal()
 }
 
-// leader waits for a leader among the live nodes, except those named. In real time it has to
-// prove itself: on a busy machine leaders come and go.
-func (l *lab) leader(except ...string) *running {
+// leader waits for a leader among the running nodes, except those named. In real time, the leader
+// must also verify its leadership, because leaders change often on a busy machine.
+func (l *testCluster) leader(except ...string) *runningNode {
 	l.t.Helper()
-	var lead *running
+	var lead *runningNode
 	began := time.Now()
-	until(l.t, "there is a leader", func() bool {
-		return l.any(func(r *running) bool {
+	waitUntil(l.t, "there is a leader", func() bool {
+		return l.anyNode(func(r *runningNode) bool {
 			lead = r
-			return r.IsLeader() && !slices.Contains(except, r.name) && (l.net != nil || r.VerifyLeader(l.t.Context()) == nil)
+			return r.IsLeader() && !slices.Contains(except, r.name) &&
+				(l.net != nil || r.VerifyLeader(l.t.Context()) == nil)
 		})
 	})
 	if took := time.Since(began); l.net != nil && took > 30*time.Second {
@@ -241,45 +250,50 @@ func (l *lab) leader(except ...string) *running {
 	return lead
 }
 
-// depose isolates a leader and waits for the next one.
-func (l *lab) depose(old *running) {
+// deposeLeader isolates a leader and waits for the next one.
+func (l *testCluster) deposeLeader(old *runningNode) {
 	l.t.Helper()
 	l.isolate(old.name)
 	l.leader(old.name)
 }
 
-// upgraded waits until the cluster uses the newest feature level, and returns its leader.
-func (l *lab) upgraded() *running {
+// awaitUpgraded waits until the cluster uses the newest feature level, and returns its leader.
+func (l *testCluster) awaitUpgraded() *runningNode {
 	l.t.Helper()
-	until(l.t, "the feature level rises", func() bool { return l.leader().State().FeatureLevel == entry.MaxFeatureLevel })
+	waitUntil(l.t, "the feature level rises", func() bool {
+		return l.leader().State().FeatureLevel == entry.MaxFeatureLevel
+	})
 	return l.leader()
 }
 
-func (l *lab) followers() []*running {
+func (l *testCluster) followers() []*runningNode {
 	lead := l.leader()
-	return slices.DeleteFunc(slices.Collect(maps.Values(l.live)), func(r *running) bool { return r == lead })
+	return slices.DeleteFunc(slices.Collect(maps.Values(l.nodes)), func(r *runningNode) bool { return r == lead })
 }
 
-func (l *lab) follower() *running { return l.followers()[0] }
+func (l *testCluster) follower() *runningNode { return l.followers()[0] }
 
-func (l *lab) any(is func(*running) bool) bool {
-	return slices.ContainsFunc(slices.Collect(maps.Values(l.live)), is)
+// anyNode reports whether the predicate is true for any running node.
+func (l *testCluster) anyNode(is func(*runningNode) bool) bool {
+	return slices.ContainsFunc(slices.Collect(maps.Values(l.nodes)), is)
 }
 
-// allKnow says whether every node knows that of every member.
-func (l *lab) allKnow(is func(Witness) bool) bool {
-	return !l.any(func(r *running) bool {
+// allKnow reports whether the predicate is true for every witness in the view of every running
+// node.
+func (l *testCluster) allKnow(is func(Witness) bool) bool {
+	return !l.anyNode(func(r *runningNode) bool {
 		return slices.ContainsFunc(r.Witnesses(), func(m Witness) bool { return !is(m) })
 	})
 }
 
-// settle waits until all live nodes have applied the same entries, and compares their states.
-func (l *lab) settle() {
+// awaitConvergence waits until all running nodes have applied the same entries, and checks that
+// their states are equal.
+func (l *testCluster) awaitConvergence() {
 	l.t.Helper()
 	lead, states := l.leader(), map[string]*witness.State{}
-	until(l.t, "all nodes apply everything", func() bool {
+	waitUntil(l.t, "all nodes apply everything", func() bool {
 		index := lead.State().Index
-		return !l.any(func(r *running) bool {
+		return !l.anyNode(func(r *runningNode) bool {
 			states[r.name] = r.State()
 			return states[r.name].Index != index
 		})
@@ -292,29 +306,30 @@ func (l *lab) settle() {
 	}
 }
 
-// heal joins all links and waits until all have caught up.
-func (l *lab) heal() {
+// healAndConverge restores all network links, and waits until all nodes have caught up.
+func (l *testCluster) healAndConverge() {
 	l.t.Helper()
 	l.net.Heal()
-	l.settle()
+	l.awaitConvergence()
 }
 
 // put writes a key through the leader.
-func (l *lab) put(key, value string) {
+func (l *testCluster) put(key, value string) {
 	l.t.Helper()
 	put(l.t, l.leader().Node, key, value)
 }
 
-// fill writes so many keys below a prefix.
-func (l *lab) fill(prefix string, keys int) {
+// putKeys writes the given number of keys under a prefix.
+func (l *testCluster) putKeys(prefix string, keys int) {
 	l.t.Helper()
 	for i := range keys {
 		l.put(fmt.Sprint(prefix, i), "v")
 	}
 }
 
-// events returns "kind: text" of the leader's events that match.
-func (l *lab) events(pattern string) (out []string) {
+// matchingEvents returns the leader's events, formatted as "kind: text", that match the regular
+// expression.
+func (l *testCluster) matchingEvents(pattern string) (out []string) {
 	match := regexp.MustCompile(pattern)
 	for _, ev := range l.leader().State().Events(0) {
 		if line := ev.Kind + ": " + ev.Text(); match.MatchString(line) {
@@ -324,17 +339,19 @@ func (l *lab) events(pattern string) (out []string) {
 	return out
 }
 
-func (r *running) hasLease(id int64) bool {
+func (r *runningNode) hasLease(id int64) bool {
 	_, ok := r.State().KV.Lease(id)
 	return ok
 }
 
-// says is whether there is an error with this text.
-func says(err error, text string) bool { return err != nil && strings.Contains(err.Error(), text) }
+// errorContains reports whether err is not nil and its message contains text.
+func errorContains(err error, text string) bool {
+	return err != nil && strings.Contains(err.Error(), text)
+}
 
-// jitter is a network that takes base, and up to more on top of it. One message
-// in rare takes spike.
-func jitter(seed uint64, base, more, spike time.Duration, rare int) func(string, string) time.Duration {
+// randomDelay returns a network delay function. Each message takes base plus a random time below
+// more. On average, one message in rare takes spike longer.
+func randomDelay(seed uint64, base, more, spike time.Duration, rare int) func(string, string) time.Duration {
 	var mu sync.Mutex
 	rnd := rand.New(rand.NewPCG(seed, 0))
 	return func(string, string) time.Duration {
@@ -348,8 +365,8 @@ func jitter(seed uint64, base, more, spike time.Duration, rare int) func(string,
 	}
 }
 
-// until waits for a condition, generously.
-func until(t *testing.T, what string, cond func() bool) {
+// waitUntil polls a condition, and fails the test if it is not true within 90 seconds.
+func waitUntil(t *testing.T, what string, cond func() bool) {
 	t.Helper()
 	for start := time.Now(); !cond(); time.Sleep(10 * time.Millisecond) {
 		if time.Since(start) > 90*time.Second {
@@ -358,7 +375,7 @@ func until(t *testing.T, what string, cond func() bool) {
 	}
 }
 
-// put writes a key through n and repeats it until it is confirmed.
+// put writes a key through n, and retries until the write is committed.
 func put(t *testing.T, n *Node, key, value string) witness.Result {
 	t.Helper()
 	for range 60 {
@@ -372,14 +389,19 @@ func put(t *testing.T, n *Node, key, value string) witness.Result {
 	return witness.Result{}
 }
 
+// putCmd returns a transaction that writes one key, attached to the lease unless that is 0.
 func putCmd(key, value string, lease int64) entry.Command {
-	return cluster.Txn{Req: kv.TxnRequest{Success: []kv.Op{{Put: &kv.PutRequest{Key: []byte(key), Value: []byte(value), Lease: lease}}}}}
+	return cluster.Txn{
+		Req: kv.TxnRequest{
+			Success: []kv.Op{{Put: &kv.PutRequest{Key: []byte(key), Value: []byte(value), Lease: lease}}},
+		},
+	}
 }
 
-// grant makes a lease and repeats until it is confirmed.
-func grant(t *testing.T, n *Node, id, ttl int64) {
+// grantLease creates a lease, and retries until the grant is committed.
+func grantLease(t *testing.T, n *Node, id, ttl int64) {
 	t.Helper()
-	until(t, fmt.Sprintf("lease %d is granted", id), func() bool {
+	waitUntil(t, fmt.Sprintf("lease %d is granted", id), func() bool {
 		_, err := n.Propose(t.Context(), cluster.LeaseGrant{ID: id, TTL: ttl})
 		return err == nil || strings.Contains(err.Error(), "already exists")
 	})
@@ -387,6 +409,7 @@ func grant(t *testing.T, n *Node, id, ttl int64) {
 
 var showLogs = flag.Bool("logs", false, "print the logs of the nodes")
 
+// testLog returns a logger for the named node if the -logs flag is set, and otherwise nil.
 func testLog(t *testing.T, name string) *slog.Logger {
 	if !*showLogs {
 		return nil
@@ -394,13 +417,13 @@ func testLog(t *testing.T, name string) *slog.Logger {
 	return slog.New(slog.NewTextHandler(t.Output(), nil)).With("node", name)
 }
 
-// stallStore is a disk in memory whose writes can be made to hang.
+// stallStore is an in-memory Raft store whose writes can be made to hang or fail.
 type stallStore struct {
 	*raft.InmemStore
-	gate chan struct{} // one token: the disk works
-	full atomic.Bool   // it has no room for entries
+	gate chan struct{} // gate holds one token while the disk works.
+	full atomic.Bool   // full makes writes of entries fail with ENOSPC.
 
-	writes atomic.Int64 // of entries
+	writes atomic.Int64 // writes counts the calls of StoreLogs.
 }
 
 func newStallStore() *stallStore {
@@ -409,30 +432,35 @@ func newStallStore() *stallStore {
 	return s
 }
 
-func (s *stallStore) stall() { <-s.gate }
-func (s *stallStore) thaw()  { s.gate <- struct{}{} }
-func (s *stallStore) pass() {
+// stall blocks all writes until resume is called.
+func (s *stallStore) stall()  { <-s.gate }
+func (s *stallStore) resume() { s.gate <- struct{}{} }
+func (s *stallStore) waitWhileStalled() {
 	<-s.gate
 	s.gate <- struct{}{}
 }
 
-func (s *stallStore) StoreLog(l *raft.Log) error { s.pass(); return s.InmemStore.StoreLog(l) }
+func (s *stallStore) StoreLog(l *raft.Log) error {
+	s.waitWhileStalled()
+	return s.InmemStore.StoreLog(l)
+}
 func (s *stallStore) StoreLogs(l []*raft.Log) error {
 	s.writes.Add(1)
-	s.pass()
+	s.waitWhileStalled()
 	if s.full.Load() {
 		return syscall.ENOSPC
 	}
 	return s.InmemStore.StoreLogs(l)
 }
-func (s *stallStore) Set(k, v []byte) error { s.pass(); return s.InmemStore.Set(k, v) }
+func (s *stallStore) Set(k, v []byte) error { s.waitWhileStalled(); return s.InmemStore.Set(k, v) }
 func (s *stallStore) SetUint64(k []byte, v uint64) error {
-	s.pass()
+	s.waitWhileStalled()
 	return s.InmemStore.SetUint64(k, v)
 }
 
-// counter reads a counter of the node by name and label value ("" = any).
-func counter(t *testing.T, n *Node, name, label string) float64 {
+// readCounter returns the value of a node's counter with this label value. An empty label sums all
+// values.
+func readCounter(t *testing.T, n *Node, name, label string) float64 {
 	t.Helper()
 	reg := prometheus.NewPedanticRegistry()
 	reg.MustRegister(n.metrics)

@@ -15,67 +15,70 @@ import (
 	"github.com/quorate/quorate/internal/panics"
 )
 
-// aliveFile is read when the log has nothing to write.
+// aliveFile is the file that the health check reads to test the disk while the Raft log is idle.
 const aliveFile = "alive"
 
-// liveness is what Healthy remembers between two questions.
+// liveness holds the state that [Node.CheckHealth] keeps between calls.
 type liveness struct {
-	written  atomic.Uint64 // log entries at the last question
-	stalls   atomic.Uint64 // times that the node kept off its peers for the disk
-	raft, io atomic.Bool   // a question that has not been answered yet
+	// written is the number of written log entries at the last check.
+	written atomic.Uint64
+	// stalls counts how often the node disconnected because of a stalled disk.
+	stalls atomic.Uint64
+	// These are set while a probe of Raft or of the disk has not returned.
+	raftProbePending, diskProbePending atomic.Bool
 }
 
-// CheckHealth returns nil if this witness can do its part now: the loop of Raft
-// turns, and the disk finishes a write. It needs neither a leader nor the other
-// witnesses. Whoever feeds a watchdog, of systemd or of the machine, asks this
-// before each time; ctx bounds the answer.
+// CheckHealth returns nil if Raft's main loop and the disk both respond before ctx ends. It needs
+// neither a leader nor the other witnesses. Call it before each keepalive to a systemd or hardware
+// watchdog.
 func (n *Node) CheckHealth(ctx context.Context) error {
-	r := n.rt()
-	if r == nil {
-		return nil // a long log is still being read, which is no fault
+	raftNode := n.runningRaft()
+	if raftNode == nil {
+		return nil // Raft is still starting, for example by reading a long log. That is not a failure.
 	}
-	turns := func() error {
-		err := r.VerifyLeader().Error() // any answer comes from the loop
-		// "Not the leader" is a healthy answer. A restart brings no majority back, and a
-		// watchdog that resets every witness of a parted cluster only adds to the harm.
+	probeRaft := func() error {
+		err := raftNode.VerifyLeader().Error() // Any result shows that the main loop is running.
+		// "Not the leader" is a healthy result. A restart does not restore a quorum, and a watchdog
+		// that resets every witness of a partitioned cluster only does more harm.
 		if errors.Is(err, raft.ErrRaftShutdown) {
 			return err
 		}
 		return nil
 	}
-	if err := answersIn(ctx, &n.health.raft, turns); err != nil {
+	if err := runHealthProbe(ctx, &n.health.raftProbePending, probeRaft); err != nil {
 		return fmt.Errorf("the Raft main loop is not responding: %w", err)
 	}
 	if n.IsDiskReadOnly() {
 		return nil
 	}
-	// The question itself may be what finds the disk read-only.
-	if err := answersIn(ctx, &n.health.io, n.writes); err != nil && !n.IsDiskReadOnly() {
+	// The probe itself may discover that the disk is read-only, which counts as healthy.
+	if err := runHealthProbe(ctx, &n.health.diskProbePending, n.checkDiskResponds); err != nil && !n.IsDiskReadOnly() {
 		return fmt.Errorf("the disk is not responding: %w", err)
 	}
 	return nil
 }
 
-// DiskStalls counts how often the disk has hung since this node was opened.
+// DiskStalls returns how often a disk write has stalled since this node was opened.
 func (n *Node) DiskStalls() uint64 { return n.health.stalls.Load() }
 
-// writes proves that the disk answers. Entries that were written since the last time
-// are proof enough.
-func (n *Node) writes() error {
+// checkDiskResponds returns an error if a log write is overdue, or if a probe of the disk fails.
+// The probe is skipped if entries were written since the last check, which is proof enough.
+func (n *Node) checkDiskResponds() error {
 	log := n.stores.log
-	if age := log.timer.age(); age > n.opts.DiskTimeout {
+	if age := log.timer.oldestPendingAge(); age > n.opts.DiskTimeout {
 		return fmt.Errorf("a Raft log write has been pending for %s", age.Round(time.Second))
 	}
 	now := log.written.Load()
 	if n.health.written.Swap(now) != now || n.opts.DataDir == "" {
 		return nil
 	}
-	return n.askDisk()
+	return n.probeDisk()
 }
 
-// askDisk reads a block that the kernel has forgotten, and lets the disk flush its own
-// cache. It writes nothing: cards wear out from that, and this happens for ever.
-func (n *Node) askDisk() error {
+// probeDisk makes the disk flush its cache, and reads a block that it has first evicted from the
+// page cache. Apart from creating the file once, it writes nothing, because the probe repeats
+// forever and writes wear out SD cards.
+func (n *Node) probeDisk() error {
 	path := filepath.Join(n.opts.DataDir, aliveFile)
 	f, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -85,28 +88,28 @@ func (n *Node) askDisk() error {
 		}
 	}
 	if err != nil {
-		return n.stores.log.notice(errors.Join(err, f.Close()))
+		return n.stores.log.detectReadOnly(errors.Join(err, f.Close()))
 	}
 	err = errors.Join(f.Sync(), dropCache(f))
 	if err == nil {
 		_, err = f.ReadAt(make([]byte, 1), 0)
 	}
-	return n.stores.log.notice(errors.Join(err, f.Close()))
+	return n.stores.log.detectReadOnly(errors.Join(err, f.Close()))
 }
 
-// answersIn runs f and waits for it until ctx ends. What hangs is not asked a
-// second time: busy stays set until it returns.
+// runHealthProbe runs probe in a goroutine, and waits for its result until ctx ends. pending stays
+// set until probe returns, and further calls fail immediately during that time.
 //
-// A goroutine in a system call cannot be cancelled, so without that each question to a
-// dead disk would leave one more behind.
-func answersIn(ctx context.Context, busy *atomic.Bool, f func() error) error {
-	if !busy.CompareAndSwap(false, true) {
+// A goroutine in a system call cannot be canceled, so each check of a dead disk would otherwise
+// leak another goroutine.
+func runHealthProbe(ctx context.Context, pending *atomic.Bool, probe func() error) error {
+	if !pending.CompareAndSwap(false, true) {
 		return errors.New("the previous check of this witness's health is still hanging")
 	}
 	done := make(chan error, 1)
 	panics.Go(func() {
-		err := panics.Try(f)
-		busy.Store(false)
+		err := panics.Try(probe)
+		pending.Store(false)
 		done <- err
 	})
 	select {

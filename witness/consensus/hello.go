@@ -11,164 +11,200 @@ import (
 	"github.com/quorate/quorate/witness/health"
 )
 
-// helloEvery is how often the members tell each other about themselves.
-const helloEvery = 2 * time.Second
+// helloInterval is how often the witnesses exchange hellos, which are their status messages.
+const helloInterval = 2 * time.Second
 
-// helloMessage is what one member tells another, in both directions.
+// helloMessage is the status that two witnesses send each other, as the request and as the
+// response.
 //
-// It is beside the log on purpose: it changes all the time, is needed most when there is
-// no majority, and would wear out the disk of an idle cluster. Nothing in it decides who
-// holds what.
+// It is deliberately kept out of the Raft log. It changes constantly, is needed most when there is
+// no quorum, and would wear out the disk of an idle cluster. Nothing in it decides which member is
+// primary or holds a lease.
 type helloMessage struct {
-	Meta         map[string]string `json:"meta,omitempty"`
-	FeatureLevel int               `json:"level"`            // witness.Level of its version
-	Index        uint64            `json:"index"`            // of the last applied entry
-	Term         uint64            `json:"term"`             // of that entry
-	Digest       uint64            `json:"digest"`           // of the state after it
-	Hashes       []fingerprint     `json:"hashes,omitempty"` // of recent states
+	Meta map[string]string `json:"meta,omitempty"`
+	// FeatureLevel is the highest feature level that the sender supports.
+	FeatureLevel int           `json:"level"`
+	Index        uint64        `json:"index"`            // Index is the index of the sender's last applied entry.
+	Term         uint64        `json:"term"`             // Term is the term of that entry.
+	Digest       uint64        `json:"digest"`           // Digest is the digest of the state after that entry.
+	Hashes       []fingerprint `json:"hashes,omitempty"` // Hashes are the hashes of recent states.
 
-	Disputed   bool                `json:"disputed,omitempty"`    // it waits for a majority to confirm its state
-	Processes  map[string]lastSeen `json:"processes,omitempty"`   // see learnProcesses
-	TrustIndex uint64              `json:"trust_index,omitempty"` // of its trust list
-	Trust      *trustList          `json:"trust,omitempty"`       // only for a peer with an older list
+	// Disputed is set while the sender waits for a majority to confirm its state.
+	Disputed bool `json:"disputed,omitempty"`
+	// Processes lists the latest known process of each peer. See learnProcesses.
+	Processes map[string]lastSeen `json:"processes,omitempty"`
+	// TrustIndex is the index of the sender's trust list.
+	TrustIndex uint64 `json:"trust_index,omitempty"`
+	// Trust is only sent to a peer that has an older list.
+	Trust *trustList `json:"trust,omitempty"`
 
-	Elapsed entry.Time `json:"elapsed,omitempty"` // see elapsedClock; 0 = not sure
+	// Elapsed is the sender's estimate of the elapsed time, or 0 if it has no reliable one. See
+	// elapsedClock.
+	Elapsed entry.Time `json:"elapsed,omitempty"`
 
-	QuorumGap *entry.QuorumGap `json:"gap,omitempty"` // its last long time without a majority
+	// QuorumGap is the sender's last long period without a quorum.
+	QuorumGap *entry.QuorumGap `json:"gap,omitempty"`
 
-	RTT map[string]time.Duration `json:"rtt,omitempty"` // shortest round trips lately, by witness
+	// RTT holds the shortest recent round-trip times, by witness.
+	RTT map[string]time.Duration `json:"rtt,omitempty"`
 
-	Impaired      *health.Impairment `json:"impaired,omitempty"` // why it cannot do its part
-	AdvertiseAddr string             `json:"peer,omitempty"`     // where the others reach it, as far as it knows
-	ObservedAddr  string             `json:"found,omitempty"`    // where it has found the other one, see foundAt
+	// Impaired says why the sender cannot be relied on, or is nil.
+	Impaired *health.Impairment `json:"impaired,omitempty"`
+	// AdvertiseAddr is the address at which the sender believes that it is reachable.
+	AdvertiseAddr string `json:"peer,omitempty"`
+	// ObservedAddr is the new address at which the sender has found the receiver. See
+	// observedNewAddress.
+	ObservedAddr string `json:"found,omitempty"`
 }
 
+// ownHello builds the status message of this witness for the peer named to.
 func (n *Node) ownHello(to string) helloMessage {
-	s := n.State()
-	h := helloMessage{Meta: n.opts.Meta, FeatureLevel: n.level(), Index: s.Index, Digest: s.Digest(), RTT: n.rtts.shortest(), QuorumGap: n.lastGap(), Impaired: n.selfImpaired(), AdvertiseAddr: n.transport.addr, ObservedAddr: n.foundAt(to)}
-	h.Term = s.Term
-	h.Disputed = n.disputed.Load()
-	h.Hashes = n.fsm.fingerprints.recentHashes()
-	h.Processes = n.peers.processes()
+	state := n.State()
+	hello := helloMessage{
+		Meta:          n.opts.Meta,
+		FeatureLevel:  n.supportedFeatureLevel(),
+		Index:         state.Index,
+		Digest:        state.Digest(),
+		RTT:           n.rtts.shortestByPeer(),
+		QuorumGap:     n.lastQuorumGap(),
+		Impaired:      n.ownImpairment(),
+		AdvertiseAddr: n.transport.addr,
+		ObservedAddr:  n.observedNewAddress(to),
+	}
+	hello.Term = state.Term
+	hello.Disputed = n.disputed.Load()
+	hello.Hashes = n.fsm.fingerprints.recentHashes()
+	hello.Processes = n.peers.latestProcesses()
 	list := n.trust.current()
-	if h.TrustIndex = list.Index; n.peers.get(to).trustIndex < list.Index {
-		h.Trust = list
+	hello.TrustIndex = list.Index
+	if n.peers.get(to).trustIndex < list.Index {
+		hello.Trust = list
 	}
-	if now, sure := n.elapsed.at(time.Now()); sure {
-		h.Elapsed = now
+	if now, continuous := n.elapsed.estimateAt(time.Now()); continuous {
+		hello.Elapsed = now
 	}
-	return h
+	return hello
 }
 
-// exchangeHellos exchanges hellos until ctx ends. It carries what the members
-// publish about themselves and finds states that have come apart.
+// exchangeHellos exchanges hellos with all other witnesses until ctx ends. The hellos distribute
+// metadata and reveal states that have diverged. Each round also forgets removed witnesses, and
+// raises the feature level if all witnesses support a higher one.
 func (n *Node) exchangeHellos(ctx context.Context) {
 	for {
-		for _, s := range n.servers() {
+		for _, s := range n.raftServers() {
 			name := string(s.ID)
 			if name != n.opts.Name {
-				// Side by side, so that a silent member does not make the others look old.
+				// The exchanges run concurrently, so that an unreachable witness does not delay the
+				// others.
 				n.background.start(func() {
-					if _, err := n.hello(ctx, name); ctx.Err() == nil {
-						n.peers.missed(name, err) // silence shows as age
-						n.readmit(name)
+					if _, err := n.exchangeHello(ctx, name); ctx.Err() == nil {
+						// A failed exchange also shows in the age of the last hello.
+						n.peers.recordContactError(name, err)
+						n.recheckPeerAddress(name)
 					}
 				})
 			}
 		}
 		n.forgetRemoved()
-		n.raiseLevel(ctx)
-		if !retry.Sleep(ctx, helloEvery) {
+		n.raiseFeatureLevel(ctx)
+		if !retry.Sleep(ctx, helloInterval) {
 			return
 		}
 	}
 }
 
-// hello makes one exchange with a member and returns its answer, which is also recorded.
-func (n *Node) hello(ctx context.Context, name string) (helloMessage, error) {
-	ctx, cancel := context.WithTimeout(ctx, helloEvery)
+// exchangeHello sends one hello to the named witness. It records the response and the round-trip
+// time, and returns the response.
+func (n *Node) exchangeHello(ctx context.Context, name string) (helloMessage, error) {
+	ctx, cancel := context.WithTimeout(ctx, helloInterval)
 	defer cancel()
-	var h helloMessage
+	var response helloMessage
 	raw, err := json.Marshal(n.ownHello(name))
 	if err != nil {
-		return h, err
+		return response, err
 	}
 	start := time.Now()
-	resp, err := n.links.ask(ctx, name, methodHello, raw)
+	resp, err := n.rpcClient.callOrDisconnect(ctx, name, methodHello, raw)
 	if err != nil {
-		return h, err
+		return response, err
 	}
-	n.rtts.observe(name, time.Since(start))
-	if err := json.Unmarshal(resp, &h); err != nil {
-		return h, err
+	n.rtts.addSample(name, time.Since(start))
+	if err := json.Unmarshal(resp, &response); err != nil {
+		return response, err
 	}
-	n.hearHello(name, h)
-	return h, nil
+	n.recordHello(name, response)
+	return response, nil
 }
 
-func (n *Node) answerHello(_ context.Context, from string, req []byte) ([]byte, error) {
+// handleHello records the hello of another witness, and responds with the hello of this witness.
+func (n *Node) handleHello(_ context.Context, from string, req []byte) ([]byte, error) {
 	var h helloMessage
 	if err := json.Unmarshal(req, &h); err != nil {
 		return nil, &entry.Error{Code: entry.CodeInvalid, Msg: "another witness sent a malformed status message"}
 	}
-	n.hearHello(from, h)
+	n.recordHello(from, h)
 	return json.Marshal(n.ownHello(from))
 }
 
-// hearHello records a hello, whether it came as a call or as an answer: a witness that
-// cannot be dialled is still heard.
-func (n *Node) hearHello(name string, h helloMessage) {
-	if h.Elapsed > 0 {
-		n.elapsed.hear(h.Elapsed, time.Now(), true)
+// recordHello processes a hello from the named witness. Requests count as well as responses, so a
+// witness that cannot be dialed is still heard.
+func (n *Node) recordHello(name string, hello helloMessage) {
+	if hello.Elapsed > 0 {
+		n.elapsed.observeReading(hello.Elapsed, time.Now(), true)
 	}
-	if h.Index > 0 {
-		// Remembered in order to tell it later, should it come back with less.
-		n.peers.noteIndex(name, h.Index, n.ContactAge() < 2*n.opts.ElectionTimeout)
+	if hello.Index > 0 {
+		// The index is remembered so that the peer can be told if it later returns with a shorter
+		// log.
+		n.peers.recordAppliedIndex(name, hello.Index, n.ContactAge() < 2*n.opts.ElectionTimeout)
 	}
-	if n.foundAt(name) != "" { // clients are sent there when the leader has agreed
-		h.Meta = n.peers.get(name).Meta
+	// The metadata of a moved witness is ignored until the leader has accepted the move, so that
+	// clients are not sent to the new address earlier.
+	if n.observedNewAddress(name) != "" {
+		hello.Meta = n.peers.get(name).Meta
 	}
-	peer, _ := n.addressOf(name)
-	if err := n.peers.heard(name, peer, h, n.State().Index); err != nil {
-		n.opts.Log.Warn("cannot save the address and status of another witness in the data directory", "witness", name, "err", err)
+	addr, _ := n.addressOf(name)
+	if err := n.peers.recordHello(name, addr, hello, n.State().Index); err != nil {
+		n.opts.Log.Warn("cannot save the address and status of another witness in the data directory",
+			"witness", name, "err", err)
 	}
-	n.compareFingerprints(name, &h)
-	n.learnProcesses(h.Processes)
-	if h.Trust != nil {
-		n.adoptTrustList(h.Trust, false)
+	n.compareFingerprints(name, &hello)
+	n.learnProcesses(hello.Processes)
+	if hello.Trust != nil {
+		n.adoptTrustList(hello.Trust, false)
 	}
 }
 
-// forgetRemoved forgets what was known of witnesses that are no members.
+// forgetRemoved deletes what is known about witnesses that are no longer in the Raft configuration.
 func (n *Node) forgetRemoved() {
-	r := n.rt()
-	// A witness that joins has no membership yet, and would forget everybody.
-	if r == nil || len(r.GetConfiguration().Configuration().Servers) == 0 {
+	raftNode := n.runningRaft()
+	// A joining witness has no configuration yet, and would forget all its peers.
+	if raftNode == nil || len(raftNode.GetConfiguration().Configuration().Servers) == 0 {
 		return
 	}
-	n.rtts.forget(n.isMember)
-	if err := n.peers.forget(n.isMember); err != nil {
+	n.rtts.retainOnly(n.isMember)
+	if err := n.peers.retainOnly(n.isMember); err != nil {
 		n.opts.Log.Warn("cannot delete the saved information about removed witnesses", "err", err)
 	}
 }
 
-// rememberCluster writes down to which cluster this witness belongs, as soon as it
-// knows: that does not change any more.
-func (n *Node) rememberCluster(ctx context.Context) {
+// persistClusterID waits until the state has a cluster ID, saves it in the identity file, and
+// returns. The ID does not change afterwards. A failed write is retried at the next state change.
+func (n *Node) persistClusterID(ctx context.Context) {
 	for {
-		// The channel before the state, or a change between the two would be missed.
+		// The channel is taken before the state, or a change in between would be missed.
 		changed := n.Changed()
-		now := n.State().ClusterID
-		if n.opts.DataDir == "" || now != 0 && now == n.clusterID.Load() {
+		clusterID := n.State().ClusterID
+		if n.opts.DataDir == "" || clusterID != 0 && clusterID == n.clusterID.Load() {
 			return
 		}
-		if now != 0 {
+		if clusterID != 0 {
 			id := n.id
-			id.ClusterID = now
+			id.ClusterID = clusterID
 			if err := writeJSON(filepath.Join(n.opts.DataDir, identityFile), id); err != nil {
-				n.opts.Log.Warn("cannot save the witness cluster ID in the data directory. This will be retried", "err", err)
+				n.opts.Log.Warn("cannot save the witness cluster ID in the data directory. This will be retried",
+					"err", err)
 			} else {
-				n.clusterID.Store(now)
+				n.clusterID.Store(clusterID)
 				return
 			}
 		}

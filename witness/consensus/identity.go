@@ -21,40 +21,40 @@ const (
 	peersFile    = "members.json"
 )
 
-// identity says whose data a directory holds. Disk is a random number made when
-// the directory was first used: a witness that returns with its old name and
-// another number has lost its log, and with it the memory of whom it voted for.
+// identity records which witness a data directory belongs to. DiskID is a random ID that is created
+// when the directory is first used. A witness that returns with its old name and another DiskID has
+// lost its log, and with it the record of its votes.
 //
-// Raft's safety rests on term, vote and log outliving a restart (thesis 3.8); a server
-// that has lost them must come back as another server.
+// Raft is only safe if the term, the vote and the log survive a restart (Raft thesis 3.8). A server
+// that has lost them must rejoin as a new server.
 type identity struct {
 	Format  int    `json:"format"`
 	Node    string `json:"node"`
 	Cluster string `json:"cluster"`
 	DiskID  string `json:"disk"`
-	// ClusterID is what a restarted witness says of itself before it knows what of
-	// its log is confirmed: without it a new cluster would take it for a newcomer.
+	// ClusterID is the ID that a restarted witness reports until it knows which part of its log is
+	// committed. Without it, a new cluster would mistake the witness for one that is joining.
 	ClusterID uint64 `json:"cluster_id,omitempty"`
 }
 
-// MemberIDOf returns the numeric identity of the witness called name, as the
-// etcd API shows it: FNV-64a of the name, never zero.
+// MemberIDOf returns the numeric ID that the etcd API shows for the named witness. It is the
+// FNV-64a hash of the name, and never zero, which means "no leader" in the etcd API.
 //
-// It is derived and not stored, so all agree on it without an entry. Zero is "no leader"
-// in the etcd API.
+// The ID is derived and not stored, so all witnesses agree on it without a log entry.
 func MemberIDOf(name string) uint64 {
 	h := fnv.New64a()
-	_, _ = h.Write([]byte(name)) // cannot fail
+	_, _ = h.Write([]byte(name)) // Writing to a hash cannot fail.
 	if id := h.Sum64(); id != 0 {
 		return id
 	}
 	return 1
 }
 
-// claimDataDir makes dir ours, or says why it is not. It also proves that the disk
-// takes writes: a witness that cannot write must not vote.
+// claimDataDir returns the identity of the data directory, and creates both if they do not exist.
+// It returns an error if the directory belongs to another witness or cluster, or has lost its log.
+// It also verifies that the disk is writable, because a witness that cannot write must not vote.
 func claimDataDir(o *Options) (identity, error) {
-	// Stores in memory: each start is a new disk, and the peers treat it so.
+	// With in-memory stores, each start counts as a new disk, and the peers treat it as one.
 	if o.DataDir == "" {
 		return identity{Format: 1, Node: o.Name, Cluster: o.Cluster, DiskID: randomHex()}, nil
 	}
@@ -63,7 +63,8 @@ func claimDataDir(o *Options) (identity, error) {
 	}
 	if err := proveWritable(o.DataDir); err != nil {
 		return identity{}, fmt.Errorf("data directory %s is not writable. "+
-			"Free up disk space, remount it read-write or replace the disk, and start the witness again. Cause: %w", o.DataDir, err)
+			"Free up disk space, remount it read-write or replace the disk, and start the witness again. Cause: %w",
+			o.DataDir, err)
 	}
 	path := filepath.Join(o.DataDir, identityFile)
 	raw, err := os.ReadFile(path)
@@ -86,24 +87,26 @@ func claimDataDir(o *Options) (identity, error) {
 		return identity{}, fmt.Errorf("data directory %s belongs to witness cluster %q, but %q is configured. "+
 			"Correct the cluster name or use an empty directory", o.DataDir, id.Cluster, o.Cluster)
 	}
-	// The identity without its log is the worst case: peers would see the old disk number
-	// and trust a vote that has no memory behind it.
-	if there, err := raftlog.Exists(o.DataDir); err != nil {
+	// An identity without its log is the worst case. Peers would see the known disk ID, and trust a
+	// witness that has forgotten its votes.
+	if hasLog, err := raftlog.Exists(o.DataDir); err != nil {
 		return identity{}, fmt.Errorf("cannot check for a Raft log in %s: %w", o.DataDir, err)
-	} else if o.LogStore == nil && !there {
+	} else if o.LogStore == nil && !hasLog {
 		return identity{}, fmt.Errorf("data directory %s contains %s but no Raft log. "+
 			"Without that log, this witness could vote twice in one Raft election. "+
-			"Empty the directory and join this witness under a new name. If the witness has never run, it can keep its name", o.DataDir, identityFile)
+			"Empty the directory and join this witness under a new name. "+
+			"If the witness has never run, it can keep its name",
+			o.DataDir, identityFile)
 	}
 	return id, nil
 }
 
-// createIdentity gives a directory its disk number, before there is a log. A log that is
-// there already has a past that a new number would deny.
+// createIdentity writes the identity file of a new data directory, with a new disk ID. It fails if
+// the directory already has a log, whose history a new disk ID would disown.
 func createIdentity(path string, o *Options) (identity, error) {
-	if there, err := raftlog.Exists(o.DataDir); err != nil {
+	if hasLog, err := raftlog.Exists(o.DataDir); err != nil {
 		return identity{}, fmt.Errorf("cannot check for a Raft log in %s: %w", o.DataDir, err)
-	} else if there {
+	} else if hasLog {
 		return identity{}, fmt.Errorf("data directory %s contains a Raft log but no %s. "+
 			"Restore that file, or empty the directory and join this witness under a new name", o.DataDir, identityFile)
 	}
@@ -114,7 +117,7 @@ func createIdentity(path string, o *Options) (identity, error) {
 	return id, nil
 }
 
-// proveWritable writes and syncs one block.
+// proveWritable checks that dir is writable, by writing, syncing and removing a 64 KiB file.
 func proveWritable(dir string) error {
 	f, err := os.CreateTemp(dir, ".probe-*")
 	if err != nil {
@@ -124,7 +127,8 @@ func proveWritable(dir string) error {
 	return errors.Join(err, f.Sync(), f.Close(), os.Remove(f.Name()))
 }
 
-// writeJSON replaces a small file so that a power cut leaves the old or the new.
+// writeJSON atomically replaces a small JSON file, so a power cut leaves the old or the new
+// content.
 func writeJSON(path string, v any) error {
 	raw, err := json.Marshal(v)
 	if err != nil {
@@ -133,7 +137,7 @@ func writeJSON(path string, v any) error {
 	return atomicfile.Write(path, append(raw, '\n'), 0o600)
 }
 
-// readJSON reads a file that may not exist.
+// readJSON decodes a JSON file. A missing file is not an error, and is reported through found.
 func readJSON(path string, into any) (found bool, err error) {
 	raw, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -155,8 +159,9 @@ func writeRequest(dataDir, name string, request any) error {
 	return pki.ReplaceFile(filepath.Join(dataDir, name), raw, 0o600)
 }
 
+// randomHex returns 8 random bytes in hexadecimal.
 func randomHex() string {
 	var b [8]byte
-	_, _ = rand.Read(b[:]) // never fails since Go 1.24
+	_, _ = rand.Read(b[:]) // This cannot fail since Go 1.24.
 	return hex.EncodeToString(b[:])
 }

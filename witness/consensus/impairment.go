@@ -1,7 +1,6 @@
 package consensus
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,159 +14,210 @@ import (
 	"github.com/quorate/quorate/witness/health"
 )
 
-// impairedAfter is for how long a witness may miss what it needs before it counts as one
-// that cannot be relied on: two of three hellos may be lost.
-const impairedAfter = 3 * helloEvery
+// impairedAfter is how long a witness may go without hellos or log entries before it counts as
+// impaired, which means that it cannot be relied on. It tolerates the loss of two hellos out of
+// three.
+const impairedAfter = 3 * helloInterval
 
-// selfImpaired says why this witness cannot do its part, or returns nil. The others learn
-// of it by its hellos, as long as those reach them.
+// ownImpairment returns the reason why this witness cannot be relied on, or nil. Hellos pass the
+// result on to the witnesses that they still reach.
 //
-// The order of the cases is that of the remedies: a witness that waits after a rollback
-// stores nothing by design, and one with a broken disk would also look as if the leader
-// did not reach it.
-func (n *Node) selfImpaired() *health.Impairment {
+// The cases are ordered so that the root cause is reported. A witness that waits after a rollback
+// stores nothing by design, and a witness with a broken disk would also look as if the leader could
+// not reach it.
+func (n *Node) ownImpairment() *health.Impairment {
 	if o := n.service.outage.Load(); o != nil {
 		return new(o.reason)
 	}
-	i := &health.Impairment{Witness: n.opts.Name, Cause: health.ImpairedDiskError}
+	impairment := &health.Impairment{Witness: n.opts.Name, Cause: health.ImpairedDiskError}
 	err := n.stores.log.failed.Load()
 	free, known := freeSpace(n.opts.DataDir)
-	back := n.rollbackStatus()
+	rollbackErr := n.checkRollbackResolved()
 	switch {
-	case back != "":
-		i.Cause, i.Reason = health.ImpairedRolledBack, back
-	case err != nil && (errors.Is(*err, syscall.ENOSPC) || errors.Is(*err, syscall.EDQUOT) || errors.Is(*err, raftlog.ErrSegmentCreate)):
-		i.Cause, i.Reason, i.Detail = health.ImpairedDiskFull, "cannot write to its Raft log, because its disk is full", (*err).Error()
+	case rollbackErr != nil:
+		impairment.Cause = health.ImpairedRolledBack
+		impairment.Reason = rollbackErr.Error()
+	case err != nil && isDiskFullError(*err):
+		impairment.Cause = health.ImpairedDiskFull
+		impairment.Reason = "cannot write to its Raft log, because its disk is full"
+		impairment.Detail = (*err).Error()
 	case err != nil:
-		i.Reason, i.Detail = "cannot write to its Raft log: "+(*err).Error(), (*err).Error()
+		impairment.Reason = "cannot write to its Raft log: " + (*err).Error()
+		impairment.Detail = (*err).Error()
 	case known && free < raftlog.MinFreeBytes:
-		i.Cause, i.Reason = health.ImpairedDiskFull, fmt.Sprintf("has only %d MB of free disk space, and its Raft log will soon need %d MB", free>>20, raftlog.MinFreeBytes>>20)
-	case n.rt() != nil && n.ContactAge() > max(impairedAfter, n.longElection()) && time.Since(n.opened) > impairedAfter:
-		i.Cause, i.Reason = health.ImpairedUnreachable, "is not receiving the Raft log, because no Raft leader can reach it"
+		impairment.Cause = health.ImpairedDiskFull
+		impairment.Reason = fmt.Sprintf("has only %d MB of free disk space, and its Raft log will soon need %d MB",
+			free>>20, raftlog.MinFreeBytes>>20)
+	case n.isCutOffFromLeader():
+		impairment.Cause = health.ImpairedUnreachable
+		impairment.Reason = "is not receiving the Raft log, because no Raft leader can reach it"
 	default:
 		return nil
 	}
-	return i
+	return impairment
 }
 
-// handOverIfImpaired hands the leadership over when this witness may soon store nothing: each write that
-// fails on a leader costs an election, and it may be elected again.
+// isDiskFullError reports whether a write to the Raft log failed for lack of disk space.
+func isDiskFullError(err error) bool {
+	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) || errors.Is(err, raftlog.ErrSegmentCreate)
+}
+
+// isCutOffFromLeader reports whether Raft is running, but has had no contact with a quorum for
+// longer than an election can explain. It returns false shortly after the node was opened.
+func (n *Node) isCutOffFromLeader() bool {
+	if n.runningRaft() == nil {
+		return false
+	}
+	return n.ContactAge() > max(impairedAfter, n.electionTimeBound()) && time.Since(n.opened) > impairedAfter
+}
+
+// handOverIfImpaired transfers the Raft leadership to a healthy voter if this witness is the leader
+// and may soon be unable to store entries. Otherwise each failed write would cause an election,
+// which this witness might win again.
 func (n *Node) handOverIfImpaired() {
-	// Not more often: two witnesses whose disks fill together would pass it back and
-	// forth.
-	if !n.IsLeader() || time.Since(n.handedOver) < silentAfter {
+	// Transfers are rate-limited, because two witnesses whose disks fill up together would pass the
+	// leadership back and forth.
+	if !n.IsLeader() || time.Since(n.handedOverAt) < unreachableAfter {
 		return
 	}
-	own := n.selfImpaired()
+	own := n.ownImpairment()
 	if own == nil || own.Cause == health.ImpairedUnreachable {
 		return
 	}
-	for _, m := range n.Witnesses() {
-		if m.Name != n.opts.Name && m.Voter && m.Impaired == nil && time.Since(m.LastContact) < backWithin {
-			n.handedOver = time.Now()
+	for _, peer := range n.Witnesses() {
+		isOtherVoter := peer.Name != n.opts.Name && peer.Voter
+		if isOtherVoter && peer.Impaired == nil && time.Since(peer.LastContact) < reachableWithin {
+			n.handedOverAt = time.Now()
 			ctx, cancel := context.WithTimeout(context.Background(), 2*n.opts.ElectionTimeout)
 			defer cancel()
-			n.opts.Log.Warn("this witness is transferring the Raft leadership, because "+own.Text(), "to", m.Name, "err", n.transfer(ctx, n.rt(), m.Name))
+			message := "this witness is transferring the Raft leadership, because " + own.Text()
+			err := n.transferLeadershipTo(ctx, n.runningRaft(), peer.Name)
+			n.opts.Log.Warn(message, "to", peer.Name, "err", err)
 			return
 		}
 	}
 }
 
-// impairment says why a member cannot be relied on as far as this witness knows; nil if it
-// can, or if it is silent and nobody knows why.
+// impairmentOf returns the reason why the named witness, whose address in the Raft configuration is
+// addr, cannot be relied on. It returns nil if the witness is healthy, or if it is unreachable for
+// an unknown reason.
 //
-// Raft knows only that a follower answers. One that answers and stores nothing still looks
-// like the third of three, and the next failure stops all decisions: so it is named, and
-// the rules for changes of membership do not count it as alive.
-func (n *Node) impairment(name, addr string) *health.Impairment {
+// Raft only knows whether a follower responds. A follower that responds but stores nothing still
+// looks like the third of three voters, although the next failure would stop all decisions. Such a
+// witness is therefore reported, and the rules for membership changes do not count it as alive.
+func (n *Node) impairmentOf(name, addr string) *health.Impairment {
 	if name == n.opts.Name {
-		i := cmp.Or(n.ownMoveRefused(), n.selfImpaired())
-		if i != nil && i.Cause == health.ImpairedUnreachable {
-			return nil // whoever asks it is told that it is cut off
+		impairment := n.ownMoveRejection()
+		if own := n.ownImpairment(); impairment == nil {
+			impairment = own
 		}
-		return i
-	}
-	p, now := n.peers.get(name), time.Now()
-	i := &health.Impairment{Witness: name}
-	if halted, ok := errors.AsType[haltedError](p.err); ok {
-		i.Cause, i.Reason = textutil.TruncateDetail(halted.reason.Cause), textutil.TruncateDetail(halted.reason.Reason)
-		return i
-	}
-	if now.Sub(p.heard) > impairedAfter {
-		if w := p.elsewhere; w.err != nil && now.Sub(w.when) < 3*probeAgain {
-			return refusedMove(name, w.to, w.err.Error())
+		if impairment != nil && impairment.Cause == health.ImpairedUnreachable {
+			return nil // A client of this witness is already told that the witness has no quorum.
 		}
-		return whySilent(i, &p, addr)
+		return impairment
+	}
+	peer, now := n.peers.get(name), time.Now()
+	impairment := &health.Impairment{Witness: name}
+	if halted, ok := errors.AsType[haltedError](peer.err); ok {
+		impairment.Cause, impairment.Reason = textutil.TruncateDetail(halted.reason.Cause), textutil.TruncateDetail(
+			halted.reason.Reason,
+		)
+		return impairment
+	}
+	if now.Sub(peer.lastHello) > impairedAfter {
+		if move := peer.relocation; move.err != nil && now.Sub(move.probedAt) < 3*probeCacheTime {
+			return rejectedMoveImpairment(name, move.to, move.err.Error())
+		}
+		return diagnoseConnectionError(impairment, &peer, addr)
 	}
 	switch {
-	// Of its own disk a witness knows best; why it is not reached is seen better from
-	// here.
-	case p.impaired != nil && p.impaired.Cause != health.ImpairedUnreachable:
-		i.Cause, i.Reason, i.Detail = p.impaired.Cause, textutil.TruncateDetail(p.impaired.Reason), textutil.TruncateDetail(p.impaired.Detail)
-	case p.impaired != nil || now.Sub(p.stored) > impairedAfter:
-		i.Cause, i.Reason = health.ImpairedBehind, "responds, but is not storing new Raft log entries"
-		if p.err != nil {
-			whyUnreachable(i, &p, addr)
+	// A witness knows best about its own disk. The reason why it is unreachable is easier to
+	// diagnose from this side.
+	case peer.impaired != nil && peer.impaired.Cause != health.ImpairedUnreachable:
+		impairment.Cause = peer.impaired.Cause
+		impairment.Reason = textutil.TruncateDetail(peer.impaired.Reason)
+		impairment.Detail = textutil.TruncateDetail(peer.impaired.Detail)
+	case peer.impaired != nil || now.Sub(peer.caughtUpAt) > impairedAfter:
+		impairment.Cause, impairment.Reason = health.ImpairedBehind, "responds, but is not storing new Raft log entries"
+		if peer.err != nil {
+			diagnoseOneWayConnection(impairment, &peer, addr)
 		}
 	default:
 		return nil
 	}
-	return i
+	return impairment
 }
 
-// whyUnreachable is for a witness that reaches this one, and is not reached.
-func whyUnreachable(i *health.Impairment, p *peerInfo, addr string) {
-	i.Detail = p.err.Error()
+// diagnoseOneWayConnection fills in the impairment of a peer that can connect to this witness, but
+// cannot be reached at addr, its address in the Raft configuration. It reports an address mismatch
+// if the peer seems to be elsewhere. peer.err must not be nil.
+func diagnoseOneWayConnection(impairment *health.Impairment, peer *peerInfo, addr string) {
+	impairment.Detail = peer.err.Error()
 	host, port, _ := net.SplitHostPort(addr)
-	at := p.addr
-	if h, _, err := net.SplitHostPort(at); err == nil && (at == addr || h == "") && net.ParseIP(host) != nil && p.from != "" {
-		at = net.JoinHostPort(p.from, port) // it has not noticed itself
+	at := peer.advertisedAddr
+	advertisedHost, _, err := net.SplitHostPort(at)
+	advertisesNoNewAddr := err == nil && (at == addr || advertisedHost == "")
+	if advertisesNoNewAddr && net.ParseIP(host) != nil && peer.sourceHost != "" {
+		// The peer may not have noticed its own move, so use the host that it connects from.
+		at = net.JoinHostPort(peer.sourceHost, port)
 	}
 	if at != "" && at != addr {
-		i.Cause, i.Peer = health.ImpairedAddressMismatch, at
-		i.Reason = fmt.Sprintf("is not receiving the Raft log, because it is at %s and the other witnesses connect to %s", at, addr)
+		impairment.Cause, impairment.Peer = health.ImpairedAddressMismatch, at
+		impairment.Reason = fmt.Sprintf(
+			"is not receiving the Raft log, because it is at %s and the other witnesses connect to %s", at, addr,
+		)
 		return
 	}
-	if whySilent(i, p, addr) == nil || i.Cause == health.ImpairedStopped {
-		i.Cause, i.Reason = health.ImpairedUnreachable, "is not receiving the Raft log, because the other witnesses cannot connect to "+addr
+	if diagnoseConnectionError(impairment, peer, addr) == nil || impairment.Cause == health.ImpairedStopped {
+		impairment.Cause, impairment.Reason = health.ImpairedUnreachable, "is not receiving the Raft log, "+
+			"because the other witnesses cannot connect to "+addr
 	}
 }
 
-// whySilent reads in the last error what ails a witness; nil if that may be anything.
+// diagnoseConnectionError fills in and returns the impairment that the last error in contacting the
+// peer indicates. It returns nil if there was no error, or if the error has no specific cause.
 //
-// The cases go from the most telling to the least: a refused connection is what every
-// stopped witness gives, whatever stopped it.
-func whySilent(i *health.Impairment, p *peerInfo, addr string) *health.Impairment {
-	if p.err == nil {
+// The cases go from the most specific to the least. Every stopped witness refuses connections,
+// whatever has stopped it.
+func diagnoseConnectionError(impairment *health.Impairment, peer *peerInfo, addr string) *health.Impairment {
+	if peer.err == nil {
 		return nil
 	}
-	i.Detail = p.err.Error()
-	reason := pki.HandshakeFailureReason(p.err)
+	impairment.Detail = peer.err.Error()
+	reason := pki.HandshakeFailureReason(peer.err)
 	var refused refusedError
 	switch {
-	case p.impaired != nil && p.impaired.Cause == health.ImpairedDiskFull: // and then it stopped
-		i.Cause, i.Reason = health.ImpairedDiskFull, "is unreachable, and last reported that its disk is full"
-	case errors.Is(p.err, errWithoutLog):
-		i.Cause, i.Reason = health.ImpairedWiped, "is rejected by the other witnesses, because it restarted without its Raft log"
-	case errors.As(p.err, &refused):
-		i.Cause, i.Reason = health.ImpairedRefused, "rejects connections from the other witnesses: "+textutil.TruncateDetail(string(refused))
+	// The peer reported a full disk before it became unreachable.
+	case peer.impaired != nil && peer.impaired.Cause == health.ImpairedDiskFull:
+		impairment.Cause, impairment.Reason = health.ImpairedDiskFull, "is unreachable, and last reported that its "+
+			"disk is full"
+	case errors.Is(peer.err, errWithoutLog):
+		impairment.Cause, impairment.Reason = health.ImpairedWiped, "is rejected by the other witnesses, "+
+			"because it restarted without its Raft log"
+	case errors.As(peer.err, &refused):
+		impairment.Cause, impairment.Reason = health.ImpairedRefused, "rejects connections from the other witnesses: "+
+			textutil.TruncateDetail(string(refused))
 	case reason == "expired certificate":
-		i.Cause, i.Reason = health.ImpairedCertificate, "is not trusted, because its certificate has expired or the clocks differ"
+		impairment.Cause, impairment.Reason = health.ImpairedCertificate, "is not trusted, because its certificate "+
+			"has expired or the clocks differ"
 	case reason == "unknown CA" || reason == "name mismatch" || reason == "invalid certificate":
-		i.Cause, i.Reason = health.ImpairedCertificate, "is not trusted, because its certificate has the wrong CA, name or type"
+		impairment.Cause, impairment.Reason = health.ImpairedCertificate, "is not trusted, because its certificate "+
+			"has the wrong CA, name or type"
 	case reason == "rejected by peer":
-		i.Cause, i.Reason = health.ImpairedCertificate, "rejects the certificates of the other witnesses (the certificates may have expired, or its clock may be wrong)"
-	case errors.Is(p.err, syscall.ECONNREFUSED):
-		i.Cause, i.Reason = health.ImpairedStopped, "is not running (nothing is listening on "+addr+")"
+		impairment.Cause, impairment.Reason = health.ImpairedCertificate, "rejects the certificates of the other "+
+			"witnesses (the certificates may have expired, or its clock may be wrong)"
+	case errors.Is(peer.err, syscall.ECONNREFUSED):
+		impairment.Cause, impairment.Reason = health.ImpairedStopped, "is not running (nothing is listening on "+addr+
+			")"
 	default:
 		return nil
 	}
-	return i
+	return impairment
 }
 
 var errWithoutLog = errors.New("restarted without its Raft log")
 
-// refusedError is what a witness answers that does not talk to this one.
+// refusedError is the reason why a handshake with another witness was rejected.
 type refusedError string
 
 func (e refusedError) Error() string { return "connection rejected: " + string(e) }

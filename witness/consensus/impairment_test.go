@@ -10,8 +10,9 @@ import (
 	"github.com/quorate/quorate/witness/membership"
 )
 
-// impairments returns what one witness knows of the others, and of itself.
-func impairments(n *running) map[string]string {
+// impairmentCauses returns the causes of all impairments that n knows, by witness, including its
+// own.
+func impairmentCauses(n *runningNode) map[string]string {
 	out := map[string]string{}
 	for _, m := range n.Witnesses() {
 		if m.Impaired != nil {
@@ -21,30 +22,33 @@ func impairments(n *running) map[string]string {
 	return out
 }
 
-// A witness that answers and stores nothing is known to all that can be asked within ten
-// seconds, and with one more failure nothing is decided, as they say. While all is well
-// nobody is slandered, whoever restarts.
-func TestAliveIsNotAble(t *testing.T) {
+// All healthy witnesses report a witness that responds but stores nothing within ten seconds. One
+// more failure then blocks all commits. No impairment is reported while all witnesses are healthy.
+func TestReachableWitnessThatStoresNothingIsImpaired(t *testing.T) {
 	type scenario struct {
-		happens func(l *lab, name string)
+		happens func(l *testCluster, name string)
 		cause   string
-		mend    func(l *lab, name string)
+		mend    func(l *testCluster, name string)
 	}
-	each(t, map[string]scenario{
+	forEachCase(t, map[string]scenario{
 		"its disk is full": {
-			func(l *lab, name string) { l.disks[name].log.full.Store(true) }, health.ImpairedDiskFull,
-			func(l *lab, name string) { l.disks[name].log.full.Store(false) },
+			func(l *testCluster, name string) { l.disks[name].log.full.Store(true) }, health.ImpairedDiskFull,
+			func(l *testCluster, name string) { l.disks[name].log.full.Store(false) },
 		},
 		"it has another address, and does not know which": {
-			func(l *lab, name string) {
+			func(l *testCluster, name string) {
 				l.crash(name)
-				l.tune = func(o *Options) { o.Advertise = "0.0.0.0:7400" }
+				l.configure = func(o *Options) { o.Advertise = "0.0.0.0:7400" }
 				l.startAt(name, "elsewhere")
-				l.tune = nil
+				l.configure = nil
 			}, health.ImpairedAddressMismatch,
-			func(l *lab, name string) {
+			func(l *testCluster, name string) {
 				for _, peer := range []string{"nowhere", "elsewhere"} {
-					_, err := l.leader().ChangeMembership(l.t.Context(), membership.Change{Op: membership.OpUpdate, Name: name, Peer: peer})
+					_, err := l.leader().ChangeMembership(l.t.Context(), membership.Change{
+						Op:   membership.OpUpdate,
+						Name: name,
+						Peer: peer,
+					})
 					if (err == nil) != (peer == "elsewhere") {
 						l.t.Errorf("update to %s: %v", peer, err)
 					}
@@ -52,12 +56,12 @@ func TestAliveIsNotAble(t *testing.T) {
 			},
 		},
 	}, func(t *testing.T, c scenario) {
-		l := newLab(t, nil, abc...)
-		l.upgraded()
-		for range size(15, 60) {
+		l := newSimulatedCluster(t, nil, abc...)
+		l.awaitUpgraded()
+		for range shortOrLong(15, 60) {
 			time.Sleep(time.Second)
-			for _, r := range l.live {
-				if got := impairments(r); len(got) > 0 {
+			for _, r := range l.nodes {
+				if got := impairmentCauses(r); len(got) > 0 {
 					t.Fatalf("%s says %v while all is well", r.name, got)
 				}
 			}
@@ -66,13 +70,14 @@ func TestAliveIsNotAble(t *testing.T) {
 		c.happens(l, bad)
 		put(t, lead.Node, "/after", "x")
 		time.Sleep(10 * time.Second)
-		for who, r := range l.live {
-			if got := impairments(r); who != bad && (len(got) != 1 || got[bad] != c.cause) {
+		for who, r := range l.nodes {
+			if got := impairmentCauses(r); who != bad && (len(got) != 1 || got[bad] != c.cause) {
 				t.Errorf("%s says %v of %s, want %s", who, got, bad, c.cause)
 			}
 		}
-		other := slices.DeleteFunc(l.followers(), func(r *running) bool { return r.name == bad })[0].name
-		if v, err := lead.EvaluateMembershipChange(t.Context(), membership.Change{Op: membership.OpRemove, Name: other}); err != nil || v.Rule != "witness.quorum" {
+		other := slices.DeleteFunc(l.followers(), func(r *runningNode) bool { return r.name == bad })[0].name
+		removal := membership.Change{Op: membership.OpRemove, Name: other}
+		if v, err := lead.EvaluateMembershipChange(t.Context(), removal); err != nil || v.Rule != "witness.quorum" {
 			t.Errorf("removing the only other one that stores the log: %+v %v", v, err)
 		}
 
@@ -85,30 +90,30 @@ func TestAliveIsNotAble(t *testing.T) {
 		l.start(other)
 		c.mend(l, bad)
 		l.put("/mended", "x")
-		l.settle()
+		l.awaitConvergence()
 		time.Sleep(10 * time.Second)
-		if got := impairments(l.leader()); len(got) > 0 {
+		if got := impairmentCauses(l.leader()); len(got) > 0 {
 			t.Errorf("still %v", got)
 		}
 	})
 }
 
 func TestWipedWitnessIsNamed(t *testing.T) {
-	trio(t, func(t *testing.T, l *lab) {
+	withThreeWitnesses(t, func(t *testing.T, l *testCluster) {
 		time.Sleep(10 * time.Second)
 		l.crash("c")
-		l.putBack("c", image{newStallStore(), t.TempDir()})
+		l.restoreImage("c", diskImage{newStallStore(), t.TempDir()})
 		l.start("c")
 		time.Sleep(10 * time.Second)
-		if got := impairments(l.live["a"]); got["c"] != health.ImpairedWiped {
+		if got := impairmentCauses(l.nodes["a"]); got["c"] != health.ImpairedWiped {
 			t.Error(got)
 		}
 	})
 }
 
-// A leader whose disk is full does not lead for long.
-func TestFullLeaderYields(t *testing.T) {
-	trio(t, func(t *testing.T, l *lab) {
+// A leader whose disk is full soon gives up its leadership.
+func TestLeaderWithAFullDiskHandsOver(t *testing.T) {
+	withThreeWitnesses(t, func(t *testing.T, l *testCluster) {
 		time.Sleep(10 * time.Second)
 		full := l.leader().name
 		l.disks[full].log.full.Store(true)

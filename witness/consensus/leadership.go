@@ -16,26 +16,30 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// leadership is one term in which this node leads. All that only a leader has,
-// the clock and the deadlines, lives and dies with it.
+// leadership holds the state of one Raft term in which this node is the leader. The cluster clock
+// and the lease deadlines exist only on a leader, and are created and discarded with this value.
+//
+// A leadership becomes active when the leader has applied all earlier entries, has committed an
+// entry of its own term, and has set the deadlines of all leases.
 type leadership struct {
 	term  uint64
-	ctx   context.Context // ends with the leadership
-	clock clock
+	ctx   context.Context // ctx ends with the leadership.
+	clock leaderClock
 
-	began time.Time // when it took office
+	activeSince time.Time // activeSince is when the leadership became active.
 
-	lease *lessor.Lessor // deadlines; never taken over from another leadership
+	// lessor tracks the lease deadlines, which are never inherited from another leadership.
+	lessor *lessor.Lessor
 
-	unmarker unmarker
+	resetter checkpointResetter
 
-	work chan func() // for the goroutines of serveWork
+	work chan func() // work passes functions to the serveWork goroutines.
 
-	ready chan struct{} // closed when the barrier and the first entry are applied
+	ready chan struct{} // ready is closed when the leadership becomes active.
 }
 
-// isReady says that it has taken office and has not ended. Before that the state may lack
-// entries of earlier terms, and leases have no deadlines.
+// isReady reports whether the leadership has become active and has not ended. Before it is active,
+// the state may lack entries of earlier terms, and leases have no deadlines.
 func (l *leadership) isReady() bool {
 	select {
 	case <-l.ready:
@@ -45,173 +49,187 @@ func (l *leadership) isReady() bool {
 	}
 }
 
-// clock is cluster time on a leader: the state's time at its election plus its
-// own monotonic time since. It never runs backwards, and stands still while
-// there is no leader.
+// leaderClock measures cluster time on a leader. That is the time in the state at the election,
+// plus the leader's monotonic time since then. Cluster time never runs backwards, and stands still
+// while there is no leader.
 //
-// No wall clock takes part, so a step of NTP ends nothing. A clock that stands still can
-// only make waits longer, which is the safe side for every timeout in the state.
-type clock struct {
+// No wall clock is involved, so an NTP step cannot make anything expire. A clock that stands still
+// only makes waits longer, which is the safe direction for every timeout in the state.
+type leaderClock struct {
 	mu    sync.Mutex
 	base  entry.Time
 	since time.Time
 	last  entry.Time
 }
 
-func (c *clock) start(base entry.Time) {
+// start sets the clock to base, from where it advances with the monotonic clock.
+func (c *leaderClock) start(base entry.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.base, c.since, c.last = base, time.Now(), base
+	c.base = base
+	c.since = time.Now()
+	c.last = base
 }
 
-func (c *clock) now() entry.Time {
+// now returns the current cluster time, which is never lower than an earlier result.
+func (c *leaderClock) now() entry.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.last = max(c.last, c.base.Add(time.Since(c.since)))
 	return c.last
 }
 
-// following lasts as long as this node believes in the same leader.
+// leaderBelief is a context that lasts as long as this node considers the same witness the leader.
 //
-// Requests that were forwarded hang on its context, so that they end with the leader
-// instead of with their timeout.
-type following struct {
-	ctx context.Context
-	end context.CancelFunc
+// Forwarded requests watch it, so that they end when the leader changes and not only at their
+// timeout.
+type leaderBelief struct {
+	ctx    context.Context
+	cancel context.CancelFunc
 }
 
-func newFollowing() *following {
+func newLeaderBelief() *leaderBelief {
 	ctx, cancel := context.WithCancel(context.Background())
-	return &following{ctx, cancel}
+	return &leaderBelief{ctx, cancel}
 }
 
-// followLeader ends the present following whenever Raft changes its mind about
-// who leads, also to "nobody".
-func (n *Node) followLeader(ctx context.Context, r *raft.Raft) {
+// trackLeaderChanges cancels and replaces the current leaderBelief whenever Raft reports another
+// leader, or no leader. It runs until ctx ends.
+func (n *Node) trackLeaderChanges(ctx context.Context, raftNode *raft.Raft) {
 	changes := make(chan raft.Observation, 16)
 	o := raft.NewObserver(changes, false, func(o *raft.Observation) bool {
 		_, ok := o.Data.(raft.LeaderObservation)
 		return ok
 	})
-	r.RegisterObserver(o)
-	defer r.DeregisterObserver(o)
+	raftNode.RegisterObserver(o)
+	defer raftNode.DeregisterObserver(o)
 	for {
 		select {
 		case <-changes:
-			n.followed.Swap(newFollowing()).end()
+			n.leaderBelief.Swap(newLeaderBelief()).cancel()
 		case <-ctx.Done():
-			n.followed.Load().end()
+			n.leaderBelief.Load().cancel()
 			return
 		}
 	}
 }
 
-// followLeadership starts and ends leaderships as Raft elects and deposes us.
-func (n *Node) followLeadership(ctx context.Context, r *raft.Raft) {
+// trackOwnLeadership starts and ends leaderships as this node wins and loses the Raft leadership,
+// and as it enters and leaves service. It runs until ctx ends.
+func (n *Node) trackOwnLeadership(ctx context.Context, raftNode *raft.Raft) {
 	end := func() {}
 	defer func() { end() }()
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case leads := <-r.LeaderCh():
-			// Raft drops signals that nobody took: a second "true" is a new term.
+		case leads := <-raftNode.LeaderCh():
+			// Raft drops signals that were not received in time, so a second "true" means a new
+			// term.
 			end()
 			end = func() {}
 			if leads && n.InService() {
-				end = n.beginLeadership(ctx, r)
+				end = n.beginLeadership(ctx, raftNode)
 			}
 		case <-n.service.changed:
-			// A witness that resumes takes office again, so that every lease gets its full time.
+			// A witness that returns to service starts a new leadership, so that every lease gets
+			// its full time.
 			end()
 			end = func() {}
-			if r.State() == raft.Leader && n.InService() {
-				end = n.beginLeadership(ctx, r)
+			if raftNode.State() == raft.Leader && n.InService() {
+				end = n.beginLeadership(ctx, raftNode)
 			}
 		}
 	}
 }
 
-// beginLeadership returns a function that ends it and waits for its goroutines.
-func (n *Node) beginLeadership(parent context.Context, r *raft.Raft) (end func()) {
+// beginLeadership creates the leadership for the current term, and starts leadTerm for it. The
+// returned function ends the leadership and waits for leadTerm.
+func (n *Node) beginLeadership(parent context.Context, raftNode *raft.Raft) (end func()) {
 	ctx, cancel := context.WithCancel(parent)
-	l := &leadership{term: r.CurrentTerm(), ctx: ctx, ready: make(chan struct{}), work: make(chan func())}
-	l.lease = lessor.New(n.opts.ElectionTimeout)
+	lead := &leadership{term: raftNode.CurrentTerm(), ctx: ctx, ready: make(chan struct{}), work: make(chan func())}
+	lead.lessor = lessor.New(n.opts.ElectionTimeout)
 	for range workers {
-		n.background.start(l.serveWork) // refused in a shutdown, when nobody needs them
+		n.background.start(lead.serveWork) // This only fails during a shutdown, when no worker is needed.
 	}
-	n.lead.Store(l)
-	done, _ := background(ctx, func(context.Context) { n.leadTerm(l, r) })
+	n.leadership.Store(lead)
+	done, _ := startCancelable(ctx, func(context.Context) { n.leadTerm(lead, raftNode) })
 	return func() {
-		n.lead.CompareAndSwap(l, nil)
+		n.leadership.CompareAndSwap(lead, nil)
 		cancel()
 		<-done
-		l.lease.Close()
+		lead.lessor.Close()
 	}
 }
 
-// leadTerm takes office and then keeps the leases: first everything committed
-// is applied, then an entry makes the term visible, then all leases get their
-// full time, and only then is anything answered.
-func (n *Node) leadTerm(l *leadership, r *raft.Raft) {
-	// A new leader has all committed entries, but learns which they are only by
-	// committing one of its own term (thesis 6.4).
-	for n.await(l.ctx, r.Barrier(0)) != nil {
-		if !retry.Sleep(l.ctx, 50*time.Millisecond) {
+// leadTerm activates a leadership, and then watches the lease deadlines until the leadership ends.
+//
+// The order of the steps ensures that a lease never expires early and that no response is stale.
+// First, all committed entries are applied. Then an entry makes the new term visible in the state,
+// and all leases get new deadlines. Only after that does the leader respond to requests.
+func (n *Node) leadTerm(lead *leadership, raftNode *raft.Raft) {
+	// A new leader has all committed entries, but only learns which entries those are by committing
+	// one in its own term (Raft thesis 6.4).
+	for n.awaitFuture(lead.ctx, raftNode.Barrier(0)) != nil {
+		if !retry.Sleep(lead.ctx, 50*time.Millisecond) {
 			return
 		}
 	}
-	if r.State() != raft.Leader || r.CurrentTerm() != l.term {
-		return // a signal that came late; the next one follows
+	if raftNode.State() != raft.Leader || raftNode.CurrentTerm() != lead.term {
+		return // The leadership signal was outdated, and the next one will follow.
 	}
-	s := n.State()
-	l.clock.start(s.Now)
-	// Raft's own no-op never reaches the state machine. This entry does, and gives the
-	// state the term by which it voids what earlier leaders still have under way.
+	state := n.State()
+	lead.clock.start(state.Now)
+	// Raft's own no-op entry never reaches the state machine. This entry does, and gives the state
+	// the new term, so that it ignores term-bound commands of earlier leaders that are still in
+	// flight.
 	var first entry.Command
-	if s.ClusterID == 0 {
+	if state.ClusterID == 0 {
 		first = entry.Bootstrap{ClusterID: randomID(), Level: *n.opts.level}
 	} else {
-		first = n.firstTouch(s, time.Now())
+		first = n.newTermNoop(state, time.Now())
 	}
 	for {
 		sent := time.Now()
-		_, err := n.append(l.ctx, l, r, first)
+		_, err := n.commitCommand(lead.ctx, lead, raftNode, first)
 		if err == nil {
-			// A majority has taken it in this term, which proves as much as a round. Until the
-			// first of those the age would else be that of an earlier office.
-			n.verified.Store(&sent)
+			// A majority has stored the entry in this term, which proves as much as a verification
+			// round. Without this, the contact age would be that of an earlier leadership until the
+			// first round.
+			n.verifiedAt.Store(&sent)
 			break
 		}
-		n.opts.Log.Warn("this witness was elected Raft leader, but cannot commit its first log entry yet. It will retry", "term", l.term, "err", err)
-		if !retry.Sleep(l.ctx, 50*time.Millisecond) {
+		n.opts.Log.Warn("this witness was elected Raft leader, but cannot commit its first log entry yet. "+
+			"It will retry", "term", lead.term, "err", err)
+		if !retry.Sleep(lead.ctx, 50*time.Millisecond) {
 			return
 		}
 	}
-	l.began = time.Now()
-	l.lease.Promote(l.began, n.State())
-	close(l.ready)
-	n.opts.Log.Info("this witness is now the Raft leader", "term", l.term, "index", n.State().Index)
+	lead.activeSince = time.Now()
+	lead.lessor.Promote(lead.activeSince, n.State())
+	close(lead.ready)
+	n.opts.Log.Info("this witness is now the Raft leader", "term", lead.term, "index", n.State().Index)
 	restarted := false
-	panics.Loop(l.ctx, func() {
-		if restarted { // The deadlines were not watched during the backoff, as in a pause.
-			l.lease.Resume(time.Now(), n.State())
+	panics.Loop(lead.ctx, func() {
+		if restarted { // After a panic, the deadlines were not watched during the backoff, as in a pause.
+			lead.lessor.Resume(time.Now(), n.State())
 		}
 		restarted = true
-		n.keepLeases(l, r)
+		n.watchLeaseDeadlines(lead, raftNode)
 	})
 }
 
-// await waits for a future of Raft, but not longer than ctx. It calls the given
-// functions when the future is done, even if that is after it returned.
-func (n *Node) await(ctx context.Context, f raft.Future, then ...func()) error {
+// awaitFuture waits for a Raft future until ctx ends. The onDone functions are called when the
+// future completes, even if awaitFuture has returned by then. During a shutdown, awaitFuture may
+// return raft.ErrRaftShutdown without calling them.
+func (n *Node) awaitFuture(ctx context.Context, future raft.Future, onDone ...func()) error {
 	done := make(chan error, 1)
-	endWith(f, n.raftEnded)
-	// The goroutine ends with the future, or with Raft.
+	endFutureOnShutdown(future, n.raftEnded)
+	// The goroutine ends when the future completes, or when Raft has stopped.
 	started := n.background.start(func() {
-		done <- f.Error()
-		for _, g := range then {
-			g()
+		done <- future.Error()
+		for _, callback := range onDone {
+			callback()
 		}
 	})
 	if !started {
@@ -225,11 +243,11 @@ func (n *Node) await(ctx context.Context, f raft.Future, then ...func()) error {
 	}
 }
 
-// endWith lets a future end with Raft. At its shutdown Raft (v1.8.0) answers all of
-// them but those whose entries are committed and wait for the state machine: they
-// would be waited for for ever. It has a field for that, which it sets on some of
-// its futures itself, and the types of which it does not export.
-func endWith(f raft.Future, ended chan struct{}) {
+// endFutureOnShutdown makes a future return when the channel ended is closed. At shutdown, Raft
+// (v1.8.0) completes all futures except those whose entries are committed and waiting for the state
+// machine, which would block forever. Raft has the field ShutdownCh for this purpose, but sets it
+// only on some futures. The types are unexported, so the field is set by reflection.
+func endFutureOnShutdown(f raft.Future, ended chan struct{}) {
 	v := reflect.Indirect(reflect.ValueOf(f))
 	if v.Kind() != reflect.Struct {
 		return
@@ -239,47 +257,50 @@ func endWith(f raft.Future, ended chan struct{}) {
 	}
 }
 
+// randomID returns a random cluster ID that is not zero.
 func randomID() uint64 {
 	var b [8]byte
-	_, _ = rand.Read(b[:])                      // never fails since Go 1.24
-	return binary.BigEndian.Uint64(b[:])>>1 | 1 // positive also as int64: etcd clients print it
+	_, _ = rand.Read(b[:]) // This cannot fail since Go 1.24.
+	// The ID is also positive as an int64, because etcd clients print it.
+	return binary.BigEndian.Uint64(b[:])>>1 | 1
 }
 
-// IsLeader reports whether this node leads and has taken office. It may be out
-// of date; [Node.VerifyLeader] is not.
-func (n *Node) IsLeader() bool { return n.inOffice() != nil }
+// IsLeader reports whether this node is the Raft leader and is ready to respond to requests. The
+// result may be out of date. Use [Node.VerifyLeader] if it must not be.
+func (n *Node) IsLeader() bool { return n.activeLeadership() != nil }
 
-// inOffice returns the leadership of this node if it has taken office, or nil.
-func (n *Node) inOffice() *leadership {
-	if l := n.lead.Load(); l != nil && l.isReady() && n.InService() {
-		return l
+// activeLeadership returns the current leadership if it is active and the witness is in service.
+// Otherwise it returns nil.
+func (n *Node) activeLeadership() *leadership {
+	if lead := n.leadership.Load(); lead != nil && lead.isReady() && n.InService() {
+		return lead
 	}
 	return nil
 }
 
-// Leader returns the name and member id of the leader as far as this node
-// knows; "" and 0 if it knows none.
+// Leader returns the name and the etcd member ID of the Raft leader, as far as this node knows. It
+// returns "" and 0 if it knows no leader, or is out of service.
 func (n *Node) Leader() (name string, id uint64) {
-	r := n.rt()
-	if r == nil || !n.InService() {
+	raftNode := n.runningRaft()
+	if raftNode == nil || !n.InService() {
 		return "", 0
 	}
-	_, sid := r.LeaderWithID()
+	_, sid := raftNode.LeaderWithID()
 	if sid == "" {
 		return "", 0
 	}
 	return string(sid), MemberIDOf(string(sid))
 }
 
-// Term returns the Raft term of the last applied entry. It never inflates in a
-// node that is cut off and stands for election.
+// Term returns the Raft term of the last applied entry. Unlike Raft's current term, it does not
+// increase on an isolated node that starts elections.
 func (n *Node) Term() uint64 { return n.State().Term }
 
-// Now returns cluster time: of this moment on the leader, of the last applied
-// entry elsewhere.
+// Now returns the cluster time. On the leader that is the current time, and on other nodes it is
+// the time of the last applied entry.
 func (n *Node) Now() entry.Time {
-	if l := n.inOffice(); l != nil {
-		return l.clock.now()
+	if lead := n.activeLeadership(); lead != nil {
+		return lead.clock.now()
 	}
 	return n.State().Now
 }

@@ -14,217 +14,256 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// keepLeases ends leases whose deadline has passed, until the leadership ends.
-// The loop watches itself: if it was not run for some ticks, neither were the
-// renewals, so every lease gets its full time again, as after an election.
-func (n *Node) keepLeases(l *leadership, r *raft.Raft) {
+// watchLeaseDeadlines expires overdue leases until the leadership ends. It also commits
+// checkpoints, which record the remaining TTL of leases that are not being renewed.
+//
+// A lease must never expire early. If this loop has not run for several ticks, the process was
+// paused and has not served renewals either. Every lease then gets its full time again, as after an
+// election.
+func (n *Node) watchLeaseDeadlines(lead *leadership, raftNode *raft.Raft) {
 	tick := time.NewTicker(lessor.TickInterval)
 	defer tick.Stop()
 	var work panics.Jobs
 	defer work.Wait()
-	busy := make(chan struct{}, 1) // one expiry or mark at a time, beside the loop: it must go on watching itself
-	gap := gapWatch{last: time.Now(), longest: n.longestGap()}
+	// busy allows one expiry or checkpoint at a time. They are committed outside the loop, which
+	// must keep ticking to detect pauses.
+	busy := make(chan struct{}, 1)
+	detector := pauseDetector{last: time.Now(), threshold: n.pauseThreshold()}
 	for {
 		select {
 		case <-tick.C:
-		case <-l.ctx.Done():
+		case <-lead.ctx.Done():
 			return
 		}
-		now := time.Now() // not the tick's own time, which is as old as a pause
-		if pause := gap.paused(now); pause > 0 {
+		now := time.Now() // The time of the tick itself could be from before a pause.
+		if pause := detector.detectPause(now); pause > 0 {
 			n.metrics.pauses.Inc()
-			n.opts.Log.Warn("the TTL of every lease restarts, because this witness was paused and may have missed renewals", "pause", pause)
-			l.lease.Resume(now, n.State())
+			n.opts.Log.Warn(
+				"the TTL of every lease restarts, because this witness was paused and may have missed renewals",
+				"pause", pause,
+			)
+			lead.lessor.Resume(now, n.State())
 			continue
 		}
-		n.keepContact(l)
+		n.verifyLeadershipIfDue(lead)
 		select {
 		case busy <- struct{}{}:
 		default:
 			continue
 		}
-		ids, epochs := l.lease.StartExpiry(now, n.State())
-		rests := l.lease.StartCheckpoints(now, n.State())
-		if len(ids)+len(rests) == 0 {
+		ids, epochs := lead.lessor.StartExpiry(now, n.State())
+		checkpoints := lead.lessor.StartCheckpoints(now, n.State())
+		if len(ids)+len(checkpoints) == 0 {
 			<-busy
 			continue
 		}
 		work.Go(func() {
 			defer func() { <-busy }()
-			if len(rests) > 0 {
-				n.mark(l, r, rests)
+			if len(checkpoints) > 0 {
+				n.commitCheckpoints(lead, raftNode, checkpoints)
 			}
 			if len(ids) > 0 {
-				n.expire(l, r, cluster.LeaseExpire{IDs: ids, Epochs: epochs, Term: l.term}, now)
+				n.expireLeases(lead, raftNode, cluster.LeaseExpire{IDs: ids, Epochs: epochs, Term: lead.term}, now)
 			}
 		})
 	}
 }
 
-// gapWatch notices that its caller was not run for a while: SIGSTOP, a frozen
-// virtual machine, a starved processor.
-type gapWatch struct {
-	last    time.Time
-	longest time.Duration
+// pauseDetector detects that its caller has not run for a while, for example because of SIGSTOP, a
+// frozen virtual machine or CPU starvation.
+type pauseDetector struct {
+	last      time.Time
+	threshold time.Duration
 }
 
-// paused returns the time since its last call if that was too long, or 0.
-func (g *gapWatch) paused(now time.Time) time.Duration {
+// detectPause returns the time since its previous call if that exceeds the threshold, and otherwise
+// 0.
+func (g *pauseDetector) detectPause(now time.Time) time.Duration {
 	gap := now.Sub(g.last)
 	g.last = now
-	if gap > g.longest {
+	if gap > g.threshold {
 		return gap
 	}
 	return 0
 }
 
-// longestGap is the longest time between two ticks that is not a pause.
-func (n *Node) longestGap() time.Duration { return max(3*lessor.TickInterval, n.opts.HeartbeatTimeout) }
-
-// keepContact has leadership proven often enough for [Node.ContactAge].
-func (n *Node) keepContact(l *leadership) {
-	if time.Since(*n.verified.Load()) < n.opts.ElectionTimeout/2 {
-		return
-	}
-	n.background.start(func() { _, _ = n.verify(l.ctx, l) }) // a failure shows as age
+// pauseThreshold returns the longest time between two ticks that does not count as a pause.
+func (n *Node) pauseThreshold() time.Duration {
+	return max(3*lessor.TickInterval, n.opts.HeartbeatTimeout)
 }
 
-// expire proves leadership and then commits the end of the leases. The entry
-// carries the term, and Apply ignores it under any other: only the leader that
-// watched the deadline may act on it. It is never forwarded.
-func (n *Node) expire(l *leadership, r *raft.Raft, end cluster.LeaseExpire, seen time.Time) {
-	defer l.lease.FinishExpiry(end.IDs)
-	ctx, cancel := context.WithTimeout(l.ctx, requestTime)
+// verifyLeadershipIfDue verifies the leadership in the background if the last verification is at
+// least half an election timeout old. This keeps [Node.ContactAge] current on an idle leader.
+func (n *Node) verifyLeadershipIfDue(lead *leadership) {
+	if time.Since(*n.verifiedAt.Load()) < n.opts.ElectionTimeout/2 {
+		return
+	}
+	// A failure shows as a growing contact age.
+	n.background.start(func() { _, _ = n.verifyLeadership(lead.ctx, lead) })
+}
+
+// expireLeases verifies the leadership, and then commits the expiry of leases that were found
+// overdue at detectedAt.
+//
+// Only the leader that watched a deadline may act on it, because a later leader may have renewed
+// the lease. The entry therefore carries the term, Apply ignores it in any other term, and it is
+// never forwarded.
+func (n *Node) expireLeases(lead *leadership, raftNode *raft.Raft, expiry cluster.LeaseExpire, detectedAt time.Time) {
+	defer lead.lessor.FinishExpiry(expiry.IDs)
+	ctx, cancel := context.WithTimeout(lead.ctx, requestTimeout)
 	defer cancel()
-	if _, err := n.verify(ctx, l); err != nil {
+	if _, err := n.verifyLeadership(ctx, lead); err != nil {
 		return
 	}
-	if time.Since(seen) > n.longestGap() {
-		return // paused or too slow: the next tick decides afresh
+	if time.Since(detectedAt) > n.pauseThreshold() {
+		return // The process was paused, or the verification was slow. The next tick decides again.
 	}
-	// Not bounded by ctx: until the entry's fate is known the leases stay
-	// expiring, or a renewal could be answered for a lease that this entry ends.
-	if _, err := n.append(l.ctx, l, r, end); err != nil {
-		n.opts.Log.Warn("cannot record expired leases in the Raft log, which may delay a failover", "leases", len(end.IDs), "err", err)
+	// The timeout of ctx does not apply here. The leases must stay marked as expiring until the
+	// outcome of the entry is known, or a renewal could be acknowledged for a lease that this entry
+	// ends.
+	if _, err := n.commitCommand(lead.ctx, lead, raftNode, expiry); err != nil {
+		n.opts.Log.Warn("cannot record expired leases in the Raft log, which may delay a failover",
+			"leases", len(expiry.IDs), "err", err)
 	}
 }
 
-// KeepAlive renews a lease and returns its TTL in seconds, or 0 if the lease is
-// gone or dead. The answer is given by a leader that proved its leadership
-// after the call; if there is none, the error is a no-quorum error, and whether
-// the lease was renewed is not known.
+// KeepAlive renews a lease and returns its TTL in seconds. It returns 0 if the lease does not exist
+// or is dead (expired or revoked, but not deleted yet).
+//
+// The result comes from a leader that has verified its leadership after the call began. If there is
+// no such leader, KeepAlive returns a no-quorum error, and it is unknown whether the lease was
+// renewed.
 func (n *Node) KeepAlive(ctx context.Context, id int64) (ttl int64, err error) {
-	err = n.atLeader(ctx, harmless, methodKeepAlive, idRequest(id), func(ctx context.Context, l *leadership) error {
-		ttl, err = n.renew(ctx, l, id)
-		return err
-	}, func(resp []byte) error { return json.Unmarshal(resp, &ttl) })
+	err = n.runOnLeader(ctx, idempotent, methodKeepAlive, encodeLeaseID(id),
+		func(ctx context.Context, lead *leadership) error {
+			ttl, err = n.renewLease(ctx, lead, id)
+			return err
+		}, func(resp []byte) error { return json.Unmarshal(resp, &ttl) })
 	return ttl, err
 }
 
-func (n *Node) renew(ctx context.Context, l *leadership, id int64) (int64, error) {
+// renewLease renews a lease on the leader and returns its TTL in seconds, or 0 if it does not exist
+// or is dead.
+//
+// An acknowledged renewal must last for a full TTL, also under the next leader. renewLease
+// therefore requires a recent verification of the leadership, waits for any expiry or checkpoint of
+// the lease that is being committed, and resets a committed checkpoint before it returns.
+func (n *Node) renewLease(ctx context.Context, lead *leadership, id int64) (int64, error) {
 	for {
-		start, err := n.verify(ctx, l)
+		start, err := n.verifyLeadership(ctx, lead)
 		if err != nil {
 			return 0, err
 		}
 		now := time.Now()
 		if now.Sub(start) > n.opts.ElectionTimeout {
-			// We were paused behind the proof. A new leader may have been elected
-			// since, and its deadlines cover one election timeout, not more.
+			// The process was paused after the verification. A new leader may have been elected
+			// since, and its deadlines have a margin of only one election timeout.
 			continue
 		}
-		got := l.lease.Renew(now, n.State(), id)
-		if got.CheckpointReset != nil {
-			// The next leader would count from the mark. Once that is committed, prove
-			// leadership again: the entry may have taken a while.
-			if err := n.unmark(ctx, l, *got.CheckpointReset); err != nil {
+		renewal := lead.lessor.Renew(now, n.State(), id)
+		if renewal.CheckpointReset != nil {
+			// The next leader would count down from the checkpoint. After the reset is committed,
+			// the leadership is verified again, because the commit may have taken a while.
+			if err := n.resetCheckpoint(ctx, lead, *renewal.CheckpointReset); err != nil {
 				return 0, err
 			}
 			continue
 		}
-		if got.Wait == nil {
-			if l.ctx.Err() != nil {
+		if renewal.Wait == nil {
+			if lead.ctx.Err() != nil {
 				return 0, errNotLeading
 			}
-			return got.TTL, nil
+			return renewal.TTL, nil
 		}
 		select {
-		case <-got.Wait:
+		case <-renewal.Wait:
 		case <-ctx.Done():
 			return 0, errNotLeading
 		}
 	}
 }
 
-// LeaseInfo returns how long a lease has left and how long ago it was renewed,
-// as its deadlines on this node say. ok is false if this node does not lead or
-// has no such lease.
+// LeaseInfo returns the remaining time of a lease and the time since its last renewal, according to
+// the deadlines on this node. ok is false if this node is not the leader or has no such lease.
 func (n *Node) LeaseInfo(id int64) (remaining, sinceRenewal time.Duration, ok bool) {
-	l := n.lead.Load()
-	if l == nil || !l.isReady() {
+	lead := n.leadership.Load()
+	if lead == nil || !lead.isReady() {
 		return 0, 0, false
 	}
-	return l.lease.Info(time.Now(), n.State(), id)
+	return lead.lessor.Info(time.Now(), n.State(), id)
 }
 
-// leaseTime is the answer to TimeToLive between nodes.
-type leaseTime struct {
+// timeToLiveResponse is the leader's response to a forwarded TimeToLive call, in seconds.
+type timeToLiveResponse struct {
 	Remaining int64 `json:"remaining"`
 	Granted   int64 `json:"granted"`
 }
 
-// TimeToLive returns the seconds that a lease has left, rounded up, and its
-// TTL; remaining is -1 if there is no such lease and 0 if it is dead. Errors as
-// [Node.KeepAlive].
+// TimeToLive returns the remaining seconds of a lease, rounded up, and the TTL that it was granted
+// with. remaining is -1 if there is no such lease, and 0 if the lease is dead. The errors are those
+// of [Node.KeepAlive].
 func (n *Node) TimeToLive(ctx context.Context, id int64) (remaining, granted int64, err error) {
-	var t leaseTime
-	err = n.atLeader(ctx, harmless, methodTimeToLive, idRequest(id), func(ctx context.Context, l *leadership) error {
-		t, err = n.timeToLive(ctx, l, id)
-		return err
-	}, func(resp []byte) error { return json.Unmarshal(resp, &t) })
+	var t timeToLiveResponse
+	err = n.runOnLeader(ctx, idempotent, methodTimeToLive, encodeLeaseID(id),
+		func(ctx context.Context, lead *leadership) error {
+			t, err = n.timeToLive(ctx, lead, id)
+			return err
+		}, func(resp []byte) error { return json.Unmarshal(resp, &t) })
 	return t.Remaining, t.Granted, err
 }
 
-func (n *Node) timeToLive(ctx context.Context, l *leadership, id int64) (leaseTime, error) {
-	if _, err := n.verify(ctx, l); err != nil {
-		return leaseTime{}, err
+// timeToLive implements [Node.TimeToLive] on the leader, after verifying the leadership.
+func (n *Node) timeToLive(ctx context.Context, lead *leadership, id int64) (timeToLiveResponse, error) {
+	if _, err := n.verifyLeadership(ctx, lead); err != nil {
+		return timeToLiveResponse{}, err
 	}
 	s := n.State()
-	left, _, ok := l.lease.Info(time.Now(), s, id)
+	left, _, ok := lead.lessor.Info(time.Now(), s, id)
 	if !ok {
-		return leaseTime{Remaining: -1}, nil
+		return timeToLiveResponse{Remaining: -1}, nil
 	}
 	granted, _ := s.KV.Lease(id)
-	return leaseTime{Remaining: int64((left + time.Second - 1) / time.Second), Granted: granted.TTL}, nil
+	return timeToLiveResponse{Remaining: int64((left + time.Second - 1) / time.Second), Granted: granted.TTL}, nil
 }
 
-// leaseFloor is the shortest TTL in seconds: a lease must outlive an election.
-func (n *Node) leaseFloor() int64 {
+// minLeaseTTL returns the shortest allowed TTL in seconds. It is 1.5 election timeouts, rounded up,
+// because a lease must outlive an election.
+func (n *Node) minLeaseTTL() int64 {
 	return int64((n.opts.ElectionTimeout*3/2 + time.Second - 1) / time.Second)
 }
 
-func idRequest(id int64) []byte { return fmt.Appendf(nil, "%d", id) }
+func encodeLeaseID(id int64) []byte { return fmt.Appendf(nil, "%d", id) }
 
-func (n *Node) answerKeepAlive(ctx context.Context, _ string, req []byte) ([]byte, error) {
-	return n.answerLease(ctx, req, func(l *leadership, id int64) (any, error) { return n.renew(ctx, l, id) })
+// handleKeepAlive serves a KeepAlive call that a follower has forwarded.
+func (n *Node) handleKeepAlive(ctx context.Context, _ string, req []byte) ([]byte, error) {
+	return n.handleLeaseCall(ctx, req, func(lead *leadership, id int64) (any, error) {
+		return n.renewLease(ctx, lead, id)
+	})
 }
 
-func (n *Node) answerTimeToLive(ctx context.Context, _ string, req []byte) ([]byte, error) {
-	return n.answerLease(ctx, req, func(l *leadership, id int64) (any, error) { return n.timeToLive(ctx, l, id) })
+// handleTimeToLive serves a TimeToLive call that a follower has forwarded.
+func (n *Node) handleTimeToLive(ctx context.Context, _ string, req []byte) ([]byte, error) {
+	return n.handleLeaseCall(ctx, req, func(lead *leadership, id int64) (any, error) {
+		return n.timeToLive(ctx, lead, id)
+	})
 }
 
-func (n *Node) answerLease(ctx context.Context, req []byte, f func(*leadership, int64) (any, error)) ([]byte, error) {
+// handleLeaseCall decodes the lease ID of a forwarded call, runs handle under the active
+// leadership, and encodes the result. It returns errNotExecuted if this node is not the leader.
+func (n *Node) handleLeaseCall(
+	ctx context.Context, req []byte, handle func(*leadership, int64) (any, error),
+) ([]byte, error) {
 	var id int64
 	if err := json.Unmarshal(req, &id); err != nil {
 		return nil, &entry.Error{Code: entry.CodeInvalid, Msg: "another witness forwarded a malformed lease ID"}
 	}
-	l, err := n.readyLead(ctx)
+	lead, err := n.awaitActiveLeadership(ctx)
 	if err != nil {
-		return nil, errNotTaken
+		return nil, errNotExecuted
 	}
-	v, err := f(l, id)
+	response, err := handle(lead, id)
 	if err != nil {
 		return nil, err
 	}
-	return json.Marshal(v)
+	return json.Marshal(response)
 }

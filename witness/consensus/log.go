@@ -11,67 +11,70 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// hcLogger hands the warnings and errors of hashicorp/raft to slog. Its lower
-// levels describe every round of the protocol and are dropped.
+// hcLogger passes the warnings and errors of hashicorp/raft to slog. It drops the lower levels,
+// which describe every round of the protocol.
 type hcLogger struct {
-	hclog.Logger // answers what is not worth answering: names, levels, writers
+	hclog.Logger // The embedded null logger provides the unused methods for names, levels and writers.
 	log          *slog.Logger
 	limiter      *logLimiter
 }
 
-// logLimiter keeps Raft from filling the log. A witness that stands alone, for a day or for a
-// month, makes it complain every second, and logs are kept on cards that wear out. The same
-// complaint about the same peer is logged once in repeatEvery, with how often it came.
+// logLimiter keeps Raft from flooding the log. On a witness that is isolated for a day or a month,
+// Raft logs an error every second, and logs are kept on SD cards that wear out. The same message
+// about the same peer is therefore logged once per logRepeatInterval, with a repeat count.
 type logLimiter struct {
 	mu    sync.Mutex
-	lines map[string]*repeated
+	lines map[string]*loggedMessage
 }
 
-type repeated struct {
-	at    time.Time
-	times int // since then
+// loggedMessage records when a message was last logged.
+type loggedMessage struct {
+	at         time.Time
+	suppressed int // suppressed counts the repeats since then.
 }
 
 const (
-	repeatEvery = time.Minute
-	maxSaid     = 100 // different complaints that are kept in mind
+	logRepeatInterval  = time.Minute
+	maxTrackedMessages = 100 // maxTrackedMessages limits the number of distinct messages that are remembered.
 )
 
-// again says whether a complaint is to be logged now, and how often it was not.
-func (s *logLimiter) again(what string, now time.Time) (before int, yes bool) {
+// shouldLog reports whether the message with this key is to be logged now. If so, it also returns
+// how often the message was suppressed since it was last logged.
+func (s *logLimiter) shouldLog(key string, now time.Time) (suppressed int, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if last := s.lines[what]; last != nil && now.Sub(last.at) < repeatEvery {
-		last.times++
+	if last := s.lines[key]; last != nil && now.Sub(last.at) < logRepeatInterval {
+		last.suppressed++
 		return 0, false
 	} else if last != nil {
-		before = last.times
+		suppressed = last.suppressed
 	}
-	// Forgetting all is good enough: the price is one line too many of each.
-	if len(s.lines) >= maxSaid {
+	// Forgetting all messages is good enough. It only costs one extra line for each of them.
+	if len(s.lines) >= maxTrackedMessages {
 		clear(s.lines)
 	}
-	s.lines[what] = &repeated{at: now}
-	return before, true
+	s.lines[key] = &loggedMessage{at: now}
+	return suppressed, true
 }
 
 var _ hclog.Logger = hcLogger{}
 
 func newHCLogger(log *slog.Logger) hclog.Logger {
-	return hcLogger{Logger: hclog.NewNullLogger(), log: log, limiter: &logLimiter{lines: map[string]*repeated{}}}
+	return hcLogger{Logger: hclog.NewNullLogger(), log: log, limiter: &logLimiter{lines: map[string]*loggedMessage{}}}
 }
 
+// Log implements hclog.Logger. It passes warnings and errors to slog, and suppresses repeats.
 func (l hcLogger) Log(level hclog.Level, msg string, args ...any) {
 	if level < hclog.Warn {
 		return
 	}
-	to := slog.LevelWarn
+	slogLevel := slog.LevelWarn
 	if level >= hclog.Error {
-		to = slog.LevelError
+		slogLevel = slog.LevelError
 	}
-	about := msg
+	key := msg
 	for i, a := range args {
-		// slog does not know hclog's lazy formats, and its JSON handler does not call
+		// Package slog does not know hclog's lazy formats, and its JSON handler does not call
 		// String.
 		switch a := a.(type) {
 		case hclog.Format:
@@ -79,20 +82,20 @@ func (l hcLogger) Log(level hclog.Level, msg string, args ...any) {
 		case fmt.Stringer:
 			args[i] = a.String()
 		}
-		// Of the arguments only the peer tells complaints apart: terms and errors change
-		// from one to the next.
+		// Only the peer distinguishes messages with the same text. Other arguments, such as terms
+		// and errors, change from one message to the next.
 		if i%2 == 1 && slices.Contains([]any{"target", "peer", "server-id", "from"}, args[i-1]) {
-			about += fmt.Sprint(" ", args[i])
+			key += fmt.Sprint(" ", args[i])
 		}
 	}
-	before, yes := l.limiter.again(about, time.Now())
-	if !yes {
+	suppressed, ok := l.limiter.shouldLog(key, time.Now())
+	if !ok {
 		return
 	}
-	if before > 0 {
-		args = append(args, "repeated", before)
+	if suppressed > 0 {
+		args = append(args, "repeated", suppressed)
 	}
-	l.log.Log(context.Background(), to, "raft: "+msg, args...)
+	l.log.Log(context.Background(), slogLevel, "raft: "+msg, args...)
 }
 
 func (l hcLogger) Warn(msg string, args ...any)  { l.Log(hclog.Warn, msg, args...) }
@@ -100,7 +103,8 @@ func (l hcLogger) Error(msg string, args ...any) { l.Log(hclog.Error, msg, args.
 func (hcLogger) IsWarn() bool                    { return true }
 func (hcLogger) IsError() bool                   { return true }
 
-// With shares the limiter, or each derived logger would have a budget of its own.
+// With implements hclog.Logger. The derived logger shares the limiter, so that it does not get a
+// rate limit of its own.
 func (l hcLogger) With(args ...any) hclog.Logger {
 	return hcLogger{Logger: l.Logger, log: l.log.With(args...), limiter: l.limiter}
 }

@@ -1,7 +1,6 @@
 package consensus
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -18,200 +17,227 @@ import (
 	"github.com/quorate/quorate/witness/membership"
 )
 
-// memberRequest asks the leader for a change of membership, for its verdict about
-// one, or to let another witness lead.
+// memberRequest asks the Raft leader to change the membership of the witnesses, to evaluate such a
+// change, or to transfer its leadership.
 //
-// Membership changes by one server at a time (thesis 4.1): any majority before a step
-// overlaps any majority after it, so there is no joint configuration. Each step looks at
-// the membership as it is, so a change that was interrupted can be repeated.
+// The membership changes by one server at a time (Raft thesis 4.1). Any majority before a step
+// overlaps any majority after it, so no joint configuration is needed. Each step starts from the
+// current membership, so an interrupted change can be repeated.
 type memberRequest struct {
-	Op          string             `json:"op"` // of the change, or one of the following
+	Op          string             `json:"op"` // Op is the operation of Change, or opTransfer or opEvaluate.
 	Change      membership.Change  `json:"change"`
 	Attribution *entry.Attribution `json:"who,omitempty"`
 }
 
 const (
-	opTransfer = "transfer" // let Name lead
-	opJudge    = "judge"    // say what the change would do
+	opTransfer = "transfer" // opTransfer makes Change.Name the leader.
+	opEvaluate = "judge"    // opEvaluate only reports what the change would do.
 )
 
-// catchUpTime bounds how long a new member may take to copy the log.
+// catchUpTime limits how long a new witness may take to copy the log.
 const catchUpTime = 20 * time.Second
 
-// AddWitness takes a witness in: first without a vote, and with one as soon as
-// it has the log. If it does not catch up in time it stays without a vote, the
-// error says so, and the call may be repeated.
+// AddWitness adds a witness as a nonvoter, and makes it a voter as soon as it has copied the log.
+// If the witness does not catch up in time, it remains a nonvoter, the error says so, and the call
+// may be repeated.
 func (n *Node) AddWitness(ctx context.Context, name, addr string) error {
 	_, err := n.ChangeMembership(ctx, membership.Change{Op: membership.OpAdd, Name: name, Peer: addr})
 	return err
 }
 
-// EvaluateMembershipChange returns what a change would lead to, from the leader, which asks
-// every witness whether it is there. Nothing is changed.
-func (n *Node) EvaluateMembershipChange(ctx context.Context, c membership.Change) (membership.ChangeEvaluation, error) {
-	var v membership.ChangeEvaluation
-	req := memberRequest{Op: opJudge, Change: c}
-	err := n.askMember(ctx, req, &v)
-	return v, err
+// EvaluateMembershipChange returns what a change would lead to, without making it. The leader
+// evaluates the change after checking which witnesses respond.
+func (n *Node) EvaluateMembershipChange(
+	ctx context.Context, change membership.Change,
+) (membership.ChangeEvaluation, error) {
+	var evaluation membership.ChangeEvaluation
+	req := memberRequest{Op: opEvaluate, Change: change}
+	err := n.sendMembershipRequest(ctx, req, &evaluation)
+	return evaluation, err
 }
 
-// ChangeMembership changes the membership, one step at a time, unless a rule forbids
-// it: the error then names the rule. After a no-quorum error it may be repeated,
-// and goes on where it stopped.
-func (n *Node) ChangeMembership(ctx context.Context, c membership.Change) (membership.ChangeEvaluation, error) {
-	var v membership.ChangeEvaluation
-	// A leader is not made to remove itself (thesis 4.2.2). The verdict comes first, so
-	// that a change that will be refused costs no election.
-	if lead, _ := n.Leader(); leaves(&c) && c.Name == lead {
-		v, err := n.EvaluateMembershipChange(ctx, c)
+// ChangeMembership changes the membership of the witnesses, one step at a time. If a rule forbids
+// the change, the error names that rule. After a no-quorum error the call may be repeated, and
+// continues where it stopped.
+func (n *Node) ChangeMembership(ctx context.Context, change membership.Change) (membership.ChangeEvaluation, error) {
+	var evaluation membership.ChangeEvaluation
+	// A leader is not made to remove itself (Raft thesis 4.2.2), so the leadership is transferred
+	// first. The change is evaluated before that, so that a rejected change causes no election.
+	if lead, _ := n.Leader(); removesVote(&change) && change.Name == lead {
+		evaluation, err := n.EvaluateMembershipChange(ctx, change)
 		if err == nil {
-			err = v.Err()
+			err = evaluation.Err()
 		}
-		if err == nil && v.Before.Voters > 1 {
+		if err == nil && evaluation.Before.Voters > 1 {
 			err = n.TransferLeadership(ctx, "")
 		}
 		if err != nil {
-			return v, err
+			return evaluation, err
 		}
 	}
-	err := n.askMember(ctx, memberRequest{Op: c.Op, Change: c}, &v)
-	return v, err
+	err := n.sendMembershipRequest(ctx, memberRequest{Op: change.Op, Change: change}, &evaluation)
+	return evaluation, err
 }
 
-// leaves says whether a change takes the vote of the witness that it names.
-func leaves(c *membership.Change) bool {
+// removesVote reports whether a change takes the vote away from the witness that it names.
+func removesVote(c *membership.Change) bool {
 	return c.Op == membership.OpRemove || c.Op == membership.OpDemote || c.Op == membership.OpReplace
 }
 
-// askMember has the leader carry req out; v, if not nil, gets its verdict. It may take
-// much longer than other requests, since a new member copies the log meanwhile.
-func (n *Node) askMember(ctx context.Context, req memberRequest, v *membership.ChangeEvaluation) error {
-	ctx, cancel := context.WithTimeout(ctx, maxCallTime)
+// sendMembershipRequest has the leader execute req, and stores the leader's evaluation of the
+// change in evaluation unless that is nil. It allows much more time than other requests, because a
+// new witness may have to copy the log.
+func (n *Node) sendMembershipRequest(
+	ctx context.Context, req memberRequest, evaluation *membership.ChangeEvaluation,
+) error {
+	ctx, cancel := context.WithTimeout(ctx, maxCallDuration)
 	defer cancel()
 	req.Attribution = entry.AttributionFromContext(ctx)
 	raw, err := json.Marshal(req)
 	if err != nil {
 		return err
 	}
-	return n.seekLeader(ctx, once, methodMember, raw, func(ctx context.Context, l *leadership) error {
-		got, err := n.applyMember(ctx, l, req)
-		if v != nil {
-			*v = got
+	return n.retryOnLeader(ctx, atMostOnce, methodMember, raw, func(ctx context.Context, lead *leadership) error {
+		got, err := n.applyMembershipRequest(ctx, lead, req)
+		if evaluation != nil {
+			*evaluation = got
 		}
 		return err
 	}, func(resp []byte) error {
-		if v == nil {
+		if evaluation == nil {
 			return nil
 		}
-		return json.Unmarshal(resp, v)
+		return json.Unmarshal(resp, evaluation)
 	})
 }
 
-func (n *Node) answerMember(ctx context.Context, _ string, raw []byte) ([]byte, error) {
+// handleMembershipRequest serves a membership request that a follower has forwarded.
+func (n *Node) handleMembershipRequest(ctx context.Context, _ string, raw []byte) ([]byte, error) {
 	var req memberRequest
 	if err := json.Unmarshal(raw, &req); err != nil {
-		return nil, &entry.Error{Code: entry.CodeInvalid, Msg: "another witness forwarded a malformed request to change the witness cluster"}
+		return nil, &entry.Error{
+			Code: entry.CodeInvalid,
+			Msg:  "another witness forwarded a malformed request to change the witness cluster",
+		}
 	}
-	l, err := n.readyLead(ctx)
+	lead, err := n.awaitActiveLeadership(ctx)
 	if err != nil {
 		return nil, err
 	}
-	v, err := n.applyMember(entry.WithAttribution(ctx, req.Attribution), l, req)
+	evaluation, err := n.applyMembershipRequest(entry.WithAttribution(ctx, req.Attribution), lead, req)
 	if err != nil {
 		return nil, err
 	}
-	return json.Marshal(v)
+	return json.Marshal(evaluation)
 }
 
-func (n *Node) applyMember(ctx context.Context, l *leadership, req memberRequest) (membership.ChangeEvaluation, error) {
-	r, c := n.rt(), req.Change
+// applyMembershipRequest executes a request on the leader. It evaluates a membership change, and
+// makes the change only if no rule forbids it. A change that takes away the leader's own vote is
+// left to the next leader.
+func (n *Node) applyMembershipRequest(
+	ctx context.Context, lead *leadership, req memberRequest,
+) (membership.ChangeEvaluation, error) {
+	raftNode, change := n.runningRaft(), req.Change
 	if req.Op == opTransfer {
-		return membership.ChangeEvaluation{}, n.transfer(ctx, r, c.Name)
+		return membership.ChangeEvaluation{}, n.transferLeadershipTo(ctx, raftNode, change.Name)
 	}
-	// Judged here and now, by who answers the leader: the caller's view may be old.
-	v, err := n.State().EvaluateMembershipChange(n.probeMembers(ctx), n.opts.Name, c)
-	if req.Op == opJudge || err != nil {
-		return v, err
+	// The change is evaluated with the witnesses that respond to the leader now, because the
+	// caller's view may be outdated.
+	evaluation, err := n.State().EvaluateMembershipChange(n.probeMembers(ctx), n.opts.Name, change)
+	if req.Op == opEvaluate || err != nil {
+		return evaluation, err
 	}
-	if err := v.Err(); err != nil {
-		return v, err
+	if err := evaluation.Err(); err != nil {
+		return evaluation, err
 	}
-	if leaves(&c) && c.Name == n.opts.Name && len(votersOf(r)) > 1 {
-		return v, n.stepAside(ctx, l, r)
+	if removesVote(&change) && change.Name == n.opts.Name && len(votersOf(raftNode)) > 1 {
+		return evaluation, n.transferBeforeOwnRemoval(ctx, lead, raftNode)
 	}
-	switch c.Op {
+	switch change.Op {
 	case membership.OpAdd, membership.OpPromote:
-		err = n.addAndPromote(ctx, l, r, c, &v)
+		err = n.addAndPromote(ctx, lead, raftNode, change, &evaluation)
 	case membership.OpRemove, membership.OpDemote:
-		err = n.removeOrDemote(ctx, l, r, c)
+		err = n.removeOrDemote(ctx, lead, raftNode, change)
 	case membership.OpReplace:
-		err = n.replace(ctx, l, r, c)
+		err = n.replaceWitness(ctx, lead, raftNode, change)
 	case membership.OpUpdate:
-		err = n.updateAddress(ctx, l, r, c, true)
+		err = n.updateAddress(ctx, lead, raftNode, change, true)
 	}
-	return v, err
+	return evaluation, err
 }
 
-// replace does what is left to do of a replacement.
+// replaceWitness performs the remaining steps of replacing one witness with another.
 //
-// The order keeps a majority without the newcomer at every step. A dead witness goes
-// before the new one gets its vote: of four voters with one dead, three would be needed,
-// the untried one among them. A living one goes last.
-func (n *Node) replace(ctx context.Context, l *leadership, r *raft.Raft, c membership.Change) error {
-	in, out := c, c
-	in.Op, in.Name = membership.OpAdd, c.Replacement
-	out.Op, out.Peer = membership.OpRemove, ""
-	if at, ok := n.addressOf(c.Name); ok && at == c.Peer { // the new one stands in its place
-		if err := n.removeOrDemote(ctx, l, r, out); err != nil {
+// The order of the steps keeps a majority that does not depend on the new witness. A dead witness
+// is removed before the new one gets its vote. Otherwise three of four voters would be needed,
+// including the untested one. A live witness is removed last.
+func (n *Node) replaceWitness(
+	ctx context.Context, lead *leadership, raftNode *raft.Raft, change membership.Change,
+) error {
+	addition, removal := change, change
+	addition.Op, addition.Name = membership.OpAdd, change.Replacement
+	removal.Op, removal.Peer = membership.OpRemove, ""
+	// If the new witness has the same address, the old one must be removed first.
+	if at, ok := n.addressOf(change.Name); ok && at == change.Peer {
+		if err := n.removeOrDemote(ctx, lead, raftNode, removal); err != nil {
 			return err
 		}
 	}
-	if !n.votes(c.Replacement) {
-		if err := n.addNonvoter(ctx, l, r, in); err != nil {
+	if !n.isVoter(change.Replacement) {
+		if err := n.addNonvoter(ctx, lead, raftNode, addition); err != nil {
 			return err
 		}
-		if slices.ContainsFunc(n.probeMembers(ctx), func(s membership.Witness) bool { return s.Name == c.Name && !s.Alive }) {
-			if err := n.removeOrDemote(ctx, l, r, out); err != nil {
+		isOldAndDead := func(s membership.Witness) bool { return s.Name == change.Name && !s.Alive }
+		if slices.ContainsFunc(n.probeMembers(ctx), isOldAndDead) {
+			if err := n.removeOrDemote(ctx, lead, raftNode, removal); err != nil {
 				return err
 			}
 		}
-		if err := n.promote(ctx, l, r, in); err != nil {
+		if err := n.promoteToVoter(ctx, lead, raftNode, addition); err != nil {
 			return err
 		}
 	}
-	if !n.isMember(c.Name) {
+	if !n.isMember(change.Name) {
 		return nil
 	}
-	return n.removeOrDemote(ctx, l, r, out)
+	return n.removeOrDemote(ctx, lead, raftNode, removal)
 }
 
-// stepAside hands the leadership over, so that the next leader makes the change:
-// the caller looks for it, since the change was certainly not made here.
-func (n *Node) stepAside(ctx context.Context, l *leadership, r *raft.Raft) error {
+// transferBeforeOwnRemoval transfers the leadership, so that the next leader makes the change that
+// takes this node's vote. On success it returns errNotExecuted, which makes the caller retry the
+// request at the new leader.
+func (n *Node) transferBeforeOwnRemoval(ctx context.Context, lead *leadership, raftNode *raft.Raft) error {
 	// The transfer fails if this node has already lost its leadership, which is the desired result.
-	if err := n.transfer(ctx, r, ""); err != nil && r.State() == raft.Leader {
+	if err := n.transferLeadershipTo(ctx, raftNode, ""); err != nil && raftNode.State() == raft.Leader {
 		return err
 	}
-	// Until this node knows that it does not lead, the caller would come back to it.
+	// Wait until this node knows that it is no longer the leader, or the caller would retry here.
 	select {
-	case <-l.ctx.Done():
+	case <-lead.ctx.Done():
 	case <-ctx.Done():
 	}
-	return errNotTaken
+	return errNotExecuted
 }
 
-// probeMembers returns the membership with those alive that answer now.
+// probeMembers returns all witnesses in the Raft configuration. Another witness is marked as alive
+// if it responds to a hello now and is not impaired.
 func (n *Node) probeMembers(ctx context.Context) []membership.Witness {
-	servers := n.servers()
+	servers := n.raftServers()
 	out := make([]membership.Witness, len(servers))
 	var wg panics.Group
-	for i, s := range servers {
-		name := string(s.ID)
-		out[i] = membership.Witness{Name: name, Voter: s.Suffrage == raft.Voter, Alive: name == n.opts.Name, Peer: string(s.Address)}
+	for i, server := range servers {
+		name := string(server.ID)
+		out[i] = membership.Witness{
+			Name:  name,
+			Voter: server.Suffrage == raft.Voter,
+			Alive: name == n.opts.Name,
+			Peer:  string(server.Address),
+		}
 		if !out[i].Alive {
 			wg.Go(func() {
-				_, err := n.hello(ctx, name)
-				out[i].Alive = err == nil && n.impairment(name, string(s.Address)) == nil // who stores nothing has no vote to give
+				_, err := n.exchangeHello(ctx, name)
+				// A witness that cannot store entries does not help to form a quorum.
+				out[i].Alive = err == nil && n.impairmentOf(name, string(server.Address)) == nil
 			})
 		}
 	}
@@ -219,78 +245,103 @@ func (n *Node) probeMembers(ctx context.Context) []membership.Witness {
 	return out
 }
 
+// isMember reports whether the named witness is in the Raft configuration, with or without a vote.
 func (n *Node) isMember(name string) bool {
 	_, ok := n.addressOf(name)
 	return ok
 }
 
-func (n *Node) votes(name string) bool {
-	return slices.ContainsFunc(n.servers(), func(s raft.Server) bool { return string(s.ID) == name && s.Suffrage == raft.Voter })
+func (n *Node) isVoter(name string) bool {
+	return slices.ContainsFunc(n.raftServers(), func(s raft.Server) bool {
+		return string(s.ID) == name && s.Suffrage == raft.Voter
+	})
 }
 
-// record writes a change of membership into the log: who wanted it, and why.
-func (n *Node) record(ctx context.Context, l *leadership, op string, c membership.Change) error {
-	cmd := membership.RecordChange{Op: op, Name: c.Name, Peer: c.Peer, By: c.By, Reason: c.Reason}
+// recordMembershipChange commits a command that records one step of a membership change in the
+// state, with its author and its reason. It does not change Raft's configuration.
+func (n *Node) recordMembershipChange(
+	ctx context.Context, lead *leadership, op string, change membership.Change,
+) error {
+	cmd := membership.RecordChange{Op: op, Name: change.Name, Peer: change.Peer, By: change.By, Reason: change.Reason}
 	if op == membership.OpUpdate || op == membership.OpRemove {
-		cmd.FormerPeer, _ = n.addressOf(c.Name)
+		cmd.FormerPeer, _ = n.addressOf(change.Name)
 	}
-	// The log has room for one rule.
-	if len(c.Override) > 0 {
-		cmd.OverriddenRule = c.Override[0]
+	// The command can hold only one overridden rule.
+	if len(change.Override) > 0 {
+		cmd.OverriddenRule = change.Override[0]
 	}
-	return outcome(n.append(ctx, l, n.rt(), witness.Attribute(ctx, cmd)))
+	return proposalError(n.commitCommand(ctx, lead, n.runningRaft(), witness.Attribute(ctx, cmd)))
 }
 
-// addAndPromote adds a witness without a vote, waits until it has the log, and gives it
-// a vote. That is judged anew, into v: another witness may have failed meanwhile.
-func (n *Node) addAndPromote(ctx context.Context, l *leadership, r *raft.Raft, c membership.Change, v *membership.ChangeEvaluation) error {
-	// A promotion names no address.
-	if at, ok := n.addressOf(c.Name); ok && c.Peer == "" {
-		c.Peer = at
+// addAndPromote adds a witness as a nonvoter, waits until it has copied the log, and makes it a
+// voter. Another witness may have failed during the wait, so the change is evaluated again before
+// the promotion, and evaluation is updated. The witness remains a nonvoter if the new evaluation
+// does not add a voter.
+func (n *Node) addAndPromote(
+	ctx context.Context,
+	lead *leadership,
+	raftNode *raft.Raft,
+	change membership.Change,
+	evaluation *membership.ChangeEvaluation,
+) error {
+	// A request for a promotion has no address.
+	if at, ok := n.addressOf(change.Name); ok && change.Peer == "" {
+		change.Peer = at
 	}
-	if err := n.addNonvoter(ctx, l, r, c); err != nil || n.votes(c.Name) {
+	if err := n.addNonvoter(ctx, lead, raftNode, change); err != nil || n.isVoter(change.Name) {
 		return err
 	}
-	now, err := n.State().EvaluateMembershipChange(n.probeMembers(ctx), n.opts.Name, c)
-	v.After, v.Warnings = now.After, now.Warnings
-	if err = cmp.Or(err, now.Err()); err != nil || now.After.Voters == now.Before.Voters {
+	latest, err := n.State().EvaluateMembershipChange(n.probeMembers(ctx), n.opts.Name, change)
+	evaluation.After, evaluation.Warnings = latest.After, latest.Warnings
+	if err != nil {
 		return err
 	}
-	return n.promote(ctx, l, r, c)
+	if err := latest.Err(); err != nil {
+		return err
+	}
+	if latest.After.Voters == latest.Before.Voters {
+		return nil
+	}
+	return n.promoteToVoter(ctx, lead, raftNode, change)
 }
 
-// addNonvoter makes a witness a member without a vote, and waits until it has the log.
+// addNonvoter adds a witness without a vote, and waits up to catchUpTime until it has copied the
+// log. It removes the witness again if its version does not support the cluster's feature level.
 //
-// A voter with an empty log would count towards the majority and could confirm nothing
-// until it has caught up (thesis 4.2.1).
-func (n *Node) addNonvoter(ctx context.Context, l *leadership, r *raft.Raft, c membership.Change) error {
-	id, addr := raft.ServerID(c.Name), raft.ServerAddress(c.Peer)
-	if at, ok := n.addressOf(c.Name); !ok || at != c.Peer {
-		if err := n.record(ctx, l, membership.OpAdd, c); err != nil {
+// A voter with an empty log would count toward the size of the quorum, but could not acknowledge
+// anything until it has caught up (Raft thesis 4.2.1).
+func (n *Node) addNonvoter(ctx context.Context, lead *leadership, raftNode *raft.Raft, change membership.Change) error {
+	id, addr := raft.ServerID(change.Name), raft.ServerAddress(change.Peer)
+	if at, ok := n.addressOf(change.Name); !ok || at != change.Peer {
+		if err := n.recordMembershipChange(ctx, lead, membership.OpAdd, change); err != nil {
 			return err
 		}
-		// This changes no majority, so a wrong address or a dead newcomer does no harm.
-		if err := n.await(ctx, r.AddNonvoter(id, addr, 0, 0)); err != nil {
-			return memberError(err)
+		// A nonvoter does not change the quorum, so a wrong address or a dead witness does no harm.
+		if err := n.awaitFuture(ctx, raftNode.AddNonvoter(id, addr, 0, 0)); err != nil {
+			return uncertainChangeError(err)
 		}
 	}
 	wait, cancel := context.WithTimeout(ctx, catchUpTime)
 	defer cancel()
-	// A fixed mark: under steady writes it would never be level with the leader.
+	// The target is fixed, because under steady writes the witness would never reach the leader's
+	// latest index.
 	target := n.State().Index
 	for {
-		h, err := n.hello(wait, c.Name)
-		// Its version is known only once it answers. It would stop at the first entry that
-		// it cannot read, so it is taken out again.
-		if now := n.State().FeatureLevel; err == nil && h.FeatureLevel < now {
-			return errors.Join(tooOld(c.Name, h.FeatureLevel, now), memberError(n.await(ctx, r.RemoveServer(id, 0, 0))))
+		hello, err := n.exchangeHello(wait, change.Name)
+		// The version of the witness is only known once it responds. A version that is too old
+		// would stop at the first entry that it cannot read, so the witness is removed again.
+		if clusterLevel := n.State().FeatureLevel; err == nil && hello.FeatureLevel < clusterLevel {
+			tooOld := versionTooOldError(change.Name, hello.FeatureLevel, clusterLevel)
+			removeErr := n.awaitFuture(ctx, raftNode.RemoveServer(id, 0, 0))
+			return errors.Join(tooOld, uncertainChangeError(removeErr))
 		}
-		if err == nil && h.Index >= target {
+		if err == nil && hello.Index >= target {
 			return nil
 		}
-		if !retry.Sleep(wait, 100*time.Millisecond) || l.ctx.Err() != nil {
-			text := fmt.Sprintf("witness %q at %s was added, but cannot vote yet. It did not copy the Raft log in time. "+
-				"Check that it is running and reachable, and repeat the command", c.Name, c.Peer)
+		if !retry.Sleep(wait, 100*time.Millisecond) || lead.ctx.Err() != nil {
+			text := fmt.Sprintf("witness %q at %s was added, but cannot vote yet. "+
+				"It did not copy the Raft log in time. "+
+				"Check that it is running and reachable, and repeat the command", change.Name, change.Peer)
 			if err != nil {
 				text += ". The last attempt to contact it failed: " + err.Error()
 			}
@@ -299,28 +350,34 @@ func (n *Node) addNonvoter(ctx context.Context, l *leadership, r *raft.Raft, c m
 	}
 }
 
-// promote is the step that changes the majority. It counts from when the entry is
-// appended, not from its commit (thesis 4.1).
-func (n *Node) promote(ctx context.Context, l *leadership, r *raft.Raft, c membership.Change) error {
-	if n.votes(c.Name) {
-		return nil // its invitation was quicker
+// promoteToVoter gives a nonvoter a vote, and records that step. This changes the quorum as soon as
+// the entry is appended, and not only when it is committed (Raft thesis 4.1).
+func (n *Node) promoteToVoter(
+	ctx context.Context, lead *leadership, raftNode *raft.Raft, change membership.Change,
+) error {
+	if n.isVoter(change.Name) {
+		return nil // The witness was already promoted through its invitation.
 	}
-	if err := memberError(n.await(ctx, r.AddVoter(raft.ServerID(c.Name), raft.ServerAddress(c.Peer), 0, 0))); err != nil {
+	future := raftNode.AddVoter(raft.ServerID(change.Name), raft.ServerAddress(change.Peer), 0, 0)
+	if err := uncertainChangeError(n.awaitFuture(ctx, future)); err != nil {
 		return err
 	}
-	return n.record(ctx, l, membership.OpPromote, c)
+	return n.recordMembershipChange(ctx, lead, membership.OpPromote, change)
 }
 
-// removeOrDemote removes a witness, or takes its vote only. Its name is retired first:
-// if the removal then fails, it can be repeated, and nobody else can have the name.
-func (n *Node) removeOrDemote(ctx context.Context, l *leadership, r *raft.Raft, c membership.Change) error {
-	return n.exclusively(ctx, func() error {
-		if err := n.record(ctx, l, c.Op, c); err != nil {
+// removeOrDemote removes a witness, or only takes away its vote. The change is recorded first,
+// which retires the name of a removed witness. If Raft's change then fails, it can be repeated, and
+// no other witness can take the name in the meantime.
+func (n *Node) removeOrDemote(
+	ctx context.Context, lead *leadership, raftNode *raft.Raft, change membership.Change,
+) error {
+	return n.withMembershipLock(ctx, func() error {
+		if err := n.recordMembershipChange(ctx, lead, change.Op, change); err != nil {
 			return err
 		}
-		if c.Op == membership.OpDemote {
-			return memberError(n.await(ctx, r.DemoteVoter(raft.ServerID(c.Name), 0, 0)))
+		if change.Op == membership.OpDemote {
+			return uncertainChangeError(n.awaitFuture(ctx, raftNode.DemoteVoter(raft.ServerID(change.Name), 0, 0)))
 		}
-		return memberError(n.await(ctx, r.RemoveServer(raft.ServerID(c.Name), 0, 0)))
+		return uncertainChangeError(n.awaitFuture(ctx, raftNode.RemoveServer(raft.ServerID(change.Name), 0, 0)))
 	})
 }

@@ -21,12 +21,12 @@ import (
 	"github.com/quorate/quorate/witness/membership"
 )
 
-// TestReplaceADeadWitnessWhileLeasesRenew: 1,000 clients renew their leases while
-// one of three witnesses dies and is replaced. None of them may lose its lease.
+// 1,000 clients renew their leases while one of three witnesses dies and is replaced. No client may
+// lose its lease.
 func TestReplaceADeadWitnessWhileLeasesRenew(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const leases, ttl = 1000, 20
-		l := newLab(t, nil, abc...)
+		l := newSimulatedCluster(t, nil, abc...)
 		lead := l.leader()
 		var wg sync.WaitGroup
 		for i := range leases {
@@ -38,7 +38,10 @@ func TestReplaceADeadWitnessWhileLeasesRenew(t *testing.T) {
 		}
 		wg.Wait()
 		dead := l.follower().name
-		live := slices.DeleteFunc(slices.Collect(maps.Values(l.live)), func(r *running) bool { return r.name == dead }) // at which the clients ask
+		// The clients use these nodes.
+		live := slices.DeleteFunc(slices.Collect(maps.Values(l.nodes)), func(r *runningNode) bool {
+			return r.name == dead
+		})
 		var renewed, lost atomic.Int64
 		renewing, stop := context.WithCancel(t.Context())
 		for i := range leases {
@@ -60,11 +63,18 @@ func TestReplaceADeadWitnessWhileLeasesRenew(t *testing.T) {
 		}
 		l.crash(dead)
 		time.Sleep(ttl * time.Second)
-		change := membership.Change{Op: membership.OpReplace, Name: dead, Replacement: "d", Peer: "d", By: "anna", Reason: "its disk died"}
+		change := membership.Change{
+			Op:          membership.OpReplace,
+			Name:        dead,
+			Replacement: "d",
+			Peer:        "d",
+			By:          "anna",
+			Reason:      "its disk died",
+		}
 		if _, err := l.leader().ChangeMembership(t.Context(), change); entry.ErrorCode(err) != entry.CodeNoQuorum {
 			t.Errorf("a witness that does not run was given a vote: %v", err)
 		}
-		l.start("d") // and now the same again
+		l.start("d") // With d running, the same change succeeds.
 		must.Get(l.leader().ChangeMembership(t.Context(), change))(t)
 		if v, err := l.leader().ChangeMembership(t.Context(), change); err != nil || len(v.Steps) != 0 {
 			t.Errorf("once more: %+v, %v", v, err)
@@ -72,24 +82,27 @@ func TestReplaceADeadWitnessWhileLeasesRenew(t *testing.T) {
 		time.Sleep(3 * ttl * time.Second)
 		stop()
 		wg.Wait()
-		l.settle()
+		l.awaitConvergence()
 		s := l.leader().State()
 		held := len(slices.Collect(s.KV.Leases()))
 		if lost.Load() > 0 || held != leases || renewed.Load() < 5*leases {
-			t.Errorf("%d of %d leases held after %d renewals, %d clients lost theirs", held, leases, renewed.Load(), lost.Load())
+			t.Errorf("%d of %d leases held after %d renewals, %d clients lost theirs",
+				held, leases, renewed.Load(), lost.Load())
 		}
 		if got := len(l.leader().Witnesses()); got != 3 || s.WitnessRemovalIndex(dead) == 0 {
 			t.Errorf("%d members; %s removed at %d", got, dead, s.WitnessRemovalIndex(dead))
 		}
-		if got := l.events("^witness-(add|remove|promote|demote|update|lead):"); !regexp.MustCompile(`^witness-add:.*\nwitness-remove:.*\nwitness-promote:.*$`).MatchString(strings.Join(got, "\n")) {
+		got := l.matchingEvents("^witness-(add|remove|promote|demote|update|lead):")
+		wantOrder := regexp.MustCompile(`^witness-add:.*\nwitness-remove:.*\nwitness-promote:.*$`)
+		if !wantOrder.MatchString(strings.Join(got, "\n")) {
 			t.Errorf("events: %s", got)
 		}
 	})
 }
 
 func TestRemoveTheLeader(t *testing.T) {
-	trio(t, func(t *testing.T, l *lab) {
-		if err := l.follower().RemoveMember(t.Context(), l.leader().name); !says(err, "witness.spare") {
+	withThreeWitnesses(t, func(t *testing.T, l *testCluster) {
+		if err := l.follower().RemoveMember(t.Context(), l.leader().name); !errorContains(err, "witness.spare") {
 			t.Fatalf("one of three living witnesses was removed: %v", err)
 		}
 		for _, askLeader := range []bool{true, false} {
@@ -102,12 +115,12 @@ func TestRemoveTheLeader(t *testing.T) {
 			must.Get(asked.ChangeMembership(t.Context(), change))(t)
 			next := l.leader(gone)
 			put(t, next.Node, "/k", gone)
-			// It never gets back in: neither by itself nor under its old name.
-			until(t, "a removed witness is refused at the peer port", func() bool {
+			// The removed witness can neither reconnect nor be added again under its old name.
+			waitUntil(t, "a removed witness is refused at the peer port", func() bool {
 				_, err := lead.transport.dial(t.Context(), kindRPC, next.name, next.name)
-				return says(err, "was removed from this witness cluster")
+				return errorContains(err, "was removed from this witness cluster")
 			})
-			if err := next.AddWitness(t.Context(), gone, gone); !says(err, "witness.name") {
+			if err := next.AddWitness(t.Context(), gone, gone); !errorContains(err, "witness.name") {
 				t.Errorf("%s was taken in again: %v", gone, err)
 			}
 			l.crash(gone)
@@ -119,42 +132,44 @@ func TestRemoveTheLeader(t *testing.T) {
 }
 
 func TestReplaceAtTheSameAddress(t *testing.T) {
-	trio(t, func(t *testing.T, l *lab) {
+	withThreeWitnesses(t, func(t *testing.T, l *testCluster) {
 		l.put("/k", "v")
 		dead := l.follower().name
 		l.crash(dead)
 		l.startAt("d", dead)
 		change := membership.Change{Op: membership.OpReplace, Name: dead, Replacement: "d", Peer: dead}
 		must.Get(l.leader().ChangeMembership(t.Context(), change))(t)
-		l.settle()
-		if got := l.live["d"].Witnesses(); len(got) != 3 {
+		l.awaitConvergence()
+		if got := l.nodes["d"].Witnesses(); len(got) != 3 {
 			t.Errorf("members %+v", got)
 		}
 	})
 }
 
 func TestRoundTripsAreKnownToAll(t *testing.T) {
-	trio(t, func(t *testing.T, l *lab) {
+	withThreeWitnesses(t, func(t *testing.T, l *testCluster) {
 		l.leader()
-		until(t, "every witness knows all round trips", func() bool { return l.allKnow(func(m Witness) bool { return len(m.RTT) == 2 }) })
+		waitUntil(t, "every witness knows all round trips", func() bool {
+			return l.allKnow(func(m Witness) bool { return len(m.RTT) == 2 })
+		})
 	})
 }
 
-// A removed witness has open connections to the others. They are cut as well, or
-// whoever has its machine could go on to change everything.
+// The open connections of a removed witness are closed too. Otherwise anyone who controls its
+// machine could continue to change the state.
 func TestRemovedWitnessIsCutOff(t *testing.T) {
-	trio(t, func(t *testing.T, l *lab) {
+	withThreeWitnesses(t, func(t *testing.T, l *testCluster) {
 		gone := l.follower()
-		put(t, gone.Node, "/k", "member") // through the leader
+		put(t, gone.Node, "/k", "member") // This opens a connection to the leader.
 		change := membership.Change{Op: membership.OpRemove, Name: gone.name, Override: []string{"witness.spare"}}
 		must.Get(l.leader().ChangeMembership(t.Context(), change))(t)
-		time.Sleep(2 * helloEvery)
-		for _, n := range l.live {
+		time.Sleep(2 * helloInterval)
+		for _, n := range l.nodes {
 			if n == gone {
 				continue
 			}
 			raw := must.Get(witness.EncodeCommand(putCmd("/k", "gone", 0), entry.Stamp{}))(t)
-			if _, err := gone.links.call(t.Context(), n.name, methodPropose, raw); err == nil {
+			if _, err := gone.rpcClient.call(t.Context(), n.name, methodPropose, raw); err == nil {
 				t.Errorf("%s was removed, and %s still takes its proposals", gone.name, n.name)
 			}
 		}
@@ -162,13 +177,15 @@ func TestRemovedWitnessIsCutOff(t *testing.T) {
 	})
 }
 
+// A witness can be added through a follower, an address in use is rejected, and a witness can be
+// removed.
 func TestAddAndRemoveMembers(t *testing.T) {
-	trio(t, func(t *testing.T, l *lab) {
+	withThreeWitnesses(t, func(t *testing.T, l *testCluster) {
 		l.put("/k", "v")
 		f := l.follower()
 		d := l.start("d")
 		must.NoError(t, f.AddWitness(t.Context(), "d", "d"))
-		l.settle()
+		l.awaitConvergence()
 		if len(d.Witnesses()) != 4 || d.State().KV.Get("/k") == nil {
 			t.Errorf("new member: %+v", d.Witnesses())
 		}
@@ -179,33 +196,33 @@ func TestAddAndRemoveMembers(t *testing.T) {
 		must.NoError(t, l.leader().RemoveMember(t.Context(), gone))
 		l.crash(gone)
 		l.put("/k", "w")
-		l.settle()
+		l.awaitConvergence()
 		if got := len(d.Witnesses()); got != 3 {
 			t.Errorf("%d members after a removal", got)
 		}
 	})
 }
 
-// A rolling upgrade: the feature level rises when the last witness is upgraded,
-// and not before. An older version is not taken in afterwards.
+// In a rolling upgrade, the feature level rises when the last witness is upgraded, and not before.
+// An older version cannot join afterwards.
 func TestLevelRisesWithTheLastUpgrade(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const old = entry.MaxFeatureLevel - 1
 		version := old
-		l := newLab(t, func(o *Options) { o.level = new(version) }, abc...)
+		l := newSimulatedCluster(t, func(o *Options) { o.level = new(version) }, abc...)
 		l.leader()
-		put(t, l.live["a"].Node, "/k", "v")
+		put(t, l.nodes["a"].Node, "/k", "v")
 		version = entry.MaxFeatureLevel
 		for _, name := range abc {
-			time.Sleep(10 * time.Second) // hellos are exchanged
+			time.Sleep(10 * time.Second) // The witnesses exchange hellos.
 			if got := l.leader().State().FeatureLevel; got != old {
 				t.Fatalf("level %d before %s is upgraded, want %d", got, name, old)
 			}
-			l.outage(0, name)
+			l.crashAndRestart(0, name)
 			l.leader()
 		}
-		l.upgraded()
-		l.settle()
+		l.awaitUpgraded()
+		l.awaitConvergence()
 
 		version = old
 		l.start("d")
@@ -213,7 +230,7 @@ func TestLevelRisesWithTheLastUpgrade(t *testing.T) {
 		if entry.ErrorCode(err) != entry.CodeRefused {
 			t.Errorf("a witness of an older version is taken in: %v", err)
 		}
-		until(t, "it is no member any more", func() bool { return len(l.leader().Witnesses()) == 3 })
+		waitUntil(t, "it is no member any more", func() bool { return len(l.leader().Witnesses()) == 3 })
 	})
 }
 
@@ -222,12 +239,12 @@ type gatedCommand struct{ cluster.LeaseGrant }
 
 func (gatedCommand) RequiredLevel() int { return entry.MaxFeatureLevel }
 
-// A witness stops at a committed entry that it cannot decode. A new command must therefore stay out of
-// the Raft log until every witness has been upgraded.
+// A witness stops at a committed entry that it cannot decode. A new command must therefore stay out
+// of the Raft log until every witness has been upgraded.
 func TestNewCommandWaitsForTheFeatureLevel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		version := entry.MaxFeatureLevel - 1
-		l := newLab(t, func(o *Options) { o.level = new(version) }, abc...)
+		l := newSimulatedCluster(t, func(o *Options) { o.level = new(version) }, abc...)
 		put(t, l.leader().Node, "/k", "v")
 		command := gatedCommand{cluster.LeaseGrant{ID: 7, TTL: 600}}
 		version = entry.MaxFeatureLevel
@@ -236,10 +253,10 @@ func TestNewCommandWaitsForTheFeatureLevel(t *testing.T) {
 				_, err := l.leader().Propose(t.Context(), form)
 				must.Contain(t, fmt.Sprint(err), "Upgrade these witnesses")
 			}
-			l.outage(0, name)
+			l.crashAndRestart(0, name)
 			time.Sleep(10 * time.Second) // The witnesses exchange their versions.
 		}
-		leader := l.upgraded()
+		leader := l.awaitUpgraded()
 		if _, granted := leader.State().KV.Lease(command.ID); granted {
 			t.Fatal("a refused command was applied")
 		}
@@ -247,51 +264,53 @@ func TestNewCommandWaitsForTheFeatureLevel(t *testing.T) {
 	})
 }
 
-// A version on trial may have to make room for the one before it, which could not start
-// on the log of a higher level: it waits until it is kept.
+// A version on trial may be downgraded to the previous one, which could not read a log of a higher
+// feature level. The level therefore stays until the trial ends.
 func TestLevelWaitsForATrial(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		version, trial := entry.MaxFeatureLevel-1, false
-		l := newLab(t, func(o *Options) { o.level, o.VersionOnTrial = new(version), trial }, abc...)
+		l := newSimulatedCluster(t, func(o *Options) { o.level, o.VersionOnTrial = new(version), trial }, abc...)
 		l.leader()
 		version = entry.MaxFeatureLevel
 		for _, name := range abc {
 			trial = name == "c"
-			l.outage(0, name)
+			l.crashAndRestart(0, name)
 			l.leader()
 		}
 		time.Sleep(time.Minute)
 		if got := l.leader().State().FeatureLevel; got != entry.MaxFeatureLevel-1 {
 			t.Errorf("level %d while c may go back", got)
 		}
-		l.live["c"].EndVersionTrial()
-		l.upgraded()
+		l.nodes["c"].EndVersionTrial()
+		l.awaitUpgraded()
 	})
 }
 
-// One of three is down, and a newcomer is lost at any moment of its coming, or after it.
-// The running two keep their leader, and confirm every write.
+// One of three witnesses is down, and a new witness fails at any moment while it joins, or
+// afterwards. The two running witnesses keep their leader, and commit every write.
 func TestANewcomerNeverHurtsWhatRuns(t *testing.T) {
 	for _, op := range []string{membership.OpAdd, membership.OpReplace} {
-		for lost := time.Duration(0); lost <= 600*time.Millisecond; lost += size(60*time.Millisecond, 20*time.Millisecond) {
+		for lost := time.Duration(0); lost <= 600*time.Millisecond; lost += shortOrLong(60*time.Millisecond,
+			20*time.Millisecond) {
 			t.Run(fmt.Sprint(op, " ", lost), func(t *testing.T) {
-				trio(t, func(t *testing.T, l *lab) {
+				withThreeWitnesses(t, func(t *testing.T, l *testCluster) {
 					l.net.SetDelay(func(_, _ string) time.Duration { return 10 * time.Millisecond })
 					lead, down := l.leader(), l.follower().name
 					l.crash(down)
 					l.start("d")
-					term := lead.rt().CurrentTerm()
+					term := lead.runningRaft().CurrentTerm()
 					change := membership.Change{Op: op, Name: "d", Peer: "d"}
 					if op == membership.OpReplace {
 						change.Name, change.Replacement = down, "d"
 					}
 					go func() { _, _ = lead.ChangeMembership(t.Context(), change) }()
-					until(t, "it begins", func() bool { return lead.isMember("d") })
+					waitUntil(t, "it begins", func() bool { return lead.isMember("d") })
 					time.Sleep(lost)
 					l.net.Isolate("d")
 					for range 10 {
-						if _, err := lead.Propose(t.Context(), putCmd("/k", "v", 0)); err != nil || lead.rt().CurrentTerm() != term {
-							t.Fatalf("term %d after %d: %v", lead.rt().CurrentTerm(), term, err)
+						if _, err := lead.Propose(t.Context(), putCmd("/k", "v", 0)); err != nil ||
+							lead.runningRaft().CurrentTerm() != term {
+							t.Fatalf("term %d after %d: %v", lead.runningRaft().CurrentTerm(), term, err)
 						}
 						time.Sleep(300 * time.Millisecond)
 					}
@@ -302,19 +321,21 @@ func TestANewcomerNeverHurtsWhatRuns(t *testing.T) {
 }
 
 func TestANewcomerVotesOnceNobodyDependsOnIt(t *testing.T) {
-	trio(t, func(t *testing.T, l *lab) {
+	withThreeWitnesses(t, func(t *testing.T, l *testCluster) {
 		lead, down := l.leader(), l.follower().name
 		l.crash(down)
 		l.start("d")
-		if err := lead.AddWitness(t.Context(), "d", "d"); err != nil || !lead.isMember("d") || lead.votes("d") {
-			t.Fatalf("%v: %+v", err, lead.servers())
+		if err := lead.AddWitness(t.Context(), "d", "d"); err != nil || !lead.isMember("d") || lead.isVoter("d") {
+			t.Fatalf("%v: %+v", err, lead.raftServers())
 		}
 		l.start(down)
-		until(t, "it votes", func() bool { return lead.AddWitness(t.Context(), "d", "d") == nil && lead.votes("d") })
+		waitUntil(t, "it votes", func() bool {
+			return lead.AddWitness(t.Context(), "d", "d") == nil && lead.isVoter("d")
+		})
 	})
 }
 
-// RemoveMember takes a witness out of the cluster.
+// RemoveMember removes a witness from the cluster.
 func (n *Node) RemoveMember(ctx context.Context, name string) error {
 	_, err := n.ChangeMembership(ctx, membership.Change{Op: membership.OpRemove, Name: name})
 	return err

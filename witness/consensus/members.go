@@ -16,49 +16,71 @@ import (
 	"github.com/quorate/quorate/witness/membership"
 )
 
-// Witness is one witness of the cluster.
+// Witness describes one witness of the cluster, as this node sees it.
 type Witness struct {
-	Name         string
-	ID           uint64 // FNV-64a of the name
-	PeerAddr     string
-	Meta         map[string]string // what it says about itself; remembered across restarts
-	Voter        bool
-	LastContact  time.Time                // last direct contact; zero = none since this process started
-	FeatureLevel int                      // feature level that its version knows; 0 = not heard yet
-	RTT          map[string]time.Duration // shortest round trips that it measured lately, by witness
-	GossipAlive  bool                     // gossip believes it alive: a hint, never a reason
-	Impaired     *health.Impairment       // why it cannot be relied on, though it may answer; nil = it can, or nobody knows
+	Name     string
+	ID       uint64 // ID is the FNV-64a hash of the name. See MemberIDOf.
+	PeerAddr string
+	// Meta is the metadata that the witness publishes. It is remembered across restarts.
+	Meta  map[string]string
+	Voter bool
+	// LastContact is the last direct contact, or zero if there was none since this process started.
+	LastContact time.Time
+	// FeatureLevel is the highest feature level that the witness supports, or 0 if it has not been
+	// heard yet.
+	FeatureLevel int
+	// RTT holds the shortest round-trip times that the witness has recently measured, by peer.
+	RTT map[string]time.Duration
+	// GossipAlive is set if gossip considers the witness alive. It is a hint, and never the basis
+	// of a decision.
+	GossipAlive bool
+	// Impaired says why the witness cannot be relied on, although it may respond. It is nil if no
+	// problem is known.
+	Impaired *health.Impairment
 }
 
-// MemberID returns the numeric identity of this node.
+// MemberID returns the numeric ID of this witness in the etcd API.
 func (n *Node) MemberID() uint64 { return MemberIDOf(n.opts.Name) }
 
-// Witnesses returns the witnesses of the cluster by name; before the first
-// contact, the initial peers.
+// Witnesses returns the witnesses of the cluster, sorted by name. Before the node has a Raft
+// configuration, it returns the initial peers.
 func (n *Node) Witnesses() []Witness {
 	var out []Witness
-	for _, s := range n.servers() {
-		m := Witness{Name: string(s.ID), ID: MemberIDOf(string(s.ID)), PeerAddr: string(s.Address), Voter: s.Suffrage == raft.Voter}
-		if m.Name == n.opts.Name {
-			m.Meta, m.LastContact, m.GossipAlive, m.FeatureLevel, m.RTT = maps.Clone(n.opts.Meta), time.Now(), true, n.level(), n.rtts.shortest()
-		} else {
-			p := n.peers.get(m.Name)
-			m.Meta, m.LastContact, m.GossipAlive, m.FeatureLevel, m.RTT = p.Meta, p.heard, p.alive, p.level, p.rtt
+	for _, server := range n.raftServers() {
+		info := Witness{
+			Name:     string(server.ID),
+			ID:       MemberIDOf(string(server.ID)),
+			PeerAddr: string(server.Address),
+			Voter:    server.Suffrage == raft.Voter,
 		}
-		m.Impaired = n.impairment(m.Name, m.PeerAddr)
-		out = append(out, m)
+		if info.Name == n.opts.Name {
+			info.Meta = maps.Clone(n.opts.Meta)
+			info.LastContact = time.Now()
+			info.GossipAlive = true
+			info.FeatureLevel = n.supportedFeatureLevel()
+			info.RTT = n.rtts.shortestByPeer()
+		} else {
+			peer := n.peers.get(info.Name)
+			info.Meta = peer.Meta
+			info.LastContact = peer.lastHello
+			info.GossipAlive = peer.gossipAlive
+			info.FeatureLevel = peer.level
+			info.RTT = peer.rtt
+		}
+		info.Impaired = n.impairmentOf(info.Name, info.PeerAddr)
+		out = append(out, info)
 	}
 	slices.SortFunc(out, func(a, b Witness) int { return cmp.Compare(a.Name, b.Name) })
 	return out
 }
 
-// servers returns the present membership, or the initial one.
-//
-// It is the latest in the log, committed or not, as Raft uses it (thesis 4.1). Before Raft
-// runs it is what the disk has, so that the rollback check knows whom to ask.
-func (n *Node) servers() []raft.Server {
-	if r := n.rt(); r != nil {
-		if s := r.GetConfiguration().Configuration().Servers; len(s) > 0 {
+// raftServers returns the servers of the latest Raft configuration in the log, committed or not,
+// which is the one that Raft uses (Raft thesis 4.1). Before Raft has started, it returns the
+// configuration on disk, so that the rollback check knows which peers to query. If there is none,
+// it returns the initial peers.
+func (n *Node) raftServers() []raft.Server {
+	if raftNode := n.runningRaft(); raftNode != nil {
+		if s := raftNode.GetConfiguration().Configuration().Servers; len(s) > 0 {
 			return s
 		}
 	}
@@ -70,8 +92,8 @@ func (n *Node) servers() []raft.Server {
 	return initialServers(n.opts.Peers)
 }
 
-// initialServers sorts by name: every founder writes this as entry 1 of its own log, and
-// those have to be equal.
+// initialServers returns the initial peers as voters, sorted by name. Every initial witness writes
+// this list as entry 1 of its own log, and those entries must be identical.
 func initialServers(peers map[string]string) []raft.Server {
 	var out []raft.Server
 	for _, name := range slices.Sorted(maps.Keys(peers)) {
@@ -80,9 +102,10 @@ func initialServers(peers map[string]string) []raft.Server {
 	return out
 }
 
-// nameAt is for Raft, which dials addresses, while handshake and certificate go by name.
+// nameAt returns the name of the witness at addr, or "". Raft dials addresses, whereas handshakes
+// and certificates use names.
 func (n *Node) nameAt(addr string) string {
-	for _, s := range n.servers() {
+	for _, s := range n.raftServers() {
 		if string(s.Address) == addr {
 			return string(s.ID)
 		}
@@ -90,8 +113,10 @@ func (n *Node) nameAt(addr string) string {
 	return ""
 }
 
+// addressOf returns the address of the named witness in the Raft configuration, and whether the
+// witness is in it.
 func (n *Node) addressOf(name string) (string, bool) {
-	for _, s := range n.servers() {
+	for _, s := range n.raftServers() {
 		if string(s.ID) == name {
 			return string(s.Address), true
 		}
@@ -99,14 +124,17 @@ func (n *Node) addressOf(name string) (string, bool) {
 	return "", false
 }
 
-// TransferLeadership makes the named voter the leader, or any if name is empty.
+// TransferLeadership makes the named voter the Raft leader. If name is empty, Raft chooses the
+// successor.
 func (n *Node) TransferLeadership(ctx context.Context, name string) error {
 	before, _ := n.Leader()
-	err := n.askMember(ctx, memberRequest{Op: opTransfer, Change: membership.Change{Name: name}}, nil)
-	// The leader that was asked may be gone before it can answer: then see who came.
+	err := n.sendMembershipRequest(ctx, memberRequest{Op: opTransfer, Change: membership.Change{Name: name}}, nil)
+	// The old leader may be gone before it can respond. After a no-quorum error, wait briefly to
+	// see whether the transfer has happened anyway.
 	for giveUp := time.Now().Add(leaderWait); err != nil && time.Now().Before(giveUp); {
-		now, _ := n.Leader()
-		if now != "" && (now == name || name == "" && now != before) {
+		current, _ := n.Leader()
+		isWantedLeader := current == name || name == "" && current != before
+		if current != "" && isWantedLeader {
 			return nil
 		}
 		if entry.ErrorCode(err) != entry.CodeNoQuorum || !retry.Sleep(ctx, retryPause) {
@@ -116,24 +144,28 @@ func (n *Node) TransferLeadership(ctx context.Context, name string) error {
 	return err
 }
 
-// transfer brings the successor's log up to date and has it stand at once (thesis 3.10);
-// without a name Raft takes the voter that is furthest. Proposals are refused meanwhile.
-func (n *Node) transfer(ctx context.Context, r *raft.Raft, name string) error {
+// transferLeadershipTo runs on the leader. It brings the log of the named successor up to date, and
+// makes it start an election immediately (Raft thesis 3.10). If name is empty, Raft chooses the
+// voter with the most recent log. Proposals are rejected during the transfer.
+func (n *Node) transferLeadershipTo(ctx context.Context, raftNode *raft.Raft, name string) error {
 	if name == n.opts.Name {
 		return nil
 	}
 	if name == "" {
-		return memberError(n.await(ctx, r.LeadershipTransfer()))
+		return uncertainChangeError(n.awaitFuture(ctx, raftNode.LeadershipTransfer()))
 	}
 	addr, ok := n.addressOf(name)
 	if !ok {
 		return &entry.Error{Code: entry.CodeNotFound, Msg: fmt.Sprintf("there is no witness named %q", name)}
 	}
-	return memberError(n.await(ctx, r.LeadershipTransferToServer(raft.ServerID(name), raft.ServerAddress(addr))))
+	future := raftNode.LeadershipTransferToServer(raft.ServerID(name), raft.ServerAddress(addr))
+	return uncertainChangeError(n.awaitFuture(ctx, future))
 }
 
-// memberError does not say that a change has failed: its entry may be in the log.
-func memberError(err error) error {
+// uncertainChangeError converts an error from a membership change into a no-quorum error, and
+// returns nil for nil. The message says that the outcome is unknown, because the entry may already
+// be in the log.
+func uncertainChangeError(err error) error {
 	if err == nil {
 		return nil
 	}

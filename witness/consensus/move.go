@@ -13,157 +13,203 @@ import (
 	"github.com/quorate/quorate/witness/membership"
 )
 
-// A witness that is started at another address stays the same witness: key and disk prove it.
-// They prove as much of a copy of its machine, and two with one vote could make two majorities.
-// So whoever gets a handshake from another address looks at both before it listens (admit), and the
-// leader then changes the membership (followMoves). Nobody asks for a vote anywhere but at the
-// address in the membership.
+// A witness that is started at another address is still the same witness, which its key and its
+// disk ID prove. However, a copy of its machine has the same key and disk ID, and two processes
+// with one vote could form two majorities.
+//
+// A witness that receives a handshake from a new address therefore probes both addresses before it
+// accepts the connection (checkPeerAddress). The leader then updates the address in the Raft
+// configuration (reconcileAddresses). Votes are only ever requested at the configured address.
 
 const (
-	probeTimeout = 3 * helloEvery / 4 // who is silent for so long is not there; a hello outlasts it
-	probeAgain   = 5 * time.Second
+	// probeTimeout is the time after which an address counts as not responding. It is shorter than
+	// the timeout of a hello.
+	probeTimeout = 3 * helloInterval / 4
+	// probeCacheTime is how long the result of probing a moved witness is reused.
+	probeCacheTime = 5 * time.Second
 )
 
 var errCopy = errors.New("two machines are running as the same witness. Shut down the machine that is a copy. " +
 	"To move the witness, stop the old machine and then restart the witness at the new address")
 
-// relocation is what was found of a process that says it is elsewhere than the membership has it.
+// relocation is the result of probing a process that claims another address than the one in the
+// Raft configuration.
 type relocation struct {
-	run, from, to string // the process; its address in the membership; the one that it claims
-	when          time.Time
-	moved         bool  // it answers at the new address only
-	err           error // why it is not listened to
+	// from is the configured address of the process, and to is the address that it claims.
+	processID, from, to string
+	probedAt            time.Time
+	moved               bool  // moved is set if the process responds only at the new address.
+	err                 error // err is the reason why its connections are rejected, or nil.
 }
 
-// routable returns the address that a witness gives as its own; "" if that only says that it listens everywhere.
-func routable(addr string) string {
+// routableAddress returns addr, or "" if addr is a wildcard such as 0.0.0.0 that peers cannot dial.
+func routableAddress(addr string) string {
 	if host := membership.CanonicalHost(addr); host == "" || net.ParseIP(host).IsUnspecified() {
 		return ""
 	}
 	return addr
 }
 
-// probe returns which process of a witness answers at an address. Neither side takes note of the other.
-func (p *transport) probe(ctx context.Context, name, addr string) (run string, err error) {
+// probeProcess returns the ID of the process that responds as the named witness at addr. It returns
+// an error if another witness, or a halted or replaced copy, responds. Neither side records the
+// probe.
+func (p *transport) probeProcess(ctx context.Context, name, addr string) (processID string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	raw, err := p.dialer(ctx, addr)
 	if err != nil {
 		return "", err
 	}
-	c, err := p.track(raw)
+	c, err := p.trackConn(raw)
 	if err != nil {
 		return "", err
 	}
 	defer func() { _ = c.Close() }()
 	defer context.AfterFunc(ctx, func() { _ = c.Close() })()
-	self := p.self()
+	self := p.ownHandshake()
 	self.To, self.Probe = name, true
-	_, g, err := p.exchange(c, kindRPC, self)
-	if err == nil && (g.From != name || g.Cluster != self.Cluster) {
-		err = fmt.Errorf("this address belongs to witness %q of witness cluster %q", g.From, g.Cluster)
+	_, remote, err := p.exchangeHandshakes(c, kindRPC, self)
+	if err == nil && (remote.From != name || remote.Cluster != self.Cluster) {
+		err = fmt.Errorf("this address belongs to witness %q of witness cluster %q", remote.From, remote.Cluster)
 	}
 	latest := self.Binding
 	if name != self.From {
-		latest = p.seen(name).Binding
+		latest = p.lastSeenOf(name).Binding
 	}
-	if err == nil && (g.Halted != nil || latest.supersedes(g.Binding)) {
+	if err == nil && (remote.Halted != nil || latest.supersedes(remote.Binding)) {
 		err = errors.New("this address belongs to a halted or replaced copy of the witness, which cannot vote")
 	}
-	return g.ProcessID, err
+	return remote.ProcessID, err
 }
 
-// locate looks for a witness at its old address and at its new one. run names the process that
-// says so; "" = whichever answers at the new one.
+// detectMove probes the named witness at its old address (from) and at its new address (to), and
+// reports whether it has moved. processID is the process that claims the new address. If it is
+// empty, the process that responds at the new address is used. These are the outcomes:
 //
-// The outcomes: another process at the old address is a copy; the same one at both has not
-// moved; silence at the old one and an answer at the new one is a move. Silence proves
-// little, so binding.go also binds the vote to its machine.
-func (n *Node) locate(ctx context.Context, name, run, from, to string) (moved bool, err error) {
-	var old string
-	var gone error
-	done, cancel := background(ctx, func(ctx context.Context) { old, gone = n.transport.probe(ctx, name, from) })
+//   - Another process responds at the old address. One of the two is a copy, which is an error.
+//   - The same process responds at the old address. The witness has not moved.
+//   - Neither address responds, which is an error.
+//   - Only the new address responds. The witness has moved.
+//
+// A missing response is weak evidence, so binding.go also binds the vote to its machine.
+func (n *Node) detectMove(ctx context.Context, name, processID, from, to string) (moved bool, err error) {
+	var oldProcessID string
+	var oldAddrErr error
+	done, cancel := startCancelable(ctx, func(ctx context.Context) {
+		oldProcessID, oldAddrErr = n.transport.probeProcess(ctx, name, from)
+	})
 	defer cancel()
-	if run == "" {
-		run, err = n.transport.probe(ctx, name, to)
+	if processID == "" {
+		processID, err = n.transport.probeProcess(ctx, name, to)
 	} else if name != n.opts.Name {
-		there, cancel := context.WithCancel(ctx)
+		newAddrCtx, cancel := context.WithCancel(ctx)
 		defer cancel()
 		panics.Go(func() {
-			if <-done; gone == nil {
-				cancel() // that settles it
+			if <-done; oldAddrErr == nil {
+				cancel() // A response at the old address decides the outcome.
 			}
 		})
-		_, err = n.transport.probe(there, name, to)
+		_, err = n.transport.probeProcess(newAddrCtx, name, to)
 	}
 	<-done
 	switch {
-	case gone == nil && run != "" && old != run:
+	case oldAddrErr == nil && processID != "" && oldProcessID != processID:
 		return false, fmt.Errorf("witness %q also responds at its old address %s, so %w", name, from, errCopy)
-	case gone == nil && run != "":
+	case oldAddrErr == nil && processID != "":
 		return false, nil
 	case err != nil:
-		return false, fmt.Errorf("witness %q is unreachable at %s. The other witnesses keep using %s. Cause: %w", name, to, from, err)
+		return false, fmt.Errorf("witness %q is unreachable at %s. The other witnesses keep using %s. Cause: %w",
+			name, to, from, err)
 	}
 	return true, ctx.Err()
 }
 
-// admit says why a witness that has connected from another address is not listened to. A copy
-// stays one as long as it runs, or it would take over when the original is restarted.
-func (n *Node) admit(g *handshake) error {
-	from, member := n.addressOf(g.From)
-	p := n.peers.get(g.From)
-	if !member || g.AdvertiseAddr == "" || g.AdvertiseAddr == from || p.DiskID != "" && p.DiskID != g.DiskID { // another disk is refused as such
+// checkPeerAddress returns an error if a witness claims a new address and must be rejected, because
+// it is a copy, is unreachable there, or claims the address of another witness. It stores the
+// result of the probes in the peer table.
+//
+// A process that was identified as a copy is rejected for as long as it runs. Otherwise it would
+// take over while the original is restarted.
+func (n *Node) checkPeerAddress(remote *handshake) error {
+	from, member := n.addressOf(remote.From)
+	peer := n.peers.get(remote.From)
+	claimsNewAddress := remote.AdvertiseAddr != "" && remote.AdvertiseAddr != from
+	hasOtherDisk := peer.DiskID != "" && peer.DiskID != remote.DiskID // acceptPeer rejects such a peer.
+	if !member || !claimsNewAddress || hasOtherDisk {
 		return nil
 	}
-	w := p.elsewhere
-	// A probe takes up to lookTime and a witness opens several connections: the last
-	// result stands for a while.
-	if w.run == g.ProcessID && (errors.Is(w.err, errCopy) || w.from == from && time.Since(w.when) < probeAgain) {
-		return w.err
+	move := peer.relocation
+	// A probe takes up to probeTimeout, and a witness opens several connections, so the last result
+	// is reused for a while.
+	isRecentResult := move.from == from && time.Since(move.probedAt) < probeCacheTime
+	if move.processID == remote.ProcessID && (errors.Is(move.err, errCopy) || isRecentResult) {
+		return move.err
 	}
-	w = relocation{run: g.ProcessID, from: from, to: g.AdvertiseAddr}
-	w.moved, w.err = n.locate(context.Background(), g.From, g.ProcessID, from, g.AdvertiseAddr)
-	// Only the leader is sure to have the present membership; others must be able to get it.
-	if other := n.nameAt(g.AdvertiseAddr); w.moved && other != "" && other != g.From && n.IsLeader() {
-		w.moved, w.err = false, fmt.Errorf("address %s belongs to witness %q", g.AdvertiseAddr, other)
+	move = relocation{processID: remote.ProcessID, from: from, to: remote.AdvertiseAddr}
+	move.moved, move.err = n.detectMove(context.Background(), remote.From, remote.ProcessID, from, remote.AdvertiseAddr)
+	// Only the leader rejects an address that is taken, because only the leader is sure to have the
+	// current configuration. The other witnesses must remain able to receive that configuration.
+	other := n.nameAt(remote.AdvertiseAddr)
+	isAddressTaken := other != "" && other != remote.From
+	if move.moved && isAddressTaken && n.IsLeader() {
+		move.moved, move.err = false, fmt.Errorf("address %s belongs to witness %q", remote.AdvertiseAddr, other)
 	}
-	w.when = time.Now()
-	n.peers.update(g.From, func(p *peerInfo) { p.elsewhere = w })
-	return w.err
+	move.probedAt = time.Now()
+	n.peers.update(remote.From, func(peer *peerInfo) { peer.relocation = move })
+	return move.err
 }
 
-// readmit looks again for a witness that is connected already: the membership, or where it
-// answers, may have changed since its handshake.
-func (n *Node) readmit(name string) {
-	if p := n.peers.get(name); time.Since(p.heard) < impairedAfter {
-		_ = n.admit(&handshake{From: name, DiskID: p.DiskID, ProcessID: p.Seen.ProcessID, AdvertiseAddr: routable(p.addr)}) // the book has the result
+// recheckPeerAddress repeats checkPeerAddress for a witness that was heard recently. The Raft
+// configuration, or the address at which the witness responds, may have changed since its
+// handshake.
+func (n *Node) recheckPeerAddress(name string) {
+	if p := n.peers.get(name); time.Since(p.lastHello) < impairedAfter {
+		// The result is stored in the peer table.
+		_ = n.checkPeerAddress(&handshake{
+			From:          name,
+			DiskID:        p.DiskID,
+			ProcessID:     p.Seen.ProcessID,
+			AdvertiseAddr: routableAddress(p.advertisedAddr),
+		})
 	}
 }
 
-// foundAt returns where this node has found a witness that is not where the membership has it, or "".
-func (n *Node) foundAt(name string) string {
+// observedNewAddress returns the address to which the named witness has moved according to this
+// node's probes. It returns "" if there is no move, or if the probes were about another configured
+// address or an earlier process.
+func (n *Node) observedNewAddress(name string) string {
 	at, _ := n.addressOf(name)
-	if p := n.peers.get(name); p.elsewhere.moved && p.elsewhere.from == at && p.elsewhere.run == p.Seen.ProcessID {
-		return p.elsewhere.to
+	peer := n.peers.get(name)
+	move := peer.relocation
+	if move.moved && move.from == at && move.processID == peer.Seen.ProcessID {
+		return move.to
 	}
 	return ""
 }
 
-// ownMoveRefused says why the others refuse this witness at its address, or returns nil.
-func (n *Node) ownMoveRefused() *health.Impairment {
+// ownMoveRejection returns an impairment if this witness runs at another address than the
+// configured one and a peer rejects its connections. Otherwise it returns nil.
+func (n *Node) ownMoveRejection() *health.Impairment {
 	known, _ := n.addressOf(n.opts.Name)
-	if at := routable(n.transport.addr); at != "" && at != known {
-		for _, s := range n.servers() {
-			var why refusedError
-			if string(s.Address) != at && errors.As(n.peers.get(string(s.ID)).err, &why) { // there it meets itself
-				return refusedMove(n.opts.Name, at, string(why))
+	if at := routableAddress(n.transport.addr); at != "" && at != known {
+		for _, s := range n.raftServers() {
+			var reason refusedError
+			// The server that is configured at the own address is skipped, because dialing it
+			// reaches this witness itself.
+			if string(s.Address) != at && errors.As(n.peers.get(string(s.ID)).err, &reason) {
+				return rejectedMoveImpairment(n.opts.Name, at, string(reason))
 			}
 		}
 	}
 	return nil
 }
 
-func refusedMove(name, to, why string) *health.Impairment {
-	return &health.Impairment{Witness: name, Cause: health.ImpairedAddressRejected, Peer: to, Reason: textutil.TruncateDetail("cannot move to " + to + ": " + why)}
+// rejectedMoveImpairment describes a witness whose move to a new address was rejected.
+func rejectedMoveImpairment(name, to, reason string) *health.Impairment {
+	return &health.Impairment{
+		Witness: name,
+		Cause:   health.ImpairedAddressRejected,
+		Peer:    to,
+		Reason:  textutil.TruncateDetail("cannot move to " + to + ": " + reason),
+	}
 }

@@ -20,94 +20,120 @@ import (
 // DialFunc opens a connection to a peer address.
 type DialFunc func(ctx context.Context, addr string) (net.Conn, error)
 
-// Options describes one node. Zero fields get the defaults named below.
+// Options configures one node. Fields with the zero value get the defaults that are named below.
 type Options struct {
-	Name    string // identity of this witness for its whole life; never reused after its disk was lost
-	Cluster string // name of the witness cluster; nodes of differently named clusters refuse each other
-	DataDir string // directory of the log, the snapshots and the identity file
+	// Name identifies this witness for its whole life. It must not be reused after the disk was
+	// lost.
+	Name string
+	// Cluster is the name of the witness cluster. Nodes with different cluster names reject each
+	// other.
+	Cluster string
+	DataDir string // DataDir is the directory for the Raft log, the snapshots and the identity file.
 
-	Listen    string       // peer port, host:port; ignored if Listener is set
-	Advertise string       // address the peers dial; default: Peers[Name], else the address of the listener
-	Listener  net.Listener // optional ready listener of the peer port
-	Dial      DialFunc     // optional; default TCP
+	Listen string // Listen is the host:port of the peer port. It is ignored if Listener is set.
+	// Advertise is the address that peers dial. The default is Peers[Name], or else the address of
+	// the listener.
+	Advertise string
+	Listener  net.Listener // Listener is an optional, already open listener for the peer port.
+	Dial      DialFunc     // Dial opens connections to peers. The default uses TCP.
 
-	// Peers are the initial voters, name → address, identical on all of them.
-	// With Bootstrap an empty data directory starts as one of these voters.
+	// Peers maps the names of the initial voters to their addresses, and must be identical on all
+	// of them. With Bootstrap, a node with an empty data directory starts as one of these voters.
 	Peers     map[string]string
 	Bootstrap bool
-	// Join lets an empty data directory wait until [Node.AddWitness] on a member
-	// takes it in.
+	// Join makes a node with an empty data directory wait until it is added through
+	// [Node.AddWitness] on an existing witness.
 	Join bool
 
-	// TLS turns on mutual TLS on the peer port; it is asked for every connection,
-	// so that certificates can be renewed. Every certificate must name its
-	// witness as package pki does. Nil: peers are believed.
+	// TLS enables mutual TLS on the peer port. It is called for every connection, so that
+	// certificates can be renewed. Every certificate must name its witness in the way that package
+	// pki does. If TLS is nil, peers are not authenticated.
 	TLS func() *tls.Config
-	// OnConnRejected is told of every connection that was not let in at a port, "peer" or
-	// "gossip"; it must be quick. Default: a line in the log.
+	// OnConnRejected is called for every rejected connection, with the port "peer" or "gossip". It
+	// must return quickly. The default logs a warning.
 	OnConnRejected func(port string, remote net.Addr, err error)
 
-	// The first three are Raft's. A follower that hears nothing for HeartbeatTimeout
-	// stands for election; a leader sends five to ten times as often. A leader that hears no
-	// majority for LeaderLeaseTimeout steps down, but that is no lease to read by: see
-	// [Node.VerifyLeader]. ElectionTimeout is also the margin that a new leader adds to
-	// every lease.
-	HeartbeatTimeout   time.Duration // default 1 s; [LAN] uses 300 ms
-	ElectionTimeout    time.Duration // default HeartbeatTimeout
-	LeaderLeaseTimeout time.Duration // default HeartbeatTimeout / 2
-	DiskTimeout        time.Duration // a log write older than this cuts the node off its peers; default 5 s
+	// HeartbeatTimeout is how long a follower waits without contact before it starts an election. A
+	// leader sends heartbeats five to ten times as often. The default is 1 s, and [UseLANTimeouts]
+	// sets 300 ms.
+	HeartbeatTimeout time.Duration
+	// ElectionTimeout is Raft's election timeout, and also the margin that a new leader adds to
+	// every lease. The default is HeartbeatTimeout.
+	ElectionTimeout time.Duration
+	// LeaderLeaseTimeout is how long a leader stays without contact with a majority before it steps
+	// down. Reads do not rely on it; see [Node.VerifyLeader]. The default is HeartbeatTimeout / 2.
+	LeaderLeaseTimeout time.Duration
+	// DiskTimeout is how long a log write may take before the node disconnects from its peers. The
+	// default is 5 s.
+	DiskTimeout time.Duration
 
-	// VersionOnTrial says that the version before may yet come back, and could not read a log of
-	// a new feature level: none is raised before [Node.EndVersionTrial].
+	// VersionOnTrial means that this witness may still be downgraded to the previous version, which
+	// could not read entries of a new feature level. The level is not raised until
+	// [Node.EndVersionTrial] is called.
 	VersionOnTrial bool
 
-	// VMGeneration asks the hypervisor for the ID that it changes when it restores or copies this
-	// machine; "" = not known. It is called before each vote and each write of the log. May be nil.
+	// VMGeneration returns the ID that the hypervisor changes when it restores or copies this
+	// machine, or "" if the ID is unknown. It is called before each vote and each log write. It may
+	// be nil.
 	VMGeneration func() string
-	// IgnoreVMGeneration is the owner's word that another generation means nothing here. It also
-	// ends a wait that has no other reason.
+	// IgnoreVMGeneration is the operator's statement that a changed generation ID does not indicate
+	// a restore on this machine. It also ends a rollback check for which that ID was the only
+	// evidence.
 	IgnoreVMGeneration bool
 
-	// MachineIdentity returns the identifiers of this machine by name. If they or the path of DataDir change,
-	// the witness does not vote until [ConfirmMove] is called. Nil disables that check.
+	// MachineIdentity returns the identifiers of this machine by name. If they or the path of
+	// DataDir change, the witness does not vote until [ConfirmMove] is called. Nil disables that
+	// check.
 	MachineIdentity func() map[string][]string
 
-	Meta map[string]string // what the other members should know about this one, such as client URLs
+	Meta map[string]string // Meta is published to the other witnesses. It holds values such as client URLs.
 
-	GossipListen string   // optional memberlist address, host:port; a hint only
-	GossipSeeds  []string // gossip addresses of other members
-	GossipKey    []byte   // optional AES key of 16, 24 or 32 bytes
+	// GossipListen is the optional host:port for memberlist, whose results are only a hint.
+	GossipListen string
+	GossipSeeds  []string // GossipSeeds are the gossip addresses of other witnesses.
+	GossipKey    []byte   // GossipKey is an optional AES key of 16, 24 or 32 bytes.
 
-	Log        *slog.Logger          // default: discard
-	Registerer prometheus.Registerer // optional
+	Log        *slog.Logger          // The default discards all messages.
+	Registerer prometheus.Registerer // Registerer is optional.
 
-	// For tests; the default of all three is a file in DataDir.
+	// Tests can replace these three stores. By default, they are files in DataDir.
 	LogStore    raft.LogStore
 	StableStore raft.StableStore
 	Snapshots   raft.SnapshotStore
 
-	level *int                 // for tests: the feature level that this version knows; default witness.Level
-	crash func(message string) // for tests: stops the process and must not return; default panic
-	wall  func() time.Time     // for tests: the wall clock; default time.Now
+	// level lets tests set the highest supported feature level. The default is
+	// entry.MaxFeatureLevel.
+	level *int
+	// crash lets tests replace the panic that stops the process. It must not return.
+	crash func(message string)
+	wall  func() time.Time // wall lets tests replace the wall clock. The default is time.Now.
 
-	SnapshotThreshold uint64 // log entries between snapshots; default 8192
-	TrailingLogs      uint64 // log entries kept behind a snapshot; default 10240
+	// SnapshotThreshold is the number of log entries between snapshots. The default is 8192.
+	SnapshotThreshold uint64
+	// TrailingLogs is the number of log entries that are kept after a snapshot. The default is
+	// 10240.
+	TrailingLogs uint64
 }
 
-// UseLANTimeouts sets the timeouts for witnesses within a few milliseconds of each other:
-// a dead leader is replaced, and writes go on, after about a second.
+// UseLANTimeouts sets the timeouts for witnesses that are within a few milliseconds of each other.
+// A dead leader is then replaced, and writes resume, after about a second.
 func UseLANTimeouts(o *Options) { o.HeartbeatTimeout = 300 * time.Millisecond }
 
-// complete fills in the defaults and reports every fault at once.
-func (o *Options) complete() error {
+// setDefaultsAndValidate fills in the defaults, copies the maps, and returns all validation errors
+// together.
+func (o *Options) setDefaultsAndValidate() error {
 	o.HeartbeatTimeout = cmp.Or(o.HeartbeatTimeout, time.Second)
 	o.ElectionTimeout = cmp.Or(o.ElectionTimeout, o.HeartbeatTimeout)
 	o.LeaderLeaseTimeout = cmp.Or(o.LeaderLeaseTimeout, o.HeartbeatTimeout/2)
 	o.DiskTimeout = cmp.Or(o.DiskTimeout, 5*time.Second)
 	o.SnapshotThreshold = cmp.Or(o.SnapshotThreshold, 8192)
 	o.TrailingLogs = cmp.Or(o.TrailingLogs, 10240)
-	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
-	o.level = cmp.Or(o.level, new(entry.MaxFeatureLevel))
+	if o.Log == nil {
+		o.Log = slog.New(slog.DiscardHandler)
+	}
+	if o.level == nil {
+		o.level = new(entry.MaxFeatureLevel)
+	}
 	if o.crash == nil {
 		o.crash = func(message string) { panic(message) }
 	}
@@ -123,31 +149,36 @@ func (o *Options) complete() error {
 	return o.validate()
 }
 
+// validate returns one joined error for all invalid options, or nil.
 func (o *Options) validate() error {
-	var faults []error
-	fault := func(format string, args ...any) { faults = append(faults, fmt.Errorf(format, args...)) }
+	var errs []error
+	addError := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
 	// The name is a DNS label in the witness's certificate.
 	if o.Name == "" || len(o.Name) > 63 {
-		fault("the witness name %q must have 1 to 63 bytes", o.Name)
+		addError("the witness name %q must have 1 to 63 bytes", o.Name)
 	}
 	if o.Listen == "" && o.Listener == nil {
-		fault("no peer address is configured. Set the address at which the other witnesses reach this witness")
+		addError("no peer address is configured. Set the address at which the other witnesses reach this witness")
 	}
-	if o.DataDir == "" && (o.LogStore == nil || o.StableStore == nil || o.Snapshots == nil) {
-		fault("no data directory is configured for the Raft log")
+	hasAllStores := o.LogStore != nil && o.StableStore != nil && o.Snapshots != nil
+	if o.DataDir == "" && !hasAllStores {
+		addError("no data directory is configured for the Raft log")
 	}
 	if o.Bootstrap && o.Join {
-		fault("the options `bootstrap` and `join` cannot both be set. " +
+		addError("the options `bootstrap` and `join` cannot both be set. " +
 			"Use `bootstrap` for the initial witnesses and `join` for witnesses that are added later")
 	}
 	if o.Bootstrap && o.Peers[o.Name] == "" {
-		fault("this witness (%q) is not one of the initial peers. Set `peers` to the same complete list on every initial witness", o.Name)
+		addError("this witness (%q) is not one of the initial peers. "+
+			"Set `peers` to the same complete list on every initial witness", o.Name)
 	}
 	if o.HeartbeatTimeout < 50*time.Millisecond || o.ElectionTimeout < o.HeartbeatTimeout {
-		fault("the heartbeat timeout (%s) must be between 50ms and the election timeout (%s)", o.HeartbeatTimeout, o.ElectionTimeout)
+		addError("the heartbeat timeout (%s) must be between 50ms and the election timeout (%s)",
+			o.HeartbeatTimeout, o.ElectionTimeout)
 	}
 	if o.LeaderLeaseTimeout > o.HeartbeatTimeout {
-		fault("the leader lease timeout (%s) must not exceed the heartbeat timeout (%s)", o.LeaderLeaseTimeout, o.HeartbeatTimeout)
+		addError("the leader lease timeout (%s) must not exceed the heartbeat timeout (%s)",
+			o.LeaderLeaseTimeout, o.HeartbeatTimeout)
 	}
-	return errors.Join(faults...)
+	return errors.Join(errs...)
 }

@@ -15,49 +15,62 @@ import (
 	"github.com/quorate/quorate/witness/health"
 )
 
-// peerInfo is what this node remembers of another one, also across restarts.
+// peerInfo is what this node knows about another witness. Most of it comes from hellos, which are
+// the periodic status messages between witnesses.
 //
-// The exported fields are members.json. Its loss costs no safety of Raft itself, only the
-// chance to notice a wiped or restored peer.
+// The exported fields are saved in members.json and survive restarts. Losing that file does not
+// affect the safety of Raft itself, but a wiped or restored peer may then go unnoticed.
 type peerInfo struct {
-	DiskID string            `json:"disk"` // as first met; see identity
+	// DiskID is the ID of the peer's data directory at the first contact. See identity.
+	DiskID string            `json:"disk"`
 	Meta   map[string]string `json:"meta,omitempty"`
-	Peer   string            `json:"peer,omitempty"` // in the membership; for KnownPeers
-	Seen   lastSeen          `json:"seen,omitzero"`  // what the peer is told of itself, to notice a rollback
+	// Peer is the address in the Raft configuration. It is saved for KnownPeers.
+	Peer string `json:"peer,omitempty"`
+	// Seen is sent to the peer in handshakes, so that it can detect its own rollback.
+	Seen lastSeen `json:"seen,omitzero"`
 
-	heard time.Time                // last hello; zero since the start of this process
-	level int                      // feature level that its version knows, as of then
-	rtt   map[string]time.Duration // that it measured, as of then
-	alive bool                     // gossip says so: a hint
-	gap   *entry.QuorumGap         // its last long time without a majority, as of then
+	lastHello   time.Time                // lastHello is zero if there was no hello since this process started.
+	level       int                      // level is the feature level that the peer supported at its last hello.
+	rtt         map[string]time.Duration // rtt holds the round-trip times in the last hello.
+	gossipAlive bool                     // gossipAlive is only a hint.
+	quorumGap   *entry.QuorumGap         // quorumGap is the peer's last long period without a quorum.
 
-	impaired *health.Impairment // what it said of itself, as of then
-	addr     string             // where it says that the others reach it
-	from     string             // host that its connections come from
-	err      error              // why this node did not reach it at the last try; nil: it did
-	stored   time.Time          // when it last had all that was decided a moment before
-	target   uint64             // what it has to have applied for the next time
+	// impaired is the impairment that the peer reported about itself in its last hello.
+	impaired       *health.Impairment
+	advertisedAddr string // advertisedAddr is the address at which the peer claims to be reachable.
+	sourceHost     string // sourceHost is the host that the peer's connections come from.
+	err            error  // err is the error of the last attempt to reach the peer, or nil.
+	// caughtUpAt is when the peer last reported an applied index of at least catchUpTarget.
+	caughtUpAt    time.Time
+	catchUpTarget uint64 // catchUpTarget is the index that this node had applied at caughtUpAt.
 
-	elsewhere relocation // of its last process that connected from another address
-	found     string     // where it has found this witness, if not at the address in the membership
+	// relocation describes the peer's last process that connected from a new address.
+	relocation relocation
+	// observedOwnAddr is where the peer has found this witness, if that is not its configured
+	// address.
+	observedOwnAddr string
 
-	answered time.Time // when it last answered an AppendEntries of this node, heartbeats included
+	// lastAppendResponse is when the peer last responded to an AppendEntries request of this node,
+	// including heartbeats.
+	lastAppendResponse time.Time
 
-	comparison peerComparison // of its state with that of this witness
-	trustIndex uint64         // of its trust list, as of the last hello
+	comparison peerComparison // comparison compares the peer's state with the state of this witness.
+	trustIndex uint64         // trustIndex is the index of the peer's trust list at its last hello.
 
-	present bool // this witness was in touch with a majority at the last hello
+	hadQuorum bool // hadQuorum is set if this witness had contact with a quorum at the peer's last hello.
 }
 
-// peerTable remembers the other witnesses: their addresses for clients, and the
-// disk with which each was first seen.
+// peerTable stores what is known about the other witnesses, such as their client addresses and the
+// disk ID with which each was first seen.
 type peerTable struct {
-	path string // empty: in memory only
+	path string // path is empty if the table is only kept in memory.
 
 	mu    sync.Mutex
 	known map[string]*peerInfo
 }
 
+// openPeerTable loads the peer table from the data directory. It returns an empty table if the file
+// does not exist, and an in-memory table if dir is empty.
 func openPeerTable(dir string) (*peerTable, error) {
 	b := &peerTable{known: map[string]*peerInfo{}}
 	if dir == "" {
@@ -72,13 +85,14 @@ func openPeerTable(dir string) (*peerTable, error) {
 		return nil, fmt.Errorf("cannot read the saved information about the other witnesses: %w", err)
 	}
 	if err := json.Unmarshal(raw, &b.known); err != nil {
-		return nil, fmt.Errorf("%s is damaged. Delete it, and the witness rebuilds it automatically. Cause: %w", b.path, err)
+		return nil, fmt.Errorf("%s is damaged. Delete it, and the witness rebuilds it automatically. Cause: %w",
+			b.path, err)
 	}
 	return b, nil
 }
 
-// KnownPeers returns host:port of the other members by name, as the witness with this data
-// directory has last heard them. It may run meanwhile.
+// KnownPeers returns the host:port of the other witnesses by name, as last saved by the witness
+// with this data directory. That witness may be running.
 func KnownPeers(dir string) (map[string]string, error) {
 	b, err := openPeerTable(dir)
 	if err != nil {
@@ -87,30 +101,30 @@ func KnownPeers(dir string) (map[string]string, error) {
 	out := map[string]string{}
 	for name, p := range b.known {
 		if p != nil {
-			out[name] = p.Peer // "" if it was never heard
+			out[name] = p.Peer // The address is "" if no hello was ever received.
 		}
 	}
 	return out, nil
 }
 
-// entry returns what is known of a witness, and makes room for one that is new: forget
-// drops it again if it is no member. The lock is held.
-func (b *peerTable) entry(name string) *peerInfo {
+// getOrCreateLocked returns the record of a witness, and creates one if there is none. retainOnly
+// deletes it again if the witness is not in the cluster. The caller must hold b.mu.
+func (b *peerTable) getOrCreateLocked(name string) *peerInfo {
 	if b.known[name] == nil {
 		b.known[name] = &peerInfo{}
 	}
 	return b.known[name]
 }
 
-// update changes what is known of a witness, in memory only.
+// update changes the record of a witness in memory, and creates the record if necessary.
 func (b *peerTable) update(name string, change func(*peerInfo)) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	change(b.entry(name))
+	change(b.getOrCreateLocked(name))
 }
 
-// amend is update for a witness that is known already; others stay unknown.
-func (b *peerTable) amend(name string, change func(*peerInfo)) {
+// updateIfKnown is like update, but does nothing for a witness that has no record.
+func (b *peerTable) updateIfKnown(name string, change func(*peerInfo)) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if p := b.known[name]; p != nil {
@@ -118,86 +132,107 @@ func (b *peerTable) amend(name string, change func(*peerInfo)) {
 	}
 }
 
-// meet checks the disk of a peer against the one it had before, and notes its start.
-func (b *peerTable) meet(g *handshake) error {
-	name, disk := g.From, g.DiskID
+// recordHandshake saves the disk ID of a new peer, and the start count and process ID of a
+// restarted one. It returns an error if a known peer has another disk ID. That peer has lost the
+// record of its votes, and could vote twice in one election.
+func (b *peerTable) recordHandshake(remote *handshake) error {
+	name, disk := remote.From, remote.DiskID
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	p := b.entry(name)
-	if p.DiskID == disk {
-		// The count never sinks by a peer's mere word: the higher one is the evidence of
-		// its rollback. Only one that has dealt with that (Sure) begins anew.
-		if g.ProcessID == p.Seen.ProcessID || g.StartCount <= p.Seen.StartCount && !g.RollbackResolved {
+	peer := b.getOrCreateLocked(name)
+	if peer.DiskID == disk {
+		// A peer cannot lower its recorded start count just by reporting a lower one, because the
+		// higher count is the evidence of its rollback. The record is only reset once the peer has
+		// resolved that rollback.
+		hasUnresolvedRollback := remote.StartCount <= peer.Seen.StartCount && !remote.RollbackResolved
+		if remote.ProcessID == peer.Seen.ProcessID || hasUnresolvedRollback {
 			return nil
 		}
-		if p.Seen.StartCount, p.Seen.ProcessID = g.StartCount, g.ProcessID; g.RollbackResolved {
-			p.Seen.Index = 0
+		peer.Seen.StartCount = remote.StartCount
+		peer.Seen.ProcessID = remote.ProcessID
+		if remote.RollbackResolved {
+			peer.Seen.Index = 0
 		}
-		return b.save()
+		return b.saveLocked()
 	}
-	if p.DiskID != "" {
+	if peer.DiskID != "" {
 		return fmt.Errorf("witness %q %w. Its disk ID is now %s instead of %s. "+
 			"It has lost the record of its votes, so it could vote twice in one Raft election. "+
-			"Remove it from the witness cluster and join it under a new name", name, errWithoutLog, disk, p.DiskID)
+			"Remove it from the witness cluster and join it under a new name", name, errWithoutLog, disk, peer.DiskID)
 	}
-	p.DiskID, p.Seen = disk, lastSeen{StartCount: g.StartCount, ProcessID: g.ProcessID, Binding: g.Binding}
-	return b.save()
+	peer.DiskID, peer.Seen = disk, lastSeen{
+		StartCount: remote.StartCount,
+		ProcessID:  remote.ProcessID,
+		Binding:    remote.Binding,
+	}
+	return b.saveLocked()
 }
 
-// heard records a hello of the member at peer. own is the entry that this node has applied.
-func (b *peerTable) heard(name, peer string, h helloMessage, own uint64) error {
+// recordHello stores the content of a hello from the named witness, whose configured address is
+// addr. ownIndex is the last entry that this node has applied.
+func (b *peerTable) recordHello(name, addr string, hello helloMessage, ownIndex uint64) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	p := b.entry(name)
-	p.heard, p.level, p.rtt, p.gap = time.Now(), h.FeatureLevel, h.RTT, h.QuorumGap
-	p.trustIndex = h.TrustIndex
-	p.impaired, p.addr, p.found = h.Impaired, h.AdvertiseAddr, h.ObservedAddr
-	p.noteProgress(h.Index, own, p.heard)
-	// An idle cluster writes nothing: hellos come every two seconds, for years.
-	if maps.Equal(p.Meta, h.Meta) && p.Peer == peer {
+	p := b.getOrCreateLocked(name)
+	p.lastHello = time.Now()
+	p.level = hello.FeatureLevel
+	p.rtt = hello.RTT
+	p.quorumGap = hello.QuorumGap
+	p.trustIndex = hello.TrustIndex
+	p.impaired = hello.Impaired
+	p.advertisedAddr = hello.AdvertiseAddr
+	p.observedOwnAddr = hello.ObservedAddr
+	p.noteProgress(hello.Index, ownIndex, p.lastHello)
+	// The file is only written after a change. Hellos arrive every two seconds for years, and an
+	// idle cluster must not write to its disk.
+	if maps.Equal(p.Meta, hello.Meta) && p.Peer == addr {
 		return nil
 	}
-	p.Meta, p.Peer = maps.Clone(h.Meta), peer
-	return b.save()
+	p.Meta, p.Peer = maps.Clone(hello.Meta), addr
+	return b.saveLocked()
 }
 
-// seen returns what a peer is told of itself.
-func (b *peerTable) seen(name string) *lastSeen {
+// lastSeenOf returns what this node has last observed of a peer. A handshake passes it to that
+// peer, which uses it to detect its own rollback.
+func (b *peerTable) lastSeenOf(name string) *lastSeen {
 	p := b.get(name)
 	p.Seen.DiskID = p.DiskID
 	return &p.Seen
 }
 
-// noteIndex notes which entry a peer has, and whether this witness was in touch then. It is
-// kept on the disk with the next change, and at the end.
-func (b *peerTable) noteIndex(name string, index uint64, present bool) {
-	b.amend(name, func(p *peerInfo) { p.Seen.Index, p.present = max(p.Seen.Index, index), present })
+// recordAppliedIndex records the highest index that a known peer has applied, and whether this
+// witness had a quorum at that time. The index is saved with the next write of the table, and at
+// shutdown.
+func (b *peerTable) recordAppliedIndex(name string, index uint64, hadQuorum bool) {
+	b.updateIfKnown(name, func(p *peerInfo) { p.Seen.Index, p.hadQuorum = max(p.Seen.Index, index), hadQuorum })
 }
 
-// missed notes why a witness did not answer; nil: it did.
-func (b *peerTable) missed(name string, err error) {
-	if note := func(p *peerInfo) { p.err = err }; err != nil {
+// recordContactError records the result of the last attempt to reach a witness. A nil error clears
+// the previous one, and creates no record for an unknown witness.
+func (b *peerTable) recordContactError(name string, err error) {
+	note := func(p *peerInfo) { p.err = err }
+	if err != nil {
 		b.update(name, note)
 	} else {
-		b.amend(name, note)
+		b.updateIfKnown(name, note)
 	}
 }
 
-// flush writes down what is known.
+// flush saves the table to disk.
 func (b *peerTable) flush() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.save()
+	return b.saveLocked()
 }
 
-// hint records what gossip says.
-func (b *peerTable) hint(name string, alive bool) {
-	b.update(name, func(p *peerInfo) { p.alive = alive })
+// recordGossipStatus records whether gossip considers a witness alive.
+func (b *peerTable) recordGossipStatus(name string, alive bool) {
+	b.update(name, func(p *peerInfo) { p.gossipAlive = alive })
 }
 
-// forget drops everybody that keep does not name, so that a removed witness
-// may return with a new disk.
-func (b *peerTable) forget(keep func(name string) bool) error {
+// retainOnly deletes the records of all witnesses for which keep returns false, so that a removed
+// witness may return with a new disk.
+func (b *peerTable) retainOnly(keep func(name string) bool) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	before := len(b.known)
@@ -205,10 +240,10 @@ func (b *peerTable) forget(keep func(name string) bool) error {
 	if len(b.known) == before {
 		return nil
 	}
-	return b.save()
+	return b.saveLocked()
 }
 
-// get returns a copy; of a witness that is not known, the zero value.
+// get returns a copy of the record of a witness, or the zero value if there is none.
 func (b *peerTable) get(name string) peerInfo {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -220,9 +255,9 @@ func (b *peerTable) get(name string) peerInfo {
 	return peerInfo{}
 }
 
-// save is called with the lock held; it writes only when something changed,
-// which is rare.
-func (b *peerTable) save() error {
+// saveLocked writes the table to disk, unless it is an in-memory table. Callers only save after a
+// change, which is rare. The caller must hold b.mu.
+func (b *peerTable) saveLocked() error {
 	if b.path == "" {
 		return nil
 	}
@@ -232,10 +267,11 @@ func (b *peerTable) save() error {
 	return nil
 }
 
-// noteProgress notes how far a witness has applied the log, by its hello: it is up to date when it
-// has all that this one had at an earlier hello. While nothing is decided it always is.
+// noteProgress tracks whether a peer keeps up with the log, given the index that it has applied and
+// the own index of this node. The peer is caught up when it has applied everything that this node
+// had at an earlier hello. That is always true while no entries are committed.
 func (p *peerInfo) noteProgress(index, own uint64, now time.Time) {
-	if p.stored.IsZero() || index >= p.target {
-		p.stored, p.target = now, own
+	if p.caughtUpAt.IsZero() || index >= p.catchUpTarget {
+		p.caughtUpAt, p.catchUpTarget = now, own
 	}
 }

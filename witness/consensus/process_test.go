@@ -21,21 +21,25 @@ import (
 	"github.com/quorate/quorate/test/ports"
 )
 
-// The tests of this file stop and kill real processes: in a bubble nobody can be paused.
+// The tests in this file stop and kill real processes, because a synctest bubble cannot pause a
+// node.
 
 const childEnv = "QUORATE_NODE_TEST_CHILD"
 
-// child runs one test of this binary in a process of its own.
+// child runs one test of this binary in a separate process.
 type child struct {
 	cmd *exec.Cmd
 	in  io.Writer
 	out *bufio.Scanner
 }
 
+// startChild runs the named test in a child process, and passes arg to it in childEnv.
 func startChild(t *testing.T, test, arg string) *child {
 	t.Helper()
 	cmd := exec.Command(os.Args[0], "-test.run=^"+test+"$", "-test.v")
-	cmd.Env = append(os.Environ(), childEnv+"="+arg, "TMPDIR="+t.TempDir()) // what it leaves when it is killed goes with us
+	// The files that a killed child leaves behind are removed with the temporary directory of this
+	// test.
+	cmd.Env = append(os.Environ(), childEnv+"="+arg, "TMPDIR="+t.TempDir())
 	cmd.Stderr = os.Stderr
 	in, out := must.Get(cmd.StdinPipe())(t), must.Get(cmd.StdoutPipe())(t)
 	must.NoError(t, cmd.Start())
@@ -46,8 +50,9 @@ func startChild(t *testing.T, test, arg string) *child {
 	return &child{cmd: cmd, in: in, out: bufio.NewScanner(out)}
 }
 
-// line waits for a line of the child that begins with prefix.
-func (c *child) line(t *testing.T, prefix string) string {
+// awaitLine waits for an output line of the child that starts with prefix, and returns the rest of
+// that line.
+func (c *child) awaitLine(t *testing.T, prefix string) string {
 	t.Helper()
 	var said []string
 	for c.out.Scan() {
@@ -65,45 +70,46 @@ func (c *child) signal(t *testing.T, s syscall.Signal) {
 	must.NoError(t, c.cmd.Process.Signal(s))
 }
 
-// A whole cluster that is frozen for longer than a TTL, as when its host is
-// suspended, has to give the lease its full time again: its renewals were
-// frozen, too. With one node no election gets in between, and only the watch
-// of the lease loop over itself saves the lease.
+// If a whole cluster is frozen for longer than a TTL, as when its host is suspended, leases must
+// get their full time again, because renewals were frozen too. With a single node there is no
+// election, so only the pause detection of the lease loop saves the lease.
 func TestFrozenClusterExpiresNothing(t *testing.T) {
-	slow(t)
+	markSlow(t)
 	for _, nodes := range []string{"a", "a b c"} {
 		t.Run(nodes, func(t *testing.T) {
-			t.Parallel() // it waits
+			t.Parallel() // This test mostly waits.
 			c := startChild(t, "TestChildFrozenCluster", "cluster "+nodes)
-			c.line(t, "lease is granted")
+			c.awaitLine(t, "lease is granted")
 			c.signal(t, syscall.SIGSTOP)
-			time.Sleep(5 * time.Second) // longer than the TTL of 3 s; not a bound on anything
+			time.Sleep(5 * time.Second) // The duration only needs to exceed the TTL of 3 s.
 			c.signal(t, syscall.SIGCONT)
 			var ms int
-			must.Get(fmt.Sscan(c.line(t, "lease ended after ms:"), &ms))(t)
-			if ms < 2900 { // the child sees its own resumption up to one look late
+			must.Get(fmt.Sscan(c.awaitLine(t, "lease ended after ms:"), &ms))(t)
+			if ms < 2900 { // The child notices its own resumption up to one poll late.
 				t.Errorf("lease of 3 s ended %d ms after the cluster was resumed", ms)
 			}
 		})
 	}
 }
 
-// TestChildFrozenCluster is the process that is frozen.
+// TestChildFrozenCluster is the child process that TestFrozenClusterExpiresNothing freezes.
 func TestChildFrozenCluster(t *testing.T) {
 	names, ok := strings.CutPrefix(os.Getenv(childEnv), "cluster ")
 	if !ok {
 		t.Skip("runs as a child of another test")
 	}
-	r := newReal(t, nil, strings.Fields(names)...)
-	grant(t, r.leader().Node, 1, 3)
-	if err := r.live["a"].Barrier(t.Context()); err != nil { // or it may not show the lease yet
+	r := newRealCluster(t, nil, strings.Fields(names)...)
+	grantLease(t, r.leader().Node, 1, 3)
+	// Without the barrier, node a may not have the lease yet.
+	if err := r.nodes["a"].Barrier(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if ttl, err := r.live["a"].KeepAlive(t.Context(), 1); ttl != 3 || err != nil { // so that it has a deadline
+	// The renewal ensures that the lease has a deadline.
+	if ttl, err := r.nodes["a"].KeepAlive(t.Context(), 1); ttl != 3 || err != nil {
 		t.Fatal(ttl, err)
 	}
 	last, resumed := time.Now(), time.Time{}
-	fmt.Println("lease is granted") // the pause may begin here
+	fmt.Println("lease is granted") // The pause may begin here.
 	for {
 		time.Sleep(5 * time.Millisecond)
 		now := time.Now()
@@ -111,7 +117,7 @@ func TestChildFrozenCluster(t *testing.T) {
 			resumed = now
 		}
 		last = now
-		if !r.live["a"].hasLease(1) {
+		if !r.nodes["a"].hasLease(1) {
 			if resumed.IsZero() {
 				t.Fatal("the lease ended before the pause was over")
 			}
@@ -121,41 +127,41 @@ func TestChildFrozenCluster(t *testing.T) {
 	}
 }
 
-// A leader that is stopped and comes back must not end a lease that was renewed
-// elsewhere, nor answer a renewal from its old life.
+// A leader that is paused and then resumed must not expire a lease that was renewed elsewhere, or
+// acknowledge a renewal under its old leadership.
 func TestPausedLeaderEndsNoLease(t *testing.T) {
-	slow(t)
+	markSlow(t)
 	for _, length := range []time.Duration{300 * time.Millisecond, time.Second, 6 * time.Second} {
 		t.Run(length.String(), func(t *testing.T) {
 			t.Parallel()
-			r := newCrew(t)
-			a, b, c := r.start("a"), r.start("b"), r.spawn("c")
-			until(t, "the child leads", func() bool {
+			r := newProcessCluster(t)
+			a, b, c := r.start("a"), r.start("b"), r.startProcess("c")
+			waitUntil(t, "the child leads", func() bool {
 				_ = a.TransferLeadership(t.Context(), "c")
 				name, _ := a.Leader()
 				return name == "c"
 			})
-			grant(t, b.Node, 1, 3)
-			done, stop := background(t.Context(), func(ctx context.Context) { keepRenewing(ctx, t, b.Node) })
+			grantLease(t, b.Node, 1, 3)
+			done, stop := startCancelable(t.Context(), func(ctx context.Context) { keepRenewing(ctx, t, b.Node) })
 			c.signal(t, syscall.SIGSTOP)
 			time.Sleep(length)
 			c.signal(t, syscall.SIGCONT)
-			time.Sleep(3500 * time.Millisecond) // an expiry from its old life would show within a TTL
+			time.Sleep(3500 * time.Millisecond) // An expiry from the old leadership would show within a TTL.
 			stop()
 			<-done
 		})
 	}
 }
 
-// slow marks a test that waits for seconds.
-func slow(t *testing.T) {
+// markSlow skips a test that waits for seconds in short mode, and otherwise runs it in parallel.
+func markSlow(t *testing.T) {
 	if testing.Short() {
 		t.Skip("stops processes for seconds")
 	}
 	t.Parallel()
 }
 
-// keepRenewing keeps lease 1 alive and reports if it is ever gone.
+// keepRenewing renews lease 1 until renewing ends, and fails the test if the lease is ever gone.
 func keepRenewing(renewing context.Context, t *testing.T, n *Node) {
 	for retry.Sleep(renewing, 200*time.Millisecond) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
@@ -168,47 +174,49 @@ func keepRenewing(renewing context.Context, t *testing.T, n *Node) {
 	}
 }
 
-// crew is a cluster whose witnesses may be child processes, each with its log on the disk.
-type crew struct {
-	*lab
+// processCluster is a cluster whose witnesses may be child processes, each with its log on disk.
+type processCluster struct {
+	*testCluster
 	children map[string]*child
 }
 
-func newCrew(t *testing.T) *crew {
-	c := &crew{lab: newReal(t, nil), children: map[string]*child{}}
+func newProcessCluster(t *testing.T) *processCluster {
+	c := &processCluster{testCluster: newRealCluster(t, nil), children: map[string]*child{}}
 	for _, name := range abc {
 		c.peers[name] = ports.Addr(t)
 	}
 	return c
 }
 
-// spawn starts a witness in a process of its own.
-func (c *crew) spawn(name string) *child {
+// startProcess starts a witness in a child process, and waits until it has opened its node.
+func (c *processCluster) startProcess(name string) *child {
 	c.t.Helper()
-	arg := must.Get(json.Marshal(crewOrders{Name: name, Dir: c.dir, Peers: c.peers}))(c.t)
+	arg := must.Get(json.Marshal(childConfig{Name: name, Dir: c.dir, Peers: c.peers}))(c.t)
 	c.children[name] = startChild(c.t, "TestChildCrewman", "crew "+string(arg))
-	c.children[name].line(c.t, "node is open")
+	c.children[name].awaitLine(c.t, "node is open")
 	return c.children[name]
 }
 
-// tell sends an order and waits for the answer.
-func (c *crew) tell(name, order string) string {
+// runCommand sends a command to a child, and waits for its response.
+func (c *processCluster) runCommand(name, command string) string {
 	c.t.Helper()
-	c.order(name, order)
-	return c.children[name].line(c.t, order+":")
+	c.sendCommand(name, command)
+	return c.children[name].awaitLine(c.t, command+":")
 }
 
-func (c *crew) order(name, order string) {
+// sendCommand sends a command to a child without waiting for the response.
+func (c *processCluster) sendCommand(name, command string) {
 	c.t.Helper()
-	must.Get(fmt.Fprintln(c.children[name].in, order))(c.t)
+	must.Get(fmt.Fprintln(c.children[name].in, command))(c.t)
 }
 
-// leader waits until a witness knows who leads: on a busy machine there may be nobody for a while.
-func (c *crew) leader() (lead string) {
+// leader waits until a witness knows the leader, and returns its name. On a busy machine, there may
+// be none for a while.
+func (c *processCluster) leader() (lead string) {
 	c.t.Helper()
-	until(c.t, "there is a leader", func() bool {
+	waitUntil(c.t, "there is a leader", func() bool {
 		for name := range c.children {
-			if lead = c.tell(name, "leader"); lead != "" {
+			if lead = c.runCommand(name, "leader"); lead != "" {
 				break
 			}
 		}
@@ -217,16 +225,16 @@ func (c *crew) leader() (lead string) {
 	return lead
 }
 
-// replaced breaks the leader and returns how long it took until a survivor had a
-// write confirmed.
-func (c *crew) replaced(lead string, fault syscall.Signal) time.Duration {
+// measureLeaderReplacement sends a signal to the leader, and returns the time until a surviving
+// witness has committed a write.
+func (c *processCluster) measureLeaderReplacement(lead string, fault syscall.Signal) time.Duration {
 	c.t.Helper()
 	began := time.Now()
 	c.children[lead].signal(c.t, fault)
 	var first time.Time
 	for name := range c.children {
 		if name != lead {
-			c.order(name, "write")
+			c.sendCommand(name, "write")
 		}
 	}
 	for name := range c.children {
@@ -234,7 +242,7 @@ func (c *crew) replaced(lead string, fault syscall.Signal) time.Duration {
 			continue
 		}
 		var ns int64
-		must.Get(fmt.Sscan(c.children[name].line(c.t, "write:"), &ns))(c.t)
+		must.Get(fmt.Sscan(c.children[name].awaitLine(c.t, "write:"), &ns))(c.t)
 		if at := time.Unix(0, ns); first.IsZero() || at.Before(first) {
 			first = at
 		}
@@ -242,35 +250,39 @@ func (c *crew) replaced(lead string, fault syscall.Signal) time.Duration {
 	return first.Sub(began)
 }
 
-type crewOrders struct {
+type childConfig struct {
 	Name  string
 	Dir   string
 	Peers map[string]string
 }
 
-// TestChildCrewman is one witness; it does what it is told on its standard input.
+// TestChildCrewman is the child process for one witness of a processCluster. It executes the
+// commands on its standard input.
 func TestChildCrewman(t *testing.T) {
 	arg, ok := strings.CutPrefix(os.Getenv(childEnv), "crew ")
 	if !ok {
 		t.Skip("runs as a child of another test")
 	}
-	var o crewOrders
+	var o childConfig
 	must.NoError(t, json.Unmarshal([]byte(arg), &o))
-	r := newReal(t, nil)
+	r := newRealCluster(t, nil)
 	r.dir, r.peers = o.Dir, o.Peers
 	n := r.start(o.Name)
 	fmt.Println("node is open")
 	for {
-		var order string
-		if _, err := fmt.Scanln(&order); err != nil {
-			return // the parent is gone
+		var command string
+		if _, err := fmt.Scanln(&command); err != nil {
+			return // The parent process is gone.
 		}
-		fmt.Printf("%s: %s\n", order, n.obey(t.Context(), order))
+		fmt.Printf("%s: %s\n", command, n.executeCommand(t.Context(), command))
 	}
 }
 
-func (r *running) obey(ctx context.Context, order string) string {
-	switch order {
+// executeCommand executes a command from the parent process, and returns the response. "leader" and
+// "term" return those values. "write" retries a write, and returns the time of its success in Unix
+// nanoseconds.
+func (r *runningNode) executeCommand(ctx context.Context, command string) string {
+	switch command {
 	case "leader":
 		if r.Barrier(ctx) != nil {
 			return ""
@@ -289,59 +301,66 @@ func (r *running) obey(ctx context.Context, order string) string {
 	return "unknown order"
 }
 
-func settledCrew(t *testing.T) *crew {
-	c := newCrew(t)
+// startProcessCluster starts three witnesses in child processes, and waits for a leader.
+func startProcessCluster(t *testing.T) *processCluster {
+	c := newProcessCluster(t)
 	for name := range c.peers {
-		c.spawn(name)
+		c.startProcess(name)
 	}
 	c.leader()
 	return c
 }
 
-// replaces breaks the leader and mends it some times, QUORATE_ROUNDS for a measurement.
-func replaces(t *testing.T, fault syscall.Signal, mend func(c *crew, name string)) {
-	slow(t)
-	c := settledCrew(t)
+// benchmarkLeaderReplacement repeatedly sends a signal to the leader and repairs it, and logs how
+// long each replacement took. Set QUORATE_ROUNDS to a higher number of rounds for a measurement.
+func benchmarkLeaderReplacement(t *testing.T, fault syscall.Signal, repair func(c *processCluster, name string)) {
+	markSlow(t)
+	c := startProcessCluster(t)
 	var took []time.Duration
 	for range must.Get(strconv.Atoi(cmp.Or(os.Getenv("QUORATE_ROUNDS"), "3")))(t) {
 		lead := c.leader()
-		took = append(took, c.replaced(lead, fault))
-		mend(c, lead)
-		c.tell(lead, "write") // it follows again
+		took = append(took, c.measureLeaderReplacement(lead, fault))
+		repair(c, lead)
+		c.runCommand(lead, "write") // Wait until the repaired witness follows the new leader.
 		time.Sleep(time.Second)
 	}
 	slices.Sort(took)
 	load, _ := os.ReadFile("/proc/loadavg")
+	p50 := took[len(took)/2].Round(time.Millisecond)
+	p90 := took[len(took)*9/10].Round(time.Millisecond)
+	longest := took[len(took)-1].Round(time.Millisecond)
 	t.Logf("leader %s to first write: n=%d p50=%s p90=%s max=%s, load %.14s; all %v", fault, len(took),
-		took[len(took)/2].Round(time.Millisecond), took[len(took)*9/10].Round(time.Millisecond), took[len(took)-1].Round(time.Millisecond), load, took)
+		p50, p90, longest, load, took)
 }
 
-// A killed leader is replaced, and its process comes back from its disk.
+// A killed leader is replaced, and its process restarts from its disk.
 func TestKilledLeaderIsReplaced(t *testing.T) {
-	replaces(t, syscall.SIGKILL, func(c *crew, name string) {
+	benchmarkLeaderReplacement(t, syscall.SIGKILL, func(c *processCluster, name string) {
 		_ = c.children[name].cmd.Wait()
-		c.spawn(name)
+		c.startProcess(name)
 	})
 }
 
-// A stopped leader refuses nothing: its silence has to be noticed.
+// A stopped leader refuses no connections, so the followers must notice its missing heartbeats.
 func TestStoppedLeaderIsReplaced(t *testing.T) {
-	replaces(t, syscall.SIGSTOP, func(c *crew, name string) { c.children[name].signal(t, syscall.SIGCONT) })
+	benchmarkLeaderReplacement(t, syscall.SIGSTOP, func(c *processCluster, name string) {
+		c.children[name].signal(t, syscall.SIGCONT)
+	})
 }
 
-// QUORATE_DURATION=60s keeps a cluster of processes under processor load for that
-// long: nothing may change leaders.
+// The leader of a cluster of processes must not change under CPU load. The test only runs if
+// QUORATE_DURATION is set, for example to 60s.
 func TestSoakNoElectionUnderLoad(t *testing.T) {
 	d, err := time.ParseDuration(os.Getenv("QUORATE_DURATION"))
 	if err != nil {
 		t.Skip("a soak target: set QUORATE_DURATION to a duration")
 	}
-	c := settledCrew(t)
+	c := startProcessCluster(t)
 	time.Sleep(2 * time.Second)
-	before := c.tell("a", "term")
+	before := c.runCommand("a", "term")
 	ctx, cancel := context.WithTimeout(t.Context(), d)
 	defer cancel()
-	for range 4 { // burners share the processors with the witnesses
+	for range 4 { // These busy loops compete with the witnesses for the CPU.
 		go func() {
 			for ctx.Err() == nil {
 				_ = strings.Repeat("x", 1<<16)
@@ -350,8 +369,8 @@ func TestSoakNoElectionUnderLoad(t *testing.T) {
 	}
 	<-ctx.Done()
 	load, _ := os.ReadFile("/proc/loadavg")
-	c.tell("a", "write")
-	if after := c.tell("a", "term"); after != before {
+	c.runCommand("a", "write")
+	if after := c.runCommand("a", "term"); after != before {
 		t.Errorf("term %s became %s in %s, load %s", before, after, d, load)
 	} else {
 		t.Logf("term %s for %s, load %s", after, d, load)

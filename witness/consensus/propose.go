@@ -17,16 +17,16 @@ import (
 )
 
 const (
-	leaderWait  = 2 * time.Second // how long a request waits for a leader to appear
-	requestTime = 3 * time.Second // and how long it takes at most; Patroni gives a node 3.3 s
-	retryPause  = 20 * time.Millisecond
+	leaderWait     = 2 * time.Second // leaderWait is how long a request waits for a leader to appear.
+	requestTimeout = 3 * time.Second // requestTimeout limits a whole request. Patroni allows each node 3.3 s.
+	retryPause     = 20 * time.Millisecond
 )
 
-// maxCommand bounds one log entry in bytes; the etcd limit of a request is
-// 1.5 MiB, in JSON a third more.
+// maxCommand limits the size of one log entry in bytes. An etcd request may have 1.5 MiB, and grows
+// by a third in JSON.
 const maxCommand = 8 << 20
 
-// The internal calls of this package.
+// These are the internal calls that this package handles itself.
 const (
 	methodTerm       = "node.term"
 	methodHello      = "node.hello"
@@ -38,101 +38,106 @@ const (
 	methodMember     = "node.member"
 )
 
+// ownHandlers returns the handlers of this package's internal calls, by method name.
 func (n *Node) ownHandlers() map[string]Handler {
 	return map[string]Handler{
-		methodTerm:       n.answerTerm,
-		methodHello:      n.answerHello,
-		methodSkip:       n.answerSkip,
-		methodRecall:     n.answerRecall,
-		methodPropose:    n.answerPropose,
-		methodReadIndex:  n.answerReadIndex,
-		methodKeepAlive:  n.answerKeepAlive,
-		methodRenew:      n.answerRenew,
-		methodTimeToLive: n.answerTimeToLive,
-		methodMember:     n.answerMember,
+		methodTerm:       n.handleTerm,
+		methodHello:      n.handleHello,
+		methodSkip:       n.handleSkipStatus,
+		methodRecall:     n.handleRollbackInquiry,
+		methodPropose:    n.handlePropose,
+		methodReadIndex:  n.handleReadIndex,
+		methodKeepAlive:  n.handleKeepAlive,
+		methodRenew:      n.handleRenew,
+		methodTimeToLive: n.handleTimeToLive,
+		methodMember:     n.handleMembershipRequest,
 	}
 }
 
-// Propose commits a command and returns what applying it answered. On a
-// follower it is sent on to the leader once; after it was sent it is never sent
-// again, so a no-quorum error may mean that the command was or will be applied
-// (the message says so). Without a leader the error comes after about two
-// seconds. An error in the result is returned as error, too.
+// Propose commits a command and returns the result of applying it. An error in that result is also
+// returned as the error. Without a leader, Propose fails after about two seconds.
 //
-// Raft's cure for a repeated command is a session with serial numbers for each client
-// (thesis 6.3). The log has none: as with etcd, the caller is told that the outcome is
-// unknown, and guards its command by a comparison if it wants to repeat it.
+// A follower forwards the command to the leader, and never repeats it if it may have been executed.
+// A no-quorum error can therefore mean that the command was or will be applied, and the message
+// says so.
+//
+// Raft's remedy for repeated commands is a session with serial numbers for each client (Raft thesis
+// 6.3). This log has no sessions. As with etcd, the caller is told that the outcome is unknown, and
+// must protect its command with a comparison if it wants to repeat it.
 func (n *Node) Propose(ctx context.Context, cmd entry.Command) (witness.Result, error) {
 	var res witness.Result
 	cmd = witness.Attribute(ctx, cmd)
-	// Without a stamp: only the leader's clock goes into the log.
+	// The stamp is empty, because only the leader's clock is written to the log.
 	raw, err := witness.EncodeCommand(cmd, entry.Stamp{})
 	if err != nil {
 		return res, err
 	}
-	err = n.atLeader(ctx, once, methodPropose, raw, func(ctx context.Context, l *leadership) error {
+	err = n.runOnLeader(ctx, atMostOnce, methodPropose, raw, func(ctx context.Context, lead *leadership) error {
 		var err error
-		res, err = n.append(ctx, l, n.rt(), cmd)
+		res, err = n.commitCommand(ctx, lead, n.runningRaft(), cmd)
 		return err
 	}, func(resp []byte) error { return json.Unmarshal(resp, &res) })
-	return res, outcome(res, err)
+	return res, proposalError(res, err)
 }
 
-// outcome is the error of a proposal: that it was not committed, or what applying it said.
-// A nil *witness.Error must not become an error that is not nil.
-func outcome(res witness.Result, err error) error {
+// proposalError returns err if the proposal was not committed, and otherwise the error from
+// applying it. It avoids turning a nil *entry.Error into a non-nil error.
+func proposalError(res witness.Result, err error) error {
 	if err == nil && res.Err != nil {
 		return res.Err
 	}
 	return err
 }
 
-// ProposeLocal is Propose for commands that only a leader may issue, such as
-// plans: it is never forwarded, and fails at once on a node that does not lead.
+// ProposeLocal is like Propose, for commands that only a leader may issue, such as failover
+// decisions. It never forwards the command, and fails immediately on a node that is not the leader.
 //
-// What a leader has concluded from its own view of time must not be committed by a
-// successor, who may have heard from the holder since.
+// A conclusion that a leader has drawn from its own view of time must not be committed by a
+// successor, which may have heard from the primary since.
 func (n *Node) ProposeLocal(ctx context.Context, cmd entry.Command) (witness.Result, error) {
-	l := n.inOffice()
-	if l == nil {
+	lead := n.activeLeadership()
+	if lead == nil {
 		return witness.Result{}, errNotLeading
 	}
-	ctx, cancel := context.WithTimeout(ctx, requestTime)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	res, err := n.append(ctx, l, n.rt(), cmd)
-	if errors.Is(err, errNotTaken) {
+	res, err := n.commitCommand(ctx, lead, n.runningRaft(), cmd)
+	if errors.Is(err, errNotExecuted) {
 		err = errNotLeading
 	}
-	return res, outcome(res, err)
+	return res, proposalError(res, err)
 }
 
-// repeat says whether a request may be sent again when its fate is not known.
-type repeat bool
+// retryPolicy says whether a request may be sent again when its outcome is unknown.
+type retryPolicy bool
 
 const (
-	once     repeat = false // it may have been carried out
-	harmless repeat = true  // carrying it out twice is the same as once
+	atMostOnce retryPolicy = false // atMostOnce forbids a retry, because the request may have been executed.
+	// idempotent allows a retry, because executing the request twice does no harm.
+	idempotent retryPolicy = true
 )
 
-// atLeader runs local here if this node leads, or else sends req to the leader
-// and gives the answer to remote. It looks for another leader as long as the
-// request certainly had no effect, or does no harm twice.
-func (n *Node) atLeader(ctx context.Context, again repeat, method string, req []byte,
+// runOnLeader executes a request on the Raft leader, within requestTimeout. If this node is the
+// leader, it calls local. Otherwise it sends req to the leader, and passes the response to remote.
+// It retries as long as the request certainly had no effect, or is idempotent.
+func (n *Node) runOnLeader(ctx context.Context, policy retryPolicy, method string, req []byte,
 	local func(context.Context, *leadership) error, remote func([]byte) error,
 ) error {
-	ctx, cancel := context.WithTimeout(ctx, requestTime)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	return n.seekLeader(ctx, again, method, req, local, remote)
+	return n.retryOnLeader(ctx, policy, method, req, local, remote)
 }
 
-// seekLeader is atLeader without its limit of time.
-func (n *Node) seekLeader(ctx context.Context, again repeat, method string, req []byte,
+// retryOnLeader is runOnLeader without the overall timeout. It starts new attempts for up to
+// leaderWait, and then returns entry.ErrNoQuorum.
+func (n *Node) retryOnLeader(ctx context.Context, policy retryPolicy, method string, req []byte,
 	local func(context.Context, *leadership) error, remote func([]byte) error,
 ) error {
 	giveUp := time.Now().Add(leaderWait)
 	for {
 		err := n.tryLeader(ctx, method, req, local, remote)
-		if !errors.Is(err, errNotTaken) && (again == once || !errors.Is(err, entry.ErrNoQuorum)) {
+		mayRetry := errors.Is(err, errNotExecuted) || policy == idempotent && errors.Is(err, entry.ErrNoQuorum)
+		if !mayRetry {
 			return err
 		}
 		if time.Now().After(giveUp) || !retry.Sleep(ctx, retryPause) {
@@ -141,38 +146,40 @@ func (n *Node) seekLeader(ctx context.Context, again repeat, method string, req 
 	}
 }
 
-// tryLeader makes one attempt. Whether an error wraps errNotTaken is all that the caller
-// knows about the fate of the request.
+// tryLeader makes one attempt to execute a request, locally if this node is the leader, and
+// otherwise by forwarding it. The error wraps errNotExecuted if the request certainly had no
+// effect. After any other error, the request may have been executed.
 func (n *Node) tryLeader(ctx context.Context, method string, req []byte,
 	local func(context.Context, *leadership) error, remote func([]byte) error,
 ) error {
-	// A leader that has not taken office yet is waited for: there is nobody else to ask.
-	if n.lead.Load() != nil {
-		l, err := n.readyLead(ctx)
+	// If this node was elected but is not ready yet, wait for it, because there is no other leader
+	// to ask.
+	if n.leadership.Load() != nil {
+		lead, err := n.awaitActiveLeadership(ctx)
 		if err != nil {
 			return err
 		}
-		return local(ctx, l)
+		return local(ctx, lead)
 	}
-	// Taken before the name, so that a change between the two ends this attempt.
-	followed := n.followed.Load()
+	// The belief is loaded before the name, so that a leader change in between ends this attempt.
+	belief := n.leaderBelief.Load()
 	name, _ := n.Leader()
 	if name == "" || name == n.opts.Name {
-		return errNotTaken
+		return errNotExecuted
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(followed.ctx, func() {
-		// The answer of a leader that is gone may never come. The signal may also
-		// be late and speak of the change that brought this leader.
+	defer context.AfterFunc(belief.ctx, func() {
+		// A former leader may never respond. The name is compared, because a late signal may be
+		// about the change that brought the current leader.
 		if now, _ := n.Leader(); now != name {
 			cancel()
 		}
 	})()
 	n.metrics.forwards.WithLabelValues(method).Inc()
-	resp, err := n.links.call(ctx, name, method, req)
+	resp, err := n.rpcClient.call(ctx, name, method, req)
 	switch {
-	case errors.Is(err, errNotTaken):
+	case errors.Is(err, errNotExecuted):
 		return err
 	case err != nil:
 		return asNoQuorum(err, "the request may or may not take effect, because the Raft leader %q did not respond. "+
@@ -184,146 +191,175 @@ func (n *Node) tryLeader(ctx context.Context, method string, req []byte,
 	return nil
 }
 
-// readyLead returns the present leadership once it has taken office; the error
-// is errNotTaken.
+// awaitActiveLeadership waits up to leaderWait until the leadership of this node is active, and
+// returns it. It returns errNotExecuted if the node is not the leader, is out of service, or does
+// not become ready in time.
 //
-// A new leader has all committed entries, but does not know which they are until one of
-// its own term is committed (thesis 6.4).
-func (n *Node) readyLead(ctx context.Context) (*leadership, error) {
-	l := n.lead.Load()
-	if l == nil || !n.InService() {
-		return nil, errNotTaken
+// A new leader has all committed entries, but does not know which entries those are until it has
+// committed one in its own term (Raft thesis 6.4).
+func (n *Node) awaitActiveLeadership(ctx context.Context) (*leadership, error) {
+	lead := n.leadership.Load()
+	if lead == nil || !n.InService() {
+		return nil, errNotExecuted
 	}
 	wait, cancel := context.WithTimeout(ctx, leaderWait)
 	defer cancel()
 	select {
-	case <-l.ready:
-		return l, nil
-	case <-l.ctx.Done():
+	case <-lead.ready:
+		return lead, nil
+	case <-lead.ctx.Done():
 	case <-wait.Done():
 	}
-	return nil, errNotTaken
+	return nil, errNotExecuted
 }
 
-// answerPropose stamps and commits what a follower sent on.
-func (n *Node) answerPropose(ctx context.Context, from string, req []byte) ([]byte, error) {
+// handlePropose stamps and commits a command that a follower has forwarded. It rejects commands
+// that only the leader itself may propose.
+func (n *Node) handlePropose(ctx context.Context, from string, req []byte) ([]byte, error) {
 	cmd, _, err := witness.DecodeCommand(req)
 	if err != nil {
 		return nil, &entry.Error{Code: entry.CodeInvalid, Msg: err.Error()}
 	}
-	// These are conclusions of one leader from its own clock or from whom it has heard.
+	// These commands are conclusions that one leader draws from its own clock or its own contacts,
+	// so they are not valid under another leader.
 	switch cmd.(type) {
-	case cluster.LeaseExpire, cluster.LeaseCheckpoint, corosync.QnetdExpire, entry.Bootstrap, entry.FeatureLevelCmd, witness.Restore,
+	case cluster.LeaseExpire, cluster.LeaseCheckpoint, corosync.QnetdExpire, entry.Bootstrap, entry.FeatureLevelCmd,
+		witness.Restore,
 		entry.Skipped:
-		return nil, &entry.Error{Code: entry.CodeRefused, Msg: "another witness forwarded a command that only the Raft leader can propose: " + witness.CommandName(cmd)}
+		return nil, &entry.Error{
+			Code: entry.CodeRefused,
+			Msg: "another witness forwarded a command that only the Raft leader can propose: " +
+				witness.CommandName(cmd),
+		}
 	}
 	if _, ok := cmd.(entry.Noop); ok {
-		cmd = entry.Noop{} // only a new leader says how long nobody led
+		// The fields are cleared, because only a new leader may state how long there was no leader.
+		cmd = entry.Noop{}
 	}
-	l, err := n.readyLead(ctx)
+	lead, err := n.awaitActiveLeadership(ctx)
 	if err != nil {
 		return nil, err
 	}
-	res, err := n.append(ctx, l, n.rt(), cmd)
+	res, err := n.commitCommand(ctx, lead, n.runningRaft(), cmd)
 	if err != nil {
 		return nil, err
 	}
-	// The follower's client may read next, and waits there for this entry.
-	n.commits.notify(from, res.Index)
+	// The follower's client may read next, and would wait there for this entry.
+	n.commits.notifyCommit(from, res.Index)
 	return json.Marshal(res)
 }
 
-// append commits a command in the term of l. The error wraps errNotTaken if the
-// entry was certainly not appended; after any other error its fate is open.
-func (n *Node) append(ctx context.Context, l *leadership, r *raft.Raft, cmd entry.Command) (witness.Result, error) {
+// commitCommand runs on the leader. It appends a command under the given leadership, waits until
+// the command is applied, and returns the result. The error wraps errNotExecuted if the entry was
+// certainly not appended and the request may be retried. After a no-quorum error, the entry may
+// still be committed.
+func (n *Node) commitCommand(
+	ctx context.Context, lead *leadership, raftNode *raft.Raft, cmd entry.Command,
+) (witness.Result, error) {
 	var none witness.Result
-	// Refused before the log: a witness that cannot decode a committed entry stops.
-	if need, now := witness.RequiredFeatureLevel(cmd), n.State().FeatureLevel; need > now {
-		return none, n.notYet(need, now)
+	// The command is rejected before it reaches the log, because a witness stops at a committed
+	// entry that it cannot decode.
+	if need, current := witness.RequiredFeatureLevel(cmd), n.State().FeatureLevel; need > current {
+		return none, n.featureNotEnabledError(need, current)
 	}
 	if witness.IsAttributable(cmd) {
-		// Without a majority the entry would stay in the log, and be carried out when nobody
-		// waits for it any more.
-		if _, err := n.verify(ctx, l); err != nil {
-			return none, fmt.Errorf("%w: %w", errNotTaken, err)
+		// An operator or a client is waiting for this command. Without a quorum, its entry would
+		// stay in the log, and be executed later when the author no longer expects it.
+		if _, err := n.verifyLeadership(ctx, lead); err != nil {
+			return none, fmt.Errorf("%w: %w", errNotExecuted, err)
 		}
 	}
 	done := func() {}
-	if g, ok := cmd.(cluster.LeaseGrant); ok {
-		// Raised before the log, so that all witnesses store the same TTL whatever their
-		// timing.
-		g.TTL = max(g.TTL, n.leaseFloor())
-		cmd = g
-		if err := l.beginGrant(ctx, g.ID); err != nil {
+	if leaseGrant, ok := cmd.(cluster.LeaseGrant); ok {
+		// The TTL is raised before the command reaches the log, so that all witnesses store the
+		// same TTL whatever their timeouts are.
+		leaseGrant.TTL = max(leaseGrant.TTL, n.minLeaseTTL())
+		cmd = leaseGrant
+		if err := lead.beginGrant(ctx, leaseGrant.ID); err != nil {
 			return none, err
 		}
-		done = func() { l.lease.FinishGrant(g.ID) }
+		done = func() { lead.lessor.FinishGrant(leaseGrant.ID) }
 	}
-	f, err := n.queue(ctx, l, r, cmd)
+	future, err := n.enqueueCommand(ctx, lead, raftNode, cmd)
 	if err != nil {
 		done()
 		return none, err
 	}
-	// done runs when the fate of the entry is known, not when the caller gives up: until
-	// then an expiry of the same id must stay out of the log.
-	err = n.await(ctx, f, done)
+	// done runs when the outcome of the entry is known, and not when the caller gives up. Until
+	// then, an expiry of the same lease ID must stay out of the log.
+	err = n.awaitFuture(ctx, future, done)
 	switch {
 	case err == nil:
-		res, ok := f.Response().(witness.Result)
+		res, ok := future.Response().(witness.Result)
 		if !ok {
-			return none, &entry.Error{Code: entry.CodeInternal, Msg: fmt.Sprintf("the command %s returned a result of the unexpected type %T", witness.CommandName(cmd), f.Response())}
+			return none, &entry.Error{
+				Code: entry.CodeInternal,
+				Msg: fmt.Sprintf("the command %s returned a result of the unexpected type %T",
+					witness.CommandName(cmd), future.Response()),
+			}
 		}
 		return res, nil
-	// Raft returns these three before it appends. After ErrLeadershipLost the entry is in
-	// the log, and the next leader may commit it.
-	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipTransferInProgress), errors.Is(err, raft.ErrEnqueueTimeout):
-		return none, fmt.Errorf("%w: %w", errNotTaken, err)
+		// Raft returns these three errors before it appends the entry. After ErrLeadershipLost, in
+		// contrast, the entry is in the log, and the next leader may commit it.
+	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipTransferInProgress),
+		errors.Is(err, raft.ErrEnqueueTimeout):
+		return none, fmt.Errorf("%w: %w", errNotExecuted, err)
 	}
-	return none, asNoQuorum(err, "the request may or may not take effect, because no quorum of witnesses confirmed it. "+
-		"Check the result before you repeat the request. Cause: %v", err)
+	return none, asNoQuorum(err,
+		"the request may or may not take effect, because no quorum of witnesses confirmed it. "+
+			"Check the result before you repeat the request. Cause: %v", err)
 }
 
-// queue stamps a command and hands it to Raft. Some may do so at once, so stamps
-// rise in the order of the log but for the time that they wait here together.
-func (n *Node) queue(ctx context.Context, l *leadership, r *raft.Raft, cmd entry.Command) (raft.ApplyFuture, error) {
+// enqueueCommand stamps a command with the cluster time and the wall time, and passes it to Raft.
+// Up to maxQueued callers may do so concurrently, so stamps increase in log order except for the
+// time that they wait here together.
+func (n *Node) enqueueCommand(
+	ctx context.Context, lead *leadership, raftNode *raft.Raft, cmd entry.Command,
+) (raft.ApplyFuture, error) {
 	select {
-	case n.slot <- struct{}{}:
-		defer func() { <-n.slot }()
+	case n.proposalSlots <- struct{}{}:
+		defer func() { <-n.proposalSlots }()
 	case <-ctx.Done():
-		return nil, fmt.Errorf("%w: %w", errNotTaken, ctx.Err())
+		return nil, fmt.Errorf("%w: %w", errNotExecuted, ctx.Err())
 	}
-	// The stamp would be of the clock of a leadership that has ended.
-	if r == nil || n.lead.Load() != l {
-		return nil, errNotTaken
+	// A command must not be stamped with the clock of a leadership that has ended.
+	if raftNode == nil || n.leadership.Load() != lead {
+		return nil, errNotExecuted
 	}
-	raw, err := witness.EncodeCommand(cmd, entry.Stamp{Time: l.clock.now(), Wall: n.opts.wall().UnixMilli()})
+	raw, err := witness.EncodeCommand(cmd, entry.Stamp{Time: lead.clock.now(), Wall: n.opts.wall().UnixMilli()})
 	if err != nil {
 		return nil, err
 	}
 	if len(raw) > maxCommand {
-		return nil, &entry.Error{Code: entry.CodeExhausted, Msg: fmt.Sprintf("the command %s is too large for the Raft log (%d bytes, limit %d). Split it into smaller changes", witness.CommandName(cmd), len(raw), maxCommand)}
+		return nil, &entry.Error{
+			Code: entry.CodeExhausted,
+			Msg: fmt.Sprintf("the command %s is too large for the Raft log (%d bytes, limit %d). "+
+				"Split it into smaller changes", witness.CommandName(cmd), len(raw), maxCommand),
+		}
 	}
-	wait := requestTime
+	wait := requestTimeout
 	if d, ok := ctx.Deadline(); ok {
-		// To Raft, 0 means no limit.
+		// The minimum is a millisecond, because Raft treats 0 as no limit.
 		wait = max(time.Until(d), time.Millisecond)
 	}
-	return r.Apply(raw, wait), nil
+	return raftNode.Apply(raw, wait), nil
 }
 
-// beginGrant waits while a lease of the same id is being ended.
+// beginGrant waits until no expiry of the same lease ID is being committed, and then registers the
+// grant with the lessor. Otherwise the expiry of the old lease could follow the grant in the log,
+// and end the new lease.
 func (l *leadership) beginGrant(ctx context.Context, id int64) error {
 	for {
-		wait := l.lease.StartGrant(id)
+		wait := l.lessor.StartGrant(id)
 		if wait == nil {
 			return nil
 		}
 		select {
 		case <-wait:
 		case <-l.ctx.Done():
-			return errNotTaken
+			return errNotExecuted
 		case <-ctx.Done():
-			return fmt.Errorf("%w: %w", errNotTaken, ctx.Err())
+			return fmt.Errorf("%w: %w", errNotExecuted, ctx.Err())
 		}
 	}
 }

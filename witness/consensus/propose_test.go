@@ -15,11 +15,10 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
-// TestProposalsShareAWrite holds back the leader's disk while many clients
-// propose: what waits together is written together, or every put would pay for
-// all those before it.
+// TestProposalsShareAWrite stalls the leader's disk while many clients propose. Proposals that wait
+// together must be written together, or each would wait for a separate write of all earlier ones.
 func TestProposalsShareAWrite(t *testing.T) {
-	trio(t, func(t *testing.T, l *lab) {
+	withThreeWitnesses(t, func(t *testing.T, l *testCluster) {
 		lead := l.leader()
 		log := l.disks[lead.name].log
 		log.stall()
@@ -33,8 +32,8 @@ func TestProposalsShareAWrite(t *testing.T) {
 				}
 			})
 		}
-		time.Sleep(100 * time.Millisecond) // in the bubble: all of them wait
-		log.thaw()
+		time.Sleep(100 * time.Millisecond) // In virtual time, all clients are blocked after this.
+		log.resume()
 		work.Wait()
 		if n := log.writes.Load() - before; n > clients/4 {
 			t.Errorf("%d proposals that waited together took %d writes of the log", clients, n)
@@ -42,17 +41,20 @@ func TestProposalsShareAWrite(t *testing.T) {
 	})
 }
 
-// An order to power a host off that was answered without a majority is not carried out when
-// the majority is back, at whatever moment around its loss it was given.
-func TestForsakenOrderIsNotCarriedOut(t *testing.T) {
-	trio(t, func(t *testing.T, l *lab) {
+// A fence request that failed for lack of a quorum is not executed when the quorum returns, at
+// whatever moment around the loss of the quorum it was made.
+func TestRequestFromBeforeAQuorumLossIsNotExecuted(t *testing.T) {
+	withThreeWitnesses(t, func(t *testing.T, l *testCluster) {
 		logged := 0
 		for range 5 {
 			old := l.leader()
-			must.Get(old.Propose(t.Context(), witness.Configure{By: "anna", Config: witness.Config{Hosts: []host.Host{{Name: "h1", Addresses: []string{"10.0.0.1"}}}}}))(t)
+			must.Get(old.Propose(t.Context(), witness.Configure{
+				By:     "anna",
+				Config: witness.Config{Hosts: []host.Host{{Name: "h1", Addresses: []string{"10.0.0.1"}}}},
+			}))(t)
 			var answers sync.WaitGroup
 			cut := make(chan struct{})
-			for i := range 20 { // some are sent before the cut, and their fate is open
+			for i := range 20 { // Some requests are sent before the partition, so their outcome is unknown.
 				answers.Go(func() {
 					time.Sleep(time.Duration(i) * 100 * time.Microsecond)
 					if i == 10 {
@@ -67,14 +69,16 @@ func TestForsakenOrderIsNotCarriedOut(t *testing.T) {
 			<-cut
 			answers.Wait()
 			time.Sleep(34 * time.Second)
-			l.heal()
+			l.healAndConverge()
 			s := l.leader().State()
 			for id, r := range s.Requests() {
 				if !r.IsOpen() {
 					continue
 				}
 				logged++
-				ver := witness.EvaluateRequest(witness.View{State: s, Presence: host.Presence{Now: s.Now, Alive: []string{"a"}}}, r)
+				ver := witness.EvaluateRequest(
+					witness.View{State: s, Presence: host.Presence{Now: s.Now, Alive: []string{"a"}}}, r,
+				)
 				if ver.Decision == nil || !ver.Decision.Refuse || ver.DecisiveRule != "request.late" {
 					t.Fatalf("request %d would be carried out after the outage: %+v", id, ver)
 				}
@@ -87,12 +91,12 @@ func TestForsakenOrderIsNotCarriedOut(t *testing.T) {
 	})
 }
 
-// A witness that is stopped while entries are under way ends, though hashicorp/raft
-// v1.8.0 does not promise an answer to each of them.
+// A witness can be stopped while entries are in flight, although hashicorp/raft v1.8.0 does not
+// complete all their futures.
 func TestShutdownWithEntriesUnderWay(t *testing.T) {
 	for round := range 10 {
 		synctest.Test(t, func(t *testing.T) {
-			l := newLab(t, nil, "a")
+			l := newSimulatedCluster(t, nil, "a")
 			n := l.leader()
 			var asking sync.WaitGroup
 			for i := range 64 {
@@ -111,11 +115,12 @@ func TestShutdownWithEntriesUnderWay(t *testing.T) {
 	}
 }
 
-// No timer of Raft lies between a put through a follower and its state; the time is virtual.
+// A write through a follower reaches the follower's state without waiting for a Raft timer. The
+// test uses virtual time.
 func TestFollowerHearsOfACommitAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l, _ := virtual(t)
-		for _, n := range l.live {
+		l, _ := newVMCluster(t)
+		for _, n := range l.nodes {
 			began := time.Now()
 			for range 20 {
 				put(t, n.Node, "/k", "v")
@@ -129,7 +134,10 @@ func TestFollowerHearsOfACommitAtOnce(t *testing.T) {
 }
 
 func TestCommitNoticeNamesOnlyWhatTheFollowerHas(t *testing.T) {
-	f := followerProgress{wanted: 12, next: raft.AppendEntriesRequest{Term: 3, PrevLogEntry: 10, LeaderCommitIndex: 8}}
+	f := followerProgress{
+		awaitedIndex: 12,
+		next:         raft.AppendEntriesRequest{Term: 3, PrevLogEntry: 10, LeaderCommitIndex: 8},
+	}
 	if commit, ok := f.nextCommit(12, 3); !ok || commit != 10 {
 		t.Errorf("%d, %t", commit, ok)
 	}

@@ -11,57 +11,62 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// Barrier makes a read linearizable: when it returns nil, [Node.State] holds
-// every command whose effect anybody could have seen before the call. On a
-// follower it asks the leader how far to wait. Without a leader that can prove
-// itself it returns a no-quorum error.
+// Barrier makes the next read linearizable. When it returns nil, [Node.State] includes every
+// command whose effect any client could have seen before the call. A follower asks the leader which
+// index to wait for. Barrier returns a no-quorum error if no leader can verify its leadership.
 //
-// This is the read index of thesis 6.4: it costs a round trip and writes nothing. Reads by
-// a leader's lease (6.4.1) would save the round trip, and trust clocks of machines that
+// This is the read index of the Raft thesis, section 6.4. It costs a round trip and writes nothing.
+// Lease-based reads (6.4.1) would save the round trip, but would trust the clocks of machines that
 // can be paused.
 func (n *Node) Barrier(ctx context.Context) error {
 	var index uint64
-	err := n.atLeader(ctx, harmless, methodReadIndex, nil, func(ctx context.Context, l *leadership) error {
+	err := n.runOnLeader(ctx, idempotent, methodReadIndex, nil, func(ctx context.Context, lead *leadership) error {
 		var err error
-		index, err = n.readIndex(ctx, l)
+		index, err = n.readIndex(ctx, lead)
 		return err
 	}, func(resp []byte) error { return json.Unmarshal(resp, &index) })
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, requestTime)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	return n.waitApplied(ctx, index)
 }
 
-// readIndex returns the index of the last command that was committed when the
-// call began, after proving that this node leads.
-func (n *Node) readIndex(ctx context.Context, l *leadership) (uint64, error) {
-	// The index first, then the proof: a leader that still leads afterwards has missed no
-	// commit before it.
-	index, err := n.lastCommand(n.rt())
+// readIndex returns the index of the last command that was committed when the call began, after
+// verifying that this node is still the leader.
+func (n *Node) readIndex(ctx context.Context, lead *leadership) (uint64, error) {
+	// The index is read before the verification. A node that is still the leader afterwards cannot
+	// have missed an earlier commit.
+	index, err := n.lastCommittedCommandIndex(n.runningRaft())
 	if err != nil {
 		return 0, err
 	}
-	if _, err := n.verify(ctx, l); err != nil {
+	if _, err := n.verifyLeadership(ctx, lead); err != nil {
 		return 0, err
 	}
 	return index, nil
 }
 
-// lastCommand returns the index of the newest command at or below the commit
-// index. The commit index itself will not do, because a state carries the index
-// of its last command; nor will the applied state of the leader, because a
-// follower may have applied, and shown, an entry before its leader does.
-func (n *Node) lastCommand(r *raft.Raft) (uint64, error) {
-	for i := r.CommitIndex(); i > n.State().Index; i-- {
+// lastCommittedCommandIndex returns the index of the newest command at or below Raft's commit
+// index.
+//
+// The commit index itself cannot serve as the read index, because it may belong to an entry that is
+// not a command, and the state only carries the index of its last command. The leader's applied
+// index cannot serve either, because a follower may apply and expose an entry before the leader
+// does.
+func (n *Node) lastCommittedCommandIndex(raftNode *raft.Raft) (uint64, error) {
+	for i := raftNode.CommitIndex(); i > n.State().Index; i-- {
 		var e raft.Log
 		err := n.cache.GetLog(i, &e)
 		if errors.Is(err, raft.ErrLogNotFound) {
-			break // behind a snapshot, so applied
+			break // The entry is covered by a snapshot, so it has been applied.
 		}
 		if err != nil {
-			return 0, &entry.Error{Code: entry.CodeInternal, Msg: fmt.Sprintf("cannot read Raft log entry %d: %v", i, err)}
+			return 0, &entry.Error{
+				Code: entry.CodeInternal,
+				Msg:  fmt.Sprintf("cannot read Raft log entry %d: %v", i, err),
+			}
 		}
 		if e.Type == raft.LogCommand {
 			return i, nil
@@ -70,15 +75,17 @@ func (n *Node) lastCommand(r *raft.Raft) (uint64, error) {
 	return n.State().Index, nil
 }
 
-func (n *Node) answerReadIndex(ctx context.Context, from string, _ []byte) ([]byte, error) {
-	l, err := n.readyLead(ctx)
+// handleReadIndex returns the read index to a follower, and notifies that follower of the commit so
+// that it need not wait for the next Raft message.
+func (n *Node) handleReadIndex(ctx context.Context, from string, _ []byte) ([]byte, error) {
+	lead, err := n.awaitActiveLeadership(ctx)
 	if err != nil {
 		return nil, err
 	}
-	index, err := n.readIndex(ctx, l)
+	index, err := n.readIndex(ctx, lead)
 	if err != nil {
 		return nil, err
 	}
-	n.commits.notify(from, index)
+	n.commits.notifyCommit(from, index)
 	return json.Marshal(index)
 }

@@ -23,29 +23,33 @@ import (
 // recoveryFile marks a data directory whose recovery is not complete.
 const recoveryFile = "recovery.json"
 
-// recovery is what the marker holds.
-type recovery struct {
+// recoveryMarker is the content of recoveryFile.
+type recoveryMarker struct {
 	LostWitnesses []string `json:"lost"`
-	ClusterID     uint64   `json:"cluster_id,omitempty"` // of the new life, from just before it is written
+	// ClusterID is the ID of the recovered cluster. It is set just before the recovered state is
+	// written.
+	ClusterID uint64 `json:"cluster_id,omitempty"`
 }
 
-// Restore makes an empty data directory that of the first witness of a cluster,
-// which begins with a state. [Options] are those with which it is started later.
-// What an interrupted call leaves behind is refused by [Open]: wipe it.
+// Restore initializes an empty data directory as the first witness of a cluster that starts with
+// the state s. Pass the [Options] with which the witness will be started. If the call is
+// interrupted, [Open] rejects the directory, which must then be emptied.
 //
-// The state becomes a snapshot with a membership of one, and the log begins behind it. The
-// identity is written last: a directory with a log and no identity does not open.
+// The state becomes a snapshot with this witness as the only voter, and the log starts after it.
+// The identity file is written last, because a directory with a log and no identity cannot be
+// opened.
 func Restore(o Options, s *witness.State) error {
-	if err := o.complete(); err != nil {
+	if err := o.setDefaultsAndValidate(); err != nil {
 		return err
 	}
 	if err := atomicfile.MkdirAll(o.DataDir, 0o700); err != nil {
 		return fmt.Errorf("cannot create the data directory. Check its path and owner. Cause: %w", err)
 	}
 	path := filepath.Join(o.DataDir, identityFile)
-	there, err := raftlog.Exists(o.DataDir)
-	if _, serr := os.Stat(path); err == nil && (there || !errors.Is(serr, fs.ErrNotExist)) {
-		return fmt.Errorf("cannot restore into %s, because it already contains witness data. Use an empty data directory", o.DataDir)
+	hasLog, err := raftlog.Exists(o.DataDir)
+	if _, serr := os.Stat(path); err == nil && (hasLog || !errors.Is(serr, fs.ErrNotExist)) {
+		return fmt.Errorf("cannot restore into %s, because it already contains witness data. "+
+			"Use an empty data directory", o.DataDir)
 	}
 	if err != nil {
 		return fmt.Errorf("cannot read data directory %s: %w", o.DataDir, err)
@@ -54,7 +58,8 @@ func Restore(o Options, s *witness.State) error {
 	if err != nil {
 		return err
 	}
-	// The first election must give a term above the snapshot's: terms in a log never fall.
+	// The first election must produce a term above that of the snapshot, because terms in a log
+	// never decrease.
 	err = st.stable.SetUint64(stableTerm, s.Term)
 	if err == nil {
 		err = st.writeFirstSnapshot(&o, s)
@@ -62,139 +67,167 @@ func Restore(o Options, s *witness.State) error {
 	if err = errors.Join(err, st.close()); err != nil {
 		return fmt.Errorf("cannot write the restored state: %w", err)
 	}
-	return writeJSON(path, identity{Format: 1, Node: o.Name, Cluster: o.Cluster, DiskID: randomHex(), ClusterID: s.ClusterID})
+	return writeJSON(path, identity{
+		Format:    1,
+		Node:      o.Name,
+		Cluster:   o.Cluster,
+		DiskID:    randomHex(),
+		ClusterID: s.ClusterID,
+	})
 }
 
-// writeFirstSnapshot writes a snapshot after which this witness stands alone.
+// writeFirstSnapshot resets the boot record, and stores s as a snapshot in which this witness is
+// the only voter.
 func (st *stores) writeFirstSnapshot(o *Options, s *witness.State) error {
-	// The record is about the log that ends here, and would make the new one look like a
-	// rollback.
+	// The boot record describes the previous log, and would make the new one look like a rollback.
 	if err := resetBootRecord(o.DataDir); err != nil {
 		return err
 	}
-	there, err := st.snaps.List() // the newest first
+	snapshots, err := st.snaps.List() // The newest snapshot is first.
 	if err != nil {
 		return err
 	}
 	term := s.Term
-	if len(there) > 0 { // of an election after the last command: raft begins with the snapshot of the highest term
-		term = max(term, there[0].Term)
+	// An existing snapshot can have a higher term, from an election after the last command. Raft
+	// starts from the snapshot with the highest term, so the new one must not have a lower term.
+	if len(snapshots) > 0 {
+		term = max(term, snapshots[0].Term)
 	}
-	_, trans := o.offline()
-	sink, err := st.snaps.Create(raft.SnapshotVersionMax, s.Index, term, o.alone(), s.Index, trans)
+	_, trans := o.offlineRaftConfig()
+	sink, err := st.snaps.Create(raft.SnapshotVersionMax, s.Index, term, o.singleVoterConfiguration(), s.Index, trans)
 	if err != nil {
 		return err
 	}
 	return snapshot{s}.Persist(sink)
 }
 
-func (o *Options) alone() raft.Configuration {
-	return raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(o.Name), Address: raft.ServerAddress(o.ownAddress())}}}
+// singleVoterConfiguration returns a Raft configuration that contains only this witness.
+func (o *Options) singleVoterConfiguration() raft.Configuration {
+	return raft.Configuration{
+		Servers: []raft.Server{{ID: raft.ServerID(o.Name), Address: raft.ServerAddress(o.ownAddress())}},
+	}
 }
 
+// ownAddress returns the address at which peers reach this witness, according to the options.
 func (o *Options) ownAddress() string { return cmp.Or(o.Advertise, o.Peers[o.Name], o.Listen) }
 
-// offline returns what the functions of Raft ask for that work on the stores alone. The
-// transport only encodes addresses; it sends nothing.
-func (o *Options) offline() (*raft.Config, raft.Transport) {
+// offlineRaftConfig returns the configuration and the transport for those Raft functions that work
+// only on the stores. The transport only encodes addresses, and sends nothing.
+func (o *Options) offlineRaftConfig() (*raft.Config, raft.Transport) {
 	cfg := raft.DefaultConfig()
 	cfg.LocalID, cfg.Logger = raft.ServerID(o.Name), newHCLogger(o.Log)
 	_, trans := raft.NewInmemTransport(raft.ServerAddress(o.ownAddress()))
 	return cfg, trans
 }
 
-// Recover lets a stopped witness go on alone when a majority is lost for good. It
-// must name every other witness: one that is forgotten may live, and decide
-// otherwise. change makes the entry with which the new life begins. Entries that
-// this witness has, and that no majority confirmed, count as confirmed.
+// Recover lets a stopped witness continue alone after a majority of the witnesses is permanently
+// lost, and returns the new state. lost must name every other witness, because one that is
+// overlooked may still be running and make conflicting decisions. change returns the entry that
+// starts the new incarnation of the cluster. Uncommitted entries in the log of this witness are
+// treated as committed.
 //
-// It is two steps, Raft's RecoverCluster and the snapshot with the new incarnation.
-// Between them the witness could lead alone under the old cluster id and the old epochs,
-// so a marker keeps it from starting until both are done.
-func Recover(ctx context.Context, o Options, lost []string, change func(*witness.State) (entry.Entry, error)) (*witness.State, error) {
-	if err := o.complete(); err != nil {
+// Recovery has two steps: Raft's RecoverCluster, and a snapshot with the new incarnation. Between
+// them, the witness could lead alone with the old cluster ID and the old epochs. A marker file
+// therefore keeps it from starting until both steps are done. An interrupted call can be repeated.
+func Recover(
+	ctx context.Context, o Options, lost []string, change func(*witness.State) (entry.Entry, error),
+) (*witness.State, error) {
+	if err := o.setDefaultsAndValidate(); err != nil {
 		return nil, err
 	}
-	if there, err := raftlog.Exists(o.DataDir); err != nil || !there {
-		return nil, errors.Join(fmt.Errorf("there is nothing to recover, because %s contains no Raft log. Restore a backup instead", o.DataDir), err)
+	if hasLog, err := raftlog.Exists(o.DataDir); err != nil || !hasLog {
+		return nil, errors.Join(fmt.Errorf("there is nothing to recover, because %s contains no Raft log. "+
+			"Restore a backup instead", o.DataDir), err)
 	}
 	marker := filepath.Join(o.DataDir, recoveryFile)
-	again, err := interrupted(marker, lost)
+	earlier, err := readRecoveryMarker(marker, lost)
 	if err != nil {
 		return nil, err
 	}
 	if _, err := claimDataDir(&o); err != nil {
 		return nil, err
 	}
-	st, err := openStores(&o) // refuses the log of a running witness
+	st, err := openStores(&o) // This fails if the witness is running.
 	if err != nil {
 		return nil, err
 	}
-	// After a recovery no member is primary until it has shown itself, so it is safe to skip the entry
-	// at which this witness has crashed.
+	// After a recovery no member is primary until it has shown itself, so it is safe to skip the
+	// entry at which this witness has crashed.
 	if record, err := readExistingBootRecord(o.DataDir); err == nil {
 		if record.Crashed != nil {
 			record.Skipped = append(record.Skipped, record.Crashed.Entry)
 		}
-		st.log.skip(record.Skipped)
+		st.log.setSkippedEntries(record.Skipped)
 	}
-	s, err := st.recover(ctx, &o, lost, again, marker, change)
+	s, err := st.recoverCluster(ctx, &o, lost, earlier, marker, change)
 	if err = errors.Join(err, st.close()); err != nil {
 		return nil, err
 	}
 	return s, atomicfile.Remove(marker)
 }
 
-// interrupted returns the recovery of which this is the second half, or nil.
-func interrupted(marker string, lost []string) (*recovery, error) {
+// readRecoveryMarker returns the marker of an interrupted recovery, or nil if there is none. It
+// returns an error if that recovery named other lost witnesses.
+func readRecoveryMarker(marker string, lost []string) (*recoveryMarker, error) {
 	raw, err := os.ReadFile(marker)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
-	var r recovery
+	var r recoveryMarker
 	if err == nil {
 		err = json.Unmarshal(raw, &r)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("cannot read %s, the marker file of an interrupted recovery: %w", marker, err)
 	}
-	// The membership is gone by now, so the marker is all that the names can be checked
-	// against.
+	// The old Raft configuration may be gone by now, so the names can only be checked against the
+	// marker.
 	if !slices.Equal(r.LostWitnesses, lost) {
-		return nil, fmt.Errorf("an earlier recovery was interrupted. To complete it, repeat it and list the same witnesses as lost: %s", strings.Join(r.LostWitnesses, ","))
+		return nil, fmt.Errorf("an earlier recovery was interrupted. "+
+			"To complete it, repeat it and list the same witnesses as lost: %s", strings.Join(r.LostWitnesses, ","))
 	}
 	return &r, nil
 }
 
-// recover does both steps. again is the marker of an earlier attempt, whose first step
-// may have replaced the membership: that is not compared with lost a second time.
-func (st *stores) recover(ctx context.Context, o *Options, lost []string, again *recovery, marker string, change func(*witness.State) (entry.Entry, error)) (*witness.State, error) {
-	cfg, trans := o.offline()
-	m := newFSM()
-	if again == nil {
-		had, err := raft.GetConfiguration(cfg, newFSM(), st.log, st.stable, st.snaps, trans)
+// recoverCluster replaces the Raft configuration with this witness alone, applies the entry from
+// change, and stores the result as a snapshot. marker is the path of the marker file. earlier is
+// the marker of an interrupted attempt, or nil. That attempt may already have replaced the
+// configuration, so lost is not compared with it again.
+func (st *stores) recoverCluster(
+	ctx context.Context,
+	o *Options,
+	lost []string,
+	earlier *recoveryMarker,
+	marker string,
+	change func(*witness.State) (entry.Entry, error),
+) (*witness.State, error) {
+	cfg, trans := o.offlineRaftConfig()
+	machine := newFSM()
+	if earlier == nil {
+		configuration, err := raft.GetConfiguration(cfg, newFSM(), st.log, st.stable, st.snaps, trans)
 		if err != nil {
 			return nil, fmt.Errorf("cannot read the list of witnesses from the data directory: %w", err)
 		}
-		if err := allNamed(had, o.Name, lost); err != nil {
+		if err := checkAllOthersLost(configuration, o.Name, lost); err != nil {
 			return nil, err
 		}
-		if err := writeJSON(marker, recovery{LostWitnesses: lost}); err != nil {
+		if err := writeJSON(marker, recoveryMarker{LostWitnesses: lost}); err != nil {
 			return nil, fmt.Errorf("cannot start the recovery: %w", err)
 		}
 	}
-	// The last moment to give up: RecoverCluster takes no context.
+	// This is the last chance to cancel, because RecoverCluster takes no context.
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
-	// It applies the whole log to m, committed or not, and replaces it by a snapshot. A
-	// second run finds only that snapshot, and so changes nothing.
-	if err := raft.RecoverCluster(cfg, m, st.log, st.stable, st.snaps, trans, o.alone()); err != nil {
+	// RecoverCluster applies the whole log to machine, committed or not, and replaces the log with
+	// a snapshot. A second run finds only that snapshot, and changes nothing.
+	onlySelf := o.singleVoterConfiguration()
+	if err := raft.RecoverCluster(cfg, machine, st.log, st.stable, st.snaps, trans, onlySelf); err != nil {
 		return nil, fmt.Errorf("the recovery cannot make this witness the only witness of its cluster: %w", err)
 	}
-	old := m.cur.Load().state
-	if again != nil && again.ClusterID != 0 && again.ClusterID == old.ClusterID {
-		return old, nil // only the marker was left
+	old := machine.current.Load().state
+	if earlier != nil && earlier.ClusterID != 0 && earlier.ClusterID == old.ClusterID {
+		return old, nil // The earlier attempt completed everything except the removal of the marker.
 	}
 	e, err := change(old)
 	if err != nil {
@@ -204,21 +237,21 @@ func (st *stores) recover(ctx context.Context, o *Options, lost []string, again 
 	if res.Err != nil {
 		return nil, res.Err
 	}
-	// The new id goes first: a later attempt that finds it in the state knows that all is
-	// done.
-	if err := writeJSON(marker, recovery{lost, next.ClusterID}); err != nil {
+	// The new cluster ID is written to the marker first. A later attempt that finds this ID in the
+	// state knows that the recovery is complete.
+	if err := writeJSON(marker, recoveryMarker{lost, next.ClusterID}); err != nil {
 		return nil, err
 	}
 	return next, st.writeFirstSnapshot(o, next)
 }
 
-// allNamed wants every other witness among the lost ones, and nobody else.
+// checkAllOthersLost returns an error unless lost names exactly the witnesses in the configuration
+// other than self. Recovering while another witness still runs could cause split-brain.
 //
-// Those without a vote count, too: one may have been promoted by an entry that this
-// witness lacks.
-func allNamed(had raft.Configuration, self string, lost []string) error {
+// Nonvoters count too, because one may have been promoted by an entry that this witness lacks.
+func checkAllOthersLost(configuration raft.Configuration, self string, lost []string) error {
 	var others, forgotten []string
-	for _, s := range had.Servers {
+	for _, s := range configuration.Servers {
 		if name := string(s.ID); name != self {
 			others = append(others, name)
 			if !slices.Contains(lost, name) {
@@ -229,14 +262,17 @@ func allNamed(had raft.Configuration, self string, lost []string) error {
 	slices.Sort(others)
 	for _, name := range lost {
 		if !slices.Contains(others, name) {
-			return fmt.Errorf("%q is not one of the other witnesses, so it cannot be listed as lost. The other witnesses are: %s", name, cmp.Or(strings.Join(others, ", "), "none"))
+			return fmt.Errorf("%q is not one of the other witnesses, so it cannot be listed as lost. "+
+				"The other witnesses are: %s", name, cmp.Or(strings.Join(others, ", "), "none"))
 		}
 	}
 	if len(forgotten) > 0 {
 		return fmt.Errorf("cannot recover unless all other witnesses are listed as lost (missing: %s). "+
 			"Recovering while another witness still runs could cause split-brain. "+
 			"If the unlisted witnesses still work, skip the recovery and start this witness normally. "+
-			"Otherwise, stop those witnesses and list them as lost. They can later rejoin with an empty data directory and a new name", strings.Join(forgotten, ", "))
+			"Otherwise, stop those witnesses and list them as lost. "+
+			"They can later rejoin with an empty data directory and a new name",
+			strings.Join(forgotten, ", "))
 	}
 	return nil
 }

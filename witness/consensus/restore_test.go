@@ -15,37 +15,57 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// begin is the change with which a survivor, or a backup, goes on.
-func begin(lost ...string) func(*witness.State) (entry.Entry, error) {
+// restoreEntry returns the change function that starts a new incarnation of the cluster, after a
+// recovery or a restore.
+func restoreEntry(lost ...string) func(*witness.State) (entry.Entry, error) {
 	return func(s *witness.State) (entry.Entry, error) {
-		cmd := witness.Restore{ClusterID: 99, Level: entry.MaxFeatureLevel, Source: "a test", LostWitnesses: lost, Node: "x", PublicKey: "key"}
+		cmd := witness.Restore{
+			ClusterID:     99,
+			Level:         entry.MaxFeatureLevel,
+			Source:        "a test",
+			LostWitnesses: lost,
+			Node:          "x",
+			PublicKey:     "key",
+		}
 		return entry.Entry{Index: s.Index + 1<<40, Term: s.Term, Cmd: cmd}, nil
 	}
 }
 
 func TestRestoredStateIsTheFirst(t *testing.T) {
 	t.Parallel()
-	r, o := single(t)
+	r, o := newStoppedSingleWitness(t)
 	n := r.start("a")
-	until(t, "the state is there", func() bool { return n.IsLeader() && n.State().KV.Len() == 50 })
-	e, _ := begin()(n.State())
+	waitUntil(t, "the state is there", func() bool { return n.IsLeader() && n.State().KV.Len() == 50 })
+	e, _ := restoreEntry()(n.State())
 	s, _, _ := n.State().Apply(e)
-	fresh := Options{Name: "x", Cluster: o.Cluster, DataDir: filepath.Join(t.TempDir(), "x"), Listen: "127.0.0.1:0", Advertise: "127.0.0.1:7400", Peers: map[string]string{"x": "127.0.0.1:7400", "y": "127.0.0.1:7401"}, Bootstrap: true}
+	fresh := Options{
+		Name:      "x",
+		Cluster:   o.Cluster,
+		DataDir:   filepath.Join(t.TempDir(), "x"),
+		Listen:    "127.0.0.1:0",
+		Advertise: "127.0.0.1:7400",
+		Peers:     map[string]string{"x": "127.0.0.1:7400", "y": "127.0.0.1:7401"},
+		Bootstrap: true,
+	}
 	must.NoError(t, Restore(fresh, s))
-	if err := Restore(fresh, s); !says(err, "Use an empty data directory") {
+	if err := Restore(fresh, s); !errorContains(err, "Use an empty data directory") {
 		t.Errorf("restored over a witness: %v", err)
 	}
-	for range 2 { // and it is still so after a restart
+	for range 2 { // The second pass checks the same after a restart.
 		x := r.run("x", must.Get(Open(fresh))(t))
-		until(t, "the restored witness leads alone", x.IsLeader)
+		waitUntil(t, "the restored witness leads alone", x.IsLeader)
 		put(t, x.Node, "/after", "v")
-		if got := x.State(); got.ClusterID != 99 || got.Incarnation != 1 || got.KV.Len() != 51 || got.Index <= s.Index || len(x.Witnesses()) != 1 || got.Term <= s.Term {
-			t.Errorf("cluster %d, life %d, %d keys, index %d after %d, term %d after %d, members %v", got.ClusterID, got.Incarnation, got.KV.Len(), got.Index, s.Index, got.Term, s.Term, x.Witnesses())
+		got := x.State()
+		isNewIncarnation := got.ClusterID == 99 && got.Incarnation == 1
+		continuesLog := got.Index > s.Index && got.Term > s.Term
+		if !isNewIncarnation || !continuesLog || got.KV.Len() != 51 || len(x.Witnesses()) != 1 {
+			t.Errorf("cluster %d, life %d, %d keys, index %d after %d, term %d after %d, members %v",
+				got.ClusterID, got.Incarnation, got.KV.Len(), got.Index, s.Index, got.Term, s.Term, x.Witnesses())
 		}
-		// A witness of the old cluster is refused, and refuses.
+		// The restored witness and a witness of the old cluster reject each other.
 		conn := must.Get(net.Dial("tcp", n.transport.ln.Addr().String()))(t)
-		c := must.Get(x.transport.track(conn))(t)
-		if _, err := x.transport.initiate(c, kindRPC, ""); !says(err, "different witness clusters") {
+		c := must.Get(x.transport.trackConn(conn))(t)
+		if _, err := x.transport.initiateHandshake(c, kindRPC, ""); !errorContains(err, "different witness clusters") {
 			t.Errorf("the old cluster was let in: %v", err)
 		}
 		_ = c.Close()
@@ -53,72 +73,89 @@ func TestRestoredStateIsTheFirst(t *testing.T) {
 	}
 }
 
-// elected ends the log of a stopped witness with an election that no command followed.
-func elected(t *testing.T, o Options) {
+// appendElectionNoop appends the no-op entry of a new term to the log of a stopped witness, like an
+// election that no command followed.
+func appendElectionNoop(t *testing.T, o Options) {
 	t.Helper()
-	must.NoError(t, o.complete())
+	must.NoError(t, o.setDefaultsAndValidate())
 	st := must.Get(openStores(&o))(t)
-	last := must.Get(st.readEnd())(t)
+	last := must.Get(st.readLogEnd())(t)
 	next := &raft.Log{Index: last.Index + 1, Term: last.Term + 1, Type: raft.LogNoop}
 	must.NoError(t, errors.Join(st.log.StoreLog(next), st.stable.SetUint64(stableTerm, next.Term), st.close()))
 }
 
 func TestRecoverASurvivor(t *testing.T) {
 	t.Parallel()
-	r := newReal(t, nil, abc...)
+	r := newRealCluster(t, nil, abc...)
 	for i := range 20 {
 		r.put("/k", strings.Repeat("v", i+1))
 	}
-	r.settle()
-	until(t, "the cluster is written down", func() bool { return r.live["b"].clusterID.Load() != 0 })
-	o := r.options("a", r.peers["a"])
-	if _, err := Recover(t.Context(), o, []string{"b", "c"}, begin("b", "c")); !says(err, "in use") {
+	r.awaitConvergence()
+	waitUntil(t, "the cluster is written down", func() bool { return r.nodes["b"].clusterID.Load() != 0 })
+	o := r.nodeOptions("a", r.peers["a"])
+	if _, err := Recover(t.Context(), o, []string{"b", "c"}, restoreEntry("b", "c")); !errorContains(err, "in use") {
 		t.Fatalf("a running witness was recovered: %v", err)
 	}
 	r.stop(abc...)
-	// Without a majority it does not know what of its log is confirmed; it still says
-	// whose it is, or a new cluster would take it for a newcomer.
+	// Without a quorum, a restarted witness does not know which entries are committed. It must
+	// still report its cluster ID, or a new cluster would mistake it for a joining witness.
 	b := r.start("b")
 	if s := b.State(); s.ClusterID != 0 || b.ownHandshake().ClusterID == 0 {
-		t.Errorf("a restarted witness calls itself one of cluster %x, its state is one of %x", b.ownHandshake().ClusterID, s.ClusterID)
+		t.Errorf("a restarted witness calls itself one of cluster %x, its state is one of %x",
+			b.ownHandshake().ClusterID, s.ClusterID)
 	}
 	r.stop("b")
 	for lost, want := range map[string]string{"b": "(missing: c)", "b,c,d": `"d" is not one of the other witnesses`} {
-		if _, err := Recover(t.Context(), o, strings.Split(lost, ","), begin()); !says(err, want) {
+		if _, err := Recover(t.Context(), o, strings.Split(lost, ","), restoreEntry()); !errorContains(err, want) {
 			t.Errorf("lost %s: %v", lost, err)
 		}
 	}
-	elected(t, o)
-	// A crash in the middle: the witness does not start until the recovery is complete.
+	appendElectionNoop(t, o)
+	// After a crash in the middle of a recovery, the witness does not start until the recovery is
+	// complete.
 	failed := func(*witness.State) (entry.Entry, error) { return entry.Entry{}, os.ErrClosed }
 	if _, err := Recover(t.Context(), o, []string{"b", "c"}, failed); err == nil {
 		t.Fatal("no error")
 	}
-	if _, err := Open(o); !says(err, "interrupted") {
+	if _, err := Open(o); !errorContains(err, "interrupted") {
 		t.Fatalf("half a recovery was started: %v", err)
 	}
-	s := must.Get(Recover(t.Context(), o, []string{"b", "c"}, begin("b", "c")))(t)
-	// A crash at the very end: what is done is not done again.
-	must.NoError(t, writeJSON(filepath.Join(o.DataDir, recoveryFile), recovery{LostWitnesses: []string{"b", "c"}, ClusterID: s.ClusterID}))
+	s := must.Get(Recover(t.Context(), o, []string{"b", "c"}, restoreEntry("b", "c")))(t)
+	// After a crash at the very end, the completed steps are not repeated.
+	must.NoError(t, writeJSON(filepath.Join(o.DataDir, recoveryFile), recoveryMarker{
+		LostWitnesses: []string{"b", "c"},
+		ClusterID:     s.ClusterID,
+	}))
 	if again, err := Recover(t.Context(), o, []string{"b", "c"}, failed); err != nil || again.Hash() != s.Hash() {
 		t.Fatalf("one more life begins: %v", err)
 	}
 	n := r.start("a")
-	until(t, "the survivor leads alone", n.IsLeader)
+	waitUntil(t, "the survivor leads alone", n.IsLeader)
 	put(t, n.Node, "/after", "v")
-	if got := n.State(); got.KV.Len() != 2 || got.ClusterID != 99 || got.WitnessRemovalIndex("b") == 0 || got.Index <= s.Index {
+	if got := n.State(); got.KV.Len() != 2 || got.ClusterID != 99 || got.WitnessRemovalIndex("b") == 0 ||
+		got.Index <= s.Index {
 		t.Errorf("%d keys, cluster %d, b removed at %d", got.KV.Len(), got.ClusterID, got.WitnessRemovalIndex("b"))
 	}
 }
 
+// Recover resets the boot record, so a record of saved lost entries does not keep the witness from
+// starting.
 func TestRecoverForgetsWhatWasKept(t *testing.T) {
 	t.Parallel()
-	r := newReal(t, nil, abc...)
+	r := newRealCluster(t, nil, abc...)
 	r.put("/k", "v")
-	r.settle()
-	o := r.options("a", r.peers["a"])
+	r.awaitConvergence()
+	o := r.nodeOptions("a", r.peers["a"])
 	r.stop(abc...)
-	must.NoError(t, writeJSON(filepath.Join(o.DataDir, bootRecordFile), bootRecord{Rollback: &rollback{ExpectedIndex: 4, FoundIndex: 2, FirstLostIndex: 3, Resolved: true, SavedEntriesFile: "lost"}}))
-	must.Get(Recover(t.Context(), o, []string{"b", "c"}, begin("b", "c")))(t)
+	must.NoError(t, writeJSON(filepath.Join(o.DataDir, bootRecordFile), bootRecord{
+		Rollback: &rollback{
+			ExpectedIndex:    4,
+			FoundIndex:       2,
+			FirstLostIndex:   3,
+			Resolved:         true,
+			SavedEntriesFile: "lost",
+		},
+	}))
+	must.Get(Recover(t.Context(), o, []string{"b", "c"}, restoreEntry("b", "c")))(t)
 	_ = must.Get(Open(o))(t).Close()
 }

@@ -13,98 +13,124 @@ import (
 	"strings"
 )
 
-// Somebody restores a machine from a snapshot, or puts an old data directory back. The
-// witness has then forgotten entries that it acknowledged, and for whom it voted: with a
-// witness that was away it would make a majority that has lost what was confirmed. Three
-// signs tell it, before it can give a vote:
+// A witness is rolled back when its machine is restored from a snapshot, or when an old copy of its
+// data directory is put back. It has then forgotten entries that it acknowledged, and votes that it
+// cast. Together with a witness that was down, it could form a majority that lacks committed
+// entries. There are two ways to detect a rollback before the witness votes:
 //
-//   - the others know how often it was started, and which entry it had: they say so in
-//     the handshake that opens every connection, also those that ask for its vote;
-//   - the generation of the virtual machine is another one, see rollback_generation.go;
-//   - nothing else does. What all three witnesses have forgotten, nobody knows.
+//   - The peers know how often the witness was started, and which entry it had applied. They report
+//     both in the handshake of every connection, including those that request its vote.
+//   - The generation ID of the virtual machine has changed. See rollback_generation.go.
 //
-// Such a witness asks the others (rollback_ask.go), and then votes and stands only with
-// a log that reaches as far as theirs did (rollback_vote.go).
+// There is no other evidence, so a loss that affects all witnesses cannot be detected from their
+// data.
+//
+// A rolled-back witness queries its peers (rollback_inquiry.go). After that, it only votes for a
+// candidate, or becomes one, if the candidate's log is as up to date as theirs were
+// (rollback_vote.go).
 
-// bootRecordFile holds what a witness remembers of its own starts.
+// bootRecordFile is the name of the file that holds the bootRecord.
 const bootRecordFile = "memory.json"
 
-// bootRecord is the content of memoryFile.
+// bootRecord is what a witness saves about its own starts, rollbacks, moves and crashes.
 type bootRecord struct {
-	StartCount   uint64   `json:"starts"` // how often this directory was started
-	VMGeneration string   `json:"generation,omitempty"`
-	VoteFloor    position `json:"floor,omitzero"` // see voteGate
-	// CommitIndex is how far the log was known to be confirmed at the last orderly end.
+	// StartCount is how often a witness was started from this directory.
+	StartCount   uint64 `json:"starts"`
+	VMGeneration string `json:"generation,omitempty"`
+	// VoteFloor is the log position that a candidate must have reached to get this witness's vote.
+	// See voteGate.
+	VoteFloor position `json:"floor,omitzero"`
+	// CommitIndex is the index up to which the log was known to be committed at the last graceful
+	// shutdown.
 	CommitIndex uint64 `json:"confirmed,omitempty"`
-	// Rollback is there from the moment in which this witness knows that it went back until
-	// it is written down in the log.
+	// Rollback is set from the detection of a rollback until that rollback is reported in the Raft
+	// log.
 	Rollback *rollback `json:"rollback,omitempty"`
-	// UnreportedRollbacks are earlier ones with a loss that the log does not know of yet.
+	// UnreportedRollbacks are earlier rollbacks with a possible loss that are not in the Raft log
+	// yet.
 	UnreportedRollbacks []*rollback `json:"untold,omitempty"`
 
-	// DivergenceReason says why the state of this witness is known to be wrong. It never serves again.
+	// DivergenceReason says why the state of this witness is known to be wrong. It never serves
+	// again.
 	DivergenceReason string `json:"diverged,omitempty"`
 
 	machineRecord
 	crashRecord
 
-	path string
-	run  string // of this process
+	path      string
+	processID string // processID is a random ID of this process. It is not saved.
 }
 
-// rollback says how far a witness went back.
+// rollback describes one detected or suspected rollback.
 type rollback struct {
-	ExpectedIndex       uint64 `json:"had,omitempty"`     // the last entry that it had, as far as others know
-	FoundIndex          uint64 `json:"has"`               // the last entry that it was found with
-	Evidence            string `json:"sign"`              // by which it was noticed, in words
-	GenerationOnly      bool   `json:"doubt,omitempty"`   // the generation is the only sign
-	Moved               bool   `json:"moved,omitempty"`   // an operator has confirmed a move to this machine
-	TooFewReliablePeers bool   `json:"blind,omitempty"`   // too few of those that it asked were sure of their own memory
-	Resolved            bool   `json:"settled,omitempty"` // it has asked, and takes part again
-	FirstLostIndex      uint64 `json:"lost,omitempty"`    // first of the confirmed entries up to Had that are lost
-	SavedEntriesFile    string `json:"kept,omitempty"`    // file with them: it was the others that went back
+	// ExpectedIndex is the last entry that the witness had before, as far as its peers know.
+	ExpectedIndex uint64 `json:"had,omitempty"`
+	// FoundIndex is the last entry in its log when the rollback was detected.
+	FoundIndex uint64 `json:"has"`
+	Evidence   string `json:"sign"` // Evidence describes how the rollback was detected.
+	// GenerationOnly is set if a changed VM generation ID is the only evidence.
+	GenerationOnly bool `json:"doubt,omitempty"`
+	// Moved is set if the cause is a move to this machine that an operator has confirmed.
+	Moved bool `json:"moved,omitempty"`
+	// TooFewReliablePeers is set if too many of the queried peers were rolled back themselves to
+	// rule out a loss.
+	TooFewReliablePeers bool `json:"blind,omitempty"`
+	// Resolved is set once the witness has queried its peers and may vote again.
+	Resolved bool `json:"settled,omitempty"`
+	// FirstLostIndex is the first of the committed entries up to ExpectedIndex that are lost, or 0.
+	FirstLostIndex uint64 `json:"lost,omitempty"`
+	// SavedEntriesFile is the file with the lost entries. It is set if the other witnesses were
+	// rolled back, and not this one.
+	SavedEntriesFile string `json:"kept,omitempty"`
 }
 
-// position is the end of a log, in the order in which Raft compares them.
-//
-// The later term wins, and only then the higher index (thesis 3.6.1).
+// position identifies a log entry, usually the last one of a log.
 type position struct {
 	Term  uint64 `json:"term"`
 	Index uint64 `json:"index"`
 }
 
+// compare returns -1, 0 or +1 if p is less, equally or more up to date than q. As in Raft, the term
+// decides first, and then the index (Raft thesis 3.6.1).
 func (p position) compare(q position) int {
-	return cmp.Or(cmp.Compare(p.Term, q.Term), cmp.Compare(p.Index, q.Index))
+	if p.Term != q.Term {
+		return cmp.Compare(p.Term, q.Term)
+	}
+	return cmp.Compare(p.Index, q.Index)
 }
 
-// lastSeen is what others have seen of a witness. It tells it so, and compares.
+// lastSeen is what a peer has last observed of a witness. The peer sends it to that witness, which
+// compares it with its own data to detect a rollback.
 type lastSeen struct {
 	StartCount uint64 `json:"starts,omitempty"`
-	ProcessID  string `json:"run,omitempty"`   // of the process
-	Index      uint64 `json:"index,omitempty"` // an entry that it had applied, so that its log had it
-	DiskID     string `json:"disk,omitempty"`  // of which this was seen; only in a handshake
+	ProcessID  string `json:"run,omitempty"`
+	// Index is an entry that the witness had applied, so its log contained that entry.
+	Index uint64 `json:"index,omitempty"`
+	// DiskID is the disk that the observation is about. It is only set in messages.
+	DiskID string `json:"disk,omitempty"`
 
-	Binding binding `json:"binding,omitzero"` // the highest that was seen
+	Binding binding `json:"binding,omitzero"` // Binding is the highest binding that was observed.
 }
 
-// openBootRecord counts a start.
+// openBootRecord loads or creates the boot record, increments its start count, and saves it.
 func openBootRecord(o *Options) (*bootRecord, error) {
-	m := &bootRecord{run: randomHex()}
+	record := &bootRecord{processID: randomHex()}
 	if o.DataDir == "" {
-		return m, nil
+		return record, nil
 	}
-	m.path = filepath.Join(o.DataDir, bootRecordFile)
-	raw, err := os.ReadFile(m.path)
+	record.path = filepath.Join(o.DataDir, bootRecordFile)
+	raw, err := os.ReadFile(record.path)
 	if err == nil {
-		err = json.Unmarshal(raw, m)
+		err = json.Unmarshal(raw, record)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("cannot read %s, which counts the starts of this witness. If the disk is healthy, delete the file. Cause: %w", m.path, err)
+		return nil, fmt.Errorf("cannot read %s, which counts the starts of this witness. "+
+			"If the disk is healthy, delete the file. Cause: %w", record.path, err)
 	}
-	// On the disk before any peer hears of this start, or a crash now would look like a
-	// rollback.
-	m.StartCount++
-	return m, m.save()
+	// The count must be on disk before any peer learns of this start. Otherwise a crash at this
+	// point would look like a rollback.
+	record.StartCount++
+	return record, record.save()
 }
 
 // readExistingBootRecord reads the boot record for a command that an operator runs.
@@ -112,11 +138,13 @@ func readExistingBootRecord(dataDir string) (*bootRecord, error) {
 	m := new(bootRecord)
 	found, err := readJSON(filepath.Join(dataDir, bootRecordFile), m)
 	if err == nil && !found {
-		err = fmt.Errorf("nothing was changed, because no witness has run in %s. Check that --config names the right configuration file", dataDir)
+		err = fmt.Errorf("nothing was changed, because no witness has run in %s. "+
+			"Check that --config names the right configuration file", dataDir)
 	}
 	return m, err
 }
 
+// save writes the record to disk. It does nothing if the node has no data directory.
 func (m *bootRecord) save() error {
 	if m.path == "" {
 		return nil
@@ -124,95 +152,115 @@ func (m *bootRecord) save() error {
 	return writeJSON(m.path, m)
 }
 
-// note begins another rollback, and keeps a loss of which nobody was told yet.
-func (m *bootRecord) note(r *rollback) {
+// startRollback makes r the current rollback. If the previous one may have lost entries, it is kept
+// in UnreportedRollbacks, so that the loss is still reported.
+func (m *bootRecord) startRollback(r *rollback) {
 	if old := m.Rollback; old != nil && (old.FirstLostIndex > 0 || old.TooFewReliablePeers) {
 		m.UnreportedRollbacks = append(m.UnreportedRollbacks, old)
 	}
 	m.Rollback = r
 }
 
-// resetBootRecord is for a new life: all that it says is of a log, and of witnesses, that are gone.
+// resetBootRecord empties the boot record after a restore or a recovery, because the log and the
+// witnesses that it describes are gone.
 func resetBootRecord(dir string) error {
 	return writeJSON(filepath.Join(dir, bootRecordFile), bootRecord{})
 }
 
-// contradicts says why a witness that was seen so cannot have the memory m, with a log
-// that ends at last; "" if it can.
-func (s *lastSeen) contradicts(m *bootRecord, last uint64) string {
+// checkConsistentWith returns an error if a peer's observation shows that this witness was rolled
+// back. It compares the observation with the boot record, and with last, the index at the end of
+// the local log. The error describes the evidence.
+func (s *lastSeen) checkConsistentWith(record *bootRecord, last uint64) error {
 	switch {
 	case s.Index > last:
-		return fmt.Sprintf("this witness previously had entry %d, but its Raft log now ends at entry %d", s.Index, last)
-	// Another process was seen with this count or a higher one: this start is not the
-	// first to use it. That finds a rollback even if no entry was written since the copy.
-	case s.ProcessID != m.run && s.StartCount >= m.StartCount:
-		return fmt.Sprintf("this witness was started %d times before, but its data directory has recorded only %d starts", s.StartCount, m.StartCount-1)
+		return fmt.Errorf("this witness previously had entry %d, but its Raft log now ends at entry %d", s.Index, last)
+	// Another process was seen with this start count or a higher one, so this start is not the
+	// first to use the count. This detects a rollback even if no entry was written since the copy
+	// was made.
+	case s.ProcessID != record.processID && s.StartCount >= record.StartCount:
+		return fmt.Errorf(
+			"this witness was started %d times before, but its data directory has recorded only %d starts",
+			s.StartCount, record.StartCount-1,
+		)
 	}
-	return ""
+	return nil
 }
 
-// peerReport is what a witness answers to one that went back.
+// peerReport is a witness's response to the inquiry of a witness that may have been rolled back.
 type peerReport struct {
-	Term       uint64            `json:"term"`
-	Last       position          `json:"last"`
-	RolledBack bool              `json:"back,omitempty"`    // it went back itself
-	HadQuorum  bool              `json:"present,omitempty"` // it was in touch with a majority when it last heard the one that asks
-	Seen       lastSeen          `json:"seen"`              // of the one that asks
-	Voters     map[string]string `json:"voters"`            // name → address, as it knows them
+	Term uint64   `json:"term"`
+	Last position `json:"last"`
+	// RolledBack is set if the responder has an unresolved rollback itself.
+	RolledBack bool `json:"back,omitempty"`
+	// HadQuorum is set if the responder had contact with a quorum when it last heard from the
+	// requester.
+	HadQuorum bool `json:"present,omitempty"`
+	// Seen is what the responder has last observed of the requester.
+	Seen lastSeen `json:"seen"`
+	// Voters maps the voters in the responder's configuration to their addresses.
+	Voters map[string]string `json:"voters"`
 }
 
-// inquiry is what a witness has found out from the others. It is pure.
-type inquiry struct {
+// rollbackInquiry holds the reports that a witness has collected from its peers, and its own
+// report. Its methods do no I/O.
+type rollbackInquiry struct {
 	self    string
 	own     peerReport
 	answers map[string]peerReport
 }
 
-// furthest returns the answer with the longest log, which may be the own one.
-func (q *inquiry) furthest() peerReport {
+// mostUpToDateReport returns the report with the most up-to-date log, which may be the own report.
+func (q *rollbackInquiry) mostUpToDateReport() peerReport {
 	best := q.own
 	for _, name := range slices.Sorted(maps.Keys(q.answers)) {
-		if a := q.answers[name]; a.Last.compare(best.Last) > 0 {
-			best = a
+		if report := q.answers[name]; report.Last.compare(best.Last) > 0 {
+			best = report
 		}
 	}
 	return best
 }
 
-// open says what is missing before the witness may take part again, or "".
+// checkComplete returns nil if enough peers have responded for a rolled-back witness to vote again.
+// Otherwise the error names the voters that it is waiting for.
 //
-// Whatever was confirmed, and whoever was elected, had a majority. Of that, all but this
-// witness remember: so a majority of others, each with a sound memory, has it between
-// them. If more than one went back, all have to answer. There is nothing more to learn then:
-// to wait on would lock the witnesses for ever, also after a mere power cut of machines that get
-// another generation at each start.
-func (q *inquiry) open() string {
-	if missing, enough, _ := q.count(); !enough && len(missing) > 0 {
-		return "it is waiting for " + strings.Join(missing, " and ") + " to report the latest Raft log position"
+// Every commit and every election involved a majority, and only this witness has forgotten its
+// part. A majority of the voters that excludes all rolled-back witnesses therefore knows all
+// commits and elections. If too many were rolled back for that, all voters must respond. There is
+// nothing more to learn then. Waiting longer would block the witnesses forever, even after a mere
+// power cut of machines that get a new VM generation ID at each start.
+func (q *rollbackInquiry) checkComplete() error {
+	if missing, enough, _ := q.countReports(); !enough && len(missing) > 0 {
+		return errors.New(
+			"it is waiting for " + strings.Join(missing, " and ") + " to report the latest Raft log position",
+		)
 	}
-	return ""
+	return nil
 }
 
-// blind says that nobody vouches for the longest log.
-func (q *inquiry) blind() bool {
-	_, enough, present := q.count()
-	return !enough && !present
+// hasTooFewReliablePeers reports whether the most up-to-date reported log may still lack committed
+// entries. That is so if too few peers without a rollback have responded, and none of them had a
+// quorum when it last heard from this witness.
+func (q *rollbackInquiry) hasTooFewReliablePeers() bool {
+	_, enough, hadQuorum := q.countReports()
+	return !enough && !hadQuorum
 }
 
-// count returns the voters that have not answered, whether enough with a sound memory have, and
-// whether one of those was there all the time.
-func (q *inquiry) count() (missing []string, enough, present bool) {
-	voters, sound := q.furthest().Voters, 0
+// countReports evaluates the reports of the other voters, using the configuration of the most
+// up-to-date report. missing lists the voters that have not responded. enough is true if the
+// responders that were not rolled back are a majority of the voters, or are all other voters.
+// hadQuorum is true if one of those had a quorum when it last heard from this witness.
+func (q *rollbackInquiry) countReports() (missing []string, enough, hadQuorum bool) {
+	voters, reliable := q.mostUpToDateReport().Voters, 0
 	for _, name := range slices.Sorted(maps.Keys(voters)) {
-		switch a, answered := q.answers[name]; {
+		switch report, answered := q.answers[name]; {
 		case name == q.self:
 		case !answered:
 			missing = append(missing, name)
-		case !a.RolledBack:
-			sound++
-			present = present || a.HadQuorum
+		case !report.RolledBack:
+			reliable++
+			hadQuorum = hadQuorum || report.HadQuorum
 		}
 	}
-	// Of two voters the other one is enough: it was part of every majority.
-	return missing, sound > 0 && sound >= min(len(voters)/2+1, len(voters)-1), present
+	// With two voters, the other one is enough, because it was part of every majority.
+	return missing, reliable > 0 && reliable >= min(len(voters)/2+1, len(voters)-1), hadQuorum
 }

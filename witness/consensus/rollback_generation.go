@@ -2,64 +2,80 @@ package consensus
 
 import "fmt"
 
-// Another generation ID is a doubt, no proof: some machines get one whenever they are
-// switched on. Nothing tells that from a restore, not even a peer that saw the witness just as
-// it remembers itself, since that sighting is up to a hello old. So the witness asks each time.
+// A changed VM generation ID suggests a restored snapshot, but does not prove one, because some
+// machines get a new ID whenever they are powered on. Nothing distinguishes that from a restore.
+// Even a peer whose last observation matches the witness's data is no help, because that
+// observation can be up to one hello interval old. The witness therefore queries its peers after
+// every change of the ID.
 
-func (o *Options) generation() string {
+// readVMGeneration returns the current VM generation ID, or "" if it is unknown or ignored.
+func (o *Options) readVMGeneration() string {
 	if o.VMGeneration == nil || o.IgnoreVMGeneration {
 		return ""
 	}
 	return o.VMGeneration()
 }
 
-// compareGeneration holds the generation of this start against that of the last one. It comes
-// before the peer port answers, or this witness would pass for one with a sound memory.
-func (n *Node) compareGeneration() error {
-	last, err := n.stores.readEnd()
+// compareGenerationAtStart compares the VM generation ID with that of the previous start, records a
+// suspected rollback if it has changed, and saves the new ID. It must run before the peer port
+// responds, or peers would take this witness for one that was not rolled back.
+func (n *Node) compareGenerationAtStart() error {
+	last, err := n.stores.readLogEnd()
 	if err != nil {
 		return err
 	}
 	n.guard.mu.Lock()
 	defer n.guard.mu.Unlock()
-	m, now := n.guard.record, n.guard.generation
-	asks := m.Rollback != nil && !m.Rollback.Resolved
+	record, generation := n.guard.record, n.guard.generation
+	pending := record.Rollback != nil && !record.Rollback.Resolved
 	switch {
-	case n.opts.IgnoreVMGeneration && m.VMGeneration != "":
-		if asks && m.Rollback.GenerationOnly {
+	case n.opts.IgnoreVMGeneration && record.VMGeneration != "":
+		if pending && record.Rollback.GenerationOnly {
 			n.opts.Log.Warn("this witness is skipping the check for a restored VM snapshot. "+
-				"Its VM generation ID changed, but `hardware.ignore_vm_generation_id` is set", "sign", m.Rollback.Evidence)
-			m.Rollback = nil
+				"Its VM generation ID changed, but `hardware.ignore_vm_generation_id` is set",
+				"sign", record.Rollback.Evidence)
+			record.Rollback = nil
 		}
-	// An ID that cannot be read now is no change, and the last one is kept for the next
-	// start.
-	case now == "" || now == m.VMGeneration:
+		// An ID that cannot be read is not a change. The previous ID is kept for the next start.
+	case generation == "" || generation == record.VMGeneration:
 		return nil
-	// A witness without a log has promised nothing, as the first start of a cloned image.
-	case m.VMGeneration != "" && last.Index > 0 && !asks:
-		n.guard.settled = false
-		m.note(&rollback{FoundIndex: last.Index, GenerationOnly: true, Evidence: fmt.Sprintf("its VM generation ID changed from %s to %s", m.VMGeneration, now)})
+		// A witness without a log, such as a cloned image at its first start, has neither voted nor
+		// acknowledged anything, so it needs no check.
+	case record.VMGeneration != "" && last.Index > 0 && !pending:
+		n.guard.resolved = false
+		record.startRollback(&rollback{
+			FoundIndex:     last.Index,
+			GenerationOnly: true,
+			Evidence:       fmt.Sprintf("its VM generation ID changed from %s to %s", record.VMGeneration, generation),
+		})
 		n.opts.Log.Error("this witness may have been rolled back to a VM snapshot. "+
-			"It will compare its Raft log with the other witnesses before it votes", "sign", m.Rollback.Evidence)
+			"It will compare its Raft log with the other witnesses before it votes", "sign", record.Rollback.Evidence)
 	}
-	m.VMGeneration = now // in one write with the doubt
-	return m.save()
+	record.VMGeneration = generation // The new ID and the suspected rollback are saved in one write.
+	return record.save()
 }
 
-// checkGeneration ends a witness whose machine was restored with its memory. The next process finds
-// the old generation on the disk, and asks. It is called before a write and not after: an old
-// leader must not give an index of its term to a second entry.
+// checkGeneration returns errRolledBack if the VM generation ID has changed while this process was
+// running, which means that the machine may have been restored with its memory. The first such call
+// also disconnects and stops the node. The next process finds the old ID on disk, and queries its
+// peers.
+//
+// The check must come before each write, not after it. A restored leader must not assign an index
+// of its term to a second entry.
 func (n *Node) checkGeneration() error {
 	if n.guard.generation == "" {
 		return nil
 	}
-	if now := n.opts.generation(); now != "" && now != n.guard.generation && !n.guard.stale.Swap(true) {
-		n.transport.isolate(true)
+	current := n.opts.readVMGeneration()
+	hasChanged := current != "" && current != n.guard.generation
+	if hasChanged && !n.guard.generationChanged.Swap(true) {
+		n.transport.setIsolated(true)
 		n.opts.Log.Error("the VM generation ID changed while the witness was running. "+
-			"The VM may have been restored from a snapshot, so the witness is stopping", "old", n.guard.generation, "new", now)
-		n.guard.end(errRolledBack)
+			"The VM may have been restored from a snapshot, so the witness is stopping",
+			"old", n.guard.generation, "new", current)
+		n.guard.signalFatal(errRolledBack)
 	}
-	if n.guard.stale.Load() {
+	if n.guard.generationChanged.Load() {
 		return errRolledBack
 	}
 	return nil

@@ -12,58 +12,69 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// virtual makes three witnesses with one key, on machines whose generations the test sets.
-func virtual(t *testing.T) (*lab, map[string]*atomic.Int32) {
+// newVMCluster starts three witnesses and writes one key. It also returns their VM generation IDs,
+// which the test can change.
+func newVMCluster(t *testing.T) (*testCluster, map[string]*atomic.Int32) {
 	ids := map[string]*atomic.Int32{"a": {}, "b": {}, "c": {}}
-	l := newLab(t, func(o *Options) {
-		o.VMGeneration = func() string { return fmt.Sprintf("%036d", ids[o.Name].Load()) } // as long as a real one: events have a limit
+	l := newSimulatedCluster(t, func(o *Options) {
+		// The ID is as long as a real one, because the length of events is limited.
+		o.VMGeneration = func() string { return fmt.Sprintf("%036d", ids[o.Name].Load()) }
 	}, abc...)
 	l.put("/before", "v")
-	l.settle()
-	time.Sleep(2 * helloEvery)
+	l.awaitConvergence()
+	time.Sleep(2 * helloInterval)
 	return l, ids
 }
 
-func (l *lab) waits(name, whom string) {
+// requireWaitingFor checks that, after ten seconds, the rollback check of the named witness is
+// still waiting for whom.
+func (l *testCluster) requireWaitingFor(name, whom string) {
 	l.t.Helper()
 	time.Sleep(10 * time.Second)
-	if got := l.live[name].rollbackStatus(); !strings.Contains(got, "is waiting for "+whom) {
+	got := ""
+	if err := l.nodes[name].checkRollbackResolved(); err != nil {
+		got = err.Error()
+	}
+	if !strings.Contains(got, "is waiting for "+whom) {
 		l.t.Fatalf("%s does not wait for %s: %q", name, whom, got)
 	}
 }
 
-// told waits for an event.
-func (l *lab) told(pattern string) {
+// awaitEvent waits for an event that matches the regular expression.
+func (l *testCluster) awaitEvent(pattern string) {
 	l.t.Helper()
-	until(l.t, "an event with "+pattern, func() bool { return l.events(pattern) != nil })
+	waitUntil(l.t, "an event with "+pattern, func() bool { return l.matchingEvents(pattern) != nil })
 }
 
-func TestGenerationStaysASignAfterAFalseOne(t *testing.T) {
+func TestGenerationIsStillCheckedAfterAFalseAlarm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l, ids := virtual(t)
+		l, ids := newVMCluster(t)
 		l.crash("b")
 		ids["b"].Add(1)
 		l.start("b")
-		l.supervise()
+		l.restartUntilAllFollow()
 		l.crash("a", "b")
 		ids["b"].Add(1)
 		l.start("b")
-		l.waits("b", "a")
+		l.requireWaitingFor("b", "a")
 	})
 }
 
-// No time passes between the restore and what the witness is asked to do.
+// A running witness whose VM generation ID changes stops, even if it is asked to vote, store an
+// entry or accept a peer immediately after the change.
 func TestGenerationChangesUnderARunningWitness(t *testing.T) {
-	each(t, map[string]func(*Node) error{
-		"vote":  func(n *Node) error { return n.stores.stable.Set(stableVoteFor, []byte("c")) },
-		"entry": func(n *Node) error { return n.stores.log.StoreLog(&raft.Log{Index: n.stores.end().Index + 1}) },
+	forEachCase(t, map[string]func(*Node) error{
+		"vote": func(n *Node) error { return n.stores.stable.Set(stableVoteFor, []byte("c")) },
+		"entry": func(n *Node) error {
+			return n.stores.log.StoreLog(&raft.Log{Index: n.stores.logEndBestEffort().Index + 1})
+		},
 		"handshake": func(n *Node) error {
-			return n.meetPeer(kindRPC, &handshake{From: "c", DiskID: n.peers.get("c").DiskID})
+			return n.acceptPeer(kindRPC, &handshake{From: "c", DiskID: n.peers.get("c").DiskID})
 		},
 		"idle": nil,
 	}, func(t *testing.T, do func(*Node) error) {
-		l, ids := virtual(t)
-		b := l.live["b"]
+		l, ids := newVMCluster(t)
+		b := l.nodes["b"]
 		ids["b"].Add(1)
 		if do != nil && do(b.Node) == nil {
 			t.Fatal("it goes on with its old memory")
@@ -74,57 +85,57 @@ func TestGenerationChangesUnderARunningWitness(t *testing.T) {
 		}
 		l.crash("a")
 		l.start("b")
-		l.waits("b", "a")
+		l.requireWaitingFor("b", "a")
 		l.start("a")
-		l.told("No entries are known to be lost")
+		l.awaitEvent("No entries are known to be lost")
 	})
 }
 
-// Some machines get another generation whenever they are switched on.
+// Some machines get a new VM generation ID whenever they are powered on.
 func TestGenerationsAllChangeInAPowerCut(t *testing.T) {
-	each(t, map[string]func(*lab){
-		"the third comes": func(l *lab) {
+	forEachCase(t, map[string]func(*testCluster){
+		"the third comes": func(l *testCluster) {
 			l.start("c")
-			l.told("It is unknown whether entries were lost")
+			l.awaitEvent("It is unknown whether entries were lost")
 		},
-		"the owner knows better": func(l *lab) {
-			l.tune = func(o *Options) { o.IgnoreVMGeneration = true }
+		"the owner knows better": func(l *testCluster) {
+			l.configure = func(o *Options) { o.IgnoreVMGeneration = true }
 			for _, name := range []string{"a", "b"} {
-				l.outage(0, name)
+				l.crashAndRestart(0, name)
 			}
 		},
-	}, func(t *testing.T, wayOut func(*lab)) {
-		l, ids := virtual(t)
+	}, func(t *testing.T, wayOut func(*testCluster)) {
+		l, ids := newVMCluster(t)
 		for name, id := range ids {
 			l.crash(name)
 			id.Add(1)
 		}
 		l.startAll("a", "b")
-		l.waits("a", "c")
+		l.requireWaitingFor("a", "c")
 		wayOut(l)
-		l.supervise()
-		l.settle()
+		l.restartUntilAllFollow()
+		l.awaitConvergence()
 		if l.leader().State().KV.Len() != 1 {
 			t.Error("the key is lost")
 		}
 	})
 }
 
-// What another witness has seen is no doubt that a setting could end.
+// IgnoreVMGeneration does not end the wait after a rollback that a peer has proven.
 func TestGenerationIgnoredAfterAProvenRestore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l, ids := virtual(t)
+		l, ids := newVMCluster(t)
 		old := l.copyOf("b")
 		l.put("/acknowledged", "v")
-		time.Sleep(2 * helloEvery)
+		time.Sleep(2 * helloInterval)
 		l.crash("a", "b")
-		l.putBack("b", old)
+		l.restoreImage("b", old)
 		ids["b"].Add(1)
 		l.start("b")
-		l.waits("b", "a")
+		l.requireWaitingFor("b", "a")
 		l.crash("b", "c")
-		l.tune = func(o *Options) { o.IgnoreVMGeneration = true }
+		l.configure = func(o *Options) { o.IgnoreVMGeneration = true }
 		l.start("b")
-		l.waits("b", "a")
+		l.requireWaitingFor("b", "a")
 	})
 }

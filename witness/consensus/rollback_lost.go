@@ -12,32 +12,35 @@ import (
 	"github.com/quorate/quorate/internal/atomicfile"
 )
 
-// When a majority went back and nobody noticed, the others have lost entries that this
-// witness has and that had been confirmed. Raft v1.8.0 lets a new leader remove them, and
-// the state that has them goes on as if nothing had happened. So the log knows up to where
-// it was confirmed, also after a restart: each write, and an orderly end, keep that. (Raft
-// can do that by RestoreCommittedLogs; but then it applies all of it before it runs, and
-// has room for a part only.)
+// If a majority of the witnesses was rolled back unnoticed, they have lost committed entries that
+// this witness still has. Raft v1.8.0 would let a new leader remove those entries from the log,
+// while the state that includes them continues as if nothing had happened.
+//
+// To detect that, the log tracks its commit index across restarts, by saving it with each write and
+// at a graceful shutdown. Raft's RestoreCommittedLogs option can also keep the index, but Raft then
+// applies all entries before it starts, and has buffer space for only some of them.
 
-var errLostEntries = errors.New("this witness is stopping, because the other witnesses have lost committed Raft log entries. " +
+var errLostEntries = errors.New("this witness is stopping, " +
+	"because the other witnesses have lost committed Raft log entries. " +
 	"It has saved those entries to a file in its data directory. After a restart, it continues without them")
 
-// marked returns the entries of one write, the last one with how far the log is known to
-// be confirmed.
-func (l *watchedLog) marked(es []*raft.Log) []*raft.Log {
+// withCommitIndex returns the entries of one write, with the current commit index stored in the
+// Extensions field of the last entry.
+func (l *watchedLog) withCommitIndex(es []*raft.Log) []*raft.Log {
 	if len(es) == 0 {
 		return es
 	}
-	// A copy: Raft keeps the entry, and sends it to others.
+	// The entry is copied, because Raft keeps the original and sends it to other witnesses.
 	last := *es[len(es)-1]
-	last.Extensions = binary.AppendUvarint(nil, l.confirmed.Load())
+	last.Extensions = binary.AppendUvarint(nil, l.commitIndex.Load())
 	return append(append(make([]*raft.Log, 0, len(es)), es[:len(es)-1]...), &last)
 }
 
-// GetLog implements raft.LogStore.
+// GetLog implements raft.LogStore. It strips the stored commit index, and replaces an entry that an
+// operator has skipped.
 func (l *watchedLog) GetLog(index uint64, e *raft.Log) error {
 	err := l.LogStore.GetLog(index, e)
-	// The mark is of this disk, and must not be replicated.
+	// The stored commit index is local to this disk, and must not be replicated.
 	e.Extensions = nil
 	if err != nil {
 		return err
@@ -45,8 +48,8 @@ func (l *watchedLog) GetLog(index uint64, e *raft.Log) error {
 	return l.replaceIfSkipped(e)
 }
 
-// loadConfirmed reads how far the log was confirmed when it was last written.
-func (l *watchedLog) loadConfirmed() error {
+// loadCommitIndex restores the commit index that was stored with the last entry of the log.
+func (l *watchedLog) loadCommitIndex() error {
 	last, err := l.LastIndex()
 	if err != nil || last == 0 {
 		return err
@@ -56,44 +59,54 @@ func (l *watchedLog) loadConfirmed() error {
 		return err
 	}
 	if known, n := binary.Uvarint(e.Extensions); n > 0 {
-		l.confirmed.Store(min(known, last))
+		l.commitIndex.Store(min(known, last))
 	}
 	return nil
 }
 
-// confirm notes that an entry was applied, so that it had been confirmed.
-func (l *watchedLog) confirm(index uint64) {
-	if index > l.confirmed.Load() { // of one goroutine
-		l.confirmed.Store(index)
+// advanceCommitIndex records that the log is committed up to index. It never lowers the commit
+// index.
+func (l *watchedLog) advanceCommitIndex(index uint64) {
+	if index > l.commitIndex.Load() { // Only one goroutine writes at a time.
+		l.commitIndex.Store(index)
 	}
 }
 
-// loses returns the last of the confirmed entries that would be removed from the end of
-// the log, or 0.
+// lastCommittedInTruncation checks whether deleting the entries from first to last would cut
+// committed entries off the end of the log. It returns the highest such index, or 0 if there is
+// none or the log cannot be read.
 //
-// A follower drops a conflicting suffix as a matter of course (thesis 3.5). That a
-// committed entry is among it is what leader completeness (3.6) rules out, as long as all
-// disks remember.
-func (l *watchedLog) loses(first, last uint64) uint64 {
-	confirmed := l.confirmed.Load()
+// It is normal for a follower to drop a conflicting suffix (Raft thesis 3.5). Leader completeness
+// (3.6) guarantees that the suffix has no committed entry, but only if no disk was rolled back.
+func (l *watchedLog) lastCommittedInTruncation(first, last uint64) uint64 {
+	commitIndex := l.commitIndex.Load()
 	head, err := l.FirstIndex()
 	end, eerr := l.LastIndex()
-	if err != nil || eerr != nil || first > confirmed || first <= head || last < end {
-		return 0 // what is removed from its beginning is in a snapshot
+	if err != nil || eerr != nil {
+		return 0
 	}
-	return min(confirmed, end)
+	// Entries that are removed from the start of the log are covered by a snapshot.
+	isSuffix := first > head && last >= end
+	if !isSuffix || first > commitIndex {
+		return 0
+	}
+	return min(commitIndex, end)
 }
 
-// keepLost writes confirmed entries that the others have lost into a file, for people, and
-// ends this node: its state has them.
-func (n *Node) keepLost(first, confirmed uint64) error {
+// saveLostEntries is called when a leader wants to remove the committed entries from first to
+// commitIndex. It writes all commands from first on to a file for the operator, and stops this
+// node, because its state includes them. It always returns an error, so that the entries are not
+// removed.
+func (n *Node) saveLostEntries(first, commitIndex uint64) error {
 	n.guard.mu.Lock()
 	defer n.guard.mu.Unlock()
-	m := n.guard.record
-	if m.Rollback != nil && m.Rollback.SavedEntriesFile != "" {
-		return errLostEntries // Raft tries again until it is stopped
+	record := n.guard.record
+	if record.Rollback != nil && record.Rollback.SavedEntriesFile != "" {
+		return errLostEntries // The entries are already saved. Raft retries until it is stopped.
 	}
-	last, err := n.stores.log.LastIndex() // behind what is known to be confirmed there may be more that was
+	// The whole rest of the log is saved, because entries after the known commit index may have
+	// been committed too.
+	last, err := n.stores.log.LastIndex()
 	if err != nil {
 		return err
 	}
@@ -109,34 +122,44 @@ func (n *Node) keepLost(first, confirmed uint64) error {
 	}
 	path := filepath.Join(n.opts.DataDir, fmt.Sprintf("lost-%d-%d.jsonl", first, last))
 	if err := atomicfile.Write(path, out.Bytes(), 0o600); err != nil {
-		return fmt.Errorf("cannot save Raft log entries %d to %d, which the other witnesses have lost: %w", first, last, err)
+		return fmt.Errorf("cannot save Raft log entries %d to %d, which the other witnesses have lost: %w",
+			first, last, err)
 	}
-	m.note(&rollback{ExpectedIndex: confirmed, FoundIndex: first - 1, FirstLostIndex: first, Resolved: true, SavedEntriesFile: path})
-	n.opts.Log.Error(m.Rollback.text(n.opts.Name))
-	if err := m.save(); err != nil {
+	record.startRollback(&rollback{
+		ExpectedIndex:    commitIndex,
+		FoundIndex:       first - 1,
+		FirstLostIndex:   first,
+		Resolved:         true,
+		SavedEntriesFile: path,
+	})
+	n.opts.Log.Error(record.Rollback.formatEvent(n.opts.Name))
+	if err := record.save(); err != nil {
 		return err
 	}
-	n.guard.end(errLostEntries)
+	n.guard.signalFatal(errLostEntries)
 	return errLostEntries
 }
 
-// mayFollow tells the log how far it was confirmed, and lets a witness that has kept what
-// the others lost start again.
-func (m *bootRecord) mayFollow(st *stores) error {
-	r := m.Rollback
-	st.log.confirm(m.CommitIndex)
-	if r == nil || r.SavedEntriesFile == "" {
+// restoreCommitIndex passes the saved commit index to the log at startup. If the previous process
+// saved entries that the other witnesses have lost, it lowers the commit index to below them, so
+// that the witness can follow the leader again. It returns an error if a snapshot includes those
+// entries.
+func (m *bootRecord) restoreCommitIndex(st *stores) error {
+	incident := m.Rollback
+	st.log.advanceCommitIndex(m.CommitIndex)
+	if incident == nil || incident.SavedEntriesFile == "" {
 		return nil
 	}
-	// The entries are in their file, so this time the leader may remove them. A snapshot
-	// cannot be cut like that.
-	st.log.confirmed.Store(min(st.log.confirmed.Load(), r.FoundIndex))
+	// The entries are saved in their file, so this time the leader may remove them. They cannot be
+	// removed from a snapshot.
+	st.log.commitIndex.Store(min(st.log.commitIndex.Load(), incident.FoundIndex))
 	m.CommitIndex = 0
-	if snaps, err := st.snaps.List(); err == nil && len(snaps) > 0 && snaps[0].Index >= r.FirstLostIndex {
+	if snaps, err := st.snaps.List(); err == nil && len(snaps) > 0 && snaps[0].Index >= incident.FirstLostIndex {
 		return fmt.Errorf("this witness cannot start, because the other witnesses have lost Raft log entries. "+
 			"Its Raft snapshot still contains those entries, so its state differs from theirs. "+
 			"Entries %d to %d are saved in %s. "+
-			"Remove this witness from the witness cluster, empty its data directory, and join it under a new name", r.FirstLostIndex, r.ExpectedIndex, r.SavedEntriesFile)
+			"Remove this witness from the witness cluster, empty its data directory, and join it under a new name",
+			incident.FirstLostIndex, incident.ExpectedIndex, incident.SavedEntriesFile)
 	}
 	return nil
 }

@@ -11,104 +11,142 @@ import (
 	"github.com/quorate/quorate/witness/audit"
 )
 
-// resolveRollback lets this witness take part again: in no term in which it may have voted, and
-// for nobody whose log is shorter than the longest that there is.
-func (n *Node) resolveRollback(q *inquiry) error {
-	best, term := q.furthest(), q.own.Term
+// resolveRollback uses the reports of the peers to let a rolled-back witness vote again. It
+// enforces two rules, which replace the votes and the entries that the witness has forgotten:
+//
+//   - The witness votes in no term in which it may already have voted. Otherwise two leaders could
+//     be elected in one term.
+//   - The witness votes for no candidate whose log is behind the most up-to-date reported log.
+//     Otherwise a leader that lacks committed entries could be elected.
+func (n *Node) resolveRollback(inquiry *rollbackInquiry) error {
+	best, term := inquiry.mostUpToDateReport(), inquiry.own.Term
 	n.guard.mu.Lock()
 	defer n.guard.mu.Unlock()
-	m := n.guard.record
-	r := m.Rollback
-	// A term that it has forgotten was heard from one of the others, so their highest
-	// bounds it.
-	for _, a := range q.answers {
-		term, r.ExpectedIndex = max(term, a.Term), max(r.ExpectedIndex, a.Seen.Index)
-		// Beyond all that was seen, or the next start would look like a rollback again.
-		m.StartCount = max(m.StartCount, a.Seen.StartCount+1)
+	record := n.guard.record
+	incident := record.Rollback
+	// Any term that this witness has forgotten was heard from a peer, so the highest term of the
+	// peers is an upper bound.
+	for _, report := range inquiry.answers {
+		term, incident.ExpectedIndex = max(term, report.Term), max(incident.ExpectedIndex, report.Seen.Index)
+		// The start count must exceed all observed ones, or the next start would look like a
+		// rollback again.
+		record.StartCount = max(record.StartCount, report.Seen.StartCount+1)
 	}
-	// It was seen with entries that nobody has now. They cannot be got back, only
+	// The witness was seen with entries that no witness has now. They cannot be recovered, only
 	// reported.
-	if best.Last.Index < r.ExpectedIndex {
-		r.FirstLostIndex = best.Last.Index + 1
+	if best.Last.Index < incident.ExpectedIndex {
+		incident.FirstLostIndex = best.Last.Index + 1
 	}
-	r.TooFewReliablePeers = q.blind()
-	// The floor stands in for the forgotten log in the election restriction (thesis
-	// 3.6.1): no vote for a candidate that lacks what this witness may have acknowledged.
+	incident.TooFewReliablePeers = inquiry.hasTooFewReliablePeers()
+	// The vote floor replaces the forgotten log in the election restriction (Raft thesis 3.6.1). A
+	// candidate gets no vote if it lacks entries that this witness may have acknowledged.
 	floor := best.Last
-	if missing, _, _ := q.count(); len(missing) > 0 && m.VoteFloor.compare(floor) > 0 {
-		floor = m.VoteFloor // who had it may be silent now; if all have answered, nobody could reach it
+	if missing, _, _ := inquiry.countReports(); len(missing) > 0 && record.VoteFloor.compare(floor) > 0 {
+		// A higher floor from an earlier rollback is kept, because the peer that had that log may
+		// be unreachable now. If all peers have responded, no candidate could ever reach that
+		// floor.
+		floor = record.VoteFloor
 	}
-	n.stores.gate.set(position{}) // it would refuse the vote for nobody; Raft does not run yet
+	// The gate is disabled, because it would reject the placeholder vote below. This is safe,
+	// because Raft is not running yet.
+	n.stores.gate.setFloor(position{})
 	stable := n.stores.stable
-	// A vote for a name that no witness has uses up the vote of this term: whomever it had
-	// chosen in it, it cannot choose a second one.
-	if err := errors.Join(stable.SetUint64(stableTerm, term), stable.SetUint64(stableVoteTerm, term), stable.Set(stableVoteFor, []byte("nobody"))); err != nil {
-		return fmt.Errorf("this witness cannot vote again after its rollback to an earlier state. Saving the Raft term failed: %w", err)
+	// A placeholder vote for a name that no witness has uses up the vote of this term. Whichever
+	// candidate the witness had voted for, it cannot vote for a second one.
+	err := errors.Join(
+		stable.SetUint64(stableTerm, term),
+		stable.SetUint64(stableVoteTerm, term),
+		stable.Set(stableVoteFor, []byte("nobody")),
+	)
+	if err != nil {
+		return fmt.Errorf("this witness cannot vote again after its rollback to an earlier state. "+
+			"Saving the Raft term failed: %w", err)
 	}
-	r.Resolved, m.VoteFloor, n.guard.settled = true, floor, true
-	m.run = randomHex() // what was seen of this process until now does not count any more
-	n.stores.gate.set(floor)
-	n.opts.Log.Info("this witness has compared its Raft log with the other witnesses and is voting again", "term", term, "entry", best.Last.Index)
-	return m.save()
+	incident.Resolved = true
+	record.VoteFloor = floor
+	n.guard.resolved = true
+	// A new process ID makes peers discard what they have observed of this process so far.
+	record.processID = randomHex()
+	n.stores.gate.setFloor(floor)
+	n.opts.Log.Info("this witness has compared its Raft log with the other witnesses and is voting again",
+		"term", term, "entry", best.Last.Index)
+	return record.save()
 }
 
-// maxNote is what the state takes: a longer note would be proposed and refused for ever.
-const maxNote = 500
+// maxNoteLength is the longest audit note that the state machine accepts. A longer note would be
+// proposed and rejected forever.
+const maxNoteLength = 500
 
-// reportRollback writes into the log that this witness went back.
+// reportRollback writes an audit note to the Raft log for each resolved rollback of this witness,
+// and returns when none is left or ctx ends.
 //
-// It tries until a leader takes the note, and forgets it only then: after a crash in
-// between it is told twice rather than never.
+// It retries until a note is committed, and only then deletes the rollback from the boot record.
+// After a crash in between, the rollback is reported twice rather than never.
 func (n *Node) reportRollback(ctx context.Context) {
 	for {
 		n.guard.mu.Lock()
-		m := n.guard.record
-		r := m.Rollback
-		// Oldest first: it may have gone back again before the last time was told.
-		if len(m.UnreportedRollbacks) > 0 {
-			r = m.UnreportedRollbacks[0]
+		record := n.guard.record
+		incident := record.Rollback
+		// The oldest rollback comes first. The witness may have been rolled back again before the
+		// previous rollback was reported.
+		if len(record.UnreportedRollbacks) > 0 {
+			incident = record.UnreportedRollbacks[0]
 		}
-		if r == nil || !r.Resolved {
+		if incident == nil || !incident.Resolved {
 			n.guard.mu.Unlock()
 			return
 		}
-		text := r.text(n.opts.Name)
-		note := audit.Note{Node: n.opts.Name, Kind: audit.NoteRollback, Text: textutil.Truncate(text, maxNote)}
+		text := incident.formatEvent(n.opts.Name)
+		note := audit.Note{Node: n.opts.Name, Kind: audit.NoteRollback, Text: textutil.Truncate(text, maxNoteLength)}
 		n.guard.mu.Unlock()
 		if _, err := n.Propose(ctx, note); err == nil {
 			n.guard.mu.Lock()
-			if m.Rollback == r { // else a new one has begun meanwhile
-				m.Rollback = nil
+			// Otherwise, a new rollback has begun in the meantime and must be kept.
+			if record.Rollback == incident {
+				record.Rollback = nil
 			}
-			m.UnreportedRollbacks = slices.DeleteFunc(m.UnreportedRollbacks, func(u *rollback) bool { return u == r })
-			err = m.save()
+			record.UnreportedRollbacks = slices.DeleteFunc(record.UnreportedRollbacks, func(u *rollback) bool {
+				return u == incident
+			})
+			err = record.save()
 			n.guard.mu.Unlock()
 			if err != nil {
-				n.opts.Log.Warn("cannot save that the rollback of this witness was reported, so the event may appear twice", "err", err)
+				n.opts.Log.Warn(
+					"cannot save that the rollback of this witness was reported, so the event may appear twice",
+					"err", err,
+				)
 			}
 			continue
 		}
-		if !retry.Sleep(ctx, askAgain) {
+		if !retry.Sleep(ctx, retryInterval) {
 			return
 		}
 	}
 }
 
-func (r *rollback) text(name string) string {
+// formatEvent describes the rollback of the named witness for the log and the audit note, including
+// whether committed entries were lost.
+func (r *rollback) formatEvent(name string) string {
 	if r.SavedEntriesFile != "" {
-		return fmt.Sprintf("committed Raft log entries %d to %d are lost, because the other witnesses were rolled back. "+
-			"The decisions in those entries no longer apply. %s saved the entries in %s", r.FirstLostIndex, r.ExpectedIndex, name, r.SavedEntriesFile)
+		return fmt.Sprintf("committed Raft log entries %d to %d are lost, "+
+			"because the other witnesses were rolled back. "+
+			"The decisions in those entries no longer apply. %s saved the entries in %s",
+			r.FirstLostIndex, r.ExpectedIndex, name, r.SavedEntriesFile)
 	}
 	if r.Moved && r.FirstLostIndex == 0 && !r.TooFewReliablePeers {
-		return fmt.Sprintf("witness %s has moved to another machine (%s). The copy on the old machine can no longer vote", name, r.Evidence)
+		return fmt.Sprintf("witness %s has moved to another machine (%s). "+
+			"The copy on the old machine can no longer vote", name, r.Evidence)
 	}
 	was := "was"
 	if r.GenerationOnly {
 		was = "may have been"
 	}
-	text := fmt.Sprintf("witness %s %s rolled back to Raft log entry %d (%s). It compared its Raft log with the other witnesses before it voted again", name, was, r.FoundIndex, r.Evidence)
+	text := fmt.Sprintf("witness %s %s rolled back to Raft log entry %d (%s). "+
+		"It compared its Raft log with the other witnesses before it voted again", name, was, r.FoundIndex, r.Evidence)
 	if r.FirstLostIndex > 0 {
-		return text + fmt.Sprintf(". Committed entries %d to %d and the decisions in them are lost", r.FirstLostIndex, r.ExpectedIndex)
+		return text +
+			fmt.Sprintf(". Committed entries %d to %d and the decisions in them are lost",
+				r.FirstLostIndex, r.ExpectedIndex)
 	}
 	if r.TooFewReliablePeers {
 		return text + ". It is unknown whether entries were lost. The witnesses continue with the longest Raft log. " +

@@ -16,16 +16,16 @@ import (
 	"github.com/quorate/quorate/witness/audit"
 )
 
-// image is a copy of all that a stopped or running witness has on its disk.
-type image struct {
-	log    *stallStore
-	folder string
+// diskImage is a copy of everything that a stopped or running witness has on its disk.
+type diskImage struct {
+	log *stallStore
+	dir string
 }
 
-// copyOf makes an image, as whoever copies a folder or takes a snapshot of a machine.
-func (l *lab) copyOf(name string) image {
+// copyOf returns an image of a witness's disk, like a copy of its directory or a VM snapshot.
+func (l *testCluster) copyOf(name string) diskImage {
 	l.t.Helper()
-	from, im := l.disks[name].log, image{log: newStallStore(), folder: l.t.TempDir()}
+	from, im := l.disks[name].log, diskImage{log: newStallStore(), dir: l.t.TempDir()}
 	last := must.Get(from.LastIndex())(l.t)
 	for i := uint64(1); i <= last; i++ {
 		var e raft.Log
@@ -40,25 +40,26 @@ func (l *lab) copyOf(name string) image {
 	if v, err := from.Get([]byte("LastVoteCand")); err == nil {
 		_ = im.log.Set([]byte("LastVoteCand"), v)
 	}
-	must.NoError(l.t, os.CopyFS(im.folder, os.DirFS(filepath.Join(l.dir, name))))
+	must.NoError(l.t, os.CopyFS(im.dir, os.DirFS(filepath.Join(l.dir, name))))
 	return im
 }
 
-// putBack gives a stopped witness the disk of an image.
-func (l *lab) putBack(name string, im image) {
+// restoreImage replaces the disk of a stopped witness with an image.
+func (l *testCluster) restoreImage(name string, im diskImage) {
 	l.t.Helper()
 	dir := filepath.Join(l.dir, name)
 	must.NoError(l.t, os.RemoveAll(dir))
-	must.NoError(l.t, os.CopyFS(dir, os.DirFS(im.folder)))
+	must.NoError(l.t, os.CopyFS(dir, os.DirFS(im.dir)))
 	l.disks[name].log = im.log
 }
 
-// supervise starts those again that end because they went back, until all follow one leader.
-func (l *lab) supervise() {
+// restartUntilAllFollow restarts the nodes that stop because of a rollback, as a supervisor would,
+// until all nodes have recent contact with a leader.
+func (l *testCluster) restartUntilAllFollow() {
 	l.t.Helper()
-	until(l.t, "all take part", func() bool {
+	waitUntil(l.t, "all take part", func() bool {
 		ready := true
-		for name, r := range l.live {
+		for name, r := range l.nodes {
 			select {
 			case err := <-r.done:
 				if !errors.Is(err, errRolledBack) && !errors.Is(err, errLostEntries) {
@@ -68,70 +69,74 @@ func (l *lab) supervise() {
 				ready = false
 			default:
 				leader, _ := r.Leader()
-				ready = ready && leader != "" && r.ContactAge() < helloEvery
+				ready = ready && leader != "" && r.ContactAge() < helloInterval
 			}
 		}
 		return ready
 	})
 }
 
-// A machine is restored from a snapshot while the only other witness that has what it acknowledged is away. The third
-// one was off as well, and knows nothing: together they would be a majority that has lost an acknowledged entry.
+// A machine is restored from a snapshot while the only other witness that has an acknowledged entry
+// is down. The third witness was down too, and has missed that entry. These two must not form a
+// majority, which would lose the entry.
 func TestRestoredMachineDoesNotVote(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		generation := map[string]string{"a": "1", "b": "1", "c": "1"}
-		l := newLab(t, func(o *Options) {
+		l := newSimulatedCluster(t, func(o *Options) {
 			id := generation[o.Name]
 			o.VMGeneration = func() string { return id }
 		}, abc...)
 		l.put("/before", "v")
-		l.settle()
+		l.awaitConvergence()
 		old := l.copyOf("b")
 		l.crash("c")
 		l.put("/acknowledged", "v")
-		until(t, "both have it", func() bool { return l.live["a"].State().KV.Len() == 2 && l.live["b"].State().KV.Len() == 2 })
+		waitUntil(t, "both have it", func() bool {
+			return l.nodes["a"].State().KV.Len() == 2 && l.nodes["b"].State().KV.Len() == 2
+		})
 		l.crash("a", "b")
-		l.putBack("b", old)
+		l.restoreImage("b", old)
 		generation["b"] = "2"
 		l.startAll("b", "c")
 		time.Sleep(time.Minute)
-		for name, n := range l.live {
+		for name, n := range l.nodes {
 			if n.IsLeader() {
 				t.Errorf("%s leads, with %d of 2 keys", name, n.State().KV.Len())
 			}
 		}
 		l.start("a")
-		l.settle()
+		l.awaitConvergence()
 		if got := l.leader().State().KV.Len(); got != 2 {
 			t.Errorf("%d of 2 keys are left", got)
 		}
-		l.crash("a") // and from here on it counts as before
+		l.crash("a") // From now on, the vote of b counts again.
 		l.put("/after", "v")
 	})
 }
 
-// Two of three folders are put back, while the third witness runs and has everything.
+// Two of three data directories are rolled back, while the third witness keeps running and has all
+// entries. No entry may be lost.
 func TestFoldersPutBack(t *testing.T) {
-	for round := 0; round < 10; round += size(3, 1) {
-		trio(t, func(t *testing.T, l *lab) {
+	for round := 0; round < 10; round += shortOrLong(3, 1) {
+		withThreeWitnesses(t, func(t *testing.T, l *testCluster) {
 			l.put("/before", "v")
-			l.settle()
-			images := map[string]image{"a": l.copyOf("a"), "b": l.copyOf("b")}
+			l.awaitConvergence()
+			images := map[string]diskImage{"a": l.copyOf("a"), "b": l.copyOf("b")}
 			for range 20 {
 				l.put("/acknowledged", "v")
 			}
-			l.settle()
-			time.Sleep(2 * helloEvery)
+			l.awaitConvergence()
+			time.Sleep(2 * helloInterval)
 			for name := range images {
 				l.crash(name)
-				l.putBack(name, images[name])
+				l.restoreImage(name, images[name])
 			}
 			l.net.Cut("c", "a")
 			l.startAll("a", "b")
 			time.Sleep(time.Duration(round) * 200 * time.Millisecond)
 			l.net.Heal()
-			l.supervise()
-			l.settle()
+			l.restartUntilAllFollow()
+			l.awaitConvergence()
 			if got := l.leader().State().KV.Len(); got != 2 {
 				t.Errorf("round %d: %d of 2 keys are left", round, got)
 			}
@@ -141,26 +146,27 @@ func TestFoldersPutBack(t *testing.T) {
 	}
 }
 
-// Two of three folders are put back while the third witness is off, so nobody notices. It comes back with entries that
-// the others have lost: they are named and kept, instead of removed in silence from the log and not from the state.
+// Two of three data directories are rolled back while the third witness is down, so the rollback
+// goes unnoticed. The third returns with entries that the others have lost. They must be reported
+// and saved, and not silently removed from its log while they remain in its state.
 func TestLostEntriesAreNamed(t *testing.T) {
-	trio(t, func(t *testing.T, l *lab) {
+	withThreeWitnesses(t, func(t *testing.T, l *testCluster) {
 		l.put("/before", "v")
-		l.settle()
-		images := map[string]image{"a": l.copyOf("a"), "b": l.copyOf("b")}
-		l.fill("/acknowledged/", 5)
-		l.settle()
+		l.awaitConvergence()
+		images := map[string]diskImage{"a": l.copyOf("a"), "b": l.copyOf("b")}
+		l.putKeys("/acknowledged/", 5)
+		l.awaitConvergence()
 		l.crash("c", "a", "b")
 		for name, im := range images {
-			l.putBack(name, im)
+			l.restoreImage(name, im)
 			l.start(name)
 		}
-		l.fill("/later/", 3)
+		l.putKeys("/later/", 3)
 		l.start("c")
 		time.Sleep(10 * time.Second)
-		l.supervise()
-		l.told("^" + audit.NoteRollback + ":.*are lost, because the other witnesses were rolled back")
-		l.settle()
+		l.restartUntilAllFollow()
+		l.awaitEvent("^" + audit.NoteRollback + ":.*are lost, because the other witnesses were rolled back")
+		l.awaitConvergence()
 		kept, _ := filepath.Glob(filepath.Join(l.dir, "c", "lost-*.jsonl"))
 		if len(kept) != 1 {
 			t.Fatalf("kept: %v", kept)
@@ -172,29 +178,31 @@ func TestLostEntriesAreNamed(t *testing.T) {
 	})
 }
 
-// How far the log was confirmed is on the disk after a crash, too: each write carries it.
+// Each write stores the commit index, so the index also survives a crash.
 func TestConfirmedIsWrittenWithTheLog(t *testing.T) {
 	dir := t.TempDir()
 	for i := uint64(1); i <= 3; i++ {
 		st := must.Get(openStores(&Options{DataDir: dir, Log: slog.New(slog.DiscardHandler)}))(t)
-		if got := st.log.confirmed.Load(); got != max(i, 1)-1 {
+		if got := st.log.commitIndex.Load(); got != max(i, 1)-1 {
 			t.Errorf("after %d writes: confirmed up to %d", i-1, got)
 		}
-		st.log.confirm(i)
+		st.log.advanceCommitIndex(i)
 		must.NoError(t, errors.Join(st.log.StoreLogs([]*raft.Log{{Index: i, Term: 1, Data: []byte("x")}}), st.close()))
 	}
 }
 
-// Two are put back and go on; then the third comes, and knows how far they had been.
+// Two witnesses are rolled back and continue. The third then returns, and knows how far their logs
+// had reached.
 func TestThirdKnowsThatTwoWentBack(t *testing.T) {
 	for name, off := range map[string]bool{"off": true, "cut": false} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				l, _ := virtual(t)
-				images := map[string]image{"a": l.copyOf("a"), "b": l.copyOf("b")}
-				l.fill("/acknowledged/", 50)
-				time.Sleep(2 * helloEvery)
-				// No election in between: a leader takes seconds to end, and with a newer term the log of c would count.
+				l, _ := newVMCluster(t)
+				images := map[string]diskImage{"a": l.copyOf("a"), "b": l.copyOf("b")}
+				l.putKeys("/acknowledged/", 50)
+				time.Sleep(2 * helloInterval)
+				// This prevents an election in between. A leader takes seconds to stop, and with a
+				// newer term, the log of c would win.
 				l.net.Cut("a", "b")
 				if l.net.Isolate("c"); off {
 					l.crash("c")
@@ -203,7 +211,7 @@ func TestThirdKnowsThatTwoWentBack(t *testing.T) {
 				l.net.Heal()
 				l.net.Isolate("c")
 				for name, im := range images {
-					l.putBack(name, im)
+					l.restoreImage(name, im)
 					l.start(name)
 				}
 				time.Sleep(5 * time.Second)
@@ -213,11 +221,11 @@ func TestThirdKnowsThatTwoWentBack(t *testing.T) {
 				}
 				for range 3 {
 					time.Sleep(5 * time.Second)
-					l.supervise()
+					l.restartUntilAllFollow()
 				}
-				l.told("c saved the entries in")
-				l.settle()
-				if got := l.events("witness c was rolled back"); got != nil {
+				l.awaitEvent("c saved the entries in")
+				l.awaitConvergence()
+				if got := l.matchingEvents("witness c was rolled back"); got != nil {
 					t.Error(got)
 				}
 			})

@@ -7,77 +7,93 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-var errVoteBelowFloor = errors.New("this witness was rolled back, so it cannot vote for a candidate whose Raft log may be incomplete")
+var errVoteBelowFloor = errors.New(
+	"this witness was rolled back, so it cannot vote for a candidate whose Raft log may be incomplete",
+)
 
-// voteGate keeps a witness that went back from a vote that it would not give if it
-// remembered: for somebody whose log is shorter than its own was. Its log may have been as
-// long as the floor, the longest of the others; once it is that long again, Raft compares
-// by itself. Raft stores each vote before it gives it, first the term and then for whom.
+// voteGate keeps a rolled-back witness from voting for a candidate whose log is behind the log that
+// the witness has forgotten. Such a candidate could become the leader without having all committed
+// entries. The forgotten log may have reached the floor, which is the most up-to-date log that the
+// peers reported. Once the local log has reached the floor again, Raft's own comparison is enough.
 //
-// The library has no hook for a vote. So an observer notes each request, and the stable
-// store fails the write of the vote, which Raft answers with a refusal.
+// hashicorp/raft has no hook for votes, but it stores each vote before granting it: first the term,
+// and then the candidate. An observer therefore records each vote request, and the stable store
+// fails the write of a forbidden vote, which makes Raft reject the request.
 type voteGate struct {
-	mu    sync.Mutex
-	floor position
-	own   func() position
-	asked raft.RequestVoteRequest // the last one
-	term  *uint64                 // of a vote that is half stored
+	mu          sync.Mutex
+	floor       position
+	ownLogEnd   func() position
+	lastRequest raft.RequestVoteRequest
+	// deferredTerm is the term of a vote whose candidate has not been written yet, or nil.
+	deferredTerm *uint64
 }
 
 var (
-	// The keys of hashicorp/raft in its stable store.
+	// These are the keys that hashicorp/raft uses in its stable store.
 	stableTerm     = []byte("CurrentTerm")
 	stableVoteTerm = []byte("LastVoteTerm")
 	stableVoteFor  = []byte("LastVoteCand")
 )
 
-// set changes the floor.
-func (g *voteGate) set(floor position) {
+// setFloor sets the log position that a candidate must have reached. The zero position disables the
+// gate.
+func (g *voteGate) setFloor(floor position) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.floor = floor
 }
 
-// hear is the filter of an observer, which Raft asks before it looks at a request.
-func (g *voteGate) hear(o *raft.Observation) bool {
+// observeVoteRequest records each vote request for checkVote. It is the filter of a Raft observer,
+// which Raft calls before it processes the request. It always returns false, so no observation is
+// delivered.
+func (g *voteGate) observeVoteRequest(o *raft.Observation) bool {
 	if req, ok := o.Data.(raft.RequestVoteRequest); ok {
 		g.mu.Lock()
-		g.asked = req
+		g.lastRequest = req
 		g.mu.Unlock()
 	}
 	return false
 }
 
-// shut says whether votes are looked at.
-func (g *voteGate) shut() bool {
-	if g.floor != (position{}) && g.own().compare(g.floor) >= 0 {
+// isActiveLocked reports whether votes must be checked against the floor. It clears the floor once
+// the local log has reached it. The caller must hold g.mu.
+func (g *voteGate) isActiveLocked() bool {
+	if g.floor != (position{}) && g.ownLogEnd().compare(g.floor) >= 0 {
 		g.floor = position{}
 	}
 	return g.floor != position{}
 }
 
-// begin keeps the term of a vote until it is known for whom it is.
+// deferVoteTerm is called when Raft writes the term of a vote. If the gate is active, it holds the
+// term back until the candidate is known, and returns true. The caller must then skip the write.
 //
-// Stored alone, it would stand beside the candidate of an earlier term, and Raft would
-// take that for a vote that it has given and may repeat.
-func (g *voteGate) begin(term uint64) (kept bool) {
+// If the term were stored and the vote then rejected, the term would be paired with the candidate
+// of an earlier term. Raft would treat that pair as a vote that it has cast and may repeat.
+func (g *voteGate) deferVoteTerm(term uint64) (kept bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.term = nil
-	if g.shut() {
-		g.term = &term
+	g.deferredTerm = nil
+	if g.isActiveLocked() {
+		g.deferredTerm = &term
 	}
-	return g.term != nil
+	return g.deferredTerm != nil
 }
 
-// end says whether the vote may be given, and the term that was kept.
-func (g *voteGate) end(candidate []byte) (term *uint64, err error) {
+// checkVote is called when Raft writes the candidate of a vote. If the gate was active for this
+// vote, it returns errVoteBelowFloor unless the vote answers the last request and the candidate's
+// log has reached the floor. For an allowed vote, it returns the deferred term, which the caller
+// must store, or nil if no term was deferred.
+func (g *voteGate) checkVote(candidate []byte) (term *uint64, err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	term, g.term = g.term, nil
-	log := position{g.asked.LastLogTerm, g.asked.LastLogIndex}
-	// A vote for itself follows no request, so it never matches and is refused, too.
-	if term != nil && (g.asked.Term != *term || string(g.asked.Addr) != string(candidate) || log.compare(g.floor) < 0) {
+	term, g.deferredTerm = g.deferredTerm, nil
+	if term == nil {
+		return nil, nil
+	}
+	candidateLogEnd := position{g.lastRequest.LastLogTerm, g.lastRequest.LastLogIndex}
+	// A vote of this witness for itself answers no request, so it is rejected too.
+	answersLastRequest := g.lastRequest.Term == *term && string(g.lastRequest.Addr) == string(candidate)
+	if !answersLastRequest || candidateLogEnd.compare(g.floor) < 0 {
 		return nil, errVoteBelowFloor
 	}
 	return term, nil

@@ -17,31 +17,32 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// A frame is a length, an id, a byte, and the rest. In a call the byte is the
-// length of the method's name, and the rest is a timeout in milliseconds, the
-// name and the request. In an answer the byte is a status, and the rest is the
-// response or an error.
+// Internal calls between witnesses are sent as frames. A frame consists of a length (4 bytes), a
+// call ID (8 bytes), one header byte, and a payload. In a request, the header byte is the length of
+// the method name, and the payload is a timeout in milliseconds (4 bytes), the method name and the
+// request. In a response, the header byte is a status, and the payload is the response or an error.
 const (
 	frameHead = 4 + 8 + 1
-	maxFrame  = 32 << 20 // bytes; a snapshot never travels this way
-	maxCalls  = 512      // calls in progress per connection
+	maxFrame  = 32 << 20 // maxFrame is in bytes. Snapshots are never sent in frames.
+	maxCalls  = 512      // maxCalls limits the calls in progress on one connection.
 )
 
 const (
-	statusOK       = 0
-	statusError    = 1 // the call was executed or refused; a witness.Error follows
-	statusNotTaken = 2 // the call was certainly not executed: ask another witness
+	statusOK          = 0
+	statusError       = 1 // The call was executed or rejected, and an entry.Error follows.
+	statusNotExecuted = 2 // The call was certainly not executed, so another witness may be asked.
 )
 
-// errNotTaken says that a request certainly had no effect, so that it may be
-// sent again, to another leader for example.
-var errNotTaken = errors.New("the request was not executed")
+// errNotExecuted means that a request certainly had no effect, so it may be sent again, for example
+// to another leader.
+var errNotExecuted = errors.New("the request was not executed")
 
-// Handler answers one internal call. An error that is a *witness.Error reaches
-// the caller as it is.
+// Handler serves one internal call from the witness named from. An *entry.Error reaches the caller
+// unchanged.
 type Handler func(ctx context.Context, from string, req []byte) ([]byte, error)
 
-// writeFrame writes with one call: one record of TLS, and as a rule one packet.
+// writeFrame writes a frame with the header byte b and the concatenated parts as its payload. It
+// uses a single Write, so that the frame is one TLS record and usually one packet.
 func writeFrame(w io.Writer, id uint64, b byte, parts ...[]byte) error {
 	size := frameHead - 4
 	for _, p := range parts {
@@ -61,6 +62,7 @@ func writeFrame(w io.Writer, id uint64, b byte, parts ...[]byte) error {
 	return err
 }
 
+// readFrame reads one frame, and returns its call ID, its header byte and its payload.
 func readFrame(r io.Reader) (id uint64, b byte, rest []byte, err error) {
 	var head [frameHead]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {
@@ -75,7 +77,8 @@ func readFrame(r io.Reader) (id uint64, b byte, rest []byte, err error) {
 		_, err = io.ReadFull(r, rest)
 		return binary.BigEndian.Uint64(head[4:]), head[12], rest, err
 	}
-	// Grow with what arrives: a length alone must not cost us its memory.
+	// The buffer grows as data arrives, so that a large length alone cannot make us allocate that
+	// much memory.
 	var body bytes.Buffer
 	if _, err := io.CopyN(&body, r, int64(size-(frameHead-4))); err != nil {
 		return 0, 0, nil, err
@@ -83,27 +86,27 @@ func readFrame(r io.Reader) (id uint64, b byte, rest []byte, err error) {
 	return binary.BigEndian.Uint64(head[4:]), head[12], body.Bytes(), nil
 }
 
-// serveCalls answers the calls of one connection until it ends.
+// serveCalls serves the calls on one connection until it ends.
 //
-// Calls run side by side and are answered in any order. When maxCalls are under way the
-// connection is not read on, which holds the caller back.
+// Calls run concurrently, and responses are sent in any order. While maxCalls are in progress, the
+// connection is not read, which slows the caller down.
 func serveCalls(conn net.Conn, from string, handler func(method string) Handler) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg panics.Jobs
-	// Deferred calls run in reverse: the handlers are cancelled, then waited for.
+	// Deferred calls run in reverse order, so the handlers are canceled first and then awaited.
 	defer wg.Wait()
 	defer cancel()
-	out := make(chan struct{}, 1) // serialises answers
+	out := make(chan struct{}, 1) // out serializes the responses.
 	slots := make(chan struct{}, maxCalls)
 	answer := func(id uint64, method string, timeout time.Duration, req []byte) {
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
-		status, resp := answerCall(ctx, from, method, req, handler(method))
+		status, resp := runHandler(ctx, from, method, req, handler(method))
 		out <- struct{}{}
 		defer func() { <-out }()
 		_ = conn.SetWriteDeadline(time.Now().Add(handshakeTimeout))
 		if writeFrame(conn, id, status, resp) != nil {
-			_ = conn.Close() // ends the reader as well
+			_ = conn.Close() // This also ends the read loop.
 		}
 	}
 	r := bufio.NewReader(conn)
@@ -113,12 +116,12 @@ func serveCalls(conn net.Conn, from string, handler func(method string) Handler)
 		if err != nil || len(rest) < 4+n {
 			return
 		}
-		// What is left of the caller's time, not a deadline: the two clocks have nothing
-		// in common.
+		// The request has the caller's remaining time and not a deadline, because the two clocks
+		// are unrelated.
 		timeout := time.Duration(binary.BigEndian.Uint32(rest)) * time.Millisecond
 		method, req := string(rest[4:4+n]), rest[4+n:]
 		if method == methodTerm {
-			answer(id, method, timeout, req) // it never waits for anything
+			answer(id, method, timeout, req) // This handler never blocks, so it needs no goroutine or slot.
 			continue
 		}
 		slots <- struct{}{}
@@ -129,39 +132,49 @@ func serveCalls(conn net.Conn, from string, handler func(method string) Handler)
 	}
 }
 
-// answerCall turns whatever goes wrong into an answer, so that one bad call does not cost
-// the others their connection.
-func answerCall(ctx context.Context, from, method string, req []byte, h Handler) (byte, []byte) {
-	if h == nil {
-		return statusError, encodeError(&entry.Error{Code: entry.CodeInternal, Msg: fmt.Sprintf("another witness made the unknown internal call %q. Run the same Quorate version on all witnesses", method)})
+// runHandler runs a handler, and returns the status and the payload of the response. It turns every
+// failure, including a panic, into a response, so that one bad call does not close the connection
+// for the others.
+func runHandler(ctx context.Context, from, method string, req []byte, handler Handler) (byte, []byte) {
+	if handler == nil {
+		return statusError, encodeError(&entry.Error{
+			Code: entry.CodeInternal,
+			Msg: fmt.Sprintf("another witness made the unknown internal call %q. "+
+				"Run the same Quorate version on all witnesses", method),
+		})
 	}
 	var resp []byte
 	err := panics.Try(func() (err error) {
-		resp, err = h(ctx, from, req)
+		resp, err = handler(ctx, from, req)
 		return err
 	})
 	switch {
-	case errors.Is(err, errNotTaken):
-		return statusNotTaken, nil
+	case errors.Is(err, errNotExecuted):
+		return statusNotExecuted, nil
 	case err != nil:
 		return statusError, encodeError(err)
 	case len(resp) > maxFrame-frameHead:
-		return statusError, encodeError(&entry.Error{Code: entry.CodeExhausted, Msg: fmt.Sprintf("the response is too large to send to another witness (%d bytes). Request less data", len(resp))})
+		return statusError, encodeError(&entry.Error{
+			Code: entry.CodeExhausted,
+			Msg: fmt.Sprintf("the response is too large to send to another witness (%d bytes). Request less data",
+				len(resp)),
+		})
 	}
 	return statusOK, resp
 }
 
-// encodeError keeps code and rule, so that a client gets the same error from a follower as
-// from the leader.
+// encodeError encodes an error as an entry.Error. It keeps the code and the rule, so that a client
+// gets the same error from a follower as from the leader.
 func encodeError(err error) []byte {
 	var e *entry.Error
 	if !errors.As(err, &e) {
 		e = &entry.Error{Code: entry.CodeInternal, Msg: err.Error()}
 	}
-	raw, _ := json.Marshal(e) // plain strings
+	raw, _ := json.Marshal(e) // Plain strings always encode.
 	return raw
 }
 
+// decodeError returns the error that encodeError has encoded.
 func decodeError(raw []byte) error {
 	e := new(entry.Error)
 	if err := json.Unmarshal(raw, e); err != nil || e.Msg == "" {
@@ -170,14 +183,16 @@ func decodeError(raw []byte) error {
 	return e
 }
 
-// callConn is the calling side of a connection; calls share it.
+// callConn is the calling side of a connection, which concurrent calls share.
 type callConn struct {
 	conn  net.Conn
-	write chan struct{} // serialises requests
-	done  chan struct{} // closed when the connection is dead
+	write chan struct{} // write serializes the requests.
+	done  chan struct{} // done is closed when the connection has ended.
 
-	mu      sync.Mutex
-	pending map[uint64]chan callResult // by id; each has room for its answer, so read never waits
+	mu sync.Mutex
+	// pending holds a channel for each call ID. The channels are buffered, so readResponses never
+	// blocks.
+	pending map[uint64]chan callResult
 	next    uint64
 }
 
@@ -193,8 +208,8 @@ func newCallConn(conn net.Conn) *callConn {
 	}
 }
 
-// read hands out answers until the connection ends.
-func (c *callConn) read() {
+// readResponses passes each response to the call that is waiting for it, until the connection ends.
+func (c *callConn) readResponses() {
 	defer close(c.done)
 	defer func() { _ = c.conn.Close() }()
 	r := bufio.NewReader(c.conn)
@@ -207,18 +222,19 @@ func (c *callConn) read() {
 		ch := c.pending[id]
 		delete(c.pending, id)
 		c.mu.Unlock()
-		// nil: the caller has given up. Ids are never used twice, so a late answer fits no
-		// other call.
+		// The channel is nil if the caller has given up. IDs are never reused, so a late response
+		// cannot reach another call.
 		if ch != nil {
 			ch <- callResult{status, rest}
 		}
 	}
 }
 
-// call sends one request and waits for its answer. The error is errNotTaken,
-// wrapped, if the request certainly had no effect.
+// call sends one request and waits for its response. The error wraps errNotExecuted if the request
+// certainly had no effect.
 func (c *callConn) call(ctx context.Context, method string, req []byte) ([]byte, error) {
-	// Registered before it is sent: the answer may be quicker than this goroutine.
+	// The call is registered before it is sent, because the response may arrive before this
+	// goroutine continues.
 	ch := make(chan callResult, 1)
 	c.mu.Lock()
 	c.next++
@@ -233,13 +249,13 @@ func (c *callConn) call(ctx context.Context, method string, req []byte) ([]byte,
 	select {
 	case c.write <- struct{}{}:
 	case <-c.done:
-		return nil, fmt.Errorf("%w: connection lost", errNotTaken)
+		return nil, fmt.Errorf("%w: connection lost", errNotExecuted)
 	case <-ctx.Done():
-		return nil, fmt.Errorf("%w: %w", errNotTaken, ctx.Err())
+		return nil, fmt.Errorf("%w: %w", errNotExecuted, ctx.Err())
 	}
-	// From here on the request may arrive, and no error says errNotTaken unless the peer
-	// does.
-	left := maxCallTime
+	// From here on, the request may reach the peer. The error must not be errNotExecuted unless the
+	// peer reports that.
+	left := maxCallDuration
 	if d, ok := ctx.Deadline(); ok {
 		left = min(left, time.Until(d))
 	}
@@ -249,7 +265,7 @@ func (c *callConn) call(ctx context.Context, method string, req []byte) ([]byte,
 	err := writeFrame(c.conn, id, byte(len(method)), ms[:], []byte(method), req)
 	<-c.write
 	if err != nil {
-		_ = c.conn.Close() // half a frame may be on the wire
+		_ = c.conn.Close() // A partial frame may have been sent.
 		return nil, err
 	}
 	select {
@@ -257,8 +273,8 @@ func (c *callConn) call(ctx context.Context, method string, req []byte) ([]byte,
 		switch r.status {
 		case statusOK:
 			return r.rest, nil
-		case statusNotTaken:
-			return nil, errNotTaken
+		case statusNotExecuted:
+			return nil, errNotExecuted
 		default:
 			return nil, decodeError(r.rest)
 		}
@@ -269,5 +285,5 @@ func (c *callConn) call(ctx context.Context, method string, req []byte) ([]byte,
 	}
 }
 
-// maxCallTime bounds a call whose caller set no deadline.
-const maxCallTime = 30 * time.Second
+// maxCallDuration limits a call whose caller has set no earlier deadline.
+const maxCallDuration = 30 * time.Second

@@ -7,40 +7,44 @@ import (
 	"time"
 )
 
-// keptRTTs is how many round trips to each witness are looked at: with one every
-// two seconds, those of half a minute.
+// keptRTTs is the number of round-trip times that are kept for each witness. At one sample every
+// two seconds, they cover half a minute.
 const keptRTTs = 15
 
-// rttWindow remembers how long the latest hellos took. The shortest one is what the
-// network costs; the others were held up by a busy machine.
+// rttWindow keeps the round-trip times of the latest hellos (periodic status messages) to each
+// witness. The shortest time is the latency of the network. The longer ones include delays on a
+// busy machine.
 type rttWindow struct {
-	mu sync.Mutex
-	m  map[string][]time.Duration
+	mu      sync.Mutex
+	samples map[string][]time.Duration
 }
 
-func (t *rttWindow) observe(name string, d time.Duration) {
+// addSample records a round-trip time to the named witness, and keeps only the latest keptRTTs
+// samples.
+func (t *rttWindow) addSample(name string, d time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.m == nil {
-		t.m = map[string][]time.Duration{}
+	if t.samples == nil {
+		t.samples = map[string][]time.Duration{}
 	}
-	kept := append(t.m[name], d)
-	t.m[name] = kept[max(0, len(kept)-keptRTTs):]
+	kept := append(t.samples[name], d)
+	t.samples[name] = kept[max(0, len(kept)-keptRTTs):]
 }
 
-func (t *rttWindow) shortest() map[string]time.Duration {
+// shortestByPeer returns the shortest recent round-trip time to each witness.
+func (t *rttWindow) shortestByPeer() map[string]time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	out := make(map[string]time.Duration, len(t.m))
-	for name, kept := range t.m {
+	out := make(map[string]time.Duration, len(t.samples))
+	for name, kept := range t.samples {
 		out[name] = slices.Min(kept)
 	}
 	return out
 }
 
-// forget drops the witnesses that keep does not name.
-func (t *rttWindow) forget(keep func(name string) bool) {
+// retainOnly deletes the samples of all witnesses for which keep returns false.
+func (t *rttWindow) retainOnly(keep func(name string) bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	maps.DeleteFunc(t.m, func(name string, _ []time.Duration) bool { return !keep(name) })
+	maps.DeleteFunc(t.samples, func(name string, _ []time.Duration) bool { return !keep(name) })
 }

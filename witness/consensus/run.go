@@ -12,46 +12,51 @@ import (
 )
 
 const (
-	shutdownTime = 10 * time.Second // Raft may hang in a write; then we leave without it
-	stallFactor  = 12               // disk stalls this many times longer than tolerated stop the node
+	// shutdownTimeout is how long to wait for Raft to stop. Raft may hang in a write, and is
+	// abandoned then.
+	shutdownTimeout = 10 * time.Second
+	// stallFactor is the multiple of DiskTimeout after which a stalled write stops the node.
+	stallFactor = 12
 )
 
-// errDiskStalled ends Run when the disk does not come back.
+// errDiskStalled ends Run when the disk does not recover from a stall.
 var errDiskStalled = errors.New("this witness is stopping, because a disk write has been stalled for too long. " +
 	"Replace the disk if this happens again")
 
-// Run keeps the node going until ctx ends or it cannot go on. It owns all
-// goroutines of the node and may be called once. It ends in this order:
+// Run runs the node until ctx ends or a fatal error occurs. It owns all goroutines of the node, and
+// may be called only once. It shuts down in this order:
 //
-//  1. hand leadership over, if there is another voter, so that nobody waits for a timeout;
-//  2. end the own leadership: renewals and proposals are refused;
-//  3. leave gossip;
-//  4. cut the peer connections: a peer that hangs cannot hold up what follows;
-//  5. stop Raft, and with it the peer port;
-//  6. wait for the background work, and deliver the last events;
-//  7. close the log.
+//   - It transfers the leadership if there is another voter, so that no witness waits for a
+//     timeout.
+//   - It ends its own leadership, after which renewals and proposals are rejected.
+//   - It leaves gossip.
+//   - It closes the peer connections, so that a hanging peer cannot delay the next steps.
+//   - It stops Raft, and with it the peer port.
+//   - It waits for the background work, and delivers the last events.
+//   - It closes the log.
 func (n *Node) Run(ctx context.Context) error {
 	if !n.ran.CompareAndSwap(false, true) {
 		return errors.New("a Raft node can run only once")
 	}
-	eventsDone, endEvents := background(context.Background(), func(ctx context.Context) {
+	eventsDone, endEvents := startCancelable(context.Background(), func(ctx context.Context) {
 		panics.Loop(ctx, func() { n.events.run(ctx.Done()) })
 	})
 	err := n.run(ctx)
 	n.transport.close()
-	// With a disk that hangs, some of it waits for futures of Raft that never end.
+	// If the disk hangs, some background tasks wait for Raft futures that never complete.
 	if !errors.Is(err, errDiskStalled) {
 		n.background.wait()
 	}
 	endEvents()
 	<-eventsDone
-	// These are evidence against a later rollback. Without them less is noticed, but
-	// nothing is wrong.
-	if kerr := errors.Join(n.peers.flush(), n.guard.saveConfirmed(n.stores.log.confirmed.Load())); kerr != nil {
-		n.opts.Log.Warn("cannot save the Raft log positions at shutdown. If a witness is later restored from an old disk image, that may go undetected", "err", kerr)
+	// These positions help to detect a later rollback. If they cannot be saved, detection is
+	// weaker, but no data is wrong.
+	if kerr := errors.Join(n.peers.flush(), n.guard.saveCommitIndex(n.stores.log.commitIndex.Load())); kerr != nil {
+		n.opts.Log.Warn("cannot save the Raft log positions at shutdown. "+
+			"If a witness is later restored from an old disk image, that may go undetected", "err", kerr)
 	}
 	if errors.Is(err, errDiskStalled) {
-		return err // closing the log would wait for the disk
+		return err // Closing the log would wait for the disk.
 	}
 	if n.opts.Registerer != nil {
 		n.opts.Registerer.Unregister(n.metrics)
@@ -59,13 +64,16 @@ func (n *Node) Run(ctx context.Context) error {
 	return errors.Join(err, n.stores.close())
 }
 
+// run serves the peer port, waits for the startup checks, and runs Raft and the background loops.
+// It stops them again when parent ends or a fatal error occurs.
 func (n *Node) run(parent context.Context) error {
 	ctx, cancel := context.WithCancel(parent)
 	defer cancel()
-	if err := n.compareGeneration(); err != nil {
+	if err := n.compareGenerationAtStart(); err != nil {
 		return fmt.Errorf("cannot check whether the VM generation ID has changed. Check the disk. Cause: %w", err)
 	}
-	// The port answers before Raft runs: witnesses that start together ask each other.
+	// The peer port is served before Raft starts, because witnesses that start together query each
+	// other in their rollback checks.
 	n.transport.work.start(func() { panics.Loop(ctx, n.transport.serve) })
 	if n.opts.TLS == nil && n.opts.Dial == nil {
 		n.opts.Log.Warn("the peer port does not use TLS, so any client that can reach it can act as a witness")
@@ -76,44 +84,48 @@ func (n *Node) run(parent context.Context) error {
 		}
 		return err
 	}
-	r, err := n.startRaft()
+	raftNode, err := n.startRaft()
 	if err != nil {
 		return err
 	}
-	r.RegisterObserver(raft.NewObserver(nil, false, n.stores.gate.hear))
-	// Not of ctx: the leadership ends after its hand-over.
-	leadDone, lead := background(context.Background(), func(ctx context.Context) {
-		panics.Loop(ctx, func() { n.followLeadership(ctx, r) })
+	raftNode.RegisterObserver(raft.NewObserver(nil, false, n.stores.gate.observeVoteRequest))
+	// This context is independent of ctx, because the leadership must last until it has been
+	// transferred.
+	leadDone, stopLeadership := startCancelable(context.Background(), func(ctx context.Context) {
+		panics.Loop(ctx, func() { n.trackOwnLeadership(ctx, raftNode) })
 	})
 	var loops panics.Jobs
-	loops.Loop(ctx, func() { n.followLeader(ctx, r) })
-	loops.Loop(ctx, func() { n.watchLeader(ctx, r) })
-	loops.Loop(ctx, func() { n.watchDivergence(ctx, r) })
+	loops.Loop(ctx, func() { n.trackLeaderChanges(ctx, raftNode) })
+	loops.Loop(ctx, func() { n.watchLeader(ctx, raftNode) })
+	loops.Loop(ctx, func() { n.watchDivergence(ctx, raftNode) })
 	for _, loop := range []func(context.Context){
-		n.exchangeHellos, n.rememberCluster, n.trackFreshness, n.trackAttendance, n.reportRollback, n.followMoves,
+		n.exchangeHellos, n.persistClusterID, n.trackFreshness, n.trackReachability, n.reportRollback,
+		n.reconcileAddresses,
 		n.hashStates, n.enforceTrust,
 	} {
 		loops.Loop(ctx, func() { loop(ctx) })
 	}
 	gossip, err := n.startGossip(ctx)
 	if err == nil {
-		// The node spends its life here. After a fault of the disk there is no hand-over:
-		// it would go through Raft's main loop, which may hang in a write.
+		// The node blocks here for as long as it runs. The leadership is not transferred after an
+		// error, because the transfer needs Raft's main loop, which may hang in a disk write.
 		err = n.watchDisk(ctx)
 		if err == nil {
-			n.handOver(r)
+			n.handOver(raftNode)
 		}
 	}
 	cancel()
-	lead()
+	stopLeadership()
 	<-leadDone
 	loops.Wait()
 	gossip.stop()
-	n.transport.isolate(true)
-	return errors.Join(err, n.stopRaft(r))
+	n.transport.setIsolated(true)
+	return errors.Join(err, n.stopRaft(raftNode))
 }
 
-// awaitStart returns when this witness may start Raft, and with that may vote.
+// awaitStart blocks until this witness may start Raft, and therefore vote. It waits for the
+// confirmation of a move to another machine, the rollback check, and any pending agreement to skip
+// a log entry.
 func (n *Node) awaitStart(ctx context.Context) error {
 	if err := n.loadServers(); err != nil {
 		return err
@@ -127,6 +139,8 @@ func (n *Node) awaitStart(ctx context.Context) error {
 	return n.awaitSkipAgreement(ctx)
 }
 
+// startRaft configures and starts hashicorp/raft on the node's stores and transport. With an empty
+// data directory, it bootstraps a new cluster or waits to be added, as the options say.
 func (n *Node) startRaft() (*raft.Raft, error) {
 	logger := newHCLogger(n.opts.Log)
 	cfg := raft.DefaultConfig()
@@ -134,93 +148,100 @@ func (n *Node) startRaft() (*raft.Raft, error) {
 	cfg.HeartbeatTimeout = n.opts.HeartbeatTimeout
 	cfg.ElectionTimeout = n.opts.ElectionTimeout
 	cfg.LeaderLeaseTimeout = n.opts.LeaderLeaseTimeout
-	// How long a follower may wait to hear of a commit when nothing else is sent; see
-	// commitNotifier.
+	// CommitTimeout is how long a follower may wait to learn of a commit when nothing else is sent.
+	// See commitNotifier.
 	cfg.CommitTimeout = min(cfg.CommitTimeout, n.opts.HeartbeatTimeout/6)
 	cfg.SnapshotThreshold = n.opts.SnapshotThreshold
-	// Kept behind a snapshot, so that a follower that was briefly away gets entries and
-	// not the whole state (thesis 5.1).
+	// These entries are kept after a snapshot, so that a follower that was briefly down receives
+	// entries and not the whole state (Raft thesis 5.1).
 	cfg.TrailingLogs = n.opts.TrailingLogs
-	// Run alone decides when Raft ends. A removed witness stays up, and can say why it is
-	// refused.
+	// Only Run decides when Raft stops. A removed witness keeps running, and can report why it is
+	// rejected.
 	cfg.ShutdownOnRemove = false
 	cfg.NoLegacyTelemetry = true
 	cfg.Logger = logger
-	// No pipelining: with that of v1.8.0 replication to a follower can stop for good.
+	// Pipelining is off, because in v1.8.0 it can permanently stop the replication to a follower.
 	trans := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		Stream: streamLayer{n.transport}, MaxPool: 3, MaxRPCsInFlight: 1, Timeout: max(5*n.opts.ElectionTimeout, 2*time.Second), Logger: logger,
+		Stream:          streamLayer{n.transport},
+		MaxPool:         3,
+		MaxRPCsInFlight: 1,
+		Timeout:         max(5*n.opts.ElectionTimeout, 2*time.Second),
+		Logger:          logger,
 	})
 	fail := func(err error) (*raft.Raft, error) {
 		return nil, errors.Join(err, trans.Close())
 	}
-	old, err := raft.HasExistingState(n.cache, n.stores.stable, n.stores.snaps)
+	hasState, err := raft.HasExistingState(n.cache, n.stores.stable, n.stores.snaps)
 	if err != nil {
 		return fail(fmt.Errorf("cannot read the Raft log: %w", err))
 	}
 	switch {
-	// Bootstrap and Join count only for an empty directory, so both may stay in the
-	// configuration.
-	case old:
+	// Bootstrap and Join only apply to an empty directory, so they may stay in the configuration.
+	case hasState:
 	case n.opts.Bootstrap:
-		// Every founder writes the same entry 1 by itself; no election is needed to agree
-		// on it.
+		// Every initial witness writes the same entry 1 on its own, so no election is needed to
+		// agree on it.
 		c := raft.Configuration{Servers: initialServers(n.opts.Peers)}
 		if err := raft.BootstrapCluster(cfg, n.cache, n.stores.stable, n.stores.snaps, trans, c); err != nil {
 			return fail(fmt.Errorf("cannot write the first Raft log entry: %w", err))
 		}
-	// An empty directory is not taken for a new cluster unasked: it may be a disk that was
-	// not mounted.
+		// An empty directory does not start a new cluster by default, because its disk may just not
+		// be mounted.
 	case !n.opts.Join:
 		return fail(fmt.Errorf("data directory %s is empty. Check that its disk is mounted. "+
 			"If this is a new or replaced witness, set `join: true`", n.opts.DataDir))
 	}
 	n.commits.NetworkTransport = trans
-	r, err := raft.NewRaft(cfg, n.fsm, n.cache, n.stores.stable, n.stores.snaps, &n.commits)
+	raftNode, err := raft.NewRaft(cfg, n.fsm, n.cache, n.stores.stable, n.stores.snaps, &n.commits)
 	if err != nil {
 		return fail(fmt.Errorf("cannot start Raft from the data on disk. "+
 			"If this persists, remove this witness from the witness cluster, empty its data directory, "+
 			"and join it under a new name. Cause: %w", err))
 	}
-	n.raft.Store(r)
-	return r, nil
+	n.raft.Store(raftNode)
+	return raftNode, nil
 }
 
-// TakeSnapshot writes the present state to the disk now, so that it is there at the next start even without a majority.
+// TakeSnapshot writes the current state to disk, so that it is available at the next start even
+// without a quorum.
 func (n *Node) TakeSnapshot(ctx context.Context) error {
-	r := n.rt()
-	if r == nil {
+	raftNode := n.runningRaft()
+	if raftNode == nil {
 		return errors.New("this witness has not started Raft yet")
 	}
-	if err := n.await(ctx, r.Snapshot()); !errors.Is(err, raft.ErrNothingNewToSnapshot) { // the state is that of the last
-		return err
+	err := n.awaitFuture(ctx, raftNode.Snapshot())
+	if errors.Is(err, raft.ErrNothingNewToSnapshot) {
+		return nil // The last snapshot already has the current state.
 	}
-	return nil
+	return err
 }
 
-// stopRaft waits for Raft, unless Raft waits for the disk.
-func (n *Node) stopRaft(r *raft.Raft) error {
+// stopRaft shuts Raft down. It returns errDiskStalled if that takes longer than shutdownTimeout,
+// which happens when Raft hangs in a disk write.
+func (n *Node) stopRaft(raftNode *raft.Raft) error {
 	done := make(chan error, 1)
-	panics.Go(func() { done <- r.Shutdown().Error() })
+	panics.Go(func() { done <- raftNode.Shutdown().Error() })
 	select {
 	case err := <-done:
 		close(n.raftEnded)
 		return err
-	case <-time.After(shutdownTime):
+	case <-time.After(shutdownTimeout):
 		return errDiskStalled
 	}
 }
 
-// handOver passes leadership on, if it can be done quickly.
+// handOver transfers the leadership if this node is the leader and there is another voter. It waits
+// for at most two election timeouts, and only logs a failure.
 //
-// The successor is told to stand at once (thesis 3.10), so writes pause for a round trip
+// The successor starts an election immediately (Raft thesis 3.10), so writes pause for a round trip
 // instead of a timeout.
-func (n *Node) handOver(r *raft.Raft) {
-	if r.State() != raft.Leader || len(votersOf(r)) < 2 {
+func (n *Node) handOver(raftNode *raft.Raft) {
+	if raftNode.State() != raft.Leader || len(votersOf(raftNode)) < 2 {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 2*n.opts.ElectionTimeout)
 	defer cancel()
-	if err := n.await(ctx, r.LeadershipTransfer()); err != nil {
+	if err := n.awaitFuture(ctx, raftNode.LeadershipTransfer()); err != nil {
 		n.opts.Log.Info("cannot transfer the Raft leadership, so the other witnesses will hold an election", "err", err)
 	}
 }

@@ -9,22 +9,23 @@ import (
 	"github.com/quorate/quorate/witness/health"
 )
 
-// A witness can be taken out of service in two ways. In both it does not lead, has no leader, and
-// its front ends answer no client from its state.
+// A witness can be taken out of service in two ways. In both, it does not act as the leader,
+// reports no leader, and its APIs serve no client from its state.
 //
 //   - A suspended witness still talks to its peers, because it needs them to resume.
 //   - A halted witness also refuses every peer connection, so it neither votes nor stores entries.
 
 // serviceState records whether a witness is in service.
 type serviceState struct {
-	outage  atomic.Pointer[outage] // nil while the witness is in service
-	changed chan struct{}          // has room for one signal, for followLeadership
+	outage  atomic.Pointer[outage] // outage is nil while the witness is in service.
+	changed chan struct{}          // changed signals a change to trackOwnLeadership. Its capacity is 1.
 
 	mu      sync.Mutex
 	serving context.Context
 	cancel  context.CancelCauseFunc
 }
 
+// outage says why a witness is out of service, and whether it is halted or only suspended.
 type outage struct {
 	reason health.Impairment
 	halted bool
@@ -35,8 +36,9 @@ type haltedError struct{ reason health.Impairment }
 
 func (e haltedError) Error() string { return e.reason.Text() }
 
-// ServingContext returns a context that is cancelled when this witness goes out of service. Its cause says
-// why, and what the operator must do. Once the witness has resumed, Serving returns a new context.
+// ServingContext returns a context that is canceled when this witness goes out of service. Its
+// cause gives the reason, and says what the operator must do. Once the witness has resumed,
+// ServingContext returns a new context.
 func (n *Node) ServingContext() context.Context {
 	n.service.mu.Lock()
 	defer n.service.mu.Unlock()
@@ -54,21 +56,26 @@ func (n *Node) haltReason() *health.Impairment {
 	return nil
 }
 
-func (n *Node) suspend(cause, why string) {
-	n.setOutage(&outage{reason: health.Impairment{Witness: n.opts.Name, Cause: cause, Reason: why}}, false)
+// suspend takes the witness out of service, but keeps its peer connections. It does not replace a
+// halt.
+func (n *Node) suspend(cause, reason string) {
+	n.setOutage(&outage{reason: health.Impairment{Witness: n.opts.Name, Cause: cause, Reason: reason}}, false)
 }
 
-func (n *Node) halt(cause, why string) {
-	n.setOutage(&outage{reason: health.Impairment{Witness: n.opts.Name, Cause: cause, Reason: why}, halted: true}, true)
+// halt takes the witness out of service, and closes all its peer connections.
+func (n *Node) halt(cause, reason string) {
+	n.setOutage(&outage{reason: health.Impairment{Witness: n.opts.Name, Cause: cause, Reason: reason}, halted: true},
+		true)
 	// A connection that is opened after this line sees the outage in its handshake.
-	n.transport.cut(func(string) bool { return true })
+	n.transport.disconnectByName(func(string) bool { return true })
 }
 
 // resume ends a suspension. It does not end a halt.
 func (n *Node) resume() { n.setOutage(nil, false) }
 
 // setOutage takes the witness out of service, or puts it back if next is nil. A halt is only
-// replaced if replaceHalt is set.
+// replaced if replaceHalt is set. On a change, setOutage cancels or renews the serving context, and
+// wakes the leadership loop and all readers of the state.
 func (n *Node) setOutage(next *outage, replaceHalt bool) {
 	s := &n.service
 	s.mu.Lock()
@@ -97,5 +104,5 @@ func (n *Node) setOutage(next *outage, replaceHalt bool) {
 	case s.changed <- struct{}{}:
 	default:
 	}
-	n.fsm.wake()
+	n.fsm.wakeReaders()
 }

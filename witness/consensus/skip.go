@@ -1,7 +1,6 @@
 package consensus
 
 import (
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/json"
@@ -34,13 +33,15 @@ const (
 	methodSkip      = "node.skip"
 )
 
-var errSkipRequested = errors.New("this witness is stopping, because an operator asked to skip a Raft log entry. Start it again")
+var errSkipRequested = errors.New("this witness is stopping, because an operator asked to skip a Raft log entry. " +
+	"Start it again")
 
 // SkipRequest asks to skip the Raft log entry with this index and term.
 type SkipRequest struct {
 	Index uint64 `json:"index"`
 	Term  uint64 `json:"term"`
-	// LostWitnesses names witnesses that are lost for good. The operator vouches for them.
+	// LostWitnesses names witnesses that are permanently lost. The operator vouches for them, so
+	// their agreement is not required.
 	LostWitnesses []string `json:"without,omitempty"`
 }
 
@@ -58,26 +59,33 @@ type crashRecord struct {
 	Skipped []position `json:"skipped,omitempty"`
 }
 
+// crash records a panic of the state machine. NeverApplied is set if this witness had certainly
+// never applied the entry when it crashed.
 type crash struct {
 	Entry        position `json:"entry"`
 	Version      string   `json:"version"`
 	NeverApplied bool     `json:"never_applied"`
 }
 
-// checkNeverApplied returns an error if this witness may have applied the entry.
+// checkNeverApplied returns an error if this witness may have applied the entry at the given
+// position. applied is the highest index that it is known to have applied. An entry that arrived
+// under another version counts as possibly applied, unless a recorded crash proves otherwise.
 func (r *crashRecord) checkNeverApplied(at position, applied uint64) error {
 	provenByCrash := r.Crashed != nil && r.Crashed.Entry == at && r.Crashed.NeverApplied
 	switch {
 	case applied >= at.Index:
 		return fmt.Errorf("Raft log entry %d cannot be skipped, because this witness has already applied it", at.Index)
 	case at.Index <= r.VersionFrom && !provenByCrash:
-		return fmt.Errorf("Raft log entry %d cannot be skipped. Another version of Quorate may have applied it on this witness. "+
+		return fmt.Errorf("Raft log entry %d cannot be skipped. "+
+			"Another version of Quorate may have applied it on this witness. "+
 			"Start the previous Quorate version instead", at.Index)
 	}
 	return nil
 }
 
-// RequestSkip leaves a request for the witness in the data directory, which may be running.
+// RequestSkip writes a request to skip a Raft log entry into the data directory of a witness, which
+// may be running. It returns an error if the witness crashed at another entry or may have applied
+// this one, and does nothing if the entry is already skipped.
 func RequestSkip(dataDir string, request SkipRequest) error {
 	record, err := readExistingBootRecord(dataDir)
 	if err != nil {
@@ -126,25 +134,26 @@ func (n *Node) skipRequest() (*SkipRequest, error) {
 }
 
 // crashAt records that the state machine has panicked at an entry, and stops the process.
-func (n *Node) crashAt(l *raft.Log, cause any) {
-	at := position{Term: l.Term, Index: l.Index}
+func (n *Node) crashAt(logEntry *raft.Log, cause any) {
+	at := position{Term: logEntry.Term, Index: logEntry.Index}
 	n.guard.mu.Lock()
-	m := n.guard.record
-	unsafe := m.checkNeverApplied(at, n.stores.log.confirmed.Load())
-	m.Crashed = &crash{Entry: at, Version: m.Version, NeverApplied: unsafe == nil}
-	err := m.save()
+	record := n.guard.record
+	skipErr := record.checkNeverApplied(at, n.stores.log.commitIndex.Load())
+	record.Crashed = &crash{Entry: at, Version: record.Version, NeverApplied: skipErr == nil}
+	err := record.save()
 	n.guard.mu.Unlock()
 	if err != nil {
 		n.opts.Log.Error("cannot record the Raft log entry at which this witness crashed", "err", err)
 	}
 	next := fmt.Sprintf("If every witness stops at this entry, run this on each of them: "+
 		"witnessd skip-entry --index %d --term %d (on an appliance, use the file skip-entry.yaml). "+
-		"If only this witness stops, upgrade or replace it", l.Index, l.Term)
-	if unsafe != nil {
-		next = "Do not try to skip the entry. " + unsafe.Error()
+		"If only this witness stops, upgrade or replace it", logEntry.Index, logEntry.Term)
+	if skipErr != nil {
+		next = "Do not try to skip the entry. " + skipErr.Error()
 	}
-	message := fmt.Sprintf("this witness stops because it cannot apply Raft log entry %d (term %d, command %s): %v\n%s. "+
-		"See docs/guides/replace-witness.md", l.Index, l.Term, skippedCommand(l).Kind, cause, next)
+	message := fmt.Sprintf("this witness stops because it cannot apply Raft log entry %d (term %d, "+
+		"command %s): %v\n%s. "+
+		"See docs/guides/replace-witness.md", logEntry.Index, logEntry.Term, skippedCommand(logEntry).Kind, cause, next)
 	n.opts.Log.Error(message)
 	n.opts.crash(message)
 }
@@ -160,44 +169,58 @@ func (n *Node) forgetCrash(applied uint64) {
 	n.guard.record.Crashed = nil
 	n.guard.record.CommitIndex = applied
 	if err := n.guard.record.save(); err != nil {
-		n.opts.Log.Error("cannot clear the record of an earlier crash. The Raft log entry that caused the crash has now been applied", "err", err)
+		n.opts.Log.Error("cannot clear the record of an earlier crash. "+
+			"The Raft log entry that caused the crash has now been applied", "err", err)
 	}
 }
 
 // skipStatus is what a witness reports about an entry that is to be skipped.
 type skipStatus struct {
-	Agreed  bool `json:"agreed,omitempty"`  // it has seen that all witnesses are ready
-	Applied bool `json:"applied,omitempty"` // it has applied the original entry
-	Ready   bool `json:"ready,omitempty"`   // it has the request, and has not started Raft
-	Crashed bool `json:"crashed,omitempty"` // it has crashed at the entry
+	// Agreed is set if the witness has seen that all witnesses are ready.
+	Agreed  bool `json:"agreed,omitempty"`
+	Applied bool `json:"applied,omitempty"` // Applied is set if the witness has applied the original entry.
+	// Ready is set if the witness has the request, and has not started Raft.
+	Ready   bool `json:"ready,omitempty"`
+	Crashed bool `json:"crashed,omitempty"` // Crashed is set if the witness has crashed at the entry.
 
-	Version string `json:"version"` // that crashed, or else that runs
+	Version string `json:"version"` // Version is the version that crashed, or else the running version.
 }
 
+// skipStatusOf returns the status of this witness for the entry at the given position.
 func (n *Node) skipStatusOf(at position) skipStatus {
 	n.guard.mu.Lock()
 	defer n.guard.mu.Unlock()
-	m := n.guard.record
-	status := skipStatus{Agreed: slices.Contains(m.Skipped, at), Ready: n.guard.skipping == at, Version: m.Version}
-	status.Applied = !status.Agreed && n.stores.log.confirmed.Load() >= at.Index
-	if c := m.Crashed; c != nil && c.Entry == at {
+	record := n.guard.record
+	status := skipStatus{
+		Agreed:  slices.Contains(record.Skipped, at),
+		Ready:   n.guard.skipping == at,
+		Version: record.Version,
+	}
+	status.Applied = !status.Agreed && n.stores.log.commitIndex.Load() >= at.Index
+	if c := record.Crashed; c != nil && c.Entry == at {
 		status.Crashed = true
 		status.Version = c.Version
 	}
 	return status
 }
 
-func (n *Node) answerSkip(_ context.Context, _ string, req []byte) ([]byte, error) {
+// handleSkipStatus reports this witness's skipStatus for the requested entry to a peer.
+func (n *Node) handleSkipStatus(_ context.Context, _ string, req []byte) ([]byte, error) {
 	var at position
 	if err := json.Unmarshal(req, &at); err != nil {
-		return nil, &entry.Error{Code: entry.CodeInvalid, Msg: "another witness sent a malformed position of a Raft log entry"}
+		return nil, &entry.Error{
+			Code: entry.CodeInvalid,
+			Msg:  "another witness sent a malformed position of a Raft log entry",
+		}
 	}
 	return json.Marshal(n.skipStatusOf(at))
 }
 
-// judgeSkip returns the witnesses that are not ready to skip an entry. It returns an error if the
-// entry must not be skipped. A witness that has not answered has the zero status.
-func judgeSkip(statuses map[string]skipStatus) (missing []string, err error) {
+// evaluateSkip returns the witnesses that are not ready to skip an entry. It returns an error if
+// the entry must not be skipped, because a witness has or may have applied it. The entry may be
+// skipped if both results are nil, which is also the case if one witness has already seen the
+// agreement. A witness that has not responded has the zero status.
+func evaluateSkip(statuses map[string]skipStatus) (missing []string, err error) {
 	crashedVersions := map[string]bool{}
 	for _, status := range statuses {
 		if status.Agreed {
@@ -210,7 +233,8 @@ func judgeSkip(statuses map[string]skipStatus) (missing []string, err error) {
 	names := slices.Sorted(maps.Keys(statuses))
 	for _, name := range names {
 		if statuses[name].Applied {
-			return nil, fmt.Errorf("witness %s has already applied the entry, so it cannot be skipped. Upgrade or replace the witnesses that crash", name)
+			return nil, fmt.Errorf("witness %s has already applied the entry, so it cannot be skipped. "+
+				"Upgrade or replace the witnesses that crash", name)
 		}
 		if !statuses[name].Ready {
 			missing = append(missing, name)
@@ -224,19 +248,24 @@ func judgeSkip(statuses map[string]skipStatus) (missing []string, err error) {
 		// applied it anywhere. Another version may have, just before a power cut.
 		if !crashedVersions[statuses[name].Version] {
 			return nil, fmt.Errorf("witness %s may have applied the entry, so it cannot be skipped. "+
-				"Skipping is safe only if the Quorate version on %[1]s crashes at this entry, and no witness has reported such a crash", name)
+				"Skipping is safe only if the Quorate version on %[1]s crashes at this entry, "+
+				"and no witness has reported such a crash",
+				name)
 		}
 	}
 	return nil, nil
 }
 
-// awaitSkipAgreement processes the operator's request, if there is one, before Raft starts.
+// awaitSkipAgreement processes the operator's request to skip an entry, if there is one, before
+// Raft starts. The witness stays suspended until all witnesses agree, or the request is rejected or
+// withdrawn.
 func (n *Node) awaitSkipAgreement(ctx context.Context) error {
 	defer n.setSkipping(position{})
 	for {
 		request, err := n.skipRequest()
 		if err != nil {
-			return fmt.Errorf("cannot read the request to skip a Raft log entry. Run `witnessd skip-entry` again. Cause: %w", err)
+			return fmt.Errorf("cannot read the request to skip a Raft log entry. Run `witnessd skip-entry` again. "+
+				"Cause: %w", err)
 		}
 		if request == nil {
 			n.resume()
@@ -245,38 +274,50 @@ func (n *Node) awaitSkipAgreement(ctx context.Context) error {
 		missing, refusal := n.pollSkip(ctx, request)
 		switch {
 		case refusal != nil:
-			n.opts.Log.Error("the request from `witnessd skip-entry` was rejected, so the Raft log entry was not skipped", "index", request.Index, "err", refusal)
+			n.opts.Log.Error(
+				"the request from `witnessd skip-entry` was rejected, so the Raft log entry was not skipped",
+				"index", request.Index, "err", refusal,
+			)
 			n.setSkipping(position{})
 			err = CancelSkip(n.opts.DataDir)
 		case len(missing) == 0:
 			err = n.agreeToSkip(request.position())
 		default:
-			n.suspend(health.ImpairedSkippingEntry, fmt.Sprintf("is waiting to skip Raft log entry %d (term %d), because %s must also agree to skip it",
-				request.Index, request.Term, strings.Join(missing, " and ")))
-			if !retry.Sleep(ctx, askAgain) {
+			n.suspend(health.ImpairedSkippingEntry,
+				fmt.Sprintf("is waiting to skip Raft log entry %d (term %d), because %s must also agree to skip it",
+					request.Index, request.Term, strings.Join(missing, " and ")))
+			if !retry.Sleep(ctx, retryInterval) {
 				err = ctx.Err()
 			}
 		}
-		if err = cmp.Or(err, n.guard.failure()); err != nil {
+		fatalErr := n.guard.takeFatalError()
+		if err != nil {
 			return err
+		}
+		if fatalErr != nil {
+			return fatalErr
 		}
 	}
 }
 
+// setSkipping sets the entry that this witness reports as ready to be skipped. The zero position
+// means none.
 func (n *Node) setSkipping(at position) {
 	n.guard.mu.Lock()
 	defer n.guard.mu.Unlock()
 	n.guard.skipping = at
 }
 
-// pollSkip asks all witnesses once, including those without a vote.
+// pollSkip checks that this witness has never applied the entry, and marks it as ready. It then
+// requests the status of all other witnesses once, including nonvoters, and returns the result of
+// evaluateSkip.
 func (n *Node) pollSkip(ctx context.Context, request *SkipRequest) (missing []string, refusal error) {
 	at := request.position()
 	if n.skipStatusOf(at).Agreed {
 		return nil, nil
 	}
 	n.guard.mu.Lock()
-	err := n.guard.record.checkNeverApplied(at, n.stores.log.confirmed.Load())
+	err := n.guard.record.checkNeverApplied(at, n.stores.log.commitIndex.Load())
 	n.guard.mu.Unlock()
 	if err != nil {
 		return nil, err
@@ -284,14 +325,14 @@ func (n *Node) pollSkip(ctx context.Context, request *SkipRequest) (missing []st
 	n.setSkipping(at)
 	question, _ := json.Marshal(at) // Two numbers always encode.
 	statuses := map[string]skipStatus{n.opts.Name: n.skipStatusOf(at)}
-	for _, server := range n.servers() {
+	for _, server := range n.raftServers() {
 		name := string(server.ID)
 		if name == n.opts.Name {
 			continue
 		}
 		var status skipStatus
-		call, cancel := context.WithTimeout(ctx, helloEvery)
-		raw, err := n.links.ask(call, name, methodSkip, question)
+		call, cancel := context.WithTimeout(ctx, helloInterval)
+		raw, err := n.rpcClient.callOrDisconnect(call, name, methodSkip, question)
 		cancel()
 		// A witness that answers is not lost, whatever the operator has said.
 		answered := err == nil && json.Unmarshal(raw, &status) == nil
@@ -299,29 +340,34 @@ func (n *Node) pollSkip(ctx context.Context, request *SkipRequest) (missing []st
 			statuses[name] = status
 		}
 	}
-	return judgeSkip(statuses)
+	return evaluateSkip(statuses)
 }
 
+// agreeToSkip saves the agreement in the boot record, makes the log replace the entry from now on,
+// and removes the request.
 func (n *Node) agreeToSkip(at position) error {
 	n.guard.mu.Lock()
 	defer n.guard.mu.Unlock()
-	m := n.guard.record
-	if !slices.Contains(m.Skipped, at) {
-		m.Skipped = append(m.Skipped, at)
+	record := n.guard.record
+	if !slices.Contains(record.Skipped, at) {
+		record.Skipped = append(record.Skipped, at)
 	}
-	if err := m.save(); err != nil {
+	if err := record.save(); err != nil {
 		return err
 	}
-	n.stores.log.skip(m.Skipped)
+	n.stores.log.setSkippedEntries(record.Skipped)
 	n.opts.Log.Warn("all witnesses have agreed to skip a Raft log entry", "index", at.Index, "term", at.Term)
 	return CancelSkip(n.opts.DataDir)
 }
 
-// skip sets the entries that GetLog replaces.
-func (l *watchedLog) skip(entries []position) { l.skipped.Store(new(slices.Clone(entries))) }
+// setSkippedEntries sets the entries that GetLog replaces.
+func (l *watchedLog) setSkippedEntries(entries []position) {
+	l.skipped.Store(new(slices.Clone(entries)))
+}
 
 // replaceIfSkipped is applied to every entry that is read. Raft also replicates the result, so a
-// witness that does not have the entry yet receives the replacement. The original stays on the disk.
+// witness that does not have the entry yet receives the replacement. The original stays on the
+// disk.
 func (l *watchedLog) replaceIfSkipped(out *raft.Log) error {
 	skipped := l.skipped.Load()
 	if skipped == nil || out.Type != raft.LogCommand || !slices.Contains(*skipped, position{out.Term, out.Index}) {
@@ -342,11 +388,17 @@ type envelopeHead struct {
 	Stamp entry.Stamp `json:"s"`
 }
 
+// readEnvelope returns the command name and the stamp of an entry, as far as they can be decoded.
 func readEnvelope(l *raft.Log) (head envelopeHead) {
 	_ = json.Unmarshal(l.Data, &head) // The entry may be malformed.
 	return head
 }
 
+// skippedCommand returns the replacement for an entry. It keeps the original's command name, cut to
+// 60 characters, and the SHA-256 of its data.
 func skippedCommand(l *raft.Log) entry.Skipped {
-	return entry.Skipped{Kind: fmt.Sprintf("%.60s", readEnvelope(l).Kind), SHA256: fmt.Sprintf("%x", sha256.Sum256(l.Data))}
+	return entry.Skipped{
+		Kind:   fmt.Sprintf("%.60s", readEnvelope(l).Kind),
+		SHA256: fmt.Sprintf("%x", sha256.Sum256(l.Data)),
+	}
 }

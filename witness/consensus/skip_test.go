@@ -15,18 +15,18 @@ import (
 	"github.com/quorate/quorate/witness/health"
 )
 
-// crashingLab has witnesses whose state machine panics at one committed entry.
-type crashingLab struct {
-	*lab
-	crashes chan string // messages, each prefixed by the name of its witness
+// crashingCluster has witnesses whose state machine panics at one committed entry.
+type crashingCluster struct {
+	*testCluster
+	crashes chan string // crashes receives the crash messages.
 	request SkipRequest
 	version string
 }
 
-// newCrashingLab returns when the leader has crashed. All witnesses are stopped then.
-func newCrashingLab(t *testing.T) *crashingLab {
-	c := &crashingLab{crashes: make(chan string, 100), version: "1"}
-	c.lab = newLab(t, func(o *Options) {
+// newCrashingCluster returns when the leader has crashed. All witnesses are stopped then.
+func newCrashingCluster(t *testing.T) *crashingCluster {
+	c := &crashingCluster{crashes: make(chan string, 100), version: "1"}
+	c.testCluster = newSimulatedCluster(t, func(o *Options) {
 		o.Meta[MetaVersion] = c.version
 		o.crash = func(message string) {
 			c.crashes <- message
@@ -34,9 +34,9 @@ func newCrashingLab(t *testing.T) *crashingLab {
 		}
 	}, abc...)
 	c.put("/before", "v")
-	c.settle()
+	c.awaitConvergence()
 	leader := c.leader()
-	c.request = SkipRequest{Index: leader.rt().LastIndex() + 1, Term: leader.rt().CurrentTerm()}
+	c.request = SkipRequest{Index: leader.runningRaft().LastIndex() + 1, Term: leader.runningRaft().CurrentTerm()}
 	// Applying an unknown feature level panics.
 	_, _ = leader.ProposeLocal(t.Context(), entry.FeatureLevelCmd{Level: entry.MaxFeatureLevel + 1})
 	want := fmt.Sprintf("witnessd skip-entry --index %d --term %d", c.request.Index, c.request.Term)
@@ -47,11 +47,11 @@ func newCrashingLab(t *testing.T) *crashingLab {
 	return c
 }
 
-func (c *crashingLab) skip(name string) error {
+func (c *crashingCluster) requestSkip(name string) error {
 	return RequestSkip(filepath.Join(c.dir, name), c.request)
 }
 
-func (c *crashingLab) forgetCrashes() {
+func (c *crashingCluster) forgetCrashes() {
 	for len(c.crashes) > 0 {
 		<-c.crashes
 	}
@@ -59,66 +59,68 @@ func (c *crashingLab) forgetCrashes() {
 
 func TestEntryThatCrashesEveryWitnessIsSkipped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCrashingLab(t)
-		must.NoError(t, errors.Join(c.skip("a"), c.skip("b")))
+		c := newCrashingCluster(t)
+		must.NoError(t, errors.Join(c.requestSkip("a"), c.requestSkip("b")))
 		c.forgetCrashes()
 		c.startAll(abc...)
 		time.Sleep(time.Minute)
 		for _, name := range []string{"a", "b"} {
-			if r := c.live[name]; r.rt() != nil || r.impairedBy() != health.ImpairedSkippingEntry {
+			if r := c.nodes[name]; r.runningRaft() != nil || r.impairedBy() != health.ImpairedSkippingEntry {
 				t.Fatalf("%s has not waited for c", name)
 			}
 		}
 
-		must.NoError(t, c.skip("c"))
-		until(t, "c notices the request", func() bool { return len(c.live["c"].done) > 0 })
-		if err := c.end("c"); !errors.Is(err, errSkipRequested) {
+		must.NoError(t, c.requestSkip("c"))
+		waitUntil(t, "c notices the request", func() bool { return len(c.nodes["c"].done) > 0 })
+		if err := c.stopAndWait("c"); !errors.Is(err, errSkipRequested) {
 			t.Fatalf("c ended with %v", err)
 		}
 		c.start("c")
 		c.put("/after", "v")
-		c.settle()
-		must.Equal(t, len(c.events(fmt.Sprintf("entry-skipped: an operator skipped Raft log entry %d,.*command level", c.request.Index))), 1)
+		c.awaitConvergence()
+		must.Equal(t,
+			len(c.matchingEvents(fmt.Sprintf("entry-skipped: an operator skipped Raft log entry %d,.*command level",
+				c.request.Index))), 1)
 
 		// The decision survives restarts, and reaches a new witness through the log.
-		c.outage(time.Second, abc...)
+		c.crashAndRestart(time.Second, abc...)
 		c.start("d")
 		must.NoError(t, c.leader().AddWitness(t.Context(), "d", "d"))
-		c.settle()
-		must.Equal(t, c.live["d"].State().KV.Len(), 2)
+		c.awaitConvergence()
+		must.Equal(t, c.nodes["d"].State().KV.Len(), 2)
 		must.Equal(t, len(c.crashes), 0)
 	})
 }
 
 func TestEntryIsSkippedWithoutALostWitness(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCrashingLab(t)
+		c := newCrashingCluster(t)
 		c.request.LostWitnesses = []string{"c"}
-		must.NoError(t, errors.Join(c.skip("a"), c.skip("b")))
+		must.NoError(t, errors.Join(c.requestSkip("a"), c.requestSkip("b")))
 		c.startAll("a", "b")
 		c.put("/after", "v")
 
-		// It turns out not to be lost.
-		must.NoError(t, c.skip("c"))
+		// Witness c turns out not to be lost.
+		must.NoError(t, c.requestSkip("c"))
 		c.start("c")
-		c.settle()
+		c.awaitConvergence()
 	})
 }
 
 func TestAppliedEntryIsNotSkipped(t *testing.T) {
-	trio(t, func(t *testing.T, l *lab) {
+	withThreeWitnesses(t, func(t *testing.T, l *testCluster) {
 		index := put(t, l.leader().Node, "/acknowledged", "v").Index
-		l.settle()
+		l.awaitConvergence()
 		request := SkipRequest{Index: index, Term: l.leader().Term()}
 		// The boot record of a running witness is not current, so the command cannot tell yet.
 		must.NoError(t, RequestSkip(filepath.Join(l.dir, "a"), request))
-		until(t, "a notices the request", func() bool { return len(l.live["a"].done) > 0 })
-		_ = l.end("a")
+		waitUntil(t, "a notices the request", func() bool { return len(l.nodes["a"].done) > 0 })
+		_ = l.stopAndWait("a")
 		l.start("a")
 		l.put("/after", "v")
-		l.settle()
-		must.Equal(t, l.live["a"].State().KV.Len(), 2)
-		if err := RequestSkip(filepath.Join(l.dir, "a"), request); !says(err, "already applied") {
+		l.awaitConvergence()
+		must.Equal(t, l.nodes["a"].State().KV.Len(), 2)
+		if err := RequestSkip(filepath.Join(l.dir, "a"), request); !errorContains(err, "already applied") {
 			t.Errorf("RequestSkip returned %v", err)
 		}
 	})
@@ -138,11 +140,11 @@ func TestEntryThatAnotherVersionMayHaveAppliedIsNotSkipped(t *testing.T) {
 		"applied":       {Applied: true, Version: "1"},
 		"other version": {Ready: true, Version: "2"},
 	} {
-		if _, err := judgeSkip(map[string]skipStatus{"a": crashed, "b": other}); err == nil {
+		if _, err := evaluateSkip(map[string]skipStatus{"a": crashed, "b": other}); err == nil {
 			t.Errorf("%s: the entry may be skipped", name)
 		}
 	}
-	if _, err := judgeSkip(map[string]skipStatus{"a": {Ready: true}, "b": {Ready: true}}); err == nil {
+	if _, err := evaluateSkip(map[string]skipStatus{"a": {Ready: true}, "b": {Ready: true}}); err == nil {
 		t.Error("an entry at which no witness has crashed may be skipped")
 	}
 }

@@ -15,15 +15,15 @@ import (
 	"github.com/quorate/quorate/witness/consensus/raftlog"
 )
 
-// stores is what a node keeps on disk.
+// stores holds the Raft log, the stable store (term and vote) and the snapshots of a node.
 //
-// Log and stable store are wrapped. The wrappers are the only place where the node sees
-// what Raft is about to promise, and can time it or refuse it.
+// The log and the stable store are wrapped. The wrappers are the only place where the node sees an
+// entry or a vote before Raft acknowledges it, and can time or reject the write.
 type stores struct {
 	log    *watchedLog
 	stable raft.StableStore
 	snaps  raft.SnapshotStore
-	closer io.Closer // nil if both stores were handed in
+	closer io.Closer // closer is nil if the options supplied both the log and the stable store.
 	gate   *voteGate
 }
 
@@ -34,7 +34,8 @@ func (s *stores) close() error {
 	return s.closer.Close()
 }
 
-// openStores opens and checks the log; see package raftlog.
+// openStores opens the stores that the options do not supply in the data directory, and wraps the
+// log and the stable store. Package raftlog checks the log for damage when it opens it.
 func openStores(o *Options) (*stores, error) {
 	s := &stores{stable: o.StableStore, snaps: o.Snapshots}
 	logs := o.LogStore
@@ -52,31 +53,35 @@ func openStores(o *Options) (*stores, error) {
 		}
 	}
 	s.log = &watchedLog{LogStore: logs, checkGeneration: func() error { return nil }}
-	if err := s.log.loadConfirmed(); err != nil {
+	if err := s.log.loadCommitIndex(); err != nil {
 		return nil, errors.Join(fmt.Errorf("cannot read the end of the Raft log: %w", err), s.close())
 	}
-	s.gate = &voteGate{own: s.end}
+	s.gate = &voteGate{ownLogEnd: s.logEndBestEffort}
 	s.stable = watchedStable{StableStore: s.stable, log: s.log, gate: s.gate}
 	if s.snaps == nil {
-		// Two are kept: Raft falls back on the older if the newer does not restore.
+		// Two snapshots are kept, because Raft falls back to the older one if the newer one cannot
+		// be restored.
 		snaps, err := raft.NewFileSnapshotStoreWithLogger(o.DataDir, 2, newHCLogger(o.Log))
 		if err != nil {
-			return nil, errors.Join(fmt.Errorf("cannot use the snapshot directory in %s: %w", o.DataDir, err), s.close())
+			return nil, errors.Join(fmt.Errorf("cannot use the snapshot directory in %s: %w", o.DataDir, err),
+				s.close())
 		}
 		s.snaps = snaps
 	}
 	return s, nil
 }
 
-// writeTimer knows how long the oldest write that is under way has taken.
+// writeTimer measures disk writes, so that slow and stalled ones can be detected.
 type writeTimer struct {
 	mu      sync.Mutex
 	started map[uint64]time.Time
 	next    uint64
-	longest time.Duration // of the writes that ended since it was asked for
+	// longest is the duration of the slowest write that has completed since the last takeSlowest.
+	longest time.Duration
 }
 
-func (w *writeTimer) begin() (end func()) {
+// startWrite registers the start of a write. The caller must call end when the write has completed.
+func (w *writeTimer) startWrite() (end func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.started == nil {
@@ -93,8 +98,8 @@ func (w *writeTimer) begin() (end func()) {
 	}
 }
 
-// slowest returns how long the slowest write took that ended since the last call.
-func (w *writeTimer) slowest() time.Duration {
+// takeSlowest returns the duration of the slowest write that has completed since the last call.
+func (w *writeTimer) takeSlowest() time.Duration {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	took := w.longest
@@ -102,8 +107,8 @@ func (w *writeTimer) slowest() time.Duration {
 	return took
 }
 
-// age returns how long the oldest write under way has taken; 0 if there is none.
-func (w *writeTimer) age() time.Duration {
+// oldestPendingAge returns the age of the oldest write in progress, or 0 if there is none.
+func (w *writeTimer) oldestPendingAge() time.Duration {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	var oldest time.Duration
@@ -113,28 +118,34 @@ func (w *writeTimer) age() time.Duration {
 	return oldest
 }
 
-// watchedLog measures the writes of a log.
+// watchedLog wraps the Raft log store. It times writes, records their errors, and rejects writes
+// that would be unsafe after a rollback.
 type watchedLog struct {
 	raft.LogStore
 	timer   writeTimer
-	written atomic.Uint64 // entries
-	stuck   atomic.Bool   // no write will ever succeed again
+	written atomic.Uint64 // written counts the entries that were passed to StoreLogs.
+	stuck   atomic.Bool   // stuck is set once no write can succeed anymore.
 
-	readOnly atomic.Bool // the file system takes no writes
+	readOnly atomic.Bool // readOnly is set once the file system has become read-only.
 
-	confirmed       atomic.Uint64                  // an entry up to which the log is known to be confirmed
-	lost            func(first, last uint64) error // is told of those that a leader wants removed
-	checkGeneration func() error                   // is asked before each entry and each vote
+	// commitIndex is an index up to which the log is known to be committed.
+	commitIndex atomic.Uint64
+	// onCommittedTruncation is called instead of deleting committed entries that a leader wants
+	// removed.
+	onCommittedTruncation func(first, last uint64) error
+	// checkGeneration is called before entries or a vote are stored. It fails if the virtual
+	// machine was restored while it was running.
+	checkGeneration func() error
 
-	skipped atomic.Pointer[[]position] // entries that GetLog replaces
+	skipped atomic.Pointer[[]position] // skipped lists the entries that GetLog replaces.
 
-	failed atomic.Pointer[error] // of the last write of entries; nil = it succeeded
+	failed atomic.Pointer[error] // failed is the error of the last write of entries, or nil if it succeeded.
 }
 
 // IsMonotonic implements raft.MonotonicLogStore.
 //
-// An embedded interface hides it. Without it Raft leaves a gap behind an installed
-// snapshot, which raft-wal refuses for ever.
+// The embedded interface would hide this method of the wrapped store. Without it, Raft leaves a gap
+// in the log after it installs a snapshot, and raft-wal rejects all further writes.
 func (l *watchedLog) IsMonotonic() bool {
 	m, ok := l.LogStore.(raft.MonotonicLogStore)
 	return ok && m.IsMonotonic()
@@ -143,87 +154,95 @@ func (l *watchedLog) IsMonotonic() bool {
 // StoreLog implements raft.LogStore.
 func (l *watchedLog) StoreLog(e *raft.Log) error { return l.StoreLogs([]*raft.Log{e}) }
 
-// StoreLogs implements raft.LogStore.
+// StoreLogs implements raft.LogStore. It stores the commit index with the entries, times the write,
+// and records a failure for the health checks.
 func (l *watchedLog) StoreLogs(es []*raft.Log) error {
-	// Storing is acknowledging: a machine that was put back while it ran must not do so.
+	// Raft acknowledges what it has stored, and a machine that was restored while it was running
+	// must not acknowledge anything.
 	if err := l.checkGeneration(); err != nil {
 		return err
 	}
-	defer l.timer.begin()()
+	defer l.timer.startWrite()()
 	l.written.Add(uint64(len(es)))
-	err := l.notice(l.LogStore.StoreLogs(l.marked(es)))
+	err := l.detectReadOnly(l.LogStore.StoreLogs(l.withCommitIndex(es)))
 	if errors.Is(err, raftlog.ErrSegmentCreate) {
 		l.stuck.Store(true)
 	}
-	if l.failed.Store(nil); err != nil {
+	l.failed.Store(nil)
+	if err != nil {
 		l.failed.Store(&err)
 	}
 	return err
 }
 
-// DeleteRange implements raft.LogStore.
+// DeleteRange implements raft.LogStore. It refuses to cut committed entries off the end of the log.
 func (l *watchedLog) DeleteRange(first, last uint64) error {
-	// Raft never removes a committed entry (thesis 3.6). A leader that asks for it has
-	// forgotten what it once had; see rollback_lost.go.
-	if end := l.loses(first, last); end > 0 && l.lost != nil {
-		return l.lost(first, end)
+	// Raft never removes a committed entry (Raft thesis 3.6). A leader that asks for that has lost
+	// entries in a rollback. See rollback_lost.go.
+	if end := l.lastCommittedInTruncation(first, last); end > 0 && l.onCommittedTruncation != nil {
+		return l.onCommittedTruncation(first, end)
 	}
-	defer l.timer.begin()()
-	return l.notice(l.LogStore.DeleteRange(first, last))
+	defer l.timer.startWrite()()
+	return l.detectReadOnly(l.LogStore.DeleteRange(first, last))
 }
 
-// watchedStable measures the writes of term and vote.
+// watchedStable wraps Raft's stable store. It times the writes of the term and the vote, and
+// rejects votes that would be unsafe after a rollback.
 type watchedStable struct {
 	raft.StableStore
 	log  *watchedLog
 	gate *voteGate
 }
 
-// Set implements raft.StableStore.
+// Set implements raft.StableStore. It rejects a vote if the virtual machine was restored, or if the
+// vote gate forbids the candidate.
 //
-// Raft writes a vote in two steps, its term and then the candidate, and grants it only if
-// both succeed. The gate holds the first back, so that a refusal of the second leaves no
-// half of a vote.
+// Raft writes a vote in two steps, first the term and then the candidate, and grants it only if
+// both succeed. The gate defers the first write, so that rejecting the second leaves no partial
+// vote on disk.
 func (s watchedStable) Set(k, v []byte) error {
-	defer s.log.timer.begin()()
+	defer s.log.timer.startWrite()()
 	if bytes.Equal(k, stableVoteFor) {
 		if err := s.log.checkGeneration(); err != nil {
 			return err
 		}
-		term, err := s.gate.end(v)
+		term, err := s.gate.checkVote(v)
 		if err == nil && term != nil {
-			err = s.log.notice(s.StableStore.SetUint64(stableVoteTerm, *term))
+			err = s.log.detectReadOnly(s.StableStore.SetUint64(stableVoteTerm, *term))
 		}
 		if err != nil {
 			return err
 		}
 	}
-	return s.log.notice(s.StableStore.Set(k, v))
+	return s.log.detectReadOnly(s.StableStore.Set(k, v))
 }
 
-// SetUint64 implements raft.StableStore.
+// SetUint64 implements raft.StableStore. It defers the term of a vote while the vote gate is
+// active. On a read-only disk, it hides a failed write of the current term, at which Raft would
+// panic.
 func (s watchedStable) SetUint64(k []byte, v uint64) error {
-	if bytes.Equal(k, stableVoteTerm) && s.gate.begin(v) {
-		return nil // it is stored with the candidate, if that gets the vote
+	if bytes.Equal(k, stableVoteTerm) && s.gate.deferVoteTerm(v) {
+		return nil // Set stores the term together with the candidate, if the vote is allowed.
 	}
-	defer s.log.timer.begin()()
-	err := s.log.notice(s.StableStore.SetUint64(k, v))
+	defer s.log.timer.startWrite()()
+	err := s.log.detectReadOnly(s.StableStore.SetUint64(k, v))
 	if err != nil && s.log.toleratesLostWrite(k) {
 		return nil
 	}
 	return err
 }
 
-// smallEntries keeps large entries out of a cache that counts entries, not bytes.
-//
-// 512 entries of maxCommand would be 4 GiB.
-type smallEntries struct {
+// smallEntryCache keeps large entries out of Raft's log cache, which limits the number of entries
+// and not their size. The 512 cached entries could otherwise take 4 GiB.
+type smallEntryCache struct {
 	*raft.LogCache
 	disk raft.LogStore
 }
 
-// StoreLogs leaves nothing stale in the cache: entries are only replaced after DeleteRange, which empties it.
-func (c smallEntries) StoreLogs(logs []*raft.Log) error {
+// StoreLogs implements raft.LogStore. It bypasses the cache if any entry is larger than 8 KiB. That
+// leaves nothing stale in the cache, because entries are only replaced after DeleteRange, which
+// empties it.
+func (c smallEntryCache) StoreLogs(logs []*raft.Log) error {
 	if slices.ContainsFunc(logs, func(l *raft.Log) bool { return len(l.Data) > 8<<10 }) {
 		return c.disk.StoreLogs(logs)
 	}

@@ -21,75 +21,89 @@ import (
 	"github.com/quorate/quorate/witness/health"
 )
 
-// handshakeTimeout bounds TLS and the handshake together, and each write of an internal
-// call.
+// handshakeTimeout limits the TLS handshake and the peer handshake together. It also limits each
+// write of an internal call.
 const handshakeTimeout = 5 * time.Second
 
 var (
-	// These two end a connection without a report: nobody was refused who should not be.
+	// These two errors end a connection without being reported as a rejection, because the peer has
+	// done nothing wrong.
 	errProbed          = errors.New("another witness only checked whether this witness is running")
-	errRollbackPending = errors.New("this witness was rolled back, and cannot vote until it has checked with the other witnesses")
+	errRollbackPending = errors.New(
+		"this witness was rolled back, and cannot vote until it has checked with the other witnesses",
+	)
 )
 
-var errIsolated = errors.New("this witness has disconnected from the other witnesses, because its disk is not responding")
+var errIsolated = errors.New(
+	"this witness has disconnected from the other witnesses, because its disk is not responding",
+)
 
-// transport is the peer port: it accepts and dials connections, shakes hands, and hands
-// them to Raft or to the internal calls by their first byte.
+// transport implements the peer port. It accepts and dials connections, and performs their
+// handshakes. The first byte of a connection says whether it is passed to Raft or serves internal
+// calls.
 type transport struct {
 	ln     net.Listener
-	addr   string // advertised
+	addr   string // addr is the advertised address.
 	dialer DialFunc
 	tls    func() *tls.Config
 	log    *slog.Logger
 
-	refused func(port string, remote net.Addr, err error)
+	onRejected func(port string, remote net.Addr, err error)
 
-	self  func() handshake                    // made anew for each connection
-	meet  func(kind byte, g *handshake) error // the last word on a peer, on both sides
-	admit func(g *handshake) error            // before meet, of those that connect; may be nil
-	seen  func(name string) *lastSeen         // what is known of a peer
-	named func(addr string) string            // name of the member at addr, or ""
-	rpc   func(conn net.Conn, from string)    // serves internal calls until the connection ends
+	ownHandshake func() handshake // ownHandshake is called for each connection.
+	// acceptPeer is the last check of a handshake on both sides, and records the peer.
+	acceptPeer func(kind byte, g *handshake) error
+	// checkAddress checks the address of an incoming peer, before acceptPeer. It may be nil.
+	checkAddress func(g *handshake) error
+	lastSeenOf   func(name string) *lastSeen      // lastSeenOf returns what this node has last observed of a peer.
+	nameAt       func(addr string) string         // nameAt returns the name of the witness at addr, or "".
+	serveRPC     func(conn net.Conn, from string) // serveRPC serves internal calls until the connection ends.
 
-	bind   func(g *handshake) error                        // refuses a copy that was replaced, on both sides
-	trusts func(name string, cert *x509.Certificate) error // refuses removed witnesses and what they have signed
-	halted func() *health.Impairment                       // why this witness refuses all peers, or nil
+	// checkBindings rejects a copy of a witness that was replaced. It runs on both sides.
+	checkBindings func(g *handshake) error
+	// checkTrusted rejects removed witnesses, and certificates that they could have signed.
+	checkTrusted func(name string, cert *x509.Certificate) error
+	haltReason   func() *health.Impairment // haltReason returns why this witness rejects all peers, or nil.
 
-	raft  chan net.Conn // accepted connections, for streamLayer.Accept
-	done  chan struct{}
-	lobby connlimit.Limiter // bounds connections that have not shown a witness's name yet
-	work  tasks
-	away  atomic.Pointer[string] // see Node.SimulateOutage
+	raftConns chan net.Conn // raftConns passes accepted connections to streamLayer.Accept.
+	done      chan struct{}
+	// limiter limits the connections that have not identified themselves as a witness yet.
+	limiter connlimit.Limiter
+	work    taskGroup
+	// outageException is set during a simulated outage, and names the one method that stays
+	// allowed. See Node.SimulateOutage.
+	outageException atomic.Pointer[string]
 
 	mu       sync.Mutex
-	conns    map[*trackedConn]struct{} // all that are open, in both directions
+	conns    map[*trackedConn]struct{} // conns holds all open connections, both incoming and outgoing.
 	isolated bool
 	closed   bool
 }
 
-// peerAddr is an advertised address; it need not be one of this machine.
+// peerAddr is a net.Addr for an advertised address, which need not belong to this machine.
 type peerAddr string
 
 func (peerAddr) Network() string  { return "tcp" }
 func (a peerAddr) String() string { return string(a) }
 
-// trackedConn is a connection that the port can cut.
+// trackedConn is a connection that is registered with the transport, so that the transport can
+// close it.
 type trackedConn struct {
 	net.Conn
 	transport *transport
-	peer      peerCredentials // zero until the other end has sent its handshake
+	peer      peerCredentials // peer is zero until the other end has sent its handshake.
 }
 
 // peerCredentials identify the process at the other end of a connection.
 type peerCredentials struct {
-	name    string
-	cert    *x509.Certificate // nil without TLS
-	starts  uint64
-	run     string
-	binding binding
+	name       string
+	cert       *x509.Certificate // cert is nil without TLS.
+	startCount uint64
+	processID  string
+	binding    binding
 }
 
-// Close implements net.Conn.
+// Close implements net.Conn. It also unregisters the connection from the transport.
 func (c *trackedConn) Close() error {
 	c.transport.mu.Lock()
 	delete(c.transport.conns, c)
@@ -97,30 +111,34 @@ func (c *trackedConn) Close() error {
 	return c.Conn.Close()
 }
 
+// newTransport returns a transport for the listener. The caller must set ownHandshake and
+// acceptPeer, and also nameAt and serveRPC if the transport is to serve Raft and internal calls.
 func newTransport(ln net.Listener, o *Options) *transport {
 	p := &transport{
-		ln: ln, dialer: o.Dial, tls: o.TLS, log: o.Log, refused: o.OnConnRejected,
-		raft:   make(chan net.Conn),
-		done:   make(chan struct{}),
-		conns:  map[*trackedConn]struct{}{},
-		seen:   func(string) *lastSeen { return nil },
-		bind:   func(*handshake) error { return nil },
-		trusts: func(string, *x509.Certificate) error { return nil },
-		halted: func() *health.Impairment { return nil },
+		ln: ln, dialer: o.Dial, tls: o.TLS, log: o.Log, onRejected: o.OnConnRejected,
+		raftConns:     make(chan net.Conn),
+		done:          make(chan struct{}),
+		conns:         map[*trackedConn]struct{}{},
+		lastSeenOf:    func(string) *lastSeen { return nil },
+		checkBindings: func(*handshake) error { return nil },
+		checkTrusted:  func(string, *x509.Certificate) error { return nil },
+		haltReason:    func() *health.Impairment { return nil },
 	}
 	if p.dialer == nil {
 		var d net.Dialer
 		p.dialer = func(ctx context.Context, addr string) (net.Conn, error) { return d.DialContext(ctx, "tcp", addr) }
 	}
-	p.addr = cmp.Or(o.Advertise, o.Peers[o.Name], ln.Addr().String())
+	listenAddr := ln.Addr().String()
+	p.addr = cmp.Or(o.Advertise, o.Peers[o.Name], listenAddr)
 	return p
 }
 
-// track takes a connection under control, or closes it if there is none to be.
+// trackConn registers a connection. If the transport is closed or isolated, it closes the
+// connection and returns an error.
 //
-// The check and the entry are under one lock, so no connection slips in behind isolate or
-// close.
-func (p *transport) track(c net.Conn) (*trackedConn, error) {
+// The check and the registration happen under one lock, so no connection can escape a concurrent
+// setIsolated or close.
+func (p *transport) trackConn(c net.Conn) (*trackedConn, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.closed || p.isolated {
@@ -135,59 +153,67 @@ func (p *transport) track(c net.Conn) (*trackedConn, error) {
 	return t, nil
 }
 
-// isolate cuts all connections and keeps new ones away while on is true.
+// setIsolated closes all connections and rejects new ones if on is true, and allows connections
+// again if it is false.
 //
-// It is the one way to take a node out of the cluster that does not go through the main
-// loop of Raft, which may hang in a write. To the others it is a partition, which Raft
-// survives at any moment.
-func (p *transport) isolate(on bool) {
+// Isolation is the only way to take a node out of the cluster without Raft's main loop, which may
+// hang in a disk write. The other witnesses see a network partition, which Raft tolerates at any
+// moment.
+func (p *transport) setIsolated(on bool) {
 	p.mu.Lock()
 	p.isolated = on
 	p.mu.Unlock()
 	if on {
-		p.cut(func(string) bool { return true })
+		p.disconnectByName(func(string) bool { return true })
 	}
 }
 
-// cut closes the connections of the witnesses that gone names; it is asked with "" for those
-// that are still in their handshake.
-func (p *transport) cut(gone func(name string) bool) {
-	p.cutPeers(func(peer *peerCredentials) bool { return gone(peer.name) })
+// disconnectByName closes the connections of all witnesses whose name matches. The name is "" for a
+// connection that is still in its handshake.
+func (p *transport) disconnectByName(match func(name string) bool) {
+	p.disconnectPeers(func(peer *peerCredentials) bool { return match(peer.name) })
 }
 
-// cutPeers is like cut, and decides by all that is known about the other end.
-func (p *transport) cutPeers(gone func(*peerCredentials) bool) {
+// disconnectPeers closes the connections whose peer credentials match.
+func (p *transport) disconnectPeers(match func(*peerCredentials) bool) {
 	p.mu.Lock()
 	peers := map[*trackedConn]peerCredentials{}
 	for c := range p.conns {
 		peers[c] = c.peer
 	}
 	p.mu.Unlock()
-	// Outside the lock, which Close takes.
+	// The connections are closed outside the lock, because Close takes it.
 	for c, peer := range peers {
-		if gone(&peer) {
-			_ = c.Close() // both ends notice by themselves
+		if match(&peer) {
+			_ = c.Close() // Both ends notice the closed connection on their own.
 		}
 	}
 }
 
-// authenticate checks that the other end may use the name in its handshake. It records the
-// credentials first, so that a concurrent revocation either fails the check or cuts the connection.
-func (c *trackedConn) authenticate(conn net.Conn, g *handshake) error {
-	peer := peerCredentials{name: g.From, starts: g.StartCount, run: g.ProcessID, binding: g.Binding}
+// authenticate checks that the other end may use the name in its handshake, and is still trusted.
+// It records the credentials before the trust check, so that a concurrent revocation either fails
+// the check or closes the connection.
+func (c *trackedConn) authenticate(conn net.Conn, remote *handshake) error {
+	peer := peerCredentials{
+		name:       remote.From,
+		startCount: remote.StartCount,
+		processID:  remote.ProcessID,
+		binding:    remote.Binding,
+	}
 	if secure, ok := conn.(*tls.Conn); ok {
 		peer.cert = secure.ConnectionState().PeerCertificates[0]
-		if err := pki.CheckWitnessName(peer.cert, g.From); err != nil {
+		if err := pki.CheckWitnessName(peer.cert, remote.From); err != nil {
 			return err
 		}
 	}
 	c.transport.mu.Lock()
 	c.peer = peer
 	c.transport.mu.Unlock()
-	return c.transport.trusts(peer.name, peer.cert)
+	return c.transport.checkTrusted(peer.name, peer.cert)
 }
 
-// close ends the port and waits for everything that it started.
+// close closes the listener and all connections, and waits for the goroutines of the transport.
+// Further calls do nothing.
 func (p *transport) close() {
 	p.mu.Lock()
 	already := p.closed
@@ -198,7 +224,7 @@ func (p *transport) close() {
 	}
 	close(p.done)
 	_ = p.ln.Close()
-	p.cut(func(string) bool { return true })
+	p.disconnectByName(func(string) bool { return true })
 	p.work.wait()
 }
 
@@ -210,8 +236,8 @@ func (p *transport) serve() {
 			select {
 			case <-p.done:
 				return
-			// Out of file descriptors, for example: that passes, and the port must outlive
-			// it.
+				// Errors such as a lack of file descriptors are temporary, so accepting is retried
+				// after a pause.
 			case <-time.After(50 * time.Millisecond):
 			}
 			if !errors.Is(err, net.ErrClosed) {
@@ -219,14 +245,15 @@ func (p *transport) serve() {
 			}
 			continue
 		}
-		guest := p.lobby.Admit(c.RemoteAddr(), func() { _ = c.Close() })
-		if !p.work.start(func() { p.receive(c, guest) }) {
+		slot := p.limiter.Admit(c.RemoteAddr(), func() { _ = c.Close() })
+		if !p.work.start(func() { p.handleConn(c, slot) }) {
 			_ = c.Close()
 			return
 		}
 	}
 }
 
+// hostOf returns the host of an address, or the whole address if it has no port.
 func hostOf(a net.Addr) string {
 	host, _, err := net.SplitHostPort(a.String())
 	if err != nil {
@@ -235,54 +262,57 @@ func hostOf(a net.Addr) string {
 	return host
 }
 
-// receive does the handshake. A witness needs its place only until then.
-func (p *transport) receive(raw net.Conn, guest *connlimit.Conn) {
-	defer guest.Release()
-	c, err := p.track(raw)
+// handleConn performs the handshake of an incoming connection, and then serves its internal calls
+// or passes it to Raft. The connection holds its slot in the limiter only until the handshake has
+// succeeded.
+func (p *transport) handleConn(raw net.Conn, slot *connlimit.Conn) {
+	defer slot.Release()
+	c, err := p.trackConn(raw)
 	if err != nil {
 		return
 	}
-	conn, kind, g, err := p.respond(c)
+	conn, kind, remote, err := p.acceptHandshake(c)
 	if err != nil {
 		_ = c.Close()
 		if errors.Is(err, errProbed) || errors.Is(err, errRollbackPending) {
 			return
 		}
-		p.refused("peer", raw.RemoteAddr(), err)
+		p.onRejected("peer", raw.RemoteAddr(), err)
 		return
 	}
-	// From now on a flood of strangers does not crowd out this address.
-	p.lobby.Identify(raw.RemoteAddr().String(), g.From)
-	guest.Release()
+	// From now on, a flood of unauthenticated connections cannot crowd out this address.
+	p.limiter.Identify(raw.RemoteAddr().String(), remote.From)
+	slot.Release()
 	if kind == kindRPC {
-		p.rpc(conn, g.From)
+		p.serveRPC(conn, remote.From)
 		_ = conn.Close()
 		return
 	}
-	if p.bars("") {
+	if p.isBlockedByOutage("") {
 		_ = conn.Close()
 		return
 	}
 	select {
-	case p.raft <- conn:
+	case p.raftConns <- conn:
 	case <-p.done:
 		_ = conn.Close()
 	}
 }
 
-// respond does the accepting side of a handshake.
+// acceptHandshake performs the accepting side of the TLS handshake and the peer handshake. It
+// returns the connection to use, its kind, and the peer's handshake. A rejection is sent to the
+// peer with its reason, for the operator on that side.
 //
-// The order matters. The certificate proves the name before anything is believed; a probe
-// is answered before admit, which would probe in turn; and meet, which writes to the disk,
-// comes last, so that who is refused leaves no trace. A refusal is sent with its reason,
-// for the other side's operator.
-func (p *transport) respond(c *trackedConn) (net.Conn, byte, handshake, error) {
+// The order of the checks matters. The certificate must prove the name before anything else is
+// trusted. A probe is answered before checkAddress, which would probe in turn. acceptPeer writes to
+// disk, so it comes last, and a peer that is rejected earlier leaves no record.
+func (p *transport) acceptHandshake(c *trackedConn) (net.Conn, byte, handshake, error) {
 	_ = c.SetDeadline(time.Now().Add(handshakeTimeout))
 	var conn net.Conn = c
 	if p.tls != nil {
 		cfg := p.tls().Clone()
-		// Whatever the configuration says: the certificate is all that makes a peer a
-		// witness.
+		// A client certificate is required whatever the configuration says, because it is the only
+		// proof that a peer is a witness.
 		cfg.ClientAuth = tls.RequireAndVerifyClientCert
 		tc := tls.Server(c, cfg)
 		if err := tc.Handshake(); err != nil {
@@ -290,49 +320,54 @@ func (p *transport) respond(c *trackedConn) (net.Conn, byte, handshake, error) {
 		}
 		conn = tc
 	}
-	kind, g, err := readHandshake(conn)
-	// It has shown a witness's certificate and gone: its dial was cancelled.
+	kind, remote, err := readHandshake(conn)
+	// The peer has presented a valid certificate and then disconnected, because its dial was
+	// canceled.
 	if errors.Is(err, io.EOF) && p.tls != nil {
-		return nil, 0, g, errProbed
+		return nil, 0, remote, errProbed
 	}
 	if err != nil {
-		return nil, 0, g, err
+		return nil, 0, remote, err
 	}
-	self := p.self()
-	// Each side tells the other how far it has seen it get: that is how a rollback is
-	// found.
-	self.Seen = p.seen(g.From)
-	self.Halted = p.halted()
-	if err = c.authenticate(conn, &g); err == nil && (g.Probe || self.Halted != nil) {
-		return nil, 0, g, errors.Join(errProbed, writeHandshake(conn, kind, self))
-	}
-	if err == nil {
-		err = self.accepts(g)
+	self := p.ownHandshake()
+	// Each side tells the other what it has last observed of it. That is how a witness detects its
+	// own rollback.
+	self.Seen = p.lastSeenOf(remote.From)
+	self.Halted = p.haltReason()
+	err = c.authenticate(conn, &remote)
+	if err == nil && (remote.Probe || self.Halted != nil) {
+		return nil, 0, remote, errors.Join(errProbed, writeHandshake(conn, kind, self))
 	}
 	if err == nil {
-		err = p.bind(&g)
-	}
-	if err == nil && p.admit != nil {
-		err = p.admit(&g)
+		err = self.checkCompatible(remote)
 	}
 	if err == nil {
-		err = p.meet(kind, &g)
+		err = p.checkBindings(&remote)
+	}
+	if err == nil && p.checkAddress != nil {
+		err = p.checkAddress(&remote)
+	}
+	if err == nil {
+		err = p.acceptPeer(kind, &remote)
 	}
 	if err != nil {
 		self.RejectReason = err.Error()
 	}
-	self.To = g.From
+	self.To = remote.From
 	if werr := writeHandshake(conn, kind, self); werr != nil || err != nil {
-		if err == nil { // it has not waited for admit, and is no stranger for that
+		// A valid peer has not waited for the address check, which is not reported as a rejection.
+		if err == nil {
 			err = errProbed
 		}
-		return nil, 0, g, errors.Join(err, werr)
+		return nil, 0, remote, errors.Join(err, werr)
 	}
-	// Idle connections stay; Raft and the calls set deadlines of their own.
-	return conn, kind, g, c.SetDeadline(time.Time{})
+	// The deadline is cleared, so idle connections stay open. Raft and the internal calls set their
+	// own deadlines.
+	return conn, kind, remote, c.SetDeadline(time.Time{})
 }
 
-// dial opens a connection of one kind to the peer called name ("" = unknown).
+// dial opens a connection of the given kind to the named witness, and performs the handshake. An
+// empty name accepts any witness at addr. dial fails while this witness is isolated or halted.
 func (p *transport) dial(ctx context.Context, kind byte, name, addr string) (net.Conn, error) {
 	p.mu.Lock()
 	isolated := p.isolated
@@ -344,21 +379,23 @@ func (p *transport) dial(ctx context.Context, kind byte, name, addr string) (net
 	if err != nil {
 		return nil, err
 	}
-	c, err := p.track(raw)
+	c, err := p.trackConn(raw)
 	if err != nil {
 		return nil, err
 	}
-	if reason := p.halted(); reason != nil { // after track, so that none slips in behind halt
+	// This check follows trackConn, so that no connection escapes a concurrent halt.
+	if reason := p.haltReason(); reason != nil {
 		return nil, errors.Join(errors.New(reason.Text()), c.Close())
 	}
-	if kind == kindRaft && p.bars("") { // after track, so that none slips in behind Away
-		return nil, errors.Join(errAway, c.Close())
+	// This check also follows trackConn, so that no connection escapes a concurrent SimulateOutage.
+	if kind == kindRaft && p.isBlockedByOutage("") {
+		return nil, errors.Join(errSimulatedOutage, c.Close())
 	}
-	// A deadline in the past is how a blocked read is interrupted.
+	// Setting a deadline in the past interrupts a blocked read when ctx ends.
 	stop := context.AfterFunc(ctx, func() { _ = raw.SetDeadline(time.Unix(1, 0)) })
-	conn, err := p.initiate(c, kind, name)
-	// The deadline may be set at any moment now, so even a handshake that succeeded is of
-	// no use.
+	conn, err := p.initiateHandshake(c, kind, name)
+	// If ctx has ended, that deadline may be set at any moment, so even a successful handshake is
+	// unusable.
 	if !stop() {
 		err = errors.Join(err, ctx.Err())
 	}
@@ -369,12 +406,13 @@ func (p *transport) dial(ctx context.Context, kind byte, name, addr string) (net
 	return conn, c.SetDeadline(time.Time{})
 }
 
-// exchange sends a handshake to the witness that it names, and reads the answer.
-func (p *transport) exchange(c *trackedConn, kind byte, self handshake) (net.Conn, handshake, error) {
+// exchangeHandshakes starts TLS if it is configured, sends the handshake self, and reads and
+// authenticates the response. It returns the connection to use, and the peer's handshake.
+func (p *transport) exchangeHandshakes(c *trackedConn, kind byte, self handshake) (net.Conn, handshake, error) {
 	var conn net.Conn = c
 	if p.tls != nil {
 		cfg := p.tls().Clone()
-		// Certificates are made out to names, not addresses, and so outlive a move.
+		// Certificates are issued for names and not for addresses, so they stay valid after a move.
 		if self.To != "" {
 			cfg.ServerName = self.To
 		}
@@ -387,49 +425,52 @@ func (p *transport) exchange(c *trackedConn, kind byte, self handshake) (net.Con
 	if err := writeHandshake(conn, kind, self); err != nil {
 		return nil, handshake{}, err
 	}
-	_, g, err := readHandshake(conn)
+	_, remote, err := readHandshake(conn)
 	if err != nil {
-		return nil, g, err
+		return nil, remote, err
 	}
-	return conn, g, c.authenticate(conn, &g)
+	return conn, remote, c.authenticate(conn, &remote)
 }
 
-// initiate does the dialling side of a handshake.
-func (p *transport) initiate(c *trackedConn, kind byte, name string) (net.Conn, error) {
-	self := p.self()
-	self.To, self.Seen = name, p.seen(name)
-	conn, g, err := p.exchange(c, kind, self)
+// initiateHandshake performs the dialing side of a handshake with the named witness. It returns a
+// haltedError if that witness has halted, and a refusedError if either side finds the other
+// incompatible or replaced.
+func (p *transport) initiateHandshake(c *trackedConn, kind byte, name string) (net.Conn, error) {
+	self := p.ownHandshake()
+	self.To, self.Seen = name, p.lastSeenOf(name)
+	conn, remote, err := p.exchangeHandshakes(c, kind, self)
 	if err != nil {
 		return nil, err
 	}
-	if g.Halted != nil && g.From == name {
-		return nil, haltedError{*g.Halted}
+	if remote.Halted != nil && remote.From == name {
+		return nil, haltedError{*remote.Halted}
 	}
-	if g.Halted != nil {
-		return nil, fmt.Errorf("this address belongs to witness %q, which has halted", g.From)
+	if remote.Halted != nil {
+		return nil, fmt.Errorf("this address belongs to witness %q, which has halted", remote.From)
 	}
-	// An answer is for whoever has dialled; that the right witness gave it is checked
-	// below.
-	g.To = ""
-	err = self.accepts(g)
+	// The addressee of a response needs no check. The identity of its sender is checked below.
+	remote.To = ""
+	err = self.checkCompatible(remote)
 	if err == nil {
-		err = p.bind(&g) // A refusal may be the news that this witness was replaced.
+		// This runs even for a rejection, which may reveal that this witness was replaced.
+		err = p.checkBindings(&remote)
 	}
-	if g.RejectReason != "" {
-		return nil, refusedError(g.RejectReason)
+	if remote.RejectReason != "" {
+		return nil, refusedError(remote.RejectReason)
 	}
 	if err != nil {
 		return nil, refusedError(err.Error())
 	}
-	// Two witnesses that have swapped addresses must not be counted as each other.
-	if name != "" && g.From != name {
-		return nil, fmt.Errorf("this address belongs to witness %q, not to the expected witness. Correct the peer addresses", g.From)
+	// Two witnesses that have swapped addresses must not be mistaken for each other.
+	if name != "" && remote.From != name {
+		return nil, fmt.Errorf("this address belongs to witness %q, not to the expected witness. "+
+			"Correct the peer addresses", remote.From)
 	}
-	return conn, p.meet(kind, &g)
+	return conn, p.acceptPeer(kind, &remote)
 }
 
-// streamLayer is the port as hashicorp/raft sees it. Only the stream is ours:
-// around another transport than its own, raft silently turns pre-vote off.
+// streamLayer adapts the transport to raft.StreamLayer. Only the stream layer is replaced, because
+// hashicorp/raft silently disables pre-vote with a transport other than its own.
 type streamLayer struct{ transport *transport }
 
 var _ raft.StreamLayer = streamLayer{}
@@ -437,7 +478,7 @@ var _ raft.StreamLayer = streamLayer{}
 // Accept implements net.Listener.
 func (l streamLayer) Accept() (net.Conn, error) {
 	select {
-	case c := <-l.transport.raft:
+	case c := <-l.transport.raftConns:
 		return c, nil
 	case <-l.transport.done:
 		return nil, net.ErrClosed
@@ -457,8 +498,8 @@ func (l streamLayer) Addr() net.Addr { return peerAddr(l.transport.addr) }
 func (l streamLayer) Dial(addr raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	return l.transport.dial(ctx, kindRaft, l.transport.named(string(addr)), string(addr))
+	return l.transport.dial(ctx, kindRaft, l.transport.nameAt(string(addr)), string(addr))
 }
 
-// QuotaUsage says how many places strangers have taken at the port between witnesses.
-func (n *Node) QuotaUsage() []connlimit.Usage { return n.transport.lobby.Usage()[:1] }
+// QuotaUsage returns how much of the peer port's quota for unauthenticated connections is in use.
+func (n *Node) QuotaUsage() []connlimit.Usage { return n.transport.limiter.Usage()[:1] }

@@ -15,10 +15,10 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// Whatever arrives at the peer port, the witness goes on.
+// The witness continues to work, whatever arrives at its peer port.
 func TestGarbageOnThePeerPort(t *testing.T) {
 	t.Parallel()
-	r := newReal(t, nil, abc...)
+	r := newRealCluster(t, nil, abc...)
 	lead := r.leader()
 	put(t, lead.Node, "/before", "v")
 	seed := uint64(time.Now().UnixNano())
@@ -27,15 +27,15 @@ func TestGarbageOnThePeerPort(t *testing.T) {
 	for i := range 400 {
 		g := lead.ownHandshake()
 		g.From, g.To, g.DiskID = fmt.Sprintf("ghost%d", i), lead.name, "00"
-		send(t, r.peers[lead.name], i%4, g, rnd)
+		sendGarbage(t, r.peers[lead.name], i%4, g, rnd)
 	}
 	put(t, lead.Node, "/after", "v")
-	r.settle()
+	r.awaitConvergence()
 }
 
-// send opens a connection and writes random bytes: at once, behind a first
-// byte, or behind a handshake that is accepted.
-func send(t *testing.T, addr string, how int, g handshake, rnd *rand.Rand) {
+// sendGarbage opens a connection and writes random bytes. Depending on how, it writes them
+// immediately (0), after a frame header (1), or after a valid Raft (2) or RPC (3) handshake.
+func sendGarbage(t *testing.T, addr string, how int, g handshake, rnd *rand.Rand) {
 	t.Helper()
 	c := must.Get(net.Dial("tcp", addr))(t)
 	defer c.Close()
@@ -52,28 +52,28 @@ func send(t *testing.T, addr string, how int, g handshake, rnd *rand.Rand) {
 		if how == 3 {
 			kind = kindRPC
 			if len(junk) > 4 {
-				binary.BigEndian.PutUint32(junk, uint32(rnd.IntN(3000))) // a plausible length
+				binary.BigEndian.PutUint32(junk, uint32(rnd.IntN(3000))) // The frame gets a plausible length.
 			}
 		} else if len(junk) > 0 {
-			junk[0] %= 6 // a plausible kind of Raft request
+			junk[0] %= 6 // The request gets a plausible Raft message type.
 		}
 		must.NoError(t, writeHandshake(c, kind, g))
 		if _, answer, err := readHandshake(c); err != nil || answer.RejectReason != "" {
 			t.Fatalf("handshake: %v %q", err, answer.RejectReason)
 		}
 	}
-	_, _ = c.Write(junk) // it may have been cut off already
+	_, _ = c.Write(junk) // The server may already have closed the connection.
 	_ = c.(*net.TCPConn).CloseWrite()
 	_ = c.SetReadDeadline(time.Now().Add(20 * time.Second))
-	if _, err := io.Copy(io.Discard, c); says(err, "timeout") {
+	if _, err := io.Copy(io.Discard, c); errorContains(err, "timeout") {
 		t.Error("the witness keeps a connection open on which nothing can follow")
 	}
 }
 
-func TestHandshakeKeepsStrangersApart(t *testing.T) {
+func TestHandshakeRejectsIncompatiblePeers(t *testing.T) {
 	own := handshake{Version: 1, Cluster: "x", ClusterID: 5, From: "a", DiskID: "1"}
 	ok := handshake{Version: 1, Cluster: "x", ClusterID: 5, From: "b", To: "a", DiskID: "2"}
-	must.NoError(t, own.accepts(ok))
+	must.NoError(t, own.checkCompatible(ok))
 	for _, tc := range []struct {
 		change func(*handshake)
 		want   string
@@ -86,13 +86,13 @@ func TestHandshakeKeepsStrangersApart(t *testing.T) {
 	} {
 		g := ok
 		tc.change(&g)
-		if err := own.accepts(g); !says(err, tc.want) {
+		if err := own.checkCompatible(g); !errorContains(err, tc.want) {
 			t.Errorf("handshake %+v: %v, want %q", g, err, tc.want)
 		}
 	}
 	fresh := ok
 	fresh.ClusterID = 0
-	if err := own.accepts(fresh); err != nil {
+	if err := own.checkCompatible(fresh); err != nil {
 		t.Errorf("a new member that knows no cluster id: %v", err)
 	}
 }
@@ -100,20 +100,21 @@ func TestHandshakeKeepsStrangersApart(t *testing.T) {
 func TestMutualTLS(t *testing.T) {
 	t.Parallel()
 	ca := newCA(t)
-	r := newReal(t, func(o *Options) { cfg := certified(t, ca, o.Name); o.TLS = func() *tls.Config { return cfg } }, abc...)
+	r := newRealCluster(t,
+		func(o *Options) { cfg := newTLSConfig(t, ca, o.Name); o.TLS = func() *tls.Config { return cfg } }, abc...)
 	put(t, r.follower().Node, "/k", "v")
-	r.settle()
+	r.awaitConvergence()
 	for name, cfg := range map[string]*tls.Config{
 		"no certificate":                   {},
-		"certificate of another authority": certified(t, newCA(t), "b"),
-		"certificate of another name":      certified(t, ca, "mallory"),
+		"certificate of another authority": newTLSConfig(t, newCA(t), "b"),
+		"certificate of another name":      newTLSConfig(t, ca, "mallory"),
 	} {
 		cfg.InsecureSkipVerify, cfg.VerifyConnection = true, nil // Only the check of the server is tested.
 		c, err := tls.Dial("tcp", r.peers["a"], cfg)
 		if err != nil {
-			continue // refused in the handshake
+			continue // The TLS handshake was rejected.
 		}
-		g := r.live["b"].ownHandshake()
+		g := r.nodes["b"].ownHandshake()
 		g.To = "a"
 		_ = c.SetDeadline(time.Now().Add(20 * time.Second))
 		err = writeHandshake(c, kindRPC, g)
@@ -125,9 +126,9 @@ func TestMutualTLS(t *testing.T) {
 		}
 		_ = c.Close()
 	}
-	// Without TLS nothing gets through either.
-	p := newTransport(r.live["b"].transport.ln, &Options{Name: "b"})
-	p.self, p.meet = r.live["b"].ownHandshake, func(byte, *handshake) error { return nil }
+	// A connection without TLS is rejected too.
+	p := newTransport(r.nodes["b"].transport.ln, &Options{Name: "b"})
+	p.ownHandshake, p.acceptPeer = r.nodes["b"].ownHandshake, func(byte, *handshake) error { return nil }
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
 	if _, err := p.dial(ctx, kindRPC, "a", r.peers["a"]); err == nil {
@@ -139,8 +140,8 @@ func newCA(t *testing.T) *pki.CA {
 	return must.Get(pki.NewCA("lab", time.Hour, time.Now()))(t)
 }
 
-// certified returns the TLS configuration of a witness with a new key.
-func certified(t *testing.T, ca *pki.CA, name string) *tls.Config {
+// newTLSConfig returns the TLS configuration of a witness with a new key.
+func newTLSConfig(t *testing.T, ca *pki.CA, name string) *tls.Config {
 	key, files := must.Get(pki.NewKey())(t), pki.NodeFiles(fastDir(t))
 	cert := must.Get(ca.SignWitness(name, nil, key.Public(), time.Hour, time.Now()))(t)
 	must.NoError(t, pki.WriteIdentity(files, ca.Cert, cert, key))

@@ -7,53 +7,59 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
-// aliveWithin is how long a member may be silent before the leader gives its work to others.
+// aliveWithin is how long a witness may be out of contact before the leader assigns its work to
+// others.
 const aliveWithin = 5 * time.Second
 
-// IsAlive says whether the member was heard lately.
+// IsAlive reports whether the witness was heard from within the last 5 seconds.
 func (m *Witness) IsAlive() bool { return time.Since(m.LastContact) < aliveWithin }
 
 // Name returns the name of this witness.
 func (n *Node) Name() string { return n.opts.Name }
 
-// IsStale says whether the others may have decided what this witness does not know.
+// IsStale reports whether this witness has had no contact with a quorum for more than two election
+// timeouts, so that the others may have made decisions that it does not know.
 func (n *Node) IsStale() bool { return n.ContactAge() > 2*n.opts.ElectionTimeout }
 
-// View is what a decision, or its explanation, is made from here and now.
+// View returns the input for making or explaining a decision. It combines the current state with
+// what this node knows about the time, the quorum and the other witnesses.
 func (n *Node) View() witness.View {
-	v := witness.View{State: n.State(), Presence: host.Presence{Now: n.Now(), Alive: []string{n.Name()}}}
+	view := witness.View{State: n.State(), Presence: host.Presence{Now: n.Now(), Alive: []string{n.Name()}}}
 	if leader, _ := n.Leader(); leader == "" || n.IsStale() {
-		// At least 1 ns, as 0 means that nothing is lost.
-		v.NoQuorumFor = max(n.ContactAge(), 1)
+		// The value is at least 1 ns, because 0 means that there is a quorum.
+		view.NoQuorumFor = max(n.ContactAge(), 1)
 	}
-	v.Sites = map[string]string{}
-	for _, m := range n.Witnesses() {
-		if !m.Voter {
-			v.NonVoters = append(v.NonVoters, m.Name)
+	view.Sites = map[string]string{}
+	for _, peer := range n.Witnesses() {
+		if !peer.Voter {
+			view.NonVoters = append(view.NonVoters, peer.Name)
 			continue
 		}
-		v.Voters = append(v.Voters, m.Name)
-		v.Sites[m.Name] = m.Meta["site"]
-		if m.Impaired != nil {
-			v.Impaired = append(v.Impaired, *m.Impaired)
+		view.Voters = append(view.Voters, peer.Name)
+		view.Sites[peer.Name] = peer.Meta["site"]
+		if peer.Impaired != nil {
+			view.Impaired = append(view.Impaired, *peer.Impaired)
 		}
-		if m.Name != n.Name() && m.IsAlive() {
-			v.Alive = append(v.Alive, m.Name)
+		if peer.Name != n.Name() && peer.IsAlive() {
+			view.Alive = append(view.Alive, peer.Name)
 		}
-		if n.isUnresponsive(m.Name) {
-			v.Unresponsive = append(v.Unresponsive, m.Name)
+		if n.isUnresponsive(peer.Name) {
+			view.Unresponsive = append(view.Unresponsive, peer.Name)
 		}
 	}
 	if measured := n.detection.Load(); measured != nil {
-		v.MeasuredDetection = *measured
+		view.MeasuredDetection = *measured
 	}
-	return v
+	return view
 }
 
-// isUnresponsive reports whether this node leads, and a follower has not answered it for as long as
-// a follower waits for its leader.
+// isUnresponsive reports whether this node is the leader, and the named follower has not responded
+// to it for longer than the heartbeat timeout.
 func (n *Node) isUnresponsive(name string) bool {
-	return name != n.Name() && n.IsLeader() && time.Since(n.peers.get(name).answered) > n.opts.HeartbeatTimeout
+	if name == n.Name() || !n.IsLeader() {
+		return false
+	}
+	return time.Since(n.peers.get(name).lastAppendResponse) > n.opts.HeartbeatTimeout
 }
 
 // SetMeasuredDetection supplies [host.Presence.MeasuredDetection] for all later views.
@@ -61,16 +67,18 @@ func (n *Node) SetMeasuredDetection(measured func(host string) time.Duration) {
 	n.detection.Store(&measured)
 }
 
-// LastRenewal returns how long ago a client last renewed a lease with this leader.
+// LastRenewal returns how long ago a client last renewed a lease with this leader. It returns false
+// if this node is not the leader, or if no client has renewed the lease under this leadership.
 func (n *Node) LastRenewal(lease int64) (time.Duration, bool) {
-	l := n.lead.Load()
-	if l == nil || !l.isReady() {
+	lead := n.leadership.Load()
+	if lead == nil || !lead.isReady() {
 		return 0, false
 	}
-	return l.lease.LastRenewal(time.Now(), lease)
+	return lead.lessor.LastRenewal(time.Now(), lease)
 }
 
-// SinceRenewal returns how long ago a lease was renewed, on the leader.
+// SinceRenewal returns the time since the last renewal of a lease, as [Node.LeaseInfo] reports it.
+// It returns false if this node is not the leader or has no such lease.
 func (n *Node) SinceRenewal(lease int64) (time.Duration, bool) {
 	_, since, ok := n.LeaseInfo(lease)
 	return since, ok

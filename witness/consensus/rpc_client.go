@@ -1,0 +1,204 @@
+package consensus
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net"
+	"slices"
+	"sync"
+
+	"github.com/quorate/quorate/witness/entry"
+)
+
+// rpcClient makes internal calls to other witnesses, over one connection for each peer.
+//
+// These connections are separate from those of Raft, so that a leadership verification does not
+// wait behind a snapshot transfer.
+type rpcClient struct {
+	transport *transport
+	addr      func(name string) (string, bool) // addr returns the address of a witness.
+
+	tasks *taskGroup
+
+	mu    sync.Mutex
+	peers map[string]*peerLink
+}
+
+// peerLink holds the connection to one peer, which is dialed on demand.
+type peerLink struct {
+	// dialing is the lock for dialing. It is a channel, so that a waiting caller can give up when
+	// its context ends.
+	dialing chan struct{}
+
+	mu   sync.Mutex
+	conn *callConn
+}
+
+// linkTo returns the link to the named peer, and creates it if necessary. It does not dial.
+func (l *rpcClient) linkTo(name string) *peerLink {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	p := l.peers[name]
+	if p == nil {
+		p = &peerLink{dialing: make(chan struct{}, 1)}
+		l.peers[name] = p
+	}
+	return p
+}
+
+// liveConn returns the connection, or nil if there is none or it has ended.
+func (p *peerLink) liveConn() *callConn {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.conn == nil {
+		return nil
+	}
+	select {
+	case <-p.conn.done:
+		p.conn = nil
+		return nil
+	default:
+		return p.conn
+	}
+}
+
+// closeConn closes the connection, so that the next call dials again.
+func (p *peerLink) closeConn() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.conn != nil {
+		_ = p.conn.conn.Close()
+		p.conn = nil
+	}
+}
+
+// connectTo returns the working connection to the named peer, and dials one if necessary. Only one
+// caller dials a peer at a time.
+func (l *rpcClient) connectTo(ctx context.Context, name string) (*callConn, error) {
+	p := l.linkTo(name)
+	// The common case does not need the dial lock.
+	if c := p.liveConn(); c != nil {
+		return c, nil
+	}
+	select {
+	case p.dialing <- struct{}{}:
+		defer func() { <-p.dialing }()
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+	// The previous holder of the dial lock may have connected.
+	if c := p.liveConn(); c != nil {
+		return c, nil
+	}
+	addr, ok := l.addr(name)
+	if !ok {
+		return nil, fmt.Errorf("there is no witness named %q", name)
+	}
+	conn, err := l.transport.dial(ctx, kindRPC, name, addr)
+	if err != nil {
+		return nil, err
+	}
+	c := newCallConn(conn)
+	if !l.tasks.start(c.readResponses) {
+		return nil, errors.Join(net.ErrClosed, conn.Close())
+	}
+	p.mu.Lock()
+	p.conn = c
+	p.mu.Unlock()
+	return c, nil
+}
+
+// call makes an internal call to the named peer. The error wraps errNotExecuted if the request
+// certainly had no effect there.
+func (l *rpcClient) call(ctx context.Context, name, method string, req []byte) ([]byte, error) {
+	if l.transport.isBlockedByOutage(method) {
+		return nil, fmt.Errorf("%w: %w", errNotExecuted, errSimulatedOutage)
+	}
+	c, err := l.connectTo(ctx, name)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", errNotExecuted, err)
+	}
+	return c.call(ctx, method, req)
+}
+
+// callOrDisconnect is like call, for methods that respond immediately. If the deadline passes, it
+// closes the connection, so that the next call does not wait on a dead one.
+//
+// A host that has vanished sends no reset, and TCP would take minutes to notice.
+func (l *rpcClient) callOrDisconnect(ctx context.Context, name, method string, req []byte) ([]byte, error) {
+	resp, err := l.call(ctx, name, method, req)
+	if ctx.Err() == context.DeadlineExceeded {
+		l.linkTo(name).closeConn()
+	}
+	return resp, err
+}
+
+// lookupHandler returns the handler of an internal call, or nil.
+//
+// The handler is looked up for each call, because other packages register theirs while connections
+// are open.
+func (n *Node) lookupHandler(method string) Handler {
+	h, _ := n.handlers.Load(method)
+	f, _ := h.(Handler)
+	return f
+}
+
+// hosted lists the internal calls that other packages handle.
+//
+// The list is fixed, so that no package can add a call without documenting it in
+// docs/reference/permissions.md.
+var hosted = []string{
+	"alert.own", "alert.send", "baseline.report", "check.results", "drift.report", "drill.wanted", "probe.life",
+	"probe.renewal", "qnetd.alive", "report.sign",
+}
+
+// RPCMethods returns the names of all internal calls. Every witness may make all of them, and no
+// other client may make any. See docs/reference/permissions.md.
+func RPCMethods() []string {
+	return slices.AppendSeq(slices.Clone(hosted), maps.Keys(new(Node).ownHandlers()))
+}
+
+// Handle registers fn as the handler of an internal call. fn must return soon after its context
+// ends. Handle panics if the method is not listed in hosted.
+func (n *Node) Handle(method string, fn Handler) {
+	if !slices.Contains(hosted, method) {
+		panic("unregistered internal call " + method + ": add it to raft.hosted and to the table of calls in docs/dev")
+	}
+	n.handlers.Store(method, fn)
+}
+
+// Call makes an internal call to the witness named node, which may be this one. It returns the
+// result of the handler there, or a no-quorum error if that witness cannot be reached. A request
+// that was sent is never retried.
+func (n *Node) Call(ctx context.Context, node, method string, req []byte) ([]byte, error) {
+	// A local call needs no connection, so it works without a quorum and before Raft has started.
+	if node == n.opts.Name {
+		h := n.lookupHandler(method)
+		if h == nil {
+			return nil, &entry.Error{Code: entry.CodeInternal, Msg: fmt.Sprintf("unknown internal call %q", method)}
+		}
+		return h(ctx, node, req)
+	}
+	if n.runningRaft() == nil {
+		return nil, entry.ErrNoQuorum
+	}
+	ctx, cancel := context.WithTimeout(ctx, maxCallDuration)
+	defer cancel()
+	resp, err := n.rpcClient.call(ctx, node, method, req)
+	if err != nil {
+		return nil, asNoQuorum(err, "witness %q did not respond. Cause: %v", node, err)
+	}
+	return resp, nil
+}
+
+// serveCalls serves the internal calls on a connection from another witness. It also records the
+// host that the witness connects from, which is the first sign that the witness has moved.
+func (n *Node) serveCalls(conn net.Conn, from string) {
+	if remote := conn.RemoteAddr(); remote != nil {
+		n.peers.updateIfKnown(from, func(p *peerInfo) { p.sourceHost = cmp.Or(hostOf(remote), p.sourceHost) })
+	}
+	serveCalls(conn, from, n.peerHandler)
+}
