@@ -1,8 +1,13 @@
-// Package lessor keeps the deadlines of leases for one leadership: when a lease is due to end, what a
-// renewal may be answered, and when to write down how long a lease has left.
+// Package lessor tracks lease deadlines for one term of Raft leadership. It decides when a lease
+// expires, how to respond to a renewal, and when to record a lease's remaining time in the Raft log
+// (a checkpoint).
 //
-// It reads no clock, proves no leadership and proposes nothing: package raft does, and so does the
-// simulator. Start at [Lessor.Promote], [Lessor.Renew] and [Lessor.StartExpiry].
+// Invariant: a lease never expires before the TTL that was acknowledged to its client has passed.
+// Otherwise a replica could be promoted while the old primary still relies on its lease.
+//
+// The package does not read a clock, verify leadership or propose log entries. Its callers do:
+// package consensus and the simulator. Start at [Lessor.Promote], [Lessor.Renew] and
+// [Lessor.StartExpiry].
 package lessor
 
 import (
@@ -17,159 +22,211 @@ import (
 	"github.com/quorate/quorate/witness/kv"
 )
 
-// TickInterval is how often deadlines are looked at.
+// TickInterval is how often the caller checks the deadlines.
 const TickInterval = 200 * time.Millisecond
 
-// maxExpire bounds the leases that one entry ends.
-const maxExpire = 512
+// maxExpiriesPerEntry limits the number of leases that one log entry expires.
+const maxExpiriesPerEntry = 512
 
-// timer is what the leader knows of one lease beyond the state.
-type timer struct {
+// leaseTimer holds the information about one lease that only the Raft leader has. It is not
+// replicated.
+type leaseTimer struct {
+	// epoch distinguishes the lease from earlier leases that had the same ID.
 	epoch    uint64
-	ttl      int64
+	ttl      int64 // in seconds
 	deadline time.Time
-	margin   time.Duration // part of the deadline that covers the previous leader's answers
-	renewed  time.Time
-	acked    time.Time     // of the last real renewal under this leadership; renewed is also set when the lease is armed
-	expiring chan struct{} // not nil while its end is being committed; closed with the outcome
+	// margin is the part of the deadline that covers renewals acknowledged by the previous leader.
+	margin time.Duration
+	// renewedAt is the time of the last renewal, or the time at which the timer was armed.
+	renewedAt time.Time
+	// clientRenewedAt is the time of the last renewal by a client under this leadership, or zero.
+	clientRenewedAt time.Time
+	// expiring is non-nil while the expiry is being committed. It is closed when the attempt ends.
+	expiring chan struct{}
 
-	mark    time.Time     // when to write down what is left; see marks.go
-	marked  bool          // the log may hold such a mark: take it back before an answer to a renewal
-	marks   int           // how many were written: taking one back says nothing of a later one
-	marking chan struct{} // not nil while one is being committed; closed with the outcome
+	// checkpointAt is when the remaining time should next be written to the log. See checkpoint.go.
+	checkpointAt time.Time
+	// hasCheckpoint is true if the log may contain a checkpoint of the lease. The checkpoint must
+	// be reset before a renewal is acknowledged.
+	hasCheckpoint bool
+	// checkpointCount counts the checkpoints that were written, so that the reset of one checkpoint
+	// is not mistaken for the reset of a later one.
+	checkpointCount int
+	// checkpointing is non-nil while a checkpoint is being committed. It is closed when the attempt
+	// ends.
+	checkpointing chan struct{}
 }
 
-// busy says that an entry about this lease is under way.
-func (t *timer) busy() bool { return t.expiring != nil || t.marking != nil }
+// hasPendingEntry reports whether an expiry or a checkpoint of the lease is being committed.
+func (t *leaseTimer) hasPendingEntry() bool { return t.expiring != nil || t.checkpointing != nil }
 
-// Lessor holds the deadlines of one leadership, by the monotonic clock of this
-// process. A lease that it has not seen before gets its full time from now.
+// Lessor holds the lease deadlines for one term of leadership, measured with the monotonic clock of
+// this process. A lease gets its full TTL from the moment when the Lessor first sees it. A Lessor
+// is safe for concurrent use.
 type Lessor struct {
-	election time.Duration
+	electionTimeout time.Duration
 
 	mu       sync.Mutex
 	closed   bool
-	timers   map[int64]*timer
-	granting map[int64]int // grants under way, by id
-	seen     *kv.Store
-	agenda   timerqueue.Queue[int64] // never later than a deadline or a mark; renewals leave it alone
+	timers   map[int64]*leaseTimer
+	granting map[int64]int // granting counts the grants that are being committed, by lease ID.
+	// lastScanned is the store that collectDueLeases saw last. It is used to find changed leases.
+	lastScanned *kv.Store
+	// schedule holds the time at which each lease is checked next, which is never later than its
+	// deadline or its next checkpoint. Renewals do not update the schedule.
+	schedule timerqueue.Queue[int64]
 }
 
-// New returns the lessor of a leadership; election is the election timeout of all witnesses.
-func New(election time.Duration) *Lessor {
-	return &Lessor{seen: kv.New(), election: election, timers: map[int64]*timer{}, granting: map[int64]int{}}
+// New returns a Lessor for one term of leadership. electionTimeout is the Raft election timeout
+// that all witnesses use.
+func New(electionTimeout time.Duration) *Lessor {
+	return &Lessor{
+		lastScanned:     kv.New(),
+		electionTimeout: electionTimeout,
+		timers:          map[int64]*leaseTimer{},
+		granting:        map[int64]int{},
+	}
 }
 
-// Promote gives every lease the time that it has left according to the log, or
-// else its full time, and an election timeout: the margin covers renewals that
-// the previous leader answered until this one was elected.
+// Promote sets the deadlines of all leases when this witness becomes the Raft leader. A lease gets
+// the remaining time from its checkpoint in the log, or else its full TTL, plus one election
+// timeout. That margin covers renewals that the previous leader acknowledged until this leader was
+// elected.
 func (l *Lessor) Promote(now time.Time, s *witness.State) {
-	l.arm(now, s, true)
+	l.armAllLeases(now, s, true)
 }
 
-// Resume gives every lease its full time after a pause of this process, in which
-// renewals were not served; its clients may have been paused as well.
+// Resume gives every lease its full TTL plus one election timeout after this process was paused. No
+// renewals were served during the pause, and the clients may have been paused as well.
 func (l *Lessor) Resume(now time.Time, s *witness.State) {
-	l.arm(now, s, false)
+	l.armAllLeases(now, s, false)
 }
 
-func (l *Lessor) arm(now time.Time, s *witness.State, marks bool) {
+// armAllLeases sets each lease's deadline to now plus its TTL plus one election timeout. If
+// useCheckpoints is true, the remaining time from a checkpoint in the log replaces the TTL. A
+// deadline never moves backward, because a lease must not expire early.
+func (l *Lessor) armAllLeases(now time.Time, s *witness.State, useCheckpoints bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for lease := range s.KV.Leases() {
 		t := l.timers[lease.ID]
 		if t == nil || t.epoch != lease.Epoch {
-			t = &timer{epoch: lease.Epoch}
+			t = &leaseTimer{epoch: lease.Epoch}
 			l.timers[lease.ID] = t
 		}
-		l.agenda.ScheduleBy(lease.ID, now)
-		t.ttl, t.renewed = lease.TTL, now
-		left, first := seconds(lease.TTL), int64(firstMark)
-		rest, marked := s.RemainingTTL(lease.ID)
-		if marked && marks {
-			left, first = min(left, max(rest, 0)+drift(lease.TTL)), nextMark
+		l.schedule.ScheduleBy(lease.ID, now)
+		t.ttl = lease.TTL
+		t.renewedAt = now
+		remaining := ttlDuration(lease.TTL)
+		eighthsUntilCheckpoint := int64(firstCheckpointEighths)
+		checkpointed, hasCheckpoint := s.RemainingTTL(lease.ID)
+		if hasCheckpoint && useCheckpoints {
+			remaining = min(remaining, max(checkpointed, 0)+maxClockDrift(lease.TTL))
+			eighthsUntilCheckpoint = nextCheckpointEighths
 		}
-		t.marked = t.marked || marked
-		t.mark = now.Add(eighths(first, lease.TTL))
-		if d := now.Add(left + l.election); d.After(t.deadline) {
-			t.deadline, t.margin = d, l.election
+		t.hasCheckpoint = t.hasCheckpoint || hasCheckpoint
+		t.checkpointAt = now.Add(eighthsOfTTL(eighthsUntilCheckpoint, lease.TTL))
+		if deadline := now.Add(remaining + l.electionTimeout); deadline.After(t.deadline) {
+			t.deadline = deadline
+			t.margin = l.electionTimeout
 		}
 	}
 }
 
-// StartExpiry returns the leases whose deadline has passed, with their epochs, and marks
-// them as expiring.
+// StartExpiry returns the IDs and epochs of the leases whose deadline has passed, and marks those
+// leases as expiring, so that renewals have to wait. It skips a lease whose ID is being granted.
+// The caller proposes the expiry and then calls [Lessor.FinishExpiry].
 func (l *Lessor) StartExpiry(now time.Time, s *witness.State) (ids []int64, epochs []uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for _, lease := range l.ripe(now, s) {
-		t := l.timerOf(now, s, lease.ID)
-		if l.granting[lease.ID] > 0 || now.Before(t.deadline) || len(ids) >= maxExpire {
+	for _, lease := range l.collectDueLeases(now, s) {
+		t := l.ensureTimer(now, s, lease.ID)
+		if l.granting[lease.ID] > 0 || now.Before(t.deadline) || len(ids) >= maxExpiriesPerEntry {
 			continue
 		}
 		t.expiring = make(chan struct{})
-		ids, epochs = append(ids, lease.ID), append(epochs, t.epoch)
+		ids = append(ids, lease.ID)
+		epochs = append(epochs, t.epoch)
 	}
 	return ids, epochs
 }
 
-// ripe returns the living leases whose deadline or mark has come, by id. It also meets new leases and forgets those that are
-// gone, and looks at no others. The lock is held.
-func (l *Lessor) ripe(now time.Time, s *witness.State) (out []*kv.Lease) {
-	for id := range s.KV.ChangedLeases(l.seen) {
-		l.agenda.ScheduleBy(id, now)
+// collectDueLeases returns the leases whose deadline or checkpoint time has come, sorted by ID. It
+// also creates timers for new leases and deletes the timers of removed leases. It visits only the
+// leases that have changed or are due in the schedule. The caller must hold l.mu.
+//
+// A dead lease (one that has expired or was revoked, but still exists) is returned only if the log
+// is still waiting for its deadline.
+func (l *Lessor) collectDueLeases(now time.Time, s *witness.State) (due []*kv.Lease) {
+	for id := range s.KV.ChangedLeases(l.lastScanned) {
+		l.schedule.ScheduleBy(id, now)
 	}
-	l.seen = s.KV
-	ids := l.agenda.PopDue(now)
+	l.lastScanned = s.KV
+	ids := l.schedule.PopDue(now)
 	slices.Sort(ids)
 	for _, id := range ids {
-		lease, ok := s.KV.Lease(id)
-		if t := l.timers[id]; t != nil && t.busy() {
-			l.agenda.ScheduleBy(id, now)
-		} else if !ok {
+		lease, exists := s.KV.Lease(id)
+		if t := l.timers[id]; t != nil && t.hasPendingEntry() {
+			l.schedule.ScheduleBy(id, now) // Check the lease again in the next call.
+			continue
+		}
+		if !exists {
 			delete(l.timers, id)
-		} else if t = l.timerOf(now, s, id); s.AwaitsExpiry(id) {
-			// The deadline of a lease that was revoked early starts the time of the primary's watchdog.
-			l.agenda.ScheduleBy(id, t.deadline)
+			continue
+		}
+		t := l.ensureTimer(now, s, id)
+		switch {
+		case s.AwaitsExpiry(id):
+			// The lease was revoked early. Its deadline still matters, because the timeout of the
+			// primary's watchdog is counted from the deadline.
+			l.schedule.ScheduleBy(id, t.deadline)
 			if !now.Before(t.deadline) {
-				out = append(out, lease)
+				due = append(due, lease)
 			}
-		} else if !lease.Dead {
-			l.agenda.ScheduleBy(id, t.deadline)
-			l.agenda.ScheduleBy(id, t.mark)
-			if !now.Before(t.deadline) || !now.Before(t.mark) {
-				out = append(out, lease)
+		case !lease.Dead:
+			l.schedule.ScheduleBy(id, t.deadline)
+			l.schedule.ScheduleBy(id, t.checkpointAt)
+			if !now.Before(t.deadline) || !now.Before(t.checkpointAt) {
+				due = append(due, lease)
 			}
 		}
 	}
-	return out
+	return due
 }
 
-// NextWait returns how long it is until Due or Unrenewed may find something among the leases that they have
-// met, or most if that is less.
-func (l *Lessor) NextWait(now time.Time, most time.Duration) time.Duration {
+// NextWait returns the time until [Lessor.StartExpiry] or [Lessor.StartCheckpoints] may next have
+// work, but at most limit. It considers only the leases that the Lessor has already seen.
+func (l *Lessor) NextWait(now time.Time, limit time.Duration) time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.agenda.UntilNext(now, most)
+	return l.schedule.UntilNext(now, limit)
 }
 
-// timerOf returns the timer of a lease of s, made now if it is new; nil if s
-// has no such lease. The lock is held.
-func (l *Lessor) timerOf(now time.Time, s *witness.State, id int64) *timer {
+// ensureTimer returns the timer of a lease, or nil if the lease does not exist in s. It creates a
+// timer with the full TTL if there is none, or if the timer belongs to an earlier lease with the
+// same ID and no entry about that lease is being committed. The caller must hold l.mu.
+func (l *Lessor) ensureTimer(now time.Time, s *witness.State, id int64) *leaseTimer {
 	lease, ok := s.KV.Lease(id)
 	if !ok {
 		return nil
 	}
 	t := l.timers[id]
-	if t == nil || (t.epoch != lease.Epoch && !t.busy()) {
-		t = &timer{epoch: lease.Epoch, ttl: lease.TTL, renewed: now, deadline: now.Add(seconds(lease.TTL)), mark: now.Add(eighths(firstMark, lease.TTL))}
+	if t == nil || (t.epoch != lease.Epoch && !t.hasPendingEntry()) {
+		t = &leaseTimer{
+			epoch:        lease.Epoch,
+			ttl:          lease.TTL,
+			renewedAt:    now,
+			deadline:     now.Add(ttlDuration(lease.TTL)),
+			checkpointAt: now.Add(eighthsOfTTL(firstCheckpointEighths, lease.TTL)),
+		}
 		l.timers[id] = t
-		l.agenda.ScheduleBy(id, t.mark)
+		l.schedule.ScheduleBy(id, t.checkpointAt)
 	}
 	return t
 }
 
-// FinishExpiry ends the expiring state of ids, whatever came of it.
+// FinishExpiry clears the expiring state that [Lessor.StartExpiry] set, and wakes the waiting
+// renewals and grants. It must be called whether or not the expiry was committed.
 func (l *Lessor) FinishExpiry(ids []int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -181,54 +238,69 @@ func (l *Lessor) FinishExpiry(ids []int64) {
 	}
 }
 
-// Renewal is what became of the attempt to renew a lease.
+// Renewal is the result of [Lessor.Renew]. At most one field is set. The zero value means that the
+// renewal is refused.
 type Renewal struct {
-	TTL             int64            // 0: the lease is gone or dead
-	Wait            <-chan struct{}  // not nil: not renewed yet; try again when it is closed
-	CheckpointReset *CheckpointReset // not nil: renewed, but not to be answered before this is committed
+	// TTL is the TTL of the renewed lease in seconds. It is set if the client may get a response
+	// now.
+	TTL int64
+	// Wait is non-nil if the lease was not renewed yet. Try again when the channel is closed.
+	Wait <-chan struct{}
+	// CheckpointReset is non-nil if the lease was renewed, but the client must not get a response
+	// until this reset is committed. Otherwise a new leader could shorten the renewed lease.
+	CheckpointReset *CheckpointReset
 }
 
-// Renew moves the deadline of a lease. A lease about which an entry is under way
-// has to wait for its fate: it may be gone then, or be marked.
+// Renew extends the deadline of a lease to at least one TTL from now. It refuses a lease that does
+// not exist, is dead (expired or revoked), or whose owner has asked to delete the leader key.
+//
+// If an expiry or a checkpoint of the lease is being committed, the caller has to wait for the
+// outcome, because the lease may be gone or have a checkpoint afterward.
 func (l *Lessor) Renew(now time.Time, s *witness.State, id int64) Renewal {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	t := l.timerOf(now, s, id)
+	t := l.ensureTimer(now, s, id)
 	switch {
 	case t == nil:
 		return Renewal{}
 	case t.expiring != nil:
 		return Renewal{Wait: t.expiring}
-	case t.marking != nil:
-		return Renewal{Wait: t.marking}
+	case t.checkpointing != nil:
+		return Renewal{Wait: t.checkpointing}
 	}
 	lease, _ := s.KV.Lease(id)
 	if lease.Dead || l.closed || s.IsReleasing(id) {
 		return Renewal{}
 	}
-	t.acked = now
-	t.renewed, t.mark = now, now.Add(eighths(firstMark, lease.TTL))
-	if d := now.Add(seconds(lease.TTL)); d.After(t.deadline) {
-		t.deadline, t.margin = d, 0
+	t.clientRenewedAt = now
+	t.renewedAt = now
+	t.checkpointAt = now.Add(eighthsOfTTL(firstCheckpointEighths, lease.TTL))
+	if deadline := now.Add(ttlDuration(lease.TTL)); deadline.After(t.deadline) {
+		t.deadline = deadline
+		t.margin = 0
 	}
-	if t.marked {
-		return Renewal{CheckpointReset: &CheckpointReset{cluster.RemainingTTL{ID: id, Epoch: t.epoch}, t.marks}}
+	if t.hasCheckpoint {
+		return Renewal{
+			CheckpointReset: &CheckpointReset{cluster.RemainingTTL{ID: id, Epoch: t.epoch}, t.checkpointCount},
+		}
 	}
 	return Renewal{TTL: lease.TTL}
 }
 
-// Info returns the time left and the time since the last renewal.
+// Info returns the time until a lease's deadline, and the time since the lease was last renewed or
+// armed. A dead (expired or revoked) lease has no time left. ok is false if the lease does not
+// exist.
 func (l *Lessor) Info(now time.Time, s *witness.State, id int64) (left, since time.Duration, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	t := l.timerOf(now, s, id)
+	t := l.ensureTimer(now, s, id)
 	if t == nil {
 		return 0, 0, false
 	}
 	if lease, _ := s.KV.Lease(id); lease.Dead {
-		return 0, now.Sub(t.renewed), true
+		return 0, now.Sub(t.renewedAt), true
 	}
-	return max(0, t.deadline.Sub(now)), now.Sub(t.renewed), true
+	return max(0, t.deadline.Sub(now)), now.Sub(t.renewedAt), true
 }
 
 // LastRenewal returns how long ago a client last renewed a lease. It returns false if no client has
@@ -237,15 +309,18 @@ func (l *Lessor) LastRenewal(now time.Time, id int64) (time.Duration, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	t := l.timers[id]
-	if t == nil || t.acked.IsZero() {
+	if t == nil || t.clientRenewedAt.IsZero() {
 		return 0, false
 	}
-	return now.Sub(t.acked), true
+	return now.Sub(t.clientRenewedAt), true
 }
 
-// StartGrant keeps a new lease apart from the expiry of an old one that had the
-// same id: an expiry entry behind the grant would end the new lease. It returns
-// a channel to wait on if the id is expiring.
+// StartGrant registers that a lease with this ID is about to be granted, which blocks the expiry of
+// that ID until [Lessor.FinishGrant]. This prevents the expiry of an old lease with the same ID
+// from following the grant in the log and ending the new lease.
+//
+// If the ID is already expiring, StartGrant registers nothing and returns a channel. The caller
+// waits until the channel is closed and tries again.
 func (l *Lessor) StartGrant(id int64) (wait <-chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -256,7 +331,8 @@ func (l *Lessor) StartGrant(id int64) (wait <-chan struct{}) {
 	return nil
 }
 
-// FinishGrant follows a StartGrant that had not to wait, when the fate of the grant is known.
+// FinishGrant allows the ID to expire again. Call it once for each [Lessor.StartGrant] that
+// returned nil, when the outcome of the grant is known.
 func (l *Lessor) FinishGrant(id int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -265,7 +341,8 @@ func (l *Lessor) FinishGrant(id int64) {
 	}
 }
 
-// Close wakes whoever waits for an outcome.
+// Close makes the Lessor refuse all further renewals, and wakes all callers that wait for an expiry
+// or a checkpoint.
 func (l *Lessor) Close() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -275,16 +352,16 @@ func (l *Lessor) Close() {
 			close(t.expiring)
 			t.expiring = nil
 		}
-		if t.marking != nil {
-			close(t.marking)
-			t.marking = nil
+		if t.checkpointing != nil {
+			close(t.checkpointing)
+			t.checkpointing = nil
 		}
 	}
 }
 
-// seconds converts without overflow; 9e9 seconds do not fit a time.Duration
-// together with a date.
-func seconds(ttl int64) time.Duration {
-	const most = math.MaxInt64 / int64(time.Second) / 4
-	return time.Duration(min(ttl, most)) * time.Second
+// ttlDuration converts a TTL in seconds to a duration. It caps the result to avoid an overflow,
+// because a TTL of 9e9 seconds plus a date does not fit in a time.Duration.
+func ttlDuration(ttl int64) time.Duration {
+	const maxSeconds = math.MaxInt64 / int64(time.Second) / 4
+	return time.Duration(min(ttl, maxSeconds)) * time.Second
 }

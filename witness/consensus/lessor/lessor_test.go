@@ -11,8 +11,8 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// stateWith returns a state with leases of 10 s, made by entries as always.
-func stateWith(t *testing.T, ids ...int64) *witness.State {
+// stateWithLeases returns a state in which leases with a TTL of 10 s were granted by log entries.
+func stateWithLeases(t *testing.T, ids ...int64) *witness.State {
 	t.Helper()
 	l := memlog.New()
 	for _, id := range ids {
@@ -36,10 +36,11 @@ func TestLeaseIsNotRenewedDuringRelease(t *testing.T) {
 	}
 }
 
+// TestLessor checks that expiry, renewal and grant of the same lease ID exclude each other.
 func TestLessor(t *testing.T) {
 	t0 := time.Now()
 	at := func(sec float64) time.Time { return t0.Add(time.Duration(sec * float64(time.Second))) }
-	s := stateWith(t, 1, 2)
+	s := stateWithLeases(t, 1, 2)
 	l := New(time.Second)
 	l.Promote(t0, s)
 
@@ -79,13 +80,13 @@ func TestLessor(t *testing.T) {
 	if ids, _ := l.StartExpiry(at(60), s); len(ids) != 1 || ids[0] != 2 {
 		t.Errorf("due %v after the grant, want 2", ids)
 	}
-	if left, _, ok := l.Info(at(60), stateWith(t), 1); ok || left != 0 {
+	if left, _, ok := l.Info(at(60), stateWithLeases(t), 1); ok || left != 0 {
 		t.Error("a lease that is gone has time left")
 	}
 }
 
 func TestLessorGivesFullTimeAfterAPause(t *testing.T) {
-	t0, s, l := time.Now(), stateWith(t, 1), New(time.Second)
+	t0, s, l := time.Now(), stateWithLeases(t, 1), New(time.Second)
 	l.Promote(t0, s)
 	resumed := t0.Add(40 * time.Second)
 	l.Resume(resumed, s)
@@ -95,7 +96,7 @@ func TestLessorGivesFullTimeAfterAPause(t *testing.T) {
 }
 
 func TestDeadLeaseIsNeitherRenewedNorExpired(t *testing.T) {
-	s := stateWith(t, 1)
+	s := stateWithLeases(t, 1)
 	dead := must.Get(s.KV.MarkLeaseDead(1))(t)
 	c := *s
 	c.KV = dead
@@ -113,24 +114,26 @@ func TestDeadLeaseIsNeitherRenewedNorExpired(t *testing.T) {
 
 func TestSecondsDoNotOverflow(t *testing.T) {
 	now := time.Now()
-	if d := now.Add(seconds(9_000_000_000)); !d.After(now.Add(24 * time.Hour)) {
+	if d := now.Add(ttlDuration(9_000_000_000)); !d.After(now.Add(24 * time.Hour)) {
 		t.Errorf("deadline of the longest lease is %s", d)
 	}
 }
 
+// TestLessorMarks checks when checkpoints are written, how the next leader uses them, and that a
+// renewal resets them before it is acknowledged.
 func TestLessorMarks(t *testing.T) {
 	t0 := time.Now()
 	at := func(sec float64) time.Time { return t0.Add(time.Duration(sec * float64(time.Second))) }
-	s := stateWith(t, 1, 2)
+	s := stateWithLeases(t, 1, 2)
 	l := New(time.Second)
 	l.Promote(t0, s)
 	l.Renew(at(3), s, 2)
 	if got := l.StartCheckpoints(at(3.7), s); len(got) != 0 {
 		t.Fatalf("marks %v before 3/8 of the TTL", got)
 	}
-	rests := l.StartCheckpoints(at(4), s)
-	if len(rests) != 1 || rests[0].ID != 1 || rests[0].RemainingMS != 6000 {
-		t.Fatalf("marks %v; want lease 1 with 6 s, without the margin", rests)
+	checkpoints := l.StartCheckpoints(at(4), s)
+	if len(checkpoints) != 1 || checkpoints[0].ID != 1 || checkpoints[0].RemainingMS != 6000 {
+		t.Fatalf("marks %v; want lease 1 with 6 s, without the margin", checkpoints)
 	}
 	if got := l.Renew(at(4), s, 1); got.Wait == nil {
 		t.Fatalf("renewed while the mark is being written: %+v", got)
@@ -138,13 +141,17 @@ func TestLessorMarks(t *testing.T) {
 	if got := l.StartCheckpoints(at(5.9), s); len(got) != 0 {
 		t.Fatalf("two marks of one lease under way: %v", got)
 	}
-	s, res, _ := s.Apply(entry.Entry{Index: s.Index + 1, Term: 1, Cmd: cluster.LeaseCheckpoint{Remaining: rests, Term: 1}})
+	s, res, _ := s.Apply(entry.Entry{
+		Index: s.Index + 1,
+		Term:  1,
+		Cmd:   cluster.LeaseCheckpoint{Remaining: checkpoints, Term: 1},
+	})
 	if res.Err != nil {
 		t.Fatal(res.Err)
 	}
-	l.FinishCheckpoints(rests)
+	l.FinishCheckpoints(checkpoints)
 
-	// Another leader counts from the mark; without it, from the full time.
+	// A new leader counts from the checkpoint, or from the full TTL if there is no checkpoint.
 	other := New(time.Second)
 	other.Promote(at(5), s)
 	if left, _, _ := other.Info(at(5), s, 1); left != 7020*time.Millisecond {
@@ -157,8 +164,8 @@ func TestLessorMarks(t *testing.T) {
 		t.Errorf("the next leader answers a renewal before it takes the mark back: %+v", got)
 	}
 
-	// Here the renewal must take the mark back, too; and a mark that was written
-	// meanwhile is another one.
+	// A renewal at the first leader must reset the checkpoint too. That reset does not cover a
+	// checkpoint that is written in the meantime.
 	got := l.Renew(at(6), s, 1)
 	if got.CheckpointReset == nil || got.TTL != 0 {
 		t.Fatalf("renewal of a marked lease: %+v", got)
@@ -173,20 +180,28 @@ func TestLessorMarks(t *testing.T) {
 	if got = l.Renew(at(9.9), s, 1); got.TTL != 10 {
 		t.Errorf("renewal after the mark was taken back: %+v", got)
 	}
-	// A pause gives the full time in spite of a mark.
+	// After a pause, a lease gets its full TTL even if it has a checkpoint.
 	other.Resume(at(50), s)
 	if left, _, _ := other.Info(at(50), s, 1); left != 11*time.Second {
 		t.Errorf("%s left after a pause", left)
 	}
 }
 
+// TestLeasesAreLookedAtWhenTheyAreDue checks that a lease is not scheduled for a check before its
+// first checkpoint is due.
 func TestLeasesAreLookedAtWhenTheyAreDue(t *testing.T) {
 	s, l, now := witness.New(), New(time.Second), time.Now()
 	for id := range int64(1000) {
-		s, _, _ = s.Apply(entry.Entry{Index: s.Index + 1, Term: 1, Cmd: cluster.LeaseGrant{ID: id + 1, TTL: 30 + 100*min(id, 1)}})
+		s, _, _ = s.Apply(entry.Entry{
+			Index: s.Index + 1,
+			Term:  1,
+			Cmd:   cluster.LeaseGrant{ID: id + 1, TTL: 30 + 100*min(id, 1)},
+		})
 	}
 	l.StartExpiry(now, s)
-	if early, late := l.agenda.PopDue(now.Add(10*time.Second)), l.agenda.PopDue(now.Add(30*time.Second)); len(early) != 0 || len(late) != 1 {
+	early := l.schedule.PopDue(now.Add(10 * time.Second))
+	late := l.schedule.PopDue(now.Add(30 * time.Second))
+	if len(early) != 0 || len(late) != 1 {
 		t.Errorf("%d leases would be looked at within 10 s, %d within 30", len(early), len(late))
 	}
 }
