@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// Conn is one end of a connection.
+// Conn is one end of an in-memory connection.
 type Conn struct {
 	net           *Net
 	local, remote string
@@ -22,18 +22,18 @@ var _ net.Conn = (*Conn)(nil)
 // Read implements net.Conn.
 func (c *Conn) Read(b []byte) (int, error) { return c.in.read(b) }
 
-// Write implements net.Conn. It never blocks: the buffer is not bounded.
+// Write implements net.Conn. It never blocks, because the buffer is unbounded.
 func (c *Conn) Write(b []byte) (int, error) { return c.out.write(b) }
 
-// Close ends both directions. The other side reads what was written, then EOF;
-// across a cut link it learns of it when the link is healed.
+// Close closes both directions. The peer reads the remaining data and then gets io.EOF. If the link
+// is cut, the peer notices the close only after the link is healed.
 func (c *Conn) Close() error {
 	c.once.Do(func() {
 		c.net.mu.Lock()
 		delete(c.net.conns, c)
 		c.net.mu.Unlock()
 		c.out.closeWrite()
-		c.in.closeRead() // wakes a Read of this end
+		c.in.closeRead() // This wakes a blocked Read on this end.
 	})
 	return nil
 }
@@ -44,7 +44,7 @@ func (c *Conn) LocalAddr() net.Addr { return Addr(c.local) }
 // RemoteAddr implements net.Conn.
 func (c *Conn) RemoteAddr() net.Addr { return Addr(c.remote) }
 
-// SetDeadline implements net.Conn. Only reads can block, so only they expire.
+// SetDeadline implements net.Conn. It affects only reads, because writes never block.
 func (c *Conn) SetDeadline(t time.Time) error { return c.SetReadDeadline(t) }
 
 // SetReadDeadline implements net.Conn.
@@ -53,111 +53,123 @@ func (c *Conn) SetReadDeadline(t time.Time) error {
 	return nil
 }
 
-// SetWriteDeadline implements net.Conn.
+// SetWriteDeadline implements net.Conn. It does nothing, because writes never block.
 func (c *Conn) SetWriteDeadline(time.Time) error { return nil }
 
 // stream is one direction of a connection.
 //
-// Readers wait on channels and timers only. In a synctest bubble time goes on when all
-// goroutines wait like that; a socket would hold it still.
+// Readers wait only on channels and timers. In a testing/synctest bubble, time advances when all
+// goroutines wait in this way, whereas waiting on a real socket would stop the clock.
 type stream struct {
-	mu       sync.Mutex
-	change   chan struct{} // closed and replaced whenever anything below changes
-	buf      []chunk
-	delay    func() time.Duration // nil = none
-	arrival  time.Time            // of the last chunk: they stay in order
-	held     bool                 // the link is cut
-	wclosed  bool                 // the writer has closed: EOF behind buf
-	rclosed  bool                 // the reader has closed
-	deadline time.Time
+	mu      sync.Mutex
+	changed chan struct{} // changed is closed and replaced whenever one of the fields below changes.
+	buf     []chunk
+	// delay returns the latency of one write. It is nil if there is no delay.
+	delay func() time.Duration
+	// lastArrival is the arrival time of the last chunk. It keeps the chunks in order.
+	lastArrival time.Time
+	// held is true while the link is cut, which stops all delivery.
+	held        bool
+	writeClosed bool // The writer has closed, so EOF follows buf.
+	readClosed  bool // The reader has closed.
+	deadline    time.Time
 }
 
-// chunk is what one write put on the wire.
+// chunk is the data of one write.
 type chunk struct {
-	data []byte
-	at   time.Time // when it arrives
+	data      []byte
+	arrivesAt time.Time
 }
 
-func newStream() *stream { return &stream{change: make(chan struct{})} }
+func newStream() *stream { return &stream{changed: make(chan struct{})} }
 
-// arrives returns when something sent now arrives. The lock is held.
-func (s *stream) arrives() time.Time {
+// scheduleArrival returns and records the arrival time of data that is sent now. The time is never
+// before the previous arrival, so data stays in order. The caller must hold s.mu.
+func (s *stream) scheduleArrival() time.Time {
 	now := time.Now()
 	if s.delay != nil {
 		now = now.Add(s.delay())
 	}
-	if now.Before(s.arrival) {
-		now = s.arrival
+	if now.Before(s.lastArrival) {
+		now = s.lastArrival
 	}
-	s.arrival = now
+	s.lastArrival = now
 	return now
 }
 
-// update changes the stream and wakes its reader.
+// update calls f with the lock held, and then wakes the reader of the stream.
 func (s *stream) update(f func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	f()
-	close(s.change)
-	s.change = make(chan struct{})
+	close(s.changed)
+	s.changed = make(chan struct{})
 }
 
-func (s *stream) hold(held bool)              { s.update(func() { s.held = held }) }
-func (s *stream) closeWrite()                 { s.update(func() { s.wclosed = true; s.arrives() }) }
-func (s *stream) closeRead()                  { s.update(func() { s.rclosed = true; s.buf = nil }) }
-func (s *stream) slow(f func() time.Duration) { s.update(func() { s.delay = f }) }
-func (s *stream) setDeadline(at time.Time)    { s.update(func() { s.deadline = at }) }
+// setHeld suspends or resumes delivery, when the link is cut or healed.
+func (s *stream) setHeld(held bool) { s.update(func() { s.held = held }) }
 
+// closeWrite makes the reader get io.EOF after the data that was already written.
+func (s *stream) closeWrite() { s.update(func() { s.writeClosed = true; s.scheduleArrival() }) }
+
+// closeRead discards the buffered data and makes further reads fail.
+func (s *stream) closeRead()                      { s.update(func() { s.readClosed = true; s.buf = nil }) }
+func (s *stream) setDelay(f func() time.Duration) { s.update(func() { s.delay = f }) }
+func (s *stream) setDeadline(at time.Time)        { s.update(func() { s.deadline = at }) }
+
+// write queues a copy of b for delivery after the link's delay. It never blocks.
 func (s *stream) write(b []byte) (n int, err error) {
 	s.update(func() {
 		switch {
-		case s.wclosed:
+		case s.writeClosed:
 			err = net.ErrClosed
-		// The reset that answers a write to a closed end does not cross a cut link either.
-		case s.rclosed && !s.held:
+			// A write to a closed peer fails because of a TCP reset, which cannot cross a cut link.
+		case s.readClosed && !s.held:
 			err = io.ErrClosedPipe
 		default:
-			s.buf = append(s.buf, chunk{slices.Clone(b), s.arrives()})
+			s.buf = append(s.buf, chunk{slices.Clone(b), s.scheduleArrival()})
 			n = len(b)
 		}
 	})
 	return n, err
 }
 
+// read blocks until data arrives, the stream is closed, or the read deadline passes.
 func (s *stream) read(b []byte) (int, error) {
 	for {
 		s.mu.Lock()
-		n, wait, err := s.take(b)
-		// Under the same lock as take, so that no change falls between the two.
-		change := s.change
+		n, wait, err := s.tryRead(b)
+		// Read the channel under the same lock as tryRead, so that no change is missed in between.
+		changed := s.changed
 		s.mu.Unlock()
 		if n > 0 || err != nil {
 			return n, err
 		}
 		if wait < 0 {
-			<-change
+			<-changed
 			continue
 		}
 		timer := time.NewTimer(wait)
 		select {
-		case <-change:
+		case <-changed:
 		case <-timer.C:
 		}
 		timer.Stop()
 	}
 }
 
-// take copies what has arrived, or says how long to wait for the next thing to
-// happen; below zero means for good. The lock is held.
-func (s *stream) take(b []byte) (n int, wait time.Duration, err error) {
+// tryRead copies data that has arrived into b, without blocking. If there is none, it returns how
+// long to wait for the next arrival or the read deadline. A negative wait means that only a change
+// of the stream can end the wait. The caller must hold s.mu.
+func (s *stream) tryRead(b []byte) (n int, wait time.Duration, err error) {
 	now := time.Now()
 	wait = -1
 	switch {
-	case s.rclosed:
+	case s.readClosed:
 		return 0, 0, net.ErrClosed
 	case s.held:
 	case len(s.buf) > 0:
-		if wait = s.buf[0].at.Sub(now); wait > 0 {
+		if wait = s.buf[0].arrivesAt.Sub(now); wait > 0 {
 			break
 		}
 		n = copy(b, s.buf[0].data)
@@ -165,9 +177,9 @@ func (s *stream) take(b []byte) (n int, wait time.Duration, err error) {
 			s.buf = s.buf[1:]
 		}
 		return n, 0, nil
-	case s.wclosed:
-		// The end travels like data, and behind it.
-		if wait = s.arrival.Sub(now); wait <= 0 {
+	case s.writeClosed:
+		// EOF is delayed like data, and arrives after all data.
+		if wait = s.lastArrival.Sub(now); wait <= 0 {
 			return 0, 0, io.EOF
 		}
 	}

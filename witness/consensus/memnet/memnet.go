@@ -1,11 +1,11 @@
-// Package memnet is a network in memory: listeners, connections and, above
-// all, faults. Witnesses that are dialled through it can run in a testing/synctest
-// bubble, in tests of several packages and in demos, without a socket.
+// Package memnet is an in-memory network with listeners, connections and fault injection. Witnesses
+// that connect through it need no sockets, so they can run in a testing/synctest bubble. Tests of
+// several packages and demos use it.
 //
-// It behaves as TCP does where it matters: what is written across a cut link is
-// held and arrives when the link is healed, a dial across it hangs until its
-// context ends, and a closed host refuses at once. It loses, repeats and reorders nothing,
-// and knows no bandwidth. Start with [Net]; conn.go is one connection.
+// It behaves like TCP where that matters. Data written across a cut link is held and arrives when
+// the link is healed. A dial across a cut link blocks until its context ends. A host without a
+// listener refuses connections at once. Data is never lost, duplicated or reordered, and bandwidth
+// is unlimited. Start at [Net].
 package memnet
 
 import (
@@ -18,15 +18,19 @@ import (
 	"time"
 )
 
-// Net is a set of hosts that reach each other. Create it with [New].
+// Net is a set of hosts that can connect to each other. Create it with [New].
 type Net struct {
-	mu        sync.Mutex
-	listeners map[string]*Listener // by host: each has one port
-	conns     map[*Conn]struct{}   // open ends, so that a fault reaches those that exist
-	cut       map[[2]string]bool   // by link; always both directions
-	isolated  map[string]bool
-	change    chan struct{} // closed and replaced when a link changes
-	delay     func(from, to string) time.Duration
+	mu sync.Mutex
+	// listeners is keyed by host, because each host has one port.
+	listeners map[string]*Listener
+	// conns holds the open connection ends, so that faults can be applied to them.
+	conns map[*Conn]struct{}
+	// cut is keyed by linkKey, so a cut affects both directions.
+	cut      map[[2]string]bool
+	isolated map[string]bool
+	// changed is closed and replaced when a link changes.
+	changed chan struct{}
+	delay   func(from, to string) time.Duration
 }
 
 // New returns a network without hosts.
@@ -36,7 +40,7 @@ func New() *Net {
 		conns:     map[*Conn]struct{}{},
 		cut:       map[[2]string]bool{},
 		isolated:  map[string]bool{},
-		change:    make(chan struct{}),
+		changed:   make(chan struct{}),
 	}
 }
 
@@ -49,90 +53,97 @@ func (Addr) Network() string { return "mem" }
 // String implements net.Addr.
 func (a Addr) String() string { return string(a) }
 
-// Listen opens the one port of host.
+// Listen opens the only port of host. It fails with syscall.EADDRINUSE if the port is already open.
 func (n *Net) Listen(host string) (*Listener, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.listeners[host] != nil {
 		return nil, fmt.Errorf("listen %s: %w", host, syscall.EADDRINUSE)
 	}
-	// The queue is the backlog of TCP: a dial succeeds before anybody accepts.
-	l := &Listener{net: n, host: host, queue: make(chan *Conn, 64), done: make(chan struct{})}
+	// As in TCP, the backlog lets a dial succeed before Accept is called.
+	l := &Listener{net: n, host: host, backlog: make(chan *Conn, 64), done: make(chan struct{})}
 	n.listeners[host] = l
 	return l, nil
 }
 
-// Dialer returns the function by which host opens connections.
+// Dialer returns a dial function for connections that originate at host.
 //
-// The caller's name is bound here because faults are between two named hosts, and a dial
-// says only where to.
+// The source host is bound here because faults apply to a pair of hosts, and a dial names only its
+// destination.
 func (n *Net) Dialer(host string) func(ctx context.Context, addr string) (net.Conn, error) {
 	return func(ctx context.Context, addr string) (net.Conn, error) { return n.dial(ctx, host, addr) }
 }
 
+// dial connects two hosts. It fails with syscall.ECONNREFUSED if the destination is not listening.
+// While the link is cut, it blocks until the link is healed or ctx ends.
 func (n *Net) dial(ctx context.Context, from, to string) (net.Conn, error) {
 	for {
 		n.mu.Lock()
-		// Across a cut link a closed port cannot be told from an open one: a refusal is a
-		// packet, too.
-		l, cut, change := n.listeners[to], n.parted(from, to), n.change
+		// Across a cut link, a closed port looks the same as an open port, because the refusal is a
+		// packet too.
+		listener := n.listeners[to]
+		cut := n.isPartitioned(from, to)
+		changed := n.changed
 		n.mu.Unlock()
-		if !cut && l == nil {
+		if !cut && listener == nil {
 			return nil, fmt.Errorf("dial %s: %w", to, syscall.ECONNREFUSED)
 		}
 		if !cut {
-			a, b := n.pair(from, to)
+			client, server := n.newConnPair(from, to)
 			select {
-			case l.queue <- b:
-				return a, nil
-			case <-l.done:
-				_ = a.Close()
+			case listener.backlog <- server:
+				return client, nil
+			case <-listener.done:
+				_ = client.Close()
 				return nil, fmt.Errorf("dial %s: %w", to, syscall.ECONNREFUSED)
 			case <-ctx.Done():
-				_ = a.Close()
+				_ = client.Close()
 				return nil, ctx.Err()
 			}
 		}
-		// Where TCP would send its SYN again, this waits for the next change of a
-		// link: no timer runs that a test would have to wait out.
+		// TCP would retransmit its SYN here. This code waits for the next link change instead, so
+		// that tests do not have to wait for a retransmission timer.
 		select {
-		case <-change:
+		case <-changed:
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}
 	}
 }
 
-func (n *Net) pair(from, to string) (a, b *Conn) {
+// newConnPair creates and registers both ends of a connection, with the current delay and state of
+// the link. End a belongs to the host from, and end b to the host to.
+func (n *Net) newConnPair(from, to string) (a, b *Conn) {
 	ab, ba := newStream(), newStream()
 	a = &Conn{net: n, local: from, remote: to, in: ba, out: ab}
 	b = &Conn{net: n, local: to, remote: from, in: ab, out: ba}
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.conns[a], n.conns[b] = struct{}{}, struct{}{}
-	ab.slow(n.delayOf(from, to))
-	ba.slow(n.delayOf(to, from))
-	// The link may have been cut since dial has looked.
-	held := n.parted(from, to)
-	ab.hold(held)
-	ba.hold(held)
+	ab.setDelay(n.linkDelay(from, to))
+	ba.setDelay(n.linkDelay(to, from))
+	// The link may have been cut since dial checked it.
+	held := n.isPartitioned(from, to)
+	ab.setHeld(held)
+	ba.setHeld(held)
 	return a, b
 }
 
-// SetDelay has everything that is sent from now on, over new connections and those
-// that exist, take as long as f says; f may be called from any goroutine. What
-// is sent over one connection stays in order. Nil means no delay.
+// SetDelay delays all data that is sent from now on, over new and existing connections, by the
+// duration that f returns. f may be called from any goroutine. Data on one connection stays in
+// order. A nil f removes the delay.
 func (n *Net) SetDelay(f func(from, to string) time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.delay = f
 	for c := range n.conns {
-		c.out.slow(n.delayOf(c.local, c.remote))
+		c.out.setDelay(n.linkDelay(c.local, c.remote))
 	}
 }
 
-// delayOf is called with the lock held.
-func (n *Net) delayOf(from, to string) func() time.Duration {
+// linkDelay returns the delay function for one direction of a link, or nil if there is no delay.
+// Traffic within a host is never delayed. The caller must hold n.mu.
+func (n *Net) linkDelay(from, to string) func() time.Duration {
 	f := n.delay
 	if f == nil || from == to {
 		return nil
@@ -140,53 +151,56 @@ func (n *Net) delayOf(from, to string) func() time.Duration {
 	return func() time.Duration { return f(from, to) }
 }
 
-// Isolate cuts host off from every other host, present and future.
+// Isolate cuts host off from all other hosts, including those that are added later.
 //
-// Nobody is told: connections stay open and fall silent, as with a pulled cable.
-func (n *Net) Isolate(host string) { n.alter(func() { n.isolated[host] = true }) }
+// Connections stay open but deliver nothing, as if a cable had been pulled.
+func (n *Net) Isolate(host string) { n.updateLinks(func() { n.isolated[host] = true }) }
 
 // Rejoin heals every link of host.
 func (n *Net) Rejoin(host string) {
-	n.alter(func() {
+	n.updateLinks(func() {
 		delete(n.isolated, host)
 		maps.DeleteFunc(n.cut, func(l [2]string, _ bool) bool { return l[0] == host || l[1] == host })
 	})
 }
 
 // Cut stops all traffic between two hosts.
-func (n *Net) Cut(a, b string) { n.alter(func() { n.cut[link(a, b)] = true }) }
+func (n *Net) Cut(a, b string) { n.updateLinks(func() { n.cut[linkKey(a, b)] = true }) }
 
-// Heal joins every link; what was held arrives.
+// Heal restores all links. The data that was held is delivered.
 func (n *Net) Heal() {
-	n.alter(func() {
+	n.updateLinks(func() {
 		clear(n.cut)
 		clear(n.isolated)
 	})
 }
 
-// alter changes the links, and lets connections and waiting dials feel it at once.
-func (n *Net) alter(change func()) {
+// updateLinks calls change with the lock held, applies the new link states to the open connections,
+// and wakes the blocked dials.
+func (n *Net) updateLinks(change func()) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	change()
 	for c := range n.conns {
-		held := n.parted(c.local, c.remote)
-		c.in.hold(held)
-		c.out.hold(held)
+		held := n.isPartitioned(c.local, c.remote)
+		c.in.setHeld(held)
+		c.out.setHeld(held)
 	}
-	close(n.change)
-	n.change = make(chan struct{})
+	close(n.changed)
+	n.changed = make(chan struct{})
 }
 
-// parted is called with the lock held.
-//
-// A host always reaches itself, as over loopback.
-func (n *Net) parted(a, b string) bool {
-	return a != b && (n.cut[link(a, b)] || n.isolated[a] || n.isolated[b])
+// isPartitioned reports whether traffic between two hosts is blocked. A host always reaches itself,
+// as over loopback. The caller must hold n.mu.
+func (n *Net) isPartitioned(a, b string) bool {
+	if a == b {
+		return false
+	}
+	return n.cut[linkKey(a, b)] || n.isolated[a] || n.isolated[b]
 }
 
-// link names the same link for both directions.
-func link(a, b string) [2]string {
+// linkKey returns the map key of the link between two hosts, which is the same in both directions.
+func linkKey(a, b string) [2]string {
 	if a > b {
 		a, b = b, a
 	}
@@ -195,11 +209,11 @@ func link(a, b string) [2]string {
 
 // Listener is the open port of a host.
 type Listener struct {
-	net   *Net
-	host  string
-	queue chan *Conn
-	done  chan struct{}
-	once  sync.Once
+	net     *Net
+	host    string
+	backlog chan *Conn
+	done    chan struct{}
+	once    sync.Once
 }
 
 var _ net.Listener = (*Listener)(nil)
@@ -207,7 +221,7 @@ var _ net.Listener = (*Listener)(nil)
 // Accept implements net.Listener.
 func (l *Listener) Accept() (net.Conn, error) {
 	select {
-	case c := <-l.queue:
+	case c := <-l.backlog:
 		return c, nil
 	case <-l.done:
 		return nil, net.ErrClosed

@@ -61,7 +61,7 @@ func TestDelayKeepsOrder(t *testing.T) {
 		n.SetDelay(func(from, to string) time.Duration { return delay })
 		start := time.Now()
 		_, _ = c.Write([]byte("one"))
-		delay = time.Millisecond // the second must not overtake
+		delay = time.Millisecond // The second write must not overtake the first.
 		_, _ = c.Write([]byte("two"))
 		_ = c.Close()
 		got, err := io.ReadAll(s)
