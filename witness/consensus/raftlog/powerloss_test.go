@@ -24,19 +24,22 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// The power goes: what was written but not synced is lost. The log is on an
-// ext4 in a file behind a loop device; what the file system has not yet flushed
-// to that device is in the page cache above it and not in the file. So a copy of
-// the file, taken while the writer stands still, is the disk after a power cut.
+// These tests simulate a power loss, in which data that was written but not synced is lost. The log
+// is on an ext4 file system in an image file behind a loop device. Data that the file system has
+// not flushed is in the page cache above the device, and not in the image. A copy of the image,
+// taken while the writer is stopped, therefore equals the disk after a power loss.
 
 const (
-	childEnv   = "QUORATE_RAFTLOG_TEST_CHILD"
-	powerCuts  = 12 // per kind of log
-	imageSize  = "96M"
-	maxWriting = 700 * time.Millisecond // a writer runs at most that long
+	childEnv = "QUORATE_RAFTLOG_TEST_CHILD"
+	// powerCuts is the number of simulated power losses for each kind of log.
+	powerCuts = 12
+	imageSize = "96M"
+	// maxWriting is the longest time that a writer runs.
+	maxWriting = 700 * time.Millisecond
 )
 
-func command(t *testing.T, name string, args ...string) string {
+// runCommand runs a program and returns its trimmed output. It fails the test on an error.
+func runCommand(t *testing.T, name string, args ...string) string {
 	t.Helper()
 	out, err := exec.Command(name, args...).CombinedOutput()
 	if err != nil {
@@ -45,46 +48,51 @@ func command(t *testing.T, name string, args ...string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// mounted mounts an image on a directory of its own.
-func mounted(t *testing.T, image string) (dir string, unmount func()) {
+// mountImage mounts an ext4 image on a new temporary directory.
+func mountImage(t *testing.T, image string) (dir string, unmount func()) {
 	t.Helper()
 	dir = t.TempDir()
-	loop := command(t, "losetup", "--find", "--show", image)
-	command(t, "mount", "-t", "ext4", loop, dir)
+	loop := runCommand(t, "losetup", "--find", "--show", image)
+	runCommand(t, "mount", "-t", "ext4", loop, dir)
 	unmount = sync.OnceFunc(func() {
-		// Lazily: laboratories beside this one walk and copy all mounts, and may hold this one for a moment. Its image is not read again.
-		command(t, "umount", "--lazy", dir)
-		command(t, "losetup", "--detach", loop)
+		// Unmount lazily, because concurrent test environments walk and copy all mounts, and may
+		// keep this mount busy for a moment. The image is not read again.
+		runCommand(t, "umount", "--lazy", dir)
+		runCommand(t, "losetup", "--detach", loop)
 	})
 	t.Cleanup(unmount)
 	return dir, unmount
 }
 
+// newImage creates a file with an empty ext4 file system and returns its path.
 func newImage(t *testing.T) string {
 	t.Helper()
 	if os.Getuid() != 0 {
 		t.Fatal("this test mounts file systems: run it as root")
 	}
 	image := filepath.Join(t.TempDir(), "disk")
-	command(t, "truncate", "-s", imageSize, image)
-	command(t, "mkfs.ext4", "-q", "-F", image)
+	runCommand(t, "truncate", "-s", imageSize, image)
+	runCommand(t, "mkfs.ext4", "-q", "-F", image)
 	return image
 }
 
-// acknowledged is what a writer says that it has done.
-type acknowledged struct {
+// ackedState is the state of the log that a writer process has reported as durable.
+type ackedState struct {
 	first, last, term, vote uint64
-	generation              map[uint64]uint64 // of each entry, removed ones included
-	keep                    uint64            // the log may have been cut behind this entry
+	// generation is keyed by entry index, and includes deleted entries.
+	generation map[uint64]uint64
+	keep       uint64 // The entries after this index may have been deleted.
 }
 
-// hear takes in a line of the writer; the last one may be torn.
-func (a *acknowledged) hear(line string) bool {
+// parseWriterLine updates the state from one line of the writer's output. It returns false for a
+// malformed line, since the last line may be incomplete.
+func (a *ackedState) parseWriterLine(line string) bool {
 	if _, err := fmt.Sscanf(line, "cutting behind %d", &a.keep); err == nil {
 		return true
 	}
 	var from, generation uint64
-	if _, err := fmt.Sscanf(line, "done %d %d %d %d %d %d", &a.first, &a.last, &a.term, &a.vote, &from, &generation); err != nil {
+	if _, err := fmt.Sscanf(line, "done %d %d %d %d %d %d", &a.first, &a.last, &a.term, &a.vote, &from,
+		&generation); err != nil {
 		return false
 	}
 	a.keep = a.last
@@ -94,16 +102,18 @@ func (a *acknowledged) hear(line string) bool {
 	return true
 }
 
-func (a *acknowledged) String() string {
+func (a *ackedState) String() string {
 	return fmt.Sprintf("%d..%d, term %d, vote in %d", a.first, a.last, a.term, a.vote)
 }
 
-// writer is a process that writes to a log and says what is done.
+// writer is a child process that writes to a log and prints each completed operation.
 type writer struct {
 	cmd   *exec.Cmd
 	lines chan string
 }
 
+// startWriter runs TestChildWriter in a child process, and waits until the child has opened the
+// log.
 func startWriter(t *testing.T, kind, dir string, seed uint64) *writer {
 	t.Helper()
 	cmd := exec.Command(os.Args[0], "-test.run=^TestChildWriter$")
@@ -123,37 +133,39 @@ func startWriter(t *testing.T, kind, dir string, seed uint64) *writer {
 	return w
 }
 
-// kill ends the writer and adds what it has said to a.
-func (w *writer) kill(t *testing.T, a *acknowledged) {
+// kill kills the writer, and adds the operations that the writer has reported to acked.
+func (w *writer) kill(t *testing.T, acked *ackedState) {
 	t.Helper()
 	must.NoError(t, w.cmd.Process.Kill())
 	for line := range w.lines {
-		if !a.hear(line) {
+		if !acked.parseWriterLine(line) {
 			break
 		}
 	}
-	for range w.lines { // to its end
+	for range w.lines { // Drain the output.
 	}
-	_ = w.cmd.Wait() // it was killed
+	_ = w.cmd.Wait() // The error only reports the kill.
 }
 
-// TestChildWriter writes until it is killed: entries of many sizes in batches,
-// now and then a term, a vote, a removed end, a removed beginning.
+// TestChildWriter is the child process of the other tests, and writes until it is killed. It
+// appends batches of entries of various sizes. Occasionally it stores a term or a vote, or deletes
+// a suffix or a prefix of the log.
 func TestChildWriter(t *testing.T) {
 	var kind, dir string
 	var seed uint64
 	if _, err := fmt.Sscan(os.Getenv(childEnv), &kind, &seed, &dir); err != nil {
 		t.Skip("runs as a child of another test")
 	}
-	logs, stable, _, err := openKind(kind, dir)
+	logs, stable, _, err := openStoreOfKind(kind, dir)
 	must.NoError(t, err)
 	fmt.Println("open")
 	rnd := rand.New(rand.NewPCG(seed, 1))
-	first, last := bounds(t, logs)
+	first, last := indexRange(t, logs)
 	first = max(first, 1)
-	term, _ := stable.GetUint64([]byte("CurrentTerm")) // not found: 0
+	term, _ := stable.GetUint64([]byte("CurrentTerm")) // A missing key yields 0.
 	vote, _ := stable.GetUint64([]byte("LastVoteTerm"))
-	generation := seed * 1_000_000 // rises when the end is removed: new entries differ from old ones
+	// The generation increases when a suffix is deleted, so that new entries differ from old ones.
+	generation := seed * 1_000_000
 	for {
 		from := last + 1
 		var err error
@@ -175,12 +187,12 @@ func TestChildWriter(t *testing.T) {
 			err = logs.DeleteRange(first, to)
 			first = to + 1
 		default:
-			var ls []*raft.Log
+			var batch []*raft.Log
 			for range 1 + rnd.IntN(20) {
 				last++
-				ls = append(ls, written(last, generation))
+				batch = append(batch, generateEntry(last, generation))
 			}
-			err = logs.StoreLogs(ls)
+			err = logs.StoreLogs(batch)
 		}
 		must.NoError(t, err)
 		if _, err := fmt.Printf("done %d %d %d %d %d %d\n", first, last, term, vote, from, generation); err != nil {
@@ -189,17 +201,18 @@ func TestChildWriter(t *testing.T) {
 	}
 }
 
-// written says what entry i is.
-func written(i, generation uint64) *raft.Log {
+// generateEntry returns the entry that the writer stores at index i. Its term is the generation.
+func generateEntry(i, generation uint64) *raft.Log {
 	size := 200 + int(i*7919%3000)
 	if i%97 == 0 {
 		size = 100 << 10
 	}
-	return entries(generation, size)(i)
+	return makeEntries(generation, size)(i)
 }
 
-// openKind opens a log of one of the kinds that are compared.
-func openKind(kind, dir string) (raft.LogStore, raft.StableStore, func() error, error) {
+// openStoreOfKind opens a store of the kind "wal" (this package), "bolt" or "bolt-nosync". It
+// returns the log store, the stable store and a function that closes them.
+func openStoreOfKind(kind, dir string) (raft.LogStore, raft.StableStore, func() error, error) {
 	if kind == "wal" {
 		s, err := Open(dir, hclog.NewNullLogger())
 		if err != nil {
@@ -209,7 +222,11 @@ func openKind(kind, dir string) (raft.LogStore, raft.StableStore, func() error, 
 	}
 	b, err := raftboltdb.New(raftboltdb.Options{
 		Path: filepath.Join(dir, "bolt"), NoSync: kind == "bolt-nosync",
-		BoltOptions: &bbolt.Options{Timeout: lockTime, FreelistType: bbolt.FreelistMapType, NoSync: kind == "bolt-nosync"},
+		BoltOptions: &bbolt.Options{
+			Timeout:      lockTimeout,
+			FreelistType: bbolt.FreelistMapType,
+			NoSync:       kind == "bolt-nosync",
+		},
 	})
 	if err != nil {
 		return nil, nil, nil, err
@@ -217,16 +234,17 @@ func openKind(kind, dir string) (raft.LogStore, raft.StableStore, func() error, 
 	return b, b, b.Close, nil
 }
 
-// lost opens a log after a power cut and says what is missing of what was
-// acknowledged. What is there besides is acknowledged from now on.
-func lost(t *testing.T, kind, dir string, a *acknowledged) error {
+// checkNothingLost opens a log after a crash or a power loss, and returns an error if an
+// acknowledged entry, term or vote is missing. It records the generations of any further entries in
+// acked, because they count as acknowledged from now on.
+func checkNothingLost(t *testing.T, kind, dir string, acked *ackedState) error {
 	t.Helper()
 	var logs raft.LogStore
 	var stable raft.StableStore
 	var closeAll func() error
 	err := func() (err error) {
-		defer faultsToErrors(&err)()
-		logs, stable, closeAll, err = openKind(kind, dir)
+		defer recoverFaultsAsError(&err)()
+		logs, stable, closeAll, err = openStoreOfKind(kind, dir)
 		return err
 	}()
 	if err != nil {
@@ -237,28 +255,31 @@ func lost(t *testing.T, kind, dir string, a *acknowledged) error {
 			t.Error(err)
 		}
 	}()
-	// What was under way may be there or not: an append, a removed end.
-	first, last := bounds(t, logs)
-	if last < a.keep || a.keep > 0 && first == 0 {
+	// An append or a suffix deletion that was in progress may or may not have taken effect.
+	first, last := indexRange(t, logs)
+	if last < acked.keep || acked.keep > 0 && first == 0 {
 		return fmt.Errorf("the log is %d..%d", first, last)
 	}
-	for i := max(a.first, first, 1); i <= a.keep; i++ { // from 1: the power may go before anything is acknowledged
+	// Start at 1 or later, because the power may fail before anything is acknowledged.
+	for i := max(acked.first, first, 1); i <= acked.keep; i++ {
 		var l raft.Log
 		if err := logs.GetLog(i, &l); err != nil {
 			return fmt.Errorf("entry %d of %d..%d: %w", i, first, last, err)
 		}
-		if want := written(i, a.generation[i]); l.Index != i || l.Term != want.Term || string(l.Data) != string(want.Data) {
+		if want := generateEntry(i, acked.generation[i]); l.Index != i || l.Term != want.Term ||
+			string(l.Data) != string(want.Data) {
 			return fmt.Errorf("entry %d is not what was written", i)
 		}
 	}
-	for i := a.keep + 1; i <= last; i++ { // written, but the writer could not say so any more
+	// These entries were written, but the writer had no time to report them.
+	for i := acked.keep + 1; i <= last; i++ {
 		var l raft.Log
 		if err := logs.GetLog(i, &l); err != nil {
 			return fmt.Errorf("entry %d of %d..%d: %w", i, first, last, err)
 		}
-		a.generation[i] = l.Term
+		acked.generation[i] = l.Term
 	}
-	for key, want := range map[string]uint64{"CurrentTerm": a.term, "LastVoteTerm": a.vote} {
+	for key, want := range map[string]uint64{"CurrentTerm": acked.term, "LastVoteTerm": acked.vote} {
 		if got, err := stable.GetUint64([]byte(key)); want > 0 && err != nil || got < want {
 			return fmt.Errorf("%s is %d (%w), acknowledged was %d", key, got, err, want)
 		}
@@ -266,32 +287,33 @@ func lost(t *testing.T, kind, dir string, a *acknowledged) error {
 	return nil
 }
 
-// cutPower lets a writer run for a random time on a new file system and takes
-// the power away.
-func cutPower(t *testing.T, kind string, seed uint64) (*acknowledged, error) {
+// cutPower runs a writer for a random time on a new file system and simulates a power loss. It
+// returns the acknowledged state, and an error if any of that state was lost.
+func cutPower(t *testing.T, kind string, seed uint64) (*ackedState, error) {
 	t.Helper()
 	image := newImage(t)
-	dir, unmount := mounted(t, image)
+	dir, unmount := mountImage(t, image)
 	rnd := rand.New(rand.NewPCG(seed, 2))
 	w := startWriter(t, kind, dir, seed)
-	time.Sleep(time.Duration(rnd.Int64N(int64(maxWriting)))) // the moment is what varies
-	// Stopped, not killed: a process that ends would sync nothing either, but
-	// the page cache is copied beside a writer that stands still.
+	time.Sleep(time.Duration(rnd.Int64N(int64(maxWriting)))) // Vary the moment of the power loss.
+	// Stop the writer instead of killing it. An exiting process would not sync either, but the
+	// image must be copied while the writer makes no progress.
 	must.NoError(t, w.cmd.Process.Signal(syscall.SIGSTOP))
 	// The signal takes effect later. Until all threads have stopped, the writer could acknowledge
 	// entries that the copy does not contain.
 	var status syscall.WaitStatus
 	must.Get(syscall.Wait4(w.cmd.Process.Pid, &status, syscall.WUNTRACED, nil))(t)
 	after := filepath.Join(t.TempDir(), "after")
-	command(t, "cp", "--sparse=always", image, after)
-	a := &acknowledged{generation: map[uint64]uint64{}}
-	w.kill(t, a)
+	runCommand(t, "cp", "--sparse=always", image, after)
+	acked := &ackedState{generation: map[uint64]uint64{}}
+	w.kill(t, acked)
 	unmount()
-	dir, unmount = mounted(t, after) // replays the journal of ext4
+	dir, unmount = mountImage(t, after) // Mounting replays the ext4 journal.
 	defer unmount()
-	return a, lost(t, kind, dir, a)
+	return acked, checkNothingLost(t, kind, dir, acked)
 }
 
+// TestPowerLoss checks that no acknowledged write is lost in a power loss.
 func TestPowerLoss(t *testing.T) {
 	for _, kind := range []string{"wal", "bolt"} {
 		t.Run(kind, func(t *testing.T) {
@@ -311,7 +333,7 @@ func TestPowerLoss(t *testing.T) {
 	}
 }
 
-// The test can fail: a log that is not synced loses entries.
+// TestPowerLossIsNoticed checks the simulation itself: a log that never syncs must lose entries.
 func TestPowerLossIsNoticed(t *testing.T) {
 	for seed := range uint64(powerCuts) {
 		if a, err := cutPower(t, "bolt-nosync", seed); err != nil {
@@ -322,56 +344,56 @@ func TestPowerLossIsNoticed(t *testing.T) {
 	t.Error("a log without syncs lost nothing: the power cut of this test is none")
 }
 
-// A killed process leaves what it has written, synced or not. The next one goes
-// on where it ended, many times over.
+// TestKilledWriter repeatedly kills a writer and starts another on the same log. A killed process
+// leaves behind all that it wrote, synced or not, and the next process continues from there.
 func TestKilledWriter(t *testing.T) {
 	dir := t.TempDir()
-	a := &acknowledged{generation: map[uint64]uint64{}}
+	a := &ackedState{generation: map[uint64]uint64{}}
 	for round := range uint64(20) {
 		w := startWriter(t, "wal", dir, round)
 		time.Sleep(time.Duration(rand.New(rand.NewPCG(round, 3)).Int64N(int64(maxWriting) / 4)))
 		w.kill(t, a)
-		if err := lost(t, "wal", dir, a); err != nil {
+		if err := checkNothingLost(t, "wal", dir, a); err != nil {
 			t.Fatalf("round %d, acknowledged %s: %v", round, a, err)
 		}
 	}
 }
 
-// A process that was killed may have written what it had not yet synced. The
-// next one reads it, and Raft counts it: so it has to be synced by then.
+// TestPowerLossAfterAKill checks that Open syncs the entries that a killed process wrote without
+// syncing. Raft treats those entries as durable once it has read them.
 func TestPowerLossAfterAKill(t *testing.T) {
-	c := entries(1, 1000)
+	c := makeEntries(1, 1000)
 	image := newImage(t)
-	dir, unmount := mounted(t, image)
+	dir, unmount := mountImage(t, image)
 	s := mustOpen(t, dir)
-	add(t, s, 1, 100, c, 10)
+	appendEntries(t, s, 1, 100, c, 10)
 	before := copyLog(t, dir)
-	add(t, s, 101, 150, c, 10)
+	appendEntries(t, s, 101, 150, c, 10)
 	mustClose(t, s)
-	whole := must.ReadFile(t, segments(t, dir)[0])
-	// The same log, synced up to 100, with the rest written but not synced.
-	path := segments(t, dir)[0]
-	must.NoError(t, os.RemoveAll(filepath.Join(dir, folder)))
+	whole := must.ReadFile(t, listSegments(t, dir)[0])
+	// Recreate the same log with the entries up to 100 synced, and the rest written but not synced.
+	path := listSegments(t, dir)[0]
+	must.NoError(t, os.RemoveAll(filepath.Join(dir, logDirName)))
 	must.NoError(t, os.CopyFS(dir, os.DirFS(before)))
-	command(t, "sync", "-f", dir)
+	runCommand(t, "sync", "-f", dir)
 	f := must.Get(os.OpenFile(path, os.O_RDWR, 0))(t)
-	must.Get(f.WriteAt(whole[:end(whole)], 0))(t)
+	must.Get(f.WriteAt(whole[:dataEnd(whole)], 0))(t)
 	must.NoError(t, f.Close())
 	s = mustOpen(t, dir)
-	holds(t, s, 1, 150, c)
+	assertEntries(t, s, 1, 150, c)
 	after := filepath.Join(t.TempDir(), "after")
-	command(t, "cp", "--sparse=always", image, after)
+	runCommand(t, "cp", "--sparse=always", image, after)
 	mustClose(t, s)
 	unmount()
-	dir, _ = mounted(t, after)
+	dir, _ = mountImage(t, after)
 	s = mustOpen(t, dir)
-	holds(t, s, 1, 150, c)
+	assertEntries(t, s, 1, 150, c)
 	mustClose(t, s)
 }
 
-// smallDisk returns a directory on a file system of its own, with a file that
-// can be removed to make room.
-func smallDisk(t *testing.T, size string, ballast int) (dir, file string) {
+// mountSmallDisk mounts a tmpfs of the given size. It returns the mount point, and a ballast file
+// that can be deleted to free space.
+func mountSmallDisk(t *testing.T, size string, ballast int) (dir, file string) {
 	t.Helper()
 	dir = t.TempDir()
 	must.NoError(t, syscall.Mount("tmpfs", dir, "tmpfs", 0, "size="+size))
@@ -385,38 +407,38 @@ func smallDisk(t *testing.T, size string, ballast int) (dir, file string) {
 	return dir, file
 }
 
-// A full disk shows when the next segment begins. raft-wal then refuses
-// everything for ever, so the witness must be told to start again; nothing that
-// was acknowledged is lost, and with room the log goes on.
+// TestFullDiskLosesNothing fills the disk, which makes the creation of the next segment fail.
+// raft-wal then refuses all writes, so the error must ask for a restart. No acknowledged entry may
+// be lost, and the log must work again once there is space.
 func TestFullDiskLosesNothing(t *testing.T) {
-	dir, ballast := smallDisk(t, "18m", 6<<20)
-	c := entries(1, 100<<10)
+	dir, ballast := mountSmallDisk(t, "18m", 6<<20)
+	c := makeEntries(1, 100<<10)
 	s := mustOpen(t, dir)
 	last := uint64(0)
 	var err error
 	for ; err == nil && last < 200; last++ {
 		err = s.StoreLog(c(last + 1))
 	}
-	last-- // the one that failed
+	last-- // The last write failed.
 	if !errors.Is(err, ErrSegmentCreate) {
 		t.Fatalf("after %d entries: %v", last, err)
 	}
 	if err := s.StoreLogs([]*raft.Log{c(last + 1)}); !errors.Is(err, ErrSegmentCreate) {
 		t.Errorf("once more: %v", err)
 	}
-	holds(t, s, 1, last, c)
+	assertEntries(t, s, 1, last, c)
 	if err := s.Close(); err != nil {
-		t.Logf("closing: %v", err) // there may be no room for the floor
+		t.Logf("closing: %v", err) // There may be no space to store the floor.
 	}
 	if s, err := Open(dir, hclog.NewNullLogger()); err == nil {
-		holds(t, s, 1, last, c) // the empty next segment may exist, only not with its full size
+		assertEntries(t, s, 1, last, c) // The empty next segment may exist, but without its full size.
 		mustClose(t, s)
 	} else if !strings.Contains(err.Error(), "MiB of disk space and start the witness again") {
 		t.Errorf("opening with a full disk: %v", err)
 	}
 	must.NoError(t, os.Remove(ballast))
 	s = mustOpen(t, dir)
-	holds(t, s, 1, last, c)
-	add(t, s, last+1, last+20, c, 1)
-	mustClose(t, reopened(t, s, dir, 1, last+20, c))
+	assertEntries(t, s, 1, last, c)
+	appendEntries(t, s, last+1, last+20, c, 1)
+	mustClose(t, assertEntriesAfterReopen(t, s, dir, 1, last+20, c))
 }

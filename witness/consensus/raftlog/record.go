@@ -11,30 +11,30 @@ import (
 	wal "github.com/hashicorp/raft-wal"
 )
 
-// A record is one entry as it is given to raft-wal, as the data of an entry with
-// the same index. (A codec of our own would be the place for it, but raft-wal
-// v0.4.2 cannot open a log that was written with one.)
+// A record wraps one Raft log entry with a checksum. It is passed to raft-wal as the data of an
+// entry with the same index. A custom codec would be the natural place for this, but raft-wal
+// v0.4.2 cannot open a log that was written with one. The layout is, in little endian:
 //
 //	magic[4] crc[4] size[4] synced[8] entry…
 //
-// in little endian. The checksum is CRC-32C of everything behind it; size is
-// that of the whole record; entry is raft-wal's own encoding. Every entry up to
-// synced was on the disk before this one was written: so if a record is found
-// behind the end of a log that does not reach synced, acknowledged entries are
-// missing.
+// crc is the CRC-32C of all bytes that follow it. size is the length of the whole record. entry
+// uses raft-wal's own encoding. synced is the index up to which all entries were on disk before
+// this record was written. If a log ends before the synced index of any intact record, acknowledged
+// entries have been lost.
 const (
 	magic      = "\xc3QL1"
 	headerSize = 20
 )
 
 var (
-	castagnoli = crc32.MakeTable(crc32.Castagnoli)
-	binaryV1   wal.BinaryCodec
-	errRecord  = errors.New("the Raft log record has a wrong checksum")
+	castagnoli   = crc32.MakeTable(crc32.Castagnoli)
+	binaryV1     wal.BinaryCodec
+	errBadRecord = errors.New("the Raft log record has a wrong checksum")
 )
 
-// seal makes l a record.
-func seal(l *raft.Log, synced uint64) (*raft.Log, error) {
+// encodeRecord returns a log entry with the index of l, whose data is the record for l. synced is
+// the index up to which the log is already on disk.
+func encodeRecord(l *raft.Log, synced uint64) (*raft.Log, error) {
 	var b bytes.Buffer
 	b.Grow(headerSize + len(l.Data) + len(l.Extensions) + 64)
 	b.Write(make([]byte, headerSize))
@@ -49,24 +49,26 @@ func seal(l *raft.Log, synced uint64) (*raft.Log, error) {
 	return &raft.Log{Index: l.Index, Data: rec}, nil
 }
 
-// unseal reads what seal has made.
-func unseal(sealed, l *raft.Log) error {
-	rec, _, ok := parse(sealed.Data)
-	if !ok || len(rec) != len(sealed.Data) {
-		return errRecord
+// decodeRecord reverses encodeRecord and stores the original entry in l. It returns errBadRecord if
+// the record is damaged or belongs to another index.
+func decodeRecord(record, l *raft.Log) error {
+	rec, _, ok := parseRecord(record.Data)
+	if !ok || len(rec) != len(record.Data) {
+		return errBadRecord
 	}
 	if err := binaryV1.Decode(rec[headerSize:], l); err != nil {
 		return err
 	}
-	// An intact record at the wrong place, as after a write that the disk has misdirected.
-	if l.Index != sealed.Index {
-		return errRecord
+	// An intact record can be at the wrong index if the disk misdirected a write.
+	if l.Index != record.Index {
+		return errBadRecord
 	}
 	return nil
 }
 
-// parse returns the record at the beginning of b, if there is an intact one.
-func parse(b []byte) (rec []byte, synced uint64, ok bool) {
+// parseRecord returns the record at the start of b and its synced index. ok is false if b does not
+// start with a complete record that has a valid checksum.
+func parseRecord(b []byte) (rec []byte, synced uint64, ok bool) {
 	if len(b) < headerSize || string(b[:4]) != magic {
 		return nil, 0, false
 	}
@@ -81,10 +83,10 @@ func parse(b []byte) (rec []byte, synced uint64, ok bool) {
 	return rec, binary.LittleEndian.Uint64(rec[12:]), true
 }
 
-// promised returns the highest synced index that any intact record of a segment
-// names, from an offset on. It reads a little at a time: most of a segment is
-// empty, and a witness is to stay small.
-func promised(r io.ReaderAt, from, size int64) (uint64, error) {
+// findHighestSyncedIndex returns the highest synced index in any intact record of a segment, or 0
+// if there is no such record. It searches from the offset from up to size. It reads in small blocks
+// to keep memory use low, since most of a segment is empty.
+func findHighestSyncedIndex(r io.ReaderAt, from, size int64) (uint64, error) {
 	var highest uint64
 	buf := make([]byte, 64<<10)
 	for from < size {
@@ -94,13 +96,13 @@ func promised(r io.ReaderAt, from, size int64) (uint64, error) {
 		}
 		i := bytes.Index(buf[:n], []byte(magic))
 		if i < 0 {
-			from += int64(max(n-len(magic)+1, 1)) // it may lie across the end
+			from += int64(max(n-len(magic)+1, 1)) // The magic may span the end of the block.
 			continue
 		}
 		from += int64(i)
-		// The frames of raft-wal cannot be followed beyond a damage, so records are found
-		// by their magic. One in the data of an entry would need a right checksum, too.
-		synced, length, err := recordAt(r, from, size)
+		// The frames of raft-wal cannot be followed past damage, so records are found by their
+		// magic. A magic in the data of an entry counts only if it also has a valid checksum.
+		synced, length, err := readRecordAt(r, from, size)
 		if err != nil {
 			return 0, err
 		}
@@ -110,25 +112,26 @@ func promised(r io.ReaderAt, from, size int64) (uint64, error) {
 	return highest, nil
 }
 
-// recordAt reads the record at an offset; its length is 0 if it is not intact.
-func recordAt(r io.ReaderAt, at, size int64) (synced uint64, length int64, err error) {
-	head := make([]byte, headerSize)
-	if at+headerSize > size {
+// readRecordAt returns the synced index and the length of the record at an offset in a file of the
+// given size. The length is 0 if there is no intact record at the offset.
+func readRecordAt(r io.ReaderAt, offset, size int64) (synced uint64, length int64, err error) {
+	header := make([]byte, headerSize)
+	if offset+headerSize > size {
 		return 0, 0, nil
 	}
-	if _, err := r.ReadAt(head, at); err != nil && !errors.Is(err, io.EOF) {
+	if _, err := r.ReadAt(header, offset); err != nil && !errors.Is(err, io.EOF) {
 		return 0, 0, err
 	}
-	length = int64(binary.LittleEndian.Uint32(head[8:]))
-	// Before anything is allocated: the length is not checked yet.
-	if length < headerSize || at+length > size {
+	length = int64(binary.LittleEndian.Uint32(header[8:]))
+	// Check the bounds before allocating, because the checksum has not verified the length yet.
+	if length < headerSize || offset+length > size {
 		return 0, 0, nil
 	}
-	whole := make([]byte, length)
-	if _, err := r.ReadAt(whole, at); err != nil && !errors.Is(err, io.EOF) {
+	record := make([]byte, length)
+	if _, err := r.ReadAt(record, offset); err != nil && !errors.Is(err, io.EOF) {
 		return 0, 0, err
 	}
-	if _, synced, ok := parse(whole); ok {
+	if _, synced, ok := parseRecord(record); ok {
 		return synced, length, nil
 	}
 	return 0, 0, nil

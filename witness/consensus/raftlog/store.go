@@ -20,39 +20,43 @@ import (
 
 const (
 	stableFile = "stable.db"
-	lockTime   = 2 * time.Second // a witness that is restarted waits for its predecessor
+	// lockTimeout is how long a restarted witness waits for the previous process to release its
+	// locks.
+	lockTimeout = 2 * time.Second
 )
 
-// segmentSize is what a segment takes on the disk from its beginning. The 10,000
-// entries that Raft keeps behind a snapshot take one or two, for entries of a few
-// hundred bytes, and 32 to 64 MiB in all; a small disk can do that. In a smaller one the
-// few syncs for the next segment would show in the 99th percentile of the writes
-// of a busy leader. Larger entries fit, too; they make a segment longer.
-// Only tests change it.
+// segmentSize is the number of bytes that are preallocated for each segment. Only tests change it.
+//
+// Raft keeps 10,000 entries before the latest snapshot. At a few hundred bytes each, they fill one
+// or two segments, and the log takes 32 to 64 MiB in total, which fits on a small disk. With
+// smaller segments, the extra syncs for starting a segment would show in the 99th percentile of a
+// busy leader's write latency. An entry that does not fit makes its segment longer.
 var segmentSize = 16 << 20
 
-// floorKey holds, in the stable store, an index that the log has reached: a log
-// that ends before it has lost entries. It is written when the log is opened
-// and closed, and lowered before entries are deleted.
+// floorKey is the key of the floor in the stable store. The floor is an index that the log is known
+// to have reached, so a log that ends before the floor has lost entries. The floor is raised when
+// the log is opened or closed, and lowered before entries are deleted from the end.
 var floorKey = []byte("QuorateLogFloor")
 
-// MinFreeBytes is how many bytes the log needs on its disk for the time to come: a segment is
-// begun before the last one is given back.
+// MinFreeBytes is the free disk space that the log needs to keep working. A new segment is created
+// before an old one is deleted.
 const MinFreeBytes = 32 << 20
 
-// ErrSegmentCreate is returned by every write after raft-wal could not begin the next
-// segment, as on a full disk. Nothing acknowledged is lost, but only opening
-// the log again, once there is room, helps.
-var ErrSegmentCreate = errors.New("cannot create the next Raft log segment. Free up disk space and restart this witness")
+// ErrSegmentCreate is returned by every write after raft-wal has failed to create the next segment,
+// for example on a full disk. No acknowledged entry is lost. The only way to recover is to free
+// disk space and open the log again.
+var ErrSegmentCreate = errors.New("cannot create the next Raft log segment. " +
+	"Free up disk space and restart this witness")
 
 // Store is an open log. It implements raft.LogStore and raft.MonotonicLogStore.
 type Store struct {
 	wal    *wal.WAL
 	stable *raftboltdb.BoltStore
-	lock   *os.File // of the data directory; nil while the log is being built
+	// lock holds the lock on the data directory. It is nil while the log is being created.
+	lock *os.File
 
-	writing sync.Mutex // Raft compacts the log beside its writes
-	synced  uint64     // every entry up to here is on the disk
+	writeMu sync.Mutex // Raft compacts the log concurrently with appends.
+	synced  uint64     // All entries up to this index are on disk.
 	floor   uint64     // see floorKey
 }
 
@@ -61,33 +65,35 @@ var (
 	_ raft.MonotonicLogStore = (*Store)(nil)
 )
 
-// openDir opens the two stores in dir and checks every entry.
+// openDir opens the log and the stable store (term and vote) in dir, and verifies every entry.
 func openDir(dir string, log hclog.Logger) (s *Store, err error) {
-	defer faultsToErrors(&err)()
+	defer recoverFaultsAsError(&err)()
 	if err := syncAll(dir); err != nil {
 		return nil, err
 	}
-	if err := checkTail(dir); err != nil {
+	if err := checkAndRepairTail(dir); err != nil {
 		return nil, err
 	}
 	s = &Store{}
-	// Term and vote are kept beside raft-wal, in a file that is ours to lock and to check.
+	// The term and the vote are not stored in raft-wal, but in a separate file that this package
+	// can lock and check.
 	if s.stable, err = openBolt(filepath.Join(dir, stableFile)); err != nil {
 		return nil, err
 	}
 	if s.wal, err = wal.Open(dir, wal.WithSegmentSize(segmentSize), wal.WithLogger(log)); err != nil {
 		return nil, errors.Join(err, s.stable.Close())
 	}
-	if err := s.check(); err != nil {
-		// Not s.Close: the floor has to refuse this log the next time, too.
+	if err := s.verifyLog(); err != nil {
+		// Do not call s.Close, which may update the floor. The floor must reject this log at the
+		// next start too.
 		return nil, errors.Join(err, s.wal.Close(), s.stable.Close())
 	}
 	return s, nil
 }
 
-// syncAll syncs what is in dir. A process that was killed may have written an
-// entry or a vote without syncing it; whoever reads it counts it as stored, and
-// raft-wal and bbolt do not sync when they open a file.
+// syncAll syncs dir and all regular files in it. A killed process may have written an entry or a
+// vote without syncing it. Raft treats everything that it reads as durable, and neither raft-wal
+// nor bbolt syncs a file when opening it.
 func syncAll(dir string) error {
 	files, err := os.ReadDir(dir)
 	if err != nil {
@@ -108,10 +114,10 @@ func syncAll(dir string) error {
 	return atomicfile.SyncDir(dir)
 }
 
-// faultsToErrors makes errors of two things while a log is opened: the panic of
-// bbolt on a damaged page, and the memory fault on a file that was cut short
-// behind its map. Defer what it returns.
-func faultsToErrors(err *error) func() {
+// recoverFaultsAsError turns two failures during the opening of a log into an error in *err: a
+// panic of bbolt on a damaged page, and a memory fault on a mapped file that was truncated. The
+// caller must defer the returned function.
+func recoverFaultsAsError(err *error) func() {
 	before := debug.SetPanicOnFault(true)
 	return func() {
 		debug.SetPanicOnFault(before)
@@ -121,18 +127,19 @@ func faultsToErrors(err *error) func() {
 	}
 }
 
-// openBolt waits for the lock of the file no longer than lockTime; bbolt would wait for
-// ever.
+// openBolt opens a bbolt store. It waits at most lockTimeout for the file lock, whereas bbolt would
+// wait forever by default.
 func openBolt(path string) (*raftboltdb.BoltStore, error) {
 	return raftboltdb.New(raftboltdb.Options{
 		Path:        path,
-		BoltOptions: &bbolt.Options{Timeout: lockTime, FreelistType: bbolt.FreelistMapType},
+		BoltOptions: &bbolt.Options{Timeout: lockTimeout, FreelistType: bbolt.FreelistMapType},
 	})
 }
 
-// check reads everything, and raises the floor.
-func (s *Store) check() error {
-	if err := scan(s); err != nil {
+// verifyLog reads all entries and checks that the log reaches the floor (see floorKey). It then
+// raises the floor to the last index.
+func (s *Store) verifyLog() error {
+	if err := readAllEntries(s); err != nil {
 		return err
 	}
 	last, err := s.wal.LastIndex()
@@ -143,19 +150,20 @@ func (s *Store) check() error {
 	if err != nil && !errors.Is(err, raftboltdb.ErrKeyNotFound) {
 		return err
 	}
-	// A log that was cut at the end of an entry looks sound in itself; only the floor
-	// tells.
+	// A log that was truncated at an entry boundary looks valid. Only the floor reveals the loss.
 	if last < floor {
 		return fmt.Errorf("the log ends at entry %d, but entries up to %d were written", last, floor)
 	}
 	s.floor = floor
-	// Whatever was read has been synced by syncAll, and may be promised from now on.
+	// syncAll has synced all entries that were read, so new records may state that they are on
+	// disk.
 	s.synced = last
 	return s.setFloor(last)
 }
 
-// setFloor costs the syncs of bbolt, which is why appends do not raise the floor: between
-// two openings the records themselves vouch for each other.
+// setFloor stores the floor (see floorKey) if it has changed. Appends do not raise the floor,
+// because each update costs the syncs of bbolt. While the log is open, the synced index in each
+// record serves the same purpose.
 func (s *Store) setFloor(index uint64) error {
 	if index == s.floor {
 		return nil
@@ -167,8 +175,10 @@ func (s *Store) setFloor(index uint64) error {
 	return nil
 }
 
-// scan reads a log from end to end.
-func scan(store raft.LogStore) error {
+// readAllEntries reads every entry, and returns an error if one is unreadable or has the wrong
+// index. Damage is thus found before this witness votes, and not when it is the leader and a
+// follower needs the entry.
+func readAllEntries(store raft.LogStore) error {
 	first, err := store.FirstIndex()
 	if err != nil {
 		return err
@@ -177,8 +187,7 @@ func scan(store raft.LogStore) error {
 	if err != nil {
 		return err
 	}
-	// An empty log says 0 for both. Damage is found now, before this witness votes, and
-	// not when it leads and a follower needs the entry.
+	// An empty log reports 0 for both indexes.
 	for i := first; i <= last && i > 0; i++ {
 		var l raft.Log
 		if err := store.GetLog(i, &l); err != nil {
@@ -191,11 +200,11 @@ func scan(store raft.LogStore) error {
 	return nil
 }
 
-// StableStore returns the store of term and vote.
+// StableStore returns the store for the Raft term and vote.
 func (s *Store) StableStore() raft.StableStore { return s.stable }
 
-// IsMonotonic implements raft.MonotonicLogStore: there are no gaps in the log.
-// Without it Raft would, after a snapshot from the leader, go on behind the gap.
+// IsMonotonic implements raft.MonotonicLogStore. It returns true because the log cannot have gaps.
+// Otherwise Raft would leave a gap after installing a snapshot from the leader.
 func (s *Store) IsMonotonic() bool { return true }
 
 // FirstIndex implements raft.LogStore.
@@ -204,93 +213,95 @@ func (s *Store) FirstIndex() (uint64, error) { return s.wal.FirstIndex() }
 // LastIndex implements raft.LogStore.
 func (s *Store) LastIndex() (uint64, error) { return s.wal.LastIndex() }
 
-// GetLog implements raft.LogStore.
+// GetLog implements raft.LogStore. It verifies the checksum of the entry.
 func (s *Store) GetLog(index uint64, l *raft.Log) error {
-	// raft-wal goes on answering with deleted entries of its last segment.
+	// raft-wal still returns deleted entries from its last segment, so check the first index here.
 	if first, err := s.wal.FirstIndex(); err != nil {
 		return err
 	} else if index < first {
 		return raft.ErrLogNotFound
 	}
-	var sealed raft.Log
-	err := s.wal.GetLog(index, &sealed)
+	var record raft.Log
+	err := s.wal.GetLog(index, &record)
 	if errors.Is(err, wal.ErrNotFound) {
 		return raft.ErrLogNotFound
 	}
 	if err != nil {
 		return err
 	}
-	return unseal(&sealed, l)
+	return decodeRecord(&record, l)
 }
 
 // StoreLog implements raft.LogStore.
 func (s *Store) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l}) }
 
-// StoreLogs implements raft.LogStore.
-func (s *Store) StoreLogs(ls []*raft.Log) error {
-	if len(ls) == 0 {
+// StoreLogs implements raft.LogStore. The entries are on disk when it returns nil. It returns
+// [ErrSegmentCreate] if the next segment could not be created.
+func (s *Store) StoreLogs(logs []*raft.Log) error {
+	if len(logs) == 0 {
 		return nil
 	}
-	s.writing.Lock()
-	defer s.writing.Unlock()
-	sealed := make([]*raft.Log, len(ls))
-	for i, l := range ls {
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
+	records := make([]*raft.Log, len(logs))
+	for i, l := range logs {
 		var err error
-		// All of one write name the same index, that of the write before: a crash may tear
-		// this one anywhere, and no part of it may then prove another part missing.
-		if sealed[i], err = seal(l, s.synced); err != nil {
+		// All records of a batch carry the same synced index, which is that of the previous write.
+		// A crash may tear this batch anywhere, and a surviving record must not make the
+		// unacknowledged rest of the batch look like lost data.
+		if records[i], err = encodeRecord(l, s.synced); err != nil {
 			return err
 		}
 	}
-	err := s.wal.StoreLogs(sealed)
+	err := s.wal.StoreLogs(records)
 	if errors.Is(err, wal.ErrSealed) {
 		return ErrSegmentCreate
 	}
-	// raft-wal has synced when it returns. After an error the next write names the old
-	// index again.
+	// raft-wal has synced the entries if it succeeded. After an error, the next write carries the
+	// old synced index again.
 	if err == nil {
-		s.synced = ls[len(ls)-1].Index
+		s.synced = logs[len(logs)-1].Index
 	}
 	return err
 }
 
 // DeleteRange implements raft.LogStore.
 //
-// Raft removes a beginning after a snapshot, an end that a new leader contradicts, or all
-// when it is sent a snapshot. Never a middle.
+// Raft deletes a prefix after taking a snapshot, a suffix that conflicts with a new leader's log,
+// or all entries when it receives a snapshot. It never deletes from the middle.
 func (s *Store) DeleteRange(first, last uint64) error {
-	s.writing.Lock()
-	defer s.writing.Unlock()
-	head, err := s.wal.FirstIndex()
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
+	logFirst, err := s.wal.FirstIndex()
 	if err != nil {
 		return err
 	}
-	end, err := s.wal.LastIndex()
+	logLast, err := s.wal.LastIndex()
 	if err != nil {
 		return err
 	}
-	if last >= end { // the log ends earlier from now on
-		keep := uint64(0)
-		if first > head {
-			keep = min(first-1, end)
+	if last >= logLast { // The end of the log is deleted.
+		newLast := uint64(0)
+		if first > logFirst {
+			newLast = min(first-1, logLast)
 		}
-		// First the floor: a crash between the two leaves one that is too low, which is
-		// harmless. The other order would refuse a sound log.
-		if err := s.setFloor(min(s.floor, keep)); err != nil {
+		// Lower the floor first. A crash between the two steps then leaves a floor that is too low,
+		// which is harmless. In the other order, a crash would cause a valid log to be rejected.
+		if err := s.setFloor(min(s.floor, newLast)); err != nil {
 			return err
 		}
-		s.synced = min(s.synced, keep)
+		s.synced = min(s.synced, newLast)
 	}
 	return s.wal.DeleteRange(first, last)
 }
 
-// Close closes the log and notes how far it reaches.
+// Close raises the floor (see floorKey) to the last index, closes the log, and unlocks the data
+// directory.
 func (s *Store) Close() error {
-	s.writing.Lock()
-	defer s.writing.Unlock()
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
 	var err error
-	// After an orderly end no write is torn, so the next opening may insist on the last
-	// entry.
+	// After a clean shutdown no write is torn, so the next Open can require the last entry.
 	if last, e := s.wal.LastIndex(); e == nil && last > s.floor {
 		err = s.setFloor(last)
 	}

@@ -16,7 +16,8 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// Small segments make the tests write fewer bytes, and begin new ones more often.
+// TestMain shrinks the segments, so that the tests write fewer bytes and start new segments more
+// often.
 func TestMain(m *testing.M) {
 	segmentSize = 1 << 20
 	os.Exit(m.Run())
@@ -27,20 +28,21 @@ func mustOpen(t testing.TB, dir string) *Store {
 	return must.Get(Open(dir, hclog.NewNullLogger()))(t)
 }
 
-// filled opens a new log with the entries 1..last.
-func filled(t *testing.T, last uint64, c content, batch int) (s *Store, dir string) {
+// openFilledLog opens a new log and appends the entries 1..last.
+func openFilledLog(t *testing.T, last uint64, c entryFunc, batch int) (s *Store, dir string) {
 	dir = t.TempDir()
 	s = mustOpen(t, dir)
-	add(t, s, 1, last, c, batch)
+	appendEntries(t, s, 1, last, c, batch)
 	return s, dir
 }
 
-// refusal opens a log that must not be opened, and returns why it is not.
-func refusal(t *testing.T, dir, what string) string {
+// expectOpenError fails the test if the log in dir can be opened, and otherwise returns the error
+// message. The parameter what describes the test case.
+func expectOpenError(t *testing.T, dir, what string) string {
 	t.Helper()
 	s, err := Open(dir, hclog.NewNullLogger())
 	if err == nil {
-		first, last := bounds(t, s)
+		first, last := indexRange(t, s)
 		mustClose(t, s)
 		t.Fatalf("%s: it is opened, with the entries %d..%d", what, first, last)
 	}
@@ -52,18 +54,18 @@ func mustClose(t *testing.T, s *Store) {
 	must.NoError(t, s.Close())
 }
 
-// content says what entry i is.
-type content func(i uint64) *raft.Log
+// entryFunc returns the entry that a test stores at index i.
+type entryFunc func(i uint64) *raft.Log
 
-// entries have a term and a size.
-func entries(term uint64, size int) content {
+// makeEntries returns an entryFunc for entries with the given term and size in bytes.
+func makeEntries(term uint64, size int) entryFunc {
 	return func(i uint64) *raft.Log {
 		return &raft.Log{Index: i, Term: term, Data: slices.Repeat([]byte{byte(i), byte(term)}, size/2)}
 	}
 }
 
-// add appends entries first..last in batches.
-func add(t *testing.T, s raft.LogStore, first, last uint64, c content, batch int) {
+// appendEntries appends the entries first..last in batches.
+func appendEntries(t *testing.T, s raft.LogStore, first, last uint64, c entryFunc, batch int) {
 	t.Helper()
 	for i := first; i <= last; {
 		var ls []*raft.Log
@@ -74,15 +76,15 @@ func add(t *testing.T, s raft.LogStore, first, last uint64, c content, batch int
 	}
 }
 
-func bounds(t *testing.T, s raft.LogStore) (first, last uint64) {
+func indexRange(t *testing.T, s raft.LogStore) (first, last uint64) {
 	t.Helper()
 	return must.Get(s.FirstIndex())(t), must.Get(s.LastIndex())(t)
 }
 
-// holds checks that the log is exactly first..last.
-func holds(t *testing.T, s raft.LogStore, first, last uint64, c content) {
+// assertEntries checks that the log contains exactly the entries first..last that c generates.
+func assertEntries(t *testing.T, s raft.LogStore, first, last uint64, c entryFunc) {
 	t.Helper()
-	if f, l := bounds(t, s); f != first || l != last {
+	if f, l := indexRange(t, s); f != first || l != last {
 		t.Fatalf("the log is %d..%d, want %d..%d", f, l, first, last)
 	}
 	for i := first; i <= last && i > 0; i++ {
@@ -91,7 +93,8 @@ func holds(t *testing.T, s raft.LogStore, first, last uint64, c content) {
 			t.Fatalf("entry %d: %v", i, err)
 		}
 		if want := c(i); got.Index != i || got.Term != want.Term || string(got.Data) != string(want.Data) {
-			t.Fatalf("entry %d is not what was written: index %d, term %d, %d bytes", i, got.Index, got.Term, len(got.Data))
+			t.Fatalf("entry %d is not what was written: index %d, term %d, %d bytes",
+				i, got.Index, got.Term, len(got.Data))
 		}
 	}
 	for _, i := range []uint64{first - 1, last + 1} {
@@ -104,28 +107,29 @@ func holds(t *testing.T, s raft.LogStore, first, last uint64, c content) {
 	}
 }
 
-// reopened checks the same after a clean restart.
-func reopened(t *testing.T, s *Store, dir string, first, last uint64, c content) *Store {
+// assertEntriesAfterReopen calls assertEntries before and after closing and reopening the log. It
+// returns the reopened store.
+func assertEntriesAfterReopen(t *testing.T, s *Store, dir string, first, last uint64, c entryFunc) *Store {
 	t.Helper()
-	holds(t, s, first, last, c)
+	assertEntries(t, s, first, last, c)
 	mustClose(t, s)
 	s = mustOpen(t, dir)
-	holds(t, s, first, last, c)
+	assertEntries(t, s, first, last, c)
 	return s
 }
 
 func TestAppendAndReopen(t *testing.T) {
 	dir := t.TempDir()
-	c := entries(3, 300)
-	s := reopened(t, mustOpen(t, dir), dir, 0, 0, c)
-	add(t, s, 1, 500, c, 7)
+	c := makeEntries(3, 300)
+	s := assertEntriesAfterReopen(t, mustOpen(t, dir), dir, 0, 0, c)
+	appendEntries(t, s, 1, 500, c, 7)
 	must.NoError(t, s.StableStore().SetUint64([]byte("CurrentTerm"), 3))
-	s = reopened(t, s, dir, 1, 500, c)
+	s = assertEntriesAfterReopen(t, s, dir, 1, 500, c)
 	if term, err := s.StableStore().GetUint64([]byte("CurrentTerm")); err != nil || term != 3 {
 		t.Errorf("term %d, %v", term, err)
 	}
-	add(t, s, 501, 600, c, 1)
-	mustClose(t, reopened(t, s, dir, 1, 600, c))
+	appendEntries(t, s, 501, 600, c, 1)
+	mustClose(t, assertEntriesAfterReopen(t, s, dir, 1, 600, c))
 }
 
 func TestManySegmentsAndLargeEntries(t *testing.T) {
@@ -133,31 +137,34 @@ func TestManySegmentsAndLargeEntries(t *testing.T) {
 	dir := t.TempDir()
 	c := func(i uint64) *raft.Log {
 		if i == 20 {
-			return entries(1, 6<<20)(i) // larger than a segment
+			// This entry is larger than a segment.
+			return makeEntries(1, 6<<20)(i)
 		}
-		return entries(1, 1<<20)(i)
+		return makeEntries(1, 1<<20)(i)
 	}
 	s := mustOpen(t, dir)
-	add(t, s, 1, 30, c, 3)
-	s = reopened(t, s, dir, 1, 30, c)
-	add(t, s, 31, 33, c, 1)
-	mustClose(t, reopened(t, s, dir, 1, 33, c))
+	appendEntries(t, s, 1, 30, c, 3)
+	s = assertEntriesAfterReopen(t, s, dir, 1, 30, c)
+	appendEntries(t, s, 31, 33, c, 1)
+	mustClose(t, assertEntriesAfterReopen(t, s, dir, 1, 33, c))
 }
 
-// A follower removes the end of its log when a new leader disagrees. raft-wal
-// v0.4.0 could not read such a log after a restart (its issue 31).
+// TestConflictingSuffix deletes a suffix of the log, as a follower does when the suffix conflicts
+// with a new leader's log. raft-wal v0.4.0 could not read such a log after a restart (raft-wal
+// issue 31).
 func TestConflictingSuffix(t *testing.T) {
 	t.Parallel()
-	for _, from := range []uint64{1, 2, 57, 100} { // all, and within each of several segments
+	// Delete the whole log, or a suffix that starts in one of several segments.
+	for _, from := range []uint64{1, 2, 57, 100} {
 		dir := t.TempDir()
-		before, after := entries(1, 100<<10), entries(2, 90<<10)
+		before, after := makeEntries(1, 100<<10), makeEntries(2, 90<<10)
 		s := mustOpen(t, dir)
-		add(t, s, 1, 100, before, 5)
+		appendEntries(t, s, 1, 100, before, 5)
 		must.NoError(t, s.DeleteRange(from, 100))
 		if from == 1 {
-			s = reopened(t, s, dir, 0, 0, before)
+			s = assertEntriesAfterReopen(t, s, dir, 0, 0, before)
 		} else {
-			s = reopened(t, s, dir, 1, from-1, before)
+			s = assertEntriesAfterReopen(t, s, dir, 1, from-1, before)
 		}
 		both := func(i uint64) *raft.Log {
 			if i < from {
@@ -165,83 +172,86 @@ func TestConflictingSuffix(t *testing.T) {
 			}
 			return after(i)
 		}
-		add(t, s, from, 110, both, 1)
-		mustClose(t, reopened(t, s, dir, 1, 110, both))
+		appendEntries(t, s, from, 110, both, 1)
+		mustClose(t, assertEntriesAfterReopen(t, s, dir, 1, 110, both))
 	}
 }
 
-// Deleted entries are gone at once, also those in the segment being written.
+// TestCompactionWithinASegment checks that deleted entries disappear at once, even from the segment
+// that is being written.
 func TestCompactionWithinASegment(t *testing.T) {
-	c := entries(1, 100)
-	s, dir := filled(t, 100, c, 10)
+	c := makeEntries(1, 100)
+	s, dir := openFilledLog(t, 100, c, 10)
 	must.NoError(t, s.DeleteRange(1, 60))
-	s = reopened(t, s, dir, 61, 100, c)
-	add(t, s, 101, 120, c, 10)
-	mustClose(t, reopened(t, s, dir, 61, 120, c))
+	s = assertEntriesAfterReopen(t, s, dir, 61, 100, c)
+	appendEntries(t, s, 101, 120, c, 10)
+	mustClose(t, assertEntriesAfterReopen(t, s, dir, 61, 120, c))
 }
 
-// A snapshot lets Raft delete the beginning of the log: the space comes back.
+// TestCompactionFreesSpace checks that deleting a prefix, as Raft does after a snapshot, frees disk
+// space.
 func TestCompactionFreesSpace(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	c := entries(1, 100<<10)
+	c := makeEntries(1, 100<<10)
 	s := mustOpen(t, dir)
 	for last := uint64(100); last <= 1000; last += 100 {
-		add(t, s, last-99, last, c, 10)
+		appendEntries(t, s, last-99, last, c, 10)
 		must.NoError(t, s.DeleteRange(1, last-50))
-		holds(t, s, last-49, last, c)
-		// 50 entries of 100 KiB, the segment they begin in, the one being
-		// written, and the one being begun.
-		if size := diskUse(t, dir); size > 5<<20+3*int64(segmentSize)+1<<20 {
+		assertEntries(t, s, last-49, last, c)
+		// The limit allows for 50 entries of 100 KiB and three segments: the one in which the
+		// entries start, the one being written, and the one being created.
+		if size := diskUsage(t, dir); size > 5<<20+3*int64(segmentSize)+1<<20 {
 			t.Errorf("%d KiB on disk", size>>10)
 		}
 	}
-	mustClose(t, reopened(t, s, dir, 951, 1000, c))
+	mustClose(t, assertEntriesAfterReopen(t, s, dir, 951, 1000, c))
 }
 
-func diskUse(t *testing.T, dir string) int64 {
+// diskUsage returns the total size of the log's files in bytes.
+func diskUsage(t *testing.T, dir string) int64 {
 	t.Helper()
 	var sum int64
-	files := must.Get(filepath.Glob(filepath.Join(dir, folder, "*")))(t)
+	files := must.Get(filepath.Glob(filepath.Join(dir, logDirName, "*")))(t)
 	for _, f := range files {
-		if info, err := os.Stat(f); err == nil { // a segment may go at this moment
+		if info, err := os.Stat(f); err == nil { // A segment may be deleted concurrently.
 			sum += info.Size()
 		}
 	}
 	return sum
 }
 
-// A follower that was away too long gets a snapshot. Raft then empties a log
-// that says it is monotonic, and goes on behind the snapshot.
+// TestSnapshotInstall simulates a follower that has fallen too far behind and receives a snapshot.
+// Raft then empties a monotonic log, and continues at the index after the snapshot.
 func TestSnapshotInstall(t *testing.T) {
 	dir := t.TempDir()
-	c := entries(1, 1000)
+	c := makeEntries(1, 1000)
 	s := mustOpen(t, dir)
 	if !s.IsMonotonic() {
 		t.Fatal("Raft is not told that there must be no gap")
 	}
-	add(t, s, 1, 100, c, 10)
+	appendEntries(t, s, 1, 100, c, 10)
 	mustClose(t, s)
-	s = mustOpen(t, dir) // the floor is 100 now
+	s = mustOpen(t, dir) // Opening sets the floor (the last known index) to 100.
 	must.NoError(t, s.DeleteRange(1, 100))
-	s = reopened(t, s, dir, 0, 0, c)
-	add(t, s, 5001, 5100, c, 10)
-	mustClose(t, reopened(t, s, dir, 5001, 5100, c))
+	s = assertEntriesAfterReopen(t, s, dir, 0, 0, c)
+	appendEntries(t, s, 5001, 5100, c, 10)
+	mustClose(t, assertEntriesAfterReopen(t, s, dir, 5001, 5100, c))
 }
 
 func TestOneProcessAtATime(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	s := mustOpen(t, dir)
-	if why := refusal(t, dir, "a second time"); !strings.Contains(why, "in use by another process") {
-		t.Error(why)
+	if reason := expectOpenError(t, dir, "a second time"); !strings.Contains(reason, "in use by another process") {
+		t.Error(reason)
 	}
 	mustClose(t, s)
 	mustClose(t, mustOpen(t, dir))
 }
 
-// BenchmarkAppend compares the log with raft-boltdb.
-// TMPDIR names a directory on the disk to measure.
+// BenchmarkAppend compares the log with raft-boltdb. Set TMPDIR to a directory on the disk that you
+// want to measure.
 func BenchmarkAppend(b *testing.B) {
 	small := segmentSize
 	segmentSize = 16 << 20
@@ -261,7 +271,7 @@ func BenchmarkAppend(b *testing.B) {
 					defer w.Close()
 					s = w
 				}
-				c := entries(1, 600)
+				c := makeEntries(1, 600)
 				last := uint64(0)
 				for b.Loop() {
 					ls := make([]*raft.Log, batch)

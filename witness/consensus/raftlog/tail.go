@@ -15,12 +15,13 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 )
 
-// checkTail looks at the last segment before raft-wal does. It refuses one that
-// has lost synced entries, and ends what a crash has left half done: raft-wal
-// v0.4.2 opens a segment that was full, but not yet followed by the next one, as
-// its last one and then refuses every write to it, because it is sealed; the
-// same if the write that should have filled it was torn.
-func checkTail(dir string) (err error) {
+// checkAndRepairTail inspects the last segment before raft-wal opens the log. It returns an error
+// if the segment has lost entries that were synced.
+//
+// It also completes a segment rotation that a crash interrupted. If the last segment is sealed
+// (full) but has no successor yet, raft-wal v0.4.2 opens it and then refuses every write. The same
+// happens if the write that should have sealed the segment was torn.
+func checkAndRepairTail(dir string) (err error) {
 	meta := &metadb.BoltMetaDB{}
 	state, err := meta.Load(dir)
 	if err != nil {
@@ -31,46 +32,49 @@ func checkTail(dir string) (err error) {
 		return nil
 	}
 	tail := &state.Segments[len(state.Segments)-1]
-	// The list knows that it is full, and raft-wal begins the next one by itself.
+	// If the metadata already records the segment as sealed, raft-wal creates the next one itself.
 	if !tail.SealTime.IsZero() {
 		return nil
 	}
 	path := filepath.Join(dir, segment.FileName(*tail))
-	w, err := segment.NewFiler(dir, walfs.New()).RecoverTail(*tail)
+	tailWriter, err := segment.NewFiler(dir, walfs.New()).RecoverTail(*tail)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil // raft-wal creates it: a crash between its list and the file
+		// The process crashed between writing the metadata and creating the file. raft-wal creates
+		// the file.
+		return nil
 	}
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, w.Close()) }()
-	// An empty segment says 0; the log then ends with the segment before.
-	last := max(w.LastIndex(), tail.BaseIndex-1)
-	// To raft-wal, damage in the last segment is a torn write, and it would drop all
-	// behind it. A record further on that names a synced index proves that more was
-	// acknowledged.
-	if p, err := promisedBy(path); err != nil {
+	defer func() { err = errors.Join(err, tailWriter.Close()) }()
+	// An empty segment reports index 0. The log then ends with the previous segment.
+	last := max(tailWriter.LastIndex(), tail.BaseIndex-1)
+	// raft-wal treats damage in the last segment as a torn write, and would drop everything after
+	// the damage. A later record with a higher synced index proves that the dropped entries had
+	// been acknowledged.
+	if syncedIndex, err := findHighestSyncedIndexInFile(path); err != nil {
 		return err
-	} else if p > last {
-		return fmt.Errorf("the log ends at entry %d, but entries up to %d were written", last, p)
+	} else if syncedIndex > last {
+		return fmt.Errorf("the log ends at entry %d, but entries up to %d were written", last, syncedIndex)
 	}
-	sealed, _, err := w.Sealed()
+	sealed, _, err := tailWriter.Sealed()
 	if err != nil || !sealed {
 		return err
 	}
-	if w.LastIndex() == 0 {
-		return os.Remove(path) // nothing in it was ever acknowledged
+	if tailWriter.LastIndex() == 0 {
+		return os.Remove(path) // No entry in the segment was ever acknowledged.
 	}
-	writer, ok := w.(*segment.Writer)
+	writer, ok := tailWriter.(*segment.Writer)
 	if !ok {
-		return fmt.Errorf("unexpected segment writer type %T", w)
+		return fmt.Errorf("unexpected segment writer type %T", tailWriter)
 	}
 	if tail.IndexStart, err = writeIndex(path, *tail, writer); err != nil {
 		return err
 	}
-	// What raft-wal would have done next. The index is synced by now, and the list changes
-	// in one transaction.
-	tail.MaxIndex, tail.SealTime = last, time.Now()
+	// Complete the rotation as raft-wal would have done. The index is already synced, and the list
+	// of segments changes in one transaction.
+	tail.MaxIndex = last
+	tail.SealTime = time.Now()
 	state.Segments = append(state.Segments, types.SegmentInfo{
 		ID: state.NextSegmentID, BaseIndex: last + 1, MinIndex: last + 1,
 		Codec: tail.Codec, CreateTime: time.Now(), SizeLimit: tail.SizeLimit,
@@ -79,8 +83,10 @@ func checkTail(dir string) (err error) {
 	return meta.CommitState(state)
 }
 
-// promisedBy looks at the whole file, also behind what raft-wal takes for its end.
-func promisedBy(path string) (uint64, error) {
+// findHighestSyncedIndexInFile returns the highest index that any intact record in a segment file
+// states to have been on disk. It scans the whole file, including the part after the position that
+// raft-wal regards as the end.
+func findHighestSyncedIndexInFile(path string) (uint64, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return 0, err
@@ -90,11 +96,11 @@ func promisedBy(path string) (uint64, error) {
 	if err != nil {
 		return 0, err
 	}
-	return promised(f, 0, stat.Size())
+	return findHighestSyncedIndex(f, 0, stat.Size())
 }
 
-// writeIndex appends the offsets of all committed entries to a segment, behind
-// whatever a torn write has left there, and returns where they begin.
+// writeIndex appends the offsets of all committed entries to a segment file, after any remains of a
+// torn write, and syncs the file. It returns the position at which the offsets start.
 func writeIndex(path string, info types.SegmentInfo, w *segment.Writer) (uint64, error) {
 	f, err := os.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {
@@ -105,10 +111,10 @@ func writeIndex(path string, info types.SegmentInfo, w *segment.Writer) (uint64,
 	if err != nil {
 		return 0, err
 	}
-	// The form that raft-wal reads: four bytes for each entry, from the segment's first.
+	// raft-wal expects four bytes for each entry, starting with the first entry of the segment.
 	var index []byte
 	for i := info.BaseIndex; i <= w.LastIndex(); i++ {
-		offset := uint32(0) // of a deleted entry, which nobody asks for
+		offset := uint32(0) // The offset of a deleted entry is never read.
 		if i >= info.MinIndex {
 			if offset, err = w.OffsetForFrame(i); err != nil {
 				return 0, err
