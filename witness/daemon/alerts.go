@@ -17,81 +17,118 @@ import (
 	"github.com/quorate/quorate/witness/metrics"
 )
 
-// openAlerts connects what finds conditions with what tells of them.
-func (p *parts) openAlerts() error {
-	p.reports = &condition.Collector{Node: p.node, LocalStatus: p.own}
-	p.node.Handle(condition.RPCMethod, p.reports.HandleRPC)
-	p.table = &condition.Evaluator{Observe: func() condition.Observed {
+// openAlerts creates the components that detect problem conditions and turn them into alerts, and
+// connects them to the notifier.
+func (p *components) openAlerts() error {
+	p.statusCollector = &condition.Collector{Node: p.node, LocalStatus: p.localStatus}
+	p.node.Handle(condition.RPCMethod, p.statusCollector.HandleRPC)
+	p.evaluator = &condition.Evaluator{Observe: func() condition.Observed {
 		n := httpBackend{p.node}.NodeInfo()
-		return condition.Observed{Witnesses: n.Witnesses, HeartbeatTimeout: n.HeartbeatTimeout, SupportsAuth: true, Drift: p.drift.LastDifferences(), Reports: p.reports.Reports()}
+		return condition.Observed{
+			Witnesses:        n.Witnesses,
+			HeartbeatTimeout: n.HeartbeatTimeout,
+			SupportsAuth:     true,
+			Drift:            p.drift.LastDifferences(),
+			Reports:          p.statusCollector.Reports(),
+		}
 	}}
-	p.table.Sources = append(p.table.Sources, condition.AlertingConditions)
+	p.evaluator.Sources = append(p.evaluator.Sources, condition.AlertingConditions)
 	p.openChecks()
-	p.watcher = &watch.Watcher{Node: p.node, Conditions: p.table.Conditions}
-	p.courier = &notify.Notifier{
-		Node: p.node, ReplicatedOutbox: p.watcher.ReplicatedOutbox(), LocalOutbox: p.watcher.LocalOutbox(), WitnessCluster: p.cfg.Cluster, APIURL: p.cfg.HTTP.Advertise,
-		Dial: dialProviders(p.cfg.Fencing.AllowLocal), DecryptSettings: p.secrets.DecryptSettings, Metrics: notify.NewMetrics(p.reg), Log: p.log,
+	p.watcher = &watch.Watcher{Node: p.node, Conditions: p.evaluator.Conditions}
+	p.notifier = &notify.Notifier{
+		Node:             p.node,
+		ReplicatedOutbox: p.watcher.ReplicatedOutbox(),
+		LocalOutbox:      p.watcher.LocalOutbox(),
+		WitnessCluster:   p.cfg.Cluster,
+		APIURL:           p.cfg.HTTP.Advertise,
+		Dial:             newProviderDialer(p.cfg.Fencing.AllowLocal),
+		DecryptSettings:  p.secrets.DecryptSettings,
+		Metrics:          notify.NewMetrics(p.registry),
+		Log:              p.log,
 	}
-	p.node.Handle(notify.RPCMethod, p.courier.HandleRPC)
-	p.table.Sources = append(p.table.Sources, p.courier.Conditions)
+	p.node.Handle(notify.RPCMethod, p.notifier.HandleRPC)
+	p.evaluator.Sources = append(p.evaluator.Sources, p.notifier.Conditions)
 	return nil
 }
 
-// openChecks adds what the witnesses find by trying services themselves, and by measuring.
-func (p *parts) openChecks() {
-	p.checks = &check.Checker{Env: p.plans.Env, DialResolver: dialHosts, DecryptSettings: p.secrets.DecryptSettings}
-	p.node.Handle(check.RPCMethod, p.checks.HandleRPC)
-	p.learner = &learner.Learner{Node: p.node, Checker: p.checks, RoundTripTimes: p.trips, File: filepath.Join(p.cfg.DataDir, "baselines"), Log: p.log}
+// openChecks creates the service checker and the learner of latency baselines, and adds both as
+// sources of alert conditions.
+func (p *components) openChecks() {
+	p.serviceChecker = &check.Checker{
+		Env:             p.plans.Env,
+		DialResolver:    dialHosts,
+		DecryptSettings: p.secrets.DecryptSettings,
+	}
+	p.node.Handle(check.RPCMethod, p.serviceChecker.HandleRPC)
+	p.learner = &learner.Learner{
+		Node:           p.node,
+		Checker:        p.serviceChecker,
+		RoundTripTimes: p.roundTripTimes,
+		File:           filepath.Join(p.cfg.DataDir, "baselines"),
+		Log:            p.log,
+	}
 	p.node.Handle(learner.RPCMethod, p.learner.HandleRPC)
-	p.table.Sources = append(p.table.Sources, p.checks.Conditions, p.learner.Conditions)
-	p.reg.MustRegister(metrics.NewCheckCollector(p.node, p.checks))
+	p.evaluator.Sources = append(p.evaluator.Sources, p.serviceChecker.Conditions, p.learner.Conditions)
+	p.registry.MustRegister(metrics.NewCheckCollector(p.node, p.serviceChecker))
 }
 
-// panicAlertTime is how long the alert about a panic stays open.
-const panicAlertTime = 10 * time.Minute
+// panicAlertDuration is how long the alert about a panic stays open.
+const panicAlertDuration = 10 * time.Minute
 
-func (p *parts) own() condition.LocalStatus {
+// localStatus returns the facts that only this witness knows and from which alert conditions are
+// derived, such as its quota usage, backup errors and recent panics.
+func (p *components) localStatus() condition.LocalStatus {
 	backups := p.backups.Status()
-	own := condition.LocalStatus{
-		Self: p.self(), QuotaUsage: p.uses(), AuditProblems: p.trail.Warnings(), BackupOverdue: backups.Overdue, BackupError: backups.LastError,
+	status := condition.LocalStatus{
+		Self:          p.selfReport(),
+		QuotaUsage:    p.quotaUsage(),
+		AuditProblems: p.auditTrail.Warnings(),
+		BackupOverdue: backups.Overdue,
+		BackupError:   backups.LastError,
 	}
-	for _, record := range panics.Recent(time.Now().Add(-panicAlertTime)) {
-		own.Panics = append(own.Panics, record.Function)
+	for _, record := range panics.Recent(time.Now().Add(-panicAlertDuration)) {
+		status.Panics = append(status.Panics, record.Function)
 	}
-	return own
+	return status
 }
 
-// conditions is for people who ask: what this witness knows of itself is of this moment too.
-func (p *parts) conditions(ctx context.Context, v witness.View, healths map[string]health.Health) []alert.Condition {
-	p.reports.Refresh(ctx, p.cfg.Name)
-	all := p.table.Evaluate(v, healths)
+// evaluateConditions returns all current alert conditions for an API request. It first refreshes
+// the local status, so that the conditions of this witness are up to date too.
+func (p *components) evaluateConditions(
+	ctx context.Context, v witness.View, healths map[string]health.Health,
+) []alert.Condition {
+	p.statusCollector.Refresh(ctx, p.cfg.Name)
+	all := p.evaluator.Evaluate(v, healths)
 	p.watcher.Annotate(v.State, all)
 	return all
 }
 
-// survey is for those who look on.
-func (p *parts) survey(v witness.View) ([]health.Health, []alert.Condition) {
-	healths, all := p.table.EvaluateChanged(v)
+// evaluateHealth returns the health of all clusters and all alert conditions. It evaluates only
+// what has changed, so it is cheap enough for clients that watch the status.
+func (p *components) evaluateHealth(v witness.View) ([]health.Health, []alert.Condition) {
+	healths, all := p.evaluator.EvaluateChanged(v)
 	p.watcher.Annotate(v.State, all)
 	return healths, all
 }
 
-// lastConditions is for the metrics: a scrape judges nothing.
-func (p *parts) lastConditions() []alert.Condition {
-	all := p.table.LastConditions()
+// lastConditions returns the conditions from the most recent evaluation. The metrics use it, so
+// that a scrape does not cause an evaluation.
+func (p *components) lastConditions() []alert.Condition {
+	all := p.evaluator.LastConditions()
 	p.watcher.Annotate(p.node.State(), all)
 	return all
 }
 
-// trips returns the round trips from this witness to those that answer.
-func (p *parts) trips() (out map[string]time.Duration) {
-	members := p.node.Witnesses()
-	for _, m := range members {
+// roundTripTimes returns the round-trip times from this witness to the witnesses that are alive, by
+// name.
+func (p *components) roundTripTimes() (out map[string]time.Duration) {
+	witnesses := p.node.Witnesses()
+	for _, m := range witnesses {
 		if m.Name == p.cfg.Name {
 			out = m.RTT
 		}
 	}
-	for _, m := range members {
+	for _, m := range witnesses {
 		if !m.IsAlive() {
 			delete(out, m.Name)
 		}

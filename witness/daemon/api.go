@@ -24,38 +24,69 @@ import (
 	"github.com/quorate/quorate/witness/zone/view"
 )
 
-// httpAPI hands the parts to the HTTP API, which knows none of them.
-func (p *parts) httpAPI(places *connlimit.Limiter) http.Handler {
-	o := httpapi.Options{
-		Backend: httpBackend{p.node}, Membership: p.node.Node, CheckReplayed: p.node.CheckReplayed, ServingContext: p.node.ServingContext, Log: p.log,
-		Authenticator: authn.ConnAuthenticator{Authenticator: p.gate, Limiter: places}, AuthenticateRoleChecks: p.cfg.Access.RoleChecks == "authenticated", CORSOrigins: p.cfg.HTTP.CORSOrigins,
-		Sessions: p.gate, AdvertiseURL: p.cfg.HTTP.Advertise,
-		CertIssuer: p.certs, Secrets: p.secrets, OnRenewalRejected: places.OnReject, OnRenewal: p.life.Renewals.Record,
-		Audit: p.trail, Sign: p.trail.Signer.Sign, Backups: backups{p.backups}, Plans: p.plans,
-		Conditions: p.conditions, EvaluateHealth: p.survey, Drift: p.drift, Hardware: p.machine.Report, QuotaUsage: p.uses, QnetdInfo: p.qnetdInfo(),
-		Metrics: promhttp.HandlerFor(p.reg, promhttp.HandlerOpts{}),
+// newHTTPHandler returns the handler of the HTTP API. It passes in the components of this witness
+// as interfaces and functions, because package httpapi does not depend on them directly.
+func (p *components) newHTTPHandler(limiter *connlimit.Limiter) http.Handler {
+	opts := httpapi.Options{
+		Backend:                httpBackend{p.node},
+		Membership:             p.node.Node,
+		CheckReplayed:          p.node.CheckReplayed,
+		ServingContext:         p.node.ServingContext,
+		Log:                    p.log,
+		Authenticator:          authn.ConnAuthenticator{Authenticator: p.authenticator, Limiter: limiter},
+		AuthenticateRoleChecks: p.cfg.Access.RoleChecks == "authenticated",
+		CORSOrigins:            p.cfg.HTTP.CORSOrigins,
+		Sessions:               p.authenticator,
+		AdvertiseURL:           p.cfg.HTTP.Advertise,
+		CertIssuer:             p.certs,
+		Secrets:                p.secrets,
+		OnRenewalRejected:      limiter.OnReject,
+		OnRenewal:              p.liveness.Renewals.Record,
+		Audit:                  p.auditTrail,
+		Sign:                   p.auditTrail.Signer.Sign,
+		Backups:                backupAdapter{p.backups},
+		Plans:                  p.plans,
+		Conditions:             p.evaluateConditions,
+		EvaluateHealth:         p.evaluateHealth,
+		Drift:                  p.drift,
+		Hardware:               p.supervisor.Report,
+		QuotaUsage:             p.quotaUsage,
+		QnetdInfo:              p.qnetdInfoFunc(),
+		Metrics:                promhttp.HandlerFor(p.registry, promhttp.HandlerOpts{}),
 
-		Checker: p.checks, Baselines: p.learner.Report, ConfigChecks: drivers.ManifestChecks(p.fencer.CheckSettings), FenceWarnings: p.checker.Warnings,
-		TestHostFencing: fenceTest(p.node, p.fencer, p.checker), TestFenceDevices: declaredDevices(p.cfg.Name, p.fencer),
+		Checker:          p.serviceChecker,
+		Baselines:        p.learner.Report,
+		ConfigChecks:     drivers.ManifestChecks(p.fencer.CheckSettings),
+		FenceWarnings:    p.fenceChecker.Warnings,
+		TestHostFencing:  newHostFenceTester(p.node, p.fencer, p.fenceChecker),
+		TestFenceDevices: newDeviceTester(p.cfg.Name, p.fencer),
 
-		ZoneFile: p.zones.ZoneText, ZoneWarnings: view.Warnings, TraceDNS: p.trace,
-		NewZoneKey: p.zoneKeys.NewKeyCommand, DNSPropagation: p.propagation(),
+		ZoneFile:       p.zones.ZoneText,
+		ZoneWarnings:   view.Warnings,
+		TraceDNS:       p.traceDNS,
+		NewZoneKey:     p.zoneKeys.NewKeyCommand,
+		DNSPropagation: p.dnsPropagationFunc(),
 
-		SignedReport: p.notary.Issue, Receivers: p.courier, DeriveKey: p.secrets.DeriveKey,
+		SignedReport: p.reportSigner.Issue,
+		Receivers:    p.notifier,
+		DeriveKey:    p.secrets.DeriveKey,
 	}
 	if supervise.OnAppliance() {
-		o.Updater, o.Appliance = appliance.NewUpdater(p.cfg.DataDir), appliance.InitClient{Socket: settings.WitnessSocket}
+		opts.Updater = appliance.NewUpdater(p.cfg.DataDir)
+		opts.Appliance = appliance.InitClient{Socket: settings.WitnessSocket}
 	}
-	return httpapi.New(o)
+	return httpapi.New(opts)
 }
 
-// httpBackend is the node as the HTTP API sees it.
+// httpBackend adapts the Raft node to the backend interface of the HTTP API.
 type httpBackend struct{ *backend }
 
-// Changed tells of each entry: a client may wait for any.
+// Changed returns a channel that is closed when the next log entry is applied. Unlike
+// backend.Changed, it does not ignore routine entries, because an API client may wait for any
+// entry.
 func (b httpBackend) Changed() <-chan struct{} { return b.backend.Node.Changed() }
 
-// NodeInfo is what the HTTP API tells of this witness.
+// NodeInfo returns the Raft role and position of this witness, and its view of all witnesses.
 func (b httpBackend) NodeInfo() httpapi.NodeInfo {
 	s := b.State()
 	leader, _ := b.Leader()
@@ -72,56 +103,91 @@ func (b httpBackend) NodeInfo() httpapi.NodeInfo {
 	info.HasQuorum = leader != "" && !b.IsStale()
 	for _, m := range b.Witnesses() {
 		info.Witnesses = append(info.Witnesses, adminapi.WitnessInfo{
-			Name: m.Name, Peer: m.PeerAddr, API: m.Meta["http"], Version: m.Meta["version"], Voter: m.Voter, Appliance: m.Meta[metaAppliance] == "true",
-			Alive: m.IsAlive(), Site: m.Meta["site"], RoundTrips: m.RTT, Impaired: m.Impaired,
+			Name:       m.Name,
+			Peer:       m.PeerAddr,
+			API:        m.Meta["http"],
+			Version:    m.Meta["version"],
+			Voter:      m.Voter,
+			Appliance:  m.Meta[metaAppliance] == "true",
+			Alive:      m.IsAlive(),
+			Site:       m.Meta["site"],
+			RoundTrips: m.RTT,
+			Impaired:   m.Impaired,
 		})
 	}
 	return info
 }
 
-// backups is the schedule as the HTTP API sees it.
-type backups struct{ schedule *backup.Scheduler }
+// backupAdapter adapts the backup scheduler to the HTTP API.
+type backupAdapter struct{ schedule *backup.Scheduler }
 
-func (b backups) Create() ([]byte, error) { return b.schedule.Create() }
+func (b backupAdapter) Create() ([]byte, error) { return b.schedule.Create() }
 
-func (b backups) Status() api.BackupStatus {
+// Status returns the status of the scheduled backups as an API type.
+func (b backupAdapter) Status() api.BackupStatus {
 	st := b.schedule.Status()
-	out := api.BackupStatus{Recipients: len(b.schedule.State().Config.Backup.Recipients), Dir: st.Dir, Copies: st.Copies, Overdue: st.Overdue, Error: st.LastError}
+	out := api.BackupStatus{
+		Recipients: len(b.schedule.State().Config.Backup.Recipients),
+		Dir:        st.Dir,
+		Copies:     st.Copies,
+		Overdue:    st.Overdue,
+		Error:      st.LastError,
+	}
 	if !st.LastUpToDate.IsZero() {
-		out.Last, out.LastAge = st.LastUpToDate.UTC(), time.Since(st.LastUpToDate).Seconds()
+		out.Last = st.LastUpToDate.UTC()
+		out.LastAge = time.Since(st.LastUpToDate).Seconds()
 	}
 	return out
 }
 
-// qnetdInfo returns what the HTTP API tells of the port, or nil without one.
-func (p *parts) qnetdInfo() func() api.QnetdInfo {
+// qnetdInfoFunc returns a function that describes the quorum device port for the HTTP API. It
+// returns nil if that port is disabled.
+func (p *components) qnetdInfoFunc() func() api.QnetdInfo {
 	q := p.qnetd
 	if q == nil {
 		return nil
 	}
 	return func() api.QnetdInfo {
-		return api.QnetdInfo{Address: q.Addr(), TLS: q.TLS.Mode, CertRequired: q.TLS.CertRequired, Clients: q.ClientCount(), ContactTimeout: q.ContactTimeout.Seconds()}
+		return api.QnetdInfo{
+			Address:        q.Addr(),
+			TLS:            q.TLS.Mode,
+			CertRequired:   q.TLS.CertRequired,
+			Clients:        q.ClientCount(),
+			ContactTimeout: q.ContactTimeout.Seconds(),
+		}
 	}
 }
 
-// fenceTest asks the fence devices of a host from here, as the API shows it.
-func fenceTest(b *backend, f *fence.Fencer, c *fence.Checker) func(context.Context, string) (api.FenceTest, error) {
+// newHostFenceTester returns the function with which the HTTP API tests the fence devices of a host
+// from this witness. The function passes the result to checker and converts it to the API type. A
+// device that is known to control the wrong machine is reported as not ready.
+func newHostFenceTester(
+	node *backend, fencer *fence.Fencer, checker *fence.Checker,
+) func(context.Context, string) (api.FenceTest, error) {
 	return func(ctx context.Context, host string) (api.FenceTest, error) {
-		res, err := f.Check(ctx, b.State(), host)
+		res, err := fencer.Check(ctx, node.State(), host)
 		if err != nil {
 			return api.FenceTest{}, err
 		}
-		c.ReportTest(ctx, &res)
+		checker.ReportTest(ctx, &res)
 		out := api.FenceTest{Host: host, State: string(res.State), Devices: []api.DeviceTest{}}
 		for i := range res.Devices {
-			d := &res.Devices[i]
-			trust := b.State().DeviceTrust(host, d.Device)
+			device := &res.Devices[i]
+			trust := node.State().DeviceTrust(host, device.Device)
 			test := api.DeviceTest{
-				Device: d.Device, Level: d.Level, Ready: d.Ready, State: string(d.State), Identity: d.Identity, FollowsHost: trust.FollowsHost,
-				Errors: append([]string{}, d.Errors...), Warnings: append([]string{}, d.Warnings...), Duration: d.Duration.Seconds(),
+				Device:      device.Device,
+				Level:       device.Level,
+				Ready:       device.Ready,
+				State:       string(device.State),
+				Identity:    device.Identity,
+				FollowsHost: trust.FollowsHost,
+				Errors:      append([]string{}, device.Errors...),
+				Warnings:    append([]string{}, device.Warnings...),
+				Duration:    device.Duration.Seconds(),
 			}
-			if wrong := cmp.Or(d.WrongReason, trust.WrongReason); wrong != "" {
-				test.Ready, test.Errors = false, append(test.Errors, wrong)
+			if wrong := cmp.Or(device.WrongReason, trust.WrongReason); wrong != "" {
+				test.Ready = false
+				test.Errors = append(test.Errors, wrong)
 			}
 			out.Devices = append(out.Devices, test)
 		}
@@ -129,22 +195,36 @@ func fenceTest(b *backend, f *fence.Fencer, c *fence.Checker) func(context.Conte
 	}
 }
 
-// declaredTime bounds the look at all devices of a declaration.
-const declaredTime = 20 * time.Second
+// deviceTestTimeout limits the test of all fence devices in a configuration.
+const deviceTestTimeout = 20 * time.Second
 
-// declaredDevices asks the fence devices of a configuration from here, before it holds. A relay on the board of another
-// witness is for that one to ask.
-func declaredDevices(node string, f *fence.Fencer) func(context.Context, *witness.Config, []string) map[string]api.DeviceTest {
+// newDeviceTester returns the function with which the HTTP API tests the named fence devices of a
+// configuration that has not been applied yet. The function skips unknown devices, and GPIO relays
+// on the board of another witness, which only that witness can test.
+func newDeviceTester(
+	witnessName string, fencer *fence.Fencer,
+) func(context.Context, *witness.Config, []string) map[string]api.DeviceTest {
 	return func(ctx context.Context, cfg *witness.Config, names []string) map[string]api.DeviceTest {
-		ctx, cancel := context.WithTimeout(ctx, declaredTime)
+		ctx, cancel := context.WithTimeout(ctx, deviceTestTimeout)
 		defer cancel()
 		names = slices.DeleteFunc(slices.Clone(names), func(name string) bool {
-			d := cfg.Device(name)
-			return d == nil || d.Driver == "gpio" && d.Settings["witness"] != node
+			device := cfg.Device(name)
+			if device == nil {
+				return true
+			}
+			return device.Driver == "gpio" && device.Settings["witness"] != witnessName
 		})
 		out := map[string]api.DeviceTest{}
-		for name, d := range f.CheckDevices(ctx, cfg, names) {
-			out[name] = api.DeviceTest{Device: name, Ready: d.Ready, Definitive: d.Definitive, State: string(d.State), Identity: d.Identity, Errors: d.Errors, Warnings: d.Warnings}
+		for name, d := range fencer.CheckDevices(ctx, cfg, names) {
+			out[name] = api.DeviceTest{
+				Device:     name,
+				Ready:      d.Ready,
+				Definitive: d.Definitive,
+				State:      string(d.State),
+				Identity:   d.Identity,
+				Errors:     d.Errors,
+				Warnings:   d.Warnings,
+			}
 		}
 		return out
 	}

@@ -28,14 +28,16 @@ import (
 	"github.com/quorate/quorate/witness/host/probe"
 )
 
-// Config is what one witness needs to know of itself. Everything that holds
-// for the whole cluster is declared once, through the API, and is in the log.
+// Config is the local configuration of one witness. Settings that apply to the whole witness
+// cluster are configured once through the API, and are stored in the Raft log.
 type Config struct {
-	Name    string            `yaml:"name"`    // name of this witness for its whole life
-	Cluster string            `yaml:"cluster"` // name of the witness cluster; default "quorate"
-	Site    string            `yaml:"site"`
-	DataDir string            `yaml:"data_dir"` // directory of the log; created if missing
-	Join    bool              `yaml:"join"`     // wait to be added by `witnessctl witness add`
+	Name    string `yaml:"name"`    // The name of this witness. It can never be changed.
+	Cluster string `yaml:"cluster"` // The name of the witness cluster. The default is "quorate".
+	Site    string `yaml:"site"`
+	// The directory of the Raft log. It is created if it is missing.
+	DataDir string `yaml:"data_dir"`
+	// Join makes the witness wait to be added by `witnessctl witness add`.
+	Join    bool              `yaml:"join"`
 	Peers   map[string]string `yaml:"peers"`
 	Peer    PeerConfig        `yaml:"peer"`
 	Etcd    EtcdConfig        `yaml:"etcd"`
@@ -53,71 +55,84 @@ type Config struct {
 
 	Hardware supervise.Config `yaml:"hardware"`
 
-	// TLS names the files of this witness's certificate, in PEM form. The default is the folder
-	// "identity" beside the configuration, which `witnessctl init` and `witnessctl join` write.
+	// TLS names the PEM files of this witness's certificate. The default is the directory
+	// "identity" next to the configuration file, which `witnessctl init` and `witnessctl join`
+	// write.
 	TLS            pki.Files `yaml:"tls"`
-	PlaintextPorts []string  `yaml:"plaintext_ports"` // ports that speak plain text: peer, http, etcd
+	PlaintextPorts []string  `yaml:"plaintext_ports"` // The ports that do not use TLS: peer, http or etcd.
 
-	file      string        // that it was read from
-	identity  *pki.Identity // nil = none
+	file      string        // The path of the configuration file.
+	identity  *pki.Identity // The certificate and key of this witness, or nil.
 	version   string        // The version of the program. Run sets it.
-	restoring bool          // a backup brings the identity
+	restoring bool          // restoring is true if no identity is required yet, because a backup will provide the CA.
 }
 
-// PeerConfig is the port on which witnesses talk to each other.
+// PeerConfig configures the port on which the witnesses connect to each other.
 type PeerConfig struct {
 	Listen    string `yaml:"listen"`
-	Advertise string `yaml:"advertise"` // default: this node's entry in peers
-	Gossip    string `yaml:"gossip"`    // optional memberlist address; a hint only
+	Advertise string `yaml:"advertise"` // The default is the entry of this witness in peers.
+	Gossip    string `yaml:"gossip"`    // An optional address for memberlist gossip, which provides only hints.
 }
 
-// ListenConfig is a port for clients.
+// ListenConfig configures a port for clients.
 type ListenConfig struct {
-	Listen    string `yaml:"listen"`    // host:port; empty turns the service off
-	Advertise string `yaml:"advertise"` // URL that clients are told; default https://listen, http:// in clear
+	Listen string `yaml:"listen"` // The address as host:port. An empty address disables the service.
+	// Advertise is the URL that clients are given. The default is Listen with the prefix https://,
+	// or http:// for a plaintext port.
+	Advertise string `yaml:"advertise"`
 }
 
-var originForm = regexp.MustCompile(`^https?://([a-z0-9.-]+|\[[0-9a-f:]+\])(:[0-9]+)?$`)
+// originPattern matches a CORS origin: a scheme, a lowercase host and an optional port.
+var originPattern = regexp.MustCompile(`^https?://([a-z0-9.-]+|\[[0-9a-f:]+\])(:[0-9]+)?$`)
 
-// HTTPConfig is the port of the HTTP API.
+// HTTPConfig configures the port of the HTTP API.
 type HTTPConfig struct {
 	ListenConfig `yaml:",inline"`
-	CORSOrigins  []string `yaml:"cors_origins"` // whose pages may read, such as https://status.example.org
+	// CORSOrigins lists the origins whose web pages may read from the API, such as
+	// https://status.example.org.
+	CORSOrigins []string `yaml:"cors_origins"`
 }
 
-// FencingConfig is how this witness looks after the fence devices.
+// FencingConfig configures how this witness uses the fence devices.
 type FencingConfig struct {
-	CheckInterval time.Duration `yaml:"check_interval"` // how often the devices of a host are checked; default 5m
-	// AllowLocal lets devices be at addresses of this machine, and at loopback,
-	// link-local and metadata addresses: for tests.
+	// CheckInterval is how often the devices of a host are checked. The default is 5m.
+	CheckInterval time.Duration `yaml:"check_interval"`
+	// AllowLocal permits devices at addresses of this machine, and at loopback, link-local and
+	// cloud metadata addresses. It is meant for tests.
 	AllowLocal bool `yaml:"allow_local"`
 }
 
-// BackupConfig is where this witness keeps its copies.
+// BackupConfig configures where this witness stores its backups.
 type BackupConfig struct {
-	Dir string `yaml:"dir"` // default: backups/ in the data directory; better another disk
+	// Dir defaults to backups/ in the data directory. A directory on another disk is better.
+	Dir string `yaml:"dir"`
 }
 
 // TimingConfig holds the Raft timeouts.
 type TimingConfig struct {
-	Heartbeat time.Duration `yaml:"heartbeat"` // default 1s; 300ms on a LAN
-	Election  time.Duration `yaml:"election"`  // default heartbeat
+	Heartbeat time.Duration `yaml:"heartbeat"` // The default is 1s. 300ms suits a LAN.
+	Election  time.Duration `yaml:"election"`  // The default is the heartbeat timeout.
 }
 
-// LogConfig says what is logged to standard error.
+// LogConfig configures the log that is written to standard error.
 type LogConfig struct {
-	Level string `yaml:"level"` // debug, info, warn, error; default info
+	Level string `yaml:"level"` // One of debug, info (the default), warn and error.
 	JSON  bool   `yaml:"json"`
 }
 
-// LoadConfig reads a node configuration. Every fault is reported at once.
+// LoadConfig reads and validates the configuration file of a witness, and loads the certificates
+// that it names. The error lists all problems at once.
 func LoadConfig(path string) (*Config, error) { return readConfig(path, &Config{}) }
 
-// LoadRestoreConfig is like [LoadConfig], but requires no certificates, because [Restore] creates them.
+// LoadRestoreConfig is like [LoadConfig], but requires no certificates, because [Restore] creates
+// them.
 func LoadRestoreConfig(path string) (*Config, error) {
 	return readConfig(path, &Config{restoring: true})
 }
 
+// readConfig decodes the file at path into cfg, resolves relative paths against the directory of
+// the file, sets the defaults and validates the result. It continues after unknown keys and values
+// of the wrong type, so that the error lists all problems at once.
 func readConfig(path string, cfg *Config) (*Config, error) {
 	raw, err := os.ReadFile(path)
 	if err != nil {
@@ -125,31 +140,43 @@ func readConfig(path string, cfg *Config) (*Config, error) {
 	}
 	dec := yaml.NewDecoder(bytes.NewReader(raw))
 	dec.KnownFields(true)
-	var misread error
+	var decodeErr error
 	if err := dec.Decode(cfg); err != nil && !errors.Is(err, io.EOF) {
-		misread = readable(err)
+		decodeErr = explainYAMLError(err)
 		if !errors.As(err, new(*yaml.TypeError)) {
-			return nil, fmt.Errorf("%s:\n%w", path, misread) // nothing could be read
+			// After a syntax error, there is nothing to validate.
+			return nil, fmt.Errorf("%s:\n%w", path, decodeErr)
 		}
 	}
-	for _, name := range cfg.paths() {
+	for _, name := range cfg.pathSettings() {
 		if *name != "" && !filepath.IsAbs(*name) {
 			*name = filepath.Join(filepath.Dir(path), *name)
 		}
 	}
 	cfg.file = path
 	cfg.SetDefaults()
-	faults := errors.Join(misread, settings.CheckZeros(raw, cfg), cfg.loadIdentity(filepath.Dir(path)), cfg.Validate(), cfg.Etcd.load(),
-		cfg.Qnetd.load(filepath.Dir(path), (cfg.identity != nil || cfg.restoring) && cfg.TLS == (pki.Files{}))) // a backup has an authority
-	if faults != nil {
-		return nil, fmt.Errorf("%s:\n%w", path, faults)
+	dir := filepath.Dir(path)
+	zeroErr := settings.CheckZeros(raw, cfg)
+	identityErr := cfg.loadIdentity(dir) // The steps below depend on cfg.identity.
+	validationErr := cfg.Validate()
+	etcdErr := cfg.Etcd.loadTLSFiles()
+	// The witnesses have their own CA unless `tls` names other files. A backup contains that CA.
+	hasWitnessCA := (cfg.identity != nil || cfg.restoring) && cfg.TLS == (pki.Files{})
+	qnetdErr := cfg.Qnetd.loadTLSFiles(dir, hasWitnessCA)
+	errs := errors.Join(decodeErr, zeroErr, identityErr, validationErr, etcdErr, qnetdErr)
+	if errs != nil {
+		return nil, fmt.Errorf("%s:\n%w", path, errs)
 	}
 	return cfg, nil
 }
 
-// paths are the settings that name files, relative to the configuration.
-func (c *Config) paths() []*string {
-	out := []*string{&c.Backup.Dir, &c.TLS.CA, &c.TLS.Cert, &c.TLS.Key, &c.DataDir, &c.DNS.TLS.Cert, &c.DNS.TLS.Key, &c.Qnetd.Cert, &c.Qnetd.Key, &c.Qnetd.ClientCA}
+// pathSettings returns pointers to the settings that name a file or directory. These paths may be
+// relative to the configuration file.
+func (c *Config) pathSettings() []*string {
+	out := []*string{
+		&c.Backup.Dir, &c.TLS.CA, &c.TLS.Cert, &c.TLS.Key, &c.DataDir, &c.DNS.TLS.Cert, &c.DNS.TLS.Key, &c.Qnetd.Cert,
+		&c.Qnetd.Key, &c.Qnetd.ClientCA,
+	}
 	for i := range c.DNS.Keys {
 		out = append(out, &c.DNS.Keys[i].File)
 	}
@@ -165,10 +192,10 @@ func (c *Config) SetDefaults() {
 	c.Timing.Heartbeat = cmp.Or(c.Timing.Heartbeat, time.Second)
 	c.Timing.Election = cmp.Or(c.Timing.Election, c.Timing.Heartbeat)
 	if c.Etcd.Advertise == "" && c.Etcd.Listen != "" {
-		c.Etcd.Advertise = c.scheme(portEtcd) + c.Etcd.Listen
+		c.Etcd.Advertise = c.urlScheme(portEtcd) + c.Etcd.Listen
 	}
 	if c.HTTP.Advertise == "" && c.HTTP.Listen != "" {
-		c.HTTP.Advertise = c.scheme(portHTTP) + c.HTTP.Listen
+		c.HTTP.Advertise = c.urlScheme(portHTTP) + c.HTTP.Listen
 	}
 	c.Peer.Advertise = cmp.Or(c.Peer.Advertise, c.Peers[c.Name])
 	c.Qnetd.TLS = cmp.Or(c.Qnetd.TLS, qnetd.TLSRequired)
@@ -176,10 +203,10 @@ func (c *Config) SetDefaults() {
 	c.Log.Level = cmp.Or(c.Log.Level, "info")
 }
 
-// Validate returns every fault of the configuration, joined, or nil.
+// Validate returns all validation errors of the configuration, joined, or nil.
 func (c *Config) Validate() error {
-	var faults []error
-	add := func(format string, args ...any) { faults = append(faults, fmt.Errorf("  "+format, args...)) }
+	var errs []error
+	add := func(format string, args ...any) { errs = append(errs, fmt.Errorf("  "+format, args...)) }
 	if c.Name == "" {
 		add("name: a witness name is required, and it cannot be changed later")
 	}
@@ -199,7 +226,7 @@ func (c *Config) Validate() error {
 			add("peers: the address %q of %s must have the form host:port", c.Peers[name], name)
 		}
 	}
-	for _, p := range c.ports() {
+	for _, p := range c.listenPorts() {
 		if _, _, err := net.SplitHostPort(p.Addr); p.Addr != "" && p.Network == "tcp" && err != nil {
 			add("%s: %q must have the form host:port", p.Setting, p.Addr)
 		}
@@ -208,7 +235,7 @@ func (c *Config) Validate() error {
 		add("http.listen: an address is required for the HTTP API, which witnessctl and the web UI use")
 	}
 	for _, origin := range c.HTTP.CORSOrigins {
-		if !originForm.MatchString(origin) {
+		if !originPattern.MatchString(origin) {
 			add("http.cors_origins: %q is not a valid origin. "+
 				"Use a scheme, a lowercase host name and an optional port, such as https://status.example.org", origin)
 		}
@@ -224,54 +251,63 @@ func (c *Config) Validate() error {
 			add("%s: %q must start with http:// or https://", name, url)
 		}
 	}
-	if !c.inClear(portEtcd) && strings.HasPrefix(c.Etcd.Advertise, "http://") {
-		add("etcd.advertise: %q must use https://, because the etcd port uses TLS and Patroni connects to this URL", c.Etcd.Advertise)
+	if !c.isPlaintext(portEtcd) && strings.HasPrefix(c.Etcd.Advertise, "http://") {
+		add("etcd.advertise: %q must use https://, because the etcd port uses TLS and Patroni connects to this URL",
+			c.Etcd.Advertise)
 	}
-	faults = append(faults, c.portFaults()...)
-	_, keys := c.DNS.signingKeys()
-	_, secure := c.DNS.TLS.load()
-	for _, err := range []error{keys, secure, c.Access.validate(), c.Hardware.Validate(), c.Proxy.Validate()} {
+	errs = append(errs, c.checkPortEncryption()...)
+	_, keysErr := c.DNS.loadSigningKeys()
+	_, dnsTLSErr := c.DNS.TLS.loadTLSConfig()
+	for _, err := range []error{keysErr, dnsTLSErr, c.Access.validate(), c.Hardware.Validate(), c.Proxy.Validate()} {
 		if err != nil {
 			add("%w", err)
 		}
 	}
-	if err := new(c.DNS.Transfer.transfer()).Validate(); err != nil {
+	if err := new(c.DNS.Transfer.toServerConfig()).Validate(); err != nil {
 		add("dns.transfer: %w", err)
 	}
 	if err := new(c.DNS.Update.TransferConfig()).Validate(); err != nil {
 		add("dns.update: %w", err)
 	}
-	return errors.Join(faults...)
+	return errors.Join(errs...)
 }
 
-// misread is a fault that the parser collects with its own.
-func misread(v *yaml.Node, format string, args ...any) error {
+// newYAMLError returns an error for the value v with its line number. The error is a
+// [yaml.TypeError], so the parser collects it with its own errors and continues.
+func newYAMLError(v *yaml.Node, format string, args ...any) error {
 	return &yaml.TypeError{Errors: []string{fmt.Sprintf("line %d: ", v.Line) + fmt.Sprintf(format, args...)}}
 }
 
+// These patterns match error messages of the YAML parser.
 var (
-	unknownKey = regexp.MustCompile(`field (\S+) not found in type \S+`)
-	wrongType  = regexp.MustCompile("cannot unmarshal !!\\S+ (?:`(.*)` )?into (\\S+)")
+	unknownKeyPattern = regexp.MustCompile(`field (\S+) not found in type \S+`)
+	wrongTypePattern  = regexp.MustCompile("cannot unmarshal !!\\S+ (?:`(.*)` )?into (\\S+)")
 )
 
-// typeWords are the types of Go that settings have, in words.
-var typeWords = map[string]string{
-	"time.Duration": "a duration with a unit, such as 15s", "bool": "true or false", "string": "a string", "int": "a number", "uint32": "a number", "[]string": "a list",
+// typeDescriptions describes the Go types of settings in terms that an operator understands.
+var typeDescriptions = map[string]string{
+	"time.Duration": "a duration with a unit, such as 15s",
+	"bool":          "true or false",
+	"string":        "a string",
+	"int":           "a number",
+	"uint32":        "a number",
+	"[]string":      "a list",
 }
 
-// readable words what the parser found for people who know the file and not the program.
-func readable(err error) error {
-	var found *yaml.TypeError
-	if !errors.As(err, &found) {
+// explainYAMLError rewrites the errors of the YAML parser without Go type names, for operators who
+// know the file but not the program.
+func explainYAMLError(err error) error {
+	var typeErr *yaml.TypeError
+	if !errors.As(err, &typeErr) {
 		return errors.New("  " + strings.TrimPrefix(err.Error(), "yaml: "))
 	}
 	var out []error
-	for _, text := range found.Errors {
-		text = unknownKey.ReplaceAllString(text, "unknown setting $1")
-		if m := wrongType.FindStringSubmatch(text); m != nil {
-			want := cmp.Or(typeWords[m[2]], "a value of another type")
-			at, _, _ := strings.Cut(text, ": ")
-			text = fmt.Sprintf("%s: %q must be %s", at, m[1], want)
+	for _, text := range typeErr.Errors {
+		text = unknownKeyPattern.ReplaceAllString(text, "unknown setting $1")
+		if match := wrongTypePattern.FindStringSubmatch(text); match != nil {
+			want := cmp.Or(typeDescriptions[match[2]], "a value of another type")
+			location, _, _ := strings.Cut(text, ": ")
+			text = fmt.Sprintf("%s: %q must be %s", location, match[1], want)
 		}
 		out = append(out, errors.New("  "+text))
 	}

@@ -15,60 +15,63 @@ import (
 	"github.com/quorate/quorate/witness/zone/view"
 )
 
-// DNSConfig is the port of the DNS server.
+// DNSConfig configures the DNS server.
 type DNSConfig struct {
 	ListenConfig `yaml:",inline"`
-	// RateLimit is how many replies per second one network (/24, /56) gets about one
-	// name over UDP; clients with a DNS cookie and TCP are exempt. Default 200, as
-	// NSD's; 0 means no limit.
+	// RateLimit is how many responses per second one network (/24 or /56) gets for one name over
+	// UDP. TCP clients and clients with a DNS cookie are exempt. The default is 200, as in NSD, and
+	// 0 means no limit.
 	RateLimit *uint32 `yaml:"rate_limit"`
-	// Transfer names the secondaries that may take whole zones.
+	// Transfer names the secondary servers that may transfer whole zones.
 	Transfer DNSTransferConfig `yaml:"transfer"`
-	// Update has the keys with which programs may write records (RFC 2136).
+	// Update contains the keys with which clients may write records (RFC 2136).
 	Update view.UpdateConfig `yaml:"update"`
 	// Keys sign zones (DNSSEC). All witnesses need the same ones.
 	Keys []DNSKeyConfig `yaml:"keys"`
-	// TLS is DNS over TLS, RFC 7858.
+	// TLS configures DNS over TLS (RFC 7858).
 	TLS DNSTLSConfig `yaml:"tls"`
 }
 
-// DNSKeyConfig is one key of a zone.
+// DNSKeyConfig configures one DNSSEC key of a zone.
 type DNSKeyConfig struct {
-	Zone        string `yaml:"zone"`
-	File        string `yaml:"file"`         // private key file, as `witnessctl dns key generate` makes it
-	KSK         bool   `yaml:"ksk"`          // the parent's DS record names this key
-	PublishOnly bool   `yaml:"publish_only"` // in the DNSKEY set only: it signs nothing
+	Zone string `yaml:"zone"`
+	File string `yaml:"file"` // The private key file from `witnessctl dns key generate`.
+	// KSK marks the key-signing key, which the DS record in the parent zone names.
+	KSK bool `yaml:"ksk"`
+	// PublishOnly puts the key into the DNSKEY set, but signs nothing with it.
+	PublishOnly bool `yaml:"publish_only"`
 }
 
-// signingKeys reads the keys of all zones.
-func (c *DNSConfig) signingKeys() (map[string][]dnsfailover.SigningKey, error) {
+// loadSigningKeys reads the DNSSEC key files. It returns the keys by lowercase zone name with a
+// trailing dot, and an error that lists every unusable key.
+func (c *DNSConfig) loadSigningKeys() (map[string][]dnsfailover.SigningKey, error) {
 	out := map[string][]dnsfailover.SigningKey{}
-	var faults []error
+	var errs []error
 	for i, k := range c.Keys {
 		text, err := os.ReadFile(k.File)
 		if err != nil {
-			faults = append(faults, fmt.Errorf("dns.keys[%d]: cannot read the DNSSEC key file: %w", i, err))
+			errs = append(errs, fmt.Errorf("dns.keys[%d]: cannot read the DNSSEC key file: %w", i, err))
 			continue
 		}
 		key := dnsfailover.SigningKey{Private: string(text), SEP: k.KSK, PublishOnly: k.PublishOnly}
 		if _, err := key.DS(k.Zone); err != nil {
-			faults = append(faults, fmt.Errorf("dns.keys[%d]: cannot use the DNSSEC key in %s: %w", i, k.File, err))
+			errs = append(errs, fmt.Errorf("dns.keys[%d]: cannot use the DNSSEC key in %s: %w", i, k.File, err))
 		}
 		zone := strings.ToLower(strings.TrimSuffix(k.Zone, ".")) + "."
 		out[zone] = append(out[zone], key)
 	}
-	return out, errors.Join(faults...)
+	return out, errors.Join(errs...)
 }
 
-// DNSTLSConfig is a port for DNS over TLS. The files may be renewed in place.
+// DNSTLSConfig configures a port for DNS over TLS. The files may be renewed in place.
 type DNSTLSConfig struct {
 	Listen string `yaml:"listen"`
 	Cert   string `yaml:"cert"`
 	Key    string `yaml:"key"`
 }
 
-// load returns nil if there is no such port.
-func (c *DNSTLSConfig) load() (*tls.Config, error) {
+// loadTLSConfig reads the certificate and key. It returns nil if DNS over TLS is not configured.
+func (c *DNSTLSConfig) loadTLSConfig() (*tls.Config, error) {
 	if *c == (DNSTLSConfig{}) {
 		return nil, nil
 	}
@@ -83,19 +86,20 @@ func (c *DNSTLSConfig) load() (*tls.Config, error) {
 	return out, nil
 }
 
-// DNSTransferConfig is dnsfailover.TransferConfig in a file.
+// DNSTransferConfig is the YAML form of [dnsfailover.TransferConfig].
 type DNSTransferConfig struct {
 	Keys  []dnsfailover.TSIGKey `yaml:"keys"`
-	Allow []network             `yaml:"allow"`
+	Allow []yamlPrefix          `yaml:"allow"`
 	// Catalog is the name of a zone that lists all others (RFC 9432).
 	Catalog string `yaml:"catalog"`
 	Notify  []struct {
-		Address endpoint `yaml:"address"`
-		Key     string   `yaml:"key"`
+		Address yamlAddrPort `yaml:"address"`
+		Key     string       `yaml:"key"`
 	} `yaml:"notify"`
 }
 
-func (c *DNSTransferConfig) transfer() dnsfailover.TransferConfig {
+// toServerConfig converts the section to the type that the DNS server uses.
+func (c *DNSTransferConfig) toServerConfig() dnsfailover.TransferConfig {
 	t := dnsfailover.TransferConfig{Keys: c.Keys}
 	for _, n := range c.Allow {
 		t.Allow = append(t.Allow, n.Prefix)
@@ -106,9 +110,12 @@ func (c *DNSTransferConfig) transfer() dnsfailover.TransferConfig {
 	return t
 }
 
-// defaultRateLimit is that of NSD, nsd.conf(5): rrl-ratelimit.
+// defaultRateLimit is the default of rrl-ratelimit in NSD, in responses per second. See
+// nsd.conf(5).
 const defaultRateLimit = 200
 
+// rateLimit returns the configured limit of responses per second, or the default if none is set. An
+// explicit 0 means no limit.
 func (d *DNSConfig) rateLimit() uint32 {
 	if d.RateLimit == nil {
 		return defaultRateLimit
@@ -116,33 +123,35 @@ func (d *DNSConfig) rateLimit() uint32 {
 	return *d.RateLimit
 }
 
-// network is a network in a file, or a single address. The parser would stop at the first
-// value of netip that is wrong, and not say where.
-type network struct{ netip.Prefix }
+// yamlPrefix is a network or a single address in the configuration file. With a plain netip type,
+// the parser would stop at the first invalid value and would not report its line.
+type yamlPrefix struct{ netip.Prefix }
 
-func (n *network) UnmarshalYAML(v *yaml.Node) error {
+func (n *yamlPrefix) UnmarshalYAML(v *yaml.Node) error {
 	if addr, err := netip.ParseAddr(v.Value); err == nil {
 		n.Prefix = netip.PrefixFrom(addr, addr.BitLen())
 		return nil
 	}
 	var err error
 	if n.Prefix, err = netip.ParsePrefix(v.Value); err != nil {
-		return misread(v, "%q must be an IP address or a network such as 10.0.9.0/24", v.Value)
+		return newYAMLError(v, "%q must be an IP address or a network such as 10.0.9.0/24", v.Value)
 	}
 	return nil
 }
 
-// endpoint is an address in a file with a port, or without for that of DNS.
-type endpoint struct{ netip.AddrPort }
+// yamlAddrPort is an IP address with an optional port in the configuration file. The default is the
+// DNS port, 53.
+type yamlAddrPort struct{ netip.AddrPort }
 
-func (e *endpoint) UnmarshalYAML(v *yaml.Node) error {
+func (e *yamlAddrPort) UnmarshalYAML(v *yaml.Node) error {
 	if addr, err := netip.ParseAddr(v.Value); err == nil {
 		e.AddrPort = netip.AddrPortFrom(addr, 53)
 		return nil
 	}
 	var err error
 	if e.AddrPort, err = netip.ParseAddrPort(v.Value); err != nil {
-		return misread(v, "%q must be an IP address with an optional port, such as 10.0.9.53 or \"10.0.9.53:5353\"", v.Value)
+		return newYAMLError(v,
+			"%q must be an IP address with an optional port, such as 10.0.9.53 or \"10.0.9.53:5353\"", v.Value)
 	}
 	return nil
 }

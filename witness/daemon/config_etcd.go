@@ -10,19 +10,20 @@ import (
 
 // TLSConfig names the files of a TLS listener, in PEM form.
 type TLSConfig struct {
-	Cert string `yaml:"cert"` // certificate with its intermediates
+	Cert string `yaml:"cert"` // The certificate with its intermediates.
 	Key  string `yaml:"key"`
-	// ClientCA verifies client certificates, which clients then must have.
+	// ClientCA verifies client certificates. If it is set, clients must present a certificate.
 	ClientCA string `yaml:"client_ca"`
-	// ClientCert: "required" (default with client_ca) or "optional", for clients
-	// that log in with a password instead.
+	// ClientCert is "required" (the default with client_ca), or "optional" to admit clients that
+	// log in with a password instead.
 	ClientCert string `yaml:"client_cert"`
 }
 
-// load reads the files. Every fault is reported at once.
-func (t *TLSConfig) load() (*tls.Config, error) {
-	var faults []error
-	add := func(format string, args ...any) { faults = append(faults, fmt.Errorf("  etcd.tls."+format, args...)) }
+// loadTLSConfig reads the files and returns the server configuration. The error lists all problems
+// at once.
+func (t *TLSConfig) loadTLSConfig() (*tls.Config, error) {
+	var errs []error
+	add := func(format string, args ...any) { errs = append(errs, fmt.Errorf("  etcd.tls."+format, args...)) }
 	out, err := pki.ServerConfigFromFiles(t.Cert, t.Key)
 	if t.Cert == "" || t.Key == "" {
 		add("cert, key: both files are required for TLS")
@@ -46,22 +47,24 @@ func (t *TLSConfig) load() (*tls.Config, error) {
 	default:
 		add("client_cert: %q must be `required` or `optional`", t.ClientCert)
 	}
-	return out, errors.Join(faults...)
+	return out, errors.Join(errs...)
 }
 
-// EtcdConfig is the port of the etcd API.
+// EtcdConfig configures the port of the etcd API.
 type EtcdConfig struct {
-	ListenConfig   `yaml:",inline"`
-	TLS            *TLSConfig `yaml:"tls"`             // nil = the certificate of this witness
-	MaxConnections int        `yaml:"max_connections"` // of known clients; default: by files and memory
+	ListenConfig `yaml:",inline"`
+	TLS          *TLSConfig `yaml:"tls"` // If TLS is nil, the port uses the certificate of this witness.
+	// MaxConnections limits the connections of authenticated clients. The default depends on the
+	// limits for open files and memory.
+	MaxConnections int `yaml:"max_connections"`
 
 	tls *tls.Config
 }
 
-// load reads the files that the section names.
-func (e *EtcdConfig) load() (err error) {
+// loadTLSFiles reads the files that the `etcd.tls` section names, if there is such a section.
+func (e *EtcdConfig) loadTLSFiles() (err error) {
 	if e.TLS != nil {
-		e.tls, err = e.TLS.load()
+		e.tls, err = e.TLS.loadTLSConfig()
 	}
 	return err
 }

@@ -11,47 +11,56 @@ import (
 	"github.com/quorate/quorate/witness/cluster/corosync/qnetd"
 )
 
-// QnetdConfig is the port of the quorum device for corosync.
+// QnetdConfig configures the port on which the witness acts as the quorum device for corosync.
 type QnetdConfig struct {
-	Listen string `yaml:"listen"` // host:port; corosync-qdevice dials port 5403; empty turns it off
-	// TLS: "required" (default), "on" (a client may go without, and without a
+	// Listen is the address as host:port. corosync-qdevice connects to port 5403. An empty address
+	// disables the service.
+	Listen string `yaml:"listen"`
+	// TLS is "required" (the default), "on" (a client may connect without TLS, and then without a
 	// certificate) or "off".
 	TLS string `yaml:"tls"`
-	// Cert is PEM, and must be valid for the name "Qnetd Server". Without it, Key and
-	// ClientCA the files in the folder "qnetd" beside the configuration are used if they
-	// are there, and else the authority of the witnesses.
+	// Cert is a PEM file with a certificate that is valid for the name "Qnetd Server". If Cert, Key
+	// and ClientCA are all empty, the files in the directory "qnetd" next to the configuration file
+	// are used. If those do not exist either, the CA of the witnesses is used.
 	Cert string `yaml:"cert"`
 	Key  string `yaml:"key"`
 	// ClientCA verifies the certificates of the clusters, whose common name is the
 	// cluster_name.
 	ClientCA string `yaml:"client_ca"`
-	// ClientCert: "required" (default) or "off", which lets anybody claim any cluster.
+	// ClientCert is "required" (the default) or "off", which lets any client claim to be any
+	// cluster.
 	ClientCert string `yaml:"client_cert"`
 
 	tls *tls.Config
-	own bool // the authority of the witnesses signs for both sides
+	// usesWitnessCA is true if the CA of the witnesses signs the server and client certificates.
+	usesWitnessCA bool
 }
 
-// qnetdFolder holds quorum device certificates from an external CA, such as that of a corosync-qnetd.
-const qnetdFolder = "qnetd"
+// qnetdDir holds quorum device certificates from an external CA, such as that of a corosync-qnetd.
+const qnetdDir = "qnetd"
 
-// load reads the files. Every fault is reported at once. dir is the folder of the
-// configuration, and signs says whether the witnesses have an authority of their own.
-func (q *QnetdConfig) load(dir string, signs bool) error {
+// loadTLSFiles validates the TLS settings and reads the certificate files. The error lists all
+// problems at once. dir is the directory of the configuration file. hasWitnessCA reports whether
+// the witnesses have their own CA, which is used if no files are configured or found.
+func (q *QnetdConfig) loadTLSFiles(dir string, hasWitnessCA bool) error {
 	if q.Listen == "" {
 		return nil
 	}
-	if q.Cert == "" && q.Key == "" && q.ClientCA == "" && q.TLS != qnetd.TLSOff && q.ClientCert == "required" {
-		in := func(name string) string { return filepath.Join(dir, qnetdFolder, name) }
-		if _, err := os.Stat(in("server.key")); err == nil {
-			q.Cert, q.Key, q.ClientCA = in("server.crt"), in("server.key"), in("ca.crt")
-		} else if signs {
-			q.own = true
+	namesNoFiles := q.Cert == "" && q.Key == "" && q.ClientCA == ""
+	usesMutualTLS := q.TLS != qnetd.TLSOff && q.ClientCert == "required"
+	if namesNoFiles && usesMutualTLS {
+		defaultKey := filepath.Join(dir, qnetdDir, "server.key")
+		if _, err := os.Stat(defaultKey); err == nil {
+			q.Cert = filepath.Join(dir, qnetdDir, "server.crt")
+			q.Key = defaultKey
+			q.ClientCA = filepath.Join(dir, qnetdDir, "ca.crt")
+		} else if hasWitnessCA {
+			q.usesWitnessCA = true
 			return nil
 		}
 	}
-	var faults []error
-	add := func(format string, args ...any) { faults = append(faults, fmt.Errorf("  qnetd."+format, args...)) }
+	var errs []error
+	add := func(format string, args ...any) { errs = append(errs, fmt.Errorf("  qnetd."+format, args...)) }
 	switch q.TLS {
 	case qnetd.TLSOff:
 		return nil
@@ -77,5 +86,5 @@ func (q *QnetdConfig) load(dir string, signs bool) error {
 	default:
 		add("client_cert: %q must be `required` or `off`", q.ClientCert)
 	}
-	return errors.Join(faults...)
+	return errors.Join(errs...)
 }

@@ -15,11 +15,12 @@ import (
 	"github.com/quorate/quorate/witness/drift"
 )
 
-// rights returns whom the files of this witness let in. The log knows nothing of them.
-func (c *Config) rights() []drift.LocalCredential {
+// localCredentials lists the keys, networks and groups to which the configuration file grants
+// access. The Raft log does not contain them, so each witness has to report its own.
+func (c *Config) localCredentials() []drift.LocalCredential {
 	var out []drift.LocalCredential
-	add := func(name, kind, opens string) {
-		out = append(out, drift.LocalCredential{Name: name, Kind: kind, Grants: opens})
+	add := func(name, kind, grants string) {
+		out = append(out, drift.LocalCredential{Name: name, Kind: kind, Grants: grants})
 	}
 	for _, k := range c.DNS.Update.Keys {
 		add(k.Name, "DNS key", "DNS updates in "+cmp.Or(strings.Join(k.Zones, ", "), "all zones"))
@@ -38,9 +39,11 @@ func (c *Config) rights() []drift.LocalCredential {
 	return out
 }
 
-// secretFiles returns the files that hold a secret, some of which may not be there.
+// secretFiles returns the sorted paths of the files that contain a secret. They include the
+// configuration file if it has an inline secret. Some of the files may not exist.
 func (c *Config) secretFiles() []string {
-	files, folders := []string{c.DNS.TLS.Key, c.Qnetd.Key}, []string{c.DataDir}
+	files := []string{c.DNS.TLS.Key, c.Qnetd.Key}
+	dirs := []string{c.DataDir}
 	hasClientSecret := c.Access.OIDC != nil && c.Access.OIDC.ClientSecret != ""
 	if len(c.DNS.Update.Keys)+len(c.DNS.Transfer.Keys) > 0 || hasClientSecret || c.Proxy.HasPassword() {
 		files = append(files, c.file)
@@ -53,13 +56,14 @@ func (c *Config) secretFiles() []string {
 	}
 	if c.identity != nil {
 		own := c.identity.Files()
-		files = append(files, own.Key, filepath.Join(filepath.Dir(own.Cert), pki.GossipKeyFile), filepath.Join(filepath.Dir(own.Cert), pki.CAKeyFile))
+		certDir := filepath.Dir(own.Cert)
+		files = append(files, own.Key, filepath.Join(certDir, pki.GossipKeyFile), filepath.Join(certDir, pki.CAKeyFile))
 	}
 	if c.file != "" {
-		folders = append(folders, filepath.Join(filepath.Dir(c.file), qnetdFolder))
+		dirs = append(dirs, filepath.Join(filepath.Dir(c.file), qnetdDir))
 	}
-	for _, dir := range folders {
-		entries, _ := os.ReadDir(dir) // it may not be there yet
+	for _, dir := range dirs {
+		entries, _ := os.ReadDir(dir) // The directory may not exist yet.
 		for _, e := range entries {
 			if filepath.Ext(e.Name()) == ".key" {
 				files = append(files, filepath.Join(dir, e.Name()))
@@ -70,28 +74,37 @@ func (c *Config) secretFiles() []string {
 	return slices.Compact(files)
 }
 
-// common are the settings that should be the same on all witnesses.
-func (c *Config) common() map[string]string {
-	on := func(yes bool) string { return map[bool]string{true: "on", false: "off"}[yes] }
+// sharedSettings returns the settings that should be the same on all witnesses, as text, so that
+// package drift can compare them.
+func (c *Config) sharedSettings() map[string]string {
+	onOff := func(enabled bool) string {
+		if enabled {
+			return "on"
+		}
+		return "off"
+	}
 	return map[string]string{
 		"timing.heartbeat":       c.Timing.Heartbeat.String(),
 		"timing.election":        c.Timing.Election.String(),
-		"etcd":                   on(c.Etcd.Listen != ""),
+		"etcd":                   onOff(c.Etcd.Listen != ""),
 		"plaintext_ports":        strings.Join(slices.Sorted(slices.Values(c.PlaintextPorts)), "+"),
-		"dns":                    on(c.DNS.Listen != ""),
-		"dns.tls":                on(c.DNS.TLS.Listen != ""),
+		"dns":                    onOff(c.DNS.Listen != ""),
+		"dns.tls":                onOff(c.DNS.TLS.Listen != ""),
 		"dns.rate_limit":         strconv.FormatUint(uint64(c.DNS.rateLimit()), 10),
-		"dns.keys":               c.keyFingerprint(),
-		"qnetd":                  on(c.Qnetd.Listen != ""),
+		"dns.keys":               c.dnsKeysFingerprint(),
+		"qnetd":                  onOff(c.Qnetd.Listen != ""),
 		"probe":                  fmt.Sprintf("%s/%s/%d", c.Probe.Interval, c.Probe.Timeout, c.Probe.Fall),
 		"fencing.check_interval": c.Fencing.CheckInterval.String(),
 	}
 }
 
-func (c *Config) keyFingerprint() string {
+// dnsKeysFingerprint returns a fingerprint of all DNSSEC keys and their settings, regardless of
+// their order, or "" if there are none. Witnesses can compare it without revealing the keys.
+func (c *Config) dnsKeysFingerprint() string {
 	var all []string
 	for _, k := range c.DNS.Keys {
-		all = append(all, fmt.Sprintf("%s %t %t %s", strings.ToLower(k.Zone), k.KSK, k.PublishOnly, drift.FileFingerprint(k.File)))
+		fingerprint := drift.FileFingerprint(k.File)
+		all = append(all, fmt.Sprintf("%s %t %t %s", strings.ToLower(k.Zone), k.KSK, k.PublishOnly, fingerprint))
 	}
 	if len(all) == 0 {
 		return ""
@@ -100,8 +113,8 @@ func (c *Config) keyFingerprint() string {
 	return drift.Fingerprint(strings.Join(all, "\n"))
 }
 
-// certificates returns when the certificates that the configuration names end.
-func (c *Config) certificates() []drift.CertificateExpiry {
+// certificateExpiries returns when the server certificates of this witness expire.
+func (c *Config) certificateExpiries() []drift.CertificateExpiry {
 	files := map[string]string{"dns.tls.cert": c.DNS.TLS.Cert, "qnetd.cert": c.Qnetd.Cert}
 	if c.identity != nil {
 		files["tls.cert"] = c.identity.Files().Cert
@@ -112,12 +125,17 @@ func (c *Config) certificates() []drift.CertificateExpiry {
 	return drift.CertificateExpiries(files)
 }
 
-func (c *Config) ports() []doctor.Port {
+// listenPorts returns every address on which the witness listens, with the name of its setting. The
+// address of a disabled service is empty.
+func (c *Config) listenPorts() []doctor.Port {
 	tcp := func(setting, addr string) doctor.Port {
 		return doctor.Port{Setting: setting, Network: "tcp", Addr: addr}
 	}
 	return []doctor.Port{
-		tcp("peer.listen", c.Peer.Listen), tcp("http.listen", c.HTTP.Listen), tcp("etcd.listen", c.Etcd.Listen), tcp("qnetd.listen", c.Qnetd.Listen),
+		tcp("peer.listen", c.Peer.Listen),
+		tcp("http.listen", c.HTTP.Listen),
+		tcp("etcd.listen", c.Etcd.Listen),
+		tcp("qnetd.listen", c.Qnetd.Listen),
 		tcp("dns.listen", c.DNS.Listen),
 		{Setting: "dns.listen", Network: "udp", Addr: c.DNS.Listen},
 		tcp("dns.tls.listen", c.DNS.TLS.Listen),

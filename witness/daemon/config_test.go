@@ -8,18 +8,18 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-func load(t *testing.T, text string) (*Config, error) {
+func loadConfigText(t *testing.T, text string) (*Config, error) {
 	t.Helper()
-	return loadIn(t, t.TempDir(), text)
+	return loadConfigTextIn(t, t.TempDir(), text)
 }
 
-func loadIn(t *testing.T, dir, text string) (*Config, error) {
+func loadConfigTextIn(t *testing.T, dir, text string) (*Config, error) {
 	t.Helper()
 	return LoadConfig(must.WriteFile(t, filepath.Join(dir, "witnessd.yaml"), text))
 }
 
 func TestConfigDefaults(t *testing.T) {
-	cfg, err := load(t, `
+	cfg, err := loadConfigText(t, `
 plaintext_ports: [peer, http, etcd]
 name: w1
 data_dir: state
@@ -29,20 +29,21 @@ etcd: {listen: 10.0.0.1:2379}
 http: {listen: 10.0.0.1:8080}
 `)
 	must.NoError(t, err)
-	if cfg.Peer.Advertise != "10.0.0.1:7400" || cfg.Etcd.Advertise != "http://10.0.0.1:2379" || cfg.Cluster != "quorate" ||
-		!filepath.IsAbs(cfg.DataDir) || cfg.Timing.Election != cfg.Timing.Heartbeat {
+	hasDefaultAddresses := cfg.Peer.Advertise == "10.0.0.1:7400" && cfg.Etcd.Advertise == "http://10.0.0.1:2379"
+	hasOtherDefaults := cfg.Cluster == "quorate" && cfg.Timing.Election == cfg.Timing.Heartbeat
+	if !hasDefaultAddresses || !hasOtherDefaults || !filepath.IsAbs(cfg.DataDir) {
 		t.Errorf("defaults: %+v", cfg)
 	}
 }
 
-func TestConfigFaultsAllAtOnce(t *testing.T) {
-	_, err := load(t, "peer: {listen: here}\netcd: {advertise: nowhere}\n")
-	wantFaults(t, err, "name:", "data_dir:", "peers:", "peer.listen:", "http.listen:", "etcd.advertise:")
+func TestConfigErrorsAreReportedTogether(t *testing.T) {
+	_, err := loadConfigText(t, "peer: {listen: here}\netcd: {advertise: nowhere}\n")
+	wantErrorContaining(t, err, "name:", "data_dir:", "peers:", "peer.listen:", "http.listen:", "etcd.advertise:")
 }
 
 func TestConfigUnknownKeys(t *testing.T) {
-	_, err := load(t, "name: w1\nnodes: w2\npeer: {lisen: x}\n")
-	wantFaults(t, err, "line 2", "line 3")
+	_, err := loadConfigText(t, "name: w1\nnodes: w2\npeer: {lisen: x}\n")
+	wantErrorContaining(t, err, "line 2", "line 3")
 }
 
 func TestInstallPageExample(t *testing.T) {
@@ -53,31 +54,35 @@ func TestInstallPageExample(t *testing.T) {
 		t.Fatal("docs/getting-started/install.md has no example")
 	}
 	dir := t.TempDir()
-	identify(t, dir, "quorate", "w1")
-	if _, err := loadIn(t, dir, example); err != nil {
+	writeIdentity(t, dir, "quorate", "w1")
+	if _, err := loadConfigTextIn(t, dir, example); err != nil {
 		t.Errorf("the example in docs/getting-started/install.md does not load: %v", err)
 	}
 }
 
 func TestDNSTransferConfig(t *testing.T) {
 	load := func(dns string) (*Config, error) {
-		return load(t, "plaintext_ports: [peer, http]\nname: w1\ndata_dir: d\npeers: {w1: 127.0.0.1:1}\npeer: {listen: 127.0.0.1:1}\nhttp: {listen: 127.0.0.1:2}\ndns:\n  listen: 127.0.0.1:53\n"+dns)
+		return loadConfigText(t, "plaintext_ports: [peer, http]\nname: w1\ndata_dir: d\npeers: {w1: 127.0.0.1:1}\n"+
+			"peer: {listen: 127.0.0.1:1}\nhttp: {listen: 127.0.0.1:2}\ndns:\n  listen: 127.0.0.1:53\n"+dns)
 	}
-	cfg, err := load("  rate_limit: 0\n  transfer:\n    keys: [{name: xfr.test, secret: c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0}]\n    allow: [10.0.0.0/8]\n    notify: [{address: \"10.0.0.1:53\", key: xfr.test}]\n")
+	cfg, err := load("  rate_limit: 0\n  transfer:\n    keys: [{name: xfr.test, " +
+		"secret: c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0}]\n    allow: [10.0.0.0/8]\n" +
+		"    notify: [{address: \"10.0.0.1:53\", key: xfr.test}]\n")
 	must.NoError(t, err)
-	if got := cfg.DNS.Transfer.transfer(); len(got.Keys) != 1 || len(got.Allow) != 1 || len(got.Notify) != 1 || cfg.DNS.rateLimit() != 0 {
+	if got := cfg.DNS.Transfer.toServerConfig(); len(got.Keys) != 1 || len(got.Allow) != 1 || len(got.Notify) != 1 ||
+		cfg.DNS.rateLimit() != 0 {
 		t.Errorf("%+v, rate limit %d", got, cfg.DNS.rateLimit())
 	}
 	if cfg, err = load(""); err != nil || cfg.DNS.rateLimit() != defaultRateLimit {
 		t.Errorf("default: %v, %v", cfg, err)
 	}
 	_, err = load("  transfer:\n    keys: [{name: a, secret: xx}]\n    notify: [{address: \"10.0.0.1:53\", key: b}]\n")
-	wantFaults(t, err, "dns.transfer", `"b"`)
+	wantErrorContaining(t, err, "dns.transfer", `"b"`)
 }
 
-// A mistyped address was told alone, without its line, and what Go calls its types helps nobody.
+// All invalid values are reported together, with their lines and without Go type names.
 func TestConfigSaysWhereAValueIsWrong(t *testing.T) {
-	_, err := load(t, `plaintext_ports: [peer, http]
+	_, err := loadConfigText(t, `plaintext_ports: [peer, http]
 nod: w1
 data_dir: d
 peers: {w1: "127.0.0.1:1", w2: 127.0.0.2}
@@ -93,25 +98,30 @@ dns:
   update:
     keys: [{name: acme.test, secret: short}]
 `)
-	wantFaults(t, err,
-		"line 2: unknown setting nod", "name: a witness name is required", `"127.0.0.2" of w2 must have the form host:port`, `line 7: "15" must be a duration with a unit`, `line 10: "many" must be a number`,
-		`line 12: "10.0.9.0/33" must be an IP address or a network`, `line 13: "nowhere" must be an IP address with an optional port`, "dns.update: TSIG key acme.test.",
+	wantErrorContaining(t, err,
+		"line 2: unknown setting nod", "name: a witness name is required",
+		`"127.0.0.2" of w2 must have the form host:port`, `line 7: "15" must be a duration with a unit`,
+		`line 10: "many" must be a number`,
+		`line 12: "10.0.9.0/33" must be an IP address or a network`, `line 13: "nowhere" must be an IP address with `+
+			`an optional port`, "dns.update: TSIG key acme.test.",
 	)
 }
 
-// TestPackagedExample loads the example that the packages bring.
+// TestPackagedExample loads the example configuration that the installation packages contain.
 func TestPackagedExample(t *testing.T) {
 	must.Get(LoadConfig("../../image/package/witnessd.yaml"))(t)
 }
 
-// TestTrustPublic reads every certificate of the list.
-func TestTrustPublic(t *testing.T) {
-	trustPublic()
-	trustPublic() // a second time would panic without the Once
+// TestLoadFallbackRoots parses every certificate in the bundled list.
+func TestLoadFallbackRoots(t *testing.T) {
+	loadFallbackRoots()
+	loadFallbackRoots() // A second call would panic without sync.OnceFunc.
 }
 
-// TestRestoreNeedsNoCertificates: a machine that lost everything has none; its authority comes with the backup.
+// A replacement machine has no certificates. The CA comes with the backup.
 func TestRestoreNeedsNoCertificates(t *testing.T) {
-	text := "name: w1\ndata_dir: data\npeers: {w1: 127.0.0.1:7400}\npeer: {listen: 127.0.0.1:7400}\nqnetd: {listen: 127.0.0.1:5403}\nhttp: {listen: 127.0.0.1:8080}\n"
-	must.Get(readConfig(must.WriteFile(t, filepath.Join(t.TempDir(), "witnessd.yaml"), text), &Config{restoring: true}))(t)
+	text := "name: w1\ndata_dir: data\npeers: {w1: 127.0.0.1:7400}\npeer: {listen: 127.0.0.1:7400}\n" +
+		"qnetd: {listen: 127.0.0.1:5403}\nhttp: {listen: 127.0.0.1:8080}\n"
+	path := must.WriteFile(t, filepath.Join(t.TempDir(), "witnessd.yaml"), text)
+	must.Get(readConfig(path, &Config{restoring: true}))(t)
 }

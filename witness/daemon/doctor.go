@@ -12,7 +12,9 @@ import (
 
 // DescribeMachine returns the files, ports and peers that `witnessd doctor` checks.
 func (c *Config) DescribeMachine(ctx context.Context) *doctor.Machine {
-	peers, _ := consensus.KnownPeers(c.DataDir) // the file has only the first witnesses, where they were then
+	// The saved peers take precedence, because the configuration file has only the initial
+	// witnesses and their initial addresses.
+	peers, _ := consensus.KnownPeers(c.DataDir)
 	if len(peers) == 0 {
 		peers = maps.Clone(c.Peers)
 	}
@@ -20,9 +22,16 @@ func (c *Config) DescribeMachine(ctx context.Context) *doctor.Machine {
 		peers[name] = cmp.Or(addr, c.Peers[name])
 	}
 	return &doctor.Machine{
-		Name: c.Name, DataDir: c.DataDir, Heartbeat: c.Timing.Heartbeat, Peers: peers, Ports: c.ports(), DNSAddr: c.DNS.Listen,
-		SecretFiles: c.secretFiles(), Certificates: c.certificates(), Hardware: c.Hardware,
-		Running: doctor.IsWitnessRunning(ctx, c.Name, c.scheme(portHTTP), c.HTTP.Listen),
+		Name:         c.Name,
+		DataDir:      c.DataDir,
+		Heartbeat:    c.Timing.Heartbeat,
+		Peers:        peers,
+		Ports:        c.listenPorts(),
+		DNSAddr:      c.DNS.Listen,
+		SecretFiles:  c.secretFiles(),
+		Certificates: c.certificateExpiries(),
+		Hardware:     c.Hardware,
+		Running:      doctor.IsWitnessRunning(ctx, c.Name, c.urlScheme(portHTTP), c.HTTP.Listen),
 		OpenLog: func() error {
 			n, err := openNode(c, nil, slog.New(slog.DiscardHandler), nil)
 			if err != nil {

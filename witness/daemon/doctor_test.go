@@ -6,6 +6,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -14,18 +15,18 @@ import (
 	"github.com/quorate/quorate/witness/doctor"
 )
 
-// askDoctor runs the command and returns the ids of what it found, but for the speed of
-// this disk and the clock of this machine.
-func askDoctor(t *testing.T, config string) string {
+// runDoctor runs `witnessd doctor` and returns the kinds of its findings, separated by spaces. It
+// omits findings about the clock, disk and hardware, which depend on the test machine.
+func runDoctor(t *testing.T, config string) string {
 	t.Helper()
-	out, err := run(t, "", "doctor", "-o", "json", "--config", config)
+	out, err := runWitnessd(t, "", "doctor", "-o", "json", "--config", config)
 	var r doctor.Result
 	if json.Unmarshal([]byte(out), &r) != nil || errors.Is(err, doctor.ErrProblemsFound) != (r.FailureCount() > 0) {
 		t.Fatalf("%v: %s", err, out)
 	}
 	var ids []string
 	for _, p := range r.Problems {
-		if p.Kind != "clock" && p.Kind != "disk-writes" && p.Kind != "disk-space" && p.Kind != "witness-hardware" {
+		if !slices.Contains([]string{"clock", "disk-writes", "disk-space", "witness-hardware"}, p.Kind) {
 			ids = append(ids, p.Kind)
 			t.Log(p)
 		}
@@ -40,12 +41,13 @@ func TestDoctor(t *testing.T) {
 	defer peer.Close()
 	write := func(http, other string) {
 		t.Helper()
-		text := "name: w1\ndata_dir: data\npeers: {w1: " + ports.Addr(t) + ", w2: '" + other + "'}\npeer: {listen: '127.0.0.1:0'}\nhttp: {listen: '" + http + "'}\nplaintext_ports: [peer, http]\n"
+		text := "name: w1\ndata_dir: data\npeers: {w1: " + ports.Addr(t) + ", w2: '" + other +
+			"'}\npeer: {listen: '127.0.0.1:0'}\nhttp: {listen: '" + http + "'}\nplaintext_ports: [peer, http]\n"
 		must.WriteFile(t, config, text)
 	}
 	want := func(when, ids string) {
 		t.Helper()
-		if got := askDoctor(t, config); got != ids {
+		if got := runDoctor(t, config); got != ids {
 			t.Errorf("%s: %q, want %q", when, got, ids)
 		}
 	}
@@ -57,7 +59,8 @@ func TestDoctor(t *testing.T) {
 
 	write("127.0.0.1:0", peer.Addr().String())
 	cfg := must.Get(LoadConfig(config))(t)
-	must.NoError(t, cfg.DescribeMachine(t.Context()).OpenLog()) // it makes the data directory as the witness does
+	// OpenLog creates the data directory as the witness does.
+	must.NoError(t, cfg.DescribeMachine(t.Context()).OpenLog())
 	want("after a run", "")
 	must.NoError(t, os.Chmod(data, 0o755))
 	want("others may read the keys", "data-dir-permissions")

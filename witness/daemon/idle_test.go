@@ -12,11 +12,10 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// TestIdleWritesNothing: three witnesses that nobody asks for anything write no byte
-// to their disks, while whoever feeds a watchdog asks each for its health. On a busy
-// machine there may be an election in between, which is no idling: there is another try.
+// Three idle witnesses write nothing to disk, even while their health is checked as for a watchdog.
+// On a busy machine an election may cause writes, so the test tries several times.
 func TestIdleWritesNothing(t *testing.T) {
-	c := startTrio(t)
+	c := startTestCluster(t)
 	written := func() (n int64) {
 		t.Helper()
 		_, after, _ := strings.Cut(string(must.ReadFile(t, "/proc/self/io")), "\nwrite_bytes: ")
@@ -28,7 +27,7 @@ func TestIdleWritesNothing(t *testing.T) {
 	}
 	err := errors.New("not tried")
 	for try := 0; err != nil && try < 10; try++ {
-		err = quiet(t, c, written)
+		err = checkNoWritesWhileIdle(t, c, written)
 		t.Log("half a minute: ", err)
 	}
 	if err != nil {
@@ -36,7 +35,9 @@ func TestIdleWritesNothing(t *testing.T) {
 	}
 }
 
-func quiet(t *testing.T, c *trio, written func() int64) error {
+// checkNoWritesWhileIdle checks the health of each witness once a second for 30 s. It returns an
+// error if a check fails or if the byte counter written increases.
+func checkNoWritesWhileIdle(t *testing.T, c *testCluster, written func() int64) error {
 	before := written()
 	for range 30 {
 		for _, n := range c.nodes {

@@ -17,31 +17,40 @@ import (
 	"github.com/quorate/quorate/witness/alert"
 )
 
-// exported returns the row of the page for each metric of ours that a witness with all its ports can have, by name.
-func exported(t *testing.T) map[string]string {
-	cfg := inClear(t, "w1", nil)
-	cfg.DNS.Listen, cfg.Qnetd.Listen, cfg.Qnetd.TLS = ports.Addr(t), ports.Addr(t), "off"
-	p, _ := serve(t, cfg, quietly)
+// documentMetrics starts a witness with its optional ports enabled, and returns a Markdown table
+// row for each Quorate metric, by name.
+func documentMetrics(t *testing.T) map[string]string {
+	cfg := plaintextConfig(t, "w1", nil)
+	cfg.DNS.Listen = ports.Addr(t)
+	cfg.Qnetd.Listen = ports.Addr(t)
+	cfg.Qnetd.TLS = "off"
+	p, _ := startWitness(t, cfg, discardLog)
 	descs := make(chan *prometheus.Desc, 1000)
-	p.reg.Describe(descs)
+	p.registry.Describe(descs)
 	close(descs)
-	rows, parts := map[string]string{}, regexp.MustCompile(`fqName: "(quorate_\w+)", help: "(.*)", unit: .* variableLabels: \{(.*)\}\}`)
+	rows, descPattern := map[string]string{}, regexp.MustCompile(
+		`fqName: "(quorate_\w+)", help: "(.*)", unit: .* variableLabels: \{(.*)\}\}`,
+	)
 	for d := range descs {
-		if m := parts.FindStringSubmatch(d.String()); m != nil {
+		if m := descPattern.FindStringSubmatch(d.String()); m != nil {
 			rows[m[1]] = fmt.Sprintf("| `%s` | %s | %s |\n", m[1], strings.ReplaceAll(m[3], ",", ", "), m[2])
 		}
 	}
 	return rows
 }
 
+// The metrics reference lists exactly the exported metrics, and the monitoring mixin uses only
+// metrics and alert kinds that exist.
 func TestMetricsPageAndMixin(t *testing.T) {
 	t.Parallel()
-	rows := exported(t)
+	rows := documentMetrics(t)
 	const page, head = "../../docs/reference/metrics.md", "| Metric | Labels | Meaning |\n|---|---|---|\n"
 	before, _, _ := strings.Cut(string(must.ReadFile(t, page)), head)
 	golden.Equal(t, page, before+head+strings.Join(slices.Sorted(maps.Values(rows)), ""))
 
-	files := slices.Concat(must.Get(filepath.Glob("../../witness/alert/mixin/*.yaml"))(t), must.Get(filepath.Glob("../../witness/alert/mixin/*/*.*"))(t))
+	topLevelFiles := must.Get(filepath.Glob("../../witness/alert/mixin/*.yaml"))(t)
+	nestedFiles := must.Get(filepath.Glob("../../witness/alert/mixin/*/*.*"))(t)
+	files := slices.Concat(topLevelFiles, nestedFiles)
 	must.Equal(t, len(files) > 5, true, "this test looks in the wrong place")
 	for _, file := range files {
 		text := string(must.ReadFile(t, file))

@@ -24,54 +24,75 @@ import (
 	"github.com/quorate/quorate/witness/membership"
 )
 
-// backend is the node as the workers see it, with what other rooms ask about its members in their own words.
+// backend is the Raft node as the workers use it. It also converts the list of witnesses to the
+// types that other packages need.
 type backend struct {
 	*consensus.Node
 	cfg *Config
 }
 
-// Changed wakes the loops of a witness. None of them cares for the routine of clients, which is nearly all of the log.
+// Changed returns the channel that wakes the worker loops. It ignores routine client traffic, which
+// makes up nearly all of the Raft log and matters to none of the loops.
 func (b *backend) Changed() <-chan struct{} { return b.SignificantChange() }
 
-// metaAppliance is what a witness says of itself to which nobody can log in.
+// metaAppliance is the metadata key with which a witness announces that it is an appliance, to
+// which an operator cannot log in.
 const metaAppliance = "appliance"
 
 // RaftOptions returns the identity of the witness and the location of its Raft log.
 func (c *Config) RaftOptions() consensus.Options {
 	return consensus.Options{
-		Name: c.Name, Cluster: c.Cluster, DataDir: c.DataDir, Listen: c.Peer.Listen, Advertise: c.Peer.Advertise, Peers: c.Peers,
+		Name:            c.Name,
+		Cluster:         c.Cluster,
+		DataDir:         c.DataDir,
+		Listen:          c.Peer.Listen,
+		Advertise:       c.Peer.Advertise,
+		Peers:           c.Peers,
 		MachineIdentity: cmp.Or(c.Hardware.Root, "/").Identity,
 	}
 }
 
-func openNode(cfg *Config, refused func(string, net.Addr, error), log *slog.Logger, reg prometheus.Registerer) (n *consensus.Node, err error) {
-	o := cfg.RaftOptions()
-	if o.GossipKey, err = cfg.gossipKey(); err != nil {
+// openNode opens the Raft log and the peer port, but does not run the node. onRejected is called
+// for each rejected peer connection.
+func openNode(
+	cfg *Config, onRejected func(string, net.Addr, error), log *slog.Logger, reg prometheus.Registerer,
+) (n *consensus.Node, err error) {
+	opts := cfg.RaftOptions()
+	if opts.GossipKey, err = cfg.loadGossipKey(); err != nil {
 		return nil, err
 	}
-	if !cfg.inClear(portPeer) {
-		o.TLS = cfg.identity.PeerTLSConfig
+	if !cfg.isPlaintext(portPeer) {
+		opts.TLS = cfg.identity.PeerTLSConfig
 	}
-	o.Bootstrap, o.Join, o.GossipListen, o.VersionOnTrial = !cfg.Join, cfg.Join, cfg.Peer.Gossip, supervise.OnAppliance()
-	o.HeartbeatTimeout, o.ElectionTimeout = cfg.Timing.Heartbeat, cfg.Timing.Election
-	o.VMGeneration, o.IgnoreVMGeneration = generation(cfg.Hardware, log), cfg.Hardware.IgnoreVMGenerationID
-	o.OnConnRejected, o.Log, o.Registerer = refused, log, reg
-	o.Meta = map[string]string{
+	opts.Bootstrap = !cfg.Join
+	opts.Join = cfg.Join
+	opts.GossipListen = cfg.Peer.Gossip
+	opts.VersionOnTrial = supervise.OnAppliance()
+	opts.HeartbeatTimeout = cfg.Timing.Heartbeat
+	opts.ElectionTimeout = cfg.Timing.Election
+	opts.VMGeneration = newVMGenerationReader(cfg.Hardware, log)
+	opts.IgnoreVMGeneration = cfg.Hardware.IgnoreVMGenerationID
+	opts.OnConnRejected = onRejected
+	opts.Log = log
+	opts.Registerer = reg
+	opts.Meta = map[string]string{
 		"etcd": cfg.Etcd.Advertise, "http": cfg.HTTP.Advertise, "site": cfg.Site, consensus.MetaVersion: cfg.version,
 		metaAppliance: strconv.FormatBool(supervise.OnAppliance()), consensus.MetaGossip: cfg.Peer.Gossip,
 	}
-	return consensus.Open(o)
+	return consensus.Open(opts)
 }
 
-// generation returns how the node asks for the generation ID of its machine. What it finds
-// goes into the log, since nobody can run the doctor on an appliance.
-func generation(c supervise.Config, log *slog.Logger) func() string {
+// newVMGenerationReader returns a function that reads the VM generation ID, which changes when a VM
+// is restored from a snapshot. The function returns "" if there is no ID. The current ID and any
+// problems are logged once, because an operator cannot run `witnessd doctor` on an appliance.
+func newVMGenerationReader(c supervise.Config, log *slog.Logger) func() string {
 	read := func() string {
-		id, _ := cmp.Or(c.Root, "/").VMGenerationID() // the doctor tells why there is none
+		id, _ := cmp.Or(c.Root, "/").VMGenerationID() // The doctor check below reports the error.
 		return id
 	}
 	if id := read(); id != "" {
-		log.Info("this machine has a VM generation ID, which changes if the VM is restored from a snapshot", "id", id, "ignored", c.IgnoreVMGenerationID)
+		log.Info("this machine has a VM generation ID, which changes if the VM is restored from a snapshot",
+			"id", id, "ignored", c.IgnoreVMGenerationID)
 	}
 	for _, p := range doctor.CheckVMGeneration(c) {
 		log.Info(p.Text, "do", health.FormatSteps(p.NextSteps))
@@ -79,12 +100,18 @@ func generation(c supervise.Config, log *slog.Logger) func() string {
 	return read
 }
 
-// etcd returns the node as the etcd API sees it.
-func (b *backend) etcd() *etcdapi.RaftBackend {
+// etcdBackend adapts the Raft node to the etcd API, which lists the voting witnesses as etcd
+// members.
+func (b *backend) etcdBackend() *etcdapi.RaftBackend {
 	voters := func() (out []etcdapi.Member) {
 		for _, m := range b.Witnesses() {
 			if m.Voter {
-				out = append(out, etcdapi.Member{ID: m.ID, Name: m.Name, PeerURLs: []string{b.cfg.scheme(portPeer) + m.PeerAddr}, ClientURLs: strings.Fields(m.Meta["etcd"])})
+				out = append(out, etcdapi.Member{
+					ID:         m.ID,
+					Name:       m.Name,
+					PeerURLs:   []string{b.cfg.urlScheme(portPeer) + m.PeerAddr},
+					ClientURLs: strings.Fields(m.Meta["etcd"]),
+				})
 			}
 		}
 		return out
@@ -92,15 +119,20 @@ func (b *backend) etcd() *etcdapi.RaftBackend {
 	return &etcdapi.RaftBackend{Node: b.Node, Voters: voters, Name: b.Name(), Site: b.cfg.Site, View: b.View}
 }
 
+// driftPeers returns all witnesses, including this one, for the drift detector.
 func (b *backend) driftPeers() (out []drift.Peer) {
 	for _, m := range b.Witnesses() {
-		out = append(out, drift.Peer{Name: m.Name, LastContact: m.LastContact, Appliance: m.Meta[metaAppliance] == "true"})
+		out = append(out, drift.Peer{
+			Name:        m.Name,
+			LastContact: m.LastContact,
+			Appliance:   m.Meta[metaAppliance] == "true",
+		})
 	}
 	return out
 }
 
-// servers returns the URLs of the HTTP APIs of all witnesses.
-func (b *backend) servers() (out []string) {
+// apiURLs returns the URLs of the HTTP APIs of all witnesses.
+func (b *backend) apiURLs() (out []string) {
 	for _, m := range b.Witnesses() {
 		if url := m.Meta["http"]; url != "" {
 			out = append(out, url)
@@ -109,12 +141,15 @@ func (b *backend) servers() (out []string) {
 	return out
 }
 
-// lamp is what the lamp shows.
-func (b *backend) lamp() hw.LEDState {
+// ledState returns what the status LED shows. The order of precedence is: no quorum, a pending
+// power-off, and then the Raft role.
+func (b *backend) ledState() hw.LEDState {
 	if leader, _ := b.Leader(); leader == "" || b.IsStale() {
 		return hw.LEDNoQuorum
 	}
-	if slices.ContainsFunc(b.State().PendingActions(), func(a *cluster.Action) bool { return a.Kind == cluster.ActionFenceOff }) {
+	if slices.ContainsFunc(b.State().PendingActions(), func(a *cluster.Action) bool {
+		return a.Kind == cluster.ActionFenceOff
+	}) {
 		return hw.LEDFencing
 	}
 	if b.IsLeader() {
@@ -123,16 +158,17 @@ func (b *backend) lamp() hw.LEDState {
 	return hw.LEDVoting
 }
 
-// candidates takes new witnesses in.
-type candidates struct{ *backend }
+// enrollmentAdapter gives package enroll the membership operations that it needs to admit new
+// witnesses.
+type enrollmentAdapter struct{ *backend }
 
-// IsVoter says whether a witness of this name has a vote.
-func (c candidates) IsVoter(name string) bool {
+// IsVoter reports whether the named witness has a vote in the Raft cluster.
+func (c enrollmentAdapter) IsVoter(name string) bool {
 	return slices.Contains(c.View().Voters, name)
 }
 
-// Peers returns host:port of the members by name.
-func (c candidates) Peers() map[string]string {
+// Peers returns the peer address (host:port) of each witness, by name.
+func (c enrollmentAdapter) Peers() map[string]string {
 	out := map[string]string{}
 	for _, m := range c.Witnesses() {
 		out[m.Name] = m.PeerAddr
@@ -140,21 +176,28 @@ func (c candidates) Peers() map[string]string {
 	return out
 }
 
-// AddWitness takes a witness in that has used an invitation.
-func (c candidates) AddWitness(ctx context.Context, name, peer string) error {
-	_, err := c.ChangeMembership(ctx, membership.Change{Op: membership.OpAdd, Name: name, Peer: peer, By: "witness " + c.Name(), Reason: "the witness used an invitation"})
+// AddWitness adds a witness that has used an invitation to the Raft cluster.
+func (c enrollmentAdapter) AddWitness(ctx context.Context, name, peer string) error {
+	_, err := c.ChangeMembership(ctx, membership.Change{
+		Op:     membership.OpAdd,
+		Name:   name,
+		Peer:   peer,
+		By:     "witness " + c.Name(),
+		Reason: "the witness used an invitation",
+	})
 	return err
 }
 
-// ProbeWitness says whether a witness of this name answers at a peer address.
-func (c candidates) ProbeWitness(ctx context.Context, name, peer string) error {
+// ProbeWitness returns an error if the peer address does not accept a connection. With TLS, the
+// server must also present a certificate for the given witness name.
+func (c enrollmentAdapter) ProbeWitness(ctx context.Context, name, peer string) error {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
 	conn, err := new(net.Dialer).DialContext(ctx, "tcp", peer)
-	if err == nil && !c.cfg.inClear(portPeer) {
-		secure := c.cfg.identity.PeerTLSConfig()
-		secure.ServerName = name
-		err = tls.Client(conn, secure).HandshakeContext(ctx)
+	if err == nil && !c.cfg.isPlaintext(portPeer) {
+		tlsConfig := c.cfg.identity.PeerTLSConfig()
+		tlsConfig.ServerName = name
+		err = tls.Client(conn, tlsConfig).HandshakeContext(ctx)
 	}
 	if conn != nil {
 		_ = conn.Close()

@@ -15,17 +15,24 @@ import (
 	"github.com/quorate/quorate/test/ports"
 )
 
-// web is a small web server on its own loopback address.
-func web(t *testing.T, ip string, port int) (listener net.Listener) {
+// startWebServer starts a web server on a loopback address. It responds to every request with
+// "well".
+func startWebServer(t *testing.T, ip string, port int) (listener net.Listener) {
 	t.Helper()
 	l := must.Get(net.Listen("tcp", fmt.Sprintf("%s:%d", ip, port)))(t)
-	server := &httptest.Server{Listener: l, Config: &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "well") })}}
+	server := &httptest.Server{
+		Listener: l,
+		Config: &http.Server{
+			Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "well") }),
+		},
+	}
 	server.Start()
 	t.Cleanup(server.Close)
 	return l
 }
 
-func (c *trio) lookup(node int, name string) ([]string, error) {
+// lookupAddresses queries one witness for the A records of name, and returns the sorted addresses.
+func (c *testCluster) lookupAddresses(node int, name string) ([]string, error) {
 	m := new(dns.Msg).SetQuestion(name, dns.TypeA)
 	reply, _, err := (&dns.Client{Timeout: 5 * time.Second}).ExchangeContext(c.ctx, m, c.nodes[node].DNSAddr)
 	if err != nil {
@@ -41,17 +48,18 @@ func (c *trio) lookup(node int, name string) ([]string, error) {
 	return out, nil
 }
 
-// answered waits until all witnesses give the same addresses, and returns how long it took.
-func (c *trio) answered(name string, want ...string) time.Duration {
+// waitForAddresses waits until all witnesses resolve name to the addresses in want, and returns how
+// long that took.
+func (c *testCluster) waitForAddresses(name string, want ...string) time.Duration {
 	c.Helper()
 	began := time.Now()
 	for i := range c.nodes {
 		for {
-			got, err := c.lookup(i, name)
+			got, err := c.lookupAddresses(i, name)
 			if err == nil && slices.Equal(got, want) {
 				break
 			}
-			if time.Since(began) > patience {
+			if time.Since(began) > waitTimeout {
 				c.Fatalf("w%d answers %v (%v), want %v", i+1, got, err, want)
 			}
 			time.Sleep(time.Millisecond)
@@ -60,14 +68,14 @@ func (c *trio) answered(name string, want ...string) time.Duration {
 	return time.Since(began)
 }
 
-// Three real witnesses look at two web servers: when one dies, all of them name the other;
-// a person's word counts at once.
+// Three real witnesses check two web servers. When one server fails, all witnesses answer with the
+// other. An operator's override takes effect at once.
 func TestPoolOfThreeWitnesses(t *testing.T) {
 	t.Parallel()
-	c := startTrio(t)
-	first := web(t, "127.0.0.21", ports.Port(t))
+	c := startTestCluster(t)
+	first := startWebServer(t, "127.0.0.21", ports.Port(t))
 	port := first.Addr().(*net.TCPAddr).Port
-	web(t, "127.0.0.22", port)
+	startWebServer(t, "127.0.0.22", port)
 	config := fmt.Sprintf(`
 zones:
 - {name: web.test, ns: [{name: ns, address: 127.0.0.1}], records: "www CNAME app"}
@@ -79,35 +87,37 @@ pools:
   - {name: a, addresses: [127.0.0.21], priority: 1}
   - {name: b, addresses: [127.0.0.22], priority: 2}
 `, port)
-	c.apply(0, config)
-	c.answered("www.web.test.", "127.0.0.21")
-	force := func(order string) {
+	c.applyConfig(0, config)
+	c.waitForAddresses("www.web.test.", "127.0.0.21")
+	force := func(request string) {
 		t.Helper()
-		if code, body := c.call(1, http.MethodPost, "/v1/pools/app", order); code != http.StatusOK {
+		if code, body := c.callAPI(1, http.MethodPost, "/v1/pools/app", request); code != http.StatusOK {
 			t.Fatalf("%d %s", code, body)
 		}
 	}
 	var took []time.Duration
 	for range 10 {
 		force(`{"target":"b","state":"primary","by":"anna","reason":"test"}`)
-		took = append(took, c.answered("www.web.test.", "127.0.0.22"))
+		took = append(took, c.waitForAddresses("www.web.test.", "127.0.0.22"))
 		force(`{"state":"clear","by":"anna","reason":"test"}`)
-		took = append(took, c.answered("www.web.test.", "127.0.0.21"))
+		took = append(took, c.waitForAddresses("www.web.test.", "127.0.0.21"))
 	}
 	slices.Sort(took)
-	t.Logf("from the order's acknowledgement to the answers of all witnesses: median %s, longest %s", took[len(took)/2], took[len(took)-1])
+	t.Logf("from the order's acknowledgement to the answers of all witnesses: median %s, longest %s",
+		took[len(took)/2], took[len(took)-1])
 	_ = first.Close()
-	t.Logf("a dead target left the answers of all witnesses after %s", c.answered("www.web.test.", "127.0.0.22"))
+	t.Logf("a dead target left the answers of all witnesses after %s",
+		c.waitForAddresses("www.web.test.", "127.0.0.22"))
 }
 
-// A key that was made on one witness signs on all of them, with the same signatures, and
-// nobody sees its private half.
+// A zone key that was created through one witness produces the same signatures on all witnesses.
 func TestZoneKeyOfThreeWitnesses(t *testing.T) {
 	t.Parallel()
-	c := startTrio(t)
-	c.apply(0, "zones: [{name: web.test, ns: [{name: ns, address: 127.0.0.1}]}]")
-	c.until(http.StatusOK, 1, "POST", "/v1/zone-keys/web.test", `{"by":"anna"}`) // the witnesses need their data key first
-	ask := func(node int, typ uint16) []dns.RR {
+	c := startTestCluster(t)
+	c.applyConfig(0, "zones: [{name: web.test, ns: [{name: ns, address: 127.0.0.1}]}]")
+	// The request fails until the witnesses have a data key.
+	c.callUntilStatus(http.StatusOK, 1, "POST", "/v1/zone-keys/web.test", `{"by":"anna"}`)
+	query := func(node int, typ uint16) []dns.RR {
 		m := new(dns.Msg).SetQuestion("web.test.", typ)
 		m.SetEdns0(1232, true)
 		reply, _, err := (&dns.Client{Timeout: 5 * time.Second}).ExchangeContext(c.ctx, m, c.nodes[node].DNSAddr)
@@ -119,7 +129,7 @@ func TestZoneKeyOfThreeWitnesses(t *testing.T) {
 	var signatures []string
 	for i := range c.nodes {
 		c.eventually(fmt.Sprintf("w%d signs", i+1), func() error {
-			soa, keys := ask(i, dns.TypeSOA), ask(i, dns.TypeDNSKEY)
+			soa, keys := query(i, dns.TypeSOA), query(i, dns.TypeDNSKEY)
 			if len(soa) != 2 || len(keys) != 2 {
 				return fmt.Errorf("SOA %v, DNSKEY %v", soa, keys)
 			}
@@ -131,7 +141,7 @@ func TestZoneKeyOfThreeWitnesses(t *testing.T) {
 	if signatures = slices.Compact(signatures); len(signatures) != 1 {
 		t.Errorf("the witnesses sign differently: %v", signatures)
 	}
-	if cds := ask(0, dns.TypeCDS); len(cds) != 0 {
+	if cds := query(0, dns.TypeCDS); len(cds) != 0 {
 		t.Errorf("the parent zone is told of a key that nobody knows yet: %v", cds)
 	}
 }

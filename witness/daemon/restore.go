@@ -24,78 +24,91 @@ import (
 	"github.com/quorate/quorate/witness/secret/seal"
 )
 
-// rebirth makes the entry with which a state begins a new life, at the index of
-// [witness.State.RestoreIndex].
-func rebirth(s *witness.State, index uint64, now time.Time, cmd witness.Restore) entry.Entry {
+// newRestoreEntry returns the log entry that turns the state s into that of a new witness cluster.
+// It gives the cluster a random, nonzero ID. index must come from [witness.State.RestoreIndex].
+func newRestoreEntry(s *witness.State, index uint64, now time.Time, cmd witness.Restore) entry.Entry {
 	var id [8]byte
-	_, _ = rand.Read(id[:]) // never fails
-	cmd.ClusterID, cmd.Level = binary.BigEndian.Uint64(id[:])>>1|1, entry.MaxFeatureLevel
+	_, _ = rand.Read(id[:]) // rand.Read never fails.
+	cmd.ClusterID = binary.BigEndian.Uint64(id[:])>>1 | 1
+	cmd.Level = entry.MaxFeatureLevel
 	return entry.Entry{Index: index, Term: s.Term, Cmd: cmd, Stamp: entry.Stamp{Time: s.Now, Wall: now.UnixMilli()}}
 }
 
-// sayBegin says from where everything goes on, and that this was taken from a clock.
-func sayBegin(w io.Writer, who string, s *witness.State) {
-	fmt.Fprintf(w, "%s has the new witness cluster ID %016x.\n", who, s.ClusterID)
-	fmt.Fprintf(w, "Epochs (the numbers of successive primaries), etcd revisions and DNS serials must never decrease.\n"+
-		"They are now based on the current time, %s.\n"+
-		"If that time is wrong, start over and give the correct time with --clock.\n"+
-		"A wrong time could make these numbers decrease in a later restore.\n",
+// printRestoreNotice prints the new cluster ID, and the time on which epochs, revisions and DNS
+// serials are now based, so that the operator can notice a wrong clock. subject begins the first
+// sentence.
+func printRestoreNotice(w io.Writer, subject string, s *witness.State) {
+	fmt.Fprintf(w, "%s has the new witness cluster ID %016x.\n", subject, s.ClusterID)
+	fmt.Fprintf(w,
+		"Epochs (the numbers of successive primaries), etcd revisions and DNS serials must never decrease.\n"+
+			"They are now based on the current time, %s.\n"+
+			"If that time is wrong, start over and give the correct time with --clock.\n"+
+			"A wrong time could make these numbers decrease in a later restore.\n",
 		time.UnixMilli(s.Wall).UTC().Format("2006-01-02 15:04:05 UTC"))
 }
 
-// Restore fills the empty data directory of the first witness of a new cluster from a backup. It records
-// by as the operator, and writes the result and the next steps to w.
-func Restore(w io.Writer, cfg *Config, b *backup.Backup, c *backup.Content, by string, now time.Time) error {
-	if b.Cluster != cfg.Cluster {
-		return fmt.Errorf("the backup is from witness cluster %q, but %q is configured. Correct `cluster` in the witness configuration", b.Cluster, cfg.Cluster)
+// Restore fills the empty data directory of the first witness of a new cluster from a backup. It
+// records by as the operator, and writes the result and the next steps to w.
+func Restore(
+	w io.Writer, cfg *Config, archive *backup.Backup, content *backup.Content, by string, now time.Time,
+) error {
+	if archive.Cluster != cfg.Cluster {
+		return fmt.Errorf("the backup is from witness cluster %q, but %q is configured. "+
+			"Correct `cluster` in the witness configuration", archive.Cluster, cfg.Cluster)
 	}
-	if err := sameAuthority(cfg, c.State.CA()); err != nil {
+	if err := checkIdentityMatchesCA(cfg, content.State.CA()); err != nil {
 		return err
 	}
-	index, err := c.State.RestoreIndex(now, b.Wall)
+	index, err := content.State.RestoreIndex(now, archive.Wall)
 	if err != nil {
 		return err
 	}
 	if err := os.MkdirAll(cfg.DataDir, 0o700); err != nil {
 		return fmt.Errorf("cannot create the data directory. Check its path and owner. Cause: %w", err)
 	}
-	made := time.UnixMilli(b.Wall).UTC().Format("2006-01-02 15:04:05 UTC")
-	cmd := witness.Restore{Source: "the backup of " + made + " taken on " + b.Witness, By: by, Node: cfg.Name}
-	if cmd.PublicKey, cmd.DataKeys, err = seal.ImportDataKeys(cfg.DataDir, cfg.Name, c.State, c.DataKeys); err != nil {
+	takenAt := time.UnixMilli(archive.Wall).UTC().Format("2006-01-02 15:04:05 UTC")
+	cmd := witness.Restore{Source: "the backup of " + takenAt + " taken on " + archive.Witness, By: by, Node: cfg.Name}
+	cmd.PublicKey, cmd.DataKeys, err = seal.ImportDataKeys(cfg.DataDir, cfg.Name, content.State, content.DataKeys)
+	if err != nil {
 		return err
 	}
-	s, res, _ := c.State.Apply(rebirth(c.State, index, now, cmd))
+	state, res, _ := content.State.Apply(newRestoreEntry(content.State, index, now, cmd))
 	if res.Err != nil {
 		return res.Err
 	}
-	if err := consensus.Restore(cfg.RaftOptions(), s); err != nil {
+	if err := consensus.Restore(cfg.RaftOptions(), state); err != nil {
 		return err
 	}
-	if err := certify(cfg, filepath.Join(filepath.Dir(cfg.file), identityFolder), s, c.DataKeys); err != nil {
+	certDir := filepath.Join(filepath.Dir(cfg.file), identityDir)
+	if err := issueRestoredIdentity(cfg, certDir, state, content.DataKeys); err != nil {
 		return err
 	}
-	fmt.Fprintf(w, "Restored the backup of %[2]s (state hash %[1]s).\n", b.StateHash, made)
-	sayBegin(w, "This witness", s)
-	others := "Add each further witness with `witnessctl witness invite`, under a name that was never used."
-	if s.CA() == nil {
-		others = "Start each further witness with `join: true` and an empty data directory, " +
+	fmt.Fprintf(w, "Restored the backup of %[2]s (state hash %[1]s).\n", archive.StateHash, takenAt)
+	printRestoreNotice(w, "This witness", state)
+	addWitnessesHint := "Add each further witness with `witnessctl witness invite`, under a name that was never used."
+	if state.CA() == nil {
+		addWitnessesHint = "Start each further witness with `join: true` and an empty data directory, " +
 			"and add it with `witnessctl witness add NAME ADDRESS`."
 	}
-	fmt.Fprintln(w, "Next steps: Start witnessd on this machine. "+others)
+	fmt.Fprintln(w, "Next steps: Start witnessd on this machine. "+addWitnessesHint)
 	return nil
 }
 
-// sameAuthority refuses an identity with which the witness would put another authority in the
-// place of that of the backup, or not believe it. Who names files under `tls:` means to go by those.
-func sameAuthority(cfg *Config, ca *membership.CA) error {
+// checkIdentityMatchesCA returns an error if the existing identity of this witness does not match
+// ca, the CA in the backup. The witness would otherwise distrust that CA or replace it with another
+// one, and all existing client certificates would stop working.
+//
+// The identity must trust ca, unless the operator has chosen the files explicitly under `tls`. In
+// both cases, a CA key next to the certificate must belong to ca.
+func checkIdentityMatchesCA(cfg *Config, ca *membership.CA) error {
 	if ca == nil || cfg.identity == nil {
 		return nil
 	}
-	folder := filepath.Dir(cfg.identity.Files().Cert)
-	same := cfg.TLS != (pki.Files{}) || slices.ContainsFunc(cfg.identity.Current().CACerts, func(c *x509.Certificate) bool {
-		return string(pki.EncodeCert(c.Raw)) == ca.Cert
-	})
-	if key, err := os.ReadFile(filepath.Join(folder, pki.CAKeyFile)); same && err == nil {
+	dir := filepath.Dir(cfg.identity.Files().Cert)
+	isBackupCA := func(c *x509.Certificate) bool { return string(pki.EncodeCert(c.Raw)) == ca.Cert }
+	hasExplicitFiles := cfg.TLS != (pki.Files{})
+	same := hasExplicitFiles || slices.ContainsFunc(cfg.identity.Current().CACerts, isBackupCA)
+	if key, err := os.ReadFile(filepath.Join(dir, pki.CAKeyFile)); same && err == nil {
 		_, err = pki.ParseCA([]byte(ca.Cert), key)
 		same = err == nil
 	}
@@ -104,38 +117,47 @@ func sameAuthority(cfg *Config, ca *membership.CA) error {
 	}
 	return fmt.Errorf("nothing was restored, because the certificates in %s are from a different CA than the backup. "+
 		"Existing client certificates would stop working. "+
-		"Move that directory away and repeat the restore. The witness then gets a new certificate from the backup's CA", folder)
+		"Move that directory away and repeat the restore. The witness then gets a new certificate from the backup's CA",
+		dir)
 }
 
-// certify gives the witness a certificate, if it needs one and has none.
-func certify(cfg *Config, folder string, s *witness.State, keys map[uint64][]byte) error {
+// issueRestoredIdentity writes a new certificate and key for this witness to dir, signed by the CA
+// in the restored state. It does nothing if there is no such CA, if the witness has an identity, or
+// if no port needs one. keys are the data keys that decrypt the key of the CA.
+func issueRestoredIdentity(cfg *Config, dir string, s *witness.State, keys map[uint64][]byte) error {
+	// From here on, checkPortEncryption reports the ports that lack a certificate.
 	cfg.restoring = false
 	ca := s.CA()
-	if ca == nil || cfg.identity != nil || len(cfg.portFaults()) == 0 {
+	if ca == nil || cfg.identity != nil || len(cfg.checkPortEncryption()) == 0 {
 		return nil
 	}
 	var addresses []string
 	for _, at := range []string{cfg.Peer.Advertise, cfg.Peer.Listen, cfg.HTTP.Listen, cfg.Etcd.Listen} {
-		if host, _, err := net.SplitHostPort(at); err == nil && host != "" && host != "0.0.0.0" && host != "::" && !slices.Contains(addresses, host) {
+		host, _, err := net.SplitHostPort(at)
+		if err != nil {
+			continue
+		}
+		isWildcard := host == "" || host == "0.0.0.0" || host == "::"
+		if !isWildcard && !slices.Contains(addresses, host) {
 			addresses = append(addresses, host)
 		}
 	}
-	open := func(place, text string) (string, error) { return seal.OpenText(keys, place, text) }
-	return enroll.WriteRestoredIdentity(ca, open, pki.NodeFiles(folder), cfg.Name, addresses, time.Now())
+	decrypt := func(place, text string) (string, error) { return seal.OpenText(keys, place, text) }
+	return enroll.WriteRestoredIdentity(ca, decrypt, pki.NodeFiles(dir), cfg.Name, addresses, time.Now())
 }
 
-// Recover turns a stopped witness into a cluster of one. The list lost must name every other witness.
-// It records by as the operator, and writes the result and the next steps to w.
+// Recover turns a stopped witness into a cluster of one. The list lost must name every other
+// witness. It records by as the operator, and writes the result and the next steps to w.
 func Recover(ctx context.Context, w io.Writer, cfg *Config, lost []string, by string, now time.Time) error {
 	s, err := consensus.Recover(ctx, cfg.RaftOptions(), lost, func(s *witness.State) (entry.Entry, error) {
 		index, err := s.RestoreIndex(now, 0)
 		from := "the state of " + cfg.Name + " after the loss of " + strings.Join(lost, " and ")
-		return rebirth(s, index, now, witness.Restore{Source: from, By: by, LostWitnesses: lost}), err
+		return newRestoreEntry(s, index, now, witness.Restore{Source: from, By: by, LostWitnesses: lost}), err
 	})
 	if err != nil {
 		return err
 	}
-	sayBegin(w, cfg.Name+" is now the only witness, and", s)
+	printRestoreNotice(w, cfg.Name+" is now the only witness, and", s)
 	fmt.Fprintln(w, "Next steps: Start witnessd on this machine. "+
 		"Add new witnesses under names that were never used. Then run `witnessctl secrets rotate`.")
 	return nil

@@ -14,14 +14,17 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
-// TestRestoreAndRecover takes a backup of a witness with a sealed secret, begins a
-// new one with it, and lets that go on alone after it has lost another.
+// TestRestoreAndRecover backs up a witness that has an encrypted secret, and restores a new witness
+// from the backup. It then checks that `witnessd recover` rejects wrong input.
 func TestRestoreAndRecover(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	node := func(name, more string) (string, *Config) {
 		path := filepath.Join(dir, name+".yaml")
-		text := fmt.Sprintf("name: %s\ndata_dir: %s\nplaintext_ports: [peer, http, etcd]\npeer: {listen: \"127.0.0.1:0\", advertise: \"127.0.0.1:1\"}\nhttp: {listen: \"127.0.0.1:0\"}\ntiming: {heartbeat: 300ms}\n%s\n", name, name, more)
+		text := fmt.Sprintf("name: %s\ndata_dir: %s\nplaintext_ports: [peer, http, etcd]\n"+
+			"peer: {listen: \"127.0.0.1:0\", advertise: \"127.0.0.1:1\"}\nhttp: {listen: \"127.0.0.1:0\"}\n"+
+			"timing: {heartbeat: 300ms}\n%s\n",
+			name, name, more)
 		return path, must.Get(LoadConfig(must.WriteFile(t, path, text)))(t)
 	}
 	private, public, err := backup.GenerateKey("test")
@@ -29,8 +32,10 @@ func TestRestoreAndRecover(t *testing.T) {
 	key, file := filepath.Join(dir, "key"), filepath.Join(dir, "backup")
 	must.WriteFile(t, key, private)
 	_, cfg := node("w1", "peers: {w1: \"127.0.0.1:1\"}")
-	s, stop := serve(t, cfg, quietly)
-	waitFor(t, "a leader with a data key", func() bool { return s.node.IsLeader() && s.node.State().DataKeyVersion() == 1 })
+	s, stop := startWitness(t, cfg, discardLog)
+	waitFor(t, "a leader with a data key", func() bool {
+		return s.node.IsLeader() && s.node.State().DataKeyVersion() == 1
+	})
 	declared := witness.Config{
 		Backup:  witness.BackupSpec{Recipients: []string{public}},
 		Devices: []host.Device{{Name: "bmc", Driver: "manual", Settings: map[string]string{"password": "sesame"}}},
@@ -45,7 +50,7 @@ func TestRestoreAndRecover(t *testing.T) {
 		if len(copies) > 0 {
 			return true
 		}
-		raw, err := s.backups.Create() // the schedule looks once a minute
+		raw, err := s.backups.Create() // The scheduler runs only once a minute.
 		if err == nil {
 			err = os.WriteFile(file, raw, 0o600)
 		}
@@ -59,17 +64,18 @@ func TestRestoreAndRecover(t *testing.T) {
 	foreign := filepath.Join(dir, "keys.json")
 	must.WriteFile(t, foreign, `{"keys":[{"witness":"w1","id":"00","public":""}]}`)
 	path, fresh := node("n1", "peers: {n1: \"127.0.0.1:1\"}")
-	if _, err := run(t, "", "restore", "--config", path, "--backup", file, "--key", key, "--keys", foreign); err == nil || !strings.Contains(err.Error(), "modified or forged") {
+	_, err = runWitnessd(t, "", "restore", "--config", path, "--backup", file, "--key", key, "--keys", foreign)
+	if err == nil || !strings.Contains(err.Error(), "modified or forged") {
 		t.Errorf("a backup that no known witness signed: %v", err)
 	}
-	out, err := run(t, "", "restore", "--config", path, "--backup", file, "--key", key, "--by", "anna")
+	out, err := runWitnessd(t, "", "restore", "--config", path, "--backup", file, "--key", key, "--by", "anna")
 	if err != nil {
 		t.Fatal(out, err)
 	}
-	if _, err := run(t, "", "restore", "--config", path, "--backup", file, "--key", key); err == nil {
+	if _, err := runWitnessd(t, "", "restore", "--config", path, "--backup", file, "--key", key); err == nil {
 		t.Error("restored over a witness")
 	}
-	s, stop = serve(t, fresh, quietly)
+	s, stop = startWitness(t, fresh, discardLog)
 	waitFor(t, "the restored witness leads", s.node.IsLeader)
 	settings, err := s.secrets.DecryptSettings("bmc", s.node.State().Config.Device("bmc").Settings)
 	if err != nil || settings["password"] != "sesame" || s.node.State().Incarnation != 1 {
@@ -77,8 +83,13 @@ func TestRestoreAndRecover(t *testing.T) {
 	}
 	stop()
 
-	for input, want := range map[string]string{"": "no witness cluster name was entered", "other\n": "not named", "quorate\n": `"w9" is not one of the other witnesses`} {
-		if out, err := run(t, input, "recover", "--config", path, "--i-have-lost", "w9"); err == nil || !strings.Contains(err.Error(), want) {
+	for input, want := range map[string]string{
+		"":          "no witness cluster name was entered",
+		"other\n":   "not named",
+		"quorate\n": `"w9" is not one of the other witnesses`,
+	} {
+		if out, err := runWitnessd(t, input, "recover", "--config", path, "--i-have-lost", "w9"); err == nil ||
+			!strings.Contains(err.Error(), want) {
 			t.Errorf("input %q: %v\n%s", input, err, out)
 		}
 	}

@@ -8,18 +8,20 @@ import (
 	"golang.org/x/crypto/x509roots/fallback/bundle"
 )
 
-// trustPublic has to be called before this program speaks TLS to somebody in public: a
-// provider of DNS or of identities. The appliance and the OCI image have no certificate
-// authorities of a system; they get Mozilla's. Where a system has its own, those hold.
+// loadFallbackRoots installs Mozilla's CA list as the fallback for systems that have no CA
+// certificates, such as the appliance and the OCI image. A system's own CAs take precedence. It
+// must be called before the program connects with TLS to a public service, such as a DNS or
+// identity provider.
 //
-// It is not done at each start because few need it, and 140 certificates take their time
-// and their memory.
-var trustPublic = sync.OnceFunc(func() {
+// It is not called at every start, because few witnesses need it, and parsing 140 certificates
+// costs time and memory.
+var loadFallbackRoots = sync.OnceFunc(func() {
 	pool := x509.NewCertPool()
 	for c := range bundle.Roots() {
 		cert, err := x509.ParseCertificate(c.Certificate)
 		if err != nil {
-			panic(fmt.Sprintf("cannot parse a certificate in the bundled Mozilla CA list: %v", err)) // a test reads them all
+			// A test parses the whole list, so this cannot happen in a release.
+			panic(fmt.Sprintf("cannot parse a certificate in the bundled Mozilla CA list: %v", err))
 		}
 		if c.Constraint == nil {
 			pool.AddCert(cert)

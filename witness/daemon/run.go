@@ -24,127 +24,140 @@ import (
 	"github.com/quorate/quorate/witness/pool/healthcheck"
 )
 
-// Options is what Run needs.
+// Options contains the arguments of [Run].
 type Options struct {
 	Config  Config
 	Log     *slog.Logger
 	Version string // The version of the program. The default is "dev".
 
-	ready func(*parts) // Tests set this. It is called when all ports are open.
+	ready func(*components) // Tests set this. It is called when all ports are open.
 }
 
-// Run runs one witness until ctx is cancelled or a component fails.
+// Run runs one witness until ctx is canceled or a component fails.
 //
-// It first stops the servers and workers, so that clients move to other witnesses. A power action in
-// progress stays pending, and the next leader repeats it. Run then transfers the leadership, if this
-// witness has it, and closes the Raft log.
+// At shutdown, it first stops the servers and workers, so that clients move to other witnesses. A
+// power action in progress stays pending, and the next leader repeats it. Run then transfers the
+// leadership, if this witness has it, and closes the Raft log.
 func Run(ctx context.Context, opts Options) error {
 	cfg := &opts.Config
 	cfg.version = cmp.Or(opts.Version, "dev")
-	if err := errors.Join(cfg.portFaults()...); err != nil {
+	if err := errors.Join(cfg.checkPortEncryption()...); err != nil {
 		return err
 	}
-	p := &parts{cfg: cfg, log: opts.Log.With("node", cfg.Name), reg: prometheus.NewRegistry()}
+	p := &components{cfg: cfg, log: opts.Log.With("node", cfg.Name), registry: prometheus.NewRegistry()}
 	panics.SetLogger(p.log)
 	for _, f := range doctor.CheckSecretPermissions(cfg.secretFiles()) {
 		p.log.Error(f.Text, "do", health.FormatSteps(f.NextSteps))
 	}
-	p.machine = supervise.Open(cfg.Hardware, cfg.DataDir, p.log) // first: its watchdog covers a start that hangs
+	// The supervisor is opened first, so that its watchdog also covers a start that hangs.
+	p.supervisor = supervise.Open(cfg.Hardware, cfg.DataDir, p.log)
 	if err := p.open(); err != nil {
-		p.machine.Close(true)
+		p.supervisor.Close(true)
 		return err
 	}
-	defer func() { p.machine.Close(ctx.Err() != nil) }()
+	// The watchdog is disarmed only if the shutdown was requested. After a failure it keeps
+	// running.
+	defer func() { p.supervisor.Close(ctx.Err() != nil) }()
 	if opts.ready != nil {
 		opts.ready(p)
 	}
 	return p.serve(ctx)
 }
 
-// worker is a part that runs until its context ends. An error stops the witness. After a panic, the
-// worker is restarted.
+// worker is a component that runs until its context ends. An error stops the witness. After a
+// panic, the worker is restarted.
 type worker = func(context.Context) error
 
-// workers is the list of all that runs in a witness beside its log.
-func (p *parts) workers() []worker {
-	cfg, node, log := p.cfg, p.node, p.log
-	healthy := supervise.NewHealthCheck(node.CheckHealth, p.api)
+// listWorkers returns everything that runs in a witness alongside the Raft node.
+func (p *components) listWorkers() []worker {
+	cfg := p.cfg
+	node := p.node
+	log := p.log
+	healthCheck := supervise.NewHealthCheck(node.CheckHealth, p.apiHandler)
 	reporter := &probe.Reporter{
 		Node:        node,
 		Sessions:    p,
-		Connections: p.life.Sockets,
-		Overload:    p.life.Overload,
+		Connections: p.liveness.Sockets,
+		Overload:    p.liveness.Overload,
 		Log:         log,
 		Timing:      cfg.Probe,
 		OnLatency:   p.learner.RecordConnectTime,
 	}
 	node.SetMeasuredDetection(reporter.DetectionTime)
-	all := append(p.servers,
-		// Deciding and fencing; the zones are rows of the loop.
-		(&leader.Loop{Node: node, Executor: p.fencer, Jobs: p.leaderRows(), Log: log}).Run,
-		p.checker.Run,
+	all := append(p.serverWorkers,
+		// These workers make decisions and fence hosts. The DNS zones are maintained by jobs of the
+		// leader loop.
+		(&leader.Loop{Node: node, Executor: p.fencer, Jobs: p.leaderJobs(), Log: log}).Run,
+		p.fenceChecker.Run,
 
-		// Looking at hosts and services.
-		p.checks.Run,
+		// These workers check hosts and services.
+		p.serviceChecker.Run,
 		p.learner.Run,
 		reporter.Run,
 		(&probe.WriteProber{Node: node, Log: log, Timing: cfg.Probe, Dial: dialHosts}).Run,
 		(&probe.FailoverProber{Node: node, Log: log, Dial: dialHosts}).Run,
 		(&healthcheck.Checker{Node: node, Log: log, Dial: dialHosts}).Run,
 
-		// Telling people.
-		p.reports.Run,
+		// These workers raise alerts and send notifications.
+		p.statusCollector.Run,
 		p.watcher.Run,
 		func(ctx context.Context) error { return watch.SnapshotOnConfigChange(ctx, node, node.TakeSnapshot) },
-		p.courier.Run,
+		p.notifier.Run,
 
-		// Trust.
-		p.gate.Run,
-		func(ctx context.Context) error { return authn.BootstrapAdmin(ctx, node, !cfg.inClear(portHTTP), log) },
+		// These workers manage authentication, secrets and certificates.
+		p.authenticator.Run,
+		func(ctx context.Context) error {
+			return authn.BootstrapAdmin(ctx, node, !cfg.isPlaintext(portHTTP), log)
+		},
 		p.secrets.Run,
 		p.certs.Run,
 
-		// Records.
-		p.trail.RunArchiver,
-		p.trail.Signer.Run,
-		p.trail.RunForwarder,
+		// These workers keep the audit log and the backups.
+		p.auditTrail.RunArchiver,
+		p.auditTrail.Signer.Run,
+		p.auditTrail.RunForwarder,
 		p.backups.Run,
 
-		// The witness itself.
+		// These workers monitor and manage the witness itself.
 		p.drift.Run,
-		p.leaver.Run,
+		p.outageSimulator.Run,
 		(&appliance.EventReporter{Node: node, Dir: filepath.Join(cfg.DataDir, "versions"), Log: log}).Run,
-		func(ctx context.Context) error { return p.machine.Run(ctx, node.lamp, healthy) },
-		func(ctx context.Context) error { return supervise.NotifySystemd(ctx, healthy, log) },
+		func(ctx context.Context) error { return p.supervisor.Run(ctx, node.ledState, healthCheck) },
+		func(ctx context.Context) error { return supervise.NotifySystemd(ctx, healthCheck, log) },
 		func(ctx context.Context) error { metrics.ServeProfiler(ctx, cfg.DataDir, log); return nil },
 	)
-	if cfg.Peer.Gossip != "" && !cfg.inClear(portPeer) {
-		all = append(all, func(ctx context.Context) error { return p.certs.RotateGossipKey(ctx, node, p.secrets.DeriveKey) })
+	if cfg.Peer.Gossip != "" && !cfg.isPlaintext(portPeer) {
+		all = append(all, func(ctx context.Context) error {
+			return p.certs.RotateGossipKey(ctx, node, p.secrets.DeriveKey)
+		})
 	}
 	if supervise.OnAppliance() {
 		all = append(all, func(ctx context.Context) error {
-			return appliance.WaitVersionConfirmed(ctx, node.EndVersionTrial, settings.WitnessSocket, appliance.ConfirmPollInterval)
+			return appliance.WaitVersionConfirmed(ctx, node.EndVersionTrial, settings.WitnessSocket,
+				appliance.ConfirmPollInterval)
 		})
 	}
 	return all
 }
 
-// serve runs the log and the workers, and stops them in the order that [Run] tells.
-func (p *parts) serve(ctx context.Context) error {
-	nctx, stopNode := context.WithCancel(context.WithoutCancel(ctx))
+// serve runs the Raft node and the workers, and stops them in the order that [Run] describes. The
+// node has its own context, so that it outlives the workers and can still transfer its leadership.
+func (p *components) serve(ctx context.Context) error {
+	nodeCtx, stopNode := context.WithCancel(context.WithoutCancel(ctx))
 	defer stopNode()
 	nodeDone := make(chan error, 1)
-	go func() { nodeDone <- p.node.Run(nctx) }() // Must not recover: it replays the log at startup.
+	// This goroutine must not recover from a panic, because it replays the log at startup.
+	go func() { nodeDone <- p.node.Run(nodeCtx) }()
 
-	wctx, stopWorkers := context.WithCancelCause(ctx)
+	workersCtx, stopWorkers := context.WithCancelCause(ctx)
 	defer stopWorkers(nil)
-	g, gctx := panics.NewSupervisor(wctx)
-	for _, work := range p.workers() {
-		g.Go(func() error { return work(gctx) })
+	group, groupCtx := panics.NewSupervisor(workersCtx)
+	for _, work := range p.listWorkers() {
+		group.Go(func() error { return work(groupCtx) })
 	}
 	p.log.Info("witness started", "version", p.cfg.version, "etcd", p.EtcdAddr, "http", p.HTTPAddr, "dns", p.DNSAddr)
 	workersDone := make(chan error, 1)
-	panics.Go(func() { workersDone <- g.Wait() })
+	panics.Go(func() { workersDone <- group.Wait() })
 
 	var err error
 	select {
@@ -154,9 +167,10 @@ func (p *parts) serve(ctx context.Context) error {
 	case err = <-workersDone:
 	}
 	if p.node.IsLeader() {
-		tctx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
-		if terr := p.node.TransferLeadership(tctx, ""); terr != nil {
-			p.log.Info("cannot transfer the Raft leadership, so the other witnesses will hold an election", "err", terr)
+		transferCtx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
+		if transferErr := p.node.TransferLeadership(transferCtx, ""); transferErr != nil {
+			p.log.Info("cannot transfer the Raft leadership, so the other witnesses will hold an election",
+				"err", transferErr)
 		}
 		cancel()
 	}

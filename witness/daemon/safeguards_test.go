@@ -24,13 +24,14 @@ import (
 )
 
 // corruptSnapshot changes the state in the only snapshot of a stopped witness, and corrects the
-// checksums. That is what a snapshot of a state in faulty memory looks like.
+// checksums. The result resembles a snapshot that was taken from faulty memory.
 func corruptSnapshot(t *testing.T, dataDir string) {
 	dir := must.Get(filepath.Glob(filepath.Join(dataDir, "snapshots", "*")))(t)[0]
 	_, body, _ := bytes.Cut(must.ReadFile(t, filepath.Join(dir, "state.bin")), []byte("\n"))
 	s := must.Get(witness.Unmarshal(body))(t)
 	s.Incarnation++
-	content := fmt.Appendf(nil, "{\"format\":1,\"index\":%d,\"hash\":%q}\n%s", s.Index, s.Hash(), must.Get(s.Marshal())(t))
+	content := fmt.Appendf(nil, "{\"format\":1,\"index\":%d,\"hash\":%q}\n%s", s.Index, s.Hash(),
+		must.Get(s.Marshal())(t))
 	checksum := crc64.New(crc64.MakeTable(crc64.ECMA))
 	must.Get(checksum.Write(content))(t)
 	var meta map[string]any
@@ -41,17 +42,19 @@ func corruptSnapshot(t *testing.T, dataDir string) {
 }
 
 // waitForCondition waits until w1 reports a condition, from which the leader makes the alert.
-func (c *trio) waitForCondition(kind string) {
+func (c *testCluster) waitForCondition(kind string) {
 	c.Helper()
 	waitFor(c.T, "the condition "+kind, func() bool {
-		return slices.ContainsFunc(c.nodes[0].lastConditions(), func(found alert.Condition) bool { return found.Kind == kind })
+		return slices.ContainsFunc(c.nodes[0].lastConditions(), func(found alert.Condition) bool {
+			return found.Kind == kind
+		})
 	})
 }
 
 func TestDivergedWitnessStopsServingOnEveryPort(t *testing.T) {
 	t.Parallel()
-	c := startTrio(t)
-	c.apply(0, "zones: [{name: example.test, ns: [{name: ns1, address: 192.0.2.1}]}]")
+	c := startTestCluster(t)
+	c.applyConfig(0, "zones: [{name: example.test, ns: [{name: ns1, address: 192.0.2.1}]}]")
 	servesZone := func(i int) bool {
 		response, err := dns.Exchange(new(dns.Msg).SetQuestion("example.test.", dns.TypeSOA), c.nodes[i].DNSAddr)
 		return err == nil && response.Rcode == dns.RcodeSuccess
@@ -60,16 +63,16 @@ func TestDivergedWitnessStopsServingOnEveryPort(t *testing.T) {
 	must.NoError(t, c.nodes[2].node.TakeSnapshot(c.ctx))
 	c.stop[2]()
 	corruptSnapshot(t, c.nodes[2].cfg.DataDir)
-	c.nodes[2], c.stop[2] = serve(t, c.nodes[2].cfg, quietly)
+	c.nodes[2], c.stop[2] = startWitness(t, c.nodes[2].cfg, discardLog)
 
 	c.waitForCondition(alert.WitnessDiverged)
 	for _, path := range []string{"/v1/status", "/v1/clusters/demo/role/primary"} {
-		status, body := c.call(2, "GET", path, "")
+		status, body := c.callAPI(2, "GET", path, "")
 		if status != http.StatusServiceUnavailable || !strings.Contains(string(body), "its state differs") {
 			t.Errorf("%s: %d %s", path, status, body)
 		}
 	}
-	c.until(http.StatusOK, 2, "GET", "/healthz", "") // A restart would not help.
+	c.callUntilStatus(http.StatusOK, 2, "GET", "/healthz", "") // A restart would not help.
 	if servesZone(2) || !servesZone(0) {
 		t.Error("only the healthy witnesses should serve the zone")
 	}
@@ -90,27 +93,29 @@ func TestDivergedWitnessStopsServingOnEveryPort(t *testing.T) {
 
 func TestMovedDataDirectoryNeedsConfirmation(t *testing.T) {
 	t.Parallel()
-	c := startTrio(t)
+	c := startTestCluster(t)
 	c.stop[2]()
 	cfg := *c.nodes[2].cfg
 	cfg.DataDir += "-moved"
 	must.NoError(t, os.Rename(c.nodes[2].cfg.DataDir, cfg.DataDir))
-	c.nodes[2], c.stop[2] = serve(t, &cfg, quietly)
+	c.nodes[2], c.stop[2] = startWitness(t, &cfg, discardLog)
 	c.waitForCondition(alert.WitnessMoved)
-	if _, body := c.call(2, "GET", "/v1/status", ""); !strings.Contains(string(body), "witnessd confirm-move") {
+	if _, body := c.callAPI(2, "GET", "/v1/status", ""); !strings.Contains(string(body), "witnessd confirm-move") {
 		t.Errorf("the witness reports %s", body)
 	}
 
 	file := filepath.Join(t.TempDir(), "witnessd.yaml")
-	must.WriteFile(t, file, fmt.Sprintf("name: w3\ndata_dir: %s\npeers: {w3: %q}\npeer: {listen: %[2]q}\nplaintext_ports: [peer, http, etcd]\n"+
-		"http: {listen: '127.0.0.1:8080'}\n",
-		cfg.DataDir, cfg.Peer.Listen))
-	out, err := run(t, "", "confirm-move", "--config", file, "--by", "anna", "-o", "json")
+	must.WriteFile(t, file, fmt.Sprintf(
+		"name: w3\ndata_dir: %s\npeers: {w3: %q}\npeer: {listen: %[2]q}\nplaintext_ports: [peer, http, etcd]\n"+
+			"http: {listen: '127.0.0.1:8080'}\n",
+		cfg.DataDir, cfg.Peer.Listen,
+	))
+	out, err := runWitnessd(t, "", "confirm-move", "--config", file, "--by", "anna", "-o", "json")
 	if err != nil || !json.Valid([]byte(out)) {
 		t.Fatal(out, err)
 	}
 	c.eventually("w3 serves again", func() error { _, err := c.conns[2].Put(c.ctx, "x", "v"); return err })
 
-	_, err = run(t, "", "skip-entry", "--config", file, "--index", "18234", "--term", "7")
+	_, err = runWitnessd(t, "", "skip-entry", "--config", file, "--index", "18234", "--term", "7")
 	must.Contain(t, fmt.Sprint(err), "has not crashed", "--force")
 }
