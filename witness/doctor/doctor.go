@@ -1,9 +1,10 @@
-// Package doctor runs tables of small checks and says in plain words what is
-// wrong, worst first. It mends nothing, and no witness decides by it.
+// Package doctor runs tables of small diagnostic checks and reports the problems, the most severe
+// first. It repairs nothing, and no decision of a witness depends on it.
 //
-// There are two tables: [MachineChecks] for `witnessd doctor`, which need no running witness, and [WitnessChecks]
-// for `witnessctl doctor`, which shows both. They have only what no running witness can see, and add what those say of
-// the table of conditions. Every finding is an [api.Condition], and [Result.WriteText] words it. Start at [Look].
+// There are two tables. [MachineChecks] are for `witnessd doctor`, and need no running witness.
+// [WitnessChecks] are for `witnessctl doctor`, which shows both. The tables check only what a
+// running witness cannot see, and add the alert conditions that the witnesses report. Every finding
+// is an [api.Condition], which [Result.WriteText] formats. Start reading at [RunChecks].
 package doctor
 
 import (
@@ -21,54 +22,62 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-// Check looks at one thing of S. It is quick, changes nothing, and returns nil
-// if all is well or cannot be known.
+// Check examines one aspect of a subject of type S. Run is quick and changes nothing. It returns
+// nil if there is no problem, or if the answer cannot be determined.
 type Check[S any] struct {
-	ID          string // the kind of what it finds, unless that has its own
-	Description string // what it looks at, in words for the documentation
+	ID          string // The default kind of the check's findings.
+	Description string // What the check verifies, for the documentation.
 	Run         func(context.Context, S) []api.Condition
 }
 
-// RunChecks makes the checks of a table on s, and adds what they find to a result: the grave problems first, else in order.
-func RunChecks[S any](ctx context.Context, r *Result, table []Check[S], s S) {
-	r.Checks += len(table)
+// RunChecks runs the checks in table on subject, and adds their findings to result. Empty fields of
+// a finding get the defaults of its alert kind. Severe findings come first, and otherwise the order
+// of the table is kept.
+func RunChecks[S any](ctx context.Context, result *Result, table []Check[S], subject S) {
+	result.Checks += len(table)
 	for _, c := range table {
-		for _, p := range c.Run(ctx, s) {
-			k := alert.KindOf(cmp.Or(p.Kind, c.ID))
-			p.Kind, p.Subject, p.Severity, p.IfIgnored = k.ID, cmp.Or(p.Subject, k.ID), cmp.Or(p.Severity, k.Severity), cmp.Or(p.IfIgnored, k.IfIgnored)
-			r.Problems = append(r.Problems, p)
+		for _, finding := range c.Run(ctx, subject) {
+			kind := alert.KindOf(cmp.Or(finding.Kind, c.ID))
+			finding.Kind = kind.ID
+			finding.Subject = cmp.Or(finding.Subject, kind.ID)
+			finding.Severity = cmp.Or(finding.Severity, kind.Severity)
+			finding.IfIgnored = cmp.Or(finding.IfIgnored, kind.IfIgnored)
+			result.Problems = append(result.Problems, finding)
 		}
 	}
 	rank := map[bool]int{true: 0, false: 1}
-	slices.SortStableFunc(r.Problems, func(a, b api.Condition) int { return rank[a.Severe] - rank[b.Severe] })
+	slices.SortStableFunc(result.Problems, func(a, b api.Condition) int { return rank[a.Severe] - rank[b.Severe] })
 }
 
-// Result is what a doctor has to say, as JSON.
+// Result holds the findings of a doctor run. It is also the JSON output.
 type Result struct {
-	Checks   int             `json:"checks"` // that were made
+	Checks   int             `json:"checks"` // The number of checks.
 	Problems []api.Condition `json:"problems"`
 }
 
-// WriteText words a result for people.
+// WriteText writes each finding with its next steps, and then a summary line, for an operator to
+// read.
 func (r *Result) WriteText(w io.Writer) {
-	for _, p := range r.Problems {
-		mark := "warning"
-		if p.Severe {
-			mark = "ERROR"
-		} else if isAdvice(&p) {
-			mark = "advice"
+	for _, finding := range r.Problems {
+		label := "warning"
+		if finding.Severe {
+			label = "ERROR"
+		} else if isAdvice(&finding) {
+			label = "advice"
 		}
-		fmt.Fprintf(w, "%s %s: %s\n", mark, p.Kind, p.Describe())
+		fmt.Fprintf(w, "%s %s: %s\n", label, finding.Kind, finding.Describe())
+		isHandledAutomatically := slices.Contains([]string{alert.Suspect, alert.Failover, alert.Switchover},
+			finding.Kind)
 		switch {
-		case len(p.NextSteps) == 0 && slices.Contains([]string{alert.Suspect, alert.Failover, alert.Switchover}, p.Kind):
+		case len(finding.NextSteps) == 0 && isHandledAutomatically:
 			fmt.Fprintln(w, "    no action is needed now, because the witnesses handle this automatically. "+
 				"Follow the progress with `witnessctl status --watch`")
-		case len(p.NextSteps) == 0:
-			fmt.Fprintf(w, "    next step: %s\n", alert.KindOf(p.Kind).Steps)
-		case len(p.NextSteps) == 1 && p.NextSteps[0].Command == "":
-			fmt.Fprintf(w, "    next step: %s\n", p.NextSteps[0].Text)
+		case len(finding.NextSteps) == 0:
+			fmt.Fprintf(w, "    next step: %s\n", alert.KindOf(finding.Kind).Steps)
+		case len(finding.NextSteps) == 1 && finding.NextSteps[0].Command == "":
+			fmt.Fprintf(w, "    next step: %s\n", finding.NextSteps[0].Text)
 		default:
-			WriteRemedies(w, p.NextSteps)
+			WriteRemedies(w, finding.NextSteps)
 		}
 	}
 	problems, advice := "no problems", ""
@@ -81,7 +90,8 @@ func (r *Result) WriteText(w io.Writer) {
 	fmt.Fprintf(w, "%s found in %s%s\n", problems, textutil.FormatCount(r.Checks, "check"), advice)
 }
 
-// FailureCount returns the number of findings that are more than advice. Only those change the exit code.
+// FailureCount returns the number of findings that are more than advice. Only those change the exit
+// code.
 func (r *Result) FailureCount() (n int) {
 	for i := range r.Problems {
 		if !isAdvice(&r.Problems[i]) {
@@ -91,7 +101,8 @@ func (r *Result) FailureCount() (n int) {
 	return n
 }
 
-func isAdvice(p *api.Condition) bool { return !p.Severe && p.Severity == alert.Info }
+// isAdvice reports whether a finding is only a recommendation, which does not count as a failure.
+func isAdvice(finding *api.Condition) bool { return !finding.Severe && finding.Severity == alert.Info }
 
 // asAdvice marks findings that suggest an improvement to a system that works. A severe finding
 // remains a failure.
@@ -104,7 +115,7 @@ func asAdvice(findings []api.Condition) []api.Condition {
 	return findings
 }
 
-// WriteRemedies prints what ends a state: each command on a line of its own, behind a
+// WriteRemedies writes the steps that resolve a problem. Each command is on its own line after a
 // prompt, so that it can be pasted.
 func WriteRemedies(w io.Writer, steps []api.Remedy) {
 	for i := range steps {
@@ -117,7 +128,8 @@ func WriteRemedies(w io.Writer, steps []api.Remedy) {
 	}
 }
 
-// WriteJSON writes a result for programs.
+// WriteJSON writes the result as indented JSON. Without findings, the list of problems is empty
+// instead of null.
 func (r *Result) WriteJSON(w io.Writer) error {
 	enc := json.NewEncoder(escape.NewWriter(w, escape.Quoted))
 	enc.SetIndent("", "  ")
@@ -125,9 +137,12 @@ func (r *Result) WriteJSON(w io.Writer) error {
 	return enc.Encode(r)
 }
 
-func one(grave bool, do, format string, args ...any) []api.Condition {
-	return []api.Condition{{Severe: grave, Text: fmt.Sprintf(format, args...), NextSteps: []api.Remedy{{Text: do}}}}
+// newFinding returns a list with one finding, which has a formatted text and one next step.
+func newFinding(severe bool, nextStep, format string, args ...any) []api.Condition {
+	return []api.Condition{
+		{Severe: severe, Text: fmt.Sprintf(format, args...), NextSteps: []api.Remedy{{Text: nextStep}}},
+	}
 }
 
-// ErrProblemsFound ends the program with code 1; what is wrong has been said.
+// ErrProblemsFound makes the program exit with code 1. The problems have already been printed.
 var ErrProblemsFound = errors.New("the checks found problems")

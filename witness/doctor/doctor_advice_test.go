@@ -16,9 +16,14 @@ func TestAdviceIsShownButIsNoFailure(t *testing.T) {
 		mark     string
 		summary  string
 	}{
-		{asAdvice(one(false, "fix it", "text")), 0, "advice clock:", "no problems found in 1 check, 1 recommendation\n"},
-		{one(false, "fix it", "text"), 1, "warning clock:", "1 problem found in 1 check\n"},
-		{asAdvice(one(true, "fix it", "text")), 1, "ERROR clock:", "1 problem found in 1 check\n"},
+		{
+			asAdvice(newFinding(false, "fix it", "text")),
+			0,
+			"advice clock:",
+			"no problems found in 1 check, 1 recommendation\n",
+		},
+		{newFinding(false, "fix it", "text"), 1, "warning clock:", "1 problem found in 1 check\n"},
+		{asAdvice(newFinding(true, "fix it", "text")), 1, "ERROR clock:", "1 problem found in 1 check\n"},
 	} {
 		var r Result
 		check := Check[int]{ID: "clock", Run: func(context.Context, int) []api.Condition { return c.findings }}

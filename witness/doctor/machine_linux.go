@@ -13,43 +13,57 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-// clockSynced asks the kernel, adjtimex(2): whoever keeps the clock tells it.
-func clockSynced() (synced, known bool) {
+// isClockSynced reports whether the clock is synchronized, which the time daemon tells the kernel.
+// See adjtimex(2). known is false if the system call fails.
+func isClockSynced() (synced, known bool) {
 	state, err := unix.Adjtimex(&unix.Timex{})
 	return state != unix.TIME_ERROR, err == nil
 }
 
-func checkOwner(_ context.Context, p *Machine) []api.Condition {
-	info, err := os.Stat(p.DataDir)
+// checkDataDirPermissions reports a data directory that is inaccessible, is not a directory, or is
+// open to other users.
+func checkDataDirPermissions(_ context.Context, m *Machine) []api.Condition {
+	info, err := os.Stat(m.DataDir)
 	if errors.Is(err, os.ErrNotExist) {
-		return nil // it is made at the first start
+		return nil // The directory is created at the first start.
 	} else if err != nil {
-		return one(true, "correct the path and the owner of the data directory", "cannot access the data directory: %v", err)
+		return newFinding(true, "correct the path and the owner of the data directory",
+			"cannot access the data directory: %v", err)
 	}
 	if !info.IsDir() {
-		return one(true, "correct `data_dir` in the witness configuration", "the configured data path %s is not a directory", p.DataDir)
+		return newFinding(true, "correct `data_dir` in the witness configuration",
+			"the configured data path %s is not a directory", m.DataDir)
 	}
 	if info.Mode().Perm()&0o077 != 0 {
-		return one(false, "chmod 700 "+p.DataDir, "other users can access the data directory, which contains keys (mode %04o)", info.Mode().Perm())
+		return newFinding(false, "chmod 700 "+m.DataDir,
+			"other users can access the data directory, which contains keys (mode %04o)", info.Mode().Perm())
 	}
 	return nil
 }
 
-// otherReaders says who can read a file and need not, as chmod names them. Of a file that
-// is somebody else's, or that root gave to a group, the group is how the witness gets at it.
-func otherReaders(info os.FileInfo) (who string) {
-	if stat, ok := info.Sys().(*syscall.Stat_t); ok && int(stat.Uid) == os.Geteuid() && (stat.Uid != 0 || stat.Gid == 0) && info.Mode()&0o040 != 0 {
-		who = "g"
+// unneededReaders returns the classes of users that can read a file without needing to, as chmod
+// names them: "g", "o", "go" or "". The group is not reported if the file belongs to another user,
+// or if root has assigned it to a group, because the witness then reads the file through that
+// group.
+func unneededReaders(info os.FileInfo) (classes string) {
+	if stat, ok := info.Sys().(*syscall.Stat_t); ok {
+		isOwnFile := int(stat.Uid) == os.Geteuid()
+		isSharedByRoot := stat.Uid == 0 && stat.Gid != 0
+		isGroupReadable := info.Mode()&0o040 != 0
+		if isOwnFile && !isSharedByRoot && isGroupReadable {
+			classes = "g"
+		}
 	}
 	if info.Mode()&0o004 != 0 {
-		who += "o"
+		classes += "o"
 	}
-	return who
+	return classes
 }
 
-// RerunAsOwner runs the doctor again with the rights of the witness, if root calls it:
-// what root can read and write proves nothing, and what root writes the witness
-// could not open. done is false if there is no need to.
+// RerunAsOwner runs the doctor again as the owner of the data directory dir, if the caller is root.
+// Checks as root would prove nothing about the permissions of the witness, and could create files
+// that the witness cannot open. done is false if no second run is needed. The error is
+// [ErrProblemsFound] if the second run found problems.
 func RerunAsOwner(ctx context.Context, dir, config, format string, out io.Writer) (done bool, err error) {
 	info, err := os.Stat(dir)
 	if os.Geteuid() != 0 || err != nil {
@@ -63,13 +77,13 @@ func RerunAsOwner(ctx context.Context, dir, config, format string, out io.Writer
 	if err != nil {
 		return true, err
 	}
-	c := exec.CommandContext(ctx, self, "doctor", "--config", config, "--output", format)
-	c.Stdout, c.Stderr = out, io.Discard
-	c.SysProcAttr = &syscall.SysProcAttr{
+	cmd := exec.CommandContext(ctx, self, "doctor", "--config", config, "--output", format)
+	cmd.Stdout, cmd.Stderr = out, io.Discard
+	cmd.SysProcAttr = &syscall.SysProcAttr{
 		Credential:  &syscall.Credential{Uid: owner.Uid, Gid: owner.Gid},
-		AmbientCaps: []uintptr{unix.CAP_NET_BIND_SERVICE}, // as the unit gives it
+		AmbientCaps: []uintptr{unix.CAP_NET_BIND_SERVICE}, // The systemd unit grants the same capability.
 	}
-	err = c.Run()
+	err = cmd.Run()
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == 1 {
 		return true, ErrProblemsFound
 	}

@@ -16,7 +16,7 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-func TestDoctorOnGeneration(t *testing.T) {
+func TestCheckVMGeneration(t *testing.T) {
 	cpu, id := &fstest.MapFile{Data: []byte("flags : fpu hypervisor")}, hw.VMGenerationIDFile[1:]
 	for name, c := range map[string]struct {
 		files  fstest.MapFS
@@ -38,7 +38,7 @@ func TestDoctorOnGeneration(t *testing.T) {
 	}
 }
 
-func TestUnitGivesTheGeneration(t *testing.T) {
+func TestSystemdUnitGrantsVMGenerationFile(t *testing.T) {
 	unit, err := os.ReadFile("../../image/package/witnessd.service")
 	if err != nil || !strings.Contains(string(unit), "quorate "+hw.VMGenerationIDFile) {
 		t.Errorf("the unit does not give %s to the witness: %v", hw.VMGenerationIDFile, err)
@@ -47,29 +47,31 @@ func TestUnitGivesTheGeneration(t *testing.T) {
 
 func TestDoctorsChecksAreDocumented(t *testing.T) {
 	page := must.ReadFile(t, "../../docs/reference/health.md")
-	for _, want := range []string{documentation(MachineChecks), documentation(WitnessChecks)} {
+	for _, want := range []string{formatCheckTable(MachineChecks), formatCheckTable(WitnessChecks)} {
 		if !strings.Contains(string(page), want) {
 			t.Errorf("docs/reference/health.md lacks this table:\n%s", want)
 		}
 	}
 }
 
-// Who looks whether the witness runs is no stranger: plain text at a port with TLS would be a
-// refused login in the log.
-func TestDoctorAsksAsTheWitnessSpeaks(t *testing.T) {
-	var strangers bytes.Buffer
-	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("Quorate-Node", "w1") }))
-	server.Config.ErrorLog = log.New(&strangers, "", 0)
+// The doctor must try the configured scheme first. A plaintext request to a TLS port would appear
+// in the log as a refused login.
+func TestIsWitnessRunningTriesConfiguredSchemeFirst(t *testing.T) {
+	var errorLog bytes.Buffer
+	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Quorate-Node", "w1")
+	}))
+	server.Config.ErrorLog = log.New(&errorLog, "", 0)
 	server.StartTLS()
 	ok := IsWitnessRunning(t.Context(), "w1", "https://", server.Listener.Addr().String())
-	server.Close() // waits for the connections, and so for what is logged of them
-	if !ok || strangers.Len() > 0 {
-		t.Errorf("it answers: %v; the witness logs %q", ok, &strangers)
+	server.Close() // Close waits for the connections, and therefore for their log messages.
+	if !ok || errorLog.Len() > 0 {
+		t.Errorf("it answers: %v; the witness logs %q", ok, &errorLog)
 	}
 }
 
-// documentation is the table of checks as docs/reference/health.md has it.
-func documentation[S any](table []Check[S]) string {
+// formatCheckTable returns the Markdown table of checks that docs/reference/health.md must contain.
+func formatCheckTable[S any](table []Check[S]) string {
 	out := "| Check | What it verifies |\n|---|---|\n"
 	for _, c := range table {
 		out += fmt.Sprintf("| `%s` | %s |\n", c.ID, c.Description)

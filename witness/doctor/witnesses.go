@@ -13,91 +13,133 @@ import (
 	"github.com/quorate/quorate/witness/membership"
 )
 
-// WitnessResponses is what the witnesses have answered.
+// WitnessResponses holds the responses of all witnesses to a status request.
 type WitnessResponses struct {
-	Status    map[string]*adminapi.StatusBody // by URL of the witness that answers
-	Errs      map[string]error                // of those that do not
-	Preferred *adminapi.StatusBody            // of one with a quorum, if there is any
+	Status    map[string]*adminapi.StatusBody // The successful responses, by witness URL.
+	Errs      map[string]error                // The errors of the other witnesses, by URL.
+	Preferred *adminapi.StatusBody            // The response of a witness with a quorum, if there is one.
 }
 
-// WitnessChecks ask the witnesses over their API.
+// WitnessChecks examine the status that the witnesses return through their API.
 var WitnessChecks = []Check[*WitnessResponses]{
-	{ID: "witness-reachability", Description: "every witness listed in `--server` responds", Run: checkReach},
-	{ID: "witness-membership", Description: "every witness that responds belongs to the witness cluster", Run: checkMember},
-	{ID: "stale-witness-address", Description: "this client does not use a former address of a witness", Run: checkFormer},
-	{ID: "state-consistency", Description: "witnesses at the same Raft log entry have the same state", Run: checkState},
+	{ID: "witness-reachability", Description: "every witness listed in `--server` responds", Run: checkReachability},
+	{
+		ID:          "witness-membership",
+		Description: "every witness that responds belongs to the witness cluster",
+		Run:         checkMembership,
+	},
+	{
+		ID:          "stale-witness-address",
+		Description: "this client does not use a former address of a witness",
+		Run:         checkFormerAddresses,
+	},
+	{
+		ID:          "state-consistency",
+		Description: "witnesses at the same Raft log entry have the same state",
+		Run:         checkStateConsistency,
+	},
 	{ID: "conditions", Description: "the witnesses report no problem in `witnessctl status`", Run: checkConditions},
 }
 
-func checkReach(_ context.Context, c *WitnessResponses) (out []api.Condition) {
-	for _, server := range slices.Sorted(maps.Keys(c.Errs)) {
-		if _, left := c.former(server); left {
-			continue // see checkFormer
+// checkReachability reports each witness that did not return its status. The findings are severe if
+// there is no preferred response at all.
+func checkReachability(_ context.Context, responses *WitnessResponses) (out []api.Condition) {
+	for _, server := range slices.Sorted(maps.Keys(responses.Errs)) {
+		if _, isFormer := responses.findFormerAddress(server); isFormer {
+			continue // checkFormerAddresses reports this URL.
 		}
-		if apiErr, ok := errors.AsType[*api.Error](c.Errs[server]); ok {
-			out = append(out, one(c.Preferred == nil, "the witness is running but returned an error, so follow the advice in that error", "cannot get the status from %s: %v", server, apiErr)...)
+		if apiErr, ok := errors.AsType[*api.Error](responses.Errs[server]); ok {
+			out = append(out, newFinding(responses.Preferred == nil,
+				"the witness is running but returned an error, so follow the advice in that error",
+				"cannot get the status from %s: %v", server, apiErr)...)
 			continue
 		}
-		out = append(out, one(c.Preferred == nil, c.howToStart(server)+", or correct --server", "the witness at %s is unreachable: %v", server, c.Errs[server])...)
+		out = append(out, newFinding(responses.Preferred == nil, responses.startAdvice(server)+", or correct --server",
+			"the witness at %s is unreachable: %v", server, responses.Errs[server])...)
 	}
 	return out
 }
 
-// howToStart is for a witness that does not answer. The others may know what kind of machine it is.
-func (c *WitnessResponses) howToStart(server string) string {
-	if c.Preferred != nil && slices.ContainsFunc(c.Preferred.Witnesses, func(m adminapi.WitnessInfo) bool { return m.Appliance && m.API == server }) {
+// startAdvice returns advice on how to start the unreachable witness at the URL server. The other
+// witnesses may know that it is an appliance, which has no login.
+func (c *WitnessResponses) startAdvice(server string) string {
+	isThatAppliance := func(m adminapi.WitnessInfo) bool { return m.Appliance && m.API == server }
+	if c.Preferred != nil && slices.ContainsFunc(c.Preferred.Witnesses, isThatAppliance) {
 		return "check the power, the network cable and the screen of that appliance"
 	}
 	return "start that witness (`journalctl -u witnessd` or the appliance screen shows why it stopped)"
 }
 
-func checkMember(_ context.Context, c *WitnessResponses) []api.Condition {
-	if c.Preferred == nil || c.Preferred.ReadOnly {
+// checkMembership reports each responding witness that is not in the witness cluster. It needs the
+// response of a witness with a quorum, because any other list of witnesses may be outdated.
+func checkMembership(_ context.Context, responses *WitnessResponses) []api.Condition {
+	if responses.Preferred == nil || responses.Preferred.ReadOnly {
 		return nil
 	}
 	var out []api.Condition
-	for _, server := range slices.Sorted(maps.Keys(c.Status)) {
-		name := c.Status[server].Node
-		if slices.ContainsFunc(c.Preferred.Witnesses, func(m adminapi.WitnessInfo) bool { return m.Name == name }) {
+	for _, server := range slices.Sorted(maps.Keys(responses.Status)) {
+		name := responses.Status[server].Node
+		if slices.ContainsFunc(responses.Preferred.Witnesses, func(m adminapi.WitnessInfo) bool {
+			return m.Name == name
+		}) {
 			continue
 		}
-		steps := []api.Remedy{{Text: "if the witness was removed or is not needed, stop it:", Host: name, Command: "systemctl disable --now witnessd"}}
-		for _, m := range c.Status[server].Witnesses {
+		steps := []api.Remedy{
+			{
+				Text:    "if the witness was removed or is not needed, stop it:",
+				Host:    name,
+				Command: "systemctl disable --now witnessd",
+			},
+		}
+		for _, m := range responses.Status[server].Witnesses {
 			if m.Name == name && m.Peer != "" {
-				steps = append(steps, api.Remedy{Text: "if it is a new witness that was never added, add it:", Command: "witnessctl witness add " + name + " " + m.Peer})
+				steps = append(steps, api.Remedy{
+					Text:    "if it is a new witness that was never added, add it:",
+					Command: "witnessctl witness add " + name + " " + m.Peer,
+				})
 			}
 		}
-		steps = health.AdaptForAppliances(steps, membership.ApplianceNames(c.Status[server].Witnesses))
-		out = append(out, api.Condition{Severe: true, Text: name + " is running, but does not belong to the witness cluster of the other witnesses", NextSteps: steps})
+		steps = health.AdaptForAppliances(steps, membership.ApplianceNames(responses.Status[server].Witnesses))
+		out = append(out, api.Condition{
+			Severe:    true,
+			Text:      name + " is running, but does not belong to the witness cluster of the other witnesses",
+			NextSteps: steps,
+		})
 	}
 	return out
 }
 
-func checkState(_ context.Context, c *WitnessResponses) []api.Condition {
+// checkStateConsistency reports the first two witnesses of one witness cluster that have applied
+// the same log entry, but have different state digests.
+func checkStateConsistency(_ context.Context, responses *WitnessResponses) []api.Condition {
 	var seen []*adminapi.StatusBody
-	for _, server := range slices.Sorted(maps.Keys(c.Status)) {
-		s := c.Status[server]
-		for _, o := range seen {
-			if o.Index == s.Index && o.ClusterID == s.ClusterID && o.Digest != s.Digest {
-				return one(true, "save the logs of both witnesses. Then stop the witness that differs from the majority, "+
-					"and join it again with an empty data directory and a new name",
-					"the states of %s and %s differ, although both have applied the Raft log up to entry %d", o.Node, s.Node, s.Index)
+	for _, server := range slices.Sorted(maps.Keys(responses.Status)) {
+		status := responses.Status[server]
+		for _, other := range seen {
+			if other.Index == status.Index && other.ClusterID == status.ClusterID && other.Digest != status.Digest {
+				return newFinding(true,
+					"save the logs of both witnesses. Then stop the witness that differs from the majority, "+
+						"and join it again with an empty data directory and a new name",
+					"the states of %s and %s differ, although both have applied the Raft log up to entry %d",
+					other.Node, status.Node, status.Index)
 			}
 		}
-		seen = append(seen, s)
+		seen = append(seen, status)
 	}
 	return nil
 }
 
-func checkConditions(_ context.Context, c *WitnessResponses) []api.Condition {
-	if c.Preferred == nil {
+// checkConditions passes on the alert conditions that the witnesses report.
+func checkConditions(_ context.Context, responses *WitnessResponses) []api.Condition {
+	if responses.Preferred == nil {
 		return nil
 	}
-	return c.Preferred.Conditions
+	return responses.Preferred.Conditions
 }
 
-// former says which witness has left the machine that a URL names.
-func (c *WitnessResponses) former(server string) (api.FormerAddress, bool) {
+// findFormerAddress returns the most recent record of a witness that has left the machine in the
+// URL server, and whether there is such a record.
+func (c *WitnessResponses) findFormerAddress(server string) (api.FormerAddress, bool) {
 	if u, err := url.Parse(server); err == nil && c.Preferred != nil {
 		for _, f := range slices.Backward(c.Preferred.FormerAddresses) {
 			if membership.CanonicalHost(f.Peer) == membership.CanonicalHost(u.Hostname()) {
@@ -108,12 +150,15 @@ func (c *WitnessResponses) former(server string) (api.FormerAddress, bool) {
 	return api.FormerAddress{}, false
 }
 
-func checkFormer(_ context.Context, c *WitnessResponses) (out []api.Condition) {
-	for _, server := range slices.Sorted(maps.Keys(c.Errs)) {
-		if f, ok := c.former(server); ok {
+// checkFormerAddresses reports each failing URL that names a machine which a witness has left.
+func checkFormerAddresses(_ context.Context, responses *WitnessResponses) (out []api.Condition) {
+	for _, server := range slices.Sorted(maps.Keys(responses.Errs)) {
+		if f, ok := responses.findFormerAddress(server); ok {
 			former := membership.FormerAddress{Witness: f.Witness, Peer: f.Peer, CurrentPeer: f.CurrentPeer}
-			out = append(out, one(false, "run `witnessctl status` on each client, which updates its client.yaml. "+
-				"Correct the address manually wherever it is set with --server or QUORATE_SERVER", "this client still connects to %s", former)...)
+			out = append(out,
+				newFinding(false, "run `witnessctl status` on each client, which updates its client.yaml. "+
+					"Correct the address manually wherever it is set with --server or QUORATE_SERVER",
+					"this client still connects to %s", former)...)
 		}
 	}
 	return out

@@ -11,28 +11,40 @@ import (
 	"github.com/quorate/quorate/witness/health"
 )
 
-// What the transcripts cannot show, since their witnesses are one.
+// The transcript tests cannot cover these cases, because their witnesses share one state.
 func TestClusterChecks(t *testing.T) {
-	m := func(names ...string) *adminapi.StatusBody {
+	newStatus := func(names ...string) *adminapi.StatusBody {
 		s := &adminapi.StatusBody{WitnessHealth: health.Health{Status: health.Protected}}
 		for _, n := range names {
 			s.Witnesses = append(s.Witnesses, adminapi.WitnessInfo{Name: n, Voter: true, Alive: true})
 		}
 		return s
 	}
-	left := m("a", "b", "c")
+	left := newStatus("a", "b", "c")
 	left.FormerAddresses = []api.FormerAddress{{Witness: "d", Peer: "10.0.4.11:7400"}}
 	for _, c := range []struct {
 		name string
 		c    WitnessResponses
 		want string
 	}{
-		{"all is well", WitnessResponses{Preferred: m("a", "b", "c")}, ""},
+		{"all is well", WitnessResponses{Preferred: newStatus("a", "b", "c")}, ""},
 		{"a witness has left", WitnessResponses{Preferred: left}, ""},
-		{"and is still asked", WitnessResponses{Preferred: left, Errs: map[string]error{"https://10.0.4.11:8080": os.ErrDeadlineExceeded}}, "stale-witness-address"},
-		{"a stranger", WitnessResponses{Preferred: m("a", "b", "c"), Status: map[string]*adminapi.StatusBody{"u": {Meta: api.Meta{Node: "d"}}}}, "witness-membership"},
-		{"two states", WitnessResponses{Preferred: m("a", "b", "c"), Status: map[string]*adminapi.StatusBody{
-			"u": {Meta: api.Meta{Node: "a", Index: 7}, Digest: "1"}, "v": {Meta: api.Meta{Node: "b", Index: 7}, Digest: "2"},
+		{
+			"and is still asked",
+			WitnessResponses{Preferred: left, Errs: map[string]error{"https://10.0.4.11:8080": os.ErrDeadlineExceeded}},
+			"stale-witness-address",
+		},
+		{
+			"a stranger",
+			WitnessResponses{
+				Preferred: newStatus("a", "b", "c"),
+				Status:    map[string]*adminapi.StatusBody{"u": {Meta: api.Meta{Node: "d"}}},
+			},
+			"witness-membership",
+		},
+		{"two states", WitnessResponses{Preferred: newStatus("a", "b", "c"), Status: map[string]*adminapi.StatusBody{
+			"u": {Meta: api.Meta{Node: "a", Index: 7}, Digest: "1"},
+			"v": {Meta: api.Meta{Node: "b", Index: 7}, Digest: "2"},
 		}}, "state-consistency"},
 	} {
 		var got []string
