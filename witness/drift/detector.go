@@ -13,47 +13,55 @@ import (
 )
 
 const (
-	lookEvery  = time.Minute
-	backWithin = 5 * time.Second // until a witness that is back is not called silent any more
-	askTime    = 3 * time.Second
-	freshFor   = time.Second // a report is as good as a new one: it runs a program
+	// detectInterval is the regular interval between comparisons.
+	detectInterval = time.Minute
+	// recheckInterval is how soon a witness that has come back stops being reported as unreachable.
+	recheckInterval = 5 * time.Second
+	// fetchTimeout limits the request for the report of one witness.
+	fetchTimeout = 3 * time.Second
+	// reportCacheTTL is how long the local report is reused, because creating it runs a program.
+	reportCacheTTL = time.Second
 )
 
-// ReportMethod is the call between witnesses that [Detector.HandleReport] answers.
+// ReportMethod is the name of the RPC between witnesses that [Detector.HandleReport] serves.
 const ReportMethod = "drift.report"
 
-// Peer is a witness as this one knows it.
+// Peer describes a witness as this witness sees it.
 type Peer struct {
 	Name        string
 	LastContact time.Time
-	Appliance   bool // nobody can log in to it
+	Appliance   bool // An operator cannot log in to an appliance.
 }
 
-// Detector compares this witness with the others, at its own pace.
+// Detector periodically collects the reports of all witnesses and compares them.
 type Detector struct {
-	Call        func(ctx context.Context, node, method string, req []byte) ([]byte, error)
-	Peers       func() []Peer        // this witness too
-	LocalReport func() WitnessReport // what its parts know; sockets, firewall and clock are added here
+	// Call sends an RPC to the named witness.
+	Call  func(ctx context.Context, node, method string, req []byte) ([]byte, error)
+	Peers func() []Peer // Peers returns all witnesses, including this one.
+	// LocalReport returns the report of this witness. The detector adds the sockets, firewall and
+	// time.
+	LocalReport func() WitnessReport
 
-	found atomic.Pointer[[]Difference]
-	mu    sync.Mutex
-	self  WitnessReport // the last report of this witness
-	made  time.Time     // and when it was made
+	lastDifferences atomic.Pointer[[]Difference]
+	mu              sync.Mutex
+	cachedReport    WitnessReport // The last report of this witness.
+	cachedAt        time.Time     // When cachedReport was created.
 }
 
-// HandleReport gives the report of this witness to another one.
+// HandleReport serves [ReportMethod]. It returns the report of this witness as JSON.
 func (d *Detector) HandleReport(ctx context.Context, _ string, _ []byte) ([]byte, error) {
-	return json.Marshal(d.report(ctx))
+	return json.Marshal(d.currentReport(ctx))
 }
 
-// Run compares until ctx ends.
+// Run compares the witnesses once a minute, and sooner when an unreachable witness has come back.
+// It returns nil when ctx is done.
 func (d *Detector) Run(ctx context.Context) error {
-	tick := time.NewTicker(backWithin)
+	tick := time.NewTicker(recheckInterval)
 	defer tick.Stop()
 	for last := time.Now(); ; {
 		select {
 		case now := <-tick.C:
-			if now.Sub(last) >= lookEvery || d.back() {
+			if now.Sub(last) >= detectInterval || d.hasPeerReturned() {
 				last = now
 				d.Detect(ctx)
 			}
@@ -63,82 +71,94 @@ func (d *Detector) Run(ctx context.Context) error {
 	}
 }
 
-// back says whether a witness is heard that gave no report the last time.
-func (d *Detector) back() bool {
-	return slices.ContainsFunc(d.LastDifferences(), func(f Difference) bool {
-		return f.ID == IDUnreachable && slices.ContainsFunc(d.Peers(), func(m Peer) bool {
-			return slices.Contains(f.Witnesses, m.Name) && time.Since(m.LastContact) < backWithin
-		})
-	})
+// hasPeerReturned reports whether there was recent contact with a witness that sent no report in
+// the last comparison.
+func (d *Detector) hasPeerReturned() bool {
+	for _, diff := range d.LastDifferences() {
+		if diff.ID != IDUnreachable {
+			continue
+		}
+		for _, peer := range d.Peers() {
+			if slices.Contains(diff.Witnesses, peer.Name) && time.Since(peer.LastContact) < recheckInterval {
+				return true
+			}
+		}
+	}
+	return false
 }
 
-// LastDifferences returns what the last look has found.
+// LastDifferences returns the result of the last comparison, or nil before the first one.
 func (d *Detector) LastDifferences() []Difference {
-	if f := d.found.Load(); f != nil {
+	if f := d.lastDifferences.Load(); f != nil {
 		return *f
 	}
 	return nil
 }
 
-// Detect asks all witnesses for their reports and compares them.
+// Detect fetches the reports of all witnesses in parallel, and returns the received reports and
+// their differences. It saves the differences for [Detector.LastDifferences], unless ctx is done.
 func (d *Detector) Detect(ctx context.Context) ([]WitnessReport, []Difference) {
-	members := d.Peers()
-	heard := make([]ReceivedReport, len(members))
+	peers := d.Peers()
+	received := make([]ReceivedReport, len(peers))
 	var appliances []string
 	var wg panics.Group
-	for i, m := range members {
-		wg.Go(func() { heard[i] = d.ask(ctx, m.Name) })
+	for i, m := range peers {
+		wg.Go(func() { received[i] = d.fetchReport(ctx, m.Name) })
 		if m.Appliance {
 			appliances = append(appliances, m.Name)
 		}
 	}
 	wg.Wait()
-	found := Compare(heard, time.Now())
+	found := Compare(received, time.Now())
 	for i := range found {
 		found[i].NextSteps = health.AdaptForAppliances(found[i].NextSteps, appliances)
 	}
 	var reports []WitnessReport
-	for i := range heard {
-		if heard[i].Err == "" {
-			reports = append(reports, heard[i].WitnessReport)
+	for i := range received {
+		if received[i].Err == "" {
+			reports = append(reports, received[i].WitnessReport)
 		}
 	}
 	if ctx.Err() == nil {
-		d.found.Store(&found)
+		d.lastDifferences.Store(&found)
 	}
 	return reports, found
 }
 
-func (d *Detector) ask(ctx context.Context, name string) ReceivedReport {
-	ctx, cancel := context.WithTimeout(ctx, askTime)
+// fetchReport requests the report of the named witness, and estimates its clock offset on the
+// assumption that the report was created halfway through the round trip. A failure is returned in
+// the field Err.
+func (d *Detector) fetchReport(ctx context.Context, name string) ReceivedReport {
+	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()
-	h := ReceivedReport{WitnessReport: WitnessReport{Node: name}}
+	received := ReceivedReport{WitnessReport: WitnessReport{Node: name}}
 	before := time.Now()
 	raw, err := d.Call(ctx, name, ReportMethod, nil)
 	if err == nil {
-		err = json.Unmarshal(raw, &h.WitnessReport)
+		err = json.Unmarshal(raw, &received.WitnessReport)
 	}
 	if err != nil {
-		h.Err = err.Error()
-		return h
+		received.Err = err.Error()
+		return received
 	}
-	h.Node = name // whatever it says
-	h.OffsetUncertainty = time.Since(before) / 2
-	h.ClockOffset = h.Time.Sub(before.Add(h.OffsetUncertainty))
-	return h
+	received.Node = name // The name in the report is not trusted.
+	received.OffsetUncertainty = time.Since(before) / 2
+	received.ClockOffset = received.Time.Sub(before.Add(received.OffsetUncertainty))
+	return received
 }
 
-// report is what this witness says of itself. Whoever may read may ask for it, on
-// all witnesses, as often as they like.
-func (d *Detector) report(ctx context.Context) WitnessReport {
+// currentReport returns the report of this witness with the current time. The rest of the report is
+// cached, because any user with read permission can request it from all witnesses at any rate.
+func (d *Detector) currentReport(ctx context.Context) WitnessReport {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.made.IsZero() || time.Since(d.made) > freshFor {
-		d.self = d.LocalReport()
-		d.self.Sockets, d.self.Firewall = openSockets(), firewall(ctx)
-		d.made = time.Now()
+	if d.cachedAt.IsZero() || time.Since(d.cachedAt) > reportCacheTTL {
+		d.cachedReport = d.LocalReport()
+		d.cachedReport.Sockets = listOpenPorts()
+		d.cachedReport.Firewall = firewallFingerprint(ctx)
+		d.cachedAt = time.Now()
 	}
-	r := d.self
-	r.Time = time.Now().UTC() // last, for the offset
+	r := d.cachedReport
+	r.Time = time.Now().UTC() // The time is set last, so that the clock offset is accurate.
 	return r
 }

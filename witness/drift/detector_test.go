@@ -10,7 +10,7 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// A reader who asks all the time does not make the witnesses run programs all the time.
+// Frequent requests for the report do not make the witness run nft more than once a second.
 func TestReportsAreMadeOnceASecond(t *testing.T) {
 	dir := t.TempDir()
 	ran := filepath.Join(dir, "ran")
@@ -19,12 +19,12 @@ func TestReportsAreMadeOnceASecond(t *testing.T) {
 	d := &Detector{LocalReport: func() WitnessReport { return WitnessReport{} }}
 	begin := time.Now()
 	for range 100 {
-		if d.report(t.Context()).Firewall == "" {
+		if d.currentReport(t.Context()).Firewall == "" {
 			t.Fatal("the rules are not looked at")
 		}
 	}
 	raw, err := os.ReadFile(ran)
-	if n := strings.Count(string(raw), "x"); err != nil || n > int(time.Since(begin)/freshFor)+2 {
+	if n := strings.Count(string(raw), "x"); err != nil || n > int(time.Since(begin)/reportCacheTTL)+2 {
 		t.Errorf("100 reports within %s ran the program %d times, %v", time.Since(begin), n, err)
 	}
 }
@@ -34,7 +34,7 @@ func TestLoopback(t *testing.T) {
 		"0100007F": true, "00000000": false, "0B01000A": false, "7F00000A": false,
 		"00000000000000000000000001000000": true, "00000000000000000000000000000000": false,
 	} {
-		if loopback(text) != want {
+		if isLoopback(text) != want {
 			t.Errorf("%s: %t", text, !want)
 		}
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-func commands(steps []api.Remedy) string {
+func formatCommands(steps []api.Remedy) string {
 	var out []string
 	for i := range steps {
 		out = append(out, steps[i].FormatCommand())
@@ -23,12 +23,15 @@ func commands(steps []api.Remedy) string {
 func TestCompare(t *testing.T) {
 	now := time.Date(2026, 12, 17, 0, 0, 0, 0, time.UTC)
 	page := must.ReadFile(t, "../../docs/reference/health.md")
-	trio := func(change func(h []ReceivedReport)) []ReceivedReport {
+	threeReports := func(change func(h []ReceivedReport)) []ReceivedReport {
 		out := make([]ReceivedReport, 3)
 		for i := range out {
 			out[i].WitnessReport = WitnessReport{
-				Node: fmt.Sprintf("w%d", i+1), Version: "0.2.0", Settings: map[string]string{"timing.heartbeat": "1s", "cluster": "q"},
-				Sockets: []string{"tcp/22", "tcp/8080"}, Certificates: []CertificateExpiry{{"peer", now.AddDate(1, 0, 0)}},
+				Node:         fmt.Sprintf("w%d", i+1),
+				Version:      "0.2.0",
+				Settings:     map[string]string{"timing.heartbeat": "1s", "cluster": "q"},
+				Sockets:      []string{"tcp/22", "tcp/8080"},
+				Certificates: []CertificateExpiry{{"peer", now.AddDate(1, 0, 0)}},
 			}
 		}
 		change(out)
@@ -37,18 +40,39 @@ func TestCompare(t *testing.T) {
 	for _, c := range []struct {
 		name   string
 		change func(h []ReceivedReport)
-		want   string // id nodes, worst first
+		want   string // The ID and witnesses of each difference, the severe ones first.
 		text   string
 	}{
 		{"alike", func([]ReceivedReport) {}, "", ""},
-		{"one version", func(h []ReceivedReport) { h[2].Version = "0.1.0" }, "drift.version w3", "version differs between the witnesses: 0.2.0 on w1 and w2, 0.1.0 on w3; do: w3$ systemctl restart witnessd"},
-		{"an upgrade that has begun", func(h []ReceivedReport) { h[0].Version = "0.3.0" }, "drift.version w1", "do: w2$ systemctl restart witnessd w3$ systemctl restart witnessd"},
+		{
+			"one version",
+			func(h []ReceivedReport) { h[2].Version = "0.1.0" },
+			"drift.version w3",
+			"version differs between the witnesses: 0.2.0 on w1 and w2, " +
+				"0.1.0 on w3; do: w3$ systemctl restart witnessd",
+		},
+		{
+			"an upgrade that has begun",
+			func(h []ReceivedReport) { h[0].Version = "0.3.0" },
+			"drift.version w1",
+			"do: w2$ systemctl restart witnessd w3$ systemctl restart witnessd",
+		},
 		{"builds without an order", func(h []ReceivedReport) {
 			h[0].Version = "0.2.0-1-gabc"
 			h[1].Version, h[2].Version = "0.2.0-1-gdef", "0.2.0-1-gdef"
 		}, "drift.version w1", "0.2.0-1-gabc on w1"},
-		{"three versions", func(h []ReceivedReport) { h[1].Version, h[2].Version = "0.1.0", "0.3.0" }, "drift.version w1 w2 w3", "0.2.0 on w1"},
-		{"a setting that one lacks", func(h []ReceivedReport) { delete(h[0].Settings, "timing.heartbeat") }, "drift.settings w1", "timing.heartbeat differs between the witnesses: 1s on w2 and w3, none on w1"},
+		{
+			"three versions",
+			func(h []ReceivedReport) { h[1].Version, h[2].Version = "0.1.0", "0.3.0" },
+			"drift.version w1 w2 w3",
+			"0.2.0 on w1",
+		},
+		{
+			"a setting that one lacks",
+			func(h []ReceivedReport) { delete(h[0].Settings, "timing.heartbeat") },
+			"drift.settings w1",
+			"timing.heartbeat differs between the witnesses: 1s on w2 and w3, none on w1",
+		},
 		{"worst first", func(h []ReceivedReport) {
 			h[0].Sockets = nil
 			h[1].Sockets = []string{"tcp/22", "tcp/111"}
@@ -58,23 +82,49 @@ func TestCompare(t *testing.T) {
 			h[1] = ReceivedReport{WitnessReport: WitnessReport{Node: "w2"}, Err: "no answer"}
 		}, "drift.silent w2", "no answer"},
 		{"clock", func(h []ReceivedReport) { h[1].ClockOffset = -3 * time.Second }, "drift.clock w2", "3s behind"},
-		{"clock over a slow line", func(h []ReceivedReport) { h[1].ClockOffset, h[1].OffsetUncertainty = 3*time.Second, 2*time.Second }, "", ""},
-		{"soon", func(h []ReceivedReport) { h[0].Certificates[0].NotAfter = now.AddDate(0, 0, 9) }, "drift.certificate w1", now.AddDate(0, 0, 9).Format(time.DateOnly)},
-		{"expired", func(h []ReceivedReport) { h[0].Certificates[0].NotAfter = now.AddDate(0, 0, -1) }, "drift.certificate w1", "of w1 expired on 2026-12-16"},
+		{
+			"clock over a slow line",
+			func(h []ReceivedReport) { h[1].ClockOffset, h[1].OffsetUncertainty = 3*time.Second, 2*time.Second },
+			"",
+			"",
+		},
+		{
+			"soon",
+			func(h []ReceivedReport) { h[0].Certificates[0].NotAfter = now.AddDate(0, 0, 9) },
+			"drift.certificate w1",
+			now.AddDate(0, 0, 9).Format(time.DateOnly),
+		},
+		{
+			"expired",
+			func(h []ReceivedReport) { h[0].Certificates[0].NotAfter = now.AddDate(0, 0, -1) },
+			"drift.certificate w1",
+			"of w1 expired on 2026-12-16",
+		},
 		{"a weak supply", func(h []ReceivedReport) {
-			h[1].HardwareProblems = []hw.HardwareProblem{{Severe: true, Text: "its power supply is too weak", NextStep: "buy another"}}
+			h[1].HardwareProblems = []hw.HardwareProblem{
+				{Severe: true, Text: "its power supply is too weak", NextStep: "buy another"},
+			}
 		}, "drift.hardware w2", "w2: its power"},
 		{"a renamed corosync cluster", func(h []ReceivedReport) {
-			h[1].RejectedClients = []RejectedClient{{Port: PortQnetd, Client: "shop2", Address: "10.0.0.5", Reason: "it is not declared here", Count: 9}}
+			h[1].RejectedClients = []RejectedClient{
+				{Port: PortQnetd, Client: "shop2", Address: "10.0.0.5", Reason: "it is not declared here", Count: 9},
+			}
 		}, "drift.refused w2", `the corosync cluster "shop2", which connects from 10.0.0.5: it is not declared`},
 		{"a client with an old certificate", func(h []ReceivedReport) {
-			h[2].RejectedClients = []RejectedClient{{Port: "etcd", Client: "db7", Address: "10.0.0.7", Reason: "expired certificate", Count: 2}}
+			h[2].RejectedClients = []RejectedClient{
+				{Port: "etcd", Client: "db7", Address: "10.0.0.7", Reason: "expired certificate", Count: 2},
+			}
 		}, "drift.refused w3", "rejects db7 on its etcd port"},
-		{"disk", func(h []ReceivedReport) { h[2].DiskStalls = 2 }, "drift.disk w3", "Stalls since the witness started: 2"},
+		{
+			"disk",
+			func(h []ReceivedReport) { h[2].DiskStalls = 2 },
+			"drift.disk w3",
+			"Stalls since the witness started: 2",
+		},
 		{"firewall that some cannot read", func(h []ReceivedReport) { h[2].Firewall = "12 rules" }, "", ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			found := Compare(trio(c.change), now)
+			found := Compare(threeReports(c.change), now)
 			var got []string
 			for _, f := range found {
 				got = append(got, f.ID+" "+strings.Join(f.Witnesses, " "))
@@ -88,7 +138,10 @@ func TestCompare(t *testing.T) {
 			if strings.Join(got, "|") != c.want {
 				t.Errorf("%q, want %q", strings.Join(got, "|"), c.want)
 			}
-			if c.text != "" && !slices.ContainsFunc(found, func(f Difference) bool { return strings.Contains(f.Text+"; do: "+commands(f.NextSteps), c.text) }) {
+			containsText := func(f Difference) bool {
+				return strings.Contains(f.Text+"; do: "+formatCommands(f.NextSteps), c.text)
+			}
+			if c.text != "" && !slices.ContainsFunc(found, containsText) {
 				t.Errorf("%+v does not say %q", found, c.text)
 			}
 		})
