@@ -12,7 +12,7 @@ type Accounts string
 // List returns the elements of the set.
 func (a Accounts) List() []string { return strings.Fields(string(a)) }
 
-// With returns the set with more elements.
+// With returns the union of the set and the given accounts.
 func (a Accounts) With(more ...string) Accounts {
 	all := strings.Fields(string(a) + " " + strings.Join(more, " "))
 	slices.Sort(all)
@@ -21,9 +21,9 @@ func (a Accounts) With(more ...string) Accounts {
 
 // Actor is one side of the two-person rule: the author of a request, or an approver.
 type Actor struct {
-	Principal  string   // the authenticated principal
-	OnBehalfOf string   // the person for whom a service account says that it acts
-	Accounts   Accounts // the accounts that could have used the actor's credential
+	Principal  string   // The authenticated principal.
+	OnBehalfOf string   // The user for whom a service account claims to act.
+	Accounts   Accounts // The accounts that could have used the actor's credential.
 }
 
 // Accounts returns the accounts that could have sent the current command.

@@ -8,9 +8,8 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// Attribution says in whose name a command is, as it was given. The principal is
-// whose identity was checked; By is the person that they name. None of the two takes
-// the place of the other.
+// Attribution records who sent a command and why. Principal is the authenticated identity. By is
+// the person whom the caller named, which is not verified. Neither field replaces the other.
 type Attribution struct {
 	Principal   string `json:"principal,omitempty" doc:"the authenticated principal"`
 	By          string `json:"by,omitempty" doc:"the name that the caller gave; it is not verified"`
@@ -22,12 +21,13 @@ type Attribution struct {
 	Accounts Accounts `json:"accounts,omitempty" doc:"the identity provider accounts that could have used the credential"`
 }
 
-// String names both, where they differ, and first whom others can rely on.
+// String returns the authenticated principal, followed by the unverified name if that differs.
 func (w Attribution) String() string {
 	return api.Attribution{Principal: w.Principal, By: w.By}.String()
 }
 
-// Truncated bounds what nobody has checked.
+// Truncated returns a copy in which the length of each text is limited, because clients supply
+// these texts unchecked.
 func (w Attribution) Truncated() Attribution {
 	for _, text := range []*string{&w.Principal, &w.By, &w.Reason, &w.Ticket, &w.RequestID, &w.TraceParent} {
 		*text = textutil.TruncateName(*text)
@@ -37,20 +37,21 @@ func (w Attribution) Truncated() Attribution {
 
 type attributionKey struct{}
 
-// WithAttribution lets all commands that are proposed with a context be in somebody's
-// name. What is found out later may be filled in.
-func WithAttribution(ctx context.Context, who *Attribution) context.Context {
-	return context.WithValue(ctx, attributionKey{}, who)
+// WithAttribution returns a context that attributes all commands proposed with it to the given
+// caller. The caller may fill in more fields through the pointer later.
+func WithAttribution(ctx context.Context, attribution *Attribution) context.Context {
+	return context.WithValue(ctx, attributionKey{}, attribution)
 }
 
-// AttributionFromContext returns in whose name a context is, or nil.
+// AttributionFromContext returns the attribution that [WithAttribution] stored in ctx, or nil.
 func AttributionFromContext(ctx context.Context) *Attribution {
-	who, _ := ctx.Value(attributionKey{}).(*Attribution)
-	return who
+	attribution, _ := ctx.Value(attributionKey{}).(*Attribution)
+	return attribution
 }
 
-// Attributable is a command in the name of a person or a program. Its events carry
-// that name, and its refusal is an event too.
+// Attributable is a command that a user or client sends under its own name. The events of the
+// command carry that name, and a refusal of the command is recorded as an event too.
 type Attributable interface {
+	// Requester returns the name of the sender and a description of the command.
 	Requester() (by string, what message.Message)
 }

@@ -6,63 +6,72 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// Elapsed is the time that has passed since the first entry, also while nobody
-// led. It is what durations in reports are made of. Leases and rules live by Now,
-// which stands still without a leader: nobody could renew anything then.
+// Elapsed returns the time since the first entry, including the periods without a Raft leader.
+// Durations in reports are based on it. Leases and rules use Now instead, which stands still
+// without a leader, because no client could renew a lease then.
 func (s *Log) Elapsed() Time { return s.Now.Add(s.Leaderless) }
 
-// Noop records that a node asks for nothing but the current position;
-// the leader proposes one after an election so that its term is visible.
+// Noop is a command that only advances the position in the log. The leader proposes one after an
+// election, so that its term becomes visible in the state.
 type Noop struct {
-	// Leaderless is how long nobody led until then, since the first entry of
-	// the log; see State.Elapsed. Only a new leader says so.
+	// Leaderless is the total time without a Raft leader since the first entry of the log. See
+	// [Log.Elapsed]. Only a new leader sets it.
 	Leaderless time.Duration `json:"leaderless,omitempty"`
-	// Blackout: no witness ran all the time, so only a wall clock says how long it was.
+	// Blackout is true if no witness ran for the whole period without a leader, so that its length
+	// is known only from a wall clock.
 	Blackout bool `json:"blackout,omitempty"`
 }
 
+// CommandName implements [Command].
 func (Noop) CommandName() string { return "touch" }
 
-// touch takes what a new leader knows of the time before its election: by the
-// monotonic clocks of the witnesses that ran on. It only rises, so an entry that
+// applyNoop records the time without a leader that a new leader reports, as measured by the
+// monotonic clocks of the witnesses that kept running. The total only increases, so an entry that
 // is proposed twice counts once.
-func (tx *Tx) touch(c Noop) {
+func (tx *Tx) applyNoop(c Noop) {
 	if c.Leaderless <= tx.State.Leaderless {
 		return
 	}
 	before := tx.State.Elapsed()
 	tx.State.Leaderless = c.Leaderless
 	if c.Blackout {
-		tx.State.Blackout = &Blackout{QuorumGap: QuorumGap{From: before, To: tx.State.Elapsed()}, Leaderless: c.Leaderless}
+		tx.State.Blackout = &Blackout{
+			QuorumGap:  QuorumGap{From: before, To: tx.State.Elapsed()},
+			Leaderless: c.Leaderless,
+		}
 	}
 }
 
-// QuorumGap is a time in which the witnesses had no majority, so that nothing was decided.
+// QuorumGap is a period in which the witnesses had no quorum, and could therefore decide nothing.
+// Both ends are in terms of [Log.Elapsed].
 type QuorumGap struct {
-	From Time `json:"from,omitempty"` // 0: whoever says so was not there when it began
+	From Time `json:"from,omitempty"` // From is 0 if the reporting witness did not observe the start.
 	To   Time `json:"to"`
 }
 
-// Blackout is a time in which no witness ran. Nobody measured it: wall clocks say how
-// long it was, and they may be wrong, or have stood still as well.
+// Blackout is a period in which no witness was running. Its length is known only from wall clocks,
+// which may be wrong or may have stopped too.
 type Blackout struct {
-	QuorumGap                // from the last entry before it
-	Leaderless time.Duration `json:"leaderless"` // State.Leaderless after it
+	QuorumGap                // The gap starts at the last entry before the blackout.
+	Leaderless time.Duration `json:"leaderless"` // The value of Log.Leaderless after the blackout.
 }
 
-// Spans says whether the time between two moments contains a blackout.
+// Spans reports whether the blackout ended after from, and no later than to. It returns false if b
+// is nil.
 func (b *Blackout) Spans(from, to Time) bool { return b != nil && from < b.To && b.To <= to }
 
-// MaxLeaderlessDelay is how long the witnesses may be without a leader between an order and
-// its beginning. Whoever gave it was answered that nobody can say what becomes of it,
-// at the latest after a few seconds; an order that is carried out later hits another
-// situation than the one that it was meant for. Cluster time stands still meanwhile,
-// so the time without a leader is what counts.
+// MaxLeaderlessDelay is how long the witnesses may be without a Raft leader between a request and
+// the start of its execution. After a few seconds at most, the author has been told that the
+// outcome is unknown. A request that ran later would act on a different situation than the author
+// saw. Cluster time stands still without a leader, so the limit applies to [Log.Leaderless].
 const MaxLeaderlessDelay = 5 * time.Second
 
-// LeaderlessTooLong says whether nobody waits any more for what was ordered when the time without
-// a leader was before. A new leader knows that time from its first entry on.
-// After a blackout nobody waits, and no clock has to say so.
+// LeaderlessTooLong reports whether a request is too old to start, because the witnesses have been
+// without a leader for more than [MaxLeaderlessDelay] since it was made. before is the value of
+// [Log.Leaderless] at the time of the request. A new leader knows the current value from its first
+// entry on.
+//
+// A blackout always counts as too long, whatever the clocks show. absence describes the outage.
 func (s *Log) LeaderlessTooLong(before time.Duration) (absence message.Message, yes bool) {
 	if s.HadBlackoutSince(before) {
 		return message.New("log.blackout"), true
@@ -71,7 +80,8 @@ func (s *Log) LeaderlessTooLong(before time.Duration) (absence message.Message, 
 	return message.New("log.no-quorum", "gap_seconds", gap), gap > MaxLeaderlessDelay
 }
 
-// HadBlackoutSince says whether all witnesses were off at once since the time without a leader was before.
+// HadBlackoutSince reports whether all witnesses have been down at the same time since
+// [Log.Leaderless] had the value before.
 func (s *Log) HadBlackoutSince(before time.Duration) bool {
 	return s.Blackout != nil && before < s.Blackout.Leaderless
 }

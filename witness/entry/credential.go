@@ -8,7 +8,8 @@ type Credential struct {
 	// Roles are the roles of a person who is known only to the identity provider. The roles of a
 	// configured principal are always read from the current state.
 	Roles []string `json:"roles,omitempty" doc:"roles that the identity provider's claims granted"`
-	// AccessControlDisabled reports that no principal was configured, so that every caller had every permission.
+	// AccessControlDisabled reports that no principal was configured, so that every caller had
+	// every permission.
 	AccessControlDisabled bool `json:"open,omitempty" doc:"access control was not enabled yet"`
 }
 
@@ -21,12 +22,12 @@ const (
 	PermissionAccess     = "access"
 )
 
-// RequiredPermission is a permission that is required for one cluster or host, or for everything if both are
-// empty. It extends to every cluster that an action on this target affects.
+// RequiredPermission is a permission that is required for one cluster or host, or for everything if
+// both are empty. It extends to every cluster that an action on this target affects.
 type RequiredPermission struct {
 	Permission string
 	Cluster    string
 	Host       string
-	// Requester is the member on whose behalf a program asks for a power action.
+	// Requester is the member on whose behalf a client requests a power action.
 	Requester string
 }

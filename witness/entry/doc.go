@@ -1,5 +1,7 @@
-// Package entry is what every log entry has, whatever it is about: its place and time, the transaction in which it is applied,
-// the events that it causes with their hash chain and budgets, and the errors that it is answered with. It knows no host and no cluster.
+// Package entry defines what all Raft log entries have in common: their position and time, the
+// transaction in which they are applied, the events that they cause, and the errors that they
+// return. Events form a hash chain and are rate limited. The package knows nothing of hosts or
+// clusters.
 //
-// Start at [Entry] and [Row], then [Tx].
+// Start reading at [Entry] and [Handler], and then [Tx].
 package entry

@@ -6,14 +6,13 @@ import (
 	"time"
 )
 
-// Time is cluster time: how long the witness cluster has been led, summed over
-// all leaders. The leader stamps it on every entry: the clock of the state at
-// its election plus its own monotonic time since then. It stands still while
-// there is no leader and never follows a wall clock, so a stepped clock can
-// neither expire a lease nor fence a machine.
+// Time is cluster time: how long the witness cluster has had a Raft leader, summed over all
+// leaders. The leader stamps it on every entry, as the time in the state at its election plus its
+// own monotonic time since then. Cluster time stands still while there is no leader, and never
+// follows a wall clock. A stepped clock can therefore neither expire a lease nor fence a machine.
 //
-// A Time is an instant, counted in nanoseconds and encoded in JSON as a number.
-// Compare instants with the usual operators, and use Add and Sub for arithmetic.
+// A Time is an instant, counted in nanoseconds and encoded in JSON as a number. Compare instants
+// with the usual operators, and use Add and Sub for arithmetic.
 type Time int64
 
 // Add returns the instant t+d.
@@ -28,10 +27,10 @@ func (t Time) String() string { return time.Duration(t).String() }
 // Duration is a time span that is written as text, such as "60s".
 type Duration time.Duration
 
-// MarshalText writes the duration as time.Duration does.
+// MarshalText formats the duration like [time.Duration.String].
 func (d Duration) MarshalText() ([]byte, error) { return []byte(time.Duration(d).String()), nil }
 
-// UnmarshalText reads "60s", "2m" and the like.
+// UnmarshalText parses a duration with a unit, such as "60s" or "2m".
 func (d *Duration) UnmarshalText(text []byte) error {
 	v, err := time.ParseDuration(string(text))
 	if err != nil {
@@ -43,38 +42,43 @@ func (d *Duration) UnmarshalText(text []byte) error {
 
 // Entry is one committed log entry as every witness applies it.
 type Entry struct {
-	Index uint64 // position in the Raft log
-	Term  uint64 // Raft term in which it was proposed
+	Index uint64 // The position in the Raft log.
+	Term  uint64 // The Raft term in which the entry was proposed.
 	Stamp Stamp
 	Cmd   Command
 }
 
-// Stamp is what the leader adds to a command when it proposes it.
+// Stamp holds the times that the leader adds to a command when it proposes the command.
 type Stamp struct {
-	Time Time  `json:"t"` // cluster time
-	Wall int64 `json:"w"` // Unix milliseconds; for people, never compared
+	Time Time  `json:"t"` // The cluster time.
+	Wall int64 `json:"w"` // Unix milliseconds. They are for display, and are never compared.
 }
 
-// Command is what an entry asks for. The set is closed: each has a [Row] in its room.
+// Command is the change that an entry requests. The set of commands is closed: each has a [Handler]
+// in its package.
 type Command interface {
-	// CommandName returns the name under which it stands in the log, for ever.
+	// CommandName returns the name under which the command is stored in the Raft log. The name must
+	// never change.
 	CommandName() string
 }
 
-// Forever stands for "for ever" where times are added: it cannot overflow.
+// Forever stands for an unlimited duration. Unlike the maximum duration, it can be added to a time
+// without overflow.
 const Forever = 10 * 365 * 24 * time.Hour
 
 // Never is an instant that cluster time does not reach. It marks a deadline that is not known yet.
 const Never = Time(Forever)
 
-// Handler is all that is known of one kind of command. T is the transaction of its room.
+// Handler decodes and applies one kind of command. T is the transaction type of the command's
+// package.
 type Handler[T any] struct {
-	Name   string // in the log
+	Name   string // The name of the command in the Raft log.
 	Decode func(raw []byte) (Command, error)
-	Apply  func(tx T, c Command) // c is what Decode returns
+	Apply  func(tx T, c Command) // The command has the type that Decode returns.
 }
 
-// NewHandler makes the row of the command that a function applies.
+// NewHandler returns the handler that decodes commands of type C from JSON and passes them to
+// apply.
 func NewHandler[T any, C Command](apply func(T, C)) Handler[T] {
 	var zero C
 	return Handler[T]{

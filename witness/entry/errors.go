@@ -8,8 +8,7 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// Code says what kind of failure an [Error] is. Frontends map it to HTTP, gRPC
-// and exit codes in one table each.
+// Code classifies an [Error]. Each frontend has one table that maps it to HTTP, gRPC or exit codes.
 type Code = api.Code
 
 // The codes are those of the HTTP API.
@@ -29,10 +28,10 @@ const (
 	CodeInternal    = api.CodeInternal
 )
 
-// Error is a failure that crosses the edge of the program.
+// Error is a failure that is returned to a client or to another witness.
 type Error struct {
 	Code Code   `json:"code"`
-	Rule string `json:"rule,omitempty"` // id of the rule that refused
+	Rule string `json:"rule,omitempty"` // The ID of the rule that refused the command, if any.
 	Msg  string `json:"msg"`
 
 	cause message.Message
@@ -46,8 +45,9 @@ func (e *Error) Error() string {
 	return e.Msg
 }
 
-// Is makes errors.Is(err, &Error{Code: c}) compare codes, and lets a key space
-// error that travelled through the log match its kv sentinel again.
+// Is makes errors.Is(err, &Error{Code: c}) compare the codes, and the rules if the target has one.
+// It also lets a key-value store error that was converted by [KVError] match its sentinel in
+// package kv again.
 func (e *Error) Is(target error) bool {
 	var t *Error
 	if errors.As(target, &t) {
@@ -65,14 +65,16 @@ func ErrorCode(err error) Code {
 	return CodeInternal
 }
 
-// ErrNoQuorum says that this witness has no leader to ask. Where a proposal returns this very value, it reached none.
+// ErrNoQuorum means that this witness knows no Raft leader. If a proposal returns exactly this
+// value, the proposal has not reached any leader.
 var ErrNoQuorum = &Error{
 	Code: CodeNoQuorum,
 	Msg: "the witnesses have no Raft leader, because fewer than a majority can reach each other. " +
 		"Run `witnessctl status` against each witness to find out which are down or cut off",
 }
 
-// KVError returns an error of the key space as it travels in a result; nil for nil.
+// KVError converts an error of the key-value store to the form in which a result carries it. It
+// returns nil for nil.
 func KVError(err error) *Error {
 	if err == nil {
 		return nil
@@ -80,22 +82,24 @@ func KVError(err error) *Error {
 	return &Error{Code: CodeKV, Msg: err.Error()}
 }
 
-// Errorf makes an error that no rule stands behind.
+// Errorf returns an error with a code and a formatted message, but without a rule.
 func Errorf(code Code, format string, args ...any) *Error {
 	return &Error{Code: code, Msg: fmt.Sprintf(format, args...)}
 }
 
-// Refusedf makes the refusal by a rule, whose id people may look up or override.
+// Refusedf returns a refusal by a rule. Operators can use the ID of the rule to look it up or to
+// override it.
 func Refusedf(rule, format string, args ...any) *Error {
 	return &Error{Code: CodeRefused, Rule: rule, Msg: fmt.Sprintf(format, args...)}
 }
 
-// Unsafef makes the refusal of a plan that would break a safety rule.
+// Unsafef returns the refusal of a leader's decision that would violate a safety rule.
 func Unsafef(format string, args ...any) *Error {
 	return &Error{Code: CodeRefused, Rule: "plan.unsafe", Msg: fmt.Sprintf(format, args...)}
 }
 
-// Refuse returns a refusal by a rule. Use it instead of [Refusedf] if the state machine records the cause.
+// Refuse returns a refusal by a rule. Use it instead of [Refusedf] if the state machine records the
+// cause.
 func Refuse(rule string, cause message.Message) *Error {
 	return &Error{Code: CodeRefused, Rule: rule, Msg: cause.String(), cause: cause}
 }

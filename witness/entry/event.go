@@ -10,30 +10,35 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// Event is one thing that happened, for logs, metrics, notifications and people.
+// Event records one thing that happened, for logs, metrics, notifications and operators.
 type Event struct {
-	Seq         uint64       `json:"seq"`
-	Index       uint64       `json:"index"`
-	At          Time         `json:"at"`
-	Wall        int64        `json:"wall"`
-	Kind        string       `json:"kind"`
-	Severity    string       `json:"level"` // info, warn, alert
-	Cluster     string       `json:"cluster,omitempty"`
-	Host        string       `json:"host,omitempty"`
-	Epoch       uint64       `json:"epoch,omitempty"`
-	Rule        string       `json:"rule,omitempty"`
-	Request     uint64       `json:"request,omitempty"`   // that it is about
-	Execution   uint64       `json:"execution,omitempty"` // of a plan, that it is about
-	Action      string       `json:"action,omitempty"`    // that it is about
-	By          string       `json:"by,omitempty"`        // in whose name
-	Attribution *Attribution `json:"who,omitempty"`       // who gave the command behind it, as they said
+	// The sequence number, which increases by one with each event.
+	Seq uint64 `json:"seq"`
+	// The index of the log entry that caused the event.
+	Index uint64 `json:"index"`
+	// The cluster time of that entry.
+	At Time `json:"at"`
+	// The wall clock of that entry, in Unix milliseconds.
+	Wall     int64  `json:"wall"`
+	Kind     string `json:"kind"`
+	Severity string `json:"level"` // One of info, warn and alert.
+	Cluster  string `json:"cluster,omitempty"`
+	Host     string `json:"host,omitempty"`
+	Epoch    uint64 `json:"epoch,omitempty"`
+	Rule     string `json:"rule,omitempty"`
+	Request  uint64 `json:"request,omitempty"` // The ID of the request that the event concerns.
+	// The ID of the plan execution that the event concerns.
+	Execution   uint64       `json:"execution,omitempty"`
+	Action      string       `json:"action,omitempty"` // The ID of the action that the event concerns.
+	By          string       `json:"by,omitempty"`     // The name under which the command was sent.
+	Attribution *Attribution `json:"who,omitempty"`    // The sender of the command that caused the event.
 
 	// Message describes the event. See [Event.Text].
 	Message message.Message `json:"message"`
 	// Omitted counts the preceding events of the same source that exceeded its rate limit.
 	Omitted int `json:"omitted,omitempty"`
 
-	Hash string `json:"hash,omitempty"` // see Link
+	Hash string `json:"hash,omitempty"` // See [ChainHash].
 }
 
 // Text renders the event as a sentence. The state machine must not call it.
@@ -44,41 +49,44 @@ func (e *Event) Text() string {
 	return e.Message.String()
 }
 
-// The levels of an event.
+// These are the severities of an event.
 const (
 	SeverityInfo  = "info"
 	SeverityWarn  = "warn"
 	SeverityAlert = "alert"
 )
 
-// MaxUnarchivedEvents is how many events are kept at most for a witness whose archive is
-// behind; see audit.Signer.
+// MaxUnarchivedEvents is the maximum number of events that the state keeps for a witness whose
+// archive is behind. See audit.Signer.
 const MaxUnarchivedEvents = 10000
 
-// ChainStart returns the hash that stands before the first event of a witness
-// cluster, so that chains of two clusters have nothing in common.
+// ChainStart returns the hash that precedes the first event of a witness cluster. It depends on the
+// cluster ID, so that the chains of two witness clusters have no hash in common.
 func ChainStart(clusterID uint64) string {
 	sum := sha256.Sum256(fmt.Appendf(nil, "quorate %016x", clusterID))
 	return hex.EncodeToString(sum[:])
 }
 
-// ChainHash returns the hash of an event. The events form a hash chain, so changing, adding or removing an
-// event changes the hash of every later one. The hash is the SHA-256 of the previous hash (64 hexadecimal
-// digits), a line feed, and the result of [Event.HashInput]. Standard tools can therefore verify the chain.
+// ChainHash returns the hash of an event. The events form a hash chain, so changing, adding or
+// removing an event changes the hash of every later one. The hash is the SHA-256 of the previous
+// hash (64 hexadecimal digits), a line feed, and the result of [Event.HashInput]. Standard tools
+// can therefore verify the chain.
 func ChainHash(before string, record []byte) string {
 	h := sha256.New()
-	_, _ = io.WriteString(h, before) // a hash takes everything
+	_, _ = io.WriteString(h, before) // Writing to a hash never fails.
 	_, _ = h.Write([]byte{'\n'})
 	_, _ = h.Write(record)
 	return hex.EncodeToString(h.Sum(nil))
 }
 
-// HashInput returns the event as its hash covers it.
+// HashInput returns the bytes that the hash of the event covers: its JSON encoding without the
+// field Hash.
 func (e Event) HashInput() []byte {
 	e.Hash = ""
 	raw, err := json.Marshal(e)
 	if err != nil {
-		panic(fmt.Sprintf("witness: cannot encode event %d: %v", e.Seq, err)) // it holds numbers and texts
+		// This cannot happen, because an event contains only numbers and strings.
+		panic(fmt.Sprintf("witness: cannot encode event %d: %v", e.Seq, err))
 	}
 	return raw
 }
@@ -86,41 +94,48 @@ func (e Event) HashInput() []byte {
 // HeadHash returns the hash of the newest event.
 func (s *Log) HeadHash() string { return s.head }
 
-// HashBefore returns the hash of the event before seq, the first kept one or a
-// later one; false if that is not known any more.
+// HashBefore returns the hash of the event that precedes the event seq. It returns false if that
+// hash is not known, for example because seq is older than the oldest retained event.
 func (s *Log) HashBefore(seq uint64) (string, bool) {
 	if ev, ok := s.events.Get(seq - 1); ok {
 		return ev.Hash, ev.Hash != ""
 	}
-	if ev, ok := s.events.Get(seq); ok && ev.Hash != "" || seq == s.eventSeq+1 && s.events.Len() == 0 {
+	// The preceding event is not retained. Its hash is base if seq is the oldest retained event, or
+	// the next event of an empty history.
+	ev, ok := s.events.Get(seq)
+	isOldestRetained := ok && ev.Hash != ""
+	isNextOfEmptyHistory := seq == s.eventSeq+1 && s.events.Len() == 0
+	if isOldestRetained || isNextOfEmptyHistory {
 		return s.base, s.base != ""
 	}
 	return "", false
 }
 
-// StartChain chains the events that are kept when the chain begins.
+// StartChain starts the hash chain at [ChainStart], and recomputes the hashes of all retained
+// events. It replaces the events with copies, because older states share them.
 func (tx *Tx) StartChain() {
 	tx.State.base = ChainStart(tx.State.ClusterID)
 	tx.State.head = tx.State.base
 	for seq, old := range tx.State.events.All() {
 		ev := *old
-		tx.link(&ev)
+		tx.appendToChain(&ev)
 		tx.State.events = tx.State.events.Set(seq, &ev)
 	}
 }
 
-func (tx *Tx) link(ev *Event) {
+// appendToChain sets the hash of ev and makes it the head of the chain.
+func (tx *Tx) appendToChain(ev *Event) {
 	ev.Hash = ChainHash(tx.State.head, ev.HashInput())
 	tx.State.head = ev.Hash
 }
 
-// TrimEvents drops the oldest events. Those that an archive still needs stay longer,
-// up to a limit.
+// TrimEvents drops all but the newest retainedEvents events. Events that an archive still needs are
+// kept longer, up to a total of [MaxUnarchivedEvents].
 func (tx *Tx) TrimEvents() {
-	if tx.State.eventSeq <= keepEvents {
+	if tx.State.eventSeq <= retainedEvents {
 		return
 	}
-	upTo := tx.State.eventSeq - keepEvents
+	upTo := tx.State.eventSeq - retainedEvents
 	if tx.State.eventSeq > MaxUnarchivedEvents {
 		upTo = min(upTo, max(tx.Hooks.ArchivedSeq(), tx.State.eventSeq-MaxUnarchivedEvents))
 	} else {
@@ -130,6 +145,7 @@ func (tx *Tx) TrimEvents() {
 		if seq > upTo {
 			return
 		}
-		tx.State.events, tx.State.base = tx.State.events.Delete(seq), ev.Hash
+		tx.State.events = tx.State.events.Delete(seq)
+		tx.State.base = ev.Hash
 	}
 }

@@ -1,26 +1,27 @@
 package entry
 
-// Override is the word of a person about a pool or a target. It counts more than any check,
-// but not more than a proof that a host is off.
+// Override is an operator's instruction for a DNS pool or one of its targets. It takes precedence
+// over health checks, but not over the confirmation that a host is off.
 type Override struct {
 	Target  string `json:"target,omitempty"`
 	State   string `json:"state"`
-	Expires Time   `json:"expires,omitempty"` // cluster time; 0 = never
+	Expires Time   `json:"expires,omitempty"` // The cluster time of the expiry, or 0 for none.
 	By      string `json:"by"`
 	Reason  string `json:"reason"`
 	Wall    int64  `json:"wall"`
 }
 
-// The states that people force.
+// These are the states that an operator can force.
 const (
 	OverrideUp      = "up"
 	OverrideDown    = "down"
-	OverridePrimary = "primary" // it alone is answered, as long as it is healthy
-	OverridePrepare = "prepare" // of a pool: lower the TTL, a change is coming
-	OverrideHold    = "hold"    // of a pool: checks and other people change nothing
-	OverrideRelease = "release" // the end of a hold
-	OverrideClear   = "clear"   // take back what was forced
+	OverridePrimary = "primary" // DNS returns only this target, as long as it is healthy.
+	OverridePrepare = "prepare" // The TTL of the pool is lowered before a planned change.
+	OverrideHold    = "hold"    // Neither checks nor other operators can change the pool.
+	OverrideRelease = "release" // The hold on the pool ends.
+	OverrideClear   = "clear"   // The override is removed.
 )
 
-// IsExpired says whether its time has passed. It stays in the state until the leader takes it out.
+// IsExpired reports whether the override has expired at the cluster time now. An expired override
+// stays in the state until the leader removes it.
 func (f *Override) IsExpired(now Time) bool { return f.Expires != 0 && now >= f.Expires }

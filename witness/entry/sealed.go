@@ -6,18 +6,18 @@ import (
 	"strings"
 )
 
-// SealedPrefix begins a sealed secret: "sealed:v1:…", with the data key's
-// version.
+// SealedPrefix starts a sealed (encrypted) secret. The version of the data key follows it, as in
+// "sealed:v1:…".
 const SealedPrefix = "sealed:v"
 
-// MaxKeyText bounds a key as text, in bytes.
+// MaxKeyText is the maximum length in bytes of a key in text form.
 const MaxKeyText = 1000
 
-// IsSealed says whether the value of a setting is a sealed secret.
+// IsSealed reports whether the value of a setting is an encrypted secret.
 func IsSealed(value string) bool { return strings.HasPrefix(value, SealedPrefix) }
 
-// SealedVersion returns the version of the data key that a value is sealed
-// with, or 0.
+// SealedVersion returns the version of the data key with which value is encrypted, or 0 if value is
+// not a sealed secret.
 func SealedVersion(value string) uint64 {
 	text, ok := strings.CutPrefix(value, SealedPrefix)
 	if !ok {
@@ -31,19 +31,23 @@ func SealedVersion(value string) uint64 {
 	return v
 }
 
-// secretSetting names the device settings that are never shown.
-var secretSetting = map[string]bool{
+// secretSettingNames lists the device settings that are never shown.
+var secretSettingNames = map[string]bool{
 	"password": true, "token": true, "secret": true, "community": true, "auth_password": true, "priv_password": true,
 	"client_key": true,
 }
 
-// secretWords mark a fence agent's own option (option.NAME) as a secret: there are too many agents to list theirs.
-var secretWords = []string{"pass", "secret", "token", "key", "community", "priv", "credential"}
+// secretOptionSubstrings mark an option of an external fence agent (option.NAME) as secret.
+// Substrings are used because there are too many agents to list their options.
+var secretOptionSubstrings = []string{"pass", "secret", "token", "key", "community", "priv", "credential"}
 
-// IsSecretSetting says whether a device setting is never shown.
+// IsSecretSetting reports whether the device setting with this name is a secret, whose value is
+// never shown.
 func IsSecretSetting(name string) bool {
 	if option, ok := strings.CutPrefix(name, "option."); ok {
-		return slices.ContainsFunc(secretWords, func(word string) bool { return strings.Contains(strings.ToLower(option), word) })
+		return slices.ContainsFunc(secretOptionSubstrings, func(word string) bool {
+			return strings.Contains(strings.ToLower(option), word)
+		})
 	}
-	return secretSetting[name]
+	return secretSettingNames[name]
 }

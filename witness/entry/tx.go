@@ -7,52 +7,64 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// Tx is one entry while it is applied; the transaction of each room embeds it. Functions of a transaction change its
-// State, which nobody else sees yet, and replace, never modify, what that points to: older states share it.
+// Tx is the transaction in which one entry is applied. The transaction type of each feature package
+// embeds it. Methods may change State, which is not yet visible to readers. They must replace, and
+// never modify, the values that State points to, because older states share those values.
 type Tx struct {
 	State       *Log
 	Entry       Entry
-	Attribution *Attribution // who gave the command, if that was said
+	Attribution *Attribution // The sender of the command, or nil if none was given.
 	Hooks       Hooks
 
-	// The answer to whoever proposed the entry. Err takes nothing back: a command checks first, and then changes.
+	// Err, ID and Reply form the response to the proposer of the entry. Setting Err rolls nothing
+	// back, so a command must finish its checks before it changes the state.
 	Err   *Error
-	ID    uint64 // of the request, plan or version that it made
-	Reply any    // of the few commands that say more; see witness.Result
+	ID    uint64 // The ID of the request, plan or version that the entry created.
+	Reply any    // The additional result of a few commands. See witness.Result.
 
-	Events      []Event // that it has caused so far
-	DigestExtra []byte  // what the digest has to see beyond the key space and the events
+	Events      []Event // The events that the entry has caused so far.
+	DigestExtra []byte  // Data for the state digest, in addition to the key-value store and the events.
 }
 
-// Hooks is all that a room may ask of those beside and above it, or cause there, within one entry.
+// Hooks lets a package query and notify other features while an entry is applied, without importing
+// them.
 type Hooks interface {
-	// EventOwner returns whose budget pays for an event; "" for one that is always recorded.
+	// EventOwner returns the owner whose rate limit applies to an event, or "" if the event is
+	// always recorded.
 	EventOwner(ev Event) string
-	// ArchivedSeq returns the number of the newest event that no archive waits for.
+	// ArchivedSeq returns the sequence number of the newest event that no archive still needs.
 	ArchivedSeq() uint64
-	// WitnessRemoved has what a witness saw forgotten.
+	// WitnessRemoved discards the observations of a removed witness.
 	WitnessRemoved(name string)
-	// WitnessMoved lets name servers follow a witness, both host:port, and returns in how many zones.
+	// WitnessMoved updates the name servers of the DNS zones after a witness has changed its
+	// address. Both addresses have the form host:port. It returns the number of changed zones.
 	WitnessMoved(from, to string) int
-	// SecretsResealed says that an old data key may have lost its last use.
+	// SecretsResealed reports that secrets were encrypted again, so that an old data key may now be
+	// unused.
 	SecretsResealed()
 }
 
-// record adds an event to the history, whatever its budget says.
-func (tx *Tx) record(ev Event) {
+// recordEvent fills in the sequence number, time, author and hash of an event, and appends the
+// event to the history. It applies no rate limit.
+func (tx *Tx) recordEvent(ev Event) {
 	if ev.Severity == "" {
 		ev.Severity = SeverityInfo
 	}
 	tx.State.eventSeq++
-	ev.Seq, ev.Index, ev.At, ev.Wall = tx.State.eventSeq, tx.Entry.Index, tx.State.Now, tx.State.Wall
-	ev.By, ev.Attribution = tx.Author(), tx.Attribution
-	tx.link(&ev)
+	ev.Seq = tx.State.eventSeq
+	ev.Index = tx.Entry.Index
+	ev.At = tx.State.Now
+	ev.Wall = tx.State.Wall
+	ev.By = tx.Author()
+	ev.Attribution = tx.Attribution
+	tx.appendToChain(&ev)
 	tx.State.events = tx.State.events.Set(ev.Seq, &ev)
 	tx.TrimEvents()
 	tx.Events = append(tx.Events, ev)
 }
 
-// Author returns in whose name the present entry is.
+// Author returns the truncated name under which the current command was sent, or "" if the command
+// is not [Attributable].
 func (tx *Tx) Author() string {
 	if p, ok := tx.Entry.Cmd.(Attributable); ok {
 		by, _ := p.Requester()
@@ -61,9 +73,9 @@ func (tx *Tx) Author() string {
 	return ""
 }
 
-// ReasonSuffix returns the end of a sentence that gives the reason and the ticket of the current entry. A
-// reason in the command itself takes precedence.
+// ReasonSuffix returns the end of a sentence that gives the reason and the ticket of the current
+// entry. A reason in the command itself takes precedence.
 func (tx *Tx) ReasonSuffix(reason string) message.Message {
-	who := cmp.Or(tx.Attribution, &Attribution{})
-	return message.New("log.reason", "reason", cmp.Or(reason, who.Reason), "ticket", who.Ticket)
+	attribution := cmp.Or(tx.Attribution, &Attribution{})
+	return message.New("log.reason", "reason", cmp.Or(reason, attribution.Reason), "ticket", attribution.Ticket)
 }
