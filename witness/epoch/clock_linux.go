@@ -9,24 +9,26 @@ import (
 	"unsafe"
 )
 
-const clockBoottime = 7 // CLOCK_BOOTTIME, clock_gettime(2)
+const clockBoottime = 7 // clockBoottime is CLOCK_BOOTTIME. See clock_gettime(2).
 
-// clock returns the id of the present boot and the time since it, suspended time
-// included. /proc/uptime would not do: in some containers it is another one.
-func clock() (boot string, now time.Duration, err error) {
+// readBootClock returns the ID of the current boot and the time since that boot, including
+// suspended time. It does not use /proc/uptime, because some containers show a different clock
+// there.
+func readBootClock() (boot string, now time.Duration, err error) {
 	raw, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	if err != nil {
 		return "", 0, fmt.Errorf("cannot read the boot ID: %w", err)
 	}
 	var ts syscall.Timespec
-	if _, _, errno := syscall.Syscall(syscall.SYS_CLOCK_GETTIME, clockBoottime, uintptr(unsafe.Pointer(&ts)), 0); errno != 0 {
+	_, _, errno := syscall.Syscall(syscall.SYS_CLOCK_GETTIME, clockBoottime, uintptr(unsafe.Pointer(&ts)), 0)
+	if errno != 0 {
 		return "", 0, fmt.Errorf("cannot read the time since boot: %w", errno)
 	}
 	return strings.TrimSpace(string(raw)), time.Duration(ts.Nano()), nil
 }
 
-// lock waits until nobody else has the file locked.
-func lock(path string) (unlock func(), err error) {
+// lockFile creates the file at path if necessary, and waits for an exclusive lock on it.
+func lockFile(path string) (unlock func(), err error) {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o644)
 	if err != nil {
 		return nil, err
@@ -35,5 +37,5 @@ func lock(path string) (unlock func(), err error) {
 		_ = f.Close()
 		return nil, err
 	}
-	return func() { _ = f.Close() }, nil // which unlocks it
+	return func() { _ = f.Close() }, nil // Closing the file releases the lock.
 }

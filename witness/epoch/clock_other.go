@@ -7,8 +7,12 @@ import (
 	"time"
 )
 
-var errSystem = errors.New("epoch tokens can be verified only on Linux, because the check requires CLOCK_BOOTTIME")
+var errUnsupportedOS = errors.New(
+	"epoch tokens can be verified only on Linux, because the check requires CLOCK_BOOTTIME",
+)
 
-func clock() (boot string, now time.Duration, err error) { return "", 0, errSystem }
+// readBootClock always fails, because CLOCK_BOOTTIME requires Linux.
+func readBootClock() (boot string, now time.Duration, err error) { return "", 0, errUnsupportedOS }
 
-func lock(string) (unlock func(), err error) { return nil, errSystem }
+// lockFile always fails, because tokens can be verified only on Linux.
+func lockFile(string) (unlock func(), err error) { return nil, errUnsupportedOS }

@@ -13,7 +13,7 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// witness signs tokens.
+// signer signs tokens as a witness does.
 type signer struct {
 	private ed25519.PrivateKey
 	key     Key
@@ -21,10 +21,17 @@ type signer struct {
 
 func newSigner(name string) signer {
 	private := ed25519.NewKeyFromSeed([]byte(strings.Repeat(name, 16)))
-	return signer{private, Key{Witness: name, ID: "id-" + name, Public: base64.StdEncoding.EncodeToString(private.Public().(ed25519.PublicKey))}}
+	return signer{
+		private,
+		Key{
+			Witness: name,
+			ID:      "id-" + name,
+			Public:  base64.StdEncoding.EncodeToString(private.Public().(ed25519.PublicKey)),
+		},
+	}
 }
 
-func (s signer) token(t testing.TB, tok Token) string {
+func (s signer) signToken(t testing.TB, tok Token) string {
 	t.Helper()
 	tok.Witness = s.key.Witness
 	payload := must.Get(tok.Payload(s.key.ID))(t)
@@ -35,9 +42,10 @@ func TestVerify(t *testing.T) {
 	w1, w2 := newSigner("w1"), newSigner("w2")
 	retired := w2.key
 	retired.Until = 9
-	good := w1.token(t, Token{Cluster: "pg", Epoch: 7, Primary: "pg1", ValidMillis: 15000, Nonce: "n"})
+	good := w1.signToken(t, Token{Cluster: "pg", Epoch: 7, Primary: "pg1", ValidMillis: 15000, Nonce: "n"})
 	want := Expected{Cluster: "pg", Primary: "pg1", Nonce: "n", MinEpoch: 7}
-	if tok, err := Verify(good+"\n", []Key{w2.key, w1.key}, want); err != nil || tok.Epoch != 7 || tok.Lifetime() != 15*time.Second {
+	if tok, err := Verify(good+"\n", []Key{w2.key, w1.key}, want); err != nil || tok.Epoch != 7 ||
+		tok.Lifetime() != 15*time.Second {
 		t.Fatal(tok, err)
 	}
 	parts := strings.Split(good, ".")
@@ -50,16 +58,21 @@ func TestVerify(t *testing.T) {
 	}{
 		"unknown key":    {good, []Key{w2.key}, want, ErrForged},
 		"no keys":        {good, nil, want, ErrForged},
-		"retired key":    {w2.token(t, Token{Cluster: "pg"}), []Key{retired}, Expected{}, ErrForged},
+		"retired key":    {w2.signToken(t, Token{Cluster: "pg"}), []Key{retired}, Expected{}, ErrForged},
 		"another's name": {good, []Key{{Witness: "w9", ID: w1.key.ID, Public: w1.key.Public}}, want, ErrForged},
 		"no algorithm":   {none + "." + parts[1] + ".", []Key{w1.key}, want, ErrForged},
-		"changed":        {parts[0] + "." + parts[1][:20] + "A" + parts[1][21:] + "." + parts[2], []Key{w1.key}, want, ErrForged},
-		"empty":          {"", []Key{w1.key}, want, ErrForged},
-		"four parts":     {good + ".x", []Key{w1.key}, want, ErrForged},
-		"cluster":        {good, []Key{w1.key}, Expected{Cluster: "other"}, ErrMismatch},
-		"holder":         {good, []Key{w1.key}, Expected{Primary: "pg2"}, ErrMismatch},
-		"question":       {good, []Key{w1.key}, Expected{Nonce: "m"}, ErrMismatch},
-		"epoch":          {good, []Key{w1.key}, Expected{MinEpoch: 8}, ErrStale},
+		"changed": {
+			parts[0] + "." + parts[1][:20] + "A" + parts[1][21:] + "." + parts[2],
+			[]Key{w1.key},
+			want,
+			ErrForged,
+		},
+		"empty":      {"", []Key{w1.key}, want, ErrForged},
+		"four parts": {good + ".x", []Key{w1.key}, want, ErrForged},
+		"cluster":    {good, []Key{w1.key}, Expected{Cluster: "other"}, ErrMismatch},
+		"holder":     {good, []Key{w1.key}, Expected{Primary: "pg2"}, ErrMismatch},
+		"question":   {good, []Key{w1.key}, Expected{Nonce: "m"}, ErrMismatch},
+		"epoch":      {good, []Key{w1.key}, Expected{MinEpoch: 8}, ErrStale},
 	} {
 		if tok, err := Verify(c.text, c.keys, c.want); !errors.Is(err, c.err) || tok != nil {
 			t.Errorf("%s: %v, %v", name, tok, err)
@@ -71,7 +84,7 @@ func TestReceiptAges(t *testing.T) {
 	w1 := newSigner("w1")
 	keys := []Key{w1.key}
 	r := must.Get(NewReceipt())(t)
-	r.Token = w1.token(t, Token{Cluster: "pg", Epoch: 7, Primary: "pg1", ValidMillis: 15000, Nonce: r.Nonce})
+	r.Token = w1.signToken(t, Token{Cluster: "pg", Epoch: 7, Primary: "pg1", ValidMillis: 15000, Nonce: r.Nonce})
 	path := filepath.Join(t.TempDir(), "run", "pg.token")
 	must.NoError(t, r.Save(path))
 	r = must.Get(LoadReceipt(path))(t)
@@ -87,7 +100,9 @@ func TestReceiptAges(t *testing.T) {
 		"after another start":    {"another", time.Second, false},
 		"asked on no known boot": {"", time.Second, false},
 	} {
-		if _, err := r.check(keys, Expected{}, c.boot, r.RequestedAt+c.age); (err == nil) != c.ok || err != nil && !errors.Is(err, ErrStale) {
+		_, err := r.checkAt(keys, Expected{}, c.boot, r.RequestedAt+c.age)
+		isOtherError := err != nil && !errors.Is(err, ErrStale)
+		if (err == nil) != c.ok || isOtherError {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -96,12 +111,13 @@ func TestReceiptAges(t *testing.T) {
 	if _, err := replayed.Check(keys, Expected{}); !errors.Is(err, ErrMismatch) {
 		t.Errorf("an old answer to a new question: %v", err)
 	}
-	if _, err := r.Check(keys, Expected{}); err != nil && !errors.Is(err, ErrStale) { // stale if this machine is very slow
+	// On a very slow machine, the token may be stale by now.
+	if _, err := r.Check(keys, Expected{}); err != nil && !errors.Is(err, ErrStale) {
 		t.Error(err)
 	}
 }
 
-func TestSeen(t *testing.T) {
+func TestHighWaterFile(t *testing.T) {
 	s := HighWaterFile(filepath.Join(t.TempDir(), "lib", "epochs.json"))
 	var wg sync.WaitGroup
 	for epoch := range uint64(20) {
@@ -125,7 +141,7 @@ func TestSeen(t *testing.T) {
 
 func FuzzVerify(f *testing.F) {
 	w1 := newSigner("w1")
-	good := w1.token(f, Token{Cluster: "pg", Epoch: 7, Primary: "pg1", ValidMillis: 15000, Nonce: "n"})
+	good := w1.signToken(f, Token{Cluster: "pg", Epoch: 7, Primary: "pg1", ValidMillis: 15000, Nonce: "n"})
 	f.Add(good)
 	f.Fuzz(func(t *testing.T, text string) {
 		if tok, err := Verify(text, []Key{w1.key}, Expected{}); err == nil && strings.TrimSpace(text) != good {

@@ -12,40 +12,47 @@ import (
 	"github.com/quorate/quorate/internal/atomicfile"
 )
 
-// Receipt is a token together with when this machine asked for it.
+// Receipt is an epoch token together with the time at which this machine requested it.
 type Receipt struct {
 	Token       string        `json:"token"`
 	Nonce       string        `json:"nonce"`
-	BootID      string        `json:"boot"`  // id of the boot in which it was asked for
-	RequestedAt time.Duration `json:"asked"` // since that boot, suspended time included
+	BootID      string        `json:"boot"`  // The ID of the boot in which the token was requested.
+	RequestedAt time.Duration `json:"asked"` // The time since that boot, including suspended time.
 }
 
-// BootClock returns the id of the present boot, and CLOCK_BOOTTIME: the time since, suspended time included.
-func BootClock() (boot string, now time.Duration, err error) { return clock() }
+// BootClock returns the ID of the current boot, and the time since that boot including suspended
+// time (CLOCK_BOOTTIME). It returns an error on systems other than Linux.
+func BootClock() (boot string, now time.Duration, err error) { return readBootClock() }
 
-// NewReceipt returns a receipt without a token: take it before the question is sent.
+// NewReceipt returns a receipt with a new nonce and the current time, but without a token. Call it
+// before sending the request, so that the age of the token is never underestimated.
 func NewReceipt() (*Receipt, error) {
-	boot, now, err := clock()
+	boot, now, err := readBootClock()
 	if err != nil {
 		return nil, err
 	}
 	nonce := make([]byte, 16)
-	_, _ = rand.Read(nonce) // never fails
+	_, _ = rand.Read(nonce) // rand.Read never fails.
 	return &Receipt{Nonce: hex.EncodeToString(nonce), BootID: boot, RequestedAt: now}, nil
 }
 
-// Check checks the token as [Verify] does, and that it is still good here and now.
+// Check verifies the token like [Verify], with the nonce of the receipt. It also checks that the
+// token was requested during the current boot of this machine and has not expired. Otherwise the
+// error wraps [ErrStale].
 func (r *Receipt) Check(keys []Key, want Expected) (*Token, error) {
-	boot, now, err := clock()
+	boot, now, err := readBootClock()
 	if err != nil {
 		return nil, err
 	}
-	return r.check(keys, want, boot, now)
+	return r.checkAt(keys, want, boot, now)
 }
 
-func (r *Receipt) check(keys []Key, want Expected, boot string, now time.Duration) (*Token, error) {
+// checkAt implements [Receipt.Check] for a given boot ID and time since boot. The nonce ties the
+// token to the request, so a replayed older token cannot appear fresh.
+func (r *Receipt) checkAt(keys []Key, want Expected, boot string, now time.Duration) (*Token, error) {
 	if r.Nonce == "" || r.BootID == "" {
-		return nil, fmt.Errorf("%w. Its age cannot be checked, because there is no record of when the token was requested", ErrStale)
+		return nil, fmt.Errorf("%w. Its age cannot be checked, "+
+			"because there is no record of when the token was requested", ErrStale)
 	}
 	want.Nonce = r.Nonce
 	t, err := Verify(r.Token, keys, want)
@@ -54,14 +61,17 @@ func (r *Receipt) check(keys []Key, want Expected, boot string, now time.Duratio
 	}
 	switch age := now - r.RequestedAt; {
 	case boot != r.BootID:
-		return nil, fmt.Errorf("%w. It was requested before the last reboot, or on another host. Request a new token", ErrStale)
+		return nil, fmt.Errorf("%w. It was requested before the last reboot, or on another host. Request a new token",
+			ErrStale)
 	case age < 0 || age >= t.Lifetime():
-		return nil, fmt.Errorf("%w. It was requested %s ago and was valid for %s. Request a new token", ErrStale, age.Round(time.Millisecond), t.Lifetime())
+		return nil, fmt.Errorf("%w. It was requested %s ago and was valid for %s. Request a new token",
+			ErrStale, age.Round(time.Millisecond), t.Lifetime())
 	}
 	return t, nil
 }
 
-// LoadReceipt reads a receipt from a file.
+// LoadReceipt reads a receipt that [Receipt.Save] has written. If the content is malformed, the
+// error wraps [ErrForged].
 func LoadReceipt(path string) (*Receipt, error) {
 	raw, err := os.ReadFile(path)
 	if err != nil {
@@ -74,12 +84,14 @@ func LoadReceipt(path string) (*Receipt, error) {
 	return &r, nil
 }
 
-// Save writes the receipt to a file, complete or not at all. Its folder is made.
+// Save writes the receipt to a file atomically, and creates the directory if necessary.
 func (r *Receipt) Save(path string) error {
-	return replace(path, r)
+	return writeJSONFile(path, r)
 }
 
-func replace(path string, v any) error {
+// writeJSONFile atomically replaces the file at path with the JSON encoding of v, and creates the
+// directory if necessary.
+func writeJSONFile(path string, v any) error {
 	raw, err := json.Marshal(v)
 	if err != nil {
 		return err

@@ -11,34 +11,40 @@ import (
 	"time"
 )
 
-// Why a token is refused. Errors of this package wrap one of them.
+// These errors are the reasons for rejecting a token. Every rejection wraps one of them.
 var (
-	ErrForged   = errors.New("the token is not signed by a trusted witness") // or it is no token
-	ErrStale    = errors.New("the token is stale")                           // too old, of another boot, or of a lower epoch
-	ErrMismatch = errors.New("the token does not match the expected values") // another cluster, member or question
+	// ErrForged means that the signature is not trusted, or that the value is not a token.
+	ErrForged = errors.New("the token is not signed by a trusted witness")
+	// ErrStale means that the token is too old, is from another boot, or has a lower epoch.
+	ErrStale = errors.New("the token is stale")
+	// ErrMismatch means that the token is for another cluster, member or request.
+	ErrMismatch = errors.New("the token does not match the expected values")
 )
 
-// Token says that a member held a cluster when it was asked for.
+// Token states that a member was the primary of a cluster when the token was requested.
 type Token struct {
-	Cluster     string `json:"cluster"`
+	Cluster string `json:"cluster"`
+	// The epoch increases by one with every promotion.
 	Epoch       uint64 `json:"epoch"`
-	Primary     string `json:"primary"` // the member
-	Host        string `json:"host"`    // on which it runs
-	Issued      int64  `json:"issued"`  // Unix milliseconds, for people: never compare it
-	ValidMillis int64  `json:"valid"`   // milliseconds for which it is good, counted by who asked
-	Nonce       string `json:"nonce"`   // as the question had it
-	Witness     string `json:"witness"`
+	Primary     string `json:"primary"` // The name of the member.
+	Host        string `json:"host"`    // The host on which the member runs.
+	Issued      int64  `json:"issued"`  // Unix milliseconds, for display only. Never compare them.
+	ValidMillis int64  `json:"valid"`   // The lifetime in milliseconds, measured by the requester.
+	Nonce       string `json:"nonce"`   // The nonce from the request.
+	// The witness that signed the token.
+	Witness string `json:"witness"`
 }
 
-// Key is a public key of a witness, as `witnessctl audit keys -o json` has it.
+// Key is the public key of a witness, as `witnessctl audit keys -o json` prints it.
 type Key struct {
 	Witness string `json:"witness"`
 	ID      string `json:"id"`
-	Public  string `json:"public"`          // Ed25519, in base64
-	Until   uint64 `json:"until,omitempty"` // not 0: it signs no more
+	Public  string `json:"public"`          // The Ed25519 public key in base64.
+	Until   uint64 `json:"until,omitempty"` // If Until is not 0, the key is retired.
 }
 
-// ParseKeys reads the output of `witnessctl audit keys -o json`.
+// ParseKeys parses the output of `witnessctl audit keys -o json`. It returns an error if the input
+// is malformed or has no keys.
 func ParseKeys(raw []byte) ([]Key, error) {
 	var body struct {
 		Keys []Key `json:"keys"`
@@ -49,7 +55,7 @@ func ParseKeys(raw []byte) ([]Key, error) {
 	return body.Keys, nil
 }
 
-// Expected is what a token has to say. Empty members are not looked at.
+// Expected holds the values that a token must have. Empty fields are not checked.
 type Expected struct {
 	Cluster  string
 	Primary  string
@@ -57,6 +63,7 @@ type Expected struct {
 	MinEpoch uint64
 }
 
+// jwsHeader is the protected header of a token (RFC 7515).
 type jwsHeader struct {
 	Alg string `json:"alg"`
 	Kid string `json:"kid"`
@@ -67,7 +74,8 @@ const tokenType = "quorate-epoch"
 
 var encoding = base64.RawURLEncoding.Strict()
 
-// Payload returns what a witness signs, with the id of its key.
+// Payload returns the bytes that a witness signs: the encoded header and the encoded token, joined
+// by a dot. key is the ID of the signing key.
 func (t *Token) Payload(key string) ([]byte, error) {
 	head, err := json.Marshal(jwsHeader{"EdDSA", key, tokenType})
 	if err != nil {
@@ -80,48 +88,57 @@ func (t *Token) Payload(key string) ([]byte, error) {
 	return []byte(encoding.EncodeToString(head) + "." + encoding.EncodeToString(body)), nil
 }
 
-// AppendSignature makes a token of its payload and the signature.
+// AppendSignature returns the complete token, given the result of [Token.Payload] and its
+// signature.
 func AppendSignature(payload, signature []byte) string {
 	return string(payload) + "." + encoding.EncodeToString(signature)
 }
 
-// maxToken bounds what is read as a token, in bytes.
-const maxToken = 8 << 10
+// maxTokenBytes is the maximum length of a token.
+const maxTokenBytes = 8 << 10
 
-// Verify checks who signed a token and what it says. It cannot tell how old a
-// token is: [Receipt.Check] does. The error wraps ErrForged, ErrMismatch or ErrStale.
+// Verify checks that text is a token signed with one of keys, and that its content matches want. It
+// cannot check the age of the token. Use [Receipt.Check] for that. The error wraps [ErrForged],
+// [ErrMismatch] or [ErrStale].
 func Verify(text string, keys []Key, want Expected) (*Token, error) {
 	parts := strings.SplitN(strings.TrimSpace(text), ".", 4)
-	if len(parts) != 3 || len(text) > maxToken {
+	if len(parts) != 3 || len(text) > maxTokenBytes {
 		return nil, fmt.Errorf("%w. The value does not have the format of a token", ErrForged)
 	}
-	head, body, sig := parts[0], parts[1], parts[2]
-	var h jwsHeader
-	if err := decodePart(head, &h); err != nil || h.Alg != "EdDSA" || h.Typ != tokenType {
+	head := parts[0]
+	body := parts[1]
+	sig := parts[2]
+	var header jwsHeader
+	if err := decodePart(head, &header); err != nil || header.Alg != "EdDSA" || header.Typ != tokenType {
 		return nil, fmt.Errorf("%w. The value is not an epoch token", ErrForged)
 	}
 	signature, err := encoding.DecodeString(sig)
 	if err != nil {
 		return nil, fmt.Errorf("%w. The signature is malformed", ErrForged)
 	}
-	var t Token
-	if err := signed(keys, h.Kid, head+"."+body, signature, &t, body); err != nil {
+	var token Token
+	if err := verifyAndDecode(keys, header.Kid, head+"."+body, signature, &token, body); err != nil {
 		return nil, err
 	}
 	switch {
-	case want.Cluster != "" && t.Cluster != want.Cluster:
-		return nil, fmt.Errorf("%w. It is for cluster %s, not %s", ErrMismatch, t.Cluster, want.Cluster)
-	case want.Primary != "" && t.Primary != want.Primary:
-		return nil, fmt.Errorf("%w. It names %s as the primary of %s, not %s", ErrMismatch, t.Primary, t.Cluster, want.Primary)
-	case want.Nonce != "" && t.Nonce != want.Nonce:
+	case want.Cluster != "" && token.Cluster != want.Cluster:
+		return nil, fmt.Errorf("%w. It is for cluster %s, not %s", ErrMismatch, token.Cluster, want.Cluster)
+	case want.Primary != "" && token.Primary != want.Primary:
+		return nil, fmt.Errorf("%w. It names %s as the primary of %s, not %s",
+			ErrMismatch, token.Primary, token.Cluster, want.Primary)
+	case want.Nonce != "" && token.Nonce != want.Nonce:
 		return nil, fmt.Errorf("%w. It was issued for a different request (nonce)", ErrMismatch)
-	case t.Epoch < want.MinEpoch:
-		return nil, fmt.Errorf("%w. It is for epoch %d, but a later promotion has already raised the epoch to %d", ErrStale, t.Epoch, want.MinEpoch)
+	case token.Epoch < want.MinEpoch:
+		return nil, fmt.Errorf("%w. It is for epoch %d, but a later promotion has already raised the epoch to %d",
+			ErrStale, token.Epoch, want.MinEpoch)
 	}
-	return &t, nil
+	return &token, nil
 }
 
-func signed(keys []Key, id, payload string, signature []byte, t *Token, body string) error {
+// verifyAndDecode verifies the signature of payload with a key that has the given ID, and only then
+// decodes body into t. The key must not be retired, and must belong to the witness that the token
+// names, so that one witness cannot sign for another. Every error wraps [ErrForged].
+func verifyAndDecode(keys []Key, id, payload string, signature []byte, t *Token, body string) error {
 	for _, k := range keys {
 		if k.ID != id {
 			continue
@@ -142,6 +159,7 @@ func signed(keys []Key, id, payload string, signature []byte, t *Token, body str
 		"If a witness was added, update the key file with `witnessctl audit keys -o json`", ErrForged, id)
 }
 
+// decodePart decodes one base64url part of a token, which contains JSON, into out.
 func decodePart(s string, out any) error {
 	raw, err := encoding.DecodeString(s)
 	if err != nil {
@@ -150,5 +168,5 @@ func decodePart(s string, out any) error {
 	return json.NewDecoder(bytes.NewReader(raw)).Decode(out)
 }
 
-// Lifetime returns for how long the token is good.
+// Lifetime returns how long the token is valid, counted from the time of the request.
 func (t *Token) Lifetime() time.Duration { return time.Duration(t.ValidMillis) * time.Millisecond }
