@@ -10,35 +10,40 @@ import (
 
 // User describes the permissions of a principal at the etcd API.
 type User struct {
-	// Admin may do everything, maintenance included.
-	Admin       bool
+	// Admin allows every call, including maintenance calls.
+	Admin bool
+	// Permissions lists the key prefixes that the user may read or write.
 	Permissions []KeyPermission
-	// QuotaShares is for how many clusters it gets leases, watches and calls: nobody can take these from it, and it gets no
-	// more. With 0 it has no budget, and shares the limits of the node with others like it.
+	// QuotaShares is the number of clusters for which the user gets a quota of leases, watches and
+	// calls. Other users cannot consume that quota, and the user cannot exceed it. With 0, the user
+	// has no quota of its own, and shares the limits of the witness with all other such users.
 	QuotaShares int
 	// AllowedMembers lists, by cluster, the members to which the user is limited.
 	AllowedMembers map[string][]string
 }
 
-// KeyPermission opens the keys that begin with Prefix; the empty prefix means all keys.
+// KeyPermission grants access to the keys that start with Prefix. The empty prefix matches all
+// keys.
 type KeyPermission struct {
 	Prefix      string
 	Read, Write bool
 }
 
-// account is a User in the form that checks need.
+// account is an authenticated User, with its permissions converted to key ranges for fast checks. A
+// nil *account means that access control is off.
 type account struct {
-	name        string
-	admin       bool
-	read, write spans
-	token       string // The token that the client presented, if any.
-	anonymous   bool
-	shares      int
-	members     map[string][]string
+	name               string
+	admin              bool
+	readable, writable keyRanges
+	token              string // The token that the client presented, if any.
+	anonymous          bool
+	quotaShares        int
+	allowedMembers     map[string][]string
 }
 
-// owner is the name under which it has leases and budgets; "" without access control, where the account is nil.
-func (acc *account) owner() string {
+// ownerName returns the name under which the leases and quotas of the account are recorded. It
+// returns "" for a nil account, that is, when access control is off.
+func (acc *account) ownerName() string {
 	switch {
 	case acc == nil:
 		return ""
@@ -48,64 +53,79 @@ func (acc *account) owner() string {
 	return acc.name
 }
 
-func newAccount(name string, u User) *account {
-	a := &account{name: name, admin: u.Admin, shares: u.QuotaShares, members: u.AllowedMembers}
-	for _, r := range u.Permissions {
-		s := span{lo: r.Prefix, hi: kv.PrefixEnd(r.Prefix)}
-		if r.Read {
-			a.read = append(a.read, s)
+// newAccount converts the prefixes of a user to sorted key ranges. An admin gets all keys.
+func newAccount(name string, user User) *account {
+	acc := &account{name: name, admin: user.Admin, quotaShares: user.QuotaShares, allowedMembers: user.AllowedMembers}
+	for _, permission := range user.Permissions {
+		keys := keyRange{lo: permission.Prefix, hi: kv.PrefixEnd(permission.Prefix)}
+		if permission.Read {
+			acc.readable = append(acc.readable, keys)
 		}
-		if r.Write {
-			a.write = append(a.write, s)
+		if permission.Write {
+			acc.writable = append(acc.writable, keys)
 		}
 	}
-	if u.Admin {
-		everything := span{lo: "", hi: noEnd}
-		a.read, a.write = spans{everything}, spans{everything}
+	if user.Admin {
+		everything := keyRange{lo: "", hi: noEnd}
+		acc.readable, acc.writable = keyRanges{everything}, keyRanges{everything}
 	}
-	a.read, a.write = a.read.merged(), a.write.merged()
-	return a
+	acc.readable, acc.writable = acc.readable.sortAndMerge(), acc.writable.sortAndMerge()
+	return acc
 }
 
-// noEnd as the end of a span means that it has none; as RangeEnd of a request too.
+// noEnd, as the end of a keyRange or as the RangeEnd of an etcd request, means that the range has
+// no upper bound.
 const noEnd = "\x00"
 
-// span is the keys from lo up to hi, which is not part of it.
-type span struct{ lo, hi string }
+// keyRange is the set of keys from lo (inclusive) to hi (exclusive).
+type keyRange struct{ lo, hi string }
 
-func (s span) contains(o span) bool {
-	return s.lo <= o.lo && (s.hi == noEnd || o.hi != noEnd && o.hi <= s.hi)
+// containsRange reports whether other lies entirely within s.
+func (s keyRange) containsRange(other keyRange) bool {
+	if other.lo < s.lo {
+		return false
+	}
+	if s.hi == noEnd {
+		return true
+	}
+	return other.hi != noEnd && other.hi <= s.hi
 }
 
-// spans are sorted and do not touch each other once merged: a range is permitted if
-// it lies in one of them.
-type spans []span
+// keyRanges is a set of permitted keys. After sortAndMerge, the ranges are sorted and neither
+// overlap nor touch, so a request is permitted only if it lies within a single range.
+type keyRanges []keyRange
 
-func (list spans) merged() spans {
-	slices.SortFunc(list, func(a, b span) int { return cmp.Compare(a.lo, b.lo) })
-	var out spans
-	for _, s := range list {
-		if n := len(out); n > 0 && (out[n-1].hi == noEnd || s.lo <= out[n-1].hi) {
-			if out[n-1].hi != noEnd && (s.hi == noEnd || s.hi > out[n-1].hi) {
-				out[n-1].hi = s.hi
+// sortAndMerge sorts the list in place, and returns a new list in which overlapping and adjacent
+// ranges are joined.
+func (list keyRanges) sortAndMerge() keyRanges {
+	slices.SortFunc(list, func(a, b keyRange) int { return cmp.Compare(a.lo, b.lo) })
+	var out keyRanges
+	for _, current := range list {
+		if n := len(out); n > 0 && (out[n-1].hi == noEnd || current.lo <= out[n-1].hi) {
+			if out[n-1].hi != noEnd && (current.hi == noEnd || current.hi > out[n-1].hi) {
+				out[n-1].hi = current.hi
 			}
 			continue
 		}
-		out = append(out, s)
+		out = append(out, current)
 	}
 	return out
 }
 
-// cover says whether a key or range of a request lies in the spans.
-func (list spans) cover(key, rangeEnd []byte) bool {
-	want := span{string(key), string(rangeEnd)}
+// coversRange reports whether the key range of a request lies entirely within the list, which must
+// come from sortAndMerge. As in etcd, an empty rangeEnd selects the single key.
+func (list keyRanges) coversRange(key, rangeEnd []byte) bool {
+	want := keyRange{string(key), string(rangeEnd)}
 	if want.hi == "" || want.hi != noEnd && want.hi <= want.lo {
-		want.hi = want.lo + "\x00" // one key; an empty range must not be for free
+		// The request names one key or an empty range. An empty range still requires the permission
+		// for its first key.
+		want.hi = want.lo + "\x00"
 	}
-	// They are merged, so only the last one that does not begin later can.
-	i, exact := slices.BinarySearchFunc(list, want.lo, func(s span, lo string) int { return cmp.Compare(s.lo, lo) })
+	// The ranges are merged, so the only candidate is the last one that starts at or before the
+	// request.
+	i, exact := slices.BinarySearchFunc(list, want.lo, func(s keyRange, lo string) int { return cmp.Compare(s.lo, lo) })
 	if !exact {
 		i--
 	}
-	return i >= 0 && list[i].contains(want)
+	return i >= 0 && list[i].containsRange(want)
 }

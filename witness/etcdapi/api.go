@@ -15,116 +15,141 @@ import (
 	"github.com/quorate/quorate/witness"
 )
 
-// api is what the services share.
+// api holds the state and the dependencies that all etcd services of one Server share.
 type api struct {
 	backend Backend
-	leader  *leaderWatch
+	leader  *leaderMonitor
 	log     *slog.Logger
 	limits  Limits
 
-	authority *authority    // nil = everybody may do everything
-	timeout   time.Duration // of one request
-	progress  time.Duration // between progress notifications of a quiet watch
+	// accounts authenticates clients. While access control is off, every call is allowed.
+	accounts *accountResolver
+	timeout  time.Duration // timeout bounds one request.
+	// progressInterval is the time between progress notifications of a watch without events.
+	progressInterval time.Duration
 
-	state      func() *witness.State // may be nil
-	lobby      *connlimit.Limiter
-	sessions   *sessions
-	index      watchIndex
-	reports    reports
-	usages     usages
-	watchCount atomic.Int64 // of all who have no budget
+	state       func() *witness.State // state returns the replicated state. It may be nil.
+	connLimiter *connlimit.Limiter
+	sessions    *sessions
+	index       watchIndex
+	overload    overloadLimiter
+	quotas      ownerQuotas
+	// sharedWatchCount counts the watches of all clients that have no quota of their own.
+	sharedWatchCount atomic.Int64
 
-	strangers connlimit.RateLimiter
-	denied    func(who, reason, from string)
-	behind    func() bool                             // may be nil
-	replayed  func(context.Context) error             // may be nil
-	renewed   func(host string, within time.Duration) // may be nil
+	// unauthenticatedRate limits the calls that need no credentials, per client network.
+	unauthenticatedRate connlimit.RateLimiter
+	// onDenied is Server.OnDenied, but never nil.
+	onDenied      func(who, reason, from string)
+	isStale       func() bool                 // isStale is Server.IsStale. It may be nil.
+	checkReplayed func(context.Context) error // checkReplayed is Server.CheckReplayed. It may be nil.
+	// onRenewal is Server.OnRenewal. It may be nil.
+	onRenewal func(host string, within time.Duration)
 
-	stopping  <-chan struct{} // closed when streams must end
-	inService func() bool     // may be nil
-	readers   panics.Jobs     // goroutines that read client streams
+	stopping  <-chan struct{} // stopping is closed at shutdown, to end all streams.
+	inService func() bool     // inService is Server.InService. It may be nil.
+	readers   panics.Jobs     // readers tracks the goroutines that read client streams.
 }
 
-// header is that of a reply of this node. Revision is 0 where etcd sends none.
-func (a *api) header(rev int64) *pb.ResponseHeader {
+// headerAt returns a response header of this witness with the given store revision. Callers pass 0
+// where etcd sends no revision.
+func (a *api) headerAt(rev int64) *pb.ResponseHeader {
 	id := a.backend.Identity()
-	return &pb.ResponseHeader{ClusterId: id.ClusterID, MemberId: id.MemberID, Revision: rev, RaftTerm: a.backend.Status().Term}
-}
-
-// headerNow is the header of a reply that has no revision of its own.
-func (a *api) headerNow() *pb.ResponseHeader { return a.header(a.backend.Store().Revision()) }
-
-// turnAway owns up to a call that failed for a reason of this node, so that the silence of its client is not held against it.
-func (a *api) turnAway(ctx context.Context, acc *account, why string) {
-	if a.lobby.OnReject != nil && !errors.Is(ctx.Err(), context.Canceled) { // else the client has left by itself
-		a.lobby.OnReject(connOf(ctx), acc.owner(), why)
+	return &pb.ResponseHeader{
+		ClusterId: id.ClusterID,
+		MemberId:  id.MemberID,
+		Revision:  rev,
+		RaftTerm:  a.backend.Status().Term,
 	}
 }
 
-// limit bounds what one request may take. Patroni gives a node 2.5 s (two nodes) or
-// 3.3 s (three nodes) before it tries the next.
-func (a *api) limit(ctx context.Context) (context.Context, context.CancelFunc) {
+// currentHeader returns a response header with the current store revision, for responses that have
+// no revision of their own.
+func (a *api) currentHeader() *pb.ResponseHeader { return a.headerAt(a.backend.Store().Revision()) }
+
+// reportRejection reports that a call failed because of this witness, for example because of a
+// quota or a timeout. The client's host is then not fenced for the missed renewal that may follow.
+// A call that the client canceled itself is not reported.
+func (a *api) reportRejection(ctx context.Context, acc *account, reason string) {
+	if a.connLimiter.OnReject != nil && !errors.Is(ctx.Err(), context.Canceled) {
+		a.connLimiter.OnReject(remoteAddrOf(ctx), acc.ownerName(), reason)
+	}
+}
+
+// withRequestTimeout returns a context that bounds the duration of one request. Patroni waits 2.5 s
+// (with two servers) or 3.3 s (with three) before it tries the next server.
+func (a *api) withRequestTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, a.timeout)
 }
 
-// uncheckedKey marks the context of a call that was let in because nobody was declared.
-type uncheckedKey struct{}
+// authSkippedKey marks the context of a call that was admitted without authentication, because no
+// principal was configured at that time.
+type authSkippedKey struct{}
 
-// wait returns when there is a leader. A witness that starts reads its log only then, and may learn that clients have to
-// say who they are: one that was not asked is sent away, and comes again.
-func (a *api) wait(ctx context.Context) error {
-	err := a.leader.wait(ctx)
-	if err == nil && ctx.Value(uncheckedKey{}) != nil && a.authority.on() {
+// awaitLeader waits until there is a Raft leader, and returns ErrNoLeader if ctx ends first.
+//
+// A starting witness applies its Raft log only once it has a leader, and may then learn that access
+// control is on. A call that was admitted without authentication must not proceed in that case. It
+// also gets ErrNoLeader, so that the client retries and is authenticated.
+func (a *api) awaitLeader(ctx context.Context) error {
+	err := a.leader.waitForLeader(ctx)
+	if err == nil && ctx.Value(authSkippedKey{}) != nil && a.accounts.isAuthEnabled() {
 		return ErrNoLeader
 	}
 	return err
 }
 
-// led runs what needs a leader, within the time of one request. Its error is not yet a status.
-func (a *api) led(ctx context.Context, do func(context.Context) error) error {
-	ctx, cancel := a.limit(ctx)
+// runWithLeader waits for a Raft leader and then runs the operation, both within one request
+// timeout. The caller must convert the error with toStatus.
+func (a *api) runWithLeader(ctx context.Context, operation func(context.Context) error) error {
+	ctx, cancel := a.withRequestTimeout(ctx)
 	defer cancel()
-	if err := a.wait(ctx); err != nil {
+	if err := a.awaitLeader(ctx); err != nil {
 		return err
 	}
-	return do(ctx)
+	return operation(ctx)
 }
 
-// before makes the local state fit for a read.
-func (a *api) before(ctx context.Context, serializable bool) error {
+// awaitReadBarrier waits until the local state contains all acknowledged writes, which makes the
+// following read linearizable. A serializable read accepts stale data and does not wait. The error
+// is a gRPC status.
+func (a *api) awaitReadBarrier(ctx context.Context, serializable bool) error {
 	if serializable {
 		return nil
 	}
-	return toStatus(a.led(ctx, a.backend.Barrier))
+	return toStatus(a.runWithLeader(ctx, a.backend.Barrier))
 }
 
-// beforeRead is before for a read of keys or leases. A witness that has had no leader for
-// leaderGrace rejects even a serializable read at once, so that the client tries another witness.
-func (a *api) beforeRead(ctx context.Context, serializable bool) error {
+// prepareRead is awaitReadBarrier for reads of keys or leases. In addition, a witness that has had
+// no leader for leaderGrace rejects even a serializable read at once, so that the client tries
+// another witness.
+func (a *api) prepareRead(ctx context.Context, serializable bool) error {
 	if a.leader.isLost() {
 		return toStatus(ErrNoLeader)
 	}
 	if serializable {
 		return nil
 	}
-	ctx, cancel := a.limit(ctx)
+	ctx, cancel := a.withRequestTimeout(ctx)
 	defer cancel()
 	if err := a.leader.waitUnlessLost(ctx); err != nil {
 		return toStatus(err)
 	}
-	return a.before(ctx, false)
+	return a.awaitReadBarrier(ctx, false)
 }
 
-// full says that the quota is used up: only what makes the key space smaller is
-// served, and the alarm is on. Since the size is part of the replicated state, all
-// nodes agree on it, and the alarm goes off by itself when there is room again.
-func (a *api) full() bool { return a.backend.Store().Size() > a.limits.QuotaBytes }
+// isKeyspaceFull reports whether the store exceeds its quota. While it does, requests that add data
+// under that quota are rejected, and the NOSPACE alarm is active. The size is part of the
+// replicated state, so all witnesses agree on it, and the alarm clears automatically when space is
+// freed.
+func (a *api) isKeyspaceFull() bool { return a.backend.Store().Size() > a.limits.QuotaBytes }
 
-// gatewayNetwork is the network of the peer of calls that come through the JSON gateway.
+// gatewayNetwork is the network name in the gRPC peer address of calls that come through the JSON
+// gateway.
 const gatewayNetwork = "gateway"
 
-// fromGateway says whether a call comes from a JSON client.
-func fromGateway(ctx context.Context) bool {
+// isFromGateway reports whether a call comes from a JSON client rather than a gRPC client.
+func isFromGateway(ctx context.Context) bool {
 	p, ok := peer.FromContext(ctx)
 	return ok && p.Addr.Network() == gatewayNetwork
 }

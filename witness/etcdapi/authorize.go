@@ -11,66 +11,77 @@ import (
 	"github.com/quorate/quorate/witness/kv"
 )
 
-// unary refuses calls that their client may not make.
-func (a *api) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
-	may := audienceOf(info.FullMethod)
-	switch may {
+// authorizeUnary is the access control of unary calls. It authenticates the caller, applies the
+// rate limit and checks the permissions. If all of these pass, it calls next with the account in
+// the context, and charges the response to the caller's quota.
+func (a *api) authorizeUnary(
+	ctx context.Context, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler,
+) (any, error) {
+	allowed := accessLevelOf(info.FullMethod)
+	switch allowed {
+	// The method is not listed in accessByMethod.
 	case 0:
 		return nil, rpctypes.ErrGRPCPermissionDenied
-	case everybody:
-		if err := a.paceStranger(ctx, req); err != nil {
+	case allowAnyone:
+		if err := a.throttlePublicCall(ctx, req); err != nil {
 			return nil, err
 		}
 		return next(ctx, req)
 	}
-	acc, err := a.caller(ctx)
+	acc, err := a.authenticateAfterReplay(ctx)
 	if err != nil {
 		return nil, err
 	}
+	// A nil account means that access control is off.
 	if acc == nil {
-		return next(context.WithValue(ctx, uncheckedKey{}, true), req)
+		return next(context.WithValue(ctx, authSkippedKey{}, true), req)
 	}
-	if err := a.pace(ctx, acc, req); err != nil {
+	if err := a.throttleRequest(ctx, acc, req); err != nil {
 		return nil, err
 	}
-	if err := a.settle(ctx, leasesIn(req)...); err != nil {
+	if err := a.resolveLeaseIDs(ctx, leaseIDsIn(req)...); err != nil {
 		return nil, err
 	}
-	if may == admins && !acc.admin || may == entitled && !a.permits(acc, req) {
-		return nil, a.refuse(ctx, acc, keyOf(req))
+	lacksAdminRole := allowed == allowAdmins && !acc.admin
+	lacksPermission := allowed == allowByPermission && !a.permitsRequest(acc, req)
+	if lacksAdminRole || lacksPermission {
+		return nil, a.denyAccess(ctx, acc, firstKeyOf(req))
 	}
 	res, err := next(context.WithValue(ctx, accountKey{}, acc), req)
 	if errors.Is(err, rpctypes.ErrGRPCTimeout) {
-		a.turnAway(ctx, acc, "its request timed out")
+		a.reportRejection(ctx, acc, "its request timed out")
 	}
-	a.usages.of(acc).answered(res)
+	a.quotas.forAccount(acc).chargeResponse(res)
 	return res, err
 }
 
-// caller is recognise for a call that can tell of keys: that nobody is declared holds only once the log is read.
-func (a *api) caller(ctx context.Context) (*account, error) {
-	if !a.authority.on() && a.replayed != nil && a.replayed(ctx) != nil {
+// authenticateAfterReplay is authenticateCaller for calls that can reveal keys. A starting witness
+// has no principals until it has applied its Raft log, and must not conclude that access control is
+// off. Until then, the call fails with ErrGRPCNoLeader.
+func (a *api) authenticateAfterReplay(ctx context.Context) (*account, error) {
+	if !a.accounts.isAuthEnabled() && a.checkReplayed != nil && a.checkReplayed(ctx) != nil {
 		return nil, rpctypes.ErrGRPCNoLeader
 	}
-	return a.recognise(ctx)
+	return a.authenticateCaller(ctx)
 }
 
-// recognise returns the account behind a call, nil without access control, and gives its connection a place among the
-// known.
-func (a *api) recognise(ctx context.Context) (acc *account, err error) {
+// authenticateCaller returns the account of the caller, or nil if access control is off. It also
+// marks the caller's connection as authenticated in the connection limiter.
+func (a *api) authenticateCaller(ctx context.Context) (acc *account, err error) {
 	name, shares := "", 0
-	if a.authority.on() {
-		if acc, err = a.authority.identify(ctx); err != nil {
+	if a.accounts.isAuthEnabled() {
+		if acc, err = a.accounts.accountOfCall(ctx); err != nil {
 			return nil, err
 		}
-		name, shares = acc.name, acc.shares
+		name, shares = acc.name, acc.quotaShares
 	}
-	a.lobby.IdentifyWithShares(connOf(ctx), name, shares)
+	a.connLimiter.IdentifyWithShares(remoteAddrOf(ctx), name, shares)
 	return acc, nil
 }
 
-// keyOf returns the first key that a request is about, or "".
-func keyOf(req any) string {
+// firstKeyOf returns the key of a range, put or delete request, or the first compared key of a
+// transaction. It returns "" for all other requests.
+func firstKeyOf(req any) string {
 	switch r := req.(type) {
 	case *pb.RangeRequest:
 		return string(r.Key)
@@ -86,10 +97,12 @@ func keyOf(req any) string {
 	return ""
 }
 
-func (a *api) permits(acc *account, req any) bool {
+// permitsRequest reports whether the account has the permissions for the keys and leases in a
+// request. Request types that are not listed are denied.
+func (a *api) permitsRequest(acc *account, req any) bool {
 	switch r := req.(type) {
 	case *pb.RangeRequest:
-		return acc.read.cover(r.Key, r.RangeEnd)
+		return acc.readable.coversRange(r.Key, r.RangeEnd)
 	case *pb.PutRequest:
 		return a.permitsPut(acc, r)
 	case *pb.DeleteRangeRequest:
@@ -97,47 +110,68 @@ func (a *api) permits(acc *account, req any) bool {
 	case *pb.TxnRequest:
 		return a.permitsTxn(acc, r, 0)
 	case *pb.LeaseGrantRequest:
-		return len(acc.write) > 0 && r.ID != noLease
+		return len(acc.writable) > 0 && r.ID != noLease
 	case *pb.LeaseLeasesRequest:
-		return true // it lists those that the account sees
+		return true // The handler lists only the leases that the account may see.
 	case *pb.LeaseRevokeRequest:
-		return a.permitsLease(acc.write, r.ID, acc.owns)
+		return a.permitsLease(acc.writable, r.ID, acc.ownsLease)
 	case *pb.LeaseTimeToLiveRequest:
-		return len(acc.read)+len(acc.write) > 0 // the call looks at the lease that it tells of
+		// The handler checks the permission for the specific lease.
+		return len(acc.readable)+len(acc.writable) > 0
 	case *pb.AlarmRequest:
 		return acc.admin || r.Action == pb.AlarmRequest_GET
 	}
 	return false
 }
 
-// permitsPut also protects the lease: with a foreign key on it the end of the lease
-// would be somebody else's affair.
+// permitsPut reports whether the account may execute a put. The account also needs the permission
+// for the lease of the put. Otherwise it could attach its key to another user's lease, whose expiry
+// would then involve the keys of two users.
 func (a *api) permitsPut(acc *account, r *pb.PutRequest) bool {
-	return acc.write.cover(r.Key, nil) && (!r.PrevKv || acc.read.cover(r.Key, nil)) && !a.breaksLock(acc, r.Key, nil) &&
-		(r.Lease == 0 || a.permitsLease(acc.write, r.Lease, func(l *kv.Lease) bool { return acc.keeps(l, string(r.Key)) }))
+	if !acc.writable.coversRange(r.Key, nil) {
+		return false
+	}
+	if r.PrevKv && !acc.readable.coversRange(r.Key, nil) {
+		return false
+	}
+	if a.breaksForeignLock(acc, r.Key, nil) {
+		return false
+	}
+	if r.Lease == 0 {
+		return true
+	}
+	return a.permitsLease(acc.writable, r.Lease, func(l *kv.Lease) bool { return acc.mayKeepLease(l, string(r.Key)) })
 }
 
+// permitsDelete reports whether the account may delete a range. A request for the previous values
+// also needs the read permission, and another user's lock must not be deleted.
 func (a *api) permitsDelete(acc *account, r *pb.DeleteRangeRequest) bool {
-	return acc.write.cover(r.Key, r.RangeEnd) && (!r.PrevKv || acc.read.cover(r.Key, r.RangeEnd)) && !a.breaksLock(acc, r.Key, r.RangeEnd)
+	if !acc.writable.coversRange(r.Key, r.RangeEnd) {
+		return false
+	}
+	if r.PrevKv && !acc.readable.coversRange(r.Key, r.RangeEnd) {
+		return false
+	}
+	return !a.breaksForeignLock(acc, r.Key, r.RangeEnd)
 }
 
-// permitsTxn asks for the rights of both branches, and for the reading of whatever is
-// compared.
+// permitsTxn reports whether the account may read all compared keys and execute every operation in
+// both branches of a transaction. depth is the nesting level, starting at 0.
 func (a *api) permitsTxn(acc *account, t *pb.TxnRequest, depth int) bool {
 	if depth > maxTxnDepth {
 		return false
 	}
 	for _, c := range t.Compare {
-		if !acc.read.cover(c.Key, c.RangeEnd) {
+		if !acc.readable.coversRange(c.Key, c.RangeEnd) {
 			return false
 		}
 	}
 	for _, list := range [2][]*pb.RequestOp{t.Success, t.Failure} {
 		for _, op := range list {
-			ok := true // an operation without a request fails later, in etcd's words
+			ok := true // An empty operation passes here, and fails later with etcd's error.
 			switch {
 			case op.GetRequestRange() != nil:
-				ok = acc.read.cover(op.GetRequestRange().Key, op.GetRequestRange().RangeEnd)
+				ok = acc.readable.coversRange(op.GetRequestRange().Key, op.GetRequestRange().RangeEnd)
 			case op.GetRequestPut() != nil:
 				ok = a.permitsPut(acc, op.GetRequestPut())
 			case op.GetRequestDeleteRange() != nil:
@@ -156,67 +190,73 @@ func (a *api) permitsTxn(acc *account, t *pb.TxnRequest, depth int) bool {
 // accountKey is the key of an account in the context of a call.
 type accountKey struct{}
 
-// accountOf returns who makes a call; nil without access control.
+// accountOf returns the account of the caller, or nil if access control is off.
 func accountOf(ctx context.Context) *account {
 	acc, _ := ctx.Value(accountKey{}).(*account)
 	return acc
 }
 
-// stream looks up the client of a stream once; what it may do is asked for each
-// message. A watch may be opened by anybody: etcd refuses it when it is created.
+// authorizeStream is the access control at the start of a streaming call. The permissions of
+// watches and lease renewals are checked later for each message, by authorizeWatch and
+// authorizeRenewal. Any client may open a watch stream, because etcd also refuses only the creation
+// of a watch. All other streams are for admins.
 //
-// Renewals also accept a token that has expired. Patroni 3.0.2 takes an error of a
-// renewal for a lost leadership and does not fetch a new token for it, since etcd of
-// its time asked for none.
-func (a *api) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, next grpc.StreamHandler) error {
+// A renewal stream is authenticated like any other call, so its token must stay valid.
+// Patroni 3.0.2 treats a failed renewal as lost leadership and does not fetch a new token, because
+// the etcd of its time required no token for renewals.
+func (a *api) authorizeStream(
+	srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, next grpc.StreamHandler,
+) error {
 	switch info.FullMethod {
 	case pb.Watch_Watch_FullMethodName:
 		return next(srv, ss)
 	case pb.Lease_LeaseKeepAlive_FullMethodName:
-		acc, err := a.recognise(ss.Context())
+		acc, err := a.authenticateCaller(ss.Context())
 		if err != nil {
 			return err
 		}
-		return next(srv, &known{ss, context.WithValue(ss.Context(), accountKey{}, acc)})
+		return next(srv, &authenticatedStream{ss, context.WithValue(ss.Context(), accountKey{}, acc)})
 	}
-	if audienceOf(info.FullMethod) != admins {
+	if accessLevelOf(info.FullMethod) != allowAdmins {
 		return rpctypes.ErrGRPCPermissionDenied
 	}
-	acc, err := a.recognise(ss.Context())
+	acc, err := a.authenticateCaller(ss.Context())
 	if err != nil {
 		return err
 	}
 	if acc != nil && !acc.admin {
-		return a.refuse(ss.Context(), acc, "")
+		return a.denyAccess(ss.Context(), acc, "")
 	}
 	return next(srv, ss)
 }
 
-// mayRenew says whether the client of a stream of renewals may renew that lease: to
-// keep a foreign lease alive would be to forbid a failover.
-func (a *api) mayRenew(ctx context.Context, id *int64) error {
-	if !a.authority.on() {
+// authorizeRenewal returns an error unless the caller may renew the lease *id. A client that kept
+// another user's lease alive could prevent a failover. If the lease does not exist, *id is replaced
+// by noLease; see resolveLeaseIDs.
+func (a *api) authorizeRenewal(ctx context.Context, id *int64) error {
+	if !a.accounts.isAuthEnabled() {
 		return nil
 	}
-	acc, err := a.authority.identify(ctx) // The permissions may have changed since the stream started.
+	acc, err := a.accounts.accountOfCall(ctx) // The permissions may have changed since the stream started.
 	if err != nil {
 		return err
 	}
-	if err := a.settle(ctx, id); err != nil {
+	if err := a.resolveLeaseIDs(ctx, id); err != nil {
 		return err
 	}
-	if !a.permitsLease(acc.write, *id, func(l *kv.Lease) bool { return acc.keeps(l) }) {
-		a.denied(acc.name, "permission denied", remoteOf(ctx))
+	if !a.permitsLease(acc.writable, *id, func(l *kv.Lease) bool { return acc.mayKeepLease(l) }) {
+		a.onDenied(acc.name, "permission denied", remoteIPOf(ctx))
 		return rpctypes.ErrGRPCPermissionDenied
 	}
 	return nil
 }
 
-// mayWatch says whether the client may watch a range, of which lo is not empty.
-func (a *api) mayWatch(ctx context.Context, lo, hi string) (*account, error) {
-	acc, err := a.caller(ctx)
-	if acc != nil && !acc.read.cover([]byte(lo), []byte(hi)) {
-		return nil, a.refuse(ctx, acc, lo)
+// authorizeWatch returns the account of the caller, or an error if the caller may not read the keys
+// from lo to hi. lo must not be empty. The account is nil if access control is off.
+func (a *api) authorizeWatch(ctx context.Context, lo, hi string) (*account, error) {
+	acc, err := a.authenticateAfterReplay(ctx)
+	if acc != nil && !acc.readable.coversRange([]byte(lo), []byte(hi)) {
+		return nil, a.denyAccess(ctx, acc, lo)
 	}
 	return acc, err
 }

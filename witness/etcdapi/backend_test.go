@@ -14,106 +14,121 @@ import (
 	"github.com/quorate/quorate/witness/kv"
 )
 
-// backend is one node without a log, with faults to switch on.
-type backend struct {
+// fakeBackend is an in-memory Backend for a single witness without a Raft log. Tests can inject
+// faults through its fields.
+type fakeBackend struct {
 	self etcdapi.Member
 
 	mu        sync.Mutex
 	store     *kv.Store
 	index     uint64
 	changed   chan struct{}
-	deadlines map[int64]time.Time // of leases that live
+	deadlines map[int64]time.Time // deadlines has the expiry times of the live leases.
 
-	peer       atomic.Pointer[etcdapi.Member]
-	leaderless atomic.Bool
-	guarded    atomic.Pointer[string] // key that nobody may put
-	refusal    error                  // of the guarded key, nil = ErrLeaderKeyProtected
-	stuck      atomic.Bool            // writes hang until the caller gives up
-	txns       atomic.Int64
-	returning  atomic.Bool   // nobody is powering the holder off
-	moved      atomic.Uint64 // member that was made the leader
-	extra      atomic.Int64  // seconds that leases have on top
-	together   atomic.Int64  // renewals that wait for each other
-	renewing   atomic.Int64
+	peer            atomic.Pointer[etcdapi.Member]
+	leaderless      atomic.Bool
+	protectedKey    atomic.Pointer[string] // protectedKey rejects puts of this key, and all deletes.
+	refusal         error                  // refusal is the error for protectedKey. Nil means ErrLeaderKeyProtected.
+	stuck           atomic.Bool            // stuck makes writes hang until the caller gives up.
+	txns            atomic.Int64
+	notFencing      atomic.Bool   // notFencing makes IsBeingFenced return false.
+	movedTo         atomic.Uint64 // movedTo is the target of the last MoveLeader call.
+	extraTTL        atomic.Int64  // extraTTL is added to the result of TimeToLive, in seconds.
+	awaitedRenewals atomic.Int64  // awaitedRenewals blocks renewals until this many have started.
+	startedRenewals atomic.Int64
 }
 
-func newBackend(url string) *backend {
-	return &backend{
+func newFakeBackend(url string) *fakeBackend {
+	return &fakeBackend{
 		self:  etcdapi.Member{ID: 7, Name: "w1", ClientURLs: []string{url}},
 		store: kv.New(), index: 1, changed: make(chan struct{}), deadlines: map[int64]time.Time{},
 	}
 }
 
-// lock is for "defer b.lock()()".
-func (b *backend) lock() (unlock func()) {
+// lock locks the backend and returns the unlock function, for use as "defer b.lock()()".
+func (b *fakeBackend) lock() (unlock func()) {
 	b.mu.Lock()
 	return b.mu.Unlock
 }
 
-// publish takes the result of a write, and needs the lock.
-func (b *backend) publish(next *kv.Store, err error) error {
+// publishStore installs the result of a successful write and wakes the watchers. It returns err.
+// The caller must hold the lock.
+func (b *fakeBackend) publishStore(next *kv.Store, err error) error {
 	if err == nil {
 		close(b.changed)
-		b.store, b.index, b.changed = next, b.index+1, make(chan struct{})
+		b.store = next
+		b.index++
+		b.changed = make(chan struct{})
 	}
 	return err
 }
 
-// expire ends leases that were not renewed, until ctx ends.
-func (b *backend) expire(ctx context.Context) {
+// expireLeases revokes leases that were not renewed in time, until ctx ends.
+func (b *fakeBackend) expireLeases(ctx context.Context) {
 	for ; ctx.Err() == nil; time.Sleep(100 * time.Millisecond) {
 		b.mu.Lock()
 		for id, at := range b.deadlines {
 			if time.Until(at) <= 0 {
-				_ = b.revoke(id)
+				_ = b.revokeLocked(id)
 			}
 		}
 		b.mu.Unlock()
 	}
 }
 
-func (b *backend) revoke(id int64) error {
+func (b *fakeBackend) revokeLocked(id int64) error {
 	delete(b.deadlines, id)
 	next, _, err := b.store.Revoke(id)
-	return b.publish(next, err)
+	return b.publishStore(next, err)
 }
 
-func (b *backend) renew(id, ttl int64) {
-	const century = 100 * 365 * 24 * 3600 // a time.Duration cannot hold every TTL
+func (b *fakeBackend) renewLocked(id, ttl int64) {
+	const century = 100 * 365 * 24 * 3600 // The TTL is capped, because a time.Duration cannot hold every TTL.
 	b.deadlines[id] = time.Now().Add(time.Duration(min(ttl, century)) * time.Second)
 }
 
-// kill marks a lease dead behind the API's back; its keys stay.
-func (b *backend) kill(t *testing.T, id int64) {
+// markLeaseDead marks a lease as expired directly in the store. Its keys stay.
+func (b *fakeBackend) markLeaseDead(t *testing.T, id int64) {
 	defer b.lock()()
 	delete(b.deadlines, id)
-	must.NoError(t, b.publish(b.store.MarkLeaseDead(id)))
+	must.NoError(t, b.publishStore(b.store.MarkLeaseDead(id)))
 }
 
-func (b *backend) Store() *kv.Store {
+func (b *fakeBackend) Store() *kv.Store {
 	defer b.lock()()
 	return b.store
 }
 
-func (b *backend) Changed() <-chan struct{} {
+func (b *fakeBackend) Changed() <-chan struct{} {
 	defer b.lock()()
 	return b.changed
 }
 
-func (b *backend) Barrier(context.Context) error {
+func (b *fakeBackend) Barrier(context.Context) error {
 	if b.leaderless.Load() {
 		return etcdapi.ErrNoLeader
 	}
 	return nil
 }
 
-func (b *backend) Txn(ctx context.Context, t kv.TxnRequest) (kv.TxnResult, error) {
+// touchesProtectedKey reports whether a key is protected and the transaction is a single put of
+// that key or any single delete.
+func (b *fakeBackend) touchesProtectedKey(t kv.TxnRequest) bool {
+	key := b.protectedKey.Load()
+	if key == nil || len(t.Success) != 1 {
+		return false
+	}
+	op := t.Success[0]
+	return (op.Put != nil && string(op.Put.Key) == *key) || op.Delete != nil
+}
+
+func (b *fakeBackend) Txn(ctx context.Context, t kv.TxnRequest) (kv.TxnResult, error) {
 	b.txns.Add(1)
 	if b.stuck.Load() {
 		<-ctx.Done()
 		return kv.TxnResult{}, ctx.Err()
 	}
-	if g := b.guarded.Load(); g != nil && len(t.Success) == 1 && (t.Success[0].Put != nil && string(t.Success[0].Put.Key) == *g || t.Success[0].Delete != nil) {
+	if b.touchesProtectedKey(t) {
 		if b.refusal != nil {
 			return kv.TxnResult{}, b.refusal
 		}
@@ -121,34 +136,35 @@ func (b *backend) Txn(ctx context.Context, t kv.TxnRequest) (kv.TxnResult, error
 	}
 	defer b.lock()()
 	next, res, _, err := b.store.Txn(t)
-	return res, b.publish(next, err)
+	return res, b.publishStore(next, err)
 }
 
-func (b *backend) Compact(_ context.Context, rev int64) error {
+func (b *fakeBackend) Compact(_ context.Context, rev int64) error {
 	defer b.lock()()
-	return b.publish(b.store.Compact(rev))
+	return b.publishStore(b.store.Compact(rev))
 }
 
-func (b *backend) Grant(_ context.Context, id, ttl int64, owner string) (int64, int64, error) {
+func (b *fakeBackend) Grant(_ context.Context, id, ttl int64, owner string) (int64, int64, error) {
 	for id == 0 {
 		id = rand.Int64()
 	}
 	ttl = max(ttl, 1)
 	defer b.lock()()
-	if err := b.publish(b.store.Grant(id, ttl, owner)); err != nil {
+	if err := b.publishStore(b.store.Grant(id, ttl, owner)); err != nil {
 		return 0, 0, err
 	}
-	b.renew(id, ttl)
+	b.renewLocked(id, ttl)
 	return id, ttl, nil
 }
 
-func (b *backend) Revoke(_ context.Context, id int64) error {
+func (b *fakeBackend) Revoke(_ context.Context, id int64) error {
 	defer b.lock()()
-	return b.revoke(id)
+	return b.revokeLocked(id)
 }
 
-func (b *backend) KeepAlive(ctx context.Context, id int64) (int64, error) {
-	for b.renewing.Add(1); b.renewing.Load() < b.together.Load(); time.Sleep(time.Millisecond) {
+// KeepAlive waits until awaitedRenewals renewals have started, and then renews the lease.
+func (b *fakeBackend) KeepAlive(ctx context.Context, id int64) (int64, error) {
+	for b.startedRenewals.Add(1); b.startedRenewals.Load() < b.awaitedRenewals.Load(); time.Sleep(time.Millisecond) {
 		if ctx.Err() != nil {
 			return 0, ctx.Err()
 		}
@@ -158,25 +174,25 @@ func (b *backend) KeepAlive(ctx context.Context, id int64) (int64, error) {
 	if !ok || l.Dead {
 		return 0, nil
 	}
-	b.renew(id, l.TTL)
+	b.renewLocked(id, l.TTL)
 	return l.TTL, nil
 }
 
-func (b *backend) TimeToLive(_ context.Context, id int64) (int64, error) {
+func (b *fakeBackend) TimeToLive(_ context.Context, id int64) (int64, error) {
 	defer b.lock()()
 	at, ok := b.deadlines[id]
 	if !ok {
 		return 0, kv.ErrLeaseNotFound
 	}
-	return max(0, int64(time.Until(at)/time.Second)) + b.extra.Load(), nil
+	return max(0, int64(time.Until(at)/time.Second)) + b.extraTTL.Load(), nil
 }
 
-func (b *backend) MoveLeader(_ context.Context, id uint64) error {
-	b.moved.Store(id)
+func (b *fakeBackend) MoveLeader(_ context.Context, id uint64) error {
+	b.movedTo.Store(id)
 	return nil
 }
 
-func (b *backend) Status() etcdapi.Status {
+func (b *fakeBackend) Status() etcdapi.Status {
 	defer b.lock()()
 	if b.leaderless.Load() {
 		return etcdapi.Status{Term: 1, AppliedIndex: b.index}
@@ -184,14 +200,14 @@ func (b *backend) Status() etcdapi.Status {
 	return etcdapi.Status{Term: 1, AppliedIndex: b.index, LeaderID: b.self.ID, HasLeader: true}
 }
 
-func (b *backend) IsBeingFenced(int64) bool { return !b.returning.Load() }
-func (b *backend) Members() []etcdapi.Member {
+func (b *fakeBackend) IsBeingFenced(int64) bool { return !b.notFencing.Load() }
+func (b *fakeBackend) Members() []etcdapi.Member {
 	if peer := b.peer.Load(); peer != nil {
 		return []etcdapi.Member{b.self, *peer}
 	}
 	return []etcdapi.Member{b.self}
 }
 
-func (b *backend) Identity() etcdapi.Identity {
+func (b *fakeBackend) Identity() etcdapi.Identity {
 	return etcdapi.Identity{ClusterID: 1, MemberID: b.self.ID}
 }

@@ -21,10 +21,9 @@ import (
 	"github.com/quorate/quorate/witness/kv"
 )
 
-// TestBugTable has a row for each known bug of etcd, of kine (which serves the same
-// API over databases) and of their clients that this API must not have. Each fails if
-// we had it. Rows that need several nodes or pauses are tests of other packages; for
-// those it is checked that the test is there.
+// TestBugTable has a regression test for each known bug of etcd, of kine (which serves the same API
+// on top of databases) and of their clients that this API must not have. Cases that need several
+// witnesses or pauses are tested in other packages. For those, it only checks that the test exists.
 func TestBugTable(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]func(*testing.T){
@@ -50,61 +49,73 @@ func TestBugTable(t *testing.T) {
 		"vip-manager394-lost-watch-is-silent": lostWatchIsSilent,
 		"vip-manager431-cancel-is-silent":     cancelIsSilent,
 
-		"etcd12528-expiry-of-a-stale-leader":   tested("../raft", "TestExpiryIsNeverForwarded"),
-		"etcd15247-renewal-by-a-stale-leader":  tested("../raft", "TestIsolatedLeaderAcknowledgesNothing"),
-		"etcd9395-ttl-reset-by-leader-changes": tested("../raft", "TestFlappingLeadersDoNotKeepALease"),
-		"etcd13294-ttl-reset-by-crashes":       tested("../raft", "TestUnrenewedLeaseEndsAfterLeaderCrash"),
-		"etcd13491-checkpoint-shortens":        tested("../raft", "TestLateRenewalsOutliveLeaderChanges"),
-		"etcd17132-checkpoint-wrong-lease":     tested("../cluster", "TestLeaseCheckpoint"),
-		"etcd17642-ttl-garbage":                tested("../daemon", "TestTimeToLiveDuringLeaderChanges"),
-		"etcd9496-cost-of-promotion":           tested("../daemon", "TestPromotionWithManyLeases"),
-		"patroni3420-inflated-term":            tested("../daemon", "TestTermOfAWitnessAlone"),
+		"etcd12528-expiry-of-a-stale-leader":   coveredByTest("../raft", "TestExpiryIsNeverForwarded"),
+		"etcd15247-renewal-by-a-stale-leader":  coveredByTest("../raft", "TestIsolatedLeaderAcknowledgesNothing"),
+		"etcd9395-ttl-reset-by-leader-changes": coveredByTest("../raft", "TestFlappingLeadersDoNotKeepALease"),
+		"etcd13294-ttl-reset-by-crashes":       coveredByTest("../raft", "TestUnrenewedLeaseEndsAfterLeaderCrash"),
+		"etcd13491-checkpoint-shortens":        coveredByTest("../raft", "TestLateRenewalsOutliveLeaderChanges"),
+		"etcd17132-checkpoint-wrong-lease":     coveredByTest("../cluster", "TestLeaseCheckpoint"),
+		"etcd17642-ttl-garbage":                coveredByTest("../daemon", "TestTimeToLiveDuringLeaderChanges"),
+		"etcd9496-cost-of-promotion":           coveredByTest("../daemon", "TestPromotionWithManyLeases"),
+		"patroni3420-inflated-term":            coveredByTest("../daemon", "TestTermOfAWitnessAlone"),
 	} {
 		t.Run(name, test)
 	}
 }
 
-// tested says that a row is the business of another package's test.
-func tested(folder, prefix string) func(*testing.T) {
+// coveredByTest returns a test that checks that the package in dir has a test whose name starts
+// with prefix.
+func coveredByTest(dir, prefix string) func(*testing.T) {
 	return func(t *testing.T) {
-		files := must.Get(filepath.Glob(filepath.Join(folder, "*_test.go")))(t)
+		files := must.Get(filepath.Glob(filepath.Join(dir, "*_test.go")))(t)
 		for _, name := range files {
 			if raw, err := os.ReadFile(name); err == nil && strings.Contains(string(raw), "\nfunc "+prefix) {
 				return
 			}
 		}
-		t.Errorf("no test in %s is called %s…: this row has lost its test", folder, prefix)
+		t.Errorf("no test in %s is called %s…: this row has lost its test", dir, prefix)
 	}
 }
 
+// oldRevisionReadAsNew checks that a read at an old revision returns the old value, or fails after
+// a compaction.
 func oldRevisionReadAsNew(t *testing.T) {
-	_, c, ctx := open(t)
+	_, c, ctx := startWithClient(t)
 	for i := range 5 {
 		must.Get(c.Put(ctx, "a", fmt.Sprint(i)))(t)
 	}
-	if r, err := c.Get(ctx, "a", clientv3.WithRev(3)); err != nil || string(r.Kvs[0].Value) != "1" || r.Kvs[0].ModRevision != 3 {
+	if r, err := c.Get(ctx, "a", clientv3.WithRev(3)); err != nil || string(r.Kvs[0].Value) != "1" ||
+		r.Kvs[0].ModRevision != 3 {
 		t.Fatalf("%v %v", r, err)
 	}
 	if r, err := c.Get(ctx, "a", clientv3.WithRev(1)); err != nil || len(r.Kvs) != 0 || r.Count != 0 {
 		t.Fatalf("before the key was there: %v %v", r, err)
 	}
 	must.Get(c.Compact(ctx, 4))(t)
-	refused(c.Get(ctx, "a", clientv3.WithRev(3)))(t, rpctypes.ErrCompacted)
+	wantError(c.Get(ctx, "a", clientv3.WithRev(3)))(t, rpctypes.ErrCompacted)
 }
 
+// futureRevisionAnswered checks that reads of a future revision fail, and that such a read aborts
+// its transaction.
 func futureRevisionAnswered(t *testing.T) {
-	s, c, ctx := open(t)
-	for _, opts := range [][]clientv3.OpOption{nil, {clientv3.WithSerializable()}, {clientv3.WithPrefix(), clientv3.WithCountOnly()}} {
-		refused(c.Get(ctx, "a", append(opts, clientv3.WithRev(2))...))(t, rpctypes.ErrFutureRev)
+	s, c, ctx := startWithClient(t)
+	for _, opts := range [][]clientv3.OpOption{
+		nil,
+		{clientv3.WithSerializable()},
+		{clientv3.WithPrefix(), clientv3.WithCountOnly()},
+	} {
+		wantError(c.Get(ctx, "a", append(opts, clientv3.WithRev(2))...))(t, rpctypes.ErrFutureRev)
 	}
-	refused(c.Txn(ctx).Then(clientv3.OpPut("a", ""), clientv3.OpGet("a", clientv3.WithRev(2))).Commit())(t, rpctypes.ErrFutureRev)
-	if s.b.Store().Revision() != 1 {
+	txn := c.Txn(ctx).Then(clientv3.OpPut("a", ""), clientv3.OpGet("a", clientv3.WithRev(2)))
+	wantError(txn.Commit())(t, rpctypes.ErrFutureRev)
+	if s.backend.Store().Revision() != 1 {
 		t.Fatal("a refused transaction has written")
 	}
 }
 
+// headerOfAskedRevision checks that the header has the current revision, not the requested one.
 func headerOfAskedRevision(t *testing.T) {
-	_, c, ctx := open(t)
+	_, c, ctx := startWithClient(t)
 	for range 4 {
 		must.Get(c.Put(ctx, "a", ""))(t)
 	}
@@ -120,11 +131,13 @@ func headerOfAskedRevision(t *testing.T) {
 	}
 }
 
+// createdKeyMissing checks that reads find a key immediately after its creation.
 func createdKeyMissing(t *testing.T) {
-	_, c, ctx := open(t)
+	_, c, ctx := startWithClient(t)
 	for i := range 50 {
 		key := fmt.Sprint("k", i)
-		txn, err := c.Txn(ctx).If(clientv3.Compare(clientv3.CreateRevision(key), "=", 0)).Then(clientv3.OpPut(key, "v")).Else(clientv3.OpGet(key)).Commit()
+		isAbsent := clientv3.Compare(clientv3.CreateRevision(key), "=", 0)
+		txn, err := c.Txn(ctx).If(isAbsent).Then(clientv3.OpPut(key, "v")).Else(clientv3.OpGet(key)).Commit()
 		if err != nil || !txn.Succeeded {
 			t.Fatalf("%v %v", txn, err)
 		}
@@ -132,16 +145,23 @@ func createdKeyMissing(t *testing.T) {
 		if err != nil || len(r.Kvs) != 1 || r.Kvs[0].CreateRevision != txn.Header.Revision || r.Kvs[0].Version != 1 {
 			t.Fatalf("%v %v", r, err)
 		}
-		if all, err := c.Get(ctx, "k", clientv3.WithPrefix(), clientv3.WithSerializable()); err != nil || len(all.Kvs) != i+1 || all.Count != int64(i+1) {
+		all, err := c.Get(ctx, "k", clientv3.WithPrefix(), clientv3.WithSerializable())
+		if err != nil || len(all.Kvs) != i+1 || all.Count != int64(i+1) {
 			t.Fatalf("%v %v", all, err)
 		}
 	}
 }
 
+// deletedKeysReappear checks that a compaction does not bring deleted keys back.
 func deletedKeysReappear(t *testing.T) {
-	_, c, ctx := open(t)
+	_, c, ctx := startWithClient(t)
 	for _, op := range []clientv3.Op{
-		clientv3.OpPut("a", "1"), clientv3.OpPut("b", "1"), clientv3.OpDelete("a"), clientv3.OpPut("a", "2"), clientv3.OpDelete("a"), clientv3.OpPut("c", ""),
+		clientv3.OpPut("a", "1"),
+		clientv3.OpPut("b", "1"),
+		clientv3.OpDelete("a"),
+		clientv3.OpPut("a", "2"),
+		clientv3.OpDelete("a"),
+		clientv3.OpPut("c", ""),
 	} {
 		must.Get(c.Do(ctx, op))(t)
 	}
@@ -159,19 +179,20 @@ func deletedKeysReappear(t *testing.T) {
 	}
 }
 
-// A node that starts again after everything alive is older than the compaction.
+// restartAfterCompaction checks that a store is restored correctly when all its keys are older than
+// the compacted revision.
 func restartAfterCompaction(t *testing.T) {
-	s, ctx := start(t), ctxOf(t)
+	s, ctx := startServer(t), ctxOf(t)
 	for i := range 10 {
-		_, _ = s.b.Txn(ctx, kv.PutTxn(kv.PutRequest{Key: fmt.Appendf(nil, "k%d", i)}))
+		_, _ = s.backend.Txn(ctx, kv.PutTxn(kv.PutRequest{Key: fmt.Appendf(nil, "k%d", i)}))
 	}
-	_, _ = s.b.Txn(ctx, kv.PutTxn(kv.PutRequest{Key: []byte("x")}))
-	_, _ = s.b.Txn(ctx, kv.DeleteTxn(kv.DeleteRequest{Key: []byte("x")}))
-	must.NoError(t, s.b.Compact(ctx, 13))
-	raw := must.Get(json.Marshal(s.b.Store()))(t)
+	_, _ = s.backend.Txn(ctx, kv.PutTxn(kv.PutRequest{Key: []byte("x")}))
+	_, _ = s.backend.Txn(ctx, kv.DeleteTxn(kv.DeleteRequest{Key: []byte("x")}))
+	must.NoError(t, s.backend.Compact(ctx, 13))
+	raw := must.Get(json.Marshal(s.backend.Store()))(t)
 	var again kv.Store
 	must.NoError(t, json.Unmarshal(raw, &again))
-	if again.Revision() != 13 || again.Len() != 10 || again.Digest() != s.b.Store().Digest() {
+	if again.Revision() != 13 || again.Len() != 10 || again.Digest() != s.backend.Store().Digest() {
 		t.Fatalf("revision %d with %d keys", again.Revision(), again.Len())
 	}
 	next, res, _, err := again.Txn(kv.PutTxn(kv.PutRequest{Key: []byte("k0"), PrevKV: true}))
@@ -180,54 +201,68 @@ func restartAfterCompaction(t *testing.T) {
 	}
 }
 
+// leaseCallsUnsupported checks that all lease calls are implemented.
 func leaseCallsUnsupported(t *testing.T) {
-	s := start(t)
-	s.want("/v3/lease/grant", `{"ID":"5","TTL":"60"}`, 200, `{`+header(1)+`,"ID":"5","TTL":"60"}`)
-	s.want("/v3/lease/keepalive", `{"ID":"5"}`, 200, `{"result":{`+header(1)+`,"ID":"5","TTL":"60"}}`)
-	if code, o := s.post("/v3/lease/timetolive", `{"ID":"5","keys":true}`); code != 200 || o["grantedTTL"] != "60" {
+	s := startServer(t)
+	s.wantResponse("/v3/lease/grant", `{"ID":"5","TTL":"60"}`, 200, `{`+headerJSON(1)+`,"ID":"5","TTL":"60"}`)
+	s.wantResponse("/v3/lease/keepalive", `{"ID":"5"}`, 200, `{"result":{`+headerJSON(1)+`,"ID":"5","TTL":"60"}}`)
+	if code, o := s.postJSON("/v3/lease/timetolive", `{"ID":"5","keys":true}`); code != 200 || o["grantedTTL"] != "60" {
 		t.Fatal(code, o)
 	}
-	s.want("/v3/lease/leases", `{}`, 200, `{`+header(1)+`,"leases":[{"ID":"5"}]}`)
-	s.want("/v3/lease/revoke", `{"ID":"5"}`, 200, `{`+header(1)+`}`)
+	s.wantResponse("/v3/lease/leases", `{}`, 200, `{`+headerJSON(1)+`,"leases":[{"ID":"5"}]}`)
+	s.wantResponse("/v3/lease/revoke", `{"ID":"5"}`, 200, `{`+headerJSON(1)+`}`)
 }
 
-// Transactions of no pattern that anybody has foreseen.
+// anyTransaction checks that arbitrary transactions work, not only known patterns.
 func anyTransaction(t *testing.T) {
-	s, c, ctx := open(t)
+	s, c, ctx := startWithClient(t)
 	r, err := c.Txn(ctx).If(
-		clientv3.Compare(clientv3.Value("none"), "!=", "x"), // false: an absent key has no value
+		// This is false, because an absent key has no value.
+		clientv3.Compare(clientv3.Value("none"), "!=", "x"),
 	).Else(
 		clientv3.OpPut("a", "1"), clientv3.OpPut("b", "2"), clientv3.OpDelete("c", clientv3.WithPrefix()),
-		clientv3.OpTxn([]clientv3.Cmp{clientv3.Compare(clientv3.ModRevision("a"), "<", 9).WithPrefix()}, []clientv3.Op{clientv3.OpPut("d", "")}, nil),
+		clientv3.OpTxn([]clientv3.Cmp{clientv3.Compare(clientv3.ModRevision("a"), "<", 9).WithPrefix()},
+			[]clientv3.Op{clientv3.OpPut("d", "")}, nil),
 		clientv3.OpGet("", clientv3.WithFromKey(), clientv3.WithSort(clientv3.SortByVersion, clientv3.SortDescend)),
 	).Commit()
-	if err != nil || r.Succeeded || len(r.Responses) != 5 || r.Responses[4].GetResponseRange().Count != 3 || s.b.Store().Revision() != 2 {
+	if err != nil || r.Succeeded || len(r.Responses) != 5 {
+		t.Fatalf("%v %v", r, err)
+	}
+	if r.Responses[4].GetResponseRange().Count != 3 || s.backend.Store().Revision() != 2 {
 		t.Fatalf("%v %v", r, err)
 	}
 }
 
+// leaseIDIsTTL checks that two leases with the same TTL are independent, and that their IDs are not
+// the TTL.
 func leaseIDIsTTL(t *testing.T) {
-	s, c, ctx := open(t)
+	s, c, ctx := startWithClient(t)
 	a, errA := c.Grant(ctx, 60)
 	b, errB := c.Grant(ctx, 60)
-	if errA != nil || errB != nil || a.ID == b.ID || a.ID == 60 || b.ID == 60 {
+	if errA != nil || errB != nil {
+		t.Fatalf("%v %v", a, b)
+	}
+	if a.ID == b.ID || a.ID == 60 || b.ID == 60 {
 		t.Fatalf("%v %v", a, b)
 	}
 	must.Get(c.Put(ctx, "a", "", clientv3.WithLease(a.ID)))(t)
-	if _, err := c.Revoke(ctx, b.ID); err != nil || s.b.Store().Len() != 1 {
+	if _, err := c.Revoke(ctx, b.ID); err != nil || s.backend.Store().Len() != 1 {
 		t.Fatal("the end of one lease has taken the key of another: ", err)
 	}
 }
 
+// fullHeaders checks that all fields of the response headers are set.
 func fullHeaders(t *testing.T) {
-	_, c, ctx := open(t)
+	_, c, ctx := startWithClient(t)
 	put := must.Get(c.Put(ctx, "a", ""))(t)
 	get, _ := c.Get(ctx, "a")
 	del, _ := c.Delete(ctx, "a")
 	txn, _ := c.Txn(ctx).Then(clientv3.OpPut("a", "")).Commit()
 	l, _ := c.Grant(ctx, 60)
 	ka, _ := c.KeepAliveOnce(ctx, l.ID)
-	for i, h := range []*pb.ResponseHeader{put.Header, get.Header, del.Header, txn.Header, l.ResponseHeader, ka.ResponseHeader} {
+	for i, h := range []*pb.ResponseHeader{
+		put.Header, get.Header, del.Header, txn.Header, l.ResponseHeader, ka.ResponseHeader,
+	} {
 		if h.GetClusterId() == 0 || h.MemberId == 0 || h.RaftTerm == 0 || h.Revision == 0 {
 			t.Errorf("reply %d: %v", i, h)
 		}
@@ -237,8 +272,9 @@ func fullHeaders(t *testing.T) {
 	}
 }
 
+// readOptions checks the sorting, the revision filters and the limit of range requests.
 func readOptions(t *testing.T) {
-	_, c, ctx := open(t)
+	_, c, ctx := startWithClient(t)
 	for _, k := range []string{"b", "a", "c", "a"} {
 		must.Get(c.Put(ctx, k, "v"))(t)
 	}
@@ -263,22 +299,23 @@ func readOptions(t *testing.T) {
 	}
 }
 
-// Deletions between and at compactions, of one and of many keys.
+// deletionInTheMiddleOfCompaction checks that a watch from the compacted revision gets all
+// deletions at and after that revision, of single keys and of ranges.
 func deletionInTheMiddleOfCompaction(t *testing.T) {
-	_, c, ctx := open(t)
+	_, c, ctx := startWithClient(t)
 	for i := range 6 {
 		must.Get(c.Put(ctx, fmt.Sprint("k", i), ""))(t)
 	}
-	for _, k := range []string{"k0", "k1", "k2"} { // 8, 9, 10
+	for _, k := range []string{"k0", "k1", "k2"} { // These are revisions 8, 9 and 10.
 		must.Get(c.Delete(ctx, k))(t)
 	}
-	must.Get(c.Delete(ctx, "k", clientv3.WithPrefix()))(t) // 11
+	must.Get(c.Delete(ctx, "k", clientv3.WithPrefix()))(t) // This is revision 11.
 	for rev := int64(8); rev <= 11; rev++ {
 		must.Get(c.Compact(ctx, rev))(t)
 		wctx, cancel := context.WithCancel(ctx)
 		ch, got := c.Watch(wctx, "k", clientv3.WithPrefix(), clientv3.WithRev(rev)), 0
 		for want := int(11-rev) + 3; got < want; {
-			for _, ev := range next(t, ch).Events {
+			for _, ev := range nextWatchResponse(t, ch).Events {
 				if ev.Type != mvccpb.Event_DELETE {
 					t.Fatal(ev)
 				}
@@ -289,11 +326,12 @@ func deletionInTheMiddleOfCompaction(t *testing.T) {
 	}
 }
 
+// keepaliveWithoutLeader checks that a witness without a Raft leader confirms no renewal.
 func keepaliveWithoutLeader(t *testing.T) {
-	s, c, ctx := open(t, timeout(100*time.Millisecond))
+	s, c, ctx := startWithClient(t, withTimeout(100*time.Millisecond))
 	l := must.Get(c.Grant(ctx, 600))(t)
-	s.b.leaderless.Store(true)
-	stream := must.Get(pb.NewLeaseClient(s.dial()).LeaseKeepAlive(ctx))(t)
+	s.backend.leaderless.Store(true)
+	stream := must.Get(pb.NewLeaseClient(s.dialGRPC()).LeaseKeepAlive(ctx))(t)
 	must.NoError(t, stream.Send(&pb.LeaseKeepAliveRequest{ID: int64(l.ID)}))
 	if r, err := stream.Recv(); status.Code(err) != codes.Unavailable {
 		t.Fatalf("%v %v", r, err)

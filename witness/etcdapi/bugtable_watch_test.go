@@ -15,9 +15,10 @@ import (
 	"github.com/quorate/quorate/witness/kv"
 )
 
-// A client that saw progress at a revision never looks for older events again.
+// progressOvertakesEvents checks that a progress notification is never ahead of the events. A
+// client that has seen progress at a revision never requests older events again.
 func progressOvertakesEvents(t *testing.T) {
-	s := start(t)
+	s := startServer(t)
 	ctx, cancel := context.WithCancel(ctxOf(t))
 	w := s.watchKey(ctx, "a")
 	var wg sync.WaitGroup
@@ -25,12 +26,12 @@ func progressOvertakesEvents(t *testing.T) {
 	defer cancel()
 	wg.Go(func() {
 		for ctx.Err() == nil {
-			_, _ = s.b.Txn(ctx, kv.PutTxn(kv.PutRequest{Key: []byte("a")}))
-			time.Sleep(20 * time.Microsecond) // leaves the processor to the stream
+			_, _ = s.backend.Txn(ctx, kv.PutTxn(kv.PutRequest{Key: []byte("a")}))
+			time.Sleep(20 * time.Microsecond) // The pause leaves CPU time for the stream.
 		}
 	})
 	seen := int64(1)
-	w.progress()
+	w.requestProgress()
 	for answers := 0; answers < 1000; {
 		r := w.recv()
 		for _, ev := range r.Events {
@@ -41,7 +42,7 @@ func progressOvertakesEvents(t *testing.T) {
 		}
 		if len(r.Events) == 0 {
 			answers++
-			w.progress() // the next, in the midst of the writes
+			w.requestProgress() // Request the next notification while the writes continue.
 			if r.Header.Revision > seen {
 				t.Fatalf("progress says %d, but the last event was of %d", r.Header.Revision, seen)
 			}
@@ -49,14 +50,19 @@ func progressOvertakesEvents(t *testing.T) {
 	}
 }
 
+// progressOfQuietWatch checks that periodic progress notifications go only to watches that
+// requested them, and never precede events.
 func progressOfQuietWatch(t *testing.T) {
-	s := start(t, every(20*time.Millisecond))
+	s := startServer(t, withProgressInterval(20*time.Millisecond))
 	w := s.rawWatch(ctxOf(t))
-	w.create(&pb.WatchCreateRequest{Key: []byte("a"), StartRevision: 2, ProgressNotify: true}) // the writes may overtake its creation
-	w.create(&pb.WatchCreateRequest{Key: []byte("b")})                                         // has not asked for it
+	// The start revision is set, because the writes may overtake the creation of the watch.
+	w.sendCreate(&pb.WatchCreateRequest{Key: []byte("a"), StartRevision: 2, ProgressNotify: true})
+	w.sendCreate(&pb.WatchCreateRequest{Key: []byte("b")}) // This watch requests no notifications.
+	// seen[0] is the revision of the last event. seen[99] counts the notifications after the final
+	// event.
 	seen := map[int64]int64{}
 	for rev := int64(2); rev < 40; rev++ {
-		s.post("/v3/kv/put", `{"key":"YQ=="}`)
+		s.postJSON("/v3/kv/put", `{"key":"YQ=="}`)
 	}
 	for seen[0] < 39 || seen[99] < 3 {
 		r := w.recv()
@@ -73,13 +79,14 @@ func progressOfQuietWatch(t *testing.T) {
 	}
 }
 
-// While a watch catches up, progress must not claim the present.
+// progressWhileBehind checks that a watch that is catching up gets all its events before the
+// progress response.
 func progressWhileBehind(t *testing.T) {
-	s := start(t)
-	s.fill(3000)
+	s := startServer(t)
+	s.putRepeatedly(3000)
 	w := s.rawWatch(ctxOf(t))
-	w.create(&pb.WatchCreateRequest{Key: []byte("a"), StartRevision: 2})
-	w.progress()
+	w.sendCreate(&pb.WatchCreateRequest{Key: []byte("a"), StartRevision: 2})
+	w.requestProgress()
 	seen := int64(1)
 	for {
 		r := w.recv()
@@ -93,18 +100,19 @@ func progressWhileBehind(t *testing.T) {
 	}
 }
 
-// A watch gets every event, or learns at once that some are gone.
+// eventsDropped checks that a watch gets every event, or is canceled at once if some were
+// compacted.
 func eventsDropped(t *testing.T) {
-	s, ctx := start(t), ctxOf(t)
-	s.fill(50)
-	must.NoError(t, s.b.Compact(ctx, 40))
+	s, ctx := startServer(t), ctxOf(t)
+	s.putRepeatedly(50)
+	must.NoError(t, s.backend.Compact(ctx, 40))
 	w := s.rawWatch(ctx)
-	w.create(&pb.WatchCreateRequest{Key: []byte("a"), StartRevision: 39})
+	w.sendCreate(&pb.WatchCreateRequest{Key: []byte("a"), StartRevision: 39})
 	w.recv()
 	if r := w.recv(); !r.Canceled || r.CompactRevision != 40 || len(r.Events) > 0 {
 		t.Fatalf("%v", r)
 	}
-	w.create(&pb.WatchCreateRequest{Key: []byte("a"), StartRevision: 40})
+	w.sendCreate(&pb.WatchCreateRequest{Key: []byte("a"), StartRevision: 40})
 	w.recv()
 	for want := int64(40); want <= 51; {
 		for _, ev := range w.recv().Events {
@@ -116,34 +124,35 @@ func eventsDropped(t *testing.T) {
 	}
 }
 
-// A client that holds an address because of what it watches must notice that nobody
-// watches any more.
+// lostWatchIsSilent checks that watches end with an error when the Raft leader is lost. A client
+// that holds a virtual IP because of a watched key must notice that its watch has stopped.
 func lostWatchIsSilent(t *testing.T) {
-	s, ctx := start(t, timeout(100*time.Millisecond)), ctxOf(t)
-	needy := s.client().Watch(clientv3.WithRequireLeader(ctx), "a", clientv3.WithCreatedNotify())
-	next(t, needy)
-	json := s.watch(`{"create_request":{"key":"YQ=="}}`)
+	s, ctx := startServer(t, withTimeout(100*time.Millisecond)), ctxOf(t)
+	needy := s.newClient().Watch(clientv3.WithRequireLeader(ctx), "a", clientv3.WithCreatedNotify())
+	nextWatchResponse(t, needy)
+	json := s.openJSONWatch(`{"create_request":{"key":"YQ=="}}`)
 	json.next()
-	s.b.leaderless.Store(true)
-	if r := next(t, needy); !errors.Is(r.Err(), rpctypes.ErrNoLeader) {
+	s.backend.leaderless.Store(true)
+	if r := nextWatchResponse(t, needy); !errors.Is(r.Err(), rpctypes.ErrNoLeader) {
 		t.Fatalf("%+v", r)
 	}
 	json.wantBroken()
 }
 
+// cancelIsSilent checks that gRPC and JSON clients notice when a compaction cancels their watch.
 func cancelIsSilent(t *testing.T) {
-	s, ctx := start(t), ctxOf(t)
-	s.fill(5)
-	s.post("/v3/kv/compaction", `{"revision":"5"}`)
-	ch := s.client().Watch(ctx, "a", clientv3.WithRev(2))
-	if r := next(t, ch); r.Err() == nil || !r.Canceled || r.CompactRevision != 5 {
+	s, ctx := startServer(t), ctxOf(t)
+	s.putRepeatedly(5)
+	s.postJSON("/v3/kv/compaction", `{"revision":"5"}`)
+	ch := s.newClient().Watch(ctx, "a", clientv3.WithRev(2))
+	if r := nextWatchResponse(t, ch); r.Err() == nil || !r.Canceled || r.CompactRevision != 5 {
 		t.Fatalf("%+v", r)
 	}
 	if _, open := <-ch; open {
 		t.Fatal("the watch goes on")
 	}
-	json := s.watch(`{"create_request":{"key":"YQ==","start_revision":"2"}}`)
+	json := s.openJSONWatch(`{"create_request":{"key":"YQ==","start_revision":"2"}}`)
 	json.next()
-	json.nextIs("canceled")
+	json.wantNext("canceled")
 	json.wantEnd()
 }

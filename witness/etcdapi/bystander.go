@@ -8,52 +8,66 @@ import (
 	"github.com/quorate/quorate/witness/kv"
 )
 
-// bystanderWait bounds how long a watch is held back in one switchover: so much later a member steps in for a target that has died
-// at that moment. It is what Patroni would have slept.
-const bystanderWait = 2 * time.Second
+// maxBystanderDelay bounds how long the watch of a bystander is delayed in one switchover. A
+// bystander is a Patroni member that is neither the old nor the new primary. If it saw the leader
+// key disappear before the new primary has created it, it would sleep for 2 s.
+//
+// The limit equals that sleep. If the switchover target dies at that moment, a bystander takes over
+// later by at most this delay.
+const maxBystanderDelay = 2 * time.Second
 
-// bystanders is a [Backend] that knows the clusters whose keys it has.
-type bystanders interface {
-	// StoreForWatcher is Store, and whether the watcher of a prefix at an address had better wait for a later one.
+// bystanderDetector is an optional ability of a [Backend] that knows which keys belong to which
+// cluster.
+type bystanderDetector interface {
+	// StoreForWatcher returns the current store, and whether the client at the given address, which
+	// watches the prefix, should wait for a later store.
 	StoreForWatcher(prefix string, from netip.Addr) (store *kv.Store, early bool)
 }
 
-// StoreForWatcher is Store, and says whether whoever watches a prefix is a [patroni.IsSwitchoverBystander] in it.
+// StoreForWatcher returns the current store, and reports whether the client that watches a
+// cluster's prefix is a bystander of a switchover in that store; see
+// [patroni.IsSwitchoverBystander].
 func (e *RaftBackend) StoreForWatcher(prefix string, from netip.Addr) (*kv.Store, bool) {
 	s := e.State()
 	name, rest := s.ClusterOfKey(prefix)
 	return s.KV, name != "" && rest == "" && patroni.IsSwitchoverBystander(&s.Registry, s.Cluster(name), from)
 }
 
-// next returns the state that the stream is to catch up with. No event is left out or changes its place by the wait.
-func (ws *watchStream) next() *kv.Store {
-	isPatroni := ws.json && len(ws.list) == 1 // Patroni uses JSON, and has one watch.
+// nextStore returns the store whose events the stream sends next. For the watch of a switchover
+// bystander, it first waits up to maxBystanderDelay for the switchover to finish. The delay neither
+// drops nor reorders events. It also checks whether a Patroni should move to another witness.
+func (ws *watchStream) nextStore() *kv.Store {
+	isPatroni := ws.isJSON && len(ws.watches) == 1 // Patroni uses JSON, and has one watch.
 	if isPatroni {
 		ws.redirectIfNeeded()
 	}
-	backend, knows := ws.backend.(bystanders)
-	if !knows || !isPatroni {
+	backend, canDetect := ws.backend.(bystanderDetector)
+	if !canDetect || !isPatroni {
 		return ws.backend.Store()
 	}
 	ctx := ws.out.Context()
 	var limit <-chan time.Time
 	for {
 		changed := ws.backend.Changed()
-		store, early := backend.StoreForWatcher(ws.list[0].lo, ws.from)
-		if ws.waited = ws.waited && early; !early || ws.waited {
+		store, shouldWait := backend.StoreForWatcher(ws.watches[0].lo, ws.clientIP)
+		if !shouldWait {
+			ws.delayUsedUp = false // The next switchover may delay the watch again.
+			return store
+		}
+		if ws.delayUsedUp {
 			return store
 		}
 		if limit == nil {
-			limit = time.After(bystanderWait)
+			limit = time.After(maxBystanderDelay)
 		}
 		select {
 		case <-changed:
 			continue
 		case <-limit:
-		case <-ws.leader.gone():
+		case <-ws.leader.lostSignal():
 		case <-ws.stopping:
 		case <-ctx.Done():
 		}
-		ws.waited = true
+		ws.delayUsedUp = true
 	}
 }

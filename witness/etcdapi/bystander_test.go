@@ -9,13 +9,14 @@ import (
 	"github.com/quorate/quorate/witness/kv"
 )
 
-// standingBy calls it early while the key "a" is there, and tells when it is asked then.
-type standingBy struct {
+// bystanderBackend delays watchers while the key "a" exists, and signals on asked each time that it
+// does so.
+type bystanderBackend struct {
 	etcdapi.Backend
 	asked chan struct{}
 }
 
-func (b standingBy) StoreForWatcher(_ string, from netip.Addr) (*kv.Store, bool) {
+func (b bystanderBackend) StoreForWatcher(_ string, from netip.Addr) (*kv.Store, bool) {
 	store := b.Store()
 	early := store.Get("a") != nil && from.IsLoopback()
 	if early {
@@ -27,16 +28,17 @@ func (b standingBy) StoreForWatcher(_ string, from netip.Addr) (*kv.Store, bool)
 	return store, early
 }
 
-func TestABystanderHearsAllAtOnce(t *testing.T) {
+func TestBystanderReceivesDelayedEventsTogether(t *testing.T) {
 	asked := make(chan struct{}, 1)
-	s := start(t, func(s *etcdapi.Server) { s.Backend = standingBy{s.Backend, asked} })
-	w := s.watch(`{"create_request":{"key":"YQ==","range_end":"Yg=="}}`)
+	s := startServer(t, func(s *etcdapi.Server) { s.Backend = bystanderBackend{s.Backend, asked} })
+	w := s.openJSONWatch(`{"create_request":{"key":"YQ==","range_end":"Yg=="}}`)
 	w.next()
-	s.post("/v3/kv/put", `{"key":"YQ=="}`)
+	s.postJSON("/v3/kv/put", `{"key":"YQ=="}`)
 	<-asked
-	s.post("/v3/kv/deleterange", `{"key":"YQ=="}`)
-	must.Equal(t, w.events(w.next()), ":YQ==@2 DELETE:YQ==@3")
+	s.postJSON("/v3/kv/deleterange", `{"key":"YQ=="}`)
+	must.Equal(t, w.formatEvents(w.next()), ":YQ==@2 DELETE:YQ==@3")
 
-	s.post("/v3/kv/put", `{"key":"YQ=="}`) // and it stays: the wait has an end
-	must.Equal(t, w.events(w.next()), ":YQ==@4")
+	// The key stays this time, so the event arrives only because the delay is bounded.
+	s.postJSON("/v3/kv/put", `{"key":"YQ=="}`)
+	must.Equal(t, w.formatEvents(w.next()), ":YQ==@4")
 }

@@ -12,68 +12,118 @@ import (
 	"github.com/quorate/quorate/internal/connlimit"
 )
 
-// audience is who may make a call. The zero value is nobody.
-type audience int
+// accessLevel defines which clients may call a method. The zero value denies all clients.
+type accessLevel int
 
 const (
-	everybody audience = iota + 1
-	entitled           // by the keys and leases that it is about
-	admins
+	// allowAnyone requires no credentials.
+	allowAnyone       accessLevel = iota + 1
+	allowByPermission             // allowByPermission requires the permissions for the keys and leases in the request.
+	// allowAdmins requires the admin role.
+	allowAdmins
 )
 
-// calls has every call of etcd's services; one that a newer etcd brings is refused until it stands here.
-// docs/reference/permissions.md lists the resulting permissions.
-var calls = map[string]audience{
-	"Authenticate": everybody, "AuthStatus": everybody, "Status": everybody,
-	"MemberList": everybody, // Patroni before 4.1 asks for the members before it has a token
+// accessByMethod lists every method of etcd's services. A method that a newer etcd version adds is
+// denied until it is listed here. docs/reference/permissions.md lists the resulting permissions.
+var accessByMethod = map[string]accessLevel{
+	"Authenticate": allowAnyone,
+	"AuthStatus":   allowAnyone,
+	"Status":       allowAnyone,
+	"MemberList":   allowAnyone, // Patroni before 4.1 requests the member list before it has a token.
 
-	"Range": entitled, "Put": entitled, "DeleteRange": entitled, "Txn": entitled, "Watch": entitled, "Alarm": entitled,
-	"LeaseGrant": entitled, "LeaseRevoke": entitled, "LeaseKeepAlive": entitled, "LeaseTimeToLive": entitled, "LeaseLeases": entitled,
+	"Range":           allowByPermission,
+	"Put":             allowByPermission,
+	"DeleteRange":     allowByPermission,
+	"Txn":             allowByPermission,
+	"Watch":           allowByPermission,
+	"Alarm":           allowByPermission,
+	"LeaseGrant":      allowByPermission,
+	"LeaseRevoke":     allowByPermission,
+	"LeaseKeepAlive":  allowByPermission,
+	"LeaseTimeToLive": allowByPermission,
+	"LeaseLeases":     allowByPermission,
 
-	"Compact": admins, "Defragment": admins, "HashKV": admins, "MoveLeader": admins,
+	"Compact":    allowAdmins,
+	"Defragment": allowAdmins,
+	"HashKV":     allowAdmins,
+	"MoveLeader": allowAdmins,
 
-	// These tell an admin that they are not implemented.
-	"RangeStream": admins, "Hash": admins, "Snapshot": admins, "Downgrade": admins, "AuthEnable": admins, "AuthDisable": admins,
-	"MemberAdd": admins, "MemberRemove": admins, "MemberUpdate": admins, "MemberPromote": admins,
-	"UserAdd": admins, "UserGet": admins, "UserList": admins, "UserDelete": admins, "UserChangePassword": admins, "UserGrantRole": admins, "UserRevokeRole": admins,
-	"RoleAdd": admins, "RoleGet": admins, "RoleList": admins, "RoleDelete": admins, "RoleGrantPermission": admins, "RoleRevokePermission": admins,
+	// The following methods are not implemented, and report that to an admin.
+	"RangeStream":          allowAdmins,
+	"Hash":                 allowAdmins,
+	"Snapshot":             allowAdmins,
+	"Downgrade":            allowAdmins,
+	"AuthEnable":           allowAdmins,
+	"AuthDisable":          allowAdmins,
+	"MemberAdd":            allowAdmins,
+	"MemberRemove":         allowAdmins,
+	"MemberUpdate":         allowAdmins,
+	"MemberPromote":        allowAdmins,
+	"UserAdd":              allowAdmins,
+	"UserGet":              allowAdmins,
+	"UserList":             allowAdmins,
+	"UserDelete":           allowAdmins,
+	"UserChangePassword":   allowAdmins,
+	"UserGrantRole":        allowAdmins,
+	"UserRevokeRole":       allowAdmins,
+	"RoleAdd":              allowAdmins,
+	"RoleGet":              allowAdmins,
+	"RoleList":             allowAdmins,
+	"RoleDelete":           allowAdmins,
+	"RoleGrantPermission":  allowAdmins,
+	"RoleRevokePermission": allowAdmins,
 }
 
-func audienceOf(fullMethod string) audience { return calls[path.Base(fullMethod)] }
+// accessLevelOf returns the access level of a gRPC method such as "/etcdserverpb.KV/Put".
+func accessLevelOf(fullMethod string) accessLevel { return accessByMethod[path.Base(fullMethod)] }
 
-// Endpoints lists what the port serves: the full names of gRPC methods, and the paths of the pages beside them.
+// Endpoints lists everything that the etcd port serves: the full names of the gRPC methods, and the
+// paths of the plain HTTP endpoints, such as /health.
 func Endpoints() (methods, pages []string) {
 	a := new(api)
-	for service, info := range newRPC(a, nil).GetServiceInfo() {
+	for service, info := range newGRPCServer(a, nil).GetServiceInfo() {
 		for _, m := range info.Methods {
 			methods = append(methods, service+"."+m.Name)
 		}
 	}
-	return methods, slices.Collect(maps.Keys(a.pages()))
+	return methods, slices.Collect(maps.Keys(a.publicEndpoints()))
 }
 
-// refuse counts a call that an account may not make, and returns its error. key is what it is about, or "".
-func (a *api) refuse(ctx context.Context, acc *account, key string) error {
+// denyAccess records that an account lacks the permission for a call, and returns the error for the
+// client. key is the key that the call refers to, or "".
+//
+// A witness with a stale state may not know of a new permission. It returns ErrGRPCNoLeader, so
+// that the client tries another witness.
+func (a *api) denyAccess(ctx context.Context, acc *account, key string) error {
 	switch {
-	case acc.anonymous: // who is nobody yet may fetch a token
-	case key != "" && !acc.write.cover([]byte(key), nil):
-		a.authority.directory.RecordDenial(acc.name, key, remoteOf(ctx))
+	case acc.anonymous:
+		// Nothing is recorded, because an anonymous client may fetch a token and retry.
+	case key != "" && !acc.writable.coversRange([]byte(key), nil):
+		a.accounts.authenticator.RecordDenial(acc.name, key, remoteIPOf(ctx))
 	default:
-		a.denied(acc.name, "permission denied", remoteOf(ctx))
+		a.onDenied(acc.name, "permission denied", remoteIPOf(ctx))
 	}
-	if !acc.anonymous && a.behind != nil && a.behind() {
+	if !acc.anonymous && a.isStale != nil && a.isStale() {
 		return rpctypes.ErrGRPCNoLeader
 	}
-	return acc.refusal()
+	return acc.denialError()
 }
 
-// paceStranger holds back what everybody may ask, by network; but not the two calls by which a Patroni comes back, whatever
-// else runs on its host.
-func (a *api) paceStranger(ctx context.Context, req any) error {
-	_, login := req.(*pb.AuthenticateRequest)
-	if list, ok := req.(*pb.MemberListRequest); login || ok && !list.Linearizable || !a.authority.on() || a.strangers.Wait(connlimit.NetworkKey(remoteOf(ctx)), shareWait) {
+// throttlePublicCall applies the rate limit, per client network, to calls that need no credentials.
+// It delays the call, or returns ErrGRPCRequestTooManyRequests if the delay would be too long.
+//
+// The two calls with which Patroni reconnects are exempt, so that other programs on its host cannot
+// lock Patroni out. There is no limit while access control is off.
+func (a *api) throttlePublicCall(ctx context.Context, req any) error {
+	_, isLogin := req.(*pb.AuthenticateRequest)
+	list, isMemberList := req.(*pb.MemberListRequest)
+	isReconnect := isLogin || (isMemberList && !list.Linearizable)
+	if isReconnect || !a.accounts.isAuthEnabled() {
 		return nil
 	}
-	a.denied("", "too many requests", remoteOf(ctx))
+	if a.unauthenticatedRate.Wait(connlimit.NetworkKey(remoteIPOf(ctx)), maxThrottleWait) {
+		return nil
+	}
+	a.onDenied("", "too many requests", remoteIPOf(ctx))
 	return rpctypes.ErrGRPCRequestTooManyRequests
 }

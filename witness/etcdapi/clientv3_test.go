@@ -22,7 +22,7 @@ import (
 )
 
 func TestKeyspaceOverGRPC(t *testing.T) {
-	s, c, ctx := open(t)
+	s, c, ctx := startWithClient(t)
 	for i := range 5 {
 		must.Get(c.Put(ctx, fmt.Sprint("k", i), "v"))(t)
 	}
@@ -30,38 +30,47 @@ func TestKeyspaceOverGRPC(t *testing.T) {
 	if err != nil || string(put.PrevKv.Value) != "v" || put.Header.Revision != 7 || put.Header.MemberId != 7 {
 		t.Fatalf("%v %v", put, err)
 	}
-	get, err := c.Get(ctx, "k", clientv3.WithPrefix(), clientv3.WithLimit(2), clientv3.WithSort(clientv3.SortByModRevision, clientv3.SortDescend))
-	if err != nil || len(get.Kvs) != 2 || string(get.Kvs[0].Key) != "k0" || get.Count != 5 || !get.More {
+	get, err := c.Get(ctx, "k", clientv3.WithPrefix(), clientv3.WithLimit(2),
+		clientv3.WithSort(clientv3.SortByModRevision, clientv3.SortDescend))
+	if err != nil || len(get.Kvs) != 2 {
+		t.Fatalf("%v %v", get, err)
+	}
+	if string(get.Kvs[0].Key) != "k0" || get.Count != 5 || !get.More {
 		t.Fatalf("%v %v", get, err)
 	}
 	old, err := c.Get(ctx, "k0", clientv3.WithRev(2))
 	if err != nil || string(old.Kvs[0].Value) != "v" || old.Header.Revision != 7 {
 		t.Fatalf("%v %v", old, err)
 	}
-	txn, err := c.Txn(ctx).If(clientv3.Compare(clientv3.Version("k0"), "=", 2), clientv3.Compare(clientv3.LeaseValue("k0"), "=", 0)).
+	hasVersion2 := clientv3.Compare(clientv3.Version("k0"), "=", 2)
+	hasNoLease := clientv3.Compare(clientv3.LeaseValue("k0"), "=", 0)
+	txn, err := c.Txn(ctx).If(hasVersion2, hasNoLease).
 		Then(clientv3.OpPut("k9", "x"), clientv3.OpGet("k9"), clientv3.OpDelete("k1")).Else().Commit()
-	if err != nil || !txn.Succeeded || len(txn.Responses) != 3 || txn.Responses[1].GetResponseRange().Kvs[0].ModRevision != 8 ||
+	if err != nil || !txn.Succeeded || len(txn.Responses) != 3 {
+		t.Fatalf("%v %v", txn, err)
+	}
+	if txn.Responses[1].GetResponseRange().Kvs[0].ModRevision != 8 ||
 		txn.Responses[0].GetResponsePut().Header.Revision != 8 {
 		t.Fatalf("%v %v", txn, err)
 	}
-	// Reads in a transaction need no write.
-	before := s.b.txns.Load()
+	// A read-only transaction does not reach the backend's Txn.
+	before := s.backend.txns.Load()
 	read, err := c.Txn(ctx).Then(clientv3.OpGet("k9")).Commit()
-	if err != nil || read.Header.Revision != 8 || s.b.txns.Load() != before {
+	if err != nil || read.Header.Revision != 8 || s.backend.txns.Load() != before {
 		t.Fatalf("%v %v", read, err)
 	}
 	del, err := c.Delete(ctx, "", clientv3.WithFromKey(), clientv3.WithPrevKV())
 	if err != nil || del.Deleted != 5 || len(del.PrevKvs) != 5 {
 		t.Fatalf("%v %v", del, err)
 	}
-	refused(c.Put(ctx, "a", "", clientv3.WithLease(99)))(t, rpctypes.ErrLeaseNotFound)
-	refused(c.Put(ctx, "a", strings.Repeat("x", 1600<<10)))(t, rpctypes.ErrRequestTooLarge)
-	refused(c.Get(ctx, "a", clientv3.WithRev(99)))(t, rpctypes.ErrFutureRev)
+	wantError(c.Put(ctx, "a", "", clientv3.WithLease(99)))(t, rpctypes.ErrLeaseNotFound)
+	wantError(c.Put(ctx, "a", strings.Repeat("x", 1600<<10)))(t, rpctypes.ErrRequestTooLarge)
+	wantError(c.Get(ctx, "a", clientv3.WithRev(99)))(t, rpctypes.ErrFutureRev)
 }
 
 func TestLeasesOverGRPC(t *testing.T) {
 	t.Parallel()
-	s, c, ctx := open(t)
+	s, c, ctx := startWithClient(t)
 	l, err := c.Grant(ctx, 600)
 	if err != nil || l.ID == 0 || l.TTL != 600 {
 		t.Fatalf("%v %v", l, err)
@@ -79,24 +88,25 @@ func TestLeasesOverGRPC(t *testing.T) {
 		t.Fatalf("%v %v", all, err)
 	}
 	must.Get(c.Revoke(ctx, l.ID))(t)
-	refused(c.KeepAliveOnce(ctx, l.ID))(t, rpctypes.ErrLeaseNotFound)
-	if s.b.Store().Len() != 0 {
+	wantError(c.KeepAliveOnce(ctx, l.ID))(t, rpctypes.ErrLeaseNotFound)
+	if s.backend.Store().Len() != 0 {
 		t.Fatal("the key outlived its lease")
 	}
-	// A dead lease looks like one that is gone, and does not disturb the stream.
+	// To a gRPC client, a dead lease looks like one that does not exist, and it does not end the
+	// stream.
 	dead, _ := c.Grant(ctx, 600)
-	s.b.kill(t, int64(dead.ID))
-	refused(c.KeepAliveOnce(ctx, dead.ID))(t, rpctypes.ErrLeaseNotFound)
+	s.backend.markLeaseDead(t, int64(dead.ID))
+	wantError(c.KeepAliveOnce(ctx, dead.ID))(t, rpctypes.ErrLeaseNotFound)
 	short, _ := c.Grant(ctx, 1)
 	must.Get(c.Put(ctx, "b", "", clientv3.WithLease(short.ID)))(t)
-	eventually(t, "the lease of one second has ended", func() bool { return s.b.Store().Len() == 0 })
+	eventually(t, "the lease of one second has ended", func() bool { return s.backend.Store().Len() == 0 })
 }
 
-// A client with many leases does not wait for the renewal of one before the next.
+// The renewals of one stream run concurrently.
 func TestRenewalsSideBySide(t *testing.T) {
-	s, c, ctx := open(t)
+	s, c, ctx := startWithClient(t)
 	const leases = 50
-	s.b.together.Store(leases)
+	s.backend.awaitedRenewals.Store(leases)
 	var answers []<-chan *clientv3.LeaseKeepAliveResponse
 	for range leases {
 		l := must.Get(c.Grant(ctx, 600))(t)
@@ -109,8 +119,8 @@ func TestRenewalsSideBySide(t *testing.T) {
 	}
 }
 
-// next returns the next response of a watch, which must come.
-func next(t *testing.T, ch clientv3.WatchChan) clientv3.WatchResponse {
+// nextWatchResponse returns the next response of a watch, and fails the test if none arrives.
+func nextWatchResponse(t *testing.T, ch clientv3.WatchChan) clientv3.WatchResponse {
 	t.Helper()
 	select {
 	case r, ok := <-ch:
@@ -125,23 +135,23 @@ func next(t *testing.T, ch clientv3.WatchChan) clientv3.WatchResponse {
 }
 
 func TestWatchesOnOneStream(t *testing.T) {
-	_, c, ctx := open(t)
+	_, c, ctx := startWithClient(t)
 	all := c.Watch(ctx, "k", clientv3.WithPrefix(), clientv3.WithPrevKV(), clientv3.WithCreatedNotify())
-	if r := next(t, all); !r.Created || r.Header.Revision != 1 {
+	if r := nextWatchResponse(t, all); !r.Created || r.Header.Revision != 1 {
 		t.Fatalf("%+v", r)
 	}
 	subCtx, cancel := context.WithCancel(ctx)
 	deletes := c.Watch(subCtx, "k1", clientv3.WithFilterPut(), clientv3.WithCreatedNotify())
-	next(t, deletes)
+	nextWatchResponse(t, deletes)
 	future := c.Watch(ctx, "k1", clientv3.WithRev(4), clientv3.WithCreatedNotify())
-	next(t, future)
-	for _, v := range []string{"1", "2"} { // revisions 2 and 3
+	nextWatchResponse(t, future)
+	for _, v := range []string{"1", "2"} { // These are revisions 2 and 3.
 		must.Get(c.Put(ctx, "k1", v))(t)
 	}
-	must.Get(c.Delete(ctx, "k1"))(t) // 4
+	must.Get(c.Delete(ctx, "k1"))(t) // This is revision 4.
 	var events []*clientv3.Event
-	for len(events) < 3 { // a busy server sends several at once
-		events = append(events, next(t, all).Events...)
+	for len(events) < 3 { // A busy server sends several events in one response.
+		events = append(events, nextWatchResponse(t, all).Events...)
 	}
 	for i, want := range []string{"", "1", "2"} {
 		ev := events[i]
@@ -150,30 +160,35 @@ func TestWatchesOnOneStream(t *testing.T) {
 		}
 	}
 	for _, ch := range []clientv3.WatchChan{deletes, future} {
-		if r := next(t, ch); len(r.Events) != 1 || r.Events[0].Type != mvccpb.Event_DELETE || r.Events[0].Kv.ModRevision != 4 || r.Events[0].PrevKv != nil {
+		r := nextWatchResponse(t, ch)
+		if len(r.Events) != 1 {
+			t.Fatalf("%+v", r)
+		}
+		if ev := r.Events[0]; ev.Type != mvccpb.Event_DELETE || ev.Kv.ModRevision != 4 || ev.PrevKv != nil {
 			t.Fatalf("%+v", r)
 		}
 	}
 	cancel()
-	for range deletes { // ends with the cancellation, the others go on
+	for range deletes { // The canceled watch ends, and the others continue.
 	}
 	must.Get(c.Put(ctx, "k1", "3"))(t)
-	if r := next(t, future); r.Events[0].Kv.ModRevision != 5 {
+	if r := nextWatchResponse(t, future); r.Events[0].Kv.ModRevision != 5 {
 		t.Fatalf("%+v", r)
 	}
 	must.Get(c.Compact(ctx, 5))(t)
-	if r := next(t, c.Watch(ctx, "k1", clientv3.WithRev(2))); r.CompactRevision != 5 || !errors.Is(r.Err(), rpctypes.ErrCompacted) {
+	if r := nextWatchResponse(t, c.Watch(ctx, "k1", clientv3.WithRev(2))); r.CompactRevision != 5 ||
+		!errors.Is(r.Err(), rpctypes.ErrCompacted) {
 		t.Fatalf("%+v", r)
 	}
 }
 
 func TestLongCatchUpComesInOrder(t *testing.T) {
-	s, c, ctx := open(t)
+	s, c, ctx := startWithClient(t)
 	const n = 2500
-	s.fill(n)
+	s.putRepeatedly(n)
 	ch := c.Watch(ctx, "a", clientv3.WithRev(2), clientv3.WithFragment())
 	for want := int64(2); want < n+2; {
-		for _, ev := range next(t, ch).Events {
+		for _, ev := range nextWatchResponse(t, ch).Events {
 			if ev.Kv.ModRevision != want {
 				t.Fatalf("revision %d, want %d", ev.Kv.ModRevision, want)
 			}
@@ -183,39 +198,44 @@ func TestLongCatchUpComesInOrder(t *testing.T) {
 }
 
 func TestLargeRevisionsAreFragmentedOnlyIfAsked(t *testing.T) {
-	s, c, ctx := open(t)
+	s, c, ctx := startWithClient(t)
 	value := strings.Repeat("x", 1<<20)
 	l := must.Get(c.Grant(ctx, 600))(t)
 	for i := range 4 {
 		must.Get(c.Put(ctx, fmt.Sprint("k", i), value, clientv3.WithLease(l.ID)))(t)
 	}
-	// Deleted in one revision; with the previous values that is 4 MiB.
+	// The revocation deletes all keys in one revision, whose events are 4 MiB with the previous
+	// values.
 	must.Get(c.Revoke(ctx, l.ID))(t)
-	// The client joins fragments; what its messages may hold shows that there were any.
-	small := s.client(func(cfg *clientv3.Config) { cfg.MaxCallRecvMsgSize = 2 << 20 })
-	r := next(t, small.Watch(ctx, "k", clientv3.WithFragment(), clientv3.WithPrefix(), clientv3.WithPrevKV(), clientv3.WithRev(6)))
+	// The client library joins fragments. Its receive limit of 2 MiB proves that the response was
+	// fragmented.
+	small := s.newClient(func(cfg *clientv3.Config) { cfg.MaxCallRecvMsgSize = 2 << 20 })
+	fragmented := small.Watch(ctx, "k", clientv3.WithFragment(), clientv3.WithPrefix(), clientv3.WithPrevKV(),
+		clientv3.WithRev(6))
+	r := nextWatchResponse(t, fragmented)
 	if len(r.Events) != 4 {
 		t.Fatalf("%d events", len(r.Events))
 	}
 	raw := s.rawWatch(ctx, grpc.MaxCallRecvMsgSize(2<<20))
-	raw.create(&pb.WatchCreateRequest{Key: []byte("k"), RangeEnd: []byte("l"), PrevKv: true, StartRevision: 6})
+	raw.sendCreate(&pb.WatchCreateRequest{Key: []byte("k"), RangeEnd: []byte("l"), PrevKv: true, StartRevision: 6})
 	raw.recv()
-	if _, err := raw.s.Recv(); status.Code(err) != codes.ResourceExhausted {
+	if _, err := raw.stream.Recv(); status.Code(err) != codes.ResourceExhausted {
 		t.Fatalf("a message of 4 MiB came through 2 MiB: %v", err)
 	}
-	if r := next(t, c.Watch(ctx, "k", clientv3.WithPrefix(), clientv3.WithPrevKV(), clientv3.WithRev(6))); len(r.Events) != 4 {
+	unfragmented := c.Watch(ctx, "k", clientv3.WithPrefix(), clientv3.WithPrevKV(), clientv3.WithRev(6))
+	if r := nextWatchResponse(t, unfragmented); len(r.Events) != 4 {
 		t.Fatalf("%d events", len(r.Events))
 	}
 }
 
 func TestProgressNotifications(t *testing.T) {
-	_, c, ctx := open(t, every(50*time.Millisecond))
+	_, c, ctx := startWithClient(t, withProgressInterval(50*time.Millisecond))
 	quiet := c.Watch(ctx, "quiet", clientv3.WithProgressNotify())
-	if r := next(t, quiet); !r.IsProgressNotify() || r.Header.Revision != 1 {
+	if r := nextWatchResponse(t, quiet); !r.IsProgressNotify() || r.Header.Revision != 1 {
 		t.Fatalf("%+v", r)
 	}
 	must.Get(c.Put(ctx, "other", ""))(t)
-	for r := next(t, quiet); r.Header.Revision != 2; r = next(t, quiet) {
+	for r := nextWatchResponse(t, quiet); r.Header.Revision != 2; r = nextWatchResponse(t, quiet) {
 		if !r.IsProgressNotify() {
 			t.Fatalf("%+v", r)
 		}
@@ -223,7 +243,7 @@ func TestProgressNotifications(t *testing.T) {
 }
 
 func TestConcurrencyRecipes(t *testing.T) {
-	_, c, ctx := open(t)
+	_, c, ctx := startWithClient(t)
 	first := must.Get(concurrency.NewSession(c, concurrency.WithTTL(60)))(t)
 	second := must.Get(concurrency.NewSession(c, concurrency.WithTTL(60)))(t)
 	m1, m2 := concurrency.NewMutex(first, "/lock"), concurrency.NewMutex(second, "/lock")
@@ -233,7 +253,7 @@ func TestConcurrencyRecipes(t *testing.T) {
 	}
 	got := make(chan error, 1)
 	go func() { got <- m2.Lock(ctx) }()
-	must.NoError(t, first.Close()) // revokes the lease
+	must.NoError(t, first.Close()) // Closing the session revokes its lease.
 	must.NoError(t, <-got)
 	e := concurrency.NewElection(second, "/election")
 	must.NoError(t, e.Campaign(ctx, "me"))
@@ -245,30 +265,30 @@ func TestConcurrencyRecipes(t *testing.T) {
 
 func TestLeaderlessOverGRPC(t *testing.T) {
 	t.Parallel()
-	s, c, ctx := open(t, timeout(300*time.Millisecond))
+	s, c, ctx := startWithClient(t, withTimeout(300*time.Millisecond))
 	plain := c.Watch(ctx, "a", clientv3.WithCreatedNotify())
-	next(t, plain)
+	nextWatchResponse(t, plain)
 	needy := c.Watch(clientv3.WithRequireLeader(ctx), "a", clientv3.WithCreatedNotify())
-	next(t, needy)
-	s.b.leaderless.Store(true)
-	if r := next(t, needy); !errors.Is(r.Err(), rpctypes.ErrNoLeader) {
+	nextWatchResponse(t, needy)
+	s.backend.leaderless.Store(true)
+	if r := nextWatchResponse(t, needy); !errors.Is(r.Err(), rpctypes.ErrNoLeader) {
 		t.Fatalf("%+v %v", r, r.Err())
 	}
-	refused(c.Get(clientv3.WithRequireLeader(ctx), "a", clientv3.WithSerializable()))(t, rpctypes.ErrNoLeader)
-	refused(c.Put(ctx, "a", ""))(t, rpctypes.ErrNoLeader)
+	wantError(c.Get(clientv3.WithRequireLeader(ctx), "a", clientv3.WithSerializable()))(t, rpctypes.ErrNoLeader)
+	wantError(c.Put(ctx, "a", ""))(t, rpctypes.ErrNoLeader)
 	st, err := c.Status(ctx, s.addr)
 	if err != nil || st.Leader != 0 || len(st.Errors) != 1 {
 		t.Fatalf("%v %v", st, err)
 	}
-	s.b.leaderless.Store(false)
+	s.backend.leaderless.Store(false)
 	must.Get(c.Put(ctx, "a", ""))(t)
-	if r := next(t, plain); len(r.Events) != 1 {
+	if r := nextWatchResponse(t, plain); len(r.Events) != 1 {
 		t.Fatalf("the watch that does not require a leader was not resumed: %+v", r)
 	}
 }
 
 func TestMaintenanceAndCluster(t *testing.T) {
-	s, c, ctx := open(t)
+	s, c, ctx := startWithClient(t)
 	if err := c.Sync(ctx); err != nil || c.Endpoints()[0] != "http://"+s.addr {
 		t.Fatalf("%v %v", c.Endpoints(), err)
 	}
@@ -291,21 +311,21 @@ func TestMaintenanceAndCluster(t *testing.T) {
 	if _, err := c.MemberAdd(ctx, []string{"http://127.0.0.1:1"}); err == nil {
 		t.Fatal("a member was added over the etcd API")
 	}
-	// A password that nobody asked for does not keep a client out.
-	p := s.client(as("patroni", "secret"))
+	// A client with a password can connect while access control is off.
+	p := s.newClient(withLogin("patroni", "secret"))
 	must.Get(p.Get(ctx, "a"))(t)
 }
 
-// A put that is wrong in two ways gets etcd's answer: outside of a transaction that is
-// about the lease, in one about the key.
+// A put with both an unknown lease and a missing key fails as in etcd. The error is about the lease
+// outside a transaction, and about the key inside one.
 func TestUnknownLeaseComesFirst(t *testing.T) {
-	s, c, ctx := open(t)
+	s, c, ctx := startWithClient(t)
 	put := clientv3.OpPut("absent", "", clientv3.WithLease(99), clientv3.WithIgnoreValue())
-	refused(c.Do(ctx, put))(t, rpctypes.ErrLeaseNotFound)
-	refused(c.Txn(ctx).Then(put).Commit())(t, rpctypes.ErrKeyNotFound)
-	// A new leader may count some time on top; a client is never told of it.
+	wantError(c.Do(ctx, put))(t, rpctypes.ErrLeaseNotFound)
+	wantError(c.Txn(ctx).Then(put).Commit())(t, rpctypes.ErrKeyNotFound)
+	// A new Raft leader may extend a lease, but the reported TTL never exceeds the granted one.
 	l := must.Get(c.Grant(ctx, 60))(t)
-	s.b.extra.Store(5)
+	s.backend.extraTTL.Store(5)
 	if r, err := c.TimeToLive(ctx, l.ID); err != nil || r.TTL != 60 {
 		t.Errorf("%v %v", r, err)
 	}

@@ -11,7 +11,9 @@ import (
 func TestMessagesAreReadWholeAndOnDemand(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const message = "\x00\x00\x00\x00\x02ab"
-		_, body := readOnDemand(httptest.NewRequest("POST", "/", iotest.OneByteReader(strings.NewReader(strings.Repeat(message, 9)))), nil)
+		_, body := readOnDemand(
+			httptest.NewRequest("POST", "/", iotest.OneByteReader(strings.NewReader(strings.Repeat(message, 9)))), nil,
+		)
 		defer body.Close()
 		read := make(chan string, 99)
 		go func() {
@@ -24,7 +26,7 @@ func TestMessagesAreReadWholeAndOnDemand(t *testing.T) {
 			if synctest.Wait(); len(read) != 1 || <-read != message {
 				t.Fatal("not one whole message")
 			}
-			body.asked <- struct{}{}
+			body.requested <- struct{}{}
 		}
 	})
 }

@@ -13,8 +13,8 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// brokenRules are what a server might get wrong. Each changes a request before it is
-// sent (res is nil) or a reply.
+// brokenRules simulates bugs that a server might have. Each function is called before a request is
+// sent, with a nil res, and again with the response. It modifies the request or the response.
 var brokenRules = map[string]func(req, res any){
 	"the header of a range shows the revision that was asked for": func(req, res any) {
 		if r, ok := req.(*pb.RangeRequest); ok && res != nil && r.Revision > 0 {
@@ -27,7 +27,11 @@ var brokenRules = map[string]func(req, res any){
 		}
 	},
 	"a put keeps the lease of its key": func(req, res any) {
-		if r, ok := req.(*pb.PutRequest); ok && res == nil && r.Lease == 0 && r.Key != nil && string(r.Key) != string(marker) {
+		r, ok := req.(*pb.PutRequest)
+		if !ok || res != nil {
+			return
+		}
+		if r.Lease == 0 && r.Key != nil && string(r.Key) != string(marker) {
 			r.IgnoreLease = true
 		}
 	},
@@ -55,11 +59,19 @@ var brokenRules = map[string]func(req, res any){
 	},
 }
 
-// bend connects to ours through a rule that is broken.
-func bend(t *testing.T, addr string, broken func(req, res any)) *grpc.ClientConn {
+// dialWithBrokenRule connects to our server through interceptors that apply one of the brokenRules.
+func dialWithBrokenRule(t *testing.T, addr string, broken func(req, res any)) *grpc.ClientConn {
 	return dial(t, addr,
-		grpc.WithUnaryInterceptor(func(ctx context.Context, method string, req, res any, cc *grpc.ClientConn, next grpc.UnaryInvoker, opts ...grpc.CallOption) error {
-			req = proto.Clone(req.(proto.Message)) // etcd gets the same one
+		grpc.WithUnaryInterceptor(func(
+			ctx context.Context,
+			method string,
+			req, res any,
+			cc *grpc.ClientConn,
+			next grpc.UnaryInvoker,
+			opts ...grpc.CallOption,
+		) error {
+			// The original request also goes to etcd, and must not be modified.
+			req = proto.Clone(req.(proto.Message))
 			broken(req, nil)
 			err := next(ctx, method, req, res, cc, opts...)
 			if err == nil {
@@ -67,18 +79,26 @@ func bend(t *testing.T, addr string, broken func(req, res any)) *grpc.ClientConn
 			}
 			return err
 		}),
-		grpc.WithStreamInterceptor(func(ctx context.Context, d *grpc.StreamDesc, cc *grpc.ClientConn, method string, next grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+		grpc.WithStreamInterceptor(func(
+			ctx context.Context,
+			d *grpc.StreamDesc,
+			cc *grpc.ClientConn,
+			method string,
+			next grpc.Streamer,
+			opts ...grpc.CallOption,
+		) (grpc.ClientStream, error) {
 			s, err := next(ctx, d, cc, method, opts...)
-			return &bentStream{s, broken}, err
+			return &brokenStream{s, broken}, err
 		}))
 }
 
-type bentStream struct {
+// brokenStream applies a broken rule to every received message.
+type brokenStream struct {
 	grpc.ClientStream
 	broken func(req, res any)
 }
 
-func (b *bentStream) RecvMsg(m any) error {
+func (b *brokenStream) RecvMsg(m any) error {
 	err := b.ClientStream.RecvMsg(m)
 	if err == nil {
 		b.broken(nil, m)

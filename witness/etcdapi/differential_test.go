@@ -30,25 +30,31 @@ import (
 var seed = flag.Uint64("seed", 0, "seed of TestDifferential; 0 picks one and prints it")
 
 const (
-	differentialOps    = 200_000 // of all shards; -ops overrides it
+	differentialOps    = 200_000 // differentialOps is the total for all shards. The flag -ops overrides it.
 	differentialShards = 6
 )
 
-// TestDifferential sends the same random requests to a real etcd and to ours, over
-// the wire, and compares every field of every reply, and the events of watches that
-// are open meanwhile. Each shard has an etcd process of its own.
+// TestDifferential sends the same random requests to a real etcd and to our server over the
+// network. It compares every field of every response, and the events of open watches. Each shard
+// has its own etcd process.
 //
-// What is left out on purpose, because etcd leaves it open or is wrong: the order of
-// keys that are equal in what is sorted by (more than twelve elements), a delete from
-// a key on that meets a put in one transaction, deletions at the compacted revision
-// (etcd#18089), unknown sort orders (refused since 3.5 only), and progress on request (etcd 3.4 sends it too early).
+// These cases are excluded, because etcd's behavior is unspecified or wrong:
+//
+//   - the order of keys with equal sort values, for more than twelve elements
+//   - an open-ended delete that overlaps a put in the same transaction
+//   - deletions at the compacted revision (etcd#18089)
+//   - unknown sort orders, which etcd rejects only since 3.5
+//   - progress requests, to which etcd 3.4 responds too early
 func TestDifferential(t *testing.T) {
 	ops := *operations
-	n := cmp.Or(*seed, rand.Uint64())
+	n := *seed
+	if n == 0 {
+		n = rand.Uint64()
+	}
 	t.Logf("to repeat: -seed %d", n)
-	var pairs []*pair
+	var pairs []*serverPair
 	for shard := range differentialShards {
-		pairs = append(pairs, newPair(t, n, uint64(shard), start(t).dial()))
+		pairs = append(pairs, newPair(t, n, uint64(shard), startServer(t).dialGRPC()))
 	}
 	var g errgroup.Group
 	for shard, p := range pairs {
@@ -64,17 +70,19 @@ func TestDifferential(t *testing.T) {
 	}
 	var requests, refused, events int
 	for _, p := range pairs {
-		requests, refused, events = requests+p.step, refused+p.refused, events+p.events
+		requests += p.step
+		refused += p.refused
+		events += p.events
 	}
 	t.Logf("%d requests compared, %d of them refused by both, and %d events of watches", requests, refused, events)
 }
 
-// TestDifferentialSeesABrokenRule is the negative control: a server of ours that
-// breaks one rule of etcd must be found out.
+// TestDifferentialSeesABrokenRule is the negative control. The comparison must detect a server that
+// breaks one rule of etcd.
 func TestDifferentialSeesABrokenRule(t *testing.T) {
 	for name, broken := range brokenRules {
 		t.Run(name, func(t *testing.T) {
-			p := newPair(t, 1, 0, bend(t, start(t).addr, broken))
+			p := newPair(t, 1, 0, dialWithBrokenRule(t, startServer(t).addr, broken))
 			err := p.run(20_000)
 			if err == nil {
 				t.Fatalf("not noticed in %d requests", p.step)
@@ -84,13 +92,13 @@ func TestDifferentialSeesABrokenRule(t *testing.T) {
 	}
 }
 
-// peer is one of the two servers.
+// peer holds the clients for one of the two compared servers.
 type peer struct {
-	kv     pb.KVClient
-	lease  pb.LeaseClient
-	watch  pb.WatchClient
-	renew  pb.Lease_LeaseKeepAliveClient
-	follow *follower
+	kv       pb.KVClient
+	lease    pb.LeaseClient
+	watch    pb.WatchClient
+	renew    pb.Lease_LeaseKeepAliveClient
+	recorder *watchRecorder
 }
 
 func newPeer(t *testing.T, conn *grpc.ClientConn) *peer {
@@ -99,68 +107,80 @@ func newPeer(t *testing.T, conn *grpc.ClientConn) *peer {
 	return p
 }
 
-// pair is the two servers that are given the same requests.
-type pair struct {
+// serverPair is a real etcd and our server, which receive the same requests.
+type serverPair struct {
 	*testing.T
-	r          *rand.Rand
+	random     *rand.Rand
 	etcd, ours *peer
 
-	rev, compacted int64 // from the replies
-	step           int   // requests so far
-	refused        int   // with the same error
-	events         int   // of watches
+	rev, compacted int64 // rev and compacted are the current and the compacted revision.
+	step           int   // step counts the requests.
+	refused        int   // refused counts the requests that both servers rejected with the same error.
+	events         int   // events counts the compared watch events.
 }
 
-func newPair(t *testing.T, seed, shard uint64, ours *grpc.ClientConn) *pair {
-	return &pair{T: t, r: rand.New(rand.NewPCG(seed, shard)), etcd: newPeer(t, startEtcd(t)), ours: newPeer(t, ours), rev: 1}
+func newPair(t *testing.T, seed, shard uint64, ours *grpc.ClientConn) *serverPair {
+	return &serverPair{
+		T:      t,
+		random: rand.New(rand.NewPCG(seed, shard)),
+		etcd:   newPeer(t, startEtcd(t)),
+		ours:   newPeer(t, ours),
+		rev:    1,
+	}
 }
 
-// run sends requests until one is answered differently.
-func (p *pair) run(requests int) error {
+// run sends the given number of random requests, and returns an error at the first difference
+// between the servers.
+func (p *serverPair) run(requests int) error {
 	for p.step < requests {
-		if err := p.one(); err != nil {
+		if err := p.compareRandomRequest(); err != nil {
 			return fmt.Errorf("request %d: %w", p.step, err)
 		}
 	}
 	return p.compareEvents()
 }
 
-func (p *pair) one() error {
-	switch n := p.r.IntN(1000); {
+// compareRandomRequest sends one random request to both servers and compares the responses. In 1%
+// of the calls, it compares the watch events and compacts both servers instead.
+func (p *serverPair) compareRandomRequest() error {
+	switch n := p.random.IntN(1000); {
 	case n < 330:
-		return both(p, p.txn(2), p.etcd.kv.Txn, p.ours.kv.Txn)
+		return compareCall(p, p.randomTxn(2), p.etcd.kv.Txn, p.ours.kv.Txn)
 	case n < 560:
-		return both(p, p.rangeRequest(), p.etcd.kv.Range, p.ours.kv.Range)
+		return compareCall(p, p.randomRange(), p.etcd.kv.Range, p.ours.kv.Range)
 	case n < 660:
-		return both(p, p.put(), p.etcd.kv.Put, p.ours.kv.Put)
+		return compareCall(p, p.randomPut(), p.etcd.kv.Put, p.ours.kv.Put)
 	case n < 720:
-		return both(p, p.delete(), p.etcd.kv.DeleteRange, p.ours.kv.DeleteRange)
+		return compareCall(p, p.randomDelete(), p.etcd.kv.DeleteRange, p.ours.kv.DeleteRange)
 	case n < 780:
-		return both(p, p.grant(), p.etcd.lease.LeaseGrant, p.ours.lease.LeaseGrant)
+		return compareCall(p, p.randomGrant(), p.etcd.lease.LeaseGrant, p.ours.lease.LeaseGrant)
 	case n < 820:
-		return both(p, &pb.LeaseRevokeRequest{ID: p.leaseID()}, p.etcd.lease.LeaseRevoke, p.ours.lease.LeaseRevoke)
+		return compareCall(p, &pb.LeaseRevokeRequest{ID: p.randomLeaseID()}, p.etcd.lease.LeaseRevoke,
+			p.ours.lease.LeaseRevoke)
 	case n < 860:
-		r := &pb.LeaseTimeToLiveRequest{ID: p.leaseID(), Keys: p.r.IntN(2) == 0}
-		return both(p, r, p.etcd.lease.LeaseTimeToLive, p.ours.lease.LeaseTimeToLive)
+		r := &pb.LeaseTimeToLiveRequest{ID: p.randomLeaseID(), Keys: p.random.IntN(2) == 0}
+		return compareCall(p, r, p.etcd.lease.LeaseTimeToLive, p.ours.lease.LeaseTimeToLive)
 	case n < 880:
-		return both(p, &pb.LeaseLeasesRequest{}, p.etcd.lease.LeaseLeases, p.ours.lease.LeaseLeases)
+		return compareCall(p, &pb.LeaseLeasesRequest{}, p.etcd.lease.LeaseLeases, p.ours.lease.LeaseLeases)
 	case n < 960:
-		return both(p, &pb.LeaseKeepAliveRequest{ID: p.leaseID()}, p.etcd.keepAlive, p.ours.keepAlive)
+		return compareCall(p, &pb.LeaseKeepAliveRequest{ID: p.randomLeaseID()}, p.etcd.keepAlive, p.ours.keepAlive)
 	case n < 990:
-		return both(p, &pb.TxnRequest{Success: []*pb.RequestOp{p.write()}}, p.etcd.kv.Txn, p.ours.kv.Txn)
+		return compareCall(p, &pb.TxnRequest{Success: []*pb.RequestOp{p.randomWriteOp()}}, p.etcd.kv.Txn, p.ours.kv.Txn)
 	}
-	if err := p.compareEvents(); err != nil { // what is about to be forgotten
+	if err := p.compareEvents(); err != nil { // Compare the events before the compaction discards them.
 		return err
 	}
 	if err := p.compareCompact(); err != nil {
 		return err
 	}
-	return p.goOn()
+	return p.continueOrReopenWatches()
 }
 
-// both sends a request to the two servers at once, and compares the replies, or the errors by
-// code and text.
-func both[Req proto.Message, Res headed](p *pair, req Req, askEtcd, askOurs func(context.Context, Req, ...grpc.CallOption) (Res, error)) error {
+// compareCall sends a request to both servers concurrently. It returns an error if the responses
+// differ, or if the errors differ in code or text.
+func compareCall[Req proto.Message, Res responseWithHeader](
+	p *serverPair, req Req, askEtcd, askOurs func(context.Context, Req, ...grpc.CallOption) (Res, error),
+) error {
 	p.step++
 	var etcd Res
 	var asking errgroup.Group
@@ -169,58 +189,71 @@ func both[Req proto.Message, Res headed](p *pair, req Req, askEtcd, askOurs func
 		return err
 	})
 	ours, err := askOurs(p.Context(), req)
-	a, b := status.Convert(asking.Wait()), status.Convert(err)
-	if a.Code() != b.Code() || a.Message() != b.Message() {
-		return fmt.Errorf("etcd says %q %s, we say %q %s to\n%s", a.Message(), a.Code(), b.Message(), b.Code(), show(req))
+	etcdStatus := status.Convert(asking.Wait())
+	ourStatus := status.Convert(err)
+	if etcdStatus.Code() != ourStatus.Code() || etcdStatus.Message() != ourStatus.Message() {
+		request := formatMessage(req)
+		return fmt.Errorf("etcd says %q %s, we say %q %s to\n%s",
+			etcdStatus.Message(), etcdStatus.Code(), ourStatus.Message(), ourStatus.Code(), request)
 	}
 	if err != nil {
 		p.refused++
 		return nil
 	}
-	return p.same(req, etcd, ours)
+	return p.compareResponses(req, etcd, ours)
 }
 
-// headed is a reply with a header.
-type headed interface {
+// responseWithHeader is any etcd response.
+type responseWithHeader interface {
 	proto.Message
 	GetHeader() *pb.ResponseHeader
 }
 
-// same compares two replies, but for who sent them and in which term.
-func (p *pair) same(req proto.Message, etcd, ours headed) error {
-	for _, m := range [...]headed{etcd, ours} {
+// compareResponses returns an error if two responses differ. It ignores the IDs of the servers, the
+// Raft term, the elapsed part of a TTL, and the order of leases and of their keys.
+func (p *serverPair) compareResponses(req proto.Message, etcd, ours responseWithHeader) error {
+	for _, m := range [...]responseWithHeader{etcd, ours} {
 		h := m.GetHeader()
-		if h == nil || h.ClusterId == 0 || h.MemberId == 0 || h.RaftTerm == 0 {
-			return fmt.Errorf("no header in\n%s", show(m))
+		if h.GetClusterId() == 0 || h.MemberId == 0 || h.RaftTerm == 0 { // GetClusterId returns 0 for a nil header.
+			return fmt.Errorf("no header in\n%s", formatMessage(m))
 		}
-		h.ClusterId, h.MemberId, h.RaftTerm = 0, 0, 0
+		h.ClusterId = 0
+		h.MemberId = 0
+		h.RaftTerm = 0
 		if res, is := m.(*pb.LeaseTimeToLiveResponse); is {
-			slices.SortFunc(res.Keys, bytes.Compare) // etcd has no order
+			slices.SortFunc(res.Keys, bytes.Compare) // etcd returns the keys in no fixed order.
 			if res.TTL > 0 && res.TTL <= res.GrantedTTL {
-				res.TTL = res.GrantedTTL // some of it has passed
+				res.TTL = res.GrantedTTL // The elapsed time differs between the servers.
 			}
 		}
 	}
 	if res, is := etcd.(*pb.LeaseLeasesResponse); is {
-		slices.SortFunc(res.Leases, func(a, b *pb.LeaseStatus) int { return cmp.Compare(a.ID, b.ID) }) // by expiry
+		// etcd sorts the leases by expiry.
+		slices.SortFunc(res.Leases, func(a, b *pb.LeaseStatus) int { return cmp.Compare(a.ID, b.ID) })
 	}
 	if !proto.Equal(etcd, ours) {
-		return fmt.Errorf("to\n%s\netcd says\n%s\nwe say\n%s", show(req), show(etcd), show(ours))
+		return fmt.Errorf("to\n%s\netcd says\n%s\nwe say\n%s",
+			formatMessage(req), formatMessage(etcd), formatMessage(ours))
 	}
 	p.rev = max(p.rev, ours.GetHeader().Revision)
 	return nil
 }
 
-func (s *peer) keepAlive(_ context.Context, r *pb.LeaseKeepAliveRequest, _ ...grpc.CallOption) (*pb.LeaseKeepAliveResponse, error) {
+// keepAlive performs one renewal on the shared stream, with the signature of a unary call.
+func (s *peer) keepAlive(
+	_ context.Context, r *pb.LeaseKeepAliveRequest, _ ...grpc.CallOption,
+) (*pb.LeaseKeepAliveResponse, error) {
 	if err := s.renew.Send(r); err != nil {
 		return nil, err
 	}
 	return s.renew.Recv()
 }
 
-func (p *pair) compareCompact() error {
-	r, refused := &pb.CompactionRequest{Revision: 1 + max(0, p.rev-20) + p.r.Int64N(24)}, p.refused
-	err := both(p, r, p.etcd.kv.Compact, p.ours.kv.Compact)
+// compareCompact compacts both servers at a random revision near the current one, and records that
+// revision if they accept it.
+func (p *serverPair) compareCompact() error {
+	r, refused := &pb.CompactionRequest{Revision: 1 + max(0, p.rev-20) + p.random.Int64N(24)}, p.refused
+	err := compareCall(p, r, p.etcd.kv.Compact, p.ours.kv.Compact)
 	if p.refused == refused {
 		p.compacted = r.Revision
 	}
@@ -243,18 +276,19 @@ func startEtcd(t *testing.T) *grpc.ClientConn {
 		"--initial-cluster", "e1=http://"+peer, "--log-level", "error")
 	cmd.Stdout, cmd.Stderr = out, out
 	t.Cleanup(func() { _ = out.Close() })
-	spawn(t, cmd)
+	startProcess(t, cmd)
 	conn := dial(t, client)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	if _, err := pb.NewKVClient(conn).Range(ctx, &pb.RangeRequest{Key: []byte("x")}, grpc.WaitForReady(true)); err != nil {
+	if _, err := pb.NewKVClient(conn).Range(ctx, &pb.RangeRequest{Key: []byte("x")}, grpc.WaitForReady(true)); err !=
+		nil {
 		log, _ := os.ReadFile(out.Name())
 		t.Fatalf("etcd does not answer: %v\n%s", err, log)
 	}
 	return conn
 }
 
-func show(m proto.Message) string {
+func formatMessage(m proto.Message) string {
 	return prototext.MarshalOptions{Multiline: true, Indent: " "}.Format(m)
 }
 

@@ -1,20 +1,19 @@
-// Package etcdapi serves the etcd v3 API on one TCP port: gRPC for etcd clients and
-// the JSON gateway that Patroni speaks, over a [Backend] that owns the replicated
-// state. What is served, and where it differs from etcd on purpose, is described in
-// docs/reference/etcd.md.
+// Package etcdapi serves the etcd v3 API on one TCP port: gRPC for etcd clients, and the JSON
+// gateway for Patroni. A [Backend] owns the replicated state. docs/reference/etcd.md describes the
+// supported calls and the deliberate differences from etcd.
 //
-// The services and the gateway are etcd's own generated code; this package holds
-// the behaviour behind them. Reads that allow it and all watches are answered from
-// the local state; everything else goes through the Backend to the leader.
-// Start with server.go and keyspace.go; watch.go is the hard part.
+// The service definitions and the gateway are etcd's own generated code, and this package
+// implements the behavior behind them. Serializable reads and all watches are served from the local
+// state. All other calls go through the Backend to the Raft leader. Start reading with server.go
+// and keyspace.go. The most complex file is watch.go.
 //
 // Two rules shape the code:
 //
-//   - A client is never told that a lease lives unless the Backend has just
-//     confirmed it. In JSON a dead lease has no TTL field at all, because Patroni
-//     takes the string "0" for true.
-//   - A node without a leader must lose its JSON clients at once. Patroni before
-//     4.0.6 retries an "unavailable" reply on the same node until it gives up
-//     leadership, but changes nodes when a connection breaks: so connections are
-//     aborted ([http.ErrAbortHandler]) where a gRPC client gets code Unavailable.
+//   - A client is never told that a lease is alive unless the Backend has just confirmed that. In
+//     JSON, an expired lease has no TTL field at all, because Patroni treats the string "0" as
+//     true.
+//   - A witness without a Raft leader must make its JSON clients leave at once. Patroni before
+//     4.0.6 retries an "unavailable" response on the same server until it gives up leadership, but
+//     it changes servers when a connection breaks. JSON connections are therefore aborted
+//     ([http.ErrAbortHandler]) where a gRPC client gets the code Unavailable.
 package etcdapi

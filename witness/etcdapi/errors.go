@@ -11,7 +11,8 @@ import (
 	"github.com/quorate/quorate/witness/kv"
 )
 
-// toStatus is the one table from errors of the state to what etcd sends.
+// toStatus converts an error of the Backend or of package kv to the gRPC status that etcd would
+// return. It returns nil and existing gRPC statuses unchanged.
 func toStatus(err error) error {
 	for _, e := range [...]struct{ from, to error }{
 		{kv.ErrEmptyKey, rpctypes.ErrGRPCEmptyKey},
@@ -37,7 +38,7 @@ func toStatus(err error) error {
 		}
 	}
 	if errors.Is(err, ErrLeaderKeyProtected) {
-		return guardStatus(err)
+		return leaderKeyRejection(err)
 	}
 	if _, ok := status.FromError(err); ok {
 		return err
@@ -45,14 +46,14 @@ func toStatus(err error) error {
 	return status.Error(codes.Unknown, err.Error())
 }
 
-// guardStatus is the refusal of a change to a guarded leader key.
+// leaderKeyRejection returns the status for a rejected change to a leader key, which is the etcd
+// key that names the primary. The code must be one that makes Patroni demote itself.
 //
-// The code decides what Patroni 3.0.2 does in its leader update, which puts `leader`
-// without a compare when its lease has changed. Codes that it does not repeat
-// (NotFound, PermissionDenied, InvalidArgument) raise an exception that is swallowed
-// right there, and the update counts as a success: the node would go on as leader.
-// FailedPrecondition is one of the three codes that it repeats until retry_timeout;
-// the exception of the last attempt is not swallowed, and the node demotes itself.
-func guardStatus(err error) error {
+// After its lease has changed, Patroni 3.0.2 puts `leader` without a compare. Codes that it does
+// not retry (NotFound, PermissionDenied, InvalidArgument) raise an exception that Patroni swallows,
+// so the update counts as a success and the member would stay primary. FailedPrecondition is one of
+// the three codes that Patroni retries until retry_timeout. The exception of the last attempt is
+// not swallowed, and the member demotes itself.
+func leaderKeyRejection(err error) error {
 	return status.Error(codes.FailedPrecondition, "quorate: "+err.Error())
 }

@@ -17,7 +17,7 @@ import (
 	"github.com/quorate/quorate/witness/etcdapi"
 )
 
-// etcdctl is Debian's client with the arguments that every call has.
+// etcdctl runs Debian's etcdctl with a set of common arguments.
 type etcdctl struct {
 	*testing.T
 	bin  string
@@ -39,7 +39,7 @@ func (c *etcdctl) command(args ...string) *exec.Cmd {
 	return cmd
 }
 
-// run returns what a call prints, which must succeed.
+// run runs a command that must succeed, and returns its output.
 func (c *etcdctl) run(stdin string, args ...string) string {
 	c.Helper()
 	cmd := c.command(args...)
@@ -51,8 +51,8 @@ func (c *etcdctl) run(stdin string, args ...string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// refused runs a call that must fail, and returns what it says.
-func (c *etcdctl) refused(args ...string) string {
+// runFailing runs a command that must fail, and returns its output.
+func (c *etcdctl) runFailing(args ...string) string {
 	c.Helper()
 	out, err := c.command(args...).CombinedOutput()
 	if err == nil {
@@ -61,16 +61,16 @@ func (c *etcdctl) refused(args ...string) string {
 	return string(out)
 }
 
-// prints wants a call to print just this.
-func (c *etcdctl) prints(want string, args ...string) {
+// wantOutput checks that a command prints exactly want.
+func (c *etcdctl) wantOutput(want string, args ...string) {
 	c.Helper()
 	if got := c.run("", args...); got != want {
 		c.Fatalf("etcdctl %v: got %q, want %q", args, got, want)
 	}
 }
 
-// says wants a text in what was printed.
-func says(t *testing.T, out, text string) {
+// wantContains checks that the output contains the text.
+func wantContains(t *testing.T, out, text string) {
 	t.Helper()
 	if !strings.Contains(out, text) {
 		t.Fatalf("no %q in %s", text, out)
@@ -79,7 +79,7 @@ func says(t *testing.T, out, text string) {
 
 // TestEtcdctl drives the API with Debian's etcdctl.
 func TestEtcdctl(t *testing.T) {
-	s := start(t)
+	s := startServer(t)
 	c := newEtcdctl(t, "--endpoints", s.addr)
 	ctl := c.run
 	want := func(want, got string) {
@@ -93,49 +93,50 @@ func TestEtcdctl(t *testing.T) {
 	want("SUCCESS\n\nOK\n\nfoo\nbaz", ctl("val(\"foo\") = \"bar\"\n\nput foo baz\nget foo\n\nget foo\n\n", "txn"))
 	want("foo\nbar", ctl("", "get", "foo", "--rev", "2"))
 	granted := ctl("", "lease", "grant", "100")
-	says(t, granted, "granted with TTL(100s)")
+	wantContains(t, granted, "granted with TTL(100s)")
 	id := strings.Fields(granted)[1]
 	ctl("", "put", "--lease", id, "leased", "x")
-	says(t, ctl("", "lease", "timetolive", id, "--keys"), "attached keys([leased])")
-	says(t, ctl("", "lease", "keep-alive", "--once", id), "keepalived with TTL(100)")
-	says(t, ctl("", "lease", "list"), id)
+	wantContains(t, ctl("", "lease", "timetolive", id, "--keys"), "attached keys([leased])")
+	wantContains(t, ctl("", "lease", "keep-alive", "--once", id), "keepalived with TTL(100)")
+	wantContains(t, ctl("", "lease", "list"), id)
 	ctl("", "lease", "revoke", id)
 	want("", ctl("", "get", "leased"))
 	want("locked", ctl("", "lock", "name", "echo", "locked"))
 	want("1", ctl("", "del", "foo"))
 	want("compacted revision 3", ctl("", "compaction", "3"))
-	says(t, ctl("", "member", "list"), "started, w1,")
-	says(t, ctl("", "endpoint", "status"), "3.6.0")
-	says(t, ctl("", "endpoint", "health"), "is healthy")
-	says(t, ctl("", "endpoint", "hashkv"), s.addr)
+	wantContains(t, ctl("", "member", "list"), "started, w1,")
+	wantContains(t, ctl("", "endpoint", "status"), "3.6.0")
+	wantContains(t, ctl("", "endpoint", "health"), "is healthy")
+	wantContains(t, ctl("", "endpoint", "hashkv"), s.addr)
 	want("", ctl("", "alarm", "list"))
 
 	want("", ctl("", "alarm", "disarm"))
-	says(t, ctl("", "defrag"), "Finished defragmenting")
-	says(t, ctl("", "move-leader", "7"), "Leadership transferred")
-	lines := c.stream("watch", "foo", "--rev", "4")
+	wantContains(t, ctl("", "defrag"), "Finished defragmenting")
+	wantContains(t, ctl("", "move-leader", "7"), "Leadership transferred")
+	lines := c.startStream("watch", "foo", "--rev", "4")
 	want("DELETE", lines())
 	want("foo", lines())
-	// A candidate holds what it won until it is stopped.
-	lines = c.stream("elect", "demo", "me")
+	// The winner of an election stays leader until it is stopped.
+	lines = c.startStream("elect", "demo", "me")
 	if key := lines(); !strings.HasPrefix(key, "demo/") {
 		t.Fatal(key)
 	}
 	want("me", lines())
-	c.stream("elect", "demo", "you")
-	listen := c.stream("elect", "--listen", "demo")
+	c.startStream("elect", "demo", "you")
+	listen := c.startStream("elect", "--listen", "demo")
 	if key := listen(); !strings.HasPrefix(key, "demo/") {
 		t.Fatal(key)
 	}
 	want("me", listen())
 }
 
-// stream starts a call that goes on until the test ends, and returns its next line.
-func (c *etcdctl) stream(args ...string) func() string {
+// startStream starts a command that runs until the test ends, and returns a function that reads its
+// next line of output.
+func (c *etcdctl) startStream(args ...string) func() string {
 	c.Helper()
 	cmd := c.command(args...)
 	out := must.Get(cmd.StdoutPipe())(c)
-	spawn(c.T, cmd)
+	startProcess(c.T, cmd)
 	lines := bufio.NewScanner(out)
 	return func() string {
 		c.Helper()
@@ -146,74 +147,87 @@ func (c *etcdctl) stream(args ...string) func() string {
 	}
 }
 
-// TestEtcdctlDatascale: the check reads how much memory the server has, at the address for clients.
+// TestEtcdctlDatascale runs `etcdctl check datascale`, which reads the memory usage of the server
+// from the client port.
 func TestEtcdctlDatascale(t *testing.T) {
-	s := start(t)
-	says(t, newEtcdctl(t, "--endpoints", s.addr).run("", "check", "datascale", "--load", "s"), "PASS: Approximate system memory used")
+	s := startServer(t)
+	wantContains(t, newEtcdctl(t, "--endpoints", s.addr).run("", "check", "datascale", "--load", "s"),
+		"PASS: Approximate system memory used")
 }
 
 func TestEtcdctlWithPassword(t *testing.T) {
-	s := start(t, guarded())
+	s := startServer(t, withTestUsers())
 	ctl := newEtcdctl(t, "--endpoints", s.addr, "--user", "patroni:secret")
-	ctl.prints("OK", "put", "/service/demo/x", "1")
-	ctl.prints("/service/demo/x\n1", "get", "--prefix", "/service/demo/")
-	says(t, ctl.refused("get", "/service/other/x"), "permission denied")
-	says(t, ctl.refused("watch", "/service/other/x"), "permission denied")
-	says(t, ctl.refused("compaction", "1"), "permission denied")
-	if line := ctl.stream("watch", "/service/demo/x", "--rev", "2"); line() != "PUT" {
+	ctl.wantOutput("OK", "put", "/service/demo/x", "1")
+	ctl.wantOutput("/service/demo/x\n1", "get", "--prefix", "/service/demo/")
+	wantContains(t, ctl.runFailing("get", "/service/other/x"), "permission denied")
+	wantContains(t, ctl.runFailing("watch", "/service/other/x"), "permission denied")
+	wantContains(t, ctl.runFailing("compaction", "1"), "permission denied")
+	if line := ctl.startStream("watch", "/service/demo/x", "--rev", "2"); line() != "PUT" {
 		t.Fatal("no event")
 	}
-	says(t, newEtcdctl(t, "--endpoints", s.addr).refused("get", "/service/demo/x"), "user name is empty")
-	says(t, newEtcdctl(t, "--endpoints", s.addr, "--user", "patroni:wrong").refused("get", "x"), "authentication failed, invalid user ID or password")
+	wantContains(t, newEtcdctl(t, "--endpoints", s.addr).runFailing("get", "/service/demo/x"), "user name is empty")
+	wantContains(t, newEtcdctl(t, "--endpoints", s.addr, "--user", "patroni:wrong").runFailing("get", "x"),
+		"authentication failed, invalid user ID or password")
 	root := newEtcdctl(t, "--endpoints", s.addr, "--user", "root:toor")
-	for _, args := range [][]string{{"compaction", "2"}, {"defrag"}, {"endpoint", "health"}, {"endpoint", "hashkv"}, {"move-leader", "7"}, {"lock", "l", "true"}} {
+	for _, args := range [][]string{
+		{"compaction", "2"},
+		{"defrag"},
+		{"endpoint", "health"},
+		{"endpoint", "hashkv"},
+		{"move-leader", "7"},
+		{"lock", "l", "true"},
+	} {
 		root.run("", args...)
 	}
-	// Everybody may ask who is there, as clients do before they log in.
+	// The member list needs no credentials, because clients request it before they log in.
 	newEtcdctl(t, "--endpoints", s.addr).run("", "member", "list")
 }
 
 func TestEtcdctlWithCertificate(t *testing.T) {
-	p, dir := newAuthority(t), t.TempDir()
-	s := start(t, guarded(), withTLS(p.server(tls.RequireAndVerifyClientCert)))
+	p, dir := newTestCA(t), t.TempDir()
+	s := startServer(t, withTestUsers(), withTLS(p.serverTLSConfig(tls.RequireAndVerifyClientCert)))
 	write := func(name string, data []byte) string { return must.WriteFile(t, filepath.Join(dir, name), data) }
 	as := func(name string) *etcdctl {
-		cert := p.issue(name)
-		return newEtcdctl(t, "--endpoints", "https://"+s.addr, "--cacert", write("ca.pem", p.PEM()),
-			"--cert", write(name+".pem", pki.EncodeCert(cert.Certificate[0])), "--key", write(name+".key", must.Get(pki.EncodeKey(cert.PrivateKey))(t)))
+		cert := p.issueCert(name)
+		caFile := write("ca.pem", p.PEM())
+		certFile := write(name+".pem", pki.EncodeCert(cert.Certificate[0]))
+		keyFile := write(name+".key", must.Get(pki.EncodeKey(cert.PrivateKey))(t))
+		return newEtcdctl(t, "--endpoints", "https://"+s.addr, "--cacert", caFile, "--cert", certFile, "--key", keyFile)
 	}
-	as("pg1").prints("OK", "put", "/service/demo/x", "1")
-	says(t, as("pg1").refused("put", "/service/other/x", "1"), "permission denied")
-	says(t, as("stranger").refused("get", "/service/demo/x"), "permission denied")
-	says(t, as("stranger").run("", "member", "list"), "w1")
+	as("pg1").wantOutput("OK", "put", "/service/demo/x", "1")
+	wantContains(t, as("pg1").runFailing("put", "/service/other/x", "1"), "permission denied")
+	wantContains(t, as("stranger").runFailing("get", "/service/demo/x"), "permission denied")
+	wantContains(t, as("stranger").run("", "member", "list"), "w1")
 }
 
-// The alarm as an operator meets it.
+// An operator can see the NOSPACE alarm with etcdctl, and clear it by freeing space.
 func TestEtcdctlAndTheQuota(t *testing.T) {
-	s := start(t, limits(etcdapi.Limits{QuotaBytes: 512 << 10}))
+	s := startServer(t, withLimits(etcdapi.Limits{QuotaBytes: 512 << 10}))
 	ctl := newEtcdctl(t, "--endpoints", s.addr)
 	value := strings.Repeat("x", 100<<10)
 	for i := range 3 {
 		ctl.run("", "put", fmt.Sprint("k", i), value)
 	}
-	says(t, ctl.refused("put", "a", "b"), "database space exceeded")
-	ctl.prints("memberID:7 alarm:NOSPACE", "alarm", "list")
+	wantContains(t, ctl.runFailing("put", "a", "b"), "database space exceeded")
+	ctl.wantOutput("memberID:7 alarm:NOSPACE", "alarm", "list")
 	ctl.run("", "del", "k", "--prefix")
 	ctl.run("", "compaction", "5")
 	ctl.run("", "alarm", "disarm")
-	ctl.prints("", "alarm", "list")
+	ctl.wantOutput("", "alarm", "list")
 	ctl.run("", "put", "a", "b")
 }
 
-// curl reaches the gateway with every version of HTTP that it speaks.
+// curl can reach the JSON gateway with HTTP/1.1 and HTTP/2, with and without TLS.
 func TestCurl(t *testing.T) {
-	plain := start(t)
-	secure, authority := secure(t)
+	plain := startServer(t)
+	secure, authority := startTLSServer(t)
 	ca := must.WriteFile(t, filepath.Join(t.TempDir(), "ca.pem"), authority.PEM())
 	for _, c := range []struct{ url, args, want string }{
 		{"http://" + plain.addr, "--http1.1", "1.1"},
 		{"http://" + plain.addr, "--http2-prior-knowledge", "2"},
-		{"http://" + plain.addr, "--http2", "1.1"}, // asks for an upgrade, which servers no longer have to know
+		// curl requests an upgrade, which servers no longer have to support.
+		{"http://" + plain.addr, "--http2", "1.1"},
 		{"https://" + secure.addr, "--http1.1", "1.1"},
 		{"https://" + secure.addr, "--http2", "2"},
 		{"https://" + secure.addr, "--http2-prior-knowledge", "2"},
@@ -228,8 +242,8 @@ func TestCurl(t *testing.T) {
 	}
 }
 
-// spawn starts a process that lives until the test ends.
-func spawn(t *testing.T, cmd *exec.Cmd) {
+// startProcess starts a process, and kills it when the test ends.
+func startProcess(t *testing.T, cmd *exec.Cmd) {
 	t.Helper()
 	must.NoError(t, cmd.Start())
 	t.Cleanup(func() {

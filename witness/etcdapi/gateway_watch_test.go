@@ -20,9 +20,9 @@ type jsonWatch struct {
 	dec  *json.Decoder
 }
 
-func (s *server) watch(body string) *jsonWatch {
+func (s *server) openJSONWatch(body string) *jsonWatch {
 	s.Helper()
-	// Closed by the test's end at the latest, so that a bug cannot hang it.
+	// The timeout and the cleanup keep a bug from hanging the test.
 	client := &http.Client{Transport: &http.Transport{}, Timeout: 30 * time.Second}
 	res := must.Get(client.Post("http://"+s.addr+"/v3/watch", "application/json", strings.NewReader(body)))(s)
 	s.Cleanup(func() { _ = res.Body.Close() })
@@ -32,6 +32,7 @@ func (s *server) watch(body string) *jsonWatch {
 	return &jsonWatch{s.TB, res.Body, json.NewDecoder(res.Body)}
 }
 
+// next returns the result in the next message, and fails the test on an error.
 func (w *jsonWatch) next() object {
 	w.Helper()
 	var o struct{ Result, Error object }
@@ -44,8 +45,9 @@ func (w *jsonWatch) next() object {
 	return o.Result
 }
 
-// nextIs wants the next message to be "created" or "canceled", and to have these fields and values besides.
-func (w *jsonWatch) nextIs(what string, fields ...string) {
+// wantNext checks that the flag what ("created" or "canceled") is set in the next message. fields
+// lists further names and expected values, in pairs.
+func (w *jsonWatch) wantNext(what string, fields ...string) {
 	w.Helper()
 	o := w.next()
 	ok := o[what] == true
@@ -57,6 +59,8 @@ func (w *jsonWatch) nextIs(what string, fields ...string) {
 	}
 }
 
+// wantBroken checks that the connection is aborted, instead of delivering a message or ending
+// cleanly.
 func (w *jsonWatch) wantBroken() {
 	w.Helper()
 	var o object
@@ -65,6 +69,7 @@ func (w *jsonWatch) wantBroken() {
 	}
 }
 
+// wantEnd checks that the stream ends cleanly.
 func (w *jsonWatch) wantEnd() {
 	w.Helper()
 	var o object
@@ -73,8 +78,8 @@ func (w *jsonWatch) wantEnd() {
 	}
 }
 
-// events shows a message as type:key for each event.
-func (w *jsonWatch) events(o object) string {
+// formatEvents formats each event of a message as type:key@revision. The type of a put is empty.
+func (w *jsonWatch) formatEvents(o object) string {
 	w.Helper()
 	list, _ := o["events"].([]any)
 	var out []string
@@ -86,41 +91,44 @@ func (w *jsonWatch) events(o object) string {
 	return strings.Join(out, " ")
 }
 
-// Patroni starts its watch at the revision of its range, and gets that revision's
-// events once more.
+// Patroni starts its watch at the revision of its range request, and gets the events of that
+// revision again.
 func TestJSONWatch(t *testing.T) {
-	s := start(t)
-	s.post("/v3/kv/put", `{"key":"YQ==","value":"MQ=="}`)
-	w := s.watch(`{"create_request":{"key":"YQ==","range_end":"Yg==","start_revision":"2","filters":[]}}`)
+	s := startServer(t)
+	s.postJSON("/v3/kv/put", `{"key":"YQ==","value":"MQ=="}`)
+	w := s.openJSONWatch(`{"create_request":{"key":"YQ==","range_end":"Yg==","start_revision":"2","filters":[]}}`)
 	if o := w.next(); o["created"] != true || o["header"].(object)["revision"] != "2" {
 		t.Fatalf("first message %v", o)
 	}
-	if got := w.events(w.next()); got != ":YQ==@2" {
+	if got := w.formatEvents(w.next()); got != ":YQ==@2" {
 		t.Fatal(got)
 	}
-	s.post("/v3/kv/put", `{"key":"enp6","value":"MQ=="}`) // another key
-	s.post("/v3/kv/txn", `{"success":[{"request_put":{"key":"YWE="}},{"request_delete_range":{"key":"YQ=="}}]}`)
-	if got := w.events(w.next()); got != ":YWE=@4 DELETE:YQ==@4" {
+	s.postJSON("/v3/kv/put", `{"key":"enp6","value":"MQ=="}`) // This key is outside the watched range.
+	s.postJSON("/v3/kv/txn", `{"success":[{"request_put":{"key":"YWE="}},{"request_delete_range":{"key":"YQ=="}}]}`)
+	if got := w.formatEvents(w.next()); got != ":YWE=@4 DELETE:YQ==@4" {
 		t.Fatalf("%s (all events of a revision belong in one message)", got)
 	}
 }
 
-// Patroni 3.0.2 ignores a cancelled watch and would keep a stale cache for ever.
+// The stream must end, because Patroni 3.0.2 ignores a canceled watch and would keep a stale cache
+// forever.
 func TestJSONWatchEndsWhenCancelled(t *testing.T) {
-	s := start(t)
-	s.fill(4)
-	s.post("/v3/kv/compaction", `{"revision":"4"}`)
-	w := s.watch(`{"create_request":{"key":"YQ==","start_revision":"2"}}`)
-	w.nextIs("created")
-	w.nextIs("canceled", "compact_revision", "4")
+	s := startServer(t)
+	s.putRepeatedly(4)
+	s.postJSON("/v3/kv/compaction", `{"revision":"4"}`)
+	w := s.openJSONWatch(`{"create_request":{"key":"YQ==","start_revision":"2"}}`)
+	w.wantNext("created")
+	w.wantNext("canceled", "compact_revision", "4")
 	w.wantEnd()
 
-	w = s.watch(`{"create_request":{"key":"Yg==","range_end":"YQ=="}}`)
-	w.nextIs("canceled", "cancel_reason", "mvcc: watcher range is empty")
+	w = s.openJSONWatch(`{"create_request":{"key":"Yg==","range_end":"YQ=="}}`)
+	w.wantNext("canceled", "cancel_reason", "mvcc: watcher range is empty")
 	w.wantEnd()
 
 	// Another watch in the same request does not keep the stream open.
-	w = s.watch(`{"create_request":{"key":"Yg=="}}` + "\n" + `{"create_request":{"key":"YQ==","start_revision":"2"}}`)
+	w = s.openJSONWatch(
+		`{"create_request":{"key":"Yg=="}}` + "\n" + `{"create_request":{"key":"YQ==","start_revision":"2"}}`,
+	)
 	for o := w.next(); o["canceled"] != true; o = w.next() {
 		if o["created"] != true {
 			t.Fatal(o)

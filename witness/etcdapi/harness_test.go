@@ -26,48 +26,50 @@ import (
 	"github.com/quorate/quorate/witness/kv"
 )
 
-// server is a running Server.
+// server is a running etcdapi.Server with a fake backend.
 type server struct {
 	testing.TB
-	srv  *etcdapi.Server
-	b    *backend
-	addr string
-	stop func() // ends Run and waits for it
+	srv     *etcdapi.Server
+	backend *fakeBackend
+	addr    string
+	stop    func() // stop ends Run and waits for it to return.
 }
 
 type option func(*etcdapi.Server)
 
-func start(t testing.TB, opts ...option) *server {
+// startServer runs a server on a loopback port until the test ends.
+func startServer(t testing.TB, opts ...option) *server {
 	t.Helper()
 	l := must.Get(net.Listen("tcp", "127.0.0.1:0"))(t)
 	addr := l.Addr().String()
-	b := newBackend("http://" + addr)
-	s := &server{TB: t, b: b, addr: addr, srv: &etcdapi.Server{
+	b := newFakeBackend("http://" + addr)
+	s := &server{TB: t, backend: b, addr: addr, srv: &etcdapi.Server{
 		Listener: l, Backend: b, Log: slog.New(slog.DiscardHandler),
 	}}
 	for _, o := range opts {
 		o(s.srv)
 	}
 	s.stop = must.Run(t, s.srv.Run)
-	go b.expire(t.Context())
+	go b.expireLeases(t.Context())
 	return s
 }
 
-// open starts a server and gives it a client of etcd's library.
-func open(t *testing.T, opts ...option) (*server, *clientv3.Client, context.Context) {
-	s := start(t, opts...)
-	return s, s.client(), ctxOf(t)
+// startWithClient starts a server, and returns it with an etcd client and a context for calls.
+func startWithClient(t *testing.T, opts ...option) (*server, *clientv3.Client, context.Context) {
+	s := startServer(t, opts...)
+	return s, s.newClient(), ctxOf(t)
 }
 
-// fill writes the key "a" so many times, behind the API's back.
-func (s *server) fill(times int) {
+// putRepeatedly writes the key "a" the given number of times, directly to the backend.
+func (s *server) putRepeatedly(times int) {
 	for range times {
-		must.Get(s.b.Txn(s.Context(), kv.PutTxn(kv.PutRequest{Key: []byte("a")})))(s)
+		must.Get(s.backend.Txn(s.Context(), kv.PutTxn(kv.PutRequest{Key: []byte("a")})))(s)
 	}
 }
 
-// refused wants a call to end with an error of etcd's, in the manner of must.Get.
-func refused[T any](_ T, err error) func(*testing.T, error) {
+// wantError returns a function that checks that a call failed with the given error. Use it like
+// must.Get: wantError(call())(t, want).
+func wantError[T any](_ T, err error) func(*testing.T, error) {
 	return func(t *testing.T, want error) {
 		t.Helper()
 		if !errors.Is(err, want) {
@@ -76,8 +78,11 @@ func refused[T any](_ T, err error) func(*testing.T, error) {
 	}
 }
 
-// fetch returns an answer, and its body.
-func (s *server) fetch(over http.RoundTripper, method, url, body string, header ...string) (*http.Response, string) {
+// doHTTP sends a request and returns the response and its body. header lists names and values in
+// pairs, and pairs with an empty string are skipped.
+func (s *server) doHTTP(
+	transport http.RoundTripper, method, url, body string, header ...string,
+) (*http.Response, string) {
 	s.Helper()
 	req := must.Get(http.NewRequest(method, url, strings.NewReader(body)))(s)
 	for pair := range slices.Chunk(header, 2) {
@@ -85,19 +90,21 @@ func (s *server) fetch(over http.RoundTripper, method, url, body string, header 
 			req.Header.Set(pair[0], pair[1])
 		}
 	}
-	res := must.Get((&http.Client{Transport: over, Timeout: time.Minute}).Do(req))(s)
+	res := must.Get((&http.Client{Transport: transport, Timeout: time.Minute}).Do(req))(s)
 	defer res.Body.Close()
 	return res, string(must.Get(io.ReadAll(res.Body))(s))
 }
 
-// call is a JSON request with a token as Patroni sends it.
-func (s *server) call(token, path, body string) (int, string) {
+// postWithToken sends a JSON request with a token in the header that Patroni uses. It returns the
+// status code and the body.
+func (s *server) postWithToken(token, path, body string) (int, string) {
 	s.Helper()
-	res, text := s.fetch(nil, "POST", "http://"+s.addr+path, body, "authorization", token)
+	res, text := s.doHTTP(nil, "POST", "http://"+s.addr+path, body, "authorization", token)
 	return res.StatusCode, text
 }
 
-func (s *server) client(change ...func(*clientv3.Config)) *clientv3.Client {
+// newClient returns an etcd client for the server, which is closed when the test ends.
+func (s *server) newClient(change ...func(*clientv3.Config)) *clientv3.Client {
 	s.Helper()
 	cfg := clientv3.Config{Endpoints: []string{s.addr}, DialTimeout: 10 * time.Second, Logger: zap.NewNop()}
 	for _, c := range change {
@@ -111,9 +118,10 @@ func (s *server) client(change ...func(*clientv3.Config)) *clientv3.Client {
 // object is a decoded JSON object.
 type object = map[string]any
 
-func (s *server) post(path, body string) (int, object) {
+// postJSON sends a JSON request, and returns the status code and the decoded response.
+func (s *server) postJSON(path, body string) (int, object) {
 	s.Helper()
-	res, b := s.fetch(nil, "POST", "http://"+s.addr+path, body, "Content-Type", "application/json")
+	res, b := s.doHTTP(nil, "POST", "http://"+s.addr+path, body, "Content-Type", "application/json")
 	var o object
 	if err := json.Unmarshal([]byte(b), &o); err != nil {
 		s.Fatalf("POST %s: %v in %s", path, err, b)
@@ -121,10 +129,11 @@ func (s *server) post(path, body string) (int, object) {
 	return res.StatusCode, o
 }
 
-// want posts and compares the decoded reply with the golden one.
-func (s *server) want(path, body string, code int, golden string) {
+// wantResponse sends a JSON request, and checks the status code and that the response equals the
+// JSON in golden.
+func (s *server) wantResponse(path, body string, code int, golden string) {
 	s.Helper()
-	gotCode, got := s.post(path, body)
+	gotCode, got := s.postJSON(path, body)
 	var want object
 	must.NoError(s, json.Unmarshal([]byte(golden), &want))
 	if gotCode != code || !reflect.DeepEqual(got, want) {
@@ -133,13 +142,15 @@ func (s *server) want(path, body string, code int, golden string) {
 	}
 }
 
+// ctxOf returns a context that ends after 30 s, or with the test.
 func ctxOf(t *testing.T) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	t.Cleanup(cancel)
 	return ctx
 }
 
-// eventually waits for a condition on a machine that may be busy.
+// eventually polls until ok returns true, and fails the test after 30 s. The limit is generous,
+// because the machine may be busy.
 func eventually(t *testing.T, what string, ok func() bool) {
 	t.Helper()
 	for end := time.Now().Add(30 * time.Second); time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
@@ -150,42 +161,45 @@ func eventually(t *testing.T, what string, ok func() bool) {
 	t.Fatalf("after 30 s still not: %s", what)
 }
 
-func timeout(d time.Duration) option { return func(s *etcdapi.Server) { s.Timeout = d } }
+func withTimeout(d time.Duration) option { return func(s *etcdapi.Server) { s.Timeout = d } }
 
 func withTLS(cfg *tls.Config) option { return func(s *etcdapi.Server) { s.TLS = cfg } }
 
-func every(d time.Duration) option { return func(s *etcdapi.Server) { s.ProgressInterval = d } }
+func withProgressInterval(d time.Duration) option {
+	return func(s *etcdapi.Server) { s.ProgressInterval = d }
+}
 
-func directory(d etcdapi.Authenticator) option {
+func withAuthenticator(d etcdapi.Authenticator) option {
 	return func(s *etcdapi.Server) { s.Authenticator = d }
 }
 
-// authority signs for servers on loopback, and for clients.
-type authority struct {
+// testCA is a certificate authority for loopback servers and for clients.
+type testCA struct {
 	pki.Issuer
 	t    *testing.T
 	pool *x509.CertPool
 }
 
-func newAuthority(t *testing.T) *authority {
-	a := &authority{must.Get(pki.NewIssuer(pkix.Name{CommonName: "test CA"}, nil, time.Hour, time.Now()))(t), t, x509.NewCertPool()}
+func newTestCA(t *testing.T) *testCA {
+	issuer := must.Get(pki.NewIssuer(pkix.Name{CommonName: "test CA"}, nil, time.Hour, time.Now()))(t)
+	a := &testCA{Issuer: issuer, t: t, pool: x509.NewCertPool()}
 	a.pool.AddCert(a.Cert)
 	return a
 }
 
-func (a *authority) issue(name string) tls.Certificate {
+func (a *testCA) issueCert(name string) tls.Certificate {
 	key := must.Get(pki.NewKey())(a.t)
 	template := &x509.Certificate{Subject: pkix.Name{CommonName: name}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}}
 	cert := must.Get(a.Issue(template, key.Public(), time.Hour, time.Now()))(a.t)
 	return tls.Certificate{Certificate: [][]byte{cert.Raw}, PrivateKey: key}
 }
 
-func (a *authority) server(clients tls.ClientAuthType) *tls.Config {
-	return &tls.Config{Certificates: []tls.Certificate{a.issue("witness")}, ClientCAs: a.pool, ClientAuth: clients}
+func (a *testCA) serverTLSConfig(clients tls.ClientAuthType) *tls.Config {
+	return &tls.Config{Certificates: []tls.Certificate{a.issueCert("witness")}, ClientCAs: a.pool, ClientAuth: clients}
 }
 
-// secure starts a server with TLS, and returns whom its clients believe.
-func secure(t *testing.T) (*server, *authority) {
-	a := newAuthority(t)
-	return start(t, withTLS(a.server(tls.NoClientCert))), a
+// startTLSServer starts a server with TLS, and returns it with the CA that its clients must trust.
+func startTLSServer(t *testing.T) (*server, *testCA) {
+	a := newTestCA(t)
+	return startServer(t, withTLS(a.serverTLSConfig(tls.NoClientCert))), a
 }

@@ -7,79 +7,95 @@ import (
 	"github.com/quorate/quorate/witness/kv"
 )
 
-// maxStem bounds the prefixes by which watches are found, and so the look-ups for one key.
-const maxStem = 128
+// maxIndexedPrefix bounds the length of the prefixes by which watches are indexed, and thus the
+// number of lookups for one changed key.
+const maxIndexedPrefix = 128
 
-// watchIndex wakes the streams that a change may concern, and no others. The zero value is ready.
+// watchIndex wakes only the watch streams that a change may affect. It indexes each watch by the
+// common prefix of its keys. The zero value is ready to use.
 type watchIndex struct {
-	mu      sync.Mutex
-	rev     int64 // up to which changes were looked at
-	byStem  map[string]map[*watch]*waker
-	lengths [maxStem + 1]int // how many watches have a stem of each length
+	mu       sync.Mutex
+	rev      int64 // rev is the last revision that the index has processed.
+	byPrefix map[string]map[*watch]*waker
+	lengths  [maxIndexedPrefix + 1]int // lengths counts the watches by the length of their prefix.
 }
 
-// waker is the part of a stream that the index knows.
+// waker is the part of a watch stream through which the index wakes that stream.
 type waker struct {
-	wake  chan struct{} // holds one
-	first int64         // revision that it was woken for; 0 = none. Under the lock of the index.
+	wake chan struct{} // wake has a buffer of one.
+	// firstRev is the earliest revision for which the stream was woken since it last checked, or 0.
+	// The mutex of the index protects it.
+	firstRev int64
 }
 
-// stem is what all keys of a watch begin with.
-func (w *watch) stem() string {
+// commonPrefix returns a prefix with which all keys of the watch start. The prefix has at most
+// maxIndexedPrefix bytes.
+func (w *watch) commonPrefix() string {
 	n := len(w.lo)
-	if w.hi != "" && w.hi != kv.PrefixEnd(w.lo) {
-		for n = 0; w.hi != noEnd && n < min(len(w.lo), len(w.hi)) && w.lo[n] == w.hi[n]; {
+	isArbitraryRange := w.hi != "" && w.hi != kv.PrefixEnd(w.lo) // It is neither one key nor a prefix.
+	if isArbitraryRange {
+		n = 0
+		for w.hi != noEnd && n < min(len(w.lo), len(w.hi)) && w.lo[n] == w.hi[n] {
 			n++
 		}
 	}
-	return w.lo[:min(n, maxStem)]
+	return w.lo[:min(n, maxIndexedPrefix)]
 }
 
-func (x *watchIndex) add(w *watch, k *waker) {
+// addWatch registers a watch. From the next revision that the index processes, changes under the
+// prefix of the watch wake streamWaker.
+func (x *watchIndex) addWatch(w *watch, streamWaker *waker) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	stem := w.stem()
-	if x.byStem == nil {
-		x.byStem = map[string]map[*watch]*waker{}
+	prefix := w.commonPrefix()
+	if x.byPrefix == nil {
+		x.byPrefix = map[string]map[*watch]*waker{}
 	}
-	if x.byStem[stem] == nil {
-		x.byStem[stem] = map[*watch]*waker{}
+	if x.byPrefix[prefix] == nil {
+		x.byPrefix[prefix] = map[*watch]*waker{}
 	}
-	x.byStem[stem][w], w.indexed = k, x.rev
-	x.lengths[len(stem)]++
+	x.byPrefix[prefix][w] = streamWaker
+	w.indexedRev = x.rev
+	x.lengths[len(prefix)]++
 }
 
-func (x *watchIndex) remove(w *watch) {
+// removeWatch unregisters a watch that was added with addWatch.
+func (x *watchIndex) removeWatch(w *watch) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	stem := w.stem()
-	if delete(x.byStem[stem], w); len(x.byStem[stem]) == 0 {
-		delete(x.byStem, stem)
+	prefix := w.commonPrefix()
+	delete(x.byPrefix[prefix], w)
+	if len(x.byPrefix[prefix]) == 0 {
+		delete(x.byPrefix, prefix)
 	}
-	x.lengths[len(stem)]--
+	x.lengths[len(prefix)]--
 }
 
-// skip moves watches past the revisions that had nothing for their stream: those may be compacted by now. The caller then
-// has to catch up with a store that it fetches afterwards.
-func (x *watchIndex) skip(k *waker, watches []*watch) {
+// skipIrrelevantRevisions advances the watches of a stream past the revisions for which the stream
+// was not woken. Those revisions may have been compacted, which would otherwise cancel an idle
+// watch. The caller must then catch up with a store that it fetches after this call.
+func (x *watchIndex) skipIrrelevantRevisions(streamWaker *waker, watches []*watch) {
 	x.mu.Lock()
 	next := x.rev + 1
-	if k.first != 0 {
-		next, k.first = k.first, 0
+	if streamWaker.firstRev != 0 {
+		next = streamWaker.firstRev
+		streamWaker.firstRev = 0
 	}
 	x.mu.Unlock()
 	for _, w := range watches {
-		if w.next > w.indexed { // of earlier revisions the index has told it nothing
-			w.next = max(w.next, next)
+		// The index knows nothing about the revisions before the watch was added, so a watch that
+		// still needs them is not advanced.
+		if w.nextRev > w.indexedRev {
+			w.nextRev = max(w.nextRev, next)
 		}
 	}
 }
 
-// follow looks at each change until ctx ends.
-func (x *watchIndex) follow(ctx context.Context, b Backend) error {
+// followChanges processes every change of the store until ctx ends.
+func (x *watchIndex) followChanges(ctx context.Context, b Backend) error {
 	for {
-		changed := b.Changed() // before Store
-		x.advance(b.Store())
+		changed := b.Changed() // Changed must be called before Store, or a change could be missed.
+		x.advanceTo(b.Store())
 		select {
 		case <-changed:
 		case <-ctx.Done():
@@ -88,34 +104,38 @@ func (x *watchIndex) follow(ctx context.Context, b Backend) error {
 	}
 }
 
-func (x *watchIndex) advance(store *kv.Store) {
+// advanceTo processes the events up to the revision of the store, and wakes each stream that has a
+// watch on a prefix of a changed key.
+func (x *watchIndex) advanceTo(store *kv.Store) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	err := store.Events(x.rev+1, "\x00", noEnd, func(rev int64, evs []kv.Event) bool {
 		for _, ev := range evs {
-			for n := range min(len(ev.KV.Key), maxStem) + 1 {
+			for n := range min(len(ev.KV.Key), maxIndexedPrefix) + 1 {
 				if x.lengths[n] > 0 {
-					rouse(x.byStem[string(ev.KV.Key[:n])], rev)
+					wakeStreams(x.byPrefix[string(ev.KV.Key[:n])], rev)
 				}
 			}
 		}
-		return len(x.byStem) > 0
+		return len(x.byPrefix) > 0
 	})
-	if err != nil { // compacted: nobody knows whom it concerned
-		for _, watches := range x.byStem {
-			rouse(watches, x.rev+1)
+	if err != nil { // The events were compacted, so any watch may be affected.
+		for _, watches := range x.byPrefix {
+			wakeStreams(watches, x.rev+1)
 		}
 	}
 	x.rev = store.Revision()
 }
 
-func rouse(watches map[*watch]*waker, rev int64) {
-	for _, k := range watches {
-		if k.first == 0 {
-			k.first = rev
+// wakeStreams signals the streams of the watches without blocking. It records rev as the first
+// relevant revision of each stream that has none yet.
+func wakeStreams(watches map[*watch]*waker, rev int64) {
+	for _, streamWaker := range watches {
+		if streamWaker.firstRev == 0 {
+			streamWaker.firstRev = rev
 		}
 		select {
-		case k.wake <- struct{}{}:
+		case streamWaker.wake <- struct{}{}:
 		default:
 		}
 	}

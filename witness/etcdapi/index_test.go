@@ -8,14 +8,15 @@ import (
 	"github.com/quorate/quorate/witness/kv"
 )
 
-// A put wakes the watches that may want it, and a watch that slept through a compaction has missed nothing.
+// A put wakes only the watches that may cover its key. The other watches skip the revision, so that
+// a compaction cannot cancel them.
 func TestOnlyWhomItConcernsIsWoken(t *testing.T) {
 	var x watchIndex
 	all := map[*watch]*waker{}
 	add := func(lo, hi string) {
-		w, k := &watch{lo: lo, hi: hi, next: 2}, &waker{wake: make(chan struct{}, 1)}
+		w, k := &watch{lo: lo, hi: hi, nextRev: 2}, &waker{wake: make(chan struct{}, 1)}
 		all[w] = k
-		x.add(w, k)
+		x.addWatch(w, k)
 	}
 	for i := range 1000 {
 		add(fmt.Sprint("/service/", i, "/"), fmt.Sprint("/service/", i, "0"))
@@ -25,16 +26,16 @@ func TestOnlyWhomItConcernsIsWoken(t *testing.T) {
 	add("/a", noEnd)
 	store, _, _, err := kv.New().Txn(kv.PutTxn(kv.PutRequest{Key: []byte("/service/7/leader")}))
 	must.NoError(t, err)
-	x.advance(store)
+	x.advanceTo(store)
 	woken := 0
 	for w, k := range all {
 		woken += len(k.wake)
-		if x.skip(k, []*watch{w}); w.next != int64(3-len(k.wake)) {
-			t.Fatalf("%q goes on at revision %d", w.lo, w.next)
+		if x.skipIrrelevantRevisions(k, []*watch{w}); w.nextRev != int64(3-len(k.wake)) {
+			t.Fatalf("%q goes on at revision %d", w.lo, w.nextRev)
 		}
-		x.remove(w)
+		x.removeWatch(w)
 	}
-	if woken != 4 || len(x.byStem) != 0 {
-		t.Errorf("%d woken, %d left", woken, len(x.byStem))
+	if woken != 4 || len(x.byPrefix) != 0 {
+		t.Errorf("%d woken, %d left", woken, len(x.byPrefix))
 	}
 }

@@ -12,6 +12,7 @@ import (
 )
 
 const (
+	// leaderPoll is the interval at which the backend is checked for a Raft leader.
 	leaderPoll = 50 * time.Millisecond
 	// leaderGrace is how long a witness without a leader keeps watches open and lets reads wait.
 	// It is longer than an election. Both must use the same limit, because vip-manager reads once,
@@ -21,27 +22,27 @@ const (
 	pauseGap = time.Second
 )
 
-// leaderWatch tells requests and streams whether the node has a leader.
-type leaderWatch struct {
+// leaderMonitor tells requests and streams whether this witness has a Raft leader.
+type leaderMonitor struct {
 	backend Backend
 
 	mu     sync.Mutex
-	lost   bool          // there has been no leader for leaderGrace
-	closed chan struct{} // closed when lost becomes true
+	lost   bool          // lost is true if there has been no leader for leaderGrace.
+	lostCh chan struct{} // lostCh is closed when lost becomes true.
 
-	polled    time.Time // the last poll; zero before the first
-	disturbed time.Time // when the witness was last found paused or without a leader
+	lastPoll       time.Time // lastPoll is zero before the first poll.
+	lastDisruption time.Time // lastDisruption is when the witness was last found paused or without a leader.
 }
 
-func newLeaderWatch(b Backend) *leaderWatch {
-	return &leaderWatch{backend: b, closed: make(chan struct{})}
+func newLeaderMonitor(b Backend) *leaderMonitor {
+	return &leaderMonitor{backend: b, lostCh: make(chan struct{})}
 }
 
-// run follows the backend until ctx ends.
-func (l *leaderWatch) run(ctx context.Context) error {
+// run polls the backend for a leader until ctx ends.
+func (l *leaderMonitor) run(ctx context.Context) error {
 	tick := time.NewTicker(leaderPoll)
 	defer tick.Stop()
-	since := time.Now()
+	leaderSeenAt := time.Now()
 	for {
 		select {
 		case <-ctx.Done():
@@ -49,80 +50,91 @@ func (l *leaderWatch) run(ctx context.Context) error {
 		case <-tick.C:
 			now, hasLeader := time.Now(), l.backend.Status().HasLeader
 			if hasLeader {
-				since = now
+				leaderSeenAt = now
 			}
-			l.notePoll(now, hasLeader)
-			l.set(now.Sub(since) >= leaderGrace)
+			l.recordPoll(now, hasLeader)
+			l.setLost(now.Sub(leaderSeenAt) >= leaderGrace)
 		}
 	}
 }
 
-func (l *leaderWatch) notePoll(now time.Time, hasLeader bool) {
+// recordPoll records the time of a poll. It also records a disruption if there is no leader or the
+// process was paused.
+func (l *leaderMonitor) recordPoll(now time.Time, hasLeader bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !hasLeader || l.isOverdue(now) {
-		l.disturbed = now
+	if !hasLeader || l.isPollOverdue(now) {
+		l.lastDisruption = now
 	}
-	l.polled = now
+	l.lastPoll = now
 }
 
-func (l *leaderWatch) isOverdue(now time.Time) bool {
-	return !l.polled.IsZero() && now.Sub(l.polled) > pauseGap
+// isPollOverdue reports whether the last poll is so old that the process must have been paused. The
+// caller must hold l.mu.
+func (l *leaderMonitor) isPollOverdue(now time.Time) bool {
+	return !l.lastPoll.IsZero() && now.Sub(l.lastPoll) > pauseGap
 }
 
-// mayHaveHeldRequests reports whether a request that is being handled now may have waited for a long
-// time, because the witness was paused or had no leader a moment ago.
-func (l *leaderWatch) mayHaveHeldRequests(now time.Time) bool {
+// mayHaveDelayedRequests reports whether a request that is being handled now may have waited for a
+// long time, because the witness was paused or had no leader a moment ago.
+func (l *leaderMonitor) mayHaveDelayedRequests(now time.Time) bool {
 	if !l.backend.Status().HasLeader {
 		return true
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.isOverdue(now) || now.Sub(l.disturbed) < cluster.ReleaseTimeout
+	return l.isPollOverdue(now) || now.Sub(l.lastDisruption) < cluster.ReleaseTimeout
 }
 
-func (l *leaderWatch) set(lost bool) {
+// setLost closes lostCh when the leader becomes lost, and replaces the channel when a leader is
+// back.
+func (l *leaderMonitor) setLost(lost bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch {
 	case lost == l.lost:
 	case lost:
-		close(l.closed)
+		close(l.lostCh)
 	default:
-		l.closed = make(chan struct{})
+		l.lostCh = make(chan struct{})
 	}
 	l.lost = lost
 }
 
-// gone returns a channel that is closed when a stream must end for want of a leader.
-func (l *leaderWatch) gone() <-chan struct{} {
+// lostSignal returns a channel that is closed once there has been no leader for leaderGrace.
+// Streams must end then.
+func (l *leaderMonitor) lostSignal() <-chan struct{} {
 	if l.backend.Status().HasLeader {
-		l.set(false) // run may not have noticed yet
+		l.setLost(false) // The poll loop may not have noticed the leader yet.
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.closed
+	return l.lostCh
 }
 
 // isLost reports whether there has been no leader for leaderGrace.
-func (l *leaderWatch) isLost() bool {
+func (l *leaderMonitor) isLost() bool {
 	select {
-	case <-l.gone():
+	case <-l.lostSignal():
 		return true
 	default:
 		return false
 	}
 }
 
-// wait returns nil as soon as there is a leader, so that requests survive an
-// election, and ErrNoLeader if ctx ends before.
-func (l *leaderWatch) wait(ctx context.Context) error { return l.waitUntil(ctx, nil) }
+// waitForLeader returns nil as soon as there is a leader, so that requests survive an election. It
+// returns ErrNoLeader if ctx ends first.
+func (l *leaderMonitor) waitForLeader(ctx context.Context) error { return l.waitUntil(ctx, nil) }
 
-// waitUnlessLost is like wait, but also fails once there has been no leader for leaderGrace. It is
-// for requests that a client can safely repeat at another witness.
-func (l *leaderWatch) waitUnlessLost(ctx context.Context) error { return l.waitUntil(ctx, l.gone()) }
+// waitUnlessLost is like waitForLeader, but also fails once there has been no leader for
+// leaderGrace. It is for requests that a client can safely repeat at another witness.
+func (l *leaderMonitor) waitUnlessLost(ctx context.Context) error {
+	return l.waitUntil(ctx, l.lostSignal())
+}
 
-func (l *leaderWatch) waitUntil(ctx context.Context, giveUp <-chan struct{}) error {
+// waitUntil polls until there is a leader. It returns ErrNoLeader if ctx ends or giveUp is closed
+// first. giveUp may be nil.
+func (l *leaderMonitor) waitUntil(ctx context.Context, giveUp <-chan struct{}) error {
 	if l.backend.Status().HasLeader {
 		return nil
 	}
@@ -142,8 +154,9 @@ func (l *leaderWatch) waitUntil(ctx context.Context, giveUp <-chan struct{}) err
 	}
 }
 
-// required says whether a client wants its call to fail when there is no leader.
-func required(ctx context.Context) bool {
+// requiresLeader reports whether the client has requested, with etcd's WithRequireLeader, that its
+// call fails when there is no leader.
+func requiresLeader(ctx context.Context) bool {
 	md, _ := metadata.FromIncomingContext(ctx)
 	v := md.Get(rpctypes.MetadataRequireLeaderKey)
 	return len(v) > 0 && v[0] == rpctypes.MetadataHasLeader

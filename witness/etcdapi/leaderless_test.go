@@ -16,8 +16,8 @@ import (
 // The server may hold a request for longer than the test runs, so a read that waits fails the test.
 func TestLeaderlessNodeRejectsReadsAndEndsWatches(t *testing.T) {
 	t.Parallel()
-	s, ctx := start(t, timeout(time.Hour)), ctxOf(t)
-	conn := s.dial()
+	s, ctx := startServer(t, withTimeout(time.Hour)), ctxOf(t)
+	conn := s.dialGRPC()
 	keys, leases := pb.NewKVClient(conn), pb.NewLeaseClient(conn)
 	unavailable := func(_ any, err error) {
 		t.Helper()
@@ -26,15 +26,15 @@ func TestLeaderlessNodeRejectsReadsAndEndsWatches(t *testing.T) {
 	watch := func() pb.Watch_WatchClient {
 		stream := must.Get(pb.NewWatchClient(conn).Watch(ctx))(t)
 		create := &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: []byte("a")}}
-		_ = stream.Send(&pb.WatchRequest{RequestUnion: create}) // Recv returns the error
+		_ = stream.Send(&pb.WatchRequest{RequestUnion: create}) // Recv returns any error.
 		return stream
 	}
 	read := &pb.RangeRequest{Key: []byte("a")}
 	open := watch()
 	must.Get(open.Recv())(t)
 
-	s.b.leaderless.Store(true)
-	unavailable(keys.Range(ctx, read)) // it begins before the leader counts as lost
+	s.backend.leaderless.Store(true)
+	unavailable(keys.Range(ctx, read)) // This read starts before the leader counts as lost.
 	unavailable(open.Recv())
 	unavailable(watch().Recv())
 	unavailable(keys.Range(ctx, read))
@@ -49,7 +49,7 @@ func TestLeaderlessNodeRejectsReadsAndEndsWatches(t *testing.T) {
 	}
 	must.Get(pb.NewClusterClient(conn).MemberList(ctx, &pb.MemberListRequest{}))(t)
 
-	s.b.leaderless.Store(false)
+	s.backend.leaderless.Store(false)
 	must.Get(keys.Range(ctx, read))(t)
 	must.Get(watch().Recv())(t)
 }

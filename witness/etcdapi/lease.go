@@ -14,62 +14,69 @@ import (
 	"github.com/quorate/quorate/witness/kv"
 )
 
-// leases implements etcd's Lease service.
-type leases struct {
+// leaseService implements etcd's Lease service.
+type leaseService struct {
 	pb.UnimplementedLeaseServer
 	*api
 
-	renewers renewers
+	sources renewalSources
 }
 
-func (l *leases) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) (*pb.LeaseGrantResponse, error) {
-	if !l.leaseRoom(accountOf(ctx)) {
-		l.turnAway(ctx, accountOf(ctx), "its lease quota is used up")
-		l.denied(accountOf(ctx).owner(), "too many leases", remoteOf(ctx))
+// LeaseGrant creates a lease that the caller owns, if the caller's lease quota allows that. The
+// request of a JSON client (Patroni) also needs a slot of the overload limiter.
+func (l *leaseService) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) (*pb.LeaseGrantResponse, error) {
+	if !l.hasLeaseQuota(accountOf(ctx)) {
+		l.reportRejection(ctx, accountOf(ctx), "its lease quota is used up")
+		l.onDenied(accountOf(ctx).ownerName(), "too many leases", remoteIPOf(ctx))
 		return nil, rpctypes.ErrGRPCNoSpace
 	}
-	if fromGateway(ctx) {
-		if err := l.reports.enter(ctx, grantWait); err != nil {
-			l.turnAway(ctx, accountOf(ctx), "its request for a new lease timed out")
+	if isFromGateway(ctx) {
+		if err := l.overload.acquireSlot(ctx, grantWait); err != nil {
+			l.reportRejection(ctx, accountOf(ctx), "its request for a new lease timed out")
 			return nil, err
 		}
-		defer l.reports.leave()
+		defer l.overload.releaseSlot()
 	}
-	ctx, cancel := l.limit(ctx)
+	ctx, cancel := l.withRequestTimeout(ctx)
 	defer cancel()
-	if err := l.wait(ctx); err != nil {
+	if err := l.awaitLeader(ctx); err != nil {
 		return nil, toStatus(err)
 	}
-	id, ttl, err := l.backend.Grant(ctx, r.ID, r.TTL, accountOf(ctx).owner())
+	id, ttl, err := l.backend.Grant(ctx, r.ID, r.TTL, accountOf(ctx).ownerName())
 	if err != nil {
 		return nil, toStatus(err)
 	}
-	return &pb.LeaseGrantResponse{Header: l.headerNow(), ID: id, TTL: ttl}, nil
+	return &pb.LeaseGrantResponse{Header: l.currentHeader(), ID: id, TTL: ttl}, nil
 }
 
-func (l *leases) LeaseRevoke(ctx context.Context, r *pb.LeaseRevokeRequest) (*pb.LeaseRevokeResponse, error) {
-	if err := l.led(ctx, func(ctx context.Context) error { return l.backend.Revoke(ctx, r.ID) }); err != nil {
+// LeaseRevoke ends a lease through the Raft log.
+func (l *leaseService) LeaseRevoke(ctx context.Context, r *pb.LeaseRevokeRequest) (*pb.LeaseRevokeResponse, error) {
+	if err := l.runWithLeader(ctx, func(ctx context.Context) error { return l.backend.Revoke(ctx, r.ID) }); err != nil {
 		return nil, toStatus(err)
 	}
-	return &pb.LeaseRevokeResponse{Header: l.headerNow()}, nil
+	return &pb.LeaseRevokeResponse{Header: l.currentHeader()}, nil
 }
 
-// renewalsAtOnce is how many renewals of a stream wait for the leader's proof side by side. One after
-// the other, a client with a thousand leases would lose them as soon as a proof takes some milliseconds.
-const renewalsAtOnce = 64
+// maxConcurrentRenewals is how many renewals of one stream may wait concurrently for the Raft
+// leader to verify its leadership. With sequential renewals, a client with a thousand leases would
+// lose them as soon as a verification takes a few milliseconds.
+const maxConcurrentRenewals = 64
 
-// renewal is what a request for one comes to.
-type renewal struct {
+// renewalResult is the outcome of one renewal request.
+type renewalResult struct {
 	res *pb.LeaseKeepAliveResponse
 	err error
 }
 
-// LeaseKeepAlive answers renewals in the order of the requests. A JSON client sends one, half-closes,
-// and expects the end of the stream after the reply.
-func (l *leases) LeaseKeepAlive(stream grpc.BidiStreamingServer[pb.LeaseKeepAliveRequest, pb.LeaseKeepAliveResponse]) error {
+// LeaseKeepAlive renews leases concurrently, and sends the responses in the order of the requests.
+// A JSON client sends one request, half-closes the stream, and expects the stream to end after the
+// response.
+func (l *leaseService) LeaseKeepAlive(
+	stream grpc.BidiStreamingServer[pb.LeaseKeepAliveRequest, pb.LeaseKeepAliveResponse],
+) error {
 	ctx, cancel := context.WithCancel(stream.Context())
 	defer cancel()
-	renewals := make(chan chan renewal, renewalsAtOnce)
+	renewals := make(chan chan renewalResult, maxConcurrentRenewals)
 	l.readers.Go(func() { l.readRenewals(ctx, stream, renewals) })
 	for done := range renewals {
 		r := <-done
@@ -80,33 +87,39 @@ func (l *leases) LeaseKeepAlive(stream grpc.BidiStreamingServer[pb.LeaseKeepAliv
 			return err
 		}
 	}
-	return ctx.Err() // nil if the client has nothing more to say
+	return ctx.Err() // The error is nil if the client has closed its side of the stream.
 }
 
-// readRenewals starts what the client asks for, and closes to when it has nothing more to say.
-func (l *leases) readRenewals(ctx context.Context, stream grpc.BidiStreamingServer[pb.LeaseKeepAliveRequest, pb.LeaseKeepAliveResponse], to chan<- chan renewal) {
-	defer close(to)
+// readRenewals receives renewal requests, applies the rate limit, and starts a goroutine for each
+// request. It sends one result channel per request to results, in the order of the requests. It
+// closes results when the client stops sending or an error occurs.
+func (l *leaseService) readRenewals(
+	ctx context.Context,
+	stream grpc.BidiStreamingServer[pb.LeaseKeepAliveRequest, pb.LeaseKeepAliveResponse],
+	results chan<- chan renewalResult,
+) {
+	defer close(results)
 	for {
 		req, err := stream.Recv()
 		if errors.Is(err, io.EOF) {
 			return
 		}
-		done := make(chan renewal, 1)
+		done := make(chan renewalResult, 1)
 		select {
-		case to <- done:
+		case results <- done:
 		case <-ctx.Done():
 			return
 		}
 		if err == nil {
-			err = panics.Try(func() error { return l.pace(ctx, accountOf(ctx), req) })
+			err = panics.Try(func() error { return l.throttleRequest(ctx, accountOf(ctx), req) })
 		}
 		if err != nil {
-			done <- renewal{err: err}
+			done <- renewalResult{err: err}
 			return
 		}
 		l.readers.Go(func() {
-			var r renewal
-			if err := panics.Catch(func() { r.res, r.err = l.renew(ctx, req.ID) }); err != nil {
+			var r renewalResult
+			if err := panics.Catch(func() { r.res, r.err = l.renewLease(ctx, req.ID) }); err != nil {
 				r.err = toStatus(err)
 			}
 			done <- r
@@ -114,44 +127,49 @@ func (l *leases) readRenewals(ctx context.Context, stream grpc.BidiStreamingServ
 	}
 }
 
-// renew confirms a lease, or leaves TTL at 0 (absent in JSON) if it is gone.
+// renewLease renews one lease. If the lease no longer exists, the TTL in the response is 0, which
+// JSON omits.
 //
-// A lease that is dead while its holder is being powered off is a special case.
-// Patroni 3.0.2 answers a missing TTL with a new grant and a put of `leader` in the
-// same step; an error that it does not repeat ends its leader update at once, and it
-// demotes itself, in failsafe mode too. So JSON clients get NotFound here. While
-// nobody is powering the holder off, that put is just what brings it back, and the
-// missing TTL is right. For gRPC clients an error would end the renewals of all
-// leases on the stream, and TTL 0 says what is meant.
-func (l *leases) renew(ctx context.Context, id int64) (*pb.LeaseKeepAliveResponse, error) {
-	ctx, cancel := l.limit(ctx)
+// A dead lease (expired or revoked, with its keys still present) is a special case while its
+// primary is being fenced. Patroni 3.0.2 reacts to a missing TTL by creating a new lease and
+// putting `leader` in the same step. In contrast, an error that it does not retry ends its leader
+// update at once, and it demotes itself, even in failsafe mode. JSON clients therefore get NotFound
+// in this case. If the primary is not being fenced, that put is how it recovers, so the missing TTL
+// is correct.
+//
+// gRPC clients get TTL 0 in both cases, because an error would end the renewals of all leases on
+// the stream.
+func (l *leaseService) renewLease(ctx context.Context, id int64) (*pb.LeaseKeepAliveResponse, error) {
+	ctx, cancel := l.withRequestTimeout(ctx)
 	defer cancel()
-	if err := l.wait(ctx); err != nil {
+	if err := l.awaitLeader(ctx); err != nil {
 		return nil, toStatus(err)
 	}
-	defer l.reports.renewed(time.Now())
-	asked := id
-	if err := l.mayRenew(ctx, &id); err != nil {
+	defer l.overload.recordRenewal(time.Now())
+	// authorizeRenewal may replace id.
+	requestedID := id
+	if err := l.authorizeRenewal(ctx, &id); err != nil {
 		return nil, err
 	}
 	if refusal := l.admitRenewal(ctx, id); refusal != nil {
-		l.denied(accountOf(ctx).owner(), refusal.Msg, remoteOf(ctx))
-		if fromGateway(ctx) {
+		l.onDenied(accountOf(ctx).ownerName(), refusal.Msg, remoteIPOf(ctx))
+		if isFromGateway(ctx) {
 			return nil, rpctypes.ErrGRPCLeaseNotFound
 		}
-		return &pb.LeaseKeepAliveResponse{Header: l.headerNow(), ID: asked}, nil
+		return &pb.LeaseKeepAliveResponse{Header: l.currentHeader(), ID: requestedID}, nil
 	}
-	// The header first: its revision must not be newer than the confirmation.
-	res := &pb.LeaseKeepAliveResponse{Header: l.headerNow(), ID: asked}
+	// The header is created first, because its revision must not be newer than the confirmation of
+	// the lease.
+	res := &pb.LeaseKeepAliveResponse{Header: l.currentHeader(), ID: requestedID}
 	ttl, err := l.backend.KeepAlive(ctx, id)
 	if err != nil && !errors.Is(err, kv.ErrLeaseNotFound) {
 		if ctx.Err() != nil {
-			l.turnAway(ctx, accountOf(ctx), "its lease renewal timed out")
+			l.reportRejection(ctx, accountOf(ctx), "its lease renewal timed out")
 		}
 		return nil, toStatus(err)
 	}
-	if ttl == 0 && fromGateway(ctx) {
-		// The leader may know of the death before this node does.
+	if ttl == 0 && isFromGateway(ctx) {
+		// The Raft leader may know that the lease is dead before this witness does.
 		if err := l.backend.Barrier(ctx); err != nil {
 			return nil, toStatus(err)
 		}
@@ -163,30 +181,40 @@ func (l *leases) renew(ctx context.Context, id int64) (*pb.LeaseKeepAliveRespons
 	return res, nil
 }
 
-func (l *leases) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLiveRequest) (*pb.LeaseTimeToLiveResponse, error) {
-	if err := l.beforeRead(ctx, false); err != nil {
+// LeaseTimeToLive returns the remaining seconds of a lease, and its keys if they are requested. The
+// TTL is -1 if the lease does not exist or is dead (expired or revoked, with its keys still
+// present).
+func (l *leaseService) LeaseTimeToLive(
+	ctx context.Context, r *pb.LeaseTimeToLiveRequest,
+) (*pb.LeaseTimeToLiveResponse, error) {
+	if err := l.prepareRead(ctx, false); err != nil {
 		return nil, err
 	}
-	ctx, cancel := l.limit(ctx)
+	ctx, cancel := l.withRequestTimeout(ctx)
 	defer cancel()
 	store := l.backend.Store()
-	res := &pb.LeaseTimeToLiveResponse{Header: l.header(store.Revision()), ID: r.ID, TTL: -1}
+	res := &pb.LeaseTimeToLiveResponse{Header: l.headerAt(store.Revision()), ID: r.ID, TTL: -1}
 	lease, ok := store.Lease(r.ID)
-	if acc := accountOf(ctx); ok && acc != nil && !acc.sees(lease) && (r.Keys || !acc.owns(lease)) {
-		return nil, l.refuse(ctx, acc, "")
+	if acc := accountOf(ctx); ok && acc != nil && !acc.maySeeLease(lease) {
+		// An owner that cannot read the keys may still query the TTL, but not the key names.
+		if r.Keys || !acc.ownsLease(lease) {
+			return nil, l.denyAccess(ctx, acc, "")
+		}
 	}
 	if !ok || lease.Dead {
 		return res, nil
 	}
-	left, err := l.backend.TimeToLive(ctx, r.ID)
+	remaining, err := l.backend.TimeToLive(ctx, r.ID)
 	if errors.Is(err, kv.ErrLeaseNotFound) {
 		return res, nil
 	}
 	if err != nil {
 		return nil, toStatus(err)
 	}
-	// A new leader gives some time on top, which is nobody's to count on.
-	res.TTL, res.GrantedTTL = min(left, lease.TTL), lease.TTL
+	// A new Raft leader extends all deadlines. Clients must not rely on that extra time, so the
+	// result is capped at the granted TTL.
+	res.TTL = min(remaining, lease.TTL)
+	res.GrantedTTL = lease.TTL
 	if r.Keys {
 		for _, key := range lease.Keys() {
 			res.Keys = append(res.Keys, []byte(key))
@@ -195,14 +223,15 @@ func (l *leases) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLiveReque
 	return res, nil
 }
 
-func (l *leases) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest) (*pb.LeaseLeasesResponse, error) {
-	if err := l.beforeRead(ctx, false); err != nil {
+// LeaseLeases lists the live leases that the caller may see.
+func (l *leaseService) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest) (*pb.LeaseLeasesResponse, error) {
+	if err := l.prepareRead(ctx, false); err != nil {
 		return nil, err
 	}
 	store := l.backend.Store()
-	res := &pb.LeaseLeasesResponse{Header: l.header(store.Revision())}
+	res := &pb.LeaseLeasesResponse{Header: l.headerAt(store.Revision())}
 	for lease := range store.Leases() {
-		if acc := accountOf(ctx); !lease.Dead && (acc == nil || acc.sees(lease)) {
+		if acc := accountOf(ctx); !lease.Dead && (acc == nil || acc.maySeeLease(lease)) {
 			res.Leases = append(res.Leases, &pb.LeaseStatus{ID: lease.ID})
 		}
 	}

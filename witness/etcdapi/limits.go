@@ -9,23 +9,22 @@ import (
 	"github.com/quorate/quorate/witness/cluster"
 )
 
-// DefaultQuota is the size in bytes above which the key space takes no more puts.
+// DefaultQuota is the default for Limits.QuotaBytes, in bytes.
 const DefaultQuota = cluster.SharedQuota
 
-// Limits bound what clients can make a node hold in memory. A zero field takes its
-// default.
+// Limits bounds the memory that clients can occupy on a witness. A zero field selects its default.
 type Limits struct {
-	// MaxWatches bounds the watches of all streams, MaxWatchesPerStream those of one.
-	// More are refused. Defaults 20,000 and 4096.
+	// MaxWatches bounds the watches of all streams, and MaxWatchesPerStream those of one stream.
+	// Further watches are rejected. The defaults are 20,000 and 4096.
 	MaxWatches, MaxWatchesPerStream int
-	// WriteTimeout is how long a client may leave data untaken before its stream, or
-	// its connection with HTTP/1, is broken; default 30 s. A client that vanished is
-	// noticed sooner, by TCP.
+	// WriteTimeout is how long a client may leave response data unread before its stream, or its
+	// HTTP/1 connection, is aborted. The default is 30 s. TCP detects a client that has vanished
+	// sooner.
 	WriteTimeout time.Duration
-	// BodyTimeout is how long the body of a request may take to arrive; default 5 s.
+	// BodyTimeout is how long the body of a request may take to arrive. The default is 5 s.
 	BodyTimeout time.Duration
-	// QuotaBytes bounds the key space with its history, see kv.Store.Size. Above it
-	// only requests are served that do not make it larger; default 64 MiB.
+	// QuotaBytes bounds the size of the key space including its history; see kv.Store.Size. Above
+	// this size, only requests that do not enlarge the key space are served. The default is 64 MiB.
 	QuotaBytes int64
 }
 
@@ -40,43 +39,46 @@ func (l Limits) withDefaults() Limits {
 // streamsPerConn bounds the requests that run at once on one HTTP/2 connection.
 const streamsPerConn = 2048
 
-// patientWriter breaks a response that the client does not take. While it waits, the
-// writer holds one message and the state that it was made from.
-type patientWriter struct {
+// timeoutWriter aborts a response if the client does not read it. The timeout applies to each
+// write, so streams can stay open. Blocked writes need a limit because each pins one message and
+// the state from which that message was built.
+type timeoutWriter struct {
 	http.ResponseWriter
-	patience time.Duration
-	expired  *time.Timer
+	timeout time.Duration
+	timer   *time.Timer
 }
 
-// newPatientWriter starts nothing; each write arms the timer for its own duration.
-func newPatientWriter(w http.ResponseWriter, patience time.Duration) *patientWriter {
+// newTimeoutWriter returns a writer whose timer is stopped. Each write arms the timer for the
+// duration of that write.
+func newTimeoutWriter(w http.ResponseWriter, timeout time.Duration) *timeoutWriter {
 	rc := http.NewResponseController(w)
-	t := panics.AfterFunc(patience, func() {
-		// A deadline in the past ends the write that is stuck, and with it the handler.
+	t := panics.AfterFunc(timeout, func() {
+		// A deadline in the past fails the blocked write, which ends the handler.
 		_ = rc.SetWriteDeadline(time.Unix(1, 0))
 	})
 	t.Stop()
-	return &patientWriter{w, patience, t}
+	return &timeoutWriter{w, timeout, t}
 }
 
-func (p *patientWriter) Write(b []byte) (int, error) {
-	p.expired.Reset(p.patience)
-	defer p.expired.Stop()
+func (p *timeoutWriter) Write(b []byte) (int, error) {
+	p.timer.Reset(p.timeout)
+	defer p.timer.Stop()
 	return p.ResponseWriter.Write(b)
 }
 
-// Flush implements http.Flusher, which the gRPC server and the gateway ask for.
-func (p *patientWriter) Flush() {
-	p.expired.Reset(p.patience)
-	defer p.expired.Stop()
-	_ = http.NewResponseController(p.ResponseWriter).Flush() // a write error shows at the next write
+// Flush implements http.Flusher, which the gRPC server and the gateway require.
+func (p *timeoutWriter) Flush() {
+	p.timer.Reset(p.timeout)
+	defer p.timer.Stop()
+	_ = http.NewResponseController(p.ResponseWriter).Flush() // The next write reports any error.
 }
 
-// Unwrap is for http.ResponseController.
-func (p *patientWriter) Unwrap() http.ResponseWriter { return p.ResponseWriter }
+// Unwrap gives http.ResponseController access to the underlying writer.
+func (p *timeoutWriter) Unwrap() http.ResponseWriter { return p.ResponseWriter }
 
-// inOnePiece sends an answer with its end, though the gateway takes it for a stream, as that of a renewal.
-type inOnePiece struct{ http.ResponseWriter }
+// noFlushWriter ignores flushes, so that a response is sent together with its end. This matters for
+// responses that the gateway treats as a stream, such as that of a lease renewal.
+type noFlushWriter struct{ http.ResponseWriter }
 
 // Flush implements http.Flusher.
-func (inOnePiece) Flush() {}
+func (noFlushWriter) Flush() {}

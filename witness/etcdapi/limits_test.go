@@ -22,9 +22,9 @@ import (
 	"github.com/quorate/quorate/witness/kv"
 )
 
-func limits(l etcdapi.Limits) option { return func(s *etcdapi.Server) { s.Limits = l } }
+func withLimits(l etcdapi.Limits) option { return func(s *etcdapi.Server) { s.Limits = l } }
 
-// wantClosed waits for the end of a connection by the server.
+// wantClosed waits until the server closes the connection.
 func wantClosed(t *testing.T, conn net.Conn) {
 	t.Helper()
 	_ = conn.SetReadDeadline(time.Now().Add(30 * time.Second))
@@ -34,31 +34,33 @@ func wantClosed(t *testing.T, conn net.Conn) {
 	}
 }
 
-func (s *server) connect() net.Conn {
+func (s *server) dialTCP() net.Conn {
 	s.Helper()
 	conn := must.Get(net.Dial("tcp", s.addr))(s)
 	s.Cleanup(func() { _ = conn.Close() })
 	return conn
 }
 
-// Silent connections make room for each other and for whoever comes to work, and never take the place of who is at work.
+// At the connection limit, new connections evict idle unauthenticated ones, but never a connection
+// that is in use.
 func TestConnectionsAreBounded(t *testing.T) {
-	s := start(t, func(s *etcdapi.Server) { s.Limiter.MaxUnauthenticated = 3 })
-	w := s.watch(`{"create_request":{"key":"YQ=="}}`)
+	s := startServer(t, func(s *etcdapi.Server) { s.Limiter.MaxUnauthenticated = 3 })
+	w := s.openJSONWatch(`{"create_request":{"key":"YQ=="}}`)
 	w.next()
 	for range 10 {
-		s.connect()
+		s.dialTCP()
 	}
-	s.want("/v3/kv/put", `{"key":"YQ=="}`, 200, `{`+header(2)+`}`)
-	if strangers, known, evicted := s.srv.Limiter.Stats(); strangers > 3 || known == 0 || evicted < 7 || w.next()["events"] == nil {
+	s.wantResponse("/v3/kv/put", `{"key":"YQ=="}`, 200, `{`+headerJSON(2)+`}`)
+	if strangers, known, evicted := s.srv.Limiter.Stats(); strangers > 3 || known == 0 || evicted < 7 ||
+		w.next()["events"] == nil {
 		t.Errorf("%d strangers, %d known, %d made room", strangers, known, evicted)
 	}
 }
 
 func TestWatchesAreBounded(t *testing.T) {
-	s := start(t, limits(etcdapi.Limits{MaxWatchesPerStream: 3, MaxWatches: 5}))
+	s := startServer(t, withLimits(etcdapi.Limits{MaxWatchesPerStream: 3, MaxWatches: 5}))
 	create := func(w *rawWatch) *pb.WatchResponse {
-		w.create(&pb.WatchCreateRequest{Key: []byte("a")})
+		w.sendCreate(&pb.WatchCreateRequest{Key: []byte("a")})
 		return w.recv()
 	}
 	first, ctx := s.rawWatch(ctxOf(t)), ctxOf(t)
@@ -77,59 +79,65 @@ func TestWatchesAreBounded(t *testing.T) {
 	if r := create(second); !r.Canceled {
 		t.Fatalf("the sixth watch: %v", r)
 	}
-	w := s.watch(`{"create_request":{"key":"YQ=="}}`)
-	w.nextIs("canceled")
+	w := s.openJSONWatch(`{"create_request":{"key":"YQ=="}}`)
+	w.wantNext("canceled")
 	w.wantEnd()
-	// What is cancelled, and what a stream leaves behind, is given back.
-	first.cancel(0)
+	// Canceled watches, and the watches of a closed stream, no longer count against the limit.
+	first.sendCancel(0)
 	first.recv()
 	if r := create(first); r.Canceled {
 		t.Fatal(r)
 	}
 	cancel()
 	eventually(t, "the watches of a stream that is gone do not count", func() bool {
-		w := s.watch(`{"create_request":{"key":"YQ=="}}`)
+		w := s.openJSONWatch(`{"create_request":{"key":"YQ=="}}`)
 		ok := w.next()["canceled"] != true
 		_ = w.body.Close()
 		return ok
 	})
 }
 
-// A body that trickles in must not hold a request for ever; a watch reads its
-// connection on after its body and must not be hit by the same limit.
+// A request whose body never completes is aborted. The same timeout must not end a watch, whose
+// connection is still read after its body.
 func TestTricklingBodies(t *testing.T) {
 	t.Parallel()
-	s := start(t, limits(etcdapi.Limits{BodyTimeout: 300 * time.Millisecond}))
-	watch := s.watch(`{"create_request":{"key":"YQ=="}}`)
+	s := startServer(t, withLimits(etcdapi.Limits{BodyTimeout: 300 * time.Millisecond}))
+	watch := s.openJSONWatch(`{"create_request":{"key":"YQ=="}}`)
 	watch.next()
 	begin := time.Now()
-	for _, request := range []string{"POST /v3/kv/put", "POST /v3/watch", "GET /version", "GET /health", "GET /livez", "POST /nothing"} {
-		conn := s.connect()
-		fmt.Fprintf(conn, "%s HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nContent-Length: 100\r\n\r\n{", request)
+	for _, request := range []string{
+		"POST /v3/kv/put", "POST /v3/watch", "GET /version", "GET /health", "GET /livez", "POST /nothing",
+	} {
+		conn := s.dialTCP()
+		fmt.Fprintf(conn, "%s HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nContent-Length: 100\r\n\r\n{",
+			request)
 		wantClosed(t, conn)
 	}
 	if time.Since(begin) < 300*time.Millisecond {
 		t.Fatal("the watch was not open for longer than the limit")
 	}
-	// A keepalive stream is quiet between its requests, and a unary call is not.
+	// Unlike a renewal stream, which may be idle between requests, a unary call must send its
+	// request promptly.
 	ctx := ctxOf(t)
-	stream := must.Get(s.dial().NewStream(ctx, &grpc.StreamDesc{ClientStreams: true}, "/etcdserverpb.KV/Put"))(t)
+	stream := must.Get(s.dialGRPC().NewStream(ctx, &grpc.StreamDesc{ClientStreams: true}, "/etcdserverpb.KV/Put"))(t)
 	if err := stream.RecvMsg(&pb.PutResponse{}); err == nil || ctx.Err() != nil {
 		t.Fatalf("a call without its request: %v", err)
 	}
-	s.post("/v3/kv/put", `{"key":"YQ=="}`)
-	if got := watch.events(watch.next()); got != ":YQ==@2" {
+	s.postJSON("/v3/kv/put", `{"key":"YQ=="}`)
+	if got := watch.formatEvents(watch.next()); got != ":YQ==@2" {
 		t.Fatal(got)
 	}
 }
 
-// The time that a body takes to arrive is not taken from that of its answer.
+// The time that a body takes to arrive does not count against the request timeout.
 func TestSlowBodyIsAnswered(t *testing.T) {
 	t.Parallel()
 	const short = 500 * time.Millisecond
-	s := start(t, timeout(short), limits(etcdapi.Limits{BodyTimeout: time.Minute}))
-	conn, body := s.connect(), `{"key":"YQ=="}`
-	fmt.Fprintf(conn, "POST /v3/kv/put HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s", len(body), body[:1])
+	s := startServer(t, withTimeout(short), withLimits(etcdapi.Limits{BodyTimeout: time.Minute}))
+	conn, body := s.dialTCP(), `{"key":"YQ=="}`
+	fmt.Fprintf(conn,
+		"POST /v3/kv/put HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s",
+		len(body), body[:1])
 	time.Sleep(2 * short)
 	_, _ = io.WriteString(conn, body[1:])
 	buf := make([]byte, 4<<10)
@@ -138,17 +146,19 @@ func TestSlowBodyIsAnswered(t *testing.T) {
 	}
 }
 
-// A client that leaves data untaken is dropped: nothing is queued for it, and what it
-// pins does not stay.
+// A watcher that does not read is disconnected, so that no events queue up and the state that it
+// pins is freed.
 func TestWatchersThatDoNotReadAreDropped(t *testing.T) {
 	t.Parallel()
-	s := start(t, limits(etcdapi.Limits{WriteTimeout: 300 * time.Millisecond}))
-	conn := s.connect().(*net.TCPConn)
+	s := startServer(t, withLimits(etcdapi.Limits{WriteTimeout: 300 * time.Millisecond}))
+	conn := s.dialTCP().(*net.TCPConn)
 	_ = conn.SetReadBuffer(4 << 10)
 	body := `{"create_request":{"key":"YQ=="}}`
-	fmt.Fprintf(conn, "POST /v3/watch HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s", len(body), body)
-	raw := s.rawWatch(ctxOf(t)) // its library takes 64 KiB and no more
-	raw.create(&pb.WatchCreateRequest{Key: []byte("a")})
+	fmt.Fprintf(conn,
+		"POST /v3/watch HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s",
+		len(body), body)
+	raw := s.rawWatch(ctxOf(t)) // The gRPC library buffers only 64 KiB for this client.
+	raw.sendCreate(&pb.WatchCreateRequest{Key: []byte("a")})
 	watching := func() (n int) {
 		for _, info := range s.srv.Sessions() {
 			n += info.Watches
@@ -156,25 +166,26 @@ func TestWatchersThatDoNotReadAreDropped(t *testing.T) {
 		return n
 	}
 	eventually(t, "two watches", func() bool { return watching() == 2 })
-	good := s.client().Watch(ctxOf(t), "a", clientv3.WithCreatedNotify())
-	next(t, good)
+	good := s.newClient().Watch(ctxOf(t), "a", clientv3.WithCreatedNotify())
+	nextWatchResponse(t, good)
 	value, last := b64(strings.Repeat("x", 256<<10)), int64(0)
 	eventually(t, "the two are dropped", func() bool {
-		s.post("/v3/kv/put", `{"key":"YQ==","value":"`+value+`"}`)
-		rev := s.b.Store().Revision()
+		s.postJSON("/v3/kv/put", `{"key":"YQ==","value":"`+value+`"}`)
+		rev := s.backend.Store().Revision()
 		if rev > 20 {
-			s.post("/v3/kv/compaction", fmt.Sprintf(`{"revision":"%d"}`, rev-10))
+			s.postJSON("/v3/kv/compaction", fmt.Sprintf(`{"revision":"%d"}`, rev-10))
 		}
 		for last < rev {
-			last = next(t, good).Header.Revision
+			last = nextWatchResponse(t, good).Header.Revision
 		}
 		return watching() == 1
 	})
 }
 
-// When the quota is used up only what makes the key space smaller is served.
+// When the quota is used up, writes that add data are rejected, but reads, deletes and compactions
+// work.
 func TestQuota(t *testing.T) {
-	s, c, ctx := open(t, limits(etcdapi.Limits{QuotaBytes: 1 << 20}))
+	s, c, ctx := startWithClient(t, withLimits(etcdapi.Limits{QuotaBytes: 1 << 20}))
 	var err error
 	for n := 0; err == nil && n < 100; n++ {
 		_, err = c.Put(ctx, fmt.Sprint("k", n), strings.Repeat("x", 64<<10))
@@ -182,16 +193,19 @@ func TestQuota(t *testing.T) {
 	if !errors.Is(err, rpctypes.ErrNoSpace) {
 		t.Fatal(err)
 	}
-	s.want("/v3/kv/put", `{"key":"YQ=="}`, 429,
-		`{"code":8,"message":"etcdserver: mvcc: database space exceeded","error":"etcdserver: mvcc: database space exceeded"}`)
+	s.wantResponse("/v3/kv/put", `{"key":"YQ=="}`, 429,
+		`{"code":8,"message":"etcdserver: mvcc: database space exceeded","error":"etcdserver: mvcc: database space `+
+			`exceeded"}`)
 	nested := clientv3.OpTxn(nil, nil, []clientv3.Op{clientv3.OpPut("a", "")})
-	refused(c.Txn(ctx).Then(nested).Commit())(t, rpctypes.ErrNoSpace)
-	refused(c.Grant(ctx, 60))(t, rpctypes.ErrNoSpace)
+	wantError(c.Txn(ctx).Then(nested).Commit())(t, rpctypes.ErrNoSpace)
+	wantError(c.Grant(ctx, 60))(t, rpctypes.ErrNoSpace)
 	alarms, err := c.AlarmList(ctx)
-	if err != nil || len(alarms.Alarms) != 1 || alarms.Alarms[0].Alarm != pb.AlarmType_NOSPACE || alarms.Alarms[0].MemberID != 7 {
+	if err != nil || len(alarms.Alarms) != 1 || alarms.Alarms[0].Alarm != pb.AlarmType_NOSPACE ||
+		alarms.Alarms[0].MemberID != 7 {
 		t.Fatalf("%v %v", alarms, err)
 	}
-	if st, err := c.Status(ctx, s.addr); err != nil || len(st.Errors) != 1 || st.DbSizeQuota != 1<<20 || st.DbSize <= st.DbSizeQuota {
+	if st, err := c.Status(ctx, s.addr); err != nil || len(st.Errors) != 1 || st.DbSizeQuota != 1<<20 ||
+		st.DbSize <= st.DbSizeQuota {
 		t.Fatalf("%v %v", st, err)
 	}
 	if _, err := c.AlarmDisarm(ctx, &clientv3.AlarmMember{MemberID: 7, Alarm: pb.AlarmType_NOSPACE}); err == nil {
@@ -207,24 +221,26 @@ func TestQuota(t *testing.T) {
 	must.Get(c.Put(ctx, "a", ""))(t)
 }
 
-// Patroni sends head and body in two segments and waits with the second for the
-// acknowledgement of the first. Ours must not be the one that is delayed by 40 ms.
+// Patroni sends the headers and the body in two segments, and sends the second only after the first
+// is acknowledged. The server must not delay that acknowledgment by 40 ms.
 func TestSmallSegmentsAreAcknowledgedAtOnce(t *testing.T) {
-	s := start(t)
-	conn := s.connect().(*net.TCPConn)
+	s := startServer(t)
+	conn := s.dialTCP().(*net.TCPConn)
 	must.NoError(t, conn.SetNoDelay(false))
 	body := `{"key":"YQ=="}`
 	buf := make([]byte, 4<<10)
 	fast := 0
 	for range 50 {
 		begin := time.Now()
-		fmt.Fprintf(conn, "POST /v3/kv/put HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n", len(body))
+		fmt.Fprintf(conn,
+			"POST /v3/kv/put HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n",
+			len(body))
 		_, _ = io.WriteString(conn, body)
 		if n, err := conn.Read(buf); err != nil || !strings.Contains(string(buf[:n]), "200 OK") {
 			t.Fatalf("%s %v", buf[:n], err)
 		}
-		// No delayed acknowledgement of Linux is shorter than 40 ms: one answer in
-		// less time is one that did not wait for it.
+		// Linux delays an acknowledgment by at least 40 ms, so a faster response did not wait for
+		// one.
 		if time.Since(begin) < 40*time.Millisecond {
 			fast++
 		}
@@ -235,20 +251,21 @@ func TestSmallSegmentsAreAcknowledgedAtOnce(t *testing.T) {
 }
 
 func TestMoveLeader(t *testing.T) {
-	s, c, ctx := open(t)
-	if _, err := c.MoveLeader(ctx, 7); err != nil || s.b.moved.Load() != 7 {
-		t.Fatal(err, s.b.moved.Load())
+	s, c, ctx := startWithClient(t)
+	if _, err := c.MoveLeader(ctx, 7); err != nil || s.backend.movedTo.Load() != 7 {
+		t.Fatal(err, s.backend.movedTo.Load())
 	}
-	refused(c.MoveLeader(ctx, 8))(t, rpctypes.ErrBadLeaderTransferee)
+	wantError(c.MoveLeader(ctx, 8))(t, rpctypes.ErrBadLeaderTransferee)
 }
 
-// sluggish never gets round to a put with a value.
-type sluggish struct {
+// blockingBackend blocks every put with a non-empty value until its context ends, and signals that
+// on stuck.
+type blockingBackend struct {
 	etcdapi.Backend
 	stuck chan struct{}
 }
 
-func (b sluggish) Txn(ctx context.Context, t kv.TxnRequest) (kv.TxnResult, error) {
+func (b blockingBackend) Txn(ctx context.Context, t kv.TxnRequest) (kv.TxnResult, error) {
 	if len(t.Success[0].Put.Value) > 0 {
 		b.stuck <- struct{}{}
 		<-ctx.Done()
@@ -256,24 +273,28 @@ func (b sluggish) Txn(ctx context.Context, t kv.TxnRequest) (kv.TxnResult, error
 	return b.Backend.Txn(ctx, t)
 }
 
-func TestOverloadRefusesReportsOnly(t *testing.T) {
+func TestOverloadRejectsOnlyStatusUpdates(t *testing.T) {
 	stuck := make(chan struct{})
-	s := start(t, timeout(time.Minute), func(s *etcdapi.Server) { s.Backend = sluggish{s.Backend, stuck} })
+	s := startServer(t, withTimeout(time.Minute), func(s *etcdapi.Server) {
+		s.Backend = blockingBackend{s.Backend, stuck}
+	})
 	put := func(key string, want int) {
-		if code, text := s.call("", "/v3/kv/put", `{"key":"`+b64("/service/pg/"+key)+`"}`); code != want {
+		if code, text := s.postWithToken("", "/v3/kv/put", `{"key":"`+b64("/service/pg/"+key)+`"}`); code != want {
 			t.Errorf("%s: %d %s", key, code, text)
 		}
 	}
 	put("status", 200)
 	body := `{"key":"` + b64("/service/pg/status") + `","value":"YQ=="}`
 	for range 32 {
-		fmt.Fprintf(s.connect(), "POST /v3/kv/put HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n%s", len(body), body)
+		fmt.Fprintf(s.dialTCP(), "POST /v3/kv/put HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n%s", len(body), body)
 		<-stuck
 	}
 	put("status", 429)
 	put("leader", 200)
 	put("members/new", 200)
-	if !slices.ContainsFunc(s.srv.QuotaUsage(), func(u connlimit.Usage) bool { return u.Resource == "load" && u.Ratio() == 1 }) {
+	if !slices.ContainsFunc(s.srv.QuotaUsage(), func(u connlimit.Usage) bool {
+		return u.Resource == "load" && u.Ratio() == 1
+	}) {
 		t.Error("it does not say so")
 	}
 }

@@ -15,46 +15,53 @@ import (
 	"github.com/quorate/quorate/witness/kv"
 )
 
-// Version is the etcd version that the API claims. Patroni parses it as integers
-// between dots, asks for watches from 3.1, and uses the path /v3 from 3.4.
+// Version is the etcd version that the API claims. Patroni parses it as dot-separated integers. It
+// uses watches from version 3.1, and the path /v3 from version 3.4.
 const Version = "3.6.0"
 
-// members implements etcd's Cluster service; membership is changed elsewhere.
-type members struct {
+// clusterService implements the read-only part of etcd's Cluster service. The membership of the
+// witnesses cannot be changed through the etcd API.
+type clusterService struct {
 	pb.UnimplementedClusterServer
 	*api
 }
 
-func (m *members) MemberList(ctx context.Context, r *pb.MemberListRequest) (*pb.MemberListResponse, error) {
-	if err := m.before(ctx, !r.Linearizable); err != nil {
+// MemberList returns the voting witnesses as etcd members.
+func (m *clusterService) MemberList(ctx context.Context, r *pb.MemberListRequest) (*pb.MemberListResponse, error) {
+	if err := m.awaitReadBarrier(ctx, !r.Linearizable); err != nil {
 		return nil, err
 	}
-	res := &pb.MemberListResponse{Header: m.header(0)}
+	res := &pb.MemberListResponse{Header: m.headerAt(0)}
 	for _, n := range m.backend.Members() {
-		res.Members = append(res.Members, &pb.Member{ID: n.ID, Name: n.Name, ClientURLs: n.ClientURLs, PeerURLs: n.PeerURLs})
+		res.Members = append(res.Members, &pb.Member{
+			ID:         n.ID,
+			Name:       n.Name,
+			ClientURLs: n.ClientURLs,
+			PeerURLs:   n.PeerURLs,
+		})
 	}
 	return res, nil
 }
 
-// maintenance implements the part of etcd's Maintenance service that says something
-// about our state.
-type maintenance struct {
+// maintenanceService implements the part of etcd's Maintenance service that applies to a witness.
+type maintenanceService struct {
 	pb.UnimplementedMaintenanceServer
 	*api
 }
 
-// Alarm shows NOSPACE while the quota is used up. It goes off by itself when there is
-// room again, so an order to disarm has nothing to do: it fails while there is none.
-func (m *maintenance) Alarm(_ context.Context, r *pb.AlarmRequest) (*pb.AlarmResponse, error) {
+// Alarm reports NOSPACE while the key space exceeds its quota. The alarm clears automatically when
+// space is freed, so a request to disarm it changes nothing, and fails while the key space is still
+// full. Alarms cannot be raised manually.
+func (m *maintenanceService) Alarm(_ context.Context, r *pb.AlarmRequest) (*pb.AlarmResponse, error) {
 	store := m.backend.Store()
-	res := &pb.AlarmResponse{Header: m.header(store.Revision())}
+	res := &pb.AlarmResponse{Header: m.headerAt(store.Revision())}
 	switch r.Action {
 	case pb.AlarmRequest_GET:
-		if m.full() && (r.Alarm == pb.AlarmType_NONE || r.Alarm == pb.AlarmType_NOSPACE) {
+		if m.isKeyspaceFull() && (r.Alarm == pb.AlarmType_NONE || r.Alarm == pb.AlarmType_NOSPACE) {
 			res.Alarms = []*pb.AlarmMember{{MemberID: m.backend.Identity().MemberID, Alarm: pb.AlarmType_NOSPACE}}
 		}
 	case pb.AlarmRequest_DEACTIVATE:
-		if m.full() && r.Alarm == pb.AlarmType_NOSPACE {
+		if m.isKeyspaceFull() && r.Alarm == pb.AlarmType_NOSPACE {
 			return nil, status.Errorf(codes.FailedPrecondition,
 				"quorate: cannot disarm the NOSPACE alarm, because %d bytes are in use and the quota is %d. "+
 					"Delete keys and compact old revisions. The alarm then clears automatically",
@@ -66,42 +73,51 @@ func (m *maintenance) Alarm(_ context.Context, r *pb.AlarmRequest) (*pb.AlarmRes
 	return res, nil
 }
 
-func (m *maintenance) Status(context.Context, *pb.StatusRequest) (*pb.StatusResponse, error) {
+// Status returns the local view of this witness. A missing Raft leader and an exceeded quota are
+// listed as errors in the response.
+func (m *maintenanceService) Status(context.Context, *pb.StatusRequest) (*pb.StatusResponse, error) {
 	st, store := m.backend.Status(), m.backend.Store()
 	res := &pb.StatusResponse{
-		Header: m.header(store.Revision()), Version: Version, DbSize: store.Size(), DbSizeInUse: store.Size(), DbSizeQuota: m.limits.QuotaBytes,
-		Leader: st.LeaderID, RaftIndex: st.AppliedIndex, RaftAppliedIndex: st.AppliedIndex, RaftTerm: st.Term,
+		Header:           m.headerAt(store.Revision()),
+		Version:          Version,
+		DbSize:           store.Size(),
+		DbSizeInUse:      store.Size(),
+		DbSizeQuota:      m.limits.QuotaBytes,
+		Leader:           st.LeaderID,
+		RaftIndex:        st.AppliedIndex,
+		RaftAppliedIndex: st.AppliedIndex,
+		RaftTerm:         st.Term,
 	}
 	if !st.HasLeader {
 		res.Errors = append(res.Errors, rpctypes.ErrorDesc(rpctypes.ErrGRPCNoLeader))
 	}
-	if m.full() {
+	if m.isKeyspaceFull() {
 		res.Errors = append(res.Errors, fmt.Sprintf("memberID:%d alarm:NOSPACE", m.backend.Identity().MemberID))
 	}
 	return res, nil
 }
 
-// MoveLeader hands leadership to another member. Unlike etcd, any member takes the
-// order, not only the leader.
-func (m *maintenance) MoveLeader(ctx context.Context, r *pb.MoveLeaderRequest) (*pb.MoveLeaderResponse, error) {
+// MoveLeader transfers the Raft leadership to another witness. Unlike in etcd, any witness accepts
+// the request, not only the leader.
+func (m *maintenanceService) MoveLeader(ctx context.Context, r *pb.MoveLeaderRequest) (*pb.MoveLeaderResponse, error) {
 	if !slices.ContainsFunc(m.backend.Members(), func(n Member) bool { return n.ID == r.TargetID }) {
 		return nil, rpctypes.ErrGRPCBadLeaderTransferee
 	}
 	if err := m.backend.MoveLeader(ctx, r.TargetID); err != nil {
 		return nil, toStatus(err)
 	}
-	return &pb.MoveLeaderResponse{Header: m.headerNow()}, nil
+	return &pb.MoveLeaderResponse{Header: m.currentHeader()}, nil
 }
 
-// Defragment has nothing to do: the state is in memory.
-func (m *maintenance) Defragment(context.Context, *pb.DefragmentRequest) (*pb.DefragmentResponse, error) {
-	return &pb.DefragmentResponse{Header: m.headerNow()}, nil
+// Defragment succeeds without doing anything, because the state is in memory.
+func (m *maintenanceService) Defragment(context.Context, *pb.DefragmentRequest) (*pb.DefragmentResponse, error) {
+	return &pb.DefragmentResponse{Header: m.currentHeader()}, nil
 }
 
-// HashKV is a checksum over all keys as they were at a revision. It is equal on all
-// nodes that have reached that revision and have not compacted it. Its cost is in
-// proportion to the keys and to the changes since.
-func (m *maintenance) HashKV(_ context.Context, r *pb.HashKVRequest) (*pb.HashKVResponse, error) {
+// HashKV returns a checksum of all keys at a revision. The checksum is equal on all witnesses that
+// have reached that revision and have not compacted it. The cost is proportional to the number of
+// keys and of changes since the revision.
+func (m *maintenanceService) HashKV(_ context.Context, r *pb.HashKVRequest) (*pb.HashKVResponse, error) {
 	store := m.backend.Store()
 	rev := r.Revision
 	if rev <= 0 {
@@ -115,14 +131,18 @@ func (m *maintenance) HashKV(_ context.Context, r *pb.HashKVRequest) (*pb.HashKV
 	sum := crc32.New(crc32.MakeTable(crc32.Castagnoli))
 	var numbers [6 * 8]byte
 	for _, k := range res.KVs {
-		for i, n := range [...]int64{int64(len(k.Key)), int64(len(k.Value)), k.CreateRevision, k.ModRevision, k.Version, k.Lease} {
+		keyLen, valueLen := int64(len(k.Key)), int64(len(k.Value))
+		for i, n := range [...]int64{keyLen, valueLen, k.CreateRevision, k.ModRevision, k.Version, k.Lease} {
 			binary.LittleEndian.PutUint64(numbers[8*i:], uint64(n))
 		}
 		for _, part := range [...][]byte{numbers[:], k.Key, k.Value} {
-			_, _ = sum.Write(part) // it never fails
+			_, _ = sum.Write(part) // Writing to a hash never fails.
 		}
 	}
 	return &pb.HashKVResponse{
-		Header: m.header(store.Revision()), Hash: sum.Sum32(), CompactRevision: store.CompactRevision(), HashRevision: rev,
+		Header:          m.headerAt(store.Revision()),
+		Hash:            sum.Sum32(),
+		CompactRevision: store.CompactRevision(),
+		HashRevision:    rev,
 	}, nil
 }

@@ -14,59 +14,86 @@ import (
 	"github.com/quorate/quorate/witness/kv"
 )
 
-// A witness that cannot keep up must not let calls run out of time: each breaks a connection, and the client comes back with
-// more work. So the reports that Patroni repeats at each turn go through a narrow door, and are the first to be refused.
-// Members that start go through it too, with more patience. Renewals, elections and all else never wait there.
+// An overloaded witness must not let calls time out, because each timeout breaks a connection, and
+// the client then returns with more work. The status updates that Patroni repeats in every loop
+// therefore need one of a few slots, and are rejected first. The lease grants of starting members
+// also need a slot, but may wait longer. Renewals, elections and all other calls never wait for a
+// slot.
 const (
-	reportsAtOnce = 32
-	reportWait    = 500 * time.Millisecond
-	grantWait     = time.Second
-	overloadShown = 30 * time.Second // after the last refusal
+	// overloadSlots is how many status updates and lease grants may run concurrently.
+	overloadSlots = 32
+	// statusUpdateWait is how long a status update waits for a slot.
+	statusUpdateWait = 500 * time.Millisecond
+	// grantWait is how long a lease grant waits for a slot.
+	grantWait = time.Second
+	// overloadReportPeriod is how long the load is reported as full after the last rejection.
+	overloadReportPeriod = 30 * time.Second
 )
 
-type reports struct {
-	door          chan struct{}
-	refused, shut atomic.Pointer[time.Time]
+// overloadLimiter sheds low-priority requests when the witness cannot keep up.
+type overloadLimiter struct {
+	slots         chan struct{} // slots holds one element for each running request.
+	lastRejection atomic.Pointer[time.Time]
+	pausedAt      atomic.Pointer[time.Time] // pausedAt is when status updates were last paused.
 }
 
-// isReport says whether a put only brings a position up to date.
-func isReport(store *kv.Store, r *pb.PutRequest) bool {
+// isStatusUpdate reports whether a put only refreshes Patroni's status, such as a replication
+// position, and may therefore be rejected under overload. The put must overwrite an existing status
+// key or member key with the same lease. For a member key, the role, the running state and the tags
+// must be unchanged.
+func isStatusUpdate(store *kv.Store, r *pb.PutRequest) bool {
 	key := string(r.Key)
 	if !strings.HasSuffix(key, "/status") && !strings.Contains(key, "/members/") {
 		return false
 	}
 	old := store.Get(key)
-	return old != nil && old.Lease == r.Lease && (strings.HasSuffix(key, "/status") || eligibility.SameReplicaStatus(old.Value, r.Value))
+	if old == nil || old.Lease != r.Lease {
+		return false
+	}
+	return strings.HasSuffix(key, "/status") || eligibility.SameReplicaStatus(old.Value, r.Value)
 }
 
-func (q *reports) enter(ctx context.Context, patience time.Duration) error {
-	door := q.door
-	if at := q.shut.Load(); at != nil && time.Since(*at) < reportWait && patience <= reportWait {
-		door = nil
+// acquireSlot waits up to maxWait for a slot, and returns ErrGRPCRequestTooManyRequests if it gets
+// none. After a success, the caller must call releaseSlot. During a pause (see recordRenewal),
+// status updates get no slot, but lease grants, which have a longer maxWait, still do.
+func (q *overloadLimiter) acquireSlot(ctx context.Context, maxWait time.Duration) error {
+	slots := q.slots
+	if at := q.pausedAt.Load(); at != nil && time.Since(*at) < statusUpdateWait && maxWait <= statusUpdateWait {
+		// A send on a nil channel blocks, so the request waits and is then rejected.
+		slots = nil
 	}
 	select {
-	case door <- struct{}{}:
+	case slots <- struct{}{}:
 		return nil
 	case <-ctx.Done():
-	case <-time.After(patience):
+	case <-time.After(maxWait):
 	}
-	q.refused.Store(new(time.Now()))
+	q.lastRejection.Store(new(time.Now()))
 	return rpctypes.ErrGRPCRequestTooManyRequests
 }
 
-func (q *reports) leave() { <-q.door }
+func (q *overloadLimiter) releaseSlot() { <-q.slots }
 
-// renewed shuts the door to reports for a moment when it is crowded, and a renewal was slow all the same.
-func (q *reports) renewed(began time.Time) {
-	if at := q.refused.Load(); time.Since(began) > reportWait && (len(q.door) == cap(q.door) || at != nil && at.After(began)) {
-		q.shut.Store(new(time.Now()))
+// recordRenewal is called at the end of a lease renewal that started at began. If the renewal was
+// slow while the limiter was saturated, status updates are paused for statusUpdateWait, to leave
+// more capacity for renewals.
+func (q *overloadLimiter) recordRenewal(began time.Time) {
+	lastRejection := q.lastRejection.Load()
+	if time.Since(began) <= statusUpdateWait {
+		return
+	}
+	allSlotsTaken := len(q.slots) == cap(q.slots)
+	rejectedMeanwhile := lastRejection != nil && lastRejection.After(began)
+	if allSlotsTaken || rejectedMeanwhile {
+		q.pausedAt.Store(new(time.Now()))
 	}
 }
 
-// use is half full when all places are taken, and full when reports are refused.
-func (q *reports) use() connlimit.Usage {
-	u := connlimit.Usage{Resource: "load", Used: int64(len(q.door)), Limit: 2 * reportsAtOnce}
-	if at := q.refused.Load(); at != nil && time.Since(*at) < overloadShown {
+// loadUsage returns the load as a quota usage. It is 50% when all slots are taken, and 100% if a
+// request was rejected within overloadReportPeriod.
+func (q *overloadLimiter) loadUsage() connlimit.Usage {
+	u := connlimit.Usage{Resource: "load", Used: int64(len(q.slots)), Limit: 2 * overloadSlots}
+	if at := q.lastRejection.Load(); at != nil && time.Since(*at) < overloadReportPeriod {
 		u.Used = u.Limit
 	}
 	return u

@@ -15,13 +15,15 @@ import (
 	"github.com/quorate/quorate/witness/kv"
 )
 
-// patroni is Patroni's own code for etcd in a process of its own.
+// patroni is a Python process that runs Patroni's own etcd client and executes commands from the
+// test.
 type patroni struct {
 	*testing.T
 	in  io.Writer
 	out *bufio.Scanner
 }
 
+// outcome is the result of one command, or the exception that the command raised.
 type outcome struct {
 	Result     any     `json:"result"`
 	Raised     string  `json:"raised"`
@@ -34,17 +36,18 @@ func startPatroni(t *testing.T, name, hosts string, retryTimeout int, login ...s
 	if _, err := os.Stat("/usr/lib/python3/dist-packages/patroni"); err != nil {
 		t.Fatal("Patroni is not installed; run test/install.sh")
 	}
-	cmd := exec.Command("/usr/bin/python3", append([]string{"testdata/patroni_dcs.py", name, hosts, fmt.Sprint(retryTimeout)}, login...)...)
+	cmd := exec.Command("/usr/bin/python3",
+		append([]string{"testdata/patroni_dcs.py", name, hosts, fmt.Sprint(retryTimeout)}, login...)...)
 	cmd.Stderr = os.Stderr
 	in := must.Get(cmd.StdinPipe())(t)
 	out := must.Get(cmd.StdoutPipe())(t)
-	spawn(t, cmd)
+	startProcess(t, cmd)
 	p := &patroni{t, in, bufio.NewScanner(out)}
-	p.read()
+	p.readOutcome()
 	return p
 }
 
-func (p *patroni) read() (o outcome) {
+func (p *patroni) readOutcome() (o outcome) {
 	p.Helper()
 	if !p.out.Scan() {
 		p.Fatalf("Patroni's process has ended: %v", p.out.Err())
@@ -55,116 +58,119 @@ func (p *patroni) read() (o outcome) {
 	return o
 }
 
-func (p *patroni) do(command string) outcome {
+func (p *patroni) runCommand(command string) outcome {
 	p.Helper()
 	must.Get(io.WriteString(p.in, command+"\n"))(p)
-	o := p.read()
+	o := p.readOutcome()
 	p.Logf("%s: %+v", command, o)
 	return o
 }
 
-func (p *patroni) want(command string, result any) {
+func (p *patroni) wantResult(command string, result any) {
 	p.Helper()
-	if o := p.do(command); o.Result != result || o.Raised != "" {
+	if o := p.runCommand(command); o.Result != result || o.Raised != "" {
 		p.Fatalf("%s: %+v, want %v", command, o, result)
 	}
 }
 
-// wantLeader waits until Patroni's cache, which follows a watch, shows the leader.
+// wantLeader waits until Patroni's cache, which a watch updates, shows the given leader.
 func (p *patroni) wantLeader(name string) {
 	p.Helper()
-	eventually(p.T, "Patroni sees "+name, func() bool { return p.do("leader").Result == name })
+	eventually(p.T, "Patroni sees "+name, func() bool { return p.runCommand("leader").Result == name })
 }
 
-// leading starts the Patroni of pg1, and lets it take the leader key.
-func leading(t *testing.T, s *server, retryTimeout int, login ...string) *patroni {
+// startPrimary starts the Patroni client of pg1, and lets it acquire the leader key.
+func startPrimary(t *testing.T, s *server, retryTimeout int, login ...string) *patroni {
 	t.Helper()
 	p := startPatroni(t, "pg1", s.addr, retryTimeout, login...)
-	p.want("acquire", true)
+	p.wantResult("acquire", true)
 	p.wantLeader("pg1")
 	return p
 }
 
 const leaderKey = "/service/demo/leader"
 
+// leaderLease returns the lease ID of the leader key, or 0 if the key does not exist.
 func leaderLease(s *server) int64 {
-	if k := s.b.Store().Get(leaderKey); k != nil {
+	if k := s.backend.Store().Get(leaderKey); k != nil {
 		return k.Lease
 	}
 	return 0
 }
 
 func TestPatroniTakesAndRenewsLeadership(t *testing.T) {
-	s := start(t)
-	p := leading(t, s, 10)
-	rev := s.b.Store().Get(leaderKey).ModRevision
-	p.want("update", true)
-	p.want("touch", true)
-	if s.b.Store().Get(leaderKey).ModRevision != rev {
+	s := startServer(t)
+	p := startPrimary(t, s, 10)
+	rev := s.backend.Store().Get(leaderKey).ModRevision
+	p.wantResult("update", true)
+	p.wantResult("touch", true)
+	if s.backend.Store().Get(leaderKey).ModRevision != rev {
 		t.Fatal("a renewal has rewritten the leader key")
 	}
 	other := startPatroni(t, "pg2", s.addr, 10)
-	other.want("acquire", false) // no `succeeded` in the reply
+	other.wantResult("acquire", false) // The response has no `succeeded` field.
 }
 
-// The lease of a guarded holder has ended, its keys wait for the fence: the holder
-// must take that for a lost leadership, at once and without touching the key.
+// The lease of the primary has expired, and its keys are kept until it is fenced. The primary must
+// treat that as lost leadership at once, without changing the leader key.
 func TestPatroniGivesUpOnADeadLease(t *testing.T) {
-	s := start(t)
-	p := leading(t, s, 10)
-	before := s.b.Store().Get(leaderKey)
-	s.b.kill(t, before.Lease)
-	// The member key comes first in Patroni's loop. It must not lose its lease over that.
-	lease := p.do("lease").Result
-	p.want("touch", false)
-	p.want("lease", lease)
-	if o := p.do("update"); o.Result != false || o.Raised != "" || o.Seconds > 5 {
+	s := startServer(t)
+	p := startPrimary(t, s, 10)
+	before := s.backend.Store().Get(leaderKey)
+	s.backend.markLeaseDead(t, before.Lease)
+	// Patroni's loop writes the member key first. The failure of that write must not make Patroni
+	// drop its lease.
+	lease := p.runCommand("lease").Result
+	p.wantResult("touch", false)
+	p.wantResult("lease", lease)
+	if o := p.runCommand("update"); o.Result != false || o.Raised != "" || o.Seconds > 5 {
 		t.Fatalf("update_leader: %+v, want false without retries", o)
 	}
-	if now := s.b.Store().Get(leaderKey); now != before {
+	if now := s.backend.Store().Get(leaderKey); now != before {
 		t.Fatalf("the leader key has changed: %+v", now)
 	}
 }
 
-// A holder that comes back while nobody is powering it off, because the fence
-// device is silent or the hold was not its fault, must be able to go on: it takes a
-// new lease and puts its own leader key.
+// A primary that returns while it is not being fenced must be able to continue. This happens if the
+// fence device is unreachable, or if the failover was blocked through no fault of the primary. The
+// primary creates a new lease and puts its own leader key.
 func TestPatroniComesBackToAHeldCluster(t *testing.T) {
-	s := start(t)
-	p := leading(t, s, 10)
-	before := s.b.Store().Get(leaderKey)
-	s.b.kill(t, before.Lease)
-	p.want("update", false) // a power-off is under way
-	s.b.returning.Store(true)
-	p.want("update", true)
-	if now := s.b.Store().Get(leaderKey); string(now.Value) != "pg1" || now.Lease == before.Lease {
+	s := startServer(t)
+	p := startPrimary(t, s, 10)
+	before := s.backend.Store().Get(leaderKey)
+	s.backend.markLeaseDead(t, before.Lease)
+	p.wantResult("update", false) // The fake backend still reports that fencing is in progress.
+	s.backend.notFencing.Store(true)
+	p.wantResult("update", true)
+	if now := s.backend.Store().Get(leaderKey); string(now.Value) != "pg1" || now.Lease == before.Lease {
 		t.Fatalf("the leader key is %+v, want pg1 with a new lease", now)
 	}
-	p.want("touch", true)
+	p.wantResult("touch", true)
 }
 
-// A Patroni that was restarted on a host that is being fenced has a new lease and
-// puts `leader` without a compare. The refusal must reach it as a failure of the DCS.
-// NotFound is the negative control: 3.x swallows it, and believes that it leads.
+// A Patroni that was restarted on a host that is being fenced has a new lease, and puts `leader`
+// without a compare. It must see the rejection as a failure of the DCS (its configuration store).
+// NotFound is the negative control: Patroni 3.x swallows that error and believes that it is the
+// leader.
 func TestPatroniAndTheRefusedPut(t *testing.T) {
 	for _, c := range []struct {
-		refusal error // nil = what the API chooses for ErrLeaderKeyProtected
+		refusal error // Nil selects the API's response to ErrLeaderKeyProtected.
 		lost    bool
 	}{{nil, true}, {kv.ErrLeaseNotFound, false}} {
-		s := start(t)
-		leading(t, s, 3)
+		s := startServer(t)
+		startPrimary(t, s, 3)
 		lease := leaderLease(s)
 
 		again := startPatroni(t, "pg1", s.addr, 3)
 		again.wantLeader("pg1")
 		key := leaderKey
-		s.b.refusal = c.refusal
-		s.b.guarded.Store(&key)
-		o := again.do("update")
+		s.backend.refusal = c.refusal
+		s.backend.protectedKey.Store(&key)
+		o := again.runCommand("update")
 		if lost := o.Raised != "" && o.IsDCSError; lost != c.lost {
 			t.Fatalf("refused with %v: update_leader: %+v", c.refusal, o)
 		}
-		if swallowed := again.do("major").Result.(float64) < 4; !c.lost && o.Result != swallowed {
+		if swallowed := again.runCommand("major").Result.(float64) < 4; !c.lost && o.Result != swallowed {
 			t.Fatalf("negative control: %+v", o)
 		}
 		if leaderLease(s) != lease {
@@ -173,31 +179,31 @@ func TestPatroniAndTheRefusedPut(t *testing.T) {
 	}
 }
 
-// A broken connection makes 3.0.2 go to the next node within its budget.
+// A broken connection makes Patroni 3.0.2 try the next server within its retry timeout.
 func TestPatroniLeavesALeaderlessNode(t *testing.T) {
-	s1, s2 := start(t), start(t)
+	s1, s2 := startServer(t), startServer(t)
 	p := startPatroni(t, "pg1", s1.addr+","+s2.addr, 10)
-	p.want("touch", true)
+	p.wantResult("touch", true)
 	first, second := s1, s2
-	if s1.b.Store().Len() == 0 {
+	if s1.backend.Store().Len() == 0 {
 		first, second = s2, s1
 	}
-	first.b.leaderless.Store(true)
-	// The first try fails after the node's limit, and the old lease is unknown to the
-	// other store: two failures, then all is well again.
-	eventually(t, "Patroni writes to the other node", func() bool { return p.do("touch").Result == true })
-	if second.b.Store().Len() == 0 {
+	first.backend.leaderless.Store(true)
+	// Two attempts fail first: one times out at the first server, and one uses a lease that the
+	// second server does not know.
+	eventually(t, "Patroni writes to the other node", func() bool { return p.runCommand("touch").Result == true })
+	if second.backend.Store().Len() == 0 {
 		t.Fatal("nothing was written to the other node")
 	}
 }
 
 // Patroni detects that it needs a token, and can then use only the keys of its own cluster.
 func TestPatroniWithPassword(t *testing.T) {
-	s := start(t, guarded())
-	p := leading(t, s, 10, "patroni", "secret")
-	p.want("update", true)
-	p.want("touch", true)
-	if o := startPatroni(t, "pg1", s.addr, 10, "other", "secret2").do("acquire"); o.Result == true {
+	s := startServer(t, withTestUsers())
+	p := startPrimary(t, s, 10, "patroni", "secret")
+	p.wantResult("update", true)
+	p.wantResult("touch", true)
+	if o := startPatroni(t, "pg1", s.addr, 10, "other", "secret2").runCommand("acquire"); o.Result == true {
 		t.Errorf("the user of another cluster: %+v", o)
 	}
 }

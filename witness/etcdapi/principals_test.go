@@ -19,30 +19,32 @@ import (
 	"github.com/quorate/quorate/witness/etcdapi"
 )
 
-// principals is a state with an admin and the configured cluster demo, behind the real gate.
-type principals struct {
+// principalFixture is a state with an admin and the configured cluster demo, behind the real
+// authenticator.
+type principalFixture struct {
 	*etcdapi.PrincipalAuthenticator
 	t    *testing.T
 	node *memlog.Node
 }
 
-func newPrincipals(t *testing.T) *principals {
+func newPrincipals(t *testing.T) *principalFixture {
 	node := memlog.New()
 	node.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel})
 	node.SetUpPatroni(t, "off")
 	gate := authn.New(authn.Options{Node: node, Log: slog.New(slog.DiscardHandler)})
-	p := &principals{&etcdapi.PrincipalAuthenticator{Authn: gate, State: node.State}, t, node}
-	p.add("root", "admin")
+	p := &principalFixture{&etcdapi.PrincipalAuthenticator{Authn: gate, State: node.State}, t, node}
+	p.addPrincipal("root", "admin")
 	return p
 }
 
-func (p *principals) serve(s *etcdapi.Server) {
+func (p *principalFixture) configureServer(s *etcdapi.Server) {
 	s.Authenticator = p.PrincipalAuthenticator
 	s.State = p.node.State
 }
 
-// add creates a principal with one role, and returns a token that has the narrower roles, if any.
-func (p *principals) add(name, role string, narrower ...access.Grant) string {
+// addPrincipal creates a principal with one role and returns its token. If narrower roles are
+// given, the token is limited to them.
+func (p *principalFixture) addPrincipal(name, role string, narrower ...access.Grant) string {
 	text := access.FormatSecret(access.TokenPrefix, name, strings.Repeat("s", 40))
 	token := access.Token{Roles: narrower}
 	token.ID, token.Hash, _ = access.ParseSecret(access.TokenPrefix, text)
@@ -57,23 +59,25 @@ func TestEtcdReaderOnlyReadsItsCluster(t *testing.T) {
 		p := newPrincipals(t)
 		reader := access.Grant{Role: access.RoleEtcdReader, Cluster: cluster}
 		own := "/service/" + cluster + "/leader"
-		token := p.add("vip", reader.String())
-		s := start(t, p.serve)
-		for _, token := range []string{token, p.add("patroni", "cluster:"+cluster, reader)} {
+		token := p.addPrincipal("vip", reader.String())
+		s := startServer(t, p.configureServer)
+		for _, token := range []string{token, p.addPrincipal("patroni", "cluster:"+cluster, reader)} {
 			try := func(call, key string, want int) {
 				t.Helper()
-				code, text := s.call(token, "/v3/"+call, fmt.Sprintf(`{"ID":1,"TTL":60,"key":%q}`, b64(key)))
+				code, text := s.postWithToken(token, "/v3/"+call, fmt.Sprintf(`{"ID":1,"TTL":60,"key":%q}`, b64(key)))
 				must.Equal(t, code, want, call, key, text)
 			}
 			try("kv/range", own, 200)
 			try("kv/range", "/service/other/leader", 403)
-			for _, call := range []string{"kv/put", "kv/deleterange", "lease/grant", "lease/revoke", "lease/keepalive"} {
+			for _, call := range []string{
+				"kv/put", "kv/deleterange", "lease/grant", "lease/revoke", "lease/keepalive",
+			} {
 				try(call, own, 403)
 			}
 		}
 
 		c := must.Get(clientv3.New(clientv3.Config{Endpoints: []string{s.addr}, Username: "vip", Password: token}))(t)
-		must.Equal(t, next(t, c.Watch(ctxOf(t), own, clientv3.WithCreatedNotify())).Created, true)
+		must.Equal(t, nextWatchResponse(t, c.Watch(ctxOf(t), own, clientv3.WithCreatedNotify())).Created, true)
 		must.NoError(t, c.Close())
 
 		_, user, err := p.UserByCertificate(&x509.Certificate{Subject: pkix.Name{CommonName: "vip"}}, "10.0.0.1")
@@ -89,10 +93,10 @@ func TestEtcdReaderOnlyReadsItsCluster(t *testing.T) {
 
 func TestUnconfiguredClusterCannotFillTheSharedQuota(t *testing.T) {
 	p := newPrincipals(t)
-	greedy, other := p.add("greedy", "cluster:greedy"), p.add("other", "cluster:other")
-	s := start(t, p.serve)
+	greedy, other := p.addPrincipal("greedy", "cluster:greedy"), p.addPrincipal("other", "cluster:other")
+	s := startServer(t, p.configureServer)
 	put := func(token, key, value string) int {
-		code, _ := s.call(token, "/v3/kv/put", fmt.Sprintf(`{"key":%q,"value":%q}`, b64(key), b64(value)))
+		code, _ := s.postWithToken(token, "/v3/kv/put", fmt.Sprintf(`{"key":%q,"value":%q}`, b64(key), b64(value)))
 		return code
 	}
 	root := access.FormatSecret(access.TokenPrefix, "root", strings.Repeat("s", 40))

@@ -12,15 +12,18 @@ import (
 // Patroni has no way to be told which server to use. It moves to the next one when a request fails.
 // To move a standby, a witness therefore closes its connections and refuses new ones for a moment.
 const (
-	// refuseFor covers the request with which Patroni reloads its keys after it has lost its watch.
-	refuseFor = 2 * time.Second
+	// redirectRefusalTime is how long new connections are refused. It covers the request with which
+	// Patroni reloads its keys after it has lost its watch.
+	redirectRefusalTime = 2 * time.Second
 	// A client that comes back may be unable to reach another witness, so the pause between two
 	// attempts doubles from minRedirectPause to maxRedirectPause.
 	minRedirectPause = time.Minute
 	maxRedirectPause = time.Hour
-	// settleTime lets the standbys attach to a new primary first, because its commits may wait for them.
+	// settleTime lets the standbys attach to a new primary first, because its commits may wait for
+	// them.
 	settleTime = 10 * time.Second
-	// recheckEvery applies to a watcher that should move but has not moved yet.
+	// recheckEvery is the interval between checks of a watcher that should move but has not moved
+	// yet.
 	recheckEvery = 2 * time.Second
 )
 
@@ -38,24 +41,26 @@ type Redirect struct {
 
 // RedirectReason identifies the situation in which a standby is moved to another witness.
 type RedirectReason struct {
-	Epoch uint64 // of the cluster
-	Lease int64  // of the standby
+	Epoch uint64 // Epoch is the cluster's epoch, which increases with every promotion.
+	Lease int64  // Lease is the ID of the standby's lease.
 }
 
-// CheckRedirect returns nil unless the watcher of a prefix is a standby that would lose this witness
-// together with its primary.
+// CheckRedirect returns nil unless the client that watches a cluster's prefix is a standby that
+// would lose this witness together with its primary, and a witness exists at another site. The
+// redirect is ready once all witnesses are available and the primary has been in place for
+// settleTime.
 func (e *RaftBackend) CheckRedirect(prefix string, client netip.Addr) *Redirect {
-	s := e.State()
-	name, rest := s.ClusterOfKey(prefix)
+	state := e.State()
+	name, rest := state.ClusterOfKey(prefix)
 	if name == "" || rest != "" || e.View == nil {
 		return nil
 	}
-	c, site := s.Cluster(name), cmp.Or(s.Config.WitnessSite(e.Name), e.Site)
-	if !patroni.WatchesFromOtherSite(&s.Registry, c, client, site) {
+	c, site := state.Cluster(name), cmp.Or(state.Config.WitnessSite(e.Name), e.Site)
+	if !patroni.WatchesFromOtherSite(&state.Registry, c, client, site) {
 		return nil
 	}
-	hostName, _ := s.HostByAddress(client.String())
-	_, memberName, _ := s.MemberOn(hostName)
+	hostName, _ := state.HostByAddress(client.String())
+	_, memberName, _ := state.MemberOn(hostName)
 	member := c.MemberNamed(memberName)
 	view := e.View().Clusters()
 	isElsewhere := func(witness string) bool { return view.WitnessSite(witness) != site }
@@ -70,47 +75,49 @@ func (e *RaftBackend) CheckRedirect(prefix string, client netip.Addr) *Redirect 
 	}
 }
 
-// redirect is the latest attempt to move a client to another witness.
-type redirect struct {
+// redirectAttempt is the latest attempt to move a client to another witness.
+type redirectAttempt struct {
 	reason RedirectReason
 	at     time.Time
-	pause  time.Duration // until the next attempt for the same reason
+	pause  time.Duration // pause is the minimum time until the next attempt for the same reason.
 }
 
-// next returns the attempt that follows r, and whether it is due.
-func (r redirect) next(reason RedirectReason, now time.Time) (redirect, bool) {
+// nextAttempt returns the attempt that follows r, and whether it is due. The pause doubles with
+// each attempt. It is reset when the reason changes or the last attempt was long ago.
+func (r redirectAttempt) nextAttempt(reason RedirectReason, now time.Time) (redirectAttempt, bool) {
 	elapsed := now.Sub(r.at)
 	if reason != r.reason || elapsed > 2*r.pause {
-		return redirect{reason: reason, at: now, pause: minRedirectPause}, true
+		return redirectAttempt{reason: reason, at: now, pause: minRedirectPause}, true
 	}
-	return redirect{reason: reason, at: now, pause: min(2*r.pause, maxRedirectPause)}, elapsed >= r.pause
+	return redirectAttempt{reason: reason, at: now, pause: min(2*r.pause, maxRedirectPause)}, elapsed >= r.pause
 }
 
-// redirectIfNeeded moves the client of a Patroni watch to another witness. It is called whenever the
-// keys of the cluster change.
+// redirectIfNeeded moves the client of a Patroni watch to another witness. It is called whenever
+// the keys of the cluster change.
 func (ws *watchStream) redirectIfNeeded() {
 	backend, ok := ws.backend.(redirector)
 	if !ok {
 		return
 	}
-	misplaced := backend.CheckRedirect(ws.list[0].lo, ws.from)
+	misplaced := backend.CheckRedirect(ws.watches[0].lo, ws.clientIP)
 	if misplaced == nil {
 		return
 	}
 	ws.recheck = time.After(recheckEvery)
 	if misplaced.Ready {
-		ws.sessions.redirect(ws.from, misplaced.Reason)
+		ws.sessions.redirectClient(ws.clientIP, misplaced.Reason)
 	}
 }
 
-// redirect closes the connections of a client, unless the last attempt was too recent.
-func (s *sessions) redirect(client netip.Addr, reason RedirectReason) {
+// redirectClient closes the connections of a client, so that it moves to another witness. It does
+// nothing if the last attempt was too recent.
+func (s *sessions) redirectClient(client netip.Addr, reason RedirectReason) {
 	s.mu.Lock()
-	attempt, isDue := s.redirects[client].next(reason, time.Now())
+	attempt, isDue := s.redirects[client].nextAttempt(reason, time.Now())
 	var open []*countedConn
 	if isDue {
 		if s.redirects == nil {
-			s.redirects = map[netip.Addr]redirect{}
+			s.redirects = map[netip.Addr]redirectAttempt{}
 		}
 		s.redirects[client] = attempt
 		open = slices.Clone(s.conns[client])
@@ -121,15 +128,16 @@ func (s *sessions) redirect(client netip.Addr, reason RedirectReason) {
 	}
 }
 
-// refuses reports whether a client is being moved to another witness.
-func (s *sessions) refuses(client netip.Addr) bool {
+// isRedirecting reports whether a client is being moved to another witness, so that its new
+// connections must be refused.
+func (s *sessions) isRedirecting(client netip.Addr) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return time.Since(s.redirects[client].at) < refuseFor
+	return time.Since(s.redirects[client].at) < redirectRefusalTime
 }
 
-// track remembers an open connection of a client, for redirect.
-func (s *sessions) track(client netip.Addr, conn *countedConn) {
+// trackConn remembers an open connection of a client, so that redirectClient can close it.
+func (s *sessions) trackConn(client netip.Addr, conn *countedConn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.conns == nil {
@@ -138,7 +146,8 @@ func (s *sessions) track(client netip.Addr, conn *countedConn) {
 	s.conns[client] = append(s.conns[client], conn)
 }
 
-func (s *sessions) untrack(client netip.Addr, conn *countedConn) {
+// untrackConn forgets a connection that was closed.
+func (s *sessions) untrackConn(client netip.Addr, conn *countedConn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.conns[client] = slices.DeleteFunc(s.conns[client], func(other *countedConn) bool { return other == conn })

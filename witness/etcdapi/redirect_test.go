@@ -12,15 +12,15 @@ import (
 	"github.com/quorate/quorate/witness/etcdapi"
 )
 
-// redirecting wants every watcher to use another witness while the key "a" exists.
-type redirecting struct{ etcdapi.Backend }
+// redirectingBackend redirects every watcher to another witness while the key "a" exists.
+type redirectingBackend struct{ etcdapi.Backend }
 
-func (b redirecting) CheckRedirect(string, netip.Addr) *etcdapi.Redirect {
+func (b redirectingBackend) CheckRedirect(string, netip.Addr) *etcdapi.Redirect {
 	return &etcdapi.Redirect{Reason: etcdapi.RedirectReason{Epoch: 1, Lease: 1}, Ready: b.Store().Get("a") != nil}
 }
 
 func TestRedirectedClientLosesItsConnectionsOnce(t *testing.T) {
-	s := start(t, func(s *etcdapi.Server) { s.Backend = redirecting{s.Backend} })
+	s := startServer(t, func(s *etcdapi.Server) { s.Backend = redirectingBackend{s.Backend} })
 	const watchRequest = `{"create_request":{"key":"YQ==","range_end":"Yg=="}}`
 	dial := func() net.Conn {
 		conn := must.Get(net.Dial("tcp", s.addr))(t)
@@ -33,10 +33,12 @@ func TestRedirectedClientLosesItsConnectionsOnce(t *testing.T) {
 		response, _ := io.ReadAll(conn)
 		return len(response) > 0
 	}
-	s.post("/v3/kv/put", `{"key":"YQ=="}`)
+	s.postJSON("/v3/kv/put", `{"key":"YQ=="}`)
 
 	watcher := dial()
-	must.Get(io.WriteString(watcher, "POST /v3/watch HTTP/1.1\r\nHost: w\r\nContent-Length: 52\r\n\r\n"+watchRequest))(t)
+	must.Get(io.WriteString(watcher, "POST /v3/watch HTTP/1.1\r\nHost: w\r\nContent-Length: 52\r\n\r\n"+watchRequest))(
+		t,
+	)
 	if _, err := io.ReadAll(watcher); os.IsTimeout(err) {
 		t.Fatal("the watch stayed open")
 	}
@@ -49,8 +51,8 @@ func TestRedirectedClientLosesItsConnectionsOnce(t *testing.T) {
 		}
 		time.Sleep(100 * time.Millisecond)
 	}
-	w := s.watch(watchRequest)
+	w := s.openJSONWatch(watchRequest)
 	w.next()
-	s.post("/v3/kv/put", `{"key":"YQ=="}`)
-	must.Equal(t, w.events(w.next()), ":YQ==@3")
+	s.postJSON("/v3/kv/put", `{"key":"YQ=="}`)
+	must.Equal(t, w.formatEvents(w.next()), ":YQ==@3")
 }

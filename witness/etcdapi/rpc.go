@@ -21,26 +21,26 @@ import (
 const (
 	// maxHeaderBytes bounds the headers of a request.
 	maxHeaderBytes = 16 << 10
-	// idleTimeout ends connections without a request; longer than Patroni's loop_wait.
+	// idleTimeout closes connections without a request. It is longer than Patroni's loop_wait.
 	idleTimeout = 5 * time.Minute
-	// openingTime is how long a client may take to send the headers of a request.
-	openingTime = 5 * time.Second
+	// readHeaderTimeout is how long a client may take to send the headers of a request.
+	readHeaderTimeout = 5 * time.Second
 	// maxFrame is the largest HTTP/2 frame that a client may send (RFC 9113, 4.2).
 	maxFrame = 16 << 10
 	// receiveWindow bounds the unread request data of one HTTP/2 stream.
 	receiveWindow = 64 << 10
 )
 
-// newRPC returns a gRPC server with all services.
-func newRPC(a *api, s *sessions) *grpc.Server {
+// newGRPCServer returns a gRPC server with all etcd services and their interceptors.
+func newGRPCServer(a *api, s *sessions) *grpc.Server {
 	rpc := grpc.NewServer(
-		grpc.MaxRecvMsgSize(recvBytes),
+		grpc.MaxRecvMsgSize(maxRecvBytes),
 		grpc.MaxSendMsgSize(math.MaxInt32),
-		grpc.ForceServerCodecV2(holdingCodec{encoding.GetCodecV2(grpcproto.Name)}),
-		grpc.UnaryInterceptor(a.aroundCall),
-		grpc.ChainStreamInterceptor(s.watchingRPC, a.aroundStream),
+		grpc.ForceServerCodecV2(reservationCodec{encoding.GetCodecV2(grpcproto.Name)}),
+		grpc.UnaryInterceptor(a.interceptUnary),
+		grpc.ChainStreamInterceptor(s.countGRPCWatches, a.interceptStream),
 	)
-	a.register(rpc)
+	a.registerServices(rpc)
 	return rpc
 }
 
@@ -53,56 +53,74 @@ func recoverCall(err *error) {
 }
 
 // mustRefuse reports whether a call is refused at once, so that its client tries another witness.
+// That is the case if this witness is out of service, or if the client requires a Raft leader and
+// there is none.
 func (a *api) mustRefuse(ctx context.Context) bool {
 	if a.inService != nil && !a.inService() {
 		return true
 	}
-	return required(ctx) && !a.backend.Status().HasLeader
+	return requiresLeader(ctx) && !a.backend.Status().HasLeader
 }
 
-// aroundCall is what every call goes through, of gRPC or JSON.
-func (a *api) aroundCall(ctx context.Context, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (_ any, err error) {
+// interceptUnary wraps every unary call, from both gRPC and JSON clients. It recovers panics,
+// refuses calls that this witness cannot serve, applies access control, and reserves memory for the
+// response.
+func (a *api) interceptUnary(
+	ctx context.Context, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler,
+) (_ any, err error) {
 	defer recoverCall(&err)
 	if a.mustRefuse(ctx) {
 		return nil, rpctypes.ErrGRPCNoLeader
 	}
-	res, err := a.unary(ctx, req, info, func(ctx context.Context, req any) (any, error) { return a.holdUnary(ctx, req, info, next) })
-	if _, puts := req.(*pb.PutRequest); puts && status.Code(err) == codes.ResourceExhausted && fromGateway(ctx) && strings.HasSuffix(keyOf(req), "/leader") {
-		return nil, guardStatus(err) // or Patroni 3.0.2 takes it for a success
+	res, err := a.authorizeUnary(ctx, req, info, func(ctx context.Context, req any) (any, error) {
+		return a.reserveUnaryResponse(ctx, req, info, next)
+	})
+	_, isPut := req.(*pb.PutRequest)
+	isPutOverQuota := isPut && status.Code(err) == codes.ResourceExhausted
+	if isPutOverQuota && isFromGateway(ctx) && strings.HasSuffix(firstKeyOf(req), "/leader") {
+		// Patroni 3.0.2 would treat ResourceExhausted for its leader key as a success, and stay
+		// primary.
+		return nil, leaderKeyRejection(err)
 	}
 	return res, err
 }
 
-// aroundStream is the same for streams; they look out for the loss of the leader themselves afterwards.
-func (a *api) aroundStream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, next grpc.StreamHandler) (err error) {
+// interceptStream wraps every streaming call. It recovers panics, refuses calls that this witness
+// cannot serve, makes the stream read its messages on demand, and applies access control. The
+// handlers themselves detect a later loss of the Raft leader.
+func (a *api) interceptStream(
+	srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, next grpc.StreamHandler,
+) (err error) {
 	defer recoverCall(&err)
 	if a.mustRefuse(ss.Context()) {
 		return rpctypes.ErrGRPCNoLeader
 	}
-	if body, ok := ss.Context().Value(demandKey{}).(*onDemand); ok {
-		ss = demanding{ss, body}
+	if body, ok := ss.Context().Value(onDemandBodyKey{}).(*onDemandBody); ok {
+		ss = onDemandStream{ss, body}
 	}
-	return a.stream(srv, ss, info, next)
+	return a.authorizeStream(srv, ss, info, next)
 }
 
-func (a *api) register(rpc grpc.ServiceRegistrar) {
-	pb.RegisterKVServer(rpc, &keyspace{api: a})
-	pb.RegisterWatchServer(rpc, &watches{api: a})
-	pb.RegisterLeaseServer(rpc, &leases{api: a})
-	pb.RegisterClusterServer(rpc, &members{api: a})
-	pb.RegisterMaintenanceServer(rpc, &maintenance{api: a})
-	pb.RegisterAuthServer(rpc, &authentication{api: a})
+func (a *api) registerServices(rpc grpc.ServiceRegistrar) {
+	pb.RegisterKVServer(rpc, &kvService{api: a})
+	pb.RegisterWatchServer(rpc, &watchService{api: a})
+	pb.RegisterLeaseServer(rpc, &leaseService{api: a})
+	pb.RegisterClusterServer(rpc, &clusterService{api: a})
+	pb.RegisterMaintenanceServer(rpc, &maintenanceService{api: a})
+	pb.RegisterAuthServer(rpc, &authService{api: a})
 }
 
-// watchingRPC counts a watch stream of its host while it runs. Those of JSON clients
-// are counted before the gateway.
-func (s *sessions) watchingRPC(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, next grpc.StreamHandler) error {
-	if info.FullMethod != pb.Watch_Watch_FullMethodName || fromGateway(ss.Context()) {
+// countGRPCWatches is an interceptor that counts a watch stream for the client's host while the
+// stream runs. The streams of JSON clients are counted by countJSONWatches instead.
+func (s *sessions) countGRPCWatches(
+	srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, next grpc.StreamHandler,
+) error {
+	if info.FullMethod != pb.Watch_Watch_FullMethodName || isFromGateway(ss.Context()) {
 		return next(srv, ss)
 	}
-	p, _ := peer.FromContext(ss.Context()) // set by the transport
+	p, _ := peer.FromContext(ss.Context()) // The transport always sets the peer.
 	host := remoteHost(p.Addr.String())
-	s.add(host, 0, 1)
-	defer s.add(host, 0, -1)
+	s.addCounts(host, 0, 1)
+	defer s.addCounts(host, 0, -1)
 	return next(srv, ss)
 }

@@ -23,47 +23,55 @@ import (
 const (
 	defaultTimeout  = 2 * time.Second
 	defaultProgress = 10 * time.Minute
-	// stopGrace is what running requests get at shutdown; streams end at once.
+	// stopGrace is how long running requests may continue at shutdown. Streams end at once.
 	stopGrace = time.Second
-	// recvBytes is the largest gRPC message: a request and its frame, as in etcd.
-	recvBytes = maxRequestBytes + 512<<10
+	// maxRecvBytes is the size of the largest gRPC message. As in etcd, it is the largest request
+	// plus an allowance for overhead.
+	maxRecvBytes = maxRequestBytes + 512<<10
 )
 
-// Server serves the API on one listener. Fill in the exported fields, then call Run
-// once. Sessions and SessionEdges may be called at any time.
+// Server serves the etcd API on one listener. Fill in the exported fields, then call Run once.
+// Sessions and SessionChanges may be called at any time.
 type Server struct {
-	Listener net.Listener // Run closes it
+	Listener net.Listener // Listener is closed by Run.
 	Backend  Backend
 	Log      *slog.Logger
-	TLS      *tls.Config // nil = plain text
+	TLS      *tls.Config // TLS is nil for unencrypted connections.
 
-	// OnHandshakeError is told of every connection whose TLS handshake failed; nil = nobody.
+	// OnHandshakeError is called for every connection whose TLS handshake failed. It may be nil.
 	OnHandshakeError func(remote net.Addr, err error)
-	// OnDenied is told of calls that were refused, but for what the Directory knows of; nil = nobody.
+	// OnDenied is called for rejected calls, except those that the Authenticator records itself. It
+	// may be nil.
 	OnDenied func(who, reason, from string)
-	// CheckReplayed returns an error while clients may be declared in what a starting witness has not applied; may be nil.
+	// CheckReplayed returns an error while a starting witness has unapplied log entries that may
+	// configure principals. Until then, the witness cannot know that access control is off. It may
+	// be nil.
 	CheckReplayed func(context.Context) error
-	// IsStale says whether a client may have been given rights of which this witness has not heard; may be nil.
+	// IsStale reports whether a client may have been given permissions that this witness has not
+	// applied yet. It may be nil.
 	IsStale func() bool
 
-	// Timeout bounds one request, an election included; default 2 s. Patroni with
-	// two nodes gives each 2.5 s.
+	// Timeout bounds one request, including the wait for a Raft election. The default is 2 s,
+	// because a Patroni with two servers waits 2.5 s for each.
 	Timeout time.Duration
-	// Authenticator has the clients that the cluster's own state declares; nil = none.
+	// Authenticator looks up the principals of clients. If it is nil, there is no access control.
 	Authenticator Authenticator
-	// State tells which keys have room of their own, outside the quota; nil = none.
+	// State returns the replicated state, which defines the clusters whose keys have their own
+	// quota. If it is nil, all keys count against the shared quota.
 	State func() *witness.State
-	// Limiter has the places for connections. Its TurnedAway also hears of calls for which there was no budget or time.
+	// Limiter bounds the connections and the memory of clients. Its OnReject is also called for
+	// calls that exceeded a quota or timed out.
 	Limiter connlimit.Limiter
-	// InService reports whether the state may be served at all, even for local reads. Nil means always.
+	// InService reports whether the state may be served at all, even for local reads. Nil means
+	// always.
 	InService func() bool
-	// OnRenewal is told that a Patroni on a host has renewed its lease, and within which time it does so
-	// again. It may be nil, and needs State.
+	// OnRenewal is called when the Patroni on a host has renewed its lease, with the time within
+	// which the next renewal is due. It may be nil, and requires State.
 	OnRenewal func(host string, within time.Duration)
-	// Limits bound what clients can make this node hold.
+	// Limits bounds the memory that clients can occupy on this witness.
 	Limits Limits
-	// ProgressInterval is the time between progress notifications to quiet watches
-	// that asked for them; default 10 min as in etcd.
+	// ProgressInterval is the time between progress notifications for watches that requested them
+	// and have no events. The default is 10 minutes, as in etcd.
 	ProgressInterval time.Duration
 
 	sessions sessions
@@ -71,47 +79,33 @@ type Server struct {
 }
 
 // Sessions lists the client hosts with open connections, sorted by address.
-func (s *Server) Sessions() []SessionInfo { return s.sessions.list() }
+func (s *Server) Sessions() []SessionInfo { return s.sessions.listHosts() }
 
-// Run serves until ctx ends, and returns when everything that it started has ended:
-// nil after a shutdown by ctx, the reason otherwise.
+// Run serves until ctx ends, and returns when all its goroutines have exited. It returns nil after
+// a shutdown through ctx, and otherwise the error that stopped the server.
 func (s *Server) Run(ctx context.Context) error {
 	stopping := make(chan struct{})
-	a := &api{
-		limits: s.Limits.withDefaults(), state: s.State, lobby: &s.Limiter, behind: s.IsStale,
-		sessions: &s.sessions, renewed: s.OnRenewal,
-		backend: s.Backend, leader: newLeaderWatch(s.Backend), log: s.Log, stopping: stopping,
-		timeout: cmp.Or(s.Timeout, defaultTimeout), progress: cmp.Or(s.ProgressInterval, defaultProgress),
-	}
-	if a.replayed, a.denied = s.CheckReplayed, s.OnDenied; a.denied == nil {
-		a.denied = func(_, _, _ string) {}
-	}
-	if s.Limits.MaxWatches == 0 {
-		a.limits.MaxWatches = max(a.limits.MaxWatches, s.Limiter.MaxAuthenticated)
-	}
-	a.inService = s.InService
-	a.reports.door = make(chan struct{}, reportsAtOnce)
-	a.authority = &authority{directory: s.Authenticator}
+	a := s.newAPI(stopping)
 	s.running.Store(a)
-	rpc := newRPC(a, &s.sessions)
+	rpc := newGRPCServer(a, &s.sessions)
 	gateway, err := newGateway(ctx, a)
 	if err != nil {
 		return fmt.Errorf("cannot start the JSON gateway of the etcd API: %w", err)
 	}
-	web := s.webServer(a, rpc, gateway)
-	port := s.listener()
-	s.Log.Info("serving the etcd API", "addr", port.Addr().String(), "tls", s.TLS != nil)
+	web := s.newHTTPServer(a, rpc, gateway)
+	listener := s.wrapListener()
+	s.Log.Info("serving the etcd API", "addr", listener.Addr().String(), "tls", s.TLS != nil)
 
-	g, ctx := panics.NewSupervisor(ctx)
-	g.Go(func() error { return a.leader.run(ctx) })
-	g.Go(func() error { return a.index.follow(ctx, a.backend) })
-	g.Go(func() error {
-		if err := web.Serve(port); !errors.Is(err, http.ErrServerClosed) && !errors.Is(err, net.ErrClosed) {
+	supervisor, ctx := panics.NewSupervisor(ctx)
+	supervisor.Go(func() error { return a.leader.run(ctx) })
+	supervisor.Go(func() error { return a.index.followChanges(ctx, a.backend) })
+	supervisor.Go(func() error {
+		if err := web.Serve(listener); !errors.Is(err, http.ErrServerClosed) && !errors.Is(err, net.ErrClosed) {
 			return fmt.Errorf("the etcd API has stopped serving: %w", err)
 		}
 		return nil
 	})
-	g.Go(func() error {
+	supervisor.Go(func() error {
 		<-ctx.Done()
 		close(stopping) // Shutdown would otherwise wait for the open watches.
 		grace, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopGrace)
@@ -122,16 +116,47 @@ func (s *Server) Run(ctx context.Context) error {
 		rpc.Stop()
 		return nil
 	})
-	err = g.Wait()
+	err = supervisor.Wait()
 	a.readers.Wait()
 	return err
 }
 
-// webServer returns the HTTP server, which serves both JSON and gRPC.
-func (s *Server) webServer(a *api, rpc *grpc.Server, gateway http.Handler) *http.Server {
+// newAPI returns the state that all services share, with defaults for the unset fields of s.
+// Closing stopping ends all streams.
+func (s *Server) newAPI(stopping <-chan struct{}) *api {
+	a := &api{
+		backend:          s.Backend,
+		leader:           newLeaderMonitor(s.Backend),
+		log:              s.Log,
+		limits:           s.Limits.withDefaults(),
+		accounts:         &accountResolver{authenticator: s.Authenticator},
+		timeout:          cmp.Or(s.Timeout, defaultTimeout),
+		progressInterval: cmp.Or(s.ProgressInterval, defaultProgress),
+		state:            s.State,
+		connLimiter:      &s.Limiter,
+		sessions:         &s.sessions,
+		onDenied:         s.OnDenied,
+		isStale:          s.IsStale,
+		checkReplayed:    s.CheckReplayed,
+		onRenewal:        s.OnRenewal,
+		stopping:         stopping,
+		inService:        s.InService,
+	}
+	if a.onDenied == nil {
+		a.onDenied = func(_, _, _ string) {}
+	}
+	if s.Limits.MaxWatches == 0 {
+		a.limits.MaxWatches = max(a.limits.MaxWatches, s.Limiter.MaxAuthenticated)
+	}
+	a.overload.slots = make(chan struct{}, overloadSlots)
+	return a
+}
+
+// newHTTPServer returns the HTTP server, which serves both JSON and gRPC.
+func (s *Server) newHTTPServer(a *api, rpc *grpc.Server, gateway http.Handler) *http.Server {
 	web := &http.Server{
-		Handler:           s.split(a, rpc, s.routes(a, gateway)),
-		ReadHeaderTimeout: openingTime,
+		Handler:           s.splitByProtocol(a, rpc, s.newHTTPHandler(a, gateway)),
+		ReadHeaderTimeout: readHeaderTimeout,
 		IdleTimeout:       idleTimeout,
 		Protocols:         new(http.Protocols),
 		HTTP2: &http.HTTP2Config{
@@ -142,7 +167,8 @@ func (s *Server) webServer(a *api, rpc *grpc.Server, gateway http.Handler) *http
 			WriteByteTimeout:              a.limits.WriteTimeout,
 		},
 		MaxHeaderBytes: maxHeaderBytes,
-		ErrorLog:       slog.NewLogLogger(s.Log.Handler(), slog.LevelDebug), // faults of clients
+		// These errors are caused by clients.
+		ErrorLog: slog.NewLogLogger(s.Log.Handler(), slog.LevelDebug),
 	}
 	web.Protocols.SetHTTP1(true)
 	web.Protocols.SetHTTP2(true)
@@ -150,9 +176,9 @@ func (s *Server) webServer(a *api, rpc *grpc.Server, gateway http.Handler) *http
 	return web
 }
 
-// listener adds connection limits to s.Listener, and TLS if that is configured.
-func (s *Server) listener() net.Listener {
-	counting := &countingListener{Listener: s.Listener, sessions: &s.sessions, lobby: &s.Limiter}
+// wrapListener adds connection limits to s.Listener, and TLS if that is configured.
+func (s *Server) wrapListener() net.Listener {
+	counting := &countingListener{Listener: s.Listener, sessions: &s.sessions, connLimiter: &s.Limiter}
 	if s.TLS == nil {
 		return counting
 	}

@@ -12,45 +12,53 @@ import (
 	"github.com/quorate/quorate/internal/connlimit"
 )
 
-// SessionInfo is what one client host has open. A host that holds a leader key and
-// has no connection left is probably gone: a hint, not a proof.
+// SessionInfo describes the open connections of one client host. If the host of a primary has no
+// connection left, it is probably down, but that is only a hint and not proof.
 type SessionInfo struct {
 	Remote  netip.Addr
-	Conns   int // TCP connections
-	Watches int // watch streams, of JSON and gRPC clients
+	Conns   int // Conns is the number of TCP connections.
+	Watches int // Watches is the number of watch streams, from both JSON and gRPC clients.
 }
 
-// sessions counts connections by remote host. The zero value is ready.
+// sessions tracks connections and watches by client host. The zero value is ready to use.
 type sessions struct {
 	mu    sync.Mutex
 	hosts map[netip.Addr]SessionInfo
-	edges map[string]bool // see Server.SessionEdges; nil until somebody asks
+	// changes collects the next result of Server.SessionChanges. It is nil until the first call.
+	changes map[string]bool
 
-	conns     map[netip.Addr][]*countedConn
-	redirects map[netip.Addr]redirect // only of configured hosts
+	conns map[netip.Addr][]*countedConn
+	// redirects contains only configured hosts, which bounds its size.
+	redirects map[netip.Addr]redirectAttempt
 }
 
-func (s *sessions) list() []SessionInfo {
+// listHosts returns the counts of all client hosts, sorted by address.
+func (s *sessions) listHosts() []SessionInfo {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.SortedFunc(maps.Values(s.hosts), func(a, b SessionInfo) int { return a.Remote.Compare(b.Remote) })
 }
 
-// SessionChanges returns the IP addresses that got their first connection (true) or lost their last since the call before.
+// SessionChanges returns the IP addresses that opened their first connection (true) or closed their
+// last one (false) since the previous call. The first call returns the state of all current client
+// hosts.
 func (s *Server) SessionChanges() map[string]bool {
 	s.sessions.mu.Lock()
 	defer s.sessions.mu.Unlock()
-	edges := s.sessions.edges
-	if s.sessions.edges = map[string]bool{}; edges == nil {
-		edges = map[string]bool{}
+	changes := s.sessions.changes
+	s.sessions.changes = map[string]bool{}
+	if changes == nil {
+		changes = map[string]bool{}
 		for addr, info := range s.sessions.hosts {
-			edges[addr.String()] = info.Conns > 0
+			changes[addr.String()] = info.Conns > 0
 		}
 	}
-	return edges
+	return changes
 }
 
-func (s *sessions) add(remote netip.Addr, conns, watches int) {
+// addCounts adds to the numbers of connections and watches of a client host. The arguments may be
+// negative. It records a change when the host opens its first connection or closes its last one.
+func (s *sessions) addCounts(remote netip.Addr, conns, watches int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.hosts == nil {
@@ -60,8 +68,8 @@ func (s *sessions) add(remote netip.Addr, conns, watches int) {
 	info.Remote = remote
 	info.Conns += conns
 	info.Watches += watches
-	if s.edges != nil && (info.Conns > 0) != (info.Conns-conns > 0) {
-		s.edges[remote.String()] = info.Conns > 0
+	if s.changes != nil && (info.Conns > 0) != (info.Conns-conns > 0) {
+		s.changes[remote.String()] = info.Conns > 0
 	}
 	if info.Conns == 0 && info.Watches == 0 {
 		delete(s.hosts, remote)
@@ -70,16 +78,19 @@ func (s *sessions) add(remote netip.Addr, conns, watches int) {
 	}
 }
 
-// watching counts a request as a watch stream of its host while it runs.
-func (s *sessions) watching(next http.Handler) http.Handler {
+// countJSONWatches returns a handler that counts each request as a watch stream of the client's
+// host while the request runs.
+func (s *sessions) countJSONWatches(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		host := remoteHost(r.RemoteAddr)
-		s.add(host, 0, 1)
-		defer s.add(host, 0, -1)
+		s.addCounts(host, 0, 1)
+		defer s.addCounts(host, 0, -1)
 		next.ServeHTTP(w, r)
 	})
 }
 
+// remoteHost returns the IP address in an ip:port string, without IPv4 mapping and without zone. It
+// returns the zero Addr if the string is invalid.
 func remoteHost(addr string) netip.Addr {
 	ap, err := netip.ParseAddrPort(addr)
 	if err != nil {
@@ -88,60 +99,67 @@ func remoteHost(addr string) netip.Addr {
 	return ap.Addr().Unmap().WithZone("")
 }
 
-// A client host that loses power sends nothing more. Without these bounds its
-// connections would look alive for hours.
+// A client host that loses power sends nothing more. Without these TCP timeouts, its connections
+// would look alive for hours.
 const (
 	keepAliveIdle     = time.Second
 	keepAliveInterval = time.Second
 	keepAliveCount    = 3
-	// sendTimeout is for data that is not acknowledged, where keepalive is silent.
+	// sendTimeout bounds the wait for unacknowledged data, during which TCP sends no keepalive
+	// probes.
 	sendTimeout = 4 * time.Second
 )
 
-// countingListener counts what it accepts, gives it a place, and makes dead
-// peers show within seconds.
+// countingListener counts the accepted connections per host and registers them with the connection
+// limiter. It also sets TCP options that detect a dead peer within seconds.
 type countingListener struct {
 	net.Listener
-	sessions *sessions
-	lobby    *connlimit.Limiter
+	sessions    *sessions
+	connLimiter *connlimit.Limiter
 }
 
-// Accept returns the next connection.
+// Accept returns the next connection. It closes the connections of clients that are being
+// redirected to another witness.
 func (l *countingListener) Accept() (net.Conn, error) {
 	conn, err := l.Listener.Accept()
-	for err == nil && l.sessions.refuses(remoteHost(conn.RemoteAddr().String())) {
-		_ = conn.Close() // nothing was sent
+	for err == nil && l.sessions.isRedirecting(remoteHost(conn.RemoteAddr().String())) {
+		_ = conn.Close() // Nothing has been sent yet.
 		conn, err = l.Listener.Accept()
 	}
 	if err != nil {
 		return nil, err
 	}
-	host, guest := remoteHost(conn.RemoteAddr().String()), l.lobby.Admit(conn.RemoteAddr(), func() { _ = conn.Close() })
-	l.sessions.add(host, 1, 0)
+	host := remoteHost(conn.RemoteAddr().String())
+	admitted := l.connLimiter.Admit(conn.RemoteAddr(), func() { _ = conn.Close() })
+	l.sessions.addCounts(host, 1, 0)
 	counted := &countedConn{Conn: conn}
-	counted.closed = sync.OnceFunc(func() {
-		guest.Release()
-		l.sessions.untrack(host, counted)
-		l.sessions.add(host, -1, 0)
+	counted.onClose = sync.OnceFunc(func() {
+		admitted.Release()
+		l.sessions.untrackConn(host, counted)
+		l.sessions.addCounts(host, -1, 0)
 	})
 	if tcp, ok := conn.(*net.TCPConn); ok {
-		// Best effort: without them the host is only noticed later.
+		// Errors are ignored, because without these options a dead host is only detected later.
 		_ = tcp.SetKeepAliveConfig(net.KeepAliveConfig{
 			Enable: true, Idle: keepAliveIdle, Interval: keepAliveInterval, Count: keepAliveCount,
 		})
 		_ = setSendTimeout(tcp, sendTimeout)
-		counted.ack = acknowledger(tcp)
+		counted.ack = newQuickAcker(tcp)
 	}
-	l.sessions.track(host, counted)
+	l.sessions.trackConn(host, counted)
 	return counted, nil
 }
 
+// countedConn is a connection that a countingListener has accepted.
 type countedConn struct {
 	net.Conn
-	ack    func() // acknowledges what was read; nil = the kernel does, when it likes
-	closed func()
+	ack func() // ack sends a TCP acknowledgment at once. If it is nil, the kernel chooses the time.
+	// onClose removes the connection from the counts. Only its first call has an effect.
+	onClose func()
 }
 
+// Read acknowledges the received data at once, because Patroni's host holds back the body of a
+// request until the headers are acknowledged.
 func (c *countedConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
 	if n > 0 && c.ack != nil {
@@ -151,6 +169,6 @@ func (c *countedConn) Read(p []byte) (int, error) {
 }
 
 func (c *countedConn) Close() error {
-	c.closed()
+	c.onClose()
 	return c.Conn.Close()
 }

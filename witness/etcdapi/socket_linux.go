@@ -7,7 +7,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// setSendTimeout ends the connection when sent data is not acknowledged for d
+// setSendTimeout makes the kernel close the connection when sent data stays unacknowledged for d
 // (TCP_USER_TIMEOUT, RFC 5482).
 func setSendTimeout(conn *net.TCPConn, d time.Duration) error {
 	raw, err := conn.SyscallConn()
@@ -23,14 +23,14 @@ func setSendTimeout(conn *net.TCPConn, d time.Duration) error {
 	return opt
 }
 
-// acknowledger returns a function that sends the acknowledgement of what was just
-// read at once.
+// newQuickAcker returns a function that makes the kernel acknowledge the received data at once
+// (TCP_QUICKACK).
 //
-// Patroni sends the head and the body of a request in two segments, and its way of
-// connecting loses urllib3's TCP_NODELAY: its kernel holds the body back until the
-// head is acknowledged, and ours would wait 40 ms for an answer to put the
-// acknowledgement on. Every request of Patroni to etcd costs these 40 ms.
-func acknowledger(conn *net.TCPConn) func() {
+// Patroni sends the headers and the body of a request in two segments, and its way of connecting
+// drops urllib3's TCP_NODELAY. Its kernel therefore holds back the body until the headers are
+// acknowledged, while our kernel would delay the acknowledgment by 40 ms to send it with a
+// response. With etcd, every request of Patroni costs these 40 ms.
+func newQuickAcker(conn *net.TCPConn) func() {
 	raw, err := conn.SyscallConn()
 	if err != nil {
 		return func() {}

@@ -15,7 +15,11 @@ func TestAcceptedConnectionsAreProbed(t *testing.T) {
 	defer inner.Close()
 	client := must.Get(net.Dial("tcp", inner.Addr().String()))(t)
 	defer client.Close()
-	conn := must.Get((&countingListener{Listener: inner, sessions: &sessions{}, lobby: &new(Server).Limiter}).Accept())(t)
+	conn := must.Get((&countingListener{
+		Listener:    inner,
+		sessions:    &sessions{},
+		connLimiter: &new(Server).Limiter,
+	}).Accept())(t)
 	defer conn.Close()
 	raw := must.Get(conn.(*countedConn).Conn.(*net.TCPConn).SyscallConn())(t)
 	for _, o := range []struct {
@@ -30,7 +34,9 @@ func TestAcceptedConnectionsAreProbed(t *testing.T) {
 	} {
 		var got int
 		var opt error
-		if err := raw.Control(func(fd uintptr) { got, opt = unix.GetsockoptInt(int(fd), o.level, o.opt) }); err != nil || opt != nil {
+		if err := raw.Control(func(fd uintptr) {
+			got, opt = unix.GetsockoptInt(int(fd), o.level, o.opt)
+		}); err != nil || opt != nil {
 			t.Fatal(err, opt)
 		}
 		if got != o.want {

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// setSendTimeout does nothing here: only Linux has TCP_USER_TIMEOUT.
+// setSendTimeout does nothing on this platform, because only Linux has TCP_USER_TIMEOUT.
 func setSendTimeout(*net.TCPConn, time.Duration) error { return nil }
 
-// acknowledger does nothing here: only Linux has TCP_QUICKACK.
-func acknowledger(*net.TCPConn) func() { return func() {} }
+// newQuickAcker returns a function that does nothing, because only Linux has TCP_QUICKACK.
+func newQuickAcker(*net.TCPConn) func() { return func() {} }

@@ -13,18 +13,19 @@ import (
 	"github.com/quorate/quorate/witness/kv"
 )
 
-// Reasons for refusing a watch; the texts are etcd's.
+// These errors are the reasons for rejecting a watch. The texts that start with "mvcc:" are etcd's.
 var (
 	errEmptyRange     = errors.New("mvcc: watcher range is empty")
 	errDuplicateWatch = errors.New("mvcc: duplicate watch ID provided on the WatchStream")
-	errTooManyWatches = errors.New("quorate: too many watches are open. The limit applies per stream, per user and per witness. " +
+	errTooManyWatches = errors.New("quorate: too many watches are open. " +
+		"The limit applies per stream, per user and per witness. " +
 		"Close the watches that are not needed")
 )
 
 const (
-	// maxRequestBytes bounds a request, and a message of a watch with fragments.
+	// maxRequestBytes bounds a request, and also each message of a watch that accepts fragments.
 	maxRequestBytes = 1536 << 10
-	// A message of a watch that catches up is closed after so many events or bytes.
+	// A watch that is catching up sends a message once it has collected this many events or bytes.
 	batchEvents = 1000
 	batchBytes  = 1 << 20
 )
@@ -32,74 +33,81 @@ const (
 // watch is one watch of a stream.
 type watch struct {
 	id      int64
-	lo, hi  string        // as Key and RangeEnd of a range request
-	next    int64         // everything before this revision has been sent
-	indexed int64         // the index tells of all revisions after this one
-	count   *atomic.Int64 // of the budget that it is taken from
+	lo, hi  string // lo and hi are the watched range, like Key and RangeEnd in a range request.
+	nextRev int64  // nextRev is the first revision whose events have not been sent.
+	// indexedRev is the revision after which the watchIndex reports all changes for this watch.
+	indexedRev   int64
+	quotaCounter *atomic.Int64 // quotaCounter is the counter to decrement when the watch ends.
 
-	prevKV, fragment, progress bool
-	noPut, noDelete            bool
+	prevKV, fragment, progressNotify bool
+	noPut, noDelete                  bool
 
-	quiet bool // no events since the last look at progress
+	quiet bool // quiet is true if no event was sent since the last progress interval.
 }
 
-// newWatch reads a request at revision rev; start revision 0 means the next one.
+// newWatch builds a watch from a request. rev is the current revision, and a start revision of 0
+// means the revision after it. newWatch returns errEmptyRange if the range contains no key.
 func newWatch(r *pb.WatchCreateRequest, rev int64) (*watch, error) {
 	w := &watch{
-		id: r.WatchId, lo: string(r.Key), hi: string(r.RangeEnd), next: r.StartRevision,
-		prevKV: r.PrevKv, fragment: r.Fragment, progress: r.ProgressNotify, quiet: true,
+		id: r.WatchId, lo: string(r.Key), hi: string(r.RangeEnd), nextRev: r.StartRevision,
+		prevKV: r.PrevKv, fragment: r.Fragment, progressNotify: r.ProgressNotify, quiet: true,
 	}
 	if w.lo == "" {
-		w.lo = "\x00" // the smallest key
+		w.lo = "\x00" // This is the smallest possible key.
 	}
 	if w.hi != "" && w.hi != "\x00" && w.lo >= w.hi {
 		return nil, errEmptyRange
 	}
-	if w.next == 0 {
-		w.next = rev + 1
+	if w.nextRev == 0 {
+		w.nextRev = rev + 1
 	}
 	w.noPut = slices.Contains(r.Filters, pb.WatchCreateRequest_NOPUT)
 	w.noDelete = slices.Contains(r.Filters, pb.WatchCreateRequest_NODELETE)
 	return w, nil
 }
 
-// batch collects events of whole revisions for one message.
-type batch struct {
+// eventBatch collects the events of whole revisions for one message.
+type eventBatch struct {
 	events []*mvccpb.Event
 	bytes  int
 }
 
-// add takes the events of one revision.
-func (b *batch) add(w *watch, evs []kv.Event) {
+// addRevision appends the events of one revision, except those that the filters of the watch
+// exclude.
+func (b *eventBatch) addRevision(w *watch, evs []kv.Event) {
 	for i, ev := range evs {
 		if w.prevKV && ev.Prev != nil && ev.Prev.ModRevision == ev.KV.ModRevision {
-			// An earlier operation of the same transaction made that version. Etcd gives
-			// the one of the revision before, which the first of them found.
+			// An earlier operation in the same transaction wrote the previous value. etcd reports
+			// the value from the preceding revision instead, which the first event for this key
+			// has.
 			first := slices.IndexFunc(evs[:i], func(e kv.Event) bool { return bytes.Equal(e.KV.Key, ev.KV.Key) })
 			if first >= 0 {
 				ev.Prev = evs[first].Prev
 			}
 		}
-		if ev.Type == kv.Put && w.noPut || ev.Type == kv.Delete && w.noDelete {
+		isFilteredPut := ev.Type == kv.Put && w.noPut
+		isFilteredDelete := ev.Type == kv.Delete && w.noDelete
+		if isFilteredPut || isFilteredDelete {
 			continue
 		}
-		out := eventTo(ev, w.prevKV)
+		out := eventToProto(ev, w.prevKV)
 		b.events = append(b.events, out)
 		b.bytes += proto.Size(out)
 	}
 }
 
-func (b *batch) full() bool { return len(b.events) >= batchEvents || b.bytes >= batchBytes }
+func (b *eventBatch) isFull() bool { return len(b.events) >= batchEvents || b.bytes >= batchBytes }
 
-// fragments splits a message into pieces of fewer than limit bytes, if its events
-// are not single ones of that size. All but the last are marked.
-func fragments(res *pb.WatchResponse, limit int) []*pb.WatchResponse {
+// splitIntoFragments splits a response into parts of fewer than limit bytes. A single event is
+// never split, so its part can be larger. All parts except the last are marked as fragments.
+func splitIntoFragments(res *pb.WatchResponse, limit int) []*pb.WatchResponse {
 	if len(res.Events) < 2 || proto.Size(res) < limit {
 		return []*pb.WatchResponse{res}
 	}
-	const perEvent = 8 // tag and length of one event
+	const perEvent = 8 // perEvent allows for the protobuf tag and length of one event.
 	frame := proto.Size(&pb.WatchResponse{Header: res.Header, WatchId: res.WatchId, Fragment: true})
 	var parts []*pb.WatchResponse
+	// Starting at the limit makes the first event open a new part.
 	size := limit
 	for _, ev := range res.Events {
 		n := proto.Size(ev) + perEvent

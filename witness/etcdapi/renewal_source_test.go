@@ -27,9 +27,10 @@ func TestOnlyTheMemberRenewsItsLease(t *testing.T) {
 			s := &l.State().Registry
 			c, member := s.LeaseOwner(1)
 
-			var seen renewers
+			var seen renewalSources
 			for i, r := range renewals {
-				if err := seen.admit(s, c, member, renewer{lease: 1, address: r.from}); (err == nil) != r.admitted {
+				if err := seen.checkAndRecord(s, c, member, renewalSource{lease: 1, address: r.from}); (err == nil) !=
+					r.admitted {
 					t.Errorf("renewal %d from %s: %v", i, r.from, err)
 				}
 			}

@@ -22,15 +22,19 @@ import (
 	"github.com/quorate/quorate/witness/etcdapi"
 )
 
-// What a client leaves unfinished or unread counts against its own memory, stops at the ceiling, and is given back.
+// Unfinished requests and unread responses count against the memory limit of their user. The usage
+// stops at the limit, does not affect other users, and is released afterwards.
 func TestMemoryOfAnOwner(t *testing.T) {
 	t.Parallel()
 	const key, size = "/service/wild/k", 1 << 20
 	post := func(s *server, ctx context.Context, path, body string, missing int) {
-		conn := s.connect()
+		conn := s.dialTCP()
 		_ = conn.(*net.TCPConn).SetReadBuffer(4 << 10)
 		context.AfterFunc(ctx, func() { _ = conn.Close() })
-		go fmt.Fprint(conn, strings.Repeat(fmt.Sprintf("POST %s HTTP/1.1\r\nHost: x\r\nAuthorization: wild\r\nContent-Length: %d\r\n\r\n%s", path, len(body)+missing, body), 8))
+		go fmt.Fprint(conn, strings.Repeat(fmt.Sprintf(
+			"POST %s HTTP/1.1\r\nHost: x\r\nAuthorization: wild\r\nContent-Length: %d\r\n\r\n%s",
+			path, len(body)+missing, body,
+		), 8))
 	}
 	for name, do := range map[string]func(*server, context.Context, *grpc.ClientConn){
 		"unread, JSON": func(s *server, ctx context.Context, _ *grpc.ClientConn) {
@@ -46,23 +50,32 @@ func TestMemoryOfAnOwner(t *testing.T) {
 		},
 		"unread, watch": func(_ *server, ctx context.Context, c *grpc.ClientConn) {
 			if w, err := pb.NewWatchClient(c).Watch(ctx); err == nil {
-				_ = w.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: []byte(key), StartRevision: 1}}})
+				_ = w.Send(&pb.WatchRequest{
+					RequestUnion: &pb.WatchRequest_CreateRequest{
+						CreateRequest: &pb.WatchCreateRequest{Key: []byte(key), StartRevision: 1},
+					},
+				})
 			}
 		},
 		"unfinished, gRPC": func(s *server, ctx context.Context, _ *grpc.ClientConn) {
 			rest, never := io.Pipe()
 			context.AfterFunc(ctx, func() { _ = never.Close() })
-			req, _ := http.NewRequestWithContext(ctx, "POST", "http://"+s.addr+pb.KV_Put_FullMethodName, io.MultiReader(bytes.NewReader(append([]byte{0, 0, 0x11, 0, 0}, make([]byte, size)...)), rest))
+			req, _ := http.NewRequestWithContext(ctx, "POST", "http://"+s.addr+pb.KV_Put_FullMethodName,
+				io.MultiReader(bytes.NewReader(append([]byte{0, 0, 0x11, 0, 0}, make([]byte, size)...)), rest))
 			req.Header = http.Header{"Content-Type": {"application/grpc"}, "Token": {"wild"}}
 			go func() { _, _ = onlyHTTP2(nil).RoundTrip(req) }()
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			u := keysOf("wild")
-			u.QuotaShares = 200 // the rate of calls does not stop it first
-			b := &book{tokens: map[string]string{"wild": "wild", "calm": "calm"}, users: map[string]etcdapi.User{"wild": u, "calm": u}}
-			s := start(t, limits(etcdapi.Limits{BodyTimeout: time.Minute}), directory(b))
-			calm := s.client(as("calm", "calm"))
+			// With this many shares, the rate limit is not reached before the memory limit.
+			u.QuotaShares = 200
+			b := &fakeAuthenticator{
+				tokens: map[string]string{"wild": "wild", "calm": "calm"},
+				users:  map[string]etcdapi.User{"wild": u, "calm": u},
+			}
+			s := startServer(t, withLimits(etcdapi.Limits{BodyTimeout: time.Minute}), withAuthenticator(b))
+			calm := s.newClient(withLogin("calm", "calm"))
 			must.Get(calm.Put(ctxOf(t), key, strings.Repeat("x", size)))(t)
 			memory := func() connlimit.Usage {
 				all := s.srv.QuotaUsage()
@@ -73,10 +86,13 @@ func TestMemoryOfAnOwner(t *testing.T) {
 				return u
 			}
 			ctx, cancel := context.WithCancel(metadata.AppendToOutgoingContext(ctxOf(t), "token", "wild"))
-			for conn, i := s.dial(), 0; i < 30; i++ {
+			for conn, i := s.dialGRPC(), 0; i < 30; i++ {
 				do(s, ctx, conn)
 			}
-			eventually(t, "the ceiling is reached", func() bool { u := memory(); return u.Owner == "wild" && u.Ratio() >= 1 })
+			eventually(t, "the ceiling is reached", func() bool {
+				u := memory()
+				return u.Owner == "wild" && u.Ratio() >= 1
+			})
 			if _, err := calm.Get(ctxOf(t), key); err != nil {
 				t.Errorf("its neighbour: %v", err)
 			}
@@ -89,16 +105,16 @@ func TestMemoryOfAnOwner(t *testing.T) {
 
 // net/http sends a short response after its handler has returned, when no limit applies any more.
 func TestUnreadShortResponseIsReset(t *testing.T) {
-	s := start(t, limits(etcdapi.Limits{WriteTimeout: 200 * time.Millisecond}))
+	s := startServer(t, withLimits(etcdapi.Limits{WriteTimeout: 200 * time.Millisecond}))
 	closedWindow := []http2.Setting{{ID: http2.SettingInitialWindowSize, Val: 0}}
-	f := begin(t, s.connect(), closedWindow, "/v3/kv/range", "application/json")
+	f := beginHTTP2(t, s.dialTCP(), closedWindow, "/v3/kv/range", "application/json")
 	must.NoError(t, f.WriteData(1, true, []byte(`{"key":"YQ=="}`)))
 	for must.Get(f.ReadFrame())(t).Header().Type != http2.FrameRSTStream {
 	}
 }
 
 func TestUnaryCallWithTwoMessagesEnds(t *testing.T) {
-	f := begin(t, start(t).connect(), nil, pb.KV_Range_FullMethodName, "application/grpc")
+	f := beginHTTP2(t, startServer(t).dialTCP(), nil, pb.KV_Range_FullMethodName, "application/grpc")
 	const emptyMessage = "\x00\x00\x00\x00\x00"
 	must.NoError(t, f.WriteData(1, true, []byte(emptyMessage+emptyMessage)))
 	for must.Get(f.ReadFrame())(t).Header().StreamID != 1 {

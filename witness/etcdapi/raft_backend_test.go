@@ -50,7 +50,7 @@ func TestReleaseOfLeaderKey(t *testing.T) {
 				ctx, closeConnection := context.WithCancel(t.Context())
 				defer closeConnection()
 				if c.waited {
-					ctx = context.WithValue(ctx, waitedKey{}, true)
+					ctx = context.WithValue(ctx, maybeDelayedKey{}, true)
 				}
 				log := &slowLog{log: memlog.New(), before: func(entry int) {
 					switch entry {
@@ -83,23 +83,24 @@ type leaderBackend struct {
 
 func (b *leaderBackend) Status() Status { return Status{HasLeader: b.hasLeader.Load()} }
 
-// A JSON request waits for a leader before it reaches the handler that judges its age.
+// A JSON request waits for a leader before it reaches the handler that checks its age. Requests
+// must therefore count as possibly delayed for some time after an election or a pause.
 func TestRequestsAfterAnElectionOrAPauseMayBeOld(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		backend := new(leaderBackend)
-		watch := newLeaderWatch(backend)
+		watch := newLeaderMonitor(backend)
 		must.Run(t, watch.run)
 		time.Sleep(time.Second)
 		backend.hasLeader.Store(true)
 		time.Sleep(2 * leaderPoll)
-		must.Equal(t, watch.mayHaveHeldRequests(time.Now()), true, "just after an election")
+		must.Equal(t, watch.mayHaveDelayedRequests(time.Now()), true, "just after an election")
 
 		time.Sleep(2 * cluster.ReleaseTimeout)
-		must.Equal(t, watch.mayHaveHeldRequests(time.Now()), false, "with a stable leader")
+		must.Equal(t, watch.mayHaveDelayedRequests(time.Now()), false, "with a stable leader")
 
 		resumed := time.Now().Add(2 * pauseGap)
-		must.Equal(t, watch.mayHaveHeldRequests(resumed), true, "before the first poll after a pause")
-		watch.notePoll(resumed, true)
-		must.Equal(t, watch.mayHaveHeldRequests(resumed), true, "after the first poll after a pause")
+		must.Equal(t, watch.mayHaveDelayedRequests(resumed), true, "before the first poll after a pause")
+		watch.recordPoll(resumed, true)
+		must.Equal(t, watch.mayHaveDelayedRequests(resumed), true, "after the first poll after a pause")
 	})
 }
