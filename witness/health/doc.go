@@ -1,5 +1,7 @@
-// Package health has the words in which rooms tell people how things are: a [Health] with its cause, a [Finding] of one rule, the
-// [Remedy] that ends a state. It judges nothing; each room does that for its own things.
+// Package health defines the types with which other packages report their condition to operators: a
+// [Health] with its cause, the [Finding] of one rule, the [Impairment] of a witness, and the steps
+// ([api.Remedy]) that resolve a problem. The package evaluates nothing. Each feature evaluates its
+// own objects.
 //
-// Start at [Causes], the table behind docs/reference/health.md.
+// Start reading at [Causes], the table from which docs/reference/health.md is generated.
 package health

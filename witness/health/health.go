@@ -7,9 +7,10 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-// Health says how protected a cluster, or the witnesses, are now: one word, one
-// sentence why, and what ends it. [View.Health] and [View.WitnessHealth] are the only
-// places that judge it; status, lists, metrics, DNS and exit codes repeat the word.
+// Health describes how well a cluster, or the witness cluster, is protected now: a status, the
+// reason for it, and the steps that resolve a problem. Only the methods Health and WitnessHealth of
+// witness.View determine it. The status output, lists, metrics, DNS and exit codes all repeat that
+// status.
 type Health struct {
 	Status    Status           `json:"status" enum:"protected,partial,unfenced,unprotected,switchover,suspect,failover,down" doc:"the health status, which says how well the cluster is protected now"`
 	Cause     string           `json:"cause" doc:"the stable ID of the cause; witnessctl explain describes it"`
@@ -19,31 +20,41 @@ type Health struct {
 	Scenarios ScenarioOutcomes `json:"scenarios,omitzero" doc:"whether failover would be automatic in each failure scenario; only for a running cluster"`
 }
 
-// Status is how protected something is.
+// Status is a one-word summary of how well a cluster, or the witness cluster, is protected.
 type Status string
 
-// The words, the best first.
+// These are the statuses, from best to worst.
 const (
-	Protected   Status = "protected"   // all three failure scenarios are automatic, on verified evidence
-	Partial     Status = "partial"     // it survives a host failure, but is not protected
-	Unfenced    Status = "unfenced"    // it runs and fails over by its lease alone, as declared
-	Unprotected Status = "unprotected" // it runs, and the next failure needs a person
-	Switchover  Status = "switchover"  // it moves to another member in good order
-	Suspect     Status = "suspect"     // there is a sign that it is lost, and nothing is decided yet
-	Failover    Status = "failover"    // it is lost, and the witnesses replace it
-	Down        Status = "down"        // it is lost, and needs a person
+	// Protected means that failover is automatic, on verified evidence, in all three failure
+	// scenarios. See [ScenarioOutcomes].
+	Protected Status = "protected"
+	// Partial means that the cluster survives a host failure, but is not fully protected.
+	Partial Status = "partial"
+	// Unfenced means that the cluster runs, and is configured to fail over on lease expiry alone.
+	Unfenced Status = "unfenced"
+	// Unprotected means that the cluster runs, but the next failure will need an operator.
+	Unprotected Status = "unprotected"
+	// Switchover means that the primary role is moving gracefully to another member.
+	Switchover Status = "switchover"
+	// Suspect means that the primary may be down, but nothing has been decided yet.
+	Suspect Status = "suspect"
+	// Failover means that the primary is down, and the witnesses are replacing it.
+	Failover Status = "failover"
+	// Down means that the service is down and needs an operator.
+	Down Status = "down"
 )
 
-var ranked = []Status{Protected, Partial, Unfenced, Unprotected, Switchover, Suspect, Failover, Down}
+var statusesBestFirst = []Status{Protected, Partial, Unfenced, Unprotected, Switchover, Suspect, Failover, Down}
 
-// Rank orders the words: 0 is protected, the highest is down.
-func (w Status) Rank() int { return slices.Index(ranked, w) }
+// Rank returns a number for comparing statuses, from 0 for [Protected] to the highest for [Down].
+// It returns -1 for an unknown status.
+func (w Status) Rank() int { return slices.Index(statusesBestFirst, w) }
 
-// OK reports whether the service runs and would survive a host failure without an operator.
-// Drills and plans go ahead in such a state, and nobody is paged for it.
+// OK reports whether the service runs and would survive a host failure without an operator. Drills
+// and plans go ahead in such a state, and no operator is paged for it.
 func (w Status) OK() bool { return w == Protected || w == Partial || w == Unfenced }
 
-// The causes of a partial health status.
+// These are the causes of the status [Partial]. [Causes] describes them.
 const (
 	CauseEvidenceLost          = "evidence-lost"
 	CauseQuorumAtOneSite       = "quorum-at-one-site"
@@ -57,7 +68,7 @@ const (
 	CauseApplyLag              = "apply-lag"
 )
 
-// The causes of a word.
+// These are the causes of all other statuses. [Causes] describes them.
 const (
 	CauseReady               = "ready"
 	CauseUnfenced            = "unfenced"
@@ -90,15 +101,16 @@ const (
 	CauseUnconfiguredNode = "unconfigured-node"
 )
 
-// CauseInfo describes a cause for people.
+// CauseInfo describes a cause for operators.
 type CauseInfo struct {
 	ID          string
 	Status      Status
-	Description string // what it means
-	NextStep    string // what ends it, if somebody has to do something
+	Description string // What the cause means.
+	NextStep    string // How an operator resolves it, or "" if no action is required.
 }
 
-// Causes is the table of all causes, the best first; each has one word.
+// Causes lists all causes, ordered from the best status to the worst. Each cause has exactly one
+// status.
 var Causes = []CauseInfo{
 	{
 		CauseReady, Protected,
@@ -116,7 +128,9 @@ var Causes = []CauseInfo{
 		"restart any witness that is down, or move a witness to a third site",
 	},
 	{
-		CauseManualFailover, Partial, "failover needs an operator if the primary's host and its BMC fail together, or if its site fails",
+		CauseManualFailover,
+		Partial,
+		"failover needs an operator if the primary's host and its BMC fail together, or if its site fails",
 		"set up synchronous replication or a watchdog, and run a replica at another site",
 	},
 	{
@@ -126,7 +140,8 @@ var Causes = []CauseInfo{
 	},
 	{
 		CauseFenceUnavailable, Partial,
-		"the primary's host cannot be fenced now, but failover is still automatic, for example through synchronous replication or a watchdog",
+		"the primary's host cannot be fenced now, but failover is still automatic, " +
+			"for example through synchronous replication or a watchdog",
 		"run `witnessctl fence test HOST`",
 	},
 	{
@@ -141,17 +156,31 @@ var Causes = []CauseInfo{
 	},
 	{
 		CauseUntestedDevice, Partial, "a fence device is untested, so it may be connected to the wrong machine",
-		"in a maintenance window, run `witnessctl cluster test-fencing CLUSTER` (Pacemaker: `witnessctl fence reboot HOST`)",
+		"in a maintenance window, " +
+			"run `witnessctl cluster test-fencing CLUSTER` (Pacemaker: `witnessctl fence reboot HOST`)",
 	},
-	{CauseUnknownSite, Partial, "a host or a witness has no site, so the effect of a site failure is unknown", "set `site` for all hosts and witnesses"},
-	{CauseApplyLag, Partial, "all replicas are behind in applying the changes they received, so a failover would be delayed", "find out what slows down or blocks replication"},
+	{
+		CauseUnknownSite,
+		Partial,
+		"a host or a witness has no site, so the effect of a site failure is unknown",
+		"set `site` for all hosts and witnesses",
+	},
+	{
+		CauseApplyLag,
+		Partial,
+		"all replicas are behind in applying the changes they received, so a failover would be delayed",
+		"find out what slows down or blocks replication",
+	},
 	{
 		CauseUnfenced, Unfenced,
-		"fencing is disabled (`fencing: none`, or `off` for corosync), so failover relies on lease expiry or on Pacemaker alone",
+		"fencing is disabled (`fencing: none`, or `off` for corosync), " +
+			"so failover relies on lease expiry or on Pacemaker alone",
 		"",
 	},
 	{
-		CauseQuorumAtRisk, Unprotected, "if one more witness fails, the witnesses lose quorum and no failover is possible",
+		CauseQuorumAtRisk,
+		Unprotected,
+		"if one more witness fails, the witnesses lose quorum and no failover is possible",
 		"restart the witness that is down, or replace it with `witnessctl witness replace`",
 	},
 	{
@@ -163,17 +192,22 @@ var Causes = []CauseInfo{
 		"start a replica, or power its host on with `witnessctl fence on HOST`",
 	},
 	{
-		CauseNoDevice, Unprotected, "the primary's host has no fence device, and nothing else (such as a watchdog) can show that a failed primary has stopped",
+		CauseNoDevice,
+		Unprotected,
+		"the primary's host has no fence device, " +
+			"and nothing else (such as a watchdog) can show that a failed primary has stopped",
 		"configure a fence device",
 	},
 	{
 		CauseDeviceUnreachable, Unprotected,
-		"no witness can fence the primary's host, because its fence devices are unreachable, reject the witnesses, or failed the last attempt",
+		"no witness can fence the primary's host, because its fence devices are unreachable, reject the witnesses, " +
+			"or failed the last attempt",
 		"run `witnessctl fence test HOST` to find the cause",
 	},
 	{
 		CauseWrongDevice, Unprotected,
-		"a fence device reports Off while the primary's host is running, so the device probably controls another machine",
+		"a fence device reports Off while the primary's host is running, " +
+			"so the device probably controls another machine",
 		"configure the correct PDU outlet or BMC",
 	},
 	{
@@ -220,7 +254,12 @@ var Causes = []CauseInfo{
 	},
 	{CauseMembershipUnstable, Suspect, "the nodes of a corosync cluster do not agree on their membership yet", ""},
 	{CauseFencing, Failover, "the primary has lost its lease, and its host is being fenced", ""},
-	{CauseSelfFencing, Failover, "a corosync node has lost quorum, and Pacemaker waits until it is powered off or SBD has reset it", ""},
+	{
+		CauseSelfFencing,
+		Failover,
+		"a corosync node has lost quorum, and Pacemaker waits until it is powered off or SBD has reset it",
+		"",
+	},
 	{CauseElecting, Failover, "the old primary has lost its role, and a replica is being promoted", ""},
 	{CauseVoteMoving, Failover, "the quorum device is moving its vote to another partition of a corosync cluster", ""},
 	{
@@ -236,33 +275,55 @@ var Causes = []CauseInfo{
 		"failover is blocked, because the old primary could not be fenced and may still accept writes",
 		"fix the fence device, or verify that the host is off and run `witnessctl fence confirm-off HOST`",
 	},
-	{CauseFailoverBlocked, Down, "a safety rule blocks the failover", "run `witnessctl cluster explain CLUSTER` to see which rule"},
-	{CauseNoQuorum, Down, "the witnesses have no quorum, so no failover is possible", "restart the witnesses that are down"},
+	{
+		CauseFailoverBlocked,
+		Down,
+		"a safety rule blocks the failover",
+		"run `witnessctl cluster explain CLUSTER` to see which rule",
+	},
+	{
+		CauseNoQuorum,
+		Down,
+		"the witnesses have no quorum, so no failover is possible",
+		"restart the witnesses that are down",
+	},
 }
 
-// New makes the health of a cluster, or with "" that of the witnesses, from a cause of [Causes]. do is a command of
-// witnessctl, a deed, or "".
-func New(cluster, cause, do, format string, args ...any) Health {
+// New returns the health of a cluster, or that of the witness cluster if cluster is "". The status
+// follows from cause, which must be listed in [Causes], or New panics. nextStep is a witnessctl
+// command, a manual action, or "" for none. format and args give the reason.
+func New(cluster, cause, nextStep, format string, args ...any) Health {
 	i := slices.IndexFunc(Causes, func(c CauseInfo) bool { return c.ID == cause })
-	return Health{Status: Causes[i].Status, Cause: cause, Cluster: cluster, NextSteps: remedy(do), Reason: fmt.Sprintf(format, args...)}
+	return Health{
+		Status:    Causes[i].Status,
+		Cause:     cause,
+		Cluster:   cluster,
+		NextSteps: parseNextStep(nextStep),
+		Reason:    fmt.Sprintf(format, args...),
+	}
 }
 
-// Overall is the worst of the witnesses and the clusters.
+// Overall returns the worst health among the witness cluster and the clusters. In a tie, the
+// witness cluster or else the earliest cluster is returned. The reason is extended to say how many
+// other clusters have that status, or that every cluster is protected.
 func Overall(witnesses Health, clusters []Health) Health {
-	worst, more := witnesses, 0
+	worst := witnesses
+	othersWithStatus := 0
 	for _, h := range clusters {
 		switch {
 		case h.Status.Rank() > worst.Status.Rank():
-			worst, more = h, 0
+			worst = h
+			othersWithStatus = 0
 		case h.Status == worst.Status:
-			more++
+			othersWithStatus++
 		}
 	}
 	switch {
 	case worst.Status == Protected && len(clusters) > 0:
 		worst.Reason += ". Every cluster is protected"
-	case more > 0 && worst.Status != Protected:
-		worst.Reason += fmt.Sprintf(". Other clusters with this status: %d (see `witnessctl cluster list`)", more)
+	case othersWithStatus > 0 && worst.Status != Protected:
+		worst.Reason += fmt.Sprintf(". Other clusters with this status: %d (see `witnessctl cluster list`)",
+			othersWithStatus)
 	}
 	return worst
 }

@@ -10,7 +10,8 @@ import (
 
 var updateHealth = flag.Bool("update-health", false, "rewrite the table in docs/reference/health.md")
 
-// docs/reference/health.md lists every cause of every health status, as the code defines it.
+// The page docs/reference/health.md must list every cause of every health status, as the code
+// defines it.
 func TestHealthPageHasEveryCause(t *testing.T) {
 	const page = "../../docs/reference/health.md"
 	raw, err := os.ReadFile(page)
@@ -20,11 +21,11 @@ func TestHealthPageHasEveryCause(t *testing.T) {
 	var table strings.Builder
 	table.WriteString("| Status | Cause | Meaning | What to do |\n|---|---|---|---|\n")
 	for _, c := range Causes {
-		do := c.NextStep
-		if do == "" {
-			do = "-"
+		nextStep := c.NextStep
+		if nextStep == "" {
+			nextStep = "-"
 		}
-		fmt.Fprintf(&table, "| `%s` | `%s` | %s | %s |\n", c.Status, c.ID, c.Description, do)
+		fmt.Fprintf(&table, "| `%s` | `%s` | %s | %s |\n", c.Status, c.ID, c.Description, nextStep)
 	}
 	before, rest, ok := strings.Cut(string(raw), "| Status | Cause |")
 	_, after, end := strings.Cut(rest, "|\n\n")
@@ -36,7 +37,8 @@ func TestHealthPageHasEveryCause(t *testing.T) {
 		return
 	}
 	if !*updateHealth {
-		t.Fatal("docs/reference/health.md differs from HealthCauses: go test ./witness/health -run TestHealthPage -update-health")
+		t.Fatal("docs/reference/health.md differs from HealthCauses: go test ./witness/health -run TestHealthPage " +
+			"-update-health")
 	}
 	if err := os.WriteFile(page, []byte(want), 0o644); err != nil {
 		t.Fatal(err)

@@ -2,38 +2,61 @@ package health
 
 import "github.com/quorate/quorate/witness/api"
 
-// Impairment says why a witness cannot be relied on. It may answer all the same: a
-// witness that stores nothing of the log gives no decision its vote, and learns of none.
-// It is what one witness knows of another now, and never part of the state.
+// Impairment describes why a witness cannot be relied on, even though it may still respond. For
+// example, a witness that cannot store log entries neither votes for decisions nor learns of them.
+// An impairment is one witness's current knowledge of another, and is never part of the replicated
+// state.
 type Impairment struct {
 	Witness string `json:"witness"`
-	Cause   string `json:"cause"`            // stable id, one of those below
-	Reason  string `json:"reason"`           // completes a sentence that begins with the name of the witness
-	Peer    string `json:"peer,omitempty"`   // ImpairedAddressMismatch, ImpairedAddressRejected: where it is now, host:port; "" if nobody knows
-	Detail  string `json:"detail,omitempty"` // the error, as the witness has it that met it
+	Cause   string `json:"cause"`  // One of the stable Impaired IDs below.
+	Reason  string `json:"reason"` // The rest of a sentence that starts with the witness's name.
+	// Peer is the current address (host:port) of the witness, or "" if it is unknown. It is used
+	// only with ImpairedAddressMismatch and ImpairedAddressRejected.
+	Peer   string `json:"peer,omitempty"`
+	Detail string `json:"detail,omitempty"` // The error, as reported by the witness that encountered it.
 }
 
-// Causes of an impairment.
+// These are the causes of an impairment.
 const (
-	ImpairedDiskFull        = "disk-full"        // a write failed for want of room, or the next one soon will
-	ImpairedDiskError       = "disk-error"       // a write failed, or the file system takes none
-	ImpairedAddressRejected = "address-rejected" // it was started at another address, and is refused there
-	ImpairedAddressMismatch = "address-mismatch" // it is not where the others look for it
-	ImpairedUnreachable     = "unreachable"      // it reaches the others, and they do not reach it
-	ImpairedCertificate     = "certificate"      // its certificate has ended, or is another authority's
-	ImpairedRefused         = "refused"          // another witness refuses to talk to it
-	ImpairedWiped           = "wiped"            // it has come back with an empty or another data directory
-	ImpairedStopped         = "stopped"          // its machine answers, and no witness runs there
-	ImpairedRolledBack      = "rolled-back"      // it was put back to an earlier state, and asks before it votes
-	ImpairedBehind          = "behind"           // it answers, and has not stored what was decided
-
-	ImpairedMovedOrCopied = "moved-or-copied" // it was moved or copied, and needs an operator's confirmation
-	ImpairedDiverged      = "diverged"        // its state differs from that of a majority
-	ImpairedDisputed      = "disputed"        // its state differs from another one, and no majority decides
-	ImpairedSkippingEntry = "skipping-entry"  // it waits for the others in order to skip a log entry
+	// ImpairedDiskFull means that a write failed for lack of space, or that one soon will.
+	ImpairedDiskFull = "disk-full"
+	// ImpairedDiskError means that a write failed, or that the file system accepts no writes.
+	ImpairedDiskError = "disk-error"
+	// ImpairedAddressRejected means that the witness was started at a new address, which was
+	// rejected.
+	ImpairedAddressRejected = "address-rejected"
+	// ImpairedAddressMismatch means that the witness is not at the address that the others use for
+	// it.
+	ImpairedAddressMismatch = "address-mismatch"
+	// ImpairedUnreachable means that the witness reaches the others, but they cannot reach it.
+	ImpairedUnreachable = "unreachable"
+	// ImpairedCertificate means that the witness's certificate has expired or is from another CA.
+	ImpairedCertificate = "certificate"
+	// ImpairedRefused means that another witness refuses to communicate with the witness.
+	ImpairedRefused = "refused"
+	// ImpairedWiped means that the witness has come back with an empty or different data directory.
+	ImpairedWiped = "wiped"
+	// ImpairedStopped means that the machine responds, but no witness is running on it.
+	ImpairedStopped = "stopped"
+	// ImpairedRolledBack means that the witness was reset to an earlier state, and queries the
+	// others before it votes again.
+	ImpairedRolledBack = "rolled-back"
+	// ImpairedBehind means that the witness responds, but has not stored the committed entries.
+	ImpairedBehind = "behind"
+	// ImpairedMovedOrCopied means that the witness was moved or copied, and needs an operator's
+	// confirmation.
+	ImpairedMovedOrCopied = "moved-or-copied"
+	// ImpairedDiverged means that the witness's state differs from that of a majority.
+	ImpairedDiverged = "diverged"
+	// ImpairedDisputed means that the witness's state differs from that of another witness, and
+	// that no majority shows which state is correct.
+	ImpairedDisputed = "disputed"
+	// ImpairedSkippingEntry means that the witness waits for the others in order to skip a log
+	// entry.
+	ImpairedSkippingEntry = "skipping-entry"
 )
 
-// Text is the impairment in one sentence.
+// Text describes the impairment in one sentence that starts with the name of the witness.
 func (i *Impairment) Text() string { return i.Witness + " " + i.Reason }
 
 // IsDeliberate reports whether the witness runs and has itself stopped taking part, for safety.
@@ -45,15 +68,24 @@ func (i *Impairment) IsDeliberate() bool {
 	return false
 }
 
-// NextSteps is the way back, step by step.
+// NextSteps returns the steps, in order, with which an operator returns the witness to service. A
+// cause without its own steps gets those of [UnreachableWitnessSteps].
 func (i *Impairment) NextSteps() []api.Remedy {
 	name := i.Witness
-	doctor := api.Remedy{Text: "for more details, run:", Host: name, Command: "witnessctl doctor"}
+	runDoctor := api.Remedy{Text: "for more details, run:", Host: name, Command: "witnessctl doctor"}
 	switch i.Cause {
 	case ImpairedDiskFull:
 		return []api.Remedy{
-			{Text: "free up disk space. To find the largest directories, run:", Host: name, Command: "du -xh / | sort -h | tail -20"},
-			{Text: "if the full disk has stopped the witness, restart it:", Host: name, Command: "systemctl restart witnessd"},
+			{
+				Text:    "free up disk space. To find the largest directories, run:",
+				Host:    name,
+				Command: "du -xh / | sort -h | tail -20",
+			},
+			{
+				Text:    "if the full disk has stopped the witness, restart it:",
+				Host:    name,
+				Command: "systemctl restart witnessd",
+			},
 		}
 	case ImpairedDiskError:
 		return []api.Remedy{{
@@ -67,25 +99,34 @@ func (i *Impairment) NextSteps() []api.Remedy {
 			Command: "witnessctl witness list",
 		}}
 	case ImpairedAddressMismatch:
-		to := i.Peer
-		if to == "" {
-			to = "HOST:PORT"
+		newAddress := i.Peer
+		if newAddress == "" {
+			newAddress = "HOST:PORT"
 		}
 		return []api.Remedy{{
 			Text:    "record the new address of the witness:",
-			Command: "witnessctl witness set-address " + name + " " + to,
+			Command: "witnessctl witness set-address " + name + " " + newAddress,
 		}}
 	case ImpairedUnreachable:
 		return []api.Remedy{
-			{Text: "a firewall or the network keeps the other witnesses from reaching this witness. " +
-				"Allow them to reach its peer port. To check that the witness is listening, run:", Host: name, Command: "ss -lntp"},
-			doctor,
+			{
+				Text: "a firewall or the network keeps the other witnesses from reaching this witness. " +
+					"Allow them to reach its peer port. To check that the witness is listening, run:",
+				Host:    name,
+				Command: "ss -lntp",
+			},
+			runDoctor,
 		}
 	case ImpairedCertificate:
 		return []api.Remedy{
-			{Text: "find out which certificate is affected, and whether the clock is correct:", Host: name, Command: "witnessd doctor"},
 			{
-				Text:    "replace the certificate with a renewed one, or create an invitation to get a new certificate:",
+				Text:    "find out which certificate is affected, and whether the clock is correct:",
+				Host:    name,
+				Command: "witnessd doctor",
+			},
+			{
+				Text: "replace the certificate with a renewed one, " +
+					"or create an invitation to get a new certificate:",
 				Command: "witnessctl witness invite",
 			},
 		}
@@ -95,13 +136,19 @@ func (i *Impairment) NextSteps() []api.Remedy {
 			{Text: "a changed VM generation ID can be a false alarm. If that is the only sign of a rollback, " +
 				"make sure that the VM was not restored from a snapshot. " +
 				"Only then set `hardware: {ignore_vm_generation_id: true}` in witnessd.yaml, and start the witness"},
-			{Text: "use this last resort only if the missing witnesses are permanently lost. Stop all surviving witnesses. " +
-				"Then recover on one survivor, preferably one that was not rolled back:", Host: name, Command: "witnessd recover --config /etc/quorate/witnessd.yaml --i-have-lost NAME,NAME"},
+			{
+				Text: "use this last resort only if the missing witnesses are permanently lost. " +
+					"Stop all surviving witnesses. " +
+					"Then recover on one survivor, preferably one that was not rolled back:",
+				Host:    name,
+				Command: "witnessd recover --config /etc/quorate/witnessd.yaml --i-have-lost NAME,NAME",
+			},
 		}
 	case ImpairedWiped:
 		return []api.Remedy{
 			{
-				Text:    "if its data disk is just not mounted, mount it and restart the witness. Otherwise remove the witness:",
+				Text: "if its data disk is just not mounted, mount it and restart the witness. " +
+					"Otherwise remove the witness:",
 				Command: "witnessctl witness remove " + name + " --reason 'it has lost its Raft log'",
 			},
 			{
@@ -122,18 +169,21 @@ func (i *Impairment) NextSteps() []api.Remedy {
 	case ImpairedDiverged:
 		return []api.Remedy{
 			{
-				Text:    "keep a copy of its data directory for a bug report, test its memory and disk, and remove the witness:",
+				Text: "keep a copy of its data directory for a bug report, test its memory and disk, " +
+					"and remove the witness:",
 				Command: "witnessctl witness remove " + name + " --reason 'its state has diverged'",
 			},
 			{
-				Text:    "join it again under a new name with an empty data directory (docs/guides/replace-witness.md):",
+				Text: "join it again under a new name with an empty data directory " +
+					"(docs/guides/replace-witness.md):",
 				Command: "witnessctl witness invite",
 			},
 		}
 	case ImpairedDisputed:
 		return []api.Remedy{
 			{Text: "start the witnesses that are down. " +
-				"The witnesses then compare their data. Each witness whose data matches the majority resumes automatically"},
+				"The witnesses then compare their data. " +
+				"Each witness whose data matches the majority resumes automatically"},
 			{Text: "if those witnesses are permanently lost, choose the witness whose data you trust, " +
 				"and recover from it (docs/guides/replace-witness.md)"},
 		}

@@ -8,29 +8,35 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-// remedy is a single step: a command of witnessctl, or a deed.
-func remedy(do string) []api.Remedy {
+// parseNextStep converts a string to a list with one step. A string that starts with "witnessctl "
+// becomes a command, and any other becomes a manual action. An empty string gives nil.
+func parseNextStep(nextStep string) []api.Remedy {
 	switch {
-	case do == "":
+	case nextStep == "":
 		return nil
-	case strings.HasPrefix(do, "witnessctl "):
-		return []api.Remedy{{Command: do}}
+	case strings.HasPrefix(nextStep, "witnessctl "):
+		return []api.Remedy{{Command: nextStep}}
 	}
-	return []api.Remedy{{Text: do}}
+	return []api.Remedy{{Text: nextStep}}
 }
 
-// UnreachableWitnessSteps is the way back of witnesses that do not answer.
-func UnreachableWitnessSteps(silent ...string) []api.Remedy {
+// UnreachableWitnessSteps returns the steps that restart and diagnose each of the named witnesses,
+// which do not respond.
+func UnreachableWitnessSteps(names ...string) []api.Remedy {
 	var out []api.Remedy
-	for _, name := range silent {
+	for _, name := range names {
 		out = append(out,
-			api.Remedy{Text: "if the machine of " + name + " is running, restart the witness:", Host: name, Command: "systemctl restart witnessd"},
+			api.Remedy{
+				Text:    "if the machine of " + name + " is running, restart the witness:",
+				Host:    name,
+				Command: "systemctl restart witnessd",
+			},
 			api.Remedy{Text: "if the witness stops again, find the cause:", Host: name, Command: "witnessctl doctor"})
 	}
 	return out
 }
 
-// PromoteWitnessStep gives a witness its vote.
+// PromoteWitnessStep returns the step that makes the named witness a Raft voter.
 func PromoteWitnessStep(name string) api.Remedy {
 	return api.Remedy{
 		Text:    "when " + name + " has caught up with the Raft log, make it a voter:",
@@ -38,7 +44,8 @@ func PromoteWitnessStep(name string) api.Remedy {
 	}
 }
 
-// ApprovalSteps is for a request that waits for a second person.
+// ApprovalSteps returns the steps for the request with this ID, which is waiting for approval by a
+// second user.
 func ApprovalSteps(request uint64) []api.Remedy {
 	return []api.Remedy{{
 		Text:    "a second user must approve or deny the request:",
@@ -46,22 +53,26 @@ func ApprovalSteps(request uint64) []api.Remedy {
 	}}
 }
 
-// FormatSteps words the steps on one line, for alerts and for programs.
+// FormatSteps formats the first three steps on one line, for alerts and for clients that need plain
+// text.
 func FormatSteps(steps []api.Remedy) string {
 	var out []string
-	for i := range steps[:min(len(steps), maxTold)] {
+	for i := range steps[:min(len(steps), maxFormattedSteps)] {
 		text := steps[i].Text
 		if steps[i].Command != "" {
-			text += " `" + steps[i].Command + "`" + on(steps[i].Host)
+			text += " `" + steps[i].Command + "`" + formatHostSuffix(steps[i].Host)
 		}
 		out = append(out, strings.TrimSpace(text))
 	}
 	return strings.Join(out, "; ")
 }
 
-const maxTold = 3
+// maxFormattedSteps is the maximum number of steps that [FormatSteps] includes.
+const maxFormattedSteps = 3
 
-func on(host string) string {
+// formatHostSuffix returns the text that tells the operator where to run a command, or "" if host
+// is empty.
+func formatHostSuffix(host string) string {
 	if host == "" {
 		return ""
 	}
@@ -73,21 +84,25 @@ const (
 	applianceRestart = "power-cycle NAME with its power button"
 )
 
-// shellless has, for steps that need a shell, what the owner of an appliance does instead. The first
-// row counts whose words are in the text or the command. TEXT is the text of the step, NAME the witness.
-var shellless = []struct{ words, text, run string }{
+// applianceAlternatives lists what the operator of an appliance does instead of a step that needs a
+// shell. The first entry whose match occurs in the text or command of the step applies, and the
+// last entry matches every step. In text and command, TEXT stands for the text of the original
+// step, and NAME for the name of the witness.
+var applianceAlternatives = []struct{ match, text, command string }{
 	{
 		"witnessd recover",
 		"TEXT put a recover.yaml file on its QUORATE partition (docs/guides/backup.md), and start the appliance", "",
 	},
 	{
 		"witnessd confirm-move",
-		"TEXT put a confirm-move.yaml file with the line `witness: NAME` on its QUORATE partition, and start the appliance",
+		"TEXT put a confirm-move.yaml file with the line `witness: NAME` on its QUORATE partition, " +
+			"and start the appliance",
 		"",
 	},
 	{
 		"witnessd.yaml",
-		"TEXT put that file in the directory quorate on the QUORATE partition of NAME (docs/guides/appliance.md), and start the appliance",
+		"TEXT put that file in the directory quorate on the QUORATE partition of NAME (docs/guides/appliance.md), " +
+			"and start the appliance",
 		"",
 	},
 	{
@@ -103,24 +118,32 @@ var shellless = []struct{ words, text, run string }{
 		"witnessctl witness invite",
 	},
 	{"dmesg", "replace the disk of NAME, and " + applianceLog, ""},
-	{"its peer port", "allow the other witnesses to reach the peer port of NAME. A firewall or the network is blocking them", ""},
+	{
+		"its peer port",
+		"allow the other witnesses to reach the peer port of NAME. A firewall or the network is blocking them",
+		"",
+	},
 	{"ss -tn", "block those clients with a firewall in front of NAME", ""},
 	{"ss -l", "check the other witnesses. NAME is an appliance and runs no other service", ""},
 	{"nft ", "check the other witnesses. NAME is an appliance and opens only the ports of the witness", ""},
 	{"", "NAME is an appliance and has no shell, so " + applianceLog, ""},
 }
 
-// AdaptForAppliances returns steps in which nobody is sent to a shell on one of these witnesses: they have none.
+// AdaptForAppliances returns a copy of steps in which each command that would run on one of the
+// named appliances is replaced by an alternative, because an appliance has no shell.
 func AdaptForAppliances(steps []api.Remedy, appliances []string) []api.Remedy {
 	out := slices.Clone(steps)
 	for i, step := range steps {
 		if step.Command == "" || !slices.Contains(appliances, step.Host) {
 			continue
 		}
-		fill := strings.NewReplacer("TEXT", step.Text, "NAME", step.Host).Replace
-		for _, row := range shellless {
-			if strings.Contains(step.Text+" "+step.Command, row.words) {
-				out[i] = api.Remedy{Text: fill(row.text), Command: fill(row.run)}
+		placeholders := strings.NewReplacer("TEXT", step.Text, "NAME", step.Host)
+		for _, alternative := range applianceAlternatives {
+			if strings.Contains(step.Text+" "+step.Command, alternative.match) {
+				out[i] = api.Remedy{
+					Text:    placeholders.Replace(alternative.text),
+					Command: placeholders.Replace(alternative.command),
+				}
 				break
 			}
 		}

@@ -2,25 +2,26 @@ package health
 
 import "slices"
 
-// Outcome says how a cluster would come through one failure scenario.
+// Outcome describes how a cluster would fail over in one failure scenario.
 type Outcome string
 
-// The outcomes, from best to worst.
+// These are the outcomes, from best to worst.
 const (
-	OutcomeAutomatic Outcome = "automatic" // automatic, on verified evidence
-	OutcomeUntested  Outcome = "untested"  // automatic, through a fence device that was never tested
-	OutcomeAssumed   Outcome = "assumed"   // automatic, on an assumption
-	OutcomeUnknown   Outcome = "unknown"   // the witnesses cannot tell, usually because sites are not configured
-	OutcomeManual    Outcome = "manual"    // an operator has to act
+	OutcomeAutomatic Outcome = "automatic" // Failover is automatic, on verified evidence.
+	OutcomeUntested  Outcome = "untested"  // Failover is automatic, through an untested fence device.
+	OutcomeAssumed   Outcome = "assumed"   // Failover is automatic, but relies on an assumption.
+	OutcomeUnknown   Outcome = "unknown"   // The outcome is unknown, usually because no sites are configured.
+	OutcomeManual    Outcome = "manual"    // An operator has to act.
 )
 
-// IsAutomatic reports whether the failover needs no operator, whatever it rests on.
+// IsAutomatic reports whether the failover needs no operator, even if it relies on an untested
+// fence device or on an assumption.
 func (o Outcome) IsAutomatic() bool {
 	return o == OutcomeAutomatic || o == OutcomeUntested || o == OutcomeAssumed
 }
 
-// ScenarioOutcomes holds the outcome of each failure scenario. It is cheap enough to compute for every
-// cluster. Package forecast adds the expected time and data loss.
+// ScenarioOutcomes holds the outcome of each failure scenario. It is cheap enough to compute for
+// every cluster. Package forecast adds the expected time and data loss.
 type ScenarioOutcomes struct {
 	Host       Outcome `json:"host" enum:"automatic,untested,assumed,unknown,manual" doc:"the outcome if the primary's host fails. untested and assumed are automatic too, but rely on an untested fence device or on an assumption"`
 	HostAndBMC Outcome `json:"host_and_bmc" enum:"automatic,untested,assumed,unknown,manual" doc:"the outcome if the primary's host and its BMC fail together"`
