@@ -10,19 +10,24 @@ import (
 	"github.com/quorate/quorate/witness/health"
 )
 
-// Presence is what one witness knows of the others at the moment at which it looks. It is no part of the state, and differs
-// between witnesses: decisions may rest on it, Apply never does.
+// Presence is what the local witness currently knows about the other witnesses. It is not
+// replicated and differs between witnesses, so decisions may depend on it, but Apply must not.
 type Presence struct {
-	Now         entry.Time          // cluster time, which runs on between entries
-	Voters      []string            // all voting witnesses
-	Alive       []string            // those that the leader has heard from lately, itself first
-	NonVoters   []string            // members without a vote
-	Impaired    []health.Impairment // why those cannot be relied on of which that is known, alive or not
-	Sites       map[string]string   // the site that each voter reports for itself, if any
-	NoQuorumFor time.Duration       // for how long whoever looks has had no contact with a quorum; 0 = it has
+	Now    entry.Time // Now is the cluster time, extrapolated since the last log entry.
+	Voters []string   // Voters lists all voting witnesses.
+	// Alive lists the witnesses that the Raft leader has heard from recently. The local witness
+	// comes first.
+	Alive     []string
+	NonVoters []string // NonVoters lists the witnesses without a vote.
+	// Impaired lists the known reasons why witnesses are unreliable, whether or not they are alive.
+	Impaired []health.Impairment
+	Sites    map[string]string // Sites maps each voter to the site that it reports for itself, if any.
+	// NoQuorumFor is how long the local witness has had no contact with a quorum. It is 0 while
+	// there is contact.
+	NoQuorumFor time.Duration
 
-	// Unresponsive lists the voters that have not answered the leader for one Raft heartbeat timeout.
-	// They may still be in Alive. It is empty unless the witness that looks is the leader.
+	// Unresponsive lists the voters that have not answered the leader for one Raft heartbeat
+	// timeout. They may still be in Alive. It is empty unless the local witness is the leader.
 	Unresponsive []string
 	// MeasuredDetection returns the expected detection time for a host, or 0 if there is no
 	// measurement. It may be nil. Use DetectionTime.
@@ -33,8 +38,8 @@ type Presence struct {
 const defaultDetectionTime = 4 * time.Second
 
 // DetectionTime returns the expected time from a silent failure of a host until two kinds of signal
-// agree on it. It is based on the link between the host and the witness that looks, and is rounded
-// to seconds so that it does not change with every probe.
+// agree on it. It is based on the link between the host and the local witness, and is rounded to
+// seconds so that it does not change with every probe.
 func (v Presence) DetectionTime(host string) time.Duration {
 	if v.MeasuredDetection == nil {
 		return defaultDetectionTime
@@ -42,13 +47,14 @@ func (v Presence) DetectionTime(host string) time.Duration {
 	return cmp.Or(v.MeasuredDetection(host).Round(time.Second), defaultDetectionTime)
 }
 
-// View is what rules about a host are judged from.
+// View is the input of the rules about hosts: the replicated state, and the local knowledge about
+// the other witnesses.
 type View struct {
 	State *Inventory
 	Presence
 }
 
-// Self is the name of the witness that looks.
+// Self returns the name of the local witness, or "this witness" if Alive is empty.
 func (v Presence) Self() string {
 	if len(v.Alive) == 0 {
 		return "this witness"
@@ -56,8 +62,8 @@ func (v Presence) Self() string {
 	return v.Alive[0]
 }
 
-// impairment returns why a witness cannot be relied on, if that is known.
-func (v Presence) impairment(name string) *health.Impairment {
+// findImpairment returns the known reason why a witness is unreliable, or nil.
+func (v Presence) findImpairment(name string) *health.Impairment {
 	for i := range v.Impaired {
 		if v.Impaired[i].Witness == name {
 			return &v.Impaired[i]
@@ -66,22 +72,24 @@ func (v Presence) impairment(name string) *health.Impairment {
 	return nil
 }
 
-// Available returns the living witnesses that can be relied on. Whoever looks is always one
-// of them, and the first: it decides, or nobody does.
+// Available returns the witnesses that are alive and not impaired. The local witness is always
+// included and comes first, even if it is impaired, because no other witness could decide in its
+// place.
 func (v Presence) Available() []string {
 	out := make([]string, 0, len(v.Alive))
 	for i, name := range v.Alive {
-		if i == 0 || v.impairment(name) == nil {
+		if i == 0 || v.findImpairment(name) == nil {
 			out = append(out, name)
 		}
 	}
 	return out
 }
 
-// Availability says whether a witness can be relied on, and the cause if it cannot.
-func (v Presence) Availability(name string) (able bool, cause string) {
-	if i := v.impairment(name); i != nil {
-		return false, i.Cause
+// Availability reports whether a witness is alive and not impaired. If not, cause is the cause of
+// the impairment, or "silent".
+func (v Presence) Availability(name string) (available bool, cause string) {
+	if impairment := v.findImpairment(name); impairment != nil {
+		return false, impairment.Cause
 	}
 	if !slices.Contains(v.Alive, name) {
 		return false, "silent"
@@ -89,13 +97,13 @@ func (v Presence) Availability(name string) (able bool, cause string) {
 	return true, ""
 }
 
-// Unavailable returns the voters that cannot be relied on: those that are silent for a reason
-// that nobody knows, and the impairments of the others.
+// Unavailable returns the names of the voters that are unreachable for an unknown reason, and the
+// impairments of the voters that are impaired.
 func (v Presence) Unavailable() (silent []string, impaired []health.Impairment) {
 	for _, name := range v.Voters {
-		switch i := v.impairment(name); {
-		case i != nil:
-			impaired = append(impaired, *i)
+		switch impairment := v.findImpairment(name); {
+		case impairment != nil:
+			impaired = append(impaired, *impairment)
 		case !slices.Contains(v.Alive, name):
 			silent = append(silent, name)
 		}
@@ -103,10 +111,12 @@ func (v Presence) Unavailable() (silent []string, impaired []health.Impairment) 
 	return silent, impaired
 }
 
-// RankExecutors returns the witnesses that can be relied on, the best to power a host off first:
-// who can do it by the lowest level, then who has not looked, then who could
-// not when it last looked. A failed check is no reason not to try, only to let
-// others try before. Among equals the leader is first: it needs no hand-over.
+// RankExecutors returns the available witnesses, ordered by how well they can power the host off.
+// Witnesses with a working fencing level come first, by ascending level. Witnesses that have not
+// checked the devices follow, and then those whose last check failed.
+//
+// A failed check only lowers the rank, because the attempt may still succeed. Among equals, the
+// Raft leader (the local witness) comes first, because it needs no handover.
 func RankExecutors(v View, host string) []string {
 	out := v.Available()
 	rank := make(map[string]int, len(out))
@@ -125,7 +135,9 @@ func RankExecutors(v View, host string) []string {
 	return out
 }
 
-// BestExecutor returns the best executor but the one that has failed.
+// BestExecutor returns the highest-ranked witness for a power action on the host, skipping the
+// witness named by failed. It returns "" if the local witness, which is the Raft leader, should
+// execute the action itself. The local witness is never skipped.
 func BestExecutor(v View, host, failed string) string {
 	for _, w := range RankExecutors(v, host) {
 		switch {
@@ -138,9 +150,11 @@ func BestExecutor(v View, host, failed string) string {
 	return ""
 }
 
-// PowerOnExecutor returns who powers a host on. It is always named, the leader too:
-// if another one were elected it would begin at once, while the first goes on,
-// and an on that comes late must not come after a later off.
+// PowerOnExecutor returns the witness that should power the host on. Unlike BestExecutor, it
+// returns the name of the Raft leader instead of "".
+//
+// Without a named executor, a newly elected leader would start the power-on at once while the old
+// leader is still executing it. A delayed power-on command could then undo a later power-off.
 func PowerOnExecutor(v View, host, failed string) string {
 	best := BestExecutor(v, host, failed)
 	if best == "" && len(v.Alive) > 0 {

@@ -11,22 +11,26 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// Site is a place that can fail as a whole.
+// Site is a location that can fail as a whole, such as a data center.
 type Site struct {
 	Name         string `json:"name" yaml:"name"`
 	Region       string `json:"region,omitempty" yaml:"region,omitempty"`
 	Jurisdiction string `json:"jurisdiction,omitempty" yaml:"jurisdiction,omitempty"`
-	// Networks are those of the clients there. Pools with the choice "network" send them to targets near by.
+	// Networks lists the networks of the clients at this site. Pools with the choice "network"
+	// direct these clients to nearby targets.
 	Networks []string `json:"networks,omitempty" yaml:"networks,omitempty"`
 }
 
-// Device is something that can switch a host's power: a BMC, an outlet.
+// Device is the configuration of a fence device, which switches the power of a host. Examples are a
+// BMC and a PDU outlet.
 type Device struct {
-	Name      string            `json:"name" yaml:"name"`
-	Driver    string            `json:"driver" yaml:"driver"`
-	PowerFeed string            `json:"power_feed,omitempty" yaml:"power_feed,omitempty"` // that the device itself is powered by; for warnings
-	Site      string            `json:"site,omitempty" yaml:"site,omitempty"`             // through which it is reached; see SiteFor
-	Settings  map[string]string `json:"settings,omitempty" yaml:"settings,omitempty"`
+	Name   string `json:"name" yaml:"name"`
+	Driver string `json:"driver" yaml:"driver"`
+	// PowerFeed is the feed that powers the device itself. It is used for warnings.
+	PowerFeed string `json:"power_feed,omitempty" yaml:"power_feed,omitempty"`
+	// Site is the site through which the device is reached. See SiteFor.
+	Site     string            `json:"site,omitempty" yaml:"site,omitempty"`
+	Settings map[string]string `json:"settings,omitempty" yaml:"settings,omitempty"`
 }
 
 // SiteFor returns the site whose loss makes the device unreachable when it is used to fence h.
@@ -39,20 +43,23 @@ func (d *Device) SiteFor(h *Host) string {
 	return h.Site
 }
 
-// Host is a machine that members of clusters run on.
+// Host is the configuration of a machine on which cluster members run.
 type Host struct {
 	Name      string      `json:"name" yaml:"name"`
 	Site      string      `json:"site,omitempty" yaml:"site,omitempty"`
 	Addresses []string    `json:"addresses" yaml:"addresses"`
 	Fence     []FenceStep `json:"fence,omitempty" yaml:"fence,omitempty"`
 
-	// NATAddresses lists the NAT gateways and proxies through which the host calls the witnesses, as addresses
-	// or networks. They are never probed or published in DNS, and several hosts may share them.
+	// NATAddresses lists the NAT gateways and proxies through which the host calls the witnesses,
+	// as addresses or networks. They are never probed or published in DNS, and several hosts may
+	// share them.
 	NATAddresses []string `json:"nat_addresses,omitempty" yaml:"nat_addresses,omitempty"`
 
-	// For the map. One of each list is enough for the host.
-	PowerFeeds []string `json:"power_feeds,omitempty" yaml:"power_feeds,omitempty"` // of power
-	Uplinks    []string `json:"uplinks,omitempty" yaml:"uplinks,omitempty"`         // switches, lines or providers through which it is reached
+	// PowerFeeds and Uplinks are used for the topology map. The host needs only one working entry
+	// of each list.
+	PowerFeeds []string `json:"power_feeds,omitempty" yaml:"power_feeds,omitempty"`
+	// Uplinks lists the switches, lines or providers through which the host is reached.
+	Uplinks []string `json:"uplinks,omitempty" yaml:"uplinks,omitempty"`
 }
 
 // FenceStep puts a device into a fencing level. Levels are tried in ascending
@@ -62,7 +69,7 @@ type FenceStep struct {
 	Device string `json:"device" yaml:"device"`
 }
 
-// FenceLevels returns the numbers of the fencing levels of a host, ascending.
+// FenceLevels returns the distinct numbers of the host's fencing levels in ascending order.
 func (h *Host) FenceLevels() []int {
 	var out []int
 	for _, f := range h.Fence {
@@ -74,25 +81,37 @@ func (h *Host) FenceLevels() []int {
 	return out
 }
 
-// HostState is what the witnesses know of one host.
+// usesDevice reports whether the named fence device is in any fencing level of the host.
+func (h *Host) usesDevice(name string) bool {
+	return slices.ContainsFunc(h.Fence, func(step FenceStep) bool { return step.Device == name })
+}
+
+// HostState is the replicated state of one host.
 type HostState struct {
-	Name          string       `json:"name"`
-	Fenced        bool         `json:"fenced,omitempty"`    // proven or confirmed off, and not seen on since
-	FencedAt      entry.Time   `json:"fenced_at,omitempty"` // cluster time of the proof
-	FencedIndex   uint64       `json:"proof,omitempty"`     // entry of the proof
-	Evidence      Evidence     `json:"grade,omitempty"`
-	Signals       []Signal     `json:"signals,omitempty"` // by kind and witness
-	PowerOffTimes []entry.Time `json:"offs,omitempty"`    // when power-offs of it began, the latest ones
+	Name string `json:"name"`
+	// Fenced is true if a device or an operator confirmed that the host is off, and the host has
+	// not been seen powered on since.
+	Fenced bool `json:"fenced,omitempty"`
+	// FencedAt is the cluster time of that confirmation.
+	FencedAt    entry.Time `json:"fenced_at,omitempty"`
+	FencedIndex uint64     `json:"proof,omitempty"` // FencedIndex is the log index of that confirmation.
+	Evidence    Evidence   `json:"grade,omitempty"`
+	Signals     []Signal   `json:"signals,omitempty"` // Signals is sorted by kind and witness.
+	// PowerOffTimes holds the start times of the most recent power-offs.
+	PowerOffTimes []entry.Time `json:"offs,omitempty"`
 
-	FencePaths        []FencePath     `json:"paths,omitempty"` // by device and witness
-	PowerOffDurations []time.Duration `json:"took,omitempty"`  // how long the latest proven power-offs took
+	FencePaths []FencePath `json:"paths,omitempty"` // FencePaths is sorted by device and witness.
+	// PowerOffDurations holds how long the most recent confirmed power-offs took.
+	PowerOffDurations []time.Duration `json:"took,omitempty"`
 
-	Trust []DeviceTrust `json:"trust,omitempty"` // by device
+	Trust []DeviceTrust `json:"trust,omitempty"` // Trust is sorted by device.
 
-	// SignOfLife describes the first sign of life since the proof that a power-on by Quorate does
-	// not explain. It outlasts Fenced, and only the next proof clears it.
+	// SignOfLife describes the first sign of life since the power-off was confirmed that a power-on
+	// by Quorate does not explain. It remains set after Fenced is cleared, and only the next
+	// confirmed power-off clears it.
 	SignOfLife message.Message `json:"running,omitzero"`
-	// SignOfLifeIndex is the entry that recorded Running. Evidence from before it is out of date.
+	// SignOfLifeIndex is the index of the log entry that recorded SignOfLife. Evidence from before
+	// that entry is out of date.
 	SignOfLifeIndex uint64 `json:"running_index,omitempty"`
 
 	PowerOn AutoPowerOn `json:"power_on,omitzero"`
@@ -101,46 +120,69 @@ type HostState struct {
 // IsOff reports whether the host was reported off and nothing has contradicted that since.
 func (h *HostState) IsOff() bool { return h.Fenced && h.SignOfLife == message.None }
 
-// Evidence says how a holder is known to be gone.
+// Evidence is the way in which a former primary is known to have stopped.
 type Evidence string
 
-// The grades. All but EvidenceUnknown may end an epoch; which of the others do is
-// policy.
+// These constants are the kinds of evidence. Every kind except EvidenceUnknown can end an epoch,
+// which is the tenure of one primary. Policy decides which kinds are accepted.
 const (
-	EvidenceUnknown         Evidence = "unknown"
-	EvidenceClean           Evidence = "clean"                 // the holder gave the key up itself
-	EvidenceObservedOff     Evidence = "observed-off"          // its power state was read back as off
-	EvidenceFeedsOff        Evidence = "feeds-off"             // all its power feeds were read back as off
-	EvidenceSelfFenced      Evidence = "self-fenced"           // its watchdog was known to be armed and has had time to reset it
-	EvidenceSyncReplication Evidence = "sync-replication"      // it cannot acknowledge a commit without the standby that succeeds it
-	EvidenceAssumed         Evidence = "assumed"               // it is assumed, not known, to have stopped when its lease expired
-	EvidenceOperator        Evidence = "confirmed-by-operator" // a named person said so
-	EvidenceUnfenced        Evidence = "unfenced"              // fencing: none, as in etcd
-	EvidenceRestored        Evidence = "restored"              // the witnesses were restored: who held it is not known
-	EvidenceWithdrawn       Evidence = "withdrawn"             // a corosync vote: every loser has answered its NACK or is surely gone
+	EvidenceUnknown Evidence = "unknown"
+	// EvidenceClean means that the primary released the leader key itself.
+	EvidenceClean Evidence = "clean"
+	// EvidenceObservedOff means that the power state of the host was read back as Off.
+	EvidenceObservedOff Evidence = "observed-off"
+	// EvidenceFeedsOff means that all power feeds of the host were read back as Off.
+	EvidenceFeedsOff Evidence = "feeds-off"
+	// EvidenceSelfFenced means that the watchdog was known to be armed and has had time to reset
+	// the host.
+	EvidenceSelfFenced Evidence = "self-fenced"
+	// EvidenceSyncReplication means that the primary cannot acknowledge a commit without the
+	// standby that succeeds it.
+	EvidenceSyncReplication Evidence = "sync-replication"
+	// EvidenceAssumed means that the primary is assumed, not known, to have stopped when its lease
+	// expired.
+	EvidenceAssumed Evidence = "assumed"
+	// EvidenceOperator means that a named operator confirmed that the host is off.
+	EvidenceOperator Evidence = "confirmed-by-operator"
+	// EvidenceUnfenced means that the cluster has `fencing: none`, and behaves as it would with
+	// etcd.
+	EvidenceUnfenced Evidence = "unfenced"
+	// EvidenceRestored means that the witnesses were restored from a backup, so the previous
+	// primary is unknown.
+	EvidenceRestored Evidence = "restored"
+	// EvidenceWithdrawn means that every corosync node that lost the quorum vote has answered its
+	// NACK or is certainly gone.
+	EvidenceWithdrawn Evidence = "withdrawn"
 )
 
-// ConfirmsPowerOff says whether a fence result of this grade is a proof.
+// ConfirmsPowerOff reports whether the evidence shows that a fence device read the power as Off.
 func (g Evidence) ConfirmsPowerOff() bool { return g == EvidenceObservedOff || g == EvidenceFeedsOff }
 
-// Inventory is what the witnesses know of all hosts. Everything that is powered off, or named in DNS, stands on it.
+// Inventory is the replicated state of all hosts. Fencing and the DNS names of hosts are based on
+// it.
 type Inventory struct {
 	*entry.Log
 	Config Config
 
-	// Placements has the member of a cluster that runs on each host: the first, where leases share it. Else a power-off for one cluster would hit
-	// another. The room of the clusters replaces it with each configuration; it is never changed.
+	// Placements maps each host to the cluster member that runs on it. A host has only one member,
+	// because a power-off for one cluster would otherwise affect another. Lease clusters may share
+	// a host, in which case the map holds the first member.
+	//
+	// Package cluster replaces the map with each configuration. It is never modified in place.
 	Placements map[string]Placement
 
-	hosts          kv.Map[string, *HostState] // only those of which anything is known
-	declared       []Host
-	hostSpec       map[string]*Host  // replaced, never changed
-	HostsByAddress map[string]string // address → host; replaced, never changed
+	hosts           kv.Map[string, *HostState] // hosts contains only the hosts about which anything is known.
+	configuredHosts []Host
+	hostSpec        map[string]*Host // hostSpec is keyed by name. It is replaced, never modified.
+	// HostsByAddress maps IP addresses to host names. It is replaced, never modified.
+	HostsByAddress map[string]string
 
-	awaitingPowerOn kv.Map[string, struct{}] // index of hosts; not part of a snapshot
+	// awaitingPowerOn indexes the hosts with a scheduled automatic power-on. It is not part of a
+	// snapshot.
+	awaitingPowerOn kv.Map[string, struct{}]
 }
 
-// Config finds what is declared, or returns nil.
+// Config looks up configured hosts and devices by name. Its methods return nil for an unknown name.
 type Config interface {
 	Host(name string) *Host
 	Device(name string) *Device
@@ -149,15 +191,17 @@ type Config interface {
 // Placement names a member of a cluster.
 type Placement struct{ Cluster, Member string }
 
-// Tx is an entry that changes hosts.
+// Tx is the transaction in which one log entry changes the Inventory.
 type Tx struct {
 	*entry.Tx
 	State *Inventory
 }
 
-// IndexHosts makes the look-up tables for the hosts of a configuration.
+// IndexHosts builds the lookup tables by name and by address for the configured hosts.
 func (s *Inventory) IndexHosts(hosts []Host) {
-	s.declared, s.HostsByAddress, s.hostSpec = hosts, make(map[string]string, len(hosts)), make(map[string]*Host, len(hosts))
+	s.configuredHosts = hosts
+	s.HostsByAddress = make(map[string]string, len(hosts))
+	s.hostSpec = make(map[string]*Host, len(hosts))
 	for i := range hosts {
 		h := &hosts[i]
 		s.hostSpec[h.Name] = h
@@ -170,7 +214,7 @@ func (s *Inventory) IndexHosts(hosts []Host) {
 	}
 }
 
-// Load takes the hosts of a snapshot.
+// Load fills the inventory with the host states from a snapshot.
 func (s *Inventory) Load(hosts []*HostState) error {
 	if err := entry.LoadMap(&s.hosts, "host", hosts, func(h *HostState) string { return h.Name }); err != nil {
 		return err
@@ -181,16 +225,17 @@ func (s *Inventory) Load(hosts []*HostState) error {
 	return nil
 }
 
-// HostStates returns the hosts of which anything is known, by name.
+// HostStates returns the states of the hosts about which anything is known, keyed by name.
 func (s *Inventory) HostStates() kv.Map[string, *HostState] { return s.hosts }
 
-// SetHost publishes a changed copy of a host.
+// SetHost stores the state of a host. Stored states are immutable, so h must be a modified copy.
 func (tx Tx) SetHost(h *HostState) {
 	tx.State.hosts = tx.State.hosts.Set(h.Name, h)
 	tx.State.indexPowerOn(h)
 }
 
-// Configure forgets what a new configuration makes void.
+// Configure drops the state that a new configuration invalidates: removed hosts, and the reports
+// about removed or changed devices. before is the previous configuration.
 func (tx Tx) Configure(before Config) {
 	for name := range tx.State.hosts.All() {
 		if tx.State.hostSpec[name] == nil {
@@ -198,21 +243,25 @@ func (tx Tx) Configure(before Config) {
 			tx.State.indexPowerOn(&HostState{Name: name})
 		}
 	}
-	tx.dropPaths(before)
-	tx.dropTrust(before)
+	tx.dropOutdatedPaths(before)
+	tx.dropOutdatedTrust(before)
 }
 
-// Restore forgets what the witnesses of before have seen. "Fenced" stays until the host is seen on.
+// Restore drops the observations of the old witnesses after a restore from a backup, and cancels
+// automatic power-ons. A host stays marked as fenced until it is seen powered on.
 func (tx Tx) Restore() {
 	for _, h := range tx.State.hosts.All() {
 		next := *h
-		next.Signals, next.FencePaths, next.Trust = nil, nil, nil
+		next.Signals = nil
+		next.FencePaths = nil
+		next.Trust = nil
 		next.PowerOn = AutoPowerOn{} // An operator may have requested a power-off after the backup.
 		tx.SetHost(&next)
 	}
 }
 
-// Host returns what is known of the host called name; never nil.
+// Host returns the state of the named host. It returns an empty state, never nil, if nothing is
+// known about the host.
 func (s *Inventory) Host(name string) *HostState {
 	if h, ok := s.hosts.Get(name); ok {
 		return h
@@ -220,10 +269,10 @@ func (s *Inventory) Host(name string) *HostState {
 	return &HostState{Name: name}
 }
 
-// HostSpec returns the declared host called name, or nil.
+// HostSpec returns the configuration of the named host, or nil.
 func (s *Inventory) HostSpec(name string) *Host { return s.hostSpec[name] }
 
-// HostByAddress returns the name of the declared host with this IP address.
+// HostByAddress returns the name of the configured host that has this IP address.
 func (s *Inventory) HostByAddress(ip string) (string, bool) {
 	h, ok := s.HostsByAddress[ip]
 	return h, ok
@@ -235,7 +284,7 @@ func (s *Inventory) MemberOn(host string) (cluster, member string, ok bool) {
 	return m.Cluster, m.Member, ok
 }
 
-// HostAddresses returns the declared addresses of a host; they must not be changed.
+// HostAddresses returns the configured addresses of a host. The caller must not modify the slice.
 func (s *Inventory) HostAddresses(name string) []string {
 	if h := s.hostSpec[name]; h != nil {
 		return h.Addresses
@@ -243,11 +292,11 @@ func (s *Inventory) HostAddresses(name string) []string {
 	return nil
 }
 
-// FencedAddresses returns the addresses of all hosts that are proven off. DNS gives none of them.
+// FencedAddresses returns the addresses of all fenced hosts. DNS must never return these addresses.
 func (s *Inventory) FencedAddresses() []netip.Addr {
 	var out []netip.Addr
-	for i := range s.declared {
-		if h := &s.declared[i]; s.Host(h.Name).Fenced {
+	for i := range s.configuredHosts {
+		if h := &s.configuredHosts[i]; s.Host(h.Name).Fenced {
 			for _, text := range h.Addresses {
 				if addr, err := netip.ParseAddr(text); err == nil {
 					out = append(out, addr.Unmap())
@@ -258,7 +307,8 @@ func (s *Inventory) FencedAddresses() []netip.Addr {
 	return out
 }
 
-// MarkPoweredOn ends the mark "fenced": the host may be named and granted again.
+// MarkPoweredOn clears the Fenced mark, so that the host may appear in DNS and its member may be
+// promoted again.
 func (tx Tx) MarkPoweredOn(host string) {
 	h := *tx.State.Host(host)
 	if !h.Fenced {

@@ -11,66 +11,82 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// FencePath is what one witness last reported of one device of a host: could it
-// power the host off by it now?
+// FencePath is the latest report of one witness on whether it can power a host off with one fence
+// device.
 type FencePath struct {
-	Device      string     `json:"device"`
-	Witness     string     `json:"witness"`
-	Ready       bool       `json:"ready"`
-	Since       entry.Time `json:"since"`
-	Index       uint64     `json:"index"` // of the entry that recorded the edge
-	Detail      string     `json:"detail,omitempty"`
-	FromAttempt bool       `json:"tried,omitempty"` // a power-off failed at what no check tries; see Observation
+	Device  string     `json:"device"`
+	Witness string     `json:"witness"`
+	Ready   bool       `json:"ready"`
+	Since   entry.Time `json:"since"`
+	Index   uint64     `json:"index"` // Index is the index of the log entry that recorded the change.
+	Detail  string     `json:"detail,omitempty"`
+	// FromAttempt is true if a real power-off failed at a step that routine checks do not exercise.
+	// See Observation.FromAttempt.
+	FromAttempt bool `json:"tried,omitempty"`
 }
 
-// SignalFence is the kind of observation by which a witness reports whether it
-// could switch a host by one of its devices.
+// SignalFence is the kind of Observation with which a witness reports whether it can use one of a
+// host's fence devices.
 const SignalFence = "fence"
 
-// PathPassive is the detail of a path that is never ready, and no fault: a
-// person, or a watchdog in the machine, has to do it.
+// PathPassive is the FencePath.Detail of a manual or watchdog device. Such a path is never ready,
+// which is not an error, because an operator or the host's watchdog does the fencing.
 const PathPassive = "cannot switch the power (manual or watchdog device)"
 
-const keepTook = 9 // proven power-offs that make the baseline of a host
+// maxPowerOffDurations is the number of confirmed power-offs whose durations are kept for each
+// host.
+const maxPowerOffDurations = 9
 
-// ObservePath takes into the state what a witness found out about a device. It
-// decides nothing by itself: it says who is the best to try first, and warns
-// people before the device is needed.
-func (tx Tx) ObservePath(from string, item Observation) {
+// ObservePath records whether a witness can use a fence device, and emits an event if that has
+// changed. item.Host must be a configured host.
+//
+// The report triggers no decision. It only ranks the witnesses for a power-off, and warns operators
+// before the device is needed.
+func (tx Tx) ObservePath(witness string, item Observation) {
 	spec := tx.State.hostSpec[item.Host]
-	if !slices.ContainsFunc(spec.Fence, func(f FenceStep) bool { return f.Device == item.Device }) || from == "" {
+	if !spec.usesDevice(item.Device) || witness == "" {
 		return
 	}
 	old := tx.State.Host(item.Host)
-	before := tx.State.ReadyWitnesses(item.Host)
+	readyBefore := tx.State.ReadyWitnesses(item.Host)
 	h := *old
 	h.FencePaths = append([]FencePath(nil), old.FencePaths...)
 	i := sort.Search(len(h.FencePaths), func(i int) bool {
 		p := &h.FencePaths[i]
-		return p.Device > item.Device || p.Device == item.Device && p.Witness >= from
+		return p.Device > item.Device || p.Device == item.Device && p.Witness >= witness
 	})
-	p := FencePath{Device: item.Device, Witness: from, Ready: !item.Down, Since: tx.State.Now, Index: tx.Entry.Index, Detail: textutil.TruncateDetail(item.Detail), FromAttempt: item.FromAttempt && item.Down}
-	known := i < len(h.FencePaths) && h.FencePaths[i].Device == item.Device && h.FencePaths[i].Witness == from
-	edge := item.Down
+	reported := FencePath{
+		Device:      item.Device,
+		Witness:     witness,
+		Ready:       !item.Down,
+		Since:       tx.State.Now,
+		Index:       tx.Entry.Index,
+		Detail:      textutil.TruncateDetail(item.Detail),
+		FromAttempt: item.FromAttempt && item.Down,
+	}
+	known := i < len(h.FencePaths) && h.FencePaths[i].Device == item.Device && h.FencePaths[i].Witness == witness
+	passedRoutineCheck := reported.Ready && !item.FromAttempt
+	var changed bool
 	switch {
-	case known && h.FencePaths[i].FromAttempt && p.Ready && !item.FromAttempt:
-		return // it answers as well as before it failed
-	case known && h.FencePaths[i].Ready == p.Ready && !p.FromAttempt:
-		return
-	case known && h.FencePaths[i].Ready == p.Ready:
-		h.FencePaths[i] = p // why it failed the last time
-		edge = false
-	case known:
-		h.FencePaths[i] = p
-		edge = true
+	case !known:
+		h.FencePaths = slices.Insert(h.FencePaths, i, reported)
+		changed = item.Down // A first report is an event only if it is a failure.
+	case h.FencePaths[i].FromAttempt && passedRoutineCheck:
+		return // The device also passed routine checks before it failed in a real power-off.
+	case h.FencePaths[i].Ready != reported.Ready:
+		h.FencePaths[i] = reported
+		changed = true
+	case reported.FromAttempt:
+		h.FencePaths[i] = reported // Keep the error of the latest failed power-off.
 	default:
-		h.FencePaths = slices.Insert(h.FencePaths, i, p)
+		return
 	}
 	tx.SetHost(&h)
-	tx.pathEvents(from, item, before, edge)
+	tx.emitPathEvent(witness, item, readyBefore, changed)
 }
 
-// RecordFenceAttempt takes what a power-off showed of the devices of its host.
+// RecordFenceAttempt records what the executor of a power-off observed about the host's fence
+// devices. Observations about other hosts are ignored.
 func (tx Tx) RecordFenceAttempt(host, executor string, paths []Observation) {
 	for _, item := range paths {
 		switch {
@@ -83,39 +99,47 @@ func (tx Tx) RecordFenceAttempt(host, executor string, paths []Observation) {
 	}
 }
 
-func (tx Tx) pathEvents(from string, item Observation, before []string, edge bool) {
-	after := tx.State.ReadyWitnesses(item.Host)
+// emitPathEvent emits an event if no witness can fence the host anymore, or if the witness has lost
+// or regained the use of a device. readyBefore lists the witnesses that could fence the host before
+// the report, and changed is true if the report changed the readiness of the path.
+func (tx Tx) emitPathEvent(witness string, item Observation, readyBefore []string, changed bool) {
+	readyAfter := tx.State.ReadyWitnesses(item.Host)
 	cluster, _, _ := tx.State.MemberOn(item.Host)
 	ev := entry.Event{Cluster: cluster, Host: item.Host, Rule: "fence.path"}
+	unfenceable := len(readyAfter) == 0 && tx.State.NoWitnessCanFence(item.Host)
 	switch {
-	case len(after) == 0 && tx.State.NoWitnessCanFence(item.Host) && (len(before) > 0 || edge):
-		ev.Kind, ev.Severity = "unfenceable", entry.SeverityAlert
+	case unfenceable && (len(readyBefore) > 0 || changed):
+		ev.Kind = "unfenceable"
+		ev.Severity = entry.SeverityAlert
 		ev.Message = message.New("fencing.unfenceable",
 			"host", item.Host, "witnesses", tx.State.PathWitnesses(item.Host), "device", item.Device,
-			"witness", from, "error", item.Detail)
+			"witness", witness, "error", item.Detail)
 	case item.Detail == PathPassive:
 		return
-	case edge && item.Down:
-		ev.Kind, ev.Severity = "fence-path-lost", entry.SeverityWarn
+	case changed && item.Down:
+		ev.Kind = "fence-path-lost"
+		ev.Severity = entry.SeverityWarn
 		ev.Message = message.New("fencing.path-lost",
-			"witness", from, "host", item.Host, "device", item.Device, "error", item.Detail,
-			"others", stillCan(after))
-	case edge:
+			"witness", witness, "host", item.Host, "device", item.Device, "error", item.Detail,
+			"others", readyWitnessesMessage(readyAfter))
+	case changed:
 		ev.Kind = "fence-path-restored"
 		ev.Message = message.New("fencing.path-restored",
-			"witness", from, "host", item.Host, "device", item.Device, "others", stillCan(after))
+			"witness", witness, "host", item.Host, "device", item.Device, "others", readyWitnessesMessage(readyAfter))
 	default:
 		return
 	}
 	tx.Emit(ev)
 }
 
-func stillCan(fencers []string) message.Message {
-	return message.New("fencing.able-witnesses", "witnesses", fencers)
+// readyWitnessesMessage returns the part of an event message that names the witnesses that can
+// fence the host.
+func readyWitnessesMessage(witnesses []string) message.Message {
+	return message.New("fencing.able-witnesses", "witnesses", witnesses)
 }
 
-// MedianPowerOffTime returns how long a power-off of a host usually takes until it is
-// proven: the median of the latest ones; 0 when none is known.
+// MedianPowerOffTime returns the median duration of the host's most recent confirmed power-offs, or
+// 0 if there were none.
 func (h *HostState) MedianPowerOffTime() time.Duration {
 	if len(h.PowerOffDurations) == 0 {
 		return 0
@@ -125,20 +149,25 @@ func (h *HostState) MedianPowerOffTime() time.Duration {
 	return took[len(took)/2]
 }
 
-// RecordPowerOffDuration adds a proven power-off to the baseline of its host.
+// RecordPowerOffDuration records how long a confirmed power-off took. Only the most recent
+// durations are kept.
 func (tx Tx) RecordPowerOffDuration(host string, took time.Duration) {
 	h := *tx.State.Host(host)
 	before := slices.Clone(h.PowerOffDurations)
-	h.PowerOffDurations = append(before[max(0, len(before)-keepTook+1):], took)
+	h.PowerOffDurations = append(before[max(0, len(before)-maxPowerOffDurations+1):], took)
 	tx.SetHost(&h)
 }
 
-// dropPaths forgets reports about devices that a host has no more, and about those
-// that have other settings now.
-func (tx Tx) dropPaths(before Config) {
-	same := func(name string) bool {
-		old, now := before.Device(name), tx.State.Config.Device(name)
-		return old == nil || now == nil || old.Driver == now.Driver && maps.Equal(old.Settings, now.Settings)
+// dropOutdatedPaths drops the reports about devices that a host no longer uses, and about devices
+// whose driver or settings differ from the previous configuration.
+func (tx Tx) dropOutdatedPaths(before Config) {
+	isUnchanged := func(name string) bool {
+		old := before.Device(name)
+		current := tx.State.Config.Device(name)
+		if old == nil || current == nil {
+			return true
+		}
+		return old.Driver == current.Driver && maps.Equal(old.Settings, current.Settings)
 	}
 	for name, h := range tx.State.hosts.All() {
 		spec := tx.State.hostSpec[name]
@@ -146,7 +175,7 @@ func (tx Tx) dropPaths(before Config) {
 			continue
 		}
 		kept := slices.DeleteFunc(slices.Clone(h.FencePaths), func(p FencePath) bool {
-			return !slices.ContainsFunc(spec.Fence, func(f FenceStep) bool { return f.Device == p.Device }) || !same(p.Device)
+			return !spec.usesDevice(p.Device) || !isUnchanged(p.Device)
 		})
 		if len(kept) == len(h.FencePaths) {
 			continue

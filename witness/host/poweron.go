@@ -9,8 +9,8 @@ import (
 
 // AutoPowerOn is the state of the automatic power-on of a host.
 type AutoPowerOn struct {
-	// FencedIndex is the HostState.FencedIndex of the power-off that will be undone automatically, or 0.
-	// A later confirmation of a power-off has another index, so it cancels the power-on.
+	// FencedIndex is the HostState.FencedIndex of the power-off that will be undone automatically,
+	// or 0. A later confirmation of a power-off has another index, so it cancels the power-on.
 	FencedIndex uint64 `json:"proof,omitempty"`
 
 	// NotBefore is the earliest time of the next attempt.
@@ -20,11 +20,13 @@ type AutoPowerOn struct {
 	Attempts  int             `json:"attempts,omitempty"`
 	LastError message.Message `json:"last_error,omitzero"`
 
-	// LastSuccess is the time of the last successful automatic power-on, or 0. The rate limit uses it.
+	// LastSuccess is the time of the last successful automatic power-on, or 0. The rate limit uses
+	// it.
 	LastSuccess entry.Time `json:"last,omitempty"`
 
 	// KeepOff is set when an operator or a client requests or confirms a power-off, whatever the
-	// result of the request. It is cleared by a power-on request, and when the host becomes primary.
+	// result of the request. It is cleared by a power-on request, and when the host becomes
+	// primary.
 	KeepOff bool `json:"keep_off,omitempty"`
 }
 
@@ -39,6 +41,7 @@ func (s *Inventory) AwaitingPowerOn() iter.Seq2[string, struct{}] { return s.awa
 // AnyAwaitsPowerOn reports whether an automatic power-on is scheduled for any host.
 func (s *Inventory) AnyAwaitsPowerOn() bool { return s.awaitingPowerOn.Len() > 0 }
 
+// indexPowerOn adds the host to the awaitingPowerOn index, or removes it, to match its state.
 func (s *Inventory) indexPowerOn(h *HostState) {
 	_, indexed := s.awaitingPowerOn.Get(h.Name)
 	switch {

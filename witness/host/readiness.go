@@ -10,8 +10,9 @@ import (
 	"github.com/quorate/quorate/witness/health"
 )
 
-// path returns what a witness reported of a device of a host.
-func (h *HostState) path(device, witness string) (FencePath, bool) {
+// findFencePath returns the latest report of a witness about a fence device, and whether there is
+// one.
+func (h *HostState) findFencePath(device, witness string) (FencePath, bool) {
 	for i := range h.FencePaths {
 		if p := &h.FencePaths[i]; p.Device == device && p.Witness == witness {
 			return *p, true
@@ -20,15 +21,19 @@ func (h *HostState) path(device, witness string) (FencePath, bool) {
 	return FencePath{}, false
 }
 
-// Readiness of a host from one witness.
+// These constants describe whether one witness can power a host off.
 const (
-	ReadyNo      = "no"      // no level has all of its devices ready
-	ReadyUnknown = "unknown" // not every device has been looked at
-	ReadyYes     = "yes"
+	ReadyNo = "no" // ReadyNo means that every fencing level has an unusable device.
+	// ReadyUnknown means that a level may work, but not all of its devices have been checked.
+	ReadyUnknown = "unknown"
+	// ReadyYes means that all devices of a level are usable.
+	ReadyYes = "yes"
 )
 
-// FenceReadiness says whether a witness could power a host off now, as far as it has
-// reported, and by which level, counted from 1.
+// FenceReadiness returns ReadyYes, ReadyUnknown or ReadyNo, depending on whether the witness can
+// power the host off according to its latest reports. level is the position of the first such
+// fencing level, counted from 1, or 0 for ReadyNo. A device that seems to control another machine
+// is never usable.
 func (s *Inventory) FenceReadiness(host, witness string) (ready string, level int) {
 	spec := s.hostSpec[host]
 	if spec == nil || len(spec.Fence) == 0 {
@@ -36,28 +41,36 @@ func (s *Inventory) FenceReadiness(host, witness string) (ready string, level in
 	}
 	h := s.Host(host)
 	ready = ReadyNo
-	for i, n := range spec.FenceLevels() {
-		all, known := true, true
-		for _, f := range spec.Fence {
-			if f.Level != n {
+	for i, number := range spec.FenceLevels() {
+		allUsable := true
+		allReported := true
+		for _, step := range spec.Fence {
+			if step.Level != number {
 				continue
 			}
-			p, reported := h.path(f.Device, witness)
-			known = known && reported
-			all = all && (!reported || p.Ready) && h.trust(f.Device).WrongReason == ""
+			path, reported := h.findFencePath(step.Device, witness)
+			if !reported {
+				allReported = false
+			}
+			failedCheck := reported && !path.Ready
+			if failedCheck || h.deviceTrust(step.Device).WrongReason != "" {
+				allUsable = false
+			}
 		}
 		switch {
-		case all && known:
+		case allUsable && allReported:
 			return ReadyYes, i + 1
-		case all && ready == ReadyNo:
-			ready, level = ReadyUnknown, i+1
+		case allUsable && ready == ReadyNo:
+			ready = ReadyUnknown
+			level = i + 1
 		}
 	}
 	return ready, level
 }
 
 // LevelWorks reports whether one of the witnesses could use every device of a fencing level at its
-// last check. It is also true if no witness has checked any device of the host yet.
+// last check. It is also true if no witness has checked any device of the host yet. It is always
+// false if a device of the level seems to control another machine.
 func (s *Inventory) LevelWorks(spec *Host, level int, witnesses []string) bool {
 	h := s.Host(spec.Name)
 	if s.LevelHasWrongDevice(spec.Name, level) {
@@ -65,7 +78,7 @@ func (s *Inventory) LevelWorks(spec *Host, level int, witnesses []string) bool {
 	}
 	return len(h.FencePaths) == 0 || slices.ContainsFunc(witnesses, func(witness string) bool {
 		return !slices.ContainsFunc(spec.Fence, func(step FenceStep) bool {
-			p, _ := h.path(step.Device, witness)
+			p, _ := h.findFencePath(step.Device, witness)
 			return step.Level == level && !p.Ready
 		})
 	})
@@ -90,8 +103,8 @@ func (d *Device) SwitchesOutlet() bool {
 	return d.Settings["evidence"] == string(EvidenceFeedsOff)
 }
 
-// ReadyWitnesses returns the witnesses that could power a host off now, as they have
-// reported.
+// ReadyWitnesses returns the witnesses that can power the host off according to their latest
+// reports.
 func (s *Inventory) ReadyWitnesses(host string) []string {
 	var out []string
 	for _, w := range s.PathWitnesses(host) {
@@ -102,19 +115,20 @@ func (s *Inventory) ReadyWitnesses(host string) []string {
 	return out
 }
 
-// NoWitnessCanFence says whether every witness that has looked found no level whose
-// devices are all ready.
+// NoWitnessCanFence reports whether every witness that has checked the host's devices found an
+// unusable device in every fencing level. It returns false if no witness has checked them.
 func (s *Inventory) NoWitnessCanFence(host string) bool {
-	seen := s.PathWitnesses(host)
-	for _, w := range seen {
+	reporters := s.PathWitnesses(host)
+	for _, w := range reporters {
 		if ready, _ := s.FenceReadiness(host, w); ready != ReadyNo {
 			return false
 		}
 	}
-	return len(seen) > 0
+	return len(reporters) > 0
 }
 
-// PathWitnesses returns, sorted, the witnesses that have looked at a device of a host.
+// PathWitnesses returns the sorted names of the witnesses that have reported on a fence device of
+// the host.
 func (s *Inventory) PathWitnesses(host string) []string {
 	var out []string
 	for _, p := range s.Host(host).FencePaths {
@@ -126,7 +140,8 @@ func (s *Inventory) PathWitnesses(host string) []string {
 	return out
 }
 
-// CheckHasDevice: is there anything that can switch the host off?
+// CheckHasDevice reports whether the host has a fence device, with a finding that explains the
+// result.
 func (s *Inventory) CheckHasDevice(host string) (bool, health.Finding) {
 	spec := s.hostSpec[host]
 	ok := spec != nil && len(spec.Fence) > 0
@@ -137,13 +152,16 @@ func (s *Inventory) CheckHasDevice(host string) (bool, health.Finding) {
 	return ok, health.Finding{Rule: "fence.device", Verdict: health.VerdictOf(ok), Text: text}
 }
 
-// AvailableFencers returns the living witnesses that could power a host off now, as far as is
-// known.
+// AvailableFencers returns the witnesses that are available and have reported that they can power
+// the host off.
 func (v View) AvailableFencers(host string) []string {
-	return slices.DeleteFunc(v.State.ReadyWitnesses(host), func(w string) bool { return !slices.Contains(v.Available(), w) })
+	isUnavailable := func(witness string) bool { return !slices.Contains(v.Available(), witness) }
+	return slices.DeleteFunc(v.State.ReadyWitnesses(host), isUnavailable)
 }
 
-// DescribeBrokenPaths says why no living witness can use a device of a host.
+// DescribeBrokenPaths returns an explanation for operators of why no available witness can fence
+// the host. If some witnesses can use the devices, it explains why they are unavailable. Otherwise
+// it lists the first device errors.
 func (v View) DescribeBrokenPaths(host string) string {
 	s := v.State
 	var out []string
@@ -152,17 +170,19 @@ func (v View) DescribeBrokenPaths(host string) string {
 	}
 	for _, p := range s.Host(host).FencePaths {
 		if !p.Ready {
-			out = append(out, fmt.Sprintf("witness %[2]s cannot use fence device %[1]s (%[3]s)", p.Device, p.Witness, p.Detail))
+			out = append(out,
+				fmt.Sprintf("witness %[2]s cannot use fence device %[1]s (%[3]s)", p.Device, p.Witness, p.Detail))
 		}
 	}
-	could := s.ReadyWitnesses(host)
-	for _, w := range could {
-		if i := v.impairment(w); i != nil {
-			return fmt.Sprintf("witness %s can reach the fence device, but %s", w, i.Reason)
+	readyWitnesses := s.ReadyWitnesses(host)
+	for _, w := range readyWitnesses {
+		if impairment := v.findImpairment(w); impairment != nil {
+			return fmt.Sprintf("witness %s can reach the fence device, but %s", w, impairment.Reason)
 		}
 	}
-	if len(could) > 0 {
-		return fmt.Sprintf("every witness that can use the fence device is down (%s)", strings.Join(could, ", "))
+	if len(readyWitnesses) > 0 {
+		return fmt.Sprintf("every witness that can use the fence device is down (%s)",
+			strings.Join(readyWitnesses, ", "))
 	}
 	return textutil.JoinFirst(out, 3)
 }

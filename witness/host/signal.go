@@ -13,94 +13,117 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// Signal is what one witness last reported of one kind of sign of life.
+// Signal is the latest report of one witness about one kind of sign of life of a host.
 type Signal struct {
-	Kind       string     `json:"kind"`
-	Witness    string     `json:"witness"`
-	Down       bool       `json:"down"`
-	Since      entry.Time `json:"since"` // of the edge
-	Index      uint64     `json:"index"` // of the entry that recorded the edge
-	At         entry.Time `json:"at"`    // last asserted
-	Term       uint64     `json:"term"`  // of the entry that last asserted it
-	Detail     string     `json:"detail,omitempty"`
-	ObservedAt entry.Time `json:"seen,omitempty"` // when its witness saw the edge, as State.Elapsed counts
+	Kind    string     `json:"kind"`
+	Witness string     `json:"witness"`
+	Down    bool       `json:"down"`
+	Since   entry.Time `json:"since"` // Since is the cluster time at which Down last changed.
+	Index   uint64     `json:"index"` // Index is the index of the log entry that recorded that change.
+	At      entry.Time `json:"at"`    // At is the cluster time at which the witness last repeated the report.
+	Term    uint64     `json:"term"`  // Term is the Raft term of the entry that last repeated the report.
+	Detail  string     `json:"detail,omitempty"`
+	// ObservedAt is when the witness saw the change, on the clock of entry.Log.Elapsed.
+	ObservedAt entry.Time `json:"seen,omitempty"`
 }
 
-// The kinds of signal.
+// These constants are the kinds of signal that indicate a failed host when they are down.
 const (
-	SignalReach   = "reach"   // a witness cannot connect to any service of the host
-	SignalSession = "session" // the host's own connections to this witness are gone
-	SignalRenewal = "renewal" // the leader misses the renewal of the holder's lease
+	SignalReach   = "reach"   // SignalReach is down if the witness cannot connect to any service of the host.
+	SignalSession = "session" // SignalSession is down if the host's own connections to the witness are gone.
+	// SignalRenewal is down if the Raft leader finds the primary's lease renewal overdue.
+	SignalRenewal = "renewal"
 )
 
-// SignalCheck is the kind of observation by which a witness reports what it saw of a target.
+// SignalCheck is the kind of Observation with which a witness reports the health check of a DNS
+// pool target.
 const SignalCheck = "check"
 
-// Observation is one edge, or the re-assertion of a "down".
+// Observation is a report of a witness that a signal has changed, or that it is still down.
 type Observation struct {
-	Host       string     `json:"host,omitempty"`
-	Cluster    string     `json:"cluster,omitempty"`
-	Kind       string     `json:"kind"`
-	Down       bool       `json:"down"`
-	Device     string     `json:"device,omitempty"` // of SignalFence and SignalPower
-	Pool       string     `json:"pool,omitempty"`   // of SignalCheck, with Target
-	Target     string     `json:"target,omitempty"`
-	Detail     string     `json:"detail,omitempty"`
-	ObservedAt entry.Time `json:"seen,omitempty"` // when the edge was, as State.Elapsed counts; 0 = now
-	// FromAttempt marks what a power-off found out, or a test that a person asked for. A
-	// device that fails at what no check tries stays unready until one of these ends well.
+	Host    string `json:"host,omitempty"`
+	Cluster string `json:"cluster,omitempty"`
+	Kind    string `json:"kind"`
+	Down    bool   `json:"down"`
+	Device  string `json:"device,omitempty"` // Device is set for SignalFence and SignalPower.
+	Pool    string `json:"pool,omitempty"`   // Pool and Target are set for SignalCheck.
+	Target  string `json:"target,omitempty"`
+	Detail  string `json:"detail,omitempty"`
+	// ObservedAt is when the change happened, on the clock of entry.Log.Elapsed. Zero means now.
+	ObservedAt entry.Time `json:"seen,omitempty"`
+	// FromAttempt marks the result of a real power-off, or of a test that an operator requested. A
+	// device that failed at a step that routine checks do not exercise stays unready until such an
+	// attempt succeeds.
 	FromAttempt bool `json:"tried,omitempty"`
-	// FollowsHost marks, in a SignalPower, a device whose off came with the silence of the host.
+	// FollowsHost is set in a SignalPower if the host stopped responding when the device switched
+	// to Off. This shows that the device controls the right host.
 	FollowsHost bool `json:"follows,omitempty"`
-	// AfterFencedIndex is set in a SignalReach if the host accepted a connection although it counted as
-	// off. It is the HostState.FencedIndex that the witness knew before it started to connect.
+	// AfterFencedIndex is set in a SignalReach if the host accepted a connection although it
+	// counted as off. It is the HostState.FencedIndex that the witness knew before it started to
+	// connect.
 	AfterFencedIndex uint64 `json:"after_proof,omitempty"`
 }
 
-// Observe reports edges that a witness saw.
+// Observe is the command with which a witness records its observations in the Raft log.
 type Observe struct {
 	Witness string        `json:"from"`
 	Items   []Observation `json:"items"`
 }
 
+// CommandName returns the name of the command in the Raft log.
 func (Observe) CommandName() string { return "observe" }
 
-// signalFresh is for how long a "down" counts that is not asserted again, in cluster time.
-const signalFresh = 15 * time.Second
+// signalMaxAge is how long a down signal stays valid without being repeated, in cluster time.
+const signalMaxAge = 15 * time.Second
 
-// SignalRefreshInterval is how often a witness re-asserts a signal that is down.
+// SignalRefreshInterval is how often a witness repeats a signal that is down.
 const SignalRefreshInterval = 5 * time.Second
 
-// ObserveHost takes a sign of life into the state, and says whether it is news and no repetition.
-func (tx Tx) ObserveHost(from string, item Observation) (edge bool) {
+// ObserveHost records a signal that a witness reports for a host. It returns true if the signal
+// changed between up and down, or if the first report is down. A repetition only refreshes the
+// signal.
+func (tx Tx) ObserveHost(witness string, item Observation) (changed bool) {
 	old := tx.State.Host(item.Host)
 	h := *old
 	h.Signals = append([]Signal(nil), old.Signals...)
 	i := sort.Search(len(h.Signals), func(i int) bool {
 		s := &h.Signals[i]
-		return s.Kind > item.Kind || s.Kind == item.Kind && s.Witness >= from
+		return s.Kind > item.Kind || s.Kind == item.Kind && s.Witness >= witness
 	})
-	sig := Signal{Kind: item.Kind, Witness: from, Down: item.Down, Since: tx.State.Now, Index: tx.Entry.Index, At: tx.State.Now, Term: tx.Entry.Term, Detail: item.Detail, ObservedAt: tx.ObservedAt(item)}
-	edge = true
-	if i < len(h.Signals) && h.Signals[i].Kind == item.Kind && h.Signals[i].Witness == from {
-		if h.Signals[i].Down == item.Down {
-			sig.Since, sig.Index, sig.ObservedAt, edge = h.Signals[i].Since, h.Signals[i].Index, h.Signals[i].ObservedAt, false
+	sig := Signal{
+		Kind:       item.Kind,
+		Witness:    witness,
+		Down:       item.Down,
+		Since:      tx.State.Now,
+		Index:      tx.Entry.Index,
+		At:         tx.State.Now,
+		Term:       tx.Entry.Term,
+		Detail:     item.Detail,
+		ObservedAt: tx.ObservedAt(item),
+	}
+	if i < len(h.Signals) && h.Signals[i].Kind == item.Kind && h.Signals[i].Witness == witness {
+		previous := h.Signals[i]
+		changed = previous.Down != item.Down
+		if !changed {
+			sig.Since = previous.Since
+			sig.Index = previous.Index
+			sig.ObservedAt = previous.ObservedAt
 		}
 		h.Signals[i] = sig
 	} else {
-		h.Signals = append(h.Signals, Signal{})
-		copy(h.Signals[i+1:], h.Signals[i:])
-		h.Signals[i] = sig
-		edge = item.Down
+		h.Signals = slices.Insert(h.Signals, i, sig)
+		changed = item.Down
 	}
 	if IsOverloadSignal(item.Kind) && !item.Down {
-		h.Signals = slices.Delete(h.Signals, i, i+1) // a signal that is up would pass for a sign of life
+		// An overload signal that is up would be mistaken for a sign of life.
+		h.Signals = slices.Delete(h.Signals, i, i+1)
 	}
 	tx.SetHost(&h)
-	return edge
+	return changed
 }
 
-// ObservedAt returns when an edge was seen, which may be some time before its entry.
+// ObservedAt returns when the witness made an observation, which may be earlier than its log entry.
+// A missing or future time is replaced by the current time.
 func (tx Tx) ObservedAt(item Observation) entry.Time {
 	if now := tx.State.Elapsed(); item.ObservedAt <= 0 || item.ObservedAt > now {
 		return now
@@ -108,25 +131,31 @@ func (tx Tx) ObservedAt(item Observation) entry.Time {
 	return item.ObservedAt
 }
 
-// SignalMessage words an edge for its event.
-func SignalMessage(from string, item Observation) message.Message {
+// SignalMessage returns the event message for a signal that has changed.
+func SignalMessage(witness string, item Observation) message.Message {
 	if item.Kind == SignalRejected {
 		return message.New("host.rejected",
-			"witness", from, "host", item.Host, "down", item.Down, "detail", item.Detail)
+			"witness", witness, "host", item.Host, "down", item.Down, "detail", item.Detail)
 	}
 	return message.New("host.signal",
-		"witness", from, "signal", item.Kind, "subject", item.Host+item.Cluster, "down", item.Down,
+		"witness", witness, "signal", item.Kind, "subject", item.Host+item.Cluster, "down", item.Down,
 		"detail", item.Detail)
 }
 
-// IsEvidence says whether a "down" is evidence now. It must be fresh; asserted
-// under the present leader, since cluster time stands still without one; and an
-// edge since the given time: what was never up since says nothing new.
+// IsEvidence reports whether the signal currently counts as evidence that the host is down. The
+// signal must be down and meet three conditions:
+//
+//   - It was repeated within signalMaxAge.
+//   - It was repeated in the current Raft term. Cluster time stands still without a leader, so an
+//     older report could look fresh.
+//   - It went down at or after since. A host that has not been up since then shows no new failure.
 func (sig *Signal) IsEvidence(term uint64, now, since entry.Time) bool {
-	return sig.Down && now.Sub(sig.At) <= signalFresh && sig.Term == term && sig.Since >= since
+	isFresh := now.Sub(sig.At) <= signalMaxAge && sig.Term == term
+	return sig.Down && isFresh && sig.Since >= since
 }
 
-// UnreachableFrom lists the witnesses that cannot connect to the host.
+// UnreachableFrom lists the witnesses that lost the ability to connect to the host at or after
+// since, and whose reports still count as evidence.
 func (s *Inventory) UnreachableFrom(now entry.Time, host string, since entry.Time) []string {
 	var down []string
 	signals := s.Host(host).Signals
@@ -138,31 +167,33 @@ func (s *Inventory) UnreachableFrom(now entry.Time, host string, since entry.Tim
 	return down
 }
 
-// sameFailure is how long after a host became unreachable an unresponsive witness is assumed to
-// have failed together with it.
-const sameFailure = 5 * time.Second
+// sameFailureWindow is how long after a host became unreachable an unresponsive witness is assumed
+// to have failed together with it.
+const sameFailureWindow = 5 * time.Second
 
-// awaited returns the witnesses whose report on a host is needed before the host counts as gone.
-// These are the living witnesses. A witness that stopped answering when the host did is left out at
-// once, because a site failure takes both. If the host has been unreachable for longer, its members
-// may be alive and need time to move to another witness.
-func (v View) awaited(host string) []string {
-	justFell := func(sig Signal) bool {
-		return sig.Kind == SignalReach && sig.Down && v.Now.Sub(sig.Since) < sameFailure
+// awaitedWitnesses returns the witnesses whose reports are needed before the host counts as down.
+// These are the live witnesses. A witness that stopped responding together with the host is left
+// out at once, because a site failure affects both. If the host has been unreachable for longer,
+// its members may be alive and need time to move to another witness.
+func (v View) awaitedWitnesses(host string) []string {
+	justWentDown := func(sig Signal) bool {
+		return sig.Kind == SignalReach && sig.Down && v.Now.Sub(sig.Since) < sameFailureWindow
 	}
-	if len(v.Unresponsive) == 0 || !slices.ContainsFunc(v.State.Host(host).Signals, justFell) {
+	if len(v.Unresponsive) == 0 || !slices.ContainsFunc(v.State.Host(host).Signals, justWentDown) {
 		return v.Alive
 	}
 	return slices.DeleteFunc(slices.Clone(v.Alive), func(w string) bool { return slices.Contains(v.Unresponsive, w) })
 }
 
-// CheckUnreachable: do a majority of the witnesses fail to connect to the host, which
-// they could before? all says whether no living witness can.
+// CheckUnreachable checks whether the witnesses have lost the ability to connect to the host at or
+// after since. ok is true if a majority of the voters have. all is true if, in addition, every
+// voter that awaitedWitnesses returns is among them. The finding explains ok.
 func CheckUnreachable(v View, host string, since entry.Time) (ok, all bool, f health.Finding) {
 	down := v.State.UnreachableFrom(v.Now, host, since)
 	voters := len(v.Voters)
-	ok, all = voters > 0 && len(down) >= voters/2+1, true
-	for _, w := range v.awaited(host) {
+	ok = voters > 0 && len(down) >= voters/2+1
+	all = true
+	for _, w := range v.awaitedWitnesses(host) {
 		all = all && (slices.Contains(down, w) || !slices.Contains(v.Voters, w))
 	}
 	return ok, ok && all, health.Finding{
@@ -173,11 +204,12 @@ func CheckUnreachable(v View, host string, since entry.Time) (ok, all bool, f he
 	}
 }
 
-// CheckSessionsLost: has the host lost its own connections to all living witnesses?
-// The last word of a witness that is gone does not count.
+// CheckSessionsLost reports whether the host has lost its own connections to at least one witness,
+// and is not connected to any live witness. A report of a connection does not count if the
+// reporting witness is gone.
 func CheckSessionsLost(v View, host string) (bool, health.Finding) {
-	down, up := 0, 0
-	awaited := v.awaited(host)
+	var down, up int
+	awaited := v.awaitedWitnesses(host)
 	signals := v.State.Host(host).Signals
 	for i := range signals {
 		sig := &signals[i]
@@ -192,8 +224,12 @@ func CheckSessionsLost(v View, host string) (bool, health.Finding) {
 	ok := down > 0 && up == 0
 	text := "no witness reports that " + host + " has disconnected"
 	if down > 0 {
-		text = fmt.Sprintf("%s has lost its connections to %s and is %s", host, textutil.FormatCount(down, "witness"),
-			textutil.Either(up == 0, "connected to no other witness", "still connected to "+textutil.FormatCount(up, "witness")))
+		remaining := "connected to no other witness"
+		if up > 0 {
+			remaining = "still connected to " + textutil.FormatCount(up, "witness")
+		}
+		text = fmt.Sprintf("%s has lost its connections to %s and is %s",
+			host, textutil.FormatCount(down, "witness"), remaining)
 	}
 	return ok, health.Finding{
 		Rule: "signal.session", Verdict: health.VerdictOf(ok),
@@ -202,50 +238,75 @@ func CheckSessionsLost(v View, host string) (bool, health.Finding) {
 	}
 }
 
-// WasRecentlyUnreachable says whether some witness could not connect to the host until a
-// moment ago, or still cannot.
+// WasRecentlyUnreachable reports whether any witness cannot connect to the host, or could not until
+// less than signalMaxAge ago.
 func (s *Inventory) WasRecentlyUnreachable(now entry.Time, host string) bool {
 	for _, sig := range s.Host(host).Signals {
-		if sig.Kind == SignalReach && (!sig.Down && now.Sub(sig.Since) < signalFresh || sig.Down && now.Sub(sig.At) <= signalFresh) {
+		if sig.Kind != SignalReach {
+			continue
+		}
+		justRecovered := !sig.Down && now.Sub(sig.Since) < signalMaxAge
+		stillDown := sig.Down && now.Sub(sig.At) <= signalMaxAge
+		if justRecovered || stillDown {
 			return true
 		}
 	}
 	return false
 }
 
-// A silence that has another cause proves nothing. These two kinds of signal are what a witness says against itself. They
-// stand in the state only while they are down, and all that they do is to hold back a power-off that nobody asked for.
+// With these two kinds of signal, a witness reports that it may itself be the reason why a host
+// seems to be down. They are stored only while they are down. Their only effect is to block an
+// automatic power-off.
 const (
-	SignalRejected   = "rejected"   // the witness had no place, budget or time for this very host
-	SignalOverloaded = "overloaded" // it is short of descriptors or memory, and does not know who knocked
+	// SignalRejected means that the witness lacked the capacity, quota or time to serve this
+	// particular host.
+	SignalRejected = "rejected"
+	// SignalOverloaded means that the witness ran out of file descriptors or memory, and does not
+	// know which clients it failed to serve.
+	SignalOverloaded = "overloaded"
 )
 
-// RuleHeard is the id of [CheckNotRejected].
+// RuleHeard is the rule ID in the finding of [CheckNotRejected].
 const RuleHeard = "signal.heard"
 
-// IsOverloadSignal says whether a kind of signal is one of these two.
+// IsOverloadSignal reports whether kind is SignalRejected or SignalOverloaded.
 func IsOverloadSignal(kind string) bool { return kind == SignalRejected || kind == SignalOverloaded }
 
-// CheckNotRejected: would the host have been heard? One witness that turned it away knows that it spoke. One that is deaf knows
-// nothing, and clients go on to the next: that counts only if it leaves no majority that listens. Unlike evidence, an
-// excuse outlasts a change of leader.
+// CheckNotRejected reports whether the witnesses would have heard the host if it were alive. It
+// enforces the rule that no host is fenced automatically for a missed renewal that the witnesses
+// caused.
+//
+// One witness that rejected the host fails the check, because the host evidently tried to make
+// contact. An overloaded witness knows nothing about the host, and clients move on to the next
+// witness. Overload therefore fails the check only if no majority of the voters is left to serve
+// the host. Unlike evidence of a failure, these signals stay valid after a change of the Raft
+// leader.
 func CheckNotRejected(v View, host string) (bool, health.Finding) {
-	var refused, deaf []string
+	var rejections, overloads []string
 	listening := slices.DeleteFunc(slices.Clone(v.Alive), func(w string) bool { return !slices.Contains(v.Voters, w) })
 	for _, sig := range v.State.Host(host).Signals {
 		switch {
-		case v.Now.Sub(sig.At) > signalFresh:
+		case v.Now.Sub(sig.At) > signalMaxAge:
 		case sig.Kind == SignalRejected:
-			refused = append(refused, fmt.Sprintf("witness %s rejected the host's requests (%s)", sig.Witness, sig.Detail))
+			rejections = append(rejections,
+				fmt.Sprintf("witness %s rejected the host's requests (%s)", sig.Witness, sig.Detail))
 		case sig.Kind == SignalOverloaded:
-			deaf = append(deaf, fmt.Sprintf("witness %s was overloaded (%s)", sig.Witness, sig.Detail))
+			overloads = append(overloads, fmt.Sprintf("witness %s was overloaded (%s)", sig.Witness, sig.Detail))
 			listening = slices.DeleteFunc(listening, func(w string) bool { return w == sig.Witness })
 		}
 	}
-	f := health.Finding{Rule: RuleHeard, Inputs: fmt.Sprintf("rejected_by=%d listening=%d of=%d", len(refused), len(listening), len(v.Voters))}
-	ok := len(refused) == 0 && (len(deaf) == 0 || len(listening) > len(v.Voters)/2)
-	f.Verdict = health.VerdictOf(ok)
-	f.Text = textutil.Either(ok, "there is no sign that "+host+" only appears to be down because a witness is overloaded",
-		fmt.Sprintf("%s may still be healthy and only appear to be down: %s", host, strings.Join(append(refused, deaf...), ", ")))
-	return ok, f
+	hasListeningMajority := len(listening) > len(v.Voters)/2
+	ok := len(rejections) == 0 && (len(overloads) == 0 || hasListeningMajority)
+	finding := health.Finding{
+		Rule:    RuleHeard,
+		Verdict: health.VerdictOf(ok),
+		Inputs:  fmt.Sprintf("rejected_by=%d listening=%d of=%d", len(rejections), len(listening), len(v.Voters)),
+	}
+	if ok {
+		finding.Text = "there is no sign that " + host + " only appears to be down because a witness is overloaded"
+	} else {
+		reasons := strings.Join(append(rejections, overloads...), ", ")
+		finding.Text = fmt.Sprintf("%s may still be healthy and only appear to be down: %s", host, reasons)
+	}
+	return ok, finding
 }

@@ -6,7 +6,8 @@ import (
 	"slices"
 )
 
-// Source says how the source address of a call relates to the host that the caller claims to be.
+// Source describes how the source address of a call relates to the host that the caller claims to
+// be.
 type Source int
 
 const (
@@ -14,7 +15,8 @@ const (
 	SourceUnknown Source = iota
 	// SourceOwn is one of the host's addresses.
 	SourceOwn
-	// SourceNAT is a NAT gateway or a proxy in the host's via list. Other machines may use it too.
+	// SourceNAT is a NAT gateway or a proxy in the host's NATAddresses. Other machines may use it
+	// too.
 	SourceNAT
 	// SourceOtherHost is the address of another host.
 	SourceOtherHost
@@ -23,7 +25,7 @@ const (
 // IsConfigured reports whether the configuration expects calls of the host from this source.
 func (s Source) IsConfigured() bool { return s == SourceOwn || s == SourceNAT }
 
-const maxVia = 32
+const maxNATAddresses = 32
 
 // CanonicalAddress returns an IP address, given with or without a port, in the form in which
 // addresses are compared. It returns "" for any other text.
@@ -39,16 +41,16 @@ func CanonicalAddress(text string) string {
 	return addr.Unmap().WithZone("").String()
 }
 
-// SourceOf classifies a canonical address for the host called name. A network in the via list never
-// covers the address of another host: only an exact entry does, for a proxy on that host.
+// SourceOf classifies a canonical address for the named host. A network in NATAddresses never
+// covers the address of another host. Only an exact entry does, for a proxy on that host.
 func (s *Inventory) SourceOf(name, address string) Source {
 	owner, isConfigured := s.HostsByAddress[address]
 	if isConfigured && owner == name {
 		return SourceOwn
 	}
-	var via []string
+	var natAddresses []string
 	if spec := s.hostSpec[name]; spec != nil {
-		via = spec.NATAddresses
+		natAddresses = spec.NATAddresses
 	}
 	addr, _ := netip.ParseAddr(address) // No network contains the zero address.
 	covers := func(entry string) bool {
@@ -58,7 +60,7 @@ func (s *Inventory) SourceOf(name, address string) Source {
 		return address != "" && CanonicalAddress(entry) == address
 	}
 	switch {
-	case slices.ContainsFunc(via, covers):
+	case slices.ContainsFunc(natAddresses, covers):
 		return SourceNAT
 	case isConfigured:
 		return SourceOtherHost
@@ -72,12 +74,13 @@ func (s *Inventory) SameHost(name, a, b string) bool {
 	return a == b || s.SourceOf(name, a).IsConfigured() && s.SourceOf(name, b).IsConfigured()
 }
 
-// via checks the via list of a host.
-func (v *Validator) via(path string, h *Host) {
-	if len(h.NATAddresses) > maxVia {
+// checkNATAddresses checks that the host's NATAddresses are within the limit, and that each is an
+// IP address or a network.
+func (v *Validator) checkNATAddresses(path string, h *Host) {
+	if len(h.NATAddresses) > maxNATAddresses {
 		v.Add(path,
 			"host %q has %d entries in `nat_addresses`, but the limit is %d. Use networks instead of single addresses",
-			h.Name, len(h.NATAddresses), maxVia)
+			h.Name, len(h.NATAddresses), maxNATAddresses)
 		return
 	}
 	for i, entry := range h.NATAddresses {

@@ -11,27 +11,37 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// SignalPower is the kind of observation by which a witness reports what a fence
-// device says of a host beside the host's own signs of life. Down is "it said off
-// while the host was alive", Follows is "its off came with the host's silence", and
-// neither is "it said on while the host was alive".
+// SignalPower is the kind of Observation with which a witness reports how the reading of a fence
+// device compares with the host's own signs of life:
+//
+//   - Down means that the device reported Off while the host was alive.
+//   - FollowsHost means that the host stopped responding when the device switched to Off.
+//   - Neither flag means that the device reported On while the host was alive.
 const SignalPower = "power"
 
-// DeviceTrust is what the witnesses together have seen of a fence device beside the
-// host that it shall switch. It is forgotten when the device or the host is declared
-// in another way.
+// DeviceTrust records whether a fence device is known to control the host for which it is
+// configured. A miswired or misconfigured device would confirm a power-off while the host keeps
+// running. The record is dropped when the device is reconfigured to switch something else, or when
+// the host no longer uses it.
 type DeviceTrust struct {
-	Device      string     `json:"device"`
-	ReportedOn  bool       `json:"alive,omitempty"`   // it has read on while the host was alive
-	FollowsHost bool       `json:"follows,omitempty"` // its reading has followed the host: it is surely the right one
-	WrongReason string     `json:"wrong,omitempty"`   // why its off proves nothing: it said so while the host was alive
-	Witness     string     `json:"witness,omitempty"` // that saw the latest of these
-	Since       entry.Time `json:"since"`
-	Index       uint64     `json:"index"` // of the entry that recorded it
+	Device string `json:"device"`
+	// ReportedOn is true if the device has reported On while the host was alive.
+	ReportedOn bool `json:"alive,omitempty"`
+	// FollowsHost is true if the host stopped responding when the device switched to Off, so the
+	// device is certainly the right one.
+	FollowsHost bool `json:"follows,omitempty"`
+	// WrongReason is set if the device reported Off while the host was alive, and describes that
+	// observation. An Off reading of such a device confirms nothing.
+	WrongReason string `json:"wrong,omitempty"`
+	// Witness is the witness that reported the latest change.
+	Witness string     `json:"witness,omitempty"`
+	Since   entry.Time `json:"since"`
+	Index   uint64     `json:"index"` // Index is the index of the log entry that recorded that change.
 }
 
-// trust returns what was seen of a device of a host; the zero value if nothing was.
-func (h *HostState) trust(device string) DeviceTrust {
+// deviceTrust returns the trust record of a device. If there is none, only Device is set in the
+// result.
+func (h *HostState) deviceTrust(device string) DeviceTrust {
 	for i := range h.Trust {
 		if h.Trust[i].Device == device {
 			return h.Trust[i]
@@ -40,59 +50,74 @@ func (h *HostState) trust(device string) DeviceTrust {
 	return DeviceTrust{Device: device}
 }
 
-// WrongDevices returns the devices of a host whose off proves nothing, as they said it
-// while the host was alive, in the order of their levels.
+// WrongDevices returns the trust records of the host's devices that reported Off while the host was
+// alive, in the order of Host.Fence. An Off reading of these devices confirms nothing.
 func (s *Inventory) WrongDevices(host string) []DeviceTrust {
-	spec, h := s.hostSpec[host], s.Host(host)
+	spec := s.hostSpec[host]
+	h := s.Host(host)
 	if spec == nil || len(h.Trust) == 0 {
 		return nil
 	}
 	var out []DeviceTrust
 	for _, f := range spec.Fence {
-		if t := h.trust(f.Device); t.WrongReason != "" && !slices.Contains(out, t) {
+		if t := h.deviceTrust(f.Device); t.WrongReason != "" && !slices.Contains(out, t) {
 			out = append(out, t)
 		}
 	}
 	return out
 }
 
-// DeviceTrust returns what was seen of one fence device beside its host.
-func (s *Inventory) DeviceTrust(host, device string) DeviceTrust { return s.Host(host).trust(device) }
+// DeviceTrust returns the trust record of one fence device of a host. If there is none, only Device
+// is set in the result.
+func (s *Inventory) DeviceTrust(host, device string) DeviceTrust {
+	return s.Host(host).deviceTrust(device)
+}
 
-// LevelHasWrongDevice says whether a level of a host has a device whose off proves nothing.
+// LevelHasWrongDevice reports whether a fencing level contains a device that reported Off while the
+// host was alive.
 func (s *Inventory) LevelHasWrongDevice(host string, level int) bool {
 	spec := s.hostSpec[host]
 	return spec != nil && slices.ContainsFunc(spec.Fence, func(f FenceStep) bool {
-		return f.Level == level && s.Host(host).trust(f.Device).WrongReason != ""
+		return f.Level == level && s.Host(host).deviceTrust(f.Device).WrongReason != ""
 	})
 }
 
-// ObservePower takes into the state what a device said beside the host's own signs.
-func (tx Tx) ObservePower(from string, item Observation) {
+// ObservePower updates the trust record of a device from a SignalPower observation, and emits an
+// event if the device turned out to be wrong, repaired or verified. If the device is wrong, the
+// host no longer counts as off. item.Host must be a configured host.
+func (tx Tx) ObservePower(witness string, item Observation) {
 	spec := tx.State.hostSpec[item.Host]
-	if !slices.ContainsFunc(spec.Fence, func(f FenceStep) bool { return f.Device == item.Device }) {
+	if !spec.usesDevice(item.Device) {
 		return
 	}
 	old := tx.State.Host(item.Host)
-	was := old.trust(item.Device)
-	now := was
+	previous := old.deviceTrust(item.Device)
+	updated := previous
 	switch {
 	case item.FollowsHost:
-		now.ReportedOn, now.FollowsHost, now.WrongReason = true, true, ""
+		updated.ReportedOn = true
+		updated.FollowsHost = true
+		updated.WrongReason = ""
 	case item.Down:
-		now.ReportedOn, now.FollowsHost, now.WrongReason = false, false, textutil.TruncateDetail(item.Detail)
+		updated.ReportedOn = false
+		updated.FollowsHost = false
+		updated.WrongReason = textutil.TruncateDetail(item.Detail)
 	default:
-		now.ReportedOn, now.WrongReason = true, ""
+		updated.ReportedOn = true
+		updated.WrongReason = ""
 	}
-	if now == was || was.WrongReason != "" && now.WrongReason != "" {
+	stillWrong := previous.WrongReason != "" && updated.WrongReason != ""
+	if updated == previous || stillWrong {
 		return
 	}
-	now.Witness, now.Since, now.Index = from, tx.State.Now, tx.Entry.Index
+	updated.Witness = witness
+	updated.Since = tx.State.Now
+	updated.Index = tx.Entry.Index
 	h := *old
 	h.Trust = slices.DeleteFunc(slices.Clone(old.Trust), func(t DeviceTrust) bool { return t.Device == item.Device })
-	h.Trust = append(h.Trust, now)
-	if now.WrongReason != "" && h.IsOff() {
-		h.SignOfLife = message.Text(now.WrongReason)
+	h.Trust = append(h.Trust, updated)
+	if updated.WrongReason != "" && h.IsOff() {
+		h.SignOfLife = message.Text(updated.WrongReason)
 		h.SignOfLifeIndex = tx.Entry.Index
 	}
 	slices.SortFunc(h.Trust, func(x, y DeviceTrust) int { return strings.Compare(x.Device, y.Device) })
@@ -100,19 +125,22 @@ func (tx Tx) ObservePower(from string, item Observation) {
 	cluster, _, _ := tx.State.MemberOn(item.Host)
 	ev := entry.Event{Cluster: cluster, Host: item.Host, Rule: "fence.device-test"}
 	switch {
-	case now.WrongReason != "" && old.Fenced: // what waited for the proof is released already
-		ev.Kind, ev.Severity = "fenced-host-alive", entry.SeverityAlert
+	case updated.WrongReason != "" && old.Fenced:
+		// Any failover that waited for this power-off has already been allowed to proceed.
+		ev.Kind = "fenced-host-alive"
+		ev.Severity = entry.SeverityAlert
 		ev.Message = message.New("fencing.fenced-host-alive",
-			"host", item.Host, "device", item.Device, "detail", now.WrongReason)
-	case now.WrongReason != "":
-		ev.Kind, ev.Severity = "fence-device-wrong", entry.SeverityAlert
+			"host", item.Host, "device", item.Device, "detail", updated.WrongReason)
+	case updated.WrongReason != "":
+		ev.Kind = "fence-device-wrong"
+		ev.Severity = entry.SeverityAlert
 		ev.Message = message.New("fencing.device-wrong",
-			"device", item.Device, "host", item.Host, "detail", now.WrongReason,
+			"device", item.Device, "host", item.Host, "detail", updated.WrongReason,
 			"has_other", len(tx.State.ReadyWitnesses(item.Host)) > 0)
-	case was.WrongReason != "":
+	case previous.WrongReason != "":
 		ev.Kind = "fence-device-repaired"
 		ev.Message = message.New("fencing.device-repaired", "device", item.Device, "host", item.Host)
-	case now.FollowsHost && !was.FollowsHost:
+	case updated.FollowsHost && !previous.FollowsHost:
 		ev.Kind = "fence-device-tested"
 		ev.Message = message.New("fencing.device-verified", "device", item.Device, "host", item.Host)
 	default:
@@ -121,70 +149,81 @@ func (tx Tx) ObservePower(from string, item Observation) {
 	tx.Emit(ev)
 }
 
-// ConfirmingLevels returns the levels of a host that may have proven it off, by what their devices did.
+// ConfirmingLevels returns the fencing levels that may have confirmed a power-off, given the
+// observations from that power-off. A level qualifies if at least one of its devices succeeded and
+// none failed. Without any observations, all levels qualify.
 func (s *Inventory) ConfirmingLevels(spec *Host, paths []Observation) []int {
-	said := map[string]bool{} // whether a device did its part
+	succeeded := map[string]bool{} // The key is the device name.
 	for _, item := range paths {
 		if item.Host == spec.Name && item.Kind == SignalFence {
-			said[item.Device] = !item.Down
+			succeeded[item.Device] = !item.Down
 		}
 	}
-	return slices.DeleteFunc(spec.FenceLevels(), func(level int) bool {
-		could := len(paths) == 0
+	mayHaveConfirmed := func(level int) bool {
+		anyReported := false
 		for _, step := range spec.Fence {
-			if step.Level != level {
+			ok, reported := succeeded[step.Device]
+			if step.Level != level || !reported {
 				continue
 			}
-			if did, told := said[step.Device]; told && !did {
-				return true
-			} else if told {
-				could = true
+			if !ok {
+				return false
 			}
+			anyReported = true
 		}
-		return !could
-	})
+		return anyReported || len(paths) == 0
+	}
+	return slices.DeleteFunc(spec.FenceLevels(), func(level int) bool { return !mayHaveConfirmed(level) })
 }
 
-// LevelFollowedHost says whether a device of a level was seen to follow the host in this very
-// power-off: the host hangs on it then, and has nothing else.
+// LevelFollowedHost reports whether the observations from a power-off show that the host stopped
+// responding when a device of the level switched to Off. In that case the host depends on that
+// level and has no other power source.
 func (spec *Host) LevelFollowedHost(paths []Observation, level int) bool {
 	return slices.ContainsFunc(paths, func(o Observation) bool {
-		return o.Host == spec.Name && o.Kind == SignalPower && o.FollowsHost && slices.Contains(spec.Fence, FenceStep{Level: level, Device: o.Device})
+		followedHost := o.Host == spec.Name && o.Kind == SignalPower && o.FollowsHost
+		return followedHost && slices.Contains(spec.Fence, FenceStep{Level: level, Device: o.Device})
 	})
 }
 
-// WrongDeviceReason returns why the devices that said off prove nothing, or "". If one of a level
-// has followed the host now, another one that said off before is a feed that was off.
+// WrongDeviceReason returns the reason why a reported power-off must not be accepted, or
+// message.None. paths holds the observations from that power-off.
+//
+// The power-off is rejected if every level that may have confirmed it contains a device that
+// earlier reported Off while the host was alive. The host could then still be running. A level is
+// exempt if the host stopped responding during this power-off, because the suspect device is then
+// only a redundant power feed that was already off.
 func (s *Inventory) WrongDeviceReason(host string, paths []Observation) message.Message {
 	spec := s.hostSpec[host]
 	if spec == nil || len(s.WrongDevices(host)) == 0 {
 		return message.None
 	}
-	var why message.Message
+	var reason message.Message
 	for _, level := range s.ConfirmingLevels(spec, paths) {
 		i := slices.IndexFunc(spec.Fence, func(step FenceStep) bool {
-			return step.Level == level && s.Host(host).trust(step.Device).WrongReason != ""
+			return step.Level == level && s.Host(host).deviceTrust(step.Device).WrongReason != ""
 		})
 		if i < 0 || spec.LevelFollowedHost(paths, level) {
-			return message.None // this level may be the one, and nothing speaks against it
+			return message.None // This level may have confirmed the power-off, and nothing contradicts it.
 		}
 		device := spec.Fence[i].Device
-		why = message.New("fencing.device-untrusted",
-			"device", device, "host", host, "detail", s.Host(host).trust(device).WrongReason)
+		reason = message.New("fencing.device-untrusted",
+			"device", device, "host", host, "detail", s.Host(host).deviceTrust(device).WrongReason)
 	}
-	return why
+	return reason
 }
 
-// dropTrust forgets what was seen of devices that are declared in another way now.
-func (tx Tx) dropTrust(before Config) {
+// dropOutdatedTrust drops the trust records of devices that a host no longer uses, or that switch
+// something else than in the previous configuration.
+func (tx Tx) dropOutdatedTrust(before Config) {
 	for name, h := range tx.State.hosts.All() {
 		spec := tx.State.hostSpec[name]
 		if spec == nil || len(h.Trust) == 0 {
 			continue
 		}
 		kept := slices.DeleteFunc(slices.Clone(h.Trust), func(t DeviceTrust) bool {
-			return !sameAim(before.Device(t.Device), tx.State.Config.Device(t.Device)) ||
-				!slices.ContainsFunc(spec.Fence, func(f FenceStep) bool { return f.Device == t.Device })
+			sameTarget := switchesSameTarget(before.Device(t.Device), tx.State.Config.Device(t.Device))
+			return !sameTarget || !spec.usesDevice(t.Device)
 		})
 		if len(kept) == len(h.Trust) {
 			continue
@@ -195,8 +234,9 @@ func (tx Tx) dropTrust(before Config) {
 	}
 }
 
-// IsFencingTested says whether the level by which a host would be powered off now is proven: each
-// of its devices was seen to follow the host, so what they say, they say of no other machine.
+// IsFencingTested reports whether the fencing level that would be used now, which is the first
+// level without a wrong device, has been tested. The readings of a tested level are known to
+// describe this host and not another machine.
 func (s *Inventory) IsFencingTested(host string) bool {
 	spec := s.hostSpec[host]
 	if spec == nil {
@@ -210,26 +250,33 @@ func (s *Inventory) IsFencingTested(host string) bool {
 	return false
 }
 
-// IsLevelTested says whether each device of a level was seen to follow the host.
+// IsLevelTested reports whether every device of a level has been seen to power this host off
+// (DeviceTrust.FollowsHost).
 func (s *Inventory) IsLevelTested(spec *Host, level int) bool {
 	return !slices.ContainsFunc(spec.Fence, func(step FenceStep) bool {
-		return step.Level == level && !s.Host(spec.Name).trust(step.Device).FollowsHost
+		return step.Level == level && !s.Host(spec.Name).deviceTrust(step.Device).FollowsHost
 	})
 }
 
-// WrongDeviceSteps is the way out of fence devices that said off of a host that was alive.
+// WrongDeviceSteps returns the steps with which an operator can repair fence devices that reported
+// Off while the host was alive.
 func WrongDeviceSteps(host string, wrong ...DeviceTrust) []api.Remedy {
 	var out []api.Remedy
 	for i := range wrong {
 		out = append(out, api.Remedy{
-			Text: fmt.Sprintf("find out which PDU outlet or BMC belongs to %s, correct the settings of device %s, and apply the configuration:",
+			Text: fmt.Sprintf("find out which PDU outlet or BMC belongs to %s, correct the settings of device %s, "+
+				"and apply the configuration:",
 				host, wrong[i].Device),
 			Command: "witnessctl apply -f quorate.yaml",
 		})
 	}
 	if len(out) > 0 {
 		out = append(out,
-			api.Remedy{Text: "a device can also report Off while it restarts or has no power. If that was the cause, test the device again:", Command: "witnessctl fence test " + host})
+			api.Remedy{
+				Text: "a device can also report Off while it restarts or has no power. " +
+					"If that was the cause, test the device again:",
+				Command: "witnessctl fence test " + host,
+			})
 	}
 	return out
 }

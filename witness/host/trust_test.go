@@ -9,8 +9,9 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// One feed of a host is off, for work on it, while the host is alive by the other: it proves nothing alone. When the other goes off
-// and the host with it, all that feeds the host is off.
+// TestFeedThatWasOffBefore covers a host that runs on one feed while its other feed is off for
+// maintenance. A power-off counts only if the host stops responding when the remaining feed is
+// switched off.
 func TestFeedThatWasOffBefore(t *testing.T) {
 	spec := &host.Host{
 		Name: "h1", Addresses: []string{"10.0.0.1"},
@@ -24,20 +25,25 @@ func TestFeedThatWasOffBefore(t *testing.T) {
 	wrong := host.Observation{Host: "h1", Kind: host.SignalPower, Device: "feed-a", Down: true, Detail: "it said off"}
 	l.Must(host.Observe{Witness: "w1", Items: []host.Observation{wrong}})
 	s := l.State()
-	ended := func(follows ...string) []host.Observation {
+	powerOffReports := func(follows ...string) []host.Observation {
 		var paths []host.Observation
 		for _, step := range spec.Fence {
 			paths = append(paths, host.Observation{Host: "h1", Kind: host.SignalFence, Device: step.Device})
 		}
 		for _, device := range follows {
-			paths = append(paths, host.Observation{Host: "h1", Kind: host.SignalPower, Device: device, FollowsHost: true})
+			paths = append(paths, host.Observation{
+				Host:        "h1",
+				Kind:        host.SignalPower,
+				Device:      device,
+				FollowsHost: true,
+			})
 		}
 		return paths
 	}
-	if s.WrongDeviceReason("h1", ended()) == message.None {
+	if s.WrongDeviceReason("h1", powerOffReports()) == message.None {
 		t.Error("it counts although the host was not seen to fall silent")
 	}
-	if why := s.WrongDeviceReason("h1", ended("feed-b")); why != message.None {
-		t.Error(why)
+	if reason := s.WrongDeviceReason("h1", powerOffReports("feed-b")); reason != message.None {
+		t.Error(reason)
 	}
 }

@@ -11,56 +11,64 @@ import (
 	"github.com/quorate/quorate/internal/textutil"
 )
 
-// ValidationError is one thing that is wrong with a configuration. Path names the place,
-// as in "clusters[0].members[1].host"; a front end turns it into file and line.
+// ValidationError is one error in a configuration. Path names the place, as in
+// "clusters[0].members[1].host". A front end converts it to a file name and a line number.
 type ValidationError struct {
 	Path string `json:"path"`
-	Line int    `json:"line,omitempty"` // within a value of several lines, from 1
+	Line int    `json:"line,omitempty"` // Line is the line within a multi-line value, counted from 1.
 	Msg  string `json:"msg"`
 
-	// Missing is what is named and not declared, such as "site north". A file that is applied beside
-	// others may leave it to them.
+	// Missing names an object that is referenced but not defined, such as "site north". If a file
+	// is applied together with others, the object may be defined in one of them.
 	Missing string `json:"missing,omitempty"`
 }
 
+// String returns the path and the message.
 func (f ValidationError) String() string { return f.Path + ": " + f.Msg }
 
 const maxHosts = 50000
 
-// Validator collects the faults of one configuration. Each room checks its own part with it, in the order of the document,
-// so that what a part may name is known by then.
+// Validator collects the errors of one configuration. Each package validates its own section with
+// it, in the order of the document, so that the names that a section may refer to are already
+// known.
 type Validator struct {
-	Config            Config
-	Drivers           map[string]bool // the fence drivers that there are; nil accepts any
+	Config Config
+	// Drivers is the set of available fence drivers. If it is nil, any driver is accepted.
+	Drivers           map[string]bool
 	Errors            []ValidationError
-	HasClientNetworks bool // some site says where its clients are
+	HasClientNetworks bool // HasClientNetworks is true if any site lists the networks of its clients.
 
-	sets   map[string]map[string]bool
-	owners map[string]map[string]string
+	definedNames map[string]map[string]bool
+	owners       map[string]map[string]string
 }
 
-// DefinedNames returns the set of what was declared so far of one sort, such as "host". Whoever checks that sort fills it.
-func (v *Validator) DefinedNames(sort string) map[string]bool { return part(&v.sets, sort) }
+// DefinedNames returns the set of names of one kind, such as "host", that have been defined so far.
+// The code that validates that kind adds to the returned map.
+func (v *Validator) DefinedNames(kind string) map[string]bool {
+	return getOrCreateMap(&v.definedNames, kind)
+}
 
-// Owners is the same for what only one may have, with who has it.
-func (v *Validator) Owners(sort string) map[string]string { return part(&v.owners, sort) }
+// Owners returns the map from each exclusive resource of one kind to its owner. The code that
+// validates that kind adds to the returned map.
+func (v *Validator) Owners(kind string) map[string]string { return getOrCreateMap(&v.owners, kind) }
 
-func part[V any](all *map[string]map[string]V, sort string) map[string]V {
+// getOrCreateMap returns (*all)[kind]. It creates the outer and the inner map if necessary.
+func getOrCreateMap[V any](all *map[string]map[string]V, kind string) map[string]V {
 	if *all == nil {
 		*all = map[string]map[string]V{}
 	}
-	if (*all)[sort] == nil {
-		(*all)[sort] = map[string]V{}
+	if (*all)[kind] == nil {
+		(*all)[kind] = map[string]V{}
 	}
-	return (*all)[sort]
+	return (*all)[kind]
 }
 
-// Add notes a fault at a path such as "hosts[2].site".
+// Add records an error at a path such as "hosts[2].site".
 func (v *Validator) Add(path, format string, args ...any) {
 	v.Errors = append(v.Errors, ValidationError{Path: path, Msg: fmt.Sprintf(format, args...)})
 }
 
-// AddMissing adds a fault about something that is named and not declared.
+// AddMissing records an error about a reference to an undefined object of the given kind and name.
 func (v *Validator) AddMissing(kind, name, path, format string, args ...any) {
 	v.Add(path, format, args...)
 	if name != "" && name != "." {
@@ -68,20 +76,22 @@ func (v *Validator) AddMissing(kind, name, path, format string, args ...any) {
 	}
 }
 
-// CheckName checks a name and its uniqueness.
-func (v *Validator) CheckName(seen map[string]bool, path, name, what string) {
+// CheckName checks that a name is present, valid and not yet in seen, and then adds it to seen.
+// kind is the type of the object, for use in error messages.
+func (v *Validator) CheckName(seen map[string]bool, path, name, kind string) {
 	switch {
 	case name == "":
-		v.Add(path, "%s has no name", what)
+		v.Add(path, "%s has no name", kind)
 	case !textutil.IsValidName(name):
-		v.Add(path, "%s name %q is invalid. Use at most 63 letters, digits, '-', '_' and '.'", what, name)
+		v.Add(path, "%s name %q is invalid. Use at most 63 letters, digits, '-', '_' and '.'", kind, name)
 	case seen[name]:
-		v.Add(path, "%s %q is defined twice", what, name)
+		v.Add(path, "%s %q is defined twice", kind, name)
 	}
 	seen[name] = true
 }
 
-// OneOf checks a choice. The first that is allowed is "", for the default, and is not offered.
+// OneOf records an error unless got is one of the allowed values. The first allowed value must be
+// "", which selects the default and is omitted from the error message.
 func (v *Validator) OneOf(path, got string, allowed ...string) {
 	for _, a := range allowed {
 		if got == a {
@@ -91,7 +101,8 @@ func (v *Validator) OneOf(path, got string, allowed ...string) {
 	v.Add(path, "%q is not one of %s", got, strings.Join(allowed[1:], ", "))
 }
 
-// CheckSites checks the sites. It comes first, then Devices, then Hosts.
+// CheckSites validates the sites. It must be called first, followed by CheckDevices and then
+// CheckHosts.
 func (v *Validator) CheckSites(list []Site) {
 	for i, s := range list {
 		v.CheckName(v.DefinedNames("site"), fmt.Sprintf("sites[%d].name", i), s.Name, "site")
@@ -104,13 +115,15 @@ func (v *Validator) CheckSites(list []Site) {
 	}
 }
 
-// CheckDevices checks the fence devices, but not their settings: those are for their drivers.
+// CheckDevices validates the names, sites and drivers of the fence devices. The drivers validate
+// the settings.
 func (v *Validator) CheckDevices(list []Device) {
 	for i, d := range list {
 		p := fmt.Sprintf("devices[%d]", i)
 		v.CheckName(v.DefinedNames("device"), p+".name", d.Name, "device")
 		if d.Site != "" && !v.DefinedNames("site")[d.Site] {
-			v.AddMissing("site", d.Site, p+".site", "device %q refers to site %q, which is not configured", d.Name, d.Site)
+			v.AddMissing("site", d.Site, p+".site", "device %q refers to site %q, which is not configured",
+				d.Name, d.Site)
 		}
 		if d.Driver == "" {
 			v.Add(p+".driver", "device %q has no driver", d.Name)
@@ -121,74 +134,78 @@ func (v *Validator) CheckDevices(list []Device) {
 	}
 }
 
-// CheckHosts checks the hosts. No two share an address, since a host is known by the address that it connects from.
+// CheckHosts validates the hosts. Two hosts must not share an address, because a host is identified
+// by the address from which it connects.
 func (v *Validator) CheckHosts(list []Host) {
-	addr := map[netip.Addr]string{}
+	hostByAddress := map[netip.Addr]string{}
 	if len(list) > maxHosts {
 		v.Add("hosts", "the configuration has %d hosts, but the limit is %d", len(list), maxHosts)
 	}
 	for i, h := range list {
-		p := fmt.Sprintf("hosts[%d]", i)
-		v.CheckName(v.DefinedNames("host"), p+".name", h.Name, "host")
+		path := fmt.Sprintf("hosts[%d]", i)
+		v.CheckName(v.DefinedNames("host"), path+".name", h.Name, "host")
 		if h.Site != "" && !v.DefinedNames("site")[h.Site] {
-			v.AddMissing("site", h.Site, p+".site", "host %q refers to site %q, which is not configured", h.Name, h.Site)
+			v.AddMissing("site", h.Site, path+".site", "host %q refers to site %q, which is not configured",
+				h.Name, h.Site)
 		}
 		if len(h.Addresses) == 0 {
-			v.Add(p, "host %q has no addresses. DNS and health checks need at least one", h.Name)
+			v.Add(path, "host %q has no addresses. DNS and health checks need at least one", h.Name)
 		}
-		for j, a := range h.Addresses {
-			ip, err := netip.ParseAddr(a)
+		for j, address := range h.Addresses {
+			ip, err := netip.ParseAddr(address)
 			if err != nil {
-				v.Add(fmt.Sprintf("%s.addresses[%d]", p, j), "%q is not an IP address", a)
+				v.Add(fmt.Sprintf("%s.addresses[%d]", path, j), "%q is not an IP address", address)
 				continue
 			}
-			if other, dup := addr[ip]; dup {
-				v.Add(fmt.Sprintf("%s.addresses[%d]", p, j), "address %s already belongs to host %q", a, other)
+			if other, dup := hostByAddress[ip]; dup {
+				v.Add(fmt.Sprintf("%s.addresses[%d]", path, j), "address %s already belongs to host %q", address, other)
 			}
-			addr[ip] = h.Name
+			hostByAddress[ip] = h.Name
 		}
-		v.via(p+".nat_addresses", &h)
-		for j, f := range h.Fence {
-			fp := fmt.Sprintf("%s.fence[%d]", p, j)
-			if f.Level < 1 || f.Level > 9 {
-				v.Add(fp+".level", "fencing level %d is invalid. Use 1 to 9", f.Level)
+		v.checkNATAddresses(path+".nat_addresses", &h)
+		for j, step := range h.Fence {
+			stepPath := fmt.Sprintf("%s.fence[%d]", path, j)
+			if step.Level < 1 || step.Level > 9 {
+				v.Add(stepPath+".level", "fencing level %d is invalid. Use 1 to 9", step.Level)
 			}
-			if !v.DefinedNames("device")[f.Device] {
-				v.AddMissing("device", f.Device, fp+".device",
-					"host %q refers to fence device %q, which is not configured", h.Name, f.Device)
+			if !v.DefinedNames("device")[step.Device] {
+				v.AddMissing("device", step.Device, stepPath+".device",
+					"host %q refers to fence device %q, which is not configured", h.Name, step.Device)
 			}
 		}
 	}
 }
 
-// CheckOutlets refuses hosts that are powered off by the same outlet or BMC: one of them would be
-// powered off for the other, which runs on and counts as off.
+// CheckOutlets rejects hosts that are fenced through the same outlet or BMC. Fencing one of them
+// could power off the other, while the first keeps running and counts as off.
 func (v *Validator) CheckOutlets(list []Host) {
-	taken := map[string]string{}
+	hostByTarget := map[string]string{}
 	for i := range list {
 		h := &list[i]
-		for j, f := range h.Fence {
-			d := v.Config.Device(f.Device)
+		for j, step := range h.Fence {
+			d := v.Config.Device(step.Device)
 			if d == nil {
 				continue
 			}
-			for _, what := range d.PowerTargets() {
-				if other, used := taken[what]; used && other != h.Name {
+			for _, target := range d.PowerTargets() {
+				if other, used := hostByTarget[target]; used && other != h.Name {
 					v.Add(fmt.Sprintf("hosts[%d].fence[%d].device", i, j),
-						"hosts %[1]q and %[3]q are both fenced through %[2]s. Check the cabling, and configure the correct outlet or BMC for each host",
-						h.Name, what, other)
+						"hosts %[1]q and %[3]q are both fenced through %[2]s. "+
+							"Check the cabling, and configure the correct outlet or BMC for each host",
+						h.Name, target, other)
 					break
 				}
-				taken[what] = h.Name
+				hostByTarget[target] = h.Name
 			}
 		}
 	}
 }
 
-// PowerTargets names each outlet or machine that a device switches, as its settings tell: the
-// same words mean the same one. It is empty where they do not tell.
+// PowerTargets returns a description of each outlet or machine that the device switches, derived
+// from its settings. The descriptions are normalized, so equal strings mean the same target. The
+// result is empty if the settings contain no address.
 func (d *Device) PowerTargets() []string {
-	set := func(names ...string) string {
+	firstSetting := func(names ...string) string {
 		for _, name := range names {
 			if v := d.Settings[name]; v != "" {
 				return v
@@ -196,43 +213,58 @@ func (d *Device) PowerTargets() []string {
 		}
 		return ""
 	}
-	at := set("url", "address", "option.ip", "option.ipaddr", "chip")
-	if u, err := url.Parse(at); err == nil && u.Host != "" {
-		at = u.Host
+	location := firstSetting("url", "address", "option.ip", "option.ipaddr", "chip")
+	if u, err := url.Parse(location); err == nil && u.Host != "" {
+		location = u.Host
 	}
-	if at == "" {
+	if location == "" {
 		return nil
 	}
-	// One address may lead to several devices. What is left out here makes two of them one, and hosts are refused that share nothing.
-	for _, name := range []string{"witness", "option.ipport", "option.target", "option.switch", "option.managed", "option.systems_uri"} {
+	// One address may lead to several devices. Every setting that distinguishes them must be listed
+	// here, or hosts that share nothing would be rejected.
+	for _, name := range []string{
+		"witness", "option.ipport", "option.target", "option.switch", "option.managed", "option.systems_uri",
+	} {
 		if v := d.Settings[name]; v != "" {
-			at += " at " + v
+			location += " at " + v
 		}
 	}
-	outlets := set("outlets", "output", "plug", "line", "option.plug", "option.port")
+	outlets := firstSetting("outlets", "output", "plug", "line", "option.plug", "option.port")
 	if outlets == "" {
-		return []string{strings.Join(strings.Fields("machine "+set("system", "chassis", "uuid", "serial", "hostname")+" of "+at), " ")}
+		return []string{
+			strings.Join(strings.Fields(
+				"machine "+firstSetting("system", "chassis", "uuid", "serial", "hostname")+" of "+location,
+			), " "),
+		}
 	}
-	first := "1." // unit, which may be left out
+	// The number of the first unit of a PDU is optional in an outlet name, so it is removed.
+	defaultUnit := "1."
 	if m := d.Settings["model"]; m == "eaton-epdu" || m == "hpe-epdu" {
-		first = "0."
+		defaultUnit = "0."
 	}
 	var out []string
 	for outlet := range strings.SplitSeq(outlets, ",") {
-		outlet = strings.TrimPrefix(strings.TrimSpace(outlet), first)
-		out = append(out, "outlet "+outlet+" of "+at)
+		outlet = strings.TrimPrefix(strings.TrimSpace(outlet), defaultUnit)
+		out = append(out, "outlet "+outlet+" of "+location)
 	}
 	return out
 }
 
-// sameAim says whether a device still switches the same thing in the same way, whatever
-// else has changed: a new password makes it no other one.
-func sameAim(old, now *Device) bool {
-	if old == nil || now == nil || old.Driver != now.Driver || old.Settings["model"] != now.Settings["model"] {
+// switchesSameTarget reports whether two configurations of a device switch the same target with the
+// same driver and model. Other changes, such as a new password, do not matter. If the target cannot
+// be derived from the settings, all settings must be equal.
+func switchesSameTarget(old, current *Device) bool {
+	if old == nil || current == nil {
 		return false
 	}
-	if same := maps.Equal(old.Settings, now.Settings); same || len(old.PowerTargets()) == 0 {
-		return same
+	if old.Driver != current.Driver || old.Settings["model"] != current.Settings["model"] {
+		return false
 	}
-	return slices.Equal(old.PowerTargets(), now.PowerTargets())
+	if maps.Equal(old.Settings, current.Settings) {
+		return true
+	}
+	if len(old.PowerTargets()) == 0 {
+		return false
+	}
+	return slices.Equal(old.PowerTargets(), current.PowerTargets())
 }
