@@ -1,6 +1,6 @@
-// Package drivers names every fence driver that there is, and checks the settings of what is
-// declared: for a witness, which uses the drivers, and for witnessctl, which refuses what a
-// witness would refuse before it asks one.
+// Package drivers lists all fence drivers and validates the driver settings in a configuration. A
+// witness uses it to open devices. witnessctl uses it to reject an invalid configuration before it
+// contacts a witness.
 package drivers
 
 import (
@@ -32,12 +32,14 @@ import (
 	"github.com/quorate/quorate/witness/zone/view"
 )
 
-// All returns the fence drivers as the witness of a name has them. A relay on a board belongs
-// to one witness, whose lines these are.
+// All returns the fence drivers by name. node is the name of the local witness and lines gives
+// access to its GPIO lines, because a GPIO relay belongs to one witness.
 func All(node string, lines gpio.Lines) map[string]fence.Driver {
 	return map[string]fence.Driver{
-		"agent":    func(settings map[string]string) (fencing.Device, error) { return agent.Open(settings) },
-		"gpio":     func(settings map[string]string) (fencing.Device, error) { return gpio.Open(settings, node, lines) },
+		"agent": func(settings map[string]string) (fencing.Device, error) { return agent.Open(settings) },
+		"gpio": func(settings map[string]string) (fencing.Device, error) {
+			return gpio.Open(settings, node, lines)
+		},
 		"ipmi":     func(settings map[string]string) (fencing.Device, error) { return ipmi.Open(settings) },
 		"manual":   func(settings map[string]string) (fencing.Device, error) { return manual.Open(settings) },
 		"pdu":      func(settings map[string]string) (fencing.Device, error) { return pdu.Open(settings) },
@@ -45,13 +47,16 @@ func All(node string, lines gpio.Lines) map[string]fence.Driver {
 		"relay":    func(settings map[string]string) (fencing.Device, error) { return relay.Open(settings) },
 		"watchdog": func(settings map[string]string) (fencing.Device, error) { return watchdog.Open(settings) },
 
-		"redfish-outlet": func(settings map[string]string) (fencing.Device, error) { return redfish.OpenOutlets(settings) },
+		"redfish-outlet": func(settings map[string]string) (fencing.Device, error) {
+			return redfish.OpenOutlets(settings)
+		},
 	}
 }
 
-// ManifestChecks are all checks that a configuration has to pass. device returns every fault in the settings
-// of a device: see [Offline] for one that needs no witness.
-func ManifestChecks(device func(host.Device) error) manifest.Checks {
+// ManifestChecks returns all checks that a configuration must pass. checkDevice must return every
+// error in the settings of a fence device. [ValidateOffline] is an implementation that needs no
+// witness.
+func ManifestChecks(checkDevice func(host.Device) error) manifest.Checks {
 	known := map[string]bool{}
 	for name := range All("", nil) {
 		known[name] = true
@@ -60,34 +65,36 @@ func ManifestChecks(device func(host.Device) error) manifest.Checks {
 		Drivers: known, Records: view.ValidateRecords, Zones: view.Validate,
 		Settings: func(cfg *witness.Config) (out []host.ValidationError) {
 			for i, d := range cfg.Devices {
-				out = append(out, faults("devices", "device", i, d.Name, device(d))...)
+				out = append(out, toValidationErrors("devices", "device", i, d.Name, checkDevice(d))...)
 			}
 			for i, p := range cfg.Providers {
-				if p.Driver != "" { // that is told already
+				if p.Driver != "" { // A missing driver is reported elsewhere.
 					_, err := provider.Open(p.Driver, p.Settings, nil)
-					out = append(out, faults("providers", "provider", i, p.Name, err)...)
+					out = append(out, toValidationErrors("providers", "provider", i, p.Name, err)...)
 				}
 			}
 			for i, e := range cfg.Endpoints {
-				if open := runner.Drivers[e.Driver]; open != nil { // else that is told already
-					_, err := open(runner.Env{}, &e, sealMasked(e.Settings))
-					out = append(out, faults("endpoints", "endpoint", i, e.Name, err)...)
+				if open := runner.Drivers[e.Driver]; open != nil { // An unknown driver is reported elsewhere.
+					_, err := open(runner.Env{}, &e, markMaskedSecretSealed(e.Settings))
+					out = append(out, toValidationErrors("endpoints", "endpoint", i, e.Name, err)...)
 				}
 			}
 			for i, r := range cfg.Receivers {
-				out = append(out, faults("receivers", "receiver", i, r.Name, notify.ValidateReceiver(&r, manifest.SecretMask))...)
+				out = append(out, toValidationErrors("receivers", "receiver", i, r.Name,
+					notify.ValidateReceiver(&r, manifest.SecretMask))...)
 			}
 			for i, c := range cfg.Checks {
-				out = append(out, faults("checks", "check", i, c.Name, check.Validate(&c))...)
+				out = append(out, toValidationErrors("checks", "check", i, c.Name, check.Validate(&c))...)
 			}
 			out = append(out, alert.UnknownKinds(cfg.AlertConfig())...)
-			return append(out, unknownZones(cfg)...)
+			return append(out, checkTimeZones(cfg)...)
 		},
 	}
 }
 
-// sealMasked makes a masked secret look sealed, so that a driver does not check its format.
-func sealMasked(settings map[string]string) map[string]string {
+// markMaskedSecretSealed returns settings in which a masked secret looks encrypted, so that the
+// driver does not check its format. The argument is not modified.
+func markMaskedSecretSealed(settings map[string]string) map[string]string {
 	if settings["secret"] == manifest.SecretMask {
 		settings = maps.Clone(settings)
 		settings["secret"] = entry.SealedPrefix
@@ -95,13 +102,16 @@ func sealMasked(settings map[string]string) map[string]string {
 	return settings
 }
 
-// unknownZones returns an error for each window whose time zone this process does not know. The
+// checkTimeZones returns an error for each window whose time zone this process does not know. The
 // state machine cannot check that, because witnesses can have different time zone data.
-func unknownZones(cfg *witness.Config) (out []host.ValidationError) {
+func checkTimeZones(cfg *witness.Config) (out []host.ValidationError) {
 	check := func(pathFormat string, index int, windows []string) {
 		for i, text := range windows {
 			if err := calendar.CheckZone(text); err != nil {
-				out = append(out, host.ValidationError{Path: fmt.Sprintf(pathFormat+"[%d]", index, i), Msg: err.Error()})
+				out = append(out, host.ValidationError{
+					Path: fmt.Sprintf(pathFormat+"[%d]", index, i),
+					Msg:  err.Error(),
+				})
 			}
 		}
 	}
@@ -124,21 +134,24 @@ func unknownZones(cfg *witness.Config) (out []host.ValidationError) {
 	return out
 }
 
-// ValidateOffline returns every fault in the settings of a device that can be found without a witness. Files
-// that a driver reads are there, and whether devices may be at a witness itself is its own setting.
+// ValidateOffline returns every error in the settings of a device that can be found without a
+// witness. It skips the files that a driver reads, because they are on the witnesses. It allows
+// local addresses, because each witness has its own setting for those.
 func ValidateOffline(d host.Device) error {
 	d.Settings = options.WithoutFiles(d.Settings)
 	return (&fence.Fencer{Drivers: All("", nil), AllowLocal: true}).CheckSettings(d)
 }
 
-// faults makes one of each line of an error: see errors.Join.
-func faults(list, what string, i int, name string, err error) (out []host.ValidationError) {
+// toValidationErrors returns one validation error for each line of err, because errors.Join puts
+// each error on its own line. The errors refer to the settings of element i of the named
+// configuration list.
+func toValidationErrors(list, kind string, i int, name string, err error) (out []host.ValidationError) {
 	if err == nil {
 		return nil
 	}
 	for text := range strings.SplitSeq(err.Error(), "\n") {
 		path := fmt.Sprintf("%s[%d].settings", list, i)
-		out = append(out, host.ValidationError{Path: path, Msg: fmt.Sprintf("%s %q: %s", what, name, text)})
+		out = append(out, host.ValidationError{Path: path, Msg: fmt.Sprintf("%s %q: %s", kind, name, text)})
 	}
 	return out
 }
