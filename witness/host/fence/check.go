@@ -14,33 +14,39 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
-// HostCheck is what this witness found out about the fence devices of a host.
+// HostCheck is the result of checking the fence devices of one host from this witness.
 type HostCheck struct {
 	Host    string
-	State   fencing.PowerState // of the host, as far as its devices agree
-	Devices []DeviceCheck      // in the order of the levels
+	State   fencing.PowerState // State is the power state of the host, as far as its devices agree.
+	Devices []DeviceCheck      // Devices is ordered by fencing level.
 }
 
-// DeviceCheck is one device's part of it.
+// DeviceCheck is the result of checking one fence device.
 type DeviceCheck struct {
-	Device     string // as declared
-	Level      int
-	Ready      bool
-	Passive    bool // switches nothing by itself: a person, or a watchdog in the machine
-	State      fencing.PowerState
-	Raw        string
-	Identity   string   // what answered: its model, serial number and the like, as far as it tells
-	Errors     []string // each keeps it from being ready
-	Definitive bool     // the device itself says so: to look again would be for nothing
+	Device   string // Device is the configured name of the device.
+	Level    int
+	Ready    bool
+	Passive  bool // Passive is true for a manual or watchdog device, which cannot switch the power.
+	State    fencing.PowerState
+	Raw      string
+	Identity string   // Identity is the model, serial number and similar data that the device reports.
+	Errors   []string // Errors lists the reasons why the device is not ready.
+	// Definitive is true if the device itself reported the error, so that a second check would be
+	// pointless.
+	Definitive bool
 	Warnings   []string
-	Duration   time.Duration // of the whole host: devices are asked at the same time
+	// Duration is the time for the whole host, because its devices are queried in parallel.
+	Duration time.Duration
 
-	ConfirmedOn bool   // it says on, and so does the host itself
-	WrongReason string // it says off, and the host is alive: why it does not count, whatever Ready says
+	ConfirmedOn bool // ConfirmedOn is true if the device reports On and the host shows signs of life.
+	// WrongReason is set if the device reports Off while the host is alive. Such a device cannot be
+	// trusted, even if Ready is true.
+	WrongReason string
 }
 
-// Check asks every fence device of a host whether it could power it off now:
-// everything that a power-off does but the command. It changes nothing.
+// Check tests whether each fence device of the named host could power it off now. It performs every
+// step of a power-off except the command, and compares the readings with the host's signs of life.
+// It returns an error only if the host is not configured.
 func (f *Fencer) Check(ctx context.Context, s *witness.State, name string) (HostCheck, error) {
 	spec := s.Config.Host(name)
 	if spec == nil {
@@ -50,34 +56,36 @@ func (f *Fencer) Check(ctx context.Context, s *witness.State, name string) (Host
 		}
 	}
 	began := time.Now()
-	levels := f.host(s.Config, spec)
+	opened := f.openHost(s.Config, spec)
 	var passive []bool
-	for _, level := range levels.Levels {
+	for _, level := range opened.Levels {
 		for _, dev := range level {
-			_, is := dev.(fencing.PassiveDevice)
-			passive = append(passive, is)
+			_, isPassive := dev.(fencing.PassiveDevice)
+			passive = append(passive, isPassive)
 		}
 	}
-	res := fencing.Check(f.reach(ctx), levels, f.Timing)
+	res := fencing.Check(f.restrictAddresses(ctx), opened, f.Timing)
 	out := HostCheck{Host: name, State: res.State, Devices: make([]DeviceCheck, len(res.Devices))}
-	steps := stepsOf(spec)
+	steps := sortedSteps(spec)
 	for i := range res.Devices {
-		out.Devices[i] = judged(s.Config, steps[i], &res.Devices[i])
-		f.readings.recordCheck(keyOf(s.Config, name, steps[i].Device), res.Devices[i].Reading)
+		out.Devices[i] = evaluateDeviceState(s.Config, steps[i], &res.Devices[i])
+		f.readings.recordCheck(newDeviceKey(s.Config, name, steps[i].Device), res.Devices[i].Reading)
 		out.Devices[i].Duration = time.Since(began)
 		if passive[i] {
-			out.Devices[i].Passive, out.Devices[i].Ready = true, false
+			out.Devices[i].Passive = true
+			out.Devices[i].Ready = false
 		}
 	}
-	f.compare(ctx, s, &out, func() bool {
-		again := fencing.Check(f.reach(ctx), levels, f.Timing)
+	stillOff := func() bool {
+		again := fencing.Check(f.restrictAddresses(ctx), opened, f.Timing)
 		for i := range again.Devices {
 			if out.Devices[i].State == fencing.PowerOff && again.Devices[i].Reading.State != fencing.PowerOff {
 				return false
 			}
 		}
 		return true
-	})
+	}
+	f.compareWithLiveness(ctx, s, &out, stillOff)
 	return out, nil
 }
 
@@ -86,50 +94,62 @@ func (c *HostCheck) hasOff() bool {
 	return slices.ContainsFunc(c.Devices, func(d DeviceCheck) bool { return d.State == fencing.PowerOff })
 }
 
-func judged(cfg *witness.Config, step host.FenceStep, d *fencing.DeviceState) DeviceCheck {
-	out := DeviceCheck{Device: step.Device, Level: step.Level, State: d.Reading.State, Raw: d.Reading.Raw, Identity: d.Reading.Identity}
-	if d.Readiness != nil {
-		out.Errors = append(out.Errors, d.Readiness.Errors...)
-		out.Warnings = append(out.Warnings, d.Readiness.Warnings...)
+// evaluateDeviceState converts the driver's result for one device into a DeviceCheck. The device is
+// ready if it responded without errors, reported a known power state, and does not belong to
+// another host.
+func evaluateDeviceState(cfg *witness.Config, step host.FenceStep, state *fencing.DeviceState) DeviceCheck {
+	out := DeviceCheck{
+		Device:   step.Device,
+		Level:    step.Level,
+		State:    state.Reading.State,
+		Raw:      state.Reading.Raw,
+		Identity: state.Reading.Identity,
 	}
-	if fault := misnamed(cfg, step.Device, d); fault != "" {
-		out.Errors = append(out.Errors, fault)
+	if state.Readiness != nil {
+		out.Errors = append(out.Errors, state.Readiness.Errors...)
+		out.Warnings = append(out.Warnings, state.Readiness.Warnings...)
 	}
-	out.Definitive = d.Permanent || d.Error == "" && len(out.Errors) > 0
+	if err := checkReportedHostName(cfg, step.Device, state); err != nil {
+		out.Errors = append(out.Errors, err.Error())
+	}
+	out.Definitive = state.Permanent || state.Error == "" && len(out.Errors) > 0
 	switch {
 	case len(out.Errors) > 0:
-	case d.Error != "":
-		out.Errors = append(out.Errors, d.Error)
-	case d.Reading.State == fencing.PowerUnknown || d.Reading.State == "":
+	case state.Error != "":
+		out.Errors = append(out.Errors, state.Error)
+	case state.Reading.State == fencing.PowerUnknown || state.Reading.State == "":
 		out.Errors = append(out.Errors,
-			fmt.Sprintf("the device reports the unknown power state %q, so a power-off could not be confirmed", d.Reading.Raw))
+			fmt.Sprintf("the device reports the unknown power state %q, so a power-off could not be confirmed",
+				state.Reading.Raw))
 	}
 	out.Ready = len(out.Errors) == 0
 	return out
 }
 
-// CheckDevices asks fence devices as a configuration declares them, whether it holds or not. It changes nothing on them.
-// Those that switch nothing by themselves are absent.
+// CheckDevices checks the named fence devices with their settings in cfg, which need not be the
+// applied configuration. It sends no power command. The result is keyed by device name and omits
+// passive devices.
 func (f *Fencer) CheckDevices(ctx context.Context, cfg *witness.Config, names []string) map[string]DeviceCheck {
 	cfg = cfg.Indexed()
-	found := map[string]DeviceCheck{}
+	results := map[string]DeviceCheck{}
 	var mu sync.Mutex
 	var wg panics.Group
-	turn := make(chan struct{}, checkParallel)
+	slots := make(chan struct{}, maxParallelChecks)
 	for _, name := range names {
-		dev := f.open(cfg, name)
+		dev := f.openDevice(cfg, name)
 		if _, passive := dev.(fencing.PassiveDevice); passive {
 			continue
 		}
 		wg.Go(func() {
-			turn <- struct{}{}
-			defer func() { <-turn }()
-			state := fencing.Check(f.reach(ctx), fencing.Host{Name: name, Levels: []fencing.Level{{dev}}}, f.Timing)
+			slots <- struct{}{}
+			defer func() { <-slots }()
+			state := fencing.Check(f.restrictAddresses(ctx), fencing.Host{Name: name, Levels: []fencing.Level{{dev}}},
+				f.Timing)
 			mu.Lock()
 			defer mu.Unlock()
-			found[name] = judged(cfg, host.FenceStep{Device: name, Level: 1}, &state.Devices[0])
+			results[name] = evaluateDeviceState(cfg, host.FenceStep{Device: name, Level: 1}, &state.Devices[0])
 		})
 	}
 	wg.Wait()
-	return found
+	return results
 }

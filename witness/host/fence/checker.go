@@ -16,63 +16,84 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
-// CheckTiming says how often devices are looked at.
+// CheckTiming configures how often the [Checker] checks fence devices.
 type CheckTiming struct {
-	Interval      time.Duration // between two checks of a host, give or take a fifth; default 5 min
-	RetryInterval time.Duration // after a failed one, and after a power action; default 15 s
-	Timeout       time.Duration // for one host; default 15 s
+	// Interval is the time between two checks of a host, with a jitter of 20%. The default is 5
+	// min.
+	Interval time.Duration
+	// RetryInterval is the delay after a failed check or a power action. The default is 15 s, or
+	// Interval if that is shorter.
+	RetryInterval time.Duration
+	Timeout       time.Duration // Timeout limits the check of one host. The default is 15 s.
 }
 
 const (
-	checkParallel = 8 // hosts at a time
-	proposeMax    = 5 * time.Second
-	firstSpread   = 30 * time.Second
-	soon          = 2 * time.Second // within which a witness follows the news of another one
+	maxParallelChecks = 8 // maxParallelChecks is the number of checks that may run at the same time.
+	proposeTimeout    = 5 * time.Second
+	// maxInitialDelay is the longest period over which the first checks of the hosts are spread.
+	maxInitialDelay = 30 * time.Second
+	// maxFollowUpDelay is the time within which a host is checked after a relevant change, such as
+	// a new report from another witness.
+	maxFollowUpDelay = 2 * time.Second
 )
 
-// Checker looks at the fence devices of every host again and again, so that a
-// path that is broken is known before it is needed. It reports edges only. That a
-// device is silent is reported when it was seen twice, since BMCs restart, too; a
-// refused login at once. What one witness finds makes the others look as well.
+// Checker periodically checks the fence devices of every host, so that a broken device is known
+// before it is needed. It writes only changes to the Raft log.
+//
+// An unreachable device is reported after two failed checks, because BMCs restart occasionally. A
+// definitive error, such as a rejected login, is reported at once. A report from one witness makes
+// the other witnesses check the host too.
 type Checker struct {
 	Node   witness.Node
 	Fencer *Fencer
 	Timing CheckTiming
 	Log    *slog.Logger
 
-	mu     sync.Mutex
-	failed map[string]bool          // host and device → the last check failed
-	warned map[string][]string      // host → warnings of the latest check
-	heard  map[string]uint64        // each host with fence devices → the last report of another witness that was followed
-	turns  timerqueue.Queue[string] // of those that are not busy
-	busy   map[string]bool
-	seen   *witness.State // at the last pick
-	wg     panics.Jobs
+	mu sync.Mutex
+	// lastCheckFailed is keyed by the host name and the device name, joined with a NUL byte.
+	lastCheckFailed map[string]bool
+	warnings        map[string][]string // warnings maps each host to the warnings from its latest check.
+	// lastReportIndex has an entry for every host with fence devices. The value is the log index up
+	// to which the reports of other witnesses have been handled.
+	lastReportIndex map[string]uint64
+	// queue holds the time of the next check for each host that is not busy.
+	queue timerqueue.Queue[string]
+	// busy is the set of hosts that are being checked.
+	busy      map[string]bool
+	lastState *witness.State // lastState is the state at the previous call of takeDueHosts.
+	wg        panics.Jobs
 
-	// seemsOff has the hosts whose device reported Off while no member on them was in touch.
+	// seemsOff is the set of hosts whose device reported Off while none of their members was
+	// connected to the witnesses.
 	seemsOff map[string]bool
 }
 
-func (c *Checker) defaults() {
+// initDefaults replaces unset timings with their defaults and initializes the internal state.
+func (c *Checker) initDefaults() {
 	c.Timing.Interval = cmp.Or(max(c.Timing.Interval, 0), 5*time.Minute)
-	c.Timing.RetryInterval = cmp.Or(max(c.Timing.RetryInterval, 0), min(15*time.Second, c.Timing.Interval))
+	if c.Timing.RetryInterval <= 0 {
+		c.Timing.RetryInterval = min(15*time.Second, c.Timing.Interval)
+	}
 	c.Timing.Timeout = cmp.Or(max(c.Timing.Timeout, 0), 15*time.Second)
-	c.failed, c.heard, c.busy = map[string]bool{}, map[string]uint64{}, map[string]bool{}
+	c.lastCheckFailed = map[string]bool{}
+	c.lastReportIndex = map[string]uint64{}
+	c.busy = map[string]bool{}
 	c.seemsOff = map[string]bool{}
-	c.seen = witness.New()
+	c.lastState = witness.New()
 }
 
-// Run checks until ctx ends, and returns after every check it started ended.
+// Run checks the devices until ctx ends, and returns after all running checks have finished. It
+// also watches the devices of primaries that seem to be down.
 func (c *Checker) Run(ctx context.Context) error {
-	c.defaults()
+	c.initDefaults()
 	defer c.wg.Wait()
-	c.wg.Go(func() { (&suspects{node: c.Node, fencer: c.Fencer}).run(ctx) })
+	c.wg.Go(func() { (&suspectWatcher{node: c.Node, fencer: c.Fencer}).run(ctx) })
 	ticker := time.NewTicker(min(time.Second, c.Timing.RetryInterval))
 	defer ticker.Stop()
 	return panics.Restart(ctx, func() error {
 		for {
-			for _, host := range c.pick(c.Node.State()) {
-				c.wg.Loop(ctx, func() { c.check(ctx, host) })
+			for _, host := range c.takeDueHosts(c.Node.State()) {
+				c.wg.Loop(ctx, func() { c.checkHost(ctx, host) })
 			}
 			select {
 			case <-ctx.Done():
@@ -83,59 +104,72 @@ func (c *Checker) Run(ctx context.Context) error {
 	})
 }
 
-// ReportTest reports what a test found that a person asked for: it outweighs an older
-// power-off that failed, since they may have mended the device.
+// ReportTest writes the result of a check that an operator requested to the Raft log. Unlike a
+// routine check, a successful test overrides an earlier failed power-off, because the operator may
+// have repaired the device. A failure that may be transient is not reported, but schedules a second
+// check.
 func (c *Checker) ReportTest(ctx context.Context, res *HostCheck) {
 	var items []host.Observation
 	for i := range res.Devices {
-		d := &res.Devices[i]
-		if !d.Passive && !d.Ready && !d.Definitive {
-			c.lookAgain(res.Host, d.Device)
-		}
-		if d.Passive || !d.Ready && !d.Definitive {
+		device := &res.Devices[i]
+		if device.Passive {
 			continue
 		}
-		for _, p := range c.Node.State().Host(res.Host).FencePaths {
-			if p.Device == d.Device && p.Witness == c.Node.Name() && p.Ready != d.Ready {
+		if !device.Ready && !device.Definitive {
+			c.scheduleRecheck(res.Host, device.Device)
+			continue
+		}
+		for _, path := range c.Node.State().Host(res.Host).FencePaths {
+			if path.Device == device.Device && path.Witness == c.Node.Name() && path.Ready != device.Ready {
 				items = append(items, host.Observation{
-					Host: res.Host, Kind: host.SignalFence, Device: d.Device, Down: !d.Ready, FromAttempt: p.FromAttempt, Detail: strings.Join(d.Errors, "; "),
+					Host:        res.Host,
+					Kind:        host.SignalFence,
+					Device:      device.Device,
+					Down:        !device.Ready,
+					FromAttempt: path.FromAttempt,
+					Detail:      strings.Join(device.Errors, "; "),
 				})
 			}
 		}
 	}
-	seen, _ := c.power(res)
-	c.report(ctx, append(items, seen...))
+	trustItems, _ := c.trustObservations(res)
+	c.proposeObservations(ctx, append(items, trustItems...))
 }
 
-// lookAgain counts the silence that a test met as the first of the two, and brings the second look forward.
-func (c *Checker) lookAgain(host, device string) {
+// scheduleRecheck counts a failed test as the first of the two failures that a report requires, and
+// schedules the second check within RetryInterval.
+func (c *Checker) scheduleRecheck(host, device string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	again := time.Now().Add(c.Timing.RetryInterval)
-	if _, known := c.heard[host]; known {
-		c.failed[host+"\x00"+device] = true
-		c.hurry(host, again)
+	due := time.Now().Add(c.Timing.RetryInterval)
+	if _, known := c.lastReportIndex[host]; known {
+		c.lastCheckFailed[host+"\x00"+device] = true
+		c.scheduleCheckBy(host, due)
 	}
 }
 
-func (c *Checker) check(ctx context.Context, host string) {
-	cctx, cancel := context.WithTimeout(ctx, c.Timing.Timeout)
+// checkHost checks the devices of one host, reports changes, and schedules the next check. The next
+// check comes after RetryInterval instead of Interval if the report failed, a failure needs
+// confirmation, or a device seems to control another machine.
+func (c *Checker) checkHost(ctx context.Context, host string) {
+	checkCtx, cancel := context.WithTimeout(ctx, c.Timing.Timeout)
 	wasInTouch := hasMemberInTouch(c.Node.State(), host)
-	res, err := c.Fencer.Check(cctx, c.Node.State(), host)
+	res, err := c.Fencer.Check(checkCtx, c.Node.State(), host)
 	cancel()
 	next := c.Timing.Interval*4/5 + rand.N(max(c.Timing.Interval*2/5, 1))
 	if err == nil && ctx.Err() == nil {
-		c.remember(&res)
-		items, again := c.edges(&res)
-		seen, wrong := c.power(&res)
-		if !c.report(ctx, append(items, seen...)) || again || wrong {
+		c.recordWarnings(&res)
+		items, needsRecheck := c.changedPaths(&res)
+		trustItems, hasWrongDevice := c.trustObservations(&res)
+		reported := c.proposeObservations(ctx, append(items, trustItems...))
+		if !reported || needsRecheck || hasWrongDevice {
 			next = c.Timing.RetryInterval
 		}
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	delete(c.busy, host)
-	c.schedule(host, time.Now().Add(next))
+	c.rescheduleCheck(host, time.Now().Add(next))
 	if err == nil && res.hasOff() && !wasInTouch {
 		c.seemsOff[host] = true
 	} else {
@@ -143,80 +177,85 @@ func (c *Checker) check(ctx context.Context, host string) {
 	}
 }
 
-// remember keeps the warnings of a check, and logs those that are new: they are
-// this witness's own view, and no matter for the log of all.
-func (c *Checker) remember(res *HostCheck) {
-	var now []string
+// recordWarnings stores the warnings of a check and logs the new ones. Warnings are local to this
+// witness and are not written to the Raft log.
+func (c *Checker) recordWarnings(res *HostCheck) {
+	var current []string
 	for i := range res.Devices {
 		for _, text := range res.Devices[i].Warnings {
-			now = append(now, res.Devices[i].Device+": "+text)
+			current = append(current, res.Devices[i].Device+": "+text)
 		}
 	}
 	c.mu.Lock()
-	before := c.warned[res.Host]
-	if c.warned == nil {
-		c.warned = map[string][]string{}
+	previous := c.warnings[res.Host]
+	if c.warnings == nil {
+		c.warnings = map[string][]string{}
 	}
-	c.warned[res.Host] = now
+	c.warnings[res.Host] = current
 	c.mu.Unlock()
-	for _, text := range now {
-		if !slices.Contains(before, text) {
+	for _, text := range current {
+		if !slices.Contains(previous, text) {
 			c.Log.Warn("fence device check returned a warning", "host", res.Host, "warning", text)
 		}
 	}
 }
 
-// Warnings returns what deserves attention of a host's devices, as this witness
-// last saw them: a certificate that expires, a clock that is wrong, a password
-// that anybody on the path can read.
+// Warnings returns the warnings from this witness's latest check of the host's devices. Examples
+// are an expiring certificate, a wrong clock, and a password that is sent unencrypted.
 func (c *Checker) Warnings(host string) []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.warned[host]
+	return c.warnings[host]
 }
 
-// edges compares a check with what the state says this witness knows. again
-// says that a failure has to be seen once more before it counts.
-func (c *Checker) edges(res *HostCheck) (items []host.Observation, again bool) {
-	known, tried := map[string]bool{}, map[string]bool{}
+// changedPaths returns an observation for each device whose readiness differs from this witness's
+// last report in the replicated state. needsRecheck is true if a failure was withheld because it
+// must be seen twice. A routine check never overrides a failure in a real power-off.
+func (c *Checker) changedPaths(res *HostCheck) (items []host.Observation, needsRecheck bool) {
+	reportedReady := map[string]bool{}
+	failedInAttempt := map[string]bool{}
 	for _, p := range c.Node.State().Host(res.Host).FencePaths {
 		if p.Witness == c.Node.Name() {
-			known[p.Device], tried[p.Device] = p.Ready, p.FromAttempt
+			reportedReady[p.Device] = p.Ready
+			failedInAttempt[p.Device] = p.FromAttempt
 		}
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for i := range res.Devices {
-		d := &res.Devices[i]
-		key := res.Host + "\x00" + d.Device
-		detail := strings.Join(d.Errors, "; ")
-		if d.Passive {
+		device := &res.Devices[i]
+		key := res.Host + "\x00" + device.Device
+		detail := strings.Join(device.Errors, "; ")
+		if device.Passive {
 			detail = host.PathPassive
-			c.failed[key] = true // it is not expected to become ready: no second look
+			// A passive device never becomes ready, so it needs no second check.
+			c.lastCheckFailed[key] = true
 		}
-		before, reported := known[d.Device]
-		twice := c.failed[key]
-		c.failed[key] = !d.Ready
+		wasReady, reported := reportedReady[device.Device]
+		failedBefore := c.lastCheckFailed[key]
+		c.lastCheckFailed[key] = !device.Ready
 		switch {
-		case reported && (before == d.Ready || tried[d.Device]):
-		case !d.Ready && !twice && !d.Definitive:
-			again = true
+		case reported && (wasReady == device.Ready || failedInAttempt[device.Device]):
+		case !device.Ready && !failedBefore && !device.Definitive:
+			needsRecheck = true
 		default:
 			items = append(items, host.Observation{
-				Host: res.Host, Kind: host.SignalFence, Device: d.Device, Down: !d.Ready, Detail: detail,
+				Host: res.Host, Kind: host.SignalFence, Device: device.Device, Down: !device.Ready, Detail: detail,
 			})
 		}
 	}
-	return items, again
+	return items, needsRecheck
 }
 
-func (c *Checker) report(ctx context.Context, items []host.Observation) bool {
+// proposeObservations writes the observations to the Raft log and reports whether that succeeded.
+// It returns true if there are none.
+func (c *Checker) proposeObservations(ctx context.Context, items []host.Observation) bool {
 	if len(items) == 0 {
 		return true
 	}
-	pctx, cancel := context.WithTimeout(ctx, proposeMax)
+	proposeCtx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
-	_, err := c.Node.Propose(pctx, host.Observe{Witness: c.Node.Name(), Items: items})
+	_, err := c.Node.Propose(proposeCtx, host.Observe{Witness: c.Node.Name(), Items: items})
 	if err != nil {
 		c.Log.Debug("cannot record the result of a fence device check", "host", items[0].Host, "err", err)
 	}

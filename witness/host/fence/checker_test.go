@@ -21,20 +21,20 @@ import (
 	"github.com/quorate/quorate/witness/leader"
 )
 
-// bmc is a device whose answers a test sets.
+// bmc is a fake fence device whose responses a test controls.
 type bmc struct {
 	mu    sync.Mutex
 	state fencing.PowerState
 	fault string
 
-	warning   string
-	permanent bool // the fault is one that no retry cures
-	refuses   bool // it answers questions, and takes no order
-	hangs     bool
-	checks    int
-	turned    time.Time
-	booted    time.Time // of the BMC; zero if it does not report that
-	orders    []string
+	warning         string
+	permanent       bool // permanent makes the fault a fencing.ErrPermanent.
+	refusesCommands bool // refusesCommands rejects power commands, while queries still succeed.
+	hangs           bool
+	checks          int
+	switchedAt      time.Time
+	booted          time.Time // booted is the boot time of the BMC, or zero if the BMC reports none.
+	commands        []string
 }
 
 func (b *bmc) set(edit func(*bmc)) {
@@ -43,24 +43,28 @@ func (b *bmc) set(edit func(*bmc)) {
 	edit(b)
 }
 
-func (b *bmc) count() int {
+func (b *bmc) checkCount() int {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.checks
 }
 
-// done is what was ordered. An order that is repeated counts once: a successor gives it again.
-func (b *bmc) done() string {
+// receivedCommands returns the power commands so far, separated by spaces. A repeated command
+// counts once, because a new executor sends it again.
+func (b *bmc) receivedCommands() string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return strings.Join(slices.Compact(slices.Clone(b.orders)), " ")
+	return strings.Join(slices.Compact(slices.Clone(b.commands)), " ")
 }
 
 func (b *bmc) Name() string { return "bmc" }
 
 func (b *bmc) Read(ctx context.Context) (fencing.Reading, error) {
 	b.mu.Lock()
-	state, hangs, fault, permanent := b.state, b.hangs, b.fault, b.permanent
+	state := b.state
+	hangs := b.hangs
+	fault := b.fault
+	permanent := b.permanent
 	booted := b.booted
 	b.mu.Unlock()
 	switch {
@@ -72,24 +76,32 @@ func (b *bmc) Read(ctx context.Context) (fencing.Reading, error) {
 	case fault != "":
 		return fencing.Reading{}, errors.New(fault)
 	}
-	return fencing.Reading{State: state, Raw: string(state), At: time.Now(), OffEvidence: fencing.EvidenceObservedOff, BootTime: booted}, nil
+	return fencing.Reading{
+		State:       state,
+		Raw:         string(state),
+		At:          time.Now(),
+		OffEvidence: fencing.EvidenceObservedOff,
+		BootTime:    booted,
+	}, nil
 }
 
-func (b *bmc) command(ctx context.Context, to fencing.PowerState) error {
+func (b *bmc) receiveCommand(ctx context.Context, to fencing.PowerState) error {
 	if _, err := b.Read(ctx); err != nil {
 		return err
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.refuses {
+	if b.refusesCommands {
 		return fmt.Errorf("%w: 403 this user may not reset the machine", fencing.ErrPermanent)
 	}
-	b.orders, b.state, b.turned = append(b.orders, string(to)), to, time.Now()
+	b.commands = append(b.commands, string(to))
+	b.state = to
+	b.switchedAt = time.Now()
 	return nil
 }
 
-func (b *bmc) Off(ctx context.Context) error { return b.command(ctx, fencing.PowerOff) }
-func (b *bmc) On(ctx context.Context) error  { return b.command(ctx, fencing.PowerOn) }
+func (b *bmc) Off(ctx context.Context) error { return b.receiveCommand(ctx, fencing.PowerOff) }
+func (b *bmc) On(ctx context.Context) error  { return b.receiveCommand(ctx, fencing.PowerOn) }
 func (b *bmc) Close(context.Context) error   { return nil }
 func (b *bmc) String() string                { return "bmc" }
 
@@ -109,47 +121,52 @@ func (b *bmc) Check(ctx context.Context) (fencing.Readiness, error) {
 	return out, err
 }
 
-func fencer(b *bmc) *Fencer {
-	return &Fencer{Drivers: map[string]Driver{"fake": func(map[string]string) (fencing.Device, error) { return b, nil }}}
+// newFencer returns a Fencer that opens b for every device with the driver "fake".
+func newFencer(b *bmc) *Fencer {
+	return &Fencer{
+		Drivers: map[string]Driver{"fake": func(map[string]string) (fencing.Device, error) { return b, nil }},
+	}
 }
 
-// newCluster is three witnesses. w1 leads, and hears none of the others until a test says so.
+// newCluster returns three witnesses. w1 is the leader, and considers no other witness alive until
+// the test changes that.
 func newCluster() *memlog.Node {
 	c := memlog.New("w1", "w2", "w3")
 	c.SetAlive()
 	return c
 }
 
-// run starts the loop of a witness and returns what ends it before the test does.
-func run(t *testing.T, n witness.Node, e leader.Executor) (stop func()) {
+// startLeaderLoop starts the leader loop of a witness, and returns a function that stops it before
+// the test ends.
+func startLeaderLoop(t *testing.T, n witness.Node, e leader.Executor) (stop func()) {
 	return memlog.Go(t, (&leader.Loop{Node: n, Executor: e, Log: slog.New(slog.DiscardHandler)}).Run)
 }
 
-// check starts the checks of a witness.
-func check(t *testing.T, n witness.Node, f *Fencer) (c *Checker, stop func()) {
+// startChecker starts the periodic device checks of a witness.
+func startChecker(t *testing.T, n witness.Node, f *Fencer) (c *Checker, stop func()) {
 	c = &Checker{Node: n, Fencer: f, Log: slog.New(slog.DiscardHandler)}
 	return c, memlog.Go(t, c.Run)
 }
 
-func TestOnlyEdgesAreRecorded(t *testing.T) {
+func TestOnlyChangesAreRecorded(t *testing.T) {
 	memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
 		b := &bmc{state: fencing.PowerOn}
 		n := c.Witness("w2")
-		check(t, n, fencer(b))
+		startChecker(t, n, newFencer(b))
 		time.Sleep(10 * time.Minute)
 		if ready, _ := n.State().FenceReadiness("h1", "w2"); ready != host.ReadyYes {
 			t.Fatalf("h1 from w2: %s, paths %+v", ready, n.State().Host("h1").FencePaths)
 		}
-		index, checks := n.State().Index, b.count()
+		index, checks := n.State().Index, b.checkCount()
 		time.Sleep(2 * time.Hour)
 		if n.State().Index != index {
 			t.Errorf("two quiet hours wrote %d entries", n.State().Index-index)
 		}
-		if more := b.count() - checks; more < 3*20 || more > 3*31 {
+		if more := b.checkCount() - checks; more < 3*20 || more > 3*31 {
 			t.Errorf("%d checks of three hosts in two hours: want one in about five minutes each", more)
 		}
 
-		// A BMC that restarts is no news; one that stays away is, once.
+		// A BMC that keeps failing is reported exactly once for each host.
 		b.set(func(b *bmc) { b.fault = "401 the password was changed" })
 		time.Sleep(20 * time.Minute)
 		h := n.State().Host("h1")
@@ -157,7 +174,8 @@ func TestOnlyEdgesAreRecorded(t *testing.T) {
 			t.Errorf("paths %+v", h.FencePaths)
 		}
 		if !n.State().NoWitnessCanFence("h1") || n.State().Index != index+3 {
-			t.Errorf("unfenceable %v, %d entries for three hosts", n.State().NoWitnessCanFence("h1"), n.State().Index-index)
+			t.Errorf("unfenceable %v, %d entries for three hosts",
+				n.State().NoWitnessCanFence("h1"), n.State().Index-index)
 		}
 		alerts := 0
 		for _, ev := range n.State().Events(0) {
@@ -171,16 +189,16 @@ func TestOnlyEdgesAreRecorded(t *testing.T) {
 	})
 }
 
-func TestOneFailureIsNoNews(t *testing.T) {
+func TestSingleFailureIsNotReported(t *testing.T) {
 	memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
 		b := &bmc{state: fencing.PowerOn}
-		check(t, c, fencer(b))
+		startChecker(t, c, newFencer(b))
 		time.Sleep(10 * time.Minute)
 		index := c.State().Index
 		b.set(func(b *bmc) { b.fault = "connection refused" })
-		for before := b.count(); b.count() < before+3; {
-			time.Sleep(time.Second) // each host fails once; it is looked at again 15 s later
-			if b.count() > before {
+		for before := b.checkCount(); b.checkCount() < before+3; {
+			time.Sleep(time.Second) // Each host fails once, and is checked again 15 s later.
+			if b.checkCount() > before {
 				b.set(func(b *bmc) { b.fault = "" })
 			}
 		}
@@ -191,41 +209,44 @@ func TestOneFailureIsNoNews(t *testing.T) {
 	})
 }
 
-func TestAStateThatNobodyUnderstandsIsNotReady(t *testing.T) {
+func TestUnknownPowerStateIsNotReady(t *testing.T) {
 	memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
-		got, err := fencer(&bmc{state: fencing.PowerUnknown}).Check(t.Context(), c.State(), "h1")
+		got, err := newFencer(&bmc{state: fencing.PowerUnknown}).Check(t.Context(), c.State(), "h1")
 		if err != nil || got.Devices[0].Ready {
 			t.Errorf("%+v, %v", got, err)
 		}
-		if _, err := fencer(&bmc{}).Check(t.Context(), c.State(), "nosuch"); entry.ErrorCode(err) != entry.CodeNotFound {
+		if _, err := newFencer(&bmc{}).Check(t.Context(), c.State(), "nosuch"); entry.ErrorCode(err) !=
+			entry.CodeNotFound {
 			t.Errorf("no such host: %v", err)
 		}
-		// A silent BMC has its deadline.
+		// The check of an unresponsive BMC times out.
 		began := time.Now()
-		got, err = fencer(&bmc{hangs: true}).Check(t.Context(), c.State(), "h1")
+		got, err = newFencer(&bmc{hangs: true}).Check(t.Context(), c.State(), "h1")
 		if err != nil || got.Devices[0].Ready || time.Since(began) > 6*time.Second {
 			t.Errorf("%+v, %v after %s", got, err, time.Since(began))
 		}
 	})
 }
 
-// The witness that can reach the device does it, although another one leads.
-func TestTheWitnessThatCanDoesIt(t *testing.T) {
+// TestWitnessThatReachesTheDeviceExecutes checks that a follower executes the power-off if the
+// leader cannot reach the device.
+func TestWitnessThatReachesTheDeviceExecutes(t *testing.T) {
 	memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
 		c.SetAlive("w1", "w2")
 		machine := &bmc{state: fencing.PowerOn}
 		blind := &bmc{hangs: true}
 		n1, n2 := c, c.Witness("w2")
-		check(t, n1, fencer(blind))
-		check(t, n2, fencer(machine))
-		run(t, n1, fencer(blind))
-		run(t, n2, fencer(machine))
+		startChecker(t, n1, newFencer(blind))
+		startChecker(t, n2, newFencer(machine))
+		startLeaderLoop(t, n1, newFencer(blind))
+		startLeaderLoop(t, n2, newFencer(machine))
 		time.Sleep(15 * time.Minute)
 		began := time.Now()
 		c.ExpireLease(t, 1)
 		time.Sleep(3 * time.Second)
-		if c.DemoCluster().Primary != "" || machine.done() != "off" {
-			t.Fatalf("after %s: holder %q, orders %q", time.Since(began), c.DemoCluster().Primary, machine.done())
+		if c.DemoCluster().Primary != "" || machine.receivedCommands() != "off" {
+			t.Fatalf("after %s: holder %q, orders %q",
+				time.Since(began), c.DemoCluster().Primary, machine.receivedCommands())
 		}
 		for _, a := range n1.State().Actions() {
 			if a.ExecutedBy != "w2" {
@@ -235,13 +256,14 @@ func TestTheWitnessThatCanDoesIt(t *testing.T) {
 	})
 }
 
-// person is a device that switches nothing by itself.
-type person struct{ *bmc }
+// manualDevice is a passive device, which cannot switch the power.
+type manualDevice struct{ *bmc }
 
-func (person) Passive() {}
+func (manualDevice) Passive() {}
 
-// A last level that waits for a person is no fault, and no path of a witness.
-func TestAPersonIsNoPath(t *testing.T) {
+// TestManualDeviceIsNotAFencePath checks that a manual last level causes no event, and does not
+// make a host fenceable.
+func TestManualDeviceIsNotAFencePath(t *testing.T) {
 	memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
 		cfg := *c.State().Config
 		cfg.Devices = append(cfg.Devices, host.Device{Name: "door", Driver: "person"})
@@ -249,11 +271,11 @@ func TestAPersonIsNoPath(t *testing.T) {
 		cfg.Hosts[0].Fence = append(cfg.Hosts[0].Fence, host.FenceStep{Level: 2, Device: "door"})
 		c.Must(t, witness.Configure{Config: cfg})
 		b := &bmc{state: fencing.PowerOn}
-		f := fencer(b)
+		f := newFencer(b)
 		f.Drivers["person"] = func(map[string]string) (fencing.Device, error) {
-			return person{&bmc{state: fencing.PowerUnknown}}, nil
+			return manualDevice{&bmc{state: fencing.PowerUnknown}}, nil
 		}
-		check(t, c, f)
+		startChecker(t, c, f)
 		time.Sleep(20 * time.Minute)
 		if ready, level := c.State().FenceReadiness("h1", "w1"); ready != host.ReadyYes || level != 1 {
 			t.Errorf("%s, level %d", ready, level)
@@ -271,12 +293,11 @@ func TestAPersonIsNoPath(t *testing.T) {
 	})
 }
 
-// What deserves attention is kept for whoever asks this witness, and is no
-// entry of the log.
-func TestWarningsStayHere(t *testing.T) {
+// TestWarningsAreKeptLocally checks that the Checker returns the warnings of its latest check.
+func TestWarningsAreKeptLocally(t *testing.T) {
 	memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
 		b := &bmc{state: fencing.PowerOn, warning: "its certificate expires in 9 days"}
-		checker := &Checker{Node: c, Fencer: fencer(b), Log: slog.New(slog.DiscardHandler)}
+		checker := &Checker{Node: c, Fencer: newFencer(b), Log: slog.New(slog.DiscardHandler)}
 		if got := checker.Warnings("h1"); len(got) != 0 {
 			t.Errorf("before it has looked: %v", got)
 		}
@@ -293,36 +314,47 @@ func TestWarningsStayHere(t *testing.T) {
 	})
 }
 
-// More hosts than can be looked at in one interval.
+// TestEachOfManyHostsHasItsTurn checks that no host is starved if there are more hosts than can be
+// checked in one interval.
 func TestEachOfManyHostsHasItsTurn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cfg := witness.Config{Devices: []host.Device{{Name: "d", Driver: "x"}}}
 		for i := range 4000 {
-			cfg.Hosts = append(cfg.Hosts, host.Host{Name: fmt.Sprint(i), Addresses: []string{fmt.Sprintf("fd00::%x", i)}, Fence: []host.FenceStep{{Level: 1, Device: "d"}}})
+			cfg.Hosts = append(cfg.Hosts, host.Host{
+				Name:      fmt.Sprint(i),
+				Addresses: []string{fmt.Sprintf("fd00::%x", i)},
+				Fence:     []host.FenceStep{{Level: 1, Device: "d"}},
+			})
 		}
 		s, _, _ := witness.New().Apply(entry.Entry{Index: 1, Cmd: witness.Configure{Config: cfg}})
 		c, seen := &Checker{}, map[string]bool{}
-		c.defaults()
+		c.initDefaults()
 		for range 510 {
-			for _, host := range c.pick(s) {
+			for _, host := range c.takeDueHosts(s) {
 				seen[host] = true
 				delete(c.busy, host)
-				c.schedule(host, time.Now().Add(c.Timing.Interval))
+				c.rescheduleCheck(host, time.Now().Add(c.Timing.Interval))
 			}
 			time.Sleep(time.Second)
 		}
-		if n := testing.AllocsPerRun(5, func() { c.pick(s) }); len(seen) != 4000 || n > 10 {
+		if n := testing.AllocsPerRun(5, func() { c.takeDueHosts(s) }); len(seen) != 4000 || n > 10 {
 			t.Errorf("%d hosts were looked at, and a second takes %v allocations", len(seen), n)
 		}
 	})
 }
 
-// The outcomes and grades of package fencing go into the log as they are.
-func TestSameWords(t *testing.T) {
-	if got, want := fmt.Sprint([]fencing.Outcome{fencing.Confirmed, fencing.Refused, fencing.Unknown}), fmt.Sprint([]cluster.Outcome{cluster.OutcomeConfirmed, cluster.OutcomeRefused, cluster.OutcomeUnknown}); got != want {
+// TestOutcomesAndEvidenceKindsMatchTheLog checks that the strings of package fencing can be written
+// to the Raft log unchanged.
+func TestOutcomesAndEvidenceKindsMatchTheLog(t *testing.T) {
+	outcomes := []fencing.Outcome{fencing.Confirmed, fencing.Refused, fencing.Unknown}
+	loggedOutcomes := []cluster.Outcome{cluster.OutcomeConfirmed, cluster.OutcomeRefused, cluster.OutcomeUnknown}
+	if got, want := fmt.Sprint(outcomes), fmt.Sprint(loggedOutcomes); got != want {
 		t.Errorf("outcomes %s, in the log %s", got, want)
 	}
-	if got := fmt.Sprint([]fencing.EvidenceKind{fencing.EvidenceObservedOff, fencing.EvidenceFeedsOff, fencing.EvidenceSelfFenced, fencing.EvidenceUnknown}); got != fmt.Sprint(byDevices) {
-		t.Errorf("grades %s, in the log %s", got, byDevices)
+	kinds := []fencing.EvidenceKind{
+		fencing.EvidenceObservedOff, fencing.EvidenceFeedsOff, fencing.EvidenceSelfFenced, fencing.EvidenceUnknown,
+	}
+	if got := fmt.Sprint(kinds); got != fmt.Sprint(deviceEvidenceKinds) {
+		t.Errorf("grades %s, in the log %s", got, deviceEvidenceKinds)
 	}
 }

@@ -10,29 +10,32 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
-// host builds the levels of a host. A device that cannot be opened stays in
-// its level as one that proves nothing, so that the level fails for a reason.
-func (f *Fencer) host(cfg *witness.Config, spec *host.Host) fencing.Host {
-	steps := stepsOf(spec)
-	host := fencing.Host{Name: spec.Name}
+// openHost opens the fence devices of a host and groups them by fencing level. A device that cannot
+// be opened stays in its level as an unusable device, so that the level fails with an explanation.
+func (f *Fencer) openHost(cfg *witness.Config, spec *host.Host) fencing.Host {
+	steps := sortedSteps(spec)
+	opened := fencing.Host{Name: spec.Name}
 	for i, step := range steps {
 		if i == 0 || step.Level != steps[i-1].Level {
-			host.Levels = append(host.Levels, nil)
+			opened.Levels = append(opened.Levels, nil)
 		}
-		last := len(host.Levels) - 1
-		host.Levels[last] = append(host.Levels[last], f.open(cfg, step.Device))
+		last := len(opened.Levels) - 1
+		opened.Levels[last] = append(opened.Levels[last], f.openDevice(cfg, step.Device))
 	}
-	return host
+	return opened
 }
 
-func (f *Fencer) open(cfg *witness.Config, name string) fencing.Device {
+// openDevice decrypts the settings of the named device and opens it with its driver. On any error,
+// it returns an unusable device that reports the error when it is used.
+func (f *Fencer) openDevice(cfg *witness.Config, name string) fencing.Device {
 	spec := cfg.Device(name)
 	if spec == nil {
 		return fencing.NewUnusableDevice(name, fmt.Errorf("device %s is no longer configured", name))
 	}
 	driver := f.Drivers[spec.Driver]
 	if driver == nil {
-		return fencing.NewUnusableDevice(name, fmt.Errorf("this witness has no driver %q for device %s", spec.Driver, name))
+		return fencing.NewUnusableDevice(name,
+			fmt.Errorf("this witness has no driver %q for device %s", spec.Driver, name))
 	}
 	settings := spec.Settings
 	if f.DecryptSettings != nil {
@@ -48,8 +51,9 @@ func (f *Fencer) open(cfg *witness.Config, name string) fencing.Device {
 	return dev
 }
 
-// CheckSettings returns every fault in the settings of a declared device, as its driver finds them, without touching the
-// device. A driver that this witness does not have is a fault of the configuration, and told there.
+// CheckSettings returns every error that the driver finds in the settings of a device, without
+// contacting the device. Unless AllowLocal is set, it also rejects local addresses. It returns nil
+// for an unknown driver, which the validation of the configuration reports.
 func (f *Fencer) CheckSettings(d host.Device) error {
 	driver := f.Drivers[d.Driver]
 	if driver == nil {
@@ -59,7 +63,7 @@ func (f *Fencer) CheckSettings(d host.Device) error {
 	if f.DecryptSettings != nil {
 		var err error
 		if settings, err = f.DecryptSettings(d.Name, settings); err != nil {
-			return nil // a secret that was sealed before and cannot be opened here is told by the checks of devices
+			return nil // The periodic device checks report a secret that this witness cannot decrypt.
 		}
 	}
 	_, err := driver(settings)
@@ -67,15 +71,16 @@ func (f *Fencer) CheckSettings(d host.Device) error {
 		return err
 	}
 	for _, key := range []string{"url", "address", "option.ip", "option.ipaddr"} {
-		if fault := fencing.CheckAddress(settings[key]); fault != nil {
-			err = errors.Join(err, fmt.Errorf("%s: %w", key, fault))
+		if addressErr := fencing.CheckAddress(settings[key]); addressErr != nil {
+			err = errors.Join(err, fmt.Errorf("%s: %w", key, addressErr))
 		}
 	}
 	return err
 }
 
-// stepsOf returns the fence steps of a host in the order of their levels.
-func stepsOf(spec *host.Host) []host.FenceStep {
+// sortedSteps returns a copy of the host's fence steps, ordered by level. Results from package
+// fencing list the devices in the same order.
+func sortedSteps(spec *host.Host) []host.FenceStep {
 	steps := slices.Clone(spec.Fence)
 	slices.SortStableFunc(steps, func(a, b host.FenceStep) int { return a.Level - b.Level })
 	return steps

@@ -1,9 +1,10 @@
-// Package fence is where the declared hosts meet their fence devices. The [Fencer] carries out a power
-// action and says what it has proven; the [Checker] asks the devices long before they are needed.
+// Package fence operates the fence devices of the configured hosts. The [Fencer] executes a power
+// action and reports whether it was confirmed. The [Checker] tests the devices before they are
+// needed.
 //
-// It decides nothing: witness/leader hands it the actions. Nor does it speak to a device itself: the
-// drivers, and what counts as proof of off, are in package fencing. What it adds is the witnesses' own
-// knowledge: a host that shows signs of life is not off, whatever its device says.
+// The package makes no decisions, but receives its actions from package leader. The drivers, and
+// the rules for confirming a power-off, are in package fencing. This package adds the witnesses'
+// own observations: a host that shows signs of life is not off, whatever its device reports.
 //
-// Start at [Fencer.Execute] in power.go, which has the whole way of a power-off.
+// Start reading at [Fencer.Execute] in power.go, which contains the whole sequence of a power-off.
 package fence

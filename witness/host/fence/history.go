@@ -13,43 +13,47 @@ import (
 )
 
 const (
-	// recentOn is the greatest age of an On reading that lets a power-off skip its wait. It spans
+	// maxOnReadingAge is the greatest age of an On reading that lets a power-off skip its linger
+	// time (fencing.Timing.Linger), for which a device that was already Off must stay Off. It spans
 	// two regular checks at the default interval.
-	recentOn = 15 * time.Minute
+	maxOnReadingAge = 15 * time.Minute
 
 	// minSilence is the shortest time for which the witnesses must have listened for the host
-	// before the wait is skipped. They listen again after the power-off is confirmed.
+	// before the linger time is skipped. They listen again after the power-off is confirmed.
 	minSilence = 300 * time.Millisecond
 )
 
-// deviceKey includes the configuration of the device, because a change may point it elsewhere.
+// deviceKey identifies a fence device of a host. It includes the configuration of the device,
+// because a change may point the device at another machine.
 type deviceKey struct{ host, device string }
 
-func keyOf(cfg *witness.Config, name, device string) deviceKey {
+func newDeviceKey(cfg *witness.Config, name, device string) deviceKey {
 	return deviceKey{host: name, device: fmt.Sprint(cfg.Device(device))}
 }
 
 // deviceReadings is what this witness has read from one device outside of a power-off.
 type deviceReadings struct {
-	onAt     time.Time // the last On reading of a check
-	bootTime time.Time // of the device, as it reported with that reading
-	offSince time.Time // the current series of Off readings; see fencing.Watch
+	onAt     time.Time // onAt is when a check last read On.
+	bootTime time.Time // bootTime is the boot time that the device reported with that reading.
+	offSince time.Time // offSince and offUntil delimit the current series of Off readings. See fencing.Watch.
 	offUntil time.Time
 }
 
-// readings is kept in memory only. After a restart of the witness, a power-off waits in full.
-type readings struct {
+// readingStore holds the recent readings of all devices, in memory only. After a restart of the
+// witness, a power-off therefore waits for the full linger time.
+type readingStore struct {
 	mu       sync.Mutex
 	byDevice map[deviceKey]deviceReadings
 }
 
-func (r *readings) get(key deviceKey) deviceReadings {
+func (r *readingStore) get(key deviceKey) deviceReadings {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.byDevice[key]
 }
 
-func (r *readings) edit(key deviceKey, edit func(*deviceReadings)) {
+// update calls edit on the readings of a device while holding the lock.
+func (r *readingStore) update(key deviceKey, edit func(*deviceReadings)) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.byDevice == nil {
@@ -60,30 +64,36 @@ func (r *readings) edit(key deviceKey, edit func(*deviceReadings)) {
 	r.byDevice[key] = d
 }
 
-// recordCheck remembers an On reading of a check.
-func (r *readings) recordCheck(key deviceKey, reading fencing.Reading) {
+// recordCheck replaces the stored readings of a device if a check has read On. It ignores other
+// readings.
+func (r *readingStore) recordCheck(key deviceKey, reading fencing.Reading) {
 	if reading.State == fencing.PowerOn {
-		r.edit(key, func(d *deviceReadings) { *d = deviceReadings{onAt: time.Now(), bootTime: reading.BootTime} })
+		r.update(key, func(d *deviceReadings) { *d = deviceReadings{onAt: time.Now(), bootTime: reading.BootTime} })
 	}
 }
 
-// histories returns the fencing.Host.Histories for a power-off that starts now. If the wait may be
-// skipped, it starts to listen for the host until ctx ends.
-func (f *Fencer) histories(ctx context.Context, s *witness.State, spec *host.Host) []fencing.History {
-	// The wait also catches a host that is in the off phase of a power cycle. Its old primary is
-	// dead in any case, so that matters only if the host could boot into a writable service.
+// buildHistories returns the fencing.Host.Histories for a power-off that starts now. These earlier
+// readings let package fencing shorten the linger time for a host that is already off.
+//
+// The linger time may be skipped entirely only for a tested device that recently reported On, and
+// only if the host starts read-only. In that case, buildHistories starts listening for signs of
+// life until ctx ends.
+func (f *Fencer) buildHistories(ctx context.Context, s *witness.State, spec *host.Host) []fencing.History {
+	// The linger time also catches a host that is in the off phase of a power cycle. Its old
+	// primary is dead in any case, so that matters only if the host could boot into a writable
+	// service.
 	bootIsHarmless := f.Liveness != nil && s.CheckStartsReadOnly(spec.Name) == nil
 	var hostSilent func(context.Context) bool
 	var out []fencing.History
-	for _, step := range stepsOf(spec) {
-		d := f.readings.get(keyOf(s.Config, spec.Name, step.Device))
-		history := fencing.History{OffSince: d.offSince, OffUntil: d.offUntil}
-		wasOn := !d.bootTime.IsZero() && time.Since(d.onAt) <= recentOn
+	for _, step := range sortedSteps(spec) {
+		past := f.readings.get(newDeviceKey(s.Config, spec.Name, step.Device))
+		history := fencing.History{OffSince: past.offSince, OffUntil: past.offUntil}
+		wasOn := !past.bootTime.IsZero() && time.Since(past.onAt) <= maxOnReadingAge
 		if bootIsHarmless && wasOn && s.DeviceTrust(spec.Name, step.Device).FollowsHost {
 			if hostSilent == nil {
-				hostSilent = f.listen(ctx, spec.Name)
+				hostSilent = f.listenForHost(ctx, spec.Name)
 			}
-			history.BootTime = d.bootTime
+			history.BootTime = past.bootTime
 			history.HostUnreachable = hostSilent
 		}
 		out = append(out, history)
@@ -91,14 +101,17 @@ func (f *Fencer) histories(ctx context.Context, s *witness.State, spec *host.Hos
 	return out
 }
 
-// listen has all witnesses look for signs of life while the executor logs in to the device. The
-// look therefore gets longer on a slow network. The result is a fencing.History.HostUnreachable.
-func (f *Fencer) listen(ctx context.Context, name string) func(context.Context) bool {
+// listenForHost makes all witnesses check for signs of life while the executor logs in to the
+// device, so the check lasts longer on a slow network.
+//
+// The returned function is a fencing.History.HostUnreachable. It waits until minSilence has passed,
+// and reports whether no witness has heard the host and this witness had the resources to listen.
+func (f *Fencer) listenForHost(ctx context.Context, name string) func(context.Context) bool {
 	began := time.Now()
 	heard := make(chan struct{})
 	panics.Go(func() {
 		isSilent := false // A check that panics must not count as silence.
-		_ = panics.Catch(func() { isSilent = f.Liveness.SignOfLifeSince(ctx, name, began, lookAtLeisure) == "" })
+		_ = panics.Catch(func() { isSilent = f.Liveness.SignOfLifeSince(ctx, name, began, longLivenessWindow) == "" })
 		if !isSilent {
 			close(heard)
 		}
@@ -118,7 +131,8 @@ func (f *Fencer) listen(ctx context.Context, name string) func(context.Context) 
 	}
 }
 
-// skippedLinger reports whether every device of the confirming level skipped its wait.
+// skippedLinger reports whether every device of the level that confirmed the power-off skipped its
+// linger time.
 func skippedLinger(res *fencing.Result) bool {
 	for i := range res.Evidence.Devices {
 		if d := &res.Evidence.Devices[i]; d.Level == res.Evidence.Level && !d.SkippedLinger {

@@ -11,38 +11,42 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
-// All times in this file are virtual.
+// linger is how long a device that is already Off must stay Off. All times in this file are
+// virtual.
 const linger = 20 * time.Second
 
-// powerLoss is a primary, h1, that is about to lose power. Its BMC stays reachable.
+// powerLoss is a fixture in which the primary, h1, is about to lose power. Its BMC stays reachable.
 type powerLoss struct {
-	node   *memlog.Node
-	bmc    *bmc
-	body   *body
-	fencer *Fencer
+	node     *memlog.Node
+	bmc      *bmc
+	fakeHost *fakeHost
+	fencer   *Fencer
 }
 
 func newPowerLoss(t *testing.T, node *memlog.Node) *powerLoss {
 	p := &powerLoss{node: node, bmc: &bmc{state: fencing.PowerOn, booted: time.Now().Add(-time.Hour)}}
-	p.body = &body{alive: func() (on bool) {
+	p.fakeHost = &fakeHost{alive: func() (on bool) {
 		p.bmc.set(func(b *bmc) { on = b.state == fencing.PowerOn })
 		return on
 	}}
-	p.fencer = fencer(p.bmc)
-	p.fencer.Liveness = p.body
+	p.fencer = newFencer(p.bmc)
+	p.fencer.Liveness = p.fakeHost
 	return p
 }
 
 func (p *powerLoss) losePower() { p.bmc.set(func(b *bmc) { b.state = fencing.PowerOff }) }
 
-func (p *powerLoss) fence(t *testing.T) (cluster.ActionResult, time.Duration) {
+// timePowerOff powers h1 off, and returns the result and how long it took.
+func (p *powerLoss) timePowerOff(t *testing.T) (cluster.ActionResult, time.Duration) {
 	began := time.Now()
 	got := powerOff(t, p.fencer, p.node.State())
 	took := time.Since(began)
-	time.Sleep(lookAtLeisure) // The fake look for signs of life ignores its context.
+	time.Sleep(longLivenessWindow) // The fake check for signs of life ignores its context.
 	return got, took
 }
 
+// TestHostThatIsAlreadyOff checks that the linger time is skipped only if every condition for that
+// holds.
 func TestHostThatIsAlreadyOff(t *testing.T) {
 	const allHold = "every condition holds"
 	for name, spoil := range map[string]func(*testing.T, *powerLoss){
@@ -53,10 +57,10 @@ func TestHostThatIsAlreadyOff(t *testing.T) {
 			wrong.Down, wrong.Detail = true, "it reported Off"
 			p.node.Must(t, host.Observe{Witness: "w1", Items: []host.Observation{wrong, item}})
 		},
-		"the On reading is old": func(*testing.T, *powerLoss) { time.Sleep(recentOn + time.Second) },
+		"the On reading is old": func(*testing.T, *powerLoss) { time.Sleep(maxOnReadingAge + time.Second) },
 		"the witness has restarted": func(_ *testing.T, p *powerLoss) {
-			p.fencer = fencer(p.bmc)
-			p.fencer.Liveness = p.body
+			p.fencer = newFencer(p.bmc)
+			p.fencer.Liveness = p.fakeHost
 		},
 		"the BMC has restarted": func(_ *testing.T, p *powerLoss) { p.bmc.booted = time.Now().Add(-10 * time.Minute) },
 		"the BMC reports no boot time": func(t *testing.T, p *powerLoss) {
@@ -65,7 +69,7 @@ func TestHostThatIsAlreadyOff(t *testing.T) {
 		},
 		"a witness hears the host": func(_ *testing.T, p *powerLoss) {
 			until := time.Now().Add(time.Millisecond)
-			p.body.set(func() bool { return time.Now().Before(until) })
+			p.fakeHost.set(func() bool { return time.Now().Before(until) })
 		},
 		"the host could start writable": func(t *testing.T, p *powerLoss) {
 			p.node.Must(t, memlog.PutDemoKey("config", `{"pause":true}`, 0))
@@ -79,10 +83,12 @@ func TestHostThatIsAlreadyOff(t *testing.T) {
 				must.Get(p.fencer.Check(t.Context(), node.State(), "h1"))(t)
 				spoil(t, p)
 				p.losePower()
-				got, took := p.fence(t)
+				got, took := p.timePowerOff(t)
 				must.Equal(t, got.Outcome, cluster.OutcomeConfirmed, got.Reason)
-				must.Equal(t, p.bmc.done(), "off")
-				if name == allHold && took >= lookAtLeisure/2 || name != allHold && took < linger {
+				must.Equal(t, p.bmc.receivedCommands(), "off")
+				tooSlow := name == allHold && took >= longLivenessWindow/2
+				tooFast := name != allHold && took < linger
+				if tooSlow || tooFast {
 					t.Errorf("confirmed after %s: %s", took, got.Reason)
 				}
 			})
@@ -90,8 +96,8 @@ func TestHostThatIsAlreadyOff(t *testing.T) {
 	}
 }
 
-// An untested device gets no command before the lease ends, but its readings count from the first
-// suspicion.
+// TestWaitRunsInParallelWithTheLease checks that an untested device gets no command before the
+// lease expires, but that its Off readings count from the first suspicion.
 func TestWaitRunsInParallelWithTheLease(t *testing.T) {
 	const lease = 15 * time.Second
 	pulse := func(edit func(*bmc)) func(*powerLoss) {
@@ -104,11 +110,15 @@ func TestWaitRunsInParallelWithTheLease(t *testing.T) {
 	for name, c := range map[string]struct {
 		witness string
 		midway  func(*powerLoss)
-		counted time.Duration // of the lease
+		counted time.Duration // counted is the part of the lease that counts toward the linger time.
 	}{
-		"off all the time":                {"w1", pulse(func(*bmc) {}), lease},
-		"on in between":                   {"w1", pulse(func(b *bmc) { b.state = fencing.PowerOn }), 3 * time.Second},
-		"the BMC is silent in between":    {"w1", pulse(func(b *bmc) { b.fault = "connection refused" }), 3 * time.Second},
+		"off all the time": {"w1", pulse(func(*bmc) {}), lease},
+		"on in between":    {"w1", pulse(func(b *bmc) { b.state = fencing.PowerOn }), 3 * time.Second},
+		"the BMC is silent in between": {
+			"w1",
+			pulse(func(b *bmc) { b.fault = "connection refused" }),
+			3 * time.Second,
+		},
 		"a witness that will not execute": {"w2", pulse(func(*bmc) {}), 0},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -116,7 +126,7 @@ func TestWaitRunsInParallelWithTheLease(t *testing.T) {
 				p := newPowerLoss(t, node)
 				ready := host.Observation{Host: "h1", Kind: host.SignalFence, Device: "bmc"}
 				node.Must(t, host.Observe{Witness: "w1", Items: []host.Observation{ready}})
-				check(t, node.Witness(c.witness), p.fencer)
+				startChecker(t, node.Witness(c.witness), p.fencer)
 				time.Sleep(time.Minute)
 				p.losePower()
 				for _, w := range []string{"w1", "w2"} {
@@ -126,11 +136,11 @@ func TestWaitRunsInParallelWithTheLease(t *testing.T) {
 				time.Sleep(lease - 5*time.Second)
 				c.midway(p)
 				time.Sleep(3 * time.Second)
-				must.Equal(t, p.bmc.done(), "", "commands before the end of the lease")
-				got, took := p.fence(t)
+				must.Equal(t, p.bmc.receivedCommands(), "", "commands before the end of the lease")
+				got, took := p.timePowerOff(t)
 				must.Equal(t, got.Outcome, cluster.OutcomeConfirmed, got.Reason)
-				must.Equal(t, p.bmc.done(), "off")
-				if want := linger - c.counted + lookAtLeisure; took < want || took > want+time.Second {
+				must.Equal(t, p.bmc.receivedCommands(), "off")
+				if want := linger - c.counted + longLivenessWindow; took < want || took > want+time.Second {
 					t.Errorf("confirmed after %s, want %s: %s", took, want, got.Reason)
 				}
 			})

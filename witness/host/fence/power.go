@@ -15,73 +15,89 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
-// Driver opens a device from its declared settings. It does no I/O, and
-// reports every fault in the settings at once.
+// Driver opens a fence device from its configured settings. It performs no I/O, and reports all
+// invalid settings at once.
 type Driver func(settings map[string]string) (fencing.Device, error)
 
-// Fencer executes power actions on the declared devices.
+// Fencer executes power actions on the configured fence devices.
 type Fencer struct {
 	Drivers map[string]Driver
 	Timing  fencing.Timing
-	// DecryptSettings returns the settings of a device with its secrets in clear; nil
-	// takes them as they are.
+	// DecryptSettings returns the settings of a device with its secrets in plaintext. If it is nil,
+	// the settings are used unchanged.
 	DecryptSettings func(device string, settings map[string]string) (map[string]string, error)
-	// AllowLocal lets devices be at addresses of this machine, and at loopback,
-	// link-local and metadata addresses.
+	// AllowLocal permits devices at the addresses of this machine, and at loopback, link-local and
+	// metadata addresses.
 	AllowLocal bool
-	// Liveness looks for signs of life of hosts; nil sees none.
+	// Liveness checks hosts for signs of life. If it is nil, the readings of the devices are not
+	// cross-checked.
 	Liveness LivenessChecker
-	// ShortageSince says what this witness has lacked since a moment to look for them, or ""; nil = nothing.
+	// ShortageSince describes a resource shortage since the given time that could have kept this
+	// witness from detecting signs of life. It returns "" if there was none. It may be nil.
 	ShortageSince func(since time.Time) string
 
-	readings readings
+	readings readingStore
 }
 
-// reach limits the addresses at which devices are reached.
-func (f *Fencer) reach(ctx context.Context) context.Context {
+// restrictAddresses returns a context in which drivers refuse to connect to local addresses, unless
+// AllowLocal is set.
+func (f *Fencer) restrictAddresses(ctx context.Context) context.Context {
 	if f.AllowLocal {
 		return ctx
 	}
 	return fencing.WithRemoteOnly(ctx)
 }
 
-// Execute powers the host of an action off or on, as the state declares it. begin is [fencing.Host.BeforeCommand].
-func (f *Fencer) Execute(ctx context.Context, s *witness.State, a *cluster.Action, begin func() error) cluster.ActionResult {
-	spec := s.Config.Host(a.Host)
+// Execute powers the host of an action off or on, with the devices that are configured in s, and
+// returns the result for the Raft log. beforeCommand is passed on as [fencing.Host.BeforeCommand]
+// and may be nil.
+//
+// A power-off that the devices confirm is then compared with the host's own signs of life. If the
+// host still responds, the outcome is unknown, so that a miswired device cannot cause a
+// split-brain.
+func (f *Fencer) Execute(
+	ctx context.Context, s *witness.State, action *cluster.Action, beforeCommand func() error,
+) cluster.ActionResult {
+	spec := s.Config.Host(action.Host)
 	if spec == nil {
 		return cluster.ActionResult{
 			Outcome: cluster.OutcomeRefused, EvidenceKind: host.EvidenceUnknown,
-			Reason: "host " + a.Host + " is no longer configured",
+			Reason: "host " + action.Host + " is no longer configured",
 		}
 	}
-	ctx = f.reach(ctx)
-	var life *alive
-	if a.Kind == cluster.ActionFenceOff {
-		spec = believed(s, spec)
-		life = f.watch(ctx, s, spec)
+	ctx = f.restrictAddresses(ctx)
+	var watch *livenessWatch
+	if action.Kind == cluster.ActionFenceOff {
+		spec = withoutWrongLevels(s, spec)
+		watch = f.startLivenessWatch(ctx, s, spec)
 	}
-	h := f.host(s.Config, spec)
-	h.BeforeCommand = begin
-	deferral := f.deferralFor(ctx, a, begin)
+	opened := f.openHost(s.Config, spec)
+	opened.BeforeCommand = beforeCommand
+	deferral := f.deferralFor(ctx, action, beforeCommand)
 	if deferral != nil {
-		h.BeforeCommand = deferral.check
+		opened.BeforeCommand = deferral.check
 	}
-	f.spareOthers(ctx, s, spec, h)
+	f.disableMisnamedDevices(ctx, s, spec, opened)
 	var res fencing.Result
-	switch a.Kind {
+	switch action.Kind {
 	case cluster.ActionFenceOff:
-		h.Histories = f.histories(ctx, s, spec)
-		res = fencing.Off(ctx, h, f.Timing)
+		opened.Histories = f.buildHistories(ctx, s, spec)
+		res = fencing.Off(ctx, opened, f.Timing)
 	case cluster.ActionFenceOn:
-		res = fencing.On(ctx, h, f.Timing)
+		res = fencing.On(ctx, opened, f.Timing)
 	default:
 		return cluster.ActionResult{
 			Outcome: cluster.OutcomeRefused, EvidenceKind: host.EvidenceUnknown,
-			Reason: "this witness does not support the action " + a.Kind,
+			Reason: "this witness does not support the action " + action.Kind,
 		}
 	}
 	if deferral != nil && deferral.reason != "" {
-		return cluster.ActionResult{Outcome: cluster.OutcomeRefused, EvidenceKind: host.EvidenceUnknown, Reason: deferral.reason, Deferred: true}
+		return cluster.ActionResult{
+			Outcome:      cluster.OutcomeRefused,
+			EvidenceKind: host.EvidenceUnknown,
+			Reason:       deferral.reason,
+			Deferred:     true,
+		}
 	}
 	evidence, err := json.Marshal(res.Evidence)
 	if err != nil {
@@ -91,162 +107,205 @@ func (f *Fencer) Execute(ctx context.Context, s *witness.State, a *cluster.Actio
 		}
 	}
 	out := cluster.ActionResult{Outcome: cluster.Outcome(res.Outcome), Reason: res.Reason, Evidence: evidence}
-	if grade := host.Evidence(res.Evidence.Kind); slices.Contains(byDevices, grade) {
-		out.EvidenceKind = grade
+	if kind := host.Evidence(res.Evidence.Kind); slices.Contains(deviceEvidenceKinds, kind) {
+		out.EvidenceKind = kind
 	}
-	if a.Kind == cluster.ActionFenceOff && !errors.Is(ctx.Err(), context.Canceled) {
-		out.Paths = showed(spec, &h, res.Evidence.Devices)
+	if action.Kind == cluster.ActionFenceOff && !errors.Is(ctx.Err(), context.Canceled) {
+		out.Paths = pathObservations(spec, &opened, res.Evidence.Devices)
 	}
-	if a.Kind == cluster.ActionFenceOff && res.Outcome == fencing.Confirmed {
-		life.judge(ctx, s, spec, &res, &out)
+	if action.Kind == cluster.ActionFenceOff && res.Outcome == fencing.Confirmed {
+		watch.verifyPowerOff(ctx, s, spec, &res, &out)
 	}
 	return out
 }
 
-// showed says which devices of a host did their part in a power-off, and which did
-// not. One that fails at or after the command fails at what no check tries.
-func showed(spec *host.Host, h *fencing.Host, devices []fencing.DeviceEvidence) []host.Observation {
+// pathObservations returns an observation for each device that took part in a power-off, with its
+// success or failure. Passive devices and canceled attempts are skipped. A success, and a failure
+// at or after the Off command, are marked FromAttempt, because routine checks never send that
+// command.
+func pathObservations(spec *host.Host, opened *fencing.Host, devices []fencing.DeviceEvidence) []host.Observation {
 	var out []host.Observation
-	steps, i := stepsOf(spec), 0
-	for _, level := range h.Levels {
+	steps := sortedSteps(spec)
+	i := 0
+	for _, level := range opened.Levels {
 		for _, dev := range level {
 			if i == len(devices) {
-				return out // the levels after the one that proved it were not needed
+				return out // The remaining levels were not needed.
 			}
-			d, step := &devices[i], steps[i]
+			evidence := &devices[i]
+			step := steps[i]
 			i++
-			if _, passive := dev.(fencing.PassiveDevice); passive || d.Canceled {
+			if _, passive := dev.(fencing.PassiveDevice); passive || evidence.Canceled {
 				continue
 			}
-			ordered := slices.ContainsFunc(d.Steps, func(s fencing.Step) bool { return s.Action == fencing.StepOff })
+			commandSent := slices.ContainsFunc(evidence.Steps, func(s fencing.Step) bool {
+				return s.Action == fencing.StepOff
+			})
+			failed := evidence.Error != ""
 			out = append(out, host.Observation{
-				Host: spec.Name, Kind: host.SignalFence, Device: step.Device, Down: d.Error != "", FromAttempt: ordered || d.Error == "", Detail: d.Error,
+				Host:        spec.Name,
+				Kind:        host.SignalFence,
+				Device:      step.Device,
+				Down:        failed,
+				FromAttempt: commandSent || !failed,
+				Detail:      evidence.Error,
 			})
 		}
 	}
 	return out
 }
 
-// byDevices are the grades that a device can earn. Outcomes and grades are the same words in package
-// fencing and in the log; any other grade, such as a person's word, proves nothing here.
-var byDevices = []host.Evidence{host.EvidenceObservedOff, host.EvidenceFeedsOff, host.EvidenceSelfFenced, host.EvidenceUnknown}
+// deviceEvidenceKinds lists the kinds of evidence that a device may produce. Package fencing and
+// the Raft log use the same strings for outcomes and evidence. Any other kind, such as an
+// operator's confirmation, is not accepted from a device.
+var deviceEvidenceKinds = []host.Evidence{
+	host.EvidenceObservedOff, host.EvidenceFeedsOff, host.EvidenceSelfFenced, host.EvidenceUnknown,
+}
 
-// believed leaves out the levels of a host with a device whose off proves nothing, if
-// another level is left. Whatever such a device switches, it is not this host.
-func believed(s *witness.State, spec *host.Host) *host.Host {
+// withoutWrongLevels returns a copy of the host without the fencing levels that contain a wrong
+// device, which is one that reported Off while the host was alive. Such a device controls something
+// other than this host. If no level would remain, the host is returned unchanged.
+func withoutWrongLevels(s *witness.State, spec *host.Host) *host.Host {
 	out := *spec
-	out.Fence = slices.DeleteFunc(slices.Clone(spec.Fence), func(f host.FenceStep) bool { return s.LevelHasWrongDevice(spec.Name, f.Level) })
+	out.Fence = slices.DeleteFunc(slices.Clone(spec.Fence), func(f host.FenceStep) bool {
+		return s.LevelHasWrongDevice(spec.Name, f.Level)
+	})
 	if len(out.Fence) == 0 {
-		return spec // its off counts only if it follows the host this time
+		return spec // The power-off then counts only if the host is seen to stop responding.
 	}
 	return &out
 }
 
-// alive watches a host while it is powered off.
-type alive struct {
-	life   LivenessChecker
-	short  func(since time.Time) string
-	before chan response // from when the command was on its way; nil if all devices are tested
+// livenessWatch observes the signs of life of a host during its power-off.
+type livenessWatch struct {
+	liveness      LivenessChecker
+	shortageSince func(since time.Time) string
+	// initial delivers whether the host was alive when the power-off began. It is nil if all
+	// devices are tested.
+	initial chan livenessResult
 }
 
-// response tells whether a host gave a sign of life, and how long that took.
-type response struct {
+// livenessResult tells whether a host gave a sign of life, and how long that took.
+type livenessResult struct {
 	isAlive bool
 	delay   time.Duration
 }
 
-// delayMargin is how many times as long as for its last sign of life a host must then be silent.
+// delayMargin is a factor on the time that a host needed for its last sign of life. After the
+// power-off, the host must be silent for at least the product.
 const delayMargin = 3
 
-// watch looks, beside the power-off, whether the host is alive when it begins: a device
-// whose off then comes with silence is surely the right one.
-func (f *Fencer) watch(ctx context.Context, s *witness.State, spec *host.Host) *alive {
-	a := &alive{life: f.Liveness, short: f.ShortageSince}
-	if f.Liveness == nil || !slices.ContainsFunc(spec.Fence, func(f host.FenceStep) bool { return !s.DeviceTrust(spec.Name, f.Device).FollowsHost }) {
-		return a
+// startLivenessWatch returns the watch for a power-off that starts now. If the host has an untested
+// device, it checks in the background whether the host is still alive. A host that was alive, and
+// stops responding when the device switches to Off, shows that the device is the right one.
+func (f *Fencer) startLivenessWatch(ctx context.Context, s *witness.State, spec *host.Host) *livenessWatch {
+	watch := &livenessWatch{liveness: f.Liveness, shortageSince: f.ShortageSince}
+	isUntested := func(step host.FenceStep) bool { return !s.DeviceTrust(spec.Name, step.Device).FollowsHost }
+	if f.Liveness == nil || !slices.ContainsFunc(spec.Fence, isUntested) {
+		return watch
 	}
-	a.before = make(chan response, 1)
+	watch.initial = make(chan livenessResult, 1)
 	began := time.Now()
 	panics.Go(func() {
 		sign := ""
-		_ = panics.Catch(func() { sign = f.Liveness.SignOfLifeSince(ctx, spec.Name, began, lookAtLeisure) })
-		a.before <- response{isAlive: sign != "", delay: time.Since(began)}
+		_ = panics.Catch(func() { sign = f.Liveness.SignOfLifeSince(ctx, spec.Name, began, longLivenessWindow) })
+		watch.initial <- livenessResult{isAlive: sign != "", delay: time.Since(began)}
 	})
-	return a
+	return watch
 }
 
-// judge compares a proof with the host's own signs. One that comes after it voids it.
-func (a *alive) judge(ctx context.Context, s *witness.State, spec *host.Host, res *fencing.Result, out *cluster.ActionResult) {
-	if a.life == nil {
+// verifyPowerOff compares a power-off that the devices have confirmed with the host's own signs of
+// life, and updates out. A host that still responds must never count as fenced, or a second primary
+// could be promoted.
+//
+//   - If the host still responds, the outcome becomes unknown and the confirming devices are
+//     reported as wrong.
+//   - If this witness lacked the resources to check, the outcome becomes unknown.
+//   - If the host responded before the power-off and no longer does, the devices that went from On
+//     to Off are reported as tested.
+func (w *livenessWatch) verifyPowerOff(
+	ctx context.Context, s *witness.State, spec *host.Host, res *fencing.Result, out *cluster.ActionResult,
+) {
+	if w.liveness == nil {
 		return
 	}
-	proved, on := provedBy(spec, res)
-	look := lookAtLeisure
-	if len(on) == len(proved) || skippedLinger(res) {
-		look = lookAfterProof
+	confirming, reportedOn := confirmingDevices(spec, res)
+	window := longLivenessWindow
+	if len(reportedOn) == len(confirming) || skippedLinger(res) {
+		window = shortLivenessWindow
 	}
-	var before response
-	if a.before != nil && len(on) > 0 {
-		before = <-a.before
+	var initial livenessResult
+	if w.initial != nil && len(reportedOn) > 0 {
+		initial = <-w.initial
 	}
-	if before.isAlive {
+	if initial.isAlive {
 		// Otherwise a distant host would seem silent, and the wrong device would pass its test.
-		look = max(look, delayMargin*before.delay)
+		window = max(window, delayMargin*initial.delay)
 	}
-	ctx = context.WithoutCancel(ctx) // the proof stands even if the time for the whole action has run out meanwhile
+
+	// The confirmation stays valid if the action times out now, so the check must run to its end.
+	ctx = context.WithoutCancel(ctx)
 	began := time.Now()
-	sign := outlasts(ctx, a.life, spec.Name, a.life.SignOfLifeSince(ctx, spec.Name, saidOff(res), look), res.Evidence.ConfirmedSince)
-	// A tested device does not wait for the next renewal, or fast failover would gain nothing.
-	isUntested := slices.ContainsFunc(proved, func(device string) bool { return !s.DeviceTrust(spec.Name, device).FollowsHost })
+	sign := w.liveness.SignOfLifeSince(ctx, spec.Name, signOfLifeCutoff(res), window)
+	sign = recheckAfterHoldUp(ctx, w.liveness, spec.Name, sign, res.Evidence.ConfirmedSince)
+	// Only an untested device waits for the next lease renewal, or fast failover would gain
+	// nothing.
+	isUntested := slices.ContainsFunc(confirming, func(device string) bool {
+		return !s.DeviceTrust(spec.Name, device).FollowsHost
+	})
 	if sign == "" && isUntested {
-		sign = renewsAfterOff(ctx, a.life, spec.Name, res.Evidence.ConfirmedSince)
+		sign = awaitRenewalAfterOff(ctx, w.liveness, spec.Name, res.Evidence.ConfirmedSince)
 	}
-	if sign == "" && a.short != nil && a.short(began) != "" {
-		out.Outcome, out.EvidenceKind = cluster.OutcomeUnknown, host.EvidenceUnknown
+
+	switch {
+	case sign != "":
+		out.Outcome = cluster.OutcomeUnknown
+		out.EvidenceKind = host.EvidenceUnknown
+		out.Reason = fmt.Sprintf("%s. %s. Treat %s as running",
+			sign, describeWrongDevices(s.Config, confirming), spec.Name)
+		for _, device := range confirming {
+			out.Paths = append(out.Paths, host.Observation{
+				Host: spec.Name, Kind: host.SignalPower, Device: device, Down: true, Detail: sign,
+			})
+		}
+	case w.shortageSince != nil && w.shortageSince(began) != "":
+		out.Outcome = cluster.OutcomeUnknown
+		out.EvidenceKind = host.EvidenceUnknown
 		out.Reason = fmt.Sprintf("%s may still be running, although its fence device reports Off. "+
 			"This witness could not verify that the host has stopped responding (%s). Treat the host as running",
-			spec.Name, a.short(began))
-		return
-	}
-	follows := sign == "" && before.isAlive
-	if sign != "" {
-		out.Outcome, out.EvidenceKind = cluster.OutcomeUnknown, host.EvidenceUnknown
-		out.Reason = fmt.Sprintf("%s. %s. Treat %s as running", sign, wrong(s.Config, proved), spec.Name)
-	}
-	if sign == "" && !follows {
-		return
-	}
-	if follows {
-		proved = on
-	}
-	for _, device := range proved {
-		out.Paths = append(out.Paths, host.Observation{
-			Host: spec.Name, Kind: host.SignalPower, Device: device, Down: sign != "", FollowsHost: follows, Detail: sign,
-		})
+			spec.Name, w.shortageSince(began))
+	case initial.isAlive:
+		for _, device := range reportedOn {
+			out.Paths = append(out.Paths, host.Observation{
+				Host: spec.Name, Kind: host.SignalPower, Device: device, FollowsHost: true,
+			})
+		}
 	}
 }
 
-// saidOff is from when on signs of life speak against a proof.
-func saidOff(res *fencing.Result) time.Time {
-	if at := res.Evidence.ConfirmedSince.Add(slowReading); at.Before(res.Evidence.Finished) {
+// signOfLifeCutoff returns the time after which a sign of life contradicts a confirmed power-off.
+// That is maxReadingAge after the devices began to report Off, or the end of the power-off if that
+// is earlier.
+func signOfLifeCutoff(res *fencing.Result) time.Time {
+	if at := res.Evidence.ConfirmedSince.Add(maxReadingAge); at.Before(res.Evidence.Finished) {
 		return at
 	}
 	return res.Evidence.Finished
 }
 
-// provedBy returns the devices of the level that proved a host off, and those of them
-// that said on before.
-func provedBy(spec *host.Host, res *fencing.Result) (devices, on []string) {
-	for i, step := range stepsOf(spec) {
+// confirmingDevices returns the devices of the fencing level that confirmed a power-off, and the
+// subset that reported On at some point during that power-off.
+func confirmingDevices(spec *host.Host, res *fencing.Result) (devices, reportedOn []string) {
+	for i, step := range sortedSteps(spec) {
 		if i >= len(res.Evidence.Devices) {
 			break
 		}
 		if d := &res.Evidence.Devices[i]; d.Level == res.Evidence.Level {
 			devices = append(devices, step.Device)
 			if slices.ContainsFunc(d.Readings, func(r fencing.Reading) bool { return r.State == fencing.PowerOn }) {
-				on = append(on, step.Device)
+				reportedOn = append(reportedOn, step.Device)
 			}
 		}
 	}
-	return devices, on
+	return devices, reportedOn
 }

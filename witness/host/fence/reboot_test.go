@@ -13,34 +13,37 @@ import (
 	"github.com/quorate/quorate/witness/leader"
 )
 
-// dying is an executor whose witness dies at a chosen moment: the deed may be
-// done, and nobody hears of it.
-type dying struct {
+// crashingExecutor simulates a witness that crashes just before or after it executes an action. The
+// action may have taken effect without being reported.
+type crashingExecutor struct {
 	leader.Executor
-	before, after func(*cluster.Action) bool // dies before or after the deed of this action
+	// before and after select the action at which the witness crashes.
+	before, after func(*cluster.Action) bool
 	dead          chan struct{}
 }
 
-func (d *dying) Execute(ctx context.Context, s *witness.State, a *cluster.Action, begin func() error) cluster.ActionResult {
+func (d *crashingExecutor) Execute(
+	ctx context.Context, s *witness.State, a *cluster.Action, begin func() error,
+) cluster.ActionResult {
 	if d.before != nil && d.before(a) {
 		close(d.dead)
 		<-ctx.Done()
 	}
-	f := d.Executor.Execute(ctx, s, a, begin)
+	result := d.Executor.Execute(ctx, s, a, begin)
 	if d.after != nil && d.after(a) {
 		close(d.dead)
 		<-ctx.Done()
 	}
-	return f
+	return result
 }
 
 func isOff(a *cluster.Action) bool { return a.Kind == cluster.ActionFenceOff }
 func isOn(a *cluster.Action) bool  { return a.Kind == cluster.ActionFenceOn }
 
-// A reboot goes to its end whoever dies on the way, and the machine is never
-// switched on before its off is an entry of the log.
+// TestRebootSurvivesItsExecutor checks that a reboot completes wherever its executor crashes, and
+// that the host is never powered on before its power-off is in the Raft log.
 func TestRebootSurvivesItsExecutor(t *testing.T) {
-	for name, d := range map[string]*dying{
+	for name, d := range map[string]*crashingExecutor{
 		"before off":             {before: isOff},
 		"between off and report": {after: isOff},
 		"between off and on":     {before: isOn},
@@ -48,28 +51,36 @@ func TestRebootSurvivesItsExecutor(t *testing.T) {
 	} {
 		for _, assigned := range []bool{false, true} {
 			t.Run(name+map[bool]string{true: ", assigned"}[assigned], func(t *testing.T) {
-				memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) { rebootWith(t, c, *d, assigned) })
+				memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) { rebootWithCrash(t, c, *d, assigned) })
 			})
 		}
 	}
 }
 
-func rebootWith(t *testing.T, c *memlog.Node, d dying, assigned bool) {
+// rebootWithCrash requests a reboot of h3, crashes its executor, and checks that w3 completes the
+// reboot.
+func rebootWithCrash(t *testing.T, c *memlog.Node, d crashingExecutor, assigned bool) {
 	c.SetAlive("w1", "w2", "w3")
 	machine := &bmc{state: fencing.PowerOn}
-	mortal := "w1"
-	if assigned { // the leader w1 cannot reach the BMC, w2 and w3 can
-		mortal = "w2"
-		c.Must(t, host.Observe{Witness: "w1", Items: []host.Observation{{Host: "h3", Kind: host.SignalFence, Device: "bmc", Down: true}}},
+	crashing := "w1"
+	if assigned { // The leader w1 cannot reach the BMC, but w2 and w3 can.
+		crashing = "w2"
+		c.Must(t,
+			host.Observe{
+				Witness: "w1",
+				Items:   []host.Observation{{Host: "h3", Kind: host.SignalFence, Device: "bmc", Down: true}},
+			},
 			host.Observe{Witness: "w2", Items: []host.Observation{{Host: "h3", Kind: host.SignalFence, Device: "bmc"}}},
 			host.Observe{Witness: "w3", Items: []host.Observation{{Host: "h3", Kind: host.SignalFence, Device: "bmc"}}})
-		run(t, c, fencer(&bmc{fault: "no way to the BMC", permanent: true}))
+		startLeaderLoop(t, c, newFencer(&bmc{fault: "no way to the BMC", permanent: true}))
 	}
-	d.Executor, d.dead = fencer(machine), make(chan struct{})
-	kill := run(t, c.Witness(mortal), &d)
-	run(t, c.Witness("w3"), fencer(machine))
-	go watchOutlet(t, c, machine)
-	c.Must(t, cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestReboot, Host: "h3", By: "anna", Reason: "hangs"}})
+	d.Executor, d.dead = newFencer(machine), make(chan struct{})
+	kill := startLeaderLoop(t, c.Witness(crashing), &d)
+	startLeaderLoop(t, c.Witness("w3"), newFencer(machine))
+	go checkOffLoggedBeforeOn(t, c, machine)
+	c.Must(t, cluster.RequestCmd{
+		Request: cluster.Request{Kind: cluster.RequestReboot, Host: "h3", By: "anna", Reason: "hangs"},
+	})
 	<-d.dead
 	kill()
 	if assigned {
@@ -81,10 +92,10 @@ func rebootWith(t *testing.T, c *memlog.Node, d dying, assigned bool) {
 	time.Sleep(5 * time.Minute)
 	for _, r := range c.State().Requests() {
 		if r.Status != cluster.StatusDone || r.PowerOffAction == "" {
-			t.Errorf("%s: the request ended as %+v", mortal, r)
+			t.Errorf("%s: the request ended as %+v", crashing, r)
 		}
 	}
-	if got := machine.done(); got != "off on" {
+	if got := machine.receivedCommands(); got != "off on" {
 		t.Errorf("the machine got %q", got)
 	}
 	if c.State().Host("h3").Fenced {
@@ -92,11 +103,11 @@ func rebootWith(t *testing.T, c *memlog.Node, d dying, assigned bool) {
 	}
 }
 
-// watchOutlet: at every moment at which the machine is on again, the log holds
-// the proof that it was off.
-func watchOutlet(t *testing.T, c *memlog.Node, machine *bmc) {
+// checkOffLoggedBeforeOn waits until the machine is powered on again, and checks that the Raft log
+// contains the confirmed power-off by then.
+func checkOffLoggedBeforeOn(t *testing.T, c *memlog.Node, machine *bmc) {
 	for range 3000 {
-		if machine.done() == "off on" {
+		if machine.receivedCommands() == "off on" {
 			proven := false
 			for _, a := range c.State().Actions() {
 				proven = proven || a.Kind == cluster.ActionFenceOff && a.Outcome == cluster.OutcomeConfirmed

@@ -12,22 +12,24 @@ import (
 	"github.com/quorate/quorate/witness/health"
 )
 
-// A refused login is told by the witness that meets it first, at once, and the
-// others look for themselves without waiting for their turn.
+// TestARefusedLoginIsToldAtOnce checks that the first witness reports a rejected login at once, and
+// that the others then check the device ahead of schedule.
 func TestARefusedLoginIsToldAtOnce(t *testing.T) {
 	memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
 		c.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel})
 		b := &bmc{state: fencing.PowerOn}
 		for _, name := range []string{"w1", "w2", "w3"} {
-			check(t, c.Witness(name), fencer(b))
+			startChecker(t, c.Witness(name), newFencer(b))
 		}
 		time.Sleep(10 * time.Minute)
-		if word := c.View().Health("demo"); word.Status != health.Partial {
-			t.Fatalf("%+v", word)
+		if status := c.View().Health("demo"); status.Status != health.Partial {
+			t.Fatalf("%+v", status)
 		}
 		b.set(func(b *bmc) { b.fault, b.permanent = "401 the password was changed", true })
 		first := time.Duration(0)
-		for began := time.Now(); c.View().Health("demo").Cause != health.CauseDeviceUnreachable; time.Sleep(100 * time.Millisecond) {
+		for began := time.Now(); c.View().Health("demo").Cause != health.CauseDeviceUnreachable; time.Sleep(
+			100 * time.Millisecond,
+		) {
 			if time.Since(began) > 10*time.Minute {
 				t.Fatalf("nobody tells: %+v", c.State().Host("h1").FencePaths)
 			}
@@ -35,7 +37,8 @@ func TestARefusedLoginIsToldAtOnce(t *testing.T) {
 				first = time.Since(began)
 			}
 			if first != 0 && time.Since(began) > first+5*time.Second {
-				t.Fatalf("one witness told after %s, the others have not looked %s later", first, time.Since(began)-first)
+				t.Fatalf("one witness told after %s, the others have not looked %s later",
+					first, time.Since(began)-first)
 			}
 		}
 		b.set(func(b *bmc) { b.fault = "" })
@@ -46,14 +49,14 @@ func TestARefusedLoginIsToldAtOnce(t *testing.T) {
 	})
 }
 
-// A device that answers every question and refuses the order is no path, whatever
-// the checks say afterwards.
+// TestARefusedOrderOutweighsAGoodCheck checks that a device that rejected a power command stays
+// unready, even though later routine checks succeed.
 func TestARefusedOrderOutweighsAGoodCheck(t *testing.T) {
 	memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
 		c.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel})
-		b := &bmc{state: fencing.PowerOn, refuses: true}
-		checker, _ := check(t, c, fencer(b))
-		run(t, c, fencer(b))
+		b := &bmc{state: fencing.PowerOn, refusesCommands: true}
+		checker, _ := startChecker(t, c, newFencer(b))
+		startLeaderLoop(t, c, newFencer(b))
 		time.Sleep(10 * time.Minute)
 		if h := c.View().Health("demo"); h.Status != health.Partial {
 			t.Fatalf("%+v", h)
@@ -62,12 +65,13 @@ func TestARefusedOrderOutweighsAGoodCheck(t *testing.T) {
 		time.Sleep(5 * time.Minute)
 		h := c.View().Health("demo")
 		if h.Status != health.Down || len(h.NextSteps) == 0 || len(c.State().ReadyWitnesses("h1")) != 0 {
-			t.Fatalf("after %d refused attempts: %+v, could be fenced by %v", c.DemoCluster().PendingFence.Attempts, h, c.State().ReadyWitnesses("h1"))
+			t.Fatalf("after %d refused attempts: %+v, could be fenced by %v",
+				c.DemoCluster().PendingFence.Attempts, h, c.State().ReadyWitnesses("h1"))
 		}
 		index := c.State().Index
-		// A person has mended it, and lets it be tested.
-		b.set(func(b *bmc) { b.refuses = false })
-		res := must.Get(fencer(b).Check(t.Context(), c.State(), "h1"))(t)
+		// An operator repairs the device and requests a test.
+		b.set(func(b *bmc) { b.refusesCommands = false })
+		res := must.Get(newFencer(b).Check(t.Context(), c.State(), "h1"))(t)
 		checker.ReportTest(t.Context(), &res)
 		if len(c.State().ReadyWitnesses("h1")) != 1 || c.State().Index == index {
 			t.Errorf("after a good test: %+v", c.State().Host("h1").FencePaths)
@@ -79,13 +83,18 @@ func TestARefusedOrderOutweighsAGoodCheck(t *testing.T) {
 	})
 }
 
-// A test that a person asked for and that meets silence is the first look of two: status tells within seconds, and
-// not only when the next turn has come.
+// TestASilentDeviceInATestIsLookedAtAgainSoon checks that a failed operator test counts as the
+// first of two failures, so that the status changes within seconds.
 func TestASilentDeviceInATestIsLookedAtAgainSoon(t *testing.T) {
 	memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
 		c.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel})
 		b := &bmc{state: fencing.PowerOn}
-		checker := &Checker{Node: c, Fencer: fencer(b), Timing: CheckTiming{Interval: time.Hour}, Log: slog.New(slog.DiscardHandler)}
+		checker := &Checker{
+			Node:   c,
+			Fencer: newFencer(b),
+			Timing: CheckTiming{Interval: time.Hour},
+			Log:    slog.New(slog.DiscardHandler),
+		}
 		memlog.Go(t, checker.Run)
 		time.Sleep(10 * time.Minute)
 		b.set(func(b *bmc) { b.fault = "no answer" })
@@ -93,7 +102,7 @@ func TestASilentDeviceInATestIsLookedAtAgainSoon(t *testing.T) {
 		if len(c.State().ReadyWitnesses("h1")) != 1 {
 			t.Fatal("known before anybody looked")
 		}
-		res := must.Get(fencer(b).Check(t.Context(), c.State(), "h1"))(t)
+		res := must.Get(newFencer(b).Check(t.Context(), c.State(), "h1"))(t)
 		checker.ReportTest(t.Context(), &res)
 		time.Sleep(20 * time.Second)
 		if who := c.State().ReadyWitnesses("h1"); len(who) != 0 {

@@ -12,20 +12,21 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
-// These hosts of other tests hold no lease.
-func (*body) AwaitRenewal(context.Context, string, time.Time) string       { return "" }
-func (*slipped) AwaitRenewal(context.Context, string, time.Time) string    { return "" }
-func (distantBody) AwaitRenewal(context.Context, string, time.Time) string { return "" }
+// AwaitRenewal reports no renewal for the fake hosts of the other tests, because they hold no
+// lease.
+func (*fakeHost) AwaitRenewal(context.Context, string, time.Time) string    { return "" }
+func (*miswiredRig) AwaitRenewal(context.Context, string, time.Time) string { return "" }
+func (distantHost) AwaitRenewal(context.Context, string, time.Time) string  { return "" }
 
-// renewer is a host whose only sign of life is a renewal every few seconds.
-type renewer struct{ runs func() bool }
+// renewingHost is a host whose only sign of life is a lease renewal every few seconds.
+type renewingHost struct{ runs func() bool }
 
-func (renewer) SignOfLifeSince(_ context.Context, _ string, _ time.Time, look time.Duration) string {
+func (renewingHost) SignOfLifeSince(_ context.Context, _ string, _ time.Time, look time.Duration) string {
 	time.Sleep(look)
 	return ""
 }
 
-func (r renewer) AwaitRenewal(_ context.Context, host string, _ time.Time) string {
+func (r renewingHost) AwaitRenewal(_ context.Context, host string, _ time.Time) string {
 	if time.Sleep(5 * time.Second); r.runs() {
 		return host + " still renews its lease at w2"
 	}
@@ -34,12 +35,12 @@ func (r renewer) AwaitRenewal(_ context.Context, host string, _ time.Time) strin
 
 func alwaysRuns() bool { return true }
 
-func TestTheCheckHoldsARenewalAgainstOff(t *testing.T) {
+func TestRenewalContradictsOffReading(t *testing.T) {
 	memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
 		b := &bmc{state: fencing.PowerOff}
-		f := fencer(b)
-		f.Liveness = renewer{alwaysRuns}
-		check(t, c, f)
+		f := newFencer(b)
+		f.Liveness = renewingHost{alwaysRuns}
+		startChecker(t, c, f)
 		time.Sleep(time.Minute)
 		if got := c.State().WrongDevices("h1"); len(got) != 1 || !strings.Contains(got[0].WrongReason, "still renews") {
 			t.Fatalf("the device is not marked as wrong: %+v", got)
@@ -55,8 +56,8 @@ func TestTheCheckHoldsARenewalAgainstOff(t *testing.T) {
 func TestAHostThatStartsDuringTheCheckDoesNotRefuteItsDevice(t *testing.T) {
 	memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
 		b := &bmc{state: fencing.PowerOff}
-		f := fencer(b)
-		f.Liveness = renewer{func() bool {
+		f := newFencer(b)
+		f.Liveness = renewingHost{func() bool {
 			b.set(func(b *bmc) { b.state = fencing.PowerOn })
 			return true
 		}}
@@ -69,9 +70,9 @@ func TestAHostThatStartsDuringTheCheckDoesNotRefuteItsDevice(t *testing.T) {
 func TestAMemberThatJoinsBringsTheCheckOfAnOffDeviceForward(t *testing.T) {
 	memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
 		c.Must(t, cluster.LeaseRevoke{ID: 2})
-		f := fencer(&bmc{state: fencing.PowerOff})
-		f.Liveness = renewer{func() bool { return c.DemoCluster().MemberNamed("pg2") != nil }}
-		check(t, c, f)
+		f := newFencer(&bmc{state: fencing.PowerOff})
+		f.Liveness = renewingHost{func() bool { return c.DemoCluster().MemberNamed("pg2") != nil }}
+		startChecker(t, c, f)
 		time.Sleep(time.Minute)
 		c.Must(t, cluster.LeaseGrant{ID: 9, TTL: 30}, memlog.PutDemoKey("members/pg2", "{}", 9))
 		time.Sleep(time.Minute) // The regular check would come minutes later.
@@ -91,8 +92,8 @@ func TestARenewalAfterAPowerOffVoidsIt(t *testing.T) {
 		{"the right device", false, cluster.OutcomeConfirmed},
 	} {
 		memlog.RunInVirtualTime(t, func(t *testing.T, node *memlog.Node) {
-			f := fencer(&bmc{state: fencing.PowerOn})
-			f.Liveness = renewer{func() bool { return c.runs }}
+			f := newFencer(&bmc{state: fencing.PowerOn})
+			f.Liveness = renewingHost{func() bool { return c.runs }}
 			got := powerOff(t, f, node.State())
 			node.Must(t, host.Observe{Witness: "w1", Items: got.Paths})
 			if isWrong := len(node.State().WrongDevices("h1")) > 0; got.Outcome != c.outcome || isWrong != c.runs {

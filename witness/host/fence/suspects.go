@@ -15,44 +15,47 @@ const (
 	// maxWatchTime ends the readings for a host that stays suspected without being fenced.
 	maxWatchTime = 3 * time.Minute
 
-	// maxWatchedHosts bounds the load when a large site fails. Other hosts wait in full.
+	// maxWatchedHosts bounds the load when a large site fails. The power-off of any further host
+	// waits for the full linger time.
 	maxWatchedHosts = 256
 )
 
-// suspects reads the fence devices of primaries that seem to be down, and sends no command. If a
-// device reports Off, the wait of the power-off (fencing.Timing.Linger) runs in parallel with the
-// lease instead of after it.
-type suspects struct {
+// suspectWatcher reads the fence devices of primaries that seem to be down, and sends no command.
+// If a device reports Off, the linger time of the power-off (fencing.Timing.Linger) runs in
+// parallel with the lease instead of after it.
+type suspectWatcher struct {
 	node   witness.Node
 	fencer *Fencer
 
-	watched map[string]context.CancelFunc // by host
+	// watched maps each watched host to the function that stops its readings.
+	watched map[string]context.CancelFunc
 	wg      panics.Jobs
 }
 
-// run returns when ctx and all readings have ended.
-func (w *suspects) run(ctx context.Context) {
+// run starts and stops the watches whenever the state changes. It returns when ctx and all readings
+// have ended.
+func (w *suspectWatcher) run(ctx context.Context) {
 	defer w.wg.Wait()
 	w.watched = map[string]context.CancelFunc{}
-	seen := witness.New()
+	lastState := witness.New()
 	panics.Loop(ctx, func() {
 		for ctx.Err() == nil {
 			changed := w.node.Changed()
 			s := w.node.State()
 			for name, stop := range w.watched {
-				if !needsWatch(s, name) || !sameDevices(seen.Config, s.Config, name) {
+				if !needsWatch(s, name) || !isFencingUnchanged(lastState.Config, s.Config, name) {
 					stop()
 					delete(w.watched, name)
 				}
 			}
-			for name := range s.ChangedClusters(seen) {
+			for name := range s.ChangedClusters(lastState) {
 				if c := s.Cluster(name); c != nil {
 					for _, m := range c.Spec.Members {
 						w.startIfSuspected(ctx, s, m.Host)
 					}
 				}
 			}
-			seen = s
+			lastState = s
 			select {
 			case <-ctx.Done():
 			case <-changed:
@@ -61,24 +64,27 @@ func (w *suspects) run(ctx context.Context) {
 	})
 }
 
-func (w *suspects) startIfSuspected(ctx context.Context, s *witness.State, name string) {
+// startIfSuspected starts reading the devices of a host in the background if its primary seems to
+// be down and this witness would probably execute the power-off. The Off readings are stored for
+// that power-off.
+func (w *suspectWatcher) startIfSuspected(ctx context.Context, s *witness.State, name string) {
 	if w.watched[name] != nil || len(w.watched) >= maxWatchedHosts {
 		return
 	}
 	if !needsWatch(s, name) || !w.isLikelyExecutor(s, name) {
 		return
 	}
-	ctx, stop := context.WithTimeout(w.fencer.reach(ctx), maxWatchTime)
+	ctx, stop := context.WithTimeout(w.fencer.restrictAddresses(ctx), maxWatchTime)
 	w.watched[name] = stop
 	for _, step := range s.Config.Host(name).Fence {
-		dev := w.fencer.open(s.Config, step.Device)
+		dev := w.fencer.openDevice(s.Config, step.Device)
 		if _, passive := dev.(fencing.PassiveDevice); passive {
 			continue
 		}
-		key := keyOf(s.Config, name, step.Device)
+		key := newDeviceKey(s.Config, name, step.Device)
 		w.wg.Go(func() {
 			fencing.Watch(ctx, dev, w.fencer.Timing, func(since, until time.Time) {
-				w.fencer.readings.edit(key, func(d *deviceReadings) {
+				w.fencer.readings.update(key, func(d *deviceReadings) {
 					d.offSince = since
 					d.offUntil = until
 				})
@@ -87,9 +93,10 @@ func (w *suspects) startIfSuspected(ctx context.Context, s *witness.State, name 
 	}
 }
 
-// isLikelyExecutor keeps the other witnesses away from the device: many BMCs have few sessions.
-// The leader executes a power-off itself unless another witness has a better path to the devices.
-func (w *suspects) isLikelyExecutor(s *witness.State, name string) bool {
+// isLikelyExecutor reports whether this witness would probably be chosen to power the host off.
+// Other witnesses must not read the device, because many BMCs allow only a few sessions. The leader
+// executes a power-off itself unless another witness has a better path to the devices.
+func (w *suspectWatcher) isLikelyExecutor(s *witness.State, name string) bool {
 	leader, _ := w.node.Leader()
 	if leader == "" {
 		return false
@@ -124,7 +131,8 @@ func needsWatch(s *witness.State, name string) bool {
 	return false
 }
 
-// sameDevices reports whether the host is fenced in the same way in both configurations.
-func sameDevices(before, now *witness.Config, name string) bool {
-	return before == now || fencedAlike(before, now, now.Host(name))
+// isFencingUnchanged reports whether the host has the same fence devices and settings in both
+// configurations.
+func isFencingUnchanged(before, current *witness.Config, name string) bool {
+	return before == current || hasSameFencing(before, current, current.Host(name))
 }

@@ -1,0 +1,108 @@
+package fence
+
+import (
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/host"
+)
+
+// rescheduleCheck sets the time of the host's next check, replacing any earlier one. The caller
+// must hold c.mu.
+func (c *Checker) rescheduleCheck(host string, due time.Time) {
+	c.queue.Remove(host)
+	c.scheduleCheckBy(host, due)
+}
+
+// scheduleCheckBy ensures that the host is checked no later than due. It does nothing if the host
+// has no fence devices or is being checked. The caller must hold c.mu.
+func (c *Checker) scheduleCheckBy(host string, due time.Time) {
+	if _, hasDevices := c.lastReportIndex[host]; hasDevices && !c.busy[host] {
+		c.queue.ScheduleBy(host, due)
+	}
+}
+
+// takeDueHosts updates the schedule from the state, and returns the hosts to check now, most
+// overdue first. It marks them as busy. Checks are spread randomly over witnesses and hosts,
+// because many BMCs allow only one session.
+func (c *Checker) takeDueHosts(s *witness.State) []string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	now := time.Now()
+	if s.Config != c.lastState.Config {
+		c.applyConfigChange(s, now)
+	}
+	for name := range s.ChangedHosts(c.lastState) {
+		for _, p := range s.Host(name).FencePaths {
+			lastIndex, hasDevices := c.lastReportIndex[name]
+			isNewReport := hasDevices && p.Index > lastIndex
+			if isNewReport && p.Witness != c.Node.Name() && p.Detail != host.PathPassive {
+				c.lastReportIndex[name] = p.Index
+				c.scheduleCheckBy(name, now.Add(rand.N(maxFollowUpDelay)))
+			}
+		}
+	}
+	c.lastState = s
+	// If a member connects from a host that seemed to be off, the device may be the wrong one.
+	for name := range c.seemsOff {
+		if s.HostSpec(name) == nil || hasMemberInTouch(s, name) {
+			delete(c.seemsOff, name)
+			c.scheduleCheckBy(name, now.Add(rand.N(maxFollowUpDelay)))
+		}
+	}
+	for _, a := range s.PendingActions() { // A check must not compete with a power action for the devices.
+		c.rescheduleCheck(a.Host, now.Add(c.Timing.RetryInterval))
+	}
+	out := c.queue.PopDueN(now, maxParallelChecks-len(c.busy))
+	for _, host := range out {
+		c.busy[host] = true
+	}
+	return out
+}
+
+// hasMemberInTouch reports whether any member on a host has a session with the witnesses.
+func hasMemberInTouch(s *witness.State, name string) bool {
+	for c, member := range s.MembersOnHost(name) {
+		if c.Kind().MemberStatus(&s.Registry, c, member).Connected {
+			return true
+		}
+	}
+	return false
+}
+
+// applyConfigChange updates the schedule for a new configuration. It drops hosts without fence
+// devices, checks hosts with changed devices soon, and schedules a first check for new hosts. The
+// caller must hold c.mu.
+func (c *Checker) applyConfigChange(s *witness.State, now time.Time) {
+	for host := range c.lastReportIndex {
+		if h := s.Config.Host(host); h == nil || len(h.Fence) == 0 {
+			delete(c.lastReportIndex, host)
+			c.queue.Remove(host)
+		} else if !hasSameFencing(c.lastState.Config, s.Config, h) {
+			c.scheduleCheckBy(host, now.Add(rand.N(maxFollowUpDelay)))
+		}
+	}
+	spread := min(maxInitialDelay, c.Timing.Interval, maxFollowUpDelay+time.Duration(len(s.Config.Hosts))*time.Second)
+	for _, h := range s.Config.Hosts {
+		if _, known := c.lastReportIndex[h.Name]; !known && len(h.Fence) > 0 {
+			c.lastReportIndex[h.Name] = s.Index // Earlier reports trigger no extra check.
+			c.rescheduleCheck(h.Name, now.Add(rand.N(spread)))
+		}
+	}
+}
+
+// hasSameFencing reports whether a host has the same fence steps, drivers and device settings in
+// both configurations. h is the host in current, and old must contain a host of the same name.
+func hasSameFencing(old, current *witness.Config, h *host.Host) bool {
+	return slices.EqualFunc(old.Host(h.Name).Fence, h.Fence, func(a, b host.FenceStep) bool {
+		oldDevice := old.Device(a.Device)
+		newDevice := current.Device(b.Device)
+		if a != b || oldDevice == nil || newDevice == nil {
+			return false
+		}
+		return oldDevice.Driver == newDevice.Driver && maps.Equal(oldDevice.Settings, newDevice.Settings)
+	})
+}
