@@ -19,51 +19,52 @@ const (
 	otherTargetsEvery = 4
 )
 
-// request describes one probe of a host.
-type request struct {
+// probeRequest describes one probe of a host.
+type probeRequest struct {
 	targets   []string
-	preferred string        // the target that answered last; it is tried first and most often
-	timeout   time.Duration // of the whole probe
-	retry     time.Duration // between two attempts
-	// refusalAnswers makes a refused connection count as an answer of the host.
-	refusalAnswers bool
+	preferred string        // preferred is the target that responded last. It is tried first and most often.
+	timeout   time.Duration // timeout limits the whole probe.
+	retry     time.Duration // retry is the time between two attempts.
+	// refusalIsResponse makes a refused connection count as a response of the host.
+	refusalIsResponse bool
 }
 
-// response is the result of a probe. Both target and err are empty if this witness could not probe.
-type response struct {
-	target    string        // that answered
-	roundTrip time.Duration // of the attempt that was answered
-	gap       time.Duration // for how long the host was silent before that
-	err       error         // why no target answered
-	accepted  bool          // the target accepted the connection
-	refused   bool          // every target refused the connection
+// probeResponse is the result of a probe. Both target and err are empty if this witness could not
+// probe.
+type probeResponse struct {
+	target    string        // target is the address that responded.
+	roundTrip time.Duration // roundTrip is the duration of the attempt that got the response.
+	gap       time.Duration // gap is how long the host was silent before it responded.
+	err       error         // err is the reason why no target responded.
+	accepted  bool          // accepted is true if the target accepted the connection.
+	refused   bool          // refused is true if every target refused the connection.
 }
 
-// attempt is the result of one connection attempt.
-type attempt struct {
+// dialAttempt is the result of one connection attempt.
+type dialAttempt struct {
 	target string
 	took   time.Duration
 	err    error
 }
 
-// connect tries the targets until one answers, all refuse, or the timeout has passed.
+// connectToAny dials the targets until one responds, all refuse, or the timeout has passed.
 //
 // Only the time in which this process ran on schedule counts as silence. A witness that is starved
-// of CPU may not have sent its attempts or read their answers, and must not blame the host.
-func (r *Reporter) connect(ctx context.Context, q request) response {
-	if len(q.targets) == 0 {
-		return response{}
+// of CPU may not have sent its attempts or read their responses, and must not blame the host.
+func (r *Reporter) connectToAny(ctx context.Context, req probeRequest) probeResponse {
+	if len(req.targets) == 0 {
+		return probeResponse{}
 	}
-	if !slices.Contains(q.targets, q.preferred) {
-		q.preferred = slices.Max(q.targets) // usually the port of Patroni's REST API
+	if !slices.Contains(req.targets, req.preferred) {
+		req.preferred = slices.Max(req.targets) // The highest port is usually that of Patroni's REST API.
 	}
-	others := slices.DeleteFunc(slices.Clone(q.targets), func(target string) bool { return target == q.preferred })
+	others := slices.DeleteFunc(slices.Clone(req.targets), func(target string) bool { return target == req.preferred })
 
 	var running panics.Group
 	defer running.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	results := make(chan attempt)
+	results := make(chan dialAttempt)
 	start := func(targets ...string) {
 		for _, target := range targets {
 			running.Go(func() {
@@ -78,55 +79,60 @@ func (r *Reporter) connect(ctx context.Context, q request) response {
 	var silence time.Duration
 	var cause error = os.ErrDeadlineExceeded
 	refused := map[string]bool{}
-	wait := min(q.retry, q.timeout)
+	wait := min(req.retry, req.timeout)
 	due := time.Now().Add(wait)
-	start(q.preferred)
+	start(req.preferred)
 	for retries := 0; ; {
 		select {
 		case <-ctx.Done():
-			return response{}
+			return probeResponse{}
 
-		case a := <-results:
-			isRefusal := errors.Is(a.err, syscall.ECONNREFUSED)
+		case result := <-results:
+			isRefusal := errors.Is(result.err, syscall.ECONNREFUSED)
 			switch {
-			case a.err == nil, isRefusal && q.refusalAnswers:
-				roundTrip := min(a.took, silence+q.retry)
-				return response{target: a.target, accepted: a.err == nil, roundTrip: roundTrip, gap: silence}
-			case r.Overload.RecordError(a.err):
-				return response{}
-			case isRefusal && !refused[a.target]:
-				refused[a.target] = true
-				if len(refused) == len(q.targets) {
-					return response{err: a.err, refused: true}
+			case result.err == nil, isRefusal && req.refusalIsResponse:
+				roundTrip := min(result.took, silence+req.retry)
+				return probeResponse{
+					target:    result.target,
+					accepted:  result.err == nil,
+					roundTrip: roundTrip,
+					gap:       silence,
 				}
-				if a.target == q.preferred {
+			case r.Overload.RecordError(result.err):
+				return probeResponse{} // This witness lacks resources, which says nothing about the host.
+			case isRefusal && !refused[result.target]:
+				refused[result.target] = true
+				if len(refused) == len(req.targets) {
+					return probeResponse{err: result.err, refused: true}
+				}
+				if result.target == req.preferred {
 					start(others...)
 				}
 			}
-			if !errors.Is(a.err, context.DeadlineExceeded) {
-				cause = a.err
+			if !errors.Is(result.err, context.DeadlineExceeded) {
+				cause = result.err
 			}
 
 		case <-time.After(time.Until(due)):
 			if onSchedule := time.Since(due) < retryInterval/2; onSchedule {
 				silence += wait
 			}
-			if silence >= q.timeout {
-				return response{err: cause}
+			if silence >= req.timeout {
+				return probeResponse{err: cause}
 			}
-			start(q.preferred)
+			start(req.preferred)
 			if retries%otherTargetsEvery == 0 {
 				start(others...)
 			}
 			retries++
-			wait = min(q.retry, q.timeout-silence)
+			wait = min(req.retry, req.timeout-silence)
 			due = time.Now().Add(wait)
 		}
 	}
 }
 
 // dialOnce opens one connection and closes it again.
-func (r *Reporter) dialOnce(ctx context.Context, target string) attempt {
+func (r *Reporter) dialOnce(ctx context.Context, target string) dialAttempt {
 	ctx, cancel := context.WithTimeout(ctx, r.Timing.Timeout)
 	defer cancel()
 	began := time.Now()
@@ -134,5 +140,5 @@ func (r *Reporter) dialOnce(ctx context.Context, target string) attempt {
 	if err == nil {
 		_ = conn.Close()
 	}
-	return attempt{target: target, took: time.Since(began), err: err}
+	return dialAttempt{target: target, took: time.Since(began), err: err}
 }

@@ -30,7 +30,7 @@ const (
 	detectionBudget = 2100 * time.Millisecond
 )
 
-var trio = []string{"w1", "w2", "w3"}
+var witnessNames = []string{"w1", "w2", "w3"}
 
 // wan models the network between the witnesses and the hosts.
 type wan struct {
@@ -38,43 +38,43 @@ type wan struct {
 	reporters []*Reporter
 
 	mu        sync.Mutex
-	dice      *rand.Rand
+	rng       *rand.Rand
 	roundTrip time.Duration
 	jitter    time.Duration
 	loss      float64
-	gapEnd    time.Time            // every packet is lost until then
-	deadSince map[string]time.Time // by IP address
-	filtered  map[string]bool      // IP addresses whose firewall drops new connections
-	usesOf    map[string]string    // the witness to which an IP address is connected
+	gapEnd    time.Time            // gapEnd is the time until which every packet is lost.
+	deadSince map[string]time.Time // deadSince is keyed by IP address.
+	filtered  map[string]bool      // filtered is the set of IP addresses whose firewall drops new connections.
+	witnessOf map[string]string    // witnessOf maps each IP address to the witness to which it is connected.
 }
 
-func (w *wan) change(f func()) {
+func (w *wan) withLock(f func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	f()
 }
 
-func (w *wan) kill(ips ...string) {
+func (w *wan) killHosts(ips ...string) {
 	for _, ip := range ips {
-		w.change(func() { w.deadSince[ip] = time.Now() })
+		w.withLock(func() { w.deadSince[ip] = time.Now() })
 	}
 }
 
-// passes reports whether one packet to or from a host arrives.
-func (w *wan) passes(ip string) bool {
+// deliversPacket reports whether one packet to or from a host arrives.
+func (w *wan) deliversPacket(ip string) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	isUp := w.deadSince[ip].IsZero() && !w.filtered[ip]
-	return isUp && time.Now().After(w.gapEnd) && w.dice.Float64() >= w.loss
+	return isUp && time.Now().After(w.gapEnd) && w.rng.Float64() >= w.loss
 }
 
 func (w *wan) dial(ctx context.Context, _, addr string) (net.Conn, error) {
 	ip, _, _ := net.SplitHostPort(addr)
-	for range 2 { // SYN and SYN-ACK
+	for range 2 { // The two packets are SYN and SYN-ACK.
 		var delay time.Duration
-		w.change(func() { delay = w.roundTrip/2 + time.Duration((w.dice.Float64()*2-1)*float64(w.jitter)) })
+		w.withLock(func() { delay = w.roundTrip/2 + time.Duration((w.rng.Float64()*2-1)*float64(w.jitter)) })
 		time.Sleep(delay)
-		if !w.passes(ip) {
+		if !w.deliversPacket(ip) {
 			<-ctx.Done()
 			return nil, ctx.Err()
 		}
@@ -83,27 +83,27 @@ func (w *wan) dial(ctx context.Context, _, addr string) (net.Conn, error) {
 	return conn, nil
 }
 
-// port is the side of one witness. Its kernel keeps the connections of a dead host open, so that
-// only their silence can give the host away.
-type port struct {
+// witnessPort is one witness's end of the WAN. Its kernel keeps the connections of a dead host
+// open, so only their silence reveals the failure.
+type witnessPort struct {
 	*wan
 	witness string
 }
 
-func (p port) SessionChanges() map[string]bool {
+func (p witnessPort) SessionChanges() map[string]bool {
 	edges := map[string]bool{}
 	for _, ip := range []string{primaryIP, standbyIP} {
-		p.change(func() { edges[ip] = p.usesOf[ip] == p.witness })
+		p.withLock(func() { edges[ip] = p.witnessOf[ip] == p.witness })
 	}
 	return edges
 }
 
-func (p port) EnableKeepAlive(netip.Addr) {}
+func (p witnessPort) EnableKeepAlive(netip.Addr) {}
 
-func (p port) LastReceived(from netip.Addr, _ time.Time) time.Time {
+func (p witnessPort) LastReceived(from netip.Addr, _ time.Time) time.Time {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.usesOf[from.String()] != p.witness {
+	if p.witnessOf[from.String()] != p.witness {
 		return time.Time{}
 	}
 	if dead := p.deadSince[from.String()]; !dead.IsZero() {
@@ -115,24 +115,24 @@ func (p port) LastReceived(from netip.Addr, _ time.Time) time.Time {
 // overWAN runs a test for each kind of cluster. w2 leads, h1 is the primary and is connected to w1,
 // and the links are clean and known.
 func overWAN(t *testing.T, test func(*testing.T, *wan)) {
-	for kind, declare := range declarations {
+	for kind, setUp := range clusterSetups {
 		t.Run(kind, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := &wan{
-					log:       memlog.New(trio...).Witness("w2"),
-					dice:      rand.New(rand.NewPCG(1, 2)),
+					log:       memlog.New(witnessNames...).Witness("w2"),
+					rng:       rand.New(rand.NewPCG(1, 2)),
 					roundTrip: 30 * time.Millisecond,
 					deadSince: map[string]time.Time{},
 					filtered:  map[string]bool{},
-					usesOf:    map[string]string{primaryIP: "w1", standbyIP: "w3"},
+					witnessOf: map[string]string{primaryIP: "w1", standbyIP: "w3"},
 				}
 				w.log.SetLeader("w2")
-				declare(t, w.log)
-				for _, name := range trio {
+				setUp(t, w.log)
+				for _, name := range witnessNames {
 					r := &Reporter{
 						Node:        w.log.Witness(name),
-						Sessions:    port{w, name},
-						Connections: port{w, name},
+						Sessions:    witnessPort{w, name},
+						Connections: witnessPort{w, name},
 						Dial:        w.dial,
 						Log:         slog.New(slog.DiscardHandler),
 					}
@@ -146,11 +146,12 @@ func overWAN(t *testing.T, test func(*testing.T, *wan)) {
 	}
 }
 
-var declarations = map[string]func(*testing.T, *memlog.Node){
+var clusterSetups = map[string]func(*testing.T, *memlog.Node){
 	"patroni": func(t *testing.T, l *memlog.Node) {
 		l.SetUpPatroni(t, cluster.FastFailoverOn)
 		for name, ip := range map[string]string{"pg1": primaryIP, "pg2": standbyIP} {
-			l.Must(t, memlog.PutDemoKey("members/"+name, `{"state":"running","api_url":"http://`+ip+`:8008/patroni"}`, 0))
+			l.Must(t,
+				memlog.PutDemoKey("members/"+name, `{"state":"running","api_url":"http://`+ip+`:8008/patroni"}`, 0))
 		}
 	},
 	"lease": func(t *testing.T, l *memlog.Node) {
@@ -167,13 +168,20 @@ var declarations = map[string]func(*testing.T, *memlog.Node){
 			}},
 		}})
 		for i, member := range []string{"a", "b"} {
-			l.Must(t, lease.MemberUpdate{Lease: "demo", Member: member, Session: int64(i + 1), Acquire: true, Report: lease.MemberReport{Ready: true}})
+			l.Must(t, lease.MemberUpdate{
+				Lease:   "demo",
+				Member:  member,
+				Session: int64(i + 1),
+				Acquire: true,
+				Report:  lease.MemberReport{Ready: true},
+			})
 		}
 	},
 }
 
-// agree reports whether both kinds of signal say that the primary is gone.
-func (w *wan) agree() bool {
+// signalsAgree reports whether both the reach and the session signals show that the primary is
+// down.
+func (w *wan) signalsAgree() bool {
 	v := w.log.View()
 	hosts := host.View{State: &v.State.Inventory, Presence: v.Presence}
 	_, all, _ := host.CheckUnreachable(hosts, "h1", 0)
@@ -181,25 +189,28 @@ func (w *wan) agree() bool {
 	return all && lost
 }
 
-// awaitAgreement returns how long it took until agree, or the limit.
+// awaitAgreement waits up to limit until signalsAgree is true, and returns the time that it waited.
 func (w *wan) awaitAgreement(limit time.Duration) time.Duration {
 	began := time.Now()
-	for !w.agree() && time.Since(began) < limit {
+	for !w.signalsAgree() && time.Since(began) < limit {
 		time.Sleep(10 * time.Millisecond)
 	}
 	return time.Since(began)
 }
 
-// loseWitness cuts w1 off. The leader notices that after a heartbeat timeout, but still counts w1 as
-// alive.
+// loseWitness cuts w1 off. The leader notices that after a heartbeat timeout, but still counts w1
+// as alive.
 func (w *wan) loseWitness() {
 	w.reporters[0].Node.(*memlog.Node).SetIsolated(true)
 	time.AfterFunc(time.Second, func() { w.log.SetUnresponsive("w1") })
 }
 
+// downReports returns all down observations in the Raft log.
 func (w *wan) downReports() (out []host.Observation) {
 	for _, cmd := range memlog.Commands[host.Observe](w.log) {
-		out = append(out, slices.DeleteFunc(slices.Clone(cmd.Items), func(o host.Observation) bool { return !o.Down })...)
+		out = append(out, slices.DeleteFunc(slices.Clone(cmd.Items), func(o host.Observation) bool {
+			return !o.Down
+		})...)
 	}
 	return out
 }
@@ -207,7 +218,7 @@ func (w *wan) downReports() (out []host.Observation) {
 func TestSilentHostIsDetectedAsForecast(t *testing.T) {
 	overWAN(t, func(t *testing.T, w *wan) {
 		expected := w.reporters[1].DetectionTime("h1") - reportTime
-		w.kill(primaryIP)
+		w.killHosts(primaryIP)
 		took := w.awaitAgreement(time.Minute)
 		if took > detectionBudget || (took-expected).Abs() > 300*time.Millisecond {
 			t.Errorf("detected after %s; the budget is %s and the forecast was %s", took, detectionBudget, expected)
@@ -217,7 +228,7 @@ func TestSilentHostIsDetectedAsForecast(t *testing.T) {
 
 func TestHostIsDetectedThoughItsWitnessIsLost(t *testing.T) {
 	overWAN(t, func(t *testing.T, w *wan) {
-		w.kill(primaryIP)
+		w.killHosts(primaryIP)
 		w.loseWitness()
 		if took := w.awaitAgreement(time.Minute); took > detectionBudget {
 			t.Errorf("detected after %s", took)
@@ -227,70 +238,76 @@ func TestHostIsDetectedThoughItsWitnessIsLost(t *testing.T) {
 
 func TestFirewallIsOnlyOneSignal(t *testing.T) {
 	overWAN(t, func(t *testing.T, w *wan) {
-		w.change(func() { w.filtered[primaryIP] = true })
-		if w.awaitAgreement(time.Minute); w.agree() {
+		w.withLock(func() { w.filtered[primaryIP] = true })
+		w.awaitAgreement(time.Minute)
+		if w.signalsAgree() {
 			t.Fatal("a host whose connections are alive counts as gone")
 		}
 		if len(w.downReports()) == 0 {
 			t.Fatal("the probes did not notice the firewall")
 		}
 		w.loseWitness()
-		if w.awaitAgreement(4 * time.Second); w.agree() {
+		w.awaitAgreement(4 * time.Second)
+		if w.signalsAgree() {
 			t.Error("the host got no time to move to another witness")
 		}
 	})
 }
 
-// The standby answers one more probe than the primary, and its link has a longer timeout.
+// In TestStandbyIsNotReportedLaterThanPrimary, the standby answers one more probe than the primary,
+// and its link has a longer timeout.
 func TestStandbyIsNotReportedLaterThanPrimary(t *testing.T) {
 	overWAN(t, func(t *testing.T, w *wan) {
-		w.change(func() { w.filtered[standbyIP] = true })
+		w.withLock(func() { w.filtered[standbyIP] = true })
 		time.Sleep(1200 * time.Millisecond)
-		w.change(func() { w.filtered[standbyIP] = false })
+		w.withLock(func() { w.filtered[standbyIP] = false })
 		time.Sleep(time.Minute)
-		w.kill(primaryIP)
+		w.killHosts(primaryIP)
 		time.Sleep(time.Second)
-		w.kill(standbyIP)
+		w.killHosts(standbyIP)
 		w.awaitAgreement(time.Minute)
-		if v := w.log.View(); !w.agree() || len(v.State.UnreachableFrom(v.Now, "h2", 0)) < 2 {
+		if v := w.log.View(); !w.signalsAgree() || len(v.State.UnreachableFrom(v.Now, "h2", 0)) < 2 {
 			t.Errorf("reports: %+v", w.downReports())
 		}
 	})
 }
 
-// The first gap comes while the link still counts as clean.
+// TestBadWANForAnHour checks that packet loss and gaps cause no false report. The first gap comes
+// while the link still counts as clean.
 func TestBadWANForAnHour(t *testing.T) {
 	overWAN(t, func(t *testing.T, w *wan) {
-		w.change(func() {
+		w.withLock(func() {
 			w.roundTrip = 150 * time.Millisecond
 			w.jitter = 30 * time.Millisecond
 			w.loss = 0.02
 		})
 		for end := time.Now().Add(time.Hour); time.Now().Before(end); {
 			var pause time.Duration
-			w.change(func() {
+			w.withLock(func() {
 				w.gapEnd = time.Now().Add(time.Second)
-				pause = time.Second + time.Duration(w.dice.ExpFloat64()*float64(20*time.Second))
+				pause = time.Second + time.Duration(w.rng.ExpFloat64()*float64(20*time.Second))
 			})
 			time.Sleep(pause)
 		}
 		if reports := w.downReports(); len(reports) > 0 {
 			t.Fatalf("living hosts were reported as down: %+v", reports)
 		}
-		w.kill(primaryIP)
+		w.killHosts(primaryIP)
 		if took := w.awaitAgreement(time.Minute); took <= detectionBudget || took > 8*time.Second {
 			t.Errorf("a real failure was detected after %s", took)
 		}
 	})
 }
 
+// TestFencedRebootIsNoGap checks that the silence of a fenced host does not lengthen the timeout of
+// its link.
 func TestFencedRebootIsNoGap(t *testing.T) {
 	overWAN(t, func(t *testing.T, w *wan) {
 		reboot := func(whileOff func()) time.Duration {
-			w.kill(standbyIP)
+			w.killHosts(standbyIP)
 			whileOff()
 			time.Sleep(4 * time.Second)
-			w.change(func() { delete(w.deadSince, standbyIP) })
+			w.withLock(func() { delete(w.deadSince, standbyIP) })
 			time.Sleep(time.Minute)
 			return w.reporters[1].DetectionTime("h2")
 		}
@@ -299,10 +316,16 @@ func TestFencedRebootIsNoGap(t *testing.T) {
 			w.log.Must(t, cluster.RequestCmd{Request: request})
 			w.log.Must(t, cluster.DecisionCmd{Decision: *witness.Decide(w.log.View())})
 			action := w.log.State().PendingActions()[0].ID
-			w.log.Must(t, cluster.ActionResult{Action: action, Executor: "w2", Outcome: cluster.OutcomeConfirmed, EvidenceKind: host.EvidenceObservedOff})
+			w.log.Must(t, cluster.ActionResult{
+				Action:       action,
+				Executor:     "w2",
+				Outcome:      cluster.OutcomeConfirmed,
+				EvidenceKind: host.EvidenceObservedOff,
+			})
 		})
 		if unexplained := reboot(func() {}); afterFencing > detectionBudget || unexplained < 2*detectionBudget {
-			t.Errorf("detection takes %s after a fenced reboot, and %s after an unexplained silence", afterFencing, unexplained)
+			t.Errorf("detection takes %s after a fenced reboot, and %s after an unexplained silence",
+				afterFencing, unexplained)
 		}
 	})
 }

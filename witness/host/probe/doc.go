@@ -1,19 +1,21 @@
-// Package probe looks at hosts from this witness and reports edges.
+// Package probe monitors hosts from this witness and reports changes to the Raft log.
 //
-// Two kinds of sign of life are watched. Reach: can this witness open a TCP
-// connection to any service of the host's member, at its declared
-// addresses? Session: does the host keep its own connections to this witness? The
-// second does not depend on the first, and together with the leader's watch of
-// renewals they are what fast fencing asks to agree.
+// It watches two independent kinds of sign of life:
 //
-// How long a host must be silent depends on the link that this witness has measured: see link.go.
+//   - Reach: this witness can open a TCP connection to a service of the host's member, at the
+//     host's configured addresses.
+//   - Session: the host keeps its own connections to this witness open.
 //
-// A silence that this witness caused itself is reported as such: see [Hearing].
+// Fast failover relies on the agreement of these signals and the Raft leader's tracking of lease
+// renewals. How long a host must be silent depends on the link that this witness has measured (see
+// link.go). If this witness caused the silence itself, it reports that instead (see
+// [OverloadTracker]).
 //
-// Only edges are proposed, and a "down" is asserted again while it lasts. What
-// has been reported is read back from the replicated state, so the reporter
-// has no memory that could differ from what the others believe.
+// Only changes are proposed, and a down signal is repeated while it lasts. The reporter reads its
+// earlier reports back from the replicated state, so its memory cannot differ from what the other
+// witnesses know.
 //
-// Nothing is decided here, and the health checks of DNS pools are in pool/check. Start at [Reporter]; [Life] is
-// the last look before a power-off counts as proven, and [Writes] measures outages for reports.
+// The package makes no decisions, and the health checks of DNS pools are in pool/healthcheck. Start
+// reading at [Reporter]. [LivenessProber] is the last check before a power-off counts as confirmed,
+// and [WriteProber] measures outages for reports.
 package probe

@@ -21,17 +21,17 @@ import (
 )
 
 const (
-	failoverInterval = 500 * time.Millisecond // between two probes of one member
+	// failoverInterval is the time between two probes of one member.
+	failoverInterval = 500 * time.Millisecond
 	failoverTimeout  = 2 * time.Second
-	failoverParallel = 64 // probes at a time
+	failoverParallel = 64 // failoverParallel is the number of probes that may run at the same time.
 	apiCheckInterval = 10 * time.Second
 	patroniPort      = "8008"
 )
 
-// FailoverProber queries members while a cluster fails over without a confirmed power-off, and reports
-// its findings as [cluster.MemberProbe]. With quorum commit, it also checks beforehand that it can
-// query each standby.
-// Set the fields before calling Run.
+// FailoverProber queries members while a cluster fails over without a confirmed power-off, and
+// reports its findings as [cluster.MemberProbe]. With quorum commit, it also checks beforehand that
+// it can query each standby. Set the fields before calling Run.
 type FailoverProber struct {
 	Node witness.Node
 	Log  *slog.Logger
@@ -42,15 +42,18 @@ type FailoverProber struct {
 
 // memberWatch is what a witness remembers about one member between probes.
 type memberWatch struct {
-	busy       sync.Mutex
-	epoch      uint64
-	apiURL     string // kept, because a former primary's member key is deleted
-	connURL    string
+	// busy is held while a probe of the member runs.
+	busy    sync.Mutex
+	epoch   uint64
+	apiURL  string // apiURL and connURL are remembered, because a former primary's member key is deleted.
+	connURL string
+	// tries counts failed requests, and selects the next address of the host.
 	tries      int
 	reportedAt time.Time
-	checkedAt  time.Time // of the last check that the REST API answers
-	lastSeen   int64     // dcs_last_seen since the member saw that the leader key is gone
-	loads      int       // how often lastSeen has changed since then
+	checkedAt  time.Time // checkedAt is the time of the last check that the REST API responds.
+	// lastSeen is Patroni's latest dcs_last_seen since the member saw that the leader key is gone.
+	lastSeen int64
+	loads    int // loads counts the changes of lastSeen since then.
 }
 
 // Run probes until ctx ends.
@@ -73,7 +76,7 @@ func (f *FailoverProber) Run(ctx context.Context) error {
 	return panics.Restart(ctx, func() error {
 		for ; ctx.Err() == nil; retry.Sleep(ctx, failoverInterval) {
 			s := f.Node.State()
-			followFailovers(watches, seen, s)
+			updateWatches(watches, seen, s)
 			seen = s
 			for name, members := range watches {
 				c := s.Cluster(name)
@@ -95,8 +98,10 @@ func (f *FailoverProber) Run(ctx context.Context) error {
 	})
 }
 
-// followFailovers keeps a watch for each member of the clusters that need probes.
-func followFailovers(watches map[string]map[string]*memberWatch, old, s *witness.State) {
+// updateWatches creates a watch for each member of the clusters that need probes, and deletes the
+// watches of other clusters. watches is keyed by cluster and member, and old is the state at the
+// previous call.
+func updateWatches(watches map[string]map[string]*memberWatch, old, s *witness.State) {
 	for name := range s.ChangedClusters(old) {
 		c := s.Cluster(name)
 		if c == nil || !needsProbes(c) {
@@ -112,20 +117,23 @@ func followFailovers(watches map[string]map[string]*memberWatch, old, s *witness
 			}
 			watch := &memberWatch{}
 			if before := old.Cluster(name); before != nil {
-				watch.learn(before.MemberNamed(spec.Name))
+				watch.rememberURLs(before.MemberNamed(spec.Name))
 			}
 			watches[name][spec.Name] = watch
 		}
 	}
 }
 
-func (w *memberWatch) learn(m *cluster.Member) {
+// rememberURLs stores the URLs of a member. It keeps the old URLs if m is nil.
+func (w *memberWatch) rememberURLs(m *cluster.Member) {
 	if m != nil {
 		w.apiURL = m.APIURL
 		w.connURL = m.ConnURL
 	}
 }
 
+// needsProbes reports whether a cluster has a former primary that may still run, a primary that may
+// be in failsafe mode, or a standby whose REST API has to be checked.
 func needsProbes(c *cluster.Cluster) bool {
 	needsCheck := func(m cluster.Member) bool { return patroni.NeedsAPICheck(c, m) }
 	return len(c.FormerPrimaries) > 0 || mayRunInFailsafe(c) || slices.ContainsFunc(c.Members, needsCheck)
@@ -137,7 +145,7 @@ func mayRunInFailsafe(c *cluster.Cluster) bool {
 	return patroni.StateOf(c).Failsafe && (leaseLost || c.OverdueRenewal != nil)
 }
 
-// awaitsDetach reports whether the next grant waits for this standby to stop replicating.
+// awaitsDetach reports whether the next promotion waits for this standby to stop replicating.
 func awaitsDetach(c *cluster.Cluster, member string) bool {
 	former := c.FormerPrimaryAwaitingSuccessor()
 	if former == nil || former.Succession.Quorum == 0 {
@@ -147,11 +155,16 @@ func awaitsDetach(c *cluster.Cluster, member string) bool {
 	return !detached
 }
 
+// isAPICheckDue reports whether the member's REST API still has to be checked, and apiCheckInterval
+// has passed since the last attempt.
 func (w *memberWatch) isAPICheckDue(c *cluster.Cluster, member string) bool {
 	m := c.MemberNamed(member)
 	return m != nil && patroni.NeedsAPICheck(c, *m) && time.Since(w.checkedAt) >= apiCheckInterval
 }
 
+// probeMember probes one member of the named cluster, unless it is the primary, and proposes any
+// finding. It checks whether a former primary may still accept writes, whether a standby is in
+// failsafe mode or has stopped replicating, or whether the REST API of a standby responds.
 func (f *FailoverProber) probeMember(ctx context.Context, name, member string, watch *memberWatch) {
 	s := f.Node.State()
 	c := s.Cluster(name)
@@ -162,7 +175,7 @@ func (f *FailoverProber) probeMember(ctx context.Context, name, member string, w
 		watch.epoch = c.Epoch
 		watch.resetLoads()
 	}
-	watch.learn(c.MemberNamed(member))
+	watch.rememberURLs(c.MemberNamed(member))
 	spec := c.Spec.Member(member)
 	result := cluster.MemberProbe{Witness: f.Node.Name(), Cluster: name, Epoch: c.Epoch, Member: member}
 	switch {
@@ -187,12 +200,13 @@ func (f *FailoverProber) probeMember(ctx context.Context, name, member string, w
 			result.Finding = cluster.ProbeAnswered
 		}
 	}
-	// The repetition comes one interval early, so that it is never later than ProbeRefresh.
+	// The repetition comes one interval early, so that it is never later than
+	// cluster.ProbeRefreshInterval.
 	repeatedTooSoon := time.Since(watch.reportedAt) < cluster.ProbeRefreshInterval-failoverInterval
 	if result.Finding == "" || repeatedTooSoon {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, reportMax)
+	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
 	if _, err := f.Node.Propose(ctx, result); err != nil {
 		f.Log.Debug("cannot record a probe result", "cluster", name, "member", member, "err", err)
@@ -215,6 +229,7 @@ type patroniStatus struct {
 	} `json:"xlog"`
 }
 
+// resetLoads restarts the count of Patroni's cluster loads that hasDetached uses.
 func (w *memberWatch) resetLoads() {
 	w.lastSeen = 0
 	w.loads = 0
@@ -241,14 +256,17 @@ func (w *memberWatch) hasDetached(status *patroniStatus) bool {
 }
 
 // queryPatroni returns the status of a member, or nil if its Patroni does not answer.
-func (f *FailoverProber) queryPatroni(ctx context.Context, s *witness.State, spec *cluster.MemberSpec, watch *memberWatch) *patroniStatus {
+func (f *FailoverProber) queryPatroni(
+	ctx context.Context, s *witness.State, spec *cluster.MemberSpec, watch *memberWatch,
+) *patroniStatus {
 	raw := watch.apiURL
 	if raw == "" {
 		raw = "http://unknown:" + patroniPort
 	}
 	ctx, cancel := context.WithTimeout(ctx, failoverTimeout)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, declaredURL(s, &cluster.Member{Host: spec.Host}, raw, watch.tries), nil)
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet,
+		configuredMemberURL(s, &cluster.Member{Host: spec.Host}, raw, watch.tries), nil)
 	if err != nil {
 		return nil
 	}
@@ -260,7 +278,7 @@ func (f *FailoverProber) queryPatroni(ctx context.Context, s *witness.State, spe
 	}
 	defer res.Body.Close()
 	var status patroniStatus
-	if json.NewDecoder(io.LimitReader(res.Body, maxAnswer)).Decode(&status) != nil || status.State == "" {
+	if json.NewDecoder(io.LimitReader(res.Body, maxResponseBytes)).Decode(&status) != nil || status.State == "" {
 		return nil
 	}
 	return &status
@@ -268,8 +286,11 @@ func (f *FailoverProber) queryPatroni(ctx context.Context, s *witness.State, spe
 
 // mayWrite reports whether the database of a former primary accepts connections and is not known to
 // be a standby. A database whose Patroni or agent hangs keeps accepting writes.
-func (f *FailoverProber) mayWrite(ctx context.Context, s *witness.State, c *cluster.Cluster, spec *cluster.MemberSpec, watch *memberWatch) bool {
-	// The protocol of a lease's service is not known, so only its agent can tell that it is read-only.
+func (f *FailoverProber) mayWrite(
+	ctx context.Context, s *witness.State, c *cluster.Cluster, spec *cluster.MemberSpec, watch *memberWatch,
+) bool {
+	// The protocol of a lease's service is not known, so only its agent can tell that it is
+	// read-only.
 	if m := c.MemberNamed(spec.Name); m != nil && c.Traits().AgentSessions {
 		return m.Role == "primary"
 	}

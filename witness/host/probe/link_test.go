@@ -44,10 +44,10 @@ func TestLinkTimeout(t *testing.T) {
 		for _, s := range c.steps {
 			for range s.count {
 				now = now.Add(s.pause)
-				l.record(now, s.roundTrip, s.gap)
+				l.recordSample(now, s.roundTrip, s.gap)
 			}
 		}
-		if got := l.timeout(now, minimum).Round(10 * ms); got != c.want {
+		if got := l.silenceTimeout(now, minimum).Round(10 * ms); got != c.want {
 			t.Errorf("%s: the timeout is %s, want %s", name, got, c.want)
 		}
 	}

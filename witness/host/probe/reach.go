@@ -14,13 +14,21 @@ import (
 	"github.com/quorate/quorate/witness/cluster"
 )
 
-// Timing of the reach probe. The names of the fields are settings in the configuration of a witness.
+// Timing configures the probes that check whether hosts are reachable. Its fields are settings in
+// the configuration of a witness.
 type Timing struct {
-	Interval          time.Duration // between rounds; default 500 ms
-	Timeout           time.Duration // of one connection; default 1 s
-	DownAfter         time.Duration `yaml:"down_after"` // until "down" on a perfect link; a worse link adds a margin; default 1.5 s
-	Fall              int           // rounds in which every port refuses until "down"; default 3
-	ClustersPerSecond int           `yaml:"clusters_per_second"` // untroubled clusters that are visited in a second, at most; default 32
+	// Interval is the time between two rounds of probes. The default is 500 ms.
+	Interval time.Duration
+	Timeout  time.Duration // Timeout limits one connection attempt. The default is 1 s.
+	// DownAfter is the silence after which a host on a perfect link is down. A worse link adds a
+	// margin. The default is 1.5 s.
+	DownAfter time.Duration `yaml:"down_after"`
+	// Fall is the number of rounds in which every port must refuse before the host is down. The
+	// default is 3.
+	Fall int
+	// ClustersPerSecond is the largest number of healthy clusters that are probed in a second. The
+	// default is 32.
+	ClustersPerSecond int `yaml:"clusters_per_second"`
 }
 
 func (t Timing) withDefaults() Timing {
@@ -32,39 +40,45 @@ func (t Timing) withDefaults() Timing {
 	return t
 }
 
-// finding is what this witness thinks of one host now.
+// finding is this witness's current assessment of one signal of a host. The zero value means that
+// there is nothing to report.
 type finding struct {
-	down   bool
-	known  bool
-	fell   bool      // it is down, and was up before
-	once   bool      // a "down" is reported when it begins, but is not asserted again
-	since  time.Time // when a "down" began
-	at     time.Time // when a probe last found it so
-	detail string
-	// afterProof is the value for host.Observation.AfterFencedIndex.
-	afterProof uint64
+	down bool
+	// known is false if the signal is undecided.
+	known      bool
+	wasUp      bool      // wasUp is true if the host is down and has responded earlier.
+	reportOnce bool      // reportOnce is true if a down signal is reported when it begins, but is not repeated.
+	since      time.Time // since is when the signal went down.
+	at         time.Time // at is when a probe last found the host down.
+	detail     string
+	// afterFencedIndex is the value for host.Observation.AfterFencedIndex.
+	afterFencedIndex uint64
 }
 
-// reach is what the probes of one host have found. Whoever has set busy may use the rest.
-type reach struct {
-	host   string
-	busy   atomic.Bool
-	good   string    // the target that answered last
-	fails  int       // failed rounds; a silence for the whole timeout counts as Timing.Fall of them
-	since  time.Time // when the first of these rounds began
-	silent bool      // the latest of these rounds got no answer, not even a refusal
-	proof  uint64    // HostState.FencedIndex at the latest answer
-	link   link
+// reachState is the probe history of one host. Only the goroutine that has set busy may use the
+// fields below it.
+type reachState struct {
+	host       string
+	busy       atomic.Bool
+	lastTarget string // lastTarget is the target that responded last.
+	// fails counts consecutive failed rounds. A silence for the whole timeout counts as Timing.Fall
+	// rounds.
+	fails       int
+	since       time.Time // since is when the first of these rounds began.
+	silent      bool      // silent is true if the latest of these rounds got no response, not even a refusal.
+	fencedIndex uint64    // fencedIndex is the value of HostState.FencedIndex at the latest response.
+	link        link
 }
 
-// isProbed reports whether the hosts of a cluster get reach probes. Leases can share hosts, so each
-// host is left to the first cluster on it.
+// isProbed reports whether the hosts of a cluster get reach probes. Patroni clusters always do, and
+// lease clusters do if they use fast failover. Lease clusters can share hosts, so each host is left
+// to the first cluster on it.
 func isProbed(s *witness.State, c *cluster.Cluster) bool {
 	if !usesAgent(c) {
 		return c.Traits().PatroniAPI
 	}
 	owns := func(m cluster.MemberSpec) bool { return s.Placements[m.Host].Cluster == c.Name }
-	return isFast(s, c) && slices.ContainsFunc(c.Spec.Members, owns)
+	return usesFastFailover(s, c) && slices.ContainsFunc(c.Spec.Members, owns)
 }
 
 // usesAgent reports whether the members of a cluster use the lease API. c may be nil.
@@ -75,56 +89,64 @@ func runsAgent(s *witness.State, host string) bool {
 	return usesAgent(s.Cluster(s.Placements[host].Cluster))
 }
 
-func isFast(s *witness.State, c *cluster.Cluster) bool { return s.UsesFastFailover(c.Spec) }
+// usesFastFailover reports whether the primary of a cluster may lose its lease before it expires.
+func usesFastFailover(s *witness.State, c *cluster.Cluster) bool { return s.UsesFastFailover(c.Spec) }
 
-// visitor returns a visit that probes the hosts of one cluster until each has answered or is down.
-func (r *Reporter) visitor() visit {
-	known := map[string]*reach{}
+// newClusterVisit returns the function with which the scheduler probes one cluster. Each call
+// probes the cluster's hosts in rounds until each has responded or is down. It reports whether the
+// cluster is troubled, and so needs frequent visits. The function keeps the probe history of the
+// hosts between calls.
+func (r *Reporter) newClusterVisit() visitFunc {
+	states := map[string]*reachState{}
 	return func(ctx context.Context, c *cluster.Cluster) (troubled bool) {
 		s := r.Node.State()
-		fast := isFast(s, c)
-		var hosts []*reach
+		fast := usesFastFailover(s, c)
+		var hosts []*reachState
 		for _, m := range c.Spec.Members {
 			if s.Placements[m.Host].Cluster == c.Name {
-				known[m.Host] = cmp.Or(known[m.Host], &reach{host: m.Host})
-				hosts = append(hosts, known[m.Host])
+				if states[m.Host] == nil {
+					states[m.Host] = &reachState{host: m.Host}
+				}
+				hosts = append(hosts, states[m.Host])
 			}
 		}
-		for again := false; ctx.Err() == nil; again = true {
+		for isRepeat := false; ctx.Err() == nil; isRepeat = true {
 			began := time.Now()
-			var awaited []*reach
-			for _, p := range hosts {
-				if p.busy.Swap(true) {
+			var awaited []*reachState
+			for _, state := range hosts {
+				if state.busy.Swap(true) {
 					continue
 				}
-				// Without fast failover, only its lease decides about a primary.
-				matters := fast || p.host != c.PrimaryHost
-				troubled = troubled || p.fails > 0 && matters
+				// Without fast failover, only the lease decides whether the primary has failed.
+				matters := fast || state.host != c.PrimaryHost
+				troubled = troubled || state.fails > 0 && matters
 				switch {
-				case p.fails >= r.Timing.Fall: // the round does not wait for a host that is down
-					r.waiting.Go(func() {
-						defer p.busy.Store(false)
-						r.found(p.host, r.probe(ctx, p))
+				case state.fails >= r.Timing.Fall:
+					// The round does not wait for a host that is already down.
+					r.jobs.Go(func() {
+						defer state.busy.Store(false)
+						r.recordFinding(state.host, r.probeHost(ctx, state))
 					})
-				case again && !fast && p.fails == 0:
-					p.busy.Store(false)
+				case isRepeat && !fast && state.fails == 0:
+					state.busy.Store(false)
 				default:
-					awaited = append(awaited, p)
+					awaited = append(awaited, state)
 				}
 			}
 			r.probeTogether(ctx, awaited, fast)
 			undecided := false
-			for _, p := range awaited {
-				undecided = undecided || p.fails > 0 && p.fails < r.Timing.Fall
-				troubled = troubled || p.fails >= r.Timing.Fall && fast
-				p.busy.Store(false)
+			for _, state := range awaited {
+				undecided = undecided || state.fails > 0 && state.fails < r.Timing.Fall
+				troubled = troubled || state.fails >= r.Timing.Fall && fast
+				state.busy.Store(false)
 			}
 			if !undecided {
 				break
 			}
 			retry.Sleep(ctx, r.Timing.Interval-time.Since(began))
 		}
-		return c.ProtectsLeaderKey() && (troubled || c.OverdueRenewal != nil || c.PendingFence != nil)
+		primaryIsLate := c.OverdueRenewal != nil || c.PendingFence != nil
+		return c.ProtectsLeaderKey() && (troubled || primaryIsLate)
 	}
 }
 
@@ -133,99 +155,117 @@ func (r *Reporter) visitor() visit {
 // If the network of the witnesses fails, the standbys must not be reported later than the primary,
 // or that would look like a failure of the primary alone. So with confirm, the hosts that have
 // answered are probed once more before any host is reported as down.
-func (r *Reporter) probeTogether(ctx context.Context, hosts []*reach, confirm bool) {
+func (r *Reporter) probeTogether(ctx context.Context, hosts []*reachState, confirm bool) {
 	findings := make([]finding, len(hosts))
-	probeAll := func(skip func(*reach) bool) {
+	probeAll := func(skip func(*reachState) bool) {
 		var all panics.Group
-		for i, p := range hosts {
-			if skip(p) {
+		for i, state := range hosts {
+			if skip(state) {
 				continue
 			}
 			all.Go(func() {
-				if findings[i] = r.probe(ctx, p); !findings[i].down {
-					r.found(p.host, findings[i])
+				findings[i] = r.probeHost(ctx, state)
+				if !findings[i].down {
+					r.recordFinding(state.host, findings[i])
 				}
 			})
 		}
 		all.Wait()
 	}
-	probeAll(func(*reach) bool { return false })
+	probeAll(func(*reachState) bool { return false })
 	if confirm && slices.ContainsFunc(findings, func(f finding) bool { return f.down }) {
-		probeAll(func(p *reach) bool { return p.fails > 0 })
+		probeAll(func(state *reachState) bool { return state.fails > 0 })
 	}
 	for i, f := range findings {
 		if f.down {
-			r.found(hosts[i].host, f)
+			r.recordFinding(hosts[i].host, f)
 		}
 	}
 }
 
-// probe is one round for one host. The host is up if any of its ports accepts a connection. The
-// host of a lease member is also up if it refuses one: its agent deals with a stopped service.
-func (r *Reporter) probe(ctx context.Context, p *reach) finding {
-	s, began := r.Node.State(), time.Now()
-	q := request{
-		targets:        targetsOf(s, p.host),
-		preferred:      p.good,
-		timeout:        p.link.timeout(began, r.Timing.DownAfter),
-		retry:          retryInterval,
-		refusalAnswers: runsAgent(s, p.host),
+// probeHost runs one round for one host, updates its probe history, and returns the finding. The
+// finding is undecided if the host has not failed often enough yet, or if this witness could not
+// probe.
+//
+// The host is up if any of its ports accepts a connection. The host of a lease member is also up if
+// it refuses one, because its agent handles a stopped service.
+func (r *Reporter) probeHost(ctx context.Context, state *reachState) finding {
+	s := r.Node.State()
+	began := time.Now()
+	req := probeRequest{
+		targets:           probeTargets(s, state.host),
+		preferred:         state.lastTarget,
+		timeout:           state.link.silenceTimeout(began, r.Timing.DownAfter),
+		retry:             retryInterval,
+		refusalIsResponse: runsAgent(s, state.host),
 	}
-	wasDown := p.fails >= r.Timing.Fall
-	if wasDown { // it only matters whether the host is back, so two attempts will do
-		q.timeout = r.Timing.Timeout
-		q.retry = r.Timing.Timeout / 2
+	wasDown := state.fails >= r.Timing.Fall
+	if wasDown { // It only matters whether the host is back, so two attempts are enough.
+		req.timeout = r.Timing.Timeout
+		req.retry = r.Timing.Timeout / 2
 	}
-	if q.refusalAnswers {
-		r.enableKeepAlive(s, p.host)
+	if req.refusalIsResponse {
+		r.enableKeepAlive(s, state.host)
 	}
-	res := r.connect(ctx, q)
+	res := r.connectToAny(ctx, req)
 	now := time.Now()
 	switch {
 	case ctx.Err() != nil:
 		return finding{}
 	case res.target != "":
-		if wasDown && p.silent {
-			res.gap = now.Sub(p.since)
+		if wasDown && state.silent {
+			res.gap = now.Sub(state.since)
 		}
 		// The silence of a host that was fenced meanwhile says nothing about the link.
-		if proof := r.Node.State().Host(p.host).FencedIndex; proof != p.proof {
-			p.proof = proof
+		if fencedIndex := r.Node.State().Host(state.host).FencedIndex; fencedIndex != state.fencedIndex {
+			state.fencedIndex = fencedIndex
 			res.gap = 0
 		}
-		p.link.record(now, res.roundTrip, res.gap)
-		p.good = res.target
-		p.fails = 0
-		r.noteDetectionTime(p, now)
+		state.link.recordSample(now, res.roundTrip, res.gap)
+		state.lastTarget = res.target
+		state.fails = 0
+		r.noteDetectionTime(state, now)
 		if r.OnLatency != nil {
-			r.OnLatency(p.host, now.Sub(began))
+			r.OnLatency(state.host, now.Sub(began))
 		}
 		up := finding{known: true}
-		// A refusal is not a sign of life here, because a firewall may refuse for a host that is off.
-		if h := s.Host(p.host); h.Fenced && res.accepted {
-			up.afterProof = h.FencedIndex
+		// A refusal is not a sign of life here, because a firewall may refuse for a host that is
+		// off.
+		if h := s.Host(state.host); h.Fenced && res.accepted {
+			up.afterFencedIndex = h.FencedIndex
 		}
 		return up
 	case res.err == nil:
-		p.fails = 0
+		// This witness could not probe, which says nothing about the host.
+		state.fails = 0
 		return finding{}
 	}
-	if p.fails == 0 {
-		p.since = began
+	if state.fails == 0 {
+		state.since = began
 	}
-	p.fails++
-	p.silent = !res.refused
+	state.fails++
+	state.silent = !res.refused
 	detail := fmt.Sprintf("%d probes failed: %v", r.Timing.Fall, res.err)
-	if p.silent {
-		p.fails = max(p.fails, r.Timing.Fall)
-		detail = fmt.Sprintf("no response for %s: %v", now.Sub(p.since).Round(100*time.Millisecond), res.err)
+	if state.silent {
+		state.fails = max(state.fails, r.Timing.Fall)
+		detail = fmt.Sprintf("no response for %s: %v", now.Sub(state.since).Round(100*time.Millisecond), res.err)
 	}
-	if p.fails < r.Timing.Fall {
+	if state.fails < r.Timing.Fall {
 		return finding{}
 	}
-	fell := p.good != ""
-	// Agents only have to dial in. A firewall that never lets probes through must not fill the log.
-	return finding{known: true, down: true, fell: fell, once: !fell && q.refusalAnswers, since: p.since, at: now, detail: detail}
+	wasUp := state.lastTarget != ""
+	// Agents need only outgoing connections. A firewall that never lets probes through must not
+	// fill the Raft log with repeated reports.
+	reportOnce := !wasUp && req.refusalIsResponse
+	return finding{
+		known:      true,
+		down:       true,
+		wasUp:      wasUp,
+		reportOnce: reportOnce,
+		since:      state.since,
+		at:         now,
+		detail:     detail,
+	}
 }
 
 const (
@@ -236,12 +276,12 @@ const (
 )
 
 // noteDetectionTime updates what [Reporter.DetectionTime] returns after a probe was answered.
-func (r *Reporter) noteDetectionTime(p *reach, now time.Time) {
-	untilProbe := min(p.link.spacing/2, firstSignTime)
-	if p.link.samples == 1 && len(r.Node.State().Config.Clusters) <= r.Timing.ClustersPerSecond/2 {
-		untilProbe = r.Timing.Interval / 2 // the spacing has not been measured yet
+func (r *Reporter) noteDetectionTime(state *reachState, now time.Time) {
+	untilProbe := min(state.link.spacing/2, firstSignTime)
+	if state.link.samples == 1 && len(r.Node.State().Config.Clusters) <= r.Timing.ClustersPerSecond/2 {
+		untilProbe = r.Timing.Interval / 2 // The spacing has not been measured yet.
 	}
-	r.detection.Store(p.host, untilProbe+p.link.timeout(now, r.Timing.DownAfter)+reportTime)
+	r.detection.Store(state.host, untilProbe+state.link.silenceTimeout(now, r.Timing.DownAfter)+reportTime)
 }
 
 // DetectionTime returns how long this witness expects to need to detect a silent failure of a host,

@@ -12,22 +12,22 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// RenewalMethod is the internal call by which one witness asks another for the last renewal from a
-// host. [Life.HandleRenewal] serves it.
+// RenewalMethod is the internal call with which one witness asks another for the last renewal from
+// a host. [LivenessProber.HandleRenewal] serves it.
 const RenewalMethod = "probe.renewal"
 
 const (
-	// maxRenewalWait bounds the wait for the next renewal. It covers Patroni's default loop_wait and
-	// the longest pause of a lease member.
-	maxRenewalWait = 12 * time.Second
-	renewalPoll    = 200 * time.Millisecond
-	renewalAskTime = time.Second
+	// maxRenewalWait bounds the wait for the next renewal. It covers Patroni's default loop_wait
+	// and the longest pause of a lease member.
+	maxRenewalWait      = 12 * time.Second
+	renewalPollInterval = 200 * time.Millisecond
+	renewalQueryTimeout = time.Second
 )
 
-// RenewalTracker remembers when this witness last received a renewal from each host: a call of the lease
-// API, a keep-alive of Patroni's etcd lease, or a heartbeat of a corosync node. Unlike [Sockets], it
-// also hears a host that closes its connection after each call or calls through NAT. The zero value
-// is ready.
+// RenewalTracker remembers when this witness last received a renewal from each host: a call of the
+// lease API, a keep-alive of Patroni's etcd lease, or a heartbeat of a corosync node. Unlike
+// [SocketTracker], it also detects a host that closes its connection after each call or calls
+// through NAT. The zero value is ready to use.
 type RenewalTracker struct {
 	mu     sync.Mutex
 	byHost map[string]renewal
@@ -36,7 +36,8 @@ type RenewalTracker struct {
 // renewal is when a host last renewed, and by when it renews again if it keeps running.
 type renewal struct{ at, due time.Time }
 
-// Record records a renewal by a member on a configured host. The next one is expected within a time.
+// Record records a renewal by a member on a configured host. within is the time in which the next
+// renewal is expected, and is capped at maxRenewalWait.
 func (r *RenewalTracker) Record(host string, within time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -44,10 +45,13 @@ func (r *RenewalTracker) Record(host string, within time.Duration) {
 		r.byHost = map[string]renewal{}
 	}
 	now := time.Now()
-	r.byHost[host] = renewal{at: now, due: later(r.byHost[host].due, now.Add(min(within, maxRenewalWait)))}
+	due := now.Add(min(within, maxRenewalWait))
+	r.byHost[host] = renewal{at: now, due: laterOf(r.byHost[host].due, due)}
 }
 
-func (r *RenewalTracker) last(host string) renewal {
+// lastRenewal returns the last renewal from a host. It returns the zero value if there was none or
+// the tracker is nil.
+func (r *RenewalTracker) lastRenewal(host string) renewal {
 	if r == nil {
 		return renewal{}
 	}
@@ -56,36 +60,38 @@ func (r *RenewalTracker) last(host string) renewal {
 	return r.byHost[host]
 }
 
-func later(a, b time.Time) time.Time {
+func laterOf(a, b time.Time) time.Time {
 	if a.After(b) {
 		return a
 	}
 	return b
 }
 
-// renewalAnswer is a renewal in relative times, because the clocks of witnesses are never compared.
-type renewalAnswer struct {
+// renewalResponse is a renewal in relative times, because the clocks of witnesses are never
+// compared.
+type renewalResponse struct {
 	Known bool          `json:"known"`
 	Ago   time.Duration `json:"ago"`
 	DueIn time.Duration `json:"due_in"`
 }
 
-// HandleRenewal tells another witness about the last renewal from a host.
+// HandleRenewal serves RenewalMethod. It returns the last renewal that this witness received from a
+// host.
 func (l *LivenessProber) HandleRenewal(_ context.Context, _ string, req []byte) ([]byte, error) {
 	var host string
 	if err := json.Unmarshal(req, &host); err != nil {
 		return nil, &entry.Error{Code: entry.CodeInvalid, Msg: "cannot decode the host name"}
 	}
-	last := l.Renewals.last(host)
+	last := l.Renewals.lastRenewal(host)
 	if last.at.IsZero() {
-		return json.Marshal(renewalAnswer{})
+		return json.Marshal(renewalResponse{})
 	}
-	return json.Marshal(renewalAnswer{Known: true, Ago: time.Since(last.at), DueIn: time.Until(last.due)})
+	return json.Marshal(renewalResponse{Known: true, Ago: time.Since(last.at), DueIn: time.Until(last.due)})
 }
 
-// AwaitRenewal returns, in words, a renewal from a host that any witness has received later than
-// after. It returns "" as soon as no renewal is due any more, which is at once for a host that has
-// been silent for a while.
+// AwaitRenewal returns a description of a renewal from the host that any witness has received later
+// than after. It polls the witnesses, and returns "" as soon as no renewal is due anymore. That is
+// immediately for a host that has been silent for a while.
 func (l *LivenessProber) AwaitRenewal(ctx context.Context, host string, after time.Time) string {
 	var due time.Time
 	for ctx.Err() == nil {
@@ -94,22 +100,22 @@ func (l *LivenessProber) AwaitRenewal(ctx context.Context, host string, after ti
 			if last.at.After(after) {
 				return host + " still renews its lease at " + witness
 			}
-			due = later(due, last.due)
+			due = laterOf(due, last.due)
 		}
 		if asked.After(due) {
 			break
 		}
-		retry.Sleep(ctx, renewalPoll)
+		retry.Sleep(ctx, renewalPollInterval)
 	}
 	return ""
 }
 
 // lastRenewals returns the last renewal from a host at each witness that answers.
 func (l *LivenessProber) lastRenewals(ctx context.Context, host string) map[string]renewal {
-	ctx, cancel := whileAwake(ctx, renewalAskTime)
+	ctx, cancel := withAwakeTimeout(ctx, renewalQueryTimeout)
 	defer cancel()
 	view := l.Node.View()
-	found := map[string]renewal{l.Node.Name(): l.Renewals.last(host)}
+	found := map[string]renewal{l.Node.Name(): l.Renewals.lastRenewal(host)}
 	req, _ := json.Marshal(host) // A string can always be encoded.
 	var mu sync.Mutex
 	var all panics.Group
@@ -119,7 +125,7 @@ func (l *LivenessProber) lastRenewals(ctx context.Context, host string) map[stri
 		}
 		all.Go(func() {
 			asked := time.Now() // Counting from here never makes a renewal seem later than it was.
-			var answer renewalAnswer
+			var answer renewalResponse
 			raw, err := l.Node.Call(ctx, witness, RenewalMethod, req)
 			if err != nil || json.Unmarshal(raw, &answer) != nil || !answer.Known {
 				return

@@ -12,7 +12,8 @@ import (
 func TestAwaitRenewal(t *testing.T) {
 	const period = 5 * time.Second
 	for name, c := range map[string]struct {
-		renewals int // at w2, one period apart; the first comes before the question
+		// renewals is the number of renewals at w2, one period apart. The first precedes the query.
+		renewals int
 		want     bool
 	}{
 		"a host that keeps renewing":            {renewals: 3, want: true},

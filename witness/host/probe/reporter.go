@@ -15,40 +15,48 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
-// Reporter probes all declared hosts and reports edges. The fields are set
-// before Run.
+// Reporter probes the configured hosts, and proposes changes of their signals to the Raft log. Set
+// the exported fields before calling Run.
 type Reporter struct {
 	Node        witness.Node
 	Sessions    Sessions
-	Connections Connections // nil = none are known
+	Connections Connections // Connections may be nil if no connections are tracked.
 	Overload    *OverloadTracker
 	Timing      Timing
 	Log         *slog.Logger
-	Dial        func(ctx context.Context, network, addr string) (net.Conn, error) // nil = half-open connections
-	OnLatency   func(host string, d time.Duration)                                // is told of each probe that connects, and does not wait; may be nil
+	// Dial may be nil, in which case the probes use half-open connections.
+	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
+	// OnLatency is called for each probe that gets a response. It must not block, and may be nil.
+	OnLatency func(host string, d time.Duration)
 
-	mu    sync.Mutex
-	fresh map[string]finding // of probes, since the last report
+	mu sync.Mutex
+	// newFindings holds the probe results since the last report, by host. mu guards it.
+	newFindings map[string]finding
 
-	detection sync.Map // host name → time.Duration; see DetectionTime
+	detection sync.Map // detection maps host names to time.Duration values. See DetectionTime.
 
-	seen      *witness.State
-	swept     time.Time                // when all hosts were last looked at
-	due       timerqueue.Queue[string] // hosts of which there may be something to say
-	reach     map[string]finding       // by host, while the state may not know it
-	connected map[string]bool          // by IP address
-	lostAt    map[string]*loss         // by host
-	downAt    map[host.Observation]time.Time
-	wake      chan struct{}
-	waiting   panics.Jobs
+	lastState *witness.State
+	lastSweep time.Time                // lastSweep is when all hosts were last evaluated.
+	due       timerqueue.Queue[string] // due holds the hosts for which there may be something to report.
+	// reach holds the latest probe result of each host, while it is down or may be unreported.
+	reach         map[string]finding
+	connected     map[string]bool         // connected is the set of IP addresses with a connection to this witness.
+	sessionLosses map[string]*sessionLoss // sessionLosses is keyed by host name.
+	// reportedAt is when each observation, without its details, was last written to the Raft log.
+	reportedAt map[host.Observation]time.Time
+	wake       chan struct{}
+	jobs       panics.Jobs
 }
 
 const (
-	reportEvery = 200 * time.Millisecond
-	reportMax   = 3 * time.Second
-	together    = 20 * time.Millisecond  // findings that are no further apart share an entry
-	sweepEach   = 200 * time.Microsecond // for each host, between two looks at all of them
-	batchMax    = 500
+	reportInterval = 200 * time.Millisecond
+	reportTimeout  = 3 * time.Second
+	// batchDelay is the wait for further findings that can share one log entry.
+	batchDelay = 20 * time.Millisecond
+	// sweepTimePerHost, multiplied by the number of hosts, is the shortest time between two sweeps
+	// of all hosts during an overload.
+	sweepTimePerHost = 200 * time.Microsecond
+	maxBatchSize     = 500
 )
 
 // Run probes and reports until ctx ends.
@@ -60,35 +68,50 @@ func (r *Reporter) Run(ctx context.Context) error {
 	if r.Connections == nil {
 		r.Connections = &SocketTracker{}
 	}
-	r.seen, r.fresh, r.reach, r.connected = witness.New(), map[string]finding{}, map[string]finding{}, map[string]bool{}
-	r.lostAt, r.downAt = map[string]*loss{}, map[host.Observation]time.Time{}
+	r.lastState = witness.New()
+	r.newFindings = map[string]finding{}
+	r.reach = map[string]finding{}
+	r.connected = map[string]bool{}
+	r.sessionLosses = map[string]*sessionLoss{}
+	r.reportedAt = map[host.Observation]time.Time{}
 	r.wake = make(chan struct{}, 1)
-	defer r.waiting.Wait()
-	ticker := time.NewTicker(reportEvery)
+	defer r.jobs.Wait()
+	ticker := time.NewTicker(reportInterval)
 	defer ticker.Stop()
-	r.waiting.Go(func() {
-		(&rota{node: r.Node, timing: r.Timing, hurry: r.Timing.Interval, thrift: 8, covers: isProbed, visitor: r.visitor}).run(ctx)
+	r.jobs.Go(func() {
+		probes := &scheduler{
+			node:             r.Node,
+			timing:           r.Timing,
+			troubledInterval: r.Timing.Interval,
+			slowdown:         8,
+			covers:           isProbed,
+			newVisit:         r.newClusterVisit,
+		}
+		probes.run(ctx)
 	})
 	return panics.Restart(ctx, func() error {
 		for {
-			r.report(ctx)
+			r.reportChanges(ctx)
 			select {
 			case <-ctx.Done():
 				return nil
 			case <-ticker.C:
 			case <-r.wake:
-				retry.Sleep(ctx, together)
+				retry.Sleep(ctx, batchDelay)
 			}
 		}
 	})
 }
 
-// found takes the verdict of a probe.
-func (r *Reporter) found(name string, f finding) {
+// recordFinding stores the result of a probe for the next report. It wakes the report loop if the
+// result differs from this witness's signal in the replicated state.
+func (r *Reporter) recordFinding(name string, f finding) {
 	r.mu.Lock()
-	r.fresh[name] = f
+	r.newFindings[name] = f
 	r.mu.Unlock()
-	if sig := r.said(r.Node.State(), name, host.SignalReach); f.known && f.down != (sig != nil && sig.Down) {
+	sig := r.ownSignal(r.Node.State(), name, host.SignalReach)
+	reportedDown := sig != nil && sig.Down
+	if f.known && f.down != reportedDown {
 		select {
 		case r.wake <- struct{}{}:
 		default:
@@ -96,40 +119,48 @@ func (r *Reporter) found(name string, f finding) {
 	}
 }
 
-// gather makes the hosts due of which something has changed.
-func (r *Reporter) gather(s *witness.State, now time.Time) {
+// collectDueHosts adds to r.due every host whose probe result, sessions, rejections or replicated
+// state have changed. It adds all hosts after a change of the configuration or the Raft term, and,
+// at a limited rate, after an overload that may affect any host.
+func (r *Reporter) collectDueHosts(s *witness.State, now time.Time) {
 	r.mu.Lock()
-	for host, f := range r.fresh {
+	for host, f := range r.newFindings {
 		r.reach[host] = f
 		r.due.ScheduleBy(host, now)
 	}
-	clear(r.fresh)
+	clear(r.newFindings)
 	r.mu.Unlock()
 	for ip, open := range r.Sessions.SessionChanges() {
-		if r.connected[ip] = open; !open {
+		if open {
+			r.connected[ip] = true
+		} else {
 			delete(r.connected, ip)
 		}
 		if host, ok := s.HostByAddress(ip); ok {
 			r.due.ScheduleBy(host, now)
 		}
 	}
-	hosts, anybody := r.Overload.concerned(r.swept)
-	for _, host := range slices.AppendSeq(hosts, s.ChangedHosts(r.seen)) {
+	hosts, anyHostAffected := r.Overload.takeRejectedHosts(r.lastSweep)
+	for _, host := range slices.AppendSeq(hosts, s.ChangedHosts(r.lastState)) {
 		r.due.ScheduleBy(host, now)
 	}
-	if s.ConfigVersion != r.seen.ConfigVersion || s.Term != r.seen.Term || anybody && now.Sub(r.swept) > time.Duration(len(s.Config.Hosts))*sweepEach {
-		r.swept = now
+	configOrTermChanged := s.ConfigVersion != r.lastState.ConfigVersion || s.Term != r.lastState.Term
+	overloadSweepDue := anyHostAffected && now.Sub(r.lastSweep) > time.Duration(len(s.Config.Hosts))*sweepTimePerHost
+	if configOrTermChanged || overloadSweepDue {
+		r.lastSweep = now
 		for i := range s.Config.Hosts {
 			r.due.ScheduleBy(s.Config.Hosts[i].Name, now)
 		}
 	}
-	r.seen = s
+	r.lastState = s
 }
 
-// report proposes whatever the replicated state does not know yet.
-func (r *Reporter) report(ctx context.Context) {
-	s, now := r.Node.State(), time.Now()
-	r.gather(s, now)
+// reportChanges evaluates the hosts that are due, and proposes one entry with the observations that
+// the replicated state lacks. Hosts beyond maxBatchSize observations wait for the next call.
+func (r *Reporter) reportChanges(ctx context.Context) {
+	s := r.Node.State()
+	now := time.Now()
+	r.collectDueHosts(s, now)
 	var items []host.Observation
 	for _, host := range r.due.PopDue(now) {
 		before := len(items)
@@ -137,11 +168,11 @@ func (r *Reporter) report(ctx context.Context) {
 			delete(r.reach, host)
 			r.detection.Delete(host)
 		}
-		if spec := s.HostSpec(host); spec != nil && before < batchMax {
-			items = r.about(items, s, host, r.session(s, spec, now), now)
+		if spec := s.HostSpec(host); spec != nil && before < maxBatchSize {
+			items = r.appendHostObservations(items, s, host, r.sessionFinding(s, spec, now), now)
 		}
-		if len(items) > before || before >= batchMax {
-			r.due.ScheduleBy(host, now) // the entry may be lost
+		if len(items) > before || before >= maxBatchSize {
+			r.due.ScheduleBy(host, now) // The entry may be lost, or had no space for this host.
 		} else if !r.reach[host].down {
 			delete(r.reach, host)
 		}
@@ -149,66 +180,90 @@ func (r *Reporter) report(ctx context.Context) {
 	if len(items) == 0 {
 		return
 	}
-	pctx, cancel := context.WithTimeout(ctx, reportMax)
+	proposeCtx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
-	if _, err := r.Node.Propose(pctx, host.Observe{Witness: r.Node.Name(), Items: items}); err != nil {
+	if _, err := r.Node.Propose(proposeCtx, host.Observe{Witness: r.Node.Name(), Items: items}); err != nil {
 		r.Log.Debug("cannot record host observations", "items", len(items), "err", err)
 		return
 	}
 	for _, item := range items {
-		item.Detail, item.ObservedAt, item.AfterFencedIndex = "", 0, 0
-		r.downAt[item] = now
+		item.Detail = ""
+		item.ObservedAt = 0
+		item.AfterFencedIndex = 0
+		r.reportedAt[item] = now
 	}
 }
 
-// about adds what there is to say of one host. One that this witness reached, and reaches no more, is silent by itself,
-// whoever was turned away: so no flood holds up the failover of a dead machine.
-func (r *Reporter) about(items []host.Observation, s *witness.State, hostName string, session finding, now time.Time) []host.Observation {
+// appendHostObservations appends the observations that this witness has to report about one host:
+// reach, session, rejection and overload.
+//
+// A lost session is withheld while this witness may have caused it. A host that responded to probes
+// earlier and no longer does has failed regardless of any rejection. No rejection or overload is
+// reported for such a host, so that a flood of requests cannot delay the failover of a dead host.
+func (r *Reporter) appendHostObservations(
+	items []host.Observation, s *witness.State, hostName string, session finding, now time.Time,
+) []host.Observation {
 	reach := r.reach[hostName]
-	// Among many troubled clusters the next probe may be far away. An old "down" must not speak against a holder; against a
-	// successor it may, which holds a power-off back.
-	if name, _, ok := s.MemberOn(hostName); ok && reach.down && s.Cluster(name).PrimaryHost == hostName && now.Sub(reach.at) > host.SignalRefreshInterval+r.Timing.Interval+r.Timing.Timeout {
+	// With many troubled clusters, the next probe may be a long time away. An outdated down result
+	// must not count against a primary. It may count against a successor, because that only blocks
+	// a power-off.
+	clusterName, _, isMember := s.MemberOn(hostName)
+	primaryIsDown := isMember && reach.down && s.Cluster(clusterName).PrimaryHost == hostName
+	maxAge := host.SignalRefreshInterval + r.Timing.Interval + r.Timing.Timeout
+	if primaryIsDown && now.Sub(reach.at) > maxAge {
 		reach = finding{}
 	}
-	var turnedAway, deaf string
-	if !reach.fell {
-		turnedAway, deaf = r.Overload.excuses(s, hostName, now)
+	var rejection, shortage string
+	if !reach.wasUp {
+		rejection, shortage = r.Overload.silenceCauses(s, hostName, now)
 	}
-	if session.down && turnedAway+deaf != "" {
+	mayBeOwnFault := rejection != "" || shortage != ""
+	if session.down && mayBeOwnFault {
 		session = finding{}
 		r.due.ScheduleBy(hostName, now)
 	}
-	items = r.edge(items, s, hostName, host.SignalReach, reach, now)
-	items = r.edge(items, s, hostName, host.SignalSession, session, now)
-	items = r.edge(items, s, hostName, host.SignalRejected, finding{known: true, down: turnedAway != "", detail: turnedAway}, now)
-	return r.edge(items, s, hostName, host.SignalOverloaded, finding{known: true, down: deaf != "", detail: deaf}, now)
+	items = r.appendIfNeeded(items, s, hostName, host.SignalReach, reach, now)
+	items = r.appendIfNeeded(items, s, hostName, host.SignalSession, session, now)
+	items = r.appendIfNeeded(items, s, hostName, host.SignalRejected,
+		finding{known: true, down: rejection != "", detail: rejection}, now)
+	return r.appendIfNeeded(items, s, hostName, host.SignalOverloaded,
+		finding{known: true, down: shortage != "", detail: shortage}, now)
 }
 
-// edge adds an observation if the state knows otherwise, or if a "down" has to
-// be asserted again.
-func (r *Reporter) edge(items []host.Observation, s *witness.State, name, kind string, f finding, now time.Time) []host.Observation {
+// appendIfNeeded appends an observation for the finding if the replicated state differs from it, or
+// if a down signal has to be repeated to stay valid. It also schedules the next evaluation of a
+// host whose signal is down.
+func (r *Reporter) appendIfNeeded(
+	items []host.Observation, s *witness.State, name, kind string, f finding, now time.Time,
+) []host.Observation {
 	if !f.known {
 		return items
 	}
-	h, sig := s.Host(name), r.said(s, name, kind)
-	known := sig != nil
-	down, old := known && sig.Down, known && sig.Term != s.Term
+	sig := r.ownSignal(s, name, kind)
 	obs := host.Observation{Host: name, Kind: kind, Down: f.down}
-	// A new leader believes only what was asserted under its own term.
-	repeats := f.down && !f.once && !h.Fenced
-	again := repeats && (old || now.Sub(r.downAt[obs]) > host.SignalRefreshInterval)
-	if f.down && (kind == host.SignalRejected || kind == host.SignalOverloaded) {
-		r.due.ScheduleBy(name, now) // it ends by time
+
+	// A new leader accepts only signals that were repeated in its own term.
+	fromOldTerm := sig != nil && sig.Term != s.Term
+	repeats := f.down && !f.reportOnce && !s.Host(name).Fenced
+	repeatNow := repeats && (fromOldTerm || now.Sub(r.reportedAt[obs]) > host.SignalRefreshInterval)
+	if f.down && host.IsOverloadSignal(kind) {
+		r.due.ScheduleBy(name, now) // These signals expire without any event.
 	} else if repeats {
-		r.due.ScheduleBy(name, r.downAt[obs].Add(host.SignalRefreshInterval))
+		r.due.ScheduleBy(name, r.reportedAt[obs].Add(host.SignalRefreshInterval))
 	}
-	// An "up" that was never down needs no entry, except for sessions: that one
-	// witness still has them is what contradicts the others.
-	news := known && down != f.down || !known && (f.down || kind == host.SignalSession)
-	if news || again {
+
+	var changed bool
+	if sig != nil {
+		changed = sig.Down != f.down
+	} else {
+		// A signal that was never down needs no entry. Sessions are the exception, because a
+		// session with one witness contradicts the other witnesses' reports that the host is gone.
+		changed = f.down || kind == host.SignalSession
+	}
+	if changed || repeatNow {
 		obs.Detail = f.detail
-		obs.AfterFencedIndex = f.afterProof
-		if news && f.down && !f.since.IsZero() {
+		obs.AfterFencedIndex = f.afterFencedIndex
+		if changed && f.down && !f.since.IsZero() {
 			obs.ObservedAt = r.Node.ElapsedAt(f.since)
 		}
 		items = append(items, obs)
@@ -216,8 +271,9 @@ func (r *Reporter) edge(items []host.Observation, s *witness.State, name, kind s
 	return items
 }
 
-// said returns what the state has from this witness, or nil.
-func (r *Reporter) said(s *witness.State, host, kind string) *host.Signal {
+// ownSignal returns this witness's last report of one kind about a host from the replicated state,
+// or nil.
+func (r *Reporter) ownSignal(s *witness.State, host, kind string) *host.Signal {
 	signals := s.Host(host).Signals
 	for i := range signals {
 		if signals[i].Kind == kind && signals[i].Witness == r.Node.Name() {

@@ -1,7 +1,6 @@
 package probe
 
 import (
-	"cmp"
 	"net/netip"
 	"slices"
 	"time"
@@ -10,97 +9,118 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
-// Sessions tells which addresses keep connections to this witness.
+// Sessions reports which IP addresses have connections to this witness.
 type Sessions interface {
-	// SessionChanges returns the IP addresses that got their first connection (true) or lost their last since the call before.
+	// SessionChanges returns the IP addresses that opened their first connection (true) or closed
+	// their last one (false) since the previous call.
 	SessionChanges() map[string]bool
 }
 
-// Connections tells when the kernel last received a packet on the connections that a host has
-// opened to this witness. [Sockets] implements it.
+// Connections reports when the kernel last received a packet on the connections that a host has
+// opened to this witness. [SocketTracker] implements it and documents the methods.
 type Connections interface {
-	LastReceived(from netip.Addr, made time.Time) time.Time
+	LastReceived(from netip.Addr, acceptedBefore time.Time) time.Time
 	EnableKeepAlive(from netip.Addr)
 }
 
 const (
-	sessionGrace = time.Second // a client that only reconnects is not gone
-	sessionLooks = 4           // nor is one whose grace passed while this process stood still
+	// sessionGrace is how long a client may take to reconnect before its session counts as lost.
+	sessionGrace = time.Second
+	// sessionGraceChecks is the number of checks that must also pass, so that a stall of this
+	// process cannot use up the grace period.
+	sessionGraceChecks = 4
 
 	// missedKeepAlive is the silence after which a connection has missed a TCP keepalive.
 	missedKeepAlive = keepAlivePeriod * 5 / 4
 	// inFlight allows for packets that were on their way when the first unanswered probe was sent.
 	inFlight = 200 * time.Millisecond
-	// recentFall is how long after the first unanswered probe a silence of the connections is
-	// attributed to the same failure.
-	recentFall = 10 * time.Second
+	// recentFailureWindow is how long after the first unanswered probe a silence of the connections
+	// is attributed to the same failure.
+	recentFailureWindow = 10 * time.Second
 )
 
-// loss is when the last session of a host ended, and how often it was missed since.
-type loss struct {
-	at    time.Time
-	looks int
+// sessionLoss records when the last connection of a host ended, and how many checks have found none
+// since.
+type sessionLoss struct {
+	at     time.Time
+	checks int
 }
 
-// session reports whether a host keeps connections to this witness.
+// sessionFinding returns whether a host still has connections to this witness. The finding is
+// undecided during the grace period, and for a host whose session this witness has never reported.
 //
-// The kernel needs four seconds to close the connections of a dead host. That wait is skipped if the
-// connections and the probes fell silent at the same moment. Connections that were heard after that
-// moment show that the probes fail for another reason, such as a firewall.
-func (r *Reporter) session(s *witness.State, h *host.Host, now time.Time) finding {
+// The kernel needs four seconds to close the connections of a dead host. That wait is skipped if
+// the connections and the probes fell silent at the same moment. Packets on the connections after
+// that moment show that the probes fail for another reason, such as a firewall.
+func (r *Reporter) sessionFinding(s *witness.State, h *host.Host, now time.Time) finding {
 	reach := r.reach[h.Name]
-	justFell := reach.fell && now.Sub(reach.since) < recentFall
-	if justFell {
-		r.due.ScheduleBy(h.Name, now) // the answer can change with time alone
+	justWentDown := reach.wasUp && now.Sub(reach.since) < recentFailureWindow
+	if justWentDown {
+		r.due.ScheduleBy(h.Name, now) // The finding can change with time alone.
 	}
 	if runsAgent(s, h.Name) {
-		return r.agentSession(s, h, justFell, now)
+		return r.agentSession(s, h, justWentDown, now)
 	}
 	if slices.ContainsFunc(h.Addresses, func(ip string) bool { return r.connected[ip] }) {
-		delete(r.lostAt, h.Name)
-		if justFell && fellSilent(r.lastHeard(h), reach.since, now) {
+		delete(r.sessionLosses, h.Name)
+		if justWentDown && fellSilent(r.lastHeard(h), reach.since, now) {
 			return silentSession(reach)
 		}
 		return finding{known: true}
 	}
-	if justFell {
+	if justWentDown {
 		if f := r.strandedSession(s, h.Name); f.known {
 			return f
 		}
 	}
-	if r.said(s, h.Name, host.SignalSession) == nil {
+	if r.ownSignal(s, h.Name, host.SignalSession) == nil {
 		return finding{}
 	}
-	l := cmp.Or(r.lostAt[h.Name], &loss{at: now})
-	r.lostAt[h.Name] = l
-	if l.looks++; l.looks <= sessionLooks || now.Sub(l.at) < sessionGrace {
+	loss := r.sessionLosses[h.Name]
+	if loss == nil {
+		loss = &sessionLoss{at: now}
+		r.sessionLosses[h.Name] = loss
+	}
+	loss.checks++
+	if loss.checks <= sessionGraceChecks || now.Sub(loss.at) < sessionGrace {
 		r.due.ScheduleBy(h.Name, now)
 		return finding{}
 	}
-	// The loss is no news while the host is reachable and uses another witness.
+	// The loss need not be repeated while the host is reachable and uses another witness.
 	moved := !reach.down && len(r.otherSessions(s, h.Name)) > 0
-	return finding{known: true, down: true, once: moved, since: l.at, detail: "all its connections to this witness were closed"}
+	return finding{
+		known:      true,
+		down:       true,
+		reportOnce: moved,
+		since:      loss.at,
+		detail:     "all its connections to this witness were closed",
+	}
 }
 
-// agentSession is session for the host of a lease member. An agent opens and closes connections
-// whenever a witness is slow, so their end alone is not reported: its session is down only if the
-// host has also just stopped answering probes.
-func (r *Reporter) agentSession(s *witness.State, h *host.Host, justFell bool, now time.Time) finding {
+// agentSession is sessionFinding for the host of a lease member. An agent opens and closes
+// connections whenever a witness is slow, so their end alone is not reported. Its session is down
+// only if the host has also just stopped answering probes.
+func (r *Reporter) agentSession(s *witness.State, h *host.Host, justWentDown bool, now time.Time) finding {
 	reach := r.reach[h.Name]
 	if !reach.known {
 		return finding{}
 	}
 	heard := r.lastHeard(h)
-	said := r.said(s, h.Name, host.SignalSession)
+	reported := r.ownSignal(s, h.Name, host.SignalSession)
 	switch {
-	case justFell && fellSilent(heard, reach.since, now):
+	case justWentDown && fellSilent(heard, reach.since, now):
 		return silentSession(reach)
 	case heard.After(reach.since.Add(inFlight)):
 		return finding{known: true}
-	case !justFell || !heard.IsZero():
+	case !justWentDown || !heard.IsZero():
 		return finding{}
-	case said != nil:
-		return finding{known: true, down: true, since: reach.since, detail: "all its connections to this witness were closed"}
+	case reported != nil:
+		return finding{
+			known:  true,
+			down:   true,
+			since:  reach.since,
+			detail: "all its connections to this witness were closed",
+		}
 	}
 	return r.strandedSession(s, h.Name)
 }
@@ -111,13 +131,21 @@ func fellSilent(heard, unanswered, now time.Time) bool {
 	return !heard.IsZero() && heard.Before(unanswered.Add(inFlight)) && now.Sub(heard) > missedKeepAlive
 }
 
+// silentSession returns the finding for connections that are still open but stopped responding
+// together with the probes.
 func silentSession(reach finding) finding {
-	return finding{known: true, down: true, since: reach.since, detail: "its connections to this witness have stopped responding"}
+	return finding{
+		known:  true,
+		down:   true,
+		since:  reach.since,
+		detail: "its connections to this witness have stopped responding",
+	}
 }
 
 // strandedSession reports the session of a host as down if the host was connected only to witnesses
-// that no longer answer the leader. Those witnesses cannot report it, and a site failure often takes
-// the primary and its witness together. Only the leader knows which witnesses are unresponsive.
+// that no longer answer the leader. Those witnesses cannot report it, and a site failure often
+// takes the primary and its witness together. Only the leader knows which witnesses are
+// unresponsive.
 func (r *Reporter) strandedSession(s *witness.State, name string) finding {
 	witnesses := r.otherSessions(s, name)
 	if len(witnesses) == 0 {
@@ -162,6 +190,7 @@ func (r *Reporter) enableKeepAlive(s *witness.State, name string) {
 	}
 }
 
+// addressesOf returns the parsed addresses of a host, skipping invalid ones.
 func addressesOf(h *host.Host) (out []netip.Addr) {
 	for _, text := range h.Addresses {
 		if addr, err := netip.ParseAddr(text); err == nil {

@@ -7,45 +7,46 @@ import (
 	"time"
 )
 
-// SocketTracker knows the connections that others keep to this witness, whatever they
-// speak, and when the kernel last heard from them: the acknowledgement of a
-// keepalive counts as much as a request, and a paused process misses neither. The
-// zero value is ready.
+// SocketTracker tracks the incoming TCP connections of this witness, whatever their protocol, and
+// asks the kernel when it last received a packet on them. The acknowledgment of a keepalive counts
+// as much as a request, and neither is missed while this process is paused. The zero value is ready
+// to use.
 type SocketTracker struct {
-	mu    sync.Mutex
-	open  map[netip.Addr]map[*net.TCPConn]*socket
-	count int
-	prune int // look for closed ones at this count
+	mu             sync.Mutex
+	open           map[netip.Addr]map[*net.TCPConn]*socket
+	count          int
+	nextPruneCount int // nextPruneCount is the count at which Track next removes the closed connections.
 }
 
-// socket is what is known of one connection.
+// socket is the tracker's record of one connection.
 type socket struct {
 	accepted  time.Time
-	keepAlive bool // set by EnableKeepAlive
+	keepAlive bool // keepAlive is set by EnableKeepAlive.
 }
 
 const (
-	pruneAt = 256
+	minPruneCount = 256
 
 	// keepAlivePeriod is the shortest that Linux allows. The etcd port uses it for all connections.
 	keepAlivePeriod = time.Second
 	keepAliveCount  = 9
 )
 
-// Track remembers a connection until it is closed. What is no TCP is ignored.
+// Track remembers a connection until it is closed. It ignores connections other than TCP. Whenever
+// the number of connections has doubled, it removes the closed ones.
 func (s *SocketTracker) Track(conn net.Conn) {
 	tcp, ok := conn.(*net.TCPConn)
 	if !ok {
 		return
 	}
-	from := remote(tcp)
+	from := remoteAddr(tcp)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.count >= max(s.prune, pruneAt) {
+	if s.count >= max(s.nextPruneCount, minPruneCount) {
 		for addr := range s.open {
-			s.heard(addr, time.Time{})
+			s.lastReceivedLocked(addr, time.Time{})
 		}
-		s.prune = 2 * s.count
+		s.nextPruneCount = 2 * s.count
 	}
 	if s.open == nil {
 		s.open = map[netip.Addr]map[*net.TCPConn]*socket{}
@@ -58,14 +59,15 @@ func (s *SocketTracker) Track(conn net.Conn) {
 }
 
 // WrapListener returns a listener whose connections are tracked.
-func (s *SocketTracker) WrapListener(l net.Listener) net.Listener { return &tracked{l, s} }
+func (s *SocketTracker) WrapListener(l net.Listener) net.Listener { return &trackingListener{l, s} }
 
-type tracked struct {
+// trackingListener passes each accepted connection to a SocketTracker.
+type trackingListener struct {
 	net.Listener
 	sockets *SocketTracker
 }
 
-func (t *tracked) Accept() (net.Conn, error) {
+func (t *trackingListener) Accept() (net.Conn, error) {
 	conn, err := t.Listener.Accept()
 	if err == nil {
 		t.sockets.Track(conn)
@@ -73,16 +75,17 @@ func (t *tracked) Accept() (net.Conn, error) {
 	return conn, err
 }
 
-// LastReceived returns when an address was last heard on a connection that is open on both
-// sides, and that was made before a time, if that is not zero. The zero time: never.
-func (s *SocketTracker) LastReceived(from netip.Addr, made time.Time) time.Time {
+// LastReceived returns when a packet last arrived from an address on a connection that is open on
+// both sides, or the zero time if there is no such connection. If acceptedBefore is not zero, only
+// connections that were accepted before that time count.
+func (s *SocketTracker) LastReceived(from netip.Addr, acceptedBefore time.Time) time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.heard(from, made)
+	return s.lastReceivedLocked(from, acceptedBefore)
 }
 
 // EnableKeepAlive has the kernel probe the open connections from an address every second, so that
-// [Sockets.Heard] stays current while they are idle.
+// [SocketTracker.LastReceived] stays current while they are idle.
 func (s *SocketTracker) EnableKeepAlive(from netip.Addr) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -101,16 +104,17 @@ func (s *SocketTracker) EnableKeepAlive(from netip.Addr) {
 	}
 }
 
-// heard needs the lock. It forgets the connections that are closed.
-func (s *SocketTracker) heard(from netip.Addr, made time.Time) time.Time {
+// lastReceivedLocked implements LastReceived, and also removes the closed connections of the
+// address. The caller must hold s.mu.
+func (s *SocketTracker) lastReceivedLocked(from netip.Addr, acceptedBefore time.Time) time.Time {
 	var last time.Time
 	for conn, known := range s.open[from] {
-		at, open := heardFrom(conn)
+		at, open := lastReceivedOn(conn)
 		switch {
 		case !open:
 			delete(s.open[from], conn)
 			s.count--
-		case at.After(last) && (made.IsZero() || known.accepted.Before(made)):
+		case at.After(last) && (acceptedBefore.IsZero() || known.accepted.Before(acceptedBefore)):
 			last = at
 		}
 	}
@@ -120,7 +124,8 @@ func (s *SocketTracker) heard(from netip.Addr, made time.Time) time.Time {
 	return last
 }
 
-func remote(conn *net.TCPConn) netip.Addr {
-	ap, _ := netip.ParseAddrPort(conn.RemoteAddr().String()) // what is no address is the zero one
+// remoteAddr returns the peer's IP address, unmapped and without a zone.
+func remoteAddr(conn *net.TCPConn) netip.Addr {
+	ap, _ := netip.ParseAddrPort(conn.RemoteAddr().String()) // An invalid address yields the zero value.
 	return ap.Addr().Unmap().WithZone("")
 }

@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-const established = 1 // TCP_ESTABLISHED
+const tcpEstablished = 1 // tcpEstablished is TCP_ESTABLISHED in Linux.
 
 // keepHalfOpen prepares a socket so that the probed service never sees the connection, as HAProxy's
 // checks do. The kernel delays the last ACK of the handshake, and closing sends a reset in its
@@ -21,34 +21,37 @@ func keepHalfOpen(_, _ string, raw syscall.RawConn) error {
 	})
 }
 
-// tcpInfo asks the kernel about a connection. ok is false once it is closed here.
+// tcpInfo returns the kernel's TCP_INFO for a connection. ok is false once this process has closed
+// the connection.
 func tcpInfo(conn *net.TCPConn) (info *unix.TCPInfo, ok bool) {
 	raw, err := conn.SyscallConn()
 	if err != nil {
 		return nil, false
 	}
-	var opt error
-	if err := raw.Control(func(fd uintptr) {
-		info, opt = unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO)
-	}); err != nil || opt != nil {
+	var sockoptErr error
+	err = raw.Control(func(fd uintptr) {
+		info, sockoptErr = unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO)
+	})
+	if err != nil || sockoptErr != nil {
 		return nil, false
 	}
 	return info, true
 }
 
-// heardFrom returns when anything last came over a connection; the zero time if the
-// other side has closed it.
-func heardFrom(conn *net.TCPConn) (at time.Time, open bool) {
+// lastReceivedOn returns when data or an acknowledgment last arrived on a connection, or the zero
+// time if the connection is no longer established. open is false once this process has closed the
+// connection.
+func lastReceivedOn(conn *net.TCPConn) (at time.Time, open bool) {
 	info, ok := tcpInfo(conn)
-	if !ok || info.State != established {
+	if !ok || info.State != tcpEstablished {
 		return time.Time{}, ok
 	}
 	return time.Now().Add(-time.Duration(min(info.Last_data_recv, info.Last_ack_recv)) * time.Millisecond), true
 }
 
-// taken says whether the other side has acknowledged all that was sent to it. What
-// only completes connections for others, as SYN proxies do, has not.
-func taken(conn *net.TCPConn) bool {
+// isAcknowledged reports whether the peer has acknowledged all data that was sent to it. A
+// middlebox that only completes handshakes for others, such as a SYN proxy, does not do that.
+func isAcknowledged(conn *net.TCPConn) bool {
 	info, ok := tcpInfo(conn)
-	return ok && info.State == established && info.Unacked == 0
+	return ok && info.State == tcpEstablished && info.Unacked == 0
 }

@@ -12,12 +12,13 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// A process that stood still for longer than a probe may take has most of that time left.
+// TestStallIsNoTimeout checks that a process that was stopped for longer than a probe's timeout
+// still has most of that timeout left.
 func TestStallIsNoTimeout(t *testing.T) {
 	const limit = time.Second
 	waits := map[string]func(){
 		"whileAwake": func() {
-			ctx, cancel := whileAwake(t.Context(), limit)
+			ctx, cancel := withAwakeTimeout(t.Context(), limit)
 			defer cancel()
 			<-ctx.Done()
 		},
@@ -27,13 +28,14 @@ func TestStallIsNoTimeout(t *testing.T) {
 				return nil, ctx.Err()
 			}
 			r := &Reporter{Timing: Timing{}.withDefaults(), Dial: silent}
-			r.connect(t.Context(), request{targets: []string{restAPI}, timeout: limit, retry: retryInterval})
+			r.connectToAny(t.Context(), probeRequest{targets: []string{restAPI}, timeout: limit, retry: retryInterval})
 		},
 	}
 	if wait := waits[os.Getenv("STALL")]; wait != nil {
 		began := time.Now()
 		time.AfterFunc(10*time.Millisecond, func() { _ = syscall.Kill(os.Getpid(), syscall.SIGSTOP) })
-		if wait(); time.Since(began) < limit*12/5 { // load can only make it longer
+		wait()
+		if time.Since(began) < limit*12/5 { // CPU load can only make the wait longer.
 			t.Errorf("over after %s", time.Since(began))
 		}
 		return
@@ -54,7 +56,8 @@ func TestStallIsNoTimeout(t *testing.T) {
 	}
 }
 
-// A probe that takes longer than the delayed ACK is accepted after all, so a few may get through.
+// TestServiceDoesNotSeeProbes checks that probes stay half-open. A probe that takes longer than the
+// delayed ACK is accepted after all, so a few may get through.
 func TestServiceDoesNotSeeProbes(t *testing.T) {
 	const probes = 50
 	listener := must.Get(net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)}))(t)

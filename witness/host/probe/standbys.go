@@ -13,15 +13,16 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
-// standby is a row of pg_stat_replication in the answer of a primary's Patroni.
+// standby is a row of pg_stat_replication in the response of a primary's Patroni.
 type standby struct {
 	Name      string `json:"application_name"`
 	SyncState string `json:"sync_state"`
 }
 
-// standbyLostError is a primary whose commits wait for a synchronous standby that is unreachable.
+// standbyLostError reports that the commits of a primary wait for a synchronous standby that is
+// unreachable.
 type standbyLostError struct {
-	since entry.Time // as State.Elapsed counts
+	since entry.Time // since is when the standby was lost, on the clock of entry.Log.Elapsed.
 }
 
 func (*standbyLostError) Error() string { return "a synchronous standby is unreachable" }

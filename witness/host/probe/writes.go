@@ -23,25 +23,28 @@ import (
 )
 
 const (
-	writesBusy  = 50 * time.Millisecond // between two questions while a change is under way
-	writesHurry = 2 * time.Minute       // and for how long, at most
-	writesFall  = 2                     // refusals until that is told
+	// fastPollInterval is the time between two queries while the primary is changing.
+	fastPollInterval = 50 * time.Millisecond
+	maxFastPollTime  = 2 * time.Minute // maxFastPollTime limits how long fast polling lasts.
+	// failuresUntilReport is the number of failed checks after which an outage is reported.
+	failuresUntilReport = 2
 )
 
-// WriteProber finds out between which two moments a primary stopped taking writes, and
-// the next one began: it asks Patroni on the holder of each cluster, as load
-// balancers do. Only reports use the answers. The fields are set before Run.
+// WriteProber measures write outages. It finds the interval in which a primary stopped accepting
+// writes, and the interval in which writes resumed. Like a load balancer, it polls Patroni on the
+// primary of each cluster. Only reports use the results. Set the exported fields before calling
+// Run.
 type WriteProber struct {
 	Node   witness.Node
 	Log    *slog.Logger
 	Timing Timing
 	Dial   func(ctx context.Context, network, addr string) (net.Conn, error)
 
-	client *http.Client
-	news   chan cluster.WriteObservation
+	client       *http.Client
+	observations chan cluster.WriteObservation
 }
 
-// Run asks until ctx ends.
+// Run polls the primaries and reports changes until ctx ends.
 func (w *WriteProber) Run(ctx context.Context) error {
 	w.Timing = w.Timing.withDefaults()
 	w.client = &http.Client{
@@ -49,22 +52,24 @@ func (w *WriteProber) Run(ctx context.Context) error {
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		Transport: &http.Transport{
 			DialContext: w.Dial, DisableKeepAlives: true,
-			TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, // nothing secret is sent, nothing decided by the answer
+			// Nothing secret is sent, and no decision depends on the response.
+			TLSClientConfig: &tls.Config{InsecureSkipVerify: true},
 		},
 	}
-	w.news = make(chan cluster.WriteObservation, 1024)
+	w.observations = make(chan cluster.WriteObservation, 1024)
 	var reports panics.Jobs
 	defer reports.Wait()
-	reports.Loop(ctx, func() { w.report(ctx) })
-	(&rota{
-		node:    w.Node,
-		timing:  w.Timing,
-		hurry:   writesBusy,
-		thrift:  2,
-		covers:  func(_ *witness.State, c *cluster.Cluster) bool { return c.Traits().PatroniAPI },
-		visitor: func() visit { return (&writer{w: w}).visit },
-		align:   w.alignToSlot,
-	}).run(ctx)
+	reports.Loop(ctx, func() { w.proposeObservations(ctx) })
+	polls := &scheduler{
+		node:             w.Node,
+		timing:           w.Timing,
+		troubledInterval: fastPollInterval,
+		slowdown:         2,
+		covers:           func(_ *witness.State, c *cluster.Cluster) bool { return c.Traits().PatroniAPI },
+		newVisit:         func() visitFunc { return (&writeWatcher{prober: w}).visitCluster },
+		align:            w.alignToSlot,
+	}
+	polls.run(ctx)
 	return nil
 }
 
@@ -80,27 +85,31 @@ func (w *WriteProber) alignToSlot(due time.Time) time.Time {
 	offset := interval * time.Duration(turn) / time.Duration(len(voters))
 	// The margin keeps a visit that began just before its slot from being repeated in that slot.
 	margin := interval / 10
-	return due.Add(margin - (w.Node.ElapsedAt(due).Sub(0)+margin+interval-offset)%interval)
+	sinceSlot := (w.Node.ElapsedAt(due).Sub(0) + margin + interval - offset) % interval
+	return due.Add(margin - sinceSlot)
 }
 
-// errMute is a Patroni that does not answer, as opposed to one that says no.
-var errMute = errors.New("no response from Patroni")
+// errPatroniNoResponse means that Patroni did not respond, as opposed to reporting that the member
+// is not a primary.
+var errPatroniNoResponse = errors.New("no response from Patroni")
 
-// ask returns the standbys of a PostgreSQL that Patroni reports as primary, or an error.
-// The position in
-// the WAL comes from a query that Patroni makes for each answer; the state is
-// "restarting" before PostgreSQL stops, too.
-func (w *WriteProber) ask(ctx context.Context, apiURL string) ([]standby, error) {
+// queryPrimary asks Patroni whether its PostgreSQL is a running primary. It returns the standbys if
+// so, and otherwise an error.
+//
+// The test is the presence of the WAL position, which comes from a query that Patroni runs for each
+// response. The state is unreliable, because it is "restarting" even before PostgreSQL stops.
+func (w *WriteProber) queryPrimary(ctx context.Context, apiURL string) ([]standby, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, apiURL, nil)
 	if err != nil {
 		return nil, err
 	}
-	// The same document as at /patroni, where Patroni sleeps for a second after a query that failed, and tries again.
+	// /primary returns the same document as /patroni, but at /patroni, Patroni sleeps for a second
+	// and retries after a failed query.
 	req.URL.Path = "/primary"
 	req.Header.Set("User-Agent", "quorate-check")
 	res, err := w.client.Do(req)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", errMute, err)
+		return nil, fmt.Errorf("%w: %w", errPatroniNoResponse, err)
 	}
 	defer res.Body.Close()
 	var doc struct {
@@ -111,7 +120,7 @@ func (w *WriteProber) ask(ctx context.Context, apiURL string) ([]standby, error)
 		} `json:"xlog"`
 		Replication []standby `json:"replication"`
 	}
-	if err := json.NewDecoder(io.LimitReader(res.Body, maxAnswer)).Decode(&doc); err != nil {
+	if err := json.NewDecoder(io.LimitReader(res.Body, maxResponseBytes)).Decode(&doc); err != nil {
 		return nil, err
 	}
 	if doc.Xlog.Location == nil || doc.Role != "master" && doc.Role != "primary" {
@@ -120,13 +129,13 @@ func (w *WriteProber) ask(ctx context.Context, apiURL string) ([]standby, error)
 	return doc.Replication, nil
 }
 
-// gssRequest asks PostgreSQL whether it encrypts by GSSAPI. It answers with one
+// gssRequest asks PostgreSQL whether it supports GSSAPI encryption. PostgreSQL responds with one
 // byte, without a login and without a line in its log.
 var gssRequest = []byte{0, 0, 0, 8, 4, 210, 22, 48}
 
-// alive returns nil if the PostgreSQL at a connection URL answers. A primary that has
-// lost its Patroni takes writes until somebody stops it.
-func (w *WriteProber) alive(ctx context.Context, connURL string) error {
+// pingPostgres returns nil if the PostgreSQL server at a connection URL responds. A primary whose
+// Patroni has died keeps accepting writes until it is stopped.
+func (w *WriteProber) pingPostgres(ctx context.Context, connURL string) error {
 	u, err := url.Parse(connURL)
 	if err != nil {
 		return err
@@ -149,55 +158,60 @@ func (w *WriteProber) alive(ctx context.Context, connURL string) error {
 	return err
 }
 
-// tenure is what this witness saw of a holder during its epoch. Zero times are
-// moments that did not come yet.
-type tenure struct {
-	member  string
-	epoch   uint64
-	url     string    // of its Patroni
-	conn    string    // of its PostgreSQL
-	no      time.Time // the last refusal before the last answer that it takes writes
-	yes     time.Time // that answer
-	ended   time.Time // the first refusal since
-	tries   int       // without an answer, before the first one
-	refused int       // how many there were since
-	told    bool      // the log knows that it takes no writes any more
+// primaryRecord is what this witness has observed of one primary during its epoch, which lasts from
+// one promotion to the next. A zero time means that the event has not happened yet.
+type primaryRecord struct {
+	member       string
+	epoch        uint64
+	apiURL       string    // apiURL is the URL of the member's Patroni.
+	connURL      string    // connURL is the URL of the member's PostgreSQL.
+	lastFailure  time.Time // lastFailure is when the most recent failed check was sent.
+	lastWritable time.Time // lastWritable is when the most recent successful check was sent.
+	outageSeenAt time.Time // outageSeenAt is the time of the first failure after lastWritable.
+	// tries counts the unanswered queries before the first success, and selects the next address of
+	// the host.
+	tries          int
+	failures       int  // failures counts the failed checks since lastWritable.
+	outageReported bool // outageReported is true if the end of writes has been reported.
 
-	standbys []standby // as Patroni last reported them
-	isolated bool      // this witness had no contact with a quorum at the time of yes
+	standbys []standby // standbys is the list that Patroni last reported.
+	isolated bool      // isolated is true if this witness had no contact with a quorum at lastWritable.
 }
 
-// writer watches one cluster.
-type writer struct {
-	w       *WriteProber
-	cluster string
-	seen    tenure
-	hurry   time.Time // since when a change is under way
+// writeWatcher tracks whether the primary of one cluster accepts writes.
+type writeWatcher struct {
+	prober        *WriteProber
+	cluster       string
+	primary       primaryRecord
+	changingSince time.Time // changingSince is when fast polling began, or zero.
 }
 
-func (r *writer) visit(ctx context.Context, c *cluster.Cluster) bool {
+// visitCluster polls the primary, and polls again at once if a new primary was promoted meanwhile.
+// It reports whether the cluster needs fast polling.
+func (r *writeWatcher) visitCluster(ctx context.Context, c *cluster.Cluster) bool {
 	r.cluster = c.Name
 	for c != nil && ctx.Err() == nil {
-		lookCtx, cancel := r.untilNewEpoch(ctx, c)
-		r.look(lookCtx, c)
+		pollCtx, cancel := r.untilNewEpoch(ctx, c)
+		r.pollPrimary(pollCtx, c)
 		cancel()
 		epoch := c.Epoch
-		if c = r.w.Node.State().Cluster(r.cluster); c != nil && c.Epoch == epoch {
+		c = r.prober.Node.State().Cluster(r.cluster)
+		if c != nil && c.Epoch == epoch {
 			break
 		}
 	}
-	return r.changing(c)
+	return r.needsFastPolling(c)
 }
 
 // untilNewEpoch returns a context that ends when another member is promoted. A request to a silent
 // former primary takes two timeouts, and would delay the first request to its successor.
-func (r *writer) untilNewEpoch(ctx context.Context, c *cluster.Cluster) (context.Context, context.CancelFunc) {
+func (r *writeWatcher) untilNewEpoch(ctx context.Context, c *cluster.Cluster) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
 	panics.Go(func() {
 		defer cancel()
 		for {
-			changed := r.w.Node.Changed()
-			if now := r.w.Node.State().Cluster(c.Name); now == nil || now.Epoch != c.Epoch {
+			changed := r.prober.Node.Changed()
+			if now := r.prober.Node.State().Cluster(c.Name); now == nil || now.Epoch != c.Epoch {
 				return
 			}
 			select {
@@ -210,36 +224,52 @@ func (r *writer) untilNewEpoch(ctx context.Context, c *cluster.Cluster) (context
 	return ctx, cancel
 }
 
-// changing says whether the holder changes or is about to.
-func (r *writer) changing(c *cluster.Cluster) bool {
-	t := &r.seen
-	now := c != nil && (c.CurrentTransition() != nil || c.SwitchoverRequested() || c.Primary != t.member || c.Epoch != t.epoch || t.yes.IsZero() || t.refused > 0)
-	switch {
-	case !now:
-		r.hurry = time.Time{}
-	case r.hurry.IsZero():
-		r.hurry = time.Now()
+// needsFastPolling reports whether the primary is changing or about to change, and that state has
+// lasted for less than maxFastPollTime. c may be nil.
+func (r *writeWatcher) needsFastPolling(c *cluster.Cluster) bool {
+	if c == nil || !r.isPrimaryChanging(c) {
+		r.changingSince = time.Time{}
+		return false
 	}
-	return now && time.Since(r.hurry) < writesHurry
+	if r.changingSince.IsZero() {
+		r.changingSince = time.Now()
+	}
+	return time.Since(r.changingSince) < maxFastPollTime
 }
 
-// look asks the holder once. While nobody holds the cluster it asks the last one,
-// which stops before it gives up its key.
-func (r *writer) look(ctx context.Context, c *cluster.Cluster) {
-	t, member := &r.seen, cmp.Or(c.Primary, c.LastPrimary)
-	if member != t.member || c.Epoch != t.epoch {
-		if member != t.member && !t.yes.IsZero() && !t.told {
-			if t.ended.IsZero() {
-				t.ended = time.Now() // somebody else holds the cluster
+// isPrimaryChanging reports whether a switchover or a failover is under way or requested, or the
+// current primary was not writable at the last poll.
+func (r *writeWatcher) isPrimaryChanging(c *cluster.Cluster) bool {
+	if c.CurrentTransition() != nil || c.SwitchoverRequested() {
+		return true
+	}
+	isNewPrimary := c.Primary != r.primary.member || c.Epoch != r.primary.epoch
+	notWritable := r.primary.lastWritable.IsZero() || r.primary.failures > 0
+	return isNewPrimary || notWritable
+}
+
+// pollPrimary checks once whether the primary accepts writes, and queues an observation if writes
+// have started or ended. While the cluster has no primary, it checks the last one, because a
+// primary stops before it releases the leader key.
+func (r *writeWatcher) pollPrimary(ctx context.Context, c *cluster.Cluster) {
+	primary := &r.primary
+	member := cmp.Or(c.Primary, c.LastPrimary)
+	if member != primary.member || c.Epoch != primary.epoch {
+		if member != primary.member && !primary.lastWritable.IsZero() && !primary.outageReported {
+			if primary.outageSeenAt.IsZero() {
+				primary.outageSeenAt = time.Now() // Another member has become primary.
 			}
-			r.tell(false, r.at(t.yes), t.ended)
+			r.queueObservation(false, r.elapsedAt(primary.lastWritable), primary.outageSeenAt)
 		}
-		*t = tenure{member: member, epoch: c.Epoch}
+		*primary = primaryRecord{member: member, epoch: c.Epoch}
 	}
-	if s, m := r.w.Node.State(), c.MemberNamed(member); m != nil {
-		t.url, t.conn = declaredURL(s, m, m.APIURL, t.tries), declaredURL(s, m, m.ConnURL, t.tries) // its key goes when its host is dead
+	s := r.prober.Node.State()
+	// The member's key is deleted when its host dies. The previous URLs are kept in that case.
+	if m := c.MemberNamed(member); m != nil {
+		primary.apiURL = configuredMemberURL(s, m, m.APIURL, primary.tries)
+		primary.connURL = configuredMemberURL(s, m, m.ConnURL, primary.tries)
 	}
-	if t.url == "" {
+	if primary.apiURL == "" {
 		return
 	}
 	sent, err := r.checkWritable(ctx)
@@ -247,128 +277,145 @@ func (r *writer) look(ctx context.Context, c *cluster.Cluster) {
 		return
 	}
 	if err != nil {
-		r.refused(sent, err)
+		r.recordFailure(sent, err)
 		return
 	}
 	switch {
-	case t.told:
-		r.tell(true, r.at(t.no), time.Now())
-	case t.yes.IsZero():
-		// After a start of this witness nobody knows how long that has been so.
-		if after, ok := r.promotion(c); ok {
-			r.tell(true, after, time.Now())
+	case primary.outageReported:
+		r.queueObservation(true, r.elapsedAt(primary.lastFailure), time.Now())
+	case primary.lastWritable.IsZero():
+		// If this witness has just started, it may not know how long the primary has been writable.
+		if after, ok := r.lastUnwritableTime(c); ok {
+			r.queueObservation(true, after, time.Now())
 		}
 	}
-	t.yes, t.ended, t.refused, t.told = sent, time.Time{}, 0, false
-	t.isolated = r.w.Node.View().NoQuorumFor > 0
+	primary.lastWritable = sent
+	primary.outageSeenAt = time.Time{}
+	primary.failures = 0
+	primary.outageReported = false
+	primary.isolated = r.prober.Node.View().NoQuorumFor > 0
 }
 
-// errNoLease is a primary that answers again after an outage, but has lost its lease meanwhile.
+// errNoLease means that a primary responds again after an outage, but has lost its lease meanwhile.
 var errNoLease = errors.New("the primary has no lease")
 
-// checkWritable returns nil if the member accepts commits, and when the deciding request was sent.
-func (r *writer) checkWritable(ctx context.Context) (sent time.Time, err error) {
-	t := &r.seen
+// checkWritable returns a nil error if the member accepts commits. sent is when the deciding
+// request was sent. If Patroni stops responding while the primary is writable, a response from
+// PostgreSQL itself is enough.
+func (r *writeWatcher) checkWritable(ctx context.Context) (sent time.Time, err error) {
+	primary := &r.primary
 	sent = time.Now()
-	standbys, err := r.w.ask(ctx, t.url)
+	standbys, err := r.prober.queryPrimary(ctx, primary.apiURL)
 	// A running PostgreSQL shows only that writes continue. After an outage it may be a standby.
-	writing := !t.yes.IsZero() && !t.told
+	writing := !primary.lastWritable.IsZero() && !primary.outageReported
 	switch {
 	case err == nil:
-		t.standbys = standbys
-	case errors.Is(err, errMute) && writing && t.conn != "":
+		primary.standbys = standbys
+	case errors.Is(err, errPatroniNoResponse) && writing && primary.connURL != "":
 		asked := time.Now()
-		if r.w.alive(ctx, t.conn) != nil {
+		if r.prober.pingPostgres(ctx, primary.connURL) != nil {
 			return sent, err
 		}
 		sent = asked
 	default:
 		return sent, err
 	}
-	s := r.w.Node.State()
+	s := r.prober.Node.State()
 	c := s.Cluster(r.cluster)
-	if c == nil || t.told && s.CurrentPrimary(c) != t.member {
+	if c == nil || primary.outageReported && s.CurrentPrimary(c) != primary.member {
 		return sent, errNoLease
 	}
-	return sent, checkSyncStandbys(s, c, t.standbys)
+	return sent, checkSyncStandbys(s, c, primary.standbys)
 }
 
-func (r *writer) refused(sent time.Time, err error) {
-	t := &r.seen
-	t.no = sent
-	if t.yes.IsZero() {
-		if errors.Is(err, errMute) {
-			t.tries++
+// recordFailure records a failed check that was sent at the given time. If the primary was writable
+// before, it reports the end of writes after failuresUntilReport failures.
+func (r *writeWatcher) recordFailure(sent time.Time, err error) {
+	primary := &r.primary
+	primary.lastFailure = sent
+	if primary.lastWritable.IsZero() {
+		if errors.Is(err, errPatroniNoResponse) {
+			primary.tries++
 		}
 		return
 	}
-	if t.refused++; t.refused == 1 {
-		t.ended = time.Now()
-		if e := net.Error(nil); errors.As(err, &e) && e.Timeout() {
-			t.ended = sent
+	primary.failures++
+	if primary.failures == 1 {
+		primary.outageSeenAt = time.Now()
+		var netErr net.Error
+		if errors.As(err, &netErr) && netErr.Timeout() {
+			primary.outageSeenAt = sent
 		}
 	}
-	if t.refused >= writesFall && !t.told {
-		t.told = true
-		after := r.at(t.yes)
-		if lost := (*standbyLostError)(nil); errors.As(err, &lost) {
+	if primary.failures >= failuresUntilReport && !primary.outageReported {
+		primary.outageReported = true
+		after := r.elapsedAt(primary.lastWritable)
+		var lost *standbyLostError
+		if errors.As(err, &lost) {
 			after = min(after, lost.since) // Commits have waited since before the loss was detected.
 		}
-		r.tell(false, after, t.ended)
+		r.queueObservation(false, after, primary.outageSeenAt)
 	}
 }
 
-// promotion returns the last moment at which the new holder surely took no writes
-// yet. ok is false if that is not known.
-func (r *writer) promotion(c *cluster.Cluster) (after entry.Time, ok bool) {
+// lastUnwritableTime returns the last time at which the new primary certainly did not accept writes
+// yet: its promotion, or a later failed check. ok is false if that time is unknown.
+func (r *writeWatcher) lastUnwritableTime(c *cluster.Cluster) (after entry.Time, ok bool) {
 	if len(c.Transitions) == 0 {
 		return 0, false
 	}
-	run := c.Transitions[len(c.Transitions)-1]
-	granted := run.Phase("promoted")
-	if run.NewEpoch != r.seen.epoch || granted == nil || run.Phase(cluster.PhaseWritable) != nil && r.seen.no.IsZero() {
+	transition := c.Transitions[len(c.Transitions)-1]
+	promoted := transition.Phase("promoted")
+	if transition.NewEpoch != r.primary.epoch || promoted == nil {
 		return 0, false
 	}
-	if r.seen.no.IsZero() {
-		return granted.At, true
+	if r.primary.lastFailure.IsZero() {
+		if transition.Phase(cluster.PhaseWritable) != nil {
+			return 0, false // The start of writes is already recorded, and this witness cannot refine it.
+		}
+		return promoted.At, true
 	}
-	return max(granted.At, r.at(r.seen.no)), true
+	return max(promoted.At, r.elapsedAt(r.primary.lastFailure)), true
 }
 
-func (r *writer) at(t time.Time) entry.Time { return r.w.Node.ElapsedAt(t) }
+// elapsedAt converts a local time to the clock of entry.Log.Elapsed, which reports use.
+func (r *writeWatcher) elapsedAt(t time.Time) entry.Time { return r.prober.Node.ElapsedAt(t) }
 
-// tell queues what was seen. What nobody takes for so long is of no interest any more.
-func (r *writer) tell(began bool, after entry.Time, before time.Time) {
+// queueObservation queues the report that writes started, or ended, between after and before. If
+// the queue is full, the observation is dropped, because it would be outdated by the time it was
+// written.
+func (r *writeWatcher) queueObservation(started bool, after entry.Time, before time.Time) {
 	select {
-	case r.w.news <- cluster.WriteObservation{
-		Witness: r.w.Node.Name(), Cluster: r.cluster, Epoch: r.seen.epoch, Member: r.seen.member,
-		Started: began, After: after, Before: max(r.at(before), after),
-		Isolated: !began && r.seen.isolated,
+	case r.prober.observations <- cluster.WriteObservation{
+		Witness: r.prober.Node.Name(), Cluster: r.cluster, Epoch: r.primary.epoch, Member: r.primary.member,
+		Started: started, After: after, Before: max(r.elapsedAt(before), after),
+		Isolated: !started && r.primary.isolated,
 	}:
 	default:
 	}
 }
 
-// report brings the news into the log, in their order.
-func (w *WriteProber) report(ctx context.Context) {
+// proposeObservations writes the queued observations to the Raft log in order, until ctx ends. It
+// retries each one until it succeeds.
+func (w *WriteProber) proposeObservations(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case seen := <-w.news:
+		case observation := <-w.observations:
 			for ctx.Err() == nil {
-				pctx, cancel := context.WithTimeout(ctx, reportMax)
-				_, err := w.Node.Propose(pctx, seen)
+				proposeCtx, cancel := context.WithTimeout(ctx, reportTimeout)
+				_, err := w.Node.Propose(proposeCtx, observation)
 				cancel()
 				if err == nil {
 					break
 				}
 				w.Log.Debug("cannot record whether the primary accepts writes; retrying", "err", err)
-				retry.Sleep(ctx, reportEvery)
+				retry.Sleep(ctx, reportInterval)
 			}
 		}
 	}
 }
 
-// maxAnswer is how much of what a member says of itself is read.
-const maxAnswer = 64 << 10
+// maxResponseBytes limits how much of a Patroni response is read.
+const maxResponseBytes = 64 << 10

@@ -28,10 +28,11 @@ type outageRig struct {
 	t    *testing.T
 	node *memlog.Node
 
-	mu          sync.Mutex
-	drops       func(witness, addr string) bool // packets to addr are lost silently
+	mu sync.Mutex
+	// drops reports whether packets from the witness to addr are lost silently.
+	drops       func(witness, addr string) bool
 	replication string
-	isolated    string // the witness that has no contact with a quorum
+	isolated    string // isolated is the witness that has no contact with a quorum.
 }
 
 // rigWitness is a witness that knows when it is isolated.
@@ -42,7 +43,7 @@ type rigWitness struct {
 
 func (w rigWitness) View() witness.View {
 	v := w.Node.View()
-	w.rig.change(func() {
+	w.rig.withLock(func() {
 		if w.rig.isolated == w.Name() {
 			v.NoQuorumFor = time.Second
 		}
@@ -50,6 +51,7 @@ func (w rigWitness) View() witness.View {
 	return v
 }
 
+// withOutageRig runs a test after the three witnesses have watched a healthy primary for a minute.
 func withOutageRig(t *testing.T, test func(*outageRig)) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &outageRig{t: t, node: memlog.New("w1", "w2", "w3"), drops: dropsNothing}
@@ -61,7 +63,7 @@ func withOutageRig(t *testing.T, test func(*outageRig)) {
 		}
 		for _, name := range []string{"w1", "w2", "w3"} {
 			node := rigWitness{Node: r.node.Witness(name), rig: r}
-			must.Run(t, (&WriteProber{Node: node, Dial: r.dialer(name), Log: slog.New(slog.DiscardHandler)}).Run)
+			must.Run(t, (&WriteProber{Node: node, Dial: r.dialerFor(name), Log: slog.New(slog.DiscardHandler)}).Run)
 		}
 		time.Sleep(time.Minute)
 		test(r)
@@ -71,18 +73,22 @@ func withOutageRig(t *testing.T, test func(*outageRig)) {
 func dropsNothing(_, _ string) bool    { return false }
 func dropsPrimary(_, addr string) bool { return strings.HasPrefix(addr, "10.0.0.1:") }
 
-func (r *outageRig) change(edit func()) entry.Time {
+// withLock calls edit while holding the lock, and returns the current cluster time.
+func (r *outageRig) withLock(edit func()) entry.Time {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	edit()
 	return r.node.View().Now
 }
 
-func (r *outageRig) drop(drops func(witness, addr string) bool) entry.Time {
-	return r.change(func() { r.drops = drops })
+// dropPackets replaces the packet filter, and returns the current cluster time.
+func (r *outageRig) dropPackets(drops func(witness, addr string) bool) entry.Time {
+	return r.withLock(func() { r.drops = drops })
 }
 
-func (r *outageRig) dialer(name string) func(context.Context, string, string) (net.Conn, error) {
+// dialerFor returns the dial function of a witness. It connects to a fake Patroni or PostgreSQL
+// unless the packets are dropped.
+func (r *outageRig) dialerFor(name string) func(context.Context, string, string) (net.Conn, error) {
 	return func(ctx context.Context, _, addr string) (net.Conn, error) {
 		r.mu.Lock()
 		dropped, text := r.drops(name, addr), fmt.Sprintf(primaryStatus, r.replication)
@@ -111,13 +117,18 @@ func (r *outageRig) dialer(name string) func(context.Context, string, string) (n
 func (r *outageRig) failOver() entry.Time {
 	r.node.Must(r.t, cluster.DecisionCmd{Decision: *witness.Decide(r.node.View())})
 	off := r.node.State().PendingActions()[0]
-	r.node.Must(r.t, cluster.ActionResult{Action: off.ID, Outcome: cluster.OutcomeConfirmed, EvidenceKind: host.EvidenceObservedOff})
+	r.node.Must(r.t, cluster.ActionResult{
+		Action:       off.ID,
+		Outcome:      cluster.OutcomeConfirmed,
+		EvidenceKind: host.EvidenceObservedOff,
+	})
 	time.Sleep(2100 * time.Millisecond)
 	r.node.Must(r.t, memlog.PutDemoKey("leader", "pg2", 2))
 	return r.node.View().Now
 }
 
-// wantOutage compares the last run with the true outage. The history never shows a shorter one.
+// wantOutage compares the outage of the last transition with the true outage. The history must
+// never show a shorter one.
 func (r *outageRig) wantOutage(from, to entry.Time, tolerance time.Duration) {
 	r.t.Helper()
 	time.Sleep(10 * time.Second)
@@ -131,23 +142,23 @@ func (r *outageRig) wantOutage(from, to entry.Time, tolerance time.Duration) {
 	}
 }
 
-// threeTurns is the resolution of three witnesses that take turns, and one hurried request. The
-// third is rounded up, because the full resolution is reached when a probe coincides with each change.
-const threeTurns = (500*time.Millisecond+2)/3 + writesBusy
+// outageResolution is the precision of three witnesses that take turns, plus one fast poll. The
+// third is rounded up, because the worst case is reached when a probe coincides with each change.
+const outageResolution = (500*time.Millisecond+2)/3 + fastPollInterval
 
 func TestOutageOfASilentHost(t *testing.T) {
 	for delay := 10 * time.Millisecond; delay < 2*time.Second; delay += 230 * time.Millisecond {
 		withOutageRig(t, func(r *outageRig) {
 			time.Sleep(delay)
-			from := r.drop(dropsPrimary)
+			from := r.dropPackets(dropsPrimary)
 			time.Sleep(6*time.Second + delay)
 			r.node.ExpireLease(t, 1)
-			r.wantOutage(from, r.failOver(), threeTurns)
+			r.wantOutage(from, r.failOver(), outageResolution)
 		})
 	}
 }
 
-// The WAN returns after 100 s, and the old primary answers until it is powered off.
+// In this test, the WAN returns after 100 s, and the old primary answers until it is powered off.
 func TestOutageContinuesWhenAPrimaryWithoutLeaseAnswersAgain(t *testing.T) {
 	for name, healed := range map[string]func(witness, addr string) bool{
 		"Patroni answers":         dropsNothing,
@@ -156,34 +167,37 @@ func TestOutageContinuesWhenAPrimaryWithoutLeaseAnswersAgain(t *testing.T) {
 		for _, localWitness := range []string{"", "w3"} {
 			t.Run(name+" "+localWitness, func(t *testing.T) {
 				withOutageRig(t, func(r *outageRig) {
-					from := r.drop(func(witness, addr string) bool { return witness != localWitness && dropsPrimary(witness, addr) })
+					from := r.dropPackets(func(witness, addr string) bool {
+						return witness != localWitness && dropsPrimary(witness, addr)
+					})
 					time.Sleep(20 * time.Second)
 					r.node.ExpireLease(t, 1)
 					time.Sleep(80 * time.Second)
-					r.drop(healed)
+					r.dropPackets(healed)
 					time.Sleep(5 * time.Second)
-					r.drop(dropsPrimary)
-					r.wantOutage(from, r.failOver(), 2*threeTurns)
+					r.dropPackets(dropsPrimary)
+					r.wantOutage(from, r.failOver(), 2*outageResolution)
 				})
 			})
 		}
 	}
 }
 
-// The witness at the primary's site sees writes until Patroni steps down, and reports that later.
+// In TestWitnessBehindTheCutDoesNotShortenTheOutage, the witness at the primary's site sees writes
+// until Patroni steps down, and reports that later.
 func TestWitnessBehindTheCutDoesNotShortenTheOutage(t *testing.T) {
 	withOutageRig(t, func(r *outageRig) {
 		local := r.node.Witness("w3")
 		local.SetIsolated(true)
-		r.change(func() { r.isolated = "w3" })
-		from := r.drop(func(witness, addr string) bool { return witness != "w3" && dropsPrimary(witness, addr) })
+		r.withLock(func() { r.isolated = "w3" })
+		from := r.dropPackets(func(witness, addr string) bool { return witness != "w3" && dropsPrimary(witness, addr) })
 		time.Sleep(11 * time.Second)
-		r.drop(dropsPrimary)
+		r.dropPackets(dropsPrimary)
 		time.Sleep(9 * time.Second)
 		r.node.ExpireLease(t, 1)
 		to := r.failOver()
 		local.SetIsolated(false)
-		r.wantOutage(from, to, 2*threeTurns)
+		r.wantOutage(from, to, 2*outageResolution)
 	})
 }
 
@@ -191,13 +205,13 @@ func TestOldPrimaryThatKeepsRunning(t *testing.T) {
 	withOutageRig(t, func(r *outageRig) {
 		r.node.ExpireLease(t, 1)
 		released := r.node.View().Now
-		r.wantOutage(released, r.failOver(), threeTurns)
+		r.wantOutage(released, r.failOver(), outageResolution)
 	})
 }
 
 func TestCommitsWaitForALostSynchronousStandby(t *testing.T) {
 	withOutageRig(t, func(r *outageRig) {
-		r.change(func() { r.replication = `{"application_name":"pg2","sync_state":"sync"}` })
+		r.withLock(func() { r.replication = `{"application_name":"pg2","sync_state":"sync"}` })
 		time.Sleep(time.Second)
 		from := r.node.View().Now
 		time.Sleep(2 * time.Second)
@@ -206,21 +220,21 @@ func TestCommitsWaitForALostSynchronousStandby(t *testing.T) {
 			r.node.Must(t, host.Observe{Witness: name, Items: []host.Observation{down}})
 		}
 		time.Sleep(12 * time.Second)
-		to := r.change(func() { r.replication = `{"application_name":"pg2","sync_state":"async"}` })
-		r.wantOutage(from, to, threeTurns)
+		to := r.withLock(func() { r.replication = `{"application_name":"pg2","sync_state":"async"}` })
+		r.wantOutage(from, to, outageResolution)
 	})
 }
 
 func TestStrictlySynchronousSuccessorWaitsForAStandby(t *testing.T) {
 	withOutageRig(t, func(r *outageRig) {
-		from := r.drop(dropsPrimary)
+		from := r.dropPackets(dropsPrimary)
 		r.node.Must(t, memlog.PutDemoKey("config", `{"synchronous_mode":true,"synchronous_mode_strict":true}`, 0))
 		r.node.Must(t, memlog.PutDemoKey("sync", `{"leader":"pg1","sync_standby":"pg2"}`, 0))
 		time.Sleep(20 * time.Second)
 		r.node.ExpireLease(t, 1)
 		r.failOver()
 		time.Sleep(time.Minute)
-		to := r.change(func() { r.replication = `{"application_name":"pg3","sync_state":"sync"}` })
-		r.wantOutage(from, to, threeTurns)
+		to := r.withLock(func() { r.replication = `{"application_name":"pg3","sync_state":"sync"}` })
+		r.wantOutage(from, to, outageResolution)
 	})
 }

@@ -19,10 +19,11 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// The end and the new start of writes lie between two answers of Patroni, or of
-// PostgreSQL where Patroni is gone. Both are asked at the declared address, whatever the key says.
+// TestWritesEndAndBegin checks that the end and the restart of writes are located between two
+// responses of Patroni, or of PostgreSQL if Patroni is gone. Both are queried at the configured
+// address, whatever the member key contains.
 func TestWritesEndAndBegin(t *testing.T) {
-	const takes, stopped = `{"state":"restarting","role":"master","xlog":{"location":7}}`, `{"state":"stopping","role":"master"}`
+	const writable, stopped = `{"state":"restarting","role":"master","xlog":{"location":7}}`, `{"state":"stopping","role":"master"}`
 	synctest.Test(t, func(t *testing.T) {
 		s, seen := memlog.New(), make(chan cluster.WriteObservation, 9)
 		s.SetProposalFilter(func(cmd entry.Command) error {
@@ -31,13 +32,15 @@ func TestWritesEndAndBegin(t *testing.T) {
 			}
 			return nil
 		})
-		var patroni atomic.Value // what it answers; "" = it is gone
+		var patroni atomic.Value // patroni holds Patroni's response, or "" if Patroni is gone.
 		var postgres atomic.Bool
-		patroni.Store(takes)
+		patroni.Store(writable)
 		postgres.Store(true)
 		dial := func(_ context.Context, _, addr string) (net.Conn, error) {
 			text := patroni.Load().(string)
-			if addr == restAPI && text == "" || addr == sql && !postgres.Load() {
+			patroniGone := addr == restAPI && text == ""
+			postgresGone := addr == sql && !postgres.Load()
+			if patroniGone || postgresGone {
 				return nil, errors.New("connection refused")
 			}
 			a, b := net.Pipe()
@@ -50,15 +53,16 @@ func TestWritesEndAndBegin(t *testing.T) {
 					return
 				}
 				if r, err := http.ReadRequest(bufio.NewReader(b)); err == nil {
-					if r.URL.Path == "/patroni" && text != takes {
-						time.Sleep(time.Second) // as Patroni does, before it tries its query again
+					if r.URL.Path == "/patroni" && text != writable {
+						time.Sleep(time.Second) // Patroni sleeps before it retries its query.
 					}
 					_, _ = fmt.Fprintf(b, "HTTP/1.0 200 OK\r\nContent-Length: %d\r\n\r\n%s", len(text), text)
 				}
 			}()
 			return a, nil
 		}
-		s.Must(t, oneMember("10.0.0.1", `{"role":"master","state":"running","api_url":"http://192.0.2.7:8008/patroni","conn_url":"postgres://192.0.2.7:5432/postgres"}`)...)
+		s.Must(t, singleMemberCommands("10.0.0.1", `{"role":"master","state":"running",`+
+			`"api_url":"http://192.0.2.7:8008/patroni","conn_url":"postgres://192.0.2.7:5432/postgres"}`)...)
 		s.Must(t, memlog.PutDemoKey("leader", "pg1", 0))
 		must.Run(t, (&WriteProber{Node: s, Dial: dial, Log: slog.New(slog.DiscardHandler)}).Run)
 		expect := func(what string, began bool, change func()) {
@@ -73,13 +77,15 @@ func TestWritesEndAndBegin(t *testing.T) {
 			if len(seen) != 1 {
 				t.Fatalf("%s: it says %d things, want one", what, len(seen))
 			}
-			if w := <-seen; w.Started != began || w.After > at || w.Before < at || w.Before.Sub(w.After) > 600*time.Millisecond {
+			w := <-seen
+			containsChange := w.After <= at && at <= w.Before
+			if w.Started != began || !containsChange || w.Before.Sub(w.After) > 600*time.Millisecond {
 				t.Errorf("%s at %s: it says %+v", what, at, w)
 			}
 		}
 		expect("PostgreSQL stops", false, func() { patroni.Store(stopped) })
-		expect("PostgreSQL is back", true, func() { patroni.Store(takes) })
-		patroni.Store("") // Patroni dies, and PostgreSQL runs on
+		expect("PostgreSQL is back", true, func() { patroni.Store(writable) })
+		patroni.Store("") // Patroni dies, and PostgreSQL keeps running.
 		expect("the host dies", false, func() { postgres.Store(false) })
 	})
 }
