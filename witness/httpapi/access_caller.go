@@ -14,44 +14,53 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// Authenticator knows who asks. What they may do is for [witness.Authorize] alone.
+// Authenticator identifies the sender of a request and enforces rate limits. It does not decide
+// what the sender may do, which is the job of [witness.State.Authorize].
 type Authenticator interface {
-	// Authenticate returns who sends a request, by its headers and its connection
-	// only. It returns a *witness.Error if nobody can be recognised.
+	// Authenticate identifies the sender from the headers and the connection only. It returns an
+	// *entry.Error if the sender is not recognized.
 	Authenticate(r *http.Request) (access.Caller, error)
-	// CheckRateLimit takes a request from one of its sender's budgets, "" for the common one, or returns an exhausted error.
+	// CheckRateLimit counts a request against one of the sender's rate limits. budget names the
+	// limit, and "" is the common one. It returns an error with [entry.CodeExhausted] if the limit
+	// is exceeded.
 	CheckRateLimit(who access.Caller, address, budget string) error
-	// RecordDenial notes that somebody was refused something.
+	// RecordDenial records that a request was denied, and why.
 	RecordDenial(who access.Caller, address string, why access.Decision)
-	// UseBreakGlassCode uses up a break-glass code and returns the token of a short
-	// session. Without a quorum that is good for reading, on this witness alone.
-	UseBreakGlassCode(ctx context.Context, code, by, reason, address string) (token string, expires time.Time, readOnly bool, err error)
+	// UseBreakGlassCode consumes a single-use emergency code and returns the token of a short
+	// session. Without a quorum, the session is read-only and valid only on this witness.
+	UseBreakGlassCode(
+		ctx context.Context, code, by, reason, address string,
+	) (token string, expires time.Time, readOnly bool, err error)
 }
 
-// caller is who sends a request, in its context.
+// caller holds the sender and the details of one request. It is stored in the request's context.
 type caller struct {
-	who     access.Caller
-	request *http.Request // as it came
-	address string
-	op      operation // zero for a path that there is not
+	identity access.Caller
+	request  *http.Request // request is the original request.
+	address  string
+	op       operation // op is the zero value if the path is unknown.
 
-	arrived time.Time
-	id      string // of the request
-	named   entry.Attribution
-	// credential is stored with work that waits. It is empty if the API has no access control.
+	arrived   time.Time
+	requestID string
+	// attribution is recorded with the commands that the request proposes.
+	attribution entry.Attribution
+	// credential is stored with work that runs later, so that the permissions can be checked again.
+	// It is empty if the API has no access control.
 	credential entry.Credential
-	keyless    bool        // it is an order, and is known to have no idempotency key
-	faults     []string    // of its form; see API.faults
-	header     http.Header // of the answer
+	// hasNoIdempotencyKey is set once a fencing or switchover request is known to have no key.
+	hasNoIdempotencyKey bool
+	formatErrors        []string // formatErrors is the result of [API.findFormatErrors].
+	responseHeader      http.Header
 }
 
-// known says whether it is somebody, or nobody has to be.
-func (c *caller) known() bool { return c.who.AuthDisabled || c.who.Name != "" }
+// isAuthenticated reports whether the caller has been identified, or needs no identity because
+// access control is disabled.
+func (c *caller) isAuthenticated() bool { return c.identity.AuthDisabled || c.identity.Name != "" }
 
 type callerKey struct{}
 
-// callerOf returns who sent the request of a context. Without one, nobody did,
-// and nobody may do anything.
+// callerOf returns the caller that is stored in a request's context. If there is none, it returns
+// an unauthenticated caller without any permission.
 func callerOf(ctx context.Context) *caller {
 	if c, ok := ctx.Value(callerKey{}).(*caller); ok {
 		return c
@@ -59,141 +68,193 @@ func callerOf(ctx context.Context) *caller {
 	return &caller{}
 }
 
-func header(r *http.Request, name string) string {
+// cleanHeaderValue returns a request header as valid UTF-8, without surrounding white space.
+func cleanHeaderValue(r *http.Request, name string) string {
 	return strings.TrimSpace(strings.ToValidUTF8(r.Header.Get(name), "?"))
 }
 
-// isOpen says whether an operation needs nobody to be known.
-func (a *API) isOpen(op *operation) bool {
-	return op.open || op.probe && !a.opts.AuthenticateRoleChecks
+// isPublic reports whether an operation can be called without authentication. That includes the
+// role checks of load balancers, unless the configuration says otherwise.
+func (a *API) isPublic(op *operation) bool {
+	return op.public || op.probe && !a.opts.AuthenticateRoleChecks
 }
 
-// authorize says whether the caller may do an operation to what its input names.
+// authorize returns an error unless the caller may apply op to the cluster, host or other target
+// that the decoded input names. An input can replace the permission of its operation by
+// implementing requiredPermission.
 func (a *API) authorize(ctx context.Context, op *operation, in any) error {
-	if a.isOpen(op) {
+	if a.isPublic(op) {
 		return nil
 	}
-	may := op.may
+	permission := op.permission
 	if op.probe {
-		may = access.PermissionRead
+		permission = access.PermissionRead
 	}
-	s := a.b.State()
+	s := a.backend.State()
 	if in, ok := in.(interface {
-		needs(*witness.State) access.Permission
+		requiredPermission(*witness.State) access.Permission
 	}); ok {
-		may = in.needs(s)
+		permission = in.requiredPermission(s)
 	}
-	if a.tooEarly(ctx, s) || callerOf(ctx).who.AuthDisabled && a.opts.Authenticator != nil && s.Index == 0 && may != access.PermissionRead {
+	if a.wasAdmittedTooEarly(ctx, s) {
 		return entry.ErrNoQuorum
 	}
-	if callerOf(ctx).who.AuthDisabled {
-		return a.stillOpen(ctx, may)
+	// A witness that has applied no entry cannot know whether principals exist, so it allows only
+	// reads without authentication.
+	mayHaveUnknownPrincipals := a.opts.Authenticator != nil && s.Index == 0
+	if callerOf(ctx).identity.AuthDisabled && mayHaveUnknownPrincipals && permission != access.PermissionRead {
+		return entry.ErrNoQuorum
 	}
-	target := op.target(s, in)
-	if err := a.permit(ctx, s, may, target); err != nil || !slices.Contains(lasting, may) {
+	if callerOf(ctx).identity.AuthDisabled {
+		return a.confirmAccessControlDisabled(ctx, permission)
+	}
+	target := op.accessTargetOf(s, in)
+	if err := a.checkPermission(ctx, s, permission, target); err != nil {
 		return err
 	}
-	s, err := a.read(ctx, true)
+	if !slices.Contains(linearizablePermissions, permission) {
+		return nil
+	}
+	// Repeat the check on a state that includes every committed revocation.
+	s, err := a.readState(ctx, true)
 	if err != nil {
 		return err
 	}
-	if a.lapsed(callerOf(ctx)) {
+	if a.hasCredentialLapsed(callerOf(ctx)) {
 		return errorf(entry.CodeUnknown, "the session has ended. Sign in again")
 	}
-	return a.permit(ctx, s, may, target)
+	return a.checkPermission(ctx, s, permission, target)
 }
 
-// tooEarly says whether the caller was let in because nobody was declared, and somebody is. A witness that starts knows
-// of nobody until it has read its log, and a request can take its time.
-func (a *API) tooEarly(ctx context.Context, s *witness.State) bool {
-	return a.opts.Authenticator != nil && callerOf(ctx).who.AuthDisabled && s.HasPrincipals()
+// wasAdmittedTooEarly reports whether the caller was admitted without authentication because no
+// principal was known, although s has principals. Such a caller must not be served.
+//
+// This happens because a starting witness knows no principals until it has replayed its Raft log,
+// and because the first principal can be created while a request is in progress.
+func (a *API) wasAdmittedTooEarly(ctx context.Context, s *witness.State) bool {
+	return a.opts.Authenticator != nil && callerOf(ctx).identity.AuthDisabled && s.HasPrincipals()
 }
 
-// lasting are the permissions for what would outlive their end: somebody who lost
-// them could make another admin at a witness that has not heard of it yet. So a
-// quorum is asked first. Orders are looked at again when they are applied.
-var lasting = []access.Permission{access.PermissionAccess, access.PermissionConfigure, access.PermissionWitnesses}
+// linearizablePermissions are the permissions whose effects would outlast their revocation. For
+// example, a former admin could create another admin through a witness that has not applied the
+// revocation yet. These permissions are therefore checked against a state that a quorum has
+// confirmed. Fencing and switchover requests do not need that, because they are checked again when
+// they are applied.
+var linearizablePermissions = []access.Permission{
+	access.PermissionAccess, access.PermissionConfigure, access.PermissionWitnesses,
+}
 
-func (a *API) permit(ctx context.Context, s *witness.State, may access.Permission, t access.Target) error {
+// checkPermission returns a forbidden error, and records the denial, unless the caller has the
+// permission for the target.
+func (a *API) checkPermission(
+	ctx context.Context, s *witness.State, permission access.Permission, t access.Target,
+) error {
 	c := callerOf(ctx)
-	p := s.Authorize(c.who, may, t)
+	p := s.Authorize(c.identity, permission, t)
 	if p.Allowed {
 		return nil
 	}
-	return a.forbid(c, p)
+	return a.denyAccess(c, p)
 }
 
-// permitNeeds checks all the permissions that a request or an execution requires.
-func (a *API) permitNeeds(ctx context.Context, s *witness.State, needs []entry.RequiredPermission) error {
+// checkRequiredPermissions checks all the permissions that a request or an execution requires.
+func (a *API) checkRequiredPermissions(ctx context.Context, s *witness.State, needs []entry.RequiredPermission) error {
 	for _, need := range needs {
-		if err := a.permit(ctx, s, access.Permission(need.Permission), access.TargetOf(need)); err != nil {
+		if err := a.checkPermission(ctx, s, access.Permission(need.Permission), access.TargetOf(need)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// sees returns whether the caller may read about a cluster or host, or, without
-// either, about everything. A part of an answer that they may not see is left out.
-func (a *API) sees(ctx context.Context, s *witness.State) func(cluster, host string) bool {
-	who := callerOf(ctx).who
+// newReadFilter returns a function that reports whether the caller may read about a cluster or a
+// host. With two empty names, the function reports whether the caller may read everything. Handlers
+// use it to omit items from a response. It caches its results, so it is not safe for concurrent
+// use.
+func (a *API) newReadFilter(ctx context.Context, s *witness.State) func(cluster, host string) bool {
+	who := callerOf(ctx).identity
 	type subject struct{ cluster, host string }
-	known := map[subject]bool{}
+	cache := map[subject]bool{}
 	return func(cluster, host string) bool {
 		if who.AuthDisabled {
-			return !a.tooEarly(ctx, s)
+			return !a.wasAdmittedTooEarly(ctx, s)
 		}
 		sub := subject{cluster, host}
-		ok, asked := known[sub]
-		if !asked {
+		ok, isCached := cache[sub]
+		if !isCached {
 			ok = s.Authorize(who, access.PermissionRead, access.Target{Cluster: cluster, Host: host}).Allowed
-			known[sub] = ok
+			cache[sub] = ok
 		}
 		return ok
 	}
 }
 
-// over says whether a stream has to end because of who reads it: their token has
-// expired or was revoked, their session has ended, or they may read nothing any more.
-func (a *API) over(ctx context.Context, s *witness.State) bool {
-	who := callerOf(ctx).who
-	return who.ExpiresAt != 0 && time.Now().UnixMilli() >= who.ExpiresAt || a.tooEarly(ctx, s) || a.lapsed(callerOf(ctx)) ||
-		!s.Authorize(who, access.PermissionRead, access.Target{AllowPartial: true}).Allowed
+// hasLostReadAccess reports whether a stream or a long poll must end because the caller's token has
+// expired or was revoked, the session has ended, or the caller may no longer read anything.
+func (a *API) hasLostReadAccess(ctx context.Context, s *witness.State) bool {
+	who := callerOf(ctx).identity
+	if who.ExpiresAt != 0 && time.Now().UnixMilli() >= who.ExpiresAt {
+		return true
+	}
+	if a.wasAdmittedTooEarly(ctx, s) || a.hasCredentialLapsed(callerOf(ctx)) {
+		return true
+	}
+	return !s.Authorize(who, access.PermissionRead, access.Target{AllowPartial: true}).Allowed
 }
 
-// signature is how somebody stands below an order.
-type signature struct {
-	by, principal, person string
-	accounts              entry.Accounts
+// author identifies who is responsible for a command.
+type author struct {
+	by         string // by is the name to display.
+	principal  string // principal is the authenticated identity, if there is one.
+	onBehalfOf string // onBehalfOf is the person for whom a service account or break-glass session acts.
+	accounts   entry.Accounts
 }
 
-// sign returns who answers for an order: the person who is named, and the principal
-// whose identity was checked. What decides is the principal; what the order itself says
-// can only add for whom a program works.
-func sign(ctx context.Context, by, reason string) signature {
-	who, named := callerOf(ctx).who, cmp.Or(entry.AttributionFromContext(ctx), &entry.Attribution{})
-	named.By, named.Reason = cmp.Or(named.By, strings.TrimSpace(by)), cmp.Or(named.Reason, strings.TrimSpace(reason))
+// resolveAuthor returns the author of the current request. Only the authenticated principal counts
+// for decisions. The name that the request itself gives can only add the person for whom the
+// principal acts, so no caller can pose as another.
+//
+// As a side effect, by and reason are copied to the attribution in ctx, unless the request headers
+// have already set them.
+func resolveAuthor(ctx context.Context, by, reason string) author {
+	who := callerOf(ctx).identity
+	named := cmp.Or(entry.AttributionFromContext(ctx), &entry.Attribution{})
+	if named.By == "" {
+		named.By = strings.TrimSpace(by)
+	}
+	if named.Reason == "" {
+		named.Reason = strings.TrimSpace(reason)
+	}
 	switch {
 	case who.AuthDisabled:
-		return signature{by: named.By}
+		return author{by: named.By}
 	case who.BreakGlassUser != "":
 		named.By = who.BreakGlassUser
 	case who.Kind == access.KindUser, named.By == "" || named.By == who.Name:
-		return signature{by: named.String(), principal: who.Name, accounts: named.Accounts}
+		return author{by: named.String(), principal: who.Name, accounts: named.Accounts}
 	}
-	return signature{by: who.Name + " for " + named.By, principal: who.Name, person: named.By, accounts: named.Accounts}
+	return author{
+		by:         who.Name + " for " + named.By,
+		principal:  who.Name,
+		onBehalfOf: named.By,
+		accounts:   named.Accounts,
+	}
 }
 
-// request returns a request as this caller makes it.
-func (sig signature) request(r cluster.Request) cluster.Request {
-	r.By, r.Principal, r.OnBehalfOf, r.Reason = sig.by, sig.principal, sig.person, strings.TrimSpace(r.Reason)
+// attachTo returns a copy of r that names this author, with its reason trimmed.
+func (sig author) attachTo(r cluster.Request) cluster.Request {
+	r.By = sig.by
+	r.Principal = sig.principal
+	r.OnBehalfOf = sig.onBehalfOf
+	r.Reason = strings.TrimSpace(r.Reason)
 	r.Accounts = sig.accounts
 	return r
 }
 
-// OperationIDs returns the id of the operation behind each method and path: see docs/reference/permissions.md.
+// OperationIDs maps each route, written as "METHOD /path", to the ID of its operation. See
+// docs/reference/permissions.md.
 func (a *API) OperationIDs() map[string]string {
-	a.route()
+	a.ensureRoutes()
 	ids := map[string]string{}
 	for route, op := range a.routes {
 		ids[route] = op.id
@@ -201,62 +262,82 @@ func (a *API) OperationIDs() map[string]string {
 	return ids
 }
 
-// admit finds out who sends a request, before anything of its body is read. It refuses one that comes from a page of another site, is of a kind that nobody has decided on,
-// needs somebody who is known, may be forged, or is one too many.
-func (a *API) admit(c *caller, r *http.Request) error {
+// admitRequest authenticates a request before its body is read, and stores the identity and the
+// operation in c. It returns an error if the request:
+//
+//   - was sent by a browser from a page of another site,
+//   - is for a route that has no permission defined,
+//   - needs authentication and has no valid credential,
+//   - may be forged (see [API.admitBrowser]), or
+//   - exceeds the sender's rate limit.
+func (a *API) admitRequest(c *caller, r *http.Request) error {
 	_, pattern := a.mux.Handler(r)
 	op := a.routes[pattern]
-	decided := op.may != "" || op.open || op.probe
-	c.who, c.op = access.Caller{AuthDisabled: true}, op
+	hasAccessRule := op.permission != "" || op.public || op.probe
+	c.identity, c.op = access.Caller{AuthDisabled: true}, op
 	switch {
 	case new(http.CrossOriginProtection).Check(r) != nil:
-		return a.forbid(c, access.Decision{Rule: "http.cross-site-request", Reason: "the request was rejected, because a browser sent it from a page of another site. " +
-			"Use witnessctl or the witness's own web UI"})
-	case !decided && pattern != "/": // that one says that there is no such thing
-		return a.forbid(c, access.Decision{Rule: "access.undecided", Reason: "the request was rejected, because no permission is defined for " + pattern + ". Report this as a bug in Quorate"})
+		return a.denyAccess(c, access.Decision{
+			Rule: "http.cross-site-request",
+			Reason: "the request was rejected, because a browser sent it from a page of another site. " +
+				"Use witnessctl or the witness's own web UI",
+		})
+		// The catch-all route "/" only returns "not found", so it needs no permission.
+	case !hasAccessRule && pattern != "/":
+		return a.denyAccess(c, access.Decision{
+			Rule: "access.undecided",
+			Reason: "the request was rejected, because no permission is defined for " + pattern +
+				". Report this as a bug in Quorate",
+		})
 	case a.opts.Authenticator == nil:
 		return a.admitBrowser(c, r)
 	}
 	var err error
-	c.who, err = a.opts.Authenticator.Authenticate(r)
-	c.credential = c.who.Credential()
-	if !c.who.AuthDisabled {
-		c.named.Principal = c.who.Name
-		c.named.Accounts = a.b.State().WithLinkedAccounts(c.who.Accounts, c.who.Name)
+	c.identity, err = a.opts.Authenticator.Authenticate(r)
+	c.credential = c.identity.Credential()
+	if !c.identity.AuthDisabled {
+		c.attribution.Principal = c.identity.Name
+		c.attribution.Accounts = a.backend.State().WithLinkedAccounts(c.identity.Accounts, c.identity.Name)
 	}
-	open := a.isOpen(&op) || op.readInClear(r)
-	if c.who.AuthDisabled && !open && a.opts.CheckReplayed != nil {
+	isPublic := a.isPublic(&op) || op.isPlaintextMetrics(r)
+	if c.identity.AuthDisabled && !isPublic && a.opts.CheckReplayed != nil {
 		err = a.opts.CheckReplayed(r.Context())
 	}
-	if err == nil || open {
+	if err == nil || isPublic {
 		err = a.admitBrowser(c, r)
 	}
 	switch {
 	case err != nil:
 		return err
-	case op.probe || op.free:
+	case op.probe || op.unlimited:
 		return nil
 	case op.urgent:
-		return a.opts.Authenticator.CheckRateLimit(c.who, c.address, op.id)
+		return a.opts.Authenticator.CheckRateLimit(c.identity, c.address, op.id)
 	}
-	return a.opts.Authenticator.CheckRateLimit(c.who, c.address, "")
+	return a.opts.Authenticator.CheckRateLimit(c.identity, c.address, "")
 }
 
-// forbid counts a refusal, and returns it as an error.
-func (a *API) forbid(c *caller, why access.Decision) error {
+// denyAccess records a denial, and returns it as a forbidden error.
+func (a *API) denyAccess(c *caller, why access.Decision) error {
 	if a.opts.Authenticator != nil {
-		a.opts.Authenticator.RecordDenial(c.who, c.address, why)
+		a.opts.Authenticator.RecordDenial(c.identity, c.address, why)
 	}
 	return &entry.Error{Code: entry.CodeForbidden, Rule: why.Rule, Msg: why.Reason}
 }
 
-// stillOpen asks a quorum whether nobody is declared, before somebody without a name changes anything: this witness may have
-// been away when the first principal was. Without a quorum, what stays on this witness goes on, and propose refuses the rest.
-func (a *API) stillOpen(ctx context.Context, may access.Permission) error {
-	if a.opts.Authenticator == nil || may == access.PermissionRead {
+// confirmAccessControlDisabled confirms with a quorum that there are still no principals, before an
+// unauthenticated caller changes anything. This witness may have been disconnected when the first
+// principal was created.
+//
+// Without a quorum, operations that affect only this witness continue, and [API.propose] refuses
+// the others.
+func (a *API) confirmAccessControlDisabled(ctx context.Context, permission access.Permission) error {
+	if a.opts.Authenticator == nil || permission == access.PermissionRead {
 		return nil
 	}
-	awaitsLeader := may == access.PermissionWitnesses || may == access.PermissionAccess || callerOf(ctx).op.id == "rotate-secrets" // not all by propose
-	_, err := a.read(ctx, awaitsLeader || a.b.NodeInfo().HasQuorum)
+	// Some of these operations do not go through propose, so they always wait for a quorum here.
+	changesWitnessesOrAccess := permission == access.PermissionWitnesses || permission == access.PermissionAccess
+	needsQuorum := changesWitnessesOrAccess || callerOf(ctx).op.id == "rotate-secrets"
+	_, err := a.readState(ctx, needsQuorum || a.backend.NodeInfo().HasQuorum)
 	return err
 }

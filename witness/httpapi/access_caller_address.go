@@ -24,7 +24,8 @@ func agentTarget(s *witness.State, clusterName, hostName string) access.Target {
 	return target
 }
 
-// checkNotOtherHost refuses a call for the host called name that comes from another configured host.
+// checkNotOtherHost refuses a call for the host called name that comes from another configured
+// host.
 func checkNotOtherHost(ctx context.Context, s *witness.State, name string) error {
 	address := host.CanonicalAddress(callerOf(ctx).address)
 	if s.HostSpec(name) == nil || s.SourceOf(name, address) != host.SourceOtherHost {
@@ -54,8 +55,12 @@ func checkRequester(ctx context.Context, s *witness.State, r *cluster.Request) e
 	return nil
 }
 
+// refuseOtherHost returns the error for a call that claims to be from the host called name, but
+// comes from an address of the host called other.
 func refuseOtherHost(name, other, address string) error {
 	return &entry.Error{Code: entry.CodeForbidden, Rule: api.RuleMemberAddress, Msg: fmt.Sprintf(
 		"%[2]s cannot act as host %[1]s. The call comes from %[3]s, an address of %[2]s. Correct the host name "+
-			"in the client configuration on %[2]s. If %[2]s is a proxy for %[1]s, add %[3]s to `nat_addresses` of host %[1]s", name, other, address)}
+			"in the client configuration on %[2]s. "+
+			"If %[2]s is a proxy for %[1]s, add %[3]s to `nat_addresses` of host %[1]s",
+		name, other, address)}
 }

@@ -30,18 +30,18 @@ func (b countedRenewals) Renew(ctx context.Context, id int64) (int64, error) {
 	return b.Backend.Renew(ctx, id)
 }
 
-// leasePair is the lease job with member a on ha and member b on hb. The principal of-a is limited
-// to member a.
+// leasePair is a witness with the lease cluster "job", which has member a on host ha and member b
+// on host hb. The principal of-a is limited to member a.
 type leasePair struct {
 	*demo
 	renewals int
-	alive    []string // the hosts that have given a sign of life
+	alive    []string // alive lists the hosts that have given a sign of life.
 }
 
 const fromA, fromB = "10.9.0.1", "10.9.0.2"
 
 func newLeasePair(t *testing.T) *leasePair {
-	d, door := guarded(t)
+	d, authenticator := newSecuredDemo(t)
 	p := &leasePair{demo: d}
 	d.mem.Configure(t, func(cfg *witness.Config) {
 		cfg.Hosts = append(cfg.Hosts,
@@ -52,16 +52,20 @@ func newLeasePair(t *testing.T) *leasePair {
 		})
 	})
 	roles := []access.Grant{{Role: "cluster:job", Member: "a"}}
-	d.apply(access.SetPrincipal{Principal: access.Principal{Name: "of-a", Kind: access.KindServiceAccount, Roles: roles}, By: "admin"})
-	d.serve(httpapi.Options{
-		Authenticator: door, Backend: countedRenewals{d.mem, &p.renewals},
+	d.mustApply(access.SetPrincipal{
+		Principal: access.Principal{Name: "of-a", Kind: access.KindServiceAccount, Roles: roles},
+		By:        "admin",
+	})
+	d.rebuildAPI(httpapi.Options{
+		Authenticator: authenticator, Backend: countedRenewals{d.mem, &p.renewals},
 		OnRenewal: func(name string, _ time.Duration) { p.alive = append(p.alive, name) },
 	})
 	return p
 }
 
-// wants sends a request, which is a POST if it has a body, and expects a part of the response.
-func (p *leasePair) wants(part, who, from, path, body string) {
+// expectInResponse sends a request as the principal who from the address from, and checks that the
+// response contains part. The request is a POST if it has a body.
+func (p *leasePair) expectInResponse(part, who, from, path, body string) {
 	p.t.Helper()
 	method := http.MethodGet
 	if body != "" {
@@ -72,22 +76,22 @@ func (p *leasePair) wants(part, who, from, path, body string) {
 	req.Header.Set("Content-Type", "application/json")
 	req.Header.Set("Who", who)
 	p.api.ServeHTTP(rec, req)
-	has(p.t, rec.Body.String(), part)
+	assertContains(p.t, rec.Body.String(), part)
 }
 
 const batchOfA = `{"calls":[{"lease":"job","acquire":true,` + readyCall + `}]}`
 
 func TestTheCallOfACopyRenewsNothing(t *testing.T) {
 	p := newLeasePair(t)
-	p.wants(`"holds":true`, "of-a", fromA, "/v1/leases/job/acquire", "{"+readyCall+"}")
+	p.expectInResponse(`"holds":true`, "of-a", fromA, "/v1/leases/job/acquire", "{"+readyCall+"}")
 	if !slices.Contains(p.alive, "ha") {
 		t.Error("the call is no sign of life of ha")
 	}
 	p.renewals, p.alive = 0, nil
 	for _, from := range []string{fromB, "192.0.2.99"} {
-		p.wants(api.RuleLeaseEnded, "of-a", from, "/v1/leases/job/renew", "{"+readyCall+"}")
-		p.wants(api.RuleLeaseEnded, "of-a", from, "/v1/leases/job/release", `{"leave":true,`+readyCall+"}")
-		p.wants(api.RuleLeaseEnded, "of-a", from, "/v1/leases/renew", batchOfA)
+		p.expectInResponse(api.RuleLeaseEnded, "of-a", from, "/v1/leases/job/renew", "{"+readyCall+"}")
+		p.expectInResponse(api.RuleLeaseEnded, "of-a", from, "/v1/leases/job/release", `{"leave":true,`+readyCall+"}")
+		p.expectInResponse(api.RuleLeaseEnded, "of-a", from, "/v1/leases/renew", batchOfA)
 	}
 	if holder := p.mem.State().Cluster("job").Primary; holder != "a" || p.renewals+len(p.alive) > 0 {
 		t.Errorf("holder %q, %d renewals, signs of life of %v", holder, p.renewals, p.alive)
@@ -103,7 +107,7 @@ func TestNoCallIsAcceptedInTheNameOfAnotherHost(t *testing.T) {
 		"/v1/clusters/job/tasks/1/step":  `{"host":"ha","text":"done"}`,
 		"/v1/fences":                     `{"op":"off","host":"hb","requester":"ha","reason":"a test"}`,
 	} {
-		p.wants(api.RuleMemberAddress, "admin", fromB, path, body)
+		p.expectInResponse(api.RuleMemberAddress, "admin", fromB, path, body)
 	}
 }
 
@@ -119,27 +123,29 @@ func TestAMemberCredentialIsValidForOneMember(t *testing.T) {
 		"/v1/clusters/job/tasks/1/step":                          `{"host":"hb","text":"done"}`,
 		"/v1/clusters/job/token?member=b&nonce=0123456789abcdef": "",
 	} {
-		p.wants("access.scope", "of-a", "192.0.2.1", path, body)
+		p.expectInResponse("access.scope", "of-a", "192.0.2.1", path, body)
 	}
-	p.wants(`"tasks":[]`, "of-a", fromA, "/v1/clusters/job/tasks?host=ha", "")
-	p.wants(`"holds":true`, "of-a", fromA, "/v1/leases/renew", batchOfA)
-	p.wants(`"holds":false`, "admin", fromB, "/v1/leases/renew", asB(batchOfA))
+	p.expectInResponse(`"tasks":[]`, "of-a", fromA, "/v1/clusters/job/tasks?host=ha", "")
+	p.expectInResponse(`"holds":true`, "of-a", fromA, "/v1/leases/renew", batchOfA)
+	p.expectInResponse(`"holds":false`, "admin", fromB, "/v1/leases/renew", asB(batchOfA))
 	s := p.mem.State()
 	if r := lease.StateOf(s.Cluster("job")); r.Replica("a").SharedCredential || !r.Replica("b").SharedCredential {
 		t.Errorf("only b has a shared credential: %+v", r.Replicas)
 	}
-	if got := s.AllowedMembers(access.Caller{Name: "of-a", Kind: access.KindServiceAccount}); !slices.Equal(got["job"], []string{"a"}) {
+	if got := s.AllowedMembers(access.Caller{Name: "of-a", Kind: access.KindServiceAccount}); !slices.Equal(got["job"],
+		[]string{"a"}) {
 		t.Errorf("the limits for the etcd API are %v", got)
 	}
 }
 
 func TestAResumedSnapshotAtTheSameAddressIsRefused(t *testing.T) {
 	p := newLeasePair(t)
-	p.wants(`"holds":true`, "of-a", fromA, "/v1/leases/job/acquire", `{"uptime":1000,`+readyCall+"}")
+	p.expectInResponse(`"holds":true`, "of-a", fromA, "/v1/leases/job/acquire", `{"uptime":1000,`+readyCall+"}")
 	for range 2 { // A call may arrive twice.
-		p.wants(`"holds":true`, "of-a", fromA, "/v1/leases/job/renew", `{"uptime":60000,`+readyCall+"}")
+		p.expectInResponse(`"holds":true`, "of-a", fromA, "/v1/leases/job/renew", `{"uptime":60000,`+readyCall+"}")
 	}
-	p.wants(api.RuleLeaseEnded, "of-a", fromA, "/v1/leases/job/renew", `{"uptime":4000,`+readyCall+"}")
-	p.wants(api.RuleLeaseEnded, "of-a", fromA, "/v1/leases/job/release", `{"uptime":5000,"leave":true,`+readyCall+"}")
-	p.wants(`"holds":true`, "of-a", fromA, "/v1/leases/job/renew", `{"uptime":63000,`+readyCall+"}")
+	p.expectInResponse(api.RuleLeaseEnded, "of-a", fromA, "/v1/leases/job/renew", `{"uptime":4000,`+readyCall+"}")
+	p.expectInResponse(api.RuleLeaseEnded, "of-a", fromA, "/v1/leases/job/release",
+		`{"uptime":5000,"leave":true,`+readyCall+"}")
+	p.expectInResponse(`"holds":true`, "of-a", fromA, "/v1/leases/job/renew", `{"uptime":63000,`+readyCall+"}")
 }

@@ -18,12 +18,14 @@ type principalInput struct {
 	ReadInput
 }
 
+// getPrincipal returns one principal, with its version in the ETag for a later If-Match.
 func getPrincipal(ctx context.Context, s *witness.State, in *principalInput) (api.PrincipalBody, error) {
 	p := s.Principal(in.Name)
 	if p == nil {
-		return api.PrincipalBody{}, errorf(entry.CodeNotFound, "there is no principal %q. List the principals with `witnessctl access list`", in.Name)
+		return api.PrincipalBody{}, errorf(entry.CodeNotFound,
+			"there is no principal %q. List the principals with `witnessctl access list`", in.Name)
 	}
-	version(ctx, p.Version)
+	setVersionETag(ctx, p.Version)
 	return api.PrincipalBody{Principal: viewPrincipal(p)}, nil
 }
 
@@ -33,31 +35,41 @@ type setPrincipalInput struct {
 	Body api.PrincipalRequest
 }
 
-// setPrincipal declares a principal. The first of all gets a token with it: on a
-// port in clear nobody could come in otherwise, not even to undo it.
+// setPrincipal creates or updates a principal. The very first principal also gets a token, because
+// its creation turns access control on. On a port without TLS, no client could otherwise
+// authenticate, not even to undo the change.
 func (a *API) setPrincipal(ctx context.Context, in *setPrincipalInput) (api.TokenBody, error) {
-	s, name, o := a.b.State(), in.Name, in.Body
+	s := a.backend.State()
+	name := in.Name
+	req := in.Body
 	if in.IfMatch != "" {
 		old := cmp.Or(s.Principal(name), &access.Principal{})
-		if err := in.check(old.Version, old.Name != ""); err != nil {
+		if err := in.checkVersion(old.Version, old.Name != ""); err != nil {
 			return api.TokenBody{}, err
 		}
-		o.BaseVersion = cmp.Or(o.BaseVersion, old.Version)
+		req.BaseVersion = cmp.Or(req.BaseVersion, old.Version)
 	}
 	cmd := access.SetPrincipal{
 		Principal: access.Principal{
-			Name: name, Kind: o.Kind, Owner: o.Owner, Roles: apiconv.Slice(o.Roles, apiconv.StoredGrant), Disabled: o.Disabled,
-			Certificates: slices.Clone(o.Certificates), Logins: slices.Clone(o.Logins),
+			Name:         name,
+			Kind:         req.Kind,
+			Owner:        req.Owner,
+			Roles:        apiconv.Slice(req.Roles, apiconv.StoredGrant),
+			Disabled:     req.Disabled,
+			Certificates: slices.Clone(req.Certificates),
+			Logins:       slices.Clone(req.Logins),
 		},
-		BaseVersion: o.BaseVersion, By: sign(ctx, o.By, o.Reason).by, Reason: o.Reason,
+		BaseVersion: req.BaseVersion, By: resolveAuthor(ctx, req.By, req.Reason).by, Reason: req.Reason,
 	}
 	out := api.TokenBody{Principal: name}
 	if !s.HasPrincipals() {
-		text, t, err := mintToken(&api.TokenRequest{Description: "initial admin token"}, cmd.By)
+		text, t, err := generateToken(&api.TokenRequest{Description: "initial admin token"}, cmd.By)
 		if err != nil {
 			return out, err
 		}
-		cmd.Token, out.Token, out.Info = &t, text, viewToken(&t)
+		cmd.Token = &t
+		out.Token = text
+		out.Info = viewToken(&t)
 	}
 	if _, err := a.propose(ctx, cmd); err != nil {
 		return out, fmt.Errorf("cannot save principal %s: %w", name, err)

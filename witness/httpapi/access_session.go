@@ -17,47 +17,77 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// SessionManager signs browsers in and out, by cookies that it puts into h and that [Access.Authenticate] knows. Errors are *entry.Error.
+// SessionManager signs browsers in and out. Its methods set cookies in the response header h, which
+// [Authenticator.Authenticate] recognizes later. All errors are of type *entry.Error.
 type SessionManager interface {
+	// SignIn exchanges a token for a session cookie.
 	SignIn(h http.Header, r *http.Request, token string) (access.Caller, error)
+	// SignInWithBreakGlass exchanges a single-use emergency code for a session cookie.
 	SignInWithBreakGlass(h http.Header, r *http.Request, code, by, reason string) (access.Caller, error)
+	// SignOut ends the session of the request.
 	SignOut(h http.Header, r *http.Request)
-	// IssuerHost names the identity provider; "" = there is none.
+	// IssuerHost returns the host name of the identity provider, or "" if there is none.
 	IssuerHost() string
-	// StartOIDCSignIn and FinishOIDCSignIn are the two halves of a sign-in by it, if there is one; each returns where the browser goes next.
+	// StartOIDCSignIn and FinishOIDCSignIn are the two steps of a sign-in through the identity
+	// provider. Each returns the URL to which the browser is redirected.
 	StartOIDCSignIn(h http.Header, r *http.Request) (location string, err error)
 	FinishOIDCSignIn(h http.Header, r *http.Request) (location string, err error)
 }
 
-// HeaderCSRF carries the token against forgery: see [API.admitBrowser].
+// HeaderCSRF is the request header in which a browser sends its token against cross-site request
+// forgery (CSRF). GET /v1/session returns the token.
 const HeaderCSRF = "Quorate-CSRF"
 
-func (a *API) session(ctx context.Context, _ *struct{}) (adminapi.SessionBody, error) {
+// getSession tells the web UI who the caller is, which permissions the caller has, and which
+// sign-in methods are available. A caller whose access cannot be trusted yet, because the Raft log
+// is still being replayed, is reported as not signed in.
+func (a *API) getSession(ctx context.Context, _ *struct{}) (adminapi.SessionBody, error) {
 	c := callerOf(ctx)
-	who := c.who
-	unsure := who.AuthDisabled && a.opts.CheckReplayed != nil && a.opts.CheckReplayed(ctx) != nil
-	s := a.b.State()
-	if unsure || a.tooEarly(ctx, s) || who.Name == access.AnonymousName { // that is for the programs of open clusters
+	who := c.identity
+	isReplaying := who.AuthDisabled && a.opts.CheckReplayed != nil && a.opts.CheckReplayed(ctx) != nil
+	s := a.backend.State()
+	// The anonymous principal is only for the programs of clusters that do not require
+	// authentication.
+	if isReplaying || a.wasAdmittedTooEarly(ctx, s) || who.Name == access.AnonymousName {
 		who = access.Caller{}
 	}
 	clusters := make([]string, len(s.Config.Clusters))
 	for i := range clusters {
 		clusters[i] = s.Config.Clusters[i].Name
 	}
-	out := adminapi.SessionBody{Meta: a.meta(s), AccessControlDisabled: who.AuthDisabled, Name: who.Name, Kind: who.Kind, AuthMethod: who.AuthMethod, Until: apiconv.Time(who.ExpiresAt), CSRF: a.csrf(c.who), Permissions: s.EffectivePermissions(who, clusters)}
+	out := adminapi.SessionBody{
+		Meta:                  a.metaOf(s),
+		AccessControlDisabled: who.AuthDisabled,
+		Name:                  who.Name,
+		Kind:                  who.Kind,
+		AuthMethod:            who.AuthMethod,
+		Until:                 apiconv.Time(who.ExpiresAt),
+		CSRF:                  a.csrfToken(c.identity),
+		Permissions:           s.EffectivePermissions(who, clusters),
+	}
 	if a.opts.Sessions != nil && !who.AuthDisabled {
-		out.AuthMethods = api.AuthMethods{Token: true, BreakGlass: len(s.BreakGlassCodes()) > 0, Certificate: c.request.TLS != nil, Provider: a.opts.Sessions.IssuerHost()}
+		out.AuthMethods = api.AuthMethods{
+			Token:       true,
+			BreakGlass:  len(s.BreakGlassCodes()) > 0,
+			Certificate: c.request.TLS != nil,
+			Provider:    a.opts.Sessions.IssuerHost(),
+		}
 	}
 	return out, nil
 }
 
+// signIn exchanges either a token or a break-glass (emergency) code for a session cookie, and
+// returns the new session.
 func (a *API) signIn(ctx context.Context, in *body[api.SignInRequest]) (_ adminapi.SessionBody, err error) {
-	c, o := callerOf(ctx), in.Body
-	switch by, reason := strings.TrimSpace(o.By), strings.TrimSpace(o.Reason); {
-	case o.Token != "" && o.Code == "":
-		c.who, err = a.opts.Sessions.SignIn(c.header, c.request, o.Token)
-	case o.Token == "" && o.Code != "" && by != "" && reason != "":
-		c.who, err = a.opts.Sessions.SignInWithBreakGlass(c.header, c.request, o.Code, by, reason)
+	c, req := callerOf(ctx), in.Body
+	by := strings.TrimSpace(req.By)
+	reason := strings.TrimSpace(req.Reason)
+	hasCompleteCode := req.Code != "" && by != "" && reason != ""
+	switch {
+	case req.Token != "" && req.Code == "":
+		c.identity, err = a.opts.Sessions.SignIn(c.responseHeader, c.request, req.Token)
+	case req.Token == "" && hasCompleteCode:
+		c.identity, err = a.opts.Sessions.SignInWithBreakGlass(c.responseHeader, c.request, req.Code, by, reason)
 	default:
 		err = errorf(entry.CodeInvalid, "signing in requires either `token` or a break-glass `code`. "+
 			"A code also requires the fields `by` (your name) and `reason`. "+
@@ -66,28 +96,33 @@ func (a *API) signIn(ctx context.Context, in *body[api.SignInRequest]) (_ admina
 	if err != nil {
 		return adminapi.SessionBody{}, err
 	}
-	return a.session(ctx, nil)
+	return a.getSession(ctx, nil)
 }
 
-// signOut answers with who the browser is without its cookie.
+// signOut ends the browser's session, and returns the identity that the browser has without it.
 func (a *API) signOut(ctx context.Context, _ *struct{}) (adminapi.SessionBody, error) {
 	c := callerOf(ctx)
-	a.opts.Sessions.SignOut(c.header, c.request)
-	c.who, _ = a.opts.Authenticator.Authenticate(c.request) // or a stranger
-	return a.session(ctx, nil)
+	a.opts.Sessions.SignOut(c.responseHeader, c.request)
+	// After an error, the caller is simply unauthenticated.
+	c.identity, _ = a.opts.Authenticator.Authenticate(c.request)
+	return a.getSession(ctx, nil)
 }
 
-// navigate serves a half of the sign-in by the identity provider. The page is told only the rule of a failure: a sentence
-// from its address could be anybody's.
-func (a *API) navigate(half func(SessionManager, http.Header, *http.Request) (string, error)) handler {
-	return plain(func(w http.ResponseWriter, r *http.Request) {
+// newOIDCRedirectHandler serves one step of the sign-in through the identity provider, and
+// redirects the browser. After a failure, the URL carries only the ID of the rule and no message,
+// because anyone could craft a URL that makes the web UI show a text.
+func (a *API) newOIDCRedirectHandler(
+	step func(SessionManager, http.Header, *http.Request) (string, error),
+) registerFunc {
+	return servePlain(func(w http.ResponseWriter, r *http.Request) {
 		if a.opts.Sessions == nil || a.opts.Sessions.IssuerHost() == "" {
-			a.refuse(w, r, errorf(entry.CodeNotFound, "this witness has no identity provider. To configure SSO, see docs/guides/access-control.md"))
+			a.writeError(w, r, errorf(entry.CodeNotFound,
+				"this witness has no identity provider. To configure SSO, see docs/guides/access-control.md"))
 			return
 		}
-		location, err := half(a.opts.Sessions, w.Header(), r)
+		location, err := step(a.opts.Sessions, w.Header(), r)
 		if err != nil {
-			location = "/#/?failed=" + a.fail(err, "").Rule
+			location = "/#/?failed=" + a.toAPIError(err, "").Rule
 		}
 		w.Header().Set("Location", location)
 		w.Header().Set("Referrer-Policy", "no-referrer")
@@ -95,57 +130,82 @@ func (a *API) navigate(half func(SessionManager, http.Header, *http.Request) (st
 	})
 }
 
-// csrf returns somebody's token against forgery. That of a certificate holds at this witness until it ends; the others hold at
-// each, for a balancer may stand before them.
-func (a *API) csrf(who access.Caller) string {
-	secret := a.secret
+// csrfToken returns the CSRF token of a caller. The tokens of sessions and of unauthenticated
+// callers are valid on every witness, because a load balancer may distribute the requests. The
+// token for a client certificate is valid only on this witness, until its process exits.
+func (a *API) csrfToken(who access.Caller) string {
+	secret := a.csrfSecret
 	switch {
 	case who.SessionHash != "":
 		return who.SessionHash
-	case who.AuthMethod == "": // whoever reaches a witness is given this one
-		secret = fmt.Sprint(a.b.State().ClusterID)
+	case who.AuthMethod == "": // Any client that can reach a witness gets this token.
+		secret = fmt.Sprint(a.backend.State().ClusterID)
 	}
 	return fmt.Sprintf("%x", sha256.Sum256([]byte(who.Name+" "+secret)))
 }
 
-// admitBrowser refuses what another page may have made a browser send: with its cookie, its certificate, or just from its
-// place in the network. A browser names its origin in all but a GET (Fetch Standard, section 3.2), and never adds a token by itself.
+// admitBrowser refuses a request that a foreign page may have made a browser send. Such a request
+// could use the browser's cookie, its client certificate, or just its place in the network.
+//
+// A browser names its origin in every request except a GET (Fetch Standard, section 3.2), and it
+// never adds an Authorization header or a CSRF token automatically.
 func (a *API) admitBrowser(c *caller, r *http.Request) error {
-	if c.who.SessionHash == "" && r.Header.Get("Origin") == "" && r.Header.Get("Sec-Fetch-Site") == "" || r.Header.Get("Authorization") != "" {
+	hasBrowserHeaders := r.Header.Get("Origin") != "" || r.Header.Get("Sec-Fetch-Site") != ""
+	isFromBrowser := c.identity.SessionHash != "" || hasBrowserHeaders
+	if !isFromBrowser || r.Header.Get("Authorization") != "" {
 		return nil
 	}
-	if c.who.AuthMethod == access.AuthCertificate { // a page keeps its connection for days
-		if c.who.ExpiresAt = r.TLS.VerifiedChains[0][0].NotAfter.UnixMilli(); time.Now().UnixMilli() >= c.who.ExpiresAt {
-			c.who = access.Caller{}
-			c.header.Set("Connection", "close")
-			return errorf(entry.CodeUnknown, "the client certificate has expired. Install a new certificate in the browser")
+	if c.identity.AuthMethod == access.AuthCertificate {
+		// A page can keep its connection for days, so the certificate may have expired since the
+		// handshake.
+		c.identity.ExpiresAt = r.TLS.VerifiedChains[0][0].NotAfter.UnixMilli()
+		if time.Now().UnixMilli() >= c.identity.ExpiresAt {
+			c.identity = access.Caller{}
+			c.responseHeader.Set("Connection", "close")
+			return errorf(entry.CodeUnknown,
+				"the client certificate has expired. Install a new certificate in the browser")
 		}
 	}
-	switch {
-	case r.Method == http.MethodGet || r.Method == http.MethodHead || r.Method == http.MethodOptions:
-	case (c.who.AuthDisabled || c.who.Name == access.AnonymousName) && !c.op.open && !a.ownName(r.Host):
-		return a.forbid(c, access.Decision{Rule: "http.host", Reason: "the request was rejected, because the browser is not signed in and used an unknown host name. " +
-			"Open the web UI with the address of the witness, or set `http.advertise` to a URL with that host name"})
-	case !access.EqualHashes(r.Header.Get(HeaderCSRF), a.csrf(c.who)):
-		return a.forbid(c, access.Decision{Rule: "http.csrf", Reason: "the request was rejected, because it has no valid CSRF token (from GET /v1/session). Reload the page"})
+	if r.Method == http.MethodGet || r.Method == http.MethodHead || r.Method == http.MethodOptions {
+		return nil
+	}
+	isAnonymous := c.identity.AuthDisabled || c.identity.Name == access.AnonymousName
+	if isAnonymous && !c.op.public && !a.isTrustedHostName(r.Host) {
+		return a.denyAccess(c, access.Decision{
+			Rule: "http.host",
+			Reason: "the request was rejected, because the browser is not signed in and used an unknown host name. " +
+				"Open the web UI with the address of the witness, or set `http.advertise` to a URL with that host name",
+		})
+	}
+	if !access.EqualHashes(r.Header.Get(HeaderCSRF), a.csrfToken(c.identity)) {
+		return a.denyAccess(c, access.Decision{
+			Rule: "http.csrf",
+			Reason: "the request was rejected, because it has no valid CSRF token (from GET /v1/session). " +
+				"Reload the page",
+		})
 	}
 	return nil
 }
 
-// ownName says whether a Host is one that no stranger can point at this witness. With another one a page of theirs
-// would be of the same origin, and could fetch the token against forgery (DNS rebinding).
-func (a *API) ownName(host string) bool {
+// isTrustedHostName reports whether a Host header is an IP address, localhost or the advertised
+// name of this witness. An attacker could point any other name at this witness (DNS rebinding). The
+// attacker's page would then have the same origin, and could fetch the CSRF token.
+func (a *API) isTrustedHostName(host string) bool {
 	name := (&url.URL{Host: host}).Hostname()
-	_, noAddress := netip.ParseAddr(name)
-	own, err := url.Parse(a.opts.AdvertiseURL)
-	return noAddress == nil || name == "localhost" || err == nil && name != "" && strings.EqualFold(name, own.Hostname())
+	if _, err := netip.ParseAddr(name); err == nil || name == "localhost" {
+		return true
+	}
+	advertised, err := url.Parse(a.opts.AdvertiseURL)
+	return err == nil && name != "" && strings.EqualFold(name, advertised.Hostname())
 }
 
-// lapsed says whether the caller came with a session or a certificate that is no longer valid, or is somebody else's by now.
-func (a *API) lapsed(c *caller) bool {
-	if c.who.SessionHash == "" && c.who.AuthMethod != access.AuthCertificate {
+// hasCredentialLapsed authenticates the request again. It reports whether the caller's session or
+// certificate is no longer valid, or now belongs to another principal. It returns false for other
+// credentials.
+func (a *API) hasCredentialLapsed(c *caller) bool {
+	if c.identity.SessionHash == "" && c.identity.AuthMethod != access.AuthCertificate {
 		return false
 	}
 	now, _ := a.opts.Authenticator.Authenticate(c.request)
-	return now.SessionHash != c.who.SessionHash || now.Name != c.who.Name
+	return now.SessionHash != c.identity.SessionHash || now.Name != c.identity.Name
 }

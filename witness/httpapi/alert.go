@@ -20,7 +20,7 @@ type alertsInput struct {
 	All bool `query:"all" doc:"include resolved alerts"`
 }
 
-// AlertPath names an alert.
+// AlertPath is the path parameter that identifies an alert.
 type AlertPath struct {
 	ID uint64 `path:"alert" doc:"ID of the alert"`
 }
@@ -35,54 +35,70 @@ type acknowledgeInput struct {
 	Body api.AcknowledgeRequest
 }
 
-type reviewInput struct {
+type alertReviewInput struct {
 	ReadInput
 	Month string `query:"month" pattern:"^[0-9]{4}-(0[1-9]|1[0-2])$" patternDescription:"a month, as in 2027-03" doc:"month in UTC; the default is the previous month"`
 }
 
+// listAlerts returns a page of the open alerts, or of all stored alerts, newest first. It omits an
+// alert unless the caller may read every cluster that it concerns.
 func (a *API) listAlerts(ctx context.Context, s *witness.State, in *alertsInput) (api.AlertsBody, error) {
-	out, sees := api.AlertsBody{Receivers: len(s.Config.Receivers)}, a.sees(ctx, s)
+	out, canRead := api.AlertsBody{Receivers: len(s.Config.Receivers)}, a.newReadFilter(ctx, s)
 	var alerts []*alert.Alert
 	for _, al := range s.Alerts.All() {
-		if (in.All || al.IsOpen()) && seesAll(sees, al.Scope()) {
+		if (in.All || al.IsOpen()) && canReadAllClusters(canRead, al.Scope()) {
 			alerts = append(alerts, al)
 		}
 	}
-	alerts, out.Pagination = paged(alerts, in.Pagination, alert.MaxOpen, func(al *alert.Alert) string { return newestFirst(al.ID) })
+	alerts, out.Pagination = paginate(alerts, in.Pagination, alert.MaxOpen, func(al *alert.Alert) string {
+		return newestFirstKey(al.ID)
+	})
 	out.Alerts = apiconv.Slice(alerts, apiconv.Alert)
 	return out, nil
 }
 
-// alert returns one for somebody who has a permission for all that it is about.
-func (a *API) alert(ctx context.Context, s *witness.State, id uint64, may access.Permission) (api.AlertBody, error) {
+// getAuthorizedAlert returns an alert if the caller has the permission for every cluster that it
+// concerns. The permission is checked first, so only a caller with unrestricted access learns that
+// an ID does not exist.
+func (a *API) getAuthorizedAlert(
+	ctx context.Context, s *witness.State, id uint64, permission access.Permission,
+) (api.AlertBody, error) {
 	al := s.Alerts.Alert(id)
-	err := a.permitAll(ctx, s, may, cmp.Or(al, &alert.Alert{}).Scope())
+	err := a.checkPermissionForClusters(ctx, s, permission, cmp.Or(al, &alert.Alert{}).Scope())
 	if err == nil && al == nil {
-		err = errorf(entry.CodeNotFound, "alert %d does not exist or is no longer stored. List the alerts with `witnessctl alert list --all`", id)
+		err = errorf(entry.CodeNotFound,
+			"alert %d does not exist or is no longer stored. List the alerts with `witnessctl alert list --all`", id)
 	}
 	return api.AlertBody{Alert: apiconv.Alert(al)}, err
 }
 
 func (a *API) getAlert(ctx context.Context, s *witness.State, in *alertInput) (api.AlertBody, error) {
-	return a.alert(ctx, s, in.ID, access.PermissionRead)
+	return a.getAuthorizedAlert(ctx, s, in.ID, access.PermissionRead)
 }
 
-func (a *API) acknowledge(ctx context.Context, in *acknowledgeInput) (api.AlertBody, error) {
-	s, err := a.read(ctx, true) // the message may be faster than this witness
+// acknowledgeAlert records that the caller is handling an alert, and returns the updated alert.
+func (a *API) acknowledgeAlert(ctx context.Context, in *acknowledgeInput) (api.AlertBody, error) {
+	// The notification may have reached the user before this witness has applied the alert.
+	s, err := a.readState(ctx, true)
 	if err != nil {
 		return api.AlertBody{}, err
 	}
-	if _, err := a.alert(ctx, s, in.ID, access.PermissionAcknowledge); err != nil {
+	if _, err := a.getAuthorizedAlert(ctx, s, in.ID, access.PermissionAcknowledge); err != nil {
 		return api.AlertBody{}, err
 	}
-	who, _ := attribution(ctx, in.Body.By, in.Body.Reason)
+	who, _ := resolveAttribution(ctx, in.Body.By, in.Body.Reason)
 	if _, err := a.propose(ctx, alert.Acknowledge{Alert: in.ID, Who: who}); err != nil {
 		return api.AlertBody{}, err
 	}
-	return a.alert(ctx, a.b.State(), in.ID, access.PermissionAcknowledge)
+	return a.getAuthorizedAlert(ctx, a.backend.State(), in.ID, access.PermissionAcknowledge)
 }
 
-func reviewAlerts(_ context.Context, s *witness.State, in *reviewInput) (adminapi.AlertReviewBody, error) {
+// reviewAlerts returns the review of the alerts of one month, by default the previous month.
+func reviewAlerts(_ context.Context, s *witness.State, in *alertReviewInput) (adminapi.AlertReviewBody, error) {
 	now := time.Now()
-	return adminapi.AlertReviewBody{Review: s.Alerts.Review(cmp.Or(in.Month, alert.LastMonth(now)), now)}, nil
+	month := in.Month
+	if month == "" {
+		month = alert.LastMonth(now)
+	}
+	return adminapi.AlertReviewBody{Review: s.Alerts.Review(month, now)}, nil
 }

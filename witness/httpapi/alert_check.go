@@ -15,23 +15,31 @@ import (
 	"github.com/quorate/quorate/witness/manifest"
 )
 
-// Checker makes the synthetic checks of one witness.
+// Checker runs the synthetic health checks of one witness.
 type Checker interface {
-	// Statuses returns the declared checks with what the witnesses find.
+	// Statuses returns the configured checks, with the results of the witnesses.
 	Statuses(witness.View) []alert.CheckStatus
-	// RunOnce makes checks once, and returns by name the results that there are when ctx ends.
+	// RunOnce runs each check once. It returns the results, by check name, that are available when
+	// ctx ends.
 	RunOnce(ctx context.Context, checks []alert.Check) map[string]alert.CheckResult
-	// LagHistory returns what this witness has seen of the lag in a cluster.
+	// LagHistory returns the replication lag that this witness has recorded for a cluster.
 	LagHistory(cluster string) alert.LagHistory
-	// RecordBackupReport takes what an agent says of the backups of a cluster.
+	// RecordBackupReport records an agent's report about the backups of a cluster.
 	RecordBackupReport(cluster string, r api.BackupReport)
 }
 
+// listChecks returns the latest results of the health checks that the caller may read.
 func (a *API) listChecks(ctx context.Context, _ *struct{}) (api.ChecksBody, error) {
-	v := a.b.View()
-	sees := a.sees(ctx, v.State)
-	checks := slices.DeleteFunc(a.opts.Checker.Statuses(v), func(c alert.CheckStatus) bool { return !sees(c.Cluster, "") })
-	return api.ChecksBody{Meta: a.meta(v.State), Witnesses: list(v.Voters), Checks: apiconv.Slice(checks, apiconv.CheckStatus)}, nil
+	v := a.backend.View()
+	canRead := a.newReadFilter(ctx, v.State)
+	checks := slices.DeleteFunc(a.opts.Checker.Statuses(v), func(c alert.CheckStatus) bool {
+		return !canRead(c.Cluster, "")
+	})
+	return api.ChecksBody{
+		Meta:      a.metaOf(v.State),
+		Witnesses: cloneNonNil(v.Voters),
+		Checks:    apiconv.Slice(checks, apiconv.CheckStatus),
+	}, nil
 }
 
 type reportBackupInput struct {
@@ -39,12 +47,14 @@ type reportBackupInput struct {
 	Body    api.BackupReport
 }
 
-func (in *reportBackupInput) target(s *witness.State) access.Target {
+func (in *reportBackupInput) accessTarget(s *witness.State) access.Target {
 	return agentTarget(s, in.Cluster, in.Body.Host)
 }
 
+// reportBackup passes an agent's report about a database backup to this witness's checker. The
+// report is not written to the Raft log.
 func (a *API) reportBackup(ctx context.Context, in *reportBackupInput) (api.BackupReportResponse, error) {
-	s := a.b.State()
+	s := a.backend.State()
 	if err := checkAgentTask(s, "cannot accept the backup report", in.Cluster, in.Body.Host); err != nil {
 		return api.BackupReportResponse{}, err
 	}
@@ -52,29 +62,40 @@ func (a *API) reportBackup(ctx context.Context, in *reportBackupInput) (api.Back
 		return api.BackupReportResponse{}, err
 	}
 	a.opts.Checker.RecordBackupReport(in.Cluster, in.Body)
-	return api.BackupReportResponse{Meta: a.meta(s)}, nil
+	return api.BackupReportResponse{Meta: a.metaOf(s)}, nil
 }
 
-// checksTime is what the checks of a declaration get together.
-const checksTime = 4 * time.Second
+// checkTestTimeout is the total time for testing the health checks of a configuration file.
+const checkTestTimeout = 4 * time.Second
 
-// tryChecks makes the checks of a declaration once. Credentials that a service refuses are a fault. Any other failure is a
-// warning: it may be the very thing that the check is for.
-func (a *API) tryChecks(ctx context.Context, d *manifest.Manifest, cfg, beside *witness.Config) (faults, warnings api.ConfigErrors) {
-	ctx, cancel := context.WithTimeout(ctx, checksTime)
+// testHealthChecks runs each health check that the manifest defines once. cfg is the configuration
+// that results from applying the manifest to base.
+//
+// Credentials that a service refuses are an error. Any other failure is only a warning, because it
+// may be exactly the problem that the check is meant to detect.
+func (a *API) testHealthChecks(
+	ctx context.Context, doc *manifest.Manifest, cfg, base *witness.Config,
+) (errs, warnings api.ConfigErrors) {
+	ctx, cancel := context.WithTimeout(ctx, checkTestTimeout)
 	defer cancel()
 	found := a.opts.Checker.RunOnce(ctx, slices.DeleteFunc(slices.Clone(cfg.Checks), func(c alert.Check) bool {
-		return !slices.ContainsFunc(d.Config.Checks, func(own alert.Check) bool { return own.Name == c.Name })
+		return !slices.ContainsFunc(doc.Config.Checks, func(own alert.Check) bool { return own.Name == c.Name })
 	}))
-	tell := func(refused bool) api.ConfigErrors {
-		return d.Warnings(beside, func(view *witness.Config) (out []host.ValidationError) {
+	// collect returns the problems whose credentials were, or were not, refused.
+	collect := func(refused bool) api.ConfigErrors {
+		return doc.Warnings(base, func(view *witness.Config) (out []host.ValidationError) {
 			for i, c := range view.Checks {
-				if r, tried := found[c.Name]; tried && (!r.OK || r.Expiring) && r.Refused == refused {
-					out = append(out, host.ValidationError{Path: fmt.Sprintf("checks[%d].settings", i), Msg: fmt.Sprintf("check %q, run by witness %s: %s", c.Name, r.Witness, r.Text)})
+				r, tried := found[c.Name]
+				hasProblem := !r.OK || r.Expiring
+				if tried && hasProblem && r.Refused == refused {
+					out = append(out, host.ValidationError{
+						Path: fmt.Sprintf("checks[%d].settings", i),
+						Msg:  fmt.Sprintf("check %q, run by witness %s: %s", c.Name, r.Witness, r.Text),
+					})
 				}
 			}
 			return out
 		})
 	}
-	return tell(true), tell(false)
+	return collect(true), collect(false)
 }

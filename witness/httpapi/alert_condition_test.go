@@ -18,29 +18,38 @@ import (
 )
 
 func TestWhoSeesWhichCondition(t *testing.T) {
-	d, _ := guarded(t)
+	d, _ := newSecuredDemo(t)
 	d.mem.Delete(t, "members/pg3")
-	d.apply(cluster.LeaseGrant{ID: 9, TTL: 30}, memlog.PutTxn("/service/nothing/leader", "x", 9))
+	d.mustApply(cluster.LeaseGrant{ID: 9, TTL: 30}, memlog.PutTxn("/service/nothing/leader", "x", 9))
 	d.mem.UpdateNodeInfo(func(n *httpapi.NodeInfo) { n.Witnesses[1].Alive = false })
-	for who, kinds := range map[string]string{"viewer": "witness-down degraded untested-device partial cluster-not-configured ", "bot": "witness-down degraded untested-device partial ", "half": "witness-down "} {
+	for who, kinds := range map[string]string{
+		"viewer": "witness-down degraded untested-device partial cluster-not-configured ",
+		"bot":    "witness-down degraded untested-device partial ",
+		"half":   "witness-down ",
+	} {
 		got := ""
-		for _, c := range want[api.ConditionsBody](d, http.StatusOK, "GET", "/v1/conditions", "", "Who", who).Conditions {
+		for _, c := range expectJSON[api.ConditionsBody](d, http.StatusOK, "GET", "/v1/conditions", "", "Who",
+			who).Conditions {
 			got += c.Kind + " "
 		}
 		must.Equal(t, got, kinds, who)
 	}
-	_, page := d.call("GET", "/v1/runbooks/degraded", "")
+	_, page := d.doRequest("GET", "/v1/runbooks/degraded", "")
 	must.Contain(t, string(page), "A cluster member is down")
-	res, _ := d.call("GET", "/v1/runbooks/nosuch", "")
+	res, _ := d.doRequest("GET", "/v1/runbooks/nosuch", "")
 	must.Equal(t, res.StatusCode, http.StatusNotFound)
 }
 
+// The limit on the problems of clusters does not hide a problem of the witnesses.
 func TestManyClustersHideNoWitness(t *testing.T) {
 	d := newDemo(t)
-	d.serve(httpapi.Options{Conditions: func(context.Context, witness.View, map[string]health.Health) []alert.Condition {
-		return append(slices.Repeat([]alert.Condition{{Kind: alert.Degraded, Cluster: "demo"}}, 150), alert.Condition{Kind: alert.CertificateExpiring})
-	}})
-	got := want[adminapi.StatusBody](d, http.StatusOK, "GET", "/v1/status", "").Conditions
+	d.rebuildAPI(httpapi.Options{
+		Conditions: func(context.Context, witness.View, map[string]health.Health) []alert.Condition {
+			return append(slices.Repeat([]alert.Condition{{Kind: alert.Degraded, Cluster: "demo"}}, 150),
+				alert.Condition{Kind: alert.CertificateExpiring})
+		},
+	})
+	got := expectJSON[adminapi.StatusBody](d, http.StatusOK, "GET", "/v1/status", "").Conditions
 	must.Equal(t, len(got), 101)
 	must.Equal(t, got[len(got)-1].Kind, alert.CertificateExpiring)
 }

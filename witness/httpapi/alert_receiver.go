@@ -15,11 +15,14 @@ import (
 	"github.com/quorate/quorate/witness/manifest"
 )
 
-// ReceiverTester tries those who are told of alerts.
+// ReceiverTester tests the receivers of alert notifications.
 type ReceiverTester interface {
-	// SendTest has every witness send a marked message, and returns by witness why it was not taken, or "". The error is not-found.
+	// SendTest makes every witness send a notification that is marked as a test. The result maps
+	// each witness to the reason why its notification was not accepted, or to "". The error has the
+	// code [entry.CodeNotFound].
 	SendTest(ctx context.Context, receiver string) (map[string]string, error)
-	// Probe tries a receiver from this witness and tells nobody anything. It returns what can only be wrong, and what may be.
+	// Probe tests a receiver from this witness without notifying anyone. It returns the definite
+	// errors and the possible problems.
 	Probe(ctx context.Context, r *alert.Receiver) (faults, doubts []string)
 }
 
@@ -27,45 +30,58 @@ type receiverInput struct {
 	Name string `path:"name" maxLength:"63"`
 }
 
+// testReceiver sends a test notification from every witness, and returns the result for each one.
+// The request counts against the limit of waiting requests while it runs.
 func (a *API) testReceiver(ctx context.Context, in *receiverInput) (api.ReceiverTestBody, error) {
 	out := api.ReceiverTestBody{Receiver: in.Name, Messages: []api.ReceiverTestResult{}}
-	release, err := a.slot(ctx)
+	release, err := a.acquireSlot(ctx)
 	if err != nil {
 		return out, err
 	}
 	defer release()
-	faults, err := a.opts.Receivers.SendTest(ctx, in.Name)
-	for _, name := range textutil.SortedKeys(faults) {
-		out.Messages = append(out.Messages, api.ReceiverTestResult{Witness: name, Accepted: faults[name] == "", Error: faults[name]})
+	errs, err := a.opts.Receivers.SendTest(ctx, in.Name)
+	for _, name := range textutil.SortedKeys(errs) {
+		out.Messages = append(out.Messages, api.ReceiverTestResult{
+			Witness:  name,
+			Accepted: errs[name] == "",
+			Error:    errs[name],
+		})
 	}
 	return out, err
 }
 
-// askReceivers is [API.askDevices] for the receivers that are declared.
-func (a *API) askReceivers(ctx context.Context, d *manifest.Manifest, cfg, beside *witness.Config) (faults, warnings api.ConfigErrors) {
+// probeReceivers tests the alert receivers that the manifest defines, concurrently and without
+// sending a notification. cfg is the configuration that results from applying the manifest to base.
+// Definite problems are returned as errors, and possible ones as warnings.
+func (a *API) probeReceivers(
+	ctx context.Context, doc *manifest.Manifest, cfg, base *witness.Config,
+) (errs, warnings api.ConfigErrors) {
 	var mu sync.Mutex
 	var all panics.Group
-	wrong, doubtful := map[string][]string{}, map[string][]string{}
+	errorsByName, warningsByName := map[string][]string{}, map[string][]string{}
 	for _, r := range cfg.Receivers {
-		if slices.ContainsFunc(d.Config.Receivers, func(o alert.Receiver) bool { return o.Name == r.Name }) {
+		if slices.ContainsFunc(doc.Config.Receivers, func(o alert.Receiver) bool { return o.Name == r.Name }) {
 			all.Go(func() {
-				faults, doubts := a.opts.Receivers.Probe(ctx, &r)
+				errs, doubts := a.opts.Receivers.Probe(ctx, &r)
 				mu.Lock()
 				defer mu.Unlock()
-				wrong[r.Name], doubtful[r.Name] = faults, doubts
+				errorsByName[r.Name], warningsByName[r.Name] = errs, doubts
 			})
 		}
 	}
 	all.Wait()
-	tell := func(texts map[string][]string) api.ConfigErrors {
-		return d.Warnings(beside, func(view *witness.Config) (out []host.ValidationError) {
+	// locate attaches each message to its receiver's position in the manifest.
+	locate := func(texts map[string][]string) api.ConfigErrors {
+		return doc.Warnings(base, func(view *witness.Config) (out []host.ValidationError) {
 			for i, r := range view.Receivers {
 				for _, text := range texts[r.Name] {
-					out = append(out, host.ValidationError{Path: fmt.Sprintf("receivers[%d].settings", i), Msg: fmt.Sprintf("receiver %q, tested from witness %s: %s", r.Name, a.b.NodeInfo().Name, text)})
+					msg := fmt.Sprintf("receiver %q, tested from witness %s: %s",
+						r.Name, a.backend.NodeInfo().Name, text)
+					out = append(out, host.ValidationError{Path: fmt.Sprintf("receivers[%d].settings", i), Msg: msg})
 				}
 			}
 			return out
 		})
 	}
-	return tell(wrong), tell(doubtful)
+	return locate(errorsByName), locate(warningsByName)
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// maxQnetdMessage is the size of the largest message, header included.
+// maxQnetdMessage is the size of the largest qnetd protocol message in bytes, including its header.
 const maxQnetdMessage = 32768
 
 type qnetdInput struct {
@@ -24,15 +24,19 @@ type qnetdInput struct {
 	ReadInput
 }
 
-func (a *API) qnetd(ctx context.Context, s *witness.State, in *qnetdInput) (api.QnetdBody, error) {
+// getQnetdStatus returns the clients and votes of the corosync quorum device. The totals cover all
+// clusters that the caller may read, even if the request selects one cluster.
+func (a *API) getQnetdStatus(ctx context.Context, s *witness.State, in *qnetdInput) (api.QnetdBody, error) {
 	out := api.QnetdBody{MaxSize: maxQnetdMessage, Clusters: []api.QnetdCluster{}}
 	out.Info.TLS = "off"
 	if a.opts.QnetdInfo != nil {
 		out.Info = a.opts.QnetdInfo()
 	}
-	v, sees, only := a.view(s), a.sees(ctx, s), in.Cluster
+	v := a.viewOf(s)
+	canRead := a.newReadFilter(ctx, s)
+	only := in.Cluster
 	for name, c := range corosync.Clusters(&s.Registry) {
-		if !sees(name, "") {
+		if !canRead(name, "") {
 			continue
 		}
 		n := len(corosync.QuorumOf(c).ConnectedNodes())
@@ -41,41 +45,67 @@ func (a *API) qnetd(ctx context.Context, s *witness.State, in *qnetdInput) (api.
 			out.ActiveClusters++
 		}
 		if only == "" || only == name || only == c.Spec.QnetdName() {
-			out.Clusters = append(out.Clusters, qnetdCluster(v, c, out.Info.ContactTimeout))
+			out.Clusters = append(out.Clusters, viewQnetdCluster(v, c, out.Info.ContactTimeout))
 		}
 	}
 	return out, nil
 }
 
-func qnetdCluster(v witness.View, c *cluster.Cluster, contact float64) api.QnetdCluster {
-	q := corosync.QuorumOf(c)
+// viewQnetdCluster describes the vote of a corosync cluster and its connected nodes, sorted by node
+// ID. contactTimeout is in seconds, and is added to each node's session timeout.
+func viewQnetdCluster(v witness.View, c *cluster.Cluster, contactTimeout float64) api.QnetdCluster {
+	quorum := corosync.QuorumOf(c)
 	out := api.QnetdCluster{
-		Cluster: c.Name, Name: c.Spec.QnetdName(), Algorithm: q.Algorithm.String(), TieBreaker: q.TieBreaker.String(), Phase: q.Phase, RoundIndex: q.RoundIndex,
-		Epoch: c.Epoch, Partition: c.Primary, NoVoteReason: q.NoVoteReason, Text: witness.Evaluate(v, c.Name).Summary, Nodes: []api.QnetdNode{},
+		Cluster:      c.Name,
+		Name:         c.Spec.QnetdName(),
+		Algorithm:    quorum.Algorithm.String(),
+		TieBreaker:   quorum.TieBreaker.String(),
+		Phase:        quorum.Phase,
+		RoundIndex:   quorum.RoundIndex,
+		Epoch:        c.Epoch,
+		Partition:    c.Primary,
+		NoVoteReason: quorum.NoVoteReason,
+		Text:         witness.Evaluate(v, c.Name).Summary,
+		Nodes:        []api.QnetdNode{},
 	}
 	if out.Phase == corosync.PhaseIdle {
 		out.Phase = "idle"
 	}
-	nodes := q.ConnectedNodes()
-	out.KeepActivePartition = q.Algorithm == vote.FFSplit && len(nodes) > 0
+	nodes := quorum.ConnectedNodes()
+	out.KeepActivePartition = quorum.Algorithm == vote.FFSplit && len(nodes) > 0
 	slices.SortFunc(nodes, func(a, b *corosync.QuorumNode) int { return int(int64(a.ID) - int64(b.ID)) })
 	for _, n := range nodes {
-		e := n.Session
-		out.KeepActivePartition = out.KeepActivePartition && e.KeepActive
+		session := n.Session
+		out.KeepActivePartition = out.KeepActivePartition && session.KeepActive
 		out.Nodes = append(out.Nodes, api.QnetdNode{
-			Node: n.ID, Member: corosync.NodeName(c.Spec, n.ID), Address: mapped(e.Addr),
-			Heartbeat:   api.Duration(time.Duration(e.Heartbeat) * time.Millisecond),
-			ConfigNodes: e.ConfigNodes, ConfigVersion: e.ConfigVersion,
-			Ring: e.Ring.String(), Members: e.Members, Heuristics: e.Heuristics.String(), MembershipHeuristics: e.MembershipHeuristics.String(), RegularHeuristics: e.RegularHeuristics.String(),
-			TLS: e.TLS, CertificateVerified: e.Verified, Vote: e.LastSent.String(), LastVote: e.Vote.String(), Witness: e.Owner, Age: seconds(v.State.Now.Sub(e.Since)), Quorate: n.Quorate,
-			NodeTimeout: corosync.PeerTimeout(e.Heartbeat).Seconds(), WitnessTimeout: corosync.SessionTimeout(e.Heartbeat, 0).Seconds() + contact,
+			Node:                 n.ID,
+			Member:               corosync.NodeName(c.Spec, n.ID),
+			Address:              toIPv4MappedAddress(session.Addr),
+			Heartbeat:            api.Duration(time.Duration(session.Heartbeat) * time.Millisecond),
+			ConfigNodes:          session.ConfigNodes,
+			ConfigVersion:        session.ConfigVersion,
+			Ring:                 session.Ring.String(),
+			Members:              session.Members,
+			Heuristics:           session.Heuristics.String(),
+			MembershipHeuristics: session.MembershipHeuristics.String(),
+			RegularHeuristics:    session.RegularHeuristics.String(),
+			TLS:                  session.TLS,
+			CertificateVerified:  session.Verified,
+			Vote:                 session.LastSent.String(),
+			LastVote:             session.Vote.String(),
+			Witness:              session.Owner,
+			Age:                  roundedSeconds(v.State.Now.Sub(session.Since)),
+			Quorate:              n.Quorate,
+			NodeTimeout:          corosync.PeerTimeout(session.Heartbeat).Seconds(),
+			WitnessTimeout:       corosync.SessionTimeout(session.Heartbeat, 0).Seconds() + contactTimeout,
 		})
 	}
 	return out
 }
 
-// mapped writes an address as corosync-qnetd-tool does, whose socket is of IPv6.
-func mapped(addr string) string {
+// toIPv4MappedAddress formats an IPv4 address and port as corosync-qnetd-tool does, whose server
+// uses an IPv6 socket. Other addresses are returned unchanged.
+func toIPv4MappedAddress(addr string) string {
 	ap, err := netip.ParseAddrPort(addr)
 	if err != nil || !ap.Addr().Is4() {
 		return addr
@@ -88,31 +118,35 @@ type sbdInput struct {
 	Body api.SBDStatus
 }
 
-// target names the host as the requester too, so that a principal tied to one node reports only for it.
-func (in *sbdInput) target(*witness.State) access.Target {
+// accessTarget also names the host as the requester, so that a principal that is tied to one node
+// can report only for that node.
+func (in *sbdInput) accessTarget(*witness.State) access.Target {
 	return access.Target{Host: in.Host, Requester: in.Host}
 }
 
+// reportSBD records whether SBD, the watchdog daemon of a corosync node, is armed. It writes a Raft
+// log entry only if the report needs one, and returns whether the node is trusted to fence itself.
 func (a *API) reportSBD(ctx context.Context, in *sbdInput) (api.SBDBody, error) {
-	if err := checkNotOtherHost(ctx, a.b.State(), in.Host); err != nil {
+	if err := checkNotOtherHost(ctx, a.backend.State(), in.Host); err != nil {
 		return api.SBDBody{}, err
 	}
 	report := corosync.SBDReport{Host: in.Host, Status: apiconv.StoredSBDStatus(in.Body)}
-	// An outdated state could hide that the report is news.
-	limited, cancel := context.WithTimeout(ctx, proposeTime)
+	// A stale state could hide that the report differs from the stored one.
+	limited, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
-	if err := a.b.Barrier(limited); err != nil {
+	if err := a.backend.Barrier(limited); err != nil {
 		return api.SBDBody{}, err
 	}
-	if v := a.b.View(); report.NeedsLogEntry(&v.State.Registry, v.Now) {
+	if v := a.backend.View(); report.NeedsLogEntry(&v.State.Registry, v.Now) {
 		if _, err := a.propose(ctx, report); err != nil {
 			return api.SBDBody{}, err
 		}
 	}
-	v := a.b.View()
+	v := a.backend.View()
 	c, n := corosync.NodeOn(&v.State.Registry, in.Host)
 	if n == nil {
-		return api.SBDBody{}, errorf(entry.CodeNotFound, "cannot record the SBD status, because %q is not a corosync node that uses the quorum device", in.Host)
+		return api.SBDBody{}, errorf(entry.CodeNotFound,
+			"cannot record the SBD status, because %q is not a corosync node that uses the quorum device", in.Host)
 	}
 	return api.SBDBody{SelfFencing: corosync.NodeSelfFencing(&v.State.Registry, c, n.ID, v.Now)}, nil
 }

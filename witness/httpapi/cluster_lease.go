@@ -18,112 +18,139 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
+// leaseInput is a call from a member of a lease cluster. The member holds a session, which it must
+// renew, and the member that holds the lease is the primary.
 type leaseInput[B interface{ MemberName() string }] struct {
 	Lease string `path:"lease" maxLength:"63" doc:"name of a cluster of kind lease"`
 	Body  B
 }
 
-func (in *leaseInput[B]) target(*witness.State) access.Target {
+func (in *leaseInput[B]) accessTarget(*witness.State) access.Target {
 	return access.Target{Cluster: in.Lease, Member: in.Body.MemberName()}
 }
 
-// said returns a call as the state machine takes it, with what this witness knows about its sender.
-func (a *API) said(ctx context.Context, name string, c *api.LeaseRequest) lease.MemberUpdate {
-	s, sender := a.b.State(), callerOf(ctx)
-	m := lease.MemberUpdate{Lease: name, Member: c.Member, Session: lease.SessionID(name, c), Report: apiconv.StoredReport(c.Report)}
-	m.Origin = lease.Origin{Machine: c.MachineID, Boot: c.BootID}
-	m.Uptime = c.Uptime.Std().Milliseconds()
+// newMemberUpdate converts a member's call to a state machine command. It adds what this witness
+// knows about the sender: its address, and whether its credential is valid for every member.
+func (a *API) newMemberUpdate(ctx context.Context, name string, call *api.LeaseRequest) lease.MemberUpdate {
+	s, sender := a.backend.State(), callerOf(ctx)
+	update := lease.MemberUpdate{
+		Lease:   name,
+		Member:  call.Member,
+		Session: lease.SessionID(name, call),
+		Report:  apiconv.StoredReport(call.Report),
+	}
+	update.Origin = lease.Origin{Machine: call.MachineID, Boot: call.BootID}
+	update.Uptime = call.Uptime.Std().Milliseconds()
 	var local []string
-	for _, text := range c.Addresses {
+	for _, text := range call.Addresses {
 		if address := host.CanonicalAddress(text); address != "" {
 			local = append(local, address)
 		}
 	}
-	m.SetAddress(&s.Registry, host.CanonicalAddress(sender.address), local)
+	update.SetAddress(&s.Registry, host.CanonicalAddress(sender.address), local)
 	anyMember := access.Target{Cluster: name, Member: access.AnyMember}
-	m.SharedCredential = !sender.who.AuthDisabled && s.Authorize(sender.who, access.PermissionKeys, anyMember).Allowed
-	return m
+	who := sender.identity
+	update.SharedCredential = !who.AuthDisabled && s.Authorize(who, access.PermissionKeys, anyMember).Allowed
+	return update
 }
 
-func (a *API) acquire(ctx context.Context, in *leaseInput[api.LeaseRequest]) (api.LeaseBody, error) {
-	m := a.said(ctx, in.Lease, &in.Body)
+// acquireLease starts or renews a member's session, and acquires the lease if it is available.
+func (a *API) acquireLease(ctx context.Context, in *leaseInput[api.LeaseRequest]) (api.LeaseBody, error) {
+	m := a.newMemberUpdate(ctx, in.Lease, &in.Body)
 	m.Acquire = true
-	return a.answer(ctx, m)
+	return a.respondToMember(ctx, m)
 }
 
-func (a *API) renew(ctx context.Context, in *leaseInput[api.LeaseRequest]) (api.LeaseBody, error) {
-	return a.answer(ctx, a.said(ctx, in.Lease, &in.Body))
+// renewLease renews a member's session and records its report, without trying to acquire the lease.
+func (a *API) renewLease(ctx context.Context, in *leaseInput[api.LeaseRequest]) (api.LeaseBody, error) {
+	return a.respondToMember(ctx, a.newMemberUpdate(ctx, in.Lease, &in.Body))
 }
 
-func (a *API) release(ctx context.Context, in *leaseInput[api.ReleaseRequest]) (api.LeaseBody, error) {
-	m, b := a.said(ctx, in.Lease, &in.Body.LeaseRequest), &in.Body
+// releaseLease gives up the lease of one epoch (one term as primary), ends the member's session, or
+// both.
+func (a *API) releaseLease(ctx context.Context, in *leaseInput[api.ReleaseRequest]) (api.LeaseBody, error) {
+	m, b := a.newMemberUpdate(ctx, in.Lease, &in.Body.LeaseRequest), &in.Body
 	if b.Epoch == 0 && !b.EndSession {
 		return api.LeaseBody{}, errorf(entry.CodeInvalid, "a request to release a lease must set `epoch` or `leave`. "+
 			"Otherwise a delayed request could release the lease after the member has acquired it again")
 	}
-	m.Release, m.Epoch, m.Unused, m.Leave = true, b.Epoch, b.Unused, b.EndSession
-	return a.answer(ctx, m)
+	m.Release = true
+	m.Epoch = b.Epoch
+	m.Unused = b.Unused
+	m.Leave = b.EndSession
+	return a.respondToMember(ctx, m)
 }
 
-func (a *API) answer(ctx context.Context, m lease.MemberUpdate) (api.LeaseBody, error) {
-	answer, err := a.hear(ctx, m)
+// respondToMember processes a member's call, and wraps the result in a response body.
+func (a *API) respondToMember(ctx context.Context, m lease.MemberUpdate) (api.LeaseBody, error) {
+	answer, err := a.processMemberUpdate(ctx, m)
 	return api.LeaseBody{LeaseResponse: answer}, err
 }
 
-// hear renews a session first, so that a slow disk does not cost it; then the log gets what is new.
-func (a *API) hear(ctx context.Context, m lease.MemberUpdate) (api.LeaseResponse, error) {
-	if err := lease.ValidateReport(&m.Report); err != nil {
+// processMemberUpdate handles one acquire, renew or release call, and returns what the member must
+// do next.
+//
+// It first rejects calls from the wrong machine, so that they cannot keep a session alive. It then
+// renews the session before it writes anything, so that a slow disk cannot make the session expire.
+// Only a call that changes something is written to the Raft log, either at once or in a later
+// batch.
+func (a *API) processMemberUpdate(ctx context.Context, update lease.MemberUpdate) (api.LeaseResponse, error) {
+	if err := lease.ValidateReport(&update.Report); err != nil {
 		return api.LeaseResponse{}, err
 	}
-	if err := a.checkOrigin(ctx, m); err != nil {
+	if err := a.checkOrigin(ctx, update); err != nil {
 		return api.LeaseResponse{}, err
 	}
-	if err := a.checkUptime(&m); err != nil {
+	if err := a.checkUptime(&update); err != nil {
 		return api.LeaseResponse{}, err
 	}
-	a.noteRenewal(&m)
-	ttl, err := a.b.Renew(ctx, m.Session)
+	a.reportSignOfLife(&update)
+	ttl, err := a.backend.Renew(ctx, update.Session)
 	if err != nil {
 		return api.LeaseResponse{}, err
 	}
-	s := a.b.State()
+	s := a.backend.State()
 	now := a.clusterTime(s)
-	c, refusal := m.FindCluster(&s.Registry)
+	c, refusal := update.FindCluster(&s.Registry)
 	if refusal == nil {
-		refusal = m.CheckOrigin(&s.Registry, c, now) // The state was perhaps outdated before the renewal.
+		refusal = update.CheckOrigin(&s.Registry, c, now) // The state may have been stale before the renewal.
 	}
-	if refusal == nil && !m.Release && !m.ReinstatesLease(&s.Registry, c, now) {
-		refusal = m.CheckSession(c)
-		if refusal != nil && m.ContradictsOff(&s.Registry, c, now) {
-			_, _ = a.propose(ctx, m) // The log refuses it too. If it gets lost, the next call repeats it.
+	if refusal == nil && !update.Release && !update.ReinstatesLease(&s.Registry, c, now) {
+		refusal = update.CheckSession(c)
+		if refusal != nil && update.ContradictsOff(&s.Registry, c, now) {
+			// The call shows that a host which is considered off is running, so the Raft log must
+			// record it. Apply refuses it too. If the entry is lost, the next call repeats it.
+			_, _ = a.propose(ctx, update)
 		}
 	}
 	if refusal != nil {
 		return api.LeaseResponse{}, refusal
 	}
-	switch m.Urgency(&s.Registry, c, now) {
+	switch update.Urgency(&s.Registry, c, now) {
 	case lease.UrgencyBatched:
-		a.positions.add(a.b, m)
+		a.positions.add(a.backend, update)
 	case lease.UrgencyImmediate:
-		_, err = a.propose(ctx, m)
+		_, err = a.propose(ctx, update)
 	}
-	begins := ttl == 0 && !m.Release
-	if err == nil && begins { // it has just begun, by this call or by its twin at another witness
-		ttl, err = a.b.Renew(ctx, m.Session)
+	// A TTL of 0 means that the session did not exist at the first renewal. This call, or a
+	// duplicate of it at another witness, may have started the session since then.
+	isNewSession := ttl == 0 && !update.Release
+	if err == nil && isNewSession {
+		ttl, err = a.backend.Renew(ctx, update.Session)
 	}
 	if err != nil {
 		return api.LeaseResponse{}, err
 	}
-	s = a.b.State()
-	if c, refusal = m.FindCluster(&s.Registry); refusal != nil {
+	s = a.backend.State()
+	if c, refusal = update.FindCluster(&s.Registry); refusal != nil {
 		return api.LeaseResponse{}, refusal
 	}
-	if begins {
-		a.noteRenewal(&m)
+	if isNewSession {
+		a.reportSignOfLife(&update)
 	}
-	out := m.Response(&s.Registry, c, max(now, s.Now), ttl)
-	if out.TTL == 0 && !m.Release {
-		return api.LeaseResponse{}, m.SessionEndedError()
+	out := update.Response(&s.Registry, c, max(now, s.Now), ttl)
+	if out.TTL == 0 && !update.Release {
+		return api.LeaseResponse{}, update.SessionEndedError()
 	}
 	if out.Failsafe != nil {
 		lease.AddFailsafeKeys(&out, a.failsafeSecret())
@@ -131,7 +158,9 @@ func (a *API) hear(ctx context.Context, m lease.MemberUpdate) (api.LeaseResponse
 	return out, nil
 }
 
-// failsafeSecret returns nil while this witness has no data key. A renewal must not fail for that.
+// failsafeSecret returns the secret from which the keys of the failsafe protocol are derived. That
+// protocol keeps a primary running while no witness is reachable. The result is nil while this
+// witness has no data key, because a renewal must not fail for that reason.
 func (a *API) failsafeSecret() []byte {
 	if a.opts.DeriveKey == nil {
 		return nil
@@ -140,19 +169,19 @@ func (a *API) failsafeSecret() []byte {
 	return secret
 }
 
-// checkUptime refuses the call of a resumed snapshot. See [uptimes].
+// checkUptime refuses a call from a resumed snapshot of the member's machine. See [uptimeTracker].
 func (a *API) checkUptime(m *lease.MemberUpdate) *entry.Error {
-	s := a.b.State()
+	s := a.backend.State()
 	c, notFound := m.FindCluster(&s.Registry)
 	if m.Uptime == 0 || notFound != nil || !m.IsFromSessionOrigin(&s.Registry, c) {
 		return nil
 	}
-	return a.uptimes.check(m)
+	return a.uptimes.checkAndRecord(m)
 }
 
-// noteRenewal reports a call as a sign of life of its member's host. It needs no quorum.
-func (a *API) noteRenewal(m *lease.MemberUpdate) {
-	s := a.b.State()
+// reportSignOfLife reports a call as a sign of life of its member's host. It needs no quorum.
+func (a *API) reportSignOfLife(m *lease.MemberUpdate) {
+	s := a.backend.State()
 	c, notFound := m.FindCluster(&s.Registry)
 	if a.opts.OnRenewal == nil || notFound != nil {
 		return
@@ -162,14 +191,17 @@ func (a *API) noteRenewal(m *lease.MemberUpdate) {
 	}
 }
 
+// clusterTime returns the current time on the clock of the state machine, which excludes the
+// periods without a Raft leader.
 func (a *API) clusterTime(s *witness.State) entry.Time {
-	return a.b.ElapsedAt(time.Now()).Add(-s.Leaderless)
+	return a.backend.ElapsedAt(time.Now()).Add(-s.Leaderless)
 }
 
-// checkOrigin refuses a call from the wrong machine before the call can renew the session. It costs
-// nothing for a call that passes.
+// checkOrigin refuses a call from the wrong machine before the call can renew the session. A call
+// that passes on the local state costs no round trip. A refusal is first confirmed on a
+// linearizable state, and is proposed if the Raft log needs to record it.
 func (a *API) checkOrigin(ctx context.Context, m lease.MemberUpdate) error {
-	check := func(s *witness.State) (refusal *entry.Error, isNews bool) {
+	check := func(s *witness.State) (refusal *entry.Error, needsEntry bool) {
 		c, notFound := m.FindCluster(&s.Registry)
 		if notFound != nil {
 			return nil, false
@@ -178,54 +210,59 @@ func (a *API) checkOrigin(ctx context.Context, m lease.MemberUpdate) error {
 		refusal = m.CheckOrigin(&s.Registry, c, now)
 		return refusal, refusal != nil && m.RefusalNeedsLogEntry(c, refusal, now)
 	}
-	if refusal, _ := check(a.b.State()); refusal == nil {
+	if refusal, _ := check(a.backend.State()); refusal == nil {
 		return nil
 	}
-	s, err := a.read(ctx, true)
+	s, err := a.readState(ctx, true)
 	if err != nil {
 		return err
 	}
-	refusal, isNews := check(s)
+	refusal, needsEntry := check(s)
 	if refusal == nil {
 		return nil
 	}
-	if isNews {
+	if needsEntry {
 		_, err := a.propose(ctx, m)
 		return err
 	}
 	return refusal
 }
 
-// positions gathers what nobody waits for into few entries. One that is lost comes again with the next renewal.
-type positions struct {
-	mu sync.Mutex
-	of map[int64]lease.MemberUpdate // by session
+// positionBatcher combines member updates for which no client waits, such as new replication
+// positions, into few Raft log entries. A lost update is harmless, because the next renewal repeats
+// it.
+type positionBatcher struct {
+	mu      sync.Mutex
+	pending map[int64]lease.MemberUpdate // pending has the latest update of each session.
 }
 
 const (
-	positionsEvery = 500 * time.Millisecond
-	positionsMost  = 200 // in one entry
+	positionBatchInterval = 500 * time.Millisecond
+	maxPositionBatchSize  = 200 // This is the number of updates in one entry.
 )
 
-func (p *positions) add(b Backend, m lease.MemberUpdate) {
+// add queues an update, which replaces an earlier one of the same session. The first update of a
+// batch schedules the flush. A queued update never acquires the lease.
+func (p *positionBatcher) add(b Backend, m lease.MemberUpdate) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.of == nil {
-		p.of = map[int64]lease.MemberUpdate{}
-		panics.AfterFunc(positionsEvery, func() { p.propose(b) })
+	if p.pending == nil {
+		p.pending = map[int64]lease.MemberUpdate{}
+		panics.AfterFunc(positionBatchInterval, func() { p.flush(b) })
 	}
 	m.Acquire = false
-	p.of[m.Session] = m
+	p.pending[m.Session] = m
 }
 
-func (p *positions) propose(b Backend) {
+// flush proposes all queued updates. After an error, it drops the remaining ones.
+func (p *positionBatcher) flush(b Backend) {
 	p.mu.Lock()
-	all := slices.Collect(maps.Values(p.of))
-	p.of = nil
+	all := slices.Collect(maps.Values(p.pending))
+	p.pending = nil
 	p.mu.Unlock()
-	ctx, cancel := context.WithTimeout(context.Background(), proposeTime)
+	ctx, cancel := context.WithTimeout(context.Background(), proposeTimeout)
 	defer cancel()
-	for items := range slices.Chunk(all, positionsMost) {
+	for items := range slices.Chunk(all, maxPositionBatchSize) {
 		if _, err := b.Propose(ctx, lease.PositionBatch{Items: items}); err != nil {
 			return
 		}

@@ -10,20 +10,22 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// renewAll fails as a whole for what is about this witness and not about a call, so that the next one is asked.
-func (a *API) renewAll(ctx context.Context, in *body[api.BatchRequest]) (api.BatchResponse, error) {
-	calls, s := in.Body.Calls, a.b.State()
+// renewLeaseBatch processes many lease calls concurrently, and checks the permission for each one.
+// A refused call gets an error in its own result. An error that concerns this witness, such as a
+// lost quorum, fails the whole request, so that the client tries the next witness.
+func (a *API) renewLeaseBatch(ctx context.Context, in *body[api.BatchRequest]) (api.BatchResponse, error) {
+	calls, s := in.Body.Calls, a.backend.State()
 	out, errs := api.BatchResponse{Results: make([]api.BatchResult, len(calls))}, make([]error, len(calls))
 	var all panics.Group
 	for i := range calls {
 		target := access.Target{Cluster: calls[i].Lease, Member: calls[i].Member}
-		if errs[i] = a.permit(ctx, s, access.PermissionKeys, target); errs[i] != nil {
+		if errs[i] = a.checkPermission(ctx, s, access.PermissionKeys, target); errs[i] != nil {
 			continue
 		}
 		all.Go(func() {
-			m := a.said(ctx, calls[i].Lease, &calls[i].LeaseRequest)
+			m := a.newMemberUpdate(ctx, calls[i].Lease, &calls[i].LeaseRequest)
 			m.Acquire = calls[i].Acquire
-			if answer, err := a.hear(ctx, m); err != nil {
+			if answer, err := a.processMemberUpdate(ctx, m); err != nil {
 				errs[i] = err
 			} else {
 				out.Results[i].Response = &answer
@@ -32,11 +34,14 @@ func (a *API) renewAll(ctx context.Context, in *body[api.BatchRequest]) (api.Bat
 	}
 	all.Wait()
 	for i, err := range errs {
-		if e, ok := errors.AsType[*entry.Error](err); ok && e.Code != entry.CodeNoQuorum && e.Code != entry.CodeInternal {
-			out.Results[i].Error = &api.BatchError{Code: e.Code, Rule: e.Rule, Message: e.Msg}
-		} else if err != nil {
+		if err == nil {
+			continue
+		}
+		e, ok := errors.AsType[*entry.Error](err)
+		if !ok || e.Code == entry.CodeNoQuorum || e.Code == entry.CodeInternal {
 			return api.BatchResponse{}, err
 		}
+		out.Results[i].Error = &api.BatchError{Code: e.Code, Rule: e.Rule, Message: e.Msg}
 	}
 	return out, nil
 }

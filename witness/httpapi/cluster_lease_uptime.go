@@ -8,13 +8,14 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// uptimes exposes a resumed memory snapshot that calls from the same address as its original. The
-// snapshot has the original's session, machine and boot, but its clock is behind.
+// uptimeTracker detects a resumed memory snapshot that calls from the same address as its original.
+// The snapshot has the original's session, machine ID and boot ID, but its uptime is lower.
 //
-// A client makes one call at a time for each session. A call that was sent before the latest one is
-// therefore either a snapshot's, or one that its client has given up. Refusing it is safe in both
-// cases. Renewals are not in the Raft log, so each witness knows only the calls that it has received.
-type uptimes struct {
+// A client makes one call at a time for each session. A call that was sent before the latest one
+// therefore comes from a snapshot, or its client has already abandoned it. Refusing it is safe in
+// both cases. Renewals are not in the Raft log, so each witness knows only the calls that it has
+// received.
+type uptimeTracker struct {
 	mu     sync.Mutex
 	latest map[leaseMember]sentCall
 }
@@ -27,8 +28,9 @@ type sentCall struct {
 	uptime  int64
 }
 
-// check refuses a call that was sent before the latest call of its session, and otherwise records it.
-func (u *uptimes) check(m *lease.MemberUpdate) *entry.Error {
+// checkAndRecord refuses a call that was sent before the latest call of its session, and otherwise
+// records it.
+func (u *uptimeTracker) checkAndRecord(m *lease.MemberUpdate) *entry.Error {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	key := leaseMember{m.Lease, m.Member}
@@ -36,7 +38,8 @@ func (u *uptimes) check(m *lease.MemberUpdate) *entry.Error {
 	if last.session == m.Session && last.boot == m.Origin.Boot && m.Uptime < last.uptime {
 		return entry.Refusedf(api.RuleLeaseEnded, "the caller cannot use the session of member %s in cluster %s. "+
 			"The caller reports a lower uptime than in an earlier call. "+
-			"It may be a copy of the member's machine, resumed from a snapshot. If so, stop the copy", m.Member, m.Lease)
+			"It may be a copy of the member's machine, resumed from a snapshot. If so, stop the copy",
+			m.Member, m.Lease)
 	}
 	if u.latest == nil {
 		u.latest = map[leaseMember]sentCall{}

@@ -14,14 +14,23 @@ type maintenanceInput struct {
 	Body    api.MaintenanceRequest
 }
 
-func (in *maintenanceInput) target(*witness.State) access.Target {
+func (in *maintenanceInput) accessTarget(*witness.State) access.Target {
 	return access.Target{Cluster: in.Cluster}
 }
 
-func (a *API) setMaintenance(enabled bool) func(context.Context, *maintenanceInput) (api.MaintenanceResponse, error) {
+// newMaintenanceHandler returns the handler that turns the maintenance mode of a lease cluster on
+// or off.
+func (a *API) newMaintenanceHandler(
+	enabled bool,
+) func(context.Context, *maintenanceInput) (api.MaintenanceResponse, error) {
 	return func(ctx context.Context, in *maintenanceInput) (api.MaintenanceResponse, error) {
-		by := sign(ctx, in.Body.By, in.Body.Reason).by
-		_, err := a.propose(ctx, lease.SetMaintenance{Cluster: in.Cluster, Enabled: enabled, By: by, Reason: in.Body.Reason})
+		by := resolveAuthor(ctx, in.Body.By, in.Body.Reason).by
+		_, err := a.propose(ctx, lease.SetMaintenance{
+			Cluster: in.Cluster,
+			Enabled: enabled,
+			By:      by,
+			Reason:  in.Body.Reason,
+		})
 		return api.MaintenanceResponse{Cluster: in.Cluster, Maintenance: enabled}, err
 	}
 }

@@ -1,7 +1,6 @@
 package httpapi
 
 import (
-	"cmp"
 	"context"
 	"net/http"
 	"strconv"
@@ -29,7 +28,7 @@ type switchoverInput struct {
 	Body api.SwitchoverRequest
 }
 
-func (in *switchoverInput) target(*witness.State) access.Target {
+func (in *switchoverInput) accessTarget(*witness.State) access.Target {
 	return access.Target{Cluster: in.Cluster}
 }
 
@@ -39,36 +38,50 @@ type requestInput struct {
 	ReadInput
 }
 
-func (in *requestInput) target(s *witness.State) access.Target {
-	return ofOrder(s, strconv.FormatUint(in.ID, 10))
+func (in *requestInput) accessTarget(s *witness.State) access.Target {
+	return requestAccessTarget(s, strconv.FormatUint(in.ID, 10))
 }
 
-func (a *API) switchover(ctx context.Context, in *switchoverInput) (*requestOutput, error) {
+// requestSwitchover submits a request to move the primary of a cluster gracefully to another
+// member.
+func (a *API) requestSwitchover(ctx context.Context, in *switchoverInput) (*requestOutput, error) {
 	o := in.Body
 	timeout, err := parseTimeout(o.Timeout)
 	if err != nil {
 		return nil, err
 	}
-	return a.order(ctx, in.IdempotencyInput, o.Wait, sign(ctx, o.By, o.Reason).request(cluster.Request{
-		Kind: cluster.RequestSwitchover, Cluster: in.Cluster, To: o.To, Reason: o.Reason, IdempotencyKey: o.IdempotencyKey, Override: o.Override, Timeout: timeout,
-	}))
+	return a.submitRequest(ctx, in.IdempotencyInput, o.Wait,
+		resolveAuthor(ctx, o.By, o.Reason).attachTo(cluster.Request{
+			Kind:           cluster.RequestSwitchover,
+			Cluster:        in.Cluster,
+			To:             o.To,
+			Reason:         o.Reason,
+			IdempotencyKey: o.IdempotencyKey,
+			Override:       o.Override,
+			Timeout:        timeout,
+		}))
 }
 
+// getRequest returns the status of a request, and optionally waits for the request to finish.
 func (a *API) getRequest(ctx context.Context, in *requestInput) (adminapi.RequestStatusBody, error) {
-	return a.waitFor(ctx, in.Wait, func() (uint64, error) {
-		_, err := a.read(ctx, in.Consistent)
+	return a.beginAndAwaitRequest(ctx, in.Wait, func() (uint64, error) {
+		_, err := a.readState(ctx, in.Consistent)
 		return in.ID, err
 	})
 }
 
-// waitFor awaits the request that begin names. Who waits takes a place first: who is refused one has ordered nothing.
-func (a *API) waitFor(ctx context.Context, wait string, begin func() (id uint64, err error)) (adminapi.RequestStatusBody, error) {
+// beginAndAwaitRequest calls begin, and waits up to the duration wait for the request whose ID
+// begin returns. A caller who wants to wait takes a slot for waiting requests first. If no slot is
+// free, begin is never called, so the refused call has submitted nothing.
+func (a *API) beginAndAwaitRequest(
+	ctx context.Context, wait string, begin func() (id uint64, err error),
+) (adminapi.RequestStatusBody, error) {
 	d, err := parseWait(wait)
 	if err != nil {
 		return adminapi.RequestStatusBody{}, err
 	}
 	if d > 0 {
-		release, err := a.slot(ctx)
+		release, err := a.acquireSlot(ctx)
 		if err != nil {
 			return adminapi.RequestStatusBody{}, err
 		}
@@ -78,50 +91,71 @@ func (a *API) waitFor(ctx context.Context, wait string, begin func() (id uint64,
 	if err != nil {
 		return adminapi.RequestStatusBody{}, err
 	}
-	return a.await(ctx, id, d)
+	return a.awaitRequest(ctx, id, d)
 }
 
-// explain returns the command that shows why a request ended without success,
-// or "".
-func (a *API) explain(r *cluster.Request) string {
-	name := cmp.Or(r.Cluster, a.clusterOn(r.Host))
+// explainCommandFor returns the witnessctl command that shows why a request was refused or has
+// failed, or "" if there is none.
+func (a *API) explainCommandFor(r *cluster.Request) string {
+	name := r.Cluster
+	if name == "" {
+		name = a.clusterOnHost(r.Host)
+	}
+	// Rules with this prefix concern the request itself, so the cluster does not explain them.
+	isRequestRule := strings.HasPrefix(r.Rule, "request.")
 	switch {
 	case r.Status == cluster.StatusFailed && r.Kind == cluster.RequestSwitchover:
 		return "witnessctl cluster history " + name + " --id last"
 	case r.Status == cluster.StatusFailed:
 		return "witnessctl fence status " + r.Host
-	case r.Status == cluster.StatusRefused && name != "" && !strings.HasPrefix(r.Rule, "request."): // those are not about the cluster
+	case r.Status == cluster.StatusRefused && name != "" && !isRequestRule:
 		return "witnessctl cluster explain " + name
 	}
 	return ""
 }
 
-// await returns a request when it is over, or as it is after wait, for which the
-// caller has a place.
-func (a *API) await(ctx context.Context, id uint64, wait time.Duration) (adminapi.RequestStatusBody, error) {
+// awaitRequest returns the status of a request as soon as it has finished or needs approval, or
+// else after wait. If wait is positive, the caller must hold a slot (see [API.acquireSlot]).
+func (a *API) awaitRequest(ctx context.Context, id uint64, wait time.Duration) (adminapi.RequestStatusBody, error) {
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	var s *witness.State
 	var r *cluster.Request
-	_ = a.until(ctx, func(now *witness.State) bool { // when the time is over, it is shown as it is
+	// After a timeout, the request is returned as it is.
+	_ = a.awaitState(ctx, func(now *witness.State) bool {
 		s, r = now, now.Request(id)
-		return r == nil || wait == 0 || !r.IsOpen() || r.Status == cluster.StatusAwaitingApproval // for a person: that may take long
+		if r == nil || wait == 0 {
+			return true
+		}
+		// An approval by a person may take a long time, so do not wait for it.
+		return !r.IsOpen() || r.Status == cluster.StatusAwaitingApproval
 	})
 	if r == nil {
-		return adminapi.RequestStatusBody{}, noRequest(id)
+		return adminapi.RequestStatusBody{}, requestNotFoundError(id)
 	}
-	m := a.meta(s)
-	return adminapi.RequestStatusBody{Meta: m, RequestOutcome: fate(s, r, m.ReadOnly), Request: toAgreeTo(*r), Action: apiconv.Action(s.Action(r.Action)), PowerOff: apiconv.Action(s.Action(r.PowerOffAction)), Explain: a.explain(r)}, nil
+	m := a.metaOf(s)
+	return adminapi.RequestStatusBody{
+		Meta:           m,
+		RequestOutcome: requestOutcomeOf(s, r, m.ReadOnly),
+		Request:        viewEscapedRequest(*r),
+		Action:         apiconv.Action(s.Action(r.Action)),
+		PowerOff:       apiconv.Action(s.Action(r.PowerOffAction)),
+		Explain:        a.explainCommandFor(r),
+	}, nil
 }
 
-func noRequest(id uint64) error {
-	return errorf(entry.CodeNotFound, "request %d does not exist or is no longer stored. Older requests appear in `witnessctl events`", id)
+func requestNotFoundError(id uint64) error {
+	return errorf(entry.CodeNotFound,
+		"request %d does not exist or is no longer stored. Older requests appear in `witnessctl events`", id)
 }
 
-// toAgreeTo is a request as any client may show it to the person who shall agree to it. The
-// state and the events have it as it came.
-func toAgreeTo(r cluster.Request) *api.Request {
-	r.By, r.OnBehalfOf, r.Reason = escape.Line(r.By), escape.Line(r.OnBehalfOf), escape.Line(r.Reason)
+// viewEscapedRequest converts a request to the API type, and escapes the control characters in its
+// free text. Any client can then show it safely to the user who is asked to approve it. The state
+// and the events keep the original text.
+func viewEscapedRequest(r cluster.Request) *api.Request {
+	r.By = escape.Line(r.By)
+	r.OnBehalfOf = escape.Line(r.OnBehalfOf)
+	r.Reason = escape.Line(r.Reason)
 	return apiconv.Request(&r)
 }
 
@@ -130,35 +164,46 @@ type approvalInput struct {
 	Body api.ApprovalRequest
 }
 
-func (in *approvalInput) target(s *witness.State) access.Target {
-	return ofOrder(s, strconv.FormatUint(in.ID, 10))
+func (in *approvalInput) accessTarget(s *witness.State) access.Target {
+	return requestAccessTarget(s, strconv.FormatUint(in.ID, 10))
 }
 
-func (a *API) approve(ctx context.Context, in *approvalInput) (*requestOutput, error) {
-	return a.outcome(a.agree(ctx, in, false))
+// approveRequest records the caller's approval of another user's request, and returns its status.
+func (a *API) approveRequest(ctx context.Context, in *approvalInput) (*requestOutput, error) {
+	return a.toRequestOutput(a.submitApproval(ctx, in, false))
 }
 
-// deny answers 200: that the request is refused is what was wanted.
-func (a *API) deny(ctx context.Context, in *approvalInput) (*requestOutput, error) {
-	got, err := a.agree(ctx, in, true)
+// denyRequest denies a request that waits for approval. It returns status 200 although the request
+// ends as refused, because that is what the caller wanted.
+func (a *API) denyRequest(ctx context.Context, in *approvalInput) (*requestOutput, error) {
+	got, err := a.submitApproval(ctx, in, true)
 	return &requestOutput{Status: http.StatusOK, Body: got}, err
 }
 
-func (a *API) agree(ctx context.Context, in *approvalInput, deny bool) (adminapi.RequestStatusBody, error) {
-	return a.waitFor(ctx, in.Body.Wait, func() (uint64, error) {
-		sig := sign(ctx, in.Body.By, in.Body.Reason)
+// submitApproval proposes the caller's approval or denial of a request, and optionally waits for
+// the request to finish.
+func (a *API) submitApproval(ctx context.Context, in *approvalInput, deny bool) (adminapi.RequestStatusBody, error) {
+	return a.beginAndAwaitRequest(ctx, in.Body.Wait, func() (uint64, error) {
+		sig := resolveAuthor(ctx, in.Body.By, in.Body.Reason)
 		_, err := a.propose(ctx, cluster.Approve{
-			Request: in.ID, By: sig.by, Reason: in.Body.Reason, Deny: deny,
-			Principal: sig.principal, OnBehalfOf: sig.person, Accounts: sig.accounts, Credential: callerOf(ctx).credential,
+			Request:    in.ID,
+			By:         sig.by,
+			Reason:     in.Body.Reason,
+			Deny:       deny,
+			Principal:  sig.principal,
+			OnBehalfOf: sig.onBehalfOf,
+			Accounts:   sig.accounts,
+			Credential: callerOf(ctx).credential,
 		})
 		return in.ID, err
 	})
 }
 
-// ofOrder returns what a request or an action is about: everything if there is
-// none, which only somebody who may see everything is told.
-func ofOrder(s *witness.State, id string) access.Target {
-	r, act := find(s, id)
+// requestAccessTarget returns the host or cluster that a request or an action concerns, for a
+// permission check. For an unknown ID, the target has neither, so only a caller with unrestricted
+// access learns that the ID does not exist.
+func requestAccessTarget(s *witness.State, id string) access.Target {
+	r, act := findRequestAndAction(s, id)
 	switch {
 	case r != nil && r.Host != "":
 		return access.Target{RequestID: id, Host: r.Host}
@@ -172,8 +217,9 @@ func ofOrder(s *witness.State, id string) access.Target {
 	return access.Target{RequestID: id}
 }
 
-// find returns what an id stands for: an action, or a request and its action.
-func find(s *witness.State, id string) (*cluster.Request, *cluster.Action) {
+// findRequestAndAction looks up id as the ID of an action, and then as the ID of a request. It
+// returns the request and the action that belong together. Either may be nil.
+func findRequestAndAction(s *witness.State, id string) (*cluster.Request, *cluster.Action) {
 	if act := s.Action(id); act != nil {
 		return s.Request(act.Request), act
 	}

@@ -15,17 +15,18 @@ import (
 	"github.com/quorate/quorate/witness/health"
 )
 
-// RoleInput asks who has a role.
+// RoleInput is the input of a role check, with which a load balancer finds the members that have a
+// role.
 type RoleInput struct {
 	Cluster string `path:"cluster" maxLength:"63"`
 	Role    string `path:"role" enum:"primary,replica,leader,standby-leader,read-write,read-only,synchronous,asynchronous,quorum,read-only-sync,read-only-quorum" doc:"role, as in the health checks of Patroni's REST API. A corosync cluster has only primary and replica"`
 	Lag     int64  `query:"lag" minimum:"0" doc:"maximum replication lag of a replica, in bytes of WAL; 0 means no limit"`
 	MaxAge  string `query:"max_age" doc:"return 503 if the data of this witness may be older than this, such as 30s. The default is the cluster's max_stale"`
 
-	member string // "" = any
+	member string // member is the member to check, or "" for any member.
 }
 
-func (in *RoleInput) target(*witness.State) access.Target {
+func (in *RoleInput) accessTarget(*witness.State) access.Target {
 	return access.Target{Cluster: in.Cluster}
 }
 
@@ -44,27 +45,32 @@ type roleOutput struct {
 	Body   adminapi.RoleCheckResponse
 }
 
-const roleSummary = "Check a member's role for a load balancer (200 if it has the role and is not fenced, otherwise 503)"
+const roleSummary = "Check a member's role for a load balancer (200 if it has the role and is not fenced, " +
+	"otherwise 503)"
 
-func (a *API) asGet(w http.ResponseWriter, r *http.Request) {
+// serveAsGet handles a request as if its method were GET. HAProxy sends its checks with OPTIONS.
+func (a *API) serveAsGet(w http.ResponseWriter, r *http.Request) {
 	get := r.Clone(r.Context())
 	get.Method = http.MethodGet
 	a.mux.ServeHTTP(w, get)
 }
 
-func (a *API) anyRole(ctx context.Context, in *roleAnyInput) (*roleOutput, error) {
-	return a.memberRole(ctx, &roleMemberInput{in.RoleInput, in.Member})
+// checkClusterRole is the role check with an optional member in the query.
+func (a *API) checkClusterRole(ctx context.Context, in *roleAnyInput) (*roleOutput, error) {
+	return a.checkMemberRole(ctx, &roleMemberInput{in.RoleInput, in.Member})
 }
 
-func (a *API) memberRole(ctx context.Context, in *roleMemberInput) (*roleOutput, error) {
+// checkMemberRole is the role check with the member in the path.
+func (a *API) checkMemberRole(ctx context.Context, in *roleMemberInput) (*roleOutput, error) {
 	in.member = in.Member
-	return a.role(ctx, &in.RoleInput)
+	return a.checkRole(ctx, &in.RoleInput)
 }
 
-// role answers from the local state, however old, unless a limit on its age is
-// set: a witness that is cut off must not take down a healthy primary.
-func (a *API) role(ctx context.Context, in *RoleInput) (*roleOutput, error) {
-	s := a.b.State()
+// checkRole returns status 200 if the member, or any member, has the role, and 503 otherwise. It
+// uses the local state however old that is, unless the request or the cluster limits the age. A
+// witness that has lost its quorum must not take a healthy primary out of service.
+func (a *API) checkRole(ctx context.Context, in *RoleInput) (*roleOutput, error) {
+	s := a.backend.State()
 	c := s.Cluster(in.Cluster)
 	if c == nil {
 		return nil, errorf(entry.CodeNotFound, "there is no cluster %q", in.Cluster)
@@ -76,21 +82,34 @@ func (a *API) role(ctx context.Context, in *RoleInput) (*roleOutput, error) {
 			return nil, errorf(entry.CodeInvalid, "max_age: %q must be a duration with a unit, such as 30s", in.MaxAge)
 		}
 	}
-	out := adminapi.RoleCheckResponse{Meta: a.meta(s), Cluster: c.Name, Role: in.Role, Members: []string{}, Epoch: c.Epoch, Health: a.view(s).Health(c.Name)}
-	if !a.sees(ctx, s)(c.Name, "") { // the reason names hosts and fence devices, and what is wrong with them
-		out.Health = health.Health{Status: out.Health.Status, Cluster: c.Name, Reason: "for details, run `witnessctl cluster explain " + c.Name + "`"}
+	out := adminapi.RoleCheckResponse{
+		Meta:    a.metaOf(s),
+		Cluster: c.Name,
+		Role:    in.Role,
+		Members: []string{},
+		Epoch:   c.Epoch,
+		Health:  a.viewOf(s).Health(c.Name),
 	}
-	has := hasRole(s, c, in, &out.Health)
-	for _, m := range members(s, c) {
-		if has(&m) {
+	// Hide the reason, because it names hosts and fence devices and their problems.
+	if !a.newReadFilter(ctx, s)(c.Name, "") {
+		out.Health = health.Health{
+			Status:  out.Health.Status,
+			Cluster: c.Name,
+			Reason:  "for details, run `witnessctl cluster explain " + c.Name + "`",
+		}
+	}
+	hasRole := newRoleMatcher(s, c, in, &out.Health)
+	for _, m := range viewMembers(s, c) {
+		if hasRole(&m) {
 			out.Members = append(out.Members, m.Name)
 			out.HasRole = out.HasRole || in.member == "" || in.member == m.Name
 		}
 	}
-	out.Text = roleText(c, in, &out)
-	if n := a.b.NodeInfo(); limit > 0 && !n.HasQuorum && n.ContactAge > limit {
+	out.Text = describeRoleCheck(c, in, &out)
+	if n := a.backend.NodeInfo(); limit > 0 && !n.HasQuorum && n.ContactAge > limit {
 		out.HasRole = false
-		out.Text = fmt.Sprintf("this witness has had no quorum for %s, so it cannot confirm the role. Its data must be at most %s old", ago(n.ContactAge), limit)
+		out.Text = fmt.Sprintf("this witness has had no quorum for %s, so it cannot confirm the role. "+
+			"Its data must be at most %s old", formatAge(n.ContactAge), limit)
 	}
 	code := http.StatusOK
 	if !out.HasRole {
@@ -99,28 +118,46 @@ func (a *API) role(ctx context.Context, in *RoleInput) (*roleOutput, error) {
 	return &roleOutput{Status: code, Body: out}, nil
 }
 
-// hasRole says of each member whether it has the role that is asked for: for a Patroni
-// cluster what Patroni's REST API answers, as far as the witnesses do not know better.
-func hasRole(s *witness.State, c *cluster.Cluster, in *RoleInput, h *health.Health) func(m *api.MemberView) bool {
-	near := func(m *api.MemberView) bool { // by the primary's newest position: a bound errs on the safe side
-		return in.Lag == 0 || m.Lag != nil && (m.Name == c.Primary || c.Lag(c.MemberNamed(m.Name)) <= in.Lag)
+// newRoleMatcher returns a function that reports whether a member has the requested role and is
+// within the requested lag. For a Patroni cluster, the result is that of Patroni's REST API, unless
+// the witnesses know better. For example, the primary does not match during a failover.
+func newRoleMatcher(
+	s *witness.State, c *cluster.Cluster, in *RoleInput, h *health.Health,
+) func(m *api.MemberView) bool {
+	// The lag is measured against the primary's newest position, so a limit errs on the safe side.
+	isWithinLag := func(m *api.MemberView) bool {
+		if in.Lag == 0 {
+			return true
+		}
+		return m.Lag != nil && (m.Name == c.Primary || c.Lag(c.MemberNamed(m.Name)) <= in.Lag)
 	}
 	if !c.Traits().SinglePrimary {
-		lost := h.Status == health.Failover || h.Status == health.Down
+		isUnavailable := h.Status == health.Failover || h.Status == health.Down
 		return func(m *api.MemberView) bool {
-			return m.Role == in.Role && !m.Fenced && (in.Role == api.RolePrimary && !lost || in.Role == api.RoleReplica && m.Ready && near(m))
+			if m.Role != in.Role || m.Fenced {
+				return false
+			}
+			switch in.Role {
+			case api.RolePrimary:
+				return !isUnavailable
+			case api.RoleReplica:
+				return m.Ready && isWithinLag(m)
+			}
+			return false
 		}
 	}
-	leads, answers := s.CurrentPrimary(c), s.HealthCheckFilter(c, in.Role)
+	primary := s.CurrentPrimary(c)
+	passesHealthCheck := s.HealthCheckFilter(c, in.Role)
 	return func(m *api.MemberView) bool {
-		if m.Name == leads {
-			return h.Status != health.Failover && answers(m.Name)
+		if m.Name == primary {
+			return h.Status != health.Failover && passesHealthCheck(m.Name)
 		}
-		return answers(m.Name) && near(m)
+		return passesHealthCheck(m.Name) && isWithinLag(m)
 	}
 }
 
-func roleText(c *cluster.Cluster, in *RoleInput, out *adminapi.RoleCheckResponse) string {
+// describeRoleCheck returns the sentence that explains the result of a role check.
+func describeRoleCheck(c *cluster.Cluster, in *RoleInput, out *adminapi.RoleCheckResponse) string {
 	switch {
 	case out.HasRole && in.member != "":
 		return fmt.Sprintf("%s has the role %s in %s", in.member, in.Role, c.Name)

@@ -14,15 +14,28 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
+// viewCluster converts a cluster to the API type, with its health and its members. A lease cluster
+// also shows its mode, its failsafe status and the latest report of each member.
 func viewCluster(v witness.View, c *cluster.Cluster) adminapi.ClusterView {
 	s, h := v.State, v.Health(c.Name)
 	out := adminapi.ClusterView{
-		Name: c.Name, Kind: c.Spec.Kind, Health: h, Text: h.Reason, Epoch: c.Epoch,
-		Primary: c.Primary, PrimaryHost: c.PrimaryHost, LastPrimary: c.LastPrimary, Zone: c.Spec.Zone, Members: members(s, c),
-		PendingFence: apiconv.PendingFence(c.PendingFence), LastRelease: apiconv.Release(c.LastRelease), Transition: apiconv.Transition(c.CurrentTransition()), Policy: *c.Spec,
+		Name:         c.Name,
+		Kind:         c.Spec.Kind,
+		Health:       h,
+		Text:         h.Reason,
+		Epoch:        c.Epoch,
+		Primary:      c.Primary,
+		PrimaryHost:  c.PrimaryHost,
+		LastPrimary:  c.LastPrimary,
+		Zone:         c.Spec.Zone,
+		Members:      viewMembers(s, c),
+		PendingFence: apiconv.PendingFence(c.PendingFence),
+		LastRelease:  apiconv.Release(c.LastRelease),
+		Transition:   apiconv.Transition(c.CurrentTransition()),
+		Policy:       *c.Spec,
 	}
 	if c.Primary != "" {
-		out.PrimaryFor = seconds(s.Now.Sub(c.PrimarySince))
+		out.PrimaryFor = roundedSeconds(s.Now.Sub(c.PrimarySince))
 	}
 	if record, ok := c.KindState.(*lease.State); ok {
 		out.Mode = record.Latest.Mode
@@ -39,21 +52,25 @@ func viewCluster(v witness.View, c *cluster.Cluster) adminapi.ClusterView {
 			m.Warnings = lease.Warnings(c, m.Name)
 		}
 	}
-	out.PreparedChange = preparation(v, c)
+	out.PreparedChange = viewDNSPreparation(v, c)
 	return out
 }
 
-// members returns all members by name: those that are declared and those that
-// report.
-func members(s *witness.State, c *cluster.Cluster) []api.MemberView {
+// viewMembers returns the members of a cluster, sorted by name. It includes both the configured
+// members and the members that report to the witnesses.
+func viewMembers(s *witness.State, c *cluster.Cluster) []api.MemberView {
 	if !c.Traits().SinglePrimary {
-		return votingMembers(s, c)
+		return viewVotingMembers(s, c)
 	}
 	out := make([]api.MemberView, 0, len(c.Spec.Members))
 	for _, spec := range c.Spec.Members {
 		if c.MemberNamed(spec.Name) == nil {
 			out = append(out, api.MemberView{
-				Name: spec.Name, Host: spec.Host, Role: api.RoleAbsent, Fenced: s.Host(spec.Host).Fenced, IneligibleReason: "not reporting to the witnesses",
+				Name:             spec.Name,
+				Host:             spec.Host,
+				Role:             api.RoleAbsent,
+				Fenced:           s.Host(spec.Host).Fenced,
+				IneligibleReason: "not reporting to the witnesses",
 			})
 		}
 	}
@@ -61,7 +78,7 @@ func members(s *witness.State, c *cluster.Cluster) []api.MemberView {
 		m := &c.Members[i]
 		mv := api.MemberView{
 			Name: m.Name, Host: m.Host, Role: api.RoleReplica, State: m.State, Timeline: m.Timeline, Version: m.Version,
-			Fenced: m.Host != "" && s.Host(m.Host).Fenced, IneligibleReason: unfit(s, c, m),
+			Fenced: m.Host != "" && s.Host(m.Host).Fenced, IneligibleReason: ineligibleReason(s, c, m),
 		}
 		if m.Name == c.Primary {
 			mv.Role = api.RolePrimary
@@ -81,15 +98,16 @@ func members(s *witness.State, c *cluster.Cluster) []api.MemberView {
 	return out
 }
 
-// unfit says why a member could not serve or take over, or "".
-func unfit(s *witness.State, c *cluster.Cluster, m *cluster.Member) string {
+// ineligibleReason returns the text to display if the primary cannot serve, or if a replica cannot
+// take over. It returns "" for a member that is ready.
+func ineligibleReason(s *witness.State, c *cluster.Cluster, m *cluster.Member) string {
 	if m.Name != c.Primary {
 		return s.IneligibleReason(c, m)
 	}
 	if c.PendingFence != nil {
 		return "its lease has expired or was revoked"
 	}
-	switch { // what keeps others from taking over does not matter for it
+	switch { // The rules that keep a replica from taking over do not apply to the primary.
 	case m.Host == "":
 		return "not a configured member"
 	case s.Host(m.Host).Fenced:
@@ -102,12 +120,20 @@ func unfit(s *witness.State, c *cluster.Cluster, m *cluster.Member) string {
 	return ""
 }
 
-// votingMembers is members for a cluster that several of them hold together.
-func votingMembers(s *witness.State, c *cluster.Cluster) []api.MemberView {
+// viewVotingMembers returns the members, sorted by name, of a cluster in which several members are
+// active at once, such as a corosync cluster. Each member that is serving is shown as a primary.
+func viewVotingMembers(s *witness.State, c *cluster.Cluster) []api.MemberView {
 	out := make([]api.MemberView, 0, len(c.Spec.Members))
 	for _, spec := range c.Spec.Members {
 		link := c.Kind().Connection(c, spec.Name)
-		mv := api.MemberView{Name: spec.Name, Host: spec.Host, Role: api.RoleReplica, Fenced: s.Host(spec.Host).Fenced, State: link.State, IneligibleReason: link.IneligibleReason}
+		mv := api.MemberView{
+			Name:             spec.Name,
+			Host:             spec.Host,
+			Role:             api.RoleReplica,
+			Fenced:           s.Host(spec.Host).Fenced,
+			State:            link.State,
+			IneligibleReason: link.IneligibleReason,
+		}
 		if s.IsServing(c, spec.Name) {
 			mv.Role = api.RolePrimary
 		} else if link.SignOfLife == message.None {

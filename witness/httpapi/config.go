@@ -15,17 +15,19 @@ import (
 	"github.com/quorate/quorate/witness/manifest"
 )
 
-// ConfigInput is a configuration as somebody wrote it.
+// ConfigInput is a configuration file as the user wrote it.
 type ConfigInput struct {
 	File    string `query:"file" maxLength:"255" doc:"file name to show in error messages" default:"body"`
 	RawBody []byte `contentType:"application/yaml" doc:"configuration in YAML or JSON. A secret given as ******** keeps its stored value if the other settings of its device are unchanged"`
 }
 
-func (in *ConfigInput) declared() *manifest.Manifest {
+// readManifest parses the request body. Errors are reported later, when the manifest is merged or
+// validated.
+func (in *ConfigInput) readManifest() *manifest.Manifest {
 	return manifest.Read(manifest.Source{Name: in.File, Raw: in.RawBody})
 }
 
-// ChangeInput says how a configuration is changed.
+// ChangeInput holds the parameters of every request that changes the configuration.
 type ChangeInput struct {
 	BaseVersion uint64   `query:"base" doc:"configuration version that the change is based on. If the current version differs, the response is a conflict. If omitted, the change applies to the current version"`
 	By          string   `query:"by" maxLength:"200" doc:"name of the operator who applies the change. An authenticated user is recorded under their own name"`
@@ -52,57 +54,78 @@ type validateInput struct {
 	Receivers bool `query:"receivers" doc:"also test the alert receivers in the file, without sending a notification"`
 }
 
+// getConfig returns the configuration with its secrets masked, and its version in the ETag.
 func (a *API) getConfig(ctx context.Context, s *witness.State, _ *ReadInput) (adminapi.ConfigBody, error) {
-	version(ctx, s.ConfigVersion)
+	setVersionETag(ctx, s.ConfigVersion)
 	return adminapi.ConfigBody{Version: s.ConfigVersion, Config: s.Config.Redacted()}, nil
 }
 
+// patchConfig creates or updates the objects in the request body, and keeps all other objects.
 func (a *API) patchConfig(ctx context.Context, in *writeConfigInput) (adminapi.ConfigApplyResponse, error) {
-	return a.change(ctx, &in.ChangeInput, in.declared().MergeInto)
+	return a.changeConfig(ctx, &in.ChangeInput, in.readManifest().MergeInto)
 }
 
+// putConfig replaces the entire configuration with the request body.
 func (a *API) putConfig(ctx context.Context, in *writeConfigInput) (adminapi.ConfigApplyResponse, error) {
-	return a.change(ctx, &in.ChangeInput, in.declared().Validate)
+	return a.changeConfig(ctx, &in.ChangeInput, in.readManifest().Validate)
 }
 
+// deleteConfig removes the named objects from the configuration.
 func (a *API) deleteConfig(ctx context.Context, in *removeConfigInput) (adminapi.ConfigApplyResponse, error) {
-	return a.change(ctx, &in.ChangeInput, func(current *witness.Config, checks manifest.Checks) (*witness.Config, api.ConfigErrors) {
-		return manifest.RemoveObjects(current, in.Name, checks)
-	})
+	return a.changeConfig(ctx, &in.ChangeInput,
+		func(current *witness.Config, checks manifest.Checks) (*witness.Config, api.ConfigErrors) {
+			return manifest.RemoveObjects(current, in.Name, checks)
+		})
 }
 
-func (a *API) validate(ctx context.Context, in *validateInput) (adminapi.ConfigCheckResponse, error) {
-	s := a.b.State()
-	may, limits := a.mayConfigure(ctx, s), manifest.FullLimits
-	if !may {
+// validateConfig checks a configuration without applying it, and returns either its errors, or its
+// changes, disruptions and warnings.
+//
+// Any reader may call it, so callers who may not apply a configuration are restricted. Their files
+// have a lower size limit and are validated one at a time. They cannot make the witness open a
+// file, contact a device or compare a secret.
+func (a *API) validateConfig(ctx context.Context, in *validateInput) (adminapi.ConfigCheckResponse, error) {
+	s := a.backend.State()
+	isAdmin := a.mayConfigure(ctx, s)
+	limits := manifest.FullLimits
+	if !isAdmin {
 		limits = manifest.ReaderLimits
 		if len(in.RawBody) > limits.MaxBytes {
-			return adminapi.ConfigCheckResponse{}, errorf(entry.CodeForbidden, "nothing was checked, because the configuration has %d bytes. "+
-				"Only an admin may validate more than %d bytes at once. Validate the files one by one", len(in.RawBody), limits.MaxBytes)
+			return adminapi.ConfigCheckResponse{}, errorf(entry.CodeForbidden,
+				"nothing was checked, because the configuration has %d bytes. "+
+					"Only an admin may validate more than %d bytes at once. Validate the files one by one",
+				len(in.RawBody), limits.MaxBytes)
 		}
-		a.validating.Lock()
-		defer a.validating.Unlock()
+		a.validateMu.Lock()
+		defer a.validateMu.Unlock()
 	}
-	d := manifest.ReadWithLimits(limits, manifest.Source{Name: in.File, Raw: in.RawBody})
-	out := adminapi.ConfigCheckResponse{Meta: a.meta(s), Errors: api.ConfigErrors{}, Changes: []manifest.Change{}, Losses: []host.Loss{}, Warnings: api.ConfigErrors{}}
-	load, beside := d.MergeInto, s.Config
+	doc := manifest.ReadWithLimits(limits, manifest.Source{Name: in.File, Raw: in.RawBody})
+	out := adminapi.ConfigCheckResponse{
+		Meta:     a.metaOf(s),
+		Errors:   api.ConfigErrors{},
+		Changes:  []manifest.Change{},
+		Losses:   []host.Loss{},
+		Warnings: api.ConfigErrors{},
+	}
+	load, base := doc.MergeInto, s.Config
 	if in.Replace {
-		load, beside = d.Validate, &witness.Config{}
+		load, base = doc.Validate, &witness.Config{}
 	}
-	checks := a.checks(s)
-	if !may {
+	checks := a.configChecks(s)
+	if !isAdmin {
 		checks = withoutFiles(checks)
 	}
-	cfg, faults := load(s.Config, checks)
+	cfg, errs := load(s.Config, checks)
 	if cfg == nil {
-		out.Errors = append(out.Errors, faults...)
+		out.Errors = append(out.Errors, errs...)
 		return out, nil
 	}
-	// Unsealed, every secret looks like another one: a reader must not find out
-	// by this way which one is right. Nor must they make a witness talk to what they name.
-	open := cfg
-	if may {
-		if sealed, err := a.seal(ctx, cfg); err == nil {
+	// Seal the secrets only for an admin. An unsealed secret always differs from the stored one, so
+	// a reader cannot use the list of changes to guess a password. Likewise, only an admin may make
+	// the witness contact the addresses in the file.
+	unsealed := cfg
+	if isAdmin {
+		if sealed, err := a.sealSecrets(ctx, cfg); err == nil {
 			cfg = sealed
 		}
 	}
@@ -110,17 +133,17 @@ func (a *API) validate(ctx context.Context, in *validateInput) (adminapi.ConfigC
 		out.Errors = append(out.Errors, api.ConfigError{File: in.File, Message: refused.Error()})
 		return out, nil
 	}
-	var doubts api.ConfigErrors
-	if in.Devices && may && a.opts.TestFenceDevices != nil {
-		out.Errors, doubts = a.askDevices(ctx, d, open, beside)
+	var testWarnings api.ConfigErrors
+	if in.Devices && isAdmin && a.opts.TestFenceDevices != nil {
+		out.Errors, testWarnings = a.testFenceDevices(ctx, doc, unsealed, base)
 	}
-	if in.Receivers && may && a.opts.Receivers != nil {
-		faults, more := a.askReceivers(ctx, d, open, beside)
-		out.Errors, doubts = append(out.Errors, faults...), append(doubts, more...)
+	if in.Receivers && isAdmin && a.opts.Receivers != nil {
+		errs, more := a.probeReceivers(ctx, doc, unsealed, base)
+		out.Errors, testWarnings = append(out.Errors, errs...), append(testWarnings, more...)
 	}
-	if in.Devices && may && a.opts.Checker != nil {
-		faults, more := a.tryChecks(ctx, d, open, beside)
-		out.Errors, doubts = append(out.Errors, faults...), append(doubts, more...)
+	if in.Devices && isAdmin && a.opts.Checker != nil {
+		errs, more := a.testHealthChecks(ctx, doc, unsealed, base)
+		out.Errors, testWarnings = append(out.Errors, errs...), append(testWarnings, more...)
 	}
 	if len(out.Errors) > 0 {
 		return out, nil
@@ -128,18 +151,22 @@ func (a *API) validate(ctx context.Context, in *validateInput) (adminapi.ConfigC
 	out.Valid = true
 	out.Changes = append(out.Changes, manifest.Diff(s.Config, cfg)...)
 	out.Losses = append(out.Losses, s.ConfigLosses(cfg)...)
-	find := []func(*witness.Config) []host.ValidationError{(*witness.Config).Warnings, func(c *witness.Config) []host.ValidationError { return s.UnsatisfiableApprovals(c) }}
-	if a.opts.ZoneWarnings != nil {
-		find = append(find, a.opts.ZoneWarnings)
+	warningSources := []func(*witness.Config) []host.ValidationError{
+		(*witness.Config).Warnings,
+		func(c *witness.Config) []host.ValidationError { return s.UnsatisfiableApprovals(c) },
 	}
-	out.Warnings = append(d.Warnings(beside, find...), doubts...)
+	if a.opts.ZoneWarnings != nil {
+		warningSources = append(warningSources, a.opts.ZoneWarnings)
+	}
+	out.Warnings = append(doc.Warnings(base, warningSources...), testWarnings...)
 	return out, nil
 }
 
 // mayConfigure reports whether the caller may apply a configuration. Only such a caller may make
 // the witness open a file or contact an address that the request names.
 func (a *API) mayConfigure(ctx context.Context, s *witness.State) bool {
-	return s.Authorize(callerOf(ctx).who, access.PermissionConfigure, access.Target{}).Allowed && !a.tooEarly(ctx, s)
+	decision := s.Authorize(callerOf(ctx).identity, access.PermissionConfigure, access.Target{})
+	return decision.Allowed && !a.wasAdmittedTooEarly(ctx, s)
 }
 
 // withoutFiles returns checks that skip the settings that name a file on the witness.
@@ -154,33 +181,41 @@ func withoutFiles(checks manifest.Checks) manifest.Checks {
 	return checks
 }
 
-// askDevices looks at the fence devices that are declared as they really are. What a device itself refuses, or is, is a
-// fault; that it does not answer here and now is a warning, and so is all that deserves attention.
-func (a *API) askDevices(ctx context.Context, d *manifest.Manifest, cfg, beside *witness.Config) (faults, warnings api.ConfigErrors) {
-	names := make([]string, 0, len(d.Config.Devices))
-	for i := range d.Config.Devices {
-		names = append(names, d.Config.Devices[i].Name)
+// testFenceDevices contacts the fence devices that the manifest defines. cfg is the configuration
+// that results from applying the manifest to base.
+//
+// A definitive failure, such as a refusal by the device itself, is an error. A device that does not
+// respond to this witness at the moment is only a warning, as is anything else that deserves
+// attention.
+func (a *API) testFenceDevices(
+	ctx context.Context, doc *manifest.Manifest, cfg, base *witness.Config,
+) (errs, warnings api.ConfigErrors) {
+	names := make([]string, 0, len(doc.Config.Devices))
+	for i := range doc.Config.Devices {
+		names = append(names, doc.Config.Devices[i].Name)
 	}
 	found := a.opts.TestFenceDevices(ctx, cfg, names)
-	node := a.b.NodeInfo().Name
-	tell := func(texts func(api.DeviceTest) []string) api.ConfigErrors {
-		return d.Warnings(beside, func(view *witness.Config) (out []host.ValidationError) {
+	node := a.backend.NodeInfo().Name
+	// locate attaches the selected messages to each device's position in the manifest.
+	locate := func(texts func(api.DeviceTest) []string) api.ConfigErrors {
+		return doc.Warnings(base, func(view *witness.Config) (out []host.ValidationError) {
 			for i := range view.Devices {
 				name := view.Devices[i].Name
 				for _, text := range texts(found[name]) {
-					out = append(out, host.ValidationError{Path: fmt.Sprintf("devices[%d].settings", i), Msg: fmt.Sprintf("device %q: %s", name, strings.TrimPrefix(text, "permanent error: "))})
+					msg := fmt.Sprintf("device %q: %s", name, strings.TrimPrefix(text, "permanent error: "))
+					out = append(out, host.ValidationError{Path: fmt.Sprintf("devices[%d].settings", i), Msg: msg})
 				}
 			}
 			return out
 		})
 	}
-	faults = tell(func(t api.DeviceTest) []string {
+	errs = locate(func(t api.DeviceTest) []string {
 		if t.Definitive {
 			return t.Errors
 		}
 		return nil
 	})
-	warnings = tell(func(t api.DeviceTest) []string {
+	warnings = locate(func(t api.DeviceTest) []string {
 		texts := t.Warnings
 		if !t.Definitive {
 			for _, text := range t.Errors {
@@ -189,5 +224,5 @@ func (a *API) askDevices(ctx context.Context, d *manifest.Manifest, cfg, beside 
 		}
 		return texts
 	})
-	return faults, warnings
+	return errs, warnings
 }

@@ -19,88 +19,122 @@ import (
 	"github.com/quorate/quorate/witness/manifest"
 )
 
-// changeTries is how often a change is made anew because somebody else was faster: of several at once
-// one gets through each time.
-const changeTries = 50
+// maxConfigChangeAttempts is how often a change is attempted when concurrent changes conflict with
+// it. In each round, one of the competing changes succeeds.
+const maxConfigChangeAttempts = 50
 
-// editor returns what a configuration becomes, or nil and why not.
-type editor func(current *witness.Config, checks manifest.Checks) (*witness.Config, api.ConfigErrors)
+// configEditor derives a new configuration from the current one. It returns nil and the errors if
+// the result is invalid.
+type configEditor func(current *witness.Config, checks manifest.Checks) (*witness.Config, api.ConfigErrors)
 
-// change makes another configuration of the one that holds. What was merged with it, and compared to
-// it, is the base of the entry; if another one holds by then the change is made to that.
-func (a *API) change(ctx context.Context, in *ChangeInput, edit editor) (adminapi.ConfigApplyResponse, error) {
-	var meant *[]host.Loss
+// changeConfig applies edit to the current configuration and commits the result. The command names
+// the version on which it is based, so it cannot overwrite a concurrent change. After such a
+// conflict, edit is applied again to the newer configuration, unless the client has named a base
+// version.
+func (a *API) changeConfig(
+	ctx context.Context, in *ChangeInput, edit configEditor,
+) (adminapi.ConfigApplyResponse, error) {
+	var reviewedLosses *[]host.Loss
 	for try := 1; ; try++ {
-		out, err := a.changeOnce(ctx, in, &meant, edit)
-		if entry.ErrorCode(err) != entry.CodeConflict || in.BaseVersion != 0 || try == changeTries {
+		out, err := a.tryChangeConfig(ctx, in, &reviewedLosses, edit)
+		if entry.ErrorCode(err) != entry.CodeConflict || in.BaseVersion != 0 || try == maxConfigChangeAttempts {
 			return out, err
 		}
-		if _, err := a.read(ctx, true); err != nil { // the state with the change of the other one
+		// Wait for a state that includes the competing change.
+		if _, err := a.readState(ctx, true); err != nil {
 			return out, err
 		}
 	}
 }
 
-// changeOnce makes a change of the configuration that holds now. Names that were given confirm what is
-// lost at the first try, or at the version in Base, and not what somebody else has added since.
-func (a *API) changeOnce(ctx context.Context, in *ChangeInput, meant **[]host.Loss, edit editor) (adminapi.ConfigApplyResponse, error) {
-	s := a.b.State()
-	if err := in.check(s.ConfigVersion, true); err != nil { // also at the next try, if somebody else was faster
+// tryChangeConfig makes one attempt to change the current configuration.
+//
+// A loss is a disruption of a running service, which the client must confirm by name. The names
+// confirm only the losses of the first attempt, or those at the client's base version. They must
+// not confirm a loss that a concurrent change has added. The first attempt therefore stores its
+// losses in *reviewedLosses, and later attempts compare theirs with them.
+func (a *API) tryChangeConfig(
+	ctx context.Context, in *ChangeInput, reviewedLosses **[]host.Loss, edit configEditor,
+) (adminapi.ConfigApplyResponse, error) {
+	s := a.backend.State()
+	// If-Match is checked on every attempt, because a concurrent change invalidates it.
+	if err := in.checkVersion(s.ConfigVersion, true); err != nil {
 		return adminapi.ConfigApplyResponse{}, err
 	}
-	cfg, faults := edit(s.Config, a.checks(s))
+	cfg, errs := edit(s.Config, a.configChecks(s))
 	if cfg == nil {
-		return adminapi.ConfigApplyResponse{}, &Error{Meta: a.meta(s), Code: entry.CodeInvalid, Message: "the configuration is invalid and was not applied:\n" + faults.Error(), Errors: faults}
+		return adminapi.ConfigApplyResponse{}, &Error{
+			Meta:    a.metaOf(s),
+			Code:    entry.CodeInvalid,
+			Message: "the configuration is invalid and was not applied:\n" + errs.Error(),
+			Errors:  errs,
+		}
 	}
 	stale := in.BaseVersion != 0 && in.BaseVersion != s.ConfigVersion
 	if stale && len(in.Confirm) == 0 {
-		return adminapi.ConfigApplyResponse{}, errorf(entry.CodeConflict, "nothing was applied, because the configuration has changed in the meantime. "+
-			"It is now at version %d and your change is based on %d. "+
-			"Review the change with `witnessctl apply --dry-run` and apply it again", s.ConfigVersion, in.BaseVersion)
+		return adminapi.ConfigApplyResponse{}, errorf(entry.CodeConflict,
+			"nothing was applied, because the configuration has changed in the meantime. "+
+				"It is now at version %d and your change is based on %d. "+
+				"Review the change with `witnessctl apply --dry-run` and apply it again",
+			s.ConfigVersion, in.BaseVersion)
 	}
-	cfg, err := a.seal(ctx, cfg)
+	cfg, err := a.sealSecrets(ctx, cfg)
 	if err != nil {
 		return adminapi.ConfigApplyResponse{}, err
 	}
-	out := adminapi.ConfigApplyResponse{Meta: a.meta(s), Version: s.ConfigVersion, Changes: list(manifest.Diff(s.Config, cfg))}
+	out := adminapi.ConfigApplyResponse{
+		Meta:    a.metaOf(s),
+		Version: s.ConfigVersion,
+		Changes: cloneNonNil(manifest.Diff(s.Config, cfg)),
+	}
 	if len(out.Changes) > 0 {
 		if refused := witness.PreviewConfigure(s, cfg); refused != nil {
 			return adminapi.ConfigApplyResponse{}, refused
 		}
 	}
-	out.Losses = list(s.ConfigLosses(cfg))
+	out.Losses = cloneNonNil(s.ConfigLosses(cfg))
 	if in.DryRun || len(out.Changes) == 0 && s.ConfigVersion != 0 {
 		return out, nil
 	}
-	if *meant == nil {
-		*meant = &out.Losses
+	if *reviewedLosses == nil {
+		*reviewedLosses = &out.Losses
 	}
-	if stale || !sameLosses(**meant, out.Losses) {
-		return adminapi.ConfigApplyResponse{}, unconfirmed(&out, "nothing was applied, because the configuration has changed since you reviewed the change. Affected services", nil)
+	if stale || !sameLosses(**reviewedLosses, out.Losses) {
+		return adminapi.ConfigApplyResponse{}, unconfirmedLossesError(&out,
+			"nothing was applied, because the configuration has changed since you reviewed the change. "+
+				"Affected services", nil)
 	}
 	if names := host.UnconfirmedLosses(out.Losses, in.Confirm); len(names) > 0 && !out.ReadOnly {
-		return adminapi.ConfigApplyResponse{}, unconfirmed(&out, "nothing was applied, because the change disrupts running services. Services that you must confirm by name", names)
+		return adminapi.ConfigApplyResponse{}, unconfirmedLossesError(&out,
+			"nothing was applied, because the change disrupts running services. Services that you must confirm by name",
+			names)
 	}
-	cmd := witness.Configure{Config: *cfg, BaseVersion: s.ConfigVersion, By: sign(ctx, in.By, "").by}
+	cmd := witness.Configure{Config: *cfg, BaseVersion: s.ConfigVersion, By: resolveAuthor(ctx, in.By, "").by}
 	if len(out.Losses) > 0 {
 		cmd.ConfirmedLosses = in.Confirm
 	}
-	made, err := a.commit(ctx, s, cmd)
+	newVersion, err := a.commitConfig(ctx, s, cmd)
 	if err != nil {
 		return adminapi.ConfigApplyResponse{}, err
 	}
-	out.Meta, out.Applied, out.Version = a.meta(a.b.State()), true, made
+	out.Meta = a.metaOf(a.backend.State())
+	out.Applied = true
+	out.Version = newVersion
 	return out, nil
 }
 
-// sameLosses says whether two plans take the same from the same.
+// sameLosses reports whether two lists have the same disruptions of the same objects. It ignores
+// their descriptions.
 func sameLosses(a, b []host.Loss) bool {
-	return slices.EqualFunc(a, b, func(x, y host.Loss) bool { return x.Kind == y.Kind && x.Name == y.Name && x.What == y.What })
+	return slices.EqualFunc(a, b, func(x, y host.Loss) bool {
+		return x.Kind == y.Kind && x.Name == y.Name && x.What == y.What
+	})
 }
 
-// unconfirmed refuses a configuration, says what it would take from whom now, and how just that is
-// confirmed. Without names it means all of them.
-func unconfirmed(plan *adminapi.ConfigApplyResponse, why string, names []string) error {
+// unconfirmedLossesError returns the refusal of a disruptive change. The message lists the current
+// losses, and the flags that confirm exactly those. names are the objects that lack a confirmation.
+// If names is empty, all affected objects are listed.
+func unconfirmedLossesError(plan *adminapi.ConfigApplyResponse, why string, names []string) error {
 	if len(names) == 0 {
 		names = host.UnconfirmedLosses(plan.Losses, nil)
 	}
@@ -110,31 +144,45 @@ func unconfirmed(plan *adminapi.ConfigApplyResponse, why string, names []string)
 	}
 	if len(names) > 0 {
 		text = append(text, fmt.Sprintf("Review the change with `witnessctl apply --dry-run`. "+
-			"To confirm it, add --yes %s --base-version %d (in the API, the parameters `confirm` and `base`)", strings.Join(names, ","), plan.Version))
+			"To confirm it, add --yes %s --base-version %d (in the API, the parameters `confirm` and `base`)",
+			strings.Join(names, ","), plan.Version))
 	}
 	for i := range text {
 		text[i] = escape.Line(text[i])
 	}
-	return &Error{Meta: plan.Meta, Code: entry.CodeRefused, Rule: api.RuleConfigConfirm, Message: strings.Join(text, "\n"), Losses: plan.Losses}
+	return &Error{
+		Meta:    plan.Meta,
+		Code:    entry.CodeRefused,
+		Rule:    api.RuleConfigConfirm,
+		Message: strings.Join(text, "\n"),
+		Losses:  plan.Losses,
+	}
 }
 
 const (
-	outcomePause = 200 * time.Millisecond
-	outcomeAlone = 10 * time.Second // without a quorum: longer than an election takes
+	proposeRetryInterval  = 200 * time.Millisecond
+	maxRetryWithoutQuorum = 10 * time.Second // This is longer than a Raft election takes.
 )
 
-// commit brings a change of the configuration of s into the log, and returns its version.
-func (a *API) commit(ctx context.Context, s *witness.State, c witness.Configure) (uint64, error) {
+// commitConfig writes a change to the configuration of s to the Raft log, and returns the new
+// version. A large change takes several entries, and only the last one puts it into effect. A
+// failure before the last entry therefore means that nothing was applied. A witness that has no
+// quorum at the start does not retry.
+func (a *API) commitConfig(ctx context.Context, s *witness.State, c witness.Configure) (uint64, error) {
 	var res witness.Result
 	var err error
 	entries := s.ConfigCommands(c, rand.Text())
-	patient := a.b.NodeInfo().HasQuorum
+	hasQuorum := a.backend.NodeInfo().HasQuorum
 	for i, cmd := range entries {
-		if !patient {
+		if hasQuorum {
+			res, err = a.proposeWithRetry(ctx, cmd)
+			if isUnanswered(err) && i < len(entries)-1 {
+				err = errorf(entry.CodeNoQuorum,
+					"nothing was applied, because the witnesses lost their quorum during the change. "+
+						"Apply the configuration again when the quorum is back")
+			}
+		} else {
 			res, err = a.propose(ctx, cmd)
-		} else if res, err = a.insist(ctx, cmd); unanswered(err) && i < len(entries)-1 {
-			err = errorf(entry.CodeNoQuorum, "nothing was applied, because the witnesses lost their quorum during the change. "+
-				"Apply the configuration again when the quorum is back")
 		}
 		if err != nil {
 			return 0, err
@@ -143,30 +191,35 @@ func (a *API) commit(ctx context.Context, s *witness.State, c witness.Configure)
 	return res.ID, nil
 }
 
-// insist proposes a command that counts once until the log has answered. A slow log, or another
-// leader, is no reason to leave somebody in doubt; only a majority that stays away is.
-func (a *API) insist(ctx context.Context, cmd entry.Command) (witness.Result, error) {
+// proposeWithRetry proposes an idempotent command until its result is known. A slow Raft log or a
+// change of leader should not leave the client in doubt. It gives up only after
+// api.ConfigOutcomeTimeout, or when the quorum has been lost for maxRetryWithoutQuorum.
+func (a *API) proposeWithRetry(ctx context.Context, cmd entry.Command) (witness.Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, api.ConfigOutcomeTimeout)
 	defer cancel()
 	for {
 		res, err := a.propose(ctx, cmd)
-		if !unanswered(err) {
+		if !isUnanswered(err) {
 			return res, err
 		}
-		if res.Index != 0 && res.Err == nil { // the leader has applied it, and this witness lags
+		// The leader has applied the command, and only this witness lags behind.
+		if res.Index != 0 && res.Err == nil {
 			return res, nil
 		}
 		select {
-		case <-time.After(outcomePause):
+		case <-time.After(proposeRetryInterval):
 		case <-ctx.Done():
 		}
-		if n := a.b.NodeInfo(); ctx.Err() != nil || n.TimeWithoutQuorum() > outcomeAlone {
-			return res, errorf(entry.CodeNoQuorum, "the configuration may or may not have been applied, because no quorum responded in time. "+
-				"It is safe to apply it again when the quorum is back")
+		if n := a.backend.NodeInfo(); ctx.Err() != nil || n.TimeWithoutQuorum() > maxRetryWithoutQuorum {
+			return res, errorf(entry.CodeNoQuorum,
+				"the configuration may or may not have been applied, because no quorum responded in time. "+
+					"It is safe to apply it again when the quorum is back")
 		}
 	}
 }
 
-func unanswered(err error) bool {
+// isUnanswered reports whether a proposal ended without a result, because of a lost quorum or a
+// timeout.
+func isUnanswered(err error) bool {
 	return err != nil && (entry.ErrorCode(err) == entry.CodeNoQuorum || errors.Is(err, context.DeadlineExceeded))
 }

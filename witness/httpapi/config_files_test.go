@@ -14,16 +14,19 @@ import (
 
 // The error about a missing file shows whether the witness tried to open it.
 func TestOnlyAnAdminMakesValidateOpenAFile(t *testing.T) {
-	d, door := guarded(t)
+	d, authenticator := newSecuredDemo(t)
 	fencer := &fence.Fencer{Drivers: drivers.All("w1", nil)}
-	d.serve(httpapi.Options{Authenticator: door, ConfigChecks: drivers.ManifestChecks(fencer.CheckSettings)})
+	d.rebuildAPI(httpapi.Options{
+		Authenticator: authenticator,
+		ConfigChecks:  drivers.ManifestChecks(fencer.CheckSettings),
+	})
 	missing := filepath.Join(t.TempDir(), "missing.pem")
 	for _, kind := range []string{"devices/redfish", "devices/redfish-outlet", "devices/relay", "endpoints/webhook"} {
 		list, driver, _ := strings.Cut(kind, "/")
 		config := fmt.Sprintf("%s: [{name: x, driver: %s, settings: {url: 'https://192.0.2.1', ca_file: %q}}]",
 			list, driver, missing)
 		for _, who := range readers {
-			body := d.expect(200, "POST", "/v1/config/validate?devices=true&receivers=true", config, "Who", who)
+			body := d.expectStatus(200, "POST", "/v1/config/validate?devices=true&receivers=true", config, "Who", who)
 			if opened := strings.Contains(body, "no such file"); opened != (who == "admin") {
 				t.Errorf("%s as %s: %s", kind, who, body)
 			}
@@ -32,9 +35,9 @@ func TestOnlyAnAdminMakesValidateOpenAFile(t *testing.T) {
 }
 
 func TestOnlyAnAdminMayValidateALargeConfiguration(t *testing.T) {
-	d, door := guarded(t)
-	d.serve(httpapi.Options{Authenticator: door})
+	d, authenticator := newSecuredDemo(t)
+	d.rebuildAPI(httpapi.Options{Authenticator: authenticator})
 	large := "sites: []\n" + strings.Repeat("# a comment\n", manifest.ReaderLimits.MaxBytes/10)
-	d.expect(403, "POST", "/v1/config/validate", large, "Who", "viewer")
-	d.expect(200, "POST", "/v1/config/validate", large, "Who", "admin")
+	d.expectStatus(403, "POST", "/v1/config/validate", large, "Who", "viewer")
+	d.expectStatus(200, "POST", "/v1/config/validate", large, "Who", "admin")
 }

@@ -8,12 +8,12 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// SecretSealer seals the secrets of devices before they get into the log.
+// SecretSealer encrypts the secrets in a configuration before they are written to the Raft log.
 type SecretSealer interface {
-	// Seal returns a copy of a configuration without any secret in clear; it
-	// returns a no-quorum error while this witness has no key.
+	// Seal returns a copy of a configuration without any plaintext secret. It returns a no-quorum
+	// error while this witness has no data key.
 	Seal(ctx context.Context, cfg *witness.Config) (*witness.Config, error)
-	// Rotate makes a new data key and returns its version.
+	// Rotate creates a new data key and returns its version.
 	Rotate(ctx context.Context, by string) (version uint64, err error)
 }
 
@@ -24,17 +24,20 @@ type rotateInput struct {
 	}
 }
 
+// rotateSecrets creates a new data key for the stored secrets, and returns their encryption status.
 func (a *API) rotateSecrets(ctx context.Context, in *rotateInput) (api.SecretsBody, error) {
-	ctx, cancel := context.WithTimeout(ctx, proposeTime)
+	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
-	if _, err := a.opts.Secrets.Rotate(ctx, sign(ctx, in.Body.By, in.Body.Reason).by); err != nil {
+	if _, err := a.opts.Secrets.Rotate(ctx, resolveAuthor(ctx, in.Body.By, in.Body.Reason).by); err != nil {
 		return api.SecretsBody{}, err
 	}
-	return a.secrets(ctx, a.b.State(), nil)
+	return a.getSecretsStatus(ctx, a.backend.State(), nil)
 }
 
-func (a *API) secrets(_ context.Context, s *witness.State, _ *ReadInput) (api.SecretsBody, error) {
-	out := api.SecretsBody{Meta: a.meta(s), Version: s.DataKeyVersion(), Witnesses: []string{}}
+// getSecretsStatus lists the witnesses that have the newest data key. It also counts the secret
+// settings that are unencrypted, encrypted with that key, or encrypted with an older key.
+func (a *API) getSecretsStatus(_ context.Context, s *witness.State, _ *ReadInput) (api.SecretsBody, error) {
+	out := api.SecretsBody{Meta: a.metaOf(s), Version: s.DataKeyVersion(), Witnesses: []string{}}
 	if keys := s.DataKeys(); len(keys) > 0 {
 		for _, b := range keys[len(keys)-1].Wrapped {
 			out.Witnesses = append(out.Witnesses, b.Node)
@@ -56,8 +59,9 @@ func (a *API) secrets(_ context.Context, s *witness.State, _ *ReadInput) (api.Se
 	return out, nil
 }
 
-// seal returns a configuration as it may be put into the log.
-func (a *API) seal(ctx context.Context, cfg *witness.Config) (*witness.Config, error) {
+// sealSecrets returns cfg with its secrets encrypted for the Raft log. Without a SecretSealer, it
+// returns cfg unchanged.
+func (a *API) sealSecrets(ctx context.Context, cfg *witness.Config) (*witness.Config, error) {
 	if a.opts.Secrets == nil {
 		return cfg, nil
 	}

@@ -24,14 +24,14 @@ import (
 	"github.com/quorate/quorate/witness/zone/view"
 )
 
-// Several people declare things at once, and each finds theirs.
+// Concurrent changes of the configuration do not overwrite each other.
 func TestNobodyLosesTheChangeOfAnother(t *testing.T) {
 	d := newDemo(t)
 	const people = 20
 	var all sync.WaitGroup
 	for i := range people {
 		all.Go(func() {
-			d.expect(http.StatusOK, "PATCH", "/v1/config?by=anna", fmt.Sprintf("sites: [{name: s%d}]", i))
+			d.expectStatus(http.StatusOK, "PATCH", "/v1/config?by=anna", fmt.Sprintf("sites: [{name: s%d}]", i))
 		})
 	}
 	all.Wait()
@@ -40,71 +40,76 @@ func TestNobodyLosesTheChangeOfAnother(t *testing.T) {
 	}
 }
 
-// What an old client sends as the whole configuration takes nothing away that runs, and a word for
-// something else does not count.
-func TestWholeConfigurationNeedsTheWord(t *testing.T) {
+// Replacing the entire configuration, as an old client does, removes no running cluster unless that
+// cluster is confirmed by name.
+func TestReplacingConfigurationNeedsConfirmation(t *testing.T) {
 	d := newDemo(t)
 	before := d.mem.State().ConfigVersion
 	for _, query := range []string{"", "?confirm=other"} {
-		if got := want[httpapi.Error](d, 422, "PUT", "/v1/config"+query, "sites: [{name: x}]"); got.Rule != "config.confirm" || len(got.Losses) == 0 || got.Losses[0].Name != "demo" {
+		got := expectJSON[httpapi.Error](d, 422, "PUT", "/v1/config"+query, "sites: [{name: x}]")
+		if got.Rule != "config.confirm" || len(got.Losses) == 0 || got.Losses[0].Name != "demo" {
 			t.Errorf("%+v", got)
 		}
 	}
-	if got := want[adminapi.ConfigApplyResponse](d, 200, "PUT", "/v1/config?dry_run=1", "sites: [{name: x}]"); got.Applied || len(got.Losses) == 0 || got.Changes[0].Effect == "" {
+	got := expectJSON[adminapi.ConfigApplyResponse](d, 200, "PUT", "/v1/config?dry_run=1", "sites: [{name: x}]")
+	if got.Applied || len(got.Losses) == 0 || got.Changes[0].Effect == "" {
 		t.Errorf("%+v", got)
 	}
 	if now := d.mem.State().ConfigVersion; now != before {
 		t.Errorf("configuration %d, was %d", now, before)
 	}
-	if got := want[adminapi.ConfigApplyResponse](d, 200, "PUT", "/v1/config?confirm=demo", "sites: [{name: x}]"); !got.Applied || d.mem.State().Cluster("demo") != nil {
+	got = expectJSON[adminapi.ConfigApplyResponse](d, 200, "PUT", "/v1/config?confirm=demo", "sites: [{name: x}]")
+	if !got.Applied || d.mem.State().Cluster("demo") != nil {
 		t.Errorf("%+v", got)
 	}
 }
 
-// faster is somebody else who changes the configuration just before others do.
-type faster struct {
+// racingBackend calls beforePropose once, just before the next proposal, to simulate a concurrent
+// change.
+type racingBackend struct {
 	*memapi.Backend
-	first func()
+	beforePropose func()
 }
 
-func (f *faster) Propose(ctx context.Context, c entry.Command) (witness.Result, error) {
-	if first := f.first; first != nil {
-		f.first = nil
+func (f *racingBackend) Propose(ctx context.Context, c entry.Command) (witness.Result, error) {
+	if first := f.beforePropose; first != nil {
+		f.beforePropose = nil
 		first()
 	}
 	return f.Backend.Propose(ctx, c)
 }
 
-// A name confirms what was to be lost when it was said. What somebody else has changed since, in the
-// same moment or after the plan was shown, is refused with the plan as it is now.
-func TestTheWordIsForThePlanThatWasShown(t *testing.T) {
+// A confirmation covers only the losses that the client has reviewed. If another user changes the
+// configuration concurrently or after the review, the request is refused with the current losses.
+func TestConfirmationCoversOnlyReviewedLosses(t *testing.T) {
 	d := newDemo(t)
-	f := &faster{Backend: d.mem}
-	d.serve(httpapi.Options{Backend: f})
+	f := &racingBackend{Backend: d.mem}
+	d.rebuildAPI(httpapi.Options{Backend: f})
 	put := func(status int, query string, args ...any) string {
 		t.Helper()
-		return d.expect(status, "PUT", "/v1/config?"+fmt.Sprintf(query, args...), "sites: [{name: x}]")
+		return d.expectStatus(status, "PUT", "/v1/config?"+fmt.Sprintf(query, args...), "sites: [{name: x}]")
 	}
 	shown := d.mem.State().ConfigVersion
-	f.first = func() { // the names of the cluster end: it has less to lose
+	f.beforePropose = func() { // Bob removes the DNS names of the cluster, which changes what it can lose.
 		cfg := *d.mem.State().Config
 		cfg.Clusters = append([]cluster.ClusterSpec(nil), cfg.Clusters...)
 		for i := range cfg.Clusters {
 			cfg.Clusters[i].Zone = ""
 		}
-		d.apply(witness.Configure{Config: cfg, By: "bob", ConfirmedLosses: []string{"demo", "db.example.org"}})
+		d.mustApply(witness.Configure{Config: cfg, By: "bob", ConfirmedLosses: []string{"demo", "db.example.org"}})
 	}
 
-	has(t, put(422, "confirm=demo"), "has changed since") // bob was faster
+	assertContains(t, put(422, "confirm=demo"), "has changed since") // Bob's change came first.
 	now := d.mem.State().ConfigVersion
-	has(t, put(422, "confirm=demo&base=%d", shown), fmt.Sprintf("--yes demo --base-version %d", now))
+	assertContains(t, put(422, "confirm=demo&base=%d", shown), fmt.Sprintf("--yes demo --base-version %d", now))
 	if got := put(200, "confirm=demo&base=%d", now); d.mem.State().Cluster("demo") != nil {
 		t.Errorf("the plan of now: %s", got)
 	}
 }
 
-// many declares n clusters, each on two hosts with a fence device, in a document each.
-func many(n int) string {
+// manyClustersYAML returns n YAML documents. Each defines a cluster on two hosts that have fence
+// devices.
+func manyClustersYAML(n int) string {
 	var b strings.Builder
 	for i := range n {
 		fmt.Fprintf(&b, `---
@@ -116,7 +121,8 @@ clusters: [{name: c%[1]d, kind: patroni, members: [{name: a, host: a%[1]d}, {nam
 	return b.String()
 }
 
-func answered(t testing.TB, api *httpapi.API, status int, method, path, body string) string {
+// requireResponse sends a request, requires a status, and returns the response body.
+func requireResponse(t testing.TB, api *httpapi.API, status int, method, path, body string) string {
 	t.Helper()
 	w := httptest.NewRecorder()
 	if api.ServeHTTP(w, httptest.NewRequest(method, path, strings.NewReader(body))); w.Code != status {
@@ -125,19 +131,20 @@ func answered(t testing.TB, api *httpapi.API, status int, method, path, body str
 	return w.Body.String()
 }
 
-func emptyMemory() *memapi.Backend {
+func newEmptyBackend() *memapi.Backend {
 	m := memapi.New(httpapi.NodeInfo{Name: "w1", HasQuorum: true})
 	_, _ = m.Propose(context.Background(), entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel})
 	return m
 }
 
-// lossy loses each command once, and then its answer once.
-type lossy struct {
+// lossyBackend repeats a cycle of three proposals: it drops the command, then drops the result, and
+// then succeeds.
+type lossyBackend struct {
 	*memapi.Backend
 	calls int
 }
 
-func (l *lossy) Propose(ctx context.Context, c entry.Command) (witness.Result, error) {
+func (l *lossyBackend) Propose(ctx context.Context, c entry.Command) (witness.Result, error) {
 	switch l.calls++; l.calls % 3 {
 	case 0:
 		return l.Backend.Propose(ctx, c)
@@ -147,52 +154,73 @@ func (l *lossy) Propose(ctx context.Context, c entry.Command) (witness.Result, e
 	return witness.Result{}, entry.ErrNoQuorum
 }
 
+// A configuration change is retried until its outcome is known. If that fails, the error says
+// whether it may have been applied.
 func TestTheAnswerKnowsTheOutcome(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := &lossy{Backend: emptyMemory()}
-		got := answered(t, httpapi.New(httpapi.Options{Backend: l}), 200, "PUT", "/v1/config", many(1000))
+		l := &lossyBackend{Backend: newEmptyBackend()}
+		got := requireResponse(t, httpapi.New(httpapi.Options{Backend: l}), 200, "PUT", "/v1/config",
+			manyClustersYAML(1000))
 		s := l.State()
-		if !strings.Contains(got, fmt.Sprintf(`"applied":true,"version":%d,`, s.Index-1)) || s.ConfigVersion != s.Index-1 || len(s.Config.Clusters) != 1000 {
+		reportsVersion := strings.Contains(got, fmt.Sprintf(`"applied":true,"version":%d,`, s.Index-1))
+		if !reportsVersion || s.ConfigVersion != s.Index-1 || len(s.Config.Clusters) != 1000 {
 			t.Errorf("version %d at entry %d: %.200s", s.ConfigVersion, s.Index, got)
 		}
 		for n, want := range map[int]string{1: "may or may not have been applied", 1000: "nothing was applied"} {
-			api := httpapi.New(httpapi.Options{Backend: lostBackend{emptyMemory()}})
-			if got := answered(t, api, 503, "PUT", "/v1/config", many(n)); !strings.Contains(got, want) {
+			api := httpapi.New(httpapi.Options{Backend: timeoutBackend{newEmptyBackend()}})
+			if got := requireResponse(t, api, 503, "PUT", "/v1/config", manyClustersYAML(n)); !strings.Contains(got,
+				want) {
 				t.Errorf("%d clusters without a majority: %s", n, got)
 			}
 		}
 	})
 }
 
+// BenchmarkTenThousand measures changes and reads with 10,000 clusters.
 func BenchmarkTenThousand(b *testing.B) {
-	api, all := httpapi.New(httpapi.Options{Backend: emptyMemory()}), many(10000)
-	answered(b, api, 200, "PUT", "/v1/config", all)
-	for _, c := range [][3]string{{"PUT", "config", all}, {"PATCH", "config"}, {"POST", "config/validate", all}, {"GET", "status"}, {"GET", "clusters"}} {
+	api, all := httpapi.New(httpapi.Options{Backend: newEmptyBackend()}), manyClustersYAML(10000)
+	requireResponse(b, api, 200, "PUT", "/v1/config", all)
+	for _, c := range [][3]string{
+		{"PUT", "config", all},
+		{"PATCH", "config"},
+		{"POST", "config/validate", all},
+		{"GET", "status"},
+		{"GET", "clusters"},
+	} {
 		b.Run(c[0]+" "+c[1], func(b *testing.B) {
 			for i := 0; b.Loop(); i++ {
-				answered(b, api, 200, c[0], "/v1/"+c[1], fmt.Sprintf("%ssites: [{name: %s%d}]", c[2], c[0], i))
+				requireResponse(b, api, 200, c[0], "/v1/"+c[1], fmt.Sprintf("%ssites: [{name: %s%d}]", c[2], c[0], i))
 			}
 		})
 	}
 }
 
-// Faults in records are told together with all others, and a record that leads nowhere is a warning.
+// Errors in DNS records are reported together with all other errors, and a dangling CNAME is a
+// warning.
 func TestRecordsAreChecked(t *testing.T) {
 	d := newDemo(t)
-	d.serve(httpapi.Options{ConfigChecks: manifest.Checks{Zones: view.Validate, Records: view.ValidateRecords}, ZoneWarnings: view.Warnings})
+	d.rebuildAPI(httpapi.Options{
+		ConfigChecks: manifest.Checks{Zones: view.Validate, Records: view.ValidateRecords},
+		ZoneWarnings: view.Warnings,
+	})
 	const zone = "zones:\n- name: db.test\n  ns: [{name: ns, address: 10.0.0.1}]\n  records: |\n    www A 192.0.2.1\n"
-	got := want[httpapi.Error](d, 400, "PUT", "/v1/config?file=my.yaml", "sites: [{nom: a}]\n"+zone+"    mail MX here\n").Errors.Error()
-	has(t, got, `my.yaml:1: unknown key "nom"`, `my.yaml:7: "here" is not valid for the field Pref of this MX record`)
-	good := want[adminapi.ConfigCheckResponse](d, 200, "POST", "/v1/config/validate?file=my.yaml", zone+"    app CNAME primary.pg\n")
-	if !good.Valid || len(good.Warnings) != 1 || !strings.HasPrefix(good.Warnings.Error(), "my.yaml:6: app.db.test. CNAME points to primary.pg.db.test.") {
+	got := expectJSON[httpapi.Error](d, 400, "PUT", "/v1/config?file=my.yaml",
+		"sites: [{nom: a}]\n"+zone+"    mail MX here\n").Errors.Error()
+	assertContains(t, got, `my.yaml:1: unknown key "nom"`,
+		`my.yaml:7: "here" is not valid for the field Pref of this MX record`)
+	good := expectJSON[adminapi.ConfigCheckResponse](d, 200, "POST", "/v1/config/validate?file=my.yaml",
+		zone+"    app CNAME primary.pg\n")
+	const warning = "my.yaml:6: app.db.test. CNAME points to primary.pg.db.test."
+	if !good.Valid || len(good.Warnings) != 1 || !strings.HasPrefix(good.Warnings.Error(), warning) {
 		t.Errorf("%+v", good)
 	}
 }
 
-// sealer seals passwords as the real one does: the present one keeps its form.
-type sealer struct{ httpapi.SecretSealer }
+// fakeSealer has the relevant property of the real sealer: an unchanged password keeps its sealed
+// form.
+type fakeSealer struct{ httpapi.SecretSealer }
 
-func (sealer) Seal(_ context.Context, cfg *witness.Config) (*witness.Config, error) {
+func (fakeSealer) Seal(_ context.Context, cfg *witness.Config) (*witness.Config, error) {
 	out := *cfg
 	out.Devices = append([]host.Device(nil), cfg.Devices...)
 	for i := range out.Devices {
@@ -206,18 +234,20 @@ func (sealer) Seal(_ context.Context, cfg *witness.Config) (*witness.Config, err
 	return &out, nil
 }
 
-// Whoever may read the configuration could try one password after the other on the
-// validation, which says whether anything would change.
+// Validation reports whether anything would change. A reader must not be able to guess a stored
+// password from that.
 func TestValidationIsNoOracle(t *testing.T) {
-	d, door := guarded(t)
-	d.serve(httpapi.Options{Authenticator: door, Secrets: sealer{}})
+	d, authenticator := newSecuredDemo(t)
+	d.rebuildAPI(httpapi.Options{Authenticator: authenticator, Secrets: fakeSealer{}})
 	file := func(password string) string {
-		return "devices: [{name: bmc, driver: redfish, settings: {address: 'https://10.0.0.1', password: " + password + "}}]"
+		return "devices: [{name: bmc, driver: redfish, settings: {address: 'https://10.0.0.1', password: " + password +
+			"}}]"
 	}
-	d.expect(http.StatusOK, "PATCH", "/v1/config", file("hunter2"), "Who", "admin")
+	d.expectStatus(http.StatusOK, "PATCH", "/v1/config", file("hunter2"), "Who", "admin")
 	for who, told := range map[string]bool{"admin": true, "viewer": false} {
 		changes := func(password string) int {
-			out := want[adminapi.ConfigCheckResponse](d, http.StatusOK, "POST", "/v1/config/validate", file(password), "Who", who)
+			out := expectJSON[adminapi.ConfigCheckResponse](d, http.StatusOK, "POST", "/v1/config/validate",
+				file(password), "Who", who)
 			if !out.Valid {
 				t.Fatal(out.Errors)
 			}
@@ -235,55 +265,66 @@ func TestConfig(t *testing.T) {
 		Version uint64
 		Config  json.RawMessage
 	}
-	old := call[configBody](d, "/v1/config")
+	old := getJSON[configBody](d, "/v1/config")
 	next := strings.Replace(string(old.Config), `"port":0`, `"port":5433`, 1)
 	next = strings.Replace(next, `"kind":"patroni"`, `"kind":"patroni","fast_failover":"observe"`, 1)
 
-	dry := want[adminapi.ConfigApplyResponse](d, 200, "PUT", "/v1/config?dry_run=1&by=anna", next)
-	if dry.Applied || dry.Version != old.Version || len(dry.Changes) != 1 || dry.Changes[0].String() != "~ cluster demo: fast_failover: (default) → observe" {
+	dry := expectJSON[adminapi.ConfigApplyResponse](d, 200, "PUT", "/v1/config?dry_run=1&by=anna", next)
+	const change = "~ cluster demo: fast_failover: (default) → observe"
+	isUnapplied := !dry.Applied && dry.Version == old.Version
+	if !isUnapplied || len(dry.Changes) != 1 || dry.Changes[0].String() != change {
 		t.Errorf("dry run: %+v", dry)
 	}
 	if d.mem.State().ConfigVersion != old.Version {
 		t.Error("the dry run changed something")
 	}
-	done := want[adminapi.ConfigApplyResponse](d, 200, "PUT", fmt.Sprintf("/v1/config?by=anna&base=%d", old.Version), next)
+	done := expectJSON[adminapi.ConfigApplyResponse](d, 200, "PUT",
+		fmt.Sprintf("/v1/config?by=anna&base=%d", old.Version), next)
 	if !done.Applied || done.Version <= old.Version || d.mem.State().Config.Cluster("demo").FastFailover != "observe" {
 		t.Errorf("applied: %+v", done)
 	}
 	if got := d.mem.State().Config.Device("bmc1").Settings["password"]; got != "hunter2" {
 		t.Errorf("the masked secret became %q", got)
 	}
-	// The same again changes nothing and makes no entry.
+	// Applying the same configuration again changes nothing and adds no entry.
 	before := d.mem.State().Index
-	if again := want[adminapi.ConfigApplyResponse](d, 200, "PUT", "/v1/config", next); again.Applied || d.mem.State().Index != before {
+	if again := expectJSON[adminapi.ConfigApplyResponse](d, 200, "PUT", "/v1/config", next); again.Applied ||
+		d.mem.State().Index != before {
 		t.Errorf("again: %+v", again)
 	}
 	// A secret does not follow its device to another address.
 	moved := strings.Replace(next, "https://10.0.9.2", "https://evil.example", 1)
-	if got := want[httpapi.Error](d, 400, "PUT", "/v1/config", moved); len(got.Errors) != 1 || got.Errors[0].Path != "devices[1].settings.password" {
+	got := expectJSON[httpapi.Error](d, 400, "PUT", "/v1/config", moved)
+	if len(got.Errors) != 1 || got.Errors[0].Path != "devices[1].settings.password" {
 		t.Errorf("got %+v", got)
 	}
 }
 
+// All errors of an invalid configuration are reported with their file and line.
 func TestConfigFaults(t *testing.T) {
 	d := newDemo(t)
 	const bad = "sites: [{nom: a}]\ndevices:\n  - {name: x, driver: telepathy}\n"
-	got := want[httpapi.Error](d, 400, "PUT", "/v1/config?file=my.yaml", bad)
-	parts := []string{`my.yaml:1: unknown key "nom"`, `my.yaml:1: site has no name`, `my.yaml:3: unknown driver "telepathy". This witness supports redfish`}
-	has(t, got.Errors.Error(), parts...)
-	has(t, got.Message, parts...)
-	checked := want[adminapi.ConfigCheckResponse](d, 200, "POST", "/v1/config/validate", bad)
+	got := expectJSON[httpapi.Error](d, 400, "PUT", "/v1/config?file=my.yaml", bad)
+	parts := []string{
+		`my.yaml:1: unknown key "nom"`,
+		`my.yaml:1: site has no name`,
+		`my.yaml:3: unknown driver "telepathy". This witness supports redfish`,
+	}
+	assertContains(t, got.Errors.Error(), parts...)
+	assertContains(t, got.Message, parts...)
+	checked := expectJSON[adminapi.ConfigCheckResponse](d, 200, "POST", "/v1/config/validate", bad)
 	if checked.Valid || len(checked.Errors) != len(got.Errors) {
 		t.Errorf("validate: %+v", checked)
 	}
 	raw := must.Get(manifest.Render(d.mem.State().Config))(t)
-	good := want[adminapi.ConfigCheckResponse](d, 200, "POST", "/v1/config/validate", string(raw))
+	good := expectJSON[adminapi.ConfigCheckResponse](d, 200, "POST", "/v1/config/validate", string(raw))
 	if !good.Valid || len(good.Changes) != 0 {
 		t.Errorf("validate: %+v", good)
 	}
 }
 
-// TestDeviceSettingsAreChecked: the drivers' faults of all devices come at once, with their lines, and nothing is applied.
+// The drivers' errors for all devices are reported at once with their lines, and nothing is
+// applied.
 func TestDeviceSettingsAreChecked(t *testing.T) {
 	d := newDemo(t)
 	before := d.mem.State().ConfigVersion
@@ -292,14 +333,16 @@ func TestDeviceSettingsAreChecked(t *testing.T) {
 - {name: y, driver: redfish}
 - {name: z, driver: redfish, settings: {weight: light}}
 `
-	got := want[httpapi.Error](d, 400, "PUT", "/v1/config?file=my.yaml", bad)
-	has(t, got.Errors.Error(),
-		`my.yaml:2: device "x": colour: no such setting`, `my.yaml:2: device "x": weight: no such setting`, `my.yaml:4: device "z": weight: no such setting`,
+	got := expectJSON[httpapi.Error](d, 400, "PUT", "/v1/config?file=my.yaml", bad)
+	assertContains(t, got.Errors.Error(),
+		`my.yaml:2: device "x": colour: no such setting`, `my.yaml:2: device "x": weight: no such setting`,
+		`my.yaml:4: device "z": weight: no such setting`,
 	)
 	if len(got.Errors) != 3 || d.mem.State().ConfigVersion != before {
 		t.Errorf("%d faults, configuration %d, was %d", len(got.Errors), d.mem.State().ConfigVersion, before)
 	}
-	if checked := want[adminapi.ConfigCheckResponse](d, 200, "POST", "/v1/config/validate", bad); checked.Valid || len(checked.Errors) != 3 {
+	if checked := expectJSON[adminapi.ConfigCheckResponse](d, 200, "POST", "/v1/config/validate", bad); checked.Valid ||
+		len(checked.Errors) != 3 {
 		t.Errorf("%+v", checked)
 	}
 }

@@ -34,6 +34,8 @@ func TestClientTypesMatchTheResponses(t *testing.T) {
 	}
 }
 
+// checkSubset checks recursively that each field of the client's type exists in the server's type,
+// with the same JSON tag and kind.
 func checkSubset(t *testing.T, client, server reflect.Type) {
 	t.Helper()
 	switch {
@@ -97,7 +99,7 @@ func TestAPIHasNoStoredTypes(t *testing.T) {
 	addTypes(shared, reflect.TypeFor[api.Remedy]())
 	must.Equal(t, stored[reflect.TypeFor[cluster.Phase]()], true)
 	d := newDemo(t)
-	d.expect(200, "GET", "/openapi.json", "") // The first request registers the schemas.
+	d.expectStatus(200, "GET", "/openapi.json", "") // The first request registers the schemas.
 	for _, schema := range d.api.SchemaTypes() {
 		used := []reflect.Type{schema}
 		for _, field := range reflect.VisibleFields(schema) {

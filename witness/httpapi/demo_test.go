@@ -27,30 +27,39 @@ type demo struct {
 	t   *testing.T
 	mem *memapi.Backend
 	api *httpapi.API
-	ctx context.Context // of its requests
-	// executor is what happens after the leader has worked, if anything.
-	executor func()
+	ctx context.Context // ctx is the context of the requests.
+	// afterLeader is an optional step that TestErrors runs after the leader has finished its work.
+	afterLeader func()
 }
 
-// stage lets one API, which takes long to build, speak for a fresh witness each time.
-type stage struct{ *memapi.Backend }
+// swappableBackend lets tests reuse one API, which is slow to build, with a fresh witness each
+// time.
+type swappableBackend struct{ *memapi.Backend }
 
+// newDemo returns a running demo without access control. Its device check rejects two made-up
+// settings.
 func newDemo(t *testing.T) *demo {
 	t.Helper()
 	d := &demo{t: t, mem: memapi.NewThreeWitnesses(7001), ctx: context.Background()}
 	d.mem.BootstrapFromFile(t, "testdata/demo.yaml")
 	d.mem.StartDemo(t, 50000, 100)
-	d.serve(httpapi.Options{
-		ConfigChecks: manifest.Checks{Drivers: map[string]bool{"redfish": true}, Settings: func(cfg *witness.Config) (faults []host.ValidationError) {
-			for i, dev := range cfg.Devices {
-				for _, key := range []string{"colour", "weight"} {
-					if _, ok := dev.Settings[key]; ok {
-						faults = append(faults, host.ValidationError{Path: fmt.Sprintf("devices[%d].settings", i), Msg: fmt.Sprintf("device %q: %s: no such setting", dev.Name, key)})
+	d.rebuildAPI(httpapi.Options{
+		ConfigChecks: manifest.Checks{
+			Drivers: map[string]bool{"redfish": true},
+			Settings: func(cfg *witness.Config) (errs []host.ValidationError) {
+				for i, dev := range cfg.Devices {
+					for _, key := range []string{"colour", "weight"} {
+						if _, ok := dev.Settings[key]; ok {
+							errs = append(errs, host.ValidationError{
+								Path: fmt.Sprintf("devices[%d].settings", i),
+								Msg:  fmt.Sprintf("device %q: %s: no such setting", dev.Name, key),
+							})
+						}
 					}
 				}
-			}
-			return faults
-		}},
+				return errs
+			},
+		},
 		ZoneFile: func(zone string) (string, error) { return "$ORIGIN " + zone + "\n", nil },
 		Metrics: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			fmt.Fprintln(w, "quorate_state_index 1")
@@ -59,35 +68,42 @@ func newDemo(t *testing.T) *demo {
 	return d
 }
 
-// serve gives the witness another API.
-func (d *demo) serve(o httpapi.Options) {
+// rebuildAPI replaces the API with one that has other options.
+func (d *demo) rebuildAPI(o httpapi.Options) {
 	if o.Backend == nil {
 		o.Backend = d.mem
 	}
 	d.api = httpapi.New(o)
 }
 
-func (d *demo) apply(cmds ...entry.Command) {
+func (d *demo) mustApply(cmds ...entry.Command) {
 	d.t.Helper()
 	d.mem.Must(d.t, cmds...)
 }
 
-// settle lets the leader work; every fence ends as told.
-func (d *demo) settle(outcome cluster.Outcome, grade host.Evidence, reason string) {
+// runLeader runs the Raft leader until it is idle. Every power action ends with the given result.
+func (d *demo) runLeader(outcome cluster.Outcome, grade host.Evidence, reason string) {
 	d.mem.RunLeaderUntilIdle(d.t, func(act *cluster.Action) cluster.ActionResult {
 		d.mem.Advance(1500 * time.Millisecond)
-		return cluster.ActionResult{Action: act.ID, Executor: "w1", Outcome: outcome, EvidenceKind: grade, Reason: reason}
+		return cluster.ActionResult{
+			Action:       act.ID,
+			Executor:     "w1",
+			Outcome:      outcome,
+			EvidenceKind: grade,
+			Reason:       reason,
+		}
 	})
 }
 
-// loseHolder lets the lease of pg1 expire.
-func (d *demo) loseHolder() {
+// expirePrimaryLease expires the lease of pg1.
+func (d *demo) expirePrimaryLease() {
 	d.t.Helper()
-	d.apply(cluster.LeaseExpire{IDs: []int64{1}, Term: 3})
+	d.mustApply(cluster.LeaseExpire{IDs: []int64{1}, Term: 3})
 }
 
-// call sends a request and returns the answer with its body. header has names and values in turn.
-func (d *demo) call(method, path, body string, header ...string) (*http.Response, string) {
+// doRequest sends a request, and returns the response and its body. header alternates names and
+// values.
+func (d *demo) doRequest(method, path, body string, header ...string) (*http.Response, string) {
 	req, rec := httptest.NewRequestWithContext(d.ctx, method, path, strings.NewReader(body)), httptest.NewRecorder()
 	if body != "" {
 		req.Header.Set("Content-Type", "application/json")
@@ -99,18 +115,18 @@ func (d *demo) call(method, path, body string, header ...string) (*http.Response
 	return rec.Result(), rec.Body.String()
 }
 
-// expect sends a request and returns the body of the answer, which has to have a status.
-func (d *demo) expect(status int, method, path, body string, header ...string) string {
+// expectStatus sends a request, checks the status of the response, and returns its body.
+func (d *demo) expectStatus(status int, method, path, body string, header ...string) string {
 	d.t.Helper()
-	res, raw := d.call(method, path, body, header...)
+	res, raw := d.doRequest(method, path, body, header...)
 	if res.StatusCode != status {
 		d.t.Errorf("%s %s %q: status %d, want %d; body %.500s", method, path, header, res.StatusCode, status, raw)
 	}
 	return raw
 }
 
-// has fails unless a text has all parts.
-func has(t testing.TB, text string, parts ...string) {
+// assertContains fails the test unless text contains all parts.
+func assertContains(t testing.TB, text string, parts ...string) {
 	t.Helper()
 	for _, part := range parts {
 		if !strings.Contains(text, part) {
@@ -119,10 +135,11 @@ func has(t testing.TB, text string, parts ...string) {
 	}
 }
 
-// described returns the id of each operation of the OpenAPI document, by method and path.
-func (d *demo) described() map[[2]string]string {
+// documentedOperations returns the ID of each operation in the OpenAPI document, by method and
+// path.
+func (d *demo) documentedOperations() map[[2]string]string {
 	d.t.Helper()
-	doc := want[struct {
+	doc := expectJSON[struct {
 		Paths map[string]map[string]struct {
 			OperationID string
 			Deprecated  bool
@@ -142,18 +159,19 @@ func (d *demo) described() map[[2]string]string {
 	return ids
 }
 
-// want is expect for an answer in JSON.
-func want[T any](d *demo, status int, method, path, body string, header ...string) (out T) {
+// expectJSON sends a request, checks the status of the response, and decodes its JSON body.
+func expectJSON[T any](d *demo, status int, method, path, body string, header ...string) (out T) {
 	d.t.Helper()
-	must.NoError(d.t, json.Unmarshal([]byte(d.expect(status, method, path, body, header...)), &out))
+	must.NoError(d.t, json.Unmarshal([]byte(d.expectStatus(status, method, path, body, header...)), &out))
 	return out
 }
 
-// digest differs whenever the state machine computes another one, which is
-// nothing that a client can see.
+// digest matches the state digest, which golden files omit. It changes with internal details of the
+// state machine that no client can see.
 var digest = regexp.MustCompile(`"digest":"[0-9a-f]{16}"`)
 
-func indent(t *testing.T, raw string) string {
+// normalizeJSON indents a response and masks its digest, for comparison with a golden file.
+func normalizeJSON(t *testing.T, raw string) string {
 	t.Helper()
 	var v any
 	must.NoError(t, json.Unmarshal([]byte(digest.ReplaceAllString(raw, `"digest":"…"`)), &v))

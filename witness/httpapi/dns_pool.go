@@ -15,33 +15,43 @@ import (
 	"github.com/quorate/quorate/witness/pool"
 )
 
-func poolRecord(p *pool.Pool) string { return cmp.Or(p.Spec.Record, p.Name) }
+// poolRecordName returns the DNS name of a pool within its zone, which defaults to the pool's name.
+func poolRecordName(p *pool.Pool) string { return cmp.Or(p.Spec.Record, p.Name) }
 
-// answered returns the targets of a pool that are named now.
-func answered(s *witness.State, p *pool.Pool) []string {
+// servedTargets returns the targets that the DNS responses for a pool name now. These are the
+// chosen targets or, if there are none, the ones that the pool's when-empty policy selects. A
+// target on a fenced host is never served.
+func servedTargets(s *witness.State, p *pool.Pool) []string {
 	out := []string{}
 	for i := range p.Spec.Targets {
 		t := &p.Spec.Targets[i]
-		in := slices.Contains(p.Chosen, t.Name)
+		isServed := slices.Contains(p.Chosen, t.Name)
 		if len(p.Chosen) == 0 {
-			in = p.Spec.DNSPolicy.WhenEmpty == "all" || p.Spec.DNSPolicy.WhenEmpty == "last-good" && slices.Contains(p.LastChosen, t.Name)
+			switch p.Spec.DNSPolicy.WhenEmpty {
+			case "all":
+				isServed = true
+			case "last-good":
+				isServed = slices.Contains(p.LastChosen, t.Name)
+			}
 		}
-		if in && (t.Host == "" || !s.Host(t.Host).Fenced) {
+		if isServed && (t.Host == "" || !s.Host(t.Host).Fenced) {
 			out = append(out, t.Name)
 		}
 	}
 	return out
 }
 
-type poolOrderInput struct {
+type poolOverrideInput struct {
 	Pool string `path:"pool" maxLength:"63"`
 	Body api.PoolOverrideRequest
 }
 
+// listPools returns the DNS pools with their served targets, and the witnesses that are
+// unreachable. A pool is a DNS name that follows the health checks of its targets.
 func (a *API) listPools(_ context.Context, s *witness.State, _ *ReadInput) (api.PoolsBody, error) {
 	clock := apiconv.Clock{UnixMilli: s.Wall, LogTime: s.Now}
-	out := api.PoolsBody{Now: clock.Time(a.b.View().Now), Pools: []api.PoolBody{}}
-	for _, m := range a.b.NodeInfo().Witnesses {
+	out := api.PoolsBody{Now: clock.Time(a.backend.View().Now), Pools: []api.PoolBody{}}
+	for _, m := range a.backend.NodeInfo().Witnesses {
 		if !m.Alive {
 			out.UnreachableWitnesses = append(out.UnreachableWitnesses, m.Name)
 		}
@@ -50,33 +60,44 @@ func (a *API) listPools(_ context.Context, s *witness.State, _ *ReadInput) (api.
 		out.Pools = append(out.Pools, api.PoolBody{
 			Pool:   apiconv.Pool(p, clock),
 			Zone:   p.Spec.Zone,
-			Record: poolRecord(p),
-			Served: answered(s, p),
+			Record: poolRecordName(p),
+			Served: servedTargets(s, p),
 		})
 	}
 	return out, nil
 }
 
-func (a *API) orderPool(ctx context.Context, in *poolOrderInput) (api.OverrideResponse, error) {
+// overridePool applies an operator's override to a DNS pool. A dry run only returns the targets
+// that the pool would choose.
+func (a *API) overridePool(ctx context.Context, in *poolOverrideInput) (api.OverrideResponse, error) {
 	o := in.Body
-	span, err := parseFor(o.Duration)
+	duration, err := parseOverrideDuration(o.Duration)
 	if err != nil {
 		return api.OverrideResponse{}, err
 	}
-	order := pool.OverrideRequest{Pool: in.Pool, Target: o.Target, State: o.State, Duration: span, By: sign(ctx, o.By, o.Reason).by, Reason: o.Reason, Force: o.Force}
+	cmd := pool.OverrideRequest{
+		Pool:     in.Pool,
+		Target:   o.Target,
+		State:    o.State,
+		Duration: duration,
+		By:       resolveAuthor(ctx, o.By, o.Reason).by,
+		Reason:   o.Reason,
+		Force:    o.Force,
+	}
 	if !o.DryRun {
-		res, err := a.propose(ctx, order)
+		res, err := a.propose(ctx, cmd)
 		return api.OverrideResponse{ID: res.ID}, err
 	}
-	if _, err := a.read(ctx, true); err != nil { // who is cut off would judge by its own checks alone
+	// A witness without a quorum would base the preview on its own health checks alone.
+	if _, err := a.readState(ctx, true); err != nil {
 		return api.OverrideResponse{}, err
 	}
-	v := a.b.View()
-	next, refused := witness.PreviewPool(v, order)
+	v := a.backend.View()
+	next, refused := witness.PreviewPool(v, cmd)
 	if refused != nil {
 		return api.OverrideResponse{}, refused
 	}
-	return api.OverrideResponse{Meta: a.meta(v.State), Chosen: next.Chosen, DryRunSummary: next.Reason}, nil
+	return api.OverrideResponse{Meta: a.metaOf(v.State), Chosen: next.Chosen, DryRunSummary: next.Reason}, nil
 }
 
 type prepareInput struct {
@@ -84,24 +105,28 @@ type prepareInput struct {
 	Body    api.DNSPrepareRequest
 }
 
-func (in *prepareInput) target(*witness.State) access.Target {
+func (in *prepareInput) accessTarget(*witness.State) access.Target {
 	return access.Target{Cluster: in.Cluster}
 }
 
-func preparation(v witness.View, c *cluster.Cluster) *api.DNSPreparation {
+// viewDNSPreparation describes the lowered DNS TTL of a cluster that is prepared for a planned
+// change, or returns nil. SecondsLeft is at least 0.001 if the preparation expires, because 0 means
+// that it does not.
+func viewDNSPreparation(v witness.View, c *cluster.Cluster) *api.DNSPreparation {
 	p := c.PreparedChange
 	if p == nil {
 		return nil
 	}
 	out := api.DNSPreparation{By: p.By, Reason: p.Reason}
 	if p.Expires != 0 {
-		out.SecondsLeft = max(seconds(p.Expires.Sub(v.Now)), 0.001)
+		out.SecondsLeft = max(roundedSeconds(p.Expires.Sub(v.Now)), 0.001)
 	}
 	return &out
 }
 
-// parseFor reads how long an order holds; nothing means that it has no end.
-func parseFor(text string) (time.Duration, error) {
+// parseOverrideDuration parses how long an override lasts. For an empty text it returns 0, which
+// means that the override does not expire.
+func parseOverrideDuration(text string) (time.Duration, error) {
 	if text == "" {
 		return 0, nil
 	}
@@ -112,12 +137,19 @@ func parseFor(text string) (time.Duration, error) {
 	return d, nil
 }
 
+// prepareCluster lowers the DNS TTL of a cluster before a planned change, or ends that preparation.
 func (a *API) prepareCluster(ctx context.Context, in *prepareInput) (api.OverrideResponse, error) {
 	o := in.Body
-	span, err := parseFor(o.Duration)
+	duration, err := parseOverrideDuration(o.Duration)
 	if err != nil {
 		return api.OverrideResponse{}, err
 	}
-	res, err := a.propose(ctx, cluster.PrepareCluster{Cluster: in.Cluster, State: o.State, Duration: span, By: sign(ctx, o.By, o.Reason).by, Reason: o.Reason})
+	res, err := a.propose(ctx, cluster.PrepareCluster{
+		Cluster:  in.Cluster,
+		State:    o.State,
+		Duration: duration,
+		By:       resolveAuthor(ctx, o.By, o.Reason).by,
+		Reason:   o.Reason,
+	})
 	return api.OverrideResponse{ID: res.ID}, err
 }

@@ -14,11 +14,14 @@ import (
 	"github.com/quorate/quorate/witness/zone"
 )
 
-const noDNS = "the DNS server is not enabled on this witness. To enable it, set `dns.listen` in witnessd.yaml"
+const dnsDisabledMessage = "the DNS server is not enabled on this witness. " +
+	"To enable it, set `dns.listen` in witnessd.yaml"
 
+// listZones returns the configured DNS zones. Only a caller who may read everything gets their
+// records.
 func (a *API) listZones(ctx context.Context, s *witness.State, _ *ReadInput) (adminapi.ZonesBody, error) {
-	zones := list(s.Config.Zones)
-	if !a.sees(ctx, s)("", "") { // over DNS a whole zone takes a key too
+	zones := cloneNonNil(s.Config.Zones)
+	if !a.newReadFilter(ctx, s)("", "") { // Over DNS, the transfer of a whole zone requires a key too.
 		for i := range zones {
 			zones[i].Records = ""
 		}
@@ -30,12 +33,15 @@ type zoneInput struct {
 	Zone string `path:"zone" maxLength:"255"`
 }
 
+// showZone returns a zone as this witness serves it, in RFC 1035 format. The name is compared
+// without regard to case or a final dot.
 func (a *API) showZone(_ context.Context, in *zoneInput) (*file, error) {
 	same := func(z zone.ZoneSpec) bool {
 		return strings.EqualFold(strings.TrimSuffix(z.Name, "."), strings.TrimSuffix(in.Zone, "."))
 	}
-	if a.opts.ZoneFile == nil || !slices.ContainsFunc(a.b.State().Config.Zones, same) {
-		return nil, errorf(entry.CodeNotFound, "there is no zone %q. List the zones with `witnessctl dns show`", in.Zone)
+	if a.opts.ZoneFile == nil || !slices.ContainsFunc(a.backend.State().Config.Zones, same) {
+		return nil, errorf(entry.CodeNotFound, "there is no zone %q. List the zones with `witnessctl dns show`",
+			in.Zone)
 	}
 	text, err := a.opts.ZoneFile(in.Zone)
 	if err != nil {
@@ -44,13 +50,17 @@ func (a *API) showZone(_ context.Context, in *zoneInput) (*file, error) {
 	return &file{"text/plain; charset=utf-8", []byte(text)}, nil
 }
 
-func (a *API) listExternal(ctx context.Context, s *witness.State, _ *ReadInput) (adminapi.ExternalRecordsBody, error) {
-	out, sees := adminapi.ExternalRecordsBody{Records: []adminapi.ExternalRecord{}}, a.sees(ctx, s)
+// listExternalRecords returns the records that the witnesses manage at external DNS providers, for
+// the clusters that the caller may read.
+func (a *API) listExternalRecords(
+	ctx context.Context, s *witness.State, _ *ReadInput,
+) (adminapi.ExternalRecordsBody, error) {
+	out, canRead := adminapi.ExternalRecordsBody{Records: []adminapi.ExternalRecord{}}, a.newReadFilter(ctx, s)
 	for _, f := range s.ExternalRecords() {
-		if sees(f.Spec.Cluster, "") {
+		if canRead(f.Spec.Cluster, "") {
 			out.Records = append(out.Records, adminapi.ExternalRecord{
 				ExternalSpec: *f.Spec,
-				Values:       list(f.Values),
+				Values:       cloneNonNil(f.Values),
 				Done:         f.Written,
 				Index:        f.Index,
 				Reason:       f.Reason,
@@ -66,7 +76,9 @@ type traceInput struct {
 	Client string `query:"client" maxLength:"64" doc:"IP address of the client, for names whose response depends on the client"`
 }
 
-func (a *API) trace(_ context.Context, in *traceInput) (api.DNSTrace, error) {
+// traceDNSName explains how this witness would answer a DNS query, optionally for a given client
+// address.
+func (a *API) traceDNSName(_ context.Context, in *traceInput) (api.DNSTrace, error) {
 	client, err := netip.ParseAddr(in.Client)
 	if err != nil && in.Client != "" {
 		return api.DNSTrace{}, errorf(entry.CodeInvalid, "client: %q is not an IP address", in.Client)
@@ -78,6 +90,8 @@ func (a *API) trace(_ context.Context, in *traceInput) (api.DNSTrace, error) {
 	return *t, nil
 }
 
-func (a *API) propagation(context.Context, *struct{}) (api.DNSPropagationsBody, error) {
+// listDNSPropagation returns the resolvers that have fetched recently changed records from this
+// witness.
+func (a *API) listDNSPropagation(context.Context, *struct{}) (api.DNSPropagationsBody, error) {
 	return api.DNSPropagationsBody{Changes: a.opts.DNSPropagation()}, nil
 }

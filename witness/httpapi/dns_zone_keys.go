@@ -17,69 +17,95 @@ type zoneKeyInput struct {
 	Body api.ZoneKeyRequest
 }
 
-func (a *API) orderZoneKey(ctx context.Context, in *zoneKeyInput) (api.ZoneKeysBody, error) {
-	cmd, err := a.zoneKeyOrder(ctx, in)
+// updateZoneKey creates a DNSSEC key or advances one to its next stage, and returns all keys.
+func (a *API) updateZoneKey(ctx context.Context, in *zoneKeyInput) (api.ZoneKeysBody, error) {
+	cmd, err := a.buildZoneKeyCommand(ctx, in)
 	if err == nil {
 		_, err = a.propose(ctx, cmd)
 	}
 	if err != nil {
 		return api.ZoneKeysBody{}, err
 	}
-	return a.zoneKeys(ctx, a.b.State(), nil)
+	return a.listZoneKeys(ctx, a.backend.State(), nil)
 }
 
-func (a *API) zoneKeyOrder(ctx context.Context, in *zoneKeyInput) (entry.Command, error) {
-	by := sign(ctx, in.Body.By, "").by
-	wait := 24 * time.Hour
+// buildZoneKeyCommand translates a DNSSEC request into a command. By default, the command adds a
+// new key. If the request confirms that the DS record is published, it activates the key-signing
+// key that waits for that record. If the request is a step in disabling DNSSEC, it moves the zone's
+// key-signing key to the stage for that step.
+func (a *API) buildZoneKeyCommand(ctx context.Context, in *zoneKeyInput) (entry.Command, error) {
+	by := resolveAuthor(ctx, in.Body.By, "").by
+	dsTTL := 24 * time.Hour
 	if in.Body.DSTTL != "" {
 		var err error
-		if wait, err = time.ParseDuration(in.Body.DSTTL); err != nil || wait < 0 {
+		if dsTTL, err = time.ParseDuration(in.Body.DSTTL); err != nil || dsTTL < 0 {
 			return nil, errorf(entry.CodeInvalid, "ds_ttl: %q must be a duration, such as 24h", in.Body.DSTTL)
 		}
 	}
 	if !in.Body.DSPublished && in.Body.Disable == "" {
 		if a.opts.NewZoneKey == nil {
-			return nil, errorf(entry.CodeNotFound, noDNS)
+			return nil, errorf(entry.CodeNotFound, dnsDisabledMessage)
 		}
-		order, err := a.opts.NewZoneKey(in.Zone, in.Body.ZSK)
-		order.By = by
-		return order, err
+		cmd, err := a.opts.NewZoneKey(in.Zone, in.Body.ZSK)
+		cmd.By = by
+		return cmd, err
 	}
-	keys := a.b.State().ZoneKeys()
+	keys := a.backend.State().ZoneKeys()
 	at := slices.IndexFunc(keys, func(k zone.ZoneKey) bool {
-		waits := k.Stage == zone.KeyReady || k.Stage == zone.KeyIncoming
-		return !k.ZSK && k.Zone == zone.CanonicalName(in.Zone) && (waits || in.Body.Disable != "")
+		if k.ZSK || k.Zone != zone.CanonicalName(in.Zone) {
+			return false
+		}
+		awaitsDS := k.Stage == zone.KeyReady || k.Stage == zone.KeyIncoming
+		return awaitsDS || in.Body.Disable != ""
 	})
 	switch {
 	case at < 0 && in.Body.Disable != "":
 		return nil, errorf(entry.CodeNotFound, "the witnesses manage no DNSSEC key for zone %s", in.Zone)
-	case in.Body.Disable == "start" && keys[at].OrphanedAt == 0 && a.b.State().IsDisablingDNSSEC(keys[at].Zone): // only the leader can say that it begins anew
-		return nil, errorf(entry.CodeConflict, "DNSSEC is already being disabled for zone %s. See `witnessctl dns key list`",
+		// Only the Raft leader may restart the process of disabling DNSSEC.
+	case in.Body.Disable == "start" && keys[at].OrphanedAt == 0 && a.backend.State().IsDisablingDNSSEC(keys[at].Zone):
+		return nil, errorf(entry.CodeConflict,
+			"DNSSEC is already being disabled for zone %s. See `witnessctl dns key list`",
 			strings.TrimSuffix(keys[at].Zone, "."))
 	case at < 0:
-		return nil, errorf(entry.CodeConflict, "zone %s has no DNSSEC key that is waiting for its DS record in the parent zone. "+
-			"Check `witnessctl dns key list`", in.Zone)
+		return nil, errorf(entry.CodeConflict,
+			"zone %s has no DNSSEC key that is waiting for its DS record in the parent zone. "+
+				"Check `witnessctl dns key list`", in.Zone)
 	}
-	stage := map[string]string{"": zone.KeyActive, "start": zone.KeyEnding, "ds-withdrawn": zone.KeyLeaving, "cancel": zone.KeyIncoming}[in.Body.Disable]
-	return zone.AdvanceZoneKey{Zone: keys[at].Zone, ID: keys[at].ID, Stage: stage, DSTTL: wait, By: by}, nil
+	stage := map[string]string{
+		"":             zone.KeyActive,
+		"start":        zone.KeyEnding,
+		"ds-withdrawn": zone.KeyLeaving,
+		"cancel":       zone.KeyIncoming,
+	}[in.Body.Disable]
+	return zone.AdvanceZoneKey{Zone: keys[at].Zone, ID: keys[at].ID, Stage: stage, DSTTL: dsTTL, By: by}, nil
 }
 
-func (a *API) zoneKeys(_ context.Context, s *witness.State, _ *ReadInput) (api.ZoneKeysBody, error) {
-	out := api.ZoneKeysBody{Meta: a.meta(s), Keys: []api.ZoneKey{}}
-	now := a.b.View().Now
-	split := map[string]bool{}
+// listZoneKeys returns the DNSSEC keys with their stages, and what each key signs. A key-signing
+// key signs everything unless its zone has an active zone-signing key (ZSK). The key of a zone that
+// is no longer configured is shown as idle, with the time until its deletion.
+func (a *API) listZoneKeys(_ context.Context, s *witness.State, _ *ReadInput) (api.ZoneKeysBody, error) {
+	out := api.ZoneKeysBody{Meta: a.metaOf(s), Keys: []api.ZoneKey{}}
+	now := a.backend.View().Now
+	hasActiveZSK := map[string]bool{}
 	for _, k := range s.ZoneKeys() {
-		split[k.Zone] = split[k.Zone] || k.ZSK && k.Stage == zone.KeyActive
+		hasActiveZSK[k.Zone] = hasActiveZSK[k.Zone] || k.ZSK && k.Stage == zone.KeyActive
 	}
 	for _, k := range s.ZoneKeys() {
-		key := api.ZoneKey{Zone: k.Zone, ID: k.ID, Signs: "everything", DS: k.DS, Stage: k.Stage, SecondsLeft: max(0, k.Until.Sub(now)).Seconds()}
+		key := api.ZoneKey{
+			Zone:        k.Zone,
+			ID:          k.ID,
+			Signs:       "everything",
+			DS:          k.DS,
+			Stage:       k.Stage,
+			SecondsLeft: max(0, k.Until.Sub(now)).Seconds(),
+		}
 		if k.OrphanedAt != 0 {
 			key.Stage, key.SecondsLeft = "idle", max(0, k.OrphanedAt.Add(zone.OrphanedKeyRetention).Sub(now)).Seconds()
 		}
 		switch {
 		case k.ZSK:
 			key.Signs, key.DS = "records", ""
-		case split[k.Zone]:
+		case hasActiveZSK[k.Zone]:
 			key.Signs = "keys"
 		}
 		out.Keys = append(out.Keys, key)

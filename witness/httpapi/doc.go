@@ -1,14 +1,14 @@
-// Package httpapi is the JSON API of a witness under /v1, with health,
-// metrics, an event stream and the role checks of load balancers.
+// Package httpapi serves the JSON API of a witness under /v1, as well as health endpoints, metrics,
+// an event stream and the role checks of load balancers.
 //
-// Every witness serves all of it. Reads come from the local state and say how
-// old that is; consistent=1 makes one linearizable. Writes go to the leader
-// through [Backend]. Without contact to a quorum a witness refuses writes and
-// goes on answering reads, so a load balancer that asks it does not take down
-// a healthy primary.
+// Every witness serves the whole API. Reads use the local state and report its age, and
+// consistent=1 makes a read linearizable. Writes go to the Raft leader through [Backend]. A witness
+// without a quorum refuses writes but keeps serving reads, so that a load balancer does not take a
+// healthy primary out of service.
 //
-// The package makes no decisions. It shows the state, converted by package apiconv, and proposes requests.
-// The request and response bodies are in the packages api and adminapi. Only the daemon imports httpapi.
+// The package makes no decisions. It returns the state, converted by package apiconv, and proposes
+// commands. The request and response bodies are in the packages api and adminapi. Only the daemon
+// imports httpapi.
 //
 // Start with the table in operations.go. The name of every other file starts with its feature:
 //

@@ -16,8 +16,8 @@ import (
 	"github.com/quorate/quorate/witness/recovery"
 )
 
-// effect is one way in which an operation can disrupt a cluster. Each one names only the lease
-// cache or a host, and affects the lease orders too.
+// effect is one way in which an operation can disrupt a cluster. Each request names only the lease
+// cluster "cache" or a host, but also affects the lease cluster "orders".
 type effect struct {
 	name       string
 	path, body string
@@ -25,26 +25,31 @@ type effect struct {
 	roles     []string
 	configure func(*witness.Config)
 	prepare   func(*sharedWorld)
-	// repairs marks what ends an outage or restores redundancy. No freeze stops it.
+	// repairs marks a request that ends an outage or restores redundancy. No change freeze stops
+	// it.
 	repairs bool
-	// anyPrimary marks what is still wanted after the primary has changed.
+	// anyPrimary marks a request that stays valid after the primary has changed.
 	anyPrimary bool
 	// delegates marks a call that only lets another user's work continue.
 	delegates bool
 }
 
+// inOneGroup puts all clusters into one colocation group, so that they move together.
 func inOneGroup(cfg *witness.Config) {
 	for i := range cfg.Clusters {
 		cfg.Clusters[i].ColocationGroup = "shop"
 	}
 }
 
+// withTwoPersons makes all clusters require approval from a second user.
 func withTwoPersons(cfg *witness.Config) {
 	for i := range cfg.Clusters {
 		cfg.Clusters[i].Approval = cluster.ApprovalTwoPerson
 	}
 }
 
+// startedAndWaiting returns a preparation that submits a request, and runs the leader until the
+// request has to wait.
 func startedAndWaiting(path, body string) func(*sharedWorld) {
 	return func(w *sharedWorld) {
 		w.mustPost(path, body)
@@ -55,9 +60,12 @@ func startedAndWaiting(path, body string) func(*sharedWorld) {
 // movedFromDB2 records an execution that has moved cache from db2, so that it can be reversed.
 func movedFromDB2(w *sharedWorld) {
 	s := w.mem.State()
-	w.apply(recovery.StartCommand{Execution: recovery.Execution{
-		Plan: "cache", Mode: recovery.ModePlanned, Who: entry.Attribution{By: "test", Reason: "r"}, ConfigVersion: s.ConfigVersion,
-		Targets: []recovery.ClusterTarget{{Cluster: "cache", From: "db2", Epoch: s.Cluster("cache").Epoch}},
+	w.mustApply(recovery.StartCommand{Execution: recovery.Execution{
+		Plan:          "cache",
+		Mode:          recovery.ModePlanned,
+		Who:           entry.Attribution{By: "test", Reason: "r"},
+		ConfigVersion: s.ConfigVersion,
+		Targets:       []recovery.ClusterTarget{{Cluster: "cache", From: "db2", Epoch: s.Cluster("cache").Epoch}},
 	}})
 }
 
@@ -81,31 +89,78 @@ var (
 var effects = map[string][]effect{
 	"fence": {
 		{name: "standby off", path: "/v1/fences", body: powerOffDB3, roles: fencer},
-		{name: "primary off", path: "/v1/fences", body: `{"op":"off","host":"db1","override":["fence.primary"],"reason":"r"}`, roles: fencer},
+		{
+			name:  "primary off",
+			path:  "/v1/fences",
+			body:  `{"op":"off","host":"db1","override":["fence.primary"],"reason":"r"}`,
+			roles: fencer,
+		},
 		{name: "reboot", path: "/v1/fences", body: `{"op":"reboot","host":"db3","reason":"r"}`, roles: fencer},
-		{name: "on", path: "/v1/fences", body: `{"op":"on","host":"db3","reason":"r"}`, roles: fencer, repairs: true, anyPrimary: true},
+		{
+			name:       "on",
+			path:       "/v1/fences",
+			body:       `{"op":"on","host":"db3","reason":"r"}`,
+			roles:      fencer,
+			repairs:    true,
+			anyPrimary: true,
+		},
 	},
 	"confirm-off": {
-		{path: "/v1/hosts/db1/confirm-off", body: reason, roles: fencer, prepare: (*sharedWorld).losePrimaries, repairs: true},
+		{
+			path:    "/v1/hosts/db1/confirm-off",
+			body:    reason,
+			roles:   fencer,
+			prepare: (*sharedWorld).losePrimaries,
+			repairs: true,
+		},
 	},
 	"switchover": {
-		{name: "graceful", path: cacheSwitching, body: `{"to":"db2","reason":"r"}`, roles: operator, configure: inOneGroup},
-		{name: "with data loss", path: cacheSwitching, body: `{"to":"db2","override":["lease.behind"],"reason":"r"}`, roles: both, configure: inOneGroup},
+		{
+			name:      "graceful",
+			path:      cacheSwitching,
+			body:      `{"to":"db2","reason":"r"}`,
+			roles:     operator,
+			configure: inOneGroup,
+		},
+		{
+			name:      "with data loss",
+			path:      cacheSwitching,
+			body:      `{"to":"db2","override":["lease.behind"],"reason":"r"}`,
+			roles:     both,
+			configure: inOneGroup,
+		},
 	},
 	"approve": {{
 		path: "/v1/requests/{last}/approve", body: reason, roles: approver,
 		configure: withTwoPersons, prepare: startedAndWaiting("/v1/fences", powerOffDB3),
 	}},
 	"start-plan": {
-		{name: "switchover", path: "/v1/plans/cache/executions", body: `{"to":"db2","reason":"r"}`, roles: operator, configure: inOneGroup},
+		{
+			name:      "switchover",
+			path:      "/v1/plans/cache/executions",
+			body:      `{"to":"db2","reason":"r"}`,
+			roles:     operator,
+			configure: inOneGroup,
+		},
 		{name: "failover", path: "/v1/plans/cache/executions", body: failoverToDB2, roles: both},
 		{name: "fence step", path: repairStarts, body: reason, roles: both},
 	},
 	"start-failback": {
-		{path: "/v1/executions/{last}/failback", body: reason, roles: operator, configure: inOneGroup, prepare: movedFromDB2},
+		{
+			path:      "/v1/executions/{last}/failback",
+			body:      reason,
+			roles:     operator,
+			configure: inOneGroup,
+			prepare:   movedFromDB2,
+		},
 	},
 	"approve-execution": {
-		{path: "/v1/executions/{last}/approve", body: reason, roles: approver, prepare: startedAndWaiting(rescueStarts, failoverToDB2)},
+		{
+			path:    "/v1/executions/{last}/approve",
+			body:    reason,
+			roles:   approver,
+			prepare: startedAndWaiting(rescueStarts, failoverToDB2),
+		},
 	},
 	"resume-execution": {{
 		path: "/v1/executions/{last}/resume", body: reason, roles: both, delegates: true,
@@ -127,19 +182,21 @@ var harmless = map[string][]string{
 		"acquire", "renew", "renew-all", "release", "end-task", "report-backup", "report-sbd",
 	},
 	"it changes no primary and no power": {
-		"fence-test", "validate-config", "prepare-cluster", "override-pool", "add-note", "acknowledge-alert", "test-receiver",
+		"fence-test", "validate-config", "prepare-cluster", "override-pool", "add-note", "acknowledge-alert",
+		"test-receiver",
 		"join", "break-glass", "sign-in", "sign-out", "pause-cluster", "resume-cluster",
 	},
 }
 
-// Every operation that changes something is in one of the two tables, or is for administrators only.
+// Every operation that changes something is in one of the two tables, or is for administrators
+// only.
 func TestEveryOperationHasItsEffects(t *testing.T) {
-	d, _ := guarded(t)
+	d, _ := newSecuredDemo(t)
 	var excused []string
 	for _, ids := range harmless {
 		excused = append(excused, ids...)
 	}
-	for route, id := range d.described() {
+	for route, id := range d.documentedOperations() {
 		isRead := route[0] == http.MethodGet
 		isForAdmins := slices.Equal(calls[id].pass, admins)
 		isListed := effects[id] != nil || slices.Contains(excused, id)
@@ -149,7 +206,8 @@ func TestEveryOperationHasItsEffects(t *testing.T) {
 	}
 }
 
-func scoped(roles []string, scopes ...string) (out []string) {
+// scopeRoles returns each combination of a role and a scope.
+func scopeRoles(roles []string, scopes ...string) (out []string) {
 	for _, role := range roles {
 		for _, scope := range scopes {
 			out = append(out, role+" "+scope)
@@ -164,8 +222,10 @@ type effectTest struct {
 	api sharedAPI
 }
 
-// submit prepares a world, and sends the request as the user anna with some roles.
-func (e effectTest) submit(t *testing.T, roles []string, before func(*sharedWorld)) (w *sharedWorld, status int, answer string) {
+// submitInNewWorld prepares a world, and sends the request as the user anna with the given roles.
+func (e effectTest) submitInNewWorld(
+	t *testing.T, roles []string, before func(*sharedWorld),
+) (w *sharedWorld, status int, answer string) {
 	t.Helper()
 	w = e.api.newWorld(t, e.configure)
 	w.addUser("anna", roles...)
@@ -175,30 +235,32 @@ func (e effectTest) submit(t *testing.T, roles []string, before func(*sharedWorl
 	if before != nil {
 		before(w)
 	}
-	status, answer = w.post("anna", e.path, e.body)
+	status, answer = w.postAs("anna", e.path, e.body)
 	return w, status, answer
 }
 
+// requireForbidden checks that the request is forbidden and has no effect with the given roles.
 func (e effectTest) requireForbidden(t *testing.T, roles []string) (answer string) {
 	t.Helper()
-	w, status, answer := e.submit(t, roles, nil)
-	if status != http.StatusForbidden || w.finish() {
+	w, status, answer := e.submitInNewWorld(t, roles, nil)
+	if status != http.StatusForbidden || w.runUntilEffect() {
 		t.Errorf("with the roles %q: status %d, took effect: %t; %s", roles, status, w.tookEffect(), answer)
 	}
 	return answer
 }
 
 func (e effectTest) sufficientRoles() []string {
-	return scoped(e.roles, "cluster=cache", "cluster=orders")
+	return scopeRoles(e.roles, "cluster=cache", "cluster=orders")
 }
 
 func (e effectTest) testAllowed(t *testing.T) {
-	w, status, answer := e.submit(t, e.sufficientRoles(), nil)
-	if !w.finish() {
+	w, status, answer := e.submitInNewWorld(t, e.sufficientRoles(), nil)
+	if !w.runUntilEffect() {
 		t.Errorf("nothing happened: %d %s%s", status, answer, w.recentEvents())
 	}
 }
 
+// testRole checks that each required role is needed, even if the user has all other roles.
 func (e effectTest) testRole(t *testing.T) {
 	all := []string{"viewer", "operator", "approver", "fencer", "cluster:cache"}
 	for _, missing := range e.roles {
@@ -206,18 +268,22 @@ func (e effectTest) testRole(t *testing.T) {
 	}
 }
 
+// testScope checks that roles for another cluster, site or tier are not enough.
 func (e effectTest) testScope(t *testing.T) {
-	e.requireForbidden(t, scoped(e.roles, "cluster=elsewhere", "site=elsewhere", "tier=elsewhere"))
+	e.requireForbidden(t, scopeRoles(e.roles, "cluster=elsewhere", "site=elsewhere", "tier=elsewhere"))
 }
 
+// testSharedHost checks that roles for only one of the two affected clusters are not enough.
 func (e effectTest) testSharedHost(t *testing.T) {
-	must.Contain(t, e.requireForbidden(t, scoped(e.roles, "cluster=cache")), "orders")
-	must.Contain(t, e.requireForbidden(t, scoped(e.roles, "cluster=orders")), "cache")
+	must.Contain(t, e.requireForbidden(t, scopeRoles(e.roles, "cluster=cache")), "orders")
+	must.Contain(t, e.requireForbidden(t, scopeRoles(e.roles, "cluster=orders")), "cache")
 }
 
+// testFreeze checks that a change freeze of "orders" stops the request, unless the request is a
+// repair.
 func (e effectTest) testFreeze(t *testing.T) {
-	w, _, answer := e.submit(t, e.sufficientRoles(), (*sharedWorld).freezeOrders)
-	must.Equal(t, w.finish(), e.repairs, "as the effect during a freeze"+w.recentEvents())
+	w, _, answer := e.submitInNewWorld(t, e.sufficientRoles(), (*sharedWorld).freezeOrders)
+	must.Equal(t, w.runUntilEffect(), e.repairs, "as the effect during a freeze"+w.recentEvents())
 	if !e.repairs {
 		must.Contain(t, answer+w.recentEvents(), "year-end", "orders")
 	}
@@ -230,13 +296,21 @@ type change struct {
 	stops func(effect) bool
 }
 
-func revokes(e effect) bool { return !e.delegates }
+func isStoppedByRevocation(e effect) bool { return !e.delegates }
 
 var changes = []change{
-	{"roles revoked", func(w *sharedWorld) { w.addUser("anna", "viewer") }, revokes},
-	{"scope narrowed", func(w *sharedWorld) { w.addUser("anna", "admin cluster=cache") }, revokes},
-	{"token revoked", func(w *sharedWorld) { w.apply(access.RevokeToken{ID: "anna", By: "admin"}) }, revokes},
-	{"user removed", func(w *sharedWorld) { w.apply(access.RemovePrincipal{Name: "anna", By: "admin"}) }, revokes},
+	{"roles revoked", func(w *sharedWorld) { w.addUser("anna", "viewer") }, isStoppedByRevocation},
+	{"scope narrowed", func(w *sharedWorld) { w.addUser("anna", "admin cluster=cache") }, isStoppedByRevocation},
+	{
+		"token revoked",
+		func(w *sharedWorld) { w.mustApply(access.RevokeToken{ID: "anna", By: "admin"}) },
+		isStoppedByRevocation,
+	},
+	{
+		"user removed",
+		func(w *sharedWorld) { w.mustApply(access.RemovePrincipal{Name: "anna", By: "admin"}) },
+		isStoppedByRevocation,
+	},
 	{"new primary", (*sharedWorld).changePrimary, func(e effect) bool { return !e.anyPrimary }},
 	{"freeze", (*sharedWorld).freezeOrders, func(e effect) bool { return !e.repairs }},
 }
@@ -245,17 +319,17 @@ var changes = []change{
 // before the request takes effect.
 func (e effectTest) testDelay(t *testing.T, c change) {
 	for decisions := range 20 {
-		w, status, answer := e.submit(t, e.sufficientRoles(), nil)
+		w, status, answer := e.submitInNewWorld(t, e.sufficientRoles(), nil)
 		if status/100 != 2 {
 			t.Fatalf("status %d: %s", status, answer)
 		}
 		for range decisions {
-			if !w.decide() || w.tookEffect() {
+			if !w.decideOnce() || w.tookEffect() {
 				return
 			}
 		}
 		c.apply(w)
-		if w.finish() == c.stops(e.effect) {
+		if w.runUntilEffect() == c.stops(e.effect) {
 			t.Errorf("after %d decisions, took effect: %t%s", decisions, w.tookEffect(), w.recentEvents())
 		}
 	}
@@ -288,7 +362,7 @@ func TestExpiredTokenStopsAPlan(t *testing.T) {
 	w.mustPost(repairStarts, reason)
 	w.decideAll()
 	w.mem.Advance(2 * time.Hour)
-	must.Equal(t, w.finish(), false)
+	must.Equal(t, w.runUntilEffect(), false)
 	must.Contain(t, w.recentEvents(), "has expired")
 }
 
@@ -299,14 +373,15 @@ func TestUnknownOverridesAreRejected(t *testing.T) {
 		"/v1/fences":   `{"op":"on","host":"db3","override":["unfence.failover-in-progress"],"reason":"r"}`,
 		repairStarts:   `{"override":["freeze.not-configured"],"reason":"r"}`,
 	} {
-		status, answer := w.post("admin", path, body)
+		status, answer := w.postAs("admin", path, body)
 		must.Equal(t, status, http.StatusBadRequest, answer)
 		must.Contain(t, answer, "cannot override")
 	}
-	must.Equal(t, w.finish(), false)
+	must.Equal(t, w.runUntilEffect(), false)
 
-	d, _ := guarded(t) // Patroni chooses its successor itself, so there is no loss to accept.
-	d.expect(http.StatusBadRequest, "POST", "/v1/clusters/demo/switchover", `{"override":["lease.behind"],"reason":"r"}`, "Who", "admin")
+	d, _ := newSecuredDemo(t) // Patroni chooses its successor itself, so there is no loss to accept.
+	d.expectStatus(http.StatusBadRequest, "POST", "/v1/clusters/demo/switchover",
+		`{"override":["lease.behind"],"reason":"r"}`, "Who", "admin")
 }
 
 func TestFreezeIsOverriddenByName(t *testing.T) {
@@ -317,10 +392,11 @@ func TestFreezeIsOverriddenByName(t *testing.T) {
 		w := newSharedAPI().newWorld(t, nil)
 		w.freezeOrders()
 		w.mustPost(path, body)
-		must.Equal(t, w.finish(), true, w.recentEvents())
+		must.Equal(t, w.runUntilEffect(), true, w.recentEvents())
 	}
 }
 
+// Powering off a host needs an override if another cluster has its primary there and no successor.
 func TestPowerOffSparesANeighbourWithoutSuccessor(t *testing.T) {
 	api := newSharedAPI()
 	for path, body := range map[string]string{
@@ -332,10 +408,10 @@ func TestPowerOffSparesANeighbourWithoutSuccessor(t *testing.T) {
 			for _, member := range sharedHosts[1:] {
 				call := w.memberCall("orders", member)
 				call.Report.Ready = false
-				w.apply(call)
+				w.mustApply(call)
 			}
-			_, answer := w.post("admin", path, strings.Replace(body, "%", override, 1))
-			must.Equal(t, w.finish(), allowed, answer+w.recentEvents())
+			_, answer := w.postAs("admin", path, strings.Replace(body, "%", override, 1))
+			must.Equal(t, w.runUntilEffect(), allowed, answer+w.recentEvents())
 			if !allowed {
 				must.Contain(t, answer+w.recentEvents(), "healthy primary of orders")
 			}
@@ -348,9 +424,10 @@ func TestEitherLeaseMayReadItsHost(t *testing.T) {
 	w := newSharedAPI().newWorld(t, nil)
 	for _, name := range sharedLeases {
 		w.addUser(name, "viewer cluster="+name)
-		has(t, w.expect(http.StatusOK, "GET", "/v1/fences?cluster="+name, "", "Who", name), `"db1"`)
+		assertContains(t, w.expectStatus(http.StatusOK, "GET", "/v1/fences?cluster="+name, "", "Who", name), `"db1"`)
 	}
-	if events := w.expect(http.StatusOK, "GET", "/v1/events", "", "Who", "cache"); strings.Contains(events, "orders") {
+	if events := w.expectStatus(http.StatusOK, "GET", "/v1/events", "", "Who", "cache"); strings.Contains(events,
+		"orders") {
 		t.Errorf("the viewer of cache reads events of orders: %s", events)
 	}
 }
@@ -361,12 +438,15 @@ func TestConfirmationIsVoidAfterASignOfLife(t *testing.T) {
 	for name, sign := range map[string]func(*sharedWorld){
 		"none": nil,
 		"new session": func(w *sharedWorld) {
-			w.promote("db1")
+			w.promoteMember("db1")
 			w.losePrimaries()
 		},
 		"probe": func(w *sharedWorld) {
 			for _, down := range []bool{true, false, true} {
-				w.apply(host.Observe{Witness: "w2", Items: []host.Observation{{Kind: host.SignalReach, Host: "db1", Down: down}}})
+				w.mustApply(host.Observe{
+					Witness: "w2",
+					Items:   []host.Observation{{Kind: host.SignalReach, Host: "db1", Down: down}},
+				})
 			}
 		},
 	} {
@@ -376,16 +456,16 @@ func TestConfirmationIsVoidAfterASignOfLife(t *testing.T) {
 		if sign != nil {
 			sign(w)
 		}
-		_, answer := w.post("second", "/v1/requests/{last}/approve", reason)
-		must.Equal(t, w.finish(), sign == nil, name+": "+answer+w.recentEvents())
+		_, answer := w.postAs("second", "/v1/requests/{last}/approve", reason)
+		must.Equal(t, w.runUntilEffect(), sign == nil, name+": "+answer+w.recentEvents())
 	}
 
 	w := api.newWorld(t, withTwoPersons)
-	_, answer := w.post("admin", "/v1/hosts/db1/confirm-off", reason)
+	_, answer := w.postAs("admin", "/v1/hosts/db1/confirm-off", reason)
 	must.Contain(t, answer, "confirm.live-lease")
 
 	w.mustPost("/v1/hosts/db3/confirm-off", reason) // This standby goes on renewing its lease.
 	w.mem.Advance(time.Minute)
-	_, answer = w.post("second", "/v1/requests/{last}/approve", reason)
+	_, answer = w.postAs("second", "/v1/requests/{last}/approve", reason)
 	must.Contain(t, answer, cluster.RuleStale, "db3 was found running")
 }

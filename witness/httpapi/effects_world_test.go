@@ -28,17 +28,19 @@ var (
 	sharedHosts  = []string{"db1", "db2", "db3"}
 )
 
-// tokenHolder identifies the caller like doorman, and adds the token that each test principal has.
-type tokenHolder struct{ *doorman }
+// tokenAuthenticator identifies the caller like fakeAuthenticator, and adds the token that each
+// test principal has.
+type tokenAuthenticator struct{ *fakeAuthenticator }
 
-func (d tokenHolder) Authenticate(r *http.Request) (access.Caller, error) {
-	who, err := d.doorman.Authenticate(r)
+func (d tokenAuthenticator) Authenticate(r *http.Request) (access.Caller, error) {
+	who, err := d.fakeAuthenticator.Authenticate(r)
 	who.TokenID = who.Name
 	return who, err
 }
 
-// sharedWorld is a witness with the two leases of testdata/shared.yaml. Both primaries are on db1.
-// The leader works only when a test calls decide or finish, so that any request can be made to wait.
+// sharedWorld is a witness with the two lease clusters of testdata/shared.yaml. Both primaries are
+// on db1. The leader works only when a test calls decideOnce or runUntilEffect, so that any request
+// can be made to wait.
 type sharedWorld struct {
 	*demo
 	// switched reports that a fence device received a command.
@@ -48,38 +50,45 @@ type sharedWorld struct {
 // sharedAPI builds the API once, because that is slow. Each world replaces its backend.
 type sharedAPI struct {
 	api   *httpapi.API
-	stage *stage
+	stage *swappableBackend
 }
 
 func newSharedAPI() sharedAPI {
-	s := &stage{memapi.NewThreeWitnesses(7001)}
-	return sharedAPI{httpapi.New(httpapi.Options{Backend: s, Authenticator: tokenHolder{&doorman{}}}), s}
+	s := &swappableBackend{memapi.NewThreeWitnesses(7001)}
+	return sharedAPI{
+		httpapi.New(httpapi.Options{Backend: s, Authenticator: tokenAuthenticator{&fakeAuthenticator{}}}),
+		s,
+	}
 }
 
+// newWorld starts a fresh witness with two admins, tested fence devices, and both primaries on db1.
+// edit may change the configuration.
 func (a sharedAPI) newWorld(t *testing.T, edit func(*witness.Config)) *sharedWorld {
 	t.Helper()
 	w := &sharedWorld{demo: &demo{t: t, mem: memapi.NewThreeWitnesses(7001), api: a.api, ctx: context.Background()}}
 	a.stage.Backend = w.mem
-	w.apply(entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel})
+	w.mustApply(entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel})
 	w.addUser("admin", "admin")
 	w.addUser("second", "admin")
-	w.apply(witness.Configure{Config: *loadConfig(t, "testdata/shared.yaml"), By: "admin"})
+	w.mustApply(witness.Configure{Config: *loadConfig(t, "testdata/shared.yaml"), By: "admin"})
 	if edit != nil {
 		w.mem.Configure(t, edit)
 	}
-	w.testDevices()
+	w.markDevicesTested()
 	for _, name := range sharedLeases {
 		for _, member := range sharedHosts {
-			w.apply(w.memberCall(name, member))
+			w.mustApply(w.memberCall(name, member))
 		}
 	}
-	w.promote("db1")
+	w.promoteMember("db1")
 	w.mem.Advance(90 * time.Second)
-	w.apply(entry.Noop{})
+	w.mustApply(entry.Noop{})
 	return w
 }
 
-func (w *sharedWorld) testDevices() {
+// markDevicesTested makes every witness report that each fence device is reachable and controls its
+// host.
+func (w *sharedWorld) markDevicesTested() {
 	for _, name := range []string{"w1", "w2", "w3"} {
 		seen := host.Observe{Witness: name}
 		for _, h := range w.mem.State().Config.Hosts {
@@ -88,7 +97,7 @@ func (w *sharedWorld) testDevices() {
 				host.Observation{Kind: host.SignalFence, Host: h.Name, Device: device},
 				host.Observation{Kind: host.SignalPower, Host: h.Name, Device: device, FollowsHost: true})
 		}
-		w.apply(seen)
+		w.mustApply(seen)
 	}
 }
 
@@ -104,30 +113,46 @@ func (w *sharedWorld) addUser(name string, roles ...string) {
 		expires := w.mem.State().Wall + time.Hour.Milliseconds()
 		cmd.Token = &access.Token{ID: name, Hash: fmt.Sprintf("%064x", name), CreatedBy: "test", ExpiresAt: expires}
 	}
-	w.apply(cmd)
+	w.mustApply(cmd)
 }
 
+// memberCall returns an acquire call of a ready member, with its current session or a new one.
 func (w *sharedWorld) memberCall(name, member string) lease.MemberUpdate {
 	session := lease.StateOf(w.mem.State().Cluster(name)).Replica(member).Session
 	if session == 0 {
-		session = lease.SessionID(name, &api.LeaseRequest{Member: member, Session: fmt.Sprint("session-", w.mem.State().Index)})
+		session = lease.SessionID(name, &api.LeaseRequest{
+			Member:  member,
+			Session: fmt.Sprint("session-", w.mem.State().Index),
+		})
 	}
-	return lease.MemberUpdate{Lease: name, Member: member, Session: session, Report: lease.MemberReport{Ready: true}, Acquire: true}
+	return lease.MemberUpdate{
+		Lease:   name,
+		Member:  member,
+		Session: session,
+		Report:  lease.MemberReport{Ready: true},
+		Acquire: true,
+	}
 }
 
-// promote makes a member the primary of both leases. The present primaries step down first.
-func (w *sharedWorld) promote(member string) {
+// promoteMember makes a member the primary of both leases. The current primaries step down first.
+func (w *sharedWorld) promoteMember(member string) {
 	w.t.Helper()
 	for _, name := range sharedLeases {
 		if c := w.mem.State().Cluster(name); c.Primary != "" {
-			w.apply(lease.MemberUpdate{Lease: name, Member: c.Primary, Session: c.PrimaryLease, Release: true, Epoch: c.Epoch})
+			w.mustApply(lease.MemberUpdate{
+				Lease:   name,
+				Member:  c.Primary,
+				Session: c.PrimaryLease,
+				Release: true,
+				Epoch:   c.Epoch,
+			})
 		}
 	}
 	for range 10 { // Other members have their turn first, and a group needs both sessions.
 		for _, name := range sharedLeases {
 			call := w.memberCall(name, member)
 			call.Report.Primary = w.mem.State().Cluster(name).Primary == member
-			w.apply(call)
+			w.mustApply(call)
 		}
 		w.mem.Advance(time.Second)
 	}
@@ -139,47 +164,54 @@ func (w *sharedWorld) promote(member string) {
 // changePrimary promotes db3. If db3 is about to be powered off, it cannot be promoted, so db2 is.
 func (w *sharedWorld) changePrimary() {
 	if w.mem.State().PendingPowerOff("db3") == nil {
-		w.promote("db3")
+		w.promoteMember("db3")
 	} else {
-		w.promote("db2")
+		w.promoteMember("db2")
 	}
 }
 
 // losePrimaries lets the leases of both primaries expire.
 func (w *sharedWorld) losePrimaries() {
 	for _, name := range sharedLeases {
-		w.apply(cluster.LeaseExpire{IDs: []int64{w.mem.State().Cluster(name).PrimaryLease}, Term: w.mem.State().Term})
+		w.mustApply(cluster.LeaseExpire{
+			IDs:  []int64{w.mem.State().Cluster(name).PrimaryLease},
+			Term: w.mem.State().Term,
+		})
 	}
 }
 
+// freezeOrders configures a change freeze for the cluster "orders".
 func (w *sharedWorld) freezeOrders() {
 	w.mem.Configure(w.t, func(cfg *witness.Config) {
-		cfg.Freezes = []recovery.FreezeSpec{{Name: "year-end", During: []string{"2020-01-01..2099-12-31"}, Clusters: []string{"orders"}}}
+		cfg.Freezes = []recovery.FreezeSpec{
+			{Name: "year-end", During: []string{"2020-01-01..2099-12-31"}, Clusters: []string{"orders"}},
+		}
 	})
 }
 
-// decide lets the leader begin steps and answer requests, and reports whether it did anything. It
-// leaves automatic failovers alone, so that every effect is that of a request.
-func (w *sharedWorld) decide() bool {
+// decideOnce lets the leader start steps and decide on requests, and reports whether it did
+// anything. It skips automatic failovers, so that every effect is that of a request.
+func (w *sharedWorld) decideOnce() bool {
 	before := w.mem.State().Index
 	for _, cmd := range w.mem.View().Recovery(time.Now()).DueCommands() {
 		_, _ = w.mem.Apply(cmd) // One command may end the execution of the next.
 	}
 	if plan := witness.Decide(w.mem.View()); plan != nil && plan.Request != 0 {
-		w.apply(cluster.DecisionCmd{Decision: *plan})
+		w.mustApply(cluster.DecisionCmd{Decision: *plan})
 	}
 	return w.mem.State().Index != before
 }
 
 // decideAll lets the leader work until it has to wait for something.
 func (w *sharedWorld) decideAll() {
-	for i := 0; i < 50 && w.decide(); i++ {
+	for i := 0; i < 50 && w.decideOnce(); i++ {
 	}
 }
 
-// finish lets the leader and the executors work until a request takes effect, or for two minutes. It
-// reports whether a device received a command, a switchover began, or a host was confirmed off.
-func (w *sharedWorld) finish() bool {
+// runUntilEffect lets the leader and the executors work until a request takes effect, or for two
+// minutes. It reports whether a device received a command, a switchover began, or a host was
+// confirmed off.
+func (w *sharedWorld) runUntilEffect() bool {
 	for range 12 {
 		w.decideAll()
 		for _, a := range w.mem.State().PendingActions() {
@@ -194,16 +226,20 @@ func (w *sharedWorld) finish() bool {
 	return false
 }
 
+// tookEffect reports whether a device received a command, a requested switchover began, or db1 is
+// fenced.
 func (w *sharedWorld) tookEffect() bool {
 	s := w.mem.State()
 	switching := slices.ContainsFunc(sharedLeases, func(name string) bool {
-		return slices.ContainsFunc(s.Cluster(name).Transitions, func(r *cluster.Transition) bool { return r.Request != 0 })
+		return slices.ContainsFunc(s.Cluster(name).Transitions, func(r *cluster.Transition) bool {
+			return r.Request != 0
+		})
 	})
 	return w.switched || switching || s.Host("db1").Fenced
 }
 
-// post sends a request as a user. {last} in the path is the latest request or execution.
-func (w *sharedWorld) post(user, path, body string) (status int, answer string) {
+// postAs sends a request as a user. {last} in the path stands for the latest request or execution.
+func (w *sharedWorld) postAs(user, path, body string) (status int, answer string) {
 	var last uint64
 	for id := range w.mem.State().Requests() {
 		last = max(last, id)
@@ -222,14 +258,14 @@ func (w *sharedWorld) post(user, path, body string) (status int, answer string) 
 	})
 	defer stop()
 	w.ctx = ctx
-	res, answer := w.call("POST", strings.ReplaceAll(path, "{last}", fmt.Sprint(last)), body, "Who", user)
+	res, answer := w.doRequest("POST", strings.ReplaceAll(path, "{last}", fmt.Sprint(last)), body, "Who", user)
 	return res.StatusCode, answer
 }
 
 // mustPost sends a request as the administrator, and requires that it is accepted.
 func (w *sharedWorld) mustPost(path, body string) {
 	w.t.Helper()
-	if status, answer := w.post("admin", path, body); status/100 != 2 {
+	if status, answer := w.postAs("admin", path, body); status/100 != 2 {
 		w.t.Fatalf("%s: %d %s", path, status, answer)
 	}
 }

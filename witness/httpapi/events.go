@@ -16,7 +16,7 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// EventFilter narrows the history.
+// EventFilter holds the query parameters that select events.
 type EventFilter struct {
 	Kind  []string `query:"kind" doc:"only events of these kinds, such as promoted or fence-off-confirmed"`
 	Level []string `query:"level" enum:"info,warn,alert" doc:"only events of these levels"`
@@ -24,8 +24,12 @@ type EventFilter struct {
 	TimeFilter
 }
 
-func (f *EventFilter) has(s *witness.State, ev *entry.Event) bool {
-	return among(f.Kind, ev.Kind) && among(f.Level, ev.Severity) && f.ScopeFilter.has(s, ev.Cluster, ev.Host) && f.TimeFilter.has(time.UnixMilli(ev.Wall))
+// matches reports whether an event passes all filters.
+func (f *EventFilter) matches(s *witness.State, ev *entry.Event) bool {
+	if !matchesFilter(f.Kind, ev.Kind) || !matchesFilter(f.Level, ev.Severity) {
+		return false
+	}
+	return f.matchesScope(s, ev.Cluster, ev.Host) && f.matchesTime(time.UnixMilli(ev.Wall))
 }
 
 type eventsInput struct {
@@ -36,23 +40,28 @@ type eventsInput struct {
 	ReadInput
 }
 
+// listEvents returns a page of the matching events that the caller may read, oldest first. Gap is
+// set if the requested position is no longer stored, or is beyond the newest event.
 func (a *API) listEvents(ctx context.Context, s *witness.State, in *eventsInput) (adminapi.EventsBody, error) {
-	since, err := resume("query.cursor", in.after(), in.Since)
-	if err == nil && since > int64(s.LastEventSeq()) { // the client comes from a witness that is ahead, or from before a restore
-		s, err = a.read(ctx, true)
+	since, err := parseResumeSeq("query.cursor", in.lastKey(), in.Since)
+	// The client's position comes from a witness that is ahead of this one, or from before a
+	// restore.
+	if err == nil && since > int64(s.LastEventSeq()) {
+		s, err = a.readState(ctx, true)
 	}
 	if err != nil {
 		return adminapi.EventsBody{}, err
 	}
-	wanted := a.wanted(ctx, s, in.EventFilter.has)
-	from := start(s, since, wanted)
-	out := adminapi.EventsBody{Meta: a.meta(s), LastSeq: s.LastEventSeq(), Gap: from < oldest(s) || from > s.LastEventSeq()+1, Events: []*api.Event{}}
+	wanted := a.newEventMatcher(ctx, s, in.EventFilter.matches)
+	from := firstSeqToSend(s, since, wanted)
+	hasGap := from < oldestEventSeq(s) || from > s.LastEventSeq()+1
+	out := adminapi.EventsBody{Meta: a.metaOf(s), LastSeq: s.LastEventSeq(), Gap: hasGap, Events: []*api.Event{}}
 	for _, ev := range s.Events(from) {
 		if !wanted(ev) {
 			continue
 		}
 		if n := len(out.Events); n == cmp.Or(in.Limit, 1000) {
-			out.Pagination = more(strconv.FormatUint(out.Events[n-1].Seq, 10))
+			out.Pagination = nextPageAfter(strconv.FormatUint(out.Events[n-1].Seq, 10))
 			break
 		}
 		out.Events = append(out.Events, apiconv.Event(ev))
@@ -60,26 +69,31 @@ func (a *API) listEvents(ctx context.Context, s *witness.State, in *eventsInput)
 	return out, nil
 }
 
-// wanted returns whether an event is one that the caller asks for, and may see.
-func (a *API) wanted(ctx context.Context, s *witness.State, keep func(*witness.State, *entry.Event) bool) func(*entry.Event) bool {
-	sees := a.sees(ctx, s)
-	return func(ev *entry.Event) bool { return keep(s, ev) && sees(ev.Cluster, ev.Host) }
+// newEventMatcher returns a function that reports whether an event passes the filter keep and may
+// be read by the caller.
+func (a *API) newEventMatcher(
+	ctx context.Context, s *witness.State, keep func(*witness.State, *entry.Event) bool,
+) func(*entry.Event) bool {
+	canRead := a.newReadFilter(ctx, s)
+	return func(ev *entry.Event) bool { return keep(s, ev) && canRead(ev.Cluster, ev.Host) }
 }
 
-// resume returns the number of the last event that a client says it has, or otherwise.
-func resume(where, last string, otherwise int64) (int64, error) {
+// parseResumeSeq parses the sequence number of the last event that a client has received. It
+// returns fallback if last is empty. location names the parameter in the error message.
+func parseResumeSeq(location, last string, fallback int64) (int64, error) {
 	if last == "" {
-		return otherwise, nil
+		return fallback, nil
 	}
 	seq, err := strconv.ParseUint(last, 10, 63)
 	if err != nil {
-		return 0, errorf(entry.CodeInvalid, "%s: %q is not a sequence number", where, last)
+		return 0, errorf(entry.CodeInvalid, "%s: %q is not a sequence number", location, last)
 	}
 	return int64(seq), nil
 }
 
-// followEvents sends a request for the list with follow=1 to the stream.
-func followEvents(r *http.Request) *http.Request {
+// rewriteFollowRequest turns a request for /v1/events with follow=1 into a request for
+// /v1/events/stream with the remaining parameters. It returns any other request unchanged.
+func rewriteFollowRequest(r *http.Request) *http.Request {
 	if r.URL.Path != "/v1/events" || !r.URL.Query().Has("follow") {
 		return r
 	}
@@ -88,12 +102,16 @@ func followEvents(r *http.Request) *http.Request {
 		return r
 	}
 	to := r.Clone(r.Context())
-	to.URL.Path, to.URL.RawQuery = "/v1/events/stream", strings.Join(slices.DeleteFunc(strings.Split(r.URL.RawQuery, "&"), func(pair string) bool { return strings.HasPrefix(pair, "follow=") }), "&")
+	to.URL.Path = "/v1/events/stream"
+	pairs := strings.Split(r.URL.RawQuery, "&")
+	pairs = slices.DeleteFunc(pairs, func(pair string) bool { return strings.HasPrefix(pair, "follow=") })
+	to.URL.RawQuery = strings.Join(pairs, "&")
 	return to
 }
 
-// start returns the sequence number from which on events are shown.
-func start(s *witness.State, since int64, wanted func(*entry.Event) bool) uint64 {
+// firstSeqToSend returns the sequence number at which a list or stream starts. If since is not
+// negative, that is the event after since. A negative value -N selects the newest N wanted events.
+func firstSeqToSend(s *witness.State, since int64, wanted func(*entry.Event) bool) uint64 {
 	if since >= 0 {
 		return uint64(since) + 1
 	}
@@ -106,11 +124,12 @@ func start(s *witness.State, since int64, wanted func(*entry.Event) bool) uint64
 	if at := int64(len(kept)) + since; at > 0 {
 		return kept[at]
 	}
-	return oldest(s)
+	return oldestEventSeq(s)
 }
 
-// oldest returns the sequence number of the first event that is kept, or of the one to come.
-func oldest(s *witness.State) uint64 {
+// oldestEventSeq returns the sequence number of the oldest stored event, or of the next event if
+// none is stored.
+func oldestEventSeq(s *witness.State) uint64 {
 	for seq := range s.Events(0) {
 		return seq
 	}

@@ -16,15 +16,14 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// AuditArchive is the history of the witnesses as this one has archived it.
+// AuditArchive is this witness's on-disk archive of the events.
 type AuditArchive interface {
-	// ArchivedRange returns the oldest and the newest event that are on its disk.
+	// ArchivedRange returns the sequence numbers of the oldest and the newest archived event.
 	ArchivedRange() (first, last uint64)
-	// Warnings returns what is wrong with the archive or with its proofs, for people.
+	// Warnings returns messages about problems with the archive or with its proofs.
 	Warnings() []string
-	// Export writes the events between two times, which may be zero, as jsonl or cef.
-	// An error that comes before anything is
-	// written is a *witness.Error if the range is to blame.
+	// Export writes the events between two times, either of which may be zero, in the format jsonl
+	// or cef. If the time range is invalid, it returns an *entry.Error before it writes anything.
 	Export(ctx context.Context, w io.Writer, since, until time.Time, format string) error
 }
 
@@ -34,10 +33,20 @@ type exportInput struct {
 	Format string    `query:"format" enum:"jsonl,cef" default:"jsonl" doc:"format of the export. Only jsonl can be verified"`
 }
 
-func (a *API) audit(ctx context.Context, s *witness.State, _ *ReadInput) (api.AuditBody, error) {
-	out := api.AuditBody{LastSeq: s.LastEventSeq(), HeadHash: s.HeadHash(), Signers: []api.AuditCheckpoint{}, Warnings: []string{}, Collectors: []*api.CollectorStatus{}}
-	if a.sees(ctx, s)("", "") {
-		out.Warnings, out.Collectors = a.auditWarnings(s), apiconv.Slice(s.AllCollectorProgress(), apiconv.CollectorStatus)
+// getAuditStatus returns how far the audit log is archived, and the latest signed checkpoint of
+// each witness. Only a caller who may read everything gets the warnings and the status of the log
+// collectors.
+func (a *API) getAuditStatus(ctx context.Context, s *witness.State, _ *ReadInput) (api.AuditBody, error) {
+	out := api.AuditBody{
+		LastSeq:    s.LastEventSeq(),
+		HeadHash:   s.HeadHash(),
+		Signers:    []api.AuditCheckpoint{},
+		Warnings:   []string{},
+		Collectors: []*api.CollectorStatus{},
+	}
+	if a.newReadFilter(ctx, s)("", "") {
+		out.Warnings, out.Collectors = a.auditWarnings(s), apiconv.Slice(s.AllCollectorProgress(),
+			apiconv.CollectorStatus)
 	}
 	if a.opts.Audit != nil {
 		out.FirstSeq, out.ArchivedSeq = a.opts.Audit.ArchivedRange()
@@ -55,20 +64,32 @@ func (a *API) audit(ctx context.Context, s *witness.State, _ *ReadInput) (api.Au
 	return out, nil
 }
 
-func (a *API) auditKeys(_ context.Context, s *witness.State, _ *ReadInput) (api.AuditKeysBody, error) {
+// listAuditKeys returns the current and former public keys with which the witnesses sign the audit
+// log.
+func (a *API) listAuditKeys(_ context.Context, s *witness.State, _ *ReadInput) (api.AuditKeysBody, error) {
 	out := api.AuditKeysBody{Cluster: fmt.Sprintf("%016x", s.ClusterID), Keys: []api.AuditKey{}}
 	for _, g := range s.Signers() {
 		for _, k := range g.Keys {
-			out.Keys = append(out.Keys, api.AuditKey{Witness: g.Node, ID: k.ID, Public: k.PublicKey, Since: k.SinceIndex, Until: k.UntilIndex})
+			out.Keys = append(out.Keys, api.AuditKey{
+				Witness: g.Node,
+				ID:      k.ID,
+				Public:  k.PublicKey,
+				Since:   k.SinceIndex,
+				Until:   k.UntilIndex,
+			})
 		}
 	}
 	return out, nil
 }
 
-func (a *API) auditExport(ctx context.Context, in *exportInput) (*huma.StreamResponse, error) {
-	return a.streaming(ctx, func(w http.ResponseWriter, r *http.Request) { a.export(w, r, in.Since, in.Until, in.Format) })
+// exportAuditLog streams the archived events of a time range.
+func (a *API) exportAuditLog(ctx context.Context, in *exportInput) (*huma.StreamResponse, error) {
+	return a.newStreamResponse(ctx, func(w http.ResponseWriter, r *http.Request) {
+		a.writeAuditExport(w, r, in.Since, in.Until, in.Format)
+	})
 }
 
+// auditWarnings returns the problems of the local archive and of the log collectors.
 func (a *API) auditWarnings(s *witness.State) []string {
 	out := []string{}
 	if a.opts.Audit != nil {
@@ -77,10 +98,10 @@ func (a *API) auditWarnings(s *witness.State) []string {
 	return append(out, s.CollectorWarnings()...)
 }
 
-// export writes the file. An error in the middle breaks the connection, so that
-// nobody takes the half for the whole.
-func (a *API) export(w http.ResponseWriter, r *http.Request, since, until time.Time, format string) {
-	ctx, out := r.Context(), &begun{ResponseWriter: w}
+// writeAuditExport writes the export as the response. An error after the first write aborts the
+// connection, so that the client cannot mistake a partial file for a complete one.
+func (a *API) writeAuditExport(w http.ResponseWriter, r *http.Request, since, until time.Time, format string) {
+	ctx, out := r.Context(), &writeTracker{ResponseWriter: w}
 	w.Header().Set("Content-Type", "application/jsonl")
 	if format != "jsonl" {
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
@@ -88,7 +109,7 @@ func (a *API) export(w http.ResponseWriter, r *http.Request, since, until time.T
 	err := a.opts.Audit.Export(ctx, out, since, until, format)
 	switch {
 	case err == nil:
-	case out.yes:
+	case out.hasWritten:
 		if ctx.Err() == nil {
 			a.log.Error("an export of the audit log failed before it was complete", "err", err)
 		}
@@ -97,19 +118,20 @@ func (a *API) export(w http.ResponseWriter, r *http.Request, since, until time.T
 		var domain *entry.Error
 		if !errors.As(err, &domain) {
 			a.log.Error("cannot export the audit log", "err", err)
-			err = errorf(entry.CodeInternal, "cannot export the audit log. Use another witness, and check the disk of this witness. Cause: %v", err)
+			err = errorf(entry.CodeInternal,
+				"cannot export the audit log. Use another witness, and check the disk of this witness. Cause: %v", err)
 		}
-		a.refuse(w, r, err)
+		a.writeError(w, r, err)
 	}
 }
 
-// begun knows whether anything was written.
-type begun struct {
+// writeTracker records whether any part of the response body has been written.
+type writeTracker struct {
 	http.ResponseWriter
-	yes bool
+	hasWritten bool
 }
 
-func (b *begun) Write(p []byte) (int, error) {
-	b.yes = true
+func (b *writeTracker) Write(p []byte) (int, error) {
+	b.hasWritten = true
 	return b.ResponseWriter.Write(p)
 }

@@ -17,14 +17,16 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// heartbeat is the pause after which a silent stream shows that it is alive. It is shorter than writeTime, after which
-// HTTP/2 would end the stream.
-const heartbeat = 15 * time.Second
+// heartbeatInterval is how often a stream sends a comment to show that it is alive. It must be
+// shorter than writeTimeout, after which HTTP/2 would end the stream.
+const heartbeatInterval = 15 * time.Second
 
-// KindGap is the kind of an event that stands in a stream for those which cannot be sent. It is in no history.
+// KindGap is the kind of the placeholder event that a stream sends instead of events that are not
+// available. Such an event is never stored.
 const KindGap = "gap"
 
-// ResumeInput is part of every stream of events (HTML Standard, section 9.2).
+// ResumeInput holds the header with which a client resumes server-sent events (HTML Standard,
+// section 9.2).
 type ResumeInput struct {
 	LastEventID string `header:"Last-Event-ID" doc:"ID of the last event that the client received from any witness. The stream resumes after that event"`
 }
@@ -37,31 +39,42 @@ type streamInput struct {
 	fromNow bool
 }
 
-// Resolve tells no since from since=0. An old proof that a host is off must not look like news.
+// Resolve implements huma.Resolver. It distinguishes a missing since parameter, which selects only
+// new events, from since=0. An old confirmation that a host is off must not look like a new one.
 func (in *streamInput) Resolve(ctx huma.Context) []error {
 	in.fromNow = ctx.Query("since") == ""
 	return nil
 }
 
-// stream is which events are sent. It keeps nothing for the client but a number, so a slow one costs no memory.
-type stream struct {
-	next uint64
-	keep func(*witness.State, *entry.Event) bool
-	over func(*witness.State) bool
-	tell bool // where it begins: a client that loses it before the first event can come back there
+// eventSubscription selects the events of one stream. It stores only the client's position and
+// buffers nothing, so a slow client costs no memory.
+type eventSubscription struct {
+	nextSeq uint64
+	matches func(*witness.State, *entry.Event) bool
+	// isFinished reports whether the stream should end.
+	isFinished func(*witness.State) bool
+	// sendsStartID makes the stream announce its starting position, so that a client that is
+	// disconnected before the first event can resume there.
+	sendsStartID bool
 }
 
-// eventStream sends events until the client or the server goes.
-func (a *API) eventStream(ctx context.Context, in *streamInput) (*huma.StreamResponse, error) {
-	s := a.b.State()
+// streamEvents sends the matching events as server-sent events, until the client disconnects or the
+// server stops.
+func (a *API) streamEvents(ctx context.Context, in *streamInput) (*huma.StreamResponse, error) {
+	s := a.backend.State()
 	if in.fromNow {
 		in.Since = int64(s.LastEventSeq())
 	}
-	since, err := resume("header.Last-Event-ID", in.LastEventID, in.Since)
+	since, err := parseResumeSeq("header.Last-Event-ID", in.LastEventID, in.Since)
 	if err != nil {
 		return nil, err
 	}
-	return a.send(ctx, &stream{start(s, since, a.wanted(ctx, s, in.EventFilter.has)), in.EventFilter.has, func(*witness.State) bool { return false }, in.fromNow && in.LastEventID == ""})
+	return a.serveSubscription(ctx, &eventSubscription{
+		nextSeq:      firstSeqToSend(s, since, a.newEventMatcher(ctx, s, in.EventFilter.matches)),
+		matches:      in.EventFilter.matches,
+		isFinished:   func(*witness.State) bool { return false },
+		sendsStartID: in.fromNow && in.LastEventID == "",
+	})
 }
 
 type followInput struct {
@@ -69,85 +82,109 @@ type followInput struct {
 	ResumeInput
 }
 
-func (in *followInput) target(s *witness.State) access.Target { return ofOrder(s, in.ID) }
+func (in *followInput) accessTarget(s *witness.State) access.Target {
+	return requestAccessTarget(s, in.ID)
+}
 
-// followFence sends the events of one request, or of an action that nobody asked for, until it is over.
+// followFence streams the events of one request, or of an automatic power action, until it has
+// finished.
 func (a *API) followFence(ctx context.Context, in *followInput) (*huma.StreamResponse, error) {
-	s := a.b.State()
-	var st stream
-	var index uint64 // of the entry that it began with
-	switch request, action := find(s, in.ID); {
+	s := a.backend.State()
+	var sub eventSubscription
+	var index uint64 // index is that of the log entry that created the request or action.
+	switch request, action := findRequestAndAction(s, in.ID); {
 	case request != nil:
 		index = request.ID
-		st.keep = func(s *witness.State, ev *entry.Event) bool {
-			r := s.Request(request.ID) // it may share an action with another one
-			return ev.Request == request.ID || r != nil && ev.Action != "" && (ev.Action == r.Action || ev.Action == r.PowerOffAction)
+		sub.matches = func(s *witness.State, ev *entry.Event) bool {
+			if ev.Request == request.ID {
+				return true
+			}
+			// The request may share its action with another request, whose ID the event then has.
+			r := s.Request(request.ID)
+			if r == nil || ev.Action == "" {
+				return false
+			}
+			return ev.Action == r.Action || ev.Action == r.PowerOffAction
 		}
-		st.over = func(s *witness.State) bool { r := s.Request(request.ID); return r == nil || !r.IsOpen() }
+		sub.isFinished = func(s *witness.State) bool { r := s.Request(request.ID); return r == nil || !r.IsOpen() }
 	case action != nil:
 		index = action.Index
-		st.keep = func(_ *witness.State, ev *entry.Event) bool { return ev.Action == action.ID }
-		st.over = func(s *witness.State) bool {
+		sub.matches = func(_ *witness.State, ev *entry.Event) bool { return ev.Action == action.ID }
+		sub.isFinished = func(s *witness.State) bool {
 			act := s.Action(action.ID)
 			return act == nil || act.Outcome != cluster.OutcomePending
 		}
 	default:
-		return nil, noFence(in.ID)
+		return nil, fenceNotFoundError(in.ID)
 	}
-	st.next = oldest(s)
+	sub.nextSeq = oldestEventSeq(s)
 	for _, first := range s.Events(0) {
-		if first.Index >= index && st.next > 1 { // its beginning is gone
-			st.next--
+		// The first events of the request may have been dropped. Start before the oldest stored
+		// event, so that the client is told about the gap.
+		if first.Index >= index && sub.nextSeq > 1 {
+			sub.nextSeq--
 		}
 		break
 	}
-	last, err := resume("header.Last-Event-ID", in.LastEventID, int64(st.next-1))
+	last, err := parseResumeSeq("header.Last-Event-ID", in.LastEventID, int64(sub.nextSeq-1))
 	if err != nil {
 		return nil, err
 	}
-	st.next = uint64(last) + 1
-	if in.LastEventID != "" && st.over(s) && !st.left(s) { // browsers come back after every end, but not after 204
+	sub.nextSeq = uint64(last) + 1
+	// Browsers reconnect whenever a stream ends, unless the status is 204.
+	if in.LastEventID != "" && sub.isFinished(s) && !sub.hasUnsentEvents(s) {
 		return &huma.StreamResponse{Body: func(ctx huma.Context) { ctx.SetStatus(http.StatusNoContent) }}, nil
 	}
-	return a.send(ctx, &st)
+	return a.serveSubscription(ctx, &sub)
 }
 
-// left says whether there is something to send.
-func (st *stream) left(s *witness.State) bool {
-	for _, ev := range s.Events(st.next) {
-		if st.keep(s, ev) {
+// hasUnsentEvents reports whether s has a matching event, or a gap, that the client has not
+// received.
+func (st *eventSubscription) hasUnsentEvents(s *witness.State) bool {
+	for _, ev := range s.Events(st.nextSeq) {
+		if st.matches(s, ev) {
 			return true
 		}
 	}
-	return st.next < oldest(s)
+	return st.nextSeq < oldestEventSeq(s)
 }
 
-// send answers with a stream.
-func (a *API) send(ctx context.Context, st *stream) (*huma.StreamResponse, error) {
-	if st.next > a.b.State().LastEventSeq()+1 { // the client comes from a witness that is ahead, or from before a restore
-		if _, err := a.read(ctx, true); err != nil {
+// serveSubscription returns a response that sends the subscribed events whenever the state changes.
+// The stream ends when the subscription is finished, the client disconnects, or the client loses
+// read access.
+func (a *API) serveSubscription(ctx context.Context, sub *eventSubscription) (*huma.StreamResponse, error) {
+	// The client's position comes from a witness that is ahead of this one, or from before a
+	// restore.
+	if sub.nextSeq > a.backend.State().LastEventSeq()+1 {
+		if _, err := a.readState(ctx, true); err != nil {
 			return nil, err
 		}
 	}
-	return a.streaming(ctx, func(w http.ResponseWriter, r *http.Request) {
-		beginEvents(w)
-		if st.tell {
-			fmt.Fprintf(w, "id: %d\n\n", st.next-1) // a client that is gone is noticed below
+	return a.newStreamResponse(ctx, func(w http.ResponseWriter, r *http.Request) {
+		writeEventStreamHeader(w)
+		if sub.sendsStartID {
+			fmt.Fprintf(w, "id: %d\n\n", sub.nextSeq-1) // A write error is detected below.
 		}
-		ctx, ctl, beat := r.Context(), http.NewResponseController(w), time.NewTicker(heartbeat)
+		ctx := r.Context()
+		ctl := http.NewResponseController(w)
+		beat := time.NewTicker(heartbeatInterval)
 		defer beat.Stop()
 		for r.Method != http.MethodHead {
-			changed := a.b.Changed()
-			s := a.b.State()
-			// By what they may see now, not when they came.
-			if st.write(w, s, a.wanted(ctx, s, st.keep)) != nil || ctl.Flush() != nil || st.over(s) || a.over(ctx, s) {
+			changed := a.backend.Changed()
+			s := a.backend.State()
+			// Apply the caller's current permissions, which may have changed since the stream
+			// started.
+			if sub.writeNewEvents(w, s, a.newEventMatcher(ctx, s, sub.matches)) != nil || ctl.Flush() != nil {
+				return
+			}
+			if sub.isFinished(s) || a.hasLostReadAccess(ctx, s) {
 				return
 			}
 			select {
 			case <-changed:
 			case <-beat.C:
-				n := a.b.NodeInfo()
-				if _, err := fmt.Fprintf(w, ": %s, age %s\n\n", n.Name, ago(n.ContactAge)); err != nil {
+				n := a.backend.NodeInfo()
+				if _, err := fmt.Fprintf(w, ": %s, age %s\n\n", n.Name, formatAge(n.ContactAge)); err != nil {
 					return
 				}
 			case <-ctx.Done():
@@ -157,30 +194,42 @@ func (a *API) send(ctx context.Context, st *stream) (*huma.StreamResponse, error
 	})
 }
 
-func beginEvents(w http.ResponseWriter) {
+func writeEventStreamHeader(w http.ResponseWriter) {
 	w.Header().Set("Content-Type", "text/event-stream")
-	w.Header().Set("X-Accel-Buffering", "no") // proxies must not collect it
+	w.Header().Set("X-Accel-Buffering", "no") // Proxies must not buffer the stream.
 	w.WriteHeader(http.StatusOK)
 }
 
-// write sends what a state has beyond what was sent, after a gap if something is missing.
-func (st *stream) write(w http.ResponseWriter, s *witness.State, wanted func(*entry.Event) bool) error {
-	if to := min(max(st.next, oldest(s)), s.LastEventSeq()+1); to != st.next {
-		gap := api.Event{Seq: to - 1, Index: s.Index, Time: apiconv.Time(s.Wall), Code: KindGap, Kind: KindGap, Severity: entry.SeverityWarn}
+// writeNewEvents sends the wanted events of s that the client has not received, and advances the
+// position. If the position is outside the stored events, it first sends a gap event that explains
+// why.
+func (st *eventSubscription) writeNewEvents(
+	w http.ResponseWriter, s *witness.State, wanted func(*entry.Event) bool,
+) error {
+	if to := min(max(st.nextSeq, oldestEventSeq(s)), s.LastEventSeq()+1); to != st.nextSeq {
+		gap := api.Event{
+			Seq:      to - 1,
+			Index:    s.Index,
+			Time:     apiconv.Time(s.Wall),
+			Code:     KindGap,
+			Kind:     KindGap,
+			Severity: entry.SeverityWarn,
+		}
 		gap.Text = fmt.Sprintf("the events up to number %d are no longer in the stream. "+
 			"Reload the current state from the API, and get the missed events from GET /v1/audit/export", gap.Seq)
-		if to < st.next {
+		if to < st.nextSeq {
 			gap.Text = fmt.Sprintf("cannot resume the stream, because event %d does not exist. "+
-				"Either the witnesses were restored from a backup, or the event came from a different witness cluster. "+
-				"Reload the current state from the API", st.next-1)
+				"Either the witnesses were restored from a backup, "+
+				"or the event came from a different witness cluster. "+
+				"Reload the current state from the API", st.nextSeq-1)
 		}
 		if err := sendEvent(w, &gap); err != nil {
 			return err
 		}
-		st.next = to
+		st.nextSeq = to
 	}
-	for seq, ev := range s.Events(st.next) {
-		if st.next = seq + 1; wanted(ev) {
+	for seq, ev := range s.Events(st.nextSeq) {
+		if st.nextSeq = seq + 1; wanted(ev) {
 			if err := sendEvent(w, apiconv.Event(ev)); err != nil {
 				return err
 			}
@@ -189,6 +238,7 @@ func (st *stream) write(w http.ResponseWriter, s *witness.State, wanted func(*en
 	return nil
 }
 
+// sendEvent writes one server-sent event, with the sequence number as its ID.
 func sendEvent(w http.ResponseWriter, ev *api.Event) error {
 	raw, err := json.Marshal(ev)
 	if err != nil {

@@ -21,8 +21,8 @@ import (
 	"github.com/quorate/quorate/witness/membership"
 )
 
-// open asks for a stream over a real connection, which ends with the test at the latest.
-func open(t *testing.T, url string, header ...string) *http.Response {
+// openStream sends a GET request over a real connection, which is closed when the test ends.
+func openStream(t *testing.T, url string, header ...string) *http.Response {
 	t.Helper()
 	req := must.Get(http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil))(t)
 	for pair := range slices.Chunk(header, 2) {
@@ -31,17 +31,17 @@ func open(t *testing.T, url string, header ...string) *http.Response {
 	return must.Get(http.DefaultClient.Do(req))(t)
 }
 
-// listen serves the API on a port.
-func (d *demo) listen() (url string) {
+// startServer serves the API on a local port, and returns its URL.
+func (d *demo) startServer() (url string) {
 	srv := httptest.NewServer(d.api)
 	d.t.Cleanup(srv.Close)
 	return srv.URL
 }
 
-// follow opens an event stream.
-func follow(t *testing.T, url string, header ...string) (next func() *api.Event, stop func()) {
+// followEventStream opens an event stream. next returns the next event, and stop closes the stream.
+func followEventStream(t *testing.T, url string, header ...string) (next func() *api.Event, stop func()) {
 	t.Helper()
-	res := open(t, url, header...)
+	res := openStream(t, url, header...)
 	if ct := res.Header.Get("Content-Type"); res.StatusCode != http.StatusOK || ct != "text/event-stream" {
 		t.Fatalf("%s: %d %s", url, res.StatusCode, ct)
 	}
@@ -63,24 +63,24 @@ func follow(t *testing.T, url string, header ...string) (next func() *api.Event,
 
 func TestEventStream(t *testing.T) {
 	d := newDemo(t)
-	url := d.listen()
+	url := d.startServer()
 	last := d.mem.State().LastEventSeq()
 
-	next, stop := follow(t, url+"/v1/events?follow=1&since=0")
+	next, stop := followEventStream(t, url+"/v1/events?follow=1&since=0")
 	for seq := uint64(1); seq <= last; seq++ {
 		if ev := next(); ev.Seq != seq {
 			t.Errorf("event %d in place %d", ev.Seq, seq)
 		}
 	}
-	fromNow, stopToo := follow(t, url+"/v1/events/stream")
+	fromNow, stopToo := followEventStream(t, url+"/v1/events/stream")
 	defer stopToo()
-	d.loseHolder() // while the stream is open
+	d.expirePrimaryLease() // This event occurs while the stream is open.
 	if ev := next(); ev.Kind != "lease-lost" || ev.Seq != last+1 || fromNow().Seq != ev.Seq {
 		t.Errorf("got %+v", ev)
 	}
 	stop()
 
-	next, stop = follow(t, url+"/v1/events/stream", "Last-Event-ID", fmt.Sprint(last))
+	next, stop = followEventStream(t, url+"/v1/events/stream", "Last-Event-ID", fmt.Sprint(last))
 	defer stop()
 	if ev := next(); ev.Seq != last+1 {
 		t.Errorf("after the last id: %+v", ev)
@@ -89,37 +89,38 @@ func TestEventStream(t *testing.T) {
 
 func TestEventStreamsAreBounded(t *testing.T) {
 	d := newDemo(t)
-	url := d.listen()
+	url := d.startServer()
 	var stops []func()
 	for range 256 {
-		_, stop := follow(t, url+"/v1/events/stream")
+		_, stop := followEventStream(t, url+"/v1/events/stream")
 		stops = append(stops, stop)
 	}
-	got := want[httpapi.Error](d, http.StatusTooManyRequests, "GET", "/v1/events/stream", "")
+	got := expectJSON[httpapi.Error](d, http.StatusTooManyRequests, "GET", "/v1/events/stream", "")
 	if got.Code != entry.CodeExhausted {
 		t.Errorf("got %+v", got)
 	}
 	index := d.mem.State().Index
-	if res, _ := d.call("POST", "/v1/fences", `{"op":"off","host":"db3","by":"x","reason":"x","wait":"1s"}`); res.StatusCode != http.StatusTooManyRequests || d.mem.State().Index != index {
+	res, _ := d.doRequest("POST", "/v1/fences", `{"op":"off","host":"db3","by":"x","reason":"x","wait":"1s"}`)
+	if res.StatusCode != http.StatusTooManyRequests || d.mem.State().Index != index {
 		t.Errorf("an order that cannot be waited for: %d, and %d entries", res.StatusCode, d.mem.State().Index-index)
 	}
 	for _, stop := range stops {
 		stop()
 	}
-	want[struct{}](d, http.StatusOK, "GET", "/v1/events", "") // a list needs no place
+	expectJSON[struct{}](d, http.StatusOK, "GET", "/v1/events", "") // A list needs no slot.
 }
 
-// A reader who opens one stream after the other does not keep others from waiting.
+// A reader who opens many streams does not keep other callers from waiting.
 func TestStreamsOfOnePrincipal(t *testing.T) {
-	d, _ := guarded(t)
-	url := d.listen()
+	d, _ := newSecuredDemo(t)
+	url := d.startServer()
 	refused := 0
 	for range 256 {
-		if open(t, url+"/v1/events/stream", "Who", "viewer").StatusCode == http.StatusTooManyRequests {
+		if openStream(t, url+"/v1/events/stream", "Who", "viewer").StatusCode == http.StatusTooManyRequests {
 			refused++
 		}
 	}
-	res, raw := d.call("POST", "/v1/fences", `{"op":"off","host":"db3","reason":"x","wait":"1ms"}`, "Who", "admin")
+	res, raw := d.doRequest("POST", "/v1/fences", `{"op":"off","host":"db3","reason":"x","wait":"1ms"}`, "Who", "admin")
 	if res.StatusCode >= 400 || refused == 0 {
 		t.Errorf("an order that waits beside the streams of a reader: %d %s", res.StatusCode, raw)
 	}
@@ -128,7 +129,7 @@ func TestStreamsOfOnePrincipal(t *testing.T) {
 func TestEventList(t *testing.T) {
 	d := newDemo(t)
 	for range 2100 { // This is more than the state keeps.
-		d.apply(audit.Note{Kind: audit.NoteResumed, Text: "x"})
+		d.mustApply(audit.Note{Kind: audit.NoteResumed, Text: "x"})
 	}
 
 	last := d.mem.State().LastEventSeq()
@@ -145,35 +146,40 @@ func TestEventList(t *testing.T) {
 		{"?since=5&limit=10", 10, last - 1999, true},
 		{"?since=-99999999", 1000, last - 1999, false},
 	} {
-		got := call[adminapi.EventsBody](d, "/v1/events"+tc.query)
-		if got.LastSeq != last || got.Gap != tc.gap || len(got.Events) != tc.n || tc.n > 0 && got.Events[0].Seq != tc.first {
+		got := getJSON[adminapi.EventsBody](d, "/v1/events"+tc.query)
+		startsElsewhere := len(got.Events) > 0 && got.Events[0].Seq != tc.first
+		if got.LastSeq != last || got.Gap != tc.gap || len(got.Events) != tc.n || startsElsewhere {
 			t.Errorf("%q: last %d, gap %v, %d events", tc.query, got.LastSeq, got.Gap, len(got.Events))
 		}
 	}
 }
 
+// A stream that cannot deliver some events sends a gap event instead.
 func TestGapsAreEvents(t *testing.T) {
 	d := newDemo(t)
-	url := d.listen()
-	order := want[adminapi.RequestStatusBody](d, 202, "POST", "/v1/fences", `{"op":"off","host":"db3","by":"a","reason":"b"}`).Request.ID
-	d.settle(cluster.OutcomeConfirmed, host.EvidenceObservedOff, "off")
+	url := d.startServer()
+	order := expectJSON[adminapi.RequestStatusBody](d, 202, "POST", "/v1/fences",
+		`{"op":"off","host":"db3","by":"a","reason":"b"}`).Request.ID
+	d.runLeader(cluster.OutcomeConfirmed, host.EvidenceObservedOff, "off")
 	last, ofOrder := d.mem.State().LastEventSeq(), fmt.Sprint("/v1/fences/", order, "/events")
-	if rest := d.expect(200, "GET", ofOrder, "", "Last-Event-ID", fmt.Sprint(last-1)); strings.Count(rest, "data: ") != 1 || !strings.Contains(rest, "request-done") {
+	rest := d.expectStatus(200, "GET", ofOrder, "", "Last-Event-ID", fmt.Sprint(last-1))
+	if strings.Count(rest, "data: ") != 1 || !strings.Contains(rest, "request-done") {
 		t.Errorf("the rest of an order: %s", rest)
 	}
-	d.expect(204, "GET", ofOrder, "", "Last-Event-ID", fmt.Sprint(last))
+	d.expectStatus(204, "GET", ofOrder, "", "Last-Event-ID", fmt.Sprint(last))
 
-	has(t, d.expect(200, "GET", "/v1/events?since=999999", ""), `"gap":true`)
-	next, stop := follow(t, url+"/v1/events/stream", "Last-Event-ID", "999999") // of before a restore
+	assertContains(t, d.expectStatus(200, "GET", "/v1/events?since=999999", ""), `"gap":true`)
+	// The ID is from before a restore.
+	next, stop := followEventStream(t, url+"/v1/events/stream", "Last-Event-ID", "999999")
 	if ev := next(); ev.Kind != httpapi.KindGap || ev.Seq != last {
 		t.Errorf("%+v", ev)
 	}
 	stop()
 	for range 2001 {
-		d.apply(membership.RecordChange{Op: membership.OpAdd, Name: "w2"})
+		d.mustApply(membership.RecordChange{Op: membership.OpAdd, Name: "w2"})
 	}
-	has(t, d.expect(200, "GET", ofOrder, ""), `"kind":"gap"`)
-	next, stop = follow(t, url+"/v1/events/stream", "Last-Event-ID", fmt.Sprint(last))
+	assertContains(t, d.expectStatus(200, "GET", ofOrder, ""), `"kind":"gap"`)
+	next, stop = followEventStream(t, url+"/v1/events/stream", "Last-Event-ID", fmt.Sprint(last))
 	defer stop()
 	if gap, ev := next(), next(); gap.Kind != httpapi.KindGap || gap.Seq != last+1 || ev.Seq != last+2 {
 		t.Errorf("%+v, then %+v", gap, ev)

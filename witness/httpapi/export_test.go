@@ -5,7 +5,7 @@ import (
 	"reflect"
 )
 
-// Undecided adds a path that the table of operations does not have.
+// Undecided registers a route that is not in the table of operations.
 func (a *API) Undecided(pattern string) { a.mux.Handle(pattern, http.NotFoundHandler()) }
 
 // SchemaTypes returns the Go types of all requests and responses.

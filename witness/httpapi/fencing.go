@@ -20,7 +20,7 @@ type actionBody struct {
 	Request *api.Request `json:"request,omitempty" doc:"request that caused the action"`
 }
 
-// maxActions is how many actions are listed.
+// maxActions is the number of recent power actions in the list of hosts.
 const maxActions = 50
 
 type fenceInput struct {
@@ -28,7 +28,9 @@ type fenceInput struct {
 	ReadInput
 }
 
-func (in *fenceInput) target(s *witness.State) access.Target { return ofOrder(s, in.ID) }
+func (in *fenceInput) accessTarget(s *witness.State) access.Target {
+	return requestAccessTarget(s, in.ID)
+}
 
 type confirmInput struct {
 	Host string `path:"host" maxLength:"63"`
@@ -40,10 +42,13 @@ type confirmInput struct {
 	}
 }
 
-func (in *confirmInput) target(*witness.State) access.Target { return access.Target{Host: in.Host} }
+func (in *confirmInput) accessTarget(*witness.State) access.Target {
+	return access.Target{Host: in.Host}
+}
 
-// confirmWait is for the leader's plan, which follows at once.
-const confirmWait = "5s"
+// confirmOffWait is how long a confirmation waits for the Raft leader's decision, which normally
+// follows at once.
+const confirmOffWait = "5s"
 
 type fencesInput struct {
 	State string `query:"state" enum:"fenced,unfenced" doc:"fenced returns only the hosts that are confirmed off, and unfenced returns the other hosts"`
@@ -52,42 +57,53 @@ type fencesInput struct {
 	ReadInput
 }
 
+// listFences returns a page of the matching hosts with their fencing status, and their latest power
+// actions. It omits hosts that the caller may not read.
 func (a *API) listFences(ctx context.Context, s *witness.State, in *fencesInput) (adminapi.FencesBody, error) {
-	sees := a.sees(ctx, s)
+	canRead := a.newReadFilter(ctx, s)
 	wanted := func(_, host string) bool {
-		return in.has(s, "", host) && (in.State == "" || s.Host(host).IsOff() == (in.State == "fenced")) && sees("", host)
+		matchesState := in.State == "" || s.Host(host).IsOff() == (in.State == "fenced")
+		return in.matchesScope(s, "", host) && matchesState && canRead("", host)
 	}
-	all := actions(s, wanted)
+	all := visiblePowerActions(s, wanted)
 	out := adminapi.FencesBody{Actions: apiconv.Slice(all[max(0, len(all)-maxActions):], apiconv.Action)}
-	out.Hosts, out.Pagination = paged(a.hosts(s, wanted), in.Pagination, 0, func(h adminapi.HostView) string { return h.Name })
+	out.Hosts, out.Pagination = paginate(a.viewHosts(s, wanted), in.Pagination, 0, func(h adminapi.HostView) string {
+		return h.Name
+	})
 	return out, nil
 }
 
+// getFence returns a power action and the request that caused it, by the ID of either.
 func (a *API) getFence(_ context.Context, s *witness.State, in *fenceInput) (actionBody, error) {
-	r, act := find(s, in.ID)
+	r, act := findRequestAndAction(s, in.ID)
 	if r == nil && act == nil {
-		return actionBody{}, noFence(in.ID)
+		return actionBody{}, fenceNotFoundError(in.ID)
 	}
 	return actionBody{Action: apiconv.Action(act), Request: apiconv.Request(r)}, nil
 }
 
+// confirmOff submits an operator's confirmation that a host is powered off.
 func (a *API) confirmOff(ctx context.Context, in *confirmInput) (*requestOutput, error) {
-	return a.order(ctx, in.IdempotencyInput, confirmWait, sign(ctx, in.Body.By, in.Body.Reason).request(cluster.Request{
-		Kind: cluster.RequestConfirmOff, Host: in.Host, Reason: in.Body.Reason, IdempotencyKey: in.Body.Key,
-	}))
+	return a.submitRequest(ctx, in.IdempotencyInput, confirmOffWait,
+		resolveAuthor(ctx, in.Body.By, in.Body.Reason).attachTo(cluster.Request{
+			Kind: cluster.RequestConfirmOff, Host: in.Host, Reason: in.Body.Reason, IdempotencyKey: in.Body.Key,
+		}))
 }
 
-func (a *API) clusterOn(host string) string {
-	cluster, _, _ := a.b.State().MemberOn(host)
+// clusterOnHost returns the name of a cluster that has a member on the host, or "".
+func (a *API) clusterOnHost(host string) string {
+	cluster, _, _ := a.backend.State().MemberOn(host)
 	return cluster
 }
 
-func (a *API) hosts(s *witness.State, sees func(cluster, host string) bool) []adminapi.HostView {
+// viewHosts describes each configured host that canRead accepts: whether it is off and by which
+// evidence, its fence devices, the witnesses that could power it off, and any warnings.
+func (a *API) viewHosts(s *witness.State, canRead func(cluster, host string) bool) []adminapi.HostView {
 	pending := map[string]*cluster.Action{}
 	for _, act := range s.PendingActions() {
 		pending[act.Host] = act
 	}
-	risks, now := s.Config.FencingRisks(), a.view(s).Now
+	risks, now := s.Config.FencingRisks(), a.viewOf(s).Now
 	driver := map[string]string{}
 	for _, d := range s.Config.Devices {
 		driver[d.Name] = d.Driver
@@ -95,25 +111,32 @@ func (a *API) hosts(s *witness.State, sees func(cluster, host string) bool) []ad
 	out := make([]adminapi.HostView, 0, len(s.Config.Hosts))
 	for i := range s.Config.Hosts {
 		spec := &s.Config.Hosts[i]
-		if !sees("", spec.Name) {
+		if !canRead("", spec.Name) {
 			continue
 		}
-		st := s.Host(spec.Name)
+		status := s.Host(spec.Name)
 		hv := adminapi.HostView{
-			Name: spec.Name, Site: spec.Site, Addresses: spec.Addresses, Fenced: st.IsOff(),
-			Devices: []api.DeviceView{}, Signals: apiconv.Slice(st.Signals, apiconv.Signal), PendingAction: apiconv.Action(pending[spec.Name]),
+			Name:          spec.Name,
+			Site:          spec.Site,
+			Addresses:     spec.Addresses,
+			Fenced:        status.IsOff(),
+			Devices:       []api.DeviceView{},
+			Signals:       apiconv.Slice(status.Signals, apiconv.Signal),
+			PendingAction: apiconv.Action(pending[spec.Name]),
 		}
 		hv.Cluster, hv.Member, _ = s.MemberOn(spec.Name)
-		if st.IsOff() {
-			hv.FencedEvidence, hv.FencedFor = st.Evidence, seconds(s.Now.Sub(st.FencedAt))
+		if status.IsOff() {
+			hv.FencedEvidence, hv.FencedFor = status.Evidence, roundedSeconds(s.Now.Sub(status.FencedAt))
 		}
 		hv.Evidence = corosync.FenceEvidence(&s.Registry, spec.Name, now)
 		if c, n := corosync.NodeOn(&s.Registry, spec.Name); n != nil {
 			hv.SelfFencing = new(corosync.NodeSelfFencing(&s.Registry, c, n.ID, now))
 		}
-		hv.Fenceable, hv.Fencers, hv.Paths = fenceable(s, spec), list(s.ReadyWitnesses(spec.Name)), apiconv.Slice(st.FencePaths, apiconv.FencePath)
-		hv.Trust = apiconv.Slice(st.Trust, apiconv.DeviceTrust)
-		hv.PowerOffSeconds, hv.Warnings = seconds(st.MedianPowerOffTime()), []string{}
+		hv.Fenceable = fenceReadiness(s, spec)
+		hv.Fencers = cloneNonNil(s.ReadyWitnesses(spec.Name))
+		hv.Paths = apiconv.Slice(status.FencePaths, apiconv.FencePath)
+		hv.Trust = apiconv.Slice(status.Trust, apiconv.DeviceTrust)
+		hv.PowerOffSeconds, hv.Warnings = roundedSeconds(status.MedianPowerOffTime()), []string{}
 		for _, r := range risks[spec.Name] {
 			hv.Warnings = append(hv.Warnings, r.Text)
 		}
@@ -129,9 +152,10 @@ func (a *API) hosts(s *witness.State, sees func(cluster, host string) bool) []ad
 	return out
 }
 
-// fenceable says whether a host could be powered off now: unknown as long as
-// no witness has found a level ready, and not all have found none.
-func fenceable(s *witness.State, h *host.Host) string {
+// fenceReadiness returns whether a host could be powered off now: yes if any witness has found a
+// fencing level ready, no if the host has no device or no witness can fence it, and otherwise
+// unknown.
+func fenceReadiness(s *witness.State, h *host.Host) string {
 	switch {
 	case len(s.ReadyWitnesses(h.Name)) > 0:
 		return host.ReadyYes
@@ -141,11 +165,12 @@ func fenceable(s *witness.State, h *host.Host) string {
 	return host.ReadyUnknown
 }
 
-// actions returns the power actions that are kept; the ids are in the order of time.
-func actions(s *witness.State, sees func(cluster, host string) bool) []*cluster.Action {
+// visiblePowerActions returns the stored power-offs and power-ons of the hosts that canRead
+// accepts, oldest first.
+func visiblePowerActions(s *witness.State, canRead func(cluster, host string) bool) []*cluster.Action {
 	out := []*cluster.Action{}
 	for _, act := range s.Actions() {
-		if strings.HasPrefix(act.Kind, "fence-") && sees("", act.Host) {
+		if strings.HasPrefix(act.Kind, "fence-") && canRead("", act.Host) {
 			out = append(out, act)
 		}
 	}

@@ -20,58 +20,70 @@ type fenceTestBody struct {
 	Test api.FenceTest `json:"test"`
 }
 
-// fenceTestTime bounds one test: it is longer than what a device is given.
-const fenceTestTime = 15 * time.Second
+// fenceTestTimeout limits one test of a host's fence devices. It is longer than the timeout of a
+// device.
+const fenceTestTimeout = 15 * time.Second
 
-type fenceOrderInput struct {
+type fenceRequestInput struct {
 	IdempotencyInput
 	Body api.FenceRequest
 }
 
-func (in *fenceOrderInput) target(*witness.State) access.Target {
+func (in *fenceRequestInput) accessTarget(*witness.State) access.Target {
 	return access.Target{Host: in.Body.Host, Requester: in.Body.Requester}
 }
 
-type testInput struct {
+type fenceTestInput struct {
 	Host string `path:"host" maxLength:"63"`
 }
 
-func (in *testInput) target(*witness.State) access.Target { return access.Target{Host: in.Host} }
+func (in *fenceTestInput) accessTarget(*witness.State) access.Target {
+	return access.Target{Host: in.Host}
+}
 
-// fenceTest asks the devices from this witness.
-func (a *API) fenceTest(ctx context.Context, in *testInput) (fenceTestBody, error) {
-	release, err := a.slot(ctx)
+// testHostFencing tests the fence devices of a host from this witness, without changing its power
+// state. The request counts against the limit of waiting requests while it runs.
+func (a *API) testHostFencing(ctx context.Context, in *fenceTestInput) (fenceTestBody, error) {
+	release, err := a.acquireSlot(ctx)
 	if err != nil {
 		return fenceTestBody{}, err
 	}
 	defer release()
-	ctx, cancel := context.WithTimeout(ctx, fenceTestTime)
+	ctx, cancel := context.WithTimeout(ctx, fenceTestTimeout)
 	defer cancel()
 	res, err := a.opts.TestHostFencing(ctx, in.Host)
 	return fenceTestBody{Test: res}, err
 }
 
-func (a *API) fence(ctx context.Context, in *fenceOrderInput) (*requestOutput, error) {
+// requestFence submits a request to power a host off or on, or to reboot it. A dry run only
+// evaluates the rules on this witness, and returns what would happen.
+func (a *API) requestFence(ctx context.Context, in *fenceRequestInput) (*requestOutput, error) {
 	r, err := toStoredRequest(&in.Body)
 	if err != nil {
 		return nil, err
 	}
-	if err := checkRequester(ctx, a.b.State(), &r); err != nil {
+	if err := checkRequester(ctx, a.backend.State(), &r); err != nil {
 		return nil, err
 	}
-	r = sign(ctx, r.By, r.Reason).request(r)
+	r = resolveAuthor(ctx, r.By, r.Reason).attachTo(r)
 	if !in.Body.DryRun {
-		return a.order(ctx, in.IdempotencyInput, in.Body.Wait, r)
+		return a.submitRequest(ctx, in.IdempotencyInput, in.Body.Wait, r)
 	}
 	if _, err := parseWait(in.Body.Wait); err != nil {
 		return nil, err
 	}
-	v := a.b.View()
-	ver, refused := witness.PreviewRequest(v, r)
+	v := a.backend.View()
+	verdict, refused := witness.PreviewRequest(v, r)
 	if refused != nil {
 		return nil, refused
 	}
-	return &requestOutput{Status: http.StatusOK, Body: adminapi.RequestStatusBody{Meta: a.meta(v.State), RequestOutcome: api.RequestOutcome{Effect: api.EffectNone}, Request: apiconv.Request(&r), Preview: apiconv.Preview(&ver), DryRunSummary: describe(&v, &ver)}}, nil
+	return &requestOutput{Status: http.StatusOK, Body: adminapi.RequestStatusBody{
+		Meta:           a.metaOf(v.State),
+		RequestOutcome: api.RequestOutcome{Effect: api.EffectNone},
+		Request:        apiconv.Request(&r),
+		Preview:        apiconv.Preview(&verdict),
+		DryRunSummary:  summarizeDryRun(&v, &verdict),
+	}}, nil
 }
 
 type fenceHistoryInput struct {
@@ -83,29 +95,39 @@ type fenceHistoryInput struct {
 	ReadInput
 }
 
-// fenceHistory joins the kept power actions with the requests behind them.
-func (a *API) fenceHistory(ctx context.Context, s *witness.State, in *fenceHistoryInput) (out api.FenceHistoryBody, _ error) {
+// listFenceHistory returns a page of the stored power actions that match the filters, newest first.
+// Each action comes with the request that caused it.
+func (a *API) listFenceHistory(
+	ctx context.Context, s *witness.State, in *fenceHistoryInput,
+) (out api.FenceHistoryBody, _ error) {
 	all := []api.FenceRecord{}
-	for _, act := range actions(s, a.sees(ctx, s)) {
-		if among(in.Kind, act.Kind) && among(in.State, act.Outcome) && in.ScopeFilter.has(s, act.Cluster, act.Host) && in.TimeFilter.has(wallAt(s, act.PlannedAt.Add(act.Leaderless))) {
-			all = append(all, api.FenceRecord{Action: apiconv.Action(act), Request: apiconv.Request(s.Request(act.Request))})
+	for _, act := range visiblePowerActions(s, a.newReadFilter(ctx, s)) {
+		if !matchesFilter(in.Kind, act.Kind) || !matchesFilter(in.State, act.Outcome) {
+			continue
+		}
+		plannedAt := wallAt(s, act.PlannedAt.Add(act.Leaderless))
+		if in.matchesScope(s, act.Cluster, act.Host) && in.matchesTime(plannedAt) {
+			request := s.Request(act.Request)
+			all = append(all, api.FenceRecord{Action: apiconv.Action(act), Request: apiconv.Request(request)})
 		}
 	}
-	out.Records, out.Pagination = paged(all, in.Pagination, 100, func(r api.FenceRecord) string { return newestFirst(r.Action.Index) + r.Action.Host })
+	out.Records, out.Pagination = paginate(all, in.Pagination, 100, func(r api.FenceRecord) string {
+		return newestFirstKey(r.Action.Index) + r.Action.Host
+	})
 	return out, nil
 }
 
-func noFence(id string) error {
+func fenceNotFoundError(id string) error {
 	return errorf(entry.CodeNotFound, "power action or request %q does not exist or is no longer stored. "+
 		"For the state of a host, use GET /v1/fences?host=NAME", id)
 }
 
-// describe says in one line how a dry run would end.
-func describe(v *witness.View, ver *cluster.Verdict) string {
-	p := ver.Decision
+// summarizeDryRun returns one line that says how a previewed request would end.
+func summarizeDryRun(v *witness.View, verdict *cluster.Verdict) string {
+	p := verdict.Decision
 	switch {
 	case p == nil:
-		return ver.Summary
+		return verdict.Summary
 	case p.Refuse:
 		return fmt.Sprintf("the request would be rejected by rule %s: %s", p.Rule, p.Reason)
 	case p.AwaitApproval:
@@ -116,17 +138,26 @@ func describe(v *witness.View, ver *cluster.Verdict) string {
 	if len(p.Actions) > 0 {
 		item := p.Actions[0]
 		by := item.Executor
-		if by == "" || len(v.Alive) > 0 && by == v.Alive[0] { // in its own view the one that is asked stands in the leader's place
+		// In its own view, the witness that runs the preview takes the place of the Raft leader.
+		if by == "" || len(v.Alive) > 0 && by == v.Alive[0] {
 			by = "the Raft leader"
 		}
 		return fmt.Sprintf("%s of %s would be executed by %s", item.Kind, item.Host, by)
 	}
-	return ver.Summary
+	return verdict.Summary
 }
 
-// toStoredRequest returns the order as the state machine takes it.
+// toStoredRequest converts a fencing request from the API type to the type of the state machine.
 func toStoredRequest(o *api.FenceRequest) (r cluster.Request, err error) {
-	r = cluster.Request{Kind: "fence-" + o.Op, Host: o.Host, By: o.By, Reason: o.Reason, Requester: o.Requester, IdempotencyKey: o.IdempotencyKey, Override: o.Override}
+	r = cluster.Request{
+		Kind:           "fence-" + o.Op,
+		Host:           o.Host,
+		By:             o.By,
+		Reason:         o.Reason,
+		Requester:      o.Requester,
+		IdempotencyKey: o.IdempotencyKey,
+		Override:       o.Override,
+	}
 	if o.Op == "reboot" {
 		r.Kind = cluster.RequestReboot
 	}

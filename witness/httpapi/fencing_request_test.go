@@ -21,39 +21,54 @@ import (
 func TestDryRunChangesNothing(t *testing.T) {
 	d := newDemo(t)
 	before := d.mem.State()
-	for host, part := range map[string]string{"db3": "would be executed by the Raft leader", "db1": "rejected by rule fence.primary"} {
+	for host, part := range map[string]string{
+		"db3": "would be executed by the Raft leader",
+		"db1": "rejected by rule fence.primary",
+	} {
 		for _, op := range []string{"off", "reboot"} {
-			got := want[adminapi.RequestStatusBody](d, http.StatusOK, "POST", "/v1/fences", fmt.Sprintf(`{"op":%q,"host":%q,"by":"a","reason":"b","dry_run":true}`, op, host))
+			got := expectJSON[adminapi.RequestStatusBody](d, http.StatusOK, "POST", "/v1/fences",
+				fmt.Sprintf(`{"op":%q,"host":%q,"by":"a","reason":"b","dry_run":true}`, op, host))
 			if !strings.Contains(got.DryRunSummary, part) || got.Preview == nil || len(got.Preview.Findings) < 2 {
 				t.Errorf("%s of %s: %q, %+v", op, host, got.DryRunSummary, got.Preview)
 			}
 		}
 	}
-	on := want[adminapi.RequestStatusBody](d, http.StatusOK, "POST", "/v1/fences", `{"op":"on","host":"db3","by":"a","reason":"b","dry_run":true}`)
+	on := expectJSON[adminapi.RequestStatusBody](d, http.StatusOK, "POST", "/v1/fences",
+		`{"op":"on","host":"db3","by":"a","reason":"b","dry_run":true}`)
 	if !strings.Contains(on.DryRunSummary, "would be executed by the Raft leader") {
 		t.Errorf("on: %q", on.DryRunSummary)
 	}
-	want[httpapi.Error](d, http.StatusNotFound, "POST", "/v1/fences", `{"op":"off","host":"nosuch","by":"a","reason":"b","dry_run":true}`)
+	expectJSON[httpapi.Error](d, http.StatusNotFound, "POST", "/v1/fences",
+		`{"op":"off","host":"nosuch","by":"a","reason":"b","dry_run":true}`)
 	if d.mem.State() != before {
 		t.Error("a dry run changed the state")
 	}
 }
 
-func TestOrderIsCheckedAtTheDoor(t *testing.T) {
+func TestInvalidFenceRequestIsNotProposed(t *testing.T) {
 	d := newDemo(t)
 	before := d.mem.State()
-	for _, field := range []string{`"override":["fence.hodler"]`, `"override":["fence.vote"]`, `"timeout":"-1s"`, `"timeout":"soon"`, `"timeout":"25h"`, `"wait":"6m"`} {
-		want[httpapi.Error](d, http.StatusBadRequest, "POST", "/v1/fences", `{"op":"off","host":"db3","by":"a","reason":"b",`+field+`}`)
+	for _, field := range []string{
+		`"override":["fence.hodler"]`, `"override":["fence.vote"]`, `"timeout":"-1s"`, `"timeout":"soon"`,
+		`"timeout":"25h"`, `"wait":"6m"`,
+	} {
+		expectJSON[httpapi.Error](d, http.StatusBadRequest, "POST", "/v1/fences",
+			`{"op":"off","host":"db3","by":"a","reason":"b",`+field+`}`)
 	}
 	if d.mem.State() != before {
 		t.Error("something was written")
 	}
-	d.apply(cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestFenceOff, Host: "db3", By: "a", Reason: "b", IdempotencyKey: "k"}})
-	if got := want[httpapi.Error](d, http.StatusConflict, "POST", "/v1/fences", fmt.Sprintf(orderOff, "db2", "k", "")); !strings.Contains(got.Message, `"k"`) {
+	d.mustApply(cluster.RequestCmd{
+		Request: cluster.Request{Kind: cluster.RequestFenceOff, Host: "db3", By: "a", Reason: "b", IdempotencyKey: "k"},
+	})
+	got := expectJSON[httpapi.Error](d, http.StatusConflict, "POST", "/v1/fences",
+		fmt.Sprintf(powerOffFormat, "db2", "k", ""))
+	if !strings.Contains(got.Message, `"k"`) {
 		t.Errorf("%+v", got)
 	}
 }
 
+// Among the nodes of a cluster, only the primary may request that another node be powered off.
 func TestRequesterWithoutTheVote(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newDemo(t)
@@ -61,10 +76,12 @@ func TestRequesterWithoutTheVote(t *testing.T) {
 			t.Helper()
 			var asking sync.WaitGroup
 			asking.Go(func() {
-				d.expect(status, "POST", "/v1/fences", fmt.Sprintf(`{"op":"off","host":"db3","by":"stonith","reason":"lost","requester":%q,"wait":"5s"}`, who))
+				d.expectStatus(status, "POST", "/v1/fences", fmt.Sprintf(
+					`{"op":"off","host":"db3","by":"stonith","reason":"lost","requester":%q,"wait":"5s"}`, who,
+				))
 			})
 			synctest.Wait()
-			d.settle(cluster.OutcomeConfirmed, host.EvidenceObservedOff, "the BMC says Off, twice")
+			d.runLeader(cluster.OutcomeConfirmed, host.EvidenceObservedOff, "the BMC says Off, twice")
 			asking.Wait()
 		}
 		ask("pg2", http.StatusUnprocessableEntity)
@@ -78,55 +95,70 @@ func TestApproval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newDemo(t)
 		d.mem.Configure(t, func(cfg *witness.Config) { cfg.Clusters[0].Approval = cluster.ApprovalTwoPerson })
-		settle := func() { d.settle(cluster.OutcomeConfirmed, host.EvidenceObservedOff, "the BMC says Off, twice") }
+		settle := func() { d.runLeader(cluster.OutcomeConfirmed, host.EvidenceObservedOff, "the BMC says Off, twice") }
 
-		first := want[adminapi.RequestStatusBody](d, http.StatusAccepted, "POST", "/v1/fences", fmt.Sprintf(orderOff, "db3", "k1", ""))
+		first := expectJSON[adminapi.RequestStatusBody](d, http.StatusAccepted, "POST", "/v1/fences",
+			fmt.Sprintf(powerOffFormat, "db3", "k1", ""))
 		settle()
-		// Even a patient client is told at once that a person has to come first.
-		again := want[adminapi.RequestStatusBody](d, http.StatusAccepted, "POST", "/v1/fences", fmt.Sprintf(orderOff, "db3", "k1", "60s"))
-		if again.Request.ID != first.Request.ID || again.Request.Status != cluster.StatusAwaitingApproval || again.Action != nil {
+		// Even a client that wants to wait is told at once that an approval is needed.
+		again := expectJSON[adminapi.RequestStatusBody](d, http.StatusAccepted, "POST", "/v1/fences",
+			fmt.Sprintf(powerOffFormat, "db3", "k1", "60s"))
+		if again.Request.ID != first.Request.ID || again.Request.Status != cluster.StatusAwaitingApproval ||
+			again.Action != nil {
 			t.Fatalf("%+v", again)
 		}
 		path := fmt.Sprintf("/v1/requests/%d/", first.Request.ID)
-		if got := want[httpapi.Error](d, http.StatusUnprocessableEntity, "POST", path+"approve", `{"by":"Anna@ops","reason":"me"}`); got.Rule != "approval.two-person" {
+		got := expectJSON[httpapi.Error](d, http.StatusUnprocessableEntity, "POST", path+"approve",
+			`{"by":"Anna@ops","reason":"me"}`)
+		if got.Rule != "approval.two-person" {
 			t.Errorf("%+v", got)
 		}
-		want[httpapi.Error](d, http.StatusBadRequest, "POST", path+"approve", `{"by":"bert","reason":" "}`)
-		want[httpapi.Error](d, http.StatusNotFound, "POST", "/v1/requests/9999/approve", `{"by":"bert","reason":"x"}`)
-		want[adminapi.RequestStatusBody](d, http.StatusAccepted, "POST", path+"approve", `{"by":"bert","reason":"I see smoke"}`)
+		expectJSON[httpapi.Error](d, http.StatusBadRequest, "POST", path+"approve", `{"by":"bert","reason":" "}`)
+		expectJSON[httpapi.Error](d, http.StatusNotFound, "POST", "/v1/requests/9999/approve",
+			`{"by":"bert","reason":"x"}`)
+		expectJSON[adminapi.RequestStatusBody](d, http.StatusAccepted, "POST", path+"approve",
+			`{"by":"bert","reason":"I see smoke"}`)
 		settle()
-		done := want[adminapi.RequestStatusBody](d, http.StatusOK, "GET", strings.TrimSuffix(path, "/"), "")
-		if done.Request.Status != cluster.StatusDone || len(done.Request.Approvals) != 1 || done.Request.Approvals[0].By != "bert" {
+		done := expectJSON[adminapi.RequestStatusBody](d, http.StatusOK, "GET", strings.TrimSuffix(path, "/"), "")
+		if done.Request.Status != cluster.StatusDone || len(done.Request.Approvals) != 1 ||
+			done.Request.Approvals[0].By != "bert" {
 			t.Errorf("%+v", done.Request)
 		}
-		want[httpapi.Error](d, http.StatusConflict, "POST", path+"deny", `{"by":"carl","reason":"no"}`)
+		expectJSON[httpapi.Error](d, http.StatusConflict, "POST", path+"deny", `{"by":"carl","reason":"no"}`)
 
-		history := call[struct{ Records []api.FenceRecord }](d, "/v1/fences/history?host=db3")
-		if len(history.Records) != 1 || history.Records[0].Request.By != "anna@ops" || history.Records[0].Action.Rule != "fence.request" {
+		history := getJSON[struct{ Records []api.FenceRecord }](d, "/v1/fences/history?host=db3")
+		if len(history.Records) != 1 || history.Records[0].Request.By != "anna@ops" ||
+			history.Records[0].Action.Rule != "fence.request" {
 			t.Errorf("%+v", history)
 		}
 	})
 }
 
+// The stream of one request has only its own events, in order.
 func TestFollowOneFence(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newDemo(t)
-		other := want[adminapi.RequestStatusBody](d, http.StatusAccepted, "POST", "/v1/fences", `{"op":"on","host":"db2","by":"a","reason":"b"}`)
-		mine := want[adminapi.RequestStatusBody](d, http.StatusAccepted, "POST", "/v1/fences", `{"op":"reboot","host":"db3","by":"a","reason":"b"}`)
+		other := expectJSON[adminapi.RequestStatusBody](d, http.StatusAccepted, "POST", "/v1/fences",
+			`{"op":"on","host":"db2","by":"a","reason":"b"}`)
+		mine := expectJSON[adminapi.RequestStatusBody](d, http.StatusAccepted, "POST", "/v1/fences",
+			`{"op":"reboot","host":"db3","by":"a","reason":"b"}`)
 		streams := map[uint64]chan string{}
 		for _, id := range []uint64{mine.Request.ID, other.Request.ID} {
 			streams[id] = make(chan string, 1)
 			go func() {
-				_, raw := d.call("GET", fmt.Sprintf("/v1/fences/%d/events", id), "")
+				_, raw := d.doRequest("GET", fmt.Sprintf("/v1/fences/%d/events", id), "")
 				// A hexadecimal hash can contain "db2" or "db3" by chance.
 				streams[id] <- regexp.MustCompile(`"hash":"[0-9a-f]*"`).ReplaceAllString(raw, "")
 			}()
 		}
 		synctest.Wait()
-		d.settle(cluster.OutcomeConfirmed, host.EvidenceObservedOff, "read twice")
-		got := <-streams[mine.Request.ID] // it ends by itself
+		d.runLeader(cluster.OutcomeConfirmed, host.EvidenceObservedOff, "read twice")
+		got := <-streams[mine.Request.ID] // The stream ends when the request has finished.
 		last := -1
-		for _, kind := range []string{"requested-reboot", "planned-fence-off", "fence-off-confirmed", "planned-fence-on", "fence-on-confirmed", "request-done"} {
+		for _, kind := range []string{
+			"requested-reboot", "planned-fence-off", "fence-off-confirmed", "planned-fence-on", "fence-on-confirmed",
+			"request-done",
+		} {
 			at := strings.Index(got, `"kind":"`+kind+`"`)
 			if at <= last {
 				t.Errorf("%s is missing or out of order in\n%s", kind, got)
@@ -139,24 +171,27 @@ func TestFollowOneFence(t *testing.T) {
 		if got := <-streams[other.Request.ID]; !strings.Contains(got, "db2") || strings.Contains(got, "db3") {
 			t.Errorf("the other one:\n%s", got)
 		}
-		want[httpapi.Error](d, http.StatusNotFound, "GET", "/v1/fences/nosuch/events", "")
+		expectJSON[httpapi.Error](d, http.StatusNotFound, "GET", "/v1/fences/nosuch/events", "")
 
 		act := d.mem.State().Request(mine.Request.ID).PowerOffAction
-		if raw := want[struct {
+		if raw := expectJSON[struct {
 			Action  api.Action
 			Request api.Request
-		}](d, http.StatusOK, "GET", "/v1/fences/"+act, ""); raw.Action.Outcome != api.OutcomeConfirmed || raw.Request.Kind != cluster.RequestReboot {
+		}](d, http.StatusOK, "GET", "/v1/fences/"+act, ""); raw.Action.Outcome != api.OutcomeConfirmed ||
+			raw.Request.Kind != cluster.RequestReboot {
 			t.Errorf("%+v", raw)
 		}
 	})
 }
 
+// A request whose timeout passes before the leader decides is refused, and powers nothing off.
 func TestOrderThatComesTooLate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newDemo(t)
-		got := want[adminapi.RequestStatusBody](d, http.StatusAccepted, "POST", "/v1/fences", `{"op":"off","host":"db3","by":"a","reason":"b","timeout":"30s"}`)
+		got := expectJSON[adminapi.RequestStatusBody](d, http.StatusAccepted, "POST", "/v1/fences",
+			`{"op":"off","host":"db3","by":"a","reason":"b","timeout":"30s"}`)
 		d.mem.Advance(31 * time.Second)
-		d.settle(cluster.OutcomeConfirmed, host.EvidenceObservedOff, "read twice")
+		d.runLeader(cluster.OutcomeConfirmed, host.EvidenceObservedOff, "read twice")
 		r := d.mem.State().Request(got.Request.ID)
 		if r.Status != cluster.StatusRefused || r.Rule != "request.timeout" || d.mem.State().Host("db3").Fenced {
 			t.Errorf("%+v", r)

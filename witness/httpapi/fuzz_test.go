@@ -14,8 +14,8 @@ import (
 	"github.com/quorate/quorate/witness/httpapi"
 )
 
-// FuzzRequests sends any two requests to the whole API. None may panic, none may
-// end as an internal error, and whatever claims to be JSON is.
+// FuzzRequests sends two arbitrary requests to the API. Neither may panic or end in an internal
+// error, and a response that claims to be JSON must be valid.
 func FuzzRequests(f *testing.F) {
 	for _, r := range [][3]string{
 		{"GET", "/v1/status?consistent=1", ""},
@@ -24,11 +24,20 @@ func FuzzRequests(f *testing.F) {
 		{"GET", "/v1/events?since=-5&limit=2", ""},
 		{"GET", "/v1/fences/history?host=db1", ""},
 		{"GET", "/v1/dns/db.example.org", ""},
-		{"POST", "/v1/fences", `{"op":"off","host":"db3","by":"a","reason":"b","key":"k","override":["fence.rate"],"timeout":"5s"}`},
+		{
+			"POST",
+			"/v1/fences",
+			`{"op":"off","host":"db3","by":"a","reason":"b","key":"k","override":["fence.rate"],"timeout":"5s"}`,
+		},
 		{"POST", "/v1/fences?wait=1ms", `{"op":"reboot","host":"db1","by":"a","reason":"b","dry_run":true}`},
 		{"POST", "/v1/hosts/db1/confirm-off", `{"by":"a","reason":"b"}`},
 		{"POST", "/v1/clusters/demo/switchover", `{"to":"pg2","by":"a","reason":"b"}`},
-		{"PUT", "/v1/config?by=a", "hosts:\n- {name: db1, addresses: [10.0.0.1]}\nclusters:\n- {name: demo, kind: patroni, fencing: none, members: [{name: pg1, host: db1}]}\n"},
+		{
+			"PUT",
+			"/v1/config?by=a",
+			"hosts:\n- {name: db1, addresses: [10.0.0.1]}\nclusters:\n" +
+				"- {name: demo, kind: patroni, fencing: none, members: [{name: pg1, host: db1}]}\n",
+		},
 		{"POST", "/v1/config/validate", `{"zones":[{"name":"x.org"}]}`},
 		{"PUT", "/v1/access/principals/eve", `{"kind":"user","roles":[{"role":"admin"}]}`},
 		{"POST", "/v1/access/principals/eve/tokens", `{"ttl":"1h"}`},
@@ -37,22 +46,24 @@ func FuzzRequests(f *testing.F) {
 	} {
 		f.Add(r[0], r[1], r[2], "GET", "/v1/status", "")
 	}
-	play := &stage{memapi.NewThreeWitnesses(7001)}
-	api := httpapi.New(httpapi.Options{Backend: play, ZoneFile: func(string) (string, error) { return "", nil }})
+	backend := &swappableBackend{memapi.NewThreeWitnesses(7001)}
+	api := httpapi.New(httpapi.Options{Backend: backend, ZoneFile: func(string) (string, error) { return "", nil }})
 	f.Fuzz(func(t *testing.T, method, path, body, method2, path2, body2 string) {
-		play.Backend = newDemo(t).mem
-		send(t, api, method, path, body)
-		send(t, api, method2, path2, body2)
+		backend.Backend = newDemo(t).mem
+		fuzzOneRequest(t, api, method, path, body)
+		fuzzOneRequest(t, api, method2, path2, body2)
 	})
 }
 
-func send(t *testing.T, api http.Handler, method, path, body string) {
+// fuzzOneRequest sends one request, and checks that it causes no panic, internal error or invalid
+// JSON.
+func fuzzOneRequest(t *testing.T, api http.Handler, method, path, body string) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond) // streams end with it
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond) // The timeout ends streams.
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, method, "http://w1"+path, strings.NewReader(body))
 	if err != nil || !strings.HasPrefix(path, "/") {
-		return // no server would let it through
+		return // No server would pass such a request to the handler.
 	}
 	if body != "" {
 		req.Header.Set("Content-Type", "application/json")

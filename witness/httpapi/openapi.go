@@ -17,171 +17,195 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-// The framework describes what it can see in the Go types, and checks requests by that. The rest of the truth is added here, to a
-// copy, when somebody first asks for it: from the table of operations, and from description.yaml.
+// The huma framework generates an OpenAPI document from the Go types, and validates requests
+// against it. This file completes a copy of that document from the table of operations and from
+// description.yaml, when a client first requests it.
 
 //go:embed description.yaml
-var notesText []byte
+var annotationsYAML []byte
 
-// notes is description.yaml.
-type notes struct {
+// annotations is the parsed content of description.yaml.
+type annotations struct {
 	Document object
 	Errors   map[string]struct {
 		Name, Description string
 		Headers           []string
 	}
 	Operations map[string]object
-	Words      []struct {
+	// Words lists the values of each enum (Are) and the fields that use it (Of). An open enum may
+	// gain values.
+	Words []struct {
 		Of, Are []string
 		Open    bool
 	}
+	// Units maps each unit to the fields and parameters that have it.
 	Units map[string][]string
 
-	asked map[string]bool // the schemas of requests
+	requestSchemas map[string]bool // requestSchemas has the names of the schemas that request bodies use.
 }
 
-func readNotes() (n notes) {
-	sure(yaml.Unmarshal(notesText, &n))
+func readAnnotations() (n annotations) {
+	panicOnError(yaml.Unmarshal(annotationsYAML, &n))
 	return n
 }
 
-// sure is for what depends on the source code alone, so that any test finds it.
-func sure(err error) {
+// panicOnError panics if err is not nil. It is only for errors that depend on the source code
+// alone, which any test would find.
+func panicOnError(err error) {
 	if err != nil {
 		panic(err)
 	}
 }
 
-// publish serves the description in its four forms, and lets former routes say when they go. It comes before the operations.
-func (a *API) publish(h huma.API) {
+// registerOpenAPIRoutes serves the document as OpenAPI 3.1 and 3.0, each in JSON and in YAML. Each
+// form is built on its first request. The function is called before the operations are registered.
+func (a *API) registerOpenAPIRoutes(h huma.API) {
 	for version, name := range map[string]string{"3.1.0": "GET /openapi", "3.0.3": "GET /openapi-3.0"} {
 		text := sync.OnceValue(func() []byte {
-			raw, err := json.Marshal(a.description(h.OpenAPI(), version))
-			sure(err)
+			raw, err := json.Marshal(a.buildOpenAPIDocument(h.OpenAPI(), version))
+			panicOnError(err)
 			return raw
 		})
 		forms := map[string]func() []byte{"json": text, "yaml": sync.OnceValue(func() []byte {
 			var out bytes.Buffer
-			sure(asyaml.Convert(&out, bytes.NewReader(text())))
+			panicOnError(asyaml.Convert(&out, bytes.NewReader(text())))
 			return out.Bytes()
 		})}
 		for form, text := range forms {
-			a.routes[name+"."+form] = operation{id: "openapi", may: access.PermissionRead, part: true} // for whoever is known
+			// Any caller with some read permission may fetch the document.
+			a.routes[name+"."+form] = operation{id: "openapi", permission: access.PermissionRead, partial: true}
 			a.mux.HandleFunc(name+"."+form, func(w http.ResponseWriter, _ *http.Request) {
 				w.Header().Set("Content-Type", "application/openapi+"+form)
-				_, _ = w.Write(text()) // a client that is gone needs no answer
+				_, _ = w.Write(text()) // A client that has disconnected needs no response.
 			})
 		}
 	}
 }
 
-// description returns the whole document in a version of OpenAPI.
-func (a *API) description(of *huma.OpenAPI, version string) object {
-	n, doc := readNotes(), copyOf(of)
-	schemas := at(doc, "components", "schemas")
-	n.asked = reached(doc, "requestBody")
-	n.types(schemas, of.Components.Schemas)
-	overlay(doc, copyOf(n.Document))
-	problem := at(doc, "paths", "/v1/status", "get", "responses", "default")["content"]
-	for _, e := range n.Errors {
-		answer := at(doc, "components", "responses", e.Name)
+// buildOpenAPIDocument returns a copy of the generated document, completed with the annotations and
+// the table of operations, in the given version of OpenAPI.
+func (a *API) buildOpenAPIDocument(generated *huma.OpenAPI, version string) object {
+	notes, doc := readAnnotations(), toJSONObject(generated)
+	schemas := objectAt(doc, "components", "schemas")
+	notes.requestSchemas = reachableSchemas(doc, "requestBody")
+	notes.completeSchemas(schemas, generated.Components.Schemas)
+	mergePatch(doc, toJSONObject(notes.Document))
+	problem := objectAt(doc, "paths", "/v1/status", "get", "responses", "default")["content"]
+	for _, e := range notes.Errors {
+		answer := objectAt(doc, "components", "responses", e.Name)
 		answer["description"], answer["content"] = e.Description, problem
-		withHeaders(answer, e.Headers...)
+		addHeaderRefs(answer, e.Headers...)
 	}
-	for _, rows := range a.operations() {
+	for _, rows := range a.operationTable() {
 		for _, op := range rows {
 			described := operationAt(doc, op.route)
-			n.complete(described, &op)
+			notes.completeOperation(described, &op)
 		}
 	}
-	letAnswersGrow(doc)
-	walk(doc, func(o object) { delete(o, "patternDescription") }) // the framework's own word, for its errors
-	if doc["openapi"] = version; version < "3.1" {
-		doc = copyOf(doc)
-		downgrade(doc)
+	allowUnknownResponseFields(doc)
+	// This keyword is not standard. The framework uses it only for its error messages.
+	walkObjects(doc, func(o object) { delete(o, "patternDescription") })
+	doc["openapi"] = version
+	if version < "3.1" {
+		doc = toJSONObject(doc)
+		downgradeToOpenAPI30(doc)
 	}
 	return doc
 }
 
+// operationAt returns the part of the document for a route of the form "METHOD /path".
 func operationAt(doc object, route string) object {
 	method, path, _ := strings.Cut(route, " ")
-	return at(doc, "paths", path, strings.ToLower(method))
+	return objectAt(doc, "paths", path, strings.ToLower(method))
 }
 
-// complete adds to an operation who may ask, the headers, and every answer.
-func (n *notes) complete(o object, op *operation) {
+// completeOperation adds the common request headers, the possible error responses, the response
+// headers and the security requirements to the description o of an operation.
+func (n *annotations) completeOperation(o object, op *operation) {
 	params, _ := o["parameters"].([]any)
-	takes := map[any]bool{}
+	hasParam := map[any]bool{}
 	for _, p := range params {
 		p := p.(object)
-		takes[p["name"]] = true
-		n.unit(at(p, "schema"), p["name"].(string))
-		notNull(at(p, "schema"))
-		delete(at(p, "schema"), "description") // the parameter has it
+		hasParam[p["name"]] = true
+		n.annotateUnit(objectAt(p, "schema"), p["name"].(string))
+		removeNullType(objectAt(p, "schema"))
+		delete(objectAt(p, "schema"), "description") // The parameter has the same description.
 	}
-	errors, headers := []string{"default", "429", "500"}, []string{"X-Request-Id", "Traceparent"}
-	if !op.free || !strings.HasPrefix(op.route, "GET") {
-		errors = append(errors, "400", "401", "403", "404", "503")
+	errorStatuses, headers := []string{"default", "429", "500"}, []string{"X-Request-Id", "Traceparent"}
+	if !op.unlimited || !strings.HasPrefix(op.route, "GET") {
+		errorStatuses = append(errorStatuses, "400", "401", "403", "404", "503")
 	}
 	if !strings.HasPrefix(op.route, "GET") {
-		errors, headers = append(errors, "409", "413", "422"), append(headers, api.HeaderBy, api.HeaderReason, api.HeaderTicket)
+		errorStatuses, headers = append(errorStatuses, "409", "413", "422"), append(headers, api.HeaderBy,
+			api.HeaderReason, api.HeaderTicket)
 	}
-	if o["requestBody"] != nil && op.maxBody == 0 { // the others are files
-		errors = append(errors, "415")
+	// Operations with their own size limit accept files of any type.
+	if o["requestBody"] != nil && op.maxBody == 0 {
+		errorStatuses = append(errorStatuses, "415")
 	}
-	if takes["If-Match"] {
-		errors = append(errors, "412")
+	if hasParam["If-Match"] {
+		errorStatuses = append(errorStatuses, "412")
 	}
 	for _, name := range headers {
-		if !takes[name] {
-			params = append(params, ref("parameters", name))
+		if !hasParam[name] {
+			params = append(params, componentRef("parameters", name))
 		}
 	}
 	o["parameters"] = params
-	answers := at(o, "responses")
-	for _, status := range errors {
-		if answers[status] == nil || status == "default" {
-			answers[status] = ref("responses", n.Errors[status].Name)
+	responses := objectAt(o, "responses")
+	for _, status := range errorStatuses {
+		if responses[status] == nil || status == "default" {
+			responses[status] = componentRef("responses", n.Errors[status].Name)
 		}
 	}
-	if takes["If-None-Match"] {
-		withHeaders(at(answers, "200"), "ETag")
-		withHeaders(at(answers, "304"), "ETag")
-		at(answers, "304")["description"] = "The resource has not changed since the ETag in If-None-Match."
+	if hasParam["If-None-Match"] {
+		addHeaderRefs(objectAt(responses, "200"), "ETag")
+		addHeaderRefs(objectAt(responses, "304"), "ETag")
+		objectAt(responses, "304")["description"] = "The resource has not changed since the ETag in If-None-Match."
 	}
-	op.whoMay(o)
-	overlay(o, copyOf(n.Operations[op.id]))
-	for status := range answers {
-		answer := at(answers, status)
-		if content, _ := answer["content"].(object); content["text/event-stream"] != nil {
-			delete(answer, "headers") // findings/ogen-events-with-headers.sh
-		} else if answer["$ref"] == nil {
-			withHeaders(answer, "Quorate-Node", "Quorate-Index", "Quorate-Age", "X-Request-Id", "Traceparent")
+	op.describeSecurity(o)
+	mergePatch(o, toJSONObject(n.Operations[op.id]))
+	for status := range responses {
+		response := objectAt(responses, status)
+		if content, _ := response["content"].(object); content["text/event-stream"] != nil {
+			delete(response, "headers") // See findings/ogen-events-with-headers.sh.
+		} else if response["$ref"] == nil {
+			addHeaderRefs(response, "Quorate-Node", "Quorate-Index", "Quorate-Age", "X-Request-Id", "Traceparent")
 		}
 	}
 }
 
-func (op *operation) whoMay(o object) {
+// describeSecurity adds the authentication methods of an operation to its description o, along with
+// the required permission and the roles that have it.
+func (op *operation) describeSecurity(o object) {
 	known := []any{object{"token": []any{}}, object{"certificate": []any{}}}
 	switch {
-	case op.open:
+	case op.public:
 		o["security"], o["description"] = []any{}, "No authentication is required."
 	case op.probe:
-		o["security"], o["description"] = append(known, object{}), "No authentication is required, unless `access.role_checks` is set to `authenticated` on the witness."
+		o["security"], o["description"] = append(known, object{}), "No authentication is required, "+
+			"unless `access.role_checks` is set to `authenticated` on the witness."
 	default:
-		roles := access.RolesWithPermission(op.may)
-		if (access.Grant{Role: "cluster:NAME"}).Allows(op.may) {
+		roles := access.RolesWithPermission(op.permission)
+		if (access.Grant{Role: "cluster:NAME"}).Allows(op.permission) {
 			roles = append(roles, "cluster:NAME")
 		}
-		o["security"], o["x-permission"], o["x-roles"] = known, op.may, roles
-		o["description"] = fmt.Sprintf("Requires the %s permission. Roles with this permission: %s.", op.may, strings.Join(roles, ", "))
+		o["security"] = known
+		o["x-permission"] = op.permission
+		o["x-roles"] = roles
+		o["description"] = fmt.Sprintf("Requires the %s permission. Roles with this permission: %s.",
+			op.permission, strings.Join(roles, ", "))
 	}
 }
 
-func withHeaders(answer object, names ...string) {
+// addHeaderRefs adds references to shared header definitions to the description of a response.
+func addHeaderRefs(response object, names ...string) {
 	for _, name := range names {
-		at(answer, "headers")[name] = ref("headers", name)
+		objectAt(response, "headers")[name] = componentRef("headers", name)
 	}
 }
 
-func ref(kind, name string) object { return object{"$ref": "#/components/" + kind + "/" + name} }
+// componentRef returns a reference to a shared component of the document.
+func componentRef(kind, name string) object {
+	return object{"$ref": "#/components/" + kind + "/" + name}
+}

@@ -6,11 +6,11 @@ import (
 	"slices"
 )
 
-// object is a part of the document.
+// object is a JSON object in the OpenAPI document.
 type object = map[string]any
 
-// at returns the object at a path, which it makes if it is not there.
-func at(o object, path ...string) object {
+// objectAt returns the nested object at a path of keys, and creates any missing objects on the way.
+func objectAt(o object, path ...string) object {
 	for _, name := range path {
 		if o[name] == nil {
 			o[name] = object{}
@@ -20,34 +20,37 @@ func at(o object, path ...string) object {
 	return o
 }
 
-// copyOf returns the JSON of a value, which shares nothing with it.
-func copyOf(v any) (out object) {
+// toJSONObject converts a value to its JSON object. The result shares no memory with the value.
+func toJSONObject(v any) (out object) {
 	raw, err := json.Marshal(v)
-	sure(err)
-	sure(json.Unmarshal(raw, &out))
+	panicOnError(err)
+	panicOnError(json.Unmarshal(raw, &out))
 	return out
 }
 
-// overlay is a merge patch, RFC 7396.
-func overlay(o, patch object) {
+// mergePatch applies a JSON merge patch (RFC 7396) to o. Objects are merged recursively, and a null
+// removes a key.
+func mergePatch(o, patch object) {
 	for name, v := range patch {
 		if sub, ok := v.(object); ok {
-			overlay(at(o, name), sub)
-		} else if o[name] = v; v == nil {
+			mergePatch(objectAt(o, name), sub)
+		} else if v == nil {
 			delete(o, name)
+		} else {
+			o[name] = v
 		}
 	}
 }
 
-// walk visits every object in a value, the inner ones first.
-func walk(v any, visit func(object)) {
+// walkObjects calls visit for every object in a JSON value, the inner objects first.
+func walkObjects(v any, visit func(object)) {
 	switch v := v.(type) {
 	case []any:
 		for _, item := range v {
-			walk(item, visit)
+			walkObjects(item, visit)
 		}
 	case object:
-		walk(slices.Collect(maps.Values(v)), visit)
+		walkObjects(slices.Collect(maps.Values(v)), visit)
 		visit(v)
 	}
 }

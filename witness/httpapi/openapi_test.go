@@ -21,10 +21,10 @@ type field struct {
 	Unit                string `json:"x-unit"`
 }
 
-// fields returns those of all schemas in the description, by Schema.field.
-func fields(t *testing.T) map[string]field {
+// schemaFields returns the fields of all schemas in the OpenAPI document, keyed by "Schema.field".
+func schemaFields(t *testing.T) map[string]field {
 	out := map[string]field{}
-	for schema, s := range want[struct {
+	for schema, s := range expectJSON[struct {
 		Components struct {
 			Schemas map[string]struct{ Properties map[string]field }
 		}
@@ -38,8 +38,9 @@ func fields(t *testing.T) map[string]field {
 
 var constant = regexp.MustCompile(`(?m)^(?:\t|const )([A-Z]\w*) +(\w*) *= "([^"]*)"`)
 
-// A new constant has to be in the description, where it is held against the promise of docs/reference/http-api.md.
-func TestWords(t *testing.T) {
+// The enums in description.yaml must match the Go constants. A new constant thus has to be added
+// there, where it is reviewed against the compatibility promise in docs/reference/http-api.md.
+func TestEnumsMatchConstants(t *testing.T) {
 	var notes struct {
 		Words []struct {
 			Go string
@@ -47,7 +48,7 @@ func TestWords(t *testing.T) {
 		}
 	}
 	must.NoError(t, yaml.Unmarshal(must.ReadFile(t, "description.yaml"), &notes))
-	described := fields(t)
+	described := schemaFields(t)
 	for _, w := range notes.Words {
 		folder, pattern, ok := strings.Cut(w.Go, " ")
 		if !ok {
@@ -74,10 +75,13 @@ func TestWords(t *testing.T) {
 	}
 }
 
-// Whatever says in words that it is a time says so to programs, too.
+// A field whose description mentions a unit of time must also have a machine-readable unit or
+// format.
 func TestTimesHaveUnits(t *testing.T) {
-	number, text := regexp.MustCompile(`(Unix milli|Unix |nano|milli|\b)seconds`), regexp.MustCompile(`(such as|default) \d+[smh]\b`)
-	for name, f := range fields(t) {
+	number, text := regexp.MustCompile(`(Unix milli|Unix |nano|milli|\b)seconds`), regexp.MustCompile(
+		`(such as|default) \d+[smh]\b`,
+	)
+	for name, f := range schemaFields(t) {
 		said := strings.ToLower(strings.ReplaceAll(number.FindString(f.Description), " ", "-"))
 		if (f.Type == "integer" || f.Type == "number") && said != "" && f.Unit != said {
 			t.Errorf("%s is %q, and has the unit %q", name, f.Description, f.Unit)

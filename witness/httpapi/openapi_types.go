@@ -1,7 +1,6 @@
 package httpapi
 
 import (
-	"cmp"
 	"fmt"
 	"path"
 	"reflect"
@@ -15,10 +14,12 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// goDuration is what time.ParseDuration takes, or nothing. It is not the format "duration", which is that of ISO 8601.
-const goDuration = `^[-+]?(0|(([0-9]+(\.[0-9]*)?|\.[0-9]+)(ns|us|µs|μs|ms|s|m|h))*)$`
+// goDurationPattern matches the strings that time.ParseDuration accepts, and the empty string. The
+// OpenAPI format "duration" does not fit, because it means ISO 8601.
+const goDurationPattern = `^[-+]?(0|(([0-9]+(\.[0-9]*)?|\.[0-9]+)(ns|us|µs|μs|ms|s|m|h))*)$`
 
-// schemaName is the name of the type, but for those of plans whose names other rooms have taken, or that say too little by themselves.
+// schemaName returns the name of a Go type in the OpenAPI document. Types from some packages get a
+// prefix, because their names would collide with those of other packages or be too vague.
 func schemaName(t reflect.Type, hint string) string {
 	name := huma.DefaultSchemaNamer(t, hint)
 	if t.Kind() == reflect.Pointer {
@@ -39,25 +40,32 @@ func schemaName(t reflect.Type, hint string) string {
 	return name
 }
 
-// types adds to the schemas what the framework does not see: the evidence, words, and what times count.
-func (n *notes) types(schemas object, known huma.Registry) {
+// completeSchemas adds what the framework cannot derive from the registered Go types: the schema of
+// the fencing evidence, the values of enums, and the units of times and durations.
+func (n *annotations) completeSchemas(schemas object, known huma.Registry) {
 	more := huma.NewMapRegistry("#/components/schemas/", huma.DefaultSchemaNamer)
 	more.Schema(reflect.TypeFor[fencing.Evidence](), true, "")
-	for name := range more.Map() { // the two would be mixed into one
-		if t, other := known.TypeFromRef("#/components/schemas/"+name), more.TypeFromRef("#/components/schemas/"+name); t != nil && t != other {
+	for name := range more.Map() { // Two types with the same name would be merged into one schema.
+		id := "#/components/schemas/" + name
+		if t, other := known.TypeFromRef(id), more.TypeFromRef(id); t != nil && t != other {
 			panic(fmt.Sprintf("%v and %v have the same schema name in the OpenAPI document: see schemaName", t, other))
 		}
 	}
-	overlay(schemas, copyOf(more))
+	mergePatch(schemas, toJSONObject(more))
 	for name := range schemas {
 		id := "#/components/schemas/" + name
-		fields := at(schemas, name, "properties")
-		for _, f := range reflect.VisibleFields(cmp.Or(known.TypeFromRef(id), more.TypeFromRef(id))) {
+		fields := objectAt(schemas, name, "properties")
+		typ := known.TypeFromRef(id)
+		if typ == nil {
+			typ = more.TypeFromRef(id)
+		}
+		for _, f := range reflect.VisibleFields(typ) {
 			key, options, _ := strings.Cut(f.Tag.Get("json"), ",")
 			if s, ok := fields[key].(object); ok {
-				n.field(s, name, key, f.Type)
-				if options != "" && !n.asked[name] { // what is empty is left out
-					notNull(s)
+				n.annotateField(s, name, key, f.Type)
+				// A response omits such a field if it is empty, so it is never null.
+				if options != "" && !n.requestSchemas[name] {
+					removeNullType(s)
 				}
 			}
 		}
@@ -76,33 +84,37 @@ func (n *notes) types(schemas object, known huma.Registry) {
 	}
 }
 
-func (n *notes) field(s object, schema, name string, t reflect.Type) {
+// annotateField adds the unit to the schema s of a field. The unit follows from the Go type for
+// durations, and from description.yaml for other fields.
+func (n *annotations) annotateField(s object, schema, name string, t reflect.Type) {
 	switch t {
 	case reflect.TypeFor[api.Duration]():
-		counts(s, "seconds")
+		setUnit(s, "seconds")
 	case reflect.TypeFor[entry.Duration]():
-		counts(s, "go-duration")
+		setUnit(s, "go-duration")
 	default:
-		n.unit(s, schema+"."+name, name)
+		n.annotateUnit(s, schema+"."+name, name)
 	}
 }
 
-// unit goes by the first of the names that has one.
-func (n *notes) unit(s object, names ...string) {
+// annotateUnit sets the unit of the schema s to that of the first name that has one in
+// description.yaml.
+func (n *annotations) annotateUnit(s object, names ...string) {
 	for _, name := range names {
 		for unit, of := range n.Units {
 			if slices.Contains(of, name) {
-				counts(s, unit)
+				setUnit(s, unit)
 				return
 			}
 		}
 	}
 }
 
-// counts says what a time is. A number keeps the format of its size: with any other, generators take 32 bits for it.
-func counts(s object, unit string) {
+// setUnit records the unit of a time or duration in its schema. A number keeps the format that
+// states its size, because code generators use 32 bits for any other format.
+func setUnit(s object, unit string) {
 	if unit == "go-duration" {
-		s["format"], s["pattern"] = unit, goDuration
+		s["format"], s["pattern"] = unit, goDurationPattern
 		return
 	}
 	s["x-unit"] = unit
@@ -111,56 +123,63 @@ func counts(s object, unit string) {
 	}
 }
 
-// fieldAt returns the schema of Schema.field.
+// fieldAt returns the schema of a field that is named as "Schema.field". It panics if the field
+// does not exist.
 func fieldAt(schemas object, name string) object {
 	schema, field, _ := strings.Cut(name, ".")
-	s, ok := at(schemas, schema, "properties")[field].(object)
+	s, ok := objectAt(schemas, schema, "properties")[field].(object)
 	if !ok {
 		panic(fmt.Sprintf("description.yaml refers to the unknown field %s", name))
 	}
 	return s
 }
 
-func notNull(s object) {
+// removeNullType reduces a type such as ["array", "null"] to its first item.
+func removeNullType(s object) {
 	if types, ok := s["type"].([]any); ok {
 		s["type"] = types[0]
 	}
 }
 
-// reached returns the names of the schemas that the "responses" or the "requestBody" of any operation lead to.
-func reached(doc object, from string) map[string]bool {
+// reachableSchemas returns the names of all schemas that the operations refer to, directly or
+// indirectly, under the key from. That key is "responses" or "requestBody".
+func reachableSchemas(doc object, from string) map[string]bool {
 	names := map[string]bool{}
 	var follow func(object)
 	follow = func(o object) {
 		if to, _ := o["$ref"].(string); strings.Contains(to, "/schemas/") && !names[path.Base(to)] {
 			names[path.Base(to)] = true
-			walk(at(doc, "components", "schemas")[path.Base(to)], follow)
+			walkObjects(objectAt(doc, "components", "schemas")[path.Base(to)], follow)
 		}
 	}
-	walk(doc, func(o object) { walk(o[from], follow) })
+	walkObjects(doc, func(o object) { walkObjects(o[from], follow) })
 	return names
 }
 
-// letAnswersGrow keeps clients from refusing a field of the next release. A witness refuses unknown names in requests anyway.
-func letAnswersGrow(doc object) {
-	for name := range reached(doc, "responses") {
-		delete(at(doc, "components", "schemas", name), "additionalProperties")
+// allowUnknownResponseFields permits additional properties in all response schemas, so that
+// generated clients accept the fields of a later release. A witness still refuses unknown fields in
+// requests.
+func allowUnknownResponseFields(doc object) {
+	for name := range reachableSchemas(doc, "responses") {
+		delete(objectAt(doc, "components", "schemas", name), "additionalProperties")
 	}
 }
 
-// downgrade says the same in the words of OpenAPI 3.0, which has none for client certificates: there a token is optional instead.
-func downgrade(doc object) {
-	delete(at(doc, "components", "securitySchemes"), "certificate")
-	at(doc, "components", "securitySchemes", "token")["description"] = "A Quorate token (qt_…) or a token from your identity provider. Not needed with a client certificate."
-	walk(doc, func(o object) {
+// downgradeToOpenAPI30 rewrites an OpenAPI 3.1 document for version 3.0. That version cannot
+// describe client certificates, so the token becomes optional instead.
+func downgradeToOpenAPI30(doc object) {
+	delete(objectAt(doc, "components", "securitySchemes"), "certificate")
+	objectAt(doc, "components", "securitySchemes", "token")["description"] = "A Quorate token (qt_…) or a token " +
+		"from your identity provider. Not needed with a client certificate."
+	walkObjects(doc, func(o object) {
 		if ways, _ := o["security"].([]any); len(ways) > 0 {
 			o["security"] = []any{ways[0], object{}}
 		}
 		if _, ok := o["type"].([]any); ok {
-			notNull(o)
+			removeNullType(o)
 			o["nullable"] = true
 		}
-		if to, ok := o["$ref"]; ok && len(o) > 1 { // what stands beside a reference would not count
+		if to, ok := o["$ref"]; ok && len(o) > 1 { // Version 3.0 ignores the siblings of a reference.
 			o["allOf"] = []any{object{"$ref": to}}
 			delete(o, "$ref")
 		}

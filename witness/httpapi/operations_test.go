@@ -23,55 +23,61 @@ import (
 	"github.com/quorate/quorate/witness/zone"
 )
 
-// ledger stands below the API wherever somebody can change something, and notes in
-// whose name that happens.
-type ledger struct {
+// attributionRecorder implements every interface through which the API can change something, and
+// records the attribution of each change.
+type attributionRecorder struct {
 	*memapi.Backend
-	httpapi.Membership // what changes nothing is not called
+	httpapi.Membership // Its read-only methods are never called.
 	httpapi.CertIssuer
 	mu   sync.Mutex
 	seen []entry.Attribution
 }
 
-func (l *ledger) note(ctx context.Context) {
+func (l *attributionRecorder) recordAttribution(ctx context.Context) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.seen = append(l.seen, *cmp.Or(entry.AttributionFromContext(ctx), &entry.Attribution{}))
 }
 
-func (l *ledger) Propose(ctx context.Context, c entry.Command) (witness.Result, error) {
-	l.note(ctx)
+func (l *attributionRecorder) Propose(ctx context.Context, c entry.Command) (witness.Result, error) {
+	l.recordAttribution(ctx)
 	return l.Backend.Propose(ctx, c)
 }
 
-func (l *ledger) ChangeMembership(ctx context.Context, _ membership.Change) (membership.ChangeEvaluation, error) {
-	l.note(ctx)
+func (l *attributionRecorder) ChangeMembership(
+	ctx context.Context, _ membership.Change,
+) (membership.ChangeEvaluation, error) {
+	l.recordAttribution(ctx)
 	return membership.ChangeEvaluation{}, nil
 }
-func (l *ledger) TransferLeadership(context.Context, string) error { return nil }
+func (l *attributionRecorder) TransferLeadership(context.Context, string) error { return nil }
 
-func (l *ledger) Seal(_ context.Context, cfg *witness.Config) (*witness.Config, error) {
+func (l *attributionRecorder) Seal(_ context.Context, cfg *witness.Config) (*witness.Config, error) {
 	return cfg, nil
 }
 
-func (l *ledger) Rotate(ctx context.Context, _ string) (uint64, error) {
-	l.note(ctx)
+func (l *attributionRecorder) Rotate(ctx context.Context, _ string) (uint64, error) {
+	l.recordAttribution(ctx)
 	return 1, nil
 }
 
-func (l *ledger) Invite(ctx context.Context, _, _ string, _ time.Duration, _ membership.Inviter) (string, error) {
-	l.note(ctx)
+func (l *attributionRecorder) Invite(
+	ctx context.Context, _, _ string, _ time.Duration, _ membership.Inviter,
+) (string, error) {
+	l.recordAttribution(ctx)
 	return "token", nil
 }
 
-func (l *ledger) Issue(ctx context.Context, _, _, _ string, _ time.Duration, _ string) (string, string, error) {
-	l.note(ctx)
+func (l *attributionRecorder) Issue(
+	ctx context.Context, _, _, _ string, _ time.Duration, _ string,
+) (string, string, error) {
+	l.recordAttribution(ctx)
 	return "", "", nil
 }
-func (l *ledger) WriteChunk(int64, []byte) error { return nil }
+func (l *attributionRecorder) WriteChunk(int64, []byte) error { return nil }
 
-func (l *ledger) Install(ctx context.Context, _ string) (string, error) {
-	l.note(ctx)
+func (l *attributionRecorder) Install(ctx context.Context, _ string) (string, error) {
+	l.recordAttribution(ctx)
 	return "1.0.0", nil
 }
 
@@ -81,124 +87,145 @@ var (
 	admins    = []string{"admin"}
 )
 
-// calls has one for every operation, and the principals of guarded that pass.
+// calls has a sample request for every operation, and the principals of newSecuredDemo that may
+// send it.
 var calls = map[string]struct {
 	path, body string
-	pass       []string // nobody's name is needed if it is nil
+	pass       []string // pass is nil if no authentication is needed.
 }{
-	"healthz":                  {"/healthz", "", nil},
-	"readyz":                   {"/readyz", "", nil},
-	"metrics":                  {"/metrics", "", nil}, // in clear
-	"status":                   {"/v1/status", "", everybody},
-	"list-witnesses":           {"/v1/witnesses", "", everybody},
-	"drift":                    {"/v1/drift", "", readers},
-	"hardware":                 {"/v1/hardware", "", readers},
-	"put-update":               {"/v1/update", "x", admins},
-	"get-appliance":            {"/v1/appliance", "", readers},
-	"set-appliance":            {"/v1/appliance", `{"settings":{}}`, admins},
-	"confirm-appliance":        {"/v1/appliance/confirm", `{"id":"x"}`, admins},
-	"install-update":           {"/v1/update", "", admins},
-	"add-witness":              {"/v1/witnesses", `{"name":"w4","peer":"x:1"}`, admins},
-	"remove-witness":           {"/v1/witnesses/w4", "", admins},
-	"backup-status":            {"/v1/backup", "", readers},
-	"create-backup":            {"/v1/backup", "", admins},
-	"replace-witness":          {"/v1/witnesses/w4/replace", `{"name":"w5","peer":"x:1"}`, admins},
-	"set-vote":                 {"/v1/witnesses/w4/vote", `{"vote":true}`, admins},
-	"set-witness-address":      {"/v1/witnesses/w4/address", `{"peer":"10.0.0.4:7400"}`, admins},
-	"check-witnesses":          {"/v1/witnesses/check", "", readers},
-	"topology":                 {"/v1/topology", "", everybody},
-	"move-leader":              {"/v1/leader", `{"to":"w2"}`, admins},
-	"list-clusters":            {"/v1/clusters", "", everybody},
-	"get-cluster":              {"/v1/clusters/demo", "", readers},
-	"cluster-overview":         {"/v1/clusters/demo/overview", "", readers},
-	"cluster-lag":              {"/v1/clusters/demo/lag", "", readers},
-	"explain-cluster":          {"/v1/clusters/demo/explain", "", readers},
-	"cluster-history":          {"/v1/clusters/demo/history", "", readers},
-	"get-run":                  {"/v1/clusters/demo/runs/99999", "", readers},
-	"list-runs":                {"/v1/runs", "", everybody},
-	"switchover":               {"/v1/clusters/demo/switchover", `{"reason":"r"}`, []string{"admin", "operator"}},
-	"prepare-cluster":          {"/v1/clusters/demo/prepare", `{"state":"prepare","reason":"r"}`, []string{"admin", "operator"}},
-	"pause-cluster":            {"/v1/clusters/demo/pause", `{"reason":"r"}`, []string{"admin", "operator"}},
-	"resume-cluster":           {"/v1/clusters/demo/resume", `{"reason":"r"}`, []string{"admin", "operator"}},
-	"list-plans":               {"/v1/plans", "", everybody},
-	"get-plan":                 {"/v1/plans/demo", "", readers},
-	"start-plan":               {"/v1/plans/demo/executions", `{"reason":"r"}`, []string{"admin", "operator"}},
-	"list-executions":          {"/v1/executions", "", everybody},
-	"get-execution":            {"/v1/executions/99999", "", readers},
-	"approve-execution":        {"/v1/executions/99999/approve", `{"reason":"r","step":"gate"}`, []string{"admin", "approver"}},
-	"deny-execution":           {"/v1/executions/99999/deny", `{"reason":"r","step":"gate"}`, []string{"admin", "approver"}},
-	"pause-execution":          {"/v1/executions/99999/pause", `{"reason":"r"}`, []string{"admin", "operator"}},
-	"resume-execution":         {"/v1/executions/99999/resume", `{"reason":"r"}`, []string{"admin", "operator"}},
-	"abort-execution":          {"/v1/executions/99999/abort", `{"reason":"r"}`, []string{"admin", "operator"}},
-	"start-failback":           {"/v1/executions/99999/failback", `{"reason":"r"}`, []string{"admin", "operator"}},
-	"cluster-role":             {"/v1/clusters/demo/role/primary", "", nil},
-	"member-role":              {"/v1/clusters/demo/role/primary/pg1", "", nil},
-	"list-fences":              {"/v1/fences", "", everybody},
-	"get-fence":                {"/v1/fences/99999", "", readers},
-	"follow-fence":             {"/v1/fences/99999/events", "", readers},
-	"fence-history":            {"/v1/fences/history", "", everybody},
-	"fence-test":               {"/v1/hosts/db1/fence-test", "", []string{"admin", "fencer", "operator"}},
-	"fence":                    {"/v1/fences", `{"op":"off","host":"db3","reason":"r"}`, []string{"admin", "fencer"}},
-	"report-sbd":               {"/v1/hosts/db1/sbd", `{}`, []string{"admin", "fencer"}},
-	"confirm-off":              {"/v1/hosts/db2/confirm-off", `{"reason":"r"}`, []string{"admin", "fencer"}},
-	"get-request":              {"/v1/requests/99999", "", readers},
-	"list-requests":            {"/v1/requests", "", everybody},
-	"cancel":                   {"/v1/requests/99999/cancel", `{"reason":"r"}`, []string{"admin", "fencer"}},
-	"problem":                  {"/problems/refused", "", nil},
-	"get-principal":            {"/v1/access/principals/viewer", "", readers},
-	"approve":                  {"/v1/requests/99999/approve", `{"reason":"r"}`, []string{"admin", "approver"}},
-	"deny":                     {"/v1/requests/99999/deny", `{"reason":"r"}`, []string{"admin", "approver"}},
-	"get-config":               {"/v1/config", "", readers},
-	"put-config":               {"/v1/config?confirm=demo", "sites: [{name: new}]", admins},
-	"patch-config":             {"/v1/config", "sites: [{name: new}]", admins},
-	"delete-config":            {"/v1/config?name=cluster/demo&confirm=demo", "", admins},
-	"validate-config":          {"/v1/config/validate", "sites: []", readers},
-	"get-secrets":              {"/v1/secrets", "", readers},
-	"rotate-secrets":           {"/v1/secrets/rotate", `{"reason":"r"}`, admins},
-	"list-events":              {"/v1/events", "", everybody},
-	"follow-reads":             {"/v1/live?read=/v1/status", "", everybody},
-	"follow-events":            {"/v1/events/stream", "", everybody},
-	"audit":                    {"/v1/audit", "", everybody},
-	"audit-keys":               {"/v1/audit/keys", "", everybody},
-	"audit-export":             {"/v1/audit/export", "", readers},
-	"acquire":                  {"/v1/leases/demo/acquire", leaseCall, admins},
-	"renew-all":                {"/v1/leases/renew", `{"calls":[{"lease":"demo",` + leaseCall[1:] + `]}`, admins},
-	"renew":                    {"/v1/leases/demo/renew", leaseCall, admins},
-	"release":                  {"/v1/leases/demo/release", leaseCall, admins},
-	"epoch-token":              {"/v1/clusters/demo/token?member=pg1&nonce=0123456789abcdef", "", admins},
-	"list-tasks":               {"/v1/clusters/demo/tasks?host=db1", "", admins},
-	"end-task":                 {"/v1/clusters/demo/tasks/1/move", `{"host":"db1","text":"t"}`, admins},
-	"list-zones":               {"/v1/dns", "", everybody},
-	"show-zone":                {"/v1/dns/example.org", "", readers},
-	"list-zone-keys":           {"/v1/zone-keys", "", everybody},
-	"update-zone-key":          {"/v1/zone-keys/db.example.org", `{}`, admins},
-	"propagation":              {"/v1/propagation", "", readers},
-	"list-external-records":    {"/v1/external-records", "", everybody},
-	"list-baselines":           {"/v1/baselines", "", everybody},
-	"list-checks":              {"/v1/checks", "", everybody},
-	"report-backup":            {"/v1/clusters/demo/backups", `{"host":"db1"}`, admins},
-	"list-drills":              {"/v1/drills", "", everybody},
-	"overview":                 {"/v1/overview", "", everybody},
-	"list-conditions":          {"/v1/conditions", "", everybody},
-	"get-runbook":              {"/v1/runbooks/failover", "", nil},
-	"list-alerts":              {"/v1/alerts", "", everybody},
-	"get-alert":                {"/v1/alerts/99999", "", readers},
-	"acknowledge-alert":        {"/v1/alerts/99999/acknowledge", `{}`, []string{"admin", "operator", "approver"}},
-	"test-receiver":            {"/v1/receivers/pager/test", "", []string{"admin", "operator", "approver"}},
-	"review-alerts":            {"/v1/alert-review", "", readers},
-	"drill-history":            {"/v1/drills/history", "", readers},
-	"run-drill":                {"/v1/drills/check/run", `{"reason":"r"}`, []string{"admin", "operator"}},
-	"skip-drill":               {"/v1/drills/check/skip", `{"reason":"r"}`, []string{"admin", "operator"}},
-	"get-report":               {"/v1/reports/1", "", readers},
-	"get-year-report":          {"/v1/annual-reports/2027", "", readers},
-	"add-note":                 {"/v1/reports/1/notes", `{"kind":"observation","text":"r"}`, []string{"admin", "operator"}},
-	"list-pools":               {"/v1/pools", "", readers},
-	"override-pool":            {"/v1/pools/web", `{"state":"clear","reason":"r"}`, []string{"admin", "operator"}},
-	"trace-name":               {"/v1/trace?name=a.test", "", readers},
-	"qnetd":                    {"/v1/qnetd", "", everybody},
-	"list-access":              {"/v1/access", "", readers},
-	"invite":                   {"/v1/invites", `{}`, admins},
-	"join":                     {"/v1/join", `{"secret":"00000000000000000000000000000000","name":"w9","address":"a","peer":"a:1","request":""}`, nil},
+	"healthz":             {"/healthz", "", nil},
+	"readyz":              {"/readyz", "", nil},
+	"metrics":             {"/metrics", "", nil}, // The test uses no TLS.
+	"status":              {"/v1/status", "", everybody},
+	"list-witnesses":      {"/v1/witnesses", "", everybody},
+	"drift":               {"/v1/drift", "", readers},
+	"hardware":            {"/v1/hardware", "", readers},
+	"put-update":          {"/v1/update", "x", admins},
+	"get-appliance":       {"/v1/appliance", "", readers},
+	"set-appliance":       {"/v1/appliance", `{"settings":{}}`, admins},
+	"confirm-appliance":   {"/v1/appliance/confirm", `{"id":"x"}`, admins},
+	"install-update":      {"/v1/update", "", admins},
+	"add-witness":         {"/v1/witnesses", `{"name":"w4","peer":"x:1"}`, admins},
+	"remove-witness":      {"/v1/witnesses/w4", "", admins},
+	"backup-status":       {"/v1/backup", "", readers},
+	"create-backup":       {"/v1/backup", "", admins},
+	"replace-witness":     {"/v1/witnesses/w4/replace", `{"name":"w5","peer":"x:1"}`, admins},
+	"set-vote":            {"/v1/witnesses/w4/vote", `{"vote":true}`, admins},
+	"set-witness-address": {"/v1/witnesses/w4/address", `{"peer":"10.0.0.4:7400"}`, admins},
+	"check-witnesses":     {"/v1/witnesses/check", "", readers},
+	"topology":            {"/v1/topology", "", everybody},
+	"move-leader":         {"/v1/leader", `{"to":"w2"}`, admins},
+	"list-clusters":       {"/v1/clusters", "", everybody},
+	"get-cluster":         {"/v1/clusters/demo", "", readers},
+	"cluster-overview":    {"/v1/clusters/demo/overview", "", readers},
+	"cluster-lag":         {"/v1/clusters/demo/lag", "", readers},
+	"explain-cluster":     {"/v1/clusters/demo/explain", "", readers},
+	"cluster-history":     {"/v1/clusters/demo/history", "", readers},
+	"get-run":             {"/v1/clusters/demo/runs/99999", "", readers},
+	"list-runs":           {"/v1/runs", "", everybody},
+	"switchover":          {"/v1/clusters/demo/switchover", `{"reason":"r"}`, []string{"admin", "operator"}},
+	"prepare-cluster": {
+		"/v1/clusters/demo/prepare",
+		`{"state":"prepare","reason":"r"}`,
+		[]string{"admin", "operator"},
+	},
+	"pause-cluster":   {"/v1/clusters/demo/pause", `{"reason":"r"}`, []string{"admin", "operator"}},
+	"resume-cluster":  {"/v1/clusters/demo/resume", `{"reason":"r"}`, []string{"admin", "operator"}},
+	"list-plans":      {"/v1/plans", "", everybody},
+	"get-plan":        {"/v1/plans/demo", "", readers},
+	"start-plan":      {"/v1/plans/demo/executions", `{"reason":"r"}`, []string{"admin", "operator"}},
+	"list-executions": {"/v1/executions", "", everybody},
+	"get-execution":   {"/v1/executions/99999", "", readers},
+	"approve-execution": {
+		"/v1/executions/99999/approve",
+		`{"reason":"r","step":"gate"}`,
+		[]string{"admin", "approver"},
+	},
+	"deny-execution": {
+		"/v1/executions/99999/deny",
+		`{"reason":"r","step":"gate"}`,
+		[]string{"admin", "approver"},
+	},
+	"pause-execution":       {"/v1/executions/99999/pause", `{"reason":"r"}`, []string{"admin", "operator"}},
+	"resume-execution":      {"/v1/executions/99999/resume", `{"reason":"r"}`, []string{"admin", "operator"}},
+	"abort-execution":       {"/v1/executions/99999/abort", `{"reason":"r"}`, []string{"admin", "operator"}},
+	"start-failback":        {"/v1/executions/99999/failback", `{"reason":"r"}`, []string{"admin", "operator"}},
+	"cluster-role":          {"/v1/clusters/demo/role/primary", "", nil},
+	"member-role":           {"/v1/clusters/demo/role/primary/pg1", "", nil},
+	"list-fences":           {"/v1/fences", "", everybody},
+	"get-fence":             {"/v1/fences/99999", "", readers},
+	"follow-fence":          {"/v1/fences/99999/events", "", readers},
+	"fence-history":         {"/v1/fences/history", "", everybody},
+	"fence-test":            {"/v1/hosts/db1/fence-test", "", []string{"admin", "fencer", "operator"}},
+	"fence":                 {"/v1/fences", `{"op":"off","host":"db3","reason":"r"}`, []string{"admin", "fencer"}},
+	"report-sbd":            {"/v1/hosts/db1/sbd", `{}`, []string{"admin", "fencer"}},
+	"confirm-off":           {"/v1/hosts/db2/confirm-off", `{"reason":"r"}`, []string{"admin", "fencer"}},
+	"get-request":           {"/v1/requests/99999", "", readers},
+	"list-requests":         {"/v1/requests", "", everybody},
+	"cancel":                {"/v1/requests/99999/cancel", `{"reason":"r"}`, []string{"admin", "fencer"}},
+	"problem":               {"/problems/refused", "", nil},
+	"get-principal":         {"/v1/access/principals/viewer", "", readers},
+	"approve":               {"/v1/requests/99999/approve", `{"reason":"r"}`, []string{"admin", "approver"}},
+	"deny":                  {"/v1/requests/99999/deny", `{"reason":"r"}`, []string{"admin", "approver"}},
+	"get-config":            {"/v1/config", "", readers},
+	"put-config":            {"/v1/config?confirm=demo", "sites: [{name: new}]", admins},
+	"patch-config":          {"/v1/config", "sites: [{name: new}]", admins},
+	"delete-config":         {"/v1/config?name=cluster/demo&confirm=demo", "", admins},
+	"validate-config":       {"/v1/config/validate", "sites: []", readers},
+	"get-secrets":           {"/v1/secrets", "", readers},
+	"rotate-secrets":        {"/v1/secrets/rotate", `{"reason":"r"}`, admins},
+	"list-events":           {"/v1/events", "", everybody},
+	"follow-reads":          {"/v1/live?read=/v1/status", "", everybody},
+	"follow-events":         {"/v1/events/stream", "", everybody},
+	"audit":                 {"/v1/audit", "", everybody},
+	"audit-keys":            {"/v1/audit/keys", "", everybody},
+	"audit-export":          {"/v1/audit/export", "", readers},
+	"acquire":               {"/v1/leases/demo/acquire", leaseCall, admins},
+	"renew-all":             {"/v1/leases/renew", `{"calls":[{"lease":"demo",` + leaseCall[1:] + `]}`, admins},
+	"renew":                 {"/v1/leases/demo/renew", leaseCall, admins},
+	"release":               {"/v1/leases/demo/release", leaseCall, admins},
+	"epoch-token":           {"/v1/clusters/demo/token?member=pg1&nonce=0123456789abcdef", "", admins},
+	"list-tasks":            {"/v1/clusters/demo/tasks?host=db1", "", admins},
+	"end-task":              {"/v1/clusters/demo/tasks/1/move", `{"host":"db1","text":"t"}`, admins},
+	"list-zones":            {"/v1/dns", "", everybody},
+	"show-zone":             {"/v1/dns/example.org", "", readers},
+	"list-zone-keys":        {"/v1/zone-keys", "", everybody},
+	"update-zone-key":       {"/v1/zone-keys/db.example.org", `{}`, admins},
+	"propagation":           {"/v1/propagation", "", readers},
+	"list-external-records": {"/v1/external-records", "", everybody},
+	"list-baselines":        {"/v1/baselines", "", everybody},
+	"list-checks":           {"/v1/checks", "", everybody},
+	"report-backup":         {"/v1/clusters/demo/backups", `{"host":"db1"}`, admins},
+	"list-drills":           {"/v1/drills", "", everybody},
+	"overview":              {"/v1/overview", "", everybody},
+	"list-conditions":       {"/v1/conditions", "", everybody},
+	"get-runbook":           {"/v1/runbooks/failover", "", nil},
+	"list-alerts":           {"/v1/alerts", "", everybody},
+	"get-alert":             {"/v1/alerts/99999", "", readers},
+	"acknowledge-alert":     {"/v1/alerts/99999/acknowledge", `{}`, []string{"admin", "operator", "approver"}},
+	"test-receiver":         {"/v1/receivers/pager/test", "", []string{"admin", "operator", "approver"}},
+	"review-alerts":         {"/v1/alert-review", "", readers},
+	"drill-history":         {"/v1/drills/history", "", readers},
+	"run-drill":             {"/v1/drills/check/run", `{"reason":"r"}`, []string{"admin", "operator"}},
+	"skip-drill":            {"/v1/drills/check/skip", `{"reason":"r"}`, []string{"admin", "operator"}},
+	"get-report":            {"/v1/reports/1", "", readers},
+	"get-year-report":       {"/v1/annual-reports/2027", "", readers},
+	"add-note": {
+		"/v1/reports/1/notes",
+		`{"kind":"observation","text":"r"}`,
+		[]string{"admin", "operator"},
+	},
+	"list-pools":    {"/v1/pools", "", readers},
+	"override-pool": {"/v1/pools/web", `{"state":"clear","reason":"r"}`, []string{"admin", "operator"}},
+	"trace-name":    {"/v1/trace?name=a.test", "", readers},
+	"qnetd":         {"/v1/qnetd", "", everybody},
+	"list-access":   {"/v1/access", "", readers},
+	"invite":        {"/v1/invites", `{}`, admins},
+	"join": {
+		"/v1/join",
+		`{"secret":"00000000000000000000000000000000","name":"w9","address":"a","peer":"a:1","request":""}`,
+		nil,
+	},
 	"issue-certificate":        {"/v1/certificates", `{"name":"admin","request":""}`, admins},
 	"list-certificates":        {"/v1/certificates", "", readers},
 	"whoami":                   {"/v1/access/me", "", everybody},
@@ -219,13 +246,14 @@ var calls = map[string]struct {
 
 const leaseCall = `{"member":"pg1","session":"0123456789","report":{}}`
 
-// For every operation of the OpenAPI document: which roles pass. One that is not in calls fails.
+// Each operation of the OpenAPI document admits exactly the expected roles. An operation that is
+// missing from calls fails the test.
 func TestEveryOperation(t *testing.T) {
-	d, _ := guarded(t)
-	described := d.described()
+	d, _ := newSecuredDemo(t)
+	described := d.documentedOperations()
 	var cancel func()
 	d.ctx, cancel = context.WithCancel(t.Context())
-	cancel() // streams end at once, and nothing is changed
+	cancel() // Streams end at once, and nothing is changed.
 	for route, id := range described {
 		tc, known := calls[id]
 		if !known {
@@ -233,7 +261,7 @@ func TestEveryOperation(t *testing.T) {
 			continue
 		}
 		for _, name := range append([]string{""}, everybody...) {
-			res, body := d.call(route[0], tc.path, tc.body, "Who", name)
+			res, body := d.doRequest(route[0], tc.path, tc.body, "Who", name)
 			passed := res.StatusCode != http.StatusForbidden && res.StatusCode != http.StatusUnauthorized
 			if want := tc.pass == nil || slices.Contains(tc.pass, name); passed != want {
 				t.Errorf("%s as %q: %d %s", id, name, res.StatusCode, body)
@@ -245,7 +273,8 @@ func TestEveryOperation(t *testing.T) {
 	}
 }
 
-// Every operation but a GET keeps who asked, whom they named, why, and the ticket, unless it says here why not.
+// Every operation except a GET records the principal, the named person, the reason and the ticket.
+// The table lists the exceptions and their reasons.
 func TestEveryChangeSaysWho(t *testing.T) {
 	reads := map[string]string{
 		"validate-config":   "it only looks",
@@ -268,37 +297,53 @@ func TestEveryChangeSaysWho(t *testing.T) {
 		"sign-out":          "the session is who",
 		"break-glass":       "who and why are required, and there is no principal yet",
 	}
-	d, door := guarded(t)
-	l := &ledger{Backend: d.mem}
-	d.serve(httpapi.Options{
-		Backend: l, Authenticator: door, Membership: l, Secrets: l, CertIssuer: l, Updater: l, Appliance: &box{},
+	d, authenticator := newSecuredDemo(t)
+	l := &attributionRecorder{Backend: d.mem}
+	d.rebuildAPI(httpapi.Options{
+		Backend:       l,
+		Authenticator: authenticator,
+		Membership:    l,
+		Secrets:       l,
+		CertIssuer:    l,
+		Updater:       l,
+		Appliance:     &fakeAppliance{},
 		NewZoneKey: func(name string, _ bool) (zone.AddZoneKey, error) {
 			return zone.AddZoneKey{Key: zone.ZoneKey{Zone: name, ID: "1"}}, nil
 		},
 	})
 	want := entry.Attribution{Principal: "admin", By: "Jörg Ann Lee", Reason: "kernel } update", Ticket: "CHG-4711"}
-	for route, id := range d.described() {
+	for route, id := range d.documentedOperations() {
 		tc, known := calls[id]
-		if !known || route[0] == "GET" || reads[id] != "" { // TestEveryOperation tells of what is not known
+		// TestEveryOperation reports the unknown operations.
+		if !known || route[0] == "GET" || reads[id] != "" {
 			continue
 		}
-		fresh, _ := guarded(t)
+		fresh, _ := newSecuredDemo(t)
 		l.Backend, l.seen = fresh.mem, nil
-		if id == "cancel" { // which is proposed only for an order that there is
-			order, _ := fresh.call("POST", "/v1/fences", reboot, "Who", "admin")
+		if id == "cancel" { // A cancellation is proposed only for an existing request.
+			order, _ := fresh.doRequest("POST", "/v1/fences", rebootBody, "Who", "admin")
 			tc.path = order.Header.Get("Location") + "/cancel"
 		}
-		if strings.HasPrefix(tc.path, "/v1/executions/99999") { // one that has taken the cluster from pg2
-			earlier := recovery.Execution{Mode: recovery.ModePlanned, Who: want, ConfigVersion: l.State().ConfigVersion, Targets: []recovery.ClusterTarget{{Cluster: "demo", From: "pg2", Epoch: 1}}}
+		// Create an execution that has moved the cluster away from pg2.
+		if strings.HasPrefix(tc.path, "/v1/executions/99999") {
+			earlier := recovery.Execution{
+				Mode:          recovery.ModePlanned,
+				Who:           want,
+				ConfigVersion: l.State().ConfigVersion,
+				Targets:       []recovery.ClusterTarget{{Cluster: "demo", From: "pg2", Epoch: 1}},
+			}
 			fresh.mem.Do(t, recovery.StartCommand{Execution: earlier})
 			tc.path = strings.Replace(tc.path, "99999", fmt.Sprint(l.State().Index), 1)
 		}
 		if id == "acknowledge-alert" {
-			fresh.mem.Do(t, alert.Revision{NotificationType: alert.NotificationRaised, Assessment: alert.Assessment{Severity: alert.Warning, Conditions: make([]alert.Condition, 1)}})
+			fresh.mem.Do(t, alert.Revision{
+				NotificationType: alert.NotificationRaised,
+				Assessment:       alert.Assessment{Severity: alert.Warning, Conditions: make([]alert.Condition, 1)},
+			})
 			tc.path = strings.Replace(tc.path, "99999", fmt.Sprint(l.State().Index), 1)
 		}
 		last := l.State().LastEventSeq()
-		res, raw := d.call(route[0], tc.path, tc.body, "Who", "admin",
+		res, raw := d.doRequest(route[0], tc.path, tc.body, "Who", "admin",
 			api.HeaderBy, want.By, api.HeaderReason, want.Reason, api.HeaderTicket, want.Ticket)
 		if len(l.seen) == 0 || l.seen[0] != want {
 			t.Errorf("%s is in the name of %+v: %d %s", id, l.seen, res.StatusCode, raw)
@@ -311,18 +356,20 @@ func TestEveryChangeSaysWho(t *testing.T) {
 	}
 }
 
-// docs/reference/http-api.md names every path and every code with its status.
+// The file docs/reference/http-api.md must list every path, and every error code with its status.
 func TestDocumentation(t *testing.T) {
 	text := string(must.ReadFile(t, "../../docs/reference/http-api.md"))
-	for route := range newDemo(t).described() {
-		if entry := route[0] + " " + route[1]; !strings.Contains(text, "`"+entry+"`") && !strings.Contains(text, "`"+entry+"?") {
+	for route := range newDemo(t).documentedOperations() {
+		if entry := route[0] + " " + route[1]; !strings.Contains(text, "`"+entry+"`") &&
+			!strings.Contains(text, "`"+entry+"?") {
 			t.Errorf("docs/reference/http-api.md does not list %s", entry)
 		}
 	}
 	for _, code := range []entry.Code{
-		entry.CodeInvalid, entry.CodeNotFound, entry.CodeConflict, entry.CodeRefused, entry.CodeGuarded, entry.CodeNoQuorum,
+		entry.CodeInvalid, entry.CodeNotFound, entry.CodeConflict, entry.CodeRefused, entry.CodeGuarded,
+		entry.CodeNoQuorum,
 		entry.CodeUnconfirmed, entry.CodeInDoubt, entry.CodeExhausted, entry.CodeInternal,
 	} {
-		has(t, text, fmt.Sprintf("| `%s` | %d |", code, httpapi.StatusForCode(code)))
+		assertContains(t, text, fmt.Sprintf("| `%s` | %d |", code, httpapi.StatusForCode(code)))
 	}
 }

@@ -19,7 +19,7 @@ func TestGolden(t *testing.T) {
 	d := newDemo(t)
 	get := func(name, path string) {
 		t.Helper()
-		golden.Equal(t, "testdata/"+name+".json", indent(t, d.expect(http.StatusOK, "GET", path, "")))
+		golden.Equal(t, "testdata/"+name+".json", normalizeJSON(t, d.expectStatus(http.StatusOK, "GET", path, "")))
 	}
 	get("status", "/v1/status")
 	get("cluster", "/v1/clusters/demo?consistent=1")
@@ -28,22 +28,24 @@ func TestGolden(t *testing.T) {
 	get("explain", "/v1/clusters/demo/explain")
 	get("role", "/v1/clusters/demo/role/replica")
 
-	d.loseHolder()
+	d.expirePrimaryLease()
 	get("explain-guarded", "/v1/clusters/demo/explain")
-	d.settle(cluster.OutcomeConfirmed, host.EvidenceObservedOff, "the BMC says Off, twice")
+	d.runLeader(cluster.OutcomeConfirmed, host.EvidenceObservedOff, "the BMC says Off, twice")
 	get("cluster-vacant", "/v1/clusters/demo")
 	d.mem.Put(t, "leader", "pg2", 2)
 	get("history", "/v1/clusters/demo/history")
-	has(t, call[api.Explanation](d, "/v1/clusters/demo/explain").Summary, "pg2 became the primary in the last failover")
+	assertContains(t, getJSON[api.Explanation](d, "/v1/clusters/demo/explain").Summary,
+		"pg2 became the primary in the last failover")
 	get("events", "/v1/events?since=-3")
 	get("status-after", "/v1/status")
 }
 
 func TestOpenAPI(t *testing.T) {
 	d := newDemo(t)
-	_, raw := d.call("GET", "/openapi.json", "")
-	has(t, raw,
-		`"/v1/clusters/{cluster}/role/{role}/{member}"`, `"/v1/events/stream"`, `"/v1/config/validate"`, `"put-config"`, `"dry_run"`,
+	_, raw := d.doRequest("GET", "/openapi.json", "")
+	assertContains(t, raw,
+		`"/v1/clusters/{cluster}/role/{role}/{member}"`, `"/v1/events/stream"`, `"/v1/config/validate"`, `"put-config"`,
+		`"dry_run"`,
 		`"FenceRequest"`, `"no-quorum"`,
 	)
 	for _, foreign := range []string{"ErrorModel", "unpkg", "cdn"} {
@@ -56,7 +58,7 @@ func TestOpenAPI(t *testing.T) {
 func TestSecretsStayInside(t *testing.T) {
 	d := newDemo(t)
 	for _, path := range []string{"/v1/config", "/v1/fences", "/v1/events", "/v1/status", "/v1/clusters"} {
-		if _, raw := d.call("GET", path, ""); strings.Contains(raw, "hunter2") {
+		if _, raw := d.doRequest("GET", path, ""); strings.Contains(raw, "hunter2") {
 			t.Errorf("GET %s shows a secret", path)
 		}
 	}
@@ -66,14 +68,15 @@ func TestHeadersTellTheAge(t *testing.T) {
 	d := newDemo(t)
 	d.mem.UpdateNodeInfo(func(n *httpapi.NodeInfo) { n.ContactAge = 1500 * time.Millisecond })
 	for _, path := range []string{"/v1/status", "/healthz", "/v1/nowhere", "/v1/dns/db.example.org"} {
-		res, _ := d.call("GET", path, "")
-		if res.Header.Get("Quorate-Node") != "w1" || res.Header.Get("Quorate-Age") != "1.500" || res.Header.Get("Quorate-Index") == "" {
+		res, _ := d.doRequest("GET", path, "")
+		if res.Header.Get("Quorate-Node") != "w1" || res.Header.Get("Quorate-Age") != "1.500" ||
+			res.Header.Get("Quorate-Index") == "" {
 			t.Errorf("GET %s: headers %v", path, res.Header)
 		}
 	}
 }
 
-func TestProtectionLadder(t *testing.T) {
+func TestWitnessHealthByLiveCount(t *testing.T) {
 	d := newDemo(t)
 	for alive, want := range []health.Status{health.Down, health.Down, health.Unprotected, health.Protected} {
 		d.mem.UpdateNodeInfo(func(n *httpapi.NodeInfo) {
@@ -81,20 +84,21 @@ func TestProtectionLadder(t *testing.T) {
 				n.Witnesses[i].Alive = i < alive
 			}
 		})
-		got := call[adminapi.StatusBody](d, "/v1/status")
+		got := getJSON[adminapi.StatusBody](d, "/v1/status")
 		if got.WitnessHealth.Status != want {
 			t.Errorf("%d of 3 alive: %s (%s), want %s", alive, got.WitnessHealth.Status, got.WitnessHealth.Reason, want)
 		}
 	}
 	d.mem.UpdateNodeInfo(func(n *httpapi.NodeInfo) { n.HasQuorum = false })
-	if got := call[adminapi.StatusBody](d, "/v1/status"); got.WitnessHealth.Status != health.Down || !got.ReadOnly {
+	if got := getJSON[adminapi.StatusBody](d, "/v1/status"); got.WitnessHealth.Status != health.Down || !got.ReadOnly {
 		t.Errorf("without quorum: %+v", got)
 	}
 }
 
-func call[T any](d *demo, path string) T {
+// getJSON sends a GET request, expects status 200, and decodes the response.
+func getJSON[T any](d *demo, path string) T {
 	d.t.Helper()
-	return want[T](d, http.StatusOK, "GET", path, "")
+	return expectJSON[T](d, http.StatusOK, "GET", path, "")
 }
 
 func TestRole(t *testing.T) {
@@ -103,7 +107,7 @@ func TestRole(t *testing.T) {
 		t.Helper()
 		for _, path := range paths {
 			for _, method := range []string{"GET", "HEAD", "OPTIONS"} {
-				d.expect(status, method, "/v1/clusters/demo/role/"+path, "")
+				d.expectStatus(status, method, "/v1/clusters/demo/role/"+path, "")
 			}
 		}
 	}
@@ -112,39 +116,41 @@ func TestRole(t *testing.T) {
 	check(no, "primary/pg2", "replica/pg1", "replica/pg3?lag=199", "replica/pg9")
 	check(http.StatusBadRequest, "king", "replica?lag=-1", "primary?max_age=soon", "primary?membre=pg1")
 
-	// Cut off, it says what it last knew: a healthy primary is not taken down.
+	// Without a quorum, the witness reports its last known state, so a healthy primary stays in
+	// service.
 	d.mem.UpdateNodeInfo(func(n *httpapi.NodeInfo) { n.HasQuorum, n.ContactAge = false, time.Minute })
 	check(yes, "primary/pg1", "primary/pg1?max_age=2m")
 	check(no, "primary/pg1?max_age=30s")
 	d.mem.UpdateNodeInfo(func(n *httpapi.NodeInfo) { n.HasQuorum, n.ContactAge = true, 0 })
 
-	d.loseHolder()
-	check(no, "primary", "primary/pg1") // its lease is dead
-	d.settle(cluster.OutcomeConfirmed, host.EvidenceObservedOff, "off")
-	check(no, "primary", "replica/pg1") // fenced
+	d.expirePrimaryLease()
+	check(no, "primary", "primary/pg1") // The primary's lease has expired.
+	d.runLeader(cluster.OutcomeConfirmed, host.EvidenceObservedOff, "off")
+	check(no, "primary", "replica/pg1") // pg1 is fenced.
 	d.mem.Put(t, "leader", "pg2", 2)
 	check(yes, "primary/pg2", "replica/pg3")
 	check(no, "primary/pg1", "replica/pg2")
-	d.expect(http.StatusNotFound, "GET", "/v1/clusters/nope/role/primary", "")
+	d.expectStatus(http.StatusNotFound, "GET", "/v1/clusters/nope/role/primary", "")
 }
 
 func TestHealth(t *testing.T) {
 	d := newDemo(t)
 
-	has(t, d.expect(http.StatusOK, "GET", "/healthz", ""), "ok")
-	has(t, d.expect(http.StatusOK, "GET", "/readyz", ""), "ready: leader")
-	has(t, d.expect(http.StatusOK, "GET", "/metrics", ""), "quorate_state_index")
+	assertContains(t, d.expectStatus(http.StatusOK, "GET", "/healthz", ""), "ok")
+	assertContains(t, d.expectStatus(http.StatusOK, "GET", "/readyz", ""), "ready: leader")
+	assertContains(t, d.expectStatus(http.StatusOK, "GET", "/metrics", ""), "quorate_state_index")
 	d.mem.UpdateNodeInfo(func(n *httpapi.NodeInfo) { n.HasQuorum, n.ContactAge = false, 12*time.Second })
-	has(t, d.expect(http.StatusOK, "GET", "/healthz", ""), "ok")
-	has(t, d.expect(http.StatusServiceUnavailable, "GET", "/readyz", ""), "no quorum for 12s")
+	assertContains(t, d.expectStatus(http.StatusOK, "GET", "/healthz", ""), "ok")
+	assertContains(t, d.expectStatus(http.StatusServiceUnavailable, "GET", "/readyz", ""), "no quorum for 12s")
 }
 
 func TestZones(t *testing.T) {
 	d := newDemo(t)
 	for _, zone := range []string{"db.example.org", "DB.example.org."} {
-		if res, raw := d.call("GET", "/v1/dns/"+zone, ""); res.StatusCode != http.StatusOK || !strings.HasPrefix(raw, "$ORIGIN ") {
+		if res, raw := d.doRequest("GET", "/v1/dns/"+zone, ""); res.StatusCode != http.StatusOK ||
+			!strings.HasPrefix(raw, "$ORIGIN ") {
 			t.Errorf("zone %s: %d %q", zone, res.StatusCode, raw)
 		}
 	}
-	d.expect(http.StatusNotFound, "GET", "/v1/dns/other.org", "")
+	d.expectStatus(http.StatusNotFound, "GET", "/v1/dns/other.org", "")
 }

@@ -9,7 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
 	"github.com/quorate/quorate/witness/adminapi"
@@ -21,39 +20,49 @@ import (
 	"github.com/quorate/quorate/witness/recovery"
 )
 
-// PlanRunner is what this witness knows and does of plans beside the log.
+// PlanRunner provides the parts of running recovery plans that are outside the Raft log.
 type PlanRunner interface {
-	// View returns what executions are composed from.
+	// View returns the input from which executions of plans are built.
 	View(witness.View) recovery.View
-	// RunChecks has endpoints do checks, and returns their outcomes in the same order.
+	// RunChecks runs check steps against their endpoints, and returns the outcomes in the same
+	// order.
 	RunChecks(ctx context.Context, checks []recovery.StepInput) []recovery.Outcome
-	// QueueAbort keeps an abort for which there is no leader.
+	// QueueAbort stores an abort that cannot be committed now, because there is no Raft leader.
 	QueueAbort(recovery.Abort, entry.Attribution)
 }
 
-func (a *API) plans(s *witness.State) recovery.View {
+// recoveryView returns the input from which executions of recovery plans are built and evaluated.
+// It uses the PlanRunner if there is one, and otherwise only the state.
+func (a *API) recoveryView(s *witness.State) recovery.View {
 	if a.opts.Plans == nil {
-		return a.view(s).Recovery(time.Now())
+		return a.viewOf(s).Recovery(time.Now())
 	}
-	return a.opts.Plans.View(a.view(s))
+	return a.opts.Plans.View(a.viewOf(s))
 }
 
-// checks are those of a configuration, and whether the people are there that its gates name.
-func (a *API) checks(s *witness.State) manifest.Checks {
+// configChecks returns Options.ConfigChecks, extended by a check that the approvers whom the plans
+// name exist in s.
+func (a *API) configChecks(s *witness.State) manifest.Checks {
 	out := a.opts.ConfigChecks
-	out.Settings = func(cfg *witness.Config) (faults []host.ValidationError) {
+	out.Settings = func(cfg *witness.Config) (errs []host.ValidationError) {
 		if a.opts.ConfigChecks.Settings != nil {
-			faults = a.opts.ConfigChecks.Settings(cfg)
+			errs = a.opts.ConfigChecks.Settings(cfg)
 		}
-		return append(faults, s.UnknownApprovers(cfg.Plans)...)
+		return append(errs, s.UnknownApprovers(cfg.Plans)...)
 	}
 	return out
 }
 
-// permitAll is permit for each of some clusters; for none, it is for everything.
-func (a *API) permitAll(ctx context.Context, s *witness.State, may access.Permission, clusters []string) error {
-	for _, name := range textutil.Either(len(clusters) == 0, []string{""}, clusters) {
-		if err := a.permit(ctx, s, may, access.Target{Cluster: name}); err != nil {
+// checkPermissionForClusters checks that the caller has a permission for each of the clusters. An
+// empty list requires the permission for everything.
+func (a *API) checkPermissionForClusters(
+	ctx context.Context, s *witness.State, permission access.Permission, clusters []string,
+) error {
+	if len(clusters) == 0 {
+		return a.checkPermission(ctx, s, permission, access.Target{})
+	}
+	for _, name := range clusters {
+		if err := a.checkPermission(ctx, s, permission, access.Target{Cluster: name}); err != nil {
 			return err
 		}
 	}
@@ -66,8 +75,12 @@ type plansInput struct {
 	ReadInput
 }
 
+// listPlans returns a page of the configured recovery plans and of the plans that are generated for
+// each cluster. It omits a plan unless the caller may read all of its clusters.
 func (a *API) listPlans(ctx context.Context, s *witness.State, in *plansInput) (out api.PlansBody, _ error) {
-	all, sees, last := []api.PlanView{}, a.sees(ctx, s), map[string]uint64{}
+	all := []api.PlanView{}
+	canRead := a.newReadFilter(ctx, s)
+	last := map[string]uint64{} // This is the ID of the latest execution of each plan.
 	for id, e := range s.Executions() {
 		last[e.Plan] = id
 	}
@@ -89,13 +102,18 @@ func (a *API) listPlans(ctx context.Context, s *witness.State, in *plansInput) (
 			})
 		}
 	}
-	all = slices.DeleteFunc(all, func(p api.PlanView) bool { return !seesAll(sees, p.Clusters) })
-	out.Plans, out.Pagination = paged(all, in.Pagination, 0, func(p api.PlanView) string { return p.Name })
+	all = slices.DeleteFunc(all, func(p api.PlanView) bool { return !canReadAllClusters(canRead, p.Clusters) })
+	out.Plans, out.Pagination = paginate(all, in.Pagination, 0, func(p api.PlanView) string { return p.Name })
 	return out, nil
 }
 
-func seesAll(sees func(cluster, host string) bool, clusters []string) bool {
-	return !slices.ContainsFunc(clusters, func(name string) bool { return !sees(name, "") }) && (len(clusters) > 0 || sees("", ""))
+// canReadAllClusters reports whether the caller may read each of the clusters. An empty list
+// requires the permission to read everything.
+func canReadAllClusters(canRead func(cluster, host string) bool, clusters []string) bool {
+	if len(clusters) == 0 {
+		return canRead("", "")
+	}
+	return !slices.ContainsFunc(clusters, func(name string) bool { return !canRead(name, "") })
 }
 
 type planInput struct {
@@ -104,25 +122,32 @@ type planInput struct {
 	ReadInput
 }
 
-// plan returns a plan to somebody who may do something to all of its clusters.
-func (a *API) plan(ctx context.Context, s *witness.State, name string, may access.Permission) (*recovery.PlanSpec, error) {
+// findAuthorizedPlan returns a plan if the caller has the permission for all of its clusters. The
+// permission is checked first, so only a caller with unrestricted access learns that a plan does
+// not exist.
+func (a *API) findAuthorizedPlan(
+	ctx context.Context, s *witness.State, name string, permission access.Permission,
+) (*recovery.PlanSpec, error) {
 	p := recovery.ResolvePlan(s.Config, name)
-	if err := a.permitAll(ctx, s, may, cmp.Or(p, &recovery.PlanSpec{}).Clusters); err != nil || p != nil {
+	clusters := cmp.Or(p, &recovery.PlanSpec{}).Clusters
+	if err := a.checkPermissionForClusters(ctx, s, permission, clusters); err != nil || p != nil {
 		return p, err
 	}
-	return nil, errorf(entry.CodeNotFound, "there is no plan or cluster %q. List the plans with `witnessctl plan list`", name)
+	return nil, errorf(entry.CodeNotFound, "there is no plan or cluster %q. List the plans with `witnessctl plan list`",
+		name)
 }
 
+// getPlan returns a recovery plan, and whether its steps are generated rather than configured.
 func (a *API) getPlan(ctx context.Context, s *witness.State, in *planInput) (adminapi.PlanBody, error) {
-	p, err := a.plan(ctx, s, in.Plan, access.PermissionRead)
+	p, err := a.findAuthorizedPlan(ctx, s, in.Plan, access.PermissionRead)
 	if err != nil {
 		return adminapi.PlanBody{}, err
 	}
-	declared := s.Config.RecoveryConfig().Plan(in.Plan)
+	configured := s.Config.RecoveryConfig().Plan(in.Plan)
 	if in.Generated {
 		p.Steps = recovery.GenerateSteps(s.Config, p.Clusters)
 	}
-	return adminapi.PlanBody{Plan: *p, Generated: in.Generated || declared == nil || len(declared.Steps) == 0}, nil
+	return adminapi.PlanBody{Plan: *p, Generated: in.Generated || configured == nil || len(configured.Steps) == 0}, nil
 }
 
 type startInput struct {
@@ -131,108 +156,147 @@ type startInput struct {
 	Body api.StartExecutionRequest
 }
 
+// startPlan starts an execution of a recovery plan, or previews it.
 func (a *API) startPlan(ctx context.Context, in *startInput) (*executionOutput, error) {
-	if _, err := a.plan(ctx, a.b.State(), in.Plan, access.PermissionSwitchover); err != nil {
+	if _, err := a.findAuthorizedPlan(ctx, a.backend.State(), in.Plan, access.PermissionSwitchover); err != nil {
 		return nil, err
 	}
-	return a.start(ctx, recovery.StartRequest{Plan: in.Plan}, in.IdempotencyInput, in.Body)
+	return a.startExecution(ctx, recovery.StartRequest{Plan: in.Plan}, in.IdempotencyInput, in.Body)
 }
 
-type backInput struct {
+type failbackInput struct {
 	ID uint64 `path:"execution" doc:"ID of the execution"`
 	IdempotencyInput
 	Body api.StartExecutionRequest
 }
 
-func (a *API) startBack(ctx context.Context, in *backInput) (*executionOutput, error) {
-	e, err := a.execution(ctx, a.b.State(), in.ID, access.PermissionSwitchover)
+// startFailback starts an execution that returns the clusters of an earlier execution to their
+// previous primaries.
+func (a *API) startFailback(ctx context.Context, in *failbackInput) (*executionOutput, error) {
+	e, err := a.findAuthorizedExecution(ctx, a.backend.State(), in.ID, access.PermissionSwitchover)
 	if err != nil {
 		return nil, err
 	}
 	if in.Body.To != "" {
-		return nil, errorf(entry.CodeInvalid, "to: a failback accepts no target, because each cluster returns to its previous primary. Omit `to`")
+		return nil, errorf(entry.CodeInvalid,
+			"to: a failback accepts no target, because each cluster returns to its previous primary. Omit `to`")
 	}
-	return a.start(ctx, recovery.StartRequest{Plan: e.Plan, FailbackOf: in.ID}, in.IdempotencyInput, in.Body)
+	return a.startExecution(ctx, recovery.StartRequest{Plan: e.Plan, FailbackOf: in.ID}, in.IdempotencyInput, in.Body)
 }
 
-// attribution returns who stands below a command, and the person for whom a program asks.
-func attribution(ctx context.Context, by, reason string) (entry.Attribution, string) {
-	sig := sign(ctx, by, reason)
+// resolveAttribution returns the attribution to store with a command. The second result is the
+// person on whose behalf a service account or break-glass session acts, or "".
+func resolveAttribution(ctx context.Context, by, reason string) (entry.Attribution, string) {
+	sig := resolveAuthor(ctx, by, reason)
 	who := *cmp.Or(entry.AttributionFromContext(ctx), &entry.Attribution{By: sig.by, Reason: reason})
 	who.Principal, who.By = sig.principal, cmp.Or(who.By, sig.principal)
-	return who, sig.person
+	return who, sig.onBehalfOf
 }
 
-func (a *API) start(ctx context.Context, w recovery.StartRequest, in IdempotencyInput, o api.StartExecutionRequest) (*executionOutput, error) {
-	s, err := a.read(ctx, true) // a repetition finds the first, and nothing is composed from an old state
+// startExecution builds an execution of a recovery plan from the current state, checks the caller's
+// permissions for all of its steps, and proposes it.
+//
+// A dry run only returns a preview. A request that repeats an idempotency key returns the earlier
+// execution. If the request has the hash from a dry run, the execution starts only if it is still
+// the same.
+func (a *API) startExecution(
+	ctx context.Context, start recovery.StartRequest, in IdempotencyInput, req api.StartExecutionRequest,
+) (*executionOutput, error) {
+	// A linearizable read lets a retry find the first attempt, and prevents an execution that is
+	// built from a stale state.
+	s, err := a.readState(ctx, true)
 	if err != nil {
 		return nil, err
 	}
-	w.Who, w.OnBehalfOf = attribution(ctx, o.By, o.Reason)
-	w.Credential = callerOf(ctx).credential
-	w.To, w.Mode, w.Override, w.IdempotencyKey = o.To, cmp.Or(o.Mode, recovery.ModePlanned), o.Override, strings.Trim(in.IdempotencyKey, `"`)
-	if o.DryRun {
-		w.Who.By, w.Who.Reason = cmp.Or(w.Who.By, "an operator"), cmp.Or(w.Who.Reason, "a dry run")
-	} else if old := s.ExecutionByKey(w.Who.Principal, w.IdempotencyKey); old != nil {
-		if old.Plan != w.Plan || old.To != w.To || old.Mode != w.Mode || old.FailbackOf != w.FailbackOf {
-			return nil, errorf(entry.CodeConflict, "the idempotency key was already used for execution %d of plan %s. Use a new key for a different request", old.ID, old.Plan)
+	start.Who, start.OnBehalfOf = resolveAttribution(ctx, req.By, req.Reason)
+	start.Credential = callerOf(ctx).credential
+	start.To = req.To
+	start.Mode = cmp.Or(req.Mode, recovery.ModePlanned)
+	start.Override = req.Override
+	start.IdempotencyKey = strings.Trim(in.IdempotencyKey, `"`)
+	if req.DryRun {
+		start.Who.By, start.Who.Reason = cmp.Or(start.Who.By, "an operator"), cmp.Or(start.Who.Reason, "a dry run")
+	} else if old := s.ExecutionByKey(start.Who.Principal, start.IdempotencyKey); old != nil {
+		isSamePlan := old.Plan == start.Plan && old.FailbackOf == start.FailbackOf
+		if !isSamePlan || old.To != start.To || old.Mode != start.Mode {
+			return nil, errorf(entry.CodeConflict, "the idempotency key was already used for execution %d of plan "+
+				"%s. Use a new key for a different request", old.ID, old.Plan)
 		}
-		callerOf(ctx).header.Set(HeaderReplayed, "true")
-		return a.started(ctx, old.ID), nil
+		callerOf(ctx).responseHeader.Set(HeaderReplayed, "true")
+		return a.acceptedExecutionOutput(ctx, old.ID), nil
 	}
-	view := a.plans(s)
-	e, refused := view.BuildExecution(w)
+	view := a.recoveryView(s)
+	e, refused := view.BuildExecution(start)
 	if e == nil {
 		return nil, refused
 	}
-	switch err := a.mayExecute(ctx, s, e); {
+	switch err := a.checkExecutionPermissions(ctx, s, e); {
 	case err != nil:
 		return nil, err
-	case o.DryRun:
-		return &executionOutput{http.StatusOK, a.dryRun(ctx, s, view, e)}, nil
+	case req.DryRun:
+		return &executionOutput{http.StatusOK, a.previewExecution(ctx, s, view, e)}, nil
 	case refused != nil:
 		return nil, refused
-	case o.Hash != "" && o.Hash != e.Hash:
+	case req.Hash != "" && req.Hash != e.Hash:
 		return nil, errorf(entry.CodeConflict, "nothing was started, because the dry run is out of date. "+
 			"The plan, a current primary or a member to be promoted has changed since the dry run. Repeat the dry run")
 	}
-	res, err := a.propose(ctx, recovery.StartCommand{Execution: *e, ComposedAt: max(a.b.ElapsedAt(callerOf(ctx).arrived), 1)})
-	if entry.ErrorCode(err) == entry.CodeNoQuorum && !notProposed(err) && w.IdempotencyKey == "" { // libraries repeat a 503 by themselves
-		return nil, errorf(entry.CodeInDoubt, "the execution may have started, but no quorum of witnesses confirmed it. Do not repeat the request. "+
-			"Check GET /v1/executions?consistent=1. To make future requests safe to retry, send an %s header", api.HeaderIdempotencyKey)
-	} else if err != nil {
+	arrivedAt := max(a.backend.ElapsedAt(callerOf(ctx).arrived), 1)
+	res, err := a.propose(ctx, recovery.StartCommand{Execution: *e, ComposedAt: arrivedAt})
+	// HTTP libraries retry a 503 automatically, which could start a second execution if there is no
+	// key.
+	mayHaveStarted := entry.ErrorCode(err) == entry.CodeNoQuorum && !wasNotProposed(err)
+	if mayHaveStarted && start.IdempotencyKey == "" {
+		return nil, errorf(entry.CodeInDoubt,
+			"the execution may have started, but no quorum of witnesses confirmed it. Do not repeat the request. "+
+				"Check GET /v1/executions?consistent=1. To make future requests safe to retry, send an %s header",
+			api.HeaderIdempotencyKey)
+	}
+	if err != nil {
 		return nil, err
 	}
-	return a.started(ctx, res.ID), nil
+	return a.acceptedExecutionOutput(ctx, res.ID), nil
 }
 
-// mayExecute checks that the caller has the permissions for every step of an execution.
-func (a *API) mayExecute(ctx context.Context, s *witness.State, e *recovery.Execution) error {
-	return a.permitNeeds(ctx, s, s.State.ExecutionPermissions(e))
+// checkExecutionPermissions checks that the caller has the permissions for every step of an
+// execution.
+func (a *API) checkExecutionPermissions(ctx context.Context, s *witness.State, e *recovery.Execution) error {
+	return a.checkRequiredPermissions(ctx, s, s.State.ExecutionPermissions(e))
 }
 
-func (a *API) started(ctx context.Context, id uint64) *executionOutput {
-	callerOf(ctx).header.Set("Location", fmt.Sprint("/v1/executions/", id))
-	s := a.b.State()
+// acceptedExecutionOutput returns status 202 with the execution, and sets the Location header to
+// its URL.
+func (a *API) acceptedExecutionOutput(ctx context.Context, id uint64) *executionOutput {
+	callerOf(ctx).responseHeader.Set("Location", fmt.Sprint("/v1/executions/", id))
+	s := a.backend.State()
 	return &executionOutput{http.StatusAccepted, a.executionBody(s, s.Execution(id))}
 }
 
-// tryTime is how long a dry run waits for endpoints.
-const tryTime = 8 * time.Second
+// dryRunCheckTimeout is how long a dry run waits for the endpoints of its check steps.
+const dryRunCheckTimeout = 8 * time.Second
 
-func (a *API) dryRun(ctx context.Context, s *witness.State, view recovery.View, e *recovery.Execution) api.ExecutionBody {
+// previewExecution returns the result of a dry run. It runs the initial check steps and stores
+// their outcomes in e, describes each step with its expected target, and adds forecasts and the
+// durations of earlier executions.
+func (a *API) previewExecution(
+	ctx context.Context, s *witness.State, view recovery.View, e *recovery.Execution,
+) api.ExecutionBody {
 	if checks := view.InitialChecks(e); a.opts.Plans != nil {
-		ctx, cancel := context.WithTimeout(ctx, tryTime)
+		ctx, cancel := context.WithTimeout(ctx, dryRunCheckTimeout)
 		defer cancel()
 		for i, o := range a.opts.Plans.RunChecks(ctx, checks) {
-			s := e.Step(checks[i].Step.ID)
-			s.Outcome, s.State = o, textutil.Either(o.OK, recovery.Done, recovery.Failed)
+			step := e.Step(checks[i].Step.ID)
+			step.Outcome = o
+			step.State = recovery.Failed
+			if o.OK {
+				step.State = recovery.Done
+			}
 		}
 	}
 	out := a.executionBody(s, e)
 	for i, step := range e.Steps {
-		if aim := e.Target(step.Cluster); step.To == "" && aim != nil {
-			expected := recovery.Step{StepSpec: step.StepSpec, Target: aim.To}
+		if target := e.Target(step.Cluster); step.To == "" && target != nil {
+			expected := recovery.Step{StepSpec: step.StepSpec, Target: target.To}
 			out.Execution.Steps[i].Description = expected.Describe().String()
 		}
 	}

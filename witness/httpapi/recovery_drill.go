@@ -14,13 +14,14 @@ import (
 	"github.com/quorate/quorate/witness/recovery/report"
 )
 
-// DrillPath names a drill.
+// DrillPath is the path parameter that names a drill, which is a scheduled test of recovery.
 type DrillPath struct {
 	Drill string `path:"drill" maxLength:"63"`
 }
 
-// target is its cluster; a drill of a plan or of the witnesses is for those whose role is for everything.
-func (in *DrillPath) target(s *witness.State) access.Target {
+// accessTarget returns the cluster of the drill. A drill of a plan or of the witnesses has no
+// cluster, so it requires a role without a scope.
+func (in *DrillPath) accessTarget(s *witness.State) access.Target {
 	return access.Target{Cluster: cmp.Or(s.Config.Drill(in.Drill), &drill.Spec{}).Cluster}
 }
 
@@ -29,7 +30,9 @@ type drillInput struct {
 	Body api.DrillRequest
 }
 
-func (in *drillInput) needs(s *witness.State) access.Permission {
+// requiredPermission returns the permission to run the drill. A drill that simulates the loss of a
+// witness requires the permission to manage witnesses.
+func (in *drillInput) requiredPermission(s *witness.State) access.Permission {
 	if spec := s.Config.Drill(in.Drill); spec != nil && spec.Kind == drill.KindWitnessLoss {
 		return access.PermissionWitnesses
 	}
@@ -47,34 +50,67 @@ type drillHistoryInput struct {
 	Year  int    `query:"year" minimum:"0" maximum:"9999" doc:"only results from this year, in UTC"`
 }
 
+// listDrills returns the drills that the caller may read, with their next time window and their
+// last result.
 func (a *API) listDrills(ctx context.Context, s *witness.State, _ *ReadInput) (api.DrillsBody, error) {
-	out, sees, last := api.DrillsBody{Drills: []api.DrillView{}}, a.sees(ctx, s), map[string]*drill.Result{}
+	out := api.DrillsBody{Drills: []api.DrillView{}}
+	canRead := a.newReadFilter(ctx, s)
+	last := map[string]*drill.Result{}
 	for _, r := range s.Drills.Results("") {
 		last[r.Drill] = r
 	}
 	for _, spec := range s.Config.Drills {
-		t := cmp.Or(s.Drills.NextOccurrence(spec.Name), &drill.Occurrence{})
-		d := api.DrillView{Name: spec.Name, Kind: spec.Kind, Clusters: list(spec.Clusters(s.Config.RecoveryConfig())), Interval: spec.Interval, From: apiconv.Time(t.From), Until: apiconv.Time(t.Until), BlockedReason: t.BlockedReason, LastResult: apiconv.DrillResult(last[spec.Name])}
+		next := cmp.Or(s.Drills.NextOccurrence(spec.Name), &drill.Occurrence{})
+		d := api.DrillView{
+			Name:          spec.Name,
+			Kind:          spec.Kind,
+			Clusters:      cloneNonNil(spec.Clusters(s.Config.RecoveryConfig())),
+			Interval:      spec.Interval,
+			From:          apiconv.Time(next.From),
+			Until:         apiconv.Time(next.Until),
+			BlockedReason: next.BlockedReason,
+			LastResult:    apiconv.DrillResult(last[spec.Name]),
+		}
 		if run := s.Drills.Running; run != nil && run.Drill == spec.Name {
 			d.Running = run.Execution
 		}
-		if sees(spec.Cluster, "") {
+		if canRead(spec.Cluster, "") {
 			out.Drills = append(out.Drills, d)
 		}
 	}
-	if run := s.Drills.Running; run != nil && s.Config.Drill(run.Drill) == nil { // declared no more, and still to be aborted
-		if e := s.Execution(run.Execution); e != nil && seesAll(sees, e.Clusters()) && (len(e.Targets) > 0 || sees("", "")) {
-			out.Drills = append(out.Drills, api.DrillView{Name: run.Drill, Kind: run.Kind, Clusters: list(e.Clusters()), Running: e.ID, LastResult: apiconv.DrillResult(last[run.Drill])})
-		}
+	// A running drill that is no longer configured stays in the list, so that it can still be
+	// aborted.
+	run := s.Drills.Running
+	if run == nil || s.Config.Drill(run.Drill) != nil {
+		return out, nil
+	}
+	e := s.Execution(run.Execution)
+	if e == nil || !canReadAllClusters(canRead, e.Clusters()) {
+		return out, nil
+	}
+	if len(e.Targets) > 0 || canRead("", "") {
+		out.Drills = append(out.Drills, api.DrillView{
+			Name:       run.Drill,
+			Kind:       run.Kind,
+			Clusters:   cloneNonNil(e.Clusters()),
+			Running:    e.ID,
+			LastResult: apiconv.DrillResult(last[run.Drill]),
+		})
 	}
 	return out, nil
 }
 
+// drillHistory returns the results and trends of one drill or of all drills, optionally for one
+// year. It also lists what no drill has tested in that year, or in the current year.
 func (a *API) drillHistory(_ context.Context, s *witness.State, in *drillHistoryInput) (api.DrillHistoryBody, error) {
 	results := s.Drills.Results(in.Drill)
-	out := api.DrillHistoryBody{Drills: []api.DrillSummary{}, Year: cmp.Or(in.Year, time.Now().UTC().Year())}
+	out := api.DrillHistoryBody{Drills: []api.DrillSummary{}, Year: in.Year}
+	if in.Year == 0 {
+		out.Year = time.Now().UTC().Year()
+	}
 	if in.Drill != "" && len(results) == 0 && s.Config.Drill(in.Drill) == nil {
-		return out, errorf(entry.CodeNotFound, "there is no drill %q. List the drills with `witnessctl drill list`", in.Drill)
+		return out, errorf(entry.CodeNotFound, "there is no drill %q. List the drills with `witnessctl drill list`",
+			in.Drill)
 	}
 	if in.Year != 0 {
 		results = report.ResultsInYear(results, in.Year)
@@ -82,36 +118,50 @@ func (a *API) drillHistory(_ context.Context, s *witness.State, in *drillHistory
 	out.Results = apiconv.Slice(results, apiconv.DrillResult)
 	for _, d := range report.Summaries(s, results) {
 		if in.Drill == "" || d.Drill == in.Drill {
-			out.Drills = append(out.Drills, api.DrillSummary{Drill: d.Drill, Kind: d.Kind, Trend: apiconv.DrillTrend(d.Trend)})
+			out.Drills = append(out.Drills, api.DrillSummary{
+				Drill: d.Drill,
+				Kind:  d.Kind,
+				Trend: apiconv.DrillTrend(d.Trend),
+			})
 		}
 	}
-	out.NotTested = list(report.NotTested(s, report.ResultsInYear(s.Drills.Results(""), out.Year)))
+	out.NotTested = cloneNonNil(report.NotTested(s, report.ResultsInYear(s.Drills.Results(""), out.Year)))
 	return out, nil
 }
 
+// runDrill starts a drill now, if nothing blocks it and the caller has the permissions for all of
+// its steps.
 func (a *API) runDrill(ctx context.Context, in *drillInput) (api.CommitResponse, error) {
-	s, err := a.read(ctx, true)
+	s, err := a.readState(ctx, true)
 	if err != nil {
 		return api.CommitResponse{}, err
 	}
-	who, person := attribution(ctx, in.Body.By, in.Body.Reason)
-	begin, refused := a.view(s).Drills(a.plans(s)).BuildStart(in.Drill, who)
+	who, person := resolveAttribution(ctx, in.Body.By, in.Body.Reason)
+	begin, refused := a.viewOf(s).Drills(a.recoveryView(s)).BuildStart(in.Drill, who)
 	if refused != nil {
 		return api.CommitResponse{}, refused
 	}
 	begin.Start.Execution.OnBehalfOf = person
 	begin.Start.Execution.Credential = callerOf(ctx).credential
-	if err := a.mayExecute(ctx, s, &begin.Start.Execution); err != nil {
+	if err := a.checkExecutionPermissions(ctx, s, &begin.Start.Execution); err != nil {
 		return api.CommitResponse{}, err
 	}
 	res, err := a.propose(ctx, begin)
-	if entry.ErrorCode(err) == entry.CodeNoQuorum && !notProposed(err) { // libraries repeat a 503 by themselves
-		err = errorf(entry.CodeInDoubt, "the drill may have started, but no quorum of witnesses confirmed it. Check `witnessctl drill list`")
+	// HTTP libraries retry a 503 automatically, which could start the drill twice.
+	if entry.ErrorCode(err) == entry.CodeNoQuorum && !wasNotProposed(err) {
+		err = errorf(entry.CodeInDoubt,
+			"the drill may have started, but no quorum of witnesses confirmed it. Check `witnessctl drill list`")
 	}
 	return api.CommitResponse{ID: res.ID}, err
 }
 
+// skipDrill skips a scheduled run of a drill.
 func (a *API) skipDrill(ctx context.Context, in *skipInput) (api.CommitResponse, error) {
-	res, err := a.propose(ctx, drill.Skip{Drill: in.Drill, ScheduledAt: apiconv.UnixMilli(in.Body.ScheduledAt), By: sign(ctx, in.Body.By, in.Body.Reason).by, Reason: in.Body.Reason})
+	res, err := a.propose(ctx, drill.Skip{
+		Drill:       in.Drill,
+		ScheduledAt: apiconv.UnixMilli(in.Body.ScheduledAt),
+		By:          resolveAuthor(ctx, in.Body.By, in.Body.Reason).by,
+		Reason:      in.Body.Reason,
+	})
 	return api.CommitResponse{ID: res.ID}, err
 }

@@ -13,23 +13,26 @@ type pauseInput struct {
 	Body api.PauseRequest
 }
 
-func (a *API) pauseExecution(resume bool) func(context.Context, *pauseInput) (api.ExecutionBody, error) {
+// newPauseHandler returns the handler that pauses or resumes an execution of a recovery plan.
+func (a *API) newPauseHandler(resume bool) func(context.Context, *pauseInput) (api.ExecutionBody, error) {
 	return func(ctx context.Context, in *pauseInput) (api.ExecutionBody, error) {
-		s, err := a.read(ctx, true)
+		s, err := a.readState(ctx, true)
 		if err != nil {
 			return api.ExecutionBody{}, err
 		}
-		e, err := a.execution(ctx, s, in.ID, access.PermissionSwitchover)
-		if err == nil && resume && e.Drill == "" { // it lets steps begin that power hosts off
-			err = a.mayExecute(ctx, s, e)
+		e, err := a.findAuthorizedExecution(ctx, s, in.ID, access.PermissionSwitchover)
+		// Resuming lets steps start that may power hosts off, so it requires the permissions for
+		// all steps.
+		if err == nil && resume && e.Drill == "" {
+			err = a.checkExecutionPermissions(ctx, s, e)
 		}
 		if err != nil {
 			return api.ExecutionBody{}, err
 		}
-		who, _ := attribution(ctx, in.Body.By, in.Body.Reason)
+		who, _ := resolveAttribution(ctx, in.Body.By, in.Body.Reason)
 		if _, err := a.propose(ctx, recovery.PauseCommand{Execution: e.ID, Resume: resume, Who: who}); err != nil {
 			return api.ExecutionBody{}, err
 		}
-		return a.executionNow(e), nil
+		return a.latestExecutionBody(e), nil
 	}
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/quorate/quorate/witness/recovery/report"
 )
 
-// ReportFormat chooses the file.
+// ReportFormat is the query parameter that selects the file format of a report.
 type ReportFormat struct {
 	Format string `query:"format" enum:"json,html" default:"json" doc:"format of the report. Both formats can be verified if the file is unmodified"`
 }
@@ -31,8 +31,9 @@ type noteInput struct {
 	Body api.ReportNoteRequest
 }
 
-// target is the one cluster that the report is about; other reports are for those whose role is for everything.
-func (in *noteInput) target(s *witness.State) access.Target {
+// accessTarget returns the cluster of a report that concerns exactly one cluster. Any other report
+// requires a role without a scope.
+func (in *noteInput) accessTarget(s *witness.State) access.Target {
 	var clusters []string
 	if e := s.Execution(in.ID); e != nil {
 		clusters = e.Clusters()
@@ -45,26 +46,32 @@ func (in *noteInput) target(s *witness.State) access.Target {
 	return access.Target{Cluster: clusters[0]}
 }
 
-func (in *noteInput) needs(*witness.State) access.Permission {
+// requiredPermission returns the approve permission for a note that accepts the result, and the
+// switchover permission for any other note.
+func (in *noteInput) requiredPermission(*witness.State) access.Permission {
 	if in.Body.Kind == drill.NoteAccepted {
 		return access.PermissionApprove
 	}
 	return access.PermissionSwitchover
 }
 
+// getReport returns the signed report of one plan execution or drill.
 func (a *API) getReport(ctx context.Context, in *reportInput) (*file, error) {
-	return a.report(ctx, report.Options{Execution: in.ID}, in.Format)
+	return a.renderSignedReport(ctx, report.Options{Execution: in.ID}, in.Format)
 }
 
+// getYearReport returns the signed report of all drills in a year.
 func (a *API) getYearReport(ctx context.Context, in *yearReportInput) (*file, error) {
-	return a.report(ctx, report.Options{Year: in.Year}, in.Format)
+	return a.renderSignedReport(ctx, report.Options{Year: in.Year}, in.Format)
 }
 
-func (a *API) report(ctx context.Context, w report.Options, format string) (*file, error) {
-	if _, err := a.read(ctx, true); err != nil {
+// renderSignedReport waits until the local state is current, has the witnesses sign a report, and
+// returns it as JSON or HTML.
+func (a *API) renderSignedReport(ctx context.Context, opts report.Options, format string) (*file, error) {
+	if _, err := a.readState(ctx, true); err != nil {
 		return nil, err
 	}
-	signed, err := a.opts.SignedReport(ctx, w)
+	signed, err := a.opts.SignedReport(ctx, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -75,9 +82,19 @@ func (a *API) report(ctx context.Context, w report.Options, format string) (*fil
 	return &file{"text/html; charset=utf-8", page}, err
 }
 
+// addNote adds a note to a report, such as an observation or the acceptance of its result.
 func (a *API) addNote(ctx context.Context, in *noteInput) (api.CommitResponse, error) {
 	b := in.Body
-	who, _ := attribution(ctx, b.By, b.Reason)
-	res, err := a.propose(ctx, drill.AddNote{Note: drill.Note{ReportID: in.ID, Kind: b.Kind, Text: message.Text(b.Text), Owner: b.Owner, Due: b.Due, Who: who}})
+	who, _ := resolveAttribution(ctx, b.By, b.Reason)
+	res, err := a.propose(ctx, drill.AddNote{
+		Note: drill.Note{
+			ReportID: in.ID,
+			Kind:     b.Kind,
+			Text:     message.Text(b.Text),
+			Owner:    b.Owner,
+			Due:      b.Due,
+			Who:      who,
+		},
+	})
 	return api.CommitResponse{ID: res.ID}, err
 }

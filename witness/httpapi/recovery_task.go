@@ -19,11 +19,12 @@ type tasksInput struct {
 	ReadInput
 }
 
-func (in *tasksInput) target(s *witness.State) access.Target {
+func (in *tasksInput) accessTarget(s *witness.State) access.Target {
 	return agentTarget(s, in.Cluster, in.Host)
 }
 
-// checkAgentTask returns an error that starts with impact if an agent names an unknown cluster or host.
+// checkAgentTask returns an error that starts with impact if an agent names an unknown cluster or
+// host.
 func checkAgentTask(s *witness.State, impact, clusterName, hostName string) error {
 	const format = "%s, because %s %q is not configured. Correct the task in agent.yaml"
 	switch {
@@ -35,6 +36,8 @@ func checkAgentTask(s *witness.State, impact, clusterName, hostName string) erro
 	return nil
 }
 
+// listTasks returns the steps of recovery plans that the agent on a host must run now. It refuses a
+// call that comes from another configured host.
 func (a *API) listTasks(ctx context.Context, s *witness.State, in *tasksInput) (api.TasksBody, error) {
 	if err := checkAgentTask(s, "cannot list the agent's tasks", in.Cluster, in.Host); err != nil {
 		return api.TasksBody{}, err
@@ -43,25 +46,26 @@ func (a *API) listTasks(ctx context.Context, s *witness.State, in *tasksInput) (
 		return api.TasksBody{}, err
 	}
 	tasks := []api.Task{}
-	for _, work := range s.AgentTasks(in.Cluster, in.Host, a.b.ElapsedAt(time.Now())) {
+	for _, work := range s.AgentTasks(in.Cluster, in.Host, a.backend.ElapsedAt(time.Now())) {
 		tasks = append(tasks, toTask(&work))
 	}
 	return api.TasksBody{Tasks: tasks}, nil
 }
 
-func toTask(w *recovery.StepInput) api.Task {
+// toTask converts the input of a plan step to the task that an agent receives.
+func toTask(step *recovery.StepInput) api.Task {
 	task := api.Task{
-		Key:         w.IdempotencyKey,
-		Execution:   w.Execution,
-		Plan:        w.Plan,
-		Mode:        w.Mode,
-		Step:        api.TaskStep{ID: w.Step.ID, Kind: w.Step.Kind, Command: w.Step.Command},
-		Epoch:       w.Epoch,
-		SecondsLeft: seconds(w.Remaining),
-		Primary:     toTaskMember(w.Primary),
-		Target:      toTaskMember(w.Target),
+		Key:         step.IdempotencyKey,
+		Execution:   step.Execution,
+		Plan:        step.Plan,
+		Mode:        step.Mode,
+		Step:        api.TaskStep{ID: step.Step.ID, Kind: step.Step.Kind, Command: step.Step.Command},
+		Epoch:       step.Epoch,
+		SecondsLeft: roundedSeconds(step.Remaining),
+		Primary:     toTaskMember(step.Primary),
+		Target:      toTaskMember(step.Target),
 	}
-	for _, m := range w.Members {
+	for _, m := range step.Members {
 		task.Members = append(task.Members, toTaskMember(m))
 	}
 	return task
@@ -78,38 +82,53 @@ type endTaskInput struct {
 	Body      api.TaskOutcome
 }
 
-func (in *endTaskInput) target(s *witness.State) access.Target {
+func (in *endTaskInput) accessTarget(s *witness.State) access.Target {
 	return agentTarget(s, in.Cluster, in.Body.Host)
 }
 
+// endTask records the outcome of a plan step that an agent has run. A report for a step that has
+// already ended succeeds without effect, and Accepted is then false.
 func (a *API) endTask(ctx context.Context, in *endTaskInput) (api.TaskOutcomeResponse, error) {
-	s, err := a.read(ctx, true) // the agent may have heard of the step from a witness that is ahead
+	// The agent may have received the step from a witness that is ahead of this one.
+	s, err := a.readState(ctx, true)
 	if err != nil {
 		return api.TaskOutcomeResponse{}, err
 	}
 	if err := checkNotOtherHost(ctx, s, in.Body.Host); err != nil {
 		return api.TaskOutcomeResponse{}, err
 	}
-	o, step := in.Body, (*recovery.Step)(nil)
+	result := in.Body
+	var step *recovery.Step
 	if e := s.Execution(in.Execution); e != nil {
 		step = e.Step(in.Step)
 	}
-	// One answer for all of it: the agent of one cluster learns nothing of the steps of another.
+	// All mismatches get the same error, so that the agent of one cluster learns nothing about the
+	// steps of another.
+	isAgentsStep := step != nil && step.Cluster == in.Cluster && step.Agent == result.Host
 	switch c := s.Cluster(in.Cluster); {
-	case c == nil || step == nil || step.Cluster != in.Cluster || step.Agent != o.Host:
-		return api.TaskOutcomeResponse{}, errorf(entry.CodeNotFound, "execution %d has no step %q of cluster %s for the agent on %q", in.Execution, textutil.TruncateName(in.Step), in.Cluster, o.Host)
-	case o.From != "" && c.Spec.Member(o.From) == nil:
-		return api.TaskOutcomeResponse{}, errorf(entry.CodeInvalid, "the field `from` is invalid, because %q is not a member of %s", o.From, in.Cluster)
+	case c == nil || !isAgentsStep:
+		return api.TaskOutcomeResponse{}, errorf(entry.CodeNotFound,
+			"execution %d has no step %q of cluster %s for the agent on %q",
+			in.Execution, textutil.TruncateName(in.Step), in.Cluster, result.Host)
+	case result.From != "" && c.Spec.Member(result.From) == nil:
+		return api.TaskOutcomeResponse{}, errorf(entry.CodeInvalid,
+			"the field `from` is invalid, because %q is not a member of %s", result.From, in.Cluster)
 	case step.HasEnded():
 		return api.TaskOutcomeResponse{}, nil
 	}
-	outcome := recovery.Outcome{OK: o.OK, Text: o.Text, From: o.From}
-	for _, f := range o.Findings {
+	outcome := recovery.Outcome{OK: result.OK, Text: result.Text, From: result.From}
+	for _, f := range result.Findings {
 		outcome.Findings = append(outcome.Findings, health.Finding(f))
 	}
-	_, err = a.propose(ctx, recovery.EndStep{Execution: in.Execution, Step: in.Step, Agent: o.Host, Outcome: outcome})
+	_, err = a.propose(ctx, recovery.EndStep{
+		Execution: in.Execution,
+		Step:      in.Step,
+		Agent:     result.Host,
+		Outcome:   outcome,
+	})
 	if err != nil {
-		if e := a.b.State().Execution(in.Execution); e != nil && e.Step(in.Step).HasEnded() { // its twin at another witness was faster
+		// A duplicate of this report may have reached another witness first.
+		if e := a.backend.State().Execution(in.Execution); e != nil && e.Step(in.Step).HasEnded() {
 			return api.TaskOutcomeResponse{}, nil
 		}
 	}

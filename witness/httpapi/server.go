@@ -36,230 +36,266 @@ import (
 	"github.com/quorate/quorate/witness/zone"
 )
 
-// Backend is the witness that the API speaks for.
+// Backend is the witness that the API serves.
 type Backend interface {
-	// State returns the state after the last applied entry; it is immutable.
+	// State returns the immutable state after the last applied entry.
 	State() *witness.State
-	// Changed returns a channel that is closed when a newer state is there.
+	// Changed returns a channel that is closed when a newer state is available.
 	Changed() <-chan struct{}
-	// Propose commits a command, through the leader wherever it is. It returns
-	// a *witness.Error: no-quorum, or what applying the command answered.
+	// Propose commits a command through the Raft leader, wherever that is. An error is an
+	// *entry.Error: either no-quorum, or the result of applying the command.
 	Propose(ctx context.Context, cmd entry.Command) (witness.Result, error)
-	// Barrier waits until State is linearizable; it returns a no-quorum error.
+	// Barrier waits until State includes every committed entry, or returns a no-quorum error.
 	Barrier(ctx context.Context) error
-	// Renew is that of [witness.Node].
+	// Renew renews a lease and waits until State is current. It returns the TTL in seconds, or 0 if
+	// the lease has ended or does not exist.
 	Renew(ctx context.Context, lease int64) (ttl int64, err error)
-	// SinceRenewal is that of [witness.Node].
+	// SinceRenewal returns the time since the last renewal of a lease. It returns false if this
+	// witness is not the Raft leader, or has no such lease.
 	SinceRenewal(lease int64) (time.Duration, bool)
-	// View returns what a decision would be made from now.
+	// View returns the input from which a decision would be made now.
 	View() witness.View
-	// NodeInfo returns what this witness knows of itself and of the others.
+	// NodeInfo returns what this witness knows about itself and the other witnesses.
 	NodeInfo() NodeInfo
-	// ElapsedAt is that of [witness.Node].
+	// ElapsedAt converts a local time to the value that [witness.State.Elapsed] has at that time.
 	ElapsedAt(t time.Time) entry.Time
 }
 
-// Options says what an API serves. Only Backend is required.
+// Options configures an API. Only Backend is required. If another component is nil, the operations
+// that need it return an error, unless its comment says otherwise.
 type Options struct {
 	Backend Backend
-	// ZoneFile returns the RFC 1035 text of a declared zone as it is served.
+	// ZoneFile returns a configured zone as it is served, in RFC 1035 format.
 	ZoneFile func(zone string) (string, error)
-	// NewZoneKey makes a sealed key for a DNS zone, and the order to use it; nil refuses to.
+	// NewZoneKey generates an encrypted DNSSEC key for a zone, and returns the command that adds
+	// it. zsk selects a zone-signing key.
 	NewZoneKey func(zone string, zsk bool) (zone.AddZoneKey, error)
-	// DNSPropagation returns who fetched new DNS answers; nil if there is no DNS server.
+	// DNSPropagation returns the resolvers that have fetched changed records. It is nil if there is
+	// no DNS server.
 	DNSPropagation func() []api.DNSPropagation
-	// TraceDNS explains the answer to a DNS question; nil if there is no DNS server.
+	// TraceDNS explains the response to a DNS query. It is nil if there is no DNS server.
 	TraceDNS func(name, typ string, client netip.Addr) (*api.DNSTrace, error)
-	Metrics  http.Handler // served at /metrics
-	// ConfigChecks are made of a configuration before it gets into the log.
+	Metrics  http.Handler // Metrics is served at /metrics.
+	// ConfigChecks validate a configuration before it is written to the Raft log.
 	ConfigChecks manifest.Checks
-	// QnetdInfo describes the port for corosync; nil if there is none.
+	// QnetdInfo describes the port for corosync. It is nil if there is no such port.
 	QnetdInfo func() api.QnetdInfo
-	// ZoneWarnings returns what deserves attention in the zones of a configuration without faults.
+	// ZoneWarnings returns the warnings about the zones of a valid configuration. It may be nil.
 	ZoneWarnings func(*witness.Config) []host.ValidationError
-	// Membership changes the set of witnesses; nil refuses to.
+	// Membership changes the set of witnesses.
 	Membership Membership
-	// Drift compares the witnesses; nil compares nothing.
+	// Drift compares the witnesses with each other.
 	Drift DriftDetector
-	// Conditions returns those that hold in a view, as [condition.Evaluator.Evaluate] does, with all that a tracker adds; nil finds
-	// those that follow from Backend and Drift.
+	// Conditions returns the current problems, as [condition.Evaluator.Evaluate] does, with the
+	// annotations of an [alert.Tracker]. If it is nil, the API derives them from Backend and Drift.
 	Conditions func(ctx context.Context, v witness.View, healths map[string]health.Health) []alert.Condition
-	// EvaluateHealth is [condition.Evaluator.EvaluateChanged], with all that a tracker adds; nil judges every cluster each time.
+	// EvaluateHealth is [condition.Evaluator.EvaluateChanged], with the annotations of an
+	// [alert.Tracker]. If it is nil, the API evaluates every cluster each time.
 	EvaluateHealth func(witness.View) ([]health.Health, []alert.Condition)
-	// Hardware looks at the machine under this witness; nil looks at none.
+	// Hardware returns the status of the machine on which this witness runs.
 	Hardware func() hw.Report
-	// QuotaUsage says how full the ports of this witness are; may be nil.
+	// QuotaUsage returns the usage of the quotas on this witness's ports. It may be nil.
 	QuotaUsage func() []connlimit.Usage
-	// Updater takes new versions of the machine; nil if it is no appliance.
+	// Updater installs new versions of an appliance. It is nil if this witness is not an appliance.
 	Updater Updater
-	// Appliance has the settings of the machine; nil if it is none.
+	// Appliance manages the settings of an appliance. It is nil if this witness is not an
+	// appliance.
 	Appliance Appliance
-	// Secrets seals what must not be in the log in clear; nil leaves it as it is.
+	// Secrets encrypts the secrets in a configuration. If it is nil, they are stored as they are.
 	Secrets SecretSealer
-	// DeriveKey returns a secret that is the same on all witnesses. If it is nil, leases have no failsafe mode.
+	// DeriveKey returns a secret that is the same on all witnesses. If it is nil, leases have no
+	// failsafe mode.
 	DeriveKey func(purpose string) ([]byte, error)
-	// CertIssuer signs certificates; nil refuses to.
+	// CertIssuer issues certificates and invitations.
 	CertIssuer CertIssuer
-	// Audit is the archive of the history; nil if there is none.
+	// Audit is the archive of the events.
 	Audit AuditArchive
-	// Sign signs a text, which may name the key, in the name of the witness; it
-	// returns the id of the key and the signature in base64. Nil: nothing is signed.
+	// Sign signs a text with this witness's key. It passes the ID of the key to text, so that the
+	// text can include it. It returns that ID and the signature in base64.
 	Sign func(text func(key string) []byte) (key, sig string)
-	// SignedReport returns a report with the signatures of the witnesses; nil makes none.
+	// SignedReport returns a report with the signatures of the witnesses.
 	SignedReport func(context.Context, report.Options) (*report.Signed, error)
-	// FenceWarnings returns what this witness found about the fence devices of a
-	// host when it last looked; nil knows of nothing.
+	// FenceWarnings returns the warnings from this witness's last check of a host's fence devices.
+	// It may be nil.
 	FenceWarnings func(host string) []string
-	// TestHostFencing asks the fence devices of a host whether they could power it off
-	// now, from this witness; nil refuses to.
+	// TestHostFencing tests from this witness whether the fence devices of a host could power it
+	// off now.
 	TestHostFencing func(ctx context.Context, host string) (api.FenceTest, error)
-	// TestFenceDevices asks fence devices of a configuration that need not hold, from this witness, whether they could switch
-	// their machines off; nil asks none.
+	// TestFenceDevices tests from this witness whether the named fence devices could power off
+	// their machines. cfg need not be the current configuration. If it is nil, no device is tested.
 	TestFenceDevices func(ctx context.Context, cfg *witness.Config, names []string) map[string]api.DeviceTest
-	// Receivers tries those who are told of alerts; nil tries none.
+	// Receivers tests the receivers of alert notifications.
 	Receivers ReceiverTester
-	// Checker makes the synthetic checks; nil makes none.
+	// Checker runs the synthetic health checks.
 	Checker Checker
-	// Baselines describes what is normal for all that has a name, as far as sees allows; nil keeps none.
+	// Baselines returns the normal values that were measured for the objects with a name, as far as
+	// the filter allows the caller to read them.
 	Baselines func(ctx context.Context, name string, sees func(cluster, host string) bool) baseline.Report
-	// Authenticator tells who asks; nil = everybody may do everything.
+	// Authenticator identifies callers. If it is nil, every caller may do everything.
 	Authenticator Authenticator
-	// Sessions signs browsers in; nil signs none in. It needs Access.
+	// Sessions signs browsers in and out. It requires Authenticator.
 	Sessions SessionManager
-	// AdvertiseURL is the URL of this API that clients are told.
+	// AdvertiseURL is the URL of this API that is given to clients.
 	AdvertiseURL string
-	// CheckReplayed returns an error while principals may be declared in what a starting witness has not applied; may be nil.
+	// CheckReplayed returns an error while a starting witness has unapplied entries that may define
+	// principals. It may be nil.
 	CheckReplayed func(context.Context) error
-	// ServingContext returns a context that is cancelled, with the reason as its cause, while the state of this
-	// witness must not be served. It may be nil.
+	// ServingContext returns a context that is canceled, with the reason as its cause, while the
+	// state of this witness must not be served. It may be nil.
 	ServingContext func() context.Context
-	// AuthenticateRoleChecks makes the checks of load balancers need a principal too.
+	// AuthenticateRoleChecks requires authentication for the role checks of load balancers too.
 	AuthenticateRoleChecks bool
-	// Backups makes backups; nil makes none.
+	// Backups creates backups of the witness cluster.
 	Backups Backups
-	// Plans asks endpoints, and keeps aborts while there is no leader; nil does neither.
+	// Plans runs the checks of dry runs, and queues aborts while there is no Raft leader. If it is
+	// nil, neither happens.
 	Plans PlanRunner
-	// OnRenewalRejected is told of a renewal, from ip:port, for which there was no budget; may be nil.
+	// OnRenewalRejected is called when the rate limit rejects a renewal. remote has the form
+	// ip:port. It may be nil.
 	OnRenewalRejected func(remote, principal, why string)
-	// OnRenewal is told that a member on a host has called, and within which time it calls again; may be nil.
+	// OnRenewal is called when a member on a host has called, with the time within which its next
+	// call is expected. It may be nil.
 	OnRenewal func(host string, within time.Duration)
-	// CORSOrigins are those whose pages may read, such as https://status.example.org.
+	// CORSOrigins lists the origins whose pages may read from the API, such as
+	// https://status.example.org.
 	CORSOrigins []string
-	Log         *slog.Logger // default: discard
+	Log         *slog.Logger // If Log is nil, messages are discarded.
 }
 
-// Limits of the API.
+// These constants are the limits of the API.
 const (
-	maxBody     = 64 << 10         // bytes of a request other than a configuration
-	maxStreams  = 256              // event streams and waiting requests at a time
-	maxOwn      = maxStreams / 4   // of them, of one principal
-	maxWait     = 5 * time.Minute  // how long a request may wait
-	bodyTime    = 30 * time.Second // for the body of a request to arrive
-	writeTime   = 30 * time.Second // for the client to take one piece of the answer
-	proposeTime = 15 * time.Second
+	maxBody    = 64 << 10 // maxBody is the default size limit of a request body, in bytes.
+	maxStreams = 256      // maxStreams limits the concurrent event streams and waiting requests.
+	// maxStreamsPerPrincipal is the part of maxStreams that one principal may use.
+	maxStreamsPerPrincipal = maxStreams / 4
+	maxWait                = 5 * time.Minute // maxWait is the longest time that a request may wait.
+	// bodyReadTimeout is the time within which a request body must arrive.
+	bodyReadTimeout = 30 * time.Second
+	// writeTimeout is the time within which the client must accept each piece of a response.
+	writeTimeout = 30 * time.Second
+	// proposeTimeout limits one proposal or one linearizable read.
+	proposeTimeout = 15 * time.Second
 )
 
-// API is the handler for all paths. It starts nothing; close its connections
-// by ending the base context of the server.
+// API is the HTTP handler for all paths. It has nothing to start or stop. To close its streams,
+// cancel the base context of the server.
 type API struct {
-	b         Backend
-	opts      Options
-	log       *slog.Logger
-	mux       *http.ServeMux
-	places    places
-	watchers  atomic.Int64 // reads that wait for a change
-	told      told
-	kept      kept
-	surveys   surveys
-	forecasts forecast.Cache
-	playing   sync.Mutex // held for a forecast: many at once would keep the log and the leases from the processors
+	backend     Backend
+	opts        Options
+	log         *slog.Logger
+	mux         *http.ServeMux
+	slots       slotPool
+	watchers    atomic.Int64 // watchers counts the reads that are waiting for a change.
+	etags       etagHistory
+	listCache   clusterListCache
+	healthCache healthSnapshotCache
+	forecasts   forecast.Cache
+	// forecastMu is held while a forecast is computed. Many concurrent forecasts would take the CPU
+	// from the Raft log and the lease renewals.
+	forecastMu sync.Mutex
 
-	validating sync.Mutex // limits the memory that readers can take by validating configurations
+	validateMu sync.Mutex // validateMu limits the memory that readers can use by validating configurations.
 
-	entries   connlimit.RateLimiter // see admitEntry
-	positions positions
-	uptimes   uptimes
-	mapped    atomic.Pointer[topology.Analysis] // of the latest configuration that a map was made of
+	entryLimiter connlimit.RateLimiter // entryLimiter is used by [API.admitEntry].
+	positions    positionBatcher
+	uptimes      uptimeTracker
+	// topologyCache is the analysis of the latest configuration for which a map was requested.
+	topologyCache atomic.Pointer[topology.Analysis]
 
-	secret string // of the tokens against forgery
+	csrfSecret string // csrfSecret is the random input of CSRF tokens.
 
 	schemas huma.Registry
 
-	routes map[string]operation // by method and path
+	routes map[string]operation // routes is keyed by "METHOD /path".
 
-	// route makes mux, schemas and routes, once. The description of a hundred
-	// operations takes a while on a small machine, and a vote need not wait for it.
-	route func()
+	// ensureRoutes fills mux, schemas and routes on its first call. Registering a hundred
+	// operations takes a while on a small machine, and a vote should not have to wait for that at
+	// startup.
+	ensureRoutes func()
 }
 
 var _ http.Handler = (*API)(nil)
 
 // New returns the API of a witness.
 func New(opts Options) *API {
-	a := &API{b: opts.Backend, opts: opts, log: opts.Log, mux: http.NewServeMux(), places: places{of: map[string]int{}}, routes: map[string]operation{}}
+	a := &API{
+		backend: opts.Backend,
+		opts:    opts,
+		log:     opts.Log,
+		mux:     http.NewServeMux(),
+		slots:   slotPool{byPrincipal: map[string]int{}},
+		routes:  map[string]operation{},
+	}
 	if a.log == nil {
 		a.log = slog.New(slog.DiscardHandler)
 	}
 	if a.opts.Conditions == nil {
-		a.opts.Conditions = a.ownConditions
+		a.opts.Conditions = a.defaultConditions
 	}
-	a.told.seed, a.secret = maphash.MakeSeed(), rand.Text()
-	a.entries.Rate = entriesPerSecond
-	a.entries.Burst = entryBurst
-	a.route = sync.OnceFunc(a.describe)
+	a.etags.seed, a.csrfSecret = maphash.MakeSeed(), rand.Text()
+	a.entryLimiter.Rate = entriesPerSecond
+	a.entryLimiter.Burst = entryBurst
+	a.ensureRoutes = sync.OnceFunc(a.registerOperations)
 	return a
 }
 
-// describe registers all operations.
-func (a *API) describe() {
-	cfg := huma.DefaultConfig("Quorate witness", a.b.NodeInfo().Version)
-	cfg.DocsPath, cfg.SchemasPath = "", "" // a documentation page would need a CDN
-	cfg.CreateHooks = nil                  // no $schema links in answers
-	cfg.Transformers = []huma.Transformer{a.ownErrors}
+// registerOperations configures the huma framework, and adds all operations, the OpenAPI document
+// and the web UI to the router.
+func (a *API) registerOperations() {
+	cfg := huma.DefaultConfig("Quorate witness", a.backend.NodeInfo().Version)
+	cfg.DocsPath, cfg.SchemasPath = "", "" // A documentation page would need a CDN.
+	cfg.CreateHooks = nil                  // Responses get no $schema links.
+	cfg.Transformers = []huma.Transformer{a.transformError}
 	cfg.Components.Schemas = huma.NewMapRegistry("#/components/schemas/", schemaName)
 	cfg.Components.Schemas.RegisterTypeAlias(reflect.TypeFor[api.Duration](), reflect.TypeFor[float64]())
-	cfg.OpenAPIPath = "" // see publish
+	cfg.OpenAPIPath = "" // registerOpenAPIRoutes serves the document instead.
 	h := humago.New(a.mux, cfg)
-	a.publish(h)
-	a.servePage()
-	h.UseMiddleware(a.around)
+	a.registerOpenAPIRoutes(h)
+	a.registerWebUIRoutes()
+	h.UseMiddleware(a.operationMiddleware)
 	a.schemas = h.OpenAPI().Components.Schemas
-	for tag, rows := range a.operations() {
+	for tag, rows := range a.operationTable() {
 		for _, op := range rows {
 			a.routes[op.route] = op
-			op.serve(a, h, &op, tag)
-			if op.probe { // HAProxy's option httpchk asks with OPTIONS
+			op.register(a, h, &op, tag)
+			if op.probe { // HAProxy's "option httpchk" sends OPTIONS requests.
 				options := "OPTIONS" + strings.TrimPrefix(op.route, "GET")
 				a.routes[options] = op
-				a.mux.HandleFunc(options, a.asGet)
+				a.mux.HandleFunc(options, a.serveAsGet)
 			}
 		}
 	}
 	a.mux.HandleFunc("/", a.notFound)
-	a.schemas.Schema(reflect.TypeFor[api.LiveEvent](), true, "") // the framework does not see into streams
+	// The framework cannot see the types in a stream.
+	a.schemas.Schema(reflect.TypeFor[api.LiveEvent](), true, "")
 	schemas := a.schemas.Map()
-	delete(schemas, "ErrorModel") // the framework's own errors, which nobody gets to see
+	delete(schemas, "ErrorModel") // Clients never see the framework's own error types.
 	delete(schemas, "ErrorDetail")
 }
 
-// ServeHTTP answers one request. Every answer says which witness gave it, at
-// which log index, and how many seconds ago it had contact with a quorum.
+// ServeHTTP authenticates a request, reads its body within the limits, and passes it to its
+// operation. Every response has headers with the name of the witness, its log index, and the
+// seconds since its last contact with a quorum.
 func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	a.route()
-	setMetaHeaders(w.Header(), a.meta(a.b.State()))
+	a.ensureRoutes()
+	setMetaHeaders(w.Header(), a.metaOf(a.backend.State()))
 	w.Header().Set("Cache-Control", "no-store")
 	dw := &deadlineWriter{ResponseWriter: w, ctl: http.NewResponseController(w)}
-	r, c := withCaller(w, followEvents(r))
-	defer func() { a.journal(r, dw.status) }()
-	defer a.survive(dw, r)
-	if a.shareWith(dw, r) {
+	r, c := withCaller(w, rewriteFollowRequest(r))
+	defer func() { a.logRequest(r, dw.status) }()
+	defer a.recoverPanic(dw, r)
+	if a.handleCORS(dw, r) {
 		return
 	}
 	if a.opts.ServingContext != nil && r.URL.Path != "/healthz" {
 		// This comes before authentication, which would also use the state.
 		serving := a.opts.ServingContext()
 		if err := context.Cause(serving); err != nil {
-			a.refuse(dw, r, &entry.Error{Code: entry.CodeNoQuorum, Rule: "witness.out-of-service", Msg: err.Error()})
+			a.writeError(dw, r, &entry.Error{
+				Code: entry.CodeNoQuorum,
+				Rule: "witness.out-of-service",
+				Msg:  err.Error(),
+			})
 			return
 		}
 		ctx, cancel := context.WithCancel(r.Context())
@@ -267,32 +303,36 @@ func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		defer context.AfterFunc(serving, cancel)() // Streams and waiting requests end as well.
 		r = r.WithContext(ctx)
 	}
-	if err := a.admit(c, r); err != nil {
-		if c.op.routine && entry.ErrorCode(err) == entry.CodeExhausted && c.known() && a.opts.OnRenewalRejected != nil {
-			a.opts.OnRenewalRejected(r.RemoteAddr, c.who.Name, "too many requests")
+	if err := a.admitRequest(c, r); err != nil {
+		// Report a rate-limited renewal, so that its host is not fenced for a miss that the witness
+		// caused.
+		isRateLimitedRenewal := c.op.routine && entry.ErrorCode(err) == entry.CodeExhausted
+		if isRateLimitedRenewal && c.isAuthenticated() && a.opts.OnRenewalRejected != nil {
+			a.opts.OnRenewalRejected(r.RemoteAddr, c.identity.Name, "too many requests")
 		}
-		a.refuse(dw, r, err) // before its body was read
+		a.writeError(dw, r, err) // The body has not been read.
 		return
 	}
 	if r.Body != nil && r.Body != http.NoBody {
-		// Nobody can make this witness hold more than the operation could use.
-		if err := dw.takeBody(r, cmp.Or(c.op.maxBody, maxBody)); errors.Is(err, connlimit.ErrQuotaExceeded) {
-			a.refuse(dw, r, errorf(entry.CodeExhausted, "%s. Send one request at a time", err))
+		// No client can make this witness buffer more than the operation could use.
+		if err := dw.bufferBody(r, cmp.Or(c.op.maxBody, maxBody)); errors.Is(err, connlimit.ErrQuotaExceeded) {
+			a.writeError(dw, r, errorf(entry.CodeExhausted, "%s. Send one request at a time", err))
 			return
 		} else if err != nil {
-			panic(http.ErrAbortHandler) // the client is too slow or gone: nobody is there to answer
+			panic(http.ErrAbortHandler) // The client is too slow or has disconnected, so it gets no response.
 		}
 	}
-	if p := r.URL.EscapedPath(); p != path.Clean(p) { // the router would redirect, and an empty name would turn it into another operation
-		a.refuse(dw, r, errorf(entry.CodeNotFound, "the URL path %s is invalid. One of its segments is empty, `.` or `..`. Check for a missing name", p))
+	// The router would redirect such a path, and an empty name could then select another operation.
+	if p := r.URL.EscapedPath(); p != path.Clean(p) {
+		a.writeError(dw, r, errorf(entry.CodeNotFound,
+			"the URL path %s is invalid. One of its segments is empty, `.` or `..`. Check for a missing name", p))
 		return
 	}
 	a.mux.ServeHTTP(dw, r)
 }
 
-// NewServer returns a server with the limits that h wants: nothing slow or
-// large can hold it up. ctx ends the event streams, so cancel it first when
-// shutting down.
+// NewServer returns an HTTP server for h, with limits that keep slow or large requests from
+// blocking it. Canceling ctx ends the event streams, so cancel it first when shutting down.
 func NewServer(ctx context.Context, h http.Handler, log *slog.Logger) *http.Server {
 	return &http.Server{
 		Handler:           h,
@@ -300,8 +340,15 @@ func NewServer(ctx context.Context, h http.Handler, log *slog.Logger) *http.Serv
 		ReadHeaderTimeout: 5 * time.Second,
 		IdleTimeout:       2 * time.Minute,
 		MaxHeaderBytes:    64 << 10,
-		// What a connection can make a witness hold before any handler has read it.
-		HTTP2:    &http.HTTP2Config{MaxConcurrentStreams: 2 * maxOwn, MaxReadFrameSize: 16 << 10, MaxReceiveBufferPerConnection: 64 << 10, MaxReceiveBufferPerStream: 64 << 10, WriteByteTimeout: writeTime},
+		// These settings limit the memory that a connection can use before any handler has read
+		// from it.
+		HTTP2: &http.HTTP2Config{
+			MaxConcurrentStreams:          2 * maxStreamsPerPrincipal,
+			MaxReadFrameSize:              16 << 10,
+			MaxReceiveBufferPerConnection: 64 << 10,
+			MaxReceiveBufferPerStream:     64 << 10,
+			WriteByteTimeout:              writeTimeout,
+		},
 		ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelWarn),
 	}
 }

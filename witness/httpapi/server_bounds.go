@@ -11,14 +11,14 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-// Every string, list and map of a request has a size limit, which [API.faults] checks before the
-// operation runs. A field sets its own limit with the tag maxLength, maxItems or maxProperties.
-// Every other field gets a default from this file, so a new field cannot be unbounded by mistake.
-// Package manifest limits configuration files.
+// Every string, list and map of a request has a size limit, which [API.findFormatErrors] checks
+// before the operation runs. A field sets its own limit with the tag maxLength, maxItems or
+// maxProperties. Every other field gets a default from this file, so a new field cannot be
+// unbounded by mistake. Package manifest limits configuration files.
 const (
 	defaultTextBytes  = 500
-	defaultItemBytes  = 128 // of a string in a list, and of the key of a map
-	defaultItems      = 32  // of a list or a map in the body
+	defaultItemBytes  = 128 // This limits a string in a list, and the key of a map.
+	defaultItems      = 32  // This limits a list or a map in the body.
 	defaultQueryItems = 5000
 )
 
@@ -26,39 +26,41 @@ const (
 // list, and fields of types that responses use too.
 var textLimits = map[string]int{"text": 4096, "logins": 300, "certificates": 300, "warnings": defaultTextBytes}
 
-// textError returns why a string is too long, or "". location is its path, such as body.override[3].
-func textError(s *huma.Schema, location, text string) string {
+// checkTextLength returns an error if a string without a limit in its schema exceeds the default
+// limit. location is the path of the string, such as body.override[3].
+func checkTextLength(s *huma.Schema, location, text string) error {
 	if s.MaxLength != nil || len(s.Enum) > 0 { // The framework checks these.
-		return ""
+		return nil
 	}
 	field, _, inList := strings.Cut(location[strings.LastIndexByte(location, '.')+1:], "[")
 	limit := defaultTextBytes
 	if inList {
 		limit = defaultItemBytes
 	}
-	return lengthError(text, cmp.Or(textLimits[field], limit))
+	return checkLength(text, cmp.Or(textLimits[field], limit))
 }
 
-func lengthError(text string, limit int) string {
+// checkLength returns an error if text has more than limit bytes.
+func checkLength(text string, limit int) error {
 	if len(text) <= limit {
-		return ""
+		return nil
 	}
-	return fmt.Sprintf("the value has %d bytes, but the limit is %d", len(text), limit)
+	return fmt.Errorf("the value has %d bytes, but the limit is %d", len(text), limit)
 }
 
-// countError returns why a list or a map has too many items, or "". The framework checks the limit
-// of a tag.
-func countError(tag *int, count, limit int) string {
+// checkItemCount returns an error if a list or a map has more than limit items. It returns nil if
+// the field has its own limit in a tag, because the framework checks that.
+func checkItemCount(tag *int, count, limit int) error {
 	if tag != nil || count <= limit {
-		return ""
+		return nil
 	}
-	return fmt.Sprintf("there are %d items, but the limit is %d", count, limit)
+	return fmt.Errorf("there are %d items, but the limit is %d", count, limit)
 }
 
 // checkParameterSizes reports the path, query and header parameters that are too large.
-func checkParameterSizes(op *huma.Operation, r *http.Request, add func(where, what string)) {
+func checkParameterSizes(op *huma.Operation, r *http.Request, add addErrorFunc) {
 	for _, name := range []string{api.HeaderBy, api.HeaderReason, api.HeaderTicket} {
-		add("header."+name, lengthError(r.Header.Get(name), defaultTextBytes))
+		add("header."+name, checkLength(r.Header.Get(name), defaultTextBytes))
 	}
 	query := r.URL.Query()
 	for _, p := range op.Parameters {
@@ -74,11 +76,11 @@ func checkParameterSizes(op *huma.Operation, r *http.Request, add func(where, wh
 		location, schema := p.In+"."+p.Name, p.Schema
 		if schema.Type == huma.TypeArray {
 			values = strings.Split(strings.Join(values, ","), ",")
-			add(location, countError(schema.MaxItems, len(values), defaultQueryItems))
+			add(location, checkItemCount(schema.MaxItems, len(values), defaultQueryItems))
 			schema = schema.Items
 		}
 		for _, value := range values {
-			add(location, textError(schema, location, value))
+			add(location, checkTextLength(schema, location, value))
 		}
 	}
 }

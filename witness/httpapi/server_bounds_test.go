@@ -26,7 +26,8 @@ type inputSchema struct {
 	MaxItems             int
 }
 
-// oversized maps the location of each string, list and map to a body in which that one is too large.
+// oversized maps the location of each string, list and map to a body in which that one is too
+// large.
 type oversized map[string]any
 
 // tooLong is longer than any field may be, and short enough for the limit of a whole request.
@@ -35,9 +36,12 @@ var tooLong = strings.Repeat("x", 20000)
 const tooMany = 300
 
 // sizeError matches what follows the location in an error about a size or a fixed set of values.
-const sizeError = `(: (the value has|there are) \d+ |: expected (array |object )?(length|with at most)|(\[0\])?: expected value to be one of)`
+const sizeError = `(: (the value has|there are) \d+ |: expected (array |object )?(length|with at most)|(\[0\])?: ` +
+	`expected value to be one of)`
 
-func oversize(t *testing.T, schemas map[string]*inputSchema, s *inputSchema, at string) oversized {
+// oversizedBodies walks a schema, and returns one value for each string, list and map in it, in
+// which only that part is too large. at is the location of the schema.
+func oversizedBodies(t *testing.T, schemas map[string]*inputSchema, s *inputSchema, at string) oversized {
 	if s.Ref != "" {
 		s = schemas[path.Base(s.Ref)]
 	}
@@ -48,7 +52,7 @@ func oversize(t *testing.T, schemas map[string]*inputSchema, s *inputSchema, at 
 		out[at+":"] = tooLong
 	case strings.Contains(kind, "array"):
 		out[at+":"] = make([]int, max(tooMany, s.MaxItems+1))
-		for location, item := range oversize(t, schemas, s.Items, at+"[0]") {
+		for location, item := range oversizedBodies(t, schemas, s.Items, at+"[0]") {
 			out[location] = []any{item}
 		}
 	case strings.Contains(kind, "object") && json.Unmarshal(s.AdditionalProperties, values) == nil:
@@ -58,12 +62,12 @@ func oversize(t *testing.T, schemas map[string]*inputSchema, s *inputSchema, at 
 		}
 		out[at+":"] = many
 		out[at+" (a key):"] = map[string]int{tooLong: 0}
-		for location, value := range oversize(t, schemas, values, at+".k") {
+		for location, value := range oversizedBodies(t, schemas, values, at+".k") {
 			out[location] = map[string]any{"k": value}
 		}
 	case strings.Contains(kind, "object"):
 		for name, field := range s.Properties {
-			for location, value := range oversize(t, schemas, field, at+"."+name) {
+			for location, value := range oversizedBodies(t, schemas, field, at+"."+name) {
 				out[location] = map[string]any{name: value}
 			}
 		}
@@ -75,8 +79,8 @@ func oversize(t *testing.T, schemas map[string]*inputSchema, s *inputSchema, at 
 
 // Every string, list and map of every operation is refused for its size before anything is logged.
 func TestEveryInputIsBounded(t *testing.T) {
-	d, _ := guarded(t)
-	doc := want[struct {
+	d, _ := newSecuredDemo(t)
+	doc := expectJSON[struct {
 		Components struct{ Schemas map[string]*inputSchema }
 		Paths      map[string]map[string]struct {
 			Parameters  []struct{ In, Name string }
@@ -87,7 +91,7 @@ func TestEveryInputIsBounded(t *testing.T) {
 	}](d, http.StatusOK, "GET", "/openapi.json", "", "Who", "admin")
 	index, checked := d.mem.State().Index, 0
 	pathParameter := regexp.MustCompile(`\{\w+\}`)
-	for route, id := range d.described() {
+	for route, id := range d.documentedOperations() {
 		// These are served without the framework, and put no input into the log.
 		if !strings.HasPrefix(route[1], "/v1/") || strings.HasSuffix(id, "-provider") {
 			continue
@@ -97,9 +101,9 @@ func TestEveryInputIsBounded(t *testing.T) {
 			t.Helper()
 			checked++
 			target = pathParameter.ReplaceAllString(target, "1")
-			res, raw := d.call(route[0], target, body, append(header, "Who", "admin")...)
+			res, raw := d.doRequest(route[0], target, body, append(header, "Who", "admin")...)
 			var problem httpapi.Problem
-			_ = json.Unmarshal([]byte(raw), &problem) // another body fails below
+			_ = json.Unmarshal([]byte(raw), &problem) // A different kind of body fails the check below.
 			size := regexp.MustCompile(regexp.QuoteMeta(strings.TrimSuffix(location, ":")) + sizeError)
 			if res.StatusCode != http.StatusBadRequest || !size.MatchString(problem.Message) {
 				t.Errorf("%s: %s is not refused for its size: %d %.300s", id, location, res.StatusCode, problem.Message)
@@ -121,7 +125,7 @@ func TestEveryInputIsBounded(t *testing.T) {
 		// Configuration files are limited by package manifest, and an update never enters the log.
 		isFile := strings.HasSuffix(id, "-config") || id == "put-update"
 		if content, ok := op.RequestBody.Content["application/json"]; ok && !isFile {
-			bodies := oversize(t, doc.Components.Schemas, content.Schema, "body")
+			bodies := oversizedBodies(t, doc.Components.Schemas, content.Schema, "body")
 			for _, location := range slices.Sorted(maps.Keys(bodies)) {
 				refused(location, route[1], string(must.Get(json.Marshal(bodies[location]))(t)))
 			}

@@ -19,35 +19,90 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
-// problems is the one table of codes: the status of HTTP, the title, and what to do.
+// problems maps each error code to its HTTP status, its title, and advice for the client.
 var problems = map[entry.Code]struct {
-	status    int
-	title, do string
+	status        int
+	title, advice string
 }{
-	entry.CodeInvalid:   {http.StatusBadRequest, "Invalid request", "Nothing was changed. Correct the reported errors before you send the request again."},
-	entry.CodeKV:        {http.StatusBadRequest, "Key-value store error", "Nothing was changed. The `detail` field contains the etcd error."},
-	entry.CodeNotFound:  {http.StatusNotFound, "Not found", "Nothing was changed. Check the name. If the object was just created, retry with `consistent=1`."},
-	entry.CodeConflict:  {http.StatusConflict, "Conflict with the current state", "Read the current state, and check whether the request is still needed."},
-	entry.CodeRefused:   {http.StatusUnprocessableEntity, "Rejected by a rule", "The `rule` field names the rule, and the `explain` field has a command that shows the details."}, // 403 is for who asks, not for what
-	entry.CodeForbidden: {http.StatusForbidden, "Permission denied", "Nothing was changed. Ask an admin for the role that is named in the `detail` field."},
-	entry.CodeUnknown:   {http.StatusUnauthorized, "Authentication required", "Use a client certificate, or send a token in the header `Authorization: Bearer TOKEN`."},
-	entry.CodeGuarded:   {http.StatusLocked, "The leader key is protected", "Patroni's leader key cannot be changed now. Wait until the old primary has been fenced."},
-	entry.CodeExhausted: {http.StatusTooManyRequests, "Limit exceeded", "Retry after the time in the Retry-After header, or use another witness."},
-	entry.CodeInternal:  {http.StatusInternalServerError, "Internal error", "Use another witness. Report the bug together with the log of this witness."},
-	entry.CodeNoQuorum:  {http.StatusServiceUnavailable, "No quorum", "Use another witness, or retry after the time in the Retry-After header. Keep the same Idempotency-Key."},
-	// Libraries repeat 408, 409, 429 and 5xx by themselves, and proxies take 502 for a broken server.
-	entry.CodeUnconfirmed: {http.StatusFailedDependency, "The result is unconfirmed", "The action was not confirmed, so assume that the host is still running. Check the host before you try again."},
-	entry.CodeInDoubt:     {http.StatusFailedDependency, "The request may have been accepted", "Do not repeat the request. Look it up with GET /v1/requests?consistent=1&key=KEY."},
+	entry.CodeInvalid: {
+		http.StatusBadRequest,
+		"Invalid request",
+		"Nothing was changed. Correct the reported errors before you send the request again.",
+	},
+	entry.CodeKV: {
+		http.StatusBadRequest,
+		"Key-value store error",
+		"Nothing was changed. The `detail` field contains the etcd error.",
+	},
+	entry.CodeNotFound: {
+		http.StatusNotFound,
+		"Not found",
+		"Nothing was changed. Check the name. If the object was just created, retry with `consistent=1`.",
+	},
+	entry.CodeConflict: {
+		http.StatusConflict,
+		"Conflict with the current state",
+		"Read the current state, and check whether the request is still needed.",
+	},
+	// The status for a refusal by a rule is 422, because 403 is about the caller and not about the
+	// request.
+	entry.CodeRefused: {
+		http.StatusUnprocessableEntity,
+		"Rejected by a rule",
+		"The `rule` field names the rule, and the `explain` field has a command that shows the details.",
+	},
+	entry.CodeForbidden: {
+		http.StatusForbidden,
+		"Permission denied",
+		"Nothing was changed. Ask an admin for the role that is named in the `detail` field.",
+	},
+	entry.CodeUnknown: {
+		http.StatusUnauthorized,
+		"Authentication required",
+		"Use a client certificate, or send a token in the header `Authorization: Bearer TOKEN`.",
+	},
+	entry.CodeGuarded: {
+		http.StatusLocked,
+		"The leader key is protected",
+		"Patroni's leader key cannot be changed now. Wait until the old primary has been fenced.",
+	},
+	entry.CodeExhausted: {
+		http.StatusTooManyRequests,
+		"Limit exceeded",
+		"Retry after the time in the Retry-After header, or use another witness.",
+	},
+	entry.CodeInternal: {
+		http.StatusInternalServerError,
+		"Internal error",
+		"Use another witness. Report the bug together with the log of this witness.",
+	},
+	entry.CodeNoQuorum: {
+		http.StatusServiceUnavailable,
+		"No quorum",
+		"Use another witness, or retry after the time in the Retry-After header. Keep the same Idempotency-Key.",
+	},
+	// These two codes use 424, because HTTP libraries retry 408, 409, 429 and 5xx automatically,
+	// and proxies treat 502 as a broken server.
+	entry.CodeUnconfirmed: {
+		http.StatusFailedDependency,
+		"The result is unconfirmed",
+		"The action was not confirmed, so assume that the host is still running. Check the host before you try again.",
+	},
+	entry.CodeInDoubt: {
+		http.StatusFailedDependency,
+		"The request may have been accepted",
+		"Do not repeat the request. Look it up with GET /v1/requests?consistent=1&key=KEY.",
+	},
 }
 
-// StatusForCode returns the HTTP status for a code; 500 for one that it does not know.
+// StatusForCode returns the HTTP status for an error code, or 500 if the code is unknown.
 func StatusForCode(c entry.Code) int {
 	return cmp.Or(problems[c].status, http.StatusInternalServerError)
 }
 
-const problemType = "application/problem+json"
+const problemContentType = "application/problem+json"
 
-// Problem is the body of every answer that is not a success, by RFC 9457.
+// Problem is the body of every error response, as defined by RFC 9457.
 type Problem struct {
 	Error
 	Type     string `json:"type" format:"uri-reference" doc:"URI of the error code (/problems/CODE). A GET request to it returns advice"`
@@ -57,7 +112,7 @@ type Problem struct {
 	Instance string `json:"instance" format:"uri-reference" doc:"URI of this occurrence: the type field, followed by # and the X-Request-Id"`
 }
 
-// Error is what a [Problem] says beyond the standard.
+// Error holds the fields that a [Problem] has in addition to those of RFC 9457.
 type Error struct {
 	api.Meta
 	api.RequestOutcome
@@ -70,29 +125,40 @@ type Error struct {
 	Losses  []host.Loss      `json:"losses,omitempty" doc:"how the configuration change would disrupt running services"`
 	Key     string           `json:"key,omitempty" doc:"idempotency key of a request whose effect is unknown. Look it up with GET /v1/requests?key=KEY"`
 
-	status int // if it is not that of the code
+	status int // status overrides the HTTP status of Code if it is not 0.
 }
 
-// Error returns the message.
+// Error returns the message, with its control characters escaped.
 func (e *Error) Error() string {
-	if e.Rule == api.RuleConfigConfirm || len(e.Errors) > 0 { // lists, whose items are escaped
+	// These messages are lists whose items are already escaped, so their line breaks are kept.
+	if e.Rule == api.RuleConfigConfirm || len(e.Errors) > 0 {
 		return escape.Lines(e.Message)
 	}
 	return escape.Line(e.Message)
 }
 
 // GetStatus returns the HTTP status.
-func (e *Error) GetStatus() int { return cmp.Or(e.status, StatusForCode(e.Code)) }
-
-// passing says whether it speaks of the witness that answers and of the moment, not of the request.
-func (e *Error) passing() bool {
-	return e.Code == entry.CodeNoQuorum || e.Code == entry.CodeInternal || e.Code == entry.CodeExhausted && e.Rule != api.RuleRequestKeys
+func (e *Error) GetStatus() int {
+	if e.status != 0 {
+		return e.status
+	}
+	return StatusForCode(e.Code)
 }
 
-// fail turns any error into the body that answers it. subject is the cluster
-// that it is about, or "".
-func (a *API) fail(err error, subject string) *Error {
-	out := &Error{Meta: a.meta(a.b.State()), Code: entry.ErrorCode(err), Message: err.Error()}
+// isTransient reports whether the error is caused by the current condition of this witness rather
+// than by the request, so that a later attempt or another witness may succeed.
+func (e *Error) isTransient() bool {
+	if e.Code == entry.CodeExhausted {
+		return e.Rule != api.RuleRequestKeys
+	}
+	return e.Code == entry.CodeNoQuorum || e.Code == entry.CodeInternal
+}
+
+// toAPIError converts any error to the body of an error response. An unexpected error is logged,
+// and its text is hidden from the client. subject is the cluster that the error concerns, or "". It
+// is used to suggest a command that explains the error.
+func (a *API) toAPIError(err error, subject string) *Error {
+	out := &Error{Meta: a.metaOf(a.backend.State()), Code: entry.ErrorCode(err), Message: err.Error()}
 	var own *Error
 	var domain *entry.Error
 	switch {
@@ -113,7 +179,10 @@ func (a *API) fail(err error, subject string) *Error {
 	case entry.CodeNoQuorum:
 		out.Explain = "witnessctl status"
 	case entry.CodeRefused, entry.CodeUnconfirmed, entry.CodeGuarded, entry.CodeConflict:
-		if room, _, _ := strings.Cut(out.Rule, "."); subject != "" && room != "drill" && room != "freeze" && room != "rule" { // those say all themselves
+		// The messages of these rules are complete, so they need no explanation.
+		ruleGroup, _, _ := strings.Cut(out.Rule, ".")
+		isSelfExplanatory := ruleGroup == "drill" || ruleGroup == "freeze" || ruleGroup == "rule"
+		if subject != "" && !isSelfExplanatory {
 			out.Explain = "witnessctl cluster explain " + subject
 		}
 	}
@@ -124,81 +193,99 @@ func errorf(code entry.Code, format string, args ...any) error {
 	return &entry.Error{Code: code, Msg: fmt.Sprintf(format, args...)}
 }
 
-// problem completes an error, and the header of its answer.
-func (c *caller) problem(e *Error) *Problem {
+// prepareProblem wraps an error in a [Problem], and sets the response headers that go with it. If
+// the error does not yet state whether the request had an effect, it adds that where possible.
+func (c *caller) prepareProblem(e *Error) *Problem {
+	// A request with an idempotency key may be a retry, and its sender sees only the last response.
+	// That response may claim "no effect" only if this is true for all attempts.
+	isOnlyAttemptRefused := c.hasNoIdempotencyKey && e.Code != entry.CodeInternal
 	switch {
 	case e.Effect != "":
-	// With a key this may be a repetition, and its sender sees only the last answer: that has to speak for all of them, or for none.
-	case c.op.order && (e.Code == entry.CodeInvalid || c.keyless && e.Code != entry.CodeInternal):
+	case c.op.createsRequest && (e.Code == entry.CodeInvalid || isOnlyAttemptRefused):
 		e.Effect = api.EffectNone
-	case c.op.order && e.passing(), c.op.changes() && e.GetStatus() >= http.StatusInternalServerError:
+	case c.op.createsRequest && e.isTransient():
+		e.Effect = api.EffectUnknown
+	case c.op.mayChangeState() && e.GetStatus() >= http.StatusInternalServerError:
 		e.Effect = api.EffectUnknown
 	}
 	switch {
 	case e.Code == entry.CodeUnknown:
-		c.header.Set("WWW-Authenticate", "Bearer")
-	case e.passing() && e.Code != entry.CodeInternal:
-		c.header.Set("Retry-After", "1") // an election takes about as long
+		c.responseHeader.Set("WWW-Authenticate", "Bearer")
+	case e.isTransient() && e.Code != entry.CodeInternal:
+		c.responseHeader.Set("Retry-After", "1") // A Raft election takes about one second.
 	}
-	c.header.Set("Content-Type", problemType)
+	c.responseHeader.Set("Content-Type", problemContentType)
 	kind := "/problems/" + string(e.Code)
-	return &Problem{Error: *e, Type: kind, Title: problems[e.Code].title, Status: e.GetStatus(), Detail: e.Message, Instance: kind + "#" + url.PathEscape(c.id)}
+	return &Problem{
+		Error:    *e,
+		Type:     kind,
+		Title:    problems[e.Code].title,
+		Status:   e.GetStatus(),
+		Detail:   e.Message,
+		Instance: kind + "#" + url.PathEscape(c.requestID),
+	}
 }
 
-// explainProblem is the page behind the type of a problem.
+// explainProblem serves the advice for an error code, at the URL that is the type of a [Problem].
 func (a *API) explainProblem(w http.ResponseWriter, r *http.Request) {
 	if p, ok := problems[entry.Code(r.PathValue("code"))]; ok {
-		fmt.Fprintf(w, "%s (%d). %s\n", p.title, p.status, p.do)
+		fmt.Fprintf(w, "%s (%d). %s\n", p.title, p.status, p.advice)
 	} else {
 		a.notFound(w, r)
 	}
 }
 
-// refuse answers outside of the framework.
-func (a *API) refuse(w http.ResponseWriter, r *http.Request, err error) {
-	p := callerOf(r.Context()).problem(a.fail(err, ""))
+// writeError writes an error response from code that runs outside the huma framework.
+func (a *API) writeError(w http.ResponseWriter, r *http.Request, err error) {
+	p := callerOf(r.Context()).prepareProblem(a.toAPIError(err, ""))
 	w.WriteHeader(p.Status)
-	_ = json.NewEncoder(w).Encode(p) // a client that is gone needs no answer
+	_ = json.NewEncoder(w).Encode(p) // A client that has disconnected needs no response.
 }
 
-// humaContext is huma.Context under a name that leaves its method Context alone.
+// humaContext is an alias of huma.Context. Embedding it under its own name would hide its Context
+// method.
 type humaContext = huma.Context
 
-// ownStatus is a request whose status ownErrors may choose: the framework's 422 is ours for refusals by a rule.
-type ownStatus struct {
+// statusOverride lets [API.transformError] replace the HTTP status that the framework sets. The
+// framework uses 422 for invalid input, but this API reserves 422 for refusals by a rule.
+type statusOverride struct {
 	humaContext
 	status int
 }
 
-func (c *ownStatus) SetStatus(code int) { c.humaContext.SetStatus(cmp.Or(c.status, code)) }
+// SetStatus sets the overriding status if there is one, and otherwise code.
+func (c *statusOverride) SetStatus(code int) { c.humaContext.SetStatus(cmp.Or(c.status, code)) }
 
-// Unwrap gives the adapter its own context back.
-func (c *ownStatus) Unwrap() huma.Context { return c.humaContext }
+// Unwrap returns the original context, which the framework's net/http adapter needs.
+func (c *statusOverride) Unwrap() huma.Context { return c.humaContext }
 
-// ownErrors turns each error that the framework is about to write into a [Problem].
-func (a *API) ownErrors(ctx huma.Context, _ string, v any) (any, error) {
+// transformError converts each error that the framework is about to write to a [Problem]. It
+// returns other response bodies unchanged.
+func (a *API) transformError(ctx huma.Context, _ string, v any) (any, error) {
 	c := callerOf(ctx.Context())
 	e, ours := v.(*Error)
 	if model, ok := v.(*huma.ErrorModel); ok {
-		e = a.malformed(model, c.faults)
+		e = a.fromFrameworkError(model, c.formatErrors)
 	} else if !ours {
 		return v, nil
 	}
-	p := c.problem(e)
-	if ctx, ok := ctx.(*ownStatus); ok {
+	p := c.prepareProblem(e)
+	if ctx, ok := ctx.(*statusOverride); ok {
 		ctx.status = p.Status
 	}
 	return p, nil
 }
 
-// malformed tells what the framework has found in a request, and the other faults of its form.
-func (a *API) malformed(model *huma.ErrorModel, faults []string) *Error {
+// fromFrameworkError converts an error of the huma framework to an API error. The message combines
+// the framework's findings with the format errors that this package has found.
+func (a *API) fromFrameworkError(model *huma.ErrorModel, errs []string) *Error {
 	for _, d := range model.Errors {
-		if fault := strings.TrimPrefix(d.Location+": "+d.Message, ": "); !slices.Contains(faults, fault) {
-			faults = append(faults, fault)
+		if text := strings.TrimPrefix(d.Location+": "+d.Message, ": "); !slices.Contains(errs, text) {
+			errs = append(errs, text)
 		}
 	}
-	out := &Error{Meta: a.meta(a.b.State()), Code: entry.CodeInvalid, Message: cmp.Or(strings.Join(faults, "; "), model.Detail)}
+	message := cmp.Or(strings.Join(errs, "; "), model.Detail)
+	out := &Error{Meta: a.metaOf(a.backend.State()), Code: entry.CodeInvalid, Message: message}
 	switch model.Status {
 	case http.StatusRequestEntityTooLarge, http.StatusUnsupportedMediaType:
 		out.status, out.Message = model.Status, cmp.Or(model.Detail, out.Message)

@@ -15,65 +15,90 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// The headers by which a request is found again, here and in the systems of its sender (W3C Trace Context, section 3.2).
+// These headers identify a request, both here and in the systems of its sender. For traceparent,
+// see W3C Trace Context, section 3.2.
 const (
 	HeaderRequestID   = "X-Request-Id"
 	HeaderTraceparent = "traceparent"
 )
 
 var (
-	requestID   = regexp.MustCompile(`^[!-~]{1,128}$`)
-	traceparent = regexp.MustCompile(`^[0-9a-f]{2}-[0-9a-f]{32}-[0-9a-f]{16}-[0-9a-f]{2}$`)
+	requestIDPattern   = regexp.MustCompile(`^[!-~]{1,128}$`)
+	traceparentPattern = regexp.MustCompile(`^[0-9a-f]{2}-[0-9a-f]{32}-[0-9a-f]{16}-[0-9a-f]{2}$`)
 )
 
-// withCaller begins the answer to a request. Its id and trace are taken over, unless they are malformed: the tracing of a
-// client must not cost it a power-off.
+// withCaller creates the [caller] of a request, and returns the request with the caller in its
+// context. It copies the client's request ID and trace to the response. Malformed values are
+// ignored rather than refused, because a client's faulty tracing must not prevent a power-off.
 func withCaller(w http.ResponseWriter, r *http.Request) (*http.Request, *caller) {
-	c := &caller{request: r, address: r.RemoteAddr, arrived: time.Now(), header: w.Header()}
-	c.named = entry.Attribution{By: header(r, api.HeaderBy), Reason: header(r, api.HeaderReason), Ticket: header(r, api.HeaderTicket)}
-	if c.id = r.Header.Get(HeaderRequestID); requestID.MatchString(c.id) {
-		c.named.RequestID = c.id
+	c := &caller{request: r, address: r.RemoteAddr, arrived: time.Now(), responseHeader: w.Header()}
+	c.attribution = entry.Attribution{
+		By:     cleanHeaderValue(r, api.HeaderBy),
+		Reason: cleanHeaderValue(r, api.HeaderReason),
+		Ticket: cleanHeaderValue(r, api.HeaderTicket),
+	}
+	if c.requestID = r.Header.Get(HeaderRequestID); requestIDPattern.MatchString(c.requestID) {
+		c.attribution.RequestID = c.requestID
 	} else {
-		c.id = strings.ToLower(rand.Text())
+		c.requestID = strings.ToLower(rand.Text())
 	}
-	c.header.Set(HeaderRequestID, c.id)
-	if trace := r.Header.Get(HeaderTraceparent); traceparent.MatchString(trace) {
-		c.named.TraceParent = trace
-		c.header.Set(HeaderTraceparent, trace)
+	c.responseHeader.Set(HeaderRequestID, c.requestID)
+	if trace := r.Header.Get(HeaderTraceparent); traceparentPattern.MatchString(trace) {
+		c.attribution.TraceParent = trace
+		c.responseHeader.Set(HeaderTraceparent, trace)
 	}
-	return r.WithContext(context.WithValue(entry.WithAttribution(r.Context(), &c.named), callerKey{}, c)), c
+	return r.WithContext(context.WithValue(entry.WithAttribution(r.Context(), &c.attribution), callerKey{}, c)), c
 }
 
-// survive turns a panic into an answer and an event; call it deferred. An answer that has begun can only be broken off.
-func (a *API) survive(w *deadlineWriter, r *http.Request) {
-	fault, c := recover(), callerOf(r.Context())
-	if fault == nil {
+// recoverPanic must be deferred. It logs a handler's panic, records it as an event, and responds
+// with an internal error. If the response has already started, it aborts the connection instead.
+func (a *API) recoverPanic(w *deadlineWriter, r *http.Request) {
+	panicValue, c := recover(), callerOf(r.Context())
+	if panicValue == nil {
 		return
 	}
 	//nolint:errorlint // net/http also compares the panic value directly.
-	if fault != http.ErrAbortHandler && !w.gone { // the framework panics, too, when a client has left
-		a.log.Error("a request handler panicked", "id", c.id, "operation", c.op.id, "panic", fault, "err", panics.Report(fault))
+	// The framework also panics when a client has disconnected, which is not a bug.
+	if panicValue != http.ErrAbortHandler && !w.writeFailed {
+		a.log.Error("a request handler panicked",
+			"id", c.requestID, "operation", c.op.id, "panic", panicValue, "err", panics.Report(panicValue))
 		if a.opts.Authenticator != nil {
-			a.opts.Authenticator.RecordDenial(c.who, c.address, access.Decision{Rule: access.RulePanic, Reason: "operation " + c.op.id + ", request " + c.id})
+			a.opts.Authenticator.RecordDenial(c.identity, c.address, access.Decision{
+				Rule:   access.RulePanic,
+				Reason: "operation " + c.op.id + ", request " + c.requestID,
+			})
 		}
 		if w.status == 0 {
-			c.header.Del("Content-Encoding")
-			a.refuse(w, r, errorf(entry.CodeInternal, "the request failed with an internal error. Use another witness, and report the bug with the log of this witness"))
+			c.responseHeader.Del("Content-Encoding")
+			a.writeError(w, r, errorf(entry.CodeInternal, "the request failed with an internal error. "+
+				"Use another witness, and report the bug with the log of this witness"))
 			return
 		}
 	}
 	panic(http.ErrAbortHandler)
 }
 
-// journal notes a request that is answered. Only those who may change something get a line at the usual level: refusals are
-// counted, and reads are too many.
-func (a *API) journal(r *http.Request, status int) {
+// logRequest logs a finished request. Only changes by authenticated callers are logged at info
+// level. Everything else is logged at debug level, because denials are counted separately, and
+// reads and routine calls are too frequent.
+func (a *API) logRequest(r *http.Request, status int) {
 	c, level := callerOf(r.Context()), slog.LevelDebug
-	turnedAway := status == http.StatusBadRequest || status == http.StatusUnauthorized || status == http.StatusForbidden || status == http.StatusTooManyRequests
-	if c.op.changes() && !c.op.routine && c.known() && !turnedAway {
+	isNotableChange := c.op.mayChangeState() && !c.op.routine
+	if isNotableChange && c.isAuthenticated() && !isRejectionStatus(status) {
 		level = slog.LevelInfo
 	}
 	if a.log.Enabled(r.Context(), level) {
-		a.log.Log(r.Context(), level, "request", "id", c.id, "trace", c.named.TraceParent, "operation", c.op.id, "by", c.who.Name, "from", c.address, "status", status)
+		a.log.Log(r.Context(), level, "request", "id", c.requestID, "trace", c.attribution.TraceParent, "operation",
+			c.op.id, "by", c.identity.Name, "from", c.address, "status", status)
 	}
+}
+
+// isRejectionStatus reports whether an HTTP status means that a request was malformed, not
+// permitted or over a limit.
+func isRejectionStatus(status int) bool {
+	switch status {
+	case http.StatusBadRequest, http.StatusUnauthorized, http.StatusForbidden, http.StatusTooManyRequests:
+		return true
+	}
+	return false
 }

@@ -14,95 +14,107 @@ import (
 	"github.com/quorate/quorate/witness/access"
 )
 
-// targeted is an input that is about one cluster, host, witness or order.
-type targeted interface {
-	target(s *witness.State) access.Target
+// targetedInput is an input that concerns one cluster, host, witness or request. The caller's
+// permission is checked for that target.
+type targetedInput interface {
+	accessTarget(s *witness.State) access.Target
 }
 
-func (op *operation) target(s *witness.State, in any) access.Target {
-	if in, ok := in.(targeted); ok {
-		return in.target(s)
+// accessTargetOf returns the target for the permission check of a call. An input without its own
+// target requires the permission for everything, or for anything if the operation is partial.
+func (op *operation) accessTargetOf(s *witness.State, in any) access.Target {
+	if in, ok := in.(targetedInput); ok {
+		return in.accessTarget(s)
 	}
-	return access.Target{AllowPartial: op.part}
+	return access.Target{AllowPartial: op.partial}
 }
 
-// handler puts a function at the route of an operation: see reads, answers, raw and plain.
-type handler func(a *API, h huma.API, op *operation, tag string)
+// registerFunc adds a handler to the router, at the route of an operation. The functions
+// serveState, serveJSON, serveRaw and servePlain create one.
+type registerFunc func(a *API, h huma.API, op *operation, tag string)
 
-// body is an input or an output that is nothing but JSON.
+// body is an input or an output that consists only of a JSON body.
 type body[T any] struct{ Body T }
 
-// file is an answer that is no JSON.
+// file is a response that is sent as it is, with its own content type.
 type file struct {
 	ContentType string `header:"Content-Type"`
 	Body        []byte
 }
 
-// reads serves a function of the state, which is linearizable if the caller asks for that.
-func reads[I interface{ consistent() bool }, O any](f func(context.Context, *witness.State, *I) (O, error)) handler {
+// serveState registers a handler that computes a JSON response from the state. The state is
+// linearizable if the client asks for that.
+func serveState[I interface{ isConsistent() bool }, O any](
+	f func(context.Context, *witness.State, *I) (O, error),
+) registerFunc {
 	return func(a *API, h huma.API, op *operation, tag string) {
-		answers(func(ctx context.Context, in *I) (out O, err error) {
-			s, err := a.read(ctx, (*in).consistent())
+		serveJSON(func(ctx context.Context, in *I) (out O, err error) {
+			s, err := a.readState(ctx, (*in).isConsistent())
 			if err == nil {
 				out, err = f(ctx, s, in)
-				a.stamp(&out, s)
+				a.fillMeta(&out, s)
 			}
 			return out, err
 		})(a, h, op, tag)
 	}
 }
 
-// answers serves a function whose result is the JSON of the answer.
-func answers[I, O any](f func(context.Context, *I) (O, error)) handler {
+// serveJSON registers a handler whose result is the JSON body of the response. It fills in the
+// metadata of the result.
+func serveJSON[I, O any](f func(context.Context, *I) (O, error)) registerFunc {
 	return func(a *API, h huma.API, op *operation, tag string) {
-		raw(func(ctx context.Context, in *I) (*body[O], error) {
+		serveRaw(func(ctx context.Context, in *I) (*body[O], error) {
 			out, err := f(ctx, in)
-			a.stamp(&out, a.b.State())
+			a.fillMeta(&out, a.backend.State())
 			return &body[O]{out}, err
 		})(a, h, op, tag)
 	}
 }
 
-// raw serves a function that says status, headers or a stream itself, as the framework takes them.
-// It is called for those only who may, and its errors become [Error] bodies.
-func raw[I, O any](f func(context.Context, *I) (*O, error)) handler {
+// serveRaw registers a handler that sets the status, the headers or a stream itself, in the way
+// that the huma framework defines. The handler is called only if the request is well-formed, the
+// caller is authorized and the operation is available. Its errors are converted to [Error] bodies.
+func serveRaw[I, O any](f func(context.Context, *I) (*O, error)) registerFunc {
 	return func(a *API, h huma.API, op *operation, tag string) {
-		huma.Register(h, op.describe(h, tag), func(ctx context.Context, in *I) (out *O, err error) {
-			if len(callerOf(ctx).faults) > 0 {
-				return nil, huma.Error400BadRequest("") // ownErrors adds them
+		huma.Register(h, op.toHumaOperation(h, tag), func(ctx context.Context, in *I) (out *O, err error) {
+			if len(callerOf(ctx).formatErrors) > 0 {
+				return nil, huma.Error400BadRequest("") // transformError adds the format errors.
 			}
-			if err = cmp.Or(a.authorize(ctx, op, in), op.absent); err == nil {
+			if err = cmp.Or(a.authorize(ctx, op, in), op.unavailable); err == nil {
 				out, err = f(ctx, in)
 			}
 			if err != nil {
-				return nil, a.fail(err, a.clusterOf(op.target(a.b.State(), in)))
+				return nil, a.toAPIError(err, a.clusterToExplain(op.accessTargetOf(a.backend.State(), in)))
 			}
 			return out, nil
 		})
 	}
 }
 
-// around stands between the router and the framework, for every operation but pages.
-func (a *API) around(ctx huma.Context, next func(huma.Context)) {
+// operationMiddleware runs between the router and the framework, for every operation except those
+// of servePlain and the static files. It records the format errors of the request, and adds ETags
+// and long polling to valid reads.
+func (a *API) operationMiddleware(ctx huma.Context, next func(huma.Context)) {
 	r, w := humago.Unwrap(ctx)
 	c := callerOf(r.Context())
 	serve := func(w http.ResponseWriter, r *http.Request) {
-		next(&ownStatus{humaContext: humago.NewContext(ctx.Operation(), r, w)})
+		next(&statusOverride{humaContext: humago.NewContext(ctx.Operation(), r, w)})
 	}
-	if c.faults = a.faults(ctx.Operation(), r); len(c.faults) == 0 && c.op.watchable() {
-		a.watch(w, r, serve)
+	if c.formatErrors = a.findFormatErrors(ctx.Operation(), r); len(c.formatErrors) == 0 && c.op.isWatchable() {
+		a.serveWatch(w, r, serve)
 	} else {
 		serve(w, r)
 	}
 }
 
-// plain serves what is no JSON.
-func plain(f http.HandlerFunc) handler {
+// servePlain registers a plain net/http handler, which bypasses the framework but not
+// authorization.
+func servePlain(f http.HandlerFunc) registerFunc {
 	return func(a *API, _ huma.API, op *operation, _ string) {
 		a.mux.HandleFunc(op.route, func(w http.ResponseWriter, r *http.Request) {
-			if !op.readInClear(r) {
+			if !op.isPlaintextMetrics(r) {
 				if err := a.authorize(r.Context(), op, nil); err != nil {
-					a.refuse(w, r, err)
+					a.writeError(w, r, err)
 					return
 				}
 			}
@@ -111,33 +123,46 @@ func plain(f http.HandlerFunc) handler {
 	}
 }
 
-// readInClear says that a request is for the metrics, on a port where whoever sees the network reads them anyway.
-func (op *operation) readInClear(r *http.Request) bool { return op.id == "metrics" && r.TLS == nil }
+// isPlaintextMetrics reports whether a request is for the metrics on a port without TLS. Such a
+// request needs no authentication, because anyone who can observe the network could read the
+// metrics anyway.
+func (op *operation) isPlaintextMetrics(r *http.Request) bool {
+	return op.id == "metrics" && r.TLS == nil
+}
 
-func (op *operation) describe(h huma.API, tag string) huma.Operation {
+// toHumaOperation returns the description with which the operation is registered in the huma
+// framework.
+func (op *operation) toHumaOperation(h huma.API, tag string) huma.Operation {
 	method, path, _ := strings.Cut(op.route, " ")
 	schema := h.OpenAPI().Components.Schemas.Schema(reflect.TypeFor[Problem](), true, "")
 	var params []*huma.Param
-	if op.watchable() {
+	if op.isWatchable() {
 		params = watchParams(op)
 	}
 	return huma.Operation{
-		OperationID: op.id, Method: method, Path: path, Summary: op.summary, Tags: []string{tag}, Parameters: params, MaxBodyBytes: cmp.Or(op.maxBody, maxBody),
-		BodyReadTimeout: -1, // the body is here; a deadline would end the waiting requests
+		OperationID:     op.id,
+		Method:          method,
+		Path:            path,
+		Summary:         op.summary,
+		Tags:            []string{tag},
+		Parameters:      params,
+		MaxBodyBytes:    cmp.Or(op.maxBody, maxBody),
+		BodyReadTimeout: -1, // The body is already in memory, and a read deadline would end waiting requests.
 		Responses: map[string]*huma.Response{"default": {
 			Description: "The request failed. The `code` field identifies the kind of error.",
-			Content:     map[string]*huma.MediaType{problemType: {Schema: schema}},
+			Content:     map[string]*huma.MediaType{problemContentType: {Schema: schema}},
 		}},
 	}
 }
 
-// clusterOf names the cluster that explains a failure. A request that has ended says that itself.
-func (a *API) clusterOf(t access.Target) string {
+// clusterToExplain returns the cluster that an error response should refer to, or "". It returns ""
+// for a stored request, whose status has its own explanation.
+func (a *API) clusterToExplain(t access.Target) string {
 	switch {
 	case t.RequestID != "":
 		return ""
 	case t.Host != "":
-		return a.clusterOn(t.Host)
+		return a.clusterOnHost(t.Host)
 	}
 	return t.Cluster
 }

@@ -37,9 +37,9 @@ func (l *pipeListener) Accept() (net.Conn, error) {
 func (l *pipeListener) Close() error   { l.once.Do(func() { close(l.conns) }); return nil }
 func (l *pipeListener) Addr() net.Addr { return &net.UnixAddr{Name: "pipe", Net: "pipe"} }
 
-// serve starts a server on d and returns a way to dial it; the server ends
-// with the test.
-func serve(t *testing.T, d *demo) (dial func() net.Conn) {
+// startPipeServer serves the API of d until the test ends, and returns a function that connects to
+// it.
+func startPipeServer(t *testing.T, d *demo) (dial func() net.Conn) {
 	l := &pipeListener{conns: make(chan net.Conn)}
 	srv := httpapi.NewServer(t.Context(), d.api, slog.New(slog.DiscardHandler))
 	done := make(chan error)
@@ -52,15 +52,17 @@ func serve(t *testing.T, d *demo) (dial func() net.Conn) {
 	}
 }
 
-// A request with a body may wait much longer than its body may take.
+// A request may wait much longer than the deadline for reading its body.
 func TestWaitOutlivesTheReadDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		dial := serve(t, newDemo(t))
+		dial := startPipeServer(t, newDemo(t))
 		conn := dial()
 		defer conn.Close()
 		began := time.Now()
-		body := fmt.Sprintf(orderOff, "db3", "", "4m")
-		must.Get(fmt.Fprintf(conn, "POST /v1/fences HTTP/1.1\r\nHost: w1\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s", len(body), body))(t)
+		body := fmt.Sprintf(powerOffFormat, "db3", "", "4m")
+		must.Get(fmt.Fprintf(conn,
+			"POST /v1/fences HTTP/1.1\r\nHost: w1\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s",
+			len(body), body))(t)
 		res := must.Get(http.ReadResponse(bufio.NewReader(conn), nil))(t)
 		raw, _ := io.ReadAll(res.Body)
 		if waited := time.Since(began); res.StatusCode != http.StatusAccepted || waited != 4*time.Minute {
@@ -69,10 +71,10 @@ func TestWaitOutlivesTheReadDeadline(t *testing.T) {
 	})
 }
 
-// A client that sends its body drop by drop, or takes no answer, is let go.
+// A client that sends its request too slowly, or never reads the response, is disconnected.
 func TestSlowClientsAreLetGo(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		dial := serve(t, newDemo(t))
+		dial := startPipeServer(t, newDemo(t))
 		for name, send := range map[string]string{
 			"slow header": "GET /v1/status HTTP/1.1\r\nHo",
 			"slow body":   "POST /v1/fences HTTP/1.1\r\nHost: w1\r\nContent-Length: 100\r\n\r\n{",
@@ -81,9 +83,10 @@ func TestSlowClientsAreLetGo(t *testing.T) {
 			conn := dial()
 			must.Get(io.WriteString(conn, send))(t)
 			if name != "reads never" {
-				go func() { _, _ = io.Copy(io.Discard, conn) }() // a pipe has no buffer for a last word
+				// A pipe has no buffer for the server's final response.
+				go func() { _, _ = io.Copy(io.Discard, conn) }()
 			}
-			time.Sleep(2 * time.Minute) // virtual
+			time.Sleep(2 * time.Minute) // The time is virtual.
 			synctest.Wait()
 			if _, err := io.WriteString(conn, strings.Repeat("x", 10)); err == nil {
 				t.Errorf("%s: the connection is still open", name)
@@ -93,18 +96,18 @@ func TestSlowClientsAreLetGo(t *testing.T) {
 	})
 }
 
-// endless is a body without an end that counts what is read of it.
-type endless struct{ read int }
+// endlessReader is a body without an end that counts the bytes that are read from it.
+type endlessReader struct{ read int }
 
-func (e *endless) Read(p []byte) (int, error) {
+func (e *endlessReader) Read(p []byte) (int, error) {
 	e.read += len(p)
 	return len(p), nil
 }
 
-// Some operations need nobody to be known: a few strangers with long bodies must
-// not take the memory of a witness.
+// Some operations need no authentication. A few clients with long bodies must not exhaust the
+// memory of a witness.
 func TestNoMoreIsReadThanCanBeUsed(t *testing.T) {
-	d, _ := guarded(t)
+	d, _ := newSecuredDemo(t)
 	for _, tc := range []struct{ method, path, who string }{
 		{"POST", "/v1/join", ""},
 		{"POST", "/v1/access/break-glass/use", ""},
@@ -113,7 +116,7 @@ func TestNoMoreIsReadThanCanBeUsed(t *testing.T) {
 		{"POST", "/v1/config/validate", ""},
 		{"POST", "/v1/requests/1/approve", "viewer"},
 	} {
-		body := &endless{}
+		body := &endlessReader{}
 		r := httptest.NewRequest(tc.method, tc.path, body)
 		r.Header.Set("Who", tc.who)
 		d.api.ServeHTTP(httptest.NewRecorder(), r)
@@ -123,10 +126,13 @@ func TestNoMoreIsReadThanCanBeUsed(t *testing.T) {
 	}
 }
 
-// A whole piece of an update is not too large for the framework's own limit.
+// A full chunk of an update is within the framework's own size limit, and a larger one is not.
 func TestPieceOfAnUpdate(t *testing.T) {
 	d := newDemo(t)
-	for size, want := range map[int]int{api.UpdateChunkSize: http.StatusNotFound, api.UpdateChunkSize + 2: http.StatusRequestEntityTooLarge} {
-		d.expect(want, "PUT", "/v1/update", strings.Repeat("x", size))
+	for size, want := range map[int]int{
+		api.UpdateChunkSize:     http.StatusNotFound,
+		api.UpdateChunkSize + 2: http.StatusRequestEntityTooLarge,
+	} {
+		d.expectStatus(want, "PUT", "/v1/update", strings.Repeat("x", size))
 	}
 }

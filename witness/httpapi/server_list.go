@@ -12,14 +12,15 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// ScopeFilter narrows a list to one host or cluster.
+// ScopeFilter holds the query parameters that restrict a list to one host or cluster.
 type ScopeFilter struct {
 	Host    string `query:"host" maxLength:"63" doc:"only items that concern this host"`
 	Cluster string `query:"cluster" maxLength:"63" doc:"only items that concern this cluster or one of its hosts"`
 }
 
-// has says whether something about a cluster or a host lies in the place.
-func (p ScopeFilter) has(s *witness.State, cluster, host string) bool {
+// matchesScope reports whether an item about a cluster or a host passes the filter. An item without
+// a cluster matches the cluster filter if its host belongs to that cluster.
+func (p ScopeFilter) matchesScope(s *witness.State, cluster, host string) bool {
 	if p.Host != "" && p.Host != host {
 		return false
 	}
@@ -30,50 +31,59 @@ func (p ScopeFilter) has(s *witness.State, cluster, host string) bool {
 	return cluster == "" && c != nil && c.Spec.MemberOn(host) != nil
 }
 
-// TimeFilter narrows a list by the wall clock of the witness that led.
+// TimeFilter holds the query parameters that restrict a list to a time range. The times of the
+// items come from the wall clock of the witness that was the Raft leader.
 type TimeFilter struct {
 	From time.Time `query:"from" doc:"only items at or after this time, in RFC 3339 format"`
 	To   time.Time `query:"to" doc:"only items before this time, in RFC 3339 format"`
 }
 
-func (p TimeFilter) has(wall time.Time) bool {
+// matchesTime reports whether a time is at or after From, and before To if that is set.
+func (p TimeFilter) matchesTime(wall time.Time) bool {
 	return !wall.Before(p.From) && (p.To.IsZero() || wall.Before(p.To))
 }
 
-// wallAt returns the wall time of an [entry.Log.Elapsed] time, the same on every witness.
+// wallAt converts an [entry.Log.Elapsed] time to wall-clock time. The result is the same on every
+// witness.
 func wallAt(s *witness.State, elapsed entry.Time) time.Time {
 	return time.UnixMilli(s.Wall).Add(elapsed.Sub(s.Elapsed())).UTC().Round(time.Millisecond)
 }
 
-// among says whether a word is one of those that were asked for, if any were.
-func among[W ~string](asked []string, word W) bool {
-	return len(asked) == 0 || slices.Contains(asked, string(word))
+// matchesFilter reports whether a value is one of the allowed values. An empty list allows every
+// value.
+func matchesFilter[W ~string](allowed []string, value W) bool {
+	return len(allowed) == 0 || slices.Contains(allowed, string(value))
 }
 
-// Pagination asks for a part of a list.
+// Pagination holds the query parameters that select a page of a list.
 type Pagination struct {
 	Limit  int    `query:"limit" minimum:"1" maximum:"1000" doc:"maximum number of items to return"`
 	Cursor string `query:"cursor" maxLength:"200" pattern:"^after:." patternDescription:"the value of next from a previous response" doc:"where to continue the list: the value of the next field in the previous response"`
 }
 
-// after is the key of the last item that the client has.
-func (p Pagination) after() string { return strings.TrimPrefix(p.Cursor, "after:") }
+// lastKey returns the key of the last item that the client has received, or "" for the first page.
+func (p Pagination) lastKey() string { return strings.TrimPrefix(p.Cursor, "after:") }
 
-func more(after string) api.Pagination { return api.Pagination{NextCursor: "after:" + after} }
+// nextPageAfter returns the cursor for the page that follows the item with a key.
+func nextPageAfter(after string) api.Pagination { return api.Pagination{NextCursor: "after:" + after} }
 
-// paged cuts a page out of a list, in the order of keys; most is its size unless one is asked for, 0 for all. The cursor is
-// the key of the last item, so what comes or goes between two pages shifts nothing.
-func paged[T any](all []T, p Pagination, most int, key func(T) string) ([]T, api.Pagination) {
-	if most = cmp.Or(p.Limit, most); most == 0 && p.Cursor == "" {
+// paginate returns one page of a list in ascending order of keys, and the cursor of the next page
+// if there is one. It may modify all. defaultLimit is the page size unless the client sets one, and
+// 0 means no limit. Without a limit and a cursor, the list is returned unchanged.
+//
+// The cursor is the key of the last item, so items that are added or removed between two requests
+// do not shift the pages.
+func paginate[T any](all []T, p Pagination, defaultLimit int, key func(T) string) ([]T, api.Pagination) {
+	if defaultLimit = cmp.Or(p.Limit, defaultLimit); defaultLimit == 0 && p.Cursor == "" {
 		return all, api.Pagination{}
 	}
-	all = slices.DeleteFunc(all, func(item T) bool { return key(item) <= p.after() })
+	all = slices.DeleteFunc(all, func(item T) bool { return key(item) <= p.lastKey() })
 	slices.SortFunc(all, func(a, b T) int { return cmp.Compare(key(a), key(b)) })
-	if most == 0 || len(all) <= most {
+	if defaultLimit == 0 || len(all) <= defaultLimit {
 		return all, api.Pagination{}
 	}
-	return all[:most], more(key(all[most-1]))
+	return all[:defaultLimit], nextPageAfter(key(all[defaultLimit-1]))
 }
 
-// newestFirst is a key by which log indexes fall.
-func newestFirst(index uint64) string { return fmt.Sprintf("%016x", ^index) }
+// newestFirstKey returns a pagination key that sorts higher log indexes first.
+func newestFirstKey(index uint64) string { return fmt.Sprintf("%016x", ^index) }

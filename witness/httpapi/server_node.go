@@ -2,7 +2,6 @@ package httpapi
 
 import (
 	"net"
-	"slices"
 	"time"
 
 	"github.com/quorate/quorate/witness/adminapi"
@@ -13,18 +12,20 @@ type NodeInfo struct {
 	Name       string
 	Site       string
 	Version    string
-	Role       string // leader, follower, candidate
-	Leader     string // "" when none is known
+	Role       string // Role is leader, follower or candidate.
+	Leader     string // Leader is "" if no Raft leader is known.
 	Term       uint64
-	Index      uint64                 // last applied entry
-	ContactAge time.Duration          // age of the last contact with a quorum
-	HasQuorum  bool                   // whether that contact is recent enough to act on
-	Witnesses  []adminapi.WitnessInfo // all witnesses, itself included
+	Index      uint64                 // Index is that of the last applied entry.
+	ContactAge time.Duration          // ContactAge is the time since the last contact with a quorum.
+	HasQuorum  bool                   // HasQuorum reports whether that contact is recent enough to act on.
+	Witnesses  []adminapi.WitnessInfo // Witnesses lists all witnesses, including this one.
 
-	HeartbeatTimeout time.Duration // after which a silent leader counts as dead
+	// HeartbeatTimeout is the time after which an unresponsive Raft leader is considered down.
+	HeartbeatTimeout time.Duration
 }
 
-// TimeWithoutQuorum returns for how long the witness has had no contact with a quorum; 0 if it has.
+// TimeWithoutQuorum returns how long the witness has had no contact with a quorum. The result is 0
+// only if the witness has a quorum.
 func (n *NodeInfo) TimeWithoutQuorum() time.Duration {
 	if n.HasQuorum {
 		return 0
@@ -32,29 +33,35 @@ func (n *NodeInfo) TimeWithoutQuorum() time.Duration {
 	return max(n.ContactAge, 1)
 }
 
-// away names another voter on which this witness cannot count, or none.
-func (n *NodeInfo) away() string {
-	if i := slices.IndexFunc(n.Witnesses, func(m adminapi.WitnessInfo) bool { return m.Name != n.Name && m.Voter && !m.IsHealthy() }); i >= 0 {
-		return n.Witnesses[i].Name
+// firstUnhealthyPeer returns the name of another voting witness that is down or unhealthy, or "" if
+// there is none.
+func (n *NodeInfo) firstUnhealthyPeer() string {
+	for _, m := range n.Witnesses {
+		if m.Name != n.Name && m.Voter && !m.IsHealthy() {
+			return m.Name
+		}
 	}
 	return ""
 }
 
-// spared says whether the other voters are a majority, or there are none.
-func (n *NodeInfo) spared() bool {
+// othersHaveQuorum reports whether the other healthy voters form a majority without this witness.
+// It also returns true if there is only one voter.
+func (n *NodeInfo) othersHaveQuorum() bool {
 	voters, others := 0, 0
 	for _, m := range n.Witnesses {
-		if m.Voter {
-			if voters++; m.Name != n.Name && m.IsHealthy() {
-				others++
-			}
+		if !m.Voter {
+			continue
+		}
+		voters++
+		if m.Name != n.Name && m.IsHealthy() {
+			others++
 		}
 	}
 	return voters <= 1 || 2*others > voters
 }
 
-// memberAt names the witness with an IP address, or none.
-func (n *NodeInfo) memberAt(ip string) string {
+// witnessWithIP returns the name of the witness whose peer address has this IP address, or "".
+func (n *NodeInfo) witnessWithIP(ip string) string {
 	for _, m := range n.Witnesses {
 		if host, _, err := net.SplitHostPort(m.Peer); err == nil && host == ip {
 			return m.Name

@@ -5,20 +5,27 @@ import (
 	"slices"
 )
 
-// shareWith lets pages of the origins that are named read answers (Fetch Standard, CORS protocol), and says whether it has
-// answered a browser's question about that. They show a token: a certificate that a browser has would let such a page read
-// all that its visitor may. Nothing is ever changed from another origin.
-func (a *API) shareWith(w http.ResponseWriter, r *http.Request) (answered bool) {
+// handleCORS allows pages from the configured origins to read responses (Fetch Standard, CORS
+// protocol). It returns true if it has responded to a preflight request.
+//
+// Only GET and HEAD are allowed, so another origin can never change anything. The page must send
+// its own token. A request that relies on the browser's client certificate is not shared, because
+// the page could then read everything that its visitor may read.
+func (a *API) handleCORS(w http.ResponseWriter, r *http.Request) (answered bool) {
 	if len(a.opts.CORSOrigins) == 0 {
 		return false
 	}
-	h, origin, method := w.Header(), r.Header.Get("Origin"), r.Method
+	h := w.Header()
+	origin := r.Header.Get("Origin")
+	method := r.Method
 	h.Add("Vary", "Origin")
 	if r.Method == http.MethodOptions {
 		method = r.Header.Get("Access-Control-Request-Method")
 	}
-	byCertificate := r.Method != http.MethodOptions && r.TLS != nil && len(r.TLS.PeerCertificates) > 0 && r.Header.Get("Authorization") == ""
-	if byCertificate || !slices.Contains(a.opts.CORSOrigins, origin) || method != http.MethodGet && method != http.MethodHead {
+	hasCertificate := r.TLS != nil && len(r.TLS.PeerCertificates) > 0
+	reliesOnCertificate := r.Method != http.MethodOptions && hasCertificate && r.Header.Get("Authorization") == ""
+	isRead := method == http.MethodGet || method == http.MethodHead
+	if reliesOnCertificate || !slices.Contains(a.opts.CORSOrigins, origin) || !isRead {
 		return false
 	}
 	h.Set("Access-Control-Allow-Origin", origin)
@@ -26,7 +33,8 @@ func (a *API) shareWith(w http.ResponseWriter, r *http.Request) (answered bool) 
 		h.Set("Access-Control-Expose-Headers", "*")
 		return false
 	}
-	h.Set("Access-Control-Allow-Headers", "Authorization, If-None-Match, Last-Event-ID, "+HeaderRequestID+", "+HeaderTraceparent)
+	h.Set("Access-Control-Allow-Headers",
+		"Authorization, If-None-Match, Last-Event-ID, "+HeaderRequestID+", "+HeaderTraceparent)
 	h.Set("Access-Control-Max-Age", "600")
 	w.WriteHeader(http.StatusNoContent)
 	return true

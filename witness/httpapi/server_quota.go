@@ -16,8 +16,8 @@ import (
 // ruleEntryRate refuses a request because its sender adds Raft log entries too fast.
 const ruleEntryRate = "quota.entries"
 
-// The rate at which one sender may add Raft log entries through one witness. A member of a lease
-// calls at most ten times a second, and a renewal without a change adds no entry.
+// These constants set the rate at which one sender may add Raft log entries through one witness. A
+// member of a lease calls at most ten times a second, and a renewal without a change adds no entry.
 const (
 	entriesPerSecond = 10
 	entryBurst       = 200
@@ -31,24 +31,32 @@ func isOverQuota(err error) bool {
 
 // admitEntry refuses a command that exceeds its sender's quota or rate, before it enters the log.
 func (a *API) admitEntry(ctx context.Context, cmd entry.Command) error {
-	s, c := a.b.State(), callerOf(ctx)
-	refusal := s.CheckQuota(c.named.Principal, cmd, a.b.ElapsedAt(time.Now()).Add(-s.Leaderless))
-	if sender := a.entrySender(c, cmd); refusal == nil && sender != "" && !a.entries.Allow(sender) {
-		refusal = &entry.Error{Code: entry.CodeExhausted, Rule: ruleEntryRate, Msg: "this attempt was refused, because " +
-			"this client sends changes faster than the witnesses accept them. Try again in a second"}
+	s, c := a.backend.State(), callerOf(ctx)
+	refusal := s.CheckQuota(c.attribution.Principal, cmd, a.backend.ElapsedAt(time.Now()).Add(-s.Leaderless))
+	if sender := a.entrySender(c, cmd); refusal == nil && sender != "" && !a.entryLimiter.Allow(sender) {
+		refusal = &entry.Error{
+			Code: entry.CodeExhausted,
+			Rule: ruleEntryRate,
+			Msg: "this attempt was refused, because " +
+				"this client sends changes faster than the witnesses accept them. Try again in a second",
+		}
 	}
 	if refusal == nil {
 		return nil
 	}
 	if a.opts.Authenticator != nil {
-		a.opts.Authenticator.RecordDenial(c.who, c.address, access.Decision{Rule: refusal.Rule, Reason: refusal.Msg})
+		a.opts.Authenticator.RecordDenial(c.identity, c.address, access.Decision{
+			Rule:   refusal.Rule,
+			Reason: refusal.Msg,
+		})
 	}
 	return refusal
 }
 
-// entrySender names the rate limit that a command counts against, or returns "" if there is none.
+// entrySender returns the key of the rate limit that a command counts against. It returns "" for a
+// caller who may change the configuration, and so has no limit.
 func (a *API) entrySender(c *caller, cmd entry.Command) string {
-	s := a.b.State()
+	s := a.backend.State()
 	// A member's current session has its own limit, so that no other caller can cost it the lease.
 	if m, ok := cmd.(lease.MemberUpdate); ok {
 		sender := "member " + m.Lease + "/" + m.Member
@@ -57,10 +65,11 @@ func (a *API) entrySender(c *caller, cmd entry.Command) string {
 		}
 		return sender
 	}
-	if s.Authorize(c.who, access.PermissionConfigure, access.Target{}).Allowed {
+	if s.Authorize(c.identity, access.PermissionConfigure, access.Target{}).Allowed {
 		return ""
 	}
-	// The nodes of a cluster share a principal, and a faulty one must not use up the rate of its peers.
+	// The nodes of a cluster share a principal, and a faulty one must not use up the rate of its
+	// peers.
 	address, _, _ := net.SplitHostPort(c.address)
-	return "principal " + c.who.Name + " at " + connlimit.NetworkKey(address)
+	return "principal " + c.identity.Name + " at " + connlimit.NetworkKey(address)
 }

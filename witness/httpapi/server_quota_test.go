@@ -13,25 +13,26 @@ import (
 
 func TestCommandsOverTheQuotaStayOutOfTheLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d, _ := guarded(t)
+		d, _ := newSecuredDemo(t)
 		for range 150 {
-			d.expect(http.StatusOK, "POST", "/v1/clusters/demo/prepare", prepare, "Who", "operator")
+			d.expectStatus(http.StatusOK, "POST", "/v1/clusters/demo/prepare", prepareBody, "Who", "operator")
 		}
 		index := d.mem.State().Index
-		body := d.expect(http.StatusTooManyRequests, "POST", "/v1/clusters/demo/switchover", `{"reason":"r"}`, "Who", "operator")
-		has(t, body, `"rule":"quota.commands"`, `"effect":"none"`, "operator for cluster demo")
+		body := d.expectStatus(http.StatusTooManyRequests, "POST", "/v1/clusters/demo/switchover", `{"reason":"r"}`,
+			"Who", "operator")
+		assertContains(t, body, `"rule":"quota.commands"`, `"effect":"none"`, "operator for cluster demo")
 		must.Equal(t, d.mem.State().Index, index)
-		d.expect(http.StatusOK, "POST", "/v1/clusters/demo/prepare", prepare, "Who", "admin")
+		d.expectStatus(http.StatusOK, "POST", "/v1/clusters/demo/prepare", prepareBody, "Who", "admin")
 	})
 }
 
 func TestLeaseReportsCannotFillTheLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d, _ := guarded(t)
-		declareLeases(t, d.mem, "noisy", "quiet")
+		d, _ := newSecuredDemo(t)
+		configureLeases(t, d.mem, "noisy", "quiet")
 		send := func(path, session, why, more string) int {
 			body := fmt.Sprintf(`{"member":"a","session":%q,"report":{"ready":true,"reason":%q}%s}`, session, why, more)
-			res, _ := d.call("POST", "/v1/leases/"+path, body, "Who", "admin")
+			res, _ := d.doRequest("POST", "/v1/leases/"+path, body, "Who", "admin")
 			return res.StatusCode
 		}
 		must.Equal(t, send("noisy/acquire", "0123456789", "", ""), http.StatusOK)

@@ -3,6 +3,7 @@ package httpapi
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -19,117 +20,153 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-// The framework, like net/http and encoding/json below it, takes the first or the last of two, folds case, and passes over
-// what it cannot read. Here that could turn a dry run into a power-off, so all of it is refused.
+// The huma framework, like net/http and encoding/json below it, picks one of two duplicate values,
+// ignores case, and skips what it cannot parse. That could turn a dry run into a power-off, so this
+// file refuses all such requests.
 
-// promising are the headers by which a sender believes itself safe from something. An operation that does not have one refuses it.
-var promising = []string{api.HeaderIdempotencyKey, "X-Idempotency-Key", "If-Match", "If-None-Match", "If-Unmodified-Since", "Last-Event-ID", "X-HTTP-Method-Override", "Content-Encoding"}
+// safetyHeaders are the headers on which a client relies for some guarantee. An operation that does
+// not support one of them refuses the request instead of ignoring the header.
+var safetyHeaders = []string{
+	api.HeaderIdempotencyKey, "X-Idempotency-Key", "If-Match", "If-None-Match", "If-Unmodified-Since", "Last-Event-ID",
+	"X-HTTP-Method-Override", "Content-Encoding",
+}
 
-// maxFaults is how many faults of a request's form are told.
-const maxFaults = 20
+// maxFormatErrors is the maximum number of format errors that are reported for one request.
+const maxFormatErrors = 20
 
-// faults returns what is wrong with the form of a request, beside what the framework finds.
-func (a *API) faults(op *huma.Operation, r *http.Request) (out []string) {
-	add := func(where, what string) {
-		if what != "" && len(out) < maxFaults {
-			out = append(out, where+": "+what)
+// addErrorFunc records an error at a location in the request, such as body.host. It ignores a nil
+// error.
+type addErrorFunc func(location string, err error)
+
+// findFormatErrors returns the errors in the form of a request that the framework does not detect:
+// unknown, duplicate, empty or oversized parameters, headers and JSON fields. Each item has the
+// form "location: message".
+func (a *API) findFormatErrors(op *huma.Operation, r *http.Request) (out []string) {
+	add := func(location string, err error) {
+		if err != nil && len(out) < maxFormatErrors {
+			out = append(out, location+": "+err.Error())
 		}
 	}
-	has := func(in, name string) bool {
-		return slices.ContainsFunc(op.Parameters, func(p *huma.Param) bool { return p.In == in && p.Name == name })
-	}
-	repeats := func(name string) bool {
-		return slices.ContainsFunc(op.Parameters, func(p *huma.Param) bool { return p.Name == name && p.Explode != nil && *p.Explode })
-	}
-	query, err := url.ParseQuery(r.URL.RawQuery)
-	if err != nil {
-		add("query", err.Error())
-	}
-	for _, name := range slices.Sorted(maps.Keys(query)) {
-		if !has("query", name) {
-			add("query."+name, "unknown query parameter")
-		} else if why := notOnce(query[name]); why != "" && !repeats(name) {
-			add("query."+name, why)
-		}
-	}
+	checkQuery(op, r, add)
 	checkParameterSizes(op, r, add)
-	safe := op.Method == http.MethodGet
-	for _, name := range promising {
-		switch values := r.Header.Values(name); {
-		case len(values) == 0, safe && name == api.HeaderIdempotencyKey: // a read may be repeated anyway
-		case !has("header", name):
-			add("header."+name, "this operation does not support this header. Send the request without the header")
-		case notOnce(values) != "":
-			add("header."+name, notOnce(values))
-		}
-	}
-	for _, name := range slices.Sorted(maps.Keys(r.Header)) {
-		if name == api.HeaderBy || name == api.HeaderReason || name == api.HeaderTicket {
-			if len(r.Header[name]) > 1 {
-				add("header."+name, notOnce(r.Header[name]))
-			}
-		} else if strings.HasPrefix(name, "Quorate-") && !strings.EqualFold(name, HeaderCSRF) {
-			add("header."+name, "unknown header")
-		}
-	}
+	checkHeaders(op, r, add)
 	switch {
 	case op.RequestBody == nil:
 		if n, _ := r.Body.Read(make([]byte, 1)); n > 0 {
-			add("body", "this operation accepts no request body")
+			add("body", errors.New("this operation accepts no request body"))
 		}
-	case callerOf(r.Context()).op.maxBody == 0: // the others are files, with a reader of their own
-		raw, _ := io.ReadAll(r.Body) // it is in memory
+	case callerOf(r.Context()).op.maxBody == 0: // Other bodies are files, which have their own parsers.
+		raw, _ := io.ReadAll(r.Body) // The body is already in memory.
 		r.Body = io.NopCloser(bytes.NewReader(raw))
 		if json.Valid(raw) {
-			a.inspect(gjson.ParseBytes(raw), op.RequestBody.Content["application/json"].Schema, "body", add)
+			a.inspectValue(gjson.ParseBytes(raw), op.RequestBody.Content["application/json"].Schema, "body", add)
 		}
 	}
 	return out
 }
 
-func notOnce(values []string) string {
-	switch {
-	case len(values) > 1:
-		return "the value is given more than once. Separate the items of a list with commas"
-	case values[0] == "":
-		return "the value is empty"
+// checkQuery reports a malformed query, and its unknown, duplicate or empty parameters.
+func checkQuery(op *huma.Operation, r *http.Request, add addErrorFunc) {
+	query, err := url.ParseQuery(r.URL.RawQuery)
+	add("query", err)
+	for _, name := range slices.Sorted(maps.Keys(query)) {
+		if !hasParameter(op, "query", name) {
+			add("query."+name, errors.New("unknown query parameter"))
+		} else if err := checkSingleValue(query[name]); err != nil && !isRepeatable(op, name) {
+			add("query."+name, err)
+		}
 	}
-	return ""
 }
 
-// inspect compares one value of valid JSON with its schema. It uses gjson, which reports repeated
-// keys as json.Decoder.Token does, at a fraction of the cost. Every lease renewal is inspected.
-func (a *API) inspect(value gjson.Result, s *huma.Schema, where string, add func(where, what string)) {
+// checkHeaders reports safety headers that are unsupported, duplicate or empty, and Quorate headers
+// that are unknown or duplicate.
+func checkHeaders(op *huma.Operation, r *http.Request, add addErrorFunc) {
+	for _, name := range safetyHeaders {
+		switch values := r.Header.Values(name); {
+		case len(values) == 0:
+		case op.Method == http.MethodGet && name == api.HeaderIdempotencyKey: // A read is always safe to repeat.
+		case !hasParameter(op, "header", name):
+			add("header."+name,
+				errors.New("this operation does not support this header. Send the request without the header"))
+		default:
+			add("header."+name, checkSingleValue(values))
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(r.Header)) {
+		if name == api.HeaderBy || name == api.HeaderReason || name == api.HeaderTicket {
+			if len(r.Header[name]) > 1 {
+				add("header."+name, checkSingleValue(r.Header[name]))
+			}
+		} else if strings.HasPrefix(name, "Quorate-") && !strings.EqualFold(name, HeaderCSRF) {
+			add("header."+name, errors.New("unknown header"))
+		}
+	}
+}
+
+// hasParameter reports whether an operation defines a parameter. in is "query" or "header".
+func hasParameter(op *huma.Operation, in, name string) bool {
+	return slices.ContainsFunc(op.Parameters, func(p *huma.Param) bool { return p.In == in && p.Name == name })
+}
+
+// isRepeatable reports whether a parameter is a list that is given by repeating the parameter.
+func isRepeatable(op *huma.Operation, name string) bool {
+	return slices.ContainsFunc(op.Parameters, func(p *huma.Param) bool {
+		return p.Name == name && p.Explode != nil && *p.Explode
+	})
+}
+
+// checkSingleValue returns an error if a parameter or header is given more than once, or is empty.
+// values must have at least one item.
+func checkSingleValue(values []string) error {
+	switch {
+	case len(values) > 1:
+		return errors.New("the value is given more than once. Separate the items of a list with commas")
+	case values[0] == "":
+		return errors.New("the value is empty")
+	}
+	return nil
+}
+
+// inspectValue compares a valid JSON value with its schema, recursively. It reports oversized
+// values, forbidden nulls, and booleans that were meant as "on" or "off".
+//
+// It uses gjson, which reports repeated keys as json.Decoder.Token does, at a fraction of the cost.
+// That matters because every lease renewal is inspected.
+func (a *API) inspectValue(value gjson.Result, s *huma.Schema, where string, add addErrorFunc) {
 	if s != nil && s.Ref != "" {
 		s = a.schemas.SchemaFromRef(s.Ref)
 	}
 	switch {
 	case s == nil:
 	case value.Type == gjson.String:
-		add(where, textError(s, where, decodeString(value)))
+		add(where, checkTextLength(s, where, decodeString(value)))
 	case value.Type == gjson.Null && !s.Nullable:
-		add(where, "null is not allowed. Omit the field instead")
+		add(where, errors.New("null is not allowed. Omit the field instead"))
 	case value.IsBool():
 		word := "off"
 		if value.Bool() {
 			word = "on"
 		}
 		if slices.Contains(s.Enum, any(word)) {
-			add(where, fmt.Sprintf("YAML 1.1 (as in Ansible) reads an unquoted %s as %s. Write %[1]q in quotes", word, value.Raw))
+			add(where, fmt.Errorf("YAML 1.1 (as in Ansible) reads an unquoted %s as %s. Write %[1]q in quotes",
+				word, value.Raw))
 		}
 	case value.IsArray():
 		count := 0
 		for _, item := range value.ForEach {
-			a.inspect(item, s.Items, where+"["+strconv.Itoa(count)+"]", add)
+			a.inspectValue(item, s.Items, where+"["+strconv.Itoa(count)+"]", add)
 			count++
 		}
-		add(where, countError(s.MaxItems, count, defaultItems))
+		add(where, checkItemCount(s.MaxItems, count, defaultItems))
 	case value.IsObject():
 		a.inspectObject(value, s, where, add)
 	}
 }
 
-func (a *API) inspectObject(object gjson.Result, s *huma.Schema, where string, add func(where, what string)) {
+// inspectObject reports duplicate and unknown fields of a JSON object, and inspects each value.
+// Names must match exactly, including their case. For a map, it also limits the size and the
+// number of the keys.
+func (a *API) inspectObject(object gjson.Result, s *huma.Schema, where string, add addErrorFunc) {
 	seen := map[string]bool{}
 	values, isMap := s.AdditionalProperties.(*huma.Schema)
 	for key, value := range object.ForEach {
@@ -137,18 +174,18 @@ func (a *API) inspectObject(object gjson.Result, s *huma.Schema, where string, a
 		field := s.Properties[name]
 		if isMap {
 			field = values
-			add(where+" (a key)", lengthError(name, defaultItemBytes))
+			add(where+" (a key)", checkLength(name, defaultItemBytes))
 		}
 		if seen[name] {
-			add(where+"."+name, "the field is given more than once")
+			add(where+"."+name, errors.New("the field is given more than once"))
 		} else if field == nil && s.Type == huma.TypeObject {
-			add(where+"."+name, "unexpected property")
+			add(where+"."+name, errors.New("unexpected property"))
 		}
 		seen[name] = true
-		a.inspect(value, field, where+"."+name, add)
+		a.inspectValue(value, field, where+"."+name, add)
 	}
 	if isMap {
-		add(where, countError(s.MaxProperties, len(seen), defaultItems))
+		add(where, checkItemCount(s.MaxProperties, len(seen), defaultItems))
 	}
 }
 

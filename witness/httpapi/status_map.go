@@ -9,30 +9,33 @@ import (
 	"github.com/quorate/quorate/witness/topology"
 )
 
-type mapInput struct {
+type topologyInput struct {
 	ReadInput
 	Cluster string `query:"cluster" doc:"only this cluster, its dependencies, and the clusters that depend on it"`
 	Site    string `query:"site" doc:"only clusters with a member at this site"`
 }
 
-func (a *API) getMap(ctx context.Context, s *witness.State, in *mapInput) (adminapi.TopologyBody, error) {
-	w := topology.MapOptions{Site: in.Site, CanView: a.sees(ctx, s)}
-	if w.CanView("", "") {
-		w.CanView, w.Witnesses = nil, a.b.NodeInfo().Witnesses
+// getTopology returns the map of sites, hosts and clusters that the caller may read, with the
+// forecasts of the clusters on it. Only a caller who may read everything sees the witnesses. The
+// analysis of the configuration is cached until the configuration changes.
+func (a *API) getTopology(ctx context.Context, s *witness.State, in *topologyInput) (adminapi.TopologyBody, error) {
+	opts := topology.MapOptions{Site: in.Site, CanView: a.newReadFilter(ctx, s)}
+	if opts.CanView("", "") {
+		opts.CanView, opts.Witnesses = nil, a.backend.NodeInfo().Witnesses
 	}
 	if in.Cluster != "" {
-		w.Clusters = []string{in.Cluster}
+		opts.Clusters = []string{in.Cluster}
 	}
-	survey := a.mapped.Load()
-	if survey == nil || survey.Config != s.Config {
-		survey = topology.Analyze(s.Config)
-		a.mapped.Store(survey)
+	analysis := a.topologyCache.Load()
+	if analysis == nil || analysis.Config != s.Config {
+		analysis = topology.Analyze(s.Config)
+		a.topologyCache.Store(analysis)
 	}
-	m, err := survey.BuildMap(s, w)
-	v := a.view(s)
+	m, err := analysis.BuildMap(s, opts)
+	v := a.viewOf(s)
 	var healths []health.Health
 	for _, name := range m.DrawnClusters {
 		healths = append(healths, v.Health(name))
 	}
-	return adminapi.TopologyBody{Map: m, Forecasts: a.scenarios(ctx, v, healths, len(healths))}, err
+	return adminapi.TopologyBody{Map: m, Forecasts: a.forecastScenarios(ctx, v, healths, len(healths))}, err
 }

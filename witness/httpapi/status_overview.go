@@ -25,51 +25,69 @@ type overviewInput struct {
 	ReadInput
 }
 
-// maxListed bounds the lists of an overview that grow with trouble.
+// maxListed limits the lists in an overview that grow with the number of problems.
 const maxListed = 20
 
-func (a *API) overview(ctx context.Context, s *witness.State, in *overviewInput) (adminapi.Overview, error) {
-	n, sees, all := a.b.NodeInfo(), a.sees(ctx, s), a.survey(ctx, in.Consistent)
-	v := a.view(all.state)
-	out := adminapi.Overview{Meta: a.meta(v.State), WitnessHealth: v.WitnessHealth(), StatusCounts: map[string]int{}, Leader: n.Leader, Witnesses: list(n.Witnesses), RoundTrips: []api.RoundTrip{}}
-	out.WitnessHealth.NextSteps = health.AdaptForAppliances(out.WitnessHealth.NextSteps, membership.ApplianceNames(n.Witnesses))
-	healths, conditions := all.healths, all.conditions
-	if sees("", "") {
-		out.RoundTrips = trips(n.Witnesses)
+// getOverview returns the data for the start page of the web UI: the problems, alerts, pending
+// approvals and running operations, and a page of the clusters, least healthy first. It filters a
+// shared [healthSnapshot] by what the caller may read. The counts by status ignore the query's
+// filters.
+func (a *API) getOverview(ctx context.Context, s *witness.State, in *overviewInput) (adminapi.Overview, error) {
+	n := a.backend.NodeInfo()
+	canRead := a.newReadFilter(ctx, s)
+	snapshot := a.getHealthSnapshot(ctx, in.Consistent)
+	v := a.viewOf(snapshot.state)
+	out := adminapi.Overview{
+		Meta:          a.metaOf(v.State),
+		WitnessHealth: v.WitnessHealth(),
+		StatusCounts:  map[string]int{},
+		Leader:        n.Leader,
+		Witnesses:     cloneNonNil(n.Witnesses),
+		RoundTrips:    []api.RoundTrip{},
+	}
+	out.WitnessHealth.NextSteps = health.AdaptForAppliances(out.WitnessHealth.NextSteps,
+		membership.ApplianceNames(n.Witnesses))
+	healths, conditions := snapshot.healths, snapshot.conditions
+	if canRead("", "") {
+		out.RoundTrips = viewRoundTrips(n.Witnesses)
 	} else {
-		healths = only(healths, func(h health.Health) bool { return sees(h.Cluster, "") })
-		conditions = only(conditions, func(c *alert.Condition) bool { return visible(c, sees) })
-		conditions = worstFirst(conditions, condition.QuotaConditions(n.Name, a.room(ctx, sees)))
+		healths = filterSlice(healths, func(h health.Health) bool { return canRead(h.Cluster, "") })
+		conditions = filterSlice(conditions, func(c *alert.Condition) bool { return isConditionVisible(c, canRead) })
+		conditions = mergeWorstFirst(conditions, condition.QuotaConditions(n.Name, a.visibleQuotaUsage(ctx, canRead)))
 	}
 	out.Health = health.Overall(out.WitnessHealth, healths)
 	out.Conditions, out.ConditionsTotal = []api.Condition{}, len(conditions)
 	for _, c := range conditions[:min(len(conditions), maxListed)] {
 		out.Conditions = append(out.Conditions, apiconv.Condition(*c))
 	}
-	out.Alerts, out.AlertsTotal = openAlerts(v.State, sees)
-	out.PendingApprovals = gates(ctx, v, sees)
-	out.Running, out.RunningTotal = running(v.State, all.changing, sees)
+	out.Alerts, out.AlertsTotal = openAlerts(v.State, canRead)
+	out.PendingApprovals = listPendingApprovals(ctx, v, canRead)
+	out.Running, out.RunningTotal = listRunningActivities(v.State, snapshot.changing, canRead)
 
 	out.Services = []adminapi.ServiceSummary{}
-	part, limit := strings.ToLower(in.Query), cmp.Or(in.Limit, 50)
+	namePart, limit := strings.ToLower(in.Query), cmp.Or(in.Limit, 50)
 	for _, h := range healths {
 		out.StatusCounts[string(h.Status)]++
-		if !among(in.Status, h.Status) || part != "" && !strings.Contains(strings.ToLower(h.Cluster), part) {
+		matchesName := namePart == "" || strings.Contains(strings.ToLower(h.Cluster), namePart)
+		if !matchesFilter(in.Status, h.Status) || !matchesName {
 			continue
 		}
-		if out.Total++; out.Total <= in.Offset || len(out.Services) == limit {
+		out.Total++
+		if out.Total <= in.Offset || len(out.Services) == limit {
 			continue
 		}
+		// Without a quorum, the snapshot has only placeholders. Compute the details for the listed
+		// clusters.
 		if h.Cause == health.CauseWitnessIsolated {
 			h = v.Health(h.Cluster)
 		}
-		out.Services = append(out.Services, service(v.State, h, all.drills[h.Cluster], sees))
+		out.Services = append(out.Services, summarizeService(v.State, h, snapshot.drills[h.Cluster], canRead))
 	}
 	return out, nil
 }
 
-// only returns a new list of some items.
-func only[T any](all []T, wanted func(T) bool) []T {
+// filterSlice returns a new slice with the items for which wanted returns true.
+func filterSlice[T any](all []T, wanted func(T) bool) []T {
 	out := make([]T, 0, len(all))
 	for i := range all {
 		if wanted(all[i]) {
@@ -79,15 +97,28 @@ func only[T any](all []T, wanted func(T) bool) []T {
 	return out
 }
 
-func service(s *witness.State, h health.Health, last *drill.Result, sees func(cluster, host string) bool) adminapi.ServiceSummary {
+// summarizeService returns one row of the overview: a cluster's health, its recovery objectives,
+// and the result of its last drill. It omits the drill unless the caller may read all clusters that
+// took part in it.
+func summarizeService(
+	s *witness.State, h health.Health, last *drill.Result, canRead func(cluster, host string) bool,
+) adminapi.ServiceSummary {
 	c := s.Cluster(h.Cluster)
-	aim := s.Config.Objectives(c.Spec)
-	out := adminapi.ServiceSummary{Name: c.Name, Kind: c.Spec.Kind, Tier: c.Spec.Tier, Primary: c.Primary, Status: h.Status, Reason: h.Reason, RTO: seconds(aim.RTO)}
-	if aim.RPO != nil {
-		out.RPO = new(seconds(*aim.RPO))
+	objectives := s.Config.Objectives(c.Spec)
+	out := adminapi.ServiceSummary{
+		Name:    c.Name,
+		Kind:    c.Spec.Kind,
+		Tier:    c.Spec.Tier,
+		Primary: c.Primary,
+		Status:  h.Status,
+		Reason:  h.Reason,
+		RTO:     roundedSeconds(objectives.RTO),
+	}
+	if objectives.RPO != nil {
+		out.RPO = new(roundedSeconds(*objectives.RPO))
 	}
 	out.Scenarios = h.Scenarios
-	if last == nil || !sees("", "") && !seesAll(sees, last.Clusters) {
+	if last == nil || !canRead("", "") && !canReadAllClusters(canRead, last.Clusters) {
 		return out
 	}
 	out.LastDrill = &api.LastDrill{Name: last.Drill, Time: apiconv.Time(last.Wall), Result: last.Outcome}
@@ -95,16 +126,18 @@ func service(s *witness.State, h health.Health, last *drill.Result, sees func(cl
 		out.LastDrill.Execution = last.ID
 	}
 	if last.Measured {
-		out.LastDrill.RTO = new(seconds(last.RecoveryTime))
+		out.LastDrill.RTO = new(roundedSeconds(last.RecoveryTime))
 	}
 	if last.LossMeasured {
-		out.LastDrill.RPO = new(seconds(last.LostTime))
+		out.LastDrill.RPO = new(roundedSeconds(last.LostTime))
 	}
 	return out
 }
 
-// trips are rounded, or each new measurement would be a change.
-func trips(members []adminapi.WitnessInfo) []api.RoundTrip {
+// viewRoundTrips returns the round-trip time for each pair of live witnesses, using the lower of
+// the two measurements. The times are rounded to two significant digits and to at least 100 µs.
+// Otherwise each new measurement would count as a change of the response.
+func viewRoundTrips(members []adminapi.WitnessInfo) []api.RoundTrip {
 	out := []api.RoundTrip{}
 	for i, from := range members {
 		for _, to := range members[i+1:] {
@@ -114,7 +147,8 @@ func trips(members []adminapi.WitnessInfo) []api.RoundTrip {
 				step *= 10
 			}
 			if rtt > 0 && from.Alive && to.Alive {
-				out = append(out, api.RoundTrip{From: from.Name, To: to.Name, RTT: max(rtt.Round(step), step).Seconds()})
+				rounded := max(rtt.Round(step), step)
+				out = append(out, api.RoundTrip{From: from.Name, To: to.Name, RTT: rounded.Seconds()})
 			}
 		}
 	}

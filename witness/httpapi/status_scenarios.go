@@ -12,14 +12,17 @@ import (
 )
 
 const (
-	// maxForecasts limits the clusters for which one status plays the scenarios.
+	// maxForecasts limits the clusters for which one status response simulates failure scenarios.
 	maxForecasts = 10
-	// forecastMaxAge is how long a status or a map repeats a forecast while nothing else changes.
+	// forecastMaxAge is how long a status or a map reuses a forecast while nothing else changes.
 	forecastMaxAge = 5 * time.Second
 )
 
-// scenarios returns the forecasts of the first clusters that are running, up to limit.
-func (a *API) scenarios(ctx context.Context, v witness.View, healths []health.Health, limit int) []adminapi.ClusterScenarios {
+// forecastScenarios returns the simulated failure scenarios of the first running clusters in
+// healths, up to limit. It stops early if ctx ends.
+func (a *API) forecastScenarios(
+	ctx context.Context, v witness.View, healths []health.Health, limit int,
+) []adminapi.ClusterScenarios {
 	out := []adminapi.ClusterScenarios{}
 	for i := range healths {
 		h := &healths[i]
@@ -33,19 +36,21 @@ func (a *API) scenarios(ctx context.Context, v witness.View, healths []health.He
 	return out
 }
 
+// cachedScenarios returns the failure scenarios of a cluster from the cache, and recomputes them if
+// they are missing or too old. Only one forecast is computed at a time.
 func (a *API) cachedScenarios(v witness.View, h *health.Health) []forecast.Scenario {
-	a.playing.Lock()
-	defer a.playing.Unlock()
+	a.forecastMu.Lock()
+	defer a.forecastMu.Unlock()
 	c := v.State.Cluster(h.Cluster)
 	if scenarios, age, found := a.forecasts.Lookup(v, c, h); found && age < forecastMaxAge {
 		return scenarios
 	}
-	return a.forecasts.Refresh(v, c, h, a.standbys(v.State, c.Name))
+	return a.forecasts.Refresh(v, c, h, a.standbyLags(v.State, c.Name))
 }
 
-// standbys returns what the database of a cluster reports about its standbys, or nil.
-func (a *API) standbys(s *witness.State, name string) []recovery.StandbyLag {
-	if ask := a.plans(s).StandbyLags; ask != nil {
+// standbyLags returns what the database of a cluster reports about its standbys, or nil.
+func (a *API) standbyLags(s *witness.State, name string) []recovery.StandbyLag {
+	if ask := a.recoveryView(s).StandbyLags; ask != nil {
 		return ask(name)
 	}
 	return nil

@@ -16,62 +16,92 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// Every read can be asked on a condition, and can wait for a change. No operation knows of that: it is asked again, and its
-// answers are compared. Start at [API.watch].
+// Every read supports conditional requests and long polling. The operations know nothing about
+// that: they are called repeatedly, and their responses are compared. Start reading at
+// [API.serveWatch].
 
 const (
 	defaultWait = time.Minute
-	lookEvery   = time.Second // for what changes without an entry, such as who is alive
-	leisure     = 4           // those who wait take at most one part in so many of a processor
+	// pollInterval is how often a read is repeated to detect changes that need no log entry, such
+	// as a witness that goes down.
+	pollInterval = time.Second
+	// pollBackoffFactor slows polling down, so that all waiting clients together use at most about
+	// 1/pollBackoffFactor of a CPU core.
+	pollBackoffFactor = 4
 )
 
-// watchable says whether an operation has an ETag, and can wait for a change.
-func (op *operation) watchable() bool { return strings.HasPrefix(op.route, "GET ") && !op.live }
+// isWatchable reports whether an operation has an ETag and supports long polling.
+func (op *operation) isWatchable() bool {
+	return strings.HasPrefix(op.route, "GET ") && !op.unwatchable
+}
 
-// watchParams describes what a watchable operation takes.
+// watchParams returns the OpenAPI parameters for conditional requests and long polling. It omits
+// wait if the operation defines that parameter itself.
 func watchParams(op *operation) []*huma.Param {
 	params := []*huma.Param{
-		{Name: "If-None-Match", In: "header", Schema: &huma.Schema{Type: huma.TypeString}, Description: "ETag of an earlier response. The status is 304 if nothing has changed except timestamps and ages"},
-		{Name: "index", In: "query", Schema: &huma.Schema{Type: huma.TypeInteger, Format: "int64", Minimum: new(0.0)}, Description: "value of `index` from an earlier response, for long polling. The request waits until the response changes, " +
-			"but may return earlier. With 0, it returns immediately"},
+		{
+			Name:   "If-None-Match",
+			In:     "header",
+			Schema: &huma.Schema{Type: huma.TypeString},
+			Description: "ETag of an earlier response. " +
+				"The status is 304 if nothing has changed except timestamps and ages",
+		},
+		{
+			Name:   "index",
+			In:     "query",
+			Schema: &huma.Schema{Type: huma.TypeInteger, Format: "int64", Minimum: new(0.0)},
+			Description: "value of `index` from an earlier response, for long polling. " +
+				"The request waits until the response changes, " +
+				"but may return earlier. With 0, it returns immediately",
+		},
 	}
-	if op.waits {
+	if op.hasOwnWait {
 		return params
 	}
-	return append(params, &huma.Param{Name: "wait", In: "query", Schema: &huma.Schema{Type: huma.TypeString}, Description: "how long to wait for a change when `index` or If-None-Match is set, such as 30s (at most 5m). " +
-		"With `index`, the default is 1m"})
+	return append(params, &huma.Param{
+		Name:   "wait",
+		In:     "query",
+		Schema: &huma.Schema{Type: huma.TypeString},
+		Description: "how long to wait for a change when `index` or If-None-Match is set, such as 30s (at most 5m). " +
+			"With `index`, the default is 1m",
+	})
 }
 
-// watcher is what a read says of the answer that its sender has.
-type watcher struct {
-	tags    string // If-None-Match
-	index   uint64
-	indexed bool
-	wait    time.Duration
+// watchOptions describes the response that a client already has, and how long the client wants to
+// wait for a different one.
+type watchOptions struct {
+	ifNoneMatch string
+	index       uint64
+	hasIndex    bool
+	wait        time.Duration
 }
 
-// newWatcher takes index and wait out of a query.
-func newWatcher(r *http.Request, query url.Values, op *operation) (w watcher, err error) {
-	w = watcher{tags: r.Header.Get("If-None-Match"), indexed: query.Has("index")}
-	if w.indexed {
+// parseWatchOptions reads the If-None-Match header and the parameters index and wait. It removes
+// these parameters from query, except for a wait that is meant for the operation itself.
+func parseWatchOptions(r *http.Request, query url.Values, op *operation) (w watchOptions, err error) {
+	w = watchOptions{ifNoneMatch: r.Header.Get("If-None-Match"), hasIndex: query.Has("index")}
+	if w.hasIndex {
 		if w.index, err = strconv.ParseUint(query.Get("index"), 10, 63); err != nil {
-			return w, errorf(entry.CodeInvalid, "query.index: %q must be the `index` value from an earlier response", query.Get("index"))
+			return w, errorf(entry.CodeInvalid, "query.index: %q must be the `index` value from an earlier response",
+				query.Get("index"))
 		}
 		w.wait = defaultWait
 	}
 	switch {
 	case !query.Has("wait"):
-	case w.indexed || w.tags != "":
+	case w.hasIndex || w.ifNoneMatch != "":
 		w.wait, err = parseWait(query.Get("wait"))
 		query.Del("wait")
-	case !op.waits:
-		err = errorf(entry.CodeInvalid, "query.wait: waiting for a change requires the `index` parameter or the If-None-Match header. "+
-			"Use index=0 for the first request")
+	case !op.hasOwnWait:
+		err = errorf(entry.CodeInvalid,
+			"query.wait: waiting for a change requires the `index` parameter or the If-None-Match header. "+
+				"Use index=0 for the first request")
 	}
 	query.Del("index")
 	return w, err
 }
 
+// parseWait parses a wait parameter of at most maxWait. It returns 0 for an empty text.
 func parseWait(text string) (time.Duration, error) {
 	d, err := time.ParseDuration(cmp.Or(text, "0s"))
 	if err != nil || d < 0 || d > maxWait {
@@ -80,112 +110,135 @@ func parseWait(text string) (time.Duration, error) {
 	return d, nil
 }
 
-// has says whether the sender has an answer, by the weak comparison of RFC 9110, section 8.8.3.2.
-func (w *watcher) has(ans *answer) bool {
-	return w.tags == "*" || strings.Contains(w.tags, strings.TrimPrefix(ans.tag, "W/"))
+// matchesETag reports whether the client already has a response, by the weak comparison of RFC
+// 9110, section 8.8.3.2.
+func (w *watchOptions) matchesETag(response *recordedResponse) bool {
+	return w.ifNoneMatch == "*" || strings.Contains(w.ifNoneMatch, strings.TrimPrefix(response.etag, "W/"))
 }
 
-// watch answers a read: at once, or when its answer is another one than its sender has.
-func (a *API) watch(w http.ResponseWriter, r *http.Request, serve http.HandlerFunc) {
+// serveWatch serves a read with an ETag and optional long polling. It calls serve repeatedly until
+// the response differs from the one that the client has, the wait ends, an error occurs, or the
+// client loses read access. The client identifies its response by an ETag, or by the log index at
+// which it was computed.
+func (a *API) serveWatch(w http.ResponseWriter, r *http.Request, serve http.HandlerFunc) {
 	c, query := callerOf(r.Context()), r.URL.Query()
-	asks, err := newWatcher(r, query, &c.op)
-	if err == nil && asks.wait > 0 {
+	opts, err := parseWatchOptions(r, query, &c.op)
+	if err == nil && opts.wait > 0 {
 		var release func()
-		if !c.known() { // a role check; strangers must not take the places of others
-			err = errorf(entry.CodeUnknown, "waiting for a change requires authentication. Use a client certificate or a token, or omit `index` and `wait`")
-		} else if release, err = a.place(r.Context(), false); err == nil { // nor watchers those of their own orders
+		// This is a role check. Unauthenticated clients must not use up the slots of others.
+		if !c.isAuthenticated() {
+			err = errorf(entry.CodeUnknown, "waiting for a change requires authentication. "+
+				"Use a client certificate or a token, or omit `index` and `wait`")
+		} else if release, err = a.acquireSlotFromPool(r.Context(), false); err == nil {
+			// A watcher uses an ordinary slot, so it cannot use up the slots in which its principal
+			// waits for requests.
 			a.watchers.Add(1)
 			defer a.watchers.Add(-1)
 			defer release()
 		}
 	}
 	if err != nil {
-		a.refuse(w, r, err)
+		a.writeError(w, r, err)
 		return
 	}
 	r = r.Clone(r.Context())
 	r.URL.RawQuery = query.Encode()
 	query.Del("consistent")
-	subject := c.who.Name + " " + r.URL.Path + "?" + query.Encode()
-	before := a.told.tag(subject, asks.index)
-	ctx, cancel := context.WithTimeout(r.Context(), asks.wait)
+	subject := c.identity.Name + " " + r.URL.Path + "?" + query.Encode()
+	// before is the ETag that the client received at its index, or "" if that is not known.
+	before := a.etags.lookup(subject, opts.index)
+	ctx, cancel := context.WithTimeout(r.Context(), opts.wait)
 	defer cancel()
 	for {
-		changed, began := a.b.Changed(), time.Now()
-		ans := a.render(r, serve)
-		if before == "" && ans.index == asks.index {
-			before = ans.tag
+		changed, began := a.backend.Changed(), time.Now()
+		response := a.renderResponse(r, serve)
+		if before == "" && response.index == opts.index {
+			before = response.etag
 		}
-		same := ans.tag == before || before == "" && ans.index < asks.index // or this witness has to catch up first
-		if asks.tags != "" {
-			same = asks.has(ans)
+		// If this witness is behind the client's index, it must catch up first.
+		same := response.etag == before || before == "" && response.index < opts.index
+		if opts.ifNoneMatch != "" {
+			same = opts.matchesETag(response)
 		}
-		if !same || ans.tag == "" || ctx.Err() != nil || a.over(ctx, a.b.State()) {
-			if ans.tag != "" && c.known() {
-				a.told.note(subject, ans.index, ans.tag)
+		hasResult := !same || response.etag == "" // An error has no ETag.
+		if hasResult || ctx.Err() != nil || a.hasLostReadAccess(ctx, a.backend.State()) {
+			if response.etag != "" && c.isAuthenticated() {
+				a.etags.record(subject, response.index, response.etag)
 			}
-			m := a.meta(a.b.State())
-			m.Index = ans.index
+			m := a.metaOf(a.backend.State())
+			m.Index = response.index
 			setMetaHeaders(w.Header(), m)
-			ans.send(w, r, ans.status == http.StatusOK && asks.has(ans))
+			response.writeTo(w, r, response.status == http.StatusOK && opts.matchesETag(response))
 			return
 		}
-		awaitChange(ctx, changed, min(time.Since(began)*leisure*time.Duration(a.watchers.Load()), 5*lookEvery))
+		backoff := time.Since(began) * pollBackoffFactor * time.Duration(a.watchers.Load())
+		awaitChange(ctx, changed, min(backoff, 5*pollInterval))
 	}
 }
 
-// awaitChange returns when it is worth looking again, and not before a rest is over.
-func awaitChange(ctx context.Context, changed <-chan struct{}, rest time.Duration) {
-	rested := time.After(rest)
+// awaitChange returns when the state has changed or pollInterval has passed, but not before
+// minDelay is over. It returns at once if ctx ends.
+func awaitChange(ctx context.Context, changed <-chan struct{}, minDelay time.Duration) {
+	delayOver := time.After(minDelay)
 	select {
 	case <-changed:
-	case <-time.After(lookEvery):
+	case <-time.After(pollInterval):
 	case <-ctx.Done():
 	}
 	select {
-	case <-rested:
+	case <-delayOver:
 	case <-ctx.Done():
 	}
 }
 
-// told remembers which answer was given at which index. The log moves on between two calls of a client, mostly for other
-// things than those that it watches. What is forgotten costs one answer that comes early.
-type told struct {
-	mu         sync.Mutex
-	seed       maphash.Seed
-	new, older map[[2]uint64]string
+// etagHistory remembers the ETag that a client received at a log index. The log advances between
+// two calls of a client, mostly because of things that the client does not watch. With the old
+// ETag, the API can tell that the response is still the same.
+//
+// The history is bounded to two generations of maxETagHistory items. A forgotten item only costs
+// one early response.
+type etagHistory struct {
+	mu                sync.Mutex
+	seed              maphash.Seed
+	current, previous map[[2]uint64]string
 }
 
-const maxTold = 4096
+const maxETagHistory = 4096
 
-func (t *told) tag(subject string, index uint64) string {
+// lookup returns the ETag that was sent for a subject (a caller and a URL) at a log index, or "".
+func (t *etagHistory) lookup(subject string, index uint64) string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	key := [2]uint64{maphash.String(t.seed, subject), index}
-	return cmp.Or(t.new[key], t.older[key])
+	return cmp.Or(t.current[key], t.previous[key])
 }
 
-func (t *told) note(subject string, index uint64, tag string) {
+// record stores the ETag that was sent for a subject at a log index. When the current generation is
+// full, it replaces the previous one.
+func (t *etagHistory) record(subject string, index uint64, tag string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.new == nil || len(t.new) == maxTold {
-		t.new, t.older = map[[2]uint64]string{}, t.new
+	if t.current == nil || len(t.current) == maxETagHistory {
+		t.current, t.previous = map[[2]uint64]string{}, t.current
 	}
-	t.new[[2]uint64{maphash.String(t.seed, subject), index}] = tag
+	t.current[[2]uint64{maphash.String(t.seed, subject), index}] = tag
 }
 
-// version gives the answer to a read a strong ETag, which If-Match takes.
-func version(ctx context.Context, v uint64) {
-	callerOf(ctx).header.Set("ETag", strconv.FormatUint(v, 10))
+// setVersionETag gives the response a strong ETag that starts with the version of the resource,
+// which a later If-Match can name.
+func setVersionETag(ctx context.Context, v uint64) {
+	callerOf(ctx).responseHeader.Set("ETag", strconv.FormatUint(v, 10))
 }
 
-// Precondition is part of a change that can be made to depend on a version.
+// Precondition is embedded in the input of a change that can depend on the version of a resource.
 type Precondition struct {
 	IfMatch string `header:"If-Match" doc:"ETag that the change is based on, or its version in quotes. The status is 412 if the current version differs"`
 }
 
-// check returns an error unless the version of something is one that the sender has named (RFC 9110, section 13.1.1).
-func (p Precondition) check(v uint64, exists bool) error {
+// checkVersion returns an error with status 412 if If-Match is set and does not name the current
+// version v (RFC 9110, section 13.1.1). It accepts the quoted version, or a whole ETag of the form
+// "VERSION-HASH".
+func (p Precondition) checkVersion(v uint64, exists bool) error {
 	if p.IfMatch == "" || exists && p.IfMatch == "*" {
 		return nil
 	}
@@ -195,5 +248,10 @@ func (p Precondition) check(v uint64, exists bool) error {
 			return nil
 		}
 	}
-	return &Error{Code: entry.CodeConflict, status: http.StatusPreconditionFailed, Message: "nothing was changed, because If-Match does not match the current version " + quoted + `". Read the resource again`}
+	return &Error{
+		Code:   entry.CodeConflict,
+		status: http.StatusPreconditionFailed,
+		Message: "nothing was changed, because If-Match does not match the current version " + quoted +
+			`". Read the resource again`,
+	}
 }

@@ -6,15 +6,17 @@ import (
 	"github.com/quorate/quorate/witness/webui"
 )
 
-// servePage gives the page to everybody: it has nothing in it that a release does not have. It is no part of the API's description.
-func (a *API) servePage() {
+// registerWebUIRoutes serves the files of the web UI without authentication, because they contain
+// nothing that is not in the public release. The routes are not in the OpenAPI document.
+func (a *API) registerWebUIRoutes() {
 	for _, route := range []string{"GET /{$}", "GET /page/{file...}"} {
-		a.routes[route] = operation{id: "page", open: true, free: true}
-		a.mux.HandleFunc(route, a.pageFile)
+		a.routes[route] = operation{id: "page", public: true, unlimited: true}
+		a.mux.HandleFunc(route, a.serveWebUIFile)
 	}
 }
 
-func (a *API) pageFile(w http.ResponseWriter, r *http.Request) {
+// serveWebUIFile serves one embedded file of the web UI, with security headers and an ETag.
+func (a *API) serveWebUIFile(w http.ResponseWriter, r *http.Request) {
 	f, ok := webui.Files()[r.URL.Path]
 	if !ok {
 		a.notFound(w, r)
@@ -22,12 +24,18 @@ func (a *API) pageFile(w http.ResponseWriter, r *http.Request) {
 	}
 	h := w.Header()
 	h.Set("Content-Security-Policy", webui.ContentSecurityPolicy)
-	if r.TLS != nil { // in clear a browser ignores it, and logs an error
+	if r.TLS != nil { // Without TLS, a browser ignores this header and logs an error.
 		h.Set("Cross-Origin-Opener-Policy", "same-origin")
 	}
 	h.Set("Referrer-Policy", "same-origin")
 	h.Set("X-Content-Type-Options", "nosniff")
-	h.Set("Cache-Control", "no-cache") // the next version has other files of the same names
-	ans := answer{status: http.StatusOK, kind: f.ContentType, tag: f.ETag, rest: f.Bytes, packed: f.Deflated}
-	ans.send(w, r, (&watcher{tags: r.Header.Get("If-None-Match")}).has(&ans))
+	h.Set("Cache-Control", "no-cache") // The next release has different files with the same names.
+	response := recordedResponse{
+		status:       http.StatusOK,
+		contentType:  f.ContentType,
+		etag:         f.ETag,
+		tail:         f.Bytes,
+		deflatedTail: f.Deflated,
+	}
+	response.writeTo(w, r, (&watchOptions{ifNoneMatch: r.Header.Get("If-None-Match")}).matchesETag(&response))
 }

@@ -19,120 +19,147 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// A browser opens six connections to a host, and a screen of the page needs more reads than that. So one stream asks them all
-// again and again, as [API.watch] does with one, and sends what has changed.
+// A browser opens at most six connections to a host, and a screen of the web UI needs more reads
+// than that. One stream therefore polls all of these reads, as [API.serveWatch] does for a single
+// one, and sends the responses that have changed.
 
 const (
-	liveRest   = 500 * time.Millisecond // between two looks, at least
-	liveClocks = 3 * time.Second        // an answer in which only clocks have moved is sent so often
+	// minLivePollInterval is the shortest pause between two polls.
+	minLivePollInterval = 500 * time.Millisecond
+	// liveClockRefresh is how often a response is sent if only its times and ages have changed.
+	liveClockRefresh = 3 * time.Second
 )
 
 type liveInput struct {
 	Read []string `query:"read,explode" required:"true" maxItems:"12" doc:"path and query of a GET request that has an ETag, such as /v1/clusters/demo. Repeat the parameter for each request"`
 }
 
-// liveRead is one read of a stream, and what was last sent of it.
+// liveRead is one read of a stream, and describes the last response that was sent for it.
 type liveRead struct {
-	asked string
-	url   *url.URL
-	op    operation
+	uri string
+	url *url.URL
+	op  operation
 
-	status int
-	tag    string
-	sum    uint64 // of the answer with its clocks, which may be megabytes
-	sent   time.Time
+	status   int
+	etag     string
+	bodyHash uint64 // bodyHash covers times and ages too. The body itself may have megabytes.
+	sentAt   time.Time
 }
 
-func (a *API) live(ctx context.Context, in *liveInput) (*huma.StreamResponse, error) {
+// streamLiveReads streams the responses of several GET requests as server-sent events, whenever
+// they change. It fails if any of the requests cannot be streamed.
+func (a *API) streamLiveReads(ctx context.Context, in *liveInput) (*huma.StreamResponse, error) {
 	var all []*liveRead
-	var faults []string
-	for _, asked := range in.Read {
-		if read := a.liveRead(asked); read != nil {
+	var errs []string
+	for _, uri := range in.Read {
+		if read := a.parseLiveRead(uri); read != nil {
 			all = append(all, read)
 		} else {
-			faults = append(faults, fmt.Sprintf("%q", asked))
+			errs = append(errs, fmt.Sprintf("%q", uri))
 		}
 	}
-	if len(faults) > 0 {
-		return nil, errorf(entry.CodeInvalid, "query.read: cannot stream %s. Use the path of a GET request that returns an ETag, "+
-			"without the parameters `index`, `wait` and `consistent`", strings.Join(faults, ", "))
+	if len(errs) > 0 {
+		return nil, errorf(entry.CodeInvalid,
+			"query.read: cannot stream %s. Use the path of a GET request that returns an ETag, "+
+				"without the parameters `index`, `wait` and `consistent`", strings.Join(errs, ", "))
 	}
-	return a.streaming(ctx, func(w http.ResponseWriter, r *http.Request) {
-		beginEvents(w)
+	return a.newStreamResponse(ctx, func(w http.ResponseWriter, r *http.Request) {
+		writeEventStreamHeader(w)
 		if r.Method != http.MethodHead {
-			a.keepLive(w, r, all)
+			a.sendLiveUpdates(w, r, all)
 		}
 	})
 }
 
-// liveRead returns nil for what is no plain read.
-func (a *API) liveRead(asked string) *liveRead {
-	u, err := url.ParseRequestURI(asked)
-	if err != nil || !strings.HasPrefix(asked, "/v1/") || u.Path != path.Clean(u.Path) || slices.ContainsFunc([]string{"index", "wait", "consistent", "follow"}, u.Query().Has) {
+// parseLiveRead resolves the path and query of a GET request. It returns nil unless that is a
+// watchable operation under /v1, without a parameter that would make it wait or stream.
+func (a *API) parseLiveRead(uri string) *liveRead {
+	u, err := url.ParseRequestURI(uri)
+	if err != nil || !strings.HasPrefix(uri, "/v1/") || u.Path != path.Clean(u.Path) {
+		return nil
+	}
+	if slices.ContainsFunc([]string{"index", "wait", "consistent", "follow"}, u.Query().Has) {
 		return nil
 	}
 	_, pattern := a.mux.Handler(&http.Request{Method: http.MethodGet, URL: u})
-	if op := a.routes[pattern]; op.watchable() {
-		return &liveRead{asked: asked, url: u, op: op}
+	if op := a.routes[pattern]; op.isWatchable() {
+		return &liveRead{uri: uri, url: u, op: op}
 	}
 	return nil
 }
 
-// keepLive sends until the client or the server goes, or the client may read no more.
-func (a *API) keepLive(w http.ResponseWriter, r *http.Request, all []*liveRead) {
+// sendLiveUpdates polls the reads and sends each changed response. When it has sent nothing for
+// pollInterval, it sends an empty event as a heartbeat. It returns when the client disconnects or
+// loses read access, or when the server stops.
+func (a *API) sendLiveUpdates(w http.ResponseWriter, r *http.Request, all []*liveRead) {
 	a.watchers.Add(1)
 	defer a.watchers.Add(-1)
-	ctx, pulsed := r.Context(), time.Time{}
+	ctx, lastSent := r.Context(), time.Time{}
 	send := func(ev api.LiveEvent) bool {
-		pulsed = time.Now()
-		ev.Meta, ev.Time = a.meta(a.b.State()), pulsed.UTC()
+		lastSent = time.Now()
+		ev.Meta, ev.Time = a.metaOf(a.backend.State()), lastSent.UTC()
 		raw, err := json.Marshal(ev)
 		if err == nil {
 			_, err = fmt.Fprintf(w, "data: %s\n\n", raw)
 		}
 		return err == nil
 	}
-	for ctx.Err() == nil && !a.over(ctx, a.b.State()) {
-		changed, began := a.b.Changed(), time.Now()
-		for _, read := range all { // one answer at a time is in memory, however slow the client
-			if body := a.look(r, read); body != nil && !send(api.LiveEvent{Read: read.asked, Status: read.status, Body: body}) {
+	for ctx.Err() == nil && !a.hasLostReadAccess(ctx, a.backend.State()) {
+		changed, began := a.backend.Changed(), time.Now()
+		for _, read := range all { // Only one response is in memory at a time, however slow the client is.
+			body := a.pollLiveRead(r, read)
+			if body != nil && !send(api.LiveEvent{Read: read.uri, Status: read.status, Body: body}) {
 				return
 			}
 		}
-		if time.Since(pulsed) >= lookEvery && !send(api.LiveEvent{}) || http.NewResponseController(w).Flush() != nil {
+		if time.Since(lastSent) >= pollInterval && !send(api.LiveEvent{}) {
 			return
 		}
-		rest := min(time.Since(began)*leisure*time.Duration(a.watchers.Load()), 3*lookEvery)
-		awaitChange(ctx, changed, max(rest, liveRest))
+		if http.NewResponseController(w).Flush() != nil {
+			return
+		}
+		delay := min(time.Since(began)*pollBackoffFactor*time.Duration(a.watchers.Load()), 3*pollInterval)
+		awaitChange(ctx, changed, max(delay, minLivePollInterval))
 	}
 }
 
-// look asks a read in the name of the stream's caller, and returns its answer if that is news.
-func (a *API) look(r *http.Request, read *liveRead) any {
-	if read.status == http.StatusForbidden { // each refusal is counted against the caller
+// pollLiveRead runs one read on behalf of the stream's caller. It returns the response body and
+// records it in read if the client needs it, and otherwise returns nil. A response whose ETag is
+// unchanged is sent only if its times have changed, and at most once per liveClockRefresh.
+func (a *API) pollLiveRead(r *http.Request, read *liveRead) any {
+	// Do not repeat a forbidden read, because each denial is counted against the caller.
+	if read.status == http.StatusForbidden {
 		return nil
 	}
-	ans, c := &answer{header: http.Header{}}, *callerOf(r.Context())
+	response, c := &recordedResponse{header: http.Header{}}, *callerOf(r.Context())
 	var err error
-	if a.opts.Authenticator != nil { // in a budget apart: open pages must not use up that of their person's orders
-		err = a.opts.Authenticator.CheckRateLimit(c.who, c.address, c.op.id)
+	// Polls have a separate rate limit, so that open pages cannot use up the limit for their user's
+	// requests.
+	if a.opts.Authenticator != nil {
+		err = a.opts.Authenticator.CheckRateLimit(c.identity, c.address, c.op.id)
 	}
-	c.op, c.header = read.op, ans.header
+	c.op, c.responseHeader = read.op, response.header
 	r = r.WithContext(context.WithValue(r.Context(), callerKey{}, &c))
 	r.URL, r.Header = read.url, http.Header{}
 	if err != nil {
-		a.refuse(ans, r, err)
+		a.writeError(response, r, err)
 	} else {
-		a.mux.ServeHTTP(ans, r)
+		a.mux.ServeHTTP(response, r)
 	}
 
-	tag, sum := ans.header.Get("ETag"), maphash.Bytes(a.told.seed, ans.rest[max(0, bytes.Index(ans.rest, []byte(restBegins))):])
-	if ans.status == read.status && tag == read.tag && (time.Since(read.sent) < liveClocks || sum == read.sum) {
+	tag := response.header.Get("ETag")
+	tailStart := max(0, bytes.Index(response.tail, []byte(tailMarker)))
+	sum := maphash.Bytes(a.etags.seed, response.tail[tailStart:])
+	isUnchanged := response.status == read.status && tag == read.etag
+	if isUnchanged && (time.Since(read.sentAt) < liveClockRefresh || sum == read.bodyHash) {
 		return nil
 	}
-	read.status, read.tag, read.sum, read.sent = ans.status, tag, sum, time.Now()
-	if strings.Contains(ans.header.Get("Content-Type"), "json") {
-		return json.RawMessage(ans.rest)
+	read.status = response.status
+	read.etag = tag
+	read.bodyHash = sum
+	read.sentAt = time.Now()
+	if strings.Contains(response.header.Get("Content-Type"), "json") {
+		return json.RawMessage(response.tail)
 	}
-	return string(ans.rest)
+	return string(response.tail)
 }

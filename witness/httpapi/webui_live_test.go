@@ -16,9 +16,10 @@ import (
 	"github.com/quorate/quorate/witness/webui"
 )
 
-// live opens the stream of some reads. next returns the body of the next answer to one of them, and its status.
-func (d *demo) live(header []string, reads ...string) (next func(read string) (string, int)) {
-	res := open(d.t, d.listen()+"/v1/live?"+url.Values{"read": reads}.Encode(), header...)
+// openLiveStream opens the stream of some reads. next returns the body and the status of the next
+// response to one of them.
+func (d *demo) openLiveStream(header []string, reads ...string) (next func(read string) (string, int)) {
+	res := openStream(d.t, d.startServer()+"/v1/live?"+url.Values{"read": reads}.Encode(), header...)
 	d.t.Cleanup(func() { _ = res.Body.Close() })
 	lines := bufio.NewScanner(res.Body)
 	return func(read string) (string, int) {
@@ -36,52 +37,75 @@ func (d *demo) live(header []string, reads ...string) (next func(read string) (s
 
 func TestLiveSendsEachAnswerAndThenItsChanges(t *testing.T) {
 	d := newDemo(t)
-	const one, filtered, zone, absent = "/v1/clusters/demo", "/v1/clusters?health=failover,down", "/v1/dns/db.example.org", "/v1/clusters/none"
-	next := d.live(nil, one, filtered, zone, absent)
-	for _, want := range [][2]string{{one, `"status":"partial"`}, {filtered, `"clusters":[]`}, {zone, `"$ORIGIN`}, {absent, `"code":"not-found"`}} {
+	const (
+		one      = "/v1/clusters/demo"
+		filtered = "/v1/clusters?health=failover,down"
+		zone     = "/v1/dns/db.example.org"
+		absent   = "/v1/clusters/none"
+	)
+	next := d.openLiveStream(nil, one, filtered, zone, absent)
+	for _, want := range [][2]string{
+		{one, `"status":"partial"`},
+		{filtered, `"clusters":[]`},
+		{zone, `"$ORIGIN`},
+		{absent, `"code":"not-found"`},
+	} {
 		body, _ := next(want[0])
 		must.Contain(t, body, want[1])
 	}
-	d.loseHolder()
+	d.expirePrimaryLease()
 	body, _ := next(filtered)
 	must.Contain(t, body, `"status":"failover"`)
-	next("") // a pulse, while nothing changes
+	next("") // A heartbeat arrives while nothing changes.
 }
 
 func TestLiveTakesPlainReadsOnly(t *testing.T) {
 	d := newDemo(t)
-	for _, read := range []string{"/metrics", "/v1/live?read=/v1/status", "/v1/events/stream", "/v1/events?follow=1", "/v1/status?index=1", "/v1/../metrics", "/v1/backup/", "/v1/leader", "/v1/session/callback", "/v1/session/provider", "http://other/v1/status"} {
-		must.Contain(t, d.expect(http.StatusBadRequest, "GET", "/v1/live?read="+url.QueryEscape(read), ""), "Use the path of a GET request")
+	for _, read := range []string{
+		"/metrics", "/v1/live?read=/v1/status", "/v1/events/stream", "/v1/events?follow=1", "/v1/status?index=1",
+		"/v1/../metrics", "/v1/backup/", "/v1/leader", "/v1/session/callback", "/v1/session/provider",
+		"http://other/v1/status",
+	} {
+		must.Contain(t, d.expectStatus(http.StatusBadRequest, "GET", "/v1/live?read="+url.QueryEscape(read), ""),
+			"Use the path of a GET request")
 	}
 }
 
 func TestLiveAsksInItsCallersName(t *testing.T) {
-	d, _ := guarded(t)
-	_, status := d.live([]string{"Who", "bot"}, "/v1/access")("/v1/access")
+	d, _ := newSecuredDemo(t)
+	_, status := d.openLiveStream([]string{"Who", "bot"}, "/v1/access")("/v1/access")
 	must.Equal(t, status, http.StatusForbidden)
 }
 
-// A stream is no way around the budget of requests, and leaves that for orders alone.
+// The reads of a stream are rate-limited, and do not use up the limit for the caller's other
+// requests.
 func TestLiveHasABudget(t *testing.T) {
-	d, token := gated(t)
-	d.serve(httpapi.Options{Authenticator: authn.New(authn.Options{Node: d.mem.Witness("w1"), Log: slog.New(slog.DiscardHandler), RateLimit: 0.001, Burst: 2})})
+	d, token := newDemoWithSessions(t)
+	d.rebuildAPI(httpapi.Options{
+		Authenticator: authn.New(authn.Options{
+			Node:      d.mem.Witness("w1"),
+			Log:       slog.New(slog.DiscardHandler),
+			RateLimit: 0.001,
+			Burst:     2,
+		}),
+	})
 	as := []string{"Authorization", "Bearer " + token}
-	_, status := d.live(as, "/v1/status", "/v1/witnesses", "/v1/clusters")("/v1/clusters")
+	_, status := d.openLiveStream(as, "/v1/status", "/v1/witnesses", "/v1/clusters")("/v1/clusters")
 	must.Equal(t, status, http.StatusTooManyRequests)
-	d.expect(200, "POST", "/v1/clusters/demo/prepare", prepare, as...)
+	d.expectStatus(200, "POST", "/v1/clusters/demo/prepare", prepareBody, as...)
 }
 
 func TestThePageIsServedUnderItsPolicy(t *testing.T) {
 	d := newDemo(t)
-	res, body := d.call("GET", "/", "")
+	res, body := d.doRequest("GET", "/", "")
 	must.Contain(t, body, "<title>Quorate</title>")
 	must.Equal(t, res.Header.Get("Content-Security-Policy"), webui.ContentSecurityPolicy)
-	d.expect(http.StatusNotModified, "GET", "/", "", "If-None-Match", res.Header.Get("ETag"))
-	d.expect(http.StatusNotFound, "GET", "/page/none.js", "")
+	d.expectStatus(http.StatusNotModified, "GET", "/", "", "If-None-Match", res.Header.Get("ETag"))
+	d.expectStatus(http.StatusNotFound, "GET", "/page/none.js", "")
 
 	size := 0
 	for path := range webui.Files() {
-		size += len(d.expect(http.StatusOK, "GET", path, "", "Accept-Encoding", "gzip"))
+		size += len(d.expectStatus(http.StatusOK, "GET", path, "", "Accept-Encoding", "gzip"))
 	}
 	if t.Logf("%d files, %d bytes as they are sent", len(webui.Files()), size); size > 60_000 {
 		t.Error("that is more than the 60,000 that the page may take")

@@ -8,11 +8,11 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// Backups makes backups of the witness cluster.
+// Backups creates backups of the witness cluster.
 type Backups interface {
-	// Create returns a backup of now, encrypted to the declared recipients.
+	// Create returns a backup of the current state, encrypted for the configured recipients.
 	Create() ([]byte, error)
-	// Status tells of the copies that this witness keeps itself.
+	// Status describes the backups that this witness stores locally.
 	Status() api.BackupStatus
 }
 
@@ -20,8 +20,10 @@ func (a *API) backupStatus(context.Context, *witness.State, *ReadInput) (api.Bac
 	return api.BackupBody{BackupStatus: a.opts.Backups.Status()}, nil
 }
 
+// makeBackup returns an encrypted backup that includes all committed entries. It fails if no
+// encryption key is configured.
 func (a *API) makeBackup(ctx context.Context, _ *struct{}) (*file, error) {
-	s, err := a.read(ctx, true)
+	s, err := a.readState(ctx, true)
 	if err != nil {
 		return nil, err
 	}

@@ -10,14 +10,14 @@ import (
 	"github.com/quorate/quorate/witness/httpapi"
 )
 
-// box is a machine that finds no fault in any settings.
-type box struct{ trial hw.Trial }
+// fakeAppliance is an appliance that accepts any settings.
+type fakeAppliance struct{ trial hw.Trial }
 
-func (b *box) Settings(context.Context) (*hw.Settings, error) {
+func (b *fakeAppliance) Settings(context.Context) (*hw.Settings, error) {
 	return &hw.Settings{Trial: new(b.trial)}, nil
 }
 
-func (b *box) ChangeSettings(_ context.Context, c hw.SettingsChange) (*hw.Trial, error) {
+func (b *fakeAppliance) ChangeSettings(_ context.Context, c hw.SettingsChange) (*hw.Trial, error) {
 	t := hw.Trial{ID: "1", State: hw.TrialPending, Address: c.Named["address"], Risky: c.Named["ntp"] == ""}
 	if !c.DryRun {
 		b.trial = t
@@ -25,11 +25,12 @@ func (b *box) ChangeSettings(_ context.Context, c hw.SettingsChange) (*hw.Trial,
 	return &t, nil
 }
 
-func (b *box) ConfirmSettings(context.Context, string) (*hw.Trial, error) {
+func (b *fakeAppliance) ConfirmSettings(context.Context, string) (*hw.Trial, error) {
 	return &hw.Trial{State: hw.TrialConfirmed}, nil
 }
 
-// TestSettingsNeedTheOthers begins a change, and confirms it, while so many other witnesses are heard.
+// Starting and confirming a change of settings depends on the other witnesses. before and after are
+// the numbers of other witnesses that are alive at these two moments.
 func TestSettingsNeedTheOthers(t *testing.T) {
 	for _, c := range []struct {
 		before, after        int
@@ -46,15 +47,17 @@ func TestSettingsNeedTheOthers(t *testing.T) {
 		{1, 1, `"address":"10.0.0.9"`, "true", "settings.move"},
 		{2, 2, `"address":"10.0.0.9"`, "false", "have not accepted the address 10.0.0.9"},
 	} {
-		d, door := guarded(t)
-		d.serve(httpapi.Options{Authenticator: door, Appliance: &box{}})
+		d, authenticator := newSecuredDemo(t)
+		d.rebuildAPI(httpapi.Options{Authenticator: authenticator, Appliance: &fakeAppliance{}})
 		post := func(heard int, path, body string) (bool, string) {
 			d.mem.UpdateNodeInfo(func(n *httpapi.NodeInfo) {
 				*n = httpapi.NodeInfo{Name: "w1", Leader: "w2", HasQuorum: heard > 0, Witnesses: []adminapi.WitnessInfo{
-					{Name: "w1", Voter: true, Alive: true}, {Name: "w2", Voter: true, Alive: heard > 0}, {Name: "w3", Peer: "10.0.0.3:7400", Voter: true, Alive: heard > 1},
+					{Name: "w1", Voter: true, Alive: true},
+					{Name: "w2", Voter: true, Alive: heard > 0},
+					{Name: "w3", Peer: "10.0.0.3:7400", Voter: true, Alive: heard > 1},
 				}}
 			})
-			res, text := d.call("POST", "/v1/appliance"+path, `{"force":`+c.force+","+body+"}", "Who", "admin")
+			res, text := d.doRequest("POST", "/v1/appliance"+path, `{"force":`+c.force+","+body+"}", "Who", "admin")
 			return res.StatusCode == 200, text
 		}
 		ok, text := post(c.before, "", `"settings":{`+c.setting+"}")

@@ -13,24 +13,25 @@ import (
 	"github.com/quorate/quorate/witness/membership"
 )
 
-// Membership changes which witnesses there are. All methods return a
-// *witness.Error and may take tens of seconds.
+// Membership changes the set of witnesses. All methods may take tens of seconds, and their errors
+// are of type *entry.Error.
 type Membership interface {
-	// EvaluateMembershipChange says what a change would lead to, and which rule forbids it;
-	// nothing is changed.
+	// EvaluateMembershipChange returns what a change would lead to, and any rule that forbids it.
+	// It changes nothing.
 	EvaluateMembershipChange(ctx context.Context, c membership.Change) (membership.ChangeEvaluation, error)
-	// ChangeMembership makes a change, or names the rule that forbids it. After a
-	// no-quorum error it may be repeated, and goes on where it stopped.
+	// ChangeMembership makes a change, or names the rule that forbids it. After a no-quorum error,
+	// the call can be repeated, and continues where it stopped.
 	ChangeMembership(ctx context.Context, c membership.Change) (membership.ChangeEvaluation, error)
 	// TransferLeadership makes the named witness the leader, or any other if
 	// name is empty.
 	TransferLeadership(ctx context.Context, name string) error
 }
 
-// memberTime bounds a change of membership; a new witness copies the log in it.
-const memberTime = time.Minute
+// membershipChangeTimeout limits one change of membership, including the time in which a new
+// witness copies the Raft log.
+const membershipChangeTimeout = time.Minute
 
-type removeInput struct {
+type removeWitnessInput struct {
 	Name     string   `path:"name" maxLength:"63"`
 	By       string   `query:"by" maxLength:"200"`
 	Reason   string   `query:"reason" maxLength:"200"`
@@ -38,8 +39,11 @@ type removeInput struct {
 	DryRun   bool     `query:"dry_run"`
 }
 
-func (in *removeInput) target(*witness.State) access.Target { return access.Target{Witness: in.Name} }
+func (in *removeWitnessInput) accessTarget(*witness.State) access.Target {
+	return access.Target{Witness: in.Name}
+}
 
+// namedInput is an input with the name of an object in the path, and a JSON body.
 type namedInput[T any] struct {
 	Name string `path:"name" maxLength:"63"`
 	Body T
@@ -51,26 +55,33 @@ type leaderInput struct {
 	}
 }
 
-type addMemberInput struct{ Body api.AddWitnessRequest }
+type addWitnessInput struct{ Body api.AddWitnessRequest }
 
-func (in *addMemberInput) target(*witness.State) access.Target {
+func (in *addWitnessInput) accessTarget(*witness.State) access.Target {
 	return access.Target{Witness: in.Body.Name}
 }
 
-func (a *API) listMembers(ctx context.Context, s *witness.State, _ *ReadInput) (adminapi.WitnessesBody, error) {
-	out := a.members(nil)
-	if a.sees(ctx, s)("", "") {
-		out.PendingWitnesses = apiconv.Slice(s.PendingWitnesses(a.memberNames(), time.Now().UnixMilli()), apiconv.PendingWitness)
+// listWitnesses returns the witnesses. A caller who may read everything also gets the pending
+// witnesses, which are not members yet.
+func (a *API) listWitnesses(ctx context.Context, s *witness.State, _ *ReadInput) (adminapi.WitnessesBody, error) {
+	out := a.witnessesBody(nil)
+	if a.newReadFilter(ctx, s)("", "") {
+		pending := s.PendingWitnesses(a.witnessNames(), time.Now().UnixMilli())
+		out.PendingWitnesses = apiconv.Slice(pending, apiconv.PendingWitness)
 	}
 	return out, nil
 }
 
-func (a *API) addMember(ctx context.Context, in *addMemberInput) (adminapi.WitnessesBody, error) {
-	return a.changeMember(ctx, in.Body.MembershipRequest, membership.Change{Op: membership.OpAdd, Name: in.Body.Name, Peer: in.Body.Peer})
+func (a *API) addWitness(ctx context.Context, in *addWitnessInput) (adminapi.WitnessesBody, error) {
+	return a.changeMembership(ctx, in.Body.MembershipRequest, membership.Change{
+		Op:   membership.OpAdd,
+		Name: in.Body.Name,
+		Peer: in.Body.Peer,
+	})
 }
 
-func (a *API) removeMember(ctx context.Context, in *removeInput) (adminapi.WitnessesBody, error) {
-	return a.changeMember(ctx, api.MembershipRequest{
+func (a *API) removeWitness(ctx context.Context, in *removeWitnessInput) (adminapi.WitnessesBody, error) {
+	return a.changeMembership(ctx, api.MembershipRequest{
 		By:       in.By,
 		Reason:   in.Reason,
 		Override: in.Override,
@@ -78,67 +89,103 @@ func (a *API) removeMember(ctx context.Context, in *removeInput) (adminapi.Witne
 	}, membership.Change{Op: membership.OpRemove, Name: in.Name})
 }
 
-func (a *API) replaceMember(ctx context.Context, in *namedInput[api.AddWitnessRequest]) (adminapi.WitnessesBody, error) {
-	return a.changeMember(ctx, in.Body.MembershipRequest, membership.Change{Op: membership.OpReplace, Name: in.Name, Replacement: in.Body.Name, Peer: in.Body.Peer})
+func (a *API) replaceWitness(
+	ctx context.Context, in *namedInput[api.AddWitnessRequest],
+) (adminapi.WitnessesBody, error) {
+	return a.changeMembership(ctx, in.Body.MembershipRequest, membership.Change{
+		Op:          membership.OpReplace,
+		Name:        in.Name,
+		Replacement: in.Body.Name,
+		Peer:        in.Body.Peer,
+	})
 }
 
-func (a *API) updateMember(ctx context.Context, in *namedInput[api.WitnessAddressRequest]) (adminapi.WitnessesBody, error) {
-	return a.changeMember(ctx, in.Body.MembershipRequest, membership.Change{Op: membership.OpUpdate, Name: in.Name, Peer: in.Body.Peer})
+func (a *API) setWitnessAddress(
+	ctx context.Context, in *namedInput[api.WitnessAddressRequest],
+) (adminapi.WitnessesBody, error) {
+	return a.changeMembership(ctx, in.Body.MembershipRequest, membership.Change{
+		Op:   membership.OpUpdate,
+		Name: in.Name,
+		Peer: in.Body.Peer,
+	})
 }
 
+// setVote makes a witness a voter or a non-voter in Raft.
 func (a *API) setVote(ctx context.Context, in *namedInput[api.WitnessVoteRequest]) (adminapi.WitnessesBody, error) {
 	op := membership.OpDemote
 	if in.Body.Vote {
 		op = membership.OpPromote
 	}
-	return a.changeMember(ctx, in.Body.MembershipRequest, membership.Change{Op: op, Name: in.Name})
+	return a.changeMembership(ctx, in.Body.MembershipRequest, membership.Change{Op: op, Name: in.Name})
 }
 
+// moveLeader transfers the Raft leadership, and then records who requested that. A failure to
+// record it is only logged, because the transfer has already happened.
 func (a *API) moveLeader(ctx context.Context, in *leaderInput) (adminapi.WitnessesBody, error) {
-	ctx, cancel := context.WithTimeout(ctx, memberTime)
+	ctx, cancel := context.WithTimeout(ctx, membershipChangeTimeout)
 	defer cancel()
 	if err := a.opts.Membership.TransferLeadership(ctx, in.Body.To); err != nil {
 		return adminapi.WitnessesBody{}, err
 	}
-	led := membership.RecordChange{Op: membership.OpTransferLeadership, Name: cmp.Or(in.Body.To, a.b.NodeInfo().Leader, "unknown"), By: sign(ctx, "", "").by}
-	if _, err := a.propose(ctx, led); err != nil {
-		a.log.Warn("cannot record who transferred the Raft leadership", "by", led.By, "err", err)
+	record := membership.RecordChange{
+		Op:   membership.OpTransferLeadership,
+		Name: cmp.Or(in.Body.To, a.backend.NodeInfo().Leader, "unknown"),
+		By:   resolveAuthor(ctx, "", "").by,
 	}
-	return a.changed(ctx, nil), nil
+	if _, err := a.propose(ctx, record); err != nil {
+		a.log.Warn("cannot record who transferred the Raft leadership", "by", record.By, "err", err)
+	}
+	return a.witnessesBodyAfterChange(ctx, nil), nil
 }
 
-func (a *API) members(v *membership.ChangeEvaluation) adminapi.WitnessesBody {
-	n := a.b.NodeInfo()
-	return adminapi.WitnessesBody{Meta: a.meta(a.b.State()), Leader: n.Leader, Witnesses: list(n.Witnesses), Verdict: v}
+// witnessesBody returns the current witnesses and the Raft leader, with the evaluation v of a
+// change if there is one.
+func (a *API) witnessesBody(v *membership.ChangeEvaluation) adminapi.WitnessesBody {
+	n := a.backend.NodeInfo()
+	return adminapi.WitnessesBody{
+		Meta:      a.metaOf(a.backend.State()),
+		Leader:    n.Leader,
+		Witnesses: cloneNonNil(n.Witnesses),
+		Verdict:   v,
+	}
 }
 
-func (a *API) memberNames() []string {
+func (a *API) witnessNames() []string {
 	var out []string
-	for _, m := range a.b.NodeInfo().Witnesses {
+	for _, m := range a.backend.NodeInfo().Witnesses {
 		out = append(out, m.Name)
 	}
 	return out
 }
 
-func (a *API) changeMember(ctx context.Context, o api.MembershipRequest, c membership.Change) (adminapi.WitnessesBody, error) {
-	ctx, cancel := context.WithTimeout(ctx, memberTime)
+// changeMembership makes a change to the set of witnesses in the caller's name, or only evaluates
+// it in a dry run. It returns the resulting list of witnesses.
+func (a *API) changeMembership(
+	ctx context.Context, req api.MembershipRequest, change membership.Change,
+) (adminapi.WitnessesBody, error) {
+	ctx, cancel := context.WithTimeout(ctx, membershipChangeTimeout)
 	defer cancel()
-	c.By, c.Reason, c.Override = sign(ctx, o.By, o.Reason).by, o.Reason, o.Override
+	change.By = resolveAuthor(ctx, req.By, req.Reason).by
+	change.Reason = req.Reason
+	change.Override = req.Override
 	do := a.opts.Membership.ChangeMembership
-	if o.DryRun {
+	if req.DryRun {
 		do = a.opts.Membership.EvaluateMembershipChange
 	}
-	v, err := do(ctx, c)
+	v, err := do(ctx, change)
 	if err != nil {
 		return adminapi.WitnessesBody{}, err
 	}
-	return a.changed(ctx, &v), nil
+	return a.witnessesBodyAfterChange(ctx, &v), nil
 }
 
-// changed is members after a change, which the leader has made: this witness may not have heard of it yet.
-func (a *API) changed(ctx context.Context, v *membership.ChangeEvaluation) adminapi.WitnessesBody {
-	if _, err := a.read(ctx, true); err != nil {
-		a.log.Debug("the list of witnesses in the response may be outdated", "err", err) // it is done all the same
+// witnessesBodyAfterChange returns the list of witnesses after a change. It first waits for a
+// current state, because the Raft leader has made the change and this witness may not have applied
+// it yet.
+func (a *API) witnessesBodyAfterChange(ctx context.Context, v *membership.ChangeEvaluation) adminapi.WitnessesBody {
+	if _, err := a.readState(ctx, true); err != nil {
+		// The change has succeeded regardless.
+		a.log.Debug("the list of witnesses in the response may be outdated", "err", err)
 	}
-	return a.members(v)
+	return a.witnessesBody(v)
 }

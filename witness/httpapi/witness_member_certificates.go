@@ -13,38 +13,46 @@ import (
 	"github.com/quorate/quorate/witness/membership/enroll"
 )
 
-// CertIssuer signs certificates of witnesses and of clients. All methods return a
-// *witness.Error.
+// CertIssuer signs the certificates of witnesses and clients. All errors are of type *entry.Error.
 type CertIssuer interface {
-	// Invite lets one new witness in, once, and returns the token for it.
-	Invite(ctx context.Context, name, address string, ttl time.Duration, by membership.Inviter) (token string, err error)
-	// Join uses an invitation.
+	// Invite creates a single-use invitation for one new witness, and returns its token.
+	Invite(
+		ctx context.Context, name, address string, ttl time.Duration, by membership.Inviter,
+	) (token string, err error)
+	// Join redeems an invitation. from is the IP address of the new witness.
 	Join(ctx context.Context, order enroll.JoinRequest, from string) (enroll.JoinResponse, error)
-	// Issue signs the certificate of a client, or of a corosync cluster. Without a life
-	// it is good for as long as is usual.
-	Issue(ctx context.Context, kind, name, request string, life time.Duration, by string) (cert, authority string, err error)
+	// Issue signs the certificate of a client or of a corosync cluster, and returns it with the CA
+	// certificate. If life is 0, the certificate has the default lifetime.
+	Issue(
+		ctx context.Context, kind, name, request string, life time.Duration, by string,
+	) (cert, authority string, err error)
 }
 
-const defaultInvite = time.Hour
+const defaultInviteTTL = time.Hour
 
-func span(seconds float64, otherwise time.Duration) time.Duration {
+// secondsOrDefault converts seconds from a request to a duration, or returns fallback for 0. It
+// caps the value so that the duration cannot overflow.
+func secondsOrDefault(seconds float64, fallback time.Duration) time.Duration {
 	if seconds == 0 {
-		return otherwise
+		return fallback
 	}
 	return time.Duration(min(seconds, 1e9) * float64(time.Second))
 }
 
-func (a *API) invite(ctx context.Context, in *body[api.InviteRequest]) (api.InviteResponse, error) {
-	ttl := span(in.Body.TTL, defaultInvite)
-	sig := sign(ctx, in.Body.By, "")
+// createInvitation returns a single-use token with which a new witness can join.
+func (a *API) createInvitation(ctx context.Context, in *body[api.InviteRequest]) (api.InviteResponse, error) {
+	ttl := secondsOrDefault(in.Body.TTL, defaultInviteTTL)
+	sig := resolveAuthor(ctx, in.Body.By, "")
 	by := membership.Inviter{By: sig.by, Principal: sig.principal, Credential: callerOf(ctx).credential}
 	token, err := a.opts.CertIssuer.Invite(ctx, in.Body.Name, in.Body.Address, ttl, by)
 	return api.InviteResponse{Token: token, TTL: ttl.Seconds()}, err
 }
 
-func (a *API) join(ctx context.Context, in *body[enroll.JoinRequest]) (enroll.JoinResponse, error) {
-	// A refusal is final, so it must not come from a state that is out of date.
-	if _, err := a.read(ctx, true); err != nil {
+// joinWitnessCluster redeems the invitation of a new witness, and adds the API URLs of the existing
+// witnesses to the response.
+func (a *API) joinWitnessCluster(ctx context.Context, in *body[enroll.JoinRequest]) (enroll.JoinResponse, error) {
+	// A refusal is final, so it must not be based on a stale state.
+	if _, err := a.readState(ctx, true); err != nil {
 		return enroll.JoinResponse{}, err
 	}
 	from := callerOf(ctx).address
@@ -52,19 +60,30 @@ func (a *API) join(ctx context.Context, in *body[enroll.JoinRequest]) (enroll.Jo
 		from = host
 	}
 	out, err := a.opts.CertIssuer.Join(ctx, in.Body, from)
-	out.Servers = a.servers()
+	out.Servers = a.witnessURLs()
 	return out, err
 }
 
+// issueCertificate signs a certificate request, by default for a principal. It returns the
+// certificate, the CA certificate and the API URLs of the witnesses.
 func (a *API) issueCertificate(ctx context.Context, in *body[api.CertRequest]) (api.CertResponse, error) {
 	o := in.Body
-	cert, ca, err := a.opts.CertIssuer.Issue(ctx, cmp.Or(o.Kind, "principal"), o.Name, o.CSR, span(o.TTL, 0), sign(ctx, o.By, "").by)
-	return api.CertResponse{Cert: cert, CA: ca, Servers: a.servers()}, err
+	kind := cmp.Or(o.Kind, "principal")
+	by := resolveAuthor(ctx, o.By, "").by
+	cert, ca, err := a.opts.CertIssuer.Issue(ctx, kind, o.Name, o.CSR, secondsOrDefault(o.TTL, 0), by)
+	return api.CertResponse{Cert: cert, CA: ca, Servers: a.witnessURLs()}, err
 }
 
+// listCertificates returns the issued certificates with the status of their owners, and the
+// witnesses that are not members yet.
 func (a *API) listCertificates(_ context.Context, s *witness.State, _ *ReadInput) (api.CertsBody, error) {
-	members := a.memberNames()
-	out := api.CertsBody{Certificates: apiconv.Slice(s.Certificates(), apiconv.Certificate), OwnerStatus: map[string]string{}, PendingWitnesses: apiconv.Slice(s.PendingWitnesses(members, time.Now().UnixMilli()), apiconv.PendingWitness)}
+	members := a.witnessNames()
+	pending := s.PendingWitnesses(members, time.Now().UnixMilli())
+	out := api.CertsBody{
+		Certificates:     apiconv.Slice(s.Certificates(), apiconv.Certificate),
+		OwnerStatus:      map[string]string{},
+		PendingWitnesses: apiconv.Slice(pending, apiconv.PendingWitness),
+	}
 	out.HasCA = s.CA() != nil
 	for _, c := range s.Certificates() {
 		out.OwnerStatus[c.Serial] = s.CertificateStatus(c, members)
@@ -72,10 +91,10 @@ func (a *API) listCertificates(_ context.Context, s *witness.State, _ *ReadInput
 	return out, nil
 }
 
-// servers are the URLs of the witnesses.
-func (a *API) servers() []string {
+// witnessURLs returns the API URLs of the witnesses, as far as they are known.
+func (a *API) witnessURLs() []string {
 	out := []string{}
-	for _, m := range a.b.NodeInfo().Witnesses {
+	for _, m := range a.backend.NodeInfo().Witnesses {
 		if m.API != "" {
 			out = append(out, m.API)
 		}
