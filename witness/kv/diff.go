@@ -5,72 +5,87 @@ import (
 	"iter"
 )
 
-// Diff iterates in order over the keys that only one of two maps has, or whose values differ. What the maps share is
-// not looked at, so for two versions of one map the cost follows what changed between them.
+// Diff iterates in order over the keys that only one of two maps has, or whose values differ. It
+// skips the subtrees that the maps share, so for two versions of one map the cost depends on how
+// much changed between them.
 func Diff[K cmp.Ordered, V comparable](x, y Map[K, V]) iter.Seq[K] {
-	return func(yield func(K) bool) { diff(x.root, y.root, func(a, b V) bool { return a == b }, yield) }
+	return func(yield func(K) bool) { diffTrees(x.root, y.root, func(a, b V) bool { return a == b }, yield) }
 }
 
-// rest is what is left of a walk, the next thing last: whole subtrees, and entries whose left side is done.
 type (
-	rest[K cmp.Ordered, V any] []part[K, V]
-	part[K cmp.Ordered, V any] struct {
+	// walkStack holds the unvisited part of an in-order tree walk. The next item is the last.
+	walkStack[K cmp.Ordered, V any] []walkItem[K, V]
+	// walkItem is either a whole subtree, or a single entry whose left subtree is handled
+	// separately.
+	walkItem[K cmp.Ordered, V any] struct {
 		*node[K, V]
-		whole int // its size as a subtree; 0 for the entry alone
+		subtreeSize int // It is 0 if the item is a single entry.
 	}
 )
 
-func (r *rest[K, V]) push(n *node[K, V]) {
+// push adds the whole subtree n to the stack, unless n is nil.
+func (r *walkStack[K, V]) push(n *node[K, V]) {
 	if n != nil {
-		*r = append(*r, part[K, V]{n, n.size})
+		*r = append(*r, walkItem[K, V]{n, n.size})
 	}
 }
 
-func (r rest[K, V]) next() (p part[K, V]) {
+// peek returns the top item without removing it, or the zero item if the stack is empty.
+func (r walkStack[K, V]) peek() (p walkItem[K, V]) {
 	if len(r) > 0 {
 		p = r[len(r)-1]
 	}
 	return p
 }
 
-func (r *rest[K, V]) pop() *node[K, V] {
-	n := r.next().node
+// pop removes the top item and returns its node. The stack must not be empty.
+func (r *walkStack[K, V]) pop() *node[K, V] {
+	n := r.peek().node
 	*r = (*r)[:len(*r)-1]
 	return n
 }
 
-func (r *rest[K, V]) open() {
+// expandTop replaces the subtree on top of the stack with its three parts, so that the walk visits
+// the left subtree, the root entry and the right subtree in that order.
+func (r *walkStack[K, V]) expandTop() {
 	n := r.pop()
 	r.push(n.right)
-	*r = append(*r, part[K, V]{n, 0})
+	*r = append(*r, walkItem[K, V]{n, 0})
 	r.push(n.left)
 }
 
-func diff[K cmp.Ordered, V any](x, y *node[K, V], same func(a, b V) bool, yield func(K) bool) {
+// diffTrees calls yield, in key order, for each key that is in only one tree or for whose values
+// same returns false. It stops when yield returns false.
+//
+// It walks both trees side by side, and always expands the larger of the two top subtrees. A shared
+// subtree thus reaches the top of both stacks and is skipped as a whole.
+func diffTrees[K cmp.Ordered, V any](x, y *node[K, V], same func(a, b V) bool, yield func(K) bool) {
 	if x == y {
 		return
 	}
-	xs, ys := make(rest[K, V], 0, 48), make(rest[K, V], 0, 48)
-	xs.push(x)
-	ys.push(y)
-	for more := true; more && len(xs)+len(ys) > 0; {
-		switch a, b := xs.next(), ys.next(); {
-		case a == b:
-			xs.pop()
-			ys.pop()
-		case a.whole > b.whole:
-			xs.open()
-		case b.whole > 0:
-			ys.open()
-		case b.node == nil || a.node != nil && a.key < b.key:
-			more = yield(xs.pop().key)
-		case a.node == nil || b.key < a.key:
-			more = yield(ys.pop().key)
+	stackX, stackY := make(walkStack[K, V], 0, 48), make(walkStack[K, V], 0, 48)
+	stackX.push(x)
+	stackY.push(y)
+	for more := true; more && len(stackX)+len(stackY) > 0; {
+		switch topX, topY := stackX.peek(), stackY.peek(); {
+		case topX == topY:
+			// Both trees share this subtree or entry.
+			stackX.pop()
+			stackY.pop()
+		case topX.subtreeSize > topY.subtreeSize:
+			stackX.expandTop()
+		case topY.subtreeSize > 0:
+			stackY.expandTop()
+		case topY.node == nil || topX.node != nil && topX.key < topY.key:
+			// Both items are now single entries or absent. The smaller key is in only one tree.
+			more = yield(stackX.pop().key)
+		case topX.node == nil || topY.key < topX.key:
+			more = yield(stackY.pop().key)
 		default:
-			more = same(xs.pop().val, ys.pop().val) || yield(a.key)
+			more = same(stackX.pop().val, stackY.pop().val) || yield(topX.key)
 		}
 	}
 }
 
-// ChangedLeases returns the ids of the leases that may differ from those of another store.
+// ChangedLeases iterates over the IDs of the leases that may differ between old and s.
 func (s *Store) ChangedLeases(old *Store) iter.Seq[int64] { return Diff(old.leases, s.leases) }

@@ -1,21 +1,20 @@
-// Package kv is an etcd v3 compatible multi-version key space as an immutable value.
+// Package kv implements an etcd v3 compatible, multi-version key space as an immutable value.
 //
-// A [Store] is never modified: every write returns a new one that shares with the
-// old one everything that did not change, at a cost of O(log n) per changed key.
-// Any number of goroutines may read any Store without locks; whoever owns the
-// sequence of states publishes the newest one, for example by an atomic pointer.
+// A [Store] is never modified. Every write returns a new Store that shares all unchanged data with
+// the old one, at a cost of O(log n) per changed key. Any number of goroutines may read any Store
+// without locks. The writer publishes the newest Store, for example through an atomic pointer.
 //
-// The package is pure. It has no clock, no goroutine, no source of randomness and
-// no output that depends on the order of a Go map: the same sequence of calls
-// gives the same Store, byte for byte, on every replica. Lease identifiers and all
-// decisions about time come from the caller.
+// The package is deterministic. It has no clock, no goroutines, no randomness, and no output that
+// depends on the order of a Go map. The same sequence of calls gives the same Store, byte for byte,
+// on every replica. Lease IDs and all decisions about time come from the caller.
 //
-// The meaning of every operation is that of etcd v3 (checked against etcd 3.4 by
-// the differential test of package etcdapi), with the additions that guarded expiry
-// needs: a lease can be dead while its keys stay ([Store.MarkLeaseDead], [Store.ReviveLease]).
+// Every operation behaves as in etcd v3, which the differential test of package etcdapi checks
+// against etcd 3.4. There is one addition: a lease can be dead while its keys still exist
+// ([Store.MarkLeaseDead], [Store.ReviveLease]). This lets the key that names a primary outlive its
+// lease until that primary is known to have stopped.
 //
-// Byte slices that are handed in become part of the Store, and those handed out
-// belong to it: neither side may modify them afterwards.
+// The Store keeps the byte slices that it is given, and returns its own slices without copying
+// them. The caller must not modify either afterwards.
 //
-// Start with [Store] and [Store.Txn]; map.go is the persistent tree under all of it.
+// Start reading at [Store] and [Store.Txn]. The underlying persistent tree is in map.go.
 package kv

@@ -5,19 +5,19 @@ import "iter"
 // MaxLeaseTTL is etcd's bound on the TTL of a lease, in seconds.
 const MaxLeaseTTL int64 = 9_000_000_000
 
-// Lease is a promise with a lifetime that the owner of the Store keeps outside of
-// it; the Store only knows which keys hang on it. It is immutable.
+// Lease is an immutable etcd lease. The Store only records which keys are attached to the lease.
+// The caller tracks when it expires.
 type Lease struct {
 	ID  int64
-	TTL int64 // seconds, as granted
-	// Epoch tells incarnations apart: it is new after each Grant and Revive and
-	// never used twice in one Store. An order to end a lease names the epoch that
-	// it was decided for, so that a stale order hits nothing.
+	TTL int64 // TTL is the granted lifetime in seconds.
+	// Epoch distinguishes the incarnations of a lease ID. Each Grant and ReviveLease assigns a new
+	// epoch, which is never reused within one Store. A command to end a lease names the epoch that
+	// it was decided for, so that a stale command has no effect.
 	Epoch uint64
-	// Dead means that the lease has ended but its keys stay until Revoke: renewals
-	// and puts with it must be refused.
+	// Dead means that the lease has ended, but that its keys remain until Revoke. Renewals of a
+	// dead lease and puts with it must be refused.
 	Dead bool
-	// Owner is who asked for it; "" if nobody had to say who they are.
+	// Owner is the client that requested the lease, or "" if no authentication was required.
 	Owner string
 
 	keys Map[string, struct{}]
@@ -32,7 +32,7 @@ func (l *Lease) Keys() []string {
 	return keys
 }
 
-// Lease returns the lease with that id, dead ones included.
+// Lease returns the lease with the given ID, even if it is dead, and whether it exists.
 func (s *Store) Lease(id int64) (*Lease, bool) { return s.leases.Get(id) }
 
 // Leases iterates over all leases in the order of their ids, dead ones included.
@@ -47,25 +47,27 @@ func (s *Store) Leases() iter.Seq[*Lease] {
 }
 
 // LeaseCount returns how many leases an owner has, dead ones included.
-func (s *Store) LeaseCount(owner string) int { n, _ := s.owned.Get(owner); return n }
+func (s *Store) LeaseCount(owner string) int { n, _ := s.leaseCounts.Get(owner); return n }
 
-// LeaseOwners returns all who have leases, and how many.
-func (s *Store) LeaseOwners() iter.Seq2[string, int] { return s.owned.All() }
+// LeaseOwners iterates over all owners of leases, with the number of leases of each.
+func (s *Store) LeaseOwners() iter.Seq2[string, int] { return s.leaseCounts.All() }
 
-// countLease changes s in place.
-func (s *Store) countLease(owner string, more int) {
-	s.size += int64(more) * entryOverhead
-	if n := s.LeaseCount(owner) + more; n > 0 {
-		s.owned = s.owned.Set(owner, n)
+// adjustLeaseCount adds delta to the owner's number of leases, and updates the size of the Store
+// accordingly. It modifies s in place, so s must not be shared yet.
+func (s *Store) adjustLeaseCount(owner string, delta int) {
+	s.size += int64(delta) * entryOverhead
+	if n := s.LeaseCount(owner) + delta; n > 0 {
+		s.leaseCounts = s.leaseCounts.Set(owner, n)
 	} else {
-		s.owned = s.owned.Delete(owner)
+		s.leaseCounts = s.leaseCounts.Delete(owner)
 	}
 }
 
-// Grant creates a lease of ttl seconds (at least 1). The caller chooses the id,
-// which must not be 0, and applies its own lower bound to the ttl.
-// Errors: ErrLeaseExists (dead leases count), ErrLeaseTTLTooLarge, and
-// ErrLeaseNotFound for id 0, as in etcd.
+// Grant returns a Store with a new lease of ttl seconds. A ttl below 1 is raised to 1. The caller
+// chooses the ID, and enforces its own minimum TTL.
+//
+// Grant returns ErrLeaseExists if a live or dead lease has the ID, and ErrLeaseTTLTooLarge if ttl
+// exceeds MaxLeaseTTL. As in etcd, it returns ErrLeaseNotFound for ID 0.
 func (s *Store) Grant(id, ttl int64, owner string) (*Store, error) {
 	switch {
 	case id == 0:
@@ -79,42 +81,44 @@ func (s *Store) Grant(id, ttl int64, owner string) (*Store, error) {
 	next := *s
 	next.epoch++
 	next.leases = s.leases.Set(id, &Lease{ID: id, TTL: max(ttl, 1), Epoch: next.epoch, Owner: owner})
-	next.countLease(owner, 1)
-	next.digest = digestLease(s.digest, opGrant, id, ttl)
+	next.adjustLeaseCount(owner, 1)
+	next.digest = digestNumbers(s.digest, opGrant, id, ttl)
 	return &next, nil
 }
 
-// Revoke ends a lease, dead or alive, and deletes its keys in sorted order in one
-// revision. Without keys the revision stays. Errors: ErrLeaseNotFound.
+// Revoke returns a Store without the lease, whether dead or live, and the events that delete the
+// lease's keys. The keys are deleted in sorted order in one revision. If the lease has no keys, the
+// revision does not change. Revoke returns ErrLeaseNotFound if the lease does not exist.
 func (s *Store) Revoke(id int64) (*Store, []Event, error) {
-	l, ok := s.leases.Get(id)
+	lease, ok := s.leases.Get(id)
 	if !ok {
 		return s, nil, ErrLeaseNotFound
 	}
 	next := *s
-	x := &txn{base: s, s: &next, rev: s.rev + 1}
-	for key := range l.keys.All() {
-		x.delete(&DeleteRequest{Key: []byte(key)})
+	tx := &txn{base: s, next: &next, rev: s.rev + 1}
+	for key := range lease.keys.All() {
+		tx.runDelete(&DeleteRequest{Key: []byte(key)})
 	}
-	if len(x.events) > 0 {
-		x.commit()
+	if len(tx.events) > 0 {
+		tx.commit()
 	}
 	next.leases = next.leases.Delete(id)
-	next.countLease(l.Owner, -1)
-	next.digest = digestLease(next.digest, opRevoke, id, 0)
-	return &next, x.events, nil
+	next.adjustLeaseCount(lease.Owner, -1)
+	next.digest = digestNumbers(next.digest, opRevoke, id, 0)
+	return &next, tx.events, nil
 }
 
-// MarkLeaseDead marks a lease dead. Its keys stay; puts with it fail with ErrLeaseNotFound
-// until it is revived. Killing a dead lease changes nothing.
-// Errors: ErrLeaseNotFound.
+// MarkLeaseDead returns a Store in which the lease is dead. Its keys remain, but puts with the
+// lease fail with ErrLeaseNotFound until it is revived. Marking a dead lease again changes nothing.
+// MarkLeaseDead returns ErrLeaseNotFound if the lease does not exist.
 func (s *Store) MarkLeaseDead(id int64) (*Store, error) { return s.setDead(id, true) }
 
-// ReviveLease makes a dead lease live again, with a new epoch: whatever was decided
-// about the old one is void. Reviving a live lease changes nothing.
-// Errors: ErrLeaseNotFound.
+// ReviveLease returns a Store in which a dead lease is live again. The lease gets a new epoch,
+// which invalidates all decisions about its old epoch. Reviving a live lease changes nothing.
+// ReviveLease returns ErrLeaseNotFound if the lease does not exist.
 func (s *Store) ReviveLease(id int64) (*Store, error) { return s.setDead(id, false) }
 
+// setDead implements MarkLeaseDead (dead is true) and ReviveLease (dead is false).
 func (s *Store) setDead(id int64, dead bool) (*Store, error) {
 	old, ok := s.leases.Get(id)
 	if !ok {
@@ -123,33 +127,38 @@ func (s *Store) setDead(id int64, dead bool) (*Store, error) {
 	if old.Dead == dead {
 		return s, nil
 	}
-	next, l, op := *s, *old, opKill
-	l.Dead = dead
+	next := *s
+	lease := *old
+	op := opMarkDead
+	lease.Dead = dead
 	if !dead {
 		op = opRevive
 		next.epoch++
-		l.Epoch = next.epoch
+		lease.Epoch = next.epoch
 	}
-	next.leases = s.leases.Set(id, &l)
-	next.digest = digestLease(s.digest, op, id, 0)
+	next.leases = s.leases.Set(id, &lease)
+	next.digest = digestNumbers(s.digest, op, id, 0)
 	return &next, nil
 }
 
-// attach and detach change s in place: it must be a copy that nobody else sees.
-// Lease 0 and leases that no longer exist (in replayed history) are ignored.
-func (s *Store) attach(id int64, key string) {
+// attachKey adds key to the keys of a lease. It modifies s in place, so s must not be shared yet.
+// It ignores lease 0 (no lease), and leases that no longer exist, which occur in replayed history.
+func (s *Store) attachKey(id int64, key string) {
 	if l, ok := s.leases.Get(id); ok {
-		s.setKeys(l, l.keys.Set(key, struct{}{}))
+		s.setLeaseKeys(l, l.keys.Set(key, struct{}{}))
 	}
 }
 
-func (s *Store) detach(id int64, key string) {
+// detachKey removes key from the keys of a lease, under the same conditions as attachKey.
+func (s *Store) detachKey(id int64, key string) {
 	if l, ok := s.leases.Get(id); ok {
-		s.setKeys(l, l.keys.Delete(key))
+		s.setLeaseKeys(l, l.keys.Delete(key))
 	}
 }
 
-func (s *Store) setKeys(l *Lease, keys Map[string, struct{}]) {
+// setLeaseKeys replaces l in s with a copy that has the given keys, because older Stores still
+// share l. It modifies s in place.
+func (s *Store) setLeaseKeys(l *Lease, keys Map[string, struct{}]) {
 	changed := *l
 	changed.keys = keys
 	s.leases = s.leases.Set(l.ID, &changed)

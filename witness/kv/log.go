@@ -2,32 +2,36 @@ package kv
 
 import "iter"
 
-// chunkRevisions is how many revisions share one node of the history. Appending
-// copies the slots of the unfinished chunk only.
+// chunkRevisions is the number of revisions in one chunk of the history. Appending a revision
+// copies only the slots of the unfinished chunk.
 const chunkRevisions = 32
 
-// eventLog holds the events of consecutive revisions. It is persistent like Map:
-// its methods return a new one.
+// eventLog holds the events of consecutive revisions, in chunks with one slot per revision. Like
+// Map, it is persistent: its methods return a new log and leave the old one unchanged.
 type eventLog struct {
-	full Map[int64, [][]Event] // by revision / chunkRevisions
-	tail [][]Event             // the chunk of the newest revision, if unfinished
-	last int64                 // newest revision
+	full Map[int64, [][]Event] // full holds the finished chunks, by revision / chunkRevisions.
+	tail [][]Event             // tail is the newest chunk, or nil if that chunk is finished.
+	last int64                 // last is the newest revision.
 }
 
-// add appends the events of rev, which is last+1 (or any revision if empty).
-func (l eventLog) add(rev int64, evs []Event) eventLog {
+// appendRevision returns a log that ends with the events of rev. Unless the log is empty, rev must
+// be l.last+1.
+func (l eventLog) appendRevision(rev int64, evs []Event) eventLog {
 	slot := int(rev % chunkRevisions)
 	tail := make([][]Event, slot+1)
 	copy(tail, l.tail)
 	tail[slot] = evs
-	l.last, l.tail = rev, tail
+	l.last = rev
+	l.tail = tail
 	if slot == chunkRevisions-1 {
-		l.full, l.tail = l.full.Set(rev/chunkRevisions, tail), nil
+		l.full = l.full.Set(rev/chunkRevisions, tail)
+		l.tail = nil
 	}
 	return l
 }
 
-func (l eventLog) chunk(n int64) [][]Event {
+// chunkAt returns the chunk with index n, whether finished or not, or nil if there is none.
+func (l eventLog) chunkAt(n int64) [][]Event {
 	if c, ok := l.full.Get(n); ok {
 		return c
 	}
@@ -37,14 +41,14 @@ func (l eventLog) chunk(n int64) [][]Event {
 	return nil
 }
 
-// from iterates over the revisions that have events, from rev on.
-func (l eventLog) from(rev int64) iter.Seq2[int64, []Event] {
+// revisionsFrom iterates in order over the revisions that have events, starting at rev.
+func (l eventLog) revisionsFrom(rev int64) iter.Seq2[int64, []Event] {
 	return func(yield func(int64, []Event) bool) {
 		rev = max(rev, 0)
-		visit := func(n int64, c [][]Event) bool {
-			for i, evs := range c {
-				at := n*chunkRevisions + int64(i)
-				if at >= rev && len(evs) > 0 && !yield(at, evs) {
+		visit := func(chunkIndex int64, chunk [][]Event) bool {
+			for i, evs := range chunk {
+				slotRev := chunkIndex*chunkRevisions + int64(i)
+				if slotRev >= rev && len(evs) > 0 && !yield(slotRev, evs) {
 					return false
 				}
 			}
@@ -53,8 +57,8 @@ func (l eventLog) from(rev int64) iter.Seq2[int64, []Event] {
 		if rev > l.last {
 			return
 		}
-		for n, c := range l.full.From(rev / chunkRevisions) {
-			if !visit(n, c) {
+		for chunkIndex, chunk := range l.full.From(rev / chunkRevisions) {
+			if !visit(chunkIndex, chunk) {
 				return
 			}
 		}
@@ -62,23 +66,24 @@ func (l eventLog) from(rev int64) iter.Seq2[int64, []Event] {
 	}
 }
 
-// cut forgets everything before rev and replaces the events of rev itself.
-func (l eventLog) cut(rev int64, boundary []Event) eventLog {
-	n, slot := rev/chunkRevisions, int(rev%chunkRevisions)
-	for old := range l.full.Range(0, n) {
+// dropBefore returns a log without the revisions before rev, in which boundary replaces the events
+// of rev itself. Compaction uses it.
+func (l eventLog) dropBefore(rev int64, boundary []Event) eventLog {
+	chunkIndex, slot := rev/chunkRevisions, int(rev%chunkRevisions)
+	for old := range l.full.Range(0, chunkIndex) {
 		l.full = l.full.Delete(old)
 	}
-	old := l.chunk(n)
+	old := l.chunkAt(chunkIndex)
 	if slot >= len(old) {
 		return l
 	}
-	c := make([][]Event, len(old))
-	copy(c[slot:], old[slot:])
-	c[slot] = boundary
-	if _, full := l.full.Get(n); full {
-		l.full = l.full.Set(n, c)
+	trimmed := make([][]Event, len(old))
+	copy(trimmed[slot:], old[slot:])
+	trimmed[slot] = boundary
+	if _, full := l.full.Get(chunkIndex); full {
+		l.full = l.full.Set(chunkIndex, trimmed)
 	} else {
-		l.tail = c
+		l.tail = trimmed
 	}
 	return l
 }

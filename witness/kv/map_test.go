@@ -1,7 +1,6 @@
 package kv
 
 import (
-	"cmp"
 	"flag"
 	"iter"
 	"maps"
@@ -12,13 +11,17 @@ import (
 
 var seed = flag.Uint64("seed", 0, "seed of the random tests; 0 picks one and prints it")
 
+// newRand returns a generator that is seeded from the -seed flag or at random, and logs the seed.
 func newRand(t *testing.T) *rand.Rand {
-	n := cmp.Or(*seed, rand.Uint64())
+	n := *seed
+	if n == 0 {
+		n = rand.Uint64()
+	}
 	t.Logf("to repeat: -seed %d", n)
 	return rand.New(rand.NewPCG(n, 0))
 }
 
-// Every version of the map must stay what it was, sorted and balanced.
+// Every version of the map must stay sorted and balanced, and unaffected by later writes.
 func TestMapAgainstGoMap(t *testing.T) {
 	r := newRand(t)
 	type version struct {
@@ -49,7 +52,9 @@ func TestMapAgainstGoMap(t *testing.T) {
 			t.Fatalf("map of %d entries has changed under a later write", len(keys))
 		}
 		lo, hi := r.IntN(300), r.IntN(300)
-		inside, above, all := keysOf(v.m.Range(lo, hi)), keysOf(v.m.From(lo)), keysOf(v.m.All())
+		inside := keysOf(v.m.Range(lo, hi))
+		above := keysOf(v.m.From(lo))
+		all := keysOf(v.m.All())
 		i, _ := slices.BinarySearch(keys, lo)
 		j, _ := slices.BinarySearch(keys, hi)
 		if !slices.Equal(all, keys) || !slices.Equal(above, keys[i:]) || !slices.Equal(inside, keys[i:max(i, j)]) {
@@ -73,41 +78,44 @@ func TestMapStaysShallowOnSortedInput(t *testing.T) {
 	for i := range 1 << 12 {
 		m = m.Set(i, i)
 	}
-	if d := depth(m.root); d > 24 {
+	if d := treeDepth(m.root); d > 24 {
 		t.Fatalf("depth %d for 4096 sorted keys", d)
 	}
 }
 
-func depth(n *node[int, int]) int {
+func treeDepth(n *node[int, int]) int {
 	if n == nil {
 		return 0
 	}
-	return 1 + max(depth(n.left), depth(n.right))
+	return 1 + max(treeDepth(n.left), treeDepth(n.right))
 }
 
+// checkBalance fails the test if a node under n has a wrong size or unbalanced subtrees.
 func checkBalance(t *testing.T, n *node[int, int]) {
 	if n == nil {
 		return
 	}
 	l, r := n.left.len(), n.right.len()
-	if n.size != l+r+1 || l+r > 1 && (l > balanceDelta*r || r > balanceDelta*l) {
+	isUnbalanced := l+r > 1 && (l > balanceDelta*r || r > balanceDelta*l)
+	if n.size != l+r+1 || isUnbalanced {
 		t.Fatalf("node %d: size %d, subtrees %d and %d", n.key, n.size, l, r)
 	}
 	checkBalance(t, n.left)
 	checkBalance(t, n.right)
 }
 
+// Dropping old revisions works at and around chunk boundaries, and leaves the older log unchanged.
 func TestEventLogAcrossChunks(t *testing.T) {
 	for _, cut := range []int64{1, 2, 31, 32, 33, 63, 64, 95, 96, 99, 100} {
 		var l eventLog
 		for rev := int64(2); rev <= 100; rev++ {
-			l = l.add(rev, []Event{{KV: &KeyValue{ModRevision: rev}}})
+			l = l.appendRevision(rev, []Event{{KV: &KeyValue{ModRevision: rev}}})
 		}
 		before := l
-		l = l.cut(cut, []Event{{KV: &KeyValue{ModRevision: cut}}})
-		l = l.add(101, []Event{{KV: &KeyValue{ModRevision: 101}}})
+		l = l.dropBefore(cut, []Event{{KV: &KeyValue{ModRevision: cut}}})
+		l = l.appendRevision(101, []Event{{KV: &KeyValue{ModRevision: 101}}})
 		want := max(cut, 1)
-		for rev, evs := range l.from(0) {
+		for rev, evs := range l.revisionsFrom(0) {
 			if rev != want || evs[0].KV.ModRevision != rev {
 				t.Fatalf("cut at %d: revision %d, want %d", cut, rev, want)
 			}
@@ -116,13 +124,14 @@ func TestEventLogAcrossChunks(t *testing.T) {
 		if want != 102 {
 			t.Fatalf("cut at %d: the log ends at %d", cut, want-1)
 		}
-		if n := len(maps.Collect(before.from(50))); n != 51 {
+		if n := len(maps.Collect(before.revisionsFrom(50))); n != 51 {
 			t.Fatalf("cut at %d changed the older log: %d revisions from 50 on", cut, n)
 		}
 	}
 }
 
-func TestDiffLooksAtWhatChanged(t *testing.T) {
+// The diff finds exactly the changed keys, and compares only a few entries for each change.
+func TestDiffSkipsSharedSubtrees(t *testing.T) {
 	const keys = 5000
 	var m Map[int, int]
 	random := rand.New(rand.NewPCG(1, 1))
@@ -141,10 +150,13 @@ func TestDiffLooksAtWhatChanged(t *testing.T) {
 				want = append(want, k)
 			}
 		}
-		looks := 0
-		diff(old.root, m.root, func(a, b int) bool { looks++; return a == b }, func(k int) bool { got = append(got, k); return true })
-		if !slices.Equal(got, want) || looks > 60*changes {
-			t.Fatalf("%v, want %v; %d entries compared for %d changes", got, want, looks, changes)
+		comparisons := 0
+		diffTrees(old.root, m.root, func(a, b int) bool {
+			comparisons++
+			return a == b
+		}, func(k int) bool { got = append(got, k); return true })
+		if !slices.Equal(got, want) || comparisons > 60*changes {
+			t.Fatalf("%v, want %v; %d entries compared for %d changes", got, want, comparisons, changes)
 		}
 	}
 }

@@ -7,38 +7,41 @@ import (
 	"slices"
 )
 
-// Range reads keys at the current or at an older revision. An older revision costs
-// time in proportion to the changes since then.
-// Errors: ErrEmptyKey, ErrInvalidSort, ErrCompacted, ErrFutureRevision.
-func (s *Store) Range(r RangeRequest) (RangeResult, error) {
-	if err := r.validate(); err != nil {
+// Range reads keys at the current or at an older revision. Reading an older revision takes time
+// proportional to the changes since then. The possible errors are ErrEmptyKey, ErrInvalidSort,
+// ErrCompacted and ErrFutureRevision.
+func (s *Store) Range(req RangeRequest) (RangeResult, error) {
+	if err := req.validate(); err != nil {
 		return RangeResult{}, err
 	}
-	if err := s.checkRevision(r.Revision); err != nil {
+	if err := s.checkRevision(req.Revision); err != nil {
 		return RangeResult{}, err
 	}
 	res := RangeResult{Revision: s.rev}
 	var kvs []*KeyValue
-	if r.Revision <= 0 || r.Revision == s.rev {
-		if res.Count = s.count(r); r.CountOnly {
+	if req.Revision <= 0 || req.Revision == s.rev {
+		res.Count = s.countKeys(req)
+		if req.CountOnly {
 			return res, nil
 		}
-		kvs = s.collect(r)
+		kvs = s.collectKeys(req)
 	} else {
-		kvs = s.at(r.Revision, string(r.Key), string(r.RangeEnd))
-		if res.Count = int64(len(kvs)); r.CountOnly {
+		kvs = s.keysAtRevision(req.Revision, string(req.Key), string(req.RangeEnd))
+		res.Count = int64(len(kvs))
+		if req.CountOnly {
 			return res, nil
 		}
-		kvs = slices.DeleteFunc(kvs, func(kv *KeyValue) bool { return !r.bounds(kv) })
-		if stop := r.stop(); stop > 0 && len(kvs) > stop {
-			kvs = kvs[:stop]
+		kvs = slices.DeleteFunc(kvs, func(kv *KeyValue) bool { return !req.matchesRevisionBounds(kv) })
+		if limit := req.collectLimit(); limit > 0 && len(kvs) > limit {
+			kvs = kvs[:limit]
 		}
 	}
-	r.sort(kvs)
-	if r.Limit > 0 && int64(len(kvs)) > r.Limit {
-		kvs, res.More = kvs[:r.Limit:r.Limit], true
+	req.sortKeys(kvs)
+	if req.Limit > 0 && int64(len(kvs)) > req.Limit {
+		kvs = kvs[:req.Limit:req.Limit]
+		res.More = true
 	}
-	if r.KeysOnly {
+	if req.KeysOnly {
 		for i, kv := range kvs {
 			bare := *kv
 			bare.Value = nil
@@ -51,6 +54,8 @@ func (s *Store) Range(r RangeRequest) (RangeResult, error) {
 	return res, nil
 }
 
+// checkRevision returns an error if rev cannot be read, because it is in the future or has been
+// compacted. A rev of 0 or less means the current revision.
 func (s *Store) checkRevision(rev int64) error {
 	switch {
 	case rev <= 0:
@@ -63,8 +68,9 @@ func (s *Store) checkRevision(rev int64) error {
 	return nil
 }
 
-// count is the number of live keys in the range, in O(log n).
-func (s *Store) count(r RangeRequest) int64 {
+// countKeys returns the number of live keys in the range of r, in O(log n). It ignores the limit
+// and the revision bounds of r.
+func (s *Store) countKeys(r RangeRequest) int64 {
 	lo, end := string(r.Key), string(r.RangeEnd)
 	switch end {
 	case "":
@@ -78,37 +84,44 @@ func (s *Store) count(r RangeRequest) int64 {
 	return int64(max(0, s.keys.Rank(end)-s.keys.Rank(lo)))
 }
 
-// collect gathers the live keys within the bounds.
-func (s *Store) collect(r RangeRequest) []*KeyValue {
+// collectKeys returns the live keys in the range of r that match its revision bounds, in key order.
+// It stops after r.collectLimit keys.
+func (s *Store) collectKeys(r RangeRequest) []*KeyValue {
 	var kvs []*KeyValue
-	for _, kv := range s.current(string(r.Key), string(r.RangeEnd)) {
-		if !r.bounds(kv) {
+	for _, kv := range s.liveKeys(string(r.Key), string(r.RangeEnd)) {
+		if !r.matchesRevisionBounds(kv) {
 			continue
 		}
-		if kvs = append(kvs, kv); len(kvs) == r.stop() {
+		if kvs = append(kvs, kv); len(kvs) == r.collectLimit() {
 			break
 		}
 	}
 	return kvs
 }
 
-// stop is how many keys need to be gathered before sorting, -1 for all: one above
-// the limit tells whether there are more. etcd does so even where the result is
-// sorted by another field than the key, if no sort order and no bound is given: it
-// then sorts only the first keys. Clients see that, so we do the same.
-func (r *RangeRequest) stop() int {
-	bounded := r.MinModRevision != 0 || r.MaxModRevision != 0 || r.MinCreateRevision != 0 || r.MaxCreateRevision != 0
-	if r.Limit > 0 && r.Limit < math.MaxInt && (r.inKeyOrder() || r.SortOrder == SortNone && !bounded) {
+// collectLimit returns how many keys must be collected before sorting, or -1 for all keys. It
+// collects one key more than the limit, to detect whether there are more results.
+//
+// If a request has no sort order and no revision bounds, etcd stops early even when the sort target
+// is not the key, and then sorts only the first keys. Clients can observe this, so this function
+// does the same.
+func (r *RangeRequest) collectLimit() int {
+	hasModBound := r.MinModRevision != 0 || r.MaxModRevision != 0
+	hasCreateBound := r.MinCreateRevision != 0 || r.MaxCreateRevision != 0
+	etcdStopsEarly := r.SortOrder == SortNone && !hasModBound && !hasCreateBound
+	hasLimit := r.Limit > 0 && r.Limit < math.MaxInt
+	if hasLimit && (r.inKeyOrder() || etcdStopsEarly) {
 		return int(r.Limit) + 1
 	}
 	return -1
 }
 
-// at returns the keys of a range as they were at revision rev, in order, by undoing
-// the younger events: the oldest of them knows what its key was before.
-func (s *Store) at(rev int64, lo, end string) []*KeyValue {
+// keysAtRevision returns the keys from lo to end (a RangeEnd) as they were at revision rev, in key
+// order. It starts from the live keys and undoes the later events: the first event of a key after
+// rev has the version at rev in its Prev field.
+func (s *Store) keysAtRevision(rev int64, lo, end string) []*KeyValue {
 	undo := map[string]*KeyValue{}
-	for _, evs := range s.log.from(rev + 1) {
+	for _, evs := range s.log.revisionsFrom(rev + 1) {
 		for _, ev := range evs {
 			key := string(ev.KV.Key)
 			if _, seen := undo[key]; !seen && inRange(key, lo, end) {
@@ -117,7 +130,7 @@ func (s *Store) at(rev int64, lo, end string) []*KeyValue {
 		}
 	}
 	var kvs []*KeyValue
-	for key, kv := range s.current(lo, end) {
+	for key, kv := range s.liveKeys(lo, end) {
 		if _, changed := undo[key]; !changed {
 			kvs = append(kvs, kv)
 		}
@@ -127,35 +140,46 @@ func (s *Store) at(rev int64, lo, end string) []*KeyValue {
 			kvs = append(kvs, kv)
 		}
 	}
-	// The sort makes the random order of the Go map above invisible.
+	// Sorting hides the random iteration order of the Go map above.
 	slices.SortFunc(kvs, func(a, b *KeyValue) int { return bytes.Compare(a.Key, b.Key) })
 	return kvs
 }
 
+// validate returns an error if the request has no key, or an unknown sort order or sort target.
 func (r *RangeRequest) validate() error {
 	if len(r.Key) == 0 {
 		return ErrEmptyKey
 	}
-	if r.SortOrder < SortNone || r.SortOrder > SortDescend || r.SortTarget < SortByKey || r.SortTarget > SortByValue {
+	isKnownOrder := r.SortOrder >= SortNone && r.SortOrder <= SortDescend
+	isKnownTarget := r.SortTarget >= SortByKey && r.SortTarget <= SortByValue
+	if !isKnownOrder || !isKnownTarget {
 		return ErrInvalidSort
 	}
 	return nil
 }
 
-func (r *RangeRequest) bounds(kv *KeyValue) bool {
-	return (r.MinModRevision == 0 || kv.ModRevision >= r.MinModRevision) &&
-		(r.MaxModRevision == 0 || kv.ModRevision <= r.MaxModRevision) &&
-		(r.MinCreateRevision == 0 || kv.CreateRevision >= r.MinCreateRevision) &&
-		(r.MaxCreateRevision == 0 || kv.CreateRevision <= r.MaxCreateRevision)
+// matchesRevisionBounds reports whether the mod revision and the create revision of kv are within
+// the minimums and maximums of the request.
+func (r *RangeRequest) matchesRevisionBounds(kv *KeyValue) bool {
+	return isWithinBounds(kv.ModRevision, r.MinModRevision, r.MaxModRevision) &&
+		isWithinBounds(kv.CreateRevision, r.MinCreateRevision, r.MaxCreateRevision)
 }
 
+// isWithinBounds reports whether minRev <= rev <= maxRev. A bound of 0 means no limit.
+func isWithinBounds(rev, minRev, maxRev int64) bool {
+	meetsMin := minRev == 0 || rev >= minRev
+	meetsMax := maxRev == 0 || rev <= maxRev
+	return meetsMin && meetsMax
+}
+
+// inKeyOrder reports whether the request wants ascending key order, which needs no sorting.
 func (r *RangeRequest) inKeyOrder() bool {
 	return r.SortTarget == SortByKey && r.SortOrder != SortDescend
 }
 
-// sort orders kvs, which come in the order of their keys. Keys that are equal in
-// the target stay in ascending order of the key (etcd leaves that open).
-func (r *RangeRequest) sort(kvs []*KeyValue) {
+// sortKeys sorts kvs in place as the request specifies. kvs must be in key order. Keys that are
+// equal in the sort target stay in ascending key order, which etcd leaves unspecified.
+func (r *RangeRequest) sortKeys(kvs []*KeyValue) {
 	if r.inKeyOrder() {
 		return
 	}

@@ -11,26 +11,29 @@ import (
 // would misread.
 const snapshotFormat = 1
 
-// snapshot is the JSON form of a Store: the keys as of the compacted revision, and
-// every event since, from which the present is replayed.
+// snapshot is the JSON form of a Store. It has the keys as of the compacted revision and all later
+// events, which are replayed to get the current state.
 type snapshot struct {
-	Format           int             `json:"format"`
-	Revision         int64           `json:"revision"`
-	Compacted        int64           `json:"compacted"`
-	RestoredRevision int64           `json:"reborn,omitempty"`
-	Epoch            uint64          `json:"epoch"`
-	Digest           uint64          `json:"digest"`
-	Keys             []*KeyValue     `json:"keys"`
-	Boundary         []loggedEvent   `json:"boundary"` // events of the compacted revision
-	Log              [][]loggedEvent `json:"log"`      // one entry for each revision after it
-	Leases           []savedLease    `json:"leases"`
+	Format           int           `json:"format"`
+	Revision         int64         `json:"revision"`
+	Compacted        int64         `json:"compacted"`
+	RestoredRevision int64         `json:"reborn,omitempty"`
+	Epoch            uint64        `json:"epoch"`
+	Digest           uint64        `json:"digest"`
+	Keys             []*KeyValue   `json:"keys"`
+	Boundary         []loggedEvent `json:"boundary"` // Boundary holds the events of the compacted revision.
+	// Log has one element for each revision after the compacted revision.
+	Log    [][]loggedEvent `json:"log"`
+	Leases []savedLease    `json:"leases"`
 }
 
+// loggedEvent is an Event in a snapshot. It omits Prev, which the replay reconstructs.
 type loggedEvent struct {
 	Type EventType `json:"t,omitempty"`
 	KV   *KeyValue `json:"kv"`
 }
 
+// savedLease is a Lease in a snapshot. It omits the keys, because each key names its lease.
 type savedLease struct {
 	ID    int64  `json:"id"`
 	TTL   int64  `json:"ttl"`
@@ -42,13 +45,21 @@ type savedLease struct {
 // MarshalJSON writes the whole Store with its history. Equal Stores give equal bytes.
 func (s *Store) MarshalJSON() ([]byte, error) {
 	snap := snapshot{
-		Format: snapshotFormat, Revision: s.rev, Compacted: s.compacted, RestoredRevision: s.reborn, Epoch: s.epoch, Digest: s.digest,
-		Keys: s.at(s.compacted, fromKey, fromKey), Boundary: []loggedEvent{}, Log: [][]loggedEvent{}, Leases: []savedLease{},
+		Format:           snapshotFormat,
+		Revision:         s.rev,
+		Compacted:        s.compacted,
+		RestoredRevision: s.restoredRev,
+		Epoch:            s.epoch,
+		Digest:           s.digest,
+		Keys:             s.keysAtRevision(s.compacted, fromKey, fromKey),
+		Boundary:         []loggedEvent{},
+		Log:              [][]loggedEvent{},
+		Leases:           []savedLease{},
 	}
 	if snap.Keys == nil {
 		snap.Keys = []*KeyValue{}
 	}
-	for rev, evs := range s.log.from(s.compacted) {
+	for rev, evs := range s.log.revisionsFrom(s.compacted) {
 		logged := make([]loggedEvent, len(evs))
 		for i, ev := range evs {
 			logged[i] = loggedEvent{ev.Type, ev.KV}
@@ -65,9 +76,9 @@ func (s *Store) MarshalJSON() ([]byte, error) {
 	return json.Marshal(snap)
 }
 
-// UnmarshalJSON replaces *s, which must not be shared, by the Store that
-// MarshalJSON wrote. Everything that could make the result inconsistent is checked:
-// bytes from a damaged or hostile source give an error and leave *s as it was.
+// UnmarshalJSON replaces *s, which must not be shared, with the Store that MarshalJSON wrote. It
+// checks everything that could make the result inconsistent. For damaged or malicious input, it
+// returns an error and leaves *s unchanged.
 func (s *Store) UnmarshalJSON(data []byte) error {
 	var snap snapshot
 	dec := json.NewDecoder(bytes.NewReader(data))
@@ -75,7 +86,7 @@ func (s *Store) UnmarshalJSON(data []byte) error {
 	if err := dec.Decode(&snap); err != nil {
 		return fmt.Errorf("cannot decode the key-value snapshot: %w", err)
 	}
-	next, err := snap.restore()
+	next, err := snap.buildStore()
 	if err != nil {
 		return fmt.Errorf("the key-value snapshot is damaged: %w", err)
 	}
@@ -83,15 +94,19 @@ func (s *Store) UnmarshalJSON(data []byte) error {
 	return nil
 }
 
-func (snap *snapshot) restore() (*Store, error) {
+// buildStore validates the snapshot and returns the Store that it describes. It loads the state at
+// the compacted revision, and then replays all later revisions.
+func (snap *snapshot) buildStore() (*Store, error) {
 	if snap.Format != snapshotFormat {
-		return nil, fmt.Errorf("the snapshot has format %d, but this version reads only format %d", snap.Format, snapshotFormat)
+		return nil, fmt.Errorf("the snapshot has format %d, but this version reads only format %d",
+			snap.Format, snapshotFormat)
 	}
-	first := max(snap.Compacted, 1) // revision 1 exists without events
+	first := max(snap.Compacted, 1) // Revision 1 is the empty store, and has no events.
 	if snap.Compacted < 0 || snap.Revision < first || snap.Revision-first != int64(len(snap.Log)) {
-		return nil, fmt.Errorf("revisions %d to %d do not match the %d history entries", snap.Compacted, snap.Revision, len(snap.Log))
+		return nil, fmt.Errorf("revisions %d to %d do not match the %d history entries",
+			snap.Compacted, snap.Revision, len(snap.Log))
 	}
-	s := &Store{rev: first, compacted: snap.Compacted, reborn: snap.RestoredRevision}
+	s := &Store{rev: first, compacted: snap.Compacted, restoredRev: snap.RestoredRevision}
 	if err := snap.restoreLeases(s); err != nil {
 		return nil, err
 	}
@@ -102,7 +117,7 @@ func (snap *snapshot) restore() (*Store, error) {
 		return nil, err
 	}
 	for _, logged := range snap.Log {
-		if err := s.replay(logged); err != nil {
+		if err := s.replayRevision(logged); err != nil {
 			return nil, fmt.Errorf("revision %d: %w", s.rev+1, err)
 		}
 	}
@@ -115,20 +130,33 @@ func (snap *snapshot) restore() (*Store, error) {
 	return s, nil
 }
 
+// restoreLeases adds the leases of the snapshot to s, without their keys. It returns an error if a
+// lease is invalid, or if the IDs are not in strictly ascending order.
 func (snap *snapshot) restoreLeases(s *Store) error {
 	s.epoch = snap.Epoch
-	last := int64(0)
-	for i, l := range snap.Leases {
-		if l.ID == 0 || i > 0 && l.ID <= last || l.TTL < 1 || l.TTL > MaxLeaseTTL || l.Epoch < 1 || l.Epoch > snap.Epoch {
-			return fmt.Errorf("lease %x is invalid (TTL %d, epoch %d)", l.ID, l.TTL, l.Epoch)
+	previousID := int64(0)
+	for i, lease := range snap.Leases {
+		isValidID := lease.ID != 0 && (i == 0 || lease.ID > previousID)
+		isValidTTL := lease.TTL >= 1 && lease.TTL <= MaxLeaseTTL
+		isValidEpoch := lease.Epoch >= 1 && lease.Epoch <= snap.Epoch
+		if !isValidID || !isValidTTL || !isValidEpoch {
+			return fmt.Errorf("lease %x is invalid (TTL %d, epoch %d)", lease.ID, lease.TTL, lease.Epoch)
 		}
-		last = l.ID
-		s.leases = s.leases.Set(l.ID, &Lease{ID: l.ID, TTL: l.TTL, Epoch: l.Epoch, Dead: l.Dead, Owner: l.Owner})
-		s.countLease(l.Owner, 1)
+		previousID = lease.ID
+		s.leases = s.leases.Set(lease.ID, &Lease{
+			ID:    lease.ID,
+			TTL:   lease.TTL,
+			Epoch: lease.Epoch,
+			Dead:  lease.Dead,
+			Owner: lease.Owner,
+		})
+		s.adjustLeaseCount(lease.Owner, 1)
 	}
 	return nil
 }
 
+// restoreKeys validates the keys as of the compacted revision, adds them to s, and attaches them to
+// their leases. The leases must already be in s.
 func (snap *snapshot) restoreKeys(s *Store) error {
 	for i, kv := range snap.Keys {
 		switch {
@@ -136,20 +164,29 @@ func (snap *snapshot) restoreKeys(s *Store) error {
 			return errors.New("a key has no name")
 		case i > 0 && bytes.Compare(snap.Keys[i-1].Key, kv.Key) >= 0:
 			return fmt.Errorf("key %q is out of order", kv.Key)
-		case kv.CreateRevision < 2 || kv.CreateRevision > kv.ModRevision || kv.ModRevision > s.compacted || kv.Version < 1:
-			return fmt.Errorf("key %q has invalid metadata: create revision %d, mod revision %d, version %d", kv.Key, kv.CreateRevision, kv.ModRevision, kv.Version)
+		case !hasValidRevisions(kv, s.compacted) || kv.Version < 1:
+			return fmt.Errorf("key %q has invalid metadata: create revision %d, mod revision %d, version %d",
+				kv.Key, kv.CreateRevision, kv.ModRevision, kv.Version)
 		}
-		normalise(kv)
+		normalizeValue(kv)
 		key := string(kv.Key)
 		s.keys = s.keys.Set(key, kv)
-		s.attach(kv.Lease, key)
+		s.attachKey(kv.Lease, key)
 		s.size += EntrySize(kv)
 	}
 	return nil
 }
 
-// restoreBoundary takes over the events of the compacted revision, whose effect is
-// already in the keys.
+// hasValidRevisions reports whether kv was created and last modified, in that order, no later than
+// revision latest. The first write to a Store has revision 2.
+func hasValidRevisions(kv *KeyValue, latest int64) bool {
+	return kv.CreateRevision >= 2 && kv.CreateRevision <= kv.ModRevision && kv.ModRevision <= latest
+}
+
+// restoreBoundary adds the events of the compacted revision to the history of s, so that a watch
+// can start at that revision. The keys already reflect these events, so it checks the events
+// against the keys instead of applying them. The events may be absent only for an initial revision:
+// that of a new Store, or that of a Store restored from a backup.
 func (snap *snapshot) restoreBoundary(s *Store) error {
 	if len(snap.Boundary) == 0 {
 		if snap.Compacted > 1 && snap.Compacted != snap.RestoredRevision {
@@ -160,57 +197,66 @@ func (snap *snapshot) restoreBoundary(s *Store) error {
 	if snap.Compacted <= 1 {
 		return fmt.Errorf("revision %d has events, but must have none", snap.Compacted)
 	}
-	events, seen := make([]Event, 0, len(snap.Boundary)), map[string]bool{}
+	events := make([]Event, 0, len(snap.Boundary))
+	seen := map[string]bool{}
 	for _, le := range snap.Boundary {
-		if err := le.check(s.compacted, seen); err != nil {
+		if err := le.checkAndNormalize(s.compacted, seen); err != nil {
 			return err
 		}
-		now := s.Get(string(le.KV.Key))
+		stored := s.Get(string(le.KV.Key))
 		if le.Type == Put {
-			if now == nil || !equal(now, le.KV) {
+			if stored == nil || !equalKeyValues(stored, le.KV) {
 				return fmt.Errorf("key %q differs from its last put", le.KV.Key)
 			}
-			le.KV = now
-		} else if now != nil {
+			le.KV = stored
+		} else if stored != nil {
 			return fmt.Errorf("key %q exists after its deletion", le.KV.Key)
 		}
 		events = append(events, Event{Type: le.Type, KV: le.KV})
 		s.size += EntrySize(le.KV)
-		s.history += EntrySize(le.KV)
+		s.historySize += EntrySize(le.KV)
 	}
-	s.log = s.log.add(s.compacted, events)
+	s.log = s.log.appendRevision(s.compacted, events)
 	return nil
 }
 
-// replay runs the events of the next revision.
-func (s *Store) replay(logged []loggedEvent) error {
+// replayRevision applies the events of the next revision to s, in place. It returns an error if an
+// event is inconsistent with the previous version of its key.
+func (s *Store) replayRevision(logged []loggedEvent) error {
 	if len(logged) == 0 {
 		return errors.New("the revision has no events")
 	}
-	x, seen := &txn{base: s, s: s, rev: s.rev + 1}, map[string]bool{}
+	tx := &txn{base: s, next: s, rev: s.rev + 1}
+	seen := map[string]bool{}
 	for _, le := range logged {
-		if err := le.check(x.rev, seen); err != nil {
+		if err := le.checkAndNormalize(tx.rev, seen); err != nil {
 			return err
 		}
 		key := string(le.KV.Key)
 		prev := s.Get(key)
-		created, version := x.rev, int64(1)
+		created := tx.rev
+		version := int64(1)
 		if prev != nil {
-			created, version = prev.CreateRevision, prev.Version+1
+			created = prev.CreateRevision
+			version = prev.Version + 1
 		}
 		switch {
 		case le.Type == Delete && prev == nil:
 			return fmt.Errorf("key %q is deleted, but did not exist", key)
 		case le.Type == Put && (le.KV.CreateRevision != created || le.KV.Version != version):
-			return fmt.Errorf("key %q has create revision %d and version %d instead of %d and %d", key, le.KV.CreateRevision, le.KV.Version, created, version)
+			return fmt.Errorf("key %q has create revision %d and version %d instead of %d and %d",
+				key, le.KV.CreateRevision, le.KV.Version, created, version)
 		}
-		x.apply(key, Event{Type: le.Type, KV: le.KV, Prev: prev})
+		tx.applyEvent(key, Event{Type: le.Type, KV: le.KV, Prev: prev})
 	}
-	x.commit()
+	tx.commit()
 	return nil
 }
 
-func (le *loggedEvent) check(rev int64, seen map[string]bool) error {
+// checkAndNormalize returns an error if le is not a well-formed event of revision rev. seen holds
+// the keys that this revision has already changed. On success, the method adds the key to seen and
+// normalizes the value.
+func (le *loggedEvent) checkAndNormalize(rev int64, seen map[string]bool) error {
 	kv := le.KV
 	switch {
 	case kv == nil || len(kv.Key) == 0:
@@ -221,21 +267,32 @@ func (le *loggedEvent) check(rev int64, seen map[string]bool) error {
 		return fmt.Errorf("key %q is changed twice in one revision", kv.Key)
 	case le.Type != Put && le.Type != Delete:
 		return fmt.Errorf("key %q has an event of unknown type %d", kv.Key, le.Type)
-	case le.Type == Delete && (len(kv.Value) != 0 || kv.CreateRevision != 0 || kv.Version != 0 || kv.Lease != 0):
+	case le.Type == Delete && !isTombstone(kv):
 		return fmt.Errorf("the delete event of key %q has a value", kv.Key)
 	}
 	seen[string(kv.Key)] = true
-	normalise(kv)
+	normalizeValue(kv)
 	return nil
 }
 
-func normalise(kv *KeyValue) {
+// isTombstone reports whether kv has nothing but a key and a mod revision, as in a delete event.
+func isTombstone(kv *KeyValue) bool {
+	hasMetadata := kv.CreateRevision != 0 || kv.Version != 0 || kv.Lease != 0
+	return len(kv.Value) == 0 && !hasMetadata
+}
+
+// normalizeValue replaces an empty value with nil, which is the form that a put stores.
+func normalizeValue(kv *KeyValue) {
 	if len(kv.Value) == 0 {
 		kv.Value = nil
 	}
 }
 
-func equal(a, b *KeyValue) bool {
-	return bytes.Equal(a.Key, b.Key) && bytes.Equal(a.Value, b.Value) && a.CreateRevision == b.CreateRevision &&
-		a.ModRevision == b.ModRevision && a.Version == b.Version && a.Lease == b.Lease
+// equalKeyValues reports whether a and b are equal in all fields.
+func equalKeyValues(a, b *KeyValue) bool {
+	if !bytes.Equal(a.Key, b.Key) || !bytes.Equal(a.Value, b.Value) {
+		return false
+	}
+	sameRevisions := a.CreateRevision == b.CreateRevision && a.ModRevision == b.ModRevision
+	return sameRevisions && a.Version == b.Version && a.Lease == b.Lease
 }

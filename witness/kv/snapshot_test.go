@@ -13,7 +13,7 @@ import (
 	"github.com/quorate/quorate/witness/kv"
 )
 
-// randomStore makes a store that has seen a bit of everything.
+// randomStore returns a store after a random sequence of all kinds of operations.
 func randomStore(r *rand.Rand, steps int) *kv.Store {
 	s := kv.New()
 	key := func() []byte { return fmt.Appendf(nil, "k%02d", r.IntN(20)) }
@@ -44,7 +44,8 @@ func randomStore(r *rand.Rand, steps int) *kv.Store {
 	return s
 }
 
-// roundTrip returns what a snapshot of s is read as, which has to write the same snapshot.
+// roundTrip writes a snapshot of s and returns the store that is read from it. It fails the test
+// unless that store writes an identical snapshot.
 func roundTrip(t *testing.T, s *kv.Store) *kv.Store {
 	t.Helper()
 	first, back := must.Get(json.Marshal(s))(t), kv.New()
@@ -57,8 +58,8 @@ func roundTrip(t *testing.T, s *kv.Store) *kv.Store {
 	return back
 }
 
-// A restored store must be the same value: not only look the same now, but answer
-// every later change with the same bytes.
+// A store that is read from a snapshot must equal the original, and must respond to a later change
+// in the same way.
 func TestSnapshotRoundTrip(t *testing.T) {
 	for n := range uint64(60) {
 		r := rand.New(rand.NewPCG(n, 1))
@@ -68,7 +69,7 @@ func TestSnapshotRoundTrip(t *testing.T) {
 			t.Fatalf("seed %d: size %d and %d", n, s.Size(), back.Size())
 		}
 		from := max(s.CompactRevision(), 1)
-		if a, b := history(t, s, from, "\x00", "\x00"), history(t, back, from, "\x00", "\x00"); a != b {
+		if a, b := formatHistory(t, s, from, "\x00", "\x00"), formatHistory(t, back, from, "\x00", "\x00"); a != b {
 			t.Fatalf("seed %d: history\n%s\n%s", n, a, b)
 		}
 		for l := range s.Leases() {
@@ -86,19 +87,19 @@ func TestSnapshotRoundTrip(t *testing.T) {
 	}
 }
 
-func TestSizeIsWhatIsThere(t *testing.T) {
+func TestSizeShrinksAfterDeleteAndCompaction(t *testing.T) {
 	w := newFixture(t)
-	empty := w.s.Size()
-	w.grant(7)
+	empty := w.store.Size()
+	w.grantLease(7)
 	for i := range 100 {
 		w.put("a", strings.Repeat("x", i), 7)
 	}
-	w.s, _, _ = w.s.Revoke(7)
+	w.store, _, _ = w.store.Revoke(7)
 	w.put("a", "", 0)
-	w.del("a", "")
-	w.s, _ = w.s.Compact(w.s.Revision())
+	w.deleteRange("a", "")
+	w.store, _ = w.store.Compact(w.store.Revision())
 	// One tombstone of one byte is left, at the compacted revision.
-	if got := w.s.Size() - empty; got <= 0 || got > 400 {
+	if got := w.store.Size() - empty; got <= 0 || got > 400 {
 		t.Fatalf("%d bytes are left of nothing", got)
 	}
 }
@@ -112,32 +113,32 @@ func TestDigestTellsHistoriesApart(t *testing.T) {
 		seen[s.Digest()] = name
 	}
 	w := newFixture(t)
-	note("empty", w.s)
+	note("empty", w.store)
 	for _, v := range []string{"", "1", "12345678", "123456789"} {
 		w := newFixture(t)
 		w.put("a", v, 0)
-		note("put "+v, w.s)
-		w.del("a", "")
-		note("put and delete "+v, w.s)
+		note("put "+v, w.store)
+		w.deleteRange("a", "")
+		note("put and delete "+v, w.store)
 	}
-	w.grant(1)
-	note("grant", w.s)
-	s, _ := w.s.MarkLeaseDead(1)
+	w.grantLease(1)
+	note("grant", w.store)
+	s, _ := w.store.MarkLeaseDead(1)
 	note("kill", s)
 	s, _ = s.ReviveLease(1)
 	note("revive", s)
-	s, _, _ = w.s.Revoke(1)
+	s, _, _ = w.store.Revoke(1)
 	note("revoke", s)
 }
 
 func TestDamagedSnapshots(t *testing.T) {
 	w := newFixture(t)
-	w.grant(7)
+	w.grantLease(7)
 	w.put("a", "1", 7)
 	w.put("b", "2", 0)
 	w.put("a", "3", 0)
-	w.s, _ = w.s.Compact(3)
-	good, _ := json.Marshal(w.s)
+	w.store, _ = w.store.Compact(3)
+	good, _ := json.Marshal(w.store)
 	for name, change := range map[string][2]string{
 		"format":            {`"format":1`, `"format":2`},
 		"revision":          {`"revision":4`, `"revision":5`},
@@ -168,8 +169,7 @@ func TestDamagedSnapshots(t *testing.T) {
 	must.NoError(t, json.Unmarshal(good, kv.New()))
 }
 
-// Whatever UnmarshalJSON takes must be a store that works and that writes the same
-// snapshot again after reading its own.
+// Any input that UnmarshalJSON accepts must give a working store that survives a round trip.
 func FuzzUnmarshalJSON(f *testing.F) {
 	for n := range uint64(4) {
 		f.Add(must.Get(json.Marshal(randomStore(rand.New(rand.NewPCG(n, 2)), 30)))(f))

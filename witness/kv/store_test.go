@@ -12,56 +12,57 @@ import (
 	"github.com/quorate/quorate/witness/kv"
 )
 
-// fixture is a store under test with short ways to change it.
+// fixture holds a store under test. Its methods replace the store, and fail the test on an error.
 type fixture struct {
 	*testing.T
-	s *kv.Store
+	store *kv.Store
 }
 
 func newFixture(t *testing.T) *fixture { return &fixture{t, kv.New()} }
 
-func (w *fixture) txn(t kv.TxnRequest) (kv.TxnResult, []kv.Event) {
+func (w *fixture) runTxn(t kv.TxnRequest) (kv.TxnResult, []kv.Event) {
 	w.Helper()
-	next, res, evs, err := w.s.Txn(t)
+	next, res, evs, err := w.store.Txn(t)
 	must.NoError(w, err)
-	w.s = next
+	w.store = next
 	return res, evs
 }
 
 func (w *fixture) put(key, value string, lease int64) *kv.PutResult {
 	w.Helper()
-	res, _ := w.txn(kv.PutTxn(kv.PutRequest{Key: []byte(key), Value: []byte(value), Lease: lease, PrevKV: true}))
+	res, _ := w.runTxn(kv.PutTxn(kv.PutRequest{Key: []byte(key), Value: []byte(value), Lease: lease, PrevKV: true}))
 	return res.Responses[0].Put
 }
 
-func (w *fixture) del(key, end string) *kv.DeleteResult {
+func (w *fixture) deleteRange(key, end string) *kv.DeleteResult {
 	w.Helper()
-	res, _ := w.txn(kv.DeleteTxn(kv.DeleteRequest{Key: []byte(key), RangeEnd: []byte(end), PrevKV: true}))
+	res, _ := w.runTxn(kv.DeleteTxn(kv.DeleteRequest{Key: []byte(key), RangeEnd: []byte(end), PrevKV: true}))
 	return res.Responses[0].Delete
 }
 
-func (w *fixture) grant(id int64) {
+func (w *fixture) grantLease(id int64) {
 	w.Helper()
-	w.s = must.Get(w.s.Grant(id, 30, ""))(w)
+	w.store = must.Get(w.store.Grant(id, 30, ""))(w)
 }
 
 func (w *fixture) wantRev(rev int64) {
 	w.Helper()
-	if w.s.Revision() != rev {
-		w.Fatalf("revision %d, want %d", w.s.Revision(), rev)
+	if w.store.Revision() != rev {
+		w.Fatalf("revision %d, want %d", w.store.Revision(), rev)
 	}
 }
 
+// wantTxnErr checks that the transaction fails with the error want and changes nothing.
 func (w *fixture) wantTxnErr(want error, t kv.TxnRequest) {
 	w.Helper()
-	next, _, evs, err := w.s.Txn(t)
-	if !errors.Is(err, want) || next != w.s || evs != nil {
+	next, _, evs, err := w.store.Txn(t)
+	if !errors.Is(err, want) || next != w.store || evs != nil {
 		w.Fatalf("error %v, want %v, and no change", err, want)
 	}
 }
 
-// dump shows keys as name=value@create/mod/version/lease.
-func dump(kvs []*kv.KeyValue) string {
+// formatKeys formats keys as name=value@create/mod/version/lease.
+func formatKeys(kvs []*kv.KeyValue) string {
 	var b strings.Builder
 	for _, k := range kvs {
 		fmt.Fprintf(&b, "%s=%s@%d/%d/%d/%d ", k.Key, k.Value, k.CreateRevision, k.ModRevision, k.Version, k.Lease)
@@ -69,23 +70,24 @@ func dump(kvs []*kv.KeyValue) string {
 	return strings.TrimSpace(b.String())
 }
 
-func (w *fixture) read(r kv.RangeRequest) string {
+// readRange returns the formatted result of r, and checks that it reports the current revision.
+func (w *fixture) readRange(r kv.RangeRequest) string {
 	w.Helper()
-	res := must.Get(w.s.Range(r))(w)
-	if res.Revision != w.s.Revision() {
-		w.Fatalf("range shows revision %d, the store has %d", res.Revision, w.s.Revision())
+	res := must.Get(w.store.Range(r))(w)
+	if res.Revision != w.store.Revision() {
+		w.Fatalf("range shows revision %d, the store has %d", res.Revision, w.store.Revision())
 	}
-	return dump(res.KVs)
+	return formatKeys(res.KVs)
 }
 
-func (w *fixture) want(want string, r kv.RangeRequest) {
+func (w *fixture) wantRange(want string, r kv.RangeRequest) {
 	w.Helper()
-	if got := w.read(r); got != want {
+	if got := w.readRange(r); got != want {
 		w.Fatalf("range %+v\n got %s\nwant %s", r, got, want)
 	}
 }
 
-var all = kv.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}}
+var allKeys = kv.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}}
 
 func TestRevisions(t *testing.T) {
 	w := newFixture(t)
@@ -93,11 +95,11 @@ func TestRevisions(t *testing.T) {
 	w.put("a", "1", 0)
 	w.wantRev(2)
 	w.put("a", "2", 0)
-	w.del("b", "")
-	w.wantRev(3) // a delete that matches nothing changes nothing
-	w.txn(kv.TxnRequest{Success: []kv.Op{{Range: &all}}})
+	w.deleteRange("b", "")
+	w.wantRev(3) // A delete that matches no key creates no revision.
+	w.runTxn(kv.TxnRequest{Success: []kv.Op{{Range: &allKeys}}})
 	w.wantRev(3)
-	_, evs := w.txn(kv.TxnRequest{Success: []kv.Op{
+	_, evs := w.runTxn(kv.TxnRequest{Success: []kv.Op{
 		{Put: &kv.PutRequest{Key: []byte("b")}},
 		{Put: &kv.PutRequest{Key: []byte("c")}},
 		{Delete: &kv.DeleteRequest{Key: []byte("a")}},
@@ -106,9 +108,10 @@ func TestRevisions(t *testing.T) {
 	if len(evs) != 3 || evs[2].Type != kv.Delete || string(evs[2].Prev.Value) != "2" || evs[2].KV.ModRevision != 4 {
 		t.Fatalf("events %+v", evs)
 	}
-	w.want("b=@4/4/1/0 c=@4/4/1/0", all)
+	w.wantRange("b=@4/4/1/0 c=@4/4/1/0", allKeys)
 	w.put("a", "3", 0)
-	w.want("a=3@5/5/1/0 b=@4/4/1/0 c=@4/4/1/0", all) // a new life: create and version start again
+	// The key a was created again, so its create revision and its version start over.
+	w.wantRange("a=3@5/5/1/0 b=@4/4/1/0 c=@4/4/1/0", allKeys)
 }
 
 func TestComparesAndBranchesAreChosenBeforeTheFirstWrite(t *testing.T) {
@@ -118,18 +121,20 @@ func TestComparesAndBranchesAreChosenBeforeTheFirstWrite(t *testing.T) {
 		Success: []kv.Op{{Put: &kv.PutRequest{Key: []byte("absent"), Value: []byte("y")}}},
 		Failure: []kv.Op{{Put: &kv.PutRequest{Key: []byte("present"), Value: []byte("y")}}},
 	}
-	res, _ := w.txn(kv.TxnRequest{Success: []kv.Op{{Put: &kv.PutRequest{Key: []byte("a")}}, {Txn: &nested}, {Range: &all}}})
+	res, _ := w.runTxn(kv.TxnRequest{
+		Success: []kv.Op{{Put: &kv.PutRequest{Key: []byte("a")}}, {Txn: &nested}, {Range: &allKeys}},
+	})
 	if !res.Responses[1].Txn.Succeeded || res.Responses[1].Txn.Revision != 0 {
 		t.Fatalf("nested result %+v", res.Responses[1].Txn)
 	}
-	if got := dump(res.Responses[2].Range.KVs); got != "a=@2/2/1/0 absent=y@2/2/1/0" {
+	if got := formatKeys(res.Responses[2].Range.KVs); got != "a=@2/2/1/0 absent=y@2/2/1/0" {
 		t.Fatalf("a read after writes of its transaction sees %s", got)
 	}
 }
 
 func TestCompareTable(t *testing.T) {
 	w := newFixture(t)
-	w.grant(7)
+	w.grantLease(7)
 	w.put("a", "m", 0)
 	w.put("a", "n", 7)
 	w.put("b", "n", 0)
@@ -154,7 +159,7 @@ func TestCompareTable(t *testing.T) {
 		{kv.Compare{Key: []byte("a"), RangeEnd: []byte("c"), Target: kv.CompareVersion, Number: 2}, false},
 		{kv.Compare{Key: []byte("a"), RangeEnd: []byte{0}, Target: kv.CompareVersion, Result: kv.Greater}, true},
 	} {
-		res, _ := w.txn(kv.TxnRequest{Compare: []kv.Compare{c.cmp}})
+		res, _ := w.runTxn(kv.TxnRequest{Compare: []kv.Compare{c.cmp}})
 		if res.Succeeded != c.want {
 			t.Errorf("%+v: %v", c.cmp, res.Succeeded)
 		}
@@ -163,13 +168,13 @@ func TestCompareTable(t *testing.T) {
 
 func TestLeases(t *testing.T) {
 	w := newFixture(t)
-	w.grant(7)
-	w.grant(8)
-	w.wantRev(1) // leases do not touch the revision
-	if _, err := w.s.Grant(7, 30, ""); !errors.Is(err, kv.ErrLeaseExists) {
+	w.grantLease(7)
+	w.grantLease(8)
+	w.wantRev(1) // Granting a lease creates no revision.
+	if _, err := w.store.Grant(7, 30, ""); !errors.Is(err, kv.ErrLeaseExists) {
 		t.Fatalf("second grant: %v", err)
 	}
-	if _, err := w.s.Grant(9, kv.MaxLeaseTTL+1, ""); !errors.Is(err, kv.ErrLeaseTTLTooLarge) {
+	if _, err := w.store.Grant(9, kv.MaxLeaseTTL+1, ""); !errors.Is(err, kv.ErrLeaseTTLTooLarge) {
 		t.Fatalf("huge ttl: %v", err)
 	}
 	w.wantTxnErr(kv.ErrLeaseNotFound, kv.TxnRequest{Success: []kv.Op{
@@ -178,44 +183,44 @@ func TestLeases(t *testing.T) {
 	w.put("b", "", 7)
 	w.put("a", "", 7)
 	w.put("c", "", 7)
-	w.put("c", "", 8) // moves
+	w.put("c", "", 8) // This moves c to another lease.
 	w.put("d", "", 8)
-	w.put("d", "", 0) // detaches
-	l7, _ := w.s.Lease(7)
-	l8, _ := w.s.Lease(8)
+	w.put("d", "", 0) // This detaches d from its lease.
+	l7, _ := w.store.Lease(7)
+	l8, _ := w.store.Lease(8)
 	if fmt.Sprint(l7.Keys(), l8.Keys()) != "[a b] [c]" {
 		t.Fatalf("keys %v and %v", l7.Keys(), l8.Keys())
 	}
-	rev := w.s.Revision()
-	next, evs, err := w.s.Revoke(7)
+	rev := w.store.Revision()
+	next, evs, err := w.store.Revoke(7)
 	if err != nil || len(evs) != 2 || string(evs[0].KV.Key) != "a" || next.Revision() != rev+1 {
 		t.Fatalf("revoke: %v %v at %d", evs, err, next.Revision())
 	}
-	w.s = next
-	w.want("c=@4/5/2/8 d=@6/7/2/0", all)
-	if _, _, err := w.s.Revoke(7); !errors.Is(err, kv.ErrLeaseNotFound) {
+	w.store = next
+	w.wantRange("c=@4/5/2/8 d=@6/7/2/0", allKeys)
+	if _, _, err := w.store.Revoke(7); !errors.Is(err, kv.ErrLeaseNotFound) {
 		t.Fatalf("second revoke: %v", err)
 	}
 }
 
 func TestDeadLeaseKeepsItsKeysAndRefusesPuts(t *testing.T) {
 	w := newFixture(t)
-	w.grant(7)
+	w.grantLease(7)
 	w.put("leader", "pg1", 7)
-	before, _ := w.s.Lease(7)
-	dead, err := w.s.MarkLeaseDead(7)
+	before, _ := w.store.Lease(7)
+	dead, err := w.store.MarkLeaseDead(7)
 	if err != nil || dead.Revision() != 2 || dead.Get("leader") == nil {
 		t.Fatalf("kill: %v", err)
 	}
-	w.s = dead
+	w.store = dead
 	w.wantTxnErr(kv.ErrLeaseNotFound, kv.PutTxn(kv.PutRequest{Key: []byte("leader"), Lease: 7}))
-	if _, err := w.s.Grant(7, 30, ""); !errors.Is(err, kv.ErrLeaseExists) {
+	if _, err := w.store.Grant(7, 30, ""); !errors.Is(err, kv.ErrLeaseExists) {
 		t.Fatalf("grant over a dead lease: %v", err)
 	}
-	if again, err := w.s.MarkLeaseDead(7); err != nil || again != w.s {
+	if again, err := w.store.MarkLeaseDead(7); err != nil || again != w.store {
 		t.Fatalf("second kill: %v", err)
 	}
-	live, _ := w.s.ReviveLease(7)
+	live, _ := w.store.ReviveLease(7)
 	l, _ := live.Lease(7)
 	if l.Dead || l.Epoch <= before.Epoch {
 		t.Fatalf("revived lease %+v, before %+v", l, before)
@@ -232,13 +237,13 @@ func TestDeadLeaseKeepsItsKeysAndRefusesPuts(t *testing.T) {
 
 func TestIgnoreValueAndLease(t *testing.T) {
 	w := newFixture(t)
-	w.grant(7)
+	w.grantLease(7)
 	w.wantTxnErr(kv.ErrKeyNotFound, kv.PutTxn(kv.PutRequest{Key: []byte("a"), IgnoreValue: true}))
 	w.put("a", "1", 7)
-	w.txn(kv.PutTxn(kv.PutRequest{Key: []byte("a"), IgnoreLease: true, Value: []byte("2")}))
-	w.want("a=2@2/3/2/7", all)
-	w.txn(kv.PutTxn(kv.PutRequest{Key: []byte("a"), IgnoreValue: true}))
-	w.want("a=2@2/4/3/0", all)
+	w.runTxn(kv.PutTxn(kv.PutRequest{Key: []byte("a"), IgnoreLease: true, Value: []byte("2")}))
+	w.wantRange("a=2@2/3/2/7", allKeys)
+	w.runTxn(kv.PutTxn(kv.PutRequest{Key: []byte("a"), IgnoreValue: true}))
+	w.wantRange("a=2@2/4/3/0", allKeys)
 }
 
 func TestValidate(t *testing.T) {
@@ -259,29 +264,50 @@ func TestValidate(t *testing.T) {
 		want error
 		ops  []kv.Op
 	}{
-		"empty key":                  {kv.ErrEmptyKey, []kv.Op{put("")}},
-		"empty key in a delete":      {kv.ErrEmptyKey, []kv.Op{del("", "")}},
-		"empty key in a range":       {kv.ErrEmptyKey, []kv.Op{{Range: &kv.RangeRequest{}}}},
-		"no request":                 {kv.ErrKeyNotFound, []kv.Op{{}}},
-		"two requests in one":        {kv.ErrKeyNotFound, []kv.Op{{Put: &kv.PutRequest{Key: []byte("a")}, Range: &all}}},
-		"value and ignore_value":     {kv.ErrValueProvided, []kv.Op{{Put: &kv.PutRequest{Key: []byte("a"), Value: []byte("v"), IgnoreValue: true}}}},
-		"lease and ignore_lease":     {kv.ErrLeaseProvided, []kv.Op{{Put: &kv.PutRequest{Key: []byte("a"), Lease: 1, IgnoreLease: true}}}},
-		"sort":                       {kv.ErrInvalidSort, []kv.Op{{Range: &kv.RangeRequest{Key: []byte("a"), SortOrder: 3}}}},
-		"two puts":                   {kv.ErrDuplicateKey, []kv.Op{put("a"), put("a")}},
-		"put in a deleted range":     {kv.ErrDuplicateKey, []kv.Op{del("a", "c"), put("b")}},
-		"put after from-key delete":  {kv.ErrDuplicateKey, []kv.Op{del("a", "\x00"), put("b")}},
-		"put beside a range":         {nil, []kv.Op{del("a", "c"), put("c")}},
-		"two deletes":                {nil, []kv.Op{del("a", ""), del("a", "c")}},
-		"both branches of one":       {nil, []kv.Op{nest([]kv.Op{put("a")}, []kv.Op{put("a")})}},
-		"two nested":                 {kv.ErrDuplicateKey, []kv.Op{nest([]kv.Op{put("a")}, nil), nest(nil, []kv.Op{put("a")})}},
-		"nested put under a delete":  {kv.ErrDuplicateKey, []kv.Op{nest(nil, []kv.Op{put("a")}), del("a", "")}},
-		"put against nested delete":  {kv.ErrDuplicateKey, []kv.Op{put("a"), nest([]kv.Op{del("a", "b")}, nil)}},
-		"129 operations":             {kv.ErrTooManyOps, many},
-		"128 operations":             {nil, many[1:]},
-		"nested counts on top":       {kv.ErrTooManyOps, []kv.Op{nest(many[1:], nil)}},
-		"200 levels":                 {kv.ErrTooManyOps, []kv.Op{deep}},
-		"2 MiB":                      {kv.ErrTooLarge, []kv.Op{{Put: &kv.PutRequest{Key: []byte("a"), Value: make([]byte, 2<<20)}}}},
-		"2 MiB in a nested txn":      {kv.ErrTooLarge, []kv.Op{nest(nil, []kv.Op{{Put: &kv.PutRequest{Key: []byte("a"), Value: make([]byte, 2<<20)}}})}},
+		"empty key":             {kv.ErrEmptyKey, []kv.Op{put("")}},
+		"empty key in a delete": {kv.ErrEmptyKey, []kv.Op{del("", "")}},
+		"empty key in a range":  {kv.ErrEmptyKey, []kv.Op{{Range: &kv.RangeRequest{}}}},
+		"no request":            {kv.ErrKeyNotFound, []kv.Op{{}}},
+		"two requests in one": {
+			kv.ErrKeyNotFound,
+			[]kv.Op{{Put: &kv.PutRequest{Key: []byte("a")}, Range: &allKeys}},
+		},
+		"value and ignore_value": {
+			kv.ErrValueProvided,
+			[]kv.Op{{Put: &kv.PutRequest{Key: []byte("a"), Value: []byte("v"), IgnoreValue: true}}},
+		},
+		"lease and ignore_lease": {
+			kv.ErrLeaseProvided,
+			[]kv.Op{{Put: &kv.PutRequest{Key: []byte("a"), Lease: 1, IgnoreLease: true}}},
+		},
+		"sort": {
+			kv.ErrInvalidSort,
+			[]kv.Op{{Range: &kv.RangeRequest{Key: []byte("a"), SortOrder: 3}}},
+		},
+		"two puts":                  {kv.ErrDuplicateKey, []kv.Op{put("a"), put("a")}},
+		"put in a deleted range":    {kv.ErrDuplicateKey, []kv.Op{del("a", "c"), put("b")}},
+		"put after from-key delete": {kv.ErrDuplicateKey, []kv.Op{del("a", "\x00"), put("b")}},
+		"put beside a range":        {nil, []kv.Op{del("a", "c"), put("c")}},
+		"two deletes":               {nil, []kv.Op{del("a", ""), del("a", "c")}},
+		"both branches of one":      {nil, []kv.Op{nest([]kv.Op{put("a")}, []kv.Op{put("a")})}},
+		"two nested": {
+			kv.ErrDuplicateKey,
+			[]kv.Op{nest([]kv.Op{put("a")}, nil), nest(nil, []kv.Op{put("a")})},
+		},
+		"nested put under a delete": {kv.ErrDuplicateKey, []kv.Op{nest(nil, []kv.Op{put("a")}), del("a", "")}},
+		"put against nested delete": {kv.ErrDuplicateKey, []kv.Op{put("a"), nest([]kv.Op{del("a", "b")}, nil)}},
+		"129 operations":            {kv.ErrTooManyOps, many},
+		"128 operations":            {nil, many[1:]},
+		"nested counts on top":      {kv.ErrTooManyOps, []kv.Op{nest(many[1:], nil)}},
+		"200 levels":                {kv.ErrTooManyOps, []kv.Op{deep}},
+		"2 MiB": {
+			kv.ErrTooLarge,
+			[]kv.Op{{Put: &kv.PutRequest{Key: []byte("a"), Value: make([]byte, 2<<20)}}},
+		},
+		"2 MiB in a nested txn": {
+			kv.ErrTooLarge,
+			[]kv.Op{nest(nil, []kv.Op{{Put: &kv.PutRequest{Key: []byte("a"), Value: make([]byte, 2<<20)}}})},
+		},
 		"nothing at all":             {nil, nil},
 		"fault in the unused branch": {kv.ErrEmptyKey, []kv.Op{nest(nil, []kv.Op{put("")})}},
 	} {
@@ -295,11 +321,14 @@ func TestValidate(t *testing.T) {
 	}
 }
 
-func TestTheRequestIsItsLogEntry(t *testing.T) {
+func TestTxnRequestJSONRoundTrip(t *testing.T) {
 	req := kv.TxnRequest{
 		Compare: []kv.Compare{{Key: []byte{0xff, 0}, Target: kv.CompareMod, Result: kv.Less, Number: 1 << 60}},
 		Success: []kv.Op{{Put: &kv.PutRequest{Key: []byte("a"), Value: []byte{0xfe}, Lease: -1, PrevKV: true}}},
-		Failure: []kv.Op{{Txn: &kv.TxnRequest{Success: []kv.Op{{Range: &all}}}}, {Delete: &kv.DeleteRequest{Key: []byte("b")}}},
+		Failure: []kv.Op{
+			{Txn: &kv.TxnRequest{Success: []kv.Op{{Range: &allKeys}}}},
+			{Delete: &kv.DeleteRequest{Key: []byte("b")}},
+		},
 	}
 	first := must.Get(json.Marshal(req))(t)
 	var back kv.TxnRequest

@@ -5,67 +5,77 @@ import (
 	"cmp"
 )
 
-// Txn runs a transaction. It returns the new state (s itself if nothing changed),
-// the result, and the events in the order in which they happened, all of which
-// have the new revision as their ModRevision.
+// Txn runs a transaction. It returns the new Store (s itself if nothing changed), the result, and
+// the events in the order in which they happened. All events have the new revision as their
+// ModRevision.
 //
-// On an error nothing happened at all. Errors: ErrLeaseNotFound, ErrKeyNotFound
-// (ignore_value or ignore_lease on an absent key), ErrCompacted and
-// ErrFutureRevision (a read in the chosen branch), and those of
-// [TxnRequest.Validate] that are not about limits.
-func (s *Store) Txn(t TxnRequest) (*Store, TxnResult, []Event, error) {
-	if err := t.Validate(Limits{}); err != nil {
+// If Txn returns an error, the transaction has had no effect. The possible errors are:
+//
+//   - ErrLeaseNotFound, for a put with a missing or dead lease.
+//   - ErrKeyNotFound, for ignore_value or ignore_lease on a missing key.
+//   - ErrCompacted and ErrFutureRevision, for a read in the chosen branch.
+//   - The errors of [TxnRequest.Validate] that are not about limits.
+func (s *Store) Txn(req TxnRequest) (*Store, TxnResult, []Event, error) {
+	if err := req.Validate(Limits{}); err != nil {
 		return s, TxnResult{}, nil, err
 	}
-	// All branches, nested ones included, are chosen on the state before the
-	// first write, and all of their operations are checked before it as well:
-	// the writes first, as in etcd.
-	plan := s.choose(&t)
-	if err := cmp.Or(plan.each(s.checkPut), plan.each(s.checkRead)); err != nil {
+	// All branches, including nested ones, are chosen and checked against the state before the
+	// first write. As in etcd, the writes are checked before the reads.
+	chosen := s.chooseBranch(&req)
+	if err := chosen.checkOps(s.checkPut); err != nil {
+		return s, TxnResult{}, nil, err
+	}
+	if err := chosen.checkOps(s.checkRead); err != nil {
 		return s, TxnResult{}, nil, err
 	}
 	next := *s
-	x := &txn{base: s, s: &next, rev: s.rev + 1}
-	res := x.run(plan)
-	if len(x.events) == 0 {
+	tx := &txn{base: s, next: &next, rev: s.rev + 1}
+	res := tx.runBranch(chosen)
+	if len(tx.events) == 0 {
 		res.Revision = s.rev
 		return s, res, nil, nil
 	}
-	x.commit()
-	res.Revision = x.rev
-	return x.s, res, x.events, nil
+	tx.commit()
+	res.Revision = tx.rev
+	return tx.next, res, tx.events, nil
 }
 
-// branch is the chosen side of a transaction, with those of its nested ones.
+// branch is the list of operations that the compares of a transaction have selected: Success or
+// Failure.
 type branch struct {
-	ok     bool
-	ops    []Op
-	nested []*branch // one for each op that is a transaction
+	succeeded bool
+	ops       []Op
+	nested    []*branch // nested has one branch for each operation that is a transaction.
 }
 
-func (s *Store) choose(t *TxnRequest) *branch {
-	b := &branch{ok: true, ops: t.Success}
+// chooseBranch evaluates the compares of t against s. It returns the Success branch if all of them
+// hold, and otherwise the Failure branch. It does the same for nested transactions.
+func (s *Store) chooseBranch(t *TxnRequest) *branch {
+	b := &branch{succeeded: true, ops: t.Success}
 	for i := range t.Compare {
-		if !s.holds(&t.Compare[i]) {
-			b.ok, b.ops = false, t.Failure
+		if !s.evaluateCompare(&t.Compare[i]) {
+			b.succeeded = false
+			b.ops = t.Failure
 			break
 		}
 	}
 	for i := range b.ops {
 		if n := b.ops[i].Txn; n != nil {
-			b.nested = append(b.nested, s.choose(n))
+			b.nested = append(b.nested, s.chooseBranch(n))
 		}
 	}
 	return b
 }
 
-// each checks the operations that will run, in their order, up to the first error.
-func (b *branch) each(check func(*Op) error) error {
+// checkOps calls check for each operation that will run, including nested ones, in order. It
+// returns the first error.
+func (b *branch) checkOps(check func(*Op) error) error {
 	nested := b.nested
 	for i := range b.ops {
 		err := check(&b.ops[i])
 		if b.ops[i].Txn != nil {
-			err, nested = nested[0].each(check), nested[1:]
+			err = nested[0].checkOps(check)
+			nested = nested[1:]
 		}
 		if err != nil {
 			return err
@@ -74,6 +84,7 @@ func (b *branch) each(check func(*Op) error) error {
 	return nil
 }
 
+// checkRead returns an error if op reads a compacted or a future revision.
 func (s *Store) checkRead(op *Op) error {
 	if op.Range == nil {
 		return nil
@@ -81,6 +92,8 @@ func (s *Store) checkRead(op *Op) error {
 	return s.checkRevision(op.Range.Revision)
 }
 
+// checkPut returns an error if op is a put that keeps the value or the lease of a missing key, or
+// that uses a missing or dead lease.
 func (s *Store) checkPut(op *Op) error {
 	p := op.Put
 	if p == nil {
@@ -97,63 +110,69 @@ func (s *Store) checkPut(op *Op) error {
 	return nil
 }
 
-func (s *Store) holds(c *Compare) bool {
+// evaluateCompare reports whether c holds for every key in its range. If the range has no keys, a
+// comparison of the value is false, and the numeric fields compare as 0, as in etcd.
+func (s *Store) evaluateCompare(c *Compare) bool {
 	absent := true
-	for _, kv := range s.current(string(c.Key), string(c.RangeEnd)) {
+	for _, kv := range s.liveKeys(string(c.Key), string(c.RangeEnd)) {
 		absent = false
-		if !c.holds(kv) {
+		if !c.matchesKey(kv) {
 			return false
 		}
 	}
 	if !absent {
 		return true
 	}
-	return c.Target != CompareValue && c.holds(&KeyValue{})
+	return c.Target != CompareValue && c.matchesKey(&KeyValue{})
 }
 
-func (c *Compare) holds(kv *KeyValue) bool {
-	var d int
+// matchesKey reports whether the target field of kv has the required relation to the operand of c.
+func (c *Compare) matchesKey(kv *KeyValue) bool {
+	var order int
 	switch c.Target {
 	case CompareVersion:
-		d = cmp.Compare(kv.Version, c.Number)
+		order = cmp.Compare(kv.Version, c.Number)
 	case CompareCreate:
-		d = cmp.Compare(kv.CreateRevision, c.Number)
+		order = cmp.Compare(kv.CreateRevision, c.Number)
 	case CompareMod:
-		d = cmp.Compare(kv.ModRevision, c.Number)
+		order = cmp.Compare(kv.ModRevision, c.Number)
 	case CompareValue:
-		d = bytes.Compare(kv.Value, c.Value)
+		order = bytes.Compare(kv.Value, c.Value)
 	case CompareLease:
-		d = cmp.Compare(kv.Lease, c.Number)
+		order = cmp.Compare(kv.Lease, c.Number)
 	}
 	switch c.Result {
 	case Greater:
-		return d > 0
+		return order > 0
 	case Less:
-		return d < 0
+		return order < 0
 	case NotEqual:
-		return d != 0
+		return order != 0
 	}
-	return d == 0
+	return order == 0
 }
 
-// txn builds the next state in s, a copy that nobody else sees yet.
+// txn is a transaction in progress. It modifies next, a copy of the Store that is not shared yet.
 type txn struct {
-	base   *Store // the state before
-	s      *Store
-	rev    int64 // of the events, if there are any
+	base   *Store // base is the state before the transaction.
+	next   *Store
+	rev    int64 // rev is the revision that the transaction creates if it changes anything.
 	events []Event
 }
 
-// now is the revision that a reader inside the transaction sees.
-func (x *txn) now() int64 {
+// visibleRevision returns the revision that a reader inside the transaction sees. This is the new
+// revision after the first change, and the old revision until then.
+func (x *txn) visibleRevision() int64 {
 	if len(x.events) > 0 {
 		return x.rev
 	}
 	return x.rev - 1
 }
 
-func (x *txn) run(b *branch) TxnResult {
-	res := TxnResult{Succeeded: b.ok}
+// runBranch executes the operations of b in order, and returns their results. The operations cannot
+// fail, because Store.Txn has checked them.
+func (x *txn) runBranch(b *branch) TxnResult {
+	res := TxnResult{Succeeded: b.succeeded}
 	if len(b.ops) > 0 {
 		res.Responses = make([]OpResult, 0, len(b.ops))
 	}
@@ -163,24 +182,25 @@ func (x *txn) run(b *branch) TxnResult {
 		var r OpResult
 		switch {
 		case op.Range != nil:
-			r.Range = x.read(*op.Range)
+			r.Range = x.runRange(*op.Range)
 		case op.Put != nil:
-			r.Put = x.put(op.Put)
+			r.Put = x.runPut(op.Put)
 		case op.Delete != nil:
-			r.Delete = x.delete(op.Delete)
+			r.Delete = x.runDelete(op.Delete)
 		case op.Txn != nil:
-			t := x.run(nested[0])
-			r.Txn, nested = &t, nested[1:]
+			t := x.runBranch(nested[0])
+			r.Txn = &t
+			nested = nested[1:]
 		}
 		res.Responses = append(res.Responses, r)
 	}
 	return res
 }
 
-// read answers a range inside a transaction: an explicit revision reads the past,
-// anything else sees what the transaction has written so far.
-func (x *txn) read(r RangeRequest) *RangeResult {
-	from := x.s
+// runRange executes a read inside the transaction. A read with an explicit revision uses the state
+// before the transaction. Any other read sees what the transaction has written so far.
+func (x *txn) runRange(r RangeRequest) *RangeResult {
+	from := x.next
 	if r.Revision > 0 {
 		from = x.base
 	}
@@ -188,77 +208,93 @@ func (x *txn) read(r RangeRequest) *RangeResult {
 	if err != nil {
 		panic("kv: a validated range request failed inside its transaction: " + err.Error())
 	}
-	res.Revision = x.now()
+	res.Revision = x.visibleRevision()
 	return &res
 }
 
-func (x *txn) put(p *PutRequest) *PutResult {
-	key := string(p.Key)
-	old := x.s.Get(key)
-	kv := &KeyValue{Key: p.Key, Value: p.Value, CreateRevision: x.rev, ModRevision: x.rev, Version: 1, Lease: p.Lease}
+// runPut creates a key or writes a new version of it. An existing key keeps its create revision,
+// and also its value or its lease if the request asks for that.
+func (x *txn) runPut(req *PutRequest) *PutResult {
+	key := string(req.Key)
+	old := x.next.Get(key)
+	kv := &KeyValue{
+		Key:            req.Key,
+		Value:          req.Value,
+		CreateRevision: x.rev,
+		ModRevision:    x.rev,
+		Version:        1,
+		Lease:          req.Lease,
+	}
 	if old != nil {
-		kv.Key, kv.CreateRevision, kv.Version = old.Key, old.CreateRevision, old.Version+1
-		if p.IgnoreValue {
+		kv.Key = old.Key
+		kv.CreateRevision = old.CreateRevision
+		kv.Version = old.Version + 1
+		if req.IgnoreValue {
 			kv.Value = old.Value
 		}
-		if p.IgnoreLease {
+		if req.IgnoreLease {
 			kv.Lease = old.Lease
 		}
 	}
 	if len(kv.Value) == 0 {
-		kv.Value = nil // one form, so that a snapshot restores exactly this
+		// An empty value is always stored as nil, so that a snapshot restores exactly the same
+		// KeyValue.
+		kv.Value = nil
 	}
-	x.apply(key, Event{Type: Put, KV: kv, Prev: old})
+	x.applyEvent(key, Event{Type: Put, KV: kv, Prev: old})
 	res := &PutResult{Revision: x.rev}
-	if p.PrevKV {
+	if req.PrevKV {
 		res.Prev = old
 	}
 	return res
 }
 
-func (x *txn) delete(d *DeleteRequest) *DeleteResult {
+// runDelete deletes all keys in the range of the request, with one event for each key.
+func (x *txn) runDelete(req *DeleteRequest) *DeleteResult {
 	res := &DeleteResult{}
-	for key, old := range x.s.current(string(d.Key), string(d.RangeEnd)) {
-		x.apply(key, Event{Type: Delete, KV: &KeyValue{Key: old.Key, ModRevision: x.rev}, Prev: old})
+	for key, old := range x.next.liveKeys(string(req.Key), string(req.RangeEnd)) {
+		x.applyEvent(key, Event{Type: Delete, KV: &KeyValue{Key: old.Key, ModRevision: x.rev}, Prev: old})
 		res.Deleted++
-		if d.PrevKV {
+		if req.PrevKV {
 			res.Prev = append(res.Prev, old)
 		}
 	}
-	res.Revision = x.now()
+	res.Revision = x.visibleRevision()
 	return res
 }
 
-// apply makes one event happen to the keys, the leases and the accounts. Replaying
-// a snapshot goes through it too.
-func (x *txn) apply(key string, ev Event) {
-	s := x.s
-	var from, to int64
+// applyEvent applies one event to the keys, the lease attachments and the size counters of the next
+// Store, and records the event for commit. The replay of a snapshot also uses it.
+func (x *txn) applyEvent(key string, ev Event) {
+	s := x.next
+	var oldLease, newLease int64
 	if ev.Prev != nil {
-		from = ev.Prev.Lease
+		oldLease = ev.Prev.Lease
 		s.size -= EntrySize(ev.Prev)
 	}
 	if ev.Type == Put {
-		to = ev.KV.Lease
+		newLease = ev.KV.Lease
 		s.size += EntrySize(ev.KV)
 		s.keys = s.keys.Set(key, ev.KV)
 	} else {
 		s.keys = s.keys.Delete(key)
 	}
-	if from != to {
-		s.detach(from, key)
-		s.attach(to, key)
+	if oldLease != newLease {
+		s.detachKey(oldLease, key)
+		s.attachKey(newLease, key)
 	}
+	// The event counts toward the size in addition to the live key, because the history keeps it.
 	s.size += EntrySize(ev.KV)
-	s.history += EntrySize(ev.KV)
+	s.historySize += EntrySize(ev.KV)
 	x.events = append(x.events, ev)
 }
 
-// commit closes the revision. The events must not be empty.
+// commit advances the next Store to the new revision, and adds the events to its history and its
+// digest. The transaction must have at least one event.
 func (x *txn) commit() {
-	s := x.s
+	s := x.next
 	s.rev = x.rev
-	s.log = s.log.add(x.rev, x.events)
+	s.log = s.log.appendRevision(x.rev, x.events)
 	for _, ev := range x.events {
 		s.digest = digestEvent(s.digest, ev)
 	}
