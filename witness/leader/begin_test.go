@@ -11,9 +11,10 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// While a device takes 10 s for its first answer, something happens to the order.
+// The device takes 10 s to respond. Meanwhile the quorum is lost or the request is canceled. The
+// device must get a command only if the start of the action was committed.
 func TestNoCommandWithoutBegin(t *testing.T) {
-	away := func(d time.Duration) func(*testing.T, *memlog.Node, uint64) {
+	isolateFor := func(d time.Duration) func(*testing.T, *memlog.Node, uint64) {
 		return func(_ *testing.T, c *memlog.Node, _ uint64) {
 			c.SetIsolated(true)
 			time.Sleep(d)
@@ -25,83 +26,86 @@ func TestNoCommandWithoutBegin(t *testing.T) {
 		commands  int
 		effect    api.Effect
 	}{
-		"a short loss of the majority": {away(10 * time.Second), 1, api.EffectDone},
-		"a long one":                   {away(30 * time.Second), 0, api.EffectNone},
+		"a short loss of the majority": {isolateFor(10 * time.Second), 1, api.EffectDone},
+		"a long one":                   {isolateFor(30 * time.Second), 0, api.EffectNone},
 		"taken back": {func(t *testing.T, c *memlog.Node, id uint64) {
 			c.Must(t, cluster.CancelRequest{Request: id, By: "anna", Reason: "x"})
 		}, 0, api.EffectNone},
 	} {
 		memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
-			h := &fakeExecutor{answer: proven, contact: 10 * time.Second}
-			run(t, c, h)
+			h := &fakeExecutor{result: confirmedOff, contactDelay: 10 * time.Second}
+			startLoop(t, c, h)
 			time.Sleep(time.Second)
-			cmd := order(cluster.RequestFenceOff).(cluster.RequestCmd)
+			cmd := powerRequest(cluster.RequestFenceOff).(cluster.RequestCmd)
 			cmd.ArrivedAt = c.ElapsedAt(time.Now())
 			res, _ := c.Apply(cmd)
 			time.Sleep(5 * time.Second)
 			tc.meanwhile(t, c, res.ID)
 			time.Sleep(3 * time.Minute)
-			if r := c.State().Request(res.ID); h.count() != tc.commands || r.Effect() != tc.effect {
-				t.Errorf("%s: %d commands, %+v", name, h.count(), r)
+			if r := c.State().Request(res.ID); h.commandCount() != tc.commands || r.Effect() != tc.effect {
+				t.Errorf("%s: %d commands, %+v", name, h.commandCount(), r)
 			}
 		})
 	}
 }
 
-// To prove a host off that a leader before has switched off takes longer than a short timeout.
-func TestBegunOrderGetsItsProof(t *testing.T) {
+// A request that has started runs until its outcome is confirmed. Confirming that a host is off
+// after a previous leader has powered it off can take longer than a short timeout.
+func TestStartedRequestOutlastsItsTimeout(t *testing.T) {
 	memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
-		h := &fakeExecutor{answer: proven, hold: make(chan struct{})}
-		run(t, c, h)
+		h := &fakeExecutor{result: confirmedOff, release: make(chan struct{})}
+		startLoop(t, c, h)
 		time.Sleep(time.Second)
-		cmd := order(cluster.RequestFenceOff).(cluster.RequestCmd)
-		cmd.ArrivedAt, cmd.Request.Timeout = c.ElapsedAt(time.Now()), 8*time.Second
+		cmd := powerRequest(cluster.RequestFenceOff).(cluster.RequestCmd)
+		cmd.ArrivedAt = c.ElapsedAt(time.Now())
+		cmd.Request.Timeout = 8 * time.Second
 		res, _ := c.Apply(cmd)
 		time.Sleep(21 * time.Second)
-		close(h.hold)
+		close(h.release)
 		if synctest.Wait(); c.State().Request(res.ID).Effect() != api.EffectDone {
 			t.Errorf("%+v", c.State().Request(res.ID))
 		}
 	})
 }
 
-// The leader before has the proof, and the host is powered on again. Who still tries to power it off would take that for a
-// device that has not obeyed, and tell it once more.
+// An executor must stop when the previous leader reports the result. The host may be powered on
+// again, and the executor would mistake that for a failed power-off and repeat its command.
 func TestExecutorStopsWhenAnotherHasReported(t *testing.T) {
 	memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
-		h := &fakeExecutor{answer: proven, hold: make(chan struct{})}
-		run(t, c, h)
-		c.Must(t, order(cluster.RequestFenceOff))
+		h := &fakeExecutor{result: confirmedOff, release: make(chan struct{})}
+		startLoop(t, c, h)
+		c.Must(t, powerRequest(cluster.RequestFenceOff))
 		time.Sleep(time.Second)
-		report := proven
+		report := confirmedOff
 		report.Action, report.Executor = c.State().PendingActions()[0].ID, "w2"
 		c.Must(t, report)
 		synctest.Wait()
 		select {
-		case h.hold <- struct{}{}:
+		case h.release <- struct{}{}:
 			t.Error("it is still at the device")
 		default:
 		}
 	})
 }
 
-// Its executor may have died before it told the device: the next one would be the first.
-func TestLateOrderIsNotHandedOver(t *testing.T) {
-	for away, commands := range map[time.Duration]int{10 * time.Second: 1, 10 * time.Minute: 0} {
+// A request is not reassigned after a long time without a leader. Its executor may have crashed
+// before it sent the command, so the next executor would send the first command far too late.
+func TestExpiredRequestIsNotReassigned(t *testing.T) {
+	for leaderless, commands := range map[time.Duration]int{10 * time.Second: 1, 10 * time.Minute: 0} {
 		memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
 			time.Sleep(time.Second)
-			cmd := order(cluster.RequestFenceOff).(cluster.RequestCmd)
+			cmd := powerRequest(cluster.RequestFenceOff).(cluster.RequestCmd)
 			cmd.ArrivedAt = c.ElapsedAt(time.Now())
 			res, _ := c.Apply(cmd)
-			assign(t, c, "w2")
+			assignNextAction(t, c, "w2")
 			c.Must(t, cluster.StartAction{Action: c.State().Request(res.ID).Action})
-			c.Must(t, entry.Noop{Leaderless: away})
+			c.Must(t, entry.Noop{Leaderless: leaderless})
 			c.SetAlive()
-			h := &fakeExecutor{answer: proven}
-			run(t, c, h)
+			h := &fakeExecutor{result: confirmedOff}
+			startLoop(t, c, h)
 			time.Sleep(20 * time.Second)
-			if r := c.State().Request(res.ID); h.count() != commands || r.IsOpen() {
-				t.Errorf("after %s without a majority: %d commands, %+v", away, h.count(), r)
+			if r := c.State().Request(res.ID); h.commandCount() != commands || r.IsOpen() {
+				t.Errorf("after %s without a majority: %d commands, %+v", leaderless, h.commandCount(), r)
 			}
 		})
 	}

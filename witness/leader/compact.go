@@ -9,46 +9,61 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// How much key history is kept: both an hour and ten thousand revisions, unless
-// that would fill half of the quota. Then ten thousand revisions are enough, or
-// many busy clusters would be refused their puts long before the hour is over.
+// The key history keeps at least one hour and at least 10,000 revisions. If the store fills more
+// than half of its quota, only the number of revisions applies. Otherwise, with many busy clusters,
+// puts would be refused long before the hour is over.
 const (
-	compactEvery = 5 * time.Second
-	compactAge   = time.Hour
-	compactRevs  = 10000
+	compactInterval     = 5 * time.Second
+	minHistoryAge       = time.Hour
+	minHistoryRevisions = 10000
 )
 
-// CompactionJob is the row that drops old key history, since Patroni never does. quota is that of the key space in bytes.
+// CompactionJob returns the job that discards old key history, which Patroni never does itself.
+// quota is the size limit of the key space in bytes.
+//
+// The job samples the revision on every witness, so that a new leader knows the revision of an hour
+// ago. Only the leader proposes a compaction.
 func CompactionJob(node witness.Node, quota int64) Job {
-	var seen []int64 // revision at each look, oldest first
-	var walked int64 // size of the history when it was last looked through
-	return Job{Name: "key history", Interval: compactEvery, RunOnFollowers: true, Reconcile: func(_ context.Context, v witness.View, propose func(entry.Command)) {
-		store := v.State.KV
-		var target int64
-		seen, target = compactTarget(seen, store.Revision(), store.Size() > quota/2)
-		if walked = min(walked, store.HistorySize()); !node.IsLeader() {
-			return
-		}
-		if store.HistorySize() > walked+cluster.MaxClusterHistory/4 {
-			walked, target = store.HistorySize(), max(target, v.State.HistoryCompactionRevision())
-		}
-		if target > store.CompactRevision() {
-			propose(cluster.Compact{Rev: target})
-		}
-	}}
+	var samples []int64   // samples holds the revision at each run, oldest first.
+	var scannedSize int64 // scannedSize is the size of the history at its last scan.
+	return Job{
+		Name:           "key history",
+		Interval:       compactInterval,
+		RunOnFollowers: true,
+		Reconcile: func(_ context.Context, v witness.View, propose func(entry.Command)) {
+			store := v.State.KV
+			var target int64
+			samples, target = compactTarget(samples, store.Revision(), store.Size() > quota/2)
+			scannedSize = min(scannedSize, store.HistorySize())
+			if !node.IsLeader() {
+				return
+			}
+			// Each cluster also has its own history limit. Checking that limit scans the whole
+			// history, so it is done only after the history has grown by a quarter of the limit.
+			if store.HistorySize() > scannedSize+cluster.MaxClusterHistory/4 {
+				scannedSize = store.HistorySize()
+				target = max(target, v.State.HistoryCompactionRevision())
+			}
+			if target > store.CompactRevision() {
+				propose(cluster.Compact{Rev: target})
+			}
+		},
+	}
 }
 
-// compactTarget notes the present revision and returns up to where history is
-// both old and long enough to go, or long enough when it is full; 0 means nowhere.
-func compactTarget(seen []int64, now int64, full bool) ([]int64, int64) {
-	seen = append(seen, now)
-	if full {
-		return seen[max(0, len(seen)-int(compactAge/compactEvery)-1):], max(0, now-compactRevs)
+// compactTarget appends the current revision to samples, and drops the samples that are older than
+// minHistoryAge. It returns the new samples, and the revision up to which the history may be
+// compacted, or 0 for no compaction. The target always keeps minHistoryRevisions. Unless the store
+// is half full, it also keeps the history of the last minHistoryAge.
+func compactTarget(samples []int64, revision int64, isHalfFull bool) ([]int64, int64) {
+	samples = append(samples, revision)
+	samplesPerAge := int(minHistoryAge / compactInterval)
+	samples = samples[max(0, len(samples)-samplesPerAge-1):]
+	if isHalfFull {
+		return samples, max(0, revision-minHistoryRevisions)
 	}
-	if n := int(compactAge / compactEvery); len(seen) > n+1 {
-		seen = seen[len(seen)-n-1:]
-	} else if len(seen) <= n {
-		return seen, 0
+	if len(samples) <= samplesPerAge {
+		return samples, 0 // No sample is old enough yet.
 	}
-	return seen, max(0, min(seen[0], now-compactRevs))
+	return samples, max(0, min(samples[0], revision-minHistoryRevisions))
 }

@@ -12,80 +12,103 @@ import (
 )
 
 const (
-	tick         = 100 * time.Millisecond // until the next look, when only time can change the answer
-	watchdogTick = 500 * time.Millisecond // between two checks whether a watchdog can be confirmed
-	actionMax    = 80 * time.Second       // of one action in all
-	maxSignals   = 500                    // observations of one entry
-	maxRounds    = 100                    // of plans at one look, so that a fault cannot spin
-	maxPlans     = 64                     // of one round: they share their way to the disks
-	maxActions   = 256                    // at a time
-	maxOrdered   = 64                     // more for orders, which must not wait for the dead BMCs of a whole site
+	// busyInterval is the time until the next check when only time can change the result.
+	busyInterval = 100 * time.Millisecond
+	// watchdogInterval is the time between two checks whether a watchdog can be confirmed.
+	watchdogInterval = 500 * time.Millisecond
+	// maxActionDuration limits the total time of one power action.
+	maxActionDuration = 80 * time.Second
+	// maxSignals limits the observations or watchdog confirmations in one log entry.
+	maxSignals = 500
+	// maxDecisionRounds limits the rounds of decisions in one pass, so that a bug cannot cause an
+	// endless loop.
+	maxDecisionRounds = 100
+	// maxDecisionsPerRound limits the decisions that are proposed together and share disk writes.
+	maxDecisionsPerRound = 64
+	// maxActions limits the actions that run at the same time.
+	maxActions = 256
+	// extraRequestedActions is additional capacity for actions that a request has caused. Those
+	// must not wait behind automatic actions on the unreachable BMCs of a whole site.
+	extraRequestedActions = 64
 )
 
-// Core says what a witness proposes and executes next. It reads no clock and does nothing itself. It is
-// not safe for concurrent use, but for Admit.
+// Core determines what a witness proposes and executes next. It reads no clock and performs no I/O,
+// so the simulator can run it too. Only AdmitAction is safe for concurrent use.
+//
+// The leader works in passes. A pass is a sequence of rounds (see [Core.NextRound]), and each round
+// is a batch of commands. An action is a power operation on a host, which a committed decision has
+// recorded in the state.
 type Core struct {
-	Name string // of the witness
-	// SinceRenewal is that of [witness.Node].
+	Name string // Name is the name of this witness.
+	// SinceRenewal returns how long ago a lease was renewed or armed. See [witness.Node].
 	SinceRenewal func(lease int64) (time.Duration, bool)
-	// LastRenewal is that of [witness.Node].
+	// LastRenewal is like SinceRenewal, but counts only renewals by a client under this leader.
 	LastRenewal func(lease int64) (time.Duration, bool)
 	// Isolate runs one part of a decision, and may recover from its panic, so that a bug that one
 	// cluster triggers does not stop the failovers of the others. It may be nil.
 	Isolate func(func())
 
-	running map[string]bool          // actions in the hands of this process
-	seen    *witness.State           // when signals last looked
-	agenda  timerqueue.Queue[string] // clusters, by cluster time
+	running   map[string]bool // running holds the IDs of the actions that this process has claimed.
+	lastState *witness.State  // lastState is the state at the last call of collectSignals.
+	// schedule holds the cluster time at which each cluster must be checked next.
+	schedule timerqueue.Queue[string]
 }
 
-// Round is commands that the leader proposes side by side.
+// Round is a batch of commands that the leader proposes concurrently.
 type Round struct {
 	Commands []entry.Command
-	Accepted bool // set by whoever proposes: the log has taken at least one
+	Accepted bool // Accepted is set by the caller if at least one command was committed successfully.
 
-	plans int // rounds of plans so far
-	stage stage
+	decisionRounds int // decisionRounds counts the rounds of decisions in this pass.
+	stage          stage
 }
 
-// stage is where a look of the leader stands. The order matters: a holder that renews again must be
-// known before it is judged, and an action is given up only if no plan has handed it to somebody else.
+// stage is the progress of a pass. The order of the stages matters. A primary that has resumed its
+// lease renewals must be reported before the failover rules evaluate it. An action may be abandoned
+// only if no decision has reassigned it to another witness.
 type stage int
 
 const (
-	signalling stage = iota + 1
-	planning
-	abandoning
+	stageSignals stage = iota + 1
+	stageDecisions
+	stageAbandon
 )
 
-// NextRound returns the round after one whose fate is known, from a view that is taken afterwards. The zero
-// Round begins a look of the leader, and one without commands ends it.
+// NextRound returns the commands that the leader proposes after the round last. The caller must
+// wait for the outcome of last, and take the view v afterwards. The zero Round starts a pass, and a
+// returned Round without commands ends the pass.
+//
+// A pass has one round of signals, then rounds of decisions for as long as they make progress, and
+// finally one round that abandons overdue actions. Stages without commands are skipped.
 func (c *Core) NextRound(v witness.View, last Round) Round {
-	if last.stage < signalling {
+	if last.stage < stageSignals {
 		var cmds []entry.Command
-		c.isolate(func() { cmds = c.signals(v) })
+		c.runIsolated(func() { cmds = c.collectSignals(v) })
 		if len(cmds) > 0 {
-			return Round{Commands: cmds, stage: signalling}
+			return Round{Commands: cmds, stage: stageSignals}
 		}
 	}
-	if last.stage < planning || last.stage == planning && last.Accepted && last.plans < maxRounds {
-		next := Round{stage: planning, plans: last.plans + 1}
-		for _, plan := range witness.DecideBatch(v, maxPlans, c.isolate) {
-			next.Commands = append(next.Commands, cluster.DecisionCmd{Decision: *plan})
+	mayDecideAgain := last.stage == stageDecisions && last.Accepted && last.decisionRounds < maxDecisionRounds
+	if last.stage < stageDecisions || mayDecideAgain {
+		next := Round{stage: stageDecisions, decisionRounds: last.decisionRounds + 1}
+		for _, decision := range witness.DecideBatch(v, maxDecisionsPerRound, c.runIsolated) {
+			next.Commands = append(next.Commands, cluster.DecisionCmd{Decision: *decision})
 		}
 		if len(next.Commands) > 0 {
 			return next
 		}
 	}
-	if last.stage < abandoning {
-		next := Round{stage: abandoning}
-		c.isolate(func() { next.Commands = c.abandon(v) })
+	if last.stage < stageAbandon {
+		next := Round{stage: stageAbandon}
+		c.runIsolated(func() { next.Commands = c.abandonOverdueActions(v) })
 		return next
 	}
 	return Round{}
 }
 
-func (c *Core) isolate(part func()) {
+// runIsolated runs part through c.Isolate, which may recover from a panic, or directly if c.Isolate
+// is nil.
+func (c *Core) runIsolated(part func()) {
 	if c.Isolate == nil {
 		part()
 		return
@@ -93,27 +116,32 @@ func (c *Core) isolate(part func()) {
 	c.Isolate(part)
 }
 
-// signals is what time alone brings about for a cluster: reports of holders whose renewal is late and of those that are back in
-// time, and ends of preparations. It looks at the clusters that have changed, or whose moment has come.
-func (c *Core) signals(v witness.View) []entry.Command {
-	s, now := v.State, time.Time{}.Add(v.Now.Sub(0))
-	if c.seen == nil || c.seen.Term != s.Term {
-		c.seen = witness.New()
+// collectSignals returns the commands that result from the passage of time. They end expired
+// preparations for a planned change, confirm watchdogs, and report primaries whose lease renewal
+// has become late or is on time again.
+//
+// It checks only the clusters that have changed or whose scheduled time has come. In a new Raft
+// term, it checks all clusters.
+func (c *Core) collectSignals(v witness.View) []entry.Command {
+	state := v.State
+	now := time.Time{}.Add(v.Now.Sub(0)) // The schedule needs the cluster time as a time.Time.
+	if c.lastState == nil || c.lastState.Term != state.Term {
+		c.lastState = witness.New()
 	}
-	for name := range s.ChangedClusters(c.seen) {
-		c.agenda.ScheduleBy(name, now)
+	for name := range state.ChangedClusters(c.lastState) {
+		c.schedule.ScheduleBy(name, now)
 	}
-	c.seen = s
-	var items []host.Observation
+	c.lastState = state
+	var observations []host.Observation
 	var commands []entry.Command
-	var armed []patroni.WatchdogRef
-	for _, name := range c.agenda.PopDue(now) {
-		cl := s.Cluster(name)
+	var watchdogs []patroni.WatchdogRef
+	for _, name := range c.schedule.PopDue(now) {
+		cl := state.Cluster(name)
 		if cl == nil {
 			continue
 		}
 		if cl.PreparedChange != nil {
-			c.agenda.ScheduleBy(name, now.Add(tick))
+			c.schedule.ScheduleBy(name, now.Add(busyInterval))
 		}
 		if end, over := cl.ExpiredPreparation(v.Now); over {
 			commands = append(commands, end)
@@ -122,91 +150,124 @@ func (c *Core) signals(v witness.View) []entry.Command {
 			continue
 		}
 		if patroni.AwaitsWatchdog(cl) {
-			c.agenda.ScheduleBy(name, now.Add(watchdogTick))
+			c.schedule.ScheduleBy(name, now.Add(watchdogInterval))
+			// A renewal that came long enough after the watchdog settings were published confirms
+			// the watchdog.
 			ago, renewed := c.LastRenewal(cl.PrimaryLease)
-			if renewed && patroni.ConfirmsWatchdog(cl, v.Now.Add(-ago)) && len(armed) < maxSignals {
-				armed = append(armed, patroni.WatchdogRef{Cluster: name, Index: patroni.StateOf(cl).Watchdog.Index})
+			if renewed && patroni.ConfirmsWatchdog(cl, v.Now.Add(-ago)) && len(watchdogs) < maxSignals {
+				watchdogs = append(watchdogs, patroni.WatchdogRef{
+					Cluster: name,
+					Index:   patroni.StateOf(cl).Watchdog.Index,
+				})
 			}
 		}
-		since, ok := c.SinceRenewal(cl.PrimaryLease)
+		sinceRenewal, isKnown := c.SinceRenewal(cl.PrimaryLease)
 		limit := cluster.RenewalTimeout(cl.Settings)
-		late := since > limit
-		if ok && !late && cl.OverdueRenewal == nil {
-			c.agenda.ScheduleBy(name, now.Add(limit-since))
+		isLate := sinceRenewal > limit
+		isReportedLate := cl.OverdueRenewal != nil
+		if isKnown && !isLate && !isReportedLate {
+			// There is nothing to report before the next renewal can become late.
+			c.schedule.ScheduleBy(name, now.Add(limit-sinceRenewal))
 			continue
 		}
-		c.agenda.ScheduleBy(name, now.Add(tick))
-		if ok && late != (cl.OverdueRenewal != nil) && len(items) < maxSignals {
-			detail := "last renewed " + since.Round(time.Millisecond).String() + " ago"
-			if late {
-				detail += ", expected every " + limit.String()
-			}
-			items = append(items, host.Observation{Cluster: name, Kind: host.SignalRenewal, Down: late, Detail: detail})
+		c.schedule.ScheduleBy(name, now.Add(busyInterval))
+		if isKnown && isLate != isReportedLate && len(observations) < maxSignals {
+			observations = append(observations, renewalObservation(name, sinceRenewal, limit))
 		}
 	}
-	if len(items) > 0 {
-		commands = append(commands, host.Observe{Witness: c.Name, Items: items})
+	if len(observations) > 0 {
+		commands = append(commands, host.Observe{Witness: c.Name, Items: observations})
 	}
-	if len(armed) > 0 {
-		commands = append(commands, patroni.ConfirmWatchdogs{Items: armed})
+	if len(watchdogs) > 0 {
+		commands = append(commands, patroni.ConfirmWatchdogs{Items: watchdogs})
 	}
 	return commands
 }
 
-// abandon ends actions whose executor is silent and which nobody else may take
-// over, because what they were planned for is no more: they would keep others
-// from the host, and be done whenever their executor comes back.
-func (c *Core) abandon(v witness.View) (out []entry.Command) {
+// renewalObservation returns the report that the lease renewal of a cluster's primary is late
+// (sinceRenewal exceeds limit) or on time.
+func renewalObservation(clusterName string, sinceRenewal, limit time.Duration) host.Observation {
+	isLate := sinceRenewal > limit
+	detail := "last renewed " + sinceRenewal.Round(time.Millisecond).String() + " ago"
+	if isLate {
+		detail += ", expected every " + limit.String()
+	}
+	return host.Observation{Cluster: clusterName, Kind: host.SignalRenewal, Down: isLate, Detail: detail}
+}
+
+// abandonOverdueActions returns results that end each action whose executor has not reported in
+// time, and which no other witness may take over because its cause is gone. If such an action
+// stayed pending, it would block other actions on the host, and its executor would perform it
+// whenever it came back.
+func (c *Core) abandonOverdueActions(v witness.View) (out []entry.Command) {
 	for _, a := range witness.AbandonedActions(v) {
 		out = append(out,
-			c.undone(a, "the power action was abandoned, because it is no longer needed. "+
+			c.unknownResult(a, "the power action was abandoned, because it is no longer needed. "+
 				"The witness that was assigned to it did not report a result in time"))
 	}
 	return out
 }
 
-func (c *Core) undone(a *cluster.Action, why string) cluster.ActionResult {
-	return cluster.ActionResult{Action: a.ID, Executor: c.Name, Outcome: cluster.OutcomeUnknown, EvidenceKind: host.EvidenceUnknown, Reason: why}
+// unknownResult returns a result that ends the action a without confirming anything about the power
+// state of its host.
+func (c *Core) unknownResult(a *cluster.Action, reason string) cluster.ActionResult {
+	return cluster.ActionResult{
+		Action:       a.ID,
+		Executor:     c.Name,
+		Outcome:      cluster.OutcomeUnknown,
+		EvidenceKind: host.EvidenceUnknown,
+		Reason:       reason,
+	}
 }
 
-// ClaimActions returns the pending actions that are this witness's own and not in its hands yet. They are
-// from now on, until Ended.
-func (c *Core) ClaimActions(s *witness.State, leads bool) (out []*cluster.Action) {
+// ClaimActions returns the pending actions that this witness must execute and has not claimed yet,
+// up to the concurrency limits. An action belongs to the witness that it names, or to the leader if
+// it names none. The returned actions stay claimed until ReleaseAction, so that this process never
+// runs an action twice at the same time.
+func (c *Core) ClaimActions(s *witness.State, isLeader bool) (out []*cluster.Action) {
 	if c.running == nil {
 		c.running = map[string]bool{}
 	}
-	for _, a := range s.PendingActions() {
-		mine := a.Executor == c.Name || a.Executor == "" && leads
-		if !mine || c.running[a.ID] || len(c.running) >= maxActions+maxOrdered || a.Request == 0 && len(c.running) >= maxActions {
+	for _, action := range s.PendingActions() {
+		isOurs := action.Executor == c.Name || action.Executor == "" && isLeader
+		limit := maxActions
+		if action.Request != 0 {
+			limit += extraRequestedActions
+		}
+		if !isOurs || c.running[action.ID] || len(c.running) >= limit {
 			continue
 		}
-		c.running[a.ID] = true
-		out = append(out, a)
+		c.running[action.ID] = true
+		out = append(out, action)
 	}
 	return out
 }
 
-// ReleaseAction takes an action out of this witness's hands, whatever came of it. If it is still pending,
-// Start returns it again.
+// ReleaseAction ends the claim on an action, whatever its outcome was. If the action is still
+// pending, ClaimActions returns it again.
 func (c *Core) ReleaseAction(id string) { delete(c.running, id) }
 
-// RunningCount counts the actions in hand.
+// RunningCount returns the number of claimed actions.
 func (c *Core) RunningCount() int { return len(c.running) }
 
-// AdmitAction is the last word before a device is touched, from a state that is taken after the witness has
-// proven its right to act. For an action that is pending but obsolete, it returns the outcome to record instead.
+// AdmitAction is the final check before a fence device is used. It reports whether the action is
+// still pending and still needed. If the action is pending but obsolete, it also returns the result
+// to record instead of executing the action.
+//
+// The caller must read s after the witness has verified its leadership or its contact with a
+// quorum. An older state could admit the power-off of a host that must now keep running.
 func (c *Core) AdmitAction(s *witness.State, a *cluster.Action) (execute bool, instead *cluster.ActionResult) {
 	if !IsPending(s, a.ID) {
 		return false, nil
 	}
-	if why := s.ObsoleteReason(s.Action(a.ID)); why != "" {
-		f := c.undone(a, "not executed: "+why)
-		return false, &f
+	if reason := s.ObsoleteReason(s.Action(a.ID)); reason != "" {
+		result := c.unknownResult(a, "not executed: "+reason)
+		return false, &result
 	}
 	return true, nil
 }
 
-// IsPending says whether an action still takes an outcome.
+// IsPending reports whether the action exists and has no recorded outcome yet.
 func IsPending(s *witness.State, id string) bool {
 	a := s.Action(id)
 	return a != nil && a.Outcome == cluster.OutcomePending

@@ -12,8 +12,9 @@ import (
 	"github.com/quorate/quorate/witness/sim"
 )
 
-// An entry makes the leader look at its own cluster, and a site that fails is decided in few rounds.
-func TestLoopOfAThousand(t *testing.T) {
+// A log entry makes the leader check only the affected cluster, and the failure of a whole site is
+// decided in a few rounds.
+func TestCoreScalesToThousandClusters(t *testing.T) {
 	c, asked := memlog.New(), 0
 	c.FreezeClocks(time.Now())
 	c.Must(t, sim.ManyClusterCommands(1000)...)
@@ -21,7 +22,9 @@ func TestLoopOfAThousand(t *testing.T) {
 	core := &leader.Core{Name: "w1", SinceRenewal: func(int64) (time.Duration, bool) { asked++; return 0, true }}
 	for range 100 {
 		core.NextRound(c.View(), leader.Round{})
-		c.Must(t, cluster.Txn{Req: kv.PutTxn(kv.PutRequest{Key: []byte("/service/c7/status"), Value: []byte(`{"optime":1}`)})})
+		c.Must(t, cluster.Txn{
+			Req: kv.PutTxn(kv.PutRequest{Key: []byte("/service/c7/status"), Value: []byte(`{"optime":1}`)}),
+		})
 		c.Advance(100 * time.Millisecond)
 	}
 	if asked < 1000 || asked > 1100 {
@@ -42,17 +45,20 @@ func TestLoopOfAThousand(t *testing.T) {
 	}
 }
 
-// In one look the log hears of renewals before anybody is judged, whatever becomes of that entry; and an
-// overdue action that a plan hands to somebody else is not abandoned.
-func TestOrderOfALook(t *testing.T) {
+// Within one pass, renewals are reported before any decision, even if that report is not committed.
+// An overdue action that a decision reassigns is not abandoned.
+func TestStageOrderWithinPass(t *testing.T) {
 	memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
-		c.Must(t, cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestFenceOff, Host: "h3", By: "anna", Reason: "x"}})
+		c.Must(t, cluster.RequestCmd{
+			Request: cluster.Request{Kind: cluster.RequestFenceOff, Host: "h3", By: "anna", Reason: "x"},
+		})
 		plan := witness.Decide(c.View())
-		plan.Actions[0].Executor = "w2" // which is down
+		plan.Actions[0].Executor = "w2" // The witness w2 is down.
 		c.Must(t, cluster.DecisionCmd{Decision: *plan})
 		c.Advance(time.Hour)
 		c.SetRenewalAge(1, time.Minute)
-		core, got := &leader.Core{Name: "w1", SinceRenewal: c.SinceRenewal}, ""
+		core := &leader.Core{Name: "w1", SinceRenewal: c.SinceRenewal}
+		got := ""
 		for r := core.NextRound(c.View(), leader.Round{}); len(r.Commands) > 0; r = core.NextRound(c.View(), r) {
 			if _, r.Accepted = r.Commands[0].(cluster.DecisionCmd); r.Accepted {
 				c.Must(t, r.Commands...)

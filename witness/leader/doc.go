@@ -1,14 +1,17 @@
-// Package leader is the one loop that turns agreed state into deeds: decide, propose, execute, record.
+// Package leader runs the loop that acts on the replicated state: it decides, proposes the
+// decision, executes it, and records the result.
 //
-// On the leader it asks [witness.DecideBatch] for the next plans and proposes them; on every witness it
-// executes the pending actions that are its own and proposes how they ended. It holds no opinion, touches
-// no device (see witness/host/fence) and remembers nothing that matters: what is pending stands in the
-// state, so a new leader needs no hand-over.
+// On the Raft leader, the loop gets the next decisions from [witness.DecideBatch] and proposes
+// them. On every witness, it executes the pending power actions that belong to that witness, and
+// proposes their results. The package contains no failover rules and no device code (see
+// witness/host/fence). All pending work is in the replicated state, so a new leader needs no
+// handover.
 //
-// The order of one action is fixed: the plan is committed, then leadership is
-// verified (or, for an action assigned to this witness by name, contact with
-// the quorum), then the device is touched, then the outcome is committed.
+// Every action follows the same order. First, the decision is committed. Second, the witness
+// verifies its leadership, or its contact with a quorum if the action is assigned to it by name.
+// Third, it uses the device. Finally, the result is committed. This order prevents a deposed or
+// isolated witness from powering off a host on the basis of outdated state.
 //
-// Start at [Loop.Run]. What it does next it asks of [Core], which has neither clock nor goroutine, and
-// which the simulator runs too. All else that only a leader does is a [Row].
+// Start reading at [Loop.Run]. It gets its next steps from [Core], which has no clock and no
+// goroutines, and which the simulator also runs. All other periodic work of a leader is a [Job].
 package leader

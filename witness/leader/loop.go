@@ -15,57 +15,68 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// Executor does one action on real devices and says how it ended. It returns
-// within the deadline of ctx; what it could not prove is witness.Unknown. Unless begin
-// is nil, it gives no command to a device before that has returned nil; it may call it more than once, and at the same time.
+// Executor performs power actions on real fence devices.
 type Executor interface {
+	// Execute performs one action and returns its result within the deadline of ctx. If it cannot
+	// confirm the outcome, it returns cluster.OutcomeUnknown.
+	//
+	// If begin is not nil, Execute must not send a command to a device before begin has returned
+	// nil. It may call begin more than once, and concurrently.
 	Execute(ctx context.Context, s *witness.State, a *cluster.Action, begin func() error) cluster.ActionResult
 }
 
-// Job is something that a leader sees to beside failovers. Each row has a goroutine of its own, so
-// one that is slow, or waits for the network, delays neither a failover nor another row.
+// Job is periodic work of the leader other than failovers. Each job has its own goroutine, so a job
+// that is slow or waits for the network delays neither a failover nor another job.
 type Job struct {
-	Name           string        // for the journal
-	Interval       time.Duration // from the end of one look to the next
-	RunOnChange    bool          // look after each change of the state as well
-	RunOnFollowers bool          // look on all witnesses: it has to remember what it will need as a leader
-	// Reconcile is never run twice at a time. propose returns when the fate of the command is known; one that
-	// was not taken is for a later look to make again.
+	Name        string        // Name identifies the job in log messages.
+	Interval    time.Duration // Interval is the time from the end of one run to the start of the next.
+	RunOnChange bool          // RunOnChange also runs the job after each change of the state.
+	// RunOnFollowers runs the job on all witnesses, so that it can collect the data that it will
+	// need as the leader.
+	RunOnFollowers bool
+	// Reconcile performs one run, and is never called concurrently. propose returns when the
+	// outcome of the command is known. If the command was not committed, a later run must propose
+	// it again.
 	Reconcile func(ctx context.Context, v witness.View, propose func(entry.Command))
-	// Wait returns when what Look has left running has ended; may be nil.
+	// Wait blocks until the background work that Reconcile has started has ended. It may be nil.
 	Wait func()
 }
 
-// Loop decides and executes. The fields are set before Run.
+// Loop proposes the leader's decisions, and executes the power actions of this witness. Set the
+// exported fields before calling Run.
 type Loop struct {
 	Node     witness.Node
 	Executor Executor
-	Jobs     []Job // beside those of witness.Jobs, which are always there
+	Jobs     []Job // Jobs run in addition to those of witness.Jobs.
 	Log      *slog.Logger
 
 	core Core
-	done chan string // actions that have ended
+	done chan string // done receives the IDs of the actions whose goroutines have ended.
 	wg   panics.Jobs
 }
 
 const (
-	idleTick   = 250 * time.Millisecond // between two looks of a leader that waits for nothing
-	proposeMax = 5 * time.Second
-	retryPause = 300 * time.Millisecond
+	// idleInterval is the time between two passes of a leader without pending work.
+	idleInterval   = 250 * time.Millisecond
+	proposeTimeout = 5 * time.Second
+	retryPause     = 300 * time.Millisecond
 )
 
-// Run loops until ctx ends, and returns after every row and every action it started ended.
+// Run runs the loop until ctx is canceled, and returns after all jobs and actions that it started
+// have ended. Each iteration proposes decisions if this witness is the leader, starts this
+// witness's pending actions, and waits for a state change, a finished action or a timer. The loop
+// and the jobs are restarted after a panic.
 func (l *Loop) Run(ctx context.Context) error {
 	l.core = Core{Name: l.Node.Name(), SinceRenewal: l.Node.SinceRenewal, LastRenewal: l.Node.LastRenewal}
 	l.core.Isolate = func(part func()) { _ = panics.Catch(part) }
-	l.done = make(chan string, maxActions+maxOrdered)
+	l.done = make(chan string, maxActions+extraRequestedActions)
 	defer l.wg.Wait()
-	for _, row := range append(duties(), l.Jobs...) {
+	for _, job := range append(builtinJobs(), l.Jobs...) {
 		l.wg.Go(func() {
-			if row.Wait != nil {
-				defer row.Wait()
+			if job.Wait != nil {
+				defer job.Wait()
 			}
-			panics.Loop(ctx, func() { l.keep(ctx, row) })
+			panics.Loop(ctx, func() { l.runJob(ctx, job) })
 		})
 	}
 	return panics.Restart(ctx, func() error {
@@ -73,13 +84,13 @@ func (l *Loop) Run(ctx context.Context) error {
 			changed := l.Node.Changed()
 			wait := 10 * time.Second
 			if l.Node.IsLeader() {
-				wait = idleTick
+				wait = idleInterval
 				if l.Node.State().HasPendingWork() {
-					wait = tick
+					wait = busyInterval
 				}
-				l.decide(ctx)
+				l.runDecisionPass(ctx)
 			}
-			l.start(ctx)
+			l.startActions(ctx)
 			select {
 			case <-ctx.Done():
 			case <-changed:
@@ -95,62 +106,79 @@ func (l *Loop) Run(ctx context.Context) error {
 	})
 }
 
-// decide proposes until there is nothing more to decide.
-func (l *Loop) decide(ctx context.Context) {
-	for r := l.core.NextRound(l.Node.View(), Round{}); len(r.Commands) > 0; r = l.core.NextRound(l.Node.View(), r) {
-		var all panics.Group
-		var taken atomic.Bool
-		for _, cmd := range r.Commands {
-			all.Go(func() {
-				if l.propose(ctx, "clusters", cmd) {
-					taken.Store(true)
+// runDecisionPass proposes rounds of commands until there is nothing more to decide. The commands
+// of one round are proposed concurrently. New actions start after each round, so that they do not
+// wait for the rest of the pass.
+func (l *Loop) runDecisionPass(ctx context.Context) {
+	round := l.core.NextRound(l.Node.View(), Round{})
+	for len(round.Commands) > 0 {
+		var proposals panics.Group
+		var accepted atomic.Bool
+		for _, cmd := range round.Commands {
+			proposals.Go(func() {
+				if l.proposeAsLeader(ctx, "clusters", cmd) {
+					accepted.Store(true)
 				}
 			})
 		}
-		all.Wait()
-		r.Accepted = taken.Load()
-		l.start(ctx)
+		proposals.Wait()
+		round.Accepted = accepted.Load()
+		l.startActions(ctx)
+		round = l.core.NextRound(l.Node.View(), round)
 	}
 }
 
-// propose commits a command if this witness leads, and says whether the log has taken it.
-func (l *Loop) propose(ctx context.Context, about string, cmd entry.Command) bool {
-	pctx, cancel := context.WithTimeout(ctx, proposeMax)
+// proposeAsLeader commits cmd if this witness is the leader, and reports whether it succeeded. It
+// never forwards the command to another leader. Unexpected errors are logged, with about as their
+// subject.
+func (l *Loop) proposeAsLeader(ctx context.Context, about string, cmd entry.Command) bool {
+	proposeCtx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
-	_, err := l.Node.ProposeLocal(pctx, cmd)
-	if err != nil && ctx.Err() == nil && entry.ErrorCode(err) != entry.CodeConflict && !errors.Is(err, entry.ErrNoQuorum) {
-		if plan, ok := cmd.(cluster.DecisionCmd); ok {
-			about = plan.Decision.Cluster + " " + plan.Decision.Rule
-		}
-		l.Log.Warn("cannot commit a command to the Raft log; will retry if it is still needed", "about", about,
-			"command", witness.CommandName(cmd), "err", err)
+	_, err := l.Node.ProposeLocal(proposeCtx, cmd)
+	if err == nil {
+		return true
 	}
-	return err == nil
+	isExpected := ctx.Err() != nil || entry.ErrorCode(err) == entry.CodeConflict || errors.Is(err, entry.ErrNoQuorum)
+	if isExpected {
+		return false
+	}
+	if decisionCmd, ok := cmd.(cluster.DecisionCmd); ok {
+		about = decisionCmd.Decision.Cluster + " " + decisionCmd.Decision.Rule
+	}
+	l.Log.Warn("cannot commit a command to the Raft log; will retry if it is still needed", "about", about,
+		"command", witness.CommandName(cmd), "err", err)
+	return false
 }
 
-// duties returns a row for each of [witness.Jobs].
-func duties() (rows []Job) {
-	for _, d := range witness.Jobs() {
-		rows = append(rows, Job{Name: d.Name, Interval: d.Interval, RunOnChange: d.RunOnChange, Reconcile: func(_ context.Context, v witness.View, propose func(entry.Command)) {
-			for _, cmd := range d.DueCommands(v) {
-				propose(cmd)
-			}
-		}})
+// builtinJobs returns a Job for each of [witness.Jobs], which proposes the commands that are due.
+func builtinJobs() (jobs []Job) {
+	for _, job := range witness.Jobs() {
+		jobs = append(jobs, Job{
+			Name:        job.Name,
+			Interval:    job.Interval,
+			RunOnChange: job.RunOnChange,
+			Reconcile: func(_ context.Context, v witness.View, propose func(entry.Command)) {
+				for _, cmd := range job.DueCommands(v) {
+					propose(cmd)
+				}
+			},
+		})
 	}
-	return rows
+	return jobs
 }
 
-// keep gives a row its turns until ctx ends.
-func (l *Loop) keep(ctx context.Context, row Job) {
+// runJob calls job.Reconcile repeatedly until ctx is canceled. On a follower, it skips the call
+// unless the job has RunOnFollowers.
+func (l *Loop) runJob(ctx context.Context, job Job) {
 	for ctx.Err() == nil {
 		var changed <-chan struct{}
-		if row.RunOnChange {
+		if job.RunOnChange {
 			changed = l.Node.Changed()
 		}
-		wait := max(row.Interval, time.Second)
-		if row.RunOnFollowers || l.Node.IsLeader() {
-			wait = row.Interval
-			row.Reconcile(ctx, l.Node.View(), func(cmd entry.Command) { l.propose(ctx, row.Name, cmd) })
+		wait := max(job.Interval, time.Second)
+		if job.RunOnFollowers || l.Node.IsLeader() {
+			wait = job.Interval
+			job.Reconcile(ctx, l.Node.View(), func(cmd entry.Command) { l.proposeAsLeader(ctx, job.Name, cmd) })
 		}
 		select {
 		case <-ctx.Done():
@@ -160,62 +188,73 @@ func (l *Loop) keep(ctx context.Context, row Job) {
 	}
 }
 
-// start executes the pending actions that are this witness's own.
-func (l *Loop) start(ctx context.Context) {
+// startActions claims the pending actions of this witness, and executes each in its own goroutine.
+// Each goroutine finally sends the action's ID to l.done, so that Run releases the claim.
+func (l *Loop) startActions(ctx context.Context) {
 	for _, a := range l.core.ClaimActions(l.Node.State(), l.Node.IsLeader()) {
 		l.wg.Go(func() {
 			executed := false
-			_ = panics.Catch(func() { executed = l.execute(ctx, a) })
+			_ = panics.Catch(func() { executed = l.executeAction(ctx, a) })
 			if !executed {
-				retry.Sleep(ctx, retryPause) // or a leader without a quorum would ask without end
+				// Without this pause, a leader that has no quorum would retry in a busy loop.
+				retry.Sleep(ctx, retryPause)
 			}
 			l.done <- a.ID
 		})
 	}
 }
 
-// execute does an action if this witness may, and says whether it could.
-func (l *Loop) execute(ctx context.Context, a *cluster.Action) bool {
-	limit := actionMax
-	// An order with a deadline is ended by that, or gets its proof: to stop in between would leave its author in doubt, and a rebooted host off.
-	if r := l.Node.State().Request(a.Request); a.Timeout > 0 && (r == nil || r.Deadline == 0) {
-		limit = min(limit, a.Timeout)
-	}
-	actx, cancel := context.WithTimeout(ctx, limit)
+// executeAction performs a power action and commits its result. It returns true if the action was
+// executed, or was found to be finished or obsolete. It returns false if this witness could not
+// start the action, in which case no result is recorded.
+//
+// No device is used until this witness has verified its right to act, and has then found the action
+// still pending and needed. Otherwise a deposed or isolated witness could power off a host that has
+// become the primary in the meantime.
+func (l *Loop) executeAction(ctx context.Context, action *cluster.Action) bool {
+	actionCtx, cancel := context.WithTimeout(ctx, l.actionTimeLimit(action))
 	defer cancel()
-	err := l.entitled(actx, a)
-	if err == nil && a.Kind == cluster.ActionFenceOn {
+	err := l.verifyRightToExecute(actionCtx, action)
+	if err == nil && action.Kind == cluster.ActionFenceOn {
+		// A power-on must also end within the time that remains since it was decided.
 		began := time.Now()
-		var left time.Duration
-		if left, err = l.left(actx, a); err == nil && left <= 0 {
-			return false // it is somebody else's by now, or will be
+		var remaining time.Duration
+		if remaining, err = l.remainingPowerOnTime(actionCtx, action); err == nil && remaining <= 0 {
+			return false // Another witness has taken over the action, or will do so.
 		}
-		actx, cancel = context.WithDeadline(actx, began.Add(left))
+		actionCtx, cancel = context.WithDeadline(actionCtx, began.Add(remaining))
 		defer cancel()
 	}
 	if err != nil {
-		l.Log.Warn("cannot start the power action", "action", a.ID, "kind", a.Kind, "host", a.Host, "err", err)
+		l.Log.Warn("cannot start the power action",
+			"action", action.ID, "kind", action.Kind, "host", action.Host, "err", err)
 		return false
 	}
-	s := l.Node.State()
-	if execute, instead := l.core.AdmitAction(s, a); !execute {
+	state := l.Node.State()
+	if execute, instead := l.core.AdmitAction(state, action); !execute {
 		if instead != nil {
-			if r := s.Request(a.Request); r != nil && r.Started { // whoever told the device may be back too, and knows more
-				retry.Sleep(ctx, proposeMax)
+			if request := state.Request(action.Request); request != nil && request.Started {
+				// An earlier executor may already have sent the command. It may be back too, and
+				// knows more about the outcome, so give it time to report first.
+				retry.Sleep(ctx, proposeTimeout)
 			}
-			l.report(ctx, *instead)
+			l.reportResult(ctx, *instead)
 		}
 		return true
 	}
-	l.Log.Info("starting a power action", "action", a.ID, "kind", a.Kind, "host", a.Host, "cluster", a.Cluster)
-	l.wg.Go(func() { l.stopWhenOver(actx, a.ID, cancel) })
+	l.Log.Info("starting a power action",
+		"action", action.ID, "kind", action.Kind, "host", action.Host, "cluster", action.Cluster)
+	l.wg.Go(func() { l.stopWhenNotPending(actionCtx, action.ID, cancel) })
+	// The executor calls begin just before its first command to a device. A cancelable action first
+	// commits its start. An automatic action (one without a request) is checked once more. If begin
+	// fails, it sets err and cancels actionCtx.
 	var begin func() error
-	revocable := s.Action(a.ID).Cancelable
-	if revocable || a.Request == 0 {
+	isCancelable := state.Action(action.ID).Cancelable
+	if isCancelable || action.Request == 0 {
 		begin = sync.OnceValue(func() error {
-			if revocable {
-				err = l.begin(actx, a)
-			} else if execute, _ := l.core.AdmitAction(l.Node.State(), a); !execute {
+			if isCancelable {
+				err = l.commitActionStart(actionCtx, action)
+			} else if execute, _ := l.core.AdmitAction(l.Node.State(), action); !execute {
 				// A device can take seconds to answer, and the host may have stepped down since.
 				err = errors.New("the action is no longer needed")
 			}
@@ -225,24 +264,45 @@ func (l *Loop) execute(ctx context.Context, a *cluster.Action) bool {
 			return err
 		})
 	}
-	var f cluster.ActionResult
-	if failure := panics.Catch(func() { f = l.Executor.Execute(actx, s, a, begin) }); failure != nil {
+	var result cluster.ActionResult
+	failure := panics.Catch(func() { result = l.Executor.Execute(actionCtx, state, action, begin) })
+	if failure != nil {
 		// The device may or may not have received the command.
-		f = cluster.ActionResult{Outcome: cluster.OutcomeUnknown, Reason: failure.Error()}
+		result = cluster.ActionResult{Outcome: cluster.OutcomeUnknown, Reason: failure.Error()}
 	}
-	if err != nil { // no outcome: it was taken back, or is begun anew when there is a majority
-		l.Log.Info("the power action stopped before any command was sent to a device", "action", a.ID, "kind", a.Kind,
-			"host", a.Host, "err", err)
+	// The begin function has failed, so there is no result to record. The request was canceled, or
+	// the action starts again when there is a quorum.
+	if err != nil {
+		l.Log.Info("the power action stopped before any command was sent to a device",
+			"action", action.ID, "kind", action.Kind,
+			"host", action.Host, "err", err)
 		return false
 	}
-	f.Action, f.Executor = a.ID, l.Node.Name()
-	l.report(ctx, f)
+	result.Action = action.ID
+	result.Executor = l.Node.Name()
+	l.reportResult(ctx, result)
 	return true
 }
 
-// stopWhenOver takes this witness off the devices when an action has its outcome from somebody else, such as the leader before.
-// A power-on may follow at once, and a power-off that went on would undo it.
-func (l *Loop) stopWhenOver(ctx context.Context, id string, stop func()) {
+// actionTimeLimit returns how long the execution of an action may take: maxActionDuration, or the
+// action's own timeout if that is shorter.
+//
+// The action's timeout does not apply if its request has a deadline. Such a request either expires
+// before it starts, or runs until its outcome is confirmed. Stopping in between would leave the
+// requester without a definite result, and would leave a host powered off during a reboot.
+func (l *Loop) actionTimeLimit(action *cluster.Action) time.Duration {
+	request := l.Node.State().Request(action.Request)
+	hasDeadline := request != nil && request.Deadline != 0
+	if action.Timeout > 0 && !hasDeadline {
+		return min(maxActionDuration, action.Timeout)
+	}
+	return maxActionDuration
+}
+
+// stopWhenNotPending calls stop as soon as the action has an outcome or ctx ends. The outcome can
+// come from another witness, such as the previous leader. This witness must then stop using the
+// devices, because a power-on may follow at once, and a continuing power-off would undo it.
+func (l *Loop) stopWhenNotPending(ctx context.Context, id string, stop func()) {
 	defer stop()
 	for changed := l.Node.Changed(); IsPending(l.Node.State(), id); changed = l.Node.Changed() {
 		select {
@@ -253,58 +313,69 @@ func (l *Loop) stopWhenOver(ctx context.Context, id string, stop func()) {
 	}
 }
 
-// begin commits that a device is told now.
-func (l *Loop) begin(ctx context.Context, a *cluster.Action) error {
-	asked := time.Now()
-	ctx, cancel := context.WithTimeout(ctx, proposeMax)
+// commitActionStart records in the Raft log that a device is about to receive a command for the
+// action. From then on, the request cannot be canceled. The caller must not send the command if
+// this returns an error, because the API could otherwise report that the request had no effect.
+func (l *Loop) commitActionStart(ctx context.Context, a *cluster.Action) error {
+	proposedAt := time.Now()
+	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
 	_, err := l.Node.Propose(ctx, cluster.StartAction{Action: a.ID})
-	if err == nil && time.Since(asked) > proposeMax { // this process was stopped: the answer says nothing about now
+	// This process was paused, so the successful response may be outdated.
+	if err == nil && time.Since(proposedAt) > proposeTimeout {
 		return context.DeadlineExceeded
 	}
 	return err
 }
 
-// left returns how much of the time for a power-on is left. It is not begun, and
-// does not last, beyond that: another executor may have done it by then, and
-// somebody may have powered the host off again. How old the action is only
-// cluster time can tell, of an entry that is made now: this witness may have
-// been restarted, or cut off.
-func (l *Loop) left(ctx context.Context, a *cluster.Action) (time.Duration, error) {
-	left := func() time.Duration { return actionMax - l.Node.State().Now.Sub(a.PlannedAt) }
-	if left() <= 0 {
+// remainingPowerOnTime returns how much of maxActionDuration is left for a power-on, counted from
+// its decision. A power-on must neither start nor continue after that time. By then another
+// executor may have completed it, and the host may have been powered off again, which a late
+// power-on would undo.
+//
+// This witness may have been restarted or isolated, so only the cluster time of a new log entry
+// shows the true age of the action. The method therefore commits a no-op, and verifies the right to
+// execute again, before it computes the result.
+func (l *Loop) remainingPowerOnTime(ctx context.Context, a *cluster.Action) (time.Duration, error) {
+	remaining := func() time.Duration { return maxActionDuration - l.Node.State().Now.Sub(a.PlannedAt) }
+	if remaining() <= 0 {
 		return 0, nil
 	}
-	pctx, cancel := context.WithTimeout(ctx, proposeMax)
+	proposeCtx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
-	if _, err := l.Node.Propose(pctx, entry.Noop{}); err != nil {
+	if _, err := l.Node.Propose(proposeCtx, entry.Noop{}); err != nil {
 		return 0, err
 	}
-	err := l.entitled(ctx, a)
-	return left(), err
+	err := l.verifyRightToExecute(ctx, a)
+	return remaining(), err
 }
 
-// entitled confirms that this witness may touch a device now.
-func (l *Loop) entitled(ctx context.Context, a *cluster.Action) error {
+// verifyRightToExecute returns nil if this witness may use a fence device for the action now. If
+// the action names no executor, a quorum must confirm that this witness is still the leader. If the
+// action is assigned to this witness by name, the witness must have contact with a quorum and have
+// applied all committed entries. This prevents an isolated witness from acting on outdated state.
+func (l *Loop) verifyRightToExecute(ctx context.Context, a *cluster.Action) error {
 	if a.Executor == "" {
 		return l.Node.VerifyLeader(ctx)
 	}
 	return l.Node.Barrier(ctx)
 }
 
-// report commits an outcome. It asks again while the action is pending: the
-// entry is idempotent, since only a pending action takes an outcome.
-func (l *Loop) report(ctx context.Context, f cluster.ActionResult) {
+// reportResult commits the result of an action. It retries until the result is recorded, the action
+// is no longer pending, or ctx ends. Retrying is safe, because only a pending action accepts a
+// result.
+func (l *Loop) reportResult(ctx context.Context, result cluster.ActionResult) {
 	for ctx.Err() == nil {
-		pctx, cancel := context.WithTimeout(ctx, proposeMax)
-		_, err := l.Node.Propose(pctx, f)
+		proposeCtx, cancel := context.WithTimeout(ctx, proposeTimeout)
+		_, err := l.Node.Propose(proposeCtx, result)
 		cancel()
 		if err == nil || entry.ErrorCode(err) == entry.CodeConflict {
 			return
 		}
-		l.Log.Warn("cannot record the result of a power action; retrying", "action", f.Action, "outcome", f.Outcome, "err", err)
-		retry.Sleep(ctx, tick)
-		if !IsPending(l.Node.State(), f.Action) {
+		l.Log.Warn("cannot record the result of a power action; retrying",
+			"action", result.Action, "outcome", result.Outcome, "err", err)
+		retry.Sleep(ctx, busyInterval)
+		if !IsPending(l.Node.State(), result.Action) {
 			return
 		}
 	}

@@ -15,21 +15,22 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
-// unverified leads and can write, but no quorum confirms it when it asks.
-type unverified struct{ *memlog.Node }
+// unverifiedLeader is a leader that can commit entries, but whose leadership check always fails.
+type unverifiedLeader struct{ *memlog.Node }
 
-func (unverified) VerifyLeader(context.Context) error { return entry.ErrNoQuorum }
+func (unverifiedLeader) VerifyLeader(context.Context) error { return entry.ErrNoQuorum }
 
 func TestLeaderFencesBeforeRelease(t *testing.T) {
 	memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
-		h := &fakeExecutor{answer: proven, hold: make(chan struct{})}
-		run(t, c, h)
+		h := &fakeExecutor{result: confirmedOff, release: make(chan struct{})}
+		startLoop(t, c, h)
 		c.ExpireLease(t, 1)
 		time.Sleep(time.Second)
-		if h.count() != 1 || c.DemoCluster().Primary != "pg1" {
-			t.Fatalf("%d power-offs, holder %q: want one under way and the key still held", h.count(), c.DemoCluster().Primary)
+		if h.commandCount() != 1 || c.DemoCluster().Primary != "pg1" {
+			t.Fatalf("%d power-offs, holder %q: want one under way and the key still held",
+				h.commandCount(), c.DemoCluster().Primary)
 		}
-		close(h.hold)
+		close(h.release)
 		time.Sleep(time.Second)
 		if got := c.DemoCluster(); got.Primary != "" || got.LastRelease.Evidence != host.EvidenceObservedOff {
 			t.Errorf("after the proof: holder %q, release %+v", got.Primary, got.LastRelease)
@@ -39,13 +40,13 @@ func TestLeaderFencesBeforeRelease(t *testing.T) {
 
 func TestLeaderThatCannotVerifyTouchesNothing(t *testing.T) {
 	memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
-		h := &fakeExecutor{answer: proven}
-		n := unverified{c}
-		run(t, n, h)
+		h := &fakeExecutor{result: confirmedOff}
+		n := unverifiedLeader{c}
+		startLoop(t, n, h)
 		c.ExpireLease(t, 1)
 		time.Sleep(10 * time.Second)
-		if h.count() != 0 {
-			t.Errorf("a leader without a quorum touched a device %d times", h.count())
+		if h.commandCount() != 0 {
+			t.Errorf("a leader without a quorum touched a device %d times", h.commandCount())
 		}
 		if len(n.State().PendingActions()) != 1 {
 			t.Errorf("want the action still pending, for whoever leads next")
@@ -55,19 +56,19 @@ func TestLeaderThatCannotVerifyTouchesNothing(t *testing.T) {
 
 func TestNextLeaderCarriesOn(t *testing.T) {
 	memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
-		first := &fakeExecutor{answer: proven, hold: make(chan struct{})}
-		stop1 := run(t, c, first)
-		second := &fakeExecutor{answer: proven}
-		run(t, c.Witness("w2"), second)
+		first := &fakeExecutor{result: confirmedOff, release: make(chan struct{})}
+		stop1 := startLoop(t, c, first)
+		second := &fakeExecutor{result: confirmedOff}
+		startLoop(t, c.Witness("w2"), second)
 		c.ExpireLease(t, 1)
 		time.Sleep(time.Second)
-		if first.count() != 1 || second.count() != 0 {
-			t.Fatalf("leader did %d, follower %d", first.count(), second.count())
+		if first.commandCount() != 1 || second.commandCount() != 0 {
+			t.Fatalf("leader did %d, follower %d", first.commandCount(), second.commandCount())
 		}
 		c.SetLeader("w2")
 		time.Sleep(time.Second)
-		if second.count() != 1 || c.DemoCluster().Primary != "" {
-			t.Errorf("the next leader did %d, holder %q", second.count(), c.DemoCluster().Primary)
+		if second.commandCount() != 1 || c.DemoCluster().Primary != "" {
+			t.Errorf("the next leader did %d, holder %q", second.commandCount(), c.DemoCluster().Primary)
 		}
 		stop1()
 	})
@@ -75,29 +76,29 @@ func TestNextLeaderCarriesOn(t *testing.T) {
 
 func TestAssignedWitnessExecutes(t *testing.T) {
 	memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
-		follower := &fakeExecutor{answer: proven}
+		follower := &fakeExecutor{result: confirmedOff}
 		n := c.Witness("w2")
 		n.SetIsolated(true)
 		c.ExpireLease(t, 1)
-		assign(t, c, "w2")
-		stop := run(t, n, follower)
+		assignNextAction(t, c, "w2")
+		stop := startLoop(t, n, follower)
 		time.Sleep(15 * time.Second)
-		if follower.count() != 0 {
+		if follower.commandCount() != 0 {
 			t.Fatal("an assigned witness without contact to the quorum touched the device")
 		}
 		stop()
 		n.SetIsolated(false)
-		run(t, n, follower)
+		startLoop(t, n, follower)
 		time.Sleep(15 * time.Second)
-		if follower.count() != 1 || c.DemoCluster().Primary != "" {
-			t.Errorf("the assigned witness did %d, holder %q", follower.count(), c.DemoCluster().Primary)
+		if follower.commandCount() != 1 || c.DemoCluster().Primary != "" {
+			t.Errorf("the assigned witness did %d, holder %q", follower.commandCount(), c.DemoCluster().Primary)
 		}
 	})
 }
 
 func TestOutcomeIsReportedUntilRecorded(t *testing.T) {
 	memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
-		h := &fakeExecutor{answer: proven}
+		h := &fakeExecutor{result: confirmedOff}
 		failures := 5
 		c.SetProposalFilter(func(cmd entry.Command) error {
 			if _, ok := cmd.(cluster.ActionResult); ok && failures > 0 {
@@ -106,33 +107,43 @@ func TestOutcomeIsReportedUntilRecorded(t *testing.T) {
 			}
 			return nil
 		})
-		run(t, c, h)
+		startLoop(t, c, h)
 		c.ExpireLease(t, 1)
 		time.Sleep(5 * time.Second)
-		if h.count() != 1 || c.DemoCluster().Primary != "" {
-			t.Errorf("%d power-offs, holder %q: want one, recorded after five failed reports", h.count(), c.DemoCluster().Primary)
+		if h.commandCount() != 1 || c.DemoCluster().Primary != "" {
+			t.Errorf("%d power-offs, holder %q: want one, recorded after five failed reports",
+				h.commandCount(), c.DemoCluster().Primary)
 		}
 	})
 }
 
-func TestUnprovenIsTriedAgainLater(t *testing.T) {
+func TestUnconfirmedFencingIsRetried(t *testing.T) {
 	memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
-		h := &fakeExecutor{answer: cluster.ActionResult{Outcome: cluster.OutcomeUnknown, EvidenceKind: host.EvidenceUnknown, Reason: "the BMC is silent"}}
-		run(t, c, h)
+		h := &fakeExecutor{
+			result: cluster.ActionResult{
+				Outcome:      cluster.OutcomeUnknown,
+				EvidenceKind: host.EvidenceUnknown,
+				Reason:       "the BMC is silent",
+			},
+		}
+		startLoop(t, c, h)
 		c.ExpireLease(t, 1)
-		time.Sleep(time.Minute - time.Second) // the next attempt is due at the full minute, and would end the hold just now
-		tries := h.count()
+		// The next attempt is due at the full minute, and would clear the blocked status at that
+		// moment.
+		time.Sleep(time.Minute - time.Second)
+		tries := h.commandCount()
 		if tries < 3 || tries > 8 || c.DemoCluster().Primary != "pg1" || c.DemoCluster().PendingFence.BlockedBy == "" {
-			t.Errorf("%d tries in a minute, holder %q, guard %+v: want a few, and the cluster held", tries, c.DemoCluster().Primary, c.DemoCluster().PendingFence)
+			t.Errorf("%d tries in a minute, holder %q, guard %+v: want a few, and the cluster held",
+				tries, c.DemoCluster().Primary, c.DemoCluster().PendingFence)
 		}
 	})
 }
 
-func TestLateRenewalIsASign(t *testing.T) {
+func TestLateRenewalIsReported(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster()
 		c.SetUpPatroni(t, cluster.FastFailoverOn)
-		run(t, c, &fakeExecutor{})
+		startLoop(t, c, &fakeExecutor{})
 		set := func(d time.Duration) {
 			c.SetRenewalAge(1, d)
 			time.Sleep(time.Second)
@@ -152,19 +163,28 @@ func TestLateRenewalIsASign(t *testing.T) {
 	})
 }
 
-// A row that hangs delays neither a failover nor another row, and a follower looks only at the rows that ask for it.
-func TestRows(t *testing.T) {
+// A job that hangs delays neither a failover nor another job, and a follower runs only the jobs
+// with RunOnFollowers.
+func TestJobsRunIndependently(t *testing.T) {
 	memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
-		var looks [2][2]atomic.Int32 // by witness and row
+		var runs [2][2]atomic.Int32 // The indexes are the witness and the job.
 		for i, name := range []string{"w1", "w2"} {
-			count := func(row int) func(context.Context, witness.View, func(entry.Command)) {
-				return func(context.Context, witness.View, func(entry.Command)) { looks[i][row].Add(1) }
+			count := func(job int) func(context.Context, witness.View, func(entry.Command)) {
+				return func(context.Context, witness.View, func(entry.Command)) { runs[i][job].Add(1) }
 			}
-			memlog.Go(t, (&Loop{Node: c.Witness(name), Executor: &fakeExecutor{answer: proven}, Log: slog.New(slog.DiscardHandler), Jobs: []Job{
-				{Interval: time.Second, Reconcile: func(ctx context.Context, _ witness.View, _ func(entry.Command)) { <-ctx.Done() }},
-				{Interval: time.Minute, Reconcile: count(0)},
-				{Interval: time.Minute, Reconcile: count(1), RunOnFollowers: true},
-			}}).Run)
+			memlog.Go(t, (&Loop{
+				Node:     c.Witness(name),
+				Executor: &fakeExecutor{result: confirmedOff},
+				Log:      slog.New(slog.DiscardHandler),
+				Jobs: []Job{
+					{
+						Interval:  time.Second,
+						Reconcile: func(ctx context.Context, _ witness.View, _ func(entry.Command)) { <-ctx.Done() },
+					},
+					{Interval: time.Minute, Reconcile: count(0)},
+					{Interval: time.Minute, Reconcile: count(1), RunOnFollowers: true},
+				},
+			}).Run)
 		}
 		time.Sleep(time.Second)
 		c.ExpireLease(t, 1)
@@ -175,7 +195,7 @@ func TestRows(t *testing.T) {
 		time.Sleep(5 * time.Minute) // The leader records once that no member has taken over.
 		before := c.State().Index
 		time.Sleep(5 * time.Minute)
-		got := [4]int32{looks[0][0].Load(), looks[0][1].Load(), looks[1][0].Load(), looks[1][1].Load()}
+		got := [4]int32{runs[0][0].Load(), runs[0][1].Load(), runs[1][0].Load(), runs[1][1].Load()}
 		if got != [4]int32{11, 11, 0, 11} || c.State().Index != before {
 			t.Errorf("while idle: %v looks, %d entries", got, c.State().Index-before)
 		}

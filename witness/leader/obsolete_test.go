@@ -13,11 +13,13 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
-// votes is a log with the sessions of a quorum device.
-type votes struct{ *memlog.Node }
+// qnetdFixture is an in-memory witness with helpers that act as the nodes of a corosync cluster
+// talking to its quorum device.
+type qnetdFixture struct{ *memlog.Node }
 
-// corosync plays a cluster of two whose second node has lost the vote.
-func (c votes) corosync(t *testing.T, fencing string) {
+// setUpSplitCluster configures a two-node corosync cluster and partitions it, so that the second
+// node loses the quorum device's vote.
+func (c qnetdFixture) setUpSplitCluster(t *testing.T, fencing string) {
 	t.Helper()
 	c.Must(t, witness.Configure{Config: witness.Config{
 		Devices: []host.Device{{Name: "bmc", Driver: "redfish"}},
@@ -31,87 +33,108 @@ func (c votes) corosync(t *testing.T, fencing string) {
 		}},
 	}})
 	for id := range uint32(2) {
-		c.says(t, id+1,
-			corosync.QnetdOp{Kind: corosync.QnetdInit, Algorithm: vote.FFSplit, TieBreaker: vote.TieBreaker{Mode: vote.TieLowest}, Heartbeat: 8000},
+		c.sendOps(t, id+1,
+			corosync.QnetdOp{
+				Kind:       corosync.QnetdInit,
+				Algorithm:  vote.FFSplit,
+				TieBreaker: vote.TieBreaker{Mode: vote.TieLowest},
+				Heartbeat:  8000,
+			},
 			corosync.QnetdOp{Kind: corosync.QnetdConfig, Nodes: []uint32{1, 2}, Initial: true})
 	}
-	c.rings(t, 5, []uint32{1, 2}, []uint32{1, 2})
-	c.rings(t, 9, []uint32{1}, []uint32{2})
+	c.reportMemberships(t, 5, []uint32{1, 2}, []uint32{1, 2})
+	c.reportMemberships(t, 9, []uint32{1}, []uint32{2})
 }
 
-// rings tells the memberships of both nodes; a NACK is answered.
-func (c votes) rings(t *testing.T, seq uint64, sees ...[]uint32) {
+// reportMemberships lets node i+1 report the ring members sees[i], and then acknowledges all NACKs.
+func (c qnetdFixture) reportMemberships(t *testing.T, seq uint64, sees ...[]uint32) {
 	t.Helper()
 	for i, members := range sees {
-		c.says(t, uint32(i+1), corosync.QnetdOp{Kind: corosync.QnetdMembership, Nodes: members, Ring: vote.Ring{Node: members[0], Seq: seq}})
+		c.sendOps(t, uint32(i+1), corosync.QnetdOp{
+			Kind:  corosync.QnetdMembership,
+			Nodes: members,
+			Ring:  vote.Ring{Node: members[0], Seq: seq},
+		})
 	}
-	c.answers(t)
+	c.acknowledgeNACKs(t)
 }
 
-func (c votes) answers(t *testing.T) {
+// acknowledgeNACKs lets each node whose vote was withdrawn (NACK) confirm the withdrawal.
+func (c qnetdFixture) acknowledgeNACKs(t *testing.T) {
 	t.Helper()
-	for _, n := range c.quorum().Nodes {
+	for _, n := range c.quorumState().Nodes {
 		if n.Session.Vote == vote.NACK && !n.Session.NACKAnswered {
-			c.says(t, n.ID, corosync.QnetdOp{Kind: corosync.QnetdAnswered, VoteSeq: n.Session.VoteSeq})
+			c.sendOps(t, n.ID, corosync.QnetdOp{Kind: corosync.QnetdAnswered, VoteSeq: n.Session.VoteSeq})
 		}
 	}
 }
 
-func (c votes) says(t *testing.T, node uint32, ops ...corosync.QnetdOp) {
+// sendOps commits the operations as consecutive messages of the node's qnetd session.
+func (c qnetdFixture) sendOps(t *testing.T, node uint32, ops ...corosync.QnetdOp) {
 	t.Helper()
 	for _, op := range ops {
 		op.Cluster, op.Node, op.Conn = "lab", node, uint64(node)
-		if n := c.quorum().Node(node); n != nil && n.Session != nil {
+		if n := c.quorumState().Node(node); n != nil && n.Session != nil {
 			op.Number = n.Session.LastOp + 1
 		}
 		c.Must(t, corosync.QnetdCmd{Owner: "w1", Boot: 1, Ops: []corosync.QnetdOp{op}})
 	}
 }
 
-func (c votes) quorum() *corosync.Quorum {
+func (c qnetdFixture) quorumState() *corosync.Quorum {
 	return corosync.QuorumOf(c.State().Cluster("lab"))
 }
 
-// A power-off whose executor was away is not done once the vote has moved: not if
-// the node has the vote again, nor if the side that asked for it has lost it.
+// A power-off whose executor was unreachable is not executed after the vote has moved. This applies
+// if the target has the vote again, and if the partition that requested the power-off has lost it.
 func TestNoPowerOffAfterTheVoteHasMoved(t *testing.T) {
-	for name, ask := range map[string]bool{"proactive": false, "asked for": true} {
-		for what, moves := range map[string]func(*testing.T, votes){
-			"stays":     func(*testing.T, votes) {},
-			"is shared": func(t *testing.T, c votes) { c.rings(t, 13, []uint32{1, 2}, []uint32{1, 2}) },
-			"is moved": func(t *testing.T, c votes) {
-				c.says(t, 1, corosync.QnetdOp{Kind: corosync.QnetdHeuristics, Heuristics: vote.Fail})
-				c.answers(t)
+	for name, isRequested := range map[string]bool{"proactive": false, "asked for": true} {
+		for voteChange, moves := range map[string]func(*testing.T, qnetdFixture){
+			"stays": func(*testing.T, qnetdFixture) {},
+			"is shared": func(t *testing.T, c qnetdFixture) {
+				c.reportMemberships(t, 13, []uint32{1, 2}, []uint32{1, 2})
+			},
+			"is moved": func(t *testing.T, c qnetdFixture) {
+				c.sendOps(t, 1, corosync.QnetdOp{Kind: corosync.QnetdHeuristics, Heuristics: vote.Fail})
+				c.acknowledgeNACKs(t)
 			},
 		} {
-			t.Run(name+", the vote "+what, func(t *testing.T) {
+			t.Run(name+", the vote "+voteChange, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					c := votes{newCluster()}
+					c := qnetdFixture{newCluster()}
 					fencing := cluster.FencingProactive
-					if ask {
+					if isRequested {
 						fencing = cluster.FencingOnRequest
 					}
-					c.corosync(t, fencing)
-					if ask {
-						c.Must(t, cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestFenceOff, Host: "h2", By: "fence_witness", Requester: "h1", Reason: "x"}})
+					c.setUpSplitCluster(t, fencing)
+					if isRequested {
+						c.Must(t, cluster.RequestCmd{
+							Request: cluster.Request{
+								Kind:      cluster.RequestFenceOff,
+								Host:      "h2",
+								By:        "fence_witness",
+								Requester: "h1",
+								Reason:    "x",
+							},
+						})
 					}
 					lead := c
 					plan := witness.Decide(lead.View())
 					if plan == nil || len(plan.Actions) != 1 || plan.Actions[0].Host != "h2" {
 						t.Fatalf("the plan is %+v", plan)
 					}
-					plan.Actions[0].Executor = "w3" // which is down
+					plan.Actions[0].Executor = "w3" // The witness w3 is down.
 					c.Must(t, cluster.DecisionCmd{Decision: *plan})
 					moves(t, c)
 					c.SetAlive("w1", "w2")
-					h := &fakeExecutor{answer: proven}
-					stop1, stop2 := run(t, lead, h), run(t, c.Witness("w2"), h)
+					h := &fakeExecutor{result: confirmedOff}
+					stop1, stop2 := startLoop(t, lead, h), startLoop(t, c.Witness("w2"), h)
 					time.Sleep(2 * time.Minute)
 					stop1()
 					stop2()
-					want := map[string]int{"stays": 1, "is shared": 0, "is moved": 0}[what]
-					if ask && what == "is shared" {
-						want = 1 // whoever asked has the vote still
+					want := map[string]int{"stays": 1, "is shared": 0, "is moved": 0}[voteChange]
+					if isRequested && voteChange == "is shared" {
+						want = 1 // The requesting node still has the vote.
 					}
 					off := 0
 					for _, a := range h.done {

@@ -19,11 +19,20 @@ import (
 func TestPanickingJobIsRestartedAndFailoverContinues(t *testing.T) {
 	memlog.RunInVirtualTime(t, func(t *testing.T, n *memlog.Node) {
 		var calls atomic.Int32
-		broken := Job{Name: "broken", Interval: time.Second, Reconcile: func(context.Context, witness.View, func(entry.Command)) {
-			calls.Add(1)
-			panic("bug")
-		}}
-		loop := &Loop{Node: n, Executor: &fakeExecutor{answer: proven}, Jobs: []Job{broken}, Log: slog.New(slog.DiscardHandler)}
+		broken := Job{
+			Name:     "broken",
+			Interval: time.Second,
+			Reconcile: func(context.Context, witness.View, func(entry.Command)) {
+				calls.Add(1)
+				panic("bug")
+			},
+		}
+		loop := &Loop{
+			Node:     n,
+			Executor: &fakeExecutor{result: confirmedOff},
+			Jobs:     []Job{broken},
+			Log:      slog.New(slog.DiscardHandler),
+		}
 		memlog.Go(t, loop.Run)
 		n.ExpireLease(t, 1)
 		time.Sleep(10 * time.Second)
@@ -36,17 +45,19 @@ func TestPanickingJobIsRestartedAndFailoverContinues(t *testing.T) {
 // panickingExecutor panics until it is repaired.
 type panickingExecutor struct{ repaired atomic.Bool }
 
-func (e *panickingExecutor) Execute(context.Context, *witness.State, *cluster.Action, func() error) cluster.ActionResult {
+func (e *panickingExecutor) Execute(
+	context.Context, *witness.State, *cluster.Action, func() error,
+) cluster.ActionResult {
 	if !e.repaired.Load() {
 		panic("bug")
 	}
-	return proven
+	return confirmedOff
 }
 
 func TestPanicDuringFencingConfirmsNothing(t *testing.T) {
 	memlog.RunInVirtualTime(t, func(t *testing.T, n *memlog.Node) {
 		executor := new(panickingExecutor)
-		run(t, n, executor)
+		startLoop(t, n, executor)
 		n.ExpireLease(t, 1)
 		time.Sleep(10 * time.Second)
 		if n.DemoCluster().Primary != "pg1" {
@@ -75,7 +86,7 @@ func TestPanicInOneDecisionDoesNotStopTheOthers(t *testing.T) {
 	view.State.Registry.Policy = brokenPolicy{view.State.Registry.Policy}
 
 	recovered := 0
-	plans := witness.DecideBatch(view, maxPlans, func(part func()) {
+	plans := witness.DecideBatch(view, maxDecisionsPerRound, func(part func()) {
 		if panics.Catch(part) != nil {
 			recovered++
 		}
