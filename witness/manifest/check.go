@@ -12,149 +12,192 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
-// Checks are made by those who know more of a configuration than its form. Any may be nil.
+// Checks holds the validations that need more knowledge than the configuration schema, and that the
+// caller therefore supplies. Any field may be nil.
 type Checks struct {
-	Drivers  map[string]bool                              // fence drivers that may be named
-	Settings func(*witness.Config) []host.ValidationError // of devices and providers, of a configuration that may have other faults
-	Records  func(*witness.Config) []host.ValidationError // of DNS zones, of a configuration that may have other faults
-	Zones    func(*witness.Config) []host.ValidationError // all about DNS, of a configuration that is valid in itself
+	Drivers map[string]bool // Drivers is the set of allowed fence drivers.
+	// Settings checks the settings of devices and providers. The configuration may have other
+	// errors.
+	Settings func(*witness.Config) []host.ValidationError
+	// Records checks the records of DNS zones. The configuration may have other errors.
+	Records func(*witness.Config) []host.ValidationError
+	// Zones checks everything about DNS. It requires an otherwise valid configuration.
+	Zones func(*witness.Config) []host.ValidationError
 }
 
-// already stands for the file of what no file declares.
-const already = "existing configuration"
+// existingConfigFile is the file name in errors about objects that no file defines.
+const existingConfigFile = "existing configuration"
 
-// Validate looks at what is declared as the whole configuration. Masked secrets are those of current;
-// without it a mask is a text like any other. It returns either a configuration without any known
-// fault, or nil and at least one fault.
+// Validate checks the manifest as a complete configuration. Masked secrets get their values from
+// current. If current is nil, a mask is treated as ordinary text. Validate returns either a valid
+// configuration, or nil and at least one error.
 func (d *Manifest) Validate(current *witness.Config, checks Checks) (*witness.Config, api.ConfigErrors) {
-	return d.check(&witness.Config{}, current, checks)
+	return d.mergeAndValidate(&witness.Config{}, current, checks)
 }
 
-// MergeInto is [Declared.Validate] for what is declared beside current: what has the name of something there
-// takes its place, and everything else stays.
+// MergeInto is like [Manifest.Validate], but first merges the manifest into current. An object in
+// the manifest replaces the object with the same kind and name, and all other objects stay.
 func (d *Manifest) MergeInto(current *witness.Config, checks Checks) (*witness.Config, api.ConfigErrors) {
-	return d.check(current, current, checks)
+	return d.mergeAndValidate(current, current, checks)
 }
 
-func (d *Manifest) check(beside, secrets *witness.Config, checks Checks) (*witness.Config, api.ConfigErrors) {
-	if d.lost {
-		return nil, d.sorted(slices.Clone(d.faults))
+// mergeAndValidate merges the manifest into base and validates the result. It takes the values of
+// masked secrets from the configuration secrets, unless that is nil. It returns either the merged
+// configuration, or nil and all errors with their file positions.
+func (d *Manifest) mergeAndValidate(base, secrets *witness.Config, checks Checks) (*witness.Config, api.ConfigErrors) {
+	if d.unreadable {
+		return nil, d.sortAndLimitErrors(slices.Clone(d.errs))
 	}
-	own, found := d.Config, []host.ValidationError(nil)
+	declared := d.Config
+	var found []host.ValidationError
 	if secrets != nil {
-		own, found = RestoreMaskedSecrets(own, secrets)
+		declared, found = RestoreMaskedSecrets(declared, secrets)
 	}
 	if checks.Settings != nil {
-		found = append(found, checks.Settings(own)...)
+		found = append(found, checks.Settings(declared)...)
 	}
-	faults := append(slices.Clone(d.faults), d.locate(found, nil)...)
-	merged, view, stay := merge(beside, own)
+	errs := append(slices.Clone(d.errs), d.locateInFiles(found, nil)...)
+	merged, view, keptCounts := mergeConfigs(base, declared)
 	view = view.Indexed()
 	found = view.Validate(checks.Drivers)
 	switch {
-	case len(found)+len(faults) == 0 && checks.Zones != nil:
+	case len(found)+len(errs) == 0 && checks.Zones != nil:
 		found = checks.Zones(view)
-	case len(found)+len(faults) > 0 && checks.Records != nil:
+	case len(found)+len(errs) > 0 && checks.Records != nil:
 		found = append(found, checks.Records(view)...)
 	}
-	faults = append(faults, d.locate(found, stay)...)
-	if faults = d.renamed(beside, faults); len(faults) > 0 {
-		return nil, d.sorted(faults)
+	errs = append(errs, d.locateInFiles(found, keptCounts)...)
+	if errs = d.reportRenamedClusters(base, errs); len(errs) > 0 {
+		return nil, d.sortAndLimitErrors(errs)
 	}
 	return merged, nil
 }
 
-// Warnings returns what deserves attention in what is declared, as far as others find it in the
-// configuration that it becomes beside current.
-func (d *Manifest) Warnings(current *witness.Config, find ...func(*witness.Config) []host.ValidationError) api.ConfigErrors {
-	_, view, stay := merge(current, d.Config)
+// Warnings runs the find functions on the result of merging the manifest into current. It returns
+// their findings about objects in the manifest, with file positions. Findings about other existing
+// objects are dropped.
+func (d *Manifest) Warnings(
+	current *witness.Config, find ...func(*witness.Config) []host.ValidationError,
+) api.ConfigErrors {
+	_, view, keptCounts := mergeConfigs(current, d.Config)
 	out := api.ConfigErrors{}
 	for _, f := range find {
-		for _, w := range d.locate(f(view), stay) {
-			if w.File != already {
+		for _, w := range d.locateInFiles(f(view), keptCounts) {
+			if w.File != existingConfigFile {
 				out = append(out, w)
 			}
 		}
 	}
-	return d.sorted(out)
+	return d.sortAndLimitErrors(out)
 }
 
-// merge returns current with what is declared in the place of what has its name, and the rest behind it.
-// In view, what stays comes first: of two things that cannot be together, a check then names the one
-// that is declared. stay counts them, by list.
-func merge(current, declared *witness.Config) (merged, view *witness.Config, stay map[string]int) {
-	merged, view, stay = &witness.Config{}, &witness.Config{}, map[string]int{}
-	to, seen, old, own := reflect.ValueOf(merged).Elem(), reflect.ValueOf(view).Elem(), reflect.ValueOf(*current), reflect.ValueOf(*declared)
-	for i := range numFields(own.Type()) {
-		if !named(own.Field(i).Type()) {
-			one := own.Field(i)
-			if one.IsZero() {
-				one = old.Field(i)
+// mergeConfigs overlays declared on current, without modifying either. It returns:
+//
+//   - merged, in which each declared object replaces the current object with the same name, and new
+//     objects come last. A section that is not a list of named objects is replaced as a whole if it
+//     is declared.
+//   - view, which has the same objects for validation, but lists the kept objects of current first.
+//     If two objects conflict, the error then refers to the declared one.
+//   - keptCounts, the number of kept objects at the start of each list in view, by YAML key.
+func mergeConfigs(current, declared *witness.Config) (merged, view *witness.Config, keptCounts map[string]int) {
+	merged = &witness.Config{}
+	view = &witness.Config{}
+	keptCounts = map[string]int{}
+	mergedStruct := reflect.ValueOf(merged).Elem()
+	viewStruct := reflect.ValueOf(view).Elem()
+	currentStruct := reflect.ValueOf(*current)
+	declaredStruct := reflect.ValueOf(*declared)
+	for i := range numFields(declaredStruct.Type()) {
+		currentField := currentStruct.Field(i)
+		declaredField := declaredStruct.Field(i)
+		if !isNamedList(declaredField.Type()) {
+			section := declaredField
+			if section.IsZero() {
+				section = currentField
 			}
-			to.Field(i).Set(one)
-			seen.Field(i).Set(one)
+			mergedStruct.Field(i).Set(section)
+			viewStruct.Field(i).Set(section)
 			continue
 		}
-		if n := old.Field(i).Len(); n > 0 && own.Field(i).Len() == 0 { // shared, and so compared at once
-			to.Field(i).Set(old.Field(i))
-			seen.Field(i).Set(old.Field(i))
-			stay[yamlName(own.Type().Field(i))] = n
-			continue
-		}
-		at, taken := byName(own.Field(i)), map[int]bool{}
-		var all, first reflect.Value = reflect.Zero(own.Field(i).Type()), reflect.Zero(own.Field(i).Type())
-		for j := range old.Field(i).Len() {
-			item := old.Field(i).Index(j)
-			if k, named := at[nameOf(item)]; named {
-				item, taken[k] = own.Field(i).Index(k), true
-			} else {
-				first = reflect.Append(first, item)
-			}
-			all = reflect.Append(all, item)
-		}
-		stay[yamlName(own.Type().Field(i))] = first.Len()
-		for k := range own.Field(i).Len() {
-			if !taken[k] {
-				all = reflect.Append(all, own.Field(i).Index(k))
-			}
-			first = reflect.Append(first, own.Field(i).Index(k))
-		}
-		to.Field(i).Set(all)
-		seen.Field(i).Set(first)
+		mergedList, viewList, keptCount := mergeLists(currentField, declaredField)
+		mergedStruct.Field(i).Set(mergedList)
+		viewStruct.Field(i).Set(viewList)
+		keptCounts[yamlName(declaredStruct.Type().Field(i))] = keptCount
 	}
-	return merged, view, stay
+	return merged, view, keptCounts
 }
 
-// locate gives faults the places in the files. stay counts the things of each list that no file
-// declares and that come first.
-func (d *Manifest) locate(found []host.ValidationError, stay map[string]int) api.ConfigErrors {
+// mergeLists merges two lists of named objects. Its results are those of mergeConfigs for one list.
+func mergeLists(current, declared reflect.Value) (merged, view reflect.Value, keptCount int) {
+	if current.Len() > 0 && declared.Len() == 0 {
+		// Sharing the unchanged slice makes later comparisons with it fast.
+		return current, current, current.Len()
+	}
+	declaredIndex := indexByName(declared)
+	isReplacement := map[int]bool{}
+	merged = reflect.Zero(declared.Type())
+	view = reflect.Zero(declared.Type())
+	for i := range current.Len() {
+		item := current.Index(i)
+		if index, isDeclared := declaredIndex[nameOf(item)]; isDeclared {
+			item = declared.Index(index)
+			isReplacement[index] = true
+		} else {
+			view = reflect.Append(view, item)
+		}
+		merged = reflect.Append(merged, item)
+	}
+	keptCount = view.Len()
+	for i := range declared.Len() {
+		if !isReplacement[i] {
+			merged = reflect.Append(merged, declared.Index(i))
+		}
+		view = reflect.Append(view, declared.Index(i))
+	}
+	return merged, view, keptCount
+}
+
+// locateInFiles converts validation errors to errors with a file and a line. keptCounts is the
+// number of objects at the start of each list that no file defines (see mergeConfigs). Errors about
+// values that could not be decoded are dropped, because those values already have an error.
+func (d *Manifest) locateInFiles(found []host.ValidationError, keptCounts map[string]int) api.ConfigErrors {
 	out := api.ConfigErrors{}
-	for _, f := range found {
-		path, ours := shift(f.Path, stay)
-		if !ours {
-			out = append(out, api.ConfigError{File: already, Path: f.Path, Message: f.Msg})
+	for _, finding := range found {
+		path, isInFiles := manifestPath(finding.Path, keptCounts)
+		if !isInFiles {
+			out = append(out, api.ConfigError{File: existingConfigFile, Path: finding.Path, Message: finding.Msg})
 			continue
 		}
-		if d.isBad(path) {
+		if d.isInvalid(path) {
 			continue
 		}
-		p := d.at(path)
-		at := api.ConfigError{File: p.file, Line: p.line, Path: path, Message: f.Msg, Missing: f.Missing}
+		position := d.positionOf(path)
+		located := api.ConfigError{
+			File:    position.file,
+			Line:    position.line,
+			Path:    path,
+			Message: finding.Msg,
+			Missing: finding.Missing,
+		}
+		// finding.Line is a line within a multi-line value. It corresponds to a line of the file
+		// only if the value is a YAML block.
 		switch {
-		case f.Line > 0 && p.block:
-			at.Line += f.Line
-		case f.Line > 0:
-			at.Message = fmt.Sprintf("line %d: %s", f.Line, f.Msg)
+		case finding.Line > 0 && position.block:
+			located.Line += finding.Line
+		case finding.Line > 0:
+			located.Message = fmt.Sprintf("line %d: %s", finding.Line, finding.Msg)
 		}
-		out = append(out, at)
+		out = append(out, located)
 	}
 	return out
 }
 
-// shift returns the path that a thing has in the files, or says that it is in none.
-func shift(path string, stay map[string]int) (string, bool) {
+// manifestPath converts a path in the validated view, such as "hosts[5].site", to the path in the
+// manifest, by subtracting the number of kept objects from the list index. It returns false if the
+// path refers to a kept object, which no file defines.
+func manifestPath(path string, keptCounts map[string]int) (string, bool) {
 	list, rest, indexed := strings.Cut(path, "[")
-	if n := stay[list]; indexed && n > 0 {
+	if n := keptCounts[list]; indexed && n > 0 {
 		number, rest, _ := strings.Cut(rest, "]")
 		i, err := strconv.Atoi(number)
 		if err != nil || i < n {
@@ -165,36 +208,39 @@ func shift(path string, stay map[string]int) (string, bool) {
 	return path, true
 }
 
-// ValidateStandalone returns the faults that what is declared has whatever stands beside it, or nothing. If there is
-// one, all others are told as well that can be found in the files.
+// ValidateStandalone returns the errors that the manifest has regardless of the configuration that
+// it is merged into, or nil if there are none. If there is such an error, it also returns all other
+// errors that it can find in the files. It omits references to missing objects, which may exist in
+// the current configuration.
 func (d *Manifest) ValidateStandalone(checks Checks) api.ConfigErrors {
-	faults := slices.Clone(d.faults)
-	if !d.lost && checks.Settings != nil {
-		faults = append(faults, d.locate(checks.Settings(d.Config), nil)...)
+	errs := slices.Clone(d.errs)
+	if !d.unreadable && checks.Settings != nil {
+		errs = append(errs, d.locateInFiles(checks.Settings(d.Config), nil)...)
 	}
-	if !d.lost && checks.Records != nil {
-		faults = append(faults, d.locate(checks.Records(d.Config), nil)...)
+	if !d.unreadable && checks.Records != nil {
+		errs = append(errs, d.locateInFiles(checks.Records(d.Config), nil)...)
 	}
-	if len(faults) == 0 {
+	if len(errs) == 0 {
 		return nil
 	}
-	_, faults = d.Validate(nil, checks)
-	return slices.DeleteFunc(faults, func(f api.ConfigError) bool { return f.Missing != "" })
+	_, errs = d.Validate(nil, checks)
+	return slices.DeleteFunc(errs, func(f api.ConfigError) bool { return f.Missing != "" })
 }
 
-// LocateErrors gives faults that somebody found in Config as it was sent the places in the files.
-func (d *Manifest) LocateErrors(faults api.ConfigErrors, sent []byte) api.ConfigErrors {
-	there := Read(Source{Raw: sent})
+// LocateErrors maps errors that a server has reported to positions in the original files. sent is
+// the serialized Config that the server received, to which the lines in errs refer.
+func (d *Manifest) LocateErrors(errs api.ConfigErrors, sent []byte) api.ConfigErrors {
+	sentManifest := Read(Source{Raw: sent})
 	out := api.ConfigErrors{}
-	for _, f := range faults {
-		if f.Path != "" && f.File != already {
-			p := d.at(f.Path)
-			if within := f.Line - there.at(f.Path).line; p.block && within > 0 {
-				p.line += within
+	for _, f := range errs {
+		if f.Path != "" && f.File != existingConfigFile {
+			position := d.positionOf(f.Path)
+			if lineOffset := f.Line - sentManifest.positionOf(f.Path).line; position.block && lineOffset > 0 {
+				position.line += lineOffset
 			}
-			f.File, f.Line = p.file, p.line
+			f.File, f.Line = position.file, position.line
 		}
 		out = append(out, f)
 	}
-	return d.sorted(out)
+	return d.sortAndLimitErrors(out)
 }

@@ -19,8 +19,10 @@ import (
 // Limits bound the memory that reading a configuration takes. They apply to all documents together,
 // and count every use of a YAML alias.
 type Limits struct {
-	MaxBytes       int // of the files, and of all strings in them
-	MaxAliasValues int // that aliases may add, if that is more than the files contain without them
+	MaxBytes int // MaxBytes limits the size of the files, and of all strings in them.
+	// MaxAliasValues limits the number of values after the expansion of aliases. Files that contain
+	// more values without any expansion are limited to their own number instead.
+	MaxAliasValues int
 }
 
 var (
@@ -30,81 +32,99 @@ var (
 	ReaderLimits = Limits{MaxBytes: 128 << 10, MaxAliasValues: 20_000}
 )
 
-// budget is what is left of the limits.
+// budget tracks how much of the limits all documents together have used.
 type budget struct {
 	Limits
-	written, values, textBytes, faults int
+	writtenNodes int // writtenNodes counts the YAML nodes without expanding aliases.
+	values       int // values counts the decoded nodes, including each use of an alias.
+	textBytes    int // textBytes is the total size of the decoded scalars.
+	errorCount   int
 }
 
-// maxDecodeFaults is the number of faults after which the rest of the files is not read.
-const maxDecodeFaults = 10 * maxFaults
+// maxDecodeErrors is the number of errors after which decoding stops.
+const maxDecodeErrors = 10 * maxReportedErrors
 
-// Size limits of single values. Lists are limited by Limits and by the checks of each section.
+// These constants limit the size of single values. Lists are limited by Limits and by the checks of
+// each section.
 const (
-	maxText     = 64 << 10 // bytes of a string, except the records of a zone
-	maxSettings = 200      // entries of a mapping of settings
-	maxKey      = 128      // bytes
+	maxText     = 64 << 10 // maxText limits the bytes of a string, except the records of a zone.
+	maxSettings = 200      // maxSettings limits the entries in a mapping of settings.
+	maxKey      = 128      // maxKey limits the bytes of a key.
 )
 
-// written counts the nodes of a document without following its aliases.
-func written(n *yaml.Node) int {
+// countNodes returns the number of nodes in a document, without following aliases.
+func countNodes(n *yaml.Node) int {
 	count := 1
 	for _, inner := range n.Content {
-		count += written(inner)
+		count += countNodes(inner)
 	}
 	return count
 }
 
-// decoder fills a value from YAML nodes, remembers the line of every path and
-// goes on after each fault.
+// decoder fills a Go value from the YAML nodes of one document. It records the line of every path,
+// such as "hosts[0].name", and continues after an error so that all errors are reported at once.
 type decoder struct {
-	file   string
-	lines  map[string]int
-	blocks map[string]bool // texts whose lines are those of the file, after that of their key
-	bad    map[string]bool
-	fields map[reflect.Type][]string
-	faults api.ConfigErrors
-	used   *budget
+	file  string
+	lines map[string]int
+	// blocks marks the literal block strings, whose lines follow the line of their key in the file.
+	blocks map[string]bool
+	// invalid marks the paths that could not be decoded. The path "" means that decoding has
+	// stopped.
+	invalid map[string]bool
+	fields  map[reflect.Type][]string
+	errs    api.ConfigErrors
+	used    *budget
 }
 
-func (d *decoder) fault(n *yaml.Node, path, format string, args ...any) {
-	d.faults = append(d.faults, api.ConfigError{File: d.file, Line: n.Line, Path: path, Message: fmt.Sprintf(format, args...)})
-	if d.used.faults++; d.used.faults == maxDecodeFaults {
-		d.stop(n, path, "there are too many errors, so the rest of the configuration was not read")
+// addError records an error at the line of n. It stops decoding after maxDecodeErrors errors.
+func (d *decoder) addError(n *yaml.Node, path, format string, args ...any) {
+	d.errs = append(d.errs, api.ConfigError{
+		File:    d.file,
+		Line:    n.Line,
+		Path:    path,
+		Message: fmt.Sprintf(format, args...),
+	})
+	d.used.errorCount++
+	if d.used.errorCount == maxDecodeErrors {
+		d.stopWithError(n, path, "there are too many errors, so the rest of the configuration was not read")
 	}
 }
 
-// stop records a fault after which nothing more is decoded.
-func (d *decoder) stop(n *yaml.Node, path, format string, args ...any) {
-	if !d.stopped() {
-		d.bad[""] = true
-		d.fault(n, path, format, args...)
+// stopWithError records an error and stops all further decoding. It does nothing if decoding has
+// already stopped.
+func (d *decoder) stopWithError(n *yaml.Node, path, format string, args ...any) {
+	if !d.isStopped() {
+		d.invalid[""] = true
+		d.addError(n, path, format, args...)
 	}
 }
 
-func (d *decoder) stopped() bool { return d.bad[""] }
+func (d *decoder) isStopped() bool { return d.invalid[""] }
 
-// count adds a node to the budget, and reports whether decoding may continue.
-func (d *decoder) count(n *yaml.Node, path string) bool {
+// chargeBudget counts a node against the limits, and reports whether decoding may continue. This
+// prevents a small file with many aliases from exhausting the memory.
+func (d *decoder) chargeBudget(n *yaml.Node, path string) bool {
 	d.used.values++
 	d.used.textBytes += len(n.Value)
-	if limit := max(d.used.MaxAliasValues, d.used.written); d.used.values > limit {
-		d.stop(n, path, "the YAML aliases expand the file to more than %d values", limit)
+	if limit := max(d.used.MaxAliasValues, d.used.writtenNodes); d.used.values > limit {
+		d.stopWithError(n, path, "the YAML aliases expand the file to more than %d values", limit)
 	}
 	if d.used.textBytes > d.used.MaxBytes {
-		d.stop(n, path, "the YAML aliases expand the file to more than %d bytes", d.used.MaxBytes)
+		d.stopWithError(n, path, "the YAML aliases expand the file to more than %d bytes", d.used.MaxBytes)
 	}
-	return !d.stopped()
+	return !d.isStopped()
 }
 
-// mistyped records a value that cannot be what its place wants.
-func (d *decoder) mistyped(n *yaml.Node, path, want string) {
-	d.bad[path] = true
-	what := cmp.Or(path[strings.LastIndexByte(path, '.')+1:], "the file")
-	d.fault(n, path, "%s must be %s, not %s", what, want, describe(n))
+// addTypeError marks path as invalid, and records that its value is not of the type that want
+// describes.
+func (d *decoder) addTypeError(n *yaml.Node, path, want string) {
+	d.invalid[path] = true
+	subject := cmp.Or(path[strings.LastIndexByte(path, '.')+1:], "the file")
+	d.addError(n, path, "%s must be %s, not %s", subject, want, describeNode(n))
 }
 
-func describe(n *yaml.Node) string {
+// describeNode returns a short description of a YAML value for an error message.
+func describeNode(n *yaml.Node) string {
 	switch n.Kind {
 	case yaml.MappingNode:
 		return "a mapping"
@@ -117,85 +137,90 @@ func describe(n *yaml.Node) string {
 	return fmt.Sprintf("%.200q", n.Value)
 }
 
-// value decodes n into v. How deep it goes is bounded by the type of v.
-func (d *decoder) value(n *yaml.Node, v reflect.Value, path string) {
-	if n.Kind == yaml.AliasNode {
-		n = n.Alias
+// decodeValue decodes node into target according to the target's type, and records the line of
+// path. The type of target bounds the recursion, even if aliases form a cycle.
+func (d *decoder) decodeValue(node *yaml.Node, target reflect.Value, path string) {
+	if node.Kind == yaml.AliasNode {
+		node = node.Alias
 	}
-	if !d.count(n, path) {
+	if !d.chargeBudget(node, path) {
 		return
 	}
 	if _, ok := d.lines[path]; !ok {
-		d.lines[path] = n.Line
+		d.lines[path] = node.Line
 	}
-	if n.Kind == yaml.ScalarNode && n.ShortTag() == "!!null" {
-		return // "sites:" with nothing after it declares none
+	if node.Kind == yaml.ScalarNode && node.ShortTag() == "!!null" {
+		return // A key without a value, such as "sites:", leaves the zero value.
 	}
-	if !d.fits(n, path) {
+	if !d.checkScalarSize(node, path) {
 		return
 	}
-	if v.Kind() == reflect.Pointer { // A pointer tells zero from a key that is left out.
-		v.Set(reflect.New(v.Type().Elem()))
-		v = v.Elem()
+	if target.Kind() == reflect.Pointer { // A pointer distinguishes an explicit zero from an omitted key.
+		target.Set(reflect.New(target.Type().Elem()))
+		target = target.Elem()
 	}
-	if _, ok := v.Addr().Interface().(encoding.TextUnmarshaler); ok {
-		d.text(n, v, path)
+	if _, ok := target.Addr().Interface().(encoding.TextUnmarshaler); ok {
+		d.decodeText(node, target, path)
 		return
 	}
-	switch v.Kind() {
+	switch target.Kind() {
 	case reflect.Struct:
-		d.structure(n, v, path)
+		d.decodeStruct(node, target, path)
 	case reflect.Slice:
-		d.list(n, v, path)
+		d.decodeList(node, target, path)
 	case reflect.Map:
-		d.settings(n, v, path)
+		d.decodeSettings(node, target, path)
 	case reflect.String:
-		if n.Kind != yaml.ScalarNode || n.ShortTag() == "!!bool" {
-			d.mistyped(n, path, "text")
+		if node.Kind != yaml.ScalarNode || node.ShortTag() == "!!bool" {
+			d.addTypeError(node, path, "text")
 			return
 		}
-		v.SetString(n.Value)
-		if n.Style == yaml.LiteralStyle {
+		target.SetString(node.Value)
+		if node.Style == yaml.LiteralStyle {
 			d.blocks[path] = true
 		}
 	case reflect.Int, reflect.Uint16, reflect.Uint32, reflect.Uint64:
-		d.number(n, v, path)
+		d.decodeInteger(node, target, path)
 	default:
-		panic(fmt.Sprintf("manifest: the configuration has a field of the unsupported type %s", v.Type()))
+		panic(fmt.Sprintf("manifest: the configuration has a field of the unsupported type %s", target.Type()))
 	}
 }
 
-// fits reports whether a scalar is within the size limits, and records an error otherwise.
-func (d *decoder) fits(n *yaml.Node, path string) bool {
+// checkScalarSize reports whether a scalar is within the size limit, and records an error
+// otherwise.
+func (d *decoder) checkScalarSize(n *yaml.Node, path string) bool {
 	isZoneRecords := strings.HasPrefix(path, "zones[") && strings.HasSuffix(path, "].records")
 	if len(n.Value) > maxText && !isZoneRecords {
-		d.bad[path] = true
-		d.fault(n, path, "the value has %d bytes, but the limit is %d", len(n.Value), maxText)
+		d.invalid[path] = true
+		d.addError(n, path, "the value has %d bytes, but the limit is %d", len(n.Value), maxText)
 		return false
 	}
 	return true
 }
 
-func (d *decoder) text(n *yaml.Node, v reflect.Value, path string) {
+// decodeText decodes a scalar into v, whose address must implement encoding.TextUnmarshaler.
+func (d *decoder) decodeText(n *yaml.Node, v reflect.Value, path string) {
 	if n.Kind != yaml.ScalarNode {
-		d.mistyped(n, path, "text")
+		d.addTypeError(n, path, "text")
 		return
 	}
 	if err := v.Addr().Interface().(encoding.TextUnmarshaler).UnmarshalText([]byte(n.Value)); err != nil {
-		d.bad[path] = true
-		d.fault(n, path, "%s: %s", path[strings.LastIndexByte(path, '.')+1:], err)
+		d.invalid[path] = true
+		d.addError(n, path, "%s: %s", path[strings.LastIndexByte(path, '.')+1:], err)
 	}
 }
 
-func (d *decoder) number(n *yaml.Node, v reflect.Value, path string) {
+// decodeInteger decodes a YAML integer into the signed or unsigned integer v. It records an error
+// if n is not an integer, or is out of range for an unsigned v.
+func (d *decoder) decodeInteger(n *yaml.Node, v reflect.Value, path string) {
 	var i int64
 	if n.Kind != yaml.ScalarNode || n.ShortTag() != "!!int" || n.Decode(&i) != nil {
-		d.mistyped(n, path, "a whole number")
+		d.addTypeError(n, path, "a whole number")
 		return
 	}
 	if v.CanUint() {
 		if i < 0 || v.OverflowUint(uint64(i)) {
-			d.mistyped(n, path, fmt.Sprintf("a whole number from 0 to %d", uint64(1)<<v.Type().Bits()-1))
+			d.addTypeError(n, path, fmt.Sprintf("a whole number from 0 to %d", uint64(1)<<v.Type().Bits()-1))
 			return
 		}
 		v.SetUint(uint64(i))
@@ -204,60 +229,63 @@ func (d *decoder) number(n *yaml.Node, v reflect.Value, path string) {
 	v.SetInt(i)
 }
 
-func (d *decoder) list(n *yaml.Node, v reflect.Value, path string) {
+// decodeList decodes a YAML sequence into the slice v.
+func (d *decoder) decodeList(n *yaml.Node, v reflect.Value, path string) {
 	if n.Kind != yaml.SequenceNode {
-		d.mistyped(n, path, "a list")
+		d.addTypeError(n, path, "a list")
 		return
 	}
 	v.Set(reflect.MakeSlice(v.Type(), len(n.Content), len(n.Content)))
 	for i, item := range n.Content {
-		d.value(item, v.Index(i), fmt.Sprintf("%s[%d]", path, i))
+		d.decodeValue(item, v.Index(i), fmt.Sprintf("%s[%d]", path, i))
 	}
 }
 
-// settings reads a mapping of text to text. Numbers and booleans are taken as
-// they are written, since what a setting means is up to its driver.
-func (d *decoder) settings(n *yaml.Node, v reflect.Value, path string) {
+// decodeSettings decodes a mapping into the map[string]string v. Numbers and booleans keep their
+// literal text, because only the driver knows what a setting means.
+func (d *decoder) decodeSettings(n *yaml.Node, v reflect.Value, path string) {
 	if n.Kind != yaml.MappingNode {
-		d.mistyped(n, path, "a mapping")
+		d.addTypeError(n, path, "a mapping")
 		return
 	}
 	if count := len(n.Content) / 2; count > maxSettings {
-		d.bad[path] = true
-		d.fault(n, path, "there are %d settings, but the limit is %d", count, maxSettings)
+		d.invalid[path] = true
+		d.addError(n, path, "there are %d settings, but the limit is %d", count, maxSettings)
 		return
 	}
 	v.Set(reflect.MakeMap(v.Type()))
-	d.pairs(n, path, func(key, val *yaml.Node, at string) {
+	d.forEachPair(n, path, func(key, val *yaml.Node, keyPath string) {
 		if val.Kind != yaml.ScalarNode {
-			d.mistyped(val, at, "text")
+			d.addTypeError(val, keyPath, "text")
 			return
 		}
-		if d.count(val, at) && d.fits(val, at) {
+		if d.chargeBudget(val, keyPath) && d.checkScalarSize(val, keyPath) {
 			v.SetMapIndex(reflect.ValueOf(key.Value), reflect.ValueOf(val.Value))
 		}
 	})
 }
 
-func (d *decoder) structure(n *yaml.Node, v reflect.Value, path string) {
+// decodeStruct decodes a mapping into the struct v. It records an error for each unknown key, and
+// for each explicit zero that would be mistaken for "not set".
+func (d *decoder) decodeStruct(n *yaml.Node, v reflect.Value, path string) {
 	if n.Kind != yaml.MappingNode {
-		d.mistyped(n, path, "a mapping")
+		d.addTypeError(n, path, "a mapping")
 		return
 	}
 	names := d.fieldsOf(v.Type())
-	d.pairs(n, path, func(key, val *yaml.Node, at string) {
+	d.forEachPair(n, path, func(key, val *yaml.Node, keyPath string) {
 		i := slices.Index(names, key.Value)
 		if i < 0 {
-			d.fault(key, at, "unknown key %q. The allowed keys are: %s", key.Value, strings.Join(names, ", "))
+			d.addError(key, keyPath, "unknown key %q. The allowed keys are: %s", key.Value, strings.Join(names, ", "))
 			return
 		}
 		field := documentFields(v.Type())[i]
 		value := v.FieldByIndex(field.Index)
-		d.value(val, value, at)
-		isWritten := val.ShortTag() != "!!null" && !d.bad[at] && !d.stopped()
+		d.decodeValue(val, value, keyPath)
+		isWritten := val.ShortTag() != "!!null" && !d.invalid[keyPath] && !d.isStopped()
 		if isWritten && isAmbiguousZero(field, value) {
-			d.bad[at] = true
-			d.fault(val, at, "%v", settings.ZeroError(key.Value, val.Value))
+			d.invalid[keyPath] = true
+			d.addError(val, keyPath, "%v", settings.ZeroError(key.Value, val.Value))
 		}
 	})
 }
@@ -269,36 +297,37 @@ func isAmbiguousZero(f reflect.StructField, v reflect.Value) bool {
 	return isOptional && v.IsZero() && !settings.AllowsZero(f)
 }
 
-// pairs visits the keys of a mapping, each once, and notes their lines.
-func (d *decoder) pairs(n *yaml.Node, path string, visit func(key, val *yaml.Node, at string)) {
-	first := make(map[string]int, len(n.Content)/2)
-	for i := 0; i+1 < len(n.Content); i += 2 {
-		key, val := n.Content[i], n.Content[i+1]
+// forEachPair calls visit for each key and value of a mapping, and records the line of each key. It
+// records an error instead for a key that is too long, is not text, or is a duplicate.
+func (d *decoder) forEachPair(node *yaml.Node, path string, visit func(key, val *yaml.Node, keyPath string)) {
+	firstLine := make(map[string]int, len(node.Content)/2)
+	for i := 0; i+1 < len(node.Content); i += 2 {
+		key, val := node.Content[i], node.Content[i+1]
 		if val.Kind == yaml.AliasNode {
 			val = val.Alias
 		}
-		if !d.count(key, path) {
+		if !d.chargeBudget(key, path) {
 			return
 		}
 		if len(key.Value) > maxKey {
-			d.fault(key, path, "a key has %d bytes, but the limit is %d", len(key.Value), maxKey)
+			d.addError(key, path, "a key has %d bytes, but the limit is %d", len(key.Value), maxKey)
 			continue
 		}
-		at := key.Value
+		keyPath := key.Value
 		if path != "" {
-			at = path + "." + key.Value
+			keyPath = path + "." + key.Value
 		}
 		if key.Kind != yaml.ScalarNode {
-			d.fault(key, path, "a key must be text, not %s", describe(key))
+			d.addError(key, path, "a key must be text, not %s", describeNode(key))
 			continue
 		}
-		if line, dup := first[key.Value]; dup {
-			d.fault(key, at, "duplicate key %q (first used on line %d)", key.Value, line)
+		if line, dup := firstLine[key.Value]; dup {
+			d.addError(key, keyPath, "duplicate key %q (first used on line %d)", key.Value, line)
 			continue
 		}
-		first[key.Value] = key.Line
-		d.lines[at] = key.Line
-		visit(key, val, at)
+		firstLine[key.Value] = key.Line
+		d.lines[keyPath] = key.Line
+		visit(key, val, keyPath)
 	}
 }
 
@@ -312,12 +341,14 @@ func (d *decoder) fieldsOf(t reflect.Type) []string {
 	return d.fields[t]
 }
 
+// yamlName returns the key of a struct field from its yaml tag.
 func yamlName(f reflect.StructField) string {
 	name, _, _ := strings.Cut(f.Tag.Get("yaml"), ",")
 	return name
 }
 
-// numFields counts the fields of a struct that a document has: a configuration ends with its index.
+// numFields returns the number of struct fields that can appear in a document. It excludes the last
+// field of witness.Config, which is an internal index.
 func numFields(t reflect.Type) int {
 	if t == reflect.TypeFor[witness.Config]() {
 		return t.NumField() - 1
@@ -327,7 +358,8 @@ func numFields(t reflect.Type) int {
 
 var documentFieldCache sync.Map // It maps a reflect.Type to a []reflect.StructField.
 
-// documentFields returns the fields that are keys in a document, including those of embedded structs.
+// documentFields returns the fields that are keys in a document, including those of embedded
+// structs.
 func documentFields(t reflect.Type) []reflect.StructField {
 	fields, ok := documentFieldCache.Load(t)
 	if !ok {

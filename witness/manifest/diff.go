@@ -14,15 +14,15 @@ import (
 	"github.com/quorate/quorate/witness/zone"
 )
 
-// The kinds of change.
+// These are the values of Change.Op.
 const (
 	Added   = "added"
 	Removed = "removed"
 	Changed = "changed"
 )
 
-// Change is one difference between two configurations. Secrets never appear in
-// it: that one changed is all it says.
+// Change is one difference between two configurations. It never contains a secret. For a secret, it
+// only shows that the value has changed.
 type Change struct {
 	Op     string `json:"op" enum:"added,removed,changed"`
 	Object string `json:"what" doc:"object or setting that changes, such as: cluster demo, member pg1: port"`
@@ -43,92 +43,116 @@ func (c Change) String() string {
 	return fmt.Sprintf("~ %s: %s → %s", c.Object, cmp.Or(c.Old, "(default)"), cmp.Or(c.New, "(default)"))
 }
 
-// Diff returns what changes from one configuration to another, in the order of
-// the document. Named things are compared by name; their order means nothing.
+// Diff returns the changes from one configuration to another, in the order of the document's
+// sections. Named objects are matched by name, so their order does not matter.
 func Diff(from, to *witness.Config) []Change {
 	d := &differ{}
-	d.structs("", "", reflect.ValueOf(*from), reflect.ValueOf(*to))
+	d.compareStructs("", "", reflect.ValueOf(*from), reflect.ValueOf(*to))
 	return d.changes
 }
 
+// differ collects the changes between two configurations. In its methods, key is the dotted schema
+// path, such as "clusters.members.port", which selects the description of the effect. object is the
+// label for the operator, such as "cluster demo, member pg1".
 type differ struct{ changes []Change }
 
-func (d *differ) add(op, key, what, before, after string) {
-	d.changes = append(d.changes, Change{Op: op, Object: what, Old: before, New: after, Effect: meaning(op, key)})
+// addChange records one change together with the description of its effect.
+func (d *differ) addChange(op, key, object, before, after string) {
+	d.changes = append(d.changes, Change{
+		Op:     op,
+		Object: object,
+		Old:    before,
+		New:    after,
+		Effect: describeEffect(op, key),
+	})
 }
 
-// structs compares two things. key is the way to them in the document, for their meaning.
-func (d *differ) structs(key, what string, a, b reflect.Value) {
-	for _, field := range documentFields(a.Type()) {
-		name, x, y := yamlName(field), a.FieldByIndex(field.Index), b.FieldByIndex(field.Index)
+// compareStructs records the differences between two structs of the same type, field by field.
+func (d *differ) compareStructs(key, object string, from, to reflect.Value) {
+	for _, field := range documentFields(from.Type()) {
+		name := yamlName(field)
+		oldValue := from.FieldByIndex(field.Index)
+		newValue := to.FieldByIndex(field.Index)
 		key := strings.TrimPrefix(key+"."+name, ".")
 		switch {
-		case named(x.Type()):
-			d.lists(key, what, Singular(name), x, y)
+		case isNamedList(oldValue.Type()):
+			d.compareLists(key, object, Singular(name), oldValue, newValue)
 		case name == "records":
-			d.records(key, what, x.String(), y.String())
-		case x.Kind() == reflect.Struct:
-			d.structs(key, strings.TrimPrefix(what+", "+name, ", "), x, y)
-		case x.Kind() == reflect.Map:
-			d.settings(key, what+": "+name, x.Interface().(map[string]string), y.Interface().(map[string]string))
+			d.compareRecords(key, object, oldValue.String(), newValue.String())
+		case oldValue.Kind() == reflect.Struct:
+			d.compareStructs(key, strings.TrimPrefix(object+", "+name, ", "), oldValue, newValue)
+		case oldValue.Kind() == reflect.Map:
+			d.compareSettings(key, object+": "+name, oldValue.Interface().(map[string]string),
+				newValue.Interface().(map[string]string))
 		default:
-			if before, after := text(x), text(y); before != after {
-				d.add(Changed, key, what+": "+name, before, after)
+			if before, after := formatValue(oldValue), formatValue(newValue); before != after {
+				d.addChange(Changed, key, object+": "+name, before, after)
 			}
 		}
 	}
 }
 
-// named says whether t is a list of things that are told apart by name. A name
-// server is not: one name may have several addresses.
-func named(t reflect.Type) bool {
-	if t.Kind() != reflect.Slice || t.Elem().Kind() != reflect.Struct || t.Elem() == reflect.TypeFor[zone.NameServer]() {
+// isNamedList reports whether t is a slice of structs that are identified by their Name field. Name
+// servers are not, because one name may appear with several addresses.
+func isNamedList(t reflect.Type) bool {
+	if t.Kind() != reflect.Slice || t.Elem().Kind() != reflect.Struct {
+		return false
+	}
+	if t.Elem() == reflect.TypeFor[zone.NameServer]() {
 		return false
 	}
 	_, ok := t.Elem().FieldByName("Name")
 	return ok
 }
 
-func (d *differ) lists(key, within, word string, a, b reflect.Value) {
-	title := func(name string) string { return strings.TrimPrefix(within+", "+word+" "+name, ", ") }
-	before, after := byName(a), byName(b)
-	for i := range a.Len() {
-		name := a.Index(i).FieldByName("Name").String()
-		if _, kept := after[nameOf(a.Index(i))]; !kept {
-			d.add(Removed, key, title(name), brief(a.Index(i), name), "")
+// compareLists records the removed, changed and added objects of two lists, matching them by name.
+// kind is the noun for one object, and parentObject is the label of the object that has the list.
+func (d *differ) compareLists(key, parentObject, kind string, from, to reflect.Value) {
+	title := func(name string) string { return strings.TrimPrefix(parentObject+", "+kind+" "+name, ", ") }
+	before, after := indexByName(from), indexByName(to)
+	for i := range from.Len() {
+		name := from.Index(i).FieldByName("Name").String()
+		if _, kept := after[nameOf(from.Index(i))]; !kept {
+			d.addChange(Removed, key, title(name), summarizeWithoutName(from.Index(i), name), "")
 		}
 	}
-	for i := range b.Len() {
-		name := b.Index(i).FieldByName("Name").String()
-		if at, was := before[nameOf(b.Index(i))]; was {
-			if !reflect.DeepEqual(a.Index(at).Addr().Interface(), b.Index(i).Addr().Interface()) { // most are, and this is cheap
-				d.structs(key, title(name), a.Index(at), b.Index(i))
-			}
-		} else {
-			d.add(Added, key, title(name), "", brief(b.Index(i), name))
+	for i := range to.Len() {
+		name := to.Index(i).FieldByName("Name").String()
+		index, existed := before[nameOf(to.Index(i))]
+		if !existed {
+			d.addChange(Added, key, title(name), "", summarizeWithoutName(to.Index(i), name))
+			continue
+		}
+		oldItem := from.Index(index)
+		newItem := to.Index(i)
+		// Most objects are unchanged, and DeepEqual is cheaper than compareStructs.
+		if !reflect.DeepEqual(oldItem.Addr().Interface(), newItem.Addr().Interface()) {
+			d.compareStructs(key, title(name), oldItem, newItem)
 		}
 	}
 }
 
-// records compares texts of several lines by their lines.
-func (d *differ) records(key, what, before, after string) {
+// compareRecords records the lines that were removed from or added to the DNS records of a zone. It
+// ignores the order of the lines and differences in whitespace, but counts duplicates.
+func (d *differ) compareRecords(key, object, before, after string) {
 	count := map[string]int{}
 	for _, line := range recordLines(after) {
 		count[line]++
 	}
 	for _, line := range recordLines(before) {
 		if count[line]--; count[line] < 0 {
-			d.add(Removed, key, what+", record", line, "")
+			d.addChange(Removed, key, object+", record", line, "")
 		}
 	}
 	for _, line := range recordLines(after) {
 		if count[line] > 0 {
 			count[line]--
-			d.add(Added, key, what+", record", "", line)
+			d.addChange(Added, key, object+", record", "", line)
 		}
 	}
 }
 
+// recordLines returns the nonempty lines of text, with each run of whitespace reduced to one space.
 func recordLines(text string) []string {
 	var out []string
 	for line := range strings.Lines(text) {
@@ -139,7 +163,7 @@ func recordLines(text string) []string {
 	return out
 }
 
-// Singular returns the word for one thing of a list of the document: "host" for "hosts".
+// Singular returns the noun for one object of a configuration list, such as "host" for "hosts".
 func Singular(list string) string {
 	if list == "witnesses" {
 		return "witness"
@@ -147,7 +171,8 @@ func Singular(list string) string {
 	return strings.TrimSuffix(list, "s")
 }
 
-func byName(list reflect.Value) map[string]int {
+// indexByName maps the name of each object in list to its index.
+func indexByName(list reflect.Value) map[string]int {
 	at := make(map[string]int, list.Len())
 	for i := range list.Len() {
 		at[nameOf(list.Index(i))] = i
@@ -155,7 +180,8 @@ func byName(list reflect.Value) map[string]int {
 	return at
 }
 
-// nameOf returns what tells a thing from others of its kind.
+// nameOf returns the name that identifies an object within its list. Zone names are canonicalized,
+// so that different spellings of one zone match.
 func nameOf(v reflect.Value) string {
 	name := v.FieldByName("Name").String()
 	if v.Type() == reflect.TypeFor[zone.ZoneSpec]() && name != "" {
@@ -164,34 +190,37 @@ func nameOf(v reflect.Value) string {
 	return name
 }
 
-func (d *differ) settings(key, what string, a, b map[string]string) {
-	keys := slices.AppendSeq(slices.Collect(maps.Keys(a)), maps.Keys(b))
+// compareSettings records the differences between two maps of driver settings, in key order. It
+// masks the values of secret settings.
+func (d *differ) compareSettings(key, object string, from, to map[string]string) {
+	keys := slices.AppendSeq(slices.Collect(maps.Keys(from)), maps.Keys(to))
 	slices.Sort(keys)
 	for _, k := range slices.Compact(keys) {
-		before, had := a[k]
-		after, has := b[k]
+		before, had := from[k]
+		after, has := to[k]
 		if had == has && before == after {
 			continue
 		}
 		if entry.IsSecretSetting(k) {
-			before, after = masked(had), masked(has)
+			before, after = maskIfSet(had), maskIfSet(has)
 			if had && has {
 				after = "(new secret)"
 			}
 		}
-		d.add(Changed, key, what+"."+k, before, after)
+		d.addChange(Changed, key, object+"."+k, before, after)
 	}
 }
 
-func masked(there bool) string {
-	if there {
+// maskIfSet returns the placeholder for a secret that is set, and "" for one that is not.
+func maskIfSet(isSet bool) string {
+	if isSet {
 		return SecretMask
 	}
 	return ""
 }
 
-// text renders a plain value; the zero value is empty.
-func text(v reflect.Value) string {
+// formatValue returns a scalar or a list as text. It returns "" for the zero value.
+func formatValue(v reflect.Value) string {
 	if v.IsZero() {
 		return ""
 	}
@@ -205,26 +234,27 @@ func text(v reflect.Value) string {
 	if v.Kind() == reflect.Slice {
 		items := make([]string, v.Len())
 		for i := range items {
-			items[i] = summary(v.Index(i))
+			items[i] = summarizeValue(v.Index(i))
 		}
 		return "[" + strings.Join(items, "; ") + "]"
 	}
 	return fmt.Sprint(v.Interface())
 }
 
-// brief is the summary of a thing whose name is said already.
-func brief(v reflect.Value, name string) string {
-	return strings.TrimPrefix(strings.TrimPrefix(summary(v), "name "+name), ", ")
+// summarizeWithoutName is like summarizeValue, but omits the leading name, which the label of the
+// change already shows.
+func summarizeWithoutName(v reflect.Value, name string) string {
+	return strings.TrimPrefix(strings.TrimPrefix(summarizeValue(v), "name "+name), ", ")
 }
 
-// summary renders a thing on one line, without its secrets.
-func summary(v reflect.Value) string {
+// summarizeValue formats a value on one line, without its zero fields and with its secrets masked.
+func summarizeValue(v reflect.Value) string {
 	switch v.Kind() {
 	case reflect.Struct:
 		var parts []string
 		for _, field := range documentFields(v.Type()) {
 			if f := v.FieldByIndex(field.Index); !f.IsZero() {
-				parts = append(parts, yamlName(field)+" "+summary(f))
+				parts = append(parts, yamlName(field)+" "+summarizeValue(f))
 			}
 		}
 		return strings.Join(parts, ", ")
@@ -239,7 +269,7 @@ func summary(v reflect.Value) string {
 		slices.Sort(parts)
 		return "[" + strings.Join(parts, ", ") + "]"
 	case reflect.String:
-		return strings.Join(recordLines(v.String()), "; ") // or one line is all there is
+		return strings.Join(recordLines(v.String()), "; ") // A multi-line string is joined into one line.
 	}
-	return text(v)
+	return formatValue(v)
 }

@@ -1,8 +1,7 @@
-// Package manifest reads what operators write: it turns a YAML or JSON file
-// into a [witness.Config] and reports everything that is wrong with it at
-// once, each fault with its file and line. It also renders a configuration in
-// its canonical form and says in words how two configurations differ.
+// Package manifest reads the configuration files that operators write. It turns YAML or JSON into a
+// [witness.Config], and reports all errors at once, each with its file and line. It also renders a
+// configuration in canonical form, and describes how two configurations differ.
 //
-// The package does no I/O: callers hand it the bytes and a name to show. Start reading at [Read], which
-// places every value in its file, and go on to [Declared.Validate].
+// The package does no I/O. Callers pass the bytes and a file name for error messages. Start reading
+// at [Read], which records the position of every value, and continue with [Manifest.Validate].
 package manifest

@@ -15,36 +15,45 @@ import (
 	"github.com/quorate/quorate/witness/zone"
 )
 
-func read(t testing.TB, name string) []byte { return must.ReadFile(t, filepath.Join("testdata", name)) }
+func readTestdata(t testing.TB, name string) []byte {
+	return must.ReadFile(t, filepath.Join("testdata", name))
+}
 
-func demo(t *testing.T) *witness.Config {
+func loadDemoConfig(t *testing.T) *witness.Config {
 	t.Helper()
-	cfg, faults := manifest.Load("demo.yaml", read(t, "demo.yaml"), map[string]bool{"redfish": true})
-	if len(faults) > 0 {
-		t.Fatal(faults)
+	cfg, errs := manifest.Load("demo.yaml", readTestdata(t, "demo.yaml"), map[string]bool{"redfish": true})
+	if len(errs) > 0 {
+		t.Fatal(errs)
 	}
 	return cfg
 }
 
 func TestLoad(t *testing.T) {
-	cfg := demo(t)
+	cfg := loadDemoConfig(t)
 	c := cfg.Cluster("demo")
-	if c == nil || c.FastFailover != "on" || time.Duration(c.SelfFencingMargin) != 90*time.Second || c.Members[1].Port != 5433 {
+	if c == nil || c.FastFailover != "on" || time.Duration(c.SelfFencingMargin) != 90*time.Second ||
+		c.Members[1].Port != 5433 {
 		t.Errorf("cluster demo is %+v", c)
 	}
-	want := map[string]string{"address": "https://10.0.9.2", "user": "quorate", "password": "hunter2", "insecure": "true", "port": "0443"}
+	want := map[string]string{
+		"address":  "https://10.0.9.2",
+		"user":     "quorate",
+		"password": "hunter2",
+		"insecure": "true",
+		"port":     "0443",
+	}
 	if got := cfg.Device("bmc2").Settings; !reflect.DeepEqual(got, want) {
 		t.Errorf("settings of bmc2 are %v", got)
 	}
 }
 
-// Every fault that the issue names, in one run, each with its line.
+// One run reports all errors of a file, each with its line.
 func TestLoadReportsEveryFault(t *testing.T) {
-	cfg, faults := manifest.Load("faulty.yaml", read(t, "faulty.yaml"), map[string]bool{"redfish": true})
+	cfg, errs := manifest.Load("faulty.yaml", readTestdata(t, "faulty.yaml"), map[string]bool{"redfish": true})
 	if cfg != nil {
 		t.Error("a faulty file gave a configuration")
 	}
-	golden.Equal(t, "testdata/faulty.golden", faults.Error()+"\n")
+	golden.Equal(t, "testdata/faulty.golden", errs.Error()+"\n")
 }
 
 func TestLoadRefuses(t *testing.T) {
@@ -54,17 +63,23 @@ func TestLoadRefuses(t *testing.T) {
 		"syntax":        {"sites:\n  - name: a\n bad indent: [\n", "f:2: invalid YAML: did not find expected key"},
 		"a list":        {"\n- a\n", "f:2: the file must be a mapping, not a list"},
 		"text":          {"hello", `f:1: the file must be a mapping, not "hello"`},
-		"twice":         {"sites: [{name: a}]\n---\nsites:\n- {name: a, region: x}\n", `f:4: site "a" is also defined in f:1`},
-		"other format":  {"format: 2\nclusters: {new: thing}\n", `f:1: the file has format "2", but this version reads only format 1`},
+		"twice": {
+			"sites: [{name: a}]\n---\nsites:\n- {name: a, region: x}\n",
+			`f:4: site "a" is also defined in f:1`,
+		},
+		"other format": {
+			"format: 2\nclusters: {new: thing}\n",
+			`f:1: the file has format "2", but this version reads only format 1`,
+		},
 		"bad second":    {"sites: []\n---\n[", "invalid YAML"},
 		"unknown alias": {"sites: *x\n", "f: invalid YAML"},
 		"list as key":   {"[a]: b\n", "f:1: a key must be text"},
 		"null bytes":    {"\x00\x01", "invalid YAML"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			cfg, faults := manifest.Load("f", []byte(tc.in), nil)
-			if cfg != nil || !strings.Contains(faults.Error(), tc.want) {
-				t.Errorf("got %v, %q; want a fault with %q", cfg, faults.Error(), tc.want)
+			cfg, errs := manifest.Load("f", []byte(tc.in), nil)
+			if cfg != nil || !strings.Contains(errs.Error(), tc.want) {
+				t.Errorf("got %v, %q; want a fault with %q", cfg, errs.Error(), tc.want)
 			}
 		})
 	}
@@ -77,67 +92,71 @@ func TestLoadBoundsAliases(t *testing.T) {
 	for range 100 {
 		b.WriteString("  - {name: h, addresses: *a}\n")
 	}
-	_, faults := manifest.Load("f", []byte(b.String()), nil)
-	if !strings.Contains(faults.Error(), "aliases expand the file") || len(faults) != 1 {
-		t.Errorf("got %d faults, the first: %v", len(faults), faults[0])
+	_, errs := manifest.Load("f", []byte(b.String()), nil)
+	if !strings.Contains(errs.Error(), "aliases expand the file") || len(errs) != 1 {
+		t.Errorf("got %d faults, the first: %v", len(errs), errs[0])
 	}
 }
 
 func TestLoadReadsJSON(t *testing.T) {
-	cfg := demo(t)
+	cfg := loadDemoConfig(t)
 	for _, indent := range []string{"", "\t"} {
 		raw := must.Get(json.MarshalIndent(cfg, "", indent))(t)
-		got, faults := manifest.Load("demo.json", raw, nil)
-		if len(faults) > 0 || !reflect.DeepEqual(got, cfg) {
-			t.Errorf("JSON with indent %q gave %+v, %v", indent, got, faults)
+		got, errs := manifest.Load("demo.json", raw, nil)
+		if len(errs) > 0 || !reflect.DeepEqual(got, cfg) {
+			t.Errorf("JSON with indent %q gave %+v, %v", indent, got, errs)
 		}
 	}
 }
 
 func TestRenderRoundTrip(t *testing.T) {
-	cfg := demo(t)
+	cfg := loadDemoConfig(t)
 	raw := must.Get(manifest.Render(cfg))(t)
 	golden.Equal(t, "testdata/demo.golden.yaml", string(raw))
-	again, faults := manifest.Load("again", raw, nil)
-	if len(faults) > 0 || !reflect.DeepEqual(again, cfg) {
-		t.Errorf("rendered and read again: %+v, %v", again, faults)
+	again, errs := manifest.Load("again", raw, nil)
+	if len(errs) > 0 || !reflect.DeepEqual(again, cfg) {
+		t.Errorf("rendered and read again: %+v, %v", again, errs)
 	}
 }
 
 func FuzzLoad(f *testing.F) {
 	for _, name := range []string{"demo.yaml", "faulty.yaml"} {
-		f.Add(read(f, name))
+		f.Add(readTestdata(f, name))
 	}
 	f.Add([]byte("a: &a [*a]\nsites: *a\n"))
 	f.Fuzz(func(t *testing.T, raw []byte) {
-		cfg, faults := manifest.Load("f", raw, nil)
-		if (cfg == nil) == (len(faults) == 0) {
-			t.Errorf("configuration %v with faults %v", cfg, faults)
+		cfg, errs := manifest.Load("f", raw, nil)
+		if (cfg == nil) == (len(errs) == 0) {
+			t.Errorf("configuration %v with faults %v", cfg, errs)
 		}
 	})
 }
 
-func TestALongFileHasNotGrownByAliases(t *testing.T) {
+func TestLongFileWithoutAliasesIsAccepted(t *testing.T) {
 	long := "sites: [{name: a, networks: [" + strings.Repeat("x,", 500_000) + "]}]"
-	if faults := manifest.Read(source("long.yaml", long)).ValidateStandalone(manifest.Checks{}); len(faults) > 0 {
-		t.Error(faults[0])
+	if errs := manifest.Read(newSource("long.yaml", long)).ValidateStandalone(manifest.Checks{}); len(errs) > 0 {
+		t.Error(errs[0])
 	}
 }
 
 func TestLongListsAreRenderedAsOneDocument(t *testing.T) {
 	cfg := &witness.Config{Backup: witness.BackupSpec{Recipients: []string{"r"}}}
 	for i := range 45 {
-		cfg.Zones = append(cfg.Zones, zone.ZoneSpec{Name: strings.Repeat("z", i+1), NS: []zone.NameServer{}, Records: "a\nb" + strings.Repeat("\n", i%3)})
+		cfg.Zones = append(cfg.Zones, zone.ZoneSpec{
+			Name:    strings.Repeat("z", i+1),
+			NS:      []zone.NameServer{},
+			Records: "a\nb" + strings.Repeat("\n", i%3),
+		})
 	}
 	raw, err := manifest.Render(cfg)
-	if got := manifest.Read(source("all.yaml", string(raw))).Config; err != nil || !reflect.DeepEqual(got, cfg) {
+	if got := manifest.Read(newSource("all.yaml", string(raw))).Config; err != nil || !reflect.DeepEqual(got, cfg) {
 		t.Errorf("%v:\n%s", err, raw)
 	}
 }
 
-// TestUnquotedNo: YAML 1.1 took no for false; here it is the text that it is.
+// YAML 1.1 treated an unquoted "no" as false. In a configuration, it is ordinary text.
 func TestUnquotedNo(t *testing.T) {
-	cfg, faults := manifest.Load("x.yaml", []byte(`hosts: [{name: h1, addresses: [10.0.0.1]}]
+	cfg, errs := manifest.Load("x.yaml", []byte(`hosts: [{name: h1, addresses: [10.0.0.1]}]
 clusters:
 - name: c
   kind: corosync
@@ -145,8 +164,9 @@ clusters:
   strict_lms: yes
   members: [{name: n1, host: h1, node_id: 1}]
 `), nil)
-	if len(faults) > 0 || cfg.Clusters[0].WaitForAll != "no" || cfg.Clusters[0].StrictLMS != "yes" || cfg.Clusters[0].Members[0].NodeID != 1 {
-		t.Errorf("%+v, %v", cfg, faults)
+	if len(errs) > 0 || cfg.Clusters[0].WaitForAll != "no" || cfg.Clusters[0].StrictLMS != "yes" ||
+		cfg.Clusters[0].Members[0].NodeID != 1 {
+		t.Errorf("%+v, %v", cfg, errs)
 	}
 }
 
@@ -156,9 +176,9 @@ func TestBackupIsPartOfTheFile(t *testing.T) {
   interval: 12h
   keep: 3
 `
-	cfg, faults := manifest.Load("x.yaml", []byte(text), nil)
-	if len(faults) > 0 || cfg.Backup.Keep != 3 || len(cfg.Backup.Recipients) != 1 {
-		t.Fatalf("%+v, %v", cfg, faults)
+	cfg, errs := manifest.Load("x.yaml", []byte(text), nil)
+	if len(errs) > 0 || cfg.Backup.Keep != 3 || len(cfg.Backup.Recipients) != 1 {
+		t.Fatalf("%+v, %v", cfg, errs)
 	}
 	changes := manifest.Diff(&witness.Config{}, cfg)
 	if len(changes) != 3 || changes[1].String() != "~ backup: interval: (default) → 12h0m0s" {
@@ -169,37 +189,40 @@ func TestBackupIsPartOfTheFile(t *testing.T) {
 func TestExternalRecords(t *testing.T) {
 	const providers = "providers: [{name: cf, driver: cloudflare, settings: {token: x}}]\n"
 	const records = "external_records: [{name: corp, zone: corp.example, record: db, provider: cf, cluster: demo}]\n"
-	cfg, faults := manifest.Read(source("f", providers+records)).MergeInto(demo(t), manifest.Checks{})
-	must.Equal(t, len(faults), 0, faults)
+	cfg, errs := manifest.Read(newSource("f", providers+records)).MergeInto(loadDemoConfig(t), manifest.Checks{})
+	must.Equal(t, len(errs), 0, errs)
 	must.Contain(t, string(must.Get(manifest.Render(cfg))(t)), "\nexternal_records:\n  - name: corp")
 
-	_, faults = manifest.RemoveObjects(cfg, []string{"external_record/corp"}, manifest.Checks{})
-	must.Equal(t, len(faults), 0, faults)
-	_, faults = manifest.Load("f", []byte("sites: []\n"+records), nil)
-	must.Contain(t, faults.Error(), `f:2: external record "corp"`)
+	_, errs = manifest.RemoveObjects(cfg, []string{"external_record/corp"}, manifest.Checks{})
+	must.Equal(t, len(errs), 0, errs)
+	_, errs = manifest.Load("f", []byte("sites: []\n"+records), nil)
+	must.Contain(t, errs.Error(), `f:2: external record "corp"`)
 }
 
 func TestLoadReadsEachSettingOfALease(t *testing.T) {
-	cfg, faults := manifest.Load("lease.yaml", []byte(`
+	cfg, errs := manifest.Load("lease.yaml", []byte(`
 sites: [{name: north}]
 hosts: [{name: h1, site: north, addresses: [10.0.0.1]}]
-clusters: [{name: db, kind: lease, fencing: self, ttl: 4s, self_fencing: software, preferred_site: north, colocation_group: g, max_lag: 5000000000, members: [{name: a, host: h1}]}]`), nil)
-	if len(faults) > 0 || cfg.Clusters[0].MaxLag != 5e9 {
-		t.Errorf("%+v, %v", cfg, faults)
+clusters: [{name: db, kind: lease, fencing: self, ttl: 4s, self_fencing: software, preferred_site: north, colocation_group: g, max_lag: 5000000000, members: [{name: a, host: h1}]}]`),
+		nil)
+	if len(errs) > 0 || cfg.Clusters[0].MaxLag != 5e9 {
+		t.Errorf("%+v, %v", cfg, errs)
 	}
 }
 
+// An explicit zero is either preserved or rejected. It never silently becomes the default.
 func TestZeroIsNeverDropped(t *testing.T) {
-	cfg, faults := manifest.Load("t.yaml", []byte("tiers: [{name: gold, rpo: 0s}, {name: none}]"), nil)
-	if len(faults) > 0 || cfg.Tiers[0].RPO == nil || cfg.Tiers[1].RPO != nil {
-		t.Fatalf("%+v: %v", cfg, faults)
+	cfg, errs := manifest.Load("t.yaml", []byte("tiers: [{name: gold, rpo: 0s}, {name: none}]"), nil)
+	if len(errs) > 0 || cfg.Tiers[0].RPO == nil || cfg.Tiers[1].RPO != nil {
+		t.Fatalf("%+v: %v", cfg, errs)
 	}
 	must.Contain(t, string(must.Get(manifest.Render(cfg))(t)), "rpo: 0s")
 
-	const zeros = "tiers: [{name: gold, rto: 0s}]\nclusters: [{name: c, kind: lease, max_lag: 0, fence_limit: 0, grace_period: 0s}]"
-	_, faults = manifest.Load("t.yaml", []byte(zeros), nil)
-	must.Contain(t, faults.Error(), "rto cannot be 0s", "max_lag cannot be 0", "fence_limit cannot be 0")
-	if strings.Contains(faults.Error(), "grace_period cannot") {
-		t.Errorf("0 is the default of grace: %v", faults)
+	const zeros = "tiers: [{name: gold, rto: 0s}]\n" +
+		"clusters: [{name: c, kind: lease, max_lag: 0, fence_limit: 0, grace_period: 0s}]"
+	_, errs = manifest.Load("t.yaml", []byte(zeros), nil)
+	must.Contain(t, errs.Error(), "rto cannot be 0s", "max_lag cannot be 0", "fence_limit cannot be 0")
+	if strings.Contains(errs.Error(), "grace_period cannot") {
+		t.Errorf("0 is the default of grace: %v", errs)
 	}
 }

@@ -9,42 +9,48 @@ import (
 	"github.com/quorate/quorate/witness"
 )
 
-// Render returns the canonical YAML form of a configuration: what is declared,
-// in its order, defaults left out, settings sorted. Secrets are written as they
-// are: pass [witness.Config.Redacted] to show it to anybody.
+// Render returns the canonical YAML form of a configuration. Objects keep their order, defaults are
+// omitted, and settings are sorted. Render does not mask secrets, so pass the result of
+// [witness.Config.Redacted] if the output is for display.
+//
+// To limit memory use, it encodes each section, and each batch of a long list, separately.
 func Render(cfg *witness.Config) ([]byte, error) {
 	var out []byte
 	all := reflect.ValueOf(cfg).Elem()
 	for i := range numFields(all.Type()) {
-		for n, piece := range pieces(all.Field(i)) {
+		for n, piece := range splitList(all.Field(i)) {
 			var part witness.Config
 			reflect.ValueOf(&part).Elem().Field(i).Set(piece)
-			raw, err := encode(&part)
+			raw, err := encodeYAML(&part)
 			if err != nil {
 				return nil, err
 			}
-			if n > 0 || string(raw) == "{}\n" { // the key is there already, or there is none
+			// Drop the first line. It either repeats the key of the previous batch, or is an empty
+			// section.
+			if n > 0 || string(raw) == "{}\n" {
 				_, raw, _ = bytes.Cut(raw, []byte("\n"))
 			}
 			out = append(out, raw...)
 		}
 	}
 	if len(out) == 0 {
-		return encode(cfg)
+		return encodeYAML(cfg)
 	}
 	return out, nil
 }
 
-// pieces cuts a long list into short ones: the encoder holds a hundred times what it has written.
-func pieces(v reflect.Value) (out []reflect.Value) {
-	const most = 10
-	for ; v.Kind() == reflect.Slice && v.Len() > most; v = v.Slice(most, v.Len()) {
-		out = append(out, v.Slice(0, most))
+// splitList splits a long slice into short batches, and returns any other value as the only batch.
+// The YAML encoder needs about a hundred times as much memory as the size of its output.
+func splitList(v reflect.Value) (out []reflect.Value) {
+	const maxItems = 10
+	for ; v.Kind() == reflect.Slice && v.Len() > maxItems; v = v.Slice(maxItems, v.Len()) {
+		out = append(out, v.Slice(0, maxItems))
 	}
 	return append(out, v)
 }
 
-func encode(cfg *witness.Config) ([]byte, error) {
+// encodeYAML returns cfg as one YAML document, indented by two spaces.
+func encodeYAML(cfg *witness.Config) ([]byte, error) {
 	var out bytes.Buffer
 	enc := yaml.NewEncoder(&out)
 	enc.SetIndent(2)

@@ -11,95 +11,140 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
-// SecretMask stands for a secret wherever a configuration is shown.
+// SecretMask replaces a secret wherever a configuration is displayed.
 const SecretMask = "********"
 
-// RestoreMaskedSecrets returns a copy of next in which a masked secret has the value
-// that it has in current, so that a configuration can be read, edited and put
-// back by somebody who does not know the secrets. A mask is a fault on a
-// device or provider that is new, or whose driver or other settings change: the
-// old secret would go to a place that nobody chose for it.
+// RestoreMaskedSecrets returns a copy of next in which each masked secret has its value from
+// current. A user can thus read, edit and apply a configuration without knowing its secrets.
+//
+// A mask is an error in an object that is new, or whose driver or non-secret settings have changed.
+// Otherwise the stored secret could be sent to a destination that it was not meant for.
 func RestoreMaskedSecrets(next, current *witness.Config) (*witness.Config, []host.ValidationError) {
-	known := map[string]secretive{}
-	for _, k := range secretives(current) {
-		known[k.place] = k
+	known := map[string]secretOwner{}
+	for _, owner := range listSecretOwners(current) {
+		known[owner.scope] = owner
 	}
-	var faults []host.ValidationError
-	kept := map[string]map[string]string{}
-	for _, k := range secretives(next) {
-		settings, found := k.keep(known[k.place])
-		kept[k.place], faults = settings, append(faults, found...)
+	var errs []host.ValidationError
+	restored := map[string]map[string]string{}
+	for _, owner := range listSecretOwners(next) {
+		settings, found := owner.restoreSecrets(known[owner.scope])
+		restored[owner.scope] = settings
+		errs = append(errs, found...)
 	}
-	out := next.WithSettings(func(place string, settings map[string]string) map[string]string {
+	out := next.WithSettings(func(scope string, settings map[string]string) map[string]string {
 		if settings == nil {
 			return nil
 		}
-		return kept[place]
+		return restored[scope]
 	})
-	return &out, faults
+	return &out, errs
 }
 
-// secretive is something whose settings may have secrets.
-type secretive struct {
-	place, path, what, driver string
-	settings                  map[string]string
+// secretOwner is a configuration object whose settings may contain secrets.
+type secretOwner struct {
+	scope    string // scope identifies the object across configurations.
+	path     string // path locates the object in its configuration.
+	label    string // label names the object in error messages.
+	driver   string // driver also includes the cluster for endpoints and checks.
+	settings map[string]string
 }
 
-func secretives(cfg *witness.Config) (out []secretive) {
-	for i, d := range cfg.Devices {
-		out = append(out, secretive{d.Name, fmt.Sprintf("devices[%d]", i), fmt.Sprintf("device %q", d.Name), d.Driver, d.Settings})
+// listSecretOwners returns all objects of cfg whose settings may contain secrets.
+func listSecretOwners(cfg *witness.Config) (out []secretOwner) {
+	for i, device := range cfg.Devices {
+		out = append(out, secretOwner{
+			scope:    device.Name,
+			path:     fmt.Sprintf("devices[%d]", i),
+			label:    fmt.Sprintf("device %q", device.Name),
+			driver:   device.Driver,
+			settings: device.Settings,
+		})
 	}
-	for i, p := range cfg.Providers {
-		out = append(out, secretive{p.SecretScope(), fmt.Sprintf("providers[%d]", i), fmt.Sprintf("provider %q", p.Name), p.Driver, p.Settings})
+	for i, provider := range cfg.Providers {
+		out = append(out, secretOwner{
+			scope:    provider.SecretScope(),
+			path:     fmt.Sprintf("providers[%d]", i),
+			label:    fmt.Sprintf("provider %q", provider.Name),
+			driver:   provider.Driver,
+			settings: provider.Settings,
+		})
 	}
-	for i, e := range cfg.Endpoints { // its password goes to the members of its cluster
-		out = append(out, secretive{e.SecretScope(), fmt.Sprintf("endpoints[%d]", i), fmt.Sprintf("endpoint %q", e.Name), e.Driver + " " + e.Cluster, e.Settings})
+	// The password of an endpoint is sent to the members of its cluster, so a change of the cluster
+	// counts as a change of the driver.
+	for i, endpoint := range cfg.Endpoints {
+		out = append(out, secretOwner{
+			scope:    endpoint.SecretScope(),
+			path:     fmt.Sprintf("endpoints[%d]", i),
+			label:    fmt.Sprintf("endpoint %q", endpoint.Name),
+			driver:   endpoint.Driver + " " + endpoint.Cluster,
+			settings: endpoint.Settings,
+		})
 	}
-	for i, r := range cfg.Receivers {
-		out = append(out, secretive{r.SecretScope(), fmt.Sprintf("receivers[%d]", i), fmt.Sprintf("receiver %q", r.Name), r.Driver, r.Settings})
+	for i, receiver := range cfg.Receivers {
+		out = append(out, secretOwner{
+			scope:    receiver.SecretScope(),
+			path:     fmt.Sprintf("receivers[%d]", i),
+			label:    fmt.Sprintf("receiver %q", receiver.Name),
+			driver:   receiver.Driver,
+			settings: receiver.Settings,
+		})
 	}
-	for i, c := range cfg.Checks {
-		out = append(out, secretive{c.SecretScope(), fmt.Sprintf("checks[%d]", i), fmt.Sprintf("check %q", c.Name), c.Driver + " " + c.Cluster, c.Settings})
+	for i, check := range cfg.Checks {
+		out = append(out, secretOwner{
+			scope:    check.SecretScope(),
+			path:     fmt.Sprintf("checks[%d]", i),
+			label:    fmt.Sprintf("check %q", check.Name),
+			driver:   check.Driver + " " + check.Cluster,
+			settings: check.Settings,
+		})
 	}
 	return out
 }
 
-// keep returns the settings with the secrets of old for their masks.
-func (s secretive) keep(old secretive) (map[string]string, []host.ValidationError) {
+// restoreSecrets returns a copy of the settings in which each mask is replaced with the secret from
+// old. A setting is omitted and reported as an error if its value is already encrypted, or if it is
+// masked but the old secret is missing or would be sent to another destination.
+func (s secretOwner) restoreSecrets(old secretOwner) (map[string]string, []host.ValidationError) {
 	settings := make(map[string]string, len(s.settings))
-	var faults []host.ValidationError
-	for k, v := range s.settings {
-		if entry.IsSealed(v) {
-			faults = append(faults, host.ValidationError{
-				Path: fmt.Sprintf("%s.settings.%s", s.path, k),
+	var errs []host.ValidationError
+	for key, value := range s.settings {
+		if entry.IsSealed(value) {
+			errs = append(errs, host.ValidationError{
+				Path: fmt.Sprintf("%s.settings.%s", s.path, key),
 				Msg: fmt.Sprintf("the value of `%s` looks like an encrypted secret from a witness. "+
-					"Enter the unencrypted secret, or %s to keep the current secret", k, SecretMask),
+					"Enter the unencrypted secret, or %s to keep the current secret", key, SecretMask),
 			})
 			continue
 		}
-		if v == SecretMask && entry.IsSecretSetting(k) {
-			if old.settings[k] == "" || !sameOpenly(old, s) {
-				faults = append(faults, host.ValidationError{
-					Path: fmt.Sprintf("%s.settings.%s", s.path, k),
+		if value == SecretMask && entry.IsSecretSetting(key) {
+			if old.settings[key] == "" || !hasSameDestination(old, s) {
+				errs = append(errs, host.ValidationError{
+					Path: fmt.Sprintf("%s.settings.%s", s.path, key),
 					Msg: fmt.Sprintf("%s is new or has changed, so you must provide its `%s` setting. "+
-						"The placeholder %s means the stored secret, which cannot be reused with new or changed settings", s.what, k, SecretMask),
+						"The placeholder %s means the stored secret, "+
+						"which cannot be reused with new or changed settings",
+						s.label, key, SecretMask),
 				})
 				continue
 			}
-			v = old.settings[k]
+			value = old.settings[key]
 		}
-		settings[k] = v
+		settings[key] = value
 	}
-	return settings, faults
+	return settings, errs
 }
 
-// sameOpenly says whether two of them agree in all but their secrets, and b names no secret address.
-func sameOpenly(a, b secretive) bool {
+// hasSameDestination reports whether the secrets of a may be reused for b. Both must have the same
+// driver and the same non-secret settings, and b must not supply a secret that is itself an
+// address.
+func hasSameDestination(a, b secretOwner) bool {
 	for _, k := range slices.AppendSeq(slices.Collect(maps.Keys(a.settings)), maps.Keys(b.settings)) {
 		if !entry.IsSecretSetting(k) && a.settings[k] != b.settings[k] {
 			return false
 		}
 	}
-	moved := b.driver == alert.DriverNtfy && b.settings["secret"] != "" && b.settings["secret"] != SecretMask // there it is the URL
-	return a.driver == b.driver && !moved
+	// For ntfy, the setting "secret" is the URL, so a new value would redirect the other secrets.
+	secret := b.settings["secret"]
+	hasNewSecretURL := b.driver == alert.DriverNtfy && secret != "" && secret != SecretMask
+	return a.driver == b.driver && !hasNewSecretURL
 }

@@ -9,12 +9,21 @@ import (
 	"github.com/quorate/quorate/witness/manifest"
 )
 
-func TestAMaskedTokenFollowsNoSecretAddress(t *testing.T) {
+func TestMaskedTokenIsNotSentToNewSecretURL(t *testing.T) {
 	ntfy := func(address, token string) *witness.Config {
-		return &witness.Config{Receivers: []alert.Receiver{{Name: "phone", Driver: alert.DriverNtfy, Settings: map[string]string{"secret": address, "token": token}}}}
+		return &witness.Config{
+			Receivers: []alert.Receiver{
+				{
+					Name:     "phone",
+					Driver:   alert.DriverNtfy,
+					Settings: map[string]string{"secret": address, "token": token},
+				},
+			},
+		}
 	}
 	for address, want := range map[string]int{manifest.SecretMask: 0, "https://elsewhere.example/ops": 1} {
-		_, faults := manifest.RestoreMaskedSecrets(ntfy(address, manifest.SecretMask), ntfy("https://ntfy.example/ops", "tk_1"))
-		must.Equal(t, len(faults), want, address)
+		_, errs := manifest.RestoreMaskedSecrets(ntfy(address, manifest.SecretMask),
+			ntfy("https://ntfy.example/ops", "tk_1"))
+		must.Equal(t, len(errs), want, address)
 	}
 }

@@ -7,27 +7,28 @@ import (
 	"github.com/quorate/quorate/witness"
 )
 
-// Everything that can be declared has a meaning in words, so that a plan has no line without one.
-func TestEveryChangeHasAMeaning(t *testing.T) {
+// Every possible configuration change has a description of its effect, so that no line of a diff
+// lacks one.
+func TestEveryChangeHasAnEffect(t *testing.T) {
 	seen := 0
 	var walk func(key string, typ reflect.Type)
 	walk = func(key string, typ reflect.Type) {
 		for _, f := range documentFields(typ) {
 			at := key + yamlName(f)
 			ops := []string{Changed}
-			if named(f.Type) || yamlName(f) == "records" {
+			if isNamedList(f.Type) || yamlName(f) == "records" {
 				ops = []string{Added, Removed}
 			}
 			for _, op := range ops {
 				if yamlName(f) != "name" || key == "zones." {
 					seen++
-					if meaning(op, at) == "" {
+					if describeEffect(op, at) == "" {
 						t.Errorf("%s %s says nothing", at, op)
 					}
 				}
 			}
 			switch {
-			case named(f.Type):
+			case isNamedList(f.Type):
 				walk(at+".", f.Type.Elem())
 			case f.Type.Kind() == reflect.Struct:
 				walk(at+".", f.Type)

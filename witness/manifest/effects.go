@@ -1,0 +1,225 @@
+package manifest
+
+// changeEffects describes the effect of each configuration change, so that an operator can review a
+// diff before applying it. A key is the dotted path of a value in the document. The prefix + or -
+// stands for adding or removing a whole object.
+var changeEffects = map[string]string{
+	"+sites":       "hosts and witnesses can be assigned to this site",
+	"-sites":       "hosts and witnesses can no longer be assigned to this site",
+	"sites.region": "`region` is for information only and changes no behavior",
+	"sites.jurisdiction": "this setting affects DNS pools with `routing_policy: network`. " +
+		"If a client's site has no healthy target, the client is sent to another site in the same jurisdiction",
+	"sites.networks": "in DNS pools that route by network, " +
+		"clients in these networks are sent to the targets near this site",
+
+	"+devices":           "the witnesses check this fence device regularly, and use it for the hosts that list it",
+	"-devices":           "this device is no longer used to fence any host",
+	"devices.driver":     "the next power-off uses the new settings. Test them with `witnessctl fence test HOST`",
+	"devices.settings":   "the next power-off uses the new settings. Test them with `witnessctl fence test HOST`",
+	"devices.power_feed": "this setting is used only to find single points of failure",
+	"devices.site":       "this setting is used only to find single points of failure",
+
+	"+hosts": "cluster members can run on this host, and the witnesses monitor it",
+	"-hosts": "the host can no longer be fenced, and its addresses are removed from DNS",
+	"hosts.site": "the host's site affects failure forecasts, roles limited to a site, " +
+		"and location-based DNS responses",
+	"hosts.addresses":     "the DNS names of services on this host return the new addresses immediately",
+	"hosts.power_feeds":   "this setting is used only to draw the topology and to find single points of failure",
+	"hosts.nat_addresses": "requests from these addresses count as requests from this host",
+	"hosts.uplinks":       "this setting is used only to draw the topology and to find single points of failure",
+	"hosts.fence": "the host is fenced with these devices from now on. " +
+		"Test them with `witnessctl fence test HOST`",
+
+	"+clusters": "the witnesses manage this cluster from now on",
+	"-clusters": "the witnesses stop managing this cluster, but keep its history and epochs",
+	"clusters.kind": "the kind of a cluster cannot be changed. " +
+		"Configure a cluster with a new name instead",
+	"clusters.namespace": "the etcd keys of a cluster cannot be moved. " +
+		"Configure a cluster with a new name instead",
+	"clusters.scope": "the etcd keys of a cluster cannot be moved. " +
+		"Configure a cluster with a new name instead",
+	"clusters.corosync_cluster_name": "the corosync name of a cluster cannot be changed. " +
+		"Configure a cluster with a new name instead",
+	"clusters.zone": "the DNS names of the cluster move to the new zone, " +
+		"and the old names stop resolving",
+	"clusters.fencing": "`fencing` controls whether a failed primary must be fenced before a replica " +
+		"is promoted",
+	"clusters.fast_failover": "with `on`, a failed primary is fenced before its lease expires. " +
+		"With `observe`, the witnesses only record that they would have fenced it early",
+	"clusters.on_unconfirmed_fencing": "this setting applies when the old primary cannot be confirmed off. " +
+		"With `block`, the failover waits. " +
+		"With `lease-expiry`, the failover continues after the lease has expired, which risks split-brain",
+	"clusters.self_fencing_margin": "a failover waits this much longer for a watchdog or an expired lease to stop " +
+		"the old primary",
+	"clusters.dns_when_no_primary": "this setting controls the DNS response for the primary's name while the cluster " +
+		"has no primary",
+	"clusters.max_stale": "after a witness loses quorum, " +
+		"it keeps serving possibly outdated data for at most this long",
+	"clusters.tier": "the tier sets the approval policy, RTO, RPO and permitted roles of the cluster",
+	"clusters.approval": "`approval` controls which requests for the cluster need approval from a " +
+		"second user",
+	"clusters.approval_timeout": "a request waits at most this long for approval",
+	"clusters.fence_limit":      "this setting limits how often a host can be fenced without an operator's override",
+	"clusters.fence_window":     "this setting limits how often a host can be fenced without an operator's override",
+	"clusters.power_on": "`power_on` controls whether a fenced host is powered on automatically after " +
+		"a failover",
+	"clusters.accepted_evidence": "a failover accepts only these kinds of proof that the old primary has stopped",
+	"clusters.wait_for_all": "`wait_for_all` must match corosync.conf. " +
+		"Otherwise the wrong partition can get the quorum device's vote at startup",
+	"clusters.strict_lms": "with `yes`, the quorum device's `lms` algorithm behaves exactly as in " +
+		"corosync-qnetd, including the known defects of corosync-qnetd",
+	"clusters.ttl": "the primary's lease lasts this long without a renewal. " +
+		"The change applies when a member starts a new session",
+	"clusters.grace_period": "after its lease expires, a primary has this long to step down before it is fenced",
+	"clusters.self_fencing": "a failover relies on this self-fencing method to stop the old primary. " +
+		"With `fencing: self`, a member without this method is not promoted",
+	"clusters.preferred_site": "members at this site get the first chance to become primary",
+	"clusters.colocation_group": "the primaries of all clusters in the same colocation group are kept on the " +
+		"same host",
+	"clusters.max_lag_time":    "a replica that is disconnected or behind for longer than this is not promoted",
+	"clusters.promote_timeout": "a promotion that takes longer than this is rolled back",
+	"clusters.max_lag":         "a replica that is further behind than this is not promoted",
+	"clusters.srv_service":     "the names of the cluster's SRV records change",
+	"clusters.depends_on":      "recovery plans move the clusters in `depends_on` before they move this cluster",
+	"clusters.primary_dns_policy": "this setting controls the TTL of the primary's DNS name, " +
+		"and the DNS response during an outage",
+	"clusters.replica_dns_policy": "this setting controls the TTL of the replicas' DNS name, " +
+		"and the DNS response during an outage",
+	"+clusters.members": "this member can become primary",
+	"-clusters.members": "this member can no longer become primary, and is removed from DNS",
+	"clusters.members.host": "the member's DNS names point to the new host. " +
+		"If the member has to be fenced, the new host is powered off",
+	"clusters.members.port": "SRV records and health checks use the new port",
+	"clusters.members.node_id": "`node_id` must match `nodeid` in corosync.conf, " +
+		"or the node does not get the quorum device's vote",
+	"clusters.members.dns_records": "these DNS records are served under the primary's name while this member is " +
+		"primary, and under the replicas' name while it is a replica",
+
+	"+tiers":                 "clusters can be assigned to this tier",
+	"-tiers":                 "clusters can no longer be assigned to this tier",
+	"tiers.rto":              "the downtime of a failover in this tier is compared with this RTO",
+	"tiers.rpo":              "the data loss of a failover in this tier is compared with this RPO",
+	"tiers.approval":         "`approval` controls which requests in this tier need approval from a second user",
+	"tiers.approval_timeout": "a request waits at most this long for approval",
+	"tiers.fence_roles":      "these roles can fence hosts in this tier",
+	"tiers.switchover_roles": "these roles can switch over clusters in this tier",
+	"tiers.approve_roles":    "these roles can approve requests in this tier",
+
+	"+zones":             "the witnesses serve this DNS zone",
+	"-zones":             "the witnesses refuse DNS queries for this zone",
+	"zones.name":         "only the spelling of the zone name changes",
+	"zones.admin":        "this contact appears in the SOA record of the zone",
+	"zones.ttl":          "clients can cache a DNS response for this long",
+	"zones.negative_ttl": "clients can cache the response that a name does not exist (NXDOMAIN) for this long",
+	"zones.ns":           "resolvers query these name servers. The parent zone must list the same servers",
+	"zones.parent_servers": "the witnesses ask these servers whether the parent zone has the DS record of a new " +
+		"DNSSEC key",
+	"+zones.records": "the record is served immediately",
+	"-zones.records": "the record is no longer included in DNS responses",
+
+	"+pools":               "the DNS name of the pool returns its healthy targets",
+	"-pools":               "the DNS name of the pool stops resolving",
+	"pools.zone":           "the DNS name of the pool moves to the new zone, and the old name stops resolving",
+	"pools.record":         "the old DNS name of the pool stops resolving",
+	"pools.routing_policy": "`routing_policy` controls which healthy targets are returned in DNS responses",
+	"pools.failback": "this setting controls when DNS responses fail back to a preferred target that has " +
+		"recovered",
+	"pools.failback_after": "this setting controls when DNS responses fail back to a preferred target that has " +
+		"recovered",
+	"pools.hold_down": "a failed target stays out of DNS responses for at least this long",
+	"pools.initial_state": "`initial_state` controls whether a target is returned in DNS responses before its first " +
+		"health check",
+	"pools.min_up":       "an operator's override must leave at least this many targets of the pool in service",
+	"pools.below_min_up": "`below_min_up` controls the DNS response when fewer than `min_up` targets are healthy",
+	"pools.check":        "the witnesses check the health of the pool's targets with the new settings",
+	"pools.dns_policy": "this setting controls the TTL of the pool's DNS name, " +
+		"and the DNS response during an outage",
+	"+pools.targets": "the target is included in DNS responses while it is healthy",
+	"-pools.targets": "the target is no longer included in DNS responses",
+	"pools.targets":  "DNS responses for the pool use the new settings of this target",
+
+	"+external_records": "the witnesses create this record at the DNS provider and keep it up to date",
+	"-external_records": "the record stays at the DNS provider, but is no longer updated after a failover",
+	"external_records.zone": "the witnesses create a new DNS record. " +
+		"The old record stays at the DNS provider and is no longer updated",
+	"external_records.record": "the witnesses create a new DNS record. " +
+		"The old record stays at the DNS provider and is no longer updated",
+	"external_records.provider": "the witnesses create a new DNS record. " +
+		"The old record stays at the DNS provider and is no longer updated",
+	"external_records.cluster": "the record points to the primary of this cluster",
+	"external_records.pool":    "the record points to the targets of this pool",
+	"external_records.ttl":     "clients can cache a DNS response for this long",
+
+	"+providers":         "external records can use this DNS provider",
+	"-providers":         "external records can no longer use this DNS provider",
+	"providers.driver":   "the external records of this provider are written again with the new settings",
+	"providers.settings": "the external records of this provider are written again with the new settings",
+
+	"+witnesses": "the witness settings are used only to find single points of failure and to forecast site failures",
+	"-witnesses": "the witness stays in the witness cluster, but the placement warnings no longer use these settings",
+	"witnesses":  "the witness settings are used only to find single points of failure and to forecast site failures",
+
+	"backup": "the scheduled backups of the witnesses use the new settings",
+
+	"+collectors": "all new audit events are sent to this collector",
+	"-collectors": "audit events are no longer sent to this collector",
+	"collectors":  "audit events are sent to the collector with the new settings",
+
+	"+endpoints": "recovery plans can use this endpoint. " +
+		"It is also added to the plan that Quorate creates automatically for the endpoint's cluster",
+	"-endpoints": "recovery plans can no longer use this endpoint",
+	"endpoints": "the next plan step for this endpoint uses the new settings. " +
+		"Test them with `witnessctl plan run PLAN --dry-run`",
+
+	"+plans": "the plan can be run. Preview it with `witnessctl plan run PLAN --dry-run`",
+	"-plans": "the plan can no longer be started. Running executions continue",
+	"plans":  "future runs of the recovery plan use the changed plan",
+
+	"+freezes": "planned switchovers are blocked during this freeze, unless an operator overrides it",
+	"-freezes": "the change freeze no longer blocks planned switchovers",
+	"freezes":  "the change freeze applies at different times or to different clusters",
+
+	"+rules": "plan steps that violate this rule are blocked, unless an operator overrides it",
+	"-rules": "the rule no longer blocks any plan step",
+	"rules":  "the steps of recovery plans are checked against the changed rule",
+
+	"+drills": "if the drill has an `interval`, it runs in its next available window. " +
+		"`witnessctl drill list` shows when",
+	"-drills": "the drill no longer runs. Its results are kept",
+	"drills":  "the drill runs with the new settings. `witnessctl drill list` shows its next run",
+
+	"alerts": "the new settings control when alerts fire, how severe they are, and when they resolve",
+
+	"+alerts.maintenance_windows": "notifications for matching alerts are suppressed during this maintenance window",
+	"-alerts.maintenance_windows": "notifications that this maintenance window suppressed are sent",
+
+	"+receivers": "the receiver is notified of matching alerts, including open ones. " +
+		"Test it with `witnessctl alert test NAME`",
+	"-receivers": "the receiver gets no more notifications, even when open alerts resolve",
+	"receivers":  "the receiver is notified according to the new settings. Test it with `witnessctl alert test NAME`",
+
+	"+checks": "every witness runs this health check from now on",
+	"-checks": "the health check no longer runs, and its alert resolves",
+	"checks":  "the health check runs with the new settings",
+}
+
+// describeEffect returns the description of the operation op (Added, Removed or Changed) on the
+// path key. It falls back to the nearest ancestor that has a description, and finally to "".
+func describeEffect(op, key string) string {
+	switch op {
+	case Added:
+		key = "+" + key
+	case Removed:
+		key = "-" + key
+	}
+	for {
+		if text, ok := changeEffects[key]; ok {
+			return text
+		}
+		up := parentPath(key)
+		if up == "" || up == "+" || up == "-" {
+			return ""
+		}
+		key = up
+	}
+}
