@@ -9,33 +9,38 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// ApplianceSettingsChange records what became of a change of settings on a witness that is an
-// appliance. Like a [ApplianceUpdate] it may be in the log twice.
+// ApplianceSettingsChange is the command that records a step of a settings change on a witness
+// appliance. Like an [ApplianceUpdate], it may appear in the Raft log twice.
 type ApplianceSettingsChange struct {
 	Node   string `json:"node"`
-	Step   string `json:"step"`   // one of the table settingsSteps
-	Change string `json:"change"` // what is different, in words
+	Step   string `json:"step"`   // Step is a key of settingsSteps.
+	Change string `json:"change"` // Change describes what has changed.
 	By     string `json:"by,omitempty"`
-	Reason string `json:"reason,omitempty"` // why it was undone
-	// RiskDuration is for how long a change that is tried can cut the witness off. Only one at a time may.
+	Reason string `json:"reason,omitempty"` // Reason explains why the change was reverted.
+	// RiskDuration is how long a change on trial can disconnect the witness. Only one witness at a
+	// time may try such a change.
 	RiskDuration time.Duration `json:"risk,omitempty"`
 }
 
-// RiskyChange is settings on trial with which a witness may be away, until a time of the cluster clock.
+// RiskyChange is a settings change on trial that may disconnect a witness until the cluster time
+// Until.
 type RiskyChange struct {
 	Node   string     `json:"node"`
 	Change string     `json:"change"`
 	Until  entry.Time `json:"until"`
 }
 
+// CommandName returns the name of the command in the Raft log.
 func (ApplianceSettingsChange) CommandName() string { return "machine-settings" }
 
 var _ entry.Attributable = ApplianceSettingsChange{}
 
+// Requester returns the author and a description of the command, for the audit log.
 func (c ApplianceSettingsChange) Requester() (by string, what message.Message) {
 	return c.By, message.New("command.settings", "witness", c.Node)
 }
 
+// settingsSteps gives the severity and the message of the event for each step of a settings change.
 var settingsSteps = map[string]struct {
 	level string
 	text  message.Message
@@ -46,55 +51,68 @@ var settingsSteps = map[string]struct {
 	"found":    {entry.SeverityWarn, message.New("witness.settings-found")},
 }
 
-func (tx Tx) machineSettings(c ApplianceSettingsChange) {
+// applySettingsChange emits the event for a step of a settings change, and tracks the risky change
+// that is on trial. It refuses a risky change while another witness is trying one, because two
+// disconnected witnesses could cause a loss of quorum. A trial blocks others for at most an hour,
+// and ends when the same witness reports the same change without a risk.
+func (tx Tx) applySettingsChange(c ApplianceSettingsChange) {
 	step, ok := settingsSteps[c.Step]
 	if !ok || c.Node == "" {
-		tx.Err = entry.Errorf(entry.CodeInvalid, "an appliance sent an invalid report about a settings change (no witness name, or an unknown step)")
+		tx.Err = entry.Errorf(entry.CodeInvalid,
+			"an appliance sent an invalid report about a settings change (no witness name, or an unknown step)")
 		return
 	}
-	cut := func(s string) string { return textutil.Truncate(s, textutil.MaxNoteBytes) }
-	switch r := tx.State.RiskyChange; {
-	case c.RiskDuration > 0 && r != nil && r.Node != c.Node && tx.State.Now < r.Until:
+	truncate := func(s string) string { return textutil.Truncate(s, textutil.MaxNoteBytes) }
+	trial := tx.State.RiskyChange
+	isOtherTrialActive := trial != nil && trial.Node != c.Node && tx.State.Now < trial.Until
+	switch {
+	case c.RiskDuration > 0 && isOtherTrialActive:
 		tx.Err = entry.Refusedf("settings.spare", "witness %s is already testing a risky settings change (%s). "+
 			"Such a change can disconnect a witness, so only one witness at a time may do this. "+
-			"Wait until that change is confirmed or reverted", r.Node, r.Change)
+			"Wait until that change is confirmed or reverted", trial.Node, trial.Change)
 		return
 	case c.RiskDuration > 0:
-		tx.State.RiskyChange = &RiskyChange{textutil.TruncateName(c.Node), cut(c.Change), tx.State.Now.Add(min(c.RiskDuration, time.Hour))}
-	case r != nil && r.Node == c.Node && r.Change == cut(c.Change):
+		tx.State.RiskyChange = &RiskyChange{
+			Node:   textutil.TruncateName(c.Node),
+			Change: truncate(c.Change),
+			Until:  tx.State.Now.Add(min(c.RiskDuration, time.Hour)),
+		}
+	case trial != nil && trial.Node == c.Node && trial.Change == truncate(c.Change):
 		tx.State.RiskyChange = nil
 	}
 	text := message.New("witness.settings",
-		"witness", textutil.TruncateName(c.Node), "step", step.text, "change", cut(c.Change),
-		"reason", cut(c.Reason))
+		"witness", textutil.TruncateName(c.Node), "step", step.text, "change", truncate(c.Change),
+		"reason", truncate(c.Reason))
 	tx.Emit(entry.Event{Kind: "settings", Severity: step.level, Message: text})
 }
 
-// ApplianceUpdate records what became of a version on a witness that is a whole machine.
-// The witness proposes it until it is in the log, so that a break may leave it there
-// twice.
+// ApplianceUpdate is the command that records a step of a software update on a witness appliance.
+// The witness proposes it until it is committed, so after an interruption it may appear in the Raft
+// log twice.
 type ApplianceUpdate struct {
 	Node            string `json:"node"`
-	Step            string `json:"step"` // one of the table versionSteps
+	Step            string `json:"step"` // Step is one of the Version constants.
 	Version         string `json:"version,omitempty"`
-	PreviousVersion string `json:"before,omitempty"` // that ran when it came
-	By              string `json:"by,omitempty"`     // who brought it
-	KeyID           string `json:"key,omitempty"`    // id of the key that signed it
-	Reason          string `json:"reason,omitempty"` // why it was refused
+	PreviousVersion string `json:"before,omitempty"` // PreviousVersion was running when the update arrived.
+	By              string `json:"by,omitempty"`     // By is the user who supplied the update.
+	KeyID           string `json:"key,omitempty"`    // KeyID identifies the key that signed the update.
+	Reason          string `json:"reason,omitempty"` // Reason explains why the update was rejected.
 }
 
+// CommandName returns the name of the command in the Raft log.
 func (ApplianceUpdate) CommandName() string { return "machine-version" }
 
-// What becomes of a version.
+// These are the values of ApplianceUpdate.Step.
 const (
-	VersionInstalled  = "installed" // it starts now, on trial
-	VersionConfirmed  = "kept"      // the witness is well with it
-	VersionRolledBack = "returned"  // it was not, and the machine has gone back
-	VersionLost       = "lost"      // the power was cut before it was on the disk
+	VersionInstalled  = "installed" // The new version is starting on trial.
+	VersionConfirmed  = "kept"      // The witness is healthy with the new version.
+	VersionRolledBack = "returned"  // The trial failed, and the previous version runs again.
+	VersionLost       = "lost"      // Power was lost before the new version was on the disk.
 	VersionRejected   = "refused"
-	VersionFound      = "found" // it came in no way that we know
+	VersionFound      = "found" // The version was installed without a known update.
 )
 
+// versionSteps gives the severity and the message of the event for each step of an update.
 var versionSteps = map[string]struct {
 	level string
 	text  func(c *ApplianceUpdate) message.Message
@@ -126,14 +144,18 @@ var versionSteps = map[string]struct {
 
 var _ entry.Attributable = ApplianceUpdate{}
 
+// Requester returns the author and a description of the command, for the audit log.
 func (c ApplianceUpdate) Requester() (by string, what message.Message) {
 	return c.By, message.New("command.upgrade", "version", c.Version, "witness", c.Node)
 }
 
-func (tx Tx) machineVersion(c ApplianceUpdate) {
+// applyApplianceUpdate emits the event for a step of an update, and changes nothing else. It
+// truncates the reported texts, and shows missing names as "?".
+func (tx Tx) applyApplianceUpdate(c ApplianceUpdate) {
 	step, ok := versionSteps[c.Step]
 	if !ok || c.Node == "" {
-		tx.Err = entry.Errorf(entry.CodeInvalid, "an appliance sent an invalid report about an upgrade (no witness name, or an unknown step)")
+		tx.Err = entry.Errorf(entry.CodeInvalid,
+			"an appliance sent an invalid report about an upgrade (no witness name, or an unknown step)")
 		return
 	}
 	for _, s := range []*string{&c.Node, &c.Version, &c.PreviousVersion, &c.KeyID} {

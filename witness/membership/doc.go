@@ -1,6 +1,9 @@
-// Package membership is the witnesses themselves: which change of their membership is safe, invitations and certificates, who is
-// silent, where each stands. Members of a managed cluster are in package cluster, and who votes is kept by Raft. pki/ has the
-// cryptography, enrol/ takes new witnesses in.
+// Package membership holds the state and the rules about the witnesses themselves: which membership
+// changes are safe, invitations and certificates, which witnesses are unreachable, and where each
+// is located.
 //
-// Start at [Roster], then [Roster.EvaluateMembershipChange].
+// The members of a managed cluster are in package cluster, and Raft stores which witnesses vote.
+// The cryptography is in internal/pki, and package enroll admits new witnesses.
+//
+// Start reading at [Roster], and continue with [Roster.EvaluateMembershipChange].
 package membership

@@ -6,10 +6,10 @@ import "slices"
 // key. From the removal on, the authority is exposed: the witnesses accept only those of its
 // certificates that are recorded in the state. A removed witness cannot add records.
 
-// maxAuthorities bounds the earlier authorities that are remembered.
+// maxAuthorities limits how many former certificate authorities (CAs) are remembered.
 const maxAuthorities = 8
 
-// ExposedCAs returns the authorities whose key a removed witness has, in PEM. The slice
+// ExposedCAs returns the PEM certificates of the CAs whose key a removed witness has. The slice
 // must not be modified.
 func (s *Roster) ExposedCAs() []string {
 	if s.authority == nil {
@@ -26,8 +26,10 @@ func (s *Roster) RemovedWitnessNames() (names []string) {
 	return names
 }
 
-// IsCertificateRecorded reports whether the witnesses have issued such a certificate. A witness renews its own
-// certificate before it reports it, so a witness is recognized by its name and key alone.
+// IsCertificateRecorded reports whether the state has a record of a certificate with these
+// properties. key is the key fingerprint, and until is the expiry in Unix seconds. A witness renews
+// its own certificate before it reports the renewal, so a witness certificate is recognized by its
+// name and key alone.
 func (s *Roster) IsCertificateRecorded(serial, kind, name, key string, until int64) bool {
 	matches := func(c *Certificate) bool { return c.Kind == kind && c.Name == name && c.KeyFingerprint == key }
 	if c, known := s.certificates.Get(serial); known && matches(c) && c.NotAfter == until {
@@ -36,7 +38,9 @@ func (s *Roster) IsCertificateRecorded(serial, kind, name, key string, until int
 	return kind == "witness" && slices.ContainsFunc(s.Certificates(), matches)
 }
 
-// revokeAccess ends what a removed witness could still do with the secrets that it has seen.
+// revokeAccess prevents a removed witness from using the secrets that it has seen. It deletes the
+// unused invitations that the witness has generated, and marks the current and all former CAs as
+// exposed.
 func (tx Tx) revokeAccess(name string) {
 	for hash, i := range tx.State.invites.All() {
 		if i.Witness == name && i.Enrollment == nil {
@@ -51,13 +55,17 @@ func (tx Tx) revokeAccess(name string) {
 	tx.State.authority = &exposed
 }
 
-// inheritHistory carries the earlier authorities over from the previous record, which may be nil.
+// inheritHistory replaces the lists of former and exposed CAs with those of the previous record,
+// which may be nil. If a has another certificate, the previous one joins the former CAs, of which
+// the newest maxAuthorities are kept.
 func (a *CA) inheritHistory(previous *CA) {
-	a.FormerCerts, a.ExposedCerts = nil, nil
+	a.FormerCerts = nil
+	a.ExposedCerts = nil
 	if previous == nil {
 		return
 	}
-	a.FormerCerts, a.ExposedCerts = previous.FormerCerts, previous.ExposedCerts
+	a.FormerCerts = previous.FormerCerts
+	a.ExposedCerts = previous.ExposedCerts
 	if previous.Cert != a.Cert {
 		a.FormerCerts = append(slices.Clone(a.FormerCerts[max(0, len(a.FormerCerts)+1-maxAuthorities):]), previous.Cert)
 	}

@@ -10,39 +10,51 @@ import (
 	"github.com/quorate/quorate/witness/health"
 )
 
-// WitnessHealth says how protected the witnesses themselves are.
+// WitnessHealth returns the health of the witness cluster itself: it has no quorum, would lose its
+// quorum with one more failure, or is ready. A witness that is impaired counts as down, even if it
+// responds. The result includes the next steps for the operator.
 func (v View) WitnessHealth() health.Health {
-	silent, impaired := v.Unavailable()
-	voters, alive := len(v.Voters), len(v.Voters)-len(silent)-len(impaired)
+	unreachable, impaired := v.Unavailable()
+	voters := len(v.Voters)
+	alive := voters - len(unreachable) - len(impaired)
 	spare := alive - (voters/2 + 1)
 	switch {
 	case v.NoQuorumFor > 0:
-		// One that was put back runs and is reached: nobody would guess why it makes no majority.
-		back := slices.DeleteFunc(impaired, func(i health.Impairment) bool { return !i.IsDeliberate() })
+		// A witness that has withdrawn for safety, for example after a rollback of its disk, still
+		// runs and responds. The message names it, because an operator could not guess why there is
+		// no quorum.
+		deliberate := slices.DeleteFunc(impaired, func(i health.Impairment) bool { return !i.IsDeliberate() })
 		h := health.New("", health.CauseNoQuorum, "check the status on the other witnesses. "+
 			"If none has a quorum, start the witnesses that are down and check the network between them",
-			"%s has had no contact with a quorum of the %d witnesses for %s and is read-only%s", v.Self(), voters, textutil.FormatAge(v.NoQuorumFor), reasons(back))
-		if len(back) > 0 {
-			h.NextSteps = back[0].NextSteps()
+			"%s has had no contact with a quorum of the %d witnesses for %s and is read-only%s", v.Self(), voters,
+			textutil.FormatAge(v.NoQuorumFor), formatImpairments(deliberate))
+		if len(deliberate) > 0 {
+			h.NextSteps = deliberate[0].NextSteps()
 		}
 		return h
 	case spare < 0:
-		h := health.New("", health.CauseNoQuorum, "", "there is no quorum, because only %s%s", reliable(alive, voters, impaired), reasons(impaired))
-		h.NextSteps = wayBack(silent, impaired)
+		h := health.New("", health.CauseNoQuorum, "", "there is no quorum, because only %s%s",
+			formatHealthyCount(alive, voters, impaired), formatImpairments(impaired))
+		h.NextSteps = recoveryRemedies(unreachable, impaired)
 		return h
 	case spare == 0:
-		h := health.New("", health.CauseQuorumAtRisk, "", "%s: %s%s", "one more witness failure would cause a loss of quorum", reliable(alive, voters, impaired), reasons(impaired))
-		h.NextSteps = append(wayBack(silent, impaired), v.promotions()...)
+		h := health.New("", health.CauseQuorumAtRisk, "", "%s: %s%s",
+			"one more witness failure would cause a loss of quorum", formatHealthyCount(alive, voters, impaired),
+			formatImpairments(impaired))
+		h.NextSteps = append(recoveryRemedies(unreachable, impaired), v.promotionRemedies()...)
 		if len(h.NextSteps) == 0 {
-			h.NextSteps = []api.Remedy{{Text: "add another witness. This command prints the steps:", Command: "witnessctl witness invite"}}
+			h.NextSteps = []api.Remedy{
+				{Text: "add another witness. This command prints the steps:", Command: "witnessctl witness invite"},
+			}
 		}
 		return h
 	}
-	return health.New("", health.CauseReady, "", "%s, and %d more can fail without a loss of quorum%s", reliable(alive, voters, impaired), spare, reasons(impaired))
+	return health.New("", health.CauseReady, "", "%s, and %d more can fail without a loss of quorum%s",
+		formatHealthyCount(alive, voters, impaired), spare, formatImpairments(impaired))
 }
 
-// promotions gives those a vote that are members and have none.
-func (v View) promotions() []api.Remedy {
+// promotionRemedies returns a step that promotes each non-voting witness that has not been removed.
+func (v View) promotionRemedies() []api.Remedy {
 	var out []api.Remedy
 	for _, w := range v.NonVoters {
 		if v.State.WitnessRemovalIndex(w) == 0 {
@@ -52,28 +64,31 @@ func (v View) promotions() []api.Remedy {
 	return out
 }
 
-// reliable counts the witnesses that can be relied on.
-func reliable(able, voters int, impaired []health.Impairment) string {
+// formatHealthyCount returns a phrase such as "2 of 3 witnesses are up". It says "healthy" instead
+// if a witness is impaired, because an impaired witness may be up but does not count.
+func formatHealthyCount(healthy, voters int, impaired []health.Impairment) string {
 	if len(impaired) == 0 {
-		return fmt.Sprintf("%d of %d witnesses %s up", able, voters, textutil.IsOrAre(able))
+		return fmt.Sprintf("%d of %d witnesses %s up", healthy, voters, textutil.IsOrAre(healthy))
 	}
-	return fmt.Sprintf("%d of %d witnesses %s healthy", able, voters, textutil.IsOrAre(able))
+	return fmt.Sprintf("%d of %d witnesses %s healthy", healthy, voters, textutil.IsOrAre(healthy))
 }
 
-// reasons says what ails the others.
-func reasons(impaired []health.Impairment) string {
-	var why strings.Builder
+// formatImpairments returns the descriptions of the impairments, each preceded by "; ", so that the
+// result can be appended to a sentence.
+func formatImpairments(impaired []health.Impairment) string {
+	var text strings.Builder
 	for i := range impaired {
-		why.WriteString("; " + impaired[i].Text())
+		text.WriteString("; " + impaired[i].Text())
 	}
-	return why.String()
+	return text.String()
 }
 
-// wayBack is the way back of witnesses that cannot be relied on.
-func wayBack(silent []string, impaired []health.Impairment) []api.Remedy {
+// recoveryRemedies returns the steps that bring the impaired and the unreachable witnesses back
+// into service.
+func recoveryRemedies(unreachable []string, impaired []health.Impairment) []api.Remedy {
 	var out []api.Remedy
 	for i := range impaired {
 		out = append(out, impaired[i].NextSteps()...)
 	}
-	return append(out, health.UnreachableWitnessSteps(silent...)...)
+	return append(out, health.UnreachableWitnessSteps(unreachable...)...)
 }

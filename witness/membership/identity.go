@@ -11,32 +11,35 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// The state holds who may become a witness and which certificates there are. The
-// key of the authority that signs them is sealed like the secrets of devices;
-// this package keeps texts, internal/pki has the cryptography.
+// These types record who may become a witness, and which certificates exist. The key of the
+// certificate authority (CA) is sealed, which means encrypted like the secrets of devices. This
+// package only stores the texts. The cryptography is in internal/pki.
 
 type (
-	// CA is the certificate authority of the witnesses. Proposed again with
-	// the same certificate, it is only sealed anew; with another one it replaces
-	// the old one if Replace says so.
+	// CA is the certificate authority of the witnesses, and the command that stores it. A command
+	// with the same certificate only updates the sealed keys. A command with another certificate
+	// replaces the CA only if Replace is set.
 	CA struct {
-		Cert      string `json:"cert"`             // PEM
-		Key       string `json:"key"`              // PEM, sealed
-		GossipKey string `json:"gossip,omitempty"` // key of the hints between witnesses, sealed
+		Cert string `json:"cert"` // Cert is the certificate in PEM.
+		Key  string `json:"key"`  // Key is the sealed private key in PEM.
+		// GossipKey is the sealed key for the gossip between witnesses.
+		GossipKey string `json:"gossip,omitempty"`
 		Replace   bool   `json:"replace,omitempty"`
 		By        string `json:"by,omitempty"`
 
 		// The state machine maintains the following lists of certificates in PEM.
-		FormerCerts  []string `json:"former,omitempty"`  // authorities that this one has replaced
-		ExposedCerts []string `json:"exposed,omitempty"` // authorities whose key a removed witness has
+		FormerCerts []string `json:"former,omitempty"` // FormerCerts are the CAs that this one has replaced.
+		// ExposedCerts are the CAs whose key a removed witness has.
+		ExposedCerts []string `json:"exposed,omitempty"`
 	}
-	// Invite lets one new witness in, once.
+	// Invite is the command that creates a single-use invitation for a new witness.
 	Invite struct {
-		Hash string        `json:"hash"`           // of its secret, in hexadecimal
-		Name string        `json:"name,omitempty"` // whom it is for; empty = anybody
-		TTL  time.Duration `json:"ttl"`            // of cluster time
+		Hash string `json:"hash"` // Hash is the hash of the invitation's secret, in hexadecimal.
+		// Name is the name of the invited witness. If it is empty, any name may be used.
+		Name string        `json:"name,omitempty"`
+		TTL  time.Duration `json:"ttl"` // TTL is the lifetime, measured in cluster time.
 		By   string        `json:"by"`
-		// Witness has generated the secret. Its removal ends the invitation.
+		// Witness is the witness that generated the secret. Its removal revokes the invitation.
 		Witness string `json:"witness,omitempty"`
 		// Principal and Credential are checked again when the invitation is used.
 		Principal  string           `json:"principal,omitempty"`
@@ -48,51 +51,67 @@ type (
 		Principal  string
 		Credential entry.Credential
 	}
-	// Enroll uses an invitation: the leader will take the witness in as soon as it
-	// answers at its peer address. It may be repeated with the same key.
+	// Enroll is the command that uses an invitation. The leader then adds the witness as soon as it
+	// responds at its peer address. The command may be repeated with the same key.
 	Enroll struct {
 		Hash           string `json:"hash"`
 		Name           string `json:"name"`
-		Peer           string `json:"peer"` // host:port
-		KeyFingerprint string `json:"key"`  // fingerprint of its public key
-		From           string `json:"from"` // address that it asked from
+		Peer           string `json:"peer"` // Peer is the peer address as host:port.
+		KeyFingerprint string `json:"key"`  // KeyFingerprint identifies the public key of the witness.
+		From           string `json:"from"` // From is the source address of the request.
 	}
-	// CompleteEnrollment says that the leader has taken a witness in.
+	// CompleteEnrollment is the command that records that the leader has added an enrolled witness.
 	CompleteEnrollment struct {
 		Name string `json:"name"`
 	}
-	// Certificate is one that was signed, or that a witness uses. Each is known by
-	// its serial number; of a witness only the latest is kept.
+	// Certificate is the record of a certificate that was issued or that a witness uses, and the
+	// command that stores the record. Records are identified by serial number. For each witness,
+	// only the latest record is kept.
 	Certificate struct {
 		Serial         string `json:"serial"`
-		Kind           string `json:"kind"` // witness or principal
+		Kind           string `json:"kind"` // Kind is "witness", "principal" or "qdevice".
 		Name           string `json:"name"`
-		NotBefore      int64  `json:"from"` // Unix seconds
+		NotBefore      int64  `json:"from"` // NotBefore and NotAfter are in Unix seconds.
 		NotAfter       int64  `json:"until"`
-		KeyFingerprint string `json:"key,omitempty"` // SHA-256 of the public key
+		KeyFingerprint string `json:"key,omitempty"` // KeyFingerprint is the SHA-256 hash of the public key.
 		Issuer         string `json:"issuer,omitempty"`
-		By             string `json:"by,omitempty"` // who asked for it
-		// WarningDays is the last warning about its end: below so many days; 0 = none,
-		// -1 = it has ended, -2 = that was long ago, and it is forgotten.
+		By             string `json:"by,omitempty"` // By is the user who requested the certificate.
+		// WarningDays is the last expiry warning. A positive value means that fewer than that many
+		// days were left. 0 means no warning, -1 means that the certificate has expired, and
+		// WarningForgotten means that it expired so long ago that the record is deleted.
 		WarningDays int `json:"left,omitempty"`
 		// Accounts could have requested the certificate, and so may have its private key.
 		Accounts entry.Accounts `json:"accounts,omitempty"`
 	}
 )
 
-func (CA) CommandName() string                 { return "authority" }
-func (Invite) CommandName() string             { return "invite" }
-func (Enroll) CommandName() string             { return "enrol" }
+// CommandName returns the name of the command in the Raft log.
+func (CA) CommandName() string { return "authority" }
+
+// CommandName returns the name of the command in the Raft log.
+func (Invite) CommandName() string { return "invite" }
+
+// CommandName returns the name of the command in the Raft log.
+func (Enroll) CommandName() string { return "enrol" }
+
+// CommandName returns the name of the command in the Raft log.
 func (CompleteEnrollment) CommandName() string { return "enrolled" }
-func (Certificate) CommandName() string        { return "certificate" }
+
+// CommandName returns the name of the command in the Raft log.
+func (Certificate) CommandName() string { return "certificate" }
+
+// Requester returns the author and a description of the command, for the audit log.
 func (c Invite) Requester() (by string, what message.Message) {
 	return c.By, message.New("command.invite")
 }
 
+// Requester returns the name and the source address of the joining witness, and a description of
+// the command, for the audit log.
 func (c Enroll) Requester() (by string, what message.Message) {
 	return c.Name + " at " + c.From, message.New("command.enroll")
 }
 
+// Requester returns the author and a description of the command, for the audit log.
 func (c Certificate) Requester() (by string, what message.Message) {
 	return c.By, message.New("command.certificate", "name", c.Name)
 }
@@ -103,45 +122,50 @@ var (
 	_ entry.Attributable = Enroll{}
 )
 
-// Invitation is an invitation and what became of it.
+// Invitation is a stored invitation and its progress. Enrollment is nil until the invitation is
+// used.
 type Invitation struct {
 	Invite
 	CreatedAt  entry.Time `json:"made"`
 	Enrollment *Enroll    `json:"used,omitempty"`
-	Done       bool       `json:"done,omitempty"` // the witness is a member
+	Done       bool       `json:"done,omitempty"` // Done means that the witness has become a member.
 }
 
-// WarningForgotten is the warning after which a certificate is not kept any more.
+// WarningForgotten is the value of Certificate.WarningDays that deletes the certificate's record.
 const WarningForgotten = -2
 
 const (
 	maxInvites      = 100
 	maxCertificates = 1000
 	maxInviteTTL    = 30 * 24 * time.Hour
-	// enrolTime is how long the leader looks out for a witness that has used its
-	// invitation.
-	enrolTime = 24 * time.Hour
+	// enrollmentWindow is how long after the expiry of an invitation the leader still waits for the
+	// witness that has used it.
+	enrollmentWindow = 24 * time.Hour
 )
 
-// CA returns the authority of the witnesses; nil = they have none.
+// CA returns the built-in certificate authority of the witnesses, or nil if they have none.
 func (s *Roster) CA() *CA { return s.authority }
 
 // Invitation returns the invitation with this hash, or nil.
 func (s *Roster) Invitation(hash string) *Invitation { i, _ := s.invites.Get(hash); return i }
 
-// PendingEnrollments returns the witnesses that have used their invitation and are no
-// members yet.
+// PendingEnrollments returns the enrollments of the witnesses that have used an invitation and are
+// not members yet. It omits removed witnesses, and enrollments whose window has passed.
 func (s *Roster) PendingEnrollments() []Enroll {
 	var out []Enroll
-	for _, i := range s.invites.All() {
-		if i.Enrollment != nil && !i.Done && s.Now < i.CreatedAt.Add(i.TTL).Add(enrolTime) && s.WitnessRemovalIndex(i.Enrollment.Name) == 0 {
-			out = append(out, *i.Enrollment)
+	for _, invitation := range s.invites.All() {
+		if invitation.Enrollment == nil || invitation.Done {
+			continue
+		}
+		windowEnd := invitation.CreatedAt.Add(invitation.TTL).Add(enrollmentWindow)
+		if s.Now < windowEnd && s.WitnessRemovalIndex(invitation.Enrollment.Name) == 0 {
+			out = append(out, *invitation.Enrollment)
 		}
 	}
 	return out
 }
 
-// Certificates returns the certificates that are known, by serial number.
+// Certificates returns all certificate records, ordered by serial number.
 func (s *Roster) Certificates() []*Certificate { return textutil.CollectValues(s.certificates.All()) }
 
 // CertificateAccounts returns the accounts that could have requested a certificate.
@@ -152,11 +176,18 @@ func (s *Roster) CertificateAccounts(serial string) entry.Accounts {
 	return ""
 }
 
-func (tx Tx) authority(c CA) {
+// applyCA stores the certificate authority. It rejects keys that are not sealed, so that the state
+// never holds them in plaintext. It rejects another certificate unless c.Replace is set, so that
+// the CA is not replaced by accident.
+func (tx Tx) applyCA(c CA) {
 	old := tx.State.authority
+	isValidSize := c.Cert != "" && len(c.Cert)+len(c.Key)+len(c.GossipKey) <= 20*entry.MaxKeyText
+	isKeySealed := entry.SealedVersion(c.Key) != 0
+	hasPlaintextGossipKey := c.GossipKey != "" && entry.SealedVersion(c.GossipKey) == 0
 	switch {
-	case c.Cert == "" || len(c.Cert)+len(c.Key)+len(c.GossipKey) > 20*entry.MaxKeyText || entry.SealedVersion(c.Key) == 0 || c.GossipKey != "" && entry.SealedVersion(c.GossipKey) == 0:
-		tx.Err = entry.Errorf(entry.CodeInvalid, "the certificate authority (CA) of the witnesses must have a certificate and an encrypted key")
+	case !isValidSize || !isKeySealed || hasPlaintextGossipKey:
+		tx.Err = entry.Errorf(entry.CodeInvalid,
+			"the certificate authority (CA) of the witnesses must have a certificate and an encrypted key")
 		return
 	case old != nil && old.Cert != c.Cert && !c.Replace:
 		tx.Err = entry.Errorf(entry.CodeConflict, "the witness cluster already has a certificate authority (CA)")
@@ -169,13 +200,16 @@ func (tx Tx) authority(c CA) {
 	}
 	c.Replace = false
 	c.inheritHistory(old)
-	tx.State.authority, tx.DigestExtra = &c, []byte(c.Key)
+	tx.State.authority = &c
+	tx.DigestExtra = []byte(c.Key)
 	tx.Hooks.SecretsResealed()
 }
 
-func (tx Tx) invite(c Invite) {
+// applyInvite validates and stores a new invitation. It first deletes the invitations whose
+// enrollment window has passed, so that they do not count toward maxInvites.
+func (tx Tx) applyInvite(c Invite) {
 	for hash, i := range tx.State.invites.All() {
-		if tx.State.Now >= i.CreatedAt.Add(i.TTL).Add(enrolTime) {
+		if tx.State.Now >= i.CreatedAt.Add(i.TTL).Add(enrollmentWindow) {
 			tx.State.invites = tx.State.invites.Delete(hash)
 		}
 	}
@@ -184,14 +218,17 @@ func (tx Tx) invite(c Invite) {
 		tx.Err = entry.Errorf(entry.CodeInvalid,
 			"the invitation is invalid. Its lifetime must be positive and at most %s", maxInviteTTL)
 	case max(len(c.Name), len(c.Witness)) > 63:
-		tx.Err = entry.Errorf(entry.CodeInvalid, "the invitation is invalid. A witness name must have at most 63 characters")
+		tx.Err = entry.Errorf(entry.CodeInvalid,
+			"the invitation is invalid. A witness name must have at most 63 characters")
 	case len(c.By) > textutil.MaxNameBytes:
 		tx.Err = entry.Errorf(entry.CodeInvalid, "the invitation is invalid. The name of its creator is too long")
 	case len(c.Hash) != 64:
 		tx.Err = entry.Errorf(entry.CodeInvalid, "the invitation is invalid. The hash of its secret is malformed")
 	case tx.State.authority == nil:
-		tx.Err = entry.Errorf(entry.CodeRefused, "cannot create an invitation, because the witness cluster has no built-in CA. "+
-			"Give the new witness a certificate from your own CA, start it with `join: true`, and run `witnessctl witness add`")
+		tx.Err = entry.Errorf(entry.CodeRefused,
+			"cannot create an invitation, because the witness cluster has no built-in CA. "+
+				"Give the new witness a certificate from your own CA, start it with `join: true`, "+
+				"and run `witnessctl witness add`")
 	case tx.State.Invitation(c.Hash) != nil:
 		tx.Err = entry.Errorf(entry.CodeConflict, "this invitation already exists")
 	case tx.State.invites.Len() >= maxInvites:
@@ -206,33 +243,65 @@ func (tx Tx) invite(c Invite) {
 	}
 }
 
-// CheckEnrollment says why an invitation is good for nothing now, or returns nil.
+// CheckEnrollment returns an error if the enrollment c may not use its invitation now.
+//
+// An invitation admits only one witness. It can be used again only with the same name and key, so
+// that a witness can retry after a lost response. On the first use, the inviter must still have the
+// permission to invite, and the name must never have belonged to a witness.
 func (s *Roster) CheckEnrollment(c Enroll) *entry.Error {
-	i := s.Invitation(c.Hash)
+	invitation := s.Invitation(c.Hash)
 	switch {
-	case i == nil:
-		return entry.Refusedf("join.unknown", "the invitation is unknown or has expired, or the witness that issued it was removed. "+
-			"Create a new one with `witnessctl witness invite`")
-	case i.Enrollment != nil && (i.Enrollment.KeyFingerprint != c.KeyFingerprint || i.Enrollment.Name != c.Name):
+	case invitation == nil:
+		return entry.Refusedf("join.unknown",
+			"the invitation is unknown or has expired, or the witness that issued it was removed. "+
+				"Create a new one with `witnessctl witness invite`")
+	case invitation.Enrollment != nil && !invitation.Enrollment.isSameWitness(c):
 		return entry.Refusedf("join.used", "this invitation was already used by witness %s from %s. "+
-			"If you did not add that witness, remove it with `witnessctl witness remove`", i.Enrollment.Name, i.Enrollment.From)
-	case s.Now >= i.CreatedAt.Add(i.TTL):
-		return entry.Refusedf("join.expired", "this invitation has expired. Create a new one with `witnessctl witness invite`")
-	case i.Enrollment == nil && s.Access.Reauthorize(i.Principal, i.Credential, entry.RequiredPermission{Permission: entry.PermissionAccess}) != nil:
-		return entry.Refusedf("join.revoked", "this invitation is no longer valid. The user who created it has lost the permission "+
-			"to invite witnesses. Create a new invitation with `witnessctl witness invite`")
-	case i.Name != "" && i.Name != c.Name:
-		return entry.Refusedf("join.name", "this invitation is valid only for witness %s. Join with that name, or create a new invitation", i.Name)
-	case i.Enrollment == nil && s.WasWitness(c.Name), s.WitnessRemovalIndex(c.Name) != 0:
-		return entry.Refusedf("join.name-taken", "the name %s belongs to a current or former witness. Choose a name that was never used", c.Name)
-	case c.Name == "" || len(c.Name) > 63 || c.Peer == "" || len(c.Peer) > 255 || len(c.KeyFingerprint) > 64 || len(c.From) > 100 || strings.ContainsAny(c.Name, "/ "):
+			"If you did not add that witness, remove it with `witnessctl witness remove`",
+			invitation.Enrollment.Name, invitation.Enrollment.From)
+	case s.Now >= invitation.CreatedAt.Add(invitation.TTL):
+		return entry.Refusedf("join.expired",
+			"this invitation has expired. Create a new one with `witnessctl witness invite`")
+	case invitation.Enrollment == nil && !s.isInviterAuthorized(invitation):
+		return entry.Refusedf("join.revoked",
+			"this invitation is no longer valid. The user who created it has lost the permission "+
+				"to invite witnesses. Create a new invitation with `witnessctl witness invite`")
+	case invitation.Name != "" && invitation.Name != c.Name:
+		return entry.Refusedf("join.name",
+			"this invitation is valid only for witness %s. Join with that name, or create a new invitation",
+			invitation.Name)
+	case invitation.Enrollment == nil && s.WasWitness(c.Name), s.WitnessRemovalIndex(c.Name) != 0:
+		return entry.Refusedf("join.name-taken",
+			"the name %s belongs to a current or former witness. Choose a name that was never used", c.Name)
+	case !c.isWellFormed():
 		return entry.Errorf(entry.CodeInvalid, "a new witness needs a name and a peer address")
 	}
 	return nil
 }
 
-// WasWitness says whether a name has ever been that of a witness, as far as it is
-// known. W1 is w1: whoever checks a certificate makes no difference between them.
+// isInviterAuthorized reports whether the creator of an invitation still has the permission to
+// invite witnesses.
+func (s *Roster) isInviterAuthorized(invitation *Invitation) bool {
+	required := entry.RequiredPermission{Permission: entry.PermissionAccess}
+	return s.Access.Reauthorize(invitation.Principal, invitation.Credential, required) == nil
+}
+
+// isSameWitness reports whether two enrollments have the same key and the same name.
+func (c Enroll) isSameWitness(other Enroll) bool {
+	return c.KeyFingerprint == other.KeyFingerprint && c.Name == other.Name
+}
+
+// isWellFormed reports whether the enrollment has a valid name and a peer address, and whether its
+// fields are within their size limits.
+func (c Enroll) isWellFormed() bool {
+	isValidName := c.Name != "" && len(c.Name) <= 63 && !strings.ContainsAny(c.Name, "/ ")
+	isValidPeer := c.Peer != "" && len(c.Peer) <= 255
+	areDetailsBounded := len(c.KeyFingerprint) <= 64 && len(c.From) <= 100
+	return isValidName && isValidPeer && areDetailsBounded
+}
+
+// WasWitness reports whether the state knows name as that of a current, former or enrolled witness.
+// It ignores case, because certificate verification does not distinguish W1 from w1.
 func (s *Roster) WasWitness(name string) bool {
 	for known := range s.nodeKeys.All() {
 		if strings.EqualFold(known, name) {
@@ -249,26 +318,31 @@ func (s *Roster) WasWitness(name string) bool {
 			return true
 		}
 	}
-	return slices.ContainsFunc(s.Certificates(), func(c *Certificate) bool { return c.Kind == "witness" && strings.EqualFold(c.Name, name) })
-}
-
-func (tx Tx) enrol(c Enroll) {
-	if tx.Err = tx.State.CheckEnrollment(c); tx.Err != nil {
-		return
-	}
-	i := *tx.State.Invitation(c.Hash)
-	if i.Enrollment != nil {
-		return // the answer was lost
-	}
-	i.Enrollment = &c
-	tx.State.invites = tx.State.invites.Set(c.Hash, &i)
-	tx.Emit(entry.Event{
-		Kind: "enrolled", Severity: entry.SeverityWarn,
-		Message: message.New("witness.enrolled", "witness", c.Name, "address", c.Peer, "by", i.By),
+	return slices.ContainsFunc(s.Certificates(), func(c *Certificate) bool {
+		return c.Kind == "witness" && strings.EqualFold(c.Name, name)
 	})
 }
 
-func (tx Tx) enrolled(c CompleteEnrollment) {
+// applyEnroll marks an invitation as used by the witness in c, if CheckEnrollment allows it.
+func (tx Tx) applyEnroll(c Enroll) {
+	if tx.Err = tx.State.CheckEnrollment(c); tx.Err != nil {
+		return
+	}
+	invitation := *tx.State.Invitation(c.Hash)
+	if invitation.Enrollment != nil {
+		return // The witness is retrying because the response was lost.
+	}
+	invitation.Enrollment = &c
+	tx.State.invites = tx.State.invites.Set(c.Hash, &invitation)
+	tx.Emit(entry.Event{
+		Kind: "enrolled", Severity: entry.SeverityWarn,
+		Message: message.New("witness.enrolled", "witness", c.Name, "address", c.Peer, "by", invitation.By),
+	})
+}
+
+// applyCompleteEnrollment marks the invitation that the named witness has used as done, and emits
+// an event. Repeating the command has no effect.
+func (tx Tx) applyCompleteEnrollment(c CompleteEnrollment) {
 	for hash, i := range tx.State.invites.All() {
 		if i.Enrollment != nil && i.Enrollment.Name == c.Name && !i.Done {
 			done := *i
@@ -282,55 +356,87 @@ func (tx Tx) enrolled(c CompleteEnrollment) {
 	}
 }
 
-func (tx Tx) certificate(c Certificate) {
-	if c.Serial == "" || max(len(c.Serial), len(c.KeyFingerprint)) > 64 || c.Kind != "witness" && c.Kind != "principal" && c.Kind != "qdevice" || c.Name == "" || len(c.Name) > 63 || len(c.Issuer)+len(c.By) > entry.MaxKeyText {
-		tx.Err = entry.Errorf(entry.CodeInvalid, "the certificate record is invalid. It needs a serial number, a name and a known kind")
+// applyCertificate adds or updates the record of a certificate, and emits an event for a new
+// certificate or a new expiry warning. If WarningDays is WarningForgotten, it deletes the record
+// instead. An update keeps the accounts of the original request.
+func (tx Tx) applyCertificate(cert Certificate) {
+	if !cert.isWellFormed() {
+		tx.Err = entry.Errorf(entry.CodeInvalid,
+			"the certificate record is invalid. It needs a serial number, a name and a known kind")
 		return
 	}
-	if c.WarningDays == WarningForgotten {
-		tx.State.certificates = tx.State.certificates.Delete(c.Serial)
+	if cert.WarningDays == WarningForgotten {
+		tx.State.certificates = tx.State.certificates.Delete(cert.Serial)
 		return
 	}
-	old, known := tx.State.certificates.Get(c.Serial)
-	c.Accounts = tx.Accounts()
+	old, known := tx.State.certificates.Get(cert.Serial)
+	cert.Accounts = tx.Accounts()
 	if known {
-		c.Accounts = old.Accounts
+		cert.Accounts = old.Accounts
 	}
-	if known && *old == c {
+	if known && *old == cert {
 		return
 	}
-	for _, other := range tx.State.Certificates() {
-		if other.Serial != c.Serial && (c.Kind == "witness" && other.Kind == c.Kind && other.Name == c.Name || !known && tx.State.certificates.Len() >= maxCertificates && other.WarningDays < 0) {
-			tx.State.certificates = tx.State.certificates.Delete(other.Serial)
-		}
-	}
+	tx.pruneCertificates(&cert, !known)
 	if !known && tx.State.certificates.Len() >= maxCertificates {
-		tx.Err = entry.Errorf(entry.CodeExhausted, "cannot record another certificate, because the limit of %d valid certificates is reached", maxCertificates)
+		tx.Err = entry.Errorf(entry.CodeExhausted,
+			"cannot record another certificate, because the limit of %d valid certificates is reached", maxCertificates)
 		return
 	}
-	tx.State.certificates = tx.State.certificates.Set(c.Serial, &c)
-	until := time.Unix(c.NotAfter, 0)
+	tx.State.certificates = tx.State.certificates.Set(cert.Serial, &cert)
+	until := time.Unix(cert.NotAfter, 0)
+	hasNewWarning := cert.WarningDays != 0 && (!known || cert.WarningDays != old.WarningDays)
 	switch {
-	case known && c.WarningDays != 0 && c.WarningDays != old.WarningDays, !known && c.WarningDays != 0:
+	case hasNewWarning:
 		tx.Emit(entry.Event{
 			Kind: "certificate-expiring", Severity: entry.SeverityWarn,
-			Message: message.New("certificate.renewal-due", "expiry", c.ExpiryMessage(), "kind", c.Kind, "name", c.Name),
+			Message: message.New("certificate.renewal-due", "expiry", cert.ExpiryMessage(), "kind", cert.Kind, "name",
+				cert.Name),
 		})
-	case !known && c.By != "":
+	case !known && cert.By != "":
 		tx.Emit(entry.Event{
 			Kind: "certificate",
 			Message: message.New("certificate.issued",
-				"kind", c.Kind, "name", c.Name, "expires_at", until, "by", c.By),
+				"kind", cert.Kind, "name", cert.Name, "expires_at", until, "by", cert.By),
 		})
 	case !known:
 		tx.Emit(entry.Event{
 			Kind:    "certificate",
-			Message: message.New("certificate.in-use", "kind", c.Kind, "name", c.Name, "expires_at", until),
+			Message: message.New("certificate.in-use", "kind", cert.Kind, "name", cert.Name, "expires_at", until),
 		})
 	}
 }
 
-// ExpiryMessage words the warning about the end of a certificate.
+// isWellFormed reports whether the record has a serial number, a name and a known kind, and whether
+// its fields are within their size limits.
+func (c *Certificate) isWellFormed() bool {
+	isKnownKind := c.Kind == "witness" || c.Kind == "principal" || c.Kind == "qdevice"
+	if !isKnownKind || c.Serial == "" || c.Name == "" {
+		return false
+	}
+	areIDsBounded := max(len(c.Serial), len(c.KeyFingerprint)) <= 64 && len(c.Name) <= 63
+	return areIDsBounded && len(c.Issuer)+len(c.By) <= entry.MaxKeyText
+}
+
+// pruneCertificates deletes records before cert is stored. A witness certificate supersedes the
+// other records of the same witness. If cert is new, records of expired certificates are also
+// deleted for as long as the limit of maxCertificates is reached.
+func (tx Tx) pruneCertificates(cert *Certificate, isNew bool) {
+	for _, other := range tx.State.Certificates() {
+		if other.Serial == cert.Serial {
+			continue
+		}
+		isSuperseded := cert.Kind == "witness" && other.Kind == cert.Kind && other.Name == cert.Name
+		needsSpace := isNew && tx.State.certificates.Len() >= maxCertificates
+		isExpired := other.WarningDays < 0
+		if isSuperseded || needsSpace && isExpired {
+			tx.State.certificates = tx.State.certificates.Delete(other.Serial)
+		}
+	}
+}
+
+// ExpiryMessage returns the warning that the certificate has expired or expires soon, according to
+// WarningDays.
 func (c *Certificate) ExpiryMessage() message.Message {
 	until := time.Unix(c.NotAfter, 0)
 	if c.WarningDays < 0 {
@@ -340,36 +446,59 @@ func (c *Certificate) ExpiryMessage() message.Message {
 		"kind", c.Kind, "name", c.Name, "expires_at", until, "days", c.WarningDays)
 }
 
-// RenewalRemedies says how a certificate is renewed that its user did not renew.
+// RenewalRemedies returns the steps with which an operator renews this kind of certificate.
 func (c *Certificate) RenewalRemedies() []api.Remedy {
 	if c.Kind == "principal" {
-		return []api.Remedy{{Text: "issue a new certificate for " + c.Name + ". Run this command on the machine that uses the certificate:", Command: "witnessctl cert issue " + c.Name}}
+		return []api.Remedy{
+			{
+				Text: "issue a new certificate for " + c.Name + ". Run this command on the machine that uses the " +
+					"certificate:",
+				Command: "witnessctl cert issue " + c.Name,
+			},
+		}
 	}
 	if c.Kind == "qdevice" {
-		return []api.Remedy{{Text: "issue a new certificate for the nodes of " + c.Name + ", using a copy of corosync.conf from one of them:", Command: "witnessctl cluster adopt --corosync corosync.conf"}}
+		return []api.Remedy{
+			{
+				Text: "issue a new certificate for the nodes of " + c.Name +
+					", using a copy of corosync.conf from one of them:",
+				Command: "witnessctl cluster adopt --corosync corosync.conf",
+			},
+		}
 	}
-	return []api.Remedy{{Text: "the witness automatically renews a certificate from the built-in CA. " +
-		"If you use your own CA, replace the certificate files and check them:", Host: c.Name, Command: "witnessd doctor"}}
+	return []api.Remedy{{
+		Text: "the witness automatically renews a certificate from the built-in CA. " +
+			"If you use your own CA, replace the certificate files and check them:",
+		Host:    c.Name,
+		Command: "witnessd doctor",
+	}}
 }
 
-// CertificateWarningDays is the warning that is due about a certificate at a wall time, in Unix
-// seconds: 30, 14 or 7 days before its end, but not before the last third of its
-// life; -1 when it has ended, -2 a month later, 0 when none is due. A certificate that was replaced
-// is of no interest.
+// CertificateWarningDays returns the value that c.WarningDays should have at the wall time now, in
+// Unix seconds:
+//
+//   - 30, 14 or 7 if fewer than that many days are left, but only in the last third of the
+//     certificate's lifetime.
+//   - -1 if the certificate has expired.
+//   - WarningForgotten if it expired more than 30 days ago, even if it was renewed.
+//   - 0 if no warning is due, or if a certificate of the same kind and name expires later.
 func (s *Roster) CertificateWarningDays(c *Certificate, now int64) int {
-	left := c.NotAfter - now
-	if left < -30*24*3600 {
+	secondsLeft := c.NotAfter - now
+	if secondsLeft < -30*24*3600 {
 		return WarningForgotten
 	}
-	if slices.ContainsFunc(s.Certificates(), func(o *Certificate) bool { return o.Kind == c.Kind && o.Name == c.Name && o.NotAfter > c.NotAfter }) {
+	isRenewal := func(other *Certificate) bool {
+		return other.Kind == c.Kind && other.Name == c.Name && other.NotAfter > c.NotAfter
+	}
+	if slices.ContainsFunc(s.Certificates(), isRenewal) {
 		return 0
 	}
-	if left <= 0 {
+	if secondsLeft <= 0 {
 		return -1
 	}
 	due := 0
 	for _, days := range [...]int{30, 14, 7} {
-		if left < min(int64(days)*24*3600, (c.NotAfter-c.NotBefore)/3) {
+		if secondsLeft < min(int64(days)*24*3600, (c.NotAfter-c.NotBefore)/3) {
 			due = days
 		}
 	}

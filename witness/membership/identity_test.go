@@ -11,26 +11,27 @@ import (
 	"github.com/quorate/quorate/witness/membership"
 )
 
-// restarting returns a log whose witness comes back from a snapshot after each entry.
-func restarting(t *testing.T) *memlog.Log {
+// newRestartingLog returns a log whose witness restarts from a snapshot after each entry.
+func newRestartingLog(t *testing.T) *memlog.Log {
 	l := memlog.NewBootstrapped(t)
 	l.RestartAfterEachEntry = true
 	return l
 }
 
-var ownAuthority = membership.CA{Cert: "PEM", Key: "sealed:v1:a", GossipKey: "sealed:v1:b"}
+var builtinCA = membership.CA{Cert: "PEM", Key: "sealed:v1:a", GossipKey: "sealed:v1:b"}
 
-// An invitation lets one witness in, once, and in time; whoever comes again is refused on the record.
+// An invitation admits one witness, once, before it expires. A second use is refused and produces
+// an event.
 func TestInvitations(t *testing.T) {
-	l := restarting(t)
+	l := newRestartingLog(t)
 	hash := strings.Repeat("a", 64)
 	invite := membership.Invite{Hash: hash, TTL: time.Hour, By: "ann"}
 	l.ExpectRejectedAs(entry.CodeRefused, "", invite)
-	l.Must(ownAuthority)
+	l.Must(builtinCA)
 	l.AdvanceTo(entry.Time(time.Minute)).Must(invite)
 	l.ExpectRejectedAs(entry.CodeConflict, "", invite)
 	w2 := membership.Enroll{Hash: hash, Name: "w2", Peer: "10.0.2.11:7400", KeyFingerprint: "k2", From: "10.0.2.11"}
-	l.AdvanceTo(entry.Time(2*time.Minute)).Must(w2, w2) // the answer may be lost
+	l.AdvanceTo(entry.Time(2*time.Minute)).Must(w2, w2) // The witness retries if the response is lost.
 	if got := l.State().PendingEnrollments(); len(got) != 1 || got[0] != w2 {
 		t.Errorf("awaited: %+v", got)
 	}
@@ -45,48 +46,61 @@ func TestInvitations(t *testing.T) {
 	}
 	other := membership.Invite{Hash: strings.Repeat("b", 64), Name: "w3", TTL: time.Minute, By: "ann"}
 	l.AdvanceTo(entry.Time(5 * time.Minute)).Must(other)
-	thief.Hash, thief.Name = other.Hash, "w4"
+	thief.Hash = other.Hash
+	thief.Name = "w4"
 	l.ExpectRejectedAs(entry.CodeRefused, "join.name", thief)
 	thief.Name = "w3"
 	l.AdvanceTo(entry.Time(7*time.Minute)).ExpectRejectedAs(entry.CodeRefused, "join.expired", thief)
 }
 
 func TestInvitationEndsWithThePermissionOfItsAuthor(t *testing.T) {
-	l := restarting(t)
-	l.Must(ownAuthority, l.SetPrincipalCommand("root", access.KindUser, "admin"), l.SetPrincipalCommand("ann", access.KindUser, "admin"))
+	l := newRestartingLog(t)
+	l.Must(builtinCA, l.SetPrincipalCommand("root", access.KindUser, "admin"),
+		l.SetPrincipalCommand("ann", access.KindUser, "admin"))
 	first, second := strings.Repeat("a", 64), strings.Repeat("b", 64)
 	for _, hash := range []string{first, second} {
 		l.Must(membership.Invite{Hash: hash, TTL: time.Hour, By: "ann", Principal: "ann"})
 	}
 	l.Must(membership.Enroll{Hash: first, Name: "w2", Peer: "10.0.2.11:7400", KeyFingerprint: "k2"})
 	l.Must(l.SetPrincipalCommand("ann", access.KindUser, "operator"))
-	l.ExpectRejectedAs(entry.CodeRefused, "join.revoked", membership.Enroll{Hash: second, Name: "w3", Peer: "10.0.3.11:7400", KeyFingerprint: "k3"})
+	l.ExpectRejectedAs(entry.CodeRefused, "join.revoked", membership.Enroll{
+		Hash:           second,
+		Name:           "w3",
+		Peer:           "10.0.3.11:7400",
+		KeyFingerprint: "k3",
+	})
 }
 
-// Whoever used an invitation that was not for them can be turned away before the
-// leader takes them in.
-func TestRemoveWhoIsAwaited(t *testing.T) {
-	l := restarting(t)
+// A witness that has used a stolen invitation can be removed before the leader adds it.
+func TestRemovePendingEnrollment(t *testing.T) {
+	l := newRestartingLog(t)
 	hash := strings.Repeat("a", 64)
-	l.Must(ownAuthority)
+	l.Must(builtinCA)
 	l.Must(membership.Invite{Hash: hash, TTL: time.Hour, By: "ann"})
 	thief := membership.Enroll{Hash: hash, Name: "w6", Peer: "10.0.66.6:7400", KeyFingerprint: "k6", From: "10.0.66.6"}
 	l.AdvanceTo(entry.Time(time.Minute)).Must(thief)
-	if v, err := l.State().EvaluateMembershipChange(members("w1"), "w1", membership.Change{Op: membership.OpRemove, Name: "w6"}); err != nil || v.Rule != "" || len(v.Steps) != 1 {
+	removal := membership.Change{Op: membership.OpRemove, Name: "w6"}
+	v, err := l.State().EvaluateMembershipChange(parseWitnesses("w1"), "w1", removal)
+	if err != nil || v.Rule != "" || len(v.Steps) != 1 {
 		t.Errorf("%+v, %v", v, err)
 	}
-	l.AdvanceTo(entry.Time(2 * time.Minute)).Must(membership.RecordChange{Op: membership.OpRemove, Name: "w6", By: "ann"})
+	l.AdvanceTo(entry.Time(2 * time.Minute)).Must(membership.RecordChange{
+		Op:   membership.OpRemove,
+		Name: "w6",
+		By:   "ann",
+	})
 	if got := l.State().PendingEnrollments(); len(got) != 0 {
 		t.Errorf("still awaited: %+v", got)
 	}
-	l.AdvanceTo(entry.Time(3*time.Minute)).ExpectRejectedAs(entry.CodeRefused, "join.name-taken", thief) // it gets no other certificate
+	// The removed witness cannot get another certificate.
+	l.AdvanceTo(entry.Time(3*time.Minute)).ExpectRejectedAs(entry.CodeRefused, "join.name-taken", thief)
 }
 
 func TestAuthorityIsNotReplacedByAccident(t *testing.T) {
-	l := restarting(t)
+	l := newRestartingLog(t)
 	l.ExpectRejected(membership.CA{Cert: "PEM", Key: "in clear"})
-	l.Must(ownAuthority)
-	other := ownAuthority
+	l.Must(builtinCA)
+	other := builtinCA
 	other.Cert = "OTHER"
 	if l.ExpectRejected(other); l.State().CA().Cert != "PEM" {
 		t.Error("it is replaced")
@@ -97,26 +111,40 @@ func TestAuthorityIsNotReplacedByAccident(t *testing.T) {
 	}
 }
 
-// Each warning is told once, and none of a certificate that was renewed.
+// Each expiry warning is emitted once, and a certificate that was renewed gets none.
 func TestCertificateWarnings(t *testing.T) {
 	const day = 24 * 3600
-	l := restarting(t)
-	c := membership.Certificate{Serial: "1", Kind: "principal", Name: "patroni", NotBefore: 0, NotAfter: 365 * day, By: "ann"}
+	l := newRestartingLog(t)
+	c := membership.Certificate{
+		Serial:    "1",
+		Kind:      "principal",
+		Name:      "patroni",
+		NotBefore: 0,
+		NotAfter:  365 * day,
+		By:        "ann",
+	}
 	l.Must(c)
-	told := 0
+	warnings := 0
 	for now := int64(0); now < 380*day; now += day / 2 {
 		known := l.State().Certificates()[0]
 		if due := l.State().CertificateWarningDays(known, now); due != known.WarningDays {
 			next := *known
 			next.WarningDays = due
 			l.Must(next)
-			told += len(l.LastEvents)
+			warnings += len(l.LastEvents)
 		}
 	}
-	if told != 4 { // 30, 14, 7 days, and the end
-		t.Errorf("%d warnings", told)
+	if warnings != 4 { // The warnings come at 30, 14 and 7 days, and at the expiry.
+		t.Errorf("%d warnings", warnings)
 	}
-	l.Must(membership.Certificate{Serial: "2", Kind: "principal", Name: "patroni", NotBefore: 300 * day, NotAfter: 665 * day, By: "ann"})
+	l.Must(membership.Certificate{
+		Serial:    "2",
+		Kind:      "principal",
+		Name:      "patroni",
+		NotBefore: 300 * day,
+		NotAfter:  665 * day,
+		By:        "ann",
+	})
 	if due := l.State().CertificateWarningDays(&c, 364*day); due != 0 {
 		t.Errorf("a warning about a certificate that was renewed: %d", due)
 	}
@@ -124,7 +152,7 @@ func TestCertificateWarnings(t *testing.T) {
 	if l.State().CertificateWarningDays(&short, day/2) != 0 || l.State().CertificateWarningDays(&short, day*3/4) != 7 {
 		t.Error("a certificate for a day is warned about in its last third")
 	}
-	// Of a witness only the latest is kept.
+	// Only the latest certificate of a witness is kept.
 	l.Must(membership.Certificate{Serial: "4", Kind: "witness", Name: "w1", NotAfter: day})
 	l.Must(membership.Certificate{Serial: "5", Kind: "witness", Name: "w1", NotAfter: 2 * day})
 	if n := len(l.State().Certificates()); n != 3 {
@@ -132,9 +160,10 @@ func TestCertificateWarnings(t *testing.T) {
 	}
 }
 
-// Who could become a witness is listed, and can be shut out, for as long as that lasts.
-func TestEntrants(t *testing.T) {
-	l := restarting(t)
+// The holder of an invitation or a certificate is listed, and can be removed, for as long as it
+// could join.
+func TestPendingWitnesses(t *testing.T) {
+	l := newRestartingLog(t)
 	want := func(wall time.Duration, list string) {
 		t.Helper()
 		got := ""
@@ -146,7 +175,7 @@ func TestEntrants(t *testing.T) {
 		}
 	}
 	hash, week := strings.Repeat("a", 64), 7*24*time.Hour
-	l.Must(ownAuthority)
+	l.Must(builtinCA)
 	l.Must(membership.Certificate{Serial: "1", Kind: "witness", Name: "w1", NotAfter: 1e6})
 	l.Must(membership.Invite{Hash: hash, TTL: time.Hour, By: "ann"})
 	want(0, ":invitation ")
@@ -155,10 +184,14 @@ func TestEntrants(t *testing.T) {
 	want(0, "w6:invitation ")
 	l.Must(membership.Certificate{Serial: "6", Kind: "witness", Name: "w6", NotAfter: 1e6})
 	want(0, "w6:certificate ")
-	l.AdvanceTo(entry.Time(week)).Do(membership.Invite{}) // the invitation is forgotten
+	// This invalid command deletes the expired invitation.
+	l.AdvanceTo(entry.Time(week)).Do(membership.Invite{})
 	want(week, "w6:certificate ")
 	want(2*week, "")
-	if _, err := l.State().EvaluateMembershipChange(members("w1"), "w1", membership.Change{Op: membership.OpRemove, Name: "w6"}); err != nil {
+	if _, err := l.State().EvaluateMembershipChange(parseWitnesses("w1"), "w1", membership.Change{
+		Op:   membership.OpRemove,
+		Name: "w6",
+	}); err != nil {
 		t.Errorf("its certificate cannot be made void: %v", err)
 	}
 	l.Must(membership.RecordChange{Op: membership.OpRemove, Name: "w6"})

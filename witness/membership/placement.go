@@ -11,31 +11,38 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
-// WitnessSpec says where a witness stands, what powers it and what it needs, as far
-// as a single failure may take it away together with others.
+// WitnessSpec describes the location, the power supply and the dependencies of a witness. It is
+// used to find single failures that would affect several witnesses.
 type WitnessSpec struct {
-	Name       string   `json:"name" yaml:"name"`
-	Site       string   `json:"site,omitempty" yaml:"site,omitempty"`
-	PoweredBy  []string `json:"powered_by,omitempty" yaml:"powered_by,omitempty"` // devices that switch its own power
-	Uplink     string   `json:"uplink,omitempty" yaml:"uplink,omitempty"`         // line or provider through which the others reach it
-	Hypervisor string   `json:"hypervisor,omitempty" yaml:"hypervisor,omitempty"` // machine that it runs on, if it is a virtual one
-	PowerFeed  string   `json:"power_feed,omitempty" yaml:"power_feed,omitempty"` // of power
-	DependsOn  []string `json:"depends_on,omitempty" yaml:"depends_on,omitempty"` // dns, identity or ntp, with :NAME of the service
+	Name string `json:"name" yaml:"name"`
+	Site string `json:"site,omitempty" yaml:"site,omitempty"`
+	// PoweredBy lists the devices that switch the power of the witness.
+	PoweredBy []string `json:"powered_by,omitempty" yaml:"powered_by,omitempty"`
+	// Uplink is the line or provider through which the other witnesses reach this one.
+	Uplink string `json:"uplink,omitempty" yaml:"uplink,omitempty"`
+	// Hypervisor is the machine that hosts the witness, if it is a VM.
+	Hypervisor string `json:"hypervisor,omitempty" yaml:"hypervisor,omitempty"`
+	PowerFeed  string `json:"power_feed,omitempty" yaml:"power_feed,omitempty"`
+	// DependsOn lists "dns", "identity" or "ntp", each optionally followed by ":NAME" of the
+	// service.
+	DependsOn []string `json:"depends_on,omitempty" yaml:"depends_on,omitempty"`
 }
 
-// dependence says what the loss of a service means for the witnesses.
-var dependence = map[string]string{
+// dependencyAdvice describes, for each kind of service, what its failure means for the witnesses
+// and how to prepare for it.
+var dependencyAdvice = map[string]string{
 	"dns":      "If it fails, witnesses that use host names cannot reach each other. Use IP addresses for the peers",
 	"identity": "If it fails, users cannot sign in with SSO. Keep a client certificate for an operator as a fallback",
-	"ntp": "If it fails, the clocks may drift. A wrong clock breaks certificates and DNSSEC, but not failover decisions. " +
+	"ntp": "If it fails, the clocks may drift. " +
+		"A wrong clock breaks certificates and DNSSEC, but not failover decisions. " +
 		"Configure several time sources",
 }
 
-// RoundTrips are measured round trips between witnesses, by both names.
+// RoundTrips holds measured round-trip times, indexed by the measuring witness and then its peer.
 type RoundTrips map[string]map[string]time.Duration
 
-// PlacementRisk is one thing that several witnesses share, or that keeps them
-// from deciding together.
+// PlacementRisk is a resource that several witnesses share, or a pair of witnesses whose round-trip
+// time is too long or suspiciously short.
 type PlacementRisk struct {
 	Kind      string   `json:"kind" enum:"site,uplink,hypervisor,feed,dns,identity,ntp,slow,near"`
 	Name      string   `json:"name,omitempty" doc:"name of the shared resource"`
@@ -45,17 +52,20 @@ type PlacementRisk struct {
 }
 
 const (
-	// nearby is a round trip that light in glass needs for 20 km one way.
-	nearby = 200 * time.Microsecond
-	// patience is how many round trips have to fit into the heartbeat timeout, so
-	// that a lost packet that is sent again does not look like a dead leader.
-	patience = 4
+	// sameSiteRoundTrip is the round-trip time of light in 20 km of fiber. A shorter time suggests
+	// that two witnesses are at the same location.
+	sameSiteRoundTrip = 200 * time.Microsecond
+	// roundTripsPerHeartbeat is how many round trips must fit into the heartbeat timeout, so that
+	// the retransmission of a lost packet does not look like a failed leader.
+	roundTripsPerHeartbeat = 4
 )
 
-// PlacementRisks returns what a single failure would take away from the witnesses, by
-// what is declared of them and by what was measured; heartbeat is their timeout,
-// 0 if it is not known. All witnesses given have a vote; impaired names those that cannot
-// be relied on now, so that nobody counts on them when the others fail.
+// PlacementRisks returns the single points of failure that the witnesses share according to their
+// configuration, and the risks that their measured round-trip times show.
+//
+// All witnesses in all must be voters. heartbeat is the Raft heartbeat timeout, or 0 if it is
+// unknown. impaired names the witnesses that are unhealthy now, which do not count as survivors of
+// a failure.
 func PlacementRisks(all []WitnessSpec, trips RoundTrips, heartbeat time.Duration, impaired ...string) []PlacementRisk {
 	var out []PlacementRisk
 	for _, kind := range []struct {
@@ -73,92 +83,104 @@ func PlacementRisks(all []WitnessSpec, trips RoundTrips, heartbeat time.Duration
 				groups[v] = append(groups[v], all[i].Name)
 			}
 		}
-		out = append(out, shared(kind.name, groups, len(all), impaired)...)
+		out = append(out, sharedResourceRisks(kind.name, groups, len(all), impaired)...)
 	}
-	for _, kind := range slices.Sorted(maps.Keys(dependence)) {
+	for _, kind := range slices.Sorted(maps.Keys(dependencyAdvice)) {
 		groups := map[string][]string{}
 		for i := range all {
 			for _, d := range all[i].DependsOn {
-				if is, name, _ := strings.Cut(d, ":"); is == kind {
+				if dependencyKind, name, _ := strings.Cut(d, ":"); dependencyKind == kind {
 					groups[name] = append(groups[name], all[i].Name)
 				}
 			}
 		}
-		out = append(out, shared(kind, groups, len(all), impaired)...)
+		out = append(out, sharedResourceRisks(kind, groups, len(all), impaired)...)
 	}
-	return append(out, distances(all, trips, heartbeat)...)
+	return append(out, latencyRisks(all, trips, heartbeat)...)
 }
 
-// shared returns a risk for everything that more than one witness hangs on.
-func shared(kind string, groups map[string][]string, voters int, impaired []string) []PlacementRisk {
+// sharedResourceRisks returns a risk for each resource of the given kind that at least two
+// witnesses share. groups maps the name of each resource to its witnesses. A risk is fatal if the
+// remaining healthy witnesses would not be a majority of the voters.
+func sharedResourceRisks(kind string, groups map[string][]string, voters int, impaired []string) []PlacementRisk {
 	var out []PlacementRisk
 	for _, name := range slices.Sorted(maps.Keys(groups)) {
-		who := groups[name]
-		if len(who) < 2 {
+		names := groups[name]
+		if len(names) < 2 {
 			continue
 		}
-		left := voters - len(who)
+		remaining := voters - len(names)
 		for _, w := range impaired {
-			if !slices.Contains(who, w) {
-				left--
+			if !slices.Contains(names, w) {
+				remaining--
 			}
 		}
-		r := PlacementRisk{Kind: kind, Name: name, Witnesses: who, Fatal: left < voters/2+1}
-		what := strings.TrimSpace(kind + " " + name)
-		if advice := dependence[kind]; advice != "" {
-			r.Fatal = false // they go on deciding
-			r.Text = fmt.Sprintf("%s depend on the same service (%s). %s", strings.Join(who, " and "), what, advice)
-		} else if r.Fatal {
-			r.Text = fmt.Sprintf("%s share %s. If it fails, the quorum is lost, because only %d of %d witnesses %s left. Move one of these witnesses", strings.Join(who, " and "), what, left, voters, textutil.IsOrAre(left))
+		risk := PlacementRisk{Kind: kind, Name: name, Witnesses: names, Fatal: remaining < voters/2+1}
+		resource := strings.TrimSpace(kind + " " + name)
+		if advice := dependencyAdvice[kind]; advice != "" {
+			risk.Fatal = false // The witnesses keep their quorum without this service.
+			risk.Text = fmt.Sprintf("%s depend on the same service (%s). %s",
+				strings.Join(names, " and "), resource, advice)
+		} else if risk.Fatal {
+			risk.Text = fmt.Sprintf("%s share %s. If it fails, the quorum is lost, "+
+				"because only %d of %d witnesses %s left. Move one of these witnesses",
+				strings.Join(names, " and "), resource, remaining, voters, textutil.IsOrAre(remaining))
 		} else {
-			r.Text = fmt.Sprintf("%s share %s. If it fails, %d of %d witnesses %s left", strings.Join(who, " and "), what, left, voters, textutil.IsOrAre(left))
+			risk.Text = fmt.Sprintf("%s share %s. If it fails, %d of %d witnesses %s left",
+				strings.Join(names, " and "), resource, remaining, voters, textutil.IsOrAre(remaining))
 		}
-		out = append(out, r)
+		out = append(out, risk)
 	}
 	return out
 }
 
-// distances looks at each pair once, with the shorter of both measures.
-func distances(all []WitnessSpec, trips RoundTrips, heartbeat time.Duration) []PlacementRisk {
+// latencyRisks returns a risk for each pair of witnesses whose round trip is too slow for the
+// heartbeat timeout, or too fast for their different configured sites. It uses the shorter of the
+// times measured in the two directions, and skips pairs without a measurement.
+func latencyRisks(all []WitnessSpec, trips RoundTrips, heartbeat time.Duration) []PlacementRisk {
 	var out []PlacementRisk
 	for i := range all {
 		for j := i + 1; j < len(all); j++ {
 			a, b := &all[i], &all[j]
-			d := trips[a.Name][b.Name]
-			if back := trips[b.Name][a.Name]; d == 0 || back > 0 && back < d {
-				d = back
+			roundTrip := trips[a.Name][b.Name]
+			if reverse := trips[b.Name][a.Name]; roundTrip == 0 || reverse > 0 && reverse < roundTrip {
+				roundTrip = reverse
 			}
-			r := PlacementRisk{Witnesses: []string{a.Name, b.Name}}
+			risk := PlacementRisk{Witnesses: []string{a.Name, b.Name}}
 			switch {
-			case d == 0:
+			case roundTrip == 0:
 				continue
-			case heartbeat > 0 && d*patience > heartbeat:
-				r.Kind = "slow"
-				r.Text = fmt.Sprintf("one lost packet between %s and %s can cause a Raft election. "+
-					"The round trip takes %s, and the heartbeat timeout is %s. Set `timing.heartbeat` to %s or more on all witnesses",
-					a.Name, b.Name, d.Round(time.Millisecond), heartbeat, (patience*d).Round(100*time.Millisecond)+100*time.Millisecond)
-			case d < nearby && a.Site != b.Site:
-				r.Kind = "near"
-				r.Text = fmt.Sprintf("%s and %s may be at the same location and could fail together. "+
-					"Their configured sites differ (%s, %s), but the round trip takes under %s", a.Name, b.Name, orNowhere(a.Site), orNowhere(b.Site), nearby)
+			case heartbeat > 0 && roundTrip*roundTripsPerHeartbeat > heartbeat:
+				risk.Kind = "slow"
+				risk.Text = fmt.Sprintf("one lost packet between %s and %s can cause a Raft election. "+
+					"The round trip takes %s, and the heartbeat timeout is %s. "+
+					"Set `timing.heartbeat` to %s or more on all witnesses",
+					a.Name, b.Name, roundTrip.Round(time.Millisecond), heartbeat,
+					(roundTripsPerHeartbeat*roundTrip).Round(100*time.Millisecond)+100*time.Millisecond)
+			case roundTrip < sameSiteRoundTrip && a.Site != b.Site:
+				risk.Kind = "near"
+				risk.Text = fmt.Sprintf("%s and %s may be at the same location and could fail together. "+
+					"Their configured sites differ (%s, %s), but the round trip takes under %s",
+					a.Name, b.Name, formatSite(a.Site), formatSite(b.Site), sameSiteRoundTrip)
 			default:
 				continue
 			}
-			out = append(out, r)
+			out = append(out, risk)
 		}
 	}
 	return out
 }
 
-func orNowhere(site string) string {
+// formatSite returns the site name for a message, or "no site" if the name is empty.
+func formatSite(site string) string {
 	if site == "" {
 		return "no site"
 	}
 	return site
 }
 
-// PlacementWarnings returns the risks of the declared witnesses as places in the
-// document.
+// PlacementWarnings returns the placement risks of the configured witnesses as configuration
+// warnings. Each warning has the path of the second witness that shares the resource.
 func PlacementWarnings(all []WitnessSpec) []host.ValidationError {
 	var out []host.ValidationError
 	for _, r := range PlacementRisks(all, nil, 0) {
@@ -168,24 +190,28 @@ func PlacementWarnings(all []WitnessSpec) []host.ValidationError {
 	return out
 }
 
-// ValidateWitnesses checks the declared witnesses. Sites and devices come before.
+// ValidateWitnesses adds the errors in the configured witnesses to v: invalid or duplicate names,
+// and unknown sites, devices and dependencies. v must already have validated the sites and devices.
 func ValidateWitnesses(v *host.Validator, list []WitnessSpec) {
 	seen := map[string]bool{}
 	for i, w := range list {
-		p := fmt.Sprintf("witnesses[%d]", i)
-		v.CheckName(seen, p+".name", w.Name, "witness")
+		path := fmt.Sprintf("witnesses[%d]", i)
+		v.CheckName(seen, path+".name", w.Name, "witness")
 		if w.Site != "" && !v.DefinedNames("site")[w.Site] {
-			v.AddMissing("site", w.Site, p+".site", "witness %q is at site %q, which is not configured", w.Name, w.Site)
+			v.AddMissing("site", w.Site, path+".site", "witness %q is at site %q, which is not configured",
+				w.Name, w.Site)
 		}
 		for j, d := range w.PoweredBy {
 			if !v.DefinedNames("device")[d] {
-				v.AddMissing("device", d, fmt.Sprintf("%s.powered_by[%d]", p, j), "witness %q is powered by device %q, which is not configured", w.Name, d)
+				v.AddMissing("device", d, fmt.Sprintf("%s.powered_by[%d]", path, j),
+					"witness %q is powered by device %q, which is not configured", w.Name, d)
 			}
 		}
 		for j, d := range w.DependsOn {
-			if kind, _, _ := strings.Cut(d, ":"); dependence[kind] == "" {
-				v.Add(fmt.Sprintf("%s.depends_on[%d]", p, j), "witness %q has the unknown dependency %q. "+
-					"Use `dns`, `identity` or `ntp`, optionally with the name of the service, as in `dns:office`", w.Name, d)
+			if kind, _, _ := strings.Cut(d, ":"); dependencyAdvice[kind] == "" {
+				v.Add(fmt.Sprintf("%s.depends_on[%d]", path, j), "witness %q has the unknown dependency %q. "+
+					"Use `dns`, `identity` or `ntp`, optionally with the name of the service, as in `dns:office`",
+					w.Name, d)
 			}
 		}
 	}

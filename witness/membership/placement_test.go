@@ -23,19 +23,85 @@ func TestPlacement(t *testing.T) {
 		name     string
 		all      []membership.WitnessSpec
 		trips    membership.RoundTrips
-		want     []string // kinds; ! = no majority is left
+		want     []string // want lists the kinds of risks. The suffix "!" marks a fatal risk.
 		impaired string
 	}{
-		{"three sites", []membership.WitnessSpec{spec("a", "x", "u1"), spec("b", "y", "u2"), spec("c", "z", "u3")}, nil, nil, ""},
-		{"two of three at one site", []membership.WitnessSpec{spec("a", "x", "u1"), spec("b", "x", "u2"), spec("c", "z", "u3")}, nil, []string{"site!"}, ""},
-		{"two of five at one site", []membership.WitnessSpec{spec("a", "x", ""), spec("b", "x", ""), spec("c", "z", ""), spec("d", "d", ""), spec("e", "e", "")}, nil, []string{"site"}, ""},
-		{"one line for two sites", []membership.WitnessSpec{spec("a", "x", "u1"), spec("b", "y", "u1"), spec("c", "z", "u3")}, nil, []string{"uplink!"}, ""},
-		{"the same name server", []membership.WitnessSpec{spec("a", "x", "", "dns:ns1"), spec("b", "y", "", "dns:ns1", "ntp:p"), spec("c", "z", "", "ntp:q")}, nil, []string{"dns"}, ""},
-		{"far", []membership.WitnessSpec{spec("a", "x", ""), spec("b", "y", "")}, membership.RoundTrips{"a": {"b": 90 * ms}, "b": {"a": 80 * ms}}, []string{"slow"}, ""},
-		{"measured on one side only", []membership.WitnessSpec{spec("a", "x", ""), spec("b", "y", "")}, membership.RoundTrips{"b": {"a": 80 * ms}}, []string{"slow"}, ""},
-		{"near enough", []membership.WitnessSpec{spec("a", "x", ""), spec("b", "y", "")}, membership.RoundTrips{"a": {"b": 20 * ms}}, nil, ""},
-		{"the same room", []membership.WitnessSpec{spec("a", "x", ""), spec("b", "y", "")}, membership.RoundTrips{"a": {"b": ms / 10}}, []string{"near"}, ""},
-		{"two of five at one site, and a third is impaired", []membership.WitnessSpec{spec("a", "x", ""), spec("b", "x", ""), spec("c", "z", ""), spec("d", "d", ""), spec("e", "e", "")}, nil, []string{"site!"}, "c"},
+		{
+			"three sites",
+			[]membership.WitnessSpec{spec("a", "x", "u1"), spec("b", "y", "u2"), spec("c", "z", "u3")},
+			nil,
+			nil,
+			"",
+		},
+		{
+			"two of three at one site",
+			[]membership.WitnessSpec{spec("a", "x", "u1"), spec("b", "x", "u2"), spec("c", "z", "u3")},
+			nil,
+			[]string{"site!"},
+			"",
+		},
+		{
+			"two of five at one site",
+			[]membership.WitnessSpec{
+				spec("a", "x", ""), spec("b", "x", ""), spec("c", "z", ""), spec("d", "d", ""), spec("e", "e", ""),
+			},
+			nil,
+			[]string{"site"},
+			"",
+		},
+		{
+			"one line for two sites",
+			[]membership.WitnessSpec{spec("a", "x", "u1"), spec("b", "y", "u1"), spec("c", "z", "u3")},
+			nil,
+			[]string{"uplink!"},
+			"",
+		},
+		{
+			"the same name server",
+			[]membership.WitnessSpec{
+				spec("a", "x", "", "dns:ns1"), spec("b", "y", "", "dns:ns1", "ntp:p"), spec("c", "z", "", "ntp:q"),
+			},
+			nil,
+			[]string{"dns"},
+			"",
+		},
+		{
+			"far",
+			[]membership.WitnessSpec{spec("a", "x", ""), spec("b", "y", "")},
+			membership.RoundTrips{"a": {"b": 90 * ms}, "b": {"a": 80 * ms}},
+			[]string{"slow"},
+			"",
+		},
+		{
+			"measured on one side only",
+			[]membership.WitnessSpec{spec("a", "x", ""), spec("b", "y", "")},
+			membership.RoundTrips{"b": {"a": 80 * ms}},
+			[]string{"slow"},
+			"",
+		},
+		{
+			"near enough",
+			[]membership.WitnessSpec{spec("a", "x", ""), spec("b", "y", "")},
+			membership.RoundTrips{"a": {"b": 20 * ms}},
+			nil,
+			"",
+		},
+		{
+			"the same room",
+			[]membership.WitnessSpec{spec("a", "x", ""), spec("b", "y", "")},
+			membership.RoundTrips{"a": {"b": ms / 10}},
+			[]string{"near"},
+			"",
+		},
+		{
+			"two of five at one site, and a third is impaired",
+			[]membership.WitnessSpec{
+				spec("a", "x", ""), spec("b", "x", ""), spec("c", "z", ""), spec("d", "d", ""), spec("e", "e", ""),
+			},
+			nil,
+			[]string{"site!"},
+			"c",
+		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			var got []string
@@ -57,22 +123,30 @@ func TestPlacement(t *testing.T) {
 }
 
 func TestPlacementOfAConfiguration(t *testing.T) {
-	cfg := witness.Config{Sites: []host.Site{{Name: "x"}}, Witnesses: []membership.WitnessSpec{{Name: "a", Site: "x"}, {Name: "b", Site: "x", DependsOn: []string{"coffee"}}}}
+	cfg := witness.Config{
+		Sites: []host.Site{{Name: "x"}},
+		Witnesses: []membership.WitnessSpec{
+			{Name: "a", Site: "x"},
+			{Name: "b", Site: "x", DependsOn: []string{"coffee"}},
+		},
+	}
 	if w := cfg.Warnings(); len(w) != 1 || w[0].Path != "witnesses[1]" {
 		t.Errorf("warnings %+v", w)
 	}
 	memlog.ExpectOneValidationError(t, cfg, "witnesses[1].depends_on[0]: ")
 }
 
-// Each cause has a row in the documentation, and a way out that names the witness.
+// Each cause of an impairment is documented, and has a remedy that names the witness.
 func TestImpairments(t *testing.T) {
 	page, err := os.ReadFile("../../docs/reference/health.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, cause := range []string{
-		health.ImpairedDiskFull, health.ImpairedDiskError, health.ImpairedAddressMismatch, health.ImpairedAddressRejected, health.ImpairedUnreachable,
-		health.ImpairedCertificate, health.ImpairedRefused, health.ImpairedStopped, health.ImpairedBehind, health.ImpairedRolledBack,
+		health.ImpairedDiskFull, health.ImpairedDiskError, health.ImpairedAddressMismatch,
+		health.ImpairedAddressRejected, health.ImpairedUnreachable,
+		health.ImpairedCertificate, health.ImpairedRefused, health.ImpairedStopped, health.ImpairedBehind,
+		health.ImpairedRolledBack,
 	} {
 		if !strings.Contains(string(page), "| `"+cause+"` |") {
 			t.Errorf("docs/reference/health.md does not have %s", cause)
@@ -84,11 +158,20 @@ func TestImpairments(t *testing.T) {
 	}
 }
 
-func TestNoMajorityNamesWhoWasPutBack(t *testing.T) {
-	h := witness.View{State: witness.New(), Presence: host.Presence{NoQuorumFor: 1, Voters: []string{"w1", "w2", "w3"}, Alive: []string{"w3", "w1"}, Impaired: []health.Impairment{
-		{Witness: "w1", Cause: health.ImpairedRolledBack, Reason: "waits for w2"},
-	}}}.WitnessHealth()
-	if !strings.Contains(h.Reason, "w1 waits for w2") || !strings.Contains(health.FormatSteps(h.NextSteps), "ignore_vm_generation_id") {
+func TestNoQuorumNamesRolledBackWitness(t *testing.T) {
+	h := witness.View{
+		State: witness.New(),
+		Presence: host.Presence{
+			NoQuorumFor: 1,
+			Voters:      []string{"w1", "w2", "w3"},
+			Alive:       []string{"w3", "w1"},
+			Impaired: []health.Impairment{
+				{Witness: "w1", Cause: health.ImpairedRolledBack, Reason: "waits for w2"},
+			},
+		},
+	}.WitnessHealth()
+	if !strings.Contains(h.Reason, "w1 waits for w2") ||
+		!strings.Contains(health.FormatSteps(h.NextSteps), "ignore_vm_generation_id") {
 		t.Errorf("%+v", h)
 	}
 }

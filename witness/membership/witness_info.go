@@ -7,7 +7,7 @@ import (
 	"github.com/quorate/quorate/witness/health"
 )
 
-// WitnessInfo is one witness as another one sees it.
+// WitnessInfo describes one witness as another witness sees it.
 type WitnessInfo struct {
 	Name    string `json:"name"`
 	Peer    string `json:"peer" doc:"address of the peer port"`
@@ -20,13 +20,16 @@ type WitnessInfo struct {
 	Appliance bool               `json:"appliance,omitempty" doc:"true if the witness runs the appliance image, which has no shell access"`
 	Impaired  *health.Impairment `json:"impaired,omitempty" doc:"why the witness is unhealthy, although it may respond"`
 
-	RoundTrips map[string]time.Duration `json:"-"` // shortest round trips that it measured lately
+	// RoundTrips holds the shortest round-trip times that the witness has measured recently, by
+	// peer name.
+	RoundTrips map[string]time.Duration `json:"-"`
 }
 
-// IsHealthy says whether the witness answers, and nothing is known that keeps it from its part.
+// IsHealthy reports whether the witness responds and has no known impairment.
 func (m *WitnessInfo) IsHealthy() bool { return m.Alive && m.Impaired == nil }
 
-// ApplianceNames returns the names of the members that have no shell.
+// ApplianceNames returns the names of the witnesses that run the appliance image, which has no
+// shell.
 func ApplianceNames(members []WitnessInfo) (names []string) {
 	for i := range members {
 		if members[i].Appliance {
@@ -36,7 +39,7 @@ func ApplianceNames(members []WitnessInfo) (names []string) {
 	return names
 }
 
-// PeerAddresses returns the addresses of their peer ports.
+// PeerAddresses returns the address of the peer port of each witness.
 func PeerAddresses(members []WitnessInfo) (addrs []string) {
 	for i := range members {
 		addrs = append(addrs, members[i].Peer)
@@ -44,7 +47,8 @@ func PeerAddresses(members []WitnessInfo) (addrs []string) {
 	return addrs
 }
 
-// Spec returns what is declared of the witness; what is not declared of its site is what it says itself.
+// Spec returns the entry of this witness in the configured list declared, or a minimal entry if
+// there is none. If no site is configured, it uses the site that the witness reports.
 func (m *WitnessInfo) Spec(declared []WitnessSpec) WitnessSpec {
 	for _, w := range declared {
 		if w.Name == m.Name {
@@ -55,16 +59,19 @@ func (m *WitnessInfo) Spec(declared []WitnessSpec) WitnessSpec {
 	return WitnessSpec{Name: m.Name, Site: m.Site}
 }
 
-// EffectiveSite returns its declared site, or else the one that it says.
+// EffectiveSite returns the configured site of the witness, or else the site that it reports.
 func (m *WitnessInfo) EffectiveSite(declared []WitnessSpec) string { return m.Spec(declared).Site }
 
-// VoterPlacementRisks is [Placement] for the members that vote.
+// VoterPlacementRisks returns the [PlacementRisks] of the voting witnesses in members, based on
+// their configuration, their measured round trips and their impairments.
 func VoterPlacementRisks(members []WitnessInfo, declared []WitnessSpec, heartbeat time.Duration) []PlacementRisk {
 	var specs []WitnessSpec
-	trips, impaired := RoundTrips{}, []string(nil)
+	var impaired []string
+	trips := RoundTrips{}
 	for i := range members {
 		if m := &members[i]; m.Voter {
-			specs, trips[m.Name] = append(specs, m.Spec(declared)), m.RoundTrips
+			specs = append(specs, m.Spec(declared))
+			trips[m.Name] = m.RoundTrips
 			if m.Impaired != nil {
 				impaired = append(impaired, m.Name)
 			}
