@@ -13,9 +13,9 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// TestPiecesOfAnUpdate takes pieces in order only: one that is lost or doubled must
-// not end in a file that looks whole.
-func TestPiecesOfAnUpdate(t *testing.T) {
+// Chunks are accepted only in order, so that a lost or repeated chunk cannot produce a file that
+// looks complete.
+func TestWriteChunkRequiresOrder(t *testing.T) {
 	u := Updater{filepath.Join(t.TempDir(), "update")}
 	conflict := func(offset int64) {
 		t.Helper()
@@ -27,7 +27,7 @@ func TestPiecesOfAnUpdate(t *testing.T) {
 		t.Helper()
 		must.NoError(t, u.WriteChunk(offset, []byte(text)))
 	}
-	conflict(7) // nothing has begun
+	conflict(7) // No upload has started.
 	take(0, "an old ")
 	take(7, "one that is given up")
 	take(0, "new ")
@@ -40,18 +40,20 @@ func TestPiecesOfAnUpdate(t *testing.T) {
 	}
 }
 
-// TestTrialEnds: as long as the first process does not say that this version is kept, or
-// says nothing, the one before may come back.
+// The trial of a version ends only when init confirms it. A refusal or an empty response does not
+// end it.
 func TestTrialEnds(t *testing.T) {
 	socket := filepath.Join(t.TempDir(), "update")
 	l := must.Get(net.Listen("unix", socket))(t)
 	defer l.Close()
-	node, ended := make(chan struct{}), make(chan error, 1)
-	go func() { ended <- WaitVersionConfirmed(t.Context(), func() { close(node) }, socket, time.Millisecond) }()
+	confirmed, ended := make(chan struct{}), make(chan error, 1)
+	go func() {
+		ended <- WaitVersionConfirmed(t.Context(), func() { close(confirmed) }, socket, time.Millisecond)
+	}()
 	for _, answer := range []string{"", "refused\n", "done\n"} {
 		c := must.Get(l.Accept())(t)
 		select {
-		case <-node:
+		case <-confirmed:
 			t.Fatal("the trial is over too soon")
 		default:
 		}
@@ -61,7 +63,7 @@ func TestTrialEnds(t *testing.T) {
 		_, _ = io.WriteString(c, answer)
 		_ = c.Close()
 	}
-	<-node
+	<-confirmed
 	if err := <-ended; err != nil {
 		t.Error(err)
 	}
