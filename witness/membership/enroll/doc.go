@@ -1,11 +1,12 @@
-// Package enroll looks after the certificates of a running witness: it takes
-// the authority of the cluster into the replicated state, renews the witness's
-// own certificate before it ends, signs those of new witnesses and of clients,
-// and takes in whoever has used an invitation.
+// Package enroll manages the certificates of a running witness. It imports the certificate
+// authority (CA) into the replicated state, renews the witness's own certificate before it expires,
+// signs certificates for new witnesses and for clients, and admits witnesses that have used an
+// invitation.
 //
-// The key of the authority is in the state, sealed to the witnesses, so any of
-// them can do all of this while there is a majority. A witness with files of the
-// user's own authority reports and warns, and signs nothing.
+// The CA key is stored in the state, encrypted so that only the witnesses can read it. Any witness
+// can therefore sign while there is a quorum. A witness whose certificate comes from the user's own
+// CA only records that certificate and warns of its expiry, and signs nothing.
 //
-// What is in a certificate is for package pki. Start at [Keeper.Run], and for a new witness at [Keeper.Join].
+// Package pki defines the content of the certificates. Start reading at [CertManager.Run], and at
+// [CertManager.Join] for a new witness.
 package enroll

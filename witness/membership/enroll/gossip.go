@@ -18,40 +18,50 @@ type GossipKeyring interface {
 	UseGossipKey(key []byte, exclusive bool) error
 }
 
-// gossipStep is the time that the other witnesses get for each step of a key change.
-const gossipStep = time.Second
+// gossipStepInterval is the unit of the time that the other witnesses get for each step of a key
+// change. It is also the interval between checks for a new key.
+const gossipStepInterval = time.Second
 
-// RotateGossipKey locks removed witnesses out of gossip until ctx ends. Once a witness has been
-// removed, the gossip key is derived from the newest data key, which only members have.
-func (k *CertManager) RotateGossipKey(ctx context.Context, keyring GossipKeyring, derive func(purpose string) ([]byte, error)) error {
+// RotateGossipKey keeps removed witnesses out of gossip, and runs until ctx is done. Once a witness
+// has been removed, derive computes the gossip key from the newest data key, which encrypts the
+// secrets in the state and which only the current witnesses have. Failures are logged, and the
+// result is always nil.
+func (k *CertManager) RotateGossipKey(
+	ctx context.Context, keyring GossipKeyring, derive func(purpose string) ([]byte, error),
+) error {
 	var current []byte
-	for retry.Sleep(ctx, gossipStep) {
+	for retry.Sleep(ctx, gossipStepInterval) {
 		if len(k.Node.State().RemovedWitnessNames()) == 0 {
 			continue
 		}
-		next, err := derive(placeGossip)
+		next, err := derive(labelGossipKey)
 		if err != nil || bytes.Equal(next, current) {
-			continue // Another witness has yet to give this one the data key.
+			continue // The key is unchanged, or this witness has not received the data key yet.
 		}
 		if err := k.changeGossipKey(ctx, keyring, next); err != nil {
-			k.Log.Warn("cannot replace the gossip encryption key, so a removed witness may still use the gossip port", "err", err)
+			k.Log.Warn("cannot replace the gossip encryption key, so a removed witness may still use the gossip port",
+				"err", err)
 		}
 		current = next
 	}
 	return nil
 }
 
+// changeGossipKey switches to a new key in three steps: it accepts the key, encrypts with it, and
+// drops the old keys. The pauses in between let the other witnesses catch up, so that gossip is not
+// interrupted. Finally, it saves the key to the gossip key file.
 func (k *CertManager) changeGossipKey(ctx context.Context, keyring GossipKeyring, key []byte) error {
 	if err := keyring.AddGossipKey(key); err != nil {
 		return err
 	}
 	for _, exclusive := range []bool{false, true} {
-		if !retry.Sleep(ctx, 2*gossipStep) {
+		if !retry.Sleep(ctx, 2*gossipStepInterval) {
 			return nil
 		}
 		if err := keyring.UseGossipKey(key, exclusive); err != nil {
 			return err
 		}
 	}
-	return pki.ReplaceFile(k.file(pki.GossipKeyFile), []byte(base64.StdEncoding.EncodeToString(key)+"\n"), 0o600)
+	content := base64.StdEncoding.EncodeToString(key) + "\n"
+	return pki.ReplaceFile(k.identityPath(pki.GossipKeyFile), []byte(content), 0o600)
 }

@@ -14,9 +14,11 @@ import (
 	"github.com/quorate/quorate/witness/membership"
 )
 
+// TestRemovedWitnessCannotIssueUsableCertificates checks that only recorded certificates are
+// accepted after a removal, because the removed witness may have kept the CA key.
 func TestRemovedWitnessCannotIssueUsableCertificates(t *testing.T) {
-	k, n := first(t, pki.WitnessCertLifetime, 0)
-	must.NoError(t, errors.Join(k.importAuthority(t.Context()), k.report(t.Context())))
+	k, n := newFirstWitness(t, pki.WitnessCertLifetime, 0)
+	must.NoError(t, errors.Join(k.importCA(t.Context()), k.recordOwnCertificate(t.Context())))
 	admin := access.Principal{Name: "ann", Kind: access.KindUser, Roles: []access.Grant{{Role: "admin"}}}
 	n.Must(t, access.SetPrincipal{Principal: admin, By: "w1"})
 	issue := func(kind, name string) *x509.Certificate {
@@ -26,7 +28,7 @@ func TestRemovedWitnessCannotIssueUsableCertificates(t *testing.T) {
 		return must.Get(pki.ParseCerts([]byte(text)))(t)[0]
 	}
 	issuedBefore := issue(pki.KindPrincipal, "ann")
-	ca, _, err := k.authority() // Every witness can do this.
+	ca, _, err := k.loadCA() // Every witness can do this.
 	must.NoError(t, err)
 	n.Must(t, membership.RecordChange{Op: membership.OpRemove, Name: "w2"})
 
@@ -52,9 +54,9 @@ func TestRemovedWitnessCannotIssueUsableCertificates(t *testing.T) {
 	}
 	must.NoError(t, pki.CheckRecorded(issue(pki.KindQdevice, "ha"), n.State()))
 
-	// The old authority stays exposed after it has been replaced, and the new one is not.
+	// The old CA stays exposed after it has been replaced, and the new one is not exposed.
 	next := must.Get(pki.NewCA("quorate", time.Hour, now))(t)
-	must.NoError(t, k.keep(t.Context(), membership.CA{Cert: string(next.PEM()), Replace: true}, "key", ""))
+	must.NoError(t, k.storeCA(t.Context(), membership.CA{Cert: string(next.PEM()), Replace: true}, "key", ""))
 	must.NoError(t, pki.CheckRecorded(must.Get(next.SignPrincipal("ann", public, time.Hour, now))(t), n.State()))
 	if pki.CheckRecorded(must.Get(ca.SignPrincipal("ann", public, time.Hour, now))(t), n.State()) == nil {
 		t.Error("the old authority is no longer exposed")
@@ -62,9 +64,9 @@ func TestRemovedWitnessCannotIssueUsableCertificates(t *testing.T) {
 }
 
 func TestRemovalEndsTheInvitationsOfThatWitness(t *testing.T) {
-	k, n := first(t, pki.WitnessCertLifetime, 0)
-	must.NoError(t, k.importAuthority(t.Context()))
-	secret, _ := invited(t, k)
+	k, n := newFirstWitness(t, pki.WitnessCertLifetime, 0)
+	must.NoError(t, k.importCA(t.Context()))
+	secret, _ := newInvitation(t, k)
 	n.Must(t, membership.RecordChange{Op: membership.OpRemove, Name: "w2"})
 	if n.State().Invitation(pki.HashSecret(secret)) == nil {
 		t.Fatal("the removal of another witness has ended the invitation")

@@ -9,21 +9,28 @@ import (
 	"github.com/quorate/quorate/witness/membership"
 )
 
-// DecryptCA returns the authority of a state, with its key; open opens a
-// sealed text.
-func DecryptCA(a *membership.CA, open func(place, text string) (string, error)) (*pki.CA, error) {
-	keyPEM, err := open(placeKey, a.Key)
+// DecryptCA returns the certificate authority (CA) that is stored in a state, with its private key.
+// The function open decrypts a secret with the given label.
+func DecryptCA(a *membership.CA, open func(label, text string) (string, error)) (*pki.CA, error) {
+	keyPEM, err := open(labelCAKey, a.Key)
 	if err != nil {
 		return nil, fmt.Errorf("cannot decrypt the CA key in the backup. Cause: %w", err)
 	}
 	return pki.ParseCA([]byte(a.Cert), []byte(keyPEM))
 }
 
-// WriteRestoredIdentity writes the identity of the first witness of a restored cluster, signed
-// with the authority that the backup holds: those who had a certificate of the
-// lost witnesses, people and programs, are believed by the new ones and believe
-// them.
-func WriteRestoredIdentity(a *membership.CA, open func(place, text string) (string, error), files pki.Files, name string, addresses []string, now time.Time) error {
+// WriteRestoredIdentity writes the certificate, the private key and the gossip key for the first
+// witness of a restored witness cluster. The certificate is signed by the CA in the backup. Users
+// and clients with certificates from the lost witnesses therefore trust the new ones, and are
+// trusted by them. The function open decrypts a secret with the given label.
+func WriteRestoredIdentity(
+	a *membership.CA,
+	open func(label, text string) (string, error),
+	files pki.Files,
+	name string,
+	addresses []string,
+	now time.Time,
+) error {
 	ca, err := DecryptCA(a, open)
 	if err != nil {
 		return err
@@ -37,15 +44,15 @@ func WriteRestoredIdentity(a *membership.CA, open func(place, text string) (stri
 		return err
 	}
 	if a.GossipKey != "" {
-		gossip, err := open(placeGossip, a.GossipKey)
+		gossip, err := open(labelGossipKey, a.GossipKey)
 		if err != nil {
 			return fmt.Errorf("cannot decrypt the gossip encryption key in the backup. Cause: %w", err)
 		}
-		folder := filepath.Dir(files.Cert)
-		if err := pki.MakePrivateDir(folder, ""); err != nil {
+		dir := filepath.Dir(files.Cert)
+		if err := pki.MakePrivateDir(dir, ""); err != nil {
 			return err
 		}
-		if err := pki.ReplaceFile(filepath.Join(folder, pki.GossipKeyFile), []byte(gossip+"\n"), 0o600); err != nil {
+		if err := pki.ReplaceFile(filepath.Join(dir, pki.GossipKeyFile), []byte(gossip+"\n"), 0o600); err != nil {
 			return err
 		}
 	}

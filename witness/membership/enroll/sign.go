@@ -17,7 +17,8 @@ import (
 	"github.com/quorate/quorate/witness/membership"
 )
 
-// JoinRequest is what a new witness sends. Its private key stays with it.
+// JoinRequest is the request of a new witness for its certificate. The private key never leaves
+// that witness.
 type JoinRequest struct {
 	Secret  string `json:"secret" minLength:"32" maxLength:"64" doc:"secret from the invitation"`
 	Name    string `json:"name" minLength:"1" maxLength:"63" doc:"name of the new witness; it must never have been used before"`
@@ -26,7 +27,7 @@ type JoinRequest struct {
 	CSR     string `json:"request" maxLength:"10000" doc:"certificate signing request (PKCS#10) in PEM format"`
 }
 
-// JoinResponse makes somebody a witness.
+// JoinResponse has the certificates, the gossip key and the addresses that a new witness needs.
 type JoinResponse struct {
 	Cluster   string   `json:"cluster"`
 	Cert      string   `json:"cert" doc:"certificate of the new witness in PEM format"`
@@ -35,9 +36,13 @@ type JoinResponse struct {
 	Servers   []string `json:"servers" doc:"URLs of the witnesses"`
 }
 
-// Invite lets one new witness in, once, and returns the token for it. Name and address may be empty.
-func (k *CertManager) Invite(ctx context.Context, name, address string, ttl time.Duration, by membership.Inviter) (string, error) {
-	ca, _, err := k.authority()
+// Invite records an invitation that lets one new witness join within ttl, and returns its token.
+// The name and the address of the new witness may be empty. Invite returns an error if there is no
+// usable built-in CA, the name is invalid, or the address belongs to another witness.
+func (k *CertManager) Invite(
+	ctx context.Context, name, address string, ttl time.Duration, by membership.Inviter,
+) (string, error) {
+	ca, _, err := k.loadCA()
 	if err != nil {
 		return "", err
 	}
@@ -46,7 +51,7 @@ func (k *CertManager) Invite(ctx context.Context, name, address string, ttl time
 			return "", &entry.Error{Code: entry.CodeInvalid, Msg: err.Error()}
 		}
 	}
-	if err := k.free(name, address); err != nil {
+	if err := k.checkAddressUnused(name, address); err != nil {
 		return "", err
 	}
 	token, err := pki.NewJoinToken(ca.Cert, k.ServerURLs())
@@ -63,10 +68,11 @@ func (k *CertManager) Invite(ctx context.Context, name, address string, ttl time
 	return token.String(), nil
 }
 
-// Join signs the certificate of a new witness that has an invitation. A wrong
-// one costs the log nothing. from is the address that it asks from.
-func (k *CertManager) Join(ctx context.Context, j JoinRequest, from string) (JoinResponse, error) {
-	out, err := k.join(ctx, j, from)
+// Join signs the certificate of a new witness that has a valid invitation. An invalid request adds
+// nothing to the Raft log, and is passed to OnJoinRejected. from is the network address of the
+// client.
+func (k *CertManager) Join(ctx context.Context, req JoinRequest, from string) (JoinResponse, error) {
+	out, err := k.signJoinRequest(ctx, req, from)
 	if err == nil {
 		return *out, nil
 	}
@@ -76,8 +82,11 @@ func (k *CertManager) Join(ctx context.Context, j JoinRequest, from string) (Joi
 	return JoinResponse{}, err
 }
 
-func (k *CertManager) join(ctx context.Context, j JoinRequest, from string) (*JoinResponse, error) {
-	key, err := pki.ParseCSRPublicKey([]byte(j.CSR))
+// signJoinRequest validates a join request, signs the certificate, and records the enrollment and
+// the certificate in the Raft log. It refuses any name or address that would let the new witness
+// impersonate another one.
+func (k *CertManager) signJoinRequest(ctx context.Context, req JoinRequest, from string) (*JoinResponse, error) {
+	key, err := pki.ParseCSRPublicKey([]byte(req.CSR))
 	if err != nil {
 		return nil, &entry.Error{Code: entry.CodeInvalid, Msg: err.Error()}
 	}
@@ -86,81 +95,115 @@ func (k *CertManager) join(ctx context.Context, j JoinRequest, from string) (*Jo
 		return nil, err
 	}
 	sum := sha256.Sum256(der)
-	cmd := membership.Enroll{Hash: pki.HashSecret(j.Secret), Name: j.Name, Peer: j.Peer, KeyFingerprint: hex.EncodeToString(sum[:]), From: from}
+	cmd := membership.Enroll{
+		Hash:           pki.HashSecret(req.Secret),
+		Name:           req.Name,
+		Peer:           req.Peer,
+		KeyFingerprint: hex.EncodeToString(sum[:]),
+		From:           from,
+	}
 	before := k.Node.State()
 	if err := before.CheckEnrollment(cmd); err != nil {
 		return nil, err
 	}
-	if k.Membership.IsVoter(j.Name) {
-		return nil, &entry.Error{Code: entry.CodeRefused, Rule: "join.name-taken", Msg: "witness " + j.Name + " already belongs to the witness cluster"}
+	if k.Membership.IsVoter(req.Name) {
+		return nil, &entry.Error{
+			Code: entry.CodeRefused,
+			Rule: "join.name-taken",
+			Msg:  "witness " + req.Name + " already belongs to the witness cluster",
+		}
 	}
-	if !strings.EqualFold(j.Address, j.Name) && k.Node.State().WasWitness(j.Address) { // it will be in the certificate
-		return nil, &entry.Error{Code: entry.CodeRefused, Rule: "join.address", Msg: "the address " + j.Address + " cannot be used, because it is the name of another witness. Use an IP address"}
+	// The address becomes a name in the certificate.
+	if !strings.EqualFold(req.Address, req.Name) && k.Node.State().WasWitness(req.Address) {
+		return nil, &entry.Error{
+			Code: entry.CodeRefused,
+			Rule: "join.address",
+			Msg: "the address " + req.Address + " cannot be used, because it is the name of another witness. " +
+				"Use an IP address",
+		}
 	}
-	if err := cmp.Or(k.free(j.Name, j.Address), k.free(j.Name, j.Peer)); err != nil {
+	if err := k.checkAddressUnused(req.Name, req.Address); err != nil {
 		return nil, err
 	}
-	ca, gossip, err := k.authority()
+	if err := k.checkAddressUnused(req.Name, req.Peer); err != nil {
+		return nil, err
+	}
+	ca, gossip, err := k.loadCA()
 	if err != nil {
 		return nil, err
 	}
 	if k.Identity != nil { // The file has the current key, which changes when a witness is removed.
-		gossip = cmp.Or(k.gossipKey(), gossip)
+		gossip = cmp.Or(k.readGossipKey(), gossip)
 	}
-	// Signed first: what cannot be signed must not use the invitation up.
-	cert, err := ca.SignWitness(j.Name, []string{j.Address}, key, k.witnessLife(), time.Now())
+	// Sign first, so that a request that cannot be signed does not use the invitation up.
+	cert, err := ca.SignWitness(req.Name, []string{req.Address}, key, k.witnessCertLifetime(), time.Now())
 	if err != nil {
 		return nil, &entry.Error{Code: entry.CodeInvalid, Msg: err.Error()}
 	}
-	ctx, cancel := context.WithTimeout(ctx, proposeTime)
+	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
 	if _, err := k.Node.Propose(ctx, cmd); err != nil {
 		return nil, err
 	}
-	// Nobody gets a certificate that is not listed: it opens the peer port, whether its owner ever starts or not.
-	if _, err := k.Node.Propose(ctx, record(cert, before.Invitation(cmd.Hash).By)); err != nil {
+	// A certificate is returned only after it has been recorded, because it gives access to the
+	// peer port even if the new witness never starts.
+	if _, err := k.Node.Propose(ctx, newCertificateRecord(cert, before.Invitation(cmd.Hash).By)); err != nil {
 		return nil, err
 	}
-	return &JoinResponse{Cluster: ca.Cluster, Cert: string(pki.EncodeCert(cert.Raw)), CA: string(ca.PEM()), GossipKey: gossip}, nil
+	return &JoinResponse{
+		Cluster:   ca.Cluster,
+		Cert:      string(pki.EncodeCert(cert.Raw)),
+		CA:        string(ca.PEM()),
+		GossipKey: gossip,
+	}, nil
 }
 
-// free refuses the address of another member, also of one that is down: it may come back.
-func (k *CertManager) free(name, address string) error {
+// checkAddressUnused returns an error if the address belongs to a witness other than the named one.
+// This includes a witness that is down, because it may come back. An empty address is accepted.
+func (k *CertManager) checkAddressUnused(name, address string) error {
 	for memberName, peer := range k.Membership.Peers() {
 		if memberName != name && address != "" && membership.CanonicalHost(peer) == membership.CanonicalHost(address) {
 			return &entry.Error{Code: entry.CodeRefused, Rule: "join.address", Msg: fmt.Sprintf(
 				"%s is already the address of witness %s. "+
 					"Use another address, or first remove that witness with `witnessctl witness remove %[2]s`. "+
-					"If you already have an invitation, you can use it for the next attempt", membership.CanonicalHost(peer), memberName)}
+					"If you already have an invitation, you can use it for the next attempt",
+				membership.CanonicalHost(peer), memberName)}
 		}
 	}
 	return nil
 }
 
-// witnessLife is as long as this witness's own certificate is good for.
-func (k *CertManager) witnessLife() time.Duration {
+// witnessCertLifetime returns the lifetime for the certificate of a new witness, which is the same
+// as that of this witness's own certificate.
+func (k *CertManager) witnessCertLifetime() time.Duration {
 	if k.Identity == nil {
 		return pki.WitnessCertLifetime
 	}
 	return pki.Lifetime(k.Identity.Current().Leaf)
 }
 
-// Issue signs the certificate of a client, or, of kind [pki.KindQdevice], that of a
-// corosync cluster, and records it. Without a life it is good for as long as is usual.
-func (k *CertManager) Issue(ctx context.Context, kind, name, request string, life time.Duration, by string) (cert, authority string, err error) {
+// Issue signs and records a certificate for a PEM-encoded signing request. The certificate is for a
+// client, or for a corosync cluster if kind is [pki.KindQdevice]. A lifetime of zero selects the
+// default of that kind. Issue returns the certificate, and the CA certificate to trust, in PEM
+// format.
+func (k *CertManager) Issue(
+	ctx context.Context, kind, name, request string, lifetime time.Duration, by string,
+) (cert, caCert string, err error) {
 	key, err := pki.ParseCSRPublicKey([]byte(request))
 	if err != nil {
 		return "", "", &entry.Error{Code: entry.CodeInvalid, Msg: err.Error()}
 	}
-	ca, _, err := k.authority()
+	ca, _, err := k.loadCA()
 	if err != nil {
 		return "", "", err
 	}
-	sign, usual := ca.SignPrincipal, pki.ClientCertLifetime
+	sign := ca.SignPrincipal
+	defaultLifetime := pki.ClientCertLifetime
 	if kind == pki.KindQdevice {
-		sign, usual = ca.SignQdevice, pki.QdeviceCertLifetime
+		sign = ca.SignQdevice
+		defaultLifetime = pki.QdeviceCertLifetime
 	}
-	signed, err := sign(name, key, cmp.Or(life, usual), time.Now())
+	signed, err := sign(name, key, cmp.Or(lifetime, defaultLifetime), time.Now())
 	if err != nil {
 		return "", "", &entry.Error{Code: entry.CodeInvalid, Msg: err.Error()}
 	}
@@ -170,19 +213,22 @@ func (k *CertManager) Issue(ctx context.Context, kind, name, request string, lif
 			return "", "", err
 		}
 	}
-	noted := record(signed, by)
-	noted.Kind, noted.Name = kind, name
-	if err := k.propose(ctx, noted); err != nil {
+	record := newCertificateRecord(signed, by)
+	record.Kind = kind
+	record.Name = name
+	if err := k.propose(ctx, record); err != nil {
 		return "", "", err
 	}
 	return string(pki.EncodeCert(signed.Raw)), string(pki.EncodeCert(root.Raw)), nil
 }
 
-// IssueQnetdCertificate returns a new certificate with which this witness is a quorum device, by the
-// common name that corosync-qdevice asks for. It is not written down: every witness can
-// sign another one as long as there is a majority, and without one it has no votes to give.
+// IssueQnetdCertificate returns a new certificate with which this witness serves as a corosync
+// quorum device. name is the common name that corosync-qdevice expects.
+//
+// The certificate is not stored. Every witness can sign another one while there is a quorum, and
+// without a quorum a witness has no votes to give.
 func (k *CertManager) IssueQnetdCertificate(name string) (*tls.Certificate, error) {
-	ca, _, err := k.authority()
+	ca, _, err := k.loadCA()
 	if err != nil {
 		return nil, err
 	}
@@ -197,16 +243,21 @@ func (k *CertManager) IssueQnetdCertificate(name string) (*tls.Certificate, erro
 	return &tls.Certificate{Certificate: [][]byte{cert.Raw}, PrivateKey: key, Leaf: cert}, nil
 }
 
-// recordFirst lists the certificates that were signed before there was a log, those of the
-// first admin and witnesses. They stand in the file of the authority's key.
-func (k *CertManager) recordFirst(ctx context.Context, file []byte, ca *pki.CA) error {
-	certs, _ := pki.ParseCerts(file) // a key alone is fine
+// recordInitialCertificates records the certificates that `witnessctl init` signed before there was
+// a Raft log, which are those of the first admin and the first witnesses. file is the content of
+// the CA key file, which also holds those certificates.
+func (k *CertManager) recordInitialCertificates(ctx context.Context, file []byte, ca *pki.CA) error {
+	certs, _ := pki.ParseCerts(file) // A file with only a key is valid.
 	for _, cert := range certs {
-		c := record(cert, "witnessctl init")
-		listed := func(o *membership.Certificate) bool {
-			return o.Serial == c.Serial || c.Kind == pki.KindWitness && o.Kind == c.Kind && o.Name == c.Name
+		c := newCertificateRecord(cert, "witnessctl init")
+		if cert.IsCA || c.Name == "" || cert.CheckSignatureFrom(ca.Cert) != nil {
+			continue
 		}
-		if cert.IsCA || c.Name == "" || cert.CheckSignatureFrom(ca.Cert) != nil || slices.ContainsFunc(k.Node.State().Certificates(), listed) {
+		isRecorded := func(other *membership.Certificate) bool {
+			isSameWitness := c.Kind == pki.KindWitness && other.Kind == c.Kind && other.Name == c.Name
+			return other.Serial == c.Serial || isSameWitness
+		}
+		if slices.ContainsFunc(k.Node.State().Certificates(), isRecorded) {
 			continue
 		}
 		if err := k.propose(ctx, c); err != nil {
