@@ -33,12 +33,14 @@ func New(code string, pairs ...any) Message {
 		if i > 0 {
 			data = append(data, ',')
 		}
-		data = fmt.Appendf(data, `"%s":%s`, pairs[i], encode(pairs[i+1]))
+		data = fmt.Appendf(data, `"%s":%s`, pairs[i], encodeValue(pairs[i+1]))
 	}
 	return Message{code: code, data: string(append(data, '}'))}
 }
 
-func encode(value any) []byte {
+// encodeValue returns the JSON encoding of a field value. A duration becomes seconds, and a time
+// becomes RFC 3339 in UTC. It panics if JSON cannot represent the value.
+func encodeValue(value any) []byte {
 	switch v := value.(type) {
 	case time.Duration:
 		value = v.Seconds()
@@ -71,7 +73,8 @@ func Join(messages []Message) Message {
 	return New("list.sentences", "items", messages)
 }
 
-// JoinFirst lists at most limit items and counts the rest. It returns the empty message for no items.
+// JoinFirst lists at most limit items and counts the rest. It returns the empty message for no
+// items.
 func JoinFirst[T string | Message](items []T, limit int) Message {
 	if len(items) == 0 {
 		return None
@@ -104,7 +107,8 @@ func (m Message) Fields() (fields map[string]any) {
 	return fields
 }
 
-type stored struct {
+// storedMessage is the JSON form of a message with a code.
+type storedMessage struct {
 	Code   string          `json:"code"`
 	Fields json.RawMessage `json:"fields"`
 }
@@ -114,7 +118,7 @@ func (m Message) MarshalJSON() ([]byte, error) {
 	if m.code == "" {
 		return json.Marshal(m.data)
 	}
-	return fmt.Appendf(nil, `{"code":%s,"fields":%s}`, encode(m.code), m.data), nil
+	return fmt.Appendf(nil, `{"code":%s,"fields":%s}`, encodeValue(m.code), m.data), nil
 }
 
 // UnmarshalJSON accepts both forms that MarshalJSON writes.
@@ -123,13 +127,13 @@ func (m *Message) UnmarshalJSON(raw []byte) error {
 	if !bytes.HasPrefix(raw, []byte("{")) {
 		return json.Unmarshal(raw, &m.data)
 	}
-	var s stored
+	var s storedMessage
 	if err := json.Unmarshal(raw, &s); err != nil {
 		return err
 	}
 	if s.Code == "" || !bytes.HasPrefix(s.Fields, []byte("{")) {
 		return fmt.Errorf("a message requires a code and fields, but is %.100s", raw)
 	}
-	*m = Message{code: s.Code, data: string(encode(s.Fields))}
+	*m = Message{code: s.Code, data: string(encodeValue(s.Fields))}
 	return nil
 }

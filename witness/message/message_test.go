@@ -52,7 +52,8 @@ func TestTruncate(t *testing.T) {
 
 var templateField = regexp.MustCompile(`[{ (]\.([a-z][a-z0-9_]*)`)
 
-// The compiler cannot check codes and field names, so this test compares every call with the catalog.
+// TestCallsMatchTheCatalog compares every call of New with the catalog, because the compiler cannot
+// check codes and field names.
 func TestCallsMatchTheCatalog(t *testing.T) {
 	fields, unused := map[string]string{}, map[string]bool{}
 	for code, source := range catalogEntries {
@@ -67,11 +68,11 @@ func TestCallsMatchTheCatalog(t *testing.T) {
 		unused[code] = !strings.HasPrefix(code, "list.")
 	}
 	for _, call := range callsOfNew(t) {
-		code := literal(call.Args[0])
+		code := unquoteExpr(call.Args[0])
 		var names []string
 		for pair := range slices.Chunk(call.Args[1:], 2) {
 			must.Equal(t, len(pair), 2, "as the length of a pair in", code)
-			names = append(names, literal(pair[0]))
+			names = append(names, unquoteExpr(pair[0]))
 		}
 		slices.Sort(names)
 		if got := fmt.Sprint(names); got != fields[code] {
@@ -86,8 +87,9 @@ func TestCallsMatchTheCatalog(t *testing.T) {
 	}
 }
 
-func literal(e ast.Expr) string { return strings.Trim(types.ExprString(e), `"`) }
+func unquoteExpr(e ast.Expr) string { return strings.Trim(types.ExprString(e), `"`) }
 
+// callsOfNew returns all calls of message.New below the witness directory, except those in tests.
 func callsOfNew(t *testing.T) (calls []*ast.CallExpr) {
 	must.NoError(t, filepath.WalkDir("..", func(path string, _ fs.DirEntry, err error) error {
 		isSource := strings.HasSuffix(path, ".go") && !strings.HasSuffix(path, "_test.go")
@@ -95,7 +97,7 @@ func callsOfNew(t *testing.T) (calls []*ast.CallExpr) {
 			return err
 		}
 		for node := range ast.Preorder(must.Get(parser.ParseFile(token.NewFileSet(), path, nil, 0))(t)) {
-			if call, ok := node.(*ast.CallExpr); ok && literal(call.Fun) == "message.New" {
+			if call, ok := node.(*ast.CallExpr); ok && unquoteExpr(call.Fun) == "message.New" {
 				calls = append(calls, call)
 			}
 		}

@@ -14,8 +14,8 @@ import (
 	"github.com/quorate/quorate/internal/textutil"
 )
 
-// Each line of a catalog file is a code, a colon and a text/template. An indented line continues the
-// previous one.
+// Each line of a catalog file is a code, a colon and a text/template. An indented line continues
+// the previous one.
 //
 //go:embed catalog/*.txt
 var catalogFiles embed.FS
@@ -25,12 +25,14 @@ var catalog = sync.OnceValue(func() map[string]func() (*template.Template, error
 	templates := map[string]func() (*template.Template, error){}
 	for code, source := range catalogEntries {
 		templates[code] = sync.OnceValues(func() (*template.Template, error) {
-			return template.New(code).Option("missingkey=error").Funcs(functions).Parse(source)
+			return template.New(code).Option("missingkey=error").Funcs(templateFuncs).Parse(source)
 		})
 	}
 	return templates
 })
 
+// catalogEntries iterates over the code and the template source of each entry in the embedded
+// catalog files.
 func catalogEntries(yield func(code, source string) bool) {
 	names, _ := fs.Glob(catalogFiles, "catalog/*.txt") // Reading embedded files cannot fail.
 	for _, name := range names {
@@ -44,7 +46,8 @@ func catalogEntries(yield func(code, source string) bool) {
 	}
 }
 
-var functions = template.FuncMap{
+// templateFuncs lists the functions that catalog templates can call.
+var templateFuncs = template.FuncMap{
 	"because": textutil.ReasonSuffix,
 	"comment": Comment,
 	"person":  textutil.OrUnnamedUser,
@@ -65,10 +68,12 @@ func (m Message) String() string {
 	if m.code == "" {
 		return m.data
 	}
-	return render(m.code, m.Fields())
+	return renderTemplate(m.code, m.Fields())
 }
 
-func render(code string, fields map[string]any) string {
+// renderTemplate executes the catalog's template for a code. If the template is missing or fails,
+// it returns the code followed by the fields as JSON.
+func renderTemplate(code string, fields map[string]any) string {
 	values := make(map[string]any, len(fields))
 	for name, value := range fields {
 		values[name] = templateValue(name, value)
@@ -79,10 +84,12 @@ func render(code string, fields map[string]any) string {
 			return text.String()
 		}
 	}
-	return fmt.Sprintf("%s %s", code, encode(fields))
+	return fmt.Sprintf("%s %s", code, encodeValue(fields))
 }
 
-// templateValue converts a JSON value to the Go type that templates work with.
+// templateValue converts a JSON value to the Go type that templates work with. A field whose name
+// ends in "_at" becomes a time, and one that ends in "_seconds" a duration. A nested message is
+// rendered to a string.
 func templateValue(name string, value any) any {
 	switch v := value.(type) {
 	case string:
@@ -107,15 +114,16 @@ func templateValue(name string, value any) any {
 		}
 		return items
 	case map[string]any:
-		if code, fields, ok := nested(v); ok {
-			return render(code, fields)
+		if code, fields, ok := splitNestedMessage(v); ok {
+			return renderTemplate(code, fields)
 		}
 	}
 	return value
 }
 
-// nested returns the parts of a JSON object that is a message.
-func nested(object map[string]any) (code string, fields map[string]any, ok bool) {
+// splitNestedMessage returns the code and the fields of a JSON object, and reports whether the
+// object is a message.
+func splitNestedMessage(object map[string]any) (code string, fields map[string]any, ok bool) {
 	code, _ = object["code"].(string)
 	fields, ok = object["fields"].(map[string]any)
 	return code, fields, ok

@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// Comment labels the reason that a user gave for a command, so that it is not read as a finding of the
-// witnesses. The result starts with a space. It is empty if there is no reason.
+// Comment labels the reason that a user gave for a command, so that it is not read as a finding of
+// the witnesses. The result starts with a space. It is empty if there is no reason.
 func Comment(reason string) string {
 	if strings.TrimSpace(reason) == "" {
 		return ""
@@ -14,7 +14,8 @@ func Comment(reason string) string {
 	return " (reason: " + reason + ")"
 }
 
-// ActionName returns the noun that messages use for a kind of request or action, such as "fence-off".
+// ActionName returns the noun that messages use for a kind of request or action, such as
+// "fence-off".
 func ActionName(kind string) string {
 	switch kind {
 	case "fence-off":

@@ -18,37 +18,38 @@ func (m Message) Truncate(limit int) Message {
 		return Text(textutil.Truncate(m.data, limit))
 	}
 	fields := m.Fields()
-	for each := limit; each >= minValueSize; each = each * 3 / 4 {
-		if _, size := shorten(fields, each); size <= limit {
+	for valueLimit := limit; valueLimit >= minValueSize; valueLimit = valueLimit * 3 / 4 {
+		if _, size := shortenValue(fields, valueLimit); size <= limit {
 			break
 		}
 	}
-	return Message{code: m.code, data: string(encode(fields))}
+	return Message{code: m.code, data: string(encodeValue(fields))}
 }
 
-// shorten limits each string and each list in a JSON value, and returns the value and its new size.
-// It changes objects and lists in place.
-func shorten(value any, limit int) (shortened any, size int) {
+// shortenValue limits each string and each list in a JSON value, and returns the value and its new
+// size. It changes objects and lists in place.
+func shortenValue(value any, limit int) (shortened any, size int) {
 	switch v := value.(type) {
 	case string:
 		v = textutil.Truncate(v, limit)
-		value, size = v, len(v)
+		value = v
+		size = len(v)
 	case []any:
 		for i := range v {
 			if size >= limit {
 				return append(v[:i], "…"), size
 			}
-			item, itemSize := shorten(v[i], limit)
+			item, itemSize := shortenValue(v[i], limit)
 			v[i] = item
 			size += itemSize
 		}
 	case map[string]any:
-		if _, fields, ok := nested(v); ok {
+		if _, fields, ok := splitNestedMessage(v); ok {
 			size = templateSize
 			v = fields
 		}
 		for name := range v {
-			field, fieldSize := shorten(v[name], limit)
+			field, fieldSize := shortenValue(v[name], limit)
 			v[name] = field
 			size += fieldSize
 		}
