@@ -5,6 +5,9 @@ import (
 	"github.com/quorate/quorate/witness/recovery/drill"
 )
 
+// putDrills exports the last success, the next deadline and any unaccepted failure of each drill,
+// which is a scheduled test of recovery. The state has times in milliseconds, and the metrics use
+// seconds.
 func putDrills(put sink, s *witness.State) {
 	passed := map[string]int64{}
 	for _, r := range s.Drills.Results("") {

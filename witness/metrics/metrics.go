@@ -1,8 +1,8 @@
-// Package metrics shows a witness to Prometheus, to its own log and to Go's profiler.
+// Package metrics exposes a witness to Prometheus, to its own log and to Go's profiler.
 //
-// It keeps no numbers: a collector reads the state, or the part that it is given, when it is scraped,
-// and costs nothing in between. Parts that count what passes through them, such as the DNS server,
-// have collectors of their own. Start at [State].
+// The collectors keep no values. Each one reads the state, or the component that it is given, when
+// it is scraped, and costs nothing between scrapes. Components that count their own traffic, such
+// as the DNS server, have their own collectors. Start reading at [NewStateCollector].
 package metrics
 
 import (
@@ -16,46 +16,54 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// metric describes one family. It is a gauge unless it is made by [counter].
+// metric describes one Prometheus metric family. Use newGauge or newCounter to create it.
 type metric struct {
 	kind   prometheus.ValueType
 	help   string
 	labels []string
 }
 
-func gauge(help string, labels ...string) metric { return metric{prometheus.GaugeValue, help, labels} }
+func newGauge(help string, labels ...string) metric {
+	return metric{prometheus.GaugeValue, help, labels}
+}
 
-func counter(help string, labels ...string) metric {
+func newCounter(help string, labels ...string) metric {
 	return metric{prometheus.CounterValue, help, labels}
 }
 
-// sink takes one value of a metric of a table, by its name there.
+// sink receives one sample of a metric. name is the metric's key in its tableCollector, without the
+// prefix.
 type sink func(name string, v float64, labels ...string)
 
-// table is a collector that asks for its values when it is scraped.
-type table struct {
+// tableCollector is a Prometheus collector for a fixed table of metrics. It calls values at each
+// scrape to get their samples.
+type tableCollector struct {
 	metrics map[string]metric
 	desc    map[string]*prometheus.Desc
 	values  func(sink)
 }
 
-func newTable(prefix string, metrics map[string]metric, values func(sink)) *table {
-	t := &table{metrics, map[string]*prometheus.Desc{}, values}
+// newTableCollector returns a collector that exports each metric under its key, preceded by prefix.
+func newTableCollector(prefix string, metrics map[string]metric, values func(sink)) *tableCollector {
+	t := &tableCollector{metrics, map[string]*prometheus.Desc{}, values}
 	for name, m := range metrics {
 		t.desc[name] = prometheus.NewDesc(prefix+name, m.help, m.labels, nil)
 	}
 	return t
 }
 
-func (t *table) Describe(ch chan<- *prometheus.Desc) {
+// Describe implements prometheus.Collector.
+func (t *tableCollector) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range t.desc {
 		ch <- d
 	}
 }
 
-func (t *table) Collect(ch chan<- prometheus.Metric) {
+// Collect implements prometheus.Collector.
+func (t *tableCollector) Collect(ch chan<- prometheus.Metric) {
 	t.values(func(name string, v float64, labels ...string) {
-		escaped := make([]string, len(labels)) // they may be by others: a holder names itself
+		// Label values may come from clients. For example, a primary chooses its own name.
+		escaped := make([]string, len(labels))
 		for i := range labels {
 			escaped[i] = escape.MetricLabel(labels[i])
 		}
@@ -63,16 +71,24 @@ func (t *table) Collect(ch chan<- prometheus.Metric) {
 	})
 }
 
-func flag(b bool) float64 {
+func boolToFloat(b bool) float64 {
 	if b {
 		return 1
 	}
 	return 0
 }
 
-var slogLevels = map[string]slog.Level{entry.SeverityInfo: slog.LevelInfo, entry.SeverityWarn: slog.LevelWarn, entry.SeverityAlert: slog.LevelError}
+var slogLevels = map[string]slog.Level{
+	entry.SeverityInfo:  slog.LevelInfo,
+	entry.SeverityWarn:  slog.LevelWarn,
+	entry.SeverityAlert: slog.LevelError,
+}
 
-// NewEventRecorder returns what logs and counts the events of an entry. Late ones say when they were, and raise no alarm by level, field or counter.
+// NewEventRecorder returns a function that logs the events of a Raft log entry, and counts them in
+// a metric that it registers with reg.
+//
+// If late is true, the events happened earlier. They are logged at the info level with their
+// original time and a different field name, and are not counted, so that they trigger no alerts.
 func NewEventRecorder(log *slog.Logger, reg prometheus.Registerer) func(index uint64, evs []entry.Event, late bool) {
 	count := prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "quorate_events_total", Help: "Number of events in the audit log, by kind and level.",
@@ -82,12 +98,15 @@ func NewEventRecorder(log *slog.Logger, reg prometheus.Registerer) func(index ui
 		for i := range evs {
 			ev := &evs[i]
 			if late {
-				log.Info("earlier, at "+time.UnixMilli(ev.Wall).UTC().Format(time.RFC3339)+": "+ev.Text(), "past", ev.Kind, "index", ev.Index, "cluster", ev.Cluster, "host", ev.Host)
+				when := time.UnixMilli(ev.Wall).UTC().Format(time.RFC3339)
+				log.Info("earlier, at "+when+": "+ev.Text(),
+					"past", ev.Kind, "index", ev.Index, "cluster", ev.Cluster, "host", ev.Host)
 				continue
 			}
 			count.WithLabelValues(ev.Kind, ev.Severity).Inc()
 			log.Log(context.Background(), slogLevels[ev.Severity], ev.Text(),
-				"event", ev.Kind, "index", ev.Index, "cluster", ev.Cluster, "host", ev.Host, "epoch", ev.Epoch, "rule", ev.Rule)
+				"event", ev.Kind, "index", ev.Index, "cluster", ev.Cluster, "host", ev.Host, "epoch", ev.Epoch, "rule",
+				ev.Rule)
 		}
 	}
 }

@@ -14,16 +14,17 @@ import (
 
 const profilerSocket = "pprof.sock" // It is in the data directory.
 
-// ServeProfiler serves net/http/pprof until ctx is done, on a Unix socket that only the owner of the data
-// directory can open. It only logs errors, because a witness works without the profiler.
-func ServeProfiler(ctx context.Context, data string, log *slog.Logger) {
-	path := filepath.Join(data, profilerSocket)
+// ServeProfiler serves net/http/pprof until ctx is done, on a Unix socket that only the owner of
+// the data directory can open. It only logs errors, because a witness works without the profiler.
+func ServeProfiler(ctx context.Context, dataDir string, log *slog.Logger) {
+	path := filepath.Join(dataDir, profilerSocket)
 	l, err := listenPrivate(path)
 	if err != nil {
-		log.Info("cannot start the Go profiler (pprof). The witness runs normally without it", "socket", path, "err", err)
+		log.Info("cannot start the Go profiler (pprof). The witness runs normally without it",
+			"socket", path, "err", err)
 		return
 	}
-	defer func() { _ = os.Remove(path) }() // or the next start replaces it
+	defer func() { _ = os.Remove(path) }() // If this fails, the next start replaces the socket.
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /debug/pprof/profile", pprof.Profile)
 	mux.HandleFunc("GET /debug/pprof/trace", pprof.Trace)
@@ -35,24 +36,25 @@ func ServeProfiler(ctx context.Context, data string, log *slog.Logger) {
 	}
 }
 
-// listenPrivate listens on a socket that nobody else could ever open: it is made in a closed folder,
-// and moved to its place, over one that a crash has left, when it has its mode.
+// listenPrivate listens on a Unix socket that no other user can open at any moment. The socket is
+// created in a private directory, and is moved to path only after its mode is set. The move
+// replaces any socket that a crash has left behind.
 func listenPrivate(path string) (net.Listener, error) {
-	closed := filepath.Join(filepath.Dir(path), ".pprof")
-	if err := errors.Join(os.RemoveAll(closed), os.Mkdir(closed, 0o700)); err != nil {
+	privateDir := filepath.Join(filepath.Dir(path), ".pprof")
+	if err := errors.Join(os.RemoveAll(privateDir), os.Mkdir(privateDir, 0o700)); err != nil {
 		return nil, err
 	}
-	defer func() { _ = os.RemoveAll(closed) }() // or the next start does
-	made := filepath.Join(closed, "s")
-	l, err := net.Listen("unix", made)
+	defer func() { _ = os.RemoveAll(privateDir) }() // If this fails, the next start removes the directory.
+	tempPath := filepath.Join(privateDir, "s")
+	listener, err := net.Listen("unix", tempPath)
 	if err != nil {
 		return nil, err
 	}
-	if err = os.Chmod(made, 0o600); err == nil {
-		err = os.Rename(made, path)
+	if err = os.Chmod(tempPath, 0o600); err == nil {
+		err = os.Rename(tempPath, path)
 	}
 	if err != nil {
-		return nil, errors.Join(err, l.Close())
+		return nil, errors.Join(err, listener.Close())
 	}
-	return l, nil
+	return listener, nil
 }

@@ -14,14 +14,15 @@ import (
 )
 
 const (
-	// forecastBudget limits how long one scrape plays failure scenarios. Later scrapes continue with
-	// the clusters whose forecasts are oldest.
+	// forecastBudget limits how long one scrape simulates failure scenarios. Later scrapes continue
+	// with the clusters whose forecasts are oldest.
 	forecastBudget = 100 * time.Millisecond
-	// forecastMinAge is how old a forecast must be before it is played again.
+	// forecastMinAge is how old a forecast must be before it is computed again.
 	forecastMinAge = 10 * time.Second
 )
 
-// clusterForecast is a cluster with at least one automatic scenario.
+// clusterForecast holds the forecast of a cluster that fails over automatically in at least one
+// failure scenario.
 type clusterForecast struct {
 	cluster   *cluster.Cluster
 	health    health.Health
@@ -29,16 +30,20 @@ type clusterForecast struct {
 	age       time.Duration
 }
 
-// putOutlook reports what is cheap to know for every cluster.
-func putOutlook(put sink, v witness.View, c *cluster.Cluster, h *health.Health) {
+// putFailoverReadiness exports the failover metrics that are cheap enough to compute for every
+// cluster at each scrape. They show whether each scenario fails over automatically, whether a way
+// to prove that a primary has stopped (evidence) was lost, and whether all synchronous standbys are
+// at the primary's site.
+func putFailoverReadiness(put sink, v witness.View, c *cluster.Cluster, h *health.Health) {
 	for i, outcome := range h.Scenarios.Outcomes() {
 		if outcome != "" {
-			put("cluster_failover_automatic", flag(outcome.IsAutomatic()), c.Name, cluster.Scenarios[i], string(outcome))
+			scenario := cluster.Scenarios[i]
+			put("cluster_failover_automatic", boolToFloat(outcome.IsAutomatic()), c.Name, scenario, string(outcome))
 		}
 	}
 	for _, e := range v.State.Evidence(c) {
 		if e.Kind != host.EvidenceAssumed {
-			put("cluster_evidence_lost", flag(e.Lost), c.Name, string(e.Kind))
+			put("cluster_evidence_lost", boolToFloat(e.Lost), c.Name, string(e.Kind))
 		}
 	}
 	if v.State.SyncPlacementWarning(c) != "" {
@@ -46,7 +51,9 @@ func putOutlook(put sink, v witness.View, c *cluster.Cluster, h *health.Health) 
 	}
 }
 
-// putForecasts reports the expected time and data loss of the automatic scenarios.
+// putForecasts exports the expected duration and data loss of automatic failovers. It recomputes
+// outdated forecasts, the oldest first, until forecastBudget is used up, and uses cached forecasts
+// for the rest.
 func putForecasts(put sink, v witness.View, cache *forecast.Cache, all []clusterForecast) {
 	for i := range all {
 		f := &all[i]
@@ -68,6 +75,8 @@ func putForecasts(put sink, v witness.View, cache *forecast.Cache, all []cluster
 	}
 }
 
+// putScenario exports the estimates for one failure scenario of the named cluster, if the failover
+// is automatic.
 func putScenario(put sink, name string, s *forecast.Scenario) {
 	if s.Outcome != forecast.Automatic {
 		return

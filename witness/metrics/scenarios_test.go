@@ -12,8 +12,8 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
-// scrape returns one line for each series: the name, the label values and the value.
-func scrape(t *testing.T, reg *prometheus.Registry) string {
+// scrapeAsText returns one line for each series: the name, the label values and the value.
+func scrapeAsText(t *testing.T, reg *prometheus.Registry) string {
 	var out strings.Builder
 	for _, family := range must.Get(reg.Gather())(t) {
 		for _, m := range family.Metric {
@@ -35,22 +35,23 @@ func TestMetricsOfFailureScenarios(t *testing.T) {
 	l.Must(host.Observe{Witness: "w1", Items: []host.Observation{{Host: "h1", Kind: host.SignalFence, Device: "bmc"}}})
 	reg := prometheus.NewRegistry()
 	reg.MustRegister(NewStateCollector(l.View))
-	must.Contain(t, scrape(t, reg),
+	must.Contain(t, scrapeAsText(t, reg),
 		"failover_automatic demo untested host = 1",
 		"failover_automatic demo manual host-and-bmc = 0",
 		"failover_automatic demo unknown site = 0",
 		"failover_estimated_seconds demo observed-off host = ")
 
 	// A cached forecast does not outlive the evidence that it names.
-	l.Must(memlog.PutDemoKey("config", `{"synchronous_mode":true}`, 0), memlog.PutDemoKey("sync", `{"leader":"pg1","sync_standby":"pg2"}`, 0))
-	must.Contain(t, scrape(t, reg),
+	l.Must(memlog.PutDemoKey("config", `{"synchronous_mode":true}`, 0),
+		memlog.PutDemoKey("sync", `{"leader":"pg1","sync_standby":"pg2"}`, 0))
+	must.Contain(t, scrapeAsText(t, reg),
 		"failover_automatic demo automatic host-and-bmc = 1",
 		"failover_estimated_seconds demo sync-replication host-and-bmc = ",
 		"failover_estimated_loss demo synchronous host = 0",
 		"evidence_lost demo sync-replication = 0")
 
 	l.Must(memlog.PutDemoKey("config", `{}`, 0))
-	after := scrape(t, reg)
+	after := scrapeAsText(t, reg)
 	must.Contain(t, after, "evidence_lost demo sync-replication = 1", "health evidence-lost demo partial = 1")
 	must.Equal(t, strings.Contains(after, "failover_estimated_seconds demo sync-replication"), false, after)
 }

@@ -14,115 +14,114 @@ import (
 )
 
 var stateMetrics = map[string]metric{
-	"witness_cluster_health":               gauge("Health status of the witness cluster: 0 protected, 3 unprotected, 7 down.", "status", "cause"),
-	"witness_healthy":                      gauge("1 if the witness responds and stores the Raft log, as seen by the scraped witness. If it is 0, the cause label gives the reason.", "witness", "cause"),
-	"cluster_health":                       gauge("Health status of the cluster: 0 protected, 1 partial, 2 unfenced, 3 unprotected, 4 switchover, 5 suspect, 6 failover, 7 down.", "cluster", "status", "cause"),
-	"cluster_quota_used_ratio":             gauge("Highest usage of any of the cluster's etcd key quotas, from 0 to 1.", "cluster"),
-	"cluster_epoch":                        gauge("Epoch of the cluster. It increases by one with every promotion.", "cluster"),
-	"cluster_fencing_pending":              gauge("1 while the primary has lost its lease and no replica can be promoted, because the primary is not yet known to have stopped.", "cluster"),
-	"cluster_no_primary":                   gauge("1 while the cluster has no primary.", "cluster"),
-	"cluster_primary":                      gauge("1 for the member that is the primary of the cluster.", "cluster", "member"),
-	"cluster_last_outage_seconds":          gauge("Time for which clients could not write during the most recent measured failover, switchover or interruption.", "cluster"),
-	"qnetd_voting":                         gauge("1 while the quorum device is voting normally for the corosync cluster. 0 while it is not voting for some or all nodes.", "cluster"),
-	"qnetd_vote_moving":                    gauge("1 while the quorum vote of a corosync cluster has been withdrawn from one partition and not yet given to another.", "cluster"),
-	"host_fenced":                          gauge("1 if the host was confirmed off and has not been seen running since.", "host"),
-	"approvals_pending":                    gauge("Number of requests that are waiting for approval by a second user."),
-	"host_fenceable":                       gauge("1 if at least one witness can fence the host, and 0 if all witnesses that have checked cannot. Absent while this is unknown.", "host"),
-	"fence_device_ready":                   gauge("1 if the witness could use the fence device of the host at its last check.", "host", "device", "witness"),
-	"fence_device_wrong":                   gauge("1 while the fence device is not trusted, because it reported the host as off while the host was running.", "host", "device"),
-	"fence_device_tested":                  gauge("1 if the fence device was seen to power the host off. 0 if the device is untested and may control another machine.", "host", "device"),
-	"host_fencing_duration_seconds":        gauge("Typical time from the start of a power-off until the host is confirmed off.", "host"),
-	"certificate_expiry_timestamp_seconds": gauge("Expiry time of the newest certificate of a witness or a client, as a Unix timestamp.", "kind", "name"),
-	"drill_failed":                         gauge("1 while the last run of the drill did not pass and no operator has accepted that result.", "drill", "result"),
-	"drill_last_success_timestamp_seconds": gauge("Time at which the drill last passed, as a Unix timestamp. 0 if it has never passed.", "drill", "kind"),
-	"drill_deadline_timestamp_seconds":     gauge("Time after which the next scheduled run of the drill counts as missed, as a Unix timestamp. The value is not updated while there is no Raft leader, so it can be in the past.", "drill"),
-	"power_actions_pending":                gauge("Number of power actions that have been decided and have not finished."),
-	"kv_revision":                          gauge("Current revision of the etcd key-value store."),
-	"kv_size_bytes":                        gauge("Size of the etcd key-value store, including its history."),
-	"config_version":                       gauge("Version of the cluster configuration, which is the Raft log index of its last change."),
-	"dns_last_change_index":                gauge("Raft log index of the last change to a DNS response."),
-	"raft_clock_seconds":                   gauge("Internal clock of the witness cluster. It counts the total time during which there has been a Raft leader."),
+	"witness_cluster_health": newGauge(
+		"Health status of the witness cluster: 0 protected, 3 unprotected, 7 down.", "status", "cause",
+	),
+	"witness_healthy": newGauge("1 if the witness responds and stores the Raft log, "+
+		"as seen by the scraped witness. If it is 0, the cause label gives the reason.", "witness", "cause"),
+	"cluster_health": newGauge("Health status of the cluster: 0 protected, 1 partial, "+
+		"2 unfenced, 3 unprotected, 4 switchover, 5 suspect, 6 failover, 7 down.", "cluster", "status", "cause"),
+	"cluster_quota_used_ratio": newGauge(
+		"Highest usage of any of the cluster's etcd key quotas, from 0 to 1.", "cluster",
+	),
+	"cluster_epoch": newGauge("Epoch of the cluster. It increases by one with every promotion.",
+		"cluster"),
+	"cluster_fencing_pending": newGauge("1 while the primary has lost its lease and no replica can be "+
+		"promoted, because the primary is not yet known to have stopped.", "cluster"),
+	"cluster_no_primary": newGauge("1 while the cluster has no primary.", "cluster"),
+	"cluster_primary": newGauge("1 for the member that is the primary of the cluster.",
+		"cluster", "member"),
+	"cluster_last_outage_seconds": newGauge(
+		"Time for which clients could not write during the most recent measured failover, switchover or interruption.",
+		"cluster",
+	),
+	"qnetd_voting": newGauge("1 while the quorum device is voting normally for the corosync "+
+		"cluster. 0 while it is not voting for some or all nodes.", "cluster"),
+	"qnetd_vote_moving": newGauge("1 while the quorum vote of a corosync cluster has been "+
+		"withdrawn from one partition and not yet given to another.", "cluster"),
+	"host_fenced": newGauge(
+		"1 if the host was confirmed off and has not been seen running since.", "host",
+	),
+	"approvals_pending": newGauge(
+		"Number of requests that are waiting for approval by a second user.",
+	),
+	"host_fenceable": newGauge("1 if at least one witness can fence the host, "+
+		"and 0 if all witnesses that have checked cannot. Absent while this is unknown.", "host"),
+	"fence_device_ready": newGauge(
+		"1 if the witness could use the fence device of the host at its last check.", "host", "device", "witness",
+	),
+	"fence_device_wrong": newGauge(
+		"1 while the fence device is not trusted, because it reported the host as off while the host was running.",
+		"host", "device",
+	),
+	"fence_device_tested": newGauge("1 if the fence device was seen to power the host off. "+
+		"0 if the device is untested and may control another machine.", "host", "device"),
+	"host_fencing_duration_seconds": newGauge(
+		"Typical time from the start of a power-off until the host is confirmed off.", "host",
+	),
+	"certificate_expiry_timestamp_seconds": newGauge(
+		"Expiry time of the newest certificate of a witness or a client, as a Unix timestamp.", "kind", "name",
+	),
+	"drill_failed": newGauge(
+		"1 while the last run of the drill did not pass and no operator has accepted that result.", "drill", "result",
+	),
+	"drill_last_success_timestamp_seconds": newGauge("Time at which the drill last passed, as a Unix timestamp. "+
+		"0 if it has never passed.", "drill", "kind"),
+	"drill_deadline_timestamp_seconds": newGauge("Time after which the next scheduled run of the drill counts as "+
+		"missed, as a Unix timestamp. "+
+		"The value is not updated while there is no Raft leader, so it can be in the past.",
+		"drill"),
+	"power_actions_pending": newGauge(
+		"Number of power actions that have been decided and have not finished.",
+	),
+	"kv_revision":   newGauge("Current revision of the etcd key-value store."),
+	"kv_size_bytes": newGauge("Size of the etcd key-value store, including its history."),
+	"config_version": newGauge(
+		"Version of the cluster configuration, which is the Raft log index of its last change.",
+	),
+	"dns_last_change_index": newGauge("Raft log index of the last change to a DNS response."),
+	"raft_clock_seconds": newGauge("Internal clock of the witness cluster. " +
+		"It counts the total time during which there has been a Raft leader."),
 
-	"cluster_failover_automatic": gauge("1 if the running cluster would fail over automatically in the scenario (host, host-and-bmc or site). "+
-		"The outcome label is automatic, untested or assumed for 1, and manual or unknown for 0.", "cluster", "scenario", "outcome"),
-	"cluster_failover_estimated_seconds": gauge("Estimated duration of an automatic failover in the scenario. The evidence label shows how the failover would prove that the old primary has stopped. "+
-		"With thousands of clusters, each scrape updates only some of the estimates.", "cluster", "scenario", "evidence"),
-	"cluster_failover_estimated_loss": gauge("Estimated data loss of an automatic failover in the scenario, in bytes of WAL or in the position unit of a lease cluster. "+
+	"cluster_failover_automatic": newGauge("1 if the running cluster would fail over automatically in the scenario "+
+		"(host, host-and-bmc or site). "+
+		"The outcome label is automatic, untested or assumed for 1, and manual or unknown for 0.",
+		"cluster", "scenario", "outcome"),
+	"cluster_failover_estimated_seconds": newGauge("Estimated duration of an automatic failover in the scenario. "+
+		"The evidence label shows how the failover would prove that the old primary has stopped. "+
+		"With thousands of clusters, each scrape updates only some of the estimates.",
+		"cluster", "scenario", "evidence"),
+	"cluster_failover_estimated_loss": newGauge("Estimated data loss of an automatic failover in the scenario, "+
+		"in bytes of WAL or in the position unit of a lease cluster. "+
 		"It is an upper limit only if replication is synchronous.", "cluster", "scenario", "replication"),
-	"cluster_evidence_lost":    gauge("1 if a settings change has disabled one of the cluster's methods of proving that a failed primary has stopped. The evidence label names the method.", "cluster", "evidence"),
-	"cluster_sync_at_one_site": gauge("1 if all synchronous standbys are at the primary's site. Absent otherwise.", "cluster"),
+	"cluster_evidence_lost": newGauge("1 if a settings change has disabled one of the cluster's methods of "+
+		"proving that a failed primary has stopped. The evidence label names the method.", "cluster", "evidence"),
+	"cluster_sync_at_one_site": newGauge("1 if all synchronous standbys are at the primary's site. Absent otherwise.",
+		"cluster"),
 }
 
-// NewStateCollector shows the agreed state.
+// NewStateCollector returns a collector for the replicated state: witnesses, clusters, hosts,
+// certificates, drills and requests. It calls view at each scrape.
 func NewStateCollector(view func() witness.View) prometheus.Collector {
 	var cache forecast.Cache
-	return newTable("quorate_", stateMetrics, func(put sink) { putState(put, view(), &cache) })
+	return newTableCollector("quorate_", stateMetrics, func(put sink) { putState(put, view(), &cache) })
 }
 
+// putState exports all metrics in stateMetrics.
 func putState(put sink, v witness.View, cache *forecast.Cache) {
 	s := v.State
-	health := func(name string, h health.Health, labels ...string) {
-		put(name, float64(h.Status.Rank()), append(labels, string(h.Status), h.Cause)...)
-	}
-	health("witness_cluster_health", v.WitnessHealth())
+	putHealth(put, "witness_cluster_health", v.WitnessHealth())
 	for _, name := range v.Voters {
-		able, cause := v.Availability(name)
-		put("witness_healthy", flag(able), name, cause)
+		isHealthy, cause := v.Availability(name)
+		put("witness_healthy", boolToFloat(isHealthy), name, cause)
 	}
 	for name, c := range corosync.Clusters(&s.Registry) {
-		put("qnetd_voting", flag(corosync.NoVoteReason(c) == ""), name)
-		put("qnetd_vote_moving", flag(c.IsVoteMoving()), name)
+		put("qnetd_voting", boolToFloat(corosync.NoVoteReason(c) == ""), name)
+		put("qnetd_vote_moving", boolToFloat(c.IsVoteMoving()), name)
 	}
-	var forecasts []clusterForecast
-	for name, c := range s.Clusters() {
-		h := v.Health(name)
-		health("cluster_health", h, name)
-		putOutlook(put, v, c, &h)
-		if h.Scenarios.Host.IsAutomatic() {
-			forecasts = append(forecasts, clusterForecast{cluster: c, health: h})
-		}
-		_, used := s.QuotaUsage(c)
-		put("cluster_quota_used_ratio", used, name)
-		put("cluster_epoch", float64(c.Epoch), name)
-		put("cluster_fencing_pending", flag(c.PendingFence != nil), name)
-		put("cluster_no_primary", flag(c.Primary == ""), name)
-		if c.Primary != "" {
-			put("cluster_primary", 1, name, c.Primary)
-		}
-		for _, run := range slices.Backward(c.Transitions) {
-			if outage, _, observed := run.Outage(); observed {
-				put("cluster_last_outage_seconds", outage.Seconds(), name)
-				break
-			}
-		}
-	}
-	putForecasts(put, v, cache, forecasts)
-	for i := range s.Config.Hosts {
-		name := s.Config.Hosts[i].Name
-		h := s.Host(name)
-		put("host_fenced", flag(h.Fenced), name)
-		for _, p := range h.FencePaths {
-			put("fence_device_ready", flag(p.Ready), name, p.Device, p.Witness)
-		}
-		for device := range switching(&s.Config.Hosts[i], h) {
-			trust := s.DeviceTrust(name, device)
-			put("fence_device_wrong", flag(trust.WrongReason != ""), name, device)
-			put("fence_device_tested", flag(trust.FollowsHost), name, device)
-		}
-		if can, cannot := len(s.ReadyWitnesses(name)) > 0, s.NoWitnessCanFence(name); can || cannot {
-			put("host_fenceable", flag(can), name)
-		}
-		if len(h.PowerOffDurations) > 0 {
-			put("host_fencing_duration_seconds", h.MedianPowerOffTime().Seconds(), name)
-		}
-	}
-	ends := map[[2]string]int64{}
-	for _, c := range s.Certificates() {
-		ends[[2]string{c.Kind, c.Name}] = max(ends[[2]string{c.Kind, c.Name}], c.NotAfter)
-	}
-	for who, until := range ends {
-		put("certificate_expiry_timestamp_seconds", float64(until), who[0], who[1])
-	}
+	putClusters(put, v, cache)
+	putHosts(put, s)
+	putCertificates(put, s)
 	putDrills(put, s)
 	waiting := 0
 	for _, r := range s.Requests() {
@@ -139,9 +138,82 @@ func putState(put sink, v witness.View, cache *forecast.Cache) {
 	put("raft_clock_seconds", s.Now.Sub(0).Seconds())
 }
 
-// switching returns the fence devices of a host, each once, though it may stand in several
-// levels. A person or a watchdog is left out: nothing could ever prove them.
-func switching(spec *host.Host, h *host.HostState) map[string]bool {
+// putHealth exports the rank of a health status, with the status and its cause as the last labels.
+func putHealth(put sink, name string, h health.Health, labels ...string) {
+	put(name, float64(h.Status.Rank()), append(labels, string(h.Status), h.Cause)...)
+}
+
+// putClusters exports the health, the primary, the last outage and the failover forecast of each
+// cluster.
+func putClusters(put sink, v witness.View, cache *forecast.Cache) {
+	var forecasts []clusterForecast
+	for name, c := range v.State.Clusters() {
+		h := v.Health(name)
+		putHealth(put, "cluster_health", h, name)
+		putFailoverReadiness(put, v, c, &h)
+		if h.Scenarios.Host.IsAutomatic() {
+			forecasts = append(forecasts, clusterForecast{cluster: c, health: h})
+		}
+		_, used := v.State.QuotaUsage(c)
+		put("cluster_quota_used_ratio", used, name)
+		put("cluster_epoch", float64(c.Epoch), name)
+		put("cluster_fencing_pending", boolToFloat(c.PendingFence != nil), name)
+		put("cluster_no_primary", boolToFloat(c.Primary == ""), name)
+		if c.Primary != "" {
+			put("cluster_primary", 1, name, c.Primary)
+		}
+		for _, transition := range slices.Backward(c.Transitions) {
+			if outage, _, observed := transition.Outage(); observed {
+				put("cluster_last_outage_seconds", outage.Seconds(), name)
+				break
+			}
+		}
+	}
+	putForecasts(put, v, cache, forecasts)
+}
+
+// putHosts exports whether each host is fenced or can be fenced, and the state of its fence
+// devices.
+func putHosts(put sink, s *witness.State) {
+	for i := range s.Config.Hosts {
+		name := s.Config.Hosts[i].Name
+		h := s.Host(name)
+		put("host_fenced", boolToFloat(h.Fenced), name)
+		for _, p := range h.FencePaths {
+			put("fence_device_ready", boolToFloat(p.Ready), name, p.Device, p.Witness)
+		}
+		for device := range switchableDevices(&s.Config.Hosts[i], h) {
+			trust := s.DeviceTrust(name, device)
+			put("fence_device_wrong", boolToFloat(trust.WrongReason != ""), name, device)
+			put("fence_device_tested", boolToFloat(trust.FollowsHost), name, device)
+		}
+		canFence := len(s.ReadyWitnesses(name)) > 0
+		if canFence || s.NoWitnessCanFence(name) {
+			put("host_fenceable", boolToFloat(canFence), name)
+		}
+		if len(h.PowerOffDurations) > 0 {
+			put("host_fencing_duration_seconds", h.MedianPowerOffTime().Seconds(), name)
+		}
+	}
+}
+
+// putCertificates exports the latest expiry among the certificates of each kind and name.
+func putCertificates(put sink, s *witness.State) {
+	type subject struct{ kind, name string }
+	latest := map[subject]int64{}
+	for _, c := range s.Certificates() {
+		key := subject{c.Kind, c.Name}
+		latest[key] = max(latest[key], c.NotAfter)
+	}
+	for key, expiry := range latest {
+		put("certificate_expiry_timestamp_seconds", float64(expiry), key.kind, key.name)
+	}
+}
+
+// switchableDevices returns the set of a host's fence devices, which may each appear in several
+// fencing levels. It omits passive devices, such as an operator or a watchdog, because those can
+// never be tested.
+func switchableDevices(spec *host.Host, h *host.HostState) map[string]bool {
 	devices := map[string]bool{}
 	for _, step := range spec.Fence {
 		devices[step.Device] = true
