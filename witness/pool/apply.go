@@ -12,29 +12,36 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// OverrideRequest is the word of a person about a pool.
+// OverrideRequest is the command with which an operator overrides the health checks of a pool or of
+// one of its targets. State is one of the entry.Override constants, such as entry.OverrideDown.
 type OverrideRequest struct {
-	Pool     string        `json:"pool"`
-	Target   string        `json:"target,omitempty"`
-	State    string        `json:"state"`
-	Duration time.Duration `json:"for,omitempty"` // how long it holds; 0 = until it is taken back
+	Pool   string `json:"pool"`
+	Target string `json:"target,omitempty"`
+	State  string `json:"state"`
+	// Duration is how long the override lasts. Zero means until it is cleared.
+	Duration time.Duration `json:"for,omitempty"`
 	By       string        `json:"by"`
 	Reason   string        `json:"reason"`
-	Force    bool          `json:"anyway,omitempty"` // fewer than min_up may be left
+	// Force allows the override to leave fewer than min_up healthy targets.
+	Force bool `json:"anyway,omitempty"`
 }
 
+// CommandName returns the name of the command in the Raft log.
 func (OverrideRequest) CommandName() string { return "pool-override" }
 
+// Requester returns the operator who made the request, and a description of the request.
 func (c OverrideRequest) Requester() (by string, what message.Message) {
 	return c.By, message.New("command.override-pool", "state", c.State, "target", c.Target, "pool", c.Pool)
 }
 
 var _ entry.Attributable = OverrideRequest{}
 
-// maxOverrides bounds what people can say about one pool.
+// maxOverrides limits the number of overrides of one pool.
 const maxOverrides = 200
 
-// ObservePool notes what a witness saw of a target. Only a verdict changes an answer.
+// ObservePool records the health check result of the witness named from for one target. It ignores
+// unknown targets and unchanged results. A result alone does not change which targets are chosen,
+// because only the Raft leader's Decision does.
 func (tx Tx) ObservePool(from string, item host.Observation) {
 	old := tx.State.Pool(item.Pool)
 	if old == nil {
@@ -47,7 +54,9 @@ func (tx Tx) ObservePool(from string, item host.Observation) {
 	p := *old
 	p.Targets = slices.Clone(old.Targets)
 	t := &p.Targets[i]
-	at, known := slices.BinarySearchFunc(t.Results, from, func(s ProbeResult, name string) int { return strings.Compare(s.Witness, name) })
+	at, known := slices.BinarySearchFunc(t.Results, from, func(s ProbeResult, name string) int {
+		return strings.Compare(s.Witness, name)
+	})
 	if known && t.Results[at].Down == item.Down {
 		return
 	}
@@ -55,18 +64,27 @@ func (tx Tx) ObservePool(from string, item host.Observation) {
 	if !known {
 		t.Results = slices.Insert(t.Results, at, ProbeResult{})
 	}
-	t.Results[at] = ProbeResult{Witness: from, Down: item.Down, Since: tx.State.Now, Detail: textutil.TruncateName(item.Detail)}
+	t.Results[at] = ProbeResult{
+		Witness: from,
+		Down:    item.Down,
+		Since:   tx.State.Now,
+		Detail:  textutil.TruncateName(item.Detail),
+	}
 	p.Version = tx.Entry.Index
 	tx.DigestExtra = fmt.Appendf(tx.DigestExtra, "sight %s %s %s %t;", p.Name, t.Name, from, item.Down)
 	tx.State.pools = tx.State.pools.Set(p.Name, &p)
-	tx.answersAgain(p.Spec.Target(t.Name), t.Results)
+	tx.unfenceIfReturned(p.Spec.Target(t.Name), t.Results)
 }
 
-// answersAgain ends the "fenced" mark of a host that is in no cluster, so that nothing else on it reports,
-// when most who look at it have seen it come up since the proof: somebody has switched it on by hand.
-func (tx Tx) answersAgain(spec *TargetSpec, results []ProbeResult) {
+// unfenceIfReturned clears the fenced mark of a target's host if most witnesses that check the
+// target have seen it come up since the fencing. An operator has then powered the host on by hand.
+// This applies only to hosts outside all clusters, because nothing else on them reports to the
+// witnesses.
+func (tx Tx) unfenceIfReturned(spec *TargetSpec, results []ProbeResult) {
 	old := tx.State.Host(spec.Host)
-	if _, member := tx.State.Placements[spec.Host]; !old.Fenced || member || len(spec.Addresses) > 0 { // those may be elsewhere by now
+	_, isInCluster := tx.State.Placements[spec.Host]
+	hasOwnAddresses := len(spec.Addresses) > 0 // Such addresses may have moved to another host.
+	if !old.Fenced || isInCluster || hasOwnAddresses {
 		return
 	}
 	up := 0
@@ -84,10 +102,11 @@ func (tx Tx) answersAgain(spec *TargetSpec, results []ProbeResult) {
 	}
 }
 
-// DropProbeResults forgets what witnesses saw that are not there any more, but for the last result of a
-// target: without any nobody would have looked at it yet, and what was decided would not hold.
-func (tx Tx) DropProbeResults(of func(witness string) bool) {
-	gone := func(s ProbeResult) bool { return of(s.Witness) }
+// DropProbeResults deletes the health check results of the witnesses for which isRemoved returns
+// true. It keeps one result of a target that would otherwise have none, because the target would
+// then count as never checked and fall back to its initial state.
+func (tx Tx) DropProbeResults(isRemoved func(witness string) bool) {
+	gone := func(s ProbeResult) bool { return isRemoved(s.Witness) }
 	for name, old := range tx.State.pools.All() {
 		p := *old
 		p.Targets = slices.Clone(old.Targets)
@@ -102,58 +121,69 @@ func (tx Tx) DropProbeResults(of func(witness string) bool) {
 	}
 }
 
-// poolVerdict takes a decision over, unless the state has moved on.
-func (tx Tx) poolVerdict(c Decision) {
-	old := tx.State.Pool(c.Pool)
-	if old == nil || old.Version != c.BaseVersion {
-		tx.Err = entry.Errorf(entry.CodeConflict, "pool %s changed while its DNS targets were being chosen, so that choice was discarded", c.Pool)
+// applyDecision stores the Raft leader's decision for a pool, and removes expired overrides. It
+// refuses a decision that was made for an older version of the pool, or that chooses a target that
+// must not be in DNS, such as one on a fenced host. It advances DNSIndex only if the DNS responses
+// can change.
+func (tx Tx) applyDecision(decision Decision) {
+	old := tx.State.Pool(decision.Pool)
+	if old == nil || old.Version != decision.BaseVersion {
+		tx.Err = entry.Errorf(entry.CodeConflict,
+			"pool %s changed while its DNS targets were being chosen, so that choice was discarded", decision.Pool)
 		return
 	}
-	for _, name := range c.Chosen {
-		if !tx.State.mayAnswer(old, name, c.Up) {
-			tx.Err = entry.Unsafef("target %s of pool %s is not healthy and cannot be included in DNS responses", name, c.Pool)
+	for _, name := range decision.Chosen {
+		if !tx.State.mayChooseTarget(old, name, decision.Up) {
+			tx.Err = entry.Unsafef("target %s of pool %s is not healthy and cannot be included in DNS responses",
+				name, decision.Pool)
 			return
 		}
 	}
 	p := *old
 	p.Targets = slices.Clone(old.Targets)
-	turned := false
+	healthChanged := false
 	for i := range p.Targets {
 		t := &p.Targets[i]
-		up := slices.Contains(c.Up, t.Name)
+		up := slices.Contains(decision.Up, t.Name)
 		if up != t.Up {
-			t.Since, turned = tx.State.Now, true
+			t.Since = tx.State.Now
+			healthChanged = true
 		}
-		t.Up, t.Evaluated = up, true
+		t.Up = up
+		t.Evaluated = true
 	}
-	p.Overrides = slices.DeleteFunc(slices.Clone(p.Overrides), func(f entry.Override) bool {
-		if f.IsExpired(tx.State.Now) {
+	p.Overrides = slices.DeleteFunc(slices.Clone(p.Overrides), func(override entry.Override) bool {
+		if override.IsExpired(tx.State.Now) {
 			tx.Emit(entry.Event{
 				Kind: "pool-override",
 				Message: message.New("dns.pool-override-expired",
-					"pool", p.Name, "by", f.By, "state", f.State, "target", f.Target),
+					"pool", p.Name, "by", override.By, "state", override.State, "target", override.Target),
 			})
 			return true
 		}
 		return false
 	})
-	moved := !slices.Equal(p.Chosen, c.Chosen)
-	if moved {
+	chosenChanged := !slices.Equal(p.Chosen, decision.Chosen)
+	if chosenChanged {
 		if len(p.Chosen) > 0 {
 			p.LastChosen = p.Chosen
 		}
-		p.Chosen, p.Since = c.Chosen, tx.State.Now
+		p.Chosen = decision.Chosen
+		p.Since = tx.State.Now
 	}
-	if moved || p.LowTTL != c.LowTTL || p.Index == 0 {
+	if chosenChanged || p.LowTTL != decision.LowTTL || p.Index == 0 {
 		tx.State.DNSIndex = tx.Entry.Index
 	}
-	p.LowTTL, p.Reason, p.Index, p.Version = c.LowTTL, c.Reason, tx.Entry.Index, tx.Entry.Index
+	p.LowTTL = decision.LowTTL
+	p.Reason = decision.Reason
+	p.Index = tx.Entry.Index
+	p.Version = tx.Entry.Index
 	tx.State.pools = tx.State.pools.Set(p.Name, &p)
-	if moved || turned {
+	if chosenChanged || healthChanged {
 		level := entry.SeverityInfo
-		if len(p.Chosen) == 0 || p.Spec.BelowMinUp == BelowMinUpAll && len(c.Up) < p.Spec.least() {
+		if len(p.Chosen) == 0 || p.Spec.failsOpen(len(decision.Up)) {
 			level = entry.SeverityAlert
-		} else if len(c.Up) < len(p.Targets) {
+		} else if len(decision.Up) < len(p.Targets) {
 			level = entry.SeverityWarn
 		}
 		tx.Emit(entry.Event{
@@ -163,30 +193,32 @@ func (tx Tx) poolVerdict(c Decision) {
 	}
 }
 
-// poolOrder writes down what somebody says. The leader's next verdict follows it.
-func (tx Tx) poolOrder(c OverrideRequest) {
-	old := tx.State.Pool(c.Pool)
+// applyOverride records an operator's override, and removes the overrides that it supersedes. DNS
+// responses change only with the Raft leader's next decision.
+func (tx Tx) applyOverride(req OverrideRequest) {
+	old := tx.State.Pool(req.Pool)
 	if old == nil {
-		tx.Err = entry.Errorf(entry.CodeNotFound, "pool %q does not exist", c.Pool)
+		tx.Err = entry.Errorf(entry.CodeNotFound, "pool %q does not exist", req.Pool)
 		return
 	}
-	if err := tx.checkOverride(old, c); err != nil {
+	if err := tx.checkOverride(old, req); err != nil {
 		tx.Err = err
 		return
 	}
 	p := *old
-	p.Overrides = slices.DeleteFunc(slices.Clone(old.Overrides), func(f entry.Override) bool {
-		if c.State == entry.OverrideRelease {
-			return f.State == entry.OverrideHold
+	p.Overrides = slices.DeleteFunc(slices.Clone(old.Overrides), req.supersedes)
+	if req.State != entry.OverrideClear && req.State != entry.OverrideRelease {
+		override := entry.Override{
+			Target: req.Target,
+			State:  req.State,
+			By:     textutil.TruncateName(req.By),
+			Reason: textutil.TruncateName(req.Reason),
+			Wall:   tx.State.Wall,
 		}
-		return f.Target == c.Target && (c.Target != "" || f.State == c.State) || c.State == entry.OverrideClear && c.Target == "" || c.State == entry.OverridePrimary && f.State == entry.OverridePrimary
-	})
-	if c.State != entry.OverrideClear && c.State != entry.OverrideRelease {
-		f := entry.Override{Target: c.Target, State: c.State, By: textutil.TruncateName(c.By), Reason: textutil.TruncateName(c.Reason), Wall: tx.State.Wall}
-		if c.Duration > 0 {
-			f.Expires = tx.State.Now.Add(min(c.Duration, entry.Forever))
+		if req.Duration > 0 {
+			override.Expires = tx.State.Now.Add(min(req.Duration, entry.Forever))
 		}
-		p.Overrides = append(p.Overrides, f)
+		p.Overrides = append(p.Overrides, override)
 	}
 	p.Version = tx.Entry.Index
 	tx.State.pools = tx.State.pools.Set(p.Name, &p)
@@ -194,51 +226,80 @@ func (tx Tx) poolOrder(c OverrideRequest) {
 	tx.Emit(entry.Event{
 		Kind: "pool-override", Severity: entry.SeverityWarn,
 		Message: message.New("dns.pool-override",
-			"pool", p.Name, "state", c.State, "target", c.Target, "for_seconds", min(c.Duration, entry.Forever),
-			"by", textutil.TruncateName(c.By), "reason", textutil.TruncateName(c.Reason)),
+			"pool", p.Name, "state", req.State, "target", req.Target, "for_seconds", min(req.Duration, entry.Forever),
+			"by", textutil.TruncateName(req.By), "reason", textutil.TruncateName(req.Reason)),
 	})
 }
 
-func (tx Tx) checkOverride(p *Pool, c OverrideRequest) *entry.Error {
-	t, hold := p.Spec.Target(c.Target), p.ActiveOverride(entry.OverrideHold, tx.State.Now)
+// supersedes reports whether the request ends or replaces an existing override.
+func (c OverrideRequest) supersedes(existing entry.Override) bool {
 	switch {
-	case !slices.Contains(overrideStates, c.State):
-		return entry.Errorf(entry.CodeInvalid, "unknown override state %q. Use one of %s", c.State, strings.Join(overrideStates, ", "))
-	case c.Duration < 0:
+	case c.State == entry.OverrideRelease:
+		return existing.State == entry.OverrideHold
+	case c.State == entry.OverrideClear && c.Target == "":
+		return true
+	case c.State == entry.OverridePrimary && existing.State == entry.OverridePrimary:
+		return true // Only one target can be the primary.
+	case c.Target != "":
+		return existing.Target == c.Target
+	}
+	// The whole pool has at most one override of each state.
+	return existing.Target == "" && existing.State == c.State
+}
+
+// checkOverride returns an error if an override is invalid or not allowed. A pool on hold accepts
+// only a new hold or a release. A target on a fenced host cannot be marked as up. Without Force, a
+// target cannot be marked as down if that would leave fewer than min_up healthy targets.
+func (tx Tx) checkOverride(p *Pool, req OverrideRequest) *entry.Error {
+	target := p.Spec.Target(req.Target)
+	hold := p.ActiveOverride(entry.OverrideHold, tx.State.Now)
+	isHoldOrRelease := req.State == entry.OverrideHold || req.State == entry.OverrideRelease
+	clearsAll := req.State == entry.OverrideClear && req.Target == ""
+	switch {
+	case !slices.Contains(overrideStates, req.State):
+		return entry.Errorf(entry.CodeInvalid, "unknown override state %q. Use one of %s",
+			req.State, strings.Join(overrideStates, ", "))
+	case req.Duration < 0:
 		return entry.Errorf(entry.CodeInvalid, "the duration of an override cannot be negative")
-	case strings.TrimSpace(c.Reason) == "" || strings.TrimSpace(c.By) == "":
-		return entry.Errorf(entry.CodeInvalid, "an override requires a user name and a reason, which are recorded in the event log")
-	case c.State == entry.OverridePrepare && c.Target != "":
-		return entry.Errorf(entry.CodeInvalid, "the override `prepare` lowers the DNS TTL of a whole pool. Omit the target")
-	case (c.State == entry.OverrideHold || c.State == entry.OverrideRelease) && c.Target != "":
-		return entry.Errorf(entry.CodeInvalid, "the overrides `hold` and `release` freeze and unfreeze a whole pool. Omit the target")
-	case c.State == entry.OverrideRelease && hold == nil:
+	case strings.TrimSpace(req.Reason) == "" || strings.TrimSpace(req.By) == "":
+		return entry.Errorf(entry.CodeInvalid,
+			"an override requires a user name and a reason, which are recorded in the event log")
+	case req.State == entry.OverridePrepare && req.Target != "":
+		return entry.Errorf(entry.CodeInvalid,
+			"the override `prepare` lowers the DNS TTL of a whole pool. Omit the target")
+	case isHoldOrRelease && req.Target != "":
+		return entry.Errorf(entry.CodeInvalid,
+			"the overrides `hold` and `release` freeze and unfreeze a whole pool. Omit the target")
+	case req.State == entry.OverrideRelease && hold == nil:
 		return entry.Errorf(entry.CodeConflict, "pool %s is not on hold, so there is nothing to release", p.Name)
-	case hold != nil && c.State != entry.OverrideHold && c.State != entry.OverrideRelease:
-		return entry.Refusedf("pool.on-hold", "cannot change pool %s because %s put it on hold (comment: %s). A hold freezes the pool's DNS responses. "+
+	case hold != nil && !isHoldOrRelease:
+		return entry.Refusedf("pool.on-hold", "cannot change pool %s because %s put it on hold (comment: %s). "+
+			"A hold freezes the pool's DNS responses. "+
 			"End the hold with `witnessctl dns override %s release`",
 			p.Name, hold.By, hold.Reason, p.Name)
-	case c.State == entry.OverridePrepare, c.State == entry.OverrideHold, c.State == entry.OverrideRelease, c.State == entry.OverrideClear && c.Target == "":
+	case req.State == entry.OverridePrepare || isHoldOrRelease || clearsAll:
 		return nil
-	case t == nil:
-		return entry.Errorf(entry.CodeNotFound, "pool %s has no target %q", p.Name, c.Target)
+	case target == nil:
+		return entry.Errorf(entry.CodeNotFound, "pool %s has no target %q", p.Name, req.Target)
 	case len(p.Overrides) >= maxOverrides:
-		return entry.Errorf(entry.CodeExhausted, "pool %s has reached the limit of %d overrides. Clear some overrides first", p.Name, len(p.Overrides))
-	case c.State == entry.OverrideUp && tx.State.IsTargetFenced(t):
-		return entry.Refusedf("pool.fenced", "cannot mark the target as up because its host %s is fenced. The target can be used again when the host is back on", t.Host)
-	case c.State != entry.OverrideDown || c.Force:
+		return entry.Errorf(entry.CodeExhausted,
+			"pool %s has reached the limit of %d overrides. Clear some overrides first", p.Name, len(p.Overrides))
+	case req.State == entry.OverrideUp && tx.State.IsTargetFenced(target):
+		return entry.Refusedf("pool.fenced", "cannot mark the target as up because its host %s is fenced. "+
+			"The target can be used again when the host is back on", target.Host)
+	case req.State != entry.OverrideDown || req.Force:
 		return nil
 	}
 	left := 0
 	for i := range p.Targets {
-		if p.Targets[i].Up && p.Targets[i].Name != c.Target {
+		if p.Targets[i].Up && p.Targets[i].Name != req.Target {
 			left++
 		}
 	}
-	if need := p.Spec.least(); left < need {
+	if need := p.Spec.effectiveMinUp(); left < need {
 		return entry.Refusedf("pool.min-up", "removing %s would leave pool %s with too few healthy targets. "+
 			"It would have %d, but `min_up` requires %d. "+
-			"Use --force to remove the target anyway", c.Target, p.Name, left, need)
+			"Use --force to remove the target anyway", req.Target, p.Name, left, need)
 	}
 	return nil
 }

@@ -9,81 +9,96 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// Decision is what the leader decided about a pool.
+// Decision is the command in which the Raft leader sets the healthy targets of a pool, and those
+// that DNS returns.
 type Decision struct {
 	Pool        string   `json:"pool"`
-	BaseVersion uint64   `json:"parent"`           // Pool.Version that it was made for
-	Up          []string `json:"up,omitempty"`     // healthy targets
-	Chosen      []string `json:"chosen,omitempty"` // those that are answered
-	LowTTL      bool     `json:"low,omitempty"`    // with the TTL for bad days
-	Reason      string   `json:"why"`
+	BaseVersion uint64   `json:"parent"`           // BaseVersion is the Pool.Version for which the decision was made.
+	Up          []string `json:"up,omitempty"`     // Up lists the healthy targets.
+	Chosen      []string `json:"chosen,omitempty"` // Chosen lists the targets that DNS returns.
+	// LowTTL selects the shorter TTL, for a failure or a planned change.
+	LowTTL bool   `json:"low,omitempty"`
+	Reason string `json:"why"`
 }
 
+// CommandName returns the name of the command in the Raft log.
 func (Decision) CommandName() string { return "pool-verdict" }
 
-// DecidePools returns the verdicts that the state lacks.
+// DecidePools returns a decision for each pool whose state differs from what it should be now.
 func (v View) DecidePools() []Decision {
 	var out []Decision
 	for _, p := range v.State.Pools() {
-		if next := Decide(v, p); !settled(v, p, &next) {
+		if next := Decide(v, p); !isDecisionApplied(v, p, &next) {
 			out = append(out, next)
 		}
 	}
 	return out
 }
 
-// settled says whether the state has what a verdict says.
-func settled(v View, p *Pool, next *Decision) bool {
+// isDecisionApplied reports whether applying a decision would change nothing of importance: the
+// pool already has its healthy targets, its chosen targets and its TTL, and no expired override has
+// to be removed.
+func isDecisionApplied(v View, p *Pool, next *Decision) bool {
 	for i := range p.Targets {
 		if t := &p.Targets[i]; t.Up != slices.Contains(next.Up, t.Name) {
 			return false
 		}
 	}
-	over := func(f entry.Override) bool { return f.IsExpired(v.Now) }
-	return p.Index != 0 && slices.Equal(p.Chosen, next.Chosen) && p.LowTTL == next.LowTTL && !slices.ContainsFunc(p.Overrides, over)
+	if p.Index == 0 {
+		return false // The pool has never had a decision.
+	}
+	isExpired := func(override entry.Override) bool { return override.IsExpired(v.Now) }
+	hasSameResponse := slices.Equal(p.Chosen, next.Chosen) && p.LowTTL == next.LowTTL
+	return hasSameResponse && !slices.ContainsFunc(p.Overrides, isExpired)
 }
 
-// Decide returns what the verdict on a pool should be now, whether the state has it or not.
+// Decide returns the decision that is correct for a pool now, whether or not the state already has
+// it. The TTL is low while a target is down or an operator has announced a change.
 func Decide(v View, p *Pool) Decision {
 	next := Decision{Pool: p.Name, BaseVersion: p.Version}
 	var down []string
 	for i := range p.Targets {
 		t := &p.Targets[i]
-		if up, why := judgeTarget(v, p, t); up {
+		if up, reason := evaluateTarget(v, p, t); up {
 			next.Up = append(next.Up, t.Name)
 		} else {
-			down = append(down, t.Name+" is down: "+why)
+			down = append(down, t.Name+" is down: "+reason)
 		}
 	}
-	var why string
-	next.Chosen, why = choose(v, p, next.Up)
+	var reason string
+	next.Chosen, reason = chooseTargets(v, p, next.Up)
 	next.LowTTL = len(down) > 0 || p.ActiveOverride(entry.OverridePrepare, v.Now) != nil
-	next.Reason = strings.Join(append([]string{why}, down...), "; ")
+	next.Reason = strings.Join(append([]string{reason}, down...), "; ")
 	return next
 }
 
-// judgeTarget says whether a target is healthy. The witnesses that the leader hears from
-// vote, once more than half of them have looked; without a majority things stay as they
-// are.
-func judgeTarget(v View, p *Pool, t *TargetState) (up bool, why string) {
+// evaluateTarget reports whether a target is healthy. The reason is meaningful only if it is not.
+//
+// Fencing takes precedence over an operator's override, and an override over the health checks.
+// Only the witnesses that the Raft leader can reach vote, and more than half of them must have a
+// result. With fewer results, or with a tie, the target keeps its state.
+func evaluateTarget(v View, p *Pool, t *TargetState) (up bool, reason string) {
 	if v.State.IsTargetFenced(p.Spec.Target(t.Name)) {
 		return false, "its host is fenced"
 	}
-	if f := p.overrideOf(t.Name, v.Now); f != nil && f.State != entry.OverridePrimary {
-		return f.State == entry.OverrideUp, fmt.Sprintf("overridden by %s (comment: %s)", f.By, f.Reason)
+	if override := p.overrideOf(t.Name, v.Now); override != nil && override.State != entry.OverridePrimary {
+		return override.State == entry.OverrideUp, fmt.Sprintf("overridden by %s (comment: %s)",
+			override.By, override.Reason)
 	}
 	if p.Spec.Check.Kind == CheckNone {
 		return true, ""
 	}
-	votes, against, detail := 0, 0, ""
-	for _, s := range t.Results {
-		if !slices.Contains(v.Alive, s.Witness) {
+	votes := 0
+	downVotes := 0
+	detail := ""
+	for _, result := range t.Results {
+		if !slices.Contains(v.Alive, result.Witness) {
 			continue
 		}
 		votes++
-		if s.Down {
-			against++
-			detail = s.Detail
+		if result.Down {
+			downVotes++
+			detail = result.Detail
 		}
 	}
 	up = t.Up
@@ -92,49 +107,66 @@ func judgeTarget(v View, p *Pool, t *TargetState) (up bool, why string) {
 		return p.Spec.InitialState != "down", "no health check has run yet"
 	case 2*votes <= len(v.Alive):
 		return up, "too few witnesses have reported a health check result"
-	case 2*against > votes:
+	case 2*downVotes > votes:
 		up = false
-	case 2*against < votes:
+	case 2*downVotes < votes:
 		up = true
 	}
-	if up && !t.Up && t.Evaluated && v.Now.Sub(t.Since) < time.Duration(p.Spec.HoldDown) {
-		return false, fmt.Sprintf("it passes health checks again, but stays down until the `hold_down` time of %s has passed", time.Duration(p.Spec.HoldDown))
+	isRecovering := up && !t.Up && t.Evaluated
+	if isRecovering && v.Now.Sub(t.Since) < time.Duration(p.Spec.HoldDown) {
+		return false, fmt.Sprintf(
+			"it passes health checks again, but stays down until the `hold_down` time of %s has passed",
+			time.Duration(p.Spec.HoldDown),
+		)
 	}
-	return up, fmt.Sprintf("the health check fails on %d of %d witnesses (%s)", against, votes, detail)
+	return up, fmt.Sprintf("the health check fails on %d of %d witnesses (%s)", downVotes, votes, detail)
 }
 
-// choose returns the healthy targets that are answered.
-func choose(v View, p *Pool, up []string) (chosen []string, why string) {
-	if kept, f := keep(v, p); len(kept) > 0 {
-		return kept, fmt.Sprintf("DNS keeps returning %s regardless of health checks because %s put the pool on hold (comment: %s)", strings.Join(kept, ", "), f.By, f.Reason)
+// chooseTargets returns the targets that DNS should return, given the healthy targets in up, and an
+// explanation for operators. The first rule that applies decides:
+//
+//   - A hold keeps the current targets.
+//   - An operator has made a healthy target the primary.
+//   - Too few targets are healthy, and the pool is set to ignore its checks in that case.
+//   - The routing policy selects among the healthy targets.
+func chooseTargets(v View, p *Pool, up []string) (chosen []string, reason string) {
+	if kept, override := heldTargets(v, p); len(kept) > 0 {
+		return kept, fmt.Sprintf(
+			"DNS keeps returning %s regardless of health checks because %s put the pool on hold (comment: %s)",
+			strings.Join(kept, ", "), override.By, override.Reason,
+		)
 	}
 	for i := len(p.Overrides) - 1; i >= 0; i-- {
-		f := &p.Overrides[i]
-		if f.State == entry.OverridePrimary && !f.IsExpired(v.Now) && slices.Contains(up, f.Target) {
-			return []string{f.Target}, fmt.Sprintf("DNS returns %s because of an override by %s (comment: %s)", f.Target, f.By, f.Reason)
+		override := &p.Overrides[i]
+		isActivePrimary := override.State == entry.OverridePrimary && !override.IsExpired(v.Now)
+		if isActivePrimary && slices.Contains(up, override.Target) {
+			return []string{override.Target}, fmt.Sprintf("DNS returns %s because of an override by %s (comment: %s)",
+				override.Target, override.By, override.Reason)
 		}
 	}
-	if doubted := doubt(v, p, len(up)); len(doubted) > len(up) {
-		return doubted, fmt.Sprintf("DNS returns %s regardless of health checks. The number of healthy targets is %d of %d, but min_up requires %d",
-			strings.Join(doubted, ", "), len(up), len(p.Targets), p.Spec.least())
+	if fallback := failOpenTargets(v, p, len(up)); len(fallback) > len(up) {
+		return fallback, fmt.Sprintf("DNS returns %s regardless of health checks. "+
+			"The number of healthy targets is %d of %d, but min_up requires %d",
+			strings.Join(fallback, ", "), len(up), len(p.Targets), p.Spec.effectiveMinUp())
 	}
 	if len(up) == 0 {
-		return nil, "no target is healthy, so " + emptyText(p)
+		return nil, "no target is healthy, so " + describeEmptyResponse(p)
 	}
 	if p.Spec.RoutingPolicy != "" && p.Spec.RoutingPolicy != RoutingOrdered {
-		return up, "DNS returns the healthy targets " + choiceText[p.Spec.RoutingPolicy]
+		return up, "DNS returns the healthy targets " + routingDescriptions[p.Spec.RoutingPolicy]
 	}
-	level, why := chooseLevel(v, p, up)
+	priority, reason := choosePriority(v, p, up)
 	for _, name := range up {
-		if p.Spec.Target(name).Priority == level {
+		if p.Spec.Target(name).Priority == priority {
 			chosen = append(chosen, name)
 		}
 	}
-	return chosen, "DNS returns " + strings.Join(chosen, ", ") + why
+	return chosen, "DNS returns " + strings.Join(chosen, ", ") + reason
 }
 
-// emptyText says what is answered while no target is.
-func emptyText(p *Pool) string {
+// describeEmptyResponse describes what DNS returns while no target is chosen, according to the
+// pool's when_empty policy.
+func describeEmptyResponse(p *Pool) string {
 	last := p.Chosen
 	if len(last) == 0 {
 		last = p.LastChosen
@@ -152,96 +184,124 @@ func emptyText(p *Pool) string {
 	return "DNS returns no address"
 }
 
-var choiceText = map[string]string{
-	RoutingAll: "to all clients", RoutingWeighted: "by weight, one per client network", RoutingNetwork: "according to the client's network",
+var routingDescriptions = map[string]string{
+	RoutingAll:      "to all clients",
+	RoutingWeighted: "by weight, one per client network",
+	RoutingNetwork:  "according to the client's network",
 }
 
-// chooseLevel returns the level of an ordered pool that is answered: the best one, unless
-// the policy of going back to it says not yet.
-func chooseLevel(v View, p *Pool, up []string) (level int, why string) {
-	best, present, healthy := 1<<30, 1<<30, false
+// choosePriority returns the priority whose targets DNS should return for an ordered pool, and a
+// suffix for the explanation. A lower number is better. The result is the best priority with a
+// healthy target, unless a currently chosen target is still healthy and the failback policy does
+// not allow the change yet.
+func choosePriority(v View, p *Pool, up []string) (priority int, reason string) {
+	best := 1 << 30
+	current := 1 << 30
+	isCurrentHealthy := false
 	for _, name := range up {
-		l := p.Spec.Target(name).Priority
-		best = min(best, l)
+		targetPriority := p.Spec.Target(name).Priority
+		best = min(best, targetPriority)
 		if slices.Contains(p.Chosen, name) {
-			present, healthy = min(present, l), true
+			current = min(current, targetPriority)
+			isCurrentHealthy = true
 		}
 	}
-	if !healthy || best >= present || p.Index == 0 {
+	if !isCurrentHealthy || best >= current || p.Index == 0 {
 		return best, fmt.Sprintf(" (priority %d, the best priority with healthy targets)", best)
 	}
 	switch p.Spec.Failback {
 	case FailbackManual:
-		return present, fmt.Sprintf(" (priority %d; priority %d is healthy again, but failback is manual)", present, best)
+		return current, fmt.Sprintf(" (priority %d; priority %d is healthy again, but failback is manual)",
+			current, best)
 	case FailbackDelayed:
 		after := time.Duration(p.Spec.FailbackAfter)
 		if after == 0 {
 			after = failbackDefault
 		}
-		steady := func(t TargetState) bool {
+		isStable := func(t TargetState) bool {
 			return t.Up && p.Spec.Target(t.Name).Priority == best && v.Now.Sub(t.Since) >= after
 		}
-		if !slices.ContainsFunc(p.Targets, steady) {
-			return present, fmt.Sprintf(" (priority %d; priority %d is healthy again, but failback waits until it has been healthy for %s)", present, best, after)
+		if !slices.ContainsFunc(p.Targets, isStable) {
+			return current, fmt.Sprintf(
+				" (priority %d; priority %d is healthy again, but failback waits until it has been healthy for %s)",
+				current, best, after,
+			)
 		}
 	}
 	return best, fmt.Sprintf(" (failback to priority %d, which is healthy again)", best)
 }
 
-// Two rules stand above the checks of a pool: at least some targets are answered, and what is
-// held does not change. Neither answers a host that is proven off.
+// Two rules take precedence over the health checks of a pool. With "below_min_up: all", DNS keeps
+// returning enough targets, and a hold freezes the current targets. Neither rule ever returns a
+// host that is fenced (confirmed off).
 
-// least is how many targets of a pool should be on.
-func (p *PoolSpec) least() int { return max(p.MinUp, 1) }
+// effectiveMinUp returns the number of targets that should be healthy, which is at least one.
+func (p *PoolSpec) effectiveMinUp() int { return max(p.MinUp, 1) }
 
-// ActiveOverride returns the order of a state for the pool as a whole that is not over, or nil.
+// failsOpen reports whether the pool ignores its health checks when only upCount targets are
+// healthy.
+func (p *PoolSpec) failsOpen(upCount int) bool {
+	return p.BelowMinUp == BelowMinUpAll && upCount < p.effectiveMinUp()
+}
+
+// ActiveOverride returns the first unexpired override with the given state, or nil. It is meant for
+// the states that apply to the whole pool, such as entry.OverrideHold.
 func (p *Pool) ActiveOverride(state string, now entry.Time) *entry.Override {
 	for i := range p.Overrides {
-		if f := &p.Overrides[i]; f.State == state && !f.IsExpired(now) {
-			return f
+		if override := &p.Overrides[i]; override.State == state && !override.IsExpired(now) {
+			return override
 		}
 	}
 	return nil
 }
 
-// mayBeOn says whether nothing but checks speaks against a target.
-func mayBeOn(s *Table, p *Pool, target string, now entry.Time) bool {
-	f := p.overrideOf(target, now)
-	return !s.IsTargetFenced(p.Spec.Target(target)) && (f == nil || f.State != entry.OverrideDown)
+// isEligible reports whether DNS may return a target regardless of its health checks: its host is
+// not fenced, and no operator has marked it as down.
+func isEligible(s *Table, p *Pool, target string, now entry.Time) bool {
+	override := p.overrideOf(target, now)
+	return !s.IsTargetFenced(p.Spec.Target(target)) && (override == nil || override.State != entry.OverrideDown)
 }
 
-// keep returns what stays answered because somebody holds the pool.
-func keep(v View, p *Pool) ([]string, *entry.Override) {
-	f := p.ActiveOverride(entry.OverrideHold, v.Now)
-	if f == nil {
+// heldTargets returns the currently chosen targets that are still eligible, and the override that
+// has put the pool on hold. Both are nil if the pool is not on hold.
+func heldTargets(v View, p *Pool) ([]string, *entry.Override) {
+	override := p.ActiveOverride(entry.OverrideHold, v.Now)
+	if override == nil {
 		return nil, nil
 	}
-	return slices.DeleteFunc(slices.Clone(p.Chosen), func(name string) bool { return !mayBeOn(v.State, p, name, v.Now) }), f
+	return slices.DeleteFunc(slices.Clone(p.Chosen), func(name string) bool {
+		return !isEligible(v.State, p, name, v.Now)
+	}), override
 }
 
-// doubt returns the targets that are answered instead of the healthy ones if the checks leave too few: so
-// many do not fall at once, and the few would not bear the load of all.
-func doubt(v View, p *Pool, up int) (out []string) {
-	if p.Spec.BelowMinUp != BelowMinUpAll || up >= p.Spec.least() {
+// failOpenTargets returns all eligible targets if the pool has "below_min_up: all" and fewer than
+// min_up targets are healthy. Otherwise it returns nil. So many targets are unlikely to fail at
+// once, and the few healthy ones could not bear the whole load.
+func failOpenTargets(v View, p *Pool, up int) (out []string) {
+	if !p.Spec.failsOpen(up) {
 		return nil
 	}
 	for i := range p.Targets {
 		t := &p.Targets[i]
-		waits := p.Spec.InitialState == "down" && len(t.Results) == 0 // there is no check to doubt
-		if !waits && mayBeOn(v.State, p, t.Name, v.Now) {
+		// A target that starts as down and has never been checked has no failed check to ignore.
+		awaitsFirstCheck := p.Spec.InitialState == "down" && len(t.Results) == 0
+		if !awaitsFirstCheck && isEligible(v.State, p, t.Name, v.Now) {
 			out = append(out, t.Name)
 		}
 	}
 	return out
 }
 
-// mayAnswer says whether a verdict may answer a target that it calls healthy or not. A hold that has ended
-// since the verdict still counts: the next one follows at once.
-func (s *Table) mayAnswer(p *Pool, target string, up []string) bool {
+// mayChooseTarget reports whether a decision with the healthy targets in up may choose a target. A
+// target on a fenced host is never allowed, so that DNS sends no client to a host that is off. An
+// unhealthy target is allowed only if a hold keeps it or the pool ignores its checks. A hold that
+// has expired since the decision was made still counts, because the next decision follows at once.
+func (s *Table) mayChooseTarget(p *Pool, target string, up []string) bool {
 	t := p.Spec.Target(target)
 	if t == nil || s.IsTargetFenced(t) {
 		return false
 	}
-	held := slices.ContainsFunc(p.Overrides, func(f entry.Override) bool { return f.State == entry.OverrideHold }) && slices.Contains(p.Chosen, target)
-	return slices.Contains(up, target) || held || p.Spec.BelowMinUp == BelowMinUpAll && len(up) < p.Spec.least()
+	isHold := func(override entry.Override) bool { return override.State == entry.OverrideHold }
+	isHeld := slices.ContainsFunc(p.Overrides, isHold) && slices.Contains(p.Chosen, target)
+	return slices.Contains(up, target) || isHeld || p.Spec.failsOpen(len(up))
 }

@@ -1,5 +1,7 @@
-// Package pool is DNS names whose answers follow the health of their targets, and not the holder of a cluster. Each witness
-// reports what its checks see (check/); the leader decides; only its verdict, as an entry, changes an answer.
+// Package pool implements pools, which are DNS names whose responses follow the health of their
+// targets instead of the primary of a cluster. Each witness reports the results of its health
+// checks (see package healthcheck), and the Raft leader decides. The chosen targets change only
+// when that decision is committed to the Raft log.
 //
-// Start at [Decide].
+// Start reading at [Decide].
 package pool

@@ -12,7 +12,7 @@ import (
 	"github.com/quorate/quorate/witness/kv"
 )
 
-// Table is what the witnesses know of all pools.
+// Table is the replicated state of all pools.
 type Table struct {
 	*host.Inventory
 	Config interface{ Pool(name string) *PoolSpec }
@@ -20,28 +20,32 @@ type Table struct {
 	pools kv.Map[string, *Pool]
 }
 
-// Tx is an entry that changes pools.
+// Tx applies one Raft log entry to the pools.
 type Tx struct {
 	host.Tx
 	State *Table
 }
 
-// Commands are the leader's verdict and the word of a person. What witnesses saw comes with their other observations.
+// Commands lists the handlers for the Raft leader's decisions and for operators' overrides. Health
+// check results arrive with the other observations of a witness, through [Tx.ObservePool].
 var Commands = []entry.Handler[Tx]{
-	entry.NewHandler(Tx.poolVerdict),
-	entry.NewHandler(Tx.poolOrder),
+	entry.NewHandler(Tx.applyDecision),
+	entry.NewHandler(Tx.applyOverride),
 }
 
-// View is what pools are judged from.
+// View is the input for decisions about pools: the state, the time, and the witnesses that are
+// reachable.
 type View struct {
 	State *Table
 	host.Presence
 }
 
-// SamePools says whether nothing about pools has changed from one state to another.
+// SamePools reports whether two states share the same pool data, which means that no pool has
+// changed between them.
 func (s *Table) SamePools(o *Table) bool { return s.pools == o.pools }
 
-// Load takes the pools of a snapshot.
+// Load restores the pools from a Raft snapshot, and links each to its configuration. It returns an
+// error if a pool or a target is not configured.
 func (s *Table) Load(pools []*Pool) error {
 	for _, p := range pools {
 		if p == nil || s.Config.Pool(p.Name) == nil {
@@ -60,31 +64,40 @@ func (s *Table) Load(pools []*Pool) error {
 	return nil
 }
 
-// Pool is what the witnesses know of a pool, and what they decided to answer for it.
+// Pool is the replicated state of one pool: the health of its targets, the targets that DNS
+// returns, and the overrides.
 type Pool struct {
-	Name       string           `json:"name"`
-	Spec       *PoolSpec        `json:"-"`
-	Version    uint64           `json:"version"` // index of the last entry that a decision must not ignore
-	Targets    []TargetState    `json:"targets"` // in the order of the declaration
-	Chosen     []string         `json:"chosen,omitempty"`
-	LastChosen []string         `json:"last,omitempty"`  // what was chosen before nothing was left
-	Index      uint64           `json:"index,omitempty"` // of the entry that chose; 0 = nobody has looked yet
-	Since      entry.Time       `json:"since,omitempty"`
-	Reason     string           `json:"why,omitempty"`
-	LowTTL     bool             `json:"low,omitempty"`       // the TTL for bad days holds
-	Overrides  []entry.Override `json:"overrides,omitempty"` // what people said, the latest last
+	Name string    `json:"name"`
+	Spec *PoolSpec `json:"-"`
+	// Version is the index of the last log entry that a decision must take into account.
+	Version uint64        `json:"version"`
+	Targets []TargetState `json:"targets"` // Targets is in the order of the configuration.
+	// Chosen lists the targets that DNS returns.
+	Chosen []string `json:"chosen,omitempty"`
+	// LastChosen is the latest earlier value of Chosen that was not empty.
+	LastChosen []string `json:"last,omitempty"`
+	// Index is the log index of the last decision, or 0 if there has been none.
+	Index  uint64     `json:"index,omitempty"`
+	Since  entry.Time `json:"since,omitempty"`
+	Reason string     `json:"why,omitempty"`
+	// LowTTL selects the shorter TTL, for a failure or a planned change.
+	LowTTL bool `json:"low,omitempty"`
+	// Overrides lists the operators' overrides, the latest last.
+	Overrides []entry.Override `json:"overrides,omitempty"`
 }
 
-// TargetState is what is known of one target.
+// TargetState is the health of one target.
 type TargetState struct {
-	Name      string        `json:"name"`
-	Up        bool          `json:"up"`
-	Since     entry.Time    `json:"since,omitempty"`
-	Evaluated bool          `json:"judged,omitempty"`  // Up is a verdict, not an assumption
-	Results   []ProbeResult `json:"results,omitempty"` // one for each witness that has looked, by name
+	Name  string     `json:"name"`
+	Up    bool       `json:"up"`
+	Since entry.Time `json:"since,omitempty"`
+	// Evaluated is true if Up comes from a decision, and not from the initial state.
+	Evaluated bool `json:"judged,omitempty"`
+	// Results has one item for each witness that has reported, sorted by witness name.
+	Results []ProbeResult `json:"results,omitempty"`
 }
 
-// ProbeResult is what one witness saw when it last changed its mind.
+// ProbeResult is the health check result of one witness, as of its last change between up and down.
 type ProbeResult struct {
 	Witness string     `json:"witness"`
 	Down    bool       `json:"down,omitempty"`
@@ -92,25 +105,29 @@ type ProbeResult struct {
 	Detail  string     `json:"detail,omitempty"`
 }
 
-var overrideStates = []string{entry.OverrideUp, entry.OverrideDown, entry.OverridePrimary, entry.OverridePrepare, entry.OverrideHold, entry.OverrideRelease, entry.OverrideClear}
+var overrideStates = []string{
+	entry.OverrideUp, entry.OverrideDown, entry.OverridePrimary, entry.OverridePrepare, entry.OverrideHold,
+	entry.OverrideRelease, entry.OverrideClear,
+}
 
-// overrideOf returns the latest word about a target that is not over.
+// overrideOf returns the latest unexpired override of a target, or nil.
 func (p *Pool) overrideOf(target string, now entry.Time) *entry.Override {
 	for i := len(p.Overrides) - 1; i >= 0; i-- {
-		if f := &p.Overrides[i]; f.Target == target && !f.IsExpired(now) {
-			return f
+		if override := &p.Overrides[i]; override.Target == target && !override.IsExpired(now) {
+			return override
 		}
 	}
 	return nil
 }
 
-// Pool returns what is known of the pool called name, or nil.
+// Pool returns the state of the named pool, or nil.
 func (s *Table) Pool(name string) *Pool { p, _ := s.pools.Get(name); return p }
 
-// Pools returns all pools by name.
+// Pools iterates over all pools in the order of their names.
 func (s *Table) Pools() iter.Seq2[string, *Pool] { return s.pools.All() }
 
-// IsTargetFenced says whether a target can be answered on no account: its host is proven off.
+// IsTargetFenced reports whether the target's host is fenced (confirmed off). DNS must never return
+// such a target.
 func (s *Table) IsTargetFenced(t *TargetSpec) bool { return t.Host != "" && s.Host(t.Host).Fenced }
 
 const (
@@ -118,9 +135,10 @@ const (
 	failbackDefault = 5 * time.Minute
 )
 
-// usual are the targets that are answered before anybody has looked: what the first
-// verdict says as well if all are up.
-func (p *PoolSpec) usual() []string {
+// initialTargets returns the targets that DNS returns before any health check has run. The first
+// decision chooses the same targets if all are healthy. There are none if the initial state is
+// down.
+func (p *PoolSpec) initialTargets() []string {
 	if p.InitialState == "down" {
 		return nil
 	}
@@ -139,8 +157,8 @@ func (p *PoolSpec) usual() []string {
 	return out
 }
 
-// Configure gives every declared pool its new spec, makes new ones, and drops those that
-// are declared no more.
+// Configure applies a new configuration. It creates new pools, and deletes those that are no longer
+// configured. An existing pool keeps the state and the overrides of its remaining targets.
 func (tx Tx) Configure(specs []PoolSpec) {
 	for name := range tx.State.pools.All() {
 		if tx.State.Config.Pool(name) == nil {
@@ -149,12 +167,14 @@ func (tx Tx) Configure(specs []PoolSpec) {
 	}
 	for i := range specs {
 		spec := &specs[i]
-		p := Pool{Name: spec.Name, Chosen: spec.usual()}
+		p := Pool{Name: spec.Name, Chosen: spec.initialTargets()}
 		old := tx.State.Pool(spec.Name)
 		if old != nil {
 			p = *old
 		}
-		p.Spec, p.Version, p.Targets = spec, tx.Entry.Index, nil
+		p.Spec = spec
+		p.Version = tx.Entry.Index
+		p.Targets = nil
 		for _, t := range spec.Targets {
 			state := TargetState{Name: t.Name, Up: spec.InitialState != "down", Since: tx.State.Now}
 			if old != nil {
@@ -164,20 +184,26 @@ func (tx Tx) Configure(specs []PoolSpec) {
 			}
 			p.Targets = append(p.Targets, state)
 		}
-		gone := func(name string) bool { return spec.Target(name) == nil }
-		p.Chosen, p.LastChosen = slices.DeleteFunc(slices.Clone(p.Chosen), gone), slices.DeleteFunc(slices.Clone(p.LastChosen), gone)
-		p.Overrides = slices.DeleteFunc(slices.Clone(p.Overrides), func(f entry.Override) bool { return f.Target != "" && gone(f.Target) })
+		isRemoved := func(name string) bool { return spec.Target(name) == nil }
+		isForRemoved := func(override entry.Override) bool {
+			return override.Target != "" && isRemoved(override.Target)
+		}
+		p.Chosen = slices.DeleteFunc(slices.Clone(p.Chosen), isRemoved)
+		p.LastChosen = slices.DeleteFunc(slices.Clone(p.LastChosen), isRemoved)
+		p.Overrides = slices.DeleteFunc(slices.Clone(p.Overrides), isForRemoved)
 		tx.State.pools = tx.State.pools.Set(p.Name, &p)
 	}
 }
 
-// PoolAddresses returns the addresses that a pool answers, and those of its policy for when there are none.
-func (s *Table) PoolAddresses(name string) (now, otherwise []string) {
+// PoolAddresses returns the addresses of the chosen targets of the named pool, and the fallback
+// addresses that its when_empty policy uses if there are none. Targets on fenced hosts are omitted.
+// Both results are nil for an unknown pool.
+func (s *Table) PoolAddresses(name string) (current, fallback []string) {
 	p := s.Pool(name)
 	if p == nil {
 		return nil, nil
 	}
-	of := func(chosen func(name string) bool) (out []string) {
+	addressesOf := func(chosen func(name string) bool) (out []string) {
 		for i := range p.Spec.Targets {
 			t := &p.Spec.Targets[i]
 			switch {
@@ -192,26 +218,30 @@ func (s *Table) PoolAddresses(name string) (now, otherwise []string) {
 	}
 	switch p.Spec.DNSPolicy.WhenEmpty {
 	case "last-good":
-		otherwise = of(func(name string) bool { return slices.Contains(p.LastChosen, name) })
+		fallback = addressesOf(func(name string) bool { return slices.Contains(p.LastChosen, name) })
 	case "all":
-		otherwise = of(func(string) bool { return true })
+		fallback = addressesOf(func(string) bool { return true })
 	case "fixed":
-		otherwise = p.Spec.DNSPolicy.Fixed
+		fallback = p.Spec.DNSPolicy.Fixed
 	}
-	return of(func(name string) bool { return slices.Contains(p.Chosen, name) }), otherwise
+	return addressesOf(func(name string) bool { return slices.Contains(p.Chosen, name) }), fallback
 }
 
-// AddPoolRemovals adds the pools whose names would end with the next configuration.
-func (s *Table) AddPoolRemovals(l *host.LossCollector, next []PoolSpec) {
-	owners := make(map[string]string, len(next))
+// AddPoolRemovals adds a loss for each pool that has chosen targets and whose DNS name the next
+// configuration would remove or change.
+func (s *Table) AddPoolRemovals(losses *host.LossCollector, next []PoolSpec) {
+	dnsNames := make(map[string]string, len(next))
 	for i := range next {
-		owners[next[i].Name] = next[i].owner()
+		dnsNames[next[i].Name] = next[i].dnsName()
 	}
 	for name, p := range s.pools.All() {
-		if len(p.Chosen) == 0 || owners[name] == p.Spec.owner() {
+		if len(p.Chosen) == 0 || dnsNames[name] == p.Spec.dnsName() {
 			continue
 		}
-		l.Kind, l.Name, l.CurrentState = "pool", name, "DNS returns "+strings.Join(p.Chosen, ", ")
-		l.Add(host.LossNames, "the DNS name %s will be removed, so clients can no longer resolve it", p.Spec.owner())
+		losses.Kind = "pool"
+		losses.Name = name
+		losses.CurrentState = "DNS returns " + strings.Join(p.Chosen, ", ")
+		losses.Add(host.LossNames, "the DNS name %s will be removed, so clients can no longer resolve it",
+			p.Spec.dnsName())
 	}
 }

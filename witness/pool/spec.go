@@ -12,72 +12,95 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
-// PoolSpec declares a name whose answers follow the health of its targets, not the
-// holder of a cluster.
+// PoolSpec is the configuration of a pool, which is a DNS name whose responses follow the health of
+// its targets instead of the primary of a cluster.
 type PoolSpec struct {
-	Name          string `json:"name" yaml:"name"`
-	Zone          string `json:"zone" yaml:"zone"`
-	Record        string `json:"record,omitempty" yaml:"record,omitempty"`                 // its name in the zone; default Name
-	RoutingPolicy string `json:"routing_policy,omitempty" yaml:"routing_policy,omitempty"` // which healthy targets are answered
+	Name string `json:"name" yaml:"name"`
+	Zone string `json:"zone" yaml:"zone"`
+	// Record is the pool's name in the zone. The default is Name.
+	Record string `json:"record,omitempty" yaml:"record,omitempty"`
+	// RoutingPolicy selects which healthy targets DNS returns.
+	RoutingPolicy string `json:"routing_policy,omitempty" yaml:"routing_policy,omitempty"`
 
-	Failback      string         `json:"failback,omitempty" yaml:"failback,omitempty"`             // to a better level that is healthy again
-	FailbackAfter entry.Duration `json:"failback_after,omitempty" yaml:"failback_after,omitempty"` // of delayed; default 5m
-	HoldDown      entry.Duration `json:"hold_down,omitempty" yaml:"hold_down,omitempty" zero:"ok"` // how long a target that fell stays down at least
-	InitialState  string         `json:"initial_state,omitempty" yaml:"initial_state,omitempty"`   // what a target is before anybody has looked: up (default), down
-	MinUp         int            `json:"min_up,omitempty" yaml:"min_up,omitempty"`                 // targets that people must leave on; default 1
-	BelowMinUp    string         `json:"below_min_up,omitempty" yaml:"below_min_up,omitempty"`     // what is answered when checks leave fewer: healthy (default), all
+	// Failback sets when DNS returns to a better priority that is healthy again.
+	Failback string `json:"failback,omitempty" yaml:"failback,omitempty"`
+	// FailbackAfter is the delay of FailbackDelayed. The default is 5 minutes.
+	FailbackAfter entry.Duration `json:"failback_after,omitempty" yaml:"failback_after,omitempty"`
+	// HoldDown is the minimum time for which a failed target stays down.
+	HoldDown entry.Duration `json:"hold_down,omitempty" yaml:"hold_down,omitempty" zero:"ok"`
+	// InitialState is the state of a target before its first check: "up" (the default) or "down".
+	InitialState string `json:"initial_state,omitempty" yaml:"initial_state,omitempty"`
+	// MinUp is the number of healthy targets that an operator's override must leave. The default is
+	// 1.
+	MinUp int `json:"min_up,omitempty" yaml:"min_up,omitempty"`
+	// BelowMinUp selects what DNS returns if fewer than MinUp targets are healthy: "healthy" (the
+	// default) or "all".
+	BelowMinUp string `json:"below_min_up,omitempty" yaml:"below_min_up,omitempty"`
 
 	Check     CheckSpec      `json:"check,omitzero" yaml:"check,omitempty"`
 	DNSPolicy host.DNSPolicy `json:"dns_policy,omitzero" yaml:"dns_policy,omitempty"`
 	Targets   []TargetSpec   `json:"targets" yaml:"targets"`
 }
 
-// The values of PoolSpec.
+// These are the values of PoolSpec.RoutingPolicy and PoolSpec.Failback.
 const (
-	RoutingOrdered  = "ordered"  // the targets of the best level that has healthy ones; the default
-	RoutingAll      = "all"      // all healthy targets
-	RoutingWeighted = "weighted" // one for each client network, by weight
-	RoutingNetwork  = "network"  // by the networks of the targets
+	RoutingOrdered  = "ordered"  // DNS returns the healthy targets of the best priority. This is the default.
+	RoutingAll      = "all"      // DNS returns all healthy targets.
+	RoutingWeighted = "weighted" // DNS returns one target for each client network, by weight.
+	RoutingNetwork  = "network"  // DNS returns the targets for the client's network.
 
-	FailbackAuto    = "auto" // at once; the default
+	FailbackAuto    = "auto" // Failback is immediate. This is the default.
 	FailbackDelayed = "delayed"
-	FailbackManual  = "manual" // never, unless somebody says so
+	FailbackManual  = "manual" // Failback waits for an operator's override.
 )
 
-// The values of PoolSpec.BelowMinUp.
+// These are the values of PoolSpec.BelowMinUp.
 const (
-	BelowMinUpHealthy = "healthy" // the healthy targets, however few
-	BelowMinUpAll     = "all"     // the checks are doubted: all that are not proven off or forced down
+	BelowMinUpHealthy = "healthy" // DNS returns the healthy targets, however few they are.
+	// DNS ignores the checks, and returns all targets that are not fenced or marked as down.
+	BelowMinUpAll = "all"
 )
 
-// TargetSpec is one of the things that a pool can answer.
+// TargetSpec is the configuration of one destination that DNS can return for a pool.
 type TargetSpec struct {
 	Name      string   `json:"name" yaml:"name"`
 	Addresses []string `json:"addresses,omitempty" yaml:"addresses,omitempty"`
-	Host      string   `json:"host,omitempty" yaml:"host,omitempty"` // a declared host: its addresses, and never while it is fenced
-	Priority  int      `json:"priority,omitempty" yaml:"priority,omitempty" zero:"ok"`
-	Weight    int      `json:"weight,omitempty" yaml:"weight,omitempty"` // default 1
-	Networks  []string `json:"networks,omitempty" yaml:"networks,omitempty"`
-	// DNSRecords has further records that stand for the target, by type: "MX": "10 mail". A name
-	// before the type lies below that of the pool: "_http._tcp SRV".
+	// Host names a configured host. Its addresses are the default for the target, and DNS never
+	// returns the target while the host is fenced.
+	Host     string   `json:"host,omitempty" yaml:"host,omitempty"`
+	Priority int      `json:"priority,omitempty" yaml:"priority,omitempty" zero:"ok"`
+	Weight   int      `json:"weight,omitempty" yaml:"weight,omitempty"` // The default is 1.
+	Networks []string `json:"networks,omitempty" yaml:"networks,omitempty"`
+	// DNSRecords has additional records for the target, by type, such as "MX": "10 mail". A name
+	// before the type, as in "_http._tcp SRV", is relative to the name of the pool.
 	DNSRecords map[string]string `json:"dns_records,omitempty" yaml:"dns_records,omitempty"`
 }
 
-// CheckSpec is how every witness looks at the targets of a pool.
+// CheckSpec is the configuration of the health check that every witness runs on the targets of a
+// pool.
 type CheckSpec struct {
-	Kind         string         `json:"kind,omitempty" yaml:"kind,omitempty"` // tcp (default), http, https, none
-	Port         uint16         `json:"port,omitempty" yaml:"port,omitempty"` // default 80 for http, 443 for https
-	Path         string         `json:"path,omitempty" yaml:"path,omitempty"` // default /
-	Host         string         `json:"host,omitempty" yaml:"host,omitempty"` // that is asked for; default the name of the pool in its zone
-	Status       int            `json:"status,omitempty" yaml:"status,omitempty"`
-	BodyContains string         `json:"body_contains,omitempty" yaml:"body_contains,omitempty"` // that the first 64 KiB of the answer must have
-	Interval     entry.Duration `json:"interval,omitempty" yaml:"interval,omitempty"`           // default 1s
-	Timeout      entry.Duration `json:"timeout,omitempty" yaml:"timeout,omitempty"`             // default 1s
-	Fall         int            `json:"fall,omitempty" yaml:"fall,omitempty"`                   // failures in a row until "down"; default 3
-	Rise         int            `json:"rise,omitempty" yaml:"rise,omitempty"`                   // successes in a row until "up"; default 2
+	// Kind is "tcp" (the default), "http", "https" or "none".
+	Kind string `json:"kind,omitempty" yaml:"kind,omitempty"`
+	// Port defaults to 80 for http, and to 443 for https.
+	Port uint16 `json:"port,omitempty" yaml:"port,omitempty"`
+	// Path is the path of the HTTP request. The default is "/".
+	Path string `json:"path,omitempty" yaml:"path,omitempty"`
+	// Host is the host name in the HTTP request. The default is the pool's name in its zone.
+	Host   string `json:"host,omitempty" yaml:"host,omitempty"`
+	Status int    `json:"status,omitempty" yaml:"status,omitempty"`
+	// BodyContains is text that must be in the first 64 KiB of the response body.
+	BodyContains string `json:"body_contains,omitempty" yaml:"body_contains,omitempty"`
+	// Interval is the time between checks. The default is 1 s.
+	Interval entry.Duration `json:"interval,omitempty" yaml:"interval,omitempty"`
+	// Timeout limits each check. The default is 1 s.
+	Timeout entry.Duration `json:"timeout,omitempty" yaml:"timeout,omitempty"`
+	// Fall is the number of consecutive failures after which a target is down. The default is 3.
+	Fall int `json:"fall,omitempty" yaml:"fall,omitempty"`
+	// Rise is the number of consecutive successes after which a target is up. The default is 2.
+	Rise int `json:"rise,omitempty" yaml:"rise,omitempty"`
 }
 
-// The kinds of check.
+// These are the values of CheckSpec.Kind.
 const (
 	CheckTCP   = "tcp"
 	CheckHTTP  = "http"
@@ -85,7 +108,7 @@ const (
 	CheckNone  = "none"
 )
 
-// Target returns the declared target called name, or nil.
+// Target returns the configuration of the named target, or nil.
 func (p *PoolSpec) Target(name string) *TargetSpec {
 	for i := range p.Targets {
 		if p.Targets[i].Name == name {
@@ -95,13 +118,14 @@ func (p *PoolSpec) Target(name string) *TargetSpec {
 	return nil
 }
 
-// Limits of pools.
+// These limit the number of pools, and the number of targets in each pool.
 const (
 	maxPools       = 5000
 	maxPoolTargets = 100
 )
 
-// Validate checks the declared pools. Zones and hosts come before.
+// Validate adds an error to v for each mistake in the configured pools. The zones and the hosts
+// must have been validated before, because pools refer to their names.
 func Validate(v *host.Validator, list []PoolSpec) {
 	if len(list) > maxPools {
 		v.Add("pools", "%d pools are configured, but the limit is %d", len(list), maxPools)
@@ -112,7 +136,8 @@ func Validate(v *host.Validator, list []PoolSpec) {
 		at := fmt.Sprintf("pools[%d]", i)
 		v.CheckName(seen, at+".name", p.Name, "pool")
 		if !v.DefinedNames("zone")[textutil.FQDN(p.Zone)] {
-			v.AddMissing("zone", textutil.FQDN(p.Zone), at+".zone", "pool %q refers to zone %s, which is not configured", p.Name, textutil.FQDN(p.Zone))
+			v.AddMissing("zone", textutil.FQDN(p.Zone), at+".zone",
+				"pool %q refers to zone %s, which is not configured", p.Name, textutil.FQDN(p.Zone))
 		}
 		v.OneOf(at+".routing_policy", p.RoutingPolicy, "", RoutingOrdered, RoutingAll, RoutingWeighted, RoutingNetwork)
 		v.OneOf(at+".failback", p.Failback, "", FailbackAuto, FailbackDelayed, FailbackManual)
@@ -128,7 +153,8 @@ func Validate(v *host.Validator, list []PoolSpec) {
 			v.Add(at, negative, p.Name, "failback_after")
 		}
 		if p.MinUp > len(p.Targets) {
-			v.Add(at+".min_up", "`min_up` of pool %q is %d, but the pool has only %d targets", p.Name, p.MinUp, len(p.Targets))
+			v.Add(at+".min_up", "`min_up` of pool %q is %d, but the pool has only %d targets",
+				p.Name, p.MinUp, len(p.Targets))
 		}
 		validateCheck(v, at+".check", p)
 		v.CheckDNSPolicy(at+".dns_policy", &p.DNSPolicy, "last-good", "all")
@@ -136,15 +162,21 @@ func Validate(v *host.Validator, list []PoolSpec) {
 	}
 }
 
+// validateCheck validates the health check of a pool. at is the path of the check in the
+// configuration.
 func validateCheck(v *host.Validator, at string, p *PoolSpec) {
 	c := &p.Check
 	v.OneOf(at+".kind", c.Kind, "", CheckTCP, CheckHTTP, CheckHTTPS, CheckNone)
-	web := c.Kind == CheckHTTP || c.Kind == CheckHTTPS
+	isHTTP := c.Kind == CheckHTTP || c.Kind == CheckHTTPS
+	hasHTTPRequest := c.Path != "" || c.Host != ""
+	hasHTTPExpectation := c.Status != 0 || c.BodyContains != ""
 	switch {
 	case (c.Kind == "" || c.Kind == CheckTCP) && c.Port == 0:
-		v.Add(at, "the health check of pool %q has no port. Set `check: {port: …}`, or disable the check with `check: {kind: none}`", p.Name)
-	case !web && (c.Path != "" || c.Host != "" || c.Status != 0 || c.BodyContains != ""):
-		v.Add(at, "`path`, `host`, `status` and `body_contains` are allowed only for health checks of kind http or https")
+		v.Add(at, "the health check of pool %q has no port. "+
+			"Set `check: {port: …}`, or disable the check with `check: {kind: none}`", p.Name)
+	case !isHTTP && (hasHTTPRequest || hasHTTPExpectation):
+		v.Add(at,
+			"`path`, `host`, `status` and `body_contains` are allowed only for health checks of kind http or https")
 	}
 	if c.Path != "" && c.Path[0] != '/' {
 		v.Add(at+".path", "path %q must start with a slash", c.Path)
@@ -159,6 +191,8 @@ func validateCheck(v *host.Validator, at string, p *PoolSpec) {
 	}
 }
 
+// validateTargets validates the targets of a pool, and checks that they suit its fallback and
+// routing policies. at is the path of the pool in the configuration.
 func validateTargets(v *host.Validator, at string, p *PoolSpec) {
 	if len(p.Targets) == 0 || len(p.Targets) > maxPoolTargets {
 		v.Add(at+".targets", "pool %q has %d targets, but must have 1 to %d", p.Name, len(p.Targets), maxPoolTargets)
@@ -166,47 +200,54 @@ func validateTargets(v *host.Validator, at string, p *PoolSpec) {
 	seen := map[string]bool{}
 	for j := range p.Targets {
 		t := &p.Targets[j]
-		tp := fmt.Sprintf("%s.targets[%d]", at, j)
-		v.CheckName(seen, tp+".name", t.Name, "target")
+		targetPath := fmt.Sprintf("%s.targets[%d]", at, j)
+		v.CheckName(seen, targetPath+".name", t.Name, "target")
 		if t.Host != "" && !v.DefinedNames("host")[t.Host] {
-			v.AddMissing("host", t.Host, tp+".host", "target %q refers to host %q, which is not configured", t.Name, t.Host)
+			v.AddMissing("host", t.Host, targetPath+".host", "target %q refers to host %q, which is not configured",
+				t.Name, t.Host)
 		}
-		if t.Host == "" && len(t.Addresses) == 0 && (len(t.DNSRecords) == 0 || p.Check.Kind != CheckNone) {
-			v.Add(tp, "target %q has no addresses and no host. Set `addresses` or `host`", t.Name)
+		// A target needs no address if it consists of DNS records and is never checked.
+		needsAddress := len(t.DNSRecords) == 0 || p.Check.Kind != CheckNone
+		if t.Host == "" && len(t.Addresses) == 0 && needsAddress {
+			v.Add(targetPath, "target %q has no addresses and no host. Set `addresses` or `host`", t.Name)
 		}
 		for k, a := range t.Addresses {
 			if _, err := netip.ParseAddr(a); err != nil {
-				v.Add(fmt.Sprintf("%s.addresses[%d]", tp, k), "%q is not an IP address", a)
+				v.Add(fmt.Sprintf("%s.addresses[%d]", targetPath, k), "%q is not an IP address", a)
 			}
 		}
 		for k, n := range t.Networks {
 			if _, err := netip.ParsePrefix(n); err != nil {
-				v.Add(fmt.Sprintf("%s.networks[%d]", tp, k), "%q is not a network such as 10.1.0.0/16", n)
+				v.Add(fmt.Sprintf("%s.networks[%d]", targetPath, k), "%q is not a network such as 10.1.0.0/16", n)
 			}
 		}
 		if t.Priority < 0 || t.Weight < 0 {
-			v.Add(tp, "target %q has a negative priority or weight", t.Name)
+			v.Add(targetPath, "target %q has a negative priority or weight", t.Name)
 		}
 	}
-	located := func(t TargetSpec) bool { return t.Host != "" || len(t.Addresses) > 0 }
-	if len(p.DNSPolicy.Fixed) > 0 && !slices.ContainsFunc(p.Targets, located) {
-		v.Add(at+".dns_policy.fixed", "pool %q cannot fall back to fixed addresses because none of its targets has an address. Set `when_empty` to last-good or all", p.Name)
+	hasAddress := func(t TargetSpec) bool { return t.Host != "" || len(t.Addresses) > 0 }
+	if len(p.DNSPolicy.Fixed) > 0 && !slices.ContainsFunc(p.Targets, hasAddress) {
+		v.Add(at+".dns_policy.fixed", "pool %q cannot fall back to fixed addresses because none of its targets has "+
+			"an address. Set `when_empty` to last-good or all", p.Name)
 	}
-	named := func(t TargetSpec) bool { return len(t.Networks) > 0 }
-	placed := func(t TargetSpec) bool { h := v.Config.Host(t.Host); return h != nil && h.Site != "" }
-	near := p.RoutingPolicy == RoutingNetwork && v.HasClientNetworks && slices.ContainsFunc(p.Targets, placed)
-	switch hasNetworks := near || slices.ContainsFunc(p.Targets, named); {
+	listsNetworks := func(t TargetSpec) bool { return len(t.Networks) > 0 }
+	hasSite := func(t TargetSpec) bool { h := v.Config.Host(t.Host); return h != nil && h.Site != "" }
+	canRouteBySite := p.RoutingPolicy == RoutingNetwork && v.HasClientNetworks
+	usesSiteNetworks := canRouteBySite && slices.ContainsFunc(p.Targets, hasSite)
+	switch hasNetworks := usesSiteNetworks || slices.ContainsFunc(p.Targets, listsNetworks); {
 	case p.RoutingPolicy == RoutingNetwork && !hasNetworks:
 		v.Add(at+".routing_policy", "pool %q has `routing_policy: network`, but no client networks. "+
 			"Set `networks` on the targets or on the sites of their hosts", p.Name)
 	case p.RoutingPolicy != RoutingNetwork && hasNetworks:
-		v.Add(at+".routing_policy", "the targets of pool %q have `networks`, which requires `routing_policy: network`. "+
-			"Set that policy, or remove `networks` from the targets", p.Name)
+		v.Add(at+".routing_policy",
+			"the targets of pool %q have `networks`, which requires `routing_policy: network`. "+
+				"Set that policy, or remove `networks` from the targets", p.Name)
 	}
 }
 
-// owner returns the name that a pool answers for.
-func (p *PoolSpec) owner() string {
+// dnsName returns the fully qualified DNS name of the pool. The record "@" stands for the zone
+// itself.
+func (p *PoolSpec) dnsName() string {
 	record := p.Record
 	if record == "" {
 		record = p.Name
