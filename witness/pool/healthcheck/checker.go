@@ -1,7 +1,8 @@
-// Package healthcheck runs the health checks of DNS pools from one witness: TCP, HTTP and HTTPS.
+// Package healthcheck runs the TCP, HTTP and HTTPS health checks of DNS pools from one witness.
 //
-// It only says what it sees. Whether a target is served is for the majority of the witnesses, in the door of
-// this room, and nothing here ever leads to fencing: that is package probe. Start at [Checker].
+// It only reports its results. Package pool decides by a majority of the witnesses whether DNS
+// returns a target. These checks never lead to fencing, unlike those of package probe. Start
+// reading at [Checker].
 package healthcheck
 
 import (
@@ -22,57 +23,60 @@ import (
 )
 
 const (
-	batchMax  = 500 // observations in one entry
-	reportMax = 3 * time.Second
+	maxBatchSize  = 500 // This limits the observations in one Raft log entry.
+	reportTimeout = 3 * time.Second
 )
 
-// finding is what this witness thinks of a target; nothing is known before it has risen or fallen once.
-type finding struct {
+// targetStatus is this witness's assessment of a target. known is false until the checks have
+// reached the rise or the fall threshold for the first time.
+type targetStatus struct {
 	known, down bool
 	detail      string
 }
 
-// Checker looks at the targets of all pools from this witness and reports edges: what the
-// replicated state already knows of this witness is not said again. The fields are set
-// before Run.
+// Checker checks the targets of all pools from this witness. It reports only results that differ
+// from those in the replicated state. The exported fields must be set before Run is called.
 type Checker struct {
 	Node witness.Node
 	Log  *slog.Logger
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
 
-	watches map[[2]string]*targetWatch // by pool and target
+	watches map[[2]string]*targetWatch // The key is the name of the pool and that of the target.
 	wake    chan struct{}
-	waiting panics.Jobs
+	jobs    panics.Jobs
 }
 
-// targetWatch is one target under one check.
+// targetWatch runs the periodic health check of one target.
 type targetWatch struct {
-	job
-	cancel context.CancelFunc
-	soon   chan struct{} // another witness sees something else: look at once
+	checkJob
+	cancel   context.CancelFunc
+	checkNow chan struct{} // It triggers a check at once, when another witness disagrees.
 
-	mu  sync.Mutex
-	now finding
+	mu     sync.Mutex
+	status targetStatus
 }
 
-// Run checks and reports until ctx ends.
+// Run runs the checks and reports their results until ctx is done.
 func (c *Checker) Run(ctx context.Context) error {
-	c.watches, c.wake = map[[2]string]*targetWatch{}, make(chan struct{}, 1)
-	defer c.waiting.Wait()
-	tick := time.NewTicker(time.Second) // for a new configuration, and for what could not be recorded
+	c.watches = map[[2]string]*targetWatch{}
+	c.wake = make(chan struct{}, 1)
+	defer c.jobs.Wait()
+	// The ticker picks up a new configuration, and retries results that could not be recorded.
+	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
-	version, last := uint64(0), c.Node.State()
+	version := uint64(0)
+	last := c.Node.State()
 	return panics.Restart(ctx, func() error {
 		for {
 			changed := c.Node.Changed()
 			s := c.Node.State()
 			if s.ConfigVersion != version {
-				c.follow(ctx, s)
+				c.syncWatches(ctx, s)
 				version = s.ConfigVersion
 			}
-			c.report(ctx, s)
+			c.reportChanges(ctx, s)
 			if !s.SamePools(last) {
-				c.doubt(s)
+				c.recheckDisputedTargets(s)
 			}
 			last = s
 			select {
@@ -86,9 +90,10 @@ func (c *Checker) Run(ctx context.Context) error {
 	})
 }
 
-// follow starts, stops and changes checks as the configuration says.
-func (c *Checker) follow(ctx context.Context, s *witness.State) {
-	want := map[[2]string]job{}
+// syncWatches starts and stops checks to match the configuration. A check whose settings or
+// addresses have changed is restarted.
+func (c *Checker) syncWatches(ctx context.Context, s *witness.State) {
+	want := map[[2]string]checkJob{}
 	for i := range s.Config.Pools {
 		p := &s.Config.Pools[i]
 		if p.Check.Kind == pool.CheckNone {
@@ -104,11 +109,11 @@ func (c *Checker) follow(ctx context.Context, s *witness.State) {
 			if h := s.Config.Host(t.Host); h != nil && len(addresses) == 0 {
 				addresses = h.Addresses
 			}
-			want[[2]string{p.Name, t.Name}] = job{p.Name, t.Name, spec, addresses}
+			want[[2]string{p.Name, t.Name}] = checkJob{p.Name, t.Name, spec, addresses}
 		}
 	}
 	for key, w := range c.watches {
-		if j, ok := want[key]; !ok || !reflect.DeepEqual(j, w.job) {
+		if j, ok := want[key]; !ok || !reflect.DeepEqual(j, w.checkJob) {
 			w.cancel()
 			delete(c.watches, key)
 		}
@@ -118,103 +123,120 @@ func (c *Checker) follow(ctx context.Context, s *witness.State) {
 			continue
 		}
 		wctx, cancel := context.WithCancel(ctx)
-		w := &targetWatch{job: j, cancel: cancel, soon: make(chan struct{}, 1)}
+		w := &targetWatch{checkJob: j, cancel: cancel, checkNow: make(chan struct{}, 1)}
 		c.watches[key] = w
-		c.waiting.Loop(wctx, func() { w.run(wctx, c.Dial, c.wake) })
+		c.jobs.Loop(wctx, func() { w.run(wctx, c.Dial, c.wake) })
 	}
 }
 
-// doubt lets targets be looked at now that are well here and down for another witness: so the
-// majority comes soon after the first who notices, and not when the intervals of the others end.
-func (c *Checker) doubt(s *witness.State) {
+// recheckDisputedTargets triggers an immediate check of each target that a witness has reported as
+// down and that is not down here. A majority then forms soon after the first witness notices a
+// failure, and not only when the intervals of the others end.
+func (c *Checker) recheckDisputedTargets(s *witness.State) {
 	for _, w := range c.watches {
 		p := s.Pool(w.pool)
-		if p == nil || w.get().down {
+		if p == nil || w.getStatus().down {
 			continue
 		}
 		for _, t := range p.Targets {
 			if t.Name == w.target && slices.ContainsFunc(t.Results, func(o pool.ProbeResult) bool { return o.Down }) {
-				nudge(w.soon)
+				wakeUp(w.checkNow)
 			}
 		}
 	}
 }
 
-// run looks at the target again and again, never in step with other witnesses or targets.
+// run checks the target repeatedly until ctx is done, and signals wake when its status changes. The
+// status changes only after Rise consecutive successes or Fall consecutive failures. Random jitter
+// keeps the checks out of step with those of other witnesses and targets.
 func (w *targetWatch) run(ctx context.Context, dial dialer, wake chan<- struct{}) {
-	every := time.Duration(w.spec.Interval)
-	pause := rand.N(every)
-	ok, failed := 0, 0
+	interval := time.Duration(w.spec.Interval)
+	pause := rand.N(interval)
+	successes := 0
+	failures := 0
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-time.After(pause):
-		case <-w.soon:
+		case <-w.checkNow:
 		}
 		began := time.Now()
-		err := w.once(ctx, dial)
+		err := w.checkOnce(ctx, dial)
 		if ctx.Err() != nil {
 			return
 		}
-		next := finding{known: true, detail: "answers"}
+		next := targetStatus{known: true, detail: "answers"}
 		if err == nil {
-			ok, failed = ok+1, 0
+			successes++
+			failures = 0
 		} else {
-			ok, failed = 0, failed+1
-			next.down, next.detail = true, err.Error()
+			successes = 0
+			failures++
+			next.down = true
+			next.detail = err.Error()
 		}
-		if (ok >= w.spec.Rise || failed >= w.spec.Fall) && w.set(next) {
-			nudge(wake)
+		if (successes >= w.spec.Rise || failures >= w.spec.Fall) && w.setStatus(next) {
+			wakeUp(wake)
 		}
-		pause = max(0, every*9/10+rand.N(every/5+1)-time.Since(began))
+		pause = max(0, interval*9/10+rand.N(interval/5+1)-time.Since(began))
 	}
 }
 
-func nudge(c chan<- struct{}) {
+// wakeUp sends a signal on a buffered channel without blocking.
+func wakeUp(c chan<- struct{}) {
 	select {
 	case c <- struct{}{}:
-	default: // it was told already
+	default: // A signal is already pending.
 	}
 }
 
-func (w *targetWatch) set(f finding) (edge bool) {
+// setStatus stores the status of the target, and reports whether it has changed other than in its
+// detail.
+func (w *targetWatch) setStatus(status targetStatus) (changed bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	edge = w.now.known != f.known || w.now.down != f.down
-	w.now = f
-	return edge
+	changed = w.status.known != status.known || w.status.down != status.down
+	w.status = status
+	return changed
 }
 
-func (w *targetWatch) get() finding {
+func (w *targetWatch) getStatus() targetStatus {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.now
+	return w.status
 }
 
-// report proposes what the state does not know yet.
-func (c *Checker) report(ctx context.Context, s *witness.State) {
+// reportChanges proposes up to maxBatchSize results that the state does not have yet. A failure is
+// only logged, because the next call proposes the results again.
+func (c *Checker) reportChanges(ctx context.Context, s *witness.State) {
 	var items []host.Observation
 	for _, w := range c.watches {
-		f := w.get()
-		if !f.known || len(items) >= batchMax || said(s, c.Node.Name(), w, f.down) {
+		status := w.getStatus()
+		if !status.known || len(items) >= maxBatchSize || isRecorded(s, c.Node.Name(), w, status.down) {
 			continue
 		}
-		items = append(items, host.Observation{Kind: host.SignalCheck, Pool: w.pool, Target: w.target, Down: f.down, Detail: f.detail})
+		items = append(items, host.Observation{
+			Kind:   host.SignalCheck,
+			Pool:   w.pool,
+			Target: w.target,
+			Down:   status.down,
+			Detail: status.detail,
+		})
 	}
 	if len(items) == 0 {
 		return
 	}
-	pctx, cancel := context.WithTimeout(ctx, reportMax)
+	pctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
 	if _, err := c.Node.Propose(pctx, host.Observe{Witness: c.Node.Name(), Items: items}); err != nil {
 		c.Log.Debug("cannot record health check results", "items", len(items), "err", err)
 	}
 }
 
-// said says whether the state knows already what this witness found. A target that is
-// declared no more is nobody's concern.
-func said(s *witness.State, name string, w *targetWatch, down bool) bool {
+// isRecorded reports whether the state already has the given result of the named witness for a
+// target. It also returns true for a target that is no longer configured, which needs no report.
+func isRecorded(s *witness.State, name string, w *targetWatch, down bool) bool {
 	p := s.Pool(w.pool)
 	if p == nil {
 		return true
@@ -223,9 +245,9 @@ func said(s *witness.State, name string, w *targetWatch, down bool) bool {
 		if t.Name != w.target {
 			continue
 		}
-		for _, sight := range t.Results {
-			if sight.Witness == name {
-				return sight.Down == down
+		for _, result := range t.Results {
+			if result.Witness == name {
+				return result.Down == down
 			}
 		}
 		return false

@@ -23,26 +23,29 @@ import (
 	"github.com/quorate/quorate/witness/zone"
 )
 
-func pooled(check pool.CheckSpec, addresses ...string) witness.Config {
+func configWithPool(check pool.CheckSpec, addresses ...string) witness.Config {
 	return witness.Config{
 		Zones: []zone.ZoneSpec{{Name: "a.test", NS: []zone.NameServer{{Name: "ns", Address: "192.0.2.53"}}}},
-		Pools: []pool.PoolSpec{{Name: "web", Zone: "a.test", Check: check, Targets: []pool.TargetSpec{{Name: "a", Addresses: addresses}}}},
+		Pools: []pool.PoolSpec{
+			{Name: "web", Zone: "a.test", Check: check, Targets: []pool.TargetSpec{{Name: "a", Addresses: addresses}}},
+		},
 	}
 }
 
-// world is a log, and a network in which some addresses take connections.
-type world struct {
+// testEnv is an in-memory Raft log, and a fake network in which only the addresses in open accept
+// connections.
+type testEnv struct {
 	*memlog.Node
 	open sync.Map
 }
 
-func newWorld(open string) *world {
-	l := &world{Node: memlog.New()}
+func newTestEnv(open string) *testEnv {
+	l := &testEnv{Node: memlog.New()}
 	l.open.Store(open, true)
 	return l
 }
 
-func (l *world) dial(_ context.Context, _, addr string) (net.Conn, error) {
+func (l *testEnv) dial(_ context.Context, _, addr string) (net.Conn, error) {
 	if open, _ := l.open.Load(addr); open != true {
 		return nil, errors.New("connection refused")
 	}
@@ -50,10 +53,11 @@ func (l *world) dial(_ context.Context, _, addr string) (net.Conn, error) {
 	return conn, nil
 }
 
-func (l *world) count() int { return len(memlog.Commands[host.Observe](l.Node)) }
+func (l *testEnv) countReports() int { return len(memlog.Commands[host.Observe](l.Node)) }
 
-// sight returns what the state knows of the only target from w1: "up", "down" or "".
-func (l *world) sight() string {
+// recordedStatus returns the result of w1 for the only target in the state: "up", "down", or "" if
+// there is none.
+func (l *testEnv) recordedStatus() string {
 	results := l.State().Pool("web").Targets[0].Results
 	switch {
 	case len(results) == 0:
@@ -64,25 +68,25 @@ func (l *world) sight() string {
 	return "up"
 }
 
-func TestCheckerReportsEdges(t *testing.T) {
+func TestCheckerReportsOnlyChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newWorld("10.0.0.1:80")
+		l := newTestEnv("10.0.0.1:80")
 		c := &Checker{Node: l, Dial: l.dial, Log: slog.New(slog.DiscardHandler)}
 		must.Run(t, c.Run)
-		l.Must(t, witness.Configure{Config: pooled(pool.CheckSpec{Port: 80}, "10.0.0.1", "10.0.0.2")})
+		l.Must(t, witness.Configure{Config: configWithPool(pool.CheckSpec{Port: 80}, "10.0.0.1", "10.0.0.2")})
 		expect := func(after time.Duration, want string, entries int) {
 			t.Helper()
 			time.Sleep(after)
-			if got := l.sight(); got != want || l.count() != entries {
-				t.Fatalf("%q in %d entries, want %q in %d", got, l.count(), want, entries)
+			if got := l.recordedStatus(); got != want || l.countReports() != entries {
+				t.Fatalf("%q in %d entries, want %q in %d", got, l.countReports(), want, entries)
 			}
 		}
 		expect(5*time.Second, "up", 1)
 		expect(time.Hour, "up", 1)
 		l.open.Store("10.0.0.1:80", false)
-		expect(1500*time.Millisecond, "up", 1) // fewer than three failures
+		expect(1500*time.Millisecond, "up", 1) // There have been fewer than three failures.
 		expect(3*time.Second, "down", 2)
-		l.open.Store("10.0.0.2:80", true) // one address is enough
+		l.open.Store("10.0.0.2:80", true) // One working address is enough.
 		expect(4*time.Second, "up", 3)
 		l.SetIsolated(true)
 		l.open.Store("10.0.0.2:80", false)
@@ -91,8 +95,8 @@ func TestCheckerReportsEdges(t *testing.T) {
 		expect(2*time.Second, "down", 4)
 		l.Must(t, witness.Configure{Config: witness.Config{}, ConfirmedLosses: []string{"web"}})
 		time.Sleep(10 * time.Second)
-		if l.count() != 4 || len(c.watches) != 0 {
-			t.Errorf("a pool that is declared no more: %d entries, %d checks", l.count(), len(c.watches))
+		if l.countReports() != 4 || len(c.watches) != 0 {
+			t.Errorf("a pool that is declared no more: %d entries, %d checks", l.countReports(), len(c.watches))
 		}
 	})
 }
@@ -116,7 +120,7 @@ func TestWebChecks(t *testing.T) {
 	for _, tt := range []struct {
 		path, text string
 		status     int
-		want       string // part of the error, "" = healthy
+		want       string // This is part of the expected error, or "" for a healthy target.
 	}{
 		{"/", "", 0, ""},
 		{"/", "host www.a.test is fine", 0, ""},
@@ -134,9 +138,16 @@ func TestWebChecks(t *testing.T) {
 			if tt.path == "/slow" {
 				timeout = 200 * time.Millisecond
 			}
-			spec := pool.CheckSpec{Kind: kind, Port: uint16(port), Path: tt.path, BodyContains: tt.text, Status: tt.status, Timeout: entry.Duration(timeout)}
-			j := job{spec: withDefaults(spec, "www.a.test"), addresses: []string{"127.0.0.1"}}
-			err := j.once(t.Context(), (&net.Dialer{}).DialContext)
+			spec := pool.CheckSpec{
+				Kind:         kind,
+				Port:         uint16(port),
+				Path:         tt.path,
+				BodyContains: tt.text,
+				Status:       tt.status,
+				Timeout:      entry.Duration(timeout),
+			}
+			j := checkJob{spec: withDefaults(spec, "www.a.test"), addresses: []string{"127.0.0.1"}}
+			err := j.checkOnce(t.Context(), (&net.Dialer{}).DialContext)
 			if (err == nil) != (tt.want == "") || err != nil && !strings.Contains(err.Error(), tt.want) {
 				t.Errorf("%s %+v: %v", kind, tt, err)
 			}
@@ -144,22 +155,26 @@ func TestWebChecks(t *testing.T) {
 	}
 }
 
-// What another witness sees is looked at at once, not at the end of a long interval.
-func TestCheckerFollowsADoubt(t *testing.T) {
+// TestCheckerRechecksDisputedTarget checks that another witness's failed check triggers a check at
+// once, and not at the end of a long interval.
+func TestCheckerRechecksDisputedTarget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newWorld("10.0.0.1:80")
+		l := newTestEnv("10.0.0.1:80")
 		c := &Checker{Node: l, Dial: l.dial, Log: slog.New(slog.DiscardHandler)}
 		check := pool.CheckSpec{Port: 80, Interval: entry.Duration(time.Hour), Rise: 1, Fall: 1}
-		l.Must(t, witness.Configure{Config: pooled(check, "10.0.0.1")})
+		l.Must(t, witness.Configure{Config: configWithPool(check, "10.0.0.1")})
 		must.Run(t, c.Run)
 		time.Sleep(2 * time.Hour)
-		if l.sight() != "up" {
+		if l.recordedStatus() != "up" {
 			t.Fatal("nothing is seen yet")
 		}
 		l.open.Clear()
-		l.Must(t, host.Observe{Witness: "w2", Items: []host.Observation{{Kind: host.SignalCheck, Pool: "web", Target: "a", Down: true}}})
+		l.Must(t, host.Observe{
+			Witness: "w2",
+			Items:   []host.Observation{{Kind: host.SignalCheck, Pool: "web", Target: "a", Down: true}},
+		})
 		time.Sleep(3 * time.Second)
-		if l.sight() != "down" {
+		if l.recordedStatus() != "down" {
 			t.Error("the other witness is not followed")
 		}
 	})

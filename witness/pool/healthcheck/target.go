@@ -19,31 +19,36 @@ import (
 	"github.com/quorate/quorate/witness/pool"
 )
 
-// maxAnswer is how much of an answer is searched for the text of a check.
-const maxAnswer = 64 << 10
+// maxBodySize is how many bytes of a response body are searched for the expected text.
+const maxBodySize = 64 << 10
 
 type dialer func(ctx context.Context, network, addr string) (net.Conn, error)
 
-// job is everything that one check depends on.
-type job struct {
+// checkJob holds all inputs of the health check of one target.
+type checkJob struct {
 	pool, target string
 	spec         pool.CheckSpec
 	addresses    []string
 }
 
-// withDefaults completes the settings of a check.
+// withDefaults returns the settings of a check with defaults for those that are unset. host is the
+// default host name for HTTP requests.
 func withDefaults(c pool.CheckSpec, host string) pool.CheckSpec {
 	const second = entry.Duration(time.Second)
-	c.Interval, c.Timeout = cmp.Or(max(c.Interval, 0), second), cmp.Or(max(c.Timeout, 0), second)
-	c.Fall, c.Rise = cmp.Or(max(c.Fall, 0), 3), cmp.Or(max(c.Rise, 0), 2)
+	c.Interval = cmp.Or(max(c.Interval, 0), second)
+	c.Timeout = cmp.Or(max(c.Timeout, 0), second)
+	c.Fall = cmp.Or(max(c.Fall, 0), 3)
+	c.Rise = cmp.Or(max(c.Rise, 0), 2)
 	c.Kind = cmp.Or(c.Kind, pool.CheckTCP)
 	c.Port = cmp.Or(c.Port, map[string]uint16{pool.CheckHTTP: 80, pool.CheckHTTPS: 443}[c.Kind])
-	c.Host, c.Path = cmp.Or(c.Host, host), cmp.Or(c.Path, "/")
+	c.Host = cmp.Or(c.Host, host)
+	c.Path = cmp.Or(c.Path, "/")
 	return c
 }
 
-// once looks at a target: it is there if one of its addresses passes.
-func (j *job) once(ctx context.Context, dial dialer) error {
+// checkOnce checks all addresses of the target concurrently. It returns nil as soon as one of them
+// passes, and otherwise the last error.
+func (j *checkJob) checkOnce(ctx context.Context, dial dialer) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Duration(j.spec.Timeout))
 	defer cancel()
 	results := make(chan error, len(j.addresses))
@@ -54,20 +59,20 @@ func (j *job) once(ctx context.Context, dial dialer) error {
 				if j.spec.Kind == pool.CheckTCP {
 					return ProbeTCP(ctx, dial, addr)
 				}
-				return fetch(ctx, dial, addr, &j.spec)
+				return checkHTTP(ctx, dial, addr, &j.spec)
 			})
 		})
 	}
 	err := errors.New("the target has no address")
 	for range j.addresses {
 		if err = <-results; err == nil {
-			return nil // the others end with ctx
+			return nil // Canceling ctx ends the other checks.
 		}
 	}
 	return err
 }
 
-// ProbeTCP returns nil if host:port takes a TCP connection.
+// ProbeTCP returns nil if addr (host:port) accepts a TCP connection.
 func ProbeTCP(ctx context.Context, dial dialer, addr string) error {
 	conn, err := dial(ctx, "tcp", addr)
 	if err != nil {
@@ -76,9 +81,10 @@ func ProbeTCP(ctx context.Context, dial dialer, addr string) error {
 	return conn.Close()
 }
 
-// fetch asks a web server. Its certificate is not checked: whether it is the right one is
-// for its clients to say, whether it answers is the question here.
-func fetch(ctx context.Context, dial dialer, addr string, c *pool.CheckSpec) error {
+// checkHTTP runs an HTTP or HTTPS check against one address. It does not verify the server's
+// certificate, because the check only tests whether the server responds. The clients of that server
+// verify its identity.
+func checkHTTP(ctx context.Context, dial dialer, addr string, c *pool.CheckSpec) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, c.Kind+"://"+addr+c.Path, nil)
 	if err != nil {
 		return err
@@ -88,12 +94,15 @@ func fetch(ctx context.Context, dial dialer, addr string, c *pool.CheckSpec) err
 	return err
 }
 
-// ProbeHTTP makes a request over a connection of its own, and follows no redirect. It returns the status of the answer, if any, and
-// an error unless that is want (0 = 200 to 399) and the first 64 KiB have the text. No error has the URL.
-func ProbeHTTP(dial dialer, trust *tls.Config, req *http.Request, want int, text string) (status int, err error) {
+// ProbeHTTP sends a request over a new connection, and follows no redirects. It returns the status
+// code of the response, or 0 if there is none.
+//
+// It returns an error unless the status equals want and the first 64 KiB of the body contain text.
+// If want is 0, any status from 200 to 399 is accepted. Errors never include the URL.
+func ProbeHTTP(dial dialer, tlsConfig *tls.Config, req *http.Request, want int, text string) (status int, err error) {
 	req.Header.Set("User-Agent", "quorate-check")
 	client := http.Client{
-		Transport:     &http.Transport{DialContext: dial, DisableKeepAlives: true, TLSClientConfig: trust},
+		Transport:     &http.Transport{DialContext: dial, DisableKeepAlives: true, TLSClientConfig: tlsConfig},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
 	res, err := client.Do(req)
@@ -103,13 +112,15 @@ func ProbeHTTP(dial dialer, trust *tls.Config, req *http.Request, want int, text
 		return 0, err
 	}
 	defer res.Body.Close()
-	if status = res.StatusCode; status != want && (want != 0 || status < 200 || status > 399) {
+	status = res.StatusCode
+	isAcceptedByDefault := want == 0 && status >= 200 && status <= 399
+	if status != want && !isAcceptedByDefault {
 		return status, fmt.Errorf("unexpected HTTP status %d", status)
 	}
 	if text == "" {
 		return status, nil
 	}
-	body, err := io.ReadAll(io.LimitReader(res.Body, maxAnswer))
+	body, err := io.ReadAll(io.LimitReader(res.Body, maxBodySize))
 	switch {
 	case strings.Contains(string(body), text):
 		return status, nil
